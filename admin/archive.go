@@ -100,7 +100,7 @@ var ErrArchiving = errors.New("another archive is at work")
 // dry run needs no lock.
 //
 // Archive walks the events in the order of their ids. It stops after ten batches in a row whose
-// published events are all too young.
+// published events are all too young. Old events that must stay do not stop it.
 func Archive(ctx context.Context, db DB, o ArchiveOptions) (archived Archived, err error) {
 	defer wrap(&err, "archive")
 	if o, err = o.withDefaults(); err != nil {

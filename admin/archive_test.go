@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -223,4 +224,48 @@ func TestArchive(t *testing.T) {
 			t.Errorf("archived %v, %v", n, err)
 		}
 	})
+}
+
+func TestArchiveGoesOnBehindEventsThatStay(t *testing.T) {
+	t.Parallel()
+	const (
+		longAgo = "now() - interval '31 days'"
+		staying = 30 // fifteen batches
+		owed    = `INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, last_error, next_retry_at)
+			SELECT id, 'mail', aggregate_type, aggregate_id, %t, %s FROM events.outbox ORDER BY id LIMIT %d`
+	)
+	db := pgtest.Database(t)
+	for name, c := range map[string]struct {
+		published, then string
+		refused         int64
+	}{
+		"pending":               {published: "NULL"},
+		"dead":                  {published: "NULL", then: "UPDATE events.outbox SET " + isDead},
+		"owed":                  {published: longAgo, then: fmt.Sprintf(owed, false, andWaits, staying)},
+		"owed behind a retry":   {published: longAgo, then: fmt.Sprintf(owed, true, andRetries, 1)},
+		"dead for a subscriber": {published: longAgo, then: fmt.Sprintf(owed, false, andIsDead, staying)},
+		"published late":        {published: "now()"},
+		"refused by Allow":      {published: longAgo, refused: staying},
+	} {
+		t.Run(name, func(t *testing.T) {
+			exec(t, db, "DELETE FROM events.outbox_owed; DELETE FROM events.outbox")
+			exec(t, db, fmt.Sprintf(`INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, occurred_at, published_at)
+				SELECT 'order', md5('one')::uuid, 'Placed', '{}', %s, %s FROM generate_series(1, %d); %s`, longAgo, c.published, staying, c.then))
+			last := add(t, db, 1, isOld)
+			o := admin.ArchiveOptions{BatchSize: 2, Pause: -1}
+			if c.refused > 0 {
+				o.Allow = func(_ context.Context, _ pgx.Tx, ids []int64) ([]int64, error) {
+					return slices.DeleteFunc(ids, func(id int64) bool { return id != last }), nil
+				}
+			}
+			for _, o.DryRun = range []bool{true, false} {
+				if n, err := admin.Archive(t.Context(), db.Pool, o); err != nil || n != (admin.Archived{Events: 1, Withheld: c.refused}) {
+					t.Errorf("dry run %t: %+v (%v), want the last event", o.DryRun, n, err)
+				}
+			}
+			if n := value[int](t, db, "SELECT count(*) FROM events.outbox WHERE id < $1", last); n != staying {
+				t.Errorf("%d events stay, want %d", n, staying)
+			}
+		})
+	}
 }

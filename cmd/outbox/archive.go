@@ -28,7 +28,9 @@ time. Only one archive runs at a time; a second one does nothing and succeeds.
 
 It begins with the lowest id, and stops after about 10,000 events in a row that are too young.
 
-With --require-audit, it keeps events that have no copy in audit.events, and fails if there are any.`,
+With --require-audit, it keeps events that have no copy in audit.events, and fails if there are any.
+
+It obeys two variables of the worker: OUTBOX_RETENTION sets --older-than, and OUTBOX_AUDIT sets --require-audit. A flag wins.`,
 		Example: `  outbox archive --dry-run
   outbox archive --older-than 90d
   outbox archive --to /var/backups/outbox.ndjson.gz    copy the events there first
@@ -40,6 +42,9 @@ With --require-audit, it keeps events that have no copy in audit.events, and fai
 	flags.BoolVar(&o.DryRun, "dry-run", false, "only say how many events it would delete")
 	flags.BoolVar(&requireAudit, "require-audit", false, "delete only events that have a copy in audit.events (outbox audit)")
 	onlyAsFlags(flags, "older-than", "dry-run", "require-audit")
+	cmd.PreRunE = func(*cobra.Command, []string) error {
+		return errors.Join(a.readWorkerVariable(flags, "older-than", "retention"), a.readWorkerVariable(flags, "require-audit", "audit"))
+	}
 	return onOutbox(a, cmd, func(ctx context.Context, conn *pgx.Conn) (err error) {
 		if requireAudit {
 			if err := audit.Check(ctx, conn, false, true); err != nil {

@@ -81,3 +81,32 @@ func TestArchiveCommand(t *testing.T) {
 	}
 	left(3)
 }
+
+func TestArchiveObeysTheWorkersVariables(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	insert(t, db, 1)
+	execSQL(t, db, "UPDATE events.outbox SET published_at = now() - interval '60 days'")
+	outboxOn(t, db, "audit", "create").succeeds(t)
+	with := func(variable, command string) outcome {
+		return execute(t, "", []string{"DATABASE_URL=" + db.URL, variable}, strings.Fields(command)...)
+	}
+	for _, c := range []struct{ variable, command, want string }{
+		{"OUTBOX_RETENTION=365d", "archive", "deleted 0 events"},
+		{"OUTBOX_RETENTION=", "archive --dry-run", "would delete 1 event"},
+		{"OUTBOX_RETENTION=365d", "archive --dry-run --older-than 30d", "would delete 1 event"},
+		{"OUTBOX_AUDIT=false", "archive --dry-run", "would delete 1 event"},
+		{"OUTBOX_AUDIT=true", "archive --dry-run --require-audit=false", "would delete 1 event"},
+		{"OUTBOX_RETENTION=365d", "run --sink discard --dry-run", "would deliver"},
+	} {
+		if o := with(c.variable, c.command).succeeds(t); !strings.Contains(o.stdout, c.want) {
+			t.Errorf("%s outbox %s says %q, want %q", c.variable, c.command, o.stdout, c.want)
+		}
+	}
+	with("OUTBOX_RETENTION=1y", "archive").fails(t, exitUsage, `OUTBOX_RETENTION: "1y" is not a duration`)
+	with("OUTBOX_AUDIT=yes", "archive").fails(t, exitUsage, `OUTBOX_AUDIT: "yes" is not true or false`)
+	with("OUTBOX_AUDIT=true", "archive").fails(t, exitFailure, "did not delete 1 event without a copy")
+	if n := query[int](t, db, "SELECT count(*) FROM events.outbox"); n != 1 {
+		t.Error("the event is deleted")
+	}
+}

@@ -54,6 +54,18 @@ func (a *app) readEnvironment(cmd *cobra.Command) error {
 	return errors.Join(errs...)
 }
 
+// readWorkerVariable sets a flag that the command line leaves open from the variable of workerFlag,
+// its counterpart in `outbox run`. A worker and a cron job often share one environment.
+func (a *app) readWorkerVariable(flags *pflag.FlagSet, flag, workerFlag string) error {
+	variable := variableOf(workerFlag)
+	if value := a.environment[variable]; value != "" && !flags.Changed(flag) {
+		if err := flags.Set(flag, value); err != nil {
+			return usageErrorf("%s: %w", variable, valueError(err))
+		}
+	}
+	return nil
+}
+
 // spelled names a flag as the user gave it: --flag or its variable.
 func (a *app) spelled(flag string) string {
 	if a.fromEnvironment[flag] {

@@ -341,7 +341,8 @@ func (a *app) workerConfig(cmd *cobra.Command, f *runFlags, addr *address) (outb
 		errs = append(errs, usageErrorf("%s %s is longer than %s %s", a.spelled("degraded-poll-interval"), c.DegradedPollInterval, a.spelled("poll-interval"), c.PollInterval))
 	}
 	if c.ArchiveAt == "" {
-		if given("archive-zone") || given("retention") {
+		// OUTBOX_RETENTION may be meant for `outbox archive`.
+		if given("archive-zone") || given("retention") && !a.fromEnvironment["retention"] {
 			errs = append(errs, usageErrorf("%s and %s need --archive-at", a.spelled("archive-zone"), a.spelled("retention")))
 		}
 		c.Retention = 0

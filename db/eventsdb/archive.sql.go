@@ -11,13 +11,16 @@ import (
 
 const ArchiveRange = `-- name: ArchiveRange :one
 WITH range AS MATERIALIZED (
-    SELECT p.id, p.published_at,
-           p.published_at < now() - $2::bigint * interval '1 microsecond'
+    SELECT p.id, p.published_at < p.cutoff AS is_old,
+           p.published_at BETWEEN p.cutoff AND now() AND p.occurred_at >= p.cutoff AS is_young,
+           p.published_at < p.cutoff
            AND NOT EXISTS (SELECT FROM events.outbox_owed w WHERE w.outbox_id = p.id OFFSET 0)
            AND NOT EXISTS (SELECT FROM events.outbox_owed w
                            WHERE w.aggregate_type = p.aggregate_type AND w.aggregate_id = p.aggregate_id
                              AND w.next_retry_at < 'infinity' AND w.onward AND w.outbox_id < p.id OFFSET 0) AS expired
-    FROM (SELECT id, aggregate_type, aggregate_id, event_type, payload, occurred_at, published_at, retry_count, last_error, next_retry_at FROM events.outbox o
+    FROM (SELECT o.id, o.aggregate_type, o.aggregate_id, o.occurred_at, o.published_at,
+                 now() - $2::bigint * interval '1 microsecond' AS cutoff
+          FROM events.outbox o
           WHERE o.id > $3::bigint
           ORDER BY o.id
           LIMIT $4::bigint) p
@@ -29,8 +32,8 @@ WITH range AS MATERIALIZED (
 )
 SELECT count(*) AS scanned,
        COALESCE(max(r.id), 0)::bigint AS last_id,
-       COALESCE(bool_or(NOT r.expired AND r.published_at <= now()), false)::boolean AS young,
-       COALESCE(bool_or(r.expired), false)::boolean AS old,
+       COALESCE(bool_or(r.is_young), false)::boolean AS young,
+       COALESCE(bool_or(r.is_old), false)::boolean AS old,
        (CASE WHEN $1::boolean THEN ARRAY(SELECT e.id FROM range e WHERE e.expired ORDER BY e.id)
              ELSE ARRAY(SELECT l.id FROM locked l) END)::bigint[] AS expired
 FROM range r
@@ -51,9 +54,15 @@ type ArchiveRangeRow struct {
 	Expired []int64
 }
 
-// The next rows after an id: how many there are, the last id, whether one was published too lately (a time that has not come says nothing
-// about when), and those that have expired, locked unless it only looks. What somebody else has locked is left out, and what a
-// subscriber has yet to get, as the trigger outbox_keep_owed does; OFFSET 0 keeps the planner from reading all of outbox_owed. Index: outbox_pkey, outbox_owed_pkey, outbox_owed_aggregate_idx.
+// The next rows after an id: how many there are, the last id, their age, and the expired ones.
+// Those are locked, unless it only looks. Rows that somebody else has locked are left out. So are
+// owed events, as in the trigger outbox_keep_owed.
+//
+// The age says whether expired rows can follow, so an old event counts as old even if it must stay.
+// An event that was published late, or at a time that has not come, is neither old nor young.
+//
+// OFFSET 0 keeps the planner from reading all of outbox_owed.
+// Indexes: outbox_pkey, outbox_owed_pkey, outbox_owed_aggregate_idx.
 func (q *Queries) ArchiveRange(ctx context.Context, arg ArchiveRangeParams) (ArchiveRangeRow, error) {
 	row := q.db.QueryRow(ctx, ArchiveRange,
 		arg.OnlyLook,
