@@ -14,6 +14,7 @@ BEGIN
     IF to_regclass('events.outbox') IS NULL THEN
         RETURN;
     END IF;
+    PERFORM set_config('quote_all_identifiers', 'off', true); -- definitions are compared as text
 
     SELECT 'it is not a table but ' || CASE c.relkind
                WHEN 'p' THEN 'a partitioned table' WHEN 'v' THEN 'a view' WHEN 'm' THEN 'a materialized view'
@@ -50,7 +51,7 @@ BEGIN
         ), actual_index AS (
             SELECT c.relname::TEXT AS name, i.indisprimary AND i.indimmediate AS is_primary, i.indisvalid AS valid,
                    CASE WHEN i.indisunique THEN 'UNIQUE ' ELSE '' END || regexp_replace(
-                       substring(pg_get_indexdef(i.indexrelid) FROM ' USING (.*)$'), ' WITH \([^)]*\)', '') AS definition
+                       substring(pg_get_indexdef(i.indexrelid) FROM ' USING (.*)$'), ' WITH [(][^)]*[)]', '') AS definition
             FROM pg_index i JOIN pg_class c ON c.oid = i.indexrelid
             WHERE i.indrelid = 'events.outbox'::regclass
         ), difference (text) AS (
@@ -96,9 +97,8 @@ BEGIN
             UNION ALL
             SELECT 'CONSTRAINT outbox_retry_nonneg CHECK (retry_count >= 0) is missing'
             WHERE NOT EXISTS (
-                SELECT FROM pg_constraint
-                WHERE conrelid = 'events.outbox'::regclass AND contype = 'c'
-                  AND pg_get_constraintdef(oid) = 'CHECK ((retry_count >= 0))')
+                SELECT FROM (SELECT oid FROM pg_constraint WHERE conrelid = 'events.outbox'::regclass AND contype = 'c' OFFSET 0) ours
+                WHERE pg_get_constraintdef(ours.oid) = 'CHECK ((retry_count >= 0))')
             UNION ALL
             SELECT CASE
                 WHEN a.name IS NULL THEN

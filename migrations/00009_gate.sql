@@ -9,7 +9,7 @@
 -- SECURITY DEFINER, because some databases do not let everybody call the functions of advisory
 -- locks.
 --
--- There are three modes. SELECT events.outbox_set_notify(…) switches at any time, without a lock on
+-- There are three modes. SELECT events.outbox_set_notify(mode) switches at any time, without a lock on
 -- the table:
 --   gated   as above (the default)
 --   always  every inserting transaction notifies, for other programs that listen

@@ -116,7 +116,7 @@ func catalog(t *testing.T, db *pgtest.DB) []string {
 		UNION ALL
 		SELECT concat_ws(' ', pg_get_triggerdef(g.oid), g.tgenabled) FROM pg_trigger g JOIN relation r ON r.oid = g.tgrelid WHERE NOT g.tgisinternal
 		UNION ALL
-		SELECT pg_get_functiondef(p.oid) FROM pg_proc p JOIN schema s ON s.oid = p.pronamespace
+		SELECT pg_get_functiondef(p.oid) FROM pg_proc p JOIN schema s ON s.oid = p.pronamespace WHERE p.prokind <> 'a'
 		ORDER BY 1`)
 	if err != nil {
 		t.Fatal(err)

@@ -24,12 +24,13 @@ func TestObjects(t *testing.T) {
 	if err := migrations.UpOnly(t.Context(), config(t, db)); err != nil {
 		t.Fatal(err)
 	}
+	tables := query[[]string](t, db, "SELECT array_agg(tablename::text) FROM pg_tables WHERE schemaname = 'events' AND tablename <> 'outbox_migrations'")
 	list := schema.List{Version: migrations.Latest}
 	for _, mode := range migrations.NotifyModes { // the default is the first
 		if err := migrations.SetNotify(t.Context(), config(t, db), mode); err != nil {
 			t.Fatal(err)
 		}
-		objects, _, err := schema.Read(t.Context(), db.Pool)
+		objects, _, err := schema.Read(t.Context(), db.Pool, tables)
 		if err != nil {
 			t.Fatal(err)
 		}

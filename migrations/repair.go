@@ -274,7 +274,7 @@ func (r *repairer) createIndex(ctx context.Context, relation, name, definition s
 // leftIndex looks for the indexes of an interrupted attempt. It returns a valid one, and drops
 // invalid ones.
 func (r *repairer) leftIndex(ctx context.Context, relation, definition string) (valid string, err error) {
-	actual, _, err := schema.Read(ctx, r.conn)
+	actual, _, err := schema.Read(ctx, r.conn, []string{relation})
 	if err != nil {
 		return "", err
 	}

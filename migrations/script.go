@@ -48,7 +48,7 @@ $$;
 	if concurrently {
 		transaction = " Do not wrap it in a transaction: it creates indexes concurrently."
 	}
-	return "-- Schema of the outbox, " + what + "." + transaction + "\n-- Stop at the first error: psql -v ON_ERROR_STOP=1 -f …\n\n" + begin
+	return "-- Schema of the outbox, " + what + "." + transaction + "\n-- Stop at the first error: psql -v ON_ERROR_STOP=1 -f FILE\n\n" + begin
 }
 
 var (

@@ -73,7 +73,7 @@ func (q *Queries) IdleSlots(ctx context.Context) ([]IdleSlotsRow, error) {
 }
 
 const IndexSizes = `-- name: IndexSizes :many
-SELECT c.relname::text AS name, pg_relation_size(c.oid) AS bytes, c.reltuples::float8 AS entries
+SELECT c.relname::text AS name, COALESCE(pg_relation_size(c.oid), 0)::bigint AS bytes, c.reltuples::float8 AS entries
 FROM pg_catalog.pg_index i
 JOIN pg_catalog.pg_class t ON t.oid = i.indrelid
 JOIN pg_catalog.pg_class c ON c.oid = i.indexrelid
@@ -88,6 +88,7 @@ type IndexSizesRow struct {
 }
 
 // The indexes of the outbox with their bytes and entries. Entries are -1 before the first VACUUM or ANALYZE.
+// An index that is dropped meanwhile has 0 bytes.
 func (q *Queries) IndexSizes(ctx context.Context) ([]IndexSizesRow, error) {
 	rows, err := q.db.Query(ctx, IndexSizes)
 	if err != nil {

@@ -58,10 +58,11 @@ func shared(t testing.TB) *testdb.Server {
 	return s
 }
 
-// Database returns a new database with all migrations applied. It is dropped when the test ends.
+// Database returns a new database with all migrations applied. It is analysed, and has the objects
+// of foreign.sql. It is dropped when the test ends.
 func Database(t testing.TB) *DB {
 	t.Helper()
-	return &DB{shared(t).New(t, nil)}
+	return &DB{shared(t).New(t, liveIn)}
 }
 
 // EmptyDatabase returns a new database without anything in it. It is dropped when the test ends.
@@ -116,7 +117,7 @@ func DatabaseOn(t testing.TB, server *temppg.Server) *DB {
 	if err != nil {
 		t.Fatalf("pgtest: %v", err)
 	}
-	return &DB{s.New(t, nil)}
+	return &DB{s.New(t, liveIn)}
 }
 
 // Run runs a worker until the test ends, and returns when it is ready.

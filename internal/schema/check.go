@@ -3,8 +3,6 @@ package schema
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -26,34 +24,11 @@ func Differences(ctx context.Context, db Beginner) (differences []Difference, er
 	if err != nil {
 		return nil, err
 	}
-	actual, sequence, err := Read(ctx, db)
+	actual, sequence, err := Read(ctx, db, expected.Tables())
 	if err != nil {
 		return nil, err
 	}
 	return compare(expected, actual, sequence), nil
-}
-
-// Read returns the objects in a database, and the sequence of events.outbox.id, which is empty if
-// there is none.
-func Read(ctx context.Context, db Beginner) (actual []Object, sequence eventsdb.IDSequenceRow, err error) {
-	err = pgx.BeginTxFunc(ctx, db, pgx.TxOptions{AccessMode: pgx.ReadOnly}, func(tx pgx.Tx) (err error) {
-		q := eventsdb.New(tx)
-		if _, err := q.ClearSearchPath(ctx); err != nil {
-			return err
-		}
-		if actual, err = q.SchemaObjects(ctx); err != nil {
-			return err
-		}
-		sequence, err = q.IDSequence(ctx)
-		if errors.Is(err, pgx.ErrNoRows) {
-			return nil
-		}
-		return err
-	})
-	if err != nil {
-		return nil, sequence, fmt.Errorf("look at the objects of the schema: %w", err)
-	}
-	return actual, sequence, nil
 }
 
 // compare returns the differences in the order of [kinds].

@@ -45,6 +45,16 @@ type List struct {
 	Modes   []Object // what other modes of NOTIFY put in place of some of them
 }
 
+// Tables returns the names of the tables.
+func (l List) Tables() (names []string) {
+	for _, o := range l.Objects {
+		if o.Kind == KindTable {
+			names = append(names, o.Name)
+		}
+	}
+	return names
+}
+
 // Expected returns the objects that the migrations make.
 func Expected() (list List, err error) {
 	if err := json.Unmarshal(objectsFile, &list); err != nil {

@@ -33,7 +33,8 @@ ORDER BY s.slot_name;
 
 -- name: IndexSizes :many
 -- The indexes of the outbox with their bytes and entries. Entries are -1 before the first VACUUM or ANALYZE.
-SELECT c.relname::text AS name, pg_relation_size(c.oid) AS bytes, c.reltuples::float8 AS entries
+-- An index that is dropped meanwhile has 0 bytes.
+SELECT c.relname::text AS name, COALESCE(pg_relation_size(c.oid), 0)::bigint AS bytes, c.reltuples::float8 AS entries
 FROM pg_catalog.pg_index i
 JOIN pg_catalog.pg_class t ON t.oid = i.indrelid
 JOIN pg_catalog.pg_class c ON c.oid = i.indexrelid

@@ -1,0 +1,48 @@
+package schema
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/errtext"
+)
+
+const (
+	// PostgreSQL describes an object by the current catalog, not by the statement's snapshot. If
+	// somebody drops a part of the object meanwhile, the error is "cache lookup failed".
+	internalError = "XX000"
+	readTries     = 3
+)
+
+// Read returns the functions of the outbox, and the objects of some tables in schema events. It
+// also returns the sequence of events.outbox.id, which is empty if there is none.
+func Read(ctx context.Context, db Beginner, tables []string) (actual []Object, sequence eventsdb.IDSequenceRow, err error) {
+	read := func(tx pgx.Tx) (err error) {
+		q := eventsdb.New(tx)
+		if _, err := q.ClearSearchPath(ctx); err != nil {
+			return err
+		}
+		if actual, err = q.SchemaObjects(ctx, tables); err != nil {
+			return err
+		}
+		sequence, err = q.IDSequence(ctx)
+		if errors.Is(err, pgx.ErrNoRows) {
+			return nil
+		}
+		return err
+	}
+	for range readTries {
+		err = pgx.BeginTxFunc(ctx, db, pgx.TxOptions{AccessMode: pgx.ReadOnly}, read)
+		if errtext.SQLState(err) != internalError {
+			break
+		}
+	}
+	if err != nil {
+		return nil, sequence, fmt.Errorf("look at the objects of the schema: %w", err)
+	}
+	return actual, sequence, nil
+}
