@@ -253,11 +253,12 @@ func (o *ownership) inspect(ctx context.Context, queries *eventsdb.Queries) erro
 // that their receiver never gets.
 func (o *ownership) compare(application string) {
 	elsewhere := pgnames.Destination(application)
-	if elsewhere == pgnames.Destination(pgnames.Application+pgnames.OwnerRole(o.destination)) {
+	own := pgnames.Destination(pgnames.Application + pgnames.OwnerRole(o.destination)) // without secrets
+	if elsewhere == own {
 		elsewhere = ""
 	}
 	if elsewhere != "" && elsewhere != o.elsewhere {
-		o.log.Warn().Str("owner_delivers_to", elsewhere).Str("this_worker_delivers_to", o.destination).
+		o.log.Warn().Str("owner_delivers_to", elsewhere).Str("this_worker_delivers_to", own).
 			Msg("owner_delivers_elsewhere: when it stops, this worker takes over and delivers to its own destination; `outbox tail` shows events and takes nothing away")
 	}
 	o.elsewhere = elsewhere

@@ -9,6 +9,8 @@ import (
 	"time"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/outbox/outbox/internal/redact"
 )
 
 const (
@@ -28,16 +30,20 @@ const (
 type answer struct {
 	status   int
 	header   http.Header
-	location string // where a redirect leads, without credentials and query; empty: nowhere
+	location string // where a redirect leads, without secrets; empty: nowhere
 	reason   string // the receiver's own words, on one line; empty for 2xx
 }
 
-// readAnswer reads the answer and closes it. cancel must end the request.
-func readAnswer(resp *http.Response, cancel context.CancelFunc) answer {
+// readAnswer reads the answer and closes it. cancel must end the request. secrets is called only
+// for a refusal, which may repeat them.
+func readAnswer(resp *http.Response, cancel context.CancelFunc, secrets func() redact.Secrets) answer {
 	defer resp.Body.Close()
 	a := answer{status: resp.StatusCode, header: resp.Header}
-	if u, err := resp.Location(); err == nil && a.status >= 300 && a.status <= 399 && a.status != http.StatusNotModified {
-		a.location = withoutSecrets(u)
+	if u, err := resp.Location(); err == nil && a.redirect() && a.status != http.StatusNotModified {
+		a.location = redact.URL(u)
+		if resp.Request != nil && u.Path == resp.Request.URL.Path+"/" {
+			a.location += " with a slash at the end"
+		}
 	}
 	if a.status == http.StatusSwitchingProtocols {
 		return a // its body is the connection itself and has no end
@@ -47,13 +53,15 @@ func readAnswer(resp *http.Response, cancel context.CancelFunc) answer {
 	body := io.LimitReader(resp.Body, maxAnswer)
 	if !a.accepted() {
 		text, _ := io.ReadAll(body)
-		a.reason = words(text)
+		a.reason = words(text, secrets())
 	}
 	_, _ = io.Copy(io.Discard, body)
 	return a
 }
 
 func (a answer) accepted() bool { return a.status >= 200 && a.status <= 299 }
+
+func (a answer) redirect() bool { return a.status >= 300 && a.status <= 399 }
 
 // temporary reports whether the status asks for another attempt, so that Retry-After counts. A
 // status outside 100–599 is a server error (RFC 9110, section 15).
@@ -74,7 +82,7 @@ func (a answer) forAll() bool {
 		http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
 		return true
 	default:
-		return a.status >= 300 && a.status <= 399
+		return a.redirect()
 	}
 }
 
@@ -85,7 +93,7 @@ func (a answer) text() string {
 	if first, rest, _ := strings.Cut(reason, " "); first == status { // "404 page not found"
 		reason = rest
 	}
-	if reason == "" || a.location != "" { // the words of a redirect are for a browser
+	if reason == "" || a.redirect() && a.header.Get("Location") != "" { // the words repeat the address
 		reason = http.StatusText(a.status)
 	}
 	return strings.TrimSpace(status + " " + reason)

@@ -1,6 +1,7 @@
 package sink
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -10,6 +11,7 @@ import (
 	"net"
 	"net/url"
 	"os"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,6 +21,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/redact"
 )
 
 // Scheme is a kind of sink that an address names, such as nats://. Each broker has one, in a module
@@ -89,16 +92,37 @@ type Address struct {
 	errs    []error
 }
 
-// parse reads an address of the scheme. It never quotes it, since it can contain a password.
+var (
+	hostAndPort = regexp.MustCompile(`^([\pL\pN._-]*|\[.+\])(:\d{0,5})?$`)
+	// optionInPath matches options that lack their "?".
+	optionInPath = regexp.MustCompile(`[&;].*=`)
+	// plainValue is the value of an option that has nothing else stuck to it.
+	plainValue = regexp.MustCompile(`^[\w.+-]{0,16}$`)
+)
+
+// parse reads an address of the scheme. It never quotes it, since it can contain a password. Logs
+// show hosts and path, so parse refuses an address whose password may have slipped into them.
 func (s Scheme) parse(text string) (*Address, error) {
+	if err := redact.CheckAddress(text); err != nil {
+		return nil, fmt.Errorf("%w; an address looks like %s", err, s.Example)
+	}
 	u, err := url.Parse(text)
 	if err != nil {
 		return nil, fmt.Errorf("the address is malformed: it must look like %s, with special characters in user and password percent-encoded", s.Example)
+	}
+	switch path := cmp.Or(u.RawPath, u.EscapedPath()); { // as it was typed
+	case strings.Contains(path+u.Fragment, "@"):
+		return nil, errors.New("the address has an @ after its host: write / in a password as %2F, and @ in a path as %40")
+	case optionInPath.MatchString(path):
+		return nil, errors.New("the path of the address has an option: options begin with ?")
 	}
 	a := &Address{Scheme: strings.ToLower(u.Scheme), User: u.User, Path: strings.TrimPrefix(u.Path, "/"), known: s.Options}
 	for host := range strings.SplitSeq(u.Host, ",") {
 		if host == "" {
 			return nil, fmt.Errorf("the address has no host: it must look like %s", s.Example)
+		}
+		if !hostAndPort.MatchString(host) {
+			return nil, fmt.Errorf("a server of the address is not host[:port]: it must look like %s", s.Example)
 		}
 		a.Hosts = append(a.Hosts, host)
 	}
@@ -111,7 +135,11 @@ func (s Scheme) parse(text string) (*Address, error) {
 	}
 	for name := range a.options {
 		if !slices.Contains(names, name) {
-			return nil, fmt.Errorf("%s:// has no option %q: there are %s", a.Scheme, name, strings.Join(names, ", "))
+			shown := notShown
+			if mistypedName.MatchString(name) && a.options.Get(name) != "" && !strings.Contains(u.RawQuery, "@") {
+				shown = strconv.Quote(name)
+			}
+			return nil, fmt.Errorf("%s:// has no option %s: there are %s", a.Scheme, shown, strings.Join(names, ", "))
 		}
 	}
 	return a, nil
@@ -163,7 +191,7 @@ func (a *Address) Credentials() (user, password string) {
 	if file := a.Text("password-file"); file != "" {
 		content, err := os.ReadFile(file)
 		if err != nil {
-			a.errs = append(a.errs, fmt.Errorf("password-file: %w", err))
+			a.errs = append(a.errs, fmt.Errorf("password-file: %w", redact.FileError(err)))
 		}
 		password = strings.TrimSpace(string(content))
 	}
@@ -174,22 +202,39 @@ func (a *Address) Credentials() (user, password string) {
 var PasswordFile = Option{"password-file", "", "a file with the password"}
 
 func (a *Address) refuse(name, want string) {
-	a.errs = append(a.errs, fmt.Errorf("option %s: %q is not %s", name, a.Text(name), want))
+	shown := notShown
+	if value := a.Text(name); plainValue.MatchString(value) {
+		shown = strconv.Quote(value)
+	}
+	a.errs = append(a.errs, fmt.Errorf("option %s: %s is not %s", name, shown, want))
 }
 
 // Err returns everything that was wrong with the options that have been read.
 func (a *Address) Err() error { return errors.Join(a.errs...) }
 
 // String returns the address without credentials and options.
-func (a *Address) String() string {
-	return a.Scheme + "://" + strings.Join(a.Hosts, ",") + "/" + a.Path
-}
+func (a *Address) String() string { return a.servers() + "/" + a.Path }
+
+// servers returns scheme and hosts. The path of a wrong address can be anything.
+func (a *Address) servers() string { return a.Scheme + "://" + strings.Join(a.Hosts, ",") }
 
 // TLSOptions are the options that [Address.TLS] reads.
 var TLSOptions = []Option{
 	{"ca-file", "", "a file with the certificates that may sign the server's; default: those of the system"},
 	{"cert-file", "", "a file with the client's certificate"},
 	{"key-file", "", "a file with the key of the client's certificate"},
+}
+
+// TLSFor returns [Address.TLS] if the address has the scheme secure, and else nil. With another
+// scheme, [Address.Err] refuses the [TLSOptions]: the password would travel in clear text.
+func (a *Address) TLSFor(secure string) *tls.Config {
+	if a.Scheme == secure {
+		return a.TLS()
+	}
+	if i := slices.IndexFunc(TLSOptions, func(o Option) bool { return a.options.Get(o.Name) != "" }); i >= 0 {
+		a.errs = append(a.errs, fmt.Errorf("option %s needs TLS: begin the address with %s://", TLSOptions[i].Name, secure))
+	}
+	return nil
 }
 
 // TLS returns the configuration of an encrypted connection.
@@ -207,7 +252,7 @@ func (a *Address) TLS() *tls.Config {
 	if cert, key := a.Text("cert-file"), a.Text("key-file"); cert != "" || key != "" {
 		pair, err := tls.LoadX509KeyPair(cert, key)
 		if err != nil {
-			a.errs = append(a.errs, fmt.Errorf("cert-file and key-file: %w", err))
+			a.errs = append(a.errs, fmt.Errorf("cert-file and key-file: %w", redact.FileError(err)))
 		}
 		cfg.Certificates = []tls.Certificate{pair}
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -14,7 +15,7 @@ import (
 // Sink is a subscriber that can say where it delivers.
 type Sink interface {
 	dispatch.Handler
-	// String describes the sink, without credentials.
+	// String describes the sink, without credentials. That of a [Webhook] has the path.
 	fmt.Stringer
 	// Subscriber is the name that the database keeps for deliveries. It must never change.
 	Subscriber() string
@@ -79,11 +80,11 @@ func Parse(spec string, opts Options) (Sink, error) {
 			err = address.Err()
 		}
 		if err != nil {
-			return nil, fmt.Errorf("%s: %w", address, err)
+			return nil, fmt.Errorf("%s: %w", address.servers(), err)
 		}
 		return opened, nil
 	}
-	return nil, fmt.Errorf("unknown sink %q: %s", withoutAddress(spec), opts.choices())
+	return nil, fmt.Errorf("unknown sink %s: %s", describeUnknown(spec), opts.choices())
 }
 
 // noNil returns a nil Sink for a nil pointer.
@@ -99,14 +100,21 @@ func isHTTP(spec string) bool {
 	return found && (strings.EqualFold(scheme, "http") || strings.EqualFold(scheme, "https"))
 }
 
-// withoutAddress keeps only the scheme of an address that was given by mistake, because it may
-// contain a password.
-func withoutAddress(spec string) string {
-	if scheme, _, found := strings.Cut(spec, "://"); found {
-		return scheme + "://…"
+// mistypedName is a text that may be quoted: it looks like the name of a sink, scheme or option.
+var mistypedName = regexp.MustCompile(`^([A-Za-z][a-z]{0,11}|[A-Z]{1,8})([-_.+][a-z]{1,10})?$`)
+
+// describeUnknown names an address that no scheme takes, without the parts that can be secret.
+func describeUnknown(spec string) string {
+	name, _, isAddress := strings.Cut(spec, "://")
+	switch {
+	case strings.IndexAny(spec, `"'`) == 0:
+		return "that begins with a quotation mark"
+	case !mistypedName.MatchString(name):
+		return notShown
+	case isAddress:
+		name += "://…"
 	}
-	if i := strings.IndexAny(spec, ":@"); i >= 0 {
-		return "…"
-	}
-	return spec
+	return `"` + name + `"`
 }
+
+const notShown = "(not shown)"

@@ -60,13 +60,13 @@ func ParseSource(address string, opts SourceOptions) (Source, error) {
 			a.Group = "outbox-" + opts.Database
 		}
 		if a.Group == "" {
-			return nil, fmt.Errorf("%s: the address needs a name for this service, such as ?group=billing", a)
+			return nil, fmt.Errorf("%s: the address needs a name for this service, such as ?group=billing", a.servers())
 		}
 		source, err := s.Receive(a)
 		if err != nil {
-			return nil, fmt.Errorf("%s: %w", a, err)
+			return nil, fmt.Errorf("%s: %w", a.servers(), err)
 		}
 		return source, nil
 	}
-	return nil, fmt.Errorf("unknown source %q: choose an address that begins with %s", withoutAddress(address), strings.Join(known, ", "))
+	return nil, fmt.Errorf("unknown source %s: choose an address that begins with %s", describeUnknown(address), strings.Join(known, ", "))
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/redact"
 	"github.com/outbox/outbox/internal/signature"
 )
 
@@ -96,7 +97,7 @@ func proxyRefusal(_ context.Context, proxy *url.URL, _ *http.Request, resp *http
 	case http.StatusProxyAuthRequired:
 		advice = checkProxy
 	}
-	return fmt.Errorf("%s from the proxy %s%s", answer{status: resp.StatusCode}.text(), withoutSecrets(proxy), advice)
+	return fmt.Errorf("%s from the proxy %s%s", answer{status: resp.StatusCode}.text(), redact.URL(proxy), advice)
 }
 
 // credentials names what the sink identifies itself with. own are the headers of [WebhookConfig].

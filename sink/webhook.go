@@ -10,12 +10,14 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
+	"strings"
 	"time"
 
 	"go.opentelemetry.io/otel/propagation"
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/redact"
 	"github.com/outbox/outbox/internal/signature"
 	"github.com/outbox/outbox/sink/cloudevent"
 )
@@ -29,7 +31,7 @@ const (
 // WebhookConfig says where and how [NewWebhook] delivers.
 type WebhookConfig struct {
 	// URL is the receiver's address, http or https. Required. A user and password in it are sent as
-	// HTTP basic authentication. Errors and logs show scheme, host and path only.
+	// HTTP basic authentication. Errors and logs show scheme and host only.
 	URL string
 
 	// Token returns a bearer token for one request, such as that of a file: see [TokenFile]. If it
@@ -86,8 +88,9 @@ type WebhookConfig struct {
 // With 408, 425, 429 and 5xx a receiver can ask for a delay by Retry-After, up to 24 hours. Such an
 // attempt does not count.
 type Webhook struct {
-	target      string // URL without credentials
-	name        string // URL for people: without credentials and query
+	target      string         // URL without credentials
+	name        string         // URL without credentials and query
+	secrets     redact.Secrets // of URL and headers
 	header      http.Header
 	auth        authorization
 	credentials string // for people: what the receiver knows the sink by
@@ -115,7 +118,8 @@ func NewWebhook(cfg WebhookConfig) (*Webhook, error) {
 	}
 
 	w := &Webhook{
-		name:        withoutSecrets(address),
+		name:        (&url.URL{Scheme: address.Scheme, Host: address.Host, Path: address.Path, RawPath: address.RawPath}).String(),
+		secrets:     redact.Of(address),
 		auth:        auth,
 		credentials: credentials(signer, auth, cfg.Header),
 		source:      cfg.Source,
@@ -125,6 +129,9 @@ func NewWebhook(cfg WebhookConfig) (*Webhook, error) {
 		timeout:     cmp.Or(cfg.Timeout, DefaultWebhookTimeout),
 		transport:   cfg.Transport,
 		header:      header,
+	}
+	for _, values := range header {
+		w.secrets = w.secrets.With(values...)
 	}
 	if header.Get("User-Agent") == "" {
 		header.Set("User-Agent", userAgent(cfg.Version))
@@ -168,20 +175,24 @@ func (w *Webhook) Handle(ctx context.Context, e *event.Event) error {
 	if err != nil {
 		return err
 	}
+	secrets := func() redact.Secrets {
+		return w.secrets.With(strings.TrimPrefix(req.Header.Get("Authorization"), "Bearer "))
+	}
 	// Not through an http.Client: it would follow redirects and put the address into its errors.
 	resp, err := w.transport.RoundTrip(req)
 	switch {
 	case err == nil:
-		return w.judge(readAnswer(resp, cancel), time.Now())
+		return w.judge(readAnswer(resp, cancel, secrets), time.Now())
 	case ctx.Err() != nil:
 		return fmt.Errorf("no answer: %w", ctx.Err())
 	case reqCtx.Err() != nil:
 		return dispatch.PerhapsUnavailable(fmt.Errorf("no answer within %s", w.timeout))
 	}
+	cause := secrets().HideError(unanswered(err))
 	if network, ok := errors.AsType[*net.OpError](err); ok && network.Op == "dial" { // it got nothing of the event
-		return dispatch.Unavailable(unanswered(err))
+		return dispatch.Unavailable(cause)
 	}
-	return dispatch.PerhapsUnavailable(unanswered(err))
+	return dispatch.PerhapsUnavailable(cause)
 }
 
 // attributes are the headers of the binary mode.
@@ -224,8 +235,12 @@ func (w *Webhook) CloseIdleConnections() {
 	}
 }
 
-// String returns the address without credentials and query.
+// String returns the address without credentials and query. Replicas compare it. The path can be a
+// secret, so use [Webhook.Redacted] for a log.
 func (w *Webhook) String() string { return w.name }
+
+// Redacted returns the scheme and host of the address, such as "https://example.com/...".
+func (w *Webhook) Redacted() string { return redact.Addresses(w.name) }
 
 // Subscriber returns "webhook".
 func (w *Webhook) Subscriber() string { return "webhook" }
@@ -255,11 +270,9 @@ func parseAddress(raw string) (*url.URL, error) {
 			return nil, errors.New("the URL's port must be between 1 and 65535")
 		}
 	}
+	if err := redact.CheckAddress(raw); err != nil {
+		return nil, err
+	}
 	u.Fragment, u.RawFragment = "", ""
 	return u, nil
-}
-
-// withoutSecrets returns scheme, host and path.
-func withoutSecrets(u *url.URL) string {
-	return (&url.URL{Scheme: u.Scheme, Host: u.Host, Path: u.Path, RawPath: u.RawPath}).String()
 }

@@ -408,10 +408,11 @@ func TestWebhookRedirect(t *testing.T) {
 		status         int
 		location, want string // %s stands for the receiver
 	}{
-		{"to another host is not followed, and the error says so", 308, "https://new.example.com/hooks?token=s3cret", "308 Permanent Redirect to https://new.example.com/hooks" + advice},
-		{"to another path is not followed, and the error says so", 302, "/v2/hooks", "302 Found to %s/v2/hooks" + advice},
+		{"to another host is not followed, and the error says so", 308, "https://new.example.com/hooks?token=s3cret", "308 Permanent Redirect to https://new.example.com/..." + advice},
+		{"to another path is not followed, and the error says so", 302, "/v2/hooks", "302 Found to %s/..." + advice},
+		{"to the same path with a slash says so", 301, "/", "301 Moved Permanently to %s/ with a slash at the end" + advice},
 		{"without a location leads nowhere", 308, "", "308 Moved"},
-		{"to something malformed leads nowhere", 308, "http://ann:s3 cret@[", "308 Moved"},
+		{"to something malformed leads nowhere", 308, "http://ann:s3 cret@[", "308 Permanent Redirect"},
 		{"is what 304 is not, with a location or not", 304, "/hooks", "304 Not Modified"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -705,7 +706,15 @@ func TestWebhookTransport(t *testing.T) {
 		})
 		w := newWebhook(t, WebhookConfig{URL: "http://ann:s3cret@example.com/hooks", Transport: transport})
 		err := w.Handle(t.Context(), newEvent(1))
-		if want := "cannot reach http://example.com/hooks"; err == nil || err.Error() != want {
+		for cause := err; cause != nil; cause = errors.Unwrap(cause) {
+			if strings.Contains(cause.Error(), "s3cret") {
+				t.Errorf("the transport got the password: %v", cause)
+			}
+		}
+		if got := w.Redacted(); got != "http://example.com/..." {
+			t.Errorf("a log would have %s", got)
+		}
+		if want := "cannot reach http://example.com/..."; err == nil || err.Error() != want {
 			t.Errorf("got %v, want %s", err, want)
 		}
 	})

@@ -6,14 +6,16 @@ import (
 	"html"
 	"regexp"
 	"strings"
+
+	"github.com/outbox/outbox/internal/redact"
 )
 
 // words returns what the body of an answer says to people, on one line: the message in JSON, the
-// title of a page, or the beginning of any other text.
-func words(body []byte) string {
+// title of a page, or the beginning of any other text. Secrets go before the text is cut.
+func words(body []byte, secrets redact.Secrets) string {
 	var value any
 	_ = json.Unmarshal(body, &value) // else it is no JSON, and value stays nil
-	return oneLine([]byte(cmp.Or(message(value), title(string(body)), string(body))))
+	return oneLine([]byte(secrets.Hide(cmp.Or(message(value), title(string(body)), string(body)))))
 }
 
 // message returns a text, those of a list, or that of the first member where frameworks and RFC

@@ -40,7 +40,7 @@ func TestWords(t *testing.T) {
 	} {
 		t.Run("of "+tt.name, func(t *testing.T) {
 			t.Parallel()
-			if got := words([]byte(tt.body)); got != tt.want {
+			if got := words([]byte(tt.body), nil); got != tt.want {
 				t.Errorf("got %q, want %q", got, tt.want)
 			}
 		})

@@ -256,6 +256,9 @@ func (a *app) flagErrors(cmd *cobra.Command, err error) error {
 	return cmp.Or(errors.Join(errs...), flagError(cmd, err))
 }
 
+// afterFlagName matches a value that is stuck to the name of its flag, as in "--sink URL" in quotes.
+var afterFlagName = regexp.MustCompile(`(?s)([^\pL\pN_-]).+`)
+
 // flagError replaces the text of pflag's errors: it quotes arguments, which can contain a password.
 func flagError(cmd *cobra.Command, err error) error {
 	see := ": see `" + cmd.CommandPath() + " --help`"
@@ -263,7 +266,7 @@ func flagError(cmd *cobra.Command, err error) error {
 		if e.GetSpecifiedShortnames() != "" {
 			return usageErrorf("unknown flag -%s (long flags begin with two dashes)%s", e.GetSpecifiedName(), see)
 		}
-		return usageErrorf("unknown flag --%s%s", e.GetSpecifiedName(), see)
+		return usageErrorf("unknown flag --%s%s", afterFlagName.ReplaceAllString(e.GetSpecifiedName(), "$1…"), see)
 	}
 	if e, ok := errors.AsType[*pflag.ValueRequiredError](err); ok {
 		return usageErrorf("--%s needs a value%s", e.GetFlag().Name, see)

@@ -14,6 +14,7 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/spf13/cobra"
 
+	"github.com/outbox/outbox/internal/redact"
 	"github.com/outbox/outbox/sink"
 	"github.com/outbox/outbox/sink/cloudevent"
 	"github.com/outbox/outbox/sink/kafka"
@@ -54,13 +55,17 @@ func (a *app) openSinks(cmd *cobra.Command, f *runFlags, addr *address) ([]named
 		errs = append(errs, usageErrorf("%s"+format, append([]any{a.spelled(flag)}, args...)...))
 	}
 	var sinks []namedSink
-	var webhook, shown, stdout bool
+	var webhook, shown, stdout, wrongAddress bool
 	taken := make(map[string]bool)
 	for _, spec := range f.sinks {
 		name, spec := splitSink(spec)
 		to, err := sink.Parse(spec, options)
 		if err != nil {
-			refuse("sink", ": %w", err)
+			// A word after a wrong address can be a part of its password, which had a space.
+			if isAddress := strings.Contains(spec, "://"); isAddress || !wrongAddress {
+				refuse("sink", ": %w", err)
+				wrongAddress = isAddress
+			}
 			continue
 		}
 		if name == "" {
@@ -135,7 +140,7 @@ func (a *app) sinkOptions(f *runFlags, addr *address) (sink.Options, error) {
 	for _, name := range f.secretFiles {
 		content, err := os.ReadFile(name)
 		if err != nil {
-			refuse("webhook-secret-file", ": %w", err)
+			refuse("webhook-secret-file", ": %w", redact.FileError(err))
 		} else if strings.TrimSpace(string(content)) == "" {
 			refuse("webhook-secret-file", ": %s holds no secret", name)
 		}
@@ -151,7 +156,7 @@ func (a *app) sinkOptions(f *runFlags, addr *address) (sink.Options, error) {
 func describeSinks(sinks []namedSink) string {
 	var texts []string
 	for _, s := range sinks {
-		text := s.String()
+		text := redact.Addresses(s.String())
 		if s.subscriber != s.Subscriber() {
 			text = s.subscriber + "=" + text
 		}

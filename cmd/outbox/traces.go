@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"os"
 	"regexp"
 	"strings"
 	"sync"
@@ -22,6 +23,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/internal/redact"
 	"github.com/outbox/outbox/internal/spans"
 	"github.com/outbox/outbox/tracing"
 )
@@ -64,6 +66,8 @@ func (a *app) tracesWanted() (exporting, error) {
 	if u, err := url.Parse(endpoint); endpoint != "" && (err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "") {
 		// The text does not show the address, which can contain a password.
 		errs = append(errs, usageErrorf("%s is not an address that begins with http:// or https://", endpointName))
+	} else if err := redact.CheckAddress(endpoint); err != nil {
+		errs = append(errs, usageErrorf("%s: %w", endpointName, err))
 	}
 	protocolName, protocol := otlp("PROTOCOL")
 	check(protocolName, protocol, "http/protobuf|http/json|grpc", "one of http/protobuf, http/json, grpc")
@@ -88,10 +92,12 @@ type traces struct {
 
 // openTraces does not connect yet. It calls report once when exporting begins to fail, and once
 // when it works again. Without a collector, only spans are lost.
-func openTraces(ctx context.Context, how exporting, report func(change string, err error)) (*traces, error) {
+func openTraces(ctx context.Context, how exporting, tell func(change string, err error)) (*traces, error) {
 	if how.protocol == "" {
 		return nil, nil
 	}
+	secrets := collectorSecrets()
+	report := func(change string, err error) { tell(change, secrets.HideError(err)) }
 	complaints := &complaints{}
 	otel.SetErrorHandler(complaints)
 	otel.SetLogger(logr.New(complaints))
@@ -100,15 +106,31 @@ func openTraces(ctx context.Context, how exporting, report func(change string, e
 		resource.WithAttributes(semconv.ServiceName("outbox"), semconv.ServiceVersion(buildVersion())),
 		resource.WithTelemetrySDK(), resource.WithHost(), resource.WithFromEnv())
 	if err := errors.Join(exporterErr, resourceErr); err != nil {
-		return nil, usageErrorf("OTEL_* variables: %w", err)
+		return nil, usageErrorf("OTEL_* variables: %w", secrets.HideError(err))
 	}
 	t := &traces{report: report, provider: sdktrace.NewTracerProvider(sdktrace.WithResource(attributes),
 		sdktrace.WithBatcher(&watchedExporter{SpanExporter: exporter, report: report}))}
 	if err := complaints.passOn(report); err != nil {
 		t.close()
-		return nil, usageErrorf("OTEL_* variables: %w", err)
+		return nil, usageErrorf("OTEL_* variables: %w", secrets.HideError(err))
 	}
 	return t, nil
+}
+
+// collectorSecrets returns the secrets in the variables that the SDK reads. Its errors quote the
+// address, and the collector's answer.
+func collectorSecrets() (secrets redact.Secrets) {
+	for _, prefix := range []string{"OTEL_EXPORTER_OTLP_", "OTEL_EXPORTER_OTLP_TRACES_"} {
+		if u, err := url.Parse(strings.TrimSpace(os.Getenv(prefix + "ENDPOINT"))); err == nil {
+			secrets = secrets.With(redact.Of(u)...)
+		}
+		for header := range strings.SplitSeq(os.Getenv(prefix+"HEADERS"), ",") {
+			_, value, _ := strings.Cut(header, "=")
+			value, _ = url.PathUnescape(value) // the SDK refuses a malformed one
+			secrets = secrets.With(strings.TrimSpace(value))
+		}
+	}
+	return secrets
 }
 
 func (how exporting) exporter(ctx context.Context) (*otlptrace.Exporter, error) {
@@ -208,6 +230,9 @@ func (c *complaints) Handle(err error) {
 
 // Error takes an error of the log, without its values: a header can be a secret.
 func (c *complaints) Error(err error, message string, _ ...any) {
+	if _, quotes := errors.AsType[*url.Error](err); quotes {
+		err = errors.New("the address is malformed")
+	}
 	c.Handle(fmt.Errorf("%s: %w", message, err))
 }
 

@@ -11,9 +11,9 @@ func TestDestination(t *testing.T) {
 	for destination, want := range map[string]string{
 		"":                                 "",
 		"stdout":                           "stdout",
-		"https://example.com/hooks/outbox": "https://example.com/hooks/outbox",
+		"https://example.com/hooks/outbox": "https://example.com/...~23139715",
 		"a (b), \u00e9\n":                  "a ?b?, ??",
-		long:                               "https://example.com/integration~ce52cb26",
+		long:                               "https://example.com/...~ce52cb26",
 	} {
 		application := Application + OwnerRole(destination)
 		if got := Destination(application + " billing-7f9c"); got != want || len(application) > 63 {
@@ -22,6 +22,11 @@ func TestDestination(t *testing.T) {
 	}
 	if Destination(Application+OwnerRole(long)) == Destination(Application+OwnerRole(long+"/2")) {
 		t.Error("two long destinations look the same")
+	}
+	for destination, earlier := range map[string]string{long: "https://example.com/integration~ce52cb26", "http://a/b, stdout": "http://a/b, stdout"} {
+		if got, want := Destination(OwnerApplication+" ("+earlier+")"), Destination(Application+OwnerRole(destination)); got != want {
+			t.Errorf("a worker of an earlier release delivers to %q, and one of this to %q", got, want)
+		}
 	}
 	for _, application := range []string{"", "psql", OwnerApplication, OwnerApplication + " billing"} {
 		if got := Destination(application); got != "" {

@@ -98,8 +98,8 @@ func connect(a *sink.Address, opts ...kgo.Opt) (*Sink, error) {
 	if s.create {
 		opts = append(opts, kgo.AllowAutoTopicCreation())
 	}
-	if a.Scheme == "kafkas" {
-		opts = append(opts, kgo.DialTLSConfig(a.TLS()))
+	if config := a.TLSFor("kafkas"); config != nil {
+		opts = append(opts, kgo.DialTLSConfig(config))
 	}
 	how := a.Choice("sasl", "plain", "scram-sha-256", "scram-sha-512")
 	if user, password := a.Credentials(); user != "" {

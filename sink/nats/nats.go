@@ -140,8 +140,8 @@ func connect(a *sink.Address, task string) (*Sink, error) {
 		client.ReconnectErrHandler(s.notConnected),
 		client.ErrorHandler(func(*client.Conn, *client.Subscription, error) {}), // else it prints them
 	}
-	if a.Scheme == "tls" {
-		opts = append(opts, client.Secure(a.TLS()))
+	if config := a.TLSFor("tls"); config != nil {
+		opts = append(opts, client.Secure(config))
 	}
 	if user, password := a.Credentials(); user != "" {
 		opts = append(opts, client.UserInfo(user, password))

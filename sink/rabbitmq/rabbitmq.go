@@ -82,9 +82,7 @@ func open(a *sink.Address, source string) (*Sink, error) {
 	s.config = amqp.Config{
 		SASL: []amqp.Authentication{&amqp.PlainAuth{Username: user, Password: password}}, Vhost: vhost, Heartbeat: heartbeat,
 		Dial: amqp.DefaultDial(dialWithin), Properties: amqp.Table{"connection_name": "outbox"},
-	}
-	if a.Scheme == "amqps" {
-		s.config.TLSClientConfig = a.TLS()
+		TLSClientConfig: a.TLSFor("amqps"),
 	}
 	for _, host := range a.Hosts {
 		s.servers = append(s.servers, (&url.URL{Scheme: a.Scheme, Host: host}).String())

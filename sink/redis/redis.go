@@ -66,9 +66,7 @@ func open(a *sink.Address, source string) (*Sink, error) {
 		DialTimeout: answerWithin, ReadTimeout: answerWithin, WriteTimeout: answerWithin,
 		MaxRetries: -1, // the client would send again what has been carried out
 		PoolSize:   8, DialerRetries: 1, DisableIdentity: true,
-	}
-	if a.Scheme == "rediss" {
-		opts.TLSConfig = a.TLS()
+		TLSConfig: a.TLSFor("rediss"),
 	}
 	s := &Sink{stream: stream, maxLen: int64(a.Number("maxlen")), form: message.NewForm("ce_", source, a.Choice("format", message.Formats...)), name: a.String()}
 	if err = errors.Join(err, numberErr, a.Err()); err != nil {
