@@ -20,6 +20,7 @@ import (
 
 	"github.com/outbox/outbox/console"
 	"github.com/outbox/outbox/internal/pgnames"
+	"github.com/outbox/outbox/internal/redact"
 )
 
 // consoleAddress is where the console is if nobody says otherwise.
@@ -127,7 +128,7 @@ func readPeople(file string) (people, error) {
 	}
 	f, err := os.Open(file)
 	if err != nil {
-		return nil, usageErrorf("--console-password-file: %w", err)
+		return nil, usageErrorf("--console-password-file: %w", redact.FileError(err))
 	}
 	defer f.Close()
 	list := make(people)
@@ -171,33 +172,20 @@ func (p people) allow(r *http.Request) bool {
 	return subtle.ConstantTimeCompare(given[:], want[:]) == 1 && known
 }
 
-// wrongPause is the time that each wrong password costs. They wait for one another, so nobody can
-// try many.
-const wrongPause = 200 * time.Millisecond
-
 // guard lets in who may see the console. Without passwords that is this machine alone. The name in
 // the address must then be this machine's too: else a page of another site could read the console
 // through a name of its own that leads here (DNS rebinding).
 func guard(h http.Handler, people people, loopback bool, log zerolog.Logger) http.Handler {
-	wrong := make(chan struct{}, 1)
+	logins := newLogins(people, log)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		tried := r.Header.Get("Authorization") != ""
 		switch {
-		case len(people) > 0 && !people.allow(r):
-			if tried {
-				select {
-				case wrong <- struct{}{}:
-					log.Warn().Str("address", r.RemoteAddr).Msg("console_refused: wrong name or password")
-					time.Sleep(wrongPause)
-					<-wrong
-				case <-r.Context().Done():
-				}
+		case len(people) > 0:
+			if logins.admit(w, r) {
+				h.ServeHTTP(w, r)
 			}
-			w.Header().Set("WWW-Authenticate", `Basic realm="outbox", charset="UTF-8"`)
-			http.Error(w, "this page needs a name and a password", http.StatusUnauthorized)
-		case len(people) == 0 && !loopback:
+		case !loopback:
 			http.Error(w, "the console needs --console-password-file, because others can reach this address", http.StatusForbidden)
-		case len(people) == 0 && !isLoopback(r.Host):
+		case !isLoopback(r.Host):
 			http.Error(w, "open the console at http://localhost or http://127.0.0.1, or give --console-password-file", http.StatusForbidden)
 		default:
 			h.ServeHTTP(w, r)
