@@ -10,6 +10,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/pgsession"
 )
 
 // clock estimates how far the database's clock is ahead of this machine's. The database reads its
@@ -36,9 +37,9 @@ const (
 
 // read asks the database for the time. It logs when the clocks begin to differ, and when they agree
 // again.
-func (c *clock) read(ctx context.Context, db eventsdb.DBTX, log zerolog.Logger) error {
+func (c *clock) read(ctx context.Context, pool eventsdb.DBTX, log zerolog.Logger) error {
 	began := time.Now()
-	now, err := eventsdb.New(db).ServerTime(ctx)
+	now, err := eventsdb.New(pgsession.Statements(pool)).ServerTime(ctx)
 	if err != nil {
 		return fmt.Errorf("ask for the database's time: %w", err)
 	}

@@ -1,23 +1,21 @@
 package outbox
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"strings"
 	"time"
 
-	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
-	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/audit"
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/pgnames"
 	"github.com/outbox/outbox/internal/pgsession"
+	"github.com/outbox/outbox/internal/preflight"
 	"github.com/outbox/outbox/internal/schema"
 )
 
@@ -25,12 +23,12 @@ import (
 // to do.
 var (
 	// ErrNotMigrated: the schema is missing, too old for this build, or too damaged.
-	ErrNotMigrated = errors.New("the outbox schema is not up to date")
+	ErrNotMigrated = preflight.ErrNotMigrated
 	// ErrNewerSchema: the schema is newer than this build. Only package migrations returns it; a
 	// worker goes on.
 	ErrNewerSchema = schema.ErrNewer
 	// ErrStandby: the server is in recovery.
-	ErrStandby = errors.New("the server is a standby (in recovery)")
+	ErrStandby = preflight.ErrStandby
 	// ErrPrivileges: the role lacks privileges.
 	ErrPrivileges = audit.ErrPrivileges
 )
@@ -42,8 +40,9 @@ type database struct {
 	main    *pgx.ConnConfig // the address of the pool
 	direct  *pgx.ConnConfig // the address for LISTEN and advisory locks
 	split   bool            // the two are different
-	facts   eventsdb.SchemaFactsRow
-	ids     eventsdb.IDSequenceRow // the sequence of events.outbox.id
+	// prepare is the pool's BeforeConnect, by which services give each connection a new password.
+	prepare func(context.Context, *pgx.ConnConfig) error
+	facts   preflight.Facts
 	timeout time.Duration
 }
 
@@ -62,7 +61,8 @@ func (w *Worker) connect(ctx context.Context) (db *database, err error) {
 			return db, err
 		}
 	}
-	db.main = db.pool.Config().ConnConfig.Copy()
+	pool := db.pool.Config()
+	db.main, db.prepare = pool.ConnConfig, pool.BeforeConnect
 	db.direct = db.main
 	if w.cfg.ListenURL != "" {
 		if db.direct, err = parseAddress(w.cfg.ListenURL); err != nil {
@@ -73,9 +73,11 @@ func (w *Worker) connect(ctx context.Context) (db *database, err error) {
 
 	checking, cancel := context.WithTimeout(ctx, w.cfg.ConnectTimeout)
 	defer cancel()
-	if err := w.check(checking, db); err != nil {
-		return db, explainPrivileges(err)
+	needs := preflight.Needs{Audit: w.cfg.Audit, Archive: w.cfg.ArchiveAt != ""}
+	if db.facts, err = preflight.Check(checking, db.pool, needs, w.cfg.Log); err != nil {
+		return db, err
 	}
+	w.noteSchema(db.facts.Version)
 	conn, err := db.connectListener(checking)
 	if err != nil {
 		return db, fmt.Errorf("connect to the direct address: %w", err)
@@ -86,13 +88,13 @@ func (w *Worker) connect(ctx context.Context) (db *database, err error) {
 // ErrOtherDatabase: the direct address leads to another database than the main one.
 var ErrOtherDatabase = pgsession.ErrOtherDatabase
 
-// ErrPooled: a pooler is behind the address of the long-lived sessions.
+// ErrPooled: a transaction pooler is behind the address of the long-lived sessions.
 var ErrPooled = pgsession.ErrPooled
 
 // openPool opens the pool of a worker that was given a URL. Writing outcomes takes one connection
 // at a time, and the probe another.
 func openPool(ctx context.Context, cfg Config) (*pgxpool.Pool, error) {
-	config, err := pgxpool.ParseConfig(cfg.DatabaseURL)
+	config, err := pgsession.ParseAddress(cfg.DatabaseURL)
 	if err != nil {
 		return nil, fmt.Errorf("DatabaseURL: %w", err)
 	}
@@ -115,7 +117,7 @@ func openPool(ctx context.Context, cfg Config) (*pgxpool.Pool, error) {
 // parseAddress reads an address for a single connection. It accepts settings of a pool, such as
 // pool_max_conns, and keeps them from the server.
 func parseAddress(address string) (*pgx.ConnConfig, error) {
-	config, err := pgxpool.ParseConfig(address)
+	config, err := pgsession.ParseAddress(address)
 	if err != nil {
 		return nil, err
 	}
@@ -128,150 +130,55 @@ func (db *database) close() {
 	}
 }
 
-// check returns an error that says what to do if a worker cannot work on the database.
-func (w *Worker) check(ctx context.Context, db *database) error {
-	queries := eventsdb.New(db.pool)
-	there, err := queries.SchemaThere(ctx)
-	switch {
-	case err != nil:
-		return fmt.Errorf("reach the database: %w", err)
-	case there.InRecovery:
-		return fmt.Errorf("%w: connect to the primary (with several hosts, add target_session_attrs=read-write)", ErrStandby)
-	case !there.Versioned && there.TableThere:
-		return fmt.Errorf("%w: database %q has a table events.outbox that is not migrated; run `outbox migrate up` to adopt it", ErrNotMigrated, there.Database)
-	case !there.Versioned:
-		return fmt.Errorf("%w: database %q has no outbox; run `outbox migrate up`", ErrNotMigrated, there.Database)
-	}
-	version, err := queries.SchemaVersion(ctx)
-	if err != nil {
-		return fmt.Errorf("read the schema's version: %w", err)
-	}
-	if err := w.judgeSchema(version); err != nil {
-		return err
-	}
-	if version == schema.Latest {
-		if err := db.checkObjects(ctx, w.cfg.Log); err != nil {
-			return err
-		}
-	}
-	if db.facts, err = queries.SchemaFacts(ctx); err != nil {
-		return fmt.Errorf("read events.outbox_meta: %w", err)
-	}
-	if db.facts.Namespace == uuid.Nil {
-		return fmt.Errorf("%w: it has lost the namespace of the public ids; `outbox migrate up` says what to do", ErrNotMigrated)
-	}
-	if db.ids, err = queries.IDSequence(ctx); errors.Is(err, pgx.ErrNoRows) {
-		db.ids, err = eventsdb.IDSequenceRow{Name: schema.IDSequence}, nil // as a repair names it
-	}
-	if err != nil {
-		return fmt.Errorf("look for the id sequence: %w", err)
-	}
-	missing, err := queries.MissingPrivileges(ctx, eventsdb.MissingPrivilegesParams{Sequence: db.ids.Name, Archives: w.cfg.ArchiveAt != ""})
-	if err != nil {
-		return fmt.Errorf("check privileges: %w", err)
-	}
-	if len(missing) > 0 {
-		return fmt.Errorf("%w: as the owner of the schema, run GRANT %s TO %[3]q (docs/roles.md has the least of them)", ErrPrivileges, strings.Join(missing, fmt.Sprintf(" TO %q; GRANT ", db.main.User)), db.main.User)
-	}
-	if w.cfg.Audit {
-		if err := audit.Check(ctx, db.pool, true, w.cfg.ArchiveAt != ""); err != nil {
-			return err
-		}
-	}
-	return db.warn(ctx, queries, w.cfg.Log)
-}
-
-// checkObjects returns an error if the schema is too damaged for a worker, and logs any other
-// damage.
-func (db *database) checkObjects(ctx context.Context, log zerolog.Logger) error {
-	differences, err := schema.Differences(ctx, db.pool)
-	if err != nil {
-		return err
-	}
-	var stops, others []string
-	for _, d := range differences {
-		if d.StopsWorkers() {
-			stops = append(stops, d.String())
-		} else {
-			others = append(others, d.String())
-		}
-	}
-	if len(stops) > 0 {
-		return fmt.Errorf("%w: %s; run `outbox migrate up`, which repairs it or says how", ErrNotMigrated, strings.Join(stops, ", "))
-	}
-	if len(others) > 0 {
-		log.Warn().Strs("differences", others).Msg("schema_damaged: run `outbox migrate up`, which repairs it or says how")
-	}
-	return nil
-}
-
 // backlog counts the events that are not published.
 func (db *database) backlog(ctx context.Context) (b admin.Backlog, err error) {
-	snapshot := pgx.TxOptions{IsoLevel: pgx.RepeatableRead, AccessMode: pgx.ReadOnly}
-	err = pgx.BeginTxFunc(ctx, db.pool, snapshot, func(tx pgx.Tx) (err error) {
+	err = pgsession.Within(ctx, db.pool, pgsession.Snapshot, func(tx pgx.Tx) (err error) {
 		b, err = admin.CountBacklog(ctx, tx)
 		return err
 	})
 	return b, err
 }
 
-// warn logs settings that weaken a guarantee.
-func (db *database) warn(ctx context.Context, queries *eventsdb.Queries, log zerolog.Logger) error {
-	if db.ids.Cache > 1 {
-		log.Warn().Int64("cache", db.ids.Cache).
-			Msg("sequence_cache: ids are drawn ahead of their transaction, so order within an aggregate is not guaranteed; ALTER SEQUENCE … CACHE 1")
-	}
-	mode, err := queries.NotifyMode(ctx)
-	if err != nil {
-		return fmt.Errorf("look at the trigger: %w", err)
-	}
-	switch {
-	case mode == "off", mode == schema.Missing:
-		log.Warn().Msg("notify_off: events are found by polling")
-	case db.facts.MaxPreparedTransactions > 0:
-		log.Warn().Int32("max_prepared_transactions", db.facts.MaxPreparedTransactions).
-			Msg("two_phase_commit: PREPARE TRANSACTION refuses NOTIFY; if publishers use it, run `outbox migrate notify off`")
-	}
-	return nil
-}
-
-// explainPrivileges adds where to read about privileges to an error of insufficient privilege.
-func explainPrivileges(err error) error {
-	var pg *pgconn.PgError
-	if errors.As(err, &pg) && pg.Code == "42501" {
-		return fmt.Errorf("%w: see docs/roles.md: %w", ErrPrivileges, err)
-	}
-	return err
-}
-
 // connectListener opens the session that listens.
 func (db *database) connectListener(ctx context.Context) (*pgx.Conn, error) {
-	return pgx.ConnectConfig(ctx, dedicated(db.direct, "listener"))
+	return db.dial(ctx, db.direct, "listener", db.timeout)
 }
 
-// dedicated is the configuration of a session that stays open. It prepares its statements even if
-// the pool must not, because no pooler is in between.
-func dedicated(base *pgx.ConnConfig, role string) *pgx.ConnConfig {
-	config := pgsession.Config(base, role)
+// dial opens a session that stays open. A host has so long to let it in. The session prepares its
+// statements even if the pool must not, because it is not shared.
+func (db *database) dial(ctx context.Context, address *pgx.ConnConfig, role string, patience time.Duration) (*pgx.Conn, error) {
+	config := address.Copy()
+	if address == db.main && db.prepare != nil {
+		if err := db.prepare(ctx, config); err != nil {
+			return nil, fmt.Errorf("the pool's BeforeConnect: %w", err)
+		}
+	}
+	config.ConnectTimeout = min(cmp.Or(config.ConnectTimeout, patience), patience)
 	config.DefaultQueryExecMode = pgx.QueryExecModeCacheStatement
-	return config
+	config.StatementCacheCapacity = max(config.StatementCacheCapacity, preparedStatements)
+	return pgx.ConnectConfig(ctx, pgsession.Config(config, role))
 }
 
-// connectAs returns a function that opens a session on the server itself, for the owner or the
-// gate. If the direct address does not answer, it tries the main one, unless a pooler is behind
-// that.
+// preparedStatements is more than a session has. Addresses of poolers often switch the cache off.
+const preparedStatements = 128
+
+// connectAs returns a function that opens a session for the owner or the gate. If the direct
+// address is slow to answer, it tries the main one, unless a transaction pooler is behind that.
 func (db *database) connectAs(role string) func(context.Context) (*pgx.Conn, error) {
 	return func(ctx context.Context) (*pgx.Conn, error) {
 		if !db.split {
 			return db.open(ctx, db.main, role, db.timeout)
 		}
-		conn, err := db.open(ctx, db.direct, role, min(db.timeout, directPatience))
-		if err == nil || ctx.Err() != nil {
-			return conn, err
+		conn, direct := db.open(ctx, db.direct, role, directPatience)
+		if direct == nil || ctx.Err() != nil {
+			return conn, direct
 		}
-		conn, err2 := db.open(ctx, db.main, role, db.timeout)
-		if err2 != nil {
-			return nil, errors.Join(err, err2)
+		conn, main := db.open(ctx, db.main, role, db.timeout)
+		if errors.Is(main, ErrPooled) && errors.Is(direct, context.DeadlineExceeded) { // it may just be far away
+			conn, direct = db.open(ctx, db.direct, role, db.timeout)
+		}
+		if conn == nil {
+			return nil, errors.Join(direct, main)
 		}
 		return conn, nil
 	}
@@ -280,10 +187,10 @@ func (db *database) connectAs(role string) func(context.Context) (*pgx.Conn, err
 // directPatience is how long the direct address may take if the main one can replace it.
 const directPatience = time.Second
 
-func (db *database) open(ctx context.Context, config *pgx.ConnConfig, role string, timeout time.Duration) (*pgx.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+func (db *database) open(ctx context.Context, address *pgx.ConnConfig, role string, patience time.Duration) (*pgx.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, db.timeout)
 	defer cancel()
-	conn, err := pgx.ConnectConfig(ctx, dedicated(config, role))
+	conn, err := db.dial(ctx, address, role, patience)
 	if err != nil {
 		return nil, err
 	}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -24,6 +23,12 @@ func TestPooler(t *testing.T) {
 			testPooler(t, through)
 		})
 	}
+}
+
+func pooled(t *testing.T, db *pgtest.DB) string { return db.Pooled(t) }
+
+func pgbouncer(t *testing.T, db *pgtest.DB) string {
+	return db.PgBouncer(t, "pool_mode = transaction").URL
 }
 
 // testPooler tests what a worker does about a pooler that leads to a database.
@@ -135,38 +140,15 @@ func TestDirectAddressOfAnotherDatabase(t *testing.T) {
 	}
 }
 
-// endSession ends a session as soon as it has answered its first question.
-type endSession struct {
-	t    *testing.T
-	db   *pgtest.DB
-	once sync.Once
-}
-
-func (e *endSession) TraceQueryStart(ctx context.Context, _ *pgx.Conn, _ pgx.TraceQueryStartData) context.Context {
-	return ctx
-}
-
-func (e *endSession) TraceQueryEnd(ctx context.Context, conn *pgx.Conn, _ pgx.TraceQueryEndData) {
-	e.once.Do(func() {
-		var ended bool // once it is gone: 10 s are enough
-		err := e.db.Pool.QueryRow(ctx, "SELECT pg_terminate_backend($1, 10000)", int32(conn.PgConn().PID())).Scan(&ended)
-		if err != nil || !ended {
-			e.t.Errorf("end the session: %t, %v", ended, err)
-		}
-	})
-}
-
 func TestDirectSessionThatIsEnded(t *testing.T) {
 	t.Parallel()
 	pg := pgtest.Database(t)
-	config := dedicated(pg.Pool.Config().ConnConfig, "listener")
-	config.Tracer = &endSession{t: t, db: pg}
-	conn, err := pgx.ConnectConfig(t.Context(), config)
+	conn, err := pgx.ConnectConfig(t.Context(), pgsession.Config(pg.Pool.Config().ConnConfig, "listener"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	db := &database{pool: pg.Pool}
-	if err := pgsession.CheckDirect(t.Context(), db.pool, conn); err == nil || errors.Is(err, ErrOtherDatabase) || !conn.IsClosed() {
+	pg.Exec(t, "SELECT pg_terminate_backend($1, 10000)", int32(conn.PgConn().PID())) // returns once it is gone
+	if err := pgsession.CheckDirect(t.Context(), pg.Pool, conn); err == nil || errors.Is(err, ErrOtherDatabase) || !conn.IsClosed() {
 		t.Errorf("error %v, want that of a lost connection", err)
 	}
 }

@@ -7,8 +7,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/rs/zerolog"
+
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/pgsession"
+	"github.com/outbox/outbox/internal/preflight"
 	"github.com/outbox/outbox/internal/schema"
 	"github.com/outbox/outbox/listener"
 	"github.com/outbox/outbox/poller"
@@ -98,8 +102,7 @@ func (w *Worker) Health() Health {
 // Faults that leave the worker working are no error: [Worker.Health] shows them as degraded. So a
 // worker stays ready after a newer build has migrated the database.
 //
-// Check asks the database one question on a connection of the worker's pool, so give ctx a
-// deadline.
+// Check asks the database on a connection of the worker's pool, so give ctx a deadline.
 func (w *Worker) Check(ctx context.Context) error {
 	db, p := w.database.Load(), w.poller.Load()
 	if db == nil || p == nil {
@@ -110,24 +113,25 @@ func (w *Worker) Check(ctx context.Context) error {
 	default:
 		return errors.New("the worker does not know yet whether it is the owner or a standby")
 	}
-	version, err := eventsdb.New(db.pool).SchemaVersion(ctx)
+	queries := eventsdb.New(pgsession.Statements(db.pool))
+	version, err := queries.SchemaVersion(ctx)
 	if err != nil {
 		return fmt.Errorf("reach the database: %w", err)
 	}
-	return w.judgeSchema(version)
+	w.noteSchema(version)
+	if err := preflight.CheckVersion(version); err != nil {
+		return err
+	}
+	return preflight.CheckObstacles(ctx, queries, zerolog.Nop())
 }
 
-// judgeSchema returns an error if the schema is too old for this build. A newer one is no error,
-// because migrations only add: it shows in [Worker.Health], and the log says so once.
-func (w *Worker) judgeSchema(version int32) error {
+// noteSchema takes in the schema's version. A newer one is no error, because migrations only add:
+// it shows in [Worker.Health], and the log says so once.
+func (w *Worker) noteSchema(version int32) {
 	before := w.schemaVersion.Swap(version)
-	if version < schema.Latest {
-		return fmt.Errorf("%w: it has version %d, this build needs %d; run `outbox migrate up`", ErrNotMigrated, version, schema.Latest)
-	}
 	if newer := schema.RefuseNewer(int(version)); newer != nil && before <= schema.Latest {
 		w.cfg.Log.Warn().Err(newer).Msg("newer_schema")
 	}
-	return nil
 }
 
 func health(p poller.Stats, l listener.State, stalled []dispatch.Stalled, newerSchema error) Health {

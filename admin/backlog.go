@@ -60,7 +60,7 @@ func CountBacklog(ctx context.Context, tx pgx.Tx) (b Backlog, err error) {
 // that never failed among the first so many.
 func countBacklog(ctx context.Context, tx pgx.Tx, most, first int64) (b Backlog, err error) {
 	bound := most + 1
-	q := eventsdb.New(tx)
+	q := queries(tx)
 	if _, err := q.TuneTransaction(ctx); err != nil {
 		return b, err
 	}

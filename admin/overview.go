@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/pgsession"
 	"github.com/outbox/outbox/internal/schema"
 )
 
@@ -87,13 +88,7 @@ func Look(ctx context.Context, db DB) (o *Overview, err error) {
 // snapshot runs do in a transaction that sees one state of the database. A transaction of the
 // caller's stays as it is.
 func snapshot(ctx context.Context, db DB, do func(pgx.Tx) error) error {
-	options := pgx.TxOptions{IsoLevel: pgx.RepeatableRead, AccessMode: pgx.ReadOnly}
-	if b, ok := db.(interface {
-		BeginTx(ctx context.Context, options pgx.TxOptions) (pgx.Tx, error)
-	}); ok {
-		return pgx.BeginTxFunc(ctx, b, options, do)
-	}
-	return pgx.BeginFunc(ctx, db, do)
+	return pgsession.Within(ctx, db, pgsession.Snapshot, do)
 }
 
 // facts are what the overview is made of.
@@ -105,7 +100,8 @@ type facts struct {
 	events  map[int64]Event // the first of each kind of failure
 	backlog Backlog
 	types   []eventsdb.OutboxType
-	empty   bool // there is no event at all
+	hidden  []eventsdb.RowSecurityRow // tables of which this role may not see all rows
+	empty   bool                      // there is no event at all
 }
 
 func look(ctx context.Context, tx pgx.Tx, q *eventsdb.Queries) (*Overview, error) {
@@ -170,6 +166,9 @@ func (f *facts) read(ctx context.Context, q *eventsdb.Queries, r *Rates) (err er
 		return fmt.Errorf("look for an event: %w", err)
 	}
 	f.empty = len(newest) == 0
+	if f.hidden, err = q.RowSecurity(ctx, []string{"r"}); err != nil {
+		return fmt.Errorf("look at row-level security: %w", err)
+	}
 	if f.types, err = q.EventTypes(ctx); err != nil {
 		return fmt.Errorf("read the event types: %w", err)
 	}

@@ -61,6 +61,8 @@ func (o *Overview) judge(f *facts) {
 		o.Summary = "It does not see the workers. Ask the primary."
 	case len(o.Workers.Owners) == 0:
 		o.nobodyDelivers(waiting)
+	case len(f.hidden) > 0:
+		o.Verdict, o.Headline = Warn, "Events may be hidden"
 	case len(o.Problems) > 0:
 		o.Verdict, o.Headline = Warn, "Delivering, with "+words.Events(int64(len(o.Problems)), "problem")
 		o.Summary = "Nothing is lost." + o.givenUp(f)
@@ -69,6 +71,10 @@ func (o *Overview) judge(f *facts) {
 		o.Summary = "A worker is connected, and nothing has been published yet."
 	default:
 		o.Verdict, o.Headline, o.Summary = Well, "Healthy", "Every event is delivered as it is committed."
+	}
+	if len(f.hidden) > 0 {
+		o.Summary = strings.TrimSpace(fmt.Sprintf("%s Row-level security can keep rows of events.%s from role %s: `outbox doctor` says what to do.",
+			o.Summary, f.hidden[0].Name, f.hidden[0].Role))
 	}
 }
 

@@ -10,8 +10,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/outbox/outbox/db"
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/pgsession"
 )
 
 // lockPatience is how long to wait for an event that somebody else has locked.
@@ -25,7 +25,7 @@ const closing = 5 * time.Second
 
 // within runs do in a transaction.
 func within(ctx context.Context, db DB, do func(tx pgx.Tx, q *eventsdb.Queries) error) error {
-	tx, err := db.Begin(ctx)
+	tx, err := pgsession.Begin(ctx, db, pgsession.Writing)
 	if err != nil {
 		return err
 	}
@@ -60,4 +60,4 @@ func wrap(err *error, what string) {
 }
 
 // queries plans each statement for its own parameters, as db/queries/events/operate.sql needs.
-func queries(conn eventsdb.DBTX) *eventsdb.Queries { return eventsdb.New(db.FreshPlans(conn)) }
+func queries(conn eventsdb.DBTX) *eventsdb.Queries { return eventsdb.New(pgsession.Statements(conn)) }

@@ -19,16 +19,16 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/admin"
-	"github.com/outbox/outbox/db"
 	"github.com/outbox/outbox/db/auditdb"
 	"github.com/outbox/outbox/internal/pgnames"
+	"github.com/outbox/outbox/internal/pgsession"
 )
 
 // DB is a *pgxpool.Pool, a *pgx.Conn or a pgx.Tx.
 type DB = admin.DB
 
-// queries plans each statement for its own parameters: see [db.FreshPlans].
-func queries(q auditdb.DBTX) *auditdb.Queries { return auditdb.New(db.FreshPlans(q)) }
+// queries plans each statement for its own parameters: see [pgsession.Statements].
+func queries(q auditdb.DBTX) *auditdb.Queries { return auditdb.New(pgsession.Statements(q)) }
 
 // Record copies those of the events that are published and have no copy yet. outbox.Config.Audit
 // calls it.
@@ -70,8 +70,8 @@ var (
 // Create makes the table audit.events, and schema audit if that is missing. It reports whether it
 // made the table, and leaves a table of another program alone: [ErrForeignTable].
 func Create(ctx context.Context, db DB) (made bool, err error) {
-	err = pgx.BeginFunc(ctx, db, func(tx pgx.Tx) error {
-		q := auditdb.New(tx)
+	err = pgsession.Within(ctx, db, pgsession.Writing, func(tx pgx.Tx) error {
+		q := queries(tx)
 		if err := q.LockCreation(ctx, pgnames.AuditLock); err != nil {
 			return err
 		}
@@ -104,7 +104,7 @@ var errForeign = fmt.Errorf("%w: for an audit table of your own, give outbox.Con
 // Check returns an error that says what to do if the current role cannot write copies to
 // audit.events, or read them.
 func Check(ctx context.Context, db DB, write, read bool) error {
-	facts, err := auditdb.New(db).Facts(ctx)
+	facts, err := queries(db).Facts(ctx)
 	grant := func(what string) error {
 		return fmt.Errorf("%w: as the owner of schema audit, run GRANT %s (docs/roles.md)", ErrPrivileges, what)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/internal/pause"
+	"github.com/outbox/outbox/internal/pgsession"
 )
 
 // Defaults of [BackfillOptions].
@@ -51,7 +52,7 @@ func Backfill(ctx context.Context, db DB, o BackfillOptions) (copied int64, err 
 
 // step copies the events without a copy among the next rows after an id.
 func step(ctx context.Context, db DB, after int64, o BackfillOptions) (copied, last int64, more bool, err error) {
-	err = pgx.BeginFunc(ctx, db, func(tx pgx.Tx) error {
+	err = pgsession.Within(ctx, db, pgsession.Writing, func(tx pgx.Tx) error {
 		q := queries(tx)
 		page, err := q.NextPublished(ctx, after, int64(o.BatchSize))
 		if err != nil {

@@ -20,16 +20,33 @@ type freshPlans struct{ q eventsdb.DBTX }
 
 // mode sends a statement without a name, so that nothing is kept of it on the server but for this
 // execution.
-const mode = pgx.QueryExecModeCacheDescribe
+func (f freshPlans) mode() pgx.QueryExecMode {
+	conn, _ := f.q.(*pgx.Conn)
+	if holder, ok := f.q.(interface{ Conn() *pgx.Conn }); ok { // a transaction
+		conn = holder.Conn()
+	}
+	if conn == nil {
+		return pgx.QueryExecModeCacheDescribe
+	}
+	const key = "outbox/mode" // Config makes a deep copy
+	mode, known := conn.PgConn().CustomData()[key].(pgx.QueryExecMode)
+	if !known {
+		if mode = pgx.QueryExecModeCacheDescribe; conn.Config().DescriptionCacheCapacity <= 0 {
+			mode = pgx.QueryExecModeDescribeExec
+		}
+		conn.PgConn().CustomData()[key] = mode
+	}
+	return mode
+}
 
 func (f freshPlans) Exec(ctx context.Context, sql string, args ...any) (pgconn.CommandTag, error) {
-	return f.q.Exec(ctx, sql, append([]any{mode}, args...)...)
+	return f.q.Exec(ctx, sql, append([]any{f.mode()}, args...)...)
 }
 
 func (f freshPlans) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error) {
-	return f.q.Query(ctx, sql, append([]any{mode}, args...)...)
+	return f.q.Query(ctx, sql, append([]any{f.mode()}, args...)...)
 }
 
 func (f freshPlans) QueryRow(ctx context.Context, sql string, args ...any) pgx.Row {
-	return f.q.QueryRow(ctx, sql, append([]any{mode}, args...)...)
+	return f.q.QueryRow(ctx, sql, append([]any{f.mode()}, args...)...)
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/pgnames"
+	"github.com/outbox/outbox/internal/pgsession"
 )
 
 // GateState says whether publishers announce their events: see migrations/00009_gate.sql.
@@ -137,7 +138,7 @@ func (g *gate) lost(ctx context.Context, err error) {
 func (g *gate) keep(ctx context.Context, conn *pgx.Conn) error {
 	stop := context.AfterFunc(ctx, func() { _ = conn.PgConn().Conn().SetDeadline(epoch) })
 	defer stop()
-	queries := eventsdb.New(conn)
+	queries := eventsdb.New(pgsession.Pinned(conn))
 	for ctx.Err() == nil {
 		var err error
 		switch open, closed, doubted := g.next(); {

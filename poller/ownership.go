@@ -15,6 +15,7 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/pgnames"
+	"github.com/outbox/outbox/internal/pgsession"
 )
 
 // ownership decides which of several workers fetches: the one whose dedicated session holds an
@@ -113,7 +114,7 @@ func (o *ownership) acquire(ctx context.Context) *owned {
 
 // stand tries the lock until it is granted, or the connection fails.
 func (o *ownership) stand(ctx context.Context, conn *pgx.Conn) (pid int32, err error) {
-	queries := eventsdb.New(conn)
+	queries := eventsdb.New(pgsession.Pinned(conn))
 	var inspect time.Time // at once: who holds the lock may be no worker at all
 	for {
 		result, err := o.try(ctx, queries)
@@ -135,7 +136,7 @@ func (o *ownership) stand(ctx context.Context, conn *pgx.Conn) (pid int32, err e
 		o.refused()
 		if now := time.Now(); now.After(inspect) {
 			inspect = now.Add(inspectInterval)
-			if err := o.inspect(ctx, queries); err != nil {
+			if err := o.inspect(ctx, conn); err != nil {
 				return 0, err
 			}
 		}
@@ -208,10 +209,10 @@ func (o *ownership) tryShare(ctx context.Context, queries *eventsdb.Queries) (re
 
 // inspect looks at the sessions that hold the lock, and logs what is wrong with each, once. One
 // that has been idle for long belongs to a process that is stopped, and is ended.
-func (o *ownership) inspect(ctx context.Context, queries *eventsdb.Queries) error {
+func (o *ownership) inspect(ctx context.Context, conn *pgx.Conn) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*lease)
 	defer cancel()
-	holders, err := queries.OwnerSessions(ctx, eventsdb.OwnerSessionsParams{
+	holders, err := asLogin(ctx, conn, (*eventsdb.Queries).OwnerSessions, eventsdb.OwnerSessionsParams{
 		ApplicationPrefix: pgnames.OwnerApplication, LockKey: int64(pgnames.OwnerLock), PartitionKey: int64(pgnames.PartitionLock), KeeperKey: int64(pgnames.KeeperLock),
 	})
 	if err != nil {
@@ -237,7 +238,7 @@ func (o *ownership) inspect(ctx context.Context, queries *eventsdb.Queries) erro
 		}
 		var ending error
 		if found.name == stalledOurs {
-			_, ending = queries.TerminateSession(ctx, holder.Pid)
+			_, ending = asLogin(ctx, conn, (*eventsdb.Queries).TerminateSession, holder.Pid)
 		}
 		if faults = append(faults, found); !slices.Contains(o.faults, found) {
 			o.log.Warn().Int32("pid", holder.Pid).Str("user", holder.UserName).Str("application", holder.Application).
@@ -246,6 +247,15 @@ func (o *ownership) inspect(ctx context.Context, queries *eventsdb.Queries) erro
 	}
 	o.faults = faults
 	return nil
+}
+
+// asLogin runs a query about the sessions of workers: see [pgsession.AsLogin].
+func asLogin[P, R any](ctx context.Context, on pgsession.Beginner, query func(*eventsdb.Queries, context.Context, P) (R, error), params P) (result R, err error) {
+	err = pgsession.Within(ctx, on, pgsession.AsLogin, func(tx pgx.Tx) (err error) {
+		result, err = query(eventsdb.New(pgsession.Statements(tx)), ctx, params)
+		return err
+	})
+	return result, err
 }
 
 // compare warns if the owner delivers to another destination, once. A second program that only
@@ -269,7 +279,7 @@ func (o *ownership) release(ctx context.Context, conn *pgx.Conn) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
 	defer cancel()
 	defer closeSession(ctx, conn) // which releases the lock too
-	queries := eventsdb.New(conn)
+	queries := eventsdb.New(pgsession.Pinned(conn))
 	if err := queries.ReleaseAll(ctx); err != nil {
 		return
 	}

@@ -232,7 +232,7 @@ func TestInspect(t *testing.T) {
 		o := &ownership{log: zerolog.New(&log)}
 		inspect := func(warnings int) {
 			t.Helper()
-			if err := o.inspect(t.Context(), eventsdb.New(db.Pool)); err != nil {
+			if err := o.inspect(t.Context(), db.Connect(t)); err != nil {
 				t.Fatal(err)
 			}
 			if n := strings.Count(log.String(), "\n"); n != warnings {

@@ -12,13 +12,15 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/audit"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/pgnames"
 	"github.com/outbox/outbox/internal/pgsession"
-	"github.com/outbox/outbox/internal/schema"
+	"github.com/outbox/outbox/internal/preflight"
 	"github.com/outbox/outbox/migrations"
 )
 
@@ -37,6 +39,7 @@ var checks = []struct {
 	{"replication", (*examination).slots},
 	{"indexes", (*examination).indexes},
 	{"clock", (*examination).clock},
+	{"start", (*examination).start},
 }
 
 // limits say from when on something is a problem.
@@ -45,11 +48,10 @@ type limits struct {
 	wal          int64         // bytes that an unused replication slot keeps
 	index        int64         // bytes of an index that is worth a look
 	entry        float64       // bytes of an index for each of its entries
-	queue        float64       // how full the queue of notifications is, from 0 to 1
 	clock        time.Duration
 }
 
-var usualLimits = limits{idle: 5 * time.Minute, active: time.Hour, wal: 1 << 30, index: 64 << 20, entry: 1000, queue: 0.5, clock: 10 * time.Second}
+var usualLimits = limits{idle: 5 * time.Minute, active: time.Hour, wal: 1 << 30, index: 64 << 20, entry: 1000, clock: 10 * time.Second}
 
 // terminate is the SQL that ends a session.
 func terminate(pid int32) string { return fmt.Sprintf("SELECT pg_terminate_backend(%d);", pid) }
@@ -96,10 +98,6 @@ const echoPatience = 5 * time.Second
 var errNoEcho = fmt.Errorf("no notification came within %s", echoPatience)
 
 func (e *examination) notifications(ctx context.Context) (string, error) {
-	if e.server.NotifyQueue >= e.limits.queue {
-		e.add("notifications", problem, "SELECT pid, application_name FROM pg_stat_activity WHERE state LIKE 'idle in%' ORDER BY xact_start;",
-			"the queue of notifications is %.0f%% full: a session listens, and does not read", 100*e.server.NotifyQueue)
-	}
 	took, err := e.echo(ctx)
 	_, connecting := errors.AsType[*pgconn.ConnectError](err)
 	switch {
@@ -128,14 +126,11 @@ func (e *examination) notifications(ctx context.Context) (string, error) {
 
 // echo sends a notification through the main address, and waits for it at the direct one.
 func (e *examination) echo(ctx context.Context) (took time.Duration, err error) {
-	listener, err := pgx.ConnectConfig(ctx, pgsession.Config(e.direct.config.ConnConfig, "doctor"))
+	listener, err := e.direct.connectDirect(ctx, e.conn, "doctor")
 	if err != nil {
 		return 0, err
 	}
 	defer closeConn(ctx, listener)
-	if err := pgsession.CheckDirect(ctx, e.conn, listener); err != nil {
-		return 0, err
-	}
 	if _, err := listener.Exec(ctx, "LISTEN "+pgnames.DoctorChannel); err != nil {
 		return 0, err
 	}
@@ -183,14 +178,11 @@ func (e *examination) schema(ctx context.Context) (string, error) {
 }
 
 func (e *examination) privileges(ctx context.Context) (string, error) {
-	sequence, err := e.q.IDSequence(ctx)
-	if errors.Is(err, pgx.ErrNoRows) {
-		sequence.Name, err = schema.IDSequence, nil // as a repair names it
-	}
+	sequence, err := preflight.IDSequence(ctx, e.q)
 	if err != nil {
 		return "", err
 	}
-	missing, err := e.q.MissingPrivileges(ctx, eventsdb.MissingPrivilegesParams{Sequence: sequence.Name})
+	missing, err := preflight.MissingGrants(ctx, e.q, sequence.Name, preflight.Needs{})
 	if err != nil || len(missing) == 0 {
 		return fmt.Sprintf("role %s may do all that a worker does", e.server.Role), err
 	}
@@ -198,19 +190,14 @@ func (e *examination) privileges(ctx context.Context) (string, error) {
 	if slices.ContainsFunc(w.Owners, func(o admin.Owner) bool { return o.User != e.server.Role }) {
 		return fmt.Sprintf("role %s is not that of the workers, which have what they need", e.server.Role), err
 	}
-	role := pgx.Identifier{e.server.Role}.Sanitize()
-	e.add("privileges", problem, fmt.Sprintf("GRANT %s TO %s;", strings.Join(missing, fmt.Sprintf(" TO %s; GRANT ", role)), role),
-		"role %s lacks %s that a worker needs", e.server.Role, counted(len(missing), "privilege"))
+	e.add("privileges", problem, strings.Join(missing, "; ")+";", "role %s lacks %s that a worker needs", e.server.Role, counted(len(missing), "privilege"))
 	return "", err
 }
 
 func (e *examination) sequence(ctx context.Context) (string, error) {
-	s, err := e.q.IDSequence(ctx)
+	s, err := preflight.IDSequence(ctx, e.q)
 	if s.Cache > 1 {
 		e.add("order", problem, fmt.Sprintf("ALTER SEQUENCE %s CACHE 1;", s.Name), "sessions draw %d ids at once, so events can change places", s.Cache)
-	}
-	if errors.Is(err, pgx.ErrNoRows) { // the schema says so
-		err = nil
 	}
 	return "ids are drawn one by one, so events keep their order", err
 }
@@ -285,4 +272,18 @@ func (e *examination) clock(ctx context.Context) (string, error) {
 		e.add("clock", problem, "timedatectl set-ntp true", "this machine's clock is %s %s the database's: signatures may be refused", short(behind.Abs()), side)
 	}
 	return "this machine's clock agrees with the database's", err
+}
+
+// start makes the checks of a worker that starts. It does not repeat what other checks have said.
+func (e *examination) start(ctx context.Context) (string, error) {
+	_, err := preflight.Check(ctx, e.conn, preflight.Needs{}, zerolog.Nop())
+	said := slices.ContainsFunc(e.Findings, func(f finding) bool { return f.Check == "schema" && f.Result == problem })
+	switch {
+	case err == nil:
+		return "the database passes the checks of a worker that starts", nil
+	case errors.Is(err, audit.ErrPrivileges), said && errors.Is(err, preflight.ErrNotMigrated):
+	default:
+		e.add("start", problem, "", "no worker starts: %s", oneLine(ctx, e.main.explain(err)))
+	}
+	return "", nil
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/pgsession"
 	"github.com/outbox/outbox/internal/words"
 )
 
@@ -42,7 +43,7 @@ func (a *app) complete(find lookup) cobra.CompletionFunc {
 			return nil, directive
 		}
 		defer closeConn(ctx, conn)
-		err = pgx.BeginTxFunc(ctx, conn, pgx.TxOptions{AccessMode: pgx.ReadOnly}, func(tx pgx.Tx) (err error) {
+		err = pgsession.Within(ctx, conn, pgsession.Reading, func(tx pgx.Tx) (err error) {
 			found, err = find(ctx, tx)
 			return err
 		})

@@ -17,6 +17,7 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/errtext"
 	"github.com/outbox/outbox/internal/pgnames"
+	"github.com/outbox/outbox/internal/pgsession"
 )
 
 const (
@@ -103,23 +104,11 @@ func (a *app) address(cmd *cobra.Command, flags *databaseFlags) (*address, error
 	return addr, nil
 }
 
-const addressShape = "not a database address, which is postgres://user:password@host:5432/database, " +
-	"with special characters percent-encoded, or host=… port=… user=… password=… dbname=…"
-
 // parseAddress returns an error that does not show the address: it may contain a password.
 func parseAddress(url, source string) (*address, error) {
-	config, err := pgxpool.ParseConfig(url)
+	config, err := pgsession.ParseAddress(url)
 	if err != nil {
-		_, problem, found := strings.Cut(strings.ReplaceAll(err.Error(), "\n", " "), "`: ")
-		// pgx quotes parts of an address that it cannot parse.
-		if !found || strings.Contains(problem, "`") || strings.HasPrefix(problem, "failed to parse as") {
-			problem = addressShape
-		}
-		return nil, usageErrorf("%s: %s", source, problem)
-	}
-	// If a password contains an @, its end becomes part of the host, which errors would show.
-	if strings.Contains(errtext.Server(&config.ConnConfig.Config), "@") {
-		return nil, usageErrorf("%s: %s", source, addressShape)
+		return nil, usageErrorf("%s: %s", source, err)
 	}
 	return &address{url: url, source: source, config: config}, nil
 }
@@ -127,10 +116,8 @@ func parseAddress(url, source string) (*address, error) {
 // connect opens one connection.
 func (addr *address) connect(ctx context.Context) (*pgx.Conn, error) {
 	config := addr.connConfig(addr.session)
-	if config.DefaultQueryExecMode == pgx.QueryExecModeCacheStatement {
-		// A few statements are not worth preparing, and a transaction pooler loses prepared ones.
-		config.DefaultQueryExecMode = pgx.QueryExecModeExec
-	}
+	// A few statements are not worth preparing, and a transaction pooler loses prepared ones.
+	config.DefaultQueryExecMode = pgx.QueryExecModeExec
 	return pgx.ConnectConfig(ctx, config)
 }
 
@@ -140,6 +127,19 @@ func (addr *address) connConfig(session string) *pgx.ConnConfig {
 		config.RuntimeParams["application_name"] = pgnames.Application + session
 	}
 	return config
+}
+
+// connectDirect opens a long-lived session as a worker does. main leads to the main address.
+func (addr *address) connectDirect(ctx context.Context, main *pgx.Conn, role string) (*pgx.Conn, error) {
+	conn, err := pgx.ConnectConfig(ctx, pgsession.Config(addr.config.ConnConfig, role))
+	if err != nil {
+		return nil, err
+	}
+	if err := pgsession.CheckDirect(ctx, main, conn); err != nil {
+		closeConn(ctx, conn)
+		return nil, err
+	}
+	return conn, nil
 }
 
 func closeConn(ctx context.Context, conn *pgx.Conn) {

@@ -12,6 +12,8 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/errtext"
+	"github.com/outbox/outbox/internal/pgsession"
+	"github.com/outbox/outbox/internal/preflight"
 	"github.com/outbox/outbox/internal/words"
 )
 
@@ -107,7 +109,7 @@ func (e *examination) run(ctx context.Context) {
 		return
 	}
 	defer closeConn(ctx, conn)
-	e.conn, e.q = conn, eventsdb.New(conn)
+	e.conn, e.q = conn, eventsdb.New(pgsession.Statements(conn))
 	e.server, err = e.q.DoctorServer(ctx)
 	if err != nil {
 		e.add("database", problem, "", "%s", oneLine(ctx, e.main.explain(err)))
@@ -129,13 +131,19 @@ func (e *examination) run(ctx context.Context) {
 		e.add("schema", problem, do, "%s", what)
 		return
 	}
+	obstacles, _ := preflight.Obstacles(ctx, e.q) // the last check reports the error
 	for _, check := range checks {
 		before := len(e.Findings)
+		for _, o := range obstacles {
+			if o.Check == check.name {
+				e.add(check.name, problem, o.Do, "%s", o.Text)
+			}
+		}
 		text, err := check.look(e, ctx)
 		switch {
 		case err != nil:
 			e.add(check.name, unknown, "", "%s: %s", check.name, oneLine(ctx, e.main.explain(explainPrivilege(err, e.server.Role))))
-		case len(e.Findings) == before:
+		case len(e.Findings) == before && text != "":
 			e.add(check.name, fine, "", "%s", text)
 		}
 	}

@@ -162,7 +162,7 @@ func TestDoctorLimits(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	e := &examination{main: addr, direct: addr, limits: limits{active: time.Hour, wal: 1 << 30, clock: time.Minute, queue: 0.5}}
+	e := &examination{main: addr, direct: addr, limits: limits{active: time.Hour, wal: 1 << 30, clock: time.Minute}}
 	e.run(t.Context())
 	text := e.text(screen.Screen{Width: 80})
 	for _, want := range []string{

@@ -19,6 +19,7 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
+	"github.com/outbox/outbox/internal/pgsession"
 	"github.com/outbox/outbox/internal/words"
 )
 
@@ -128,7 +129,7 @@ func messageFlags(cmd *cobra.Command) func() (*outbox.Message, error) {
 func (a *app) publishLines(ctx context.Context, conn *pgx.Conn) error {
 	p := &linePublisher{
 		publish: func(ctx context.Context, messages []outbox.Message) (ids []int64, err error) {
-			err = pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) (err error) {
+			err = pgsession.Within(ctx, conn, pgsession.Writing, func(tx pgx.Tx) (err error) {
 				ids, err = outbox.PublishBatch(ctx, tx, messages)
 				return err
 			})

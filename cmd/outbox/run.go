@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,6 +20,7 @@ import (
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/preflight"
 	"github.com/outbox/outbox/metrics"
 	"github.com/outbox/outbox/poller"
 	"github.com/outbox/outbox/sink"
@@ -236,6 +238,9 @@ func (a *app) runWorker(cmd *cobra.Command, f *runFlags) error {
 	}
 	defer closeSinks(sinks)
 	if f.dryRun {
+		if err := f.checkDatabase(cmd.Context(), addr, config); err != nil {
+			return f.explain(err, addr)
+		}
 		return a.tryRun(cmd.Context(), addr, sinks)
 	}
 	warnOfSinks(cmd.Context(), sinks, config.Log)
@@ -305,6 +310,25 @@ func (a *app) runWorker(cmd *cobra.Command, f *runFlags) error {
 	}
 	config.Log.Info().Msg("stopped")
 	return nil
+}
+
+// checkDatabase makes the checks of a worker that starts.
+func (f *runFlags) checkDatabase(ctx context.Context, addr *address, c outbox.Config) error {
+	ctx, cancel := context.WithTimeout(ctx, c.ConnectTimeout)
+	defer cancel()
+	conn, err := addr.connect(ctx)
+	if err != nil {
+		return err
+	}
+	defer closeConn(ctx, conn)
+	if _, err := preflight.Check(ctx, conn, preflight.Needs{Audit: c.Audit, Archive: c.ArchiveAt != ""}, c.Log); err != nil {
+		return err
+	}
+	direct, err := cmp.Or(f.listen, addr).connectDirect(ctx, conn, "dry-run")
+	if err == nil {
+		closeConn(ctx, direct)
+	}
+	return err
 }
 
 // explain explains an error of the worker by the address that it is about.

@@ -10,7 +10,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/jackc/pgx/v5"
 	"github.com/rs/zerolog"
 	"github.com/spf13/cobra"
 
@@ -217,9 +216,6 @@ func warnOfSinks(ctx context.Context, sinks []namedSink, log zerolog.Logger) {
 
 // tryRun connects to the database and to the brokers, and says what a run would do.
 func (a *app) tryRun(ctx context.Context, addr *address, sinks []namedSink) error {
-	if err := addr.explain(addr.withOutbox(ctx, 0, func(context.Context, *pgx.Conn) error { return nil })); err != nil {
-		return err
-	}
 	failed := checkSinks(ctx, sinks, 10*time.Second)
 	var errs []error
 	for _, s := range sinks {

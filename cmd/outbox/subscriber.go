@@ -12,6 +12,7 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
+	"github.com/outbox/outbox/internal/pgsession"
 )
 
 func newPauseCommand(a *app) *cobra.Command {
@@ -143,7 +144,7 @@ themselves stay, and the archive can delete them again.`,
 // lossOf says what a subscriber has yet to get; empty: nothing.
 func lossOf(ctx context.Context, conn *pgx.Conn, name string) (loss string, err error) {
 	var backlog admin.Backlog
-	err = pgx.BeginTxFunc(ctx, conn, pgx.TxOptions{IsoLevel: pgx.RepeatableRead, AccessMode: pgx.ReadOnly}, func(tx pgx.Tx) (err error) {
+	err = pgsession.Within(ctx, conn, pgsession.Snapshot, func(tx pgx.Tx) (err error) {
 		backlog, err = admin.CountBacklog(ctx, tx)
 		return err
 	})

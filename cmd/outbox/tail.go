@@ -23,6 +23,7 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/errtext"
+	"github.com/outbox/outbox/internal/pgsession"
 	"github.com/outbox/outbox/internal/words"
 	"github.com/outbox/outbox/sink/cloudevent"
 )
@@ -144,8 +145,7 @@ func (t *tail) begin(ctx context.Context, conn *pgx.Conn, newest int) error {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	// In one snapshot, no event falls between two queries.
-	options := pgx.TxOptions{IsoLevel: pgx.RepeatableRead, AccessMode: pgx.ReadOnly}
-	err := pgx.BeginTxFunc(ctx, conn, options, func(tx pgx.Tx) error {
+	err := pgsession.Within(ctx, conn, pgsession.Snapshot, func(tx pgx.Tx) error {
 		q := eventsdb.New(tx)
 		window, err := q.MatchNewest(ctx, eventsdb.MatchNewestParams{After: math.MinInt64, UpTo: math.MaxInt64, State: string(admin.All), PageSize: tailWindow})
 		if err != nil {
@@ -293,7 +293,7 @@ func (t *tail) look(ctx context.Context) error {
 	params.FirstIds, params.LastIds = t.unseen.look()
 	var r eventsdb.AppearedEventsRow
 	var soon []int64
-	err := pgx.BeginTxFunc(ctx, t.conn, pgx.TxOptions{AccessMode: pgx.ReadOnly}, func(tx pgx.Tx) (err error) {
+	err := pgsession.Within(ctx, t.conn, pgsession.Reading, func(tx pgx.Tx) (err error) {
 		q := eventsdb.New(tx)
 		if err = q.TuneLookups(ctx); err != nil {
 			return err
@@ -359,7 +359,7 @@ func sameTime(a, b pgtype.Timestamptz) bool {
 
 // standings reads how far some events are, if they match.
 func (t *tail) standings(ctx context.Context, db eventsdb.DBTX, ids []int64) ([]eventsdb.StandingsRow, error) {
-	return eventsdb.New(db).Standings(ctx, eventsdb.StandingsParams{
+	return eventsdb.New(pgsession.Statements(db)).Standings(ctx, eventsdb.StandingsParams{
 		Ids: ids, EventType: orNil(t.filter.EventType), AggregateType: orNil(t.filter.AggregateType), AggregateID: t.filter.AggregateID,
 	})
 }
@@ -376,7 +376,7 @@ func (t *tail) load(ctx context.Context) (lines []sight, err error) {
 	events := make(map[int64]*event.Event)
 	large := int64(math.MaxInt64) // the first event whose data did not fit
 	if len(ids) > 0 {
-		rows, err := eventsdb.New(t.conn).ShownEvents(ctx, eventsdb.ShownEventsParams{Ids: ids, MaxBytes: tailBytes})
+		rows, err := eventsdb.New(pgsession.Statements(t.conn)).ShownEvents(ctx, eventsdb.ShownEventsParams{Ids: ids, MaxBytes: tailBytes})
 		if err != nil {
 			return nil, err
 		}

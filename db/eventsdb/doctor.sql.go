@@ -12,28 +12,21 @@ import (
 const DoctorServer = `-- name: DoctorServer :one
 
 SELECT current_setting('server_version')::text AS version, current_user::text AS role,
-       pg_has_role(current_user, 'pg_read_all_stats', 'USAGE') AS sees_all,
-       pg_notification_queue_usage()::float8 AS notify_queue
+       pg_has_role(current_user, 'pg_read_all_stats', 'USAGE') AS sees_all
 `
 
 type DoctorServerRow struct {
-	Version     string
-	Role        string
-	SeesAll     bool
-	NotifyQueue float64
+	Version string
+	Role    string
+	SeesAll bool
 }
 
 // What `outbox doctor` asks about the server. All of it reads the catalog and the statistics, and no table of the outbox.
-// Whether this role sees what other roles' sessions do, and how much of the queue of notifications is in use.
+// Whether this role sees what other roles' sessions do.
 func (q *Queries) DoctorServer(ctx context.Context) (DoctorServerRow, error) {
 	row := q.db.QueryRow(ctx, DoctorServer)
 	var i DoctorServerRow
-	err := row.Scan(
-		&i.Version,
-		&i.Role,
-		&i.SeesAll,
-		&i.NotifyQueue,
-	)
+	err := row.Scan(&i.Version, &i.Role, &i.SeesAll)
 	return i, err
 }
 

@@ -12,7 +12,7 @@ import (
 )
 
 const BackendPID = `-- name: BackendPID :one
-SELECT pg_backend_pid()
+SELECT pg_catalog.pg_backend_pid()
 `
 
 // The server's process behind this connection. A pooler tells its client another one when it connects.
@@ -150,7 +150,7 @@ SELECT a.pid::int AS pid, COALESCE(a.usename, '')::text AS user_name, COALESCE(a
        COALESCE(host(a.client_addr), '')::text AS client,
        COALESCE(CASE WHEN starts_with(a.state, 'idle') THEN extract(epoch FROM clock_timestamp() - a.state_change) END, 0)::float8 AS idle_s,
        COALESCE(starts_with(a.application_name, $1::text), false)::boolean AS worker,
-       COALESCE(a.usename = current_user AND starts_with(a.application_name, $1::text), false)::boolean AS ours,
+       COALESCE(a.usename = session_user AND starts_with(a.application_name, $1::text), false)::boolean AS ours,
        h.shares, h.partitions, (h.keeper OR NOT h.shares)::boolean AS keeper
 FROM (
     SELECT l.pid, bool_or(l.mode = 'ShareLock')::boolean AS shares, (CASE WHEN bool_or(l.classid::bigint = $2::bigint AND l.objid = 64 AND l.mode = 'ExclusiveLock') THEN 64
@@ -235,6 +235,17 @@ func (q *Queries) ReleaseAll(ctx context.Context) error {
 	return err
 }
 
+const RequireSession = `-- name: RequireSession :exec
+SELECT 1 / (pg_catalog.pg_backend_pid() = $1::int)::int
+`
+
+// Fails with a division by zero in any other server session, and so stops the rest of its
+// transaction.
+func (q *Queries) RequireSession(ctx context.Context, pid int32) error {
+	_, err := q.db.Exec(ctx, RequireSession, pid)
+	return err
+}
+
 const SessionHere = `-- name: SessionHere :one
 SELECT EXISTS (
     SELECT FROM pg_catalog.pg_stat_activity a
@@ -256,11 +267,12 @@ func (q *Queries) SessionHere(ctx context.Context, arg SessionHereParams) (bool,
 }
 
 const SessionState = `-- name: SessionState :one
-SELECT COALESCE((SELECT COALESCE(a.state, 'hidden') FROM pg_catalog.pg_stat_activity a WHERE a.pid = $1::int), 'gone')::text AS state
+SELECT COALESCE((SELECT COALESCE(a.state, 'hidden') FROM pg_catalog.pg_stat_activity a
+                 WHERE a.pid = $1::int AND starts_with(a.application_name, 'outbox/')), 'gone')::text AS state
 `
 
 // What a session is doing by the server: active, idle, or gone. An owner that waits for an answer while its session is
-// idle has lost its connection.
+// idle has lost its connection. After a failover, somebody else's process can have the same id.
 func (q *Queries) SessionState(ctx context.Context, pid int32) (string, error) {
 	row := q.db.QueryRow(ctx, SessionState, pid)
 	var state string

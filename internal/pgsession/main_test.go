@@ -1,4 +1,4 @@
-package pgsession
+package pgsession_test
 
 import (
 	"testing"

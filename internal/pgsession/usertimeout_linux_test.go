@@ -1,4 +1,4 @@
-package pgsession
+package pgsession_test
 
 import (
 	"crypto/tls"
@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/outbox/outbox/internal/pgsession"
 )
 
 func TestWatchPeer(t *testing.T) {
@@ -27,7 +29,7 @@ func TestWatchPeer(t *testing.T) {
 			}
 			defer conn.Close()
 
-			watchPeer(wrap(conn))
+			pgsession.WatchPeer(wrap(conn))
 
 			for _, o := range []struct {
 				name          string
@@ -52,7 +54,7 @@ func TestWatchPeer(t *testing.T) {
 		a, b := net.Pipe()
 		defer a.Close()
 		defer b.Close()
-		watchPeer(a) // must not panic
+		pgsession.WatchPeer(a) // must not panic
 	})
 }
 

@@ -1,4 +1,4 @@
-package pgsession
+package pgsession_test
 
 import (
 	"testing"
@@ -6,6 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/outbox/outbox/internal/pgsession"
 	"github.com/outbox/outbox/internal/pgtest"
 )
 
@@ -16,12 +17,12 @@ func TestWaiting(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	conn, err := pgx.ConnectConfig(t.Context(), Config(config, "test"))
+	conn, err := pgx.ConnectConfig(t.Context(), pgsession.Config(config, "test"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = conn.Close(t.Context()) })
-	waiting := Waiting(conn)
+	waiting := pgsession.Waiting(conn)
 	if d := waiting(); d != 0 {
 		t.Errorf("an idle session has been waiting for %s", d)
 	}

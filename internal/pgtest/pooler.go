@@ -17,10 +17,6 @@ import (
 // process of its own, and runs each transaction in whichever of its two sessions comes next.
 func (d *DB) Pooled(t testing.TB) string {
 	t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
 	sessions := make(chan *pgconn.HijackedConn, 2)
 	for range cap(sessions) {
 		conn, err := pgconn.Connect(t.Context(), d.URL)
@@ -34,6 +30,18 @@ func (d *DB) Pooled(t testing.TB) string {
 		t.Cleanup(func() { _ = session.Conn.Close() })
 		sessions <- session
 	}
+	return d.behind(t, func(client net.Conn) {
+		_ = serve(pgproto3.NewBackend(client, client), sessions) // ends when the client has gone
+	})
+}
+
+// behind returns the database's URL by way of a function that serves each client.
+func (d *DB) behind(t testing.TB, serve func(client net.Conn)) string {
+	t.Helper()
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
 	var running sync.WaitGroup
 	running.Go(func() {
 		for {
@@ -43,7 +51,7 @@ func (d *DB) Pooled(t testing.TB) string {
 			}
 			running.Go(func() {
 				defer client.Close()
-				_ = serve(pgproto3.NewBackend(client, client), sessions) // ends when the client has gone
+				serve(client)
 			})
 		}
 	})

@@ -1,10 +1,9 @@
 -- What `outbox doctor` asks about the server. All of it reads the catalog and the statistics, and no table of the outbox.
 
 -- name: DoctorServer :one
--- Whether this role sees what other roles' sessions do, and how much of the queue of notifications is in use.
+-- Whether this role sees what other roles' sessions do.
 SELECT current_setting('server_version')::text AS version, current_user::text AS role,
-       pg_has_role(current_user, 'pg_read_all_stats', 'USAGE') AS sees_all,
-       pg_notification_queue_usage()::float8 AS notify_queue;
+       pg_has_role(current_user, 'pg_read_all_stats', 'USAGE') AS sees_all;
 
 -- name: OpenTransactions :many
 -- The sessions whose transaction has been open for long, the oldest first: some time for one that works, and less for one that is

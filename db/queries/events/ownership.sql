@@ -80,7 +80,7 @@ SELECT a.pid::int AS pid, COALESCE(a.usename, '')::text AS user_name, COALESCE(a
        COALESCE(host(a.client_addr), '')::text AS client,
        COALESCE(CASE WHEN starts_with(a.state, 'idle') THEN extract(epoch FROM clock_timestamp() - a.state_change) END, 0)::float8 AS idle_s,
        COALESCE(starts_with(a.application_name, sqlc.arg(application_prefix)::text), false)::boolean AS worker,
-       COALESCE(a.usename = current_user AND starts_with(a.application_name, sqlc.arg(application_prefix)::text), false)::boolean AS ours,
+       COALESCE(a.usename = session_user AND starts_with(a.application_name, sqlc.arg(application_prefix)::text), false)::boolean AS ours,
        h.shares, h.partitions, (h.keeper OR NOT h.shares)::boolean AS keeper
 FROM (
     SELECT l.pid, bool_or(l.mode = 'ShareLock')::boolean AS shares, (CASE WHEN bool_or(l.classid::bigint = sqlc.arg(partition_key)::bigint AND l.objid = 64 AND l.mode = 'ExclusiveLock') THEN 64
@@ -100,8 +100,9 @@ SELECT pg_terminate_backend(sqlc.arg(pid)::int);
 
 -- name: SessionState :one
 -- What a session is doing by the server: active, idle, or gone. An owner that waits for an answer while its session is
--- idle has lost its connection.
-SELECT COALESCE((SELECT COALESCE(a.state, 'hidden') FROM pg_catalog.pg_stat_activity a WHERE a.pid = sqlc.arg(pid)::int), 'gone')::text AS state;
+-- idle has lost its connection. After a failover, somebody else's process can have the same id.
+SELECT COALESCE((SELECT COALESCE(a.state, 'hidden') FROM pg_catalog.pg_stat_activity a
+                 WHERE a.pid = sqlc.arg(pid)::int AND starts_with(a.application_name, 'outbox/')), 'gone')::text AS state;
 
 -- name: SessionHere :one
 -- Whether a session of ours, known by its process, is one of this server and database.
@@ -112,7 +113,12 @@ SELECT EXISTS (
 
 -- name: BackendPID :one
 -- The server's process behind this connection. A pooler tells its client another one when it connects.
-SELECT pg_backend_pid();
+SELECT pg_catalog.pg_backend_pid();
+
+-- name: RequireSession :exec
+-- Fails with a division by zero in any other server session, and so stops the rest of its
+-- transaction.
+SELECT 1 / (pg_catalog.pg_backend_pid() = sqlc.arg(pid)::int)::int;
 
 -- name: TuneSession :one
 -- Settings of the owner's session, whose few statements must not depend on the state of the statistics: their plans are made

@@ -1,32 +1,43 @@
-package outbox
+package pgtest
 
 import (
 	"errors"
 	"fmt"
 	"net"
+	"net/url"
 	"os"
 	"os/exec"
 	"os/user"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/jackc/pgx/v5/pgconn"
-
-	"github.com/outbox/outbox/internal/pgtest"
 )
 
-// pooled returns the address of a database by way of a transaction pooler.
-func pooled(t *testing.T, db *pgtest.DB) string { return db.Pooled(t) }
+// Missing ends a test that lacks a program. It skips the test on a laptop, and fails it in CI.
+func Missing(t testing.TB, what string) {
+	t.Helper()
+	if os.Getenv("CI") != "" {
+		t.Fatalf("%s is missing", what)
+	}
+	t.Skipf("%s is missing", what)
+}
 
-// pgbouncer returns the address of a database by way of PgBouncer in transaction mode. The test is
-// skipped where there is no PgBouncer.
-func pgbouncer(t *testing.T, db *pgtest.DB) string {
+// PgBouncer is a running PgBouncer.
+type PgBouncer struct {
+	URL     string // of the test's database
+	console string
+}
+
+// PgBouncer starts a PgBouncer in front of the database, with lines for its section [pgbouncer].
+func (d *DB) PgBouncer(t testing.TB, settings ...string) *PgBouncer {
 	t.Helper()
 	program, err := exec.LookPath("pgbouncer")
 	if err != nil {
 		if program, err = exec.LookPath("/usr/sbin/pgbouncer"); err != nil { // not in everybody's PATH
-			t.Skip("pgbouncer is not installed")
+			Missing(t, "pgbouncer")
 		}
 	}
 	dir, err := os.MkdirTemp("", "pgbouncer") // unlike t.TempDir, another user's to enter
@@ -34,7 +45,7 @@ func pgbouncer(t *testing.T, db *pgtest.DB) string {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	server, err := pgconn.ParseConfig(db.URL)
+	server, err := pgconn.ParseConfig(d.URL)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -50,8 +61,11 @@ listen_addr =
 unix_socket_dir = %s
 listen_port = 6432
 auth_type = any
-pool_mode = transaction
-`, server.Host, server.Port, server.User, password, dir), 0o600)
+admin_users = %[3]s
+log_connections = 0
+log_disconnections = 0
+%[6]s
+`, server.Host, server.Port, server.User, password, dir, strings.Join(settings, "\n")), 0o600)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -68,18 +82,34 @@ pool_mode = transaction
 		_ = command.Process.Kill()
 		_ = command.Wait()
 	})
-	pgtest.Eventually(t, func() error {
+	Eventually(t, func() error {
 		conn, err := net.Dial("unix", filepath.Join(dir, ".s.PGSQL.6432"))
 		if err != nil {
 			return fmt.Errorf("pgbouncer does not answer: %w", err)
 		}
 		return conn.Close()
 	})
-	return fmt.Sprintf("host=%s port=6432 dbname=%s user=%s", dir, server.Database, server.User)
+	address := func(database string) string {
+		return fmt.Sprintf("postgres://%s@/%s?host=%s&port=6432", server.User, database, url.QueryEscape(dir))
+	}
+	return &PgBouncer{URL: address(server.Database), console: address("pgbouncer")}
+}
+
+// Tell runs a command of PgBouncer's console.
+func (b *PgBouncer) Tell(t testing.TB, command string) {
+	t.Helper()
+	conn, err := pgconn.Connect(t.Context(), b.console)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close(t.Context())
+	if err := conn.Exec(t.Context(), command).Close(); err != nil {
+		t.Fatal(err)
+	}
 }
 
 // giveAway makes a user without privileges the owner of files, and returns its name.
-func giveAway(t *testing.T, files ...string) (name string) {
+func giveAway(t testing.TB, files ...string) (name string) {
 	t.Helper()
 	for _, name := range []string{"postgres", "nobody"} {
 		found, err := user.Lookup(name)
@@ -97,6 +127,6 @@ func giveAway(t *testing.T, files ...string) (name string) {
 		}
 		return name
 	}
-	t.Skip("no unprivileged user to run pgbouncer as")
+	Missing(t, "an unprivileged user for pgbouncer")
 	return ""
 }

@@ -1,9 +1,8 @@
-package pgsession
+package pgsession_test
 
 import (
 	"context"
 	"errors"
-	"math"
 	"net"
 	"strings"
 	"testing"
@@ -12,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/outbox/outbox/internal/freeport"
+	"github.com/outbox/outbox/internal/pgsession"
 	"github.com/outbox/outbox/internal/pgtest"
 	"github.com/outbox/outbox/internal/temppg"
 )
@@ -59,7 +59,7 @@ func TestConfigSettings(t *testing.T) {
 		if got := show(t, db.Connect(t), "statement_timeout"); got != "7s" {
 			t.Fatalf("an ordinary session has %q", got)
 		}
-		conn := connect(t, Config(parse(t, db.URL), "owner"))
+		conn := connect(t, pgsession.Config(parse(t, db.URL), "owner"))
 		for name, want := range map[string]string{
 			"application_name":                 "outbox/owner",
 			"client_connection_check_interval": "1s",
@@ -89,7 +89,7 @@ func TestConfigSettings(t *testing.T) {
 		})
 		config := parse(t, server.URL("postgres"))
 		config.Host = "127.0.0.1"
-		conn := connect(t, Config(config, "owner"))
+		conn := connect(t, pgsession.Config(config, "owner"))
 		if got := show(t, conn, "data_directory"); got != server.DataDir() {
 			t.Fatalf("somebody else's server answers, with data_directory %s", got)
 		}
@@ -112,7 +112,7 @@ func TestApply(t *testing.T) {
 	t.Run("goes without what the server does not have or does not take", func(t *testing.T) {
 		t.Parallel()
 		conn := pgtest.EmptyDatabase(t).Connect(t)
-		err := apply(t.Context(), conn.PgConn(), []setting{
+		err := pgsession.Apply(t.Context(), conn.PgConn(), []pgsession.Setting{
 			{"no_such_setting", "1"},
 			{"tcp_keepalives_count", "not a number"},
 			{"statement_timeout", "7s"},
@@ -128,35 +128,10 @@ func TestApply(t *testing.T) {
 	t.Run("fails for any other error", func(t *testing.T) {
 		t.Parallel()
 		conn := pgtest.EmptyDatabase(t).Connect(t)
-		err := apply(t.Context(), conn.PgConn(), []setting{{"data_directory", "/"}, {"statement_timeout", "7s"}})
+		err := pgsession.Apply(t.Context(), conn.PgConn(), []pgsession.Setting{{"data_directory", "/"}, {"statement_timeout", "7s"}})
 		var pgErr *pgconn.PgError
 		if !errors.As(err, &pgErr) || pgErr.Code != "55P02" {
 			t.Errorf("error %v, want SQLSTATE 55P02", err)
-		}
-	})
-
-	t.Run("sets nothing through a pooler, which announces a process id of its own", func(t *testing.T) {
-		t.Parallel()
-		direct, err := pgconn.Connect(t.Context(), pgtest.EmptyDatabase(t).URL)
-		if err != nil {
-			t.Fatal(err)
-		}
-		session, err := direct.Hijack()
-		if err != nil {
-			t.Fatal(err)
-		}
-		session.PID = math.MaxUint32 - session.PID // PgBouncer uses all 32 bits
-		pooled, err := pgconn.Construct(session)
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { _ = pooled.Close(context.Background()) })
-		if err := apply(t.Context(), pooled, []setting{{"statement_timeout", "7s"}}); err != nil {
-			t.Fatal(err)
-		}
-		result := pooled.ExecParams(t.Context(), "SHOW statement_timeout", nil, nil, nil, nil).Read()
-		if result.Err != nil || string(result.Rows[0][0]) != "0" {
-			t.Errorf("statement_timeout = %q, error %v", result.Rows, result.Err)
 		}
 	})
 
@@ -165,7 +140,7 @@ func TestApply(t *testing.T) {
 		conn := pgtest.EmptyDatabase(t).Connect(t)
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
-		if err := apply(ctx, conn.PgConn(), settings); !errors.Is(err, context.Canceled) {
+		if err := pgsession.Apply(ctx, conn.PgConn(), []pgsession.Setting{{"statement_timeout", "7s"}}); !errors.Is(err, context.Canceled) {
 			t.Errorf("error %v", err)
 		}
 	})
@@ -185,7 +160,7 @@ func TestConfigKeepsTheBase(t *testing.T) {
 		called = append(called, "AfterConnect")
 		return nil
 	}
-	cfg := Config(base, "owner")
+	cfg := pgsession.Config(base, "owner")
 	if _, touched := base.RuntimeParams["application_name"]; touched {
 		t.Error("base was changed")
 	}
@@ -206,7 +181,7 @@ func TestApplicationName(t *testing.T) {
 		"outbox/gate": "outbox/gate",
 		"outbox/pool": "outbox/gate",
 	} {
-		if got := applicationName("gate", given); got != want {
+		if got := pgsession.ApplicationName("gate", given); got != want {
 			t.Errorf("given %q: %q, want %q", given, got, want)
 		}
 	}

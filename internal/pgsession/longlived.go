@@ -1,5 +1,3 @@
-// Package pgsession configures the worker's long-lived sessions (listener, owner, gate), so that
-// both ends notice within seconds if the other one is gone.
 package pgsession
 
 import (
@@ -15,7 +13,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
-	"github.com/jackc/pgx/v5/pgtype"
 )
 
 // A dead peer is noticed after idle + count × interval = 11 s of silence, or after userTimeout if
@@ -27,9 +24,9 @@ const (
 	userTimeout       = 10 * time.Second
 )
 
-// settings apply to every long-lived session, if the server has them: PostgreSQL manual, "Server
-// Configuration".
-var settings = []setting{
+// watchful are the additional settings of long-lived sessions, if the server has them: PostgreSQL
+// manual, "Server Configuration".
+var watchful = []setting{
 	// The server notices a client that is gone while a statement runs (PostgreSQL 14, Linux).
 	{"client_connection_check_interval", "1s"},
 	// The server notices a client that is gone while the session is idle, and releases its locks.
@@ -38,27 +35,20 @@ var settings = []setting{
 	{"tcp_keepalives_interval", seconds(keepaliveInterval)},
 	{"tcp_keepalives_count", strconv.Itoa(keepaliveCount)},
 	{"tcp_user_timeout", strconv.FormatInt(userTimeout.Milliseconds(), 10)},
-	// The limits for ordinary clients would end these sessions.
-	{"idle_session_timeout", "0"}, // PostgreSQL 14
-	{"statement_timeout", "0"},
-	{"lock_timeout", "0"},
-	{"transaction_timeout", "0"}, // PostgreSQL 17
-	// A snapshot that outlives its statement would hide events.
-	{"default_transaction_isolation", "read committed"},
+	// Other workers see whether this one hangs. Only some roles may set it.
+	{"track_activities", "on"},
 }
 
-type setting struct{ name, value string }
+type setting struct{ Name, Value string }
 
-// Config returns a copy of base for one long-lived session, for one connection at a time. The
-// session's application_name is "outbox/<role>", followed by that of base.
+// Config is [Whole] for one long-lived session of a worker, for one connection at a time. Both ends
+// notice within seconds if the other one is gone. The session's application_name is
+// "outbox/<role>", followed by that of base.
 //
 // The settings are made after connecting, because a pooler refuses unknown startup parameters.
 // Hooks of base are kept.
 func Config(base *pgx.ConnConfig, role string) *pgx.ConnConfig {
-	cfg := base.Copy()
-	if cfg.RuntimeParams == nil {
-		cfg.RuntimeParams = make(map[string]string)
-	}
+	cfg := Whole(base)
 	cfg.RuntimeParams["application_name"] = applicationName(role, cfg.RuntimeParams["application_name"])
 
 	// Not DialFunc, because base may have its own, such as a cloud provider's connector.
@@ -72,14 +62,14 @@ func Config(base *pgx.ConnConfig, role string) *pgx.ConnConfig {
 	}
 
 	keep := watchReads(cfg)
-	after := cfg.AfterConnect
+	before := cfg.AfterConnect
 	cfg.AfterConnect = func(ctx context.Context, conn *pgconn.PgConn) error {
 		keep(conn)
-		if err := apply(ctx, conn, settings); err != nil {
-			return fmt.Errorf("set up session: %w", err)
+		if err := before(ctx, conn); err != nil || sessionOf(conn).doubt != nil {
+			return err
 		}
-		if after != nil {
-			return after(ctx, conn)
+		if err := apply(ctx, conn, watchful); err != nil {
+			return fmt.Errorf("set up session: %w", err)
 		}
 		return nil
 	}
@@ -97,20 +87,12 @@ func applicationName(role, given string) string {
 
 // apply makes the settings in one round trip, each in a transaction of its own, so that one can
 // fail alone.
-//
-// It sets nothing through a pooler, whose next client would inherit the settings. A pooler shows by
-// a process id that is not the server's.
 func apply(ctx context.Context, conn *pgconn.PgConn, settings []setting) error {
 	// current_setting skips what the server does not have, without an error in its log.
-	const sql = `SELECT pg_catalog.set_config($1, $2, false)
-		WHERE pg_catalog.pg_backend_pid() = $3 AND pg_catalog.current_setting($1, true) IS NOT NULL`
-	// int8, because a pooler's process id uses all 32 bits.
-	types := []uint32{pgtype.TextOID, pgtype.TextOID, pgtype.Int8OID}
-	pid := []byte(strconv.FormatUint(uint64(conn.PID()), 10))
-
+	const sql = `SELECT pg_catalog.set_config($1, $2, false) WHERE pg_catalog.current_setting($1, true) <> $2`
 	p := conn.StartPipeline(ctx)
 	for _, s := range settings {
-		p.SendQueryParams(sql, [][]byte{[]byte(s.name), []byte(s.value), pid}, types, nil, nil)
+		p.SendQueryParams(sql, [][]byte{[]byte(s.Name), []byte(s.Value)}, nil, nil, nil)
 		p.SendPipelineSync()
 	}
 	err := p.Flush()

@@ -1,0 +1,143 @@
+package outbox
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/pgtest"
+	"github.com/outbox/outbox/internal/temppg"
+)
+
+func (r *running) waitForLog(text string) {
+	r.t.Helper()
+	pgtest.Eventually(r.t, func() error {
+		if !strings.Contains(r.log.String(), text) {
+			return fmt.Errorf("no %q in the log", text)
+		}
+		return nil
+	})
+}
+
+func poolAt(t *testing.T, address string) *pgxpool.Pool {
+	t.Helper()
+	pool, err := pgxpool.New(context.Background(), address)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(pool.Close)
+	return pool
+}
+
+// A service's own pool, in each of pgx's modes, on a database with other defaults.
+func TestPoolOfAService(t *testing.T) {
+	t.Parallel()
+	for _, mode := range []string{"cache_statement", "cache_describe", "describe_exec", "exec&statement_cache_capacity=0&description_cache_capacity=0", "simple_protocol"} {
+		t.Run(mode, func(t *testing.T) {
+			t.Parallel()
+			db := pgtest.Database(t)
+			db.SetDefaults(t, "default_transaction_isolation = 'repeatable read'", "DateStyle = German")
+			db.Exec(t, `ALTER TABLE events.outbox ADD CHECK (published_at IS NULL OR current_setting('transaction_isolation') = 'read committed')`)
+			pool := poolAt(t, db.URL+"&default_query_exec_mode="+mode)
+			w := startWorker(t, Config{Pool: pool, Retry: dispatch.Ladder(time.Millisecond)}, func(w *Worker) {
+				w.Subscribe("Plain", "test", HandlerFunc(func(context.Context, *Event) error { return nil }))
+				w.Subscribe("Placed", "test", TypedTx(pool, func(_ context.Context, _ pgx.Tx, e *Event, _ struct{}) error {
+					if e.Attempt == 1 {
+						return errors.New("not yet")
+					}
+					return nil
+				}))
+			})
+			for i, eventType := range []string{"Plain", "Placed"} {
+				publish1(t, pool, newMessage(eventType))
+				eventually(t, db.Pool, i+1, "published_at IS NOT NULL")
+			}
+			if err := errors.Join(w.Check(t.Context()), w.stop()); err != nil || strings.Contains(w.log.String(), "_failing") {
+				t.Errorf("error %v", err)
+			}
+			if o, err := admin.Look(t.Context(), pool); err != nil || o.Rates.LastAt.IsZero() {
+				t.Errorf("overview %+v, error %v", o, err)
+			}
+		})
+	}
+}
+
+func TestWorkerWhoseSessionChanges(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	pooler := db.PgBouncer(t, "pool_mode = session")
+	events, handler := collect()
+	w := startWorker(t, Config{DatabaseURL: pooler.URL}, func(w *Worker) { w.Subscribe(AnyType, "test", handler) })
+	publish1(t, db.Pool, newMessage("Before"))
+	receive(t, events)
+	eventually(t, db.Pool, 1, "published_at IS NOT NULL")
+
+	pooler.Tell(t, "SET pool_mode = 'transaction'")
+	pooler.Tell(t, "RECONNECT")
+	w.waitForLog("another server session")
+	w.waitForLog("owner_unreachable")
+	publish1(t, db.Pool, newMessage("After"))
+	w.Wake()
+	if h := w.Health(); h.Owner || len(events) > 0 {
+		t.Errorf("%d events are delivered without the lock: %+v", len(events), h)
+	}
+	pooler.Tell(t, "SET pool_mode = 'session'")
+	if e := receive(t, events); e.Type != "After" {
+		t.Errorf("delivered %s", e.Type)
+	}
+}
+
+func TestPasswordThatChanges(t *testing.T) {
+	t.Parallel()
+	server := pgtest.Cluster(t)
+	if err := os.WriteFile(filepath.Join(server.DataDir(), "pg_hba.conf"), []byte("local all postgres trust\nlocal all all scram-sha-256\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if err := server.Restart(t.Context(), temppg.Fast); err != nil {
+		t.Fatal(err)
+	}
+	db := pgtest.DatabaseOn(t, server)
+	role, as := db.AsWorker(t)
+	address, file := strings.Replace(as.URL, ":secret@", "@", 1), filepath.Join(t.TempDir(), "pgpass")
+	var current atomic.Pointer[string]
+	change := func() {
+		password := uuid.NewString()
+		current.Store(&password)
+		if err := os.WriteFile(file, []byte("*:*:*:*:"+password), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		db.Exec(t, "ALTER ROLE "+role+" PASSWORD '"+password+"'")
+		db.Exec(t, "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = $1", role)
+	}
+	config := poolAt(t, address).Config()
+	config.BeforeConnect = func(_ context.Context, c *pgx.ConnConfig) error { c.Password = *current.Load(); return nil }
+	pool, err := pgxpool.NewWithConfig(t.Context(), config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer pool.Close()
+	change()
+	for i, cfg := range []Config{{DatabaseURL: address + "&passfile=" + file}, {Pool: pool}} {
+		_, handler := collect()
+		w := startWorker(t, cfg, func(w *Worker) { w.Subscribe(AnyType, "test", handler) })
+		change()
+		w.waitForLog("owner_lost")
+		publish1(t, db.Pool, newMessage("Placed"))
+		eventually(t, db.Pool, i+1, "published_at IS NOT NULL")
+		if err := w.stop(); err != nil {
+			t.Fatal(err)
+		}
+	}
+}

@@ -1,0 +1,39 @@
+-- What can keep a worker from its work although the schema is whole. All of it reads the catalog.
+
+-- name: Obstacles :one
+-- A session of a worker switches track_activities on if its role may.
+SELECT current_user::text AS role, session_user::text AS login,
+       (current_setting('track_activities')::boolean OR has_parameter_privilege('track_activities', 'SET'))::boolean AS tracked,
+       current_setting('default_transaction_read_only')::boolean AS read_only,
+       pg_notification_queue_usage()::float8 AS notify_queue;
+
+-- name: RowSecurity :many
+-- The tables of the outbox in which row-level security can keep rows from this role, for some
+-- commands as pg_policy writes them (r, a, w, d). A table is closed if no policy allows one of the
+-- commands. Only commands that a worker runs on the table count.
+WITH guarded AS MATERIALIZED (
+    SELECT c.oid, c.relname::text AS name,
+           CASE c.relname WHEN 'outbox' THEN 'rw' WHEN 'outbox_meta' THEN 'r' WHEN 'outbox_owed' THEN 'rawd'
+                          WHEN 'outbox_subscriber' THEN 'ra' WHEN 'outbox_receipt' THEN 'rd' END AS commands
+    FROM pg_catalog.pg_class c
+    WHERE c.relrowsecurity AND c.relnamespace = to_regnamespace('events') AND c.relname LIKE 'outbox%'
+), allowed AS (
+    SELECT g.name, COALESCE(bool_or(p.polpermissive), false) AS some_rows,
+           COALESCE(bool_or(p.polpermissive AND p.unconditional) AND bool_and(p.polpermissive OR p.unconditional), false) AS all_rows
+    FROM guarded g
+    JOIN unnest(sqlc.arg(commands)::text[]) AS wanted (command) ON strpos(g.commands, wanted.command) > 0
+    LEFT JOIN LATERAL (
+        SELECT y.polpermissive, pg_get_expr(COALESCE(y.polqual, y.polwithcheck), y.polrelid) = 'true' AS unconditional
+        FROM pg_catalog.pg_policy y
+        WHERE y.polrelid = g.oid AND y.polcmd::text IN ('*', wanted.command)
+          AND EXISTS (SELECT FROM unnest(y.polroles) AS r (role) WHERE CASE r.role WHEN 0 THEN true ELSE pg_has_role(r.role, 'USAGE') END)
+        OFFSET 0
+    ) p ON true
+    WHERE row_security_active(g.oid)
+    GROUP BY g.name, wanted.command
+)
+SELECT a.name::text AS name, current_user::text AS role, (NOT bool_and(a.some_rows))::boolean AS closed
+FROM allowed a
+GROUP BY a.name
+HAVING NOT bool_and(a.all_rows)
+ORDER BY a.name;

@@ -1,0 +1,159 @@
+package pgsession
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/outbox/outbox/db"
+	"github.com/outbox/outbox/db/eventsdb"
+)
+
+// Beginner is a pool, a connection or a transaction.
+type Beginner interface {
+	Begin(ctx context.Context) (pgx.Tx, error)
+}
+
+// Kind is a kind of transaction, as the SQL that begins it.
+type Kind string
+
+// The kinds of transactions. All but Handler have our settings.
+var (
+	// Writing lets each statement see what was committed while the one before waited for a lock.
+	Writing = kind("READ COMMITTED")
+	// Reading is Writing without the right to write.
+	Reading = kind("READ COMMITTED READ ONLY")
+	// Snapshot sees one state of the database.
+	Snapshot = kind("REPEATABLE READ READ ONLY")
+	// AsLogin is Writing as the role that has logged in. After SET ROLE, a session does not see
+	// what the other sessions of its login do, and may not end them.
+	AsLogin = Writing + "; SET LOCAL ROLE NONE"
+	// Handler is for the statements of a service, which keep the service's settings.
+	Handler = Kind("BEGIN ISOLATION LEVEL READ COMMITTED")
+)
+
+func kind(mode string) Kind {
+	return Kind("BEGIN ISOLATION LEVEL " + mode + "; SET LOCAL statement_timeout = 0; " + transactionSettings)
+}
+
+// Begin begins a transaction, in one round trip. Within a transaction of the caller it makes a
+// savepoint, and leaves the caller's settings as they are.
+func Begin(ctx context.Context, on Beginner, k Kind) (pgx.Tx, error) {
+	outermost, begins := on.(interface {
+		BeginTx(context.Context, pgx.TxOptions) (pgx.Tx, error)
+	})
+	if begins && (k == Snapshot || !wrapper(on)) {
+		return outermost.BeginTx(ctx, pgx.TxOptions{BeginQuery: string(k)})
+	}
+	tx, err := on.Begin(ctx)
+	if err != nil || !begins && k != Handler {
+		return tx, err
+	}
+	if _, err := tx.Exec(ctx, strings.Replace(string(k), "BEGIN", "SET TRANSACTION", 1)); err != nil {
+		return nil, errors.Join(err, tx.Rollback(ctx))
+	}
+	return tx, nil
+}
+
+// wrapper reports whether on is of a service's own type. Its Begin may do more, such as choosing a
+// tenant.
+func wrapper(on Beginner) bool {
+	switch on.(type) {
+	case *pgx.Conn, *pgxpool.Conn, *pgxpool.Pool:
+		return false
+	}
+	return true
+}
+
+// Within runs do in a transaction of [Begin], and commits it if do returns nil.
+func Within(ctx context.Context, on Beginner, k Kind, do func(pgx.Tx) error) error {
+	return pgx.BeginFunc(ctx, beginning{on, k}, do)
+}
+
+type beginning struct {
+	on   Beginner
+	kind Kind
+}
+
+func (b beginning) Begin(ctx context.Context) (pgx.Tx, error) { return Begin(ctx, b.on, b.kind) }
+
+// Statements runs single statements with our settings, on a pool or a connection. A statement gets
+// a transaction of [Begin] only if its session has other settings. In a transaction, statements run
+// as they are. All go through [db.FreshPlans], so they work in each of pgx's modes and behind any
+// pooler.
+func Statements(on eventsdb.DBTX) eventsdb.DBTX {
+	switch on := on.(type) {
+	case *pgx.Conn:
+		return framed(func(ctx context.Context, sql string, args []any) (pgx.Rows, error) { return query(ctx, on, sql, args) })
+	case *pgxpool.Pool:
+		return framed(func(ctx context.Context, sql string, args []any) (pgx.Rows, error) {
+			conn, err := on.Acquire(ctx)
+			if err != nil {
+				return nil, err
+			}
+			rows, err := query(ctx, conn.Conn(), sql, args)
+			return endWith(rows, err, func(err error) error { conn.Release(); return err })
+		})
+	default:
+		return db.FreshPlans(on)
+	}
+}
+
+func query(ctx context.Context, conn *pgx.Conn, sql string, args []any) (pgx.Rows, error) {
+	differs, err := needsTransaction(ctx, conn)
+	if err != nil {
+		return nil, err
+	}
+	if !differs {
+		return db.FreshPlans(conn).Query(ctx, sql, args...)
+	}
+	tx, err := Begin(ctx, conn, Writing)
+	if err != nil {
+		return nil, err
+	}
+	rows, err := db.FreshPlans(tx).Query(ctx, sql, args...)
+	return endWith(rows, err, func(err error) error {
+		if err != nil {
+			return cmp.Or(err, tx.Rollback(ctx))
+		}
+		return tx.Commit(ctx)
+	})
+}
+
+// comparison is what a connection remembers of its settings.
+type comparison struct {
+	differs bool
+	until   time.Time
+}
+
+const (
+	comparisonKey = "outbox/settings"
+	// comparisonLife is how long it holds: a pooler's sessions come and go, and get new defaults.
+	comparisonLife = time.Minute
+)
+
+// needsTransaction reports whether a connection is outside of a transaction, and lacks our
+// settings. One without a cache of descriptions needs a transaction too: a statement then takes two
+// round trips, between which a pooler could change the session.
+func needsTransaction(ctx context.Context, client *pgx.Conn) (bool, error) {
+	conn := client.PgConn()
+	if sessionOf(conn).doubt == nil || conn.TxStatus() != 'I' {
+		return false, nil
+	}
+	c, _ := conn.CustomData()[comparisonKey].(comparison)
+	if now := time.Now(); now.After(c.until) {
+		result := conn.ExecParams(ctx, transactionSettings, nil, nil, nil, nil).Read()
+		if result.Err != nil {
+			return false, fmt.Errorf("look at the session's settings: %w", result.Err)
+		}
+		c = comparison{differs: len(result.Rows) > 0 || client.Config().DescriptionCacheCapacity <= 0, until: now.Add(comparisonLife)}
+		conn.CustomData()[comparisonKey] = c
+	}
+	return c.differs, nil
+}
