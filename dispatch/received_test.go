@@ -127,3 +127,38 @@ func TestReceivedEventsAreNotSentOn(t *testing.T) {
 		})
 	}
 }
+
+// No subscriber of every type gets a refused message. It is a dead letter unless one names its type.
+func TestRefusedMessages(t *testing.T) {
+	t.Parallel()
+	e := &event.Event{Type: event.RefusedType, Data: []byte(`{"reason": "no id"}`), Metadata: event.Metadata{Source: "inbox"}}
+	for _, named := range []bool{false, true} {
+		for _, received := range []bool{false, true} {
+			d, err := dispatch.New(dispatch.Config{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			var all, repair broker
+			if err := d.Subscribe(dispatch.AnyType, "all", &all, dispatch.WithReceived(received)); err != nil {
+				t.Fatal(err)
+			}
+			want := dispatch.Outcome{Kind: dispatch.Dead, Error: "the inbox has refused a message: no id"}
+			if named {
+				if err := d.Subscribe(event.RefusedType, "repair", &repair); err != nil {
+					t.Fatal(err)
+				}
+				want = d.Dispatch(t.Context(), 1, e)
+				if want.Kind != dispatch.Delivered || len(repair.got) != 1 {
+					t.Errorf("the subscriber of the type got %v: %+v", repair.got, want)
+				}
+			}
+			outcomes := []dispatch.Outcome{d.Dispatch(t.Context(), 0, e)}
+			d.DeliverBatch(t.Context(), 0, []*event.Event{e}, func(o []dispatch.Outcome) { outcomes = append(outcomes, o...) })
+			for _, got := range outcomes {
+				if got.Kind != want.Kind || got.Error != want.Error || len(all.got) > 0 {
+					t.Errorf("named %t, received %t: %+v, and the subscriber got %v", named, received, got, all.got)
+				}
+			}
+		}
+	}
+}

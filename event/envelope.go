@@ -30,6 +30,12 @@ type Metadata struct {
 	TraceParent string `json:"traceparent,omitempty"`
 	// TraceState is the W3C tracestate that belongs to TraceParent.
 	TraceState string `json:"tracestate,omitempty"`
+	// Attributes are those attributes of a received CloudEvent that have no other place: its
+	// subject unless that is the aggregate's id, datacontenttype, dataschema and extensions.
+	Attributes Attributes `json:"cloudevent,omitempty"`
+	// Binary says that the event was received with bytes as its data. The data is then a string in
+	// base64, which encoding/json decodes into a []byte.
+	Binary bool `json:"data_base64,omitempty"`
 }
 
 // ErrNotEnvelope is returned by [ParseEnvelope] for a payload of another structure.
@@ -82,6 +88,10 @@ func parseMetadata(object []byte) Metadata {
 			m.TraceParent = unquote(value)
 		case `"tracestate"`:
 			m.TraceState = unquote(value)
+		case `"cloudevent"`:
+			m.Attributes = parseAttributes(value)
+		case `"data_base64"`:
+			m.Binary = string(value) == "true"
 		}
 	}
 	return m
@@ -102,15 +112,15 @@ func unquote(value []byte) string {
 	return s
 }
 
-// AppendJSON appends the envelope as JSON to dst. Data must be valid JSON. It is appended as it is,
-// while encoding/json would scan and copy it again.
+// AppendJSON appends the envelope as JSON to dst. Data and Metadata.Attributes must be valid JSON.
+// Data is appended as it is, while encoding/json would scan and copy it again.
 func (e Envelope) AppendJSON(dst []byte) []byte {
 	dst = append(dst, `{"version":`...)
 	dst = strconv.AppendInt(dst, int64(e.Version), 10)
 	dst = append(dst, `,"data":`...)
 	dst = append(dst, e.Data...)
 	if e.Metadata != (Metadata{}) {
-		// A struct of strings always marshals.
+		// Strings and valid JSON always marshal.
 		metadata, _ := json.Marshal(e.Metadata)
 		dst = append(dst, `,"metadata":`...)
 		dst = append(dst, metadata...)

@@ -145,6 +145,7 @@ func FuzzParseEnvelope(f *testing.F) {
 	for _, seed := range []string{
 		`{"version": 1, "data": {"a": [1, "}"]}, "metadata": {"causation_id": "c", "correlation_id": "w", "traceparent": "t", "tracestate": "s"}}`,
 		`{"data":"a\\\"b,}","version":1}`, `{"\u0076ersion":1,"data":2}`, `{"Version":1,"data":null}`, `[1]`, `{"version":1,"data":[[]],"metadata":[]}`,
+		`{"version":1,"data":"","metadata":{"source":"s","data_base64":true,"cloudevent":{"a": "<"}}}`,
 		`{"version":1`, `{"data":"\"`, `{"version":1,"data":]`, `{"version":1,"data":2,"metadata":{"correlation_id":"\ud83d\ude00\n"}}`,
 	} {
 		f.Add([]byte(seed))
@@ -185,10 +186,18 @@ func parseWithEncodingJSON(payload []byte) (event.Envelope, bool) {
 	_ = json.Unmarshal(metadata["correlation_id"], &e.Metadata.CorrelationID)
 	_ = json.Unmarshal(metadata["traceparent"], &e.Metadata.TraceParent)
 	_ = json.Unmarshal(metadata["tracestate"], &e.Metadata.TraceState)
+	_ = json.Unmarshal(metadata["publisher"], &e.Metadata.Publisher)
+	_ = json.Unmarshal(metadata["source"], &e.Metadata.Source)
+	_ = json.Unmarshal(metadata["cloudevent"], &e.Metadata.Attributes)
+	_ = json.Unmarshal(metadata["data_base64"], &e.Metadata.Binary)
 	return e, true
 }
 
 func equal(a, b event.Envelope) bool {
+	for _, attributes := range []*event.Attributes{&a.Metadata.Attributes, &b.Metadata.Attributes} {
+		compact, _ := json.Marshal(attributes)
+		*attributes = event.Attributes(compact)
+	}
 	return a.Version == b.Version && string(a.Data) == string(b.Data) && a.Metadata == b.Metadata
 }
 

@@ -1,6 +1,8 @@
 package inbox
 
 import (
+	"bytes"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -8,6 +10,7 @@ import (
 	"mime"
 	"net/http"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/outbox/outbox/sink/cloudevent"
@@ -22,6 +25,20 @@ type refusal struct {
 	reason string
 }
 
+// maxReasons is how many refused events of a batch an answer names.
+const maxReasons = 100
+
+// unavailable does not tell the sender the cause. The log has it.
+var unavailable = &refusal{http.StatusServiceUnavailable, "the database takes no events now"}
+
+// unprocessable refuses for good. It returns nil for a nil reason.
+func unprocessable(reason error) *refusal {
+	if reason == nil {
+		return nil
+	}
+	return &refusal{http.StatusUnprocessableEntity, reason.Error()}
+}
+
 // ServeHTTP stores the events of a request: one CloudEvent in the binary or the structured mode, or
 // several as application/cloudevents-batch+json. It answers 204 once they are committed.
 //
@@ -29,7 +46,7 @@ type refusal struct {
 //	413  the body is too large
 //	415  the request is no CloudEvent
 //	422  an event can never be stored; the others of the request are
-//	503  the database does not take events now
+//	503  the database does not take an event now, also by a constraint or a trigger of yours
 //
 // By these answers a webhook sink makes a dead letter of 413 and 422, and tries the others again. A
 // 503 uses up no attempt.
@@ -72,56 +89,71 @@ func (i *Inbox) receive(w http.ResponseWriter, r *http.Request) *refusal {
 	if err := i.keys.Verify(r.Header, body); err != nil {
 		return &refusal{http.StatusUnauthorized, err.Error()}
 	}
-	events, err := parse(r.Header, body)
-	if errors.Is(err, errNotCloudEvent) {
-		return &refusal{http.StatusUnsupportedMediaType, err.Error()}
-	}
-	if err != nil {
-		return &refusal{http.StatusUnprocessableEntity, err.Error()}
-	}
-	refused, err := i.store(r.Context(), events)
-	if err != nil { // the log has it
-		return &refusal{http.StatusServiceUnavailable, "the database takes no events now"}
-	}
-	if err := errors.Join(refused...); err != nil {
-		return &refusal{http.StatusUnprocessableEntity, err.Error()}
-	}
-	return nil
-}
-
-var errNotCloudEvent = errors.New("the request is no CloudEvent: it has neither the header ce-id nor the type application/cloudevents+json")
-
-// parse reads the events of a request.
-func parse(header http.Header, body []byte) ([]*cloudevent.Event, error) {
-	contentType := header.Get("Content-Type")
-	attribute := func(name string) string { return cloudevent.ParseHeaderValue(header.Get(name)) }
-	kind, _, _ := mime.ParseMediaType(contentType)
-	var event *cloudevent.Event
-	var err error
+	kind, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type"))
 	switch {
 	case kind == "application/cloudevents-batch+json":
-		return parseBatch(body)
-	case kind == "application/cloudevents+json":
-		event, err = cloudevent.Parse(body)
-	case attributes.HasID(attribute):
-		event, err = attributes.Parse(attribute, contentType, body)
-	default:
-		err = errNotCloudEvent
+		return i.receiveBatch(r.Context(), body)
+	case kind != "application/cloudevents+json" && !attributes.HasID(r.Header.Get):
+		return &refusal{http.StatusUnsupportedMediaType, "the request is no CloudEvent: it has neither the header ce-id nor the type application/cloudevents+json"}
 	}
-	return []*cloudevent.Event{event}, err
+	e, err := attributes.ParseMessage(messageOf(r.Header, body))
+	if err != nil {
+		return unprocessable(err)
+	}
+	refused, err := i.store(r.Context(), []*cloudevent.Event{e})
+	if err != nil {
+		return unavailable
+	}
+	return unprocessable(refused[0])
 }
 
-func parseBatch(body []byte) ([]*cloudevent.Event, error) {
+// receiveBatch stores the good events of a batch, and names the others by their index.
+func (i *Inbox) receiveBatch(ctx context.Context, body []byte) *refusal {
 	var list []json.RawMessage
-	if err := json.Unmarshal(body, &list); err != nil {
-		return nil, fmt.Errorf("the body is no list of CloudEvents: %w", err)
+	if err := json.Unmarshal(bytes.TrimPrefix(body, []byte("\ufeff")), &list); err != nil {
+		return unprocessable(fmt.Errorf("the body is no list of CloudEvents: %w", err))
 	}
-	events := make([]*cloudevent.Event, len(list))
-	for i, text := range list {
-		var err error
-		if events[i], err = cloudevent.Parse(text); err != nil {
-			return nil, fmt.Errorf("event %d: %w", i, err)
+	var reasons []error
+	bad := 0
+	refuse := func(index int, reason error) {
+		if bad++; bad <= maxReasons {
+			reasons = append(reasons, fmt.Errorf("event %d: %w", index, reason))
 		}
 	}
-	return events, nil
+	var events []*cloudevent.Event
+	var indexes []int
+	for index, text := range list {
+		if e, err := cloudevent.Parse(text); err != nil {
+			refuse(index, err)
+		} else {
+			events, indexes = append(events, e), append(indexes, index)
+		}
+	}
+	refused, err := i.store(ctx, events)
+	if err != nil {
+		return unavailable
+	}
+	for n, reason := range refused {
+		if reason != nil {
+			refuse(indexes[n], reason)
+		}
+	}
+	if bad > maxReasons {
+		reasons = append(reasons, fmt.Errorf("and %d more", bad-maxReasons))
+	}
+	return unprocessable(errors.Join(reasons...))
+}
+
+// messageOf returns a request as a message, with its attributes decoded.
+func messageOf(header http.Header, body []byte) *cloudevent.Message {
+	m := &cloudevent.Message{Headers: make([]cloudevent.Header, 0, len(header)), Body: body}
+	for name, values := range header {
+		for _, value := range values {
+			if strings.HasPrefix(name, "Ce-") {
+				value = cloudevent.ParseHeaderValue(value)
+			}
+			m.Headers = append(m.Headers, cloudevent.Header{Name: name, Value: value})
+		}
+	}
+	return m
 }

@@ -173,6 +173,8 @@ func TestAnswers(t *testing.T) {
 		{"a batch, with a repeat", batch, "[" + event("2", "1") + "," + event("3", "1") + "," + event("4", "1") + "]", 204, "", 2},
 		{"an empty batch", batch, "[]", 204, "", 0},
 		{"a batch of which one can never be stored", batch, "[" + event("5", `"\u0000"`) + "," + event("6", "1") + "]", 422, "data: string at byte 0 contains NUL", 1},
+		{"a batch of which one cannot be read", batch, "[" + event("a", "1") + "," + event("b", `1, "time": "yesterday"`) + "," + event("c", "1") + "]", 422, "event 1: time", 2},
+		{"a batch of many that are no events", batch, "[" + strings.Repeat("1,", 105) + event("d", "1") + "]", 422, "and 5 more", 1},
 		{"a batch that is none", batch, event("7", "1"), 422, "no list of CloudEvents", 0},
 		{"an event without a type", structured, `{"id": "8", "source": "/shop"}`, 422, "no type", 0},
 		{"a request that is no event", map[string]string{"Content-Type": "application/json"}, "{}", 415, "no CloudEvent", 0},
@@ -224,11 +226,12 @@ func TestNewRefuses(t *testing.T) {
 	}
 }
 
-// Events that the table refuses take no others with them, in whatever statement they come.
+// An event that the table does not take holds up no other sender. The later events of its own
+// sender wait for it, in whatever statement they come.
 func TestBadEventAmongOthers(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	if _, err := db.Pool.Exec(t.Context(), "ALTER TABLE events.outbox ADD CHECK (payload -> 'data' <> '13')"); err != nil {
+	if _, err := db.Pool.Exec(t.Context(), "ALTER TABLE events.outbox ADD CONSTRAINT lucky CHECK (payload -> 'data' <> '13')"); err != nil {
 		t.Fatal(err)
 	}
 	in := newInbox(t, inbox.Config{DB: db.Pool})
@@ -245,7 +248,7 @@ func TestBadEventAmongOthers(t *testing.T) {
 	for range requests {
 		count[<-statuses]++
 	}
-	if count[204] != 96 || count[422] != 4 || len(events(t, db)) != 48 {
+	if count[204] != 96 || count[503] != 4 || len(events(t, db)) != 48 {
 		t.Errorf("%v, %d events are stored", count, len(events(t, db)))
 	}
 
@@ -255,11 +258,15 @@ func TestBadEventAmongOthers(t *testing.T) {
 	}
 	many[1234].Data = []byte("13")
 	many[2345].Data = []byte("{")
+	if err := in.Store(t.Context(), many); err == nil || !strings.Contains(err.Error(), "many1234") || len(events(t, db)) != 48+1234 {
+		t.Errorf("%d events are stored: %v", len(events(t, db)), err)
+	}
+	exec(t, db.Pool, "ALTER TABLE events.outbox DROP CONSTRAINT lucky")
 	if err := in.Store(t.Context(), many); err != nil {
 		t.Error(err)
 	}
 	list := events(t, db)[48:]
-	if len(list) != 2498 || !strings.Contains(list[0].Payload, `"many0"`) || !strings.Contains(list[2497].Payload, `"many2499"`) {
+	if len(list) != 2500 || !strings.Contains(list[1234].Payload, `"many1234"`) || !strings.Contains(list[2498].Payload, `"many2499"`) {
 		t.Errorf("%d events are stored", len(list))
 	}
 }

@@ -2,15 +2,15 @@
 // events.outbox. There its own worker handles them: in order, with retries and dead letters, and
 // exactly once with [outbox.TypedTx].
 //
-// [New] returns an http.Handler that a webhook sink delivers to. [Receive] stores events in a
-// transaction of yours. What was received before is left out.
+// [New] returns an http.Handler that a webhook sink delivers to. [Inbox.Consume] reads from a
+// broker. [Receive] stores events in a transaction of yours. What was received before is left out.
 package inbox
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
+	"slices"
 	"sync"
 	"time"
 
@@ -112,26 +112,6 @@ func New(cfg Config) (*Inbox, error) {
 	return &Inbox{db: insert.OnPGX(cfg.DB), reset: reset, keys: keys, maxBytes: cfg.MaxBytes, log: cfg.Log}, nil
 }
 
-// Store stores events from a broker, and returns nil once they are committed. It is what
-// [sink.Source] calls.
-//
-// An event that can never be stored is left out, and the log names it: the broker would send it
-// again for ever.
-//
-// [sink.Source]: https://pkg.go.dev/github.com/outbox/outbox/sink#Source
-func (i *Inbox) Store(ctx context.Context, events []*cloudevent.Event) error {
-	refused, err := i.store(ctx, events)
-	if err != nil {
-		return err
-	}
-	for n, reason := range refused {
-		if reason != nil {
-			i.log.Error().Err(reason).Str("source", events[n].Source).Str("id", events[n].ID).Str("event_type", events[n].Type).Msg("event_refused")
-		}
-	}
-	return nil
-}
-
 // store returns for each event nil, or why it can never be stored. An error says that some are not
 // stored now.
 func (i *Inbox) store(ctx context.Context, events []*cloudevent.Event) (refused []error, err error) {
@@ -165,24 +145,27 @@ func (i *Inbox) store(ctx context.Context, events []*cloudevent.Event) (refused 
 // storeWaiting stores what is waiting, until nothing is.
 func (i *Inbox) storeWaiting() {
 	for batch := i.next(); len(batch) > 0; batch = i.next() {
-		err := i.commit(batch)
-		if errtext.SQLState(err) == errtext.ReadOnlyTransaction {
-			i.reset() // it may be a standby now, or writable again for new connections
-		}
-		if failing := err != nil; failing != i.failing {
-			if i.failing = failing; failing {
-				i.log.Warn().Err(err).Msg("inbox_failing: senders are asked to try again")
-			} else {
-				i.log.Info().Msg("inbox_recovered")
-			}
+		if slices.ContainsFunc(batch, func(e entry) bool { return e.of.failed == nil }) {
+			i.report(i.commit(context.Background(), batch))
 		}
 		for _, e := range batch {
-			if err != nil {
-				e.of.failed = err
-			}
 			if e.of.left--; e.of.left == 0 {
 				close(e.of.stored)
 			}
+		}
+	}
+}
+
+// report takes in how a commit has ended, and logs a change.
+func (i *Inbox) report(err error) {
+	if errtext.SQLState(err) == errtext.ReadOnlyTransaction {
+		i.reset() // it may be a standby now, or writable again for new connections
+	}
+	if failing := err != nil; failing != i.failing {
+		if i.failing = failing; failing {
+			i.log.Warn().Err(err).Msg("inbox_failing: senders are asked to try again")
+		} else {
+			i.log.Info().Msg("inbox_recovered")
 		}
 	}
 }
@@ -202,35 +185,4 @@ func (i *Inbox) next() []entry {
 	}
 	i.storing = n > 0
 	return batch
-}
-
-// commit stores events in one transaction. If the database refuses the data of one, it stores the
-// others without it.
-func (i *Inbox) commit(batch []entry) error {
-	rows := make([]*row, len(batch))
-	for n, e := range batch {
-		rows[n] = e.row
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), storeTimeout)
-	defer cancel()
-	_, err := store(ctx, i.db, rows)
-	switch {
-	case err == nil || !isAboutData(err):
-		return err
-	case len(batch) == 1:
-		batch[0].of.refused[batch[0].at] = err
-		return nil
-	}
-	half := len(batch) / 2
-	if err := i.commit(batch[:half]); err != nil {
-		return err
-	}
-	return i.commit(batch[half:])
-}
-
-// isAboutData reports whether the database will never take an event: it breaks a constraint of the
-// table, or a limit of the server.
-func isAboutData(err error) bool {
-	class := errtext.SQLState(err)
-	return strings.HasPrefix(class, "22") || strings.HasPrefix(class, "23") || strings.HasPrefix(class, "54")
 }

@@ -82,7 +82,7 @@ func TestReceive(t *testing.T) {
 				t.Fatalf("stored %s, want ba7ac", got)
 			}
 			if e := list[0]; e.AggregateType != "order" || e.AggregateID != newEvent("").Subject || e.EventType != "OrderPlaced" || !e.OccurredAt.Equal(newEvent("").Time) ||
-				e.Payload != `{"data": {"total": 42}, "version": 2, "metadata": {"source": "/outbox/orders", "tracestate": "vendor=1", "traceparent": "`+
+				e.Payload != `{"data": {"total": 42}, "version": 2, "metadata": {"source": "/outbox/orders", "cloudevent": {"causationid": "earlier"}, "tracestate": "vendor=1", "traceparent": "`+
 					newEvent("").TraceParent+`", "causation_id": "b", "correlation_id": "checkout-1"}}` {
 				t.Errorf("stored %+v", e)
 			}

@@ -45,7 +45,7 @@ func newReceiveCommand(a *app) *cobra.Command {
 retries and dead letters. ` + "`outbox run`" + ` sends such events on only if you ask for them: --sink app=URL --sink-types 'app=*'.
 
 --listen takes what ` + "`outbox run --sink http://…`" + ` of another service sends. --from reads from a broker what such a
-service has sent there: give the address of its sink.
+service has sent there: give the address of its sink. A message that cannot be stored as an event becomes a dead letter.
 
 Without a secret, anybody who can reach the address can send events. So it must be one of this machine.`,
 		Example: `  outbox receive --listen 0.0.0.0:8080 --secret-file /run/secrets/webhook
@@ -128,7 +128,7 @@ func (f *receiveFlags) receive(ctx context.Context, a *app, addr *address, secre
 	}
 	if source != nil {
 		log.Info().Stringer("from", source).Msg("receiving")
-		return source.Run(ctx, in.Store)
+		return in.Consume(ctx, source)
 	}
 	<-ctx.Done()
 	return nil

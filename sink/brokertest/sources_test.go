@@ -22,8 +22,10 @@ import (
 
 	natsclient "github.com/nats-io/nats.go"
 
+	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/inbox"
 	"github.com/outbox/outbox/internal/pgtest"
 	"github.com/outbox/outbox/sink"
 	"github.com/outbox/outbox/sink/cloudevent"
@@ -166,17 +168,21 @@ func TestSources(t *testing.T) {
 	}
 }
 
-// write sends a message that is no event to where those of orders go.
-var write = map[string]func(ctx context.Context, b *Broker) error{
-	"kafka": func(ctx context.Context, b *Broker) error {
+// write sends a message to where those of orders go. Attributes get the prefix of the binding.
+var write = map[string]func(ctx context.Context, b *Broker, attributes map[string]string, body string) error{
+	"kafka": func(ctx context.Context, b *Broker, attributes map[string]string, body string) error {
 		client, err := kgo.NewClient(kgo.SeedBrokers(b.server), kgo.AllowAutoTopicCreation())
 		if err != nil {
 			return err
 		}
 		defer client.Close()
-		return client.ProduceSync(ctx, &kgo.Record{Topic: "outbox.event.order", Value: []byte("no event")}).FirstErr()
+		r := &kgo.Record{Topic: "outbox.event.order", Key: []byte("key"), Value: []byte(body)}
+		for name, value := range attributes {
+			r.Headers = append(r.Headers, kgo.RecordHeader{Key: "ce_" + name, Value: []byte(value)})
+		}
+		return client.ProduceSync(ctx, r).FirstErr()
 	},
-	"nats": func(ctx context.Context, b *Broker) error {
+	"nats": func(ctx context.Context, b *Broker, attributes map[string]string, body string) error {
 		conn, err := natsclient.Connect(b.server)
 		if err != nil {
 			return err
@@ -184,11 +190,15 @@ var write = map[string]func(ctx context.Context, b *Broker) error{
 		defer conn.Close()
 		js, err := jetstream.New(conn)
 		if err == nil {
-			_, err = js.Publish(ctx, "outbox.event.order.1", []byte("no event"))
+			m := &natsclient.Msg{Subject: "outbox.event.order.1", Header: natsclient.Header{}, Data: []byte(body)}
+			for name, value := range attributes {
+				m.Header.Set("ce-"+name, value)
+			}
+			_, err = js.PublishMsg(ctx, m)
 		}
 		return err
 	},
-	"rabbitmq": func(ctx context.Context, b *Broker) error {
+	"rabbitmq": func(ctx context.Context, b *Broker, attributes map[string]string, body string) error {
 		conn, err := amqp.Dial("amqp://guest:guest@" + b.server)
 		if err != nil {
 			return err
@@ -196,14 +206,22 @@ var write = map[string]func(ctx context.Context, b *Broker) error{
 		defer conn.Close()
 		channel, err := conn.Channel()
 		if err == nil {
-			err = channel.PublishWithContext(ctx, "outbox", "order.Paid", false, false, amqp.Publishing{Body: []byte("no event")})
+			m := amqp.Publishing{Headers: amqp.Table{}, Body: []byte(body)}
+			for name, value := range attributes {
+				m.Headers["cloudEvents:"+name] = []byte(value)
+			}
+			err = channel.PublishWithContext(ctx, "outbox", "order.Paid", false, false, m)
 		}
 		return err
 	},
-	"redis": func(ctx context.Context, b *Broker) error {
+	"redis": func(ctx context.Context, b *Broker, attributes map[string]string, body string) error {
 		client := redisclient.NewClient(&redisclient.Options{Addr: b.server})
 		defer client.Close()
-		return client.XAdd(ctx, &redisclient.XAddArgs{Stream: "outbox.event.order", Values: []string{"no", "event"}}).Err()
+		values := []string{"data", body}
+		for name, value := range attributes {
+			values = append(values, "ce_"+name, value)
+		}
+		return client.XAdd(ctx, &redisclient.XAddArgs{Stream: "outbox.event.order", Values: values}).Err()
 	},
 }
 
@@ -249,7 +267,7 @@ func TestSourceSkips(t *testing.T) {
 				waitUntil(t, db, from+49, "published_at IS NOT NULL")
 				if from == 1 {
 					<-refused
-					if err := write[name](t.Context(), b); err != nil {
+					if err := write[name](t.Context(), b, nil, "no event"); err != nil {
 						t.Fatal(err)
 					}
 				}
@@ -277,7 +295,103 @@ func TestSourceSkips(t *testing.T) {
 			if skipped == 0 {
 				t.Errorf("the log does not have the message that is no event: %v", book.lines)
 			}
+			t.Run("an inbox keeps refused messages", func(t *testing.T) { testKept(t, name, b) })
 		})
+	}
+}
+
+// consume runs an inbox on a new source until the returned function is called.
+func consume(t *testing.T, b *Broker, db outbox.Querier) (end func()) {
+	t.Helper()
+	address := b.Address
+	if strings.HasPrefix(address, "kafka") || strings.HasPrefix(address, "nats") {
+		// They take seconds to hand a group over. A new one gets all messages again at once.
+		address += "&group=" + uuid.NewString()
+	}
+	source, err := openSource(address, zerolog.Nop())
+	if err != nil {
+		t.Fatal(err)
+	}
+	in, err := inbox.New(inbox.Config{DB: db})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, stop := contextOf(t)
+	ended := make(chan error, 1)
+	go func() { ended <- in.Consume(ctx, source) }()
+	return func() {
+		stop()
+		if err := <-ended; err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+// answerless is a database whose answers are lost after the commit, once an event meets a condition.
+type answerless struct {
+	*pgtest.DB
+	condition string
+}
+
+func (db answerless) QueryRow(ctx context.Context, sql string, args ...any) pgx.Row {
+	if _, err := db.Pool.Exec(ctx, sql, args...); err != nil {
+		return db.Pool.QueryRow(ctx, sql, args...)
+	}
+	return db.Pool.QueryRow(ctx, "SELECT 0 WHERE NOT EXISTS (SELECT FROM events.outbox WHERE "+db.condition+")")
+}
+
+// testKept sends a message that is no event, and an event that cannot be stored. Each becomes one
+// dead letter that has the whole message, although the first is stored and then comes again.
+func testKept(t *testing.T, name string, b *Broker) {
+	db := pgtest.Database(t)
+	send := func(attributes map[string]string, body string) {
+		t.Helper()
+		if err := write[name](t.Context(), b, attributes, body); err != nil {
+			t.Fatal(err)
+		}
+	}
+	const noEvent = `payload -> 'data' @> '{"body_base64": "AP8=", "headers": [{"value_base64": "/g=="}, {"value": "b"}]}'`
+	const badEvent = `payload -> 'data' @> '{"body": "\"\\u0000\"", "headers": [{"value": "/s"}]}'`
+	send(map[string]string{"a": "\xfe", "b": "b"}, "\x00\xff")
+	end := consume(t, b, answerless{db, noEvent})
+	waitUntil(t, db, 1, noEvent)
+	end()
+
+	attributes := map[string]string{"id": "1", "source": "/s", "type": "T", "tenant": "a"}
+	send(attributes, `"\u0000"`)
+	send(attributes, "\x08\x00") // corrected
+	defer consume(t, b, db.Pool)()
+	waitUntil(t, db, 1, `payload @> '{"data": "CAA=", "metadata": {"data_base64": true, "cloudevent": {"tenant": "a"}}}'`)
+	deliver(t, db, open(t, b.Address))
+	for _, kept := range []string{noEvent, badEvent} {
+		waitUntil(t, db, 1, kept+" AND next_retry_at = 'infinity' AND last_error LIKE 'the inbox has refused a message: _%'")
+		var copies []string
+		if err := db.Pool.QueryRow(t.Context(), "SELECT array_agg(payload::text) FROM events.outbox WHERE "+kept).Scan(&copies); err != nil || len(copies) != 1 {
+			t.Errorf("kept %s, %v", copies, err)
+		}
+	}
+}
+
+func TestKafkaSourceReadsCommitted(t *testing.T) {
+	t.Parallel()
+	db, b := pgtest.Database(t), startKafka(t)
+	b.Allow(t, "order")
+	client, err := kgo.NewClient(kgo.SeedBrokers(b.server), kgo.TransactionalID("test"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	for _, commit := range []kgo.TransactionEndTry{kgo.TryAbort, kgo.TryCommit} {
+		r := &kgo.Record{Topic: "outbox.event.order", Key: []byte("key"), Value: fmt.Appendf(nil, `{"id": "%t", "source": "/s", "type": "%[1]t"}`, commit)}
+		if err := errors.Join(client.BeginTransaction(), client.ProduceSync(t.Context(), r).FirstErr(), client.EndTransaction(t.Context(), commit)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	defer consume(t, b, db.Pool)()
+	waitUntil(t, db, 1, "event_type = 'true'")
+	var n int
+	if err := db.Pool.QueryRow(t.Context(), "SELECT count(*) FROM events.outbox").Scan(&n); err != nil || n != 1 {
+		t.Errorf("%d events are stored, want 1: %v", n, err)
 	}
 }
 

@@ -2,6 +2,8 @@ package cloudevent
 
 import (
 	"fmt"
+	"net/url"
+	"regexp"
 	"strconv"
 	"strings"
 
@@ -11,13 +13,15 @@ import (
 // Headers has the names of the headers in the binary mode, where the body of a message is the
 // event's data. datacontenttype is not among them: it is the message's own content type.
 type Headers struct {
+	prefix string
+
 	specVersion, id, source, eventType, subject, time, outboxID, aggregateType, version, correlation, causation, parent, state string
 }
 
 // NewHeaders returns the names for a binding whose headers begin with the prefix, such as "ce-".
 func NewHeaders(prefix string) Headers {
 	return Headers{
-		specVersion: prefix + "specversion", id: prefix + "id", source: prefix + "source", eventType: prefix + "type",
+		prefix: prefix, specVersion: prefix + "specversion", id: prefix + "id", source: prefix + "source", eventType: prefix + "type",
 		subject: prefix + "subject", time: prefix + "time", outboxID: prefix + "outboxid", aggregateType: prefix + "aggregatetype",
 		version: prefix + "eventversion", correlation: prefix + "correlationid", causation: prefix + "causationid",
 		parent: prefix + "traceparent", state: prefix + "tracestate",
@@ -47,6 +51,9 @@ func (h *Headers) Each(source string, e *event.Event, add func(name, value strin
 	add(h.causation, e.Metadata.CausationID)
 	add(h.parent, e.Metadata.TraceParent)
 	add(h.state, e.Metadata.TraceState)
+	if e.Metadata.Attributes != "" {
+		h.eachRelayed(e.Metadata.Attributes, add)
+	}
 }
 
 // HeaderValue encodes an attribute for an HTTP header: a space, a double quote, a percent sign and
@@ -69,4 +76,19 @@ func HeaderValue(text string) string {
 		}
 	}
 	return value.String()
+}
+
+// A quoted string and an escape within it (RFC 7230, 3.2.6).
+var quotedString, quotedPair = regexp.MustCompile(`^"(?:[^"\\]|\\.)*"$`), regexp.MustCompile(`\\(.)`)
+
+// ParseHeaderValue reads what [HeaderValue] writes. It also reads a value in double quotes, as the
+// binding demands.
+func ParseHeaderValue(value string) string {
+	if quotedString.MatchString(value) {
+		value = quotedPair.ReplaceAllString(value[1:len(value)-1], "$1")
+	}
+	if text, err := url.PathUnescape(value); err == nil {
+		return text
+	}
+	return value // somebody has not encoded it
 }

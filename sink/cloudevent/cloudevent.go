@@ -20,6 +20,9 @@
 //	tracestate       extension: the envelope's tracestate; absent if empty
 //	data             the envelope's data
 //
+// A received event also has its dataschema and extensions, before the data. If its data is bytes,
+// it has their datacontenttype, and data_base64 in the place of data.
+//
 // https://github.com/cloudevents/spec/blob/v1.0.2/cloudevents/spec.md and
 // https://github.com/cloudevents/spec/blob/v1.0.2/cloudevents/formats/json-format.md
 package cloudevent
@@ -62,7 +65,12 @@ func Append(dst []byte, source string, e *event.Event) []byte {
 	dst = append(dst, e.AggregateID.String()...)
 	dst = append(dst, '"')
 	dst = appendTime(dst, e.OccurredAt)
-	dst = append(dst, `,"datacontenttype":"application/json","outboxid":"`...)
+	contentType, body, binary := binaryData(e)
+	if !binary {
+		contentType = jsonType
+	}
+	dst = appendOptional(dst, "datacontenttype", contentType)
+	dst = append(dst, `,"outboxid":"`...)
 	dst = strconv.AppendInt(dst, e.ID, 10)
 	dst = append(dst, '"')
 	dst = appendOptional(dst, "aggregatetype", e.AggregateType)
@@ -71,7 +79,14 @@ func Append(dst []byte, source string, e *event.Event) []byte {
 	dst = appendOptional(dst, "causationid", e.Metadata.CausationID)
 	dst = appendOptional(dst, "traceparent", e.Metadata.TraceParent)
 	dst = appendOptional(dst, "tracestate", e.Metadata.TraceState)
-	dst = appendData(dst, e.Data)
+	if e.Metadata.Attributes != "" {
+		dst = appendRelayed(dst, e.Metadata.Attributes)
+	}
+	if binary {
+		dst = appendBytes(append(dst, `,"data_base64":`...), body)
+	} else {
+		dst = appendData(dst, e.Data)
+	}
 	return append(dst, '}')
 }
 

@@ -5,11 +5,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"mime"
-	"net/url"
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
+
+	"github.com/outbox/outbox/event"
 )
 
 // Event is a CloudEvent that came from elsewhere. Other producers than an outbox leave most of it
@@ -24,92 +25,150 @@ type Event struct {
 	AggregateType                                       string
 	Version                                             int
 	CorrelationID, CausationID, TraceParent, TraceState string
+
+	// Binary says that the data is bytes. Data then has them as a string in base64.
+	Binary bool `json:",omitempty"`
+	// Attributes has the JSON values of all other attributes, such as dataschema and extensions.
+	// It also has time as it was written, unless an outbox would write the same. The defaults of
+	// specversion and datacontenttype are left out.
+	Attributes map[string]json.RawMessage `json:",omitempty"`
+	// Message is the message that carried the event, or nil.
+	Message *Message `json:"-"`
 }
+
+// attributes are the JSON values of an event's attributes, by name.
+type attributes map[string]json.RawMessage
 
 // Parse reads an event in the structured mode: one JSON object.
 func Parse(body []byte) (*Event, error) {
-	var attributes map[string]json.RawMessage
-	if err := json.Unmarshal(body, &attributes); err != nil {
+	body = bytes.TrimPrefix(body, byteOrderMark)
+	if err := checkJSON(body); err != nil {
 		return nil, fmt.Errorf("the body is no CloudEvent in JSON: %w", err)
 	}
-	e, err := parse(NewHeaders(""), func(name string) string {
-		var text string
-		if json.Unmarshal(attributes[name], &text) != nil {
-			return string(attributes[name]) // a number or a boolean
+	if bytes.TrimSpace(body)[0] != '{' {
+		return nil, errors.New("the body is no CloudEvent in JSON: it is not an object")
+	}
+	a := make(attributes)
+	for name, value := range event.Attributes(body).All() {
+		if err := a.add(name, value); err != nil {
+			return nil, err
 		}
-		return text
-	})
+	}
+	data, binary, err := a.takeData()
 	if err != nil {
 		return nil, err
 	}
-	e.Data = attributes["data"]
-	if e.Data == nil {
-		e.Data = attributes["data_base64"] // bytes, which stay a string
+	return a.event("", data, binary)
+}
+
+// add refuses a second value for a name: either could be the one that the sender meant.
+func (a attributes) add(name string, value json.RawMessage) error {
+	if strings.ContainsRune(name, utf8.RuneError) {
+		return fmt.Errorf("the name %.100q is not valid Unicode", name)
 	}
-	if e.Data == nil {
-		e.Data = json.RawMessage("null")
+	if earlier, twice := a[name]; twice && !bytes.Equal(earlier, value) {
+		return fmt.Errorf("the CloudEvent has two values for %.100q", name)
+	}
+	a[name] = value
+	return nil
+}
+
+// event moves attributes into the fields of an event, and leaves the rest in Event.Attributes.
+// Errors name an attribute with the prefix of its header.
+func (a attributes) event(prefix string, data json.RawMessage, binary bool) (*Event, error) {
+	for name, value := range a {
+		if isNull(value) { // the same as absent (JSON format, 2.2)
+			delete(a, name)
+		}
+	}
+	var errs []error
+	take := func(name string) string {
+		value := a[name]
+		delete(a, name)
+		text := textOf(value)
+		if lostSurrogate(value, text) {
+			errs = append(errs, fmt.Errorf(`%s contains half of a surrogate pair (\ud800 to \udfff)`, name))
+		}
+		return text
+	}
+	need := func(name string) string {
+		text := take(name)
+		if text == "" {
+			errs = append(errs, fmt.Errorf("the CloudEvent has no %s%s", prefix, name))
+		}
+		return text
+	}
+	e := &Event{
+		ID: need("id"), Source: need("source"), Type: need("type"), Subject: take("subject"),
+		AggregateType: take("aggregatetype"), CorrelationID: take("correlationid"), CausationID: take("causationid"),
+		TraceParent: take("traceparent"), TraceState: take("tracestate"), Data: data, Binary: binary,
+	}
+	if text := textOf(a["time"]); text != "" {
+		var err error
+		if e.Time, err = parseTime(text); err != nil {
+			errs = append(errs, fmt.Errorf("%stime: %.100q is no time by RFC 3339", prefix, text))
+		}
+		if !e.Time.IsZero() && text == e.Time.UTC().Format(timeLayout) {
+			delete(a, "time")
+		}
+	}
+	// Other producers use this name for versions of their own, such as "1.0".
+	if version, err := strconv.Atoi(textOf(a["eventversion"])); err == nil && version > 0 {
+		e.Version = version
+		delete(a, "eventversion")
+	}
+	if textOf(a["specversion"]) == "1.0" {
+		delete(a, "specversion")
+	}
+	if !binary && textOf(a["datacontenttype"]) == jsonType {
+		delete(a, "datacontenttype")
+	}
+	if len(a) > 0 {
+		e.Attributes = a
+	}
+	if errs != nil {
+		return nil, errors.Join(errs...)
 	}
 	return e, nil
 }
 
-// Parse reads an event in the binary mode. attribute returns a header, or "".
-func (h *Headers) Parse(attribute func(name string) string, contentType string, body []byte) (*Event, error) {
-	e, err := parse(*h, attribute)
-	if err != nil {
-		return nil, err
+// parseTime also takes what RFC 3339 allows and package time does not: small letters, and a leap
+// second. That becomes the next second, as in PostgreSQL.
+func parseTime(text string) (time.Time, error) {
+	const seconds = len("2006-01-02T15:04")
+	text = strings.ToUpper(text)
+	var leap time.Duration
+	if len(text) > seconds && strings.HasPrefix(text[seconds:], ":60") {
+		text, leap = text[:seconds]+":59"+text[seconds+len(":60"):], time.Second
 	}
-	e.Data, err = dataOf(contentType, body)
-	return e, err
+	t, err := time.Parse(time.RFC3339, text)
+	return t.Add(leap), err
 }
 
-// HasID reports whether a message has the headers of the binary mode.
-func (h *Headers) HasID(attribute func(name string) string) bool { return attribute(h.id) != "" }
+func isNull(value json.RawMessage) bool { return value == nil || string(value) == "null" }
 
-func parse(h Headers, attribute func(name string) string) (*Event, error) {
-	e := &Event{
-		ID: attribute(h.id), Source: attribute(h.source), Type: attribute(h.eventType), Subject: attribute(h.subject),
-		AggregateType: attribute(h.aggregateType), CorrelationID: attribute(h.correlation), CausationID: attribute(h.causation),
-		TraceParent: attribute(h.parent), TraceState: attribute(h.state),
+func isNested(value json.RawMessage) bool { return value[0] == '{' || value[0] == '[' }
+
+// textOf returns the text of a JSON string, and any other value as it is written.
+func textOf(value json.RawMessage) string {
+	if len(value) < 2 || value[0] != '"' {
+		return string(value)
 	}
-	var errs []error
-	for _, required := range [][2]string{{h.id, e.ID}, {h.source, e.Source}, {h.eventType, e.Type}} {
-		if required[1] == "" {
-			errs = append(errs, fmt.Errorf("the CloudEvent has no %s", required[0]))
-		}
+	if bytes.IndexByte(value, '\\') < 0 {
+		return string(value[1 : len(value)-1])
 	}
-	var err error
-	if text := attribute(h.time); text != "" {
-		if e.Time, err = time.Parse(time.RFC3339, text); err != nil {
-			errs = append(errs, fmt.Errorf("%s: %q is no time by RFC 3339", h.time, text))
-		}
-	}
-	if text := attribute(h.version); text != "" {
-		if e.Version, err = strconv.Atoi(text); err != nil {
-			errs = append(errs, fmt.Errorf("%s: %q is no whole number", h.version, text))
-		}
-	}
-	return e, errors.Join(errs...)
+	var text string
+	_ = json.Unmarshal(value, &text) // the value is valid JSON
+	return text
 }
 
-// dataOf returns the body of a message as JSON: text of another kind becomes a string.
-func dataOf(contentType string, body []byte) (json.RawMessage, error) {
-	kind, _, _ := mime.ParseMediaType(contentType)
-	switch {
-	case len(bytes.TrimSpace(body)) == 0:
-		return json.RawMessage("null"), nil
-	case kind == "" || kind == "application/json" || strings.HasSuffix(kind, "+json"):
-		if !json.Valid(body) {
-			return nil, errors.New("the body is not JSON")
-		}
-		return body, nil
+// lostSurrogate reports whether text has more U+FFFD than the JSON value that it was read from.
+// encoding/json silently puts one in the place of half a surrogate pair.
+func lostSurrogate(value json.RawMessage, text string) bool {
+	read := strings.Count(text, "\ufffd")
+	if read == 0 {
+		return false
 	}
-	return json.Marshal(string(body))
-}
-
-// ParseHeaderValue reads what [HeaderValue] writes.
-func ParseHeaderValue(value string) string {
-	if text, err := url.PathUnescape(value); err == nil {
-		return text
-	}
-	return value // somebody has not encoded it
+	written := strings.ToLower(strings.ReplaceAll(string(value), `\\`, ""))
+	return read > strings.Count(written, "\ufffd")+strings.Count(written, `\ufffd`)
 }

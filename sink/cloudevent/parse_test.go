@@ -49,7 +49,7 @@ func TestParseRefuses(t *testing.T) {
 	for body, says := range map[string]string{
 		"[]": "no CloudEvent in JSON",
 		"{}": "has no id\nthe CloudEvent has no source\nthe CloudEvent has no type",
-		`{"id": 1, "source": "/a", "type": "T", "time": "today", "eventversion": "x"}`: "time: \"today\" is no time by RFC 3339\neventversion: \"x\" is no whole number",
+		`{"id": 1, "source": "/a", "type": "T", "time": "today"}`: "time: \"today\" is no time by RFC 3339",
 	} {
 		if _, err := Parse([]byte(body)); err == nil || !strings.Contains(err.Error(), says) {
 			t.Errorf("%s: %v", body, err)

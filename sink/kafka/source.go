@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/outbox/outbox/sink"
+	"github.com/outbox/outbox/sink/cloudevent"
 	"github.com/outbox/outbox/sink/message"
 )
 
@@ -39,6 +40,7 @@ func receive(a *sink.Address) (sink.Source, error) {
 	}
 	opts := []kgo.Opt{
 		kgo.ConsumerGroup(a.Group), kgo.DisableAutoCommit(), kgo.SessionTimeout(aliveWithin), kgo.MetadataMaxAge(lookForTopics),
+		kgo.FetchIsolationLevel(kgo.ReadCommitted()),      // the default also reads aborted transactions
 		kgo.FetchMaxBytes(8 << 20),                        // the client keeps one answer in advance
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), // the default goes by timestamps, which are those of the events
 	}
@@ -84,17 +86,16 @@ func (r *reader) Next(ctx context.Context, b *message.Batch) error {
 }
 
 func add(b *message.Batch, r *kgo.Record) {
-	attribute := func(name string) string {
-		for _, h := range r.Headers {
-			if h.Key == name {
-				return string(h.Value)
-			}
-		}
-		return ""
+	m := &cloudevent.Message{
+		Place:      fmt.Sprintf("offset %d of partition %d of the topic %s", r.Offset, r.Partition, r.Topic),
+		Headers:    make([]cloudevent.Header, len(r.Headers)),
+		Properties: []cloudevent.Header{{Name: "key", Value: string(r.Key)}, {Name: "timestamp", Value: r.Timestamp.UTC().Format(time.RFC3339Nano)}},
+		Body:       r.Value,
 	}
-	_ = b.Add(attribute, attribute("content-type"), r.Value, func() string {
-		return fmt.Sprintf("offset %d of partition %d of the topic %s", r.Offset, r.Partition, r.Topic)
-	})
+	for i, h := range r.Headers {
+		m.Headers[i] = cloudevent.Header{Name: h.Key, Value: string(h.Value)}
+	}
+	_ = b.AddMessage(m)
 }
 
 // Confirm commits the offsets. If that fails, those of the next batch say the same.

@@ -45,26 +45,39 @@ type Batch struct {
 	n, size int
 	headers cloudevent.Headers
 	log     zerolog.Logger
+	keep    bool // see [Source.RunKeeping]
 }
 
-// Add reads a message. One that is no CloudEvent can never be stored, and must not block the
-// others: the log names its place, and Add returns the error.
-func (b *Batch) Add(attribute func(name string) string, contentType string, body []byte, place func() string) error {
+// AddMessage reads a message. One that is no CloudEvent must not block the others: the log names
+// its place, and AddMessage returns the reason.
+func (b *Batch) AddMessage(m *cloudevent.Message) error {
 	b.n++
-	b.size += len(body)
-	var e *cloudevent.Event
-	var err error
-	if strings.HasPrefix(contentType, "application/cloudevents") || !b.headers.HasID(attribute) {
-		e, err = cloudevent.Parse(body)
+	b.size += len(m.Body)
+	e, err := b.headers.ParseMessage(m)
+	if err == nil {
+		b.events = append(b.events, e)
+		return nil
+	}
+	line := b.log.Error().Str("message_at", m.Place).Str("error", strings.ReplaceAll(err.Error(), "\n", "; "))
+	if b.keep {
+		e = m.Refused(err)
+		b.events = append(b.events, e)
+		line.Str("kept_as", e.Type)
 	} else {
-		e, err = b.headers.Parse(attribute, contentType, body)
+		line.Str("hint", "Inbox.Consume keeps such messages as dead letters")
 	}
-	if err != nil {
-		b.log.Error().Str("message_at", place()).Str("error", strings.ReplaceAll(err.Error(), "\n", "; ")).Msg("message_skipped")
-		return err
+	line.Msg("message_skipped")
+	return err
+}
+
+// Add is [Batch.AddMessage] for a reader that cannot list the headers of a message. The extensions
+// of other producers are lost.
+func (b *Batch) Add(attribute func(name string) string, contentType string, body []byte, place func() string) error {
+	m := b.headers.Message(attribute, contentType, body)
+	if place != nil {
+		m.Place = place()
 	}
-	b.events = append(b.events, e)
-	return nil
+	return b.AddMessage(m)
 }
 
 // Len returns how many messages were read.
@@ -92,8 +105,18 @@ func NewSource(a *sink.Address, prefix string, r Reader) *Source {
 func (s *Source) String() string { return s.name }
 
 // Run receives until ctx ends. It keeps the events that store has refused in hand, so that nothing
-// later can come before them.
+// later can come before them. A message that is no CloudEvent is logged and skipped.
 func (s *Source) Run(ctx context.Context, store func(ctx context.Context, events []*cloudevent.Event) error) error {
+	return s.run(ctx, store, false)
+}
+
+// RunKeeping is [Source.Run], but skips nothing. For a message that is no CloudEvent, store gets
+// the event of [cloudevent.Message.Refused].
+func (s *Source) RunKeeping(ctx context.Context, store func(ctx context.Context, events []*cloudevent.Event) error) error {
+	return s.run(ctx, store, true)
+}
+
+func (s *Source) run(ctx context.Context, store func(ctx context.Context, events []*cloudevent.Event) error, keep bool) error {
 	defer s.reader.Close()
 	broker := outage{log: s.log, begins: "broker_away", ends: "broker_back"}
 	database := outage{log: s.log, begins: "store_failed", ends: "store_works"}
@@ -105,7 +128,7 @@ func (s *Source) Run(ctx context.Context, store func(ctx context.Context, events
 				err = s.reader.Connect(ctx)
 			}
 			if err == nil {
-				b = Batch{headers: s.headers, log: s.log}
+				b = Batch{headers: s.headers, log: s.log, keep: keep}
 				err = s.reader.Next(ctx, &b)
 			}
 			connected = err == nil

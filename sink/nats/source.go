@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/outbox/outbox/sink"
+	"github.com/outbox/outbox/sink/cloudevent"
 	"github.com/outbox/outbox/sink/message"
 )
 
@@ -153,7 +155,7 @@ func (r *reader) Next(ctx context.Context, b *message.Batch) error {
 		r.delivery = max(r.delivery, delivery)
 		if seq >= r.next {
 			r.next, r.last = seq+1, m
-			r.add(b, seq, m.Headers(), m.Data())
+			r.add(b, seq, m.Subject(), m.Headers(), m.Data())
 		} else if seq < r.confirmed { // a repeat of what is stored
 			_ = m.Ack()
 		}
@@ -185,21 +187,31 @@ func (r *reader) readStream(ctx context.Context, b *message.Batch) error {
 			return fmt.Errorf("%s: %w", r.server.task, err)
 		}
 		r.next = m.Sequence + 1
-		r.add(b, m.Sequence, m.Header, m.Data)
+		r.add(b, m.Sequence, m.Subject, m.Header, m.Data)
 	}
 	return nil
 }
 
-func (r *reader) add(b *message.Batch, seq uint64, header map[string][]string, body []byte) {
-	attribute := func(name string) string {
-		if values := header[name]; len(values) > 0 {
-			return values[0]
-		}
-		return ""
+// deliveryHeaders are added by the server, and differ between a consumer and a direct read. They
+// are left out, so that a message is the same when it comes again.
+var deliveryHeaders = []string{"Nats-Pin-Id", "Nats-Stream", "Nats-Subject", "Nats-Sequence", "Nats-Time-Stamp"}
+
+func (r *reader) add(b *message.Batch, seq uint64, subject string, header map[string][]string, body []byte) {
+	m := &cloudevent.Message{
+		Place:      fmt.Sprintf("message %d of the stream %s", seq, r.stream.CachedInfo().Config.Name),
+		Headers:    make([]cloudevent.Header, 0, len(header)),
+		Properties: []cloudevent.Header{{Name: "subject", Value: subject}},
+		Body:       body,
 	}
-	_ = b.Add(attribute, attribute("content-type"), body, func() string {
-		return fmt.Sprintf("message %d of the stream %s", seq, r.stream.CachedInfo().Config.Name)
-	})
+	for name, values := range header {
+		if slices.Contains(deliveryHeaders, name) {
+			continue
+		}
+		for _, value := range values {
+			m.Headers = append(m.Headers, cloudevent.Header{Name: name, Value: value})
+		}
+	}
+	_ = b.AddMessage(m)
 }
 
 // Confirm acknowledges the last message, and all before it.

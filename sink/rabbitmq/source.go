@@ -1,6 +1,7 @@
 package rabbitmq
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,7 +21,8 @@ type reader struct {
 
 	line     *line
 	messages chan amqp.Delivery
-	last     uint64 // the tag of the last message
+	last     uint64          // the tag of the last message
+	skipped  []amqp.Delivery // the messages of the last batch that are no events
 }
 
 func receive(a *sink.Address) (sink.Source, error) {
@@ -84,6 +86,7 @@ func (r *reader) prepare(l *line) error {
 
 // Next returns what the broker has sent.
 func (r *reader) Next(ctx context.Context, b *message.Batch) error {
+	r.skipped = nil
 	idle := time.NewTimer(message.IdleWait)
 	defer idle.Stop()
 	for !b.Full() {
@@ -106,17 +109,8 @@ func (r *reader) Next(ctx context.Context, b *message.Batch) error {
 		if !open {
 			return fmt.Errorf("receive from %s: the connection was closed, or the queue %s was deleted", r.broker.name, r.queue)
 		}
-		attribute := func(name string) string {
-			if value, there := d.Headers[name]; there {
-				return fmt.Sprint(value)
-			}
-			return ""
-		}
-		place := func() string { return "the queue " + r.refused() }
-		if err := b.Add(attribute, d.ContentType, d.Body, place); err != nil {
-			if err := r.keep(ctx, d); err != nil {
-				return err
-			}
+		if err := b.AddMessage(messageOf(&d, r.queue)); err != nil {
+			r.skipped = append(r.skipped, d)
 		}
 		r.last = d.DeliveryTag
 	}
@@ -127,32 +121,39 @@ func (r *reader) Next(ctx context.Context, b *message.Batch) error {
 // other brokers still have it.
 func (r *reader) refused() string { return r.queue + ".refused" }
 
-// keep puts a message into that queue.
-func (r *reader) keep(ctx context.Context, d amqp.Delivery) error {
-	ctx, cancel := context.WithTimeout(ctx, answerWithin)
-	defer cancel()
-	_, err := r.line.channel.QueueDeclare(r.refused(), true, false, false, false, nil)
-	if err == nil {
-		var confirmation *amqp.DeferredConfirmation
-		confirmation, err = r.line.channel.PublishWithDeferredConfirmWithContext(ctx, "", r.refused(), false, false, amqp.Publishing{
+// copySkipped puts the skipped messages into that queue.
+func (r *reader) copySkipped(ctx context.Context) error {
+	if len(r.skipped) == 0 {
+		return nil
+	}
+	if _, err := r.line.channel.QueueDeclare(r.refused(), true, false, false, false, nil); err != nil {
+		return err
+	}
+	var confirmations []*amqp.DeferredConfirmation
+	for _, d := range r.skipped {
+		confirmation, err := r.line.channel.PublishWithDeferredConfirmWithContext(ctx, "", r.refused(), false, false, amqp.Publishing{
 			Headers: d.Headers, ContentType: d.ContentType, ContentEncoding: d.ContentEncoding, DeliveryMode: amqp.Persistent, Priority: d.Priority,
 			CorrelationId: d.CorrelationId, ReplyTo: d.ReplyTo, MessageId: d.MessageId, Timestamp: d.Timestamp, Type: d.Type, AppId: d.AppId, Body: d.Body,
 		})
-		if err == nil {
-			var taken bool
-			if taken, err = confirmation.WaitContext(ctx); err == nil && !taken {
-				err = errors.New("the broker has refused it")
-			}
+		if err != nil {
+			return err
 		}
+		confirmations = append(confirmations, confirmation)
 	}
-	if err != nil {
-		return fmt.Errorf("receive from %s: put a message into the queue %s: %w", r.broker.name, r.refused(), reworded(err))
+	for _, confirmation := range confirmations {
+		if taken, err := confirmation.WaitContext(ctx); !taken {
+			return cmp.Or(err, errors.New("the broker has refused it"))
+		}
 	}
 	return nil
 }
 
-// Confirm acknowledges the last message, and all before it.
-func (r *reader) Confirm(context.Context) error {
+// Confirm acknowledges the last message, and all before it. Skipped messages are copied only now:
+// a batch that could not be stored comes again.
+func (r *reader) Confirm(ctx context.Context) error {
+	if err := r.copySkipped(ctx); err != nil {
+		return fmt.Errorf("receive from %s: put a message into the queue %s: %w", r.broker.name, r.refused(), reworded(err))
+	}
 	if err := r.line.channel.Ack(r.last, true); err != nil {
 		return fmt.Errorf("receive from %s: %w", r.broker.name, reworded(err))
 	}

@@ -10,6 +10,7 @@ import (
 	client "github.com/redis/go-redis/v9"
 
 	"github.com/outbox/outbox/sink"
+	"github.com/outbox/outbox/sink/cloudevent"
 	"github.com/outbox/outbox/sink/message"
 )
 
@@ -187,13 +188,17 @@ func (r *reader) read(ctx context.Context, streams []string, from string, block 
 }
 
 func (r *reader) add(b *message.Batch, s client.XStream) {
-	for _, m := range s.Messages {
-		r.got[s.Stream] = append(r.got[s.Stream], m.ID)
-		attribute := func(name string) string {
-			text, _ := m.Values[name].(string)
-			return text
+	for _, entry := range s.Messages {
+		r.got[s.Stream] = append(r.got[s.Stream], entry.ID)
+		m := &cloudevent.Message{Place: "entry " + entry.ID + " of the stream " + s.Stream, Headers: make([]cloudevent.Header, 0, len(entry.Values))}
+		for name, value := range entry.Values {
+			if text, _ := value.(string); name == "data" {
+				m.Body = []byte(text)
+			} else {
+				m.Headers = append(m.Headers, cloudevent.Header{Name: name, Value: text})
+			}
 		}
-		_ = b.Add(attribute, attribute("content-type"), []byte(attribute("data")), func() string { return fmt.Sprintf("entry %s of the stream %s", m.ID, s.Stream) })
+		_ = b.AddMessage(m)
 	}
 }
 

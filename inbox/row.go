@@ -1,0 +1,115 @@
+package inbox
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+
+	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/insert"
+	"github.com/outbox/outbox/sink/cloudevent"
+)
+
+// maxKeyBytes is the most that source and id can have together: they are the key of
+// events.outbox_received (PostgreSQL manual, "B-Tree Indexes").
+const maxKeyBytes = 2048
+
+// row is an event as receiveSQL takes it.
+type row struct {
+	source, id, aggregateType, aggregateID, eventType, payload string
+	occurredAt                                                 *string // nil: the database's now()
+}
+
+// newRow returns the row of an event, or everything that keeps it from being stored. index is its
+// place among several, or -1.
+func newRow(e *cloudevent.Event, index int) (*row, []outbox.FieldError) {
+	var problems []outbox.FieldError
+	check := func(field string, err error) {
+		if err != nil {
+			problems = append(problems, outbox.FieldError{Index: index, Field: field, Err: err})
+		}
+	}
+	r := &row{source: e.Source, id: e.ID, aggregateType: e.AggregateType, eventType: e.Type}
+	if r.aggregateType == "" {
+		r.aggregateType = e.Source
+	}
+	key := e.Subject
+	if key == "" {
+		key = e.ID
+	}
+	r.aggregateID = outbox.AggregateID(r.aggregateType, key).String()
+	envelope := event.Envelope{Version: e.Version, Data: e.Data, Metadata: event.Metadata{
+		Source: e.Source, CausationID: e.ID, CorrelationID: e.CorrelationID, TraceParent: e.TraceParent, TraceState: e.TraceState, Binary: e.Binary,
+	}}
+	if envelope.Version == 0 {
+		envelope.Version = 1
+	}
+	if envelope.Data == nil {
+		envelope.Data = json.RawMessage("null")
+	}
+
+	check("source", checkKey(e.Source))
+	check("id", checkKey(e.ID))
+	if n := len(e.Source) + len(e.ID); n > maxKeyBytes {
+		check("id", fmt.Errorf("has %d bytes together with the source, more than %d", n, maxKeyBytes))
+	}
+	if e.AggregateType != "" {
+		check("aggregate_type", insert.CheckType(e.AggregateType))
+	}
+	check("event_type", insert.CheckType(e.Type))
+	check("data", insert.CheckExactJSON(envelope.Data))
+	if envelope.Version < 1 {
+		check("version", fmt.Errorf("%d is less than 1", envelope.Version))
+	}
+	check("correlation_id", insert.CheckText(e.CorrelationID))
+	check("traceparent", insert.CheckText(e.TraceParent))
+	check("tracestate", insert.CheckText(e.TraceState))
+	check("subject", insert.CheckText(e.Subject))
+	check("causation_id", insert.CheckText(e.CausationID))
+	var err error
+	if problems == nil {
+		envelope.Metadata.Attributes, err = otherAttributes(e, r.aggregateID)
+		check("attributes", err)
+	}
+	r.occurredAt, err = insert.Timestamp(e.Time)
+	check("occurred_at", err)
+	if problems != nil {
+		return nil, problems
+	}
+	r.payload = string(envelope.AppendJSON(make([]byte, 0, len(envelope.Data)+512)))
+	return r, nil
+}
+
+// otherAttributes returns the attributes that no column and no other field of the envelope holds.
+func otherAttributes(e *cloudevent.Event, aggregateID string) (event.Attributes, error) {
+	all := make(map[string]json.RawMessage)
+	maps.Copy(all, e.Attributes)
+	if e.Subject != "" && e.Subject != aggregateID {
+		all["subject"], _ = json.Marshal(e.Subject) // a string always marshals
+	}
+	if e.CausationID != "" {
+		all["causationid"], _ = json.Marshal(e.CausationID)
+	}
+	if len(all) == 0 {
+		return "", nil
+	}
+	for name, value := range e.Attributes {
+		if err := errors.Join(insert.CheckText(name), insert.CheckExactJSON(value)); err != nil {
+			return "", fmt.Errorf("%.100q: %w", name, err)
+		}
+	}
+	object, err := json.Marshal(all)
+	if err == nil {
+		err = insert.CheckJSONB(object) // their size together
+	}
+	return event.Attributes(object), err
+}
+
+func checkKey(s string) error {
+	if s == "" {
+		return errors.New("is empty")
+	}
+	return insert.CheckText(s)
+}

@@ -1,0 +1,46 @@
+package insert
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+)
+
+// CheckExactJSON is [CheckJSON], and also refuses an object that has a name twice. jsonb would
+// silently keep only the last value.
+func CheckExactJSON(text []byte) error {
+	if err := CheckJSON(text); err != nil {
+		return err
+	}
+	var open []map[string]bool // the names of each object that has not ended
+	var last []byte            // the last string, with its quotes
+	for i := 0; i < len(text); i++ {
+		switch text[i] {
+		case '{':
+			open = append(open, map[string]bool{})
+		case '}':
+			open = open[:len(open)-1]
+		case '"':
+			n, _ := checkString(text[i:]) // CheckJSON has accepted it
+			last = text[i : i+n]
+			i += n - 1
+		case ':':
+			name, names := unquote(last), open[len(open)-1]
+			if names[name] {
+				return fmt.Errorf("has the name %.100q twice in one object, at byte %d", name, i)
+			}
+			names[name] = true
+		}
+	}
+	return nil
+}
+
+// unquote returns the text of a valid JSON string.
+func unquote(quoted []byte) string {
+	if bytes.IndexByte(quoted, '\\') < 0 {
+		return string(quoted[1 : len(quoted)-1])
+	}
+	var text string
+	_ = json.Unmarshal(quoted, &text)
+	return text
+}

@@ -1,0 +1,107 @@
+package cloudevent
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"unicode/utf8"
+)
+
+// Message is a message of a broker, or an HTTP request, which may carry an event.
+type Message struct {
+	// Place says where the broker has the message. It is the same when the message comes again.
+	Place string
+	// Headers can have a name more than once.
+	Headers []Header
+	// Properties are what the broker carries beside the headers, such as Kafka's key. The property
+	// content-type counts before the header.
+	Properties []Header
+	Body       []byte
+}
+
+// Header is a header or a property of a [Message]. Its name and its value can be any bytes.
+type Header struct{ Name, Value string }
+
+// get returns the first property or header of a name, in any case.
+func (m *Message) get(name string) string {
+	for _, list := range [][]Header{m.Properties, m.Headers} {
+		for _, h := range list {
+			if strings.EqualFold(h.Name, name) {
+				return h.Value
+			}
+		}
+	}
+	return ""
+}
+
+// ParseMessage reads the event of a message, in the binary or the structured mode.
+func (h *Headers) ParseMessage(m *Message) (e *Event, err error) {
+	encoding := strings.ToLower(m.get("content-encoding"))
+	switch {
+	case slices.Contains([]string{"gzip", "x-gzip", "deflate", "compress", "br", "zstd"}, encoding):
+		err = fmt.Errorf("the body is compressed with %s: send it uncompressed", encoding)
+	case strings.HasPrefix(strings.ToLower(m.get("content-type")), "application/cloudevents") || !h.HasID(m.get):
+		e, err = Parse(m.Body)
+	default:
+		e, err = h.parseBinary(m)
+	}
+	if err != nil {
+		return nil, err
+	}
+	e.Message = m
+	return e, nil
+}
+
+// Parse reads an event in the binary mode. attribute returns a header, or "". Parse cannot find
+// the extensions of other producers: [Headers.ParseMessage] does.
+func (h *Headers) Parse(attribute func(name string) string, contentType string, body []byte) (*Event, error) {
+	return h.parseBinary(h.Message(attribute, contentType, body))
+}
+
+// Message returns a message with the headers that this package knows by name. attribute returns a
+// header, or "".
+func (h *Headers) Message(attribute func(name string) string, contentType string, body []byte) *Message {
+	m := &Message{Headers: []Header{{"content-type", contentType}}, Body: body}
+	for _, name := range []string{
+		h.specVersion, h.id, h.source, h.eventType, h.subject, h.time, h.prefix + "dataschema",
+		h.outboxID, h.aggregateType, h.version, h.correlation, h.causation, h.parent, h.state,
+	} {
+		if value := attribute(name); value != "" {
+			m.Headers = append(m.Headers, Header{name, value})
+		}
+	}
+	return m
+}
+
+// HasID reports whether a message has the headers of the binary mode.
+func (h *Headers) HasID(attribute func(name string) string) bool { return attribute(h.id) != "" }
+
+func (h *Headers) parseBinary(m *Message) (*Event, error) {
+	a := make(attributes, len(m.Headers))
+	for _, header := range m.Headers {
+		n := len(h.prefix)
+		if len(header.Name) < n || !strings.EqualFold(header.Name[:n], h.prefix) {
+			continue
+		}
+		if !utf8.ValidString(header.Value) {
+			return nil, fmt.Errorf("the header %.100q is not valid UTF-8", header.Name)
+		}
+		value := appendString(make([]byte, 0, len(header.Value)+2), header.Value)
+		if err := a.add(strings.ToLower(header.Name[n:]), value); err != nil {
+			return nil, err
+		}
+	}
+	contentType := cmp.Or(m.get("content-type"), textOf(a["datacontenttype"]))
+	if !utf8.ValidString(contentType) {
+		return nil, fmt.Errorf("the content type %.100q is not valid UTF-8", contentType)
+	}
+	if contentType != "" && a["datacontenttype"] == nil {
+		a["datacontenttype"] = appendString(nil, contentType)
+	}
+	data, binary, err := dataOf(contentType, m.Body)
+	if err != nil {
+		return nil, err
+	}
+	return a.event(h.prefix, data, binary)
+}

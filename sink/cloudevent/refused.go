@@ -1,0 +1,90 @@
+package cloudevent
+
+import (
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/outbox/outbox/event"
+)
+
+// Refused returns an event of the type [event.RefusedType] that holds the whole message.
+//
+// Its id is a hash of the message and its place. So an inbox keeps a redelivered message once, and
+// still takes a corrected event that has the id of the refused one.
+func (m *Message) Refused(reason error) *Event {
+	r := event.Refused{Place: ascii(m.Place), Headers: refusedHeaders(m.Headers), Properties: refusedHeaders(m.Properties)}
+	r.Body, r.BodyBytes = textOrBytes(string(m.Body))
+	hash := sha256.New()
+	_ = json.NewEncoder(hash).Encode(r) // strings and bytes always marshal
+	r.Reason = ascii(strings.ReplaceAll(reason.Error(), "\n", "; "))
+	data, _ := json.Marshal(r)
+	return &Event{ID: fmt.Sprintf("%x", hash.Sum(nil)), Source: "inbox", Type: event.RefusedType, Data: data}
+}
+
+// Refused is [Message.Refused] for the message that carried e. Without one, the attributes of e
+// become the headers, and its data becomes the body.
+func (e *Event) Refused(reason error) *Event {
+	if e.Message != nil {
+		return e.Message.Refused(reason)
+	}
+	headers := []Header{
+		{"id", e.ID},
+		{"source", e.Source},
+		{"type", e.Type},
+		{"subject", e.Subject},
+		{"aggregatetype", e.AggregateType},
+		{"correlationid", e.CorrelationID},
+		{"causationid", e.CausationID},
+		{"traceparent", e.TraceParent},
+		{"tracestate", e.TraceState},
+	}
+	m := Message{Headers: slices.DeleteFunc(headers, func(h Header) bool { return h.Value == "" }), Body: e.Data}
+	if !e.Time.IsZero() {
+		m.Headers = append(m.Headers, Header{"time", e.Time.Format(time.RFC3339Nano)})
+	}
+	if e.Version != 0 {
+		m.Headers = append(m.Headers, Header{"eventversion", strconv.Itoa(e.Version)})
+	}
+	for _, name := range slices.Sorted(maps.Keys(e.Attributes)) {
+		m.Headers = append(m.Headers, Header{name, string(e.Attributes[name])})
+	}
+	if decoded, ok := bytesOf(e.Data); ok && e.Binary {
+		m.Body = decoded
+	}
+	return m.Refused(reason)
+}
+
+// refusedHeaders sorts by name: most clients hand over headers in a map, in any order.
+func refusedHeaders(headers []Header) []event.RefusedHeader {
+	list := make([]event.RefusedHeader, len(headers))
+	byName := func(a, b Header) int { return strings.Compare(a.Name, b.Name) }
+	for i, h := range slices.SortedStableFunc(slices.Values(headers), byName) {
+		list[i].Name, list[i].NameBytes = textOrBytes(h.Name)
+		list[i].Value, list[i].ValueBytes = textOrBytes(h.Value)
+	}
+	return list
+}
+
+func unprintable(r rune) bool { return r < ' ' || r > '~' }
+
+func textOrBytes(s string) (string, []byte) {
+	if strings.ContainsFunc(s, func(r rune) bool { return unprintable(r) && !strings.ContainsRune("\t\r\n", r) }) {
+		return "", []byte(s)
+	}
+	return s, nil
+}
+
+// ascii returns a text for people, with Go's escapes if it is not printable ASCII.
+func ascii(s string) string {
+	if !strings.ContainsFunc(s, unprintable) {
+		return s
+	}
+	quoted := strconv.QuoteToASCII(s)
+	return quoted[1 : len(quoted)-1]
+}
