@@ -83,8 +83,7 @@ type Address struct {
 	Path   string // without the first slash
 	DryRun bool   // nothing is to be created
 
-	// To receive.
-	Group string // who does
+	Group string // who receives
 	Log   zerolog.Logger
 
 	options url.Values

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/rs/zerolog"
+
 	"github.com/outbox/outbox/dispatch"
 )
 
@@ -33,6 +35,8 @@ type Options struct {
 	Webhook WebhookConfig
 	// Schemes are the sinks of other modules, such as those of brokers.
 	Schemes []Scheme
+	// Log says when a broker drops an event as a duplicate. The zero value logs nothing.
+	Log zerolog.Logger
 }
 
 // choices lists what there is.
@@ -74,7 +78,7 @@ func Parse(spec string, opts Options) (Sink, error) {
 		if err != nil {
 			return nil, err
 		}
-		address.DryRun = opts.DryRun
+		address.DryRun, address.Log = opts.DryRun, opts.Log
 		opened, err := s.Open(address, opts.Source)
 		if err == nil {
 			err = address.Err()

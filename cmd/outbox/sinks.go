@@ -121,6 +121,7 @@ func (a *app) sinkOptions(f *runFlags, addr *address) (sink.Options, error) {
 		errs = append(errs, usageErrorf("%s"+format, append([]any{a.spelled(flag)}, args...)...))
 	}
 	o := sink.Options{Source: cloudevent.DefaultSource(""), Stdout: a.stdout, Webhook: f.webhook, Schemes: schemes, DryRun: f.dryRun}
+	o.Log = newLogger(a.stderr, f.logLevel.value, f.logFormat.value)
 	if addr != nil {
 		o.Source = cloudevent.DefaultSource(addr.database())
 	}

@@ -2,6 +2,7 @@
 package nats
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,6 +19,8 @@ import (
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/repeats"
+	"github.com/outbox/outbox/internal/replays"
 	"github.com/outbox/outbox/sink"
 	"github.com/outbox/outbox/sink/message"
 )
@@ -45,8 +48,9 @@ const (
 	longestSubject = 3900
 )
 
-// Sink publishes each event and waits until the stream has it. The stream drops repeats by the
-// event's public id.
+// Sink publishes each event and waits until the stream has it. The stream drops repeats by their
+// Nats-Msg-Id. That is the event's public id, except in a replay, and if another sink of the process
+// publishes to the same stream.
 type Sink struct {
 	conn    *client.Conn
 	js      jetstream.JetStream
@@ -58,6 +62,9 @@ type Sink struct {
 	task    string       // "publish to" and the name
 	careful atomic.Int64 // until when events may be repeats, in Unix nanoseconds; 0: there was none yet
 	session atomic.Pointer[session]
+
+	sharing *sharing                            // nil for a source
+	dropped func(e *event.Event, stream string) // logs a duplicate
 
 	servers int          // how many the address names
 	refused atomic.Int64 // attempts to connect that have failed
@@ -110,10 +117,20 @@ func open(a *sink.Address, source string) (*Sink, error) {
 		s.Close()
 		return nil, errors.New("the subject of an event has no wildcards and no spaces")
 	}
-	if err == nil {
-		s.form = form
+	if err != nil {
+		return nil, err
 	}
-	return s, err
+	s.form = form
+	s.sharing = &sharing{js: s.js, subject: cmp.Or(a.Path, defaultSubject), filter: filterOf(s.subject)}
+	openSinks.Store(s.sharing, nil)
+	var logged repeats.Log
+	s.dropped = func(e *event.Event, stream string) {
+		if !logged.Lately(stream, time.Now()) {
+			a.Log.Warn().Stringer("sink", s).Str("stream", stream).Int64("event_id", e.ID).
+				Msg("duplicate_dropped: the stream has had this event; that is right after a crash or an outage")
+		}
+	}
+	return s, nil
 }
 
 // connect returns a sink that knows its server, and nothing of the events. task is what its errors
@@ -166,15 +183,15 @@ func connect(a *sink.Address, task string) (*Sink, error) {
 
 // Handle publishes one event.
 func (s *Sink) Handle(ctx context.Context, e *event.Event) error {
-	return s.send(s.message(ctx, e))()
+	return s.send(ctx, e, s.message(ctx, e, s.shared()))()
 }
 
 // HandleBatch publishes many events: as a batch of the stream's if that allows one, and else those
 // of one aggregate one after another.
 func (s *Sink) HandleBatch(ctx context.Context, events []*event.Event) error {
-	messages := make([]*client.Msg, len(events))
+	messages, shared := make([]*client.Msg, len(events)), s.shared()
 	for i, e := range events {
-		messages[i] = s.message(ctx, e)
+		messages[i] = s.message(ctx, e, shared)
 	}
 	runs, n := message.Runs(events), 0
 	if slices.ContainsFunc(runs, func(run []int) bool { return len(run) >= longRun }) {
@@ -182,14 +199,17 @@ func (s *Sink) HandleBatch(ctx context.Context, events []*event.Event) error {
 		runs = message.Runs(events[n:])
 	}
 	var failed dispatch.BatchError
-	message.PublishRuns(runs, func(i int) func() error { return s.send(messages[n+i]) }, func(i int, err error) { failed.Fail(n+i, err) })
+	message.PublishRuns(runs, func(i int) func() error { return s.send(ctx, events[n+i], messages[n+i]) }, func(i int, err error) { failed.Fail(n+i, err) })
 	return failed.Err()
 }
 
-func (s *Sink) message(ctx context.Context, e *event.Event) *client.Msg {
+func (s *Sink) shared() bool { return s.sharing.isShared(time.Now().Add(-aloneFor)) }
+
+func (s *Sink) message(ctx context.Context, e *event.Event, shared bool) *client.Msg {
+	subject := s.subject.For(e)
 	headers, body := s.form.Render(ctx, e)
-	headers = append(headers, message.Header{Name: jetstream.MsgIDHeader, Value: e.PublicID.String()})
-	m := &client.Msg{Subject: s.subject.For(e), Data: body, Header: make(client.Header, len(headers))}
+	headers = append(headers, message.Header{Name: jetstream.MsgIDHeader, Value: messageID(e, subject, replays.From(ctx), shared)})
+	m := &client.Msg{Subject: subject, Data: body, Header: make(client.Header, len(headers))}
 	values := make([]string, len(headers)) // one allocation
 	for i, h := range headers {
 		values[i] = h.Value
@@ -287,7 +307,7 @@ func (s *Sink) tooLarge(m *client.Msg) bool {
 }
 
 // send publishes a message, and returns what waits for the acknowledgement.
-func (s *Sink) send(m *client.Msg) (answer func() error) {
+func (s *Sink) send(ctx context.Context, e *event.Event, m *client.Msg) (answer func() error) {
 	if n := len(m.Subject); n > longestSubject {
 		return func() error {
 			return dispatch.Undeliverable(fmt.Errorf("%s: the subject would have %d bytes, and at most %d are possible", s.task, n, longestSubject))
@@ -296,11 +316,20 @@ func (s *Sink) send(m *client.Msg) (answer func() error) {
 	if s.tooLarge(m) {
 		return func() error { return s.explain(m, client.ErrMaxPayload) }
 	}
+	sent := time.Now()
 	ack, err := s.js.PublishMsgAsync(m)
 	return func() error {
 		if err == nil {
 			select {
-			case <-ack.Ok():
+			case stored := <-ack.Ok():
+				if !stored.Duplicate {
+					return nil
+				}
+				// The first copy may be another sink's, if an operator has just joined two streams.
+				if m.Header.Get(jetstream.MsgIDHeader) == e.PublicID.String() && s.sharing.isShared(sent) {
+					return s.send(ctx, e, s.message(ctx, e, true))()
+				}
+				s.dropped(e, stored.Stream)
 			case err = <-ack.Err():
 			}
 		}
@@ -385,6 +414,7 @@ func (s *Sink) Check(ctx context.Context) error {
 
 // Close gives back the connection.
 func (s *Sink) Close() {
+	openSinks.Delete(s.sharing)
 	s.conn.Close()
 	s.session.Load().end()
 }
