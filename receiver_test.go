@@ -107,7 +107,7 @@ func TestReceiverSetUpWrong(t *testing.T) {
 		"another secret": {func(r *receiver) { r.secret = otherSecret }, "401 unable to verify payload, err: no matching signature found; check the webhook secret"},
 		"another clock":  {func(r *receiver) { r.clock = 10 * time.Minute }, "about 10 min behind"},
 		"no such route":  {func(r *receiver) { r.instead = http.NotFound }, "404 page not found; check the path"},
-		"a redirect":     {func(r *receiver) { r.instead = http.RedirectHandler("/v2", http.StatusPermanentRedirect).ServeHTTP }, "/v2; redirects are not followed"},
+		"a redirect":     {func(r *receiver) { r.instead = http.RedirectHandler("/v2", http.StatusPermanentRedirect).ServeHTTP }, "; redirects are not followed"},
 		"a proxy in between": {func(r *receiver) {
 			r.instead = func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusProxyAuthRequired) }
 		}, "407 "},

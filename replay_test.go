@@ -7,7 +7,9 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/pgtest"
+	"github.com/outbox/outbox/internal/replays"
 )
 
 // A subscriber gets the past while its worker runs: in order per aggregate, and no other notices.
@@ -70,5 +72,46 @@ func TestReplay(t *testing.T) {
 			start() // it gets its part also of workers that have changed their mode
 			waitEqualParts(t, workers)
 		})
+	}
+}
+
+// A sink can tell each replay and resend from the others, and from a further attempt.
+func TestReplayTokens(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	events := make(chan *Event, 10)
+	startWorker(t, Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(time.Millisecond)}, func(w *Worker) {
+		w.Subscribe(AnyType, "other", HandlerFunc(func(context.Context, *Event) error { return nil }))
+		w.Subscribe(AnyType, "sink", HandlerFunc(func(ctx context.Context, e *Event) error {
+			if events <- (&Event{Type: replays.From(ctx)}); e.Attempt == 1 {
+				return errors.New("the answer is lost")
+			}
+			return nil
+		}))
+	})
+	tokens := map[string]int{}
+	arrives := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+		first, second := receive(t, events).Type, receive(t, events).Type
+		if tokens[first]++; first != second {
+			t.Errorf("the attempts have tokens %q and %q", first, second)
+		}
+		eventually(t, db.Pool, 0, "published_at IS NULL OR EXISTS (SELECT FROM events.outbox_owed)")
+	}
+	id := publish1(t, db.Pool, newMessage("Happened"))
+	arrives(nil)
+	for range 2 {
+		_, err := admin.Replay(t.Context(), db.Pool, "sink", admin.ReplayOptions{})
+		arrives(err)
+		_, err = admin.Resend(t.Context(), db.Pool, []int64{id}, "sink", admin.Order{})
+		arrives(err)
+	}
+	publish1(t, db.Pool, newMessage("Happened"))
+	arrives(nil)
+	if len(tokens) != 5 || tokens[""] != 2 {
+		t.Errorf("tokens %v, want none for two new events, and one for each of four actions", tokens)
 	}
 }

@@ -69,6 +69,9 @@ func setPaused(ctx context.Context, db DB, subscriber string, paused bool, o Ord
 	return since, err
 }
 
+// verbReplay is the action by which workers know a replay from a repeat after a crash.
+const verbReplay Verb = "replay"
+
 // ReplayOptions say what [Replay] sends again.
 type ReplayOptions struct {
 	// Since is the time from which on events are sent again, by their occurred_at.
@@ -99,6 +102,7 @@ func Replay(ctx context.Context, db DB, subscriber string, o ReplayOptions) (don
 	if err != nil {
 		return done, err
 	}
+	action := uuid.New()
 	for batch := range slices.Chunk(first, batchSize) {
 		p := eventsdb.ReplayFromParams{Subscriber: subscriber}
 		var events int64
@@ -107,7 +111,12 @@ func Replay(ctx context.Context, db DB, subscriber string, o ReplayOptions) (don
 			events += f.Events
 		}
 		if !o.DryRun {
-			err := changeOwed(ctx, db, func(q *eventsdb.Queries) error { return q.ReplayFrom(ctx, p) })
+			err := changeOwed(ctx, db, func(q *eventsdb.Queries) error {
+				if err := q.ReplayFrom(ctx, p); err != nil {
+					return err
+				}
+				return Order{About: subscriber}.record(ctx, q, action, verbReplay, nil)
+			})
 			if err != nil {
 				return done, err
 			}

@@ -38,10 +38,12 @@ func (p *Poller) batches(r *row) bool {
 // and with those that follow them: as many of each lane, so that a busy one holds up no other. The
 // next batch gathers while this one is under way.
 func (p *Poller) deliverBatch(first *row) {
-	ls := p.lanesOf(first)
+	ls := first.lanes()
+	from := first.read().origin // a batch has one context
+	fits := func(r *row) bool { return r.read().origin == from && p.batches(r) }
 	heads := []*row{first}
 	for len(heads) < batchSize {
-		r := ls.join(p.batches)
+		r := ls.join(fits)
 		if r == nil {
 			break
 		}
@@ -49,7 +51,7 @@ func (p *Poller) deliverBatch(first *row) {
 	}
 	runs := make([][]*row, len(heads)) // each of one lane
 	for i, r := range heads {
-		runs[i] = ls.extend(r, batchSize/len(heads), p.batches)
+		runs[i] = ls.extend(r, batchSize/len(heads), fits)
 	}
 	p.startHandlers() // for what does not fit
 	var events []*event.Event
@@ -72,7 +74,7 @@ func (p *Poller) deliverBatch(first *row) {
 	if len(events) == 0 {
 		return
 	}
-	p.cfg.DeliverBatch(p.handling, indexOf(first), events, func(outcomes []dispatch.Outcome) {
+	p.cfg.DeliverBatch(from.handling, indexOf(first), events, func(outcomes []dispatch.Outcome) {
 		for _, run := range runs { // some may be empty
 			p.endRun(run, outcomes[:len(run)])
 			outcomes = outcomes[len(run):]
@@ -85,10 +87,10 @@ func (p *Poller) deliverBatch(first *row) {
 func (p *Poller) endRun(run []*row, outcomes []dispatch.Outcome) {
 	for i, r := range run {
 		if last := i == len(run)-1 || outcomes[i].Kind != dispatch.Delivered; last {
-			p.lanesOf(r).shorten(run, i+1)
+			r.lanes().shorten(run, i+1)
 			p.finish(r, &outcomes[i])
 			return
 		}
-		p.intake().endEarly(outcome{row: r, result: delivered})
+		r.read().origin.memory.intake().endEarly(outcome{row: r, result: delivered})
 	}
 }

@@ -77,7 +77,7 @@ type part struct {
 func newBroadcast(l limits, names []string, types [][]string, audience func(string) []int) *broadcast {
 	b := &broadcast{
 		limits: l, audience: audience, mine: allPartitions,
-		byKey: make(map[aggregate]*strand), flight: flight{inFlight: make(map[int64]struct{})}, reloads: make(reloads),
+		byKey: make(map[aggregate]*strand), flight: flight{inFlight: make(map[int64]*row)}, reloads: make(reloads),
 	}
 	own := l
 	own.shared = true

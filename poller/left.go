@@ -2,7 +2,7 @@ package poller
 
 // flight has the events that are fetched and not yet settled.
 type flight struct {
-	inFlight map[int64]struct{}
+	inFlight map[int64]*row
 	bytes    int               // their size
 	parts    [Partitions]int32 // how many, by partition
 }
@@ -13,7 +13,7 @@ func (f *flight) flies(id int64) bool {
 }
 
 func (f *flight) begin(r *row) {
-	f.inFlight[r.id] = struct{}{}
+	f.inFlight[r.id] = r
 	f.bytes += r.size()
 	f.parts[partitionOf(r.aggregate.ID)]++
 }

@@ -47,7 +47,8 @@ func (p *Poller) changeMode(ctx context.Context) {
 		}
 		in.discard() // what a handler has put back
 		if inFlight, _ := in.counts(); inFlight == 0 {
-			p.several.Store(!p.several.Load())
+			several := &p.current.Load().several
+			several.Store(!several.Load())
 			p.modes = modes{}
 			return
 		}

@@ -50,7 +50,7 @@ func TestOnlySubscriberReadsOn(t *testing.T) {
 		t.Errorf("the event came %d times", n)
 	}
 	pgtest.Eventually(t, func() error {
-		if b.several.Load() {
+		if b.current.Load().several.Load() {
 			return errors.New("it is still treated as one of several")
 		}
 		return nil

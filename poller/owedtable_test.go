@@ -331,7 +331,7 @@ func (db *table) readOwed(_ context.Context, s *subscriber, lanes []reload, perL
 				db.debt(r.id, s.name) == nil && !slices.Contains(s.types, r.eventType) && !slices.Contains(s.types, dispatch.AnyType) {
 				continue
 			}
-			found := &row{id: r.id, aggregate: r.key, eventType: r.eventType, occurredAt: timestamp(0), of: s, alone: true}
+			found := &row{id: r.id, aggregate: r.key, eventType: r.eventType, occurredAt: timestamp(r.occurredAt), of: s, alone: true}
 			if d := db.debt(r.id, s.name); d != nil {
 				found.retryCount = d.retryCount
 				switch {

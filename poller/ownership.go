@@ -79,9 +79,11 @@ const (
 
 // owned is a session that holds the lock.
 type owned struct {
-	conn  *pgx.Conn
-	pid   int32 // of the server's process
-	locks locks
+	conn    *pgx.Conn
+	pid     int32     // of the server's process
+	server  time.Time // when it was started
+	checked bool      // the database has the events that earlier sessions have read
+	locks   locks
 }
 
 // acquire blocks until this worker owns the outbox; nil once ctx has ended.
@@ -91,9 +93,9 @@ func (o *ownership) acquire(ctx context.Context) *owned {
 	for ctx.Err() == nil {
 		conn, err := o.connect(ctx)
 		if err == nil {
-			var pid int32
-			if pid, err = o.stand(ctx, conn); err == nil {
-				return &owned{conn: conn, pid: pid}
+			var session *owned
+			if session, err = o.stand(ctx, conn); err == nil {
+				return session
 			}
 			closeSession(ctx, conn)
 			if o.state != "owner_unreachable" {
@@ -113,36 +115,37 @@ func (o *ownership) acquire(ctx context.Context) *owned {
 }
 
 // stand tries the lock until it is granted, or the connection fails.
-func (o *ownership) stand(ctx context.Context, conn *pgx.Conn) (pid int32, err error) {
+func (o *ownership) stand(ctx context.Context, conn *pgx.Conn) (*owned, error) {
 	queries := eventsdb.New(pgsession.Pinned(conn))
 	var inspect time.Time // at once: who holds the lock may be no worker at all
 	for {
 		result, err := o.try(ctx, queries)
 		switch {
 		case err != nil:
-			return 0, err
+			return nil, err
 		case result.InRecovery:
 			// The address may lead to the new primary by now: connect again rather than wait here.
 			o.refused()
-			return 0, errors.New("the server is a standby (in recovery): no worker can own an outbox there")
+			return nil, errors.New("the server is a standby (in recovery): no worker can own an outbox there")
 		case result.Owned:
-			if _, err := queries.TuneSession(ctx); err != nil {
-				return 0, fmt.Errorf("set up the owner's session: %w", err)
+			tuned, err := queries.TuneSession(ctx)
+			if err != nil {
+				return nil, fmt.Errorf("set up the owner's session: %w", err)
 			}
 			o.change("owner", nil)
-			return result.Pid, nil
+			return &owned{conn: conn, pid: result.Pid, server: tuned.ServerStarted.Time}, nil
 		}
 		o.change("standby", nil)
 		o.refused()
 		if now := time.Now(); now.After(inspect) {
 			inspect = now.Add(inspectInterval)
 			if err := o.inspect(ctx, conn); err != nil {
-				return 0, err
+				return nil, err
 			}
 		}
 		select {
 		case <-ctx.Done():
-			return 0, ctx.Err()
+			return nil, ctx.Err()
 		case <-o.nudge:
 		case <-time.After(tryInterval*4/5 + rand.N(tryInterval*2/5)):
 		}

@@ -196,11 +196,11 @@ func (s *settler) attempt(ctx context.Context, batch []outcome) (done []settleme
 
 // without returns the outcomes of a batch that are not settled.
 func without(batch []outcome, done []settlement) []outcome {
-	settled := make(map[int64]bool, len(done))
+	settled := make(map[*row]bool, len(done))
 	for i := range done {
-		settled[done[i].row.id] = true
+		settled[done[i].row] = true
 	}
-	return slices.DeleteFunc(slices.Clone(batch), func(o outcome) bool { return settled[o.row.id] })
+	return slices.DeleteFunc(slices.Clone(batch), func(o outcome) bool { return settled[o.row] })
 }
 
 // refused turns an outcome that the database does not take into a retry with the database's error.

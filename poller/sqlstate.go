@@ -8,8 +8,9 @@ import (
 )
 
 const (
-	cachedPlanChanged = "0A000" // "cached plan must not change result type": once again succeeds
-	lockNotAvailable  = "55P03" // lock_timeout
+	cachedPlanChanged     = "0A000" // "cached plan must not change result type": once again succeeds
+	insufficientPrivilege = "42501"
+	lockNotAvailable      = "55P03" // lock_timeout
 )
 
 // hookError is an error of [Config.OnPublished]. It is no fault of the event, which must not be

@@ -24,7 +24,7 @@ func TestSortOut(t *testing.T) {
 			is(2, 3, &dispatch.Outcome{Kind: dispatch.Retry, Error: "no", Delay: time.Minute}),
 			is(3, 9, &dispatch.Outcome{Kind: dispatch.Dead, Error: "never"}),
 			is(4, 1, &dispatch.Outcome{Kind: dispatch.Delivered}),
-		}, "only")
+		}, "only", nil)
 		if !slices.Equal(m.published, []int64{1, 4}) {
 			t.Errorf("published %v", m.published)
 		}
@@ -41,7 +41,7 @@ func TestSortOut(t *testing.T) {
 		for delay, want := range map[time.Duration]int64{
 			-time.Second: 0, 0: 0, time.Microsecond: 1, maxDelay: maxDelay.Microseconds(), math.MaxInt64: maxDelay.Microseconds(),
 		} {
-			m := sortOut([]outcome{is(1, 0, &dispatch.Outcome{Kind: dispatch.Retry, Delay: delay})}, "only")
+			m := sortOut([]outcome{is(1, 0, &dispatch.Outcome{Kind: dispatch.Retry, Delay: delay})}, "only", nil)
 			if got := m.retries.DelaysUs[0]; got != want {
 				t.Errorf("%s becomes %d µs, want %d", delay, got, want)
 			}
@@ -60,7 +60,7 @@ func TestSortOutKeepsEveryOutcome(t *testing.T) {
 			o := &dispatch.Outcome{Kind: k, Delay: time.Duration(i) * time.Second}
 			batch = append(batch, outcome{row: &row{id: int64(i + 1), retryCount: int32(i)}, result: o})
 		}
-		m := sortOut(batch, "only")
+		m := sortOut(batch, "only", nil)
 		ids := slices.Concat(m.published, m.retries.Ids, m.dead.Ids)
 		for _, list := range [][]int64{m.published, m.retries.Ids, m.dead.Ids} {
 			if !slices.IsSorted(list) {
@@ -88,7 +88,8 @@ func TestSortOutKeepsEveryOutcome(t *testing.T) {
 				applied[id] = true
 			}
 		}
-		for i, s := range m.settlements(returned, noon) {
+		m.retried = returned
+		for i, s := range m.settlements(noon) {
 			isRetry := kinds[i] == dispatch.Retry
 			if s.row.id != int64(i+1) || s.applied != (!isRetry || applied[s.row.id]) {
 				t.Errorf("settlement %+v", s)

@@ -245,8 +245,8 @@ INSERT INTO events.outbox_attempt (outbox_id, subscriber, ended_at, took_us, err
 SELECT a.id, a.subscriber, a.ended_at, a.took_us, a.error
 FROM (SELECT unnest((SELECT $1::bigint[])) AS id, unnest((SELECT $2::text[])) AS subscriber,
              unnest((SELECT $3::timestamptz[])) AS ended_at, unnest((SELECT $4::bigint[])) AS took_us,
-             unnest((SELECT $5::text[])) AS error) a
-WHERE EXISTS (SELECT FROM events.outbox o WHERE o.id = a.id)
+             unnest((SELECT $5::text[])) AS error, unnest((SELECT $6::timestamptz[])) AS occurred_at) a
+WHERE EXISTS (SELECT FROM events.outbox o WHERE o.id = a.id AND o.occurred_at = a.occurred_at)
 ON CONFLICT DO NOTHING
 `
 
@@ -256,6 +256,7 @@ type RecordAttemptsParams struct {
 	EndedAts    []pgtype.Timestamptz
 	TookUs      []int64
 	Errors      []string
+	OccurredAts []pgtype.Timestamptz
 }
 
 // What workers write down for operators: failed attempts, counts by minute, and event types. See migration 00014_history.sql.
@@ -267,6 +268,7 @@ func (q *Queries) RecordAttempts(ctx context.Context, arg RecordAttemptsParams) 
 		arg.EndedAts,
 		arg.TookUs,
 		arg.Errors,
+		arg.OccurredAts,
 	)
 	return err
 }
@@ -305,4 +307,54 @@ SET aggregate_types = ARRAY(SELECT DISTINCT unnest(t.aggregate_types || EXCLUDED
 func (q *Queries) RecordTypes(ctx context.Context, types []byte) error {
 	_, err := q.db.Exec(ctx, RecordTypes, types)
 	return err
+}
+
+const ReplaysOf = `-- name: ReplaysOf :many
+WITH asked AS MATERIALIZED (
+    SELECT generate_subscripts($2::bigint[], 1)::int AS position, unnest($2::bigint[]) AS id
+), replay AS MATERIALIZED (
+    SELECT a.id, a.done_at FROM events.outbox_action a
+    WHERE a.outbox_ids = '{}' AND a.verb = 'replay' AND a.about = $1::text
+    ORDER BY a.done_at DESC LIMIT 1
+), resent AS MATERIALIZED (
+    SELECT a.id, a.done_at, unnest(a.outbox_ids) AS outbox_id, unnest(a.subscribers) AS subscriber
+    FROM events.outbox_action a WHERE a.verb = 'resend' AND a.outbox_ids && $2::bigint[]
+)
+SELECT DISTINCT ON (x.position) x.position::int AS position, x.id::uuid AS action
+FROM (SELECT k.position, r.id, r.done_at FROM replay r JOIN asked k ON (SELECT o.published_at FROM events.outbox o WHERE o.id = k.id) <= r.done_at
+      UNION ALL
+      SELECT k.position, s.id, s.done_at FROM resent s JOIN asked k ON k.id = s.outbox_id WHERE s.subscriber = $1::text) x
+ORDER BY x.position, x.done_at DESC
+`
+
+type ReplaysOfParams struct {
+	Subscriber string
+	Ids        []int64
+}
+
+type ReplaysOfRow struct {
+	Position int32
+	Action   uuid.UUID
+}
+
+// The last action that sends each of some events to a subscriber again, if there is one: a resend
+// of the event, or a replay since it was published. Indexes: outbox_action_events_idx, outbox_pkey.
+func (q *Queries) ReplaysOf(ctx context.Context, arg ReplaysOfParams) ([]ReplaysOfRow, error) {
+	rows, err := q.db.Query(ctx, ReplaysOf, arg.Subscriber, arg.Ids)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	items := []ReplaysOfRow{}
+	for rows.Next() {
+		var i ReplaysOfRow
+		if err := rows.Scan(&i.Position, &i.Action); err != nil {
+			return nil, err
+		}
+		items = append(items, i)
+	}
+	if err := rows.Err(); err != nil {
+		return nil, err
+	}
+	return items, nil
 }

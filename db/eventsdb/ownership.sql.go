@@ -9,6 +9,7 @@ import (
 	"context"
 
 	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5/pgtype"
 )
 
 const BackendPID = `-- name: BackendPID :one
@@ -150,7 +151,7 @@ SELECT a.pid::int AS pid, COALESCE(a.usename, '')::text AS user_name, COALESCE(a
        COALESCE(host(a.client_addr), '')::text AS client,
        COALESCE(CASE WHEN starts_with(a.state, 'idle') THEN extract(epoch FROM clock_timestamp() - a.state_change) END, 0)::float8 AS idle_s,
        COALESCE(starts_with(a.application_name, $1::text), false)::boolean AS worker,
-       COALESCE(a.usename = session_user AND starts_with(a.application_name, $1::text), false)::boolean AS ours,
+       COALESCE(a.usename = current_user AND starts_with(a.application_name, $1::text), false)::boolean AS ours,
        h.shares, h.partitions, (h.keeper OR NOT h.shares)::boolean AS keeper
 FROM (
     SELECT l.pid, bool_or(l.mode = 'ShareLock')::boolean AS shares, (CASE WHEN bool_or(l.classid::bigint = $2::bigint AND l.objid = 64 AND l.mode = 'ExclusiveLock') THEN 64
@@ -418,7 +419,8 @@ SELECT set_config('plan_cache_mode', 'force_generic_plan', false) AS plan_cache_
        set_config('enable_seqscan', 'off', false) AS enable_seqscan,
        set_config('enable_bitmapscan', 'off', false) AS enable_bitmapscan,
        set_config('enable_sort', 'off', false) AS enable_sort,
-       set_config('jit', 'off', false) AS jit
+       set_config('jit', 'off', false) AS jit,
+       pg_postmaster_start_time()::timestamptz AS server_started
 `
 
 type TuneSessionRow struct {
@@ -427,6 +429,7 @@ type TuneSessionRow struct {
 	EnableBitmapscan string
 	EnableSort       string
 	Jit              string
+	ServerStarted    pgtype.Timestamptz
 }
 
 // Settings of the owner's session, whose few statements must not depend on the state of the statistics: their plans are made
@@ -441,6 +444,7 @@ func (q *Queries) TuneSession(ctx context.Context) (TuneSessionRow, error) {
 		&i.EnableBitmapscan,
 		&i.EnableSort,
 		&i.Jit,
+		&i.ServerStarted,
 	)
 	return i, err
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/pgsession"
 )
 
 const (
@@ -110,6 +111,7 @@ func (r *Recorder) attempt(c dispatch.Call, ended time.Time) {
 		return
 	}
 	a.Ids = append(a.Ids, c.Event.ID)
+	a.OccurredAts = append(a.OccurredAts, pgtype.Timestamptz{Time: c.Event.OccurredAt, Valid: true})
 	a.Subscribers = append(a.Subscribers, c.Subscriber)
 	a.EndedAts = append(a.EndedAts, pgtype.Timestamptz{Time: ended, Valid: true})
 	a.TookUs = append(a.TookUs, c.Took.Microseconds())
@@ -174,6 +176,10 @@ func (r *Recorder) writeAttempts(ctx context.Context) error {
 		return nil
 	}
 	err := eventsdb.New(r.cfg.DB).RecordAttempts(ctx, batch)
+	if pgsession.Untranslatable(err) {
+		pgsession.Escape(batch.Errors)
+		err = eventsdb.New(r.cfg.DB).RecordAttempts(ctx, batch)
+	}
 	if err == nil {
 		return nil
 	}
@@ -183,7 +189,7 @@ func (r *Recorder) writeAttempts(ctx context.Context) error {
 		later := &r.attempts
 		later.Ids, later.Subscribers = slices.Concat(batch.Ids, later.Ids), slices.Concat(batch.Subscribers, later.Subscribers)
 		later.EndedAts, later.TookUs = slices.Concat(batch.EndedAts, later.EndedAts), slices.Concat(batch.TookUs, later.TookUs)
-		later.Errors = slices.Concat(batch.Errors, later.Errors)
+		later.Errors, later.OccurredAts = slices.Concat(batch.Errors, later.Errors), slices.Concat(batch.OccurredAts, later.OccurredAts)
 	}
 	return fmt.Errorf("write down failed attempts: %w", err)
 }
@@ -208,9 +214,13 @@ func (r *Recorder) writeMinute(ctx context.Context) error {
 	r.so.Merge(since)
 	r.so.Away = r.cfg.Away()
 	q := eventsdb.New(r.cfg.DB)
-	counts, err := json.Marshal(r.so)
-	if err == nil {
-		err = q.RecordMinute(ctx, eventsdb.RecordMinuteParams{Minute: pgtype.Timestamptz{Time: r.minute, Valid: true}, Worker: r.worker, Counts: counts})
+	err := r.writeCounts(ctx, q)
+	if pgsession.Untranslatable(err) {
+		for name, away := range r.so.Away {
+			away.Reason = pgsession.Escaped(away.Reason)
+			r.so.Away[name] = away
+		}
+		err = r.writeCounts(ctx, q)
 	}
 	if err != nil {
 		return fmt.Errorf("write down the minute: %w", err)
@@ -224,6 +234,14 @@ func (r *Recorder) writeMinute(ctx context.Context) error {
 		return q.ForgetMinutes(ctx)
 	}
 	return nil
+}
+
+func (r *Recorder) writeCounts(ctx context.Context, q *eventsdb.Queries) error {
+	counts, err := json.Marshal(r.so)
+	if err != nil {
+		return err
+	}
+	return q.RecordMinute(ctx, eventsdb.RecordMinuteParams{Minute: pgtype.Timestamptz{Time: r.minute, Valid: true}, Worker: r.worker, Counts: counts})
 }
 
 // forgetReceived forgets some of the events that were received long ago. The next call goes on.

@@ -34,6 +34,9 @@ var (
 	// AsLogin is Writing as the role that has logged in. After SET ROLE, a session does not see
 	// what the other sessions of its login do, and may not end them.
 	AsLogin = Writing + "; SET LOCAL ROLE NONE"
+	// Marking is Writing for outcomes. It waits only briefly for an event that somebody has locked,
+	// and the server ends it if the worker freezes: other replicas wait for its locks.
+	Marking = Writing + "; SET LOCAL lock_timeout = '1s'; SET LOCAL idle_in_transaction_session_timeout = '30s'"
 	// Handler is for the statements of a service, which keep the service's settings.
 	Handler = Kind("BEGIN ISOLATION LEVEL READ COMMITTED")
 )

@@ -97,3 +97,22 @@ func (d *DB) LikeNeon(t testing.TB) string {
 		_, _ = io.Copy(client, server)
 	})
 }
+
+// Unsendable is SQL for a JSON value that a database in WIN1252 stores, and cannot send as UTF-8.
+// The server fails at once, where a value of over 1 GB as text would take it seconds.
+const Unsendable = `to_jsonb(chr(129))`
+
+// Encoded returns a new database with an encoding, and nothing in it.
+func Encoded(t testing.TB, encoding string) *DB {
+	t.Helper()
+	d := EmptyDatabase(t)
+	name := pgx.Identifier{d.Name}.Sanitize()
+	outside := d.At(strings.Replace(d.URL, d.Name, "postgres", 1)).Connect(t)
+	d.Pool.Reset()
+	for _, sql := range []string{"DROP DATABASE " + name + " WITH (FORCE)", "CREATE DATABASE " + name + " ENCODING " + encoding + " LOCALE 'C' TEMPLATE template0"} {
+		if _, err := outside.Exec(t.Context(), sql); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return d
+}

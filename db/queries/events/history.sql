@@ -6,8 +6,8 @@ INSERT INTO events.outbox_attempt (outbox_id, subscriber, ended_at, took_us, err
 SELECT a.id, a.subscriber, a.ended_at, a.took_us, a.error
 FROM (SELECT unnest((SELECT sqlc.arg(ids)::bigint[])) AS id, unnest((SELECT sqlc.arg(subscribers)::text[])) AS subscriber,
              unnest((SELECT sqlc.arg(ended_ats)::timestamptz[])) AS ended_at, unnest((SELECT sqlc.arg(took_us)::bigint[])) AS took_us,
-             unnest((SELECT sqlc.arg(errors)::text[])) AS error) a
-WHERE EXISTS (SELECT FROM events.outbox o WHERE o.id = a.id)
+             unnest((SELECT sqlc.arg(errors)::text[])) AS error, unnest((SELECT sqlc.arg(occurred_ats)::timestamptz[])) AS occurred_at) a
+WHERE EXISTS (SELECT FROM events.outbox o WHERE o.id = a.id AND o.occurred_at = a.occurred_at)
 ON CONFLICT DO NOTHING;
 
 -- name: RecordMinute :exec
@@ -73,3 +73,22 @@ SELECT a.verb, a.operator, a.done_at, a.about,
        ARRAY(SELECT u.subscriber FROM (SELECT unnest(a.outbox_ids) AS id, unnest(a.subscribers) AS subscriber) u
              WHERE u.id = sqlc.arg(id)::bigint)::text[] AS subscribers
 FROM events.outbox_action a WHERE a.outbox_ids @> ARRAY[sqlc.arg(id)::bigint] ORDER BY a.done_at LIMIT 100;
+
+-- name: ReplaysOf :many
+-- The last action that sends each of some events to a subscriber again, if there is one: a resend
+-- of the event, or a replay since it was published. Indexes: outbox_action_events_idx, outbox_pkey.
+WITH asked AS MATERIALIZED (
+    SELECT generate_subscripts(sqlc.arg(ids)::bigint[], 1)::int AS position, unnest(sqlc.arg(ids)::bigint[]) AS id
+), replay AS MATERIALIZED (
+    SELECT a.id, a.done_at FROM events.outbox_action a
+    WHERE a.outbox_ids = '{}' AND a.verb = 'replay' AND a.about = sqlc.arg(subscriber)::text
+    ORDER BY a.done_at DESC LIMIT 1
+), resent AS MATERIALIZED (
+    SELECT a.id, a.done_at, unnest(a.outbox_ids) AS outbox_id, unnest(a.subscribers) AS subscriber
+    FROM events.outbox_action a WHERE a.verb = 'resend' AND a.outbox_ids && sqlc.arg(ids)::bigint[]
+)
+SELECT DISTINCT ON (x.position) x.position::int AS position, x.id::uuid AS action
+FROM (SELECT k.position, r.id, r.done_at FROM replay r JOIN asked k ON (SELECT o.published_at FROM events.outbox o WHERE o.id = k.id) <= r.done_at
+      UNION ALL
+      SELECT k.position, s.id, s.done_at FROM resent s JOIN asked k ON k.id = s.outbox_id WHERE s.subscriber = sqlc.arg(subscriber)::text) x
+ORDER BY x.position, x.done_at DESC;

@@ -80,7 +80,7 @@ SELECT a.pid::int AS pid, COALESCE(a.usename, '')::text AS user_name, COALESCE(a
        COALESCE(host(a.client_addr), '')::text AS client,
        COALESCE(CASE WHEN starts_with(a.state, 'idle') THEN extract(epoch FROM clock_timestamp() - a.state_change) END, 0)::float8 AS idle_s,
        COALESCE(starts_with(a.application_name, sqlc.arg(application_prefix)::text), false)::boolean AS worker,
-       COALESCE(a.usename = session_user AND starts_with(a.application_name, sqlc.arg(application_prefix)::text), false)::boolean AS ours,
+       COALESCE(a.usename = current_user AND starts_with(a.application_name, sqlc.arg(application_prefix)::text), false)::boolean AS ours,
        h.shares, h.partitions, (h.keeper OR NOT h.shares)::boolean AS keeper
 FROM (
     SELECT l.pid, bool_or(l.mode = 'ShareLock')::boolean AS shares, (CASE WHEN bool_or(l.classid::bigint = sqlc.arg(partition_key)::bigint AND l.objid = 64 AND l.mode = 'ExclusiveLock') THEN 64
@@ -128,4 +128,5 @@ SELECT set_config('plan_cache_mode', 'force_generic_plan', false) AS plan_cache_
        set_config('enable_seqscan', 'off', false) AS enable_seqscan,
        set_config('enable_bitmapscan', 'off', false) AS enable_bitmapscan,
        set_config('enable_sort', 'off', false) AS enable_sort,
-       set_config('jit', 'off', false) AS jit;
+       set_config('jit', 'off', false) AS jit,
+       pg_postmaster_start_time()::timestamptz AS server_started;

@@ -1,0 +1,228 @@
+package outbox
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/pgtest"
+	"github.com/outbox/outbox/internal/temppg"
+	"github.com/outbox/outbox/migrations"
+)
+
+var failovers = flag.Int("failovers", 1, "how many failovers TestFailover makes")
+
+// standbyOf returns a standby that streams from the primary.
+func standbyOf(t *testing.T, primary *temppg.Server) *temppg.Server {
+	t.Helper()
+	standby := pgtest.Cluster(t)
+	if err := errors.Join(standby.Halt(t.Context(), temppg.Immediate), primary.Halt(t.Context(), temppg.Fast)); err != nil {
+		t.Fatal(err)
+	}
+	const clone = `cd "$2" && mv postgresql.conf .. && rm -r ./* && cp -Rp "$1"/. . && mv ../postgresql.conf . &&
+		cp -p PG_VERSION standby.signal && echo "primary_conninfo = '$3'" >> postgresql.conf`
+	if out, err := exec.Command("sh", "-c", clone, "sh", primary.DataDir(), standby.DataDir(), primary.URL("postgres")).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	if err := errors.Join(primary.Resume(t.Context()), standby.Resume(t.Context())); err != nil {
+		t.Fatal(err)
+	}
+	return standby
+}
+
+// reissue is a worker whose handlers are at events that the database loses. Other events then get
+// the same ids, times, aggregates and types.
+type reissue struct {
+	subscribers []string
+	tx          bool  // the handlers are TypedTx
+	lostWith    error // what handlers return for lost events
+
+	worker  *running
+	held    atomic.Int64 // calls with lost events
+	release chan struct{}
+	mu      sync.Mutex
+	got     map[string][]int // by subscriber and aggregate: the new events, as they first came
+}
+
+func reissues() map[string]*reissue {
+	one, two := []string{"a"}, []string{"a", "b"}
+	return map[string]*reissue{
+		"one": {subscribers: one}, "two": {subscribers: two}, "typed_tx": {subscribers: one, tx: true},
+		"one_retries": {subscribers: one, lostWith: errors.New("no")}, "two_give_up": {subscribers: two, lostWith: dispatch.Undeliverable(errors.New("no"))},
+	}
+}
+
+const (
+	reissueAggregates = 10
+	reissueEvents     = 100
+)
+
+type numbered struct {
+	N    int
+	Lost bool
+}
+
+func mustExec(t *testing.T, pool *pgxpool.Pool, sql string, args ...any) {
+	t.Helper()
+	if _, err := pool.Exec(t.Context(), sql, args...); err != nil {
+		t.Fatalf("%s: %v", sql, err)
+	}
+}
+
+func publishNumbered(t *testing.T, pool *pgxpool.Pool, lost bool, day string) {
+	t.Helper()
+	mustExec(t, pool, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, occurred_at)
+		SELECT 'order', events.aggregate_id('order', n % $1), 'Placed', jsonb_build_object('version', 1, 'data', jsonb_build_object('N', n, 'Lost', $3::bool)), $4::text::date
+		FROM generate_series(1, $2) n`, reissueAggregates, reissueEvents, lost, day)
+}
+
+func (r *reissue) start(t *testing.T, address string) {
+	r.release, r.got = make(chan struct{}), make(map[string][]int)
+	pool := poolAt(t, address)
+	r.worker = startWorker(t, Config{DatabaseURL: address, PollInterval: time.Second}, func(w *Worker) {
+		w.Use(func(next Handler) Handler {
+			return HandlerFunc(func(ctx context.Context, e *Event) error {
+				if bytes.Contains(e.Data, []byte("true")) {
+					r.held.Add(1)
+					select {
+					case <-r.release:
+					case <-t.Context().Done():
+					}
+				}
+				return next.Handle(ctx, e)
+			})
+		})
+		for _, name := range r.subscribers {
+			handle := func(_ context.Context, e *Event, data numbered) error {
+				if data.Lost {
+					return r.lostWith
+				}
+				r.mu.Lock()
+				defer r.mu.Unlock()
+				if key := name + e.AggregateID.String(); !slices.Contains(r.got[key], data.N) {
+					r.got[key] = append(r.got[key], data.N)
+				}
+				return nil
+			}
+			h := Typed(handle)
+			if r.tx {
+				h = TypedTx(pool, func(ctx context.Context, _ pgx.Tx, e *Event, data numbered) error { return handle(ctx, e, data) })
+			}
+			w.Subscribe(AnyType, name, h, WithTimeout(never))
+		}
+	})
+}
+
+// hold publishes the events that will be lost, and waits until handlers have them.
+func (r *reissue) hold(t *testing.T, pool *pgxpool.Pool) {
+	t.Helper()
+	publishNumbered(t, pool, true, "2026-01-01")
+	pgtest.Eventually(t, func() error {
+		if n := r.held.Load(); int(n) < reissueAggregates*len(r.subscribers) {
+			return fmt.Errorf("%d calls", n)
+		}
+		return nil
+	})
+}
+
+// check waits until the database says that all is delivered, and compares what came.
+func (r *reissue) check(t *testing.T, name string, pool *pgxpool.Pool, inOrder bool) {
+	t.Helper()
+	eventually(t, pool, reissueEvents, "published_at IS NOT NULL AND retry_count = 0 AND NOT EXISTS (SELECT FROM events.outbox_owed)")
+	if err := r.worker.stop(); err != nil {
+		t.Error(err)
+	}
+	came := 0
+	for key, numbers := range r.got {
+		if came += len(numbers); inOrder && !slices.IsSorted(numbers) {
+			t.Errorf("%s: %s got %v", name, key, numbers)
+		}
+	}
+	if want := reissueEvents * len(r.subscribers); came != want {
+		t.Errorf("%s: %d of %d deliveries arrived", name, came, want)
+	}
+}
+
+func TestFailover(t *testing.T) {
+	t.Parallel()
+	for n := range *failovers {
+		t.Run(strconv.Itoa(n+1), func(t *testing.T) { testFailover(t, n%2 == 1) })
+	}
+}
+
+// testFailover promotes a standby that lacks the last transactions. The handlers of lost events
+// return before their worker owns the new primary, or, if late, after that.
+func testFailover(t *testing.T, late bool) {
+	primary, cases := pgtest.Cluster(t), reissues()
+	if err := migrations.Apply(t.Context(), primary.URL("template1")); err != nil {
+		t.Fatal(err)
+	}
+	for name := range cases {
+		mustExec(t, poolAt(t, primary.URL("postgres")), "CREATE DATABASE "+name)
+	}
+	standby := standbyOf(t, primary)
+	if err := standby.Halt(t.Context(), temppg.Fast); err != nil {
+		t.Fatal(err)
+	}
+	route := filepath.Join(filepath.Dir(standby.DataDir()), "route") // leads to the standby once it has new events
+	for name, r := range cases {
+		r.start(t, fmt.Sprintf("host=%s,%s user=postgres dbname=%s target_session_attrs=read-write", filepath.Dir(primary.DataDir()), route, name))
+		r.hold(t, poolAt(t, primary.URL(name)))
+	}
+	if err := errors.Join(primary.Halt(t.Context(), temppg.Immediate), standby.Resume(t.Context())); err != nil {
+		t.Fatal(err)
+	}
+	mustExec(t, poolAt(t, standby.URL("postgres")), "SELECT pg_promote()")
+	for name, r := range cases {
+		publishNumbered(t, poolAt(t, standby.URL(name)), false, "2026-01-01")
+		r.worker.waitForLog("owner_lost")
+	}
+	if err := os.Symlink(".", route); err != nil {
+		t.Fatal(err)
+	}
+	for _, r := range cases {
+		if late {
+			r.worker.waitForLog("events_replaced")
+		}
+		close(r.release)
+	}
+	for name, r := range cases {
+		r.check(t, name, poolAt(t, standby.URL(name)), true)
+	}
+}
+
+// Ids also come again on the same server, while the worker keeps its session.
+func TestIDsThatStartAgain(t *testing.T) {
+	t.Parallel()
+	for name, r := range reissues() {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			db := pgtest.Database(t)
+			r.start(t, db.URL)
+			r.hold(t, db.Pool)
+			pgtest.Eventually(t, func() error { // it can lose a deadlock to the worker
+				_, err := db.Pool.Exec(t.Context(), "TRUNCATE events.outbox RESTART IDENTITY CASCADE")
+				return err
+			})
+			publishNumbered(t, db.Pool, false, "2026-01-02")
+			close(r.release)
+			r.check(t, name, db.Pool, false)
+			eventually(t, db.Pool, 0, "id IN (SELECT outbox_id FROM events.outbox_attempt)")
+		})
+	}
+}

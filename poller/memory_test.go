@@ -1,0 +1,65 @@
+package poller
+
+import (
+	"maps"
+	"slices"
+	"testing"
+
+	"pgregory.net/rapid"
+
+	"github.com/outbox/outbox/dispatch"
+)
+
+// TestLoopSurvivesFailovers takes the database back to an earlier moment, as a standby that lacks
+// the last transactions does. Events, marks and debts vanish, and ids come again.
+func TestLoopSurvivesFailovers(t *testing.T) {
+	t.Parallel()
+	rapid.Check(t, func(t *rapid.T) {
+		w := newWorld(t, PerAggregate, 1+below(3).Draw(t, "more subscribers"))
+		w.foreign, w.overlap = true, true // what was delivered comes again
+		steps := func() {
+			for range historySteps / 3 {
+				w.step()
+			}
+		}
+		steps()
+		records, owed, lastValue, fate := copies(w.db.records), copies(w.db.owed), w.db.lastValue, maps.Clone(w.fate)
+		steps()
+		w.Log("failover")
+		w.db.records, w.db.owed, w.db.lastValue, w.db.open = records, owed, lastValue, nil
+		w.db.failovers++
+		for c, kind := range fate { // a replay that the standby lacks asks for nothing
+			if kind != dispatch.Retry {
+				w.fate[c] = kind
+			}
+		}
+		maps.DeleteFunc(w.fate, func(c call, _ dispatch.Kind) bool { return w.db.record(c.id) == nil })
+		w.reconnect()
+		steps()
+		w.finish()
+	})
+}
+
+func copies[T any](list []*T) (copied []*T) {
+	for _, one := range list {
+		copied = append(copied, new(*one))
+	}
+	return copied
+}
+
+// reconnect is what the poller does with its memory in a new session. Outcomes that the settler has
+// are still written.
+func (w *world) reconnect() {
+	w.intake.discard()
+	m := w.loop.current.Load()
+	if slices.ContainsFunc(m.flying(), func(r *row) bool { return w.db.lossOf(r) != 0 }) {
+		for _, r := range m.flying() {
+			r.read().origin = &origin{memory: m}
+		}
+		w.leaveBehind()
+		w.loop.newMemory()
+	}
+	w.loop = w.loop.newOwner(w, closedGate())
+	w.intake = w.loop.intake
+	w.collect()
+}

@@ -1,0 +1,43 @@
+package poller
+
+import (
+	"context"
+
+	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/errtext"
+	"github.com/outbox/outbox/internal/replays"
+)
+
+// noteReplays tells the handlers of published events whether an operator has asked for them again:
+// see package replays. Events of one action get the same origin.
+func (s *session) noteReplays(ctx context.Context, sub *subscriber, rows []*row) error {
+	if len(rows) == 0 || s.replays == nil {
+		return nil
+	}
+	p := eventsdb.ReplaysOfParams{Subscriber: sub.name}
+	for _, r := range rows {
+		p.Ids = append(p.Ids, r.id)
+	}
+	return s.ask(ctx, "look for replays", func(ctx context.Context) error {
+		found, err := s.queries.ReplaysOf(ctx, p)
+		if errtext.SQLState(err) == insufficientPrivilege { // a worker starts without this one
+			s.replays = nil
+			return nil
+		}
+		if len(s.replays) > maxReplays {
+			clear(s.replays)
+		}
+		for _, f := range found {
+			if s.replays[f.Action] == nil {
+				o := *s.origin
+				o.handling = replays.With(o.handling, f.Action.String())
+				s.replays[f.Action] = &o
+			}
+			rows[f.Position-1].origin = s.replays[f.Action]
+		}
+		return err
+	})
+}
+
+// maxReplays bounds how many actions a session remembers.
+const maxReplays = 1000

@@ -1,0 +1,50 @@
+package poller
+
+import (
+	"context"
+	"encoding/json"
+
+	"github.com/outbox/outbox/internal/pgsession"
+)
+
+// noPayloads is the share of bytes with which a statement reads no payload.
+const noPayloads = -1
+
+// read runs a statement that returns events, and gives it a share of bytes for their payloads.
+//
+// One payload that the server cannot send fails the whole statement. Then the statement runs
+// without payloads, which follow one by one, up to maxBytes. An event whose payload fails alone
+// takes its turn in its lane, and becomes a dead letter there.
+func (s *session) read(ctx context.Context, share int64, maxBytes int, statement func(share int64) ([]*row, error)) ([]*row, error) {
+	rows, err := statement(share)
+	if s.refused(err) && pgsession.Unsendable(err) {
+		if rows, err = statement(noPayloads); err == nil {
+			err = s.readPayloads(ctx, rows, maxBytes)
+		}
+	}
+	for _, r := range rows {
+		r.origin = s.origin
+	}
+	return rows, err
+}
+
+func (s *session) readPayloads(ctx context.Context, rows []*row, maxBytes int) error {
+	for _, r := range rows {
+		if r.state > due || r.blocked || maxBytes < 0 || ctx.Err() != nil {
+			continue
+		}
+		err := s.ask(ctx, "read a payload", func(ctx context.Context) (err error) {
+			r.payload, err = s.queries.ReadPayload(ctx, r.id)
+			if s.refused(err) && pgsession.Unsendable(err) {
+				r.payload, r.unreadable = json.RawMessage("null"), err
+				return nil
+			}
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		maxBytes -= len(r.payload)
+	}
+	return nil
+}

@@ -1,0 +1,67 @@
+package outbox
+
+import (
+	"testing"
+
+	"github.com/outbox/outbox/internal/pgtest"
+	"github.com/outbox/outbox/migrations"
+)
+
+// A payload that the server cannot send becomes a dead letter, whichever statement meets it.
+func TestPayloadThatCannotBeFetched(t *testing.T) {
+	t.Parallel()
+	const owed = `UPDATE events.outbox SET published_at = now();
+		INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward)
+		SELECT min(id), 'a', aggregate_type, aggregate_id, true FROM events.outbox GROUP BY 3, 4`
+	for name, tt := range map[string]struct {
+		subscribers []string
+		sql         string
+	}{
+		"new":         {[]string{"a"}, ""},
+		"for several": {[]string{"a", "b"}, ""},
+		"in retry":    {[]string{"a"}, "UPDATE events.outbox SET retry_count = 1, next_retry_at = now() WHERE event_type = 'Odd'"},
+		"owed":        {[]string{"a"}, owed},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			db := encoded(t, "WIN1252")
+			db.Exec(t, `SELECT CASE WHEN n IN (1, 4) THEN events.publish('order', n % 2, 'Odd', `+pgtest.Unsendable+`)
+				ELSE events.publish('order', n % 2, 'Plain', '"x"') END FROM generate_series(1, 6) n;`+tt.sql)
+			events, handler := collect()
+			startWorker(t, Config{Pool: db.Pool}, func(w *Worker) {
+				for _, name := range tt.subscribers {
+					w.Subscribe(AnyType, name, handler)
+				}
+			})
+			for range 4 * len(tt.subscribers) {
+				if e := receive(t, events); e.Type != "Plain" || string(e.Data) != `"x"` {
+					t.Errorf("delivered %+v", e)
+				}
+			}
+			const dead = "next_retry_at = 'infinity' AND last_error LIKE '%cannot be fetched%22P05%'"
+			eventually(t, db.Pool, 2, dead+" OR id IN (SELECT outbox_id FROM events.outbox_owed WHERE "+dead+")")
+		})
+	}
+}
+
+func encoded(t *testing.T, encoding string) *pgtest.DB {
+	t.Helper()
+	db := pgtest.Encoded(t, encoding)
+	if err := migrations.Apply(t.Context(), db.URL); err != nil {
+		t.Fatal(err)
+	}
+	return db
+}
+
+// SQL_ASCII stores any bytes, also in the names that every fetch reads.
+func TestBytesThatAreNoText(t *testing.T) {
+	t.Parallel()
+	db := encoded(t, "SQL_ASCII")
+	db.Exec(t, `SELECT events.publish('order', 1, chr(252), to_jsonb(chr(252))), events.publish('order', 1, 'Plain', '"Müller"')`)
+	events, handler := collect()
+	startWorker(t, Config{DatabaseURL: db.URL}, func(w *Worker) { w.Subscribe(AnyType, "a", handler) })
+	if e := receive(t, events); string(e.Data) != `"Müller"` {
+		t.Errorf("delivered %q", e.Data)
+	}
+	eventually(t, db.Pool, 1, "next_retry_at = 'infinity' AND last_error LIKE '%not UTF-8'")
+}
