@@ -10,7 +10,7 @@
 //	}
 //
 // No other set-up is needed. The first test finds an installed PostgreSQL, and starts it on a
-// private socket. If none is installed, micromamba or conda gets one from conda-forge. The server
+// private socket. If none is installed, one is downloaded from conda-forge or by apt. The server
 // ends with the test binary. Each test gets a database of its own, so tests can be parallel.
 //
 // With OUTBOX_TEST_DATABASE_URL set (a postgres:// URL of a role that may create databases),

@@ -1,6 +1,7 @@
 package temppg
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,7 +19,7 @@ import (
 const (
 	// oldestMajor is the oldest version that this project supports and tests.
 	oldestMajor = 15
-	// downloadMajor is the version that is downloaded if none was asked for.
+	// downloadMajor is the version that conda downloads if none was asked for.
 	downloadMajor = 18
 )
 
@@ -51,6 +52,7 @@ type host struct {
 	progress func(string)
 
 	installFolders []string
+	zoneFolder     string // the system's time zones
 	cacheFolder    string // for downloads; "": there is none
 	onceFolder     string // where downloads for one server go; "": into the cache
 	instead        string // see [Options]
@@ -60,7 +62,7 @@ func thisHost(as *account, progress func(string)) *host {
 	h := &host{
 		os: runtime.GOOS, account: as,
 		getenv: os.Getenv, lookPath: exec.LookPath, progress: progress,
-		installFolders: installFolders,
+		installFolders: installFolders, zoneFolder: systemZones,
 	}
 	if dir, err := os.UserCacheDir(); err == nil {
 		h.cacheFolder = filepath.Join(dir, "outbox")
@@ -88,14 +90,14 @@ func (h *host) find(ctx context.Context) (binaries, error) {
 	if err == nil {
 		return b, nil
 	}
-	b, condaErr := h.fromConda(ctx, major)
+	b, downloadErr := h.downloaded(ctx, major)
 	switch {
-	case condaErr == nil:
+	case downloadErr == nil:
 		return b, nil
 	case ctx.Err() != nil:
 		return binaries{}, fmt.Errorf("find server programs: %w", ctx.Err())
 	}
-	reasons := strings.ReplaceAll(errors.Join(err, condaErr).Error(), "\n", "; ")
+	reasons := strings.ReplaceAll(errors.Join(err, downloadErr).Error(), "\n", "; ")
 	running := ""
 	if h.instead != "" {
 		running = "name a running server in " + h.instead + ", "
@@ -238,7 +240,7 @@ const outputTail = 400
 func output(cmd *exec.Cmd) (string, error) {
 	var out, problems strings.Builder
 	cmd.Stdout, cmd.Stderr = &out, &problems
-	cmd.Dir = "/"
+	cmd.Dir = cmp.Or(cmd.Dir, "/")
 	cmd.WaitDelay = time.Second
 	if err := cmd.Run(); err != nil {
 		text := strings.TrimSpace(problems.String())

@@ -62,7 +62,8 @@ type Server struct {
 //     first of postgres, nobody, daemon that exists. It must be able to read the programs.
 //
 // If no version that fits is installed, micromamba, mamba or conda downloads one from conda-forge.
-// Without these, the error says what to install. Start never installs system packages.
+// Otherwise, on Debian and Ubuntu, Start downloads the distribution's packages and unpacks them. If
+// that fails too, the error says what to install. Start never installs system packages.
 func Start(ctx context.Context, o Options) (*Server, error) {
 	s, err := prepare(ctx, o)
 	if err != nil {
