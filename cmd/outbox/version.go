@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"fmt"
 	"runtime"
 	"runtime/debug"
 	"strings"
@@ -21,6 +22,20 @@ func buildVersion() string {
 	return cmp.Or(version, strings.Trim(info.Main.Version, "()"), "devel")
 }
 
+// otherVersions returns a line for each of our modules whose version is not the program's.
+// `go install` of an unreleased commit takes the other modules at their latest version.
+func otherVersions(info *debug.BuildInfo) string {
+	ours := strings.TrimSuffix(info.Main.Path, "cmd/outbox")
+	var lines strings.Builder
+	for _, m := range info.Deps {
+		downloaded := m.Sum != "" // not a folder of the same checkout
+		if downloaded && strings.HasPrefix(m.Path+"/", ours) && m.Version != info.Main.Version {
+			fmt.Fprintf(&lines, "with   %s %s\n", m.Path, m.Version)
+		}
+	}
+	return lines.String()
+}
+
 func newVersionCommand(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use:     "version",
@@ -28,8 +43,9 @@ func newVersionCommand(a *app) *cobra.Command {
 		Example: "  outbox version",
 		Args:    noArguments,
 		RunE: func(*cobra.Command, []string) error {
-			return a.printf("outbox %s\ngo     %s %s/%s\nschema %d\n",
-				buildVersion(), runtime.Version(), runtime.GOOS, runtime.GOARCH, migrations.Latest)
+			info, _ := debug.ReadBuildInfo()
+			return a.printf("outbox %s\ngo     %s %s/%s\nschema %d\n%s",
+				buildVersion(), runtime.Version(), runtime.GOOS, runtime.GOARCH, migrations.Latest, otherVersions(info))
 		},
 	}
 }
