@@ -9,12 +9,12 @@ BENCH   ?= .
 COUNT   ?= 1
 ROUNDS  ?= 3
 # What only some users need is a module of its own, so that a service inherits nothing that it does not link. go.work joins them.
-PACKAGES = ./... ./asynqarchive/... ./bench/... ./cmd/outbox/... ./console/browsertest/... ./metrics/... ./sink/brokertest/... ./sink/kafka/... ./sink/nats/... ./sink/rabbitmq/... ./sink/redis/... ./sink/watermill/... ./tracing/sdktest/...
+PACKAGES = work
 # So are the tools. Without cgo sqlc builds in a quarter of the time.
 TOOL     = GOWORK=off CGO_ENABLED=0 go tool -modfile=tools/go.mod
 
 .DEFAULT_GOAL := help
-.PHONY: help demo test test/race test/matrix test/peers test/receivers test/asyncapi test/modules test/faults test/deploy stress bench bench/report bench/costs bench/peers lint fmt generate generate/check build
+.PHONY: help demo test test/race test/matrix test/peers test/receivers test/asyncapi test/modules test/compat test/databases test/failover test/faults test/deploy stress bench bench/report bench/costs bench/peers lint fmt generate generate/check tidy build release
 
 help: ## show this list
 	@awk 'BEGIN {FS = ":.*## "} /^[a-z\/]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -47,8 +47,20 @@ test/asyncapi: ## validate the catalogue's documents with the official parser, f
 	npm install --silent --no-audit --no-fund --prefix "$$folder" @asyncapi/parser@3 && \
 	go test ./catalogue -run TestAsyncAPI -count=1 -v -args -node "$$folder"
 
-test/modules: ## check that a service keeps its versions, and that the program installs from a tag
+test/modules: ## check that the modules are tidy, and install from git with and without a release
 	tools/check-modules.sh
+
+test/compat: ## fail on an incompatible change since the last release
+	tools/compat/check.sh
+
+test/databases: ## run the worker and every command on awkward databases (MATRIX="15 18")
+	@for version in $(MATRIX); do \
+		echo "== PostgreSQL $$version"; \
+		OUTBOX_PG_VERSION=$$version go test -count=1 ./cmd/outbox -run TestAwkwardDatabases || exit 1; \
+	done
+
+test/failover: ## fail over ten times to a standby that lacks the last transactions
+	go test . -run TestFailover -count=1 -v -args -failovers 10
 
 test/faults: ## let each broker fail for a minute, in several ways; about 3 minutes (FAULT=60s)
 	go test ./sink/brokertest -run TestOutages -count=1 -v -parallel 8 -timeout 20m -args -faults $(FAULT)
@@ -93,5 +105,11 @@ generate/check: ## fail if the generated files are not up to date
 	$(TOOL) sqlc diff
 	go test ./migrations -run '^TestObjects$$' -count=1
 
+tidy: ## tidy go.mod and go.sum of all modules; use it instead of `go mod tidy`
+	tools/tidy.sh
+
 build: ## build bin/outbox
 	CGO_ENABLED=0 go build -trimpath -o bin/outbox ./cmd/outbox
+
+release: ## commit and tag a release of all modules, and push nothing (VERSION=v1.2.3)
+	tools/release.sh '$(VERSION)'

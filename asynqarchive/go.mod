@@ -2,15 +2,13 @@ module github.com/outbox/outbox/asynqarchive
 
 go 1.26.0
 
-replace github.com/outbox/outbox => ..
-
 require (
 	github.com/hibiken/asynq v0.26.0
 	github.com/rs/zerolog v1.35.1
-	github.com/outbox/outbox v0.0.0
 )
 
 require (
+	github.com/cenkalti/backoff/v4 v4.3.0 // indirect
 	github.com/cespare/xxhash/v2 v2.3.0 // indirect
 	github.com/dgryski/go-rendezvous v0.0.0-20200823014737-9f7001d12a5f // indirect
 	github.com/google/uuid v1.6.0 // indirect

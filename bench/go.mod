@@ -2,29 +2,12 @@ module github.com/outbox/outbox/bench
 
 go 1.26.0
 
-replace (
-	github.com/outbox/outbox => ..
-	github.com/outbox/outbox/metrics => ../metrics
-	github.com/outbox/outbox/sink/brokertest => ../sink/brokertest
-	github.com/outbox/outbox/sink/kafka => ../sink/kafka
-	github.com/outbox/outbox/sink/nats => ../sink/nats
-	github.com/outbox/outbox/sink/rabbitmq => ../sink/rabbitmq
-	github.com/outbox/outbox/sink/redis => ../sink/redis
-)
-
 require (
 	github.com/google/uuid v1.6.0
 	github.com/jackc/pgx/v5 v5.12.0
 	github.com/nats-io/nats.go v1.56.0
 	github.com/rabbitmq/amqp091-go v1.17.0
 	github.com/redis/go-redis/v9 v9.24.1
-	github.com/outbox/outbox v0.0.0
-	github.com/outbox/outbox/metrics v0.0.0
-	github.com/outbox/outbox/sink/brokertest v0.0.0
-	github.com/outbox/outbox/sink/kafka v0.0.0
-	github.com/outbox/outbox/sink/nats v0.0.0
-	github.com/outbox/outbox/sink/rabbitmq v0.0.0
-	github.com/outbox/outbox/sink/redis v0.0.0
 	github.com/twmb/franz-go v1.22.4
 	go.uber.org/goleak v1.3.0
 )

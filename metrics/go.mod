@@ -2,13 +2,10 @@ module github.com/outbox/outbox/metrics
 
 go 1.26.0
 
-replace github.com/outbox/outbox => ..
-
 require (
 	github.com/google/uuid v1.6.0
 	github.com/prometheus/client_golang v1.25.0
 	github.com/prometheus/client_model v0.6.3
-	github.com/outbox/outbox v0.0.0
 )
 
 require (

@@ -1,91 +1,162 @@
 #!/usr/bin/env bash
-# Checks the modules as users get them, without go.work: a service that imports the outbox keeps the versions that it has of what
-# it does not get from there, and `go install` builds the program from a tag. It needs a module proxy.
+# Checks the modules as users get them: from a bare git repository, first with only the branch main,
+# then with a release. The repository has the files of this checkout, committed or not.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-module=github.com/outbox/outbox version=v0.0.0 # what the modules require of one another
-nested=(asynqarchive bench cmd/outbox console/browsertest deploy/check metrics sink/brokertest sink/kafka sink/nats sink/rabbitmq sink/redis sink/watermill tools tracing/sdktest)
+. tools/modules.sh
 work=$(mktemp -d)
 trap 'chmod -R u+w "$work" && rm -rf "$work"' EXIT
 
-# The commit as a file proxy.
-add() { # path in the repository, files to leave out …
-	local path=$1 name=$module${1:+/$1}
-	shift
-	mkdir -p "$work/proxy/$name/@v"
-	echo "$version" > "$work/proxy/$name/@v/list"
-	echo "{\"Version\": \"$version\"}" > "$work/proxy/$name/@v/$version.info"
-	git show "HEAD:${path:+$path/}go.mod" > "$work/proxy/$name/@v/$version.mod"
-	git archive --format=zip --prefix="$name@$version/" -o "$work/proxy/$name/@v/$version.zip" "HEAD:$path" -- . "$@"
-}
-add "" "${nested[@]/#/:!}"
-for path in asynqarchive cmd/outbox metrics sink/kafka sink/nats sink/rabbitmq sink/redis; do add "$path"; done
-# A module cache of its own: Go remembers which files a version has, and this version has others every time.
+libraries=("$module"/{asynqarchive,metrics,sink/{kafka,nats,rabbitmq,redis,watermill}})
+release=v0.99.0
+
+# Git sees neither the caller's repository nor the caller's settings.
+# shellcheck disable=SC2046
+unset GOWORK $(git rev-parse --local-env-vars)
+export GIT_CONFIG_GLOBAL=$work/gitconfig GIT_CONFIG_NOSYSTEM=1
+git config --global user.name check
+git config --global user.email check@example.com
+git config --global "url.file://$work/origin.git.insteadOf" "https://$module"
+git init --quiet --bare --initial-branch=main "$work/origin.git"
+git --git-dir="$work/origin.git" --work-tree=. add --all
+git --git-dir="$work/origin.git" --work-tree=. commit --quiet -m "The checkout"
+git clone --quiet "$work/origin.git" "$work/clone"
+cd "$work/clone"
+
+# as_user COMMAND runs with a module cache of its own. Our modules come from git alone, and the
+# others from the caller's cache if they are there. With -trimpath the build cache works across
+# runs, and the other flags shorten the build.
 downloads=$(go env GOMODCACHE)/cache/download
-export GOWORK=off GOFLAGS="-mod=mod -trimpath" GOMODCACHE=$work/mod GONOSUMDB="$module,$module/*"
-GOPROXY="file://$work/proxy,file://$downloads,$(go env GOPROXY)"
-export GOPROXY
+proxies="file://${downloads// /%20},$(go env GOPROXY)"
+as_user() {
+	GOWORK=off GOMODCACHE=$work/mod GOBIN=$work/bin GOPROXY=$proxies \
+		GOPRIVATE=$module GONOPROXY=$module GONOSUMDB=$module CGO_ENABLED=0 \
+		GOFLAGS="-trimpath -buildvcs=false -ldflags=-s '-gcflags=all=-N -l -dwarf=false'" "$@" 2> "$work/log" ||
+		fail "$*: $(grep -v '^go: \(downloading\|finding\|found\) ' "$work/log")"
+}
+mkdir -p "$work/mod/cache/download"
+[ ! -d "$downloads/sumdb" ] || cp -R "$downloads/sumdb" "$work/mod/cache/download"
 
-echo "-- go install $module/cmd/outbox@$version"
-GOBIN=$work/bin go install "$module/cmd/outbox@$version"
-"$work/bin/outbox" version
+# service NAME changes into a new module.
+service() {
+	mkdir "$work/$1" && cd "$work/$1"
+	as_user go mod init "example.com/$1"
+}
 
-echo "-- a service with older versions"
-mkdir "$work/service" && cd "$work/service"
-cat > go.mod <<-END
-	module example.com/service
-	go 1.26.0
-	require (
-		github.com/redis/go-redis/v9 v9.7.0
-		go.opentelemetry.io/otel/sdk v1.35.0
-		google.golang.org/grpc v1.70.0
-	)
-END
-cat > main.go <<-END
-	package main
+# all_at ENDING reads lines "path version". The engine must be among them, and the version of each
+# of our modules must have that ending.
+all_at() {
+	local ours
+	ours=$(grep "^${module}[/ ]" | sort -u)
+	grep -q "^$module " <<< "$ours" || fail "the engine is not among: $ours"
+	! grep -v -- "$1\$" <<< "$ours" || fail "these modules are not at $1"
+}
 
-	import (
-		"github.com/redis/go-redis/v9"
-		"github.com/outbox/outbox"
-		"go.opentelemetry.io/otel/sdk/trace"
-		"google.golang.org/grpc"
-	)
+# installs QUERY ENDING installs the program.
+installs() {
+	cd "$work"
+	as_user go install "$module/cmd/outbox@$1"
+	go version -m bin/outbox | awk '{ print $2, $3 }' | grep ' v' | all_at "$2"
+}
 
-	func main() { println(redis.Nil, trace.NewTracerProvider(), grpc.Version, outbox.NewWorker) }
-END
-go mod tidy
-go build -o service .
-raised=0
-while read -r name wanted; do
-	got=$(go list -m -f '{{.Version}}' "$name")
-	echo "$name $got"
-	if [ "$got" != "$wanted" ]; then
-		echo "the outbox raises it from $wanted"
-		raised=1
-	fi
-done <<-END
-	github.com/redis/go-redis/v9 v9.7.0
-	go.opentelemetry.io/otel/sdk v1.35.0
-	google.golang.org/grpc v1.70.0
-END
+# linked PACKAGE… prints the modules that the packages need, and fails if one is missing.
+linked() { as_user go list -deps -f '{{with .Module}}{{.Path}} {{.Version}}{{end}}' "$@"; }
 
-echo "-- a service that feeds NATS"
-mkdir "$work/feeder" && cd "$work/feeder"
-printf 'module example.com/feeder\n\ngo 1.26.0\n' > go.mod
-cat > main.go <<-END
-	package main
+head_of_main() { git -C "$work/clone" rev-parse --short=12 main; }
 
-	import (
-		"github.com/outbox/outbox"
-		"github.com/outbox/outbox/sink/nats"
-	)
+unchanged() { [ -z "$(git status --porcelain)" ] || fail "$1:"$'\n'"$(git status --porcelain)"; }
 
-	func main() { println(outbox.NewWorker, nats.Scheme.Example) }
-END
-go mod tidy
-go build -o feeder .
-if grep -E 'franz-go|amqp091|go-redis|watermill|nats-server' go.sum; then
-	echo "its go.sum has other brokers' clients"
-	raised=1
+echo "-- the modules are tidy, and Go commands leave a clone clean"
+# shellcheck disable=SC2046
+tools/tidy.sh $(workspace)
+if grep -q "$module v" go.work; then # the commit of a release, whose tags this repository lacks
+	git commit --quiet --all -m "Resume development" && git push --quiet
 fi
-exit $raised
+unchanged "run \`make tidy\`, which changes"
+go list -deps -test work > /dev/null
+! grep -sv '/go.mod ' go.work.sum || fail "no go.sum has these sums"
+go list -m all > /dev/null
+go mod graph > /dev/null
+unchanged "Go commands have changed"
+
+echo "-- the context of the Docker image has all that the program needs"
+git ls-files -z --cached --ignored --exclude-from=deploy/Dockerfile.dockerignore | xargs -0 rm
+go list -deps ./cmd/outbox > /dev/null
+git checkout --quiet .
+
+echo "-- no tags: go install, and the demo outside the checkout"
+first=$(head_of_main)
+for query in latest main "$first"; do installs "$query" "$first"; done
+as_user bin/outbox demo --for 1s > /dev/null
+
+echo "-- no tags: go get of each module"
+for library in "${libraries[@]}"; do
+	service "${library##*/}"
+	as_user go get "$library"
+	linked "$library" | all_at "$first"
+done
+
+echo "-- a service that feeds NATS gets no other broker's client"
+cd "$work/nats"
+echo "package feeder; import (_ \"$module\"; _ \"$module/sink/nats\")" > feeder.go
+as_user go mod tidy
+! grep -E 'franz-go|amqp091|go-redis|watermill|nats-server' go.sum || fail "its go.sum has these"
+
+echo "-- a service keeps its older versions"
+service older
+older=(github.com/redis/go-redis/v9@v9.7.0 go.opentelemetry.io/otel/sdk@v1.35.0 google.golang.org/grpc@v1.70.0)
+go mod edit "${older[@]/#/-require=}"
+cat > older.go <<END
+package older
+
+import (
+	_ "github.com/redis/go-redis/v9"
+	_ "$module"
+	_ "go.opentelemetry.io/otel/sdk/trace"
+	_ "google.golang.org/grpc"
+)
+END
+as_user go mod tidy
+as_user go build .
+for wanted in "${older[@]}"; do
+	got=$(as_user go list -m -f '{{.Path}}@{{.Version}}' "${wanted%@*}")
+	[ "$got" = "$wanted" ] || fail "the outbox raises $wanted to $got"
+done
+
+echo "-- a service that has the engine adds all modules"
+as_user go get "${libraries[@]}"
+as_user go build "${libraries[@]}"
+
+echo "-- a release"
+cd "$work/clone"
+refuses() { # VERSION REASON
+	! tools/release.sh "$1" --keep-baselines 2> "$work/log" || fail "$1 was released"
+	grep -q "$2" "$work/log" || fail "$1: $(cat "$work/log")"
+}
+refuses 0.99 "is not a version"
+refuses v2.0.0 "end in /v2"
+touch forgotten && refuses $release uncommitted && rm forgotten
+tools/release.sh $release --keep-baselines > /dev/null
+refuses $release exists
+unchanged "the release has left"
+git diff --exit-code main~2 main -- . ':!CHANGELOG.md' || fail "the release has changed main"
+git switch --quiet --detach $release
+GOPROXY=off go list -deps ./cmd/outbox > /dev/null # as the archives are built
+git switch --quiet main
+tools/release.sh v0.99.1 --keep-baselines > /dev/null
+git push --quiet --tags origin main
+
+echo "-- a version gives the engine of that version, also if a later one exists"
+installs $release $release
+for library in "${libraries[@]}"; do
+	cd "$work/${library##*/}"
+	as_user go get "$library@$release"
+	linked "$library" | all_at $release
+done
+
+echo "-- @latest gives the last release, and @main gives main if each module is named"
+cd "$work/older"
+as_user go get "${libraries[@]/%/@latest}"
+linked "${libraries[@]}" | all_at v0.99.1
+as_user go get "$module@main" "${libraries[@]/%/@main}"
+linked "${libraries[@]}" | all_at "$(head_of_main)"

@@ -1,5 +1,4 @@
 // A module of its own, so that a service that imports the outbox inherits nothing that only the program needs.
-// It has no replace directive, since `go install …/cmd/outbox@latest` refuses one: go.work at the root stands in for it.
 module github.com/outbox/outbox/cmd/outbox
 
 go 1.26.0
@@ -15,12 +14,6 @@ require (
 	github.com/nats-io/nats.go v1.56.0
 	github.com/prometheus/client_golang v1.25.0
 	github.com/rs/zerolog v1.35.1
-	github.com/outbox/outbox v0.0.0
-	github.com/outbox/outbox/metrics v0.0.0
-	github.com/outbox/outbox/sink/kafka v0.0.0
-	github.com/outbox/outbox/sink/nats v0.0.0
-	github.com/outbox/outbox/sink/rabbitmq v0.0.0
-	github.com/outbox/outbox/sink/redis v0.0.0
 	github.com/spf13/cobra v1.10.2
 	github.com/spf13/pflag v1.0.9
 	github.com/standard-webhooks/standard-webhooks/libraries v0.0.1

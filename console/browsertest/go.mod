@@ -8,7 +8,6 @@ require (
 	github.com/chromedp/chromedp v0.24.2
 	github.com/google/uuid v1.6.0
 	github.com/jackc/pgx/v5 v5.12.0
-	github.com/outbox/outbox v0.0.0
 )
 
 require (
@@ -38,5 +37,3 @@ require (
 	golang.org/x/sys v0.50.0 // indirect
 	golang.org/x/text v0.44.0 // indirect
 )
-
-replace github.com/outbox/outbox => ../..

@@ -11,11 +11,6 @@ require (
 	github.com/rabbitmq/amqp091-go v1.17.0
 	github.com/redis/go-redis/v9 v9.24.1
 	github.com/rs/zerolog v1.35.1
-	github.com/outbox/outbox v0.0.0
-	github.com/outbox/outbox/sink/kafka v0.0.0
-	github.com/outbox/outbox/sink/nats v0.0.0
-	github.com/outbox/outbox/sink/rabbitmq v0.0.0
-	github.com/outbox/outbox/sink/redis v0.0.0
 	github.com/twmb/franz-go v1.22.4
 	github.com/twmb/franz-go/pkg/kfake v0.0.0-20260918054303-01f206a7e32c
 	github.com/twmb/franz-go/pkg/kmsg v1.15.2
@@ -59,12 +54,4 @@ require (
 	golang.org/x/sys v0.50.0 // indirect
 	golang.org/x/text v0.44.0 // indirect
 	golang.org/x/time v0.16.0 // indirect
-)
-
-replace (
-	github.com/outbox/outbox => ../..
-	github.com/outbox/outbox/sink/kafka => ../kafka
-	github.com/outbox/outbox/sink/nats => ../nats
-	github.com/outbox/outbox/sink/rabbitmq => ../rabbitmq
-	github.com/outbox/outbox/sink/redis => ../redis
 )

@@ -3,7 +3,6 @@ module github.com/outbox/outbox/sink/kafka
 go 1.26.0
 
 require (
-	github.com/outbox/outbox v0.0.0
 	github.com/twmb/franz-go v1.22.4
 	github.com/twmb/franz-go/pkg/kmsg v1.15.2
 )
@@ -22,5 +21,3 @@ require (
 	go.opentelemetry.io/otel/trace v1.47.0 // indirect
 	golang.org/x/sys v0.50.0 // indirect
 )
-
-replace github.com/outbox/outbox => ../..

@@ -5,7 +5,6 @@ go 1.26.0
 require (
 	github.com/google/uuid v1.6.0
 	github.com/nats-io/nats.go v1.56.0
-	github.com/outbox/outbox v0.0.0
 	github.com/synadia-io/orbit.go/jetstreamext v0.4.0
 )
 
@@ -25,5 +24,3 @@ require (
 	golang.org/x/crypto v0.59.0 // indirect
 	golang.org/x/sys v0.50.0 // indirect
 )
-
-replace github.com/outbox/outbox => ../..

@@ -2,10 +2,7 @@ module github.com/outbox/outbox/sink/rabbitmq
 
 go 1.26.0
 
-require (
-	github.com/rabbitmq/amqp091-go v1.17.0
-	github.com/outbox/outbox v0.0.0
-)
+require github.com/rabbitmq/amqp091-go v1.17.0
 
 require (
 	github.com/cenkalti/backoff/v4 v4.3.0 // indirect
@@ -19,5 +16,3 @@ require (
 	go.opentelemetry.io/otel/trace v1.47.0 // indirect
 	golang.org/x/sys v0.50.0 // indirect
 )
-
-replace github.com/outbox/outbox => ../..

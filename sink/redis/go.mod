@@ -2,10 +2,7 @@ module github.com/outbox/outbox/sink/redis
 
 go 1.26.0
 
-require (
-	github.com/redis/go-redis/v9 v9.24.1
-	github.com/outbox/outbox v0.0.0
-)
+require github.com/redis/go-redis/v9 v9.24.1
 
 require (
 	github.com/cenkalti/backoff/v4 v4.3.0 // indirect
@@ -20,5 +17,3 @@ require (
 	go.uber.org/atomic v1.12.0 // indirect
 	golang.org/x/sys v0.50.0 // indirect
 )
-
-replace github.com/outbox/outbox => ../..

@@ -2,13 +2,10 @@ module github.com/outbox/outbox/tracing/sdktest
 
 go 1.26.0
 
-replace github.com/outbox/outbox => ../..
-
 require (
 	github.com/google/uuid v1.6.0
 	github.com/jackc/pgx/v5 v5.12.0
 	github.com/rs/zerolog v1.35.1
-	github.com/outbox/outbox v0.0.0
 	go.opentelemetry.io/otel v1.47.0
 	go.opentelemetry.io/otel/sdk v1.47.0
 	go.opentelemetry.io/otel/trace v1.47.0
