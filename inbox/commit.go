@@ -31,8 +31,12 @@ var unconvertible = []string{
 	"54001", // statement_too_complex: nested too deeply for max_stack_depth
 }
 
-// maxConflicts is how often a statement is repeated after a conflict with another transaction.
-const maxConflicts = 10
+// repeatable are the errors that the isolation level and the timeouts of a user's pool can cause.
+var repeatable = []string{
+	"40001", // serialization_failure: another receiver has just stored one of the events
+	"57014", // query_canceled: statement_timeout
+	"55P03", // lock_not_available: lock_timeout
+}
 
 // commit stores events in one transaction, and notes failures in their deliveries. It halves a
 // batch to find an event that the database does not take, so that other senders are not held up.
@@ -60,8 +64,8 @@ func (i *Inbox) commit(ctx context.Context, batch []entry) error {
 	return err
 }
 
-// insert runs one statement. Under REPEATABLE READ and SERIALIZABLE it fails if another receiver
-// stores one of the events at the same time. The next try sees that event.
+// insert runs one statement. It first tries with the pool's own settings, which takes one round
+// trip and no planning. If they may have made it fail, it tries once more with ours.
 func (i *Inbox) insert(ctx context.Context, batch []entry) error {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
@@ -69,13 +73,11 @@ func (i *Inbox) insert(ctx context.Context, batch []entry) error {
 	for n, e := range batch {
 		rows[n] = e.row
 	}
-	for conflicts := 0; ; conflicts++ {
-		_, err := store(ctx, i.db, durableSQL, rows)
-		code := errtext.SQLState(err)
-		if code != "40001" && code != "40P01" || conflicts == maxConflicts { // serialization_failure, deadlock_detected
-			return err
-		}
+	_, err := store(ctx, i.db, durableSQL, rows)
+	if slices.Contains(repeatable, errtext.SQLState(err)) {
+		_, err = store(ctx, i.again, durableSQL, rows)
 	}
+	return err
 }
 
 // mayDependOnRows reports whether a statement with other rows might succeed. A trigger can raise

@@ -168,3 +168,15 @@ func TestLatin1Database(t *testing.T) {
 		t.Errorf("%d %s", got.Code, got.Body)
 	}
 }
+
+// A timeout that was chosen for web requests does not stop a large batch for ever.
+func TestShortStatementTimeout(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	exec(t, db.Pool, trigger("PERFORM pg_sleep(600) WHERE current_setting('statement_timeout') <> '0'; RETURN NEW"))
+	in := newInbox(t, inbox.Config{DB: poolWith(t, db.URL, "statement_timeout=100")})
+	pgtest.Eventually(t, func() error { return in.Store(t.Context(), []*cloudevent.Event{newEvent("a")}) })
+	if n := len(events(t, db)); n != 1 {
+		t.Errorf("%d events are stored", n)
+	}
+}

@@ -17,8 +17,10 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/errtext"
 	"github.com/outbox/outbox/internal/insert"
+	"github.com/outbox/outbox/internal/pgsession"
 	"github.com/outbox/outbox/internal/repeats"
 	"github.com/outbox/outbox/internal/signature"
 	"github.com/outbox/outbox/sink/cloudevent"
@@ -60,7 +62,8 @@ type Config struct {
 // a commit: while one is under way, the next gather. An event that comes alone waits for nobody.
 type Inbox struct {
 	db       insert.Query
-	reset    func() // closes the pool's connections
+	again    insert.Query // db, with our isolation level and without timeouts
+	reset    func()       // closes the pool's connections
 	keys     signature.Keys
 	maxBytes int64
 	log      zerolog.Logger
@@ -109,7 +112,11 @@ func New(cfg Config) (*Inbox, error) {
 	if pool, ok := cfg.DB.(interface{ Reset() }); ok {
 		reset = pool.Reset
 	}
-	return &Inbox{db: insert.OnPGX(cfg.DB), reset: reset, keys: keys, maxBytes: cfg.MaxBytes, log: cfg.Log}, nil
+	again := cfg.DB
+	if db, ok := cfg.DB.(eventsdb.DBTX); ok {
+		again = pgsession.Statements(db)
+	}
+	return &Inbox{db: insert.OnPGX(cfg.DB), again: insert.OnPGX(again), reset: reset, keys: keys, maxBytes: cfg.MaxBytes, log: cfg.Log}, nil
 }
 
 // store returns for each event nil, or why it can never be stored. An error says that some are not
