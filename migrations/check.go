@@ -19,15 +19,26 @@ import (
 func Check(ctx context.Context, config *pgx.ConnConfig) (differences []schema.Difference, err error) {
 	db := stdlib.OpenDB(*config)
 	defer db.Close()
-	if version, _, err := inspect(ctx, db); err != nil || version != Latest {
+	version, foreign, err := inspect(ctx, db)
+	if err != nil || version != Latest {
 		return nil, err
+	}
+	if !foreign {
+		whole, err := recordIsWhole(ctx, db, version)
+		if err != nil {
+			return nil, err
+		}
+		if !whole {
+			differences = append(differences, incompleteRecord)
+		}
 	}
 	conn, err := pgx.ConnectConfig(ctx, config)
 	if err != nil {
 		return nil, fmt.Errorf("connect: %w", err)
 	}
 	defer func() { err = errors.Join(err, conn.Close(context.WithoutCancel(ctx))) }()
-	return check(ctx, conn)
+	others, err := check(ctx, conn)
+	return append(differences, others...), err
 }
 
 func check(ctx context.Context, conn *pgx.Conn) ([]schema.Difference, error) {
@@ -38,7 +49,31 @@ func check(ctx context.Context, conn *pgx.Conn) ([]schema.Difference, error) {
 		return differences, err // the rows come later
 	}
 	rows, err := lookAtRows(ctx, conn)
-	return append(rows, differences...), err
+	if err != nil {
+		return nil, err
+	}
+	progress, err := lookAtProgress(ctx, eventsdb.New(conn))
+	return slices.Concat(rows, differences, progress), err // a repair of objects can bring events back
+}
+
+// lookAtProgress finds rows about subscribers that do not fit the other tables, if the role may
+// read them.
+func lookAtProgress(ctx context.Context, q *eventsdb.Queries) (differences []schema.Difference, err error) {
+	var faults eventsdb.RowFaultsRow
+	may, err := q.MayLookAtRows(ctx)
+	if may {
+		faults, err = q.RowFaults(ctx)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("look at the rows of subscribers: %w", err)
+	}
+	if faults.StaleReceipts {
+		differences = append(differences, schema.Difference{Want: schema.Object{Kind: schema.KindReceipt, Relation: "outbox_receipt"}, State: "left from an event that is gone"})
+	}
+	if faults.LostSubscribers {
+		differences = append(differences, schema.Difference{Want: schema.Object{Kind: schema.KindSubscribers, Relation: "outbox_subscriber"}, State: schema.Missing})
+	}
+	return differences, nil
 }
 
 const (

@@ -36,17 +36,23 @@ func (e *damagedError) Unwrap() []error { return append([]error{ErrDamaged}, e.p
 type repairer struct {
 	conn  *pgx.Conn
 	tries int // of a statement while the table is locked
+	done  func(string)
 }
 
 // repair restores what it can, and calls done with a line for each object. [ErrDamaged] names the
-// rest.
-func repair(ctx context.Context, config *pgx.ConnConfig, tries int, done func(string)) (err error) {
+// rest. foreign says that another tool made the schema.
+func repair(ctx context.Context, config *pgx.ConnConfig, foreign bool, tries int, done func(string)) (err error) {
 	conn, err := pgx.ConnectConfig(ctx, config)
 	if err != nil {
 		return fmt.Errorf("connect: %w", err)
 	}
 	defer func() { err = errors.Join(err, conn.Close(context.WithoutCancel(ctx))) }()
-	r := &repairer{conn, tries}
+	if foreign {
+		if err := refuseForeignDamage(ctx, conn); err != nil {
+			return err
+		}
+	}
+	r := &repairer{conn, tries, done}
 	left := map[string]error{} // why a difference is still there
 	for {
 		differences, err := check(ctx, conn)
@@ -65,14 +71,14 @@ func repair(ctx context.Context, config *pgx.ConnConfig, tries int, done func(st
 				return describe(fmt.Errorf("repair %s, which is %s: %w", d.Name(), d.State, err))
 			}
 			if err == nil {
-				done(fmt.Sprintf("repaired %s, which was %s", d.Name(), d.State))
+				done(repaired(d))
 				err = byHand("it was repaired, and came back")
 			}
 			left[d.String()] = err
 		}
 		switch { // a repair can show new differences: a table comes back without its constraints
 		case len(differences) == 0 && len(left) > 0:
-			return r.lookAtGrants(ctx, done)
+			return r.lookAtGrants(ctx)
 		case len(differences) == 0:
 			return nil
 		case len(problems) == len(differences):
@@ -81,19 +87,21 @@ func repair(ctx context.Context, config *pgx.ConnConfig, tries int, done func(st
 	}
 }
 
+func repaired(d schema.Difference) string { return "repaired " + d.Name() + ", which was " + d.State }
+
 // lookAtGrants names the roles that lost their privileges with the old table. To grant them is the
 // owner's decision.
-func (r *repairer) lookAtGrants(ctx context.Context, done func(string)) error {
+func (r *repairer) lookAtGrants(ctx context.Context) error {
 	var roles string
 	err := r.conn.QueryRow(ctx, `SELECT COALESCE(string_agg(DISTINCT a.grantee::regrole::text, ', '), '')
 		FROM pg_catalog.pg_class c, aclexplode(c.relacl) a
-		WHERE c.oid IN ('events.outbox_delivery'::regclass, to_regclass('`+schema.IDSequence+`')) AND a.grantee <> 0
+		WHERE c.oid IN ('events.outbox_delivery'::regclass, 'events.outbox_owed'::regclass, to_regclass('`+schema.IDSequence+`')) AND a.grantee <> 0
 		  AND NOT has_any_column_privilege(a.grantee, 'events.outbox', 'SELECT, INSERT')`).Scan(&roles)
 	if err != nil {
 		return fmt.Errorf("look at the grants: %w", err)
 	}
 	if roles != "" {
-		done("not repaired: the grants on events.outbox, which are gone for " + roles + "; see docs/roles.md")
+		r.done("not repaired: the grants on events.outbox, which are gone for " + roles + "; see docs/roles.md")
 	}
 	return nil
 }
@@ -122,8 +130,14 @@ func (r *repairer) repair(ctx context.Context, d schema.Difference) error {
 		return r.createTable(ctx, d)
 	case schema.KindLogging:
 		return byHand("ALTER TABLE events." + want.Relation + " SET LOGGED, which writes it anew while publishers wait")
+	case schema.KindIdentity: // which the readers of the publication depend on
+		return byHand("take the table out of its publication, or ALTER TABLE events." + want.Relation + " REPLICA IDENTITY DEFAULT")
 	case schema.KindNamespace:
-		return byHand("restore events.outbox_meta from a backup; without one, begin a new namespace: INSERT INTO events.outbox_meta (adopted) VALUES (true), and restart the workers")
+		return r.beginNamespace(ctx)
+	case schema.KindReceipt:
+		return r.run(ctx, eventsdb.ForgetStaleReceipts)
+	case schema.KindSubscribers:
+		return r.run(ctx, eventsdb.RestoreSubscribers)
 	case schema.KindSequence:
 		return r.repairSequence(ctx)
 	case schema.KindNotNull: // a valid check spares it a scan of the table under lock
@@ -157,7 +171,7 @@ func (r *repairer) repair(ctx context.Context, d schema.Difference) error {
 		if want.Kind == schema.KindCheck {
 			return r.run(ctx, add, validate)
 		}
-		return r.run(ctx, lockTable+add, forgetDeliveries, validate)
+		return r.createForeignKey(ctx, want.Relation, add, validate)
 	case schema.KindIndex:
 		_, err := r.createIndex(ctx, want.Relation, want.Name, want.Definition)
 		return err
@@ -168,10 +182,36 @@ func (r *repairer) repair(ctx context.Context, d schema.Difference) error {
 // lockTable comes before other locks, as in a worker, because the two could deadlock otherwise.
 const lockTable = "LOCK TABLE events.outbox IN SHARE ROW EXCLUSIVE MODE;"
 
-// forgetDeliveries deletes the deliveries of events that are gone, or of earlier events with the
-// same ids: a subscriber would miss the new ones.
-const forgetDeliveries = `DELETE FROM events.outbox_delivery d
-	WHERE NOT EXISTS (SELECT FROM events.outbox o WHERE o.id = d.outbox_id AND o.occurred_at <= d.settled_at)`
+// createForeignKey runs the statements that add and validate a table's reference to its events.
+func (r *repairer) createForeignKey(ctx context.Context, table, add, validate string) error {
+	if err := r.rescueOwed(ctx); err != nil { // before any table forgets them
+		return err
+	}
+	if err := r.run(ctx, lockTable+add); err != nil {
+		return err
+	}
+	if err := r.forgetOrphans(ctx, table); err != nil {
+		return err
+	}
+	return r.run(ctx, validate)
+}
+
+// beginNamespace replaces a lost namespace, unless that would change the public id of an event.
+func (r *repairer) beginNamespace(ctx context.Context) error {
+	err := r.transact(ctx, func(tx pgx.Tx) error {
+		made, err := eventsdb.New(tx).BeginNamespace(ctx)
+		if err == nil && made == 0 {
+			return byHand("restore events.outbox_meta from a backup; without one, give all events other public ids: " +
+				"INSERT INTO events.outbox_meta (adopted) VALUES (true), and restart the workers")
+		}
+		return err
+	})
+	if err == nil {
+		r.done("began a new namespace, because there are no events; restart running workers; " +
+			"if you restore events later, replace the row of events.outbox_meta too, or their public ids change")
+	}
+	return err
+}
 
 // createTable makes a table with its columns. The next rounds add the rest.
 func (r *repairer) createTable(ctx context.Context, d schema.Difference) error {
@@ -291,38 +331,45 @@ func (r *repairer) leftIndex(ctx context.Context, relation, definition string) (
 	return valid, nil
 }
 
-// run runs each of its arguments, which can be several statements, in a transaction. It repeats one
-// while the table is locked.
+// run runs each of its arguments, which can be several statements, in a transaction.
 func (r *repairer) run(ctx context.Context, transactions ...string) error {
 	for _, statements := range transactions {
-		for try := 1; ; try++ {
-			err := pgx.BeginFunc(ctx, r.conn, func(tx pgx.Tx) error {
-				_, err := tx.Exec(ctx, "SET LOCAL lock_timeout = '1s';"+statements)
-				return err
-			})
-			if err == nil {
-				break
-			}
-			if try == r.tries || !isLocked(err) {
-				return err
-			}
-			letOthersPass(ctx)
+		err := r.transact(ctx, func(tx pgx.Tx) error {
+			_, err := tx.Exec(ctx, statements)
+			return err
+		})
+		if err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
+// transact calls do in a transaction, and again while the table is locked. A statement fails if a
+// policy could hide rows from it: the repair would take those for gone.
+func (r *repairer) transact(ctx context.Context, do func(pgx.Tx) error) error {
+	for try := 1; ; try++ {
+		err := pgx.BeginFunc(ctx, r.conn, func(tx pgx.Tx) error {
+			if _, err := tx.Exec(ctx, "SET LOCAL lock_timeout = '1s'; SET LOCAL row_security = off"); err != nil {
+				return err
+			}
+			return do(tx)
+		})
+		if try == r.tries || !isLocked(err) {
+			return err
+		}
+		letOthersPass(ctx)
+	}
+}
+
 func quoted(name string) string { return pgx.Identifier{name}.Sanitize() }
 
-// refuseForeignDamage returns an [ErrForeignTool] with the differences of a schema that another
-// tool made, or nil.
-func refuseForeignDamage(ctx context.Context, config *pgx.ConnConfig) error {
-	differences, err := Check(ctx, config)
-	if err != nil {
+// refuseForeignDamage returns an [ErrForeignTool] if objects differ in a schema that another tool
+// made. That tool knows nothing of the rows, so they may be repaired here.
+func refuseForeignDamage(ctx context.Context, conn *pgx.Conn) error {
+	differences, err := schema.Differences(ctx, conn)
+	if err != nil || len(differences) == 0 {
 		return describe(err)
-	}
-	if len(differences) == 0 {
-		return nil
 	}
 	texts := make([]string, len(differences))
 	for i, d := range differences {

@@ -68,26 +68,30 @@ func Expected() (list List, err error) {
 
 // The kinds of objects.
 const (
-	KindTable      = "table"
-	KindLogging    = "write-ahead log of table"
-	KindColumn     = "column"
-	KindSequence   = "sequence"
-	KindNotNull    = "NOT NULL of column"
-	KindDefault    = "default of column"
-	KindFunction   = "function"
-	KindTrigger    = "trigger"
-	KindAutovacuum = "autovacuum setting"
-	KindStatistics = "statistics target of column"
-	KindPrimaryKey = "primary key"
-	KindCheck      = "check"
-	KindForeignKey = "foreign key"
-	KindIndex      = "index"
-	KindNamespace  = "namespace of the public ids"
+	KindTable       = "table"
+	KindLogging     = "write-ahead log of table"
+	KindColumn      = "column"
+	KindSequence    = "sequence"
+	KindNotNull     = "NOT NULL of column"
+	KindDefault     = "default of column"
+	KindFunction    = "function"
+	KindTrigger     = "trigger"
+	KindAutovacuum  = "autovacuum setting"
+	KindStatistics  = "statistics target of column"
+	KindPrimaryKey  = "primary key"
+	KindCheck       = "check"
+	KindForeignKey  = "foreign key"
+	KindIndex       = "index"
+	KindNamespace   = "namespace of the public ids"
+	KindIdentity    = "replica identity of table"
+	KindReceipt     = "receipt"
+	KindSubscribers = "list of subscribers"
+	KindRecord      = "record of migrations"
 )
 
 // kinds is the order of repairs: first what others need, last what takes long.
 var kinds = []string{
-	KindTable, KindLogging, KindColumn, KindNamespace, KindSequence, KindNotNull, KindDefault, KindFunction, KindTrigger,
+	KindTable, KindLogging, KindIdentity, KindColumn, KindNamespace, KindSequence, KindNotNull, KindDefault, KindFunction, KindTrigger,
 	KindAutovacuum, KindStatistics, KindPrimaryKey, KindCheck, KindForeignKey, KindIndex,
 }
 
@@ -113,9 +117,9 @@ func (d Difference) Name() string {
 	switch d.Want.Kind {
 	case KindSequence:
 		return d.Want.Kind + " " + d.Want.Name
-	case KindTable, KindLogging, KindFunction:
+	case KindTable, KindLogging, KindIdentity, KindFunction:
 		return d.Want.Kind + " events." + d.Want.Name
-	case KindAutovacuum, KindNamespace:
+	case KindAutovacuum, KindNamespace, KindReceipt, KindSubscribers, KindRecord:
 		return d.Want.Kind + " in events." + d.Want.Relation
 	}
 	return d.Want.Kind + " " + d.Want.Name + " of events." + d.Want.Relation
@@ -130,6 +134,8 @@ func (d Difference) StopsWorkers() bool {
 	switch d.Want.Kind {
 	case KindTable, KindColumn:
 		return true
+	case KindIdentity:
+		return d.Want.Name == "outbox" // no event can be marked
 	case KindFunction:
 		return !strings.Contains(d.Want.Definition, "RETURNS trigger")
 	}

@@ -1,0 +1,130 @@
+package migrations_test
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"testing"
+	"unicode"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/outbox/outbox/internal/pgtest"
+	"github.com/outbox/outbox/migrations"
+)
+
+// ofPlainRole returns the address of an empty database in LATIN1, which publishes all its tables.
+// The role of the address owns it, is no superuser, and has unusual defaults.
+func ofPlainRole(t *testing.T) *pgx.ConnConfig {
+	t.Helper()
+	db := pgtest.EmptyDatabase(t)
+	name := db.Name + "_plain"
+	exec(t, db, "CREATE ROLE "+name+" LOGIN PASSWORD 'plain'", "CREATE DATABASE "+name+" OWNER "+name+" TEMPLATE template0 ENCODING LATIN1 LOCALE 'C'")
+	t.Cleanup(func() {
+		for _, drop := range []string{"DROP DATABASE " + name + " WITH (FORCE)", "DROP ROLE " + name} {
+			if _, err := db.Pool.Exec(context.Background(), drop); err != nil {
+				t.Error(err)
+			}
+		}
+	})
+	for _, setting := range []string{"quote_all_identifiers = on", "default_transaction_isolation = serializable", "DateStyle = German", "search_path = ''"} {
+		exec(t, db, "ALTER ROLE "+name+" SET "+setting)
+	}
+	c := config(t, db)
+	c.Database = name
+	c.RuntimeParams["client_encoding"] = "UTF8"
+	execOn(t, c, "CREATE PUBLICATION everything FOR ALL TABLES")
+	c.User, c.Password = name, "plain"
+	return c
+}
+
+func execOn(t *testing.T, c *pgx.ConnConfig, statements string) {
+	t.Helper()
+	conn, err := pgx.ConnectConfig(t.Context(), c)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close(t.Context())
+	if _, err := conn.Exec(t.Context(), statements); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// TestAwkwardDatabase adopts a table, repairs it and takes all back, in each of pgx's modes.
+func TestAwkwardDatabase(t *testing.T) {
+	t.Parallel()
+	c := ofPlainRole(t)
+	for _, c.DefaultQueryExecMode = range []pgx.QueryExecMode{
+		pgx.QueryExecModeCacheStatement, pgx.QueryExecModeCacheDescribe, pgx.QueryExecModeDescribeExec, pgx.QueryExecModeExec, pgx.QueryExecModeSimpleProtocol,
+	} {
+		must := func(err error) {
+			t.Helper()
+			if err != nil {
+				t.Fatalf("%s: %v", c.DefaultQueryExecMode, err)
+			}
+		}
+		execOn(t, c, "DROP SCHEMA IF EXISTS events CASCADE; CREATE SCHEMA events;"+specification)
+		must(migrations.Up(t.Context(), c, nil))
+		execOn(t, c, fourOwed+"; TRUNCATE "+migrations.Table+";"+likeAll+swap)
+		must(migrations.Up(t.Context(), c, nil))
+		assertWhole(t, c)
+		must(migrations.SetNotify(t.Context(), c, migrations.NotifyAlways))
+		_, err := migrations.Status(t.Context(), c)
+		must(err)
+		execOn(t, c, dropOld)
+		must(migrations.DownAll(t.Context(), c))
+	}
+}
+
+// A repair must not take events for gone that a policy hides.
+func TestRepairUnderRowSecurity(t *testing.T) {
+	t.Parallel()
+	c := ofPlainRole(t)
+	if err := migrations.Up(t.Context(), c, nil); err != nil {
+		t.Fatal(err)
+	}
+	execOn(t, c, fourOwed+`; INSERT INTO events.outbox_receipt VALUES (3, 'mail');
+		ALTER TABLE events.outbox ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY`)
+	assertWhole(t, c)
+	for _, damage := range []string{"ALTER TABLE events.outbox_owed DROP CONSTRAINT outbox_owed_outbox_id_fkey", "DELETE FROM events.outbox_meta"} {
+		execOn(t, c, damage)
+		assertOneLine(t, migrations.Up(t.Context(), c, nil), "row-level security")
+	}
+	execOn(t, c, `DO $$ BEGIN
+		ASSERT (SELECT count(*) FROM events.outbox_owed) = 2, 'owed events were forgotten';
+		ASSERT NOT EXISTS (SELECT FROM events.outbox_meta), 'the public ids have changed';
+	END $$`)
+}
+
+// In a publication, PostgreSQL refuses UPDATE and DELETE on a table without a replica identity.
+func TestPublicationOfAllTables(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	exec(t, db, "ALTER TABLE events.outbox REPLICA IDENTITY NOTHING", "ALTER TABLE events.outbox_owed REPLICA IDENTITY FULL")
+	assertWhole(t, config(t, db))
+	exec(t, db, "CREATE PUBLICATION everything FOR ALL TABLES")
+	const cure = "ALTER TABLE events.outbox REPLICA IDENTITY DEFAULT"
+	assertOneLine(t, migrations.Up(t.Context(), config(t, db), nil), "replica identity of table events.outbox is missing", cure)
+	exec(t, db, cure)
+	assertWhole(t, config(t, db))
+	onlyInserted := []string{"events.outbox_discarded"}
+	for _, table := range query[[]string](t, db, allTables) {
+		if !slices.Contains(onlyInserted, table) {
+			exec(t, db, "DELETE FROM "+table)
+		}
+	}
+}
+
+// A server refuses a character that its encoding lacks, also in a comment.
+func TestScriptIsASCII(t *testing.T) {
+	t.Parallel()
+	script, err := migrations.SQL(0, migrations.Latest)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for line := range strings.Lines(script) {
+		if strings.ContainsFunc(line, func(r rune) bool { return r > unicode.MaxASCII }) {
+			t.Error(line)
+		}
+	}
+}

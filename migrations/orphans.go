@@ -1,0 +1,81 @@
+package migrations
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/pgnames"
+	"github.com/outbox/outbox/internal/words"
+)
+
+// copyBack copies the events that subscribers have yet to get. Its verbs are the former table and
+// its columns.
+const copyBack = `INSERT INTO events.outbox (%[2]s) OVERRIDING SYSTEM VALUE
+	SELECT %[2]s FROM %[1]s e
+	WHERE e.published_at IS NOT NULL AND NOT EXISTS (SELECT FROM events.outbox o WHERE o.id = e.id)
+	  AND EXISTS (SELECT FROM events.outbox_owed w
+	              WHERE w.aggregate_type = e.aggregate_type AND w.aggregate_id = e.aggregate_id
+	                AND (w.outbox_id = e.id OR w.onward AND w.outbox_id < e.id))`
+
+// rescueOwed brings back the events that a swap left in the former table although a subscriber has
+// yet to get them. They are published, so they look finished to the person who swaps.
+func (r *repairer) rescueOwed(ctx context.Context) error {
+	former, err := eventsdb.New(r.conn).FormerTable(ctx)
+	if errors.Is(err, pgx.ErrNoRows) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	var copied int64
+	err = r.transact(ctx, func(tx pgx.Tx) error {
+		tag, err := tx.Exec(ctx, fmt.Sprintf(copyBack, former.Name, former.Columns))
+		copied = tag.RowsAffected()
+		return err
+	})
+	if err == nil && copied > 0 {
+		r.done(fmt.Sprintf("copied %s back from %s, for subscribers that are behind", words.Events(copied, "event"), former.Name))
+	}
+	return err
+}
+
+// forgetOrphans deletes the rows of a table that refer to events that are gone.
+func (r *repairer) forgetOrphans(ctx context.Context, table string) error {
+	switch table {
+	case "outbox_delivery":
+		return r.run(ctx, eventsdb.ForgetOrphanedDeliveries)
+	case "outbox_attempt":
+		return r.run(ctx, eventsdb.ForgetOrphanedAttempts)
+	case "outbox_owed":
+		return r.forgetOwed(ctx)
+	}
+	return nil
+}
+
+// forgetOwed takes subscribers past events that are gone, and says so. A subscriber that stood at
+// such an event still gets the later events of the aggregate.
+func (r *repairer) forgetOwed(ctx context.Context) error {
+	var lost []eventsdb.ForgetOrphanedOwedRow
+	err := r.transact(ctx, func(tx pgx.Tx) (err error) {
+		q := eventsdb.New(tx)
+		if err := q.LockOwed(ctx, pgnames.OwedLock); err != nil {
+			return err
+		}
+		if lost, err = q.ForgetOrphanedOwed(ctx); err != nil {
+			return err
+		}
+		return q.Notify(ctx, eventsdb.NotifyParams{Channel: pgnames.RetryChannel})
+	})
+	if err != nil {
+		return err
+	}
+	for _, l := range lost {
+		r.done(fmt.Sprintf("not repaired: subscriber %q will not get %s or more, from id %d on: events.outbox has lost them",
+			l.Subscriber, words.Events(l.Events, "event"), l.FirstID))
+	}
+	return nil
+}
