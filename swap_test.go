@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/internal/pgtest"
 	"github.com/outbox/outbox/migrations"
@@ -153,5 +154,26 @@ func TestSwappedTableWithoutItsSequence(t *testing.T) {
 	}
 	if len(events) > 0 {
 		t.Errorf("%d events too many", len(events))
+	}
+}
+
+// A receipt of an event that is gone must not count for the next event with its id.
+func TestEmptiedTableWithAReceipt(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	publish1(t, db.Pool, newMessage("Placed"))
+	if _, err := db.Pool.Exec(t.Context(), "SELECT events.outbox_complete(1, 'ledger'); TRUNCATE events.outbox RESTART IDENTITY CASCADE"); err != nil {
+		t.Fatal(err)
+	}
+	events, handler := collect()
+	startWorker(t, Config{DatabaseURL: db.URL}, func(w *Worker) {
+		w.Subscribe(AnyType, "ledger", TypedTx(db.Pool, func(ctx context.Context, _ pgx.Tx, e *Event, _ map[string]int) error {
+			return handler.Handle(ctx, e)
+		}))
+	})
+	publish1(t, db.Pool, newMessage("Placed"))
+	eventually(t, db.Pool, 0, "published_at IS NULL")
+	if len(events) != 1 {
+		t.Errorf("the handler ran %d times", len(events))
 	}
 }

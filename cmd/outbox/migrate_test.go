@@ -58,7 +58,8 @@ func TestMigrate(t *testing.T) {
 	})
 	t.Run("down --all asks, and takes back everything", func(t *testing.T) {
 		t.Parallel()
-		db := pgtest.Database(t)
+		db := pgtest.EmptyDatabase(t)
+		outboxOn(t, db, "migrate", "up").succeeds(t)
 		outboxOn(t, db, "migrate", "down", "--all").fails(t, exitUsage, "add --yes to confirm")
 		if o := outboxOn(t, db, "migrate", "down", "--all", "--yes").succeeds(t); o.stdout != "took back everything\n" {
 			t.Errorf("%s", o.stdout)

@@ -160,7 +160,7 @@ FROM (
     FROM pg_catalog.pg_locks l
     WHERE l.locktype = 'advisory' AND l.granted AND l.objsubid = 2
       AND l.database = (SELECT d.oid FROM pg_catalog.pg_database d WHERE d.datname = current_database())
-      AND (l.classid::bigint = $4::bigint AND l.objid = 0 OR l.classid::bigint IN ($2::bigint, $3::bigint))
+      AND (l.classid::bigint = $4::bigint AND (l.objid = 0 OR l.mode = 'ExclusiveLock') OR l.classid::bigint IN ($2::bigint, $3::bigint))
     GROUP BY l.pid
     HAVING bool_or(l.classid::bigint = $4::bigint)
 ) h JOIN pg_catalog.pg_stat_activity a ON a.pid = h.pid
@@ -340,6 +340,7 @@ const TryOwn = `-- name: TryOwn :one
 
 SELECT pg_is_in_recovery() AS in_recovery, pg_backend_pid() AS pid,
        (CASE WHEN pg_is_in_recovery() THEN false
+             WHEN NOT pg_try_advisory_lock_shared($1::int, to_regclass('events.outbox')::oid::int) THEN false
              ELSE pg_try_advisory_lock($1::int, 0) END)::boolean AS owned
 `
 
@@ -351,6 +352,7 @@ type TryOwnRow struct {
 
 // Who works: one owner in a database, by a session advisory lock on (a constant, 0). Not on the table's OID: an
 // administrator can replace the table under a running worker, and a second one would own the new table.
+// Workers of schema 10 do lock the OID, exclusively. Today's share that lock, so the two kinds never work at once.
 // Tries the owner's lock, never waiting (a waiting statement holds a snapshot), and never on a server in recovery.
 func (q *Queries) TryOwn(ctx context.Context, lockKey int32) (TryOwnRow, error) {
 	row := q.db.QueryRow(ctx, TryOwn, lockKey)
@@ -362,6 +364,7 @@ func (q *Queries) TryOwn(ctx context.Context, lockKey int32) (TryOwnRow, error) 
 const TryShare = `-- name: TryShare :one
 SELECT pg_is_in_recovery() AS in_recovery, pg_backend_pid() AS pid,
        (CASE WHEN pg_is_in_recovery() THEN false
+             WHEN NOT pg_try_advisory_lock_shared($1::int, to_regclass('events.outbox')::oid::int) THEN false
              ELSE pg_try_advisory_lock_shared($1::int, 0)
                   AND pg_try_advisory_lock_shared($2::int, $3::int) END)::boolean AS owned,
        (uuid_hash($4::uuid) & 63)::int AS partition

@@ -1,10 +1,12 @@
 -- Who works: one owner in a database, by a session advisory lock on (a constant, 0). Not on the table's OID: an
 -- administrator can replace the table under a running worker, and a second one would own the new table.
+-- Workers of schema 10 do lock the OID, exclusively. Today's share that lock, so the two kinds never work at once.
 
 -- name: TryOwn :one
 -- Tries the owner's lock, never waiting (a waiting statement holds a snapshot), and never on a server in recovery.
 SELECT pg_is_in_recovery() AS in_recovery, pg_backend_pid() AS pid,
        (CASE WHEN pg_is_in_recovery() THEN false
+             WHEN NOT pg_try_advisory_lock_shared(sqlc.arg(lock_key)::int, to_regclass('events.outbox')::oid::int) THEN false
              ELSE pg_try_advisory_lock(sqlc.arg(lock_key)::int, 0) END)::boolean AS owned;
 
 -- name: TryShare :one
@@ -13,6 +15,7 @@ SELECT pg_is_in_recovery() AS in_recovery, pg_backend_pid() AS pid,
 -- hashes as the worker does: one on a big-endian machine does not.
 SELECT pg_is_in_recovery() AS in_recovery, pg_backend_pid() AS pid,
        (CASE WHEN pg_is_in_recovery() THEN false
+             WHEN NOT pg_try_advisory_lock_shared(sqlc.arg(lock_key)::int, to_regclass('events.outbox')::oid::int) THEN false
              ELSE pg_try_advisory_lock_shared(sqlc.arg(lock_key)::int, 0)
                   AND pg_try_advisory_lock_shared(sqlc.arg(setup_key)::int, sqlc.arg(setup)::int) END)::boolean AS owned,
        (uuid_hash(sqlc.arg(sample)::uuid) & 63)::int AS partition;
@@ -89,7 +92,7 @@ FROM (
     FROM pg_catalog.pg_locks l
     WHERE l.locktype = 'advisory' AND l.granted AND l.objsubid = 2
       AND l.database = (SELECT d.oid FROM pg_catalog.pg_database d WHERE d.datname = current_database())
-      AND (l.classid::bigint = sqlc.arg(lock_key)::bigint AND l.objid = 0 OR l.classid::bigint IN (sqlc.arg(partition_key)::bigint, sqlc.arg(keeper_key)::bigint))
+      AND (l.classid::bigint = sqlc.arg(lock_key)::bigint AND (l.objid = 0 OR l.mode = 'ExclusiveLock') OR l.classid::bigint IN (sqlc.arg(partition_key)::bigint, sqlc.arg(keeper_key)::bigint))
     GROUP BY l.pid
     HAVING bool_or(l.classid::bigint = sqlc.arg(lock_key)::bigint)
 ) h JOIN pg_catalog.pg_stat_activity a ON a.pid = h.pid

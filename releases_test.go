@@ -1,0 +1,221 @@
+package outbox_test
+
+import (
+	"bytes"
+	"compress/gzip"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/catalogue"
+	"github.com/outbox/outbox/inbox"
+	"github.com/outbox/outbox/internal/pgtest"
+	"github.com/outbox/outbox/migrations"
+	"github.com/outbox/outbox/sink/cloudevent"
+)
+
+// release is a database that testdata/releases/writer has left. Its table calls has the calls of
+// the release's handlers. Today's handlers add theirs, with the outcome "today".
+type release struct {
+	*testing.T
+	db *pgtest.DB
+}
+
+func (r release) must(err error) {
+	r.Helper()
+	if err != nil {
+		r.Fatal(err)
+	}
+}
+
+func (r release) exec(statements string, args ...any) {
+	r.Helper()
+	_, err := r.db.Pool.Exec(r.Context(), statements, args...)
+	r.must(err)
+}
+
+// none returns an error with the rows of a query, if it has any.
+func (r release) none(problem, query string) error {
+	r.Helper()
+	var rows *string
+	r.must(r.db.Pool.QueryRow(r.Context(), "SELECT string_agg(q::text, ' ') FROM ("+query+") q").Scan(&rows))
+	if rows != nil {
+		return fmt.Errorf("%s: %s", problem, *rows)
+	}
+	return nil
+}
+
+// TestReleases goes on with the database and the files that each release has written.
+func TestReleases(t *testing.T) {
+	t.Parallel()
+	for _, dump := range filesOfReleases(t, "*", "dump.sql") {
+		name := filepath.Base(filepath.Dir(dump))
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			r := release{t, pgtest.EmptyDatabase(t)}
+			r.restore(dump)
+			r.receiveAgain()
+			r.deliver()
+			for _, file := range filesOfReleases(t, name, "*.ndjson*") {
+				r.continueArchive(file)
+			}
+		})
+	}
+}
+
+func filesOfReleases(t *testing.T, release, pattern string) []string {
+	t.Helper()
+	files, err := filepath.Glob(filepath.Join("testdata", "releases", release, pattern))
+	if len(files) == 0 {
+		t.Fatalf("release %s has no %s: %v", release, pattern, err)
+	}
+	return files
+}
+
+func (r release) restore(dump string) {
+	script, err := os.ReadFile(dump)
+	r.must(err)
+	conn := r.db.Connect(r) // the script changes the settings of its session
+	_, err = conn.Exec(r.Context(), string(script))
+	r.must(err)
+	r.must(migrations.Up(r.Context(), conn.Config(), func(line string) {
+		if !strings.HasPrefix(line, "applied ") {
+			r.Errorf("the restored schema counts as damaged: %s", line)
+		}
+	}))
+}
+
+func (r release) receiveAgain() {
+	rows, _ := r.db.Pool.Query(r.Context(), "SELECT source, id FROM events.outbox_received")
+	e := cloudevent.Event{Type: "Paid"}
+	_, err := pgx.ForEachRow(rows, []any{&e.Source, &e.ID}, func() error {
+		return pgx.BeginFunc(r.Context(), r.db.Pool, func(tx pgx.Tx) error {
+			stored, err := inbox.Receive(r.Context(), tx, &e)
+			if stored > 0 {
+				r.Errorf("event %s of %s was stored again", e.ID, e.Source)
+			}
+			return err
+		})
+	})
+	r.must(err)
+}
+
+func (r release) startWorker() {
+	const call = "INSERT INTO calls VALUES (DEFAULT, $1, $2, $3, 'today')"
+	worker, err := outbox.NewWorker(outbox.Config{DatabaseURL: r.db.URL, Audit: true})
+	r.must(err)
+	r.must(worker.Subscribe(outbox.AnyType, "mail", outbox.HandlerFunc(func(ctx context.Context, e *outbox.Event) error {
+		_, err := r.db.Pool.Exec(ctx, call, "mail", e.ID, e.PublicID)
+		return err
+	}), outbox.WithReceived(true)))
+	r.must(worker.Subscribe("Paid", "ledger", outbox.TypedTx(r.db.Pool, func(ctx context.Context, tx pgx.Tx, e *outbox.Event, _ map[string]string) error {
+		_, err := tx.Exec(ctx, call, "ledger", e.ID, e.PublicID)
+		return err
+	})))
+	pgtest.Run(r, worker)
+}
+
+// deliver checks that each subscriber gets once, and in order, what the release has not given it.
+func (r release) deliver() {
+	r.exec(`UPDATE events.outbox SET next_retry_at = now() WHERE next_retry_at < 'infinity';
+		UPDATE events.outbox_owed SET next_retry_at = now() WHERE next_retry_at < 'infinity';
+		CREATE TABLE paused AS SELECT name FROM events.outbox_subscriber WHERE paused_at IS NOT NULL;
+		CREATE VIEW parts AS
+		SELECT o.id, o.aggregate_type, s.name, count(*) FILTER (WHERE c.outcome IN ('ok', 'committed', 'today')) AS got,
+			count(*) FILTER (WHERE c.outcome = 'dead') > 0 AS dead
+		FROM events.outbox o JOIN (VALUES ('mail'), ('ledger')) s (name) ON s.name = 'mail' OR o.event_type = 'Paid'
+		LEFT JOIN calls c ON c.event_id = o.id AND c.subscriber = s.name
+		WHERE o.aggregate_type <> 'discarded' GROUP BY o.id, s.name`)
+	wait := func() {
+		pgtest.Eventually(r, func() error {
+			return r.none("still waiting", `SELECT id FROM events.outbox WHERE published_at IS NULL AND next_retry_at IS DISTINCT FROM 'infinity'
+				UNION SELECT outbox_id FROM events.outbox_owed WHERE next_retry_at < 'infinity' AND subscriber NOT IN (TABLE paused)`)
+		})
+	}
+	r.startWorker()
+	wait()
+	r.must(r.none("called in a pause", "SELECT * FROM calls WHERE outcome = 'today' AND subscriber IN (TABLE paused)"))
+
+	r.must(admin.Resume(r.Context(), r.db.Pool, "mail", admin.Order{}))
+	r.exec("DELETE FROM paused")
+	wait()
+	r.must(r.none("lost, repeated, or no longer dead", "SELECT * FROM parts WHERE got <> (NOT dead)::int"))
+	r.must(r.none("out of order", `SELECT * FROM (
+		SELECT c.subscriber, o.id, lag(o.id) OVER (PARTITION BY c.subscriber, o.aggregate_id ORDER BY c.n) AS before
+		FROM calls c JOIN events.outbox o ON o.id = c.event_id) c WHERE before > id`))
+
+	dead, err := admin.Find(r.Context(), r.db.Pool, admin.Filter{State: admin.Dead})
+	r.must(err)
+	_, err = admin.Retry(r.Context(), r.db.Pool, dead, admin.Order{})
+	r.must(err)
+	wait()
+	r.must(r.none("lost or repeated by the retry of dead letters", "SELECT * FROM parts WHERE got <> 1"))
+	r.must(r.none("another public id", "SELECT event_id FROM calls GROUP BY event_id HAVING count(DISTINCT public_id) > 1"))
+	r.must(r.none("not in the audit", "SELECT id FROM events.outbox EXCEPT SELECT outbox_id FROM audit.events"))
+}
+
+// continueArchive archives into a file of the release. Then it puts the file's first event back, as
+// the runbook does.
+func (r release) continueArchive(original string) {
+	before, err := os.ReadFile(original)
+	r.must(err)
+	path := filepath.Join(r.TempDir(), filepath.Base(original))
+	r.must(os.WriteFile(path, before, 0o600))
+	file, err := admin.OpenFile(path)
+	r.must(err)
+	r.exec(`INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, published_at)
+		VALUES ('order', gen_random_uuid(), 'Appended', '{}', now() - interval '1 day')`)
+	_, err = admin.Archive(r.Context(), r.db.Pool, admin.ArchiveOptions{Retention: time.Millisecond, Pause: -1, Copy: file.Copy})
+	r.must(err)
+	r.must(file.Close())
+
+	lines, err := os.ReadFile(path)
+	r.must(err)
+	kept := bytes.HasPrefix(lines, before)
+	if filepath.Ext(path) == ".gz" {
+		unpacked, err := gzip.NewReader(bytes.NewReader(lines))
+		r.must(err)
+		lines, err = io.ReadAll(unpacked)
+		r.must(err)
+	}
+	if !kept || !bytes.Contains(lines, []byte(`"Appended"`)) {
+		r.Errorf("%s has become:\n%s", original, lines)
+	}
+	first, _, _ := bytes.Cut(lines, []byte("\n"))
+	r.exec("DELETE FROM events.outbox")
+	r.exec("INSERT INTO events.outbox SELECT (jsonb_populate_record(NULL::events.outbox, $1)).*", first)
+}
+
+func TestCataloguesOfReleases(t *testing.T) {
+	t.Parallel()
+	type payment struct {
+		Amount int      `json:"amount"`
+		Notes  []string `json:"notes,omitempty"`
+	}
+	today, err := catalogue.New("billing", outbox.Define[payment]("Paid", "order"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, file := range filesOfReleases(t, "*", "events.json") {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		old, err := catalogue.Parse(text)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if !bytes.Equal(old.JSON(), text) || !bytes.Equal(today.JSON(), text) { // catalogue.Test would fail in every service
+			t.Errorf("%s is read as\n%s\nand written as\n%s", file, old.JSON(), today.JSON())
+		}
+	}
+}
