@@ -1,6 +1,7 @@
 package migrations_test
 
 import (
+	"context"
 	"strings"
 	"sync"
 	"testing"
@@ -14,7 +15,9 @@ import (
 
 func assertWhole(t *testing.T, c *pgx.ConnConfig) {
 	t.Helper()
-	if differences, err := migrations.Check(t.Context(), c); err != nil || len(differences) > 0 {
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	if differences, err := migrations.Check(ctx, c); err != nil || len(differences) > 0 {
 		t.Errorf("Check with %v: %v, %v", c.RuntimeParams, differences, err)
 	}
 }
@@ -55,9 +58,7 @@ func TestCheckWhileAForeignTableIsDropped(t *testing.T) {
 	if _, err := db.Connect(t).Exec(t.Context(), "BEGIN; DROP TABLE events.outbox_by_day, neighbour.outbox CASCADE"); err != nil {
 		t.Fatal(err)
 	}
-	c := config(t, db)
-	c.RuntimeParams["lock_timeout"] = "5s"
-	assertWhole(t, c)
+	assertWhole(t, config(t, db))
 }
 
 func TestIndexSizesWhileAnIndexIsDropped(t *testing.T) {

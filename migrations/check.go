@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/stdlib"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/pgsession"
 	"github.com/outbox/outbox/internal/schema"
 )
 
@@ -17,6 +18,7 @@ import (
 // returns nothing for a schema of another version than [Latest]. The role needs SELECT on
 // events.outbox and events.outbox_meta.
 func Check(ctx context.Context, config *pgx.ConnConfig) (differences []schema.Difference, err error) {
+	config = pgsession.Whole(config)
 	db := stdlib.OpenDB(*config)
 	defer db.Close()
 	version, foreign, err := inspect(ctx, db)

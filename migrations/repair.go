@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/pgsession"
 	"github.com/outbox/outbox/internal/schema"
 )
 
@@ -42,7 +43,7 @@ type repairer struct {
 // repair restores what it can, and calls done with a line for each object. [ErrDamaged] names the
 // rest. foreign says that another tool made the schema.
 func repair(ctx context.Context, config *pgx.ConnConfig, foreign bool, tries int, done func(string)) (err error) {
-	conn, err := pgx.ConnectConfig(ctx, config)
+	conn, err := pgx.ConnectConfig(ctx, pgsession.Whole(config))
 	if err != nil {
 		return fmt.Errorf("connect: %w", err)
 	}
@@ -349,7 +350,7 @@ func (r *repairer) run(ctx context.Context, transactions ...string) error {
 // policy could hide rows from it: the repair would take those for gone.
 func (r *repairer) transact(ctx context.Context, do func(pgx.Tx) error) error {
 	for try := 1; ; try++ {
-		err := pgx.BeginFunc(ctx, r.conn, func(tx pgx.Tx) error {
+		err := pgsession.Within(ctx, r.conn, pgsession.Writing, func(tx pgx.Tx) error {
 			if _, err := tx.Exec(ctx, "SET LOCAL lock_timeout = '1s'; SET LOCAL row_security = off"); err != nil {
 				return err
 			}

@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/stdlib"
 
 	"github.com/outbox/outbox/internal/pgnames"
+	"github.com/outbox/outbox/internal/pgsession"
 )
 
 const (
@@ -28,7 +29,7 @@ const (
 // session runs work while no other process migrates this database. Goose's own lock would not cover
 // the making of the schema.
 func session(ctx context.Context, config *pgx.ConnConfig, work func(context.Context, *sql.DB) error) error {
-	config = config.Copy()
+	config = pgsession.Whole(config)
 	config.RuntimeParams["application_name"] = pgnames.Application + "migrate"
 	db := stdlib.OpenDB(*config)
 	defer db.Close()

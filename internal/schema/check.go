@@ -6,20 +6,14 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/pgsession"
 )
-
-// Beginner is a pool, a connection or a transaction.
-type Beginner interface {
-	BeginTx(context.Context, pgx.TxOptions) (pgx.Tx, error)
-}
 
 // Differences compares the objects in a database of version [Latest] with what the migrations make.
 // It needs no privilege. Additional objects, other names of indexes and constraints, and other
 // values for autovacuum are no differences.
-func Differences(ctx context.Context, db Beginner) (differences []Difference, err error) {
+func Differences(ctx context.Context, db pgsession.Beginner) (differences []Difference, err error) {
 	expected, err := Expected()
 	if err != nil {
 		return nil, err

@@ -9,6 +9,7 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/errtext"
+	"github.com/outbox/outbox/internal/pgsession"
 )
 
 const (
@@ -20,9 +21,9 @@ const (
 
 // Read returns the functions of the outbox, and the objects of some tables in schema events. It
 // also returns the sequence of events.outbox.id, which is empty if there is none.
-func Read(ctx context.Context, db Beginner, tables []string) (actual []Object, sequence eventsdb.IDSequenceRow, err error) {
+func Read(ctx context.Context, on pgsession.Beginner, tables []string) (actual []Object, sequence eventsdb.IDSequenceRow, err error) {
 	read := func(tx pgx.Tx) (err error) {
-		q := eventsdb.New(tx)
+		q := eventsdb.New(pgsession.Statements(tx))
 		if _, err := q.ClearSearchPath(ctx); err != nil {
 			return err
 		}
@@ -36,7 +37,7 @@ func Read(ctx context.Context, db Beginner, tables []string) (actual []Object, s
 		return err
 	}
 	for range readTries {
-		err = pgx.BeginTxFunc(ctx, db, pgx.TxOptions{AccessMode: pgx.ReadOnly}, read)
+		err = pgsession.Within(ctx, on, pgsession.Reading, read)
 		if errtext.SQLState(err) != internalError {
 			break
 		}
