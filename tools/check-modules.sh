@@ -19,7 +19,9 @@ git config --global user.email check@example.com
 git config --global "url.file://$work/origin.git.insteadOf" "https://$module"
 git init --quiet --bare --initial-branch=main "$work/origin.git"
 git --git-dir="$work/origin.git" --work-tree=. add --all
-git --git-dir="$work/origin.git" --work-tree=. commit --quiet -m "The checkout"
+# With a fixed date, the same files are the same version, which the build cache knows.
+GIT_AUTHOR_DATE=2025-01-01T00:00:00Z GIT_COMMITTER_DATE=2025-01-01T00:00:00Z \
+	git --git-dir="$work/origin.git" --work-tree=. commit --quiet -m "The checkout"
 git clone --quiet "$work/origin.git" "$work/clone"
 cd "$work/clone"
 
@@ -47,16 +49,18 @@ service() {
 # of our modules must have that ending.
 all_at() {
 	local ours
-	ours=$(grep "^${module}[/ ]" | sort -u)
+	ours=$(grep "^${module}[/ ]" | sort -u || true)
 	grep -q "^$module " <<< "$ours" || fail "the engine is not among: $ours"
 	! grep -v -- "$1\$" <<< "$ours" || fail "these modules are not at $1"
 }
 
-# installs QUERY ENDING installs the program.
-installs() {
-	cd "$work"
-	as_user go install "$module/cmd/outbox@$1"
-	go version -m bin/outbox | awk '{ print $2, $3 }' | grep ' v' | all_at "$2"
+# built_from reads a program's build information, and prints its modules.
+built_from() { awk '$1 == "mod" || $1 == "dep" { print $2, $3 }'; }
+
+# would_install QUERY prints the modules that `go install` takes, without the time of a build.
+would_install() {
+	as_user go install -n "$module/cmd/outbox@$1"
+	awk '/^modinfo / { gsub(/\\n/, "\n"); gsub(/\\t/, " "); print }' "$work/log" | built_from
 }
 
 # linked PACKAGE… prints the modules that the packages need, and fails if one is missing.
@@ -86,7 +90,10 @@ git checkout --quiet .
 
 echo "-- no tags: go install, and the demo outside the checkout"
 first=$(head_of_main)
-for query in latest main "$first"; do installs "$query" "$first"; done
+cd "$work"
+would_install main | all_at "$first"
+as_user go install "$module/cmd/outbox@latest"
+go version -m bin/outbox | built_from | all_at "$first"
 as_user bin/outbox demo --for 1s > /dev/null
 
 echo "-- no tags: go get of each module"
@@ -147,7 +154,7 @@ tools/release.sh v0.99.1 --keep-baselines > /dev/null
 git push --quiet --tags origin main
 
 echo "-- a version gives the engine of that version, also if a later one exists"
-installs $release $release
+would_install $release | all_at $release
 for library in "${libraries[@]}"; do
 	cd "$work/${library##*/}"
 	as_user go get "$library@$release"
