@@ -71,6 +71,11 @@ type Event struct {
 	// LackedBy has the subscribers that have yet to get a published event. Its failures are then
 	// theirs. From List it has only those that match the filter.
 	LackedBy []Lack `json:"lacked_by,omitempty"`
+	// Deliveries has the subscribers that have finished with an event that failed in part. Only
+	// from Show.
+	//
+	// Deprecated: Use LackedBy.
+	Deliveries []Delivery `json:"deliveries,omitempty"`
 }
 
 // Lack says why one of several subscribers has yet to get an event.
@@ -161,7 +166,10 @@ func show(ctx context.Context, q *eventsdb.Queries, id int64) (*Detail, error) {
 	}
 	slices.SortFunc(lackedBy, func(a, b Lack) int { return strings.Compare(a.Subscriber, b.Subscriber) })
 	d.lack(lackedBy)
-	return d, d.readHistory(ctx, q)
+	if err := d.readHistory(ctx, q); err != nil {
+		return nil, err
+	}
+	return d, d.readDeliveries(ctx, q)
 }
 
 // readHistory reads what happened to an event.

@@ -37,6 +37,7 @@ var ofWorker = []gauge[outbox.Health]{
 	of(prometheus.CounterValue, "listener_reconnects_total", "How often the listener has connected again.", func(h outbox.Health) float64 { return float64(h.Reconnects) }),
 	of(prometheus.CounterValue, "rescued_events_total", "Events that only the sweep found. It should stay 0.", func(h outbox.Health) float64 { return float64(h.Rescues) }),
 	of(prometheus.CounterValue, "not_envelopes_total", "Events whose payload was not an envelope, and was delivered as it is.", func(h outbox.Health) float64 { return float64(h.NotEnvelopes) }),
+	owner,
 }
 
 var lastSweep = desc("last_sweep_timestamp_seconds", "When the owner last finished a sweep over all unpublished events, in seconds since 1970.")

@@ -12,7 +12,7 @@ import (
 	"github.com/outbox/outbox"
 )
 
-var update = flag.Bool("update", false, "write the table of docs/configuration.md anew")
+var update = flag.Bool("update", false, "write the generated files of the tests that run")
 
 // fieldsWithoutFlag describes the fields of outbox.Config that only Go code can set.
 var fieldsWithoutFlag = map[string]string{

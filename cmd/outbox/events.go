@@ -11,7 +11,7 @@ import (
 func newEventsCommand(a *app) *cobra.Command {
 	return group(&cobra.Command{
 		Use:        "events",
-		SuggestFor: []string{"list", "show", "retry", "discard", "resend", "pass"},
+		SuggestFor: []string{"show", "retry", "discard", "resend", "pass"},
 		Short:      "List and show events, and decide what happens with them",
 		Long: `Find events, see what happened to them, and decide what happens next. Commands that change something take ids or
 filters, say how many events that are, and ask.`,

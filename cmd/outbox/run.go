@@ -169,6 +169,7 @@ func addRunFlags(cmd *cobra.Command) *runFlags {
 		return err
 	})
 	f.console.add(cmd)
+	addLaneCapFlag(cmd, c)
 	flags.BoolVar(&f.config.Single, "single", false, "let one replica work while the others stand by, instead of sharing the aggregates")
 	f.ordering = choiceFlag(cmd, "ordering", "", "per-aggregate", "whether later events of an aggregate wait for a failed one", "per-aggregate", "none")
 	f.logLevel = choiceFlag(cmd, "log-level", "", "info", "the least important lines to log", "trace", "debug", "info", "warn", "error")

@@ -20,7 +20,7 @@ import (
 )
 
 func newStatusCommand(a *app) *cobra.Command {
-	return reporting(a, &cobra.Command{
+	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Is it healthy, and if not, what to do?",
 		Long: `Say whether the outbox is healthy. Problems come first, each with what it holds up and the command that helps. Then follow
@@ -33,16 +33,22 @@ the events that are not published, the subscribers, and the workers.
 		Example: `  outbox status
   outbox status --watch
   outbox status -o json | jq .pending`,
-	}, view{watch: true, read: func(ctx context.Context, conn *pgx.Conn) (shown, error) {
+	}
+	return reporting(a, cmd, view{watch: true, read: func(ctx context.Context, conn *pgx.Conn) (shown, error) {
 		o, err := admin.Look(ctx, conn)
-		return &status{o, errtext.Server(&conn.Config().Config)}, err
+		s := &status{Overview: o, server: errtext.Server(&conn.Config().Config)}
+		if err == nil && cmd.Flag("output").Value.String() == "json" {
+			err = s.deprecated.read(ctx, conn, o)
+		}
+		return s, err
 	}})
 }
 
 // status is what `outbox status` shows.
 type status struct {
 	*admin.Overview
-	server string
+	server     string
+	deprecated deprecatedStatus
 }
 
 func (s *status) text(place screen.Screen) string {
@@ -274,8 +280,9 @@ func (s *status) MarshalJSON() ([]byte, error) {
 		SchemaVersion int           `json:"schema_version"`
 		SchemaNeeded  int           `json:"schema_needed"`
 		Notify        string        `json:"notify"`
+		deprecatedStatus
 	}{
 		s.Verdict, s.Headline, s.Summary, problems, s.Pending, s.Held, s.Retrying, s.Dead, s.OldestAt, s.NextRetry, s.Rates.Published.Now(),
-		subscribers, s.Workers, s.server, s.Database, s.Standby, s.SchemaVersion, s.SchemaNeeded, s.Notify,
+		subscribers, s.Workers, s.server, s.Database, s.Standby, s.SchemaVersion, s.SchemaNeeded, s.Notify, s.deprecated,
 	})
 }

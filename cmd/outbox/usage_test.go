@@ -33,7 +33,7 @@ func TestWrongCommandLine(t *testing.T) {
 		want    string
 	}{
 		{"unknown command", "rnu", nil, `unknown command "rnu", did you mean run?`},
-		{"command that has moved", "list --state dead", nil, `unknown command "list", did you mean events list?`},
+		{"command without its group", "discard --all", nil, `unknown command "discard", did you mean events discard?`},
 		{"unknown command with flags", "rnu --sink stdout", nil, `unknown command "rnu"`},
 		{"address for a command", "postgres://ali:sesame@cave/db", nil, "unknown command (not shown)"},
 		{"unknown subcommand", "migrate pu --all", nil, `unknown command "pu", did you mean up?: see ` + "`outbox migrate --help`"},

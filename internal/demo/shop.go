@@ -85,7 +85,7 @@ func (s *shop) open(ctx context.Context, closing <-chan struct{}) error {
 	if _, err := io.WriteString(s.out, s.intro); err != nil {
 		return err
 	}
-	ticker := time.NewTicker(pause)
+	ticker := time.NewTicker(pauseOf(ctx))
 	defer ticker.Stop()
 	ticks := ticker.C
 	for n := 0; ticks != nil || len(s.underway) > 0; {

@@ -1,0 +1,21 @@
+package demo
+
+import (
+	"context"
+	"time"
+)
+
+type pauseKey struct{}
+
+// WithPause sets the time between two events of [Run], for the deprecated `outbox demo --rate`.
+func WithPause(ctx context.Context, d time.Duration) context.Context {
+	return context.WithValue(ctx, pauseKey{}, d)
+}
+
+// pauseOf returns the time between two events.
+func pauseOf(ctx context.Context) time.Duration {
+	if d, ok := ctx.Value(pauseKey{}).(time.Duration); ok {
+		return d
+	}
+	return pause
+}
