@@ -1,0 +1,121 @@
+package main
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"golang.org/x/tools/txtar"
+)
+
+// released is a workspace of two modules. The nested one does not require its sibling.
+const released = `
+-- go.work --
+go 1.26.0
+use .
+use ./metrics
+-- go.mod --
+module ` + module + `
+go 1.26.0
+-- outbox.go --
+package outbox
+import "` + module + `/internal/row"
+const Attempts, Jitter, Comma = 10, 0.1, ','
+type Event = row.Event
+type Health struct{ Running bool; reason string }
+type Worker struct{ counts; stop func() }
+type counts struct{ Calls int }
+type Handler interface{ Handle(*Event) error }
+type key interface{ ~int | ~string }
+type Definition[T key] struct{ Zero T }
+func (Definition[T]) Check(T) {}
+func Define[T key]() (d Definition[T]) { return }
+func Publish(id int64) {}
+-- internal/row/row.go --
+package row
+type Event struct{ Payload []byte }
+func Insert() {}
+-- db/eventsdb/db.go --
+package eventsdb
+func Fetch() {}
+-- migrations/migrations.go --
+package migrations
+const Latest = 15
+-- metrics/go.mod --
+module ` + module + `/metrics
+go 1.26.0
+-- metrics/metrics.go --
+package metrics
+import "` + module + `"
+func Observe(outbox.Health) {}
+`
+
+// checkTree unpacks a workspace and checks it. It returns the baseline as it is afterwards.
+func checkTree(t *testing.T, tree string, baseline []byte, update bool) ([]byte, error) {
+	t.Helper()
+	folder := t.TempDir()
+	files, err := txtar.FS(txtar.Parse([]byte(tree)))
+	if err == nil {
+		err = os.CopyFS(folder, files)
+	}
+	file := filepath.Join(folder, "api.txt")
+	if err == nil {
+		err = os.WriteFile(file, baseline, 0o644)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	verdict := check(filepath.Join(folder, "go.work"), file, update)
+	after, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return after, verdict
+}
+
+func TestCheck(t *testing.T) {
+	t.Parallel()
+	if _, err := checkTree(t, released, nil, false); err == nil {
+		t.Error("an empty baseline passes")
+	}
+	baseline, err := checkTree(t, released, nil, true)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, tt := range []struct{ name, old, new, want string }{
+		{"new field", "Running bool", "Running, Ready bool", ""},
+		{"private field", "stop func()", "stops []int", ""},
+		{"internal function", "Insert", "insert", ""},
+		{"generated query", "Fetch", "fetch", ""},
+		{"newer schema", "= 15", "= 16", ""},
+		{"older schema", "= 15", "= 14", "Latest: value changed"},
+		{"constant", "= 10", "= 11", "Attempts: value changed"},
+		{"function", "Publish", "publish", "Publish: removed"},
+		{"argument", "id int64", "id int32", "Publish: changed"},
+		{"generic method", "Check", "check", "Check: removed"},
+		{"promoted field", "Calls", "calls", "Calls: removed"},
+		{"field behind an alias", "Payload", "Data", "Event.Payload: removed"},
+		{"comparability", "reason string", "reasons []string", "old is comparable"},
+		{"larger interface", "error }", "error; Close() }", "Close: added"},
+		{"nested module", "Observe", "observe", "Observe: removed"},
+		{"package", "-- migrations/", "-- internal/migrations/", "migrations: package removed"},
+		{"module", "use ./metrics", "", "metrics: package removed"},
+		{"broken source", "id int64", "id unknown", "undefined: unknown"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			t.Parallel()
+			if !strings.Contains(released, tt.old) {
+				t.Fatalf("the workspace lacks %q", tt.old)
+			}
+			after, err := checkTree(t, strings.Replace(released, tt.old, tt.new, 1), baseline, true)
+			if (err == nil) != (tt.want == "") || err != nil && !strings.Contains(err.Error(), tt.want) {
+				t.Errorf("got %v, want %q", err, tt.want)
+			}
+			if err != nil && !bytes.Equal(after, baseline) {
+				t.Error("the update has dropped a promise")
+			}
+		})
+	}
+}
