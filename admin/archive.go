@@ -36,6 +36,11 @@ type ArchiveOptions struct {
 	Copy      CopyFunc      // copies the events before they are deleted; nil: no copy
 	Allow     AllowFunc     // chooses which of them may be deleted; nil: all
 	DryRun    bool          // count, and delete nothing
+
+	// Deprecated: Use Copy.
+	Keep CopyFunc
+	// Deprecated: Use Allow.
+	Only AllowFunc
 }
 
 // AllowFunc returns the events that may be deleted, out of those with the given ids. audit.Recorded
@@ -82,7 +87,7 @@ func (o ArchiveOptions) withDefaults() (ArchiveOptions, error) {
 	o.BatchSize = cmp.Or(o.BatchSize, DefaultArchiveBatch)
 	o.Pause = cmp.Or(o.Pause, DefaultArchivePause)
 	o.Timeout = cmp.Or(o.Timeout, DefaultArchiveTimeout)
-	return o, nil
+	return o.withDeprecated()
 }
 
 // ErrArchiving is returned while another archive of the same outbox runs.

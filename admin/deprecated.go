@@ -25,6 +25,21 @@ type Keep = CopyFunc
 // Deprecated: Use [AllowFunc].
 type Only = AllowFunc
 
+// withDeprecated takes Keep as Copy, and Only as Allow. It refuses both names at once, because
+// ignoring either could delete an event that has no copy.
+func (o ArchiveOptions) withDeprecated() (ArchiveOptions, error) {
+	if o.Keep != nil && o.Copy != nil || o.Only != nil && o.Allow != nil {
+		return o, errors.New("set only one of Copy and Keep, and only one of Allow and Only")
+	}
+	if o.Keep != nil {
+		o.Copy = o.Keep
+	}
+	if o.Only != nil {
+		o.Allow = o.Only
+	}
+	return o, nil
+}
+
 // KeepLines writes each event to w as a line of JSON.
 //
 // Deprecated: Use [CopyLines].

@@ -116,6 +116,27 @@ func TestDeprecatedDiscardAny(t *testing.T) {
 	}
 }
 
+func TestDeprecatedArchiveOptions(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	for range 2 {
+		add(t, db, 1, "published_at = now() - interval '31 days'")
+	}
+	var lines bytes.Buffer
+	keep := admin.KeepLines(&lines)
+	only := admin.Only(func(context.Context, pgx.Tx, []int64) ([]int64, error) { return []int64{2}, nil })
+	for _, both := range []admin.ArchiveOptions{{Keep: keep, Copy: keep}, {Only: only, Allow: only}} {
+		if _, err := admin.Archive(t.Context(), db.Pool, both); err == nil {
+			t.Error("both names of an option were accepted")
+		}
+	}
+	done, err := admin.Archive(t.Context(), db.Pool, admin.ArchiveOptions{Keep: keep, Only: only})
+	if err != nil || done.Events != 1 || done.Withheld != 1 || !strings.Contains(lines.String(), `"id": 2,`) {
+		t.Errorf("%+v, %v; copied: %s", done, err, &lines)
+	}
+	wantIDs(t, db, admin.All, 1)
+}
+
 func TestDeprecatedDeliveries(t *testing.T) {
 	t.Parallel()
 	db := everyState(t)

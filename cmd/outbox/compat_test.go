@@ -38,7 +38,8 @@ func TestCompatibility(t *testing.T) {
 	for _, name := range variables {
 		found.add("variable", name)
 	}
-	found.addCommand(newRootCommand(&app{}), append(variables, captures(`(?m) variable (\w+)$`, string(baseline))...))
+	a := &app{fromEnvironment: make(map[string]bool)}
+	found.addCommand(a, newRootCommand(a), append(variables, captures(`(?m) variable (\w+)$`, string(baseline))...))
 
 	// A handler cannot list its routes. To find new ones, try each literal that could be a path.
 	paths := captures(`(?m)^route .* /(\S*)$`, string(baseline))
@@ -103,11 +104,11 @@ func sourceLiterals(t *testing.T) string {
 }
 
 // addCommand adds a command and those below it. It tries which flag each of the variables sets.
-func (in inventory) addCommand(cmd *cobra.Command, variables []string) {
+func (in inventory) addCommand(a *app, cmd *cobra.Command, variables []string) {
 	cmd.InitDefaultHelpCmd()
 	cmd.InitDefaultVersionFlag()
 	for _, child := range cmd.Commands() {
-		in.addCommand(child, variables)
+		in.addCommand(a, child, variables)
 	}
 	command := cmd.CommandPath()
 	in.add("command", command)
@@ -138,8 +139,10 @@ func (in inventory) addCommand(cmd *cobra.Command, variables []string) {
 	})
 	for _, name := range variables {
 		cmd.Flags().VisitAll(func(f *pflag.Flag) { f.Changed = false })
-		a := &app{environment: map[string]string{name: name}, fromEnvironment: make(map[string]bool)}
-		_ = a.readEnvironment(cmd) // a refused variable sets no flag
+		a.environment = map[string]string{name: name}
+		if a.readEnvironment(cmd) == nil && cmd.PreRunE != nil {
+			_ = cmd.PreRunE(cmd, nil) // can read further variables; a refused one sets no flag
+		}
 	}
 }
 
