@@ -14,6 +14,7 @@ import (
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/demo"
+	"github.com/outbox/outbox/internal/pgsession"
 	"github.com/outbox/outbox/poller"
 )
 
@@ -84,7 +85,7 @@ func (s *deprecatedStatus) read(ctx context.Context, conn *pgx.Conn, o *admin.Ov
 			s.Owner = &owner.Session
 		}
 	}
-	return pgx.BeginTxFunc(ctx, conn, pgx.TxOptions{IsoLevel: pgx.RepeatableRead, AccessMode: pgx.ReadOnly}, func(tx pgx.Tx) error {
+	return pgsession.Within(ctx, conn, pgsession.Snapshot, func(tx pgx.Tx) error {
 		b, err := admin.CountBacklog(ctx, tx)
 		if err != nil {
 			return err

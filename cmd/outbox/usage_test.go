@@ -456,10 +456,10 @@ func TestEnvironment(t *testing.T) {
 			"bench --for", "bench --html", "catalogue --check", "demo --console", "demo --database-url", "demo --for", "demo --services", "demo --via", "migrate down --all", "migrate down --yes", "migrate sql --from", "migrate sql --to",
 			"publish --aggregate-id", "publish --aggregate-type", "publish --causation-id", "publish --correlation-id",
 			"publish --data", "publish --type", "publish --version", "events list --state", "events retry --state", "status --watch", "tail --aggregate", "tail --error-contains", "tail --failed", "tail --follow", "tail --lines", "tail --state", "tail --type", "archive --dry-run", "archive --older-than", "archive --to", "archive --require-audit", "audit backfill --dry-run",
-			"run --dry-run", "subscriber forget --yes", "subscriber replay --dry-run", "subscriber replay --since",
+			"demo --rate", "list --state", "run --dry-run", "subscriber forget --yes", "subscriber replay --dry-run", "subscriber replay --since",
 		}
 		for command, flags := range map[string][]string{
-			"dead list": listFlags, "events list": listFlags, "events pass": actFlags,
+			"list": listFlags, "dead list": listFlags, "events list": listFlags, "events pass": actFlags,
 			"events retry": append([]string{"wait", "timeout"}, actFlags...), "dead retry": append([]string{"wait", "timeout"}, actFlags...), "events resend": append([]string{"wait", "timeout"}, actFlags...),
 			"dead discard": append([]string{"to"}, actFlags...), "events discard": append([]string{"to"}, actFlags...),
 		} {
