@@ -6,9 +6,29 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/inbox"
 	"github.com/outbox/outbox/internal/pgtest"
+	"github.com/outbox/outbox/sink"
 )
+
+func TestWebhookSendsBytesOn(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	to, err := sink.NewWebhook(sink.WebhookConfig{URL: serve(t, newInbox(t, inbox.Config{DB: db.Pool})), Source: "/s"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer to.CloseIdleConnections()
+	e := &outbox.Event{Type: "T", Data: []byte(`"AP8="`)}
+	e.Metadata.Binary, e.Metadata.Attributes = true, `{"datacontenttype": "image/png"}`
+	if err := to.Handle(t.Context(), e); err != nil {
+		t.Fatal(err)
+	}
+	if !value[bool](t, db.Pool, `SELECT payload @> '{"data": "AP8=", "metadata": {"cloudevent": {"datacontenttype": "image/png"}}}' FROM events.outbox`) {
+		t.Errorf("stored %+v", events(t, db))
+	}
+}
 
 func TestStoredExactlyOrRefused(t *testing.T) {
 	t.Parallel()

@@ -199,12 +199,15 @@ func (w *Webhook) Handle(ctx context.Context, e *event.Event) error {
 var attributes = cloudevent.NewHeaders("ce-")
 
 func (w *Webhook) request(ctx context.Context, e *event.Event) (*http.Request, error) {
-	header, body := w.header.Clone(), []byte(e.Data)
+	header := w.header.Clone()
+	var body []byte
 	if w.structured {
 		header.Set("Content-Type", cloudevent.ContentType)
 		body = cloudevent.Append(nil, w.source, e)
 	} else {
-		header.Set("Content-Type", "application/json")
+		var contentType string
+		contentType, body = cloudevent.Body(e)
+		header.Set("Content-Type", contentType)
 		attributes.Each(w.source, e, func(name, value string) {
 			if value != "" {
 				header.Set(name, cloudevent.HeaderValue(value))

@@ -362,7 +362,14 @@ func testKept(t *testing.T, name string, b *Broker) {
 	send(attributes, "\x08\x00") // corrected
 	defer consume(t, b, db.Pool)()
 	waitUntil(t, db, 1, `payload @> '{"data": "CAA=", "metadata": {"data_base64": true, "cloudevent": {"tenant": "a"}}}'`)
-	deliver(t, db, open(t, b.Address))
+	to := open(t, b.Address)
+	relayed := &event.Event{PublicID: uuid.New(), AggregateType: "order", Type: "T", OccurredAt: time.Now(), Data: []byte(`"AP8="`)}
+	relayed.Metadata = event.Metadata{Binary: true, Attributes: `{"datacontenttype": "image/png"}`}
+	if err := to.Handle(t.Context(), relayed); err != nil {
+		t.Fatal(err)
+	}
+	waitUntil(t, db, 1, `payload @> '{"data": "AP8=", "metadata": {"cloudevent": {"datacontenttype": "image/png"}}}'`)
+	deliver(t, db, to)
 	for _, kept := range []string{noEvent, badEvent} {
 		waitUntil(t, db, 1, kept+" AND next_retry_at = 'infinity' AND last_error LIKE 'the inbox has refused a message: _%'")
 		var copies []string

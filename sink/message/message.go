@@ -48,7 +48,11 @@ func (f *Form) Render(ctx context.Context, e *event.Event) (headers []Header, bo
 			list = append(list, Header{name, value})
 		}
 	}
-	add("content-type", f.ContentType())
+	contentType := f.ContentType()
+	if !f.structured {
+		contentType, body = cloudevent.Body(e)
+	}
+	add("content-type", contentType)
 	add("id", e.PublicID.String())
 	add("eventType", e.Type)
 	if !f.structured {
@@ -65,10 +69,10 @@ func (f *Form) Render(ctx context.Context, e *event.Event) (headers []Header, bo
 	if f.structured {
 		return list, cloudevent.Append(nil, f.source, e)
 	}
-	return list, e.Data
+	return list, body
 }
 
-// ContentType returns the media type of the bodies.
+// ContentType returns the media type of the bodies, except for those of received binary data.
 func (f *Form) ContentType() string {
 	if f.structured {
 		return cloudevent.ContentType

@@ -133,7 +133,7 @@ func (s *Sink) away(err error) error {
 func (s *Sink) message(ctx context.Context, e *event.Event) amqp.Publishing {
 	headers, body := s.form.Render(ctx, e)
 	m := amqp.Publishing{
-		ContentType: s.form.ContentType(), DeliveryMode: amqp.Persistent, MessageId: e.PublicID.String(), Timestamp: e.OccurredAt, Body: body,
+		DeliveryMode: amqp.Persistent, MessageId: e.PublicID.String(), Timestamp: e.OccurredAt, Body: body,
 		Headers: amqp.Table{"aggregateId": e.AggregateID.String()}, // for a consistent-hash exchange
 	}
 	if len(e.Type) <= longestText { // the headers have both in any case
@@ -144,6 +144,9 @@ func (s *Sink) message(ctx context.Context, e *event.Event) amqp.Publishing {
 	}
 	for _, h := range headers {
 		m.Headers[h.Name] = h.Value
+		if h.Name == "content-type" {
+			m.ContentType = h.Value
+		}
 	}
 	return m
 }
