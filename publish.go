@@ -22,10 +22,15 @@ import (
 // These statements are constants and not sqlc queries, because sqlc writes code for one driver.
 // These run on any driver. All parameters are text: lib/pq, pgx, and the execution modes of pgx
 // send any other type in different ways.
+//
+// pgx sends UTF-8, but leaves client_encoding at the database's encoding, such as LATIN1.
+// convert_to gets back the bytes that were sent, and convert_from reads them as UTF-8.
 const (
 	insertSQL = `
 INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, occurred_at)
-VALUES ($1::text, $2::text::uuid, $3::text, $4::text::jsonb, COALESCE($5::text::timestamptz, now()))
+VALUES (convert_from(convert_to($1::text, pg_client_encoding()), 'UTF8'), $2::text::uuid,
+    convert_from(convert_to($3::text, pg_client_encoding()), 'UTF8'),
+    convert_from(convert_to($4::text, pg_client_encoding()), 'UTF8')::jsonb, COALESCE($5::text::timestamptz, now()))
 RETURNING id`
 
 	// ids rise with the position, because they are drawn after the sort.
@@ -33,7 +38,9 @@ RETURNING id`
 WITH inserted AS (
     INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, occurred_at)
     SELECT m.aggregate_type, m.aggregate_id::uuid, m.event_type, m.payload::jsonb, COALESCE(m.occurred_at::timestamptz, now())
-    FROM unnest($1::text[], $2::text[], $3::text[], $4::text[], $5::text[])
+    FROM unnest(convert_from(convert_to($1::text, pg_client_encoding()), 'UTF8')::text[], $2::text[],
+        convert_from(convert_to($3::text, pg_client_encoding()), 'UTF8')::text[],
+        convert_from(convert_to($4::text, pg_client_encoding()), 'UTF8')::text[], $5::text[])
         WITH ORDINALITY AS m (aggregate_type, aggregate_id, event_type, payload, occurred_at, position)
     ORDER BY m.position
     RETURNING id

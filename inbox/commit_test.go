@@ -6,8 +6,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/inbox"
 	"github.com/outbox/outbox/internal/pgtest"
 	"github.com/outbox/outbox/migrations"
@@ -166,6 +168,18 @@ func TestLatin1Database(t *testing.T) {
 	}
 	if got := answer(in, request(t, map[string]string{"Ce-Id": "4", "Ce-Source": "/s", "Ce-Type": "T"}, `"€"`)); got.Code != 422 || !strings.Contains(got.Body.String(), "LATIN1") {
 		t.Errorf("%d %s", got.Code, got.Body)
+	}
+
+	// Publishing garbles nothing either.
+	m := outbox.Message{AggregateType: "ä", AggregateID: outbox.AggregateID("a", 1), EventType: "ö", Data: "ü"}
+	err = pgx.BeginFunc(t.Context(), poolWith(t, address, ""), func(tx pgx.Tx) (err error) {
+		if _, err = outbox.Publish(t.Context(), tx, m); err == nil {
+			_, err = outbox.PublishBatch(t.Context(), tx, []outbox.Message{m})
+		}
+		return err
+	})
+	if n := value[int](t, reader, "SELECT count(*) FROM events.outbox WHERE aggregate_type || event_type || (payload ->> 'data') = 'äöü'"); err != nil || n != 2 {
+		t.Errorf("%d of 2 published events are intact: %v", n, err)
 	}
 }
 
