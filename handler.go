@@ -15,6 +15,8 @@ type (
 	Event = event.Event
 	// Metadata links an [Event] to its cause, its workflow and its trace.
 	Metadata = event.Metadata
+	// Attributes are the subject, content type and extensions of a received CloudEvent.
+	Attributes = event.Attributes
 	// Handler handles one event, with the method Handle(context.Context, *Event) error. An event
 	// can come more than once: recognise it by its PublicID. The result decides what happens next:
 	//
