@@ -9,6 +9,7 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/pgnames"
+	"github.com/outbox/outbox/internal/redact"
 )
 
 // Session is a session of the database. Fields that the role cannot see are empty.
@@ -66,7 +67,7 @@ func findWorkers(ctx context.Context, q *eventsdb.Queries) (w Workers, err error
 	}
 	w.Owners = []Owner{}
 	for _, row := range holders {
-		session := Session{PID: row.Pid, User: row.UserName, Application: row.Application, Client: row.Client}
+		session := Session{PID: row.Pid, User: row.UserName, Application: redact.Addresses(row.Application), Client: row.Client}
 		if !row.Worker {
 			w.BlockedBy = &session
 			continue

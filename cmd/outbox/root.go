@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -238,9 +239,12 @@ func unknownCommand(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
+// secretLike finds an address, a host with a path, user:password, and a webhook's secret.
+var secretLike = regexp.MustCompile(`[@=]|://|whsec_|[\w-]\.[\w-]+/|:\d+/|\pL:[^\s\d]`)
+
 // quoteValue quotes a text of the user, unless it could contain a password or a secret.
 func quoteValue(value string) string {
-	if strings.ContainsAny(value, "@=") || strings.Contains(value, "://") || strings.Contains(value, "whsec_") {
+	if secretLike.MatchString(value) {
 		return "(not shown)"
 	}
 	return fmt.Sprintf("%q", value)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"net/url"
 	"os"
 	"regexp"
@@ -140,9 +141,20 @@ func (how exporting) exporter(ctx context.Context) (*otlptrace.Exporter, error) 
 	case how.protocol == "grpc":
 		return otlptracegrpc.New(ctx)
 	case how.local:
-		return otlptracehttp.New(ctx, otlptracehttp.WithInsecure())
+		return otlptracehttp.New(ctx, otlptracehttp.WithInsecure(), otlptracehttp.WithProxy(sameServer))
 	}
-	return otlptracehttp.New(ctx)
+	return otlptracehttp.New(ctx, otlptracehttp.WithProxy(sameServer))
+}
+
+// sameServer refuses a redirect to another server, which would get the collector's headers and
+// path. It chooses the proxy, because a client of our own would lose the exporter's TLS variables.
+func sameServer(r *http.Request) (*url.URL, error) {
+	if r.Response != nil {
+		if from := r.Response.Request.URL; from.Host != r.URL.Host || from.Scheme == "https" && r.URL.Scheme != "https" {
+			return nil, errors.New("the collector redirects to another server: give that server's address")
+		}
+	}
+	return http.ProxyFromEnvironment(r)
 }
 
 // middleware traces deliveries.

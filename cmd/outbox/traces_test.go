@@ -393,3 +393,21 @@ func TestHowTracesAreWanted(t *testing.T) {
 		}
 	}
 }
+
+func TestTracesStayWithTheirCollector(t *testing.T) {
+	t.Parallel()
+	other := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { t.Errorf("another server got %v", r.Header) }))
+	defer other.Close()
+	collector := httptest.NewServer(http.RedirectHandler(other.URL, http.StatusTemporaryRedirect))
+	defer collector.Close()
+	db := pgtest.Database(t)
+	insert(t, db, 1)
+	cmd := process(t, []string{"DATABASE_URL=" + db.URL, "OTEL_EXPORTER_OTLP_ENDPOINT=" + collector.URL, "OTEL_BSP_SCHEDULE_DELAY=10"}, "run", "--sink", "discard")
+	log := newOutput()
+	cmd.Stderr = log
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	log.waitFor(t, contains("redirects to another server"))
+	_, _ = cmd.Process.Kill(), cmd.Wait()
+}
