@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/pgsession"
 )
 
 // linesAtOnce is how many events are in memory at a time.
@@ -27,6 +28,9 @@ func writeLines(ctx context.Context, w io.Writer, tx pgx.Tx, ids []int64) error 
 		some := ids[:min(linesAtOnce, len(ids))]
 		ids = ids[len(some):]
 		lines, err := q.EventLines(ctx, some)
+		if pgsession.Unsendable(err) {
+			return fmt.Errorf("the server cannot send one of the events %d to %d as text, so copy to a table: %w", some[0], some[len(some)-1], err)
+		}
 		if err != nil {
 			return err
 		}

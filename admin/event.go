@@ -17,6 +17,7 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/pgsession"
 )
 
 // DB is a *pgxpool.Pool, a *pgx.Conn or a pgx.Tx.
@@ -122,22 +123,28 @@ const CountAtMost = 100_000
 // ErrNotFound is returned for an id that no event has.
 var ErrNotFound = errors.New("no such event")
 
-// Show returns all that the outbox knows of an event, or [ErrNotFound].
+// Show returns all that the outbox knows of an event, or [ErrNotFound]. A payload that the server
+// cannot send is left out.
 func Show(ctx context.Context, db DB, id int64) (d *Detail, err error) {
 	defer wrap(&err, fmt.Sprintf("show event %d", id))
-	err = within(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) (err error) {
-		d, err = show(ctx, q, id)
-		return err
-	})
+	for _, payload := range []bool{true, false} {
+		err = within(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) (err error) {
+			d, err = show(ctx, q, id, payload)
+			return err
+		})
+		if !pgsession.Unsendable(err) {
+			break
+		}
+	}
 	return d, err
 }
 
-func show(ctx context.Context, q *eventsdb.Queries, id int64) (*Detail, error) {
+func show(ctx context.Context, q *eventsdb.Queries, id int64, payload bool) (*Detail, error) {
 	facts, err := q.SchemaFacts(ctx)
 	if err != nil {
 		return nil, err
 	}
-	events, err := read(ctx, q, []int64{id}, true)
+	events, err := read(ctx, q, []int64{id}, payload)
 	if err != nil {
 		return nil, err
 	}

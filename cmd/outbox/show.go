@@ -198,6 +198,9 @@ func (d eventDetail) standing(l admin.Lack) string {
 
 // payload returns the payload in lines. What a terminal could obey is escaped, as JSON allows.
 func (d eventDetail) payload(place screen.Screen) string {
+	if d.Payload == nil {
+		return "\nThe server cannot send the payload.\n"
+	}
 	var lines bytes.Buffer
 	_ = json.Indent(&lines, d.Payload, "", "  ") // PostgreSQL has checked it
 	var b strings.Builder

@@ -376,7 +376,7 @@ func (t *tail) load(ctx context.Context) (lines []sight, err error) {
 	events := make(map[int64]*event.Event)
 	large := int64(math.MaxInt64) // the first event whose data did not fit
 	if len(ids) > 0 {
-		rows, err := eventsdb.New(pgsession.Statements(t.conn)).ShownEvents(ctx, eventsdb.ShownEventsParams{Ids: ids, MaxBytes: tailBytes})
+		rows, err := shownEvents(ctx, eventsdb.New(pgsession.Statements(t.conn)), ids)
 		if err != nil {
 			return nil, err
 		}
@@ -403,6 +403,22 @@ func (t *tail) load(ctx context.Context) (lines []sight, err error) {
 		lines = append(lines, s)
 	}
 	return lines, nil
+}
+
+// shownEvents reads events with a page of payloads. One that the server cannot send shows as null.
+func shownEvents(ctx context.Context, q *eventsdb.Queries, ids []int64) ([]eventsdb.ShownEventsRow, error) {
+	rows, err := q.ShownEvents(ctx, eventsdb.ShownEventsParams{Ids: ids, MaxBytes: tailBytes})
+	if !pgsession.Unsendable(err) {
+		return rows, err
+	}
+	rows, err = q.ShownEvents(ctx, eventsdb.ShownEventsParams{Ids: ids})
+	for i, size := 0, 0; err == nil && i < len(rows) && size < tailBytes; i++ {
+		if rows[i].Payload, err = q.ReadPayload(ctx, rows[i].ID); pgsession.Unsendable(err) {
+			rows[i].Payload, err = []byte("null"), nil
+		}
+		size += len(rows[i].Payload)
+	}
+	return rows, err
 }
 
 // eventOf returns an event as handlers get it.
