@@ -98,6 +98,10 @@ func literal(arg any) string {
 		return array(arg)
 	case []int32:
 		return array(arg)
+	case []byte:
+		return fmt.Sprintf(`'\x%x'`, arg)
+	case []pgtype.Timestamptz:
+		return array(arg)
 	case []bool:
 		return array(arg)
 	case []string:

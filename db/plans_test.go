@@ -126,6 +126,12 @@ var ofPool = []question{
 	{"MarkPublishedBatch", func(ctx context.Context, q *eventsdb.Queries, from int) error {
 		return q.MarkPublishedBatch(ctx, eventsdb.MarkPublishedBatchParams{Ids: ids(from, batch)})
 	}, []string{"outbox_pkey"}, 8 * batch},
+	{"MarkRecognised", func(ctx context.Context, q *eventsdb.Queries, from int) error {
+		return ignored(q.MarkRecognised(ctx, eventsdb.MarkRecognisedParams{Ids: ids(from, batch), Marks: make([]byte, 24*batch), Server: pgtype.Timestamptz{Valid: true}}))
+	}, []string{"outbox_pkey"}, 8 * batch},
+	{"DoubtfulEvents", func(ctx context.Context, q *eventsdb.Queries, from int) error {
+		return ignored(q.DoubtfulEvents(ctx, eventsdb.DoubtfulEventsParams{Ids: ids(from, batch)}))
+	}, []string{"outbox_pkey"}, 8 * batch},
 	{"MarkRetryBatch", func(ctx context.Context, q *eventsdb.Queries, from int) error {
 		return ignored(q.MarkRetryBatch(ctx, eventsdb.MarkRetryBatchParams{
 			Ids: ids(from, batch), RetryCounts: make([]int32, batch), NewCounts: make([]int32, batch), LastErrors: slices.Repeat([]string{"failed"}, batch), DelaysUs: make([]int64, batch),

@@ -74,7 +74,7 @@ func (i *Inbox) insert(ctx context.Context, batch []entry) error {
 		rows[n] = e.row
 	}
 	_, err := store(ctx, i.db, durableSQL, rows)
-	if slices.Contains(repeatable, errtext.SQLState(err)) {
+	if slices.Contains(repeatable, errtext.SQLState(err)) || errtext.LostStatement(err) {
 		_, err = store(ctx, i.again, durableSQL, rows)
 	}
 	return err
@@ -96,6 +96,6 @@ func (i *Inbox) cannotConvert(ctx context.Context, r *row, cause error) bool {
 	}
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
-	err := i.db(ctx, convertSQL, encode(r.aggregateType+r.eventType), encode(r.payload)).Scan(new(bool))
+	err := i.again(ctx, convertSQL, encode(r.aggregateType+r.eventType), encode(r.payload)).Scan(new(bool))
 	return errtext.SQLState(err) == code
 }

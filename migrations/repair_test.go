@@ -3,7 +3,6 @@ package migrations_test
 import (
 	"context"
 	"errors"
-	osexec "os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -248,11 +247,6 @@ func TestRepairOnALockedTable(t *testing.T) {
 // TestRepairAfterPgRestore brings back the table alone, as one does who wants its rows.
 func TestRepairAfterPgRestore(t *testing.T) {
 	t.Parallel()
-	for _, tool := range []string{"pg_dump", "pg_restore"} {
-		if _, err := osexec.LookPath(tool); err != nil {
-			t.Skip(tool + " is not installed")
-		}
-	}
 	for name, c := range map[string]struct {
 		before string
 		flags  []string
@@ -265,14 +259,9 @@ func TestRepairAfterPgRestore(t *testing.T) {
 			db := used(t)
 			catalogBefore, rows := catalog(t, db), events(t, db)
 			dump := filepath.Join(t.TempDir(), "dump")
-			if output, err := osexec.CommandContext(t.Context(), "pg_dump", "-Fc", "-f", dump, db.URL).CombinedOutput(); err != nil {
-				t.Skipf("pg_dump of another version: %s", output)
-			}
+			db.Client(t, "pg_dump", "-Fc", "-f", dump)
 			exec(t, db, c.before)
-			restore := osexec.CommandContext(t.Context(), "pg_restore", append(c.flags, "-n", "events", "-t", "outbox", "-d", db.URL, dump)...)
-			if output, err := restore.CombinedOutput(); err != nil {
-				t.Fatalf("pg_restore: %v\n%s", err, output)
-			}
+			db.Client(t, "pg_restore", append(c.flags, "-n", "events", "-t", "outbox", dump)...)
 			t.Log(repair(t, db))
 			assertCatalog(t, catalogBefore, catalog(t, db))
 			if after := events(t, db); after != rows {

@@ -215,9 +215,7 @@ func (o *ownership) tryShare(ctx context.Context, queries *eventsdb.Queries) (re
 func (o *ownership) inspect(ctx context.Context, conn *pgx.Conn) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*lease)
 	defer cancel()
-	holders, err := asLogin(ctx, conn, (*eventsdb.Queries).OwnerSessions, eventsdb.OwnerSessionsParams{
-		ApplicationPrefix: pgnames.OwnerApplication, LockKey: int64(pgnames.OwnerLock), PartitionKey: int64(pgnames.PartitionLock), KeeperKey: int64(pgnames.KeeperLock),
-	})
+	holders, err := ownerSessions(ctx, conn)
 	if err != nil {
 		return fmt.Errorf("look at the owner's session: %w", err)
 	}
@@ -250,6 +248,12 @@ func (o *ownership) inspect(ctx context.Context, conn *pgx.Conn) error {
 	}
 	o.faults = faults
 	return nil
+}
+
+func ownerSessions(ctx context.Context, conn *pgx.Conn) ([]eventsdb.OwnerSessionsRow, error) {
+	return asLogin(ctx, conn, (*eventsdb.Queries).OwnerSessions, eventsdb.OwnerSessionsParams{
+		ApplicationPrefix: pgnames.OwnerApplication, LockKey: int64(pgnames.OwnerLock), PartitionKey: int64(pgnames.PartitionLock), KeeperKey: int64(pgnames.KeeperLock),
+	})
 }
 
 // asLogin runs a query about the sessions of workers: see [pgsession.AsLogin].

@@ -339,3 +339,24 @@ func TestOutages(t *testing.T) {
 		b.wait("the recovery to be noted", func() bool { return strings.Contains(b.log.String(), "settle_recovered") })
 	})
 }
+
+// After SET ROLE, PostgreSQL hides the other sessions of the login, and forbids ending them.
+func TestWorkersSeeEachOtherAfterSetRole(t *testing.T) {
+	t.Parallel()
+	team, db := pgtest.Database(t).AsWorker(t)
+	login, db := db.AsRole(t)
+	db.Exec(t, fmt.Sprintf("GRANT %s TO %s; ALTER ROLE %[2]s SET role = '%[1]s'", team, login))
+	b, other := start(t, db, nil), db.Connect(t)
+	var owner eventsdb.OwnerSessionsRow
+	b.wait("an idle owner of ours", func() bool {
+		holders, err := ownerSessions(t.Context(), other)
+		if err != nil || len(holders) != 1 {
+			t.Fatalf("%+v, %v", holders, err)
+		}
+		owner = holders[0]
+		return owner.Ours && owner.IdleS > 0
+	})
+	if ended, err := asLogin(t.Context(), other, (*eventsdb.Queries).TerminateSession, owner.Pid); err != nil || !ended {
+		t.Errorf("ended: %t, %v", ended, err)
+	}
+}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/audit"
+	"github.com/outbox/outbox/internal/pgsession"
 )
 
 func newArchiveCommand(a *app) *cobra.Command {
@@ -165,7 +166,7 @@ func (c *copyFlag) try(ctx context.Context, conn *pgx.Conn) error {
 		}
 		return nil
 	}
-	tx, err := conn.Begin(ctx)
+	tx, err := pgsession.Begin(ctx, conn, pgsession.Writing)
 	if err != nil {
 		return err
 	}

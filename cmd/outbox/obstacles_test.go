@@ -64,3 +64,29 @@ func TestDryRunBehindAPooler(t *testing.T) {
 	outboxOn(t, pooled, "run", "--sink", "discard", "--dry-run").fails(t, exitFailure, "transaction mode", "--listen-url")
 	outboxOn(t, pooled, "run", "--sink", "discard", "--dry-run", "--listen-url", db.LikeNeon(t)).succeeds(t)
 }
+
+// Operators can look at an event whose payload the server cannot send, and get rid of it.
+func TestCommandsOnAnUnsendablePayload(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Encoded(t, "WIN1252")
+	tour := &tour{T: t, db: db, direct: db}
+	tour.run("migrate up", "")
+	db.Exec(t, "SELECT events.publish('order', 1, 'Odd', "+pgtest.Unsendable+`), events.publish('order', 2, 'Plain', '"fine"')`)
+	startWorker(t, db, "--sink", "discard")
+	tour.until("SELECT next_retry_at = 'infinity' FROM events.outbox WHERE id = 1")
+	tour.run("dead list", "Odd")
+	tour.run("dead show 1", "cannot send the payload")
+	tour.run("tail --follow=false", "Odd")
+	tour.run("tail --follow=false -o json", "fine")
+	outboxOn(t, db, "dead", "discard", "1", "--yes", "--to", "-").fails(t, exitFailure, "copy to a table")
+	tour.run("dead discard 1 --yes", "")
+	tour.until("SELECT count(*) = 1 FROM events.outbox_discarded")
+}
+
+func TestAddressesShowNoSecret(t *testing.T) {
+	t.Parallel()
+	execute(t, "", []string{`DATABASE_URL="postgres://app:sesame@127.0.0.1:1/billing?sslmode=disable"`}, "status").fails(t, exitFailure, "127.0.0.1:1")
+	for _, stray := range []string{"hooks.example.com/sesame", "localhost:8080/sesame", "app:sesame"} {
+		execute(t, "", []string{nowhere}, "run", stray).fails(t, exitUsage, "not shown")
+	}
+}

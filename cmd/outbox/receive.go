@@ -18,6 +18,8 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/inbox"
 	"github.com/outbox/outbox/internal/pgnames"
+	"github.com/outbox/outbox/internal/pgsession"
+	"github.com/outbox/outbox/internal/redact"
 	"github.com/outbox/outbox/sink"
 )
 
@@ -89,7 +91,7 @@ func (f *receiveFlags) secrets(a *app) (list []string, err error) {
 			err = fmt.Errorf("%s holds no secret", name)
 		}
 		if err != nil {
-			return nil, usageErrorf("%s: %w", a.spelled("secret-file"), err)
+			return nil, usageErrorf("%s: %w", a.spelled("secret-file"), redact.FileError(err))
 		}
 		list = append(list, string(content))
 	}
@@ -180,7 +182,7 @@ func (p *databaseProbe) check() error {
 
 func (p *databaseProbe) ask(ctx context.Context) error {
 	var readOnly, may bool
-	err := p.pool.QueryRow(ctx, `SELECT current_setting('transaction_read_only')::boolean,
+	err := pgsession.Statements(p.pool).QueryRow(ctx, `SELECT current_setting('transaction_read_only')::boolean,
 		has_any_column_privilege('events.outbox', 'INSERT') AND has_any_column_privilege('events.outbox_received', 'INSERT')`).Scan(&readOnly, &may)
 	switch {
 	case err != nil: // which may name the server, and others can read this

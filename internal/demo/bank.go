@@ -16,6 +16,7 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/inbox"
+	"github.com/outbox/outbox/internal/pgsession"
 	"github.com/outbox/outbox/sink"
 )
 
@@ -94,7 +95,7 @@ func ServeBank(ctx context.Context, in io.Reader) error {
 
 // serve runs the bank's inbox, and a worker that sends its events and handles those of the other.
 func (b *bank) serve(ctx context.Context) error {
-	config, err := pgxpool.ParseConfig(b.Server)
+	config, err := pgsession.ParseAddress(b.Server)
 	if err != nil {
 		return err
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/internal/pgsession"
 )
 
 const (
@@ -73,7 +74,7 @@ func ServeProcess() {
 }
 
 func serveProcess(ctx context.Context, address string) error {
-	config, err := pgxpool.ParseConfig(address)
+	config, err := pgsession.ParseAddress(address)
 	if err != nil {
 		return err
 	}

@@ -76,15 +76,16 @@ func wrapper(on Beginner) bool {
 
 // Within runs do in a transaction of [Begin], and commits it if do returns nil.
 func Within(ctx context.Context, on Beginner, k Kind, do func(pgx.Tx) error) error {
-	return pgx.BeginFunc(ctx, beginning{on, k}, do)
+	tx, err := Begin(ctx, on, k)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = tx.Rollback(ctx) }() // pgx.BeginFunc would return this error instead of the cause
+	if err := do(tx); err != nil {
+		return err
+	}
+	return tx.Commit(ctx)
 }
-
-type beginning struct {
-	on   Beginner
-	kind Kind
-}
-
-func (b beginning) Begin(ctx context.Context) (pgx.Tx, error) { return Begin(ctx, b.on, b.kind) }
 
 // Statements runs single statements with our settings, on a pool or a connection. A statement gets
 // a transaction of [Begin] only if its session has other settings. In a transaction, statements run

@@ -8,6 +8,8 @@ import (
 	"io"
 	"net"
 	"net/url"
+	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -115,4 +117,20 @@ func Encoded(t testing.TB, encoding string) *DB {
 		}
 	}
 	return d
+}
+
+// Client runs a program of the server's version on the database, such as pg_dump.
+func (d *DB) Client(t testing.TB, program string, args ...string) {
+	t.Helper()
+	var folder string
+	if err := d.Pool.QueryRow(t.Context(), "SELECT setting FROM pg_config WHERE name = 'BINDIR'").Scan(&folder); err != nil {
+		t.Fatal(err)
+	}
+	path, err := exec.LookPath(filepath.Join(folder, program))
+	if err != nil {
+		Missing(t, program)
+	}
+	if out, err := exec.CommandContext(t.Context(), path, append([]string{"--dbname=" + d.URL}, args...)...).CombinedOutput(); err != nil {
+		t.Fatalf("%s: %v: %s", program, err, out)
+	}
 }
