@@ -3,6 +3,7 @@ package admin_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -127,7 +128,7 @@ func TestLook(t *testing.T) {
 		work(t, db, map[string]outbox.HandlerFunc{
 			"crm": func(context.Context, *outbox.Event) error { return nil },
 			"mail": func(_ context.Context, e *outbox.Event) error {
-				return errors.New("500 no address " + e.PublicID.String())
+				return fmt.Errorf("500 no address d0f59256-74ae-55d1-912a-%012d", e.ID) // ids can begin alike
 			},
 		})
 		first := publish(t, db, "Placed", order)

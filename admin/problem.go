@@ -366,7 +366,8 @@ func statusOf(errors []ErrorCount) string {
 	return status
 }
 
-// common returns the beginning that errors share, for a filter. It can be empty.
+// common returns the beginning that errors share, for a filter. It can be empty. It does not end
+// within an id, whose first digits the errors share only by chance.
 func common(errors []ErrorCount) string {
 	text := []rune(errors[0].Text)
 	for _, e := range errors {
@@ -376,6 +377,12 @@ func common(errors []ErrorCount) string {
 			n++
 		}
 		text = text[:n]
+	}
+	shared := len(string(text))
+	for _, id := range particular.FindAllStringIndex(errors[0].Text, -1) {
+		if id[0] > 0 && id[0] < shared && shared < id[1] {
+			text = []rune(errors[0].Text[:id[0]])
+		}
 	}
 	const most = 60
 	return strings.TrimSpace(string(text[:min(most, len(text))]))
