@@ -244,7 +244,7 @@ var secretLike = regexp.MustCompile(`[@=]|://|whsec_|[\w-]\.[\w-]+/|:\d+/|\pL:[^
 
 // quoteValue quotes a text of the user, unless it could contain a password or a secret.
 func quoteValue(value string) string {
-	if secretLike.MatchString(value) {
+	if secretLike.MatchString(strings.Replace(value, "localhost:", ":", 1)) {
 		return "(not shown)"
 	}
 	return fmt.Sprintf("%q", value)
