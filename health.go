@@ -11,6 +11,7 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/pause"
 	"github.com/outbox/outbox/internal/pgsession"
 	"github.com/outbox/outbox/internal/preflight"
 	"github.com/outbox/outbox/internal/schema"
@@ -89,6 +90,9 @@ func (w *Worker) Health() Health {
 		return Health{Reason: "not running"}
 	}
 	h := health(p.Stats(), l.State(), w.dispatcher.Stalled(), schema.RefuseNewer(int(w.schemaVersion.Load())))
+	if reason := w.hindrance.Load(); reason != nil {
+		h.Degraded, h.Reason = true, *reason
+	}
 	h.ClockOffset = w.clock.ahead()
 	if wrong := w.clock.differences(); wrong != "" && !h.Degraded {
 		h.Degraded, h.Reason = true, wrong
@@ -122,7 +126,31 @@ func (w *Worker) Check(ctx context.Context) error {
 	if err := preflight.CheckVersion(version); err != nil {
 		return err
 	}
-	return preflight.CheckObstacles(ctx, queries, zerolog.Nop())
+	return w.checkObstacles(ctx, queries)
+}
+
+// obstacleInterval is how often a worker asks whether row-level security has been switched on. Its
+// fetches would find nothing, without an error.
+const obstacleInterval = 15 * time.Second
+
+func (w *Worker) watchObstacles(ctx context.Context, db *database) {
+	for pause.For(ctx, obstacleInterval) == nil {
+		asking, cancel := context.WithTimeout(ctx, readyTimeout)
+		_ = w.checkObstacles(asking, eventsdb.New(pgsession.Statements(db.pool))) // others report an outage
+		cancel()
+	}
+}
+
+// checkObstacles returns what keeps the worker from delivering, and logs a change.
+func (w *Worker) checkObstacles(ctx context.Context, queries *eventsdb.Queries) error {
+	err := preflight.CheckObstacles(ctx, queries, zerolog.Nop())
+	switch {
+	case errors.Is(err, ErrPrivileges) && w.hindrance.Swap(new(err.Error())) == nil:
+		w.cfg.Log.Error().Err(err).Msg("row_security")
+	case err == nil && w.hindrance.Swap(nil) != nil:
+		w.cfg.Log.Info().Msg("row_security_recovered")
+	}
+	return err
 }
 
 // noteSchema takes in the schema's version. A newer one is no error, because migrations only add:

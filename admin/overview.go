@@ -100,7 +100,7 @@ type facts struct {
 	events  map[int64]Event // the first of each kind of failure
 	backlog Backlog
 	types   []eventsdb.OutboxType
-	hidden  []eventsdb.RowSecurityRow // tables of which this role may not see all rows
+	hidden  []eventsdb.RowSecurityRow // tables of which this role or a worker may not see all rows
 	empty   bool                      // there is no event at all
 }
 
@@ -166,7 +166,7 @@ func (f *facts) read(ctx context.Context, q *eventsdb.Queries, r *Rates) (err er
 		return fmt.Errorf("look for an event: %w", err)
 	}
 	f.empty = len(newest) == 0
-	if f.hidden, err = q.RowSecurity(ctx, []string{"r"}); err != nil {
+	if f.hidden, err = q.RowSecurity(ctx, eventsdb.RowSecurityParams{Commands: []string{"r"}, Workers: true}); err != nil {
 		return fmt.Errorf("look at row-level security: %w", err)
 	}
 	if f.types, err = q.EventTypes(ctx); err != nil {

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/stdlib"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/errtext"
 	"github.com/outbox/outbox/internal/pgsession"
 	"github.com/outbox/outbox/internal/schema"
 )
@@ -22,10 +23,14 @@ func Check(ctx context.Context, config *pgx.ConnConfig) (differences []schema.Di
 	db := stdlib.OpenDB(*config)
 	defer db.Close()
 	version, foreign, err := inspect(ctx, db)
+	unrecorded := version > 0 && errtext.SQLState(err) == notPrivileged // as for the role of a worker
+	if unrecorded {
+		err = nil
+	}
 	if err != nil || version != Latest {
 		return nil, err
 	}
-	if !foreign {
+	if !foreign && !unrecorded {
 		whole, err := recordIsWhole(ctx, db, version)
 		if err != nil {
 			return nil, err

@@ -8,7 +8,8 @@ import (
 
 // inspect returns the version of the schema (0: none), and whether another tool made it. The
 // version is the higher one of the schema's own and of goose's record, because goose cannot take
-// back a migration that it has no file for.
+// back a migration that it has no file for. If the record cannot be read, the schema's own version
+// comes with the error.
 func inspect(ctx context.Context, db *sql.DB) (version int, foreign bool, err error) {
 	var function, meta, record bool
 	err = db.QueryRowContext(ctx, `SELECT to_regprocedure('events.outbox_schema_version()') IS NOT NULL, to_regclass('events.outbox_meta') IS NOT NULL,
@@ -31,7 +32,7 @@ func inspect(ctx context.Context, db *sql.DB) (version int, foreign bool, err er
 	}
 	var recorded int
 	if err := db.QueryRowContext(ctx, "SELECT COALESCE(max(version_id), 0) FROM "+Table+" WHERE is_applied").Scan(&recorded); err != nil {
-		return 0, false, describe(fmt.Errorf("read %s: %w", Table, err))
+		return version, false, describe(fmt.Errorf("read %s: %w", Table, err))
 	}
 	return max(version, recorded), false, nil
 }

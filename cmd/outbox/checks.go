@@ -108,7 +108,7 @@ func (e *examination) notifications(ctx context.Context) (string, error) {
 		e.add("notifications", problem, "", "%s and %s lead to different databases: correct one of them", e.main.source, e.direct.source)
 	case errors.Is(err, errNoEcho):
 		e.add("notifications", problem, "", "%s: what is between here and %s?", err, e.direct.server())
-	case connecting:
+	case connecting, errors.Is(err, pgsession.ErrNoSession):
 		e.add("notifications", problem, "", "%s", oneLine(ctx, e.direct.explain(err)))
 	case err != nil:
 		return "", err
@@ -280,7 +280,7 @@ func (e *examination) start(ctx context.Context) (string, error) {
 	said := slices.ContainsFunc(e.Findings, func(f finding) bool { return f.Check == "schema" && f.Result == problem })
 	switch {
 	case err == nil:
-		return "the database passes the checks of a worker that starts", nil
+		return "the schema and the role pass the checks of a worker that starts", nil
 	case errors.Is(err, audit.ErrPrivileges), said && errors.Is(err, preflight.ErrNotMigrated):
 	default:
 		e.add("start", problem, "", "no worker starts: %s", oneLine(ctx, e.main.explain(err)))

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"strings"
 	"time"
 
@@ -72,7 +73,8 @@ type address struct {
 	url     string
 	source  string // a flag or variable
 	config  *pgxpool.Config
-	session string // the name of the sessions in pg_stat_activity
+	session string    // the name of the sessions in pg_stat_activity
+	stderr  io.Writer // for the warning of hidden rows; nil: none is needed, or it was given
 }
 
 var errNoDatabase = usageErrorf("no database given: set --database-url, DATABASE_URL, or PGHOST, PGDATABASE and so on")
@@ -101,6 +103,9 @@ func (a *app) address(cmd *cobra.Command, flags *databaseFlags) (*address, error
 		connect.ConnectTimeout = time.Duration(flags.connectTimeout)
 	}
 	addr.session = strings.ReplaceAll(commandName(cmd), " ", "-")
+	if addr.session != "status" && addr.session != "receive" { // one says it itself, the other only inserts
+		addr.stderr = a.stderr
+	}
 	return addr, nil
 }
 
@@ -174,12 +179,25 @@ func (l *link) use(ctx context.Context, limit time.Duration, do func(context.Con
 		defer cancel()
 	}
 	if _, _, err = readSchema(ctx, eventsdb.New(l.conn)); err == nil {
+		l.address.warnOfHiddenRows(ctx, l.conn)
 		err = do(ctx, l.conn)
 	}
 	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return explain(err, "no answer within %s: does something hold a lock on events.outbox? Else narrow a list by --type, --aggregate or --newer-than", limit)
 	}
 	return l.address.explain(explainPrivilege(err, l.conn.Config().User))
+}
+
+// warnOfHiddenRows says once that an empty result may be due to row-level security.
+func (addr *address) warnOfHiddenRows(ctx context.Context, conn *pgx.Conn) {
+	if addr.stderr == nil {
+		return
+	}
+	hidden, err := eventsdb.New(conn).RowSecurity(ctx, eventsdb.RowSecurityParams{Commands: []string{"r"}})
+	if err == nil && len(hidden) > 0 {
+		fmt.Fprintf(addr.stderr, "outbox: row-level security can keep rows of events.%s from role %q: see `outbox doctor`\n", hidden[0].Name, hidden[0].Role)
+	}
+	addr.stderr = nil
 }
 
 func (l *link) close(ctx context.Context) {
@@ -268,6 +286,8 @@ func (addr *address) explain(err error) error {
 	text := advice[pg.Code]
 	switch {
 	case text != "":
+	case errors.Is(err, pgsession.ErrNoSession):
+		text = "{server}: " + pgsession.ErrNoSession.Error()
 	case connecting && answered:
 		text = `{server} refuses the connection: {message} (SQLSTATE {code}); check {source}`
 	case errors.Is(err, pgconn.ErrReadOnlyConnection), errors.Is(err, pgconn.ErrStandbyConnection):

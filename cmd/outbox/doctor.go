@@ -131,7 +131,7 @@ func (e *examination) run(ctx context.Context) {
 		e.add("schema", problem, do, "%s", what)
 		return
 	}
-	obstacles, _ := preflight.Obstacles(ctx, e.q) // the last check reports the error
+	obstacles, _ := preflight.Obstacles(ctx, e.q, true) // the last check reports the error
 	for _, check := range checks {
 		before := len(e.Findings)
 		for _, o := range obstacles {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"net/http"
 	"slices"
 	"strings"
 	"testing"
@@ -89,4 +90,38 @@ func TestAddressesShowNoSecret(t *testing.T) {
 	for _, stray := range []string{"hooks.example.com/sesame", "localhost:8080/sesame", "app:sesame"} {
 		execute(t, "", []string{nowhere}, "run", stray).fails(t, exitUsage, "not shown")
 	}
+}
+
+func TestRowSecurityUnderAWorker(t *testing.T) {
+	t.Parallel()
+	owner := pgtest.Database(t)
+	role, db := owner.AsWorker(t)
+	_, operator := owner.AsWorker(t)
+	db.Exec(t, "REVOKE ALL ON events.outbox_migrations FROM "+role)
+	w := startWorker(t, db, "--sink", "stdout", "--admin-addr", ":0")
+	if o := outboxOn(t, db, "doctor"); !strings.Contains(o.stdout, "the schema is complete") {
+		t.Errorf("doctor as the worker: %+v", o)
+	}
+	db.Exec(t, "ALTER TABLE events.outbox ENABLE ROW LEVEL SECURITY")
+	insert(t, db, 1)
+	if code, _, body := get(t, w, "GET", "/readyz"); code != http.StatusServiceUnavailable || !strings.Contains(body, `"degraded":true`) {
+		t.Errorf("%d %s", code, body)
+	}
+	w.stderr.waitFor(t, contains(`"row_security"`))
+	if o := outboxOn(t, owner, "status"); !strings.Contains(o.stdout, "Events may be hidden") {
+		t.Errorf("status as the owner: %+v", o)
+	}
+	if o := outboxOn(t, operator, "dead", "list"); !strings.Contains(o.stderr, "row-level security") {
+		t.Errorf("a list as an operator: %+v", o)
+	}
+	db.Exec(t, cure(t, owner, role))
+	db.Exec(t, cure(t, operator, "row-level security"))
+	w.stdout.waitFor(t, lines(1))
+}
+
+func TestDryRunWithASmallPool(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	small := db.At(db.PgBouncer(t, "pool_mode = session", "default_pool_size = 3").URL)
+	outboxOn(t, small, "run", "--sink", "discard", "--dry-run").fails(t, exitFailure, "pool too small")
 }

@@ -325,11 +325,14 @@ func (f *runFlags) checkDatabase(ctx context.Context, addr *address, c outbox.Co
 	if _, err := preflight.Check(ctx, conn, preflight.Needs{Audit: c.Audit, Archive: c.ArchiveAt != ""}, c.Log); err != nil {
 		return err
 	}
-	direct, err := cmp.Or(f.listen, addr).connectDirect(ctx, conn, "dry-run")
-	if err == nil {
-		closeConn(ctx, direct)
+	for range 3 { // as for listener, owner and gate: a session pooler must have room for all
+		direct, err := cmp.Or(f.listen, addr).connectDirect(ctx, conn, "dry-run")
+		if err != nil {
+			return err
+		}
+		defer closeConn(ctx, direct)
 	}
-	return err
+	return nil
 }
 
 // explain explains an error of the worker by the address that it is about.

@@ -20,6 +20,8 @@ var (
 	// ErrPooled: a transaction pooler is behind the address of the long-lived sessions.
 	ErrPooled = errors.New("the address leads through a pooler in transaction mode, where the worker's lock does not work: " +
 		"give a direct address, or that of a session pooler, as ListenURL (--listen-url)")
+	// ErrNoSession: a pooler lets a connection in, and has no free server session for it.
+	ErrNoSession = errors.New("the login worked, but no session answered: is the pooler's pool too small? A worker needs up to ten sessions")
 
 	errNotExamined = errors.New("the connection was not set up as a long-lived session")
 )
@@ -92,17 +94,16 @@ const (
 // of its own all the time. A pooler that hands out the session used last gives both the same one,
 // also when it is idle. A pooler that rotates its sessions changes them between two statements.
 func compete(ctx context.Context, conn *pgconn.PgConn, pid int32, another connector) error {
-	const failed = "a second connection, which shows whether a pooler keeps sessions, got no session (is the pool too small?): %w"
 	waiting, cancel := context.WithTimeout(ctx, rivalPatience)
 	defer cancel()
 	rival, err := another(waiting)
 	if err != nil {
-		return fmt.Errorf(failed, err)
+		return fmt.Errorf("open a second connection, which shows whether a pooler keeps sessions: %w", err)
 	}
 	defer rival.Close(ctx)
 	rivalPID, err := backendPID(waiting, rival.PgConn())
 	if err != nil {
-		return fmt.Errorf(failed, err)
+		return err
 	}
 	if rivalPID == pid {
 		return ErrPooled
@@ -123,6 +124,9 @@ func compete(ctx context.Context, conn *pgconn.PgConn, pid int32, another connec
 // backendPID asks a connection for the server's process, in one transaction and one round trip.
 func backendPID(ctx context.Context, conn *pgconn.PgConn) (int32, error) {
 	result := conn.ExecParams(ctx, eventsdb.BackendPID, nil, nil, nil, nil).Read()
+	if result.Err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		return 0, ErrNoSession
+	}
 	if result.Err != nil {
 		return 0, fmt.Errorf("ask for the server's process: %w", result.Err)
 	}

@@ -23,9 +23,10 @@ type Obstacle struct {
 // fullQueue is from when on the queue of notifications is an obstacle. PostgreSQL warns from there.
 const fullQueue = 0.5
 
-// Obstacles returns what hinders a worker with the role of q.
-func Obstacles(ctx context.Context, q *eventsdb.Queries) (list []Obstacle, err error) {
-	tables, err := q.RowSecurity(ctx, []string{"r", "a", "w", "d"})
+// Obstacles returns what hinders a worker with the role of q. With workers, it also looks at
+// row-level security for the roles of the workers that are connected.
+func Obstacles(ctx context.Context, q *eventsdb.Queries, workers bool) (list []Obstacle, err error) {
+	tables, err := q.RowSecurity(ctx, eventsdb.RowSecurityParams{Commands: []string{"r", "a", "w", "d"}, Workers: workers})
 	if err != nil {
 		return nil, fmt.Errorf("look at row-level security: %w", err)
 	}
@@ -37,7 +38,7 @@ func Obstacles(ctx context.Context, q *eventsdb.Queries) (list []Obstacle, err e
 		list = append(list, Obstacle{
 			Name: "row_security", Check: "privileges", Stops: t.Closed,
 			Text: fmt.Sprintf("row-level security %s rows of events.%s from role %s", verb, t.Name, role),
-			Do:   fmt.Sprintf("CREATE POLICY outbox_worker ON events.%s TO %s USING (true);", t.Name, role),
+			Do:   fmt.Sprintf("CREATE POLICY %[2]s ON events.%[1]s TO %[2]s USING (true);", t.Name, role),
 		})
 	}
 	s, err := q.Obstacles(ctx)
@@ -69,7 +70,7 @@ func Obstacles(ctx context.Context, q *eventsdb.Queries) (list []Obstacle, err e
 
 // CheckObstacles returns the first obstacle that stops a worker, and logs the others.
 func CheckObstacles(ctx context.Context, q *eventsdb.Queries, log zerolog.Logger) error {
-	list, err := Obstacles(ctx, q)
+	list, err := Obstacles(ctx, q, false)
 	for _, o := range list {
 		if o.Stops {
 			return fmt.Errorf("%w: %s; as the owner of the schema, run %s", audit.ErrPrivileges, o.Text, o.Do)

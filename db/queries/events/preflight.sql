@@ -8,32 +8,40 @@ SELECT current_user::text AS role, session_user::text AS login,
        pg_notification_queue_usage()::float8 AS notify_queue;
 
 -- name: RowSecurity :many
--- The tables of the outbox in which row-level security can keep rows from this role, for some
--- commands as pg_policy writes them (r, a, w, d). A table is closed if no policy allows one of the
--- commands. Only commands that a worker runs on the table count.
+-- The tables of the outbox in which row-level security can keep rows from this role, and, if asked,
+-- from the roles of connected workers. Commands are written as in pg_policy (r, a, w, d), and only
+-- those count that a worker runs on the table. A table is closed if no policy allows one of them.
+-- A worker may have used SET ROLE, so every role counts that its login can become.
 WITH guarded AS MATERIALIZED (
-    SELECT c.oid, c.relname::text AS name,
+    SELECT c.oid, c.relowner, c.relforcerowsecurity, c.relname::text AS name,
            CASE c.relname WHEN 'outbox' THEN 'rw' WHEN 'outbox_meta' THEN 'r' WHEN 'outbox_owed' THEN 'rawd'
                           WHEN 'outbox_subscriber' THEN 'ra' WHEN 'outbox_receipt' THEN 'rd' END AS commands
     FROM pg_catalog.pg_class c
     WHERE c.relrowsecurity AND c.relnamespace = to_regnamespace('events') AND c.relname LIKE 'outbox%'
+), bound AS (
+    SELECT g.oid, g.name, g.commands, current_user::name AS role, 'USAGE' AS reach FROM guarded g WHERE row_security_active(g.oid)
+    UNION
+    SELECT g.oid, g.name, g.commands, w.usename, 'MEMBER'
+    FROM guarded g, pg_catalog.pg_stat_activity w
+    WHERE sqlc.arg(workers)::boolean AND w.datname = current_database() AND starts_with(w.application_name, 'outbox/owner') AND w.usename <> session_user
+      AND NOT EXISTS (SELECT FROM pg_catalog.pg_roles x
+                      WHERE (x.rolsuper OR x.rolbypassrls OR x.oid = g.relowner AND NOT g.relforcerowsecurity) AND pg_has_role(w.usesysid, x.oid, 'MEMBER'))
 ), allowed AS (
-    SELECT g.name, COALESCE(bool_or(p.polpermissive), false) AS some_rows,
+    SELECT g.name, g.role, COALESCE(bool_or(p.polpermissive), false) AS some_rows,
            COALESCE(bool_or(p.polpermissive AND p.unconditional) AND bool_and(p.polpermissive OR p.unconditional), false) AS all_rows
-    FROM guarded g
+    FROM bound g
     JOIN unnest(sqlc.arg(commands)::text[]) AS wanted (command) ON strpos(g.commands, wanted.command) > 0
     LEFT JOIN LATERAL (
         SELECT y.polpermissive, pg_get_expr(COALESCE(y.polqual, y.polwithcheck), y.polrelid) = 'true' AS unconditional
         FROM pg_catalog.pg_policy y
         WHERE y.polrelid = g.oid AND y.polcmd::text IN ('*', wanted.command)
-          AND EXISTS (SELECT FROM unnest(y.polroles) AS r (role) WHERE CASE r.role WHEN 0 THEN true ELSE pg_has_role(r.role, 'USAGE') END)
+          AND EXISTS (SELECT FROM unnest(y.polroles) AS r (role) WHERE CASE r.role WHEN 0 THEN true ELSE pg_has_role(g.role, r.role, g.reach) END)
         OFFSET 0
     ) p ON true
-    WHERE row_security_active(g.oid)
-    GROUP BY g.name, wanted.command
+    GROUP BY g.name, g.role, wanted.command
 )
-SELECT a.name::text AS name, current_user::text AS role, (NOT bool_and(a.some_rows))::boolean AS closed
+SELECT a.name::text AS name, a.role::text AS role, (NOT bool_and(a.some_rows))::boolean AS closed
 FROM allowed a
-GROUP BY a.name
+GROUP BY a.name, a.role
 HAVING NOT bool_and(a.all_rows)
-ORDER BY a.name;
+ORDER BY a.name, a.role;
