@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
@@ -22,15 +23,10 @@ import (
 // These statements are constants and not sqlc queries, because sqlc writes code for one driver.
 // These run on any driver. All parameters are text: lib/pq, pgx, and the execution modes of pgx
 // send any other type in different ways.
-//
-// pgx sends UTF-8, but leaves client_encoding at the database's encoding, such as LATIN1.
-// convert_to gets back the bytes that were sent, and convert_from reads them as UTF-8.
 const (
 	insertSQL = `
 INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, occurred_at)
-VALUES (convert_from(convert_to($1::text, pg_client_encoding()), 'UTF8'), $2::text::uuid,
-    convert_from(convert_to($3::text, pg_client_encoding()), 'UTF8'),
-    convert_from(convert_to($4::text, pg_client_encoding()), 'UTF8')::jsonb, COALESCE($5::text::timestamptz, now()))
+VALUES ($1::text, $2::text::uuid, $3::text, $4::text::jsonb, COALESCE($5::text::timestamptz, now()))
 RETURNING id`
 
 	// ids rise with the position, because they are drawn after the sort.
@@ -38,9 +34,7 @@ RETURNING id`
 WITH inserted AS (
     INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, occurred_at)
     SELECT m.aggregate_type, m.aggregate_id::uuid, m.event_type, m.payload::jsonb, COALESCE(m.occurred_at::timestamptz, now())
-    FROM unnest(convert_from(convert_to($1::text, pg_client_encoding()), 'UTF8')::text[], $2::text[],
-        convert_from(convert_to($3::text, pg_client_encoding()), 'UTF8')::text[],
-        convert_from(convert_to($4::text, pg_client_encoding()), 'UTF8')::text[], $5::text[])
+    FROM unnest($1::text[], $2::text[], $3::text[], $4::text[], $5::text[])
         WITH ORDINALITY AS m (aggregate_type, aggregate_id, event_type, payload, occurred_at, position)
     ORDER BY m.position
     RETURNING id
@@ -52,6 +46,25 @@ SELECT meta.namespace::text, outbox.occurred_at
 FROM events.outbox AS outbox, events.outbox_meta AS meta
 WHERE outbox.id = $1::bigint`
 )
+
+// asUTF8 makes an insert read the types and the payload as UTF-8. pgx sends that, but leaves
+// client_encoding at the database's, such as LATIN1. convert_to gets back the bytes that were sent.
+var asUTF8 = strings.NewReplacer(
+	"$1", "convert_from(convert_to($1::text, pg_client_encoding()), 'UTF8')",
+	"$3", "convert_from(convert_to($3::text, pg_client_encoding()), 'UTF8')",
+	"$4", "convert_from(convert_to($4::text, pg_client_encoding()), 'UTF8')",
+)
+
+// inUTF8 returns the insert for some texts. ASCII is the same in all encodings, and saves the server
+// the conversions.
+func inUTF8(statement string, texts ...string) string {
+	for _, text := range texts {
+		if utf8.RuneCountInString(text) != len(text) {
+			return asUTF8.Replace(statement)
+		}
+	}
+	return statement
+}
 
 // Querier runs a query: a pgx.Tx, a *pgx.Conn, a *pgxpool.Pool, or anything else with their
 // QueryRow.
@@ -183,7 +196,8 @@ func publish(ctx context.Context, query insert.Query, publisher string, m Messag
 	defer span.End()
 	r = rows[0]
 	var id int64
-	err := query(ctx, insertSQL, r.aggregateType, r.aggregateID, r.eventType, r.payload(), r.occurredAt).Scan(&id)
+	payload := r.payload()
+	err := query(ctx, inUTF8(insertSQL, r.aggregateType, r.eventType, payload), r.aggregateType, r.aggregateID, r.eventType, payload, r.occurredAt).Scan(&id)
 	if err != nil {
 		return 0, failPublishSpan(span, insert.Explain("publish", publisherNeeds, err))
 	}
@@ -229,8 +243,8 @@ func insertBatch(ctx context.Context, query insert.Query, rows []row) ([]int64, 
 		occurredAts.Add(r.occurredAt)
 	}
 	var text string
-	err := query(ctx, insertBatchSQL, aggregateTypes.String(), aggregateIDs.String(), eventTypes.String(),
-		payloads.String(), occurredAts.String()).Scan(&text)
+	kinds, types, data := aggregateTypes.String(), eventTypes.String(), payloads.String()
+	err := query(ctx, inUTF8(insertBatchSQL, kinds, types, data), kinds, aggregateIDs.String(), types, data, occurredAts.String()).Scan(&text)
 	if err != nil {
 		return nil, insert.Explain("publish batch", publisherNeeds, err)
 	}
