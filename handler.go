@@ -24,6 +24,9 @@ type (
 	//	an error, a panic    it is tried again, when Config.Retry says
 	//	RetryAfter(d, err)   it is tried again after d
 	//	Permanent(err)       it becomes a dead letter at once
+	//	Blocked(err)         it waits for its destination
+	//	Throttled(d, err)    the subscriber pauses for d, and slows down
+	//	Unavailable(err)     the subscriber waits for its receiver
 	//
 	// The context ends at the handler's timeout and at shutdown. An interruption by a shutdown uses
 	// up no attempt.
@@ -67,6 +70,14 @@ func Permanent(err error) error { return dispatch.Permanent(err) }
 // or it refuses everything. Events wait for the receiver and use up no attempts: see
 // [dispatch.Unavailable].
 func Unavailable(err error) error { return dispatch.Unavailable(err) }
+
+// Blocked says that the event's destination, such as one topic, takes nothing now. The event waits
+// and uses up no attempts, and other events go on: see [dispatch.Blocked].
+func Blocked(err error) error { return dispatch.Blocked(err) }
+
+// Throttled says that the receiver wants fewer calls. The subscriber slows down, and this attempt
+// does not count. If pause is positive, the subscriber starts no call for that long.
+func Throttled(pause time.Duration, err error) error { return dispatch.Throttled(pause, err) }
 
 // RetryAfter sets the time until the next attempt, in place of [Config.Retry]. This attempt does
 // not count.

@@ -31,8 +31,8 @@ func Undeliverable(err error) error {
 	return &permanentError{err: err, sure: true}
 }
 
-// RetryAfter asks for the next attempt after d instead of the retry policy's delay, for instance
-// because a server answered 429 with Retry-After. The attempt does not count: the event never dies
+// RetryAfter asks for the next attempt after d instead of the retry policy's delay. Only this event
+// waits: [Throttled] makes the whole subscriber wait. The attempt does not count: the event never dies
 // of it. A d that is not positive asks for nothing. The delay is at least a second, and at most ten
 // years. If more than 1,000 events a second ask for it, it gets longer.
 //
@@ -52,7 +52,7 @@ func Unavailable(err error) error {
 	if err == nil {
 		return nil
 	}
-	return &unavailableError{err: err, sure: true}
+	return &scopedError{err: err, scope: ScopeReceiver, sure: true}
 }
 
 // PerhapsUnavailable is [Unavailable] for an error that one event can cause too, such as a timeout.
@@ -63,7 +63,31 @@ func PerhapsUnavailable(err error) error {
 	if err == nil {
 		return nil
 	}
-	return &unavailableError{err: err}
+	return &scopedError{err: err, scope: ScopeReceiver}
+}
+
+// blockedPause is the time between two attempts with an event whose destination is blocked.
+const blockedPause = 5 * time.Second
+
+// Blocked says that the receiver is there, but the event's destination takes nothing now: a topic
+// is missing or forbidden, or a queue is full. The event is tried again after 5 s, or when a
+// [RetryAfter] says, and the attempt does not count. Events for other destinations go on.
+// Blocked(nil) is nil.
+func Blocked(err error) error {
+	if err == nil {
+		return nil
+	}
+	return &scopedError{err: err, scope: ScopeDestination}
+}
+
+// Throttled says that the receiver wants fewer calls, as with the HTTP status 429. The subscriber
+// slows down to the rate that the receiver takes, and the attempt does not count. If pause is
+// positive, the subscriber starts no call for that long. Throttled(pause, nil) is nil.
+func Throttled(pause time.Duration, err error) error {
+	if err == nil {
+		return nil
+	}
+	return &scopedError{err: RetryAfter(pause, err), scope: ScopeRate}
 }
 
 // Impatient returns an error for a test that waits for nothing. The attempt counts, and the next
@@ -80,21 +104,39 @@ func Impatient(err error) error {
 	return plain
 }
 
-type unavailableError struct {
-	err  error
-	sure bool
+// Scope says which events a failure concerns. Only those wait.
+type Scope int
+
+// The scopes of a failure.
+const (
+	ScopeEvent       Scope = iota // this event: a plain error, [Permanent], [RetryAfter]
+	ScopeDestination              // the events for one topic or queue: [Blocked]
+	ScopeRate                     // the calls beyond some rate: [Throttled]
+	ScopeReceiver                 // all events: [Unavailable], [PerhapsUnavailable]
+)
+
+// ScopeOf returns the scope of a handler's error. The outermost mark decides, and [Permanent]
+// outweighs all others.
+func ScopeOf(err error) Scope { return failure(err).scope }
+
+type scopedError struct {
+	err   error
+	scope Scope
+	sure  bool // with ScopeReceiver: the event cannot be the cause
 }
 
-func (e *unavailableError) Error() string { return e.err.Error() }
-func (e *unavailableError) Unwrap() error { return e.err }
+func (e *scopedError) Error() string { return e.err.Error() }
+func (e *scopedError) Unwrap() error { return e.err }
 
-// isUnavailable reports whether the receiver may be the cause of err, and whether that is sure.
-func isUnavailable(err error) (perhaps, sure bool) {
-	if e, ok := errors.AsType[*unavailableError](err); ok {
-		return true, e.sure
+// markedScope returns the scope of an error that is not permanent.
+func markedScope(err error) (scope Scope, sure bool) {
+	if e, ok := errors.AsType[*scopedError](err); ok {
+		return e.scope, e.sure
 	}
-	_, network := errors.AsType[*net.OpError](err)
-	return network, false
+	if _, network := errors.AsType[*net.OpError](err); network {
+		return ScopeReceiver, false
+	}
+	return ScopeEvent, false
 }
 
 type permanentError struct {
