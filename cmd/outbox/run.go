@@ -20,6 +20,7 @@ import (
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/groups"
 	"github.com/outbox/outbox/internal/preflight"
 	"github.com/outbox/outbox/metrics"
 	"github.com/outbox/outbox/poller"
@@ -43,6 +44,7 @@ type runFlags struct {
 	sinks       []string
 	types       map[string][]string // of --sink-types
 	dryRun      bool
+	since       moment
 	source      string
 	webhook     sink.WebhookConfig
 	format      *choice // of webhooks
@@ -68,8 +70,8 @@ func newRunCommand(a *app) *cobra.Command {
 
 With several sinks, each makes its own progress: one that is away delays no other.
 
-You can run several replicas: they share the work, and each runs --concurrency handlers. All need the same sinks. To
-look at events without taking them, use ` + "`outbox tail`" + `.
+You can run several replicas: they share the work, and each runs --concurrency handlers. All need the same sinks. A
+program with other sinks needs a --group of its own. To look at events without taking them, use ` + "`outbox tail`" + `.
 
 SIGINT, SIGTERM or SIGHUP stops the worker after the deliveries in progress. A second signal stops it at once.
 
@@ -78,6 +80,7 @@ OTEL_EXPORTER_OTLP_ENDPOINT and the other variables of OpenTelemetry switch on t
   outbox run --sink https://example.com/events --webhook-secret-file /run/secrets/webhook
   outbox run --sink receipts=https://example.com/events --sink analytics=https://example.org/in
   outbox run --sink stdout --database-url postgres://app@pgbouncer:6432/billing --listen-url postgres://app@db:5432/billing
+  outbox run --group relay --sink kafka://broker:9092
   OUTBOX_SINK=stdout OUTBOX_LOG_LEVEL=debug outbox run`,
 		Args: noArguments,
 	}
@@ -170,11 +173,24 @@ func addRunFlags(cmd *cobra.Command) *runFlags {
 	})
 	f.console.add(cmd)
 	addLaneCapFlag(cmd, c)
+	flags.StringVar(&f.config.Group, "group", "", "name this program, so that several programs each get all events of one outbox")
+	flags.Var(&f.since, "since", "at a subscriber's first start in a --group, also deliver the events published since then (30d, 2026-12-01)")
 	flags.BoolVar(&f.config.Single, "single", false, "let one replica work while the others stand by, instead of sharing the aggregates")
 	f.ordering = choiceFlag(cmd, "ordering", "", "per-aggregate", "whether later events of an aggregate wait for a failed one", "per-aggregate", "none")
 	f.logLevel = choiceFlag(cmd, "log-level", "", "info", "the least important lines to log", "trace", "debug", "info", "warn", "error")
 	f.logFormat = choiceFlag(cmd, "log-format", "", "auto", "auto means console on a terminal, and else json", "auto", "json", "console")
 	return f
+}
+
+// setGroup checks --group and --since.
+func (f *runFlags) setGroup(config *outbox.Config) error {
+	if err := groups.CheckName(f.config.Group); err != nil {
+		return usageErrorf("--group: %v", err)
+	}
+	if config.Since = f.since.Time; f.config.Group == "" && !f.since.IsZero() {
+		return usageErrorf("--since needs --group; without a group, `outbox subscriber replay` sends earlier events")
+	}
+	return nil
 }
 
 // parseStatuses reads the HTTP statuses of --webhook-permanent.
@@ -231,10 +247,11 @@ func withoutPath(err error) error {
 func (a *app) runWorker(cmd *cobra.Command, f *runFlags) error {
 	addr, addrErr := a.address(cmd, &f.database)
 	config, configErr := a.workerConfig(cmd, f, addr)
+	groupErr := f.setGroup(&config)
 	sinks, sinkErr := a.openSinks(cmd, f, addr)
 	how, tracesErr := a.tracesWanted()
 	people, peopleErr := readPeople(f.console.passwordFile)
-	if err := errors.Join(addrErr, configErr, sinkErr, tracesErr, peopleErr); err != nil {
+	if err := errors.Join(addrErr, configErr, groupErr, sinkErr, tracesErr, peopleErr); err != nil {
 		return err
 	}
 	defer closeSinks(sinks)

@@ -229,15 +229,20 @@ const Subscribers = `-- name: Subscribers :many
 SELECT s.name, s.paused_at FROM events.outbox_subscriber s ORDER BY s.name
 `
 
-func (q *Queries) Subscribers(ctx context.Context) ([]OutboxSubscriber, error) {
+type SubscribersRow struct {
+	Name     string
+	PausedAt pgtype.Timestamptz
+}
+
+func (q *Queries) Subscribers(ctx context.Context) ([]SubscribersRow, error) {
 	rows, err := q.db.Query(ctx, Subscribers)
 	if err != nil {
 		return nil, err
 	}
 	defer rows.Close()
-	items := []OutboxSubscriber{}
+	items := []SubscribersRow{}
 	for rows.Next() {
-		var i OutboxSubscriber
+		var i SubscribersRow
 		if err := rows.Scan(&i.Name, &i.PausedAt); err != nil {
 			return nil, err
 		}

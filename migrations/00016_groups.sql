@@ -1,0 +1,390 @@
+-- Progress belongs to the subscriber: each has one bit per event. A group is one worker program.
+--
+-- A subscriber lacks an event in three cases:
+--   pending  its patterns match the type, COALESCE(published_at, 'infinity') >= its since, and its
+--            bit is not set
+--   owed     events.outbox_owed has a row for the two
+--   onward   its patterns match the type, and an earlier event of the aggregate has an onward row
+
+-- +goose Up
+SET LOCAL lock_timeout = '1s';
+
+-- The named groups. Their number is added to the keys of their locks; the unnamed group has 0.
+CREATE TABLE events.outbox_group (
+    name    TEXT PRIMARY KEY,
+    number  SMALLINT NOT NULL,
+    stamps  BOOLEAN NOT NULL DEFAULT false  -- it has a hook, so no other group sets published_at
+);
+
+CREATE UNIQUE INDEX outbox_group_number_idx
+ON events.outbox_group (number);
+
+-- since is infinity in the unnamed group and -infinity in a named one. It is finite until a walk
+-- through the table has turned it into bits or owed rows. The same walk narrows the patterns to
+-- the types.
+ALTER TABLE events.outbox_subscriber
+    ADD group_name     TEXT NOT NULL DEFAULT '',
+    ADD types          TEXT[],                         -- as subscribed; NULL: not known
+    ADD patterns       TEXT[] NOT NULL DEFAULT '{%}',  -- for LIKE ANY
+    ADD since          TIMESTAMPTZ NOT NULL DEFAULT 'infinity',
+    ADD walked         BIGINT,                         -- the id that a walk has reached
+    ADD missing_since  TIMESTAMPTZ;                    -- its group has started without it
+
+-- A bit says that the subscriber has handled the event, does not want it, or has an owed row.
+CREATE TABLE events.outbox_mark (
+    subscriber  TEXT NOT NULL REFERENCES events.outbox_subscriber (name) ON UPDATE CASCADE ON DELETE CASCADE,
+    block       BIGINT NOT NULL,     -- id >> 10
+    bits        BIT(1024) NOT NULL,  -- at id & 1023
+    PRIMARY KEY (subscriber, block)
+) WITH (fillfactor = 50);
+
+CREATE INDEX outbox_owed_onward_idx
+ON events.outbox_owed (subscriber, outbox_id)
+WHERE onward AND next_retry_at < 'infinity';
+
+-- The first spans of ids without a subscriber's bit, between two ids, in rising order.
+-- +goose StatementBegin
+CREATE FUNCTION events.outbox_unmarked(subscriber_name TEXT, from_id BIGINT, to_id BIGINT, most INTEGER)
+RETURNS TABLE (first_id BIGINT, last_id BIGINT)
+LANGUAGE plpgsql STABLE STRICT ROWS 1
+SET enable_sort = off SET jit = off
+AS $$
+DECLARE
+    base BIGINT;
+    digits BYTEA; -- the bits of a block, and a 0; NULL: all are set
+    ones INTEGER; -- where a run of set bits begins
+    zero INTEGER; -- the position after it
+BEGIN
+    first_id := from_id;
+    <<blocks>>
+    FOR base, digits IN
+        SELECT m.block << 10, CASE WHEN bit_count(m.bits) < 1024 THEN convert_to(m.bits::text || '0', 'SQL_ASCII') END
+        FROM events.outbox_mark m
+        WHERE m.subscriber = subscriber_name AND m.block BETWEEN from_id >> 10 AND to_id >> 10
+        ORDER BY m.block
+    LOOP
+        zero := GREATEST(first_id, base) - base;
+        WHILE zero < 1024 LOOP
+            ones := zero + COALESCE(position('1' IN substr(digits, zero + 1)) - 1, 0);
+            EXIT WHEN ones < zero;
+            EXIT blocks WHEN base + ones > to_id;
+            zero := COALESCE(ones + position('0' IN substr(digits, ones + 1)) - 1, 1024);
+            IF base + ones > first_id THEN
+                last_id := base + ones - 1;
+                RETURN NEXT;
+                most := most - 1;
+            END IF;
+            IF most <= 0 OR base + (zero - 1) >= to_id THEN
+                RETURN;
+            END IF;
+            first_id := base + zero;
+        END LOOP;
+    END LOOP;
+    IF first_id <= to_id THEN
+        last_id := to_id;
+        RETURN NEXT;
+    END IF;
+END
+$$;
+-- +goose StatementEnd
+
+-- Writes outcomes in one round trip, so that a frozen worker holds no row of bits. It locks events,
+-- then owed rows, then bits, each in the order of their keys.
+--
+--   ids, identities, server  the events as they were read: see the query MarkRecognised. If one is
+--                            not recognised, nothing is written and the only result has no subscriber
+--   mark_…                   bits to set, as hex digits
+--   the other arrays         outcomes that concern owed rows or receipts. old_counts is -1 if no owed
+--                            row was read. delays_us is -1 for a dead letter and -2 for a success. The
+--                            subscriber '' is for an event that the worker has no subscriber for
+--
+-- The result has the owed rows that were written.
+-- +goose StatementBegin
+CREATE FUNCTION events.outbox_settle(
+    ids BIGINT[], identities BYTEA, server TIMESTAMPTZ, mark_subscribers TEXT[], mark_blocks BIGINT[], mark_bits TEXT[],
+    owed_ids BIGINT[], subscribers TEXT[], old_counts INTEGER[], new_counts INTEGER[], delays_us BIGINT[], errors TEXT[]
+) RETURNS TABLE (event_id BIGINT, subscriber_name TEXT, due_at TIMESTAMPTZ)
+LANGUAGE plpgsql
+SET lock_timeout = '1s' SET plan_cache_mode = force_generic_plan SET jit = off
+SET enable_seqscan = off SET enable_bitmapscan = off SET enable_hashjoin = off SET enable_mergejoin = off
+AS $$
+DECLARE
+    r RECORD;
+BEGIN
+    IF cardinality(owed_ids) > 0 THEN
+        PERFORM FROM events.outbox e
+        WHERE e.id = ANY (ARRAY(SELECT o.id FROM unnest(owed_ids, old_counts, delays_us) o (id, old_count, delay_us)
+                                WHERE o.old_count < 0 AND o.delay_us > -2))
+        ORDER BY e.id FOR KEY SHARE;
+    END IF;
+
+    IF server <> pg_postmaster_start_time() OR cardinality(ids) <> (
+        SELECT count(*) FROM events.outbox e
+        WHERE e.id = ANY (ids)
+          AND timestamptz_send(COALESCE(e.occurred_at, '-infinity')) || uuid_send(e.aggregate_id)
+              = substr(identities, width_bucket(e.id, ids) * 24 - 23, 24))
+    THEN
+        RETURN NEXT;
+        RETURN;
+    END IF;
+
+    IF cardinality(owed_ids) > 0 THEN
+        -- || '' keeps the planner on the primary key, here and below.
+        PERFORM FROM unnest(owed_ids, subscribers) o (id, name),
+            LATERAL (SELECT FROM events.outbox_owed w WHERE w.outbox_id = o.id AND w.subscriber || '' = o.name FOR UPDATE) w;
+        -- Two workers can have one event for a moment. The second one must see the first one's outcome.
+        INSERT INTO events.outbox_mark AS m (subscriber, block, bits)
+        SELECT b.name, b.block, 0::bit(1024)
+        FROM unnest(mark_subscribers, mark_blocks) b (name, block) JOIN events.outbox_subscriber s ON s.name = b.name
+        ORDER BY 1, 2
+        ON CONFLICT (subscriber, block) DO UPDATE SET bits = m.bits WHERE false;
+
+        FOR r IN
+            SELECT o.*, CASE WHEN o.delay_us < 0 THEN 'infinity' ELSE now() + o.delay_us * interval '1 microsecond' END AS due
+            FROM unnest(owed_ids, subscribers, old_counts, new_counts, delays_us, errors) o (id, name, old_count, new_count, delay_us, error)
+        LOOP
+            IF r.delay_us = -2 THEN
+                DELETE FROM events.outbox_owed w
+                WHERE w.outbox_id = r.id AND w.subscriber || '' = r.name AND (w.next_retry_at = 'infinity') IS FALSE AND NOT w.onward;
+                DELETE FROM events.outbox_receipt c WHERE c.outbox_id = r.id AND c.subscriber = r.name;
+                CONTINUE;
+            ELSIF r.old_count >= 0 THEN
+                UPDATE events.outbox_owed w
+                SET retry_count = r.new_count, last_error = r.error, next_retry_at = r.due
+                WHERE w.outbox_id = r.id AND w.subscriber || '' = r.name AND (w.next_retry_at = 'infinity') IS FALSE AND NOT w.onward
+                  AND w.retry_count = r.old_count;
+            ELSE
+                INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, last_error, next_retry_at)
+                SELECT e.id, r.name, e.aggregate_type, e.aggregate_id, false, r.new_count, r.error, r.due
+                FROM events.outbox e
+                WHERE e.id = r.id AND CASE r.name
+                    WHEN '' THEN e.published_at IS NULL AND NOT EXISTS (
+                        SELECT FROM events.outbox_subscriber s
+                        WHERE e.event_type LIKE ANY (s.patterns) AND (s.group_name <> '' OR s.missing_since IS NULL))
+                    ELSE EXISTS (
+                        SELECT FROM events.outbox_mark m
+                        WHERE m.subscriber = r.name AND m.block = r.id >> 10 AND get_bit(m.bits, (r.id & 1023)::int) = 0) END
+                ON CONFLICT (outbox_id, subscriber) DO NOTHING;
+            END IF;
+            IF FOUND THEN
+                event_id := r.id;
+                subscriber_name := r.name;
+                due_at := r.due;
+                RETURN NEXT;
+            END IF;
+        END LOOP;
+    END IF;
+
+    INSERT INTO events.outbox_mark AS m (subscriber, block, bits)
+    SELECT b.name, b.block, ('x' || b.bits)::bit(1024)
+    FROM unnest(mark_subscribers, mark_blocks, mark_bits) b (name, block, bits) JOIN events.outbox_subscriber s ON s.name = b.name
+    ORDER BY 1, 2
+    ON CONFLICT (subscriber, block) DO UPDATE SET bits = m.bits | EXCLUDED.bits;
+END
+$$;
+-- +goose StatementEnd
+
+-- A DELETE skips an event that a named group lacks, and a published one that is owed to anybody.
+-- One statement asks for both, because a failure turns a pending event into an owed one.
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.outbox_keep_owed() RETURNS TRIGGER
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF EXISTS (SELECT FROM events.outbox_subscriber s
+               WHERE s.group_name <> '' AND OLD.event_type LIKE ANY (s.patterns) AND COALESCE(OLD.published_at, 'infinity') >= s.since
+                 AND COALESCE((SELECT get_bit(m.bits, (OLD.id & 1023)::int) FROM events.outbox_mark m
+                               WHERE m.subscriber = s.name AND m.block = OLD.id >> 10), 0) = 0)
+       OR EXISTS (SELECT FROM (SELECT o.subscriber FROM events.outbox_owed o WHERE o.outbox_id = OLD.id
+                               UNION ALL
+                               SELECT o.subscriber FROM events.outbox_owed o
+                               WHERE o.aggregate_type = OLD.aggregate_type AND o.aggregate_id = OLD.aggregate_id
+                                 AND o.next_retry_at < 'infinity' AND o.onward IS NOT FALSE AND o.outbox_id < OLD.id) w
+                  WHERE OLD.published_at IS NOT NULL
+                     OR w.subscriber = ANY (ARRAY(SELECT s.name FROM events.outbox_subscriber s WHERE s.group_name <> '')))
+    THEN
+        RETURN NULL;
+    END IF;
+    RETURN OLD;
+END
+$$;
+-- +goose StatementEnd
+
+CREATE TRIGGER outbox_keep_pending
+BEFORE DELETE ON events.outbox
+FOR EACH ROW
+WHEN (OLD.published_at IS NULL)
+EXECUTE FUNCTION events.outbox_keep_owed();
+
+-- Bits and receipts go with their event. Else a new event with the same id would count as handled.
+-- +goose StatementBegin
+CREATE FUNCTION events.outbox_clear_marks() RETURNS TRIGGER
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    b RECORD;
+BEGIN
+    IF TG_OP = 'TRUNCATE' THEN
+        DELETE FROM events.outbox_mark;
+        DELETE FROM events.outbox_receipt;
+        RETURN NULL;
+    END IF;
+    IF EXISTS (SELECT FROM events.outbox_mark) THEN
+        FOR b IN
+            SELECT s.name, g.block, g.bits
+            FROM events.outbox_subscriber s,
+                 (SELECT id >> 10 AS block, bit_or(set_bit(0::bit(1024), (id & 1023)::int, 1)) AS bits FROM gone GROUP BY 1) g
+            ORDER BY 1, 2
+        LOOP
+            UPDATE events.outbox_mark m SET bits = m.bits & ~b.bits
+            WHERE m.subscriber = b.name AND m.block = b.block AND bit_count(m.bits & b.bits) > 0;
+            DELETE FROM events.outbox_mark m WHERE m.subscriber = b.name AND m.block = b.block AND bit_count(m.bits) = 0;
+        END LOOP;
+    END IF;
+    IF EXISTS (SELECT FROM events.outbox_receipt) THEN
+        DELETE FROM events.outbox_receipt r WHERE r.outbox_id = ANY (ARRAY(SELECT id FROM gone));
+    END IF;
+    RETURN NULL;
+END
+$$;
+-- +goose StatementEnd
+
+CREATE TRIGGER outbox_clear_marks
+AFTER DELETE ON events.outbox
+REFERENCING OLD TABLE AS gone
+FOR EACH STATEMENT
+EXECUTE FUNCTION events.outbox_clear_marks();
+
+CREATE TRIGGER outbox_clear_all_marks
+AFTER TRUNCATE ON events.outbox
+FOR EACH STATEMENT
+EXECUTE FUNCTION events.outbox_clear_marks();
+
+-- Two rules for new owed rows, which workers of schema 15 do not know.
+-- An event is nobody's dead letter only if no named group wants it.
+-- An onward row replaces a plain one. Else ON CONFLICT DO NOTHING would lose the later events.
+-- +goose StatementBegin
+CREATE FUNCTION events.outbox_check_owed() RETURNS TRIGGER
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    plain RECORD;
+BEGIN
+    IF NEW.subscriber = '' THEN
+        RETURN CASE WHEN NOT EXISTS (
+            SELECT FROM events.outbox e, events.outbox_subscriber s
+            WHERE e.id = NEW.outbox_id AND s.group_name <> '' AND e.event_type LIKE ANY (s.patterns)) THEN NEW END;
+    END IF;
+    DELETE FROM events.outbox_owed w
+    WHERE w.outbox_id = NEW.outbox_id AND w.subscriber || '' = NEW.subscriber AND NOT w.onward
+    RETURNING w.retry_count, w.last_error, w.next_retry_at INTO plain;
+    IF plain.next_retry_at < 'infinity' THEN
+        NEW.retry_count := plain.retry_count;
+        NEW.last_error := plain.last_error;
+        NEW.next_retry_at := plain.next_retry_at;
+    END IF;
+    RETURN NEW;
+END
+$$;
+-- +goose StatementEnd
+
+CREATE TRIGGER outbox_check_owed
+BEFORE INSERT ON events.outbox_owed
+FOR EACH ROW
+WHEN (NEW.subscriber = '' OR NEW.onward)
+EXECUTE FUNCTION events.outbox_check_owed();
+
+-- Another group may have set published_at, so the subscriber's own bit decides.
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.outbox_complete(event_id BIGINT, subscriber_name TEXT, OUT namespace UUID, OUT first BOOLEAN)
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF current_setting('transaction_isolation') <> 'read committed' THEN
+        RAISE EXCEPTION 'events.outbox_complete needs a transaction that is READ COMMITTED' USING ERRCODE = 'feature_not_supported';
+    END IF;
+    IF NOT EXISTS (SELECT FROM events.outbox o WHERE o.id = event_id) THEN
+        RAISE EXCEPTION 'event % does not exist in database %', event_id, current_database() USING ERRCODE = 'no_data_found';
+    END IF;
+    INSERT INTO events.outbox_receipt (outbox_id, subscriber) VALUES (event_id, subscriber_name) ON CONFLICT DO NOTHING;
+    first := FOUND;
+    SELECT m.namespace, first AND EXISTS (
+        SELECT FROM events.outbox o
+        WHERE o.id = event_id
+          AND ((o.published_at IS NULL OR EXISTS (SELECT FROM events.outbox_subscriber s WHERE s.name = subscriber_name AND s.group_name <> ''))
+               AND NOT EXISTS (SELECT FROM events.outbox_mark k
+                               WHERE k.subscriber = subscriber_name AND k.block = event_id >> 10 AND get_bit(k.bits, (event_id & 1023)::int) = 1)
+               OR EXISTS (SELECT FROM events.outbox_owed w
+                          WHERE w.aggregate_type = o.aggregate_type AND w.aggregate_id = o.aggregate_id AND w.subscriber = subscriber_name
+                            AND w.next_retry_at < 'infinity' AND (w.outbox_id = o.id OR w.onward AND w.outbox_id < o.id))))
+    INTO namespace, first
+    FROM events.outbox_meta m;
+END
+$$;
+-- +goose StatementEnd
+
+CREATE OR REPLACE FUNCTION events.outbox_schema_version() RETURNS INTEGER
+LANGUAGE sql STABLE PARALLEL SAFE
+AS 'SELECT 16';
+
+-- +goose Down
+SET LOCAL lock_timeout = '1s';
+DROP TRIGGER outbox_keep_pending ON events.outbox;
+DROP FUNCTION events.outbox_check_owed, events.outbox_clear_marks CASCADE;
+DROP FUNCTION events.outbox_settle, events.outbox_unmarked;
+DROP INDEX events.outbox_owed_onward_idx;
+DROP TABLE events.outbox_mark, events.outbox_group;
+ALTER TABLE events.outbox_subscriber DROP group_name, DROP types, DROP patterns, DROP since, DROP walked, DROP missing_since;
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.outbox_keep_owed() RETURNS TRIGGER
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF EXISTS (SELECT FROM events.outbox_owed)
+       AND (EXISTS (SELECT FROM events.outbox_owed o WHERE o.outbox_id = OLD.id)
+            OR EXISTS (SELECT FROM events.outbox_owed o
+                       WHERE o.aggregate_type = OLD.aggregate_type AND o.aggregate_id = OLD.aggregate_id
+                         AND o.next_retry_at < 'infinity' AND o.onward AND o.outbox_id < OLD.id)) THEN
+        RETURN NULL;
+    END IF;
+    RETURN OLD;
+END
+$$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.outbox_complete(event_id BIGINT, subscriber_name TEXT, OUT namespace UUID, OUT first BOOLEAN)
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF current_setting('transaction_isolation') <> 'read committed' THEN
+        RAISE EXCEPTION 'events.outbox_complete needs a transaction that is READ COMMITTED' USING ERRCODE = 'feature_not_supported';
+    END IF;
+    IF NOT EXISTS (SELECT FROM events.outbox o WHERE o.id = event_id) THEN
+        RAISE EXCEPTION 'event % does not exist in database %', event_id, current_database() USING ERRCODE = 'no_data_found';
+    END IF;
+    INSERT INTO events.outbox_receipt (outbox_id, subscriber) VALUES (event_id, subscriber_name) ON CONFLICT DO NOTHING;
+    first := FOUND;
+    SELECT m.namespace, first AND EXISTS (
+        SELECT FROM events.outbox o
+        WHERE o.id = event_id
+          AND (o.published_at IS NULL
+               OR EXISTS (SELECT FROM events.outbox_owed w
+                          WHERE w.aggregate_type = o.aggregate_type AND w.aggregate_id = o.aggregate_id AND w.subscriber = subscriber_name
+                            AND w.next_retry_at < 'infinity' AND (w.outbox_id = o.id OR w.onward AND w.outbox_id < o.id))))
+    INTO namespace, first
+    FROM events.outbox_meta m;
+END
+$$;
+-- +goose StatementEnd
+
+CREATE OR REPLACE FUNCTION events.outbox_schema_version() RETURNS INTEGER
+LANGUAGE sql STABLE PARALLEL SAFE
+AS 'SELECT 15';
