@@ -84,6 +84,7 @@ func TestFaults(t *testing.T) {
 			switch name {
 			case "rabbitmq":
 				t.Run("a message above max-bytes", func(t *testing.T) { aboveMaxBytes(t, b) })
+				t.Run("a lost binding", func(t *testing.T) { lostBinding(t, b) })
 			case "kafka":
 				t.Run("a message above the topic's limit", func(t *testing.T) { aboveTopicsLimit(t, b) })
 			}

@@ -114,6 +114,9 @@ func TestSources(t *testing.T) {
 			if _, err := into.Pool.Exec(t.Context(), received); err != nil {
 				t.Fatal(err)
 			}
+			if name == "rabbitmq" { // a killed broker can forget a binding: see lostBinding
+				b.Address = strings.Replace(b.Address, "create=true", "create=exchange", 1)
+			}
 			deliver(t, db, open(t, b.Address))
 			var replicas [2]*exec.Cmd
 			launch := func(i int) {

@@ -27,12 +27,18 @@ var Scheme = sink.Scheme{
 	Options: append([]sink.Option{
 		{Name: "exchange", Default: "outbox", Help: "the exchange"},
 		{Name: "key", Default: "{aggregate_type}.{type}", Help: "the routing key, with {aggregate_type}, {aggregate_id} or {type}"},
-		{Name: "create", Default: "false", Help: "true: create the exchange, of type topic, and the queue outbox that gets everything"},
+		{Name: "create", Default: "false", Help: "exchange: create the exchange, of type topic; true: also the queue outbox, which gets everything and so hides a missing binding"},
 		{Name: "max-bytes", Default: "16777216", Help: "the largest message, at most the server's max_message_size; a larger event is a dead letter"},
 		{Name: "pipeline", Default: "false", Help: "true: faster, for queues that never refuse a message (x-overflow is not reject-publish)"},
 		message.Format, sink.Group, sink.PasswordFile,
 	}, sink.TLSOptions...),
-	Open:    func(a *sink.Address, source string) (sink.Sink, error) { return open(a, source) },
+	Open: func(a *sink.Address, source string) (sink.Sink, error) {
+		s, err := open(a, source)
+		if err == nil && s.catchAll {
+			a.Log.Warn().Stringer("sink", s).Msg("catch_all_queue: the queue outbox takes every event, so a receiver without a binding misses events unnoticed; use ?create=exchange")
+		}
+		return s, err
+	},
 	Receive: receive,
 }
 
@@ -54,7 +60,8 @@ type Sink struct {
 	config   amqp.Config
 	exchange string
 	key      message.Template
-	create   bool
+	create   bool // the exchange
+	catchAll bool // create the queue outbox too
 	dryRun   bool
 	pipeline bool
 	maxBytes int
@@ -70,7 +77,11 @@ type Sink struct {
 
 func open(a *sink.Address, source string) (*Sink, error) {
 	key, err := message.ParseTemplate(a.Text("key"))
-	s := &Sink{exchange: a.Text("exchange"), key: key, create: a.Yes("create"), dryRun: a.DryRun, pipeline: a.Yes("pipeline"), maxBytes: a.Number("max-bytes"), form: message.NewForm("cloudEvents:", source, a.Choice("format", message.Formats...)), name: a.String(), prepare: (*line).prepare}
+	s := &Sink{exchange: a.Text("exchange"), key: key, dryRun: a.DryRun, pipeline: a.Yes("pipeline"), maxBytes: a.Number("max-bytes"), form: message.NewForm("cloudEvents:", source, a.Choice("format", message.Formats...)), name: a.String(), prepare: (*line).prepare}
+	if s.create = a.Text("create") == "exchange"; !s.create {
+		s.catchAll = a.Yes("create")
+		s.create = s.catchAll
+	}
 	user, password := a.Credentials()
 	if user == "" {
 		user, password = "guest", "guest"
@@ -264,13 +275,13 @@ func (l *line) prepare() error {
 	if s.create && s.dryRun {
 		return nil
 	}
-	if s.create {
+	if s.catchAll {
 		if _, err := l.channel.QueueDeclare("outbox", true, false, false, false, nil); err != nil {
 			return err
 		}
 	}
 	err := l.declareExchange()
-	if err == nil && s.create {
+	if err == nil && s.catchAll {
 		err = l.channel.QueueBind("outbox", "#", s.exchange, false, nil)
 	}
 	return err
@@ -282,7 +293,7 @@ func (l *line) declareExchange() error {
 		return l.channel.ExchangeDeclare(s.exchange, "topic", true, false, false, false, nil)
 	}
 	if err := l.channel.ExchangeDeclarePassive(s.exchange, "topic", true, false, false, false, nil); err != nil {
-		return fmt.Errorf("exchange %s: %w: create it, for example by rabbitmqadmin declare exchange name=%[1]s type=topic, or add ?create=true to the address", s.exchange, reworded(err))
+		return fmt.Errorf("exchange %s: %w: create it, for example by rabbitmqadmin declare exchange name=%[1]s type=topic, or add ?create=exchange to the address", s.exchange, reworded(err))
 	}
 	return nil
 }
