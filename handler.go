@@ -41,13 +41,15 @@ type (
 	// BatchError is what a [BatchHandler] returns if it has not delivered all events: see its
 	// method Fail.
 	BatchError = dispatch.BatchError
+	// BatchWrapper is a handler that a [Middleware] returns if it wants to see batches too.
+	BatchWrapper = dispatch.BatchWrapper
 	// Middleware is a func(next Handler) Handler that wraps every handler: see [Worker.Use].
 	Middleware = dispatch.Middleware
 	// SubscribeOption changes one subscription: see [WithTimeout] and [WithReceived].
 	SubscribeOption = dispatch.SubscribeOption
 )
 
-// AnyType subscribes to the events of every type.
+// AnyType subscribes to the events of every type. A "*" also works as a part of a type: "Order*".
 const AnyType = dispatch.AnyType
 
 // ErrDecode is wrapped by the error of a [Typed] handler whose event does not decode.

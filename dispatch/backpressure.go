@@ -36,7 +36,7 @@ func (d *Dispatcher) Stalled() []Stalled {
 	defer d.mu.Unlock()
 	var list []Stalled
 	for _, s := range d.subs {
-		if s.receiver == nil {
+		if s.receiver == nil || s.caller != s {
 			continue
 		}
 		if since := s.receiver.stalledSince(); !since.IsZero() {

@@ -26,6 +26,7 @@ func (f HandlerFunc) Handle(ctx context.Context, e *event.Event) error { return 
 // Middleware wraps every subscriber's handler: logging, tracing, metrics. It runs inside the
 // subscriber's timeout and panic recovery. It is called once for each subscriber, when the
 // first event is dispatched, and not for each event. [SubscriberOf] tells it whose handler next is.
+// It sees batches only if it returns a [BatchWrapper].
 type Middleware func(next Handler) Handler
 
 // SubscriberOf returns the name of the subscriber whose handler a [Middleware] has been given, ""

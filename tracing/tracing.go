@@ -21,12 +21,16 @@
 //	outbox.attempt                     1 for the first delivery
 //	error.type                         the type of a failure's error, "panic" or "goexit"
 //
+// A batch is one span with messaging.batch.message_count, and with a link to each event's publisher.
+// The links have the attributes of their events. The span is named "process" if the types differ.
+//
 // The package uses only the API of OpenTelemetry. The program chooses the SDK and where spans go.
 package tracing
 
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"go.opentelemetry.io/otel"
 	"go.opentelemetry.io/otel/attribute"
@@ -79,9 +83,22 @@ type handler struct {
 	tracer     trace.Tracer
 }
 
-// Handle ends the span even if the handler panics or ends its goroutine.
-func (h *handler) Handle(ctx context.Context, e *event.Event) (err error) {
+// Handle runs the handler in the span of an event.
+func (h *handler) Handle(ctx context.Context, e *event.Event) error {
 	ctx, span := h.start(ctx, e)
+	return within(span, func() error { return h.next.Handle(ctx, e) })
+}
+
+// WrapBatch runs the handler in the span of a batch.
+func (h *handler) WrapBatch(next dispatch.BatchFunc) dispatch.BatchFunc {
+	return func(ctx context.Context, events []*event.Event) error {
+		ctx, span := h.startBatch(ctx, events)
+		return within(span, func() error { return next(spans.WithBatch(ctx), events) })
+	}
+}
+
+// within ends the span after handle, even if that panics or ends its goroutine.
+func within(span trace.Span, handle func() error) (err error) {
 	returned := false
 	defer func() {
 		// In a function of its own, or the SDK would record the panic a second time.
@@ -98,34 +115,55 @@ func (h *handler) Handle(ctx context.Context, e *event.Event) (err error) {
 			panic(panicked) // with the stack of the first one, which the dispatcher logs
 		}
 	}()
-	err = h.next.Handle(ctx, e)
+	err = handle()
 	returned = true
 	return err
 }
 
 func (h *handler) start(ctx context.Context, e *event.Event) (context.Context, trace.Span) {
+	var links []trace.Link
+	if publisher := spans.Parse(e.Metadata.TraceParent, e.Metadata.TraceState); publisher.IsValid() {
+		links = []trace.Link{{SpanContext: publisher}}
+	}
+	return h.startSpan(ctx, "process "+e.Type, attributesOf(e), links)
+}
+
+func (h *handler) startBatch(ctx context.Context, events []*event.Event) (context.Context, trace.Span) {
+	name, attributes := "process", []attribute.KeyValue{semconv.MessagingBatchMessageCount(len(events))}
+	if first := events[0]; !slices.ContainsFunc(events, func(e *event.Event) bool { return e.Type != first.Type }) {
+		name += " " + first.Type
+		attributes = append(attributes, semconv.MessagingDestinationName(first.Type))
+	}
+	var links []trace.Link
+	for _, e := range events {
+		if publisher := spans.Parse(e.Metadata.TraceParent, e.Metadata.TraceState); publisher.IsValid() {
+			links = append(links, trace.Link{SpanContext: publisher, Attributes: attributesOf(e)})
+		}
+	}
+	return h.startSpan(ctx, name, attributes, links)
+}
+
+func (h *handler) startSpan(ctx context.Context, name string, attributes []attribute.KeyValue, links []trace.Link) (context.Context, trace.Span) {
+	attributes = append(attributes, spans.System, semconv.MessagingOperationName("process"), semconv.MessagingOperationTypeProcess)
+	if h.subscriber != "" {
+		attributes = append(attributes, semconv.MessagingConsumerGroupName(h.subscriber))
+	}
+	return h.tracer.Start(ctx, name,
+		trace.WithNewRoot(), trace.WithSpanKind(trace.SpanKindConsumer), trace.WithAttributes(attributes...), trace.WithLinks(links...))
+}
+
+func attributesOf(e *event.Event) []attribute.KeyValue {
 	attributes := append(make([]attribute.KeyValue, 0, 10),
-		spans.System,
-		semconv.MessagingOperationName("process"),
-		semconv.MessagingOperationTypeProcess,
 		semconv.MessagingDestinationName(e.Type),
 		semconv.MessagingMessageID(e.PublicID.String()),
 		spans.EventID.Int64(e.ID),
 		spans.AggregateType.String(e.AggregateType),
 		spans.Attempt.Int(e.Attempt),
 	)
-	if h.subscriber != "" {
-		attributes = append(attributes, semconv.MessagingConsumerGroupName(h.subscriber))
-	}
 	if id := e.Metadata.CorrelationID; id != "" {
 		attributes = append(attributes, semconv.MessagingMessageConversationID(id))
 	}
-	opts := append(make([]trace.SpanStartOption, 0, 4),
-		trace.WithNewRoot(), trace.WithSpanKind(trace.SpanKindConsumer), trace.WithAttributes(attributes...))
-	if publisher := spans.Parse(e.Metadata.TraceParent, e.Metadata.TraceState); publisher.IsValid() {
-		opts = append(opts, trace.WithLinks(trace.Link{SpanContext: publisher}))
-	}
-	return h.tracer.Start(ctx, "process "+e.Type, opts...)
+	return attributes
 }
 
 func recordCrash(span trace.Span, panicked any) {

@@ -41,6 +41,15 @@ func WithProvider(ctx context.Context, provider trace.TracerProvider) context.Co
 	return context.WithValue(ctx, providerKey{}, provider)
 }
 
+type batchKey struct{}
+
+// WithBatch returns a context whose span covers a whole batch.
+func WithBatch(ctx context.Context) context.Context { return context.WithValue(ctx, batchKey{}, true) }
+
+// InBatch reports whether the context's span covers a whole batch. Such a span is no single
+// message's parent.
+func InBatch(ctx context.Context) bool { return ctx.Value(batchKey{}) != nil }
+
 // Tracer returns the tracer for work done with ctx. It comes from the provider that [WithProvider]
 // set, else from the one that made the context's span, else from the global one.
 func Tracer(ctx context.Context) trace.Tracer {

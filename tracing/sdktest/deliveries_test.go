@@ -22,6 +22,7 @@ import (
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/pgtest"
+	"github.com/outbox/outbox/sink/message"
 	"github.com/outbox/outbox/tracing"
 )
 
@@ -350,5 +351,58 @@ func BenchmarkMiddleware(b *testing.B) {
 				}
 			}
 		})
+	}
+}
+
+// renderer keeps the header traceparent of each message, as a broker would get it.
+type renderer struct {
+	dispatch.Handler
+	parents []string
+	span    trace.SpanContext
+}
+
+func (r *renderer) HandleBatch(ctx context.Context, events []*event.Event) error {
+	r.span = trace.SpanContextFromContext(ctx)
+	form := message.NewForm("ce_", "/test", "binary")
+	for _, e := range events {
+		headers, _ := form.Render(ctx, e)
+		for _, h := range headers {
+			if h.Name == "traceparent" {
+				r.parents = append(r.parents, h.Value)
+			}
+		}
+	}
+	return errors.New("no")
+}
+
+func TestBatchIsOneSpanWithLinks(t *testing.T) {
+	t.Parallel()
+	provider, recorder := recording(t)
+	d, err := dispatch.New(dispatch.Config{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	plain := func(next dispatch.Handler) dispatch.Handler { return dispatch.HandlerFunc(next.Handle) }
+	d.Use(plain, tracing.Middleware(tracing.WithTracerProvider(provider)), plain)
+	var broker renderer
+	if err := errors.Join(d.Subscribe("Placed", "broker", &broker), d.Subscribe("Paid", "broker", &broker)); err != nil {
+		t.Fatal(err)
+	}
+	parents := []string{producer, strings.Replace(producer, "4bf9", "1111", 1)}
+	d.DeliverBatch(t.Context(), 0, []*event.Event{
+		{Type: "Placed", Metadata: event.Metadata{TraceParent: parents[0]}},
+		{Type: "Paid", Metadata: event.Metadata{TraceParent: parents[1]}},
+	}, func([]dispatch.Outcome) {})
+	span := spansNamed(t, recorder, 1, "process")[0]
+	if all := attributesOf(span); all["messaging.batch.message_count"] != int64(2) || span.Status().Code != codes.Error || len(span.Links()) != 2 {
+		t.Fatalf("attributes %v, status %v, links %v", all, span.Status(), span.Links())
+	}
+	for i, link := range span.Links() {
+		if !strings.Contains(parents[i], link.SpanContext.TraceID().String()) {
+			t.Errorf("link %d leads to %s", i, link.SpanContext.TraceID())
+		}
+	}
+	if !broker.span.Equal(span.SpanContext()) || len(broker.parents) != len(parents) {
+		t.Errorf("the handler ran in %v, and its messages have %q", broker.span, broker.parents)
 	}
 }
