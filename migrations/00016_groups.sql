@@ -7,6 +7,40 @@
 --   onward   its patterns match the type, and an earlier event of the aggregate has an onward row
 
 -- +goose Up
+-- Only vacuum conflicts with this lock, and autovacuum gives way after a second.
+SET LOCAL lock_timeout = '2s';
+LOCK TABLE events.outbox, events.outbox_owed IN SHARE UPDATE EXCLUSIVE MODE;
+
+-- Other sessions lock these tables in any order. So each try gets all locks or releases them within
+-- a second, before PostgreSQL would end one of those sessions for a deadlock.
+-- +goose StatementBegin
+DO $$
+DECLARE
+    last_try BOOLEAN;
+BEGIN
+    FOR try IN 1..10 LOOP
+        BEGIN
+            last_try := try = 10;
+            SET LOCAL lock_timeout = '150ms';
+            PERFORM pg_advisory_xact_lock(x'6f776564'::int, 0); -- workers of schema 15 write owed rows under it
+            last_try := true; -- a long transaction must not make publishers wait ten times
+            SET LOCAL lock_timeout = '650ms';
+            LOCK TABLE events.outbox IN SHARE ROW EXCLUSIVE MODE;
+            last_try := try = 10;
+            SET LOCAL lock_timeout = '40ms';
+            LOCK TABLE events.outbox_owed IN SHARE ROW EXCLUSIVE MODE;
+            LOCK TABLE events.outbox_subscriber, events.outbox_discarded IN ACCESS EXCLUSIVE MODE;
+            EXIT;
+        EXCEPTION WHEN lock_not_available THEN
+            IF last_try THEN
+                RAISE;
+            END IF;
+            PERFORM pg_sleep(0.1);
+        END;
+    END LOOP;
+END
+$$;
+-- +goose StatementEnd
 SET LOCAL lock_timeout = '1s';
 
 -- The named groups. Their number is added to the keys of their locks; the unnamed group has 0.
@@ -93,7 +127,7 @@ $$;
 --
 --   ids, identities, server  the events as they were read: see the query MarkRecognised. If one is
 --                            not recognised, nothing is written and the only result has no subscriber
---   mark_…                   bits to set, as hex digits
+--   mark_*                   bits to set, as hex digits
 --   the other arrays         outcomes that concern owed rows or receipts. old_counts is -1 if no owed
 --                            row was read. delays_us is -1 for a dead letter and -2 for a success. The
 --                            subscriber '' is for an event that the worker has no subscriber for
@@ -184,26 +218,38 @@ END
 $$;
 -- +goose StatementEnd
 
--- A DELETE skips an event that a named group lacks, and a published one that is owed to anybody.
--- One statement asks for both, because a failure turns a pending event into an owed one.
+-- A DELETE skips an event that a named group lacks, and a published or dead one that is owed to
+-- anybody. One statement asks for both, because a failure turns a pending event into an owed one.
+-- A skipped dead letter becomes published: the unnamed group has discarded it.
+--
+-- The statistics often say that these tables are empty. The settings and the ORDER BY force the
+-- indexes all the same, as db/queries/events/fetch.sql explains.
 -- +goose StatementBegin
 CREATE OR REPLACE FUNCTION events.outbox_keep_owed() RETURNS TRIGGER
 LANGUAGE plpgsql SECURITY DEFINER
-SET search_path = pg_catalog, pg_temp
+SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
+SET enable_sort = off SET plan_cache_mode = force_generic_plan
 AS $$
 BEGIN
+    IF NOT EXISTS (SELECT FROM events.outbox_subscriber s WHERE s.group_name <> '') AND NOT EXISTS (SELECT FROM events.outbox_owed) THEN
+        RETURN OLD;
+    END IF;
     IF EXISTS (SELECT FROM events.outbox_subscriber s
                WHERE s.group_name <> '' AND OLD.event_type LIKE ANY (s.patterns) AND COALESCE(OLD.published_at, 'infinity') >= s.since
                  AND COALESCE((SELECT get_bit(m.bits, (OLD.id & 1023)::int) FROM events.outbox_mark m
                                WHERE m.subscriber = s.name AND m.block = OLD.id >> 10), 0) = 0)
-       OR EXISTS (SELECT FROM (SELECT o.subscriber FROM events.outbox_owed o WHERE o.outbox_id = OLD.id
+       OR EXISTS (SELECT FROM ((SELECT o.subscriber FROM events.outbox_owed o WHERE o.outbox_id = ANY (ARRAY[OLD.id]) ORDER BY o.outbox_id OFFSET 0)
                                UNION ALL
-                               SELECT o.subscriber FROM events.outbox_owed o
-                               WHERE o.aggregate_type = OLD.aggregate_type AND o.aggregate_id = OLD.aggregate_id
-                                 AND o.next_retry_at < 'infinity' AND o.onward IS NOT FALSE AND o.outbox_id < OLD.id) w
-                  WHERE OLD.published_at IS NOT NULL
+                               (SELECT o.subscriber FROM events.outbox_owed o
+                                WHERE o.aggregate_type = ANY (ARRAY[OLD.aggregate_type]) AND o.aggregate_id = OLD.aggregate_id
+                                  AND o.next_retry_at < 'infinity' AND o.onward AND o.outbox_id < OLD.id
+                                ORDER BY o.aggregate_type OFFSET 0)) w
+                  WHERE OLD.published_at IS NOT NULL OR OLD.next_retry_at = 'infinity'
                      OR w.subscriber = ANY (ARRAY(SELECT s.name FROM events.outbox_subscriber s WHERE s.group_name <> '')))
     THEN
+        IF OLD.published_at IS NULL AND OLD.next_retry_at = 'infinity' AND TG_RELID = to_regclass('events.outbox') THEN
+            UPDATE events.outbox e SET published_at = now(), next_retry_at = NULL WHERE e.id = OLD.id;
+        END IF;
         RETURN NULL;
     END IF;
     RETURN OLD;
@@ -221,11 +267,14 @@ EXECUTE FUNCTION events.outbox_keep_owed();
 -- +goose StatementBegin
 CREATE FUNCTION events.outbox_clear_marks() RETURNS TRIGGER
 LANGUAGE plpgsql SECURITY DEFINER
-SET search_path = pg_catalog, pg_temp
+SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
 AS $$
 DECLARE
     b RECORD;
 BEGIN
+    IF TG_RELID IS DISTINCT FROM to_regclass('events.outbox') THEN -- the former table after a swap
+        RETURN NULL;
+    END IF;
     IF TG_OP = 'TRUNCATE' THEN
         DELETE FROM events.outbox_mark;
         DELETE FROM events.outbox_receipt;
@@ -268,11 +317,14 @@ EXECUTE FUNCTION events.outbox_clear_marks();
 -- +goose StatementBegin
 CREATE FUNCTION events.outbox_check_owed() RETURNS TRIGGER
 LANGUAGE plpgsql SECURITY DEFINER
-SET search_path = pg_catalog, pg_temp
+SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
 AS $$
 DECLARE
     plain RECORD;
 BEGIN
+    IF TG_RELID IS DISTINCT FROM to_regclass('events.outbox_owed') THEN
+        RETURN NEW;
+    END IF;
     IF NEW.subscriber = '' THEN
         RETURN CASE WHEN NOT EXISTS (
             SELECT FROM events.outbox e, events.outbox_subscriber s
@@ -327,12 +379,82 @@ END
 $$;
 -- +goose StatementEnd
 
+-- A backslash would make the result depend on standard_conforming_strings.
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.aggregate_id(aggregate_type TEXT, key TEXT) RETURNS UUID
+LANGUAGE sql IMMUTABLE STRICT PARALLEL SAFE
+AS $$
+    SELECT CASE
+        WHEN key ~* '^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$' THEN key::uuid
+        ELSE encode(set_byte(set_byte(substring(hash FOR 16), 6, get_byte(hash, 6) & 15 | 128), 8, get_byte(hash, 8) & 63 | 128), 'hex')::uuid
+    END
+    FROM sha256(decode('5f247d1b53064155b2347b437821234e', 'hex') || convert_to(aggregate_type || '/' || key, 'UTF8')) AS hash
+$$;
+-- +goose StatementEnd
+
+-- The table has no key. Under a publication, a DELETE needs a replica identity.
+ALTER TABLE events.outbox_discarded REPLICA IDENTITY FULL;
+
+-- Roles keep their jobs: a privilege on an old table brings the matching new ones.
+-- +goose StatementBegin
+DO $$
+DECLARE
+    statement TEXT;
+BEGIN
+    FOR statement IN
+        SELECT format('GRANT %s TO %s%s', n.gets, CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END,
+                      CASE WHEN a.is_grantable THEN ' WITH GRANT OPTION' END)
+        FROM (VALUES
+            ('events.outbox_owed', 'SELECT', 'SELECT ON events.outbox_mark, events.outbox_group, events.outbox_subscriber'),
+            ('events.outbox_owed', 'SELECT', 'EXECUTE ON FUNCTION events.outbox_unmarked'),
+            ('events.outbox_owed', 'INSERT', 'INSERT ON events.outbox_mark, events.outbox_group'),
+            ('events.outbox_owed', 'UPDATE', 'UPDATE ON events.outbox_mark, events.outbox_group'),
+            ('events.outbox_owed', 'DELETE', 'DELETE ON events.outbox_mark'),
+            ('events.outbox_owed', 'TRUNCATE', 'TRUNCATE ON events.outbox_mark, events.outbox_group'),
+            ('events.outbox_subscriber', 'INSERT', 'UPDATE ON events.outbox_subscriber'),
+            ('events.outbox_subscriber', 'INSERT', 'EXECUTE ON FUNCTION events.outbox_settle'),
+            ('events.outbox_subscriber', 'DELETE', 'DELETE ON events.outbox_group')
+        ) n (relation, has, gets)
+        JOIN pg_catalog.pg_class c ON c.oid = n.relation::regclass
+        JOIN aclexplode(COALESCE(c.relacl, acldefault('r', c.relowner))) a ON a.privilege_type = n.has
+        WHERE pg_get_userbyid(a.grantee) <> current_user
+    LOOP
+        EXECUTE statement;
+    END LOOP;
+END
+$$;
+-- +goose StatementEnd
+
 CREATE OR REPLACE FUNCTION events.outbox_schema_version() RETURNS INTEGER
 LANGUAGE sql STABLE PARALLEL SAFE
 AS 'SELECT 16';
 
 -- +goose Down
-SET LOCAL lock_timeout = '1s';
+-- The three waits together end before PostgreSQL would end another session for a deadlock.
+SET LOCAL lock_timeout = '300ms';
+LOCK TABLE events.outbox, events.outbox_owed, events.outbox_subscriber IN ACCESS EXCLUSIVE MODE;
+
+-- Schema 15 cannot say that an event is published and pending. The other bits only spare repeats.
+-- +goose StatementBegin
+DO $$
+DECLARE
+    names TEXT;
+BEGIN
+    SELECT string_agg(DISTINCT s.group_name, ', ') INTO names FROM events.outbox_subscriber s WHERE s.group_name <> '';
+    IF names IS NOT NULL THEN
+        RAISE EXCEPTION 'schema 15 would lose the progress of these groups: %', names USING ERRCODE = 'object_in_use',
+            HINT = 'keep one with `outbox group rename NAME ''''`, and remove the others with `outbox group forget NAME`';
+    END IF;
+    SELECT string_agg(s.name, ', ' ORDER BY s.name) INTO names FROM events.outbox_subscriber s WHERE s.since < 'infinity';
+    IF names IS NOT NULL THEN
+        RAISE EXCEPTION 'schema 15 would forget which events these subscribers have missed: %', names USING ERRCODE = 'object_in_use',
+            HINT = 'run a worker that has them, or remove them with `outbox subscriber forget NAME`';
+    END IF;
+END
+$$;
+-- +goose StatementEnd
+
+ALTER TABLE events.outbox_discarded REPLICA IDENTITY DEFAULT;
 DROP TRIGGER outbox_keep_pending ON events.outbox;
 DROP FUNCTION events.outbox_check_owed, events.outbox_clear_marks CASCADE;
 DROP FUNCTION events.outbox_settle, events.outbox_unmarked;
@@ -382,6 +504,18 @@ BEGIN
     INTO namespace, first
     FROM events.outbox_meta m;
 END
+$$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.aggregate_id(aggregate_type TEXT, key TEXT) RETURNS UUID
+LANGUAGE sql IMMUTABLE STRICT PARALLEL SAFE
+AS $$
+    SELECT CASE
+        WHEN key ~* '^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$' THEN key::uuid
+        ELSE encode(set_byte(set_byte(substring(hash FOR 16), 6, get_byte(hash, 6) & 15 | 128), 8, get_byte(hash, 8) & 63 | 128), 'hex')::uuid
+    END
+    FROM sha256('\x5f247d1b53064155b2347b437821234e'::bytea || convert_to(aggregate_type || '/' || key, 'UTF8')) AS hash
 $$;
 -- +goose StatementEnd
 

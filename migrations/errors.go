@@ -38,6 +38,7 @@ const (
 	undefinedFunction = "42883"
 	undefinedSchema   = "3F000"
 	undefinedObject   = "42704" // a trigger, among others
+	refusedByDown     = "55006" // object_in_use
 	refusedByAdoption = "55000" // object_not_in_prerequisite_state
 )
 
@@ -62,6 +63,8 @@ func describe(err error) error {
 		return fmt.Errorf("the role lacks a privilege: migrate as the owner of schema events, or as a role that may create the schema: %w", err)
 	case pg.Code == undefinedTable, pg.Code == undefinedFunction, pg.Code == undefinedObject:
 		return fmt.Errorf("part of the outbox schema is missing: run `outbox migrate up` of the version that made it, which repairs it or says how: %w", err)
+	case pg.Code == refusedByDown && pg.Hint != "":
+		return fmt.Errorf("%s; %s", pg.Message, pg.Hint)
 	case pg.Code == refusedByAdoption && pg.Hint != "":
 		return &differentTableError{pg}
 	}

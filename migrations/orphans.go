@@ -62,7 +62,7 @@ func (r *repairer) forgetOwed(ctx context.Context) error {
 	var lost []eventsdb.ForgetOrphanedOwedRow
 	err := r.transact(ctx, func(tx pgx.Tx) (err error) {
 		q := eventsdb.New(tx)
-		if err := q.LockOwed(ctx, pgnames.OwedLock); err != nil {
+		if err := q.AwaitOldWorkers(ctx, pgnames.OwedLock); err != nil {
 			return err
 		}
 		if lost, err = q.ForgetOrphanedOwed(ctx); err != nil {
