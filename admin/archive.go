@@ -94,7 +94,7 @@ func (o ArchiveOptions) withDefaults() (ArchiveOptions, error) {
 var ErrArchiving = errors.New("another archive is at work")
 
 // Archive deletes published events that are older than the retention. It never deletes pending,
-// retrying or dead ones.
+// retrying or dead ones, nor an event that a named group lacks.
 //
 // It works in small transactions with pauses, and skips events that somebody else has locked. So it
 // can be stopped at any time, and the next archive continues. The result counts what was deleted,
@@ -158,7 +158,7 @@ func (w *walk) step(ctx context.Context, db DB, o ArchiveOptions) (n Archived, e
 		if err != nil || len(found.Expired) == 0 {
 			return err
 		}
-		n, err = archive(ctx, tx, q, found.Expired, o)
+		n, err = archive(ctx, db, tx, found.Expired, o)
 		return err
 	})
 	if err != nil {
@@ -178,7 +178,7 @@ func rest(ctx context.Context, tx pgx.Tx, d time.Duration) error {
 }
 
 // archive copies and deletes events that are old enough and locked.
-func archive(ctx context.Context, tx pgx.Tx, q *eventsdb.Queries, ids []int64, o ArchiveOptions) (n Archived, err error) {
+func archive(ctx context.Context, db DB, tx pgx.Tx, ids []int64, o ArchiveOptions) (n Archived, err error) {
 	may := ids
 	if o.Allow != nil {
 		if may, err = o.Allow(ctx, tx, ids); err != nil {
@@ -194,6 +194,10 @@ func archive(ctx context.Context, tx pgx.Tx, q *eventsdb.Queries, ids []int64, o
 		if err := o.Copy(ctx, tx, may); err != nil {
 			return n, fmt.Errorf("copy the events: %w", err)
 		}
+	}
+	q := queries(tx)
+	if err := limitIdling(ctx, db, q); err != nil {
+		return n, err
 	}
 	n.Events, err = q.DeletePublished(ctx, may)
 	return n, err

@@ -12,7 +12,6 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/pgnames"
 )
 
 // Keep copies events before they are deleted.
@@ -174,10 +173,10 @@ func redrive(ctx context.Context, db DB, ids []int64, choose func(context.Contex
 		if err := q.TuneOperation(ctx, lockPatience.Milliseconds()); err != nil {
 			return err
 		}
-		if err := q.LockOwed(ctx, pgnames.OwedLock); err != nil {
+		if _, err := q.LockFailed(ctx, ids); err != nil {
 			return err
 		}
-		if _, err := q.LockFailed(ctx, ids); err != nil {
+		if err := q.LockParts(ctx, eventsdb.LockPartsParams{Ids: ids}); err != nil {
 			return err
 		}
 		parts, err := choose(ctx, tx, ids)

@@ -23,7 +23,7 @@ type CopyFunc func(ctx context.Context, tx pgx.Tx, ids []int64) error
 // [Find] and [Choose] find the parts.
 //
 // A dead letter of one of several subscribers is that subscriber's part alone: the copy has the
-// whole event, and the event stays.
+// whole event, and the event stays. An event also stays while a named group lacks it.
 //
 // Discard works in batches, a transaction each. The result counts what was deleted, even if there
 // is an error.
@@ -36,7 +36,7 @@ func Discard(ctx context.Context, db DB, parts []Part, save CopyFunc, o Order) (
 	err = inBatches(parts, func(p eventsdb.RedriveOwedParams) error {
 		var gone []Part
 		err := within(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) (err error) {
-			if gone, err = discard(ctx, tx, q, p, save); err != nil || len(gone) == 0 {
+			if gone, err = discard(ctx, db, tx, p, save); err != nil || len(gone) == 0 {
 				return err
 			}
 			return o.record(ctx, q, action, VerbDiscard, gone)
@@ -49,7 +49,8 @@ func Discard(ctx context.Context, db DB, parts []Part, save CopyFunc, o Order) (
 	return discarded, err
 }
 
-func discard(ctx context.Context, tx pgx.Tx, q *eventsdb.Queries, p eventsdb.RedriveOwedParams, save CopyFunc) (gone []Part, err error) {
+func discard(ctx context.Context, db DB, tx pgx.Tx, p eventsdb.RedriveOwedParams, save CopyFunc) (gone []Part, err error) {
+	q := queries(tx)
 	if err := q.TuneOperation(ctx, lockPatience.Milliseconds()); err != nil {
 		return nil, err
 	}
@@ -76,8 +77,11 @@ func discard(ctx context.Context, tx pgx.Tx, q *eventsdb.Queries, p eventsdb.Red
 	if err := save(ctx, tx, unique(ids)); err != nil {
 		return nil, fmt.Errorf("copy the events: %w", err)
 	}
-	if err := q.DiscardBatch(ctx, dead); err != nil {
+	if err := limitIdling(ctx, db, q); err != nil {
 		return nil, err
 	}
-	return gone, q.DiscardOwed(ctx, of)
+	if err := q.DiscardOwed(ctx, of); err != nil {
+		return nil, err
+	}
+	return gone, q.DiscardBatch(ctx, dead)
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/pgnames"
 )
 
 // Resent is what [Resend] did.
@@ -16,8 +17,8 @@ type Resent struct {
 
 // Resend makes subscribers get published events once more: one of them, or, if the name is empty,
 // all that get the events' types. The public ids stay the same, so whoever deduplicates drops the
-// repetition. The events come after later ones of their aggregates. What is not published, or on
-// its way to a subscriber, is left alone.
+// repetition. The events come after later ones of their aggregates. A subscriber that lacks an
+// event, or does not want its type, is left alone.
 //
 // Resend works in batches, a transaction each. The result says what was done, even if there is an
 // error.
@@ -56,8 +57,18 @@ func Resend(ctx context.Context, db DB, ids []int64, subscriber string, o Order)
 func Pass(ctx context.Context, db DB, parts []Part, o Order) (passed int, err error) {
 	defer wrap(&err, "pass")
 	return o.change(ctx, db, uuid.New(), VerbPass, parts, func(q *eventsdb.Queries, p eventsdb.RedriveOwedParams) (passed []Part, err error) {
-		whole, err := q.PassEvents(ctx, wholeEvents(p))
+		if err := q.AwaitOldWorkers(ctx, pgnames.OwedLock); err != nil {
+			return nil, err
+		}
+		failed, err := lockFailed(ctx, q, p, false)
 		if err != nil {
+			return nil, err
+		}
+		whole, err := q.PassEvents(ctx, failed)
+		if err != nil {
+			return nil, err
+		}
+		if err := q.LockParts(ctx, eventsdb.LockPartsParams(p)); err != nil {
 			return nil, err
 		}
 		owed, err := q.PassOwed(ctx, eventsdb.PassOwedParams(p))

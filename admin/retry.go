@@ -2,13 +2,10 @@ package admin
 
 import (
 	"context"
-	"slices"
 
 	"github.com/google/uuid"
-	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/pgnames"
 )
 
 // Retried is what [Retry] did.
@@ -19,7 +16,7 @@ type Retried struct {
 	// subscribes to the type delivers them when it becomes the owner.
 	Unclaimed int
 	// Overtaken has the events whose aggregate went on without them. The value counts the later
-	// events that were published, among the next [LookAhead].
+	// events that the subscriber has got, among the next [LookAhead].
 	Overtaken map[int64]int64
 	// Waiting has the events that an earlier event of their aggregate blocks. The value is the id
 	// of that one.
@@ -44,7 +41,7 @@ func Retry(ctx context.Context, db DB, parts []Part, o Order) (done Retried, err
 	done.Action = uuid.New()
 	err = inBatches(parts, func(p eventsdb.RedriveOwedParams) error {
 		var batch retried
-		err := within(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) (err error) {
+		err := changeOwed(ctx, db, func(q *eventsdb.Queries) (err error) {
 			if batch, err = retry(ctx, q, p); err != nil || len(batch.parts) == 0 {
 				return err
 			}
@@ -62,17 +59,11 @@ func Retry(ctx context.Context, db DB, parts []Part, o Order) (done Retried, err
 type retried struct {
 	parts     []Part // without those that nobody subscribes to
 	owed      []eventsdb.RedriveOwedRow
-	overtaken []eventsdb.LaterPublishedRow
+	overtaken []eventsdb.OvertakersRow
 	waiting   []eventsdb.HeldBackRow
 }
 
 func retry(ctx context.Context, q *eventsdb.Queries, p eventsdb.RedriveOwedParams) (r retried, err error) {
-	if err := q.TuneOperation(ctx, lockPatience.Milliseconds()); err != nil {
-		return r, err
-	}
-	if err := q.LockOwed(ctx, pgnames.OwedLock); err != nil { // before any row: the worker does the same
-		return r, err
-	}
 	failed, err := lockFailed(ctx, q, p, false)
 	if err != nil {
 		return r, err
@@ -83,6 +74,9 @@ func retry(ctx context.Context, q *eventsdb.Queries, p eventsdb.RedriveOwedParam
 	for _, id := range failed {
 		r.parts = append(r.parts, Part{Event: id})
 	}
+	if err := q.LockParts(ctx, eventsdb.LockPartsParams(p)); err != nil {
+		return r, err
+	}
 	if r.owed, err = q.RedriveOwed(ctx, p); err != nil {
 		return r, err
 	}
@@ -92,19 +86,17 @@ func retry(ctx context.Context, q *eventsdb.Queries, p eventsdb.RedriveOwedParam
 	if r.waiting, err = q.HeldBack(ctx, failed); err != nil {
 		return r, err
 	}
-	passed := slices.Clone(failed)
 	for _, o := range r.owed {
 		if o.Subscriber != "" {
 			r.parts = append(r.parts, Part{o.OutboxID, o.Subscriber})
 		}
-		if !o.Onward && o.Subscriber != "" {
-			passed = append(passed, o.OutboxID)
-		}
 	}
-	if r.overtaken, err = q.LaterPublished(ctx, eventsdb.LaterPublishedParams{Ids: unique(passed), Bound: LookAhead}); err != nil {
-		return r, err
+	due := eventsdb.OvertakersParams{Bound: LookAhead}
+	for _, part := range r.parts {
+		due.Ids, due.Subscribers = append(due.Ids, part.Event), append(due.Subscribers, part.Subscriber)
 	}
-	return r, q.Notify(ctx, eventsdb.NotifyParams{Channel: pgnames.RetryChannel})
+	r.overtaken, err = q.Overtakers(ctx, due)
+	return r, err
 }
 
 func (r *Retried) add(batch retried) {
@@ -119,7 +111,7 @@ func (r *Retried) add(batch retried) {
 		}
 	}
 	for _, o := range batch.overtaken {
-		r.Overtaken[o.ID] = o.Later
+		r.Overtaken[o.ID] = max(r.Overtaken[o.ID], o.Later)
 	}
 	for _, w := range batch.waiting {
 		r.Waiting[w.ID] = w.BlockedBy

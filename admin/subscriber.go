@@ -4,16 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/groups"
 	"github.com/outbox/outbox/internal/pgnames"
 )
 
@@ -69,74 +68,19 @@ func setPaused(ctx context.Context, db DB, subscriber string, paused bool, o Ord
 	return since, err
 }
 
-// verbReplay is the action by which workers know a replay from a repeat after a crash.
-const verbReplay Verb = "replay"
-
-// ReplayOptions say what [Replay] sends again.
-type ReplayOptions struct {
-	// Since is the time from which on events are sent again, by their occurred_at.
-	Since time.Time
-	// DryRun only counts the events.
-	DryRun bool
-}
-
-// Replayed is what [Replay] did.
-type Replayed struct {
-	Events     int64 // of all types, also of those that the subscriber does not get
-	Aggregates int
-}
-
-// Replay sends published events to a subscriber once more, in order per aggregate. A new subscriber
-// gets the past in this way. Its dead letters stay dead letters. Events that are published
-// meanwhile can come before the others, and then come again.
-//
-// Replay works in batches, a transaction each. The result says what was done, even if there is an
-// error.
-func Replay(ctx context.Context, db DB, subscriber string, o ReplayOptions) (done Replayed, err error) {
-	defer wrap(&err, "replay")
-	q := queries(db)
-	if err := knownSubscriber(ctx, q, subscriber); err != nil {
-		return done, err
-	}
-	first, err := q.FirstSince(ctx, eventsdb.FirstSinceParams{Since: pgtype.Timestamptz{Time: o.Since, Valid: true}, Subscriber: subscriber})
-	if err != nil {
-		return done, err
-	}
-	action := uuid.New()
-	for batch := range slices.Chunk(first, batchSize) {
-		p := eventsdb.ReplayFromParams{Subscriber: subscriber}
-		var events int64
-		for _, f := range batch {
-			p.AggregateTypes, p.AggregateIds, p.FromIds = append(p.AggregateTypes, f.AggregateType), append(p.AggregateIds, f.AggregateID), append(p.FromIds, f.ID)
-			events += f.Events
-		}
-		if !o.DryRun {
-			err := changeOwed(ctx, db, func(q *eventsdb.Queries) error {
-				if err := q.ReplayFrom(ctx, p); err != nil {
-					return err
-				}
-				return Order{About: subscriber}.record(ctx, q, action, verbReplay, nil)
-			})
-			if err != nil {
-				return done, err
-			}
-		}
-		done.Events += events
-		done.Aggregates += len(batch)
-	}
-	return done, nil
-}
-
 // ErrSubscriberInUse is returned for a subscriber that a running worker has.
 var ErrSubscriberInUse = errors.New("a running worker has this subscriber: replace it by one without it, or stop it")
 
 // Forget removes a subscriber that no worker has any more. What it had yet to get, and its dead
-// letters, are no reason any more to keep the events.
+// letters, are no reason any more to keep the events. A group goes with its last subscriber.
 func Forget(ctx context.Context, db DB, subscriber string) (err error) {
 	defer wrap(&err, "forget")
-	return changeOwed(ctx, db, func(q *eventsdb.Queries) error {
+	return changeRoster(ctx, db, func(q *eventsdb.Queries, all registered) error {
 		if err := unused(ctx, q, subscriber); err != nil {
 			return err
+		}
+		if g := all.groupOf(subscriber); g.Name != "" && len(g.Subscribers) == 1 {
+			return forgetGroup(ctx, q, g)
 		}
 		return q.ForgetSubscriber(ctx, subscriber)
 	})
@@ -146,33 +90,48 @@ func Forget(ctx context.Context, db DB, subscriber string) (err error) {
 var ErrNameTaken = errors.New("a subscriber of the new name has yet to get events")
 
 // Rename gives a subscriber another name. It keeps its place, its dead letters and its pause. No
-// worker may run with either name.
+// worker may run with either name. The subscriber stays in its group, so in a named group both
+// names begin with "group/".
 func Rename(ctx context.Context, db DB, subscriber, newName string) (err error) {
 	defer wrap(&err, "rename")
-	return changeOwed(ctx, db, func(q *eventsdb.Queries) error {
-		if err := dispatch.CheckName(newName); err != nil {
-			return err
-		}
+	return changeRoster(ctx, db, func(q *eventsdb.Queries, all registered) error {
 		if err := unused(ctx, q, subscriber); err != nil || subscriber == newName {
 			return err
 		}
-		states, err := q.SubscriberStates(ctx)
-		if err != nil {
+		g := all.groupOf(subscriber)
+		local := localName(g.Name, newName)
+		if err := dispatch.CheckName(local); err != nil {
 			return err
 		}
-		for _, s := range states {
-			if s.Name == newName && s.Owed {
-				return ErrNameTaken
+		if groups.Stored(g.Name, local) != newName {
+			return fmt.Errorf("a subscriber stays in its group: the new name must begin with %q", g.Name+"/")
+		}
+		switch other := all.groupOf(newName); other {
+		case nil:
+		case g:
+			if err := giveWay(ctx, q, newName, subscriber); err != nil {
+				return err
 			}
-		}
-		if err := notInUse(ctx, q, newName); err != nil {
-			return err
-		}
-		if err := q.ForgetSubscriber(ctx, newName); err != nil { // a worker has had it, and it is owed nothing
-			return err
+		default:
+			return takenBy(other, newName)
 		}
 		return q.RenameSubscriber(ctx, eventsdb.RenameSubscriberParams{Name: subscriber, NewName: newName})
 	})
+}
+
+// giveWay forgets a subscriber whose name another one takes, unless that would lose events.
+func giveWay(ctx context.Context, q *eventsdb.Queries, name, successor string) error {
+	lacks, err := q.LacksMore(ctx, eventsdb.LacksMoreParams{Name: name, Other: successor})
+	if err != nil {
+		return err
+	}
+	if lacks {
+		return ErrNameTaken
+	}
+	if err := notInUse(ctx, q, name); err != nil {
+		return err
+	}
+	return q.ForgetSubscriber(ctx, name)
 }
 
 // unused returns an error for a subscriber that does not exist, or that a running worker has.
@@ -190,22 +149,6 @@ func notInUse(ctx context.Context, q *eventsdb.Queries, name string) error {
 		err = ErrSubscriberInUse
 	}
 	return err
-}
-
-// changeOwed changes what subscribers have yet to get, in a transaction, and has the worker look.
-func changeOwed(ctx context.Context, db DB, change func(q *eventsdb.Queries) error) error {
-	return within(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error {
-		if err := q.TuneOperation(ctx, lockPatience.Milliseconds()); err != nil {
-			return err
-		}
-		if err := q.LockOwed(ctx, pgnames.OwedLock); err != nil { // before any row: the worker does the same
-			return err
-		}
-		if err := change(q); err != nil {
-			return err
-		}
-		return q.Notify(ctx, eventsdb.NotifyParams{Channel: pgnames.RetryChannel})
-	})
 }
 
 // knownSubscriber returns an [*UnknownSubscriberError] if no worker has had the subscriber.

@@ -90,7 +90,7 @@ func TestRedriveForASubscriber(t *testing.T) {
 			t.Fatal(err)
 		}
 		done, err := admin.Retry(t.Context(), db.Pool, find(t, db.Pool, admin.Filter{State: admin.Dead, Subscriber: "mail"}), admin.Order{})
-		if err != nil || done.Parts != 3 || !maps.Equal(done.Overtaken, map[int64]int64{ids[0]: 2, ids[1]: 1}) || len(done.Waiting) != 0 {
+		if err != nil || done.Parts != 3 || len(done.Overtaken) != 0 || len(done.Waiting) != 0 {
 			t.Errorf("%+v, %v", done, err)
 		}
 		if _, err := listening.WaitForNotification(t.Context()); err != nil {

@@ -11,6 +11,8 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/errtext"
+	"github.com/outbox/outbox/internal/pgnames"
 	"github.com/outbox/outbox/internal/pgsession"
 )
 
@@ -40,6 +42,40 @@ func within(ctx context.Context, db DB, do func(tx pgx.Tx, q *eventsdb.Queries) 
 		return err
 	}
 	return fmt.Errorf("%w (%w)", ErrCommitUnknown, err)
+}
+
+// deadlockTries is how often a change is tried. Workers of schema 15 lock rows in any order.
+const deadlockTries = 3
+
+// changeOwed changes what subscribers lack, in a transaction, and makes the workers look. It calls
+// change again after a deadlock.
+func changeOwed(ctx context.Context, db DB, change func(q *eventsdb.Queries) error) error {
+	for try := 1; ; try++ {
+		err := within(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error {
+			if err := q.TuneOperation(ctx, lockPatience.Milliseconds()); err != nil {
+				return err
+			}
+			if err := limitIdling(ctx, db, q); err != nil {
+				return err
+			}
+			if err := change(q); err != nil {
+				return err
+			}
+			return q.Notify(ctx, eventsdb.NotifyParams{Channel: pgnames.RetryChannel})
+		})
+		if try == deadlockTries || errtext.SQLState(err) != "40P01" { // deadlock_detected
+			return err
+		}
+	}
+}
+
+// limitIdling keeps a frozen process from holding rows that workers need. It leaves a transaction
+// of the caller as it is.
+func limitIdling(ctx context.Context, db DB, q *eventsdb.Queries) error {
+	if _, callers := db.(pgx.Tx); callers {
+		return nil
+	}
+	return q.LimitIdling(ctx)
 }
 
 // outliving returns a context that ends some time after ctx.

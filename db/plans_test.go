@@ -236,8 +236,8 @@ var ofLookups = []question{
 	{"HeldBack", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.HeldBack(ctx, ids(dead, 50)))
 	}, []string{"outbox_pkey", "outbox_retry_aggregate_idx"}, 800},
-	{"LaterPublished", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-		return ignored(q.LaterPublished(ctx, eventsdb.LaterPublishedParams{Ids: ids(dead, 50), Bound: 20}))
+	{"Overtakers", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+		return ignored(q.Overtakers(ctx, eventsdb.OvertakersParams{Ids: ids(dead, 50), Subscribers: make([]string, 50), Bound: 20}))
 	}, []string{"outbox_aggregate_idx", "outbox_pkey"}, 2500},
 }
 

@@ -10,15 +10,21 @@ import (
 )
 
 const ArchiveRange = `-- name: ArchiveRange :one
-WITH range AS MATERIALIZED (
+WITH named AS MATERIALIZED (
+    SELECT u.name, u.patterns, u.since FROM events.outbox_subscriber u WHERE u.group_name <> ''
+), range AS MATERIALIZED (
     SELECT p.id, p.published_at < p.cutoff AS is_old,
            p.published_at BETWEEN p.cutoff AND now() AND p.occurred_at >= p.cutoff AS is_young,
            p.published_at < p.cutoff
            AND NOT EXISTS (SELECT FROM events.outbox_owed w WHERE w.outbox_id = p.id OFFSET 0)
            AND NOT EXISTS (SELECT FROM events.outbox_owed w
                            WHERE w.aggregate_type = p.aggregate_type AND w.aggregate_id = p.aggregate_id
-                             AND w.next_retry_at < 'infinity' AND w.onward AND w.outbox_id < p.id OFFSET 0) AS expired
-    FROM (SELECT o.id, o.aggregate_type, o.aggregate_id, o.occurred_at, o.published_at,
+                             AND w.next_retry_at < 'infinity' AND w.onward IS NOT FALSE AND w.outbox_id < p.id OFFSET 0)
+           AND NOT EXISTS (SELECT FROM named s
+                           WHERE p.event_type LIKE ANY (s.patterns) AND p.published_at >= s.since
+                             AND COALESCE((SELECT get_bit(m.bits, (p.id & 1023)::int) FROM events.outbox_mark m
+                                           WHERE m.subscriber = s.name AND m.block = p.id >> 10), 0) = 0) AS expired
+    FROM (SELECT o.id, o.aggregate_type, o.aggregate_id, o.event_type, o.occurred_at, o.published_at,
                  now() - $2::bigint * interval '1 microsecond' AS cutoff
           FROM events.outbox o
           WHERE o.id > $3::bigint
@@ -56,13 +62,13 @@ type ArchiveRangeRow struct {
 
 // The next rows after an id: how many there are, the last id, their age, and the expired ones.
 // Those are locked, unless it only looks. Rows that somebody else has locked are left out. So are
-// owed events, as in the trigger outbox_keep_owed.
+// events that are owed, or pending in a named group, as in the trigger outbox_keep_owed.
 //
 // The age says whether expired rows can follow, so an old event counts as old even if it must stay.
 // An event that was published late, or at a time that has not come, is neither old nor young.
 //
 // OFFSET 0 keeps the planner from reading all of outbox_owed.
-// Indexes: outbox_pkey, outbox_owed_pkey, outbox_owed_aggregate_idx.
+// Indexes: outbox_pkey, outbox_owed_pkey, outbox_owed_aggregate_idx, outbox_mark_pkey.
 func (q *Queries) ArchiveRange(ctx context.Context, arg ArchiveRangeParams) (ArchiveRangeRow, error) {
 	row := q.db.QueryRow(ctx, ArchiveRange,
 		arg.OnlyLook,
@@ -98,6 +104,7 @@ func (q *Queries) DeletePublished(ctx context.Context, ids []int64) (int64, erro
 const TryArchive = `-- name: TryArchive :one
 
 SELECT (set_config('statement_timeout', $1::bigint::text, true) IS NOT NULL
+    AND set_config('jit', 'off', true) IS NOT NULL
     AND set_config('TimeZone', 'UTC', true) IS NOT NULL
     AND set_config('lock_timeout', ($1::bigint / 2)::text, true) IS NOT NULL
     AND CASE WHEN $2::boolean THEN true

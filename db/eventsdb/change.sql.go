@@ -62,12 +62,24 @@ func (q *Queries) ActionProgress(ctx context.Context, id uuid.UUID) (ActionProgr
 	return i, err
 }
 
+const AwaitOldWorkers = `-- name: AwaitOldWorkers :exec
+SELECT pg_advisory_xact_lock($1::int, 0)
+`
+
+// A worker of schema 15 writes no row for an event behind an onward row. So a transaction that
+// removes an onward row takes that worker's lock first. Newer workers never wait for this lock.
+func (q *Queries) AwaitOldWorkers(ctx context.Context, lockKey int32) error {
+	_, err := q.db.Exec(ctx, AwaitOldWorkers, lockKey)
+	return err
+}
+
 const DiscardBatch = `-- name: DiscardBatch :exec
 DELETE FROM events.outbox
 WHERE id = ANY ((SELECT $1::bigint[])::bigint[]) AND COALESCE(published_at, 'infinity') = 'infinity' AND next_retry_at = 'infinity'
 `
 
-// Deletes dead letters. Index: outbox_pkey.
+// Deletes dead letters. If somebody else lacks one, the trigger outbox_keep_pending marks it as
+// published instead. Index: outbox_pkey.
 func (q *Queries) DiscardBatch(ctx context.Context, ids []int64) error {
 	_, err := q.db.Exec(ctx, DiscardBatch, ids)
 	return err
@@ -160,49 +172,14 @@ func (q *Queries) HeldBack(ctx context.Context, ids []int64) ([]HeldBackRow, err
 	return items, nil
 }
 
-const LaterPublished = `-- name: LaterPublished :many
-SELECT o.id, n.later
-FROM events.outbox o
-CROSS JOIN LATERAL (
-    SELECT count(next.published_at) AS later FROM (
-        SELECT l.published_at FROM events.outbox l
-        WHERE l.aggregate_type = ANY (ARRAY[o.aggregate_type]) AND l.aggregate_id = o.aggregate_id AND l.id > o.id
-        ORDER BY l.aggregate_type, l.id
-        LIMIT $1::bigint) next) n
-WHERE o.id = ANY ((SELECT $2::bigint[])::bigint[]) AND n.later > 0
-ORDER BY o.id
+const LimitIdling = `-- name: LimitIdling :exec
+SELECT set_config('idle_in_transaction_session_timeout', '10s', true)
 `
 
-type LaterPublishedParams struct {
-	Bound int64
-	Ids   []int64
-}
-
-type LaterPublishedRow struct {
-	ID    int64
-	Later int64
-}
-
-// How many of the next events of its aggregate were published, for each of some events that has one; a bound says how many it looks
-// at. Index: outbox_pkey, outbox_aggregate_idx.
-func (q *Queries) LaterPublished(ctx context.Context, arg LaterPublishedParams) ([]LaterPublishedRow, error) {
-	rows, err := q.db.Query(ctx, LaterPublished, arg.Bound, arg.Ids)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	items := []LaterPublishedRow{}
-	for rows.Next() {
-		var i LaterPublishedRow
-		if err := rows.Scan(&i.ID, &i.Later); err != nil {
-			return nil, err
-		}
-		items = append(items, i)
-	}
-	if err := rows.Err(); err != nil {
-		return nil, err
-	}
-	return items, nil
+// Makes the server end this transaction if its client freezes.
+func (q *Queries) LimitIdling(ctx context.Context) error {
+	_, err := q.db.Exec(ctx, LimitIdling)
+	return err
 }
 
 const LockFailed = `-- name: LockFailed :many
@@ -219,7 +196,9 @@ type LockFailedRow struct {
 	Dead bool
 }
 
-// The changes that operators make to failed and published events.
+// The changes that operators make to failed and published events. They lock as a worker does:
+// events, then owed rows, then bits, each in the order of their keys. Migration 00016 defines when
+// a subscriber lacks an event.
 // Those of some events that are in retry or dead for all their subscribers, locked until the
 // transaction ends, in id order so that two operators do not deadlock. Index: outbox_pkey.
 func (q *Queries) LockFailed(ctx context.Context, ids []int64) ([]LockFailedRow, error) {
@@ -283,6 +262,79 @@ func (q *Queries) LockOwedDead(ctx context.Context, arg LockOwedDeadParams) ([]L
 	return items, nil
 }
 
+const LockParts = `-- name: LockParts :exec
+SELECT FROM events.outbox_owed w
+WHERE w.outbox_id = ANY ((SELECT $1::bigint[])::bigint[]) AND (w.subscriber = ANY ($2::text[])) IS NOT FALSE
+ORDER BY w.outbox_id, w.subscriber
+FOR UPDATE
+`
+
+type LockPartsParams struct {
+	Ids         []int64
+	Subscribers []string
+}
+
+// Locks the owed rows of some events, for some subscribers or, with NULL, for all. Index: outbox_owed_pkey.
+func (q *Queries) LockParts(ctx context.Context, arg LockPartsParams) error {
+	_, err := q.db.Exec(ctx, LockParts, arg.Ids, arg.Subscribers)
+	return err
+}
+
+const Overtakers = `-- name: Overtakers :many
+SELECT o.id, n.later
+FROM (SELECT unnest((SELECT $1::bigint[])) AS id, unnest((SELECT $2::text[])) AS subscriber) r
+CROSS JOIN LATERAL (SELECT e.id, e.aggregate_type, e.aggregate_id FROM events.outbox e WHERE e.id = r.id OFFSET 0) o
+LEFT JOIN events.outbox_subscriber s ON s.name = r.subscriber OR r.subscriber = '' AND s.group_name = '' AND s.missing_since IS NULL
+CROSS JOIN LATERAL (
+    SELECT count(*) AS later FROM (
+        SELECT l.id, l.event_type, l.published_at FROM events.outbox l
+        WHERE l.aggregate_type = ANY (ARRAY[o.aggregate_type]) AND l.aggregate_id = o.aggregate_id AND l.id > o.id
+        ORDER BY l.aggregate_type, l.id
+        LIMIT $3::bigint) next
+    WHERE next.event_type LIKE ANY (COALESCE(s.patterns, '{%}'))
+      AND (next.published_at < COALESCE(s.since, 'infinity')
+           OR (SELECT get_bit(m.bits, (next.id & 1023)::int) FROM events.outbox_mark m WHERE m.subscriber = s.name AND m.block = next.id >> 10) = 1)
+      AND NOT EXISTS (SELECT FROM events.outbox_owed w WHERE w.outbox_id = next.id AND w.subscriber || '' IN (s.name, r.subscriber, '') OFFSET 0)
+      AND (next.id > (SELECT min(w.outbox_id + 0) FROM events.outbox_owed w
+                      WHERE w.aggregate_type = o.aggregate_type AND w.aggregate_id = o.aggregate_id AND w.subscriber || '' = COALESCE(s.name, r.subscriber)
+                        AND w.next_retry_at < 'infinity' AND w.onward IS NOT FALSE)) IS NOT TRUE) n
+WHERE n.later > 0
+`
+
+type OvertakersParams struct {
+	Ids         []int64
+	Subscribers []string
+	Bound       int64
+}
+
+type OvertakersRow struct {
+	ID    int64
+	Later int64
+}
+
+// How many of the next events of its aggregate a subscriber has got, for each of some parts that has
+// one. A whole event stands for the unnamed group. A bound says how many events it looks at.
+// Indexes: outbox_pkey, outbox_aggregate_idx, outbox_owed_pkey, outbox_owed_aggregate_idx, outbox_mark_pkey.
+func (q *Queries) Overtakers(ctx context.Context, arg OvertakersParams) ([]OvertakersRow, error) {
+	rows, err := q.db.Query(ctx, Overtakers, arg.Ids, arg.Subscribers, arg.Bound)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	items := []OvertakersRow{}
+	for rows.Next() {
+		var i OvertakersRow
+		if err := rows.Scan(&i.ID, &i.Later); err != nil {
+			return nil, err
+		}
+		items = append(items, i)
+	}
+	if err := rows.Err(); err != nil {
+		return nil, err
+	}
+	return items, nil
+}
+
 const PassEvents = `-- name: PassEvents :many
 WITH passed AS (
     UPDATE events.outbox o
@@ -330,7 +382,6 @@ WITH chosen AS MATERIALIZED (
     FROM events.outbox_owed w
     WHERE w.outbox_id = ANY ((SELECT $1::bigint[])::bigint[]) AND w.next_retry_at < 'infinity' AND (w.retry_count > 0 OR w.last_error IS NOT NULL)
       AND (w.outbox_id, w.subscriber) IN (SELECT unnest((SELECT $1::bigint[])), unnest((SELECT $2::text[])))
-    FOR UPDATE OF w
 ), passed AS (
     UPDATE events.outbox_owed w
     SET next_retry_at = 'infinity', retry_count = GREATEST(w.retry_count, 10), onward = false
@@ -338,16 +389,22 @@ WITH chosen AS MATERIALIZED (
     RETURNING w.outbox_id
 ), next AS (
     INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward)
-    SELECT n.id, c.subscriber, c.aggregate_type, c.aggregate_id, true
+    SELECT DISTINCT n.id, c.subscriber, c.aggregate_type, c.aggregate_id, k.onward
     FROM chosen c
+    LEFT JOIN events.outbox_subscriber s ON s.name = c.subscriber
+    CROSS JOIN LATERAL (SELECT true AS onward WHERE c.onward UNION ALL SELECT false WHERE s.types IS NOT NULL) k
     CROSS JOIN LATERAL (
         SELECT e.id FROM events.outbox e
-        WHERE e.aggregate_type = ANY (ARRAY[c.aggregate_type]) AND e.aggregate_id = c.aggregate_id AND e.id > c.outbox_id AND e.published_at IS NOT NULL
+        WHERE e.aggregate_type = ANY (ARRAY[c.aggregate_type]) AND e.aggregate_id = c.aggregate_id AND e.id > c.outbox_id
+          AND e.event_type LIKE ANY (COALESCE(s.patterns, '{%}'))
+          AND k.onward = COALESCE(e.published_at < COALESCE(s.since, 'infinity')
+              OR (SELECT get_bit(m.bits, (e.id & 1023)::int) FROM events.outbox_mark m WHERE m.subscriber = s.name AND m.block = e.id >> 10) = 1, false)
+          AND (k.onward OR s.group_name <> '' OR e.next_retry_at IS DISTINCT FROM 'infinity')
           AND NOT EXISTS (SELECT FROM events.outbox_owed x WHERE x.outbox_id = e.id AND x.subscriber = c.subscriber AND x.next_retry_at = 'infinity')
           AND NOT EXISTS (SELECT FROM chosen x WHERE x.outbox_id = e.id AND x.subscriber = c.subscriber)
         ORDER BY e.aggregate_type, e.id LIMIT 1) n
-    WHERE c.onward
-    ON CONFLICT (outbox_id, subscriber) DO UPDATE SET onward = true
+    ORDER BY 1, 2
+    ON CONFLICT (outbox_id, subscriber) DO UPDATE SET onward = outbox_owed.onward OR EXCLUDED.onward
 )
 SELECT c.outbox_id, c.subscriber FROM chosen c
 `
@@ -362,8 +419,10 @@ type PassOwedRow struct {
 	Subscriber string
 }
 
-// PassEvents for single subscribers. One that had not got the later events of the aggregate goes on with the next that is published.
-// Run LockOwed before. Indexes: outbox_owed_pkey, outbox_aggregate_idx.
+// PassEvents for single subscribers. An onward row moves to the next event that is not pending. The
+// next pending event gets a due row, so that the worker goes on at once. A worker of schema 15,
+// which registers no types, would deliver that event twice. Run AwaitOldWorkers and LockParts
+// before. Indexes: outbox_owed_pkey, outbox_aggregate_idx, outbox_mark_pkey.
 func (q *Queries) PassOwed(ctx context.Context, arg PassOwedParams) ([]PassOwedRow, error) {
 	rows, err := q.db.Query(ctx, PassOwed, arg.Ids, arg.Subscribers)
 	if err != nil {
@@ -387,10 +446,14 @@ func (q *Queries) PassOwed(ctx context.Context, arg PassOwedParams) ([]PassOwedR
 const ReceiversOf = `-- name: ReceiversOf :many
 SELECT o.id, s.name
 FROM events.outbox o
-CROSS JOIN events.outbox_subscriber s
-WHERE o.id = ANY ((SELECT $1::bigint[])::bigint[]) AND o.published_at IS NOT NULL
-  AND CASE $2::text WHEN '' THEN s.name = ANY (COALESCE((SELECT t.subscribers FROM events.outbox_type t WHERE t.event_type = o.event_type), ARRAY[s.name]))
-      ELSE s.name = $2::text END
+JOIN events.outbox_subscriber s ON o.event_type LIKE ANY (s.patterns)
+WHERE o.id = ANY ((SELECT $1::bigint[])::bigint[])
+  AND (o.published_at < s.since
+       OR (SELECT get_bit(m.bits, (o.id & 1023)::int) FROM events.outbox_mark m WHERE m.subscriber = s.name AND m.block = o.id >> 10) = 1)
+  AND CASE WHEN $2::text <> '' THEN s.name = $2::text
+           WHEN s.missing_since IS NOT NULL THEN false
+           WHEN s.types IS NOT NULL THEN true
+           ELSE s.name = ANY (COALESCE((SELECT t.subscribers FROM events.outbox_type t WHERE t.event_type = o.event_type), ARRAY[s.name])) END
   AND NOT EXISTS (SELECT FROM events.outbox_owed w WHERE w.outbox_id = o.id AND w.subscriber = s.name)
 ORDER BY o.id, s.name
 `
@@ -405,8 +468,9 @@ type ReceiversOfRow struct {
 	Name string
 }
 
-// Who gets some published events: one subscriber, or all that get the type. Whoever has yet to get an event is left out. Indexes:
-// outbox_pkey, outbox_owed_pkey.
+// Who can get some events again: one subscriber, or all that are not missing. A subscriber is left
+// out if it lacks the event or does not want it. A worker of schema 15 writes its types only to
+// events.outbox_type. Indexes: outbox_pkey, outbox_owed_pkey, outbox_mark_pkey.
 func (q *Queries) ReceiversOf(ctx context.Context, arg ReceiversOfParams) ([]ReceiversOfRow, error) {
 	rows, err := q.db.Query(ctx, ReceiversOf, arg.Ids, arg.Subscriber)
 	if err != nil {
@@ -448,7 +512,7 @@ SET next_retry_at = CASE WHEN w.subscriber = '' THEN w.next_retry_at ELSE now() 
 FROM (SELECT u.id, u.subscriber, row_number() OVER (ORDER BY u.id DESC, u.subscriber) AS from_end
       FROM (SELECT unnest((SELECT $1::bigint[])) AS id, unnest((SELECT $2::text[])) AS subscriber) u) r
 WHERE w.outbox_id = r.id AND w.subscriber = r.subscriber AND (w.retry_count > 0 OR w.last_error IS NOT NULL)
-RETURNING w.outbox_id, w.subscriber, w.onward,
+RETURNING w.outbox_id, w.subscriber,
           COALESCE((SELECT b.outbox_id FROM events.outbox_owed b
                     WHERE b.aggregate_type = w.aggregate_type AND b.aggregate_id = w.aggregate_id AND b.subscriber = w.subscriber
                       AND b.next_retry_at < 'infinity' AND b.next_retry_at > now() AND b.outbox_id < w.outbox_id
@@ -464,13 +528,12 @@ type RedriveOwedParams struct {
 type RedriveOwedRow struct {
 	OutboxID   int64
 	Subscriber string
-	Onward     bool
 	BlockedBy  int64
 }
 
 // RedriveBatch for single subscribers. An event that had no subscriber stays as it is: it waits for
 // one. blocked_by is an earlier event of the aggregate that the subscriber has to get first and
-// that is not due, 0 for none. Run LockOwed before. Indexes: outbox_owed_pkey,
+// that is not due, 0 for none. Run LockParts before. Indexes: outbox_owed_pkey,
 // outbox_owed_aggregate_idx.
 func (q *Queries) RedriveOwed(ctx context.Context, arg RedriveOwedParams) ([]RedriveOwedRow, error) {
 	rows, err := q.db.Query(ctx, RedriveOwed, arg.Ids, arg.Subscribers)
@@ -481,12 +544,7 @@ func (q *Queries) RedriveOwed(ctx context.Context, arg RedriveOwedParams) ([]Red
 	items := []RedriveOwedRow{}
 	for rows.Next() {
 		var i RedriveOwedRow
-		if err := rows.Scan(
-			&i.OutboxID,
-			&i.Subscriber,
-			&i.Onward,
-			&i.BlockedBy,
-		); err != nil {
+		if err := rows.Scan(&i.OutboxID, &i.Subscriber, &i.BlockedBy); err != nil {
 			return nil, err
 		}
 		items = append(items, i)
@@ -499,10 +557,12 @@ func (q *Queries) RedriveOwed(ctx context.Context, arg RedriveOwedParams) ([]Red
 
 const ResendBatch = `-- name: ResendBatch :many
 INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward)
-SELECT o.id, r.subscriber, o.aggregate_type, o.aggregate_id, false
+SELECT o.id, s.name, o.aggregate_type, o.aggregate_id, false
 FROM (SELECT unnest((SELECT $1::bigint[])) AS id, unnest((SELECT $2::text[])) AS subscriber) r
 JOIN events.outbox o ON o.id = r.id
-WHERE o.published_at IS NOT NULL
+JOIN events.outbox_subscriber s ON s.name = r.subscriber
+ORDER BY o.id, s.name
+FOR KEY SHARE OF o
 ON CONFLICT DO NOTHING
 RETURNING outbox_id, subscriber
 `
@@ -517,7 +577,8 @@ type ResendBatchRow struct {
 	Subscriber string
 }
 
-// Makes subscribers get published events once more. Run LockOwed before. Indexes: outbox_pkey, outbox_owed_pkey.
+// Makes subscribers get events once more. The lock skips an event that an archive is deleting.
+// Indexes: outbox_pkey, outbox_owed_pkey.
 func (q *Queries) ResendBatch(ctx context.Context, arg ResendBatchParams) ([]ResendBatchRow, error) {
 	rows, err := q.db.Query(ctx, ResendBatch, arg.Ids, arg.Subscribers)
 	if err != nil {

@@ -75,7 +75,7 @@ type ForgetOrphanedOwedRow struct {
 }
 
 // Deletes the rows whose events are gone, and counts them. An onward row moves to the next published
-// event of its aggregate. It comes after LockOwed. Index: outbox_aggregate_idx.
+// event of its aggregate. It comes after AwaitOldWorkers. Index: outbox_aggregate_idx.
 func (q *Queries) ForgetOrphanedOwed(ctx context.Context) ([]ForgetOrphanedOwedRow, error) {
 	rows, err := q.db.Query(ctx, ForgetOrphanedOwed)
 	if err != nil {

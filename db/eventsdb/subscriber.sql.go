@@ -15,15 +15,18 @@ import (
 const FirstSince = `-- name: FirstSince :many
 SELECT o.aggregate_type, o.aggregate_id, min(o.id)::bigint AS id, count(*) AS events
 FROM events.outbox o
-WHERE o.published_at IS NOT NULL AND o.occurred_at >= $1::timestamptz
-  AND NOT EXISTS (SELECT FROM events.outbox_owed x WHERE x.outbox_id = o.id AND x.subscriber = $2::text AND x.next_retry_at = 'infinity')
+JOIN events.outbox_subscriber s ON s.name = $1::text AND o.event_type LIKE ANY (s.patterns)
+WHERE o.occurred_at >= $2::timestamptz
+  AND (o.published_at < s.since
+       OR (SELECT get_bit(m.bits, (o.id & 1023)::int) FROM events.outbox_mark m WHERE m.subscriber = s.name AND m.block = o.id >> 10) = 1)
+  AND NOT EXISTS (SELECT FROM events.outbox_owed x WHERE x.outbox_id = o.id AND x.subscriber = $1::text AND x.next_retry_at = 'infinity')
 GROUP BY o.aggregate_type, o.aggregate_id
 ORDER BY min(o.id)
 `
 
 type FirstSinceParams struct {
-	Since      pgtype.Timestamptz
 	Subscriber string
+	Since      pgtype.Timestamptz
 }
 
 type FirstSinceRow struct {
@@ -33,10 +36,10 @@ type FirstSinceRow struct {
 	Events        int64
 }
 
-// The first published event of each aggregate that occurred at a time or later, and how many there are; without the dead letters of
-// a subscriber.
+// The first event of each aggregate that occurred at a time or later, and how many there are. Only
+// events count that a subscriber wants, and that are neither pending nor dead for it.
 func (q *Queries) FirstSince(ctx context.Context, arg FirstSinceParams) ([]FirstSinceRow, error) {
-	rows, err := q.db.Query(ctx, FirstSince, arg.Since, arg.Subscriber)
+	rows, err := q.db.Query(ctx, FirstSince, arg.Subscriber, arg.Since)
 	if err != nil {
 		return nil, err
 	}
@@ -58,6 +61,15 @@ func (q *Queries) FirstSince(ctx context.Context, arg FirstSinceParams) ([]First
 		return nil, err
 	}
 	return items, nil
+}
+
+const ForgetAllSubscribers = `-- name: ForgetAllSubscribers :exec
+DELETE FROM events.outbox_subscriber
+`
+
+func (q *Queries) ForgetAllSubscribers(ctx context.Context) error {
+	_, err := q.db.Exec(ctx, ForgetAllSubscribers)
+	return err
 }
 
 const ForgetSubscriber = `-- name: ForgetSubscriber :exec
@@ -87,6 +99,29 @@ type HoldSubscribersParams struct {
 func (q *Queries) HoldSubscribers(ctx context.Context, arg HoldSubscribersParams) error {
 	_, err := q.db.Exec(ctx, HoldSubscribers, arg.LockKey, arg.Names)
 	return err
+}
+
+const LacksMore = `-- name: LacksMore :one
+SELECT (EXISTS (SELECT FROM events.outbox_owed w WHERE w.subscriber = s.name)
+        OR NOT s.patterns <@ other.patterns AND EXISTS (
+            SELECT FROM events.outbox_unmarked(s.name, (SELECT min(f.id) FROM events.outbox f), (SELECT max(l.id) FROM events.outbox l), 2147483647) u
+            JOIN events.outbox e ON e.id BETWEEN u.first_id AND u.last_id
+            WHERE COALESCE(e.published_at, 'infinity') >= s.since AND e.event_type LIKE ANY (s.patterns) AND NOT e.event_type LIKE ANY (other.patterns)))::boolean
+FROM events.outbox_subscriber s, events.outbox_subscriber other
+WHERE s.name = $1::text AND other.name = $2::text
+`
+
+type LacksMoreParams struct {
+	Name  string
+	Other string
+}
+
+// Whether a subscriber has owed rows, or pending events that another one does not want.
+func (q *Queries) LacksMore(ctx context.Context, arg LacksMoreParams) (bool, error) {
+	row := q.db.QueryRow(ctx, LacksMore, arg.Name, arg.Other)
+	var column_1 bool
+	err := row.Scan(&column_1)
+	return column_1, err
 }
 
 const PauseSubscriber = `-- name: PauseSubscriber :one
@@ -147,11 +182,15 @@ INSERT INTO events.outbox_owed AS d (outbox_id, subscriber, aggregate_type, aggr
 SELECT n.id, $1::text, w.aggregate_type, w.aggregate_id, true
 FROM (SELECT unnest((SELECT $2::text[])) AS aggregate_type, unnest((SELECT $3::uuid[])) AS aggregate_id,
              unnest((SELECT $4::bigint[])) AS from_id) w
+JOIN events.outbox_subscriber s ON s.name = $1::text
 CROSS JOIN LATERAL (
     SELECT o.id FROM events.outbox o
-    WHERE o.aggregate_type = ANY (ARRAY[w.aggregate_type]) AND o.aggregate_id = w.aggregate_id AND o.id >= w.from_id AND o.published_at IS NOT NULL
+    WHERE o.aggregate_type = ANY (ARRAY[w.aggregate_type]) AND o.aggregate_id = w.aggregate_id AND o.id >= w.from_id AND o.event_type LIKE ANY (s.patterns)
+      AND (o.published_at < s.since
+           OR (SELECT get_bit(m.bits, (o.id & 1023)::int) FROM events.outbox_mark m WHERE m.subscriber = s.name AND m.block = o.id >> 10) = 1)
       AND NOT EXISTS (SELECT FROM events.outbox_owed x WHERE x.outbox_id = o.id AND x.subscriber = $1::text AND x.next_retry_at = 'infinity')
-    ORDER BY o.aggregate_type, o.id LIMIT 1) n
+    ORDER BY o.aggregate_type, o.id LIMIT 1 FOR KEY SHARE OF o) n
+ORDER BY n.id
 ON CONFLICT (outbox_id, subscriber) DO UPDATE SET onward = true
 `
 
@@ -162,8 +201,8 @@ type ReplayFromParams struct {
 	FromIds        []int64
 }
 
-// Makes a subscriber read on in some aggregates from the first event that is published and still there, out of those with an id or a
-// higher one. It gets that event, and everything that was published after it.
+// Makes a subscriber get some aggregates again, each from an id on. The onward row is on the first
+// event that counts for FirstSince. The lock skips an event that an archive is deleting.
 func (q *Queries) ReplayFrom(ctx context.Context, arg ReplayFromParams) error {
 	_, err := q.db.Exec(ctx, ReplayFrom,
 		arg.Subscriber,

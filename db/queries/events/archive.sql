@@ -5,6 +5,7 @@
 -- Whether this transaction may archive: not while another one does, unless it only looks. The limits, and UTC for the times of what is kept, are this
 -- transaction's own.
 SELECT (set_config('statement_timeout', sqlc.arg(timeout_ms)::bigint::text, true) IS NOT NULL
+    AND set_config('jit', 'off', true) IS NOT NULL
     AND set_config('TimeZone', 'UTC', true) IS NOT NULL
     AND set_config('lock_timeout', (sqlc.arg(timeout_ms)::bigint / 2)::text, true) IS NOT NULL
     AND CASE WHEN sqlc.arg(only_look)::boolean THEN true
@@ -13,22 +14,28 @@ SELECT (set_config('statement_timeout', sqlc.arg(timeout_ms)::bigint::text, true
 -- name: ArchiveRange :one
 -- The next rows after an id: how many there are, the last id, their age, and the expired ones.
 -- Those are locked, unless it only looks. Rows that somebody else has locked are left out. So are
--- owed events, as in the trigger outbox_keep_owed.
+-- events that are owed, or pending in a named group, as in the trigger outbox_keep_owed.
 --
 -- The age says whether expired rows can follow, so an old event counts as old even if it must stay.
 -- An event that was published late, or at a time that has not come, is neither old nor young.
 --
 -- OFFSET 0 keeps the planner from reading all of outbox_owed.
--- Indexes: outbox_pkey, outbox_owed_pkey, outbox_owed_aggregate_idx.
-WITH range AS MATERIALIZED (
+-- Indexes: outbox_pkey, outbox_owed_pkey, outbox_owed_aggregate_idx, outbox_mark_pkey.
+WITH named AS MATERIALIZED (
+    SELECT u.name, u.patterns, u.since FROM events.outbox_subscriber u WHERE u.group_name <> ''
+), range AS MATERIALIZED (
     SELECT p.id, p.published_at < p.cutoff AS is_old,
            p.published_at BETWEEN p.cutoff AND now() AND p.occurred_at >= p.cutoff AS is_young,
            p.published_at < p.cutoff
            AND NOT EXISTS (SELECT FROM events.outbox_owed w WHERE w.outbox_id = p.id OFFSET 0)
            AND NOT EXISTS (SELECT FROM events.outbox_owed w
                            WHERE w.aggregate_type = p.aggregate_type AND w.aggregate_id = p.aggregate_id
-                             AND w.next_retry_at < 'infinity' AND w.onward AND w.outbox_id < p.id OFFSET 0) AS expired
-    FROM (SELECT o.id, o.aggregate_type, o.aggregate_id, o.occurred_at, o.published_at,
+                             AND w.next_retry_at < 'infinity' AND w.onward IS NOT FALSE AND w.outbox_id < p.id OFFSET 0)
+           AND NOT EXISTS (SELECT FROM named s
+                           WHERE p.event_type LIKE ANY (s.patterns) AND p.published_at >= s.since
+                             AND COALESCE((SELECT get_bit(m.bits, (p.id & 1023)::int) FROM events.outbox_mark m
+                                           WHERE m.subscriber = s.name AND m.block = p.id >> 10), 0) = 0) AS expired
+    FROM (SELECT o.id, o.aggregate_type, o.aggregate_id, o.event_type, o.occurred_at, o.published_at,
                  now() - sqlc.arg(retention_us)::bigint * interval '1 microsecond' AS cutoff
           FROM events.outbox o
           WHERE o.id > sqlc.arg(after)::bigint

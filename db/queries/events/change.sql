@@ -1,4 +1,6 @@
--- The changes that operators make to failed and published events.
+-- The changes that operators make to failed and published events. They lock as a worker does:
+-- events, then owed rows, then bits, each in the order of their keys. Migration 00016 defines when
+-- a subscriber lacks an event.
 
 -- name: LockFailed :many
 -- Those of some events that are in retry or dead for all their subscribers, locked until the
@@ -18,6 +20,22 @@ WHERE w.outbox_id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[]) AND w.next_
   AND (w.outbox_id, w.subscriber) IN (SELECT unnest((SELECT sqlc.arg(ids)::bigint[])), unnest((SELECT sqlc.arg(subscribers)::text[])))
 ORDER BY w.outbox_id, w.subscriber
 FOR UPDATE OF w;
+
+-- name: LockParts :exec
+-- Locks the owed rows of some events, for some subscribers or, with NULL, for all. Index: outbox_owed_pkey.
+SELECT FROM events.outbox_owed w
+WHERE w.outbox_id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[]) AND (w.subscriber = ANY (sqlc.arg(subscribers)::text[])) IS NOT FALSE
+ORDER BY w.outbox_id, w.subscriber
+FOR UPDATE;
+
+-- name: AwaitOldWorkers :exec
+-- A worker of schema 15 writes no row for an event behind an onward row. So a transaction that
+-- removes an onward row takes that worker's lock first. Newer workers never wait for this lock.
+SELECT pg_advisory_xact_lock(sqlc.arg(lock_key)::int, 0);
+
+-- name: LimitIdling :exec
+-- Makes the server end this transaction if its client freezes.
+SELECT set_config('idle_in_transaction_session_timeout', '10s', true);
 
 -- name: TuneOperation :exec
 -- Settings of this transaction: how long to wait for what somebody else has locked; and UTC, for the times of what is kept.
@@ -45,19 +63,28 @@ FROM events.outbox o
 WHERE o.id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
 ORDER BY o.id;
 
--- name: LaterPublished :many
--- How many of the next events of its aggregate were published, for each of some events that has one; a bound says how many it looks
--- at. Index: outbox_pkey, outbox_aggregate_idx.
+-- name: Overtakers :many
+-- How many of the next events of its aggregate a subscriber has got, for each of some parts that has
+-- one. A whole event stands for the unnamed group. A bound says how many events it looks at.
+-- Indexes: outbox_pkey, outbox_aggregate_idx, outbox_owed_pkey, outbox_owed_aggregate_idx, outbox_mark_pkey.
 SELECT o.id, n.later
-FROM events.outbox o
+FROM (SELECT unnest((SELECT sqlc.arg(ids)::bigint[])) AS id, unnest((SELECT sqlc.arg(subscribers)::text[])) AS subscriber) r
+CROSS JOIN LATERAL (SELECT e.id, e.aggregate_type, e.aggregate_id FROM events.outbox e WHERE e.id = r.id OFFSET 0) o
+LEFT JOIN events.outbox_subscriber s ON s.name = r.subscriber OR r.subscriber = '' AND s.group_name = '' AND s.missing_since IS NULL
 CROSS JOIN LATERAL (
-    SELECT count(next.published_at) AS later FROM (
-        SELECT l.published_at FROM events.outbox l
+    SELECT count(*) AS later FROM (
+        SELECT l.id, l.event_type, l.published_at FROM events.outbox l
         WHERE l.aggregate_type = ANY (ARRAY[o.aggregate_type]) AND l.aggregate_id = o.aggregate_id AND l.id > o.id
         ORDER BY l.aggregate_type, l.id
-        LIMIT sqlc.arg(bound)::bigint) next) n
-WHERE o.id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[]) AND n.later > 0
-ORDER BY o.id;
+        LIMIT sqlc.arg(bound)::bigint) next
+    WHERE next.event_type LIKE ANY (COALESCE(s.patterns, '{%}'))
+      AND (next.published_at < COALESCE(s.since, 'infinity')
+           OR (SELECT get_bit(m.bits, (next.id & 1023)::int) FROM events.outbox_mark m WHERE m.subscriber = s.name AND m.block = next.id >> 10) = 1)
+      AND NOT EXISTS (SELECT FROM events.outbox_owed w WHERE w.outbox_id = next.id AND w.subscriber || '' IN (s.name, r.subscriber, '') OFFSET 0)
+      AND (next.id > (SELECT min(w.outbox_id + 0) FROM events.outbox_owed w
+                      WHERE w.aggregate_type = o.aggregate_type AND w.aggregate_id = o.aggregate_id AND w.subscriber || '' = COALESCE(s.name, r.subscriber)
+                        AND w.next_retry_at < 'infinity' AND w.onward IS NOT FALSE)) IS NOT TRUE) n
+WHERE n.later > 0;
 
 -- name: RedriveBatch :exec
 -- Makes events due that are in retry or dead, in the order of their ids. Each gets a time of its
@@ -71,14 +98,14 @@ WHERE o.id = r.id AND COALESCE(o.published_at, 'infinity') = 'infinity' AND o.ne
 -- name: RedriveOwed :many
 -- RedriveBatch for single subscribers. An event that had no subscriber stays as it is: it waits for
 -- one. blocked_by is an earlier event of the aggregate that the subscriber has to get first and
--- that is not due, 0 for none. Run LockOwed before. Indexes: outbox_owed_pkey,
+-- that is not due, 0 for none. Run LockParts before. Indexes: outbox_owed_pkey,
 -- outbox_owed_aggregate_idx.
 UPDATE events.outbox_owed w
 SET next_retry_at = CASE WHEN w.subscriber = '' THEN w.next_retry_at ELSE now() - r.from_end * interval '1 microsecond' END
 FROM (SELECT u.id, u.subscriber, row_number() OVER (ORDER BY u.id DESC, u.subscriber) AS from_end
       FROM (SELECT unnest((SELECT sqlc.arg(ids)::bigint[])) AS id, unnest((SELECT sqlc.arg(subscribers)::text[])) AS subscriber) u) r
 WHERE w.outbox_id = r.id AND w.subscriber = r.subscriber AND (w.retry_count > 0 OR w.last_error IS NOT NULL)
-RETURNING w.outbox_id, w.subscriber, w.onward,
+RETURNING w.outbox_id, w.subscriber,
           COALESCE((SELECT b.outbox_id FROM events.outbox_owed b
                     WHERE b.aggregate_type = w.aggregate_type AND b.aggregate_id = w.aggregate_id AND b.subscriber = w.subscriber
                       AND b.next_retry_at < 'infinity' AND b.next_retry_at > now() AND b.outbox_id < w.outbox_id
@@ -86,7 +113,8 @@ RETURNING w.outbox_id, w.subscriber, w.onward,
                     ORDER BY b.outbox_id LIMIT 1), 0)::bigint AS blocked_by;
 
 -- name: DiscardBatch :exec
--- Deletes dead letters. Index: outbox_pkey.
+-- Deletes dead letters. If somebody else lacks one, the trigger outbox_keep_pending marks it as
+-- published instead. Index: outbox_pkey.
 DELETE FROM events.outbox
 WHERE id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[]) AND COALESCE(published_at, 'infinity') = 'infinity' AND next_retry_at = 'infinity';
 
@@ -98,24 +126,32 @@ USING (SELECT unnest((SELECT sqlc.arg(ids)::bigint[])) AS id, unnest((SELECT sql
 WHERE w.outbox_id = r.id AND w.subscriber = r.subscriber AND w.next_retry_at = 'infinity';
 
 -- name: ReceiversOf :many
--- Who gets some published events: one subscriber, or all that get the type. Whoever has yet to get an event is left out. Indexes:
--- outbox_pkey, outbox_owed_pkey.
+-- Who can get some events again: one subscriber, or all that are not missing. A subscriber is left
+-- out if it lacks the event or does not want it. A worker of schema 15 writes its types only to
+-- events.outbox_type. Indexes: outbox_pkey, outbox_owed_pkey, outbox_mark_pkey.
 SELECT o.id, s.name
 FROM events.outbox o
-CROSS JOIN events.outbox_subscriber s
-WHERE o.id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[]) AND o.published_at IS NOT NULL
-  AND CASE sqlc.arg(subscriber)::text WHEN '' THEN s.name = ANY (COALESCE((SELECT t.subscribers FROM events.outbox_type t WHERE t.event_type = o.event_type), ARRAY[s.name]))
-      ELSE s.name = sqlc.arg(subscriber)::text END
+JOIN events.outbox_subscriber s ON o.event_type LIKE ANY (s.patterns)
+WHERE o.id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
+  AND (o.published_at < s.since
+       OR (SELECT get_bit(m.bits, (o.id & 1023)::int) FROM events.outbox_mark m WHERE m.subscriber = s.name AND m.block = o.id >> 10) = 1)
+  AND CASE WHEN sqlc.arg(subscriber)::text <> '' THEN s.name = sqlc.arg(subscriber)::text
+           WHEN s.missing_since IS NOT NULL THEN false
+           WHEN s.types IS NOT NULL THEN true
+           ELSE s.name = ANY (COALESCE((SELECT t.subscribers FROM events.outbox_type t WHERE t.event_type = o.event_type), ARRAY[s.name])) END
   AND NOT EXISTS (SELECT FROM events.outbox_owed w WHERE w.outbox_id = o.id AND w.subscriber = s.name)
 ORDER BY o.id, s.name;
 
 -- name: ResendBatch :many
--- Makes subscribers get published events once more. Run LockOwed before. Indexes: outbox_pkey, outbox_owed_pkey.
+-- Makes subscribers get events once more. The lock skips an event that an archive is deleting.
+-- Indexes: outbox_pkey, outbox_owed_pkey.
 INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward)
-SELECT o.id, r.subscriber, o.aggregate_type, o.aggregate_id, false
+SELECT o.id, s.name, o.aggregate_type, o.aggregate_id, false
 FROM (SELECT unnest((SELECT sqlc.arg(ids)::bigint[])) AS id, unnest((SELECT sqlc.arg(subscribers)::text[])) AS subscriber) r
 JOIN events.outbox o ON o.id = r.id
-WHERE o.published_at IS NOT NULL
+JOIN events.outbox_subscriber s ON s.name = r.subscriber
+ORDER BY o.id, s.name
+FOR KEY SHARE OF o
 ON CONFLICT DO NOTHING
 RETURNING outbox_id, subscriber;
 
@@ -140,14 +176,15 @@ WITH passed AS (
 SELECT p.id FROM passed p;
 
 -- name: PassOwed :many
--- PassEvents for single subscribers. One that had not got the later events of the aggregate goes on with the next that is published.
--- Run LockOwed before. Indexes: outbox_owed_pkey, outbox_aggregate_idx.
+-- PassEvents for single subscribers. An onward row moves to the next event that is not pending. The
+-- next pending event gets a due row, so that the worker goes on at once. A worker of schema 15,
+-- which registers no types, would deliver that event twice. Run AwaitOldWorkers and LockParts
+-- before. Indexes: outbox_owed_pkey, outbox_aggregate_idx, outbox_mark_pkey.
 WITH chosen AS MATERIALIZED (
     SELECT w.outbox_id, w.subscriber, w.aggregate_type, w.aggregate_id, w.onward
     FROM events.outbox_owed w
     WHERE w.outbox_id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[]) AND w.next_retry_at < 'infinity' AND (w.retry_count > 0 OR w.last_error IS NOT NULL)
       AND (w.outbox_id, w.subscriber) IN (SELECT unnest((SELECT sqlc.arg(ids)::bigint[])), unnest((SELECT sqlc.arg(subscribers)::text[])))
-    FOR UPDATE OF w
 ), passed AS (
     UPDATE events.outbox_owed w
     SET next_retry_at = 'infinity', retry_count = GREATEST(w.retry_count, 10), onward = false
@@ -155,16 +192,22 @@ WITH chosen AS MATERIALIZED (
     RETURNING w.outbox_id
 ), next AS (
     INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward)
-    SELECT n.id, c.subscriber, c.aggregate_type, c.aggregate_id, true
+    SELECT DISTINCT n.id, c.subscriber, c.aggregate_type, c.aggregate_id, k.onward
     FROM chosen c
+    LEFT JOIN events.outbox_subscriber s ON s.name = c.subscriber
+    CROSS JOIN LATERAL (SELECT true AS onward WHERE c.onward UNION ALL SELECT false WHERE s.types IS NOT NULL) k
     CROSS JOIN LATERAL (
         SELECT e.id FROM events.outbox e
-        WHERE e.aggregate_type = ANY (ARRAY[c.aggregate_type]) AND e.aggregate_id = c.aggregate_id AND e.id > c.outbox_id AND e.published_at IS NOT NULL
+        WHERE e.aggregate_type = ANY (ARRAY[c.aggregate_type]) AND e.aggregate_id = c.aggregate_id AND e.id > c.outbox_id
+          AND e.event_type LIKE ANY (COALESCE(s.patterns, '{%}'))
+          AND k.onward = COALESCE(e.published_at < COALESCE(s.since, 'infinity')
+              OR (SELECT get_bit(m.bits, (e.id & 1023)::int) FROM events.outbox_mark m WHERE m.subscriber = s.name AND m.block = e.id >> 10) = 1, false)
+          AND (k.onward OR s.group_name <> '' OR e.next_retry_at IS DISTINCT FROM 'infinity')
           AND NOT EXISTS (SELECT FROM events.outbox_owed x WHERE x.outbox_id = e.id AND x.subscriber = c.subscriber AND x.next_retry_at = 'infinity')
           AND NOT EXISTS (SELECT FROM chosen x WHERE x.outbox_id = e.id AND x.subscriber = c.subscriber)
         ORDER BY e.aggregate_type, e.id LIMIT 1) n
-    WHERE c.onward
-    ON CONFLICT (outbox_id, subscriber) DO UPDATE SET onward = true
+    ORDER BY 1, 2
+    ON CONFLICT (outbox_id, subscriber) DO UPDATE SET onward = outbox_owed.onward OR EXCLUDED.onward
 )
 SELECT c.outbox_id, c.subscriber FROM chosen c;
 

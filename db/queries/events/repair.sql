@@ -52,7 +52,7 @@ WHERE NOT EXISTS (SELECT FROM events.outbox o WHERE o.id = a.outbox_id);
 
 -- name: ForgetOrphanedOwed :many
 -- Deletes the rows whose events are gone, and counts them. An onward row moves to the next published
--- event of its aggregate. It comes after LockOwed. Index: outbox_aggregate_idx.
+-- event of its aggregate. It comes after AwaitOldWorkers. Index: outbox_aggregate_idx.
 WITH lost AS (
     DELETE FROM events.outbox_owed w
     WHERE NOT EXISTS (SELECT FROM events.outbox o WHERE o.id = w.outbox_id AND o.aggregate_type = w.aggregate_type AND o.aggregate_id = w.aggregate_id)

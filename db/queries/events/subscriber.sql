@@ -31,27 +31,34 @@ SELECT pg_advisory_lock_shared(sqlc.arg(lock_key)::int, hashtext(name)) FROM unn
 SELECT pg_try_advisory_xact_lock(sqlc.arg(lock_key)::int, hashtext(sqlc.arg(name)::text));
 
 -- name: FirstSince :many
--- The first published event of each aggregate that occurred at a time or later, and how many there are; without the dead letters of
--- a subscriber.
+-- The first event of each aggregate that occurred at a time or later, and how many there are. Only
+-- events count that a subscriber wants, and that are neither pending nor dead for it.
 SELECT o.aggregate_type, o.aggregate_id, min(o.id)::bigint AS id, count(*) AS events
 FROM events.outbox o
-WHERE o.published_at IS NOT NULL AND o.occurred_at >= sqlc.arg(since)::timestamptz
+JOIN events.outbox_subscriber s ON s.name = sqlc.arg(subscriber)::text AND o.event_type LIKE ANY (s.patterns)
+WHERE o.occurred_at >= sqlc.arg(since)::timestamptz
+  AND (o.published_at < s.since
+       OR (SELECT get_bit(m.bits, (o.id & 1023)::int) FROM events.outbox_mark m WHERE m.subscriber = s.name AND m.block = o.id >> 10) = 1)
   AND NOT EXISTS (SELECT FROM events.outbox_owed x WHERE x.outbox_id = o.id AND x.subscriber = sqlc.arg(subscriber)::text AND x.next_retry_at = 'infinity')
 GROUP BY o.aggregate_type, o.aggregate_id
 ORDER BY min(o.id);
 
 -- name: ReplayFrom :exec
--- Makes a subscriber read on in some aggregates from the first event that is published and still there, out of those with an id or a
--- higher one. It gets that event, and everything that was published after it.
+-- Makes a subscriber get some aggregates again, each from an id on. The onward row is on the first
+-- event that counts for FirstSince. The lock skips an event that an archive is deleting.
 INSERT INTO events.outbox_owed AS d (outbox_id, subscriber, aggregate_type, aggregate_id, onward)
 SELECT n.id, sqlc.arg(subscriber)::text, w.aggregate_type, w.aggregate_id, true
 FROM (SELECT unnest((SELECT sqlc.arg(aggregate_types)::text[])) AS aggregate_type, unnest((SELECT sqlc.arg(aggregate_ids)::uuid[])) AS aggregate_id,
              unnest((SELECT sqlc.arg(from_ids)::bigint[])) AS from_id) w
+JOIN events.outbox_subscriber s ON s.name = sqlc.arg(subscriber)::text
 CROSS JOIN LATERAL (
     SELECT o.id FROM events.outbox o
-    WHERE o.aggregate_type = ANY (ARRAY[w.aggregate_type]) AND o.aggregate_id = w.aggregate_id AND o.id >= w.from_id AND o.published_at IS NOT NULL
+    WHERE o.aggregate_type = ANY (ARRAY[w.aggregate_type]) AND o.aggregate_id = w.aggregate_id AND o.id >= w.from_id AND o.event_type LIKE ANY (s.patterns)
+      AND (o.published_at < s.since
+           OR (SELECT get_bit(m.bits, (o.id & 1023)::int) FROM events.outbox_mark m WHERE m.subscriber = s.name AND m.block = o.id >> 10) = 1)
       AND NOT EXISTS (SELECT FROM events.outbox_owed x WHERE x.outbox_id = o.id AND x.subscriber = sqlc.arg(subscriber)::text AND x.next_retry_at = 'infinity')
-    ORDER BY o.aggregate_type, o.id LIMIT 1) n
+    ORDER BY o.aggregate_type, o.id LIMIT 1 FOR KEY SHARE OF o) n
+ORDER BY n.id
 ON CONFLICT (outbox_id, subscriber) DO UPDATE SET onward = true;
 
 -- name: ForgetSubscriber :exec
@@ -70,3 +77,16 @@ WITH owed AS (
     UPDATE events.outbox_receipt r SET subscriber = sqlc.arg(new_name)::text WHERE r.subscriber = sqlc.arg(name)::text
 )
 UPDATE events.outbox_subscriber s SET name = sqlc.arg(new_name)::text WHERE s.name = sqlc.arg(name)::text;
+
+-- name: LacksMore :one
+-- Whether a subscriber has owed rows, or pending events that another one does not want.
+SELECT (EXISTS (SELECT FROM events.outbox_owed w WHERE w.subscriber = s.name)
+        OR NOT s.patterns <@ other.patterns AND EXISTS (
+            SELECT FROM events.outbox_unmarked(s.name, (SELECT min(f.id) FROM events.outbox f), (SELECT max(l.id) FROM events.outbox l), 2147483647) u
+            JOIN events.outbox e ON e.id BETWEEN u.first_id AND u.last_id
+            WHERE COALESCE(e.published_at, 'infinity') >= s.since AND e.event_type LIKE ANY (s.patterns) AND NOT e.event_type LIKE ANY (other.patterns)))::boolean
+FROM events.outbox_subscriber s, events.outbox_subscriber other
+WHERE s.name = sqlc.arg(name)::text AND other.name = sqlc.arg(other)::text;
+
+-- name: ForgetAllSubscribers :exec
+DELETE FROM events.outbox_subscriber;

@@ -1,0 +1,185 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/groups"
+	"github.com/outbox/outbox/internal/pgnames"
+)
+
+// Errors of [RenameGroup] and [ForgetGroup].
+var (
+	ErrNoGroup    = errors.New("there is no such group")
+	ErrGroupInUse = errors.New("a worker of the group is running: stop all of them first")
+	ErrGroupTaken = errors.New("a group of the new name exists: choose another name, or forget that group first")
+)
+
+// ForgetGroup removes a stopped group with its subscribers, as [Forget] does for one of them. The
+// empty name is that of the unnamed group.
+func ForgetGroup(ctx context.Context, db DB, group string) (err error) {
+	defer wrap(&err, "forget "+groupInWords(group))
+	return changeRoster(ctx, db, func(q *eventsdb.Queries, all registered) error {
+		g, err := all.find(group)
+		if err != nil {
+			return err
+		}
+		return forgetGroup(ctx, q, g)
+	})
+}
+
+func forgetGroup(ctx context.Context, q *eventsdb.Queries, g *eventsdb.GroupsToChangeRow) error {
+	if err := keepStopped(ctx, q, g); err != nil {
+		return err
+	}
+	for _, name := range g.Subscribers {
+		if err := q.ForgetSubscriber(ctx, name); err != nil {
+			return err
+		}
+	}
+	return q.ForgetGroup(ctx, g.Name)
+}
+
+// RenameGroup gives a stopped group another name. Its subscribers keep their progress, failures and
+// pauses. Either name can be empty, for the unnamed group. RenameGroup returns the subscribers' new
+// names.
+func RenameGroup(ctx context.Context, db DB, group, newName string) (subscribers []string, err error) {
+	defer wrap(&err, "rename "+groupInWords(group))
+	if err := groups.CheckName(newName); err != nil {
+		return nil, err
+	}
+	err = changeRoster(ctx, db, func(q *eventsdb.Queries, all registered) error {
+		g, err := all.find(group)
+		if err != nil {
+			return err
+		}
+		if subscribers, err = all.namesIn(newName, g); err != nil {
+			return err
+		}
+		if err := keepStopped(ctx, q, g); err != nil {
+			return err
+		}
+		if err := moveGroup(ctx, q, group, newName); err != nil {
+			return err
+		}
+		for i, name := range g.Subscribers {
+			if err := q.RenameSubscriber(ctx, eventsdb.RenameSubscriberParams{Name: name, NewName: subscribers[i]}); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	return subscribers, nil
+}
+
+// moveGroup also converts the group's progress: only the unnamed group uses the events' columns.
+func moveGroup(ctx context.Context, q *eventsdb.Queries, from, to string) error {
+	switch {
+	case from == "":
+		return q.NameGroup(ctx, to)
+	case to == "":
+		return q.UnnameGroup(ctx, from)
+	}
+	return q.RenameGroup(ctx, eventsdb.RenameGroupParams{Name: from, NewName: to})
+}
+
+// keepStopped returns [ErrGroupInUse], or keeps the group from starting during the transaction.
+func keepStopped(ctx context.Context, q *eventsdb.Queries, g *eventsdb.GroupsToChangeRow) error {
+	if g.Name != "" && g.Number == 0 {
+		return errors.New("events.outbox_group has lost the group: run `outbox migrate up`")
+	}
+	stopped, err := q.GroupStopped(ctx, pgnames.KeysOf(g.Number).Owner)
+	if err == nil && !stopped {
+		err = ErrGroupInUse
+	}
+	return err
+}
+
+// changeRoster changes which groups and subscribers there are, while no worker can register.
+func changeRoster(ctx context.Context, db DB, change func(*eventsdb.Queries, registered) error) error {
+	return changeOwed(ctx, db, func(q *eventsdb.Queries) error {
+		if err := q.FreezeRoster(ctx, pgnames.RosterLock); err != nil {
+			return err
+		}
+		all, err := q.GroupsToChange(ctx)
+		if err != nil {
+			return err
+		}
+		return change(q, all)
+	})
+}
+
+// registered has all groups with their subscribers.
+type registered []eventsdb.GroupsToChangeRow
+
+// find returns a group, or [ErrNoGroup] with the names that exist.
+func (r registered) find(group string) (*eventsdb.GroupsToChangeRow, error) {
+	if len(r) == 0 {
+		return nil, fmt.Errorf("%w: no worker has run yet", ErrNoGroup)
+	}
+	var known []string
+	for i, g := range r {
+		if g.Name == group {
+			return &r[i], nil
+		}
+		known = append(known, cmp.Or(g.Name, "''"))
+	}
+	return nil, fmt.Errorf("%w; the known ones are %s", ErrNoGroup, strings.Join(known, ", "))
+}
+
+// groupOf returns the group of a subscriber, or nil.
+func (r registered) groupOf(subscriber string) *eventsdb.GroupsToChangeRow {
+	for i, g := range r {
+		if slices.Contains(g.Subscribers, subscriber) {
+			return &r[i]
+		}
+	}
+	return nil
+}
+
+// namesIn returns the names of g's subscribers under a new name of g, if g can have that name.
+func (r registered) namesIn(newName string, g *eventsdb.GroupsToChangeRow) (names []string, err error) {
+	for _, other := range r {
+		if other.Name == newName {
+			return nil, ErrGroupTaken
+		}
+		if newName == "" && other.Stamps && other.Name != g.Name {
+			return nil, fmt.Errorf("%s has an audit or OnPublished, which cannot work beside an unnamed group", groupInWords(other.Name))
+		}
+	}
+	for _, name := range g.Subscribers {
+		name = groups.Stored(newName, localName(g.Name, name))
+		if other := r.groupOf(name); other != nil {
+			return nil, takenBy(other, name)
+		}
+		names = append(names, name)
+	}
+	return names, nil
+}
+
+func takenBy(g *eventsdb.GroupsToChangeRow, subscriber string) error {
+	return fmt.Errorf("%s has a subscriber %q already", groupInWords(g.Name), subscriber)
+}
+
+// localName returns the name that a subscriber has in its program.
+func localName(group, stored string) string {
+	if group == "" {
+		return stored
+	}
+	return strings.TrimPrefix(stored, group+"/")
+}
+
+func groupInWords(name string) string {
+	if name == "" {
+		return "the unnamed group"
+	}
+	return fmt.Sprintf("group %q", name)
+}
