@@ -84,7 +84,7 @@ var quotedString, quotedPair = regexp.MustCompile(`^"(?:[^"\\]|\\.)*"$`), regexp
 // ParseHeaderValue reads what [HeaderValue] writes. It also reads a value in double quotes, as the
 // binding demands.
 func ParseHeaderValue(value string) string {
-	if quotedString.MatchString(value) {
+	if strings.HasPrefix(value, `"`) && quotedString.MatchString(value) {
 		value = quotedPair.ReplaceAllString(value[1:len(value)-1], "$1")
 	}
 	if text, err := url.PathUnescape(value); err == nil {

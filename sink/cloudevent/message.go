@@ -18,6 +18,8 @@ type Message struct {
 	// content-type counts before the header.
 	Properties []Header
 	Body       []byte
+	// Encoded says that attributes are written as by [HeaderValue], as in HTTP and NATS.
+	Encoded bool
 }
 
 // Header is a header or a property of a [Message]. Its name and its value can be any bytes.
@@ -35,8 +37,14 @@ func (m *Message) get(name string) string {
 	return ""
 }
 
+// underscored has the second spelling of the AMQP binding (3.1.3.1). A queue can hold both.
+var underscored = NewHeaders("cloudEvents_")
+
 // ParseMessage reads the event of a message, in the binary or the structured mode.
 func (h *Headers) ParseMessage(m *Message) (e *Event, err error) {
+	if h.prefix == "cloudEvents:" && !h.HasID(m.get) {
+		h = &underscored
+	}
 	encoding := strings.ToLower(m.get("content-encoding"))
 	switch {
 	case slices.Contains([]string{"gzip", "x-gzip", "deflate", "compress", "br", "zstd"}, encoding):
@@ -83,6 +91,9 @@ func (h *Headers) parseBinary(m *Message) (*Event, error) {
 		n := len(h.prefix)
 		if len(header.Name) < n || !strings.EqualFold(header.Name[:n], h.prefix) {
 			continue
+		}
+		if m.Encoded {
+			header.Value = ParseHeaderValue(header.Value)
 		}
 		if !utf8.ValidString(header.Value) {
 			return nil, fmt.Errorf("the header %.100q is not valid UTF-8", header.Name)

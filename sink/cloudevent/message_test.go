@@ -45,3 +45,26 @@ func FuzzParseMessage(f *testing.F) {
 		}
 	})
 }
+
+func TestBindingsOfBrokers(t *testing.T) {
+	t.Parallel()
+	for _, tt := range []struct {
+		name, prefix, sent string
+		encoded            bool
+		subject            string
+	}{
+		{"AMQP", "cloudEvents:", "cloudEvents:", false, "a%20b"},
+		{"AMQP for JMS", "cloudEvents:", "cloudEvents_", false, "a%20b"},
+		{"NATS", "ce-", "Ce-", true, "a b"},
+	} {
+		m := &Message{Encoded: tt.encoded, Body: []byte("1")}
+		for _, h := range []Header{{"subject", "a%20b"}, {"Id", "1"}, {"source", "/s"}, {"type", "T"}, {"datacontenttype", "text/plain"}} {
+			m.Headers = append(m.Headers, Header{tt.sent + h.Name, h.Value})
+		}
+		names := NewHeaders(tt.prefix)
+		e, err := names.ParseMessage(m)
+		if err != nil || e.ID != "1" || e.Subject != tt.subject || string(e.Data) != `"1"` || m.Headers[0].Value != "a%20b" {
+			t.Errorf("%s: %+v, %v", tt.name, e, err)
+		}
+	}
+}
