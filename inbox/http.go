@@ -10,7 +10,6 @@ import (
 	"mime"
 	"net/http"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/outbox/outbox/sink/cloudevent"
@@ -86,13 +85,14 @@ func (i *Inbox) receive(w http.ResponseWriter, r *http.Request) *refusal {
 	if err != nil {
 		return &refusal{http.StatusBadRequest, "the body could not be read"}
 	}
-	if err := i.keys.Verify(r.Header, body); err != nil {
+	fingerprints, err := verify(i.keys, r.Header, body)
+	if err != nil {
 		return &refusal{http.StatusUnauthorized, err.Error()}
 	}
 	kind, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type"))
 	switch {
 	case kind == "application/cloudevents-batch+json":
-		return i.receiveBatch(r.Context(), body)
+		return i.receiveBatch(r.Context(), body, fingerprints)
 	case kind != "application/cloudevents+json" && !attributes.HasID(r.Header.Get):
 		return &refusal{http.StatusUnsupportedMediaType, "the request is no CloudEvent: it has neither the header ce-id nor the type application/cloudevents+json"}
 	}
@@ -100,7 +100,7 @@ func (i *Inbox) receive(w http.ResponseWriter, r *http.Request) *refusal {
 	if err != nil {
 		return unprocessable(err)
 	}
-	refused, err := i.store(r.Context(), []*cloudevent.Event{e})
+	refused, err := i.store(r.Context(), []*cloudevent.Event{e}, fingerprints...)
 	if err != nil {
 		return unavailable
 	}
@@ -108,7 +108,7 @@ func (i *Inbox) receive(w http.ResponseWriter, r *http.Request) *refusal {
 }
 
 // receiveBatch stores the good events of a batch, and names the others by their index.
-func (i *Inbox) receiveBatch(ctx context.Context, body []byte) *refusal {
+func (i *Inbox) receiveBatch(ctx context.Context, body []byte, fingerprints []string) *refusal {
 	var list []json.RawMessage
 	if err := json.Unmarshal(bytes.TrimPrefix(body, []byte("\ufeff")), &list); err != nil {
 		return unprocessable(fmt.Errorf("the body is no list of CloudEvents: %w", err))
@@ -129,7 +129,7 @@ func (i *Inbox) receiveBatch(ctx context.Context, body []byte) *refusal {
 			events, indexes = append(events, e), append(indexes, index)
 		}
 	}
-	refused, err := i.store(ctx, events)
+	refused, err := i.store(ctx, events, fingerprints...)
 	if err != nil {
 		return unavailable
 	}
@@ -144,14 +144,11 @@ func (i *Inbox) receiveBatch(ctx context.Context, body []byte) *refusal {
 	return unprocessable(errors.Join(reasons...))
 }
 
-// messageOf returns a request as a message, with its attributes decoded.
+// messageOf returns a request as a message.
 func messageOf(header http.Header, body []byte) *cloudevent.Message {
-	m := &cloudevent.Message{Headers: make([]cloudevent.Header, 0, len(header)), Body: body}
+	m := &cloudevent.Message{Headers: make([]cloudevent.Header, 0, len(header)), Body: body, Encoded: true}
 	for name, values := range header {
 		for _, value := range values {
-			if strings.HasPrefix(name, "Ce-") {
-				value = cloudevent.ParseHeaderValue(value)
-			}
 			m.Headers = append(m.Headers, cloudevent.Header{Name: name, Value: value})
 		}
 	}

@@ -120,8 +120,9 @@ func New(cfg Config) (*Inbox, error) {
 }
 
 // store returns for each event nil, or why it can never be stored. An error says that some are not
-// stored now.
-func (i *Inbox) store(ctx context.Context, events []*cloudevent.Event) (refused []error, err error) {
+// stored now. The fingerprints of a signed request go with its first event only: the others may
+// have to come again.
+func (i *Inbox) store(ctx context.Context, events []*cloudevent.Event, fingerprints ...string) (refused []error, err error) {
 	d := &delivery{refused: make([]error, len(events)), stored: make(chan struct{})}
 	entries := make([]entry, 0, len(events))
 	for n, e := range events {
@@ -134,6 +135,7 @@ func (i *Inbox) store(ctx context.Context, events []*cloudevent.Event) (refused 
 	if d.left = len(entries); d.left == 0 {
 		return d.refused, nil
 	}
+	entries[0].row.fingerprints = fingerprints
 	i.mu.Lock()
 	i.waiting = append(i.waiting, entries...)
 	if !i.storing {
@@ -186,6 +188,7 @@ func (i *Inbox) next() []entry {
 		bytes += len(i.waiting[n].row.payload)
 		n++
 	}
+	n = independent(i.waiting[:n])
 	batch := i.waiting[:n:n]
 	if i.waiting = i.waiting[n:]; len(i.waiting) == 0 {
 		i.waiting = nil

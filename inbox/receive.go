@@ -3,6 +3,11 @@ package inbox
 import (
 	"context"
 	"encoding/base64"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode/utf8"
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/internal/insert"
@@ -15,28 +20,31 @@ import (
 // other. IS TRUE makes PostgreSQL look up what is new in a hash table: a join could compare each
 // event with each other.
 //
+// $8 has the fingerprints of signed requests, and $9 the positions of their events. An event with a
+// known fingerprint is left out. Its id is not remembered, because another event may have that id.
+//
 // If a trigger skips a row, the event must not be remembered as received. Plain SQL cannot raise an
 // error, so a cast fails with the reason as its text.
 const receiveSQL = `
-WITH m AS (
-    SELECT * FROM unnest(
-        convert_from(decode($1::text, 'base64'), 'UTF8')::text[],
-        convert_from(decode($2::text, 'base64'), 'UTF8')::text[],
-        convert_from(decode($3::text, 'base64'), 'UTF8')::text[],
-        $4::text::text[],
-        convert_from(decode($5::text, 'base64'), 'UTF8')::text[],
-        convert_from(decode($6::text, 'base64'), 'UTF8')::text[],
-        $7::text::text[]
-    ) WITH ORDINALITY AS m (source, id, aggregate_type, aggregate_id, event_type, payload, occurred_at, position)
+WITH signed AS (
+    INSERT INTO events.outbox_received (source, id)
+    SELECT '', f.id FROM unnest($8::text[]) AS f (id) ORDER BY f.id COLLATE "C"
+    ON CONFLICT (source, id) DO NOTHING
+    RETURNING id
 ), new AS (
     INSERT INTO events.outbox_received (source, id)
-    SELECT m.source, m.id FROM m ORDER BY m.source, m.id
+    SELECT m.source, m.id FROM unnest($1::text[], $2::text[]) WITH ORDINALITY AS m (source, id, position)
+    WHERE m.position <> ALL (ARRAY(
+        SELECT f.position::bigint FROM unnest($8::text[], $9::text[]) AS f (id, position)
+        WHERE f.id NOT IN (SELECT signed.id FROM signed)))
+    ORDER BY m.source, m.id
     ON CONFLICT (source, id) DO NOTHING
     RETURNING source, id
 ), inserted AS (
     INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, occurred_at)
     SELECT m.aggregate_type, m.aggregate_id::uuid, m.event_type, m.payload::jsonb, COALESCE(m.occurred_at::timestamptz, now())
-    FROM m
+    FROM unnest($1::text[], $2::text[], $3::text[], $4::text[], $5::text[], $6::text[], $7::text[])
+        WITH ORDINALITY AS m (source, id, aggregate_type, aggregate_id, event_type, payload, occurred_at, position)
     WHERE ((m.source, m.id) IN (SELECT new.source, new.id FROM new)) IS TRUE
     ORDER BY m.position
     RETURNING 1
@@ -83,12 +91,19 @@ func store(ctx context.Context, query insert.Query, statement string, rows []*ro
 		return 0, nil
 	}
 	var sources, ids, aggregateTypes, aggregateIDs, eventTypes, payloads, occurredAts insert.Array
-	known := make(map[[2]string]bool, len(rows))
+	var fingerprints, positions []string // neither needs quotes
+	known := make(map[key]bool, len(rows))
 	for _, r := range rows {
-		if key := [2]string{r.source, r.id}; known[key] {
+		position := 0
+		if !known[r.key] {
+			known[r.key] = true
+			position = len(known)
+		}
+		for _, f := range r.fingerprints {
+			fingerprints, positions = append(fingerprints, f), append(positions, strconv.Itoa(position))
+		}
+		if position == 0 {
 			continue
-		} else {
-			known[key] = true
 		}
 		sources.Add(&r.source)
 		ids.Add(&r.id)
@@ -98,12 +113,29 @@ func store(ctx context.Context, query insert.Query, statement string, rows []*ro
 		payloads.Add(&r.payload)
 		occurredAts.Add(r.occurredAt)
 	}
-	err = query(ctx, statement, encode(sources.String()), encode(ids.String()), encode(aggregateTypes.String()), aggregateIDs.String(),
-		encode(eventTypes.String()), encode(payloads.String()), occurredAts.String()).Scan(&stored)
-	if err != nil {
+	statement, args := inUTF8(statement, sources.String(), ids.String(), aggregateTypes.String(), aggregateIDs.String(),
+		eventTypes.String(), payloads.String(), occurredAts.String(),
+		"{"+strings.Join(fingerprints, ",")+"}", "{"+strings.Join(positions, ",")+"}")
+	if err := query(ctx, statement, args...).Scan(&stored); err != nil {
 		return 0, insert.Explain("receive", receiverNeeds, err)
 	}
 	return stored, nil
+}
+
+// inUTF8 returns a statement with up to nine parameters, and its arguments. It encodes them unless
+// all are ASCII, which is the same in every encoding and saves the server the conversions.
+func inUTF8(statement string, texts ...string) (string, []any) {
+	encoded := slices.ContainsFunc(texts, func(text string) bool { return utf8.RuneCountInString(text) != len(text) })
+	args := make([]any, len(texts))
+	for n, text := range texts {
+		if encoded {
+			parameter := fmt.Sprint("$", n+1)
+			statement = strings.ReplaceAll(statement, parameter, "convert_from(decode("+parameter+"::text, 'base64'), 'UTF8')")
+			text = encode(text)
+		}
+		args[n] = text
+	}
+	return statement, args
 }
 
 // encode returns a parameter in base64. The server would read other text in the connection's

@@ -1,10 +1,10 @@
 package inbox
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/event"
@@ -16,10 +16,15 @@ import (
 // events.outbox_received (PostgreSQL manual, "B-Tree Indexes").
 const maxKeyBytes = 2048
 
+// key is that of events.outbox_received. A fingerprint has the empty source, which no event has.
+type key struct{ source, id string }
+
 // row is an event as receiveSQL takes it.
 type row struct {
-	source, id, aggregateType, aggregateID, eventType, payload string
-	occurredAt                                                 *string // nil: the database's now()
+	key
+	aggregateType, aggregateID, eventType, payload string
+	occurredAt                                     *string  // nil: the database's now()
+	fingerprints                                   []string // of its request: see verify
 }
 
 // newRow returns the row of an event, or everything that keeps it from being stored. index is its
@@ -31,15 +36,11 @@ func newRow(e *cloudevent.Event, index int) (*row, []outbox.FieldError) {
 			problems = append(problems, outbox.FieldError{Index: index, Field: field, Err: err})
 		}
 	}
-	r := &row{source: e.Source, id: e.ID, aggregateType: e.AggregateType, eventType: e.Type}
+	r := &row{key: key{e.Source, e.ID}, aggregateType: e.AggregateType, eventType: e.Type}
 	if r.aggregateType == "" {
 		r.aggregateType = e.Source
 	}
-	key := e.Subject
-	if key == "" {
-		key = e.ID
-	}
-	r.aggregateID = outbox.AggregateID(r.aggregateType, key).String()
+	r.aggregateID = outbox.AggregateID(r.aggregateType, cmp.Or(e.Subject, e.ID)).String()
 	envelope := event.Envelope{Version: e.Version, Data: e.Data, Metadata: event.Metadata{
 		Source: e.Source, CausationID: e.ID, CorrelationID: e.CorrelationID, TraceParent: e.TraceParent, TraceState: e.TraceState, Binary: e.Binary,
 	}}
@@ -84,27 +85,34 @@ func newRow(e *cloudevent.Event, index int) (*row, []outbox.FieldError) {
 
 // otherAttributes returns the attributes that no column and no other field of the envelope holds.
 func otherAttributes(e *cloudevent.Event, aggregateID string) (event.Attributes, error) {
-	all := make(map[string]json.RawMessage)
-	maps.Copy(all, e.Attributes)
-	if e.Subject != "" && e.Subject != aggregateID {
-		all["subject"], _ = json.Marshal(e.Subject) // a string always marshals
-	}
-	if e.CausationID != "" {
-		all["causationid"], _ = json.Marshal(e.CausationID)
-	}
-	if len(all) == 0 {
-		return "", nil
+	object := make([]byte, 0, 64)
+	add := func(name string, value []byte) {
+		object = append(append(object, ','), quote(name)...)
+		object = append(append(object, ':'), value...)
 	}
 	for name, value := range e.Attributes {
 		if err := errors.Join(insert.CheckText(name), insert.CheckExactJSON(value)); err != nil {
 			return "", fmt.Errorf("%.100q: %w", name, err)
 		}
+		add(name, value)
 	}
-	object, err := json.Marshal(all)
-	if err == nil {
-		err = insert.CheckJSONB(object) // their size together
+	if e.Subject != "" && e.Subject != aggregateID {
+		add("subject", quote(e.Subject))
 	}
-	return event.Attributes(object), err
+	if e.CausationID != "" {
+		add("causationid", quote(e.CausationID))
+	}
+	if len(object) == 0 {
+		return "", nil
+	}
+	object[0] = '{'
+	object = append(object, '}')
+	return event.Attributes(object), insert.CheckJSONB(object) // their size together
+}
+
+func quote(text string) []byte {
+	quoted, _ := json.Marshal(text) // a string always marshals
+	return quoted
 }
 
 func checkKey(s string) error {
