@@ -4,6 +4,7 @@
 //	make bench BENCH=Latency COUNT=10     # a part, ten times, for benchstat
 //	make bench/report                     # writes RESULTS.md with charts
 //	make bench/costs                      # writes COSTS.md
+//	make bench/compare REF=main BENCH=Subscribers   # in turn with an older commit
 //
 // The benchmarks start a private PostgreSQL with fsync on. To measure another server, set
 // OUTBOX_BENCH_DATABASE_URL; the role needs CREATEDB. `outbox bench` runs a part of the same plan.
@@ -44,6 +45,12 @@
 //
 // The same, by a worker that copies events to the audit table, or has metrics. The floor is a
 // worker without them.
+//
+// # Subscribers
+//
+// One program delivers a backlog to n subscribers. cpu-us is the CPU time for each event: that of
+// the worker and of its sessions on the server, until the last event is marked as published. The
+// server must run on the same machine, under Linux.
 //
 // # Publish
 //

@@ -3,7 +3,6 @@ package measure
 import (
 	"context"
 	"errors"
-	"runtime"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -36,6 +35,9 @@ func figures(t *testing.T, budget time.Duration, run workload) map[string]Figure
 	t.Helper()
 	s, _ := server(t)
 	result, err := Workload{Name: t.Name(), run: run}.Run(t.Context(), s, budget)
+	if errors.Is(err, errors.ErrUnsupported) {
+		t.Skip(err)
+	}
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -52,6 +54,15 @@ func compared(t *testing.T, all map[string]Figure, units ...string) {
 	for _, unit := range units {
 		if f := all[unit]; f.Value <= 0 || f.Floor <= 0 || f.Ratio != f.Value/f.Floor {
 			t.Errorf("%s: %+v", unit, f)
+		}
+	}
+}
+
+func positive(t *testing.T, all map[string]Figure, units ...string) {
+	t.Helper()
+	for _, unit := range units {
+		if all[unit].Value <= 0 {
+			t.Errorf("%s: %+v", unit, all[unit])
 		}
 	}
 }
@@ -212,13 +223,16 @@ func TestIdle(t *testing.T) {
 
 func TestMemory(t *testing.T) {
 	t.Parallel()
-	if runtime.GOOS != "linux" {
-		t.Skip("there is no /proc")
-	}
 	all := figures(t, 200*time.Millisecond, memory{events: 1000, aggregates: 10}.run)
 	if blocked, peak := all["blocked-MiB"].Value, all["peak-MiB"].Value; blocked <= 0 || peak < blocked {
 		t.Errorf("%+v", all)
 	}
+}
+
+func TestSubscribers(t *testing.T) {
+	t.Parallel()
+	all := figures(t, 0, fanOut{3, drain{events: 500, aggregates: 10}}.run)
+	positive(t, all, "cpu-us", "worker-cpu-us", "server-cpu-us", "events/s")
 }
 
 func TestCosts(t *testing.T) {

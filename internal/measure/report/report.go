@@ -50,6 +50,7 @@ var explanations = map[string][2]string{
 		"Memory of a worker with a backlog",
 		"The worker has a process of its own: first its handlers block, then it works off the backlog.",
 	},
+	"Subscribers": {"Subscribers of one program", "CPU time of worker and server for each event of a backlog that n subscribers get."},
 	"Costs": {
 		"What one event costs the server",
 		"Bytes of WAL and CPU time to insert an event and to mark it as published. " +

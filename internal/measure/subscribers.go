@@ -1,0 +1,131 @@
+package measure
+
+// tools/bench-compare.sh copies this file into commits that lack it. So it uses only names that
+// the last release has.
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"sync/atomic"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/migrations"
+)
+
+// Subscribers returns workloads in which one program delivers a backlog of this many events to one
+// subscriber, and to three. They take as long as the backlog lasts.
+func Subscribers(events int) (plan []Workload) {
+	for _, n := range []int{1, 3} {
+		for _, aggregates := range []int{100_000, 100} {
+			plan = append(plan, Workload{
+				Name: fmt.Sprintf("Subscribers/n=%d/aggregates=%d/events=%d", n, aggregates, events),
+				run:  fanOut{n, drain{bytes: 20, aggregates: aggregates, events: events}}.run,
+			})
+		}
+	}
+	return plan
+}
+
+// fanOut measures the CPU time of worker and server. Nothing else may run in this process.
+type fanOut struct {
+	subscribers int
+	backlog     drain
+}
+
+func (f fanOut) run(ctx context.Context, t *trial) ([]Figure, error) {
+	db, err := t.database(ctx, migrations.NotifyGated)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := db.preload(ctx, f.backlog, 0); err != nil {
+		return nil, err
+	}
+	conn, err := t.session(ctx, db.Config().ConnConfig)
+	if err != nil {
+		return nil, err
+	}
+	var began time.Time
+	if err := conn.QueryRow(ctx, "SELECT now()").Scan(&began); err != nil {
+		return nil, err
+	}
+	before := processTime()
+	took, err := f.deliver(ctx, t, db)
+	if err != nil {
+		return nil, err
+	}
+	worker := processTime() - before
+	server, err := sessionTime(ctx, conn, began)
+	perEvent := func(d time.Duration) float64 { return d.Seconds() * 1e6 / float64(f.backlog.events) }
+	return []Figure{
+		{Unit: "cpu-us", Value: perEvent(worker + server)},
+		{Unit: "worker-cpu-us", Value: perEvent(worker)},
+		{Unit: "server-cpu-us", Value: perEvent(server)},
+		{Unit: "events/s", Value: ratio(float64(f.backlog.events), took.Seconds())},
+	}, err
+}
+
+// deliver returns the time from the first call of a handler until every subscriber has every event,
+// and all are published. The worker runs on, so that its sessions can be measured.
+func (f fanOut) deliver(ctx context.Context, t *trial, db *Database) (time.Duration, error) {
+	var calls tally
+	var published atomic.Int64
+	w, err := startWorker(ctx, db, &calls, func(_ context.Context, c *outbox.Config) error {
+		c.Observer.Attached = func(w *outbox.Worker) {
+			for n := 2; n <= f.subscribers; n++ {
+				_ = w.Subscribe(outbox.AnyType, fmt.Sprint("bench", n), &calls) // Run returns the error
+			}
+		}
+		c.Observer.Settled = func(b outbox.SettledBatch) {
+			if b.Err == nil {
+				published.Add(int64(b.Published))
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return 0, err
+	}
+	t.atEnd(w.stop)
+	want := int64(f.subscribers * f.backlog.events)
+	err = w.waitUntil(ctx, func() bool {
+		time.Sleep(5 * time.Millisecond) // each look counts as CPU time of the worker
+		return calls.handled.Load() >= want && published.Load() >= int64(f.backlog.events) && w.settled()
+	})
+	if err != nil {
+		return 0, err
+	}
+	if n := calls.handled.Load(); n != want {
+		return 0, fmt.Errorf("handlers were called %d times instead of %d", n, want)
+	}
+	return time.Since(*calls.began.Load()), nil
+}
+
+// sessionTime returns the CPU time of the database's sessions that began after a time.
+func sessionTime(ctx context.Context, conn *pgx.Conn, after time.Time) (sum time.Duration, err error) {
+	rows, _ := conn.Query(ctx, `SELECT pid FROM pg_catalog.pg_stat_activity
+		WHERE datname = current_database() AND backend_type = 'client backend' AND backend_start > $1`, after)
+	pids, err := pgx.CollectRows(rows, pgx.RowTo[int])
+	if err != nil {
+		return 0, fmt.Errorf("list the worker's sessions: %w", err)
+	}
+	for _, pid := range pids {
+		// The title shows that the process is this session. The first number of schedstat is its
+		// CPU time in nanoseconds (Linux, Documentation/scheduler/sched-stats.rst).
+		title, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
+		stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/schedstat", pid))
+		var spent time.Duration
+		if _, err := fmt.Sscan(string(stat), &spent); err == nil && bytes.Contains(title, []byte(conn.Config().Database)) {
+			sum += spent
+		}
+	}
+	if sum == 0 {
+		return 0, fmt.Errorf("%w here: it needs Linux, and a server on this machine", errors.ErrUnsupported)
+	}
+	return sum, nil
+}
