@@ -231,7 +231,7 @@ func TestMemory(t *testing.T) {
 
 func TestSubscribers(t *testing.T) {
 	t.Parallel()
-	all := figures(t, 0, fanOut{3, drain{events: 500, aggregates: 10}}.run)
+	all := figures(t, 0, fanOut{3, drain{events: 500, aggregates: 10, bytes: 20}}.run)
 	positive(t, all, "cpu-us", "worker-cpu-us", "server-cpu-us", "events/s")
 }
 
