@@ -45,7 +45,8 @@ type (
 	BatchWrapper = dispatch.BatchWrapper
 	// Middleware is a func(next Handler) Handler that wraps every handler: see [Worker.Use].
 	Middleware = dispatch.Middleware
-	// SubscribeOption changes one subscription: see [WithTimeout] and [WithReceived].
+	// SubscribeOption changes one subscription: see [WithTimeout], [WithRate], [WithConcurrency] and
+	// [WithReceived].
 	SubscribeOption = dispatch.SubscribeOption
 )
 
@@ -57,6 +58,14 @@ var ErrDecode = dispatch.ErrDecode
 
 // WithTimeout sets the timeout of one subscriber, in place of [Config.HandlerTimeout].
 func WithTimeout(d time.Duration) SubscribeOption { return dispatch.WithTimeout(d) }
+
+// WithConcurrency sets how many events a subscriber handles at once, in place of
+// [Config.Concurrency]. It holds for all subscriptions of that name together.
+func WithConcurrency(n int) SubscribeOption { return dispatch.WithConcurrency(n) }
+
+// WithRate lets a subscriber get at most so many events in a period, in each replica. Waiting is
+// outside the handler's timeout. [dispatch.WithRate] has the details.
+func WithRate(events int, per time.Duration) SubscribeOption { return dispatch.WithRate(events, per) }
 
 // WithReceived says whether a subscriber gets events that were received from another service. By
 // default it does, except for a sink that is subscribed to [AnyType]: two services would send each

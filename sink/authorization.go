@@ -6,10 +6,11 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"os"
 	"strings"
+	"unicode"
 
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/secretfile"
 )
 
 // authorization sets the header Authorization, by the user in the address or by a token. The zero
@@ -59,13 +60,13 @@ func (a authorization) set(req *http.Request) error {
 // so for each request, so that a new token works at once.
 func TokenFile(name string) func(context.Context) (string, error) {
 	return func(context.Context) (string, error) {
-		content, err := os.ReadFile(name)
+		content, err := secretfile.Read(name)
 		if err != nil {
 			return "", err
 		}
-		words := strings.Fields(string(content))
-		if len(words) != 1 {
-			return "", fmt.Errorf("%s must hold one token, without white space", name)
+		words := strings.Fields(content)
+		if len(words) != 1 || strings.ContainsFunc(content, unicode.IsControl) {
+			return "", fmt.Errorf("%s must hold one token, without white space, in UTF-8", name)
 		}
 		return words[0], nil
 	}

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/rs/zerolog"
 	"go.opentelemetry.io/otel/propagation"
 
 	"github.com/outbox/outbox/dispatch"
@@ -42,6 +43,10 @@ type WebhookConfig struct {
 	// set. Their values are in no error or log.
 	Header http.Header
 
+	// HeaderFiles has further headers, with the names of the files that hold their values. The files
+	// are read like SecretFiles.
+	HeaderFiles map[string][]string
+
 	// Source is the CloudEvents source of every event: see [cloudevent.CheckSource]. Required.
 	Source string
 
@@ -56,6 +61,13 @@ type WebhookConfig struct {
 	// theirs one after the other; one string can hold several, separated by white space. Defaults
 	// to no signature.
 	Secrets []string
+
+	// SecretFiles name files with further secrets. They are read for each request. While a file is
+	// missing or invalid, its last valid content stays in use.
+	SecretFiles []string
+
+	// Log says when a file has become unusable. The zero value logs nothing.
+	Log zerolog.Logger
 
 	// Permanent are the statuses that make an event a dead letter at once, because the receiver
 	// will never accept it. Every other status outside 2xx is retried. Defaults to
@@ -92,6 +104,7 @@ type Webhook struct {
 	name        string         // URL without credentials and query
 	secrets     redact.Secrets // of URL and headers
 	header      http.Header
+	files       files
 	auth        authorization
 	credentials string // for people: what the receiver knows the sink by
 	source      string
@@ -106,14 +119,16 @@ type Webhook struct {
 func NewWebhook(cfg WebhookConfig) (*Webhook, error) {
 	address, urlErr := parseAddress(cfg.URL)
 	header, headerErr := checkedHeader(cfg.Header)
-	auth, authErr := newAuthorization(address, cfg.Token, header)
+	files, filesErr := openFiles(cfg)
+	own := files.header(header)
+	auth, authErr := newAuthorization(address, cfg.Token, own)
 	signer, secretsErr := signature.Parse(cfg.Secrets)
 	permanent, permanentErr := permanentStatuses(cfg.Permanent)
 	var limitsErr error
 	if cfg.Timeout < 0 || cfg.Concurrency < 0 {
 		limitsErr = errors.New("timeout and concurrency must not be negative")
 	}
-	if err := errors.Join(urlErr, headerErr, authErr, cloudevent.CheckSource(cfg.Source), secretsErr, permanentErr, limitsErr); err != nil {
+	if err := errors.Join(urlErr, headerErr, filesErr, authErr, cloudevent.CheckSource(cfg.Source), secretsErr, permanentErr, limitsErr); err != nil {
 		return nil, fmt.Errorf("webhook sink: %w", err)
 	}
 
@@ -121,7 +136,8 @@ func NewWebhook(cfg WebhookConfig) (*Webhook, error) {
 		name:        (&url.URL{Scheme: address.Scheme, Host: address.Host, Path: address.Path, RawPath: address.RawPath}).String(),
 		secrets:     redact.Of(address),
 		auth:        auth,
-		credentials: credentials(signer, auth, cfg.Header),
+		credentials: credentials(files.keys(signer), auth, own),
+		files:       files,
 		source:      cfg.Source,
 		structured:  cfg.Structured,
 		signer:      signer,
@@ -133,7 +149,7 @@ func NewWebhook(cfg WebhookConfig) (*Webhook, error) {
 	for _, values := range header {
 		w.secrets = w.secrets.With(values...)
 	}
-	if header.Get("User-Agent") == "" {
+	if own.Get("User-Agent") == "" {
 		header.Set("User-Agent", userAgent(cfg.Version))
 	}
 	// Not sent, because it has no value. It allows net/http to repeat a request if the receiver has
@@ -176,7 +192,11 @@ func (w *Webhook) Handle(ctx context.Context, e *event.Event) error {
 		return err
 	}
 	secrets := func() redact.Secrets {
-		return w.secrets.With(strings.TrimPrefix(req.Header.Get("Authorization"), "Bearer "))
+		sent := []string{strings.TrimPrefix(req.Header.Get("Authorization"), "Bearer ")}
+		for name := range w.files.headers {
+			sent = append(sent, req.Header.Values(name)...)
+		}
+		return w.secrets.With(sent...)
 	}
 	// Not through an http.Client: it would follow redirects and put the address into its errors.
 	resp, err := w.transport.RoundTrip(req)
@@ -199,7 +219,7 @@ func (w *Webhook) Handle(ctx context.Context, e *event.Event) error {
 var attributes = cloudevent.NewHeaders("ce-")
 
 func (w *Webhook) request(ctx context.Context, e *event.Event) (*http.Request, error) {
-	header := w.header.Clone()
+	header := w.files.header(w.header)
 	var body []byte
 	if w.structured {
 		header.Set("Content-Type", cloudevent.ContentType)
@@ -225,7 +245,7 @@ func (w *Webhook) request(ctx context.Context, e *event.Event) (*http.Request, e
 	// The request belongs to the delivery's span, where there is one. The publisher's is in the
 	// event (CloudEvents, "Distributed Tracing extension", says which goes where).
 	propagation.TraceContext{}.Inject(ctx, propagation.HeaderCarrier(req.Header))
-	if err := w.signer.Sign(req.Header, e.PublicID.String(), time.Now(), body); err != nil {
+	if err := w.files.keys(w.signer).Sign(req.Header, e.PublicID.String(), time.Now(), body); err != nil {
 		return nil, err
 	}
 	return req, nil

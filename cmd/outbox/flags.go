@@ -154,6 +154,24 @@ func (d *duration) Set(s string) error {
 	return nil
 }
 
+// perTime is a rate: a [number], a slash, and a [duration] or its unit alone.
+type perTime struct {
+	events number
+	per    duration
+}
+
+var periods = map[string]string{
+	"s": "1s", "sec": "1s", "second": "1s", "m": "1m", "min": "1m", "minute": "1m", "h": "1h", "hour": "1h", "d": "1d", "day": "1d",
+}
+
+func (r *perTime) Set(s string) error {
+	events, per, _ := strings.Cut(s, "/")
+	if r.events.Set(events) != nil || r.per.Set(cmp.Or(periods[per], per)) != nil {
+		return fmt.Errorf("%s is not a rate of whole events, such as 20/s, 600/m or 1/2s", quoteValue(s))
+	}
+	return nil
+}
+
 // moment is a time in the past. It takes how long ago that is, as [duration] does, or a date or
 // time.
 type moment struct{ time.Time }

@@ -5,12 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
-	"net/http"
 	"net/url"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -42,7 +39,7 @@ type runFlags struct {
 	config      outbox.Config
 	listen      *address // of --listen-url; nil: the main address
 	sinks       []string
-	types       map[string][]string // of --sink-types
+	own         perSink
 	dryRun      bool
 	since       moment
 	source      string
@@ -64,7 +61,7 @@ func newRunCommand(a *app) *cobra.Command {
 
   stdout     print each event as a line of JSON (CloudEvents 1.0), and wait if the reader pauses
   URL        post it to an http or https address. 2xx means delivered. 410, 413 and 422 mean that the receiver refuses the
-             event for good, which makes it a dead letter. Every other answer is retried
+             event for good, which makes it a dead letter. 429 slows the sink down. Every other answer is retried
   BROKER     give it to a broker: kafka://, nats://, amqp:// or redis://. ` + "`outbox sinks`" + ` lists their options
   discard    do nothing, for measurements
 
@@ -90,7 +87,7 @@ OTEL_EXPORTER_OTLP_ENDPOINT and the other variables of OpenTelemetry switch on t
 }
 
 func addRunFlags(cmd *cobra.Command) *runFlags {
-	f := &runFlags{types: make(map[string][]string), webhook: sink.WebhookConfig{Header: make(http.Header)}, config: outbox.Config{
+	f := &runFlags{own: make(perSink), config: outbox.Config{
 		BatchSize:            poller.DefaultBatchSize,
 		MaxBatchSize:         poller.DefaultMaxBatchSize,
 		MaxBatchBytes:        poller.DefaultMaxBatchBytes,
@@ -108,34 +105,22 @@ func addRunFlags(cmd *cobra.Command) *runFlags {
 		f.sinks = append(f.sinks, strings.Fields(s)...)
 		return nil
 	})
-	flags.Func("sink-types", "the only `types` of event that a sink gets: receipts=InvoicePaid,InvoiceVoided. Repeat it for several sinks. "+
-		"Without it a sink gets all types, but no events that were received from other services", func(s string) error {
-		for _, spec := range strings.Fields(s) {
-			name, types, found := strings.Cut(spec, "=")
-			if !found || name == "" || types == "" {
-				return fmt.Errorf("%s is not the name of a sink and its types, such as receipts=InvoicePaid,InvoiceVoided", quoteValue(spec))
-			}
-			f.types[name] = append(f.types[name], strings.Split(types, ",")...)
-		}
-		return nil
-	})
+	f.own.add(cmd)
 	flags.BoolVar(&f.dryRun, "dry-run", false, "connect to the database and the brokers, say what would be delivered where, and stop")
 	onlyAsFlags(flags, "dry-run")
 	f.database.add(cmd)
 	flags.StringVar(&c.ListenURL, "listen-url", "", "a direct database `URL`, if --database-url is that of a transaction pooler")
 	flags.StringVar(&f.source, "source", "", "the CloudEvents source of every event, a `URI` or path (default /outbox/<database>)")
 	flags.Func("webhook-header", "an additional `header`, such as 'X-Api-Key: …'. 'X-Api-Key: @FILE' takes the value from a file. Repeat it for several", func(s string) error {
-		return addHeaders(f.webhook.Header, s)
+		return addHeaders(&f.webhook, s)
 	})
 	flags.Func("webhook-token-file", "a `file` with a bearer token. It is read for each request, so a new token works at once", func(name string) error {
-		f.webhook.Token = sink.TokenFile(name)
-		_, err := f.webhook.Token(cmd.Context())
-		return withoutPath(err)
+		return setTokenFile(&f.webhook, name)
 	})
 	f.format = choiceFlag(cmd, "webhook-format", "", message.Format.Default, message.Format.Help, message.Formats...)
 	flags.StringArrayVar(&f.webhook.Secrets, "webhook-secret", nil, "sign requests with this `secret` (whsec_…). Repeat it while receivers change theirs. "+
 		"Other users of the machine can see flags: a variable or a file is safer")
-	flags.StringArrayVar(&f.secretFiles, "webhook-secret-file", nil, "a `file` with such secrets, separated by white space")
+	flags.StringArrayVar(&f.secretFiles, "webhook-secret-file", nil, "a `file` with such secrets, separated by white space. It is read for each request")
 	flags.Func("webhook-permanent", "HTTP `statuses` that make a dead letter at once, such as 400,410,422, or none (default 410,413,422)", func(s string) (err error) {
 		f.webhook.Permanent, err = parseStatuses(s)
 		return err
@@ -193,57 +178,6 @@ func (f *runFlags) setGroup(config *outbox.Config) error {
 	return nil
 }
 
-// parseStatuses reads the HTTP statuses of --webhook-permanent.
-func parseStatuses(s string) ([]int, error) {
-	list := []int{}
-	if s == "none" {
-		return list, nil
-	}
-	var errs []error
-	for part := range strings.SplitSeq(s, ",") {
-		status, err := strconv.Atoi(strings.TrimSpace(part))
-		if err != nil {
-			return nil, fmt.Errorf("%s is not a list of HTTP statuses, such as 410,422, or none", quoteValue(s))
-		}
-		errs = append(errs, sink.CheckPermanent(status))
-		list = append(list, status)
-	}
-	return list, errors.Join(errs...)
-}
-
-// addHeaders reads --webhook-header. Its variable can hold several, one a line. No error quotes a
-// value, because it can be secret.
-func addHeaders(header http.Header, text string) error {
-	for line := range strings.SplitSeq(strings.TrimSpace(text), "\n") {
-		name, value, found := strings.Cut(line, ":")
-		if !found {
-			return errors.New("a header must look like 'X-Api-Key: …'")
-		}
-		value = strings.TrimSpace(value)
-		if file, found := strings.CutPrefix(value, "@"); found {
-			content, err := os.ReadFile(file)
-			if err != nil {
-				return fmt.Errorf("the file after the @: %w", withoutPath(err))
-			}
-			value = strings.TrimSpace(string(content))
-		}
-		if err := sink.CheckHeader(name, value); err != nil {
-			return err
-		}
-		header.Add(name, value)
-	}
-	return nil
-}
-
-// withoutPath returns why a file cannot be read. Its name is left out: somebody may have given the
-// secret itself by mistake.
-func withoutPath(err error) error {
-	if failed, ok := errors.AsType[*fs.PathError](err); ok {
-		return failed.Err
-	}
-	return err
-}
-
 func (a *app) runWorker(cmd *cobra.Command, f *runFlags) error {
 	addr, addrErr := a.address(cmd, &f.database)
 	config, configErr := a.workerConfig(cmd, f, addr)
@@ -272,21 +206,8 @@ func (a *app) runWorker(cmd *cobra.Command, f *runFlags) error {
 		return &usageError{err}
 	}
 	for _, s := range sinks {
-		types := f.types[s.subscriber]
-		var options []outbox.SubscribeOption
-		if types == nil {
-			types = []string{outbox.AnyType}
-		} else { // also received events, if it is "*"
-			options = append(options, outbox.WithReceived(true))
-		}
-		if _, ok := s.Sink.(*sink.Webhook); ok {
-			// Its own timeout is --handler-timeout, and says that the receiver has not answered.
-			options = append(options, outbox.WithTimeout(config.HandlerTimeout+time.Second))
-		}
-		for _, t := range types {
-			if err := worker.Subscribe(t, s.subscriber, s.Sink, options...); err != nil {
-				return &usageError{err}
-			}
+		if err := f.own[s.subscriber].subscribe(worker, s, config.HandlerTimeout); err != nil {
+			return err
 		}
 	}
 	stdout := standardOutput(sinks)
@@ -319,7 +240,7 @@ func (a *app) runWorker(cmd *cobra.Command, f *runFlags) error {
 		defer stopServing()
 	}
 	err = work(cmd.Context(), worker, stdout, func() {
-		config.Log.Info().Str("version", buildVersion()).Str("sink", describeSinks(sinks)).Bool("signed", len(f.webhook.Secrets) > 0).
+		config.Log.Info().Str("version", buildVersion()).Str("sink", describeSinks(sinks)).Bool("signed", allSigned(sinks)).
 			Str("server", addr.server()).Str("database", addr.database()).Bool("traces", spans != nil).Msg("ready")
 	})
 	spans.close()

@@ -1,10 +1,10 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"regexp"
 	"strings"
 	"sync"
@@ -26,6 +26,7 @@ import (
 type namedSink struct {
 	subscriber string
 	sink.Sink
+	signed bool // if it is a webhook
 }
 
 // schemes are the sinks that have a module of their own.
@@ -58,7 +59,9 @@ func (a *app) openSinks(cmd *cobra.Command, f *runFlags, addr *address) ([]named
 	taken := make(map[string]bool)
 	for _, spec := range f.sinks {
 		name, spec := splitSink(spec)
-		to, err := sink.Parse(spec, options)
+		own := options
+		own.Webhook = f.own[cmp.Or(name, "webhook")].over(options.Webhook)
+		to, err := sink.Parse(spec, own)
 		if err != nil {
 			// A word after a wrong address can be a part of its password, which had a space.
 			if isAddress := strings.Contains(spec, "://"); isAddress || !wrongAddress {
@@ -88,16 +91,12 @@ func (a *app) openSinks(cmd *cobra.Command, f *runFlags, addr *address) ([]named
 			}
 			stdout, shown = true, true
 		}
-		sinks = append(sinks, namedSink{name, to})
-	}
-	for name := range f.types {
-		if !taken[name] {
-			refuse("sink-types", ": there is no sink %s", quoteValue(name))
-		}
+		sinks = append(sinks, namedSink{name, to, len(own.Webhook.Secrets)+len(own.Webhook.SecretFiles) > 0})
 	}
 	if len(sinks) < len(f.sinks) {
 		return nil, errors.Join(errs...)
 	}
+	f.own.check(sinks, refuse)
 	list := describeSinks(sinks)
 	for _, flag := range []string{"webhook-header", "webhook-token-file", "webhook-format", "webhook-secret", "webhook-secret-file", "webhook-permanent"} {
 		if !webhook && cmd.Flags().Changed(flag) { // somebody would believe that requests are signed
@@ -138,15 +137,11 @@ func (a *app) sinkOptions(f *runFlags, addr *address) (sink.Options, error) {
 		}
 	}
 	for _, name := range f.secretFiles {
-		content, err := os.ReadFile(name)
-		if err != nil {
-			refuse("webhook-secret-file", ": %w", redact.FileError(err))
-		} else if strings.TrimSpace(string(content)) == "" {
-			refuse("webhook-secret-file", ": %s holds no secret", name)
+		if err := addSecretFile(&o.Webhook, name); err != nil {
+			refuse("webhook-secret-file", ": %w", err)
 		}
-		f.webhook.Secrets = append(f.webhook.Secrets, string(content))
 	}
-	o.Webhook.Secrets, o.Webhook.Version = f.webhook.Secrets, buildVersion()
+	o.Webhook.Log, o.Webhook.Version = o.Log, buildVersion()
 	o.Webhook.Structured = f.format.value == "structured"
 	o.Webhook.Timeout, o.Webhook.Concurrency = f.config.HandlerTimeout, f.config.Concurrency
 	return o, errors.Join(errs...)
@@ -163,6 +158,18 @@ func describeSinks(sinks []namedSink) string {
 		texts = append(texts, text)
 	}
 	return strings.Join(texts, ", ")
+}
+
+// allSigned reports whether there are webhooks, and all of them sign their requests.
+func allSigned(sinks []namedSink) (signed bool) {
+	for _, s := range sinks {
+		if _, webhook := s.Sink.(*sink.Webhook); webhook {
+			if signed = s.signed; !signed {
+				break
+			}
+		}
+	}
+	return signed
 }
 
 // standardOutput returns the sink that prints; nil: none does.

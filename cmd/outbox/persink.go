@@ -1,0 +1,215 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/sink"
+	"github.com/outbox/outbox/sink/message"
+)
+
+// sinkSettings are the values that the flags --sink-… give to one sink.
+type sinkSettings struct {
+	given       []string // names of flags
+	types       []string
+	rate        perTime
+	concurrency number
+	webhook     sink.WebhookConfig
+}
+
+// sinkFlag is a flag whose values are NAME=VALUE.
+type sinkFlag struct {
+	name, usage   string
+	noun, example string         // for a value of another shape
+	webhook       bool           // only webhooks take it
+	secret        bool           // no error may quote it, and "none" takes the default away
+	between       *regexp.Regexp // its first group divides several values; nil: white space does
+	set           func(s *sinkSettings, value string) error
+}
+
+var (
+	betweenWords   = regexp.MustCompile(`(\s+)`)
+	betweenFiles   = regexp.MustCompile(`(\s+)[\pL\pN._-]+=`)
+	betweenHeaders = regexp.MustCompile(`(\s+)[\pL\pN._-]+=(?:[\w-]+:|none\b)`)
+)
+
+var sinkFlags = []sinkFlag{
+	{
+		name: "sink-types", noun: "types", example: "receipts=InvoicePaid,InvoiceVoided",
+		usage: "the only `types` of event that a sink gets: 'receipts=InvoicePaid,Order*'. Repeat it for several sinks. " +
+			"Without it a sink gets all types, but no events that were received from other services",
+		set: func(s *sinkSettings, value string) error {
+			if s.types = append(s.types, strings.Split(value, ",")...); slices.Contains(s.types, "") {
+				return errors.New("an event type is empty: put one comma between types, and no space")
+			}
+			return nil
+		},
+	},
+	{
+		name: "sink-rate", noun: "rate", example: "receipts=20/s",
+		usage: "the highest `rate` of events for a sink, in each replica: receipts=20/s, 600/m or 5/10s",
+		set:   func(s *sinkSettings, value string) error { return s.rate.Set(value) },
+	},
+	{
+		name: "sink-concurrency", noun: "concurrency", example: "receipts=4",
+		usage: "a sink's own `number` in place of --concurrency: receipts=4",
+		set:   func(s *sinkSettings, value string) error { return s.concurrency.Set(value) },
+	},
+	{
+		name: "sink-secret", noun: "secret", example: "receipts=whsec_…", webhook: true, secret: true,
+		usage: "a webhook's own `secret` in place of the common ones: receipts=whsec_…, or receipts=none",
+		set: func(s *sinkSettings, value string) error {
+			s.webhook.Secrets = append(s.webhook.Secrets, value)
+			return nil
+		},
+	},
+	{
+		name: "sink-secret-file", noun: "file", example: "receipts=/run/secrets/receipts", webhook: true, secret: true, between: betweenFiles,
+		usage: "a `file` with a webhook's own secrets: receipts=/run/secrets/receipts",
+		set:   func(s *sinkSettings, value string) error { return addSecretFile(&s.webhook, value) },
+	},
+	{
+		name: "sink-token-file", noun: "file", example: "receipts=/run/secrets/token", webhook: true, secret: true, between: betweenFiles,
+		usage: "a webhook's own `file` in place of --webhook-token-file: receipts=/run/secrets/token, or receipts=none",
+		set:   func(s *sinkSettings, value string) error { return setTokenFile(&s.webhook, value) },
+	},
+	{
+		name: "sink-header", noun: "header", example: "'receipts=X-Api-Key: …'", webhook: true, secret: true, between: betweenHeaders,
+		usage: "a webhook's own `header` in place of all of --webhook-header: 'receipts=X-Api-Key: @FILE', or receipts=none",
+		set:   func(s *sinkSettings, value string) error { return addHeaders(&s.webhook, value) },
+	},
+	{
+		name: "sink-format", noun: "format", example: "receipts=structured", webhook: true,
+		usage: "a webhook's own `format` in place of --webhook-format: receipts=structured. A broker has ?format= in its address",
+		set: func(s *sinkSettings, value string) error {
+			format := choice{options: message.Formats}
+			err := format.Set(value)
+			s.webhook.Structured = format.value == "structured"
+			return err
+		},
+	},
+}
+
+// split returns the values in a text: a variable holds those of all sinks.
+func (f sinkFlag) split(text string) (specs []string) {
+	text, from := strings.TrimSpace(text), 0
+	if text == "" && !f.secret {
+		return nil
+	}
+	for _, at := range cmp.Or(f.between, betweenWords).FindAllStringSubmatchIndex(text, -1) {
+		specs, from = append(specs, text[from:at[2]]), at[3]
+	}
+	return append(specs, text[from:])
+}
+
+// quote quotes a part of a value, unless that can be a secret.
+func (f sinkFlag) quote(text, instead string) string {
+	if f.secret {
+		return instead
+	}
+	return quoteValue(text)
+}
+
+// perSink has the settings of sinks by their names.
+type perSink map[string]sinkSettings
+
+func (p perSink) add(cmd *cobra.Command) {
+	for _, f := range sinkFlags {
+		cmd.Flags().Func(f.name, f.usage, func(text string) error { return p.set(f, text) })
+	}
+}
+
+func (p perSink) set(f sinkFlag, text string) error {
+	for _, spec := range f.split(text) {
+		name, value, _ := strings.Cut(spec, "=")
+		if name == "" || value == "" {
+			return fmt.Errorf("%s is not the name of a sink and its %s, such as %s", f.quote(spec, "the value"), f.noun, f.example)
+		}
+		s := p[name]
+		if !f.secret || value != "none" {
+			if err := f.set(&s, value); err != nil {
+				return err
+			}
+		}
+		s.given = append(s.given, f.name)
+		p[name] = s
+	}
+	return nil
+}
+
+// check refuses settings that no sink would use.
+func (p perSink) check(sinks []namedSink, refuse func(flag, format string, args ...any)) {
+	var names []string
+	for _, s := range sinks {
+		names = append(names, s.subscriber)
+	}
+	for _, name := range slices.Sorted(maps.Keys(p)) {
+		for _, f := range sinkFlags {
+			if !p[name].has(f.name) {
+				continue
+			}
+			if i := slices.Index(names, name); i < 0 {
+				refuse(f.name, ": there is no sink %s, only %s", f.quote(name, "of that name"), strings.Join(names, ", "))
+			} else if _, webhook := sinks[i].Sink.(*sink.Webhook); f.webhook && !webhook {
+				refuse(f.name, " is only for an http:// or https:// sink, and %s is none", name)
+			}
+		}
+	}
+}
+
+func (s sinkSettings) has(flag string) bool { return slices.Contains(s.given, flag) }
+
+// over returns the configuration of a webhook. Each of its own settings replaces the common one
+// whole, so that a receiver gets no credentials of another.
+func (s sinkSettings) over(c sink.WebhookConfig) sink.WebhookConfig {
+	if s.has("sink-secret") || s.has("sink-secret-file") {
+		c.Secrets, c.SecretFiles = s.webhook.Secrets, s.webhook.SecretFiles
+	}
+	if s.has("sink-token-file") {
+		c.Token = s.webhook.Token
+	}
+	if s.has("sink-header") {
+		c.Header, c.HeaderFiles = s.webhook.Header, s.webhook.HeaderFiles
+	}
+	if s.has("sink-format") {
+		c.Structured = s.webhook.Structured
+	}
+	c.Concurrency = cmp.Or(int(s.concurrency), c.Concurrency)
+	return c
+}
+
+// subscribe subscribes a sink to its types. timeout is that of --handler-timeout.
+func (s sinkSettings) subscribe(worker *outbox.Worker, to namedSink, timeout time.Duration) error {
+	var options []outbox.SubscribeOption
+	if s.types != nil { // also received events, if it is "*"
+		options = append(options, outbox.WithReceived(true))
+	}
+	if _, ok := to.Sink.(*sink.Webhook); ok {
+		// The webhook's own timeout comes first, and says that the receiver has not answered.
+		options = append(options, outbox.WithTimeout(timeout+time.Second))
+	}
+	if s.has("sink-rate") {
+		options = append(options, outbox.WithRate(int(s.rate.events), time.Duration(s.rate.per)))
+	}
+	if s.has("sink-concurrency") {
+		options = append(options, outbox.WithConcurrency(int(s.concurrency)))
+	}
+	if s.types == nil {
+		s.types = []string{outbox.AnyType}
+	}
+	for _, t := range s.types {
+		if err := worker.Subscribe(t, to.subscriber, to.Sink, options...); err != nil {
+			return &usageError{err}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,120 @@
+package main
+
+import (
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/outbox/outbox/internal/pgtest"
+	"github.com/outbox/outbox/internal/signature"
+	"github.com/outbox/outbox/sink/cloudevent"
+)
+
+func TestSettingsPerSink(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	write := func(name, text string) string {
+		name = filepath.Join(dir, "the "+name)
+		if err := os.WriteFile(name, []byte("\ufeff"+text+"\r\n"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return name
+	}
+	seen := newOutput()
+	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		facts := slices.Concat([]string{r.URL.Path}, r.Header["Content-Type"], r.Header["Authorization"], r.Header["X-Common"], r.Header["X-Own"])
+		for _, secret := range []string{"whsec_comm", "whsec_own1", "whsec_own2"} {
+			if keys, _ := signature.Parse([]string{secret}); keys.Verify(r.Header, body) == nil {
+				facts = append(facts, secret)
+			}
+		}
+		_, _ = io.WriteString(seen, strings.Join(facts, " ")+"\n")
+	}))
+	defer server.Close()
+	db := pgtest.Database(t)
+	r := startWorker(t, db, "--sink", "own="+server.URL+"/own", "--sink", "plain="+server.URL+"/plain", "--sink", server.URL+"/bare",
+		"--webhook-secret", "whsec_comm", "--webhook-header", "X-Common: c", "--webhook-token-file", write("common token", "ct"),
+		"--sink-secret-file", "own="+write("secret", "whsec_own1"), "--sink-secret", "webhook=none",
+		"--sink-token-file", "own="+write("token", "t1")+" webhook=none",
+		"--sink-header", "own=X-Own: @"+write("key", "k1")+"\nwebhook=none",
+		"--sink-format", "webhook=structured", "--sink-types", "own=Inv*,*Paid")
+	requests := 0
+	expect := func(own string) {
+		t.Helper()
+		insert(t, db, 1)
+		requests += 3
+		got := slices.Sorted(slices.Values(strings.Split(seen.waitFor(t, lines(requests)), "\n")[requests-3 : requests]))
+		want := []string{"/bare " + cloudevent.ContentType, "/own application/json " + own, "/plain application/json Bearer ct c whsec_comm"}
+		if !slices.Equal(got, want) {
+			t.Fatalf("got  %q\nwant %q", got, want)
+		}
+	}
+	expect("Bearer t1 k1 whsec_own1")
+
+	write("secret", "whsec_own2")
+	write("token", "t2")
+	key := write("key", "k2")
+	expect("Bearer t2 k2 whsec_own2")
+
+	write("secret", "")
+	if err := os.Remove(key); err != nil {
+		t.Fatal(err)
+	}
+	expect("Bearer t2 k2 whsec_own2")
+	expect("Bearer t2 k2 whsec_own2")
+	if n := strings.Count(r.stderr.String(), "secret_file_unusable"); n != 2 {
+		t.Errorf("%d warnings of two files: %s", n, r.stderr)
+	}
+}
+
+func TestWrongSettingsPerSink(t *testing.T) {
+	t.Parallel()
+	for flag, want := range map[string]string{
+		"--sink-rate=a=20":                 `"20" is not a rate`,
+		"--sink-rate=20/s":                 "is not the name of a sink and its rate",
+		"--sink-rate=b=20/s":               `there is no sink "b", only a, discard`,
+		"--sink-concurrency=a=0":           "is not a whole number",
+		"--sink-types=a=A,":                "an event type is empty",
+		"--sink-format=a=xml":              "is not one of binary, structured",
+		"--sink-format=discard=binary":     "is only for an http:// or https:// sink",
+		"--sink-secret=":                   "is not the name of a sink and its secret",
+		"--sink-secret=whsec_sesame":       "is not the name of a sink and its secret",
+		"--sink-secret=whsec_sesame==":     "there is no sink of that name",
+		"--sink-secret=a=sesame":           `must be "whsec_"`,
+		"--sink-header=X-Key: sesame":      "is not the name of a sink and its header",
+		"--sink-header=a=X: 1 b=X: sesame": "there is no sink of that name",
+		"--sink-token-file=a=sesame":       "no such file",
+	} {
+		o := execute(t, "", nil, "run", "--database-url", "postgres://127.0.0.1:1/d", "--sink", "a=http://127.0.0.1:1 discard", flag)
+		if o.fails(t, exitUsage, want); strings.Contains(o.stderr, "sesame") {
+			t.Errorf("%s shows the secret: %s", flag, o.stderr)
+		}
+	}
+}
+
+func FuzzRate(f *testing.F) {
+	known := map[string]time.Duration{
+		"20/s": time.Second, "20/min": time.Minute, "20/10s": 10 * time.Second, "20/d": 24 * time.Hour, "20/hour": time.Hour,
+		"0/s": 0, "20/": 0, "/s": 0, "20/0s": 0, "20/-1s": 0, "0.5/s": 0,
+	}
+	for text := range known {
+		f.Add(text)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		var r perTime
+		err := r.Set(text)
+		if err == nil && (r.events <= 0 || r.per <= 0) {
+			t.Errorf("%q is %+v", text, r)
+		}
+		if want, ok := known[text]; ok && ((err == nil) != (want > 0) || err == nil && r != perTime{20, duration(want)}) {
+			t.Errorf("%q is %+v, %v", text, r, err)
+		}
+	})
+}

@@ -1,0 +1,100 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/http"
+	"strconv"
+	"strings"
+
+	"github.com/outbox/outbox/internal/redact"
+	"github.com/outbox/outbox/internal/secretfile"
+	"github.com/outbox/outbox/sink"
+)
+
+// parseStatuses reads the HTTP statuses of --webhook-permanent.
+func parseStatuses(s string) ([]int, error) {
+	list := []int{}
+	if s == "none" {
+		return list, nil
+	}
+	var errs []error
+	for part := range strings.SplitSeq(s, ",") {
+		status, err := strconv.Atoi(strings.TrimSpace(part))
+		if err != nil {
+			return nil, fmt.Errorf("%s is not a list of HTTP statuses, such as 410,422, or none", quoteValue(s))
+		}
+		errs = append(errs, sink.CheckPermanent(status))
+		list = append(list, status)
+	}
+	return list, errors.Join(errs...)
+}
+
+// addHeaders reads --webhook-header. Its variable can hold several, one a line. No error quotes a
+// value, because it can be secret.
+func addHeaders(c *sink.WebhookConfig, text string) error {
+	if c.Header == nil {
+		c.Header, c.HeaderFiles = make(http.Header), make(map[string][]string)
+	}
+	for line := range strings.SplitSeq(strings.TrimSpace(text), "\n") {
+		name, value, found := strings.Cut(line, ":")
+		if !found {
+			return errors.New("a header must look like 'X-Api-Key: …'")
+		}
+		value = strings.TrimSpace(value)
+		file, inFile := strings.CutPrefix(value, "@")
+		if inFile {
+			content, err := secretfile.Read(file)
+			if err != nil {
+				return fmt.Errorf("the file after the @: %w", withoutPath(err))
+			}
+			value = content
+		}
+		if err := sink.CheckHeader(name, value); err != nil {
+			return err
+		}
+		if inFile && secretfile.Regular(file) {
+			c.HeaderFiles[name] = append(c.HeaderFiles[name], file)
+		} else {
+			c.Header.Add(name, value)
+		}
+	}
+	return nil
+}
+
+// addSecretFile reads --webhook-secret-file. A pipe gives its content only once, and several sinks
+// may need it.
+func addSecretFile(c *sink.WebhookConfig, name string) error {
+	switch content, err := secretfile.Read(name); {
+	case err != nil:
+		return redact.FileError(err)
+	case content == "":
+		return fmt.Errorf("%s holds no secret", name)
+	case secretfile.Regular(name):
+		c.SecretFiles = append(c.SecretFiles, name)
+	default:
+		c.Secrets = append(c.Secrets, content)
+	}
+	return nil
+}
+
+// setTokenFile reads --webhook-token-file.
+func setTokenFile(c *sink.WebhookConfig, name string) error {
+	c.Token = sink.TokenFile(name)
+	token, err := c.Token(context.Background())
+	if !secretfile.Regular(name) {
+		c.Token = func(context.Context) (string, error) { return token, nil }
+	}
+	return withoutPath(err)
+}
+
+// withoutPath returns why a file cannot be read. Its name is left out: somebody may have given the
+// secret itself by mistake.
+func withoutPath(err error) error {
+	if failed, ok := errors.AsType[*fs.PathError](err); ok {
+		return failed.Err
+	}
+	return err
+}
