@@ -1,0 +1,171 @@
+package flow
+
+import (
+	"slices"
+	"time"
+
+	"github.com/outbox/outbox/dispatch"
+)
+
+const (
+	// sureFailures is how many failures in a row show that a receiver is away if no event can be
+	// the cause, and awayFailures how many if one can.
+	sureFailures, awayFailures = 3, 10
+	// awayAggregates is how many aggregates have to fail if the failures count as attempts.
+	awayAggregates = 3
+	// excuses is in how many outages an event may fail before it is taken for their cause.
+	excuses = 3
+
+	firstProbe, longestProbe = 250 * time.Millisecond, time.Second // between two probes
+)
+
+// outage tells a receiver that is away from events that fail in the same way.
+//
+//	there  Failures are recorded as they are. A streak of them, with no other answer in between,
+//	       shows that the receiver is away. The streak's attempts are refunded.
+//	away   No attempt counts. One probe at a time finds out whether the receiver is back. If it
+//	       rejects events one by one (dispatch.PerhapsBlocked), each new event is tried too.
+//
+// A receiver that comes back may never have been away. So some failures are blamed on their events
+// from then on, and start no streak: see [outage.blames].
+type outage struct {
+	streak     []Refund   // the latest failures in a row
+	aggregates [][16]byte // of the whole streak, up to awayAggregates
+	refunds    []Refund
+	changed    Call // the latest call that started before the receiver went away or came back
+	returns    int
+
+	away    bool
+	since   time.Time
+	reason  string
+	sure    bool // no event can have caused the latest failure
+	rejects bool // the latest failure was a rejection
+	pause   time.Duration
+	probeAt time.Time
+	probe   Call // under way; 0: none
+
+	delivered int              // returns by a success
+	kinds     map[Kind]int     // that failed in an outage and have had no success since → delivered then
+	events    map[int64]excuse // the same for events
+	selective bool             // a success has ended an outage of rejections
+}
+
+// excuse counts the outages in which an event has failed.
+type excuse struct{ outages, latest int }
+
+// Refund is a recorded attempt that has turned out to be the receiver's fault. It is to be taken
+// back, and the event made due, if the event still waits with so many failures.
+type Refund struct {
+	ID       int64
+	Failures int32 // 0: the attempt did not count
+}
+
+// Refunds returns the refunds that have arisen since it was last called.
+func (c *Control) Refunds() (refunds []Refund) {
+	refunds, c.outage.refunds = c.outage.refunds, nil
+	return refunds
+}
+
+// Doubtful reports whether the receiver counts as away, but might take events that it has not seen.
+// Then memory must keep room for new events.
+func (c *Control) Doubtful() bool { return c.outage.away && !c.outage.sure }
+
+// Park returns the outcome with which a waiting event may leave a full memory without a call, or
+// nil if the event has to stay.
+func (c *Control) Park(e Event, now time.Time) *dispatch.Outcome {
+	_, failed := c.outage.kinds[e.Kind]
+	if !c.Doubtful() || !failed || c.outage.rejects && !e.Retry {
+		return nil
+	}
+	return freeRetry(c.outage.reason, longestProbe, now)
+}
+
+func (u *outage) permit(now time.Time) (p Permit, later time.Time) {
+	if u.probe == 0 {
+		if !now.Before(u.probeAt) {
+			return Probe, later
+		}
+		later = u.probeAt
+	}
+	if u.rejects {
+		return Untried, later
+	}
+	return None, later
+}
+
+// answered takes in an outcome which shows that the receiver was there.
+func (u *outage) answered(call, latest Call, e Event, o *dispatch.Outcome) {
+	u.streak, u.aggregates = nil, nil
+	success := o.Kind == dispatch.Delivered
+	if success && len(u.kinds)+len(u.events) > 0 {
+		delete(u.kinds, e.Kind)
+		delete(u.events, e.ID)
+	}
+	if !u.away || call <= u.changed {
+		return
+	}
+	u.away, u.probe, u.changed = false, 0, latest
+	u.returns++
+	if success {
+		u.delivered++
+		u.selective = u.selective || u.rejects
+	}
+}
+
+// failed takes in a failure that the receiver may have caused, and returns the outcome to record.
+func (u *outage) failed(call, latest Call, e Event, o *dispatch.Outcome, now time.Time) *dispatch.Outcome {
+	switch {
+	case u.away:
+		if call == u.probe {
+			u.pause = min(2*u.pause, longestProbe)
+			u.probe, u.probeAt = 0, now.Add(u.pause)
+		}
+	case call <= u.changed && o.Pause == 0: // it belongs to an outage that is over
+		return nil
+	case u.blames(e, o) || !u.extendStreak(e, o):
+		return o
+	default:
+		u.away, u.since, u.changed = true, now, latest
+		u.pause, u.probeAt = firstProbe, now.Add(firstProbe)
+		u.refunds = append(u.refunds, slices.DeleteFunc(u.streak, func(r Refund) bool { return r.Failures == 0 || r.ID == e.ID })...)
+		u.streak, u.aggregates = nil, nil
+	}
+	u.reason, u.sure, u.rejects = o.Error, o.Surely, o.Scope == dispatch.ScopeDestination
+	if !u.sure {
+		remember(&u.kinds, e.Kind, u.delivered)
+		if x := u.events[e.ID]; x.outages == 0 || x.latest != u.returns {
+			remember(&u.events, e.ID, excuse{x.outages + 1, u.returns})
+		}
+	}
+	switch {
+	case o.Pause > 0:
+		return o
+	case u.rejects || !u.sure && call > u.changed: // it makes room for an event that may fare better
+		return freeRetry(o.Error, longestProbe, now)
+	default:
+		return nil
+	}
+}
+
+// blames reports whether the event is the likely cause of a failure: the receiver has taken another
+// kind since this kind began to fail, or the event has run out of excuses, or a receiver that
+// rejects only some events rejects this one again.
+func (u *outage) blames(e Event, o *dispatch.Outcome) bool {
+	delivered, failing := u.kinds[e.Kind]
+	return !o.Surely && (failing && delivered < u.delivered ||
+		u.events[e.ID].outages >= excuses ||
+		u.selective && e.Retry && o.Scope == dispatch.ScopeDestination)
+}
+
+// extendStreak reports whether the receiver is away with this failure.
+func (u *outage) extendStreak(e Event, o *dispatch.Outcome) bool {
+	r := Refund{ID: e.ID}
+	if o.Kind == dispatch.Retry && !o.Free {
+		r.Failures = e.Failures + 1
+	}
+	u.streak = append(u.streak[max(0, len(u.streak)+1-awayFailures):], r)
+	if len(u.aggregates) < awayAggregates && !slices.Contains(u.aggregates, e.Aggregate) {
+		u.aggregates = append(u.aggregates, e.Aggregate)
+	}
+	return o.Surely && len(u.streak) >= sureFailures || len(u.streak) == awayFailures && (o.Free || len(u.aggregates) == awayAggregates)
+}
