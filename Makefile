@@ -8,13 +8,15 @@ FAULT   ?= 60s
 BENCH   ?= .
 COUNT   ?= 1
 ROUNDS  ?= 3
+SEEDS   ?= 1-20
+AT_ONCE ?= 5
 # What only some users need is a module of its own, so that a service inherits nothing that it does not link. go.work joins them.
 PACKAGES = work
 # So are the tools. Without cgo sqlc builds in a quarter of the time.
 TOOL     = GOWORK=off CGO_ENABLED=0 go tool -modfile=tools/go.mod
 
 .DEFAULT_GOAL := help
-.PHONY: help demo test test/race test/matrix test/peers test/receivers test/asyncapi test/modules test/compat test/databases test/failover test/faults test/deploy stress bench bench/report bench/costs bench/peers lint fmt generate generate/check tidy build release
+.PHONY: help demo test test/race test/matrix test/peers test/receivers test/asyncapi test/modules test/compat test/databases test/failover test/faults test/deploy test/upgrade chaos stress bench bench/compare bench/report bench/costs bench/peers lint fmt generate generate/check tidy build release
 
 help: ## show this list
 	@awk 'BEGIN {FS = ":.*## "} /^[a-z\/]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -68,12 +70,21 @@ test/faults: ## let each broker fail for a minute, in several ways; about 3 minu
 test/deploy: ## check the alerts, the dashboard and the manifests in deploy/, in a module of its own
 	cd deploy/check && GOWORK=off go test -count=1 -timeout 5m ./... # what it checks lies outside its module, where Go sees no change
 
+test/upgrade: ## upgrade a live database from the last release, which is built from git, and go back
+	cd cmd/outbox && go test -run '^TestUpgrade' -count=1 . -args -upgrade
+
+chaos: ## disturb worker processes and their database, and check the guarantees; about 6 minutes (SEEDS=1-20 AT_ONCE=5)
+	go test ./internal/chaos -run TestChaos -count=1 -v -parallel $(AT_ONCE) -timeout 0 -args -seeds '$(SEEDS)'
+
 stress: ## look for lost wake-ups, for minutes (STRESS=5m), and for repetitions in 20 rolling restarts
 	go test ./poller -run TestGateStress -v -timeout 0 -args -stress $(STRESS)
 	go test ./cmd/outbox -run TestRollingRestarts -count=1 -v -args -restarts 20 -slowest 3s
 
-bench: ## measure, in lines for benchstat; about 10 minutes (BENCH=Latency COUNT=10)
+bench: ## measure, in lines for benchstat; about 15 minutes (BENCH=Latency COUNT=10)
 	go test -run '^$$' -bench '$(BENCH)' -benchtime 1x -count $(COUNT) -timeout 0 ./bench
+
+bench/compare: ## measure in turn with an older commit, and print medians and ratios (REF=d6a5c46 BENCH=Subscribers ROUNDS=3)
+	@tools/bench-compare.sh '$(REF)' '$(value BENCH)' '$(ROUNDS)'
 
 bench/report: ## measure, and write bench/RESULTS.md with its charts
 	OUTBOX_BENCH_REPORT=RESULTS.md OUTBOX_BENCH_COMMAND='make bench/report$(if $(filter-out .,$(BENCH)), BENCH=$(BENCH))' \
