@@ -131,7 +131,7 @@ func (t *throttle) slowDown(pause time.Duration, now time.Time) {
 		pace *= pauseCut
 	}
 	if t.pauses && !t.searching && t.accepted > 0 { // a quota has let only so many calls pass in about the time of a pause
-		pace = min(pace, max(pace/2, pauseCut*float64(t.accepted)/pause.Seconds()))
+		pace = min(pace, max(pace*searchCut/pauseCut, pauseCut*float64(t.accepted)/pause.Seconds()))
 	}
 	t.refusals, t.accepted = t.refusals+1, 0
 	// A quota that has run out says nothing about the pace after it.
