@@ -4,10 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
+	"github.com/outbox/outbox/internal/errtext"
+	"github.com/outbox/outbox/internal/insert"
 	"github.com/outbox/outbox/sink"
 	"github.com/outbox/outbox/sink/cloudevent"
 )
+
+// probePause is the time between two looks at a database that takes no events.
+const probePause = time.Second
 
 // keepingSource is a source that can hand over messages that are no events, as those of all
 // brokers do.
@@ -17,11 +23,46 @@ type keepingSource interface {
 
 // Consume stores the messages of a broker until ctx ends, and then returns nil. A message that is
 // no CloudEvent is kept in the same way as an event that [Inbox.Store] refuses.
+//
+// Consume first waits until the database takes events. A broker can count each start of a receiver
+// as a delivery, and drop a message after too many.
 func (i *Inbox) Consume(ctx context.Context, source sink.Source) error {
+	i.awaitDatabase(ctx) // if ctx has ended, the source only closes its connections
 	if s, ok := source.(keepingSource); ok {
 		return s.RunKeeping(ctx, i.Store)
 	}
 	return source.Run(ctx, i.Store)
+}
+
+// awaitDatabase returns when the database takes events, or ctx ends.
+func (i *Inbox) awaitDatabase(ctx context.Context) {
+	err := i.probe(ctx)
+	if err == nil || ctx.Err() != nil {
+		return
+	}
+	i.log.Warn().Err(err).Msg("inbox_failing: nothing is read from the broker until the database takes events")
+	for ; err != nil; err = i.probe(ctx) {
+		if errtext.SQLState(err) == errtext.ReadOnlyTransaction {
+			i.reset()
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(probePause):
+		}
+	}
+	i.log.Info().Msg("inbox_recovered")
+}
+
+// probe stores no events. That fails on a read-only database, and without a table or a privilege.
+func (i *Inbox) probe(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+	defer cancel()
+	const none = "{}"
+	if err := i.again(ctx, receiveSQL, none, none, none, none, none, none, none, none, none).Scan(new(int)); err != nil {
+		return insert.Explain("receive", receiverNeeds, err)
+	}
+	return nil
 }
 
 // Store stores events from a broker, and returns nil once they are committed. After an error, give

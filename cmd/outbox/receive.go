@@ -52,7 +52,7 @@ service has sent there: give the address of its sink. A message that cannot be s
 Without a secret, anybody who can reach the address can send events. So it must be one of this machine.`,
 		Example: `  outbox receive --listen 0.0.0.0:8080 --secret-file /run/secrets/webhook
   outbox receive --listen :8080                       for this machine only
-  outbox receive --from nats://localhost:4222`,
+  outbox receive --from 'nats://localhost:4222?group=billing'`,
 	}
 	flags := cmd.Flags()
 	flags.Func("listen", "take events over HTTP at this `host:port`. Without a host, only this machine can reach it", func(s string) (err error) {
