@@ -13,10 +13,10 @@ import (
 type EventType struct {
 	Name           string    `json:"name"`
 	AggregateTypes []string  `json:"aggregate_types"`
-	Publishers     []string  `json:"publishers"` // programs, if they say who they are
-	Versions       []int     `json:"versions"`   // of the data, the newest first
-	Subscribers    []string  `json:"subscribers"`
-	SeenAt         time.Time `json:"seen_at"` // to the hour
+	Publishers     []string  `json:"publishers"`  // programs, if they say who they are
+	Versions       []int     `json:"versions"`    // of the data, the newest first
+	Subscribers    []string  `json:"subscribers"` // of all groups, such as billing/invoices
+	SeenAt         time.Time `json:"seen_at"`     // to the hour
 	// Unpublished counts its events that are not published, among the oldest 10,000 of all.
 	Unpublished int64 `json:"unpublished"`
 	Calls       Calls `json:"-"`
@@ -37,7 +37,7 @@ func Catalogue(ctx context.Context, db DB) (types []EventType, rates *Rates, err
 		if rates, err = readRates(ctx, q, server.Now.Time.UTC()); err != nil {
 			return err
 		}
-		rows, err := q.EventTypes(ctx)
+		rows, err := q.CatalogueTypes(ctx)
 		if err != nil {
 			return err
 		}

@@ -91,6 +91,54 @@ func (q *Queries) AttemptsOf(ctx context.Context, id int64) ([]AttemptsOfRow, er
 	return items, nil
 }
 
+const CatalogueTypes = `-- name: CatalogueTypes :many
+SELECT t.event_type, t.aggregate_types, t.publishers, t.versions, t.seen_at,
+       (CASE WHEN NOT EXISTS (SELECT FROM events.outbox_subscriber) THEN t.subscribers ELSE ARRAY(
+           SELECT s.name FROM events.outbox_subscriber s
+           WHERE (s.group_name <> '' OR s.missing_since IS NULL)
+             AND CASE WHEN s.types IS NULL THEN s.name = ANY (t.subscribers) ELSE t.event_type LIKE ANY (s.patterns) END
+           ORDER BY s.name COLLATE "C") END)::text[] AS subscribers
+FROM events.outbox_type t ORDER BY t.event_type LIMIT 1000
+`
+
+type CatalogueTypesRow struct {
+	EventType      string
+	AggregateTypes []string
+	Publishers     []string
+	Versions       []int32
+	SeenAt         pgtype.Timestamptz
+	Subscribers    []string
+}
+
+// EventTypes with the subscribers that want each type now, also in a group that is down. The names
+// that workers wrote down count only where no types are registered, as for a worker of schema 15.
+func (q *Queries) CatalogueTypes(ctx context.Context) ([]CatalogueTypesRow, error) {
+	rows, err := q.db.Query(ctx, CatalogueTypes)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	items := []CatalogueTypesRow{}
+	for rows.Next() {
+		var i CatalogueTypesRow
+		if err := rows.Scan(
+			&i.EventType,
+			&i.AggregateTypes,
+			&i.Publishers,
+			&i.Versions,
+			&i.SeenAt,
+			&i.Subscribers,
+		); err != nil {
+			return nil, err
+		}
+		items = append(items, i)
+	}
+	if err := rows.Err(); err != nil {
+		return nil, err
+	}
+	return items, nil
+}
+
 const CountAttempts = `-- name: CountAttempts :many
 SELECT a.outbox_id, a.subscriber, count(*) AS failed
 FROM events.outbox_attempt a
@@ -300,10 +348,14 @@ ON CONFLICT (event_type) DO UPDATE
 SET aggregate_types = ARRAY(SELECT DISTINCT unnest(t.aggregate_types || EXCLUDED.aggregate_types) AS x ORDER BY x LIMIT 10),
     publishers = ARRAY(SELECT DISTINCT unnest(t.publishers || EXCLUDED.publishers) AS x ORDER BY x LIMIT 10),
     versions = ARRAY(SELECT DISTINCT unnest(t.versions || EXCLUDED.versions) AS x ORDER BY x DESC LIMIT 10),
-    subscribers = EXCLUDED.subscribers, seen_at = now()
+    subscribers = EXCLUDED.subscribers || ARRAY(
+        SELECT s.name FROM events.outbox_subscriber s
+        WHERE s.name = ANY (t.subscribers) AND s.group_name <> COALESCE($1::jsonb #>> '{0,group}', '') ORDER BY s.name),
+    seen_at = now()
 `
 
 // Event types, as JSON: a list of objects with the columns of the table. Several workers add to a type.
+// All objects have the same "group". Its subscribers are replaced, and those of other groups stay.
 func (q *Queries) RecordTypes(ctx context.Context, types []byte) error {
 	_, err := q.db.Exec(ctx, RecordTypes, types)
 	return err
@@ -321,7 +373,7 @@ WITH asked AS MATERIALIZED (
     FROM events.outbox_action a WHERE a.verb = 'resend' AND a.outbox_ids && $2::bigint[]
 )
 SELECT DISTINCT ON (x.position) x.position::int AS position, x.id::uuid AS action
-FROM (SELECT k.position, r.id, r.done_at FROM replay r JOIN asked k ON (SELECT o.published_at FROM events.outbox o WHERE o.id = k.id) <= r.done_at
+FROM (SELECT k.position, r.id, r.done_at FROM replay r JOIN asked k ON (SELECT LEAST(o.published_at, o.occurred_at) FROM events.outbox o WHERE o.id = k.id) <= r.done_at
       UNION ALL
       SELECT k.position, s.id, s.done_at FROM resent s JOIN asked k ON k.id = s.outbox_id WHERE s.subscriber = $1::text) x
 ORDER BY x.position, x.done_at DESC
@@ -338,7 +390,8 @@ type ReplaysOfRow struct {
 }
 
 // The last action that sends each of some events to a subscriber again, if there is one: a resend
-// of the event, or a replay since it was published. Indexes: outbox_action_events_idx, outbox_pkey.
+// of the event, or a replay since it occurred. published_at alone can be late: it waits for all
+// subscribers. Indexes: outbox_action_events_idx, outbox_pkey.
 func (q *Queries) ReplaysOf(ctx context.Context, arg ReplaysOfParams) ([]ReplaysOfRow, error) {
 	rows, err := q.db.Query(ctx, ReplaysOf, arg.Subscriber, arg.Ids)
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/groups"
 	"github.com/outbox/outbox/internal/pgsession"
 )
 
@@ -33,9 +35,11 @@ const (
 	maxSeen = 2000
 )
 
-// Config says what a [Recorder] needs to know. All of it is required, except for Log.
+// Config says what a [Recorder] needs to know. All of it is required, except for Group and Log.
 type Config struct {
 	DB eventsdb.DBTX
+	// Group is that of the worker. Subscribers come with local names, and are written with stored ones.
+	Group string
 	// Ahead is how far the database's clock is ahead of this machine's.
 	Ahead func() time.Duration
 	// Away returns the subscribers whose receivers are away.
@@ -57,7 +61,8 @@ type Recorder struct {
 	changed  bool
 	attempts eventsdb.RecordAttemptsParams
 	dropped  int
-	seen     map[use]bool // false: to be written
+	seen     map[use]bool      // false: to be written
+	stored   map[string]string // by local name, so that a call allocates none
 
 	// Only Run uses the rest.
 	minute  time.Time
@@ -75,7 +80,7 @@ type use struct {
 
 // New returns a recorder. Nothing is written before [Recorder.Run].
 func New(cfg Config) *Recorder {
-	return &Recorder{cfg: cfg, worker: uuid.New(), seen: make(map[use]bool)}
+	return &Recorder{cfg: cfg, worker: uuid.New(), seen: make(map[use]bool), stored: make(map[string]string)}
 }
 
 // Called takes in a call of a handler. It is on the worker's hot path.
@@ -88,6 +93,7 @@ func (r *Recorder) Called(c dispatch.Call) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.changed = true
+	c.Subscriber = r.storedName(c.Subscriber)
 	r.now.call(e.Type, c.Subscriber, c.Took, failed)
 	if e.Attempt <= 1 && c.Subscriber != "" {
 		if r.now.Age == nil {
@@ -102,6 +108,15 @@ func (r *Recorder) Called(c dispatch.Call) {
 	if failed && !c.Free {
 		r.attempt(c, ended)
 	}
+}
+
+func (r *Recorder) storedName(subscriber string) string {
+	name, known := r.stored[subscriber]
+	if !known {
+		name = groups.Stored(r.cfg.Group, subscriber)
+		r.stored[subscriber] = name
+	}
+	return name
 }
 
 func (r *Recorder) attempt(c dispatch.Call, ended time.Time) {
@@ -203,7 +218,7 @@ func (r *Recorder) writeMinute(ctx context.Context) error {
 
 	now := time.Now().Add(r.cfg.Ahead())
 	if minute := now.Truncate(time.Minute); !minute.Equal(r.minute) {
-		r.minute, r.so = minute, Minute{}
+		r.minute, r.so = minute, Minute{Group: r.cfg.Group}
 		for _, d := range r.cfg.Retries {
 			r.so.Retries = append(r.so.Retries, d.Seconds())
 		}
@@ -212,7 +227,10 @@ func (r *Recorder) writeMinute(ctx context.Context) error {
 		return nil
 	}
 	r.so.Merge(since)
-	r.so.Away = r.cfg.Away()
+	r.so.Away = make(map[string]Away)
+	for subscriber, away := range r.cfg.Away() {
+		r.so.Away[groups.Stored(r.cfg.Group, subscriber)] = away
+	}
 	q := eventsdb.New(r.cfg.DB)
 	err := r.writeCounts(ctx, q)
 	if pgsession.Untranslatable(err) {
@@ -253,8 +271,9 @@ func (r *Recorder) forgetReceived(ctx context.Context) error {
 	return nil
 }
 
-// seenType is a row of events.outbox_type.
+// seenType is a row of events.outbox_type, as one group sees it.
 type seenType struct {
+	Group          string   `json:"group"`
 	EventType      string   `json:"event_type"`
 	AggregateTypes []string `json:"aggregate_types"`
 	Publishers     []string `json:"publishers"`
@@ -298,7 +317,10 @@ func (r *Recorder) typesOf(uses []use) (list []*seenType) {
 		if t == nil {
 			t = &seenType{
 				EventType: u.eventType, AggregateTypes: []string{}, Publishers: []string{}, Versions: []int{},
-				Subscribers: append([]string{}, r.cfg.Audience(u.eventType)...),
+				Subscribers: []string{}, Group: r.cfg.Group,
+			}
+			for _, subscriber := range r.cfg.Audience(u.eventType) {
+				t.Subscribers = append(t.Subscribers, groups.Stored(r.cfg.Group, subscriber))
 			}
 			types[u.eventType] = t
 			list = append(list, t)
@@ -307,7 +329,7 @@ func (r *Recorder) typesOf(uses []use) (list []*seenType) {
 		if u.publisher != "" {
 			t.Publishers = append(t.Publishers, u.publisher)
 		}
-		t.Versions = append(t.Versions, u.version)
+		t.Versions = append(t.Versions, min(u.version, math.MaxInt32)) // the column has 32 bits
 	}
 	return list
 }

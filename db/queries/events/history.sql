@@ -18,6 +18,7 @@ ON CONFLICT (minute, worker) DO UPDATE SET counts = EXCLUDED.counts;
 
 -- name: RecordTypes :exec
 -- Event types, as JSON: a list of objects with the columns of the table. Several workers add to a type.
+-- All objects have the same "group". Its subscribers are replaced, and those of other groups stay.
 INSERT INTO events.outbox_type AS t (event_type, aggregate_types, publishers, versions, subscribers)
 SELECT r.event_type, r.aggregate_types, r.publishers, r.versions, r.subscribers
 FROM jsonb_to_recordset(sqlc.arg(types)::jsonb) AS r (event_type text, aggregate_types text[], publishers text[], versions int[], subscribers text[])
@@ -26,7 +27,10 @@ ON CONFLICT (event_type) DO UPDATE
 SET aggregate_types = ARRAY(SELECT DISTINCT unnest(t.aggregate_types || EXCLUDED.aggregate_types) AS x ORDER BY x LIMIT 10),
     publishers = ARRAY(SELECT DISTINCT unnest(t.publishers || EXCLUDED.publishers) AS x ORDER BY x LIMIT 10),
     versions = ARRAY(SELECT DISTINCT unnest(t.versions || EXCLUDED.versions) AS x ORDER BY x DESC LIMIT 10),
-    subscribers = EXCLUDED.subscribers, seen_at = now();
+    subscribers = EXCLUDED.subscribers || ARRAY(
+        SELECT s.name FROM events.outbox_subscriber s
+        WHERE s.name = ANY (t.subscribers) AND s.group_name <> COALESCE(sqlc.arg(types)::jsonb #>> '{0,group}', '') ORDER BY s.name),
+    seen_at = now();
 
 -- name: ForgetMinutes :exec
 -- Removes what nobody asks about any more: minutes after a day, event types after the time for which events are kept.
@@ -50,6 +54,17 @@ SELECT m.minute, m.worker, m.counts FROM events.outbox_minute m WHERE m.minute >
 
 -- name: EventTypes :many
 SELECT t.* FROM events.outbox_type t ORDER BY t.event_type LIMIT 1000;
+
+-- name: CatalogueTypes :many
+-- EventTypes with the subscribers that want each type now, also in a group that is down. The names
+-- that workers wrote down count only where no types are registered, as for a worker of schema 15.
+SELECT t.event_type, t.aggregate_types, t.publishers, t.versions, t.seen_at,
+       (CASE WHEN NOT EXISTS (SELECT FROM events.outbox_subscriber) THEN t.subscribers ELSE ARRAY(
+           SELECT s.name FROM events.outbox_subscriber s
+           WHERE (s.group_name <> '' OR s.missing_since IS NULL)
+             AND CASE WHEN s.types IS NULL THEN s.name = ANY (t.subscribers) ELSE t.event_type LIKE ANY (s.patterns) END
+           ORDER BY s.name COLLATE "C") END)::text[] AS subscribers
+FROM events.outbox_type t ORDER BY t.event_type LIMIT 1000;
 
 -- name: AttemptsOf :many
 -- The failed attempts of an event, in their order. Index: outbox_attempt_pkey.
@@ -76,7 +91,8 @@ FROM events.outbox_action a WHERE a.outbox_ids @> ARRAY[sqlc.arg(id)::bigint] OR
 
 -- name: ReplaysOf :many
 -- The last action that sends each of some events to a subscriber again, if there is one: a resend
--- of the event, or a replay since it was published. Indexes: outbox_action_events_idx, outbox_pkey.
+-- of the event, or a replay since it occurred. published_at alone can be late: it waits for all
+-- subscribers. Indexes: outbox_action_events_idx, outbox_pkey.
 WITH asked AS MATERIALIZED (
     SELECT generate_subscripts(sqlc.arg(ids)::bigint[], 1)::int AS position, unnest(sqlc.arg(ids)::bigint[]) AS id
 ), replay AS MATERIALIZED (
@@ -88,7 +104,7 @@ WITH asked AS MATERIALIZED (
     FROM events.outbox_action a WHERE a.verb = 'resend' AND a.outbox_ids && sqlc.arg(ids)::bigint[]
 )
 SELECT DISTINCT ON (x.position) x.position::int AS position, x.id::uuid AS action
-FROM (SELECT k.position, r.id, r.done_at FROM replay r JOIN asked k ON (SELECT o.published_at FROM events.outbox o WHERE o.id = k.id) <= r.done_at
+FROM (SELECT k.position, r.id, r.done_at FROM replay r JOIN asked k ON (SELECT LEAST(o.published_at, o.occurred_at) FROM events.outbox o WHERE o.id = k.id) <= r.done_at
       UNION ALL
       SELECT k.position, s.id, s.done_at FROM resent s JOIN asked k ON k.id = s.outbox_id WHERE s.subscriber = sqlc.arg(subscriber)::text) x
 ORDER BY x.position, x.done_at DESC;
