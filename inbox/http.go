@@ -85,7 +85,7 @@ func (i *Inbox) receive(w http.ResponseWriter, r *http.Request) *refusal {
 	if err != nil {
 		return &refusal{http.StatusBadRequest, "the body could not be read"}
 	}
-	fingerprints, err := verify(i.keys, r.Header, body)
+	fingerprints, err := verify(i.secrets.keys(), r.Header, body)
 	if err != nil {
 		return &refusal{http.StatusUnauthorized, err.Error()}
 	}

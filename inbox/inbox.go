@@ -22,7 +22,6 @@ import (
 	"github.com/outbox/outbox/internal/insert"
 	"github.com/outbox/outbox/internal/pgsession"
 	"github.com/outbox/outbox/internal/repeats"
-	"github.com/outbox/outbox/internal/signature"
 	"github.com/outbox/outbox/sink/cloudevent"
 )
 
@@ -49,6 +48,10 @@ type Config struct {
 	// can reach it.
 	Secrets []string
 
+	// SecretFiles name files with further secrets. They are read for each request. While a file is
+	// missing or invalid, its last valid content stays in use.
+	SecretFiles []string
+
 	// MaxBytes is the largest body of a request. A larger one is refused for good, with 413.
 	// Defaults to 32 MiB.
 	MaxBytes int64
@@ -64,7 +67,7 @@ type Inbox struct {
 	db       insert.Query
 	again    insert.Query // db, with our isolation level and without timeouts
 	reset    func()       // closes the pool's connections
-	keys     signature.Keys
+	secrets  secrets
 	maxBytes int64
 	log      zerolog.Logger
 	refused  repeats.Log // statuses of refusals
@@ -92,10 +95,7 @@ type entry struct {
 
 // New returns an inbox, or everything that is wrong with cfg. It does not connect.
 func New(cfg Config) (*Inbox, error) {
-	keys, err := signature.Parse(cfg.Secrets)
-	if err == nil && len(cfg.Secrets) > 0 && len(keys) == 0 { // such as an empty variable
-		err = errors.New("the secrets are empty")
-	}
+	secrets, err := openSecrets(cfg)
 	if cfg.DB == nil {
 		err = errors.Join(err, errors.New("DB is required"))
 	}
@@ -116,7 +116,7 @@ func New(cfg Config) (*Inbox, error) {
 	if db, ok := cfg.DB.(eventsdb.DBTX); ok {
 		again = pgsession.Statements(db)
 	}
-	return &Inbox{db: insert.OnPGX(cfg.DB), again: insert.OnPGX(again), reset: reset, keys: keys, maxBytes: cfg.MaxBytes, log: cfg.Log}, nil
+	return &Inbox{db: insert.OnPGX(cfg.DB), again: insert.OnPGX(again), reset: reset, secrets: secrets, maxBytes: cfg.MaxBytes, log: cfg.Log}, nil
 }
 
 // store returns for each event nil, or why it can never be stored. An error says that some are not

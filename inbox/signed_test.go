@@ -5,6 +5,8 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
@@ -110,5 +112,35 @@ func TestSignedRequestsAtOnce(t *testing.T) {
 	different := value[int](t, db.Pool, "SELECT count(DISTINCT payload -> 'data') FROM events.outbox")
 	if all := len(events(t, db)); all != 2*each || different != all {
 		t.Errorf("%d events with %d bodies, want %d", all, different, 2*each)
+	}
+}
+
+func TestSecretFilesAreFollowed(t *testing.T) {
+	t.Parallel()
+	file := filepath.Join(t.TempDir(), "secret")
+	write := func(text string) {
+		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	cfg := inbox.Config{DB: pgtest.Database(t).Pool, SecretFiles: []string{file}}
+	write(" \n")
+	if _, err := inbox.New(cfg); err == nil {
+		t.Error("a file without a secret was accepted")
+	}
+	write(secret)
+	in := newInbox(t, cfg)
+	for _, step := range []struct{ file, valid, invalid string }{
+		{secret, secret, otherSecret},
+		{"\ufeff" + otherSecret + "\r\n", otherSecret, secret},
+		{"", otherSecret, ""},
+		{"nonsense", otherSecret, secret},
+	} {
+		write(step.file)
+		for key, want := range map[string]int{step.valid: 204, step.invalid: 401} {
+			if got := answer(in, signed(t, key, "1", 0, "{}")()).Code; got != want {
+				t.Errorf("file %q, signed with %q: %d, want %d", step.file, key, got, want)
+			}
+		}
 	}
 }

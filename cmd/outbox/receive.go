@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"os"
-	"strings"
 	"sync"
 	"time"
 
@@ -20,6 +18,7 @@ import (
 	"github.com/outbox/outbox/internal/pgnames"
 	"github.com/outbox/outbox/internal/pgsession"
 	"github.com/outbox/outbox/internal/redact"
+	"github.com/outbox/outbox/internal/secretfile"
 	"github.com/outbox/outbox/sink"
 )
 
@@ -64,12 +63,12 @@ Without a secret, anybody who can reach the address can send events. So it must 
 		"Required if others than this machine can reach the address")
 	flags.Var(&f.maxBody, "max-body", "the largest body of a request. A larger one becomes a dead letter at the sender")
 
-	var secrets []string
+	var cfg inbox.Config
 	check := func(*cobra.Command, []string) (err error) {
-		secrets, err = f.secrets(a)
+		cfg, err = f.secrets(a)
 		return errors.Join(err, f.check(a))
 	}
-	return onDatabase(a, cmd, check, func(ctx context.Context, addr *address) error { return f.receive(ctx, a, addr, secrets) })
+	return onDatabase(a, cmd, check, func(ctx context.Context, addr *address) error { return f.receive(ctx, a, addr, cfg) })
 }
 
 func (f *receiveFlags) check(a *app) error {
@@ -84,22 +83,27 @@ func (f *receiveFlags) check(a *app) error {
 	return nil
 }
 
-func (f *receiveFlags) secrets(a *app) (list []string, err error) {
+// secrets returns a configuration with the secrets. A pipe is read only once.
+func (f *receiveFlags) secrets(a *app) (cfg inbox.Config, err error) {
 	for _, name := range f.secretFiles {
-		content, err := os.ReadFile(name)
-		if err == nil && strings.TrimSpace(string(content)) == "" {
+		content, err := secretfile.Read(name)
+		if err == nil && content == "" {
 			err = fmt.Errorf("%s holds no secret", name)
 		}
 		if err != nil {
-			return nil, usageErrorf("%s: %w", a.spelled("secret-file"), redact.FileError(err))
+			return cfg, usageErrorf("%s: %w", a.spelled("secret-file"), redact.FileError(err))
 		}
-		list = append(list, string(content))
+		if secretfile.Regular(name) {
+			cfg.SecretFiles = append(cfg.SecretFiles, name)
+		} else {
+			cfg.Secrets = append(cfg.Secrets, content)
+		}
 	}
-	return list, nil
+	return cfg, nil
 }
 
 // receive receives until ctx ends.
-func (f *receiveFlags) receive(ctx context.Context, a *app, addr *address, secrets []string) error {
+func (f *receiveFlags) receive(ctx context.Context, a *app, addr *address, cfg inbox.Config) error {
 	log := newLogger(a.stderr, "info", "auto")
 	var source sink.Source
 	if f.from != "" {
@@ -117,12 +121,13 @@ func (f *receiveFlags) receive(ctx context.Context, a *app, addr *address, secre
 		return err
 	}
 	defer pool.Close()
-	in, err := inbox.New(inbox.Config{DB: pool, Secrets: secrets, MaxBytes: int64(f.maxBody), Log: log})
+	cfg.DB, cfg.MaxBytes, cfg.Log = pool, int64(f.maxBody), log
+	in, err := inbox.New(cfg)
 	if err != nil {
 		return &usageError{err}
 	}
 	if f.listen != "" {
-		stop, err := f.serve(ctx, in, pool, len(secrets) > 0, log)
+		stop, err := f.serve(ctx, in, pool, len(f.secretFiles) > 0, log)
 		if err != nil {
 			return err
 		}
