@@ -237,8 +237,8 @@ var ofLookups = []question{
 		return ignored(q.HeldBack(ctx, ids(dead, 50)))
 	}, []string{"outbox_pkey", "outbox_retry_aggregate_idx"}, 800},
 	{"Overtakers", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-		return ignored(q.Overtakers(ctx, eventsdb.OvertakersParams{Ids: ids(dead, 50), Subscribers: make([]string, 50), Bound: 20}))
-	}, []string{"outbox_aggregate_idx", "outbox_pkey"}, 2500},
+		return ignored(q.Overtakers(ctx, eventsdb.OvertakersParams{Ids: ids(dead, 50), Subscribers: slices.Repeat([]string{"mail"}, 50), Bound: 20}))
+	}, []string{"all of outbox_subscriber", "outbox_aggregate_idx", "outbox_mark_pkey", "outbox_owed_aggregate_idx", "outbox_owed_pkey", "outbox_pkey"}, 7000},
 }
 
 // ofStatus are those of `outbox status` and of the owner's counting.

@@ -71,11 +71,21 @@ func lookAtProgress(ctx context.Context, q *eventsdb.Queries) (differences []sch
 	if may {
 		faults, err = q.RowFaults(ctx)
 	}
+	var rewound bool
+	if may && err == nil {
+		rewound, err = marksRewound(ctx, q)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("look at the rows of subscribers: %w", err)
 	}
 	if faults.StaleReceipts {
 		differences = append(differences, schema.Difference{Want: schema.Object{Kind: schema.KindReceipt, Relation: "outbox_receipt"}, State: "left from an event that is gone"})
+	}
+	if rewound {
+		differences = append(differences, schema.Difference{Want: schema.Object{Kind: schema.KindMark, Relation: "outbox_mark"}, State: "left from an event that is gone"})
+	}
+	if faults.LostGroups {
+		differences = append(differences, schema.Difference{Want: schema.Object{Kind: schema.KindGroups, Relation: "outbox_group"}, State: schema.Missing})
 	}
 	if faults.LostSubscribers {
 		differences = append(differences, schema.Difference{Want: schema.Object{Kind: schema.KindSubscribers, Relation: "outbox_subscriber"}, State: schema.Missing})

@@ -256,7 +256,7 @@ func TestNotifyModes(t *testing.T) {
 	t.Run("a trigger that somebody has switched off, or on for good, stays so when a migration replaces it", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		const states = "SELECT string_agg(tgname || ' ' || tgenabled::text, ', ' ORDER BY tgname) FROM pg_trigger WHERE tgrelid = 'events.outbox'::regclass AND NOT tgisinternal AND tgname <> 'outbox_keep_owed'" // which is younger
+		const states = "SELECT string_agg(tgname || ' ' || tgenabled::text, ', ' ORDER BY tgname) FROM pg_trigger WHERE tgrelid = 'events.outbox'::regclass AND tgname IN ('outbox_keep_published', 'outbox_keep_retry_count', 'outbox_notify')"
 		exec(t, db, "ALTER TABLE events.outbox DISABLE TRIGGER outbox_notify, ENABLE ALWAYS TRIGGER outbox_keep_retry_count")
 		want := query[string](t, db, states)
 		down(t, db, 10)

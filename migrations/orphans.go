@@ -17,9 +17,15 @@ import (
 const copyBack = `INSERT INTO events.outbox (%[2]s) OVERRIDING SYSTEM VALUE
 	SELECT %[2]s FROM %[1]s e
 	WHERE e.published_at IS NOT NULL AND NOT EXISTS (SELECT FROM events.outbox o WHERE o.id = e.id)
-	  AND EXISTS (SELECT FROM events.outbox_owed w
-	              WHERE w.aggregate_type = e.aggregate_type AND w.aggregate_id = e.aggregate_id
-	                AND (w.outbox_id = e.id OR w.onward AND w.outbox_id < e.id))`
+	  AND e.id IN (SELECT w.outbox_id FROM events.outbox_owed w
+	               UNION ALL
+	               SELECT l.id FROM %[1]s l
+	               JOIN events.outbox_owed w ON w.aggregate_type = l.aggregate_type AND w.aggregate_id = l.aggregate_id AND w.onward AND w.outbox_id < l.id
+	               UNION ALL
+	               SELECT l.id FROM %[1]s l
+	               JOIN events.outbox_subscriber s ON s.group_name <> '' AND l.event_type LIKE ANY (s.patterns) AND l.published_at >= s.since
+	               LEFT JOIN events.outbox_mark m ON m.subscriber = s.name AND m.block = l.id >> 10
+	               WHERE COALESCE(get_bit(m.bits, (l.id & 1023)::int), 0) = 0)`
 
 // rescueOwed brings back the events that a swap left in the former table although a subscriber has
 // yet to get them. They are published, so they look finished to the person who swaps.
@@ -51,7 +57,12 @@ func (r *repairer) forgetOrphans(ctx context.Context, table string) error {
 	case "outbox_attempt":
 		return r.run(ctx, eventsdb.ForgetOrphanedAttempts)
 	case "outbox_owed":
+		if err := r.forgetOrphanedMarks(ctx); err != nil {
+			return err
+		}
 		return r.forgetOwed(ctx)
+	case "outbox_mark": // refers to subscribers
+		return r.run(ctx, eventsdb.RestoreSubscribers)
 	}
 	return nil
 }

@@ -76,6 +76,9 @@ func repair(ctx context.Context, config *pgx.ConnConfig, foreign bool, tries int
 				err = byHand("it was repaired, and came back")
 			}
 			left[d.String()] = err
+			if d.Want.Kind == schema.KindTable { // its primary key comes before the foreign keys of others
+				break
+			}
 		}
 		switch { // a repair can show new differences: a table comes back without its constraints
 		case len(differences) == 0 && len(left) > 0:
@@ -139,6 +142,10 @@ func (r *repairer) repair(ctx context.Context, d schema.Difference) error {
 		return r.run(ctx, eventsdb.ForgetStaleReceipts)
 	case schema.KindSubscribers:
 		return r.run(ctx, eventsdb.RestoreSubscribers)
+	case schema.KindGroups:
+		return r.run(ctx, eventsdb.RestoreGroups)
+	case schema.KindMark:
+		return r.repairMarks(ctx)
 	case schema.KindSequence:
 		return r.repairSequence(ctx)
 	case schema.KindNotNull: // a valid check spares it a scan of the table under lock
@@ -156,6 +163,11 @@ func (r *repairer) repair(ctx context.Context, d schema.Difference) error {
 	case schema.KindFunction:
 		return r.createFunction(ctx, want)
 	case schema.KindTrigger: // which enables it too
+		if strings.Contains(want.Definition, "outbox_clear_marks()") {
+			if err := r.repairMarks(ctx); err != nil {
+				return err
+			}
+		}
 		return r.run(ctx, strings.Replace(want.Definition, "CREATE ", "CREATE OR REPLACE ", 1))
 	case schema.KindPrimaryKey:
 		index, err := r.createIndex(ctx, want.Relation, want.Name, strings.Replace(want.Definition, "PRIMARY KEY", "UNIQUE btree", 1))
@@ -187,6 +199,11 @@ const lockTable = "LOCK TABLE events.outbox IN SHARE ROW EXCLUSIVE MODE;"
 func (r *repairer) createForeignKey(ctx context.Context, table, add, validate string) error {
 	if err := r.rescueOwed(ctx); err != nil { // before any table forgets them
 		return err
+	}
+	if table == "outbox_owed" { // its key is the only sign that events.outbox was replaced
+		if err := r.repairMarks(ctx); err != nil {
+			return err
+		}
 	}
 	if err := r.run(ctx, lockTable+add); err != nil {
 		return err

@@ -51,7 +51,7 @@ func TestOneTableWithoutRows(t *testing.T) {
 	t.Parallel()
 	db := behind(t)
 	before := query[string](t, db, namespace)
-	exec(t, db, "INSERT INTO events.outbox_receipt VALUES (2, 'ledger')", "TRUNCATE events.outbox_subscriber")
+	exec(t, db, "INSERT INTO events.outbox_receipt VALUES (2, 'ledger')", "TRUNCATE events.outbox_subscriber CASCADE")
 	repair(t, db)
 	if got := query[string](t, db, "SELECT string_agg(name, ' ' ORDER BY name) FROM events.outbox_subscriber"); got != "ledger mail" {
 		t.Errorf("the subscribers are %s", got)

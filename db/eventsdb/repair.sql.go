@@ -25,6 +25,57 @@ func (q *Queries) BeginNamespace(ctx context.Context) (int64, error) {
 	return result.RowsAffected(), nil
 }
 
+const ClearMarks = `-- name: ClearMarks :many
+WITH chosen AS MATERIALIZED (
+    SELECT k.subscriber, k.block, k.bits & c.bits & ~COALESCE((
+        SELECT bit_or(set_bit(0::bit(1024), (w.outbox_id & 1023)::int, 1))
+        FROM events.outbox_owed w JOIN events.outbox o ON o.id = w.outbox_id AND o.aggregate_type = w.aggregate_type AND o.aggregate_id = w.aggregate_id
+        WHERE w.outbox_id BETWEEN k.block << 10 AND (k.block << 10) + 1023 AND w.subscriber || '' = k.subscriber), 0::bit(1024)) AS bits
+    FROM (SELECT u.id >> 10 AS block, bit_or(set_bit(0::bit(1024), (u.id & 1023)::int, 1)) AS bits FROM unnest($1::bigint[]) u (id) GROUP BY 1) c
+    JOIN events.outbox_mark k ON k.block = c.block AND bit_count(k.bits & c.bits) > 0
+    ORDER BY k.subscriber, k.block
+    FOR UPDATE OF k
+), cleared AS (
+    UPDATE events.outbox_mark m SET bits = m.bits & ~h.bits FROM chosen h WHERE m.subscriber = h.subscriber AND m.block = h.block
+)
+SELECT n.subscriber, sum(bit_count(n.bits))::bigint AS events FROM chosen n WHERE bit_count(n.bits) > 0 GROUP BY n.subscriber ORDER BY n.subscriber
+`
+
+type ClearMarksRow struct {
+	Subscriber string
+	Events     int64
+}
+
+// Clears the bits of some events, and counts them for each subscriber. An owed row keeps its bit.
+func (q *Queries) ClearMarks(ctx context.Context, ids []int64) ([]ClearMarksRow, error) {
+	rows, err := q.db.Query(ctx, ClearMarks, ids)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	items := []ClearMarksRow{}
+	for rows.Next() {
+		var i ClearMarksRow
+		if err := rows.Scan(&i.Subscriber, &i.Events); err != nil {
+			return nil, err
+		}
+		items = append(items, i)
+	}
+	if err := rows.Err(); err != nil {
+		return nil, err
+	}
+	return items, nil
+}
+
+const ForgetEmptyMarks = `-- name: ForgetEmptyMarks :exec
+DELETE FROM events.outbox_mark m WHERE bit_count(m.bits) = 0
+`
+
+func (q *Queries) ForgetEmptyMarks(ctx context.Context) error {
+	_, err := q.db.Exec(ctx, ForgetEmptyMarks)
+	return err
+}
+
 const ForgetOrphanedAttempts = `-- name: ForgetOrphanedAttempts :exec
 DELETE FROM events.outbox_attempt a
 WHERE NOT EXISTS (SELECT FROM events.outbox o WHERE o.id = a.outbox_id)
@@ -46,6 +97,25 @@ func (q *Queries) ForgetOrphanedDeliveries(ctx context.Context) error {
 	return err
 }
 
+const ForgetOrphanedMarks = `-- name: ForgetOrphanedMarks :exec
+WITH orphaned AS MATERIALIZED (
+    SELECT k.subscriber, k.block, k.bits & ~COALESCE(e.bits, 0::bit(1024)) AS bits
+    FROM events.outbox_mark k
+    LEFT JOIN (SELECT o.id >> 10 AS block, bit_or(set_bit(0::bit(1024), (o.id & 1023)::int, 1)) AS bits FROM events.outbox o GROUP BY 1) e ON e.block = k.block
+    ORDER BY k.subscriber, k.block
+)
+UPDATE events.outbox_mark m SET bits = m.bits & ~h.bits
+FROM orphaned h
+WHERE m.subscriber = h.subscriber AND m.block = h.block AND bit_count(h.bits) > 0 AND EXISTS (SELECT FROM events.outbox_mark)
+`
+
+// Clears the bits of events that are gone. The masks come from one snapshot, so a bit that a worker
+// sets meanwhile stays. The sort reads all events before the first row is locked.
+func (q *Queries) ForgetOrphanedMarks(ctx context.Context) error {
+	_, err := q.db.Exec(ctx, ForgetOrphanedMarks)
+	return err
+}
+
 const ForgetOrphanedOwed = `-- name: ForgetOrphanedOwed :many
 WITH lost AS (
     DELETE FROM events.outbox_owed w
@@ -56,7 +126,9 @@ WITH lost AS (
     SELECT DISTINCT n.id, l.subscriber, l.aggregate_type, l.aggregate_id, true
     FROM lost l CROSS JOIN LATERAL (
         SELECT e.id FROM events.outbox e
-        WHERE e.aggregate_type = ANY (ARRAY[l.aggregate_type]) AND e.aggregate_id = l.aggregate_id AND e.id > l.outbox_id AND e.published_at IS NOT NULL
+        WHERE e.aggregate_type = ANY (ARRAY[l.aggregate_type]) AND e.aggregate_id = l.aggregate_id AND e.id > l.outbox_id
+          AND (e.published_at IS NOT NULL
+               OR (SELECT get_bit(m.bits, (e.id & 1023)::int) FROM events.outbox_mark m WHERE m.subscriber = l.subscriber AND m.block = e.id >> 10) = 1)
           AND NOT EXISTS (SELECT FROM events.outbox_owed x WHERE x.outbox_id = e.id AND x.subscriber = l.subscriber AND x.next_retry_at = 'infinity')
         ORDER BY e.aggregate_type, e.id LIMIT 1) n
     WHERE l.onward
@@ -74,8 +146,8 @@ type ForgetOrphanedOwedRow struct {
 	FirstID    int64
 }
 
-// Deletes the rows whose events are gone, and counts them. An onward row moves to the next published
-// event of its aggregate. It comes after AwaitOldWorkers. Index: outbox_aggregate_idx.
+// Deletes the rows whose events are gone, and counts them. An onward row moves to the next event of its
+// aggregate that is published or has its bit. It comes after AwaitOldWorkers. Index: outbox_aggregate_idx.
 func (q *Queries) ForgetOrphanedOwed(ctx context.Context) ([]ForgetOrphanedOwedRow, error) {
 	rows, err := q.db.Query(ctx, ForgetOrphanedOwed)
 	if err != nil {
@@ -134,9 +206,33 @@ func (q *Queries) FormerTable(ctx context.Context) (FormerTableRow, error) {
 	return i, err
 }
 
+const MarkFaults = `-- name: MarkFaults :one
+SELECT EXISTS (SELECT FROM events.outbox_subscriber s JOIN events.outbox_mark m ON m.subscriber = s.name AND m.block >= t.id >> 10
+               WHERE bit_count(m.bits << CASE m.block WHEN t.id >> 10 THEN (t.id & 1023)::int + 1 ELSE 0 END) > 0)::boolean AS rewound,
+       (EXISTS (SELECT FROM events.outbox_mark)
+        AND NOT EXISTS (SELECT FROM pg_catalog.pg_constraint k WHERE k.conrelid = 'events.outbox_owed'::regclass AND k.contype = 'f'))::boolean AS replaced
+FROM (SELECT GREATEST(max(o.id), pg_sequence_last_value(to_regclass($1::text)), 0) AS id FROM events.outbox o) t
+`
+
+type MarkFaultsRow struct {
+	Rewound  bool
+	Replaced bool
+}
+
+// Two signs that a bit can belong to an earlier event with the same id. Rewound: the sequence has yet
+// to give out an id that has a bit. Replaced: events.outbox was dropped, and the foreign key with it.
+// Indexes: outbox_pkey, outbox_mark_pkey.
+func (q *Queries) MarkFaults(ctx context.Context, sequence string) (MarkFaultsRow, error) {
+	row := q.db.QueryRow(ctx, MarkFaults, sequence)
+	var i MarkFaultsRow
+	err := row.Scan(&i.Rewound, &i.Replaced)
+	return i, err
+}
+
 const MayLookAtRows = `-- name: MayLookAtRows :one
 
 SELECT (has_table_privilege('events.outbox_receipt', 'SELECT') AND has_table_privilege('events.outbox_owed', 'SELECT')
+        AND has_table_privilege('events.outbox_mark', 'SELECT') AND has_table_privilege('events.outbox_group', 'SELECT')
         AND has_table_privilege('events.outbox_subscriber', 'SELECT') AND NOT row_security_active('events.outbox'))::boolean
 `
 
@@ -148,12 +244,55 @@ func (q *Queries) MayLookAtRows(ctx context.Context) (bool, error) {
 	return column_1, err
 }
 
+const PossiblyReissued = `-- name: PossiblyReissued :many
+SELECT o.id FROM events.outbox o WHERE o.published_at IS NULL AND EXISTS (SELECT FROM events.outbox_mark)
+`
+
+// The events that can be newer than their bits. Index: outbox_unpublished_idx.
+func (q *Queries) PossiblyReissued(ctx context.Context) ([]int64, error) {
+	rows, err := q.db.Query(ctx, PossiblyReissued)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	items := []int64{}
+	for rows.Next() {
+		var id int64
+		if err := rows.Scan(&id); err != nil {
+			return nil, err
+		}
+		items = append(items, id)
+	}
+	if err := rows.Err(); err != nil {
+		return nil, err
+	}
+	return items, nil
+}
+
+const RestoreGroups = `-- name: RestoreGroups :exec
+INSERT INTO events.outbox_group (name, number)
+SELECT s.group_name, (SELECT COALESCE(max(h.number), 0) FROM events.outbox_group h) + row_number() OVER (ORDER BY s.group_name)
+FROM events.outbox_subscriber s
+WHERE s.group_name <> '' AND s.group_name NOT IN (SELECT g.name FROM events.outbox_group g)
+GROUP BY s.group_name
+`
+
+func (q *Queries) RestoreGroups(ctx context.Context) error {
+	_, err := q.db.Exec(ctx, RestoreGroups)
+	return err
+}
+
 const RestoreSubscribers = `-- name: RestoreSubscribers :exec
-INSERT INTO events.outbox_subscriber (name)
-SELECT DISTINCT w.subscriber FROM events.outbox_owed w WHERE w.subscriber > ''
+INSERT INTO events.outbox_subscriber (name, group_name, since)
+SELECT n.subscriber, COALESCE(g.name, ''),
+       CASE WHEN g.name IS NULL THEN 'infinity' WHEN EXISTS (SELECT FROM events.outbox_mark k WHERE k.subscriber = n.subscriber) THEN '-infinity' ELSE now() END
+FROM (SELECT w.subscriber FROM events.outbox_owed w WHERE w.subscriber > '' UNION SELECT m.subscriber FROM events.outbox_mark m) n
+LEFT JOIN events.outbox_group g ON starts_with(n.subscriber, g.name || '/')
 ON CONFLICT (name) DO NOTHING
 `
 
+// Registers the names that other tables have. In a named group, a subscriber that has lost its bits
+// begins with the unpublished events, as a new one does.
 func (q *Queries) RestoreSubscribers(ctx context.Context) error {
 	_, err := q.db.Exec(ctx, RestoreSubscribers)
 	return err
@@ -162,18 +301,21 @@ func (q *Queries) RestoreSubscribers(ctx context.Context) error {
 const RowFaults = `-- name: RowFaults :one
 SELECT EXISTS (SELECT FROM events.outbox_receipt r WHERE r.outbox_id > (SELECT COALESCE(max(o.id), 0) FROM events.outbox o)
                  AND NOT EXISTS (SELECT FROM events.outbox_owed w WHERE w.subscriber = r.subscriber AND w.outbox_id <= r.outbox_id))::boolean AS stale_receipts,
-       (NOT EXISTS (SELECT FROM events.outbox_subscriber) AND EXISTS (SELECT FROM events.outbox_owed w WHERE w.subscriber > ''))::boolean AS lost_subscribers
+       (NOT EXISTS (SELECT FROM events.outbox_subscriber) AND EXISTS (SELECT FROM events.outbox_owed w WHERE w.subscriber > ''))::boolean AS lost_subscribers,
+       EXISTS (SELECT FROM events.outbox_subscriber s WHERE s.group_name <> '' AND s.group_name NOT IN (SELECT g.name FROM events.outbox_group g))::boolean AS lost_groups
 `
 
 type RowFaultsRow struct {
 	StaleReceipts   bool
 	LostSubscribers bool
+	LostGroups      bool
 }
 
-// Whether ForgetStaleReceipts and RestoreSubscribers are needed. Index: outbox_receipt_pkey, outbox_pkey.
+// Whether ForgetStaleReceipts, RestoreSubscribers and RestoreGroups are needed.
+// Index: outbox_receipt_pkey, outbox_pkey.
 func (q *Queries) RowFaults(ctx context.Context) (RowFaultsRow, error) {
 	row := q.db.QueryRow(ctx, RowFaults)
 	var i RowFaultsRow
-	err := row.Scan(&i.StaleReceipts, &i.LostSubscribers)
+	err := row.Scan(&i.StaleReceipts, &i.LostSubscribers, &i.LostGroups)
 	return i, err
 }

@@ -80,6 +80,9 @@ func Check(ctx context.Context, db DB, needs Needs, log zerolog.Logger) (f Facts
 	if len(grants) > 0 {
 		return f, fmt.Errorf("%w: as the owner of the schema, run %s (docs/roles.md has the least of them)", audit.ErrPrivileges, strings.Join(grants, "; "))
 	}
+	if err := checkMarks(ctx, q, ids.Name); err != nil {
+		return f, err
+	}
 	if needs.Audit {
 		if err := audit.Check(ctx, db, true, needs.Archive); err != nil {
 			return f, err
@@ -165,6 +168,18 @@ func checkObjects(ctx context.Context, db DB, log zerolog.Logger) error {
 	}
 	if len(others) > 0 {
 		log.Warn().Strs("differences", others).Msg("schema_damaged: run `outbox migrate up`, which repairs it or says how")
+	}
+	return nil
+}
+
+// checkMarks returns an error if the bits of lost events could make new events count as delivered.
+func checkMarks(ctx context.Context, q *eventsdb.Queries, sequence string) error {
+	faults, err := q.MarkFaults(ctx, sequence)
+	if err != nil {
+		return fmt.Errorf("compare the subscribers' progress with the events: %w", err)
+	}
+	if faults.Rewound || faults.Replaced {
+		return fmt.Errorf("%w: events.outbox was restored or emptied, so new events could count as delivered; run `outbox migrate up`", ErrNotMigrated)
 	}
 	return nil
 }

@@ -86,6 +86,8 @@ const (
 	KindIdentity    = "replica identity of table"
 	KindReceipt     = "receipt"
 	KindSubscribers = "list of subscribers"
+	KindGroups      = "list of groups"
+	KindMark        = "progress"
 	KindRecord      = "record of migrations"
 )
 
@@ -119,7 +121,7 @@ func (d Difference) Name() string {
 		return d.Want.Kind + " " + d.Want.Name
 	case KindTable, KindLogging, KindIdentity, KindFunction:
 		return d.Want.Kind + " events." + d.Want.Name
-	case KindAutovacuum, KindNamespace, KindReceipt, KindSubscribers, KindRecord:
+	case KindAutovacuum, KindNamespace, KindReceipt, KindSubscribers, KindGroups, KindMark, KindRecord:
 		return d.Want.Kind + " in events." + d.Want.Relation
 	}
 	return d.Want.Kind + " " + d.Want.Name + " of events." + d.Want.Relation

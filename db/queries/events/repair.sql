@@ -2,13 +2,62 @@
 
 -- name: MayLookAtRows :one
 SELECT (has_table_privilege('events.outbox_receipt', 'SELECT') AND has_table_privilege('events.outbox_owed', 'SELECT')
+        AND has_table_privilege('events.outbox_mark', 'SELECT') AND has_table_privilege('events.outbox_group', 'SELECT')
         AND has_table_privilege('events.outbox_subscriber', 'SELECT') AND NOT row_security_active('events.outbox'))::boolean;
 
 -- name: RowFaults :one
--- Whether ForgetStaleReceipts and RestoreSubscribers are needed. Index: outbox_receipt_pkey, outbox_pkey.
+-- Whether ForgetStaleReceipts, RestoreSubscribers and RestoreGroups are needed.
+-- Index: outbox_receipt_pkey, outbox_pkey.
 SELECT EXISTS (SELECT FROM events.outbox_receipt r WHERE r.outbox_id > (SELECT COALESCE(max(o.id), 0) FROM events.outbox o)
                  AND NOT EXISTS (SELECT FROM events.outbox_owed w WHERE w.subscriber = r.subscriber AND w.outbox_id <= r.outbox_id))::boolean AS stale_receipts,
-       (NOT EXISTS (SELECT FROM events.outbox_subscriber) AND EXISTS (SELECT FROM events.outbox_owed w WHERE w.subscriber > ''))::boolean AS lost_subscribers;
+       (NOT EXISTS (SELECT FROM events.outbox_subscriber) AND EXISTS (SELECT FROM events.outbox_owed w WHERE w.subscriber > ''))::boolean AS lost_subscribers,
+       EXISTS (SELECT FROM events.outbox_subscriber s WHERE s.group_name <> '' AND s.group_name NOT IN (SELECT g.name FROM events.outbox_group g))::boolean AS lost_groups;
+
+-- name: MarkFaults :one
+-- Two signs that a bit can belong to an earlier event with the same id. Rewound: the sequence has yet
+-- to give out an id that has a bit. Replaced: events.outbox was dropped, and the foreign key with it.
+-- Indexes: outbox_pkey, outbox_mark_pkey.
+SELECT EXISTS (SELECT FROM events.outbox_subscriber s JOIN events.outbox_mark m ON m.subscriber = s.name AND m.block >= t.id >> 10
+               WHERE bit_count(m.bits << CASE m.block WHEN t.id >> 10 THEN (t.id & 1023)::int + 1 ELSE 0 END) > 0)::boolean AS rewound,
+       (EXISTS (SELECT FROM events.outbox_mark)
+        AND NOT EXISTS (SELECT FROM pg_catalog.pg_constraint k WHERE k.conrelid = 'events.outbox_owed'::regclass AND k.contype = 'f'))::boolean AS replaced
+FROM (SELECT GREATEST(max(o.id), pg_sequence_last_value(to_regclass(sqlc.arg(sequence)::text)), 0) AS id FROM events.outbox o) t;
+
+-- name: PossiblyReissued :many
+-- The events that can be newer than their bits. Index: outbox_unpublished_idx.
+SELECT o.id FROM events.outbox o WHERE o.published_at IS NULL AND EXISTS (SELECT FROM events.outbox_mark);
+
+-- name: ClearMarks :many
+-- Clears the bits of some events, and counts them for each subscriber. An owed row keeps its bit.
+WITH chosen AS MATERIALIZED (
+    SELECT k.subscriber, k.block, k.bits & c.bits & ~COALESCE((
+        SELECT bit_or(set_bit(0::bit(1024), (w.outbox_id & 1023)::int, 1))
+        FROM events.outbox_owed w JOIN events.outbox o ON o.id = w.outbox_id AND o.aggregate_type = w.aggregate_type AND o.aggregate_id = w.aggregate_id
+        WHERE w.outbox_id BETWEEN k.block << 10 AND (k.block << 10) + 1023 AND w.subscriber || '' = k.subscriber), 0::bit(1024)) AS bits
+    FROM (SELECT u.id >> 10 AS block, bit_or(set_bit(0::bit(1024), (u.id & 1023)::int, 1)) AS bits FROM unnest(sqlc.arg(ids)::bigint[]) u (id) GROUP BY 1) c
+    JOIN events.outbox_mark k ON k.block = c.block AND bit_count(k.bits & c.bits) > 0
+    ORDER BY k.subscriber, k.block
+    FOR UPDATE OF k
+), cleared AS (
+    UPDATE events.outbox_mark m SET bits = m.bits & ~h.bits FROM chosen h WHERE m.subscriber = h.subscriber AND m.block = h.block
+)
+SELECT n.subscriber, sum(bit_count(n.bits))::bigint AS events FROM chosen n WHERE bit_count(n.bits) > 0 GROUP BY n.subscriber ORDER BY n.subscriber;
+
+-- name: ForgetOrphanedMarks :exec
+-- Clears the bits of events that are gone. The masks come from one snapshot, so a bit that a worker
+-- sets meanwhile stays. The sort reads all events before the first row is locked.
+WITH orphaned AS MATERIALIZED (
+    SELECT k.subscriber, k.block, k.bits & ~COALESCE(e.bits, 0::bit(1024)) AS bits
+    FROM events.outbox_mark k
+    LEFT JOIN (SELECT o.id >> 10 AS block, bit_or(set_bit(0::bit(1024), (o.id & 1023)::int, 1)) AS bits FROM events.outbox o GROUP BY 1) e ON e.block = k.block
+    ORDER BY k.subscriber, k.block
+)
+UPDATE events.outbox_mark m SET bits = m.bits & ~h.bits
+FROM orphaned h
+WHERE m.subscriber = h.subscriber AND m.block = h.block AND bit_count(h.bits) > 0 AND EXISTS (SELECT FROM events.outbox_mark);
+
+-- name: ForgetEmptyMarks :exec
+DELETE FROM events.outbox_mark m WHERE bit_count(m.bits) = 0;
 
 -- name: ForgetStaleReceipts :exec
 -- Receipts have no foreign key, so they outlive TRUNCATE events.outbox RESTART IDENTITY CASCADE. A
@@ -19,9 +68,21 @@ WHERE r.outbox_id > (SELECT COALESCE(max(o.id), 0) FROM events.outbox o) AND NOT
   AND NOT EXISTS (SELECT FROM events.outbox_owed w WHERE w.subscriber = r.subscriber AND w.outbox_id <= r.outbox_id);
 
 -- name: RestoreSubscribers :exec
-INSERT INTO events.outbox_subscriber (name)
-SELECT DISTINCT w.subscriber FROM events.outbox_owed w WHERE w.subscriber > ''
+-- Registers the names that other tables have. In a named group, a subscriber that has lost its bits
+-- begins with the unpublished events, as a new one does.
+INSERT INTO events.outbox_subscriber (name, group_name, since)
+SELECT n.subscriber, COALESCE(g.name, ''),
+       CASE WHEN g.name IS NULL THEN 'infinity' WHEN EXISTS (SELECT FROM events.outbox_mark k WHERE k.subscriber = n.subscriber) THEN '-infinity' ELSE now() END
+FROM (SELECT w.subscriber FROM events.outbox_owed w WHERE w.subscriber > '' UNION SELECT m.subscriber FROM events.outbox_mark m) n
+LEFT JOIN events.outbox_group g ON starts_with(n.subscriber, g.name || '/')
 ON CONFLICT (name) DO NOTHING;
+
+-- name: RestoreGroups :exec
+INSERT INTO events.outbox_group (name, number)
+SELECT s.group_name, (SELECT COALESCE(max(h.number), 0) FROM events.outbox_group h) + row_number() OVER (ORDER BY s.group_name)
+FROM events.outbox_subscriber s
+WHERE s.group_name <> '' AND s.group_name NOT IN (SELECT g.name FROM events.outbox_group g)
+GROUP BY s.group_name;
 
 -- name: BeginNamespace :execrows
 -- Only if no event has a public id from the lost namespace. Nobody knows any more who made the
@@ -51,8 +112,8 @@ DELETE FROM events.outbox_attempt a
 WHERE NOT EXISTS (SELECT FROM events.outbox o WHERE o.id = a.outbox_id);
 
 -- name: ForgetOrphanedOwed :many
--- Deletes the rows whose events are gone, and counts them. An onward row moves to the next published
--- event of its aggregate. It comes after AwaitOldWorkers. Index: outbox_aggregate_idx.
+-- Deletes the rows whose events are gone, and counts them. An onward row moves to the next event of its
+-- aggregate that is published or has its bit. It comes after AwaitOldWorkers. Index: outbox_aggregate_idx.
 WITH lost AS (
     DELETE FROM events.outbox_owed w
     WHERE NOT EXISTS (SELECT FROM events.outbox o WHERE o.id = w.outbox_id AND o.aggregate_type = w.aggregate_type AND o.aggregate_id = w.aggregate_id)
@@ -62,7 +123,9 @@ WITH lost AS (
     SELECT DISTINCT n.id, l.subscriber, l.aggregate_type, l.aggregate_id, true
     FROM lost l CROSS JOIN LATERAL (
         SELECT e.id FROM events.outbox e
-        WHERE e.aggregate_type = ANY (ARRAY[l.aggregate_type]) AND e.aggregate_id = l.aggregate_id AND e.id > l.outbox_id AND e.published_at IS NOT NULL
+        WHERE e.aggregate_type = ANY (ARRAY[l.aggregate_type]) AND e.aggregate_id = l.aggregate_id AND e.id > l.outbox_id
+          AND (e.published_at IS NOT NULL
+               OR (SELECT get_bit(m.bits, (e.id & 1023)::int) FROM events.outbox_mark m WHERE m.subscriber = l.subscriber AND m.block = e.id >> 10) = 1)
           AND NOT EXISTS (SELECT FROM events.outbox_owed x WHERE x.outbox_id = e.id AND x.subscriber = l.subscriber AND x.next_retry_at = 'infinity')
         ORDER BY e.aggregate_type, e.id LIMIT 1) n
     WHERE l.onward

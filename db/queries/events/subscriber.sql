@@ -90,3 +90,24 @@ WHERE s.name = sqlc.arg(name)::text AND other.name = sqlc.arg(other)::text;
 
 -- name: ForgetAllSubscribers :exec
 DELETE FROM events.outbox_subscriber;
+
+-- name: LossOf :one
+-- What some subscribers lose if they are forgotten. Unless its whole group goes, a subscriber of the
+-- unnamed group counts only where it is behind another one, or was so when it went missing.
+WITH lacked AS (
+    SELECT w.aggregate_type, w.aggregate_id, w.next_retry_at = 'infinity' AS dead
+    FROM events.outbox_owed w WHERE w.subscriber = ANY (sqlc.arg(names)::text[])
+    UNION ALL
+    SELECT e.aggregate_type, e.aggregate_id, s.group_name = '' AND (e.next_retry_at = 'infinity') IS TRUE
+    FROM events.outbox_subscriber s
+    CROSS JOIN LATERAL events.outbox_unmarked(
+        s.name, CASE s.since WHEN 'infinity' THEN (SELECT min(p.id) FROM events.outbox p WHERE p.published_at IS NULL) ELSE (SELECT min(f.id) FROM events.outbox f) END,
+        (SELECT max(l.id) FROM events.outbox l), 2147483647) u
+    JOIN events.outbox e ON e.id BETWEEN u.first_id AND u.last_id
+    WHERE s.name = ANY (sqlc.arg(names)::text[]) AND COALESCE(e.published_at, 'infinity') >= s.since AND e.event_type LIKE ANY (s.patterns)
+      AND (sqlc.arg(whole_group)::boolean OR s.group_name <> '' OR COALESCE(e.occurred_at < s.missing_since, EXISTS (
+          SELECT FROM events.outbox_subscriber o JOIN events.outbox_mark m ON m.subscriber = o.name AND m.block = e.id >> 10
+          WHERE get_bit(m.bits, (e.id & 1023)::int) = 1)))
+)
+SELECT count(DISTINCT (k.aggregate_type, k.aggregate_id)) FILTER (WHERE NOT k.dead) AS aggregates, count(*) FILTER (WHERE k.dead) AS dead
+FROM lacked k;

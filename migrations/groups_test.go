@@ -1,0 +1,208 @@
+package migrations_test
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/rs/zerolog"
+
+	"github.com/outbox/outbox/internal/pgtest"
+	"github.com/outbox/outbox/internal/preflight"
+	"github.com/outbox/outbox/migrations"
+)
+
+// searchHasTwo publishes events 1 to 3, and leaves 4 unpublished. Group search has got 1 and 4.
+const searchHasTwo = `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, published_at)
+	SELECT 'order', events.aggregate_id('order', i), 'Placed', '{}', CASE WHEN i < 4 THEN now() END FROM generate_series(1, 4) i;
+	INSERT INTO events.outbox_group VALUES ('search', 1);
+	INSERT INTO events.outbox_subscriber (name, group_name, patterns, since) VALUES ('search/index', 'search', '{Pl%}', '-infinity');
+	INSERT INTO events.outbox_mark VALUES ('search/index', 0, B'01001'::bit(1024))`
+
+// eventsAndBits shows an empty row of bits too.
+const eventsAndBits = `SELECT format('events %s, bits %s', ARRAY(SELECT id FROM events.outbox ORDER BY id),
+	ARRAY(SELECT block * 1024 + i FROM events.outbox_mark LEFT JOIN generate_series(0, 1023) i ON get_bit(bits, i) = 1 ORDER BY 1))`
+
+func oweEvent(id int, subscriber string, onward bool) string {
+	return fmt.Sprintf(`INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward)
+		SELECT id, '%s', aggregate_type, aggregate_id, %t FROM events.outbox WHERE id = %d ON CONFLICT DO NOTHING;`, subscriber, onward, id)
+}
+
+func TestTriggersOfGroups(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	exec(t, db, searchHasTwo)
+	const (
+		deleteAll = "; DELETE FROM events.outbox"
+		set       = "UPDATE events.outbox_subscriber SET "
+		owed      = "SELECT ARRAY(SELECT concat_ws(':', outbox_id, onward, retry_count) FROM events.outbox_owed)::text"
+	)
+	for name, c := range map[string]struct{ do, ask, want string }{
+		"pending events stay":              {deleteAll, eventsAndBits, "events {2,3}, bits {}"},
+		"so do unpublished ones":           {"DELETE FROM events.outbox_mark" + deleteAll, eventsAndBits, "events {1,2,3,4}, bits {}"},
+		"so do owed ones":                  {oweEvent(4, "search/index", false) + deleteAll, eventsAndBits, "events {2,3,4}, bits {4}"},
+		"unwanted types go":                {set + "patterns = '{Paid}'" + deleteAll, eventsAndBits, "events {}, bits {}"},
+		"events before the first start go": {set + "since = now()" + deleteAll, eventsAndBits, "events {}, bits {}"},
+		"a missing unnamed one keeps none": {set + "group_name = '', missing_since = now()" + deleteAll, eventsAndBits, "events {}, bits {}"},
+		"TRUNCATE clears all bits":         {"TRUNCATE events.outbox CASCADE", eventsAndBits, "events {}, bits {}"},
+		"a former table clears none":       {likeAll + fill + swap + deleteAll + "_old; TRUNCATE events.outbox_old CASCADE", eventsAndBits, "events {1,2,3,4}, bits {1,4}"},
+		"receipts go with their event": {
+			"INSERT INTO events.outbox_receipt VALUES (1, 'a'), (2, 'a')" + deleteAll, "SELECT array_agg(outbox_id)::text FROM events.outbox_receipt", "{2}",
+		},
+		"a wanted event is not nobody's": {oweEvent(2, "", false), owed, "{}"},
+		"an unwanted one is":             {set + "patterns = '{Paid}';" + oweEvent(2, "", false), owed, "{2:f:0}"},
+		"an onward row replaces a plain one": {
+			oweEvent(4, "mail", false) + "UPDATE events.outbox_owed SET retry_count = 3;" + oweEvent(4, "mail", true), owed, "{4:t:3}",
+		},
+		"a handler's transaction goes by the bit": {
+			"", "SELECT array_agg(i)::text FROM generate_series(1, 4) i, events.outbox_complete(i, 'search/index') WHERE first", "{2,3}",
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			if got := tryOut[string](t, db, c.do, c.ask); got != c.want {
+				t.Errorf("%s, want %s", got, c.want)
+			}
+		})
+	}
+}
+
+// tryOut runs statements and a query in a new session, and takes them back.
+func tryOut[T any](t *testing.T, db *pgtest.DB, statements, ask string) (answer T) {
+	t.Helper()
+	conn := db.Connect(t)
+	_, err := conn.Exec(t.Context(), "BEGIN;"+statements)
+	if err == nil {
+		err = conn.QueryRow(t.Context(), ask).Scan(&answer)
+	}
+	if _, ended := conn.Exec(t.Context(), "ROLLBACK"); err != nil || ended != nil {
+		t.Fatal(err, ended)
+	}
+	return answer
+}
+
+// The session plans the triggers' statements while the tables are almost empty.
+func TestDeleteWithStaleStatistics(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	exec(t, db, searchHasTwo, "INSERT INTO events.outbox_receipt VALUES (2, 'a')",
+		"VACUUM ANALYZE events.outbox, events.outbox_owed, events.outbox_mark, events.outbox_receipt")
+	const pages = `(SELECT sum(pg_stat_get_xact_blocks_fetched(oid)) FROM pg_class WHERE relname ~ '^outbox_(mark|owed|receipt)')`
+	got := tryOut[[]int](t, db, strings.Repeat("DELETE FROM events.outbox;", 6)+`
+		INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, published_at)
+		SELECT 'order', gen_random_uuid(), 'Placed', '{}', now() FROM generate_series(5, 6200);
+		INSERT INTO events.outbox_mark SELECT 'search/index', b, ~0::bit(1024) FROM generate_series(0, 2000) b;
+		INSERT INTO events.outbox_owed SELECT id, 'search/index', aggregate_type, aggregate_id, true FROM events.outbox WHERE id <= 6000;
+		CREATE TEMP TABLE before AS SELECT `+pages+` AS pages;
+		DELETE FROM events.outbox WHERE id > 6000`,
+		"SELECT ARRAY[(SELECT max(id) FROM events.outbox), ("+pages+" - pages) / 200]::int[] FROM before")
+	if got[0] != 6000 || got[1] > 15 {
+		t.Errorf("the last event is %d, and each deletion read %d pages; want 6000, and at most 15", got[0], got[1])
+	}
+}
+
+func TestRepairOfProgress(t *testing.T) {
+	t.Parallel()
+	const (
+		silently = "SET LOCAL session_replication_role = replica; "
+		rewind   = "; ALTER SEQUENCE events.outbox_id_seq RESTART;"
+	)
+	for name, c := range map[string]struct {
+		change, said, left string
+		stops              bool // no worker starts before the repair
+	}{
+		"a swap leaves out what a group lacks": {change: likeAll + fill + " WHERE id = 4" + swap, said: "copied 2 events back", left: "events {2,3,4}, bits {4}"},
+		"a swap gives an id again":             {change: likeAll + fill + " WHERE id > 1" + swap + rewind + insert, said: "may get 1 event twice", left: "events {1,2,3,4}, bits {4}"},
+		"an older table is restored, and gives an id again": {
+			change: "ALTER SEQUENCE events.outbox_id_seq OWNED BY NONE RESTART 4;" + likeAll + fill + " WHERE id < 4" + swap + dropOld + ";" + insert,
+			said:   "may get 1 event twice", left: "events {1,2,3,4}, bits {1}", stops: true,
+		},
+		"the events are deleted without triggers": {
+			change: silently + "DELETE FROM events.outbox" + rewind + insert, said: "repaired progress", left: "events {1}, bits {}", stops: true,
+		},
+		"the trigger is off": {
+			change: "ALTER TABLE events.outbox DISABLE TRIGGER outbox_clear_marks; DELETE FROM events.outbox", said: "repaired trigger", left: "events {2,3}, bits {}",
+		},
+		"the subscribers are dropped": {change: "DROP TABLE events.outbox_subscriber CASCADE", said: "repaired table", left: "events {1,2,3,4}, bits {1,4}", stops: true},
+		"the groups are emptied":      {change: "TRUNCATE events.outbox_group", said: "repaired list of groups", left: "events {1,2,3,4}, bits {1,4}"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			db := pgtest.Database(t)
+			exec(t, db, searchHasTwo, c.change)
+			if _, err := preflight.Check(t.Context(), db.Pool, preflight.Needs{}, zerolog.Nop()); errors.Is(err, preflight.ErrNotMigrated) != c.stops {
+				t.Errorf("a worker before the repair: %v", err)
+			}
+			assertSaid(t, repair(t, db), c.said)
+			if left := query[string](t, db, eventsAndBits); left != c.left {
+				t.Errorf("%s, want %s", left, c.left)
+			}
+			if !query[bool](t, db, "SELECT since = '-infinity' FROM events.outbox_subscriber s JOIN events.outbox_group g ON g.name = s.group_name") {
+				t.Error("the group has lost its place")
+			}
+			if _, err := preflight.Check(t.Context(), db.Pool, preflight.Needs{}, zerolog.Nop()); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}
+
+func TestDownKeepsProgress(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	down(t, db, 16)
+	exec(t, db, searchHasTwo)
+	_, err := migrations.Down(t.Context(), config(t, db))
+	assertOneLine(t, err, "groups: search", "`outbox group rename NAME ''`")
+	exec(t, db, "UPDATE events.outbox_subscriber SET group_name = '', name = 'index', since = now(), missing_since = now()")
+	_, err = migrations.Down(t.Context(), config(t, db))
+	assertOneLine(t, err, "missed: index", "outbox subscriber forget")
+	if err := migrations.DownAll(t.Context(), config(t, db)); err != nil {
+		t.Error(err)
+	}
+}
+
+// A session has one table, and asks for the others while the migration waits for that table. The
+// migration has a longer deadlock_timeout, so that a deadlock would end the session.
+func TestGroupsMigrateBesideOtherSessions(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	other := db.Connect(t)
+	patient := config(t, db)
+	patient.RuntimeParams["deadlock_timeout"] = "1min"
+	tables := []string{"events.outbox", "events.outbox_owed", "events.outbox_subscriber", "events.outbox_discarded"}
+	for _, first := range tables {
+		down(t, db, 15)
+		if _, err := other.Exec(t.Context(), "BEGIN; LOCK "+first+" IN ROW EXCLUSIVE MODE"); err != nil {
+			t.Fatal(err)
+		}
+		ended := make(chan error, 1)
+		go func() { ended <- migrations.Up(t.Context(), patient, nil) }()
+		_, err := other.Exec(t.Context(), `SET LOCAL statement_timeout = '1min'; DO $$ BEGIN
+			WHILE NOT EXISTS (SELECT FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))) LOOP PERFORM pg_sleep(0.005); END LOOP;
+			END $$; LOCK `+strings.Join(tables, ", ")+" IN ROW EXCLUSIVE MODE; COMMIT")
+		if err := errors.Join(err, <-ended); err != nil {
+			t.Fatalf("with %s first: %v", first, err)
+		}
+	}
+}
+
+func TestAggregateIDWithBackslashEscapes(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	const ask = "SELECT events.aggregate_id('customer', 42)::text"
+	got := tryOut[string](t, db, "SET standard_conforming_strings = off", ask)
+	down(t, db, 15)
+	if want := query[string](t, db, ask); got != want {
+		t.Errorf("%s, want %s", got, want)
+	}
+}
+
+func TestDeleteDiscardedUnderPublication(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	exec(t, db, "CREATE PUBLICATION everything FOR ALL TABLES", "INSERT INTO events.outbox_discarded VALUES (1, '{}')")
+	if id := query[int](t, db, "DELETE FROM events.outbox_discarded RETURNING id"); id != 1 {
+		t.Errorf("deleted %d", id)
+	}
+}
