@@ -1,0 +1,113 @@
+package admin_test
+
+import (
+	"context"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/pgtest"
+)
+
+const ofOtherType = "event_type = 'Other'"
+
+func TestRetryWarnsOnlyOfEventsThatOvertook(t *testing.T) {
+	t.Parallel()
+	db := withEvents(t, isDead, isPublished, isPublished, ofOtherType, isPending)
+	enrol(t, db, "mail", "search/held", "search/ahead")
+	owe(t, db, 2, "mail", andWaits) // and so it lacks 3
+	failedBy(t, db, "search/held", 1, andRetries)
+	failedBy(t, db, "search/ahead", 1, andIsDead)
+	handled(t, db, "search/ahead", 2, 3, 4, 5)
+	for subscriber, want := range map[string]int64{"": 0, "search/held": 0, "search/ahead": 3} {
+		done, err := admin.Retry(t.Context(), db.Pool, []admin.Part{{Event: 1, Subscriber: subscriber}}, admin.Order{})
+		if err != nil || done.Parts != 1 || done.Overtaken[1] != want {
+			t.Errorf("%q: %+v, %v; want %d later events", subscriber, done, err, want)
+		}
+	}
+}
+
+func TestPassMakesTheNextLackedEventDue(t *testing.T) {
+	t.Parallel()
+	db := withEvents(t, isPending, ofOtherType, isDead, isPending, isPending)
+	var parts []admin.Part
+	for _, name := range []string{"mail", "search/index", "search/replayed"} {
+		enrol(t, db, name)
+		failedBy(t, db, name, 1, andRetries)
+		parts = append(parts, admin.Part{Event: 1, Subscriber: name})
+	}
+	handled(t, db, "search/replayed", 2, 3, 4, 5)
+	exec(t, db, "UPDATE events.outbox_owed SET onward = true WHERE subscriber = 'search/replayed'")
+	if n, err := admin.Pass(t.Context(), db.Pool, parts, admin.Order{}); err != nil || n != 3 {
+		t.Fatal(n, err)
+	}
+	assertOwedRows(t, db, "1 mail dead", "1 search/index dead", "1 search/replayed dead", "3 search/index", "3 search/replayed onward", "4 mail")
+}
+
+func TestReplayAndResendTakeWhatASubscriberHasHad(t *testing.T) {
+	t.Parallel()
+	db := withEvents(t, ofOtherType+", "+isPublished, isPublished, isPending, isPending)
+	enrol(t, db, "mail", "search/index")
+	handled(t, db, "search/index", 1, 3, 4)
+	var shown []admin.Replayed
+	done, err := admin.ReplayWithProgress(t.Context(), db.Pool, "search/index", admin.ReplayOptions{}, func(done, all admin.Replayed) { shown = append(shown, done, all) })
+	if want := (admin.Replayed{Events: 2, Aggregates: 1}); err != nil || done != want || !slices.Equal(shown, []admin.Replayed{want, want}) {
+		t.Errorf("%+v after %+v, %v", done, shown, err)
+	}
+	assertOwedRows(t, db, "3 search/index onward")
+
+	exec(t, db, "DELETE FROM events.outbox_owed")
+	if _, err := admin.Resend(t.Context(), db.Pool, []int64{1, 2, 3}, "", admin.Order{}); err != nil {
+		t.Fatal(err)
+	}
+	assertOwedRows(t, db, "2 mail", "3 search/index")
+}
+
+func TestDiscardAndArchiveKeepWhatAGroupLacks(t *testing.T) {
+	t.Parallel()
+	db := withEvents(t, isDead, isDead, isPublished, isPublished, ofOtherType+", "+isPublished)
+	enrol(t, db, "mail", "search/index")
+	handled(t, db, "search/index", 1, 3)
+	var copied []int64
+	keep := func(_ context.Context, _ pgx.Tx, ids []int64) error {
+		copied = append(copied, ids...)
+		return nil
+	}
+	if n, err := admin.Discard(t.Context(), db.Pool, []admin.Part{{Event: 1}, {Event: 2}}, keep, admin.Order{}); err != nil || n != 2 {
+		t.Fatal(n, err)
+	}
+	if done, err := admin.Archive(t.Context(), db.Pool, admin.ArchiveOptions{Retention: time.Microsecond, Copy: keep}); err != nil || done.Events != 2 {
+		t.Fatal(done, err)
+	}
+	left := value[[]int64](t, db, "SELECT array_agg(id ORDER BY id) FROM events.outbox WHERE published_at IS NOT NULL")
+	if !slices.Equal(copied, []int64{1, 2, 3, 5}) || !slices.Equal(left, []int64{2, 4}) {
+		t.Errorf("copied %v, and left %v as published", copied, left)
+	}
+}
+
+func TestReplayBesideAnArchive(t *testing.T) {
+	t.Parallel()
+	db := withEvents(t, "published_at = now() - interval '1 year'", isPublished)
+	enrol(t, db, "mail")
+	replayed := make(chan error, 1)
+	_, err := admin.Archive(t.Context(), db.Pool, admin.ArchiveOptions{Copy: func(ctx context.Context, tx pgx.Tx, _ []int64) error {
+		go func() {
+			_, err := admin.Replay(ctx, db.Pool, "mail", admin.ReplayOptions{})
+			replayed <- err
+		}()
+		pgtest.Eventually(t, func() error {
+			return tx.QueryRow(ctx, "SELECT FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))").Scan()
+		})
+		return nil
+	}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := <-replayed; err != nil {
+		t.Fatal(err)
+	}
+	assertOwedRows(t, db, "2 mail onward")
+}

@@ -1,0 +1,132 @@
+package admin_test
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/pgnames"
+	"github.com/outbox/outbox/internal/pgtest"
+)
+
+// enrol registers subscribers of type Placed, as their workers would. A name can be "group/name".
+func enrol(t *testing.T, db *pgtest.DB, names ...string) {
+	t.Helper()
+	exec(t, db, `INSERT INTO events.outbox_subscriber (name, group_name, types, patterns, since)
+		SELECT n, COALESCE(substring(n FROM '(.*)/'), ''), '{Placed}', '{Placed}', CASE WHEN n ~ '/' THEN '-infinity' ELSE 'infinity' END::timestamptz
+		FROM unnest($1::text[]) n`, names)
+	exec(t, db, eventsdb.RestoreGroups)
+}
+
+// handled sets a subscriber's bits.
+func handled(t *testing.T, db *pgtest.DB, subscriber string, ids ...int64) {
+	t.Helper()
+	exec(t, db, `INSERT INTO events.outbox_mark AS m SELECT $1, 0, bit_or(set_bit(0::bit(1024), id, 1)) FROM unnest($2::int[]) id
+		ON CONFLICT (subscriber, block) DO UPDATE SET bits = m.bits | EXCLUDED.bits`, subscriber, ids)
+}
+
+// failedBy writes a failure as a worker does.
+func failedBy(t *testing.T, db *pgtest.DB, subscriber string, id int64, why string) {
+	t.Helper()
+	handled(t, db, subscriber, id)
+	exec(t, db, "INSERT INTO events.outbox_owed SELECT id, $2, aggregate_type, aggregate_id, false, "+why+" FROM events.outbox WHERE id = $1", id, subscriber)
+}
+
+func assertOwedRows(t *testing.T, db *pgtest.DB, want ...string) {
+	t.Helper()
+	got := value[[]string](t, db, `SELECT ARRAY(SELECT concat_ws(' ', outbox_id, subscriber, CASE WHEN onward THEN 'onward' END,
+		CASE WHEN next_retry_at = 'infinity' THEN 'dead' WHEN next_retry_at > now() THEN 'later' END) FROM events.outbox_owed ORDER BY outbox_id, subscriber)`)
+	if !slices.Equal(got, want) {
+		t.Errorf("owed are %q, want %q", got, want)
+	}
+}
+
+// withEvents returns a database with events 1, 2, … of one aggregate, in some states.
+func withEvents(t *testing.T, states ...string) *pgtest.DB {
+	t.Helper()
+	db := pgtest.Database(t)
+	for _, state := range states {
+		add(t, db, 1, state)
+	}
+	return db
+}
+
+func TestRenameGroup(t *testing.T) {
+	t.Parallel()
+	db := withEvents(t, isPublished, isDead, isRetrying, isPending)
+	enrol(t, db, "crm", "mail", "search/index")
+	handled(t, db, "crm", 2, 3)
+	rename := func(from, to string, want ...string) {
+		t.Helper()
+		if got, err := admin.RenameGroup(t.Context(), db.Pool, from, to); err != nil || !slices.Equal(got, want) {
+			t.Fatalf("%q to %q: %q, %v", from, to, got, err)
+		}
+	}
+	rename("", "billing", "billing/crm", "billing/mail")
+	assertOwedRows(t, db, "2 billing/mail dead", "3 billing/mail later")
+	if n := value[int](t, db, "SELECT count(next_retry_at) FROM events.outbox"); n != 0 {
+		t.Errorf("%d events have kept the failure in their own row", n)
+	}
+	if _, err := admin.RenameGroup(t.Context(), db.Pool, "search", ""); err == nil || !strings.Contains(err.Error(), "audit") {
+		t.Errorf("beside a group that may have an audit: %v", err)
+	}
+	rename("billing", "shop", "shop/crm", "shop/mail")
+
+	exec(t, db, "UPDATE events.outbox SET published_at = now() WHERE id > 1")
+	rename("shop", "", "crm", "mail")
+	assertOwedRows(t, db, "2 mail dead", "3 mail later", "4 crm", "4 mail")
+}
+
+func TestChangesOfGroupsAreRefused(t *testing.T) {
+	t.Parallel()
+	db, ctx := withEvents(t, isPending), t.Context()
+	enrol(t, db, "mail", "relay/kafka", "search/index", "search/paid")
+	exec(t, db, "INSERT INTO events.outbox_subscriber (name) VALUES ('find/index'), ('search/old')")
+	exec(t, db, "UPDATE events.outbox_subscriber SET patterns = '{Paid}' WHERE name = 'search/paid'")
+	if _, err := db.Connect(t).Exec(ctx, "SELECT pg_advisory_lock_shared($1, 0)", pgnames.KeysOf(1).Owner); err != nil {
+		t.Fatal(err)
+	}
+	const roster = "SELECT string_agg(s::text, ' ' ORDER BY name) FROM events.outbox_subscriber s"
+	before := value[string](t, db, roster)
+	rename := func(from, to string) error {
+		_, err := admin.RenameGroup(ctx, db.Pool, from, to)
+		return err
+	}
+	for want, err := range map[string]error{
+		`rename group "relay": a worker of the group is running`: rename("relay", "bridge"),
+		`forget group "relay": a worker of the group is running`: admin.ForgetGroup(ctx, db.Pool, "relay"),
+		"the known ones are '', relay, search":                   admin.ForgetGroup(ctx, db.Pool, "serch"),
+		"a group of the new name exists":                         rename("search", ""),
+		"no name for a group":                                    rename("search", "Find"),
+		`has a subscriber "find/index"`:                          rename("search", "find"),
+		`has a subscriber "search/old"`:                          admin.Rename(ctx, db.Pool, "search/index", "search/old"),
+		`must begin with "search/"`:                              admin.Rename(ctx, db.Pool, "search/index", "relay/index"),
+		"has yet to get events":                                  admin.Rename(ctx, db.Pool, "search/paid", "search/index"),
+	} {
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%v, want %s", err, want)
+		}
+	}
+	if after := value[string](t, db, roster); after != before {
+		t.Errorf("%s has become %s", before, after)
+	}
+}
+
+func TestForgetInGroups(t *testing.T) {
+	t.Parallel()
+	db, ctx := withEvents(t, isPublished), t.Context()
+	for _, name := range []string{"mail/a", "relay/a", "search/a", "search/b"} {
+		enrol(t, db, name)
+		failedBy(t, db, name, 1, andIsDead)
+	}
+	if err := errors.Join(admin.ForgetGroup(ctx, db.Pool, "search"), admin.Forget(ctx, db.Pool, "relay/a"), admin.Rename(ctx, db.Pool, "mail/a", "mail/b")); err != nil {
+		t.Fatal(err)
+	}
+	assertOwedRows(t, db, "1 mail/b dead")
+	if got := value[string](t, db, "SELECT string_agg(name || ' ' || subscriber, ', ') FROM events.outbox_group, events.outbox_mark"); got != "mail mail/b" {
+		t.Errorf("groups and bits: %s", got)
+	}
+}
