@@ -100,7 +100,7 @@ func (t *tour) run(line, want string) {
 		db = t.direct
 	}
 	t.ran = append(t.ran, line)
-	if o := outboxOn(t.T, db, strings.Fields(line)...); o.code != exitClean || !strings.Contains(o.stdout, want) {
+	if o := outboxOn(t.T, db, arguments(line)...); o.code != exitClean || !strings.Contains(o.stdout, want) {
 		t.Fatalf("outbox %s: want %q: %+v", line, want, o)
 	}
 }
@@ -209,6 +209,10 @@ func (t *tour) live() {
 	t.run("audit backfill", "")
 	t.run("archive --older-than 1ms --require-audit --to -", "Größe")
 	t.until("SELECT count(*) = 0 FROM events.outbox")
+	t.run("group rename '' billing", "billing/out")
+	t.run("group forget billing", "removed")
+	t.ran = append(t.ran, "reset-copy") // the test's own sessions are signs of production
+	outboxOn(t.T, t.db, "reset-copy", "--database-url", t.db.URL).fails(t.T, exitFailure, "may be production")
 	t.run("migrate down --all --yes", "")
 	t.leavesOutNothing(newRootCommand(&app{}))
 }

@@ -57,6 +57,16 @@ func (a *app) complete(find lookup) cobra.CompletionFunc {
 	}
 }
 
+// completeFirst completes only the first argument. A second one is a new name.
+func (a *app) completeFirst(find lookup) cobra.CompletionFunc {
+	return func(cmd *cobra.Command, args []string, begun string) ([]cobra.Completion, cobra.ShellCompDirective) {
+		if len(args) > 0 {
+			return nil, cobra.ShellCompDirectiveNoFileComp
+		}
+		return a.complete(find)(cmd, args, begun)
+	}
+}
+
 // completeFlag has a shell complete the value of a flag.
 func (a *app) completeFlag(cmd *cobra.Command, name string, find lookup) {
 	if err := cmd.RegisterFlagCompletionFunc(name, a.complete(find)); err != nil {
@@ -108,6 +118,16 @@ func subscriberNames(ctx context.Context, tx pgx.Tx) (found []cobra.Completion, 
 			what = "paused since " + stamp(&s.PausedAt.Time)
 		}
 		found = append(found, cobra.CompletionWithDesc(s.Name, what))
+	}
+	return found, err
+}
+
+func namedGroups(ctx context.Context, tx pgx.Tx) (found []cobra.Completion, err error) {
+	all, err := eventsdb.New(tx).GroupsToChange(ctx)
+	for _, g := range all {
+		if g.Name != "" {
+			found = append(found, g.Name)
+		}
 	}
 	return found, err
 }

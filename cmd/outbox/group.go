@@ -1,6 +1,18 @@
 package main
 
-import "github.com/spf13/cobra"
+import (
+	"cmp"
+	"context"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/spf13/cobra"
+
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/groups"
+	"github.com/outbox/outbox/internal/words"
+)
 
 func newGroupCommand(a *app) *cobra.Command {
 	return group(&cobra.Command{
@@ -11,5 +23,81 @@ without --group is the unnamed group, which is written ''.`,
 		Example: `  outbox group list
   outbox group rename '' billing
   outbox group forget search`,
+	}, newGroupRenameCommand(a), newGroupForgetCommand(a))
+}
+
+func newGroupRenameCommand(a *app) *cobra.Command {
+	return onGroups(a, &cobra.Command{
+		Use:   "rename GROUP NEW-NAME",
+		Short: "Give a group another name, or a name to the unnamed group",
+		Long: `Give a group another name. Its subscribers go on where they were, with their retries, dead letters and pauses. Stop the
+group's workers before, and start them with the new --group afterwards. The unnamed group is written ''.`,
+		Example: `  outbox group rename '' billing
+  outbox group rename billing invoices`,
+	}, func(ctx context.Context, conn *pgx.Conn, names []string) error {
+		subscribers, err := admin.RenameGroup(ctx, conn, names[0], names[1])
+		if err != nil {
+			return err
+		}
+		how := "with --group " + names[1]
+		if names[1] == "" {
+			how = "without --group"
+		}
+		return a.printf("the subscribers are now %s\nstart their workers %s\n", words.Clean(strings.Join(subscribers, ", ")), how)
+	})
+}
+
+func newGroupForgetCommand(a *app) *cobra.Command {
+	var yes bool
+	cmd := onGroups(a, &cobra.Command{
+		Use:   "forget GROUP",
+		Short: "Remove a group that has stopped for good",
+		Long: `Remove a group that has stopped for good, with its subscribers, all that they have yet to get, and their dead letters. The
+events themselves stay, and the archive can delete them again. The unnamed group is written ''.`,
+		Example: `  outbox group forget search`,
+	}, func(ctx context.Context, conn *pgx.Conn, names []string) error {
+		who := "group " + cmp.Or(names[0], "''")
+		all, err := eventsdb.New(conn).GroupsToChange(ctx)
+		if err != nil {
+			return err
+		}
+		for _, g := range all {
+			if g.Name == names[0] && !yes {
+				if sure, err := a.confirmLoss(ctx, conn, who, eventsdb.LossOfParams{Names: g.Subscribers, WholeGroup: true}); !sure {
+					return err
+				}
+			}
+		}
+		if err := admin.ForgetGroup(ctx, conn, names[0]); err != nil {
+			return err
+		}
+		return a.printf("removed %s\n", who)
+	})
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
+	onlyAsFlags(cmd.Flags(), "yes")
+	return cmd
+}
+
+// onGroups makes cmd take as many names of groups as its usage shows.
+func onGroups(a *app, cmd *cobra.Command, do func(ctx context.Context, conn *pgx.Conn, names []string) error) *cobra.Command {
+	cmd.Args, cmd.ValidArgsFunction = cobra.ArbitraryArgs, a.completeFirst(namedGroups)
+	var names []string
+	check := func(cmd *cobra.Command, args []string) error {
+		if wanted := strings.Fields(cmd.Use)[1:]; len(args) != len(wanted) {
+			return usageErrorf("give %s, with '' for the unnamed group: see `%s --help`", strings.Join(wanted, " and "), cmd.CommandPath())
+		}
+		for _, name := range args {
+			if secretLike.MatchString(name) {
+				return usageErrorf("an address is no name for a group: use --database-url")
+			}
+			if err := groups.CheckName(name); err != nil {
+				return &usageError{err}
+			}
+		}
+		names = args
+		return nil
+	}
+	return onDatabase(a, cmd, check, func(ctx context.Context, addr *address) error {
+		return addr.withOutbox(ctx, 0, func(ctx context.Context, conn *pgx.Conn) error { return do(ctx, conn, names) })
 	})
 }

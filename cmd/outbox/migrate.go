@@ -72,7 +72,8 @@ func newMigrateDownCommand(a *app) *cobra.Command {
 		Long: `Take back the newest migration, or all with --all. An adopted table stays.
 
 The oldest migration created events.outbox. Taking it back deletes every event, so you have to confirm it with --yes.
-So you do while a subscriber is paused or has yet to get events. Stop the workers first.`,
+Below version 16, so you do while a subscriber is paused or has yet to get events. Version 16 stays while there are named
+groups or missing subscribers. Stop the workers first.`,
 		Example: `  outbox migrate down                take back the newest migration
   outbox migrate down --all --yes    delete the outbox and all events`,
 	}
@@ -101,8 +102,10 @@ So you do while a subscriber is paused or has yet to get events. Stop the worker
 			if !steps[0].AppliedAt.IsZero() && steps[1].AppliedAt.IsZero() { // the one that created the table is the newest
 				return usageErrorf("migrate down would take back %s, which drops events.outbox, and every event in it is lost: add --yes to confirm", steps[0].Name)
 			}
-			if err := refuseToLoseOwed(ctx, config); err != nil {
-				return err
+			if steps[groupsVersion-1].AppliedAt.IsZero() {
+				if err := refuseToLoseOwed(ctx, config); err != nil {
+					return err
+				}
 			}
 		}
 		name, err := migrations.Down(ctx, config)
@@ -112,6 +115,9 @@ So you do while a subscriber is paused or has yet to get events. Stop the worker
 		return a.printf("took back %s\n", name)
 	})
 }
+
+// groupsVersion is the migration that itself refuses to lose progress. It keeps owed rows and pauses.
+const groupsVersion = 16
 
 // refuseToLoseOwed returns an error while published events wait for some subscriber, or one is
 // paused: the table that says so can be the next to go.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
-	"github.com/outbox/outbox/internal/pgsession"
+	"github.com/outbox/outbox/db/eventsdb"
 )
 
 func newPauseCommand(a *app) *cobra.Command {
@@ -73,7 +73,7 @@ Events that are published meanwhile can come before the others, and then come ag
   outbox subscriber replay analytics --since 7d
   outbox subscriber replay analytics --since 2026-12-01`,
 	}, func(ctx context.Context, conn *pgx.Conn, name, _ string) error {
-		done, err := admin.Replay(ctx, conn, name, admin.ReplayOptions{Since: since.Time, DryRun: dryRun})
+		done, err := a.replay(ctx, conn, name, admin.ReplayOptions{Since: since.Time, DryRun: dryRun})
 		if err != nil && done.Events == 0 {
 			return err
 		}
@@ -95,13 +95,27 @@ Events that are published meanwhile can come before the others, and then come ag
 	return cmd
 }
 
+// replay shows on a terminal how far [admin.Replay] is.
+func (a *app) replay(ctx context.Context, conn *pgx.Conn, name string, o admin.ReplayOptions) (admin.Replayed, error) {
+	if !screen.IsTerminal(a.stderr) {
+		return admin.Replay(ctx, conn, name, o)
+	}
+	const clearLine = "\r\x1b[K"
+	fmt.Fprint(a.stderr, "looking for the events")
+	defer fmt.Fprint(a.stderr, clearLine)
+	return admin.ReplayWithProgress(ctx, conn, name, o, func(done, all admin.Replayed) {
+		fmt.Fprintf(a.stderr, "%squeued %d %% of %s", clearLine, 100*done.Events/all.Events, counted(all.Events, "event"))
+	})
+}
+
 func newRenameCommand(a *app) *cobra.Command {
 	return onSubscriber(a, &cobra.Command{
 		Use:   "rename SUBSCRIBER NEW-NAME",
 		Short: "Give a subscriber another name",
-		Long: `Give a subscriber another name. It goes on where it was, with its dead letters. Stop all workers before, and start them with
-the new name afterwards.`,
-		Example: `  outbox subscriber rename analytics reports`,
+		Long: `Give a subscriber another name. It goes on where it was, with its dead letters. Stop the workers of its group before, and
+start them with the new name afterwards. If they have run with the new name already, the events since then come again.`,
+		Example: `  outbox subscriber rename analytics reports
+  outbox subscriber rename mail/receipts mail/invoices`,
 	}, func(ctx context.Context, conn *pgx.Conn, name, newName string) error {
 		if err := admin.Rename(ctx, conn, name, newName); err != nil {
 			return err
@@ -119,16 +133,9 @@ func newForgetCommand(a *app) *cobra.Command {
 themselves stay, and the archive can delete them again.`,
 		Example: `  outbox subscriber forget analytics`,
 	}, func(ctx context.Context, conn *pgx.Conn, name, _ string) error {
-		loss, err := lossOf(ctx, conn, name)
-		switch {
-		case err != nil:
-			return err
-		case loss == "" || yes:
-		case !screen.IsTerminal(a.stdin):
-			return fmt.Errorf("%s %s: confirm with --yes that it never gets them; nothing was changed", name, loss)
-		default:
-			if sure, err := a.ask(ctx, fmt.Sprintf("%s %s. Remove it all the same?", name, loss)); !sure {
-				return errors.Join(err, a.printf("nothing was changed\n"))
+		if !yes {
+			if sure, err := a.confirmLoss(ctx, conn, name, eventsdb.LossOfParams{Names: []string{name}}); !sure {
+				return err
 			}
 		}
 		if err := admin.Forget(ctx, conn, name); err != nil {
@@ -141,32 +148,27 @@ themselves stay, and the archive can delete them again.`,
 	return cmd
 }
 
-// lossOf says what a subscriber has yet to get; empty: nothing.
-func lossOf(ctx context.Context, conn *pgx.Conn, name string) (loss string, err error) {
-	var backlog admin.Backlog
-	err = pgsession.Within(ctx, conn, pgsession.Snapshot, func(tx pgx.Tx) (err error) {
-		backlog, err = admin.CountBacklog(ctx, tx)
-		return err
-	})
-	for _, s := range backlog.Subscribers {
-		if s.Subscriber == name && s.Aggregates+s.Dead > 0 {
-			loss = fmt.Sprintf("has yet to get events of %s, and has %s", counted(s.Aggregates, "aggregate"), counted(s.Dead, "dead letter"))
-		}
+// confirmLoss reports whether some subscribers may be removed: they lack nothing, or a person agrees.
+func (a *app) confirmLoss(ctx context.Context, conn *pgx.Conn, who string, of eventsdb.LossOfParams) (bool, error) {
+	lost, err := eventsdb.New(conn).LossOf(ctx, of)
+	if err != nil || lost.Aggregates+lost.Dead == 0 {
+		return err == nil, err
 	}
-	return loss, err
+	loss := fmt.Sprintf("%s has yet to get events of %s, and has %s", who, counted(lost.Aggregates, "aggregate"), counted(lost.Dead, "dead letter"))
+	if !screen.IsTerminal(a.stdin) {
+		return false, fmt.Errorf("%s: confirm with --yes that it never gets them; nothing was changed", loss)
+	}
+	if sure, err := a.ask(ctx, loss+". Remove it all the same?"); !sure {
+		return false, errors.Join(err, a.printf("nothing was changed\n"))
+	}
+	return true, nil
 }
 
 // onSubscriber makes cmd do something to one subscriber. Its usage says whether it takes a second
 // name.
 func onSubscriber(a *app, cmd *cobra.Command, do func(ctx context.Context, conn *pgx.Conn, name, second string) error) *cobra.Command {
 	cmd.Args = cobra.ArbitraryArgs
-	complete := a.complete(subscriberNames)
-	cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, begun string) ([]cobra.Completion, cobra.ShellCompDirective) {
-		if len(args) > 0 { // the second name is a new one
-			return nil, cobra.ShellCompDirectiveNoFileComp
-		}
-		return complete(cmd, args, begun)
-	}
+	cmd.ValidArgsFunction = a.completeFirst(subscriberNames)
 	names, wanted := []string{"", ""}, "give the name of one subscriber"
 	if strings.Contains(cmd.Use, "NEW-NAME") {
 		wanted = "give the name of a subscriber, and the new one"
