@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -13,7 +15,6 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
-	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/audit"
@@ -136,150 +137,38 @@ func TestRoles(t *testing.T) {
 
 	queries := eventsdb.New(worker)
 	ctx := t.Context()
-	runtime := map[string]func() error{
-		"SchemaThere": func() error { return ignored(queries.SchemaThere(ctx)) },
-		"SchemaFacts": func() error { return ignored(queries.SchemaFacts(ctx)) },
-		"NotifyMode":  func() error { return ignored(queries.NotifyMode(ctx)) },
-		"CloseGate":   func() error { return ignored(queries.CloseGate(ctx)) },
-		"OpenGate":    func() error { return ignored(queries.OpenGate(ctx, pgnames.GateLock)) },
-		"IDSequence":  func() error { return ignored(queries.IDSequence(ctx)) },
-		"Notify": func() error {
-			return queries.Notify(ctx, eventsdb.NotifyParams{Channel: pgnames.ReleaseChannel})
-		},
-		"TryOwn": func() error { return ignored(queries.TryOwn(ctx, pgnames.OwnerLock)) },
-		"TryShare": func() error {
-			return ignored(queries.TryShare(ctx, eventsdb.TryShareParams{LockKey: pgnames.OwnerLock, SetupKey: pgnames.SetupLock, Setup: 1}))
-		},
-		"Join": func() error { return ignored(queries.Join(ctx, pgnames.MemberLock)) },
-		"OtherSetups": func() error {
-			return ignored(queries.OtherSetups(ctx, eventsdb.OtherSetupsParams{SetupKey: int64(pgnames.SetupLock), Setup: 1}))
-		},
-		"Members": func() error {
-			return ignored(queries.Members(ctx, eventsdb.MembersParams{MemberKeyBig: int64(pgnames.MemberLock), KeeperKey: pgnames.KeeperLock}))
-		},
-		"ShareWhole":   func() error { return ignored(queries.ShareWhole(ctx, pgnames.PartitionLock)) },
-		"TryWhole":     func() error { return ignored(queries.TryWhole(ctx, pgnames.PartitionLock)) },
-		"GiveWhole":    func() error { return ignored(queries.GiveWhole(ctx, pgnames.PartitionLock)) },
-		"UnshareWhole": func() error { return ignored(queries.UnshareWhole(ctx, pgnames.PartitionLock)) },
-		"TakePartitions": func() error {
-			return ignored(queries.TakePartitions(ctx, eventsdb.TakePartitionsParams{Partitions: []int32{1}, PartitionKey: pgnames.PartitionLock, Most: 1}))
-		},
-		"Leave": func() error {
-			return ignored(queries.Leave(ctx, eventsdb.LeaveParams{MemberKey: pgnames.MemberLock, Keeper: true, KeeperKey: pgnames.KeeperLock}))
-		},
-		"GivePartitions": func() error {
-			return ignored(queries.GivePartitions(ctx, eventsdb.GivePartitionsParams{Partitions: []int32{1}, PartitionKey: pgnames.PartitionLock}))
-		},
-		"TuneSession":  func() error { return ignored(queries.TuneSession(ctx)) },
-		"SessionState": func() error { return ignored(queries.SessionState(ctx, 1)) },
-		"SessionHere":  func() error { return ignored(queries.SessionHere(ctx, eventsdb.SessionHereParams{Pid: 1})) },
-		"BackendPID":   func() error { return ignored(queries.BackendPID(ctx)) },
-		"FetchPage": func() error {
-			return ignored(queries.FetchPage(ctx, eventsdb.FetchPageParams{PageSize: 10, HoldBack: true}))
-		},
-		"FetchByID": func() error {
-			return ignored(queries.FetchByID(ctx, eventsdb.FetchByIDParams{Ids: []int64{1}, HoldBack: true}))
-		},
-		"ReloadLanes": func() error {
-			return ignored(queries.ReloadLanes(ctx, eventsdb.ReloadLanesParams{
-				HoldBack: true, PerLane: 1, AggregateTypes: []string{"order"}, AggregateIds: []uuid.UUID{{}}, FromIds: []int64{1},
-			}))
-		},
-		"FetchDue": func() error {
-			return ignored(queries.FetchDue(ctx, eventsdb.FetchDueParams{
-				AfterTime: pgtype.Timestamptz{InfinityModifier: pgtype.NegativeInfinity, Valid: true}, PageSize: 1,
-			}))
-		},
-		"SweepReach": func() error {
-			return ignored(queries.SweepReach(ctx, eventsdb.SweepReachParams{UpTo: 10, Most: 1}))
-		},
-		"SweepSlice": func() error {
-			return ignored(queries.SweepSlice(ctx, eventsdb.SweepSliceParams{UpTo: 10, HoldBack: true}))
-		},
-		"ReadSequence":          func() error { return ignored(queries.ReadSequence(ctx, sequence)) },
-		"FetchNew":              func() error { return ignored(queries.FetchNew(ctx, eventsdb.FetchNewParams{PageSize: 10})) },
-		"FetchUnpublishedBatch": func() error { return ignored(queries.FetchUnpublishedBatch(ctx, 50)) },
-		"MarkPublished":         func() error { return queries.MarkPublished(ctx, publish()) },
-		"MarkRetry":             func() error { return queries.MarkRetry(ctx, eventsdb.MarkRetryParams{ID: publish()}) },
-		"MarkPublishedBatch": func() error {
-			return queries.MarkPublishedBatch(ctx, eventsdb.MarkPublishedBatchParams{Ids: []int64{publish()}})
-		},
-		"MarkRetryBatch": func() error {
-			return ignored(queries.MarkRetryBatch(ctx, eventsdb.MarkRetryBatchParams{
-				Ids: []int64{publish()}, RetryCounts: []int32{0}, NewCounts: []int32{1}, LastErrors: []string{"failed"}, DelaysUs: []int64{0},
-			}))
-		},
-		"MarkDeadBatch": func() error {
-			return queries.MarkDeadBatch(ctx, eventsdb.MarkDeadBatchParams{Ids: []int64{publish()}, RetryCounts: []int32{0}, LastErrors: []string{"failed"}})
-		},
-		"LockOwed": func() error { return queries.LockOwed(ctx, pgnames.OwedLock) },
-		"PublishOwing": func() error {
-			return ignored(queries.PublishOwing(ctx, owing(publish(), 0)))
-		},
-		"PayOff": func() error {
-			id := publish()
-			_, err := queries.PublishOwing(ctx, owing(id, -2))
-			return errors.Join(err, ignored(queries.PayOff(ctx, eventsdb.PayOffParams{
-				Ids: []int64{id}, LastIds: []int64{id}, Subscribers: []string{"mail"}, Wanting: []string{"mail"}, WantedTypes: []string{"*"},
-			})))
-		},
-		"FailAgain": func() error {
-			id := publish()
-			_, err := queries.PublishOwing(ctx, owing(id, -2))
-			return errors.Join(err, ignored(queries.FailAgain(ctx, eventsdb.FailAgainParams{
-				Ids: []int64{id}, Subscribers: []string{"mail"}, NewCounts: []int32{1}, LastErrors: []string{"failed"}, DelaysUs: []int64{0},
-			})))
-		},
-		"GiveUp": func() error {
-			id := publish()
-			_, err := queries.PublishOwing(ctx, owing(id, -2))
-			return errors.Join(err, queries.GiveUp(ctx, eventsdb.GiveUpParams{
-				Ids: []int64{id}, Subscribers: []string{"mail"}, RetryCounts: []int32{0}, LastErrors: []string{"failed"},
-			}))
-		},
-		"OwedDue": func() error {
-			return ignored(queries.OwedDue(ctx, eventsdb.OwedDueParams{
-				Subscriber: "mail", AfterTime: pgtype.Timestamptz{InfinityModifier: pgtype.NegativeInfinity, Valid: true}, PageSize: 1,
-			}))
-		},
-		"ReadOwed": func() error {
-			return ignored(queries.ReadOwed(ctx, eventsdb.ReadOwedParams{
-				Subscriber: "mail", WantedTypes: []string{"*"}, PerLane: 1, AggregateTypes: []string{"order"}, AggregateIds: []uuid.UUID{{}}, FromIds: []int64{1},
-			}))
-		},
-		"ClaimOwed": func() error {
-			return ignored(queries.ClaimOwed(ctx, eventsdb.ClaimOwedParams{Wanting: []string{"mail"}, WantedTypes: []string{"*"}}))
-		},
-		"RecordAttempts": func() error {
-			return queries.RecordAttempts(ctx, eventsdb.RecordAttemptsParams{
-				Ids: []int64{publish()}, Subscribers: []string{"mail"}, EndedAts: []pgtype.Timestamptz{{Time: time.Now(), Valid: true}}, TookUs: []int64{1}, Errors: []string{"failed"},
-			})
-		},
-		"RecordMinute": func() error {
-			return queries.RecordMinute(ctx, eventsdb.RecordMinuteParams{Minute: pgtype.Timestamptz{Time: time.Now(), Valid: true}, Counts: []byte(`{}`)})
-		},
-		"RecordTypes": func() error {
-			return queries.RecordTypes(ctx, []byte(`[{"event_type": "Placed", "aggregate_types": ["order"], "publishers": [], "versions": [1], "subscribers": ["mail"]}]`))
-		},
-		"ForgetMinutes":       func() error { return queries.ForgetMinutes(ctx) },
-		"ForgetReceived":      func() error { return ignored(queries.ForgetReceived(ctx, 1)) },
-		"RegisterSubscribers": func() error { return queries.RegisterSubscribers(ctx, []string{"mail"}) },
-		"SubscriberStates":    func() error { return ignored(queries.SubscriberStates(ctx)) },
-		"HurryOwed":           func() error { return ignored(queries.HurryOwed(ctx, "mail")) },
-		"HurryRetries":        func() error { return ignored(queries.HurryRetries(ctx)) },
-		"RemoveReceipts": func() error {
-			return queries.RemoveReceipts(ctx, eventsdb.RemoveReceiptsParams{Ids: []int64{1}, Subscribers: []string{"mail"}})
-		},
-	}
-	t.Run("the worker runs each of its queries", func(t *testing.T) {
-		for name, run := range runtime {
-			if err := run(); err != nil {
+	t.Run("the worker may run each of its queries", func(t *testing.T) {
+		conn := as(t, server, database, "outbox_worker", "")
+		exec(t, conn, "SET plan_cache_mode = force_generic_plan") // else the NULLs fold tables away
+		for name, sql := range queriesOfWorkers(t) {
+			explain := fmt.Sprintf("EXPLAIN EXECUTE %q", name) // checks privileges
+			if n := len(must(conn.Prepare(ctx, name, sql))(t).ParamOIDs); n > 0 {
+				explain += "(NULL" + strings.Repeat(", NULL", n-1) + ")"
+			}
+			if _, err := conn.Exec(ctx, explain); err != nil {
 				t.Errorf("%s: %v", name, err)
 			}
 		}
 	})
 
+	t.Run("the migration from schema 15 gives the new grants", func(t *testing.T) {
+		const grants = `SELECT ARRAY(SELECT concat_ws(' ', a.grantee::regrole, a.privilege_type, o.name)
+			FROM (SELECT relname, relacl FROM pg_class UNION ALL SELECT proname, proacl FROM pg_proc) o (name, acl), aclexplode(o.acl) a
+			WHERE o.name LIKE 'outbox%' ORDER BY 1)`
+		want := append(value[[]string](t, ofOwner, grants), "outbox_operator DELETE outbox_mark", "outbox_viewer EXECUTE outbox_unmarked")
+		for range migrations.Latest - 15 {
+			must(migrations.Down(ctx, ofOwner.Config()))(t)
+		}
+		exec(t, ofOwner, "REVOKE UPDATE ON events.outbox_subscriber FROM outbox_worker", "ALTER DEFAULT PRIVILEGES REVOKE EXECUTE ON FUNCTIONS FROM PUBLIC")
+		if err := migrations.Up(ctx, ofOwner.Config(), nil); err != nil {
+			t.Fatal(err)
+		}
+		equal(t, "grants", slices.Sorted(slices.Values(value[[]string](t, ofOwner, grants))), slices.Sorted(slices.Values(want)))
+		exec(t, ofOwner, "REVOKE DELETE ON events.outbox_mark FROM outbox_operator", "REVOKE EXECUTE ON FUNCTION events.outbox_unmarked FROM outbox_viewer")
+	})
+
 	t.Run("a standby sees the owner's session as its own, and may end it", func(t *testing.T) {
+		must(queries.TryOwn(ctx, pgnames.OwnerLock))(t)
 		standby := eventsdb.New(as(t, server, database, "outbox_worker", pgnames.OwnerApplication))
 		session := must(standby.OwnerSessions(ctx, eventsdb.OwnerSessionsParams{
 			ApplicationPrefix: pgnames.OwnerApplication, LockKey: int64(pgnames.OwnerLock), PartitionKey: int64(pgnames.PartitionLock), KeeperKey: int64(pgnames.KeeperLock),
@@ -319,18 +208,21 @@ func TestRoles(t *testing.T) {
 		}
 		equal(t, "to archive as well", must(lacks(true))(t), []string{"DELETE ON events.outbox"})
 		for revoke, want := range map[string]string{
-			"SELECT ON events.outbox":                 "SELECT ON events.outbox",
-			"UPDATE (next_retry_at) ON events.outbox": "UPDATE ON events.outbox",
-			"SELECT ON events.outbox_owed":            "SELECT ON events.outbox_owed",
-			"INSERT ON events.outbox_owed":            "INSERT ON events.outbox_owed",
-			"UPDATE ON events.outbox_owed":            "UPDATE ON events.outbox_owed",
-			"DELETE ON events.outbox_owed":            "DELETE ON events.outbox_owed",
-			"DELETE ON events.outbox_receipt":         "DELETE ON events.outbox_receipt",
-			"INSERT ON events.outbox_subscriber":      "INSERT ON events.outbox_subscriber",
-			"INSERT ON events.outbox_attempt":         "INSERT ON events.outbox_attempt",
-			"UPDATE ON events.outbox_minute":          "UPDATE ON events.outbox_minute",
-			"DELETE ON events.outbox_type":            "DELETE ON events.outbox_type",
-			"SELECT ON SEQUENCE events.outbox_id_seq": "SELECT ON SEQUENCE events.outbox_id_seq",
+			"SELECT ON events.outbox":                  "SELECT ON events.outbox",
+			"UPDATE (next_retry_at) ON events.outbox":  "UPDATE ON events.outbox",
+			"SELECT ON events.outbox_owed":             "SELECT ON events.outbox_owed",
+			"INSERT ON events.outbox_owed":             "INSERT ON events.outbox_owed",
+			"UPDATE ON events.outbox_owed":             "UPDATE ON events.outbox_owed",
+			"DELETE ON events.outbox_owed":             "DELETE ON events.outbox_owed",
+			"DELETE ON events.outbox_receipt":          "DELETE ON events.outbox_receipt",
+			"INSERT ON events.outbox_subscriber":       "INSERT ON events.outbox_subscriber",
+			"UPDATE ON events.outbox_mark":             "UPDATE ON events.outbox_mark",
+			"INSERT ON events.outbox_group":            "INSERT ON events.outbox_group",
+			"EXECUTE ON FUNCTION events.outbox_settle": "EXECUTE ON FUNCTION events.outbox_settle",
+			"INSERT ON events.outbox_attempt":          "INSERT ON events.outbox_attempt",
+			"UPDATE ON events.outbox_minute":           "UPDATE ON events.outbox_minute",
+			"DELETE ON events.outbox_type":             "DELETE ON events.outbox_type",
+			"SELECT ON SEQUENCE events.outbox_id_seq":  "SELECT ON SEQUENCE events.outbox_id_seq",
 		} {
 			exec(t, ofOwner, "REVOKE "+revoke+" FROM outbox_worker")
 			missing := must(lacks(false))(t)
@@ -385,6 +277,7 @@ func TestRoles(t *testing.T) {
 		exec(t, ofOwner, `INSERT INTO events.outbox OVERRIDING SYSTEM VALUE
 			SELECT (jsonb_populate_record(NULL::events.outbox, event)).* FROM ops.discarded ORDER BY kept_at DESC LIMIT 1`)
 		owed := publish()
+		exec(t, ofOwner, "INSERT INTO events.outbox_subscriber (name) VALUES ('mail')")
 		for _, subscriber := range []string{"crm", "mail"} {
 			exec(t, ofOwner, fmt.Sprintf(`INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, next_retry_at)
 				SELECT id, '%s', aggregate_type, aggregate_id, false, 10, 'infinity' FROM events.outbox WHERE id = %d`, subscriber, owed))
@@ -420,6 +313,12 @@ func TestRoles(t *testing.T) {
 			t.Error(err)
 		}
 		if err := admin.Forget(ctx, operator, "later"); err != nil {
+			t.Error(err)
+		}
+		must(admin.RenameGroup(ctx, operator, "", "billing"))(t)
+		must(admin.RenameGroup(ctx, operator, "billing", ""))(t)
+		must(eventsdb.New(operator).LossOf(ctx, eventsdb.LossOfParams{Names: []string{"mail"}}))(t)
+		if err := admin.ForgetGroup(ctx, operator, ""); err != nil {
 			t.Error(err)
 		}
 		if _, err := migrations.Status(ctx, operator.Config()); err != nil {
@@ -519,9 +418,30 @@ func TestRoles(t *testing.T) {
 	})
 }
 
-// owing publishes an event that one subscriber lacks, for a reason: see PublishOwing.
-func owing(id, delay int64) eventsdb.PublishOwingParams {
-	return eventsdb.PublishOwingParams{
-		HoldBack: true, Ids: []int64{id}, OwedIds: []int64{id}, Subscribers: []string{"mail"}, DelaysUs: []int64{delay}, NewCounts: []int32{0}, LastErrors: []string{""},
+// queriesOfWorkers returns the generated queries that the worker's packages name. Those on
+// events.outbox_delivery are left out: only roles from the time of schema 10 need them.
+func queriesOfWorkers(t *testing.T) map[string]string {
+	t.Helper()
+	read := func(folders ...string) string {
+		var text strings.Builder
+		for _, folder := range folders {
+			for _, file := range must(filepath.Glob(folder + "/*.go"))(t) {
+				if !strings.HasSuffix(file, "_test.go") {
+					text.Write(must(os.ReadFile(file))(t))
+				}
+			}
+		}
+		return text.String()
 	}
+	code := read("../poller", "../poller/*/*", "../listener", "../internal/roster", "../internal/history", "../internal/preflight", "../internal/pgsession")
+	found := map[string]string{"MarkPublished": eventsdb.MarkPublished, "MarkRetry": eventsdb.MarkRetry, "FetchUnpublishedBatch": eventsdb.FetchUnpublishedBatch, "ForgetReceived": eventsdb.ForgetReceived}
+	for _, q := range regexp.MustCompile("(?s)const (\\w+) = `(.*?)\n`").FindAllStringSubmatch(read("eventsdb"), -1) {
+		if regexp.MustCompile(`\.`+q[1]+`\b`).MatchString(code) && !strings.Contains(q[2], "FROM events.outbox_delivery") {
+			found[q[1]] = q[2]
+		}
+	}
+	if len(found) < 40 {
+		t.Fatalf("only %d queries were found", len(found))
+	}
+	return found
 }
