@@ -7,10 +7,6 @@
 --   onward   its patterns match the type, and an earlier event of the aggregate has an onward row
 
 -- +goose Up
--- Only vacuum conflicts with this lock, and autovacuum gives way after a second.
-SET LOCAL lock_timeout = '2s';
-LOCK TABLE events.outbox, events.outbox_owed IN SHARE UPDATE EXCLUSIVE MODE;
-
 -- Other sessions lock these tables in any order. So each try gets all locks or releases them within
 -- a second, before PostgreSQL would end one of those sessions for a deadlock.
 -- +goose StatementBegin
@@ -18,6 +14,9 @@ DO $$
 DECLARE
     last_try BOOLEAN;
 BEGIN
+    -- Only vacuum conflicts with this lock, and autovacuum gives way after a second.
+    SET LOCAL lock_timeout = '2s';
+    LOCK TABLE events.outbox, events.outbox_owed IN SHARE UPDATE EXCLUSIVE MODE;
     FOR try IN 1..10 LOOP
         BEGIN
             last_try := try = 10;

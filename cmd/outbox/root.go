@@ -76,8 +76,7 @@ aggregate.`,
   outbox run --sink stdout                            print events as they are committed
   outbox run --sink https://example.com/events        or post them
   outbox status                                       what waits, what failed, who works
-  outbox doctor                                       what is wrong, and what to do
-  outbox tail                                         watch events`,
+  outbox doctor                                       what is wrong, and what to do`,
 		Version:       buildVersion(),
 		SilenceUsage:  true,
 		SilenceErrors: true,
