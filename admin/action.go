@@ -74,14 +74,7 @@ func Follow(ctx context.Context, db DB, id uuid.UUID) (p Progress, err error) {
 		p.Action = Action{Verb: Verb(r.Verb), By: r.Operator, At: r.BeganAt.Time.UTC(), About: r.About}
 		p.Events, p.Published, p.Failed, p.Gone = r.Events, r.Published, r.Failed, r.Gone
 		p.Left = r.Events - r.Published - r.Failed - r.Gone
-		if p.FailedEvents, err = read(ctx, q, r.FailedIds, false); err != nil {
-			return err
-		}
-		owed, err := q.OwedOf(ctx, r.FailedIds)
-		lacks := lacksOf(owed)
-		for i := range p.FailedEvents {
-			p.FailedEvents[i].lack(lacks[p.FailedEvents[i].ID])
-		}
+		p.FailedEvents, err = read(ctx, q, r.FailedIds, false)
 		return err
 	})
 	return p, err

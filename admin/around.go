@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"encoding/json"
+	"maps"
 	"math"
 	"slices"
 	"strconv"
@@ -37,10 +38,8 @@ type Around struct {
 // after it, its cause and its effects.
 func LookAround(ctx context.Context, db DB, d *Detail, before, after int) (a Around, err error) {
 	defer wrap(&err, "look around an event")
-	err = within(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error {
-		if err := q.TuneLookups(ctx); err != nil {
-			return err
-		}
+	err = withRoster(ctx, db, func(r *roster) error {
+		q := r.q
 		ids, err := q.Neighbours(ctx, eventsdb.NeighboursParams{ID: d.ID, Before: int64(before), After: int64(after)})
 		if err != nil {
 			return err
@@ -55,14 +54,11 @@ func LookAround(ctx context.Context, db DB, d *Detail, before, after int) (a Aro
 				return err
 			}
 		}
-		all, err := read(ctx, q, unique(slices.Concat(ids, effects, []int64{cause})), false)
+		all, err := r.read(ctx, slices.Concat(ids, effects, []int64{cause}), false)
 		if err != nil {
 			return err
 		}
-		owed, err := q.OwedOf(ctx, ids)
-		lacks := lacksOf(owed)
 		for _, e := range all {
-			e.lack(lacks[e.ID])
 			if slices.Contains(ids, e.ID) {
 				a.Order = append(a.Order, e)
 			}
@@ -73,11 +69,8 @@ func LookAround(ctx context.Context, db DB, d *Detail, before, after int) (a Aro
 				a.Cause = &e
 			}
 		}
-		return err
+		return nil
 	})
-	if err == nil {
-		err = AddBehind(ctx, db, a.Order)
-	}
 	return a, err
 }
 
@@ -117,7 +110,7 @@ func Locate(ctx context.Context, db DB, text string) (p Place, err error) {
 	text = strings.TrimSpace(text)
 	aggregateType, text := cutType(text)
 	if id, err := strconv.ParseInt(text, 10, 64); err == nil && aggregateType == "" {
-		events, err := read(ctx, queries(db), []int64{id}, false)
+		events, err := queries(db).EventsByID(ctx, eventsdb.EventsByIDParams{Ids: []int64{id}})
 		if err == nil && len(events) == 0 {
 			err = ErrNotFound
 		}
@@ -170,28 +163,23 @@ func cutType(text string) (aggregateType, id string) {
 }
 
 // AddBehind adds to events which subscribers get them only after an earlier event of the aggregate:
-// [List] leaves them out.
+// [List] leaves out those that do not match its filter.
 func AddBehind(ctx context.Context, db DB, events []Event) (err error) {
 	defer wrap(&err, "look who is behind")
-	var published []int64
+	byID := make(map[int64]*Event)
 	for i := range events {
-		if events[i].PublishedAt != nil {
-			published = append(published, events[i].ID)
-		}
+		byID[events[i].ID] = &events[i]
 	}
-	if len(published) == 0 {
-		return nil
-	}
-	rows, err := queries(db).BehindIn(ctx, published)
-	for i := range events {
-		e := &events[i]
-		for _, r := range rows {
-			if r.ID == e.ID && !slices.ContainsFunc(e.LackedBy, func(l Lack) bool { return l.Subscriber == r.Subscriber }) {
-				e.LackedBy = append(e.LackedBy, Lack{Subscriber: r.Subscriber, State: Waiting, Behind: r.Behind})
+	current, err := Read(ctx, db, slices.Collect(maps.Keys(byID)))
+	for _, now := range current {
+		e := byID[now.ID]
+		for _, l := range now.LackedBy {
+			if l.Behind != 0 && !slices.ContainsFunc(e.LackedBy, func(known Lack) bool { return known.Subscriber == l.Subscriber }) {
+				e.LackedBy = append(e.LackedBy, l)
 			}
 		}
 		if e.State == Published {
-			e.lack(e.LackedBy)
+			e.State = now.State
 		}
 	}
 	return err

@@ -2,20 +2,16 @@ package admin
 
 import (
 	"context"
-	"errors"
-	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
-
-	"github.com/outbox/outbox/db/eventsdb"
 )
 
-// Backlog is how many events are not published, and why. Each count stops at [CountAtMost] + 1, so
+// Backlog is how many events subscribers lack, and why. Each count stops at [CountAtMost] + 1, so
 // that counting stays cheap.
 type Backlog struct {
-	Pending  int64 // never failed
-	Retrying int64 // failed, and will be tried again
+	Pending  int64 // never failed: pending, waiting or held
+	Retrying int64 // failed, and will be tried again; once for each subscriber
 	Due      int64 // those of them whose time has come
 	// Dead counts dead letters. An event counts for each of several subscribers that gave it up.
 	Dead int64
@@ -23,20 +19,21 @@ type Backlog struct {
 	// bound.
 	PendingWhole bool
 	// OldestPending is the id of the oldest event that never failed, and OldestPendingAge its age.
-	// They are 0 if there is none, or if too many failed events come before it.
+	// They are 0 if there is none, or if too many failed events come before it. Replays do not count.
 	OldestPending    int64
 	OldestPendingAge time.Duration
 	// NotifyQueue is how full the server's queue of notifications is, from 0 to 1. It fills while a
 	// session that listens does not read.
 	NotifyQueue float64
-	// Subscribers has the subscribers that are paused, and those of several that lack published
-	// events. Of the counts above, only Dead includes these events.
+	// Subscribers has the subscribers that lack events, are paused or are missing.
 	Subscribers []SubscriberBacklog
+	// Groups has the workers of every group, also if the events of only one were counted.
+	Groups []GroupWorkers
 	// At is when the events were counted, by the database's clock.
 	At time.Time
 }
 
-// SubscriberBacklog is what one of several subscribers has yet to get. As in [Backlog], each count
+// SubscriberBacklog is what a subscriber has yet to get. As in [Backlog], each count
 // looks at no more than [CountAtMost] + 1 events.
 type SubscriberBacklog struct {
 	Subscriber string    // empty: events that nobody subscribes to
@@ -47,73 +44,61 @@ type SubscriberBacklog struct {
 	// none.
 	Oldest    int64
 	OldestAge time.Duration
+	Missing   bool // its group runs without it
 }
 
-// CountBacklog counts the events that are not published. With a repeatable read transaction, an
-// event that changes meanwhile is counted once.
+// CountBacklog counts the events of all groups. With a repeatable read transaction, an event that
+// changes meanwhile is counted once.
 func CountBacklog(ctx context.Context, tx pgx.Tx) (b Backlog, err error) {
-	defer wrap(&err, "count the backlog")
-	return countBacklog(ctx, tx, CountAtMost, CountAtMost)
+	return countBacklog(ctx, tx, nil)
 }
 
-// countBacklog looks at no more events of each kind than most, and one. It looks for the oldest
-// that never failed among the first so many.
-func countBacklog(ctx context.Context, tx pgx.Tx, most, first int64) (b Backlog, err error) {
-	bound := most + 1
-	q := queries(tx)
-	if _, err := q.TuneTransaction(ctx); err != nil {
+// CountGroupBacklog is [CountBacklog] for the subscribers of one group; "" is the unnamed one.
+func CountGroupBacklog(ctx context.Context, tx pgx.Tx, group string) (Backlog, error) {
+	return countBacklog(ctx, tx, &group)
+}
+
+func countBacklog(ctx context.Context, tx pgx.Tx, group *string) (b Backlog, err error) {
+	defer wrap(&err, "count the backlog")
+	r, err := readRoster(ctx, queries(tx))
+	if err != nil {
 		return b, err
 	}
-	server, err := q.ServerState(ctx)
+	server, err := r.q.ServerState(ctx)
 	if err != nil {
 		return b, err
 	}
 	b.At, b.NotifyQueue = server.Now.Time.UTC(), server.NotifyQueue
-	unfailed, err := q.CountUnfailed(ctx, bound)
+	groups, _, err := r.groups(ctx)
 	if err != nil {
 		return b, err
 	}
-	b.Pending, b.PendingWhole = unfailed.Pending, unfailed.Scanned < bound
-	failed, err := q.CountFailed(ctx, bound)
+	for _, g := range groups {
+		b.Groups = append(b.Groups, g.GroupWorkers)
+	}
+	if group != nil {
+		r = r.ofGroup(*group)
+	}
+	for _, m := range r.where((*member).former) {
+		m.Registered = false // only its owed rows count: nothing waits for the rest
+	}
+	v, err := r.survey(ctx, b.At, CountAtMost, nil)
 	if err != nil {
 		return b, err
 	}
-	b.Retrying, b.Due, b.Dead = failed.Retrying, failed.Due, failed.Dead
-	owed, err := q.CountOwed(ctx, bound)
-	if err != nil {
-		return b, err
-	}
-	for _, o := range owed {
-		b.Dead += o.Dead
-		b.Subscribers = append(b.Subscribers, SubscriberBacklog{
-			Subscriber: o.Subscriber, Aggregates: o.Aggregates, Dead: o.Dead, Oldest: o.Oldest, OldestAge: age(o.AgeS),
-		})
-	}
-	if err := b.addPauses(ctx, q); err != nil {
-		return b, err
-	}
-	oldest, err := q.OldestUnfailed(ctx, first+1)
-	if errors.Is(err, pgx.ErrNoRows) {
-		return b, nil
-	}
-	b.OldestPending, b.OldestPendingAge = oldest.ID, age(oldest.AgeS)
-	return b, err
-}
-
-func (b *Backlog) addPauses(ctx context.Context, q *eventsdb.Queries) error {
-	all, err := q.Subscribers(ctx)
-	for _, s := range all {
-		if !s.PausedAt.Valid {
-			continue
+	const bound = CountAtMost + 1
+	t := &v.total
+	b.Pending, b.Retrying, b.Due, b.Dead, b.PendingWhole = min(t.pending+t.held, bound), min(t.retrying, bound), min(t.due, bound), t.dead, !t.more
+	b.OldestPending, b.OldestPendingAge = t.firstPending.id, t.firstPending.age(b.At)
+	for _, m := range r.members {
+		if t := v.subscribers[m.Name]; t.lacked+t.dead > 0 || m.PausedAt.Valid || m.missing {
+			b.Subscribers = append(b.Subscribers, SubscriberBacklog{
+				Subscriber: m.Name, PausedAt: finite(m.PausedAt), Missing: m.missing, Aggregates: min(int64(len(t.aggregates)), bound), Dead: t.dead,
+				Oldest: t.oldest.id, OldestAge: t.oldest.age(b.At),
+			})
 		}
-		i := slices.IndexFunc(b.Subscribers, func(of SubscriberBacklog) bool { return of.Subscriber == s.Name })
-		if i < 0 {
-			i = len(b.Subscribers)
-			b.Subscribers = append(b.Subscribers, SubscriberBacklog{Subscriber: s.Name})
-		}
-		b.Subscribers[i].PausedAt = s.PausedAt.Time.UTC()
 	}
-	return err
+	return b, nil
 }
 
 func age(seconds float64) time.Duration { return time.Duration(max(0, seconds) * float64(time.Second)) }

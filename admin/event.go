@@ -1,13 +1,11 @@
 package admin
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/google/uuid"
@@ -33,12 +31,12 @@ type State string
 
 // The states of an event, and two that stand for several in a [Filter].
 //
-// With several subscribers an event is published as soon as nobody has to wait for it. If some of
-// them still lack it, its state is the worst of theirs: waiting, retrying or dead.
+// While subscribers lack an event, its state is the worst of theirs: waiting, held, retrying or dead.
+// That holds whether published_at is set or not.
 const (
-	Pending   State = "pending"   // never failed, and on its way; in a Filter also to a single subscriber
+	Pending   State = "pending"   // never failed, and on its way; a Filter includes Waiting
 	Held      State = "held"      // never failed, and waits for an earlier event of its aggregate that did
-	Waiting   State = "waiting"   // a subscriber lacks it, and has not failed
+	Waiting   State = "waiting"   // pending for some subscribers only
 	Retrying  State = "retrying"  // failed, and will be tried again at NextRetryAt
 	Dead      State = "dead"      // failed for good
 	Published State = "published" // in a Filter also if a subscriber still lacks it
@@ -69,8 +67,8 @@ type Event struct {
 	NextRetryAt *time.Time `json:"next_retry_at"` // nil unless State is Retrying
 	// BlockedBy is the earlier event of the aggregate that this one waits for; 0: none.
 	BlockedBy int64 `json:"blocked_by"`
-	// LackedBy has the subscribers that have yet to get a published event. Its failures are then
-	// theirs. From List it has only those that match the filter.
+	// LackedBy has the subscribers that have yet to get the event. Its failures are then theirs. It
+	// is empty if the fields above hold for all. From List it has only those that match the filter.
 	LackedBy []Lack `json:"lacked_by,omitempty"`
 	// Deliveries has the subscribers that have finished with an event that failed in part. Only
 	// from Show.
@@ -89,9 +87,22 @@ type Lack struct {
 	NextRetryAt *time.Time `json:"next_retry_at"` // nil for a dead letter
 	// Behind is the earlier event of the aggregate that the subscriber has to get first; 0: none.
 	// LaterWaiting counts the later events that it gets only after this one, and stops at
-	// [CountAtMost]. Both are only from Show.
+	// [CountAtMost]. It is only from Show.
 	Behind       int64 `json:"behind,omitempty"`
 	LaterWaiting int64 `json:"later_waiting,omitempty"`
+	// Held says that the event Behind has failed.
+	Held bool `json:"held,omitempty"`
+
+	inRow bool // the event's own row says all this
+	owed  bool // an owed row says it, of this event or an earlier one
+}
+
+// Standing returns the event's state for this subscriber: waiting, held, retrying or dead.
+func (l Lack) Standing() State {
+	if l.State == Waiting && l.Held {
+		return Held
+	}
+	return l.State
 }
 
 // Detail is all that the outbox knows of an event.
@@ -104,6 +115,12 @@ type Detail struct {
 	// at [CountAtMost].
 	LaterWaiting   int64 `json:"later_waiting"`
 	LaterPublished int64 `json:"later_published"`
+	// LaterAtLeast says that counting stopped, so that each LaterWaiting is a lower bound.
+	LaterAtLeast bool `json:"later_at_least,omitempty"`
+	// Has names the subscribers of the event's type that need it no more: they have handled it, or
+	// began after it. Lacks names those that have yet to get it, missing ones included.
+	Has   []string `json:"has,omitempty"`
+	Lacks []string `json:"lacks,omitempty"`
 	// Failures are the attempts that failed, and Actions what operators did to the event.
 	Failures []Failure `json:"failures"`
 	Actions  []Action  `json:"actions"`
@@ -128,8 +145,8 @@ var ErrNotFound = errors.New("no such event")
 func Show(ctx context.Context, db DB, id int64) (d *Detail, err error) {
 	defer wrap(&err, fmt.Sprintf("show event %d", id))
 	for _, payload := range []bool{true, false} {
-		err = within(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) (err error) {
-			d, err = show(ctx, q, id, payload)
+		err = withRoster(ctx, db, func(r *roster) (err error) {
+			d, err = r.show(ctx, id, payload)
 			return err
 		})
 		if !pgsession.Unsendable(err) {
@@ -139,44 +156,58 @@ func Show(ctx context.Context, db DB, id int64) (d *Detail, err error) {
 	return d, err
 }
 
-func show(ctx context.Context, q *eventsdb.Queries, id int64, payload bool) (*Detail, error) {
-	facts, err := q.SchemaFacts(ctx)
+func (r *roster) show(ctx context.Context, id int64, payload bool) (*Detail, error) {
+	facts, err := r.q.SchemaFacts(ctx)
 	if err != nil {
 		return nil, err
 	}
-	events, err := read(ctx, q, []int64{id}, payload)
-	if err != nil {
+	var s *standing
+	if err := r.each(ctx, []int64{id}, payload, func(found *standing) { s = found }); err != nil {
 		return nil, err
 	}
-	if len(events) == 0 {
+	if s == nil {
 		return nil, ErrNotFound
 	}
-	d := &Detail{Event: events[0]}
-	d.PublicID = event.PublicID(facts.Namespace, d.ID, d.OccurredAt)
-	if err := q.TuneLookups(ctx); err != nil {
+	d := &Detail{Event: s.Event, PublicID: event.PublicID(facts.Namespace, id, s.OccurredAt)}
+	if err := r.countLater(ctx, d); err != nil {
 		return nil, err
 	}
-	around, err := q.Surroundings(ctx, eventsdb.SurroundingsParams{ID: id, Bound: CountAtMost})
+	if err := d.readHistory(ctx, r.q); err != nil {
+		return nil, err
+	}
+	d.Has = slices.DeleteFunc(s.has, func(name string) bool { return d.GivenUp(name) })
+	for _, l := range slices.Concat(s.lacks, s.kept) {
+		if l.Subscriber != "" {
+			d.Lacks = append(d.Lacks, l.Subscriber)
+		}
+	}
+	return d, d.readDeliveries(ctx, r.q)
+}
+
+// countLater counts the later events of the aggregate, and those that wait for the event.
+func (r *roster) countLater(ctx context.Context, d *Detail) error {
+	around, err := r.q.Surroundings(ctx, eventsdb.SurroundingsParams{ID: d.ID, Bound: CountAtMost})
+	d.LaterWaiting, d.LaterPublished, d.LaterAtLeast = around.LaterWaiting, around.LaterPublished, around.LaterWaiting == CountAtMost
+	if err != nil || !slices.ContainsFunc(d.LackedBy, func(l Lack) bool { return l.NextRetryAt != nil }) {
+		return err
+	}
+	later, err := r.q.Neighbours(ctx, eventsdb.NeighboursParams{ID: d.ID, After: CountAtMost})
 	if err != nil {
-		return nil, err
+		return err
 	}
-	d.LaterWaiting, d.LaterPublished = around.LaterWaiting, around.LaterPublished
-	lacking, err := q.Lacking(ctx, eventsdb.LackingParams{ID: id, Bound: CountAtMost})
-	if err != nil {
-		return nil, err
-	}
-	var lackedBy []Lack
-	for _, l := range lacking {
-		lack := lackOf(eventsdb.OwedOfRow{Subscriber: l.Subscriber, RetryCount: l.RetryCount, LastError: l.LastError, NextRetryAt: l.NextRetryAt})
-		lack.Behind, lack.LaterWaiting = l.Behind, l.LaterWaiting
-		lackedBy = append(lackedBy, lack)
-	}
-	slices.SortFunc(lackedBy, func(a, b Lack) int { return strings.Compare(a.Subscriber, b.Subscriber) })
-	d.lack(lackedBy)
-	if err := d.readHistory(ctx, q); err != nil {
-		return nil, err
-	}
-	return d, d.readDeliveries(ctx, q)
+	d.LaterWaiting, d.LaterAtLeast = 0, len(later) > CountAtMost
+	return r.each(ctx, later, false, func(s *standing) {
+		held := false
+		for i, own := range d.LackedBy {
+			if s.ID != d.ID && own.NextRetryAt != nil && slices.ContainsFunc(s.lacks, func(l Lack) bool { return l.Subscriber == own.Subscriber && l.State != Dead }) {
+				d.LackedBy[i].LaterWaiting++
+				held = held || own.State == Retrying
+			}
+		}
+		if held {
+			d.LaterWaiting++
+		}
+	})
 }
 
 // readHistory reads what happened to an event.
@@ -239,97 +270,19 @@ func countAttempts(ctx context.Context, q *eventsdb.Queries, events []Event) err
 	return nil
 }
 
-// lack says which subscribers have yet to get an event.
-func (e *Event) lack(by []Lack) {
-	e.LackedBy = by
-	if e.State != Published {
-		return
-	}
-	for _, worst := range []State{Dead, Retrying, Waiting} {
-		if slices.ContainsFunc(by, func(l Lack) bool { return l.State == worst }) {
-			e.State = worst
-			return
-		}
-	}
-}
-
-// lacksOf returns what subscribers lack, by event.
-func lacksOf(rows []eventsdb.OwedOfRow) map[int64][]Lack {
-	lacks := make(map[int64][]Lack)
-	for _, r := range rows {
-		lacks[r.OutboxID] = append(lacks[r.OutboxID], lackOf(r))
-	}
-	return lacks
-}
-
-func lackOf(r eventsdb.OwedOfRow) Lack {
-	l := Lack{Subscriber: r.Subscriber, State: Waiting, RetryCount: int(r.RetryCount), NextRetryAt: finiteOrNil(r.NextRetryAt)}
-	switch {
-	case r.NextRetryAt.InfinityModifier == pgtype.Infinity:
-		l.State = Dead
-	case r.RetryCount > 0 || r.LastError != nil:
-		l.State = Retrying
-	}
-	if r.LastError != nil {
-		l.LastError = *r.LastError
-	}
-	return l
-}
-
-// read returns events in id order, and leaves out those that are gone.
+// read returns events in id order, and leaves out those that are gone. q is a transaction.
 func read(ctx context.Context, q *eventsdb.Queries, ids []int64, payloads bool) ([]Event, error) {
-	rows, err := q.EventsByID(ctx, eventsdb.EventsByIDParams{Ids: ids, Payloads: payloads})
+	r, err := readRoster(ctx, q)
 	if err != nil {
 		return nil, err
 	}
-	events := make([]Event, len(rows))
-	for i, r := range rows {
-		events[i] = Event{
-			ID: r.ID, State: stateOf(r.PublishedAt, r.NextRetryAt), AggregateType: r.AggregateType, AggregateID: r.AggregateID,
-			EventType: r.EventType, Payload: r.Payload, OccurredAt: finite(r.OccurredAt), PublishedAt: finiteOrNil(r.PublishedAt),
-			RetryCount: int(r.RetryCount),
-		}
-		if events[i].State == Retrying {
-			events[i].NextRetryAt = finiteOrNil(r.NextRetryAt)
-		}
-		if r.LastError != nil {
-			events[i].LastError = *r.LastError
-		}
-	}
-	return events, holdUp(ctx, q, events)
+	return r.read(ctx, ids, payloads)
 }
 
-// holdUp says which pending events wait for an earlier one.
-func holdUp(ctx context.Context, q *eventsdb.Queries, events []Event) error {
-	var unpublished []int64
-	for i := range events {
-		if events[i].State == Pending || events[i].State == Retrying {
-			unpublished = append(unpublished, events[i].ID)
-		}
-	}
-	if len(unpublished) == 0 {
-		return nil
-	}
-	rows, err := q.BlockersOf(ctx, unpublished)
-	for _, r := range rows {
-		at, _ := slices.BinarySearchFunc(events, r.ID, func(e Event, id int64) int { return cmp.Compare(e.ID, id) })
-		if events[at].BlockedBy = r.BlockedBy; events[at].State == Pending {
-			events[at].State = Held
-		}
-	}
-	return err
-}
-
-func stateOf(publishedAt, nextRetryAt pgtype.Timestamptz) State {
-	switch {
-	case publishedAt.Valid:
-		return Published
-	case !nextRetryAt.Valid:
-		return Pending
-	case nextRetryAt.InfinityModifier == pgtype.Infinity:
-		return Dead
-	}
-	return Retrying
+func (r *roster) read(ctx context.Context, ids []int64, payloads bool) ([]Event, error) {
+	events := make([]Event, 0, len(ids))
+	err := r.each(ctx, ids, payloads, func(s *standing) { events = append(events, s.Event) })
+	return events, err
 }
 
 func finite(t pgtype.Timestamptz) time.Time {
@@ -351,14 +304,22 @@ func finiteOrNil(t pgtype.Timestamptz) *time.Time {
 // those that are gone.
 func Read(ctx context.Context, db DB, ids []int64) (events []Event, err error) {
 	defer wrap(&err, "read events")
-	q := queries(db)
-	if events, err = read(ctx, q, unique(ids), false); err != nil {
-		return nil, err
-	}
-	owed, err := q.OwedOf(ctx, ids)
-	lacks := lacksOf(owed)
-	for i := range events {
-		events[i].lack(lacks[events[i].ID])
-	}
+	err = withRoster(ctx, db, func(r *roster) (err error) {
+		events, err = r.read(ctx, ids, false)
+		return err
+	})
 	return events, err
+}
+
+// Delivered returns PublishedAt, or nil if a subscriber lacks the event or may have got it later.
+// published_at does not wait for the retries of one of several subscribers, and their success is not
+// written down.
+func (d *Detail) Delivered() *time.Time {
+	switch {
+	case d.State != Published, d.RetryCount == 0 && len(d.Failures) > 0,
+		slices.ContainsFunc(d.Failures, func(f Failure) bool { return f.Subscriber != d.Failures[0].Subscriber }),
+		slices.ContainsFunc(d.Actions, func(a Action) bool { return a.Verb == VerbDiscard }):
+		return nil
+	}
+	return d.PublishedAt
 }

@@ -3,7 +3,6 @@ package admin
 import (
 	"context"
 	"fmt"
-	"math"
 	"slices"
 	"strings"
 	"time"
@@ -30,19 +29,35 @@ type Overview struct {
 	Summary  string // what that means
 	Problems []Problem
 
-	// The counts stop above [ProblemsAtMost]. Each event counts once for each subscriber that lacks
-	// it.
+	// Pending and Held count events by their state. Retrying and Dead count an event for each
+	// subscriber that failed it. [Overview.Number] also says whether counting stopped.
 	Pending, Held, Retrying, Dead int64
 	NextRetry                     *time.Time
-	// OldestAt is when the oldest event that is not published occurred; nil: there is none.
+	// OldestAt is when the oldest event occurred that a subscriber lacks; nil: there is none.
 	OldestAt *time.Time
+	// Due, OldestPending and OldestPendingAge are as in [Backlog].
+	Due, OldestPending int64
+	OldestPendingAge   time.Duration
 
 	Subscribers []SubscriberStatus
 	Workers     Workers
 	Rates       *Rates
+	Groups      []Group
+
+	stopped map[State]bool
 }
 
-// ProblemsAtMost is how many events of each state [Look] looks at.
+// Number returns how many events are pending, held, retrying or dead.
+func (o *Overview) Number(state State) Number {
+	return Number{map[State]int64{Pending: o.Pending, Held: o.Held, Retrying: o.Retrying, Dead: o.Dead}[state], o.stopped[state]}
+}
+
+// Grouped reports whether the outbox has a named group.
+func (o *Overview) Grouped() bool {
+	return slices.ContainsFunc(o.Groups, func(g Group) bool { return g.Name != "" })
+}
+
+// ProblemsAtMost is how many events of each state and subscriber [Look] looks at.
 const ProblemsAtMost = 10_000
 
 // Verdict says how an outbox is.
@@ -55,31 +70,11 @@ const (
 	Bad  Verdict = "bad"  // no event is delivered
 )
 
-// SubscriberStatus says how a subscriber is.
-type SubscriberStatus struct {
-	Name      string
-	PausedAt  *time.Time // nil: it is not paused
-	AwaySince *time.Time // nil: its receiver is there
-	Reason    string     // the error that showed that it is away
-	// FailsSince is since when all its attempts have failed; nil: some succeed.
-	FailsSince *time.Time
-	Failing    int64 // events that failed and will be tried again
-	Dead       int64
-	// Waiting counts the events that others have, and that it has yet to get without having failed.
-	// Of an only subscriber it counts all that is not published.
-	Waiting int64
-	// BehindSince is when the oldest event occurred that others have and it has not.
-	BehindSince *time.Time
-	Calls       Calls
-	Took95      time.Duration
-	Types       []string // the event types that it gets, as workers saw them
-}
-
-// Look returns an overview. It takes tens of milliseconds, however large the table is.
+// Look returns an overview. It reads a bounded number of events, however large the table is.
 func Look(ctx context.Context, db DB) (o *Overview, err error) {
 	defer wrap(&err, "look at the outbox")
 	err = snapshot(ctx, db, func(tx pgx.Tx) (err error) {
-		o, err = look(ctx, tx, queries(tx))
+		o, err = look(ctx, queries(tx))
 		return err
 	})
 	return o, err
@@ -93,25 +88,31 @@ func snapshot(ctx context.Context, db DB, do func(pgx.Tx) error) error {
 
 // facts are what the overview is made of.
 type facts struct {
-	failing []eventsdb.FailingEventsRow
-	waiting []eventsdb.CountWaitingRow // for single subscribers that fail none of them
-	held    []eventsdb.HeldUpOwedRow   // the subscriber is empty where there is only one
+	*survey
+	failing map[Part]failing
+	held    map[Part]int64 // how many events wait for each failure
 	dead    []eventsdb.DeadEventsRow
-	events  map[int64]Event // the first of each kind of failure
-	backlog Backlog
+	ids     eventsdb.EventIDRangeRow
 	types   []eventsdb.OutboxType
 	hidden  []eventsdb.RowSecurityRow // tables of which this role or a worker may not see all rows
-	empty   bool                      // there is no event at all
 }
 
-func look(ctx context.Context, tx pgx.Tx, q *eventsdb.Queries) (*Overview, error) {
-	o := &Overview{SchemaNeeded: schema.Latest}
-	var f facts
-	var err error
-	if f.backlog, err = countBacklog(ctx, tx, ProblemsAtMost, ProblemsAtMost/10); err != nil { // first: it sets up the transaction
+// failing is an event in retry, with the lack that says why.
+type failing struct {
+	Lack
+	eventType, aggregateType string
+}
+
+func look(ctx context.Context, q *eventsdb.Queries) (*Overview, error) {
+	r, err := readRoster(ctx, q)
+	if err != nil {
 		return nil, err
 	}
-	o.At = f.backlog.At
+	server, err := q.ServerState(ctx)
+	if err != nil {
+		return nil, err
+	}
+	o := &Overview{At: server.Now.Time.UTC(), SchemaNeeded: schema.Latest}
 	there, err := q.SchemaThere(ctx)
 	if err != nil {
 		return nil, err
@@ -124,179 +125,74 @@ func look(ctx context.Context, tx pgx.Tx, q *eventsdb.Queries) (*Overview, error
 	if o.Notify, err = q.NotifyMode(ctx); err != nil {
 		return nil, fmt.Errorf("look at the trigger: %w", err)
 	}
-	if o.Workers, err = findWorkers(ctx, q); err != nil {
+	if o.Groups, o.Workers, err = r.groups(ctx); err != nil {
 		return nil, err
 	}
 	if o.Rates, err = readRates(ctx, q, o.At); err != nil {
 		return nil, err
 	}
-	if err := f.read(ctx, q, o.Rates); err != nil {
+	f := facts{failing: make(map[Part]failing), held: make(map[Part]int64)}
+	if f.survey, err = r.survey(ctx, o.At, ProblemsAtMost, f.noteFailures); err != nil {
+		return nil, fmt.Errorf("count events: %w", err)
+	}
+	if err := f.read(ctx, q); err != nil {
 		return nil, err
 	}
 	o.count(&f)
-	if err := o.addSubscribers(ctx, q, &f); err != nil {
+	if err := o.addSubscribers(ctx, &f); err != nil {
 		return nil, err
 	}
 	o.judge(&f)
 	return o, nil
 }
 
-func (f *facts) read(ctx context.Context, q *eventsdb.Queries, r *Rates) (err error) {
-	if f.failing, err = q.FailingEvents(ctx, eventsdb.FailingEventsParams{LeftUs: r.retriesLeft, Bound: ProblemsAtMost + 1}); err != nil {
-		return fmt.Errorf("read what fails: %w", err)
+// noteFailures takes in for whom an event fails, and which failures hold it up.
+func (f *facts) noteFailures(s *standing) {
+	var blockers []Part
+	for _, l := range s.lacks {
+		switch blocker := l.part(l.Behind); {
+		case l.State == Retrying:
+			l.LastError = fmt.Sprintf("%.300s", l.LastError)
+			f.failing[l.part(s.ID)] = failing{l, s.EventType, s.AggregateType}
+		case l.Held && !slices.Contains(blockers, blocker):
+			blockers = append(blockers, blocker)
+			f.held[blocker]++
+		}
 	}
-	if f.waiting, err = q.CountWaiting(ctx, ProblemsAtMost+1); err != nil {
-		return fmt.Errorf("count what waits for subscribers: %w", err)
-	}
-	if f.held, err = q.HeldUpOwed(ctx); err != nil {
-		return fmt.Errorf("read what is held up for subscribers: %w", err)
-	}
-	whole, err := q.HeldUp(ctx, eventsdb.HeldUpParams{Newest: ProblemsAtMost + 1, Oldest: ProblemsAtMost / 10})
-	if err != nil {
-		return fmt.Errorf("read what is held up: %w", err)
-	}
-	for _, h := range whole {
-		f.held = append(f.held, eventsdb.HeldUpOwedRow{Error: h.Error, Events: h.Events, Aggregates: h.Aggregates, FirstID: h.FirstID})
-	}
+}
+
+func (f *facts) read(ctx context.Context, q *eventsdb.Queries) (err error) {
 	if f.dead, err = q.DeadEvents(ctx, ProblemsAtMost+1); err != nil {
 		return fmt.Errorf("read the dead letters: %w", err)
 	}
-	newest, err := q.TimesBelow(ctx, eventsdb.TimesBelowParams{Below: math.MaxInt64, Most: 1})
-	if err != nil {
+	if f.ids, err = q.EventIDRange(ctx); err != nil {
 		return fmt.Errorf("look for an event: %w", err)
 	}
-	f.empty = len(newest) == 0
 	if f.hidden, err = q.RowSecurity(ctx, eventsdb.RowSecurityParams{Commands: []string{"r"}, Workers: true}); err != nil {
 		return fmt.Errorf("look at row-level security: %w", err)
 	}
 	if f.types, err = q.EventTypes(ctx); err != nil {
 		return fmt.Errorf("read the event types: %w", err)
 	}
-	var first []int64
-	for _, g := range f.failing[:min(20, len(f.failing))] {
-		first = append(first, g.FirstID)
-	}
-	events, err := read(ctx, q, unique(first), false)
-	if err != nil {
-		return err
-	}
-	owed, err := q.OwedOf(ctx, unique(first))
-	if err != nil {
-		return err
-	}
-	lacks := lacksOf(owed)
-	f.events = make(map[int64]Event)
-	for _, e := range events {
-		e.lack(lacks[e.ID])
-		f.events[e.ID] = e
-	}
 	return nil
 }
 
-// count fills in how many events are not published.
+// count fills in how many events subscribers lack, in all and by group.
 func (o *Overview) count(f *facts) {
-	o.Pending, o.Retrying, o.Dead = f.backlog.Pending, f.backlog.Retrying, f.backlog.Dead
-	for _, g := range f.held {
-		o.Held += g.Events
-		if g.Subscriber == "" {
-			o.Pending = max(0, o.Pending-g.Events)
+	t := &f.total
+	o.Pending, o.Held, o.Retrying, o.Dead = t.pending, t.held, t.retrying, t.dead
+	o.NextRetry, o.OldestAt = t.nextRetry.timeOrNil(), t.oldest.timeOrNil()
+	o.Due, o.OldestPending, o.OldestPendingAge = t.due, t.firstPending.id, t.firstPending.age(o.At)
+	o.stopped = map[State]bool{Pending: t.more, Held: t.more && f.inRetry, Retrying: t.moreRetrying, Dead: t.moreDead}
+	for _, of := range f.subscribers {
+		o.stopped[Held] = o.stopped[Held] || of.more && of.retrying > 0
+	}
+	for i := range o.Groups {
+		if g, t := &o.Groups[i], f.groups[o.Groups[i].Name]; t != nil {
+			g.Lacks, g.OldestAt, g.Dead = t.lacks(), t.oldest.timeOrNil(), Number{t.dead, t.moreDead}
+			g.unread = t.unpublished
 		}
 	}
-	for _, w := range f.waiting {
-		o.Pending += w.Events
-	}
-	oldest := func(at time.Time) {
-		if !at.IsZero() && (o.OldestAt == nil || at.Before(*o.OldestAt)) {
-			o.OldestAt = &at
-		}
-	}
-	if f.backlog.OldestPending != 0 {
-		oldest(o.At.Add(-f.backlog.OldestPendingAge))
-	}
-	for _, g := range f.failing {
-		if g.Subscriber != "" {
-			o.Retrying += g.Events
-		}
-		if next := g.NextAt.Time.UTC(); g.NextAt.Valid && (o.NextRetry == nil || next.Before(*o.NextRetry)) {
-			o.NextRetry = &next
-		}
-		oldest(f.events[g.FirstID].OccurredAt)
-	}
-}
-
-// addSubscribers fills in how each subscriber is: first those that have a problem.
-func (o *Overview) addSubscribers(ctx context.Context, q *eventsdb.Queries, f *facts) error {
-	rows, err := q.Subscribers(ctx)
-	if err != nil {
-		return err
-	}
-	for _, row := range rows {
-		s := SubscriberStatus{Name: row.Name, PausedAt: finiteOrNil(row.PausedAt), Took95: o.Rates.Took95[row.Name]}
-		if c := o.Rates.Subscribers[row.Name]; c != nil {
-			s.Calls = *c
-		}
-		if since := o.Rates.failsSince[row.Name]; !since.IsZero() {
-			s.FailsSince = &since
-		}
-		if away, is := o.Rates.away[row.Name]; is {
-			since := away.Since.UTC()
-			s.AwaySince, s.Reason = &since, away.Reason
-		}
-		for _, g := range f.failing {
-			if g.Subscriber == row.Name || g.Subscriber == "" && len(rows) == 1 {
-				s.Failing += g.Events
-			}
-		}
-		for _, b := range f.backlog.Subscribers {
-			if b.Subscriber != row.Name {
-				continue
-			}
-			s.Dead = b.Dead
-			if b.Oldest != 0 {
-				at := o.At.Add(-b.OldestAge)
-				s.BehindSince = &at
-			}
-		}
-		for _, w := range f.waiting {
-			if w.Subscriber == row.Name {
-				s.Waiting = w.Events
-			}
-		}
-		if len(rows) == 1 { // its events are whole ones
-			s.Waiting = o.Pending + o.Held + o.Retrying
-		}
-		for _, t := range f.types {
-			if slices.Contains(t.Subscribers, row.Name) {
-				s.Types = append(s.Types, t.EventType)
-			}
-		}
-		o.Subscribers = append(o.Subscribers, s)
-	}
-	slices.SortStableFunc(o.Subscribers, func(a, b SubscriberStatus) int { return b.trouble() - a.trouble() })
-	return nil
-}
-
-// trouble is higher for a subscriber that needs more attention.
-func (s *SubscriberStatus) trouble() int {
-	switch {
-	case s.AwaySince != nil, s.FailsSince != nil && s.Failing > 0:
-		return 3
-	case s.PausedAt != nil:
-		return 2
-	case s.Failing+s.Dead > 0:
-		return 1
-	}
-	return 0
-}
-
-// statusOf returns the subscriber with a name, or the only one.
-func (o *Overview) statusOf(name string) *SubscriberStatus {
-	for i := range o.Subscribers {
-		if s := &o.Subscribers[i]; s.Name == name || name == "" && len(o.Subscribers) == 1 {
-			return s
-		}
-	}
-	return nil
 }
 
 // oneLine returns the first words of an error.

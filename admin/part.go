@@ -9,8 +9,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/outbox/outbox/db/eventsdb"
 )
 
@@ -32,14 +30,8 @@ func FindOldest(ctx context.Context, db DB, f Filter, most int) (parts []Part, e
 	if err := f.Validate(); err != nil {
 		return nil, err
 	}
-	err = within(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error {
-		if err := q.TuneLookups(ctx); err != nil {
-			return err
-		}
-		m, err := f.match(ctx, q, Page{Limit: most}, math.MaxInt64)
-		for _, id := range m.ids {
-			parts = append(parts, partsOf(id, m.lacks[id])...)
-		}
+	err = withRoster(ctx, db, func(r *roster) error {
+		_, err := r.search(ctx, f, Page{Limit: most}, math.MaxInt64, func(e Event) { parts = append(parts, partsOf(e.ID, e.LackedBy)...) })
 		return err
 	})
 	return parts, err
@@ -50,9 +42,19 @@ func partsOf(id int64, lacks []Lack) (parts []Part) {
 		return []Part{{Event: id}}
 	}
 	for _, l := range lacks {
-		parts = append(parts, Part{id, l.Subscriber})
+		if part := l.part(id); !slices.Contains(parts, part) {
+			parts = append(parts, part)
+		}
 	}
 	return parts
+}
+
+// part returns where a lack is stored: in the event's own row, or under the subscriber's name.
+func (l Lack) part(id int64) Part {
+	if l.inRow {
+		return Part{Event: id}
+	}
+	return Part{id, l.Subscriber}
 }
 
 // StateError names events that are not in the state that [Choose] asked for.
@@ -85,37 +87,34 @@ func (e *StateError) Error() string {
 
 // Choose returns what is dead, or retrying, of events with the given ids; if a subscriber is named,
 // only its part. If one of the events has nothing in that state, the error is a [*StateError].
+// With a subscriber, [Published] means that the subscriber has the event.
 func Choose(ctx context.Context, db DB, ids []int64, state State, subscriber string) (parts []Part, err error) {
 	defer wrap(&err, "choose events")
-	ids = unique(ids)
-	q := queries(db)
-	if subscriber, err = unlessAlone(ctx, q, subscriber); err != nil {
-		return nil, err
-	}
-	events, err := read(ctx, q, ids, false)
-	if err != nil {
-		return nil, err
-	}
-	owed, err := q.OwedOf(ctx, ids)
-	if err != nil {
-		return nil, err
-	}
-	lacks := lacksOf(owed)
 	wrong := &StateError{State: state, Subscriber: subscriber, Other: make(map[int64]State)}
-	for i := range events {
-		e := &events[i]
-		e.lack(lacks[e.ID])
-		matching := slices.DeleteFunc(e.LackedBy, func(l Lack) bool {
-			return l.State != state || subscriber != "" && l.Subscriber != subscriber
-		})
-		if len(matching) == 0 && (e.State != state || subscriber != "") {
-			wrong.Other[e.ID] = e.State
-			continue
+	there := make(map[int64]bool)
+	err = withRoster(ctx, db, func(r *roster) error {
+		if r.alone(subscriber) {
+			wrong.Subscriber = ""
 		}
-		parts = append(parts, partsOf(e.ID, matching)...)
+		return r.each(ctx, ids, false, func(s *standing) {
+			there[s.ID] = true
+			if state == Published && wrong.Subscriber != "" && slices.Contains(s.has, subscriber) {
+				parts = append(parts, Part{s.ID, subscriber})
+				return
+			}
+			matching := slices.DeleteFunc(s.of(subscriber), func(l Lack) bool { return l.State != state })
+			if len(matching) == 0 && (s.State != state || wrong.Subscriber != "") {
+				wrong.Other[s.ID] = s.State
+				return
+			}
+			parts = append(parts, partsOf(s.ID, matching)...)
+		})
+	})
+	if err != nil {
+		return nil, err
 	}
-	for _, id := range ids {
-		if !slices.ContainsFunc(events, func(e Event) bool { return e.ID == id }) {
+	for _, id := range unique(ids) {
+		if !there[id] {
 			wrong.Missing = append(wrong.Missing, id)
 		}
 	}
@@ -131,9 +130,7 @@ const batchSize = 500
 // inBatches calls act with a batch of parts at a time, in the order of their ids. Two arrays name
 // them for PostgreSQL.
 func inBatches(parts []Part, act func(p eventsdb.RedriveOwedParams) error) error {
-	parts = slices.Compact(slices.SortedFunc(slices.Values(parts), func(a, b Part) int {
-		return cmp.Or(cmp.Compare(a.Event, b.Event), strings.Compare(a.Subscriber, b.Subscriber))
-	}))
+	parts = slices.Compact(slices.SortedFunc(slices.Values(parts), compareParts))
 	for batch := range slices.Chunk(parts, batchSize) {
 		var p eventsdb.RedriveOwedParams
 		for _, part := range batch {
@@ -148,3 +145,7 @@ func inBatches(parts []Part, act func(p eventsdb.RedriveOwedParams) error) error
 
 // unique sorts ids and removes repeated ones.
 func unique(ids []int64) []int64 { return slices.Compact(slices.Sorted(slices.Values(ids))) }
+
+func compareParts(a, b Part) int {
+	return cmp.Or(cmp.Compare(a.Event, b.Event), strings.Compare(a.Subscriber, b.Subscriber))
+}

@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -26,8 +27,42 @@ type Problem struct {
 	Events     int64  // that have the problem
 	Event      int64  // the only one; 0: there are several
 	Subscriber string // whose problem it is; empty: not that of one
-	// Filter finds the events.
+	// Filter finds the events; zero: the problem is not about certain events.
 	Filter Filter
+
+	Group        string // whose problem it is, if that is a named group
+	HoldsAtLeast bool   // counting stopped
+	// Remedies end a problem of workers or groups. Each is a way out by itself.
+	Remedies []Remedy
+}
+
+// Remedy is a command that ends a problem.
+type Remedy struct {
+	When    string `json:"when"`    // words that lead up to the command
+	Command string `json:"command"` // for a shell, or SQL
+}
+
+// HoldsNumber returns how many events wait because of the problem.
+func (p *Problem) HoldsNumber() Number { return Number{p.Holds, p.HoldsAtLeast} }
+
+func (p *Problem) hold(n Number) {
+	p.Holds, p.HoldsAtLeast, p.HoldsWhat = n.N, n.AtLeast, "events"
+	if n == (Number{N: 1}) {
+		p.HoldsWhat = "event"
+	}
+}
+
+// problemOf returns a problem that holds up all events of a subscriber.
+func (f *facts) problemOf(s *SubscriberStatus, kind ProblemKind, title, text string, remedies ...Remedy) Problem {
+	p := Problem{Kind: kind, Subscriber: s.Name, Group: s.Group, Title: s.Name + " " + title, Text: text, Remedies: remedies, Filter: Filter{State: Unpublished}}
+	if !f.alone(s.Name) {
+		p.Filter.Subscriber = s.Name
+	}
+	if kind == ProblemSlow {
+		p.Events = f.subscribers[s.Name].pending
+	}
+	p.hold(s.Lacks)
+	return p
 }
 
 // ErrorCount is an error, and how many events have one like it.
@@ -46,27 +81,29 @@ const (
 	ProblemDead    ProblemKind = "dead"    // events have failed for good
 	ProblemPaused  ProblemKind = "paused"  // an operator has paused a subscriber
 	ProblemSlow    ProblemKind = "slow"    // events wait for a long time, and none of them has failed
-)
 
-// slowAfter is how old a pending event can be before it is a problem.
-const slowAfter = time.Minute
+	ProblemDown      ProblemKind = "down"      // a group has no worker
+	ProblemDiffering ProblemKind = "differing" // another program stands by in a group, and gets no events
+	ProblemMissing   ProblemKind = "missing"   // a group runs without one of its subscribers
+	ProblemStuck     ProblemKind = "stuck"     // a worker, a partition or a subscriber makes no progress
+	ProblemStarting  ProblemKind = "starting"  // a worker searches the table for a subscriber's events
+)
 
 // judge says how the outbox is, from what was counted.
 func (o *Overview) judge(f *facts) {
-	o.Problems = slices.Concat(o.absences(), o.failures(f), o.pauses(), o.delays(f), o.deadLetters(f))
-	waiting := o.Pending + o.Held + o.Retrying
+	o.Problems = slices.Concat(o.stoppages(f), o.absences(f), o.failures(f), o.pauses(f), o.deadLetters(f))
 	switch {
 	case o.Standby:
 		o.Verdict, o.Headline = Warn, "This server is a standby"
 		o.Summary = "It does not see the workers. Ask the primary."
 	case len(o.Workers.Owners) == 0:
-		o.nobodyDelivers(waiting)
+		o.nobodyDelivers(f.total.lacks())
 	case len(f.hidden) > 0:
 		o.Verdict, o.Headline = Warn, "Events may be hidden"
 	case len(o.Problems) > 0:
 		o.Verdict, o.Headline = Warn, "Delivering, with "+words.Events(int64(len(o.Problems)), "problem")
 		o.Summary = "Nothing is lost." + o.givenUp(f)
-	case f.empty:
+	case f.ids.FirstID == 0 && f.ids.LastID == 0:
 		o.Verdict, o.Headline = Well, "Ready for the first event"
 		o.Summary = "A worker is connected, and nothing has been published yet."
 	default:
@@ -78,7 +115,7 @@ func (o *Overview) judge(f *facts) {
 	}
 }
 
-func (o *Overview) nobodyDelivers(waiting int64) {
+func (o *Overview) nobodyDelivers(waiting Number) {
 	o.Verdict, o.Headline = Bad, "Nobody delivers"
 	if b := o.Workers.BlockedBy; b != nil {
 		o.Summary = fmt.Sprintf("The lock of the workers is held by process %d (%s, user %s), which is no worker. End that session: SELECT pg_terminate_backend(%[1]d);",
@@ -89,8 +126,8 @@ func (o *Overview) nobodyDelivers(waiting int64) {
 	if at := o.Rates.LastAt; !at.IsZero() {
 		o.Summary = "No worker has delivered since " + at.Format("15:04") + ". "
 	}
-	if waiting > 0 {
-		o.Summary += words.AtMost(waiting, ProblemsAtMost) + " events are safe in the table, and go out as soon as one runs."
+	if waiting.N > 0 {
+		o.Summary += waiting.String() + " events are safe in the table, and go out as soon as one runs."
 	} else {
 		o.Summary += "New events are safe in the table, and go out as soon as one runs."
 	}
@@ -99,11 +136,16 @@ func (o *Overview) nobodyDelivers(waiting int64) {
 // givenUp says when the first event is given up if nobody acts.
 func (o *Overview) givenUp(f *facts) string {
 	var first time.Time
-	for _, g := range f.failing {
-		if s := o.statusOf(g.Subscriber); s != nil && (s.AwaySince != nil || s.PausedAt != nil) {
+	for _, l := range f.failing {
+		if s := o.statusOf(l.Subscriber); s != nil && !s.works() {
 			continue // which uses up no attempts
 		}
-		if at := g.LastAt.Time; g.LastAt.Valid && len(o.Rates.retriesLeft) > 0 && (first.IsZero() || at.Before(first)) {
+		left := o.Rates.retriesOf(l.Subscriber)
+		if l.NextRetryAt == nil || len(left) == 0 {
+			continue
+		}
+		at := l.NextRetryAt.Add(time.Duration(left[min(max(l.RetryCount, 1), len(left))-1]) * time.Microsecond)
+		if first.IsZero() || at.Before(first) {
 			first = at
 		}
 	}
@@ -114,45 +156,57 @@ func (o *Overview) givenUp(f *facts) string {
 }
 
 // absences are the receivers that cannot be reached.
-func (o *Overview) absences() (problems []Problem) {
+func (o *Overview) absences(f *facts) (problems []Problem) {
 	for _, s := range o.Subscribers {
 		if s.AwaySince == nil || s.PausedAt != nil {
 			continue
 		}
-		problems = append(problems, Problem{
-			Kind: ProblemAway, Subscriber: s.Name, Title: s.Name + " is away",
-			Text:   "Its events have waited since " + words.Clock(*s.AwaySince, o.At) + ", and use up no attempts. They go out as soon as it answers.",
-			Errors: []ErrorCount{{Text: oneLine(s.Reason)}}, Holds: s.Waiting, HoldsWhat: eventsThatWait(s.Waiting),
-			Filter: Filter{State: Unpublished, Subscriber: o.only(s.Name)},
-		})
+		p := f.problemOf(&s, ProblemAway, "is away",
+			"It has not answered since "+words.Clock(*s.AwaySince, o.At)+". Its events use up no attempts, and go out as soon as it answers.")
+		p.Errors = []ErrorCount{{Text: oneLine(s.Reason)}}
+		problems = append(problems, p)
 	}
 	return problems
 }
 
-// only returns the name of a subscriber for a filter. Where there is only one, its events are whole
-// ones.
-func (o *Overview) only(subscriber string) string {
-	if len(o.Subscribers) == 1 {
-		return ""
-	}
-	return subscriber
-}
-
-func eventsThatWait(n int64) string {
-	if n == 1 {
-		return "event"
-	}
-	return "events"
-}
-
 // kind is a kind of failure: the events of one subscriber whose errors are alike.
 type kind struct {
-	subscriber, pattern string
-	errors              []ErrorCount
-	events, aggregates  int64
-	first               int64
-	next                time.Time
-	held, heldOf        int64
+	subscriber   string // empty: the failures are in the events' own rows
+	errors       []ErrorCount
+	events       int64
+	first        int64
+	next         time.Time
+	held, heldOf int64
+}
+
+// kinds sorts the failures into kinds, in the order of their first events.
+func (f *facts) kinds() (kinds []*kind) {
+	byPattern, byText := make(map[bySubscriber[string]]*kind), make(map[bySubscriber[string]]*kind)
+	times := make(map[bySubscriber[string]]int64)
+	for _, part := range slices.SortedFunc(maps.Keys(f.failing), compareParts) {
+		l := f.failing[part]
+		text := bySubscriber[string]{part.Subscriber, oneLine(l.LastError)}
+		if times[text]++; byText[text] == nil {
+			pattern := bySubscriber[string]{part.Subscriber, alike(text.key)}
+			if byPattern[pattern] == nil {
+				byPattern[pattern] = &kind{subscriber: part.Subscriber, first: part.Event}
+				kinds = append(kinds, byPattern[pattern])
+			}
+			byText[text] = byPattern[pattern]
+		}
+		k := byText[text]
+		k.events, k.held, k.heldOf = k.events+1, k.held+f.held[part], k.heldOf+min(1, f.held[part])
+		if l.NextRetryAt != nil && (k.next.IsZero() || l.NextRetryAt.Before(k.next)) {
+			k.next = *l.NextRetryAt
+		}
+	}
+	for text, k := range byText {
+		k.errors = append(k.errors, ErrorCount{times[text], text.key})
+	}
+	for _, k := range kinds {
+		slices.SortFunc(k.errors, func(a, b ErrorCount) int { return cmp.Or(cmp.Compare(b.Events, a.Events), cmp.Compare(a.Text, b.Text)) })
+	}
+	return kinds
 }
 
 // mostKinds is how many kinds of failures are problems of their own.
@@ -160,35 +214,9 @@ const mostKinds = 5
 
 // failures are the events that fail and are tried again, by subscriber and kind of error.
 func (o *Overview) failures(f *facts) (problems []Problem) {
-	var kinds []*kind
-	find := func(subscriber, text string) *kind {
-		pattern := alike(text)
-		for _, k := range kinds {
-			if k.subscriber == subscriber && k.pattern == pattern {
-				return k
-			}
-		}
-		kinds = append(kinds, &kind{subscriber: subscriber, pattern: pattern})
-		return kinds[len(kinds)-1]
-	}
-	for _, g := range f.failing {
-		k := find(g.Subscriber, g.Error)
-		k.errors = append(k.errors, ErrorCount{g.Events, oneLine(g.Error)})
-		k.events, k.aggregates = k.events+g.Events, k.aggregates+g.Aggregates
-		if k.first == 0 || g.FirstID < k.first {
-			k.first = g.FirstID
-		}
-		if k.next.IsZero() || g.NextAt.Time.Before(k.next) {
-			k.next = g.NextAt.Time
-		}
-	}
-	for _, h := range f.held {
-		k := find(h.Subscriber, h.Error)
-		k.held, k.heldOf = k.held+h.Events, k.heldOf+h.Aggregates
-	}
-	kinds = slices.DeleteFunc(kinds, func(k *kind) bool {
-		s := o.statusOf(k.subscriber)
-		return k.events == 0 || s != nil && (s.AwaySince != nil || s.PausedAt != nil) // which says all
+	kinds := slices.DeleteFunc(f.kinds(), func(k *kind) bool {
+		s := o.statusOf(cmp.Or(k.subscriber, f.lone()))
+		return s != nil && (s.Missing || s.AwaySince != nil || s.PausedAt != nil) // which says all
 	})
 	slices.SortStableFunc(kinds, func(a, b *kind) int { return cmp.Compare(b.events+b.held, a.events+a.held) })
 	for i, k := range kinds {
@@ -205,16 +233,21 @@ func (o *Overview) failure(k *kind, f *facts) Problem {
 		Kind: ProblemFailing, Subscriber: k.subscriber, Events: k.events, Errors: k.errors[:min(3, len(k.errors))], Holds: k.held,
 		Filter: Filter{State: Retrying, Subscriber: k.subscriber, ErrorContains: common(k.errors)},
 	}
-	s := o.statusOf(k.subscriber)
-	who := "A handler"
+	s := o.statusOf(cmp.Or(k.subscriber, f.lone()))
+	who, events := "A handler", Number{k.events, f.total.moreRetrying}
+	p.HoldsAtLeast = f.total.more
 	if s != nil {
-		who, p.Subscriber = s.Name, s.Name
+		who, p.Subscriber, p.Group = s.Name, s.Name, s.Group
+		events.AtLeast, p.HoldsAtLeast = s.failing.AtLeast, s.Lacks.AtLeast
+		if !f.alone(s.Name) {
+			p.Filter.Subscriber = s.Name
+		}
 	}
-	e := f.events[k.first]
-	if k.held > 0 {
-		p.HoldsWhat = "later events of " + words.Events(k.heldOf, "aggregate")
-		if k.heldOf == 1 && e.AggregateType != "" {
-			p.HoldsWhat = "later events of this " + e.AggregateType
+	e := f.failing[Part{k.first, k.subscriber}]
+	if k.held > 0 || p.HoldsAtLeast {
+		p.HoldsWhat = "later events of " + Number{k.heldOf, p.HoldsAtLeast && k.events > 1}.Of("aggregate")
+		if k.heldOf == 1 && e.aggregateType != "" {
+			p.HoldsWhat = "later events of this " + e.aggregateType
 		}
 	}
 	next := "The next attempt is due."
@@ -224,31 +257,25 @@ func (o *Overview) failure(k *kind, f *facts) Problem {
 	if k.events == 1 {
 		p.Event = k.first
 		p.Title = who + " fails " + words.Events(1, "event")
-		if k.held > 0 && e.AggregateType != "" {
-			p.Title = "One " + e.AggregateType + " is held up"
+		if k.held > 0 && e.aggregateType != "" {
+			p.Title = "One " + e.aggregateType + " is held up"
 			if k.subscriber != "" {
 				p.Title += " for " + k.subscriber
 			}
 		}
-		times := e.RetryCount
-		for _, l := range e.LackedBy {
-			if l.Subscriber == k.subscriber {
-				times = l.RetryCount
-			}
-		}
-		p.Text = fmt.Sprintf("%s %d has failed. %s", e.EventType, k.first, next)
-		if times > 0 {
-			p.Text = fmt.Sprintf("%s %d has failed %s. %s", e.EventType, k.first, words.Times(times), next)
+		p.Text = fmt.Sprintf("%s %d has failed. %s", e.eventType, k.first, next)
+		if e.RetryCount > 0 {
+			p.Text = fmt.Sprintf("%s %d has failed %s. %s", e.eventType, k.first, words.Times(e.RetryCount), next)
 		}
 		return p
 	}
-	p.Title = who + " fails " + words.AtMost(k.events, ProblemsAtMost) + " events"
+	p.Title = who + " fails " + events.String() + " events"
 	if status := statusOf(k.errors); status != "" {
 		p.Title = who + " answers " + status
 	}
-	p.Text = words.AtMost(k.events, ProblemsAtMost) + " events have failed, and are tried again by themselves. " + next
+	p.Text = events.String() + " events have failed, and are tried again by themselves. " + next
 	if s != nil && s.FailsSince != nil {
-		p.Text = "All its attempts have failed since " + s.FailsSince.Format("15:04") + ". " + words.AtMost(k.events, ProblemsAtMost) +
+		p.Text = "All its attempts have failed since " + s.FailsSince.Format("15:04") + ". " + events.String() +
 			" events are tried again by themselves."
 	}
 	return p
@@ -256,53 +283,26 @@ func (o *Overview) failure(k *kind, f *facts) Problem {
 
 // others sums up the kinds of failures that are rare.
 func (o *Overview) others(kinds []*kind) Problem {
-	p := Problem{Kind: ProblemFailing, Filter: Filter{State: Retrying}}
+	p := Problem{Kind: ProblemFailing, Filter: Filter{State: Retrying}, HoldsAtLeast: o.stopped[Held]}
 	for _, k := range kinds {
 		p.Events, p.Holds = p.Events+k.events, p.Holds+k.held
 		p.Errors = append(p.Errors, k.errors...)
 	}
 	slices.SortStableFunc(p.Errors, func(a, b ErrorCount) int { return cmp.Compare(b.Events, a.Events) })
 	p.Errors = p.Errors[:min(3, len(p.Errors))]
-	p.Title = words.AtMost(p.Events, ProblemsAtMost) + " events fail for other reasons"
+	p.Title = Number{p.Events, o.stopped[Retrying]}.String() + " events fail for other reasons"
 	p.Text = "They are tried again by themselves."
-	if p.Holds > 0 {
+	if p.Holds > 0 || p.HoldsAtLeast {
 		p.HoldsWhat = "later events"
 	}
 	return p
 }
 
 // pauses are the subscribers that an operator has paused.
-func (o *Overview) pauses() (problems []Problem) {
+func (o *Overview) pauses(f *facts) (problems []Problem) {
 	for _, s := range o.Subscribers {
 		if s.PausedAt != nil {
-			problems = append(problems, Problem{
-				Kind: ProblemPaused, Subscriber: s.Name, Title: s.Name + " is paused",
-				Text:  "Since " + words.Clock(*s.PausedAt, o.At) + ". Its events wait, and use up no attempts.",
-				Holds: s.Waiting, HoldsWhat: eventsThatWait(s.Waiting), Filter: Filter{State: Unpublished, Subscriber: o.only(s.Name)},
-			})
-		}
-	}
-	return problems
-}
-
-// delays are events that wait though nothing has failed.
-func (o *Overview) delays(f *facts) (problems []Problem) {
-	if age := f.backlog.OldestPendingAge; age > slowAfter && o.Pending > 0 && len(o.Workers.Owners) > 0 && !slices.ContainsFunc(o.Subscribers, func(s SubscriberStatus) bool {
-		return len(o.Subscribers) == 1 && (s.PausedAt != nil || s.AwaySince != nil)
-	}) {
-		problems = append(problems, Problem{
-			Kind: ProblemSlow, Events: o.Pending, Title: words.AtMost(o.Pending, ProblemsAtMost) + " events wait for a handler",
-			Text:   "The oldest has waited for " + words.Duration(age) + ". The handlers may be slow: see “Backlog grows” in the runbook.",
-			Filter: Filter{State: Pending},
-		})
-	}
-	for _, s := range o.Subscribers {
-		if s.BehindSince != nil && o.At.Sub(*s.BehindSince) > slowAfter && s.Failing == 0 && s.AwaySince == nil && s.PausedAt == nil {
-			problems = append(problems, Problem{
-				Kind: ProblemSlow, Subscriber: s.Name, Title: s.Name + " is behind", Holds: s.Waiting, HoldsWhat: eventsThatWait(s.Waiting),
-				Text:   "It has yet to get events since " + words.Clock(*s.BehindSince, o.At) + ", which others have. It catches up by itself.",
-				Filter: Filter{State: Waiting, Subscriber: s.Name},
-			})
+			problems = append(problems, f.problemOf(&s, ProblemPaused, "is paused", "Since "+words.Clock(*s.PausedAt, o.At)+". Its events wait, and use up no attempts."))
 		}
 	}
 	return problems
@@ -314,7 +314,7 @@ func (o *Overview) deadLetters(f *facts) []Problem {
 		return nil
 	}
 	p := Problem{
-		Kind: ProblemDead, Events: o.Dead, Title: words.AtMost(o.Dead, ProblemsAtMost) + " dead letters", Filter: Filter{State: Dead},
+		Kind: ProblemDead, Events: o.Dead, Title: o.Number(Dead).String() + " dead letters", Filter: Filter{State: Dead},
 		Text: "They are not tried again, and stay until somebody decides. Nothing waits for them.",
 	}
 	if o.Dead == 1 {

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgtype"
@@ -45,6 +44,7 @@ type Rates struct {
 	away        map[string]history.Away // in the last two minutes
 	failsSince  map[string]time.Time    // since when all calls of a subscriber have failed; zero: some have not
 	retriesLeft []int64                 // see [history.Minute].Retries, summed up from the end, in µs
+	retriesBy   map[string][]int64      // the same by subscriber: groups can differ
 }
 
 func readRates(ctx context.Context, q *eventsdb.Queries, now time.Time) (*Rates, error) {
@@ -55,6 +55,7 @@ func readRates(ctx context.Context, q *eventsdb.Queries, now time.Time) (*Rates,
 	}
 	var minutes [RateMinutes]history.Minute
 	r := &Rates{Since: since, Subscribers: make(map[string]*Calls), Types: make(map[string]*Calls), Took95: make(map[string]time.Duration), failsSince: make(map[string]time.Time)}
+	r.away, r.retriesBy = make(map[string]history.Away), make(map[string][]int64)
 	for _, row := range rows {
 		i := int(row.Minute.Time.Sub(since) / time.Minute)
 		var m history.Minute
@@ -65,6 +66,9 @@ func readRates(ctx context.Context, q *eventsdb.Queries, now time.Time) (*Rates,
 		r.LastAt = row.Minute.Time.UTC()
 		if len(m.Retries) > 0 {
 			r.retriesLeft = m.RetriesLeft()
+			for subscriber := range m.Took {
+				r.retriesBy[subscriber] = r.retriesLeft
+			}
 		}
 	}
 	for i := range minutes {
@@ -130,12 +134,21 @@ func (r *Rates) lately(minutes []history.Minute) {
 	for subscriber, took := range lately.Took {
 		r.Took95[subscriber] = took.Quantile(.95)
 	}
-	for _, m := range slices.Backward(minutes[len(minutes)-2:]) {
-		if len(m.Calls) > 0 || len(m.Away) > 0 {
-			r.away = m.Away
-			return
+	for _, m := range minutes[len(minutes)-2:] { // a minute says nothing about a group that has not written it yet
+		for _, of := range m.Calls {
+			for subscriber := range of {
+				delete(r.away, subscriber)
+			}
 		}
+		maps.Copy(r.away, m.Away)
 	}
+}
+
+func (r *Rates) retriesOf(subscriber string) []int64 {
+	if left, known := r.retriesBy[subscriber]; known {
+		return left
+	}
+	return r.retriesLeft
 }
 
 // failsSince returns since when all calls of a subscriber have failed, to the minute; zero: they
@@ -155,9 +168,12 @@ func (c *Calls) failsSince(start time.Time) (since time.Time) {
 
 // MaxAttempts returns how many attempts an event has, as the workers were set up last; 0: not
 // known.
-func (r *Rates) MaxAttempts() int {
-	if len(r.retriesLeft) == 0 {
-		return 0
+func (r *Rates) MaxAttempts() int { return r.MaxAttemptsOf("") }
+
+// MaxAttemptsOf is [Rates.MaxAttempts] for the workers of one subscriber.
+func (r *Rates) MaxAttemptsOf(subscriber string) int {
+	if left := r.retriesOf(subscriber); len(left) > 0 {
+		return len(left) + 1
 	}
-	return len(r.retriesLeft) + 1
+	return 0
 }

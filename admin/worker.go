@@ -4,7 +4,10 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
+	"math/bits"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/outbox/outbox/db/eventsdb"
@@ -29,58 +32,142 @@ type Owner struct {
 	Partitions int `json:"partitions"`
 	// Keeper is true for the one that also does what one worker does for all.
 	Keeper bool `json:"keeper"`
+	// Group is empty for the unnamed group.
+	Group string `json:"group"`
+
+	holds     uint64        // a bit for each of its partitions
+	connected time.Duration // for so long; negative: not known
 }
 
 // SilentAfter is how long an [Owner] that works can be silent. One that is silent for longer may
 // hang.
 const SilentAfter = 12 * time.Second
 
-// Workers are the workers of an outbox, as the server sees their sessions. A standby of PostgreSQL
+// Workers are the workers of all groups, as the server sees their sessions. A standby of PostgreSQL
 // does not see them.
 type Workers struct {
 	Owners []Owner `json:"owners"` // several if they share the work; by PID
 	// BlockedBy holds the owner's lock, and is no worker.
 	BlockedBy *Session `json:"blocked_by"`
-	Standbys  int64    `json:"standbys"` // workers that can take over
+	Standbys  int64    `json:"standbys"` // workers that wait for others to stop
 	Listeners int64    `json:"listeners"`
 }
 
 // FindWorkers returns who delivers events, and who can take over.
 func FindWorkers(ctx context.Context, db DB) (w Workers, err error) {
 	defer wrap(&err, "look for workers")
-	return findWorkers(ctx, queries(db))
+	_, w, err = findWorkers(ctx, queries(db))
+	return w, err
 }
 
-func findWorkers(ctx context.Context, q *eventsdb.Queries) (w Workers, err error) {
-	sessions, err := q.WorkerSessions(ctx, eventsdb.WorkerSessionsParams{
-		OwnerPrefix: pgnames.OwnerApplication, ListenerPrefix: pgnames.ListenerApplication,
-	})
+// findWorkers returns the workers by group and in all. The unnamed group always comes first.
+func findWorkers(ctx context.Context, q *eventsdb.Queries) (groups []Group, all Workers, err error) {
+	rows, err := q.WorkerSessions(ctx, pgnames.Application)
 	if err != nil {
-		return w, fmt.Errorf("look for sessions: %w", err)
+		return nil, all, fmt.Errorf("look for sessions: %w", err)
 	}
-	holders, err := q.OwnerSessions(ctx, eventsdb.OwnerSessionsParams{
-		ApplicationPrefix: pgnames.OwnerApplication, LockKey: int64(pgnames.OwnerLock),
-		PartitionKey: int64(pgnames.PartitionLock), KeeperKey: int64(pgnames.KeeperLock),
-	})
+	named, err := q.KnownGroups(ctx)
 	if err != nil {
-		return w, fmt.Errorf("look for the owner: %w", err)
+		return nil, all, fmt.Errorf("read the groups: %w", err)
 	}
-	w.Owners = []Owner{}
-	for _, row := range holders {
-		session := Session{PID: row.Pid, User: row.UserName, Application: redact.Addresses(row.Application), Client: row.Client}
-		if !row.Worker {
-			w.BlockedBy = &session
-			continue
+	all.Owners = []Owner{}
+	for _, row := range rows {
+		if strings.HasPrefix(row.Application, pgnames.ListenerApplication) {
+			all.Listeners++
 		}
-		o := Owner{
-			Session: session, Destination: pgnames.Destination(row.Application), Silent: age(row.IdleS), Partitions: pgnames.Partitions, Keeper: row.Keeper,
-		}
-		if row.Shares {
-			o.Partitions = int(row.Partitions)
-		}
-		w.Owners = append(w.Owners, o)
 	}
-	slices.SortFunc(w.Owners, func(a, b Owner) int { return cmp.Compare(a.PID, b.PID) })
-	w.Standbys, w.Listeners = max(0, sessions.OwnersAndStandbys-int64(len(w.Owners))), sessions.Listeners
-	return w, nil
+	for _, known := range append(named, eventsdb.OutboxGroup{}) { // the unnamed group takes the rest
+		g := Group{GroupWorkers: GroupWorkers{Name: known.Name, Owners: []Owner{}}, hook: known.Stamps}
+		rows = g.claim(rows, pgnames.KeysOf(known.Number))
+		all.Owners, all.Standbys, all.BlockedBy = append(all.Owners, g.Owners...), all.Standbys+g.Standbys, cmp.Or(g.BlockedBy, all.BlockedBy)
+		groups = append(groups, g)
+	}
+	slices.SortFunc(all.Owners, func(a, b Owner) int { return cmp.Compare(a.PID, b.PID) })
+	slices.SortFunc(groups, func(a, b Group) int { return cmp.Compare(a.Name, b.Name) })
+	return groups, all, nil
 }
+
+// GroupWorkers are the workers of one group.
+type GroupWorkers struct {
+	Name      string   // empty: the unnamed group
+	Owners    []Owner  // by PID
+	BlockedBy *Session // holds the group's lock, and is no worker
+	Standbys  int64
+	// Differing has the standbys that run another program than the owners. They get no events.
+	Differing []Session
+}
+
+// Partitions returns how many of the group's 64 partitions have a worker.
+func (g *GroupWorkers) Partitions() (n int) {
+	for _, o := range g.Owners {
+		n += o.Partitions
+	}
+	return min(n, pgnames.Partitions)
+}
+
+// claim takes in the group's sessions, and returns the others.
+func (g *GroupWorkers) claim(rows []eventsdb.WorkerSessionsRow, keys pgnames.Keys) (others []eventsdb.WorkerSessionsRow) {
+	var owners, standbys []holder
+	for _, row := range rows {
+		switch h, worker := holderOf(row, keys), strings.HasPrefix(row.Application, pgnames.OwnerApplication); {
+		case h.owns && worker:
+			h.Group = g.Name
+			owners, g.Owners = append(owners, h), append(g.Owners, h.Owner)
+		case h.owns:
+			g.BlockedBy = &h.Session
+		case worker && (h.program != nil || g.Name == ""):
+			standbys = append(standbys, h)
+		default:
+			others = append(others, row)
+		}
+	}
+	g.Standbys = int64(len(standbys))
+	for _, h := range standbys {
+		if len(owners) > 0 && !slices.ContainsFunc(owners, h.sameProgram) {
+			g.Differing = append(g.Differing, h.Session)
+		}
+	}
+	return others
+}
+
+// holder is a session with its locks of one group.
+type holder struct {
+	Owner
+	owns    bool
+	program *int32 // a checksum; workers of schema 15 show none
+}
+
+func holderOf(row eventsdb.WorkerSessionsRow, keys pgnames.Keys) holder {
+	h := holder{Owner: Owner{
+		Session:     Session{PID: row.Pid, User: row.UserName, Application: redact.Addresses(row.Application), Client: row.Client},
+		Destination: pgnames.Destination(row.Application), Silent: age(row.IdleS), connected: time.Duration(row.AgeS * float64(time.Second)),
+	}}
+	for i, key := range row.FirstKeys {
+		switch second, exclusive := row.SecondKeys[i], row.Exclusive[i]; {
+		case key == keys.Owner && exclusive: // it works alone
+			h.owns, h.Keeper, h.holds = true, true, math.MaxUint64
+		case key == keys.Owner && second == 0:
+			h.owns = true
+		case key == keys.Keeper:
+			h.Keeper = true
+		case key == keys.Program:
+			h.program = &second
+		case key == keys.Partition && exclusive && second == pgnames.Partitions:
+			h.holds = math.MaxUint64
+		case key == keys.Partition && exclusive:
+			h.holds |= 1 << uint32(second)
+		}
+	}
+	h.Partitions = bits.OnesCount64(h.holds)
+	return h
+}
+
+func (h holder) sameProgram(other holder) bool {
+	if h.program != nil && other.program != nil {
+		return *h.program == *other.program
+	}
+	return h.Destination == other.Destination
+}
+
+// newerThan reports whether the worker is known to have connected within some time.
+func (o Owner) newerThan(d time.Duration) bool { return o.connected >= 0 && o.connected < d }

@@ -58,38 +58,29 @@ func terminate(pid int32) string { return fmt.Sprintf("SELECT pg_terminate_backe
 
 func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
 
+// workers reports the problems of `outbox status` that are about workers and groups.
 func (e *examination) workers(ctx context.Context) (string, error) {
-	w, err := admin.FindWorkers(ctx, e.conn)
+	o, err := admin.Look(ctx, e.conn)
 	if err != nil {
 		return "", err
 	}
-	names, err := e.q.WorkerNames(ctx, pgnames.OwnerApplication)
-	if err != nil {
-		return "", err
-	}
-	var destinations []string
-	for _, name := range names {
-		destinations = append(destinations, cmp.Or(pgnames.Destination(name), "handlers"))
-	}
-	slices.Sort(destinations)
-	destinations = slices.Compact(destinations)
-	switch b := w.BlockedBy; {
+	switch b := o.Workers.BlockedBy; {
+	case o.Grouped(): // each group that is down is a problem
 	case b != nil:
 		e.add("workers", problem, terminate(b.PID), "nobody delivers: session %d (%s) holds the workers' lock, and is none", b.PID, cmp.Or(b.Application, b.User))
-	case len(w.Owners) == 0:
+	case len(o.Workers.Owners) == 0:
 		e.add("workers", problem, "outbox run --sink URL     or start the service that has the worker", "nobody delivers: no worker is connected")
-	case len(destinations) > 1:
-		e.add("workers", problem, "", "workers differ, so some only stand by: %s. Give all the same sinks", strings.Join(destinations, ", "))
 	}
-	for _, o := range w.Owners {
-		if o.Silent > admin.SilentAfter {
-			e.add("workers", problem, terminate(o.PID), "the worker of session %d has been silent for %s, and may hang", o.PID, short(o.Silent))
+	for _, p := range o.Problems {
+		if len(p.Remedies) == 0 || p.Kind == admin.ProblemStarting {
+			continue
 		}
+		e.add("workers", problem, p.Remedies[0].Command, "%s. %s %s:", p.Title, p.Text, p.Remedies[0].When)
 	}
-	if len(w.Owners) == 1 {
-		return "a worker delivers", nil
+	if n := len(o.Workers.Owners); n != 1 {
+		return fmt.Sprintf("%d workers deliver", n), nil
 	}
-	return fmt.Sprintf("%d workers deliver", len(w.Owners)), nil
+	return "a worker delivers", nil
 }
 
 // echoPatience is how long a notification may take.

@@ -86,18 +86,18 @@ func (s *deprecatedStatus) read(ctx context.Context, conn *pgx.Conn, o *admin.Ov
 		}
 	}
 	return pgsession.Within(ctx, conn, pgsession.Snapshot, func(tx pgx.Tx) error {
-		b, err := admin.CountBacklog(ctx, tx)
-		if err != nil {
+		if err := eventsdb.New(tx).TuneLookups(ctx); err != nil {
 			return err
 		}
-		if s.Due = b.Due; b.OldestPending != 0 {
-			s.OldestPending = new(b.OldestPendingAge.Seconds())
+		if s.Due = o.Due; o.OldestPending != 0 {
+			s.OldestPending = new(o.OldestPendingAge.Seconds())
 		}
-		s.stopped("pending", max(o.Pending, b.Pending+b.Retrying+b.Dead) > admin.ProblemsAtMost)
-		s.stopped("due", b.Due > admin.CountAtMost)
-		s.stopped("retrying", o.Retrying > admin.ProblemsAtMost)
-		s.stopped("dead", o.Dead > admin.ProblemsAtMost)
-		return s.countPublished(ctx, eventsdb.New(tx), b.OldestPending)
+		s.stopped("pending", o.Number(admin.Pending).AtLeast)
+		s.stopped("held", o.Number(admin.Held).AtLeast)
+		s.stopped("due", o.Due > 0 && o.Number(admin.Retrying).AtLeast)
+		s.stopped("retrying", o.Number(admin.Retrying).AtLeast)
+		s.stopped("dead", o.Number(admin.Dead).AtLeast)
+		return s.countPublished(ctx, eventsdb.New(tx), o.OldestPending)
 	})
 }
 

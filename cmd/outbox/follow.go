@@ -2,13 +2,12 @@ package main
 
 import (
 	"fmt"
+	"maps"
 	"slices"
+	"strings"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgtype"
-
 	"github.com/outbox/outbox/admin"
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/event"
 )
 
@@ -26,11 +25,11 @@ const (
 // sight is what one line of `outbox tail` shows: how far an event is, or one of several subscribers
 // with it.
 type sight struct {
-	row   eventsdb.StandingsRow
-	state admin.State
-	at    time.Time    // when a change was seen; zero for a new event
-	first bool         // of the lines of this event, so that its data comes too
-	event *event.Event // of the first line, once it is read
+	row        admin.Event  // with the state and the failure of the line
+	subscriber string       // as shown; empty: the line is about the whole event
+	at         time.Time    // when a change was seen; zero for a new event
+	first      bool         // of the lines of this event, so that its data comes too
+	event      *event.Event // of the first line, once it is read
 }
 
 // following are the events whose outcome can still change. It does not read anything itself.
@@ -42,6 +41,7 @@ type followed struct {
 	old   bool              // it was there before, so that only a change is news
 	said  map[string]string // how far it was, by subscriber
 	shown bool
+	late  bool // a subscriber lacked it after published_at, which therefore is not its end
 }
 
 // add begins to follow events, unless it does already.
@@ -84,19 +84,15 @@ func (f following) forget() {
 // see takes in how far the events with some ids are, and returns what is new and wanted. A new
 // event without an outcome waits for patience. An event without a row was deleted, or does not
 // match.
-func (f following) see(ids []int64, rows []eventsdb.StandingsRow, now time.Time, patience time.Duration, wants func(sight) bool) (news []sight) {
+func (f following) see(ids []int64, rows []admin.Event, now time.Time, patience time.Duration, wants func(sight) bool) (news []sight) {
 	for _, id := range ids {
-		first := slices.IndexFunc(rows, func(r eventsdb.StandingsRow) bool { return r.ID == id })
+		first := slices.IndexFunc(rows, func(r admin.Event) bool { return r.ID == id })
 		if first < 0 {
 			delete(f, id)
 			continue
 		}
-		n := 1
-		for first+n < len(rows) && rows[first+n].ID == id {
-			n++
-		}
 		e := f[id]
-		for _, s := range e.changes(sightsOf(rows[first:first+n]), now, patience) {
+		for _, s := range e.changes(rows[first], now, patience) {
 			if !wants(s) {
 				continue
 			}
@@ -107,7 +103,7 @@ func (f following) see(ids []int64, rows []eventsdb.StandingsRow, now time.Time,
 			news = append(news, s)
 		}
 		e.due = now.Add(min(max(now.Sub(e.since)/4, tailInterval), rarestLook))
-		if n == 1 && !rows[first].Lacked && rows[first].PublishedAt.Valid {
+		if rows[first].State == admin.Published {
 			delete(f, id) // done
 		}
 	}
@@ -115,49 +111,67 @@ func (f following) see(ids []int64, rows []eventsdb.StandingsRow, now time.Time,
 	return news
 }
 
-// changes returns those of the sights of an event that say something new.
-func (e *followed) changes(sights []sight, now time.Time, patience time.Duration) (changes []sight) {
-	last, known := sights[0].row, !e.old || len(e.said) > 0
+// changes returns the sights of an event that say something new.
+func (e *followed) changes(row admin.Event, now time.Time, patience time.Duration) (changes []sight) {
+	known := !e.old || len(e.said) > 0
+	if e.late && row.State == admin.Published {
+		row.PublishedAt = &now
+	}
+	sights := sightsOf(row)
 	for _, s := range sights {
-		what := fmt.Sprint(s.state, s.row.RetryCount, s.row.LastError)
+		what := fmt.Sprint(s.row.State, s.row.RetryCount, s.row.LastError)
+		onItsWay := s.row.State == admin.Pending || s.row.State == admin.Waiting
 		switch {
-		case s.state == admin.Waiting, s.state == admin.Pending && now.Sub(e.since) < patience && !e.old:
+		case onItsWay && now.Sub(e.since) < patience && !e.old:
 			continue
-		case e.said[s.row.Subscriber] != what && known:
+		case e.said[s.subscriber] != what && known:
 			changes = append(changes, s)
 		}
-		e.said[s.row.Subscriber] = what
+		e.said[s.subscriber] = what
 	}
-	for subscriber := range e.said { // it has got the event since
-		if !slices.ContainsFunc(sights, func(s sight) bool { return s.row.Subscriber == subscriber }) {
-			delete(e.said, subscriber)
-			last.Subscriber, last.PublishedAt = subscriber, pgtype.Timestamptz{Time: now, Valid: true}
-			changes = append(changes, sight{row: last, state: admin.Published})
-		}
-	}
+	e.late = e.late || len(row.LackedBy) > 0 && (row.PublishedAt != nil || sights[0].subscriber != "")
+	maps.DeleteFunc(e.said, func(subscriber, _ string) bool {
+		return !slices.ContainsFunc(sights, func(s sight) bool { return s.subscriber == subscriber })
+	})
 	return changes
 }
 
-// sightsOf returns how far an event is, and each subscriber that lacks it.
-func sightsOf(rows []eventsdb.StandingsRow) (sights []sight) {
-	if rows[0].Lacked && rows[0].Subscriber != "" { // the others have it
-		whole := rows[0]
-		whole.Subscriber, whole.Lacked, whole.RetryCount, whole.LastError = "", false, 0, ""
-		sights = append(sights, sight{row: whole, state: admin.Published})
-	}
-	for _, r := range rows {
-		s := sight{row: r, state: admin.Retrying}
-		switch {
-		case !r.Lacked && r.PublishedAt.Valid:
-			s.state = admin.Published
-		case r.NextRetryAt.InfinityModifier == pgtype.Infinity:
-			s.state = admin.Dead
-		case !r.NextRetryAt.Valid:
-			s.state = admin.Pending
-		case r.Lacked && r.RetryCount == 0 && r.LastError == "":
-			s.state = admin.Waiting
+// sightsOf returns a sight for each subscriber that has failed an event, or else one of the event.
+func sightsOf(row admin.Event) (sights []sight) {
+	for _, l := range row.LackedBy {
+		if l.State != admin.Waiting {
+			s := sight{row: row, subscriber: whoseName(l.Subscriber)}
+			s.row.State, s.row.RetryCount, s.row.LastError, s.row.NextRetryAt = l.State, l.RetryCount, l.LastError, l.NextRetryAt
+			sights = append(sights, s)
 		}
-		sights = append(sights, s)
+	}
+	if len(sights) == 0 {
+		return []sight{{row: row}}
 	}
 	return sights
+}
+
+// whose names the subscribers that a line is about; empty: all.
+func (s sight) whose() string {
+	if s.subscriber != "" {
+		return s.subscriber
+	}
+	var names []string
+	for _, l := range s.row.LackedBy {
+		if l.Standing() == s.row.State {
+			names = append(names, whoseName(l.Subscriber))
+		}
+	}
+	return strings.Join(names, ", ")
+}
+
+// is reports whether a line is shown for a value of --state.
+func (s sight) is(state admin.State) bool {
+	switch state {
+	case admin.Published:
+		return s.row.PublishedAt != nil
+	case admin.Pending:
+		return s.row.State == admin.Pending || s.row.State == admin.Waiting || s.row.State == admin.Held
+	}
+	return s.row.State == state
 }

@@ -7,31 +7,22 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgtype"
-
-	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/pgtest"
 )
 
 func TestFollowing(t *testing.T) {
 	t.Parallel()
 	start := time.Date(2026, 12, 17, 3, 14, 0, 0, time.UTC)
-	at := func(after time.Duration) pgtype.Timestamptz {
-		return pgtype.Timestamptz{Time: start.Add(after), Valid: true}
+	row := func(state admin.State, failures int, text string) admin.Event {
+		return admin.Event{ID: 1, State: state, OccurredAt: start, RetryCount: failures, LastError: text}
 	}
-	var none pgtype.Timestamptz
-	dead := pgtype.Timestamptz{InfinityModifier: pgtype.Infinity, Valid: true}
-	row := func(failures int32, text string, published, next pgtype.Timestamptz) eventsdb.StandingsRow {
-		return eventsdb.StandingsRow{ID: 1, OccurredAt: at(0), PublishedAt: published, RetryCount: failures, LastError: text, NextRetryAt: next}
-	}
-	lacks := func(subscriber string, failures int32, text string) eventsdb.StandingsRow {
-		r := row(failures, text, at(time.Second), at(time.Minute))
-		r.Subscriber, r.Lacked = subscriber, true
-		return r
+	lacks := func(state admin.State, failures int, text string) admin.Event {
+		return admin.Event{ID: 1, State: state, PublishedAt: &start, LackedBy: []admin.Lack{{Subscriber: "crm", State: state, RetryCount: failures, LastError: text}}}
 	}
 	type look struct {
 		after time.Duration
-		rows  []eventsdb.StandingsRow
+		rows  []admin.Event
 		want  string // the new lines; those of an event that was shown before begin with +
 	}
 	for name, tt := range map[string]struct {
@@ -39,29 +30,30 @@ func TestFollowing(t *testing.T) {
 		looks []look
 	}{
 		"one line if the outcome comes soon": {false, []look{
-			{0, []eventsdb.StandingsRow{row(0, "", none, none)}, ""},
-			{tailInterval, []eventsdb.StandingsRow{row(0, "", at(0), none)}, "published"},
+			{0, []admin.Event{row(admin.Pending, 0, "")}, ""},
+			{tailInterval, []admin.Event{row(admin.Published, 0, "")}, "published"},
 		}},
 		"two if it comes later": {false, []look{
-			{0, []eventsdb.StandingsRow{row(0, "", none, none)}, ""},
-			{outcomePatience, []eventsdb.StandingsRow{row(0, "", none, none)}, "pending"},
-			{time.Minute, []eventsdb.StandingsRow{row(0, "", none, none)}, ""},
-			{time.Hour, []eventsdb.StandingsRow{row(0, "", at(0), none)}, "+published"},
+			{0, []admin.Event{row(admin.Pending, 0, "")}, ""},
+			{outcomePatience, []admin.Event{row(admin.Pending, 0, "")}, "pending"},
+			{time.Minute, []admin.Event{row(admin.Pending, 0, "")}, ""},
+			{time.Hour, []admin.Event{row(admin.Published, 0, "")}, "+published"},
 		}},
 		"one for each failure": {false, []look{
-			{0, []eventsdb.StandingsRow{row(1, "503", none, at(time.Minute))}, "retrying 503"},
-			{time.Second, []eventsdb.StandingsRow{row(1, "503", none, at(time.Minute))}, ""},
-			{time.Minute, []eventsdb.StandingsRow{row(2, "503", none, at(time.Hour))}, "+retrying 503"},
-			{time.Hour, []eventsdb.StandingsRow{row(10, "422", none, dead)}, "+dead 422"},
+			{0, []admin.Event{row(admin.Retrying, 1, "503")}, "retrying 503"},
+			{time.Second, []admin.Event{row(admin.Retrying, 1, "503")}, ""},
+			{time.Minute, []admin.Event{row(admin.Retrying, 2, "503")}, "+retrying 503"},
+			{time.Hour, []admin.Event{row(admin.Dead, 10, "422")}, "+dead 422"},
 		}},
 		"one for a subscriber that fails, and one when it has the event": {false, []look{
-			{0, []eventsdb.StandingsRow{lacks("crm", 0, "")}, "published"},
-			{time.Second, []eventsdb.StandingsRow{lacks("crm", 1, "503")}, "+crm retrying 503"},
-			{time.Minute, []eventsdb.StandingsRow{row(0, "", at(0), none)}, "+crm published"},
+			{0, []admin.Event{lacks(admin.Waiting, 0, "")}, ""},
+			{outcomePatience, []admin.Event{lacks(admin.Waiting, 0, "")}, "crm waiting"},
+			{time.Second, []admin.Event{lacks(admin.Retrying, 1, "503")}, "+crm retrying 503"},
+			{time.Minute, []admin.Event{row(admin.Published, 0, "")}, "+published after 1m0s"},
 		}},
 		"of an old event only what changes": {true, []look{
-			{0, []eventsdb.StandingsRow{row(3, "503", none, at(0))}, ""},
-			{time.Second, []eventsdb.StandingsRow{row(4, "503", none, at(time.Hour))}, "+retrying 503"},
+			{0, []admin.Event{row(admin.Retrying, 3, "503")}, ""},
+			{time.Second, []admin.Event{row(admin.Retrying, 4, "503")}, "+retrying 503"},
 		}},
 		"none of an event that is gone": {false, []look{{0, nil, ""}}},
 	} {
@@ -72,7 +64,10 @@ func TestFollowing(t *testing.T) {
 			for i, l := range tt.looks {
 				var lines []string
 				for _, s := range f.see([]int64{1}, l.rows, start.Add(l.after), outcomePatience, func(sight) bool { return true }) {
-					line := strings.TrimSpace(fmt.Sprintf("%s %s %s", s.row.Subscriber, s.state, s.row.LastError))
+					line := strings.TrimSpace(fmt.Sprintf("%s %s %s", s.whose(), s.row.State, s.row.LastError))
+					if s.row.State == admin.Published && s.row.PublishedAt != nil {
+						line += fmt.Sprint(" after ", s.row.PublishedAt.Sub(start))
+					}
 					if !s.at.IsZero() {
 						line = "+" + line
 					}
@@ -82,7 +77,7 @@ func TestFollowing(t *testing.T) {
 					t.Errorf("look %d: %q, want %q", i, got, l.want)
 				}
 			}
-			if last := tt.looks[len(tt.looks)-1].rows; (last == nil || last[0].PublishedAt.Valid) && len(f) > 0 {
+			if last := tt.looks[len(tt.looks)-1].rows; (last == nil || last[0].State == admin.Published) && len(f) > 0 {
 				t.Error("it is still followed")
 			}
 		})

@@ -36,7 +36,7 @@ func filterFlags(a *app, cmd *cobra.Command, f *admin.Filter) {
 	originFlags(a, cmd, f)
 	flags := cmd.Flags()
 	textFlag(cmd, &f.ErrorContains, "error-contains", "only if the last error contains this `TEXT`, in any case")
-	textFlag(cmd, &f.Subscriber, "subscriber", "only what this one of several subscribers lacks: its `NAME`")
+	textFlag(cmd, &f.Subscriber, "subscriber", "only what this subscriber lacks: its `NAME`")
 	flags.Var((*duration)(&f.NewerThan), "newer-than", "only events newer than this: 2h, 30d")
 	flags.Var((*duration)(&f.OlderThan), "older-than", "only events older than this")
 	onlyAsFlags(flags, "subscriber", "error-contains", "older-than", "newer-than")
@@ -98,7 +98,7 @@ func newListCommand(a *app, state admin.State) *cobra.Command {
   outbox events list --state dead -o json | jq -r '.events[].id'`
 		chosen = stateFlag(cmd, admin.Unpublished, "only events in this state", admin.States...)
 	}
-	cmd.Long = `The oldest event comes first. If there are several subscribers, an event has a line for each that lacks it.
+	cmd.Long = `The oldest event comes first. If its subscribers stand differently, an event has a line for each that lacks it.
 
 On a terminal the lines fit its width. In a pipe, and with -o wide, they have everything. Times are in UTC.`
 	var filter admin.Filter
@@ -183,19 +183,19 @@ func (p *eventPage) text(place screen.Screen) string {
 	for _, e := range p.Events {
 		lacks := e.LackedBy
 		if len(lacks) == 0 {
-			lacks = []admin.Lack{{State: e.State, Attempts: e.Attempts, NextRetryAt: e.NextRetryAt, LastError: e.LastError}}
-			if e.State == admin.Held {
-				lacks[0].LastError = fmt.Sprintf("waits for event %d", e.BlockedBy)
-			}
+			lacks = []admin.Lack{{State: e.State, Attempts: e.Attempts, NextRetryAt: e.NextRetryAt, LastError: e.LastError, Behind: e.BlockedBy}}
 		}
 		for _, l := range lacks {
+			if l.State != admin.Retrying && l.Behind != 0 {
+				l.LastError, l.NextRetryAt = fmt.Sprintf("waits for event %d", l.Behind), nil
+			}
 			subscriber := ""
 			if len(e.LackedBy) > 0 {
 				subscriber = whoseName(l.Subscriber)
 			}
 			table.Rows = append(table.Rows, []screen.Cell{
 				{Text: fmt.Sprint(e.ID)},
-				{Text: string(l.State), Tone: toneOf(l.State)},
+				{Text: string(l.Standing()), Tone: toneOf(l.State)},
 				{Text: e.EventType},
 				{Text: subscriber},
 				{Text: when(p.now, &e.OccurredAt)},

@@ -175,10 +175,12 @@ func readerLeft(err error) bool {
 	return ok && write.Path == os.Stdout.Name() && errors.Is(write.Err, syscall.EPIPE)
 }
 
-// warn writes a problem to standard error that does not end the command. An underscore in its name
-// stands for a space.
-func (a *app) warn(what string, err error) {
-	text := strings.ReplaceAll(what, "_", " ")
+// warn writes a problem to standard error that does not end the command. The name of a log line,
+// such as traces_failing, becomes words. A sentence stays as it is.
+func (a *app) warn(text string, err error) {
+	if !strings.Contains(text, " ") {
+		text = strings.ReplaceAll(text, "_", " ")
+	}
 	if err != nil {
 		text += ": " + errtext.OneLine(err.Error())
 	}

@@ -103,7 +103,7 @@ func (d eventDetail) history() (facts []screen.Fact) {
 	last, times := "", make(map[string]int)
 	for _, f := range d.Failures {
 		who, what := "", errtext.Answer(f.Error)
-		if times[f.Subscriber]++; len(d.LackedBy) > 0 {
+		if times[f.Subscriber]++; len(d.LackedBy) > 0 || len(d.Has) > 1 {
 			who = " of " + whoseName(f.Subscriber)
 		}
 		if last == f.Subscriber+what {
@@ -116,7 +116,7 @@ func (d eventDetail) history() (facts []screen.Fact) {
 	for _, a := range d.Actions {
 		all = append(all, happened{a.At, string(a.Verb) + " " + d.Describe(a), screen.Plain})
 	}
-	if d.PublishedAt != nil && len(d.LackedBy) == 0 && !slices.ContainsFunc(d.Actions, func(a admin.Action) bool { return a.Verb == admin.VerbDiscard }) {
+	if d.Delivered() != nil {
 		all = append(all, happened{*d.PublishedAt, "published, after " + short(d.PublishedAt.Sub(d.OccurredAt)), screen.Well})
 	}
 	slices.SortStableFunc(all, func(a, b happened) int { return a.at.Compare(b.at) })
@@ -147,7 +147,7 @@ func (d eventDetail) facts(place screen.Screen) (facts []screen.Fact) {
 		add("subscriber", whoseName(l.Subscriber)+": "+d.standing(l), toneOf(l.State))
 		add("error", errtext.Answer(l.LastError), screen.Plain)
 		if l.LaterWaiting > 0 {
-			add("holds up", atMost(l.LaterWaiting, "later event")+" of its aggregate for "+whoseName(l.Subscriber), screen.Plain)
+			add("holds up", d.later(l.LaterWaiting)+" of its aggregate for "+whoseName(l.Subscriber), screen.Plain)
 		}
 	}
 	if len(d.LackedBy) == 0 {
@@ -155,9 +155,11 @@ func (d eventDetail) facts(place screen.Screen) (facts []screen.Fact) {
 		add("state", d.standing(own), toneOf(d.State))
 		add("error", errtext.Answer(d.LastError), screen.Plain)
 	}
-	if d.PublishedAt == nil {
+	add("has it", strings.Join(d.Has, ", "), screen.Plain)
+	add("lacks it", strings.Join(d.Lacks, ", "), screen.Plain)
+	if d.PublishedAt == nil && len(d.LackedBy) == 0 {
 		if d.State == admin.Retrying && d.LaterWaiting > 0 {
-			add("holds up", atMost(d.LaterWaiting, "later event")+" of its aggregate", screen.Plain)
+			add("holds up", d.later(d.LaterWaiting)+" of its aggregate", screen.Plain)
 		}
 		if d.BlockedBy != 0 {
 			add("waits for", fmt.Sprintf("event %d of its aggregate, which is retrying: `outbox events show %[1]d`", d.BlockedBy), screen.Waits)
@@ -183,8 +185,11 @@ func (d eventDetail) facts(place screen.Screen) (facts []screen.Fact) {
 
 // standing says how far an event is, or a subscriber with it.
 func (d eventDetail) standing(l admin.Lack) string {
-	text := string(l.State)
-	if l.Behind != 0 {
+	text := string(l.Standing())
+	if l.Held && l.State == admin.Waiting {
+		return text + fmt.Sprintf(" behind event %d of its aggregate, which is retrying", l.Behind)
+	}
+	if l.Behind != 0 && l.State == admin.Waiting {
 		return text + fmt.Sprintf(" for event %d of its aggregate", l.Behind)
 	}
 	if l.Attempts > 0 && l.State != admin.Published {
@@ -223,6 +228,11 @@ func (d eventDetail) payload(place screen.Screen) string {
 		}
 	}
 	return b.String() + rest + "\n"
+}
+
+// later writes how many events wait for this one.
+func (d eventDetail) later(n int64) string {
+	return admin.Number{N: n, AtLeast: d.LaterAtLeast}.Of("later event")
 }
 
 // atMost returns how many of something there are, with a + if counting stopped.

@@ -24,12 +24,14 @@ func newStatusCommand(a *app) *cobra.Command {
 		Use:   "status",
 		Short: "Is it healthy, and if not, what to do?",
 		Long: `Say whether the outbox is healthy. Problems come first, each with what it holds up and the command that helps. Then follow
-the events that are not published, the subscribers, and the workers.
+the events that subscribers lack, the groups, the subscribers, and the workers.
 
   pending   on its way
   held      waits for an earlier event of its aggregate, which failed
   retrying  failed, and will be tried again
-  dead      failed for good, and stays until somebody acts`,
+  dead      failed for good, and stays until somebody acts
+
+A count with a + has stopped at its bound.`,
 		Example: `  outbox status
   outbox status --watch
   outbox status -o json | jq .pending`,
@@ -51,17 +53,18 @@ type status struct {
 	deprecated deprecatedStatus
 }
 
+var verdictTones = map[admin.Verdict]screen.Tone{admin.Well: screen.Well, admin.Warn: screen.Waits, admin.Bad: screen.Bad}
+
 func (s *status) text(place screen.Screen) string {
 	var b strings.Builder
-	tone := map[admin.Verdict]screen.Tone{admin.Well: screen.Well, admin.Warn: screen.Waits, admin.Bad: screen.Bad}[s.Verdict]
-	b.WriteString(place.Paint(tone, s.Headline) + "\n")
+	b.WriteString(place.Paint(verdictTones[s.Verdict], s.Headline) + "\n")
 	width := cmp.Or(place.Width, 1<<20)
 	paragraph := func(indent int, text string) {
 		const most = 3 // lines; the name of an event can have 2,000 characters
 		b.WriteString(hang(strings.Repeat(" ", indent), screen.Cut(words.Clean(text), most*width, true), width))
 	}
 	paragraph(0, s.Summary)
-	if s.Verdict == admin.Bad && s.Workers.BlockedBy == nil {
+	if s.Verdict == admin.Bad && s.Workers.BlockedBy == nil && !s.Grouped() {
 		b.WriteString("    " + place.Paint(screen.Bold, "outbox run --sink URL") + "\n")
 	}
 	for _, p := range s.Problems {
@@ -74,18 +77,24 @@ func (s *status) text(place screen.Screen) string {
 			}
 			b.WriteString(screen.Cut("  "+times+words.Clean(errtext.Answer(e.Text)), width, false) + "\n")
 		}
-		if p.Holds > 0 {
+		if p.Holds > 0 || p.HoldsAtLeast {
 			what := p.HoldsWhat
-			if p.Holds == 1 {
+			if p.Holds == 1 && !p.HoldsAtLeast {
 				what = strings.Replace(what, "events", "event", 1)
 			}
-			paragraph(2, "Holds up "+words.AtMost(p.Holds, admin.ProblemsAtMost)+" "+what+".")
+			paragraph(2, "Holds up "+p.HoldsNumber().String()+" "+what+".")
 		}
-		if do := s.remedy(p); do != "" {
-			b.WriteString("    " + place.Paint(screen.Bold, do) + "\n")
+		for _, r := range s.remedies(p) {
+			if r.When != "" {
+				paragraph(2, r.When+":")
+			}
+			b.WriteString("    " + place.Paint(screen.Bold, words.Clean(r.Command)) + "\n")
 		}
 	}
 	b.WriteString("\n" + place.Table(s.counts()))
+	if s.Grouped() {
+		b.WriteString("\n" + place.Table(groupTable(s.Overview)))
+	}
 	if len(s.Subscribers) > 0 {
 		b.WriteString("\n" + place.Table(s.subscribers()))
 	}
@@ -97,7 +106,15 @@ func (s *status) text(place screen.Screen) string {
 	return b.String()
 }
 
-// remedy returns the command that helps with a problem.
+// remedies returns the ways out of a problem, at least one.
+func (s *status) remedies(p admin.Problem) []admin.Remedy {
+	if len(p.Remedies) > 0 {
+		return p.Remedies
+	}
+	return []admin.Remedy{{Command: s.remedy(p)}}
+}
+
+// remedy returns the command that helps with a problem of events.
 func (s *status) remedy(p admin.Problem) string {
 	switch p.Kind {
 	case admin.ProblemPaused:
@@ -158,9 +175,9 @@ func (s *status) counts() screen.Table {
 	return screen.Table{
 		Columns: []screen.Column{{Title: "PENDING"}, {Title: "HELD"}, {Title: "RETRYING"}, {Title: "NEXT"}, {Title: "DEAD"}, {Title: "OLDEST"}, {Title: "PUBLISHED/MIN"}},
 		Rows: [][]screen.Cell{{
-			countCell(s.Pending, admin.CountAtMost, screen.Plain), countCell(s.Held, admin.ProblemsAtMost, screen.Waits), countCell(s.Retrying, admin.CountAtMost, screen.Waits),
+			countCell(s.Number(admin.Pending), screen.Plain), countCell(s.Number(admin.Held), screen.Waits), countCell(s.Number(admin.Retrying), screen.Waits),
 			{Text: next},
-			countCell(s.Dead, admin.CountAtMost, screen.Bad),
+			countCell(s.Number(admin.Dead), screen.Bad),
 			{Text: oldest},
 			{Text: words.Count(int64(s.Rates.Published.Now()))},
 		}},
@@ -168,64 +185,67 @@ func (s *status) counts() screen.Table {
 }
 
 // countCell is a count, in a tone unless it is zero.
-func countCell(n, bound int64, tone screen.Tone) screen.Cell {
-	if n == 0 {
+func countCell(n admin.Number, tone screen.Tone) screen.Cell {
+	if n.N == 0 {
 		tone = screen.Plain
 	}
-	return screen.Cell{Text: words.AtMost(n, bound), Tone: tone}
+	return screen.Cell{Text: n.String(), Tone: tone}
 }
 
 func (s *status) subscribers() screen.Table {
 	t := screen.Table{Columns: []screen.Column{
-		{Title: "SUBSCRIBER", Least: 12, Middle: true}, {Title: "STATE"}, {Title: "CALLS/MIN", Right: true, Spare: 1}, {Title: "FAILED/MIN", Right: true, Spare: 2}, {Title: "P95", Right: true, Spare: 3},
+		{Title: "SUBSCRIBER", Least: 12, Middle: true}, {Title: "STATE"}, {Title: "LACKS", Right: true}, {Title: "CALLS/MIN", Right: true, Spare: 1}, {Title: "FAILED/MIN", Right: true, Spare: 2}, {Title: "P95", Right: true, Spare: 3},
 	}}
 	for _, of := range s.Subscribers {
-		state, tone := s.standing(of)
+		state, verdict := of.State(s.At)
 		took := ""
 		if of.Took95 > 0 {
 			took = short(of.Took95)
 		}
 		t.Rows = append(t.Rows, []screen.Cell{
-			{Text: of.Name}, {Text: state, Tone: tone}, {Text: words.Count(int64(of.Calls.All.Now()))}, {Text: words.Count(int64(of.Calls.Failed.Now()))}, {Text: took},
+			{Text: of.Name}, {Text: state, Tone: verdictTones[verdict]}, {Text: of.Lacks.String()}, {Text: words.Count(int64(of.Calls.All.Now()))}, {Text: words.Count(int64(of.Calls.Failed.Now()))}, {Text: took},
 		})
 	}
 	return t
-}
-
-// standing says how a subscriber is.
-func (s *status) standing(of admin.SubscriberStatus) (string, screen.Tone) {
-	switch {
-	case of.PausedAt != nil:
-		return "paused since " + words.Clock(*of.PausedAt, s.At), screen.Waits
-	case of.AwaySince != nil:
-		return "away since " + words.Clock(*of.AwaySince, s.At), screen.Bad
-	case of.FailsSince != nil && of.Failing > 0:
-		return "fails since " + of.FailsSince.Format("15:04"), screen.Bad
-	case of.Failing > 0:
-		return "fails " + words.Events(of.Failing, "event"), screen.Waits
-	case of.BehindSince != nil && of.Waiting > 0:
-		return words.AtMost(of.Waiting, admin.ProblemsAtMost) + " events behind", screen.Waits
-	case of.Dead > 0:
-		return words.Events(of.Dead, "dead letter"), screen.Bad
-	}
-	return "ok", screen.Well
 }
 
 func (s *status) workers() screen.Table {
 	t := screen.Table{Columns: []screen.Column{{Title: "WORKER"}, {Title: "FROM", Spare: 1}, {Title: "DELIVERS TO", Least: 12}, {Title: "PARTITIONS"}, {Title: "STATE"}}}
 	for _, o := range s.Workers.Owners {
 		state, tone := "ok", screen.Well
-		if o.Keeper && len(s.Workers.Owners) > 1 {
+		if o.Keeper && o.Partitions < pgnames.Partitions {
 			state = "ok, keeper"
 		}
 		if o.Silent > admin.SilentAfter {
 			state, tone = "silent for "+short(o.Silent)+": it may hang", screen.Bad
 		}
 		t.Rows = append(t.Rows, []screen.Cell{
-			{Text: fmt.Sprint("pid ", o.PID)}, {Text: o.Client}, {Text: o.Destination}, {Text: fmt.Sprintf("%d/%d", o.Partitions, pgnames.Partitions)}, {Text: state, Tone: tone},
+			{Text: fmt.Sprint("pid ", o.PID)}, {Text: o.Client}, {Text: s.destination(o)}, {Text: fmt.Sprintf("%d/%d", o.Partitions, pgnames.Partitions)}, {Text: state, Tone: tone},
 		})
 	}
+	if s.Grouped() {
+		t.Columns = slices.Insert(t.Columns, 1, screen.Column{Title: "GROUP", Least: 10, Middle: true})
+		for i, o := range s.Workers.Owners {
+			t.Rows[i] = slices.Insert(t.Rows[i], 1, screen.Cell{Text: cmp.Or(o.Group, admin.UnnamedLabel)})
+		}
+	}
 	return t
+}
+
+// destination says where a worker delivers. A session's name has no room for several addresses, so
+// several subscribers are shown by name.
+func (s *status) destination(o admin.Owner) string {
+	var names []string
+	for _, of := range s.Subscribers {
+		if of.Group == o.Group && !of.Missing {
+			names = append(names, strings.TrimPrefix(of.Name, o.Group+"/"))
+		}
+	}
+	if len(names) < 2 && o.Destination != "" {
+		return o.Destination
+	}
+	slices.Sort(names)
+	return strings.Join(names, ", ")
 }
 
 // place says which database this is, and how it is set up.
@@ -251,11 +271,14 @@ func (s *status) MarshalJSON() ([]byte, error) {
 	problems, subscribers := []object{}, []object{}
 	for _, p := range s.Problems {
 		problems = append(problems, object{
-			"kind": p.Kind, "title": p.Title, "text": p.Text, "subscriber": p.Subscriber, "events": p.Events, "holds": p.Holds, "do": s.remedy(p),
+			"kind": p.Kind, "title": p.Title, "text": p.Text, "subscriber": p.Subscriber, "events": p.Events, "holds": p.Holds, "do": s.remedies(p)[0].Command,
+			"group": p.Group, "holds_at_least": p.HoldsAtLeast, "remedies": s.remedies(p),
 		})
 	}
 	for _, of := range s.Subscribers {
+		state, _ := of.State(s.At)
 		subscribers = append(subscribers, object{
+			"group": of.Group, "state": state, "lacks": of.Lacks.N, "lacks_at_least": of.Lacks.AtLeast, "missing": of.Missing, "started": of.Started,
 			"name": of.Name, "paused_at": of.PausedAt, "away_since": of.AwaySince, "failing": of.Failing, "dead": of.Dead, "waiting": of.Waiting, "behind_since": of.BehindSince,
 			"calls_a_minute": of.Calls.All.Now(), "failed_a_minute": of.Calls.Failed.Now(), "p95_ms": float64(of.Took95) / float64(time.Millisecond),
 		})
@@ -273,6 +296,7 @@ func (s *status) MarshalJSON() ([]byte, error) {
 		NextRetryAt   *time.Time    `json:"next_retry_at"`
 		Published     float64       `json:"published_a_minute"`
 		Subscribers   []object      `json:"subscribers"`
+		Groups        []groupJSON   `json:"groups"`
 		Workers       admin.Workers `json:"workers"`
 		Server        string        `json:"server"`
 		Database      string        `json:"database"`
@@ -283,6 +307,6 @@ func (s *status) MarshalJSON() ([]byte, error) {
 		deprecatedStatus
 	}{
 		s.Verdict, s.Headline, s.Summary, problems, s.Pending, s.Held, s.Retrying, s.Dead, s.OldestAt, s.NextRetry, s.Rates.Published.Now(),
-		subscribers, s.Workers, s.server, s.Database, s.Standby, s.SchemaVersion, s.SchemaNeeded, s.Notify, s.deprecated,
+		subscribers, groupsJSON(s.Overview), s.Workers, s.server, s.Database, s.Standby, s.SchemaVersion, s.SchemaNeeded, s.Notify, s.deprecated,
 	})
 }

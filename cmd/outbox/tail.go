@@ -127,7 +127,7 @@ type tail struct {
 
 // wants tells whether to show a line.
 func (t *tail) wants(s sight) bool {
-	return (len(t.states) == 0 || slices.Contains(t.states, s.state)) &&
+	return (len(t.states) == 0 || slices.ContainsFunc(t.states, s.is)) &&
 		strings.Contains(strings.ToLower(s.row.LastError), strings.ToLower(t.filter.ErrorContains))
 }
 
@@ -200,13 +200,6 @@ func (t *tail) newest(ctx context.Context, tx pgx.Tx, n int) (ids []int64, err e
 	slices.Sort(ids)
 	ids = slices.Compact(ids)
 	return ids[max(0, len(ids)-n):], err
-}
-
-func orNil(text string) *string {
-	if text == "" {
-		return nil
-	}
-	return &text
 }
 
 // run shows the events that begin found. If it follows, it shows new ones until ctx ends or the
@@ -358,10 +351,13 @@ func sameTime(a, b pgtype.Timestamptz) bool {
 }
 
 // standings reads how far some events are, if they match.
-func (t *tail) standings(ctx context.Context, db eventsdb.DBTX, ids []int64) ([]eventsdb.StandingsRow, error) {
-	return eventsdb.New(pgsession.Statements(db)).Standings(ctx, eventsdb.StandingsParams{
-		Ids: ids, EventType: orNil(t.filter.EventType), AggregateType: orNil(t.filter.AggregateType), AggregateID: t.filter.AggregateID,
-	})
+func (t *tail) standings(ctx context.Context, db admin.DB, ids []int64) ([]admin.Event, error) {
+	events, err := admin.Read(ctx, db, ids)
+	f := t.filter
+	return slices.DeleteFunc(events, func(e admin.Event) bool {
+		return f.EventType != "" && f.EventType != e.EventType || f.AggregateType != "" && f.AggregateType != e.AggregateType ||
+			f.AggregateID.Valid && f.AggregateID.UUID != e.AggregateID
+	}), err
 }
 
 // load returns the next lines with the data of their events, or fewer if the data is large. It
@@ -496,36 +492,36 @@ func (l *tailLines) format(lines []sight) []byte {
 
 // line returns the time, the id, the state, how long that took, the type, and what else has room.
 func (l *tailLines) line(place screen.Screen, s sight) string {
-	at := cmp.Or(s.at, s.row.OccurredAt.Time)
+	at := cmp.Or(s.at, s.row.OccurredAt)
 	took, clock := "", exactly(&at)
 	if place.Width > 0 {
 		clock = at.UTC().Format("15:04:05")
 	}
 	switch {
-	case s.row.OccurredAt.InfinityModifier != pgtype.Finite:
+	case s.row.OccurredAt.IsZero():
 		clock = "infinity"
-	case s.state == admin.Published:
-		took = short(max(0, s.row.PublishedAt.Time.Sub(s.row.OccurredAt.Time)))
-	case s.state == admin.Retrying && place.Width > 0:
-		took = until(time.Now(), &s.row.NextRetryAt.Time)
+	case s.row.State == admin.Published && s.row.PublishedAt != nil:
+		took = short(max(0, s.row.PublishedAt.Sub(s.row.OccurredAt)))
+	case s.row.State == admin.Retrying && place.Width > 0:
+		took = until(time.Now(), s.row.NextRetryAt)
 	}
 	if took == "" && place.Width == 0 {
 		took = "-"
 	}
 	kind := screen.Cut(words.Clean(s.row.EventType), cmp.Or(min(l.kind, place.Width), l.kind), true)
 	begin := fmt.Sprintf("%s  %-*d  ", clock, l.id, s.row.ID)
-	state := fmt.Sprintf("%-9s", s.state)
+	state := fmt.Sprintf("%-9s", s.row.State)
 	rest := fmt.Sprintf("  %-6s  %s%s", took, kind, strings.Repeat(" ", l.kind-screen.Width(kind)))
 	aggregate := "  " + words.Clean(s.row.AggregateType) + "/" + s.row.AggregateID.String()
 	about := ""
 	switch {
-	case s.state == admin.Retrying || s.state == admin.Dead:
+	case s.row.State == admin.Retrying || s.row.State == admin.Dead:
 		about = errtext.Answer(s.row.LastError)
 	case s.event != nil:
 		about = string(s.event.Data)
 	}
-	if s.row.Subscriber != "" || s.row.Lacked {
-		about = strings.TrimSuffix(whoseName(s.row.Subscriber)+": "+about, ": ")
+	if whose := s.whose(); whose != "" {
+		about = strings.TrimSuffix(whose+": "+about, ": ")
 	}
 	about = words.Clean(about)
 	if place.Width > 0 {
@@ -538,5 +534,5 @@ func (l *tailLines) line(place screen.Screen, s sight) string {
 	} else {
 		rest += aggregate
 	}
-	return strings.TrimRight(begin+place.Paint(toneOf(s.state), state)+rest+"  "+about, " ")
+	return strings.TrimRight(begin+place.Paint(toneOf(s.row.State), state)+rest+"  "+about, " ")
 }

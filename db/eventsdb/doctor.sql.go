@@ -185,31 +185,3 @@ func (q *Queries) PreparedTransactions(ctx context.Context, idleS float64) ([]Pr
 	}
 	return items, nil
 }
-
-const WorkerNames = `-- name: WorkerNames :many
-SELECT DISTINCT a.application_name::text AS name
-FROM pg_catalog.pg_stat_activity a
-WHERE a.datname = current_database() AND starts_with(a.application_name, $1::text)
-ORDER BY name
-`
-
-// The names of the sessions of workers that deliver, or that wait to. Each says where its worker delivers to: pgnames.Destination.
-func (q *Queries) WorkerNames(ctx context.Context, ownerPrefix string) ([]string, error) {
-	rows, err := q.db.Query(ctx, WorkerNames, ownerPrefix)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	items := []string{}
-	for rows.Next() {
-		var name string
-		if err := rows.Scan(&name); err != nil {
-			return nil, err
-		}
-		items = append(items, name)
-	}
-	if err := rows.Err(); err != nil {
-		return nil, err
-	}
-	return items, nil
-}

@@ -7,8 +7,6 @@ package eventsdb
 
 import (
 	"context"
-
-	"github.com/jackc/pgx/v5/pgtype"
 )
 
 const CountTypes = `-- name: CountTypes :many
@@ -46,51 +44,8 @@ func (q *Queries) CountTypes(ctx context.Context, ids []int64) ([]CountTypesRow,
 	return items, nil
 }
 
-const CountWaiting = `-- name: CountWaiting :many
-SELECT l.subscriber, count(*) AS events
-FROM (
-    SELECT w.subscriber
-    FROM (SELECT outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, last_error, next_retry_at FROM events.outbox_owed o
-          WHERE o.next_retry_at < 'infinity' AND o.subscriber <> '' AND o.retry_count = 0 AND o.last_error IS NULL
-          LIMIT $1::bigint) w
-    CROSS JOIN LATERAL (
-        SELECT o.event_type FROM events.outbox o
-        WHERE o.aggregate_type = ANY (ARRAY[w.aggregate_type]) AND o.aggregate_id = w.aggregate_id AND o.id >= w.outbox_id
-          AND (w.onward OR o.id = w.outbox_id) AND o.published_at IS NOT NULL
-        ORDER BY o.aggregate_type, o.id LIMIT 1000) e
-    WHERE NOT EXISTS (SELECT FROM events.outbox_type t WHERE t.event_type = e.event_type AND NOT w.subscriber = ANY (t.subscribers))
-    LIMIT $1::bigint) l
-GROUP BY l.subscriber
-`
-
-type CountWaitingRow struct {
-	Subscriber string
-	Events     int64
-}
-
-// How many published events wait for each subscriber that fails none of them: one that is paused, away or slow. Indexes:
-// outbox_owed_aggregate_idx, outbox_aggregate_idx.
-func (q *Queries) CountWaiting(ctx context.Context, bound int64) ([]CountWaitingRow, error) {
-	rows, err := q.db.Query(ctx, CountWaiting, bound)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	items := []CountWaitingRow{}
-	for rows.Next() {
-		var i CountWaitingRow
-		if err := rows.Scan(&i.Subscriber, &i.Events); err != nil {
-			return nil, err
-		}
-		items = append(items, i)
-	}
-	if err := rows.Err(); err != nil {
-		return nil, err
-	}
-	return items, nil
-}
-
 const DeadEvents = `-- name: DeadEvents :many
+
 WITH RECURSIVE names AS (
     (SELECT f.subscriber FROM events.outbox_owed f ORDER BY f.subscriber LIMIT 1)
     UNION ALL
@@ -125,6 +80,8 @@ type DeadEventsRow struct {
 	LastID     int64
 }
 
+// What the console and `outbox status` say about the whole outbox, besides the counts of status.sql. Every scan is bounded by a
+// number of rows. All of them run after TuneTransaction.
 // The newest dead letters, by their subscriber and their error. Indexes: outbox_dead_idx, outbox_owed_due_idx.
 func (q *Queries) DeadEvents(ctx context.Context, bound int64) ([]DeadEventsRow, error) {
 	rows, err := q.db.Query(ctx, DeadEvents, bound)
@@ -140,202 +97,6 @@ func (q *Queries) DeadEvents(ctx context.Context, bound int64) ([]DeadEventsRow,
 			&i.Error,
 			&i.Events,
 			&i.LastID,
-		); err != nil {
-			return nil, err
-		}
-		items = append(items, i)
-	}
-	if err := rows.Err(); err != nil {
-		return nil, err
-	}
-	return items, nil
-}
-
-const FailingEvents = `-- name: FailingEvents :many
-
-WITH RECURSIVE names AS (
-    (SELECT f.subscriber FROM events.outbox_owed f ORDER BY f.subscriber LIMIT 1)
-    UNION ALL
-    SELECT (SELECT f.subscriber FROM events.outbox_owed f WHERE f.subscriber > n.subscriber ORDER BY f.subscriber LIMIT 1)
-    FROM names n WHERE n.subscriber IS NOT NULL
-), failing AS MATERIALIZED (
-    (SELECT ''::text AS subscriber, o.id, o.aggregate_type, o.aggregate_id, o.retry_count, o.last_error, o.next_retry_at
-     FROM events.outbox o
-     WHERE o.published_at IS NULL AND o.next_retry_at < 'infinity'
-     ORDER BY o.next_retry_at
-     LIMIT $2::bigint)
-    UNION ALL
-    SELECT s.subscriber, w.outbox_id, w.aggregate_type, w.aggregate_id, w.retry_count, w.last_error, w.next_retry_at
-    FROM names s
-    CROSS JOIN LATERAL (
-        SELECT outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, last_error, next_retry_at FROM (
-            SELECT outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, last_error, next_retry_at FROM events.outbox_owed o
-            WHERE o.subscriber = s.subscriber AND o.next_retry_at < 'infinity'
-            ORDER BY o.next_retry_at
-            LIMIT $2::bigint) b
-        WHERE b.retry_count > 0 OR b.last_error IS NOT NULL) w
-)
-SELECT f.subscriber::text AS subscriber, left(COALESCE(f.last_error, ''), 300)::text AS error, count(*) AS events,
-       count(DISTINCT hashtextextended(f.aggregate_type || f.aggregate_id, 0)) AS aggregates, min(f.id)::bigint AS first_id,
-       min(f.next_retry_at)::timestamptz AS next_at,
-       min(f.next_retry_at + COALESCE(($1::bigint[])[LEAST(GREATEST(f.retry_count, 1), cardinality($1::bigint[]))], 0)
-           * interval '1 microsecond')::timestamptz AS last_at
-FROM failing f
-GROUP BY 1, 2
-ORDER BY events DESC
-LIMIT 1000
-`
-
-type FailingEventsParams struct {
-	LeftUs []int64
-	Bound  int64
-}
-
-type FailingEventsRow struct {
-	Subscriber string
-	Error      string
-	Events     int64
-	Aggregates int64
-	FirstID    int64
-	NextAt     pgtype.Timestamptz
-	LastAt     pgtype.Timestamptz
-}
-
-// What the console and `outbox status` say about the whole outbox, besides the counts of status.sql. Every scan is bounded by a
-// number of rows. All of them run after TuneTransaction.
-// The events in retry, by their subscriber and their error: how many, of how many aggregates, the first, when the next attempt is,
-// and when the first of them is given up. The subscriber is empty where the outbox has only one. left_us says how long the attempts
-// after the next one take, by the number of failures so far. Indexes: outbox_retry_due_idx, outbox_owed_due_idx.
-func (q *Queries) FailingEvents(ctx context.Context, arg FailingEventsParams) ([]FailingEventsRow, error) {
-	rows, err := q.db.Query(ctx, FailingEvents, arg.LeftUs, arg.Bound)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	items := []FailingEventsRow{}
-	for rows.Next() {
-		var i FailingEventsRow
-		if err := rows.Scan(
-			&i.Subscriber,
-			&i.Error,
-			&i.Events,
-			&i.Aggregates,
-			&i.FirstID,
-			&i.NextAt,
-			&i.LastAt,
-		); err != nil {
-			return nil, err
-		}
-		items = append(items, i)
-	}
-	if err := rows.Err(); err != nil {
-		return nil, err
-	}
-	return items, nil
-}
-
-const HeldUp = `-- name: HeldUp :many
-SELECT left(COALESCE(b.last_error, ''), 300)::text AS error, sum(a.events)::bigint AS events, count(*) AS aggregates, min(b.id)::bigint AS first_id
-FROM (
-    SELECT p.aggregate_type, p.aggregate_id, count(*) AS events, max(p.id) AS last_id
-    FROM (
-        (SELECT o.id, o.aggregate_type, o.aggregate_id, o.next_retry_at FROM events.outbox o WHERE o.published_at IS NULL ORDER BY o.id LIMIT $1::bigint)
-        UNION
-        (SELECT o.id, o.aggregate_type, o.aggregate_id, o.next_retry_at FROM events.outbox o WHERE o.published_at IS NULL ORDER BY o.id DESC LIMIT $2::bigint)
-    ) p
-    WHERE p.next_retry_at IS NULL
-    GROUP BY p.aggregate_type, p.aggregate_id
-) a
-CROSS JOIN LATERAL (
-    SELECT e.id, e.last_error FROM events.outbox e
-    WHERE e.aggregate_type = ANY (ARRAY[a.aggregate_type]) AND e.aggregate_id = a.aggregate_id AND e.id < a.last_id
-      AND e.published_at IS NULL AND e.next_retry_at < 'infinity'
-    ORDER BY e.aggregate_type, e.id LIMIT 1) b
-GROUP BY 1
-ORDER BY events DESC
-LIMIT 1000
-`
-
-type HeldUpParams struct {
-	Oldest int64
-	Newest int64
-}
-
-type HeldUpRow struct {
-	Error      string
-	Events     int64
-	Aggregates int64
-	FirstID    int64
-}
-
-// The events that wait for one in retry, among the oldest and the newest unpublished ones, by the error of that one: how many, of
-// how many aggregates, and the first that is waited for. Indexes: outbox_unpublished_idx, outbox_retry_aggregate_idx.
-func (q *Queries) HeldUp(ctx context.Context, arg HeldUpParams) ([]HeldUpRow, error) {
-	rows, err := q.db.Query(ctx, HeldUp, arg.Oldest, arg.Newest)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	items := []HeldUpRow{}
-	for rows.Next() {
-		var i HeldUpRow
-		if err := rows.Scan(
-			&i.Error,
-			&i.Events,
-			&i.Aggregates,
-			&i.FirstID,
-		); err != nil {
-			return nil, err
-		}
-		items = append(items, i)
-	}
-	if err := rows.Err(); err != nil {
-		return nil, err
-	}
-	return items, nil
-}
-
-const HeldUpOwed = `-- name: HeldUpOwed :many
-SELECT w.subscriber, left(COALESCE(w.last_error, ''), 300)::text AS error, sum(l.events)::bigint AS events,
-       count(*) FILTER (WHERE l.events > 0) AS aggregates, min(w.outbox_id)::bigint AS first_id
-FROM (SELECT outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, last_error, next_retry_at FROM events.outbox_owed o
-      WHERE o.next_retry_at < 'infinity' AND o.onward AND (o.retry_count > 0 OR o.last_error IS NOT NULL)
-      ORDER BY o.aggregate_type, o.aggregate_id
-      LIMIT 2000) w
-CROSS JOIN LATERAL (
-    SELECT count(*) AS events FROM (
-        SELECT FROM events.outbox e
-        WHERE e.aggregate_type = ANY (ARRAY[w.aggregate_type]) AND e.aggregate_id = w.aggregate_id AND e.id > w.outbox_id AND e.published_at IS NOT NULL
-        ORDER BY e.aggregate_type, e.id LIMIT 1000) n) l
-GROUP BY 1, 2
-HAVING sum(l.events) > 0
-`
-
-type HeldUpOwedRow struct {
-	Subscriber string
-	Error      string
-	Events     int64
-	Aggregates int64
-	FirstID    int64
-}
-
-// HeldUp for single subscribers: the published events that they get only after one that they fail, of up to 2,000 aggregates, and
-// 1,000 events of each. Indexes: outbox_owed_aggregate_idx, outbox_aggregate_idx.
-func (q *Queries) HeldUpOwed(ctx context.Context) ([]HeldUpOwedRow, error) {
-	rows, err := q.db.Query(ctx, HeldUpOwed)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	items := []HeldUpOwedRow{}
-	for rows.Next() {
-		var i HeldUpOwedRow
-		if err := rows.Scan(
-			&i.Subscriber,
-			&i.Error,
-			&i.Events,
-			&i.Aggregates,
-			&i.FirstID,
 		); err != nil {
 			return nil, err
 		}

@@ -11,93 +11,58 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 )
 
-const CountFailed = `-- name: CountFailed :one
-SELECT (SELECT count(*) FROM (
-            SELECT FROM events.outbox d
-            WHERE d.published_at IS NULL AND d.next_retry_at <= now()
-            ORDER BY d.next_retry_at
-            LIMIT $1::bigint) due) AS due,
-       (SELECT count(*) FROM (
-            SELECT FROM events.outbox r
-            WHERE r.published_at IS NULL AND r.next_retry_at < 'infinity'
-            ORDER BY r.next_retry_at
-            LIMIT $1::bigint) retrying) AS retrying,
-       (SELECT count(*) FROM (
-            SELECT FROM events.outbox x
-            WHERE x.published_at IS NULL AND x.next_retry_at >= 'infinity'
-            ORDER BY x.next_retry_at
-            LIMIT $1::bigint) dead) AS dead
+const CountDeadOwed = `-- name: CountDeadOwed :one
+SELECT count(*) FROM (
+    SELECT FROM events.outbox_owed x
+    WHERE x.subscriber = $1::text AND x.next_retry_at >= 'infinity'
+    ORDER BY x.next_retry_at
+    LIMIT $2::bigint) dead
 `
 
-type CountFailedRow struct {
-	Due      int64
-	Retrying int64
-	Dead     int64
-}
-
-// The events in retry, those of them that are due, and the dead letters. The order asks for the one index that has it, where
-// the planner might prefer to filter all unpublished events; an = would make the order void. Index: outbox_retry_due_idx.
-func (q *Queries) CountFailed(ctx context.Context, bound int64) (CountFailedRow, error) {
-	row := q.db.QueryRow(ctx, CountFailed, bound)
-	var i CountFailedRow
-	err := row.Scan(&i.Due, &i.Retrying, &i.Dead)
-	return i, err
-}
-
-const CountOwed = `-- name: CountOwed :many
-WITH RECURSIVE names AS (
-    (SELECT f.subscriber FROM events.outbox_owed f ORDER BY f.subscriber LIMIT 1)
-    UNION ALL
-    SELECT (SELECT f.subscriber FROM events.outbox_owed f WHERE f.subscriber > n.subscriber ORDER BY f.subscriber LIMIT 1)
-    FROM names n WHERE n.subscriber IS NOT NULL
-)
-SELECT s.subscriber::text AS subscriber, b.aggregates, b.oldest,
-       COALESCE((SELECT extract(epoch FROM now() - o.occurred_at) FROM events.outbox o WHERE o.id = b.oldest AND isfinite(o.occurred_at)), 0)::float8 AS age_s,
-       (SELECT count(*) FROM (
-            SELECT FROM events.outbox_owed x
-            WHERE x.subscriber = s.subscriber AND x.next_retry_at >= 'infinity'
-            ORDER BY x.next_retry_at
-            LIMIT $1::bigint) dead) AS dead
-FROM names s
-CROSS JOIN LATERAL (
-    SELECT count(DISTINCT hashtextextended(w.aggregate_type || w.aggregate_id, 0)) AS aggregates, COALESCE(min(w.outbox_id), 0)::bigint AS oldest
-    FROM (
-        SELECT o.aggregate_type, o.aggregate_id, o.outbox_id
-        FROM events.outbox_owed o
-        WHERE o.subscriber = s.subscriber AND o.next_retry_at < 'infinity'
-        ORDER BY o.next_retry_at
-        LIMIT $1::bigint) w) b
-WHERE s.subscriber IS NOT NULL
-ORDER BY s.subscriber
-`
-
-type CountOwedRow struct {
+type CountDeadOwedParams struct {
 	Subscriber string
-	Aggregates int64
-	Oldest     int64
-	AgeS       float64
-	Dead       int64
+	Bound      int64
 }
 
-// What each of several subscribers lacks: in how many aggregates it has yet to get an event, the
-// oldest of those events with its age, and its dead letters. Each count looks at a bounded number
-// of rows. Indexes: outbox_owed_due_idx, outbox_pkey.
-func (q *Queries) CountOwed(ctx context.Context, bound int64) ([]CountOwedRow, error) {
-	rows, err := q.db.Query(ctx, CountOwed, bound)
+// A subscriber's dead letters. Index: outbox_owed_due_idx.
+func (q *Queries) CountDeadOwed(ctx context.Context, arg CountDeadOwedParams) (int64, error) {
+	row := q.db.QueryRow(ctx, CountDeadOwed, arg.Subscriber, arg.Bound)
+	var count int64
+	err := row.Scan(&count)
+	return count, err
+}
+
+const CountDeadRows = `-- name: CountDeadRows :one
+SELECT count(*) FROM (
+    SELECT FROM events.outbox x
+    WHERE x.published_at IS NULL AND x.next_retry_at >= 'infinity'
+    ORDER BY x.next_retry_at
+    LIMIT $1::bigint) dead
+`
+
+// The events whose own row is a dead letter. The ORDER BY forces the index; with = PostgreSQL would
+// drop it. Index: outbox_retry_due_idx.
+func (q *Queries) CountDeadRows(ctx context.Context, bound int64) (int64, error) {
+	row := q.db.QueryRow(ctx, CountDeadRows, bound)
+	var count int64
+	err := row.Scan(&count)
+	return count, err
+}
+
+const KnownGroups = `-- name: KnownGroups :many
+SELECT g.name, g.number, g.stamps FROM events.outbox_group g ORDER BY g.name COLLATE "C"
+`
+
+func (q *Queries) KnownGroups(ctx context.Context) ([]OutboxGroup, error) {
+	rows, err := q.db.Query(ctx, KnownGroups)
 	if err != nil {
 		return nil, err
 	}
 	defer rows.Close()
-	items := []CountOwedRow{}
+	items := []OutboxGroup{}
 	for rows.Next() {
-		var i CountOwedRow
-		if err := rows.Scan(
-			&i.Subscriber,
-			&i.Aggregates,
-			&i.Oldest,
-			&i.AgeS,
-			&i.Dead,
-		); err != nil {
+		var i OutboxGroup
+		if err := rows.Scan(&i.Name, &i.Number, &i.Stamps); err != nil {
 			return nil, err
 		}
 		items = append(items, i)
@@ -108,78 +73,79 @@ func (q *Queries) CountOwed(ctx context.Context, bound int64) ([]CountOwedRow, e
 	return items, nil
 }
 
-const CountUnfailed = `-- name: CountUnfailed :one
-SELECT count(*) AS scanned,
-       count(CASE WHEN d.id IS NULL THEN
-           (SELECT true FROM events.outbox e WHERE e.id = w.id AND e.next_retry_at IS NULL) END) AS pending
-FROM (
-    SELECT o.id
-    FROM events.outbox o
-    WHERE o.published_at IS NULL
-    ORDER BY o.id DESC
-    LIMIT $1::bigint
-) w
-LEFT JOIN (
-    SELECT x.id
-    FROM events.outbox x
-    WHERE x.published_at IS NULL AND x.next_retry_at = 'infinity'
-    ORDER BY x.id DESC
-    LIMIT $1::bigint
-) d ON d.id = w.id
+const LiveOwed = `-- name: LiveOwed :many
+(SELECT w.outbox_id FROM events.outbox_owed w WHERE w.subscriber = $1::text AND w.next_retry_at < 'infinity'
+ ORDER BY w.next_retry_at, w.outbox_id LIMIT $2::bigint)
+UNION
+(SELECT x.outbox_id FROM events.outbox_owed x WHERE x.subscriber = $1::text AND x.next_retry_at < 'infinity'
+ ORDER BY x.next_retry_at DESC, x.outbox_id DESC LIMIT 1000)
 `
 
-type CountUnfailedRow struct {
-	Scanned int64
-	Pending int64
+type LiveOwedParams struct {
+	Subscriber string
+	Bound      int64
 }
 
-// The events that have never failed and are not published, among the newest unpublished ones. Dead letters, which can lie
-// anywhere in a large table, are told by their index, so that none of their pages is read; of the others the row says it. Indexes:
-// outbox_unpublished_idx and outbox_dead_idx, backward; outbox_pkey.
-func (q *Queries) CountUnfailed(ctx context.Context, bound int64) (CountUnfailedRow, error) {
-	row := q.db.QueryRow(ctx, CountUnfailed, bound)
-	var i CountUnfailedRow
-	err := row.Scan(&i.Scanned, &i.Pending)
-	return i, err
+// The events of a subscriber's live owed rows: those that are due first, and those that are due last.
+// So a long replay hides no failure. Index: outbox_owed_due_idx.
+func (q *Queries) LiveOwed(ctx context.Context, arg LiveOwedParams) ([]int64, error) {
+	rows, err := q.db.Query(ctx, LiveOwed, arg.Subscriber, arg.Bound)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	items := []int64{}
+	for rows.Next() {
+		var outbox_id int64
+		if err := rows.Scan(&outbox_id); err != nil {
+			return nil, err
+		}
+		items = append(items, outbox_id)
+	}
+	if err := rows.Err(); err != nil {
+		return nil, err
+	}
+	return items, nil
 }
 
-const OldestUnfailed = `-- name: OldestUnfailed :one
-SELECT f.id, (SELECT extract(epoch FROM now() - e.occurred_at)::float8 FROM events.outbox e WHERE e.id = f.id)::float8 AS age_s
-FROM (
-    SELECT w.id
-    FROM (
-        SELECT o.id
-        FROM events.outbox o
-        WHERE o.published_at IS NULL
-        ORDER BY o.id
-        LIMIT $1::bigint
-    ) w
-    LEFT JOIN (
-        SELECT x.id
-        FROM events.outbox x
-        WHERE x.published_at IS NULL AND x.next_retry_at = 'infinity'
-        ORDER BY x.id
-        LIMIT $1::bigint
-    ) d ON d.id = w.id
-    WHERE CASE WHEN d.id IS NULL THEN
-        (SELECT e.next_retry_at IS NULL AND isfinite(e.occurred_at) FROM events.outbox e WHERE e.id = w.id) END
-    ORDER BY w.id
-    LIMIT 1
-) f
+const PartitionOfEvent = `-- name: PartitionOfEvent :one
+SELECT COALESCE((SELECT uuid_hash(o.aggregate_id) & 63 FROM events.outbox o WHERE o.id = $1::bigint), 0)::int AS partition
 `
 
-type OldestUnfailedRow struct {
-	ID   int64
-	AgeS float64
+// Index: outbox_pkey.
+func (q *Queries) PartitionOfEvent(ctx context.Context, id int64) (int32, error) {
+	row := q.db.QueryRow(ctx, PartitionOfEvent, id)
+	var partition int32
+	err := row.Scan(&partition)
+	return partition, err
 }
 
-// The first event that has never failed and is not published, among the oldest unpublished ones; not one whose
-// occurred_at is infinity, which has no age. As CountUnfailed, forward.
-func (q *Queries) OldestUnfailed(ctx context.Context, bound int64) (OldestUnfailedRow, error) {
-	row := q.db.QueryRow(ctx, OldestUnfailed, bound)
-	var i OldestUnfailedRow
-	err := row.Scan(&i.ID, &i.AgeS)
-	return i, err
+const RowsInRetry = `-- name: RowsInRetry :many
+SELECT r.id FROM events.outbox r
+WHERE r.published_at IS NULL AND r.next_retry_at < 'infinity'
+ORDER BY r.next_retry_at
+LIMIT $1::bigint
+`
+
+// The events whose own row is in retry, the next one first. Index: outbox_retry_due_idx.
+func (q *Queries) RowsInRetry(ctx context.Context, bound int64) ([]int64, error) {
+	rows, err := q.db.Query(ctx, RowsInRetry, bound)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	items := []int64{}
+	for rows.Next() {
+		var id int64
+		if err := rows.Scan(&id); err != nil {
+			return nil, err
+		}
+		items = append(items, id)
+	}
+	if err := rows.Err(); err != nil {
+		return nil, err
+	}
+	return items, nil
 }
 
 const SchemaVersion = `-- name: SchemaVersion :one
@@ -245,27 +211,62 @@ func (q *Queries) TuneTransaction(ctx context.Context) (TuneTransactionRow, erro
 	return i, err
 }
 
-const WorkerSessions = `-- name: WorkerSessions :one
-SELECT count(*) FILTER (WHERE starts_with(a.application_name, $1::text)) AS owners_and_standbys,
-       count(*) FILTER (WHERE starts_with(a.application_name, $2::text)) AS listeners
+const WorkerSessions = `-- name: WorkerSessions :many
+SELECT a.pid::int AS pid, COALESCE(a.usename, '')::text AS user_name, COALESCE(a.application_name, '')::text AS application,
+       COALESCE(host(a.client_addr), '')::text AS client,
+       COALESCE(CASE WHEN starts_with(a.state, 'idle') THEN extract(epoch FROM clock_timestamp() - a.state_change) END, 0)::float8 AS idle_s,
+       COALESCE(extract(epoch FROM clock_timestamp() - a.backend_start), -1)::float8 AS age_s,
+       h.first_keys::int[] AS first_keys, h.second_keys::int[] AS second_keys, h.exclusive::boolean[] AS exclusive
 FROM pg_catalog.pg_stat_activity a
-WHERE a.datname = current_database()
+LEFT JOIN (
+    SELECT l.pid, array_agg(l.classid::int) AS first_keys, array_agg(l.objid::int) AS second_keys, array_agg(l.mode = 'ExclusiveLock') AS exclusive
+    FROM pg_catalog.pg_locks l
+    WHERE l.locktype = 'advisory' AND l.granted AND l.objsubid = 2
+    GROUP BY l.pid) h ON h.pid = a.pid
+WHERE a.datname = current_database() AND (h.pid IS NOT NULL OR starts_with(a.application_name, $1::text))
+ORDER BY a.pid
 `
 
-type WorkerSessionsParams struct {
-	OwnerPrefix    string
-	ListenerPrefix string
-}
-
 type WorkerSessionsRow struct {
-	OwnersAndStandbys int64
-	Listeners         int64
+	Pid         int32
+	UserName    string
+	Application string
+	Client      string
+	IdleS       float64
+	AgeS        float64
+	FirstKeys   []int32
+	SecondKeys  []int32
+	Exclusive   []bool
 }
 
-// The sessions of workers: those that own the outbox or try to, and those that listen.
-func (q *Queries) WorkerSessions(ctx context.Context, arg WorkerSessionsParams) (WorkerSessionsRow, error) {
-	row := q.db.QueryRow(ctx, WorkerSessions, arg.OwnerPrefix, arg.ListenerPrefix)
-	var i WorkerSessionsRow
-	err := row.Scan(&i.OwnersAndStandbys, &i.Listeners)
-	return i, err
+// The sessions of workers, and other sessions with advisory locks. The three arrays describe the
+// locks. A role may not see the times of another role's session: then idle_s is 0 and age_s is -1.
+func (q *Queries) WorkerSessions(ctx context.Context, applicationPrefix string) ([]WorkerSessionsRow, error) {
+	rows, err := q.db.Query(ctx, WorkerSessions, applicationPrefix)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	items := []WorkerSessionsRow{}
+	for rows.Next() {
+		var i WorkerSessionsRow
+		if err := rows.Scan(
+			&i.Pid,
+			&i.UserName,
+			&i.Application,
+			&i.Client,
+			&i.IdleS,
+			&i.AgeS,
+			&i.FirstKeys,
+			&i.SecondKeys,
+			&i.Exclusive,
+		); err != nil {
+			return nil, err
+		}
+		items = append(items, i)
+	}
+	if err := rows.Err(); err != nil {
+		return nil, err
+	}
+	return items, nil
 }

@@ -39,10 +39,3 @@ JOIN pg_catalog.pg_class t ON t.oid = i.indrelid
 JOIN pg_catalog.pg_class c ON c.oid = i.indexrelid
 WHERE t.relnamespace = to_regnamespace('events') AND starts_with(t.relname, 'outbox')
 ORDER BY bytes DESC;
-
--- name: WorkerNames :many
--- The names of the sessions of workers that deliver, or that wait to. Each says where its worker delivers to: pgnames.Destination.
-SELECT DISTINCT a.application_name::text AS name
-FROM pg_catalog.pg_stat_activity a
-WHERE a.datname = current_database() AND starts_with(a.application_name, sqlc.arg(owner_prefix)::text)
-ORDER BY name;

@@ -14,109 +14,63 @@ SELECT set_config('enable_seqscan', 'off', true) AS enable_seqscan,
 -- name: SchemaVersion :one
 SELECT events.outbox_schema_version()::int AS version;
 
--- name: CountUnfailed :one
--- The events that have never failed and are not published, among the newest unpublished ones. Dead letters, which can lie
--- anywhere in a large table, are told by their index, so that none of their pages is read; of the others the row says it. Indexes:
--- outbox_unpublished_idx and outbox_dead_idx, backward; outbox_pkey.
-SELECT count(*) AS scanned,
-       count(CASE WHEN d.id IS NULL THEN
-           (SELECT true FROM events.outbox e WHERE e.id = w.id AND e.next_retry_at IS NULL) END) AS pending
-FROM (
-    SELECT o.id
-    FROM events.outbox o
-    WHERE o.published_at IS NULL
-    ORDER BY o.id DESC
-    LIMIT sqlc.arg(bound)::bigint
-) w
-LEFT JOIN (
-    SELECT x.id
-    FROM events.outbox x
-    WHERE x.published_at IS NULL AND x.next_retry_at = 'infinity'
-    ORDER BY x.id DESC
-    LIMIT sqlc.arg(bound)::bigint
-) d ON d.id = w.id;
-
--- name: CountFailed :one
--- The events in retry, those of them that are due, and the dead letters. The order asks for the one index that has it, where
--- the planner might prefer to filter all unpublished events; an = would make the order void. Index: outbox_retry_due_idx.
-SELECT (SELECT count(*) FROM (
-            SELECT FROM events.outbox d
-            WHERE d.published_at IS NULL AND d.next_retry_at <= now()
-            ORDER BY d.next_retry_at
-            LIMIT sqlc.arg(bound)::bigint) due) AS due,
-       (SELECT count(*) FROM (
-            SELECT FROM events.outbox r
-            WHERE r.published_at IS NULL AND r.next_retry_at < 'infinity'
-            ORDER BY r.next_retry_at
-            LIMIT sqlc.arg(bound)::bigint) retrying) AS retrying,
-       (SELECT count(*) FROM (
-            SELECT FROM events.outbox x
-            WHERE x.published_at IS NULL AND x.next_retry_at >= 'infinity'
-            ORDER BY x.next_retry_at
-            LIMIT sqlc.arg(bound)::bigint) dead) AS dead;
-
--- name: OldestUnfailed :one
--- The first event that has never failed and is not published, among the oldest unpublished ones; not one whose
--- occurred_at is infinity, which has no age. As CountUnfailed, forward.
-SELECT f.id, (SELECT extract(epoch FROM now() - e.occurred_at)::float8 FROM events.outbox e WHERE e.id = f.id)::float8 AS age_s
-FROM (
-    SELECT w.id
-    FROM (
-        SELECT o.id
-        FROM events.outbox o
-        WHERE o.published_at IS NULL
-        ORDER BY o.id
-        LIMIT sqlc.arg(bound)::bigint
-    ) w
-    LEFT JOIN (
-        SELECT x.id
-        FROM events.outbox x
-        WHERE x.published_at IS NULL AND x.next_retry_at = 'infinity'
-        ORDER BY x.id
-        LIMIT sqlc.arg(bound)::bigint
-    ) d ON d.id = w.id
-    WHERE CASE WHEN d.id IS NULL THEN
-        (SELECT e.next_retry_at IS NULL AND isfinite(e.occurred_at) FROM events.outbox e WHERE e.id = w.id) END
-    ORDER BY w.id
-    LIMIT 1
-) f;
-
--- name: CountOwed :many
--- What each of several subscribers lacks: in how many aggregates it has yet to get an event, the
--- oldest of those events with its age, and its dead letters. Each count looks at a bounded number
--- of rows. Indexes: outbox_owed_due_idx, outbox_pkey.
-WITH RECURSIVE names AS (
-    (SELECT f.subscriber FROM events.outbox_owed f ORDER BY f.subscriber LIMIT 1)
-    UNION ALL
-    SELECT (SELECT f.subscriber FROM events.outbox_owed f WHERE f.subscriber > n.subscriber ORDER BY f.subscriber LIMIT 1)
-    FROM names n WHERE n.subscriber IS NOT NULL
-)
-SELECT s.subscriber::text AS subscriber, b.aggregates, b.oldest,
-       COALESCE((SELECT extract(epoch FROM now() - o.occurred_at) FROM events.outbox o WHERE o.id = b.oldest AND isfinite(o.occurred_at)), 0)::float8 AS age_s,
-       (SELECT count(*) FROM (
-            SELECT FROM events.outbox_owed x
-            WHERE x.subscriber = s.subscriber AND x.next_retry_at >= 'infinity'
-            ORDER BY x.next_retry_at
-            LIMIT sqlc.arg(bound)::bigint) dead) AS dead
-FROM names s
-CROSS JOIN LATERAL (
-    SELECT count(DISTINCT hashtextextended(w.aggregate_type || w.aggregate_id, 0)) AS aggregates, COALESCE(min(w.outbox_id), 0)::bigint AS oldest
-    FROM (
-        SELECT o.aggregate_type, o.aggregate_id, o.outbox_id
-        FROM events.outbox_owed o
-        WHERE o.subscriber = s.subscriber AND o.next_retry_at < 'infinity'
-        ORDER BY o.next_retry_at
-        LIMIT sqlc.arg(bound)::bigint) w) b
-WHERE s.subscriber IS NOT NULL
-ORDER BY s.subscriber;
-
--- name: WorkerSessions :one
--- The sessions of workers: those that own the outbox or try to, and those that listen.
-SELECT count(*) FILTER (WHERE starts_with(a.application_name, sqlc.arg(owner_prefix)::text)) AS owners_and_standbys,
-       count(*) FILTER (WHERE starts_with(a.application_name, sqlc.arg(listener_prefix)::text)) AS listeners
-FROM pg_catalog.pg_stat_activity a
-WHERE a.datname = current_database();
-
 -- name: ServerState :one
 -- The server's clock, and how full its queue of notifications is, from 0 to 1.
 SELECT clock_timestamp()::timestamptz AS now, pg_notification_queue_usage()::float8 AS notify_queue;
+
+-- name: RowsInRetry :many
+-- The events whose own row is in retry, the next one first. Index: outbox_retry_due_idx.
+SELECT r.id FROM events.outbox r
+WHERE r.published_at IS NULL AND r.next_retry_at < 'infinity'
+ORDER BY r.next_retry_at
+LIMIT sqlc.arg(bound)::bigint;
+
+-- name: LiveOwed :many
+-- The events of a subscriber's live owed rows: those that are due first, and those that are due last.
+-- So a long replay hides no failure. Index: outbox_owed_due_idx.
+(SELECT w.outbox_id FROM events.outbox_owed w WHERE w.subscriber = sqlc.arg(subscriber)::text AND w.next_retry_at < 'infinity'
+ ORDER BY w.next_retry_at, w.outbox_id LIMIT sqlc.arg(bound)::bigint)
+UNION
+(SELECT x.outbox_id FROM events.outbox_owed x WHERE x.subscriber = sqlc.arg(subscriber)::text AND x.next_retry_at < 'infinity'
+ ORDER BY x.next_retry_at DESC, x.outbox_id DESC LIMIT 1000);
+
+-- name: CountDeadRows :one
+-- The events whose own row is a dead letter. The ORDER BY forces the index; with = PostgreSQL would
+-- drop it. Index: outbox_retry_due_idx.
+SELECT count(*) FROM (
+    SELECT FROM events.outbox x
+    WHERE x.published_at IS NULL AND x.next_retry_at >= 'infinity'
+    ORDER BY x.next_retry_at
+    LIMIT sqlc.arg(bound)::bigint) dead;
+
+-- name: CountDeadOwed :one
+-- A subscriber's dead letters. Index: outbox_owed_due_idx.
+SELECT count(*) FROM (
+    SELECT FROM events.outbox_owed x
+    WHERE x.subscriber = sqlc.arg(subscriber)::text AND x.next_retry_at >= 'infinity'
+    ORDER BY x.next_retry_at
+    LIMIT sqlc.arg(bound)::bigint) dead;
+
+-- name: KnownGroups :many
+SELECT g.name, g.number, g.stamps FROM events.outbox_group g ORDER BY g.name COLLATE "C";
+
+-- name: PartitionOfEvent :one
+-- Index: outbox_pkey.
+SELECT COALESCE((SELECT uuid_hash(o.aggregate_id) & 63 FROM events.outbox o WHERE o.id = sqlc.arg(id)::bigint), 0)::int AS partition;
+
+-- name: WorkerSessions :many
+-- The sessions of workers, and other sessions with advisory locks. The three arrays describe the
+-- locks. A role may not see the times of another role's session: then idle_s is 0 and age_s is -1.
+SELECT a.pid::int AS pid, COALESCE(a.usename, '')::text AS user_name, COALESCE(a.application_name, '')::text AS application,
+       COALESCE(host(a.client_addr), '')::text AS client,
+       COALESCE(CASE WHEN starts_with(a.state, 'idle') THEN extract(epoch FROM clock_timestamp() - a.state_change) END, 0)::float8 AS idle_s,
+       COALESCE(extract(epoch FROM clock_timestamp() - a.backend_start), -1)::float8 AS age_s,
+       h.first_keys::int[] AS first_keys, h.second_keys::int[] AS second_keys, h.exclusive::boolean[] AS exclusive
+FROM pg_catalog.pg_stat_activity a
+LEFT JOIN (
+    SELECT l.pid, array_agg(l.classid::int) AS first_keys, array_agg(l.objid::int) AS second_keys, array_agg(l.mode = 'ExclusiveLock') AS exclusive
+    FROM pg_catalog.pg_locks l
+    WHERE l.locktype = 'advisory' AND l.granted AND l.objsubid = 2
+    GROUP BY l.pid) h ON h.pid = a.pid
+WHERE a.datname = current_database() AND (h.pid IS NOT NULL OR starts_with(a.application_name, sqlc.arg(application_prefix)::text))
+ORDER BY a.pid;

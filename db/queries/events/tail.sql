@@ -32,26 +32,6 @@ FROM events.outbox e
 WHERE e.id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
 ORDER BY e.id;
 
--- name: Standings :many
--- How far some events are that match a filter: a row for each, or one for each subscriber that lacks it. Without OFFSET 0 the
--- planner could read an index on types. Indexes: outbox_pkey, outbox_owed_pkey.
-SELECT e.id, e.aggregate_type, e.aggregate_id, e.event_type, e.occurred_at, e.published_at,
-       COALESCE(w.subscriber, '')::text AS subscriber, (w.outbox_id IS NOT NULL)::boolean AS lacked,
-       COALESCE(w.retry_count, e.retry_count)::int AS retry_count,
-       COALESCE(CASE WHEN w.outbox_id IS NULL THEN e.last_error ELSE w.last_error END, '')::text AS last_error,
-       (CASE WHEN w.outbox_id IS NULL THEN e.next_retry_at ELSE w.next_retry_at END)::timestamptz AS next_retry_at
-FROM (
-    SELECT o.id, o.aggregate_type, o.aggregate_id, o.event_type, o.occurred_at, o.published_at, o.retry_count, o.last_error, o.next_retry_at
-    FROM events.outbox o
-    WHERE o.id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
-    OFFSET 0
-) e
-LEFT JOIN events.outbox_owed w ON w.outbox_id = e.id
-WHERE (sqlc.narg(event_type)::text IS NULL OR e.event_type = sqlc.narg(event_type)::text)
-  AND (sqlc.narg(aggregate_type)::text IS NULL OR e.aggregate_type = sqlc.narg(aggregate_type)::text)
-  AND (sqlc.narg(aggregate_id)::uuid IS NULL OR e.aggregate_id = sqlc.narg(aggregate_id)::uuid)
-ORDER BY e.id, w.subscriber;
-
 -- name: DueSoon :many
 -- Events that are about to be tried again, or that are being tried, so that the outcome can be shown. Run it after TuneLookups.
 -- Indexes: outbox_retry_due_idx, outbox_subscriber_pkey, outbox_owed_due_idx.

@@ -1,0 +1,188 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/outbox/outbox/db/eventsdb"
+)
+
+// firstLook is how many events the first step of a search looks at. Each further step doubles it.
+const firstLook = 250
+
+// search visits a page of the events that match a filter, in the page's order. It looks at no more
+// than so many events of each source. next is as in [Listing].
+func (r *roster) search(ctx context.Context, f Filter, p Page, most int64, visit func(Event)) (next *int64, err error) {
+	if f.State = cmp.Or(f.State, Unpublished); f.State == All && r.alone(f.Subscriber) {
+		f.Subscriber = ""
+	}
+	sources, err := r.sources(ctx, f)
+	if err != nil {
+		return nil, err
+	}
+	s := span{math.MinInt64, math.MaxInt64, p.Newest}
+	if p.After != nil {
+		s = s.past(*p.After)
+	}
+	m := merger{sources: sources, rests: slices.Repeat([]span{s}, len(sources)), rest: s}
+	for step, left := int64(firstLook), p.Limit; most > 0 && !m.rest.empty(); step, most = min(2*step, 4*readAtOnce), most-step {
+		ids, err := m.next(ctx, min(step, most))
+		if err != nil {
+			return nil, err
+		}
+		var found []Event
+		err = r.each(ctx, ids, false, func(s *standing) {
+			if e, matches := f.apply(s); matches {
+				found = append(found, e)
+			}
+		})
+		if err != nil {
+			return nil, err
+		}
+		for _, e := range inOrder(s, found) {
+			if left == 0 {
+				return next, nil
+			}
+			visit(e)
+			left, next = left-1, new(e.ID)
+		}
+	}
+	switch {
+	case m.rest.empty():
+		return nil, nil
+	case p.Newest:
+		return new(m.rest.last + 1), nil
+	}
+	return new(m.rest.first - 1), nil
+}
+
+// merger reads several sources in step.
+type merger struct {
+	sources []source
+	rests   []span  // by source
+	rest    span    // that some source has yet to read
+	ahead   []int64 // found in rest
+}
+
+// next moves the hindmost sources on, and returns the ids that all sources have passed.
+func (m *merger) next(ctx context.Context, most int64) (ids []int64, err error) {
+	hindmost := nowhere
+	for i, find := range m.sources {
+		if s := m.rests[i]; !s.empty() && !m.rest.before(s) {
+			if ids, m.rests[i], err = find(ctx, s, most); err != nil {
+				return nil, err
+			}
+			m.ahead = append(m.ahead, ids...)
+		}
+		if s := m.rests[i]; !s.empty() && (hindmost.empty() || s.before(hindmost)) {
+			hindmost = s
+		}
+	}
+	if m.rest = hindmost; hindmost.newest {
+		m.rest.first = math.MinInt64 // one source may end before the others
+	}
+	ids = slices.DeleteFunc(slices.Clone(m.ahead), m.rest.has)
+	m.ahead = slices.DeleteFunc(m.ahead, func(id int64) bool { return !m.rest.has(id) })
+	return ids, nil
+}
+
+// before reports whether reading begins earlier in one span than in another.
+func (s span) before(other span) bool {
+	return s.newest && s.last > other.last || !s.newest && s.first < other.first
+}
+
+// apply returns an event with the lacks that match. Sources have checked type, aggregate and age.
+func (f Filter) apply(s *standing) (e Event, matches bool) {
+	says := func(text string) bool {
+		return f.ErrorContains == "" || strings.Contains(strings.ToLower(text), strings.ToLower(f.ErrorContains))
+	}
+	if f.State == Published || f.State == All && f.Subscriber == "" && says(s.LastError) {
+		return s.Event, true
+	}
+	lacks, state := s.of(f.Subscriber), f.State
+	switch worst := s.with(lacks).State; state {
+	case Pending, Waiting, Held: // an event is in only one of these lists
+		if worst != state && (state != Pending || worst != Waiting) {
+			return e, false
+		}
+		if state == Pending {
+			state = Waiting
+		}
+	}
+	lacks = slices.DeleteFunc(lacks, func(l Lack) bool {
+		return !says(l.LastError) || state != All && state != Unpublished && l.Standing() != state
+	})
+	return s.with(lacks), len(lacks) > 0
+}
+
+// sources returns sources that together find all events that can match a filter.
+func (r *roster) sources(ctx context.Context, f Filter) ([]source, error) {
+	switch {
+	case f.State == Published:
+		return []source{r.rows(f, Published)}, nil
+	case f.State == All && f.Subscriber == "":
+		return []source{r.owed(f), r.rows(f, All)}, nil
+	case f.State == Dead:
+		return []source{r.owed(f), r.rows(f, Dead)}, nil
+	case f.State == Retrying:
+		ids, err := r.q.RowsInRetry(ctx, ProblemsAtMost)
+		if len(ids) == ProblemsAtMost {
+			return []source{r.owed(f), r.rows(f, Unpublished)}, err
+		}
+		return []source{r.owed(f), r.among(f, ids)}, err
+	}
+	members := r.where(func(m *member) bool { return f.Subscriber == "" || m.Name == f.Subscriber })
+	if f.State == Held && !r.inRetry { // this spares a walk through the backlog of a group that is down
+		if ids, whole, err := r.followers(ctx, members, true, ProblemsAtMost); err != nil || whole {
+			return []source{r.among(f, ids)}, err
+		}
+	}
+	onward, err := r.onward(ctx, f, members)
+	if err != nil {
+		return nil, err
+	}
+	sources := []source{r.owed(f), onward}
+	if f.Subscriber == "" {
+		sources, members = append(sources, r.rows(f, Unpublished)), slices.DeleteFunc(members, (*member).former)
+	}
+	cohorts, err := r.cohorts(ctx, members)
+	for _, c := range cohorts {
+		sources = append(sources, r.unread(f, c))
+	}
+	return sources, err
+}
+
+// onward finds the events that some subscribers lack because of an onward row. If those are many,
+// it finds all events from the first owed one on.
+func (r *roster) onward(ctx context.Context, f Filter, members []*member) (source, error) {
+	ids, whole, err := r.followers(ctx, members, false, ProblemsAtMost)
+	if err != nil || whole {
+		return r.among(f, ids), err
+	}
+	for _, state := range []State{Waiting, Retrying} {
+		first, _, err := r.owed(Filter{State: state, Subscriber: f.Subscriber})(ctx, everywhere, 1)
+		if err != nil {
+			return nil, err
+		}
+		ids = append(ids, first...)
+	}
+	return r.rows(f, All).from(slices.Min(ids)), nil
+}
+
+// followers returns the events from the failed or the onward rows of some subscribers on, in their
+// aggregates. whole is false if a subscriber has more than so many.
+func (r *roster) followers(ctx context.Context, members []*member, failed bool, most int64) (ids []int64, whole bool, err error) {
+	for _, m := range members {
+		if !m.Owed || !failed && !m.Onward {
+			continue
+		}
+		more, err := r.q.Followers(ctx, eventsdb.FollowersParams{Subscriber: m.Name, Failed: failed, Most: most + 1})
+		if ids = append(ids, more...); err != nil || int64(len(more)) > most {
+			return ids, false, err
+		}
+	}
+	return ids, true, nil
+}
