@@ -56,7 +56,7 @@ func TestCountBacklogOfSubscribers(t *testing.T) {
 	owe(t, db, dead, "crm", andIsDead)
 	owe(t, db, dead, "", andIsDead)
 	b, err := countBacklog(t, db)
-	if err != nil || len(b.Subscribers) != 3 || b.Pending+b.Retrying != 0 || b.Dead != 3 {
+	if err != nil || len(b.Subscribers) != 3 || b.Pending != 2 || b.Retrying != 1 || b.OldestPending != 0 || b.Dead != 3 {
 		t.Fatalf("%+v, %v", b, err)
 	}
 	for i, want := range []admin.SubscriberBacklog{{Dead: 1}, {Subscriber: "crm", Dead: 1}} {

@@ -118,9 +118,11 @@ type Detail struct {
 	// LaterAtLeast says that counting stopped, so that each LaterWaiting is a lower bound.
 	LaterAtLeast bool `json:"later_at_least,omitempty"`
 	// Has names the subscribers of the event's type that need it no more: they have handled it, or
-	// began after it. Lacks names those that have yet to get it, missing ones included.
-	Has   []string `json:"has,omitempty"`
-	Lacks []string `json:"lacks,omitempty"`
+	// began after it. Lacks names those that have yet to get it. KeptFor names the missing
+	// subscribers of the unnamed group that get it if they return. They do not affect its state.
+	Has     []string `json:"has,omitempty"`
+	Lacks   []string `json:"lacks,omitempty"`
+	KeptFor []string `json:"kept_for,omitempty"`
 	// Failures are the attempts that failed, and Actions what operators did to the event.
 	Failures []Failure `json:"failures"`
 	Actions  []Action  `json:"actions"`
@@ -176,10 +178,13 @@ func (r *roster) show(ctx context.Context, id int64, payload bool) (*Detail, err
 		return nil, err
 	}
 	d.Has = slices.DeleteFunc(s.has, func(name string) bool { return d.GivenUp(name) })
-	for _, l := range slices.Concat(s.lacks, s.kept) {
+	for _, l := range s.lacks {
 		if l.Subscriber != "" {
 			d.Lacks = append(d.Lacks, l.Subscriber)
 		}
+	}
+	for _, l := range s.kept {
+		d.KeptFor = append(d.KeptFor, l.Subscriber)
 	}
 	return d, d.readDeliveries(ctx, r.q)
 }

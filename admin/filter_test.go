@@ -3,12 +3,14 @@ package admin_test
 import (
 	"cmp"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
 	"pgregory.net/rapid"
 
 	"github.com/outbox/outbox/admin"
@@ -17,198 +19,229 @@ import (
 
 // fact is an event as the test made it.
 type fact struct {
-	id            int64
-	state         admin.State
-	aggregateType string
-	aggregate     byte
-	eventType     string
-	lastError     string
-	age           time.Duration
-	lacks         []fact // of a published event: a fact for each subscriber that lacks it
-	subscriber    string
-	behind        []behind
+	id        int64
+	aggregate byte
+	eventType string
+	age       time.Duration
+	row       admin.State // by its own columns: pending, retrying, dead or published
+	marked    map[string]bool
+	owed      map[string]admin.State
+	onward    map[string]bool
 }
 
-// behind is a subscriber that gets an event only after an earlier one, which it fails or waits for.
-type behind struct {
-	subscriber string
-	failing    bool
-}
+// modelled are the subscribers of a [world]: two of the unnamed group, and one that wants only Paid.
+var modelled = []string{"crm", "mail", "ship/label"}
 
-// wants tells whether a state in a filter stands for an event that a subscriber gets later.
-func (b behind) wants(state admin.State) bool {
-	switch state {
-	case "", admin.Unpublished:
-		return true
-	case admin.Held:
-		return b.failing
-	case admin.Pending, admin.Waiting:
-		return !b.failing
+// world is an outbox in which every combination of columns, bits and owed rows can occur.
+type world []fact
+
+func makeWorld(t *testing.T, db *pgtest.DB) (w world) {
+	t.Helper()
+	addSubscribers(t, db, modelled...)
+	sql := "UPDATE events.outbox_subscriber SET patterns = '{Pai%}' WHERE group_name = 'ship';"
+	random := rand.New(rand.NewPCG(1, 2))
+	rows := map[admin.State]string{admin.Pending: "retry_count = 0", admin.Retrying: isRetrying, admin.Dead: isDead, admin.Published: isPublished}
+	owed := map[admin.State]string{admin.Waiting: andWaits, admin.Retrying: andRetries, admin.Dead: andIsDead}
+	marked := make(map[string][]int64)
+	for i := range 600 {
+		e := fact{
+			id: int64(1000 + i + i/7 + i/200*600_000), aggregate: byte(random.IntN(80)), eventType: []string{"Placed", "Paid"}[random.IntN(2)],
+			age: time.Duration(i%7)*time.Hour + time.Minute, row: []admin.State{admin.Pending, admin.Published}[random.IntN(2)],
+			marked: map[string]bool{}, owed: map[string]admin.State{}, onward: map[string]bool{},
+		}
+		failed := random.IntN(12) == 0
+		if failed {
+			e.row = []admin.State{admin.Retrying, admin.Dead}[random.IntN(2)]
+		}
+		sql += fmt.Sprintf(`INSERT INTO events.outbox (id, aggregate_type, aggregate_id, event_type, payload, occurred_at)
+				VALUES (%d, 'order', '%s', '%s', '{}', now() - interval '%.0f s'); UPDATE events.outbox SET %s WHERE id = %[1]d;`,
+			e.id, uuid.UUID{e.aggregate}, e.eventType, e.age.Seconds(), rows[e.row])
+		for _, name := range modelled {
+			if failed && name != "ship/label" || random.IntN(2) == 0 {
+				continue
+			}
+			e.marked[name], marked[name] = true, append(marked[name], e.id)
+			if random.IntN(6) == 0 {
+				e.owed[name] = []admin.State{admin.Waiting, admin.Retrying, admin.Dead}[random.IntN(3)]
+				e.onward[name] = e.owed[name] != admin.Dead && random.IntN(2) == 0
+				sql += fmt.Sprintf("INSERT INTO events.outbox_owed VALUES (%d, '%s', 'order', '%s', %t, %s);", e.id, name, uuid.UUID{e.aggregate}, e.onward[name], owed[e.owed[name]])
+			}
+		}
+		w = append(w, e)
 	}
-	return false
+	exec(t, db, sql)
+	for name, ids := range marked {
+		setBits(t, db, name, "id = ANY ($2)", ids)
+	}
+	return w
 }
 
-// matching returns what a filter finds of an event.
-func matching(f admin.Filter, e fact) (parts []admin.Part) {
-	if f.State == admin.Published && !matches(f, e) {
-		return nil
-	}
-	if f.ErrorContains == "" && f.OlderThan+f.NewerThan == 0 {
-		whole := f
-		whole.State, whole.Subscriber = admin.All, ""
-		for _, b := range e.behind {
-			part := admin.Part{Event: e.id, Subscriber: b.subscriber}
-			if b.wants(f.State) && matches(whole, e) && (f.Subscriber == "" || f.Subscriber == b.subscriber) && !slices.Contains(parts, part) {
-				parts = append(parts, part)
+// need is why a subscriber lacks an event.
+type need struct {
+	state admin.State
+	text  string
+	part  admin.Part
+}
+
+// need says in other words when a subscriber lacks an event. The name "" stands for the row itself.
+func (w world) need(e fact, name string) (n need, lacks bool) {
+	var first admin.State
+	var onward, rowFailed bool
+	for _, b := range w {
+		if b.aggregate == e.aggregate && b.id < e.id {
+			onward, rowFailed = onward || b.onward[name], rowFailed || b.row == admin.Retrying
+			if b.owed[name] != admin.Dead {
+				first = cmp.Or(first, b.owed[name])
 			}
 		}
 	}
-	for _, lack := range e.lacks {
-		if matches(ofOne(f), lack) || f.State == admin.Published {
-			parts = append(parts, admin.Part{Event: e.id, Subscriber: lack.subscriber})
-		}
+	named := name == "ship/label"
+	texts := map[admin.State]string{admin.Retrying: "timeout", admin.Dead: "connection refused"}
+	n = need{cmp.Or(e.owed[name], admin.Waiting), texts[e.owed[name]], admin.Part{Event: e.id, Subscriber: name}}
+	switch unread := !e.marked[name] && (named || e.row != admin.Published); {
+	case e.owed[name] != "":
+	case named && e.eventType != "Paid", !unread && !onward:
+		return n, false
+	case unread && !named && e.row != admin.Pending:
+		n = need{e.row, strings.Replace(texts[e.row], "timeout", "no route", 1), admin.Part{Event: e.id}}
+	case unread && !named && rowFailed:
+		n.state = admin.Held
 	}
-	if len(e.lacks) == 0 && matches(f, e) {
-		parts = whole(e.id)
+	if n.state == admin.Waiting && first == admin.Retrying {
+		n.state = admin.Held
 	}
-	return parts
+	return n, true
 }
 
-// ofOne returns the filter for what single subscribers lack.
-func ofOne(f admin.Filter) admin.Filter {
-	if f.State == admin.Pending {
-		f.State = admin.Waiting
+// needs returns what one subscriber lacks of an event, or all of them, and the worst state of that.
+func (w world) needs(e fact, subscriber string) (all []need, worst admin.State) {
+	for _, name := range modelled {
+		if n, lacks := w.need(e, name); lacks && (subscriber == "" || subscriber == name) {
+			all = append(all, n)
+		}
 	}
-	return f
+	if n, lacks := w.need(e, ""); lacks && subscriber == "" && len(all) == 0 {
+		all = append(all, n)
+	}
+	for _, state := range []admin.State{admin.Dead, admin.Retrying, admin.Held, admin.Waiting} {
+		if slices.ContainsFunc(all, func(n need) bool { return n.state == state }) {
+			return all, state
+		}
+	}
+	return nil, admin.Published
 }
 
-// matches is what a filter means, in other words.
-func matches(f admin.Filter, e fact) bool {
-	if f.Subscriber != "" && f.Subscriber != e.subscriber {
-		return false
-	}
-	switch f.State {
-	case admin.All:
-	case "", admin.Unpublished:
-		if e.state == admin.Published {
-			return false
+// matching returns the events that a filter finds, and their parts.
+func (w world) matching(f admin.Filter) (ids []int64, parts []admin.Part) {
+	for _, e := range w {
+		if f.AggregateType == "none" || f.AggregateID.Valid && f.AggregateID.UUID != (uuid.UUID{e.aggregate}) || f.EventType != "" && f.EventType != e.eventType ||
+			e.age < f.OlderThan || f.NewerThan > 0 && e.age > f.NewerThan {
+			continue
 		}
-	default:
-		if e.state != f.State {
-			return false
+		needs, worst := w.needs(e, f.Subscriber)
+		found := f.ErrorContains == "" && f.Subscriber == "" && (f.State == admin.All || f.State == admin.Published && e.row == admin.Published)
+		for _, n := range needs {
+			is := map[admin.State]bool{"": true, admin.All: true, admin.Unpublished: true, n.state: true}
+			is[admin.Pending], is[admin.Held] = worst == admin.Waiting, worst == admin.Held
+			if is[f.State] && strings.Contains(n.text, strings.ToLower(f.ErrorContains)) {
+				found, parts = true, append(parts, n.part)
+			}
+		}
+		if found {
+			ids = append(ids, e.id)
 		}
 	}
-	return (f.AggregateType == "" || f.AggregateType == e.aggregateType) &&
-		(!f.AggregateID.Valid || f.AggregateID.UUID == uuid.UUID{e.aggregate}) &&
-		(f.EventType == "" || f.EventType == e.eventType) &&
-		(f.ErrorContains == "" || strings.Contains(strings.ToLower(e.lastError), strings.ToLower(f.ErrorContains))) &&
-		(f.OlderThan == 0 || e.age > f.OlderThan) &&
-		(f.NewerThan == 0 || e.age <= f.NewerThan)
+	return ids, slices.Compact(parts)
+}
+
+// Status, metrics, lists and single events agree with the model, and so with each other.
+func TestOneTruth(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	w := makeWorld(t, db)
+	count := func(state admin.State, subscriber string) int64 {
+		ids, parts := w.matching(admin.Filter{State: state, Subscriber: subscriber})
+		if state == admin.Retrying || state == admin.Dead {
+			return int64(len(parts))
+		}
+		return int64(len(ids))
+	}
+	o := look(t, db)
+	for _, state := range []admin.State{admin.Pending, admin.Held, admin.Retrying, admin.Dead} {
+		if want := count(state, ""); want == 0 || o.Number(state) != (admin.Number{N: want}) {
+			t.Errorf("%s %s, want %d", o.Number(state), state, want)
+		}
+	}
+	for _, s := range o.Subscribers {
+		waiting, failing, dead := count(admin.Pending, s.Name)+count(admin.Held, s.Name), count(admin.Retrying, s.Name), count(admin.Dead, s.Name)
+		if got, want := []int64{s.Waiting, s.Failing, s.Dead, s.Lacks.N}, []int64{waiting, failing, dead, waiting + failing}; !slices.Equal(got, want) {
+			t.Errorf("%s: %v, want %v", s.Name, got, want)
+		}
+	}
+	if b, err := countBacklog(t, db); err != nil || b.Pending != o.Pending+o.Held || b.Retrying != o.Retrying || b.Dead != o.Dead {
+		t.Errorf("%+v, %v", b, err)
+	}
+	err := pgx.BeginFunc(t.Context(), db.Pool, func(tx pgx.Tx) error {
+		b, err := admin.CountGroupBacklog(t.Context(), tx, "ship")
+		if s := o.Groups[1].Subscribers[0]; b.Pending != s.Waiting || b.Retrying != s.Failing || b.Dead != s.Dead || len(b.Subscribers) != 1 || len(b.Groups) != 2 {
+			t.Errorf("of one group: %+v", b)
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ids, _ := w.matching(admin.Filter{State: admin.All})
+	events, err := admin.Read(t.Context(), db.Pool, ids)
+	if err != nil || len(events) != len(w) {
+		t.Fatal(len(events), err)
+	}
+	waiting := 0
+	for i, e := range events {
+		if _, want := w.needs(w[i], ""); e.State != want && (e.State != admin.Pending || want != admin.Waiting) {
+			t.Errorf("%+v, want %s", e, want)
+		}
+		if e.State == admin.Waiting {
+			waiting++
+		}
+	}
+	if n, whole, err := admin.Count(t.Context(), db.Pool, admin.Filter{State: admin.Waiting}, len(w)); n != waiting || !whole || err != nil {
+		t.Errorf("%d waiting, want %d: %v", n, waiting, err)
+	}
 }
 
 func TestList(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	exec(t, db, "INSERT INTO events.outbox_subscriber (name) VALUES ('none'), ('crm'), ('mail')")
-	sets := map[admin.State]string{
-		admin.Pending: "retry_count = 0", admin.Retrying: "next_retry_at = now()", admin.Dead: "next_retry_at = 'infinity'", admin.Published: "published_at = now()",
-	}
-	states := []admin.State{admin.Pending, admin.Retrying, admin.Dead, admin.Published}
-	var facts []fact
-	for i := range 160 {
-		e := fact{
-			state: states[i%4], aggregateType: []string{"order", "invoice"}[i/4%2], aggregate: byte(i / 8 % 5), eventType: []string{"Placed", "Paid"}[i/3%2],
-			lastError: []string{"", "100% Timeout", "connection_refused"}[i/5%3], age: time.Duration(i%7) * time.Hour,
-		}
-		e.age += time.Minute // so that a limit is not met to the second
-		e.id = value[int64](t, db, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, occurred_at)
-			VALUES ($1, $2, $3, '{}', now() - $4::bigint * interval '1 microsecond') RETURNING id`,
-			e.aggregateType, uuid.UUID{e.aggregate}, e.eventType, e.age.Microseconds())
-		exec(t, db, fmt.Sprintf("UPDATE events.outbox SET %s, last_error = NULLIF($2, '') WHERE id = $1", sets[e.state]), e.id, e.lastError)
-		facts = append(facts, e)
-	}
-	for i := range facts {
-		e := &facts[i]
-		if e.state != admin.Published || i%3 == 0 {
-			continue
-		}
-		e.lastError = "" // the failures are those of its subscribers
-		exec(t, db, "UPDATE events.outbox SET last_error = NULL WHERE id = $1", e.id)
-		for j, subscriber := range []string{"crm", "mail", ""}[:i/4%4%3+1] {
-			lack := *e
-			lack.subscriber, lack.lastError = subscriber, ""
-			switch (i + j) % 3 {
-			case 0:
-				lack.state = admin.Waiting
-				owe(t, db, e.id, subscriber, andWaits)
-			case 1:
-				lack.state, lack.lastError = admin.Retrying, "Timeout"
-				owe(t, db, e.id, subscriber, andRetries)
-			case 2:
-				lack.state, lack.lastError = admin.Dead, "Connection refused"
-				owe(t, db, e.id, subscriber, andIsDead)
-			}
-			e.lacks = append(e.lacks, lack)
-		}
-	}
-
-	for i := range facts {
-		e := &facts[i]
-		for _, subscriber := range []string{"", "crm", "mail"} {
-			lacks := func(b fact, state admin.State) bool {
-				return slices.ContainsFunc(b.lacks, func(l fact) bool { return l.subscriber == subscriber && (state == "" || l.state == state) })
-			}
-			for state, b := range map[admin.State]behind{admin.Retrying: {subscriber, true}, admin.Waiting: {subscriber, false}} {
-				if e.state == admin.Published && !lacks(*e, "") && slices.ContainsFunc(facts[:i], func(f fact) bool {
-					return f.aggregateType == e.aggregateType && f.aggregate == e.aggregate && lacks(f, state)
-				}) {
-					e.behind = append(e.behind, b)
-				}
-			}
-		}
-	}
-	for i := range facts {
-		e := &facts[i]
-		if e.state == admin.Pending && slices.ContainsFunc(facts[:i], func(b fact) bool {
-			return b.state == admin.Retrying && b.aggregateType == e.aggregateType && b.aggregate == e.aggregate
-		}) {
-			e.state = admin.Held
-		}
-	}
-
+	w := makeWorld(t, db)
 	rapid.Check(t, func(rt *rapid.T) {
-		f := admin.Filter{
-			State:         rapid.SampledFrom(append([]admin.State{""}, admin.States...)).Draw(rt, "state"),
-			AggregateType: rapid.SampledFrom([]string{"", "", "order", "invoice", "none"}).Draw(rt, "aggregate type"),
-			EventType:     rapid.SampledFrom([]string{"", "", "Placed", "Paid", "none"}).Draw(rt, "event type"),
-			ErrorContains: rapid.SampledFrom([]string{"", "", "TIMEOUT", "%", "_", "n_r"}).Draw(rt, "error"),
-			OlderThan:     rapid.SampledFrom([]time.Duration{0, 0, 2 * time.Hour}).Draw(rt, "older"),
-			NewerThan:     rapid.SampledFrom([]time.Duration{0, 0, 5 * time.Hour}).Draw(rt, "newer"),
+		f := admin.Filter{State: rapid.SampledFrom([]admin.State{"", admin.Pending, admin.Held, admin.Retrying, admin.Dead, admin.Published, admin.All, admin.Unpublished}).Draw(rt, "state")}
+		for range rapid.IntRange(0, 2).Draw(rt, "conditions") {
+			switch rapid.IntRange(0, 5).Draw(rt, "condition") {
+			case 0:
+				f.ErrorContains = rapid.SampledFrom([]string{"TIMEOUT", "%", "n_r", "refused", "out"}).Draw(rt, "error")
+			case 1:
+				f.EventType = rapid.SampledFrom([]string{"Placed", "Paid", "none"}).Draw(rt, "event type")
+			case 2:
+				f.AggregateID = uuid.NullUUID{UUID: uuid.UUID{rapid.ByteRange(0, 80).Draw(rt, "aggregate")}, Valid: true}
+			case 3:
+				f.AggregateType = rapid.SampledFrom([]string{"order", "none"}).Draw(rt, "aggregate type")
+			case 4:
+				f.OlderThan = 2 * time.Hour
+			case 5:
+				f.NewerThan = 5 * time.Hour
+			}
 		}
 		if f.State != admin.Published {
-			f.Subscriber = rapid.SampledFrom([]string{"", "", "mail", "crm", "none"}).Draw(rt, "subscriber")
+			f.Subscriber = rapid.SampledFrom(append([]string{"", ""}, modelled...)).Draw(rt, "subscriber")
 		}
-		if rapid.Bool().Draw(rt, "of an aggregate") {
-			f.AggregateID = uuid.NullUUID{UUID: uuid.UUID{rapid.ByteRange(0, 5).Draw(rt, "aggregate")}, Valid: true}
-		}
-		var want []int64
-		var parts []admin.Part
-		for _, e := range facts {
-			if found := matching(f, e); len(found) > 0 {
-				want, parts = append(want, e.id), append(parts, found...)
+		want, parts := w.matching(f)
+		if f.State == admin.Retrying || f.State == admin.Dead {
+			if found, err := admin.Find(t.Context(), db.Pool, f); err != nil || !slices.Equal(found, parts) {
+				rt.Fatalf("%v: found %v, want %v", err, found, parts)
 			}
 		}
-		byKey := func(a, b admin.Part) int {
-			return cmp.Or(cmp.Compare(a.Event, b.Event), cmp.Compare(a.Subscriber, b.Subscriber))
-		}
-		slices.SortFunc(parts, byKey)
-		if found, err := admin.Find(t.Context(), db.Pool, f); err != nil || !slices.Equal(found, parts) {
-			without := func(a, b []admin.Part) []admin.Part {
-				return slices.DeleteFunc(slices.Clone(a), func(p admin.Part) bool { return slices.Contains(b, p) })
-			}
-			rt.Fatalf("%v: found %d, too many are %v, and missing are %v", err, len(found), without(found, parts), without(parts, found))
-		}
-		p := admin.Page{Limit: rapid.IntRange(1, 60).Draw(rt, "limit"), Newest: rapid.Bool().Draw(rt, "newest")}
+		p := admin.Page{Limit: 1 + len(want)/rapid.IntRange(1, 3).Draw(rt, "pages"), Newest: rapid.Bool().Draw(rt, "newest")}
 		if p.Newest {
 			slices.Reverse(want)
 		}
@@ -220,22 +253,6 @@ func TestList(t *testing.T) {
 			}
 			for _, e := range list.Events {
 				got = append(got, e.ID)
-				of := facts[slices.IndexFunc(facts, func(f fact) bool { return f.id == e.ID })]
-				state := of.state
-				found := matching(f, of)
-				if found[0].Subscriber != "" || len(of.lacks)+len(of.behind) > 0 {
-					if state == admin.Published && f.State != admin.All && f.State != admin.Published {
-						state = admin.Waiting // for a subscriber
-					}
-				}
-				for _, worse := range []admin.State{admin.Waiting, admin.Retrying, admin.Dead} {
-					if slices.ContainsFunc(of.lacks, func(l fact) bool { return l.state == worse && (matches(ofOne(f), l) || f.State == admin.Published) }) {
-						state = worse
-					}
-				}
-				if e.State != state || len(of.lacks) > 0 && len(e.LackedBy) != len(found) {
-					rt.Fatalf("%+v, want %s", e, state)
-				}
 			}
 			if p.After = list.Next; p.After == nil {
 				break
@@ -265,7 +282,7 @@ func TestList(t *testing.T) {
 					break
 				}
 			}
-			if len(got) != 4 && len(got) != 5 || slices.IsSorted(got) == newest {
+			if len(got) != 5 || slices.IsSorted(got) == newest {
 				t.Errorf("newest %v: %v", newest, got)
 			}
 		}

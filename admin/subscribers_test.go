@@ -66,7 +66,7 @@ func TestShowSaysWhichSubscribersLackAnEvent(t *testing.T) {
 	if d, err = admin.Show(t.Context(), db.Pool, third); err != nil {
 		t.Fatal(err)
 	}
-	if d.State != admin.Waiting || len(d.LackedBy) != 2 || d.LackedBy[0].Behind != second || d.LackedBy[1].Behind != first {
+	if d.State != admin.Held || len(d.LackedBy) != 2 || d.LackedBy[0].Behind != second || d.LackedBy[1].Behind != first {
 		t.Errorf("%+v", d)
 	}
 }

@@ -208,7 +208,7 @@ func (v *survey) countCohort(ctx context.Context, c cohort) (err error) {
 			return err
 		}
 		found := len(ids)
-		if c.state == Unpublished {
+		if c.state == Unpublished && !slices.ContainsFunc(c.names, func(name string) bool { return !v.member(name).obeysRow() }) {
 			if ids, err = v.withoutDead(ctx, ids); err != nil {
 				return err
 			}

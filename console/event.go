@@ -20,10 +20,12 @@ import (
 type eventPage struct {
 	frame
 	*admin.Detail
-	Sum      string // a sentence beside the state
-	Waiting  int64  // events that wait for this one
-	Do       []button
-	Timeline []step
+	Sum        string       // a sentence beside the state
+	Waiting    admin.Number // events that wait for this one
+	WaitingFor string       // the subscribers for which they wait; empty: all
+	Audience   []attempt    // who lacks the event, and who has it
+	Do         []button
+	Timeline   []step
 
 	EnvelopeVersion int
 	Size            string
@@ -78,16 +80,16 @@ func (c *Console) showEvent(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	o, err := c.overview.get(r.Context(), c.cfg.DB, known)
-	if err != nil {
+	if _, err := c.overview.get(r.Context(), c.cfg.DB, known); err != nil { // for the page's frame
 		return err
 	}
 	p := &eventPage{frame: frame{Title: fmt.Sprintf("%s %d", d.EventType, d.ID), At: "Events", Now: time.Now().UTC()}, Detail: d}
-	if d.State != admin.Published && d.State != admin.Dead {
+	if d.State != admin.Published && d.State != admin.Dead || slices.ContainsFunc(d.LackedBy, func(l admin.Lack) bool { return l.State != admin.Dead }) {
 		p.Every = 5
 	}
 	p.summarise()
-	p.tell(o)
+	p.listAudience()
+	p.tell()
 	p.place(around)
 	p.showPayload(c, r)
 	return c.render(w, "event", http.StatusOK, p)
@@ -96,29 +98,37 @@ func (c *Console) showEvent(w http.ResponseWriter, r *http.Request) error {
 // summarise says in a sentence how the event stands, and offers what can be done.
 func (p *eventPage) summarise() {
 	d := p.Detail
-	var behind []string
+	var worst, holding []string
 	for _, l := range d.LackedBy {
-		p.Waiting = max(p.Waiting, l.LaterWaiting) // they wait for the same events
-		if l.Subscriber != "" {
-			behind = append(behind, l.Subscriber)
+		if l.LaterWaiting > 0 { // they wait for the same events
+			p.Waiting.N, holding = max(p.Waiting.N, l.LaterWaiting), append(holding, l.Subscriber)
+		}
+		if l.Subscriber != "" && l.Standing() == d.State {
+			worst = append(worst, l.Subscriber)
 		}
 	}
+	p.Waiting.AtLeast, p.WaitingFor = d.LaterAtLeast, strings.Join(holding, ", ")
 	one := fmt.Sprintf("id=%d", d.ID)
 	switch d.State {
 	case admin.Retrying:
 		if len(d.LackedBy) == 0 {
-			p.Waiting = d.LaterWaiting
+			p.Waiting.N = d.LaterWaiting
 		}
 		p.Sum = "for " + words.Duration(p.Now.Sub(d.OccurredAt)) + "."
 		p.Do = []button{{Text: "Retry now", Href: "retry"}}
-		if p.Waiting > 0 {
-			p.Do = append([]button{{Text: "Let " + words.AtMost(p.Waiting, admin.CountAtMost-1) + " others pass…", Href: "confirm?do=pass&" + one}}, p.Do...)
+		if d.LaterWaiting > 0 {
+			p.Do = append([]button{{Text: "Let " + admin.Number{N: d.LaterWaiting, AtLeast: d.LaterAtLeast}.String() + " others pass…", Href: "confirm?do=pass&" + one}}, p.Do...)
 		}
 	case admin.Dead:
-		p.Sum = "Nothing waits for it."
+		if len(worst) > 0 {
+			p.Sum = "for " + strings.Join(worst, ", ") + ". "
+		}
+		if p.Waiting.N == 0 {
+			p.Sum += "Nothing waits for it."
+		}
 		p.Do = []button{{Text: "Discard…", Href: "confirm?do=discard&" + one}, {Text: "Retry now", Href: "retry"}}
 	case admin.Published:
-		if d.PublishedAt != nil {
+		if d.Delivered() != nil {
 			p.Sum = "after " + words.Duration(d.PublishedAt.Sub(d.OccurredAt)) + "."
 		}
 		p.Do = []button{{Text: "Send again…", Href: "confirm?do=resend&" + one}}
@@ -127,23 +137,37 @@ func (p *eventPage) summarise() {
 	case admin.Pending:
 		p.Sum = "for " + words.Duration(p.Now.Sub(d.OccurredAt)) + "."
 	case admin.Waiting:
-		p.Sum = "for " + strings.Join(behind, ", ") + "."
+		p.Sum = "for " + strings.Join(worst, ", ") + "."
+	}
+}
+
+// listAudience says who lacks the event, and who has it.
+func (p *eventPage) listAudience() {
+	for _, name := range p.Lacks {
+		state := p.State
+		if i := slices.IndexFunc(p.LackedBy, func(l admin.Lack) bool { return l.Subscriber == name }); i >= 0 {
+			state = p.LackedBy[i].Standing()
+		}
+		p.Audience = append(p.Audience, attempt{State: string(state), Name: name, Text: "lacks it: " + strings.ToLower(word(state))})
+	}
+	for _, name := range p.KeptFor {
+		p.Audience = append(p.Audience, attempt{State: "warn", Name: name, Text: "lacks it, and is missing"})
+	}
+	for _, name := range p.Has {
+		p.Audience = append(p.Audience, attempt{State: "published", Name: name, Text: "has it"})
 	}
 }
 
 // tell writes the event's life: what happened, and what comes.
-func (p *eventPage) tell(o *admin.Overview) {
+func (p *eventPage) tell() {
 	d := p.Detail
 	type moment struct {
 		at time.Time
 		step
 	}
-	lacks := func(subscriber string) bool {
-		return slices.ContainsFunc(d.LackedBy, func(l admin.Lack) bool { return l.Subscriber == subscriber })
-	}
 	moments := []moment{{d.OccurredAt, step{Kind: "past", Title: "Committed"}}}
 	tries, last := make(map[string]int), make(map[string]string)
-	for i, f := range d.Failures {
+	for _, f := range d.Failures {
 		tries[f.Subscriber]++
 		a := attempt{State: "bad", Name: f.Subscriber, Error: f.Error}
 		if last[f.Subscriber] == f.Error {
@@ -151,13 +175,6 @@ func (p *eventPage) tell(o *admin.Overview) {
 		}
 		last[f.Subscriber] = f.Error
 		s := step{Kind: "fail", Title: fmt.Sprintf("Attempt %d failed", tries[f.Subscriber]), Text: "after " + words.Duration(f.Took), Subscribers: []attempt{a}}
-		if i == 0 && len(o.Subscribers) > 1 {
-			for _, other := range o.Subscribers {
-				if other.Name != f.Subscriber && slices.Contains(other.Types, d.EventType) && !lacks(other.Name) && d.PublishedAt != nil && !d.GivenUp(other.Name) {
-					s.Subscribers = append(s.Subscribers, attempt{State: "published", Name: other.Name, Text: "has it"})
-				}
-			}
-		}
 		moments = append(moments, moment{f.At, s})
 	}
 	if unknown := d.Attempts - len(d.Failures); unknown > 0 && d.LastError != "" { // from before they were written down
@@ -168,8 +185,7 @@ func (p *eventPage) tell(o *admin.Overview) {
 	for _, a := range d.Actions {
 		moments = append(moments, moment{a.At, step{Kind: "past", Title: done[a.Verb], Text: d.Describe(a)}})
 	}
-	discarded := slices.ContainsFunc(d.Actions, func(a admin.Action) bool { return a.Verb == admin.VerbDiscard })
-	if d.PublishedAt != nil && len(d.LackedBy) == 0 && !discarded {
+	if d.Delivered() != nil {
 		text := ""
 		if len(d.Failures) > 0 {
 			text = "with attempt " + fmt.Sprint(len(d.Failures)+1)
@@ -211,7 +227,7 @@ func (p *eventPage) foresee() {
 		p.Timeline = append(p.Timeline, s)
 	}
 	switch {
-	case d.State == admin.Held:
+	case d.State == admin.Held && len(d.LackedBy) == 0:
 		p.Timeline = append(p.Timeline, step{Kind: "next", Text: fmt.Sprintf("Goes out after event %d", d.BlockedBy)})
 	case d.State == admin.Retrying && len(d.LackedBy) == 0:
 		next("", d.NextRetryAt)
@@ -224,6 +240,8 @@ func (p *eventPage) foresee() {
 			p.Timeline = append(p.Timeline, step{Kind: "last", Text: "Given up for " + l.Subscriber})
 		case l.Behind != 0:
 			p.Timeline = append(p.Timeline, step{Kind: "next", Text: fmt.Sprintf("%s gets it after event %d", l.Subscriber, l.Behind)})
+		case l.State == admin.Waiting:
+			p.Timeline = append(p.Timeline, step{Kind: "next", Text: l.Subscriber + " has yet to get it"})
 		default:
 			next(l.Subscriber, l.NextRetryAt)
 		}

@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/google/uuid"
@@ -128,9 +129,6 @@ func (p *eventsPage) list(r *http.Request, c *Console, o *admin.Overview, v url.
 	if err != nil {
 		return err
 	}
-	if err := admin.AddBehind(r.Context(), c.cfg.DB, list.Events); err != nil {
-		return err
-	}
 	if back {
 		slices.Reverse(list.Events)
 	}
@@ -161,7 +159,7 @@ func (p *eventsPage) list(r *http.Request, c *Console, o *admin.Overview, v url.
 		q.Set("order", "oldest")
 	}
 	p.Turn = "events?" + q.Encode()
-	if err := p.count(r, c, page.After == nil && (list.Next == nil || len(list.Events) == 0)); err != nil {
+	if err := p.count(r, c, page.After == nil && list.Next == nil); err != nil {
 		return err
 	}
 	p.offer()
@@ -198,7 +196,29 @@ func (p *eventsPage) count(r *http.Request, c *Console, whole bool) error {
 		p.Match = "event matches"
 	}
 	p.Shown = fmt.Sprintf("%d of %s, %s", len(p.Rows), p.Count, order)
-	return nil
+	return p.countTab(r, c, n, whole)
+}
+
+// countTab makes the open tab agree with a list of n events: the overview can be some seconds old.
+// The tabs of failures count an event for each subscriber, as `outbox status` does.
+func (p *eventsPage) countTab(r *http.Request, c *Console, n int, whole bool) error {
+	open := slices.IndexFunc(p.Tabs, func(t tab) bool { return t.On })
+	if p.Filtered || open < 0 {
+		return nil
+	}
+	if p.Tabs[open].Count = p.Count; n == 0 && whole {
+		p.Tabs[open].Count = ""
+	}
+	noun := map[admin.State]string{admin.Retrying: "retry", admin.Dead: "dead letter"}[p.Filter.State]
+	if noun == "" || !whole {
+		return nil
+	}
+	parts, err := admin.FindOldest(r.Context(), c.cfg.DB, p.Filter, n)
+	if len(parts) > n {
+		p.Tabs[open].Count = words.Count(int64(len(parts)))
+		p.Match += ", with " + words.Events(int64(len(parts)), noun) + " among the subscribers"
+	}
+	return err
 }
 
 // offer adds what can be done with all that match, and with some of them.
@@ -253,11 +273,15 @@ func viewRow(e admin.Event, o *admin.Overview, now time.Time) row {
 		v.Error = ""
 	}
 	next := e.NextRetryAt
+	var lacking []string
 	for _, l := range e.LackedBy { // the failures are those of its subscribers
-		if l.Behind != 0 && v.WaitsFor == 0 {
+		if l.Behind != 0 && (v.WaitsFor == 0 || v.WaitsFor == l.Behind) {
 			v.WaitsFor, v.Waits = l.Behind, l.Subscriber+" waits for"
 		}
-		v.Tries = max(v.Tries, l.Attempts)
+		if l.Attempts > 0 && l.Attempts >= v.Tries {
+			v.Tries, v.Of = l.Attempts, o.Rates.MaxAttemptsOf(l.Subscriber)
+		}
+		lacking = append(lacking, l.Subscriber)
 		if l.LastError != "" && v.Error == "" {
 			v.Error = l.LastError
 			if l.Subscriber != "" {
@@ -267,6 +291,9 @@ func viewRow(e admin.Event, o *admin.Overview, now time.Time) row {
 		if l.State == admin.Retrying && (next == nil || l.NextRetryAt != nil && l.NextRetryAt.Before(*next)) {
 			next = l.NextRetryAt
 		}
+	}
+	if e.State == admin.Waiting && v.WaitsFor == 0 {
+		v.Error = "not yet at " + strings.Join(lacking, ", ")
 	}
 	if e.State == admin.Retrying {
 		v.Next = soon(next, now)

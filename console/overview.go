@@ -7,10 +7,12 @@ import (
 	"math"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/pgnames"
 	"github.com/outbox/outbox/internal/words"
 )
 
@@ -24,7 +26,8 @@ type overviewPage struct {
 	Wrong       []problem
 	Backlog     []tile
 	Vitals      []vital
-	From        string // when the charts begin
+	From        string  // when the charts begin
+	Groups      []group // none if there is only the unnamed one
 	Subscribers []subscriber
 	Facts       []fact
 }
@@ -56,6 +59,11 @@ type vital struct {
 	Chart                         template.HTML
 }
 
+type group struct {
+	admin.Group
+	Icon, Note, Oldest, Holds string
+}
+
 type subscriber struct {
 	admin.SubscriberStatus
 	Icon, Note   string
@@ -75,7 +83,7 @@ func (c *Console) showOverview(w http.ResponseWriter, r *http.Request) error {
 	p := &overviewPage{frame: frame{Title: o.Headline, At: "Overview", Every: 5, Now: o.At}, Verdict: o.Verdict, Headline: o.Headline, Summary: o.Summary, From: o.Rates.Since.Format("15:04")}
 	fresh := o.Rates.LastAt.IsZero() && o.Pending+o.Held+o.Retrying+o.Dead == 0
 	switch {
-	case o.Verdict == admin.Bad && o.Workers.BlockedBy == nil:
+	case o.Verdict == admin.Bad && o.Workers.BlockedBy == nil && !o.Grouped():
 		p.Command = "outbox run --sink https://example.com/events"
 	case o.Headline == "Ready for the first event":
 		p.Command = `outbox publish --type OrderPlaced --aggregate-type order --aggregate-id 018f6b1e-7c5d-7e2a-8a3b-4c5d6e7f8091 --data '{"total": 4200}'`
@@ -89,6 +97,11 @@ func (c *Console) showOverview(w http.ResponseWriter, r *http.Request) error {
 			p.Subscribers = append(p.Subscribers, viewSubscriber(s, o))
 		}
 	}
+	if o.Grouped() {
+		for _, g := range o.Groups {
+			p.Groups = append(p.Groups, viewGroup(g, o.At))
+		}
+	}
 	p.Facts = factsOf(o)
 	return c.render(w, "overview", http.StatusOK, p)
 }
@@ -96,11 +109,12 @@ func (c *Console) showOverview(w http.ResponseWriter, r *http.Request) error {
 func viewProblem(q admin.Problem) problem {
 	p := problem{Problem: q, Icon: map[admin.ProblemKind]string{
 		admin.ProblemAway: "bad", admin.ProblemFailing: "retrying", admin.ProblemDead: "dead", admin.ProblemPaused: "paused", admin.ProblemSlow: "pending",
+		admin.ProblemDown: "bad", admin.ProblemStuck: "bad", admin.ProblemDiffering: "warn", admin.ProblemMissing: "warn", admin.ProblemStarting: "pending",
 	}[q.Kind]}
 	list := "events?" + query(q.Filter).Encode()
 	if q.Event != 0 {
 		p.Do = append(p.Do, button{Text: "Show it", Href: eventLink(q.Event)})
-	} else {
+	} else if q.Filter != (admin.Filter{}) {
 		p.Do = append(p.Do, button{Text: "Show them", Href: list})
 	}
 	switch {
@@ -120,11 +134,12 @@ func viewProblem(q admin.Problem) problem {
 func eventLink(id int64) string { return fmt.Sprintf("event?id=%d", id) }
 
 func backlogOf(o *admin.Overview) []tile {
-	of := func(name string, state admin.State, n, bound int64, note string) tile {
-		if n == 0 {
+	of := func(name string, state admin.State, note string) tile {
+		n := o.Number(state)
+		if n.N == 0 {
 			note = ""
 		}
-		return tile{Name: name, State: string(state), Href: "events?state=" + string(state), Count: words.AtMost(n, bound), Note: note, None: n == 0}
+		return tile{Name: name, State: string(state), Href: "events?state=" + string(state), Count: n.String(), Note: note, None: n == admin.Number{}}
 	}
 	next := "tried again by themselves"
 	if o.NextRetry != nil {
@@ -134,12 +149,12 @@ func backlogOf(o *admin.Overview) []tile {
 		}
 	}
 	pending := "on their way"
-	if len(o.Workers.Owners) == 0 && o.OldestAt != nil {
+	if o.OldestAt != nil && (len(o.Workers.Owners) == 0 || slices.ContainsFunc(o.Groups, func(g admin.Group) bool { return len(g.Owners) == 0 })) {
 		pending = "the oldest is from " + words.Clock(*o.OldestAt, o.At)
 	}
 	return []tile{
-		of("Pending", admin.Pending, o.Pending, admin.ProblemsAtMost, pending), of("Held up", admin.Held, o.Held, admin.ProblemsAtMost, "wait for an earlier one"),
-		of("Retrying", admin.Retrying, o.Retrying, admin.ProblemsAtMost, next), of("Dead", admin.Dead, o.Dead, admin.ProblemsAtMost, "wait for a decision"),
+		of("Pending", admin.Pending, pending), of("Held up", admin.Held, "wait for an earlier one"),
+		of("Retrying", admin.Retrying, next), of("Dead", admin.Dead, "wait for a decision"),
 	}
 }
 
@@ -174,7 +189,7 @@ func vitalsOf(o *admin.Overview) []vital {
 		failing = "bad"
 	}
 	return []vital{
-		{"Oldest not published", value, unit, "", tone, chart("Age of the oldest event that is not published, in the last hour: now "+value+" "+unit, line{"a", true, &oldest})},
+		{"Oldest not delivered", value, unit, "", tone, chart("Age of the oldest event that a subscriber lacks, in the last hour: now "+value+" "+unit, line{"a", true, &oldest})},
 		{"Published", perMinute(r.Published.Now()), "a minute", "", "", chart("Events published a minute, in the last hour: now "+perMinute(r.Published.Now()), line{"a", true, &r.Published})},
 		{"Commit to handler", age, ageUnit, also, "", chart("Time from the commit to the handler, in the last hour: now half within "+age+" "+ageUnit, line{"soft", false, &r.Age99}, line{"a", true, &r.Age50})},
 		{"Failed attempts", perMinute(r.Failed.Now()), "a minute", "", failing, chart("Failed attempts a minute, in the last hour: now "+perMinute(r.Failed.Now()), line{"a", true, &r.Failed})},
@@ -198,23 +213,32 @@ func ages(o *admin.Overview) (s admin.Series) {
 
 func seconds(v float64) time.Duration { return time.Duration(v * float64(time.Second)) }
 
+var verdictIcons = map[admin.Verdict]string{admin.Well: "ok", admin.Warn: "warn", admin.Bad: "bad"}
+
+func viewGroup(g admin.Group, now time.Time) group {
+	state, verdict := g.State()
+	v := group{Group: g, Icon: verdictIcons[verdict], Note: state, Oldest: "–", Holds: cmp.Or(strings.Join(g.HoldsBack(), ", "), "nothing")}
+	if g.OldestAt != nil {
+		v.Oldest = words.Duration(now.Sub(*g.OldestAt))
+	}
+	return v
+}
+
 func viewSubscriber(s admin.SubscriberStatus, o *admin.Overview) subscriber {
-	v := subscriber{SubscriberStatus: s, Icon: "ok", Rate: perMinute(s.Calls.All.Now()), Failed: "0 %", Took: "–"}
+	v := subscriber{SubscriberStatus: s, Rate: perMinute(s.Calls.All.Now()), Failed: "0 %", Took: "–"}
 	if s.Took95 > 0 {
 		v.Took = words.Duration(s.Took95)
 	}
 	if all, failed := s.Calls.All.Now(), s.Calls.Failed.Now(); failed > 0 {
 		v.Failed, v.Bad = fmt.Sprintf("%.0f %%", max(1, 100*failed/all)), true
 	}
+	state, verdict := s.State(o.At)
+	v.Icon = verdictIcons[verdict]
 	switch {
 	case s.PausedAt != nil:
-		v.Icon, v.Note = "paused", "paused since "+words.Clock(*s.PausedAt, o.At)
-	case s.AwaySince != nil:
-		v.Icon, v.Note = "bad", "away since "+words.Clock(*s.AwaySince, o.At)
-	case s.FailsSince != nil && s.Failing > 0:
-		v.Icon, v.Note = "bad", "fails since "+s.FailsSince.Format("15:04")
-	case s.Failing > 0:
-		v.Icon, v.Note = "warn", "fails "+words.Events(s.Failing, "event")
+		v.Icon, v.Note = "paused", state
+	case verdict != admin.Well:
+		v.Note = state
 	case len(s.Types) > 0:
 		v.Note = words.Events(int64(len(s.Types)), "type")
 	}
@@ -226,7 +250,10 @@ func factsOf(o *admin.Overview) []fact {
 	var owners []string
 	for _, w := range o.Workers.Owners {
 		name := cmp.Or(w.Client, "this machine")
-		if len(o.Workers.Owners) > 1 {
+		if o.Grouped() {
+			name = cmp.Or(w.Group, admin.UnnamedLabel) + " on " + name
+		}
+		if w.Partitions < pgnames.Partitions {
 			name += fmt.Sprintf(" (%d of 64 parts)", w.Partitions)
 		}
 		if w.Silent > admin.SilentAfter {

@@ -193,9 +193,6 @@ var ofOperator = []question{
 	{"ShownEvents", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.ShownEvents(ctx, eventsdb.ShownEventsParams{Ids: ids(pending, 50), MaxBytes: 1 << 20}))
 	}, []string{"all of outbox_meta", "outbox_pkey"}, 400}, // the namespace is the only row
-	{"Standings", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-		return ignored(q.Standings(ctx, eventsdb.StandingsParams{Ids: ids(pending, 50), EventType: new("none")}))
-	}, []string{"outbox_owed_pkey", "outbox_pkey"}, 400},
 	{"EventLines", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.EventLines(ctx, ids(dead, 50)))
 	}, []string{"outbox_owed_pkey", "outbox_pkey"}, 400},
@@ -205,20 +202,19 @@ var ofOperator = []question{
 var ofLookups = []question{
 	{"LookOldest, dead", match("dead", func(*eventsdb.LookOldestParams) {}), []string{"outbox_dead_idx"}, 100},
 	{"LookOldest, dead of a type", match("dead", func(p *eventsdb.LookOldestParams) { p.EventType = new("none") }), []string{"outbox_dead_idx"}, 100},
-	{"LookOldest, pending", match("pending", func(*eventsdb.LookOldestParams) {}), []string{"outbox_retry_aggregate_idx", "outbox_unpublished_idx"}, 400},
-	{"LookOldest, retrying", match("retrying", func(*eventsdb.LookOldestParams) {}), []string{"outbox_unpublished_idx"}, 100},
+	{"LookOldest, unpublished", match("unpublished", func(*eventsdb.LookOldestParams) {}), []string{"outbox_unpublished_idx"}, 100},
 	{"LookOldest, of an aggregate", match("all", func(p *eventsdb.LookOldestParams) {
 		p.AggregateType, p.AggregateID = new("order"), uuid.NullUUID{Valid: true}
 	}), []string{"outbox_aggregate_idx"}, 200},
 	{"LookNewest, published", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-		return ignored(q.LookNewest(ctx, eventsdb.LookNewestParams{UpTo: live, State: "published", Most: 50}))
+		return ignored(q.LookNewest(ctx, eventsdb.LookNewestParams{FirstIds: []int64{0}, LastIds: []int64{live}, State: "published", Most: 50}))
 	}, []string{"outbox_pkey"}, 100},
-	{"BlockersOf", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-		return ignored(q.BlockersOf(ctx, ids(pending, 50)))
-	}, []string{"outbox_pkey", "outbox_retry_aggregate_idx"}, 800},
-	{"BehindOwed", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-		return ignored(q.BehindOwed(ctx, eventsdb.BehindOwedParams{State: "held", AggregateType: new("order"), AggregateID: uuid.NullUUID{Valid: true}, UpTo: live, PageSize: 50}))
-	}, []string{"outbox_aggregate_idx", "outbox_owed_aggregate_idx", "outbox_owed_pkey"}, 3000},
+	{"FirstInRetry", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+		return ignored(q.FirstInRetry(ctx, eventsdb.FirstInRetryParams{AggregateTypes: slices.Repeat([]string{"order"}, 50), AggregateIds: uuids(50)}))
+	}, []string{"outbox_retry_aggregate_idx"}, 400},
+	{"Followers", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+		return ignored(q.Followers(ctx, eventsdb.FollowersParams{Subscriber: "mail", Most: 50}))
+	}, []string{"outbox_aggregate_idx", "outbox_owed_onward_idx"}, 200},
 	{"AppearedEvents", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.AppearedEvents(ctx, eventsdb.AppearedEventsParams{
 			KnownID: pending, FirstIds: []int64{live - 9, live - 5, pending + 1}, LastIds: []int64{live - 7, live, end}, PageSize: 500,
@@ -230,9 +226,24 @@ var ofLookups = []question{
 	{"Surroundings", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.Surroundings(ctx, eventsdb.SurroundingsParams{ID: dead, Bound: 20}))
 	}, []string{"outbox_aggregate_idx", "outbox_pkey", "outbox_retry_aggregate_idx"}, 400},
-	{"Lacking", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-		return ignored(q.Lacking(ctx, eventsdb.LackingParams{ID: 5000, Bound: 20}))
-	}, []string{"outbox_aggregate_idx", "outbox_owed_aggregate_idx", "outbox_owed_pkey", "outbox_pkey"}, 400},
+	{"FirstOwedIn", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+		return ignored(q.FirstOwedIn(ctx, eventsdb.FirstOwedInParams{Subscriber: "mail", Onward: true, AggregateTypes: slices.Repeat([]string{"order"}, 50), AggregateIds: uuids(50)}))
+	}, []string{"outbox_owed_aggregate_idx"}, 1000},
+	{"KnownSubscribers", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+		return ignored(q.KnownSubscribers(ctx, 0))
+	}, []string{"outbox_owed_due_idx", "outbox_owed_onward_idx", "outbox_subscriber_pkey"}, 100},
+	{"LiveOwed", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+		return ignored(q.LiveOwed(ctx, eventsdb.LiveOwedParams{Subscriber: "mail", Bound: 50}))
+	}, []string{"outbox_owed_due_idx"}, 200},
+	{"CountDeadOwed", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+		return ignored(q.CountDeadOwed(ctx, eventsdb.CountDeadOwedParams{Subscriber: "mail", Bound: 50}))
+	}, []string{"outbox_owed_due_idx"}, 100},
+	{"CountDeadRows", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+		return ignored(q.CountDeadRows(ctx, 50))
+	}, []string{"outbox_retry_due_idx"}, 100},
+	{"RowsInRetry", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+		return ignored(q.RowsInRetry(ctx, 50))
+	}, []string{"outbox_retry_due_idx"}, 100},
 	{"HeldBack", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.HeldBack(ctx, ids(dead, 50)))
 	}, []string{"outbox_pkey", "outbox_retry_aggregate_idx"}, 800},
@@ -243,15 +254,6 @@ var ofLookups = []question{
 
 // ofStatus are those of `outbox status` and of the owner's counting.
 var ofStatus = []question{
-	{"CountOwed", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-		return ignored(q.CountOwed(ctx, 50))
-	}, []string{"outbox_owed_due_idx", "outbox_pkey"}, 200},
-	{"FailingEvents", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-		return ignored(q.FailingEvents(ctx, eventsdb.FailingEventsParams{LeftUs: []int64{1}, Bound: 50}))
-	}, []string{"outbox_owed_due_idx", "outbox_retry_due_idx"}, 300},
-	{"HeldUp", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-		return ignored(q.HeldUp(ctx, eventsdb.HeldUpParams{Oldest: 50, Newest: 50}))
-	}, []string{"outbox_retry_aggregate_idx", "outbox_unpublished_idx"}, 800},
 	{"DeadEvents", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.DeadEvents(ctx, 50))
 	}, []string{"outbox_dead_idx", "outbox_owed_due_idx"}, 300},
@@ -272,7 +274,7 @@ func matchOwed(state string, narrow func(*eventsdb.MatchOwedOldestParams)) func(
 // match asks for a page of the events of a state.
 func match(state string, narrow func(*eventsdb.LookOldestParams)) func(context.Context, *eventsdb.Queries, int) error {
 	return func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-		p := eventsdb.LookOldestParams{UpTo: end, State: state, Most: 50}
+		p := eventsdb.LookOldestParams{FirstIds: []int64{0}, LastIds: []int64{end}, State: state, Most: 50}
 		narrow(&p)
 		return ignored(q.LookOldest(ctx, p))
 	}

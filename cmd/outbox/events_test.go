@@ -154,7 +154,7 @@ func TestEventsThatASubscriberLacks(t *testing.T) {
 	for id, want := range map[int64][]string{
 		ids[0]: {"crm: dead\n", "mail: dead\n", "mail is down"},
 		ids[1]: {"crm: retrying, 2 attempts failed, the next is in 2", "1 later event of its aggregate for crm"},
-		ids[2]: {fmt.Sprintf("crm: waiting for event %d of its aggregate", ids[1])},
+		ids[2]: {fmt.Sprintf("crm: held behind event %d of its aggregate", ids[1])},
 	} {
 		for _, want := range want {
 			if text := command("dead", "show", fmt.Sprint(id)); !strings.Contains(text, want) {

@@ -23,7 +23,7 @@ without --group is the unnamed group, which is written ''.`,
 		Example: `  outbox group list
   outbox group rename '' billing
   outbox group forget search`,
-	}, newGroupRenameCommand(a), newGroupForgetCommand(a))
+	}, newGroupListCommand(a), newGroupRenameCommand(a), newGroupForgetCommand(a))
 }
 
 func newGroupRenameCommand(a *app) *cobra.Command {

@@ -157,6 +157,9 @@ func (d eventDetail) facts(place screen.Screen) (facts []screen.Fact) {
 	}
 	add("has it", strings.Join(d.Has, ", "), screen.Plain)
 	add("lacks it", strings.Join(d.Lacks, ", "), screen.Plain)
+	if len(d.KeptFor) > 0 {
+		add("lacks it", strings.Join(d.KeptFor, ", ")+" (missing)", screen.Plain)
+	}
 	if d.PublishedAt == nil && len(d.LackedBy) == 0 {
 		if d.State == admin.Retrying && d.LaterWaiting > 0 {
 			add("holds up", d.later(d.LaterWaiting)+" of its aggregate", screen.Plain)

@@ -1,0 +1,198 @@
+package admin_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/history"
+	"github.com/outbox/outbox/internal/pgnames"
+	"github.com/outbox/outbox/internal/pgtest"
+)
+
+// addSubscribers registers subscribers of all types, and the groups in their names.
+func addSubscribers(t *testing.T, db *pgtest.DB, names ...string) {
+	t.Helper()
+	for _, name := range names {
+		exec(t, db, "INSERT INTO events.outbox_subscriber (name, types) VALUES ($1, '{*}')", name)
+		if group, _, named := strings.Cut(name, "/"); named {
+			exec(t, db, "INSERT INTO events.outbox_group SELECT $1, count(*) + 1 FROM events.outbox_group ON CONFLICT DO NOTHING", group)
+			exec(t, db, "UPDATE events.outbox_subscriber SET group_name = $2, since = '-infinity' WHERE name = $1", name, group)
+		}
+	}
+}
+
+// setBits marks the events that meet a condition. Its parameters begin with $2.
+func setBits(t *testing.T, db *pgtest.DB, subscriber, where string, args ...any) {
+	t.Helper()
+	exec(t, db, `INSERT INTO events.outbox_mark AS m
+		SELECT $1, id >> 10, bit_or(set_bit(0::bit(1024), (id & 1023)::int, 1)) FROM events.outbox WHERE `+where+` GROUP BY 2
+		ON CONFLICT (subscriber, block) DO UPDATE SET bits = m.bits | EXCLUDED.bits`, append([]any{subscriber}, args...)...)
+}
+
+// addMany publishes n events of 40 aggregates.
+func addMany(t *testing.T, db *pgtest.DB, n int, publishedAt string) {
+	t.Helper()
+	exec(t, db, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, published_at)
+		SELECT 'order', lpad(to_hex(i % 40), 32, '0')::uuid, 'Placed', '{}', `+publishedAt+` FROM generate_series(1, $1) i`, n)
+}
+
+// idleWorker opens a session with the locks of a worker that does nothing. Without partitions it
+// stands by.
+func idleWorker(t *testing.T, db *pgtest.DB, group int16, program, partitions int) {
+	t.Helper()
+	keys := pgnames.KeysOf(group)
+	_, err := db.Connect(t).Exec(t.Context(), fmt.Sprintf(`SET application_name = 'outbox/owner (discard)';
+		SELECT pg_advisory_lock_shared(%d, %d); SELECT pg_advisory_lock_shared(%d, 0), pg_advisory_lock(%d, p - 1) FROM generate_series(1, %d) p`,
+		keys.Program, program, keys.Owner, keys.Partition, partitions))
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestStoppages(t *testing.T) {
+	t.Parallel()
+	const old = "UPDATE events.outbox SET occurred_at = now() - interval '5 min';"
+	for name, tt := range map[string]struct {
+		other      string // a subscriber beside bill/invoice, which has all ten events
+		sql        string
+		standby    int // its program; the owner's is 1
+		partitions int // that the owner lacks
+		kind       admin.ProblemKind
+		holds      int64
+		says       []string
+	}{
+		"all is well":                {standby: 1},
+		"an event is on its way":     {other: "bill/mail"},
+		"a group is down":            {other: "ship/label", kind: admin.ProblemDown, holds: 10, says: []string{"no published_at", "archive", "run --group ship", "outbox group forget ship"}},
+		"the unnamed group was left": {other: "invoice", kind: admin.ProblemDown, holds: 10, says: []string{"moved to --group", "outbox group forget ''"}},
+		"a program differs":          {standby: 2, kind: admin.ProblemDiffering, says: []string{"group bill", "--group NAME"}},
+		"a subscriber is missing": {
+			other: "bill/mail", sql: "UPDATE events.outbox_subscriber SET missing_since = now() WHERE name = 'bill/mail'",
+			kind: admin.ProblemMissing, holds: 10, says: []string{"outbox subscriber forget bill/mail", "--group bill --sink mail=URL"},
+		},
+		"a first start": {
+			other: "bill/mail", sql: old + "UPDATE events.outbox_subscriber SET since = now(), walked = 4 WHERE name = 'bill/mail'",
+			kind: admin.ProblemStarting, holds: 10, says: []string{"40 %"},
+		},
+		"published events do not arrive": {other: "bill/mail", sql: old + "UPDATE events.outbox SET published_at = now()", kind: admin.ProblemSlow, holds: 10, says: []string{"bill/mail", "Event 1 has waited for 5 min"}},
+		"old events were just replayed":  {sql: old + "INSERT INTO events.outbox_owed SELECT id, 'bill/invoice', aggregate_type, aggregate_id, true FROM events.outbox"},
+		"nobody sets published_at":       {sql: old, kind: admin.ProblemSlow, says: []string{"10 events not marked as published"}},
+		"partitions have no replica":     {partitions: 27, kind: admin.ProblemStuck, says: []string{"No replica serves 27 partitions of group bill", "pg_terminate_backend"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			db := pgtest.Database(t)
+			addSubscribers(t, db, strings.Fields("bill/invoice "+tt.other)...)
+			addMany(t, db, 10, "NULL")
+			setBits(t, db, "bill/invoice", "true")
+			exec(t, db, tt.sql)
+			idleWorker(t, db, 1, 1, pgnames.Partitions-tt.partitions)
+			if tt.standby != 0 {
+				idleWorker(t, db, 1, tt.standby, 0)
+			}
+			if tt.partitions > 0 {
+				until(t, "the replica had time to join", func() bool { return look(t, db).Verdict != admin.Well })
+			}
+			o := look(t, db)
+			if tt.kind == "" && o.Headline == "Healthy" {
+				return
+			}
+			if o.Verdict != admin.Warn || len(o.Problems) != 1 || o.Problems[0].Kind != tt.kind || o.Problems[0].Holds != tt.holds {
+				t.Fatalf("%s: %+v", o.Headline, o.Problems)
+			}
+			for _, want := range tt.says {
+				if text := fmt.Sprint(o.Problems[0]); !strings.Contains(text, want) {
+					t.Errorf("no %q in %s", want, text)
+				}
+			}
+		})
+	}
+}
+
+// A receiver that is away holds up all that it lacks, also the events that it was tried with. Another
+// group's later minute does not hide it.
+func TestAwayHoldsUpAll(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	addSubscribers(t, db, "a", "b")
+	addMany(t, db, 300, "NULL")
+	setBits(t, db, "a", "true")
+	setBits(t, db, "b", "id <= 23")
+	exec(t, db, "INSERT INTO events.outbox_owed SELECT id, 'b', aggregate_type, aggregate_id, false, 0, 'refused' FROM events.outbox WHERE id <= 23")
+	away, _ := json.Marshal(history.Minute{Away: map[string]history.Away{"b": {Since: time.Now()}}})
+	other, _ := json.Marshal(history.Minute{Away: map[string]history.Away{"ship/label": {Since: time.Now()}}})
+	until(t, "b is away", func() bool { // the minute can end meanwhile
+		exec(t, db, `INSERT INTO events.outbox_minute VALUES (date_trunc('minute', now()) - interval '1 min', gen_random_uuid(), $1),
+			(date_trunc('minute', now()), gen_random_uuid(), $2)`, string(away), string(other))
+		p := look(t, db).Problems
+		return len(p) == 1 && p[0].Kind == admin.ProblemAway && p[0].Holds == 300
+	})
+}
+
+// A sink's former name changes nothing about the events, or about the sink that is left.
+func TestFormerSubscriber(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	addSubscribers(t, db, "new", "old")
+	addMany(t, db, 5000, "now() - interval '1 h'")
+	exec(t, db, "UPDATE events.outbox_subscriber SET missing_since = now(), since = now() WHERE name = 'old'")
+	dead, published := add(t, db, 1, isDead), add(t, db, 1, isPublished)
+	if got := find(t, db.Pool, admin.Filter{State: admin.Dead, Subscriber: "new"}); !slices.Equal(got, whole(dead)) {
+		t.Errorf("dead letters: %v", got)
+	}
+	if got, err := admin.Choose(t.Context(), db.Pool, []int64{dead}, admin.Dead, "new"); !slices.Equal(got, whole(dead)) {
+		t.Errorf("chosen: %v, %v", got, err)
+	}
+	o := look(t, db)
+	if s := o.Groups[0].Subscribers; o.Number(admin.Pending).String() != "0" || s[0].Dead != 1 || s[1].Dead != 0 || !s[1].Missing || s[1].Lacks.String() != "2" {
+		t.Errorf("%d pending, %d and %d dead, the former lacks %s", o.Pending, s[0].Dead, s[1].Dead, s[1].Lacks)
+	}
+	d, err := admin.Show(t.Context(), db.Pool, published)
+	if err != nil || d.State != admin.Published || fmt.Sprint(d.Has, d.Lacks, d.KeptFor) != "[new] [] [old]" {
+		t.Errorf("%+v, %v", d, err)
+	}
+}
+
+// A group that is far behind costs a bounded number of rows, and hides nothing about another group.
+func TestBesideALongBacklog(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	const events = 60_000
+	addSubscribers(t, db, "bill/invoice", "ship/label")
+	addMany(t, db, events, "NULL")
+	setBits(t, db, "bill/invoice", "id <> 55040")
+	exec(t, db, "INSERT INTO events.outbox_owed SELECT id, 'bill/invoice', aggregate_type, aggregate_id, false, "+andRetries+" FROM events.outbox WHERE id = 55000")
+	err := pgx.BeginFunc(t.Context(), db.Connect(t), func(tx pgx.Tx) error {
+		o, err := admin.Look(t.Context(), tx)
+		if err != nil {
+			return err
+		}
+		if got := fmt.Sprint(o.Number(admin.Pending), o.Number(admin.Held), o.Number(admin.Retrying), o.Groups[0].Lacks, o.Groups[1].Lacks); got != "10,000+ 1 1 2 10,000+" {
+			t.Error(got)
+		}
+		for f, want := range map[admin.Filter]int{{State: admin.Retrying}: 1, {State: admin.Held}: 1, {Subscriber: "bill/invoice"}: 2} {
+			if n, whole, err := admin.Count(t.Context(), tx, f, 50); n != want || !whole || err != nil {
+				t.Errorf("%s: %d, %t, %v", f, n, whole, err)
+			}
+		}
+		var read int
+		err = tx.QueryRow(t.Context(), "SELECT seq_tup_read + idx_tup_fetch FROM pg_stat_xact_user_tables WHERE relname = 'outbox'").Scan(&read)
+		if read > 4*admin.ProblemsAtMost {
+			t.Errorf("read %d rows of %d", read, events)
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if groups, err := admin.Groups(t.Context(), db.Pool); err != nil || len(groups) != 2 || groups[1].Name != "ship" || !groups[1].Stamps {
+		t.Errorf("%d groups, %v", len(groups), err)
+	}
+}
