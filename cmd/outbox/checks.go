@@ -177,12 +177,12 @@ func (e *examination) privileges(ctx context.Context) (string, error) {
 	if err != nil || len(missing) == 0 {
 		return fmt.Sprintf("role %s may do all that a worker does", e.server.Role), err
 	}
-	w, err := admin.FindWorkers(ctx, e.conn)
+	w, _ := admin.FindWorkers(ctx, e.conn) // the role may lack this too
 	if slices.ContainsFunc(w.Owners, func(o admin.Owner) bool { return o.User != e.server.Role }) {
-		return fmt.Sprintf("role %s is not that of the workers, which have what they need", e.server.Role), err
+		return fmt.Sprintf("role %s is not that of the workers, which have what they need", e.server.Role), nil
 	}
 	e.add("privileges", problem, strings.Join(missing, "; ")+";", "role %s lacks %s that a worker needs", e.server.Role, counted(len(missing), "privilege"))
-	return "", err
+	return "", nil
 }
 
 func (e *examination) sequence(ctx context.Context) (string, error) {
