@@ -210,6 +210,7 @@ func (t *tour) live() {
 	t.run("archive --older-than 1ms --require-audit --to -", "Größe")
 	t.until("SELECT count(*) = 0 FROM events.outbox")
 	t.run("group rename '' billing", "billing/out")
+	t.run("group list", "billing")
 	t.run("group forget billing", "removed")
 	t.ran = append(t.ran, "reset-copy") // the test's own sessions are signs of production
 	outboxOn(t.T, t.db, "reset-copy", "--database-url", t.db.URL).fails(t.T, exitFailure, "may be production")

@@ -159,7 +159,13 @@ func (s *selection) find(ctx context.Context, conn *pgx.Conn) error {
 func (s *selection) findIn(ctx context.Context, conn *pgx.Conn, state admin.State, ids []int64) ([]admin.Part, error) {
 	filter := s.filter
 	filter.State = state
-	if state == admin.Published { // the subscriber is who gets them again, and lacks none of them
+	if state == admin.Published { // the subscriber is who gets them again
+		if len(ids) > 0 && filter.Subscriber != "" { // others may still lack them
+			parts, err := admin.Choose(ctx, conn, ids, state, filter.Subscriber)
+			if _, wrong := errors.AsType[*admin.StateError](err); !wrong {
+				return parts, err
+			}
+		}
 		filter.Subscriber = ""
 	}
 	if len(ids) > 0 {

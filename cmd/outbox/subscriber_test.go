@@ -52,7 +52,7 @@ func TestSubscriberCommands(t *testing.T) {
 	run("analytics would get 3 events of 2 aggregates again", "replay", "analytics", "--since", "60h", "--dry-run")
 	run("analytics gets 3 events of 2 aggregates again", "replay", "analytics", "--since", "60h")
 	run("analytics gets 10 events of 2 aggregates again", "replay", "analytics", "--since", "2001-02-03") // once more does no harm
-	if o := outboxOn(t, db, "status").succeeds(t); !strings.Contains(o.stdout, "events behind") {
+	if o := outboxOn(t, db, "status").succeeds(t); !strings.Contains(o.stdout, "no worker     10") {
 		t.Errorf("%s", o.stdout)
 	}
 	fails(exitUsage, "give the name of a subscriber, and the new one", "rename", "analytics")
@@ -63,4 +63,17 @@ func TestSubscriberCommands(t *testing.T) {
 	run("removed receipts", "forget", "receipts")
 	execSQL(t, db, "INSERT INTO events.outbox_subscriber (name) VALUES ('receipts')")
 	fails(exitFailure, `there is no subscriber "reports"; the known ones are receipts`, "forget", "reports")
+}
+
+func TestResendWhileAnotherGroupIsDown(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	insert(t, db, 1)
+	execSQL(t, db, `INSERT INTO events.outbox_group VALUES ('up', 1), ('down', 2);
+		INSERT INTO events.outbox_subscriber (name, group_name, since) SELECT name || '/a', name, '-infinity' FROM events.outbox_group;
+		INSERT INTO events.outbox_mark VALUES ('up/a', 0, B'01'::bit(1024))`)
+	outboxOn(t, db, "events", "resend", "1", "--subscriber", "down/a", "--yes").fails(t, exitFailure, "not published")
+	if o := outboxOn(t, db, "events", "resend", "1", "--subscriber", "up/a", "--yes").succeeds(t); o.stdout != "sending 1 event again\n" {
+		t.Error(o.stdout)
+	}
 }

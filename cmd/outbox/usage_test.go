@@ -456,7 +456,7 @@ func TestEnvironment(t *testing.T) {
 			"bench --for", "bench --html", "catalogue --check", "demo --console", "demo --database-url", "demo --for", "demo --services", "demo --via", "migrate down --all", "migrate down --yes", "migrate sql --from", "migrate sql --to",
 			"publish --aggregate-id", "publish --aggregate-type", "publish --causation-id", "publish --correlation-id",
 			"publish --data", "publish --type", "publish --version", "events list --state", "events retry --state", "status --watch", "tail --aggregate", "tail --error-contains", "tail --failed", "tail --follow", "tail --lines", "tail --state", "tail --type", "archive --dry-run", "archive --older-than", "archive --to", "archive --require-audit", "audit backfill --dry-run",
-			"group forget --yes", "reset-copy --confirm", "reset-copy --database-url",
+			"group forget --yes", "group list --watch", "reset-copy --confirm", "reset-copy --database-url",
 			"demo --rate", "list --state", "run --dry-run", "subscriber forget --yes", "subscriber replay --dry-run", "subscriber replay --since",
 		}
 		for command, flags := range map[string][]string{
