@@ -111,3 +111,20 @@ func TestReplayBesideAnArchive(t *testing.T) {
 	}
 	assertOwedRows(t, db, "2 mail onward")
 }
+
+func TestFollowAWholeEventInTheUnnamedGroup(t *testing.T) {
+	t.Parallel()
+	db := withEvents(t, isDead, isDead, isDead)
+	enrol(t, db, "crm", "mail", "search/index")
+	done, err := admin.Retry(t.Context(), db.Pool, []admin.Part{{Event: 1}, {Event: 2}, {Event: 3}}, admin.Order{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	owe(t, db, 1, "mail", andIsDead)
+	owe(t, db, 2, "search/index", andIsDead)
+	failedBy(t, db, "search/index", 3, andIsDead)
+	exec(t, db, "INSERT INTO events.outbox_attempt SELECT outbox_id, subscriber, now(), 1, last_error FROM events.outbox_owed")
+	if p, err := admin.Follow(t.Context(), db.Pool, done.Action); err != nil || p.Failed != 1 || p.Published != 1 || p.Left != 1 {
+		t.Errorf("%+v, %v", p, err)
+	}
+}

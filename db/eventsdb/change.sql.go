@@ -18,11 +18,13 @@ SELECT a.verb, a.operator, min(a.done_at)::timestamptz AS began_at, a.about, cou
        count(p.id) FILTER (WHERE p.state = 'gone') AS gone,
        (COALESCE(array_agg(p.id ORDER BY p.id) FILTER (WHERE p.state = 'failed'), '{}'))[1:5]::bigint[] AS failed_ids
 FROM events.outbox_action a
+CROSS JOIN (SELECT ARRAY(SELECT s.name FROM events.outbox_subscriber s WHERE s.group_name <> '') AS names) named -- a whole event is the unnamed group's
 LEFT JOIN LATERAL (
     SELECT u.id, CASE
         WHEN o.id IS NULL THEN 'gone'
-        WHEN w.outbox_id IS NULL AND (u.subscriber <> '' OR o.published_at IS NOT NULL) THEN 'published'
-        WHEN EXISTS (SELECT FROM events.outbox_attempt t WHERE t.outbox_id = u.id AND t.ended_at >= a.done_at AND (u.subscriber = '' OR t.subscriber = u.subscriber)) THEN 'failed'
+        WHEN w.outbox_id IS NULL AND (u.subscriber <> '' OR o.published_at IS NOT NULL AND NOT EXISTS (
+            SELECT FROM events.outbox_owed x WHERE x.outbox_id = u.id AND x.subscriber <> ALL (named.names))) THEN 'published'
+        WHEN EXISTS (SELECT FROM events.outbox_attempt t WHERE t.outbox_id = u.id AND t.ended_at >= a.done_at AND (t.subscriber = u.subscriber OR u.subscriber = '' AND t.subscriber <> ALL (named.names))) THEN 'failed'
         ELSE 'left' END AS state
     FROM (SELECT unnest(a.outbox_ids) AS id, unnest(a.subscribers) AS subscriber) u
     LEFT JOIN events.outbox o ON o.id = u.id
