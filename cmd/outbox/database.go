@@ -178,9 +178,10 @@ func (l *link) use(ctx context.Context, limit time.Duration, do func(context.Con
 		ctx, cancel = context.WithTimeout(ctx, limit)
 		defer cancel()
 	}
-	if _, _, err = readSchema(ctx, eventsdb.New(l.conn)); err == nil {
+	_, version, err := readSchema(ctx, eventsdb.New(l.conn))
+	if err == nil {
 		l.address.warnOfHiddenRows(ctx, l.conn)
-		err = do(ctx, l.conn)
+		err = explainOldSchema(do(ctx, l.conn), version)
 	}
 	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return explain(err, "no answer within %s: does something hold a lock on events.outbox? Else narrow a list by --type, --aggregate or --newer-than", limit)

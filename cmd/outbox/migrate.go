@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,8 @@ import (
 
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/errtext"
+	"github.com/outbox/outbox/internal/preflight"
 	"github.com/outbox/outbox/migrations"
 )
 
@@ -252,4 +255,13 @@ Its first lines say if it cannot run in a transaction.`,
 	cmd.Flags().Var(&to, "to", "the `VERSION` to end at")
 	onlyAsFlags(cmd.Flags(), "from", "to")
 	return cmd
+}
+
+// explainOldSchema names the cause if a command needs an object of a migration that is missing.
+func explainOldSchema(err error, version int32) error {
+	switch errtext.SQLState(err) {
+	case "42703", "42P01", "42883": // undefined_column, undefined_table, undefined_function
+		return cmp.Or(preflight.CheckVersion(version), err)
+	}
+	return err
 }

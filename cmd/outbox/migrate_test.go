@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/google/uuid"
+
 	"github.com/outbox/outbox/internal/pgtest"
 	"github.com/outbox/outbox/migrations"
 )
@@ -154,4 +156,19 @@ func TestMigrateDownForgetsNoSubscriber(t *testing.T) {
 	outboxOn(t, db, "migrate", "down").succeeds(t) // schema 15 has pauses too
 	outboxOn(t, db, "migrate", "down").fails(t, exitUsage, "migrate down would forget that subscriber mail is paused")
 	outboxOn(t, db, "migrate", "down", "--yes").succeeds(t)
+}
+
+func TestCommandsBeforeTheMigration(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	for range migrations.Latest - 15 {
+		outboxOn(t, db, "migrate", "down").succeeds(t)
+	}
+	outboxOn(t, db, "publish", "--type", "Paid", "--aggregate-type", "order", "--aggregate-id", uuid.NewString(), "--data", "1").succeeds(t)
+	for _, line := range []string{"status", "events list", "archive", "dead retry --all --yes", "subscriber forget mail", "group forget mail"} {
+		o := outboxOn(t, db, arguments(line)...)
+		if text := o.stdout + o.stderr; o.code != exitFailure || !strings.Contains(text, "outbox migrate up") || strings.Contains(text, "SQLSTATE") {
+			t.Errorf("%s: %+v", line, o)
+		}
+	}
 }
