@@ -35,7 +35,7 @@ func TestWorkerAudits(t *testing.T) {
 		startWorker(t, cfg, func(w *Worker) {
 			w.Subscribe("Placed", "test", HandlerFunc(func(_ context.Context, e *Event) error {
 				if e.ID%10 == 0 {
-					return Permanent(errors.New("never"))
+					return Undeliverable(errors.New("never"))
 				}
 				return nil
 			}))

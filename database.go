@@ -13,9 +13,11 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/audit"
+	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/pgnames"
 	"github.com/outbox/outbox/internal/pgsession"
 	"github.com/outbox/outbox/internal/preflight"
+	"github.com/outbox/outbox/internal/roster"
 	"github.com/outbox/outbox/internal/schema"
 )
 
@@ -75,6 +77,13 @@ func (w *Worker) connect(ctx context.Context) (db *database, err error) {
 	defer cancel()
 	needs := preflight.Needs{Audit: w.cfg.Audit, Archive: w.cfg.ArchiveAt != ""}
 	if db.facts, err = preflight.Check(checking, db.pool, needs, w.cfg.Log); err != nil {
+		return db, err
+	}
+	program := roster.Program{
+		Group: w.cfg.Group, Hooked: w.cfg.onPublished() != nil,
+		Subscribers: roster.Subscribers(w.cfg.Group, w.dispatcher.Subscribers(), w.dispatcher.Types()),
+	}
+	if err := program.Check(checking, eventsdb.New(pgsession.Statements(db.pool))); err != nil {
 		return db, err
 	}
 	w.noteSchema(db.facts.Version)

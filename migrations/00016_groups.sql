@@ -181,12 +181,12 @@ BEGIN
                 WHERE w.outbox_id = r.id AND w.subscriber || '' = r.name AND (w.next_retry_at = 'infinity') IS FALSE AND NOT w.onward;
                 DELETE FROM events.outbox_receipt c WHERE c.outbox_id = r.id AND c.subscriber = r.name;
                 CONTINUE;
-            ELSIF r.old_count >= 0 THEN
-                UPDATE events.outbox_owed w
-                SET retry_count = r.new_count, last_error = r.error, next_retry_at = r.due
-                WHERE w.outbox_id = r.id AND w.subscriber || '' = r.name AND (w.next_retry_at = 'infinity') IS FALSE AND NOT w.onward
-                  AND w.retry_count = r.old_count;
-            ELSE
+            END IF;
+            UPDATE events.outbox_owed w
+            SET retry_count = r.new_count, last_error = r.error, next_retry_at = r.due
+            WHERE w.outbox_id = r.id AND w.subscriber || '' = r.name AND (w.next_retry_at = 'infinity') IS FALSE AND NOT w.onward
+              AND w.retry_count = r.old_count;
+            IF NOT FOUND THEN -- the first failure, or a failover has lost the owed row
                 INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, last_error, next_retry_at)
                 SELECT e.id, r.name, e.aggregate_type, e.aggregate_id, false, r.new_count, r.error, r.due
                 FROM events.outbox e
@@ -194,9 +194,8 @@ BEGIN
                     WHEN '' THEN e.published_at IS NULL AND NOT EXISTS (
                         SELECT FROM events.outbox_subscriber s
                         WHERE e.event_type LIKE ANY (s.patterns) AND (s.group_name <> '' OR s.missing_since IS NULL))
-                    ELSE EXISTS (
-                        SELECT FROM events.outbox_mark m
-                        WHERE m.subscriber = r.name AND m.block = r.id >> 10 AND get_bit(m.bits, (r.id & 1023)::int) = 0) END
+                    ELSE COALESCE((SELECT get_bit(m.bits, (r.id & 1023)::int) = 0 FROM events.outbox_mark m
+                                   WHERE m.subscriber = r.name AND m.block = r.id >> 10), e.published_at IS NULL) END
                 ON CONFLICT (outbox_id, subscriber) DO NOTHING;
             END IF;
             IF FOUND THEN

@@ -3,6 +3,7 @@ package poller
 import (
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/poller/internal/queue"
 )
 
 const (
@@ -29,42 +30,41 @@ func (p *Poller) batchesAtOnce(subscriber int) int {
 
 // batches reports whether a row is handled together with others. What has failed before comes
 // alone.
-func (p *Poller) batches(r *row) bool {
-	index := indexOf(r)
-	return r.state == pending && p.cfg.TakesBatches != nil && p.wants(index, r) && p.cfg.TakesBatches(index, r.eventType)
+func (p *Poller) batches(r *queue.Row) bool {
+	return r.State == queue.Pending && p.cfg.TakesBatches != nil && !r.Unwanted && p.cfg.TakesBatches(r.Subscriber, r.EventType)
 }
 
 // deliverBatch lets a subscriber handle an event together with those of other lanes that are ready,
 // and with those that follow them: as many of each lane, so that a busy one holds up no other. The
 // next batch gathers while this one is under way.
-func (p *Poller) deliverBatch(first *row) {
-	ls := first.lanes()
-	from := first.read().origin // a batch has one context
-	fits := func(r *row) bool { return r.read().origin == from && p.batches(r) }
-	heads := []*row{first}
+func (p *Poller) deliverBatch(first *queue.Row) {
+	ls := first.Queue()
+	from := first.Origin // a batch has one context
+	fits := func(r *queue.Row) bool { return r.Origin == from && p.batches(r) }
+	heads := []*queue.Row{first}
 	for len(heads) < batchSize {
-		r := ls.join(fits)
+		r := ls.Join(fits)
 		if r == nil {
 			break
 		}
 		heads = append(heads, r)
 	}
-	runs := make([][]*row, len(heads)) // each of one lane
+	runs := make([][]*queue.Row, len(heads)) // each of one lane
 	for i, r := range heads {
-		runs[i] = ls.extend(r, batchSize/len(heads), fits)
+		runs[i] = ls.Extend(r, batchSize/len(heads), fits)
 	}
 	p.startHandlers() // for what does not fit
 	var events []*event.Event
 	for i, run := range runs {
 		for j, r := range run {
-			e, err := p.decode(r)
+			e, err := r.Event(p.decode)
 			if err != nil { // it goes alone
 				runs[i] = run[:j]
 				if j == 0 {
-					ls.shorten(run, 1)
+					ls.Shorten(run, 1)
 					p.handlers.do(func() { p.deliverOne(r) })
 				} else {
-					ls.shorten(run, j)
+					ls.Shorten(run, j)
 				}
 				break
 			}
@@ -74,7 +74,7 @@ func (p *Poller) deliverBatch(first *row) {
 	if len(events) == 0 {
 		return
 	}
-	p.cfg.DeliverBatch(from.handling, indexOf(first), events, func(outcomes []dispatch.Outcome) {
+	p.cfg.DeliverBatch(from.Handling, first.Subscriber, events, func(outcomes []dispatch.Outcome) {
 		for _, run := range runs { // some may be empty
 			p.endRun(run, outcomes[:len(run)])
 			outcomes = outcomes[len(run):]
@@ -84,13 +84,13 @@ func (p *Poller) deliverBatch(first *row) {
 
 // endRun takes in the outcomes of consecutive events of a lane. After the first that is not
 // delivered none was tried.
-func (p *Poller) endRun(run []*row, outcomes []dispatch.Outcome) {
+func (p *Poller) endRun(run []*queue.Row, outcomes []dispatch.Outcome) {
 	for i, r := range run {
 		if last := i == len(run)-1 || outcomes[i].Kind != dispatch.Delivered; last {
-			r.lanes().shorten(run, i+1)
+			r.Queue().Shorten(run, i+1)
 			p.finish(r, &outcomes[i])
 			return
 		}
-		r.read().origin.memory.intake().endEarly(outcome{row: r, result: delivered})
+		r.Queue().EndEarly(queue.Outcome{Row: r, Result: queue.Delivered})
 	}
 }

@@ -8,7 +8,8 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/poller/internal/partition"
+	"github.com/outbox/outbox/poller/internal/queue"
 )
 
 // TestWorkersShare has several workers share one table. Partitions change hands between any two
@@ -49,7 +50,7 @@ func newCluster(t *rapid.T, workers, subscribers int) *cluster {
 	for n := range workers {
 		w := first
 		if n > 0 {
-			w = &world{T: t, db: first.db, fate: first.fate, refused: first.refused, replayed: first.replayed}
+			w = &world{T: t, db: first.db, fate: first.fate, refused: first.refused, followers: first.followers}
 			w.employ(first.loop.cfg)
 		}
 		w.cluster = c
@@ -108,7 +109,7 @@ func (c *cluster) redriven(w *world) {
 }
 
 // running returns what is being handled anywhere. After a crash only this worker's counts.
-func (c *cluster) running(w *world) (list []*row) {
+func (c *cluster) running(w *world) (list []*queue.Row) {
 	if c == nil || c.crashed {
 		return w.running
 	}
@@ -120,14 +121,14 @@ func (c *cluster) running(w *world) (list []*row) {
 
 // unsettled returns the outcomes of which a loop has not taken in the settlement. After a crash
 // only those of this worker count.
-func (c *cluster) unsettled(w *world) (list []outcome) {
+func (c *cluster) unsettled(w *world) (list []queue.Outcome) {
 	if c == nil || c.crashed {
 		return w.unsettled()
 	}
 	return c.unsettledAnywhere(w)
 }
 
-func (c *cluster) unsettledAnywhere(w *world) (list []outcome) {
+func (c *cluster) unsettledAnywhere(w *world) (list []queue.Outcome) {
 	for _, other := range c.all(w) {
 		list = append(list, other.unsettled()...)
 	}
@@ -181,23 +182,7 @@ func (c *cluster) finish() {
 			}
 		}
 	}
-	for _, r := range db.records {
-		if !r.published && r.retryAt != deadLetter {
-			c.worlds[0].Fatalf("event %d of %d was lost", r.id, r.key.ID[15])
-		}
-		for _, name := range c.worlds[0].loop.cfg.Subscribers {
-			w := c.worlds[0]
-			fate := w.fate[call{name, r.id}]
-			if r.published && w.wants(name, r) && fate != dispatch.Delivered && fate != dispatch.Dead && !w.gaveUp(r.id, name) {
-				w.Fatalf("event %d of %d never reached %s (%s)", r.id, r.key.ID[15], name, fate)
-			}
-		}
-	}
-	for _, d := range db.owed {
-		if d.live() {
-			c.worlds[0].Fatalf("at rest %s has yet to get %d", d.subscriber, d.id)
-		}
-	}
+	c.worlds[0].checkNothingIsLeft()
 }
 
 // members lets the quota be anything, so that partitions move all the time.
@@ -208,7 +193,7 @@ func (w *world) members(context.Context, bool) (membership, error) {
 	return membership{count: []int{1, 2, 3, 64}[below(4).Draw(w.T, "members")]}, nil
 }
 
-func (w *world) take(_ context.Context, of partitions, most int) (taken partitions, err error) {
+func (w *world) take(_ context.Context, of partition.Set, most int) (taken partition.Set, err error) {
 	w.between()
 	defer w.between()
 	from := 0
@@ -216,7 +201,7 @@ func (w *world) take(_ context.Context, of partitions, most int) (taken partitio
 		from = below(Partitions).Draw(w.T, "from")
 	}
 	for n := range Partitions {
-		if n = (n + from) % Partitions; of.has(n) && w.cluster.locks[n] == nil && taken.count() < most {
+		if n = (n + from) % Partitions; of.Has(n) && w.cluster.locks[n] == nil && taken.Count() < most {
 			w.cluster.locks[n] = w
 			taken |= 1 << n
 		}
@@ -224,18 +209,18 @@ func (w *world) take(_ context.Context, of partitions, most int) (taken partitio
 	return taken, nil
 }
 
-func (w *world) give(_ context.Context, of partitions) error {
+func (w *world) give(_ context.Context, of partition.Set) error {
 	w.between()
 	defer w.between()
 	for n := range Partitions {
-		if !of.has(n) {
+		if !of.Has(n) {
 			continue
 		}
 		if w.cluster.locks[n] != w {
 			w.Fatalf("gave partition %d, which it did not have", n)
 		}
-		in := func(r *row) bool { return partitionOf(r.aggregate.ID) == n }
-		if slices.ContainsFunc(w.running, in) || slices.ContainsFunc(slices.Concat(w.handled, w.unknown), func(o outcome) bool { return in(o.row) }) {
+		in := func(r *queue.Row) bool { return partition.Of(r.Aggregate.ID) == n }
+		if slices.ContainsFunc(w.running, in) || slices.ContainsFunc(slices.Concat(w.handled, w.unknown), func(o queue.Outcome) bool { return in(o.Row) }) {
 			w.Fatalf("gave partition %d, of which something is being handled or not written", n)
 		}
 		w.cluster.locks[n] = nil

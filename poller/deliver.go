@@ -1,16 +1,15 @@
 package poller
 
 import (
-	"fmt"
-	"slices"
-
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/roster"
+	"github.com/outbox/outbox/poller/internal/queue"
 )
 
 // startHandlers starts as many handlers as there are lanes ready and slots free.
 func (p *Poller) startHandlers() {
-	p.handlers.call(p.intake().startable())
+	p.handlers.call(p.memory().startable())
 }
 
 // handle takes one event after another until there is none for it. A handler may end this goroutine
@@ -21,7 +20,7 @@ func (p *Poller) handle() {
 		if session == nil || !session.alive() {
 			return // no handler starts while another worker may own the outbox
 		}
-		r := p.intake().next()
+		r := p.memory().next()
 		if r == nil {
 			return
 		}
@@ -30,7 +29,7 @@ func (p *Poller) handle() {
 }
 
 // deliver lets a subscriber handle an event, perhaps together with others.
-func (p *Poller) deliver(r *row) {
+func (p *Poller) deliver(r *queue.Row) {
 	if p.batches(r) {
 		p.deliverBatch(r)
 	} else {
@@ -38,25 +37,25 @@ func (p *Poller) deliver(r *row) {
 	}
 }
 
-func (p *Poller) deliverOne(r *row) {
-	index := indexOf(r)
-	if !p.wants(index, r) {
-		if r.of == nil {
-			r.parts = unclaimed(r)
-			p.reportUnclaimed(r)
-		}
-		p.finish(r, delivered)
+func (p *Poller) deliverOne(r *queue.Row) {
+	if r.Unwanted && r.Owed {
+		p.log.Error().Int64("event_id", r.ID).Str("event_type", r.EventType).Str("error", roster.Unwanted).Msg("event_dead")
+		p.finish(r, &dispatch.Outcome{Kind: dispatch.Dead, Error: roster.Unwanted, Passed: true})
 		return
 	}
-	e, err := p.decode(r)
+	if r.Unwanted {
+		p.finish(r, &dispatch.Outcome{Kind: dispatch.Delivered, Passed: true})
+		return
+	}
+	e, err := r.Event(p.decode)
 	if err != nil {
-		p.log.Error().Int64("event_id", r.id).Str("event_type", r.eventType).Err(err).Msg("event_dead")
+		p.log.Error().Int64("event_id", r.ID).Str("event_type", r.EventType).Err(err).Msg("event_dead")
 		p.finish(r, &dispatch.Outcome{Kind: dispatch.Dead, Error: dispatch.CleanError(err.Error())})
 		return
 	}
-	p.cfg.Deliver(r.read().origin.handling, index, e, func(o dispatch.Outcome) {
+	p.cfg.Deliver(r.Origin.Handling, r.Subscriber, e, func(o dispatch.Outcome) {
 		if o.Kind == dispatch.Delivered && !o.Receipt {
-			p.finish(r, delivered) // costs no allocation
+			p.finish(r, queue.Delivered) // costs no allocation
 		} else {
 			failure := o
 			p.finish(r, &failure)
@@ -64,63 +63,25 @@ func (p *Poller) deliverOne(r *row) {
 	})
 }
 
-// indexOf returns the subscriber that a row is for. A row that is for nobody in particular is for
-// the only one.
-func indexOf(r *row) int {
-	if r.of != nil {
-		return r.of.index
-	}
-	return 0
-}
-
-func (p *Poller) wants(subscriber int, r *row) bool {
-	return slices.Contains(p.cfg.Audience(r.eventType), subscriber)
-}
-
-func (r *row) lanes() *lanes {
-	if r.of != nil {
-		return r.of.lanes
-	}
-	return r.origin.memory.direct
-}
-
-// decode makes the event that handlers see, once for all subscribers that get it together.
-func (p *Poller) decode(r *row) (e *event.Event, err error) {
-	if r.decoded == nil {
-		return p.decodeNow(r)
-	}
-	r.decoded.once.Do(func() { r.decoded.event, r.decoded.err = p.decodeNow(r) })
-	return r.decoded.event, r.decoded.err
-}
-
-func (p *Poller) decodeNow(r *row) (e *event.Event, err error) {
-	e, isEnvelope, err := r.decode(p.cfg.Namespace)
-	if err == nil && !isEnvelope {
+// decode makes the event that handlers see.
+func (p *Poller) decode(r *queue.Row) (e *event.Event, err error) {
+	e, isEnvelope, err := r.Decode(p.cfg.Namespace)
+	if err == nil && !isEnvelope && !r.Unwanted {
 		p.stats.notEnvelopes.Add(1)
 		p.misspelt.look(r, p.log)
 	}
 	return e, err
 }
 
-// unclaimed makes a dead letter of an event that nobody subscribes to, so that it holds up no
-// other.
-func unclaimed(r *row) []part {
-	reason := dispatch.CleanError(fmt.Sprintf("no subscriber for event type %.200q in this worker", r.eventType))
-	return []part{{subscriber: nobody, state: done, result: &dispatch.Outcome{Kind: dispatch.Dead, Error: reason}}}
-}
-
-func (p *Poller) reportUnclaimed(r *row) {
-	if e, err := p.decode(r); err == nil {
+func (p *Poller) reportUnclaimed(r *queue.Row) {
+	if e, err := r.Event(p.decode); err == nil {
 		p.cfg.Unclaimed(e)
 	}
 }
 
-// nobody stands for the subscriber of an event that has none.
-var nobody = &subscriber{}
-
 // finish hands the outcome over to the settler and the lane on to its next event.
-func (p *Poller) finish(r *row, result *dispatch.Outcome) {
-	if r.read().origin.memory.intake().end(outcome{row: r, result: result}) {
+func (p *Poller) finish(r *queue.Row, result *dispatch.Outcome) {
+	if r.Queue().End(queue.Outcome{Row: r, Result: result}) {
 		p.inbox.ring()
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/errtext"
 	"github.com/outbox/outbox/internal/pgnames"
 	"github.com/outbox/outbox/internal/pgsession"
 )
@@ -41,7 +42,7 @@ const (
 //	open                     at first, and whenever no one sleeps
 //	lost → closing or open   connected
 //	open ⇄ closing           as the loop wants
-//	closing → closed         the lock was granted: no publisher is silent any more
+//	closing → closed         the lock was granted, or another group has it: no publisher is silent any more
 //	closed → open            as the loop wants
 //	any → lost               the session failed, on this side or the server's
 //
@@ -54,6 +55,7 @@ type gate struct {
 	log     zerolog.Logger
 
 	state atomic.Int32
+	holds bool // its own session has the lock
 
 	mu        sync.Mutex
 	open      bool               // wanted
@@ -139,11 +141,12 @@ func (g *gate) keep(ctx context.Context, conn *pgx.Conn) error {
 	stop := context.AfterFunc(ctx, func() { _ = conn.PgConn().Conn().SetDeadline(epoch) })
 	defer stop()
 	queries := eventsdb.New(pgsession.Pinned(conn))
-	for ctx.Err() == nil {
+	for g.holds = false; ctx.Err() == nil; {
 		var err error
 		switch open, closed, doubted := g.next(); {
 		case closed && (open || doubted): // a gate in doubt is closed anew: the table may be another one
 			g.set(GateOpen) // before publishers fall silent
+			g.holds = false
 			err = g.ask(func(ctx context.Context) error { _, err := queries.OpenGate(ctx, pgnames.GateLock); return err })
 		case !open && !closed:
 			err = g.close(queries)
@@ -162,25 +165,38 @@ func (g *gate) next() (open, closed, doubted bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	doubted, g.doubted = g.doubted, false
-	return g.open, g.closed(), doubted
+	return g.open, g.holds, doubted
 }
 
-// close waits for the silent publishers for one slice of time.
+// close waits for the lock for one slice of time. If another group has the lock, publishers notify
+// already, and the lock passes straight on to a session that waits.
 func (g *gate) close(queries *eventsdb.Queries) error {
-	g.set(GateClosing) // for each slice: between two of them publishers can have begun in silence
 	return g.ask(func(ctx context.Context) error {
-		closed, err := queries.CloseGate(ctx)
-		if err == nil && closed {
-			g.set(GateClosed)
-			g.wake() // what the last silent ones have committed
+		held, err := queries.GateHeld(ctx, int64(pgnames.GateLock))
+		switch {
+		case err != nil:
+			return err
+		case !held:
+			g.set(GateClosing) // for each slice: between two of them publishers can have begun in silence
+		case g.set(GateClosed):
+			g.wake()
 		}
-		return err
+		if g.holds, err = queries.CloseGate(ctx); !g.holds {
+			return err
+		}
+		g.set(GateClosed)
+		g.wake() // what the last silent ones have committed
+		// A group that began to wait just as the gate opened has missed those too.
+		if err := queries.WakeGroups(ctx, pgnames.WakeChannel); errtext.SQLState(err) == "" {
+			return err
+		}
+		return nil // the server's queue is full, and the other groups poll
 	})
 }
 
 // watch reads from the session until something else is wanted. Nothing ever comes.
 func (g *gate) watch(ctx context.Context, conn *pgx.Conn) error {
-	open := !g.closed()
+	open := !g.holds
 	if open {
 		g.set(GateOpen)
 	}

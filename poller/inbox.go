@@ -1,6 +1,10 @@
 package poller
 
-import "sync"
+import (
+	"sync"
+
+	"github.com/outbox/outbox/poller/internal/queue"
+)
 
 // inbox has what other goroutines tell the fetch loop. The loop takes everything at once, between
 // two statements. So whatever a statement returns is compared with what was in flight when it
@@ -13,12 +17,12 @@ type inbox struct {
 
 // news is what has happened since the loop last looked.
 type news struct {
-	announced int            // events that somebody has announced
-	woken     bool           // there may be new events
-	redriven  bool           // somebody has made events due, or changed a subscriber
-	moved     bool           // a worker has come or gone, or has given something up
-	gate      bool           // the gate has changed, or who may be silent
-	settled   [][]settlement // outcomes that are committed
+	announced int                  // events that somebody has announced
+	woken     bool                 // there may be new events
+	redriven  bool                 // somebody has made events due, or changed a subscriber
+	moved     bool                 // a worker has come or gone, or has given something up
+	gate      bool                 // the gate has changed, or who may be silent
+	settled   [][]queue.Settlement // outcomes that are committed
 }
 
 func newInbox() *inbox { return &inbox{bell: make(chan struct{}, 1)} }

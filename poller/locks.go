@@ -6,14 +6,14 @@ import (
 	"slices"
 
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/pgnames"
+	"github.com/outbox/outbox/poller/internal/partition"
 )
 
 // locks says which partitions a connection has locked: all by one lock, or each by its own. Who
 // does the latter shares the one lock.
 type locks struct {
 	whole, shares bool
-	each          partitions
+	each          partition.Set
 }
 
 // membership is what a worker sees of those that share the outbox: how many they are, its place
@@ -26,30 +26,30 @@ type membership struct {
 func (s *session) members(ctx context.Context, keeper bool) (m membership, err error) {
 	var found eventsdb.MembersRow
 	err = s.ask(ctx, "look at the other workers", func(ctx context.Context) (err error) {
-		found, err = s.queries.Members(ctx, eventsdb.MembersParams{MemberKeyBig: int64(pgnames.MemberLock), Keeper: keeper, KeeperKey: pgnames.KeeperLock})
+		found, err = s.queries.Members(ctx, eventsdb.MembersParams{MemberKeyBig: int64(s.keys.Member), Keeper: keeper, KeeperKey: s.keys.Keeper})
 		return err
 	})
 	m = membership{rank: slices.Index(found.Pids, s.pid), count: len(found.Pids), keeper: found.Keeper}
 	if err == nil && m.rank < 0 {
 		err = errors.New("look at the other workers: this session is none of them any more")
 	}
-	if err == nil && m.count == 1 && s.locks.each == allPartitions {
+	if err == nil && m.count == 1 && s.locks.each == partition.All {
 		err = s.unite(ctx)
 	}
 	return m, err
 }
 
 // take locks partitions. Whoever has all of them has one lock for them: see TryWhole.
-func (s *session) take(ctx context.Context, of partitions, most int) (taken partitions, err error) {
+func (s *session) take(ctx context.Context, of partition.Set, most int) (taken partition.Set, err error) {
 	err = s.lock(ctx, "take partitions", func(ctx context.Context) error {
 		if most == Partitions {
-			if s.locks.whole, err = s.queries.TryWhole(ctx, pgnames.PartitionLock); err != nil || s.locks.whole {
-				taken = allPartitions
+			if s.locks.whole, err = s.queries.TryWhole(ctx, s.keys.Partition); err != nil || s.locks.whole {
+				taken = partition.All
 				return err
 			}
 		}
 		if !s.locks.shares {
-			if s.locks.shares, err = s.queries.ShareWhole(ctx, pgnames.PartitionLock); err != nil || !s.locks.shares {
+			if s.locks.shares, err = s.queries.ShareWhole(ctx, s.keys.Partition); err != nil || !s.locks.shares {
 				return err
 			}
 		}
@@ -59,31 +59,31 @@ func (s *session) take(ctx context.Context, of partitions, most int) (taken part
 	return taken, err
 }
 
-func (s *session) takeEach(ctx context.Context, of partitions, most int) (partitions, error) {
-	list, err := s.queries.TakePartitions(ctx, eventsdb.TakePartitionsParams{Partitions: of.numbers(), PartitionKey: pgnames.PartitionLock, Most: int64(most)})
-	taken := partitionSet(list)
+func (s *session) takeEach(ctx context.Context, of partition.Set, most int) (partition.Set, error) {
+	list, err := s.queries.TakePartitions(ctx, eventsdb.TakePartitionsParams{Partitions: of.Numbers(), PartitionKey: s.keys.Partition, Most: int64(most)})
+	taken := partition.SetOf(list)
 	s.locks.each |= taken
 	return taken, err
 }
 
-func (s *session) giveEach(ctx context.Context, of partitions) error {
-	_, err := s.queries.GivePartitions(ctx, eventsdb.GivePartitionsParams{PartitionKey: pgnames.PartitionLock, Partitions: of.numbers()})
-	s.locks.each = s.locks.each.without(of)
+func (s *session) giveEach(ctx context.Context, of partition.Set) error {
+	_, err := s.queries.GivePartitions(ctx, eventsdb.GivePartitionsParams{PartitionKey: s.keys.Partition, Partitions: of.Numbers()})
+	s.locks.each = s.locks.each.Without(of)
 	return err
 }
 
 // give unlocks partitions, and tells the others to look at who is there.
-func (s *session) give(ctx context.Context, of partitions) error {
+func (s *session) give(ctx context.Context, of partition.Set) error {
 	return s.lock(ctx, "give partitions", func(ctx context.Context) (err error) {
 		if s.locks.whole && of != 0 {
-			err = s.divide(ctx, allPartitions.without(of))
+			err = s.divide(ctx, partition.All.Without(of))
 		} else if of != 0 {
 			err = s.giveEach(ctx, of)
 		}
 		if err != nil {
 			return err
 		}
-		err = s.queries.Notify(ctx, eventsdb.NotifyParams{Channel: pgnames.ReleaseChannel, Payload: ""})
+		err = s.queries.Notify(ctx, eventsdb.NotifyParams{Channel: s.release, Payload: ""})
 		if s.refused(err) {
 			return nil // the server's queue is full: the others find out when they look next
 		}
@@ -92,29 +92,29 @@ func (s *session) give(ctx context.Context, of partitions) error {
 }
 
 // divide locks partitions one by one instead of all by one lock. Nobody else can have any yet.
-func (s *session) divide(ctx context.Context, kept partitions) (err error) {
+func (s *session) divide(ctx context.Context, kept partition.Set) (err error) {
 	if _, err = s.takeEach(ctx, kept, Partitions); err != nil {
 		return err
 	}
-	if s.locks.shares, err = s.queries.ShareWhole(ctx, pgnames.PartitionLock); err != nil {
+	if s.locks.shares, err = s.queries.ShareWhole(ctx, s.keys.Partition); err != nil {
 		return err
 	}
 	s.locks.whole = false
-	_, err = s.queries.GiveWhole(ctx, pgnames.PartitionLock)
+	_, err = s.queries.GiveWhole(ctx, s.keys.Partition)
 	return err
 }
 
 // unite has one lock instead of one for each partition, unless somebody else is about to take some.
 func (s *session) unite(ctx context.Context) error {
 	return s.lock(ctx, "take all partitions", func(ctx context.Context) (err error) {
-		if s.locks.whole, err = s.queries.TryWhole(ctx, pgnames.PartitionLock); err != nil || !s.locks.whole {
+		if s.locks.whole, err = s.queries.TryWhole(ctx, s.keys.Partition); err != nil || !s.locks.whole {
 			return err
 		}
-		if err = s.giveEach(ctx, allPartitions); err != nil {
+		if err = s.giveEach(ctx, partition.All); err != nil {
 			return err
 		}
 		s.locks.shares = false
-		_, err = s.queries.UnshareWhole(ctx, pgnames.PartitionLock)
+		_, err = s.queries.UnshareWhole(ctx, s.keys.Partition)
 		return err
 	})
 }
@@ -132,7 +132,7 @@ func (s *session) lock(ctx context.Context, name string, statements func(context
 // join makes this session one of the members.
 func (s *session) join(ctx context.Context) error {
 	return s.ask(ctx, "join the other workers", func(ctx context.Context) error {
-		_, err := s.queries.Join(ctx, pgnames.MemberLock)
+		_, err := s.queries.Join(ctx, s.keys.Member)
 		return err
 	})
 }
@@ -141,7 +141,7 @@ func (s *session) join(ctx context.Context) error {
 // them.
 func (s *session) leave(ctx context.Context, keeper bool) error {
 	return s.ask(ctx, "leave the other workers", func(ctx context.Context) error {
-		_, err := s.queries.Leave(ctx, eventsdb.LeaveParams{MemberKey: pgnames.MemberLock, Keeper: keeper, KeeperKey: pgnames.KeeperLock})
+		_, err := s.queries.Leave(ctx, eventsdb.LeaveParams{MemberKey: s.keys.Member, Keeper: keeper, KeeperKey: s.keys.Keeper})
 		return err
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/poller/internal/queue"
 )
 
 // TestLoopSurvivesFailovers takes the database back to an earlier moment, as a standby that lacks
@@ -24,8 +25,10 @@ func TestLoopSurvivesFailovers(t *testing.T) {
 		}
 		steps()
 		records, owed, lastValue, fate := copies(w.db.records), copies(w.db.owed), w.db.lastValue, maps.Clone(w.fate)
+		returning := w.db.returning
 		steps()
 		w.Log("failover")
+		w.db.returning = returning
 		w.db.records, w.db.owed, w.db.lastValue, w.db.open = records, owed, lastValue, nil
 		w.db.failovers++
 		for c, kind := range fate { // a replay that the standby lacks asks for nothing
@@ -50,16 +53,12 @@ func copies[T any](list []*T) (copied []*T) {
 // reconnect is what the poller does with its memory in a new session. Outcomes that the settler has
 // are still written.
 func (w *world) reconnect() {
-	w.intake.discard()
+	w.loop.memory.discard()
 	m := w.loop.current.Load()
-	if slices.ContainsFunc(m.flying(), func(r *row) bool { return w.db.lossOf(r) != 0 }) {
-		for _, r := range m.flying() {
-			r.read().origin = &origin{memory: m}
-		}
+	if slices.ContainsFunc(m.flying(), func(r *queue.Row) bool { return w.db.lossOf(r) != 0 }) {
 		w.leaveBehind()
 		w.loop.newMemory()
 	}
 	w.loop = w.loop.newOwner(w, closedGate())
-	w.intake = w.loop.intake
 	w.collect()
 }

@@ -1,8 +1,11 @@
 package poller
 
 import (
+	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/outbox/outbox/poller/internal/settle"
 )
 
 // Observer has functions that are told what a poller has done. Those that are nil are not called.
@@ -13,6 +16,18 @@ type Observer struct {
 	Fetched func(rows int, took time.Duration)
 	// Settled is called after each write of outcomes.
 	Settled func(Batch)
+}
+
+// writes returns Settled for the settler and the stamper, which take turns at it.
+func (o Observer) writes() func(settle.Written) {
+	var mu sync.Mutex
+	return func(w settle.Written) {
+		if o.Settled != nil {
+			mu.Lock()
+			defer mu.Unlock()
+			o.Settled(Batch(w))
+		}
+	}
 }
 
 // Batch is one write of outcomes. With an Err nothing of it was written, and all of it comes again.
@@ -35,6 +50,16 @@ type Wakes struct {
 
 // wakes is [Wakes], counted.
 type wakes struct{ notifications, calls, gates, looks, polls, retries, redrives atomic.Int64 }
+
+// count counts a fetch that a timer has caused.
+func (w *wakes) count(why reason) {
+	switch why {
+	case forPoll:
+		w.polls.Add(1)
+	case forLook:
+		w.looks.Add(1)
+	}
+}
 
 func (w *wakes) counts() Wakes {
 	return Wakes{

@@ -16,6 +16,8 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/pgnames"
 	"github.com/outbox/outbox/internal/pgsession"
+	"github.com/outbox/outbox/internal/roster"
+	"github.com/outbox/outbox/poller/internal/partition"
 )
 
 // ownership decides which of several workers fetches: the one whose dedicated session holds an
@@ -25,11 +27,14 @@ type ownership struct {
 	connect func(context.Context) (*pgx.Conn, error)
 	nudge   chan struct{} // an announcement came in
 	log     zerolog.Logger
-	setup   int32   // of a worker that shares the outbox: see [Config.setup]; 0: it works alone
-	apart   bool    // others are set up in another way, as it was logged
-	refused func()  // told after each try that did not get the ownership
-	state   string  // owner, standby or owner_unreachable: as it was logged
-	faults  []fault // as they were logged
+	setup   int32 // of a worker that shares the outbox: see [Config.setup]; 0: it works alone
+	program int32 // see [Config.checksum]
+	group   string
+	keys    pgnames.Keys // of the group
+	apart   bool         // others are set up in another way, as it was logged
+	refused func()       // told after each try that did not get the ownership
+	state   string       // owner, standby or owner_unreachable: as it was logged
+	faults  []fault      // as they were logged
 
 	otherMode   bool   // the owner works alone and this worker would share, or the other way round, as it was logged
 	destination string // of this worker's events
@@ -82,6 +87,7 @@ type owned struct {
 	conn    *pgx.Conn
 	pid     int32     // of the server's process
 	server  time.Time // when it was started
+	number  int16     // of the group
 	checked bool      // the database has the events that earlier sessions have read
 	locks   locks
 }
@@ -117,6 +123,10 @@ func (o *ownership) acquire(ctx context.Context) *owned {
 // stand tries the lock until it is granted, or the connection fails.
 func (o *ownership) stand(ctx context.Context, conn *pgx.Conn) (*owned, error) {
 	queries := eventsdb.New(pgsession.Pinned(conn))
+	number, err := o.introduce(ctx, queries)
+	if err != nil {
+		return nil, err
+	}
 	var inspect time.Time // at once: who holds the lock may be no worker at all
 	for {
 		result, err := o.try(ctx, queries)
@@ -133,7 +143,7 @@ func (o *ownership) stand(ctx context.Context, conn *pgx.Conn) (*owned, error) {
 				return nil, fmt.Errorf("set up the owner's session: %w", err)
 			}
 			o.change("owner", nil)
-			return &owned{conn: conn, pid: result.Pid, server: tuned.ServerStarted.Time}, nil
+			return &owned{conn: conn, number: number, pid: result.Pid, server: tuned.ServerStarted.Time}, nil
 		}
 		o.change("standby", nil)
 		o.refused()
@@ -150,6 +160,22 @@ func (o *ownership) stand(ctx context.Context, conn *pgx.Conn) (*owned, error) {
 		case <-time.After(tryInterval*4/5 + rand.N(tryInterval*2/5)):
 		}
 	}
+}
+
+// introduce finds the keys of the group, and shows the worker's program to operators.
+func (o *ownership) introduce(ctx context.Context, queries *eventsdb.Queries) (int16, error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*lease)
+	defer cancel()
+	number, err := roster.Number(ctx, queries, o.group)
+	if err != nil {
+		return 0, err
+	}
+	o.keys = pgnames.KeysOf(number)
+	return number, o.standBy(ctx, queries)
+}
+
+func (o *ownership) standBy(ctx context.Context, queries *eventsdb.Queries) error {
+	return queries.StandBy(ctx, eventsdb.StandByParams{ProgramKey: o.keys.Program, Program: o.program})
 }
 
 // change logs a change of state, once.
@@ -172,7 +198,7 @@ func (o *ownership) try(ctx context.Context, queries *eventsdb.Queries) (eventsd
 	if o.setup != 0 {
 		result, err = o.tryShare(ctx, queries)
 	} else {
-		result, err = queries.TryOwn(ctx, pgnames.OwnerLock)
+		result, err = queries.TryOwn(ctx, o.keys.Owner)
 	}
 	if err != nil {
 		return result, fmt.Errorf("try to own the outbox: %w", err)
@@ -183,29 +209,29 @@ func (o *ownership) try(ctx context.Context, queries *eventsdb.Queries) (eventsd
 // sample is any id that is no palindrome.
 var sample = uuid.MustParse("00010203-0405-0607-0809-0a0b0c0d0e0f")
 
-// tryShare joins the workers that share the outbox, unless they are set up in another way: they
-// would mark events as published that only this worker's subscribers want. Of two that try at once,
+// tryShare joins the workers that share the outbox, unless they are set up in another way: this
+// worker's subscribers would not get the events of their partitions. Of two that try at once,
 // the later one at least sees the other.
 func (o *ownership) tryShare(ctx context.Context, queries *eventsdb.Queries) (result eventsdb.TryOwnRow, err error) {
-	shared, err := queries.TryShare(ctx, eventsdb.TryShareParams{LockKey: pgnames.OwnerLock, SetupKey: pgnames.SetupLock, Setup: o.setup, Sample: sample})
+	shared, err := queries.TryShare(ctx, eventsdb.TryShareParams{LockKey: o.keys.Owner, SetupKey: o.keys.Setup, Setup: o.setup, Sample: sample})
 	if err != nil {
 		return result, err
 	}
-	if int(shared.Partition) != partitionOf(sample) {
+	if int(shared.Partition) != partition.Of(sample) {
 		return result, errors.New("this server hashes in another byte order, so workers cannot share: start all with --single")
 	}
 	result = eventsdb.TryOwnRow{InRecovery: shared.InRecovery, Pid: shared.Pid, Owned: shared.Owned}
-	others, err := queries.OtherSetups(ctx, eventsdb.OtherSetupsParams{SetupKey: int64(pgnames.SetupLock), Setup: int64(o.setup)})
+	others, err := queries.OtherSetups(ctx, eventsdb.OtherSetupsParams{SetupKey: int64(o.keys.Setup), Setup: int64(o.setup)})
 	if err != nil {
 		return result, err
 	}
 	if others && !o.apart {
-		o.log.Warn().Msg("other_workers_differ: their subscribers, event types, destination, ordering, audit or archive are not this worker's; it stands by until they have stopped")
+		o.log.Warn().Msg("other_workers_differ: their subscribers, event types, destination, ordering, audit or archive are not this worker's; it stands by until they have stopped. Another program needs a --group of its own")
 	}
 	o.apart = others
 	if others || !result.Owned {
 		result.Owned = false
-		err = queries.ReleaseAll(ctx)
+		err = o.standBy(ctx, queries)
 	}
 	return result, err
 }
@@ -215,7 +241,7 @@ func (o *ownership) tryShare(ctx context.Context, queries *eventsdb.Queries) (re
 func (o *ownership) inspect(ctx context.Context, conn *pgx.Conn) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*lease)
 	defer cancel()
-	holders, err := ownerSessions(ctx, conn)
+	holders, err := o.sessions(ctx, conn)
 	if err != nil {
 		return fmt.Errorf("look at the owner's session: %w", err)
 	}
@@ -250,9 +276,9 @@ func (o *ownership) inspect(ctx context.Context, conn *pgx.Conn) error {
 	return nil
 }
 
-func ownerSessions(ctx context.Context, conn *pgx.Conn) ([]eventsdb.OwnerSessionsRow, error) {
+func (o *ownership) sessions(ctx context.Context, conn *pgx.Conn) ([]eventsdb.OwnerSessionsRow, error) {
 	return asLogin(ctx, conn, (*eventsdb.Queries).OwnerSessions, eventsdb.OwnerSessionsParams{
-		ApplicationPrefix: pgnames.OwnerApplication, LockKey: int64(pgnames.OwnerLock), PartitionKey: int64(pgnames.PartitionLock), KeeperKey: int64(pgnames.KeeperLock),
+		ApplicationPrefix: pgnames.OwnerApplication, LockKey: int64(o.keys.Owner), PartitionKey: int64(o.keys.Partition), KeeperKey: int64(o.keys.Keeper),
 	})
 }
 
@@ -266,8 +292,8 @@ func asLogin[P, R any](ctx context.Context, on pgsession.Beginner, query func(*e
 }
 
 // compare warns if the owner delivers to another destination, once. A second program that only
-// wants to look at the events would take over when the owner stops, and mark events as published
-// that their receiver never gets.
+// wants to look at the events would take over when the owner stops, and the owner's receiver would
+// wait.
 func (o *ownership) compare(application string) {
 	elsewhere := pgnames.Destination(application)
 	own := pgnames.Destination(pgnames.Application + pgnames.OwnerRole(o.destination)) // without secrets
@@ -290,7 +316,7 @@ func (o *ownership) release(ctx context.Context, conn *pgx.Conn) {
 	if err := queries.ReleaseAll(ctx); err != nil {
 		return
 	}
-	_ = queries.Notify(ctx, eventsdb.NotifyParams{Channel: pgnames.ReleaseChannel, Payload: ""}) // without it they find out within tryInterval
+	_ = queries.Notify(ctx, eventsdb.NotifyParams{Channel: pgnames.OfGroup(pgnames.ReleaseChannel, o.group), Payload: ""}) // without it they find out within tryInterval
 }
 
 // closeSession closes a connection that is of no use any more, whatever that says.

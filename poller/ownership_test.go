@@ -16,6 +16,7 @@ import (
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/pgnames"
 	"github.com/outbox/outbox/internal/pgtest"
+	"github.com/outbox/outbox/poller/internal/queue"
 )
 
 func TestOwnership(t *testing.T) {
@@ -121,7 +122,7 @@ func TestOwnership(t *testing.T) {
 		s := &session{}
 		s.answered.Store(int64(time.Since(epoch) - 2*lease))
 		b.session.Store(s)
-		b.intake().offer(&row{id: 1, aggregate: aggregate{"thing", aggregateID(1)}, payload: []byte("{}")})
+		b.memory().subscribers[0].lanes.OfferPage([]*queue.Row{{ID: 1, Aggregate: queue.Aggregate{Type: "thing", ID: aggregateID(1)}, Payload: []byte("{}")}})
 		b.startHandlers()
 		b.handlers.end()
 		if n := len(b.seen()); n != 0 {
@@ -229,7 +230,7 @@ func TestInspect(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		var log logBuffer
-		o := &ownership{log: zerolog.New(&log)}
+		o := &ownership{keys: pgnames.KeysOf(0), log: zerolog.New(&log)}
 		inspect := func(warnings int) {
 			t.Helper()
 			if err := o.inspect(t.Context(), db.Connect(t)); err != nil {
@@ -349,7 +350,7 @@ func TestWorkersSeeEachOtherAfterSetRole(t *testing.T) {
 	b, other := start(t, db, nil), db.Connect(t)
 	var owner eventsdb.OwnerSessionsRow
 	b.wait("an idle owner of ours", func() bool {
-		holders, err := ownerSessions(t.Context(), other)
+		holders, err := (&ownership{keys: pgnames.KeysOf(0)}).sessions(t.Context(), other)
 		if err != nil || len(holders) != 1 {
 			t.Fatalf("%+v, %v", holders, err)
 		}

@@ -71,32 +71,27 @@ const (
 type reason int
 
 const (
-	forMore   reason = iota // the last page was full, or something has to be read again
-	forWake                 // somebody has announced an event
-	forCursor               // a fetch closes the cursor, also if it finds nothing
-	forLook                 // publishers may be silent
-	forPoll                 // a notification may have been lost
+	forMore reason = iota // the last page was full, or something has to be read again
+	forWake               // somebody has announced an event
+	forLook               // publishers may be silent
+	forPoll               // a notification may have been lost
 )
 
 // signs is what speaks for a fetch.
 type signs struct {
-	more, woken, closing bool // see forMore, forWake and forCursor
-	listening            bool // notifications are known to arrive
-	announced            bool // publishers announce all that they commit: the gate is closed
+	woken     bool // see forWake
+	listening bool // notifications are known to arrive
+	announced bool // publishers announce all that they commit: the gate is closed
 }
 
-// next returns when to fetch, and why. While no announcements are wanted a wake can wait for the
+// next returns when all readers are to fetch, and why. While no announcements are wanted a wake can wait for the
 // next look: publishers come so fast that one fetch for each would be too many.
 func (p *pace) next(now time.Time, s signs) (at time.Time, why reason) {
 	switch {
-	case s.more:
-		return now, forMore
 	case p.open:
 		return p.look, forLook
 	case s.woken:
 		return now, forWake
-	case s.closing:
-		return now, forCursor
 	}
 	at = p.poll.at(s.listening, now)
 	if s.announced {

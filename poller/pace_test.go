@@ -191,10 +191,8 @@ func TestWhyToFetch(t *testing.T) {
 	}{
 		"nothing speaks for it: the next poll":    {false, signs{listening: true, announced: true}, poll, forPoll},
 		"publishers may be silent: the next look": {false, signs{listening: true}, look, forLook},
-		"there is more": {true, signs{more: true, woken: true, announced: true}, noon, forMore},
-		"a wake":        {false, signs{woken: true, closing: true, announced: true}, noon, forWake},
-		"a wake while publishers come fast waits for the look": {true, signs{woken: true, closing: true}, look, forLook},
-		"the cursor": {false, signs{closing: true, announced: true}, noon, forCursor},
+		"a wake": {false, signs{woken: true, announced: true}, noon, forWake},
+		"a wake while publishers come fast waits for the look":   {true, signs{woken: true}, look, forLook},
 		"without notifications it polls fast, and is not silent": {false, signs{announced: true}, noon.Add(time.Second / 4), forPoll},
 	} {
 		t.Run(name, func(t *testing.T) {

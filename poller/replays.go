@@ -6,21 +6,22 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/errtext"
 	"github.com/outbox/outbox/internal/replays"
+	"github.com/outbox/outbox/poller/internal/queue"
 )
 
-// noteReplays tells the handlers of published events whether an operator has asked for them again:
+// noteReplays tells the handlers of owed events whether an operator has asked for them again:
 // see package replays. Events of one action get the same origin.
-func (s *session) noteReplays(ctx context.Context, sub *subscriber, rows []*row) error {
+func (s *session) noteReplays(ctx context.Context, subscriber string, rows []*queue.Row) error {
 	if len(rows) == 0 || s.replays == nil {
 		return nil
 	}
-	p := eventsdb.ReplaysOfParams{Subscriber: sub.name}
+	p := eventsdb.ReplaysOfParams{Subscriber: subscriber}
 	for _, r := range rows {
-		p.Ids = append(p.Ids, r.id)
+		p.Ids = append(p.Ids, r.ID)
 	}
 	return s.ask(ctx, "look for replays", func(ctx context.Context) error {
 		found, err := s.queries.ReplaysOf(ctx, p)
-		if errtext.SQLState(err) == insufficientPrivilege { // a worker starts without this one
+		if errtext.SQLState(err) == errtext.InsufficientPrivilege { // a worker starts without this one
 			s.replays = nil
 			return nil
 		}
@@ -30,10 +31,10 @@ func (s *session) noteReplays(ctx context.Context, sub *subscriber, rows []*row)
 		for _, f := range found {
 			if s.replays[f.Action] == nil {
 				o := *s.origin
-				o.handling = replays.With(o.handling, f.Action.String())
+				o.Handling = replays.With(o.Handling, f.Action.String())
 				s.replays[f.Action] = &o
 			}
-			rows[f.Position-1].origin = s.replays[f.Action]
+			rows[f.Position-1].Origin = s.replays[f.Action]
 		}
 		return err
 	})

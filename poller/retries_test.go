@@ -11,6 +11,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/poller/internal/queue"
 )
 
 func TestRetries(t *testing.T) {
@@ -174,15 +175,15 @@ func TestRetriesFindEveryDueRow(t *testing.T) {
 			if failed[rec.id] {
 				return // it would have to be handled first
 			}
-			o := outcome{row: db.read(rec), result: &dispatch.Outcome{Kind: dispatch.Retry, Delay: time.Duration(below(8).Draw(t, "delay")) * time.Microsecond}}
-			s := db.settle([]outcome{o})[0]
-			r.expect(clock().Add(o.result.Delay), s.retryAt)
+			o := queue.Outcome{Row: db.read(rec), Result: &dispatch.Outcome{Kind: dispatch.Retry, Delay: time.Duration(below(8).Draw(t, "delay")) * time.Microsecond}}
+			s := db.settle([]queue.Outcome{o})[0]
+			r.expect(clock().Add(o.Result.Delay), s.RetryAt)
 			failed[rec.id] = true
 		}
 		look := func() {
 			for r.due(clock()) {
 				limit := 1 + below(3).Draw(t, "limit")
-				d, _ := db.fetchDue(context.Background(), &r, limit)
+				d, _ := db.fetchDue(context.Background(), "", &r, limit)
 				for _, found := range d.rows {
 					delete(failed, found.id)
 				}

@@ -31,6 +31,9 @@ const (
 	sweepMostRows  = 10_000 // unpublished ones in a slice: some 3 ms
 )
 
+// begin starts a walk after an id; 0: with the lowest one.
+func (s *sweep) begin(after int64, now time.Time) { s.position, s.began = after, now }
+
 // slice returns the id range of the next slice: after < id ≤ upTo.
 func (s *sweep) slice(watermark int64, now time.Time) (after, upTo int64) {
 	if s.position == 0 {

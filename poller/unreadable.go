@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 
 	"github.com/outbox/outbox/internal/pgsession"
+	"github.com/outbox/outbox/poller/internal/queue"
 )
 
 // noPayloads is the share of bytes with which a statement reads no payload.
@@ -15,7 +16,7 @@ const noPayloads = -1
 // One payload that the server cannot send fails the whole statement. Then the statement runs
 // without payloads, which follow one by one, up to maxBytes. An event whose payload fails alone
 // takes its turn in its lane, and becomes a dead letter there.
-func (s *session) read(ctx context.Context, share int64, maxBytes int, statement func(share int64) ([]*row, error)) ([]*row, error) {
+func (s *session) read(ctx context.Context, share int64, maxBytes int, statement func(share int64) ([]*queue.Row, error)) ([]*queue.Row, error) {
 	rows, err := statement(share)
 	if s.refused(err) && pgsession.Unsendable(err) {
 		if rows, err = statement(noPayloads); err == nil {
@@ -23,20 +24,20 @@ func (s *session) read(ctx context.Context, share int64, maxBytes int, statement
 		}
 	}
 	for _, r := range rows {
-		r.origin = s.origin
+		r.Origin = s.origin
 	}
 	return rows, err
 }
 
-func (s *session) readPayloads(ctx context.Context, rows []*row, maxBytes int) error {
+func (s *session) readPayloads(ctx context.Context, rows []*queue.Row, maxBytes int) error {
 	for _, r := range rows {
-		if r.state > due || r.blocked || maxBytes < 0 || ctx.Err() != nil {
+		if r.State > queue.Due || maxBytes < 0 || ctx.Err() != nil {
 			continue
 		}
 		err := s.ask(ctx, "read a payload", func(ctx context.Context) (err error) {
-			r.payload, err = s.queries.ReadPayload(ctx, r.id)
+			r.Payload, err = s.queries.ReadPayload(ctx, r.ID)
 			if s.refused(err) && pgsession.Unsendable(err) {
-				r.payload, r.unreadable = json.RawMessage("null"), err
+				r.Payload, r.Unreadable = json.RawMessage("null"), err
 				return nil
 			}
 			return err
@@ -44,7 +45,7 @@ func (s *session) readPayloads(ctx context.Context, rows []*row, maxBytes int) e
 		if err != nil {
 			return err
 		}
-		maxBytes -= len(r.payload)
+		maxBytes -= len(r.Payload)
 	}
 	return nil
 }

@@ -23,6 +23,24 @@ func (q *Queries) CloseGate(ctx context.Context) (bool, error) {
 	return closed, err
 }
 
+const GateHeld = `-- name: GateHeld :one
+SELECT EXISTS (
+    SELECT FROM pg_catalog.pg_locks l
+    WHERE l.locktype = 'advisory' AND l.granted AND l.objsubid = 2 AND l.mode = 'ExclusiveLock'
+      AND l.database = (SELECT d.oid FROM pg_catalog.pg_database d WHERE d.datname = current_database())
+      AND l.classid::bigint = $1::bigint AND l.objid = 'events.outbox'::regclass::oid
+      AND EXISTS (SELECT FROM events.outbox_group)
+)::boolean AS held
+`
+
+// Whether the worker of another group has closed the gate.
+func (q *Queries) GateHeld(ctx context.Context, lockKey int64) (bool, error) {
+	row := q.db.QueryRow(ctx, GateHeld, lockKey)
+	var held bool
+	err := row.Scan(&held)
+	return held, err
+}
+
 const OpenGate = `-- name: OpenGate :one
 SELECT pg_advisory_unlock($1::int, 'events.outbox'::regclass::oid::int)
 `
@@ -32,4 +50,13 @@ func (q *Queries) OpenGate(ctx context.Context, lockKey int32) (bool, error) {
 	var pg_advisory_unlock bool
 	err := row.Scan(&pg_advisory_unlock)
 	return pg_advisory_unlock, err
+}
+
+const WakeGroups = `-- name: WakeGroups :exec
+SELECT pg_notify($1::text, '') WHERE EXISTS (SELECT FROM events.outbox_group)
+`
+
+func (q *Queries) WakeGroups(ctx context.Context, channel string) error {
+	_, err := q.db.Exec(ctx, WakeGroups, channel)
+	return err
 }

@@ -292,6 +292,21 @@ func (q *Queries) ShareWhole(ctx context.Context, partitionKey int32) (bool, err
 	return shared, err
 }
 
+const StandBy = `-- name: StandBy :exec
+SELECT pg_advisory_unlock_all(), pg_try_advisory_lock_shared($1::int, $2::int)
+`
+
+type StandByParams struct {
+	ProgramKey int32
+	Program    int32
+}
+
+// Gives up all locks, and takes the one that shows the worker's program. Nobody takes that exclusively.
+func (q *Queries) StandBy(ctx context.Context, arg StandByParams) error {
+	_, err := q.db.Exec(ctx, StandBy, arg.ProgramKey, arg.Program)
+	return err
+}
+
 const TakePartitions = `-- name: TakePartitions :many
 SELECT p::int AS partition FROM unnest($1::int[]) AS p
 WHERE pg_try_advisory_lock($2::int, p)

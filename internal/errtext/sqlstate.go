@@ -15,3 +15,6 @@ func SQLState(err error) string {
 	}
 	return ""
 }
+
+// InsufficientPrivilege is the SQLSTATE of a statement that the role may not run.
+const InsufficientPrivilege = "42501"

@@ -37,6 +37,9 @@ var (
 	// Marking is Writing for outcomes. It waits only briefly for an event that somebody has locked,
 	// and the server ends it if the worker freezes: other replicas wait for its locks.
 	Marking = Writing + "; SET LOCAL lock_timeout = '1s'; SET LOCAL idle_in_transaction_session_timeout = '30s'"
+	// Registering is Writing under the roster's lock, which other workers need to start. The server
+	// ends it soon if the worker freezes.
+	Registering = Writing + "; SET LOCAL lock_timeout = '10s'; SET LOCAL idle_in_transaction_session_timeout = '5s'"
 	// Handler is for the statements of a service, which keep the service's settings.
 	Handler = Kind("BEGIN ISOLATION LEVEL READ COMMITTED")
 )

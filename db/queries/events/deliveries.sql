@@ -1,4 +1,4 @@
--- What workers of schema 10 have left in events.outbox_delivery: see poller/deliveries.go.
+-- What workers of schema 10 have left in events.outbox_delivery: see internal/roster/deliveries.go.
 
 -- name: DeliveryTable :one
 -- Whether the table can have rows. That needs no privilege: only roles from the time of schema 10
@@ -17,7 +17,7 @@ LIMIT 1000;
 
 -- name: ConvertDeliveries :many
 -- Marks events that failed in part as published, writes down who lacks them, and returns their ids.
--- It comes after LockOwed. Indexes: outbox_pkey, outbox_delivery_pkey.
+-- It comes after HoldRoster. Indexes: outbox_pkey, outbox_delivery_pkey.
 --
 -- Each subscriber is due at the event's time, at infinity if it has failed for good, or at NULL if
 -- it has the event. An event keeps its own row if that is right for all subscribers. So does a dead
@@ -26,7 +26,7 @@ WITH wanted AS MATERIALIZED (
     SELECT unnest(sqlc.arg(wanting)::text[]) AS subscriber, unnest(sqlc.arg(wanted_types)::text[]) AS event_type
 ), failed AS MATERIALIZED (
     SELECT o.id, o.aggregate_type, o.aggregate_id, o.retry_count, o.last_error, o.next_retry_at,
-           ARRAY(SELECT w.subscriber FROM wanted w WHERE w.event_type IN (o.event_type, '*')) AS audience,
+           ARRAY(SELECT w.subscriber FROM wanted w WHERE o.event_type LIKE w.event_type) AS audience,
            ARRAY(SELECT d.subscriber FROM events.outbox_delivery d WHERE d.outbox_id = o.id AND NOT d.dead) AS delivered,
            ARRAY(SELECT d.subscriber FROM events.outbox_delivery d WHERE d.outbox_id = o.id AND d.dead) AS dead
     FROM events.outbox o
@@ -53,8 +53,8 @@ WITH wanted AS MATERIALIZED (
     FROM converted c WHERE c.due IS NOT NULL
     ON CONFLICT (outbox_id, subscriber) DO NOTHING
 ), registered AS (
-    INSERT INTO events.outbox_subscriber (name)
-    SELECT DISTINCT c.subscriber FROM converted c
+    INSERT INTO events.outbox_subscriber (name, since, missing_since) -- the program's own are there
+    SELECT DISTINCT c.subscriber, now(), now() FROM converted c
     ON CONFLICT (name) DO NOTHING
 )
 UPDATE events.outbox e

@@ -71,6 +71,10 @@ SELECT pg_advisory_unlock(sqlc.arg(partition_key)::int, p) AS given FROM unnest(
 SELECT (CASE WHEN sqlc.arg(keeper)::boolean THEN pg_advisory_unlock(sqlc.arg(keeper_key)::int, 0) ELSE true END
         AND pg_advisory_unlock_shared(sqlc.arg(member_key)::int, 0))::boolean AS gone;
 
+-- name: StandBy :exec
+-- Gives up all locks, and takes the one that shows the worker's program. Nobody takes that exclusively.
+SELECT pg_advisory_unlock_all(), pg_try_advisory_lock_shared(sqlc.arg(program_key)::int, sqlc.arg(program)::int);
+
 -- name: ReleaseAll :exec
 SELECT pg_advisory_unlock_all();
 

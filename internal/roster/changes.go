@@ -1,0 +1,67 @@
+package roster
+
+import (
+	"slices"
+
+	"github.com/jackc/pgx/v5/pgtype"
+
+	"github.com/outbox/outbox/db/eventsdb"
+)
+
+// changes is how a program differs from the stored roster.
+type changes struct {
+	save    []eventsdb.SaveSubscriberParams
+	retyped []Subscriber // known ones with other types
+	missing []string     // that were not missing before
+	heirs   []Subscriber // get the failures in the columns of events, since a subscriber joins them
+	stamps  bool         // the group has got a hook, or lost it
+}
+
+func (c changes) none() bool { return len(c.save)+len(c.missing) == 0 && !c.stamps }
+
+// compare is pure.
+func (p *Program) compare(s stored) (c changes) {
+	c.stamps = p.Group != "" && s.group(p.Group).Stamps != p.Hooked
+	// A subscriber can read once its since is at rest: see migration 00016.
+	since, atRest := pgtype.Timestamptz{Time: p.Since, Valid: true}, pgtype.NegativeInfinity
+	if p.Group == "" {
+		since.InfinityModifier, atRest = pgtype.Infinity, pgtype.Infinity
+	}
+	var staying, leaving []Subscriber
+	for _, sub := range p.Subscribers {
+		was := eventsdb.RosterSubscribersRow{Since: since, Missing: true}
+		if i := slices.IndexFunc(s.subscribers, func(r eventsdb.RosterSubscribersRow) bool { return r.Name == sub.Name }); i >= 0 {
+			was = s.subscribers[i]
+		}
+		patterns, same := sub.Patterns, was.Types != nil && slices.Equal(was.Types, sub.Types)
+		if was.Types != nil && !slices.Contains(patterns, "%") { // it still lacks events of the former types
+			patterns = slices.Compact(slices.Sorted(slices.Values(slices.Concat(patterns, was.Patterns))))
+		}
+		walks := was.Since.InfinityModifier != atRest || len(patterns) > len(sub.Patterns)
+		if was.Missing || !same || walks != was.Walking {
+			c.save = append(c.save, eventsdb.SaveSubscriberParams{
+				Name: sub.Name, GroupName: p.Group, Types: sub.Types, Patterns: patterns, Since: since, Walks: walks,
+			})
+		}
+		if was.Types != nil && !same {
+			c.retyped = append(c.retyped, sub)
+		}
+		if !was.Missing {
+			staying = append(staying, Subscriber{Name: sub.Name, Patterns: patterns})
+		}
+	}
+	names := p.Names()
+	for _, was := range s.subscribers {
+		if was.GroupName != p.Group || was.Missing || slices.Contains(names, was.Name) {
+			continue
+		}
+		c.missing = append(c.missing, was.Name)
+		if was.Types != nil { // else it may have been gone for long
+			leaving = append(leaving, Subscriber{Name: was.Name, Patterns: was.Patterns})
+		}
+	}
+	if p.Group == "" && !p.Lone() && len(staying) < len(p.Subscribers) {
+		c.heirs = slices.Concat(staying, leaving)
+	}
+	return c
+}

@@ -1,0 +1,239 @@
+package settle
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/cenkalti/backoff/v4"
+	"github.com/rs/zerolog"
+
+	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/poller/internal/queue"
+)
+
+// Settler writes outcomes. It batches by itself: while one write is under way outcomes pile up, and
+// the next takes them all, in id order. Where they come one after another it also waits for more, a
+// few milliseconds: a write of its own costs an event as much as all else that the worker does for
+// it. If the database is away it keeps them and tries again, together with what has come meanwhile.
+//
+// One write at a time: two at once were tried, each with its own aggregates, and in turn with
+// commits in order. PostgreSQL then spends up to a quarter more on each mark, and a drain is no
+// faster.
+type Settler struct {
+	write   func(context.Context, []queue.Outcome) ([]queue.Settlement, error)
+	settled func([]queue.Settlement)
+	log     zerolog.Logger
+	Condition
+
+	mu      sync.Mutex
+	pending []queue.Outcome
+	spare   []queue.Outcome // the last batch's, to be used again
+	writing int             // outcomes in the write that is under way
+	wake    chan struct{}
+	urgent  chan struct{} // something waits for what is pending
+	began   time.Time     // the last write
+}
+
+const (
+	// gatherFor is the least time between the beginnings of two writes, unless outcomes are urgent.
+	// The first one after a pause is written at once.
+	gatherFor = 10 * time.Millisecond
+	// gatherMost outcomes wait no longer.
+	gatherMost = 64
+)
+
+// maxSpare is how many outcomes a batch may hold that is kept to be used again.
+const maxSpare = 4096
+
+// offenderDelay is when an event is tried again whose outcome the database refused.
+const offenderDelay = time.Minute
+
+func New(write func(context.Context, []queue.Outcome) ([]queue.Settlement, error), settled func([]queue.Settlement), log zerolog.Logger) *Settler {
+	return &Settler{write: write, settled: settled, log: log, wake: make(chan struct{}, 1), urgent: make(chan struct{}, 1)}
+}
+
+// Add queues an outcome.
+func (s *Settler) Add(o queue.Outcome) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.pending = append(s.pending, o)
+	if o.HoldsLane() || len(s.pending) >= gatherMost {
+		signal(s.urgent)
+	}
+	signal(s.wake)
+}
+
+// Left returns how many outcomes are not written yet.
+func (s *Settler) Left() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.pending) + s.writing
+}
+
+// Run writes until ctx ends; drain, once closed, lets it return as soon as nothing is left.
+func (s *Settler) Run(ctx context.Context, drain <-chan struct{}) {
+	for {
+		select {
+		case <-s.wake:
+			s.gather(ctx, drain)
+		case <-drain:
+			if s.Left() == 0 {
+				return
+			}
+		case <-ctx.Done():
+			return
+		}
+		if batch := s.take(); len(batch) > 0 {
+			s.began = time.Now()
+			s.settle(ctx, batch)
+		}
+	}
+}
+
+// gather waits for more outcomes if the last write began only just before.
+func (s *Settler) gather(ctx context.Context, drain <-chan struct{}) {
+	timer := time.NewTimer(time.Until(s.began.Add(gatherFor)))
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+	case <-s.urgent:
+	case <-drain:
+	case <-ctx.Done():
+	}
+}
+
+// take returns everything that waits, in id order.
+func (s *Settler) take() []queue.Outcome {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, told := range []chan struct{}{s.wake, s.urgent} { // of what is taken now
+		select {
+		case <-told:
+		default:
+		}
+	}
+	batch := s.pending
+	s.pending, s.spare, s.writing = s.spare, nil, len(batch)
+	slices.SortFunc(batch, func(a, b queue.Outcome) int { return cmp.Compare(a.Row.ID, b.Row.ID) })
+	return batch
+}
+
+// keep ends the write of a batch, of which rest has to be written later.
+func (s *Settler) keep(batch, rest []queue.Outcome) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.pending, s.writing = append(s.pending, rest...), 0
+	if cap(batch) <= maxSpare {
+		clear(batch)
+		s.spare = batch[:0]
+	}
+}
+
+// settle writes a batch, however long the database is away, and what has come by then. What it
+// could not write before ctx ended stays pending.
+func (s *Settler) settle(ctx context.Context, batch []queue.Outcome) {
+	pause := backoff.NewExponentialBackOff(backoff.WithInitialInterval(50*time.Millisecond),
+		backoff.WithMaxInterval(3*time.Second), backoff.WithMaxElapsedTime(0))
+	for {
+		done, rest, err := s.attempt(ctx, batch)
+		s.keep(batch, rest)
+		if len(done) > 0 {
+			s.settled(done)
+		}
+		s.report(err, len(rest))
+		if len(rest) == 0 {
+			return
+		}
+		var more <-chan struct{}
+		if takesOthers(err) {
+			more = s.wake
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-more:
+		case <-time.After(pause.NextBackOff()):
+		}
+		batch = s.take()
+	}
+}
+
+// takesOthers reports whether the database is there and takes other outcomes than those that failed
+// with err.
+func takesOthers(err error) bool { return isDataFault(err) || errors.Is(err, errLocked) }
+
+// attempt writes a batch. An event that somebody has locked waits. Where the database refuses the
+// batch for what is in it, the batch is halved until the offender is alone. That becomes a retry
+// with the database's error, or waits if the hook is what the database refuses. It returns what was
+// settled, and what has to wait with the error that says why.
+func (s *Settler) attempt(ctx context.Context, batch []queue.Outcome) (done []queue.Settlement, rest []queue.Outcome, err error) {
+	done, err = s.write(ctx, batch)
+	switch {
+	case err == nil:
+		return done, nil, nil
+	case errors.Is(err, errLocked):
+		return done, without(batch, done), err
+	case !isDataFault(err), len(batch) == 1 && isHookError(err):
+		return nil, batch, err
+	case len(batch) == 1:
+		return s.refused(ctx, batch[0], err)
+	}
+	half := len(batch) / 2
+	done, rest, err = s.attempt(ctx, batch[:half])
+	if err != nil && !takesOthers(err) { // the database went away: the other half need not try
+		return done, append(rest, batch[half:]...), err
+	}
+	done2, rest2, err2 := s.attempt(ctx, batch[half:])
+	if err == nil || (err2 != nil && !takesOthers(err2)) {
+		err = err2 // that the database is away counts more than that it refuses something
+	}
+	return append(done, done2...), append(rest, rest2...), err
+}
+
+// without returns the outcomes of a batch that are not settled.
+func without(batch []queue.Outcome, done []queue.Settlement) []queue.Outcome {
+	settled := make(map[*queue.Row]bool, len(done))
+	for i := range done {
+		settled[done[i].Row] = true
+	}
+	return slices.DeleteFunc(slices.Clone(batch), func(o queue.Outcome) bool { return settled[o.Row] })
+}
+
+// refused turns an outcome that the database does not take into a retry with the database's error.
+func (s *Settler) refused(ctx context.Context, o queue.Outcome, cause error) ([]queue.Settlement, []queue.Outcome, error) {
+	retry := queue.Outcome{Row: o.Row, Result: &dispatch.Outcome{
+		Kind:  dispatch.Retry,
+		Error: dispatch.CleanError("outcome " + o.Result.Kind.String() + " could not be written: " + cause.Error()),
+		Delay: offenderDelay,
+	}}
+	done, err := s.write(ctx, []queue.Outcome{retry})
+	if err != nil {
+		return nil, []queue.Outcome{o}, fmt.Errorf("event %d: %w", o.Row.ID, err)
+	}
+	s.log.Error().Int64("event_id", o.Row.ID).Str("event_type", o.Row.EventType).Stringer("outcome", o.Result.Kind).
+		Err(cause).Msg("settle_refused")
+	return done, nil, nil
+}
+
+// report logs when settling starts to fail and when it works again: once per change.
+func (s *Settler) report(err error, waiting int) {
+	switch {
+	case !s.Note(err):
+	case err != nil:
+		s.log.Warn().Err(err).Int("waiting", waiting).Msg("settle_failing")
+	default:
+		s.log.Info().Msg("settle_recovered")
+	}
+}
+
+func signal(c chan struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}

@@ -1,0 +1,113 @@
+package settle
+
+import (
+	"math"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgtype"
+	"pgregory.net/rapid"
+
+	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/poller/internal/queue"
+)
+
+func TestSortOut(t *testing.T) {
+	t.Parallel()
+	is := func(id int64, retryCount int32, o *dispatch.Outcome) queue.Outcome {
+		return queue.Outcome{Row: &queue.Row{ID: id, RetryCount: retryCount}, Result: o}
+	}
+	t.Run("each kind goes to its statement", func(t *testing.T) {
+		t.Parallel()
+		m := SortOut([]queue.Outcome{
+			is(1, 0, &dispatch.Outcome{Kind: dispatch.Delivered}),
+			is(2, 3, &dispatch.Outcome{Kind: dispatch.Retry, Error: "no", Delay: time.Minute}),
+			is(3, 9, &dispatch.Outcome{Kind: dispatch.Dead, Error: "never"}),
+			is(4, 1, &dispatch.Outcome{Kind: dispatch.Delivered}),
+		}, Rules{Subscribers: []string{"only"}, Columns: true})
+		if !slices.Equal(m.Published, []int64{1, 4}) {
+			t.Errorf("published %v", m.Published)
+		}
+		if r := m.Retries; !slices.Equal(r.Ids, []int64{2}) || !slices.Equal(r.RetryCounts, []int32{3}) ||
+			!slices.Equal(r.LastErrors, []string{"no"}) || !slices.Equal(r.DelaysUs, []int64{60_000_000}) {
+			t.Errorf("retries %+v", r)
+		}
+		if d := m.Dead; !slices.Equal(d.Ids, []int64{3}) || !slices.Equal(d.RetryCounts, []int32{9}) || !slices.Equal(d.LastErrors, []string{"never"}) {
+			t.Errorf("dead %+v", d)
+		}
+	})
+	t.Run("delays are brought into what now() can be added to", func(t *testing.T) {
+		t.Parallel()
+		for delay, want := range map[time.Duration]int64{
+			-time.Second: 0, 0: 0, time.Microsecond: 1, maxDelay: maxDelay.Microseconds(), math.MaxInt64: maxDelay.Microseconds(),
+		} {
+			m := SortOut([]queue.Outcome{is(1, 0, &dispatch.Outcome{Kind: dispatch.Retry, Delay: delay})}, Rules{Subscribers: []string{"only"}, Columns: true})
+			if got := m.Retries.DelaysUs[0]; got != want {
+				t.Errorf("%s becomes %d µs, want %d", delay, got, want)
+			}
+		}
+	})
+}
+
+// TestSortOutKeepsEveryOutcome checks that nothing is lost or doubled on the way through the
+// statements, and that the arrays of a statement are equally long.
+func TestSortOutKeepsEveryOutcome(t *testing.T) {
+	t.Parallel()
+	rapid.Check(t, func(t *rapid.T) {
+		kinds := rapid.SliceOfN(rapid.SampledFrom([]dispatch.Kind{dispatch.Delivered, dispatch.Retry, dispatch.Dead}), 0, 20).Draw(t, "kinds")
+		var batch []queue.Outcome
+		for i, k := range kinds {
+			o := &dispatch.Outcome{Kind: k, Delay: time.Duration(i) * time.Second}
+			batch = append(batch, queue.Outcome{Row: &queue.Row{ID: int64(i + 1), RetryCount: int32(i)}, Result: o})
+		}
+		m := SortOut(batch, Rules{Subscribers: []string{"only"}, Columns: true})
+		ids := slices.Concat(m.Published, m.Retries.Ids, m.Dead.Ids)
+		for _, list := range [][]int64{m.Published, m.Retries.Ids, m.Dead.Ids} {
+			if !slices.IsSorted(list) {
+				t.Errorf("ids of a statement are not in order: %v", list)
+			}
+		}
+		slices.Sort(ids)
+		if len(ids) != len(batch) || len(slices.Compact(ids)) != len(batch) {
+			t.Errorf("%d outcomes became %d", len(batch), len(ids))
+		}
+		r, d := m.Retries, m.Dead
+		if n := len(r.Ids); n != len(r.RetryCounts) || n != len(r.LastErrors) || n != len(r.DelaysUs) {
+			t.Errorf("retries %+v", r)
+		}
+		if n := len(d.Ids); n != len(d.RetryCounts) || n != len(d.LastErrors) {
+			t.Errorf("dead %+v", d)
+		}
+
+		// What the retry statement returns says which retries were applied.
+		var returned []eventsdb.MarkRetryBatchRow
+		applied := map[int64]bool{}
+		for _, id := range r.Ids {
+			if rapid.Bool().Draw(t, "applied") {
+				returned = append(returned, eventsdb.MarkRetryBatchRow{ID: id, NextRetryAt: timestamp(id)})
+				applied[id] = true
+			}
+		}
+		m.Retried = returned
+		for i, s := range m.Settlements(noon) {
+			isRetry := kinds[i] == dispatch.Retry
+			if s.Row.ID != int64(i+1) || s.Applied != (!isRetry || applied[s.Row.ID]) {
+				t.Errorf("settlement %+v", s)
+			}
+			if s.RetryAt.Valid != applied[s.Row.ID] || (s.RetryAt.Valid && s.RetryAt != timestamp(s.Row.ID)) {
+				t.Errorf("event %d: next retry %v", s.Row.ID, s.RetryAt)
+			}
+			if s.DueAt.IsZero() == isRetry || (isRetry && !s.DueAt.Equal(noon.Add(time.Duration(i)*time.Second))) {
+				t.Errorf("event %d: due at %s", s.Row.ID, s.DueAt)
+			}
+		}
+	})
+}
+
+var noon = time.Date(2024, 5, 17, 12, 0, 0, 0, time.UTC)
+
+func timestamp(us int64) pgtype.Timestamptz {
+	return pgtype.Timestamptz{Valid: true, Time: time.UnixMicro(us)}
+}

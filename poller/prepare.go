@@ -1,0 +1,56 @@
+package poller
+
+import (
+	"context"
+	"math"
+	"time"
+)
+
+const (
+	// preparePause is the wait for rows that a handler or another replica is busy with.
+	preparePause = 50 * time.Millisecond
+	// progressEvery is how often the log shows the progress of a walk.
+	progressEvery = 5 * time.Second
+)
+
+// prepare does one slice of the work that makes events readable for a subscriber. It expands onward
+// rows, which ask for the rest of an aggregate. And it walks through the table for a subscriber that
+// is new, was missing, or has dropped types: see the query Walk.
+func (o *owner) prepare(ctx context.Context, r *reader) error {
+	step := o.walk
+	if r.onward {
+		step = o.expand
+	}
+	moved, err := step(ctx, r)
+	if !moved {
+		r.prepareAt = time.Now().Add(preparePause)
+	}
+	o.knowsStates = false // whether more is to do
+	return err
+}
+
+func (o *owner) expand(ctx context.Context, r *reader) (moved bool, err error) {
+	heads, err := o.s.expand(ctx, r.Name, r.lanes.Busy())
+	if !r.walking { // after a walk the reader finds them by itself
+		for _, h := range heads {
+			r.retries.note(true)
+			o.reloadUnread(r, h)
+			r.lanes.PassRange(h.aggregate, h.id, math.MaxInt64)
+		}
+	}
+	return len(heads) > 0, err
+}
+
+func (o *owner) walk(ctx context.Context, r *reader) (moved bool, err error) {
+	at, moved, err := o.s.walk(ctx, r.Subscriber)
+	switch {
+	case !moved:
+	case at.Walked != nil && time.Since(r.reported) >= progressEvery:
+		r.reported = time.Now()
+		o.log.Info().Str("subscriber", r.Name).Int64("event_id", *at.Walked).Int64("last_id", at.LastID).
+			Msg("subscriber_preparing: it looks through the table once, and then gets events")
+	case at.Walked == nil && !r.reported.IsZero():
+		o.log.Info().Str("subscriber", r.Name).Msg("subscriber_prepared")
+	}
+	return moved, err
+}

@@ -1,0 +1,143 @@
+package poller
+
+import (
+	"context"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/outbox/outbox/poller/internal/cursor"
+	"github.com/outbox/outbox/poller/internal/queue"
+)
+
+// reader is where one subscriber stands in the table, during one term of ownership. It reads the
+// events that the subscriber has not marked, and those that the subscriber is owed. Readers never
+// wait for one another; those that stand at the same place share a fetch.
+type reader struct {
+	*subscriber
+	cursor  cursor.Cursor
+	retries retries
+	behind  bool // there is more to fetch
+	swept   swept
+	served  [tasks]int // the turn at which each task last served it
+
+	walking   bool      // it must not read yet: see [owner.prepare]
+	onward    bool      // it has onward rows to expand
+	prepareAt time.Time // not before
+	reported  time.Time // the walk's progress, in the log
+}
+
+// restart makes the reader read everything from the start.
+func (r *reader) restart() {
+	r.goBack(0)
+	r.retries.fromStart(time.Now())
+}
+
+// goBack makes the next fetch start after id.
+func (r *reader) goBack(id int64) {
+	r.cursor.Rewind(id)
+	r.behind = true
+}
+
+// hasRoom reports whether a fetch is worth its round trip: there is room for a good part of a page,
+// or handlers are about to run out of work.
+func (r *reader) hasRoom(rows, bytes int) bool {
+	return rows > 0 && bytes > 0 && (rows >= r.cursor.PageSize()/2 || r.lanes.Hungry())
+}
+
+// noteRetries takes in whether rows show that some event is in retry or dead.
+func (r *reader) noteRetries(rows []*queue.Row) {
+	r.retries.note(slices.ContainsFunc(rows, func(e *queue.Row) bool {
+		return e.Owed || e.State != queue.Pending && e.State != queue.Others || slices.Contains(e.BlockedFor, r.Name)
+	}))
+}
+
+// mayBlock reports whether one of a reader's events can be held back by another.
+func (o *owner) mayBlock(r *reader) bool { return o.cfg.Ordering == PerAggregate && !r.retries.none() }
+
+// assign makes rows the reader's own.
+func (o *owner) assign(r *reader, rows []*queue.Row) {
+	var audience []int
+	for i, e := range rows {
+		if i == 0 || e.EventType != rows[i-1].EventType {
+			audience = o.cfg.Audience(e.EventType)
+		}
+		e.Subscriber, e.Blocked = r.index, slices.Contains(e.BlockedFor, r.Name)
+		e.Unwanted, e.Unclaimed = !slices.Contains(audience, r.index), len(audience) == 0
+		if e.Unwanted && (e.Payload == nil || !e.Unclaimed) {
+			e.Payload = noPayload
+		}
+		if e.State == queue.Pending && !o.lone {
+			e.RetryCount = 0 // the column has counted another subscriber's attempts
+		}
+	}
+}
+
+// noPayload stands for a payload that nobody needs.
+var noPayload = []byte("null")
+
+// reloadLanes reads the lowest events of lanes that have run empty: as many lanes as leave a
+// quarter of the room to new events, and at least one.
+func (o *owner) reloadLanes(ctx context.Context, r *reader) error {
+	limits := o.cfg.limits()
+	rows, bytes := r.lanes.Room()
+	perLane := limits.PerLane(limits.Rows-rows, r.lanes.WaitingReloads()) + 1 // one more than fits says whether there are more
+	lanes := r.lanes.Reloadable(max(1, (rows-limits.Rows/4)/perLane))
+	if len(lanes) == 0 { // a failure has just held the lane back
+		return nil
+	}
+	results, err := o.s.reload(ctx, r.Subscriber, lanes, r.cursor.Sure(), perLane, max(1, min(bytes, o.cfg.MaxBatchBytes)/len(lanes)))
+	if err != nil {
+		return err
+	}
+	for i, l := range lanes {
+		r.retries.note(results[i].blocked)
+		r.noteRetries(results[i].rows)
+		o.assign(r, results[i].rows)
+		r.lanes.Reloaded(l, results[i].rows, perLane, results[i].blocked)
+	}
+	return nil
+}
+
+// lookForDue makes the lanes of due retries and owed events reload themselves.
+func (o *owner) lookForDue(ctx context.Context, r *reader) error {
+	if r.hurry {
+		return o.makeDue(ctx, r)
+	}
+	limit := o.cfg.MaxBatchSize
+	found, err := o.s.fetchDue(ctx, r.Name, &r.retries, limit)
+	if err != nil {
+		return err
+	}
+	if len(found.rows) > 0 {
+		o.stats.wakes.retries.Add(1)
+	}
+	for _, d := range found.rows {
+		if d.owed {
+			o.reloadUnread(r, d)
+		}
+		r.lanes.Pass(d.aggregate, d.id)
+	}
+	r.retries.found(time.Now(), found, len(found.rows) == limit)
+	return nil
+}
+
+// reloadUnread keeps an owed event above the cursor from overtaking the earlier events of its
+// aggregate. Those can be unread, because not only failures are owed.
+func (o *owner) reloadUnread(r *reader, d dueRow) {
+	if at := r.cursor.At(); d.id > at {
+		r.lanes.PassRange(d.aggregate, min(at, r.cursor.Sure())+1, math.MaxInt64)
+	}
+}
+
+// makeDue ends the wait of retries, a page at a time.
+func (o *owner) makeDue(ctx context.Context, r *reader) error {
+	n, err := o.s.hurry(ctx, r.Name)
+	if err != nil {
+		return err
+	}
+	if r.hurry = n >= hurryPage; !r.hurry {
+		r.retries.fromStart(time.Now())
+	}
+	return nil
+}

@@ -1,0 +1,264 @@
+package poller
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
+	"pgregory.net/rapid"
+
+	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/pgtest"
+	"github.com/outbox/outbox/poller/internal/cursor"
+	"github.com/outbox/outbox/poller/internal/partition"
+	"github.com/outbox/outbox/poller/internal/queue"
+	"github.com/outbox/outbox/poller/internal/settle"
+)
+
+// TestTableMeansTheStatements gives PostgreSQL and the table of the model tests the same random
+// content. Both must answer the loop's statements alike, and write the same.
+func TestTableMeansTheStatements(t *testing.T) {
+	t.Parallel()
+	d := pgtest.Database(t)
+	conn, err := connectTo(t, d.URL, "owner")(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer closeSession(t.Context(), conn)
+	tuned, err := eventsdb.New(conn).TuneSession(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	rapid.Check(t, func(t *rapid.T) {
+		cfg := worldConfig(t, Ordering(below(2).Draw(t, "ordering")), 1+below(3).Draw(t, "subscribers"))
+		cfg.Pool = d.Pool
+		s := newSession(&owned{conn: conn}, &cfg, &queue.Origin{Server: tuned.ServerStarted.Time}, nil)
+		s.watchdog = time.AfterFunc(math.MaxInt64, func() {})
+		c := &twins{T: t, cfg: cfg, real: s, model: randomTable(t, cfg)}
+		c.load()
+		mine := partition.All.Without(partition.Set(below(2).Draw(t, "shared")) << partition.Of(tableKey(0).ID))
+		s.have(mine)
+		c.model.have(mine)
+		c.compareReads()
+		c.compareWrites()
+	})
+}
+
+// edgeIDs are at the ends of blocks of bits.
+var edgeIDs = []int64{-1025, -1, 1, 2, 3, 1021, 1022, 1023, 1024, 1025, 1026, 2047, 4096, math.MaxInt64 - 1, math.MaxInt64}
+
+// hour is a time of the model that no test lasts.
+const hour = int64(time.Hour / time.Microsecond)
+
+func randomTable(t *rapid.T, cfg Config) *table {
+	db := &table{program: *cfg.program(), holdBack: cfg.Ordering == PerAggregate, roomy: true, now: time.Now().UnixMicro()}
+	oneIn := func(n int) bool { return below(n).Draw(t, "one in") == n-1 }
+	at := func() int64 { return []int64{db.now - 24*hour, db.now + 24*hour, deadLetter}[below(3).Draw(t, "time")] }
+	for _, id := range edgeIDs {
+		if oneIn(8) {
+			continue
+		}
+		r := &record{
+			id: id, key: tableKey(below(3).Draw(t, "aggregate")), payload: []byte("1"), retryAt: noRetry, published: oneIn(4),
+			eventType: []string{"Happened", "Happened", "ForFirst", "ForNobody"}[below(4).Draw(t, "type")],
+			bits:      uint8(below(1<<len(cfg.Subscribers)).Draw(t, "bits")),
+		}
+		if oneIn(8) {
+			r.retryAt = at()
+		}
+		for _, name := range db.program.Names() {
+			if oneIn(4) {
+				o := db.owe(r, name)
+				o.retryAt, o.failed, o.onward = at(), oneIn(2), oneIn(4)
+			}
+		}
+		db.records = append(db.records, r)
+	}
+	return db
+}
+
+// twins is a database and its model.
+type twins struct {
+	*rapid.T
+	cfg   Config
+	real  *session
+	model *table
+}
+
+func (c *twins) must(err error) {
+	c.Helper()
+	if err != nil {
+		c.Fatal(err)
+	}
+}
+
+func (c *twins) load() {
+	var b pgx.Batch
+	for _, name := range []string{"outbox_owed", "outbox_subscriber", "outbox"} {
+		b.Queue("DELETE FROM events." + name)
+	}
+	for _, s := range c.model.program.Subscribers {
+		b.Queue(`INSERT INTO events.outbox_subscriber (name, group_name, types, patterns, since)
+			VALUES ($1, $2, $3, $4, CASE $2 WHEN '' THEN 'infinity' ELSE '-infinity' END::timestamptz)`, s.Name, c.cfg.Group, s.Types, s.Patterns)
+	}
+	for _, r := range c.model.records {
+		b.Queue(`INSERT INTO events.outbox (id, aggregate_type, aggregate_id, event_type, payload, occurred_at, next_retry_at, published_at)
+			VALUES ($1, $2, $3, $4, '1', 'epoch', $5, CASE WHEN $6 THEN now() END)`, r.id, r.key.Type, r.key.ID, r.eventType, timestamp(r.retryAt), r.published)
+		for _, name := range c.model.program.Names() {
+			if r.bits&c.model.bit(name) != 0 {
+				b.Queue(`INSERT INTO events.outbox_mark AS m VALUES ($1, $2, set_bit(0::bit(1024), $3, 1))
+					ON CONFLICT (subscriber, block) DO UPDATE SET bits = m.bits | EXCLUDED.bits`, name, r.id>>10, r.id&1023)
+			}
+		}
+	}
+	for _, o := range c.model.owed {
+		b.Queue("INSERT INTO events.outbox_owed VALUES ($1, $2, $3, $4, $5, 0, CASE WHEN $6 THEN 'no' END, $7)",
+			o.id, o.subscriber, o.key.Type, o.key.ID, o.onward, o.failed, timestamp(o.retryAt))
+	}
+	c.must(c.real.conn.SendBatch(context.Background(), &b).Close())
+}
+
+// same compares the answers to one statement.
+func (c *twins) same(name string, ask func(statements) (string, error)) {
+	c.Helper()
+	got, err := ask(c.real)
+	c.must(err)
+	if want, _ := ask(c.model); got != want {
+		c.Fatalf("%s:\ndatabase: %s\nmodel:    %s", name, got, want)
+	}
+}
+
+func showRows(rows []*queue.Row) (text string) {
+	for _, r := range rows {
+		text += fmt.Sprintln(r.ID, r.State, r.Payload != nil, r.Owed, r.Marked, r.BlockedFor, r.MarkedFor)
+	}
+	return text
+}
+
+func (c *twins) id() int64 { return edgeIDs[below(len(edgeIDs)).Draw(c.T, "id")] }
+
+func (c *twins) compareReads() {
+	ctx, readers := context.Background(), c.model.program.Subscribers
+	who, after, upTo := readers[len(readers)-1], max(0, c.id()-1), c.id()
+	req := pageRequest{readers: readers, limit: 2 + below(8).Draw(c.T, "limit"), maxBytes: 1 << 20}
+	c.same("unmarked", func(s statements) (string, error) {
+		spans, complete, err := s.unmarked(ctx, who.Name, after)
+		req.spans = cursor.Union(spans)
+		return fmt.Sprint(req.spans, complete), err
+	})
+	if rapid.Bool().Draw(c.T, "plain") {
+		req.spans = []cursor.Span{{First: after + 1, Last: math.MaxInt64}}
+	} else if req.gaps = []cursor.Span{{First: 1, Last: 2}, {First: 1022, Last: 1024}}; c.model.holdBack {
+		req.blockable = c.model.program.Names()
+	}
+	c.same("fetch", func(s statements) (string, error) {
+		p, err := s.fetch(ctx, req)
+		return fmt.Sprint(p.below, showRows(p.rows)), err
+	})
+	var mine []int64
+	for _, r := range c.model.records {
+		if !c.model.ofOthers(r.key) {
+			mine = append(mine, r.id)
+		}
+	}
+	c.same("fetchByID", func(s statements) (string, error) {
+		rows, err := s.fetchByID(ctx, readers, mine, 1<<20)
+		return showRows(rows), err
+	})
+	c.same("reload", func(s statements) (text string, err error) {
+		results, err := s.reload(ctx, who, []queue.Reload{{Key: tableKey(1), From: after}, {Key: tableKey(2), From: -2000}}, 0, req.limit, 1<<20)
+		for _, r := range results {
+			text += fmt.Sprintln(r.blocked, showRows(r.rows))
+		}
+		return text, err
+	})
+	c.same("fetchDue", func(s statements) (string, error) {
+		var at retries
+		at.fromStart(time.Now())
+		d, err := s.fetchDue(ctx, who.Name, &at, req.limit)
+		return fmt.Sprint(dueIDs(d.rows), d.waits, d.dead), err
+	})
+	c.same("sweep", func(s statements) (text string, err error) {
+		rows, _, err := s.sweep(ctx, who.Name, after, upTo)
+		for _, r := range rows {
+			text += fmt.Sprintln(r.ID, r.Retry)
+		}
+		return text, err
+	})
+	c.same("states", func(s statements) (string, error) {
+		list, err := s.states(ctx)
+		return fmt.Sprint(list), err
+	})
+}
+
+func dueIDs(rows []dueRow) (ids []int64) {
+	for _, r := range rows {
+		ids = append(ids, r.id)
+	}
+	slices.Sort(ids)
+	return ids
+}
+
+func (c *twins) compareWrites() {
+	ctx, names := context.Background(), c.model.program.Names()
+	busy := []uuid.UUID{tableKey(1).ID}[:below(2).Draw(c.T, "busy")]
+	c.same("expand", func(s statements) (string, error) {
+		heads, err := s.expand(ctx, names[0], busy)
+		return fmt.Sprint(dueIDs(heads)), err
+	})
+	var batch []queue.Outcome
+	for _, r := range c.model.records {
+		for i := range names {
+			if kind := dispatch.Kind(below(8).Draw(c.T, "outcome")); kind >= dispatch.Delivered && kind <= dispatch.Dead {
+				e := c.model.read(r) // perhaps as it was long ago
+				e.Subscriber, e.Origin, e.Unclaimed, e.Owed = i, c.real.origin, r.eventType == "ForNobody", rapid.Bool().Draw(c.T, "owed")
+				batch = append(batch, queue.Outcome{Row: e, Result: &dispatch.Outcome{Kind: kind, Error: "no", Delay: time.Hour}})
+			}
+		}
+	}
+	to := settle.Target{Pool: c.cfg.Pool, Group: c.cfg.Group, Subscribers: names, Lone: c.model.program.Lone(), Observe: func(settle.Written) {}}
+	if len(batch) > 0 {
+		got, err := settle.NewStore(to, settle.NewStamper(to, nil, c.cfg.Log)).Settle(ctx, batch)
+		c.must(err)
+		for i, want := range c.model.settle(batch) {
+			if got[i].Applied != want.Applied || got[i].Orphaned != want.Orphaned {
+				c.Fatalf("event %d is settled as %+v, in the model as %+v", want.Row.ID, got[i], want)
+			}
+		}
+	}
+	c.model.stamp()
+	for _, from := range []int64{-2048, -1024, 0, 1024, 4096, math.MaxInt64 - 1023} {
+		_, err := c.real.queries.Stamp(ctx, eventsdb.StampParams{FromID: from, ToID: from + 1023, GroupName: c.cfg.Group, SkipLocked: len(busy) > 0})
+		c.must(err)
+	}
+	c.compareContent()
+}
+
+func (c *twins) compareContent() {
+	var got, want []string
+	c.must(c.real.conn.QueryRow(context.Background(), `SELECT ARRAY(
+		SELECT concat_ws(' ', id, (published_at IS NOT NULL)::text) FROM events.outbox
+		UNION ALL SELECT concat_ws(' ', id, subscriber) FROM events.outbox, events.outbox_mark WHERE block = id >> 10 AND get_bit(bits, (id & 1023)::int) = 1
+		UNION ALL SELECT concat_ws(' ', outbox_id, subscriber, onward::text, retry_count, (next_retry_at < 'infinity')::text) FROM events.outbox_owed)`).Scan(&got))
+	for _, r := range c.model.records {
+		want = append(want, fmt.Sprintf("%d %t", r.id, r.published))
+		for _, name := range c.model.program.Names() {
+			if r.bits&c.model.bit(name) != 0 {
+				want = append(want, fmt.Sprintf("%d %s", r.id, name))
+			}
+		}
+	}
+	for _, o := range c.model.owed {
+		want = append(want, fmt.Sprintf("%d %s %t %d %t", o.id, o.subscriber, o.onward, o.retryCount, o.live()))
+	}
+	slices.Sort(got)
+	if slices.Sort(want); !slices.Equal(got, want) {
+		c.Fatalf("database: %q\nmodel:    %q", got, want)
+	}
+}

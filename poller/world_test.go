@@ -1,0 +1,895 @@
+package poller
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/google/uuid"
+	"pgregory.net/rapid"
+
+	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/roster"
+	"github.com/outbox/outbox/poller/internal/cursor"
+	"github.com/outbox/outbox/poller/internal/partition"
+	"github.com/outbox/outbox/poller/internal/queue"
+)
+
+// world is one run: a database, a loop, and everything around it.
+type world struct {
+	*rapid.T
+	db   *table
+	loop *owner
+
+	running   []*queue.Row
+	handled   []queue.Outcome    // not written
+	committed []queue.Settlement // written; the loop has not been told
+	unknown   []queue.Outcome    // written, but the answer was lost: they will be written again
+	fate      map[call]dispatch.Kind
+	refused   map[int64]bool              // the database did not take their outcomes: their order is not promised
+	followers map[*queue.Row][]*queue.Row // of a running event, in its batch
+
+	returned string   // a subscriber that was missing
+	foreign  bool     // ids that are not from the sequence
+	silently bool     // a person has redriven a dead letter, and told nobody
+	overlap  bool     // two workers have had handlers at once: both can have got an event
+	former   []*world // workers that do not own the outbox any more, and whose handlers are still at work
+	quiet    bool     // nothing happens around the loop any more
+
+	mine    partition.Set // whose events the statements are about
+	cluster *cluster      // of workers that share; nil: there is one
+}
+
+// table is the database as this worker sees it.
+func (w *world) table() *table {
+	w.db.have(w.mine)
+	return w.db
+}
+
+func (w *world) have(mine partition.Set) { w.mine = mine }
+
+// call is an event for a subscriber.
+type call struct {
+	subscriber string
+	id         int64
+}
+
+// historySteps is how many things happen before a world comes to rest.
+var historySteps = 150
+
+const worldAggregates = 3
+
+// worldAudience says who gets events of a type.
+func worldAudience(subscribers int) func(string) []int {
+	all := []int{0, 1, 2}[:subscribers]
+	return func(eventType string) []int {
+		switch eventType {
+		case "ForFirst":
+			return all[:1]
+		case "ForNobody":
+			return nil
+		default:
+			return all
+		}
+	}
+}
+
+func newWorld(t *rapid.T, ordering Ordering, subscribers int) *world {
+	w := &world{
+		T:       t,
+		db:      &table{holdBack: ordering == PerAggregate},
+		fate:    map[call]dispatch.Kind{},
+		refused: map[int64]bool{}, followers: map[*queue.Row][]*queue.Row{},
+	}
+	w.employ(worldConfig(t, ordering, subscribers))
+	if !w.db.named() && below(4).Draw(t, "returns") == 3 {
+		w.miss(pick(w, w.names()))
+	}
+	return w
+}
+
+// miss begins the history with events of which some were published while a subscriber was missing.
+func (w *world) miss(name string) {
+	w.db.returning, w.returned = name, name
+	for range 8 {
+		tx := w.db.begin(tableKey(1 + below(2).Draw(w.T, "aggregate")))
+		w.publish(tx)
+		r := tx.drawn[0]
+		w.db.commit(tx)
+		r.published = rapid.Bool().Draw(w.T, "published")
+		for _, other := range w.names() {
+			if other != name {
+				r.bits |= w.db.bit(other)
+				w.fate[call{other, r.id}] = dispatch.Delivered
+			}
+		}
+	}
+}
+
+func (w *world) names() []string { return w.db.program.Names() }
+
+func (w *world) register(p *roster.Program) { w.db.register(p) }
+
+func worldConfig(t *rapid.T, ordering Ordering, subscribers int) Config {
+	cfg := Config{
+		Ordering:      ordering,
+		BatchSize:     rapid.IntRange(1, 3).Draw(t, "batch size"),
+		MaxBatchBytes: rapid.SampledFrom([]int{1, 5, 1000}).Draw(t, "batch bytes"),
+		Concurrency:   rapid.IntRange(1, 4).Draw(t, "concurrency"),
+		LaneCap:       rapid.IntRange(1, 3).Draw(t, "lane cap"),
+		PollInterval:  time.Hour, DegradedPollInterval: time.Hour, // a poll is made by hand
+	}
+	cfg.MaxBatchSize = cfg.BatchSize + rapid.IntRange(0, 4).Draw(t, "batch growth")
+	cfg.Subscribers = []string{"first", "second", "third"}[:subscribers]
+	cfg.Types = [][]string{{"Happened", "ForFirst"}, {"Happened"}, {"Happened"}}[:subscribers]
+	cfg.Group = rapid.SampledFrom([]string{"", "group"}).Draw(t, "group")
+	cfg.Audience = worldAudience(subscribers)
+	if rapid.Bool().Draw(t, "batches") {
+		cfg.TakesBatches = func(int, string) bool { return true }
+	}
+	return cfg
+}
+
+// employ has a new worker own the outbox.
+func (w *world) employ(cfg Config) {
+	w.mine = partition.All
+	w.loop = newOwner(w, w, cfg)
+	w.loop.knowsStates = false
+	w.collect()
+}
+
+// collect has the world keep what the worker gives to its settler.
+func (w *world) collect() {
+	w.loop.settle = func(o queue.Outcome) { w.handled = append(w.handled, o) }
+}
+
+// succeed has another worker own the outbox, while the handlers of this one are still at work.
+func (w *world) succeed() {
+	w.Log("another worker takes over")
+	w.leaveBehind()
+	w.employ(w.loop.cfg)
+}
+
+// leaveBehind makes what is in flight the business of a former owner.
+func (w *world) leaveBehind() {
+	w.loop.memory.discard()
+	w.overlap = true
+	former := *w
+	former.former = nil
+	former.collect()
+	w.former = append(w.former, &former)
+	w.running, w.handled, w.committed, w.unknown = nil, nil, nil, nil
+}
+
+// linger is something that a former owner still does.
+func (w *world) linger() {
+	if f := pick(w, w.former); f != nil {
+		if r := pick(w, f.running); r != nil {
+			f.end(r, []dispatch.Kind{dispatch.Delivered, dispatch.Retry, dispatch.Dead}[below(3).Draw(w.T, "outcome")])
+		} else {
+			f.write()
+		}
+	}
+}
+
+// step is one thing that the loop does, or that happens around it.
+func (w *world) step() {
+	switch below(12).Draw(w.T, "step") {
+	case 0:
+		w.do(preparing)
+	case 1, 2, 3:
+		w.do(fetching)
+	case 4:
+		w.do(reloading)
+	case 5:
+		w.do(lookingForDue)
+	case 6:
+		w.do(sweeping)
+	case 7:
+		switch n := below(8).Draw(w.T, "lose ownership"); {
+		case n == 7 && w.foreign && w.cluster == nil:
+			w.succeed()
+		case n >= 6 && w.cluster != nil && w.cluster.crashes:
+			w.cluster.lose(w)
+		case n >= 6:
+			w.Log("lose ownership")
+			w.beginAnew()
+		}
+	default:
+		w.happen()
+	}
+	w.check()
+}
+
+// do lets the loop do a task for some reader, whatever its timers say.
+func (w *world) do(t task) {
+	o := w.loop
+	if o.readInbox(); !o.knowsStates {
+		if err := o.readStates(context.Background()); err != nil {
+			w.must(err)
+			return
+		}
+	}
+	r := pick(w, o.readers)
+	if t == sweeping {
+		r = cmp.Or(o.sweeping, r)
+	}
+	rows, bytes := r.lanes.Room()
+	switch {
+	case r.walking:
+		t = preparing
+	case t == preparing && !r.onward, t == lookingForDue && r.retries.next.IsZero(), t <= fetching && (rows <= 0 || bytes <= 0):
+		return
+	case t == fetching && below(4).Draw(w.T, "slow") == 3: // as after many readings
+		xids, _ := w.db.transactions(context.Background(), w.db.holders())
+		r.cursor.SetApart(xids)
+	}
+	w.must(readerTasks[t](o, context.Background(), r))
+	w.Logf("task %d for %s, which is at %d and sure of %d", t, r.Name, r.cursor.At(), r.cursor.Sure())
+}
+
+// sweepAll walks from the lowest id to the end, for each reader.
+func (w *world) sweepAll() {
+	w.loop.readInbox()
+	w.loop.knowsStates = false
+	for _, r := range w.loop.readers {
+		r.swept.whole, w.loop.sweeping = time.Time{}, nil
+		for first := true; first || w.loop.sweeping != nil; first = false {
+			w.must(w.loop.sweepSlice(context.Background(), r))
+		}
+	}
+}
+
+// stamp sets published_at. Beside a named group, the unnamed one can do that to any event.
+func (w *world) stamp() {
+	if r := pick(w, w.db.records); r != nil && w.db.named() {
+		r.published = true
+	}
+	w.db.stamp()
+}
+
+// beginAnew is what the poller does when it owns the outbox again, and when the server has refused
+// a statement.
+func (w *world) beginAnew() {
+	w.loop.memory.discard()
+	w.loop = w.loop.newOwner(w, closedGate())
+}
+
+var errNotNow = errors.New("the server refuses")
+
+func (w *world) must(err error) {
+	switch {
+	case errors.Is(err, errNotNow):
+		w.beginAnew()
+	case err != nil:
+		w.Fatal(err)
+	}
+}
+
+// happen is one thing that does not come from the loop.
+func (w *world) happen() {
+	switch below(19).Draw(w.T, "happens") {
+	case 0:
+		w.linger()
+	case 1, 2:
+		if key := tableKey(1 + below(worldAggregates).Draw(w.T, "aggregate")); w.foreign || !w.db.writes(key) {
+			w.publish(w.db.begin(key))
+		}
+	case 3:
+		if tx := pick(w, w.db.open); tx != nil {
+			w.publish(tx)
+		}
+	case 4, 5:
+		if tx := pick(w, w.db.open); tx != nil {
+			w.Logf("%s commits", tx.name)
+			w.db.commit(tx)
+		}
+	case 6:
+		if tx := pick(w, w.db.open); tx != nil {
+			w.Logf("%s rolls back", tx.name)
+			w.db.rollback(tx)
+		}
+	case 7, 8:
+		w.start()
+	case 9, 10:
+		if r := pick(w, w.running); r != nil {
+			w.end(r, []dispatch.Kind{dispatch.Delivered, dispatch.Delivered, dispatch.Retry, dispatch.Dead}[below(4).Draw(w.T, "outcome")])
+		}
+	case 11:
+		w.write()
+	case 12:
+		w.report()
+	case 13:
+		w.db.now += int64(1 + below(10).Draw(w.T, "µs"))
+	case 15:
+		w.stamp()
+	case 16:
+		w.redriveOwed()
+	case 17:
+		w.pause()
+	case 18:
+		w.replay()
+	case 14:
+		if w.foreign && rapid.Bool().Draw(w.T, "disturb") {
+			w.disturb()
+		} else {
+			w.redrive()
+		}
+	}
+}
+
+// below draws evenly from 0 to n-1; rapid's own ranges prefer small numbers.
+func below(n int) *rapid.Generator[int] {
+	if n == 1 {
+		return rapid.Just(0)
+	}
+	return rapid.Custom(func(t *rapid.T) (drawn int) {
+		for bit := 1; bit < n; bit <<= 1 {
+			if rapid.Bool().Draw(t, "bit") {
+				drawn |= bit
+			}
+		}
+		return drawn % n
+	})
+}
+
+// pick returns one of a list, the zero value of an empty one.
+func pick[T any](w *world, list []T) (one T) {
+	if len(list) == 0 {
+		return one
+	}
+	return list[below(len(list)).Draw(w.T, "which")]
+}
+
+func (w *world) publish(tx *transaction) {
+	id := w.db.draw(tx, 1+below(4).Draw(w.T, "size"))
+	if n := below(8).Draw(w.T, "type"); n > 5 {
+		tx.drawn[len(tx.drawn)-1].eventType = []string{"ForFirst", "ForNobody"}[n-6]
+	}
+	w.Logf("%s draws %d of %d, %s", tx.name, id, tx.key.ID[15], tx.drawn[len(tx.drawn)-1].eventType)
+}
+
+// start lets a handler take an event, perhaps into a batch, and checks that it may.
+func (w *world) start() bool {
+	fits := func(r *queue.Row) bool {
+		return r.State == queue.Pending && !r.Unwanted && rapid.Bool().Draw(w.T, "fits")
+	}
+	var r *queue.Row
+	if !w.quiet && below(4).Draw(w.T, "joins") == 3 {
+		r = pick(w, w.loop.readers).lanes.Join(fits)
+	}
+	if r == nil {
+		if r = w.loop.memory.next(); r == nil {
+			return false
+		}
+	}
+	for _, other := range w.cluster.running(w) {
+		if other.Aggregate == r.Aggregate && other.Subscriber == r.Subscriber {
+			w.Fatalf("event %d was started while %d of its aggregate was running", r.ID, other.ID)
+		}
+	}
+	w.mayStart(r)
+	if fits(r) {
+		w.followers[r] = r.Queue().Extend(r, 4, fits)[1:]
+	}
+	w.running = append(w.running, r)
+	return true
+}
+
+func (w *world) mayStart(r *queue.Row) {
+	name := w.names()[r.Subscriber]
+	w.Logf("start %d of %d for %s", r.ID, r.Aggregate.ID[15], name)
+	if !w.overlap {
+		known := w.db.lacked(name, w.db.record(r.ID))
+		if known == nil || known.RetryCount != r.RetryCount || !known.Owed && w.db.state(w.db.record(r.ID)) > queue.Due {
+			w.Fatalf("event %d was started as it had been before it was settled", r.ID)
+		}
+	}
+	if slices.ContainsFunc(w.cluster.unsettled(w), func(o queue.Outcome) bool { return o.Row.ID == r.ID && o.Row.Subscriber == r.Subscriber }) {
+		w.Fatalf("event %d was started again for %s before its outcome was settled", r.ID, name)
+	}
+	if w.foreign || r.Unwanted {
+		return
+	}
+	if !w.refused[r.ID] && w.fate[call{name, r.ID}] == dispatch.Delivered {
+		w.Fatalf("%s gets event %d again: %s", name, r.ID, w.describe())
+	}
+	for _, earlier := range w.db.records {
+		if earlier.key != r.Aggregate || earlier.id >= r.ID || !w.db.wants(name, earlier) || w.refused[earlier.id] {
+			continue
+		}
+		fate, ended := w.fate[call{name, earlier.id}]
+		unordered := !w.db.holdBack && (ended || r.Owed || w.db.marked(earlier, name) || w.returned == name)
+		if !unordered && (!ended || fate == dispatch.Retry) {
+			w.Fatalf("event %d was started for %s before %d of its aggregate (%s): %s", r.ID, name, earlier.id, fate, w.describe())
+		}
+	}
+}
+
+// end is the end of a handler. If the handler had a batch, some events before are delivered.
+func (w *world) end(r *queue.Row, kind dispatch.Kind) {
+	w.running = slices.DeleteFunc(w.running, func(other *queue.Row) bool { return other == r })
+	run := append([]*queue.Row{r}, w.followers[r]...)
+	delete(w.followers, r)
+	outcomes, last := make([]dispatch.Outcome, len(run)), len(run)-1
+	if kind != dispatch.Delivered {
+		last = below(len(run)).Draw(w.T, "fails")
+	}
+	for i, r := range run[:last+1] {
+		if i > 0 && w.db.lossOf(r) == 0 {
+			w.mayStart(r)
+		}
+		result := &outcomes[i]
+		switch result.Kind = kind; {
+		case r.Unwanted && r.Owed: // as Poller.deliverOne does
+			result.Kind = dispatch.Dead
+		case r.Unwanted || i < last:
+			result.Kind = dispatch.Delivered
+		case kind == dispatch.Retry:
+			result.Delay = time.Duration(below(6).Draw(w.T, "delay")) * time.Microsecond
+			result.Unavailable = below(2).Draw(w.T, "unavailable") == 1
+			result.Free = below(4).Draw(w.T, "free") == 3
+			result.Surely = result.Unavailable && result.Free
+		}
+		c := call{w.names()[r.Subscriber], r.ID}
+		w.Logf("end %d for %s: %s", r.ID, c.subscriber, result.Kind)
+		if w.db.lossOf(r) == 0 && (!w.overlap || w.fate[c] != dispatch.Delivered) {
+			w.fate[c] = result.Kind
+		}
+	}
+	w.loop.endRun(run, outcomes)
+}
+
+// write commits all outcomes that wait. Now and then one is refused and becomes a retry, or the
+// answer is lost.
+func (w *world) write() {
+	batch := append(w.unknown, w.handled...)
+	slices.SortStableFunc(batch, func(a, b queue.Outcome) int { return cmp.Compare(a.Row.ID, b.Row.ID) })
+	w.unknown, w.handled = nil, nil
+	for i := range batch {
+		if below(10).Draw(w.T, "refused") == 9 {
+			batch[i].Result = &dispatch.Outcome{Kind: dispatch.Retry}
+			w.refused[batch[i].Row.ID] = true
+			w.Logf("%d is refused", batch[i].Row.ID)
+		}
+	}
+	written := w.db.settle(batch)
+	if below(10).Draw(w.T, "answer lost") == 9 {
+		w.unknown = batch
+		w.Logf("%d written, answer lost", len(batch))
+		return
+	}
+	w.Logf("%d written", len(batch))
+	w.committed = append(w.committed, written...)
+}
+
+// report tells the loop what has been written.
+func (w *world) report() {
+	w.loop.tookSettled(w.committed)
+	w.committed = nil
+}
+
+// unsettled returns the outcomes of which the loop has not taken in the settlement.
+func (w *world) unsettled() (list []queue.Outcome) {
+	list = slices.Concat(w.handled, w.unknown)
+	for _, s := range slices.Concat(append(w.loop.inbox.news.settled, w.committed)...) {
+		list = append(list, s.Outcome)
+	}
+	return list
+}
+
+// redrive is a person who gives a dead letter another chance.
+func (w *world) redrive() {
+	for _, r := range w.db.records {
+		if !r.published && r.retryAt == deadLetter {
+			w.Logf("redrive %d", r.id)
+			r.retryAt = w.db.now
+			if rapid.Bool().Draw(w.T, "tell") {
+				w.cluster.redriven(w)
+			}
+			// A loop that has yet to hear that the event died takes it for one in flight.
+			died := slices.ContainsFunc(w.cluster.unsettledAnywhere(w), func(o queue.Outcome) bool { return o.Row.ID == r.id })
+			w.silently = w.silently || died || !w.loop.inbox.news.redriven
+			return
+		}
+	}
+}
+
+// redriveOwed is a person who gives a subscriber another chance with a dead letter.
+func (w *world) redriveOwed() {
+	for _, d := range w.db.owed {
+		if !d.live() && d.subscriber != "" {
+			w.Logf("redrive %d for %s", d.id, d.subscriber)
+			d.retryAt = w.db.now
+			if rapid.Bool().Draw(w.T, "tell") {
+				w.cluster.redriven(w)
+			}
+			w.silently = w.silently || !w.loop.inbox.news.redriven ||
+				slices.ContainsFunc(w.cluster.unsettledAnywhere(w), func(o queue.Outcome) bool { return o.Row.ID == d.id })
+			return
+		}
+	}
+}
+
+// pause is an operator who pauses a subscriber, or resumes it.
+func (w *world) pause() {
+	name := pick(w, w.names())
+	if i := slices.Index(w.db.pausedNames, name); i >= 0 {
+		w.Logf("resume %s", name)
+		w.db.pausedNames = slices.Delete(w.db.pausedNames, i, i+1)
+	} else {
+		w.Logf("pause %s", name)
+		w.db.pausedNames = append(w.db.pausedNames, name)
+	}
+	w.cluster.redriven(w)
+}
+
+// replay is an operator who sends a subscriber the events of an aggregate again, from one on.
+func (w *world) replay() {
+	name, from := pick(w, w.names()), pick(w, w.db.records)
+	if from == nil || !w.db.marked(from, name) {
+		return
+	}
+	if d := w.db.owe(from, name); d.live() {
+		w.Logf("replay from %d of %d to %s", from.id, from.key.ID[15], name)
+		d.onward = true
+		w.cluster.redriven(w)
+	}
+}
+
+// disturb draws ids past the sequence, or those that it never gives out, or sets it back.
+func (w *world) disturb() {
+	if rapid.Bool().Draw(w.T, "set back") {
+		w.db.lastValue = max(0, w.db.lastValue-int64(1+below(10).Draw(w.T, "by")))
+		w.Logf("sequence set back to %d", w.db.lastValue)
+		return
+	}
+	tx := w.db.begin(tableKey(1 + below(worldAggregates).Draw(w.T, "aggregate")))
+	id := w.db.lastValue + int64(2+below(20).Draw(w.T, "ahead"))
+	switch below(4).Draw(w.T, "far away") {
+	case 0, 1:
+		id = int64(-below(6).Draw(w.T, "below"))
+	case 2:
+		id = math.MaxInt64 - int64(below(3).Draw(w.T, "from the last"))
+	}
+	if !w.db.taken(id) {
+		w.Logf("foreign id %d", id)
+		w.db.insert(tx, id, 1)
+	}
+	w.db.commit(tx)
+}
+
+// finish has the loop choose what to do until everything is at rest, where it finds nothing more to
+// do, also after polls, without the sweep where it should not be needed, and checks that nothing is
+// left.
+func (w *world) finish() {
+	w.Log("finish")
+	w.quiet = true
+	w.db.pausedNames = nil
+	w.loop.knowsStates = false
+	sweeps := w.foreign || w.silently
+	if !sweeps {
+		w.loop.sweep.next = time.Now().Add(time.Hour)
+	}
+	for len(w.db.open) > 0 {
+		w.db.commit(w.db.open[0])
+	}
+	for _, f := range w.former {
+		f.quiet = true
+		f.work()
+	}
+	for polls, rounds := 0, 0; polls < 3; rounds++ {
+		if rounds > 10_000 {
+			w.Fatalf("does not come to rest: turns %v; %s", w.loop.turns, w.describe())
+		}
+		w.work()
+		w.check()
+		w.db.now++ // else a retry that is due by this machine's clock is never due by the database's
+		w.loop.readInbox()
+		switch work, _ := w.loop.choose(); {
+		case work != nil:
+			w.must(work(context.Background()))
+		case w.ready():
+		case w.advanceToNextRetry():
+			polls = 0
+		default:
+			polls++
+			w.loop.pace.poll.next = time.Time{}
+			if sweeps {
+				w.sweepAll()
+			}
+		}
+	}
+	w.checkNothingIsLeft()
+	w.sweepAll()
+	w.check()
+	for _, r := range w.loop.readers {
+		if !w.foreign && r.cursor.Sure() != r.cursor.At() {
+			w.Errorf("at rest the watermark is %d, the cursor %d", r.cursor.Sure(), r.cursor.At())
+		}
+		if inFlight, _ := r.lanes.Counts(); inFlight+r.lanes.WaitingReloads() != 0 {
+			w.Errorf("at rest something is left in the lanes: %s", w.describe())
+		}
+	}
+}
+
+func (w *world) checkNothingIsLeft() {
+	w.db.stamp()
+	for _, r := range w.db.records {
+		for _, name := range w.names() {
+			if r.retryAt != deadLetter && (!r.published || w.db.lacked(name, r) != nil) {
+				w.Fatalf("event %d of %d was lost for %s: %s", r.id, r.key.ID[15], name, w.describe())
+			}
+		}
+	}
+	w.checkMarks()
+}
+
+// gaveUp reports whether one of two workers has made a dead letter of an event, while the other one
+// was still at it.
+func (w *world) gaveUp(id int64, name string) bool {
+	d := w.db.debt(id, name)
+	return w.overlap && d != nil && !d.live()
+}
+
+// work handles and settles whatever is in the lanes.
+func (w *world) work() {
+	for _, r := range w.loop.readers {
+		r.prepareAt = time.Time{} // it waits for no clock
+	}
+	for w.start() {
+	}
+	for len(w.running) > 0 {
+		w.end(w.running[0], dispatch.Delivered)
+		for w.start() {
+		}
+	}
+	batch := append(w.unknown, w.handled...)
+	slices.SortStableFunc(batch, func(a, b queue.Outcome) int { return cmp.Compare(a.Row.ID, b.Row.ID) })
+	written := w.db.settle(batch)
+	w.committed = append(w.committed, written...)
+	w.unknown, w.handled = nil, nil
+	w.report()
+}
+
+// ready reports whether there is something for handlers.
+func (w *world) ready() bool { return w.loop.memory.startable()+len(w.handled) > 0 }
+
+// advanceToNextRetry moves the clock if a retry waits for its time, which the loop has to know.
+func (w *world) advanceToNextRetry() (moved bool) {
+	advance := func(r *retries, d dueRows) {
+		if !d.waits {
+			return
+		}
+		if r.next.IsZero() {
+			w.Fatal("a retry waits and the timer is not set")
+		}
+		w.db.now += d.nextIn.Microseconds()
+		r.next, moved = time.Now(), true
+	}
+	for _, r := range w.loop.readers {
+		d, _ := w.table().fetchDue(context.Background(), r.Name, &r.retries, 0)
+		if !w.overlap || !r.retries.next.IsZero() { // a sweep finds the failures of a former owner
+			advance(&r.retries, d)
+		}
+	}
+	return moved
+}
+
+// check compares the loop's memory with the world.
+func (w *world) check() {
+	if n := w.loop.stats.rescues.Load(); n > 0 && !w.foreign {
+		w.Fatalf("the sweep rescued %d events: %s", n, w.describe())
+	}
+	w.checkMarks()
+	for _, r := range w.loop.readers {
+		var running, others []*queue.Row
+		for _, e := range w.running {
+			if e.Queue() == r.lanes {
+				running, others = append(running, e), append(others, w.followers[e]...)
+			}
+		}
+		for _, o := range w.unsettled() {
+			if o.Row.Queue() == r.lanes {
+				others = append(others, o.Row)
+			}
+		}
+		if err := r.lanes.Audit(running, others); err != nil {
+			w.Fatal(err)
+		}
+		if !w.foreign {
+			w.checkCursor(r)
+		}
+	}
+}
+
+func (w *world) checkCursor(r *reader) {
+	if id, passed := w.db.passedOpen(&r.cursor); passed {
+		w.Fatalf("%s has passed %d, which is not committed", r.Name, id)
+	}
+	for _, e := range w.db.records {
+		seen := e.id <= r.cursor.At() && len(r.cursor.Late([]int64{e.id})) == 0
+		free := !w.db.marked(e, r.Name) && w.db.state(e) == queue.Pending && !w.db.waits(r.Name, e)
+		if seen && free && w.mine.Has(partition.Of(e.key.ID)) && !r.lanes.Covers(e.key, e.id) {
+			w.Fatalf("%s has seen event %d, and nothing covers it: %s", r.Name, e.id, w.describe())
+		}
+	}
+}
+
+// checkMarks finds events that a subscriber has not got, while the database says that it has.
+func (w *world) checkMarks() {
+	for _, r := range w.db.records {
+		for _, name := range w.names() {
+			onward := func(d *debt) bool { return d.subscriber == name && d.key == r.key && d.onward && d.id < r.id }
+			if fate := w.fate[call{name, r.id}]; fate == dispatch.Delivered || fate == dispatch.Dead || w.db.returning == name {
+				continue
+			}
+			if w.db.wants(name, r) && w.db.lacked(name, r) == nil && !w.gaveUp(r.id, name) && !slices.ContainsFunc(w.db.owed, onward) {
+				w.Fatalf("%s has not got event %d, and nothing says so", name, r.id)
+			}
+		}
+	}
+}
+
+// between is what happens while a statement is on its way.
+func (w *world) between() {
+	if w.quiet {
+		return
+	}
+	for range below(6).Draw(w.T, "meanwhile") {
+		w.happen()
+	}
+}
+
+// ask begins a statement, which the server refuses now and then.
+func (w *world) ask(name string) error {
+	w.between()
+	if w.quiet || below(32).Draw(w.T, "refused") != 31 {
+		return nil
+	}
+	w.Logf("the server refuses to %s", name)
+	return errNotNow
+}
+
+// The statements of the loop, each with something happening before it has its snapshot, and before
+// its answer arrives.
+
+func (w *world) fetch(ctx context.Context, req pageRequest) (page, error) {
+	if err := w.ask("fetch"); err != nil {
+		return page{}, err
+	}
+	defer w.between()
+	return w.table().fetch(ctx, req)
+}
+
+func (w *world) fetchByID(ctx context.Context, readers []roster.Subscriber, ids []int64, maxBytes int) ([]*queue.Row, error) {
+	if err := w.ask("fetch late commits"); err != nil {
+		return nil, err
+	}
+	defer w.between()
+	return w.table().fetchByID(ctx, readers, ids, maxBytes)
+}
+
+func (w *world) reload(ctx context.Context, s roster.Subscriber, lanes []queue.Reload, sure int64, perLane, maxBytes int) ([]reloadResult, error) {
+	if err := w.ask("reload"); err != nil {
+		return nil, err
+	}
+	defer w.between()
+	return w.table().reload(ctx, s, lanes, sure, perLane, maxBytes)
+}
+
+func (w *world) fetchDue(ctx context.Context, subscriber string, r *retries, limit int) (dueRows, error) {
+	if err := w.ask("look for due retries"); err != nil {
+		return dueRows{}, err
+	}
+	defer w.between()
+	return w.table().fetchDue(ctx, subscriber, r, limit)
+}
+
+func (w *world) states(ctx context.Context) ([]eventsdb.ReaderStatesRow, error) {
+	if err := w.ask("look at the subscribers"); err != nil {
+		return nil, err
+	}
+	defer w.between()
+	return w.table().states(ctx)
+}
+
+func (w *world) hurry(context.Context, string) (int64, error) { return 0, nil }
+
+func (w *world) unmarked(ctx context.Context, subscriber string, after int64) ([]cursor.Span, bool, error) {
+	if err := w.ask("read the marks"); err != nil {
+		return nil, false, err
+	}
+	defer w.between()
+	return w.table().unmarked(ctx, subscriber, after)
+}
+
+func (w *world) walk(ctx context.Context, s roster.Subscriber) (eventsdb.WalkRow, bool, error) {
+	if err := w.ask("walk"); err != nil {
+		return eventsdb.WalkRow{}, false, err
+	}
+	defer w.between()
+	return w.table().walk(ctx, s)
+}
+
+// expand is where a replay begins: all that the subscriber has handled from there on must come
+// again, in order.
+func (w *world) expand(ctx context.Context, subscriber string, busy []uuid.UUID) ([]dueRow, error) {
+	if err := w.ask("expand"); err != nil {
+		return nil, err
+	}
+	defer w.between()
+	heads, err := w.table().expand(ctx, subscriber, busy)
+	for _, h := range heads {
+		w.Logf("expand from %d for %s", h.id, subscriber)
+		for _, r := range w.db.records {
+			c := call{subscriber, r.id}
+			if r.key == h.aggregate && r.id >= h.id && w.fate[c] == dispatch.Delivered && !w.overlap && !w.refused[r.id] {
+				delete(w.fate, c)
+			}
+		}
+	}
+	return heads, err
+}
+
+// sweep stops early now and then, as it does where there are many rows.
+func (w *world) sweep(ctx context.Context, subscriber string, after, upTo int64) ([]eventsdb.SweepSliceRow, int64, error) {
+	if err := w.ask("sweep"); err != nil {
+		return nil, 0, err
+	}
+	if upTo > after+1 && w.db.lastValue%3 == 0 {
+		upTo = after + (upTo-after)/2
+	}
+	w.between()
+	defer w.between()
+	return w.table().sweep(ctx, subscriber, after, upTo)
+}
+
+// readSequence reads the last value first, and then the holders.
+func (w *world) readSequence(context.Context) (q sequence, err error) {
+	if err := w.ask("read the sequence"); err != nil {
+		return sequence{}, err
+	}
+	defer w.between()
+	q.lastValue = w.db.lastValue
+	w.between()
+	q.holders = w.db.holders()
+	return q, nil
+}
+
+func (w *world) transactions(ctx context.Context, holders []string) (map[string]string, error) {
+	if err := w.ask("look up transactions"); err != nil {
+		return nil, err
+	}
+	defer w.between()
+	return w.db.transactions(ctx, holders)
+}
+
+func (w *world) ended(ctx context.Context, xids []string) ([]string, error) {
+	if err := w.ask("ask which transactions have ended"); err != nil {
+		return nil, err
+	}
+	defer w.between()
+	return w.db.ended(ctx, xids)
+}
+
+// describe shows what is in memory.
+func (w *world) describe() string {
+	var text strings.Builder
+	for _, r := range w.loop.readers {
+		fmt.Fprintf(&text, "\n%s: %+v %+v, in flight:", r.Name, r.cursor, r.retries)
+		for _, e := range r.lanes.Flying() {
+			fmt.Fprintf(&text, " %d", e.ID)
+		}
+	}
+	for _, d := range w.db.owed {
+		fmt.Fprintf(&text, "; owed %d to %s, onward %t, at %d of %d", d.id, d.subscriber, d.onward, d.retryAt, w.db.now)
+	}
+	return text.String()
+}
