@@ -100,7 +100,7 @@ func TestSubscribersMakeTheirOwnProgress(t *testing.T) {
 		t.Fatal(err)
 	}
 	g.wait(t, "receipts", events)
-	eventually(t, db.Pool, events, "published_at IS NOT NULL")
+	eventually(t, db.Pool, aggregates, "id IN (SELECT outbox_id FROM events.outbox_owed)")
 	var rows, retries int
 	if err := db.Pool.QueryRow(t.Context(), `SELECT count(*), count(*) FILTER (WHERE retry_count = 1 AND last_error = 'away')
 		FROM events.outbox_owed WHERE subscriber = 'analytics'`).Scan(&rows, &retries); err != nil {
@@ -121,7 +121,7 @@ func TestSubscribersMakeTheirOwnProgress(t *testing.T) {
 	w.poller.Load().Redriven()
 	g.wait(t, "search", events)
 	g.wait(t, "analytics", events)
-	eventually(t, db.Pool, 0, "EXISTS (SELECT FROM events.outbox_owed)")
+	eventually(t, db.Pool, 0, "published_at IS NULL OR EXISTS (SELECT FROM events.outbox_owed)")
 	if g.again != 0 {
 		t.Errorf("%d events came again", g.again)
 	}

@@ -93,6 +93,9 @@ func literal(arg any) string {
 		if arg.InfinityModifier == pgtype.NegativeInfinity {
 			return "'-infinity'"
 		}
+		if !arg.Valid {
+			return "NULL"
+		}
 		return "'" + arg.Time.Format("2006-01-02 15:04:05.999999Z07:00") + "'"
 	case []int64:
 		return array(arg)

@@ -90,32 +90,33 @@ func ignored[T any](_ T, err error) error { return err }
 var ofOwner = []question{
 	{"FetchPage", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.FetchPage(ctx, eventsdb.FetchPageParams{
-			GapsFrom: ids(pending, 20), GapsTo: ids(pending, 20), Cursor: pending + 99, RowBytes: 1 << 20, PageSize: 50, HoldBack: true,
+			GapsFrom: ids(pending, 20), GapsTo: ids(pending, 20), SpansFrom: []int64{pending + 100}, SpansTo: []int64{end},
+			RowBytes: 1 << 20, PageSize: 50, Readers: 1, Blockable: []string{"only"},
 		}))
-	}, []string{"outbox_retry_aggregate_idx", "outbox_unpublished_idx"}, 400},
+	}, []string{"outbox_retry_aggregate_idx", "outbox_owed_aggregate_idx", "outbox_unpublished_idx"}, 550},
 	{"FetchNew", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.FetchNew(ctx, eventsdb.FetchNewParams{Cursor: pending + 99, RowBytes: 1 << 20, PageSize: 50}))
 	}, []string{"outbox_unpublished_idx"}, 100},
 	{"FetchByID", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-		return ignored(q.FetchByID(ctx, eventsdb.FetchByIDParams{Ids: ids(pending, 50), MaxBytes: 1 << 20, HoldBack: true}))
-	}, []string{"outbox_retry_aggregate_idx", "outbox_unpublished_idx"}, 500},
+		return ignored(q.FetchByID(ctx, eventsdb.FetchByIDParams{Subscribers: []string{"only"}, Ids: ids(pending, 50), MaxBytes: 1 << 20, HoldBack: true}))
+	}, []string{"outbox_retry_aggregate_idx", "outbox_owed_aggregate_idx", "outbox_mark_pkey", "outbox_pkey"}, 700},
 	{"ReloadLanes", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.ReloadLanes(ctx, eventsdb.ReloadLanesParams{
 			HoldBack: true, MaxBytes: 1 << 20, PerLane: 17,
 			AggregateTypes: slices.Repeat([]string{"order"}, 10), AggregateIds: uuids(10), FromIds: ids(pending, 10),
 		}))
-	}, []string{"outbox_aggregate_idx", "outbox_retry_aggregate_idx"}, 1500},
+	}, []string{"outbox_aggregate_idx", "outbox_retry_aggregate_idx", "outbox_owed_aggregate_idx", "outbox_mark_pkey"}, 1500},
 	{"FetchDue", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.FetchDue(ctx, eventsdb.FetchDueParams{
 			AfterTime: pgtype.Timestamptz{InfinityModifier: pgtype.NegativeInfinity, Valid: true}, PageSize: 100,
 		}))
-	}, []string{"outbox_retry_due_idx"}, 800},
+	}, []string{"outbox_retry_due_idx", "outbox_owed_due_idx"}, 800},
 	{"SweepReach", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-		return ignored(q.SweepReach(ctx, eventsdb.SweepReachParams{AfterID: 0, UpTo: end, Most: 50}))
+		return ignored(q.SweepReach(ctx, eventsdb.SweepReachParams{FromID: 1, UpTo: end, Most: 50}))
 	}, []string{"outbox_unpublished_idx"}, 100},
 	{"SweepSlice", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-		return ignored(q.SweepSlice(ctx, eventsdb.SweepSliceParams{AfterID: 0, UpTo: pending + 100, HoldBack: true}))
-	}, []string{"outbox_retry_aggregate_idx", "outbox_unpublished_idx"}, 400},
+		return ignored(q.SweepSlice(ctx, eventsdb.SweepSliceParams{FromID: 1, UpTo: pending + 100, HoldBack: true}))
+	}, []string{"outbox_retry_aggregate_idx", "outbox_owed_aggregate_idx", "outbox_unpublished_idx"}, 700},
 	{"ReadSequence", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.ReadSequence(ctx, sequence))
 	}, []string{"pg_database_datname_index"}, 40},
@@ -128,7 +129,7 @@ var ofPool = []question{
 	}, []string{"outbox_pkey"}, 8 * batch},
 	{"MarkRecognised", func(ctx context.Context, q *eventsdb.Queries, from int) error {
 		return ignored(q.MarkRecognised(ctx, eventsdb.MarkRecognisedParams{Ids: ids(from, batch), Marks: make([]byte, 24*batch), Server: pgtype.Timestamptz{Valid: true}}))
-	}, []string{"outbox_pkey"}, 8 * batch},
+	}, []string{"outbox_pkey", "all of outbox_subscriber"}, 8 * batch},
 	{"DoubtfulEvents", func(ctx context.Context, q *eventsdb.Queries, from int) error {
 		return ignored(q.DoubtfulEvents(ctx, eventsdb.DoubtfulEventsParams{Ids: ids(from, batch)}))
 	}, []string{"outbox_pkey"}, 8 * batch},

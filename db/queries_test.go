@@ -46,7 +46,7 @@ func addPayload(t *testing.T, db eventsdb.DBTX, aggregate byte, state, payload s
 // fetchPage is FetchPage with plenty of room, taken apart.
 func fetchPage(t *testing.T, db eventsdb.DBTX, change func(*eventsdb.FetchPageParams)) (below []int64, rows []eventsdb.FetchPageRow) {
 	t.Helper()
-	params := eventsdb.FetchPageParams{RowBytes: 1 << 20, PageSize: 1000, HoldBack: true}
+	params := eventsdb.FetchPageParams{RowBytes: 1 << 20, PageSize: 1000, Readers: 1, Blockable: []string{"only"}, SpansFrom: []int64{1}, SpansTo: []int64{math.MaxInt64}}
 	if change != nil {
 		change(&params)
 	}
@@ -55,7 +55,7 @@ func fetchPage(t *testing.T, db eventsdb.DBTX, change func(*eventsdb.FetchPagePa
 		t.Fatal(err)
 	}
 	for i, f := range found {
-		if first := i == 0; first != (f.Below != nil) || !first && f.ID <= params.Cursor {
+		if first := i == 0; first != (f.Below != nil) || !first && f.ID < params.SpansFrom[0] {
 			t.Fatalf("row %d is out of place: %+v", f.ID, found)
 		}
 	}
@@ -105,11 +105,11 @@ func TestFetchPageParts(t *testing.T) {
 	}
 	add(t, d.Pool, 6, isPending) // 6
 	below, rows = fetchPage(t, d.Pool, func(p *eventsdb.FetchPageParams) {
-		p.GapsFrom, p.GapsTo, p.Cursor = []int64{1, 3}, []int64{1, 3}, 4
+		p.GapsFrom, p.GapsTo, p.SpansFrom[0] = []int64{1, 3}, []int64{1, 3}, 4+1
 	})
 	equal(t, "below, in two gaps", below, []int64{1})
 	equal(t, "new, from cursor 4", pageIDs(rows), []int64{6})
-	below, _ = fetchPage(t, d.Pool, func(p *eventsdb.FetchPageParams) { p.GapsFrom, p.GapsTo, p.Cursor = []int64{2}, []int64{4}, 4 })
+	below, _ = fetchPage(t, d.Pool, func(p *eventsdb.FetchPageParams) { p.GapsFrom, p.GapsTo, p.SpansFrom[0] = []int64{2}, []int64{4}, 4+1 })
 	equal(t, "below, in one that is wide", below, []int64{2, 4})
 	_, rows = fetchPage(t, d.Pool, func(p *eventsdb.FetchPageParams) { p.PageSize = 2 })
 	equal(t, "new, in a page of 2", pageIDs(rows), []int64{1, 2})
@@ -137,7 +137,7 @@ func TestFetchPageSnapshot(t *testing.T) {
 	reader := d.Connect(t)
 	for seen := 0; seen < pairs; {
 		below, rows := fetchPage(t, reader, func(p *eventsdb.FetchPageParams) {
-			p.GapsFrom, p.GapsTo, p.Cursor = []int64{1}, []int64{cursor}, cursor
+			p.GapsFrom, p.GapsTo, p.SpansFrom[0] = []int64{1}, []int64{cursor}, cursor+1
 		})
 		if len(below) != len(rows) {
 			t.Fatalf("%d rows below the cursor and %d above", len(below), len(rows))
@@ -189,7 +189,7 @@ func TestFetchPageStates(t *testing.T) {
 
 	_, rows := fetchPage(t, d.Pool, nil)
 	equal(t, "new", pageIDs(rows), ids)
-	byID, err := eventsdb.New(d.Pool).FetchByID(t.Context(), eventsdb.FetchByIDParams{Ids: append([]int64{1}, ids...), MaxBytes: 1 << 20, HoldBack: true})
+	byID, err := eventsdb.New(d.Pool).FetchByID(t.Context(), eventsdb.FetchByIDParams{Ids: append([]int64{1}, ids...), Subscribers: []string{"only"}, MaxBytes: 1 << 20, HoldBack: true})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -204,24 +204,24 @@ func TestFetchPageStates(t *testing.T) {
 		if n, r := fresh[i], rows[i]; n.ID != r.ID || n.State != r.State || (n.Payload != nil) != (c.state == pending) || n.RetryCount != r.RetryCount {
 			t.Errorf("%s: FetchNew returns %+v, FetchPage %+v", c.what, n, r)
 		}
-		if r := rows[i]; r.State != c.state || r.Blocked != c.blocked {
-			t.Errorf("%s: state %d, blocked %t; want %d, %t", c.what, r.State, r.Blocked, c.state, c.blocked)
+		if r := rows[i]; r.State != c.state || (r.Blocked != nil) != c.blocked {
+			t.Errorf("%s: state %d, blocked %q; want %d, %t", c.what, r.State, r.Blocked, c.state, c.blocked)
 		}
 		if handled := c.state == pending && !c.blocked; (rows[i].Payload != nil) != handled {
 			t.Errorf("%s: payload %q", c.what, rows[i].Payload)
 		}
-		if f, r := byID[i], rows[i]; f.ID != r.ID || f.State != r.State || f.Blocked != r.Blocked || string(f.Payload) != string(r.Payload) || f.RetryCount != r.RetryCount {
+		if f, r := byID[i], rows[i]; f.ID != r.ID || f.State != r.State || !slices.Equal(f.Blocked, r.Blocked) || string(f.Payload) != string(fresh[i].Payload) || f.RetryCount != r.RetryCount {
 			t.Errorf("%s: FetchByID returns %+v, FetchPage %+v", c.what, f, r)
 		}
 	}
-	if last := rows[len(cases)]; last.Blocked {
+	if last := rows[len(cases)]; last.Blocked != nil {
 		t.Error("an event behind a published one that had failed is blocked")
 	}
 
-	_, rows = fetchPage(t, d.Pool, func(p *eventsdb.FetchPageParams) { p.HoldBack = false })
+	_, rows = fetchPage(t, d.Pool, func(p *eventsdb.FetchPageParams) { p.Blockable = nil })
 	for i, c := range cases {
-		if r := rows[i]; r.State != c.state || r.Blocked || (r.Payload != nil) != (c.state == pending) {
-			t.Errorf("%s, without holding back: state %d, blocked %t, payload %q", c.what, r.State, r.Blocked, r.Payload)
+		if r := rows[i]; r.State != c.state || r.Blocked != nil || (r.Payload != nil) != (c.state == pending) {
+			t.Errorf("%s, without holding back: state %d, blocked %q, payload %q", c.what, r.State, r.Blocked, r.Payload)
 		}
 	}
 }
@@ -380,16 +380,6 @@ func TestReloadLanes(t *testing.T) {
 			if handled := r.State == 0 || r.State == 1; (r.Payload != nil) != handled {
 				t.Errorf("event %d in state %d: payload %q", r.ID, r.State, r.Payload)
 			}
-		}
-	})
-
-	t.Run("says who is behind in the aggregate, if there are several subscribers", func(t *testing.T) {
-		for _, r := range reload(t, func(p *eventsdb.ReloadLanesParams) { p.Several = true }) {
-			want := []string{}
-			if r.Lane == 2 {
-				want = []string{"mail"}
-			}
-			equal(t, fmt.Sprintf("event %d: behind", r.ID), r.Behind, want)
 		}
 	})
 
@@ -552,14 +542,14 @@ func TestSweepSlice(t *testing.T) {
 	add(t, d.Pool, 5, isPublished)
 	sweep := func(after, upTo int64, holdBack bool) (ids []int64) {
 		t.Helper()
-		rows := must(eventsdb.New(d.Pool).SweepSlice(t.Context(), eventsdb.SweepSliceParams{AfterID: after, UpTo: upTo, HoldBack: holdBack}))(t)
+		rows := must(eventsdb.New(d.Pool).SweepSlice(t.Context(), eventsdb.SweepSliceParams{FromID: after + 1, UpTo: upTo, HoldBack: holdBack}))(t)
 		for _, r := range rows {
 			ids = append(ids, r.ID)
 			if hour := float64(time.Hour.Microseconds()); r.ID == pending && (r.AgeUs < hour || r.AgeUs > hour+float64(patience.Microseconds())) {
 				t.Errorf("age %g µs, want an hour", r.AgeUs)
 			}
-			if r.NextRetryAt.Valid != (r.ID == due) {
-				t.Errorf("event %d: next_retry_at %v", r.ID, r.NextRetryAt)
+			if r.Retry != (r.ID == due) {
+				t.Errorf("event %d: a retry: %t", r.ID, r.Retry)
 			}
 		}
 		return ids
@@ -590,7 +580,7 @@ func TestSweepReach(t *testing.T) {
 		{third, 1000, 1, 1000},
 		{0, 0, 1, 0},
 	} {
-		p := eventsdb.SweepReachParams{AfterID: c.after, UpTo: c.upTo, Most: c.most}
+		p := eventsdb.SweepReachParams{FromID: c.after + 1, UpTo: c.upTo, Most: c.most}
 		if got := must(eventsdb.New(d.Pool).SweepReach(t.Context(), p))(t); got != c.want {
 			t.Errorf("%+v: %d, want %d", p, got, c.want)
 		}
@@ -953,30 +943,4 @@ func TestSpecificationQueries(t *testing.T) {
 		}
 		equal(t, "left", value[[]int64](t, d.Pool, "SELECT array_agg(id ORDER BY id) FROM events.outbox"), left)
 	})
-}
-
-// A receipt stays while the database says that its subscriber has yet to get the event: the event
-// then comes again.
-func TestRemoveReceipts(t *testing.T) {
-	t.Parallel()
-	db := pgtest.Database(t)
-	conn := db.Connect(t)
-	exec(t, conn,
-		`INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, published_at)
-			SELECT 'order', '00000000-0000-0000-0000-000000000001', 'Placed', '{}', CASE WHEN i < 5 THEN now() END FROM generate_series(1, 5) i`,
-		"INSERT INTO events.outbox_receipt SELECT i, s FROM generate_series(1, 6) i, unnest('{crm,mail}'::text[]) s",
-		`INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward, next_retry_at)
-			SELECT id, 'mail', aggregate_type, aggregate_id, id = 3, CASE WHEN id = 2 THEN 'infinity' ELSE now() END FROM events.outbox WHERE id IN (2, 3)`,
-	)
-	var p eventsdb.RemoveReceiptsParams
-	for id := range int64(6) {
-		p.Ids, p.Subscribers = append(p.Ids, id+1, id+1), append(p.Subscribers, "crm", "mail")
-	}
-	if err := eventsdb.New(conn).RemoveReceipts(t.Context(), p); err != nil {
-		t.Fatal(err)
-	}
-	left := value[string](t, conn, "SELECT string_agg(subscriber || outbox_id, ' ' ORDER BY subscriber, outbox_id) FROM events.outbox_receipt")
-	if left != "crm5 mail3 mail4 mail5" {
-		t.Errorf("left are %s", left)
-	}
 }

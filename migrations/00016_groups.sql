@@ -73,7 +73,7 @@ CREATE TABLE events.outbox_mark (
 
 CREATE INDEX outbox_owed_onward_idx
 ON events.outbox_owed (subscriber, outbox_id)
-WHERE onward AND next_retry_at < 'infinity';
+WHERE onward AND isfinite(next_retry_at); -- no query of schema 15 matches this: it would read all rows
 
 -- The first spans of ids without a subscriber's bit, between two ids, in rising order.
 -- +goose StatementBegin
@@ -195,7 +195,8 @@ BEGIN
                         SELECT FROM events.outbox_subscriber s
                         WHERE e.event_type LIKE ANY (s.patterns) AND (s.group_name <> '' OR s.missing_since IS NULL))
                     ELSE COALESCE((SELECT get_bit(m.bits, (r.id & 1023)::int) = 0 FROM events.outbox_mark m
-                                   WHERE m.subscriber = r.name AND m.block = r.id >> 10), e.published_at IS NULL) END
+                                   WHERE m.subscriber = r.name AND m.block = r.id >> 10), true)
+                         AND (e.published_at IS NULL OR cardinality(mark_blocks) > 0) END
                 ON CONFLICT (outbox_id, subscriber) DO NOTHING;
             END IF;
             IF FOUND THEN

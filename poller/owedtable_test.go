@@ -101,7 +101,7 @@ func (db *table) expand(_ context.Context, subscriber string, busy []uuid.UUID) 
 		if d.subscriber != subscriber || !d.onward || !d.live() || db.ofOthers(d.key) || slices.Contains(busy, d.key.ID) {
 			continue
 		}
-		busy, heads = append(busy, d.key.ID), append(heads, dueRow{id: d.id, aggregate: d.key, owed: true})
+		busy, heads = append(busy, d.key.ID), append(heads, dueRow{id: d.id, aggregate: d.key})
 		for i, r := range firstOf(db.replayed(subscriber, d.key, d.id), db.bound(2)) {
 			next := db.owe(r, subscriber)
 			next.onward = next.onward || i+1 == db.bound(2)

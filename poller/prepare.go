@@ -34,7 +34,7 @@ func (o *owner) expand(ctx context.Context, r *reader) (moved bool, err error) {
 	if !r.walking { // after a walk the reader finds them by itself
 		for _, h := range heads {
 			r.retries.note(true)
-			o.reloadUnread(r, h)
+			r.reloadUnread(h)
 			r.lanes.PassRange(h.aggregate, h.id, math.MaxInt64)
 		}
 	}

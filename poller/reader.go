@@ -113,18 +113,16 @@ func (o *owner) lookForDue(ctx context.Context, r *reader) error {
 		o.stats.wakes.retries.Add(1)
 	}
 	for _, d := range found.rows {
-		if d.owed {
-			o.reloadUnread(r, d)
-		}
+		r.reloadUnread(d)
 		r.lanes.Pass(d.aggregate, d.id)
 	}
 	r.retries.found(time.Now(), found, len(found.rows) == limit)
 	return nil
 }
 
-// reloadUnread keeps an owed event above the cursor from overtaking the earlier events of its
-// aggregate. Those can be unread, because not only failures are owed.
-func (o *owner) reloadUnread(r *reader, d dueRow) {
+// reloadUnread keeps a due event above the cursor from overtaking the earlier events of its
+// aggregate. Those can be unread, because an event can become due without having been tried.
+func (r *reader) reloadUnread(d dueRow) {
 	if at := r.cursor.At(); d.id > at {
 		r.lanes.PassRange(d.aggregate, min(at, r.cursor.Sure())+1, math.MaxInt64)
 	}

@@ -164,7 +164,6 @@ type dueRow struct {
 	id        int64
 	aggregate queue.Aggregate
 	at        pgtype.Timestamptz
-	owed      bool
 }
 
 // dueRows is what a look for due retries returns.
@@ -183,7 +182,7 @@ func (s *session) fetchDue(ctx context.Context, subscriber string, r *retries, l
 		})
 		for _, f := range found {
 			if f.NextRetryAt.Valid {
-				d.rows = append(d.rows, dueRow{f.ID, queue.Aggregate{Type: f.AggregateType, ID: f.AggregateID}, f.NextRetryAt, f.Owed})
+				d.rows = append(d.rows, dueRow{f.ID, queue.Aggregate{Type: f.AggregateType, ID: f.AggregateID}, f.NextRetryAt})
 				continue
 			}
 			d.dead = f.Dead
@@ -216,7 +215,7 @@ func (s *session) expand(ctx context.Context, subscriber string, busy []uuid.UUI
 	err = s.ask(ctx, "prepare a replay", func(ctx context.Context) error {
 		found, err := s.queries.ExpandOnward(ctx, eventsdb.ExpandOnwardParams{Subscriber: subscriber, Others: int64(s.others), Busy: busy})
 		for _, f := range found {
-			heads = append(heads, dueRow{id: f.OutboxID, aggregate: queue.Aggregate{Type: f.AggregateType, ID: f.AggregateID}, owed: true})
+			heads = append(heads, dueRow{id: f.OutboxID, aggregate: queue.Aggregate{Type: f.AggregateType, ID: f.AggregateID}})
 		}
 		return err
 	})

@@ -73,7 +73,7 @@ WHERE o.subscriber || '' = sqlc.arg(subscriber)::text AND o.outbox_id = ANY (ARR
 SELECT s.name, (s.paused_at IS NOT NULL)::boolean AS paused, (s.walked IS NOT NULL)::boolean AS walking,
        EXISTS (SELECT FROM events.outbox_owed o WHERE o.subscriber = s.name ORDER BY o.next_retry_at DESC OFFSET 0)::boolean AS owed,
        EXISTS (SELECT FROM events.outbox_owed o
-               WHERE o.subscriber = ANY (ARRAY[s.name]) AND o.onward AND o.next_retry_at < 'infinity'
+               WHERE o.subscriber = ANY (ARRAY[s.name]) AND o.onward AND isfinite(o.next_retry_at)
                  AND (sqlc.arg(others)::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 0
                ORDER BY o.subscriber, o.outbox_id OFFSET 0)::boolean AS onward
 FROM events.outbox_subscriber s
@@ -89,7 +89,7 @@ WITH who AS MATERIALIZED (
     SELECT s.name, s.group_name <> '' AS named, s.patterns, s.since, s.walked
     FROM events.outbox_subscriber s
     WHERE s.name = sqlc.arg(subscriber)::text AND s.walked IS NOT NULL
-      AND NOT EXISTS (SELECT FROM events.outbox_owed o WHERE o.subscriber = ANY (ARRAY[s.name]) AND o.onward AND o.next_retry_at < 'infinity'
+      AND NOT EXISTS (SELECT FROM events.outbox_owed o WHERE o.subscriber = ANY (ARRAY[s.name]) AND o.onward AND isfinite(o.next_retry_at)
                       ORDER BY o.subscriber, o.outbox_id OFFSET 0)
     FOR NO KEY UPDATE OF s SKIP LOCKED
 ), slice AS MATERIALIZED (

@@ -215,6 +215,9 @@ func (ls *Lanes) discardOf(of partition.Set) {
 	if of == 0 {
 		return
 	}
+	for _, r := range ls.inFlight { // the next reader looks for due events from the start
+		r.again = r.again && !of.Has(partition.Of(r.Aggregate.ID))
+	}
 	ls.fresh.remove(of)
 	ls.retries.remove(of)
 	for key, l := range ls.byKey {
@@ -342,7 +345,7 @@ func (ls *Lanes) settle(s *Settlement) {
 	}
 	// If it was not applied, somebody else settled it, or an earlier try whose answer was lost did.
 	// The database knows what it is now.
-	if !s.Applied || r.again {
+	if !s.Applied && !r.skipped() || r.again {
 		ls.passOver(ls.lane(r.Aggregate), r.ID)
 	}
 }
