@@ -20,6 +20,9 @@ func BenchmarkPublishBatch(b *testing.B) { run(b, "PublishBatch") }
 func BenchmarkCosts(b *testing.B)        { run(b, "Costs") }
 func BenchmarkIdle(b *testing.B)         { run(b, "Idle") }
 func BenchmarkMemory(b *testing.B)       { run(b, "Memory") }
+func BenchmarkGroups(b *testing.B)       { run(b, "Groups") }
+func BenchmarkDown(b *testing.B)         { runEach(b, measure.Down(eventsOr(b, 1_000_000))) }
+func BenchmarkRestart(b *testing.B)      { runEach(b, measure.Restart(eventsOr(b, 10_000_000))) }
 
 // plan is that of package measure, and the options of a worker, which other modules provide.
 var plan = append(

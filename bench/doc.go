@@ -1,6 +1,6 @@
 // Package bench measures the outbox beside what PostgreSQL itself can do.
 //
-//	make bench                            # everything; about ten minutes on two cores
+//	make bench                            # everything; about 15 minutes on two cores
 //	make bench BENCH=Latency COUNT=10     # a part, ten times, for benchstat
 //	make bench/report                     # writes RESULTS.md with charts
 //	make bench/costs                      # writes COSTS.md
@@ -8,6 +8,7 @@
 //
 // The benchmarks start a private PostgreSQL with fsync on. To measure another server, set
 // OUTBOX_BENCH_DATABASE_URL; the role needs CREATEDB. `outbox bench` runs a part of the same plan.
+// OUTBOX_BENCH_EVENTS changes the number of events of Subscribers, Down and Restart.
 //
 // # Floor and ratio
 //
@@ -51,6 +52,28 @@
 // One program delivers a backlog to n subscribers. cpu-us is the CPU time for each event: that of
 // the worker and of its sessions on the server, until the last event is marked as published. The
 // server must run on the same machine, under Linux.
+//
+// # Groups
+//
+// Latency/idle of three groups on one outbox. The delivery to each group counts. The floor is one
+// group. All workers share a process.
+//
+// # Down
+//
+// One group is stopped while another one handles a million events. p50-us is the idle latency of
+// the running group after that. The floor is the only group of an outbox of the same size. rows
+// counts the rows that the stopped group has cost.
+//
+// Then the stopped group starts in a process of its own. events/s is its rate until it has handled
+// all events, and published/s the rate until all are marked as published. Compare the second with
+// Drain. peak-MiB is its largest resident size.
+//
+// # Restart
+//
+// The time from the start of a group's worker to its first event, on ten million published events.
+// first-us is the very first start, which walks through the table. restart-us is the median of five
+// later starts. rollbacks-us is the same with every hundredth id missing, as after rollbacks and a
+// VACUUM. The server's caches are warm. Table and WAL need about 7 GB.
 //
 // # Publish
 //

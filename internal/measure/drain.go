@@ -166,15 +166,19 @@ func (d *Database) preload(ctx context.Context, b drain, limit time.Duration) (e
 		}
 		events += chunk
 	}
-	// Otherwise PostgreSQL would do this later, and slow down one arm.
+	return events, d.vacuum(ctx)
+}
+
+// vacuum cleans up and makes a checkpoint. PostgreSQL would do that later, and slow down one arm.
+func (d *Database) vacuum(ctx context.Context) error {
 	if err := d.exec(ctx, "VACUUM (ANALYZE) events.outbox"); err != nil {
-		return 0, err
+		return err
 	}
-	err = d.exec(ctx, "CHECKPOINT")
+	err := d.exec(ctx, "CHECKPOINT")
 	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && pg.Code == "42501" { // insufficient_privilege
-		err = nil
+		return nil
 	}
-	return events, err
+	return err
 }
 
 // hindered is a drain of a table with many published events, while another session has a

@@ -38,6 +38,7 @@ type latency struct {
 type latencyArm struct {
 	publishers []*pgx.Conn
 	arrivals   *arrivals
+	others     []*arrivals                 // of further groups
 	wake       func()                      // called after each commit
 	settled    func(context.Context) error // waits until all that arrived is settled
 
@@ -183,11 +184,13 @@ func (a *latencyArm) publishAndWait(ctx context.Context) error {
 		return err
 	}
 	a.wake()
-	arrived, err := a.arrivals.wait(ctx, event.id)
-	if err != nil {
-		return err
+	for _, group := range append([]*arrivals{a.arrivals}, a.others...) {
+		arrived, err := group.wait(ctx, event.id)
+		if err != nil {
+			return err
+		}
+		a.fromCommit.add(arrived.Sub(event.acked))
 	}
-	a.fromCommit.add(arrived.Sub(event.acked))
 	return a.settled(ctx)
 }
 

@@ -235,6 +235,25 @@ func TestSubscribers(t *testing.T) {
 	positive(t, all, "cpu-us", "worker-cpu-us", "server-cpu-us", "events/s")
 }
 
+func TestGroups(t *testing.T) {
+	t.Parallel()
+	compared(t, figures(t, 100*time.Millisecond, idleGroups), "p99.9-us")
+}
+
+func TestDown(t *testing.T) {
+	t.Parallel()
+	all := figures(t, time.Millisecond, Down(2000).run)
+	positive(t, all, "events/s", "published/s", "peak-MiB")
+	if rows, there := all["rows"]; !there || rows.Value != 0 {
+		t.Errorf("rows of the stopped group: %+v", rows)
+	}
+}
+
+func TestRestart(t *testing.T) {
+	t.Parallel()
+	positive(t, figures(t, 0, Restart(2000).run), "first-us", "restart-us", "rollbacks-us")
+}
+
 func TestCosts(t *testing.T) {
 	t.Parallel()
 

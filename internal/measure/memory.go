@@ -13,8 +13,8 @@ import (
 type memory struct{ events, aggregates int }
 
 func (m memory) run(ctx context.Context, t *trial) ([]Figure, error) {
-	if _, err := os.Stat("/proc/self/status"); err != nil {
-		return nil, fmt.Errorf("%w here: it needs Linux", errors.ErrUnsupported)
+	if err := checkProc(); err != nil {
+		return nil, err
 	}
 	db, err := t.database(ctx, migrations.NotifyGated)
 	if err != nil {
@@ -42,6 +42,14 @@ func (m memory) run(ctx context.Context, t *trial) ([]Figure, error) {
 	}
 	peak, err := p.mebibytes("VmHWM")
 	return []Figure{{Unit: "blocked-MiB", Value: blocked}, {Unit: "peak-MiB", Value: peak}}, err
+}
+
+// checkProc returns an error where mebibytes cannot work.
+func checkProc() error {
+	if _, err := os.Stat("/proc/self/status"); err != nil {
+		return fmt.Errorf("%w here: it needs Linux", errors.ErrUnsupported)
+	}
+	return nil
 }
 
 // mebibytes reads a size of the process: proc(5).

@@ -34,7 +34,7 @@ type Workload struct {
 	run        func(context.Context, *trial) ([]Figure, error)
 }
 
-// Plan returns all workloads, in order.
+// Plan returns the workloads of a fixed size, in order.
 func Plan() []Workload {
 	const second = time.Second
 	plan := []Workload{
@@ -66,6 +66,8 @@ func Plan() []Workload {
 		{Name: "PublishBatch/events=10", Budget: 3 * second, Share: 0.5, run: publishBatch(10).run},
 		{Name: "PublishBatch/events=100", Budget: 3 * second, Share: 0.5, run: publishBatch(100).run},
 		{Name: "PublishBatch/events=1000", Budget: 3 * second, run: publishBatch(1000).run},
+
+		{Name: "Groups/idle", Budget: 12 * second, run: idleGroups},
 
 		{Name: "Idle", Budget: 20 * second, Share: 3, run: idle},
 

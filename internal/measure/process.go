@@ -8,6 +8,8 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"strconv"
+	"sync/atomic"
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
@@ -20,22 +22,28 @@ const (
 	processAddress = "OUTBOX_BENCH_WORKER_ADDRESS"
 	// processDatabase names its database.
 	processDatabase = "OUTBOX_BENCH_WORKER_DATABASE"
+	// processGroup may name its group.
+	processGroup = "OUTBOX_BENCH_WORKER_GROUP"
+	// processEvents may hold a number of events. The worker prints a line when it has handled them.
+	processEvents = "OUTBOX_BENCH_WORKER_EVENTS"
 )
 
 // process is a worker in a process of its own. Its handlers wait until release is called.
 type process struct {
 	*exec.Cmd
-	input io.WriteCloser
+	input  io.WriteCloser
+	output *bufio.Scanner
 }
 
 // process starts this program again, as a worker, and waits until it is ready.
-func (t *trial) process(ctx context.Context, db *Database) (*process, error) {
+func (t *trial) process(ctx context.Context, db *Database, variables ...string) (*process, error) {
 	executable, err := os.Executable()
 	if err != nil {
 		return nil, err
 	}
 	p := &process{Cmd: exec.CommandContext(ctx, executable)}
 	p.Env = append(os.Environ(), processAddress+"="+t.server.config.ConnString(), processDatabase+"="+db.Name)
+	p.Env = append(p.Env, variables...)
 	p.Stderr = os.Stderr
 	if p.input, err = p.StdinPipe(); err != nil {
 		return nil, err
@@ -48,7 +56,7 @@ func (t *trial) process(ctx context.Context, db *Database) (*process, error) {
 		return nil, err
 	}
 	t.atEnd(func() error { return errors.Join(p.input.Close(), p.Wait()) })
-	if !bufio.NewScanner(output).Scan() {
+	if p.output = bufio.NewScanner(output); !p.output.Scan() {
 		return nil, errors.New("the worker is not ready")
 	}
 	return p, nil
@@ -85,10 +93,12 @@ func serveProcess(ctx context.Context, address string) error {
 	}
 	defer pool.Close()
 	released := make(chan struct{})
+	var handled atomic.Int64
 	w, err := startWorker(ctx, &Database{pool: pool}, outbox.HandlerFunc(func(context.Context, *outbox.Event) error {
 		<-released
+		handled.Add(1)
 		return nil
-	}), nil)
+	}), inGroup(os.Getenv(processGroup)))
 	if err != nil {
 		return err
 	}
@@ -99,6 +109,12 @@ func serveProcess(ctx context.Context, address string) error {
 	input := bufio.NewReader(os.Stdin)
 	_, _ = input.ReadByte()
 	close(released)
+	if events, err := strconv.ParseInt(os.Getenv(processEvents), 10, 64); err == nil {
+		if err := w.waitUntil(ctx, func() bool { return handled.Load() >= events }); err != nil {
+			return err
+		}
+		fmt.Println("handled")
+	}
 	_, _ = input.ReadByte() // the end, also if the other process has died
 	return w.stop()
 }

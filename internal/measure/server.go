@@ -150,8 +150,8 @@ func (d *Database) waitPublished(ctx context.Context) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, patience, fmt.Errorf("events are still pending after %s", patience))
 	defer cancel()
 	for {
-		var pending bool
-		if err := d.pool.QueryRow(ctx, "SELECT EXISTS (SELECT FROM events.outbox WHERE published_at IS NULL)").Scan(&pending); err != nil {
+		var pending bool // max finds one at once, while EXISTS may read all published events first
+		if err := d.pool.QueryRow(ctx, "SELECT max(id) IS NOT NULL FROM events.outbox WHERE published_at IS NULL").Scan(&pending); err != nil {
 			return fmt.Errorf("wait for the worker: %w", err)
 		}
 		if !pending {

@@ -51,6 +51,12 @@ var explanations = map[string][2]string{
 		"The worker has a process of its own: first its handlers block, then it works off the backlog.",
 	},
 	"Subscribers": {"Subscribers of one program", "CPU time of worker and server for each event of a backlog that n subscribers get."},
+	"Groups":      {"Three groups", "The time from a commit to the handler of each group. The floor is one group."},
+	"Down": {
+		"A group that is stopped",
+		"The latency of a group beside a stopped one; the floor is a group alone. Then the rows, speed and memory of the stopped group, which catches up.",
+	},
+	"Restart": {"Starting on a large table", "The time from the start of a group to its first event: at a restart, with 1 % of the ids rolled back, and at the very first start."},
 	"Costs": {
 		"What one event costs the server",
 		"Bytes of WAL and CPU time to insert an event and to mark it as published. " +

@@ -1,0 +1,157 @@
+package measure
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/migrations"
+)
+
+func inGroup(name string) Option {
+	return func(_ context.Context, c *outbox.Config) error {
+		c.Group = name
+		return nil
+	}
+}
+
+// idleGroups compares the latency of three groups with that of one. Every delivery counts.
+func idleGroups(ctx context.Context, t *trial) ([]Figure, error) {
+	var arms []*latencyArm
+	for _, groups := range [][]string{{"a", "b", "c"}, {"a"}} {
+		a, db, err := latency{}.newArm(ctx, t, migrations.NotifyGated)
+		if err != nil {
+			return nil, err
+		}
+		if err := a.startGroups(ctx, t, db, 0, groups...); err != nil {
+			return nil, err
+		}
+		arms = append(arms, a)
+	}
+	err := oneByOne(ctx, t.budget, arms...)
+	return percentiles(arms[0].fromCommit, arms[1].fromCommit), err
+}
+
+// startGroups starts a worker for each group. The arrivals of ids up to a backlog are not noted.
+func (a *latencyArm) startGroups(ctx context.Context, t *trial, db *Database, backlog int, groups ...string) error {
+	for n, group := range groups {
+		arrived := a.arrivals
+		if n > 0 {
+			arrived = newArrivals()
+			a.others = append(a.others, arrived)
+		}
+		w, err := startWorker(ctx, db, outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error {
+			if e.ID > int64(backlog) {
+				arrived.add(e.ID)
+			}
+			return nil
+		}), inGroup(group))
+		if err != nil {
+			return err
+		}
+		t.atEnd(w.stop)
+		if err := w.waitReady(ctx); err != nil {
+			return err
+		}
+		earlier := a.settled
+		a.settled = func(ctx context.Context) error { return errors.Join(earlier(ctx), w.waitUntil(ctx, w.settled)) }
+	}
+	return nil
+}
+
+// Down returns the workload of a group that is stopped while this many events pass.
+func Down(events int) Workload {
+	return Workload{Name: fmt.Sprint("Down/events=", events), Budget: 12 * time.Second, run: down(events).run}
+}
+
+type down int
+
+func (d down) run(ctx context.Context, t *trial) ([]Figure, error) {
+	if err := checkProc(); err != nil {
+		return nil, err
+	}
+	floor, err := d.startFloor(ctx, t)
+	if err != nil {
+		return nil, err
+	}
+	running, db, err := d.startBesideStopped(ctx, t)
+	if err != nil {
+		return nil, err
+	}
+	// The first event of the warm-up waits for the backlog.
+	if err := oneByOne(ctx, t.budget, running, floor); err != nil {
+		return nil, err
+	}
+	var rows, lacked int
+	err = db.pool.QueryRow(ctx, `SELECT
+		(SELECT count(*) FROM events.outbox_owed) + (SELECT count(*) FROM events.outbox_mark WHERE subscriber LIKE 'stopped/%'),
+		(SELECT count(*) FROM events.outbox)`).Scan(&rows, &lacked)
+	if err != nil {
+		return nil, fmt.Errorf("count rows: %w", err)
+	}
+	caughtUp, err := catchUp(ctx, t, db, lacked)
+	return append([]Figure{
+		compare("p50-us", running.fromCommit.at(50), floor.fromCommit.at(50)),
+		compare("p99-us", running.fromCommit.at(99), floor.fromCommit.at(99)),
+		{Unit: "rows", Value: float64(rows)},
+	}, caughtUp...), err
+}
+
+// startFloor starts the only group of an outbox that has as many events, all published.
+func (d down) startFloor(ctx context.Context, t *trial) (*latencyArm, error) {
+	a, db, err := latency{}.newArm(ctx, t, migrations.NotifyGated)
+	if err != nil {
+		return nil, err
+	}
+	if err := db.preloadPublished(ctx, int(d)); err != nil {
+		return nil, err
+	}
+	return a, a.startGroups(ctx, t, db, int(d), "running")
+}
+
+// startBesideStopped registers a group and stops it. Then it starts another one on a backlog.
+func (d down) startBesideStopped(ctx context.Context, t *trial) (*latencyArm, *Database, error) {
+	a, db, err := latency{}.newArm(ctx, t, migrations.NotifyGated)
+	if err != nil {
+		return nil, nil, err
+	}
+	w, err := startWorker(ctx, db, &tally{}, inGroup("stopped"))
+	if err != nil {
+		return nil, nil, err
+	}
+	if err := errors.Join(w.waitReady(ctx), w.stop()); err != nil {
+		return nil, nil, err
+	}
+	if _, err := db.preload(ctx, drain{bytes: 20, aggregates: 100_000, events: int(d)}, 0); err != nil {
+		return nil, nil, err
+	}
+	return a, db, a.startGroups(ctx, t, db, int(d), "running")
+}
+
+// catchUp starts the stopped group in a process of its own, until all events are published.
+func catchUp(ctx context.Context, t *trial, db *Database, events int) ([]Figure, error) {
+	p, err := t.process(ctx, db, processGroup+"=stopped", fmt.Sprint(processEvents, "=", events))
+	if err != nil {
+		return nil, err
+	}
+	began := time.Now()
+	if err := p.release(); err != nil {
+		return nil, err
+	}
+	if !p.output.Scan() {
+		return nil, errors.New("the group has not caught up")
+	}
+	handled := time.Since(began)
+	if err := db.waitPublished(ctx); err != nil {
+		return nil, err
+	}
+	published := time.Since(began)
+	peak, err := p.mebibytes("VmHWM")
+	return []Figure{
+		{Unit: "events/s", Value: ratio(float64(events), handled.Seconds())},
+		{Unit: "published/s", Value: ratio(float64(events), published.Seconds())},
+		{Unit: "peak-MiB", Value: peak},
+	}, err
+}
