@@ -355,3 +355,34 @@ func (r *statusRecorder) WriteHeader(status int) {
 	r.status = status
 	r.ResponseWriter.WriteHeader(status)
 }
+
+// Two groups of one database each have an inbox. Both get an event once, through whichever it came.
+func TestGroupsShareReceivedEvents(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	exec(t, db.Pool, "CREATE TABLE handled (note TEXT)")
+	groups := []string{"billing", "mail"}
+	for _, group := range groups {
+		startWorker(t, outbox.Config{DatabaseURL: db.URL, Group: group}, func(w *outbox.Worker) error {
+			return w.Subscribe("Pa*", "notes", outbox.TypedTx(db.Pool, func(ctx context.Context, tx pgx.Tx, e *outbox.Event, text string) error {
+				a := e.Metadata.Attributes
+				note := strings.Join([]string{group, text, a.Get("subject"), a.Get("datacontenttype"), a.Get("tenant")}, " ")
+				_, err := tx.Exec(ctx, "INSERT INTO handled VALUES ($1)", note)
+				return err
+			}))
+		})
+	}
+	for range groups {
+		r := signed(t, secret, "1", 0, "hi")("Ce-Subject: order-42", "Content-Type: text/plain", "Ce-Tenant: a")
+		if got := answer(newInbox(t, inbox.Config{DB: db.Pool}), r); got.Code != 204 {
+			t.Fatal(got)
+		}
+	}
+	pgtest.Eventually(t, func() error {
+		return db.Pool.QueryRow(t.Context(), "SELECT FROM events.outbox HAVING count(*) = count(published_at)").Scan()
+	})
+	const want = "billing hi order-42 text/plain a, mail hi order-42 text/plain a"
+	if got := value[string](t, db.Pool, "SELECT string_agg(note, ', ' ORDER BY note) FROM handled"); got != want {
+		t.Errorf("handled: %s", got)
+	}
+}

@@ -19,7 +19,7 @@ import (
 // DeadLetter is an event that a subscriber has given up.
 type DeadLetter struct {
 	*outbox.Event
-	Subscriber string
+	Subscriber string // without its group
 	Error      string // of the last attempt
 }
 
@@ -32,7 +32,23 @@ type DeadLetter struct {
 // every failure. Events without a subscriber wait for a Deliver that has one.
 func Deliver(t testing.TB, db *DB, subscribe func(w *outbox.Worker)) {
 	t.Helper()
-	dead := DeadLetters(t, db, subscribe)
+	Group("").Deliver(t, db, subscribe)
+}
+
+// DeadLetters is [Deliver] for a test that expects dead letters. It returns them, by id.
+func DeadLetters(t testing.TB, db *DB, subscribe func(w *outbox.Worker)) []DeadLetter {
+	t.Helper()
+	return Group("").DeadLetters(t, db, subscribe)
+}
+
+// Group is the [outbox.Config].Group of a service. A named group gets all events of the test's
+// database, also those that other groups have had before its first turn.
+type Group string
+
+// Deliver is [Deliver] for one group. It does not wait for other groups.
+func (g Group) Deliver(t testing.TB, db *DB, subscribe func(w *outbox.Worker)) {
+	t.Helper()
+	dead := g.DeadLetters(t, db, subscribe)
 	if len(dead) == 0 {
 		return
 	}
@@ -43,13 +59,17 @@ func Deliver(t testing.TB, db *DB, subscribe func(w *outbox.Worker)) {
 	t.Fatalf("%d events were not delivered:%s", len(dead), text.String())
 }
 
-// DeadLetters is [Deliver] for a test that expects dead letters. It returns them, by id.
-func DeadLetters(t testing.TB, db *DB, subscribe func(w *outbox.Worker)) []DeadLetter {
+// DeadLetters is [DeadLetters] for one group.
+func (g Group) DeadLetters(t testing.TB, db *DB, subscribe func(w *outbox.Worker)) []DeadLetter {
 	t.Helper()
+	var since time.Time
+	if g != "" {
+		since = time.Unix(0, 0)
+	}
 	settled := make(chan struct{}, 1)
 	failures := failures{t: t, last: map[failureKey]DeadLetter{}}
 	w, err := outbox.NewWorker(outbox.Config{
-		DatabaseURL: db.URL, Concurrency: 1, Retry: outbox.Ladder(0),
+		DatabaseURL: db.URL, Group: string(g), Since: since, Concurrency: 1, Retry: outbox.Ladder(0),
 		Observer: outbox.Observer{Called: failures.note, Settled: func(outbox.SettledBatch) {
 			select {
 			case settled <- struct{}{}:
@@ -72,7 +92,7 @@ func DeadLetters(t testing.TB, db *DB, subscribe func(w *outbox.Worker)) []DeadL
 	}()
 	select {
 	case <-w.Ready(): // it has claimed the events that had no subscriber before
-		err = untilNothingIsLeft(ctx, db, settled, ended)
+		err = g.untilNothingIsLeft(ctx, db, settled, ended)
 	case <-ended:
 	}
 	stop()
@@ -100,16 +120,26 @@ func impatient(t testing.TB) outbox.Middleware {
 	}
 }
 
+// leftSQL asks whether the running subscribers of a group have work left. The unnamed group is done
+// with an event when it is published, and a subscriber of a named one when it has set its bit.
+const leftSQL = `
+SELECT $1 = '' AND EXISTS (SELECT FROM events.outbox WHERE published_at IS NULL AND next_retry_at IS DISTINCT FROM 'infinity')
+    OR EXISTS (
+        SELECT FROM events.outbox_subscriber s
+        WHERE s.group_name = $1 AND s.missing_since IS NULL AND (
+            s.walked IS NOT NULL
+            OR EXISTS (SELECT FROM events.outbox_owed o WHERE o.subscriber = s.name AND o.next_retry_at < 'infinity')
+            OR $1 <> '' AND EXISTS (
+                SELECT FROM events.outbox e LEFT JOIN events.outbox_mark m ON m.subscriber = s.name AND m.block = e.id >> 10
+                WHERE e.event_type LIKE ANY (s.patterns) AND get_bit(m.bits, (e.id & 1023)::int) IS DISTINCT FROM 1)))`
+
 // untilNothingIsLeft returns when every event is delivered or dead, or when the worker has ended.
-func untilNothingIsLeft(ctx context.Context, db *DB, settled, ended <-chan struct{}) error {
-	// What a subscriber has caught up with by reading is settled without a signal.
+func (g Group) untilNothingIsLeft(ctx context.Context, db *DB, settled, ended <-chan struct{}) error {
+	// Not all progress comes with a signal, such as the end of a walk.
 	const lookAgain = 20 * time.Millisecond
 	for {
 		var left bool
-		err := db.QueryRow(ctx, `SELECT
-			EXISTS (SELECT FROM events.outbox WHERE published_at IS NULL AND next_retry_at IS DISTINCT FROM 'infinity')
-			OR EXISTS (SELECT FROM events.outbox_owed WHERE next_retry_at < 'infinity')`).Scan(&left)
-		if err != nil {
+		if err := db.QueryRow(ctx, leftSQL, string(g)).Scan(&left); err != nil {
 			return fmt.Errorf("look for events: %w", err)
 		}
 		if !left {

@@ -55,7 +55,7 @@ func TestPage(t *testing.T) {
 		args = append(args, path)
 	}
 	out, err := exec.CommandContext(t.Context(), "go", args...).CombinedOutput()
-	if n := strings.Count(string(out), "--- PASS"); err != nil || n != 5 {
+	if n := strings.Count(string(out), "--- PASS"); err != nil || n != 6 {
 		t.Errorf("%d tests passed, %v:\n%s", n, err, out)
 	}
 }
