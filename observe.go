@@ -96,7 +96,7 @@ func (w *Worker) settled(b poller.Batch) {
 func (w *Worker) newRecorder(db *database, p *poller.Poller) *history.Recorder {
 	subscribers := w.dispatcher.Subscribers()
 	return history.New(history.Config{
-		DB: pgsession.Statements(db.pool), Ahead: w.clock.ahead, Retries: w.dispatcher.Delays(), Log: w.cfg.Log,
+		DB: pgsession.Statements(db.pool), Group: w.cfg.Group, Ahead: w.clock.ahead, Retries: w.dispatcher.Delays(), Log: w.cfg.Log,
 		Away: func() map[string]history.Away {
 			away := make(map[string]history.Away)
 			for _, r := range p.Stats().Receivers {
