@@ -7,7 +7,6 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -26,24 +25,6 @@ import (
 )
 
 var failovers = flag.Int("failovers", 1, "how many failovers TestFailover makes")
-
-// standbyOf returns a standby that streams from the primary.
-func standbyOf(t *testing.T, primary *temppg.Server) *temppg.Server {
-	t.Helper()
-	standby := pgtest.Cluster(t)
-	if err := errors.Join(standby.Halt(t.Context(), temppg.Immediate), primary.Halt(t.Context(), temppg.Fast)); err != nil {
-		t.Fatal(err)
-	}
-	const clone = `cd "$2" && mv postgresql.conf .. && rm -r ./* && cp -Rp "$1"/. . && mv ../postgresql.conf . &&
-		cp -p PG_VERSION standby.signal && echo "primary_conninfo = '$3'" >> postgresql.conf`
-	if out, err := exec.Command("sh", "-c", clone, "sh", primary.DataDir(), standby.DataDir(), primary.URL("postgres")).CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
-	if err := errors.Join(primary.Resume(t.Context()), standby.Resume(t.Context())); err != nil {
-		t.Fatal(err)
-	}
-	return standby
-}
 
 // reissue is a worker whose handlers are at events that the database loses. Other events then get
 // the same ids, times, aggregates and types.
@@ -175,7 +156,7 @@ func testFailover(t *testing.T, late bool) {
 	for name := range cases {
 		mustExec(t, poolAt(t, primary.URL("postgres")), "CREATE DATABASE "+name)
 	}
-	standby := standbyOf(t, primary)
+	standby := pgtest.Standby(t, primary)
 	if err := standby.Halt(t.Context(), temppg.Fast); err != nil {
 		t.Fatal(err)
 	}

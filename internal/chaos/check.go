@@ -1,0 +1,194 @@
+package chaos
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+)
+
+// Kind names a broken guarantee.
+type Kind string
+
+// The kinds of violations.
+const (
+	Lost        Kind = "lost"
+	Deleted     Kind = "deleted too early"
+	Phantom     Kind = "phantom"
+	Disorder    Kind = "out of order"
+	Repeat      Kind = "repeated"
+	Overlap     Kind = "handled twice at once"
+	WrongDeath  Kind = "wrong dead letter"
+	WrongEffect Kind = "not exactly once"
+	FalseHealth Kind = "healthy while stuck"
+)
+
+// NoEvent is the event of a violation that concerns a whole subscriber.
+const NoEvent = -1
+
+// Violation is one broken guarantee.
+type Violation struct {
+	Kind       Kind
+	Subscriber string
+	Event      int
+	Text       string
+}
+
+// String returns one line.
+func (v Violation) String() string { return fmt.Sprintf("%s: %s: %s", v.Kind, v.Subscriber, v.Text) }
+
+// Check returns the violations of a run that has come to rest.
+func (h *History) Check() []Violation { return h.check(true) }
+
+// CheckSoFar returns the violations that no later delivery can mend.
+func (h *History) CheckSoFar() []Violation { return h.check(false) }
+
+func (h *History) check(atRest bool) (all []Violation) {
+	aggregates := make(map[int][]int)
+	for n, e := range h.Events {
+		aggregates[e.Aggregate] = append(aggregates[e.Aggregate], n)
+	}
+	for _, name := range slices.Sorted(maps.Keys(h.Subscribers)) {
+		c := &checker{History: h, Subscriber: h.Subscribers[name], subscriber: name}
+		calls := c.callsByAggregate()
+		for _, aggregate := range slices.Sorted(maps.Keys(calls)) {
+			c.checkOrder(aggregates[aggregate], calls[aggregate], atRest)
+		}
+		c.checkArchive()
+		c.checkStatus()
+		if atRest {
+			c.checkOutcomes()
+			c.checkEffects()
+		}
+		all = append(all, c.found...)
+	}
+	return all
+}
+
+// checker checks one subscriber.
+type checker struct {
+	*History
+	*Subscriber
+	subscriber string
+	found      []Violation
+}
+
+func (c *checker) report(kind Kind, event int, text string) {
+	if event != NoEvent {
+		text = c.name(event) + " " + text
+	}
+	c.found = append(c.found, Violation{kind, c.subscriber, event, text})
+}
+
+// callsByAggregate reports the calls that must not exist, and returns those that have an order.
+func (c *checker) callsByAggregate() map[int][]Call {
+	calls := make(map[int][]Call)
+	for _, call := range c.Calls {
+		e := c.Events[call.Event]
+		switch _, wanted := c.Wants[e.Type]; {
+		case e.Fate == RolledBack:
+			c.report(Phantom, call.Event, "came, but was rolled back")
+		case !wanted:
+			c.report(Phantom, call.Event, "came, but the subscriber never had its type")
+		case e.Fate != FailedOver:
+			calls[e.Aggregate] = append(calls[e.Aggregate], call)
+		}
+	}
+	return calls
+}
+
+// checkArchive demands that an event stays in the table until the subscriber has it. A worker can
+// still deliver a deleted event from its memory, which hides the loss.
+func (c *checker) checkArchive() {
+	had := make(map[int]bool)
+	for _, call := range c.Calls {
+		if call.Answer == Accepted && call.To < c.Events[call.Event].Archived.To {
+			had[call.Event] = true
+		}
+	}
+	for n, e := range c.Events {
+		if e.Archived != (Span{}) && !had[n] && c.due(e) {
+			c.report(Deleted, n, "was deleted while the subscriber lacked it")
+		}
+	}
+}
+
+func (c *checker) checkStatus() {
+	for _, s := range c.Stuck {
+		if s.Healthy {
+			c.report(FalseHealth, NoEvent, fmt.Sprintf("at %s: %s", seconds(s.At), s.Text))
+		}
+	}
+}
+
+// answered returns the events that got an answer.
+func (c *checker) answered(answer Answer) map[int]bool {
+	events := make(map[int]bool)
+	for _, call := range c.Calls {
+		if call.Answer == answer {
+			events[call.Event] = true
+		}
+	}
+	return events
+}
+
+// checkOutcomes demands that each event has arrived, or is a dead letter for a reason.
+func (c *checker) checkOutcomes() {
+	accepted, refused := c.answered(Accepted), c.answered(Refused)
+	for _, n := range c.Awaited(c.subscriber, Never) {
+		if accepted[n] {
+			c.report(Lost, n, "was replayed, and did not come again")
+		}
+	}
+	for n, e := range c.Events {
+		switch dead := slices.Contains(c.Dead, n); {
+		case dead && !refused[n] && !c.dropped(e):
+			c.report(WrongDeath, n, "is dead, but was never refused")
+		case !dead && !accepted[n] && c.due(e):
+			c.report(Lost, n, "was never accepted, and is no dead letter")
+		}
+	}
+}
+
+// checkEffects demands one committed transaction for each accepted event, whatever the faults.
+// Only a replay allows another.
+func (c *checker) checkEffects() {
+	if !c.Transactional {
+		return
+	}
+	effects, last := make(map[int]int), make(map[int]int)
+	for _, n := range c.Effects {
+		aggregate := c.Events[n].Aggregate
+		effects[n]++
+		switch replays := c.replaysReaching(n); {
+		case effects[n] > 1+replays:
+			c.report(WrongEffect, n, fmt.Sprintf("took effect %d times", effects[n]))
+		case n < last[aggregate] && replays == 0:
+			c.report(Disorder, n, "took effect after "+c.name(last[aggregate]))
+		}
+		last[aggregate] = n
+	}
+	accepted := c.answered(Accepted)
+	for n, e := range c.Events {
+		switch {
+		case e.Fate == FailedOver && effects[n] > 0:
+			c.report(WrongEffect, n, "took effect on a server that never had it")
+		case accepted[n] && effects[n] == 0 && c.due(e) && !slices.Contains(c.Dead, n):
+			c.report(WrongEffect, n, "never took effect")
+		}
+	}
+}
+
+// replaysReaching counts the replays that can send an event again: it was in the table, or it came
+// before the replayed events of its aggregate.
+func (c *checker) replaysReaching(event int) (n int) {
+	e := c.Events[event]
+	for _, r := range c.Replays {
+		if slices.Contains(r.Events, event) || slices.ContainsFunc(c.Calls, func(call Call) bool {
+			return call.From > max(e.From, r.From) && call.Event < event && c.Events[call.Event].Aggregate == e.Aggregate &&
+				slices.Contains(r.Events, call.Event)
+		}) {
+			n++
+		}
+	}
+	return n
+}

@@ -1,0 +1,161 @@
+// Package chaos checks the history of a disturbed outbox against docs/guarantees.md. The checker
+// has no I/O and no clock. The package's tests make the histories: `make chaos` runs worker
+// processes on a temporary PostgreSQL, by a schedule that follows from a seed.
+package chaos
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"time"
+)
+
+// Never is the time of something that has not happened. All times count from the start of the run.
+const Never time.Duration = math.MaxInt64
+
+// Span is a period. The zero value overlaps nothing.
+type Span struct{ From, To time.Duration }
+
+func (s Span) overlaps(o Span) bool { return s.From < o.To && o.From < s.To }
+
+// History is all that publishers, receivers and operators saw in a run.
+type History struct {
+	// Events are known by their index here, because a failover gives ids again. The events of an
+	// aggregate are in the order of their commits.
+	Events      []Event
+	Subscribers map[string]*Subscriber // by stored name
+	Faults      []Fault
+}
+
+// Fate is how the transaction of an event ended.
+type Fate string
+
+// The fates of events.
+const (
+	Undecided  Fate = "undecided" // open, or the answer to COMMIT was lost
+	Committed  Fate = "committed"
+	RolledBack Fate = "rolled back"
+	FailedOver Fate = "lost with the old primary"
+)
+
+// Event is one published event.
+type Event struct {
+	Span      // from before its INSERT until after its transaction
+	ID        int64
+	Aggregate int
+	Type      string
+	Fate      Fate
+	Archived  Span // the archive that deleted it
+}
+
+// Subscriber is the history of one subscriber, in all replicas.
+type Subscriber struct {
+	// Wants says, by event type, when the subscription certainly held. An event that was published
+	// within that span must arrive. Other events of the type may.
+	Wants map[string]Span
+	// Unprotected are the periods in which the archive may delete events that the subscriber lacks.
+	Unprotected []Span
+	Calls       []Call // in the order in which they began
+	Replays     []Replay
+	Dead        []int // the events that are its dead letters at the end
+	// Effects are the events of a Transactional subscriber's committed transactions, in order.
+	Transactional bool
+	Effects       []int
+	// Stuck has the answers of `status` at moments when the subscriber could not get its events.
+	Stuck []Status
+}
+
+// Answer is a receiver's answer to a call.
+type Answer string
+
+// The answers of receivers.
+const (
+	Unanswered Answer = "unanswered"
+	Accepted   Answer = "accepted"
+	Failed     Answer = "failed"
+	Away       Answer = "away"
+	Throttled  Answer = "throttled"
+	Refused    Answer = "refused" // for good: the event must become a dead letter
+)
+
+// Call is one attempt at one event, as the receiver saw it.
+type Call struct {
+	Span
+	Event   int
+	Worker  string
+	Request int // the events of a batch share it
+	Answer  Answer
+	// Marked is the first time after the call at which the database was seen to know, durably, that
+	// the subscriber has the event.
+	Marked time.Duration
+}
+
+// Replay is one `subscriber replay`.
+type Replay struct {
+	Span
+	Events []int // that were in the table, and not too old
+}
+
+// Status is one answer of `outbox status`.
+type Status struct {
+	At      time.Duration
+	Healthy bool
+	Text    string
+}
+
+// FaultKind names a fault that lets events repeat. A clean stop, a deploy and a pause do not.
+type FaultKind string
+
+// The kinds of faults.
+const (
+	Kill        FaultKind = "kill"
+	LostSession FaultKind = "lost session"
+	Crash       FaultKind = "database crash"
+	Failover    FaultKind = "failover" // begins when the standby stops following
+)
+
+// Fault is one fault. At the end of its span the process or the sessions are certainly gone.
+type Fault struct {
+	Span
+	Kind   FaultKind
+	Worker string // empty: all
+}
+
+// due reports whether the subscriber must be called with an event.
+func (s *Subscriber) due(e Event) bool {
+	wanted, ok := s.Wants[e.Type]
+	return ok && e.Fate == Committed && wanted.From <= e.From && e.To <= wanted.To &&
+		!slices.ContainsFunc(s.Unprotected, e.Archived.overlaps)
+}
+
+// dropped reports whether a deploy has taken the event's type from the subscriber. An event that
+// it lacked then may become its dead letter.
+func (s *Subscriber) dropped(e Event) bool {
+	wanted, ok := s.Wants[e.Type]
+	return ok && wanted.To != Never
+}
+
+// Awaited returns the events, committed before a time, that still have to reach a subscriber.
+func (h *History) Awaited(subscriber string, before time.Duration) (events []int) {
+	s := h.Subscribers[subscriber]
+	last := make(map[int]Call)
+	for _, c := range s.Calls {
+		if c.Answer == Accepted || c.Answer == Refused {
+			last[c.Event] = c
+		}
+	}
+	for n, e := range h.Events {
+		c, came := last[n]
+		again := came && c.Answer == Accepted && slices.ContainsFunc(s.Replays, func(r Replay) bool {
+			return c.Marked < r.From && slices.Contains(r.Events, n)
+		})
+		if (!came || again) && e.To < before && s.due(e) && !s.dropped(e) {
+			events = append(events, n)
+		}
+	}
+	return events
+}
+
+func (h *History) name(event int) string {
+	return fmt.Sprintf("%s%d (id %d)", h.Events[event].Type, event, h.Events[event].ID)
+}

@@ -1,0 +1,134 @@
+package chaos
+
+import (
+	"slices"
+	"time"
+)
+
+// unaware bounds how long a worker that has lost its session still starts handlers. The worker
+// promises 5 s. The rest is for the way to the receiver on a busy machine.
+const unaware = 15 * time.Second
+
+// lane follows one subscriber through one aggregate. The rules:
+//
+//  1. No call begins before all earlier events have been accepted or refused, or are ahead of it
+//     in its batch. No fault excuses that.
+//  2. A step back needs a cause: a replay, or a fault that met the event before it was marked. Each
+//     cause counts once.
+//  3. After a step back all later events come again, so that the subscriber ends on the last one.
+//  4. Calls do not overlap, except within a batch.
+//
+// A worker that has lost its session works beside its successor. Rules 3 and 4 do not hold for the
+// events that it had.
+type lane struct {
+	*checker
+	events  []int
+	calls   []Call
+	outcome map[int]Answer // Accepted or Refused
+	faults  map[repetition]bool
+	replays map[int]bool // that have caused a step back
+}
+
+// repetition is a step back to an event that a fault has caused.
+type repetition struct{ fault, event int }
+
+// checkOrder reports the first violation in an aggregate. Later ones mostly follow from it.
+func (c *checker) checkOrder(events []int, calls []Call, atRest bool) {
+	l := lane{c, events, calls, make(map[int]Answer), make(map[repetition]bool), make(map[int]bool)}
+	before, last := len(c.found), Call{Event: NoEvent}
+	for i, call := range calls {
+		l.checkTurn(call, calls[:i])
+		if call.Answer == Accepted {
+			if call.Event <= last.Event {
+				l.checkStepBack(last, call)
+			} else if n := l.leftOut(last, call); n != NoEvent {
+				c.report(Disorder, call.Event, "followed a repeat of "+c.name(last.Event)+" without "+c.name(n))
+			}
+			last = call
+		}
+		if len(c.found) > before {
+			c.found = c.found[:before+1]
+			return
+		}
+		if call.Answer == Accepted || call.Answer == Refused {
+			l.outcome[call.Event] = call.Answer
+		}
+	}
+	if n := l.leftOut(last, Call{Span: Span{Never, Never}, Event: len(c.Events)}); atRest && n != NoEvent {
+		c.report(Disorder, last.Event, "came last, after the later "+c.name(n))
+	}
+}
+
+// checkTurn checks rules 1 and 4.
+func (l *lane) checkTurn(call Call, earlier []Call) {
+	for _, n := range l.events {
+		inBatch := func(c Call) bool { return c.Event == n && c.Request == call.Request && c.Answer == Unanswered }
+		if n < call.Event && l.outcome[n] == "" && l.due(l.Events[n]) && !l.dropped(l.Events[n]) && !slices.ContainsFunc(earlier, inBatch) {
+			l.report(Disorder, call.Event, "came while the subscriber lacked "+l.name(n))
+		}
+	}
+	for _, other := range earlier {
+		if other.To > call.From && other.Request != call.Request && !l.contested(other.Event, call.From) && !l.contested(call.Event, call.From) {
+			l.report(Overlap, call.Event, "began during a call with "+l.name(other.Event))
+		}
+	}
+}
+
+// checkStepBack checks rule 2.
+func (l *lane) checkStepBack(last, call Call) {
+	for i, f := range l.Faults {
+		if cause := (repetition{i, call.Event}); !l.faults[cause] && l.met(f, call.Event, call.From) {
+			l.faults[cause] = true
+			return
+		}
+	}
+	for i, r := range l.Replays {
+		if !l.replays[i] && r.From < call.From && slices.Contains(r.Events, call.Event) {
+			l.replays[i] = true
+			return
+		}
+	}
+	if l.outcome[call.Event] == "" {
+		l.report(Disorder, call.Event, "came after the later "+l.name(last.Event))
+	} else {
+		l.report(Repeat, call.Event, "came again, and no fault or replay explains that")
+	}
+}
+
+// leftOut returns an event between two calls that rule 3 misses, or NoEvent.
+func (l *lane) leftOut(last, next Call) int {
+	for _, n := range l.events {
+		e := l.Events[n]
+		if last.Event < n && n < next.Event && l.outcome[n] == Accepted && !l.dropped(e) && !e.Archived.overlaps(Span{0, last.From}) &&
+			!l.contested(last.Event, next.From) && !l.contested(n, next.From) {
+			return n
+		}
+	}
+	return NoEvent
+}
+
+// met reports whether a fault has met a worker at an event, up to a time.
+func (l *lane) met(f Fault, event int, until time.Duration) bool {
+	if until < f.From || l.Events[event].From > f.To || l.doneBefore(f, event) {
+		return false
+	}
+	return slices.ContainsFunc(l.calls, func(c Call) bool {
+		return c.Event == event && (f.Worker == "" || f.Worker == c.Worker) && c.From <= until && c.Marked > f.From && c.From-unaware < f.To
+	})
+}
+
+// doneBefore reports whether an event was marked when a fault began, and no replay had asked for it
+// again.
+func (l *lane) doneBefore(f Fault, event int) bool {
+	for _, c := range slices.Backward(l.calls) {
+		if c.Event == event && c.From < f.From {
+			return c.Marked < f.From && !slices.ContainsFunc(l.Replays, func(r Replay) bool { return r.overlaps(Span{c.From, f.To}) })
+		}
+	}
+	return false
+}
+
+// contested reports whether a worker without a session has had an event, up to a time.
+func (l *lane) contested(event int, until time.Duration) bool {
+	return slices.ContainsFunc(l.Faults, func(f Fault) bool { return f.Kind != Kill && l.met(f, event, until) })
+}

@@ -1,0 +1,124 @@
+//go:build unix
+
+package chaos
+
+import (
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/outbox/outbox"
+)
+
+const eventTypes = "ABC"
+
+// aggregates is a range of aggregates. Each range has one publisher at a time, so the order of ids
+// in an aggregate is the order of commits.
+type aggregates struct{ first, count int }
+
+func (a aggregates) have(n int) bool { return a.first <= n && n < a.first+a.count }
+
+var (
+	ofSteady   = aggregates{0, 12}
+	ofLate     = aggregates{20, 3}
+	ofPassing  = aggregates{30, 3}
+	ofOpen     = aggregates{40, 1}
+	ofFailover = aggregates{50, 12}
+	ofHung     = aggregates{70, 1}
+)
+
+// publication is one transaction of a publisher. After an error it does nothing more.
+type publication struct {
+	*run
+	tx     pgx.Tx
+	err    error
+	events []int
+}
+
+func (r *run) begin(pool *pgxpool.Pool) *publication {
+	tx, err := pool.Begin(r.ctx)
+	return &publication{run: r, tx: tx, err: err}
+}
+
+// add publishes events, and writes each into the table "published" too, which no archive touches.
+func (p *publication) add(in aggregates, count int) *publication {
+	if p.err != nil {
+		return p
+	}
+	var events []int
+	var messages []outbox.Message
+	p.locked(func() {
+		for range count {
+			e := Event{Span: Span{p.now(), Never}, Aggregate: in.first + p.dice.IntN(in.count), Type: string(eventTypes[p.dice.IntN(len(eventTypes))]), Fate: Undecided}
+			n := len(p.history.Events)
+			p.history.Events, events = append(p.history.Events, e), append(events, n)
+			messages = append(messages, outbox.Message{AggregateType: "order", AggregateID: outbox.AggregateID("order", e.Aggregate), EventType: e.Type, Data: payload{n}})
+		}
+	})
+	p.events = append(p.events, events...)
+	var ids []int64
+	if ids, p.err = outbox.PublishBatch(p.ctx, p.tx, messages); p.err != nil {
+		return p
+	}
+	p.locked(func() {
+		for i, id := range ids {
+			p.history.Events[events[i]].ID = id
+		}
+	})
+	_, p.err = p.tx.Exec(p.ctx, "INSERT INTO published SELECT unnest($1::int[])", events)
+	return p
+}
+
+// end ends the transaction, with the wanted fate if the database lets it. A second call does
+// nothing.
+func (p *publication) end(fate Fate) error {
+	if p.tx == nil {
+		return p.err
+	}
+	p.db.committing.RLock()
+	defer p.db.committing.RUnlock()
+	if p.err != nil || fate == RolledBack {
+		_, fate = p.tx.Rollback(p.ctx), RolledBack // a lost session rolls back too
+	} else if p.err = p.tx.Commit(p.ctx); p.err != nil {
+		fate = Undecided
+	}
+	p.tx = nil
+	p.locked(func() {
+		for _, n := range p.events {
+			p.history.Events[n].Fate, p.history.Events[n].To = fate, p.now()
+		}
+	})
+	return p.err
+}
+
+// publishSteadily publishes a few events. Now and then it rolls back, or commits so often that the
+// workers open the gate. Errors are part of the history: the database can be down.
+func (r *run) publishSteadily() {
+	r.sleep(r.upTo(500 * time.Millisecond))
+	switch lot := r.roll(40); {
+	case lot == 0:
+		for range 30 {
+			_ = r.begin(r.db.pool).add(ofSteady, 1).end(Committed)
+		}
+	case lot < 5:
+		_ = r.begin(r.db.pool).add(ofSteady, 2).end(RolledBack)
+	default:
+		_ = r.begin(r.db.pool).add(ofSteady, 1+lot%6).end(Committed)
+	}
+}
+
+// publishLate commits events that the workers' cursors have passed, together with later ones of the
+// same aggregates. It commits just while another commit makes the workers fetch.
+func (r *run) publishLate() {
+	r.sleep(r.upTo(time.Second))
+	late := r.begin(r.db.pool).add(ofLate, 3)
+	defer late.end(RolledBack)
+	_ = r.begin(r.db.pool).add(ofPassing, 1).end(Committed)
+	r.sleep(r.upTo(400 * time.Millisecond))
+	waking := r.begin(r.db.pool).add(ofPassing, 1)
+	late.add(ofLate, 3)
+	_ = waking.end(Committed)
+	r.sleep(r.upTo(3 * time.Millisecond))
+	_ = late.end(Committed)
+}

@@ -1,0 +1,139 @@
+//go:build unix
+
+package chaos
+
+import (
+	"encoding/json"
+	"fmt"
+	"hash/crc32"
+	"net/http"
+	"slices"
+	"time"
+)
+
+// receiver is what the handlers of one subscriber call. The run's mutex guards it.
+type receiver struct {
+	subscription
+	away     bool
+	hold     map[int]chan struct{} // by aggregate: calls wait until it is closed
+	failures map[int]int           // by event
+	second   time.Duration         // of the last request
+	requests int                   // in that second
+}
+
+// receive answers a request with one event or a batch. A call is in the history before it takes
+// time, and has its answer there before the worker gets it.
+func (r *run) receive(w http.ResponseWriter, request *http.Request) {
+	var events []int
+	for body := json.NewDecoder(request.Body); body.More(); {
+		var p payload
+		if body.Decode(&p) != nil {
+			panic(http.ErrAbortHandler) // the worker was killed
+		}
+		events = append(events, p.N)
+	}
+	worker, name := request.PathValue("worker"), request.PathValue("subscriber")
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.processes[worker].gone || len(events) == 0 {
+		return
+	}
+	r.lastCall, r.processes[worker].lastCall = r.now(), r.now()
+	to, s := r.receivers[name], r.history.Subscribers[name]
+	first, answers := len(s.Calls), make([]Answer, len(events))
+	var holds []chan struct{}
+	stopped := make(map[int]bool) // aggregates whose later events are not tried
+	for i, n := range events {
+		aggregate := r.history.Events[n].Aggregate
+		if stopped[aggregate] {
+			continue
+		}
+		answers[i] = to.answer(r.schedule.seed, n, r.now())
+		stopped[aggregate] = answers[i] != Accepted
+		s.Calls = append(s.Calls, Call{Span{r.now(), Never}, n, worker, first, Unanswered, Never})
+		if hold := to.hold[aggregate]; hold != nil {
+			holds = append(holds, hold)
+		}
+	}
+
+	r.mu.Unlock()
+	time.Sleep(to.Takes)
+	for _, hold := range holds {
+		select {
+		case <-hold:
+		case <-request.Context().Done():
+		}
+	}
+	r.mu.Lock()
+
+	if r.processes[worker].gone {
+		return
+	}
+	for i, answer := range slices.DeleteFunc(slices.Clone(answers), func(a Answer) bool { return a == "" }) {
+		s.Calls[first+i].To, s.Calls[first+i].Answer = r.now(), answer
+	}
+	if to.Kind != webhook {
+		_ = json.NewEncoder(w).Encode(answers) // it fails if the worker is being killed
+		return
+	}
+	if answers[0] == Throttled && to.RetryAfter {
+		w.Header().Set("Retry-After", "1")
+	}
+	w.WriteHeader(map[Answer]int{Accepted: 204, Throttled: 429, Away: 503}[answers[0]])
+}
+
+func (to *receiver) answer(seed uint64, event int, now time.Duration) Answer {
+	if second := now.Truncate(time.Second); second != to.second {
+		to.second, to.requests = second, 0
+	}
+	to.requests++
+	lot := int(crc32.ChecksumIEEE(fmt.Append(nil, seed, to.Name, event)) % 200)
+	switch {
+	case to.away:
+		return Away
+	case to.PerSecond > 0 && to.requests > to.PerSecond:
+		return Throttled
+	case to.Flaky && lot == 0:
+		return Refused
+	case to.Flaky && lot <= 8 && to.failures[event] <= lot%2:
+		to.failures[event]++
+		return Failed
+	}
+	return Accepted
+}
+
+// hold makes a subscriber's calls in some aggregates wait for release.
+func (r *run) hold(subscriber string, in aggregates) (release func()) {
+	released := make(chan struct{})
+	set := func(hold chan struct{}) {
+		for i := range in.count {
+			r.receivers[subscriber].hold[in.first+i] = hold
+		}
+	}
+	r.locked(func() { set(released) })
+	return func() {
+		r.locked(func() { set(nil) })
+		close(released)
+	}
+}
+
+// awaitHeld returns when a subscriber has a call without an answer in some aggregates.
+func (r *run) awaitHeld(subscriber string, in aggregates) {
+	r.await("a call of "+subscriber, func() (held bool) {
+		r.locked(func() {
+			held = slices.ContainsFunc(r.history.Subscribers[subscriber].Calls, func(c Call) bool {
+				return c.To == Never && in.have(r.history.Events[c.Event].Aggregate)
+			})
+		})
+		return held
+	})
+}
+
+// awaitCall returns just after the next call of a process, or of any if p is nil. A fault then meets
+// events in flight. It gives up after a second.
+func (r *run) awaitCall(p *process) {
+	for from, called := r.now(), false; !called && r.now() < from+time.Second; {
+		r.sleep(2 * time.Millisecond)
+		r.locked(func() { called = p == nil && r.lastCall > from || p != nil && p.lastCall > from })
+	}
+}

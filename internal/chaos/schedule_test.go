@@ -1,0 +1,194 @@
+//go:build unix
+
+package chaos
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+)
+
+// schedule is what a run does. The seed decides all of it. The machine decides how the tracks of an
+// act interleave, so a failure can need several runs to come again.
+type schedule struct {
+	seed     uint64
+	programs []*program // as the episodes that are planned so far leave them
+	opening  act        // before the first event
+	acts     []act
+
+	dice  *rand.Rand
+	added int // subscribers
+}
+
+type (
+	act   []track // played at the same time
+	track []episode
+)
+
+var archive = episode{"archive", (*run).archive}
+
+// newSchedule plans a run. Each has restarts beside an open transaction, an archive while a
+// subscriber is behind, a crash and a failover. A long run adds deploys, a replica that stays frozen
+// and a call that hangs.
+func newSchedule(seed uint64, long, unnamedOnly bool) *schedule {
+	s := &schedule{seed: seed, dice: rand.New(rand.NewPCG(seed, 0))}
+	all := subscription{Name: "all", Kind: plain, Types: "*", Takes: 5 * time.Millisecond, Flaky: true}
+	hook := subscription{Name: "hook", Kind: webhook, Types: "A", PerSecond: 25, RetryAfter: s.dice.IntN(2) == 0}
+	ledger := subscription{Name: "ledger", Kind: transactional, Types: "AC", Flaky: true}
+	shop := &program{Subscriptions: []subscription{all, {Name: "slow", Kind: plain, Types: "BC", Takes: 120 * time.Millisecond}, ledger}}
+	mail := &program{Group: "mail", Subscriptions: []subscription{{Name: "bulk", Kind: batch, Types: "ABC", Takes: 30 * time.Millisecond, Flaky: true}, hook, ledger}}
+	relay := &program{Group: "relay", Subscriptions: []subscription{{Name: "broker", Kind: plain, Types: "*"}}}
+	search := &program{Group: "search", Subscriptions: []subscription{{Name: "index", Kind: batch, Types: "B"}}}
+	switch {
+	case seed%3 == 2: // a lone subscriber, which keeps the columns of the row
+		all.Kind = pick(s, plain, batch, transactional)
+		shop.Subscriptions = []subscription{all}
+	case unnamedOnly:
+		shop.Subscriptions = append(shop.Subscriptions, mail.Subscriptions[:2]...)
+	case seed%3 == 0:
+		shop.Group = "shop"
+	}
+	replicated := []*program{shop, mail}
+	if unnamedOnly {
+		replicated = replicated[:1]
+	}
+	s.programs = slices.Clone(replicated)
+	each := func(plan func(*program) track) (a act) {
+		for _, p := range replicated {
+			a = append(a, plan(p))
+		}
+		return a
+	}
+	s.opening = each(func(p *program) track { return track{release(*p, 2)} })
+
+	last := replicated[len(replicated)-1]
+	plans := []func() act{
+		func() act {
+			return act{{besideOpenTransaction(each(func(p *program) track { return track{restart(p.Group)} }))}}
+		},
+		func() act {
+			a := act{{paused(*last, last.subscribers()[0], archive)}}
+			if len(last.Subscriptions) > 1 && !unnamedOnly {
+				a = append(a, track{throttle("mail/hook")})
+			}
+			return a
+		},
+		func() act {
+			return append(each(func(p *program) track { return track{kill(p.Group), s.disturbance(p)} }),
+				track{rest(time.Duration(s.dice.IntN(2000)) * time.Millisecond), {"crash the database", (*run).crash}})
+		},
+		func() act {
+			busy, late := []string{shop.subscribers()[0], last.subscribers()[0]}[:len(replicated)], s.dice.IntN(2) == 0
+			return act{{{fmt.Sprintf("fail over during calls of %s, which return late: %t", busy, late), func(r *run) { r.failover(busy, late) }}}}
+		},
+	}
+	// One group gets the deploys. The first replica of the other one runs from beginning to end.
+	changing, lasting := shop, last
+	if seed/3%2 == 1 {
+		changing, lasting = lasting, changing
+	}
+	disturbances := func() act {
+		return each(func(p *program) track { return track{s.disturbance(p), s.disturbance(p), s.disturbance(p)} })
+	}
+	switch {
+	case !long:
+		plans = append(plans, func() act { return act{{s.rollback(shop)}} })
+	case unnamedOnly:
+		plans = append(plans, disturbances, func() act { return act{append(s.deploys(shop), freezeOut(""))} })
+	default:
+		plans = append(plans, disturbances, func() act {
+			return act{{freezeOut(lasting.Group)}, s.deploys(changing), {rest(10 * time.Second), joinLate(*search), replay("relay/broker")}}
+		})
+	}
+	for _, i := range s.dice.Perm(len(plans)) {
+		s.acts = append(s.acts, plans[i]())
+	}
+	if long && !unnamedOnly {
+		begin, end := hang("relay/broker")
+		s.programs, s.opening = append(s.programs, relay, search), append(s.opening, track{release(*relay, 1)})
+		s.acts = slices.Concat([]act{{{begin}}}, s.acts, []act{{{end}}})
+	}
+	return s
+}
+
+func pick[T any](s *schedule, from ...T) T { return from[s.dice.IntN(len(from))] }
+
+// disturbance plans an episode that keeps a group's program and its first replica.
+func (s *schedule) disturbance(p *program) episode {
+	subscriber := pick(s, p.subscribers()...)
+	again := replay(subscriber)
+	e := pick(s, restart(p.Group), kill(p.Group), scale(p.Group), cutOff(p.Group), freeze(p.Group), again, again, archive)
+	return pick(s, e, e, paused(*p, subscriber, e), away(*p, subscriber, e))
+}
+
+// deploys plans each kind of deploy once, with disturbances in between.
+func (s *schedule) deploys(p *program) (t track) {
+	plans := []func(*program) episode{s.add, s.narrow, s.rollback, s.stray, func(p *program) episode { return down(p.Group) }}
+	for _, i := range s.dice.Perm(len(plans)) {
+		t = append(t, plans[i](p), s.disturbance(p), s.disturbance(p))
+	}
+	return t
+}
+
+func (s *schedule) newSubscription() subscription {
+	s.added++
+	return subscription{Name: fmt.Sprint("new", s.added), Kind: pick(s, plain, batch, transactional), Types: pick(s, "AB", "BC"), Flaky: true}
+}
+
+func (s *schedule) add(p *program) episode {
+	before := *p
+	p.Subscriptions = append(slices.Clone(p.Subscriptions), s.newSubscription())
+	return away(before, before.subscribers()[0], release(*p, 2))
+}
+
+// narrow takes a type from a subscriber that is behind. The first subscriber keeps all types.
+func (s *schedule) narrow(p *program) episode {
+	last := len(p.Subscriptions) - 1
+	if last == 0 || len(p.Subscriptions[last].Types) == 1 {
+		return release(*p, 2)
+	}
+	p.Subscriptions = slices.Clone(p.Subscriptions)
+	p.Subscriptions[last].Types = p.Subscriptions[last].Types[1:]
+	return pick(s, paused, away)(*p, p.subscribers()[last], release(*p, 2))
+}
+
+// rollback runs the first subscriber alone for a while. One that is alone gets company instead.
+func (s *schedule) rollback(p *program) episode {
+	other := program{Group: p.Group, Subscriptions: p.Subscriptions[:1:1]}
+	if len(p.Subscriptions) == 1 {
+		other.Subscriptions = append(other.Subscriptions, s.newSubscription())
+	}
+	return detour(*p, other, pick(s, archive, restart(p.Group)))
+}
+
+// stray lets a program take over that has none of the group's subscribers.
+func (s *schedule) stray(p *program) episode {
+	return detour(*p, program{Group: p.Group, Subscriptions: []subscription{{Name: "debug", Kind: plain, Types: "*"}}}, pick(s, archive, rest(while)))
+}
+
+func (s *schedule) String() string {
+	text := "opening" + s.opening.String()
+	for i, a := range s.acts {
+		text += fmt.Sprintf("\nact %d%s", i+1, a)
+	}
+	return text
+}
+
+func (a act) String() (text string) {
+	for _, t := range a {
+		lead := "\n  - "
+		for _, e := range t {
+			text, lead = text+lead+e.text, "\n    "
+		}
+	}
+	return text
+}
+
+func (p program) String() string {
+	var subscriptions []string
+	for _, s := range p.Subscriptions {
+		subscriptions = append(subscriptions, fmt.Sprintf("%s=%s(%s)", s.Name, s.Kind, s.Types))
+	}
+	return fmt.Sprintf("%q %s", p.Group, subscriptions)
+}
