@@ -43,18 +43,20 @@ func TestReaderPlans(t *testing.T) {
 		{"ReaderStates", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return ignored(q.ReaderStates(ctx, eventsdb.ReaderStatesParams{Names: names}))
 		}, []string{"outbox_subscriber_pkey", "outbox_owed_due_idx", "outbox_owed_onward_idx"}, 50},
-		{"ExpandOnward", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-			return ignored(q.ExpandOnward(ctx, eventsdb.ExpandOnwardParams{Subscriber: name}))
-		}, []string{"outbox_subscriber_pkey", "outbox_owed_onward_idx", "outbox_owed_pkey", "outbox_aggregate_idx", "outbox_pkey", "outbox_mark_pkey"}, 0},
-		{"Walk", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-			return ignored(q.Walk(ctx, eventsdb.WalkParams{Subscriber: "shop/new", Patterns: all, PageSize: 100}))
-		}, []string{"outbox_subscriber_pkey", "outbox_owed_onward_idx", "outbox_pkey"}, 0},
 		{"Settle", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return ignored(q.Settle(ctx, eventsdb.SettleParams{
 				OwedIds: ids(19_991, 20), Subscribers: slices.Repeat(names, 20), OldCounts: make([]int32, 20), NewCounts: make([]int32, 20),
 				DelaysUs: slices.Repeat([]int64{-2, 0}, 10), Errors: slices.Repeat(names, 20),
 			}))
 		}, nil, 800},
+	}
+	replanned := []question{ // see ForgetPlans
+		{"ExpandOnward", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.ExpandOnward(ctx, eventsdb.ExpandOnwardParams{Subscriber: name}))
+		}, []string{"outbox_subscriber_pkey", "outbox_owed_onward_idx", "outbox_owed_pkey", "outbox_aggregate_idx", "outbox_pkey", "outbox_mark_pkey"}, 0},
+		{"Walk", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.Walk(ctx, eventsdb.WalkParams{Subscriber: "shop/new", Patterns: all, PageSize: 100}))
+		}, []string{"outbox_subscriber_pkey", "outbox_owed_onward_idx", "outbox_pkey"}, 0},
 	}
 	d := pgtest.Database(t)
 	conn := d.Connect(t)
@@ -74,7 +76,7 @@ func TestReaderPlans(t *testing.T) {
 	s := &survey{costs: map[string]int{}}
 	for _, statistics := range []string{"of empty tables", "good"} {
 		s.look(t, early, "owner of long ago, statistics "+statistics, questions...)
-		s.look(t, owner(t, d), "owner, statistics "+statistics, questions...)
+		s.look(t, owner(t, d), "owner, statistics "+statistics, slices.Concat(questions, replanned)...)
 		exec(t, conn, "VACUUM ANALYZE events.outbox, events.outbox_owed, events.outbox_mark")
 	}
 }

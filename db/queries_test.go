@@ -542,7 +542,7 @@ func TestSweepSlice(t *testing.T) {
 	add(t, d.Pool, 5, isPublished)
 	sweep := func(after, upTo int64, holdBack bool) (ids []int64) {
 		t.Helper()
-		rows := must(eventsdb.New(d.Pool).SweepSlice(t.Context(), eventsdb.SweepSliceParams{FromID: after + 1, UpTo: upTo, HoldBack: holdBack}))(t)
+		rows := must(eventsdb.New(d.Pool).SweepSlice(t.Context(), eventsdb.SweepSliceParams{FromID: cmp.Or(after, math.MinInt64) + 1, UpTo: upTo, HoldBack: holdBack}))(t)
 		for _, r := range rows {
 			ids = append(ids, r.ID)
 			if hour := float64(time.Hour.Microseconds()); r.ID == pending && (r.AgeUs < hour || r.AgeUs > hour+float64(patience.Microseconds())) {

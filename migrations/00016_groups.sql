@@ -131,7 +131,8 @@ $$;
 --                            row was read. delays_us is -1 for a dead letter and -2 for a success. The
 --                            subscriber '' is for an event that the worker has no subscriber for
 --
--- The result has the owed rows that were written.
+-- The result has the owed rows that were written. Plans may date from empty tables, where every
+-- index looks as good. So each lookup asks for an order that only the primary key has.
 -- +goose StatementBegin
 CREATE FUNCTION events.outbox_settle(
     ids BIGINT[], identities BYTEA, server TIMESTAMPTZ, mark_subscribers TEXT[], mark_blocks BIGINT[], mark_bits TEXT[],
@@ -139,10 +140,11 @@ CREATE FUNCTION events.outbox_settle(
 ) RETURNS TABLE (event_id BIGINT, subscriber_name TEXT, due_at TIMESTAMPTZ)
 LANGUAGE plpgsql
 SET lock_timeout = '1s' SET plan_cache_mode = force_generic_plan SET jit = off
-SET enable_seqscan = off SET enable_bitmapscan = off SET enable_hashjoin = off SET enable_mergejoin = off
+SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off
 AS $$
 DECLARE
     r RECORD;
+    owed TID[];
 BEGIN
     IF cardinality(owed_ids) > 0 THEN
         PERFORM FROM events.outbox e
@@ -152,9 +154,8 @@ BEGIN
     END IF;
 
     IF server <> pg_postmaster_start_time() OR cardinality(ids) <> (
-        SELECT count(*) FROM events.outbox e
-        WHERE e.id = ANY (ids)
-          AND timestamptz_send(COALESCE(e.occurred_at, '-infinity')) || uuid_send(e.aggregate_id)
+        SELECT count(*) FROM (SELECT * FROM events.outbox i WHERE i.id = ANY (ids) ORDER BY i.id OFFSET 0) e
+        WHERE timestamptz_send(COALESCE(e.occurred_at, '-infinity')) || uuid_send(e.aggregate_id)
               = substr(identities, width_bucket(e.id, ids) * 24 - 23, 24))
     THEN
         RETURN NEXT;
@@ -162,35 +163,39 @@ BEGIN
     END IF;
 
     IF cardinality(owed_ids) > 0 THEN
-        -- || '' keeps the planner on the primary key, here and below.
-        PERFORM FROM unnest(owed_ids, subscribers) o (id, name),
-            LATERAL (SELECT FROM events.outbox_owed w WHERE w.outbox_id = o.id AND w.subscriber || '' = o.name FOR UPDATE) w;
+        PERFORM (SELECT true FROM events.outbox_owed w
+                 WHERE w.outbox_id = ANY (ARRAY[o.id]) AND w.subscriber || '' = o.name ORDER BY w.outbox_id FOR UPDATE)
+        FROM unnest(owed_ids, subscribers) o (id, name);
         -- Two workers can have one event for a moment. The second one must see the first one's outcome.
         INSERT INTO events.outbox_mark AS m (subscriber, block, bits)
         SELECT b.name, b.block, 0::bit(1024)
         FROM unnest(mark_subscribers, mark_blocks) b (name, block) JOIN events.outbox_subscriber s ON s.name = b.name
         ORDER BY 1, 2
         ON CONFLICT (subscriber, block) DO UPDATE SET bits = m.bits WHERE false;
+        owed := ARRAY(SELECT (SELECT w.ctid FROM events.outbox_owed w
+                              WHERE w.outbox_id = ANY (ARRAY[o.id]) AND w.subscriber || '' = o.name ORDER BY w.outbox_id FOR UPDATE)
+                      FROM unnest(owed_ids, subscribers) o (id, name));
 
         FOR r IN
             SELECT o.*, CASE WHEN o.delay_us < 0 THEN 'infinity' ELSE now() + o.delay_us * interval '1 microsecond' END AS due
-            FROM unnest(owed_ids, subscribers, old_counts, new_counts, delays_us, errors) o (id, name, old_count, new_count, delay_us, error)
+            FROM unnest(owed_ids, subscribers, owed, old_counts, new_counts, delays_us, errors)
+                 o (id, name, place, old_count, new_count, delay_us, error)
         LOOP
             IF r.delay_us = -2 THEN
                 DELETE FROM events.outbox_owed w
-                WHERE w.outbox_id = r.id AND w.subscriber || '' = r.name AND (w.next_retry_at = 'infinity') IS FALSE AND NOT w.onward;
+                WHERE w.ctid = r.place AND (w.next_retry_at = 'infinity') IS FALSE AND NOT w.onward;
                 DELETE FROM events.outbox_receipt c WHERE c.outbox_id = r.id AND c.subscriber = r.name;
                 CONTINUE;
             END IF;
             UPDATE events.outbox_owed w
             SET retry_count = r.new_count, last_error = r.error, next_retry_at = r.due
-            WHERE w.outbox_id = r.id AND w.subscriber || '' = r.name AND (w.next_retry_at = 'infinity') IS FALSE AND NOT w.onward
+            WHERE w.ctid = r.place AND (w.next_retry_at = 'infinity') IS FALSE AND NOT w.onward
               AND w.retry_count = r.old_count;
             IF NOT FOUND THEN -- the first failure, or a failover has lost the owed row
                 INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, last_error, next_retry_at)
                 SELECT e.id, r.name, e.aggregate_type, e.aggregate_id, false, r.new_count, r.error, r.due
-                FROM events.outbox e
-                WHERE e.id = r.id AND CASE r.name
+                FROM (SELECT * FROM events.outbox i WHERE i.id = ANY (ARRAY[r.id]) ORDER BY i.id OFFSET 0) e
+                WHERE CASE r.name
                     WHEN '' THEN e.published_at IS NULL AND NOT EXISTS (
                         SELECT FROM events.outbox_subscriber s
                         WHERE e.event_type LIKE ANY (s.patterns) AND (s.group_name <> '' OR s.missing_since IS NULL))

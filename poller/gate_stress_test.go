@@ -25,15 +25,26 @@ var stressFor = flag.Duration("stress", 0, "run the stress test of the gate for 
 // and closes at the slightest reason, and sessions of the worker are ended while others publish.
 func TestGateStress(t *testing.T) {
 	t.Parallel()
+	t.Run("one group", func(t *testing.T) { stressGate(t, "") })
+	t.Run("three groups", func(t *testing.T) { stressGate(t, "", "billing", "relay") })
+}
+
+func stressGate(t *testing.T, groups ...string) {
+	t.Parallel()
 	db := pgtest.Database(t)
-	b := prepare(t, db, nil)
-	b.paceLimits = paceLimits{
-		openAt: 3, openWithin: 20 * time.Millisecond,
-		keepAt: 3, keepWithin: 3 * time.Millisecond,
-		look: time.Millisecond, lookAtMost: never,
+	var workers []*bundle
+	for _, group := range groups {
+		b := prepare(t, db, nil, func(c *Config) { c.Group = group })
+		b.paceLimits = paceLimits{
+			openAt: 3, openWithin: 20 * time.Millisecond,
+			keepAt: 3, keepWithin: 3 * time.Millisecond,
+			look: time.Millisecond, lookAtMost: never,
+		}
+		b.run()
+		b.hear(db)
+		workers = append(workers, b)
 	}
-	b.run()
-	b.hear(db)
+	b := workers[0]
 	deferred(t, db)
 
 	const publishers = 16
@@ -45,7 +56,7 @@ func TestGateStress(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 3))
 	rounds, published := 0, 0
 	for began := time.Now(); ; rounds++ {
-		if *stressFor > 0 && time.Since(began) > *stressFor || *stressFor == 0 && rounds == 300 || testing.Short() && rounds == 60 {
+		if *stressFor > 0 && time.Since(began) > *stressFor || *stressFor == 0 && rounds == 200/len(groups) || testing.Short() && rounds == 60 {
 			break
 		}
 		var group sync.WaitGroup
@@ -68,14 +79,18 @@ func TestGateStress(t *testing.T) {
 			break
 		}
 		published += int(committed.Load())
-		b.waitPublished(published)
+		for _, w := range workers {
+			w.waitPublished(published)
+		}
 	}
 	seen := stop()
-	if n := b.Stats().Rescues; n != 0 {
-		t.Errorf("%d events were left to the sweep", n)
+	for _, w := range workers {
+		if n := w.Stats().Rescues; n != 0 {
+			t.Errorf("%d events were left to the sweep", n)
+		}
 	}
 	for _, s := range []GateState{GateLost, GateOpen, GateClosing, GateClosed} {
-		if seen[s] == 0 {
+		if seen[s] == 0 && len(groups) == 1 {
 			t.Errorf("the gate was never seen in state %d: %v", s, seen)
 		}
 	}

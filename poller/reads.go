@@ -199,7 +199,7 @@ func (s *session) fetchDue(ctx context.Context, subscriber string, r *retries, l
 const hurryPage = 1000
 
 func (s *session) hurry(ctx context.Context, subscriber string) (n int64, err error) {
-	err = s.ask(ctx, "make retries due", func(ctx context.Context) (err error) {
+	err = s.change(ctx, "make retries due", func(ctx context.Context) (err error) {
 		if n, err = s.queries.HurryOwed(ctx, subscriber); err != nil || s.named {
 			return err
 		}
@@ -212,7 +212,7 @@ func (s *session) hurry(ctx context.Context, subscriber string) (n int64, err er
 
 // expand turns some onward rows into plain ones, and returns where they were.
 func (s *session) expand(ctx context.Context, subscriber string, busy []uuid.UUID) (heads []dueRow, err error) {
-	err = s.ask(ctx, "prepare a replay", func(ctx context.Context) error {
+	err = s.change(ctx, "prepare a replay", func(ctx context.Context) error {
 		found, err := s.queries.ExpandOnward(ctx, eventsdb.ExpandOnwardParams{Subscriber: subscriber, Others: int64(s.others), Busy: busy})
 		for _, f := range found {
 			heads = append(heads, dueRow{id: f.OutboxID, aggregate: queue.Aggregate{Type: f.AggregateType, ID: f.AggregateID}})
@@ -226,7 +226,7 @@ func (s *session) expand(ctx context.Context, subscriber string, busy []uuid.UUI
 const walkPage = 10_000
 
 func (s *session) walk(ctx context.Context, sub roster.Subscriber) (at eventsdb.WalkRow, moved bool, err error) {
-	err = s.ask(ctx, "prepare a subscriber", func(ctx context.Context) (err error) {
+	err = s.change(ctx, "prepare a subscriber", func(ctx context.Context) (err error) {
 		at, err = s.queries.Walk(ctx, eventsdb.WalkParams{Subscriber: sub.Name, Patterns: sub.Patterns, Reason: roster.Unwanted, PageSize: walkPage})
 		if moved = err == nil; errors.Is(err, pgx.ErrNoRows) {
 			return nil

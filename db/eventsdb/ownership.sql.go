@@ -24,6 +24,16 @@ func (q *Queries) BackendPID(ctx context.Context) (int32, error) {
 	return pg_backend_pid, err
 }
 
+const ForgetPlans = `-- name: ForgetPlans :exec
+DISCARD PLANS
+`
+
+// Comes before the owner's statements that write. No order forces their indexes, so their plans must fit the tables' sizes of now.
+func (q *Queries) ForgetPlans(ctx context.Context) error {
+	_, err := q.db.Exec(ctx, ForgetPlans)
+	return err
+}
+
 const GivePartitions = `-- name: GivePartitions :many
 SELECT pg_advisory_unlock($1::int, p) AS given FROM unnest($2::int[]) AS p
 `

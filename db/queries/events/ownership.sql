@@ -137,3 +137,7 @@ SELECT set_config('plan_cache_mode', 'force_generic_plan', false) AS plan_cache_
        set_config('enable_sort', 'off', false) AS enable_sort,
        set_config('jit', 'off', false) AS jit,
        pg_postmaster_start_time()::timestamptz AS server_started;
+
+-- name: ForgetPlans :exec
+-- Comes before the owner's statements that write. No order forces their indexes, so their plans must fit the tables' sizes of now.
+DISCARD PLANS;

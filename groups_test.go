@@ -1,0 +1,216 @@
+package outbox
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/outbox/outbox/internal/pgtest"
+)
+
+// programs starts workers on one database, and remembers what their subscribers get.
+type programs struct {
+	got
+	t  *testing.T
+	db *pgtest.DB
+}
+
+func newPrograms(t *testing.T) *programs {
+	t.Parallel()
+	return &programs{t: t, db: pgtest.Database(t)}
+}
+
+// start runs a worker with subscribers such as "mail" or "mail=Paid".
+func (p *programs) start(cfg Config, subscribers ...string) *running {
+	p.t.Helper()
+	cfg.DatabaseURL = p.db.URL
+	return startWorker(p.t, cfg, func(w *Worker) {
+		for _, s := range subscribers {
+			name, eventType, _ := strings.Cut(s, "=")
+			w.Subscribe(cmp.Or(eventType, AnyType), name, HandlerFunc(func(_ context.Context, e *Event) error { p.take(name, e); return nil }))
+		}
+	})
+}
+
+func (p *programs) stop(w *running) {
+	p.t.Helper()
+	if err := w.stop(); err != nil {
+		p.t.Fatal(err)
+	}
+}
+
+func (p *programs) publish(n int) {
+	p.t.Helper()
+	if _, err := p.db.Pool.Exec(p.t.Context(), insertMany, n, 7); err != nil {
+		p.t.Fatal(err)
+	}
+}
+
+func (p *programs) rows(n int, where string) { p.t.Helper(); eventually(p.t, p.db.Pool, n, where) }
+
+// exactly checks a subscriber once no worker runs any more.
+func (p *programs) exactly(subscriber string, n int) {
+	p.t.Helper()
+	if have, _ := p.total(subscriber); have != n || p.again != 0 {
+		p.t.Errorf("%s got %d events, want %d; %d came again", subscriber, have, n, p.again)
+	}
+}
+
+func TestGroupThatIsDown(t *testing.T) {
+	p := newPrograms(t)
+	p.stop(p.start(Config{Group: "relay"}, "relay"))
+	p.start(Config{}, "billing")
+	p.publish(3000)
+	p.rows(3000, "published_at IS NOT NULL")
+	p.db.Exec(t, "DELETE FROM events.outbox")
+	p.rows(3000, "NOT EXISTS (SELECT FROM events.outbox_mark) AND NOT EXISTS (SELECT FROM events.outbox_owed)")
+	for _, n := range []int{3010, 3020} {
+		relay := p.start(Config{Group: "relay"}, "relay")
+		p.publish(10)
+		p.wait(t, "relay", n)
+		p.stop(relay)
+	}
+	p.rows(0, "published_at IS NULL")
+	p.exactly("relay", 3020)
+	p.db.Exec(t, "DELETE FROM events.outbox")
+	p.rows(0, "true")
+}
+
+func TestGroupStartsSince(t *testing.T) {
+	p := newPrograms(t)
+	p.publish(12_000) // more than one slice of a walk
+	p.db.Exec(t, "UPDATE events.outbox SET published_at = now() - CASE WHEN id <= 11900 THEN 3 ELSE 1 END * interval '1 day' WHERE id <= 11990")
+	now := p.start(Config{Group: "now"}, "now")
+	p.wait(t, "now", 10)
+	p.stop(now)
+	if log := now.log.String(); !strings.Contains(log, "subscriber_preparing") {
+		t.Errorf("the log shows no progress:\n%s", log)
+	}
+	for i, days := range []int{2, 30} { // only the first start counts
+		past := p.start(Config{Group: "past", Since: time.Now().AddDate(0, 0, -days)}, "past")
+		p.publish(1)
+		p.wait(t, "past", 101+i)
+		p.stop(past)
+	}
+	p.exactly("now", 10)
+	p.exactly("past", 102)
+}
+
+func TestGroupsPublishTogether(t *testing.T) {
+	p := newPrograms(t)
+	p.stop(p.start(Config{Group: "mail"}, "mail=Mail_*"))
+	billing := p.start(Config{Group: "billing"}, "billing=Paid")
+	for _, eventType := range []string{"Mail_Sent", "Paid", "MailXSent"} {
+		publish1(t, p.db.Pool, newMessage(eventType))
+	}
+	p.rows(2, "published_at IS NOT NULL AND event_type <> 'Mail_Sent'")
+	p.stop(billing)
+	p.rows(1, "published_at IS NULL")
+	p.rows(1, "event_type = 'MailXSent' AND id = (SELECT outbox_id FROM events.outbox_owed WHERE subscriber = '')")
+	if log := billing.log.String(); strings.Count(log, "no_subscriber") != 1 {
+		t.Errorf("one type has no subscriber:\n%s", log)
+	}
+	p.start(Config{Group: "mail"}, "mail=Mail*")
+	p.wait(t, "mail", 2)
+	p.rows(0, "published_at IS NULL OR EXISTS (SELECT FROM events.outbox_owed)")
+}
+
+func TestGroupWithAHookPublishesAlone(t *testing.T) {
+	p := newPrograms(t)
+	p.db.Exec(t, "CREATE TABLE public.copies (id BIGINT PRIMARY KEY CONSTRAINT picky CHECK (id <> 5))")
+	hook := func(ctx context.Context, tx pgx.Tx, ids []int64) error {
+		_, err := tx.Exec(ctx, "INSERT INTO public.copies SELECT unnest($1::bigint[])", ids)
+		return err
+	}
+	p.stop(p.start(Config{Group: "late"}, "late"))
+	audited := p.start(Config{Group: "audited", OnPublished: hook}, "audited")
+	p.publish(20)
+	p.wait(t, "audited", 20)
+	p.start(Config{Group: "late"}, "late")
+	p.rows(19, "published_at IS NOT NULL AND id IN (SELECT id FROM public.copies)")
+	pgtest.Eventually(t, func() error {
+		if why := audited.poller.Load().Stats().SettleError; !strings.Contains(why, "event 5") {
+			return fmt.Errorf("the worker reports %q", why)
+		}
+		return nil
+	})
+	p.db.Exec(t, "ALTER TABLE public.copies DROP CONSTRAINT picky")
+	p.rows(20, "published_at IS NOT NULL AND id IN (SELECT id FROM public.copies)")
+}
+
+func TestGroupsThatCannotWorkTogether(t *testing.T) {
+	t.Parallel()
+	hook := func(context.Context, pgx.Tx, []int64) error { return nil }
+	for says, c := range map[string]struct{ first, second Config }{
+		"only one group can":       {Config{Group: "x", OnPublished: hook}, Config{Group: "y", OnPublished: hook}},
+		"give this one a group":    {Config{Group: "x", OnPublished: hook}, Config{}},
+		"outbox group rename":      {Config{}, Config{Group: "y", OnPublished: hook}},
+		"outbox subscriber rename": {Config{}, Config{Group: "a"}},
+	} {
+		t.Run(says, func(t *testing.T) {
+			p := newPrograms(t)
+			p.start(c.first, "a/b")
+			c.second.Pool = p.db.Pool
+			w, err := NewWorker(c.second)
+			if err != nil {
+				t.Fatal(err)
+			}
+			_, h := collect()
+			w.Subscribe(AnyType, "b", h)
+			ctx, cancel := context.WithTimeout(t.Context(), patience)
+			defer cancel()
+			if err := w.Run(ctx); err == nil || !strings.Contains(err.Error(), says) {
+				t.Errorf("Run returns %v", err)
+			}
+		})
+	}
+}
+
+func TestLockedEventDelaysOnlyItsStamp(t *testing.T) {
+	p := newPrograms(t)
+	p.publish(20)
+	lock := p.db.Connect(t)
+	if _, err := lock.Exec(t.Context(), "BEGIN; SELECT FROM events.outbox WHERE id = 3 FOR UPDATE"); err != nil {
+		t.Fatal(err)
+	}
+	first := p.start(Config{}, "a", "b")
+	p.rows(19, "published_at IS NOT NULL")
+	p.stop(first)
+	if _, err := lock.Exec(t.Context(), "ROLLBACK"); err != nil {
+		t.Fatal(err)
+	}
+	lone := p.start(Config{}, "a") // it has the bit, and must not get the event again
+	p.rows(20, "published_at IS NOT NULL")
+	p.stop(lone)
+	p.exactly("a", 20)
+}
+
+// A lone subscriber's handler returns after another program has taken over.
+func TestLateOutcomeTakesNothingFromTheNextProgram(t *testing.T) {
+	p := newPrograms(t)
+	entered, leave := make(chan *Event, 1), make(chan struct{})
+	stray := startWorker(t, Config{DatabaseURL: p.db.URL}, func(w *Worker) {
+		w.Subscribe(AnyType, "stray", HandlerFunc(func(_ context.Context, e *Event) error { entered <- e; <-leave; return nil }))
+	})
+	p.publish(1)
+	receive(t, entered)
+	p.db.Exec(t, "INSERT INTO events.outbox_subscriber (name, types) VALUES ('real', '{*}')")
+	close(leave)
+	p.stop(stray)
+	p.start(Config{}, "real")
+	p.wait(t, "real", 1)
+}
+
+func TestWorkerRegistersAgain(t *testing.T) {
+	p := newPrograms(t)
+	p.start(Config{Group: "billing"}, "billing")
+	p.db.Exec(t, "DELETE FROM events.outbox_subscriber")
+	p.publish(5)
+	p.rows(5, "published_at IS NOT NULL")
+	p.wait(t, "billing", 5)
+}

@@ -1,0 +1,64 @@
+package poller
+
+import (
+	"context"
+	"testing"
+
+	"github.com/outbox/outbox/poller/internal/queue"
+)
+
+// counted is a table that counts the rows of its fetches.
+type counted struct {
+	*table
+	rows int
+}
+
+func (c *counted) fetch(ctx context.Context, req pageRequest) (page, error) {
+	p, err := c.table.fetch(ctx, req)
+	c.rows += len(p.rows)
+	return p, err
+}
+
+func TestReadersSharePages(t *testing.T) {
+	t.Parallel()
+	cfg := tens
+	cfg.Subscribers, cfg.Types, cfg.Audience = []string{"a", "b", "c"}, [][]string{{"*"}, {"*"}, {"*"}}, worldAudience(3)
+	cfg.PollInterval, cfg.DegradedPollInterval = never, never
+	db := &counted{table: &table{holdBack: true, now: 1}}
+	o := newOwner(t, db, cfg)
+	var outcomes []queue.Outcome
+	o.settle = func(done queue.Outcome) { outcomes = append(outcomes, done) }
+	var got [3]int
+	deliver := func(events int) (fetched int) {
+		for n := range events {
+			tx := db.begin(tableKey(n))
+			db.draw(tx, 1)
+			db.commit(tx)
+		}
+		db.rows, o.woken = 0, true
+		for rest(t, o); o.memory.startable() > 0; rest(t, o) {
+			for r := o.memory.next(); r != nil; r = o.memory.next() {
+				got[r.Subscriber]++
+				o.finish(r, queue.Delivered)
+			}
+			o.takeSettled(db.settle(outcomes))
+			outcomes = nil
+		}
+		return db.rows
+	}
+	if rows := deliver(100); rows != 100 || got != [3]int{100, 100, 100} {
+		t.Errorf("together they read %d rows and got %v", rows, got)
+	}
+	db.pausedNames, o.knowsStates = []string{"c"}, false
+	if rows := deliver(200); rows != 200 || got != [3]int{300, 300, 100} {
+		t.Errorf("beside a paused one they read %d rows and got %v", rows, got)
+	}
+	if n, _ := o.readers[2].lanes.Counts(); n > cfg.limits().Rows+cfg.MaxBatchSize {
+		t.Errorf("the paused one keeps %d events in memory", n)
+	}
+	db.pausedNames, o.knowsStates = nil, false
+	deliver(0)
+	if rows := deliver(100); rows != 100 || got != [3]int{400, 400, 400} {
+		t.Errorf("together again they read %d rows and got %v", rows, got)
+	}
+}
