@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/audit"
+	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/pgtest"
 )
 
@@ -35,7 +36,7 @@ func TestWorkerAudits(t *testing.T) {
 		startWorker(t, cfg, func(w *Worker) {
 			w.Subscribe("Placed", "test", HandlerFunc(func(_ context.Context, e *Event) error {
 				if e.ID%10 == 0 {
-					return Undeliverable(errors.New("never"))
+					return dispatch.Undeliverable(errors.New("never"))
 				}
 				return nil
 			}))

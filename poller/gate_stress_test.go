@@ -12,6 +12,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/outbox/outbox/internal/pgnames"
 	"github.com/outbox/outbox/internal/pgtest"
 )
 
@@ -72,7 +73,9 @@ func stressGate(t *testing.T, groups ...string) {
 		}
 		if random.IntN(4) == 0 { // only while there is something to lose: a new session looks, and would find what a wake has lost
 			time.Sleep(time.Duration(random.IntN(5000)) * time.Microsecond)
-			b.end([]string{"gate", "gate", "listener", "owner"}[random.IntN(4)])
+			b.exec(`SELECT pg_terminate_backend(pid) FROM (SELECT pid FROM pg_stat_activity
+				WHERE datname = current_database() AND application_name = $1 ORDER BY random() LIMIT 1) one`,
+				pgnames.Application+[]string{"gate", "gate", "listener", "owner"}[random.IntN(4)])
 		}
 		group.Wait()
 		if t.Failed() {
