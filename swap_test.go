@@ -40,6 +40,12 @@ func swap(t *testing.T, db *pgtest.DB) {
 // worker on it, and repairs it. Each event arrives once, in order.
 func TestSwappedTable(t *testing.T) {
 	t.Parallel()
+	t.Run("with published_at", func(t *testing.T) { swapUnderWorkers(t, "") })
+	t.Run("with bits", func(t *testing.T) { swapUnderWorkers(t, "billing") })
+}
+
+func swapUnderWorkers(t *testing.T, group string) {
+	t.Parallel()
 	db := pgtest.Database(t)
 	var mu sync.Mutex
 	delivered := map[uuid.UUID][]int64{}
@@ -51,7 +57,7 @@ func TestSwappedTable(t *testing.T) {
 			return nil
 		}))
 	}
-	cfg := Config{DatabaseURL: db.URL, PollInterval: 100 * time.Millisecond, DegradedPollInterval: 50 * time.Millisecond}
+	cfg := Config{DatabaseURL: db.URL, Group: group, PollInterval: 100 * time.Millisecond, DegradedPollInterval: 50 * time.Millisecond}
 	owner := startWorker(t, cfg, collect)
 	startWorker(t, cfg, collect)
 

@@ -1,6 +1,7 @@
 package db_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -16,6 +17,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/audit"
 	"github.com/outbox/outbox/db/eventsdb"
@@ -406,6 +408,21 @@ func TestRoles(t *testing.T) {
 		for _, conn := range []*pgx.Conn{worker, operator} {
 			denied(t, conn, "UPDATE audit.events SET payload = '{}'", "DELETE FROM audit.events", "TRUNCATE audit.events")
 		}
+	})
+
+	t.Run("the worker of a named group registers, settles and publishes", func(t *testing.T) {
+		exec(t, ofOwner, "TRUNCATE events.outbox, events.outbox_subscriber CASCADE")
+		w := must(outbox.NewWorker(outbox.Config{DatabaseURL: server.URL(database) + "&user=outbox_worker", Group: "search"}))(t)
+		err := w.Subscribe("Placed", "index", outbox.HandlerFunc(func(context.Context, *outbox.Event) error { return outbox.Permanent(io.EOF) }))
+		if err != nil {
+			t.Fatal(err)
+		}
+		pgtest.Run(t, w)
+		publish()
+		pgtest.Eventually(t, func() error {
+			return ofOwner.QueryRow(ctx, `SELECT FROM events.outbox, events.outbox_owed, pg_stat_activity
+				WHERE published_at IS NOT NULL AND application_name LIKE 'outbox/listener%' AND usename = 'outbox_worker'`).Scan()
+		})
 	})
 
 	t.Run("the owner takes it all back, but for the schema that the administrator made", func(t *testing.T) {

@@ -1,6 +1,9 @@
 package main
 
 import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 
@@ -39,4 +42,50 @@ func TestGroupRenameAndForget(t *testing.T) {
 	do("subscriber forget billing/out").fails(t, exitFailure, "billing/out has yet to get events of 2 aggregates", "--yes")
 	do("group forget billing --yes").succeeds(t)
 	do("migrate down").succeeds(t)
+}
+
+func TestForgottenGroupsHoldNothingBack(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	insert(t, db, 3)
+	execSQL(t, db, `INSERT INTO events.outbox_group VALUES ('gone', 1, false);
+		INSERT INTO events.outbox_subscriber (name, group_name, since) VALUES ('old', '', 'infinity'), ('gone/a', 'gone', '-infinity');
+		UPDATE events.outbox SET retry_count = 10, next_retry_at = 'infinity' WHERE id = 1`)
+	startWorker(t, db, "--group", "search", "--sink", "stdout").stdout.waitFor(t, lines(3))
+	outboxOn(t, db, "group", "forget", "").fails(t, exitFailure, "2 aggregates, and has 1 dead letter")
+	for _, name := range []string{"", "gone"} {
+		outboxOn(t, db, "group", "forget", name, "--yes").succeeds(t)
+	}
+	eventually(t, db, 3, "SELECT count(published_at) FROM events.outbox")
+	if deleted := query[int](t, db, "WITH d AS (DELETE FROM events.outbox RETURNING id) SELECT count(*) FROM d"); deleted != 3 {
+		t.Errorf("%d events can be deleted, want 3", deleted)
+	}
+}
+
+func TestPassLetsTheWorkerGoOn(t *testing.T) {
+	t.Parallel()
+	for _, flags := range []string{"", "--sink other=discard", "--group search"} {
+		t.Run(flags, func(t *testing.T) {
+			t.Parallel()
+			db := pgtest.Database(t)
+			got := newOutput()
+			hook := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if r.Header.Get("ce-type") == "Fails" {
+					w.WriteHeader(http.StatusInternalServerError)
+					return
+				}
+				fmt.Fprintln(got, r.Header.Get("ce-outboxid"))
+			}))
+			t.Cleanup(hook.Close)
+			execSQL(t, db, "SELECT events.publish('order', 1, type) FROM unnest('{Fails,Paid,Paid}'::text[]) type")
+			startWorker(t, db, arguments("--poll-interval 1h --sink hook="+hook.URL+" "+flags)...)
+			eventually(t, db, true, "SELECT EXISTS (SELECT FROM events.outbox WHERE retry_count > 0 UNION SELECT FROM events.outbox_owed)")
+			outboxOn(t, db, "events", "pass", "1", "--yes").succeeds(t)
+			outboxOn(t, db, "dead", "discard", "1", "--yes").succeeds(t)
+			eventually(t, db, false, "SELECT EXISTS (SELECT FROM events.outbox WHERE published_at IS NULL UNION SELECT FROM events.outbox_owed)")
+			if got.String() != "2\n3\n" {
+				t.Errorf("the receiver got %q", got)
+			}
+		})
+	}
 }

@@ -1,0 +1,249 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os/exec"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/outbox/outbox/internal/pause"
+	"github.com/outbox/outbox/internal/pgtest"
+)
+
+// build is the path of a release's program.
+type build string
+
+const thisBuild build = ""
+
+// delivery is an event at a sink.
+type delivery struct {
+	sink  string
+	event int64
+}
+
+// rollout is a database with a steady publisher, and the receiver of all its workers' sinks.
+type rollout struct {
+	*testing.T
+	db                *pgtest.DB
+	url               string
+	stopLoad          func()
+	workers, troubles int
+	mayRepeat         bool
+	discarded         delivery
+
+	publishing  sync.Mutex // events are committed in the order of their ids
+	aggregateOf map[int64]string
+
+	mu               sync.Mutex
+	mended           map[string]bool // by event type
+	byWorker         map[string]int
+	accepted         []delivery
+	failed, rejected map[delivery]int
+}
+
+func newRollout(t *testing.T, old build) *rollout {
+	r := &rollout{
+		T: t, db: pgtest.EmptyDatabase(t), aggregateOf: map[int64]string{},
+		mended: map[string]bool{}, byWorker: map[string]int{}, failed: map[delivery]int{}, rejected: map[delivery]int{},
+	}
+	server := httptest.NewServer(r)
+	t.Cleanup(server.Close)
+	r.url = server.URL
+	r.do(old, "migrate up")
+	ctx, cancel := context.WithCancel(t.Context())
+	var load sync.WaitGroup
+	load.Go(func() {
+		for i := 0; pause.For(ctx, 10*time.Millisecond) == nil; i++ {
+			r.publish(i%32, "Paid")
+		}
+	})
+	r.stopLoad = func() { cancel(); load.Wait() }
+	t.Cleanup(r.stopLoad)
+	return r
+}
+
+func (r *rollout) publish(aggregate int, eventType string) (id int64) {
+	r.publishing.Lock()
+	defer r.publishing.Unlock()
+	key := strconv.Itoa(aggregate)
+	if err := r.db.Pool.QueryRow(context.Background(), "SELECT events.publish('order', $1::text, $2)", key, eventType).Scan(&id); err != nil {
+		r.Errorf("publish: %v", err)
+	}
+	r.aggregateOf[id] = key
+	return id
+}
+
+// ServeHTTP receives at /SINK. Events of two types fail until they are mended.
+func (r *rollout) ServeHTTP(w http.ResponseWriter, request *http.Request) {
+	id, err := strconv.ParseInt(request.Header.Get("ce-outboxid"), 10, 64)
+	if err != nil {
+		r.Error(err)
+	}
+	d, eventType := delivery{path.Base(request.URL.Path), id}, request.Header.Get("ce-type")
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.byWorker[request.Header.Get("Worker")+request.URL.Path]++
+	switch {
+	case eventType == "Paid" || r.mended[eventType]:
+		r.accepted = append(r.accepted, d)
+	case eventType == "Fails":
+		r.failed[d]++
+		w.WriteHeader(http.StatusInternalServerError)
+	default:
+		r.rejected[d]++
+		w.WriteHeader(http.StatusUnprocessableEntity)
+	}
+}
+
+func (r *rollout) command(b build, line string) *exec.Cmd {
+	cmd := process(r.T, []string{"DATABASE_URL=" + r.db.URL}, arguments(line)...)
+	cmd.Path = cmp.Or(string(b), cmd.Path)
+	return cmd
+}
+
+func (r *rollout) do(b build, line string) {
+	r.Helper()
+	if out, err := r.command(b, line).CombinedOutput(); err != nil {
+		r.Fatalf("%s %s: %v: %s", b, line, err, out)
+	}
+}
+
+// deployed is a running worker.
+type deployed struct {
+	number string
+	stop   func()
+}
+
+func (r *rollout) worker(b build, flags string, sinks ...string) deployed {
+	r.Helper()
+	r.workers++
+	w := deployed{number: strconv.Itoa(r.workers)}
+	for _, sink := range sinks {
+		flags += " --sink " + sink + "=" + r.url + "/" + sink
+	}
+	cmd := r.command(b, "run --webhook-header Worker:"+w.number+" "+flags)
+	log := begin(r.T, cmd)
+	r.Cleanup(func() {
+		_ = cmd.Wait() // the end of the test has killed it
+		if strings.Contains(log.String(), "deadlock") || r.Failed() {
+			r.Errorf("worker %s %s:\n%s", w.number, b, log)
+		}
+	})
+	log.waitFor(r.T, contains(`"ready"`))
+	w.stop = func() {
+		send(r.T, cmd, syscall.SIGTERM)
+		if code := exitCode(r.T, cmd); code != exitClean {
+			r.Errorf("worker %s: exit code %d", w.number, code)
+		}
+	}
+	return w
+}
+
+func (r *rollout) calls(w deployed, sink string) int {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.byWorker[w.number+"/"+sink]
+}
+
+// flows waits until a worker has sent some more events to a sink.
+func (r *rollout) flows(w deployed, sink string) {
+	r.Helper()
+	want := r.calls(w, sink) + 20
+	pgtest.Eventually(r, func() error {
+		if got := r.calls(w, sink); got < want {
+			return fmt.Errorf("worker %s has sent %d events to %s, want %d", w.number, got, sink, want)
+		}
+		return nil
+	})
+}
+
+// trouble gives some sinks a dead letter, a retry, and an event behind each. It returns the dead one.
+func (r *rollout) trouble(sinks ...string) (dead int64) {
+	r.Helper()
+	r.troubles++
+	dead = r.publish(r.troubles, "Dies")
+	r.publish(r.troubles, "Paid")
+	retrying := r.publish(r.troubles, "Fails")
+	r.publish(r.troubles, "Paid")
+	pgtest.Eventually(r, func() error {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		for _, sink := range sinks {
+			if r.failed[delivery{sink, retrying}] == 0 {
+				return fmt.Errorf("%s has not been sent event %d", sink, retrying)
+			}
+		}
+		return nil
+	})
+	eventually(r.T, r.db, true, `SELECT EXISTS (SELECT FROM events.outbox WHERE id = $1 AND retry_count > 0)
+		OR EXISTS (SELECT FROM events.outbox_owed WHERE outbox_id = $1 AND retry_count > 0)`, dead)
+	return dead
+}
+
+// finish mends the retries, and then the dead letters. Each sink must have got every event.
+func (r *rollout) finish(operator build, sinks ...string) {
+	r.Helper()
+	r.stopLoad()
+	r.mend("Fails", operator, "events retry --state retrying --yes", sinks)
+	r.checkOrder()
+	r.mend("Dies", operator, "dead retry --all --yes", sinks)
+	eventually(r.T, r.db, "", `SELECT concat((SELECT 'unpublished ' || min(id) FROM events.outbox WHERE published_at IS NULL),
+		(SELECT string_agg(w::text, ' ') FROM events.outbox_owed w))`)
+}
+
+// mend repeats a command until the sinks have all events but their dead letters.
+func (r *rollout) mend(eventType string, operator build, line string, sinks []string) {
+	r.Helper()
+	r.mu.Lock()
+	r.mended[eventType] = true
+	r.mu.Unlock()
+	pgtest.Eventually(r, func() error {
+		r.do(operator, line)
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		for id := range r.aggregateOf {
+			for _, sink := range sinks {
+				d := delivery{sink, id}
+				if dead := r.rejected[d] > 0 && !r.mended["Dies"]; !dead && d != r.discarded && !slices.Contains(r.accepted, d) {
+					return fmt.Errorf("%s lacks event %d of aggregate %s", sink, id, r.aggregateOf[id])
+				}
+			}
+		}
+		return nil
+	})
+}
+
+// checkOrder also finds repeats, and dead letters that were sent again.
+func (r *rollout) checkOrder() {
+	r.Helper()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	lanes := map[string][]int64{}
+	for i, d := range r.accepted {
+		if lane := d.sink + ", aggregate " + r.aggregateOf[d.event]; slices.Index(r.accepted, d) == i {
+			lanes[lane] = append(lanes[lane], d.event)
+		} else if !r.mayRepeat {
+			r.Errorf("%s got event %d again", d.sink, d.event)
+		}
+	}
+	for lane, ids := range lanes {
+		if !slices.IsSorted(ids) {
+			r.Errorf("%s: %v", lane, ids)
+		}
+	}
+	for d, n := range r.rejected {
+		if n > 1 && !r.mayRepeat {
+			r.Errorf("%s got dead letter %d again", d.sink, d.event)
+		}
+	}
+}
