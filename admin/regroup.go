@@ -106,7 +106,7 @@ func keepStopped(ctx context.Context, q *eventsdb.Queries, g *eventsdb.GroupsToC
 // changeRoster changes which groups and subscribers there are, while no worker can register.
 func changeRoster(ctx context.Context, db DB, change func(*eventsdb.Queries, registered) error) error {
 	return changeOwed(ctx, db, func(q *eventsdb.Queries) error {
-		if err := q.FreezeRoster(ctx, pgnames.RosterLock); err != nil {
+		if err := q.HoldRoster(ctx, pgnames.RosterLock); err != nil {
 			return err
 		}
 		all, err := q.GroupsToChange(ctx)

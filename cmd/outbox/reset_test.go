@@ -36,7 +36,7 @@ func TestResetCopy(t *testing.T) {
 	}
 
 	for _, variable := range []string{"DATABASE_URL=", "OUTBOX_DATABASE_URL="} {
-		execute(t, "", []string{variable + db.URL}, "reset-copy", "--confirm", db.Name).fails(t, exitUsage, "name the copy with --database-url")
+		execute(t, "", []string{variable + db.URL}, "reset-copy", "--confirm", db.Name).fails(t, exitUsage, "--database-url", "variable")
 	}
 	reset(db.Name).fails(t, exitFailure, "may be production", "nothing was changed")
 	alone("").fails(t, exitUsage, db.Name, "--confirm")

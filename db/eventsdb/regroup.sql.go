@@ -18,18 +18,6 @@ func (q *Queries) ForgetGroup(ctx context.Context, name string) error {
 	return err
 }
 
-const FreezeRoster = `-- name: FreezeRoster :exec
-
-SELECT pg_advisory_xact_lock($1::int, 0)
-`
-
-// How operators rename and remove groups. All of it comes after FreezeRoster.
-// No worker registers before this transaction ends.
-func (q *Queries) FreezeRoster(ctx context.Context, lockKey int32) error {
-	_, err := q.db.Exec(ctx, FreezeRoster, lockKey)
-	return err
-}
-
 const GroupStopped = `-- name: GroupStopped :one
 SELECT pg_try_advisory_xact_lock($1::int, 0)
 `
@@ -43,6 +31,7 @@ func (q *Queries) GroupStopped(ctx context.Context, ownerKey int32) (bool, error
 }
 
 const GroupsToChange = `-- name: GroupsToChange :many
+
 SELECT COALESCE(g.name, s.group_name)::text AS name, COALESCE(g.number, 0)::smallint AS number, COALESCE(g.stamps, false)::boolean AS stamps,
        array_remove(array_agg(s.name ORDER BY s.name), NULL)::text[] AS subscribers
 FROM events.outbox_group g FULL JOIN events.outbox_subscriber s ON s.group_name = g.name
@@ -57,6 +46,7 @@ type GroupsToChangeRow struct {
 	Subscribers []string
 }
 
+// How operators rename and remove groups. All of it comes after HoldRoster.
 // Every group with its subscribers. The unnamed group exists while it has one.
 func (q *Queries) GroupsToChange(ctx context.Context) ([]GroupsToChangeRow, error) {
 	rows, err := q.db.Query(ctx, GroupsToChange)

@@ -183,19 +183,6 @@ func (q *Queries) PauseSubscriber(ctx context.Context, arg PauseSubscriberParams
 	return paused_at, err
 }
 
-const RegisterSubscribers = `-- name: RegisterSubscribers :exec
-
-INSERT INTO events.outbox_subscriber (name)
-SELECT unnest($1::text[])
-ON CONFLICT (name) DO NOTHING
-`
-
-// The subscribers of workers (events.outbox_subscriber), and which of them an operator has paused.
-func (q *Queries) RegisterSubscribers(ctx context.Context, names []string) error {
-	_, err := q.db.Exec(ctx, RegisterSubscribers, names)
-	return err
-}
-
 const RenameSubscriber = `-- name: RenameSubscriber :exec
 WITH owed AS (
     UPDATE events.outbox_owed o SET subscriber = $1::text WHERE o.subscriber = $2::text
@@ -270,6 +257,7 @@ func (q *Queries) SubscriberFree(ctx context.Context, arg SubscriberFreeParams) 
 }
 
 const SubscriberStates = `-- name: SubscriberStates :many
+
 SELECT s.name, (s.paused_at IS NOT NULL)::boolean AS paused, EXISTS (SELECT FROM events.outbox_owed o WHERE o.subscriber = s.name)::boolean AS owed
 FROM events.outbox_subscriber s
 ORDER BY s.name
@@ -281,6 +269,7 @@ type SubscriberStatesRow struct {
 	Owed   bool
 }
 
+// The subscribers of workers (events.outbox_subscriber), and which of them an operator has paused.
 // Which subscribers are paused, and which have yet to get an event that is published, dead letters included. Index:
 // outbox_owed_due_idx.
 func (q *Queries) SubscriberStates(ctx context.Context) ([]SubscriberStatesRow, error) {

@@ -1,8 +1,4 @@
--- How operators rename and remove groups. All of it comes after FreezeRoster.
-
--- name: FreezeRoster :exec
--- No worker registers before this transaction ends.
-SELECT pg_advisory_xact_lock(sqlc.arg(lock_key)::int, 0);
+-- How operators rename and remove groups. All of it comes after HoldRoster.
 
 -- name: GroupsToChange :many
 -- Every group with its subscribers. The unnamed group exists while it has one.

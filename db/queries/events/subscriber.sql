@@ -1,10 +1,5 @@
 -- The subscribers of workers (events.outbox_subscriber), and which of them an operator has paused.
 
--- name: RegisterSubscribers :exec
-INSERT INTO events.outbox_subscriber (name)
-SELECT unnest(sqlc.arg(names)::text[])
-ON CONFLICT (name) DO NOTHING;
-
 -- name: SubscriberStates :many
 -- Which subscribers are paused, and which have yet to get an event that is published, dead letters included. Index:
 -- outbox_owed_due_idx.
