@@ -11,7 +11,6 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/audit"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/pgnames"
@@ -137,15 +136,6 @@ func (db *database) close() {
 	if db.ownPool && db.pool != nil {
 		db.pool.Close()
 	}
-}
-
-// backlog counts the events that are not published.
-func (db *database) backlog(ctx context.Context) (b admin.Backlog, err error) {
-	err = pgsession.Within(ctx, db.pool, pgsession.Snapshot, func(tx pgx.Tx) (err error) {
-		b, err = admin.CountBacklog(ctx, tx)
-		return err
-	})
-	return b, err
 }
 
 // connectListener opens the session that listens.

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/history"
@@ -24,8 +26,8 @@ type Observer struct {
 	Fetched func(rows int, took time.Duration)
 	// Settled is called after each write of outcomes to the database.
 	Settled func(SettledBatch)
-	// Sampled gets the backlog, which the owner counts every SampleInterval, or the error of
-	// counting it.
+	// Sampled gets the backlog of the worker's group, which the owner counts every SampleInterval,
+	// or the error of counting it. Subscribers of a named group appear as GROUP/NAME.
 	Sampled func(Backlog, error)
 	// SampleInterval defaults to 15 s.
 	SampleInterval time.Duration
@@ -65,11 +67,10 @@ type SettledBatch struct {
 	Err                      error
 }
 
-// Backlog counts the events that are not published: see [admin.Backlog].
+// Backlog counts the events that subscribers lack: see [admin.Backlog].
 type Backlog = admin.Backlog
 
-// SubscriberBacklog is what one of several subscribers has yet to get: see
-// [admin.SubscriberBacklog].
+// SubscriberBacklog is what a subscriber has yet to get: see [admin.SubscriberBacklog].
 type SubscriberBacklog = admin.SubscriberBacklog
 
 // called tells the recorder and the observer of a call of a handler.
@@ -166,7 +167,17 @@ func (s *sampler) once(ctx context.Context) {
 // owner.
 func (w *Worker) SampleInterval() time.Duration { return w.cfg.Observer.SampleInterval }
 
+// Group returns [Config.Group].
+func (w *Worker) Group() string { return w.cfg.Group }
+
 func (w *Worker) sampler(db *database, p *poller.Poller) *sampler {
 	o := w.cfg.Observer
-	return &sampler{interval: o.SampleInterval, owner: p.Keeper, count: db.backlog, sampled: o.Sampled}
+	count := func(ctx context.Context) (b Backlog, err error) {
+		err = pgsession.Within(ctx, db.pool, pgsession.Snapshot, func(tx pgx.Tx) (err error) {
+			b, err = admin.CountGroupBacklog(ctx, tx, w.cfg.Group)
+			return err
+		})
+		return b, err
+	}
+	return &sampler{interval: o.SampleInterval, owner: p.Keeper, count: count, sampled: o.Sampled}
 }

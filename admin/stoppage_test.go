@@ -196,3 +196,24 @@ func TestBesideALongBacklog(t *testing.T) {
 		t.Errorf("%d groups, %v", len(groups), err)
 	}
 }
+
+// A role that does not see when the worker connected gives it no time to begin.
+func TestStuckSubscriber(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	addSubscribers(t, db, "bill/invoice")
+	add(t, db, 1, "occurred_at = now() - interval '5 min'")
+	idleWorker(t, db, 1, 1, pgnames.Partitions)
+	conn := db.Connect(t)
+	if _, err := conn.Exec(t.Context(), "SET ROLE pg_read_all_data"); err != nil {
+		t.Fatal(err)
+	}
+	o, err := admin.Look(t.Context(), conn)
+	if err != nil {
+		t.Fatal(err)
+	}
+	want := fmt.Sprintf("SELECT pg_terminate_backend(%d);", o.Workers.Owners[0].PID)
+	if p := o.Problems; len(p) != 1 || p[0].Title != "bill/invoice is stuck" || p[0].Remedies[0].Command != want {
+		t.Errorf("%+v", p)
+	}
+}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/groups"
 )
 
 func desc(name, help string, labels ...string) *prometheus.Desc {
@@ -55,7 +56,7 @@ func wakesByKind(h outbox.Health) map[string]int64 {
 
 // Values that the owner counted in the database.
 var ofDatabase = []gauge[sample]{
-	of(prometheus.GaugeValue, "pending_events", "Events that are not published and never failed. Counting stops at 100,001.", func(s sample) float64 { return float64(s.Pending) }),
+	of(prometheus.GaugeValue, "pending_events", "Events that the group lacks and that never failed. Counting stops at 100,001.", func(s sample) float64 { return float64(s.Pending) }),
 	of(prometheus.GaugeValue, "oldest_pending_age_seconds", "The age of the oldest pending event, counted from occurred_at; 0 without one.", func(s sample) float64 { return s.OldestPendingAge.Seconds() }),
 	of(prometheus.GaugeValue, "retrying_events", "Events that failed and will be tried again. Counting stops at 100,001.", func(s sample) float64 { return float64(s.Retrying) }),
 	of(prometheus.GaugeValue, "due_events", "Retrying events whose time has come.", func(s sample) float64 { return float64(s.Due) }),
@@ -64,12 +65,21 @@ var ofDatabase = []gauge[sample]{
 	of(prometheus.GaugeValue, "sample_timestamp_seconds", "When the owner counted, in seconds since 1970.", func(s sample) float64 { return unixSeconds(s.taken) }),
 }
 
-// What the owner counted for each of several subscribers.
+// What the owner counted for each subscriber of its group.
 var ofSubscriber = []gauge[admin.SubscriberBacklog]{
-	of(prometheus.GaugeValue, "subscriber_behind_aggregates", "In how many aggregates a subscriber lacks events that the others have. 100,001 and more count as that.", func(b admin.SubscriberBacklog) float64 { return float64(b.Aggregates) }, "subscriber"),
+	of(prometheus.GaugeValue, "subscriber_behind_aggregates", "In how many aggregates a subscriber lacks events. 100,001 and more count as that.", func(b admin.SubscriberBacklog) float64 { return float64(b.Aggregates) }, "subscriber"),
 	of(prometheus.GaugeValue, "subscriber_oldest_age_seconds", "The age of the oldest event that a subscriber lacks and will get, counted from occurred_at; 0 without one.", func(b admin.SubscriberBacklog) float64 { return b.OldestAge.Seconds() }, "subscriber"),
 	of(prometheus.GaugeValue, "subscriber_paused", "1 while an operator has paused a subscriber.", func(b admin.SubscriberBacklog) float64 { return is(!b.PausedAt.IsZero()) }, "subscriber"),
-	of(prometheus.GaugeValue, "subscriber_dead_events", "Events that a subscriber gave up and the others have.", func(b admin.SubscriberBacklog) float64 { return float64(b.Dead) }, "subscriber"),
+	of(prometheus.GaugeValue, "subscriber_dead_events", "Events that a subscriber gave up.", func(b admin.SubscriberBacklog) float64 { return float64(b.Dead) }, "subscriber"),
+	of(prometheus.GaugeValue, "subscriber_missing", "1 while the group runs without a registered subscriber.", func(b admin.SubscriberBacklog) float64 { return is(b.Missing) }, "subscriber"),
+}
+
+var groupInfo = desc("group_info", "1, with the worker's group; empty for the unnamed one.", "group")
+
+// What the owner saw of every group, because a group that is down cannot report itself.
+var ofGroup = []gauge[admin.GroupWorkers]{
+	of(prometheus.GaugeValue, "group_partitions", "How many of a group's 64 partitions have a worker; 0 while the group is down.", func(g admin.GroupWorkers) float64 { return float64(g.Partitions()) }, "group"),
+	of(prometheus.GaugeValue, "group_differing_workers", "Workers that stand by in a group because they run another program.", func(g admin.GroupWorkers) float64 { return float64(len(g.Differing)) }, "group"),
 }
 
 // Describe implements [prometheus.Collector].
@@ -86,6 +96,10 @@ func (m *Metrics) Describe(to chan<- *prometheus.Desc) {
 	for _, g := range ofSubscriber {
 		to <- g.desc
 	}
+	for _, g := range ofGroup {
+		to <- g.desc
+	}
+	to <- groupInfo
 	to <- lastSweep
 	to <- wakes
 	to <- away
@@ -104,6 +118,7 @@ func (m *Metrics) Collect(to chan<- prometheus.Metric) {
 	for _, g := range ofWorker {
 		to <- prometheus.MustNewConstMetric(g.desc, g.kind, g.value(h))
 	}
+	to <- prometheus.MustNewConstMetric(groupInfo, prometheus.GaugeValue, 1, m.group())
 	if !h.LastSweep.IsZero() { // the owner has completed one
 		to <- prometheus.MustNewConstMetric(lastSweep, prometheus.GaugeValue, unixSeconds(h.LastSweep))
 	}
@@ -111,7 +126,7 @@ func (m *Metrics) Collect(to chan<- prometheus.Metric) {
 		to <- prometheus.MustNewConstMetric(wakes, prometheus.CounterValue, float64(n), kind)
 	}
 	for _, r := range h.Receivers {
-		to <- prometheus.MustNewConstMetric(away, prometheus.GaugeValue, is(!r.AwaySince.IsZero()), r.Subscriber)
+		to <- prometheus.MustNewConstMetric(away, prometheus.GaugeValue, is(!r.AwaySince.IsZero()), groups.Stored(m.group(), r.Subscriber))
 	}
 	s := m.sample.Load()
 	if s == nil || !h.Keeper || time.Since(s.taken) > stale(interval) {
@@ -119,6 +134,11 @@ func (m *Metrics) Collect(to chan<- prometheus.Metric) {
 	}
 	for _, g := range ofDatabase {
 		to <- prometheus.MustNewConstMetric(g.desc, g.kind, g.value(*s))
+	}
+	for _, workers := range s.Groups {
+		for _, g := range ofGroup {
+			to <- prometheus.MustNewConstMetric(g.desc, g.kind, g.value(workers), workers.Name)
+		}
 	}
 	for _, b := range s.Subscribers {
 		for _, g := range ofSubscriber {

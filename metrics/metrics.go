@@ -18,6 +18,7 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/groups"
 )
 
 // maxTypes is how many event types have a label of their own. The others share "other", because a
@@ -132,6 +133,13 @@ func (m *Metrics) called(c outbox.Call) {
 	s.age.Observe(max(0, now.Sub(c.Event.OccurredAt)).Seconds())
 }
 
+func (m *Metrics) group() string {
+	if w := m.worker.Load(); w != nil {
+		return w.Group()
+	}
+	return ""
+}
+
 // of returns the series of a label.
 func (m *Metrics) of(l label) *series {
 	if s, ok := m.series.Load(l); ok {
@@ -144,15 +152,16 @@ func (m *Metrics) of(l label) *series {
 			return s.(*series)
 		}
 	}
+	subscriber := groups.Stored(m.group(), l.subscriber) // as commands name it
 	made := &series{
 		results: make(map[outbox.Result]prometheus.Counter),
-		handler: m.handler.WithLabelValues(shown.eventType, shown.subscriber),
-		age:     m.age.WithLabelValues(shown.eventType, shown.subscriber),
+		handler: m.handler.WithLabelValues(shown.eventType, subscriber),
+		age:     m.age.WithLabelValues(shown.eventType, subscriber),
 	}
 	for _, r := range []outbox.Result{
 		outbox.ResultDelivered, outbox.ResultFailed, outbox.ResultPermanent, outbox.ResultInterrupted, outbox.ResultNoHandler,
 	} {
-		made.results[r] = m.deliveries.WithLabelValues(shown.eventType, shown.subscriber, string(r))
+		made.results[r] = m.deliveries.WithLabelValues(shown.eventType, subscriber, string(r))
 	}
 	s, loaded := m.series.LoadOrStore(shown, made)
 	if loaded && shown == l { // another call was faster

@@ -339,3 +339,30 @@ func BenchmarkCalled(b *testing.B) {
 		called(c)
 	}
 }
+
+// A worker counts its own group's events, and reports the workers of all groups.
+func TestGroups(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	if _, err := db.Pool.Exec(t.Context(), `INSERT INTO events.outbox_group VALUES ('search', 1);
+		INSERT INTO events.outbox_subscriber (name, group_name, since) VALUES ('search/index', 'search', '-infinity')`); err != nil {
+		t.Fatal(err)
+	}
+	publish(t, db, "Paid")
+	m := metrics.New()
+	observer := m.Observer()
+	observer.SampleInterval = 50 * time.Millisecond
+	w, err := outbox.NewWorker(outbox.Config{DatabaseURL: db.URL, Group: "mail", Observer: observer})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := w.Subscribe("Paid", "receipts", outbox.HandlerFunc(func(context.Context, *outbox.Event) error { return nil })); err != nil {
+		t.Fatal(err)
+	}
+	pgtest.Run(t, w)
+	eventually(t, m, map[string]float64{
+		`outbox_group_info{group="mail"}`: 1, `outbox_group_partitions{group="mail"}`: 64, `outbox_group_partitions{group="search"}`: 0,
+		`outbox_deliveries_total{event_type="Paid",result="delivered",subscriber="mail/receipts"}`: 1,
+		`outbox_subscriber_away{subscriber="mail/receipts"}`:                                       0, "outbox_pending_events": 0,
+	})
+}

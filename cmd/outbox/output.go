@@ -176,7 +176,7 @@ func readerLeft(err error) bool {
 }
 
 // warn writes a problem to standard error that does not end the command. The name of a log line,
-// such as traces_failing, becomes words. A sentence stays as it is.
+// such as traces_incomplete, becomes words. A sentence stays as it is.
 func (a *app) warn(text string, err error) {
 	if !strings.Contains(text, " ") {
 		text = strings.ReplaceAll(text, "_", " ")

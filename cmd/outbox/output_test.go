@@ -154,3 +154,14 @@ func TestClosedOutput(t *testing.T) {
 		}
 	})
 }
+
+func TestWarnKeepsNames(t *testing.T) {
+	t.Parallel()
+	var text strings.Builder
+	a := &app{stderr: &text}
+	a.warn("no worker of database st_db", nil)
+	a.warn("traces_incomplete", nil)
+	if got := text.String(); got != "outbox: no worker of database st_db\noutbox: traces incomplete\n" {
+		t.Error(got)
+	}
+}

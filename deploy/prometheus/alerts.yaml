@@ -1,4 +1,4 @@
-# Alerts for any number of outboxes in one Prometheus. One job is one outbox: its replicas have the same labels job and, on Kubernetes, namespace. Where a job mixes
+# Alerts for any number of outboxes in one Prometheus. One job is one group of one outbox: its replicas have the same labels job and, on Kubernetes, namespace. Where a job mixes
 # outboxes, one's owner hides that another has none. Gauges of the database are at one worker only, and move with it; so they are asked as the maximum of a job.
 # runbook_url is a path in the repository: put the address of your copy in front.
 groups:
@@ -36,7 +36,8 @@ groups:
           runbook_url: docs/operations.md#nobody-delivers
 
       - alert: OutboxManyOwners
-        expr: sum by (namespace, job) (outbox_partitions) > 64
+        expr: | # each group has 64; workers of schema 15 have no outbox_group_info
+          sum by (namespace, job, group) (outbox_partitions * ignoring (group) group_left (group) outbox_group_info or ignoring (group) outbox_partitions) > 64
         for: 5m # a session that hangs is ended after 30 s; more for longer are two databases
         labels:
           severity: critical
@@ -44,6 +45,27 @@ groups:
           summary: "{{ $labels.job }}: its workers own more than one outbox"
           description: "One database has 64 partitions, and they have {{ $value }}. Either an old primary is still up, and its worker delivers too, or the job mixes outboxes. With the address of each, run: outbox status"
           runbook_url: docs/operations.md#failover
+
+      # Every group reports these about all groups, so they also cover one that Prometheus does not scrape.
+      - alert: OutboxGroupDown
+        expr: max by (namespace, job, group) (outbox_group_partitions) < 64
+        for: 10m
+        labels:
+          severity: critical
+        annotations:
+          summary: '{{ $labels.job }}: group {{ or $labels.group "(unnamed)" }} has partitions without a worker'
+          description: "Its events wait, and the archive cannot delete them. Run: outbox status"
+          runbook_url: docs/operations.md#a-group-is-down
+
+      - alert: OutboxProgramsDiffer
+        expr: max by (namespace, job, group) (outbox_group_differing_workers) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.job }}: another program stands by in group {{ or $labels.group "(unnamed)" }}'
+          description: "It gets no events. Run: outbox status"
+          runbook_url: docs/operations.md#programs-differ
 
       # Only jobs that have shown an outbox: the rule needs no list of names.
       - alert: OutboxTargetDown
@@ -133,7 +155,6 @@ groups:
           description: "Most likely it waits for a failed event of its aggregate. Run: outbox events list --state retrying"
           runbook_url: docs/operations.md#one-aggregate-is-stuck
 
-      # Only with several subscribers. The others have these events, so nothing is pending.
       - alert: OutboxSubscriberBehind
         expr: max by (namespace, job, subscriber) (outbox_subscriber_oldest_age_seconds) > 900
         for: 15m
@@ -141,8 +162,18 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.job }}: subscriber {{ $labels.subscriber }} has lacked an event for {{ $value | humanizeDuration }}"
-          description: "The other subscribers have it. Run: outbox events list --subscriber {{ $labels.subscriber }}"
+          description: "The event is kept for it. Run: outbox events list --subscriber {{ $labels.subscriber }}"
           runbook_url: docs/operations.md#a-subscriber-is-behind
+
+      - alert: OutboxSubscriberMissing
+        expr: max by (namespace, job, subscriber) (outbox_subscriber_missing) == 1
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.job }}: subscriber {{ $labels.subscriber }} is missing'
+          description: "It is registered, and no worker has it. Run: outbox status"
+          runbook_url: docs/operations.md#a-subscriber-is-missing
 
       - alert: OutboxReceiverAway
         expr: max by (namespace, job, subscriber) (outbox_subscriber_away) == 1

@@ -256,7 +256,7 @@ tests:
           - exp_labels: {severity: warning, job: billing, subscriber: analytics}
             exp_annotations:
               summary: 'billing: subscriber analytics has lacked an event for 40m 0s'
-              description: 'The other subscribers have it. Run: outbox events list --subscriber analytics'
+              description: 'The event is kept for it. Run: outbox events list --subscriber analytics'
               runbook_url: docs/operations.md#a-subscriber-is-behind
 
   - name: a backlog grows, another is worked off, a third is beyond counting, a fourth moved to another owner
@@ -430,3 +430,44 @@ tests:
               summary: 'orders: a worker has completed no sweep for a quarter of an hour'
               description: 'What only the sweep finds would wait. Run: outbox status'
               runbook_url: docs/operations.md#rescued-events
+
+  - name: two groups in one job are not two outboxes, and they report a third that is down
+    interval: 1m
+    input_series:
+      - {series: 'outbox_partitions{job="shop", instance="a:9090"}', values: '64x70'}
+      - {series: 'outbox_partitions{job="shop", instance="b:9090"}', values: '64x70'}
+      - {series: 'outbox_group_info{job="shop", instance="a:9090"}', values: '1x70'}
+      - {series: 'outbox_group_info{job="shop", instance="b:9090", group="mail"}', values: '1x70'}
+      - {series: 'outbox_group_partitions{job="shop", instance="a:9090", group="mail"}', values: '64x70'}
+      - {series: 'outbox_group_partitions{job="shop", instance="a:9090", group="search"}', values: '0x70'}
+      - {series: 'outbox_group_partitions{job="shop", instance="b:9090", group="search"}', values: '0x70'}
+      - {series: 'outbox_group_differing_workers{job="shop", instance="a:9090"}', values: '1x70'}
+      - {series: 'outbox_group_differing_workers{job="shop", instance="a:9090", group="mail"}', values: '0x70'}
+      - {series: 'outbox_subscriber_missing{job="shop", instance="b:9090", subscriber="mail/old"}', values: '1x70'}
+    alert_rule_test:
+      - {eval_time: 1h, alertname: OutboxManyOwners}
+      - {eval_time: 5m, alertname: OutboxProgramsDiffer}
+      - eval_time: 65m
+        alertname: OutboxGroupDown
+        exp_alerts:
+          - exp_labels: {job: shop, severity: critical, group: search}
+            exp_annotations:
+              summary: "shop: group search has partitions without a worker"
+              description: "Its events wait, and the archive cannot delete them. Run: outbox status"
+              runbook_url: docs/operations.md#a-group-is-down
+      - eval_time: 65m
+        alertname: OutboxProgramsDiffer
+        exp_alerts:
+          - exp_labels: {job: shop, severity: warning}
+            exp_annotations:
+              summary: "shop: another program stands by in group (unnamed)"
+              description: "It gets no events. Run: outbox status"
+              runbook_url: docs/operations.md#programs-differ
+      - eval_time: 65m
+        alertname: OutboxSubscriberMissing
+        exp_alerts:
+          - exp_labels: {job: shop, severity: warning, subscriber: mail/old}
+            exp_annotations:
+              summary: "shop: subscriber mail/old is missing"
+              description: "It is registered, and no worker has it. Run: outbox status"
+              runbook_url: docs/operations.md#a-subscriber-is-missing

@@ -1,0 +1,67 @@
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/outbox/outbox/internal/pgtest"
+)
+
+func TestGroupList(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	if text := onTerminal(t, db, 80, "group", "list"); text != "no groups: no worker has run yet\n" {
+		t.Error(text)
+	}
+	execSQL(t, db, `INSERT INTO events.outbox_group VALUES ('search', 1);
+		INSERT INTO events.outbox_subscriber (name, group_name, since) VALUES ('search/index', 'search', '-infinity');
+		INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, occurred_at)
+		SELECT 'a', gen_random_uuid(), 'E', '{}', now() - interval '3 h' FROM generate_series(1, 10100)`)
+	const line = "search down 0 10,000+ 3h 0 published_at, archive"
+	for command, texts := range map[string][]string{
+		"group list":    {line},
+		"status":        {line, "PUBLISHED/MIN 10,000+ 0 0", "Holds up 10,000+ events.", "outbox group forget search"},
+		"events show 1": {"lacks it search/index"},
+	} {
+		text := onTerminal(t, db, 80, strings.Fields(command)...)
+		shownLines(t, text, 80)
+		for _, want := range texts {
+			if !strings.Contains(strings.Join(strings.Fields(text), " "), want) {
+				t.Errorf("no %q in %s", want, text)
+			}
+		}
+	}
+	var list struct{ Groups []groupJSON }
+	text := outboxOn(t, db, "group", "list", "-o", "json").succeeds(t).stdout
+	if err := json.Unmarshal([]byte(text), &list); err != nil || len(list.Groups) != 1 || !list.Groups[0].LacksAtLeast || list.Groups[0].State != "down" {
+		t.Errorf("%s: %v", text, err)
+	}
+}
+
+func TestSecondProgramIsAProblem(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	says := func(verdict, kinds string) {
+		t.Helper()
+		pgtest.Eventually(t, func() error {
+			s, got := statusOf(t, db), ""
+			for _, p := range s.Problems {
+				got += p.Kind
+			}
+			if s.Verdict != verdict || got != kinds {
+				return fmt.Errorf("%+v", s)
+			}
+			return nil
+		})
+	}
+	startWorker(t, db, "--sink", "billing=discard")
+	startWorker(t, db, "--group", "search", "--sink", "discard")
+	says("well", "")
+	start(t, db, strings.NewReader(""), "run", "--sink", "shipping=discard")
+	says("warn", "differing")
+	if wrong := examined(t, outboxOn(t, db, "doctor", "-o", "json")); len(wrong) != 1 || !strings.Contains(wrong[0].Do, "--group NAME") {
+		t.Errorf("%+v", wrong)
+	}
+}

@@ -1,0 +1,41 @@
+package console_test
+
+import (
+	"strings"
+	"testing"
+)
+
+// In one order, a and b have given up the first event, and c fails it. Group search is down.
+func TestPagesAgree(t *testing.T) {
+	t.Parallel()
+	s := open(t, nil)
+	for range 3 {
+		s.add(t, "Placed", "published_at = now()")
+	}
+	run := func(sql string) {
+		t.Helper()
+		if _, err := s.db.Pool.Exec(t.Context(), sql); err != nil {
+			t.Fatal(err)
+		}
+	}
+	run(`INSERT INTO events.outbox_subscriber (name) VALUES ('a'), ('b'), ('c'), ('d');
+		INSERT INTO events.outbox_group VALUES ('search', 1);
+		INSERT INTO events.outbox_subscriber (name, group_name, since) VALUES ('search/index', 'search', '-infinity');
+		INSERT INTO events.outbox_owed SELECT id, s, aggregate_type, aggregate_id, s = 'c', 1, '500', CASE s WHEN 'c' THEN now() ELSE 'infinity' END
+		FROM events.outbox, unnest('{a,b,c}'::text[]) s WHERE id = 1;
+		INSERT INTO events.outbox_attempt VALUES (1, 'c', now(), 1, '500')`)
+	s.shows(t, "", "Group search is down", "outbox group forget search", "(unnamed)")
+	page := s.shows(t, "event?id=1", "for a, b.", "For c, <strong>2 later events</strong>",
+		`>d</span> <span class="muted">has it`, `>search/index</span> <span class="muted">lacks it: waiting`)
+	if strings.Contains(page, "Nothing waits") {
+		t.Error("the page also says that nothing waits")
+	}
+	s.shows(t, "events?state=pending", "No event is pending", `Held up <span class="muted">2<`)
+	s.shows(t, "events?state=held", "<strong>2</strong> events match")
+	s.shows(t, "events?state=dead", `Dead <span class="muted">2<`, "event matches, with 2 dead letters")
+
+	run("DELETE FROM events.outbox_owed; DELETE FROM events.outbox_subscriber WHERE group_name <> ''")
+	if page := s.shows(t, "event?id=1", "Attempt 1 failed"); strings.Contains(page, "with attempt 2") {
+		t.Error("published_at is shown as the time of the second attempt")
+	}
+}
