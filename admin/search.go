@@ -27,9 +27,9 @@ func (r *roster) search(ctx context.Context, f Filter, p Page, most int64, visit
 	if p.After != nil {
 		s = s.past(*p.After)
 	}
-	m := merger{sources: sources, rests: slices.Repeat([]span{s}, len(sources)), rest: s}
-	for step, left := int64(firstLook), p.Limit; most > 0 && !m.rest.empty(); step, most = min(2*step, 4*readAtOnce), most-step {
-		ids, err := m.next(ctx, min(step, most))
+	m := merger{sources: sources, rests: slices.Repeat([]span{s}, len(sources)), left: slices.Repeat([]int64{most}, len(sources)), rest: s}
+	for step, left := int64(firstLook), p.Limit; !m.done(); step = min(2*step, 4*readAtOnce) {
+		ids, err := m.next(ctx, step)
 		if err != nil {
 			return nil, err
 		}
@@ -63,8 +63,19 @@ func (r *roster) search(ctx context.Context, f Filter, p Page, most int64, visit
 type merger struct {
 	sources []source
 	rests   []span  // by source
+	left    []int64 // how many more events each source may look at
 	rest    span    // that some source has yet to read
 	ahead   []int64 // found in rest
+}
+
+// done reports whether all is read, or a hindmost source may look no further.
+func (m *merger) done() bool {
+	for i, s := range m.rests {
+		if m.left[i] == 0 && !s.empty() && !m.rest.before(s) {
+			return true
+		}
+	}
+	return m.rest.empty()
 }
 
 // next moves the hindmost sources on, and returns the ids that all sources have passed.
@@ -72,6 +83,8 @@ func (m *merger) next(ctx context.Context, most int64) (ids []int64, err error) 
 	hindmost := nowhere
 	for i, find := range m.sources {
 		if s := m.rests[i]; !s.empty() && !m.rest.before(s) {
+			most := min(most, m.left[i])
+			m.left[i] -= most
 			if ids, m.rests[i], err = find(ctx, s, most); err != nil {
 				return nil, err
 			}

@@ -192,6 +192,9 @@ func TestBesideALongBacklog(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	if l, err := admin.List(t.Context(), db.Pool, admin.Filter{EventType: "none"}, admin.Page{Limit: 1}); err != nil || l.Next == nil || *l.Next != admin.LookAtMost {
+		t.Errorf("a search without a match: %+v, %v", l, err)
+	}
 	if groups, err := admin.Groups(t.Context(), db.Pool); err != nil || len(groups) != 2 || groups[1].Name != "ship" || !groups[1].Stamps {
 		t.Errorf("%d groups, %v", len(groups), err)
 	}

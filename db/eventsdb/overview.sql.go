@@ -81,7 +81,7 @@ type DeadEventsRow struct {
 }
 
 // What the console and `outbox status` say about the whole outbox, besides the counts of status.sql. Every scan is bounded by a
-// number of rows. All of them run after TuneTransaction.
+// number of rows. They run after TuneTransaction or TuneLookups.
 // The newest dead letters, by their subscriber and their error. Indexes: outbox_dead_idx, outbox_owed_due_idx.
 func (q *Queries) DeadEvents(ctx context.Context, bound int64) ([]DeadEventsRow, error) {
 	rows, err := q.db.Query(ctx, DeadEvents, bound)
