@@ -60,6 +60,9 @@ func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Se
 
 // workers reports the problems of `outbox status` that are about workers and groups.
 func (e *examination) workers(ctx context.Context) (string, error) {
+	if version, err := e.q.SchemaVersion(ctx); err != nil || version < migrations.Latest { // the check of the schema says so
+		return "", err
+	}
 	o, err := admin.Look(ctx, e.conn)
 	if err != nil {
 		return "", err

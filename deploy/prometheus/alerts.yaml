@@ -53,7 +53,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: '{{ $labels.job }}: group {{ or $labels.group "(unnamed)" }} has partitions without a worker'
+          summary: '{{ $labels.job }}: group {{ or (index $labels "group") "(unnamed)" }} has partitions without a worker'
           description: "Its events wait, and the archive cannot delete them. Run: outbox status"
           runbook_url: docs/operations.md#a-group-is-down
 
@@ -63,7 +63,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: '{{ $labels.job }}: another program stands by in group {{ or $labels.group "(unnamed)" }}'
+          summary: '{{ $labels.job }}: another program stands by in group {{ or (index $labels "group") "(unnamed)" }}'
           description: "It gets no events. Run: outbox status"
           runbook_url: docs/operations.md#programs-differ
 
