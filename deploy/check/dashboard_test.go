@@ -15,7 +15,7 @@ import (
 )
 
 // notShown are the metrics that the dashboard leaves out.
-var notShown []string
+var notShown = []string{"outbox_owner"} // deprecated
 
 // panel is what matters here of one of Grafana's.
 type panel struct {
