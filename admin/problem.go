@@ -102,7 +102,11 @@ func (o *Overview) judge(f *facts) {
 		o.Verdict, o.Headline = Warn, "Events may be hidden"
 	case len(o.Problems) > 0:
 		o.Verdict, o.Headline = Warn, "Delivering, with "+words.Events(int64(len(o.Problems)), "problem")
-		o.Summary = "Nothing is lost." + o.givenUp(f)
+		o.Summary = "Nothing is lost."
+		if slices.ContainsFunc(o.Problems, func(p Problem) bool { return p.Kind == ProblemDiffering || p.Kind == ProblemMissing && p.Group == "" }) {
+			o.Summary = "The subscribers of the workers that deliver lose nothing."
+		}
+		o.Summary += o.givenUp(f)
 	case f.ids.FirstID == 0 && f.ids.LastID == 0:
 		o.Verdict, o.Headline = Well, "Ready for the first event"
 		o.Summary = "A worker is connected, and nothing has been published yet."
@@ -315,10 +319,10 @@ func (o *Overview) deadLetters(f *facts) []Problem {
 	}
 	p := Problem{
 		Kind: ProblemDead, Events: o.Dead, Title: o.Number(Dead).String() + " dead letters", Filter: Filter{State: Dead},
-		Text: "They are not tried again, and stay until somebody decides. Nothing waits for them.",
+		Text: "They are not tried again, and stay until somebody decides. Their subscribers go on without them.",
 	}
 	if o.Dead == 1 {
-		p.Title, p.Text = "1 dead letter", "It is not tried again, and stays until somebody decides. Nothing waits for it."
+		p.Title, p.Text = "1 dead letter", "It is not tried again, and stays until somebody decides. Its subscriber goes on without it."
 		p.Event = f.dead[0].LastID
 	}
 	for _, d := range f.dead {

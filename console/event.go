@@ -116,9 +116,6 @@ func (p *eventPage) summarise() {
 		}
 		p.Sum = "for " + words.Duration(p.Now.Sub(d.OccurredAt)) + "."
 		p.Do = []button{{Text: "Retry now", Href: "retry"}}
-		if d.LaterWaiting > 0 {
-			p.Do = append([]button{{Text: "Let " + admin.Number{N: d.LaterWaiting, AtLeast: d.LaterAtLeast}.String() + " others pass…", Href: "confirm?do=pass&" + one}}, p.Do...)
-		}
 	case admin.Dead:
 		if len(worst) > 0 {
 			p.Sum = "for " + strings.Join(worst, ", ") + ". "
@@ -138,6 +135,9 @@ func (p *eventPage) summarise() {
 		p.Sum = "for " + words.Duration(p.Now.Sub(d.OccurredAt)) + "."
 	case admin.Waiting:
 		p.Sum = "for " + strings.Join(worst, ", ") + "."
+	}
+	if d.LaterWaiting > 0 && p.Waiting.N > 0 {
+		p.Do = append([]button{{Text: "Let " + admin.Number{N: d.LaterWaiting, AtLeast: d.LaterAtLeast}.String() + " others pass…", Href: "confirm?do=pass&" + one}}, p.Do...)
 	}
 }
 

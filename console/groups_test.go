@@ -25,7 +25,7 @@ func TestPagesAgree(t *testing.T) {
 		FROM events.outbox, unnest('{a,b,c}'::text[]) s WHERE id = 1;
 		INSERT INTO events.outbox_attempt VALUES (1, 'c', now(), 1, '500')`)
 	s.shows(t, "", "Group search is down", "outbox group forget search", "(unnamed)")
-	page := s.shows(t, "event?id=1", "for a, b.", "For c, <strong>2 later events</strong>",
+	page := s.shows(t, "event?id=1", "for a, b.", "Let 2 others pass", "For c, <strong>2 later events</strong>",
 		`>d</span> <span class="muted">has it`, `>search/index</span> <span class="muted">lacks it: waiting`)
 	if strings.Contains(page, "Nothing waits") {
 		t.Error("the page also says that nothing waits")

@@ -180,6 +180,9 @@ func (d eventDetail) facts(place screen.Screen) (facts []screen.Fact) {
 	case admin.Dead:
 		add("try it again", fmt.Sprintf("outbox events retry %d", d.ID), screen.Bold)
 		add("or delete it", fmt.Sprintf("outbox events discard %d", d.ID), screen.Bold)
+		if d.LaterWaiting > 0 && slices.ContainsFunc(d.LackedBy, func(l admin.Lack) bool { return l.State == admin.Retrying }) {
+			add("or give it up", fmt.Sprintf("outbox events pass %d", d.ID), screen.Bold)
+		}
 	}
 	add("aggregate", aggregate(place, d.Event), screen.Plain)
 	add("public id", d.PublicID.String(), screen.Plain)
