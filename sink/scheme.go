@@ -3,20 +3,16 @@ package sink
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/url"
-	"os"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"syscall"
-	"time"
 
 	"github.com/rs/zerolog"
 
@@ -48,13 +44,8 @@ type Checker interface {
 	Check(ctx context.Context) error
 }
 
-// laterPause is the time between two attempts with an event that [Later] speaks of.
-const laterPause = 5 * time.Second
-
-// Later marks the error of a broker that does not take an event now, and may take others: its topic
-// is missing, or its queue is full. The event is tried again every 5 s, and no attempt counts. It
-// never shows that the broker is away, since then the others would wait too.
-func Later(err error) error { return dispatch.RetryAfter(laterPause, err) }
+// Later is [dispatch.Blocked]: the broker does not take an event now, and may take others.
+func Later(err error) error { return dispatch.Blocked(err) }
 
 // Broken says in plain words that a connection has ended or is silent. Go's own text is "EOF", or
 // names a port that is another one each time. Any other error stays as it is.
@@ -180,26 +171,6 @@ func (a *Address) Choice(name string, words ...string) string {
 	return text
 }
 
-// Credentials returns the user and password of the address. The option password-file names a file
-// with the password, so that nobody sees it among the machine's processes.
-func (a *Address) Credentials() (user, password string) {
-	if a.User != nil {
-		user = a.User.Username()
-		password, _ = a.User.Password()
-	}
-	if file := a.Text("password-file"); file != "" {
-		content, err := os.ReadFile(file)
-		if err != nil {
-			a.errs = append(a.errs, fmt.Errorf("password-file: %w", redact.FileError(err)))
-		}
-		password = strings.TrimSpace(string(content))
-	}
-	return user, password
-}
-
-// PasswordFile is the option that [Address.Credentials] reads.
-var PasswordFile = Option{"password-file", "", "a file with the password"}
-
 func (a *Address) refuse(name, want string) {
 	shown := notShown
 	if value := a.Text(name); plainValue.MatchString(value) {
@@ -216,44 +187,3 @@ func (a *Address) String() string { return a.servers() + "/" + a.Path }
 
 // servers returns scheme and hosts. The path of a wrong address can be anything.
 func (a *Address) servers() string { return a.Scheme + "://" + strings.Join(a.Hosts, ",") }
-
-// TLSOptions are the options that [Address.TLS] reads.
-var TLSOptions = []Option{
-	{"ca-file", "", "a file with the certificates that may sign the server's; default: those of the system"},
-	{"cert-file", "", "a file with the client's certificate"},
-	{"key-file", "", "a file with the key of the client's certificate"},
-}
-
-// TLSFor returns [Address.TLS] if the address has the scheme secure, and else nil. With another
-// scheme, [Address.Err] refuses the [TLSOptions]: the password would travel in clear text.
-func (a *Address) TLSFor(secure string) *tls.Config {
-	if a.Scheme == secure {
-		return a.TLS()
-	}
-	if i := slices.IndexFunc(TLSOptions, func(o Option) bool { return a.options.Get(o.Name) != "" }); i >= 0 {
-		a.errs = append(a.errs, fmt.Errorf("option %s needs TLS: begin the address with %s://", TLSOptions[i].Name, secure))
-	}
-	return nil
-}
-
-// TLS returns the configuration of an encrypted connection.
-func (a *Address) TLS() *tls.Config {
-	cfg := &tls.Config{MinVersion: tls.VersionTLS12}
-	if file := a.Text("ca-file"); file != "" {
-		content, err := os.ReadFile(file)
-		cfg.RootCAs = x509.NewCertPool()
-		if err != nil {
-			a.errs = append(a.errs, fmt.Errorf("ca-file: %w", err))
-		} else if !cfg.RootCAs.AppendCertsFromPEM(content) {
-			a.errs = append(a.errs, fmt.Errorf("ca-file: %s has no certificate", file))
-		}
-	}
-	if cert, key := a.Text("cert-file"), a.Text("key-file"); cert != "" || key != "" {
-		pair, err := tls.LoadX509KeyPair(cert, key)
-		if err != nil {
-			a.errs = append(a.errs, fmt.Errorf("cert-file and key-file: %w", redact.FileError(err)))
-		}
-		cfg.Certificates = []tls.Certificate{pair}
-	}
-	return cfg
-}

@@ -66,6 +66,10 @@ func ParseSource(address string, opts SourceOptions) (Source, error) {
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", a.servers(), err)
 		}
+		if a.Text(Group.Name) == "" {
+			a.Log.Warn().Str("group", a.Group).
+				Msg("default_group: a service whose database has the same name would take a part of the events; name the group by ?group=")
+		}
 		return source, nil
 	}
 	return nil, fmt.Errorf("unknown source %s: choose an address that begins with %s", describeUnknown(address), strings.Join(known, ", "))

@@ -13,6 +13,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/spans"
 	"github.com/outbox/outbox/sink"
 	"github.com/outbox/outbox/sink/cloudevent"
 )
@@ -40,7 +41,8 @@ func NewForm(prefix, source, format string) Form {
 }
 
 // Render returns the headers and the body of an event. ctx is that of the delivery: its span
-// becomes traceparent. Without one that is the publisher's. A header without a value is left out.
+// becomes traceparent. Without one, and in a batch, that is the publisher's. A header without a
+// value is left out.
 func (f *Form) Render(ctx context.Context, e *event.Event) (headers []Header, body []byte) {
 	list := make([]Header, 0, 18)
 	add := func(name, value string) {
@@ -59,7 +61,7 @@ func (f *Form) Render(ctx context.Context, e *event.Event) (headers []Header, bo
 		f.headers.Each(f.source, e, add)
 	}
 	parent, state := e.Metadata.TraceParent, e.Metadata.TraceState
-	if trace.SpanContextFromContext(ctx).IsValid() {
+	if trace.SpanContextFromContext(ctx).IsValid() && !spans.InBatch(ctx) {
 		span := propagation.MapCarrier{}
 		propagation.TraceContext{}.Inject(ctx, span)
 		parent, state = span["traceparent"], span["tracestate"]
