@@ -1,13 +1,16 @@
 package redis
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"time"
 
 	client "github.com/redis/go-redis/v9"
+	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/sink"
 	"github.com/outbox/outbox/sink/cloudevent"
@@ -20,6 +23,8 @@ const (
 	// lookForStreams is how often the reader looks for new streams, or more seldom if that takes
 	// long: Redis looks through all keys.
 	lookForStreams = 5 * time.Second
+	// pollPause is the time between two reads of a cluster that has nothing new.
+	pollPause = 50 * time.Millisecond
 )
 
 // reader reads streams as a consumer group.
@@ -28,8 +33,12 @@ const (
 // are exactly the ones that the reader has just got, they are next. Else others are older, of a
 // replica or from before a restart, and the reader begins with the first of them.
 type reader struct {
-	redis *Sink
-	group string
+	redis   *Sink
+	group   string
+	log     zerolog.Logger
+	conn    *connection // nil before the first Connect
+	gaps    gaps
+	foreign map[string]bool // streams that the log has named as left out
 
 	streams []string
 	lookAt  time.Time           // when to look for new ones
@@ -37,18 +46,22 @@ type reader struct {
 	got     map[string][]string // the ids of the last batch, by stream
 }
 
-func receive(a *sink.Address) (sink.Source, error) {
-	redis, err := open(a, "")
+func receive(a *sink.Address, configure func(*client.UniversalOptions)) (sink.Source, error) {
+	redis, err := open(a, "", configure)
 	if err != nil {
 		return nil, err
 	}
-	return message.NewSource(a, "ce_", &reader{redis: redis, group: a.Group}), nil
+	return message.NewSource(a, "ce_", &reader{redis: redis, group: a.Group, log: a.Log, foreign: make(map[string]bool), gaps: gaps{group: a.Group, log: a.Log, passed: make(map[string]int64)}}), nil
 }
 
 // Connect finds the streams, and creates the group where it is not there.
 func (r *reader) Connect(ctx context.Context) error {
-	if err := r.redis.Check(ctx); err != nil {
-		return err
+	if r.conn != nil {
+		r.redis.servers.release(r.conn, true)
+	}
+	var err error
+	if r.conn, err = r.redis.servers.take(ctx); err != nil {
+		return fmt.Errorf("connect to %s: %w", r.redis.name, sink.Broken(err))
 	}
 	r.streams, r.behind = nil, make(map[string]bool)
 	return r.findStreams(ctx)
@@ -56,17 +69,9 @@ func (r *reader) Connect(ctx context.Context) error {
 
 func (r *reader) findStreams(ctx context.Context) error {
 	began := time.Now()
-	pattern := r.redis.stream.Pattern("*")
-	names := []string{pattern}
-	if strings.Contains(pattern, "*") {
-		names = nil
-		keys := r.redis.client.ScanType(ctx, 0, pattern, 1000, "stream").Iterator()
-		for key := range keys.Vals(ctx) {
-			names = append(names, key)
-		}
-		if err := keys.Err(); err != nil {
-			return r.explain(err)
-		}
+	names, err := r.scan(ctx)
+	if err != nil {
+		return r.explain(err)
 	}
 	known := make(map[string]bool)
 	for _, name := range r.streams {
@@ -86,14 +91,44 @@ func (r *reader) findStreams(ctx context.Context) error {
 	return nil
 }
 
+// scan returns the streams that the address names.
+func (r *reader) scan(ctx context.Context) (names []string, err error) {
+	pattern := r.redis.stream.Pattern("*")
+	if !strings.Contains(pattern, "*") {
+		return []string{pattern}, nil
+	}
+	var mu sync.Mutex
+	scan := func(ctx context.Context, server client.Cmdable) error {
+		mu.Lock()
+		defer mu.Unlock()
+		keys := server.ScanType(ctx, 0, pattern, 1000, "stream").Iterator()
+		for key := range keys.Vals(ctx) {
+			if strings.Count(key, ".") == strings.Count(pattern, ".") { // for Redis, * matches dots too
+				names = append(names, key)
+			} else if !r.foreign[key] {
+				r.foreign[key] = true
+				r.log.Warn().Str("stream", key).Str("pattern", pattern).Msg("stream_left_out: * stands for one part of a name")
+			}
+		}
+		return keys.Err()
+	}
+	if r.conn.cluster == nil {
+		err = scan(ctx, r.conn)
+	} else {
+		err = r.conn.cluster.ForEachMaster(ctx, func(ctx context.Context, node *client.Client) error { return scan(ctx, node) })
+	}
+	return names, err
+}
+
 // join creates the group, and takes over what it has given to consumers of other names.
 func (r *reader) join(ctx context.Context, stream string) error {
-	err := r.redis.client.XGroupCreateMkStream(ctx, stream, r.group, "0").Err()
+	err := r.conn.XGroupCreateMkStream(ctx, stream, r.group, "0").Err()
 	if err != nil && !client.HasErrorPrefix(err, "BUSYGROUP") {
 		return err
 	}
+	r.gaps.begin(stream, askCounts(ctx, r.conn, stream), err == nil)
 	for start := "0-0"; ; {
-		_, next, err := r.redis.client.XAutoClaimJustID(ctx, &client.XAutoClaimArgs{Stream: stream, Group: r.group, Consumer: consumer, Start: start, Count: 1000}).Result()
+		_, next, err := r.conn.XAutoClaimJustID(ctx, &client.XAutoClaimArgs{Stream: stream, Group: r.group, Consumer: consumer, Start: start, Count: 1000}).Result()
 		if err != nil || next == "0-0" {
 			return err
 		}
@@ -124,16 +159,16 @@ func (r *reader) Next(ctx context.Context, b *message.Batch) error {
 	if err != nil || len(news) == 0 {
 		return err
 	}
-	pending := make([]*client.XPendingCmd, len(news))
-	if _, err := r.redis.client.Pipelined(ctx, func(p client.Pipeliner) error {
-		for i, s := range news {
-			pending[i] = p.XPending(ctx, s.Stream, r.group)
-		}
-		return nil
-	}); err != nil {
-		return r.explain(err)
-	}
+	pending, counted, asking := make([]*client.XPendingCmd, len(news)), make([]counts, len(news)), r.conn.Pipeline()
 	for i, s := range news {
+		pending[i], counted[i] = asking.XPending(ctx, s.Stream, r.group), askCounts(ctx, asking, s.Stream)
+	}
+	_, err = asking.Exec(ctx) // the user may lack the right to the counts
+	for i, s := range news {
+		if pending[i].Err() != nil || pending[i].Val() == nil {
+			return r.explain(cmp.Or(pending[i].Err(), err))
+		}
+		r.gaps.check(s, counted[i])
 		if p := pending[i].Val(); p.Count == int64(len(s.Messages)) && p.Lower == s.Messages[0].ID {
 			r.add(b, s)
 		} else {
@@ -163,14 +198,18 @@ func (r *reader) readOlder(ctx context.Context, b *message.Batch) error {
 }
 
 func (r *reader) read(ctx context.Context, streams []string, from string, block time.Duration) ([]client.XStream, error) {
+	count := int64(max(10, message.MaxBatch/len(streams))) // of each
+	if r.conn.cluster != nil && len(streams) > 1 {
+		return r.poll(ctx, streams, from, count)
+	}
 	args := append([]string(nil), streams...)
 	for range streams {
 		args = append(args, from)
 	}
 	answer := make(chan *client.XStreamSliceCmd, 1)
 	go func() { // the client does not stop waiting when ctx ends
-		answer <- r.redis.client.XReadGroup(ctx, &client.XReadGroupArgs{
-			Group: r.group, Consumer: consumer, Streams: args, Block: block, Count: int64(max(10, message.MaxBatch/len(streams))), // of each
+		answer <- r.conn.XReadGroup(ctx, &client.XReadGroupArgs{
+			Group: r.group, Consumer: consumer, Streams: args, Block: block, Count: count,
 		})
 	}()
 	select {
@@ -185,6 +224,25 @@ func (r *reader) read(ctx context.Context, streams []string, from string, block 
 		}
 		return a.Val(), nil
 	}
+}
+
+// poll reads each stream by a command of its own. No command can wait for keys of several slots.
+func (r *reader) poll(ctx context.Context, streams []string, from string, count int64) (got []client.XStream, _ error) {
+	answers, asking := make([]*client.XStreamSliceCmd, len(streams)), r.conn.Pipeline()
+	for i, stream := range streams {
+		answers[i] = asking.XReadGroup(ctx, &client.XReadGroupArgs{Group: r.group, Consumer: consumer, Streams: []string{stream, from}, Block: -1, Count: count})
+	}
+	_, _ = asking.Exec(ctx) // each answer has its error
+	for _, answer := range answers {
+		if err := answer.Err(); err != nil && !errors.Is(err, client.Nil) {
+			return nil, r.explain(err)
+		}
+		got = append(got, answer.Val()...)
+	}
+	if len(got) == 0 {
+		time.Sleep(pollPause)
+	}
+	return got, nil
 }
 
 func (r *reader) add(b *message.Batch, s client.XStream) {
@@ -204,7 +262,7 @@ func (r *reader) add(b *message.Batch, s client.XStream) {
 
 // Confirm acknowledges the entries.
 func (r *reader) Confirm(ctx context.Context) error {
-	_, err := r.redis.client.Pipelined(ctx, func(p client.Pipeliner) error {
+	_, err := r.conn.Pipelined(ctx, func(p client.Pipeliner) error {
 		for stream, ids := range r.got {
 			p.XAck(ctx, stream, r.group, ids...)
 		}

@@ -1,0 +1,159 @@
+package redis
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net"
+	"strconv"
+	"sync"
+	"time"
+
+	client "github.com/redis/go-redis/v9"
+
+	"github.com/outbox/outbox/sink"
+)
+
+// servers makes the client that fits an address: for one server, a cluster, or Sentinel.
+type servers struct {
+	options func() *client.UniversalOptions
+
+	mu       sync.Mutex
+	current  *connection // nil: the next call connects
+	failed   error       // of the last attempt to connect
+	failedAt time.Time
+	closed   bool
+}
+
+// connection is a client with its pool.
+type connection struct {
+	client.UniversalClient
+	cluster *client.ClusterClient // the same client; nil: the server is in no cluster
+	replica bool
+	users   sync.WaitGroup
+}
+
+func newServers(a *sink.Address, configure func(*client.UniversalOptions)) (*servers, error) {
+	database, err := strconv.Atoi(cmp.Or(a.Path, "0"))
+	if err != nil {
+		return nil, errors.New("the path is the number of the database, such as /0")
+	}
+	common := client.UniversalOptions{
+		MasterName: a.Text("primary"), DB: database, ClientName: "outbox",
+		DialTimeout: answerWithin, ReadTimeout: answerWithin, WriteTimeout: answerWithin,
+		MaxRetries: -1, // the client would send again what has been carried out
+		PoolSize:   poolSize, DialerRetries: 1, DisableIdentity: true,
+	}
+	port := ":6379"
+	if common.MasterName != "" {
+		port = ":26379"
+	} else if a.Text("sentinel-password-file") != "" {
+		return nil, errors.New("option sentinel-password-file needs the option primary")
+	}
+	for _, host := range a.Hosts {
+		if _, _, err := net.SplitHostPort(host); err != nil {
+			host += port
+		}
+		common.Addrs = append(common.Addrs, host)
+	}
+	credentials, config, sentinelPassword := a.FreshCredentials(), a.FreshTLS("rediss"), a.FreshSecret("sentinel-password-file")
+	return &servers{options: func() *client.UniversalOptions {
+		opts := common
+		opts.Username, opts.Password = credentials()
+		opts.SentinelPassword = sentinelPassword()
+		if config != nil {
+			opts.TLSConfig = config()
+		}
+		if configure != nil {
+			configure(&opts)
+		}
+		return &opts
+	}}, nil
+}
+
+// take returns the connection, which the caller must release.
+func (s *servers) take(ctx context.Context) (*connection, error) {
+	asked := time.Now()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case s.closed:
+		return nil, client.ErrClosed
+	case s.current != nil:
+	case s.failedAt.After(asked): // while this call waited for the lock
+		return nil, s.failed
+	default:
+		if s.current, s.failed = connect(ctx, s.options()); s.failed != nil {
+			s.failedAt = time.Now()
+			return nil, s.failed
+		}
+	}
+	s.current.users.Add(1)
+	return s.current, nil
+}
+
+// release ends a use of a connection. After a failure the next call gets a new one: the address
+// may lead to another primary now, or a file may have a new password or certificate.
+func (s *servers) release(c *connection, failed bool) {
+	c.users.Done()
+	if !failed {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.current == c {
+		s.current = nil
+		go func() {
+			c.users.Wait()
+			_ = c.Close()
+		}()
+	}
+}
+
+func (s *servers) close() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.closed = true; s.current != nil {
+		_ = s.current.Close()
+	}
+}
+
+// connect asks the first server that answers what kind it is.
+func connect(ctx context.Context, opts *client.UniversalOptions) (_ *connection, err error) {
+	if opts.MasterName != "" {
+		return &connection{UniversalClient: client.NewFailoverClient(opts.Failover())}, nil
+	}
+	for _, address := range opts.Addrs {
+		one := opts.Simple()
+		one.Addr = address
+		server := client.NewClient(one)
+		hello := client.NewMapStringInterfaceCmd(ctx, "hello") // unlike INFO, it needs no permission
+		if err = server.Process(ctx, hello); len(opts.Addrs) == 1 && answered(err) {
+			err = nil // old servers and proxies lack HELLO, and other errors come again
+		}
+		mode := hello.Val()["mode"]
+		if err == nil && mode != "cluster" && mode != "sentinel" && len(opts.Addrs) == 1 {
+			return &connection{UniversalClient: server, replica: hello.Val()["role"] == "replica"}, nil
+		}
+		_ = server.Close()
+		switch {
+		case err != nil:
+			continue
+		case mode == "sentinel":
+			return nil, errors.New("the server is a sentinel: name the primary, such as by ?primary=mymaster")
+		case mode != "cluster":
+			return nil, errors.New("only one host is possible, except for a cluster or with the option primary")
+		case opts.DB != 0:
+			return nil, errors.New("a cluster has only the database 0")
+		}
+		cluster := client.NewClusterClient(opts.Cluster())
+		return &connection{UniversalClient: cluster, cluster: cluster}, nil
+	}
+	return nil, err
+}
+
+// answered reports whether an error is the server's.
+func answered(err error) bool {
+	_, ok := errors.AsType[client.Error](err)
+	return ok
+}
