@@ -2,11 +2,12 @@
 package rabbitmq
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"net/url"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -17,34 +18,35 @@ import (
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/sink"
+	"github.com/outbox/outbox/sink/internal/broker"
 	"github.com/outbox/outbox/sink/message"
 )
 
 // Scheme is that of amqp:// and, with TLS, amqps://. The path is the virtual host.
-var Scheme = sink.Scheme{
-	Names:   []string{"amqp", "amqps"},
-	Example: "amqp://user:password@host:5672/vhost?exchange=outbox&key={aggregate_type}.{type}",
-	Options: append([]sink.Option{
-		{Name: "exchange", Default: "outbox", Help: "the exchange"},
-		{Name: "key", Default: "{aggregate_type}.{type}", Help: "the routing key, with {aggregate_type}, {aggregate_id} or {type}"},
-		{Name: "create", Default: "false", Help: "exchange: create the exchange, of type topic; true: also the queue outbox, which gets everything and so hides a missing binding"},
-		{Name: "max-bytes", Default: "16777216", Help: "the largest message, at most the server's max_message_size; a larger event is a dead letter"},
-		{Name: "pipeline", Default: "false", Help: "true: faster, for queues that never refuse a message (x-overflow is not reject-publish)"},
-		message.Format, sink.Group, sink.PasswordFile,
-	}, sink.TLSOptions...),
-	Open: func(a *sink.Address, source string) (sink.Sink, error) {
-		s, err := open(a, source)
-		if err == nil && s.catchAll {
-			a.Log.Warn().Stringer("sink", s).Msg("catch_all_queue: the queue outbox takes every event, so a receiver without a binding misses events unnoticed; use ?create=exchange")
-		}
-		return s, err
-	},
-	Receive: receive,
+var Scheme = SchemeWith(nil)
+
+// SchemeWith is [Scheme] with a function that changes the configuration of each new connection,
+// such as for a login by OAuth 2. It gets the configuration of the address, and may be nil.
+func SchemeWith(configure func(*amqp.Config)) sink.Scheme {
+	return sink.Scheme{
+		Names:   []string{"amqp", "amqps"},
+		Example: "amqp://user:password@host:5672/vhost?exchange=outbox&key={aggregate_type}.{type}",
+		Options: append([]sink.Option{
+			{Name: "exchange", Default: "outbox", Help: "the exchange; empty: the default exchange, for which the key names a queue"},
+			{Name: "key", Default: "{aggregate_type}.{type}", Help: "the routing key, with {aggregate_type}, {aggregate_id} or {type}"},
+			{Name: "create", Default: "false", Help: "exchange: create the exchange, of type topic; true: also the queue outbox, which gets everything and so hides a missing binding"},
+			{Name: "max-bytes", Default: "16777216", Help: "the largest message; a larger event is a dead letter"},
+			{Name: "pipeline", Default: "false", Help: "true: faster, for queues that never refuse a message (x-overflow is not reject-publish)"},
+			{Name: "sasl", Default: "plain", Help: "how to log in: plain, or external for the client's certificate"},
+			message.Format, sink.Group, sink.PasswordFile,
+		}, sink.TLSOptions...),
+		Open:    func(a *sink.Address, source string) (sink.Sink, error) { return open(a, source, configure) },
+		Receive: func(a *sink.Address) (sink.Source, error) { return receive(a, configure) },
+	}
 }
 
 const (
-	// answerWithin bounds the wait for a confirmation. It is not that of the handler's context: cut
-	// off halfway, nobody would know whether the event is there.
+	// answerWithin bounds the wait for a confirmation.
 	answerWithin = 10 * time.Second
 	dialWithin   = 5 * time.Second
 	heartbeat    = 5 * time.Second
@@ -57,7 +59,7 @@ const (
 // message that no queue gets is an error.
 type Sink struct {
 	servers  []string
-	config   amqp.Config
+	config   func() amqp.Config
 	exchange string
 	key      message.Template
 	create   bool // the exchange
@@ -69,44 +71,84 @@ type Sink struct {
 	name     string
 	prepare  func(*line) error // a new connection
 
+	watch  broker.Watch
+	strict atomic.Bool // the broker has refused a message below usualSize
+
 	mu       sync.Mutex
 	line     *line // nil: not connected
 	failed   error
 	failedAt time.Time
 }
 
-func open(a *sink.Address, source string) (*Sink, error) {
+func open(a *sink.Address, source string, configure func(*amqp.Config)) (*Sink, error) {
 	key, err := message.ParseTemplate(a.Text("key"))
 	s := &Sink{exchange: a.Text("exchange"), key: key, dryRun: a.DryRun, pipeline: a.Yes("pipeline"), maxBytes: a.Number("max-bytes"), form: message.NewForm("cloudEvents:", source, a.Choice("format", message.Formats...)), name: a.String(), prepare: (*line).prepare}
 	if s.create = a.Text("create") == "exchange"; !s.create {
 		s.catchAll = a.Yes("create")
 		s.create = s.catchAll
 	}
-	user, password := a.Credentials()
-	if user == "" {
-		user, password = "guest", "guest"
+	if s.catchAll && s.exchange == "" {
+		err = errors.Join(err, errors.New("the default exchange takes no bindings: leave out the option create"))
 	}
-	vhost := a.Path
-	if vhost == "" {
-		vhost = "/"
+	external := a.Choice("sasl", "plain", "external") == "external"
+	if external && a.Text("cert-file") == "" && configure == nil {
+		err = errors.Join(err, errors.New("sasl=external needs the options cert-file and key-file"))
 	}
-	s.config = amqp.Config{
-		SASL: []amqp.Authentication{&amqp.PlainAuth{Username: user, Password: password}}, Vhost: vhost, Heartbeat: heartbeat,
-		Dial: amqp.DefaultDial(dialWithin), Properties: amqp.Table{"connection_name": "outbox"},
-		TLSClientConfig: a.TLSFor("amqps"),
-	}
+	s.config = configOf(a, external, configure)
 	for _, host := range a.Hosts {
 		s.servers = append(s.servers, (&url.URL{Scheme: a.Scheme, Host: host}).String())
 	}
-	return s, errors.Join(err, a.Err())
+	if err = errors.Join(err, a.Err()); err != nil {
+		return nil, err
+	}
+	if sends := a.Group == ""; sends && s.catchAll {
+		a.Log.Warn().Stringer("sink", s).Msg("catch_all_queue: the queue outbox takes every event, so a receiver without a binding misses events unnoticed; use ?create=exchange")
+	}
+	return s, nil
+}
+
+// configOf returns a function that makes the configuration of each new connection.
+func configOf(a *sink.Address, external bool, configure func(*amqp.Config)) func() amqp.Config {
+	credentials, secure := a.FreshCredentials(), a.FreshTLS("amqps")
+	return func() amqp.Config {
+		var login amqp.Authentication = &amqp.PlainAuth{Username: "guest", Password: "guest"}
+		if external {
+			login = &amqp.ExternalAuth{}
+		} else if user, password := credentials(); user != "" {
+			login = &amqp.PlainAuth{Username: user, Password: password}
+		}
+		config := amqp.Config{
+			SASL: []amqp.Authentication{login}, Vhost: cmp.Or(a.Path, "/"), Heartbeat: heartbeat,
+			Dial: amqp.DefaultDial(dialWithin), Properties: amqp.Table{"connection_name": "outbox"},
+		}
+		if secure != nil {
+			config.TLSClientConfig = secure()
+		}
+		if configure != nil {
+			configure(&config)
+			config.TLSClientConfig = config.TLSClientConfig.Clone() // the client writes the host into it
+		}
+		return config
+	}
 }
 
 // Handle publishes one event.
-func (s *Sink) Handle(ctx context.Context, e *event.Event) error { return s.send(ctx, e)() }
+func (s *Sink) Handle(ctx context.Context, e *event.Event) error {
+	return s.watch.One(ctx, e, s.publish)
+}
 
 // HandleBatch publishes many events. The next one of an aggregate waits for the confirmation,
 // unless the option pipeline says otherwise.
 func (s *Sink) HandleBatch(ctx context.Context, events []*event.Event) error {
+	return s.watch.Batch(ctx, events, s.publish)
+}
+
+// publish keeps to one connection. On a second one, events could overtake those that were lost.
+func (s *Sink) publish(ctx context.Context, events []*event.Event) []error {
+	l, err := s.connected()
+	if err != nil {
+		return slices.Repeat([]error{s.away(err)}, len(events))
+	}
 	runs := message.Runs(events)
 	if s.pipeline {
 		runs = make([][]int, len(events))
@@ -114,27 +156,48 @@ func (s *Sink) HandleBatch(ctx context.Context, events []*event.Event) error {
 			runs[i] = []int{i}
 		}
 	}
-	var failed dispatch.BatchError
-	message.PublishRuns(runs, func(i int) func() error { return s.send(ctx, events[i]) }, failed.Fail)
-	return failed.Err()
+	errs, previous := make([]error, len(events)), answered(nil)
+	message.PublishRuns(runs, func(i int) func() error {
+		e := events[i]
+		m := &outgoing{Publishing: s.message(ctx, e), key: s.key.For(e), kind: kind{e.AggregateType, e.Type}}
+		if err := ctx.Err(); err != nil {
+			return answered(s.away(err))
+		}
+		if err := s.checkSize(m, l.conn.Config.FrameSize); err != nil {
+			return answered(dispatch.Undeliverable(fmt.Errorf("publish to %s: %w", s.name, err)))
+		}
+		if !l.trials.passed(m) {
+			_ = previous() // two channels keep no order
+			return answered(l.try(m))
+		}
+		previous = sync.OnceValue(l.send(l.channel, m))
+		return previous
+	}, func(i int, err error) { errs[i] = err })
+	return errs
 }
 
-// send publishes an event, and returns what waits for the confirmation.
-func (s *Sink) send(ctx context.Context, e *event.Event) (answer func() error) {
-	refuse := func(err error) func() error { return func() error { return err } }
-	m := s.message(ctx, e)
-	if n := len(m.Body); n > s.maxBytes {
-		return refuse(dispatch.Undeliverable(fmt.Errorf("publish to %s: the message has %d bytes, and the option max-bytes allows %d", s.name, n, s.maxBytes)))
+func answered(err error) func() error { return func() error { return err } }
+
+// checkSize refuses a message above max-bytes, or one at which the broker would end the connection.
+func (s *Sink) checkSize(m *outgoing, frame int) error {
+	// The frame has 8 bytes of its own and a head of 14. The timestamp, the delivery mode and the
+	// lengths of the other properties take 17. A header takes 6 beside its name and value.
+	head := 8 + 14 + 17 + len(m.MessageId) + len(m.Type) + len(m.CorrelationId) + len(m.ContentType)
+	for name, value := range m.Headers {
+		head += 6 + len(name) + len(fieldText(value))
+		if len(name) > longestText {
+			return fmt.Errorf("the name of a header has %d bytes, and AMQP allows %d", len(name), longestText)
+		}
 	}
-	key := s.key.For(e)
-	if n := len(key); n > longestText {
-		return refuse(dispatch.Undeliverable(fmt.Errorf("publish to %s: the routing key would have %d bytes, and AMQP allows %d", s.name, n, longestText)))
+	switch {
+	case len(m.Body) > s.maxBytes:
+		return fmt.Errorf("the message has %d bytes, and the option max-bytes allows %d", len(m.Body), s.maxBytes)
+	case len(m.key) > longestText:
+		return fmt.Errorf("the routing key would have %d bytes, and AMQP allows %d", len(m.key), longestText)
+	case frame > 0 && head > frame:
+		return fmt.Errorf("the headers have %d bytes, and the broker takes %d (frame_max)", head, frame)
 	}
-	l, err := s.connected()
-	if err != nil {
-		return refuse(s.away(err))
-	}
-	return l.send(key, m)
+	return nil
 }
 
 func (s *Sink) away(err error) error {
@@ -155,7 +218,7 @@ func (s *Sink) message(ctx context.Context, e *event.Event) amqp.Publishing {
 	}
 	for _, h := range headers {
 		m.Headers[h.Name] = h.Value
-		if h.Name == "content-type" {
+		if h.Name == "content-type" && len(h.Value) <= longestText {
 			m.ContentType = h.Value
 		}
 	}
@@ -207,38 +270,18 @@ func reworded(err error) error {
 	return fmt.Errorf("%s (%d)", refused.Reason, refused.Code)
 }
 
-func (s *Sink) dial(server string) (*line, error) {
-	conn, err := amqp.DialConfig(server, s.config)
-	if err != nil {
-		return nil, reworded(err)
-	}
-	l := &line{sink: s, conn: conn, returned: make(chan amqp.Return), asked: make(chan question), ended: make(chan struct{})}
-	go l.watch(conn.NotifyBlocked(make(chan amqp.Blocking)))
-	if l.channel, err = conn.Channel(); err == nil {
-		l.channel.NotifyReturn(l.returned)
-		err = s.prepare(l)
-	}
-	if err == nil {
-		err = l.channel.Confirm(false)
-	}
-	if err != nil {
-		_ = conn.Close()
-		return nil, reworded(err)
-	}
-	go l.listen()
-	return l, nil
-}
-
 // Check reports whether the broker answers, takes the credentials, and has the exchange.
-func (s *Sink) Check(context.Context) error {
-	if _, err := s.connected(); err != nil {
-		return fmt.Errorf("connect to %s: %w", s.name, err)
+func (s *Sink) Check(ctx context.Context) error {
+	if err := broker.Within(ctx, func() error { _, err := s.connected(); return err }); err != nil {
+		return fmt.Errorf("connect to %s: %w", s.name, sink.Broken(err))
 	}
 	return nil
 }
 
 // Close gives back the connection.
-func (s *Sink) Close() {
+func (s *Sink) Close() { broker.Close(s.disconnect) }
+
+func (s *Sink) disconnect() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.line != nil {
@@ -252,129 +295,3 @@ func (s *Sink) String() string { return strings.TrimSuffix(s.name, "/") }
 
 // Subscriber returns "rabbitmq".
 func (s *Sink) Subscriber() string { return "rabbitmq" }
-
-// line is one connection with its channel.
-type line struct {
-	sink     *Sink
-	conn     *amqp.Connection
-	channel  *amqp.Channel
-	returned chan amqp.Return // messages that no queue gets; each comes before its confirmation
-	asked    chan question
-	blocked  atomic.Pointer[string] // why the broker takes no messages now; nil: it does
-	ended    chan struct{}          // when listen ends
-}
-
-// question asks whether a message was returned.
-type question struct {
-	id     string
-	answer chan string // why; empty: it was not
-}
-
-func (l *line) prepare() error {
-	s := l.sink
-	if s.create && s.dryRun {
-		return nil
-	}
-	if s.catchAll {
-		if _, err := l.channel.QueueDeclare("outbox", true, false, false, false, nil); err != nil {
-			return err
-		}
-	}
-	err := l.declareExchange()
-	if err == nil && s.catchAll {
-		err = l.channel.QueueBind("outbox", "#", s.exchange, false, nil)
-	}
-	return err
-}
-
-func (l *line) declareExchange() error {
-	s := l.sink
-	if s.create {
-		return l.channel.ExchangeDeclare(s.exchange, "topic", true, false, false, false, nil)
-	}
-	if err := l.channel.ExchangeDeclarePassive(s.exchange, "topic", true, false, false, false, nil); err != nil {
-		return fmt.Errorf("exchange %s: %w: create it, for example by rabbitmqadmin declare exchange name=%[1]s type=topic, or add ?create=exchange to the address", s.exchange, reworded(err))
-	}
-	return nil
-}
-
-// watch notes whether the broker takes messages. It reads until the connection ends: the client
-// waits for that, and would panic.
-func (l *line) watch(changes <-chan amqp.Blocking) {
-	for b := range changes {
-		if b.Active {
-			l.blocked.Store(&b.Reason)
-		} else {
-			l.blocked.Store(nil)
-		}
-	}
-}
-
-// listen notes which messages were returned, until the channel ends.
-func (l *line) listen() {
-	defer close(l.ended)
-	reasons := make(map[string]string)
-	for {
-		select {
-		case r, open := <-l.returned:
-			if !open {
-				return
-			}
-			reasons[r.MessageId] = fmt.Sprintf("%d %s", r.ReplyCode, r.ReplyText)
-		case q := <-l.asked:
-			q.answer <- reasons[q.id]
-			delete(reasons, q.id)
-		}
-	}
-}
-
-func (l *line) send(key string, m amqp.Publishing) (answer func() error) {
-	s := l.sink
-	if reason := l.blocked.Load(); reason != nil {
-		return func() error { return s.away(blocked(*reason)) }
-	}
-	sent := time.Now()
-	confirmation, err := l.channel.PublishWithDeferredConfirm(s.exchange, key, true, false, m)
-	if err != nil {
-		return func() error { return s.away(err) }
-	}
-	return func() error {
-		ctx, cancel := context.WithDeadline(context.Background(), sent.Add(answerWithin))
-		defer cancel()
-		taken, err := confirmation.WaitContext(ctx)
-		switch {
-		case err != nil:
-			reason := l.blocked.Load()
-			l.close() // it is silent
-			if reason != nil {
-				return s.away(blocked(*reason))
-			}
-			return s.away(fmt.Errorf("no confirmation within %s", answerWithin))
-		case !taken && (l.channel.IsClosed() || l.conn.IsClosed()):
-			return s.away(net.ErrClosed)
-		case !taken:
-			return sink.Later(fmt.Errorf("publish to %s: the broker has refused the message: is a queue full?", s.name))
-		}
-		return l.wasReturned(key, m.MessageId)
-	}
-}
-
-func blocked(reason string) error {
-	return fmt.Errorf("the broker takes no messages now (%s): free its disk or memory", reason)
-}
-
-// wasReturned returns an error if no queue has got a message.
-func (l *line) wasReturned(key, id string) error {
-	s, q := l.sink, question{id, make(chan string, 1)}
-	select {
-	case l.asked <- q:
-		if reason := <-q.answer; reason != "" {
-			return sink.Later(fmt.Errorf("publish to %s: no queue gets messages with the key %s (%s): bind one to the exchange %s", s.name, key, reason, s.exchange))
-		}
-		return nil
-	case <-l.ended: // nobody knows whether it was returned
-		return s.away(net.ErrClosed)
-	}
-}
-
-func (l *line) close() { _ = l.conn.CloseDeadline(time.Now().Add(time.Second)) }

@@ -10,6 +10,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/outbox/outbox/sink"
+	"github.com/outbox/outbox/sink/internal/broker"
 	"github.com/outbox/outbox/sink/message"
 )
 
@@ -25,19 +26,19 @@ type reader struct {
 	skipped  []amqp.Delivery // the messages of the last batch that are no events
 }
 
-func receive(a *sink.Address) (sink.Source, error) {
-	broker, err := open(a, "")
+func receive(a *sink.Address, configure func(*amqp.Config)) (sink.Source, error) {
+	server, err := open(a, "", configure)
 	if err != nil {
 		return nil, err
 	}
-	r := &reader{broker: broker, queue: a.Group}
-	broker.prepare = r.prepare
+	r := &reader{broker: server, queue: a.Group}
+	server.prepare = r.prepare
 	return message.NewSource(a, "cloudEvents:", r), nil
 }
 
 // Connect makes a new connection. So the broker gives everything again that was not acknowledged.
 func (r *reader) Connect(context.Context) error {
-	r.broker.Close()
+	r.broker.disconnect()
 	l, err := r.broker.connected()
 	if err != nil {
 		return fmt.Errorf("receive from %s: %w", r.broker.name, err)
@@ -51,16 +52,8 @@ func (r *reader) prepare(l *line) error {
 	if err := l.declareExchange(); err != nil {
 		return err
 	}
-	probe, err := l.conn.Channel() // it ends if there is no such queue
-	if err != nil {
-		return err
-	}
-	_, err = probe.QueueDeclarePassive(r.queue, true, false, false, false, nil)
-	_ = probe.Close()
-	if missing, ok := errors.AsType[*amqp.Error](err); ok && missing.Code == amqp.NotFound {
-		_, err = l.channel.QueueDeclare(r.queue, true, false, false, false, amqp.Table{amqp.SingleActiveConsumerArg: true}) // else replicas share the events
-	}
-	if key := r.broker.key.Pattern("*"); err == nil && key != "" {
+	err := l.declareQueue(r.queue, amqp.Table{amqp.SingleActiveConsumerArg: true}) // else replicas share the events
+	if key := broker.Filter(r.broker.key); err == nil && key != "" && r.broker.exchange != "" {
 		err = l.channel.QueueBind(r.queue, key, r.broker.exchange, false, nil)
 	}
 	if err == nil {
@@ -69,7 +62,11 @@ func (r *reader) prepare(l *line) error {
 	if err != nil {
 		return err
 	}
-	deliveries, err := l.channel.Consume(r.queue, "", false, false, false, false, nil)
+	exclusive := r.queue == catchAllQueue && l.isPlain(r.queue) // a sender has made it
+	deliveries, err := l.channel.Consume(r.queue, "", false, exclusive, false, false, nil)
+	if exclusive && hasCode(err, amqp.AccessRefused) {
+		return fmt.Errorf("this replica stands by until it can read the queue alone: %w", reworded(err))
+	}
 	if err != nil {
 		return err
 	}
@@ -126,7 +123,7 @@ func (r *reader) copySkipped(ctx context.Context) error {
 	if len(r.skipped) == 0 {
 		return nil
 	}
-	if _, err := r.line.channel.QueueDeclare(r.refused(), true, false, false, false, nil); err != nil {
+	if err := r.line.declareQueue(r.refused(), nil); err != nil {
 		return err
 	}
 	var confirmations []*amqp.DeferredConfirmation
