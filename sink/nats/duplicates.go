@@ -3,7 +3,6 @@ package nats
 import (
 	"context"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -11,13 +10,16 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/sink/message"
 )
 
 // messageID returns the Nats-Msg-Id of an event. A stream drops a message with an id that it knows,
 // whatever the subject. So a replay needs an id of its own, as does each sink of a shared stream.
-// All others keep the public id, which consumers may rely on.
-func messageID(e *event.Event, subject, replay string, shared bool) string {
+// A named group cannot know the sinks of other programs, and always has its own ids. All others
+// keep the public id, which consumers may rely on.
+func messageID(e *event.Event, subject, replay, group string, shared bool) string {
+	if group != "" {
+		return uuid.NewSHA1(e.PublicID, []byte(subject+" "+replay+" "+group)).String()
+	}
 	if replay == "" && !shared {
 		return e.PublicID.String()
 	}
@@ -46,17 +48,6 @@ type sharing struct {
 	shared  bool      // stays true, so that a repeat has the same id
 	apart   []string  // the filters of the others, when they were last found on other streams
 	apartAt time.Time // when that was
-}
-
-// filterOf returns a subject that matches all of a template. A wildcard must be a whole token.
-func filterOf(subject message.Template) string {
-	tokens := strings.Split(subject.Pattern("*"), ".")
-	for i, token := range tokens {
-		if strings.Contains(token, "*") {
-			tokens[i] = "*"
-		}
-	}
-	return strings.Join(tokens, ".")
 }
 
 // others returns the filters of the open sinks with another subject.

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	client "github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/outbox/outbox/sink"
@@ -41,15 +42,15 @@ type reader struct {
 	session  *session
 
 	inStep    bool
-	next      uint64 // the message of the stream to read next
-	confirmed uint64 // the first message of the stream that can still be unconfirmed
-	sent      uint64 // up to here the consumer has sent messages, so that they are read from the stream
-	delivery  uint64 // how many deliveries the consumer has made, as far as the reader knows
-	last      jetstream.Msg
+	next      uint64          // the message of the stream to read next
+	confirmed uint64          // the first message of the stream that can still be unconfirmed
+	sent      uint64          // up to here the consumer has sent messages, so that they are read from the stream
+	delivery  uint64          // how many deliveries the consumer has made, as far as the reader knows
+	unacked   []jetstream.Msg // of the last batch
 }
 
-func receive(a *sink.Address) (sink.Source, error) {
-	server, err := connect(a, "receive from")
+func receive(a *sink.Address, own []client.Option) (sink.Source, error) {
+	server, err := connect(a, "receive from", own)
 	if err != nil {
 		return nil, err
 	}
@@ -71,7 +72,7 @@ func (r *reader) Connect(ctx context.Context) error {
 		return err
 	}
 	r.session = r.server.session.Load()
-	subject := r.server.subject.Pattern("*")
+	subject := r.server.filter
 	var names []string
 	list := r.server.js.StreamNames(ctx, jetstream.WithStreamListSubject(subject))
 	for name := range list.Name() {
@@ -86,7 +87,7 @@ func (r *reader) Connect(ctx context.Context) error {
 	}
 	if err == nil {
 		r.consumer, err = r.stream.CreateOrUpdateConsumer(ctx, jetstream.ConsumerConfig{
-			Durable: r.group, FilterSubject: subject, AckPolicy: jetstream.AckAllPolicy, MaxAckPending: -1, // else those of a reader that is gone hold up the others
+			Durable: r.group, FilterSubject: subject, AckPolicy: r.ackPolicy(), MaxAckPending: -1, // else those of a reader that is gone hold up the others
 			PriorityPolicy: jetstream.PriorityPolicyPinned, PriorityGroups: []string{replicas}, PinnedTTL: pinnedFor,
 		})
 	}
@@ -109,7 +110,7 @@ func (r *reader) Connect(ctx context.Context) error {
 
 // Next reads what the consumer has sent before, and then what it sends.
 func (r *reader) Next(ctx context.Context, b *message.Batch) error {
-	r.confirmed, r.last = r.next, nil
+	r.confirmed, r.unacked = r.next, nil
 	idle := time.NewTimer(message.IdleWait)
 	defer idle.Stop()
 	for !b.Full() {
@@ -154,7 +155,7 @@ func (r *reader) Next(ctx context.Context, b *message.Batch) error {
 		}
 		r.delivery = max(r.delivery, delivery)
 		if seq >= r.next {
-			r.next, r.last = seq+1, m
+			r.next, r.unacked = seq+1, append(r.unacked, m)
 			r.add(b, seq, m.Subject(), m.Headers(), m.Data())
 		} else if seq < r.confirmed { // a repeat of what is stored
 			_ = m.Ack()
@@ -178,7 +179,7 @@ func (r *reader) findPlace(ctx context.Context) error {
 // it be acknowledged, unless a newer message comes before.
 func (r *reader) readStream(ctx context.Context, b *message.Batch) error {
 	for r.next <= r.sent && !b.Full() {
-		m, err := r.stream.GetMsg(ctx, r.next, jetstream.WithGetMsgSubject(r.server.subject.Pattern("*")))
+		m, err := r.stream.GetMsg(ctx, r.next, jetstream.WithGetMsgSubject(r.server.filter))
 		if errors.Is(err, jetstream.ErrMsgNotFound) || err == nil && m.Sequence > r.sent {
 			r.next = r.sent + 1
 			return nil
@@ -202,6 +203,7 @@ func (r *reader) add(b *message.Batch, seq uint64, subject string, header map[st
 		Headers:    make([]cloudevent.Header, 0, len(header)),
 		Properties: []cloudevent.Header{{Name: "subject", Value: subject}},
 		Body:       body,
+		Encoded:    header["ce-outboxid"] == nil || header["eventType"] == nil, // the sink does not percent-encode
 	}
 	for name, values := range header {
 		if slices.Contains(deliveryHeaders, name) {
@@ -214,12 +216,26 @@ func (r *reader) add(b *message.Batch, seq uint64, subject string, header map[st
 	_ = b.AddMessage(m)
 }
 
+// ackPolicy lets the last message of a batch stand for all, except in a work queue.
+func (r *reader) ackPolicy() jetstream.AckPolicy {
+	if r.stream.CachedInfo().Config.Retention == jetstream.WorkQueuePolicy {
+		return jetstream.AckExplicitPolicy
+	}
+	return jetstream.AckAllPolicy
+}
+
 // Confirm acknowledges the last message, and all before it.
 func (r *reader) Confirm(ctx context.Context) error {
-	if r.last == nil {
+	last := len(r.unacked) - 1
+	if last < 0 {
 		return nil
 	}
-	if err := r.last.DoubleAck(ctx); err != nil {
+	if r.ackPolicy() == jetstream.AckExplicitPolicy {
+		for _, m := range r.unacked[:last] {
+			_ = m.Ack() // if the connection is lost, the last one fails too
+		}
+	}
+	if err := r.unacked[last].DoubleAck(ctx); err != nil {
 		return fmt.Errorf("%s: %w", r.server.task, err)
 	}
 	return nil

@@ -1,0 +1,88 @@
+package nats
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	client "github.com/nats-io/nats.go"
+)
+
+// denials has the subjects that the server has lately forbidden. The server does not answer such a
+// message. It sends an error to the connection, which names the subject.
+type denials struct {
+	mu       sync.Mutex
+	subjects map[string]denial
+	swept    time.Time
+	next     chan struct{} // closed at the next denial; nil: nobody waits
+}
+
+type denial struct {
+	err error
+	at  time.Time
+}
+
+// note takes in an error of the connection. It returns the forbidden subject, or "".
+func (d *denials) note(err error) string {
+	_, rest, _ := strings.Cut(err.Error(), "Publish to ")
+	quoted, _ := strconv.QuotedPrefix(rest)
+	subject, _ := strconv.Unquote(quoted)
+	if subject == "" || !errors.Is(err, client.ErrPermissionViolation) {
+		return ""
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	now := time.Now()
+	if d.subjects == nil {
+		d.subjects = make(map[string]denial)
+	}
+	if now.Sub(d.swept) > answerWithin {
+		maps.DeleteFunc(d.subjects, func(_ string, old denial) bool { return old.at.Before(d.swept) })
+		d.swept = now
+	}
+	d.subjects[subject] = denial{err, now}
+	if d.next != nil {
+		close(d.next)
+		d.next = nil
+	}
+	return subject
+}
+
+// since returns the server's error if it has forbidden a subject since a time. Else it returns a
+// channel that says when to ask again.
+func (d *denials) since(sent time.Time, subject string) (<-chan struct{}, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if last := d.subjects[subject]; !last.at.Before(sent) {
+		return nil, last.err
+	}
+	if d.next == nil {
+		d.next = make(chan struct{})
+	}
+	return d.next, nil
+}
+
+// guard makes a request, and ends it if the server forbids its subject.
+func (d *denials) guard(ctx context.Context, subject string, request func(context.Context) error) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	sent, done := time.Now(), make(chan error, 1)
+	go func() { done <- request(ctx) }()
+	for {
+		next, err := d.since(sent, subject)
+		if err != nil {
+			cancel()
+			<-done
+			return err
+		}
+		select {
+		case err := <-done:
+			return err
+		case <-next:
+		}
+	}
+}
