@@ -27,9 +27,12 @@ const (
 
 // reader reads topics as a member of a consumer group. It stays one while the brokers are away:
 // they would wait for a member that is gone.
-type reader struct{ brokers *Sink }
+type reader struct {
+	brokers *Sink
+	client  *kgo.Client
+}
 
-func receive(a *sink.Address) (sink.Source, error) {
+func receive(a *sink.Address, own []kgo.Opt) (sink.Source, error) {
 	name := a.Path
 	if name == "" {
 		name = defaultTopic
@@ -49,11 +52,11 @@ func receive(a *sink.Address) (sink.Source, error) {
 	} else {
 		opts = append(opts, kgo.ConsumeTopics(pattern))
 	}
-	brokers, err := connect(a, opts...)
+	brokers, err := connect(a, own, opts...)
 	if err != nil {
 		return nil, err
 	}
-	return message.NewSource(a, "ce_", &reader{brokers}), nil
+	return message.NewSource(a, "ce_", &reader{brokers, brokers.clients.shared.Load()}), nil
 }
 
 // Connect asks whether a broker and the topic are there.
@@ -67,7 +70,7 @@ func (r *reader) Connect(ctx context.Context) error {
 func (r *reader) Next(ctx context.Context, b *message.Batch) error {
 	polling, cancel := context.WithTimeout(ctx, message.IdleWait)
 	defer cancel()
-	fetches := r.brokers.client.PollRecords(polling, message.MaxBatch)
+	fetches := r.client.PollRecords(polling, message.MaxBatch)
 	for record := range fetches.RecordsAll() {
 		add(b, record)
 	}
@@ -79,7 +82,7 @@ func (r *reader) Next(ctx context.Context, b *message.Batch) error {
 	}
 	asking, cancel := context.WithTimeout(ctx, askWithin)
 	defer cancel()
-	if err := r.brokers.client.Ping(asking); err != nil {
+	if err := r.client.Ping(asking); err != nil {
 		return fmt.Errorf("receive from %s: %w", r.brokers.name, r.brokers.cause(err))
 	}
 	return nil
@@ -100,7 +103,7 @@ func add(b *message.Batch, r *kgo.Record) {
 
 // Confirm commits the offsets. If that fails, those of the next batch say the same.
 func (r *reader) Confirm(ctx context.Context) error {
-	if err := r.brokers.client.CommitUncommittedOffsets(ctx); err != nil {
+	if err := r.client.CommitUncommittedOffsets(ctx); err != nil {
 		return fmt.Errorf("receive from %s: commit the offsets: %w", r.brokers.name, r.brokers.cause(err))
 	}
 	return nil
@@ -110,6 +113,6 @@ func (r *reader) Confirm(ctx context.Context) error {
 func (r *reader) Close() {
 	ctx, cancel := context.WithTimeout(context.Background(), askWithin)
 	defer cancel()
-	_ = r.brokers.client.LeaveGroupContext(ctx)
+	_ = r.client.LeaveGroupContext(ctx)
 	r.brokers.Close()
 }

@@ -1,0 +1,103 @@
+package kafka
+
+import (
+	"context"
+	"math"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// mostProducers bounds the clients beside the shared one. Each has its own connections.
+const mostProducers = 4
+
+// clients has the clients of a sink.
+//
+// When a broker refuses a batch, a client fails the records that it has for the partition at that
+// moment. It sends those that it gets a moment later, and they would overtake. So the shared client
+// gets at most one record of an aggregate at a time. More go through a [producer].
+type clients struct {
+	opts   []kgo.Opt
+	cancel context.CancelFunc // ends the requests of all clients
+	shared atomic.Pointer[kgo.Client]
+	lent   chan struct{} // a token for each producer in use
+
+	mu     sync.Mutex
+	idle   []*producer
+	closed bool
+}
+
+// producer is a client that serves one call at a time, and sends nothing until it has all records.
+type producer struct {
+	*kgo.Client
+	known map[string]bool // the topics whose partitions the client has loaded
+}
+
+func newClients(opts []kgo.Opt) (*clients, error) {
+	ctx, cancel := context.WithCancel(context.Background())
+	c := &clients{opts: slices.Clip(append(opts, kgo.WithContext(ctx))), cancel: cancel, lent: make(chan struct{}, mostProducers)}
+	shared, err := kgo.NewClient(c.opts...)
+	c.shared.Store(shared)
+	return c, err
+}
+
+// borrow returns a producer, which the caller must give back.
+func (c *clients) borrow(ctx context.Context) (*producer, error) {
+	select {
+	case c.lent <- struct{}{}:
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if last := len(c.idle) - 1; last >= 0 {
+		p := c.idle[last]
+		c.idle = c.idle[:last]
+		return p, nil
+	}
+	client, err := kgo.NewClient(append(c.opts, kgo.ManualFlushing(), kgo.MaxBufferedRecords(math.MaxInt32))...)
+	if err != nil {
+		<-c.lent
+		return nil, err
+	}
+	return &producer{client, make(map[string]bool)}, nil
+}
+
+func (c *clients) giveBack(p *producer, stale bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if stale || c.closed {
+		go p.Close()
+	} else {
+		c.idle = append(c.idle, p)
+	}
+	<-c.lent
+}
+
+// replace makes a new shared client, unless another call has done so.
+func (c *clients) replace(stale *kgo.Client) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.closed || c.shared.Load() != stale {
+		return
+	}
+	if client, err := kgo.NewClient(c.opts...); err == nil { // the same options have worked before
+		c.shared.Store(client)
+		go stale.Close()
+	}
+}
+
+func (c *clients) close() {
+	c.cancel() // else a client waits a second for a broker that is away
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	var group sync.WaitGroup
+	group.Go(c.shared.Load().Close)
+	for _, p := range c.idle {
+		group.Go(p.Close)
+	}
+	c.idle, c.closed = nil, true
+	group.Wait()
+}
