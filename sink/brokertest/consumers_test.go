@@ -2,6 +2,7 @@ package brokertest
 
 import (
 	"bufio"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -106,6 +107,11 @@ func TestConsumers(t *testing.T) {
 			t.Parallel()
 			db, b := pgtest.Database(t), start(t)
 			deliver(t, db, open(t, b.Address))
+			if name == "rabbitmq" {
+				channel := amqpChannel(t, b)
+				_, err := channel.QueueDeclare("orders", true, false, false, false, nil)
+				must(t, errors.Join(err, channel.QueueBind("orders", "order.*", "outbox", false, nil)))
+			}
 			if _, err := db.Pool.Exec(t.Context(), code[eachOnce]["sql"]); err != nil {
 				t.Fatal(err)
 			}

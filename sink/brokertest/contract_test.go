@@ -25,6 +25,9 @@ func TestMain(m *testing.M) {
 	if address := os.Getenv(receiveFrom); address != "" {
 		receiveUntilKilled(address)
 	}
+	if file := os.Getenv(natsNode); file != "" {
+		serveNATSUntilKilled(file)
+	}
 	pgtest.Main(m)
 }
 
@@ -124,6 +127,9 @@ func TestContract(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			db, b := pgtest.Database(t), start(t)
+			if server := os.Getenv("OUTBOX_TEST_KAFKA"); name == "kafka" && server != "" {
+				b = kafkaAt(t, server)
+			}
 			deliver(t, db, open(t, b.Address))
 			const events, aggregates = 6000, 100
 			if _, err := db.Pool.Exec(t.Context(), publish, 1, events/2, aggregates); err != nil {
@@ -166,32 +172,6 @@ func TestTooLarge(t *testing.T) {
 	}
 }
 
-// An event that no broker can take, whatever its set-up, takes no other one with it.
-func TestStrangeNames(t *testing.T) {
-	t.Parallel()
-	for name, start := range Brokers {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			db, b := pgtest.Database(t), start(t)
-			deliver(t, db, open(t, b.Address))
-			for range 3 {
-				if _, err := db.Pool.Exec(t.Context(), `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
-					SELECT CASE i WHEN 0 THEN repeat('ä', 700) WHEN 1 THEN '' ELSE 'order' END, md5(i::text)::uuid, CASE i WHEN 2 THEN repeat('ф', 40) ELSE 'OrderPaid' END,
-						jsonb_build_object('version', 1, 'data', i, 'metadata', jsonb_build_object('correlation_id', repeat('c', 300)))
-					FROM generate_series(0, 9) i`); err != nil {
-					t.Fatal(err)
-				}
-			}
-			strange := 3
-			if name == "redis" {
-				strange = 0
-			}
-			waitUntil(t, db, 30-strange, "published_at IS NOT NULL")
-			waitUntil(t, db, strange, "aggregate_type LIKE 'ää%' AND next_retry_at = 'infinity' AND retry_count = 10")
-		})
-	}
-}
-
 func TestMissingTopicNamesTheCommand(t *testing.T) {
 	t.Parallel()
 	for name, want := range map[string]string{"kafka": "kafka-topics.sh --create --topic outbox.event.order", "nats": "nats stream add OUTBOX"} {
@@ -215,19 +195,46 @@ func TestMissingTopicNamesTheCommand(t *testing.T) {
 func TestWrongOptions(t *testing.T) {
 	t.Parallel()
 	for address, want := range map[string]string{
-		"kafka://":                              "has no host",
-		"kafka://h/a?linger=1":                  `no option "linger"`,
-		"kafka://h/{tenant}":                    "a field that does not exist",
-		"kafka://h/a?max-bytes=many":            `"many" is not a whole number`,
-		"nats://user:secret@h/a?create=perhaps": `"perhaps" is not true or false`,
-		"redis://h/zero":                        "the number of the database",
-		"rediss://h/0?ca-file=/none":            "ca-file: open /none",
-		"redis://a,b/0":                         "only one host",
-		"mqtt://h":                              "kafka://, kafkas://, nats://, tls://, amqp://, amqps://, redis://, rediss://",
+		"kafka://":                               "has no host",
+		"kafka://h/a?linger=1":                   `no option "linger"`,
+		"kafka://h/{tenant}":                     "a field that does not exist",
+		"kafka://h/a?max-bytes=many":             `"many" is not a whole number`,
+		"nats://user:secret@h/a?create=perhaps":  `"perhaps" is not true or false`,
+		"redis://h/zero":                         "the number of the database",
+		"rediss://h/0?ca-file=/none":             "ca-file: open /none",
+		"redis://h?sentinel-password-file=/none": "needs the option primary",
+		"kafka://h?sasl=oauthbearer":             "is not one of plain",
+		"amqps://h?sasl=external":                "needs the options cert-file",
+		"amqp://h?exchange=&create=true":         "takes no bindings",
+		"mqtt://h":                               "kafka://, kafkas://, nats://, tls://, amqp://, amqps://, redis://, rediss://",
 	} {
 		_, err := sink.Parse(address, sink.Options{Source: "/outbox/test", Schemes: schemes})
 		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") || strings.Contains(err.Error(), "\n") {
 			t.Errorf("%s: %v", address, err)
+		}
+	}
+}
+
+func TestRiskyAddressesWarn(t *testing.T) {
+	t.Parallel()
+	nobody := fmt.Sprint("127.0.0.1:", freePort(t))
+	for address, want := range map[string]string{
+		"kafka://%s/ev.{type}":            "order_not_kept",
+		"redis://%s?stream=ev.{type}":     "order_not_kept",
+		"redis://%s?primary=a":            "replicas_not_awaited",
+		"amqp://%s?create=true":           "catch_all_queue",
+		"kafka://%s/ev.{aggregate_type}":  "",
+		"redis://%s?primary=a&replicas=1": "",
+		"amqp://%s?create=exchange":       "",
+	} {
+		if _, book := openWith(t, fmt.Sprintf(address, nobody), schemes...); (book.count(want) > 0) != (want != "") {
+			t.Errorf("%s: %v", address, book.lines)
+		}
+	}
+	for group, want := range map[string]int{"": 1, "billing": 0} {
+		var book logBook
+		if _, err := openSource("redis://"+nobody+"?group="+group, zerolog.New(&book)); err != nil || book.count("default_group") != want {
+			t.Errorf("group %q: %v, %v", group, book.lines, err)
 		}
 	}
 }

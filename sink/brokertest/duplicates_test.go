@@ -14,11 +14,13 @@ import (
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/groups"
 	"github.com/outbox/outbox/internal/replays"
 	"github.com/outbox/outbox/sink"
 )
 
-// natsStreams is a NATS server, and ten events of one aggregate to send to it.
+// natsStreams is a NATS server, and ten events of one aggregate to send to it. Its tests do not run
+// in parallel: ids depend on all sinks of the process.
 type natsStreams struct {
 	*testing.T
 	address string
@@ -88,7 +90,6 @@ func (n *natsStreams) hasPublicID(stream jetstream.Stream, seq uint64, header st
 }
 
 func TestNATSTwoSinksOnOneStream(t *testing.T) {
-	t.Parallel()
 	n := newNATSStreams(t)
 	subjects := []string{"both.mail", "both.of-{aggregate_type}"}
 	stream := n.stream("BOTH", "both.mail", "both.of-order")
@@ -105,7 +106,6 @@ func TestNATSTwoSinksOnOneStream(t *testing.T) {
 }
 
 func TestNATSTwoSinksOnTwoStreams(t *testing.T) {
-	t.Parallel()
 	n := newNATSStreams(t)
 	left, right := n.stream("LEFT", "left"), n.stream("RIGHT", "right")
 	a, b := n.sink("left"), n.sink("right")
@@ -121,7 +121,6 @@ func TestNATSTwoSinksOnTwoStreams(t *testing.T) {
 }
 
 func TestNATSReplay(t *testing.T) {
-	t.Parallel()
 	n := newNATSStreams(t)
 	stream, s := n.stream("AGAIN", "again"), n.sink("again")
 	for i, token := range []string{"", "first", "second"} {
@@ -130,4 +129,16 @@ func TestNATSReplay(t *testing.T) {
 	}
 	n.hasPublicID(stream, 1, jetstream.MsgIDHeader)
 	n.hasPublicID(stream, 11, "id")
+}
+
+func TestNATSGroupsOnOneStream(t *testing.T) {
+	n := newNATSStreams(t)
+	stream := n.stream("GROUPS", "groups.*")
+	for _, to := range [][2]string{{"", "a"}, {"billing", "a"}, {"mail", "a"}, {"mail", "b"}} {
+		s := n.sink("groups." + to[1]) // alone, as in a program of its own
+		n.send(groups.With(t.Context(), to[0]), s, s)
+		s.(sink.Closer).Close()
+	}
+	n.has(stream, map[string]uint64{"groups.a": 30, "groups.b": 10})
+	n.hasPublicID(stream, 1, jetstream.MsgIDHeader)
 }

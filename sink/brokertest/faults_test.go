@@ -1,8 +1,11 @@
 package brokertest
 
 import (
+	"context"
 	"encoding/json"
 	"flag"
+	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -10,7 +13,10 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/netcut"
 	"github.com/outbox/outbox/internal/pgtest"
 	"github.com/outbox/outbox/sink"
@@ -71,6 +77,21 @@ func (b *logBook) warnings(since time.Time) (list []logLine) {
 	return list
 }
 
+// count returns how many warnings have a name.
+func (b *logBook) count(name string) int {
+	return len(slices.DeleteFunc(b.warnings(time.Time{}), func(l logLine) bool { return !strings.HasPrefix(l.Message, name) }))
+}
+
+func (b *logBook) await(t *testing.T, name string) {
+	t.Helper()
+	pgtest.Eventually(t, func() error {
+		if b.count(name) == 0 {
+			return fmt.Errorf("the log lacks %s: %v", name, b.warnings(time.Time{}))
+		}
+		return nil
+	})
+}
+
 // TestFaults tries the faults that need no patience.
 func TestFaults(t *testing.T) {
 	t.Parallel()
@@ -80,14 +101,18 @@ func TestFaults(t *testing.T) {
 			b := start(t)
 			t.Run("a wrong password", func(t *testing.T) { wrongPassword(t, name, b) })
 			t.Run("no place for one type", func(t *testing.T) { missingForOneType(t, name, b) })
-			t.Run("a cut network", func(t *testing.T) { cutNetwork(t, b) })
-			switch name {
-			case "rabbitmq":
+			t.Run("strange names", func(t *testing.T) { strangeNames(t, name, b) })
+			if name == "rabbitmq" { // it is slow to start, so these share one
 				t.Run("a message above max-bytes", func(t *testing.T) { aboveMaxBytes(t, b) })
 				t.Run("a lost binding", func(t *testing.T) { lostBinding(t, b) })
-			case "kafka":
-				t.Run("a message above the topic's limit", func(t *testing.T) { aboveTopicsLimit(t, b) })
+				t.Run("a full queue", func(t *testing.T) { fullQueue(t, b) })
+				t.Run("the catch-all queue", func(t *testing.T) { catchAllQueue(t, b) })
+				t.Run("keys and prefixes", func(t *testing.T) { keysAndPrefixes(t, b) })
 			}
+			t.Run("renewed files", func(t *testing.T) { renewedFiles(t, name, b) })
+			proxy := b.Behind(t)
+			t.Run("a cut network", func(t *testing.T) { cutNetwork(t, b, proxy) })
+			t.Run("a stop during silence", func(t *testing.T) { stopDuringSilence(t, b, proxy) })
 		})
 	}
 }
@@ -116,9 +141,7 @@ func wrongPassword(t *testing.T, name string, b *Broker) {
 	db := pgtest.Database(t)
 	publishEvents(t, db, "customer", 20)
 	deliver(t, db, s)
-	if name != "kafka" { // its client tries for 20 s
-		waitUntil(t, db, 1, "retry_count = 0 AND last_error LIKE '%"+want+"%' AND last_error NOT LIKE '%"+password+"%'")
-	}
+	waitUntil(t, db, 1, "retry_count = 0 AND last_error LIKE '%"+want+"%' AND last_error NOT LIKE '%"+password+"%'")
 	if name != "rabbitmq" {
 		ask(password)
 		waitUntil(t, db, 20, "retry_count = 0 AND published_at IS NOT NULL")
@@ -161,12 +184,33 @@ func missingForOneType(t *testing.T, name string, b *Broker) {
 	t.Logf("everything had arrived after %s", time.Since(began))
 }
 
-// cutNetwork cuts the connection while events flow.
-func cutNetwork(t *testing.T, b *Broker) {
+// strangeNames publishes events that no broker can take. They take no other one with them.
+func strangeNames(t *testing.T, name string, b *Broker) {
 	db := pgtest.Database(t)
-	behind := *b
-	proxy := behind.Behind(t)
-	deliver(t, db, open(t, behind.Address))
+	if name == "nats" {
+		b.Allow(t, "*") // the stream is there already
+	}
+	deliver(t, db, open(t, b.Address))
+	for range 3 {
+		if _, err := db.Pool.Exec(t.Context(), `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
+			SELECT CASE i WHEN 0 THEN repeat('ä', 700) WHEN 1 THEN '' ELSE 'order' END, md5(i::text)::uuid, CASE i WHEN 2 THEN repeat('ф', 40) ELSE 'OrderPaid' END,
+				jsonb_build_object('version', 1, 'data', i, 'metadata', jsonb_build_object('correlation_id', repeat('c', 300)))
+			FROM generate_series(0, 9) i`); err != nil {
+			t.Fatal(err)
+		}
+	}
+	strange := 3
+	if name == "redis" {
+		strange = 0
+	}
+	waitUntil(t, db, 30-strange, "published_at IS NOT NULL")
+	waitUntil(t, db, strange, "aggregate_type LIKE 'ää%' AND next_retry_at = 'infinity' AND retry_count = 10")
+}
+
+// cutNetwork cuts the connection while events flow.
+func cutNetwork(t *testing.T, b *Broker, proxy *netcut.Proxy) {
+	db := pgtest.Database(t)
+	deliver(t, db, open(t, b.Address))
 	publishEvents(t, db, "customer", 100)
 	waitUntil(t, db, 100, "published_at IS NOT NULL")
 	proxy.Cut()
@@ -188,18 +232,27 @@ func aboveMaxBytes(t *testing.T, b *Broker) {
 	waitUntil(t, db, 1, "id = 5 AND next_retry_at = 'infinity' AND last_error LIKE '%the message has 2002 bytes, and the option max-bytes allows 1000%'")
 }
 
-// aboveTopicsLimit publishes an event that Kafka refuses together with its neighbours, since the
-// option max-bytes is too high. They do not pay for it.
-func aboveTopicsLimit(t *testing.T, b *Broker) {
-	db := pgtest.Database(t)
-	if _, err := db.Pool.Exec(t.Context(), `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
-		SELECT 'customer', gen_random_uuid(), 'Changed', jsonb_build_object('version', 1, 'data', repeat('x', CASE WHEN i = 5 THEN 2000000 ELSE 10 END))
-		FROM generate_series(1, 100) i`); err != nil {
-		t.Fatal(err)
-	}
-	deliver(t, db, open(t, b.Address+"&max-bytes=3000000"))
-	waitUntil(t, db, 99, "published_at IS NOT NULL AND retry_count = 0")
-	waitUntil(t, db, 1, "id = 5 AND retry_count = 0 AND last_error LIKE '%set max-bytes in the address to its max.message.bytes%'")
+// stopDuringSilence stops a worker while the broker owes an answer. The delivery ends for that
+// reason, and not by a timeout.
+func stopDuringSilence(t *testing.T, b *Broker, proxy *netcut.Proxy) {
+	db, s := pgtest.Database(t), open(t, b.Address)
+	must(t, s.Handle(t.Context(), newEvent("customer")))
+	publishEvents(t, db, "customer", 1)
+	w, err := outbox.NewWorker(outbox.Config{Pool: db.Pool, ListenURL: db.URL})
+	must(t, err)
+	ctx, stop := context.WithTimeout(t.Context(), time.Minute)
+	defer stop()
+	var answer error
+	must(t, w.Subscribe(outbox.AnyType, "events", dispatch.HandlerFunc(func(ctx context.Context, e *event.Event) error {
+		proxy.Blackhole()
+		stop()
+		answer = s.Handle(ctx, e)
+		return answer
+	})))
+	must(t, w.Run(ctx))
+	proxy.Cut()
+	wantError(t, answer, "the worker has stopped")
+	waitUntil(t, db, 1, "published_at IS NULL AND retry_count = 0")
 }
 
 // outage is a fault that hits every event, and its end.

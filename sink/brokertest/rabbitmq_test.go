@@ -1,26 +1,13 @@
 package brokertest
 
 import (
+	"errors"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/google/uuid"
 	amqp "github.com/rabbitmq/amqp091-go"
-
-	"github.com/outbox/outbox/event"
 )
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
-func newEvent(aggregateType string) *event.Event {
-	return &event.Event{PublicID: uuid.New(), AggregateType: aggregateType, AggregateID: uuid.New(), Type: "Changed", OccurredAt: time.Now(), Data: []byte("{}")}
-}
 
 func amqpChannel(t *testing.T, b *Broker) *amqp.Channel {
 	t.Helper()
@@ -49,4 +36,70 @@ func lostBinding(t *testing.T, b *Broker) {
 	if d, _, err := channel.Get("unbound", true); err != nil || d.MessageId != e.PublicID.String() {
 		t.Errorf("the queue has %q, %v", d.MessageId, err)
 	}
+}
+
+func publishConfirmed(channel *amqp.Channel, exchange, key string, m amqp.Publishing) error {
+	if err := channel.Confirm(false); err != nil {
+		return err
+	}
+	confirmation, err := channel.PublishWithDeferredConfirm(exchange, key, false, false, m)
+	if err == nil && !confirmation.Wait() {
+		err = errors.New("the broker has refused the message")
+	}
+	return err
+}
+
+// fullQueue sends to a queue that refuses messages. Its neighbour does not get a copy each time.
+func fullQueue(t *testing.T, b *Broker) {
+	s, channel := open(t, "amqp://"+b.server+"?exchange=two&create=exchange"), amqpChannel(t, b)
+	for name, args := range map[string]amqp.Table{"full": {"x-max-length": 1, "x-overflow": "reject-publish"}, "neighbour": nil} {
+		_, err := channel.QueueDeclare(name, true, false, false, false, args)
+		must(t, errors.Join(err, channel.QueueBind(name, "#", "two", false, nil)))
+	}
+	sendUntilTaken(t, s, newEvent("order"))
+	for range 100 {
+		wantError(t, s.Handle(t.Context(), newEvent("order")), "is a queue full?")
+	}
+	if n, err := channel.QueuePurge("neighbour", false); err != nil || n > 10 {
+		t.Errorf("the neighbour has %d messages, %v", n, err)
+	}
+	_, err := channel.QueuePurge("full", false)
+	must(t, err)
+	sendUntilTaken(t, s, newEvent("order"))
+}
+
+// catchAllQueue receives from the queue of ?create=true, whichever end has made it.
+func catchAllQueue(t *testing.T, b *Broker) {
+	channel, address := amqpChannel(t, b), b.Address+"&group=outbox"
+	remove := func() {
+		_, err := channel.QueueDelete("outbox", false, false, false)
+		must(t, err)
+	}
+	remove()
+	first := receive(t, address)
+	sendUntilTaken(t, open(t, "amqp://"+b.server), newEvent("order"))
+	sendUntilTaken(t, open(t, b.Address), newEvent("order"))
+	first.await(t, 2)
+	first.end()
+
+	remove()
+	s := open(t, b.Address)
+	sendUntilTaken(t, s, newEvent("order"))
+	first = receive(t, address)
+	first.await(t, 1)
+	receive(t, address).log.await(t, "broker_away")
+	sendUntilTaken(t, s, numbered(20, 1, "order")...)
+	first.await(t, 21)
+}
+
+// keysAndPrefixes uses a key with two fields in a word, the default exchange, and both prefixes.
+func keysAndPrefixes(t *testing.T, b *Broker) {
+	address := "amqp://" + b.server + "?exchange=words&create=exchange&key={aggregate_type}-{type}&group=words"
+	r := receive(t, address)
+	sendUntilTaken(t, open(t, address), newEvent("order"))
+	sendUntilTaken(t, open(t, "amqp://"+b.server+"?exchange=&key=words&pipeline=true"), numbered(10, 1, "order", "cart")...)
+	must(t, publishConfirmed(amqpChannel(t, b), "", "words", amqp.Publishing{Body: []byte("{}"), Headers: amqp.Table{
+		"cloudEvents_specversion": "1.0", "cloudEvents_id": "1", "cloudEvents_source": "/s", "cloudEvents_type": "T", "cloudEvents_time": time.Now(),
+	}}))
+	r.await(t, 12)
 }

@@ -4,11 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"os/exec"
 	"strings"
-	"sync/atomic"
+	"sync"
 	"testing"
 	"time"
 
@@ -58,11 +59,13 @@ func receiveUntilKilled(address string) {
 	panic(source.Run(ctx, func(ctx context.Context, events []*cloudevent.Event) error {
 		luck := rand.IntN(10)
 		err := pgx.BeginFunc(ctx, db, func(tx pgx.Tx) error {
+			var inserts pgx.Batch
 			for _, e := range events {
-				if _, err := tx.Exec(ctx, `INSERT INTO received (source, id, subject, n) VALUES ($1, $2, $3, ($4::jsonb->>'n')::bigint) ON CONFLICT DO NOTHING`,
-					e.Source, e.ID, e.Subject, string(e.Data)); err != nil {
-					return err
-				}
+				inserts.Queue(`INSERT INTO received (source, id, subject, n) VALUES ($1, $2, $3, ($4::jsonb->>'n')::bigint) ON CONFLICT DO NOTHING`,
+					e.Source, e.ID, e.Subject, string(e.Data))
+			}
+			if err := tx.SendBatch(ctx, &inserts).Close(); err != nil {
+				return err
 			}
 			if luck == 0 {
 				return errors.New("bad luck before the commit")
@@ -213,7 +216,7 @@ var write = map[string]func(ctx context.Context, b *Broker, attributes map[strin
 			for name, value := range attributes {
 				m.Headers["cloudEvents:"+name] = []byte(value)
 			}
-			err = channel.PublishWithContext(ctx, "outbox", "order.Paid", false, false, m)
+			err = publishConfirmed(channel, "outbox", "order.Paid", m)
 		}
 		return err
 	},
@@ -238,7 +241,6 @@ func TestSourceSkips(t *testing.T) {
 			db, b := pgtest.Database(t), start(t)
 			s := open(t, b.Address+map[bool]string{true: "&", false: "?"}[strings.Contains(b.Address, "?")]+"format=structured")
 			var book logBook
-			var taken atomic.Int64
 			run := func(store func(events []*cloudevent.Event) error) (end func()) {
 				source, err := openSource(b.Address, zerolog.New(&book))
 				if err != nil {
@@ -276,28 +278,21 @@ func TestSourceSkips(t *testing.T) {
 				}
 			}
 			end()
-			all := make(chan struct{})
+			var taken sync.Map // by id: an event can come twice
 			end = run(func(events []*cloudevent.Event) error {
-				if taken.Add(int64(len(events))) == 100 {
-					close(all)
+				for _, e := range events {
+					taken.Store(e.ID, nil)
 				}
 				return nil
 			})
-			select {
-			case <-all:
-			case <-time.After(time.Minute):
-				t.Errorf("%d events arrived, want 100", taken.Load())
-			}
-			end()
-			skipped := 0
-			for _, l := range book.warnings(time.Time{}) {
-				if l.Message == "message_skipped" {
-					skipped++
+			pgtest.Eventually(t, func() error {
+				if n := len(maps.Collect(taken.Range)); n != 100 {
+					return fmt.Errorf("%d events arrived, want 100", n)
 				}
-			}
-			if skipped == 0 {
-				t.Errorf("the log does not have the message that is no event: %v", book.lines)
-			}
+				return nil
+			})
+			book.await(t, "message_skipped") // in Kafka it can be the last of all
+			end()
 			t.Run("an inbox keeps refused messages", func(t *testing.T) { testKept(t, name, b) })
 		})
 	}

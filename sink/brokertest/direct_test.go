@@ -1,0 +1,129 @@
+package brokertest
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/rs/zerolog"
+
+	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/pgtest"
+	"github.com/outbox/outbox/sink"
+	"github.com/outbox/outbox/sink/cloudevent"
+)
+
+// These functions use sinks and sources without a worker or a database.
+
+func newEvent(aggregateType string) *event.Event {
+	return &event.Event{PublicID: uuid.New(), AggregateType: aggregateType, AggregateID: uuid.New(), Type: "Changed", OccurredAt: time.Now(), Data: []byte("{}")}
+}
+
+// numbered returns events for [checkArrived], of some aggregates of each type.
+func numbered(n, aggregates int, types ...string) (events []*event.Event) {
+	for i := range n {
+		e := newEvent(types[i%len(types)])
+		e.ID, e.Data = int64(i+1), fmt.Appendf(nil, `{"n": %d}`, i+1)
+		e.AggregateID = uuid.NewSHA1(uuid.Nil, fmt.Append(nil, e.AggregateType, i/len(types)%aggregates))
+		events = append(events, e)
+	}
+	return events
+}
+
+// sendAll returns the error of each event. A sink that takes batches gets one.
+func sendAll(t *testing.T, s sink.Sink, events ...*event.Event) []error {
+	t.Helper()
+	errs := make([]error, len(events))
+	batches, ok := s.(dispatch.BatchHandler)
+	if !ok {
+		for i, e := range events {
+			errs[i] = s.Handle(t.Context(), e)
+		}
+		return errs
+	}
+	err := batches.HandleBatch(t.Context(), events)
+	failed, ok := errors.AsType[*dispatch.BatchError](err)
+	for i := range errs {
+		if errs[i] = err; ok {
+			errs[i] = failed.Of(i)
+		}
+	}
+	return errs
+}
+
+// sendUntilTaken sends events again while one fails, as a worker does.
+func sendUntilTaken(t *testing.T, s sink.Sink, events ...*event.Event) {
+	t.Helper()
+	pgtest.Eventually(t, func() error { return cmp.Or(sendAll(t, s, events...)...) })
+}
+
+func wantError(t *testing.T, err error, text string) {
+	t.Helper()
+	if err == nil || !strings.Contains(err.Error(), text) || strings.Contains(err.Error(), "\n") {
+		t.Errorf("got %v, want one line with %q", err, text)
+	}
+}
+
+// openWith returns the unchecked sink of an address, and its log.
+func openWith(t *testing.T, address string, schemes ...sink.Scheme) (sink.Sink, *logBook) {
+	t.Helper()
+	book := new(logBook)
+	s, err := sink.Parse(address, sink.Options{Source: "/outbox/test", Schemes: schemes, Log: zerolog.New(book)})
+	must(t, err)
+	t.Cleanup(s.(sink.Closer).Close)
+	return s, book
+}
+
+// receiver is a running source.
+type receiver struct {
+	log logBook
+	end func()
+
+	mu  sync.Mutex
+	ids map[string]bool
+}
+
+func receive(t *testing.T, address string) *receiver {
+	t.Helper()
+	r := &receiver{ids: make(map[string]bool)}
+	source, err := openSource(address, zerolog.New(&r.log))
+	must(t, err)
+	ctx, stop := contextOf(t)
+	ended := make(chan error, 1)
+	go func() {
+		ended <- source.Run(ctx, func(_ context.Context, events []*cloudevent.Event) error {
+			r.mu.Lock()
+			defer r.mu.Unlock()
+			for _, e := range events {
+				r.ids[e.ID] = true
+			}
+			return nil
+		})
+	}()
+	r.end = sync.OnceFunc(func() {
+		stop()
+		must(t, <-ended)
+	})
+	t.Cleanup(r.end)
+	return r
+}
+
+// await waits until exactly so many events have arrived.
+func (r *receiver) await(t *testing.T, want int) {
+	t.Helper()
+	pgtest.Eventually(t, func() error {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		if len(r.ids) != want {
+			return fmt.Errorf("%d events have arrived, want %d: %v", len(r.ids), want, r.log.warnings(time.Time{}))
+		}
+		return nil
+	})
+}

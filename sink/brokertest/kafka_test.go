@@ -1,0 +1,131 @@
+package brokertest
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"os/exec"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/outbox/outbox/sink/kafka"
+)
+
+// ask sends a request to a broker.
+func ask(t *testing.T, server string, request kmsg.Request) {
+	t.Helper()
+	client, err := kgo.NewClient(kgo.SeedBrokers(server))
+	must(t, err)
+	defer client.Close()
+	_, err = client.Request(context.WithoutCancel(t.Context()), request)
+	must(t, err)
+}
+
+func createTopic(t *testing.T, server, name string, partitions int32, maxBytes string) {
+	t.Helper()
+	ask(t, server, &kmsg.CreateTopicsRequest{TimeoutMillis: 30_000, Topics: []kmsg.CreateTopicsRequestTopic{{
+		Topic: name, NumPartitions: partitions, ReplicationFactor: -1, Configs: []kmsg.CreateTopicsRequestTopicConfig{{Name: "max.message.bytes", Value: &maxBytes}},
+	}}})
+}
+
+func deleteTopic(t *testing.T, server, name string) {
+	t.Helper()
+	ask(t, server, &kmsg.DeleteTopicsRequest{TimeoutMillis: 30_000, TopicNames: []string{name}, Topics: []kmsg.DeleteTopicsRequestTopic{{Topic: &name}}})
+}
+
+// kafkaAt returns a broker that is running already, with a topic of the test's own and a low limit.
+func kafkaAt(t *testing.T, server string) *Broker {
+	topic := "outbox-test-" + uuid.NewString()
+	createTopic(t, server, topic, 2, "20000")
+	t.Cleanup(func() { deleteTopic(t, server, topic) })
+	return &Broker{Address: "kafka://" + server + "/" + topic, Stop: func() {}, Start: func() {}, Read: func(t testing.TB) []Message { return readKafka(t, server, topic) }}
+}
+
+// A topic takes only small batches. Their order holds, whether or not the broker tells its limit.
+func TestKafkaLowLimit(t *testing.T) {
+	t.Parallel()
+	for _, tells := range []bool{true, false} {
+		fake := startKafka(t)
+		var tooLarge atomic.Bool
+		fake.kafka.Control(func(request kmsg.Request) (kmsg.Response, error, bool) {
+			fake.kafka.KeepControl()
+			if produce, ok := request.(*kmsg.ProduceRequest); ok && len(produce.Topics[0].Partitions[0].Records) > 20000 {
+				tooLarge.Store(true)
+			}
+			return request.ResponseKind(), nil, !tells && request.Key() == int16(kmsg.DescribeConfigs)
+		})
+		b, events := kafkaAt(t, fake.server), numbered(2000, 4, "order")
+		must(t, cmp.Or(sendAll(t, open(t, b.Address), events...)...))
+		checkArrived(t, b.Read(t), len(events))
+		if tooLarge.Load() == tells {
+			t.Errorf("the broker tells its limit: %t; a batch was too large: %[1]t", tells)
+		}
+	}
+}
+
+func TestKafkaSendsNothingAfterARefusedRecord(t *testing.T) {
+	t.Parallel()
+	b, events := kafkaAt(t, startKafka(t).server), numbered(200, 1, "order")
+	events[50].Data = []byte(`"` + strings.Repeat("x", 30000) + `"`)
+	wantError(t, sendAll(t, open(t, b.Address), events...)[50], "MESSAGE_TOO_LARGE")
+	checkArrived(t, b.Read(t), 50)
+	must(t, open(t, b.Address+"?compression=zstd").Handle(t.Context(), events[50])) // the limit counts compressed bytes
+}
+
+func TestKafkaTopicMadeAgain(t *testing.T) {
+	t.Parallel()
+	b := startKafka(t)
+	s, events := open(t, b.Address), numbered(10, 1, "order")
+	for range 2 {
+		deleteTopic(t, b.server, "outbox.event.order")
+		b.Allow(t, "order")
+		sendUntilTaken(t, s, events[0])
+		sendUntilTaken(t, s, events[1:]...)
+		checkArrived(t, b.Read(t), len(events))
+	}
+}
+
+func TestKafkaTimestamp(t *testing.T) {
+	t.Parallel()
+	b, e := startKafka(t), newEvent("order")
+	e.OccurredAt = time.Now().Add(-5 * 24 * time.Hour).Truncate(time.Second)
+	for topic, option := range map[string]string{"old": "", "new": "&timestamp=sent"} {
+		s, book := openWith(t, "kafka://"+b.server+"/"+topic+"?create=true"+option, kafka.Scheme)
+		sendUntilTaken(t, s, e)
+		client, err := kgo.NewClient(kgo.SeedBrokers(b.server), kgo.ConsumeTopics(topic), kgo.FetchMaxWait(100*time.Millisecond))
+		must(t, err)
+		fetched := client.PollFetches(t.Context())
+		client.Close()
+		must(t, fetched.Err())
+		if at, old := fetched.Records()[0].Timestamp, topic == "old"; at.Equal(e.OccurredAt) != old || (book.count("old_timestamp") == 1) != old {
+			t.Errorf("%s: the timestamp is %s; log: %v", topic, at, book.lines)
+		}
+	}
+}
+
+// librdkafka shares no code with the sink or with kfake.
+func TestKcatReads(t *testing.T) {
+	t.Parallel()
+	if _, err := exec.LookPath("kcat"); err != nil {
+		t.Skip(err)
+	}
+	b, events := startKafka(t), numbered(100, 1, "order")
+	must(t, cmp.Or(sendAll(t, open(t, b.Address+"&compression=zstd"), events...)...))
+	var want []byte
+	for _, e := range events {
+		want = fmt.Appendf(want, "%s %s\n", e.AggregateID, e.Data)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	got, err := exec.CommandContext(ctx, "kcat", "-C", "-c", "100", "-b", b.server, "-t", "outbox.event.order", "-f", `%k %s\n`).Output()
+	if err != nil || !bytes.Equal(got, want) {
+		t.Errorf("kcat has read %s, %v", got, err)
+	}
+}

@@ -1,0 +1,98 @@
+package brokertest
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+	natsclient "github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/pgtest"
+	"github.com/outbox/outbox/sink"
+)
+
+func jetStream(t *testing.T, address string) jetstream.JetStream {
+	t.Helper()
+	conn, err := natsclient.Connect(address, natsclient.Timeout(time.Minute))
+	must(t, err)
+	t.Cleanup(conn.Close)
+	js, err := jetstream.New(conn)
+	must(t, err)
+	return js
+}
+
+// The server starts after the sink. A field is only a part of a word of the subject.
+func TestNATSCreatesItsStreamLater(t *testing.T) {
+	t.Parallel()
+	b := startNATS(t)
+	b.Stop()
+	address := "nats://" + b.server + "/app.{aggregate_type}-events"
+	s := openUnchecked(t, address+"?create=true")
+	b.Start()
+	sendUntilTaken(t, s, numbered(10, 2, "order")...)
+	receive(t, address).await(t, 10)
+}
+
+func TestNATSToken(t *testing.T) {
+	t.Parallel()
+	b := startNATSWith(t, func(o *server.Options) { o.Authorization = "t0ken" })
+	file := filepath.Join(t.TempDir(), "token")
+	must(t, os.WriteFile(file, []byte("t0ken\n"), 0o600))
+	for _, address := range []string{"nats://t0ken@" + b.server + "?create=true", b.Address + "&password-file=" + file} {
+		sendUntilTaken(t, openUnchecked(t, address), newEvent("order"))
+	}
+}
+
+func TestNATSWorkQueue(t *testing.T) {
+	t.Parallel()
+	b := startNATS(t)
+	stream, err := jetStream(t, b.server).CreateStream(t.Context(), jetstream.StreamConfig{Name: "WORK", Subjects: []string{"outbox.>"}, Retention: jetstream.WorkQueuePolicy})
+	must(t, err)
+	sendUntilTaken(t, open(t, b.Address), numbered(100, 10, "order")...)
+	receive(t, b.Address).await(t, 100)
+	pgtest.Eventually(t, func() error {
+		info, err := stream.Info(t.Context())
+		if err == nil && info.State.Msgs > 0 {
+			err = fmt.Errorf("%d messages are not acknowledged", info.State.Msgs)
+		}
+		return err
+	})
+}
+
+// A batch of the stream's has a message that the server refuses. All others arrive.
+func TestNATSRefusalInsideOfABatch(t *testing.T) {
+	t.Parallel()
+	large := newEvent("order")
+	large.Metadata.CorrelationID = strings.Repeat("x", 70_000)
+	type trial struct {
+		bad *event.Event
+		at  int
+		b   *Broker
+		s   sink.Sink
+	}
+	trials, events := []*trial{{bad: newEvent("secret"), at: 150}, {bad: newEvent("secret"), at: 290}, {bad: large, at: 150}}, numbered(300, 2, "order")
+	for _, c := range trials {
+		c.b = startNATSWith(t, func(o *server.Options) {
+			o.NoAuthUser = "app"
+			o.Users = []*server.User{{Username: "app", Permissions: &server.Permissions{Publish: &server.SubjectPermission{Deny: []string{"outbox.event.secret.*"}}}}}
+		})
+		c.s = open(t, c.b.Address)
+		sendUntilTaken(t, c.s, events[:10]...)
+	}
+	time.Sleep(time.Second) // a sink sends no such batches in its first second
+	for _, c := range trials {
+		for i, err := range sendAll(t, c.s, slices.Insert(slices.Clone(events[10:]), c.at, c.bad)...) {
+			if (err != nil) != (i == c.at) {
+				t.Fatalf("event %d, with the bad one at %d: %v", i, c.at, err)
+			}
+		}
+		checkArrived(t, c.b.Read(t), len(events))
+	}
+}

@@ -1,0 +1,143 @@
+package brokertest
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"syscall"
+	"testing"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+)
+
+// process is one that starts others.
+type process struct {
+	group int
+	ended chan struct{}
+}
+
+func (p process) kill() {
+	_ = syscall.Kill(-p.group, syscall.SIGKILL)
+	<-p.ended
+}
+
+func startRabbitMQ(t testing.TB) *Broker { return startRabbitMQWith(t, "", "") }
+
+// startRabbitMQWith runs Debian's RabbitMQ, or that in the folder OUTBOX_TEST_RABBITMQ.
+func startRabbitMQWith(t testing.TB, settings, plugins string) *Broker {
+	folder := cmp.Or(os.Getenv("OUTBOX_TEST_RABBITMQ"), "/usr/lib/rabbitmq/bin")
+	program := installed(t, filepath.Join(folder, "rabbitmq-server"))
+	dir, port, names, distribution := t.TempDir(), freePort(t), freePort(t), freePort(t)
+	must(t, os.WriteFile(dir+"/rabbitmq.conf", []byte(settings+"\nmax_message_size = 1048576\n"), 0o600))
+	must(t, os.WriteFile(dir+"/plugins", []byte("["+plugins+"]."), 0o600))
+	environ := append(os.Environ(),
+		"HOME="+dir, "RABBITMQ_NODENAME=test@localhost", fmt.Sprintf("RABBITMQ_NODE_PORT=%d", port), fmt.Sprintf("RABBITMQ_DIST_PORT=%d", distribution),
+		"RABBITMQ_NODE_IP_ADDRESS=127.0.0.1", fmt.Sprintf("ERL_EPMD_PORT=%d", names), "RABBITMQ_MNESIA_BASE="+dir, "RABBITMQ_LOG_BASE="+dir, "RABBITMQ_LOGS="+dir+"/log",
+		"RABBITMQ_ENABLED_PLUGINS_FILE="+dir+"/plugins", "RABBITMQ_PID_FILE="+dir+"/pid", "RABBITMQ_CONFIG_FILE="+dir+"/rabbitmq.conf", "RABBITMQ_CONF_ENV_FILE="+dir+"/none",
+		"RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS=+S 2:2 +sbwt none",
+	)
+	output := filepath.Join(dir, "output")
+	launch := func(name string, args ...string) process {
+		cmd := exec.Command(name, args...)
+		cmd.Env, cmd.SysProcAttr = environ, &syscall.SysProcAttr{Setpgid: true} // it starts others
+		if f, err := os.OpenFile(output, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600); err == nil {
+			defer f.Close()
+			cmd.Stdout, cmd.Stderr = f, f
+		}
+		if err := cmd.Start(); err != nil {
+			t.Fatal(err)
+		}
+		p := process{cmd.Process.Pid, make(chan struct{})}
+		go func() {
+			_ = cmd.Wait()
+			close(p.ended)
+		}()
+		return p
+	}
+	epmd := launch("epmd", "-port", fmt.Sprint(names)) // the server would start one that stays
+	url := fmt.Sprintf("amqp://guest:guest@127.0.0.1:%d/", port)
+	var server process
+	b := &Broker{server: fmt.Sprintf("127.0.0.1:%d", port), Address: url + "?create=true"}
+	b.Start = func() {
+		server = launch(program)
+		for range 1800 { // on a busy machine it can take over a minute
+			if conn, err := amqp.Dial(url); err == nil {
+				_ = conn.Close()
+				return
+			}
+			select {
+			case <-server.ended: // what was killed before may still hold the name or a port
+				server = launch(program)
+			case <-time.After(100 * time.Millisecond):
+			}
+		}
+		said, _ := os.ReadFile(output)
+		t.Errorf("rabbitmq-server is not ready: %s", said)
+	}
+	b.Stop = func() { server.kill() }
+	b.Freeze = func() { _ = syscall.Kill(-server.group, syscall.SIGSTOP) }
+	b.Thaw = func() { _ = syscall.Kill(-server.group, syscall.SIGCONT) }
+	b.control = func(t testing.TB, args ...string) {
+		t.Helper()
+		cmd := exec.Command(filepath.Join(folder, "rabbitmqctl"), args...)
+		cmd.Env = environ
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+	}
+	b.Fill = func(t testing.TB) { b.control(t, "set_disk_free_limit", "1000000GB") }
+	b.Drain = func(t testing.TB) { b.control(t, "set_disk_free_limit", "50MB") }
+	open := func(t testing.TB) (*amqp.Channel, func() error) {
+		t.Helper()
+		conn, err := amqp.Dial(url)
+		if err != nil {
+			t.Fatal(err)
+		}
+		channel, err := conn.Channel()
+		if err != nil {
+			t.Fatal(err)
+		}
+		return channel, conn.Close
+	}
+	b.Allow = func(t testing.TB, aggregateTypes ...string) { // what is there stays
+		t.Helper()
+		channel, end := open(t)
+		defer func() { _ = end() }()
+		_, err := channel.QueueDeclare("outbox", true, false, false, false, nil)
+		err = errors.Join(err, channel.ExchangeDeclare("outbox", "topic", true, false, false, false, nil))
+		for _, name := range aggregateTypes {
+			err = errors.Join(err, channel.QueueBind("outbox", name+".#", "outbox", false, nil))
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	b.Read = func(t testing.TB) (list []Message) {
+		t.Helper()
+		channel, end := open(t)
+		defer func() { _ = end() }()
+		queue, err := channel.QueueDeclarePassive("outbox", true, false, false, false, nil)
+		must(t, err)
+		deliveries, err := channel.Consume("outbox", "", true, false, false, false, nil)
+		must(t, err)
+		for range queue.Messages {
+			d := <-deliveries
+			m := Message{Headers: map[string]string{}, Body: string(d.Body)}
+			for name, value := range d.Headers {
+				m.Headers[name] = fmt.Sprint(value)
+			}
+			list = append(list, m)
+		}
+		return list
+	}
+	b.Start()
+	t.Cleanup(func() {
+		b.Stop()
+		epmd.kill()
+	})
+	return b
+}

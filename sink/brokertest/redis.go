@@ -1,0 +1,95 @@
+package brokertest
+
+import (
+	"context"
+	"fmt"
+	"os/exec"
+	"slices"
+	"syscall"
+	"testing"
+	"time"
+
+	redisclient "github.com/redis/go-redis/v9"
+)
+
+func startRedis(t testing.TB) *Broker { return startRedisWith(t) }
+
+func startRedisWith(t testing.TB, first ...string) *Broker {
+	program := installed(t, "redis-server")
+	dir, port := t.TempDir(), freePort(t)
+	server := fmt.Sprintf("127.0.0.1:%d", port)
+	client := redisclient.NewClient(&redisclient.Options{Addr: server})
+	var cmd *exec.Cmd
+	b := &Broker{server: server, Address: "redis://" + server + "/0"}
+	b.Start = func() {
+		// With everysec, a slow disk makes Redis answer before it writes, and a kill loses entries.
+		args := []string{"--port", fmt.Sprint(port), "--bind", "127.0.0.1", "--dir", dir, "--appendonly", "yes", "--appendfsync", "no", "--save", ""}
+		if b.Password != "" {
+			args = append(args, "--user", "default", "off", "--user", "outbox", "on", ">"+b.Password, "~*", "&*", "+@all")
+		}
+		cmd = exec.Command(program, slices.Concat(first, args)...)
+		if err := cmd.Start(); err != nil {
+			t.Error(err)
+		}
+		for range 3000 {
+			if err := client.Ping(context.Background()).Err(); err == nil || redisclient.HasErrorPrefix(err, "NOAUTH") {
+				return
+			}
+			time.Sleep(20 * time.Millisecond)
+		}
+		t.Error("redis-server is not ready")
+	}
+	b.Stop = func() {
+		_ = cmd.Process.Kill()
+		_ = cmd.Wait()
+	}
+	b.Freeze = func() { _ = cmd.Process.Signal(syscall.SIGSTOP) }
+	b.Thaw = func() { _ = cmd.Process.Signal(syscall.SIGCONT) }
+	limit := func(t testing.TB, bytes string) {
+		t.Helper()
+		if err := client.ConfigSet(t.Context(), "maxmemory", bytes).Err(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	b.Fill = func(t testing.TB) { limit(t, "1") }
+	b.Drain = func(t testing.TB) { limit(t, "0") }
+	b.Allow = func(t testing.TB, aggregateTypes ...string) { // a key of another kind stands in the way of the others
+		t.Helper()
+		if err := client.Set(t.Context(), "outbox.event.order", "no stream", 0).Err(); err != nil {
+			t.Fatal(err)
+		}
+		for _, name := range aggregateTypes {
+			if err := client.Del(t.Context(), "outbox.event."+name).Err(); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	b.Read = func(t testing.TB) (list []Message) {
+		t.Helper()
+		keys, err := client.Keys(t.Context(), "outbox.event.*").Result()
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, key := range keys {
+			entries, err := client.XRange(t.Context(), key, "-", "+").Result()
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, e := range entries {
+				m := Message{Headers: map[string]string{}}
+				for name, value := range e.Values {
+					m.Headers[name] = value.(string)
+				}
+				m.Body = m.Headers["data"]
+				list = append(list, m)
+			}
+		}
+		return list
+	}
+	b.Start()
+	t.Cleanup(func() {
+		b.Stop()
+		_ = client.Close()
+	})
+	return b
+}

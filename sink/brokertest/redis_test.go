@@ -1,0 +1,117 @@
+package brokertest
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	redisclient "github.com/redis/go-redis/v9"
+
+	"github.com/outbox/outbox/internal/pgtest"
+	"github.com/outbox/outbox/sink"
+	"github.com/outbox/outbox/sink/redis"
+)
+
+func redisClient(t *testing.T, b *Broker) *redisclient.Client {
+	client := redisclient.NewClient(&redisclient.Options{Addr: b.server, ReadTimeout: time.Minute})
+	t.Cleanup(func() { _ = client.Close() })
+	return client
+}
+
+func (b *Broker) port() string { return strings.TrimPrefix(b.server, "127.0.0.1:") }
+
+// awaitAnswer repeats a command until its answer has a text.
+func awaitAnswer(t *testing.T, b *Broker, want string, command ...any) {
+	t.Helper()
+	client := redisClient(t, b)
+	pgtest.Eventually(t, func() error {
+		if answer, err := client.Do(t.Context(), command...).Result(); !strings.Contains(fmt.Sprint(answer), want) {
+			return fmt.Errorf("%v: %v, %v", command, answer, err)
+		}
+		return nil
+	})
+}
+
+// startNode starts a node of a cluster, which meets another one.
+func startNode(t *testing.T, other *Broker) *Broker {
+	bus := fmt.Sprint(freePort(t))
+	b := startRedisWith(t, "--cluster-enabled", "yes", "--cluster-port", bus, "--repl-diskless-sync-delay", "0")
+	if other != nil {
+		awaitAnswer(t, other, "OK", "cluster", "meet", "127.0.0.1", b.port(), bus)
+	}
+	return b
+}
+
+func TestRedisCluster(t *testing.T) {
+	t.Parallel()
+	first := startNode(t, nil)
+	nodes := []*Broker{first, startNode(t, first)}
+	for i, b := range nodes {
+		awaitAnswer(t, b, "OK", "cluster", "addslotsrange", i*8192, i*8192+8191)
+	}
+	for _, b := range nodes {
+		awaitAnswer(t, b, "cluster_state:ok", "cluster", "info")
+	}
+	sendUntilTaken(t, open(t, first.Address), numbered(600, 3, "a", "b", "c", "d")...)
+	left, right := nodes[0].Read(t), nodes[1].Read(t)
+	if checkArrived(t, append(left, right...), 600); len(left) == 0 || len(right) == 0 {
+		t.Error("one node has all streams")
+	}
+	receive(t, fmt.Sprintf("redis://127.0.0.1:%d,%s", freePort(t), first.server)).await(t, 600)
+	wantError(t, openUnchecked(t, "redis://"+first.server+"/1").(sink.Checker).Check(t.Context()), "cluster")
+}
+
+// The address leads to a new primary, and the old one lives on as its replica.
+func TestRedisFollowsItsAddress(t *testing.T) {
+	t.Parallel()
+	old, next, events := startRedis(t), startRedis(t), numbered(10, 1, "order")
+	var primary atomic.Pointer[Broker]
+	primary.Store(old)
+	s, _ := openWith(t, old.Address, redis.SchemeWith(func(o *redisclient.UniversalOptions) {
+		o.Dialer = func(context.Context, string, string) (net.Conn, error) { return net.Dial("tcp", primary.Load().server) }
+	}))
+	sendUntilTaken(t, s, events[0])
+	primary.Store(next)
+	awaitAnswer(t, old, "OK", "replicaof", "127.0.0.1", next.port())
+	sendUntilTaken(t, s, events[1:]...)
+	checkArrived(t, next.Read(t), 9)
+
+	wantError(t, openUnchecked(t, old.Address).(sink.Checker).Check(t.Context()), "is a replica")
+	wantError(t, openUnchecked(t, "redis://"+old.server+","+next.server).(sink.Checker).Check(t.Context()), "only one host")
+}
+
+func TestRedisStarIsOnePart(t *testing.T) {
+	t.Parallel()
+	b := startRedis(t)
+	sendUntilTaken(t, open(t, b.Address+"?stream=outbox.event.order.parked"), numbered(2, 1, "order")...)
+	sendUntilTaken(t, open(t, b.Address), newEvent("order"))
+	r := receive(t, b.Address)
+	r.await(t, 1)
+	r.log.await(t, "stream_left_out")
+}
+
+func TestRedisTrimmedUnread(t *testing.T) {
+	t.Parallel()
+	b := startRedis(t)
+	s := open(t, b.Address)
+	for i, step := range []struct{ sent, kept, gaps int }{
+		{20, 10, 0}, // before the group was there
+		{10, 10, 0}, // only entries that it has read
+		{11, 10, 1},
+		{5, 10, 0},
+	} {
+		sendUntilTaken(t, s, numbered(step.sent, 1, "order")...)
+		must(t, redisClient(t, b).XTrimMaxLen(t.Context(), "outbox.event.order", int64(step.kept)).Err())
+		r := receive(t, b.Address)
+		r.await(t, min(step.sent, step.kept))
+		r.end()
+		awaitAnswer(t, b, "blocked_clients:0", "info", "clients")
+		if r.log.count("entries_missed") != step.gaps {
+			t.Errorf("step %d: %v", i, r.log.lines)
+		}
+	}
+}
