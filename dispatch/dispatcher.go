@@ -29,6 +29,9 @@ type Config struct {
 	Timeout time.Duration
 	// Called is told of each handler call that has ended, on the call's goroutine. nil: nobody is.
 	Called func(Call)
+	// HandledElsewhere reports whether another group handles received events of a type. They are
+	// then no dead letters of this group. Optional.
+	HandledElsewhere func(eventType string) bool
 	// Log takes a line for each failed attempt, dead event, panic and overdue handler.
 	// Payloads are never logged. The zero value logs nothing.
 	Log zerolog.Logger
@@ -42,7 +45,8 @@ type Dispatcher struct {
 	retry       RetryPolicy
 	maxAttempts int
 	timeout     time.Duration
-	called      func(Call) // [Config.Called]
+	called      func(Call)        // [Config.Called]
+	elsewhere   func(string) bool // [Config.HandledElsewhere]
 	log         zerolog.Logger
 	calls       sync.Pool // of *call
 }
@@ -62,7 +66,7 @@ func New(cfg Config) (*Dispatcher, error) {
 	if len(errs) > 0 {
 		return nil, fmt.Errorf("dispatch config: %w", errors.Join(errs...))
 	}
-	d := &Dispatcher{retry: cfg.Retry, maxAttempts: cfg.MaxAttempts, timeout: cfg.Timeout, called: cfg.Called, log: cfg.Log}
+	d := &Dispatcher{retry: cfg.Retry, maxAttempts: cfg.MaxAttempts, timeout: cfg.Timeout, called: cfg.Called, elsewhere: cfg.HandledElsewhere, log: cfg.Log}
 	if d.retry == nil {
 		d.retry = DefaultRetry()
 	}

@@ -22,7 +22,7 @@ func (d *Dispatcher) pass(s *subscription, e *event.Event) Outcome {
 			Msg("received_events_are_not_sent_on: name their types to send them")
 	}
 	text := CleanError(d.stranded(e))
-	if text == "" {
+	if text == "" || d.elsewhere != nil && d.elsewhere(e.Type) {
 		return Outcome{Kind: Delivered, Passed: true}
 	}
 	if d.called != nil {

@@ -386,3 +386,32 @@ func TestGroupsShareReceivedEvents(t *testing.T) {
 		t.Errorf("handled: %s", got)
 	}
 }
+
+// A sink for every type sends no received events. They are its dead letters only if no group
+// handles them.
+func TestRelayBesideAGroupThatHandles(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	address := serve(t, http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("a received event was sent on") }))
+	for _, group := range []string{"a", "b"} {
+		startWorker(t, outbox.Config{DatabaseURL: db.URL, Group: group}, sendTo(t, address, false))
+	}
+	startWorker(t, outbox.Config{DatabaseURL: db.URL, Group: "billing"}, func(w *outbox.Worker) error {
+		h := outbox.HandlerFunc(func(context.Context, *outbox.Event) error { return nil })
+		return errors.Join(w.Subscribe("Paid", "ledger", h), w.Subscribe("Order*", "ledger", h))
+	})
+	var received []*cloudevent.Event
+	for _, eventType := range []string{"Paid", "OrderPlaced", "Unknown"} {
+		received = append(received, &cloudevent.Event{ID: eventType, Source: "/s", Type: eventType})
+	}
+	if err := newInbox(t, inbox.Config{DB: db.Pool}).Store(t.Context(), received); err != nil {
+		t.Fatal(err)
+	}
+	pgtest.Eventually(t, func() error {
+		return db.Pool.QueryRow(t.Context(), "SELECT FROM events.outbox HAVING count(*) = count(published_at)").Scan()
+	})
+	dead := value[string](t, db.Pool, "SELECT string_agg(subscriber || ' ' || outbox_id, ', ' ORDER BY subscriber) FROM events.outbox_owed")
+	if dead != "a/webhook 3, b/webhook 3" {
+		t.Errorf("dead letters: %s", dead)
+	}
+}
