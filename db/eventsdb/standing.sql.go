@@ -143,7 +143,7 @@ SELECT n.name::text AS name, (s.name IS NOT NULL)::boolean AS registered, COALES
              AND l.database = (SELECT d.oid FROM pg_catalog.pg_database d WHERE d.datname = current_database()))))::boolean AS served,
        COALESCE((SELECT true FROM events.outbox_owed w WHERE w.subscriber = n.name AND w.next_retry_at < 'infinity'
                  ORDER BY w.next_retry_at LIMIT 1), false)::boolean AS owed,
-       COALESCE((SELECT true FROM events.outbox_owed w WHERE w.subscriber = ANY (ARRAY[n.name]) AND w.onward AND w.next_retry_at < 'infinity'
+       COALESCE((SELECT true FROM events.outbox_owed w WHERE w.subscriber = ANY (ARRAY[n.name]) AND w.onward AND isfinite(w.next_retry_at)
                  ORDER BY w.subscriber, w.outbox_id LIMIT 1), false)::boolean AS onward
 FROM names n LEFT JOIN events.outbox_subscriber s ON s.name = n.name
 ORDER BY n.name COLLATE "C"
