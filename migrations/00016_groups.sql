@@ -124,8 +124,8 @@ $$;
 -- Writes outcomes in one round trip, so that a frozen worker holds no row of bits. It locks events,
 -- then owed rows, then bits, each in the order of their keys.
 --
---   ids, identities, server  the events as they were read: see the query MarkRecognised. If one is
---                            not recognised, nothing is written and the only result has no subscriber
+--   the first four           the events as they were read, in runs of ids: see the query MarkRecognised.
+--                            If one differs, nothing is written and the only result has no subscriber
 --   mark_*                   bits to set, as hex digits
 --   the other arrays         outcomes that concern owed rows or receipts. old_counts is -1 if no owed
 --                            row was read. delays_us is -1 for a dead letter and -2 for a success. The
@@ -135,7 +135,8 @@ $$;
 -- index looks as good. So each lookup asks for an order that only the primary key has.
 -- +goose StatementBegin
 CREATE FUNCTION events.outbox_settle(
-    ids BIGINT[], identities BYTEA, server TIMESTAMPTZ, mark_subscribers TEXT[], mark_blocks BIGINT[], mark_bits TEXT[],
+    first_ids BIGINT[], last_ids BIGINT[], identities BYTEA, server TIMESTAMPTZ,
+    mark_subscribers TEXT[], mark_blocks BIGINT[], mark_bits TEXT[],
     owed_ids BIGINT[], subscribers TEXT[], old_counts INTEGER[], new_counts INTEGER[], delays_us BIGINT[], errors TEXT[]
 ) RETURNS TABLE (event_id BIGINT, subscriber_name TEXT, due_at TIMESTAMPTZ)
 LANGUAGE plpgsql
@@ -153,10 +154,11 @@ BEGIN
         ORDER BY e.id FOR KEY SHARE;
     END IF;
 
-    IF server <> pg_postmaster_start_time() OR cardinality(ids) <> (
-        SELECT count(*) FROM (SELECT * FROM events.outbox i WHERE i.id = ANY (ids) ORDER BY i.id OFFSET 0) e
-        WHERE timestamptz_send(COALESCE(e.occurred_at, '-infinity')) || uuid_send(e.aggregate_id)
-              = substr(identities, width_bucket(e.id, ids) * 24 - 23, 24))
+    IF server <> pg_postmaster_start_time() OR identities <> (
+        SELECT COALESCE(string_agg(timestamptz_send(COALESCE(e.occurred_at, '-infinity')) || uuid_send(e.aggregate_id), ''), '')
+        FROM unnest(first_ids, last_ids) s (first_id, last_id),
+             LATERAL (SELECT i.occurred_at, i.aggregate_id FROM events.outbox i
+                      WHERE i.id BETWEEN s.first_id AND s.last_id ORDER BY i.id OFFSET 0) e)
     THEN
         RETURN NEXT;
         RETURN;

@@ -43,15 +43,16 @@ const Settle = `-- name: Settle :many
 SELECT (s.subscriber_name IS NOT NULL)::boolean AS recognised, COALESCE(s.event_id, 0)::bigint AS id,
        COALESCE(s.subscriber_name, '')::text AS subscriber, s.due_at::timestamptz AS due_at
 FROM events.outbox_settle(
-    $1::bigint[], $2::bytea, $3::timestamptz,
-    $4::text[], $5::bigint[], $6::text[],
-    $7::bigint[], $8::text[], $9::int[], $10::int[],
-    $11::bigint[], $12::text[]) s
-WHERE (SELECT CASE WHEN NOT $13::boolean THEN set_config('synchronous_commit', 'off', true) ELSE 'as it is' END) IS NOT NULL
+    $1::bigint[], $2::bigint[], $3::bytea, $4::timestamptz,
+    $5::text[], $6::bigint[], $7::text[],
+    $8::bigint[], $9::text[], $10::int[], $11::int[],
+    $12::bigint[], $13::text[]) s
+WHERE (SELECT CASE WHEN NOT $14::boolean THEN set_config('synchronous_commit', 'off', true) ELSE 'as it is' END) IS NOT NULL
 `
 
 type SettleParams struct {
-	Ids             []int64
+	FirstIds        []int64
+	LastIds         []int64
 	Identities      []byte
 	Server          pgtype.Timestamptz
 	MarkSubscribers []string
@@ -77,7 +78,8 @@ type SettleRow struct {
 // See events.outbox_settle in migration 00016. Unless durable, the commit does not wait for the disk.
 func (q *Queries) Settle(ctx context.Context, arg SettleParams) ([]SettleRow, error) {
 	rows, err := q.db.Query(ctx, Settle,
-		arg.Ids,
+		arg.FirstIds,
+		arg.LastIds,
 		arg.Identities,
 		arg.Server,
 		arg.MarkSubscribers,
@@ -114,35 +116,37 @@ func (q *Queries) Settle(ctx context.Context, arg SettleParams) ([]SettleRow, er
 	return items, nil
 }
 
-const Stamp = `-- name: Stamp :many
+const Stamp = `-- name: Stamp :one
 WITH counted AS MATERIALIZED (
     SELECT s.patterns, COALESCE((SELECT m.bits FROM events.outbox_mark m WHERE m.subscriber = s.name AND m.block = $1::bigint >> 10), 0::bit(1024)) AS bits
     FROM events.outbox_subscriber s
-    WHERE CASE $5::text WHEN '' THEN s.group_name = '' AND s.missing_since IS NULL ELSE
+    WHERE CASE $2::text WHEN '' THEN s.group_name = '' AND s.missing_since IS NULL ELSE
         NOT EXISTS (SELECT FROM events.outbox_subscriber u WHERE u.group_name = '')
-        AND NOT EXISTS (SELECT FROM events.outbox_group g WHERE g.stamps AND (g.name <> $5::text OR NOT $6::boolean)) END
+        AND NOT EXISTS (SELECT FROM events.outbox_group g WHERE g.stamps AND (g.name <> $2::text OR NOT $3::boolean)) END
+), stamped AS (
+    UPDATE events.outbox e
+    SET published_at = now()
+    WHERE e.published_at IS NULL AND e.id BETWEEN $1::bigint AND $4::bigint AND EXISTS (SELECT FROM counted)
+      AND CASE WHEN get_bit((SELECT bit_and(c.bits) FROM counted c), (e.id & 1023)::int) = 0 AND (
+                        get_bit((SELECT bit_or(c.bits) FROM counted c), (e.id & 1023)::int) = 0 OR e.next_retry_at IS NOT NULL
+                        OR EXISTS (SELECT FROM counted c WHERE get_bit(c.bits, (e.id & 1023)::int) = 0 AND e.event_type LIKE ANY (c.patterns)))
+               THEN false
+               WHEN $5::boolean THEN EXISTS (SELECT FROM events.outbox l WHERE l.id = e.id FOR NO KEY UPDATE SKIP LOCKED)
+               ELSE true END
+      AND (SELECT set_config('lock_timeout', '1s', true)
+               || CASE WHEN NOT $6::boolean THEN set_config('synchronous_commit', 'off', true) ELSE 'as it is' END) IS NOT NULL
+    RETURNING e.id
 )
-UPDATE events.outbox e
-SET published_at = now()
-WHERE e.published_at IS NULL AND e.id BETWEEN $1::bigint AND $2::bigint AND EXISTS (SELECT FROM counted)
-  AND CASE WHEN get_bit((SELECT bit_and(c.bits) FROM counted c), (e.id & 1023)::int) = 0 AND (
-                    get_bit((SELECT bit_or(c.bits) FROM counted c), (e.id & 1023)::int) = 0 OR e.next_retry_at IS NOT NULL
-                    OR EXISTS (SELECT FROM counted c WHERE get_bit(c.bits, (e.id & 1023)::int) = 0 AND e.event_type LIKE ANY (c.patterns)))
-           THEN false
-           WHEN $3::boolean THEN EXISTS (SELECT FROM events.outbox l WHERE l.id = e.id FOR NO KEY UPDATE SKIP LOCKED)
-           ELSE true END
-  AND (SELECT set_config('lock_timeout', '1s', true)
-           || CASE WHEN NOT $4::boolean THEN set_config('synchronous_commit', 'off', true) ELSE 'as it is' END) IS NOT NULL
-RETURNING e.id
+SELECT array_agg(stamped.id)::bigint[] AS ids FROM stamped
 `
 
 type StampParams struct {
 	FromID     int64
+	GroupName  string
+	Hooked     bool
 	ToID       int64
 	SkipLocked bool
 	Durable    bool
-	GroupName  string
-	Hooked     bool
 }
 
 // Sets published_at in a range of ids within one block, where all subscribers that want the event have its bit. An event with
@@ -151,30 +155,17 @@ type StampParams struct {
 // The unnamed group stamps by its own subscribers. A named one stamps by all, and only if neither the unnamed group nor a hook of
 // another worker needs the column. Index: outbox_unpublished_idx.
 func (q *Queries) Stamp(ctx context.Context, arg StampParams) ([]int64, error) {
-	rows, err := q.db.Query(ctx, Stamp,
+	row := q.db.QueryRow(ctx, Stamp,
 		arg.FromID,
+		arg.GroupName,
+		arg.Hooked,
 		arg.ToID,
 		arg.SkipLocked,
 		arg.Durable,
-		arg.GroupName,
-		arg.Hooked,
 	)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	items := []int64{}
-	for rows.Next() {
-		var id int64
-		if err := rows.Scan(&id); err != nil {
-			return nil, err
-		}
-		items = append(items, id)
-	}
-	if err := rows.Err(); err != nil {
-		return nil, err
-	}
-	return items, nil
+	var ids []int64
+	err := row.Scan(&ids)
+	return ids, err
 }
 
 const WantedElsewhere = `-- name: WantedElsewhere :many

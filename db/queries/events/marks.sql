@@ -5,7 +5,7 @@
 SELECT (s.subscriber_name IS NOT NULL)::boolean AS recognised, COALESCE(s.event_id, 0)::bigint AS id,
        COALESCE(s.subscriber_name, '')::text AS subscriber, s.due_at::timestamptz AS due_at
 FROM events.outbox_settle(
-    sqlc.arg(ids)::bigint[], sqlc.arg(identities)::bytea, sqlc.arg(server)::timestamptz,
+    sqlc.arg(first_ids)::bigint[], sqlc.arg(last_ids)::bigint[], sqlc.arg(identities)::bytea, sqlc.arg(server)::timestamptz,
     sqlc.arg(mark_subscribers)::text[], sqlc.arg(mark_blocks)::bigint[], sqlc.arg(mark_bits)::text[],
     sqlc.arg(owed_ids)::bigint[], sqlc.arg(subscribers)::text[], sqlc.arg(old_counts)::int[], sqlc.arg(new_counts)::int[],
     sqlc.arg(delays_us)::bigint[], sqlc.arg(errors)::text[]) s
@@ -17,7 +17,7 @@ SELECT t.name::text FROM unnest(sqlc.arg(event_types)::text[]) AS t (name)
 WHERE EXISTS (SELECT FROM events.outbox_subscriber s
               WHERE s.name <> ALL (sqlc.arg(own)::text[]) AND t.name LIKE ANY (s.patterns) AND (s.group_name <> '' OR s.missing_since IS NULL));
 
--- name: Stamp :many
+-- name: Stamp :one
 -- Sets published_at in a range of ids within one block, where all subscribers that want the event have its bit. An event with
 -- next_retry_at waits for the others too, since it blocks them.
 --
@@ -29,19 +29,21 @@ WITH counted AS MATERIALIZED (
     WHERE CASE sqlc.arg(group_name)::text WHEN '' THEN s.group_name = '' AND s.missing_since IS NULL ELSE
         NOT EXISTS (SELECT FROM events.outbox_subscriber u WHERE u.group_name = '')
         AND NOT EXISTS (SELECT FROM events.outbox_group g WHERE g.stamps AND (g.name <> sqlc.arg(group_name)::text OR NOT sqlc.arg(hooked)::boolean)) END
+), stamped AS (
+    UPDATE events.outbox e
+    SET published_at = now()
+    WHERE e.published_at IS NULL AND e.id BETWEEN sqlc.arg(from_id)::bigint AND sqlc.arg(to_id)::bigint AND EXISTS (SELECT FROM counted)
+      AND CASE WHEN get_bit((SELECT bit_and(c.bits) FROM counted c), (e.id & 1023)::int) = 0 AND (
+                        get_bit((SELECT bit_or(c.bits) FROM counted c), (e.id & 1023)::int) = 0 OR e.next_retry_at IS NOT NULL
+                        OR EXISTS (SELECT FROM counted c WHERE get_bit(c.bits, (e.id & 1023)::int) = 0 AND e.event_type LIKE ANY (c.patterns)))
+               THEN false
+               WHEN sqlc.arg(skip_locked)::boolean THEN EXISTS (SELECT FROM events.outbox l WHERE l.id = e.id FOR NO KEY UPDATE SKIP LOCKED)
+               ELSE true END
+      AND (SELECT set_config('lock_timeout', '1s', true)
+               || CASE WHEN NOT sqlc.arg(durable)::boolean THEN set_config('synchronous_commit', 'off', true) ELSE 'as it is' END) IS NOT NULL
+    RETURNING e.id
 )
-UPDATE events.outbox e
-SET published_at = now()
-WHERE e.published_at IS NULL AND e.id BETWEEN sqlc.arg(from_id)::bigint AND sqlc.arg(to_id)::bigint AND EXISTS (SELECT FROM counted)
-  AND CASE WHEN get_bit((SELECT bit_and(c.bits) FROM counted c), (e.id & 1023)::int) = 0 AND (
-                    get_bit((SELECT bit_or(c.bits) FROM counted c), (e.id & 1023)::int) = 0 OR e.next_retry_at IS NOT NULL
-                    OR EXISTS (SELECT FROM counted c WHERE get_bit(c.bits, (e.id & 1023)::int) = 0 AND e.event_type LIKE ANY (c.patterns)))
-           THEN false
-           WHEN sqlc.arg(skip_locked)::boolean THEN EXISTS (SELECT FROM events.outbox l WHERE l.id = e.id FOR NO KEY UPDATE SKIP LOCKED)
-           ELSE true END
-  AND (SELECT set_config('lock_timeout', '1s', true)
-           || CASE WHEN NOT sqlc.arg(durable)::boolean THEN set_config('synchronous_commit', 'off', true) ELSE 'as it is' END) IS NOT NULL
-RETURNING e.id;
+SELECT array_agg(stamped.id)::bigint[] AS ids FROM stamped;
 
 -- name: NextToStamp :one
 -- The first block from an id on in which Stamp may find something. Indexes: outbox_unpublished_idx, outbox_mark_pkey.

@@ -85,6 +85,18 @@ func identify(batch []queue.Outcome, lost map[*queue.Row]Loss) identities {
 	return is
 }
 
+// runs returns the ids as runs of consecutive ones: the server reads a run with one lookup.
+func (is identities) runs() (first, last []int64) {
+	for _, id := range is.ids {
+		if n := len(last); n > 0 && last[n-1]+1 == id {
+			last[n-1] = id
+		} else {
+			first, last = append(first, id), append(last, id)
+		}
+	}
+	return first, last
+}
+
 // sent returns the number that timestamptz_send makes of a time. NULL counts as -infinity.
 func sent(at pgtype.Timestamptz) int64 {
 	switch {

@@ -185,7 +185,8 @@ func (st *Store) commitBits(ctx context.Context, batch []queue.Outcome, plan pla
 
 // settleOwed writes owed rows and bits, if the database recognises the events.
 func settleOwed(ctx context.Context, q *eventsdb.Queries, w *Writes, events identities) (err error) {
-	w.Settle.Ids, w.Settle.Identities, w.Settle.Server = events.ids, events.marks, events.server
+	w.Settle.FirstIds, w.Settle.LastIds = events.runs()
+	w.Settle.Identities, w.Settle.Server = events.marks, events.server
 	if w.Owed, err = q.Settle(ctx, w.Settle); len(w.Owed) > 0 && !w.Owed[0].Recognised {
 		return errUnrecognised
 	}
