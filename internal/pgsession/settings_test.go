@@ -54,7 +54,7 @@ func TestSharedSessions(t *testing.T) {
 		if err := statements.QueryRow(t.Context(), "SELECT WHERE false").Scan(); !errors.Is(err, pgx.ErrNoRows) {
 			t.Errorf("error %v", err)
 		}
-		hasSettings(t, statements, ours)
+		hasSettings(t, statements, strings.Replace(ours, "0 0 0", "0 0 5s", 1)) // against a frozen process
 		for kind, want := range map[pgsession.Kind]string{
 			pgsession.Writing: ours, pgsession.Handler: strings.Replace(theirs, "serializable", "read committed", 1),
 		} {
