@@ -14,9 +14,7 @@ import (
 
 // Minute is what workers did in one minute. The zero value is a minute in which nothing happened.
 type Minute struct {
-	// Group is that of the worker, and so that of Retries. Merge leaves both out.
-	Group     string `json:"group,omitempty"`
-	Published int64  `json:"published,omitempty"`
+	Published int64 `json:"published,omitempty"`
 	// Age has how old events were when a handler first got them.
 	Age Histogram `json:"age,omitempty"`
 	// Took has how long calls of handlers took, by subscriber.

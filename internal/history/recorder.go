@@ -218,7 +218,7 @@ func (r *Recorder) writeMinute(ctx context.Context) error {
 
 	now := time.Now().Add(r.cfg.Ahead())
 	if minute := now.Truncate(time.Minute); !minute.Equal(r.minute) {
-		r.minute, r.so = minute, Minute{Group: r.cfg.Group}
+		r.minute, r.so = minute, Minute{}
 		for _, d := range r.cfg.Retries {
 			r.so.Retries = append(r.so.Retries, d.Seconds())
 		}

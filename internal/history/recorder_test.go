@@ -79,7 +79,6 @@ func TestGroupsAreKeptApart(t *testing.T) {
 	} {
 		o.has(sql, "a/mail", "a/slash", "b/mail")
 	}
-	o.has("SELECT counts ->> 'group' FROM events.outbox_minute WHERE counts ? 'group'", "a", "b")
 
 	o.exec("DELETE FROM events.outbox_subscriber WHERE group_name = 'b'")
 	o.record("a", "post")
