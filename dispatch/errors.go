@@ -57,8 +57,8 @@ func Unavailable(err error) error {
 
 // PerhapsUnavailable is [Unavailable] for an error that one event can cause too, such as a timeout.
 // The attempt counts. After ten such errors in a row, in three aggregates, the receiver is the
-// cause: events wait for it, and no more attempts count. An error of a network connection
-// (*net.OpError) is treated like this without a mark.
+// cause: events wait for it, those attempts are taken back, and no more count. An error of a network
+// connection (*net.OpError) is treated like this without a mark.
 func PerhapsUnavailable(err error) error {
 	if err == nil {
 		return nil
@@ -74,6 +74,15 @@ const blockedPause = 5 * time.Second
 // [RetryAfter] says, and the attempt does not count. Events for other destinations go on.
 // Blocked(nil) is nil.
 func Blocked(err error) error {
+	if err == nil {
+		return nil
+	}
+	return &scopedError{err: err, scope: ScopeDestination, sure: true}
+}
+
+// PerhapsBlocked is [PerhapsUnavailable] for a quick rejection that often concerns only some events,
+// such as the HTTP status 404. While the receiver counts as away, each new event is still tried once.
+func PerhapsBlocked(err error) error {
 	if err == nil {
 		return nil
 	}
@@ -110,7 +119,7 @@ type Scope int
 // The scopes of a failure.
 const (
 	ScopeEvent       Scope = iota // this event: a plain error, [Permanent], [RetryAfter]
-	ScopeDestination              // the events for one topic or queue: [Blocked]
+	ScopeDestination              // the events for one topic or queue: [Blocked], [PerhapsBlocked]
 	ScopeRate                     // the calls beyond some rate: [Throttled]
 	ScopeReceiver                 // all events: [Unavailable], [PerhapsUnavailable]
 )
@@ -122,7 +131,7 @@ func ScopeOf(err error) Scope { return failure(err).scope }
 type scopedError struct {
 	err   error
 	scope Scope
-	sure  bool // with ScopeReceiver: the event cannot be the cause
+	sure  bool // the event cannot be the cause
 }
 
 func (e *scopedError) Error() string { return e.err.Error() }

@@ -25,6 +25,7 @@ func TestScopesOfFailure(t *testing.T) {
 		"permanent outweighs": {dispatch.Blocked(dispatch.Permanent(no)), dispatch.ScopeEvent, 0, 0},
 		"blocked":             {fmt.Errorf("send: %w", dispatch.Blocked(no)), dispatch.ScopeDestination, 5 * time.Second, 0},
 		"blocked for long":    {dispatch.RetryAfter(time.Hour, dispatch.Blocked(no)), dispatch.ScopeDestination, time.Hour, 0},
+		"perhaps blocked":     {dispatch.PerhapsBlocked(no), dispatch.ScopeDestination, 0, 0},
 		"outermost mark":      {dispatch.Blocked(dispatch.Unavailable(no)), dispatch.ScopeDestination, 5 * time.Second, 0},
 		"throttled":           {dispatch.Throttled(-1, no), dispatch.ScopeRate, time.Second, 0},
 		"throttled for long":  {dispatch.Throttled(time.Hour, no), dispatch.ScopeRate, time.Hour, time.Hour},

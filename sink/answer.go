@@ -74,12 +74,18 @@ func (a answer) temporary() bool {
 	}
 }
 
+// forSome reports whether the answer can speak of the endpoint, or of the record that the event is
+// about.
+func (a answer) forSome() bool {
+	return a.status == http.StatusForbidden || a.status == http.StatusNotFound || a.status == http.StatusGone
+}
+
 // forAll reports whether any event would get this answer: the receiver is down or overloaded, or it
 // is set up wrong.
 func (a answer) forAll() bool {
 	switch a.status {
-	case http.StatusUnauthorized, http.StatusForbidden, http.StatusNotFound, http.StatusMethodNotAllowed, http.StatusProxyAuthRequired,
-		http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
+	case http.StatusUnauthorized, http.StatusMethodNotAllowed, http.StatusProxyAuthRequired,
+		http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
 		return true
 	default:
 		return a.redirect()

@@ -56,12 +56,22 @@ func (w *Webhook) judge(a answer, now time.Time) error {
 	}
 	err := errors.New(a.text() + w.advice(a, now))
 	if slices.Contains(w.permanent, a.status) {
+		if a.status == http.StatusGone && !w.toldOfGone.Swap(true) {
+			w.log.Warn().Str("sink", w.Redacted()).
+				Msg("gone_makes_dead_letters: if 410 means that the endpoint is gone, let events wait with --webhook-permanent 413,422")
+		}
 		return dispatch.Permanent(err)
 	}
-	if a.forAll() {
+	delay, asked := retryAfter(a.header, now)
+	switch {
+	case a.status == http.StatusTooManyRequests:
+		return dispatch.Throttled(delay, err)
+	case a.forSome():
+		err = dispatch.PerhapsBlocked(err)
+	case a.forAll():
 		err = dispatch.PerhapsUnavailable(err)
 	}
-	if delay, ok := retryAfter(a.header, now); ok && a.temporary() {
+	if asked && a.temporary() {
 		return dispatch.RetryAfter(delay, err)
 	}
 	return err

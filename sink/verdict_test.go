@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rs/zerolog"
+
 	"github.com/outbox/outbox/dispatch"
 )
 
@@ -110,4 +112,31 @@ func TestAdvice(t *testing.T) {
 			t.Error(got)
 		}
 	})
+}
+
+func TestScopeOfAnswers(t *testing.T) {
+	t.Parallel()
+	w := newWebhook(t, WebhookConfig{URL: "http://127.0.0.1", Permanent: []int{413, 422}})
+	for want, statuses := range map[dispatch.Scope][]int{
+		dispatch.ScopeEvent: {400, 408, 422, 500}, dispatch.ScopeDestination: {403, 404, 410},
+		dispatch.ScopeRate: {429}, dispatch.ScopeReceiver: {301, 401, 405, 407, 502, 503, 504},
+	} {
+		for _, status := range statuses {
+			if got := dispatch.ScopeOf(w.judge(answer{status: status}, time.Now())); got != want {
+				t.Errorf("%d has scope %d, want %d", status, got, want)
+			}
+		}
+	}
+}
+
+func TestGoneWarnsOnce(t *testing.T) {
+	t.Parallel()
+	var log strings.Builder
+	w := newWebhook(t, WebhookConfig{URL: "http://127.0.0.1", Log: zerolog.New(&log)})
+	for range 2 {
+		_ = w.judge(answer{status: http.StatusGone}, time.Now())
+	}
+	if strings.Count(log.String(), "gone_makes_dead_letters") != 1 {
+		t.Error(log.String())
+	}
 }

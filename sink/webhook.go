@@ -11,6 +11,7 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -66,7 +67,8 @@ type WebhookConfig struct {
 	// missing or invalid, its last valid content stays in use.
 	SecretFiles []string
 
-	// Log says when a file has become unusable. The zero value logs nothing.
+	// Log says when a file has become unusable, and warns of the first permanent 410. The zero value
+	// logs nothing.
 	Log zerolog.Logger
 
 	// Permanent are the statuses that make an event a dead letter at once, because the receiver
@@ -97,8 +99,8 @@ type WebhookConfig struct {
 // not followed. An error begins with the status and the receiver's own words, such as "422 amount
 // must be positive".
 //
-// With 408, 425, 429 and 5xx a receiver can ask for a delay by Retry-After, up to 24 hours. Such an
-// attempt does not count.
+// 429 slows the subscriber down, and its Retry-After pauses all requests. With 408, 425 and 5xx,
+// Retry-After delays one event. The limit is 24 hours, and such attempts do not count.
 type Webhook struct {
 	target      string         // URL without credentials
 	name        string         // URL without credentials and query
@@ -113,6 +115,8 @@ type Webhook struct {
 	permanent   []int
 	timeout     time.Duration
 	transport   http.RoundTripper
+	log         zerolog.Logger
+	toldOfGone  *atomic.Bool
 }
 
 // NewWebhook returns a webhook, or everything that is wrong with cfg.
@@ -144,6 +148,8 @@ func NewWebhook(cfg WebhookConfig) (*Webhook, error) {
 		permanent:   permanent,
 		timeout:     cmp.Or(cfg.Timeout, DefaultWebhookTimeout),
 		transport:   cfg.Transport,
+		log:         cfg.Log,
+		toldOfGone:  new(atomic.Bool),
 		header:      header,
 	}
 	for _, values := range header {

@@ -263,7 +263,7 @@ func TestWebhookOutcome(t *testing.T) {
 
 		{status: 408, want: dispatch.Retry},
 		{status: 425, want: dispatch.Retry},
-		{status: 429, want: dispatch.Retry},
+		{status: 429, want: dispatch.Retry, delay: time.Second},
 		{status: 500, want: dispatch.Retry},
 		{status: 501, want: dispatch.Retry},
 		{status: 502, want: dispatch.Retry},
@@ -277,8 +277,8 @@ func TestWebhookOutcome(t *testing.T) {
 		{status: 503, header: map[string]string{"Retry-After": "90"}, want: dispatch.Retry, delay: 90 * time.Second},
 		{status: 408, header: map[string]string{"Retry-After": "5"}, want: dispatch.Retry, delay: 5 * time.Second},
 		{status: 429, header: map[string]string{"Retry-After": "999999999"}, want: dispatch.Retry, delay: 24 * time.Hour},
-		{status: 429, header: map[string]string{"Retry-After": "0"}, want: dispatch.Retry},
-		{status: 429, header: map[string]string{"Retry-After": "soon"}, want: dispatch.Retry},
+		{status: 429, header: map[string]string{"Retry-After": "0"}, want: dispatch.Retry, delay: time.Second},
+		{status: 429, header: map[string]string{"Retry-After": "soon"}, want: dispatch.Retry, delay: time.Second},
 		{
 			status: 503, want: dispatch.Retry, delay: 2 * time.Minute,
 			header: map[string]string{"Date": "Sun, 09 Mar 2025 12:00:00 GMT", "Retry-After": "Sun, 09 Mar 2025 12:02:00 GMT"},
