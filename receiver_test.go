@@ -146,7 +146,7 @@ func TestReceiverSetUpWrong(t *testing.T) {
 				return nil
 			})
 			publishEach(during)
-			eventually(t, db.Pool, aggregates, "retry_count > 0 AND last_error LIKE '%"+tt.lastError+"%'")
+			eventually(t, db.Pool, aggregates, "next_retry_at IS NOT NULL AND last_error LIKE '%"+tt.lastError+"%'")
 
 			r.set(func(r *receiver) { r.secret, r.clock, r.instead = ourSecret, 0, nil })
 			eventually(t, db.Pool, aggregates*(before+during), "published_at IS NOT NULL")

@@ -57,8 +57,9 @@ func Unavailable(err error) error {
 
 // PerhapsUnavailable is [Unavailable] for an error that one event can cause too, such as a timeout.
 // The attempt counts. After ten such errors in a row, in three aggregates, the receiver is the
-// cause: events wait for it, those attempts are taken back, and no more count. An error of a network
-// connection (*net.OpError) is treated like this without a mark.
+// cause: events wait for it, and no more attempts count. While ten aggregates are ready, an event's
+// first such failure does not count either. An error of a network connection
+// (*net.OpError) is treated like this without a mark.
 func PerhapsUnavailable(err error) error {
 	if err == nil {
 		return nil

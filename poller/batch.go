@@ -16,7 +16,7 @@ const (
 
 // batchesAtOnce returns how many batches a subscriber may handle at once; 0: it does not take all
 // events in batches.
-func (p *Poller) batchesAtOnce(subscriber int) int {
+func (p *Poller) batchesAtOnce(subscriber, concurrency int) int {
 	if p.cfg.TakesBatches == nil || subscriber >= len(p.cfg.Types) {
 		return 0
 	}
@@ -25,7 +25,7 @@ func (p *Poller) batchesAtOnce(subscriber int) int {
 			return 0
 		}
 	}
-	return max(1, p.cfg.Concurrency/slotsOfBatch)
+	return max(1, concurrency/slotsOfBatch)
 }
 
 // batches reports whether a row is handled together with others. What has failed before comes
@@ -43,7 +43,7 @@ func (p *Poller) deliverBatch(first *queue.Row) {
 	fits := func(r *queue.Row) bool { return r.Origin == from && p.batches(r) }
 	heads := []*queue.Row{first}
 	for len(heads) < batchSize {
-		r := ls.Join(fits)
+		r := ls.Join(first, fits)
 		if r == nil {
 			break
 		}
@@ -54,6 +54,9 @@ func (p *Poller) deliverBatch(first *queue.Row) {
 		runs[i] = ls.Extend(r, batchSize/len(heads), fits)
 	}
 	p.startHandlers() // for what does not fit
+	if first.Paced {
+		p.inbox.ring()
+	}
 	var events []*event.Event
 	for i, run := range runs {
 		for j, r := range run {

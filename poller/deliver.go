@@ -32,9 +32,13 @@ func (p *Poller) handle() {
 func (p *Poller) deliver(r *queue.Row) {
 	if p.batches(r) {
 		p.deliverBatch(r)
-	} else {
-		p.deliverOne(r)
+		return
 	}
+	if r.Paced { // the next call starts now, or the loop sets a timer for it
+		p.startHandlers()
+		p.inbox.ring()
+	}
+	p.deliverOne(r)
 }
 
 func (p *Poller) deliverOne(r *queue.Row) {
@@ -50,7 +54,7 @@ func (p *Poller) deliverOne(r *queue.Row) {
 	e, err := r.Event(p.decode)
 	if err != nil {
 		p.log.Error().Int64("event_id", r.ID).Str("event_type", r.EventType).Err(err).Msg("event_dead")
-		p.finish(r, &dispatch.Outcome{Kind: dispatch.Dead, Error: dispatch.CleanError(err.Error())})
+		p.finish(r, &dispatch.Outcome{Kind: dispatch.Dead, Error: dispatch.CleanError(err.Error()), Passed: true})
 		return
 	}
 	p.cfg.Deliver(r.Origin.Handling, r.Subscriber, e, func(o dispatch.Outcome) {

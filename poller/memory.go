@@ -32,8 +32,8 @@ func (p *Poller) newMemory() {
 		}
 	}
 	for i, s := range p.cfg.readers() {
-		limits := p.cfg.limits()
-		limits.Batches, limits.Now = p.batchesAtOnce(i), p.now
+		limits := p.cfg.limitsOf(i)
+		limits.Batches, limits.Now = p.batchesAtOnce(i, limits.Concurrency), p.now
 		m.subscribers = append(m.subscribers, &subscriber{Subscriber: s, index: i, lanes: queue.New(limits, toSettler)})
 	}
 	if old := p.current.Swap(m); old != nil {

@@ -79,7 +79,7 @@ var noPayload = []byte("null")
 // reloadLanes reads the lowest events of lanes that have run empty: as many lanes as leave a
 // quarter of the room to new events, and at least one.
 func (o *owner) reloadLanes(ctx context.Context, r *reader) error {
-	limits := o.cfg.limits()
+	limits := r.lanes.Limits()
 	rows, bytes := r.lanes.Room()
 	perLane := limits.PerLane(limits.Rows-rows, r.lanes.WaitingReloads()) + 1 // one more than fits says whether there are more
 	lanes := r.lanes.Reloadable(max(1, (rows-limits.Rows/4)/perLane))
@@ -101,6 +101,9 @@ func (o *owner) reloadLanes(ctx context.Context, r *reader) error {
 
 // lookForDue makes the lanes of due retries and owed events reload themselves.
 func (o *owner) lookForDue(ctx context.Context, r *reader) error {
+	if len(r.recalls) > 0 {
+		return o.recall(ctx, r)
+	}
 	if r.hurry {
 		return o.makeDue(ctx, r)
 	}

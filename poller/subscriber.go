@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/roster"
+	"github.com/outbox/outbox/poller/internal/flow"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
@@ -20,32 +20,53 @@ type subscriber struct {
 	lanes *queue.Lanes
 
 	// Only the fetch loop uses the rest.
-	away    bool  // its receiver, the last time that the loop looked
-	returns int64 // how often it had come back by then
-	hurry   bool  // its receiver is back since backAt: retries need not wait for their time
-	paused  bool  // by an operator
-	backAt  time.Time
+	receiver flow.Status   // the last time that the loop looked
+	recalls  []flow.Recall // to be written
+	hurry    bool          // it was resumed: retries need not wait for their time
+	paused   bool          // by an operator
 }
 
-// watchReceivers notices which receivers have gone away or come back.
+// watchReceivers logs each change of a receiver's state.
 func (o *owner) watchReceivers() {
 	for _, s := range o.readers {
-		away, returns := s.lanes.ReceiverState()
-		if returns != s.returns {
-			s.returns, s.away, s.hurry, s.backAt = returns, false, true, time.Now()
+		was, is := s.receiver, s.lanes.Receiver()
+		s.receiver, s.recalls = is, append(s.recalls, s.lanes.Recalls()...)
+		// An outage can be shorter than the loop sleeps.
+		back := is.Returns != was.Returns || !was.AwaySince.IsZero() && is.AwaySince.IsZero()
+		if back {
 			o.log.Info().Str("subscriber", s.Name).Msg("receiver_back")
 		}
-		if away != nil && !s.away {
-			s.away, s.hurry = true, false
-			o.log.Warn().Str("subscriber", s.Name).Str("error", away.Reason).Msg("receiver_away")
+		switch {
+		case is.Throttled && !was.Throttled:
+			o.log.Warn().Str("subscriber", s.Name).Str("error", is.Reason).Msg("receiver_throttles")
+		case was.Throttled && !is.Throttled:
+			o.log.Info().Str("subscriber", s.Name).Msg("receiver_throttling_ended")
+		}
+		if !is.AwaySince.IsZero() && (back || was.AwaySince.IsZero()) {
+			o.log.Warn().Str("subscriber", s.Name).Str("error", is.Reason).Msg("receiver_away")
 		}
 	}
 }
 
-// failedBefore reports whether an attempt failed before the receiver was back, and was written down
-// after that.
-func (s *subscriber) failedBefore(o *dispatch.Outcome) bool {
-	return o.Kind == dispatch.Retry && o.Unavailable && !s.away && o.Ended.Before(s.backAt)
+// recall makes the events due whose attempts counted before an outage was known.
+func (o *owner) recall(ctx context.Context, r *reader) error {
+	recalls := r.recalls
+	r.recalls = nil // if the statement fails, the events keep their delays
+	r.retries.fromStart(time.Now())
+	return o.s.recall(ctx, r.Name, recalls)
+}
+
+func (s *session) recall(ctx context.Context, subscriber string, recalls []flow.Recall) error {
+	p := eventsdb.RecallOwedParams{Subscriber: subscriber}
+	for _, r := range recalls {
+		p.Ids, p.RetryCounts = append(p.Ids, r.ID), append(p.RetryCounts, r.Failures)
+	}
+	return s.ask(ctx, "recall retries", func(ctx context.Context) error {
+		if err := s.queries.RecallOwed(ctx, p); err != nil || s.named {
+			return err
+		}
+		return s.queries.RecallRetries(ctx, eventsdb.RecallRetriesParams{Ids: p.Ids, RetryCounts: p.RetryCounts})
+	})
 }
 
 // errUnregistered makes the worker register its subscribers again.
@@ -88,7 +109,7 @@ func (o *owner) takeState(r *reader, state eventsdb.ReaderStatesRow) {
 	if state.Paused == r.paused {
 		return
 	}
-	r.paused, r.hurry, r.backAt = state.Paused, !state.Paused, time.Now()
+	r.paused, r.hurry = state.Paused, !state.Paused
 	r.lanes.Pause(r.paused)
 	event := "subscriber_resumed"
 	if r.paused {

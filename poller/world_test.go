@@ -17,6 +17,7 @@ import (
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/roster"
 	"github.com/outbox/outbox/poller/internal/cursor"
+	"github.com/outbox/outbox/poller/internal/flow"
 	"github.com/outbox/outbox/poller/internal/partition"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
@@ -146,7 +147,13 @@ func (w *world) employ(cfg Config) {
 
 // collect has the world keep what the worker gives to its settler.
 func (w *world) collect() {
-	w.loop.settle = func(o queue.Outcome) { w.handled = append(w.handled, o) }
+	w.loop.settle = func(o queue.Outcome) {
+		w.handled = append(w.handled, o)
+		c := call{w.names()[o.Row.Subscriber], o.Row.ID}
+		if o.Result.Kind == dispatch.Retry && w.db.lossOf(o.Row) == 0 && w.fate[c] != dispatch.Delivered {
+			w.fate[c] = dispatch.Retry // also of a parked event, which no handler has had
+		}
+	}
 }
 
 // succeed has another worker own the outbox, while the handlers of this one are still at work.
@@ -195,6 +202,10 @@ func (w *world) step() {
 		switch n := below(8).Draw(w.T, "lose ownership"); {
 		case n == 7 && w.foreign && w.cluster == nil:
 			w.succeed()
+		case n == 5 && below(4).Draw(w.T, "outage") == 3:
+			w.quiet = true
+			w.outage()
+			w.quiet = false
 		case n >= 6 && w.cluster != nil && w.cluster.crashes:
 			w.cluster.lose(w)
 		case n >= 6:
@@ -216,6 +227,7 @@ func (w *world) do(t task) {
 			return
 		}
 	}
+	o.watchReceivers()
 	r := pick(w, o.readers)
 	if t == sweeping {
 		r = cmp.Or(o.sweeping, r)
@@ -361,8 +373,9 @@ func (w *world) start() bool {
 		return r.State == queue.Pending && !r.Unwanted && rapid.Bool().Draw(w.T, "fits")
 	}
 	var r *queue.Row
-	if !w.quiet && below(4).Draw(w.T, "joins") == 3 {
-		r = pick(w, w.loop.readers).lanes.Join(fits)
+	if !w.quiet && len(w.running) > 0 && below(4).Draw(w.T, "joins") == 3 {
+		first := pick(w, w.running)
+		r = first.Queue().Join(first, fits)
 	}
 	if r == nil {
 		if r = w.loop.memory.next(); r == nil {
@@ -436,6 +449,12 @@ func (w *world) end(r *queue.Row, kind dispatch.Kind) {
 			result.Unavailable = below(2).Draw(w.T, "unavailable") == 1
 			result.Free = below(4).Draw(w.T, "free") == 3
 			result.Surely = result.Unavailable && result.Free
+			switch n := below(4).Draw(w.T, "scope"); {
+			case n == 3:
+				result.Scope = dispatch.ScopeDestination
+			case n == 2 && !result.Unavailable:
+				result.Scope, result.Free = dispatch.ScopeRate, true
+			}
 		}
 		c := call{w.names()[r.Subscriber], r.ID}
 		w.Logf("end %d for %s: %s", r.ID, c.subscriber, result.Kind)
@@ -444,6 +463,32 @@ func (w *world) end(r *queue.Row, kind dispatch.Kind) {
 		}
 	}
 	w.loop.endRun(run, outcomes)
+}
+
+// outage lets calls fail until a receiver may count as away.
+func (w *world) outage() {
+	scope := pick(w, []dispatch.Scope{dispatch.ScopeDestination, dispatch.ScopeReceiver})
+	for range 16 {
+		for _, t := range []task{fetching, lookingForDue, reloading} {
+			w.do(t)
+		}
+		for n := 0; n < 3 && w.start(); n++ {
+			r := w.running[len(w.running)-1]
+			if r.Unwanted {
+				w.end(r, dispatch.Delivered)
+				continue
+			}
+			run := append([]*queue.Row{r}, w.followers[r]...)
+			delete(w.followers, r)
+			w.running = w.running[:len(w.running)-1]
+			w.Logf("%d meets an outage", r.ID)
+			w.loop.endRun(run, []dispatch.Outcome{{Kind: dispatch.Retry, Unavailable: true, Scope: scope, Delay: time.Duration(n) * 9 * time.Microsecond}})
+		}
+		w.write()
+		w.report()
+		w.db.now += 4
+		w.check()
+	}
 }
 
 // write commits all outcomes that wait. Now and then one is refused and becomes a retry, or the
@@ -592,6 +637,7 @@ func (w *world) finish() {
 		w.check()
 		w.db.now++ // else a retry that is due by this machine's clock is never due by the database's
 		w.loop.readInbox()
+		w.loop.watchReceivers()
 		switch work, _ := w.loop.choose(); {
 		case work != nil:
 			w.must(work(context.Background()))
@@ -801,6 +847,14 @@ func (w *world) states(ctx context.Context) ([]eventsdb.ReaderStatesRow, error) 
 }
 
 func (w *world) hurry(context.Context, string) (int64, error) { return 0, nil }
+
+func (w *world) recall(ctx context.Context, subscriber string, recalls []flow.Recall) error {
+	if err := w.ask("recall"); err != nil {
+		return err
+	}
+	defer w.between()
+	return w.table().recall(ctx, subscriber, recalls)
+}
 
 func (w *world) unmarked(ctx context.Context, subscriber string, after int64) ([]cursor.Span, bool, error) {
 	if err := w.ask("read the marks"); err != nil {

@@ -203,13 +203,18 @@ func (s sinkSettings) subscribe(worker *outbox.Worker, to namedSink, timeout tim
 	if s.has("sink-concurrency") {
 		options = append(options, outbox.WithConcurrency(int(s.concurrency)))
 	}
-	if s.types == nil {
-		s.types = []string{outbox.AnyType}
-	}
-	for _, t := range s.types {
+	for _, t := range s.patterns() {
 		if err := worker.Subscribe(t, to.subscriber, to.Sink, options...); err != nil {
 			return &usageError{err}
 		}
 	}
 	return nil
+}
+
+// patterns returns the types that a sink subscribes to, each once.
+func (s sinkSettings) patterns() []string {
+	if s.types == nil {
+		return []string{outbox.AnyType}
+	}
+	return slices.Compact(slices.Sorted(slices.Values(s.types)))
 }

@@ -16,9 +16,11 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/groups"
 	"github.com/outbox/outbox/internal/preflight"
+	"github.com/outbox/outbox/internal/roster"
 	"github.com/outbox/outbox/metrics"
 	"github.com/outbox/outbox/poller"
 	"github.com/outbox/outbox/sink"
@@ -190,7 +192,7 @@ func (a *app) runWorker(cmd *cobra.Command, f *runFlags) error {
 	}
 	defer closeSinks(sinks)
 	if f.dryRun {
-		if err := f.checkDatabase(cmd.Context(), addr, config); err != nil {
+		if err := f.checkDatabase(cmd.Context(), addr, config, sinks); err != nil {
 			return f.explain(err, addr)
 		}
 		return a.tryRun(cmd.Context(), addr, sinks)
@@ -252,7 +254,7 @@ func (a *app) runWorker(cmd *cobra.Command, f *runFlags) error {
 }
 
 // checkDatabase makes the checks of a worker that starts.
-func (f *runFlags) checkDatabase(ctx context.Context, addr *address, c outbox.Config) error {
+func (f *runFlags) checkDatabase(ctx context.Context, addr *address, c outbox.Config, sinks []namedSink) error {
 	ctx, cancel := context.WithTimeout(ctx, c.ConnectTimeout)
 	defer cancel()
 	conn, err := addr.connect(ctx)
@@ -261,6 +263,15 @@ func (f *runFlags) checkDatabase(ctx context.Context, addr *address, c outbox.Co
 	}
 	defer closeConn(ctx, conn)
 	if _, err := preflight.Check(ctx, conn, preflight.Needs{Audit: c.Audit, Archive: c.ArchiveAt != ""}, c.Log); err != nil {
+		return err
+	}
+	var names []string
+	var types [][]string
+	for _, s := range sinks {
+		names, types = append(names, s.subscriber), append(types, f.own[s.subscriber].patterns())
+	}
+	program := roster.Program{Group: c.Group, Hooked: c.Audit, Subscribers: roster.Subscribers(c.Group, names, types)}
+	if err := program.Check(ctx, eventsdb.New(conn)); err != nil {
 		return err
 	}
 	for range 3 { // as for listener, owner and gate: a session pooler must have room for all

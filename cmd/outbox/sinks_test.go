@@ -257,3 +257,12 @@ func TestWithoutPasswords(t *testing.T) {
 		}
 	}
 }
+
+func TestDryRunKnowsOtherGroups(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	outboxOn(t, db, "audit", "create").succeeds(t)
+	startWorker(t, db, "--sink", "discard", "--group", "books", "--audit")
+	eventually(t, db, 1, "SELECT count(*) FROM events.outbox_group WHERE stamps")
+	outboxOn(t, db, "run", "--sink", "discard", "--dry-run").fails(t, exitFailure, "group books audits events")
+}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -402,7 +403,7 @@ func TestBatchIsOneSpanWithLinks(t *testing.T) {
 			t.Errorf("link %d leads to %s", i, link.SpanContext.TraceID())
 		}
 	}
-	if !broker.span.Equal(span.SpanContext()) || len(broker.parents) != len(parents) {
+	if !broker.span.Equal(span.SpanContext()) || !slices.Equal(broker.parents, parents) {
 		t.Errorf("the handler ran in %v, and its messages have %q", broker.span, broker.parents)
 	}
 }

@@ -11,7 +11,7 @@
 // Invariants:
 //
 //  1. No call starts during a pause that the receiver has asked for, or beyond the configured rate.
-//  2. An attempt that counts waits for its whole delay. Only a refunded attempt is due earlier.
+//  2. After an attempt that counts, no other of that event counts until its whole delay is over.
 //  3. While no call is under way, a call may start or has a time at which it may.
 package flow
 
@@ -32,6 +32,7 @@ type Event struct {
 	Kind      Kind
 	Failures  int32 // attempts that have counted
 	Retry     bool  // a failure of it is recorded, whether that counted or not
+	Others    int   // aggregates whose events are ready or being handled
 }
 
 // Kind is what receivers route by. So a destination that fails shows as a kind that fails.
@@ -151,7 +152,7 @@ func (c *Control) Ended(call Call, e Event, o *dispatch.Outcome, now time.Time) 
 		return c.throttle.refused(call, c.calls, e, o, now)
 	}
 	c.throttle.passed(call, e, now)
-	return o
+	return c.outage.keepDelay(e, o, now)
 }
 
 // Resume forgets that the receiver has asked for a pause or for fewer calls: an operator says so.

@@ -161,3 +161,25 @@ func TestFailuresOfTwoAggregatesAreNoOutage(t *testing.T) {
 		t.Errorf("%d attempts, %+v", w.counted, w.Status())
 	}
 }
+
+// Events come singly, so the first failures count before the outage is known.
+func TestFlappingKeepsTheLadder(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	for range 10 {
+		w.answer = func(Event) dispatch.Outcome { return noGateway }
+		for range awayFailures {
+			w.publish(1, "A")
+			w.run(time.Second)
+		}
+		w.answer = func(e Event) dispatch.Outcome {
+			if e.ID == 1 {
+				return bad
+			}
+			return ok
+		}
+		if w.run(3 * time.Second); len(w.delivered) != int(w.ids)-1 || w.stored[0].Failures != 1 || w.stored[0].at != w.ladder[1] {
+			t.Fatalf("%d of %d delivered; %+v", len(w.delivered), w.ids, w.stored)
+		}
+	}
+}

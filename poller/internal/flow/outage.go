@@ -21,18 +21,20 @@ const (
 
 // outage tells a receiver that is away from events that fail in the same way.
 //
-//	there  Failures are recorded as they are. A streak of them, with no other answer in between,
-//	       shows that the receiver is away. The streak's attempts are refunded.
+//	there  A streak of failures, with no other answer in between, shows that the receiver is away.
+//	       An event's first failure does not count if enough others are at hand to complete the
+//	       streak. Other failures count, and their events are recalled when the streak is complete.
 //	away   No attempt counts. One probe at a time finds out whether the receiver is back. If it
 //	       rejects events one by one (dispatch.PerhapsBlocked), each new event is tried too.
 //
 // A receiver that comes back may never have been away. So some failures are blamed on their events
 // from then on, and start no streak: see [outage.blames].
 type outage struct {
-	streak     []Refund   // the latest failures in a row
+	streak     []failure  // the latest in a row
 	aggregates [][16]byte // of the whole streak, up to awayAggregates
-	refunds    []Refund
-	changed    Call // the latest call that started before the receiver went away or came back
+	recalls    []Recall
+	early      map[int64]time.Time // recalled events → when their delays would have ended
+	changed    Call                // the latest call that started before the receiver went away or came back
 	returns    int
 
 	away    bool
@@ -53,17 +55,23 @@ type outage struct {
 // excuse counts the outages in which an event has failed.
 type excuse struct{ outages, latest int }
 
-// Refund is a recorded attempt that has turned out to be the receiver's fault. It is to be taken
-// back, and the event made due, if the event still waits with so many failures.
-type Refund struct {
+// Recall names an event that waits on the retry ladder through the receiver's fault. The event is to
+// be made due if it still waits with so many failures. Its attempt stays: retry_count never falls.
+type Recall struct {
 	ID       int64
-	Failures int32 // 0: the attempt did not count
+	Failures int32
 }
 
-// Refunds returns the refunds that have arisen since it was last called.
-func (c *Control) Refunds() (refunds []Refund) {
-	refunds, c.outage.refunds = c.outage.refunds, nil
-	return refunds
+// failure is a part of a streak.
+type failure struct {
+	Recall
+	dueAt time.Time // by the retry ladder; zero: the event does not wait there
+}
+
+// Recalls returns the recalls that have arisen since it was last called.
+func (c *Control) Recalls() (recalls []Recall) {
+	recalls, c.outage.recalls = c.outage.recalls, nil
+	return recalls
 }
 
 // Doubtful reports whether the receiver counts as away, but might take events that it has not seen.
@@ -97,9 +105,10 @@ func (u *outage) permit(now time.Time) (p Permit, later time.Time) {
 func (u *outage) answered(call, latest Call, e Event, o *dispatch.Outcome) {
 	u.streak, u.aggregates = nil, nil
 	success := o.Kind == dispatch.Delivered
-	if success && len(u.kinds)+len(u.events) > 0 {
+	if success && len(u.kinds)+len(u.events)+len(u.early) > 0 {
 		delete(u.kinds, e.Kind)
 		delete(u.events, e.ID)
+		delete(u.early, e.ID)
 	}
 	if !u.away || call <= u.changed {
 		return
@@ -122,12 +131,20 @@ func (u *outage) failed(call, latest Call, e Event, o *dispatch.Outcome, now tim
 		}
 	case call <= u.changed && o.Pause == 0: // it belongs to an outage that is over
 		return nil
-	case u.blames(e, o) || !u.extendStreak(e, o):
-		return o
+	case u.blames(e, o):
+		return u.keepDelay(e, o, now)
 	default:
+		if record, complete := u.extendStreak(e, o, now); !complete {
+			return record
+		}
 		u.away, u.since, u.changed = true, now, latest
 		u.pause, u.probeAt = firstProbe, now.Add(firstProbe)
-		u.refunds = append(u.refunds, slices.DeleteFunc(u.streak, func(r Refund) bool { return r.Failures == 0 || r.ID == e.ID })...)
+		for _, f := range u.streak[:len(u.streak)-1] { // the last one is not recorded
+			if !f.dueAt.IsZero() {
+				u.recalls = append(u.recalls, f.Recall)
+				remember(&u.early, f.ID, f.dueAt)
+			}
+		}
 		u.streak, u.aggregates = nil, nil
 	}
 	u.reason, u.sure, u.rejects = o.Error, o.Surely, o.Scope == dispatch.ScopeDestination
@@ -157,15 +174,30 @@ func (u *outage) blames(e Event, o *dispatch.Outcome) bool {
 		u.selective && e.Retry && o.Scope == dispatch.ScopeDestination)
 }
 
-// extendStreak reports whether the receiver is away with this failure.
-func (u *outage) extendStreak(e Event, o *dispatch.Outcome) bool {
-	r := Refund{ID: e.ID}
-	if o.Kind == dispatch.Retry && !o.Free {
-		r.Failures = e.Failures + 1
+// keepDelay sends a recalled event that fails again back to its place on the retry ladder.
+func (u *outage) keepDelay(e Event, o *dispatch.Outcome, now time.Time) *dispatch.Outcome {
+	if counts := !o.Free && (o.Kind == dispatch.Retry || o.Unavailable); counts && u.early[e.ID].After(now) {
+		return freeRetry(o.Error, u.early[e.ID].Sub(now), now)
 	}
-	u.streak = append(u.streak[max(0, len(u.streak)+1-awayFailures):], r)
+	return o
+}
+
+// extendStreak reports whether the receiver is away with this failure. If not, it returns the
+// outcome to record.
+func (u *outage) extendStreak(e Event, o *dispatch.Outcome, now time.Time) (record *dispatch.Outcome, complete bool) {
+	f := failure{Recall: Recall{e.ID, e.Failures}}
+	switch record = u.keepDelay(e, o, now); {
+	case o.Free:
+	case !e.Retry && e.Others > 0 && len(u.streak)+1+e.Others >= awayFailures:
+		record = freeRetry(o.Error, longestProbe, now)
+	case record.Kind == dispatch.Retry:
+		if f.dueAt = now.Add(record.Delay); !record.Free {
+			f.Failures++
+		}
+	}
+	u.streak = append(u.streak[max(0, len(u.streak)+1-awayFailures):], f)
 	if len(u.aggregates) < awayAggregates && !slices.Contains(u.aggregates, e.Aggregate) {
 		u.aggregates = append(u.aggregates, e.Aggregate)
 	}
-	return o.Surely && len(u.streak) >= sureFailures || len(u.streak) == awayFailures && (o.Free || len(u.aggregates) == awayAggregates)
+	return record, o.Surely && len(u.streak) >= sureFailures || len(u.streak) == awayFailures && (o.Free || len(u.aggregates) == awayAggregates)
 }

@@ -39,7 +39,8 @@ type world struct {
 	running, stored  []timed // by their times
 	ids              int64
 	requests         int
-	counted          int // attempts, less refunds
+	counted          int                     // attempts
+	ladder           map[int64]time.Duration // when the next attempt of an event may count
 	delivered        map[int64]time.Duration
 }
 
@@ -52,7 +53,7 @@ type timed struct {
 }
 
 func newWorld(t rapid.TB) *world {
-	return &world{t: t, slots: 64, latency: 5 * time.Millisecond, delivered: make(map[int64]time.Duration)}
+	return &world{t: t, ladder: make(map[int64]time.Duration), slots: 64, latency: 5 * time.Millisecond, delivered: make(map[int64]time.Duration)}
 }
 
 func (w *world) publish(n int, eventType string) {
@@ -119,8 +120,10 @@ func (w *world) start() (later time.Time) {
 func (w *world) end(c timed) {
 	e, o, wasAway := c.Event, c.outcome, w.outage.away
 	w.pausedUntil = max(w.pausedUntil, w.now+o.Pause)
+	e.Others = len(w.ready) + len(w.running) - 1
 	record := w.Ended(c.call, e, &c.outcome, noon.Add(w.now))
-	excusable := o.Unavailable || o.Scope == dispatch.ScopeRate
+	early := o == bad && w.now < w.ladder[e.ID]
+	excusable := early || o.Unavailable || o.Scope == dispatch.ScopeRate
 	if free := record == nil || record.Free; (!excusable || !free) && (record == nil || *record != o) || wasAway && excusable && !free {
 		w.t.Fatalf("%+v is recorded as %+v; away: %t", o, record, wasAway)
 	}
@@ -131,19 +134,21 @@ func (w *world) end(c timed) {
 		w.delivered[e.ID] = w.now
 	default:
 		if e.Retry = true; !record.Free {
+			if w.now < w.ladder[e.ID] {
+				w.t.Fatalf("an attempt of %+v counts at %s, before %s", e, w.now, w.ladder[e.ID])
+			}
+			w.ladder[e.ID] = w.now + record.Delay
 			e.Failures++
 			w.counted++
 		}
 		w.stored = insert(w.stored, timed{Event: e, at: w.now + record.Delay, outcome: o})
 	}
-	for _, r := range w.Refunds() {
-		if i := slices.IndexFunc(w.stored, func(s timed) bool { return r == Refund{s.ID, s.Failures} }); i >= 0 {
+	for _, r := range w.Recalls() {
+		if i := slices.IndexFunc(w.stored, func(s timed) bool { return r == Recall{s.ID, s.Failures} }); i >= 0 {
 			s := w.stored[i]
 			if !s.outcome.Unavailable {
-				w.t.Fatalf("the event's own failure is refunded: %+v", s)
+				w.t.Fatalf("the event's own failure is recalled: %+v", s)
 			}
-			s.Failures--
-			w.counted--
 			w.stored, w.ready = slices.Delete(w.stored, i, i+1), append(w.ready, s.Event)
 		}
 	}

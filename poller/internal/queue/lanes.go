@@ -5,12 +5,12 @@ import (
 	"math"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/google/uuid"
 
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/poller/internal/flow"
 	"github.com/outbox/outbox/poller/internal/partition"
 )
 
@@ -54,20 +54,20 @@ type Lanes struct {
 	joined      int       // events in the batch of another event's handler
 	turn        int       // picks that both lists wanted
 	reloads     reloads
-	receiver    receiver
-	absence     atomic.Pointer[absence] // of the receiver, for those without mu; nil: it is there
-	returns     atomic.Int64            // how often the receiver has come back: it can be away for less than the loop sleeps
+	flow        flow.Control
+	recalls     []flow.Recall // whose events are in flight
 	paused      bool
 	closed      bool
 }
 
 // Limits bounds what lanes holds and runs.
 type Limits struct {
-	Concurrency int // handlers at once
-	Batches     int // handlers with new events at once, if each takes a batch; 0: one event each
-	LaneCap     int // events that each lane may queue, however little room is left
-	Rows        int // events in flight
-	Bytes       int // their size
+	Concurrency int     // handlers at once
+	Batches     int     // handlers with new events at once, if each takes a batch; 0: one event each
+	LaneCap     int     // events that each lane may queue, however little room is left
+	Rows        int     // events in flight
+	Bytes       int     // their size
+	Rate        float64 // events a second; 0: any number
 	Now         func() time.Time
 	HoldBack    bool // a failed event holds back its aggregate (Ordering: PerAggregate)
 }
@@ -85,17 +85,22 @@ type lane struct {
 	held    *Row   // handled, and holds the lane until the loop knows that its outcome is committed
 	ready   bool   // on a ready list
 	single  [1]*Row
-	joined  bool // current is in the batch of another lane, and takes no slot
-	owed    int  // its owed events in flight, if they block the rest
+	call    flow.Call // that has current
+	probes  bool      // current is a probe
+	joined  bool      // current is in the batch of another lane, and takes no slot
+	owed    int       // its owed events in flight, if they block the rest
 }
 
 // New returns empty lanes. They call toSettler under their lock, with each outcome.
 func New(l Limits, toSettler func(Outcome)) *Lanes {
 	return &Lanes{
 		limits: l, byKey: make(map[Aggregate]*lane), flight: flight{inFlight: make(map[int64]*Row)}, reloads: make(reloads),
-		toSettler: toSettler, mine: partition.All,
+		toSettler: toSettler, mine: partition.All, flow: flow.New(l.Rate),
 	}
 }
+
+// Limits returns the limits that the lanes were made with.
+func (ls *Lanes) Limits() Limits { return ls.limits }
 
 // OfferPage takes the rows of a fetch, up to the first whose payload did not fit the page. It
 // returns how many that were, and how many of them it had not known. Retries have a query of their

@@ -395,13 +395,27 @@ func TestLanes(t *testing.T) {
 
 	run("an event of which the attempt does not count is the first of its lane again", func(t *testing.T) {
 		b := newLanesBench(t)
-		b.receiver.away = true
+		now := time.Now()
+		b.limits.Now = func() time.Time { return now }
 		b.offerAll(100, 101)
 		for range 2 {
 			b.starts(100)
-			b.Lanes.End(Outcome{Row: b.taken[100], Result: &dispatch.Outcome{Kind: dispatch.Retry, Unavailable: true}})
-			b.receiver.probeAt = time.Time{}
+			b.End(Outcome{Row: b.taken[100], Result: &dispatch.Outcome{Kind: dispatch.Retry, Free: true, Scope: dispatch.ScopeRate}})
+			b.starts()
+			now = b.StartAt()
 		}
+	})
+
+	run("resuming a subscriber ends the pause that its receiver has asked for", func(t *testing.T) {
+		b := newLanesBench(t)
+		b.offerAll(100)
+		b.starts(100)
+		b.End(Outcome{Row: b.taken[100], Result: &dispatch.Outcome{Kind: dispatch.Retry, Free: true, Scope: dispatch.ScopeRate, Pause: time.Hour}})
+		b.offerAll(200)
+		b.starts()
+		b.Pause(true)
+		b.Pause(false)
+		b.starts(200)
 	})
 
 	run("an event is covered while it is in flight or left to its lane", func(t *testing.T) {

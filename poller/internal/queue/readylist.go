@@ -27,6 +27,14 @@ func (q *readyList) remove(of partition.Set) {
 	q.lanes, q.head = append([]*lane(nil), kept...), 0
 }
 
+// delete takes out a lane, if the list has it.
+func (q *readyList) delete(l *lane) {
+	if i := slices.Index(q.lanes[q.head:], l); i >= 0 {
+		copy(q.lanes[q.head+1:], q.lanes[q.head:q.head+i])
+		q.pop()
+	}
+}
+
 func (q *readyList) push(l *lane) { q.lanes = append(q.lanes, l) }
 
 func (q *readyList) pop() *lane {

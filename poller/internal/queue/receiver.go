@@ -1,69 +1,116 @@
 package queue
 
 import (
+	"slices"
 	"time"
 
-	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/poller/internal/flow"
 )
 
-// receiver notices when a subscriber's receiver is away as a whole: it was unavailable several
-// times in a row. Any other answer shows that it is there. Then failures do not count, and one
-// event at a time finds out whether it is back. It is pure.
-type receiver struct {
-	failed     int                    // in a row, since it was unavailable
-	aggregates map[Aggregate]struct{} // of those, up to awayAggregates
-	away       bool
-	pause      time.Duration // between two probes
-	probeAt    time.Time
-	probe      *Row // the event that finds out
+// How lanes carry out the decisions of package flow.
+
+// Receiver returns the state of the subscriber's receiver.
+func (ls *Lanes) Receiver() flow.Status {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	return ls.flow.Status()
 }
 
-// absence says since when a receiver is away, and what the last failure was.
-type absence struct {
-	Since  time.Time
-	Reason string
+// StartAt returns when a handler may start that has to wait now; zero: none waits for a time.
+func (ls *Lanes) StartAt() (at time.Time) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	if !ls.paused && ls.fresh.len()+ls.retries.len() > 0 {
+		_, at = ls.flow.Permit(ls.now())
+	}
+	return at
 }
 
-const (
-	// sureFailures is how many failures in a row show that a receiver is away if no event can be
-	// the cause, and awayFailures how many if one can.
-	sureFailures, awayFailures = 3, 10
-	// awayAggregates is how many aggregates have to fail if the failures count as attempts.
-	awayAggregates = 3
-	firstProbe     = 250 * time.Millisecond
-	longestPause   = time.Second
-)
-
-// takes reports whether an event may be handled now.
-func (r *receiver) takes(now time.Time) bool {
-	return !r.away || r.probe == nil && !now.Before(r.probeAt)
+// Recalls hands out the events to make due. A recall waits while its event is in flight, since
+// the attempt may not be committed yet.
+func (ls *Lanes) Recalls() (ready []flow.Recall) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	ls.recalls = slices.DeleteFunc(append(ls.recalls, ls.flow.Recalls()...), func(r flow.Recall) bool {
+		if !ls.flies(r.ID) {
+			ready = append(ready, r)
+		}
+		return !ls.flies(r.ID)
+	})
+	return ready
 }
 
-// ended takes in how an event was handled. It returns whether that counts as an attempt, and
-// whether the receiver has gone away or come back.
-func (r *receiver) ended(e *Row, o *dispatch.Outcome, now time.Time) (counts, changed bool) {
-	switch {
-	case r.away && r.probe != e: // it began before that was known
-		return !o.Unavailable, false
-	case !o.Unavailable:
-		changed = r.away
-		*r = receiver{}
-		return true, changed
-	case r.away:
-		r.probe = nil
-		r.pause = min(2*r.pause, longestPause)
-		r.probeAt = now.Add(r.pause)
-		return false, false
+// WantsRetries reports whether due retries are to be read. They stay in the database while the
+// probes have enough to choose from: else parked events would come back at once.
+func (ls *Lanes) WantsRetries() bool {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	return !ls.flow.Doubtful() || ls.retries.empty() && len(ls.reloads) == 0
+}
+
+// now reads the clock if the time can decide whether a call starts.
+func (ls *Lanes) now() (now time.Time) {
+	if !ls.flow.Open() {
+		now = ls.limits.Now()
 	}
-	r.failed++
-	if r.aggregates == nil {
-		r.aggregates = make(map[Aggregate]struct{})
+	return now
+}
+
+func (r *Row) facts() flow.Event {
+	return flow.Event{
+		ID: r.ID, Aggregate: r.Aggregate.ID, Kind: flow.Kind{AggregateType: r.Aggregate.Type, Type: r.EventType},
+		Failures: r.RetryCount, Retry: r.State == Due,
 	}
-	if len(r.aggregates) < awayAggregates {
-		r.aggregates[e.Aggregate] = struct{}{}
+}
+
+// ready returns the lanes of both ready lists.
+func (ls *Lanes) ready() []*lane {
+	return slices.Concat(ls.fresh.lanes[ls.fresh.head:], ls.retries.lanes[ls.retries.head:])
+}
+
+// unlist takes a lane off its ready list.
+func (ls *Lanes) unlist(l *lane) {
+	l.ready = false
+	ls.fresh.delete(l)
+	ls.retries.delete(l)
+}
+
+// takeProbe starts the event that flow picks among those that would get a slot.
+func (ls *Lanes) takeProbe() *Row {
+	lanes := ls.ready()
+	i := ls.flow.Pick(func(yield func(int, flow.Event) bool) {
+		for i, l := range lanes {
+			if head := l.queue[0]; ls.slotsFor(ls.listFor(head)) > 0 && !yield(i, head.facts()) {
+				return
+			}
+		}
+	})
+	if i < 0 {
+		return nil
 	}
-	if o.Surely && r.failed >= sureFailures || r.failed >= awayFailures && (o.Free || len(r.aggregates) >= awayAggregates) {
-		r.away, r.pause, r.probeAt = true, firstProbe, now.Add(firstProbe)
+	ls.unlist(lanes[i])
+	ls.start(lanes[i])
+	return lanes[i].current
+}
+
+// park makes room for new events if the queues fill most of the memory. The heads of lanes become
+// retries without a call. Batches are exempt: retries come one by one, and would be slow to drain.
+func (ls *Lanes) park(now time.Time) {
+	above := func(quarters int) bool {
+		return ls.queued > ls.limits.Rows/4*quarters || ls.queuedBytes > ls.limits.Bytes/4*quarters
 	}
-	return true, r.away
+	if !ls.flow.Doubtful() || ls.limits.Batches > 0 || !above(3) {
+		return
+	}
+	for _, l := range ls.ready() {
+		if !above(1) {
+			return
+		}
+		head := l.queue[0]
+		if result := ls.flow.Park(head.facts(), now); result != nil {
+			ls.unlist(l)
+			ls.start(l)
+			ls.record(Outcome{Row: head, Result: result})
+		}
+	}
 }

@@ -2,20 +2,20 @@ package queue
 
 // A batch has one handler slot, and a run of consecutive events from each of several lanes.
 
-// Join hands out the head of a ready lane for a handler that is at work on others already, if it
+// Join hands out the head of a ready lane for a handler that is at work on first already, if it
 // fits. It takes no slot.
-func (ls *Lanes) Join(fits func(*Row) bool) *Row {
+func (ls *Lanes) Join(first *Row, fits func(*Row) bool) *Row {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	for !ls.paused && !ls.receiver.away && !ls.fresh.empty() {
+	for !ls.paused && !ls.fresh.empty() {
 		l := ls.fresh.pop()
 		l.ready = false
 		if r := l.queue[0]; ls.listFor(r) == &ls.fresh {
-			if !fits(r) {
+			if !fits(r) || !ls.flow.Join(ls.now()) {
 				ls.arrange(l)
 				return nil
 			}
-			l.joined = true
+			l.joined, l.call = true, first.lane.call
 			ls.start(l)
 			return r
 		}
@@ -30,7 +30,7 @@ func (ls *Lanes) Extend(first *Row, most int, fits func(*Row) bool) []*Row {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	l, n := first.lane, 0
-	for n < len(l.queue) && n < most-1 && fits(l.queue[n]) {
+	for n < len(l.queue) && n < most-1 && fits(l.queue[n]) && ls.flow.Join(ls.now()) {
 		n++
 	}
 	run := append([]*Row{first}, l.queue[:n]...)
@@ -41,12 +41,12 @@ func (ls *Lanes) Extend(first *Row, most int, fits func(*Row) bool) []*Row {
 	return run
 }
 
-// EndEarly gives the outcome of an event to the settler while its handler is at work on later ones
+// EndEarly gives the success of an event to the settler while its handler is at work on later ones
 // of the lane.
 func (ls *Lanes) EndEarly(o Outcome) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	ls.spares(o)
+	ls.flow.Ended(o.Row.lane.call, o.Row.facts(), o.Result, ls.now())
 	ls.toSettler(o)
 }
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/poller/internal/flow"
 )
 
 // How handlers take events and give them back.
@@ -16,17 +17,31 @@ func (ls *Lanes) Startable() int {
 	if ls.paused {
 		return 0
 	}
-	if ls.receiver.away {
-		if ls.fresh.len()+ls.retries.len() > 0 && ls.receiver.takes(ls.limits.Now()) {
-			return 1
-		}
+	fresh, retries := min(ls.fresh.len(), ls.slotsFor(&ls.fresh)), min(ls.retries.len(), ls.slotsFor(&ls.retries))
+	if ls.flow.Open() {
+		return min(ls.limits.Concurrency-ls.running, fresh+retries)
+	}
+	switch permit, _ := ls.flow.Permit(ls.now()); permit { // a permit is for one call
+	case flow.None:
 		return 0
+	case flow.Untried:
+		return min(1, fresh)
+	default:
+		return min(1, fresh+retries)
 	}
-	fresh, retries := ls.fresh.len(), min(ls.retries.len(), max(1, ls.limits.Concurrency/2)-ls.retrying)
-	if ls.limits.Batches > 0 {
-		fresh = min(fresh, ls.limits.Batches-(ls.running-ls.retrying))
+}
+
+// slotsFor returns how many more handlers may serve a ready list.
+func (ls *Lanes) slotsFor(list *readyList) int {
+	free := ls.limits.Concurrency - ls.running
+	switch {
+	case list == &ls.retries:
+		return min(free, max(1, ls.limits.Concurrency/2)-ls.retrying)
+	case ls.limits.Batches > 0:
+		return min(free, ls.limits.Batches-(ls.running-ls.retrying))
+	default:
+		return free
 	}
-	return min(ls.limits.Concurrency-ls.running, max(0, fresh)+max(0, retries))
 }
 
 // Next hands out the head of a ready lane for handling, or nil. Retries take at most half the
@@ -38,22 +53,28 @@ func (ls *Lanes) Next() *Row {
 	if ls.paused {
 		return nil
 	}
-	if !ls.receiver.away {
-		return ls.take()
+	now := ls.now()
+	permit, _ := ls.flow.Permit(now)
+	var r *Row
+	switch permit {
+	case flow.Any, flow.Untried:
+		r = ls.take(permit == flow.Any)
+	case flow.Probe:
+		r = ls.takeProbe()
 	}
-	if !ls.receiver.takes(ls.limits.Now()) {
-		return nil
+	if r != nil {
+		r.Paced, r.lane.call, r.lane.probes = !ls.flow.Open(), ls.flow.Start(permit, now), permit == flow.Probe
 	}
-	if ls.receiver.probe = ls.take(); ls.receiver.probe == nil {
-		ls.receiver.probeAt = ls.limits.Now().Add(firstProbe) // retries have taken their slots
-	}
-	return ls.receiver.probe
+	return r
 }
 
 // Pause lets nothing start until the subscriber is resumed.
 func (ls *Lanes) Pause(paused bool) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
+	if ls.paused && !paused {
+		ls.flow.Resume()
+	}
 	ls.paused = paused
 }
 
@@ -63,9 +84,29 @@ func (ls *Lanes) Pause(paused bool) {
 func (ls *Lanes) End(o Outcome) (reload bool) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	if ls.spares(o) {
-		return true // the next probe has a time
+	wasOpen, now, l := ls.flow.Open(), ls.now(), o.Row.lane
+	if wasOpen && o.Result.Kind != dispatch.Delivered {
+		now = ls.limits.Now()
 	}
+	if l.probes {
+		defer ls.park(now)
+	}
+	e := o.Row.facts()
+	e.Others = ls.fresh.len() + ls.retries.len() + ls.running + ls.joined - 1
+	if o.Result = ls.flow.Ended(l.call, e, o.Result, now); o.Result != nil {
+		return ls.record(o) || !wasOpen || !ls.flow.Open()
+	}
+	if ls.vacate(o.Row); ls.mine.Has(l.partition) {
+		ls.putBack(l, o.Row)
+	} else { // another worker will have it
+		ls.drop(o.Row)
+		ls.arrange(l)
+	}
+	return true
+}
+
+// record frees a row's slot, and gives its outcome to the settler.
+func (ls *Lanes) record(o Outcome) (reload bool) {
 	if o.Result.Kind != dispatch.Untouched {
 		ls.toSettler(o)
 		return ls.takeBack(o.Row, o.Result.Kind == dispatch.Retry)
@@ -75,12 +116,9 @@ func (ls *Lanes) End(o Outcome) (reload bool) {
 	return false
 }
 
-func (ls *Lanes) take() *Row {
-	if ls.running >= ls.limits.Concurrency {
-		return nil
-	}
+func (ls *Lanes) take(alsoRetries bool) *Row {
 	for {
-		list := ls.choose()
+		list := ls.choose(alsoRetries)
 		if list == nil {
 			return nil
 		}
@@ -97,9 +135,9 @@ func (ls *Lanes) take() *Row {
 }
 
 // choose returns the list that the next free slot serves, nil if none can be.
-func (ls *Lanes) choose() *readyList {
-	retryMayRun := !ls.retries.empty() && ls.retrying < max(1, ls.limits.Concurrency/2)
-	freshMayRun := !ls.fresh.empty() && (ls.limits.Batches == 0 || ls.running-ls.retrying < ls.limits.Batches)
+func (ls *Lanes) choose(alsoRetries bool) *readyList {
+	retryMayRun := alsoRetries && !ls.retries.empty() && ls.slotsFor(&ls.retries) > 0
+	freshMayRun := !ls.fresh.empty() && ls.slotsFor(&ls.fresh) > 0
 	switch {
 	case !freshMayRun && !retryMayRun:
 		return nil
@@ -147,7 +185,7 @@ func (ls *Lanes) vacate(r *Row) *lane {
 	default:
 		ls.running--
 	}
-	l.current, l.joined = nil, false
+	l.current, l.joined, l.probes = nil, false, false
 	return l
 }
 

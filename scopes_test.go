@@ -1,0 +1,206 @@
+package outbox
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/outbox/outbox/internal/pgtest"
+	"github.com/outbox/outbox/sink"
+)
+
+// answering returns a webhook whose receiver answers with a status for each type of event.
+func answering(t *testing.T, status func(eventType string, answer http.Header) int) Handler {
+	t.Helper()
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.WriteHeader(status(r.Header.Get("ce-type"), w.Header()))
+	}))
+	t.Cleanup(server.Close)
+	webhook, err := sink.NewWebhook(sink.WebhookConfig{URL: server.URL, Source: "/test"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(webhook.CloseIdleConnections)
+	return webhook
+}
+
+// publishApart publishes n events, each of an aggregate of its own. Their types take turns.
+func publishApart(t *testing.T, db *pgtest.DB, n int, types ...string) {
+	t.Helper()
+	const publish = "SELECT events.publish('thing', gen_random_uuid(), ($2::text[])[1 + i % cardinality($2)]) FROM generate_series(1, $1::int) i"
+	if _, err := db.Pool.Exec(t.Context(), publish, n, types); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func reaches(t *testing.T, n *atomic.Int64, want int64) {
+	t.Helper()
+	pgtest.Eventually(t, func() error {
+		if got := n.Load(); got < want {
+			return fmt.Errorf("%d of %d", got, want)
+		}
+		return nil
+	})
+}
+
+func (r *running) untilAway(t *testing.T) {
+	t.Helper()
+	pgtest.Eventually(t, func() error {
+		for _, s := range r.Health().Receivers {
+			if !s.AwaySince.IsZero() {
+				return nil
+			}
+		}
+		return errors.New("no receiver is away")
+	})
+}
+
+// aloneAndBeside runs a test for both places of failures: the event's own row, and
+// events.outbox_owed. start runs a worker that retries nothing by the ladder.
+func aloneAndBeside(t *testing.T, test func(t *testing.T, db *pgtest.DB, start func(Handler, ...SubscribeOption) *running)) {
+	for others, name := range []string{"alone", "beside another"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			db := pgtest.Database(t)
+			test(t, db, func(h Handler, options ...SubscribeOption) *running {
+				return startWorker(t, Config{DatabaseURL: db.URL, Retry: Ladder(never), MaxBatchSize: 100, Concurrency: 8}, func(w *Worker) {
+					for range others {
+						w.Subscribe(AnyType, "other", sink.Discard{})
+					}
+					w.Subscribe(AnyType, "hook", h, options...)
+				})
+			})
+		})
+	}
+}
+
+const usedAttempts = "(retry_count > 0 OR EXISTS (SELECT FROM events.outbox_owed w WHERE w.outbox_id = outbox.id AND w.retry_count > 0))"
+
+func TestRefusedEventsKeepNoOthersOut(t *testing.T) {
+	t.Parallel()
+	for _, status := range []int{http.StatusNotFound, http.StatusServiceUnavailable} {
+		t.Run(http.StatusText(status), func(t *testing.T) {
+			t.Parallel()
+			aloneAndBeside(t, func(t *testing.T, db *pgtest.DB, start func(Handler, ...SubscribeOption) *running) {
+				const refused = 500 // more than twice the memory
+				publishApart(t, db, refused, "Removed")
+				publishApart(t, db, 10, "Paid")
+				var good atomic.Int64
+				start(answering(t, func(eventType string, _ http.Header) int {
+					if eventType == "Removed" {
+						return status
+					}
+					good.Add(1)
+					return http.StatusOK
+				}))
+				reaches(t, &good, 10)
+				eventually(t, db.Pool, refused, usedAttempts)
+			})
+		})
+	}
+}
+
+func TestOutagesLeaveTheLadderAlone(t *testing.T) {
+	t.Parallel()
+	aloneAndBeside(t, func(t *testing.T, db *pgtest.DB, start func(Handler, ...SubscribeOption) *running) {
+		var down atomic.Bool
+		var good, bad atomic.Int64
+		r := start(answering(t, func(eventType string, _ http.Header) int {
+			if eventType == "Bad" {
+				bad.Add(1)
+				return http.StatusInternalServerError
+			}
+			if down.Load() {
+				return http.StatusServiceUnavailable
+			}
+			good.Add(1)
+			return http.StatusOK
+		}))
+		publishApart(t, db, 1, "Bad")
+		eventually(t, db.Pool, 1, usedAttempts)
+		down.Store(true)
+		publishApart(t, db, 1, "Paid") // its attempt counts, since nothing shows the outage yet
+		eventually(t, db.Pool, 2, usedAttempts)
+		publishApart(t, db, 29, "Paid")
+		r.untilAway(t)
+		down.Store(false)
+		reaches(t, &good, 30)
+		if n := bad.Load(); n != 1 {
+			t.Errorf("the bad event was tried %d times", n)
+		}
+	})
+}
+
+func TestThrottlingUsesNoAttempts(t *testing.T) {
+	t.Parallel()
+	aloneAndBeside(t, func(t *testing.T, db *pgtest.DB, start func(Handler, ...SubscribeOption) *running) {
+		publishApart(t, db, 10, "Paid")
+		var requests atomic.Int64
+		start(answering(t, func(string, http.Header) int {
+			if requests.Add(1) <= 4 {
+				return http.StatusTooManyRequests
+			}
+			return http.StatusOK
+		}))
+		reaches(t, &requests, 14)
+		eventually(t, db.Pool, 10, "published_at IS NOT NULL AND NOT "+usedAttempts)
+	})
+}
+
+func TestRetryAfterPausesTheSubscriber(t *testing.T) {
+	t.Parallel()
+	aloneAndBeside(t, func(t *testing.T, db *pgtest.DB, start func(Handler, ...SubscribeOption) *running) {
+		publishApart(t, db, 50, "Paid")
+		var requests atomic.Int64
+		r := start(answering(t, func(_ string, answer http.Header) int {
+			requests.Add(1)
+			answer.Set("Retry-After", "3600")
+			return http.StatusTooManyRequests
+		}), WithConcurrency(1))
+		r.untilAway(t)
+		if r.stop(); requests.Load() != 1 {
+			t.Errorf("%d requests", requests.Load())
+		}
+	})
+}
+
+func TestRateCountsTheEventsOfBatches(t *testing.T) {
+	t.Parallel()
+	aloneAndBeside(t, func(t *testing.T, db *pgtest.DB, start func(Handler, ...SubscribeOption) *running) {
+		var events atomic.Int64
+		var began atomic.Pointer[time.Time]
+		start(batches(func(_ context.Context, list []*Event) error {
+			// A slow machine only raises this bound.
+			if n, most := events.Add(int64(len(list))), 3+200*time.Since(*began.Load()).Seconds(); float64(n) > most {
+				t.Errorf("%d events, at most %.0f are allowed by now", n, most)
+			}
+			return nil
+		}), WithRate(200, time.Second))
+		began.Store(new(time.Now()))
+		if _, err := db.Pool.Exec(t.Context(), insertMany, 60, 3); err != nil {
+			t.Fatal(err)
+		}
+		reaches(t, &events, 60)
+	})
+}
+
+func TestConcurrencyAboveTheWorkers(t *testing.T) {
+	t.Parallel()
+	aloneAndBeside(t, func(t *testing.T, db *pgtest.DB, start func(Handler, ...SubscribeOption) *running) {
+		publishApart(t, db, 400, "Paid")
+		var calls atomic.Int64
+		start(HandlerFunc(func(context.Context, *Event) error {
+			calls.Add(1)
+			<-t.Context().Done()
+			return nil
+		}), WithConcurrency(300))
+		if reaches(t, &calls, 300); calls.Load() != 300 {
+			t.Errorf("%d calls at once", calls.Load())
+		}
+	})
+}
