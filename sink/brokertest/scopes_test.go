@@ -9,6 +9,7 @@ import (
 	"net/http/httptest"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/nats-io/nats-server/v2/server"
@@ -160,8 +161,11 @@ func scopedRedis(t *testing.T) scoped {
 
 // A webhook has only one destination.
 func scopedWebhook(t *testing.T) scoped {
+	var overloaded atomic.Bool
 	receiver := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch n, _ := io.Copy(io.Discard, r.Body); {
+		case overloaded.Load():
+			http.Error(w, "two a second", http.StatusTooManyRequests)
 		case n > 1<<20:
 			http.Error(w, "one MiB at most", http.StatusRequestEntityTooLarge)
 		}
@@ -169,5 +173,8 @@ func scopedWebhook(t *testing.T) scoped {
 	t.Cleanup(receiver.Close)
 	s, err := sink.Parse(receiver.URL, sink.Options{Source: "/outbox/test"})
 	must(t, err)
-	return scoped{Sink: s, stop: receiver.Close, largeBody: "one MiB at most"}
+	return scoped{Sink: s, stop: receiver.Close, largeBody: "one MiB at most", throttled: "two a second", overload: func() sink.Sink {
+		overloaded.Store(true)
+		return s
+	}}
 }
