@@ -137,7 +137,8 @@ func (r release) deliver() {
 		WHERE o.aggregate_type <> 'discarded' GROUP BY o.id, s.name`)
 	wait := func() {
 		pgtest.Eventually(r, func() error {
-			return r.none("still waiting", `SELECT id FROM events.outbox WHERE published_at IS NULL AND next_retry_at IS DISTINCT FROM 'infinity'
+			return r.none("still waiting", `SELECT id FROM parts WHERE got = 0 AND NOT dead AND name NOT IN (TABLE paused)
+				UNION SELECT id FROM events.outbox WHERE published_at IS NULL AND next_retry_at IS DISTINCT FROM 'infinity' AND NOT EXISTS (TABLE paused)
 				UNION SELECT outbox_id FROM events.outbox_owed WHERE next_retry_at < 'infinity' AND subscriber NOT IN (TABLE paused)`)
 		})
 	}
