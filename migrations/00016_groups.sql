@@ -254,7 +254,7 @@ BEGIN
                      OR w.subscriber = ANY (ARRAY(SELECT s.name FROM events.outbox_subscriber s WHERE s.group_name <> '')))
     THEN
         IF OLD.published_at IS NULL AND OLD.next_retry_at = 'infinity' AND TG_RELID = to_regclass('events.outbox') THEN
-            UPDATE events.outbox e SET published_at = now(), next_retry_at = NULL WHERE e.id = OLD.id;
+            UPDATE events.outbox e SET published_at = now(), next_retry_at = NULL WHERE e.ctid = OLD.ctid;
         END IF;
         RETURN NULL;
     END IF;
@@ -324,6 +324,7 @@ EXECUTE FUNCTION events.outbox_clear_marks();
 CREATE FUNCTION events.outbox_check_owed() RETURNS TRIGGER
 LANGUAGE plpgsql SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
+SET enable_sort = off SET plan_cache_mode = force_generic_plan
 AS $$
 DECLARE
     plain RECORD;
@@ -333,12 +334,15 @@ BEGIN
     END IF;
     IF NEW.subscriber = '' THEN
         RETURN CASE WHEN NOT EXISTS (
-            SELECT FROM events.outbox e, events.outbox_subscriber s
-            WHERE e.id = NEW.outbox_id AND s.group_name <> '' AND e.event_type LIKE ANY (s.patterns)) THEN NEW END;
+            SELECT FROM (SELECT o.event_type FROM events.outbox o WHERE o.id = ANY (ARRAY[NEW.outbox_id]) ORDER BY o.id OFFSET 0) e, events.outbox_subscriber s
+            WHERE s.group_name <> '' AND e.event_type LIKE ANY (s.patterns)) THEN NEW END;
     END IF;
-    DELETE FROM events.outbox_owed w
-    WHERE w.outbox_id = NEW.outbox_id AND w.subscriber || '' = NEW.subscriber AND NOT w.onward
-    RETURNING w.retry_count, w.last_error, w.next_retry_at INTO plain;
+    SELECT w.ctid AS place, w.retry_count, w.last_error, w.next_retry_at INTO plain FROM events.outbox_owed w
+    WHERE w.outbox_id = ANY (ARRAY[NEW.outbox_id]) AND w.subscriber || '' = NEW.subscriber AND NOT w.onward
+    ORDER BY w.outbox_id FOR UPDATE;
+    IF FOUND THEN
+        DELETE FROM events.outbox_owed w WHERE w.ctid = plain.place;
+    END IF;
     IF plain.next_retry_at < 'infinity' THEN
         NEW.retry_count := plain.retry_count;
         NEW.last_error := plain.last_error;
@@ -359,26 +363,29 @@ EXECUTE FUNCTION events.outbox_check_owed();
 -- +goose StatementBegin
 CREATE OR REPLACE FUNCTION events.outbox_complete(event_id BIGINT, subscriber_name TEXT, OUT namespace UUID, OUT first BOOLEAN)
 LANGUAGE plpgsql SECURITY DEFINER
-SET search_path = pg_catalog, pg_temp
+SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
+SET enable_sort = off SET plan_cache_mode = force_generic_plan
 AS $$
 BEGIN
     IF current_setting('transaction_isolation') <> 'read committed' THEN
         RAISE EXCEPTION 'events.outbox_complete needs a transaction that is READ COMMITTED' USING ERRCODE = 'feature_not_supported';
     END IF;
-    IF NOT EXISTS (SELECT FROM events.outbox o WHERE o.id = event_id) THEN
+    IF NOT EXISTS (SELECT FROM events.outbox o WHERE o.id = ANY (ARRAY[event_id]) ORDER BY o.id OFFSET 0) THEN
         RAISE EXCEPTION 'event % does not exist in database %', event_id, current_database() USING ERRCODE = 'no_data_found';
     END IF;
     INSERT INTO events.outbox_receipt (outbox_id, subscriber) VALUES (event_id, subscriber_name) ON CONFLICT DO NOTHING;
     first := FOUND;
     SELECT m.namespace, first AND EXISTS (
         SELECT FROM events.outbox o
-        WHERE o.id = event_id
+        WHERE o.id = ANY (ARRAY[event_id])
           AND ((o.published_at IS NULL OR EXISTS (SELECT FROM events.outbox_subscriber s WHERE s.name = subscriber_name AND s.group_name <> ''))
                AND NOT EXISTS (SELECT FROM events.outbox_mark k
                                WHERE k.subscriber = subscriber_name AND k.block = event_id >> 10 AND get_bit(k.bits, (event_id & 1023)::int) = 1)
                OR EXISTS (SELECT FROM events.outbox_owed w
-                          WHERE w.aggregate_type = o.aggregate_type AND w.aggregate_id = o.aggregate_id AND w.subscriber = subscriber_name
-                            AND w.next_retry_at < 'infinity' AND (w.outbox_id = o.id OR w.onward AND w.outbox_id < o.id))))
+                          WHERE w.aggregate_type = ANY (ARRAY[o.aggregate_type]) AND w.aggregate_id = o.aggregate_id AND w.subscriber = subscriber_name
+                            AND w.next_retry_at < 'infinity' AND (w.outbox_id = o.id OR w.onward AND w.outbox_id < o.id)
+                          ORDER BY w.aggregate_type OFFSET 0))
+        ORDER BY o.id OFFSET 0)
     INTO namespace, first
     FROM events.outbox_meta m;
 END

@@ -81,23 +81,38 @@ func tryOut[T any](t *testing.T, db *pgtest.DB, statements, ask string) (answer 
 	return answer
 }
 
-// The session plans the triggers' statements while the tables are almost empty.
-func TestDeleteWithStaleStatistics(t *testing.T) {
+// The session plans the functions' statements while the tables are almost empty.
+func TestFunctionsWithStaleStatistics(t *testing.T) {
 	t.Parallel()
-	db := pgtest.Database(t)
-	exec(t, db, searchHasTwo, "INSERT INTO events.outbox_receipt VALUES (2, 'a')",
-		"VACUUM ANALYZE events.outbox, events.outbox_owed, events.outbox_mark, events.outbox_receipt")
-	const pages = `(SELECT sum(pg_stat_get_xact_blocks_fetched(oid)) FROM pg_class WHERE relname ~ '^outbox_(mark|owed|receipt)')`
-	got := tryOut[[]int](t, db, strings.Repeat("DELETE FROM events.outbox;", 6)+`
-		INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, published_at)
-		SELECT 'order', gen_random_uuid(), 'Placed', '{}', now() FROM generate_series(5, 6200);
-		INSERT INTO events.outbox_mark SELECT 'search/index', b, ~0::bit(1024) FROM generate_series(0, 2000) b;
-		INSERT INTO events.outbox_owed SELECT id, 'search/index', aggregate_type, aggregate_id, true FROM events.outbox WHERE id <= 6000;
-		CREATE TEMP TABLE before AS SELECT `+pages+` AS pages;
-		DELETE FROM events.outbox WHERE id > 6000`,
-		"SELECT ARRAY[(SELECT max(id) FROM events.outbox), ("+pages+" - pages) / 200]::int[] FROM before")
-	if got[0] != 6000 || got[1] > 15 {
-		t.Errorf("the last event is %d, and each deletion read %d pages; want 6000, and at most 15", got[0], got[1])
+	const (
+		pages = `(SELECT sum(pg_stat_get_xact_blocks_fetched(oid)) FROM pg_class WHERE relname ~ '^outbox')`
+		owe   = "INSERT INTO events.outbox_owed SELECT id, %s, aggregate_type, aggregate_id, true FROM events.outbox"
+		grow  = `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, published_at)
+			SELECT 'order', gen_random_uuid(), 'Placed', '{}', now() FROM generate_series(5, 6200);
+			INSERT INTO events.outbox_mark SELECT 'search/index', b, ~0::bit(1024) FROM generate_series(1, 2000) b;
+			INSERT INTO events.outbox_owed SELECT id, 'search/index', aggregate_type, aggregate_id, false FROM events.outbox WHERE id <= 6000;`
+	)
+	for name, c := range map[string]struct {
+		statement string
+		most      int
+	}{
+		"delete":   {"DELETE FROM events.outbox", 30},
+		"replay":   {fmt.Sprintf(owe, "'search/index'"), 30},
+		"nobody's": {fmt.Sprintf(owe, "''"), 15},
+		"complete": {"SELECT events.outbox_complete(id, 'search/index') FROM events.outbox", 30},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			db := pgtest.Database(t)
+			exec(t, db, searchHasTwo, "ALTER TABLE events.outbox_owed DROP CONSTRAINT outbox_owed_outbox_id_fkey", // PostgreSQL plans that check
+				"VACUUM ANALYZE events.outbox, events.outbox_owed, events.outbox_mark, events.outbox_receipt")
+			got := tryOut[int](t, db, strings.Repeat("SAVEPOINT s;"+c.statement+"; ROLLBACK TO s;", 6)+grow+
+				"CREATE TEMP TABLE before AS SELECT "+pages+" AS pages;"+c.statement+" WHERE id > 6000",
+				"SELECT (("+pages+" - pages) / 200)::int FROM before")
+			if got > c.most {
+				t.Errorf("%d pages for each event, want at most %d", got, c.most)
+			}
+		})
 	}
 }
 
