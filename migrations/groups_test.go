@@ -107,8 +107,8 @@ func TestFunctionsWithStaleStatistics(t *testing.T) {
 			exec(t, db, searchHasTwo, "ALTER TABLE events.outbox_owed DROP CONSTRAINT outbox_owed_outbox_id_fkey", // PostgreSQL plans that check
 				"VACUUM ANALYZE events.outbox, events.outbox_owed, events.outbox_mark, events.outbox_receipt")
 			got := tryOut[int](t, db, strings.Repeat("SAVEPOINT s;"+c.statement+"; ROLLBACK TO s;", 6)+grow+
-				"CREATE TEMP TABLE before AS SELECT "+pages+" AS pages;"+c.statement+" WHERE id > 6000",
-				"SELECT (("+pages+" - pages) / 200)::int FROM before")
+				"SELECT set_config('test.before', "+pages+"::text, true);"+c.statement+" WHERE id > 6000",
+				"SELECT (("+pages+" - current_setting('test.before')::int) / 200)::int")
 			if got > c.most {
 				t.Errorf("%d pages for each event, want at most %d", got, c.most)
 			}
@@ -193,7 +193,7 @@ func TestGroupsMigrateBesideOtherSessions(t *testing.T) {
 		}
 		ended := make(chan error, 1)
 		go func() { ended <- migrations.Up(t.Context(), patient, nil) }()
-		_, err := other.Exec(t.Context(), `SET LOCAL statement_timeout = '1min'; DO $$ BEGIN
+		_, err := other.Exec(t.Context(), `SET LOCAL statement_timeout = '1min'; SET LOCAL deadlock_timeout = '900ms'; DO $$ BEGIN
 			WHILE NOT EXISTS (SELECT FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))) LOOP PERFORM pg_sleep(0.005); END LOOP;
 			END $$; LOCK `+strings.Join(tables, ", ")+" IN ROW EXCLUSIVE MODE; COMMIT")
 		if err := errors.Join(err, <-ended); err != nil {
