@@ -71,7 +71,7 @@ func TestTriggersOfGroups(t *testing.T) {
 func tryOut[T any](t *testing.T, db *pgtest.DB, statements, ask string) (answer T) {
 	t.Helper()
 	conn := db.Connect(t)
-	_, err := conn.Exec(t.Context(), "BEGIN;"+statements)
+	_, err := conn.Exec(t.Context(), "BEGIN; SET LOCAL statement_timeout = '30s';"+statements)
 	if err == nil {
 		err = conn.QueryRow(t.Context(), ask).Scan(&answer)
 	}
