@@ -120,7 +120,7 @@ func (w *Worker) newRecorder(db *database, p *poller.Poller) *history.Recorder {
 const DefaultSampleInterval = 15 * time.Second
 
 // sampleTimeout is how long one count may take.
-const sampleTimeout = 5 * time.Second
+const sampleTimeout = 15 * time.Second
 
 // sampler counts the backlog for an observer while this worker is the owner.
 type sampler struct {
