@@ -73,6 +73,9 @@ type Backlog = admin.Backlog
 // SubscriberBacklog is what a subscriber has yet to get: see [admin.SubscriberBacklog].
 type SubscriberBacklog = admin.SubscriberBacklog
 
+// GroupPresence says whether a group has its workers: see [admin.GroupPresence].
+type GroupPresence = admin.GroupPresence
+
 // called tells the recorder and the observer of a call of a handler.
 func (w *Worker) called(c dispatch.Call) {
 	if r := w.recorder.Load(); r != nil {

@@ -28,7 +28,7 @@ type Backlog struct {
 	// Subscribers has the subscribers that lack events, are paused or are missing.
 	Subscribers []SubscriberBacklog
 	// Groups has the workers of every group, also if the events of only one were counted.
-	Groups []GroupWorkers
+	Groups []GroupPresence
 	// At is when the events were counted, by the database's clock.
 	At time.Time
 }
@@ -45,6 +45,13 @@ type SubscriberBacklog struct {
 	Oldest    int64
 	OldestAge time.Duration
 	Missing   bool // its group runs without it
+}
+
+// GroupPresence says whether a group has its workers.
+type GroupPresence struct {
+	Name       string // empty: the unnamed group
+	Partitions int    // how many of its 64 have a worker
+	Differing  int    // workers that stand by because they run another program
 }
 
 // CountBacklog counts the events of all groups. With a repeatable read transaction, an event that
@@ -74,7 +81,7 @@ func countBacklog(ctx context.Context, tx pgx.Tx, group *string) (b Backlog, err
 		return b, err
 	}
 	for _, g := range groups {
-		b.Groups = append(b.Groups, g.GroupWorkers)
+		b.Groups = append(b.Groups, GroupPresence{g.Name, g.Partitions(), len(g.Differing)})
 	}
 	if group != nil {
 		r = r.ofGroup(*group)

@@ -77,9 +77,9 @@ var ofSubscriber = []gauge[admin.SubscriberBacklog]{
 var groupInfo = desc("group_info", "1, with the worker's group; empty for the unnamed one.", "group")
 
 // What the owner saw of every group, because a group that is down cannot report itself.
-var ofGroup = []gauge[admin.GroupWorkers]{
-	of(prometheus.GaugeValue, "group_partitions", "How many of a group's 64 partitions have a worker; 0 while the group is down.", func(g admin.GroupWorkers) float64 { return float64(g.Partitions()) }, "group"),
-	of(prometheus.GaugeValue, "group_differing_workers", "Workers that stand by in a group because they run another program.", func(g admin.GroupWorkers) float64 { return float64(len(g.Differing)) }, "group"),
+var ofGroup = []gauge[admin.GroupPresence]{
+	of(prometheus.GaugeValue, "group_partitions", "How many of a group's 64 partitions have a worker; 0 while the group is down.", func(g admin.GroupPresence) float64 { return float64(g.Partitions) }, "group"),
+	of(prometheus.GaugeValue, "group_differing_workers", "Workers that stand by in a group because they run another program.", func(g admin.GroupPresence) float64 { return float64(g.Differing) }, "group"),
 }
 
 // Describe implements [prometheus.Collector].

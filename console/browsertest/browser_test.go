@@ -199,34 +199,36 @@ func TestScreens(t *testing.T) {
 		"event": fmt.Sprintf("event?id=%d", n.failing), "letter": fmt.Sprintf("event?id=%d", n.dead), "confirm": "confirm?do=retry&state=retrying", "discard": "confirm?do=discard&state=dead",
 		"pause": "confirm?do=pause&subscriber=warehouse", "missing": "event?id=4711",
 	} {
-		for _, width := range []int64{360, 768, 1280} {
-			for _, dark := range []bool{false, true} {
-				where := fmt.Sprintf("%s-%d-%s", name, width, map[bool]string{false: "light", true: "dark"}[dark])
-				b.size(t, width, dark)
-				b.do(t, b.to(path))
-				if wide := get(t, b, chromedp.Evaluate[int64](`document.documentElement.scrollWidth`)); wide > width {
-					t.Errorf("%s: it is %d pixels wide", where, wide)
-				}
-				if *shots != "" {
-					if err := os.WriteFile(filepath.Join(*shots, where+".png"), get(t, b, chromedp.FullScreenshot(100)), 0o644); err != nil {
-						t.Fatal(err)
+		t.Run(name, func(t *testing.T) {
+			for _, width := range []int64{360, 768, 1280} {
+				for _, dark := range []bool{false, true} {
+					where := fmt.Sprintf("%s-%d-%s", name, width, map[bool]string{false: "light", true: "dark"}[dark])
+					b.size(t, width, dark)
+					b.do(t, b.to(path))
+					if wide := get(t, b, chromedp.Evaluate[int64](`document.documentElement.scrollWidth`)); wide > width {
+						t.Errorf("%s: it is %d pixels wide", where, wide)
+					}
+					if *shots != "" {
+						if err := os.WriteFile(filepath.Join(*shots, where+".png"), get(t, b, chromedp.FullScreenshot(100)), 0o644); err != nil {
+							t.Fatal(err)
+						}
+					}
+					if name == "missing" { // the browser complains of a 404
+						b.faults = nil
+					}
+					b.clean(t, where)
+					if source == "" {
+						continue
+					}
+					get(t, b, chromedp.Evaluate[bool](source+"; true"))
+					faults := get(t, b, chromedp.Evaluate[[]string](`axe.run({runOnly: ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa", "best-practice"]}).then(r =>
+					r.violations.map(v => v.id + ": " + v.nodes.map(n => n.html.slice(0, 200) + " " + n.failureSummary).slice(0, 2).join(" | ")))`, chromedp.EvalAwaitPromise))
+					for _, fault := range faults {
+						t.Errorf("%s: %s", where, fault)
 					}
 				}
-				if name == "missing" { // the browser complains of a 404
-					b.faults = nil
-				}
-				b.clean(t, where)
-				if source == "" {
-					continue
-				}
-				get(t, b, chromedp.Evaluate[bool](source+"; true"))
-				faults := get(t, b, chromedp.Evaluate[[]string](`axe.run({runOnly: ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa", "best-practice"]}).then(r =>
-					r.violations.map(v => v.id + ": " + v.nodes.map(n => n.html.slice(0, 200) + " " + n.failureSummary).slice(0, 2).join(" | ")))`, chromedp.EvalAwaitPromise))
-				for _, fault := range faults {
-					t.Errorf("%s: %s", where, fault)
-				}
 			}
-		}
+		})
 	}
 }
 
