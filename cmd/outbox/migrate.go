@@ -119,7 +119,7 @@ groups or missing subscribers. Stop the workers first.`,
 	})
 }
 
-// groupsVersion is the migration that itself refuses to lose progress. It keeps owed rows and pauses.
+// groupsVersion is the migration whose Down keeps owed rows and pauses, and has its own guard.
 const groupsVersion = 16
 
 // refuseToLoseOwed returns an error while published events wait for some subscriber, or one is

@@ -65,7 +65,7 @@ refuses while a worker or a publisher is connected. Without --confirm it only sa
 	return cmd
 }
 
-// unusedDatabase returns the name of the database, or an error if it does not look like a fresh copy.
+// unusedDatabase returns the name of the database, or an error if it looks like production.
 func unusedDatabase(ctx context.Context, q *eventsdb.Queries) (string, error) {
 	for look := 1; ; look++ {
 		signs, err := q.SignsOfUse(ctx)
@@ -86,7 +86,7 @@ func unusedDatabase(ctx context.Context, q *eventsdb.Queries) (string, error) {
 	}
 }
 
-// resetCopy deletes the events. Marking them would not do: --since and a replay send published ones.
+// resetCopy deletes the events. Marking them would not do: --since and replays send published ones.
 func resetCopy(ctx context.Context, conn *pgx.Conn) error {
 	err := pgsession.Within(ctx, conn, pgsession.Writing, func(tx pgx.Tx) error {
 		q := eventsdb.New(tx)

@@ -167,7 +167,7 @@ func (r *rollout) flows(w deployed, sink string) {
 	})
 }
 
-// trouble gives some sinks a dead letter, a retry, and an event behind each. It returns the dead one.
+// trouble gives sinks a dead letter, a retry, and an event behind each. It returns the dead one.
 func (r *rollout) trouble(sinks ...string) (dead int64) {
 	r.Helper()
 	r.troubles++

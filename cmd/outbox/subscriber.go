@@ -148,7 +148,7 @@ themselves stay, and the archive can delete them again.`,
 	return cmd
 }
 
-// confirmLoss reports whether some subscribers may be removed: they lack nothing, or a person agrees.
+// confirmLoss reports whether subscribers may be removed: they lack nothing, or a person agrees.
 func (a *app) confirmLoss(ctx context.Context, conn *pgx.Conn, who string, of eventsdb.LossOfParams) (bool, error) {
 	lost, err := eventsdb.New(conn).LossOf(ctx, of)
 	if err != nil || lost.Aggregates+lost.Dead == 0 {
