@@ -1,6 +1,7 @@
 package poller
 
 import (
+	"cmp"
 	"context"
 	"math"
 	"slices"
@@ -17,7 +18,8 @@ type reader struct {
 	*subscriber
 	cursor  cursor.Cursor
 	retries retries
-	behind  bool // there is more to fetch
+	behind  bool      // there is more to fetch
+	crowded time.Time // since when its lanes are; zero: they are not
 	swept   swept
 	served  [tasks]int // the turn at which each task last served it
 
@@ -43,6 +45,21 @@ func (r *reader) goBack(id int64) {
 // or handlers are about to run out of work.
 func (r *reader) hasRoom(rows, bytes int) bool {
 	return rows > 0 && bytes > 0 && (rows >= r.cursor.PageSize()/2 || r.lanes.Hungry())
+}
+
+// crowdedPatience is how long a backlog waits for handlers to shorten crowded lanes.
+const crowdedPatience = 50 * time.Millisecond
+
+// nextPage returns when one of several readers goes on with its backlog. Events that crowded lanes
+// pass over are reloaded for each reader alone. So quick handlers get a moment to catch up, and
+// slow ones cost that moment once.
+func (r *reader) nextPage(now time.Time) time.Time {
+	if !r.lanes.Crowded(r.cursor.PageSize()) {
+		r.crowded = time.Time{}
+		return now
+	}
+	r.crowded = cmp.Or(r.crowded, now)
+	return r.crowded.Add(crowdedPatience)
 }
 
 // noteRetries takes in whether rows show that some event is in retry or dead.

@@ -61,7 +61,7 @@ func (s *session) recall(ctx context.Context, subscriber string, recalls []flow.
 	for _, r := range recalls {
 		p.Ids, p.RetryCounts = append(p.Ids, r.ID), append(p.RetryCounts, r.Failures)
 	}
-	return s.ask(ctx, "recall retries", func(ctx context.Context) error {
+	return s.change(ctx, "recall retries", func(ctx context.Context) error {
 		if err := s.queries.RecallOwed(ctx, p); err != nil || s.named {
 			return err
 		}

@@ -177,6 +177,13 @@ func (ls *Lanes) Room() (rows, bytes int) {
 	return ls.limits.Rows - len(ls.inFlight), ls.limits.Bytes - ls.bytes
 }
 
+// Crowded reports whether the lanes are so long that they may pass over a part of a page.
+func (ls *Lanes) Crowded(page int) bool {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	return ls.queued+page > ls.limits.Rows*2/3 && ls.queued > 2*len(ls.byKey)
+}
+
 // Hungry reports whether handler slots are about to have nothing to do.
 func (ls *Lanes) Hungry() bool {
 	ls.mu.Lock()
@@ -284,7 +291,7 @@ func (ls *Lanes) lane(key Aggregate) *lane {
 
 // put queues a row that is not in flight, or passes it over.
 func (ls *Lanes) put(l *lane, r *Row) {
-	most := ls.limits.PerLane(len(ls.inFlight)-len(l.queue), 1)
+	most := ls.limits.PerLane(ls.queued-len(l.queue), 1)
 	full := len(l.queue) >= most
 	last := len(l.queue) == 0 || l.queue[len(l.queue)-1].ID < r.ID
 	if l.held != nil || l.more.before(r.ID) || full && last {
