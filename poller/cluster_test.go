@@ -182,6 +182,9 @@ func (c *cluster) finish() {
 			}
 		}
 	}
+	for _, w := range c.worlds {
+		w.Logf("the worker with %x: %s", w.mine, w.describe())
+	}
 	c.worlds[0].checkNothingIsLeft()
 }
 

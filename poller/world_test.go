@@ -710,7 +710,7 @@ func (w *world) ready() bool { return w.loop.memory.startable()+len(w.handled) >
 // advanceToNextRetry moves the clock if a retry waits for its time, which the loop has to know.
 func (w *world) advanceToNextRetry() (moved bool) {
 	advance := func(r *retries, d dueRows) {
-		if !d.waits {
+		if !d.waits && r.next.IsZero() { // else another reader may have moved the clock past this timer
 			return
 		}
 		if r.next.IsZero() {
