@@ -513,7 +513,7 @@ func TestWorkerRefusesToStart(t *testing.T) {
 		}
 		defer pool.Close()
 		err = run(t, Config{Pool: pool})
-		oneLine(t, err, "GRANT UPDATE ON events.outbox")
+		oneLine(t, err, "GRANT UPDATE (published_at, retry_count, last_error, next_retry_at) ON events.outbox")
 		if !errors.Is(err, ErrPrivileges) {
 			t.Errorf("%v is not ErrPrivileges", err)
 		}

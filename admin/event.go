@@ -117,12 +117,15 @@ type Detail struct {
 	LaterPublished int64 `json:"later_published"`
 	// LaterAtLeast says that counting stopped, so that each LaterWaiting is a lower bound.
 	LaterAtLeast bool `json:"later_at_least,omitempty"`
-	// Has names the subscribers of the event's type that need it no more: they have handled it, or
-	// began after it. Lacks names those that have yet to get it. KeptFor names the missing
-	// subscribers of the unnamed group that get it if they return. They do not affect its state.
+	// Has names the subscribers of the event's type that do not lack it. They have handled it, began
+	// after it, or did not want its type then: the database does not know which. Lacks names those
+	// that have yet to get it. KeptFor names the missing subscribers of the unnamed group that get it
+	// if they return. They do not affect its state.
 	Has     []string `json:"has,omitempty"`
 	Lacks   []string `json:"lacks,omitempty"`
 	KeptFor []string `json:"kept_for,omitempty"`
+	// Stopped says why some of Lacks get no events now: "is missing", "is paused" or "has no worker".
+	Stopped map[string]string `json:"stopped,omitempty"`
 	// Failures are the attempts that failed, and Actions what operators did to the event.
 	Failures []Failure `json:"failures"`
 	Actions  []Action  `json:"actions"`
@@ -186,7 +189,33 @@ func (r *roster) show(ctx context.Context, id int64, payload bool) (*Detail, err
 	for _, l := range s.kept {
 		d.KeptFor = append(d.KeptFor, l.Subscriber)
 	}
+	if d.Stopped, err = r.stopped(ctx, s.lacks); err != nil {
+		return nil, err
+	}
 	return d, d.readDeliveries(ctx, r.q)
+}
+
+// stopped says why the subscribers of some lacks get no events. Dead letters wait for no subscriber.
+func (r *roster) stopped(ctx context.Context, lacks []Lack) (map[string]string, error) {
+	server, err := r.q.SchemaThere(ctx)
+	if err != nil {
+		return nil, err
+	}
+	why := make(map[string]string)
+	for _, l := range lacks {
+		if l.Subscriber == "" || l.State == Dead {
+			continue
+		}
+		switch m := r.member(l.Subscriber); {
+		case m.missing:
+			why[m.Name] = "is missing"
+		case m.PausedAt.Valid:
+			why[m.Name] = "is paused"
+		case !m.Served && !server.InRecovery: // a standby does not see the workers
+			why[m.Name] = "has no worker"
+		}
+	}
+	return why, nil
 }
 
 // countLater counts the later events of the aggregate, and those that wait for the event.

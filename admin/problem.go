@@ -32,6 +32,8 @@ type Problem struct {
 
 	Group        string // whose problem it is, if that is a named group
 	HoldsAtLeast bool   // counting stopped
+	// Uncounted says that the latest failures used up no attempts, as after the HTTP status 429.
+	Uncounted bool
 	// Remedies end a problem of workers or groups. Each is a way out by itself.
 	Remedies []Remedy
 }
@@ -135,13 +137,21 @@ func (o *Overview) nobodyDelivers(waiting Number) {
 	} else {
 		o.Summary += "New events are safe in the table, and go out as soon as one runs."
 	}
+	if len(o.Subscribers) > 0 && !o.Grouped() {
+		o.Summary += " Start the worker's program again."
+	}
+}
+
+// uncounted reports whether the latest failure is known to have used up no attempt.
+func (l Lack) uncounted() bool {
+	return l.RetryCount == 0 || httpStatus.FindString(l.LastError) == "429"
 }
 
 // givenUp says when the first event is given up if nobody acts.
 func (o *Overview) givenUp(f *facts) string {
 	var first time.Time
 	for _, l := range f.failing {
-		if s := o.statusOf(l.Subscriber); s != nil && !s.works() {
+		if s := o.statusOf(l.Subscriber); l.uncounted() || s != nil && !s.works() {
 			continue // which uses up no attempts
 		}
 		left := o.Rates.retriesOf(l.Subscriber)
@@ -166,7 +176,7 @@ func (o *Overview) absences(f *facts) (problems []Problem) {
 			continue
 		}
 		p := f.problemOf(&s, ProblemAway, "is away",
-			"It has not answered since "+words.Clock(*s.AwaySince, o.At)+". Its events use up no attempts, and go out as soon as it answers.")
+			"It has taken no event since "+words.Clock(*s.AwaySince, o.At)+". Its events use up no attempts, and go out as soon as it takes them.")
 		p.Errors = []ErrorCount{{Text: oneLine(s.Reason)}}
 		problems = append(problems, p)
 	}
@@ -181,6 +191,7 @@ type kind struct {
 	first        int64
 	next         time.Time
 	held, heldOf int64
+	counted      bool // some of the failures used up an attempt
 }
 
 // kinds sorts the failures into kinds, in the order of their first events.
@@ -199,6 +210,7 @@ func (f *facts) kinds() (kinds []*kind) {
 			byText[text] = byPattern[pattern]
 		}
 		k := byText[text]
+		k.counted = k.counted || !l.uncounted()
 		k.events, k.held, k.heldOf = k.events+1, k.held+f.held[part], k.heldOf+min(1, f.held[part])
 		if l.NextRetryAt != nil && (k.next.IsZero() || l.NextRetryAt.Before(k.next)) {
 			k.next = *l.NextRetryAt
@@ -227,7 +239,11 @@ func (o *Overview) failures(f *facts) (problems []Problem) {
 		if i == mostKinds-1 && len(kinds) > mostKinds {
 			return append(problems, o.others(kinds[i:]))
 		}
-		problems = append(problems, o.failure(k, f))
+		p := o.failure(k, f)
+		if p.Uncounted = !k.counted; p.Uncounted {
+			p.Text += " The latest attempts did not count."
+		}
+		problems = append(problems, p)
 	}
 	return problems
 }

@@ -68,7 +68,7 @@ func RenameGroup(ctx context.Context, db DB, group, newName string) (subscribers
 			return err
 		}
 		for i, name := range g.Subscribers {
-			if err := q.RenameSubscriber(ctx, eventsdb.RenameSubscriberParams{Name: name, NewName: subscribers[i]}); err != nil {
+			if err := rename(ctx, q, name, subscribers[i]); err != nil {
 				return err
 			}
 		}

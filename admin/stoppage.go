@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/outbox/outbox/internal/pgnames"
 	"github.com/outbox/outbox/internal/words"
@@ -42,29 +41,26 @@ func (o *Overview) stoppages(f *facts) (problems []Problem) {
 	return problems
 }
 
-// runCommand returns the command that starts a worker of a group.
-func runCommand(group, sink string) string {
-	if group == "" {
-		return "outbox run --sink " + sink
-	}
-	return "outbox run --group " + words.Shell(group) + " --sink " + sink
+// program names the worker of a session.
+func (s Session) program() string {
+	return fmt.Sprintf("%d (%s)", s.PID, cmp.Or(pgnames.Destination(s.Application), "handlers"))
 }
 
 func endSession(why string, pid int32) Remedy {
 	return Remedy{why, fmt.Sprintf("SELECT pg_terminate_backend(%d);", pid)}
 }
 
+// down gives no command that starts a worker: another program would take the group's events.
 func (o *Overview) down(g *Group) Problem {
 	p := Problem{
 		Kind: ProblemDown, Group: g.Name, Title: "Group " + g.Name + " is down",
 		Text:     "It has no worker. " + g.keeps(),
-		Remedies: []Remedy{{"Start its program, such as", runCommand(g.Name, "URL")}, {"Or give up its events", "outbox group forget " + cmp.Or(g.Name, "''")}},
+		Remedies: []Remedy{{"Start its program again. Or, if it is gone for good, give up its events", "outbox group forget " + cmp.Or(g.Name, "''")}},
 	}
 	if g.Name == "" {
 		p.Title = "The unnamed group is down"
 		p.Text = "It has no worker, and is still registered. Only it sets published_at, so no event is marked as published or archived."
-		p.Remedies[0].When, p.Remedies[1].When = "Or start its program, such as", "If its program has moved to --group"
-		slices.Reverse(p.Remedies)
+		p.Remedies[0].When = "Start its program again. Or, if that has moved to --group"
 	}
 	if b := g.BlockedBy; b != nil {
 		p.Text += fmt.Sprintf(" Process %d (%s) holds its lock, and is no worker.", b.PID, cmp.Or(b.Application, b.User))
@@ -87,12 +83,11 @@ func (g *Group) keeps() string {
 
 func (g *Group) workerProblems() (problems []Problem) {
 	if len(g.Differing) > 0 {
-		first := g.Differing[0]
 		problems = append(problems, Problem{
 			Kind: ProblemDiffering, Group: g.Name, Title: "Another program stands by in " + g.phrase(),
-			Text: fmt.Sprintf("The worker of session %d (%s) is set up differently from those that deliver, so it gets no events. During a deploy, this ends when the old replicas stop.",
-				first.PID, cmp.Or(pgnames.Destination(first.Application), "handlers")),
-			Remedies: []Remedy{{"Else stop it, or give it a group of its own (Config.Group)", runCommand("NAME", "URL")}},
+			Text: fmt.Sprintf("Session %s delivers. Session %s stands by and gets no events, because the two are set up differently. During a deploy, this ends when the old replicas stop.",
+				g.Owners[0].program(), g.Differing[0].program()),
+			Remedies: []Remedy{{"Else stop the one that does not belong here, or give it a new group (--group, Config.Group). Then check", "outbox status"}},
 		})
 	}
 	for _, w := range g.Owners {
@@ -116,19 +111,21 @@ func (g *Group) workerProblems() (problems []Problem) {
 }
 
 func (o *Overview) missing(s *SubscriberStatus, f *facts) Problem {
-	text, local := "No worker has this subscriber", s.Name
+	g := &o.Groups[slices.IndexFunc(o.Groups, func(g Group) bool { return g.Name == s.Group })]
+	text := "No worker has this subscriber"
 	if since := finiteOrNil(f.member(s.Name).MissingSince); since != nil {
 		text = "No worker has had this subscriber since " + words.Clock(*since, o.At)
 	}
 	if s.Group == "" {
 		text += ". If it returns, it gets the events that the archive has left."
 	} else {
-		local = strings.TrimPrefix(s.Name, s.Group+"/")
-		text += ". " + o.Groups[slices.IndexFunc(o.Groups, func(g Group) bool { return g.Name == s.Group })].keeps()
+		text += ". " + g.keeps()
+	}
+	if len(g.Differing) > 0 {
+		return f.problemOf(s, ProblemMissing, "is missing", text+" The program that stands by may have it.")
 	}
 	return f.problemOf(s, ProblemMissing, "is missing", text,
-		Remedy{"If it is gone for good", "outbox subscriber forget " + words.Shell(s.Name)},
-		Remedy{"Or add it to its program again, such as", runCommand(s.Group, words.Shell(local)+"=URL …")})
+		Remedy{"Start its program again, with this subscriber. Or, if it is gone for good", "outbox subscriber forget " + words.Shell(s.Name)})
 }
 
 func (o *Overview) lateness(s *SubscriberStatus, f *facts) Problem {

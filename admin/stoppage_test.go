@@ -70,12 +70,12 @@ func TestStoppages(t *testing.T) {
 	}{
 		"all is well":                {standby: 1},
 		"an event is on its way":     {other: "bill/mail"},
-		"a group is down":            {other: "ship/label", kind: admin.ProblemDown, holds: 10, says: []string{"no published_at", "archive", "run --group ship", "outbox group forget ship"}},
+		"a group is down":            {other: "ship/label", kind: admin.ProblemDown, holds: 10, says: []string{"no published_at", "archive", "Start its program again", "outbox group forget ship"}},
 		"the unnamed group was left": {other: "invoice", kind: admin.ProblemDown, holds: 10, says: []string{"moved to --group", "outbox group forget ''"}},
-		"a program differs":          {standby: 2, kind: admin.ProblemDiffering, says: []string{"group bill", "--group NAME"}},
+		"a program differs":          {standby: 2, kind: admin.ProblemDiffering, says: []string{"group bill", "a new group"}},
 		"a subscriber is missing": {
 			other: "bill/mail", sql: "UPDATE events.outbox_subscriber SET missing_since = now() WHERE name = 'bill/mail'",
-			kind: admin.ProblemMissing, holds: 10, says: []string{"outbox subscriber forget bill/mail", "--group bill --sink mail=URL"},
+			kind: admin.ProblemMissing, holds: 10, says: []string{"outbox subscriber forget bill/mail", "Start its program again"},
 		},
 		"a first start": {
 			other: "bill/mail", sql: old + "UPDATE events.outbox_subscriber SET since = now(), walked = 4 WHERE name = 'bill/mail'",
@@ -132,7 +132,7 @@ func TestAwayHoldsUpAll(t *testing.T) {
 		exec(t, db, `INSERT INTO events.outbox_minute VALUES (date_trunc('minute', now()) - interval '1 min', gen_random_uuid(), $1),
 			(date_trunc('minute', now()), gen_random_uuid(), $2)`, string(away), string(other))
 		p := look(t, db).Problems
-		return len(p) == 1 && p[0].Kind == admin.ProblemAway && p[0].Holds == 300
+		return len(p) == 1 && p[0].Kind == admin.ProblemAway && p[0].Holds == 300 && strings.HasPrefix(p[0].Text, "It has taken no event")
 	})
 }
 

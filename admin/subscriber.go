@@ -115,8 +115,20 @@ func Rename(ctx context.Context, db DB, subscriber, newName string) (err error) 
 		default:
 			return takenBy(other, newName)
 		}
-		return q.RenameSubscriber(ctx, eventsdb.RenameSubscriberParams{Name: subscriber, NewName: newName})
+		return rename(ctx, q, subscriber, newName)
 	})
+}
+
+// rename moves a subscriber's rows to a free name. The history of attempts follows only if the role
+// may change it, so that a role with the grants of schema 15 can still rename.
+func rename(ctx context.Context, q *eventsdb.Queries, name, newName string) error {
+	if err := q.RenameSubscriber(ctx, eventsdb.RenameSubscriberParams{Name: name, NewName: newName}); err != nil {
+		return err
+	}
+	if may, err := q.MayRenameAttempts(ctx); err != nil || !may {
+		return err
+	}
+	return q.RenameAttempts(ctx, eventsdb.RenameAttemptsParams{Name: name, NewName: newName})
 }
 
 // giveWay forgets a subscriber whose name another one takes, unless that would lose events.

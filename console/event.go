@@ -23,7 +23,7 @@ type eventPage struct {
 	Sum        string       // a sentence beside the state
 	Waiting    admin.Number // events that wait for this one
 	WaitingFor string       // the subscribers for which they wait; empty: all
-	Audience   []attempt    // who lacks the event, and who has it
+	Audience   []attempt    // who lacks the event, and who does not
 	Do         []button
 	Timeline   []step
 
@@ -141,20 +141,24 @@ func (p *eventPage) summarise() {
 	}
 }
 
-// listAudience says who lacks the event, and who has it.
+// listAudience says who lacks the event, and who does not.
 func (p *eventPage) listAudience() {
 	for _, name := range p.Lacks {
 		state := p.State
 		if i := slices.IndexFunc(p.LackedBy, func(l admin.Lack) bool { return l.Subscriber == name }); i >= 0 {
 			state = p.LackedBy[i].Standing()
 		}
-		p.Audience = append(p.Audience, attempt{State: string(state), Name: name, Text: "lacks it: " + strings.ToLower(word(state))})
+		text := "lacks it: " + strings.ToLower(word(state))
+		if why := p.Stopped[name]; why != "" {
+			text += ", and " + why
+		}
+		p.Audience = append(p.Audience, attempt{State: string(state), Name: name, Text: text})
 	}
 	for _, name := range p.KeptFor {
 		p.Audience = append(p.Audience, attempt{State: "warn", Name: name, Text: "lacks it, and is missing"})
 	}
 	for _, name := range p.Has {
-		p.Audience = append(p.Audience, attempt{State: "published", Name: name, Text: "has it"})
+		p.Audience = append(p.Audience, attempt{State: "published", Name: name, Text: "handled or skipped it"})
 	}
 }
 

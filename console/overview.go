@@ -83,7 +83,7 @@ func (c *Console) showOverview(w http.ResponseWriter, r *http.Request) error {
 	p := &overviewPage{frame: frame{Title: o.Headline, At: "Overview", Every: 5, Now: o.At}, Verdict: o.Verdict, Headline: o.Headline, Summary: o.Summary, From: o.Rates.Since.Format("15:04")}
 	fresh := o.Rates.LastAt.IsZero() && o.Pending+o.Held+o.Retrying+o.Dead == 0
 	switch {
-	case o.Verdict == admin.Bad && o.Workers.BlockedBy == nil && !o.Grouped():
+	case o.Verdict == admin.Bad && o.Workers.BlockedBy == nil && len(o.Groups) == 0: // no program has run yet
 		p.Command = "outbox run --sink https://example.com/events"
 	case o.Headline == "Ready for the first event":
 		p.Command = `outbox publish --type OrderPlaced --aggregate-type order --aggregate-id 018f6b1e-7c5d-7e2a-8a3b-4c5d6e7f8091 --data '{"total": 4200}'`
@@ -120,7 +120,7 @@ func viewProblem(q admin.Problem) problem {
 	switch {
 	case q.Kind == admin.ProblemPaused:
 		p.Do = append(p.Do, button{"Resume…", "confirm?do=resume&subscriber=" + url.QueryEscape(q.Subscriber), true})
-	case q.Kind == admin.ProblemFailing && q.Event == 0:
+	case q.Kind == admin.ProblemFailing && q.Event == 0 && !q.Uncounted:
 		v := query(q.Filter)
 		v.Set("do", "retry")
 		p.Do = append(p.Do, button{"Retry all " + words.AtMost(q.Events, admin.ProblemsAtMost) + "…", "confirm?" + v.Encode(), true})

@@ -211,7 +211,7 @@ func TestRoles(t *testing.T) {
 		equal(t, "to archive as well", must(lacks(true))(t), []string{"DELETE ON events.outbox"})
 		for revoke, want := range map[string]string{
 			"SELECT ON events.outbox":                  "SELECT ON events.outbox",
-			"UPDATE (next_retry_at) ON events.outbox":  "UPDATE ON events.outbox",
+			"UPDATE (next_retry_at) ON events.outbox":  "UPDATE (published_at, retry_count, last_error, next_retry_at) ON events.outbox",
 			"SELECT ON events.outbox_owed":             "SELECT ON events.outbox_owed",
 			"INSERT ON events.outbox_owed":             "INSERT ON events.outbox_owed",
 			"UPDATE ON events.outbox_owed":             "UPDATE ON events.outbox_owed",

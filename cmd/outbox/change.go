@@ -19,7 +19,9 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
+	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/errtext"
+	"github.com/outbox/outbox/internal/pgnames"
 )
 
 // change is what a command does to events.
@@ -58,8 +60,17 @@ func changing(a *app, cmd *cobra.Command, s *selection, c change) *cobra.Command
 		return err
 	}
 	change := func(ctx context.Context, conn *pgx.Conn) (done changed, err error) {
-		if err := s.find(ctx, conn); err != nil {
+		stranger, err := unknownSubscriber(ctx, conn, s.filter)
+		if err != nil {
 			return done, err
+		}
+		switch err := s.find(ctx, conn); {
+		case err != nil && stranger != nil:
+			return done, stranger
+		case err != nil:
+			return done, err
+		case stranger != nil && (dryRun || len(s.parts) == 0): // no error: scripts rely on exit code 0
+			a.warn(stranger.Error(), nil)
 		}
 		switch {
 		case dryRun:
@@ -279,4 +290,25 @@ func (a *app) ask(ctx context.Context, question string) (bool, error) {
 		fmt.Fprintln(a.stderr)
 		return false, ctx.Err()
 	}
+}
+
+// unknownSubscriber returns nil, unless a filter names a subscriber that the outbox does not know.
+func unknownSubscriber(ctx context.Context, conn *pgx.Conn, f admin.Filter) (*admin.UnknownSubscriberError, error) {
+	if f.Subscriber == "" {
+		return nil, nil
+	}
+	all, err := eventsdb.New(conn).KnownSubscribers(ctx, int64(pgnames.SubscriberLock))
+	if err != nil {
+		return nil, err
+	}
+	stranger := &admin.UnknownSubscriberError{Name: f.Subscriber}
+	for _, s := range all {
+		if s.Name == f.Subscriber {
+			return nil, nil
+		}
+		if s.Name != "" {
+			stranger.Known = append(stranger.Known, whoseName(s.Name))
+		}
+	}
+	return stranger, nil
 }

@@ -67,15 +67,19 @@ func (e *examination) workers(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	e.seesStatus = true
 	switch b := o.Workers.BlockedBy; {
 	case o.Grouped(): // each group that is down is a problem
 	case b != nil:
 		e.add("workers", problem, terminate(b.PID), "nobody delivers: session %d (%s) holds the workers' lock, and is none", b.PID, cmp.Or(b.Application, b.User))
+	case len(o.Workers.Owners) == 0 && len(o.Subscribers) > 0: // another program would take their events
+		e.add("workers", problem, "start the worker's program again", "nobody delivers: no worker is connected")
 	case len(o.Workers.Owners) == 0:
 		e.add("workers", problem, "outbox run --sink URL     or start the service that has the worker", "nobody delivers: no worker is connected")
 	}
 	for _, p := range o.Problems {
 		if len(p.Remedies) == 0 || p.Kind == admin.ProblemStarting {
+			e.elsewhere = append(e.elsewhere, p.Title)
 			continue
 		}
 		e.add("workers", problem, p.Remedies[0].Command, "%s. %s %s:", p.Title, p.Text, p.Remedies[0].When)
@@ -183,6 +187,10 @@ func (e *examination) privileges(ctx context.Context) (string, error) {
 	w, _ := admin.FindWorkers(ctx, e.conn) // the role may lack this too
 	if slices.ContainsFunc(w.Owners, func(o admin.Owner) bool { return o.User != e.server.Role }) {
 		return fmt.Sprintf("role %s is not that of the workers, which have what they need", e.server.Role), nil
+	}
+	if e.seesStatus && len(w.Owners) == 0 && preflight.NoWorkerRole(missing) {
+		e.add("privileges", unknown, "", "role %s is not set up for a worker: to check the workers' privileges (docs/roles.md), connect as their role", e.server.Role)
+		return "", nil
 	}
 	e.add("privileges", problem, strings.Join(missing, "; ")+";", "role %s lacks %s that a worker needs", e.server.Role, counted(len(missing), "privilege"))
 	return "", nil

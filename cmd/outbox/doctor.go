@@ -69,6 +69,8 @@ type examination struct {
 	conn         *pgx.Conn // to main
 	q            *eventsdb.Queries
 	server       eventsdb.DoctorServerRow
+	elsewhere    []string // the titles of the problems that only `outbox status` explains
+	seesStatus   bool     // the role can read all that `outbox status` shows
 }
 
 // finding is what a check says.
@@ -86,6 +88,7 @@ const (
 	fine    result = "ok"
 	problem result = "problem"
 	unknown result = "unknown" // it could not look
+	remark  result = "note"    // `outbox status` has more; the exit code ignores it
 )
 
 func (e *examination) add(check string, r result, do, format string, args ...any) {
@@ -147,6 +150,9 @@ func (e *examination) run(ctx context.Context) {
 			e.add(check.name, fine, "", "%s", text)
 		}
 	}
+	if len(e.elsewhere) > 0 {
+		e.add("events", remark, "", "see `outbox status`: %s", some(e.elsewhere))
+	}
 }
 
 // text has the problems first, and below each what to do.
@@ -156,7 +162,7 @@ func (e *examination) text(place screen.Screen) string {
 		result result
 		mark   string
 		tone   screen.Tone
-	}{{problem, "✗", screen.Bad}, {unknown, "?", screen.Waits}, {fine, "✓", screen.Well}} {
+	}{{problem, "✗", screen.Bad}, {remark, "!", screen.Waits}, {unknown, "?", screen.Waits}, {fine, "✓", screen.Well}} {
 		for _, f := range e.Findings {
 			if f.Result != kind.result {
 				continue

@@ -136,7 +136,7 @@ func TestDoctor(t *testing.T) {
 				grant = f.Do
 			}
 		}
-		if !strings.HasPrefix(grant, "GRANT UPDATE ON events.outbox TO") {
+		if !strings.HasPrefix(grant, "GRANT UPDATE (published_at, retry_count, last_error, next_retry_at) ON events.outbox TO") {
 			t.Fatalf("%s", grant)
 		}
 		execSQL(t, db, grant) // it is what was missing

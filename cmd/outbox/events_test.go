@@ -164,7 +164,7 @@ func TestEventsThatASubscriberLacks(t *testing.T) {
 	}
 
 	first := fmt.Sprint(ids[0])
-	outboxOn(t, db, "dead", "retry", first, "--subscriber", "none", "--yes").fails(t, exitFailure, `event `+first+` is not dead for subscriber "none": nothing was changed`)
+	outboxOn(t, db, "dead", "retry", first, "--subscriber", "none", "--yes").fails(t, exitFailure, `there is no subscriber "none"; the known ones are`, "nothing was changed")
 	if o := outboxOn(t, db, "dead", "retry", first, "--subscriber", "mail", "--yes").succeeds(t); !strings.HasPrefix(o.stdout, "retrying 1 event\n") {
 		t.Errorf("%s", o.stdout)
 	}

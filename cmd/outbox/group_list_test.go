@@ -61,7 +61,7 @@ func TestSecondProgramIsAProblem(t *testing.T) {
 	says("well", "")
 	start(t, db, strings.NewReader(""), "run", "--sink", "shipping=discard")
 	says("warn", "differing")
-	if wrong := examined(t, outboxOn(t, db, "doctor", "-o", "json")); len(wrong) != 1 || !strings.Contains(wrong[0].Do, "--group NAME") {
+	if wrong := examined(t, outboxOn(t, db, "doctor", "-o", "json")); len(wrong) != 1 || !strings.Contains(wrong[0].Text, "give it a new group") {
 		t.Errorf("%+v", wrong)
 	}
 }

@@ -38,8 +38,8 @@ func TestGroupRenameAndForget(t *testing.T) {
 		t.Error(o.stdout)
 	}
 	do("migrate down").fails(t, exitFailure, "would lose the progress of these groups: billing")
-	do("group forget billing").fails(t, exitFailure, "group billing has yet to get events of 2 aggregates", "--yes")
-	do("subscriber forget billing/out").fails(t, exitFailure, "billing/out has yet to get events of 2 aggregates", "--yes")
+	do("group forget billing").fails(t, exitFailure, "group billing has yet to get 2 events", "--yes")
+	do("subscriber forget billing/out").fails(t, exitFailure, "billing/out has yet to get 2 events", "--yes")
 	do("group forget billing --yes").succeeds(t)
 	do("migrate down").succeeds(t)
 }
@@ -52,7 +52,7 @@ func TestForgottenGroupsHoldNothingBack(t *testing.T) {
 		INSERT INTO events.outbox_subscriber (name, group_name, since) VALUES ('old', '', 'infinity'), ('gone/a', 'gone', '-infinity');
 		UPDATE events.outbox SET retry_count = 10, next_retry_at = 'infinity' WHERE id = 1`)
 	startWorker(t, db, "--group", "search", "--sink", "stdout").stdout.waitFor(t, lines(3))
-	outboxOn(t, db, "group", "forget", "").fails(t, exitFailure, "2 aggregates, and has 1 dead letter")
+	outboxOn(t, db, "group", "forget", "").fails(t, exitFailure, "2 events, and has 1 dead letter")
 	for _, name := range []string{"", "gone"} {
 		outboxOn(t, db, "group", "forget", name, "--yes").succeeds(t)
 	}

@@ -155,7 +155,14 @@ func (d eventDetail) facts(place screen.Screen) (facts []screen.Fact) {
 		add("state", d.standing(own), toneOf(d.State))
 		add("error", errtext.Answer(d.LastError), screen.Plain)
 	}
-	add("has it", strings.Join(d.Has, ", "), screen.Plain)
+	for _, name := range d.Lacks {
+		if why := d.Stopped[name]; why != "" {
+			add("stopped", whoseName(name)+" "+why, screen.Waits)
+		}
+	}
+	if len(d.Has) > 0 {
+		add("past it", strings.Join(d.Has, ", ")+" (handled or skipped)", screen.Plain)
+	}
 	add("lacks it", strings.Join(d.Lacks, ", "), screen.Plain)
 	if len(d.KeptFor) > 0 {
 		add("lacks it", strings.Join(d.KeptFor, ", ")+" (missing)", screen.Plain)

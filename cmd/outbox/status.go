@@ -64,7 +64,7 @@ func (s *status) text(place screen.Screen) string {
 		b.WriteString(hang(strings.Repeat(" ", indent), screen.Cut(words.Clean(text), most*width, true), width))
 	}
 	paragraph(0, s.Summary)
-	if s.Verdict == admin.Bad && s.Workers.BlockedBy == nil && !s.Grouped() {
+	if s.Verdict == admin.Bad && s.Workers.BlockedBy == nil && len(s.Groups) == 0 { // no program has run yet
 		b.WriteString("    " + place.Paint(screen.Bold, "outbox run --sink URL") + "\n")
 	}
 	for _, p := range s.Problems {
@@ -128,6 +128,9 @@ func (s *status) remedy(p admin.Problem) string {
 	case admin.ProblemDead:
 		return "outbox dead list"
 	case admin.ProblemFailing: // once the cause is mended
+		if p.Uncounted {
+			break
+		}
 		f := p.Filter
 		f.State = "" // also what it has made dead letters of
 		if s.Retrying == p.Events {

@@ -151,10 +151,10 @@ themselves stay, and the archive can delete them again.`,
 // confirmLoss reports whether subscribers may be removed: they lack nothing, or a person agrees.
 func (a *app) confirmLoss(ctx context.Context, conn *pgx.Conn, who string, of eventsdb.LossOfParams) (bool, error) {
 	lost, err := eventsdb.New(conn).LossOf(ctx, of)
-	if err != nil || lost.Aggregates+lost.Dead == 0 {
+	if err != nil || lost.Events+lost.Dead == 0 {
 		return err == nil, err
 	}
-	loss := fmt.Sprintf("%s has yet to get events of %s, and has %s", who, counted(lost.Aggregates, "aggregate"), counted(lost.Dead, "dead letter"))
+	loss := fmt.Sprintf("%s has yet to get %s, and has %s", who, counted(lost.Events, "event"), counted(lost.Dead, "dead letter"))
 	if !screen.IsTerminal(a.stdin) {
 		return false, fmt.Errorf("%s: confirm with --yes that it never gets them; nothing was changed", loss)
 	}

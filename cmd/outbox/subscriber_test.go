@@ -58,7 +58,7 @@ func TestSubscriberCommands(t *testing.T) {
 	fails(exitUsage, "give the name of a subscriber, and the new one", "rename", "analytics")
 	fails(exitFailure, "a subscriber of the new name has yet to get events", "rename", "receipts", "analytics")
 	run("analytics is now reports", "rename", "analytics", "reports")
-	fails(exitFailure, "reports has yet to get events of 2 aggregates, and has 0 dead letters: confirm with --yes", "forget", "reports")
+	fails(exitFailure, "reports has yet to get 10 events, and has 0 dead letters: confirm with --yes", "forget", "reports")
 	run("removed reports", "forget", "reports", "--yes")
 	run("removed receipts", "forget", "receipts")
 	execSQL(t, db, "INSERT INTO events.outbox_subscriber (name) VALUES ('receipts')")

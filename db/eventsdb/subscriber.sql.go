@@ -126,21 +126,29 @@ func (q *Queries) LacksMore(ctx context.Context, arg LacksMoreParams) (bool, err
 
 const LossOf = `-- name: LossOf :one
 WITH lacked AS (
-    SELECT w.aggregate_type, w.aggregate_id, w.next_retry_at = 'infinity' AS dead
+    SELECT w.outbox_id AS id, w.next_retry_at = 'infinity' AS dead
     FROM events.outbox_owed w WHERE w.subscriber = ANY ($1::text[])
     UNION ALL
-    SELECT e.aggregate_type, e.aggregate_id, s.group_name = '' AND (e.next_retry_at = 'infinity') IS TRUE
+    SELECT e.id, false
+    FROM events.outbox_owed w
+    JOIN events.outbox_subscriber s ON s.name = w.subscriber
+    JOIN events.outbox e ON e.aggregate_type = w.aggregate_type AND e.aggregate_id = w.aggregate_id AND e.id > w.outbox_id
+    WHERE w.subscriber = ANY ($1::text[]) AND w.onward AND isfinite(w.next_retry_at) AND e.event_type LIKE ANY (s.patterns)
+      AND NOT EXISTS (SELECT FROM events.outbox_owed x WHERE x.outbox_id = e.id AND x.subscriber = s.name)
+    UNION ALL
+    SELECT e.id, s.group_name = '' AND (e.next_retry_at = 'infinity') IS TRUE
     FROM events.outbox_subscriber s
     CROSS JOIN LATERAL events.outbox_unmarked(
         s.name, CASE s.since WHEN 'infinity' THEN (SELECT min(p.id) FROM events.outbox p WHERE p.published_at IS NULL) ELSE (SELECT min(f.id) FROM events.outbox f) END,
         (SELECT max(l.id) FROM events.outbox l), 2147483647) u
     JOIN events.outbox e ON e.id BETWEEN u.first_id AND u.last_id
     WHERE s.name = ANY ($1::text[]) AND COALESCE(e.published_at, 'infinity') >= s.since AND e.event_type LIKE ANY (s.patterns)
+      AND NOT EXISTS (SELECT FROM events.outbox_owed x WHERE x.outbox_id = e.id AND x.subscriber = s.name)
       AND ($2::boolean OR s.group_name <> '' OR COALESCE(e.occurred_at < s.missing_since, EXISTS (
           SELECT FROM events.outbox_subscriber o JOIN events.outbox_mark m ON m.subscriber = o.name AND m.block = e.id >> 10
           WHERE get_bit(m.bits, (e.id & 1023)::int) = 1)))
 )
-SELECT count(DISTINCT (k.aggregate_type, k.aggregate_id)) FILTER (WHERE NOT k.dead) AS aggregates, count(*) FILTER (WHERE k.dead) AS dead
+SELECT count(DISTINCT k.id) FILTER (WHERE NOT k.dead) AS events, count(*) FILTER (WHERE k.dead) AS dead
 FROM lacked k
 `
 
@@ -150,8 +158,8 @@ type LossOfParams struct {
 }
 
 type LossOfRow struct {
-	Aggregates int64
-	Dead       int64
+	Events int64
+	Dead   int64
 }
 
 // What some subscribers lose if they are forgotten. Unless its whole group goes, a subscriber of the
@@ -159,8 +167,19 @@ type LossOfRow struct {
 func (q *Queries) LossOf(ctx context.Context, arg LossOfParams) (LossOfRow, error) {
 	row := q.db.QueryRow(ctx, LossOf, arg.Names, arg.WholeGroup)
 	var i LossOfRow
-	err := row.Scan(&i.Aggregates, &i.Dead)
+	err := row.Scan(&i.Events, &i.Dead)
 	return i, err
+}
+
+const MayRenameAttempts = `-- name: MayRenameAttempts :one
+SELECT has_column_privilege('events.outbox_attempt', 'subscriber', 'UPDATE')::boolean
+`
+
+func (q *Queries) MayRenameAttempts(ctx context.Context) (bool, error) {
+	row := q.db.QueryRow(ctx, MayRenameAttempts)
+	var column_1 bool
+	err := row.Scan(&column_1)
+	return column_1, err
 }
 
 const PauseSubscriber = `-- name: PauseSubscriber :one
@@ -181,6 +200,23 @@ func (q *Queries) PauseSubscriber(ctx context.Context, arg PauseSubscriberParams
 	var paused_at pgtype.Timestamptz
 	err := row.Scan(&paused_at)
 	return paused_at, err
+}
+
+const RenameAttempts = `-- name: RenameAttempts :exec
+UPDATE events.outbox_attempt a SET subscriber = $1::text
+WHERE a.subscriber = $2::text
+  AND NOT EXISTS (SELECT FROM events.outbox_attempt b WHERE b.outbox_id = a.outbox_id AND b.subscriber = $1::text AND b.ended_at = a.ended_at)
+`
+
+type RenameAttemptsParams struct {
+	NewName string
+	Name    string
+}
+
+// Reads the whole table: no index begins with the subscriber.
+func (q *Queries) RenameAttempts(ctx context.Context, arg RenameAttemptsParams) error {
+	_, err := q.db.Exec(ctx, RenameAttempts, arg.NewName, arg.Name)
+	return err
 }
 
 const RenameSubscriber = `-- name: RenameSubscriber :exec

@@ -1,0 +1,106 @@
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/outbox/outbox/internal/pgtest"
+)
+
+// advises checks the output of a command line. A text that begins with "!" must be absent.
+func advises(t *testing.T, db *pgtest.DB, line string, texts ...string) outcome {
+	t.Helper()
+	o := outboxOn(t, db, arguments(line)...)
+	all := strings.Join(strings.Fields(o.stdout+o.stderr), " ")
+	for _, text := range texts {
+		if words, absent := strings.CutPrefix(text, "!"); strings.Contains(all, words) == absent {
+			t.Errorf("%s: want %q in\n%s%s", line, text, o.stdout, o.stderr)
+		}
+	}
+	return o
+}
+
+// Another program under an existing name would take the events of the real one.
+func TestAdviceStartsNoOtherProgram(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	both := func(texts ...string) {
+		t.Helper()
+		advises(t, db, "status", append(texts, "!outbox run")...)
+		advises(t, db, "doctor", append(texts, "!outbox run")...)
+	}
+	execSQL(t, db, "INSERT INTO events.outbox_subscriber (name, types) VALUES ('ledger', '{*}'), ('mail', '{*}')")
+	insert(t, db, 1)
+	both("program again")
+	advises(t, db, "group rename '' billing").succeeds(t)
+	both("Start its program again", "outbox group forget billing")
+	advises(t, db, "events show 1", "billing/ledger has no worker")
+
+	startWorker(t, db, "--group", "billing", "--sink", "stray=stdout").stdout.waitFor(t, lines(1))
+	both("program again", "outbox subscriber forget billing/ledger")
+	advises(t, db, "events show 1", "billing/ledger is missing")
+
+	startWorker(t, db, "--group", "billing", "--sink", "ledger=discard")
+	eventually(t, db, 2, `SELECT count(DISTINCT pid) FROM pg_locks JOIN pg_stat_activity USING (pid)
+		WHERE locktype = 'advisory' AND datname = current_database() AND application_name LIKE 'outbox/owner%'`)
+	both("stdout) delivers", "discard) stands by", "!forget", "!stop it")
+}
+
+func TestAdviceOnALateAndPausedSubscriber(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	insert(t, db, 1)
+	execSQL(t, db, "UPDATE events.outbox SET published_at = now()")
+	execSQL(t, db, "INSERT INTO events.outbox_subscriber (name, paused_at) VALUES ('mail', now())")
+	startWorker(t, db, "--sink", "mail=discard")
+	insert(t, db, 1)
+	advises(t, db, "events show 1", "mail (handled or skipped)", "!has it", "!paused")
+	advises(t, db, "events show 2", "mail is paused")
+	advises(t, db, "doctor", "mail is paused", "outbox status").succeeds(t)
+}
+
+func TestAdviceOnAttemptsThatDoNotCount(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	insert(t, db, 2)
+	execSQL(t, db, `UPDATE events.outbox SET last_error = 'later', next_retry_at = now() + interval '1 h';
+		INSERT INTO events.outbox_minute VALUES (date_trunc('minute', now()), gen_random_uuid(), '{"retries": [60, 60, 60], "calls": {"T": {"hook": {"all": 1}}}}')`)
+	startWorker(t, db, "--sink", "hook=discard")
+	advises(t, db, "status", "did not count", "!given up", "!events retry")
+	execSQL(t, db, "UPDATE events.outbox SET retry_count = 1, last_error = '500 Oops'")
+	advises(t, db, "status", "!did not count", "given up", "events retry")
+	execSQL(t, db, "UPDATE events.outbox SET last_error = '429 Too Many Requests'")
+	advises(t, db, "status", "did not count", "!given up", "!events retry")
+}
+
+func TestAdviceAfterARename(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	execSQL(t, db, `SELECT events.publish('order', 1, 'Placed') FROM generate_series(1, 4);
+		INSERT INTO events.outbox_subscriber (name) VALUES ('mail');
+		UPDATE events.outbox SET retry_count = 10, next_retry_at = 'infinity' WHERE id = 1;
+		INSERT INTO events.outbox_attempt SELECT 1, 'mail', now() - i * interval '1 s', 1, '500' FROM generate_series(1, 2) i`)
+	for _, line := range []string{"group rename '' app", "subscriber rename app/mail app/post"} {
+		advises(t, db, line).succeeds(t)
+		advises(t, db, "dead show 1", "dead, 2 attempts failed")
+	}
+	for line, code := range map[string]int{
+		"dead retry --dry-run": exitClean, "dead retry --yes": exitClean, "events resend --dry-run": exitClean,
+		"dead list": exitFailure, "dead retry 1 --yes": exitFailure,
+	} {
+		if o := advises(t, db, line+" --subscriber post", "the known ones are app/post"); o.code != code {
+			t.Errorf("%s: exit code %d", line, o.code)
+		}
+	}
+	advises(t, db, "events pass --dry-run --subscriber app/post").succeeds(t)
+	advises(t, db, "group forget app", "has yet to get 3 events, and has 1 dead letter")
+}
+
+func TestAdviceGivesAnOperatorNoGrants(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	o := execute(t, "", []string{"DATABASE_URL=" + db.URL + "&role=pg_read_all_data"}, "doctor")
+	if !strings.Contains(o.stdout, "? role pg_read_all_data is not set up for a worker") || strings.Contains(o.stdout, " ON events.") {
+		t.Error(o.stdout, o.stderr)
+	}
+}
