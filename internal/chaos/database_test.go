@@ -100,6 +100,7 @@ const (
 		        WHERE o.subscriber = s.name AND o.aggregate_id = e.aggregate_id AND o.next_retry_at < 'infinity'
 		          AND (o.outbox_id = e.id OR o.onward AND o.outbox_id < e.id))`
 
+	// Only the subscriber "all" can be alone in the unnamed group and refuse events.
 	deadSQL = selectEvents + `
 		WHERE e.id IN (SELECT outbox_id FROM events.outbox_owed WHERE subscriber = $1 AND next_retry_at = 'infinity')
 		   OR e.published_at IS NULL AND e.next_retry_at = 'infinity' AND $1 = 'all'`
@@ -153,8 +154,8 @@ func (r *run) noteFates(pool *pgxpool.Pool, ofMissing func(Fate) Fate) {
 	})
 }
 
-// archive deletes all that it can: by the product's archive, and by a plain DELETE. Where all groups
-// have names, that statement aims at unpublished events too.
+// archive deletes all that it can: by the product's archive, and by a plain DELETE. Where all
+// groups have names, that statement aims at unpublished events too.
 func (r *run) archive() {
 	r.db.deleting.Lock()
 	defer r.db.deleting.Unlock()

@@ -89,9 +89,10 @@ func freeze(name string) episode {
 // need not catch up meanwhile: the frozen handlers' transactions are still open.
 func freezeOut(name string) episode {
 	return onReplica("freeze, until it is replaced,", name, func(r *run, g *group, last *process) {
+		r.await("a call of "+last.name, func() bool { return r.awaitCall(last) }) // so it has partitions
 		end := r.fault(LostSession, last.name)
 		r.signal(last, syscall.SIGSTOP)
-		r.sleep(2 * while)
+		r.must(r.begin(r.db.pool).add(ofFreeze, 20).end(Committed))
 		for i, subscriber := range g.subscribers() {
 			if g.Subscriptions[i].Kind != transactional {
 				r.catchUp(subscriber)

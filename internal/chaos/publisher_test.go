@@ -26,6 +26,9 @@ var (
 	ofOpen     = aggregates{40, 1}
 	ofFailover = aggregates{50, 12}
 	ofHung     = aggregates{70, 1}
+	// These reach all partitions. A replica that joins gets the idle ones, and needs events too.
+	ofMany   = aggregates{100, 200}
+	ofFreeze = aggregates{300, 200}
 )
 
 // publication is one transaction of a publisher. After an error it does nothing more.
@@ -95,7 +98,7 @@ func (p *publication) end(fate Fate) error {
 // publishSteadily publishes a few events. Now and then it rolls back, or commits so often that the
 // workers open the gate. Errors are part of the history: the database can be down.
 func (r *run) publishSteadily() {
-	r.sleep(r.upTo(500 * time.Millisecond))
+	r.sleep(r.upTo(600 * time.Millisecond))
 	switch lot := r.roll(40); {
 	case lot == 0:
 		for range 30 {
@@ -104,7 +107,7 @@ func (r *run) publishSteadily() {
 	case lot < 5:
 		_ = r.begin(r.db.pool).add(ofSteady, 2).end(RolledBack)
 	default:
-		_ = r.begin(r.db.pool).add(ofSteady, 1+lot%6).end(Committed)
+		_ = r.begin(r.db.pool).add(ofSteady, 1+lot%4).add(ofMany, 2).end(Committed)
 	}
 }
 

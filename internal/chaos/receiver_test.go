@@ -129,11 +129,12 @@ func (r *run) awaitHeld(subscriber string, in aggregates) {
 	})
 }
 
-// awaitCall returns just after the next call of a process, or of any if p is nil. A fault then meets
-// events in flight. It gives up after a second.
-func (r *run) awaitCall(p *process) {
-	for from, called := r.now(), false; !called && r.now() < from+time.Second; {
+// awaitCall returns just after the next call of a process, or of any if p is nil. A fault then
+// meets events in flight. It gives up after a second.
+func (r *run) awaitCall(p *process) (called bool) {
+	for from := r.now(); !called && r.now() < from+time.Second; {
 		r.sleep(2 * time.Millisecond)
 		r.locked(func() { called = p == nil && r.lastCall > from || p != nil && p.lastCall > from })
 	}
+	return called
 }

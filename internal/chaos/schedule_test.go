@@ -29,8 +29,8 @@ type (
 var archive = episode{"archive", (*run).archive}
 
 // newSchedule plans a run. Each has restarts beside an open transaction, an archive while a
-// subscriber is behind, a crash and a failover. A long run adds deploys, a replica that stays frozen
-// and a call that hangs.
+// subscriber is behind, a crash and a failover. A long run adds deploys, a replica that stays
+// frozen and a call that hangs.
 func newSchedule(seed uint64, long, unnamedOnly bool) *schedule {
 	s := &schedule{seed: seed, dice: rand.New(rand.NewPCG(seed, 0))}
 	all := subscription{Name: "all", Kind: plain, Types: "*", Takes: 5 * time.Millisecond, Flaky: true}
