@@ -214,3 +214,17 @@ func TestWorkerRegistersAgain(t *testing.T) {
 	p.rows(5, "published_at IS NOT NULL")
 	p.wait(t, "billing", 5)
 }
+
+func TestGroupWarnsOfItsFormerSelf(t *testing.T) {
+	p := newPrograms(t)
+	warns := func() bool {
+		return strings.Contains(p.start(Config{Group: "billing"}, "ledger").log.String(), "unnamed_group_remains")
+	}
+	unnamed := p.start(Config{}, "ledger")
+	if warns() {
+		t.Error("it warns beside an unnamed group that runs")
+	}
+	if p.stop(unnamed); !warns() {
+		t.Error("it does not warn of the stopped one")
+	}
+}

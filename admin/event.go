@@ -31,8 +31,8 @@ type State string
 
 // The states of an event, and two that stand for several in a [Filter].
 //
-// While subscribers lack an event, its state is the worst of theirs: waiting, held, retrying or dead.
-// That holds whether published_at is set or not.
+// While subscribers lack an event, its state is the worst of theirs: waiting, held, retrying or
+// dead. That holds whether published_at is set or not.
 const (
 	Pending   State = "pending"   // never failed, and on its way; a Filter includes Waiting
 	Held      State = "held"      // never failed, and waits for an earlier event of its aggregate that did
@@ -195,7 +195,8 @@ func (r *roster) show(ctx context.Context, id int64, payload bool) (*Detail, err
 	return d, d.readDeliveries(ctx, r.q)
 }
 
-// stopped says why the subscribers of some lacks get no events. Dead letters wait for no subscriber.
+// stopped says why the subscribers of some lacks get no events. Dead letters wait for no
+// subscriber.
 func (r *roster) stopped(ctx context.Context, lacks []Lack) (map[string]string, error) {
 	server, err := r.q.SchemaThere(ctx)
 	if err != nil {
@@ -346,8 +347,8 @@ func Read(ctx context.Context, db DB, ids []int64) (events []Event, err error) {
 }
 
 // Delivered returns PublishedAt, or nil if a subscriber lacks the event or may have got it later.
-// published_at does not wait for the retries of one of several subscribers, and their success is not
-// written down.
+// published_at does not wait for the retries of one of several subscribers, and their success is
+// not written down.
 func (d *Detail) Delivered() *time.Time {
 	switch {
 	case d.State != Published, d.RetryCount == 0 && len(d.Failures) > 0,

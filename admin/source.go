@@ -161,7 +161,8 @@ func (r *roster) cohorts(ctx context.Context, members []*member) (all []cohort, 
 }
 
 // firstSince returns an id a little below the events that were published since a time. No index has
-// published_at, so it bisects the ids. An old event that was published late can lie below the result.
+// published_at, so it bisects the ids. An old event that was published late can lie below the
+// result.
 func (r *roster) firstSince(ctx context.Context, at pgtype.Timestamptz) (int64, error) {
 	const margin = 1000
 	ids, err := r.q.EventIDRange(ctx)

@@ -116,8 +116,8 @@ func TestStoppages(t *testing.T) {
 	}
 }
 
-// A receiver that is away holds up all that it lacks, also the events that it was tried with. Another
-// group's later minute does not hide it.
+// A receiver that is away holds up all that it lacks, also the events that it was tried with.
+// Another group's later minute does not hide it.
 func TestAwayHoldsUpAll(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)

@@ -32,8 +32,8 @@ func (n Number) Of(noun string) string {
 	return words.Events(n.N, noun)
 }
 
-// survey counts the events that subscribers lack. Each subscriber has a bound of its own, so one that
-// is far behind hides nothing about the others.
+// survey counts the events that subscribers lack. Each subscriber has a bound of its own, so one
+// that is far behind hides nothing about the others.
 type survey struct {
 	*roster
 	at   time.Time

@@ -32,9 +32,9 @@ func Undeliverable(err error) error {
 }
 
 // RetryAfter asks for the next attempt after d instead of the retry policy's delay. Only this event
-// waits: [Throttled] makes the whole subscriber wait. The attempt does not count: the event never dies
-// of it. A d that is not positive asks for nothing. The delay is at least a second, and at most ten
-// years. If more than 1,000 events a second ask for it, it gets longer.
+// waits: [Throttled] makes the whole subscriber wait. The attempt does not count: the event never
+// dies of it. A d that is not positive asks for nothing. The delay is at least a second, and at
+// most ten years. If more than 1,000 events a second ask for it, it gets longer.
 //
 // RetryAfter(d, nil) is nil, as wrapping no error always is: it reports success.
 func RetryAfter(d time.Duration, err error) error {
@@ -81,8 +81,9 @@ func Blocked(err error) error {
 	return &scopedError{err: err, scope: ScopeDestination, sure: true}
 }
 
-// PerhapsBlocked is [PerhapsUnavailable] for a quick rejection that often concerns only some events,
-// such as the HTTP status 404. While the receiver counts as away, each new event is still tried once.
+// PerhapsBlocked is [PerhapsUnavailable] for a quick rejection that often concerns only some
+// events, such as the HTTP status 404. While the receiver counts as away, each new event is still
+// tried once.
 func PerhapsBlocked(err error) error {
 	if err == nil {
 		return nil

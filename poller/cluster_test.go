@@ -158,7 +158,6 @@ func (c *cluster) finish() {
 				w.loop.sweep.next = time.Now().Add(time.Hour)
 			}
 			w.work()
-			w.check()
 			c.balance(w)
 			w.loop.readInbox()
 			switch work, _ := w.loop.choose(); {

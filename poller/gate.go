@@ -35,14 +35,14 @@ const (
 	GateElsewhere
 )
 
-// gate opens and closes the gate of a spell of ownership, by an advisory lock that its own session
+// gate opens and closes the gate of a term of ownership, by an advisory lock that its own session
 // holds exclusively while it is closed. Not the owner's session: closing waits for publishers. It
 // moves through GateState's states:
 //
 //	open                     at first, and whenever no one sleeps
 //	lost → closing or open   connected
 //	open ⇄ closing           as the loop wants
-//	closing → closed         the lock was granted, or another group has it: no publisher is silent any more
+//	closing → closed         the lock was granted, or another group has it: nobody is silent
 //	closed → open            as the loop wants
 //	any → lost               the session failed, on this side or the server's
 //
@@ -218,7 +218,7 @@ func (g *gate) watch(ctx context.Context, conn *pgx.Conn) error {
 	return fmt.Errorf("watch the gate's session: %w", err)
 }
 
-// ask runs one statement. It is not given the context of the spell, for whose end keep closes the
+// ask runs one statement. It is not given the context of the term, for whose end keep closes the
 // socket.
 func (g *gate) ask(statement func(context.Context) error) error {
 	ctx, cancel := context.WithTimeoutCause(context.Background(), gateTimeout, errGateSilent)

@@ -95,7 +95,7 @@ func (m *memory) flying() (rows []*queue.Row) {
 	return rows
 }
 
-// errReplaced ends a spell whose memory has events that the database has lost.
+// errReplaced ends a term whose memory has events that the database has lost.
 var errReplaced = errors.New("the database does not have some events any more that this worker has read")
 
 // checkMemory returns [errReplaced] unless the database of a new session has all events in flight.

@@ -51,9 +51,18 @@ func (db *table) pay(d *debt) {
 	db.owed = slices.DeleteFunc(db.owed, func(o *debt) bool { return o == d })
 }
 
+func (db *table) index(subscriber string) int {
+	for i := range db.program.Subscribers {
+		if db.program.Subscribers[i].Name == subscriber {
+			return i
+		}
+	}
+	return -1
+}
+
 // bit is that of a subscriber in record.bits.
 func (db *table) bit(subscriber string) uint8 {
-	return 1 << max(0, slices.Index(db.program.Names(), subscriber))
+	return 1 << max(0, db.index(subscriber))
 }
 
 func (db *table) named() bool { return db.program.Group != "" }
@@ -64,7 +73,7 @@ func (db *table) marked(r *record, subscriber string) bool {
 }
 
 func (db *table) wants(subscriber string, r *record) bool {
-	types := db.program.Subscribers[slices.Index(db.program.Names(), subscriber)].Types
+	types := db.program.Subscribers[db.index(subscriber)].Types
 	return slices.Contains(types, r.eventType) || slices.Contains(types, "*")
 }
 

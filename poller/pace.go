@@ -84,8 +84,8 @@ type signs struct {
 	announced bool // publishers announce all that they commit: the gate is closed
 }
 
-// next returns when all readers are to fetch, and why. While no announcements are wanted a wake can wait for the
-// next look: publishers come so fast that one fetch for each would be too many.
+// next returns when all readers are to fetch, and why. While no announcements are wanted a wake can
+// wait for the next look: publishers come so fast that one fetch for each would be too many.
 func (p *pace) next(now time.Time, s signs) (at time.Time, why reason) {
 	switch {
 	case p.open:

@@ -73,8 +73,7 @@ func (r *Registrar) save(ctx context.Context, conn *pgx.Conn, q *eventsdb.Querie
 		return false, err
 	}
 	if r.compare(s).none() {
-		r.warn(s)
-		return false, nil
+		return false, r.warn(ctx, q, s)
 	}
 	return true, pgsession.Within(ctx, conn, pgsession.Registering, func(tx pgx.Tx) error {
 		q := eventsdb.New(tx)
@@ -127,13 +126,20 @@ func (r *Registrar) apply(ctx context.Context, q *eventsdb.Queries, c changes) e
 }
 
 // warn names subscribers that this program has left behind, each once.
-func (r *Registrar) warn(s stored) {
+func (r *Registrar) warn(ctx context.Context, q *eventsdb.Queries, s stored) error {
 	for _, o := range s.subscribers {
 		var text string
 		switch {
 		case o.GroupName == r.Group && o.Missing:
 			text = "subscriber_missing: this program does not have it, and its events wait; if it is gone for good, run `outbox subscriber forget`"
 		case o.GroupName == "" && r.Group != "" && slices.Contains(r.Names(), r.Group+"/"+o.Name):
+			stopped, err := q.SubscriberFree(ctx, eventsdb.SubscriberFreeParams{LockKey: pgnames.SubscriberLock, Name: o.Name})
+			if err != nil {
+				return err
+			}
+			if !stopped { // another program has a subscriber of the same name
+				continue
+			}
 			text = "unnamed_group_remains: events stay unpublished while it does not run; if that was this program, see \"Naming a running program\" in docs/groups.md"
 		}
 		if text != "" && !slices.Contains(r.warned, o.Name) {
@@ -141,6 +147,7 @@ func (r *Registrar) warn(s stored) {
 			r.Log.Warn().Str("subscriber", o.Name).Msg(text)
 		}
 	}
+	return nil
 }
 
 // claim gives some events that had no subscriber to those that want them now.

@@ -14,8 +14,8 @@ import (
 	"github.com/outbox/outbox/poller/internal/partition"
 )
 
-// Lanes holds what one subscriber has fetched and not yet settled, one FIFO per aggregate, and decides which
-// event a free handler slot takes next. It knows no SQL.
+// Lanes holds what one subscriber has fetched and not yet settled, one FIFO per aggregate, and
+// decides which event a free handler slot takes next. It knows no SQL.
 //
 // A lane's events are handled strictly in id order, one at a time. What it leaves out it remembers
 // as a range of ids, more: from the lowest of its aggregate that was passed over. Everything there
@@ -191,8 +191,8 @@ func (ls *Lanes) Hungry() bool {
 	return ls.fresh.len()+ls.retries.len() < ls.limits.Concurrency
 }
 
-// Settled ends the flight of its own events whose outcome is committed. Only the fetch loop calls it,
-// between statements.
+// Settled ends the flight of its own events whose outcome is committed. Only the fetch loop calls
+// it, between statements.
 func (ls *Lanes) Settled(settlements []Settlement) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()

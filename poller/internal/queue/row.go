@@ -91,7 +91,8 @@ func ForEach(rows []*Row, n int) [][]*Row {
 // Queue returns the lanes that have the row.
 func (r *Row) Queue() *Lanes { return r.in }
 
-// skipped reports whether the row needs only its mark: no handler gets it, and nothing waits for it.
+// skipped reports whether the row needs only its mark: no handler gets it, and nothing waits for
+// it.
 func (r *Row) skipped() bool { return r.Unwanted && r.State == Pending && !r.Owed }
 
 // Event returns the result of decode, which runs once for all subscribers that share the row.

@@ -1,0 +1,108 @@
+package poller
+
+import (
+	"cmp"
+	"sync/atomic"
+	"time"
+)
+
+// stats is what [Poller.Stats] reports.
+type stats struct {
+	rescues      atomic.Int64
+	notEnvelopes atomic.Int64
+	lastSweep    atomic.Int64 // nanoseconds since epoch
+	oldestUS     atomic.Int64
+	polling      atomic.Bool // events arrive without notifications
+	members      atomic.Int64
+	partitions   atomic.Int64
+	keeper       atomic.Bool
+	wakes        wakes
+}
+
+// endTerm forgets what is true of an owner only.
+func (s *stats) endTerm() {
+	s.lastSweep.Store(0)
+	s.oldestUS.Store(0)
+	s.members.Store(0)
+	s.partitions.Store(0)
+	s.keeper.Store(false)
+}
+
+// Stats is a snapshot of what the poller is doing.
+type Stats struct {
+	// Owner is true while this worker fetches; else it is a standby.
+	Owner bool
+	// Partitions is how many of the [Partitions] this worker has.
+	Partitions int
+	// Keeper is true while this worker does what one does for all: see [Poller.Keeper].
+	Keeper bool
+	// InFlight is how many events have been fetched and not yet settled, Handling how many of them
+	// a handler is working on, Unsettled how many outcomes wait for the database.
+	InFlight, Handling, Unsettled int
+	// SettleError is why outcomes cannot be written; empty: they can.
+	SettleError string
+	// FetchError is why events cannot be fetched, or take long; empty: they can.
+	FetchError string
+	// LastSweep is when this owner's last complete sweep ended; zero: none has, or it is a standby.
+	LastSweep time.Time
+	// OldestPending is the age of the oldest event that the last sweep found waiting, by its
+	// occurred_at.
+	OldestPending time.Duration
+	// Rescues counts events that only the sweep found. It should stay 0.
+	Rescues int64
+	// NotEnvelopes counts events whose payload was not an envelope.
+	NotEnvelopes int64
+	// Unannounced is true while events arrive that no notification announced.
+	Unannounced bool
+	// Wakes counts what had this worker look for events.
+	Wakes Wakes
+	// Gate says whether publishers announce their events to this worker, while it is the owner.
+	Gate GateState
+	// Receivers has the receiver of each subscriber.
+	Receivers []Receiver
+}
+
+// Receiver says whether the receiver of a subscriber is there.
+type Receiver struct {
+	Subscriber string
+	// AwaySince is when it was noticed that the receiver is unavailable; zero: it is there.
+	AwaySince time.Time
+	// Reason is the error that showed it.
+	Reason string
+}
+
+// Stats returns a snapshot. It is cheap and asks nothing of the database.
+func (p *Poller) Stats() Stats {
+	s := Stats{
+		Owner:         p.Owner(),
+		Partitions:    int(p.stats.partitions.Load()),
+		Keeper:        p.Keeper(),
+		Unsettled:     p.settler.Left(),
+		SettleError:   cmp.Or(p.settler.Failure(), p.stamper.Failure()),
+		FetchError:    p.fetching.Failure(),
+		OldestPending: time.Duration(p.stats.oldestUS.Load()) * time.Microsecond,
+		Rescues:       p.stats.rescues.Load(),
+		NotEnvelopes:  p.stats.notEnvelopes.Load(),
+		Unannounced:   p.stats.polling.Load(),
+		Wakes:         p.stats.wakes.counts(),
+	}
+	if g := p.currentGate.Load(); g != nil {
+		s.Gate = g.now()
+	}
+	m := p.memory()
+	s.InFlight, s.Handling = m.counts()
+	for i, name := range p.cfg.Subscribers {
+		if !s.Owner {
+			break
+		}
+		r := Receiver{Subscriber: name}
+		if is := m.subscribers[i].lanes.Receiver(); !is.AwaySince.IsZero() {
+			r.AwaySince, r.Reason = is.AwaySince, is.Reason
+		}
+		s.Receivers = append(s.Receivers, r)
+	}
+	if at := p.stats.lastSweep.Load(); at != 0 {
+		s.LastSweep = epoch.Add(time.Duration(at))
+	}
+	return s
+}
