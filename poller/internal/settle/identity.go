@@ -64,7 +64,7 @@ type identities struct {
 
 func identify(batch []queue.Outcome, lost map[*queue.Row]Loss) identities {
 	is := identities{
-		ids: make([]int64, 0, len(batch)), marks: make([]byte, 0, 24*len(batch)),
+		ids: make([]int64, 0, len(batch)), marks: make([]byte, 0, markBytes*len(batch)),
 		server: pgtype.Timestamptz{Time: batch[0].Row.Origin.Server, Valid: true},
 	}
 	var last *queue.Row
@@ -95,6 +95,27 @@ func (is identities) runs() (first, last []int64) {
 		}
 	}
 	return first, last
+}
+
+const (
+	markBytes = 24
+	// denseFrom is the size of a batch from which a range pays for its dearer plan.
+	denseFrom = 64
+)
+
+// byOffset returns a mark for each id from the first to the last, or nil if the batch is small or
+// has less than half of those ids. The other ids get a time beyond PostgreSQL's last year.
+func (is identities) byOffset() []byte {
+	n := len(is.ids)
+	if n < denseFrom || uint64(is.ids[n-1]-is.ids[0]) >= uint64(2*n) {
+		return nil
+	}
+	none := binary.BigEndian.AppendUint64(make([]byte, 0, markBytes), math.MaxInt64-1)[:markBytes]
+	marks := bytes.Repeat(none, int(is.ids[n-1]-is.ids[0])+1)
+	for i, id := range is.ids {
+		copy(marks[(id-is.ids[0])*markBytes:], is.marks[i*markBytes:][:markBytes])
+	}
+	return marks
 }
 
 // sent returns the number that timestamptz_send makes of a time. NULL counts as -infinity.

@@ -196,10 +196,7 @@ func settleOwed(ctx context.Context, q *eventsdb.Queries, w *Writes, events iden
 // commitColumns writes a lone subscriber's batch: in one statement if it has only successes.
 func (st *Store) commitColumns(ctx context.Context, batch []queue.Outcome, plan planner) error {
 	if w := plan(nil); len(w.Published) == len(batch) && st.OnPublished == nil && len(w.Settle.OwedIds) == 0 {
-		events := identify(batch, nil)
-		n, err := st.queries().MarkRecognised(ctx, eventsdb.MarkRecognisedParams{
-			Ids: events.ids, Marks: events.marks, Server: events.server, Subscriber: st.Subscribers[0], Durable: st.Durable,
-		})
+		n, err := st.markRecognised(ctx, identify(batch, nil))
 		if n == int64(len(batch)) || err != nil {
 			return err
 		}
@@ -218,6 +215,19 @@ func (st *Store) commitColumns(ctx context.Context, batch []queue.Outcome, plan 
 			return errSuperseded
 		}
 		return err
+	})
+}
+
+// markRecognised sets published_at, and returns on how many of the events.
+func (st *Store) markRecognised(ctx context.Context, events identities) (int64, error) {
+	if marks := events.byOffset(); marks != nil {
+		return st.queries().MarkRecognisedRange(ctx, eventsdb.MarkRecognisedRangeParams{
+			FirstID: events.ids[0], LastID: events.ids[len(events.ids)-1],
+			Marks: marks, Server: events.server, Subscriber: st.Subscribers[0], Durable: st.Durable,
+		})
+	}
+	return st.queries().MarkRecognised(ctx, eventsdb.MarkRecognisedParams{
+		Ids: events.ids, Marks: events.marks, Server: events.server, Subscriber: st.Subscribers[0], Durable: st.Durable,
 	})
 }
 
