@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/outbox/outbox/internal/pgtest"
 	"github.com/outbox/outbox/sink/kafka"
 )
 
@@ -114,7 +115,7 @@ func TestKafkaTimestamp(t *testing.T) {
 func TestKcatReads(t *testing.T) {
 	t.Parallel()
 	if _, err := exec.LookPath("kcat"); err != nil {
-		t.Skip(err)
+		pgtest.Missing(t, "kcat")
 	}
 	b, events := startKafka(t), numbered(100, 1, "order")
 	must(t, cmp.Or(sendAll(t, open(t, b.Address+"&compression=zstd"), events...)...))
