@@ -77,8 +77,8 @@ func WithReceived(yes bool) SubscribeOption { return dispatch.WithReceived(yes) 
 // handler refuses several events in a row, only the first dies: see [dispatch.Permanent].
 func Permanent(err error) error { return dispatch.Permanent(err) }
 
-// Undeliverable is [Permanent] for an error that cannot be the handler's own fault, such as an event
-// that is too large. Each such event becomes a dead letter at once, also several in a row.
+// Undeliverable is [Permanent] for an error that cannot be the handler's own fault, such as an
+// event that is too large. Each such event becomes a dead letter at once, also several in a row.
 func Undeliverable(err error) error { return dispatch.Undeliverable(err) }
 
 // Unavailable says that the receiver is the cause of an error, and not the event: nobody answers,

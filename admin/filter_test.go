@@ -29,7 +29,8 @@ type fact struct {
 	onward    map[string]bool
 }
 
-// modelled are the subscribers of a [world]: two of the unnamed group, and one that wants only Paid.
+// modelled are the subscribers of a [world]: two of the unnamed group, and one that wants only
+// Paid.
 var modelled = []string{"crm", "mail", "ship/label"}
 
 // world is an outbox in which every combination of columns, bits and owed rows can occur.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/outbox/outbox/internal/errtext"
 	"github.com/outbox/outbox/internal/insert"
+	"github.com/outbox/outbox/internal/pause"
 	"github.com/outbox/outbox/sink"
 	"github.com/outbox/outbox/sink/cloudevent"
 )
@@ -45,10 +46,8 @@ func (i *Inbox) awaitDatabase(ctx context.Context) {
 		if errtext.SQLState(err) == errtext.ReadOnlyTransaction {
 			i.reset()
 		}
-		select {
-		case <-ctx.Done():
+		if pause.For(ctx, probePause) != nil {
 			return
-		case <-time.After(probePause):
 		}
 	}
 	i.log.Info().Msg("inbox_recovered")

@@ -38,7 +38,8 @@ func verify(keys signature.Keys, header http.Header, body []byte) (fingerprints 
 }
 
 // independent returns how many of the first entries can share a statement. An entry has to wait
-// for an earlier signed one with the same fingerprint or id: only the database knows if that is new.
+// for an earlier signed one with the same fingerprint or id: only the database knows if that is
+// new.
 func independent(entries []entry) int {
 	signed := make(map[key]bool, 2*len(entries))
 	for n, e := range entries {

@@ -14,8 +14,8 @@ const (
 )
 
 // prepare does one slice of the work that makes events readable for a subscriber. It expands onward
-// rows, which ask for the rest of an aggregate. And it walks through the table for a subscriber that
-// is new, was missing, or has dropped types: see the query Walk.
+// rows, which ask for the rest of an aggregate. And it walks through the table for a subscriber
+// that is new, was missing, or has dropped types: see the query Walk.
 func (o *owner) prepare(ctx context.Context, r *reader) error {
 	step := o.walk
 	if r.onward {

@@ -21,8 +21,9 @@
 //	outbox.attempt                     1 for the first delivery
 //	error.type                         the type of a failure's error, "panic" or "goexit"
 //
-// A batch is one span with messaging.batch.message_count, and with a link to each event's publisher.
-// The links have the attributes of their events. The span is named "process" if the types differ.
+// A batch is one span with messaging.batch.message_count, and with a link to each event's
+// publisher. The links have the attributes of their events. The span is named "process" if the
+// types differ.
 //
 // The package uses only the API of OpenTelemetry. The program chooses the SDK and where spans go.
 package tracing

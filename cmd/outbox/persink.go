@@ -75,7 +75,9 @@ var sinkFlags = []sinkFlag{
 	{
 		name: "sink-secret-file", noun: "file", example: "receipts=/run/secrets/receipts", webhook: true, secret: true, between: betweenFiles,
 		usage: "a `file` with a webhook's own secrets: receipts=/run/secrets/receipts",
-		set:   func(s *sinkSettings, value string) error { return addSecretFile(&s.webhook, value) },
+		set: func(s *sinkSettings, value string) error {
+			return addSecretFile(&s.webhook.SecretFiles, &s.webhook.Secrets, value)
+		},
 	},
 	{
 		name: "sink-token-file", noun: "file", example: "receipts=/run/secrets/token", webhook: true, secret: true, between: betweenFiles,

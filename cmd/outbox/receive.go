@@ -17,8 +17,6 @@ import (
 	"github.com/outbox/outbox/inbox"
 	"github.com/outbox/outbox/internal/pgnames"
 	"github.com/outbox/outbox/internal/pgsession"
-	"github.com/outbox/outbox/internal/redact"
-	"github.com/outbox/outbox/internal/secretfile"
 	"github.com/outbox/outbox/sink"
 )
 
@@ -83,20 +81,11 @@ func (f *receiveFlags) check(a *app) error {
 	return nil
 }
 
-// secrets returns a configuration with the secrets. A pipe is read only once.
+// secrets returns a configuration with the secrets.
 func (f *receiveFlags) secrets(a *app) (cfg inbox.Config, err error) {
 	for _, name := range f.secretFiles {
-		content, err := secretfile.Read(name)
-		if err == nil && content == "" {
-			err = fmt.Errorf("%s holds no secret", name)
-		}
-		if err != nil {
-			return cfg, usageErrorf("%s: %w", a.spelled("secret-file"), redact.FileError(err))
-		}
-		if secretfile.Regular(name) {
-			cfg.SecretFiles = append(cfg.SecretFiles, name)
-		} else {
-			cfg.Secrets = append(cfg.Secrets, content)
+		if err := addSecretFile(&cfg.SecretFiles, &cfg.Secrets, name); err != nil {
+			return cfg, usageErrorf("%s: %w", a.spelled("secret-file"), err)
 		}
 	}
 	return cfg, nil

@@ -137,7 +137,7 @@ func (a *app) sinkOptions(f *runFlags, addr *address) (sink.Options, error) {
 		}
 	}
 	for _, name := range f.secretFiles {
-		if err := addSecretFile(&o.Webhook, name); err != nil {
+		if err := addSecretFile(&o.Webhook.SecretFiles, &o.Webhook.Secrets, name); err != nil {
 			refuse("webhook-secret-file", ": %w", err)
 		}
 	}

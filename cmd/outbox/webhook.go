@@ -64,18 +64,18 @@ func addHeaders(c *sink.WebhookConfig, text string) error {
 	return nil
 }
 
-// addSecretFile reads --webhook-secret-file. A pipe gives its content only once, and several sinks
-// may need it.
-func addSecretFile(c *sink.WebhookConfig, name string) error {
+// addSecretFile adds the name of a file to files, or the content of a pipe to secrets. A pipe gives
+// its content only once.
+func addSecretFile(files, secrets *[]string, name string) error {
 	switch content, err := secretfile.Read(name); {
 	case err != nil:
 		return redact.FileError(err)
 	case content == "":
 		return fmt.Errorf("%s holds no secret", name)
 	case secretfile.Regular(name):
-		c.SecretFiles = append(c.SecretFiles, name)
+		*files = append(*files, name)
 	default:
-		c.Secrets = append(c.Secrets, content)
+		*secrets = append(*secrets, content)
 	}
 	return nil
 }

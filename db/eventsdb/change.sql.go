@@ -45,8 +45,8 @@ type ActionProgressRow struct {
 	FailedIds []int64
 }
 
-// How far the events of an operator's action are: published, failed since then, deleted, or on their way. Indexes:
-// outbox_action_pkey, outbox_pkey, outbox_owed_pkey, outbox_attempt_pkey.
+// How far the events of an operator's action are: published, failed since then, deleted, or on
+// their way. Indexes: outbox_action_pkey, outbox_pkey, outbox_owed_pkey, outbox_attempt_pkey.
 func (q *Queries) ActionProgress(ctx context.Context, id uuid.UUID) (ActionProgressRow, error) {
 	row := q.db.QueryRow(ctx, ActionProgress, id)
 	var i ActionProgressRow
@@ -152,8 +152,8 @@ type HeldBackRow struct {
 	BlockedBy int64
 }
 
-// Which of some events wait for an earlier one of their aggregate that is in retry and not due, and for which. Index: outbox_pkey,
-// outbox_retry_aggregate_idx.
+// Which of some events wait for an earlier one of their aggregate that is in retry and not due, and
+// for which. Index: outbox_pkey, outbox_retry_aggregate_idx.
 func (q *Queries) HeldBack(ctx context.Context, ids []int64) ([]HeldBackRow, error) {
 	rows, err := q.db.Query(ctx, HeldBack, ids)
 	if err != nil {
@@ -276,7 +276,8 @@ type LockPartsParams struct {
 	Subscribers []string
 }
 
-// Locks the owed rows of some events, for some subscribers or, with NULL, for all. Index: outbox_owed_pkey.
+// Locks the owed rows of some events, for some subscribers or, with NULL, for all. Index:
+// outbox_owed_pkey.
 func (q *Queries) LockParts(ctx context.Context, arg LockPartsParams) error {
 	_, err := q.db.Exec(ctx, LockParts, arg.Ids, arg.Subscribers)
 	return err
@@ -314,9 +315,10 @@ type OvertakersRow struct {
 	Later int64
 }
 
-// How many of the next events of its aggregate a subscriber has got, for each of some parts that has
-// one. A whole event stands for the unnamed group. A bound says how many events it looks at.
-// Indexes: outbox_pkey, outbox_aggregate_idx, outbox_owed_pkey, outbox_owed_aggregate_idx, outbox_mark_pkey.
+// How many of the next events of its aggregate a subscriber has got, for each of some parts that
+// has one. A whole event stands for the unnamed group. A bound says how many events it looks at.
+// Indexes: outbox_pkey, outbox_aggregate_idx, outbox_owed_pkey, outbox_owed_aggregate_idx,
+// outbox_mark_pkey.
 func (q *Queries) Overtakers(ctx context.Context, arg OvertakersParams) ([]OvertakersRow, error) {
 	rows, err := q.db.Query(ctx, Overtakers, arg.Ids, arg.Subscribers, arg.Bound)
 	if err != nil {
@@ -356,8 +358,9 @@ WITH passed AS (
 SELECT p.id FROM passed p
 `
 
-// Makes dead letters of events in retry. The next event of each aggregate becomes due, though it never failed: so the worker goes
-// on with the aggregate at once. Indexes: outbox_pkey, outbox_aggregate_idx.
+// Makes dead letters of events in retry. The next event of each aggregate becomes due, though it
+// never failed: so the worker goes on with the aggregate at once. Indexes: outbox_pkey,
+// outbox_aggregate_idx.
 func (q *Queries) PassEvents(ctx context.Context, ids []int64) ([]int64, error) {
 	rows, err := q.db.Query(ctx, PassEvents, ids)
 	if err != nil {
@@ -605,7 +608,8 @@ const TuneOperation = `-- name: TuneOperation :exec
 SELECT set_config('lock_timeout', $1::bigint::text, true), set_config('TimeZone', 'UTC', true)
 `
 
-// Settings of this transaction: how long to wait for what somebody else has locked; and UTC, for the times of what is kept.
+// Settings of this transaction: how long to wait for what somebody else has locked; and UTC, for
+// the times of what is kept.
 func (q *Queries) TuneOperation(ctx context.Context, lockTimeoutMs int64) error {
 	_, err := q.db.Exec(ctx, TuneOperation, lockTimeoutMs)
 	return err

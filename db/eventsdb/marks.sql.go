@@ -30,7 +30,8 @@ type NextToStampParams struct {
 	Hooked    bool
 }
 
-// The first block from an id on in which Stamp may find something. Indexes: outbox_unpublished_idx, outbox_mark_pkey.
+// The first block from an id on in which Stamp may find something. Indexes: outbox_unpublished_idx,
+// outbox_mark_pkey.
 func (q *Queries) NextToStamp(ctx context.Context, arg NextToStampParams) (int64, error) {
 	row := q.db.QueryRow(ctx, NextToStamp, arg.FromID, arg.GroupName, arg.Hooked)
 	var block int64
@@ -74,8 +75,10 @@ type SettleRow struct {
 	DueAt      pgtype.Timestamptz
 }
 
-// The bits of subscribers (events.outbox_mark), and the published_at that follows from them. All of it runs on pooled sessions.
-// See events.outbox_settle in migration 00016. Unless durable, the commit does not wait for the disk.
+// The bits of subscribers (events.outbox_mark), and the published_at that follows from them. All of
+// it runs on pooled sessions.
+// See events.outbox_settle in migration 00016. Unless durable, the commit does not wait for the
+// disk.
 func (q *Queries) Settle(ctx context.Context, arg SettleParams) ([]SettleRow, error) {
 	rows, err := q.db.Query(ctx, Settle,
 		arg.FirstIds,
@@ -149,11 +152,11 @@ type StampParams struct {
 	Durable    bool
 }
 
-// Sets published_at in a range of ids within one block, where all subscribers that want the event have its bit. An event with
-// next_retry_at waits for the others too, since it blocks them.
+// Sets published_at in a range of ids within one block, where all subscribers that want the event
+// have its bit. An event with next_retry_at waits for the others too, since it blocks them.
 //
-// The unnamed group stamps by its own subscribers. A named one stamps by all, and only if neither the unnamed group nor a hook of
-// another worker needs the column. Index: outbox_unpublished_idx.
+// The unnamed group stamps by its own subscribers. A named one stamps by all, and only if neither
+// the unnamed group nor a hook of another worker needs the column. Index: outbox_unpublished_idx.
 func (q *Queries) Stamp(ctx context.Context, arg StampParams) ([]int64, error) {
 	row := q.db.QueryRow(ctx, Stamp,
 		arg.FromID,

@@ -28,7 +28,8 @@ const ForgetPlans = `-- name: ForgetPlans :exec
 DISCARD PLANS
 `
 
-// Comes before the owner's statements that write. No order forces their indexes, so their plans must fit the tables' sizes of now.
+// Comes before the owner's statements that write. No order forces their indexes, so their plans
+// must fit the tables' sizes of now.
 func (q *Queries) ForgetPlans(ctx context.Context) error {
 	_, err := q.db.Exec(ctx, ForgetPlans)
 	return err
@@ -311,7 +312,8 @@ type StandByParams struct {
 	Program    int32
 }
 
-// Gives up all locks, and takes the one that shows the worker's program. Nobody takes that exclusively.
+// Gives up all locks, and takes the one that shows the worker's program. Nobody takes that
+// exclusively.
 func (q *Queries) StandBy(ctx context.Context, arg StandByParams) error {
 	_, err := q.db.Exec(ctx, StandBy, arg.ProgramKey, arg.Program)
 	return err

@@ -146,8 +146,9 @@ type ForgetOrphanedOwedRow struct {
 	FirstID    int64
 }
 
-// Deletes the rows whose events are gone, and counts them. An onward row moves to the next event of its
-// aggregate that is published or has its bit. It comes after AwaitOldWorkers. Index: outbox_aggregate_idx.
+// Deletes the rows whose events are gone, and counts them. An onward row moves to the next event of
+// its aggregate that is published or has its bit. It comes after AwaitOldWorkers. Index:
+// outbox_aggregate_idx.
 func (q *Queries) ForgetOrphanedOwed(ctx context.Context) ([]ForgetOrphanedOwedRow, error) {
 	rows, err := q.db.Query(ctx, ForgetOrphanedOwed)
 	if err != nil {
@@ -219,8 +220,9 @@ type MarkFaultsRow struct {
 	Replaced bool
 }
 
-// Two signs that a bit can belong to an earlier event with the same id. Rewound: the sequence has yet
-// to give out an id that has a bit. Replaced: events.outbox was dropped, and the foreign key with it.
+// Two signs that a bit can belong to an earlier event with the same id. Rewound: the sequence has
+// yet to give out an id that has a bit. Replaced: events.outbox was dropped, and the foreign key
+// with it.
 // Indexes: outbox_pkey, outbox_mark_pkey.
 func (q *Queries) MarkFaults(ctx context.Context, sequence string) (MarkFaultsRow, error) {
 	row := q.db.QueryRow(ctx, MarkFaults, sequence)

@@ -50,8 +50,9 @@ type AssignFailuresParams struct {
 	Wanting     []string
 }
 
-// Turns up to 1,000 failures in the columns of events into owed rows of those subscribers that want the events. The other
-// subscribers then find pending events. Indexes: outbox_retry_due_idx, outbox_pkey.
+// Turns up to 1,000 failures in the columns of events into owed rows of those subscribers that want
+// the events. The other subscribers then find pending events. Indexes: outbox_retry_due_idx,
+// outbox_pkey.
 func (q *Queries) AssignFailures(ctx context.Context, arg AssignFailuresParams) (int64, error) {
 	result, err := q.db.Exec(ctx, AssignFailures, arg.WantedTypes, arg.Wanting)
 	if err != nil {
@@ -95,7 +96,8 @@ type ReaderStatesRow struct {
 	Onward  bool
 }
 
-// What the fetch loop has to know of its subscribers. Indexes: outbox_owed_due_idx, outbox_owed_onward_idx.
+// What the fetch loop has to know of its subscribers. Indexes: outbox_owed_due_idx,
+// outbox_owed_onward_idx.
 func (q *Queries) ReaderStates(ctx context.Context, arg ReaderStatesParams) ([]ReaderStatesRow, error) {
 	rows, err := q.db.Query(ctx, ReaderStates, arg.Others, arg.Names)
 	if err != nil {
@@ -138,7 +140,8 @@ type ReviveUnwantedParams struct {
 	Patterns   []string
 }
 
-// Makes up to 1,000 dead letters with that reason due, whose types the subscriber wants again. Index: outbox_owed_due_idx.
+// Makes up to 1,000 dead letters with that reason due, whose types the subscriber wants again.
+// Index: outbox_owed_due_idx.
 func (q *Queries) ReviveUnwanted(ctx context.Context, arg ReviveUnwantedParams) (int64, error) {
 	result, err := q.db.Exec(ctx, ReviveUnwanted, arg.Subscriber, arg.Reason, arg.Patterns)
 	if err != nil {
@@ -337,7 +340,8 @@ type WalkRow struct {
 	LastID int64
 }
 
-// One slice of the walk that comes before a subscriber reads, and the id that it has reached (NULL: the end).
+// One slice of the walk that comes before a subscriber reads, and the id that it has reached (NULL:
+// the end).
 //   - An event that it lacks and does not want any more becomes its dead letter.
 //   - In the unnamed group, a published event that it lacks becomes owed.
 //   - In a named group, an event that was published before its time gets the bit.

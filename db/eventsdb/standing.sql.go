@@ -32,7 +32,8 @@ type FirstInRetryRow struct {
 	ID            int64
 }
 
-// The first event of each of some aggregates whose own row is in retry. Index: outbox_retry_aggregate_idx.
+// The first event of each of some aggregates whose own row is in retry. Index:
+// outbox_retry_aggregate_idx.
 func (q *Queries) FirstInRetry(ctx context.Context, arg FirstInRetryParams) ([]FirstInRetryRow, error) {
 	rows, err := q.db.Query(ctx, FirstInRetry, arg.AggregateTypes, arg.AggregateIds)
 	if err != nil {
@@ -88,9 +89,9 @@ type FirstOwedInRow struct {
 	LacksAfter    int64
 }
 
-// A subscriber's first live owed row in each of some aggregates, and the id after which it lacks all
-// events. A replay puts its onward row before the plain rows, and a worker moves it past them. So
-// only both ends are searched. Index: outbox_owed_aggregate_idx.
+// A subscriber's first live owed row in each of some aggregates, and the id after which it lacks
+// all events. A replay puts its onward row before the plain rows, and a worker moves it past them.
+// So only both ends are searched. Index: outbox_owed_aggregate_idx.
 func (q *Queries) FirstOwedIn(ctx context.Context, arg FirstOwedInParams) ([]FirstOwedInRow, error) {
 	rows, err := q.db.Query(ctx, FirstOwedIn,
 		arg.Onward,

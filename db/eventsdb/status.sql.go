@@ -86,7 +86,8 @@ type LiveOwedParams struct {
 	Bound      int64
 }
 
-// The events of a subscriber's live owed rows: those that are due first, and those that are due last.
+// The events of a subscriber's live owed rows: those that are due first, and those that are due
+// last.
 // So a long replay hides no failure. Index: outbox_owed_due_idx.
 func (q *Queries) LiveOwed(ctx context.Context, arg LiveOwedParams) ([]int64, error) {
 	rows, err := q.db.Query(ctx, LiveOwed, arg.Subscriber, arg.Bound)

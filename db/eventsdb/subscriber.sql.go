@@ -162,8 +162,8 @@ type LossOfRow struct {
 	Dead   int64
 }
 
-// What some subscribers lose if they are forgotten. Unless its whole group goes, a subscriber of the
-// unnamed group counts only where it is behind another one, or was so when it went missing.
+// What some subscribers lose if they are forgotten. Unless its whole group goes, a subscriber of
+// the unnamed group counts only where it is behind another one, or was so when it went missing.
 func (q *Queries) LossOf(ctx context.Context, arg LossOfParams) (LossOfRow, error) {
 	row := q.db.QueryRow(ctx, LossOf, arg.Names, arg.WholeGroup)
 	var i LossOfRow

@@ -38,7 +38,8 @@ const (
 // Config says what a [Recorder] needs to know. All of it is required, except for Group and Log.
 type Config struct {
 	DB eventsdb.DBTX
-	// Group is that of the worker. Subscribers come with local names, and are written with stored ones.
+	// Group is that of the worker. Subscribers come with local names, and are written with stored
+	// ones.
 	Group string
 	// Ahead is how far the database's clock is ahead of this machine's.
 	Ahead func() time.Duration

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/outbox/outbox/internal/errtext"
 	"github.com/outbox/outbox/migrations"
 )
 
@@ -102,7 +103,7 @@ func openCostTable(ctx context.Context, t *trial, drops []string) (*costTable, e
 	}
 	// The server reports the CPU time of each statement, to superusers only.
 	_, err = table.conn.Exec(ctx, "SET synchronous_commit = off; SET client_min_messages = log; SET log_statement_stats = on")
-	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && pg.Code == "42501" { // insufficient_privilege
+	if errtext.SQLState(err) == errtext.InsufficientPrivilege {
 		err = fmt.Errorf("%w for this role: %w", errors.ErrUnsupported, err)
 	}
 	return table, err

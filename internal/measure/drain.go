@@ -9,9 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgconn"
-
 	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/internal/errtext"
 	"github.com/outbox/outbox/migrations"
 )
 
@@ -175,7 +174,7 @@ func (d *Database) vacuum(ctx context.Context) error {
 		return err
 	}
 	err := d.exec(ctx, "CHECKPOINT")
-	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && pg.Code == "42501" { // insufficient_privilege
+	if errtext.SQLState(err) == errtext.InsufficientPrivilege {
 		return nil
 	}
 	return err

@@ -45,7 +45,7 @@ type Facts struct {
 // weakens a guarantee.
 func Check(ctx context.Context, db DB, needs Needs, log zerolog.Logger) (f Facts, err error) {
 	defer func() {
-		if errtext.SQLState(err) == "42501" { // insufficient_privilege
+		if errtext.SQLState(err) == errtext.InsufficientPrivilege {
 			err = fmt.Errorf("%w: see docs/roles.md: %w", audit.ErrPrivileges, err)
 		}
 	}()

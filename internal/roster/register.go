@@ -10,6 +10,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/groups"
 	"github.com/outbox/outbox/internal/pgnames"
 	"github.com/outbox/outbox/internal/pgsession"
 )
@@ -38,7 +39,7 @@ func (r *Registrar) Register(ctx context.Context, conn *pgx.Conn, number int16) 
 	if err := r.convertDeliveries(ctx, q); err != nil && ctx.Err() == nil {
 		r.Log.Warn().Err(err).Msg("deliveries_not_converted: events that failed in part under schema 10 can go to all subscribers again")
 	}
-	if err := repeat(ctx, func(ctx context.Context) (bool, error) { return r.claim(ctx, q) }); err != nil && ctx.Err() == nil {
+	if err := r.takeOver(ctx, q); err != nil && ctx.Err() == nil {
 		r.Log.Warn().Err(err).Msg("take_over_failed") // the next owner tries again
 	}
 	return nil
@@ -132,7 +133,7 @@ func (r *Registrar) warn(ctx context.Context, q *eventsdb.Queries, s stored) err
 		switch {
 		case o.GroupName == r.Group && o.Missing:
 			text = "subscriber_missing: this program does not have it, and its events wait; if it is gone for good, run `outbox subscriber forget`"
-		case o.GroupName == "" && r.Group != "" && slices.Contains(r.Names(), r.Group+"/"+o.Name):
+		case o.GroupName == "" && r.Group != "" && slices.Contains(r.Names(), groups.Stored(r.Group, o.Name)):
 			stopped, err := q.SubscriberFree(ctx, eventsdb.SubscriberFreeParams{LockKey: pgnames.SubscriberLock, Name: o.Name})
 			if err != nil {
 				return err
@@ -150,11 +151,18 @@ func (r *Registrar) warn(ctx context.Context, q *eventsdb.Queries, s stored) err
 	return nil
 }
 
+// takeOver deletes stale receipts, and claims all events that had no subscriber.
+func (r *Registrar) takeOver(ctx context.Context, q *eventsdb.Queries) error {
+	limited, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
+	if err := q.ForgetStaleReceipts(limited); err != nil {
+		return fmt.Errorf("delete the receipts of events that are gone: %w", err)
+	}
+	return repeat(ctx, func(ctx context.Context) (bool, error) { return r.claim(ctx, q) })
+}
+
 // claim gives some events that had no subscriber to those that want them now.
 func (r *Registrar) claim(ctx context.Context, q *eventsdb.Queries) (more bool, err error) {
-	if err := q.ForgetStaleReceipts(ctx); err != nil {
-		return false, fmt.Errorf("delete the receipts of events that are gone: %w", err)
-	}
 	n, err := q.ClaimOwed(ctx, wanted(r.Subscribers))
 	if err != nil {
 		return false, fmt.Errorf("claim events without a subscriber: %w", err)

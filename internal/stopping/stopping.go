@@ -1,5 +1,5 @@
-// Package stopping tells a handler that its worker has been asked to stop. The handler's own context
-// lasts until the grace is over.
+// Package stopping tells a handler that its worker has been asked to stop. The handler's own
+// context lasts until the grace is over.
 package stopping
 
 import "context"

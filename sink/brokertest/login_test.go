@@ -62,7 +62,8 @@ func terminateTLS(t *testing.T, address, server string, config *tls.Config) {
 	}()
 }
 
-// renewedFiles replaces the password, the authority and the client's certificate under an open sink.
+// renewedFiles replaces the password, the authority and the client's certificate under an open
+// sink.
 func renewedFiles(t *testing.T, name string, b *Broker) {
 	certificate, password := filepath.Join(t.TempDir(), "pem"), filepath.Join(t.TempDir(), "password")
 	writeCertificate(t, certificate)

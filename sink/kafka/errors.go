@@ -30,7 +30,8 @@ func isAny(err error, list []error) bool {
 	return err != nil && slices.ContainsFunc(list, func(target error) bool { return errors.Is(err, target) })
 }
 
-// explain gives an error its scope. An error of [ofRecord] must be that of a record that went alone.
+// explain gives an error its scope. An error of [ofRecord] must be that of a record that went
+// alone.
 func (s *Sink) explain(r *kgo.Record, err error) error {
 	switch {
 	case errors.Is(err, kerr.UnknownTopicOrPartition):

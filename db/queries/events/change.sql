@@ -22,7 +22,8 @@ ORDER BY w.outbox_id, w.subscriber
 FOR UPDATE OF w;
 
 -- name: LockParts :exec
--- Locks the owed rows of some events, for some subscribers or, with NULL, for all. Index: outbox_owed_pkey.
+-- Locks the owed rows of some events, for some subscribers or, with NULL, for all. Index:
+-- outbox_owed_pkey.
 SELECT FROM events.outbox_owed w
 WHERE w.outbox_id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[]) AND (w.subscriber = ANY (sqlc.arg(subscribers)::text[])) IS NOT FALSE
 ORDER BY w.outbox_id, w.subscriber
@@ -38,12 +39,13 @@ SELECT pg_advisory_xact_lock(sqlc.arg(lock_key)::int, 0);
 SELECT set_config('idle_in_transaction_session_timeout', '10s', true);
 
 -- name: TuneOperation :exec
--- Settings of this transaction: how long to wait for what somebody else has locked; and UTC, for the times of what is kept.
+-- Settings of this transaction: how long to wait for what somebody else has locked; and UTC, for
+-- the times of what is kept.
 SELECT set_config('lock_timeout', sqlc.arg(lock_timeout_ms)::bigint::text, true), set_config('TimeZone', 'UTC', true);
 
 -- name: HeldBack :many
--- Which of some events wait for an earlier one of their aggregate that is in retry and not due, and for which. Index: outbox_pkey,
--- outbox_retry_aggregate_idx.
+-- Which of some events wait for an earlier one of their aggregate that is in retry and not due, and
+-- for which. Index: outbox_pkey, outbox_retry_aggregate_idx.
 SELECT o.id, b.id AS blocked_by
 FROM events.outbox o
 CROSS JOIN LATERAL (
@@ -64,9 +66,10 @@ WHERE o.id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
 ORDER BY o.id;
 
 -- name: Overtakers :many
--- How many of the next events of its aggregate a subscriber has got, for each of some parts that has
--- one. A whole event stands for the unnamed group. A bound says how many events it looks at.
--- Indexes: outbox_pkey, outbox_aggregate_idx, outbox_owed_pkey, outbox_owed_aggregate_idx, outbox_mark_pkey.
+-- How many of the next events of its aggregate a subscriber has got, for each of some parts that
+-- has one. A whole event stands for the unnamed group. A bound says how many events it looks at.
+-- Indexes: outbox_pkey, outbox_aggregate_idx, outbox_owed_pkey, outbox_owed_aggregate_idx,
+-- outbox_mark_pkey.
 SELECT o.id, n.later
 FROM (SELECT unnest((SELECT sqlc.arg(ids)::bigint[])) AS id, unnest((SELECT sqlc.arg(subscribers)::text[])) AS subscriber) r
 CROSS JOIN LATERAL (SELECT e.id, e.aggregate_type, e.aggregate_id FROM events.outbox e WHERE e.id = r.id OFFSET 0) o
@@ -156,8 +159,9 @@ ON CONFLICT DO NOTHING
 RETURNING outbox_id, subscriber;
 
 -- name: PassEvents :many
--- Makes dead letters of events in retry. The next event of each aggregate becomes due, though it never failed: so the worker goes
--- on with the aggregate at once. Indexes: outbox_pkey, outbox_aggregate_idx.
+-- Makes dead letters of events in retry. The next event of each aggregate becomes due, though it
+-- never failed: so the worker goes on with the aggregate at once. Indexes: outbox_pkey,
+-- outbox_aggregate_idx.
 WITH passed AS (
     UPDATE events.outbox o
     SET next_retry_at = 'infinity', retry_count = GREATEST(o.retry_count, 10)
@@ -212,8 +216,8 @@ WITH chosen AS MATERIALIZED (
 SELECT c.outbox_id, c.subscriber FROM chosen c;
 
 -- name: ActionProgress :one
--- How far the events of an operator's action are: published, failed since then, deleted, or on their way. Indexes:
--- outbox_action_pkey, outbox_pkey, outbox_owed_pkey, outbox_attempt_pkey.
+-- How far the events of an operator's action are: published, failed since then, deleted, or on
+-- their way. Indexes: outbox_action_pkey, outbox_pkey, outbox_owed_pkey, outbox_attempt_pkey.
 SELECT a.verb, a.operator, min(a.done_at)::timestamptz AS began_at, a.about, count(p.id) AS events,
        count(p.id) FILTER (WHERE p.state = 'published') AS published, count(p.id) FILTER (WHERE p.state = 'failed') AS failed,
        count(p.id) FILTER (WHERE p.state = 'gone') AS gone,

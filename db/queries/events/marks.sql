@@ -1,7 +1,9 @@
--- The bits of subscribers (events.outbox_mark), and the published_at that follows from them. All of it runs on pooled sessions.
+-- The bits of subscribers (events.outbox_mark), and the published_at that follows from them. All of
+-- it runs on pooled sessions.
 
 -- name: Settle :many
--- See events.outbox_settle in migration 00016. Unless durable, the commit does not wait for the disk.
+-- See events.outbox_settle in migration 00016. Unless durable, the commit does not wait for the
+-- disk.
 SELECT (s.subscriber_name IS NOT NULL)::boolean AS recognised, COALESCE(s.event_id, 0)::bigint AS id,
        COALESCE(s.subscriber_name, '')::text AS subscriber, s.due_at::timestamptz AS due_at
 FROM events.outbox_settle(
@@ -18,11 +20,11 @@ WHERE EXISTS (SELECT FROM events.outbox_subscriber s
               WHERE s.name <> ALL (sqlc.arg(own)::text[]) AND t.name LIKE ANY (s.patterns) AND (s.group_name <> '' OR s.missing_since IS NULL));
 
 -- name: Stamp :one
--- Sets published_at in a range of ids within one block, where all subscribers that want the event have its bit. An event with
--- next_retry_at waits for the others too, since it blocks them.
+-- Sets published_at in a range of ids within one block, where all subscribers that want the event
+-- have its bit. An event with next_retry_at waits for the others too, since it blocks them.
 --
--- The unnamed group stamps by its own subscribers. A named one stamps by all, and only if neither the unnamed group nor a hook of
--- another worker needs the column. Index: outbox_unpublished_idx.
+-- The unnamed group stamps by its own subscribers. A named one stamps by all, and only if neither
+-- the unnamed group nor a hook of another worker needs the column. Index: outbox_unpublished_idx.
 WITH counted AS MATERIALIZED (
     SELECT s.patterns, COALESCE((SELECT m.bits FROM events.outbox_mark m WHERE m.subscriber = s.name AND m.block = sqlc.arg(from_id)::bigint >> 10), 0::bit(1024)) AS bits
     FROM events.outbox_subscriber s
@@ -46,7 +48,8 @@ WITH counted AS MATERIALIZED (
 SELECT array_agg(stamped.id)::bigint[] AS ids FROM stamped;
 
 -- name: NextToStamp :one
--- The first block from an id on in which Stamp may find something. Indexes: outbox_unpublished_idx, outbox_mark_pkey.
+-- The first block from an id on in which Stamp may find something. Indexes: outbox_unpublished_idx,
+-- outbox_mark_pkey.
 SELECT n.block
 FROM events.outbox_subscriber s CROSS JOIN LATERAL (
     SELECT m.block FROM events.outbox_mark m

@@ -72,7 +72,8 @@ SELECT (CASE WHEN sqlc.arg(keeper)::boolean THEN pg_advisory_unlock(sqlc.arg(kee
         AND pg_advisory_unlock_shared(sqlc.arg(member_key)::int, 0))::boolean AS gone;
 
 -- name: StandBy :exec
--- Gives up all locks, and takes the one that shows the worker's program. Nobody takes that exclusively.
+-- Gives up all locks, and takes the one that shows the worker's program. Nobody takes that
+-- exclusively.
 SELECT pg_advisory_unlock_all(), pg_try_advisory_lock_shared(sqlc.arg(program_key)::int, sqlc.arg(program)::int);
 
 -- name: ReleaseAll :exec
@@ -139,5 +140,6 @@ SELECT set_config('plan_cache_mode', 'force_generic_plan', false) AS plan_cache_
        pg_postmaster_start_time()::timestamptz AS server_started;
 
 -- name: ForgetPlans :exec
--- Comes before the owner's statements that write. No order forces their indexes, so their plans must fit the tables' sizes of now.
+-- Comes before the owner's statements that write. No order forces their indexes, so their plans
+-- must fit the tables' sizes of now.
 DISCARD PLANS;

@@ -14,8 +14,9 @@ SELECT EXISTS (SELECT FROM events.outbox_receipt r WHERE r.outbox_id > (SELECT C
        EXISTS (SELECT FROM events.outbox_subscriber s WHERE s.group_name <> '' AND s.group_name NOT IN (SELECT g.name FROM events.outbox_group g))::boolean AS lost_groups;
 
 -- name: MarkFaults :one
--- Two signs that a bit can belong to an earlier event with the same id. Rewound: the sequence has yet
--- to give out an id that has a bit. Replaced: events.outbox was dropped, and the foreign key with it.
+-- Two signs that a bit can belong to an earlier event with the same id. Rewound: the sequence has
+-- yet to give out an id that has a bit. Replaced: events.outbox was dropped, and the foreign key
+-- with it.
 -- Indexes: outbox_pkey, outbox_mark_pkey.
 SELECT EXISTS (SELECT FROM events.outbox_subscriber s JOIN events.outbox_mark m ON m.subscriber = s.name AND m.block >= t.id >> 10
                WHERE bit_count(m.bits << CASE m.block WHEN t.id >> 10 THEN (t.id & 1023)::int + 1 ELSE 0 END) > 0)::boolean AS rewound,
@@ -112,8 +113,9 @@ DELETE FROM events.outbox_attempt a
 WHERE NOT EXISTS (SELECT FROM events.outbox o WHERE o.id = a.outbox_id);
 
 -- name: ForgetOrphanedOwed :many
--- Deletes the rows whose events are gone, and counts them. An onward row moves to the next event of its
--- aggregate that is published or has its bit. It comes after AwaitOldWorkers. Index: outbox_aggregate_idx.
+-- Deletes the rows whose events are gone, and counts them. An onward row moves to the next event of
+-- its aggregate that is published or has its bit. It comes after AwaitOldWorkers. Index:
+-- outbox_aggregate_idx.
 WITH lost AS (
     DELETE FROM events.outbox_owed w
     WHERE NOT EXISTS (SELECT FROM events.outbox o WHERE o.id = w.outbox_id AND o.aggregate_type = w.aggregate_type AND o.aggregate_id = w.aggregate_id)

@@ -36,8 +36,9 @@ SET missing_since = now(), walked = NULL, since = CASE group_name WHEN '' THEN L
 WHERE name = ANY (sqlc.arg(names)::text[]);
 
 -- name: AssignFailures :execrows
--- Turns up to 1,000 failures in the columns of events into owed rows of those subscribers that want the events. The other
--- subscribers then find pending events. Indexes: outbox_retry_due_idx, outbox_pkey.
+-- Turns up to 1,000 failures in the columns of events into owed rows of those subscribers that want
+-- the events. The other subscribers then find pending events. Indexes: outbox_retry_due_idx,
+-- outbox_pkey.
 WITH failed AS MATERIALIZED (
     SELECT o.id, o.aggregate_type, o.aggregate_id, o.event_type, o.retry_count, o.last_error, o.next_retry_at
     FROM events.outbox o
@@ -59,7 +60,8 @@ WITH failed AS MATERIALIZED (
 UPDATE events.outbox e SET next_retry_at = NULL WHERE e.id = ANY (ARRAY(SELECT f.id FROM failed f));
 
 -- name: ReviveUnwanted :execrows
--- Makes up to 1,000 dead letters with that reason due, whose types the subscriber wants again. Index: outbox_owed_due_idx.
+-- Makes up to 1,000 dead letters with that reason due, whose types the subscriber wants again.
+-- Index: outbox_owed_due_idx.
 UPDATE events.outbox_owed o
 SET retry_count = 0, last_error = NULL, next_retry_at = now()
 WHERE o.subscriber || '' = sqlc.arg(subscriber)::text AND o.outbox_id = ANY (ARRAY(
@@ -69,7 +71,8 @@ WHERE o.subscriber || '' = sqlc.arg(subscriber)::text AND o.outbox_id = ANY (ARR
     LIMIT 1000));
 
 -- name: ReaderStates :many
--- What the fetch loop has to know of its subscribers. Indexes: outbox_owed_due_idx, outbox_owed_onward_idx.
+-- What the fetch loop has to know of its subscribers. Indexes: outbox_owed_due_idx,
+-- outbox_owed_onward_idx.
 SELECT s.name, (s.paused_at IS NOT NULL)::boolean AS paused, (s.walked IS NOT NULL)::boolean AS walking,
        EXISTS (SELECT FROM events.outbox_owed o WHERE o.subscriber = s.name ORDER BY o.next_retry_at DESC OFFSET 0)::boolean AS owed,
        EXISTS (SELECT FROM events.outbox_owed o
@@ -80,7 +83,8 @@ FROM events.outbox_subscriber s
 WHERE s.name = ANY (sqlc.arg(names)::text[]) AND s.types IS NOT NULL;
 
 -- name: Walk :one
--- One slice of the walk that comes before a subscriber reads, and the id that it has reached (NULL: the end).
+-- One slice of the walk that comes before a subscriber reads, and the id that it has reached (NULL:
+-- the end).
 --   - An event that it lacks and does not want any more becomes its dead letter.
 --   - In the unnamed group, a published event that it lacks becomes owed.
 --   - In a named group, an event that was published before its time gets the bit.

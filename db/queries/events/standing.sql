@@ -43,7 +43,8 @@ CROSS JOIN LATERAL (
     WHERE k.subscriber = s.name AND k.block = ANY (sqlc.arg(blocks)::bigint[]) OFFSET 0) m;
 
 -- name: FirstInRetry :many
--- The first event of each of some aggregates whose own row is in retry. Index: outbox_retry_aggregate_idx.
+-- The first event of each of some aggregates whose own row is in retry. Index:
+-- outbox_retry_aggregate_idx.
 SELECT b.aggregate_type, b.aggregate_id, b.id
 FROM (SELECT unnest((SELECT sqlc.arg(aggregate_types)::text[])) AS aggregate_type, unnest((SELECT sqlc.arg(aggregate_ids)::uuid[])) AS aggregate_id) a
 CROSS JOIN LATERAL (
@@ -52,9 +53,9 @@ CROSS JOIN LATERAL (
     ORDER BY e.aggregate_type, e.id LIMIT 1) b;
 
 -- name: FirstOwedIn :many
--- A subscriber's first live owed row in each of some aggregates, and the id after which it lacks all
--- events. A replay puts its onward row before the plain rows, and a worker moves it past them. So
--- only both ends are searched. Index: outbox_owed_aggregate_idx.
+-- A subscriber's first live owed row in each of some aggregates, and the id after which it lacks
+-- all events. A replay puts its onward row before the plain rows, and a worker moves it past them.
+-- So only both ends are searched. Index: outbox_owed_aggregate_idx.
 SELECT f.aggregate_type, f.aggregate_id, f.outbox_id, f.next_retry_at, (f.retry_count > 0 OR f.last_error IS NOT NULL)::boolean AS failed,
        COALESCE(CASE WHEN f.onward THEN f.outbox_id WHEN sqlc.arg(onward)::boolean THEN (
            SELECT min(ends.outbox_id) FROM (

@@ -26,7 +26,8 @@ ORDER BY r.next_retry_at
 LIMIT sqlc.arg(bound)::bigint;
 
 -- name: LiveOwed :many
--- The events of a subscriber's live owed rows: those that are due first, and those that are due last.
+-- The events of a subscriber's live owed rows: those that are due first, and those that are due
+-- last.
 -- So a long replay hides no failure. Index: outbox_owed_due_idx.
 (SELECT w.outbox_id FROM events.outbox_owed w WHERE w.subscriber = sqlc.arg(subscriber)::text AND w.next_retry_at < 'infinity'
  ORDER BY w.next_retry_at, w.outbox_id LIMIT sqlc.arg(bound)::bigint)

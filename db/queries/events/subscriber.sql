@@ -96,8 +96,8 @@ WHERE s.name = sqlc.arg(name)::text AND other.name = sqlc.arg(other)::text;
 DELETE FROM events.outbox_subscriber;
 
 -- name: LossOf :one
--- What some subscribers lose if they are forgotten. Unless its whole group goes, a subscriber of the
--- unnamed group counts only where it is behind another one, or was so when it went missing.
+-- What some subscribers lose if they are forgotten. Unless its whole group goes, a subscriber of
+-- the unnamed group counts only where it is behind another one, or was so when it went missing.
 WITH lacked AS (
     SELECT w.outbox_id AS id, w.next_retry_at = 'infinity' AS dead
     FROM events.outbox_owed w WHERE w.subscriber = ANY (sqlc.arg(names)::text[])

@@ -55,8 +55,9 @@ type outage struct {
 // excuse counts the outages in which an event has failed.
 type excuse struct{ outages, latest int }
 
-// Recall names an event that waits on the retry ladder through the receiver's fault. The event is to
-// be made due if it still waits with so many failures. Its attempt stays: retry_count never falls.
+// Recall names an event that waits on the retry ladder through the receiver's fault. The event is
+// to be made due if it still waits with so many failures. Its attempt stays: retry_count never
+// falls.
 type Recall struct {
 	ID       int64
 	Failures int32
