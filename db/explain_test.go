@@ -165,6 +165,7 @@ func (p plan) indexes() []string {
 	p.root.walk(func(n node) {
 		switch {
 		case n.Loops == 0: // it was not needed
+		case n.Relation == "pg_database": // its size, and so its plan, depend on the other tests
 		case n.Index != "":
 			list = append(list, n.Index)
 		case n.Type == "Seq Scan":

@@ -119,7 +119,7 @@ var ofOwner = []question{
 	}, []string{"outbox_retry_aggregate_idx", "outbox_owed_aggregate_idx", "outbox_unpublished_idx"}, 700},
 	{"ReadSequence", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.ReadSequence(ctx, sequence))
-	}, []string{"pg_database_datname_index"}, 40},
+	}, nil, 40},
 }
 
 // ofPool are the queries of pooled sessions, with settings that are not ours.
