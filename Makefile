@@ -74,7 +74,7 @@ test/upgrade: ## upgrade a live database from the last release, which is built f
 	cd cmd/outbox && go test -run '^TestUpgrade' -count=1 . -args -upgrade
 
 chaos: ## disturb worker processes and their database, and check the guarantees; about 7 minutes (SEEDS=1-20 AT_ONCE=5)
-	go test ./internal/chaos -run TestChaos -count=1 -v -parallel $(AT_ONCE) -timeout 0 -args -seeds '$(SEEDS)'
+	go test ./internal/testrig/chaos -run TestChaos -count=1 -v -parallel $(AT_ONCE) -timeout 0 -args -seeds '$(SEEDS)'
 
 stress: ## look for lost wake-ups, for minutes (STRESS=5m), and for repetitions in 20 rolling restarts
 	go test ./poller -run TestGateStress -v -timeout 0 -args -stress $(STRESS)

@@ -11,7 +11,7 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/pgtest"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 // TestAggregateID compares Go with SQL.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/outbox/outbox/audit"
 	"github.com/outbox/outbox/dispatch"
-	"github.com/outbox/outbox/internal/pgtest"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 // TestWorkerAudits looks at every moment that it can for an event that is published without a copy,

@@ -17,8 +17,8 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/dispatch"
-	"github.com/outbox/outbox/internal/pgtest"
-	"github.com/outbox/outbox/internal/temppg"
+	"github.com/outbox/outbox/internal/tempdb/temppg"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 func (r *running) waitForLog(text string) {

@@ -13,10 +13,10 @@ import (
 
 	"github.com/outbox/outbox/audit"
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/pgnames"
-	"github.com/outbox/outbox/internal/pgsession"
-	"github.com/outbox/outbox/internal/preflight"
-	"github.com/outbox/outbox/internal/roster"
+	"github.com/outbox/outbox/internal/lib/pgnames"
+	"github.com/outbox/outbox/internal/lib/pgsession"
+	"github.com/outbox/outbox/internal/lib/preflight"
+	"github.com/outbox/outbox/internal/lib/roster"
 	"github.com/outbox/outbox/internal/schema"
 )
 

@@ -13,7 +13,7 @@ import (
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/insert"
+	"github.com/outbox/outbox/internal/lib/insert"
 )
 
 // Definition binds the name of an event type to its aggregate and to the Go type of its data. Make

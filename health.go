@@ -11,9 +11,9 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/dispatch"
-	"github.com/outbox/outbox/internal/pause"
-	"github.com/outbox/outbox/internal/pgsession"
-	"github.com/outbox/outbox/internal/preflight"
+	"github.com/outbox/outbox/internal/lib/pause"
+	"github.com/outbox/outbox/internal/lib/pgsession"
+	"github.com/outbox/outbox/internal/lib/preflight"
 	"github.com/outbox/outbox/internal/schema"
 	"github.com/outbox/outbox/listener"
 	"github.com/outbox/outbox/poller"

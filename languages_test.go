@@ -11,8 +11,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/internal/documented"
-	"github.com/outbox/outbox/internal/pgtest"
+	"github.com/outbox/outbox/internal/testrig/documented"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 // refuseCommit lets the next COMMIT of a transaction that changes an order fail.

@@ -15,9 +15,9 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/insert"
-	"github.com/outbox/outbox/internal/pgnames"
-	"github.com/outbox/outbox/internal/spans"
+	"github.com/outbox/outbox/internal/lib/insert"
+	"github.com/outbox/outbox/internal/lib/pgnames"
+	"github.com/outbox/outbox/internal/lib/spans"
 )
 
 // These statements are constants and not sqlc queries, because sqlc writes code for one driver.

@@ -23,7 +23,7 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/pgtest"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 var (

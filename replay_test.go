@@ -8,8 +8,8 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/dispatch"
-	"github.com/outbox/outbox/internal/pgtest"
-	"github.com/outbox/outbox/internal/replays"
+	"github.com/outbox/outbox/internal/lib/replays"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 // A subscriber gets the past while its worker runs: in order per aggregate, and no other notices.

@@ -12,8 +12,8 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/pause"
-	"github.com/outbox/outbox/internal/pgnames"
+	"github.com/outbox/outbox/internal/lib/pause"
+	"github.com/outbox/outbox/internal/lib/pgnames"
 )
 
 // Defaults of [ArchiveOptions].

@@ -14,8 +14,8 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/outbox/outbox/admin"
-	"github.com/outbox/outbox/internal/pgnames"
-	"github.com/outbox/outbox/internal/pgtest"
+	"github.com/outbox/outbox/internal/lib/pgnames"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 const (

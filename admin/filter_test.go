@@ -14,7 +14,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/outbox/outbox/admin"
-	"github.com/outbox/outbox/internal/pgtest"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 // fact is an event as the test made it.

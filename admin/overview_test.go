@@ -13,7 +13,7 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/admin"
-	"github.com/outbox/outbox/internal/pgtest"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 // until waits for something that a worker does.

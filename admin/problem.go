@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/outbox/outbox/internal/words"
+	"github.com/outbox/outbox/internal/lib/words"
 )
 
 // Problem is something that needs a person, or may soon.

@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/groups"
-	"github.com/outbox/outbox/internal/pgnames"
+	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/internal/lib/pgnames"
 )
 
 // Errors of [RenameGroup] and [ForgetGroup].

@@ -8,8 +8,8 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/pgnames"
-	"github.com/outbox/outbox/internal/pgtest"
+	"github.com/outbox/outbox/internal/lib/pgnames"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 // enrol registers subscribers of type Placed, as their workers would. A name can be "group/name".

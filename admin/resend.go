@@ -6,7 +6,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/pgnames"
+	"github.com/outbox/outbox/internal/lib/pgnames"
 )
 
 // Resent is what [Resend] did.

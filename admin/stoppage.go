@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/outbox/outbox/internal/pgnames"
-	"github.com/outbox/outbox/internal/words"
+	"github.com/outbox/outbox/internal/lib/pgnames"
+	"github.com/outbox/outbox/internal/lib/words"
 )
 
 // stoppages are the problems in which no event has failed, and yet somebody gets none.

@@ -12,8 +12,8 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/dispatch"
-	"github.com/outbox/outbox/internal/groups"
-	"github.com/outbox/outbox/internal/pgnames"
+	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/internal/lib/pgnames"
 )
 
 // UnknownSubscriberError names a subscriber that no worker has had.

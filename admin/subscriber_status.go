@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/words"
+	"github.com/outbox/outbox/internal/lib/words"
 )
 
 // SubscriberStatus says how a subscriber is.

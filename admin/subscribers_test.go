@@ -16,8 +16,8 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/admin"
-	"github.com/outbox/outbox/internal/pgnames"
-	"github.com/outbox/outbox/internal/pgtest"
+	"github.com/outbox/outbox/internal/lib/pgnames"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 // owedBy returns what subscribers lack, as "id subscriber" and whether it is due.

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/pgnames"
-	"github.com/outbox/outbox/internal/redact"
+	"github.com/outbox/outbox/internal/lib/pgnames"
+	"github.com/outbox/outbox/internal/lib/redact"
 )
 
 // Session is a session of the database. Fields that the role cannot see are empty.

@@ -16,7 +16,7 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/asynqarchive"
-	"github.com/outbox/outbox/internal/pgtest"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 func TestMain(m *testing.M) { pgtest.Main(m) }

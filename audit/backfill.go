@@ -10,8 +10,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/outbox/outbox/internal/pause"
-	"github.com/outbox/outbox/internal/pgsession"
+	"github.com/outbox/outbox/internal/lib/pause"
+	"github.com/outbox/outbox/internal/lib/pgsession"
 )
 
 // Defaults of [BackfillOptions].

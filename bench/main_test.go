@@ -13,8 +13,8 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 	"go.uber.org/goleak"
 
-	"github.com/outbox/outbox/internal/benchserver"
 	"github.com/outbox/outbox/internal/measure"
+	"github.com/outbox/outbox/internal/measure/benchserver"
 	"github.com/outbox/outbox/internal/measure/report"
 )
 

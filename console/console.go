@@ -27,7 +27,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/admin"
-	"github.com/outbox/outbox/internal/errtext"
+	"github.com/outbox/outbox/internal/lib/errtext"
 )
 
 // Payloads says who sees the payloads of events.

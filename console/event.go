@@ -13,7 +13,7 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/words"
+	"github.com/outbox/outbox/internal/lib/words"
 )
 
 // eventPage answers: what happened to this event?

@@ -15,7 +15,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/outbox/outbox/admin"
-	"github.com/outbox/outbox/internal/words"
+	"github.com/outbox/outbox/internal/lib/words"
 )
 
 // eventsPage answers: which events?

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/admin"
-	"github.com/outbox/outbox/internal/pgnames"
-	"github.com/outbox/outbox/internal/words"
+	"github.com/outbox/outbox/internal/lib/pgnames"
+	"github.com/outbox/outbox/internal/lib/words"
 )
 
 // overviewPage answers: is it healthy, and if not, what do I do?

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/admin"
-	"github.com/outbox/outbox/internal/words"
+	"github.com/outbox/outbox/internal/lib/words"
 )
 
 // functions are for templates.

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/pgtest"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 // TestForgetReceived forgets the oldest in portions, and never reads the whole table.

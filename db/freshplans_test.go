@@ -5,7 +5,7 @@ import (
 
 	"github.com/outbox/outbox/db"
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/pgtest"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 func TestFreshPlans(t *testing.T) {

@@ -14,8 +14,8 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/pgtest"
-	"github.com/outbox/outbox/internal/temppg"
+	"github.com/outbox/outbox/internal/tempdb/temppg"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 // What a row can be, as an UPDATE sets it.

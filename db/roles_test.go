@@ -22,9 +22,9 @@ import (
 	"github.com/outbox/outbox/audit"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/inbox"
-	"github.com/outbox/outbox/internal/pgnames"
-	"github.com/outbox/outbox/internal/pgtest"
-	"github.com/outbox/outbox/internal/temppg"
+	"github.com/outbox/outbox/internal/lib/pgnames"
+	"github.com/outbox/outbox/internal/tempdb/temppg"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/migrations"
 	"github.com/outbox/outbox/sink/cloudevent"
 )
@@ -450,7 +450,7 @@ func queriesOfWorkers(t *testing.T) map[string]string {
 		}
 		return text.String()
 	}
-	code := read("../poller", "../poller/*/*", "../listener", "../internal/roster", "../internal/history", "../internal/preflight", "../internal/pgsession")
+	code := read("../poller", "../poller/*/*", "../listener", "../internal/lib/roster", "../internal/lib/history", "../internal/lib/preflight", "../internal/lib/pgsession")
 	found := map[string]string{"MarkPublished": eventsdb.MarkPublished, "MarkRetry": eventsdb.MarkRetry, "FetchUnpublishedBatch": eventsdb.FetchUnpublishedBatch, "ForgetReceived": eventsdb.ForgetReceived}
 	for _, q := range regexp.MustCompile("(?s)const (\\w+) = `(.*?)\n`").FindAllStringSubmatch(read("eventsdb"), -1) {
 		if regexp.MustCompile(`\.`+q[1]+`\b`).MatchString(code) && !strings.Contains(q[2], "FROM events.outbox_delivery") {

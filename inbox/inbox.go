@@ -18,10 +18,10 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/errtext"
-	"github.com/outbox/outbox/internal/insert"
-	"github.com/outbox/outbox/internal/pgsession"
-	"github.com/outbox/outbox/internal/repeats"
+	"github.com/outbox/outbox/internal/lib/errtext"
+	"github.com/outbox/outbox/internal/lib/insert"
+	"github.com/outbox/outbox/internal/lib/pgsession"
+	"github.com/outbox/outbox/internal/lib/repeats"
 	"github.com/outbox/outbox/sink/cloudevent"
 )
 

@@ -10,7 +10,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/internal/insert"
+	"github.com/outbox/outbox/internal/lib/insert"
 	"github.com/outbox/outbox/sink/cloudevent"
 )
 

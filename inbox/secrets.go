@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/outbox/outbox/internal/secretfile"
-	"github.com/outbox/outbox/internal/signature"
+	"github.com/outbox/outbox/internal/lib/secretfile"
+	"github.com/outbox/outbox/internal/lib/signature"
 )
 
 // secrets are the Secrets and SecretFiles of a [Config].

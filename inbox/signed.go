@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/outbox/outbox/internal/signature"
+	"github.com/outbox/outbox/internal/lib/signature"
 )
 
 // verify checks the signatures of a request, and returns a fingerprint for each key that has signed

@@ -7,7 +7,7 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/admin"
-	"github.com/outbox/outbox/internal/groups"
+	"github.com/outbox/outbox/internal/lib/groups"
 )
 
 func desc(name, help string, labels ...string) *prometheus.Desc {

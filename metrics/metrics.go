@@ -18,7 +18,7 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/admin"
-	"github.com/outbox/outbox/internal/groups"
+	"github.com/outbox/outbox/internal/lib/groups"
 )
 
 // maxTypes is how many event types have a label of their own. The others share "other", because a

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/outbox/outbox/internal/pgtest"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/migrations"
 )
 

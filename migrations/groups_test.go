@@ -8,8 +8,8 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/outbox/outbox/internal/pgtest"
-	"github.com/outbox/outbox/internal/preflight"
+	"github.com/outbox/outbox/internal/lib/preflight"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/migrations"
 )
 

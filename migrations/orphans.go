@@ -8,8 +8,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/pgnames"
-	"github.com/outbox/outbox/internal/words"
+	"github.com/outbox/outbox/internal/lib/pgnames"
+	"github.com/outbox/outbox/internal/lib/words"
 )
 
 // copyBack copies the events that subscribers have yet to get. Its verbs are the former table and

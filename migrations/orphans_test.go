@@ -3,7 +3,7 @@ package migrations_test
 import (
 	"testing"
 
-	"github.com/outbox/outbox/internal/pgtest"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 // fourOwed publishes events 1 to 4 of one aggregate. Subscriber mail has yet to get 3 and what

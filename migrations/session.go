@@ -11,8 +11,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/stdlib"
 
-	"github.com/outbox/outbox/internal/pgnames"
-	"github.com/outbox/outbox/internal/pgsession"
+	"github.com/outbox/outbox/internal/lib/pgnames"
+	"github.com/outbox/outbox/internal/lib/pgsession"
 )
 
 const (

@@ -24,7 +24,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/outbox/outbox/internal/testdb"
+	"github.com/outbox/outbox/internal/tempdb/testdb"
 )
 
 // DB is a test's own database.

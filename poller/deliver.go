@@ -3,7 +3,7 @@ package poller
 import (
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/roster"
+	"github.com/outbox/outbox/internal/lib/roster"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 

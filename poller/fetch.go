@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/outbox/outbox/internal/roster"
+	"github.com/outbox/outbox/internal/lib/roster"
 	"github.com/outbox/outbox/poller/internal/cursor"
 	"github.com/outbox/outbox/poller/internal/queue"
 )

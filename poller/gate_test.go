@@ -10,9 +10,9 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/rs/zerolog"
 
-	"github.com/outbox/outbox/internal/pgnames"
-	"github.com/outbox/outbox/internal/pgsession"
-	"github.com/outbox/outbox/internal/pgtest"
+	"github.com/outbox/outbox/internal/lib/pgnames"
+	"github.com/outbox/outbox/internal/lib/pgsession"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/listener"
 )
 

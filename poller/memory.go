@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/outbox/outbox/internal/pause"
+	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/poller/internal/partition"
 	"github.com/outbox/outbox/poller/internal/queue"
 	"github.com/outbox/outbox/poller/internal/settle"

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/pgtest"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 // The only subscriber gets a published event again while a handler is at work and another session

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/roster"
+	"github.com/outbox/outbox/internal/lib/roster"
 	"github.com/outbox/outbox/poller/internal/flow"
 	"github.com/outbox/outbox/poller/internal/queue"
 )

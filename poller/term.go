@@ -7,8 +7,8 @@ import (
 
 	"github.com/cenkalti/backoff/v4"
 
-	"github.com/outbox/outbox/internal/pause"
-	"github.com/outbox/outbox/internal/pgsession"
+	"github.com/outbox/outbox/internal/lib/pause"
+	"github.com/outbox/outbox/internal/lib/pgsession"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 

@@ -10,7 +10,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/outbox/outbox/internal/redact"
+	"github.com/outbox/outbox/internal/lib/redact"
 )
 
 const (

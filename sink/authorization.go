@@ -10,7 +10,7 @@ import (
 	"unicode"
 
 	"github.com/outbox/outbox/dispatch"
-	"github.com/outbox/outbox/internal/secretfile"
+	"github.com/outbox/outbox/internal/lib/secretfile"
 )
 
 // authorization sets the header Authorization, by the user in the address or by a token. The zero

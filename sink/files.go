@@ -5,8 +5,8 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/outbox/outbox/internal/secretfile"
-	"github.com/outbox/outbox/internal/signature"
+	"github.com/outbox/outbox/internal/lib/secretfile"
+	"github.com/outbox/outbox/internal/lib/signature"
 )
 
 // files are the SecretFiles and HeaderFiles of a [WebhookConfig].

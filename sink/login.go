@@ -13,8 +13,8 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/outbox/outbox/internal/redact"
-	"github.com/outbox/outbox/internal/repeats"
+	"github.com/outbox/outbox/internal/lib/redact"
+	"github.com/outbox/outbox/internal/lib/repeats"
 )
 
 // Credentials returns the user and password of the address. The option password-file names a file

@@ -11,9 +11,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/outbox/outbox/internal/documented"
-	"github.com/outbox/outbox/internal/freeport"
-	"github.com/outbox/outbox/internal/pgtest"
+	"github.com/outbox/outbox/internal/tempdb/freeport"
+	"github.com/outbox/outbox/internal/testrig/documented"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 // railsProgram is the application around the controller of docs/receivers.md.

@@ -17,7 +17,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/dispatch"
-	"github.com/outbox/outbox/internal/redact"
+	"github.com/outbox/outbox/internal/lib/redact"
 )
 
 // Scheme is a kind of sink that an address names, such as nats://. Each broker has one, in a module

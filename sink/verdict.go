@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/dispatch"
-	"github.com/outbox/outbox/internal/redact"
-	"github.com/outbox/outbox/internal/signature"
+	"github.com/outbox/outbox/internal/lib/redact"
+	"github.com/outbox/outbox/internal/lib/signature"
 )
 
 // DefaultWebhookPermanent returns the default of [WebhookConfig.Permanent]: 410 Gone, 413 Content

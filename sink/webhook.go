@@ -19,8 +19,8 @@ import (
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/redact"
-	"github.com/outbox/outbox/internal/signature"
+	"github.com/outbox/outbox/internal/lib/redact"
+	"github.com/outbox/outbox/internal/lib/signature"
 	"github.com/outbox/outbox/sink/cloudevent"
 )
 

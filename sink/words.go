@@ -7,7 +7,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/outbox/outbox/internal/redact"
+	"github.com/outbox/outbox/internal/lib/redact"
 )
 
 // words returns what the body of an answer says to people, on one line: the message in JSON, the

@@ -13,7 +13,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/outbox/outbox/internal/benchserver"
+	"github.com/outbox/outbox/internal/measure/benchserver"
 )
 
 // patience bounds every step that is not measured, and any wait for a consumer.

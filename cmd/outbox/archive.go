@@ -12,7 +12,7 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/audit"
-	"github.com/outbox/outbox/internal/pgsession"
+	"github.com/outbox/outbox/internal/lib/pgsession"
 )
 
 func newArchiveCommand(a *app) *cobra.Command {

@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/admin"
-	"github.com/outbox/outbox/internal/pgnames"
-	"github.com/outbox/outbox/internal/pgtest"
+	"github.com/outbox/outbox/internal/lib/pgnames"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 func TestArchiveCommand(t *testing.T) {

@@ -16,8 +16,8 @@ import (
 	"github.com/google/uuid"
 	"github.com/spf13/cobra"
 
-	"github.com/outbox/outbox/internal/pgtest"
-	"github.com/outbox/outbox/internal/temppg"
+	"github.com/outbox/outbox/internal/tempdb/temppg"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 var (

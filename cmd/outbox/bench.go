@@ -15,7 +15,7 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
-	"github.com/outbox/outbox/internal/errtext"
+	"github.com/outbox/outbox/internal/lib/errtext"
 	"github.com/outbox/outbox/internal/measure"
 	"github.com/outbox/outbox/internal/measure/report"
 )

@@ -16,7 +16,7 @@ import (
 
 	"github.com/outbox/outbox/internal/measure"
 	"github.com/outbox/outbox/internal/measure/report"
-	"github.com/outbox/outbox/internal/pgtest"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 // benchPatience bounds a whole bench. Even the shortest one starts many workers, one after another.

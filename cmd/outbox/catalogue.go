@@ -14,7 +14,7 @@ import (
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/catalogue"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
-	"github.com/outbox/outbox/internal/words"
+	"github.com/outbox/outbox/internal/lib/words"
 )
 
 func newCatalogueCommand(a *app) *cobra.Command {

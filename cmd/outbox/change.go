@@ -20,8 +20,8 @@ import (
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/errtext"
-	"github.com/outbox/outbox/internal/pgnames"
+	"github.com/outbox/outbox/internal/lib/errtext"
+	"github.com/outbox/outbox/internal/lib/pgnames"
 )
 
 // change is what a command does to events.

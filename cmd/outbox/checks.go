@@ -18,9 +18,9 @@ import (
 	"github.com/outbox/outbox/audit"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/pgnames"
-	"github.com/outbox/outbox/internal/pgsession"
-	"github.com/outbox/outbox/internal/preflight"
+	"github.com/outbox/outbox/internal/lib/pgnames"
+	"github.com/outbox/outbox/internal/lib/pgsession"
+	"github.com/outbox/outbox/internal/lib/preflight"
 	"github.com/outbox/outbox/migrations"
 )
 

@@ -19,7 +19,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/outbox/outbox/internal/pgtest"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/metrics"
 	"github.com/outbox/outbox/migrations"
 )
@@ -81,7 +81,7 @@ func sourceLiterals(t *testing.T) string {
 	t.Helper()
 	var literals strings.Builder
 	repository := os.DirFS("../..")
-	for _, folder := range []string{"cmd/outbox", "console", "catalogue", "outboxtest", "internal/temppg", "internal/testdb"} {
+	for _, folder := range []string{"cmd/outbox", "console", "catalogue", "outboxtest", "internal/tempdb/temppg", "internal/tempdb/testdb"} {
 		err := fs.WalkDir(repository, folder, func(path string, _ fs.DirEntry, err error) error {
 			if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
 				return err

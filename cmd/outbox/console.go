@@ -19,8 +19,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/outbox/outbox/console"
-	"github.com/outbox/outbox/internal/pgnames"
-	"github.com/outbox/outbox/internal/redact"
+	"github.com/outbox/outbox/internal/lib/pgnames"
+	"github.com/outbox/outbox/internal/lib/redact"
 )
 
 // consoleAddress is where the console is if nobody says otherwise.

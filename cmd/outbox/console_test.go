@@ -11,7 +11,7 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/outbox/outbox/internal/pgtest"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 func passwordFile(t *testing.T, content string) string {

@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/outbox/outbox/internal/pgtest"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 var latency = regexp.MustCompile(` +<?[\d.]+ ms`)

@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/outbox/outbox/internal/pgtest"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 func TestDeprecatedList(t *testing.T) {

@@ -11,10 +11,10 @@ import (
 
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/errtext"
-	"github.com/outbox/outbox/internal/pgsession"
-	"github.com/outbox/outbox/internal/preflight"
-	"github.com/outbox/outbox/internal/words"
+	"github.com/outbox/outbox/internal/lib/errtext"
+	"github.com/outbox/outbox/internal/lib/pgsession"
+	"github.com/outbox/outbox/internal/lib/preflight"
+	"github.com/outbox/outbox/internal/lib/words"
 )
 
 func newDoctorCommand(a *app) *cobra.Command {

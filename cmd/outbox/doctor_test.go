@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
-	"github.com/outbox/outbox/internal/pgtest"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 // examined returns what `outbox doctor` found, without what is fine.

@@ -12,7 +12,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/outbox/outbox/admin"
-	"github.com/outbox/outbox/internal/pgtest"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 // die turns events into dead letters.

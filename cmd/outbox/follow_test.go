@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/admin"
-	"github.com/outbox/outbox/internal/pgtest"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 func TestFollowing(t *testing.T) {

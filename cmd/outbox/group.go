@@ -10,8 +10,8 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/groups"
-	"github.com/outbox/outbox/internal/words"
+	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/internal/lib/words"
 )
 
 func newGroupCommand(a *app) *cobra.Command {

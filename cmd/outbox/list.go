@@ -12,8 +12,8 @@ import (
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/errtext"
-	"github.com/outbox/outbox/internal/words"
+	"github.com/outbox/outbox/internal/lib/errtext"
+	"github.com/outbox/outbox/internal/lib/words"
 )
 
 // originFlags adds the filters by what an event is about.

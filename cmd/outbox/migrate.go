@@ -14,8 +14,8 @@ import (
 
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/errtext"
-	"github.com/outbox/outbox/internal/preflight"
+	"github.com/outbox/outbox/internal/lib/errtext"
+	"github.com/outbox/outbox/internal/lib/preflight"
 	"github.com/outbox/outbox/migrations"
 )
 

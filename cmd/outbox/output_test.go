@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/outbox/outbox/internal/pgtest"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 func TestOutputThatCannotBeWritten(t *testing.T) {

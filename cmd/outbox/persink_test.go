@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/outbox/outbox/internal/pgtest"
-	"github.com/outbox/outbox/internal/signature"
+	"github.com/outbox/outbox/internal/lib/signature"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/sink/cloudevent"
 )
 

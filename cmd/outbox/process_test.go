@@ -20,7 +20,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/outbox/outbox/internal/pgtest"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 // begin starts the program, and returns its standard error.

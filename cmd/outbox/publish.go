@@ -19,8 +19,8 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
-	"github.com/outbox/outbox/internal/pgsession"
-	"github.com/outbox/outbox/internal/words"
+	"github.com/outbox/outbox/internal/lib/pgsession"
+	"github.com/outbox/outbox/internal/lib/words"
 )
 
 func newPublishCommand(a *app) *cobra.Command {

@@ -15,8 +15,8 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/inbox"
-	"github.com/outbox/outbox/internal/pgnames"
-	"github.com/outbox/outbox/internal/pgsession"
+	"github.com/outbox/outbox/internal/lib/pgnames"
+	"github.com/outbox/outbox/internal/lib/pgsession"
 	"github.com/outbox/outbox/sink"
 )
 

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/outbox/outbox/internal/pgtest"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 var (

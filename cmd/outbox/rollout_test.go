@@ -16,8 +16,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/outbox/outbox/internal/pause"
-	"github.com/outbox/outbox/internal/pgtest"
+	"github.com/outbox/outbox/internal/lib/pause"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 // build is the path of a release's program.

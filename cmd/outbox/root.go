@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/outbox/outbox/admin"
-	"github.com/outbox/outbox/internal/errtext"
+	"github.com/outbox/outbox/internal/lib/errtext"
 )
 
 // Exit codes.

@@ -13,7 +13,7 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/spf13/cobra"
 
-	"github.com/outbox/outbox/internal/redact"
+	"github.com/outbox/outbox/internal/lib/redact"
 	"github.com/outbox/outbox/sink"
 	"github.com/outbox/outbox/sink/cloudevent"
 	"github.com/outbox/outbox/sink/kafka"

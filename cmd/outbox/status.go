@@ -14,9 +14,9 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
-	"github.com/outbox/outbox/internal/errtext"
-	"github.com/outbox/outbox/internal/pgnames"
-	"github.com/outbox/outbox/internal/words"
+	"github.com/outbox/outbox/internal/lib/errtext"
+	"github.com/outbox/outbox/internal/lib/pgnames"
+	"github.com/outbox/outbox/internal/lib/words"
 )
 
 func newStatusCommand(a *app) *cobra.Command {

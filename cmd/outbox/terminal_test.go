@@ -12,8 +12,8 @@ import (
 	"github.com/creack/pty"
 
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
-	"github.com/outbox/outbox/internal/pgtest"
-	"github.com/outbox/outbox/internal/words"
+	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 // terminal is a pseudo-terminal that a command runs on.

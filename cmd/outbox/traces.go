@@ -24,8 +24,8 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/internal/redact"
-	"github.com/outbox/outbox/internal/spans"
+	"github.com/outbox/outbox/internal/lib/redact"
+	"github.com/outbox/outbox/internal/lib/spans"
 	"github.com/outbox/outbox/tracing"
 )
 

@@ -24,8 +24,8 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/outbox/outbox/internal/freeport"
-	"github.com/outbox/outbox/internal/pgtest"
+	"github.com/outbox/outbox/internal/tempdb/freeport"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 // collector is a receiver of OTLP.

@@ -9,8 +9,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/outbox/outbox/internal/redact"
-	"github.com/outbox/outbox/internal/secretfile"
+	"github.com/outbox/outbox/internal/lib/redact"
+	"github.com/outbox/outbox/internal/lib/secretfile"
 	"github.com/outbox/outbox/sink"
 )
 

@@ -16,7 +16,7 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/inbox"
-	"github.com/outbox/outbox/internal/pgsession"
+	"github.com/outbox/outbox/internal/lib/pgsession"
 	"github.com/outbox/outbox/sink"
 )
 

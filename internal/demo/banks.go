@@ -15,9 +15,9 @@ import (
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/outbox/outbox/internal/freeport"
+	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/measure"
-	"github.com/outbox/outbox/internal/words"
+	"github.com/outbox/outbox/internal/tempdb/freeport"
 	"github.com/outbox/outbox/migrations"
 )
 

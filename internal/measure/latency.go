@@ -10,7 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/internal/pause"
+	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/migrations"
 )
 

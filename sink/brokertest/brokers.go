@@ -10,8 +10,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kfake"
 
-	"github.com/outbox/outbox/internal/freeport"
-	"github.com/outbox/outbox/internal/netcut"
+	"github.com/outbox/outbox/internal/tempdb/freeport"
+	"github.com/outbox/outbox/internal/testrig/netcut"
 )
 
 // Message is a message as a consumer sees it.

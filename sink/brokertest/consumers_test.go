@@ -15,8 +15,8 @@ import (
 
 	redisclient "github.com/redis/go-redis/v9"
 
-	"github.com/outbox/outbox/internal/documented"
-	"github.com/outbox/outbox/internal/pgtest"
+	"github.com/outbox/outbox/internal/testrig/documented"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 // consumersProgram is the program around the examples in Go.

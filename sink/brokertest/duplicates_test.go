@@ -14,8 +14,8 @@ import (
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/groups"
-	"github.com/outbox/outbox/internal/replays"
+	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/internal/lib/replays"
 	"github.com/outbox/outbox/sink"
 )
 

@@ -17,8 +17,8 @@ import (
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/netcut"
-	"github.com/outbox/outbox/internal/pgtest"
+	"github.com/outbox/outbox/internal/testrig/netcut"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/sink"
 )
 

@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/outbox/outbox/internal/pgtest"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/sink/kafka"
 )
 

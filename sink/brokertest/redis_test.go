@@ -11,7 +11,7 @@ import (
 
 	redisclient "github.com/redis/go-redis/v9"
 
-	"github.com/outbox/outbox/internal/pgtest"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/sink"
 	"github.com/outbox/outbox/sink/redis"
 )

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/insert"
+	"github.com/outbox/outbox/internal/lib/insert"
 )
 
 // FuzzParseMessage checks that the body of any message survives, in its event or in its refusal.

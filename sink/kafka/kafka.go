@@ -19,7 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/repeats"
+	"github.com/outbox/outbox/internal/lib/repeats"
 	"github.com/outbox/outbox/sink"
 	"github.com/outbox/outbox/sink/internal/broker"
 	"github.com/outbox/outbox/sink/message"

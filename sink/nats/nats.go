@@ -20,9 +20,9 @@ import (
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/groups"
-	"github.com/outbox/outbox/internal/repeats"
-	"github.com/outbox/outbox/internal/replays"
+	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/internal/lib/repeats"
+	"github.com/outbox/outbox/internal/lib/replays"
 	"github.com/outbox/outbox/sink"
 	"github.com/outbox/outbox/sink/cloudevent"
 	"github.com/outbox/outbox/sink/internal/broker"

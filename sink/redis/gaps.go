@@ -10,7 +10,7 @@ import (
 	client "github.com/redis/go-redis/v9"
 	"github.com/rs/zerolog"
 
-	"github.com/outbox/outbox/internal/repeats"
+	"github.com/outbox/outbox/internal/lib/repeats"
 )
 
 // gaps logs entries that were trimmed before the group read them. It needs the counts of Redis 7.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/stopping"
+	"github.com/outbox/outbox/internal/lib/stopping"
 )
 
 const (

@@ -3,7 +3,7 @@ package screen
 import (
 	"strings"
 
-	"github.com/outbox/outbox/internal/words"
+	"github.com/outbox/outbox/internal/lib/words"
 )
 
 // Fact is a text with a name, such as the state of an event.

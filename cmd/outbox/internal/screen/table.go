@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/outbox/outbox/internal/words"
+	"github.com/outbox/outbox/internal/lib/words"
 )
 
 // Table is text in columns, with a title above each.

@@ -1,0 +1,92 @@
+package pgsession
+
+import (
+	"context"
+	"errors"
+	"net"
+	"regexp"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/outbox/outbox/internal/lib/errtext"
+)
+
+var errShape = errors.New("not a database address, which is postgres://user:password@host:5432/database, " +
+	"with special characters percent-encoded, or host=… port=… user=… password=… dbname=…")
+
+// ParseAddress reads the address of a database, with or without the quotes of an env file. No error
+// shows a part of the address. Connections get our settings, and read the password file anew.
+func ParseAddress(address string) (*pgxpool.Config, error) {
+	bare := unquote(address)
+	if bare == "" && address != "" { // pgx would connect to the default server
+		return nil, errShape
+	}
+	config, err := pgxpool.ParseConfig(bare)
+	if err != nil {
+		return nil, &addressError{err}
+	}
+	if misread(bare, &config.ConnConfig.Config) {
+		return nil, errShape
+	}
+	rereadPassword(config.ConnConfig)
+	setUp(config.ConnConfig, nil)
+	return config, nil
+}
+
+// unquote removes a byte order mark, and the spaces and quotes around an address.
+func unquote(address string) string {
+	text := strings.TrimSpace(strings.TrimPrefix(address, "\ufeff"))
+	if n := len(text); n >= 2 && text[0] == text[n-1] && (text[0] == '"' || text[0] == '\'') {
+		return strings.TrimSpace(text[1 : n-1])
+	}
+	return text
+}
+
+// addressError is an error of pgx without the parts of the address that it quotes.
+type addressError struct{ err error }
+
+func (e *addressError) Unwrap() error { return e.err }
+
+func (e *addressError) Error() string {
+	_, problem, found := strings.Cut(strings.ReplaceAll(e.err.Error(), "\n", " "), "`: ")
+	if !found || strings.ContainsAny(problem, "`=@") || strings.HasPrefix(problem, "failed to parse as") {
+		return errShape.Error()
+	}
+	return problem
+}
+
+var (
+	settingName = regexp.MustCompile(`^[\pL_][\pL\pN_.$-]*$`)
+	// atInPath finds a URL whose password has a slash: the rest of it becomes the database's name.
+	atInPath = regexp.MustCompile(`^postgres(ql)?://[^/]*/[^?]*@`)
+	// carried finds a URL or a password inside of another value, as in "host=db;password=…".
+	carried = regexp.MustCompile(`(?i)://|(password|pwd)\s*=`)
+)
+
+// misread reports whether pgx has taken what may be a password for something else. pgx would send
+// that to a name server or to the default server, and errors would show it.
+func misread(address string, c *pgconn.Config) bool {
+	for name, value := range c.RuntimeParams {
+		if !settingName.MatchString(name) || carried.MatchString(name+"="+value) && !strings.Contains(name, ".") {
+			return true
+		}
+	}
+	server := errtext.Server(c)
+	return strings.Contains(server, "@") && !strings.HasPrefix(server, "/") ||
+		atInPath.MatchString(address) || carried.MatchString(server+" "+c.User+" "+c.Database)
+}
+
+// rereadPassword makes each connection look into the password file and the service file. pgx reads
+// them only when it parses the address.
+func rereadPassword(cfg *pgx.ConnConfig) {
+	address, first := cfg.ConnString(), cfg.Password
+	cfg.AfterNetConnect = func(_ context.Context, own *pgconn.Config, conn net.Conn) (net.Conn, error) {
+		if now, err := pgconn.ParseConfig(address); err == nil && own.Password == first && now.Password != "" {
+			own.Password = now.Password // pgx.ConnectConfig has made a copy for this connection
+		}
+		return conn, nil
+	}
+}

@@ -1,0 +1,69 @@
+// Package secretfile reads files that hold a secret, and follows their changes.
+package secretfile
+
+import (
+	"os"
+	"strings"
+	"sync"
+
+	"github.com/rs/zerolog"
+
+	"github.com/outbox/outbox/internal/lib/redact"
+)
+
+// Read returns a file's text, without a byte order mark and without white space around it.
+func Read(name string) (string, error) {
+	content, err := os.ReadFile(name)
+	return strings.TrimSpace(strings.TrimPrefix(string(content), "\ufeff")), err
+}
+
+// Regular reports whether a file can be read more than once, unlike a pipe.
+func Regular(name string) bool {
+	info, err := os.Stat(name)
+	return err == nil && info.Mode().IsRegular()
+}
+
+// File is the value in a file that can change. It is safe for concurrent use.
+type File[T any] struct {
+	name    string
+	regular bool
+	parse   func(text string) (T, error)
+	log     zerolog.Logger
+
+	mu     sync.Mutex
+	value  T // the last valid one
+	broken bool
+}
+
+// Open reads a file for the first time. The errors of parse must not quote the text.
+func Open[T any](name string, parse func(text string) (T, error), log zerolog.Logger) (*File[T], error) {
+	f := &File[T]{name: name, regular: Regular(name), parse: parse, log: log}
+	return f, f.read()
+}
+
+// Value reads the file again: its time of change is too coarse to show each change. While the file
+// is missing or invalid, the last valid value stays, and the log says so once.
+func (f *File[T]) Value() T {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.regular {
+		err := f.read()
+		if err != nil && !f.broken {
+			f.log.Warn().Str("file", f.name).Err(err).Msg("secret_file_unusable: its last valid content stays in use")
+		}
+		f.broken = err != nil
+	}
+	return f.value
+}
+
+func (f *File[T]) read() error {
+	text, err := Read(f.name)
+	if err != nil {
+		return redact.FileError(err)
+	}
+	value, err := f.parse(text)
+	if err == nil {
+		f.value = value
+	}
+	return err
+}

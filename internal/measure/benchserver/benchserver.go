@@ -1,0 +1,75 @@
+// Package benchserver provides the PostgreSQL of the benchmarks: a private one, or the user's.
+package benchserver
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"os"
+	"sync"
+	"time"
+
+	"github.com/outbox/outbox/internal/tempdb/temppg"
+)
+
+// Variable may hold the address of a server to measure. Otherwise a private one is started.
+const Variable = "OUTBOX_BENCH_DATABASE_URL"
+
+// settings of a private server avoid checkpoints, which would slow down one side of a comparison.
+var settings = map[string]string{
+	"shared_buffers":     "512MB",
+	"max_wal_size":       "8GB",
+	"checkpoint_timeout": "1h",
+}
+
+// Server starts when Address is first called.
+type Server struct {
+	// Name begins each line about the progress of the start.
+	Name string
+	// Settings are added to those of a private server.
+	Settings map[string]string
+	// Patience bounds the start.
+	Patience time.Duration
+
+	mu      sync.Mutex
+	address string
+	stop    func() error
+	err     error // of the only attempt to start
+}
+
+// Address returns a connection string: the value of [Variable], or a URL.
+func (s *Server) Address() (string, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.address == "" && s.err == nil {
+		s.err = s.start()
+	}
+	return s.address, s.err
+}
+
+func (s *Server) start() error {
+	if s.address = os.Getenv(Variable); s.address != "" {
+		return nil
+	}
+	all := maps.Clone(settings)
+	maps.Copy(all, s.Settings)
+	ctx, cancel := context.WithTimeout(context.Background(), s.Patience)
+	defer cancel()
+	progress := func(line string) { fmt.Fprintf(os.Stderr, "%s: %s\n", s.Name, line) }
+	private, err := temppg.Start(ctx, temppg.Options{Durable: true, Settings: all, Progress: progress, Instead: Variable})
+	if err != nil {
+		return err
+	}
+	s.stop, s.address = private.Stop, private.URL("postgres")
+	return nil
+}
+
+// Close stops a private server.
+func (s *Server) Close() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.stop == nil {
+		return nil
+	}
+	return s.stop()
+}

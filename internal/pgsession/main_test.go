@@ -1,9 +1,0 @@
-package pgsession_test
-
-import (
-	"testing"
-
-	"github.com/outbox/outbox/internal/pgtest"
-)
-
-func TestMain(m *testing.M) { pgtest.Main(m) }

@@ -1,0 +1,157 @@
+// Package testdb makes a database for each test, as a copy of a template that has the outbox's
+// schema and a service's own tables. Packages outboxtest and internal/testrig/pgtest use it.
+//
+// All tests of a binary share one server. It starts at the first use, and its watchdog ends it with
+// the process. With OUTBOX_TEST_DATABASE_URL set (a postgres:// URL of a role that may create
+// databases), databases are made on that server instead.
+package testdb
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"os"
+	"sync"
+	"testing"
+	"time"
+	"unsafe"
+
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/outbox/outbox/internal/tempdb/temppg"
+)
+
+const urlVariable = "OUTBOX_TEST_DATABASE_URL"
+
+const (
+	// startPatience bounds the start of a server, which may need a download first.
+	startPatience = 5 * time.Minute
+	// patience bounds every other step of setting up and cleaning up, so that a hanging server
+	// fails a test and names the step.
+	patience = time.Minute
+	// closePatience is how long closing a pool may take: it waits for connections that the test has
+	// not given back.
+	closePatience = 5 * time.Second
+)
+
+// DB is a test's own database.
+type DB struct {
+	// URL is its address, as the superuser or the role of OUTBOX_TEST_DATABASE_URL.
+	URL string
+	// Name is its name, unlike that of any other database of the server.
+	Name string
+	// Pool connects on demand and is closed when the test ends.
+	Pool *pgxpool.Pool
+}
+
+// Shared returns the server that all tests of this binary use.
+var Shared = sync.OnceValues(func() (*Server, error) {
+	if address := os.Getenv(urlVariable); address != "" {
+		s, err := newServer(address)
+		if err == nil {
+			err = s.register()
+		}
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", urlVariable, err)
+		}
+		closeShared = s.close
+		return s, nil
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), startPatience)
+	defer cancel()
+	server, err := temppg.Start(ctx, temppg.Options{Progress: Progress, Instead: urlVariable})
+	if err != nil {
+		return nil, err
+	}
+	closeShared = server.Stop
+	s, err := On(server)
+	if err == nil {
+		err = s.register() // a test can give the server to another process
+	}
+	return s, err
+})
+
+// closeShared ends what Shared began.
+var closeShared = func() error { return nil }
+
+// Close ends the shared server. It is optional.
+func Close() error { return closeShared() }
+
+// On returns a private server.
+func On(server *temppg.Server) (*Server, error) { return newServer(server.URL(adminDatabase)) }
+
+// Progress prints what can take long, such as a download.
+func Progress(line string) { fmt.Fprintf(os.Stderr, "test database: %s\n", line) }
+
+// New returns a new database with the schema of the outbox, and with what migrate makes there. It
+// is dropped when the test ends. migrate may be nil: see [Server.template].
+func (s *Server) New(t testing.TB, migrate Migrate) *DB {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	template, err := s.template(ctx, migrate)
+	if err != nil {
+		t.Fatalf("test database: %v", err)
+	}
+	return s.copy(ctx, t, template)
+}
+
+// Empty returns a new database without anything in it. It is dropped when the test ends.
+func (s *Server) Empty(t testing.TB) *DB {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	return s.copy(ctx, t, "template0")
+}
+
+// copy copies a template. The copy is dropped when the test ends.
+func (s *Server) copy(ctx context.Context, t testing.TB, template string) *DB {
+	t.Helper()
+	name, err := s.create(ctx, template)
+	if err != nil {
+		t.Fatalf("test database: create it: %v", err)
+	}
+	t.Cleanup(func() {
+		ctx, cancel := context.WithTimeout(context.Background(), dropPatience)
+		defer cancel()
+		switch err := s.drop(ctx, name); {
+		case errors.Is(err, context.DeadlineExceeded):
+			t.Logf("test database: the server does not drop %s: %v", name, err)
+		case err != nil:
+			t.Errorf("test database: drop it: %v", err)
+		}
+	})
+	pool, err := pgxpool.New(ctx, s.url(name))
+	if err != nil {
+		t.Fatalf("test database: open pool: %v", err)
+	}
+	t.Cleanup(func() {
+		closed := make(chan struct{})
+		go func() {
+			pool.Close()
+			close(closed)
+		}()
+		select {
+		case <-closed:
+		case <-time.After(closePatience):
+			t.Errorf("test database: the pool does not close: %d connections were not released", pool.Stat().AcquiredConns())
+		}
+	})
+	return &DB{URL: s.url(name), Name: name, Pool: pool}
+}
+
+// url returns the address of a database of the server.
+func (s *Server) url(database string) string {
+	u := *s.admin
+	u.Path = "/" + database
+	return u.String()
+}
+
+func newServer(admin string) (*Server, error) {
+	u, err := url.Parse(admin)
+	if err != nil || u.Scheme != "postgres" && u.Scheme != "postgresql" {
+		return nil, errors.New("want a URL that begins with postgres://")
+	}
+	return &Server{admin: u, prefix: newPrefix(), idle: make(chan *session, keptSessions), templates: map[unsafe.Pointer]*template{}}, nil
+}

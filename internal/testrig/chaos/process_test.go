@@ -1,0 +1,200 @@
+//go:build unix
+
+package chaos
+
+import (
+	"bufio"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/outbox/outbox/internal/lib/groups"
+)
+
+// process is one worker process. Its name is in the application_name of its sessions.
+type process struct {
+	name                  string
+	command               *exec.Cmd
+	ready, working, ended chan struct{}
+	result                error       // set before ended is closed
+	told                  atomic.Bool // to end
+
+	// The run's mutex guards these.
+	gone     bool // killed: requests that are still on their way do not count
+	cutOff   bool // a fault in the history explains its next lost session
+	lastCall time.Duration
+}
+
+// group is the running replicas of a program. One track of the schedule at a time changes it.
+type group struct {
+	program
+	replicas []*process
+}
+
+// start starts a replica, and returns when it works or stands by.
+func (r *run) start(of program) *process {
+	r.db.up.RLock() // a worker does not start without its database
+	defer r.db.up.RUnlock()
+	p := &process{ready: make(chan struct{}), working: make(chan struct{}), ended: make(chan struct{})}
+	p.name = fmt.Sprint(cmp.Or(of.Group, "unnamed"), r.started.Add(1))
+	encoded, err := json.Marshal(job{of, r.db.address(p.name), r.server.URL + "/" + p.name})
+	r.must(err)
+	self, err := os.Executable()
+	r.must(err)
+	p.command = exec.CommandContext(r.ctx, self)
+	p.command.Env = append(os.Environ(), jobVariable+"="+string(encoded), "GORACE=atexit_sleep_ms=0 halt_on_error=1")
+	p.command.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // the kernel ends a frozen orphan only in a group of its own
+	_, err = p.command.StdinPipe()
+	r.must(err)
+	output, err := p.command.StdoutPipe()
+	r.must(err)
+	p.command.Stderr = p.command.Stdout
+	r.locked(func() {
+		r.processes[p.name] = p
+		r.introduce(of)
+	})
+	r.note("start %s", p.name)
+	r.must(p.command.Start())
+	r.background.Go(func() { r.follow(p, output) })
+	r.awaitClosed(p.name+" to start", p.ready)
+	return p
+}
+
+// follow reads the log of a process until it ends.
+func (r *run) follow(p *process, output io.Reader) {
+	var line string
+	for lines := bufio.NewScanner(output); lines.Scan(); {
+		line = lines.Text()
+		r.note("  %s: %s", p.name, line)
+		switch {
+		case line == saysReady:
+			close(p.ready)
+		case line == saysWorking:
+			close(p.working)
+		case strings.Contains(line, `"owner_lost`):
+			r.locked(func() {
+				if !p.cutOff { // a worker that was frozen or starved may give up its session
+					r.history.Faults = append(r.history.Faults, Fault{Span{r.now() - unaware, r.now()}, LostSession, p.name})
+				}
+				p.cutOff = false
+			})
+		}
+	}
+	if err := p.command.Wait(); err != nil {
+		p.result = fmt.Errorf("%s: %w: %s", p.name, err, line)
+	}
+	close(p.ended)
+	if !p.told.Load() {
+		r.fail("%s has ended by itself: %v", p.name, p.result)
+	}
+}
+
+func (r *run) signal(p *process, s syscall.Signal) {
+	r.note("signal to %s: %s", p.name, s)
+	r.must(p.command.Process.Signal(s))
+}
+
+// stop stops replicas in order. Each must exit with 0.
+func (r *run) stop(replicas ...*process) {
+	r.db.up.RLock() // without its database a worker cannot write its last outcomes
+	defer r.db.up.RUnlock()
+	for _, p := range replicas {
+		p.told.Store(true)
+		r.signal(p, syscall.SIGTERM)
+	}
+	for _, p := range replicas {
+		r.awaitClosed(p.name+" to stop", p.ended)
+		r.must(p.result)
+	}
+}
+
+func (r *run) kill(p *process) {
+	defer r.fault(Kill, p.name)()
+	p.told.Store(true)
+	r.locked(func() {
+		r.signal(p, syscall.SIGKILL)
+		p.gone = true
+		for _, s := range r.history.Subscribers {
+			for i, c := range s.Calls {
+				if c.Worker == p.name && c.To == Never {
+					s.Calls[i].To = r.now()
+				}
+			}
+		}
+	})
+	r.awaitClosed(p.name+" to die", p.ended)
+}
+
+// fault writes the beginning of a fault into the history, for one worker or for all.
+func (r *run) fault(kind FaultKind, worker string) (end func()) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, p := range r.processes {
+		p.cutOff = p.cutOff || worker == "" || worker == p.name
+	}
+	i := len(r.history.Faults)
+	r.history.Faults = append(r.history.Faults, Fault{Span{r.now(), Never}, kind, worker})
+	return func() { r.locked(func() { r.history.Faults[i].To = r.now() }) }
+}
+
+// introduce gives a program's new subscribers a receiver and a history, in which nothing is due
+// yet. It ends the subscriptions to the types that the program has dropped.
+func (r *run) introduce(p program) {
+	for _, s := range p.Subscriptions {
+		name, types := groups.Stored(p.Group, s.Name), strings.Replace(s.Types, "*", eventTypes, 1)
+		if r.receivers[name] == nil {
+			r.receivers[name] = &receiver{subscription: s, hold: make(map[int]chan struct{}), failures: make(map[int]int)}
+			r.history.Subscribers[name] = &Subscriber{Wants: make(map[string]Span), Transactional: s.Kind == transactional}
+			for _, t := range types {
+				r.history.Subscribers[name].Wants[string(t)] = Span{Never, Never}
+			}
+		}
+		wants := r.history.Subscribers[name].Wants
+		for t, span := range wants {
+			if !strings.Contains(types, t) {
+				wants[t] = Span{span.From, min(span.To, r.now())}
+			}
+		}
+	}
+}
+
+// expect makes the events from a time on due for the subscribers of a program.
+func (r *run) expect(p program, from time.Duration) {
+	r.locked(func() {
+		for _, name := range p.subscribers() {
+			wants := r.history.Subscribers[name].Wants
+			for t, span := range wants {
+				wants[t] = Span{min(span.From, from), span.To}
+			}
+		}
+	})
+}
+
+// deploy replaces a group's replicas. The new ones stand by until the old ones have stopped.
+func (r *run) deploy(p program, replicas int) {
+	g := r.groups[p.Group]
+	old := g.replicas
+	g.program, g.replicas = p, nil
+	for range replicas {
+		g.replicas = append(g.replicas, r.start(p))
+	}
+	r.stop(old...)
+	for _, replica := range g.replicas {
+		r.awaitClosed(replica.name+" to take partitions", replica.working)
+	}
+}
+
+// subscribers returns the stored names.
+func (p program) subscribers() (names []string) {
+	for _, s := range p.Subscriptions {
+		names = append(names, groups.Stored(p.Group, s.Name))
+	}
+	return names
+}

@@ -1,0 +1,186 @@
+//go:build unix
+
+package chaos
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"os/signal"
+	"syscall"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/rs/zerolog"
+
+	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/sink"
+)
+
+// jobVariable makes the test program a worker. It holds a job, as JSON.
+const jobVariable = "OUTBOX_CHAOS_JOB"
+
+// The worker prints these lines beside its log.
+const (
+	saysReady   = "chaos: ready"
+	saysWorking = "chaos: has partitions"
+)
+
+type job struct {
+	Program            program
+	Database, Receiver string
+}
+
+// program is one release of a group.
+type program struct {
+	Group         string
+	Since         time.Time
+	Subscriptions []subscription
+}
+
+type handlerKind string
+
+const (
+	plain         handlerKind = "plain"
+	batch         handlerKind = "batch"
+	transactional handlerKind = "TypedTx"
+	webhook       handlerKind = "webhook"
+)
+
+type subscription struct {
+	Name  string
+	Kind  handlerKind
+	Types string // a letter for each, or "*"
+	// These describe the receiver.
+	Takes      time.Duration
+	Flaky      bool // fails some events at first, and refuses a few
+	PerSecond  int  // answers 429 to further requests; 0: no limit
+	RetryAfter bool // sends that header with a 429
+}
+
+// payload is the data of an event. N is its index in the history.
+type payload struct{ N int }
+
+// work runs a worker until SIGTERM. All its handlers ask the run's receiver what to do.
+func work(encoded string) error {
+	var j job
+	if err := json.Unmarshal([]byte(encoded), &j); err != nil {
+		return err
+	}
+	go func() { // the input ends when the test dies
+		_, _ = io.Copy(io.Discard, os.Stdin)
+		os.Exit(2)
+	}()
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
+	defer stop()
+	zerolog.TimeFieldFormat = clockFormat
+	w, err := outbox.NewWorker(outbox.Config{
+		DatabaseURL: j.Database, Group: j.Program.Group, Since: j.Program.Since,
+		Concurrency: 16, HandlerTimeout: time.Hour,
+		Retry: outbox.Ladder(50*time.Millisecond, 300*time.Millisecond, time.Second), MaxAttempts: 1000,
+		Log: zerolog.New(os.Stdout).Level(zerolog.InfoLevel).With().Timestamp().Logger(),
+	})
+	if err != nil {
+		return err
+	}
+	pool, err := pgxpool.New(context.Background(), j.Database)
+	if err != nil {
+		return err
+	}
+	defer pool.Close()
+	for _, s := range j.Program.Subscriptions {
+		h, err := j.handler(s, pool)
+		if err != nil {
+			return err
+		}
+		for _, t := range s.Types {
+			if err := w.Subscribe(string(t), s.Name, h); err != nil {
+				return err
+			}
+		}
+	}
+	go func() {
+		<-w.Ready()
+		fmt.Println(saysReady)
+		for w.Health().Partitions == 0 {
+			time.Sleep(lookEvery)
+		}
+		fmt.Println(saysWorking)
+	}()
+	return w.Run(ctx)
+}
+
+func (j job) handler(s subscription, pool *pgxpool.Pool) (outbox.Handler, error) {
+	stored := groups.Stored(j.Program.Group, s.Name)
+	f := forwarder{j.Receiver + "/" + stored, &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 16}}}
+	switch s.Kind {
+	case batch:
+		return f, nil
+	case webhook:
+		hook, err := sink.NewWebhook(sink.WebhookConfig{URL: f.url, Source: "/chaos", Timeout: time.Hour})
+		// The address names the replica. Without its String method, the sink is the same in all.
+		return struct{ outbox.Handler }{hook}, err
+	case transactional:
+		return outbox.TypedTx(pool, func(ctx context.Context, tx pgx.Tx, e *outbox.Event, p payload) error {
+			if _, err := tx.Exec(ctx, "INSERT INTO effect (subscriber, event) VALUES ($1, $2)", stored, p.N); err != nil {
+				return err
+			}
+			return f.Handle(ctx, e)
+		}), nil
+	}
+	return outbox.HandlerFunc(f.Handle), nil
+}
+
+// forwarder sends the data of events to the receiver, and turns each [Answer] into a result.
+type forwarder struct {
+	url    string
+	client *http.Client
+}
+
+func (f forwarder) Handle(ctx context.Context, e *outbox.Event) error {
+	err := f.HandleBatch(ctx, []*outbox.Event{e})
+	if failed, ok := errors.AsType[*outbox.BatchError](err); ok {
+		return failed.Of(0)
+	}
+	return err
+}
+
+func (f forwarder) HandleBatch(ctx context.Context, events []*outbox.Event) error {
+	var body bytes.Buffer
+	for _, e := range events {
+		body.Write(e.Data)
+	}
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, f.url, &body)
+	if err != nil {
+		return err
+	}
+	response, err := f.client.Do(request)
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	var answers []Answer
+	if err := json.NewDecoder(response.Body).Decode(&answers); err != nil {
+		return err
+	}
+	var failed outbox.BatchError
+	for i, answer := range answers {
+		switch err := errors.New(string(answer)); answer {
+		case Failed:
+			failed.Fail(i, err)
+		case Away:
+			failed.Fail(i, outbox.Unavailable(err))
+		case Refused:
+			failed.Fail(i, dispatch.Undeliverable(err))
+		}
+	}
+	return failed.Err()
+}

@@ -1,0 +1,192 @@
+// Package netcut is a TCP proxy for tests that break a connection: it can cut it, so that both ends
+// see it close, or turn it into a black hole, so that neither end sees anything.
+package netcut
+
+import (
+	"context"
+	"net"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/outbox/outbox/internal/lib/pause"
+)
+
+// Proxy forwards connections to one target. Its methods are safe for concurrent use.
+type Proxy struct {
+	network, target string
+	listener        net.Listener
+	running         sync.WaitGroup
+
+	mu      sync.Mutex
+	state   state
+	changed chan struct{}   // closed when the state changes
+	links   context.Context // ends when all connections are cut
+	cutAll  context.CancelFunc
+	rate    int // bytes a second in one direction of one connection; 0: unlimited
+	delay   time.Duration
+}
+
+type state int
+
+const (
+	open   state = iota
+	cut          // connections are closed as soon as they are accepted
+	black        // connections are accepted and kept, nothing moves
+	closed       // like cut, for good
+)
+
+// New starts a proxy to a target, such as ("tcp", "127.0.0.1:5432") or ("unix",
+// "/tmp/.s.PGSQL.5432"), on a free port of 127.0.0.1. It is closed when the test ends.
+func New(t testing.TB, network, target string) *Proxy {
+	t.Helper()
+	listener, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatalf("netcut: %v", err)
+	}
+	p := &Proxy{network: network, target: target, listener: listener, changed: make(chan struct{})}
+	p.links, p.cutAll = context.WithCancel(context.Background())
+	p.running.Go(p.accept)
+	t.Cleanup(func() {
+		p.set(closed)
+		_ = p.listener.Close()
+		p.running.Wait()
+	})
+	return p
+}
+
+// Addr returns the proxy's host:port.
+func (p *Proxy) Addr() string { return p.listener.Addr().String() }
+
+// Cut closes all connections, and every new one at once, until Heal.
+func (p *Proxy) Cut() { p.set(cut) }
+
+// Blackhole stops all bytes, and the news of closed connections, in both directions until Heal. New
+// connections are accepted and get no answer. The proxy still acknowledges what it is sent, like a
+// load balancer in front of a dead server, so TCP's own timeouts do not notice.
+func (p *Proxy) Blackhole() { p.set(black) }
+
+// Heal lets new connections through, and those from the black hole go on where they were.
+func (p *Proxy) Heal() { p.set(open) }
+
+// Throttle limits each direction of each new connection to so many bytes a second. The proxy takes
+// what is sent faster and keeps it, as the buffers of a slow network do: the sender is done long
+// before the receiver.
+func (p *Proxy) Throttle(bytesPerSecond int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.rate = bytesPerSecond
+}
+
+// Delay makes each byte take so long in each direction of each new connection, as a distance does.
+func (p *Proxy) Delay(d time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.delay = d
+}
+
+func (p *Proxy) set(s state) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.state = s
+	close(p.changed)
+	p.changed = make(chan struct{})
+	if s == cut || s == closed {
+		p.cutAll()
+		p.links, p.cutAll = context.WithCancel(context.Background())
+	}
+}
+
+func (p *Proxy) accept() {
+	for {
+		client, err := p.listener.Accept()
+		if err != nil {
+			return // closed
+		}
+		p.mu.Lock()
+		s, links, rate, delay := p.state, p.links, p.rate, p.delay
+		p.mu.Unlock()
+		if s == cut || s == closed {
+			_ = client.Close()
+			continue
+		}
+		p.running.Go(func() { p.serve(links, client, rate, delay) })
+	}
+}
+
+// serve connects a client to the target and moves bytes until both directions have ended.
+func (p *Proxy) serve(links context.Context, client net.Conn, rate int, delay time.Duration) {
+	ctx, end := context.WithCancel(links)
+	defer end()
+	context.AfterFunc(ctx, func() { _ = client.Close() })
+	if !p.pass(ctx) {
+		return
+	}
+	server, err := (&net.Dialer{}).DialContext(ctx, p.network, p.target)
+	if err != nil {
+		return
+	}
+	context.AfterFunc(ctx, func() { _ = server.Close() })
+	var up sync.WaitGroup
+	up.Go(func() { p.pump(ctx, end, server, client, rate, delay) })
+	p.pump(ctx, end, client, server, rate, delay)
+	up.Wait()
+}
+
+// pass waits for the end of a black hole. It reports whether the connection is still there.
+func (p *Proxy) pass(ctx context.Context) bool {
+	for {
+		p.mu.Lock()
+		s, changed := p.state, p.changed
+		p.mu.Unlock()
+		if s != black || ctx.Err() != nil {
+			return ctx.Err() == nil
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// pump moves bytes one way, and then passes their end on. A failed write ends both directions.
+func (p *Proxy) pump(ctx context.Context, end func(), to, from net.Conn, rate int, delay time.Duration) {
+	type chunk struct {
+		bytes []byte
+		at    time.Time
+	}
+	kept := make(chan chunk, 4096)
+	p.running.Go(func() {
+		defer close(kept)
+		for {
+			buf := make([]byte, 32<<10)
+			n, err := from.Read(buf)
+			select {
+			case kept <- chunk{buf[:n], time.Now()}:
+			case <-ctx.Done():
+				return
+			}
+			if err != nil {
+				return
+			}
+		}
+	})
+	for c := range kept {
+		if rate > 0 {
+			_ = pause.For(ctx, time.Duration(len(c.bytes))*time.Second/time.Duration(rate))
+		}
+		if early := delay - time.Since(c.at); delay > 0 && early > 0 {
+			pause.Exactly(early)
+		}
+		if !p.pass(ctx) {
+			return
+		}
+		if _, err := to.Write(c.bytes); err != nil {
+			end()
+			return
+		}
+	}
+	if half, ok := to.(interface{ CloseWrite() error }); ok && p.pass(ctx) {
+		_ = half.CloseWrite()
+	}
+}

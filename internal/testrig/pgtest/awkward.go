@@ -1,0 +1,136 @@
+package pgtest
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/binary"
+	"fmt"
+	"io"
+	"net"
+	"net/url"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/outbox/outbox/internal/tempdb/testdb"
+)
+
+// Exec runs SQL as the superuser, and ends the test if that fails.
+func (d *DB) Exec(t testing.TB, sql string, args ...any) {
+	t.Helper()
+	if _, err := d.Pool.Exec(context.WithoutCancel(t.Context()), sql, args...); err != nil {
+		t.Fatalf("%s: %v", sql, err)
+	}
+}
+
+// SetDefaults gives new sessions of the database settings, such as "lock_timeout = '1s'".
+func (d *DB) SetDefaults(t testing.TB, settings ...string) {
+	t.Helper()
+	var sql strings.Builder
+	for _, s := range settings {
+		fmt.Fprintf(&sql, "ALTER DATABASE %s SET %s;", pgx.Identifier{d.Name}.Sanitize(), s)
+	}
+	d.Exec(t, sql.String())
+}
+
+// AsRole makes a role without privileges. It returns the role's name, and the database with that
+// role in its URL. The pool stays the superuser's.
+func (d *DB) AsRole(t testing.TB) (role string, as *DB) {
+	t.Helper()
+	role = "role_" + strings.ToLower(rand.Text())
+	d.Exec(t, "CREATE ROLE "+role+" LOGIN PASSWORD 'secret'")
+	t.Cleanup(func() {
+		d.Exec(t, "SET statement_timeout = 0; SET lock_timeout = 0; DROP OWNED BY "+role+" CASCADE; DROP ROLE "+role)
+	})
+	u, err := url.Parse(d.URL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	u.User = url.UserPassword(role, "secret")
+	return role, d.At(u.String())
+}
+
+// AsWorker is AsRole for a role that has all privileges on the outbox, and owns nothing.
+func (d *DB) AsWorker(t testing.TB) (role string, as *DB) {
+	t.Helper()
+	role, as = d.AsRole(t)
+	d.Exec(t, fmt.Sprintf(`GRANT USAGE ON SCHEMA events TO %s; GRANT ALL ON ALL TABLES IN SCHEMA events TO %[1]s;
+		GRANT ALL ON ALL SEQUENCES IN SCHEMA events TO %[1]s; GRANT ALL ON ALL FUNCTIONS IN SCHEMA events TO %[1]s`, role))
+	return role, as
+}
+
+// At returns the database with another URL. The pool stays.
+func (d *DB) At(address string) *DB {
+	return &DB{&testdb.DB{Name: d.Name, URL: address, Pool: d.Pool}}
+}
+
+// LikeNeon returns the database's URL by way of a proxy that gives each client one server session
+// for life, and announces a random process id, as Neon's does.
+func (d *DB) LikeNeon(t testing.TB) string {
+	t.Helper()
+	target := d.Proxy(t).Addr()
+	return d.behind(t, func(client net.Conn) {
+		server, err := net.Dial("tcp", target)
+		if err != nil {
+			return
+		}
+		var up sync.WaitGroup
+		up.Go(func() { _, _ = io.Copy(server, client); _ = server.Close() })
+		defer up.Wait()
+		defer client.Close()
+		for head := make([]byte, 5); head[0] != 'K'; { // BackendKeyData
+			if _, err := io.ReadFull(server, head); err != nil {
+				return
+			}
+			body := make([]byte, binary.BigEndian.Uint32(head[1:])-4)
+			if _, err := io.ReadFull(server, body); err != nil {
+				return
+			}
+			if head[0] == 'K' {
+				_, _ = rand.Read(body)
+			}
+			_, _ = client.Write(slices.Concat(head, body))
+		}
+		_, _ = io.Copy(client, server)
+	})
+}
+
+// Unsendable is SQL for a JSON value that a database in WIN1252 stores, and cannot send as UTF-8.
+// The server fails at once, where a value of over 1 GB as text would take it seconds.
+const Unsendable = `to_jsonb(chr(129))`
+
+// Encoded returns a new database with an encoding, and nothing in it.
+func Encoded(t testing.TB, encoding string) *DB {
+	t.Helper()
+	d := EmptyDatabase(t)
+	name := pgx.Identifier{d.Name}.Sanitize()
+	outside := d.At(strings.Replace(d.URL, d.Name, "postgres", 1)).Connect(t)
+	d.Pool.Reset()
+	for _, sql := range []string{"DROP DATABASE " + name + " WITH (FORCE)", "CREATE DATABASE " + name + " ENCODING " + encoding + " LOCALE 'C' TEMPLATE template0"} {
+		if _, err := outside.Exec(t.Context(), sql); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return d
+}
+
+// Client runs a program of the server's version on the database, such as pg_dump.
+func (d *DB) Client(t testing.TB, program string, args ...string) {
+	t.Helper()
+	var folder string
+	if err := d.Pool.QueryRow(t.Context(), "SELECT setting FROM pg_config WHERE name = 'BINDIR'").Scan(&folder); err != nil {
+		t.Fatal(err)
+	}
+	path, err := exec.LookPath(filepath.Join(folder, program))
+	if err != nil {
+		Missing(t, program)
+	}
+	if out, err := exec.CommandContext(t.Context(), path, append([]string{"--dbname=" + d.URL}, args...)...).CombinedOutput(); err != nil {
+		t.Fatalf("%s: %v: %s", program, err, out)
+	}
+}

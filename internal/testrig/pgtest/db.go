@@ -1,0 +1,79 @@
+package pgtest
+
+import (
+	"context"
+	"net/url"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/outbox/outbox/internal/tempdb/testdb"
+	"github.com/outbox/outbox/internal/testrig/netcut"
+)
+
+// closePatience is how long closing a connection may take.
+const closePatience = 5 * time.Second
+
+// DB is a test's own database.
+type DB struct{ *testdb.DB }
+
+// Connect returns a session of its own, closed when the test ends.
+func (d *DB) Connect(t testing.TB) *pgx.Conn {
+	t.Helper()
+	conn, err := pgx.Connect(t.Context(), d.URL)
+	if err != nil {
+		t.Fatalf("pgtest: connect: %v", err)
+	}
+	t.Cleanup(func() {
+		ctx, cancel := context.WithTimeout(context.Background(), closePatience)
+		defer cancel()
+		_ = conn.Close(ctx) // may be broken, on purpose
+	})
+	return conn
+}
+
+// Proxy returns a proxy to the database's server that can be cut, for [DB.Through].
+func (d *DB) Proxy(t testing.TB) *netcut.Proxy {
+	t.Helper()
+	config, err := pgconn.ParseConfig(d.URL)
+	if err != nil {
+		t.Fatalf("pgtest: proxy: %v", err)
+	}
+	network, address := pgconn.NetworkAddress(config.Host, config.Port)
+	return netcut.New(t, network, address)
+}
+
+// Through returns the database's URL by way of a proxy.
+func (d *DB) Through(t testing.TB, p *netcut.Proxy) string {
+	t.Helper()
+	u, err := url.Parse(d.URL)
+	if err != nil {
+		t.Fatalf("pgtest: through proxy: %v", err)
+	}
+	q := u.Query()
+	q.Del("host")
+	q.Del("port")
+	u.Host, u.RawQuery = p.Addr(), q.Encode()
+	return u.String()
+}
+
+// ClockAhead returns the database's URL for sessions that see its clock ahead of the machine's, by
+// an interval such as "10 minutes".
+func (d *DB) ClockAhead(t testing.TB, by string) string {
+	t.Helper()
+	_, err := d.Pool.Exec(t.Context(), `CREATE SCHEMA fast; CREATE FUNCTION fast.clock_timestamp() RETURNS timestamptz
+		LANGUAGE sql AS $$ SELECT pg_catalog.clock_timestamp() + interval '`+by+`' $$`)
+	if err != nil {
+		t.Fatalf("pgtest: clock: %v", err)
+	}
+	u, err := url.Parse(d.URL)
+	if err != nil {
+		t.Fatalf("pgtest: clock: %v", err)
+	}
+	q := u.Query()
+	q.Set("search_path", "fast,pg_catalog")
+	u.RawQuery = q.Encode()
+	return u.String()
+}
