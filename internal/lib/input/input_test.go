@@ -1,0 +1,121 @@
+package input
+
+import (
+	"bytes"
+	"encoding/binary"
+	"encoding/json"
+	"fmt"
+	"io"
+	"strings"
+	"testing"
+	"testing/iotest"
+	"unicode/utf8"
+
+	"github.com/outbox/outbox/internal/testrig/saved"
+)
+
+func TestEveryFormGivesTheSameText(t *testing.T) {
+	const want = "{\"é\": \"😀\ufffd}\\\"{\"}\n[2]"
+	for name, form := range saved.Forms(want + "\n") {
+		if got, err := ReadSetting(saved.File(t, form)); string(got) != want || err != nil {
+			t.Errorf("%s: ReadSetting = %q, %v", name, got, err)
+		}
+		var lines []string
+		for line, err := range JSONLines(strings.NewReader(form), 100) {
+			if err != nil {
+				t.Errorf("%s: %v", name, err)
+			}
+			lines = append(lines, string(line.Text))
+		}
+		if len(lines) != 2 || strings.Join(lines, "\n") != want {
+			t.Errorf("%s: JSONLines = %q", name, lines)
+		}
+	}
+}
+
+// numbered returns all that JSONLines finds.
+func numbered(r io.Reader) (all string) {
+	for line, err := range JSONLines(r, 20) {
+		if err != nil {
+			return all + err.Error()
+		}
+		all += fmt.Sprintf("%d=%s ", line.Number, line.Text)
+	}
+	return all
+}
+
+func TestLineNumbers(t *testing.T) {
+	for text, want := range map[string]string{
+		"a\r\n\r\nb":               "1=a 3=b ",
+		"a\r\rb\r":                 "1=a 3=b ",
+		"a\r\r\nb\rc\nd":           "1=a 2=b 3=c 4=d ",
+		"[{}\r]\nb":                "1=[{}\r] 2=b ",
+		"\ufeffa\n\ufeffb":         "1=a 2=b ",
+		"a\n12345678901234567890":  "1=a 2=12345678901234567890 ",
+		"a\n123456789012345678901": "1=a line 2: is longer than the limit of 20 bytes",
+		"\xff\xfea\x00\n\x00b":     "1=a line 2: " + errHalfCharacter.Error(),
+	} {
+		if got := numbered(strings.NewReader(text)); got != want {
+			t.Errorf("%q: got %q, want %q", text, got, want)
+		}
+	}
+}
+
+type readerFunc func([]byte) (int, error)
+
+func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
+
+func TestALineDoesNotWaitForTheNext(t *testing.T) {
+	for _, text := range []string{"[12]\n", "[12]\r", saved.UTF16("[12]\n", binary.LittleEndian)} {
+		pipe := readerFunc(func([]byte) (int, error) { t.Errorf("%q: read beyond the line", text); return 0, io.EOF })
+		for range JSONLines(io.MultiReader(strings.NewReader(text), pipe), 20) {
+			break
+		}
+	}
+}
+
+func TestRefusalsHaveCauseAndPlace(t *testing.T) {
+	for text, want := range map[string]string{
+		"\xff\xfe\x00\x00":              "UTF-32",
+		"\x1f\x8b\x08\x00":              "gzip",
+		"\xff\xfea\x00\x00\xd8b\x00":    "at byte 2: the text is UTF-16 and has half",
+		"\xfe\xff\xd8\x00":              "half of a character",
+		"[\r\"é\xe9\"]":                 "not valid UTF-8 at line 2, column 3",
+		"[1,\r\n2,x]":                   "at line 2, column 3: invalid character 'x'",
+		strings.Repeat("[", 2*MaxDepth): "at byte 10001: the JSON is nested deeper",
+	} {
+		read, err := Read(strings.NewReader(text), MaxSetting)
+		if err == nil {
+			err = CheckJSON(read)
+		}
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%.30q: got %v, want %q", text, err, want)
+		}
+	}
+	endless := readerFunc(func(p []byte) (int, error) { return len(p), nil })
+	if _, err := Read(endless, 1<<20); err == nil || !strings.Contains(err.Error(), "limit of 1 MiB") {
+		t.Errorf("an endless file: %v", err)
+	}
+}
+
+func FuzzInput(f *testing.F) {
+	for _, form := range saved.Forms("{\"a\":\"😀\"}\n[\xe9]\n") {
+		f.Add([]byte(form))
+	}
+	f.Fuzz(func(t *testing.T, text []byte) {
+		if whole, slow := numbered(bytes.NewReader(text)), numbered(iotest.OneByteReader(bytes.NewReader(text))); whole != slow {
+			t.Errorf("at once %q, byte by byte %q", whole, slow)
+		}
+		if err := CheckJSON(text); (err == nil) != (json.Valid(text) && utf8.Valid(text)) {
+			t.Errorf("CheckJSON = %v", err)
+		}
+		e, _ := encodingOf(text)
+		decoded, err := Decode(text)
+		if order, ok := e.utf16.(binary.AppendByteOrder); ok {
+			decoded = []byte(saved.UTF16(string(decoded), order))
+		}
+		if err == nil && !bytes.Equal(decoded, text[e.mark:]) {
+			t.Errorf("Decode has changed the text to %q", decoded)
+		}
+	})
+}
