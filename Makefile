@@ -42,7 +42,7 @@ test/peers: ## check that the libraries that are measured beside it still work
 test/receivers: ## run the Node.js of docs/receivers.md and docs/languages.md, with its packages from npm (PYTHON=python3 RUBY=ruby)
 	@folder=$$(mktemp -d) && trap 'rm -rf "$$folder"' EXIT && \
 	npm install --silent --no-audit --no-fund --prefix "$$folder" express@5 postgres@4 standardwebhooks@1 && \
-	go test . ./sink -run 'TestReceivers|TestLanguages' -count=1 -v -args -node "$$folder" $(if $(PYTHON),-python $(PYTHON)) $(if $(RUBY),-ruby $(RUBY))
+	go test ./e2e ./sink -run 'TestReceivers|TestLanguages' -count=1 -v -args -node "$$folder" $(if $(PYTHON),-python $(PYTHON)) $(if $(RUBY),-ruby $(RUBY))
 
 test/asyncapi: ## validate the catalogue's documents with the official parser, from npm
 	@folder=$$(mktemp -d) && trap 'rm -rf "$$folder"' EXIT && \
@@ -62,7 +62,7 @@ test/databases: ## run the worker and every command on awkward databases (MATRIX
 	done
 
 test/failover: ## fail over ten times to a standby that lacks the last transactions
-	go test . -run TestFailover -count=1 -v -args -failovers 10
+	go test ./e2e -run TestFailover -count=1 -v -args -failovers 10
 
 test/faults: ## let each broker fail for a minute, in several ways; about 3 minutes (FAULT=60s)
 	go test ./sink/brokertest -run TestOutages -count=1 -v -parallel 8 -timeout 20m -args -faults $(FAULT)

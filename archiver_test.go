@@ -133,7 +133,7 @@ func TestWorkerArchives(t *testing.T) {
 	}
 	exec(`INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, published_at)
 		SELECT 'order', gen_random_uuid(), 'Placed', '{}', now() - i * interval '1 day' FROM generate_series(1, 40) i`)
-	w := startWorker(t, Config{DatabaseURL: db.URL, ArchiveAt: "04:00", Retention: 10 * 24 * time.Hour}, func(*Worker) {})
+	w, _ := runWorker(t, Config{DatabaseURL: db.URL, ArchiveAt: "04:00", Retention: 10 * 24 * time.Hour}, nil)
 	at, err := w.cfg.daily()
 	if err != nil {
 		t.Fatal(err)
@@ -143,5 +143,5 @@ func TestWorkerArchives(t *testing.T) {
 		t.Error("it is not the owner")
 	}
 	a.once(t.Context())
-	eventually(t, db.Pool, 9, "true")
+	waitRows(t, db, 9, "true")
 }

@@ -1,13 +1,10 @@
 package outbox
 
 import (
-	"strings"
 	"testing"
 	"time"
 
 	"pgregory.net/rapid"
-
-	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 // TestClockReadings takes readings of a clock that drifts and is set now and then. After each the
@@ -37,22 +34,4 @@ func TestClockReadings(t *testing.T) {
 			}
 		}
 	})
-}
-
-// TestClockDiffers gives the database a clock that is ten minutes fast.
-func TestClockDiffers(t *testing.T) {
-	t.Parallel()
-	db := pgtest.Database(t)
-	for _, tt := range []struct{ name, url, reason string }{
-		{"as the database's", db.URL, ""},
-		{"ten minutes behind", db.ClockAhead(t, "10 minutes"), "this machine's clock is 10m0s behind the database's"},
-	} {
-		t.Run(tt.name, func(t *testing.T) {
-			t.Parallel()
-			b := startWorker(t, Config{DatabaseURL: tt.url}, func(*Worker) {})
-			if h := b.Health(); !strings.HasPrefix(h.Reason, tt.reason) || h.Degraded != (tt.reason != "") {
-				t.Errorf("%+v", h)
-			}
-		})
-	}
 }

@@ -1,9 +1,52 @@
 package outbox
 
 import (
+	"context"
+	"fmt"
 	"testing"
 
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 func TestMain(m *testing.M) { pgtest.Main(m) }
+
+// runWorker runs a worker until stop is called or the test ends. The handler may be nil.
+func runWorker(t *testing.T, cfg Config, handler Handler) (w *Worker, stop func()) {
+	t.Helper()
+	w, err := NewWorker(cfg)
+	if err == nil && handler != nil {
+		err = w.Subscribe(AnyType, "shipping", handler)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		if err := w.Run(ctx); err != nil {
+			t.Errorf("Run: %v", err)
+		}
+	}()
+	stop = func() { cancel(); <-ended }
+	t.Cleanup(stop)
+	select {
+	case <-w.Ready():
+	case <-ended:
+		t.Fatal("Run returned early")
+	}
+	return w, stop
+}
+
+// waitRows waits until n events meet a condition.
+func waitRows(t *testing.T, db *pgtest.DB, n int, where string) {
+	t.Helper()
+	pgtest.Eventually(t, func() error {
+		var got int
+		err := db.Pool.QueryRow(t.Context(), "SELECT count(*) FROM events.outbox WHERE "+where).Scan(&got)
+		if err == nil && got != n {
+			err = fmt.Errorf("%d rows with %s, want %d", got, where, n)
+		}
+		return err
+	})
+}

@@ -72,22 +72,14 @@ func TestSlogLoggerOfAWorker(t *testing.T) {
 	db := pgtest.Database(t)
 	var lines, records bytes.Buffer
 	both := zerolog.MultiLevelWriter(&lines, slogWriter{slog.NewJSONHandler(&records, &slog.HandlerOptions{Level: slog.LevelDebug})})
-	worker, err := NewWorker(Config{
+	_, stop := runWorker(t, Config{
 		DatabaseURL: db.URL, MaxAttempts: 2, Retry: Ladder(time.Millisecond), Log: zerolog.New(zerolog.SyncWriter(both)),
-	})
-	if err != nil {
+	}, HandlerFunc(func(context.Context, *Event) error { return errors.New("no \"van\"\nleft") }))
+	if _, err := PublishWithoutTransaction(t.Context(), db.Pool, message()); err != nil {
 		t.Fatal(err)
 	}
-	_ = worker.Subscribe("Placed", "shipping", HandlerFunc(func(context.Context, *Event) error { return errors.New("no \"van\"\nleft") }))
-	publish1(t, db.Pool, newMessage("Placed"))
-	ctx, stop := context.WithCancel(t.Context())
-	ended := make(chan error, 1)
-	go func() { ended <- worker.Run(ctx) }()
-	eventually(t, db.Pool, 1, "next_retry_at = 'infinity'")
+	waitRows(t, db, 1, "next_retry_at = 'infinity'")
 	stop()
-	if err := <-ended; err != nil {
-		t.Fatal(err)
-	}
 
 	want, got := logged(t, &lines, "level", "message"), logged(t, &records, "level", "msg")
 	if !reflect.DeepEqual(got, want) {

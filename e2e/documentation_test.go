@@ -1,4 +1,4 @@
-package outbox_test
+package e2e_test
 
 import (
 	"errors"
@@ -70,15 +70,15 @@ func _(
 // and TestPage in outboxtest those of docs/testing.md.
 func TestDocumentedCode(t *testing.T) {
 	t.Parallel()
-	pages, err := filepath.Glob("docs/*.md")
+	pages, err := filepath.Glob("../docs/*.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	files := token.NewFileSet()
 	packages := importer.ForCompiler(files, "gc", exported(t))
 	pieces := 0
-	for _, page := range append(pages, "README.md") {
-		if page == "docs/consumers.md" || page == "docs/testing.md" {
+	for _, page := range append(pages, "../README.md") {
+		if page == "../docs/consumers.md" || page == "../docs/testing.md" {
 			continue
 		}
 		text, err := os.ReadFile(page)
@@ -119,7 +119,7 @@ func TestDocumentedCode(t *testing.T) {
 // exported finds the compiled packages that the documentation may import.
 func exported(t *testing.T) func(path string) (io.ReadCloser, error) {
 	t.Helper()
-	out, err := exec.CommandContext(t.Context(), "go", "list", "-export", "-deps", "-f", "{{.ImportPath}} {{.Export}}",
+	out, err := exec.CommandContext(t.Context(), "go", "-C", "..", "list", "-export", "-deps", "-f", "{{.ImportPath}} {{.Export}}",
 		".", "./admin", "./catalogue", "./console", "./inbox", "./metrics", "./migrations", "./sink", "./sink/nats", "./tracing", "os/signal", "testing").Output()
 	if err != nil {
 		t.Fatalf("go list: %v", err)

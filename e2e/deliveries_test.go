@@ -1,4 +1,4 @@
-package outbox
+package e2e_test
 
 import (
 	"context"
@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/pgnames"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
@@ -33,10 +34,10 @@ const (
 		      UNION ALL SELECT '*', next_retry_at, retry_count FROM events.outbox WHERE published_at IS NULL) l`
 )
 
-func subscribeByName(names ...string) func(*Worker) {
-	return func(w *Worker) {
+func subscribeByName(names ...string) func(*outbox.Worker) {
+	return func(w *outbox.Worker) {
 		for _, name := range names {
-			w.Subscribe("Placed", name, HandlerFunc(func(context.Context, *Event) error { return nil }))
+			w.Subscribe("Placed", name, outbox.HandlerFunc(func(context.Context, *outbox.Event) error { return nil }))
 		}
 	}
 }
@@ -69,7 +70,7 @@ func TestDeliveriesOfSchema10(t *testing.T) {
 			t.Parallel()
 			db := pgtest.Database(t)
 			failInPart(t, db, c.events, c.state, c.deliveries)
-			startWorker(t, Config{DatabaseURL: db.URL, Single: true}, subscribeByName(strings.Fields(c.subscribers)...))
+			startWorker(t, outbox.Config{DatabaseURL: db.URL, Single: true}, subscribeByName(strings.Fields(c.subscribers)...))
 			assertLacks(t, db, c.want)
 		})
 	}
@@ -91,7 +92,7 @@ func TestWorkerOfSchema10StillRuns(t *testing.T) {
 			return done
 		}
 		lock("pg_try_advisory_lock")
-		if startWorker(t, Config{DatabaseURL: db.URL, Single: single}, subscribeByName("a", "b")).Health().Owner {
+		if startWorker(t, outbox.Config{DatabaseURL: db.URL, Single: single}, subscribeByName("a", "b")).Health().Owner {
 			t.Fatal("two workers own the outbox")
 		}
 		if workers, err := admin.FindWorkers(t.Context(), db.Pool); err != nil || len(workers.Owners) != 1 {
@@ -126,7 +127,7 @@ func TestDeliveriesThatTheRoleMayNotRead(t *testing.T) {
 	address.User = url.UserPassword(role, "worker")
 	for events := range 2 {
 		failInPart(t, db, events, givenUp, "('a', false)")
-		w := startWorker(t, Config{DatabaseURL: address.String(), Single: true}, subscribeByName("a", "b"))
+		w := startWorker(t, outbox.Config{DatabaseURL: address.String(), Single: true}, subscribeByName("a", "b"))
 		if err := w.stop(); err != nil {
 			t.Fatal(err)
 		}

@@ -1,4 +1,4 @@
-package outbox
+package e2e_test
 
 import (
 	"cmp"
@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -26,13 +27,13 @@ func newPrograms(t *testing.T) *programs {
 }
 
 // start runs a worker with subscribers such as "mail" or "mail=Paid".
-func (p *programs) start(cfg Config, subscribers ...string) *running {
+func (p *programs) start(cfg outbox.Config, subscribers ...string) *running {
 	p.t.Helper()
 	cfg.DatabaseURL = p.db.URL
-	return startWorker(p.t, cfg, func(w *Worker) {
+	return startWorker(p.t, cfg, func(w *outbox.Worker) {
 		for _, s := range subscribers {
 			name, eventType, _ := strings.Cut(s, "=")
-			w.Subscribe(cmp.Or(eventType, AnyType), name, HandlerFunc(func(_ context.Context, e *Event) error { p.take(name, e); return nil }))
+			w.Subscribe(cmp.Or(eventType, outbox.AnyType), name, outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error { p.take(name, e); return nil }))
 		}
 	})
 }
@@ -63,14 +64,14 @@ func (p *programs) exactly(subscriber string, n int) {
 
 func TestGroupThatIsDown(t *testing.T) {
 	p := newPrograms(t)
-	p.stop(p.start(Config{Group: "relay"}, "relay"))
-	p.start(Config{}, "billing")
+	p.stop(p.start(outbox.Config{Group: "relay"}, "relay"))
+	p.start(outbox.Config{}, "billing")
 	p.publish(3000)
 	p.rows(3000, "published_at IS NOT NULL")
 	p.db.Exec(t, "DELETE FROM events.outbox")
 	p.rows(3000, "NOT EXISTS (SELECT FROM events.outbox_mark) AND NOT EXISTS (SELECT FROM events.outbox_owed)")
 	for _, n := range []int{3010, 3020} {
-		relay := p.start(Config{Group: "relay"}, "relay")
+		relay := p.start(outbox.Config{Group: "relay"}, "relay")
 		p.publish(10)
 		p.wait(t, "relay", n)
 		p.stop(relay)
@@ -85,14 +86,14 @@ func TestGroupStartsSince(t *testing.T) {
 	p := newPrograms(t)
 	p.publish(12_000) // more than one slice of a walk
 	p.db.Exec(t, "UPDATE events.outbox SET published_at = now() - CASE WHEN id <= 11900 THEN 3 ELSE 1 END * interval '1 day' WHERE id <= 11990")
-	now := p.start(Config{Group: "now"}, "now")
+	now := p.start(outbox.Config{Group: "now"}, "now")
 	p.wait(t, "now", 10)
 	p.stop(now)
 	if log := now.log.String(); !strings.Contains(log, "subscriber_preparing") {
 		t.Errorf("the log shows no progress:\n%s", log)
 	}
 	for i, days := range []int{2, 30} { // only the first start counts
-		past := p.start(Config{Group: "past", Since: time.Now().AddDate(0, 0, -days)}, "past")
+		past := p.start(outbox.Config{Group: "past", Since: time.Now().AddDate(0, 0, -days)}, "past")
 		p.publish(1)
 		p.wait(t, "past", 101+i)
 		p.stop(past)
@@ -103,8 +104,8 @@ func TestGroupStartsSince(t *testing.T) {
 
 func TestGroupsPublishTogether(t *testing.T) {
 	p := newPrograms(t)
-	p.stop(p.start(Config{Group: "mail"}, "mail=Mail_*"))
-	billing := p.start(Config{Group: "billing"}, "billing=Paid")
+	p.stop(p.start(outbox.Config{Group: "mail"}, "mail=Mail_*"))
+	billing := p.start(outbox.Config{Group: "billing"}, "billing=Paid")
 	for _, eventType := range []string{"Mail_Sent", "Paid", "MailXSent"} {
 		publish1(t, p.db.Pool, newMessage(eventType))
 	}
@@ -115,7 +116,7 @@ func TestGroupsPublishTogether(t *testing.T) {
 	if log := billing.log.String(); strings.Count(log, "no_subscriber") != 1 {
 		t.Errorf("one type has no subscriber:\n%s", log)
 	}
-	p.start(Config{Group: "mail"}, "mail=Mail*")
+	p.start(outbox.Config{Group: "mail"}, "mail=Mail*")
 	p.wait(t, "mail", 2)
 	p.rows(0, "published_at IS NULL OR EXISTS (SELECT FROM events.outbox_owed)")
 }
@@ -127,14 +128,14 @@ func TestGroupWithAHookPublishesAlone(t *testing.T) {
 		_, err := tx.Exec(ctx, "INSERT INTO public.copies SELECT unnest($1::bigint[])", ids)
 		return err
 	}
-	p.stop(p.start(Config{Group: "late"}, "late"))
-	audited := p.start(Config{Group: "audited", OnPublished: hook}, "audited")
+	p.stop(p.start(outbox.Config{Group: "late"}, "late"))
+	audited := p.start(outbox.Config{Group: "audited", OnPublished: hook}, "audited")
 	p.publish(20)
 	p.wait(t, "audited", 20)
-	p.start(Config{Group: "late"}, "late")
+	p.start(outbox.Config{Group: "late"}, "late")
 	p.rows(19, "published_at IS NOT NULL AND id IN (SELECT id FROM public.copies)")
 	pgtest.Eventually(t, func() error {
-		if why := audited.poller.Load().Stats().SettleError; !strings.Contains(why, "event 5") {
+		if why := audited.Health().Reason; !strings.Contains(why, "cannot be marked") || !strings.Contains(why, "event 5") {
 			return fmt.Errorf("the worker reports %q", why)
 		}
 		return nil
@@ -146,22 +147,22 @@ func TestGroupWithAHookPublishesAlone(t *testing.T) {
 func TestGroupsThatCannotWorkTogether(t *testing.T) {
 	t.Parallel()
 	hook := func(context.Context, pgx.Tx, []int64) error { return nil }
-	for says, c := range map[string]struct{ first, second Config }{
-		"only one group can":       {Config{Group: "x", OnPublished: hook}, Config{Group: "y", OnPublished: hook}},
-		"give this one a group":    {Config{Group: "x", OnPublished: hook}, Config{}},
-		"outbox group rename":      {Config{}, Config{Group: "y", OnPublished: hook}},
-		"outbox subscriber rename": {Config{}, Config{Group: "a"}},
+	for says, c := range map[string]struct{ first, second outbox.Config }{
+		"only one group can":       {outbox.Config{Group: "x", OnPublished: hook}, outbox.Config{Group: "y", OnPublished: hook}},
+		"give this one a group":    {outbox.Config{Group: "x", OnPublished: hook}, outbox.Config{}},
+		"outbox group rename":      {outbox.Config{}, outbox.Config{Group: "y", OnPublished: hook}},
+		"outbox subscriber rename": {outbox.Config{}, outbox.Config{Group: "a"}},
 	} {
 		t.Run(says, func(t *testing.T) {
 			p := newPrograms(t)
 			p.start(c.first, "a/b")
 			c.second.Pool = p.db.Pool
-			w, err := NewWorker(c.second)
+			w, err := outbox.NewWorker(c.second)
 			if err != nil {
 				t.Fatal(err)
 			}
 			_, h := collect()
-			w.Subscribe(AnyType, "b", h)
+			w.Subscribe(outbox.AnyType, "b", h)
 			ctx, cancel := context.WithTimeout(t.Context(), patience)
 			defer cancel()
 			if err := w.Run(ctx); err == nil || !strings.Contains(err.Error(), says) {
@@ -178,13 +179,13 @@ func TestLockedEventDelaysOnlyItsStamp(t *testing.T) {
 	if _, err := lock.Exec(t.Context(), "BEGIN; SELECT FROM events.outbox WHERE id = 3 FOR UPDATE"); err != nil {
 		t.Fatal(err)
 	}
-	first := p.start(Config{}, "a", "b")
+	first := p.start(outbox.Config{}, "a", "b")
 	p.rows(19, "published_at IS NOT NULL")
 	p.stop(first)
 	if _, err := lock.Exec(t.Context(), "ROLLBACK"); err != nil {
 		t.Fatal(err)
 	}
-	lone := p.start(Config{}, "a") // it has the bit, and must not get the event again
+	lone := p.start(outbox.Config{}, "a") // it has the bit, and must not get the event again
 	p.rows(20, "published_at IS NOT NULL")
 	p.stop(lone)
 	p.exactly("a", 20)
@@ -193,22 +194,22 @@ func TestLockedEventDelaysOnlyItsStamp(t *testing.T) {
 // A lone subscriber's handler returns after another program has taken over.
 func TestLateOutcomeTakesNothingFromTheNextProgram(t *testing.T) {
 	p := newPrograms(t)
-	entered, leave := make(chan *Event, 1), make(chan struct{})
-	stray := startWorker(t, Config{DatabaseURL: p.db.URL}, func(w *Worker) {
-		w.Subscribe(AnyType, "stray", HandlerFunc(func(_ context.Context, e *Event) error { entered <- e; <-leave; return nil }))
+	entered, leave := make(chan *outbox.Event, 1), make(chan struct{})
+	stray := startWorker(t, outbox.Config{DatabaseURL: p.db.URL}, func(w *outbox.Worker) {
+		w.Subscribe(outbox.AnyType, "stray", outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error { entered <- e; <-leave; return nil }))
 	})
 	p.publish(1)
 	receive(t, entered)
 	p.db.Exec(t, "INSERT INTO events.outbox_subscriber (name, types) VALUES ('real', '{*}')")
 	close(leave)
 	p.stop(stray)
-	p.start(Config{}, "real")
+	p.start(outbox.Config{}, "real")
 	p.wait(t, "real", 1)
 }
 
 func TestWorkerRegistersAgain(t *testing.T) {
 	p := newPrograms(t)
-	p.start(Config{Group: "billing"}, "billing")
+	p.start(outbox.Config{Group: "billing"}, "billing")
 	p.db.Exec(t, "DELETE FROM events.outbox_subscriber")
 	p.publish(5)
 	p.rows(5, "published_at IS NOT NULL")
@@ -218,9 +219,9 @@ func TestWorkerRegistersAgain(t *testing.T) {
 func TestGroupWarnsOfItsFormerSelf(t *testing.T) {
 	p := newPrograms(t)
 	warns := func() bool {
-		return strings.Contains(p.start(Config{Group: "billing"}, "ledger").log.String(), "unnamed_group_remains")
+		return strings.Contains(p.start(outbox.Config{Group: "billing"}, "ledger").log.String(), "unnamed_group_remains")
 	}
-	unnamed := p.start(Config{}, "ledger")
+	unnamed := p.start(outbox.Config{}, "ledger")
 	if warns() {
 		t.Error("it warns beside an unnamed group that runs")
 	}

@@ -1,7 +1,6 @@
-package outbox
+package e2e_test
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -13,126 +12,13 @@ import (
 	"time"
 
 	"github.com/google/uuid"
-	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
-	"github.com/rs/zerolog"
 
+	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/migrations"
 )
-
-const (
-	patience = 60 * time.Second
-	never    = time.Hour // an interval that does not end within a test
-)
-
-// running is a worker that has been started, with what it delivered.
-type running struct {
-	*Worker
-	t    *testing.T
-	log  *logBuffer
-	stop func() error
-}
-
-// startWorker runs a worker on a database with the subscriptions that register makes, and waits
-// until it is ready. Its fallback never fires, so what is delivered was woken.
-func startWorker(t *testing.T, cfg Config, register func(*Worker)) *running {
-	t.Helper()
-	r := &running{t: t, log: &logBuffer{}}
-	cfg.Log = zerolog.New(r.log)
-	if cfg.PollInterval == 0 {
-		cfg.PollInterval, cfg.DegradedPollInterval = never, never
-	}
-	w, err := NewWorker(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	r.Worker = w
-	register(w)
-	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan error, 1)
-	go func() { ended <- w.Run(ctx) }()
-	r.stop = sync.OnceValue(func() error {
-		cancel()
-		select {
-		case err := <-ended:
-			return err
-		case <-time.After(patience):
-			return errors.New("Run did not return")
-		}
-	})
-	t.Cleanup(func() {
-		if err := r.stop(); err != nil {
-			t.Errorf("stop: %v", err)
-		}
-		if t.Failed() {
-			t.Logf("log:\n%s", r.log)
-		}
-	})
-	select {
-	case <-w.Ready():
-	case err := <-ended:
-		t.Fatalf("Run returned early: %v", err)
-	case <-time.After(patience):
-		t.Fatal("not ready")
-	}
-	return r
-}
-
-// collect is a handler that passes events on.
-func collect() (chan *Event, Handler) {
-	events := make(chan *Event, 1000)
-	return events, HandlerFunc(func(_ context.Context, e *Event) error { events <- e; return nil })
-}
-
-func receive(t *testing.T, events <-chan *Event) *Event {
-	t.Helper()
-	select {
-	case e := <-events:
-		return e
-	case <-time.After(patience):
-		t.Fatal("waited in vain for an event")
-		return nil
-	}
-}
-
-// eventually waits for a condition of the database.
-func eventually(t *testing.T, pool *pgxpool.Pool, n int, where string) {
-	t.Helper()
-	pgtest.Eventually(t, func() error {
-		var got int
-		if err := pool.QueryRow(context.Background(), "SELECT count(*) FROM events.outbox WHERE "+where).Scan(&got); err != nil {
-			t.Fatal(err)
-		}
-		if got != n {
-			return fmt.Errorf("%d rows with %s, want %d", got, where, n)
-		}
-		return nil
-	})
-}
-
-func newMessage(eventType string) Message {
-	return Message{AggregateType: "order", AggregateID: uuid.New(), EventType: eventType, Data: map[string]int{"n": 1}}
-}
-
-func publish1(t *testing.T, q Querier, m Message) int64 {
-	t.Helper()
-	id, err := PublishWithoutTransaction(context.Background(), q, m)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return id
-}
-
-// publishAll publishes messages in a transaction of their own.
-func publishAll(ctx context.Context, pool *pgxpool.Pool, messages ...Message) (ids []int64, err error) {
-	err = pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) (err error) {
-		ids, err = PublishBatch(ctx, tx, messages)
-		return err
-	})
-	return ids, err
-}
 
 func TestWorker(t *testing.T) {
 	t.Parallel()
@@ -141,7 +27,7 @@ func TestWorker(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		events, handler := collect()
-		startWorker(t, Config{DatabaseURL: db.URL}, func(w *Worker) { w.Subscribe("Placed", "test", handler) })
+		startWorker(t, outbox.Config{DatabaseURL: db.URL}, func(w *outbox.Worker) { w.Subscribe("Placed", "test", handler) })
 		tx, err := db.Pool.Begin(t.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -163,7 +49,7 @@ func TestWorker(t *testing.T) {
 		if e.ID != id || e.Type != "Placed" || e.AggregateType != "order" || e.AggregateID != m.AggregateID || e.Version != 1 || e.Attempt != 1 {
 			t.Errorf("delivered %+v", e)
 		}
-		public, err := LookupPublicID(t.Context(), db.Pool, id)
+		public, err := outbox.LookupPublicID(t.Context(), db.Pool, id)
 		if err != nil || public != e.PublicID {
 			t.Errorf("public id %s by look-up (%v), %s as delivered", public, err, e.PublicID)
 		}
@@ -177,9 +63,9 @@ func TestWorker(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		events, handler := collect()
-		startWorker(t, Config{Pool: db.Pool}, func(w *Worker) {
-			w.Subscribe("Placed", "shipping", HandlerFunc(func(ctx context.Context, _ *Event) error {
-				_, err := PublishWithoutTransaction(ctx, db.Pool, newMessage("Shipped"))
+		startWorker(t, outbox.Config{Pool: db.Pool}, func(w *outbox.Worker) {
+			w.Subscribe("Placed", "shipping", outbox.HandlerFunc(func(ctx context.Context, _ *outbox.Event) error {
+				_, err := outbox.PublishWithoutTransaction(ctx, db.Pool, newMessage("Shipped"))
 				return err
 			}))
 			w.Subscribe("Shipped", "test", handler)
@@ -201,16 +87,16 @@ func TestWorker(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		var calls [2]atomic.Int32
-		register := func(w *Worker) {
-			w.Subscribe("Placed", "good", HandlerFunc(func(context.Context, *Event) error { calls[0].Add(1); return nil }))
-			w.Subscribe(AnyType, "bad", HandlerFunc(func(context.Context, *Event) error {
+		register := func(w *outbox.Worker) {
+			w.Subscribe("Placed", "good", outbox.HandlerFunc(func(context.Context, *outbox.Event) error { calls[0].Add(1); return nil }))
+			w.Subscribe(outbox.AnyType, "bad", outbox.HandlerFunc(func(context.Context, *outbox.Event) error {
 				if calls[1].Add(1) < 3 {
 					return errors.New("not yet")
 				}
 				return nil
 			}))
 		}
-		cfg := Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(time.Millisecond, never)}
+		cfg := outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(time.Millisecond, never)}
 		w := startWorker(t, cfg, register)
 		publish1(t, db.Pool, newMessage("Placed"))
 		const owed = "EXISTS (SELECT FROM events.outbox_owed w WHERE w.outbox_id = outbox.id AND %s)"
@@ -231,8 +117,8 @@ func TestWorker(t *testing.T) {
 	t.Run("a panic is a failure, and its stack is logged", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		w := startWorker(t, Config{DatabaseURL: db.URL}, func(w *Worker) {
-			w.Subscribe(AnyType, "test", HandlerFunc(func(context.Context, *Event) error { panic("oh") }))
+		w := startWorker(t, outbox.Config{DatabaseURL: db.URL}, func(w *outbox.Worker) {
+			w.Subscribe(outbox.AnyType, "test", outbox.HandlerFunc(func(context.Context, *outbox.Event) error { panic("oh") }))
 		})
 		publish1(t, db.Pool, newMessage("Placed"))
 		eventually(t, db.Pool, 1, "retry_count = 1 AND last_error LIKE '%panic: oh%' AND next_retry_at > now() + interval '50 s'")
@@ -245,7 +131,7 @@ func TestWorker(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		events, handler := collect()
-		w := startWorker(t, Config{DatabaseURL: db.URL}, func(w *Worker) { w.Subscribe("Placed", "test", handler) })
+		w := startWorker(t, outbox.Config{DatabaseURL: db.URL}, func(w *outbox.Worker) { w.Subscribe("Placed", "test", handler) })
 		unknown, known := newMessage("Unknown"), newMessage("Placed")
 		known.AggregateType, known.AggregateID = unknown.AggregateType, unknown.AggregateID
 		publish1(t, db.Pool, unknown)
@@ -257,7 +143,7 @@ func TestWorker(t *testing.T) {
 		if err := w.stop(); err != nil {
 			t.Fatal(err)
 		}
-		startWorker(t, Config{DatabaseURL: db.URL}, func(w *Worker) { w.Subscribe(AnyType, "test", handler) })
+		startWorker(t, outbox.Config{DatabaseURL: db.URL}, func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "test", handler) })
 		if e := receive(t, events); e.Type != "Unknown" {
 			t.Errorf("received %s", e.Type)
 		}
@@ -272,7 +158,7 @@ func TestWorker(t *testing.T) {
 			t.Fatal(err)
 		}
 		events, handler := collect()
-		startWorker(t, Config{DatabaseURL: address, ListenURL: address}, func(w *Worker) { w.Subscribe(AnyType, "test", handler) })
+		startWorker(t, outbox.Config{DatabaseURL: address, ListenURL: address}, func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "test", handler) })
 		publish1(t, db.Pool, newMessage("Placed"))
 		receive(t, events)
 	})
@@ -284,7 +170,7 @@ func TestWorker(t *testing.T) {
 			t.Fatal(err)
 		}
 		events, handler := collect()
-		w := startWorker(t, Config{DatabaseURL: db.URL}, func(w *Worker) { w.Subscribe(AnyType, "test", handler) })
+		w := startWorker(t, outbox.Config{DatabaseURL: db.URL}, func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "test", handler) })
 		id := publish1(t, db.Pool, newMessage("Placed"))
 		w.Wake()
 		if e := receive(t, events); e.ID != id {
@@ -296,16 +182,16 @@ func TestWorker(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		_, handler := collect()
-		subscribe := func(names ...string) func(*Worker) {
-			return func(w *Worker) {
+		subscribe := func(names ...string) func(*outbox.Worker) {
+			return func(w *outbox.Worker) {
 				for _, name := range names {
 					w.Subscribe("Placed", name, handler)
 				}
 			}
 		}
-		startWorker(t, Config{DatabaseURL: db.URL}, subscribe("shipping", "receipts"))
-		same := startWorker(t, Config{DatabaseURL: db.URL}, subscribe("receipts", "shipping"))
-		other := startWorker(t, Config{DatabaseURL: db.URL}, subscribe("analytics"))
+		startWorker(t, outbox.Config{DatabaseURL: db.URL}, subscribe("shipping", "receipts"))
+		same := startWorker(t, outbox.Config{DatabaseURL: db.URL}, subscribe("receipts", "shipping"))
+		other := startWorker(t, outbox.Config{DatabaseURL: db.URL}, subscribe("analytics"))
 		pgtest.Eventually(t, func() error {
 			if log := other.log.String(); !strings.Contains(log, `"owner_delivers_to":"receipts, shipping","this_worker_delivers_to":"analytics"`) {
 				return fmt.Errorf("the log of the other program says\n%s", log)
@@ -322,8 +208,8 @@ func TestWorker(t *testing.T) {
 		db := pgtest.Database(t)
 		var mu sync.Mutex
 		seen := make(map[uuid.UUID][]int64)
-		startWorker(t, Config{DatabaseURL: db.URL}, func(w *Worker) {
-			w.Subscribe(AnyType, "test", HandlerFunc(func(_ context.Context, e *Event) error {
+		startWorker(t, outbox.Config{DatabaseURL: db.URL}, func(w *outbox.Worker) {
+			w.Subscribe(outbox.AnyType, "test", outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error {
 				mu.Lock()
 				defer mu.Unlock()
 				seen[e.AggregateID] = append(seen[e.AggregateID], e.ID)
@@ -335,7 +221,7 @@ func TestWorker(t *testing.T) {
 			group.Go(func() {
 				m := newMessage("Placed")
 				for range 30 {
-					if _, err := PublishWithoutTransaction(context.Background(), db.Pool, m); err != nil {
+					if _, err := outbox.PublishWithoutTransaction(context.Background(), db.Pool, m); err != nil {
 						t.Error(err)
 					}
 					if _, err := publishAll(context.Background(), db.Pool, m, m, m); err != nil {
@@ -364,16 +250,16 @@ func TestWorkerWithoutItsListener(t *testing.T) {
 		db := pgtest.Database(t)
 		proxy := db.Proxy(t)
 		events, handler := collect()
-		w := startWorker(t, Config{
+		w := startWorker(t, outbox.Config{
 			DatabaseURL: db.URL, ListenURL: db.Through(t, proxy), PollInterval: 100 * time.Millisecond, DegradedPollInterval: 20 * time.Millisecond,
-		}, func(w *Worker) { w.Subscribe(AnyType, "test", handler) })
-		waitHealth(t, w, "listening", func(h Health) bool { return h.Listening && h.Owner })
+		}, func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "test", handler) })
+		waitHealth(t, w, "listening", func(h outbox.Health) bool { return h.Listening && h.Owner })
 		proxy.Cut()
-		waitHealth(t, w, "degraded", func(h Health) bool { return h.Degraded && h.Reason != "" })
+		waitHealth(t, w, "degraded", func(h outbox.Health) bool { return h.Degraded && h.Reason != "" })
 		publish1(t, db.Pool, newMessage("Placed"))
 		receive(t, events)
 		proxy.Heal()
-		waitHealth(t, w, "listening again", func(h Health) bool { return h.Listening && !h.Degraded && h.Reconnects > 0 })
+		waitHealth(t, w, "listening again", func(h outbox.Health) bool { return h.Listening && !h.Degraded && h.Reconnects > 0 })
 		publish1(t, db.Pool, newMessage("Placed"))
 		receive(t, events)
 	})
@@ -383,19 +269,19 @@ func TestWorkerWithoutItsListener(t *testing.T) {
 		db := pgtest.Database(t)
 		proxy := db.Proxy(t)
 		events, handler := collect()
-		w := startWorker(t, Config{
+		w := startWorker(t, outbox.Config{
 			DatabaseURL: db.URL, ListenURL: db.Through(t, proxy), PollInterval: 100 * time.Millisecond, DegradedPollInterval: 20 * time.Millisecond,
 			ConnectTimeout: time.Second,
-		}, func(w *Worker) { w.Subscribe(AnyType, "test", handler) })
-		waitHealth(t, w, "listening", func(h Health) bool { return h.Listening && h.Owner })
+		}, func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "test", handler) })
+		waitHealth(t, w, "listening", func(h outbox.Health) bool { return h.Listening && h.Owner })
 		proxy.Blackhole()
 		for range 3 {
 			publish1(t, db.Pool, newMessage("Placed"))
 			receive(t, events)
 		}
-		waitHealth(t, w, "degraded", func(h Health) bool { return h.Degraded })
+		waitHealth(t, w, "degraded", func(h outbox.Health) bool { return h.Degraded })
 		proxy.Heal()
-		waitHealth(t, w, "listening again", func(h Health) bool { return h.Listening && !h.Degraded })
+		waitHealth(t, w, "listening again", func(h outbox.Health) bool { return h.Listening && !h.Degraded })
 	})
 
 	t.Run("a trigger that is switched off shows as degraded", func(t *testing.T) {
@@ -405,19 +291,19 @@ func TestWorkerWithoutItsListener(t *testing.T) {
 			t.Fatal(err)
 		}
 		events, handler := collect()
-		w := startWorker(t, Config{DatabaseURL: db.URL, PollInterval: 20 * time.Millisecond, DegradedPollInterval: 10 * time.Millisecond},
-			func(w *Worker) { w.Subscribe(AnyType, "test", handler) })
+		w := startWorker(t, outbox.Config{DatabaseURL: db.URL, PollInterval: 20 * time.Millisecond, DegradedPollInterval: 10 * time.Millisecond},
+			func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "test", handler) })
 		deadline := time.Now().Add(patience) // a poll can also find an event while it catches up, which proves nothing
 		for !w.Health().Degraded && time.Now().Before(deadline) {
 			publish1(t, db.Pool, newMessage("Placed"))
 			receive(t, events)
 			eventually(t, db.Pool, 0, "published_at IS NULL")
 		}
-		waitHealth(t, w, "degraded", func(h Health) bool { return h.Degraded && strings.Contains(h.Reason, "migrate notify") })
+		waitHealth(t, w, "degraded", func(h outbox.Health) bool { return h.Degraded && strings.Contains(h.Reason, "migrate notify") })
 	})
 }
 
-func waitHealth(t *testing.T, w *running, what string, condition func(Health) bool) {
+func waitHealth(t *testing.T, w *running, what string, condition func(outbox.Health) bool) {
 	t.Helper()
 	pgtest.Eventually(t, func() error {
 		if h := w.Health(); !condition(h) {
@@ -429,10 +315,10 @@ func waitHealth(t *testing.T, w *running, what string, condition func(Health) bo
 
 func TestWorkerRefusesToStart(t *testing.T) {
 	t.Parallel()
-	run := func(t *testing.T, cfg Config) error {
+	run := func(t *testing.T, cfg outbox.Config) error {
 		t.Helper()
 		cfg.ConnectTimeout = 5 * time.Second
-		w, err := NewWorker(cfg)
+		w, err := outbox.NewWorker(cfg)
 		if err != nil {
 			return err
 		}
@@ -447,9 +333,9 @@ func TestWorkerRefusesToStart(t *testing.T) {
 
 	t.Run("without a schema", func(t *testing.T) {
 		t.Parallel()
-		err := run(t, Config{DatabaseURL: pgtest.EmptyDatabase(t).URL})
+		err := run(t, outbox.Config{DatabaseURL: pgtest.EmptyDatabase(t).URL})
 		oneLine(t, err, "run `outbox migrate up`")
-		if !errors.Is(err, ErrNotMigrated) {
+		if !errors.Is(err, outbox.ErrNotMigrated) {
 			t.Errorf("%v is not ErrNotMigrated", err)
 		}
 	})
@@ -460,7 +346,7 @@ func TestWorkerRefusesToStart(t *testing.T) {
 		if _, err := db.Pool.Exec(t.Context(), "CREATE SCHEMA events; CREATE TABLE events.outbox (id bigserial)"); err != nil {
 			t.Fatal(err)
 		}
-		oneLine(t, run(t, Config{DatabaseURL: db.URL}), "adopt it")
+		oneLine(t, run(t, outbox.Config{DatabaseURL: db.URL}), "adopt it")
 	})
 
 	t.Run("on an older schema", func(t *testing.T) {
@@ -470,7 +356,7 @@ func TestWorkerRefusesToStart(t *testing.T) {
 		if _, err := db.Pool.Exec(t.Context(), older); err != nil {
 			t.Fatal(err)
 		}
-		oneLine(t, run(t, Config{DatabaseURL: db.URL}), "has version 1")
+		oneLine(t, run(t, outbox.Config{DatabaseURL: db.URL}), "has version 1")
 	})
 
 	for name, c := range map[string]struct{ change, want string }{
@@ -485,9 +371,9 @@ func TestWorkerRefusesToStart(t *testing.T) {
 			if _, err := db.Pool.Exec(t.Context(), c.change); err != nil {
 				t.Fatal(err)
 			}
-			err := run(t, Config{DatabaseURL: db.URL})
+			err := run(t, outbox.Config{DatabaseURL: db.URL})
 			oneLine(t, err, c.want)
-			if !errors.Is(err, ErrNotMigrated) {
+			if !errors.Is(err, outbox.ErrNotMigrated) {
 				t.Errorf("%v is not ErrNotMigrated", err)
 			}
 		})
@@ -512,51 +398,33 @@ func TestWorkerRefusesToStart(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer pool.Close()
-		err = run(t, Config{Pool: pool})
+		err = run(t, outbox.Config{Pool: pool})
 		oneLine(t, err, "GRANT UPDATE (published_at, retry_count, last_error, next_retry_at) ON events.outbox")
-		if !errors.Is(err, ErrPrivileges) {
+		if !errors.Is(err, outbox.ErrPrivileges) {
 			t.Errorf("%v is not ErrPrivileges", err)
 		}
 	})
 
 	t.Run("where nothing listens", func(t *testing.T) {
 		t.Parallel()
-		oneLine(t, run(t, Config{DatabaseURL: "postgres://127.0.0.1:1/none"}), "reach the database")
+		oneLine(t, run(t, outbox.Config{DatabaseURL: "postgres://127.0.0.1:1/none"}), "reach the database")
 	})
 
 	t.Run("with a subscription that was refused", func(t *testing.T) {
 		t.Parallel()
-		w, err := NewWorker(Config{DatabaseURL: "postgres://127.0.0.1:1/none"})
+		w, err := outbox.NewWorker(outbox.Config{DatabaseURL: "postgres://127.0.0.1:1/none"})
 		if err != nil {
 			t.Fatal(err)
 		}
-		w.Subscribe("", "test", HandlerFunc(func(context.Context, *Event) error { return nil }))
+		w.Subscribe("", "test", outbox.HandlerFunc(func(context.Context, *outbox.Event) error { return nil }))
 		oneLine(t, w.Run(t.Context()), "event type")
 	})
 
 	t.Run("with a configuration that is wrong, naming every field", func(t *testing.T) {
 		t.Parallel()
-		_, err := NewWorker(Config{Concurrency: -1, MaxAttempts: -1, BatchSize: 10, MaxBatchSize: 5})
+		_, err := outbox.NewWorker(outbox.Config{Concurrency: -1, MaxAttempts: -1, BatchSize: 10, MaxBatchSize: 5})
 		for _, field := range []string{"DatabaseURL", "Concurrency", "MaxAttempts", "MaxBatchSize"} {
 			oneLine(t, err, field)
 		}
 	})
-}
-
-// logBuffer collects log lines of several goroutines.
-type logBuffer struct {
-	mu  sync.Mutex
-	buf bytes.Buffer
-}
-
-func (b *logBuffer) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.buf.Write(p)
-}
-
-func (b *logBuffer) String() string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.buf.String()
 }

@@ -1,4 +1,4 @@
-package outbox
+package e2e_test
 
 import (
 	"errors"
@@ -15,7 +15,7 @@ import (
 // table gets its event, and then the last one. All later events go to events.outbox.
 func TestSwitchFromDebezium(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("docs/debezium.md")
+	page, err := os.ReadFile("../docs/debezium.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,4 +1,4 @@
-package outbox
+package e2e_test
 
 import (
 	"context"
@@ -15,6 +15,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/tempdb/temppg"
@@ -51,9 +52,9 @@ func TestPoolOfAService(t *testing.T) {
 			db.SetDefaults(t, "default_transaction_isolation = 'repeatable read'", "DateStyle = German")
 			db.Exec(t, `ALTER TABLE events.outbox ADD CHECK (published_at IS NULL OR current_setting('transaction_isolation') = 'read committed')`)
 			pool := poolAt(t, db.URL+"&default_query_exec_mode="+mode)
-			w := startWorker(t, Config{Pool: pool, Retry: dispatch.Ladder(time.Millisecond)}, func(w *Worker) {
-				w.Subscribe("Plain", "test", HandlerFunc(func(context.Context, *Event) error { return nil }))
-				w.Subscribe("Placed", "test", TypedTx(pool, func(_ context.Context, _ pgx.Tx, e *Event, _ struct{}) error {
+			w := startWorker(t, outbox.Config{Pool: pool, Retry: dispatch.Ladder(time.Millisecond)}, func(w *outbox.Worker) {
+				w.Subscribe("Plain", "test", outbox.HandlerFunc(func(context.Context, *outbox.Event) error { return nil }))
+				w.Subscribe("Placed", "test", outbox.TypedTx(pool, func(_ context.Context, _ pgx.Tx, e *outbox.Event, _ struct{}) error {
 					if e.Attempt == 1 {
 						return errors.New("not yet")
 					}
@@ -79,7 +80,7 @@ func TestWorkerWhoseSessionChanges(t *testing.T) {
 	db := pgtest.Database(t)
 	pooler := db.PgBouncer(t, "pool_mode = session")
 	events, handler := collect()
-	w := startWorker(t, Config{DatabaseURL: pooler.URL}, func(w *Worker) { w.Subscribe(AnyType, "test", handler) })
+	w := startWorker(t, outbox.Config{DatabaseURL: pooler.URL}, func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "test", handler) })
 	publish1(t, db.Pool, newMessage("Before"))
 	receive(t, events)
 	eventually(t, db.Pool, 1, "published_at IS NOT NULL")
@@ -129,9 +130,9 @@ func TestPasswordThatChanges(t *testing.T) {
 	}
 	defer pool.Close()
 	change()
-	for i, cfg := range []Config{{DatabaseURL: address + "&passfile=" + file}, {Pool: pool}} {
+	for i, cfg := range []outbox.Config{{DatabaseURL: address + "&passfile=" + file}, {Pool: pool}} {
 		_, handler := collect()
-		w := startWorker(t, cfg, func(w *Worker) { w.Subscribe(AnyType, "test", handler) })
+		w := startWorker(t, cfg, func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "test", handler) })
 		change()
 		w.waitForLog("owner_lost")
 		publish1(t, db.Pool, newMessage("Placed"))

@@ -1,4 +1,4 @@
-package outbox
+package e2e_test
 
 import (
 	"os/exec"
@@ -31,7 +31,7 @@ func TestDependencies(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			out, err := exec.CommandContext(t.Context(), "go", append([]string{"list", "-deps"}, tt.packages...)...).Output()
+			out, err := exec.CommandContext(t.Context(), "go", append([]string{"-C", "..", "list", "-deps"}, tt.packages...)...).Output()
 			if err != nil {
 				t.Fatalf("go list: %v", err)
 			}

@@ -1,8 +1,9 @@
-package outbox
+package e2e_test
 
 import (
 	"testing"
 
+	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/migrations"
 )
@@ -28,9 +29,9 @@ func TestPayloadThatCannotBeFetched(t *testing.T) {
 			db.Exec(t, `SELECT CASE WHEN n IN (1, 4) THEN events.publish('order', n % 2, 'Odd', `+pgtest.Unsendable+`)
 				ELSE events.publish('order', n % 2, 'Plain', '"x"') END FROM generate_series(1, 6) n;`+tt.sql)
 			events, handler := collect()
-			startWorker(t, Config{Pool: db.Pool}, func(w *Worker) {
+			startWorker(t, outbox.Config{Pool: db.Pool}, func(w *outbox.Worker) {
 				for _, name := range tt.subscribers {
-					w.Subscribe(AnyType, name, handler)
+					w.Subscribe(outbox.AnyType, name, handler)
 				}
 			})
 			for range 4 * len(tt.subscribers) {
@@ -59,7 +60,7 @@ func TestBytesThatAreNoText(t *testing.T) {
 	db := encoded(t, "SQL_ASCII")
 	db.Exec(t, `SELECT events.publish('order', 1, chr(252), to_jsonb(chr(252))), events.publish('order', 1, 'Plain', '"Müller"')`)
 	events, handler := collect()
-	startWorker(t, Config{DatabaseURL: db.URL}, func(w *Worker) { w.Subscribe(AnyType, "a", handler) })
+	startWorker(t, outbox.Config{DatabaseURL: db.URL}, func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "a", handler) })
 	if e := receive(t, events); string(e.Data) != `"Müller"` {
 		t.Errorf("delivered %q", e.Data)
 	}

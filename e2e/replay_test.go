@@ -1,4 +1,4 @@
-package outbox
+package e2e_test
 
 import (
 	"context"
@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/lib/replays"
@@ -33,10 +34,10 @@ func TestReplay(t *testing.T) {
 			var g got
 			var workers []*running
 			start := func() {
-				workers = append(workers, startWorker(t, Config{DatabaseURL: db.URL}, func(w *Worker) {
-					w.Subscribe("Happened", "late", HandlerFunc(func(_ context.Context, e *Event) error { g.take("late", e); return nil }))
+				workers = append(workers, startWorker(t, outbox.Config{DatabaseURL: db.URL}, func(w *outbox.Worker) {
+					w.Subscribe("Happened", "late", outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error { g.take("late", e); return nil }))
 					if tt.others {
-						w.Subscribe("Happened", "other", HandlerFunc(func(_ context.Context, e *Event) error { g.take("other", e); return nil }))
+						w.Subscribe("Happened", "other", outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error { g.take("other", e); return nil }))
 					}
 				}))
 			}
@@ -79,11 +80,11 @@ func TestReplay(t *testing.T) {
 func TestReplayTokens(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	events := make(chan *Event, 10)
-	startWorker(t, Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(time.Millisecond)}, func(w *Worker) {
-		w.Subscribe(AnyType, "other", HandlerFunc(func(context.Context, *Event) error { return nil }))
-		w.Subscribe(AnyType, "sink", HandlerFunc(func(ctx context.Context, e *Event) error {
-			if events <- (&Event{Type: replays.From(ctx)}); e.Attempt == 1 {
+	events := make(chan *outbox.Event, 10)
+	startWorker(t, outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(time.Millisecond)}, func(w *outbox.Worker) {
+		w.Subscribe(outbox.AnyType, "other", outbox.HandlerFunc(func(context.Context, *outbox.Event) error { return nil }))
+		w.Subscribe(outbox.AnyType, "sink", outbox.HandlerFunc(func(ctx context.Context, e *outbox.Event) error {
+			if events <- (&outbox.Event{Type: replays.From(ctx)}); e.Attempt == 1 {
 				return errors.New("the answer is lost")
 			}
 			return nil

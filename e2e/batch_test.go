@@ -1,4 +1,4 @@
-package outbox
+package e2e_test
 
 import (
 	"context"
@@ -12,15 +12,21 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 // batches is a handler that takes batches.
-type batches func(ctx context.Context, events []*Event) error
+type batches func(ctx context.Context, events []*outbox.Event) error
 
-func (h batches) Handle(ctx context.Context, e *Event) error             { return h(ctx, []*Event{e}) }
-func (h batches) HandleBatch(ctx context.Context, events []*Event) error { return h(ctx, events) }
+func (h batches) Handle(ctx context.Context, e *outbox.Event) error {
+	return h(ctx, []*outbox.Event{e})
+}
+
+func (h batches) HandleBatch(ctx context.Context, events []*outbox.Event) error {
+	return h(ctx, events)
+}
 
 // A broker takes many events as fast as one. One event that it refuses takes no others with it, and
 // each aggregate keeps its order.
@@ -36,14 +42,14 @@ func TestBatches(t *testing.T) {
 					var g got
 					var mu sync.Mutex
 					largest := 0
-					startWorker(t, Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(time.Millisecond), MaxAttempts: 3}, func(w *Worker) {
-						w.Subscribe("Happened", "broker", batches(func(_ context.Context, list []*Event) error {
+					startWorker(t, outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(time.Millisecond), MaxAttempts: 3}, func(w *outbox.Worker) {
+						w.Subscribe("Happened", "broker", batches(func(_ context.Context, list []*outbox.Event) error {
 							time.Sleep(time.Millisecond) // until its acknowledgement
 							mu.Lock()
 							largest = max(largest, len(list))
 							mu.Unlock()
-							var some BatchError
-							refused := slices.IndexFunc(list, func(e *Event) bool { return e.ID == poison })
+							var some outbox.BatchError
+							refused := slices.IndexFunc(list, func(e *outbox.Event) bool { return e.ID == poison })
 							if refused >= 0 && !named {
 								return errors.New("something in it is refused")
 							}
@@ -59,7 +65,7 @@ func TestBatches(t *testing.T) {
 							return some.Err()
 						}))
 						for range others {
-							w.Subscribe("Happened", "other", HandlerFunc(func(context.Context, *Event) error { return nil }))
+							w.Subscribe("Happened", "other", outbox.HandlerFunc(func(context.Context, *outbox.Event) error { return nil }))
 						}
 					})
 					if _, err := db.Pool.Exec(t.Context(), insertMany, events, aggregates); err != nil {
@@ -86,8 +92,8 @@ func TestNamedTypesShareBatches(t *testing.T) {
 	db := pgtest.Database(t)
 	publishApart(t, db, 2000, "Placed", "Paid")
 	var calls atomic.Int64
-	broker := batches(func(context.Context, []*Event) error { calls.Add(1); return nil })
-	startWorker(t, Config{DatabaseURL: db.URL}, func(w *Worker) {
+	broker := batches(func(context.Context, []*outbox.Event) error { calls.Add(1); return nil })
+	startWorker(t, outbox.Config{DatabaseURL: db.URL}, func(w *outbox.Worker) {
 		w.Subscribe("Placed", "broker", broker)
 		w.Subscribe("Pa*", "broker", broker)
 	})

@@ -1,4 +1,4 @@
-package outbox
+package e2e_test
 
 import (
 	"context"
@@ -14,9 +14,11 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/audit"
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/lib/pgnames"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -27,7 +29,7 @@ type got struct {
 	again int
 }
 
-func (g *got) take(subscriber string, e *Event) {
+func (g *got) take(subscriber string, e *outbox.Event) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.first == nil {
@@ -84,16 +86,16 @@ func TestSubscribersMakeTheirOwnProgress(t *testing.T) {
 	var g got
 	var mended atomic.Bool
 	release := make(chan struct{})
-	w := startWorker(t, Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(never)}, func(w *Worker) {
-		w.Subscribe("Happened", "receipts", HandlerFunc(func(_ context.Context, e *Event) error { g.take("receipts", e); return nil }))
-		w.Subscribe("Happened", "analytics", HandlerFunc(func(_ context.Context, e *Event) error {
+	startWorker(t, outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(never)}, func(w *outbox.Worker) {
+		w.Subscribe("Happened", "receipts", outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error { g.take("receipts", e); return nil }))
+		w.Subscribe("Happened", "analytics", outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error {
 			if !mended.Load() {
 				return errors.New("away")
 			}
 			g.take("analytics", e)
 			return nil
 		}))
-		w.Subscribe("Happened", "search", HandlerFunc(func(_ context.Context, e *Event) error { <-release; g.take("search", e); return nil }))
+		w.Subscribe("Happened", "search", outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error { <-release; g.take("search", e); return nil }))
 	})
 	const events, aggregates = 600, 3
 	if _, err := db.Pool.Exec(t.Context(), insertMany, events, aggregates); err != nil {
@@ -118,7 +120,7 @@ func TestSubscribersMakeTheirOwnProgress(t *testing.T) {
 	if _, err := db.Pool.Exec(t.Context(), "UPDATE events.outbox_owed SET next_retry_at = now()"); err != nil {
 		t.Fatal(err)
 	}
-	w.poller.Load().Redriven()
+	db.Exec(t, "NOTIFY "+pgnames.RetryChannel)
 	g.wait(t, "search", events)
 	g.wait(t, "analytics", events)
 	eventually(t, db.Pool, 0, "published_at IS NULL OR EXISTS (SELECT FROM events.outbox_owed)")
@@ -132,7 +134,7 @@ func TestSubscribersMakeTheirOwnProgress(t *testing.T) {
 // after an hour.
 func TestReceiverAway(t *testing.T) {
 	t.Parallel()
-	sure, perhaps := Unavailable(errors.New("away")), &net.OpError{Op: "read", Err: errors.New("reset")}
+	sure, perhaps := outbox.Unavailable(errors.New("away")), &net.OpError{Op: "read", Err: errors.New("reset")}
 	for name, tc := range map[string]struct {
 		err                       error
 		events, aggregates, tries int
@@ -151,8 +153,8 @@ func TestReceiverAway(t *testing.T) {
 			var g got
 			var back atomic.Bool
 			var most atomic.Int64 // attempts
-			w := startWorker(t, Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(never)}, func(w *Worker) {
-				w.Subscribe("Happened", "analytics", HandlerFunc(func(_ context.Context, e *Event) error {
+			w := startWorker(t, outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(never)}, func(w *outbox.Worker) {
+				w.Subscribe("Happened", "analytics", outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error {
 					most.Store(max(most.Load(), int64(e.Attempt)))
 					if !back.Load() {
 						return tc.err
@@ -161,7 +163,7 @@ func TestReceiverAway(t *testing.T) {
 					return nil
 				}))
 				for range others {
-					w.Subscribe("Happened", "receipts", HandlerFunc(func(_ context.Context, e *Event) error { g.take("receipts", e); return nil }))
+					w.Subscribe("Happened", "receipts", outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error { g.take("receipts", e); return nil }))
 				}
 			})
 			if _, err := db.Pool.Exec(t.Context(), insertMany, events, tc.aggregates); err != nil {
@@ -204,8 +206,8 @@ func TestPollerOfSomebodyElse(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	var g got
-	startWorker(t, Config{DatabaseURL: db.URL}, func(w *Worker) {
-		w.Subscribe("Happened", "ours", HandlerFunc(func(_ context.Context, e *Event) error { g.take("ours", e); return nil }))
+	startWorker(t, outbox.Config{DatabaseURL: db.URL}, func(w *outbox.Worker) {
+		w.Subscribe("Happened", "ours", outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error { g.take("ours", e); return nil }))
 	})
 	const events = 3000
 	if _, err := db.Pool.Exec(t.Context(), insertMany, events, 100); err != nil {
@@ -244,10 +246,10 @@ func TestPause(t *testing.T) {
 			db := pgtest.Database(t)
 			var g got
 			start := func() *running {
-				return startWorker(t, Config{DatabaseURL: db.URL}, func(w *Worker) {
-					w.Subscribe("Happened", "analytics", HandlerFunc(func(_ context.Context, e *Event) error { g.take("analytics", e); return nil }))
+				return startWorker(t, outbox.Config{DatabaseURL: db.URL}, func(w *outbox.Worker) {
+					w.Subscribe("Happened", "analytics", outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error { g.take("analytics", e); return nil }))
 					for range others {
-						w.Subscribe("Happened", "receipts", HandlerFunc(func(_ context.Context, e *Event) error { g.take("receipts", e); return nil }))
+						w.Subscribe("Happened", "receipts", outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error { g.take("receipts", e); return nil }))
 					}
 				})
 			}
@@ -309,8 +311,8 @@ func TestEventsThatAlwaysFail(t *testing.T) {
 			t.Parallel()
 			db := pgtest.Database(t)
 			var g got
-			startWorker(t, Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(never)}, func(w *Worker) {
-				w.Subscribe("Happened", "analytics", HandlerFunc(func(_ context.Context, e *Event) error {
+			startWorker(t, outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(never)}, func(w *outbox.Worker) {
+				w.Subscribe("Happened", "analytics", outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error {
 					if string(e.Data) == "0" {
 						return errors.New("cannot handle this")
 					}
@@ -318,7 +320,7 @@ func TestEventsThatAlwaysFail(t *testing.T) {
 					return nil
 				}))
 				for range others {
-					w.Subscribe("Happened", "receipts", HandlerFunc(func(_ context.Context, e *Event) error { g.take("receipts", e); return nil }))
+					w.Subscribe("Happened", "receipts", outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error { g.take("receipts", e); return nil }))
 				}
 			})
 			const insert = `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
@@ -340,15 +342,15 @@ func TestLateCommitRepeatsNothing(t *testing.T) {
 	db := pgtest.Database(t)
 	var g got
 	var failed atomic.Bool
-	startWorker(t, Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(10 * time.Millisecond)}, func(w *Worker) {
-		w.Subscribe("Happened", "ledger", HandlerFunc(func(_ context.Context, e *Event) error {
+	startWorker(t, outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(10 * time.Millisecond)}, func(w *outbox.Worker) {
+		w.Subscribe("Happened", "ledger", outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error {
 			if e.ID == 1 && !failed.Swap(true) {
 				return errors.New("not now")
 			}
 			g.take("ledger", e)
 			return nil
 		}))
-		w.Subscribe("Happened", "receipts", HandlerFunc(func(_ context.Context, e *Event) error { g.take("receipts", e); return nil }))
+		w.Subscribe("Happened", "receipts", outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error { g.take("receipts", e); return nil }))
 	})
 	late, err := db.Pool.Begin(t.Context())
 	if err != nil {
@@ -386,7 +388,7 @@ func TestSubscribersUnderFire(t *testing.T) {
 	var g got
 	var calm atomic.Bool
 	work := func(ctx context.Context) error {
-		w, err := NewWorker(Config{
+		w, err := outbox.NewWorker(outbox.Config{
 			DatabaseURL: db.URL, Retry: dispatch.Ladder(20 * time.Millisecond), MaxAttempts: 1_000_000, Audit: true,
 			ShutdownGrace: 30 * time.Millisecond,
 		})
@@ -394,7 +396,7 @@ func TestSubscribersUnderFire(t *testing.T) {
 			return err
 		}
 		subscribe := func(name string, trouble func(ctx context.Context) error) {
-			w.Subscribe("Happened", name, HandlerFunc(func(ctx context.Context, e *Event) error {
+			w.Subscribe("Happened", name, outbox.HandlerFunc(func(ctx context.Context, e *outbox.Event) error {
 				if err := trouble(ctx); err != nil {
 					return err
 				}

@@ -1,4 +1,4 @@
-package outbox
+package e2e_test
 
 import (
 	"errors"
@@ -15,6 +15,7 @@ import (
 	"github.com/google/uuid"
 	standardwebhooks "github.com/standard-webhooks/standard-webhooks/libraries/go"
 
+	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
@@ -133,8 +134,8 @@ func TestReceiverSetUpWrong(t *testing.T) {
 			}
 			publishEach(before)
 			// So many attempts that none is the last, however slow the test is.
-			cfg := Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(20 * time.Millisecond), MaxAttempts: 1_000_000}
-			startWorker(t, cfg, func(w *Worker) { w.Subscribe(AnyType, "webhook", webhook) })
+			cfg := outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(20 * time.Millisecond), MaxAttempts: 1_000_000}
+			startWorker(t, cfg, func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "webhook", webhook) })
 			pgtest.Eventually(t, func() error {
 				r.mu.Lock()
 				defer r.mu.Unlock()
@@ -171,8 +172,8 @@ func TestRetryEverythingNow(t *testing.T) {
 	r, webhook := newReceiver(t)
 	r.set(func(r *receiver) { r.secret = otherSecret })
 	db := pgtest.Database(t)
-	cfg := Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(never)}
-	startWorker(t, cfg, func(w *Worker) { w.Subscribe(AnyType, "webhook", webhook) })
+	cfg := outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(never)}
+	startWorker(t, cfg, func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "webhook", webhook) })
 	const events = 5 // few enough to be failures of events, and not of the receiver
 	for range events {
 		publish1(t, db.Pool, newMessage("Placed"))

@@ -1,4 +1,4 @@
-package outbox
+package e2e_test
 
 import (
 	"bytes"
@@ -18,6 +18,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/tempdb/temppg"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
@@ -75,9 +76,9 @@ func publishNumbered(t *testing.T, pool *pgxpool.Pool, lost bool, day string) {
 func (r *reissue) start(t *testing.T, address string) {
 	r.release, r.got = make(chan struct{}), make(map[string][]int)
 	pool := poolAt(t, address)
-	r.worker = startWorker(t, Config{DatabaseURL: address, PollInterval: time.Second}, func(w *Worker) {
-		w.Use(func(next Handler) Handler {
-			return HandlerFunc(func(ctx context.Context, e *Event) error {
+	r.worker = startWorker(t, outbox.Config{DatabaseURL: address, PollInterval: time.Second}, func(w *outbox.Worker) {
+		w.Use(func(next outbox.Handler) outbox.Handler {
+			return outbox.HandlerFunc(func(ctx context.Context, e *outbox.Event) error {
 				if bytes.Contains(e.Data, []byte("true")) {
 					r.held.Add(1)
 					select {
@@ -89,7 +90,7 @@ func (r *reissue) start(t *testing.T, address string) {
 			})
 		})
 		for _, name := range r.subscribers {
-			handle := func(_ context.Context, e *Event, data numbered) error {
+			handle := func(_ context.Context, e *outbox.Event, data numbered) error {
 				if data.Lost {
 					return r.lostWith
 				}
@@ -100,11 +101,11 @@ func (r *reissue) start(t *testing.T, address string) {
 				}
 				return nil
 			}
-			h := Typed(handle)
+			h := outbox.Typed(handle)
 			if r.tx {
-				h = TypedTx(pool, func(ctx context.Context, _ pgx.Tx, e *Event, data numbered) error { return handle(ctx, e, data) })
+				h = outbox.TypedTx(pool, func(ctx context.Context, _ pgx.Tx, e *outbox.Event, data numbered) error { return handle(ctx, e, data) })
 			}
-			w.Subscribe(AnyType, name, h, WithTimeout(never))
+			w.Subscribe(outbox.AnyType, name, h, outbox.WithTimeout(never))
 		}
 	})
 }

@@ -1,4 +1,4 @@
-package outbox_test
+package e2e_test
 
 import (
 	"fmt"
@@ -30,7 +30,7 @@ var (
 // TestLanguages runs the examples of docs/languages.md, with ids that are numbers and texts.
 func TestLanguages(t *testing.T) {
 	t.Parallel()
-	code := documented.Code(t, "docs/languages.md")
+	code := documented.Code(t, "../docs/languages.md")
 	for language, heading := range headings {
 		program := code[heading][language]
 		t.Run("in "+language, func(t *testing.T) {

@@ -1,4 +1,4 @@
-package outbox
+package e2e_test
 
 import (
 	"bytes"
@@ -13,6 +13,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
+	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/migrations"
 )
@@ -21,7 +22,7 @@ import (
 // and what refers to the table stay with the old one.
 func swap(t *testing.T, db *pgtest.DB) {
 	t.Helper()
-	text, err := os.ReadFile("docs/operations.md")
+	text, err := os.ReadFile("../docs/operations.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -49,15 +50,15 @@ func swapUnderWorkers(t *testing.T, group string) {
 	db := pgtest.Database(t)
 	var mu sync.Mutex
 	delivered := map[uuid.UUID][]int64{}
-	collect := func(w *Worker) {
-		w.Subscribe(AnyType, "test", HandlerFunc(func(_ context.Context, e *Event) error {
+	collect := func(w *outbox.Worker) {
+		w.Subscribe(outbox.AnyType, "test", outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error {
 			mu.Lock()
 			defer mu.Unlock()
 			delivered[e.AggregateID] = append(delivered[e.AggregateID], e.ID)
 			return nil
 		}))
 	}
-	cfg := Config{DatabaseURL: db.URL, Group: group, PollInterval: 100 * time.Millisecond, DegradedPollInterval: 50 * time.Millisecond}
+	cfg := outbox.Config{DatabaseURL: db.URL, Group: group, PollInterval: 100 * time.Millisecond, DegradedPollInterval: 50 * time.Millisecond}
 	owner := startWorker(t, cfg, collect)
 	startWorker(t, cfg, collect)
 
@@ -70,7 +71,7 @@ func swapUnderWorkers(t *testing.T, group string) {
 			publishers.Go(func() {
 				var ids []int64
 				for range n {
-					id, err := PublishWithoutTransaction(context.Background(), db.Pool, m)
+					id, err := outbox.PublishWithoutTransaction(context.Background(), db.Pool, m)
 					if err != nil {
 						t.Error(err)
 						return
@@ -125,8 +126,8 @@ func TestSwappedTableWithoutItsSequence(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	events, handler := collect()
-	cfg := Config{DatabaseURL: db.URL, PollInterval: 100 * time.Millisecond, DegradedPollInterval: 50 * time.Millisecond}
-	subscribe := func(w *Worker) { w.Subscribe(AnyType, "test", handler) }
+	cfg := outbox.Config{DatabaseURL: db.URL, PollInterval: 100 * time.Millisecond, DegradedPollInterval: 50 * time.Millisecond}
+	subscribe := func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "test", handler) }
 	first := startWorker(t, cfg, subscribe)
 	receiveNew := func() {
 		t.Helper()
@@ -172,8 +173,8 @@ func TestEmptiedTableWithAReceipt(t *testing.T) {
 		t.Fatal(err)
 	}
 	events, handler := collect()
-	startWorker(t, Config{DatabaseURL: db.URL}, func(w *Worker) {
-		w.Subscribe(AnyType, "ledger", TypedTx(db.Pool, func(ctx context.Context, _ pgx.Tx, e *Event, _ map[string]int) error {
+	startWorker(t, outbox.Config{DatabaseURL: db.URL}, func(w *outbox.Worker) {
+		w.Subscribe(outbox.AnyType, "ledger", outbox.TypedTx(db.Pool, func(ctx context.Context, _ pgx.Tx, e *outbox.Event, _ map[string]int) error {
 			return handler.Handle(ctx, e)
 		}))
 	})

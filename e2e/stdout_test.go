@@ -1,4 +1,4 @@
-package outbox
+package e2e_test
 
 import (
 	"bufio"
@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/sink"
 )
@@ -29,14 +30,14 @@ func TestReaderThatPauses(t *testing.T) {
 		t.Fatal(err)
 	}
 	db := pgtest.Database(t)
-	cfg := Config{DatabaseURL: db.URL, HandlerTimeout: 10 * time.Millisecond} // which is over long before the reader goes on
-	w := startWorker(t, cfg, func(w *Worker) { w.Subscribe(AnyType, "printer", stdout) })
+	cfg := outbox.Config{DatabaseURL: db.URL, HandlerTimeout: 10 * time.Millisecond} // which is over long before the reader goes on
+	w := startWorker(t, cfg, func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "printer", stdout) })
 
 	const events = 500 // more than a pipe holds
 	for range events {
 		publish1(t, db.Pool, newMessage("Placed"))
 	}
-	waitHealth(t, w, "degraded", func(h Health) bool {
+	waitHealth(t, w, "degraded", func(h outbox.Health) bool {
 		return h.Degraded && strings.HasPrefix(h.Reason, "the receiver of printer has taken nothing since ")
 	})
 	eventually(t, db.Pool, 0, "retry_count > 0")
@@ -55,7 +56,7 @@ func TestReaderThatPauses(t *testing.T) {
 		t.Errorf("%d lines are about %d events", events, len(seen))
 	}
 	eventually(t, db.Pool, events, "published_at IS NOT NULL AND retry_count = 0")
-	waitHealth(t, w, "well", func(h Health) bool { return !h.Degraded })
+	waitHealth(t, w, "well", func(h outbox.Health) bool { return !h.Degraded })
 	if log := w.log.String(); strings.Count(log, `"receiver_stalled"`) != 1 || strings.Count(log, `"receiver_resumed"`) != 1 {
 		t.Error("the log does not say once that the reader has stopped, and once that it goes on")
 	}

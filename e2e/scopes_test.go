@@ -1,4 +1,4 @@
-package outbox
+package e2e_test
 
 import (
 	"context"
@@ -10,12 +10,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/sink"
 )
 
 // answering returns a webhook whose receiver answers with a status for each type of event.
-func answering(t *testing.T, status func(eventType string, answer http.Header) int) Handler {
+func answering(t *testing.T, status func(eventType string, answer http.Header) int) outbox.Handler {
 	t.Helper()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(status(r.Header.Get("ce-type"), w.Header()))
@@ -62,17 +63,17 @@ func (r *running) untilAway(t *testing.T) {
 
 // aloneAndBeside runs a test for both places of failures: the event's own row, and
 // events.outbox_owed. start runs a worker that retries nothing by the ladder.
-func aloneAndBeside(t *testing.T, test func(t *testing.T, db *pgtest.DB, start func(Handler, ...SubscribeOption) *running)) {
+func aloneAndBeside(t *testing.T, test func(t *testing.T, db *pgtest.DB, start func(outbox.Handler, ...outbox.SubscribeOption) *running)) {
 	for others, name := range []string{"alone", "beside another"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			db := pgtest.Database(t)
-			test(t, db, func(h Handler, options ...SubscribeOption) *running {
-				return startWorker(t, Config{DatabaseURL: db.URL, Retry: Ladder(never), MaxBatchSize: 100, Concurrency: 8}, func(w *Worker) {
+			test(t, db, func(h outbox.Handler, options ...outbox.SubscribeOption) *running {
+				return startWorker(t, outbox.Config{DatabaseURL: db.URL, Retry: outbox.Ladder(never), MaxBatchSize: 100, Concurrency: 8}, func(w *outbox.Worker) {
 					for range others {
-						w.Subscribe(AnyType, "other", sink.Discard{})
+						w.Subscribe(outbox.AnyType, "other", sink.Discard{})
 					}
-					w.Subscribe(AnyType, "hook", h, options...)
+					w.Subscribe(outbox.AnyType, "hook", h, options...)
 				})
 			})
 		})
@@ -86,7 +87,7 @@ func TestRefusedEventsKeepNoOthersOut(t *testing.T) {
 	for _, status := range []int{http.StatusNotFound, http.StatusServiceUnavailable} {
 		t.Run(http.StatusText(status), func(t *testing.T) {
 			t.Parallel()
-			aloneAndBeside(t, func(t *testing.T, db *pgtest.DB, start func(Handler, ...SubscribeOption) *running) {
+			aloneAndBeside(t, func(t *testing.T, db *pgtest.DB, start func(outbox.Handler, ...outbox.SubscribeOption) *running) {
 				const refused = 500 // more than twice the memory
 				publishApart(t, db, refused, "Removed")
 				publishApart(t, db, 10, "Paid")
@@ -107,7 +108,7 @@ func TestRefusedEventsKeepNoOthersOut(t *testing.T) {
 
 func TestOutagesLeaveTheLadderAlone(t *testing.T) {
 	t.Parallel()
-	aloneAndBeside(t, func(t *testing.T, db *pgtest.DB, start func(Handler, ...SubscribeOption) *running) {
+	aloneAndBeside(t, func(t *testing.T, db *pgtest.DB, start func(outbox.Handler, ...outbox.SubscribeOption) *running) {
 		var down atomic.Bool
 		var good, bad atomic.Int64
 		r := start(answering(t, func(eventType string, _ http.Header) int {
@@ -138,7 +139,7 @@ func TestOutagesLeaveTheLadderAlone(t *testing.T) {
 
 func TestThrottlingUsesNoAttempts(t *testing.T) {
 	t.Parallel()
-	aloneAndBeside(t, func(t *testing.T, db *pgtest.DB, start func(Handler, ...SubscribeOption) *running) {
+	aloneAndBeside(t, func(t *testing.T, db *pgtest.DB, start func(outbox.Handler, ...outbox.SubscribeOption) *running) {
 		publishApart(t, db, 10, "Paid")
 		var requests atomic.Int64
 		start(answering(t, func(string, http.Header) int {
@@ -154,14 +155,14 @@ func TestThrottlingUsesNoAttempts(t *testing.T) {
 
 func TestRetryAfterPausesTheSubscriber(t *testing.T) {
 	t.Parallel()
-	aloneAndBeside(t, func(t *testing.T, db *pgtest.DB, start func(Handler, ...SubscribeOption) *running) {
+	aloneAndBeside(t, func(t *testing.T, db *pgtest.DB, start func(outbox.Handler, ...outbox.SubscribeOption) *running) {
 		publishApart(t, db, 50, "Paid")
 		var requests atomic.Int64
 		r := start(answering(t, func(_ string, answer http.Header) int {
 			requests.Add(1)
 			answer.Set("Retry-After", "3600")
 			return http.StatusTooManyRequests
-		}), WithConcurrency(1))
+		}), outbox.WithConcurrency(1))
 		r.untilAway(t)
 		if r.stop(); requests.Load() != 1 {
 			t.Errorf("%d requests", requests.Load())
@@ -171,16 +172,16 @@ func TestRetryAfterPausesTheSubscriber(t *testing.T) {
 
 func TestRateCountsTheEventsOfBatches(t *testing.T) {
 	t.Parallel()
-	aloneAndBeside(t, func(t *testing.T, db *pgtest.DB, start func(Handler, ...SubscribeOption) *running) {
+	aloneAndBeside(t, func(t *testing.T, db *pgtest.DB, start func(outbox.Handler, ...outbox.SubscribeOption) *running) {
 		var events atomic.Int64
 		var began atomic.Pointer[time.Time]
-		start(batches(func(_ context.Context, list []*Event) error {
+		start(batches(func(_ context.Context, list []*outbox.Event) error {
 			// A slow machine only raises this bound.
 			if n, most := events.Add(int64(len(list))), 3+200*time.Since(*began.Load()).Seconds(); float64(n) > most {
 				t.Errorf("%d events, at most %.0f are allowed by now", n, most)
 			}
 			return nil
-		}), WithRate(200, time.Second))
+		}), outbox.WithRate(200, time.Second))
 		began.Store(new(time.Now()))
 		if _, err := db.Pool.Exec(t.Context(), insertMany, 60, 3); err != nil {
 			t.Fatal(err)
@@ -191,14 +192,14 @@ func TestRateCountsTheEventsOfBatches(t *testing.T) {
 
 func TestConcurrencyAboveTheWorkers(t *testing.T) {
 	t.Parallel()
-	aloneAndBeside(t, func(t *testing.T, db *pgtest.DB, start func(Handler, ...SubscribeOption) *running) {
+	aloneAndBeside(t, func(t *testing.T, db *pgtest.DB, start func(outbox.Handler, ...outbox.SubscribeOption) *running) {
 		publishApart(t, db, 400, "Paid")
 		var calls atomic.Int64
-		start(HandlerFunc(func(context.Context, *Event) error {
+		start(outbox.HandlerFunc(func(context.Context, *outbox.Event) error {
 			calls.Add(1)
 			<-t.Context().Done()
 			return nil
-		}), WithConcurrency(300))
+		}), outbox.WithConcurrency(300))
 		if reaches(t, &calls, 300); calls.Load() != 300 {
 			t.Errorf("%d calls at once", calls.Load())
 		}

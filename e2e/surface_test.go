@@ -1,4 +1,4 @@
-package outbox_test
+package e2e_test
 
 import (
 	"go/importer"
@@ -16,7 +16,7 @@ import (
 func TestOneImportIsEnough(t *testing.T) {
 	t.Parallel()
 	const module = "github.com/outbox/outbox"
-	out, err := exec.CommandContext(t.Context(), "go", "list", "-export", "-deps", "-f", "{{.ImportPath}} {{.Export}}", ".").Output()
+	out, err := exec.CommandContext(t.Context(), "go", "-C", "..", "list", "-export", "-deps", "-f", "{{.ImportPath}} {{.Export}}", ".").Output()
 	if err != nil {
 		t.Fatalf("go list: %v", err)
 	}

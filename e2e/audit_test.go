@@ -1,4 +1,4 @@
-package outbox
+package e2e_test
 
 import (
 	"context"
@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/audit"
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
@@ -27,14 +28,14 @@ func TestWorkerAudits(t *testing.T) {
 			t.Fatal(err)
 		}
 		var joined atomic.Int64
-		cfg := Config{DatabaseURL: db.URL, Audit: true, OnPublished: func(_ context.Context, _ pgx.Tx, ids []int64) error {
+		cfg := outbox.Config{DatabaseURL: db.URL, Audit: true, OnPublished: func(_ context.Context, _ pgx.Tx, ids []int64) error {
 			if joined.Add(1)%3 == 0 {
 				return errors.New("not now") // what was copied is taken back
 			}
 			return nil
 		}}
-		startWorker(t, cfg, func(w *Worker) {
-			w.Subscribe("Placed", "test", HandlerFunc(func(_ context.Context, e *Event) error {
+		startWorker(t, cfg, func(w *outbox.Worker) {
+			w.Subscribe("Placed", "test", outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error {
 				if e.ID%10 == 0 {
 					return dispatch.Undeliverable(errors.New("never"))
 				}
@@ -68,7 +69,7 @@ func TestWorkerAudits(t *testing.T) {
 			t.Fatal(err)
 		}
 		events, handler := collect()
-		w := startWorker(t, Config{DatabaseURL: db.URL, Audit: true}, func(w *Worker) { w.Subscribe("Placed", "test", handler) })
+		w := startWorker(t, outbox.Config{DatabaseURL: db.URL, Audit: true}, func(w *outbox.Worker) { w.Subscribe("Placed", "test", handler) })
 		if _, err := db.Pool.Exec(t.Context(), "ALTER TABLE audit.events RENAME TO elsewhere"); err != nil {
 			t.Fatal(err)
 		}
@@ -99,7 +100,7 @@ func TestWorkerAudits(t *testing.T) {
 	t.Run("it does not start without the table", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		w, err := NewWorker(Config{DatabaseURL: db.URL, Audit: true})
+		w, err := outbox.NewWorker(outbox.Config{DatabaseURL: db.URL, Audit: true})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -1,4 +1,4 @@
-package outbox
+package e2e_test
 
 import (
 	"context"
@@ -12,6 +12,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -28,7 +29,7 @@ func newJournal() *journal {
 	return &journal{busy: make(map[uuid.UUID]bool), last: make(map[uuid.UUID]int64), handled: make(map[int64]int)}
 }
 
-func (j *journal) Handle(_ context.Context, e *Event) error {
+func (j *journal) Handle(_ context.Context, e *outbox.Event) error {
 	j.mu.Lock()
 	if j.busy[e.AggregateID] {
 		j.problems = append(j.problems, fmt.Sprintf("event %d while another of its aggregate was handled", e.ID))
@@ -82,7 +83,7 @@ func TestReplicasShare(t *testing.T) {
 		t.Parallel()
 		db, j := pgtest.Database(t), newJournal()
 		start := func() *running {
-			return startWorker(t, Config{DatabaseURL: db.URL}, func(w *Worker) { w.Subscribe(AnyType, "test", j) })
+			return startWorker(t, outbox.Config{DatabaseURL: db.URL}, func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "test", j) })
 		}
 		workers := []*running{start(), start(), start()}
 		ctx, cancel := context.WithCancel(t.Context())
@@ -90,7 +91,7 @@ func TestReplicasShare(t *testing.T) {
 		var publishers sync.WaitGroup
 		published := make([]int, 4)
 		for n := range published {
-			aggregates := make([]Message, 20)
+			aggregates := make([]outbox.Message, 20)
 			for i := range aggregates {
 				aggregates[i] = newMessage("Placed")
 			}
@@ -140,7 +141,7 @@ func TestReplicasShare(t *testing.T) {
 		t.Parallel()
 		db, j := pgtest.Database(t), newJournal()
 		start := func() *running {
-			return startWorker(t, Config{DatabaseURL: db.URL}, func(w *Worker) { w.Subscribe(AnyType, "test", j) })
+			return startWorker(t, outbox.Config{DatabaseURL: db.URL}, func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "test", j) })
 		}
 		workers := []*running{start(), start(), start()}
 		for round := range 40 {
@@ -174,7 +175,7 @@ func TestReplicasShare(t *testing.T) {
 		db, j := pgtest.Database(t), newJournal()
 		var workers []*running
 		for range 3 {
-			workers = append(workers, startWorker(t, Config{DatabaseURL: db.URL}, func(w *Worker) { w.Subscribe(AnyType, "test", j) }))
+			workers = append(workers, startWorker(t, outbox.Config{DatabaseURL: db.URL}, func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "test", j) }))
 		}
 		waitEqualParts(t, workers)
 		for range 3 {
@@ -193,9 +194,9 @@ func TestReplicasShare(t *testing.T) {
 	t.Run("one with other subscribers stands by until they have stopped, and says so", func(t *testing.T) {
 		t.Parallel()
 		db, j := pgtest.Database(t), newJournal()
-		old := startWorker(t, Config{DatabaseURL: db.URL}, func(w *Worker) { w.Subscribe("Placed", "mail", j) })
+		old := startWorker(t, outbox.Config{DatabaseURL: db.URL}, func(w *outbox.Worker) { w.Subscribe("Placed", "mail", j) })
 		waitPartitions(t, []*running{old}, "[64]")
-		newer := startWorker(t, Config{DatabaseURL: db.URL}, func(w *Worker) {
+		newer := startWorker(t, outbox.Config{DatabaseURL: db.URL}, func(w *outbox.Worker) {
 			w.Subscribe("Placed", "mail", j)
 			w.Subscribe("Placed", "stock", j)
 		})
@@ -212,7 +213,7 @@ func TestReplicasShare(t *testing.T) {
 		t.Parallel()
 		db, j := pgtest.Database(t), newJournal()
 		start := func(single bool) *running {
-			return startWorker(t, Config{DatabaseURL: db.URL, Single: single}, func(w *Worker) { w.Subscribe("Placed", "mail", j) })
+			return startWorker(t, outbox.Config{DatabaseURL: db.URL, Single: single}, func(w *outbox.Worker) { w.Subscribe("Placed", "mail", j) })
 		}
 		alone := start(true)
 		sharing := start(false)

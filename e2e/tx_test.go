@@ -1,4 +1,4 @@
-package outbox
+package e2e_test
 
 import (
 	"context"
@@ -15,6 +15,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/jackc/pgx/v5/stdlib"
 
+	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
@@ -36,7 +37,7 @@ func TestTypedTxBooksOnce(t *testing.T) {
 			if _, err := db.Pool.Exec(ctx, "CREATE TABLE account (name text PRIMARY KEY, balance bigint NOT NULL); INSERT INTO account VALUES ('a', 0), ('b', 0)"); err != nil {
 				t.Fatal(err)
 			}
-			book := func(ctx context.Context, tx pgx.Tx, _ *Event, move transfer) error {
+			book := func(ctx context.Context, tx pgx.Tx, _ *outbox.Event, move transfer) error {
 				_, err := tx.Exec(ctx, "UPDATE account SET balance = balance + CASE name WHEN 'a' THEN -$1::bigint ELSE $1::bigint END", move.Amount)
 				return err
 			}
@@ -49,14 +50,14 @@ func TestTypedTxBooksOnce(t *testing.T) {
 						if err != nil {
 							continue
 						}
-						w, err := NewWorker(Config{Pool: pool, Retry: dispatch.Ladder(10 * time.Millisecond), MaxAttempts: 1_000_000, ShutdownGrace: 20 * time.Millisecond})
+						w, err := outbox.NewWorker(outbox.Config{Pool: pool, Retry: dispatch.Ladder(10 * time.Millisecond), MaxAttempts: 1_000_000, ShutdownGrace: 20 * time.Millisecond})
 						if err != nil {
 							t.Error(err)
 							return
 						}
-						w.Subscribe("Transferred", "ledger", TypedTx(pool, book))
+						w.Subscribe("Transferred", "ledger", outbox.TypedTx(pool, book))
 						for range others {
-							w.Subscribe("Transferred", "receipts", HandlerFunc(func(context.Context, *Event) error {
+							w.Subscribe("Transferred", "receipts", outbox.HandlerFunc(func(context.Context, *outbox.Event) error {
 								if rand.IntN(5) == 0 {
 									return errors.New("not now")
 								}
@@ -103,9 +104,9 @@ func TestTypedTxBooksOnce(t *testing.T) {
 
 func TestComplete(t *testing.T) {
 	t.Parallel()
-	run := func(t *testing.T, db *pgtest.DB, h Handler, opts ...SubscribeOption) *running {
+	run := func(t *testing.T, db *pgtest.DB, h outbox.Handler, opts ...outbox.SubscribeOption) *running {
 		t.Helper()
-		w := startWorker(t, Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(never)}, func(w *Worker) { w.Subscribe("Placed", "test", h, opts...) })
+		w := startWorker(t, outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(never)}, func(w *outbox.Worker) { w.Subscribe("Placed", "test", h, opts...) })
 		publish1(t, db.Pool, newMessage("Placed"))
 		return w
 	}
@@ -115,7 +116,7 @@ func TestComplete(t *testing.T) {
 		sqlDB := stdlib.OpenDBFromPool(db.Pool)
 		defer sqlDB.Close()
 		seen := make(chan uuid.UUID, 1)
-		run(t, db, TypedSQLTx(sqlDB, func(ctx context.Context, tx *sql.Tx, e *Event, _ any) error {
+		run(t, db, outbox.TypedSQLTx(sqlDB, func(ctx context.Context, tx *sql.Tx, e *outbox.Event, _ any) error {
 			seen <- e.PublicID
 			_, err := tx.ExecContext(ctx, "CREATE TABLE done ()")
 			return err
@@ -126,7 +127,7 @@ func TestComplete(t *testing.T) {
 	t.Run("an error undoes what the handler did", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		run(t, db, TypedTx(db.Pool, func(ctx context.Context, tx pgx.Tx, _ *Event, _ any) error {
+		run(t, db, outbox.TypedTx(db.Pool, func(ctx context.Context, tx pgx.Tx, _ *outbox.Event, _ any) error {
 			_, err := tx.Exec(ctx, "CREATE TABLE done ()")
 			return errors.Join(err, errors.New("no"))
 		}))
@@ -140,18 +141,18 @@ func TestComplete(t *testing.T) {
 		}
 		publish1(t, elsewhere.Pool, newMessage("Placed")) // with the same id
 		for want, try := range map[string]struct {
-			h    Handler
-			opts []SubscribeOption
+			h    outbox.Handler
+			opts []outbox.SubscribeOption
 		}{
-			"is not in the database that the event comes from": {h: TypedTx(elsewhere.Pool, func(context.Context, pgx.Tx, *Event, any) error { return nil })},
-			"event 1 does not exist in database":               {h: TypedTx(empty.Pool, func(context.Context, pgx.Tx, *Event, any) error { return nil })},
-			"returned nil without Complete":                    {h: HandlerFunc(func(context.Context, *Event) error { return nil }), opts: []SubscribeOption{Transactional()}},
-			"subscribed with outbox.Transactional": {h: HandlerFunc(func(ctx context.Context, _ *Event) error {
-				return pgx.BeginFunc(ctx, elsewhere.Pool, func(tx pgx.Tx) error { return Complete(ctx, tx) })
+			"is not in the database that the event comes from": {h: outbox.TypedTx(elsewhere.Pool, func(context.Context, pgx.Tx, *outbox.Event, any) error { return nil })},
+			"event 1 does not exist in database":               {h: outbox.TypedTx(empty.Pool, func(context.Context, pgx.Tx, *outbox.Event, any) error { return nil })},
+			"returned nil without Complete":                    {h: outbox.HandlerFunc(func(context.Context, *outbox.Event) error { return nil }), opts: []outbox.SubscribeOption{outbox.Transactional()}},
+			"subscribed with outbox.Transactional": {h: outbox.HandlerFunc(func(ctx context.Context, _ *outbox.Event) error {
+				return pgx.BeginFunc(ctx, elsewhere.Pool, func(tx pgx.Tx) error { return outbox.Complete(ctx, tx) })
 			})},
-			"needs a transaction that is READ COMMITTED": {h: HandlerFunc(func(ctx context.Context, _ *Event) error {
-				return pgx.BeginTxFunc(ctx, elsewhere.Pool, pgx.TxOptions{IsoLevel: pgx.Serializable}, func(tx pgx.Tx) error { return Complete(ctx, tx) })
-			}), opts: []SubscribeOption{Transactional()}},
+			"needs a transaction that is READ COMMITTED": {h: outbox.HandlerFunc(func(ctx context.Context, _ *outbox.Event) error {
+				return pgx.BeginTxFunc(ctx, elsewhere.Pool, pgx.TxOptions{IsoLevel: pgx.Serializable}, func(tx pgx.Tx) error { return outbox.Complete(ctx, tx) })
+			}), opts: []outbox.SubscribeOption{outbox.Transactional()}},
 		} {
 			db := pgtest.Database(t)
 			run(t, db, try.h, try.opts...)

@@ -1,0 +1,149 @@
+package e2e_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/rs/zerolog"
+
+	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
+)
+
+const (
+	patience = 60 * time.Second
+	never    = time.Hour // an interval that does not end within a test
+)
+
+// running is a worker that has been started, with what it delivered.
+type running struct {
+	*outbox.Worker
+	t    *testing.T
+	log  *logBuffer
+	stop func() error
+}
+
+// startWorker runs a worker on a database with the subscriptions that register makes, and waits
+// until it is ready. Its fallback never fires, so what is delivered was woken.
+func startWorker(t *testing.T, cfg outbox.Config, register func(*outbox.Worker)) *running {
+	t.Helper()
+	r := &running{t: t, log: &logBuffer{}}
+	cfg.Log = zerolog.New(r.log)
+	if cfg.PollInterval == 0 {
+		cfg.PollInterval, cfg.DegradedPollInterval = never, never
+	}
+	w, err := outbox.NewWorker(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.Worker = w
+	register(w)
+	ctx, cancel := context.WithCancel(context.Background())
+	ended := make(chan error, 1)
+	go func() { ended <- w.Run(ctx) }()
+	r.stop = sync.OnceValue(func() error {
+		cancel()
+		select {
+		case err := <-ended:
+			return err
+		case <-time.After(patience):
+			return errors.New("Run did not return")
+		}
+	})
+	t.Cleanup(func() {
+		if err := r.stop(); err != nil {
+			t.Errorf("stop: %v", err)
+		}
+		if t.Failed() {
+			t.Logf("log:\n%s", r.log)
+		}
+	})
+	select {
+	case <-w.Ready():
+	case err := <-ended:
+		t.Fatalf("Run returned early: %v", err)
+	case <-time.After(patience):
+		t.Fatal("not ready")
+	}
+	return r
+}
+
+// collect is a handler that passes events on.
+func collect() (chan *outbox.Event, outbox.Handler) {
+	events := make(chan *outbox.Event, 1000)
+	return events, outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error { events <- e; return nil })
+}
+
+func receive(t *testing.T, events <-chan *outbox.Event) *outbox.Event {
+	t.Helper()
+	select {
+	case e := <-events:
+		return e
+	case <-time.After(patience):
+		t.Fatal("waited in vain for an event")
+		return nil
+	}
+}
+
+// eventually waits for a condition of the database.
+func eventually(t *testing.T, pool *pgxpool.Pool, n int, where string) {
+	t.Helper()
+	pgtest.Eventually(t, func() error {
+		var got int
+		if err := pool.QueryRow(context.Background(), "SELECT count(*) FROM events.outbox WHERE "+where).Scan(&got); err != nil {
+			t.Fatal(err)
+		}
+		if got != n {
+			return fmt.Errorf("%d rows with %s, want %d", got, where, n)
+		}
+		return nil
+	})
+}
+
+func newMessage(eventType string) outbox.Message {
+	return outbox.Message{AggregateType: "order", AggregateID: uuid.New(), EventType: eventType, Data: map[string]int{"n": 1}}
+}
+
+func publish1(t *testing.T, q outbox.Querier, m outbox.Message) int64 {
+	t.Helper()
+	id, err := outbox.PublishWithoutTransaction(context.Background(), q, m)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return id
+}
+
+// publishAll publishes messages in a transaction of their own.
+func publishAll(ctx context.Context, pool *pgxpool.Pool, messages ...outbox.Message) (ids []int64, err error) {
+	err = pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) (err error) {
+		ids, err = outbox.PublishBatch(ctx, tx, messages)
+		return err
+	})
+	return ids, err
+}
+
+// logBuffer collects log lines of several goroutines.
+type logBuffer struct {
+	mu  sync.Mutex
+	buf bytes.Buffer
+}
+
+func (b *logBuffer) Write(p []byte) (int, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.buf.Write(p)
+}
+
+func (b *logBuffer) String() string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.buf.String()
+}
