@@ -76,7 +76,7 @@ func newMigrateDownCommand(a *app) *cobra.Command {
 
 The oldest migration created events.outbox. Taking it back deletes every event, so you have to confirm it with --yes.
 Below version 16, so you do while a subscriber is paused or has yet to get events. Version 16 stays while there are named
-groups or missing subscribers. Stop the workers first.`,
+groups or missing subscribers, and version 17 while events are scheduled. Stop the workers first.`,
 		Example: `  outbox migrate down                take back the newest migration
   outbox migrate down --all --yes    delete the outbox and all events`,
 	}

@@ -153,7 +153,9 @@ func TestMigrateDownForgetsNoSubscriber(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	execSQL(t, db, "INSERT INTO events.outbox_subscriber (name, paused_at) VALUES ('mail', now())")
-	outboxOn(t, db, "migrate", "down").succeeds(t) // schema 15 has pauses too
+	for range migrations.Latest - 15 { // schema 15 has pauses too
+		outboxOn(t, db, "migrate", "down").succeeds(t)
+	}
 	outboxOn(t, db, "migrate", "down").fails(t, exitUsage, "migrate down would forget that subscriber mail is paused")
 	outboxOn(t, db, "migrate", "down", "--yes").succeeds(t)
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/migrations"
 )
 
 // arguments splits a command line. Two apostrophes are an empty argument.
@@ -23,6 +24,7 @@ func TestGroupRenameAndForget(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	do := func(line string) outcome { return outboxOn(t, db, arguments(line)...) }
+	do("migrate up").succeeds(t)
 	do("group forget billing").fails(t, exitFailure, "no worker has run yet")
 	do("group rename billing").fails(t, exitUsage, "give GROUP and NEW-NAME")
 	do("group rename '' Billing").fails(t, exitUsage, `"Billing" is no name for a group`)
@@ -37,10 +39,16 @@ func TestGroupRenameAndForget(t *testing.T) {
 	if o := do("group rename '' billing").succeeds(t); o.stdout != "the subscribers are now billing/out\nstart their workers with --group billing\n" {
 		t.Error(o.stdout)
 	}
+	for range migrations.Latest - groupsVersion {
+		do("migrate down").succeeds(t)
+	}
 	do("migrate down").fails(t, exitFailure, "would lose the progress of these groups: billing")
 	do("group forget billing").fails(t, exitFailure, "group billing has yet to get 2 events", "--yes")
 	do("subscriber forget billing/out").fails(t, exitFailure, "billing/out has yet to get 2 events", "--yes")
 	do("group forget billing --yes").succeeds(t)
+	for range migrations.Latest - groupsVersion {
+		do("migrate down").succeeds(t)
+	}
 	do("migrate down").succeeds(t)
 }
 

@@ -6,11 +6,16 @@ import (
 	"os/exec"
 	"path/filepath"
 	"testing"
+
+	"github.com/outbox/outbox/migrations"
 )
 
 var upgrade = flag.Bool("upgrade", false, "run TestUpgrade, which builds the last release from the git history")
 
-const lastRelease = "d6a5c46"
+const (
+	lastRelease = "d6a5c46"
+	lastSchema  = 15
+)
 
 // TestUpgrade replaces the last release by this build and back, while events are published.
 func TestUpgrade(t *testing.T) {
@@ -104,7 +109,9 @@ func rollBack(r *rollout, old build, forward bool) {
 		second.stop()
 		r.flows(third, "a")
 	} else {
-		r.do(thisBuild, "migrate down")
+		for range migrations.Latest - lastSchema {
+			r.do(thisBuild, "migrate down")
+		}
 		r.do(old, "migrate up")
 	}
 	r.do(operator, "resume c")
@@ -139,7 +146,9 @@ func intoGroupAndBack(r *rollout, old build) {
 	r.flows(second, "a")
 	second.stop()
 	r.do(thisBuild, "group rename billing ''")
-	r.do(thisBuild, "migrate down")
+	for range migrations.Latest - lastSchema {
+		r.do(thisBuild, "migrate down")
+	}
 	r.flows(r.worker(old, "", "a"), "a")
 	r.finish(old, "a")
 }

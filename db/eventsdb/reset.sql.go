@@ -19,7 +19,7 @@ func (q *Queries) ChangeNamespace(ctx context.Context) error {
 }
 
 const EmptyOutbox = `-- name: EmptyOutbox :exec
-TRUNCATE events.outbox, events.outbox_owed, events.outbox_delivery, events.outbox_attempt, events.outbox_action, events.outbox_minute, events.outbox_type
+TRUNCATE events.outbox_scheduled, events.outbox, events.outbox_owed, events.outbox_delivery, events.outbox_attempt, events.outbox_action, events.outbox_minute, events.outbox_type
 `
 
 // No CASCADE: a service's own table that refers to events makes it fail.

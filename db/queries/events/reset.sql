@@ -13,7 +13,7 @@ SELECT current_database()::text AS database,
 
 -- name: EmptyOutbox :exec
 -- No CASCADE: a service's own table that refers to events makes it fail.
-TRUNCATE events.outbox, events.outbox_owed, events.outbox_delivery, events.outbox_attempt, events.outbox_action, events.outbox_minute, events.outbox_type;
+TRUNCATE events.outbox_scheduled, events.outbox, events.outbox_owed, events.outbox_delivery, events.outbox_attempt, events.outbox_action, events.outbox_minute, events.outbox_type;
 
 -- name: EmptyRoster :exec
 -- Apart from EmptyOutbox, whose trigger writes to some of these tables.
