@@ -9,6 +9,7 @@ import (
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/audit"
 	"github.com/outbox/outbox/internal/measure"
+	"github.com/outbox/outbox/internal/testrig/netcut"
 	"github.com/outbox/outbox/metrics"
 )
 
@@ -19,10 +20,20 @@ func BenchmarkPublish(b *testing.B)      { run(b, "Publish") }
 func BenchmarkPublishBatch(b *testing.B) { run(b, "PublishBatch") }
 func BenchmarkCosts(b *testing.B)        { run(b, "Costs") }
 func BenchmarkIdle(b *testing.B)         { run(b, "Idle") }
+func BenchmarkRest(b *testing.B)         { run(b, "Rest") }
 func BenchmarkMemory(b *testing.B)       { run(b, "Memory") }
 func BenchmarkGroups(b *testing.B)       { run(b, "Groups") }
 func BenchmarkDown(b *testing.B)         { runEach(b, measure.Down(eventsOr(b, 1_000_000))) }
 func BenchmarkRestart(b *testing.B)      { runEach(b, measure.Restart(eventsOr(b, 10_000_000))) }
+
+func BenchmarkSilent(b *testing.B) {
+	runOne(b, measure.Silent(func(network, target string) measure.Proxy { return netcut.New(b, network, target) }))
+}
+
+func BenchmarkSnapshot(b *testing.B) {
+	b.Run("group=unnamed", func(b *testing.B) { runOn(b, &vacuumed, measure.Snapshot("", 1000)) })
+	b.Run("group=named", func(b *testing.B) { runOn(b, &vacuumed, measure.Snapshot("named", 1000)) })
+}
 
 // plan is that of package measure, and the options of a worker, which other modules provide.
 var plan = append(
@@ -52,10 +63,18 @@ func run(b *testing.B, group string) {
 	}
 }
 
-// runOne reports the median of each figure. The duration of a run says nothing.
 func runOne(b *testing.B, w measure.Workload) {
 	b.Helper()
-	server := shared.open(b)
+	runOn(b, &shared, w)
+}
+
+// runOn reports the median of each figure. The duration of a run says nothing.
+func runOn(b *testing.B, on *server, w measure.Workload) {
+	b.Helper()
+	server := on.open(b)
+	if *budget >= 0 {
+		w.Budget = *budget
+	}
 	values := make(map[string][]float64)
 	add := func(unit string, value float64) { values[unit] = append(values[unit], value) }
 	var last measure.Result

@@ -3,6 +3,7 @@ package bench
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -33,6 +34,11 @@ var results []measure.Result
 // shared is the server of all benchmarks. Autovacuum would slow down one side of a comparison only.
 var shared = server{Server: benchserver.Server{Name: "bench", Patience: patience, Settings: map[string]string{"autovacuum": "off"}}}
 
+// vacuumed is the server of long runs, which have no floor.
+var vacuumed = server{Server: benchserver.Server{Name: "bench", Patience: patience}}
+
+var budget = flag.Duration("for", -1, "how long to measure each workload; 0: each side drains one whole backlog; negative: the workload's own time")
+
 // server starts at its first use.
 type server struct {
 	benchserver.Server
@@ -62,7 +68,7 @@ func TestMain(m *testing.M) {
 
 func runAll(m *testing.M) (code int) {
 	defer func() { // also after a panic
-		if err := errors.Join(shared.Close(), goleak.Find()); err != nil && code == 0 {
+		if err := errors.Join(shared.Close(), vacuumed.Close(), goleak.Find()); err != nil && code == 0 {
 			fmt.Fprintf(os.Stderr, "bench: %v\n", err)
 			code = 1
 		}

@@ -202,14 +202,9 @@ func (h hindered) run(ctx context.Context, t *trial) ([]Figure, error) {
 	if _, err := db.preload(ctx, d, 0); err != nil {
 		return nil, err
 	}
-	conns, err := t.connect(ctx, db, 1)
+	other, err := t.hinder(ctx, db, h.hindrance)
 	if err != nil {
 		return nil, err
-	}
-	for _, sql := range h.hindrance {
-		if _, err := conns[0].Exec(ctx, sql); err != nil {
-			return nil, fmt.Errorf("%s: %w", sql, err)
-		}
 	}
 	if err := db.exec(ctx, "UPDATE events.outbox SET published_at = now() WHERE published_at IS NULL"); err != nil {
 		return nil, err
@@ -218,7 +213,7 @@ func (h hindered) run(ctx context.Context, t *trial) ([]Figure, error) {
 	var rates [3]float64
 	for i, arm := range []drainer{drainByWorker(nil), drainBarely, drainByWorker(nil)} {
 		if i == 2 {
-			closeConn(ctx, conns[0])
+			closeConn(ctx, other)
 		}
 		if rates[i], _, err = d.once(ctx, db, arm, 0); err != nil {
 			return nil, err

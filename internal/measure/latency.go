@@ -2,7 +2,6 @@ package measure
 
 import (
 	"context"
-	"fmt"
 	"math/rand/v2"
 	"sync/atomic"
 	"time"
@@ -41,6 +40,7 @@ type latencyArm struct {
 	others     []*arrivals                 // of further groups
 	wake       func()                      // called after each commit
 	settled    func(context.Context) error // waits until all that arrived is settled
+	complete   bool                        // every event must arrive
 
 	fromDue, fromCommit *durations
 	unsent, missed      int
@@ -52,7 +52,7 @@ func (a *latencyArm) forget() {
 }
 
 func (l latency) run(ctx context.Context, t *trial) ([]Figure, error) {
-	worker, err := l.startWorker(ctx, t)
+	worker, _, err := l.startWorker(ctx, t, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -67,9 +67,6 @@ func (l latency) run(ctx context.Context, t *trial) ([]Figure, error) {
 	if err := l.steady(ctx, t.budget, worker, floor); err != nil {
 		return nil, err
 	}
-	if worker.missed > 0 {
-		return nil, fmt.Errorf("%d events have not reached the worker", worker.missed)
-	}
 	return append(
 		percentiles(worker.fromDue, floor.fromDue),
 		Figure{Unit: "unsent", Value: float64(worker.unsent), Floor: float64(floor.unsent)},
@@ -79,23 +76,25 @@ func (l latency) run(ctx context.Context, t *trial) ([]Figure, error) {
 	), nil
 }
 
-func (l latency) startWorker(ctx context.Context, t *trial) (*latencyArm, error) {
+func (l latency) startWorker(ctx context.Context, t *trial, option Option) (*latencyArm, *Database, error) {
 	a, db, err := l.newArm(ctx, t, migrations.NotifyGated)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	w, err := t.worker(ctx, db, outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error {
+	w, err := startWorker(ctx, db, outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error {
 		a.arrivals.add(e.ID)
 		return nil
-	}))
+	}), option)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
+	t.atEnd(w.stop)
+	a.complete = true
 	a.settled = func(ctx context.Context) error { return w.waitUntil(ctx, w.settled) }
 	if l.wakes == woken {
 		a.wake = w.Wake
 	}
-	return a, nil
+	return a, db, w.waitReady(ctx)
 }
 
 // startFloor starts a session that is woken the same way and reads new events.
@@ -222,13 +221,19 @@ func (a *latencyArm) publishBySchedule(ctx context.Context, dues []time.Duration
 		return err
 	}
 	ended := time.Now()
-	// This event commits last and has the highest id. What has not arrived before it never will.
+	// This event commits last and has the highest id. A floor never sees an earlier one after it.
 	if err := a.publishAndWait(ctx); err != nil {
 		return err
 	}
 	for i, event := range events {
 		due := start.Add(dues[i])
 		at, arrived := a.arrivals.of(event.id)
+		if !arrived && event.id != 0 && a.complete {
+			if at, err = a.arrivals.wait(ctx, event.id); err != nil {
+				return err
+			}
+			arrived = true
+		}
 		switch {
 		case event.id == 0:
 			a.unsent++

@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/internal/testrig/netcut"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/migrations"
 )
@@ -226,6 +227,36 @@ func TestMemory(t *testing.T) {
 	all := figures(t, 200*time.Millisecond, memory{events: 1000, aggregates: 10}.run)
 	if blocked, peak := all["blocked-MiB"].Value, all["peak-MiB"].Value; blocked <= 0 || peak < blocked {
 		t.Errorf("%+v", all)
+	}
+}
+
+func TestMemoryOfLargeRows(t *testing.T) {
+	t.Parallel()
+	positive(t, figures(t, 0, memory{events: 3, aggregates: 3, repeated: 100_000}.run), "peak-MiB")
+}
+
+func TestRest(t *testing.T) {
+	t.Parallel()
+	all := figures(t, 100*time.Millisecond, rest)
+	for _, unit := range []string{"transactions/s", "WAL-B/min", "xids/min"} {
+		if f, there := all[unit]; !there || f.Value < 0 {
+			t.Errorf("%s: %+v", unit, f)
+		}
+	}
+}
+
+func TestSilent(t *testing.T) {
+	t.Parallel()
+	w := Silent(func(network, target string) Proxy { return netcut.New(t, network, target) })
+	positive(t, figures(t, 100*time.Millisecond, w.run), "max-us")
+}
+
+func TestSnapshot(t *testing.T) {
+	t.Parallel()
+	all := figures(t, 500*time.Millisecond, Snapshot("", 500).run)
+	positive(t, all, "t1-p50-us", "t10-p99-us")
+	if first, last := all["t1-MiB"].Value, all["t10-MiB"].Value; last <= first {
+		t.Errorf("the tables went from %v MiB to %v", first, last)
 	}
 }
 

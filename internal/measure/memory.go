@@ -10,7 +10,25 @@ import (
 )
 
 // memory measures the resident size of a worker with a backlog, in a process of its own.
-type memory struct{ events, aggregates int }
+type memory struct {
+	events, aggregates int
+	// repeated, unless 0, makes the data of each event one letter, so many times. PostgreSQL stores
+	// that in about a hundredth of its size. The worker must deliver all of these events.
+	repeated int
+}
+
+func (m memory) preload(ctx context.Context, db *Database) error {
+	if m.repeated == 0 {
+		_, err := db.preload(ctx, drain{events: m.events, aggregates: m.aggregates, bytes: 20}, 0)
+		return err
+	}
+	// The copies of the first row need no compressing.
+	const insert = "INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload) "
+	return db.exec(ctx,
+		fmt.Sprintf(insert+`VALUES ('order', md5('0')::uuid, 'OrderPlaced', jsonb_build_object('version', 1, 'data', repeat('x', %d)))`, m.repeated),
+		fmt.Sprintf(insert+`SELECT aggregate_type, md5(mod(n, %d)::text)::uuid, event_type, payload
+			FROM events.outbox, generate_series(1, %d) n`, m.aggregates, m.events-1))
+}
 
 func (m memory) run(ctx context.Context, t *trial) ([]Figure, error) {
 	if err := checkProc(); err != nil {
@@ -20,7 +38,7 @@ func (m memory) run(ctx context.Context, t *trial) ([]Figure, error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, err := db.preload(ctx, drain{events: m.events, aggregates: m.aggregates, bytes: 20}, 0); err != nil {
+	if err := m.preload(ctx, db); err != nil {
 		return nil, err
 	}
 	p, err := t.process(ctx, db)
@@ -39,6 +57,11 @@ func (m memory) run(ctx context.Context, t *trial) ([]Figure, error) {
 	}
 	if err := wait(ctx, t.budget/2); err != nil {
 		return nil, err
+	}
+	if m.repeated > 0 {
+		if err := db.waitPublished(ctx); err != nil {
+			return nil, err
+		}
 	}
 	peak, err := p.mebibytes("VmHWM")
 	return []Figure{{Unit: "blocked-MiB", Value: blocked}, {Unit: "peak-MiB", Value: peak}}, err

@@ -70,10 +70,12 @@ func Plan() []Workload {
 		{Name: "Groups/idle", Budget: 12 * second, run: idleGroups},
 
 		{Name: "Idle", Budget: 20 * second, Share: 3, run: idle},
+		{Name: "Rest", Budget: 64 * second, run: rest},
 
 		{Name: "Memory/events=0/aggregates=1", Budget: 12 * second, run: memory{events: 0, aggregates: 1}.run},
 		{Name: "Memory/events=1000000/aggregates=1", Budget: 12 * second, run: memory{events: 1_000_000, aggregates: 1}.run},
 		{Name: "Memory/events=1000000/aggregates=1000000", Budget: 12 * second, run: memory{events: 1_000_000, aggregates: 1_000_000}.run},
+		{Name: "Memory/compressible", Budget: 4 * second, run: memory{events: 150, aggregates: 150, repeated: 10_000_000}.run},
 	}
 	return append(plan, costWorkloads()...)
 }

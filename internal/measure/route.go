@@ -83,7 +83,7 @@ func LatencyTo(name string, open Opener) Workload {
 			return nil, err
 		}
 		t.atEnd(func() error { route.Close(); return nil })
-		handler, err := latency{}.startWorker(ctx, t)
+		handler, _, err := latency{}.startWorker(ctx, t, nil)
 		if err != nil {
 			return nil, err
 		}

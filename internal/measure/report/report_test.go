@@ -120,9 +120,9 @@ func TestHTML(t *testing.T) {
 
 func TestExplanations(t *testing.T) {
 	t.Parallel()
-	for _, w := range append(measure.Plan(), measure.DrainWith("x", nil)) {
+	for _, w := range measure.Plan() {
 		group, _, _ := strings.Cut(w.Name, "/")
-		if explanations[group][0] == "" || explanations[group][1] == "" {
+		if w.Share > 0 && (explanations[group][0] == "" || explanations[group][1] == "") {
 			t.Errorf("nothing explains %s", group)
 		}
 	}

@@ -1,0 +1,46 @@
+package measure
+
+import (
+	"context"
+	"fmt"
+	"time"
+)
+
+// rest measures what the server does for a worker that has delivered one event and is left alone.
+// The WAL is that of the whole server, so nothing else may use it.
+func rest(ctx context.Context, t *trial) ([]Figure, error) {
+	a, db, err := latency{}.startWorker(ctx, t, nil)
+	if err != nil {
+		return nil, err
+	}
+	// This session is in another database, so its own transactions do not count.
+	observer, err := t.session(ctx, t.server.config.ConnConfig.Copy())
+	if err != nil {
+		return nil, err
+	}
+	if err := a.publishAndWait(ctx); err != nil {
+		return nil, err
+	}
+	// The first half is for settling: sessions report their statistics up to 10 s late, and the
+	// background writer logs a record up to 15 s after the last write.
+	var transactions, wal, ids [2]float64
+	var at [2]time.Time
+	for i := range at {
+		if err := wait(ctx, t.budget/2); err != nil {
+			return nil, err
+		}
+		err := observer.QueryRow(ctx, `
+			SELECT xact_commit + xact_rollback, pg_current_wal_insert_lsn() - '0/0', pg_snapshot_xmax(pg_current_snapshot())::text::bigint
+			FROM pg_catalog.pg_stat_database WHERE datname = $1`, db.Name).Scan(&transactions[i], &wal[i], &ids[i])
+		if err != nil {
+			return nil, fmt.Errorf("read the server's statistics: %w", err)
+		}
+		at[i] = time.Now()
+	}
+	took := at[1].Sub(at[0])
+	return []Figure{
+		{Unit: "transactions/s", Value: (transactions[1] - transactions[0]) / took.Seconds()},
+		{Unit: "WAL-B/min", Value: (wal[1] - wal[0]) / took.Minutes()},
+		{Unit: "xids/min", Value: (ids[1] - ids[0]) / took.Minutes()},
+	}, nil
+}

@@ -1,0 +1,51 @@
+package measure
+
+import (
+	"context"
+	"math/rand/v2"
+	"net/url"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/poller"
+)
+
+// Proxy forwards connections to the server.
+type Proxy interface {
+	Addr() string
+	// Blackhole stops all bytes of open and new connections, until Heal.
+	Blackhole()
+	Heal()
+}
+
+// Silent measures the longest wait of an event after Config.ListenURL has gone silent. The main
+// address keeps working.
+func Silent(newProxy func(network, target string) Proxy) Workload {
+	const rate = 50
+	return Workload{Name: "Silent", Budget: 4 * time.Second, run: func(ctx context.Context, t *trial) ([]Figure, error) {
+		server := t.server.config.ConnConfig
+		proxy := newProxy(pgconn.NetworkAddress(server.Host, server.Port))
+		a, _, err := latency{}.startWorker(ctx, t, func(_ context.Context, c *outbox.Config) error {
+			database := c.Pool.Config().ConnConfig.Database
+			address := url.URL{Scheme: "postgres", User: url.UserPassword(server.User, server.Password), Host: proxy.Addr(), Path: database}
+			c.ListenURL = address.String()
+			return nil
+		})
+		if err != nil {
+			return nil, err
+		}
+		// The silence begins anywhere between two polls.
+		if err := a.publishBySchedule(ctx, schedule(rate, rand.N(poller.DefaultPollInterval), 0)); err != nil {
+			return nil, err
+		}
+		a.forget()
+		proxy.Blackhole()
+		defer proxy.Heal()
+		if err := a.publishBySchedule(ctx, schedule(rate, t.budget, 1)); err != nil {
+			return nil, err
+		}
+		return []Figure{{Unit: "max-us", Value: a.fromCommit.at(100)}}, nil
+	}}
+}

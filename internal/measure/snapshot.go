@@ -1,0 +1,46 @@
+package measure
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+)
+
+// SnapshotSlices is the number of equal periods for which [Snapshot] reports figures.
+const SnapshotSlices = 10
+
+// Snapshot measures a group under steady load while another session holds a snapshot, so that
+// PostgreSQL can remove no old row version. Each unit begins with its period, as in t1-p50-us.
+func Snapshot(group string, rate float64) Workload {
+	name := "Snapshot/group=" + cmp.Or(group, "unnamed")
+	return Workload{Name: name, Budget: 10 * time.Minute, run: func(ctx context.Context, t *trial) (figures []Figure, _ error) {
+		a, db, err := latency{}.startWorker(ctx, t, inGroup(group))
+		if err != nil {
+			return nil, err
+		}
+		holder, err := t.hinder(ctx, db, heldSnapshot)
+		if err != nil {
+			return nil, err
+		}
+		unsent := 0
+		for slice := 1; slice <= SnapshotSlices; slice++ {
+			a.forget()
+			if err := a.publishBySchedule(ctx, schedule(rate, t.budget/SnapshotSlices, uint64(slice))); err != nil {
+				return nil, err
+			}
+			unsent += a.unsent
+			var size float64 // the holder asks, which proves that its transaction is still open
+			err := holder.QueryRow(ctx, `SELECT sum(pg_total_relation_size(oid)) / 2 ^ 20 FROM pg_catalog.pg_class
+				WHERE relnamespace = 'events'::regnamespace AND relkind = 'r'`).Scan(&size)
+			if err != nil {
+				return nil, fmt.Errorf("ask for the size of the tables: %w", err)
+			}
+			figures = append(figures,
+				Figure{Unit: fmt.Sprintf("t%d-p50-us", slice), Value: a.fromDue.at(50)},
+				Figure{Unit: fmt.Sprintf("t%d-p99-us", slice), Value: a.fromDue.at(99)},
+				Figure{Unit: fmt.Sprintf("t%d-MiB", slice), Value: size})
+		}
+		return append(figures, Figure{Unit: "unsent", Value: float64(unsent)}), nil
+	}}
+}
