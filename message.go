@@ -18,10 +18,13 @@ import (
 // Message is an event to publish.
 type Message struct {
 	// AggregateType and AggregateID name what the event is about, such as one order. The events of
-	// one aggregate are handled one at a time, in order. Both are required; the type has at most
-	// 2,048 bytes.
+	// one aggregate are handled one at a time, in order. The type is required, and has at most
+	// 2,048 bytes. The id is required unless there is an AggregateKey.
 	AggregateType string
 	AggregateID   uuid.UUID
+	// AggregateKey is your own key of the aggregate, such as "17" or "cus_9s6XK". The id is made
+	// from it, as by [AggregateID]. Handlers and operators see the key.
+	AggregateKey string
 	// EventType says what happened, such as "PaymentSucceeded". Handlers subscribe to it. Required,
 	// at most 2,048 bytes.
 	EventType string
@@ -51,7 +54,9 @@ type Message struct {
 	// start of the transaction, by the database's clock.
 	OccurredAt time.Time
 
-	wrongKey error // of a [Definition.Message]
+	// [Definition.Message] sets one of these.
+	definedKey string
+	wrongKey   error
 }
 
 // ErrInvalidMessage is what errors.Is finds if a message was rejected before anything was sent to
@@ -148,12 +153,9 @@ func (m Message) row(ctx context.Context, index int) (row, []FieldError) {
 	}
 
 	check("aggregate_type", insert.CheckType(m.AggregateType))
-	switch {
-	case m.wrongKey != nil:
-		check("aggregate_id", m.wrongKey)
-	case m.AggregateID == uuid.Nil:
-		check("aggregate_id", errors.New("is the nil UUID"))
-	}
+	aggregateID, key, err := m.aggregate()
+	check("aggregate_id", err)
+	envelope.Metadata.AggregateKey = key
 	check("event_type", insert.CheckType(m.EventType))
 	data, err := marshal(m.Data)
 	check("data", err)
@@ -171,7 +173,7 @@ func (m Message) row(ctx context.Context, index int) (row, []FieldError) {
 	}
 	return row{
 		aggregateType: m.AggregateType,
-		aggregateID:   m.AggregateID.String(),
+		aggregateID:   aggregateID.String(),
 		eventType:     m.EventType,
 		envelope:      envelope,
 		traced:        m.TraceParent != "",

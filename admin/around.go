@@ -14,6 +14,7 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/lib/insert"
 )
 
 const (
@@ -104,46 +105,34 @@ type Place struct {
 }
 
 // Locate finds what an id means: that of an event, its public id among the newest 100,000 events,
-// or an aggregate, also as TYPE/ID. It returns [ErrNotFound] if it means nothing.
+// or an aggregate, also as TYPE/ID or TYPE/KEY. It returns [ErrNotFound] if it means nothing.
 func Locate(ctx context.Context, db DB, text string) (p Place, err error) {
 	defer wrap(&err, "find an id")
 	text = strings.TrimSpace(text)
-	aggregateType, text := cutType(text)
-	if id, err := strconv.ParseInt(text, 10, 64); err == nil && aggregateType == "" {
+	if insert.CheckText(text) != nil {
+		return p, ErrNotFound
+	}
+	if id, err := strconv.ParseInt(text, 10, 64); err == nil {
 		events, err := queries(db).EventsByID(ctx, eventsdb.EventsByIDParams{Ids: []int64{id}})
 		if err == nil && len(events) == 0 {
 			err = ErrNotFound
 		}
 		return Place{Event: id}, err
 	}
-	id, parseErr := uuid.Parse(text)
-	if parseErr != nil {
-		return p, ErrNotFound
-	}
 	err = within(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error {
 		if err := q.TuneLookups(ctx); err != nil {
 			return err
 		}
-		types := []string{aggregateType}
-		if aggregateType == "" {
-			known, err := q.EventTypes(ctx)
-			if err != nil {
-				return err
-			}
-			types = nil
-			for _, t := range known {
-				types = append(types, t.AggregateTypes...)
-			}
-			slices.Sort(types)
+		candidates, err := candidatesFor(ctx, q, text)
+		if err != nil {
+			return err
 		}
-		for _, t := range slices.Compact(types) {
-			there, err := q.HasAggregate(ctx, eventsdb.HasAggregateParams{AggregateType: t, AggregateID: id})
-			if err != nil || there {
-				p = Place{AggregateType: t, AggregateID: id}
-				return err
-			}
+		a, found, err := firstWithEvents(ctx, q, candidates)
+		if err != nil || found {
+			p = Place{AggregateType: a.kind, AggregateID: a.id}
+			return err
 		}
-		if aggregateType == "" {
+		if id, notID := uuid.Parse(text); notID == nil {
 			p.Event, err = findPublic(ctx, q, id, math.MaxInt64, findWithin)
 		}
 		if err == nil && p.Event == 0 {
@@ -154,12 +143,30 @@ func Locate(ctx context.Context, db DB, text string) (p Place, err error) {
 	return p, err
 }
 
-// cutType splits TYPE/ID.
-func cutType(text string) (aggregateType, id string) {
-	if i := strings.LastIndexByte(text, '/'); i >= 0 {
-		return text[:i], text[i+1:]
+// candidatesFor returns the aggregates that a search can mean. An id or a key without a type can
+// belong to any type that workers have seen.
+func candidatesFor(ctx context.Context, q *eventsdb.Queries, text string) ([]aggregate, error) {
+	all := meanings(text)
+	var types []string
+	if len(all) > 0 {
+		types, text = []string{all[0].kind}, text[len(all[0].kind)+1:]
+	} else {
+		known, err := q.EventTypes(ctx)
+		if err != nil {
+			return nil, err
+		}
+		for _, t := range known {
+			types = append(types, t.AggregateTypes...)
+		}
+		slices.Sort(types)
 	}
-	return "", text
+	for _, t := range slices.Compact(types) {
+		all = append(all, aggregate{t, event.AggregateID(t, text)})
+		if id, err := uuid.Parse(text); err == nil { // also without hyphens
+			all = append(all, aggregate{t, id})
+		}
+	}
+	return slices.Compact(all), nil
 }
 
 // AddBehind adds to events which subscribers get them only after an earlier event of the aggregate:

@@ -54,6 +54,7 @@ type Event struct {
 	State         State           `json:"state"`
 	AggregateType string          `json:"aggregate_type"`
 	AggregateID   uuid.UUID       `json:"aggregate_id"`
+	AggregateKey  string          `json:"aggregate_key,omitempty"` // the publisher's own, if it gave one
 	EventType     string          `json:"event_type"`
 	Payload       json.RawMessage `json:"payload,omitempty"` // the envelope; only from Show
 	OccurredAt    time.Time       `json:"occurred_at"`       // zero if the row says infinity
@@ -173,6 +174,8 @@ func (r *roster) show(ctx context.Context, id int64, payload bool) (*Detail, err
 	if s == nil {
 		return nil, ErrNotFound
 	}
+	envelope, _ := event.ParseEnvelope(s.Payload) // other payloads have no key
+	s.AggregateKey = event.OwnKey(s.AggregateType, s.AggregateID, envelope.Metadata.AggregateKey)
 	d := &Detail{Event: s.Event, PublicID: event.PublicID(facts.Namespace, id, s.OccurredAt)}
 	if err := r.countLater(ctx, d); err != nil {
 		return nil, err
@@ -316,8 +319,10 @@ func read(ctx context.Context, q *eventsdb.Queries, ids []int64, payloads bool) 
 
 func (r *roster) read(ctx context.Context, ids []int64, payloads bool) ([]Event, error) {
 	events := make([]Event, 0, len(ids))
-	err := r.each(ctx, ids, payloads, func(s *standing) { events = append(events, s.Event) })
-	return events, err
+	if err := r.each(ctx, ids, payloads, func(s *standing) { events = append(events, s.Event) }); err != nil {
+		return events, err
+	}
+	return events, addKeys(ctx, r.q, events)
 }
 
 func finite(t pgtype.Timestamptz) time.Time {

@@ -13,7 +13,6 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
@@ -27,6 +26,8 @@ type Filter struct {
 	ErrorContains string        // a part of the last error, in upper or lower case; empty: any
 	OlderThan     time.Duration // since OccurredAt; 0: any
 	NewerThan     time.Duration // since OccurredAt; 0: any
+
+	name string // from SetAggregate, unless type and id spell it
 }
 
 // Validate returns everything that is wrong with a filter.
@@ -61,15 +62,61 @@ func (f *Filter) SetAggregate(text string) error {
 	if !strings.Contains(text, "/") {
 		return nil
 	}
-	aggregateType, key := cutType(text)
-	if aggregateType == "" || key == "" {
-		return errors.New("is not TYPE/ID, such as customer/42")
+	all := meanings(text)
+	if len(all) == 0 {
+		return errNoAggregate
 	}
-	f.AggregateType, f.AggregateID = aggregateType, uuid.NullUUID{UUID: event.AggregateID(aggregateType, key), Valid: true}
+	f.AggregateType, f.AggregateID, f.name = all[0].kind, uuid.NullUUID{UUID: all[0].id, Valid: true}, text
+	if len(all) == 1 && all[0].String() == text {
+		f.name = ""
+	}
 	return nil
 }
 
-// String says which events the filter finds, such as "dead letters, of type InvoicePaid".
+// meanings returns the aggregates that the text of SetAggregate can name. There are none if the
+// caller has changed the fields since.
+func (f Filter) meanings() []aggregate {
+	all := meanings(f.name)
+	if !f.AggregateID.Valid || !slices.Contains(all, aggregate{f.AggregateType, f.AggregateID.UUID}) {
+		return nil
+	}
+	return all
+}
+
+// resolved returns the filter for that meaning of its aggregate which has events.
+func (f Filter) resolved(ctx context.Context, q *eventsdb.Queries) (Filter, error) {
+	all := f.meanings()
+	if len(all) < 2 {
+		return f, nil
+	}
+	a, found, err := firstWithEvents(ctx, q, all)
+	if found {
+		f.AggregateType, f.AggregateID.UUID = a.kind, a.id
+	}
+	return f, err
+}
+
+// Aggregate returns the chosen aggregate as it was given: TYPE/KEY, TYPE/ID, TYPE, ID or "".
+func (f Filter) Aggregate() string {
+	switch {
+	case f.meanings() != nil:
+		return f.name
+	case !f.AggregateID.Valid:
+		return f.AggregateType
+	case f.AggregateType == "":
+		return f.AggregateID.UUID.String()
+	}
+	return aggregate{f.AggregateType, f.AggregateID.UUID}.String()
+}
+
+// MatchesAggregate reports whether the filter lets the events of an aggregate pass.
+func (f Filter) MatchesAggregate(aggregateType string, id uuid.UUID) bool {
+	return (f.AggregateType == "" || f.AggregateType == aggregateType) && (!f.AggregateID.Valid || f.AggregateID.UUID == id) ||
+		slices.Contains(f.meanings(), aggregate{aggregateType, id})
+}
+
+// String says which events the filter finds, such as "dead letters, of type InvoicePaid". The
+// record of an action keeps this text, so it names an aggregate by its id and never by its key.
 func (f Filter) String() string {
 	text := map[State]string{
 		Retrying: "events in retry", Dead: "dead letters", Published: "published events", Pending: "pending events",
@@ -168,6 +215,9 @@ func List(ctx context.Context, db DB, f Filter, p Page) (l Listing, err error) {
 		}
 		if len(l.Events) == 0 && p.After == nil && f.Subscriber != "" {
 			return knownSubscriber(ctx, r.q, f.Subscriber) // a typo must not look like good news
+		}
+		if err := addKeys(ctx, r.q, l.Events); err != nil {
+			return err
 		}
 		return countAttempts(ctx, r.q, l.Events)
 	})

@@ -19,6 +19,9 @@ func (r *roster) search(ctx context.Context, f Filter, p Page, most int64, visit
 	if f.State = cmp.Or(f.State, Unpublished); f.State == All && r.alone(f.Subscriber) {
 		f.Subscriber = ""
 	}
+	if f, err = f.resolved(ctx, r.q); err != nil {
+		return nil, err
+	}
 	sources, err := r.sources(ctx, f)
 	if err != nil {
 		return nil, err

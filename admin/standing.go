@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/outbox/outbox/db/eventsdb"
@@ -25,11 +24,6 @@ type standing struct {
 	unread []string
 	// whole says that the event's own row tells how all subscribers stand.
 	whole bool
-}
-
-type aggregate struct {
-	kind string
-	id   uuid.UUID
 }
 
 // bySubscriber is the key of a fact about one subscriber.

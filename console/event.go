@@ -9,8 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/google/uuid"
-
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/lib/words"
@@ -268,7 +266,7 @@ func (p *eventPage) place(a admin.Around) {
 		p.Order = append(p.Order, view(e, 0))
 	}
 	if shown := int64(len(a.Order)); shown > 0 {
-		p.MoreHref = "events?" + query(admin.Filter{State: admin.All, AggregateType: p.AggregateType, AggregateID: uuid.NullUUID{UUID: p.AggregateID, Valid: true}}).Encode()
+		p.MoreHref = aggregateLink(p.AggregateType + "/" + p.AggregateID.String())
 		p.More = "All events of this " + p.AggregateType
 	}
 	if a.Cause == nil && len(a.Effects) == 0 {
@@ -307,6 +305,9 @@ func (p *eventPage) showPayload(c *Console, r *http.Request) {
 		}
 	}
 	add("Public id", p.PublicID.String())
+	if p.AggregateKey != "" {
+		add("Key", p.Aggregate())
+	}
 	add("Aggregate", p.AggregateID.String())
 	add("Publisher", envelope.Metadata.Publisher)
 	add("Correlation", envelope.Metadata.CorrelationID)

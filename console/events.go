@@ -15,6 +15,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
@@ -58,6 +59,7 @@ type row struct {
 	Type, Href    string
 	AggregateType string
 	AggregateID   uuid.UUID
+	AggregateKey  string
 	State         admin.State
 	Tries, Of     int
 	Next          template.HTML
@@ -83,7 +85,7 @@ func (c *Console) showEvents(w http.ResponseWriter, r *http.Request) error {
 	}
 	f, filterErr := parseFilter(v)
 	p := &eventsPage{
-		frame: frame{Title: "Events", At: "Events", Now: time.Now().UTC()}, Filter: f, Agg: aggregate(f), Age: v.Get("newer-than"), Ages: periods,
+		frame: frame{Title: "Events", At: "Events", Now: time.Now().UTC()}, Filter: f, Agg: f.Aggregate(), Age: v.Get("newer-than"), Ages: periods,
 		Tabs: tabsOf(o, f.State), Mixed: f.State == admin.All || f.State == admin.Unpublished || f.State == "", Terminal: command(f),
 		Filtered: len(v) > 0 && f != admin.Filter{State: f.State}, OldestFirst: v.Get("order") == "oldest",
 	}
@@ -266,7 +268,7 @@ func (p *eventsPage) explainEmpty(more bool) {
 
 func viewRow(e admin.Event, o *admin.Overview, now time.Time) row {
 	v := row{
-		ID: e.ID, Type: e.EventType, Href: eventLink(e.ID), AggregateType: e.AggregateType, AggregateID: e.AggregateID, State: e.State,
+		ID: e.ID, Type: e.EventType, Href: eventLink(e.ID), AggregateType: e.AggregateType, AggregateID: e.AggregateID, AggregateKey: e.AggregateKey, State: e.State,
 		Tries: e.Attempts, Committed: clock(e.OccurredAt, now), Error: e.LastError, WaitsFor: e.BlockedBy, Of: o.Rates.MaxAttempts(), Waits: "waits for",
 	}
 	if e.State == admin.Published {
@@ -323,7 +325,7 @@ func (c *Console) find(w http.ResponseWriter, r *http.Request, text string) erro
 	if errors.Is(err, admin.ErrNotFound) {
 		return &refusal{
 			http.StatusNotFound, "Nothing has this id",
-			"Look for the id of an event, its public id among the newest 100,000 events, or the id of an aggregate. You looked for “" + text + "”.",
+			"Look for the id of an event, its public id among the newest 100,000 events, or an aggregate, such as order/17. You looked for “" + text + "”.",
 		}
 	}
 	if err != nil {
@@ -331,7 +333,9 @@ func (c *Console) find(w http.ResponseWriter, r *http.Request, text string) erro
 	}
 	to := eventLink(place.Event)
 	if place.Event == 0 {
-		to = "events?" + query(admin.Filter{State: admin.All, AggregateType: place.AggregateType, AggregateID: uuid.NullUUID{UUID: place.AggregateID, Valid: true}}).Encode()
+		key := strings.TrimPrefix(strings.TrimSpace(text), place.AggregateType+"/")
+		key = cmp.Or(event.OwnKey(place.AggregateType, place.AggregateID, key), place.AggregateID.String())
+		to = aggregateLink(place.AggregateType + "/" + key)
 	}
 	return redirect(w, to)
 }

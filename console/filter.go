@@ -26,7 +26,7 @@ func query(f admin.Filter) url.Values {
 	}
 	set("state", string(f.State))
 	set("type", f.EventType)
-	set("aggregate", aggregate(f))
+	set("aggregate", f.Aggregate())
 	set("subscriber", f.Subscriber)
 	set("error-contains", f.ErrorContains)
 	for name, d := range map[string]time.Duration{"older-than": f.OlderThan, "newer-than": f.NewerThan} {
@@ -37,11 +37,9 @@ func query(f admin.Filter) url.Values {
 	return v
 }
 
-func aggregate(f admin.Filter) string {
-	if f.AggregateID.Valid {
-		return f.AggregateType + "/" + f.AggregateID.UUID.String()
-	}
-	return f.AggregateType
+// aggregateLink leads to all events of an aggregate, such as order/17.
+func aggregateLink(name string) string {
+	return "events?" + url.Values{"state": {string(admin.All)}, "aggregate": {name}}.Encode()
 }
 
 var days = regexp.MustCompile(`^([0-9]{1,4})d$`)

@@ -36,6 +36,9 @@ type Metadata struct {
 	// Binary says that the event was received with bytes as its data. The data is then a string in
 	// base64, which encoding/json decodes into a []byte.
 	Binary bool `json:"data_base64,omitempty"`
+	// AggregateKey is the key that the aggregate's id was made from, as the publisher stored it.
+	// Prefer [Event.AggregateKey], which checks the key against the id.
+	AggregateKey string `json:"aggregate_key,omitempty"`
 }
 
 // ErrNotEnvelope is returned by [ParseEnvelope] for a payload of another structure.
@@ -76,6 +79,8 @@ func parseMetadata(object []byte) Metadata {
 	var m Metadata
 	for name, value := range members(object) {
 		switch string(name) {
+		case `"aggregate_key"`:
+			m.AggregateKey = unquote(value)
 		case `"causation_id"`:
 			m.CausationID = unquote(value)
 		case `"correlation_id"`:

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -230,15 +231,15 @@ func attempts(n int) string {
 	return fmt.Sprint(n)
 }
 
-// aggregate returns the type and id of an event's aggregate. On a terminal a long type is cut, and
-// the id never.
+// aggregate returns the type of an event's aggregate, and its own key or its id. On a terminal a
+// long type or key is cut, and the id never.
 func aggregate(place screen.Screen, e admin.Event) string {
-	name := words.Clean(e.AggregateType)
+	name, key := words.Clean(e.AggregateType), words.Clean(e.AggregateKey)
 	if place.Width > 0 {
-		const longest = 24
-		name = screen.Cut(name, longest, true)
+		const longestType, longestKey = 24, 48
+		name, key = screen.Cut(name, longestType, true), screen.Cut(key, longestKey, true)
 	}
-	return name + "/" + e.AggregateID.String()
+	return name + "/" + cmp.Or(key, e.AggregateID.String())
 }
 
 // whoseName returns a subscriber's name for people. Events that nobody subscribes to have none.

@@ -43,6 +43,9 @@ func newShowCommand(a *app) *cobra.Command {
 				public = args[0]
 				return nil
 			}
+			if strings.Contains(args[0], "/") && !secretLike.MatchString(args[0]) {
+				return usageErrorf("that is an aggregate: `outbox events list --state all --aggregate %s`", words.Shell(args[0]))
+			}
 			ids, err := parseIDs(args)
 			id = ids[0]
 			return err
@@ -192,6 +195,9 @@ func (d eventDetail) facts(place screen.Screen) (facts []screen.Fact) {
 		}
 	}
 	add("aggregate", aggregate(place, d.Event), screen.Plain)
+	if d.AggregateKey != "" {
+		add("aggregate id", d.AggregateID.String(), screen.Plain)
+	}
 	add("public id", d.PublicID.String(), screen.Plain)
 	return facts
 }

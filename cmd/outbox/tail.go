@@ -355,8 +355,7 @@ func (t *tail) standings(ctx context.Context, db admin.DB, ids []int64) ([]admin
 	events, err := admin.Read(ctx, db, ids)
 	f := t.filter
 	return slices.DeleteFunc(events, func(e admin.Event) bool {
-		return f.EventType != "" && f.EventType != e.EventType || f.AggregateType != "" && f.AggregateType != e.AggregateType ||
-			f.AggregateID.Valid && f.AggregateID.UUID != e.AggregateID
+		return f.EventType != "" && f.EventType != e.EventType || !f.MatchesAggregate(e.AggregateType, e.AggregateID)
 	}), err
 }
 
@@ -512,7 +511,7 @@ func (l *tailLines) line(place screen.Screen, s sight) string {
 	begin := fmt.Sprintf("%s  %-*d  ", clock, l.id, s.row.ID)
 	state := fmt.Sprintf("%-9s", s.row.State)
 	rest := fmt.Sprintf("  %-6s  %s%s", took, kind, strings.Repeat(" ", l.kind-screen.Width(kind)))
-	aggregate := "  " + words.Clean(s.row.AggregateType) + "/" + s.row.AggregateID.String()
+	aggregate := "  " + words.Clean(s.row.Aggregate())
 	about := ""
 	switch {
 	case s.row.State == admin.Retrying || s.row.State == admin.Dead:
