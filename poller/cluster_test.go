@@ -50,7 +50,7 @@ func newCluster(t *rapid.T, workers, subscribers int) *cluster {
 	for n := range workers {
 		w := first
 		if n > 0 {
-			w = &world{T: t, db: first.db, fate: first.fate, refused: first.refused, followers: first.followers}
+			w = &world{T: t, db: first.db, fate: first.fate, closed: first.closed, refused: first.refused, followers: first.followers}
 			w.employ(first.loop.cfg)
 		}
 		w.cluster = c
@@ -83,7 +83,7 @@ func (c *cluster) lose(w *world) {
 	w.Logf("worker %d loses its session", slices.Index(c.worlds, w))
 	c.crashed = true
 	for _, other := range c.worlds {
-		other.overlap, other.foreign = true, true // as if another one had taken over
+		other.overlap = true
 	}
 	for n, by := range c.locks {
 		if by == w {

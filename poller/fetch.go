@@ -108,10 +108,14 @@ func (o *owner) loadSpans(ctx context.Context, r *reader) error {
 		return nil
 	}
 	spans, complete, err := o.s.unmarked(ctx, r.Name, r.cursor.At())
-	if err == nil {
-		r.cursor.SetSpans(spans, complete)
+	if err != nil {
+		return err
 	}
-	return err
+	r.cursor.SetSpans(spans, complete)
+	if after, ok := r.cursor.Tail(); !ok || after > r.cursor.At() {
+		r.passBits()
+	}
+	return nil
 }
 
 // fetched is what became of a page.
@@ -238,9 +242,11 @@ func (o *owner) takeLate(ctx context.Context, party []*reader, below []int64, re
 // offerLate hands a reader its late commits, and reports whether the page that they came with is
 // still good. If one of them cannot be handled now, the page's later events would overtake it.
 func (o *owner) offerLate(r *reader, late []int64, rows []*queue.Row) bool {
+	marked := func(e *queue.Row) bool { return slices.Contains(e.MarkedFor, r.Name) }
+	stale := slices.ContainsFunc(rows, marked) && r.passBits()
 	rows = slices.DeleteFunc(rows, func(e *queue.Row) bool {
 		_, own := slices.BinarySearch(late, e.ID)
-		return !own || slices.Contains(e.MarkedFor, r.Name)
+		return !own || marked(e)
 	})
 	r.noteRetries(rows)
 	o.assign(r, rows)
@@ -249,7 +255,7 @@ func (o *owner) offerLate(r *reader, late []int64, rows []*queue.Row) bool {
 		return false
 	}
 	r.cursor.Seen(late)
-	return !slices.ContainsFunc(rows, func(e *queue.Row) bool { return e.State != queue.Pending || e.Blocked })
+	return !stale && !slices.ContainsFunc(rows, func(e *queue.Row) bool { return e.State != queue.Pending || e.Blocked })
 }
 
 // wantsReading reports whether to read the sequence. While events come fast they bring the cursor

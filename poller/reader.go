@@ -69,6 +69,15 @@ func (r *reader) noteRetries(rows []*queue.Row) {
 	}))
 }
 
+// passBits takes in that the reader passes over marked events. A former owner may just have written
+// one of them as a failure. It reports whether fetches have not asked for blocked events so far.
+func (r *reader) passBits() (unasked bool) {
+	if unasked = r.retries.none(); unasked {
+		r.retries.fromStart(time.Now())
+	}
+	return unasked
+}
+
 // mayBlock reports whether one of a reader's events can be held back by another.
 func (o *owner) mayBlock(r *reader) bool { return o.cfg.Ordering == PerAggregate && !r.retries.none() }
 

@@ -27,10 +27,12 @@ type world struct {
 	committed []queue.Settlement // written; the loop has not been told
 	unknown   []queue.Outcome    // written, but the answer was lost: they will be written again
 	fate      map[call]dispatch.Kind
+	closed    map[call]bool               // some handler has delivered it, or given it up
 	refused   map[int64]bool              // the database did not take their outcomes: their order is not promised
 	followers map[*queue.Row][]*queue.Row // of a running event, in its batch
 
 	returned string   // a subscriber that was missing
+	succeeds bool     // other workers take over
 	foreign  bool     // ids that are not from the sequence
 	silently bool     // a person has redriven a dead letter, and told nobody
 	overlap  bool     // two workers have had handlers at once: both can have got an event
@@ -80,6 +82,7 @@ func newWorld(t *rapid.T, ordering Ordering, subscribers int) *world {
 		T:       t,
 		db:      &table{holdBack: ordering == PerAggregate},
 		fate:    map[call]dispatch.Kind{},
+		closed:  map[call]bool{},
 		refused: map[int64]bool{}, followers: map[*queue.Row][]*queue.Row{},
 	}
 	w.employ(worldConfig(t, ordering, subscribers))
@@ -101,7 +104,7 @@ func (w *world) miss(name string) {
 		for _, other := range w.names() {
 			if other != name {
 				r.bits |= w.db.bit(other)
-				w.fate[call{other, r.id}] = dispatch.Delivered
+				w.fate[call{other, r.id}], w.closed[call{other, r.id}] = dispatch.Delivered, true
 			}
 		}
 	}
@@ -194,7 +197,7 @@ func (w *world) step() {
 		w.do(sweeping)
 	case 7:
 		switch n := below(8).Draw(w.T, "lose ownership"); {
-		case n == 7 && w.foreign && w.cluster == nil:
+		case n == 7 && w.foreign && w.cluster == nil, n >= 4 && w.succeeds:
 			w.succeed()
 		case n == 5 && below(4).Draw(w.T, "outage") == 3:
 			w.quiet = true
@@ -404,11 +407,14 @@ func (w *world) mayStart(r *queue.Row) {
 	if w.foreign || r.Unwanted {
 		return
 	}
-	if !w.refused[r.ID] && w.fate[call{name, r.ID}] == dispatch.Delivered {
+	if !w.overlap && !w.refused[r.ID] && w.fate[call{name, r.ID}] == dispatch.Delivered {
 		w.Fatalf("%s gets event %d again: %s", name, r.ID, w.describe())
 	}
 	for _, earlier := range w.db.records {
 		if earlier.key != r.Aggregate || earlier.id >= r.ID || !w.db.wants(name, earlier) || w.refused[earlier.id] {
+			continue
+		}
+		if w.overlap && w.closed[call{name, earlier.id}] { // a repeat can come at any time
 			continue
 		}
 		fate, ended := w.fate[call{name, earlier.id}]
@@ -452,6 +458,7 @@ func (w *world) end(r *queue.Row, kind dispatch.Kind) {
 		}
 		c := call{w.names()[r.Subscriber], r.ID}
 		w.Logf("end %d for %s: %s", r.ID, c.subscriber, result.Kind)
+		w.closed[c] = w.closed[c] || result.Kind != dispatch.Retry
 		if w.db.lossOf(r) == 0 && (!w.overlap || w.fate[c] != dispatch.Delivered) {
 			w.fate[c] = result.Kind
 		}

@@ -21,7 +21,7 @@ func (w *world) finish() {
 	w.quiet = true
 	w.db.pausedNames = nil
 	w.loop.knowsStates = false
-	sweeps := w.foreign || w.silently
+	sweeps := w.foreign || w.overlap || w.silently
 	if !sweeps {
 		w.loop.sweep.next = time.Now().Add(time.Hour)
 	}
@@ -133,7 +133,7 @@ func (w *world) advanceToNextRetry() (moved bool) {
 
 // check compares the loop's memory with the world.
 func (w *world) check() {
-	if n := w.loop.stats.rescues.Load(); n > 0 && !w.foreign {
+	if n := w.loop.stats.rescues.Load(); n > 0 && !w.foreign && !w.overlap {
 		w.Fatalf("the sweep rescued %d events: %s", n, w.describe())
 	}
 	w.checkMarks()
@@ -165,7 +165,7 @@ func (w *world) checkCursor(r *reader) {
 	for _, e := range w.db.records {
 		seen := e.id <= r.cursor.At() && len(r.cursor.Late([]int64{e.id})) == 0
 		free := seen && !w.db.marked(e, r.Name) && w.db.state(e) == queue.Pending && !w.db.waits(r.Name, e)
-		if free && w.mine.Has(partition.Of(e.key.ID)) && !r.lanes.Covers(e.key, e.id) {
+		if free && !w.overlap && w.mine.Has(partition.Of(e.key.ID)) && !r.lanes.Covers(e.key, e.id) {
 			w.Fatalf("%s has seen event %d, and nothing covers it: %s", r.Name, e.id, w.describe())
 		}
 	}

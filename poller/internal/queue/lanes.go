@@ -54,6 +54,7 @@ type Lanes struct {
 	joined      int       // events in the batch of another event's handler
 	turn        int       // picks that both lists wanted
 	reloads     reloads
+	blocked     blocked
 	flow        flow.Control
 	recalls     []flow.Recall // whose events are in flight
 	paused      bool
@@ -95,7 +96,7 @@ type lane struct {
 func New(l Limits, toSettler func(Outcome)) *Lanes {
 	return &Lanes{
 		limits: l, byKey: make(map[Aggregate]*lane), flight: flight{inFlight: make(map[int64]*Row)}, reloads: make(reloads),
-		toSettler: toSettler, mine: partition.All, flow: flow.New(l.Rate),
+		blocked: make(blocked), toSettler: toSettler, mine: partition.All, flow: flow.New(l.Rate),
 	}
 }
 
@@ -109,7 +110,7 @@ func (ls *Lanes) OfferPage(rows []*Row) (taken, fresh int) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	for i, r := range rows {
-		if r.State != Pending || r.Blocked && ls.limits.HoldBack && !r.skipped() || ls.flies(r.ID) || ls.closed {
+		if r.State != Pending || ls.flies(r.ID) || ls.closed {
 			continue
 		}
 		if r.skipped() {
@@ -117,7 +118,15 @@ func (ls *Lanes) OfferPage(rows []*Row) (taken, fresh int) {
 			ls.skip(r)
 			continue
 		}
-		switch l := ls.lane(r.Aggregate); {
+		if r.Blocked && ls.limits.HoldBack {
+			ls.blocked.add(r.Aggregate, r.ID)
+			continue
+		}
+		l := ls.lane(r.Aggregate)
+		if from, was := ls.blocked.take(r.Aggregate); was {
+			l.more.add(from, math.MaxInt64)
+		}
+		switch {
 		case l.covers(r.ID):
 			ls.passOver(l, r.ID)
 		case r.Payload == nil:
@@ -230,6 +239,7 @@ func (ls *Lanes) discardOf(of partition.Set) {
 	for _, r := range ls.inFlight { // the next reader looks for due events from the start
 		r.again = r.again && !of.Has(partition.Of(r.Aggregate.ID))
 	}
+	maps.DeleteFunc(ls.blocked, func(key Aggregate, _ int64) bool { return of.Has(partition.Of(key.ID)) })
 	ls.fresh.remove(of)
 	ls.retries.remove(of)
 	for key, l := range ls.byKey {
@@ -369,9 +379,10 @@ func (ls *Lanes) release(l *lane, s *Settlement) {
 	}
 	switch {
 	case s.Result.Kind != dispatch.Retry:
-		l.more.addAfter(s.Row.ID, math.MaxInt64) // blocked events were passed over without a trace
-	case l.more.id > s.Row.ID:
+		l.more.addAfter(s.Row.ID, math.MaxInt64) // the events that it has blocked
+	case !l.more.before(s.Row.ID):
 		l.more = mark{} // from here on the database blocks what follows
+		ls.blocked.add(l.key, s.Row.ID)
 	}
 	ls.arrange(l)
 }

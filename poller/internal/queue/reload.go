@@ -46,7 +46,13 @@ func (ls *Lanes) WaitingReloads() int {
 func (ls *Lanes) Reloadable(n int) []Reload {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	return ls.reloads.take(n)
+	list := ls.reloads.take(n)
+	for i := range list {
+		if from, was := ls.blocked.take(list[i].Key); was {
+			list[i].From = min(list[i].From, from)
+		}
+	}
+	return list
 }
 
 // Reloaded takes in the rows of one reload, in id order, of at most limit; blocked says that an
@@ -56,7 +62,11 @@ func (ls *Lanes) Reloaded(req Reload, rows []*Row, limit int, blocked bool) {
 	defer ls.mu.Unlock()
 	l := ls.lane(req.Key)
 	defer ls.arrange(l)
-	if blocked && ls.limits.HoldBack || ls.closed {
+	if ls.closed {
+		return
+	}
+	if blocked && ls.limits.HoldBack {
+		ls.blocked.add(req.Key, req.From)
 		return // settling the event that blocks reloads what follows it
 	}
 	for _, r := range rows {
@@ -70,6 +80,7 @@ func (ls *Lanes) Reloaded(req Reload, rows []*Row, limit int, blocked bool) {
 			ls.skip(r)
 			continue
 		case r.State == Waiting && ls.limits.HoldBack:
+			ls.blocked.add(req.Key, r.ID)
 			return // it blocks the rest
 		case r.State == Waiting:
 			continue
