@@ -17,6 +17,7 @@ import (
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/internal/lib/pgsession"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
@@ -157,7 +158,7 @@ func (b *bundle) record(ctx context.Context, e *event.Event) error {
 	b.mu.Lock()
 	b.calls = append(b.calls, handled{e.ID, e.Attempt})
 	b.mu.Unlock()
-	signal(b.moved)
+	pause.Signal(b.moved)
 	if b.handle == nil {
 		return nil
 	}

@@ -8,6 +8,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/outbox/outbox/poller/internal/member"
 	"github.com/outbox/outbox/poller/internal/partition"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
@@ -51,7 +52,7 @@ func newCluster(t *rapid.T, workers, subscribers int) *cluster {
 		w := first
 		if n > 0 {
 			w = &world{T: t, db: first.db, fate: first.fate, closed: first.closed, refused: first.refused, followers: first.followers}
-			w.employ(first.loop.cfg)
+			w.employ(*first.loop.cfg)
 		}
 		w.cluster = c
 		c.worlds = append(c.worlds, w)
@@ -62,8 +63,8 @@ func newCluster(t *rapid.T, workers, subscribers int) *cluster {
 
 // begin is a session that has just been opened.
 func (c *cluster) begin(w *world) {
-	w.loop.Poller.portion = &portion{shared: true, next: time.Now().Add(time.Hour)}
-	w.loop.Poller.startGate = func() {}
+	w.loop.held = &heldPartitions{shared: true, next: time.Now().Add(time.Hour)}
+	w.loop.seat = w
 	w.beginAnew()
 }
 
@@ -71,7 +72,7 @@ func (c *cluster) balance(w *world) {
 	w.loop.readInbox()
 	w.loop.moved = true
 	w.must(w.loop.balance(context.Background()))
-	w.Logf("worker %d has %x, leaving %x", slices.Index(c.worlds, w), w.loop.portion.mine(), w.loop.portion.leaving)
+	w.Logf("worker %d has %x, leaving %x", slices.Index(c.worlds, w), w.loop.held.mine(), w.loop.held.leaving)
 	w.check()
 }
 
@@ -104,7 +105,7 @@ func (c *cluster) all(w *world) []*world {
 // redriven tells all workers that somebody has made events due.
 func (c *cluster) redriven(w *world) {
 	for _, other := range c.all(w) {
-		other.loop.Redriven()
+		other.loop.poller.Redriven()
 	}
 }
 
@@ -155,7 +156,7 @@ func (c *cluster) finish() {
 		idle := true
 		for _, w := range c.worlds {
 			if !silently {
-				w.loop.sweep.next = time.Now().Add(time.Hour)
+				w.loop.sweep.Next = time.Now().Add(time.Hour)
 			}
 			w.work()
 			c.balance(w)
@@ -175,7 +176,7 @@ func (c *cluster) finish() {
 		}
 		calm++
 		for _, w := range c.worlds {
-			w.loop.pace.poll.next = time.Time{}
+			w.loop.pace.RestartPoll(time.Time{}, true)
 			if silently {
 				w.sweepAll()
 			}
@@ -187,15 +188,15 @@ func (c *cluster) finish() {
 	c.worlds[0].checkNothingIsLeft()
 }
 
-// members lets the quota be anything, so that partitions move all the time.
-func (w *world) members(context.Context, bool) (membership, error) {
+// Members lets the quota be anything, so that partitions move all the time.
+func (w *world) Members(context.Context, bool) (member.Membership, error) {
 	if w.quiet {
-		return membership{rank: slices.Index(w.cluster.worlds, w), count: len(w.cluster.worlds)}, nil
+		return member.Membership{Rank: slices.Index(w.cluster.worlds, w), Count: len(w.cluster.worlds)}, nil
 	}
-	return membership{count: []int{1, 2, 3, 64}[below(4).Draw(w.T, "members")]}, nil
+	return member.Membership{Count: []int{1, 2, 3, 64}[below(4).Draw(w.T, "members")]}, nil
 }
 
-func (w *world) take(_ context.Context, of partition.Set, most int) (taken partition.Set, err error) {
+func (w *world) Take(_ context.Context, of partition.Set, most int) (taken partition.Set, err error) {
 	w.between()
 	defer w.between()
 	from := 0
@@ -211,7 +212,7 @@ func (w *world) take(_ context.Context, of partition.Set, most int) (taken parti
 	return taken, nil
 }
 
-func (w *world) give(_ context.Context, of partition.Set) error {
+func (w *world) Give(_ context.Context, of partition.Set) error {
 	w.between()
 	defer w.between()
 	for n := range Partitions {
@@ -230,4 +231,4 @@ func (w *world) give(_ context.Context, of partition.Set) error {
 	return nil
 }
 
-func (w *world) endStalled(context.Context) error { return nil }
+func (w *world) EndStalled(context.Context) error { return nil }

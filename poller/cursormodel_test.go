@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/outbox/outbox/poller/internal/cursor"
+	"github.com/outbox/outbox/poller/internal/fetch"
 )
 
 // TestCursorSeesEveryCommitOnce lets publishers draw ids, commit them late or not at all, while
@@ -127,19 +128,19 @@ func (m *cursorModel) fetch(random bool) (short bool) {
 	if m.c.NeedsSpans() {
 		m.c.SetSpans([]cursor.Span{{First: m.c.At() + 1, Last: math.MaxInt64}}, true)
 	}
-	page, _ := m.db.fetch(context.Background(), pageRequest{gaps: m.c.Gaps(), spans: m.c.Spans(), limit: limit})
+	page, _ := m.db.Page(context.Background(), fetch.Request{Gaps: m.c.Gaps(), Spans: m.c.Spans(), Limit: limit})
 	if random && below(4).Draw(m.T, "meanwhile") == 3 {
 		m.end(false)
 	}
-	if ended, _ := m.db.ended(context.Background(), m.c.Apart()); len(ended) > 0 {
+	if ended, _ := m.db.Ended(context.Background(), m.c.Apart()); len(ended) > 0 {
 		m.Logf("%v have ended", ended)
 		m.c.Ended(ended)
 		return false
 	}
-	if random && len(page.rows) > 0 {
-		left = max(0, below(8).Draw(m.T, "left")+len(page.rows)-7)
+	if random && len(page.Rows) > 0 {
+		left = max(0, below(8).Draw(m.T, "left")+len(page.Rows)-7)
 	}
-	late := m.c.Late(page.below)
+	late := m.c.Late(page.Below)
 	if len(late) > 0 && rewind {
 		m.c.Rewind(late[0] - 1)
 		m.forget()
@@ -148,16 +149,16 @@ func (m *cursorModel) fetch(random bool) (short bool) {
 	}
 	m.see(late)
 	m.c.Seen(late)
-	ids := make([]int64, len(page.rows))
-	for i, r := range page.rows {
+	ids := make([]int64, len(page.Rows))
+	for i, r := range page.Rows {
 		ids[i] = r.ID
 	}
 	taken := len(ids) - left
 	m.see(ids[:taken])
 	short = m.c.Scanned(ids, taken, limit)
 	m.Logf("fetched %d of %d: late %v, new %v, up to %d, watermark %d", taken, limit, late, ids, m.c.At(), m.c.Sure())
-	if short && left > 0 || len(page.rows) == limit && short {
-		m.Fatalf("a page of %d rows, of which %d were left, counts as short of %d", len(page.rows), left, limit)
+	if short && left > 0 || len(page.Rows) == limit && short {
+		m.Fatalf("a page of %d rows, of which %d were left, counts as short of %d", len(page.Rows), left, limit)
 	}
 	if m.c.WantsReading() {
 		m.readSequence(random)

@@ -6,25 +6,17 @@ import (
 	"slices"
 	"time"
 
-	"github.com/outbox/outbox/internal/lib/roster"
 	"github.com/outbox/outbox/poller/internal/cursor"
+	"github.com/outbox/outbox/poller/internal/fetch"
 	"github.com/outbox/outbox/poller/internal/queue"
+	"github.com/outbox/outbox/poller/internal/schedule"
 )
-
-// pageRequest asks for one page, for some subscribers.
-type pageRequest struct {
-	readers         []roster.Subscriber
-	blockable       []string      // the names of those for which an event may be blocked
-	gaps, spans     []cursor.Span // where late commits and new rows can be
-	limit, maxBytes int
-	expected        int // rows
-}
 
 // readPause is the least time between two readings of the sequence while events come often.
 const readPause = 20 * time.Millisecond
 
-// fetch reads a page for a reader, and for the others that stand at the same place.
-func (o *owner) fetch(ctx context.Context, lead *reader) error {
+// fetchPage reads a page for a reader, and for the others that stand at the same place.
+func (o *owner) fetchPage(ctx context.Context, lead *reader) error {
 	began, from, wasBehind := time.Now(), lead.cursor.At(), lead.behind
 	at, why := o.nextFetch(began)
 	called := !began.Before(at) // by a wake or a timer, which is for all readers
@@ -40,7 +32,7 @@ func (o *owner) fetch(ctx context.Context, lead *reader) error {
 		}
 	}
 	if !called || wasBehind {
-		why = forMore
+		why = schedule.ForMore
 	}
 	o.stats.wakes.count(why)
 	found, err := o.fetchFor(ctx, party, req)
@@ -49,36 +41,36 @@ func (o *owner) fetch(ctx context.Context, lead *reader) error {
 	}
 	now, events := time.Now(), found.new
 	if !o.warned { // the gate is for the events of all replicas and groups
-		events = max(events, int(min(lead.cursor.At()-from, int64(req.limit))))
+		events = max(events, int(min(lead.cursor.At()-from, int64(req.Limit))))
 	}
 	if round {
 		o.endRound(began, now, events)
-		o.judgeWakes(found.new, heard > 0 || o.inbox.announced(), why == forPoll)
+		o.judgeWakes(found.new, heard > 0 || o.inbox.announced(), why == schedule.ForPoll)
 	}
-	if o.wantsReading(party, now) || why == forWake && found.empty {
+	if o.wantsReading(party, now) || why == schedule.ForWake && found.empty {
 		return o.readSequence(ctx, party)
 	}
 	return nil
 }
 
 func (o *owner) endRound(began, now time.Time, events int) {
-	o.pace.poll.fetched(now, o.cfg.Listening())
-	o.pace.fetched(began, now, events)
-	if !o.gate.closed() {
+	o.pace.RestartPoll(now, o.cfg.Listening())
+	o.pace.Fetched(began, now, events)
+	if !o.gate.Closed() {
 		o.relay()
 	}
 }
 
 // gather returns who shares a page with a reader, and the page. A reader with any room left takes
 // the whole page, so that readers of the same speed stay together.
-func (o *owner) gather(ctx context.Context, lead *reader) (party []*reader, req pageRequest, err error) {
+func (o *owner) gather(ctx context.Context, lead *reader) (party []*reader, req fetch.Request, err error) {
 	rows, bytes := lead.lanes.Room()
-	req.limit, req.maxBytes = max(1, min(lead.cursor.PageSize(), rows)), min(bytes, o.cfg.MaxBatchBytes)
-	req.expected = lead.cursor.Expected(req.limit)
+	req.Limit, req.MaxBytes = max(1, min(lead.cursor.PageSize(), rows)), min(bytes, o.cfg.MaxBatchBytes)
+	req.Expected = lead.cursor.Expected(req.Limit)
 	if err := o.loadSpans(ctx, lead); err != nil {
 		return nil, req, err
 	}
-	party, req.spans = []*reader{lead}, slices.Clone(lead.cursor.Spans())
+	party, req.Spans = []*reader{lead}, slices.Clone(lead.cursor.Spans())
 	lowest, shares := lead.cursor.Tail()
 	highest := lowest
 	for _, r := range o.readers {
@@ -91,15 +83,15 @@ func (o *owner) gather(ctx context.Context, lead *reader) (party []*reader, req 
 		if err := o.loadSpans(ctx, r); err != nil {
 			return nil, req, err
 		}
-		if after, ok := r.cursor.Tail(); ok && max(highest, after)-min(lowest, after) < int64(req.limit) {
+		if after, ok := r.cursor.Tail(); ok && max(highest, after)-min(lowest, after) < int64(req.Limit) {
 			party, lowest, highest = append(party, r), min(lowest, after), max(highest, after)
-			req.spans[0].First = lowest + 1
+			req.Spans[0].First = lowest + 1
 		}
 	}
 	for _, r := range party {
-		req.readers, req.gaps = append(req.readers, r.Subscriber), append(req.gaps, r.cursor.Gaps()...)
+		req.Readers, req.Gaps = append(req.Readers, r.Subscriber), append(req.Gaps, r.cursor.Gaps()...)
 	}
-	req.gaps = cursor.Union(req.gaps)
+	req.Gaps = cursor.Union(req.Gaps)
 	return party, req, nil
 }
 
@@ -107,7 +99,7 @@ func (o *owner) loadSpans(ctx context.Context, r *reader) error {
 	if !r.cursor.NeedsSpans() {
 		return nil
 	}
-	spans, complete, err := o.s.unmarked(ctx, r.Name, r.cursor.At())
+	spans, complete, err := o.source.Unmarked(ctx, r.Name, r.cursor.At())
 	if err != nil {
 		return err
 	}
@@ -127,9 +119,9 @@ type fetched struct {
 
 // fetchFor reads a page and hands its rows to the lanes, late commits first. A reader that cannot
 // use the page stays behind.
-func (o *owner) fetchFor(ctx context.Context, party []*reader, req pageRequest) (result fetched, err error) {
+func (o *owner) fetchFor(ctx context.Context, party []*reader, req fetch.Request) (result fetched, err error) {
 	for _, r := range party {
-		r.behind, r.served[fetching] = true, o.turns.now
+		r.behind, r.served[schedule.Fetching] = true, o.turns.Now
 	}
 	p, err := o.readPage(ctx, party, req)
 	if err != nil {
@@ -138,52 +130,52 @@ func (o *owner) fetchFor(ctx context.Context, party []*reader, req pageRequest) 
 	if ended, err := o.askAfterSlow(ctx, party); ended || err != nil {
 		return result, err
 	}
-	party, late, err := o.takeLate(ctx, party, p.below, req)
+	party, late, err := o.takeLate(ctx, party, p.Below, req)
 	if err != nil || len(party) == 0 {
 		return result, err
 	}
-	result = fetched{used: true, empty: len(p.rows)+late == 0, new: late}
-	ids := make([]int64, len(p.rows))
-	for i, e := range p.rows {
+	result = fetched{used: true, empty: len(p.Rows)+late == 0, new: late}
+	ids := make([]int64, len(p.Rows))
+	for i, e := range p.Rows {
 		ids[i] = e.ID
 	}
-	for i, rows := range queue.ForEach(p.rows, len(party)) {
+	for i, rows := range queue.ForEach(p.Rows, len(party)) {
 		r, past := party[i], 0
 		if after, ok := r.cursor.Tail(); ok {
 			past, _ = slices.BinarySearch(ids, after+1)
 		}
 		o.assign(r, rows[past:])
 		taken, fresh := r.lanes.OfferPage(rows[past:])
-		r.behind = !r.cursor.Scanned(ids[past:], taken, req.limit-past)
+		r.behind = !r.cursor.Scanned(ids[past:], taken, req.Limit-past)
 		if i == 0 {
 			result.new += fresh
 		}
 	}
-	o.startHandlers()
+	o.handlers.Start()
 	runtime.Gosched() // let them run before this goroutine asks the database again
 	return result, nil
 }
 
 // readPage asks whether rows are blocked only for readers that may have an event in retry or dead.
-func (o *owner) readPage(ctx context.Context, party []*reader, req pageRequest) (p page, err error) {
+func (o *owner) readPage(ctx context.Context, party []*reader, req fetch.Request) (p fetch.Page, err error) {
 	began := time.Now()
 	for read := false; ; read = true {
 		var blockable []string
 		for _, r := range party {
-			if r.noteRetries(p.rows); o.mayBlock(r) {
+			if r.noteRetries(p.Rows); o.mayBlock(r) {
 				blockable = append(blockable, r.Name)
 			}
 		}
-		if read && len(blockable) == len(req.blockable) { // else the page shows such an event
+		if read && len(blockable) == len(req.Blockable) { // else the page shows such an event
 			break
 		}
-		req.blockable = blockable
-		if p, err = o.s.fetch(ctx, req); err != nil {
+		req.Blockable = blockable
+		if p, err = o.source.Page(ctx, req); err != nil {
 			return p, err
 		}
 	}
 	if told := o.cfg.Observer.Fetched; told != nil {
-		told(len(p.rows), time.Since(began))
+		told(len(p.Rows), time.Since(began))
 	}
 	return p, nil
 }
@@ -198,7 +190,7 @@ func (o *owner) askAfterSlow(ctx context.Context, party []*reader) (bool, error)
 	if len(apart) == 0 {
 		return false, nil
 	}
-	ended, err := o.s.ended(ctx, apart)
+	ended, err := o.source.Ended(ctx, apart)
 	if len(ended) > 0 {
 		for _, r := range party {
 			r.cursor.Ended(ended)
@@ -209,7 +201,7 @@ func (o *owner) askAfterSlow(ctx context.Context, party []*reader) (bool, error)
 
 // takeLate takes in ids that appeared below the cursors, and counts them. A few are read by id; for
 // many a cursor goes back. It returns the readers that can use the page that the ids came with.
-func (o *owner) takeLate(ctx context.Context, party []*reader, below []int64, req pageRequest) (ready []*reader, n int, err error) {
+func (o *owner) takeLate(ctx context.Context, party []*reader, below []int64, req fetch.Request) (ready []*reader, n int, err error) {
 	if len(below) == 0 {
 		return party, 0, nil
 	}
@@ -226,7 +218,7 @@ func (o *owner) takeLate(ctx context.Context, party []*reader, below []int64, re
 		return ready, 0, nil
 	}
 	ids = slices.Compact(ids)
-	found, err := o.s.fetchByID(ctx, req.readers, ids, req.maxBytes)
+	found, err := o.source.ByID(ctx, req.Readers, ids, req.MaxBytes)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -264,35 +256,35 @@ func (o *owner) offerLate(r *reader, late []int64, rows []*queue.Row) bool {
 func (o *owner) wantsReading(party []*reader, now time.Time) bool {
 	rested := !now.Before(o.read.Add(readPause))
 	wanted := slices.ContainsFunc(party, func(r *reader) bool { return r.cursor.WantsReading() })
-	if o.pace.open {
+	if o.pace.Open {
 		return wanted && rested
 	}
-	return wanted || o.pace.frequent && rested
+	return wanted || o.pace.Frequent && rested
 }
 
 // readSequence takes the watermarks on. It may also find that the sequence was set back. New events
 // are below the cursors then, so everything is read again.
 func (o *owner) readSequence(ctx context.Context, party []*reader) error {
-	q, err := o.s.readSequence(ctx)
+	q, err := o.source.Sequence(ctx)
 	if err != nil {
 		return err
 	}
 	o.read = time.Now()
-	o.pace.waiting(o.read, q.notifying)
+	o.pace.Waiting(o.read, q.Notifying)
 	for _, r := range o.readers {
 		if !r.cursor.WantsReading() && !slices.Contains(party, r) {
 			continue
 		}
-		if !o.warned && r.cursor.Above(q.lastValue) {
+		if !o.warned && r.cursor.Above(q.LastValue) {
 			o.warned = true
-			o.log.Warn().Int64("event_id", r.cursor.At()).Int64("sequence", q.lastValue).
+			o.log.Warn().Int64("event_id", r.cursor.At()).Int64("sequence", q.LastValue).
 				Msg("ids_above_sequence: each fetch reads them anew; see \"Ids above the sequence\" in docs/operations.md")
 		}
-		if r.cursor.Sequence(q.lastValue, q.holders) {
+		if r.cursor.Sequence(q.LastValue, q.Holders) {
 			r.behind = true
 		}
 		if slow := r.cursor.Slow(); len(slow) > 0 {
-			xids, err := o.s.transactions(ctx, slow)
+			xids, err := o.source.Transactions(ctx, slow)
 			if err != nil {
 				return err
 			}

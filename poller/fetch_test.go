@@ -4,6 +4,7 @@ import (
 	"context"
 	"testing"
 
+	"github.com/outbox/outbox/poller/internal/fetch"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
@@ -13,9 +14,9 @@ type counted struct {
 	rows int
 }
 
-func (c *counted) fetch(ctx context.Context, req pageRequest) (page, error) {
-	p, err := c.table.fetch(ctx, req)
-	c.rows += len(p.rows)
+func (c *counted) Page(ctx context.Context, req fetch.Request) (fetch.Page, error) {
+	p, err := c.table.Page(ctx, req)
+	c.rows += len(p.Rows)
 	return p, err
 }
 
@@ -27,7 +28,7 @@ func TestReadersSharePages(t *testing.T) {
 	db := &counted{table: &table{holdBack: true, now: 1}}
 	o := newOwner(t, db, cfg)
 	var outcomes []queue.Outcome
-	o.settle = func(done queue.Outcome) { outcomes = append(outcomes, done) }
+	o.poller.settle = func(done queue.Outcome) { outcomes = append(outcomes, done) }
 	var got [3]int
 	deliver := func(events int) (fetched int) {
 		for n := range events {
@@ -36,10 +37,10 @@ func TestReadersSharePages(t *testing.T) {
 			db.commit(tx)
 		}
 		db.rows, o.woken = 0, true
-		for rest(t, o); o.memory.startable() > 0; rest(t, o) {
-			for r := o.memory.next(); r != nil; r = o.memory.next() {
+		for rest(t, o); o.memory.Startable() > 0; rest(t, o) {
+			for r := o.memory.Next(); r != nil; r = o.memory.Next() {
 				got[r.Subscriber]++
-				o.finish(r, queue.Delivered)
+				r.Queue().End(queue.Outcome{Row: r, Result: queue.Delivered})
 			}
 			o.takeSettled(db.settle(outcomes))
 			outcomes = nil

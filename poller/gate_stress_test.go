@@ -14,6 +14,7 @@ import (
 
 	"github.com/outbox/outbox/internal/lib/pgnames"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/poller/internal/schedule"
 )
 
 // stressFor makes TestGateStress run for so long, instead of a number of rounds: make stress.
@@ -36,10 +37,10 @@ func stressGate(t *testing.T, groups ...string) {
 	var workers []*bundle
 	for _, group := range groups {
 		b := prepare(t, db, nil, func(c *Config) { c.Group = group })
-		b.paceLimits = paceLimits{
-			openAt: 3, openWithin: 20 * time.Millisecond,
-			keepAt: 3, keepWithin: 3 * time.Millisecond,
-			look: time.Millisecond, lookAtMost: never,
+		b.paceLimits = schedule.PaceLimits{
+			OpenAt: 3, OpenWithin: 20 * time.Millisecond,
+			KeepAt: 3, KeepWithin: 3 * time.Millisecond,
+			Look: time.Millisecond, LookAtMost: never,
 		}
 		b.run()
 		b.hear(db)

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/rs/zerolog"
 
+	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/internal/lib/pgnames"
 	"github.com/outbox/outbox/internal/lib/pgsession"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
@@ -28,7 +29,7 @@ func (b *bundle) hear(db *pgtest.DB) {
 		Connect: func(ctx context.Context) (*pgx.Conn, error) {
 			return pgx.ConnectConfig(ctx, pgsession.Config(config, "listener"))
 		},
-		Handlers:     map[string]func(){pgnames.WakeChannel: func() { signal(heard); b.Wake() }},
+		Handlers:     map[string]func(){pgnames.WakeChannel: func() { pause.Signal(heard); b.Wake() }},
 		ProbeChannel: pgnames.ProbeChannel,
 		SendProbe: func(ctx context.Context, payload string) error {
 			_, err := db.Pool.Exec(ctx, "SELECT pg_notify($1, $2)", pgnames.ProbeChannel, payload)
@@ -113,7 +114,7 @@ func TestGate(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		b := prepare(t, db, nil)
-		b.paceLimits.openAt, b.paceLimits.openWithin = 3, time.Hour
+		b.paceLimits.OpenAt, b.paceLimits.OpenWithin = 3, time.Hour
 		b.run()
 		b.hear(db)
 		for range 2 {
@@ -212,7 +213,7 @@ func TestGate(t *testing.T) {
 		b := prepare(t, db, nil, func(c *Config) {
 			c.PollInterval, c.DegradedPollInterval = 50*time.Millisecond, 50*time.Millisecond
 		})
-		b.paceLimits.openAt = math.MaxInt // else it opens and closes by itself
+		b.paceLimits.OpenAt = math.MaxInt // else it opens and closes by itself
 		b.run()
 		b.hear(db)
 		b.waitGate(GateClosed)

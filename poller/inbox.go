@@ -3,6 +3,7 @@ package poller
 import (
 	"sync"
 
+	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
@@ -36,7 +37,7 @@ func (b *inbox) tell(add func(*news)) {
 }
 
 // ring has the loop look at its clocks anew.
-func (b *inbox) ring() { signal(b.bell) }
+func (b *inbox) ring() { pause.Signal(b.bell) }
 
 func (b *inbox) take() news {
 	b.mu.Lock()

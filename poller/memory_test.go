@@ -53,12 +53,12 @@ func copies[T any](list []*T) (copied []*T) {
 // reconnect is what the poller does with its memory in a new session. Outcomes that the settler has
 // are still written.
 func (w *world) reconnect() {
-	w.loop.memory.discard()
-	m := w.loop.current.Load()
-	if slices.ContainsFunc(m.flying(), func(r *queue.Row) bool { return w.db.lossOf(r) != 0 }) {
+	w.loop.memory.Discard()
+	m := w.loop.poller.current.Load()
+	if slices.ContainsFunc(m.Flying(), func(r *queue.Row) bool { return w.db.lossOf(r) != 0 }) {
 		w.leaveBehind()
-		w.loop.newMemory()
+		w.loop.poller.newMemory()
 	}
-	w.loop = w.loop.newOwner(w, closedGate())
+	w.loop.owner = w.loop.poller.newOwner(w.loop.term)
 	w.collect()
 }

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/outbox/outbox/poller/internal/schedule"
 	"github.com/outbox/outbox/poller/internal/settle"
 )
 
@@ -52,11 +53,11 @@ type Wakes struct {
 type wakes struct{ notifications, calls, gates, looks, polls, retries, redrives atomic.Int64 }
 
 // count counts a fetch that a timer has caused.
-func (w *wakes) count(why reason) {
+func (w *wakes) count(why schedule.Reason) {
 	switch why {
-	case forPoll:
+	case schedule.ForPoll:
 		w.polls.Add(1)
-	case forLook:
+	case schedule.ForLook:
 		w.looks.Add(1)
 	}
 }

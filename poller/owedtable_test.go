@@ -13,6 +13,7 @@ import (
 	"github.com/outbox/outbox/internal/lib/roster"
 	"github.com/outbox/outbox/poller/internal/cursor"
 	"github.com/outbox/outbox/poller/internal/queue"
+	"github.com/outbox/outbox/poller/internal/schedule"
 	"github.com/outbox/outbox/poller/internal/settle"
 )
 
@@ -77,7 +78,7 @@ func (db *table) wants(subscriber string, r *record) bool {
 	return slices.Contains(types, r.eventType) || slices.Contains(types, "*")
 }
 
-func (db *table) unmarked(_ context.Context, subscriber string, after int64) (spans []cursor.Span, complete bool, err error) {
+func (db *table) Unmarked(_ context.Context, subscriber string, after int64) (spans []cursor.Span, complete bool, err error) {
 	counts := db.named() // from the first unpublished event on
 	for _, r := range db.records {
 		if r.id <= after {
@@ -105,12 +106,12 @@ func (db *table) bound(small int) int {
 	return small
 }
 
-func (db *table) expand(_ context.Context, subscriber string, busy []uuid.UUID) (heads []dueRow, err error) {
+func (db *table) Expand(_ context.Context, subscriber string, busy []uuid.UUID) (heads []schedule.Due, err error) {
 	for _, d := range slices.Clone(db.owed) {
 		if d.subscriber != subscriber || !d.onward || !d.live() || db.ofOthers(d.key) || slices.Contains(busy, d.key.ID) {
 			continue
 		}
-		busy, heads = append(busy, d.key.ID), append(heads, dueRow{id: d.id, aggregate: d.key})
+		busy, heads = append(busy, d.key.ID), append(heads, schedule.Due{ID: d.id, Aggregate: d.key})
 		for i, r := range firstOf(db.replayed(subscriber, d.key, d.id), db.bound(2)) {
 			next := db.owe(r, subscriber)
 			next.onward = next.onward || i+1 == db.bound(2)
@@ -133,8 +134,8 @@ func (db *table) replayed(subscriber string, key queue.Aggregate, after int64) (
 	return list
 }
 
-// walk gives a subscriber that was missing its published events, one at a time.
-func (db *table) walk(_ context.Context, s roster.Subscriber) (eventsdb.WalkRow, bool, error) {
+// Walk gives a subscriber that was missing its published events, one at a time.
+func (db *table) Walk(_ context.Context, s roster.Subscriber) (eventsdb.WalkRow, bool, error) {
 	for _, r := range db.records {
 		if db.returning == s.Name && r.published && r.bits&db.bit(s.Name) == 0 && db.wants(s.Name, r) {
 			db.owe(r, s.Name)
@@ -146,7 +147,7 @@ func (db *table) walk(_ context.Context, s roster.Subscriber) (eventsdb.WalkRow,
 	return eventsdb.WalkRow{}, true, nil
 }
 
-func (db *table) states(context.Context) (list []eventsdb.ReaderStatesRow, err error) {
+func (db *table) States(context.Context) (list []eventsdb.ReaderStatesRow, err error) {
 	for _, name := range db.program.Names() {
 		s := eventsdb.ReaderStatesRow{Name: name, Paused: slices.Contains(db.pausedNames, name), Walking: db.returning == name}
 		for _, d := range db.owed {

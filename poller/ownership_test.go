@@ -10,13 +10,11 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/lib/pgnames"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
-	"github.com/outbox/outbox/poller/internal/queue"
 )
 
 func TestOwnership(t *testing.T) {
@@ -115,21 +113,6 @@ func TestOwnership(t *testing.T) {
 		b.checkOrder(3)
 	})
 
-	t.Run("no handler starts while the owner's session has not answered for long", func(t *testing.T) {
-		t.Parallel()
-		db := pgtest.Database(t)
-		b := prepare(t, db, nil)
-		s := &session{}
-		s.answered.Store(int64(time.Since(epoch) - 2*lease))
-		b.session.Store(s)
-		b.memory().subscribers[0].lanes.OfferPage([]*queue.Row{{ID: 1, Aggregate: queue.Aggregate{Type: "thing", ID: aggregateID(1)}, Payload: []byte("{}")}})
-		b.startHandlers()
-		b.handlers.end()
-		if n := len(b.seen()); n != 0 {
-			t.Errorf("handled %d events", n)
-		}
-	})
-
 	t.Run("a connection that goes silent is given up although it looks open", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
@@ -166,49 +149,15 @@ const replaceTable = `
 	DROP TABLE events.outbox CASCADE;
 	ALTER TABLE events.copy RENAME TO outbox`
 
-func TestFaultOf(t *testing.T) {
-	t.Parallel()
-	const long, short = 31, 29 // seconds
-	for _, tt := range []struct {
-		name   string
-		holder eventsdb.OwnerSessionsRow
-		want   string
-	}{
-		{"a worker that asks now and then", eventsdb.OwnerSessionsRow{Worker: true, Ours: true, IdleS: short}, ""},
-		{"a worker of another role", eventsdb.OwnerSessionsRow{Worker: true, IdleS: short}, ""},
-		{"a worker whose process is stopped", eventsdb.OwnerSessionsRow{Worker: true, Ours: true, IdleS: long}, "owner_stalled_terminated"},
-		{"such a one of another role", eventsdb.OwnerSessionsRow{Worker: true, IdleS: long}, "owner_stalled_and_not_ours"},
-		{"no worker", eventsdb.OwnerSessionsRow{}, "lock_holder_is_not_a_worker"},
-		{"no worker, and idle", eventsdb.OwnerSessionsRow{IdleS: long}, "lock_holder_is_not_a_worker"},
-	} {
-		t.Run(tt.name, func(t *testing.T) {
-			t.Parallel()
-			if got := faultOf(&tt.holder).name; got != tt.want {
-				t.Errorf("%q, want %q", got, tt.want)
-			}
-		})
-	}
-}
-
 func TestInspect(t *testing.T) {
 	t.Parallel()
-	// hold takes the owner's lock in a session of an application.
-	hold := func(t *testing.T, db *pgtest.DB, application string) *pgx.Conn {
-		t.Helper()
-		conn := db.Connect(t)
-		if _, err := conn.Exec(t.Context(), "SET application_name = '"+application+"'"); err != nil {
-			t.Fatal(err)
-		}
-		if got, err := eventsdb.New(conn).TryOwn(t.Context(), pgnames.OwnerLock); err != nil || !got.Owned {
-			t.Fatalf("owned: %+v, error %v", got, err)
-		}
-		return conn
-	}
-
 	t.Run("a standby warns once of a lock that no worker holds, and takes over when it is free", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		holder := hold(t, db, "left in a pooler")
+		holder := db.Connect(t)
+		if _, err := holder.Exec(t.Context(), "SELECT set_config('application_name', 'left in a pooler', false), pg_advisory_lock($1, 0)", pgnames.OwnerLock); err != nil {
+			t.Fatal(err)
+		}
 		b := start(t, db, nil)
 		const event = `"lock_holder_is_not_a_worker"`
 		b.wait("the warning", func() bool { return strings.Contains(b.log.String(), event) })
@@ -224,38 +173,6 @@ func TestInspect(t *testing.T) {
 		if n := strings.Count(b.log.String(), event); n != 1 {
 			t.Errorf("%d warnings:\n%s", n, b.log)
 		}
-	})
-
-	t.Run("it warns again only of another session", func(t *testing.T) {
-		t.Parallel()
-		db := pgtest.Database(t)
-		var log logBuffer
-		o := &ownership{keys: pgnames.KeysOf(0), log: zerolog.New(&log)}
-		inspect := func(warnings int) {
-			t.Helper()
-			if err := o.inspect(t.Context(), db.Connect(t)); err != nil {
-				t.Fatal(err)
-			}
-			if n := strings.Count(log.String(), "\n"); n != warnings {
-				t.Fatalf("%d warnings, want %d:\n%s", n, warnings, &log)
-			}
-		}
-		inspect(0)
-		release := func(conn *pgx.Conn) {
-			t.Helper()
-			if err := eventsdb.New(conn).ReleaseAll(t.Context()); err != nil {
-				t.Fatal(err)
-			}
-		}
-		first := hold(t, db, "psql")
-		inspect(1)
-		inspect(1)
-		release(first)
-		worker := hold(t, db, "outbox/owner")
-		inspect(1)
-		release(worker)
-		hold(t, db, "psql")
-		inspect(2)
 	})
 }
 
@@ -339,25 +256,4 @@ func TestOutages(t *testing.T) {
 		b.checkOrder(20)
 		b.wait("the recovery to be noted", func() bool { return strings.Contains(b.log.String(), "settle_recovered") })
 	})
-}
-
-// After SET ROLE, PostgreSQL hides the other sessions of the login, and forbids ending them.
-func TestWorkersSeeEachOtherAfterSetRole(t *testing.T) {
-	t.Parallel()
-	team, db := pgtest.Database(t).AsWorker(t)
-	login, db := db.AsRole(t)
-	db.Exec(t, fmt.Sprintf("GRANT %s TO %s; ALTER ROLE %[2]s SET role = '%[1]s'", team, login))
-	b, other := start(t, db, nil), db.Connect(t)
-	var owner eventsdb.OwnerSessionsRow
-	b.wait("an idle owner of ours", func() bool {
-		holders, err := (&ownership{keys: pgnames.KeysOf(0)}).sessions(t.Context(), other)
-		if err != nil || len(holders) != 1 {
-			t.Fatalf("%+v, %v", holders, err)
-		}
-		owner = holders[0]
-		return owner.Ours && owner.IdleS > 0
-	})
-	if ended, err := asLogin(t.Context(), other, (*eventsdb.Queries).TerminateSession, owner.Pid); err != nil || !ended {
-		t.Errorf("ended: %t, %v", ended, err)
-	}
 }

@@ -17,9 +17,9 @@ const (
 // rows, which ask for the rest of an aggregate. And it walks through the table for a subscriber
 // that is new, was missing, or has dropped types: see the query Walk.
 func (o *owner) prepare(ctx context.Context, r *reader) error {
-	step := o.walk
+	step := o.walkTable
 	if r.onward {
-		step = o.expand
+		step = o.expandReplays
 	}
 	moved, err := step(ctx, r)
 	if !moved {
@@ -29,20 +29,20 @@ func (o *owner) prepare(ctx context.Context, r *reader) error {
 	return err
 }
 
-func (o *owner) expand(ctx context.Context, r *reader) (moved bool, err error) {
-	heads, err := o.s.expand(ctx, r.Name, r.lanes.Busy())
+func (o *owner) expandReplays(ctx context.Context, r *reader) (moved bool, err error) {
+	heads, err := o.source.Expand(ctx, r.Name, r.lanes.Busy())
 	if !r.walking { // after a walk the reader finds them by itself
 		for _, h := range heads {
-			r.retries.note(true)
+			r.retries.Note(true)
 			r.reloadUnread(h)
-			r.lanes.PassRange(h.aggregate, h.id, math.MaxInt64)
+			r.lanes.PassRange(h.Aggregate, h.ID, math.MaxInt64)
 		}
 	}
 	return len(heads) > 0, err
 }
 
-func (o *owner) walk(ctx context.Context, r *reader) (moved bool, err error) {
-	at, moved, err := o.s.walk(ctx, r.Subscriber)
+func (o *owner) walkTable(ctx context.Context, r *reader) (moved bool, err error) {
+	at, moved, err := o.source.Walk(ctx, r.Subscriber)
 	switch {
 	case !moved:
 	case at.Walked != nil && time.Since(r.reported) >= progressEvery:

@@ -8,7 +8,9 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/poller/internal/cursor"
+	"github.com/outbox/outbox/poller/internal/fetch"
 	"github.com/outbox/outbox/poller/internal/queue"
+	"github.com/outbox/outbox/poller/internal/schedule"
 )
 
 // reader is where one subscriber stands in the table, during one term of ownership. It reads the
@@ -17,11 +19,11 @@ import (
 type reader struct {
 	*subscriber
 	cursor  cursor.Cursor
-	retries retries
+	retries schedule.Retries
 	behind  bool      // there is more to fetch
 	crowded time.Time // since when its lanes are; zero: they are not
 	swept   swept
-	served  [tasks]int // the turn at which each task last served it
+	served  [schedule.Tasks]int // the turn at which each task last served it
 
 	walking   bool      // it must not read yet: see [owner.prepare]
 	onward    bool      // it has onward rows to expand
@@ -32,7 +34,7 @@ type reader struct {
 // restart makes the reader read everything from the start.
 func (r *reader) restart() {
 	r.goBack(0)
-	r.retries.fromStart(time.Now())
+	r.retries.FromStart(time.Now())
 }
 
 // goBack makes the next fetch start after id.
@@ -64,7 +66,7 @@ func (r *reader) nextPage(now time.Time) time.Time {
 
 // noteRetries takes in whether rows show that some event is in retry or dead.
 func (r *reader) noteRetries(rows []*queue.Row) {
-	r.retries.note(slices.ContainsFunc(rows, func(e *queue.Row) bool {
+	r.retries.Note(slices.ContainsFunc(rows, func(e *queue.Row) bool {
 		return e.Owed || e.State != queue.Pending && e.State != queue.Others || slices.Contains(e.BlockedFor, r.Name)
 	}))
 }
@@ -72,14 +74,14 @@ func (r *reader) noteRetries(rows []*queue.Row) {
 // passBits takes in that the reader passes over marked events. A former owner may just have written
 // one of them as a failure. It reports whether fetches have not asked for blocked events so far.
 func (r *reader) passBits() (unasked bool) {
-	if unasked = r.retries.none(); unasked {
-		r.retries.fromStart(time.Now())
+	if unasked = r.retries.None(); unasked {
+		r.retries.FromStart(time.Now())
 	}
 	return unasked
 }
 
 // mayBlock reports whether one of a reader's events can be held back by another.
-func (o *owner) mayBlock(r *reader) bool { return o.cfg.Ordering == PerAggregate && !r.retries.none() }
+func (o *owner) mayBlock(r *reader) bool { return o.cfg.Ordering == PerAggregate && !r.retries.None() }
 
 // assign makes rows the reader's own.
 func (o *owner) assign(r *reader, rows []*queue.Row) {
@@ -112,15 +114,15 @@ func (o *owner) reloadLanes(ctx context.Context, r *reader) error {
 	if len(lanes) == 0 { // a failure has just held the lane back
 		return nil
 	}
-	results, err := o.s.reload(ctx, r.Subscriber, lanes, r.cursor.Sure(), perLane, max(1, min(bytes, o.cfg.MaxBatchBytes)/len(lanes)))
+	results, err := o.source.Reload(ctx, r.Subscriber, lanes, r.cursor.Sure(), perLane, max(1, min(bytes, o.cfg.MaxBatchBytes)/len(lanes)))
 	if err != nil {
 		return err
 	}
 	for i, l := range lanes {
-		r.retries.note(results[i].blocked)
-		r.noteRetries(results[i].rows)
-		o.assign(r, results[i].rows)
-		r.lanes.Reloaded(l, results[i].rows, perLane, results[i].blocked)
+		r.retries.Note(results[i].Blocked)
+		r.noteRetries(results[i].Rows)
+		o.assign(r, results[i].Rows)
+		r.lanes.Reloaded(l, results[i].Rows, perLane, results[i].Blocked)
 	}
 	return nil
 }
@@ -128,43 +130,43 @@ func (o *owner) reloadLanes(ctx context.Context, r *reader) error {
 // lookForDue makes the lanes of due retries and owed events reload themselves.
 func (o *owner) lookForDue(ctx context.Context, r *reader) error {
 	if len(r.recalls) > 0 {
-		return o.recall(ctx, r)
+		return o.recallRetries(ctx, r)
 	}
-	if r.hurry {
+	if r.resumed {
 		return o.makeDue(ctx, r)
 	}
 	limit := o.cfg.MaxBatchSize
-	found, err := o.s.fetchDue(ctx, r.Name, &r.retries, limit)
+	found, err := o.source.Due(ctx, r.Name, &r.retries, limit)
 	if err != nil {
 		return err
 	}
-	if len(found.rows) > 0 {
+	if len(found.Rows) > 0 {
 		o.stats.wakes.retries.Add(1)
 	}
-	for _, d := range found.rows {
+	for _, d := range found.Rows {
 		r.reloadUnread(d)
-		r.lanes.Pass(d.aggregate, d.id)
+		r.lanes.Pass(d.Aggregate, d.ID)
 	}
-	r.retries.found(time.Now(), found, len(found.rows) == limit)
+	r.retries.Found(time.Now(), found, len(found.Rows) == limit)
 	return nil
 }
 
 // reloadUnread keeps a due event above the cursor from overtaking the earlier events of its
 // aggregate. Those can be unread, because an event can become due without having been tried.
-func (r *reader) reloadUnread(d dueRow) {
-	if at := r.cursor.At(); d.id > at {
-		r.lanes.PassRange(d.aggregate, min(at, r.cursor.Sure())+1, math.MaxInt64)
+func (r *reader) reloadUnread(d schedule.Due) {
+	if at := r.cursor.At(); d.ID > at {
+		r.lanes.PassRange(d.Aggregate, min(at, r.cursor.Sure())+1, math.MaxInt64)
 	}
 }
 
 // makeDue ends the wait of retries, a page at a time.
 func (o *owner) makeDue(ctx context.Context, r *reader) error {
-	n, err := o.s.hurry(ctx, r.Name)
+	n, err := o.source.MakeDue(ctx, r.Name)
 	if err != nil {
 		return err
 	}
-	if r.hurry = n >= hurryPage; !r.hurry {
-		r.retries.fromStart(time.Now())
+	if r.resumed = n >= fetch.MakeDuePage; !r.resumed {
+		r.retries.FromStart(time.Now())
 	}
 	return nil
 }

@@ -29,8 +29,8 @@ func (o *owner) sweepSlice(ctx context.Context, r *reader) error {
 	if o.sweeping != r {
 		o.beginSweep(r, began)
 	}
-	after, upTo := o.sweep.slice(watermark, began)
-	rows, reached, err := o.s.sweep(ctx, r.Name, after, upTo)
+	after, upTo := o.sweep.Slice(watermark, began)
+	rows, reached, err := o.source.Sweep(ctx, r.Name, after, upTo)
 	if err != nil {
 		return err
 	}
@@ -47,7 +47,7 @@ func (o *owner) sweepSlice(ctx context.Context, r *reader) error {
 		uncovered = append(uncovered, e)
 	}
 	o.rescue(r, uncovered)
-	if o.sweep.swept(reached, watermark, time.Since(began), time.Now()) {
+	if o.sweep.Swept(reached, watermark, time.Since(began), time.Now()) {
 		o.endSweep()
 	}
 	return nil
@@ -58,14 +58,14 @@ func (o *owner) beginSweep(r *reader, now time.Time) {
 	switch {
 	case now.Sub(r.swept.whole) >= wholeEvery:
 		r.swept.whole = now
-		if !r.retries.none() { // an owed row can appear behind their position, without a notification
-			r.retries.fromStart(now)
+		if !r.retries.None() { // an owed row can appear behind their position, without a notification
+			r.retries.FromStart(now)
 		}
 	case !o.lone:
 		after = max(0, min(r.swept.lowest-1, r.cursor.Sure()-recentIDs))
 	}
 	o.sweeping, r.swept.lowest, r.swept.oldest = r, math.MaxInt64, 0
-	o.sweep.begin(after, now)
+	o.sweep.Begin(after, now)
 }
 
 func (o *owner) endSweep() {
@@ -73,7 +73,7 @@ func (o *owner) endSweep() {
 	for _, r := range o.readers {
 		inFlight, _ := r.lanes.Counts()
 		if inFlight == 0 { // else there may be many due rows to look at
-			r.retries.confirm(time.Now())
+			r.retries.Confirm(time.Now())
 		}
 		if inFlight > 0 || r == o.sweeping {
 			oldest = max(oldest, r.swept.oldest)
@@ -91,7 +91,7 @@ func (o *owner) rescue(r *reader, rows []eventsdb.SweepSliceRow) {
 	for _, e := range rows {
 		r.lanes.Pass(queue.Aggregate{Type: e.AggregateType, ID: e.AggregateID}, e.ID)
 		if e.Retry { // made due by somebody who told nobody
-			r.retries.note(true)
+			r.retries.Note(true)
 			continue
 		}
 		rescued = append(rescued, e.ID)

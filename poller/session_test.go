@@ -3,7 +3,6 @@ package poller
 import (
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
@@ -41,7 +40,6 @@ func TestOwnerSession(t *testing.T) {
 		b := start(t, db, nil)
 		lock, _ := b.fetchUnderLock(db)
 		b.wait("the delay to be noted", func() bool { return strings.Contains(b.Stats().FetchError, "does something hold a lock") })
-		b.session.Load().judge(t.Context(), 24*time.Hour, "active", nil)
 		commit(t, lock)
 		insert(t, db.Pool, 1)
 		b.Wake()

@@ -104,7 +104,7 @@ func TestShutdown(t *testing.T) {
 			t.Errorf("Run returned %v", err)
 		}
 		close(release)
-		b.handlers.members.Wait()
+		b.wait("the handler to return", func() bool { return b.Stats().Handling == 0 })
 	})
 }
 
@@ -116,7 +116,7 @@ func (b *bundle) fetchUnderLock(db *pgtest.DB) (lock pgx.Tx, fetching int32) {
 	if _, err := lock.Exec(b.t.Context(), "LOCK TABLE events.outbox"); err != nil {
 		b.t.Fatal(err)
 	}
-	fetching = b.session.Load().pid
+	fetching = b.session.Load().PID
 	b.wait("a fetch that waits for the lock", func() bool { b.Wake(); return b.sessionState(fetching) == "active" })
 	return lock, fetching
 }

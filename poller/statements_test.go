@@ -17,8 +17,11 @@ import (
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/poller/internal/cursor"
+	"github.com/outbox/outbox/poller/internal/fetch"
 	"github.com/outbox/outbox/poller/internal/partition"
 	"github.com/outbox/outbox/poller/internal/queue"
+	"github.com/outbox/outbox/poller/internal/schedule"
+	"github.com/outbox/outbox/poller/internal/session"
 	"github.com/outbox/outbox/poller/internal/settle"
 )
 
@@ -31,21 +34,22 @@ func TestTableMeansTheStatements(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer closeSession(t.Context(), conn)
+	defer session.Close(t.Context(), conn)
 	tuned, err := eventsdb.New(conn).TuneSession(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
+	on, from := session.New(conn, int32(conn.PgConn().PID()), d.Pool, func(error) {}), &queue.Origin{Server: tuned.ServerStarted.Time}
+	defer on.Watch(t.Context())()
 	rapid.Check(t, func(t *rapid.T) {
 		cfg := worldConfig(t, Ordering(below(2).Draw(t, "ordering")), 1+below(3).Draw(t, "subscribers"))
 		cfg.Pool = d.Pool
-		s := newSession(&owned{conn: conn}, &cfg, &queue.Origin{Server: tuned.ServerStarted.Time}, nil)
-		s.watchdog = time.AfterFunc(math.MaxInt64, func() {})
-		c := &twins{T: t, cfg: cfg, real: s, model: randomTable(t, cfg)}
+		s := fetch.New(on, cfg.source(from))
+		c := &twins{T: t, cfg: cfg, real: s, from: from, conn: conn, model: randomTable(t, cfg)}
 		c.load()
 		mine := partition.All.Without(partition.Set(below(2).Draw(t, "shared")) << partition.Of(tableKey(0).ID))
-		s.have(mine)
-		c.model.have(mine)
+		s.Share(mine)
+		c.model.Share(mine)
 		c.compareReads()
 		c.compareWrites()
 	})
@@ -88,7 +92,9 @@ func randomTable(t *rapid.T, cfg Config) *table {
 type twins struct {
 	*rapid.T
 	cfg   Config
-	real  *session
+	real  *fetch.Source
+	from  *queue.Origin
+	conn  *pgx.Conn
 	model *table
 }
 
@@ -122,7 +128,7 @@ func (c *twins) load() {
 		b.Queue("INSERT INTO events.outbox_owed VALUES ($1, $2, $3, $4, $5, 0, CASE WHEN $6 THEN 'no' END, $7)",
 			o.id, o.subscriber, o.key.Type, o.key.ID, o.onward, o.failed, timestamp(o.retryAt))
 	}
-	c.must(c.real.conn.SendBatch(context.Background(), &b).Close())
+	c.must(c.conn.SendBatch(context.Background(), &b).Close())
 }
 
 // same compares the answers to one statement.
@@ -147,20 +153,20 @@ func (c *twins) id() int64 { return edgeIDs[below(len(edgeIDs)).Draw(c.T, "id")]
 func (c *twins) compareReads() {
 	ctx, readers := context.Background(), c.model.program.Subscribers
 	who, after, upTo := readers[len(readers)-1], max(0, c.id()-1), c.id()
-	req := pageRequest{readers: readers, limit: 2 + below(8).Draw(c.T, "limit"), maxBytes: 1 << 20}
+	req := fetch.Request{Readers: readers, Limit: 2 + below(8).Draw(c.T, "limit"), MaxBytes: 1 << 20}
 	c.same("unmarked", func(s statements) (string, error) {
-		spans, complete, err := s.unmarked(ctx, who.Name, after)
-		req.spans = cursor.Union(spans)
-		return fmt.Sprint(req.spans, complete), err
+		spans, complete, err := s.Unmarked(ctx, who.Name, after)
+		req.Spans = cursor.Union(spans)
+		return fmt.Sprint(req.Spans, complete), err
 	})
 	if rapid.Bool().Draw(c.T, "plain") {
-		req.spans = []cursor.Span{{First: after + 1, Last: math.MaxInt64}}
-	} else if req.gaps = []cursor.Span{{First: 1, Last: 2}, {First: 1022, Last: 1024}}; c.model.holdBack {
-		req.blockable = c.model.program.Names()
+		req.Spans = []cursor.Span{{First: after + 1, Last: math.MaxInt64}}
+	} else if req.Gaps = []cursor.Span{{First: 1, Last: 2}, {First: 1022, Last: 1024}}; c.model.holdBack {
+		req.Blockable = c.model.program.Names()
 	}
 	c.same("fetch", func(s statements) (string, error) {
-		p, err := s.fetch(ctx, req)
-		return fmt.Sprint(p.below, showRows(p.rows)), err
+		p, err := s.Page(ctx, req)
+		return fmt.Sprint(p.Below, showRows(p.Rows)), err
 	})
 	var mine []int64
 	for _, r := range c.model.records {
@@ -169,38 +175,38 @@ func (c *twins) compareReads() {
 		}
 	}
 	c.same("fetchByID", func(s statements) (string, error) {
-		rows, err := s.fetchByID(ctx, readers, mine, 1<<20)
+		rows, err := s.ByID(ctx, readers, mine, 1<<20)
 		return showRows(rows), err
 	})
 	c.same("reload", func(s statements) (text string, err error) {
-		results, err := s.reload(ctx, who, []queue.Reload{{Key: tableKey(1), From: after}, {Key: tableKey(2), From: -2000}}, 0, req.limit, 1<<20)
+		results, err := s.Reload(ctx, who, []queue.Reload{{Key: tableKey(1), From: after}, {Key: tableKey(2), From: -2000}}, 0, req.Limit, 1<<20)
 		for _, r := range results {
-			text += fmt.Sprintln(r.blocked, showRows(r.rows))
+			text += fmt.Sprintln(r.Blocked, showRows(r.Rows))
 		}
 		return text, err
 	})
 	c.same("fetchDue", func(s statements) (string, error) {
-		var at retries
-		at.fromStart(time.Now())
-		d, err := s.fetchDue(ctx, who.Name, &at, req.limit)
-		return fmt.Sprint(dueIDs(d.rows), d.waits, d.dead), err
+		var at schedule.Retries
+		at.FromStart(time.Now())
+		d, err := s.Due(ctx, who.Name, &at, req.Limit)
+		return fmt.Sprint(dueIDs(d.Rows), d.Waits, d.Dead), err
 	})
 	c.same("sweep", func(s statements) (text string, err error) {
-		rows, _, err := s.sweep(ctx, who.Name, after, upTo)
+		rows, _, err := s.Sweep(ctx, who.Name, after, upTo)
 		for _, r := range rows {
 			text += fmt.Sprintln(r.ID, r.Retry)
 		}
 		return text, err
 	})
 	c.same("states", func(s statements) (string, error) {
-		list, err := s.states(ctx)
+		list, err := s.States(ctx)
 		return fmt.Sprint(list), err
 	})
 }
 
-func dueIDs(rows []dueRow) (ids []int64) {
+func dueIDs(rows []schedule.Due) (ids []int64) {
 	for _, r := range rows {
-		ids = append(ids, r.id)
+		ids = append(ids, r.ID)
 	}
 	slices.Sort(ids)
 	return ids
@@ -210,7 +216,7 @@ func (c *twins) compareWrites() {
 	ctx, names := context.Background(), c.model.program.Names()
 	busy := []uuid.UUID{tableKey(1).ID}[:below(2).Draw(c.T, "busy")]
 	c.same("expand", func(s statements) (string, error) {
-		heads, err := s.expand(ctx, names[0], busy)
+		heads, err := s.Expand(ctx, names[0], busy)
 		return fmt.Sprint(dueIDs(heads)), err
 	})
 	var batch []queue.Outcome
@@ -218,7 +224,7 @@ func (c *twins) compareWrites() {
 		for i := range names {
 			if kind := dispatch.Kind(below(8).Draw(c.T, "outcome")); kind >= dispatch.Delivered && kind <= dispatch.Dead {
 				e := c.model.read(r) // perhaps as it was long ago
-				e.Subscriber, e.Origin, e.Unclaimed, e.Owed = i, c.real.origin, r.eventType == "ForNobody", rapid.Bool().Draw(c.T, "owed")
+				e.Subscriber, e.Origin, e.Unclaimed, e.Owed = i, c.from, r.eventType == "ForNobody", rapid.Bool().Draw(c.T, "owed")
 				batch = append(batch, queue.Outcome{Row: e, Result: &dispatch.Outcome{Kind: kind, Error: "no", Delay: time.Hour}})
 			}
 		}
@@ -235,7 +241,7 @@ func (c *twins) compareWrites() {
 	}
 	c.model.stamp()
 	for _, from := range []int64{-2048, -1024, 0, 1024, 4096, math.MaxInt64 - 1023} {
-		_, err := c.real.queries.Stamp(ctx, eventsdb.StampParams{FromID: from, ToID: from + 1023, GroupName: c.cfg.Group, SkipLocked: len(busy) > 0})
+		_, err := eventsdb.New(c.conn).Stamp(ctx, eventsdb.StampParams{FromID: from, ToID: from + 1023, GroupName: c.cfg.Group, SkipLocked: len(busy) > 0})
 		c.must(err)
 	}
 	c.compareContent()
@@ -243,7 +249,7 @@ func (c *twins) compareWrites() {
 
 func (c *twins) compareContent() {
 	var got, want []string
-	c.must(c.real.conn.QueryRow(context.Background(), `SELECT ARRAY(
+	c.must(c.conn.QueryRow(context.Background(), `SELECT ARRAY(
 		SELECT concat_ws(' ', id, (published_at IS NOT NULL)::text) FROM events.outbox
 		UNION ALL SELECT concat_ws(' ', id, subscriber) FROM events.outbox, events.outbox_mark WHERE block = id >> 10 AND get_bit(bits, (id & 1023)::int) = 1
 		UNION ALL SELECT concat_ws(' ', outbox_id, subscriber, onward::text, retry_count, (next_retry_at < 'infinity')::text) FROM events.outbox_owed)`).Scan(&got))

@@ -4,19 +4,23 @@ import (
 	"cmp"
 	"sync/atomic"
 	"time"
+
+	"github.com/outbox/outbox/poller/internal/gate"
 )
+
+// epoch makes times that survive a change of the wall clock.
+var epoch = time.Now()
 
 // stats is what [Poller.Stats] reports.
 type stats struct {
-	rescues      atomic.Int64
-	notEnvelopes atomic.Int64
-	lastSweep    atomic.Int64 // nanoseconds since epoch
-	oldestUS     atomic.Int64
-	polling      atomic.Bool // events arrive without notifications
-	members      atomic.Int64
-	partitions   atomic.Int64
-	keeper       atomic.Bool
-	wakes        wakes
+	rescues    atomic.Int64
+	lastSweep  atomic.Int64 // nanoseconds since epoch
+	oldestUS   atomic.Int64
+	polling    atomic.Bool // events arrive without notifications
+	members    atomic.Int64
+	partitions atomic.Int64
+	keeper     atomic.Bool
+	wakes      wakes
 }
 
 // endTerm forgets what is true of an owner only.
@@ -82,15 +86,15 @@ func (p *Poller) Stats() Stats {
 		FetchError:    p.fetching.Failure(),
 		OldestPending: time.Duration(p.stats.oldestUS.Load()) * time.Microsecond,
 		Rescues:       p.stats.rescues.Load(),
-		NotEnvelopes:  p.stats.notEnvelopes.Load(),
+		NotEnvelopes:  p.handlers.NotEnvelopes(),
 		Unannounced:   p.stats.polling.Load(),
 		Wakes:         p.stats.wakes.counts(),
 	}
 	if g := p.currentGate.Load(); g != nil {
-		s.Gate = g.now()
+		s.Gate = GateState(g.Now())
 	}
 	m := p.memory()
-	s.InFlight, s.Handling = m.counts()
+	s.InFlight, s.Handling = m.Counts()
 	for i, name := range p.cfg.Subscribers {
 		if !s.Owner {
 			break
@@ -106,3 +110,20 @@ func (p *Poller) Stats() Stats {
 	}
 	return s
 }
+
+// GateState says whether publishers announce their events: see migrations/00009_gate.sql.
+type GateState int32
+
+const (
+	// GateOpen: they need not, and the worker looks every few milliseconds.
+	GateOpen = GateState(gate.Open)
+	// GateClosing: those that begin do, those that are under way need not. The worker looks, at
+	// first every few milliseconds.
+	GateClosing = GateState(gate.Closing)
+	// GateClosed: all do. The worker sleeps until one does.
+	GateClosed = GateState(gate.Closed)
+	// GateLost: the gate's session is not connected. They need not, and the worker looks.
+	GateLost = GateState(gate.Lost)
+	// GateElsewhere: another worker keeps it, and tells this one when to look.
+	GateElsewhere = GateState(gate.Elsewhere)
+)

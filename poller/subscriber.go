@@ -22,7 +22,7 @@ type subscriber struct {
 	// Only the fetch loop uses the rest.
 	receiver flow.Status   // the last time that the loop looked
 	recalls  []flow.Recall // to be written
-	hurry    bool          // it was resumed: retries need not wait for their time
+	resumed  bool          // its retries need not wait for their time
 	paused   bool          // by an operator
 }
 
@@ -48,25 +48,12 @@ func (o *owner) watchReceivers() {
 	}
 }
 
-// recall makes the events due whose attempts counted before an outage was known.
-func (o *owner) recall(ctx context.Context, r *reader) error {
+// recallRetries makes the events due whose attempts counted before an outage was known.
+func (o *owner) recallRetries(ctx context.Context, r *reader) error {
 	recalls := r.recalls
 	r.recalls = nil // if the statement fails, the events keep their delays
-	r.retries.fromStart(time.Now())
-	return o.s.recall(ctx, r.Name, recalls)
-}
-
-func (s *session) recall(ctx context.Context, subscriber string, recalls []flow.Recall) error {
-	p := eventsdb.RecallOwedParams{Subscriber: subscriber}
-	for _, r := range recalls {
-		p.Ids, p.RetryCounts = append(p.Ids, r.ID), append(p.RetryCounts, r.Failures)
-	}
-	return s.change(ctx, "recall retries", func(ctx context.Context) error {
-		if err := s.queries.RecallOwed(ctx, p); err != nil || s.named {
-			return err
-		}
-		return s.queries.RecallRetries(ctx, eventsdb.RecallRetriesParams{Ids: p.Ids, RetryCounts: p.RetryCounts})
-	})
+	r.retries.FromStart(time.Now())
+	return o.source.Recall(ctx, r.Name, recalls)
 }
 
 // errUnregistered makes the worker register its subscribers again.
@@ -77,7 +64,7 @@ const statesEvery = time.Second
 
 // readStates takes in which subscribers an operator has paused, resumed, or sent events again.
 func (o *owner) readStates(ctx context.Context) error {
-	states, err := o.s.states(ctx)
+	states, err := o.source.States(ctx)
 	if err != nil {
 		return err
 	}
@@ -95,8 +82,8 @@ func (o *owner) readStates(ctx context.Context) error {
 }
 
 func (o *owner) takeState(r *reader, state eventsdb.ReaderStatesRow) {
-	if state.Owed && r.retries.none() {
-		r.retries.fromStart(time.Now())
+	if state.Owed && r.retries.None() {
+		r.retries.FromStart(time.Now())
 	}
 	if state.Onward && (!r.onward || o.redriven || r.paused && !state.Paused) {
 		r.lanes.Unload() // a replay restarts its aggregates
@@ -109,7 +96,7 @@ func (o *owner) takeState(r *reader, state eventsdb.ReaderStatesRow) {
 	if state.Paused == r.paused {
 		return
 	}
-	r.paused, r.hurry = state.Paused, !state.Paused
+	r.paused, r.resumed = state.Paused, !state.Paused
 	r.lanes.Pause(r.paused)
 	event := "subscriber_resumed"
 	if r.paused {

@@ -18,7 +18,7 @@ func TestReceiverAwayForAMoment(t *testing.T) {
 	const failures = 12
 	ls := lanesOf(o)
 	var written []queue.Settlement
-	o.settle = func(o queue.Outcome) { written = append(written, queue.Settlement{Outcome: o, Applied: true}) }
+	o.poller.settle = func(o queue.Outcome) { written = append(written, queue.Settlement{Outcome: o, Applied: true}) }
 	for id := range int64(failures + 1) {
 		ls.OfferPage([]*queue.Row{{ID: 1 + id, Aggregate: tableKey(int(id)), Payload: []byte("1")}})
 		r := ls.Next()
@@ -33,12 +33,12 @@ func TestReceiverAwayForAMoment(t *testing.T) {
 		t.Errorf("before the commit: %+v", r.subscriber)
 	}
 	ls.Settled(written)
-	if o.watchReceivers(); r.hurry || len(r.recalls) != 9 {
+	if o.watchReceivers(); r.resumed || len(r.recalls) != 9 {
 		t.Errorf("after the commit: %+v", r.subscriber)
 	}
 }
 
-func (db *table) recall(_ context.Context, subscriber string, recalls []flow.Recall) error {
+func (db *table) Recall(_ context.Context, subscriber string, recalls []flow.Recall) error {
 	for _, r := range recalls {
 		makeDue := func(count int32, at *int64) {
 			if count == r.Failures && *at > db.now && *at < deadLetter {

@@ -14,13 +14,14 @@ import (
 	"github.com/outbox/outbox/internal/lib/roster"
 	"github.com/outbox/outbox/poller/internal/partition"
 	"github.com/outbox/outbox/poller/internal/queue"
+	"github.com/outbox/outbox/poller/internal/schedule"
 )
 
 // world is one run: a database, a loop, and everything around it.
 type world struct {
 	*rapid.T
 	db   *table
-	loop *owner
+	loop *driven
 
 	running   []*queue.Row
 	handled   []queue.Outcome    // not written
@@ -45,11 +46,11 @@ type world struct {
 
 // table is the database as this worker sees it.
 func (w *world) table() *table {
-	w.db.have(w.mine)
+	w.db.Share(w.mine)
 	return w.db
 }
 
-func (w *world) have(mine partition.Set) { w.mine = mine }
+func (w *world) Share(mine partition.Set) { w.mine = mine }
 
 // call is an event for a subscriber.
 type call struct {
@@ -144,7 +145,7 @@ func (w *world) employ(cfg Config) {
 
 // collect has the world keep what the worker gives to its settler.
 func (w *world) collect() {
-	w.loop.settle = func(o queue.Outcome) {
+	w.loop.poller.settle = func(o queue.Outcome) {
 		w.handled = append(w.handled, o)
 		c := call{w.names()[o.Row.Subscriber], o.Row.ID}
 		if o.Result.Kind == dispatch.Retry && w.db.lossOf(o.Row) == 0 && w.fate[c] != dispatch.Delivered {
@@ -157,14 +158,15 @@ func (w *world) collect() {
 func (w *world) succeed() {
 	w.Log("another worker takes over")
 	w.leaveBehind()
-	w.employ(w.loop.cfg)
+	w.employ(*w.loop.cfg)
 }
 
 // leaveBehind makes what is in flight the business of a former owner.
 func (w *world) leaveBehind() {
-	w.loop.memory.discard()
+	w.loop.memory.Discard()
 	w.overlap = true
 	former := *w
+	former.loop = new(*w.loop)
 	former.former = nil
 	former.collect()
 	w.former = append(w.former, &former)
@@ -186,15 +188,15 @@ func (w *world) linger() {
 func (w *world) step() {
 	switch below(12).Draw(w.T, "step") {
 	case 0:
-		w.do(preparing)
+		w.do(schedule.Preparing)
 	case 1, 2, 3:
-		w.do(fetching)
+		w.do(schedule.Fetching)
 	case 4:
-		w.do(reloading)
+		w.do(schedule.Reloading)
 	case 5:
-		w.do(lookingForDue)
+		w.do(schedule.LookingForDue)
 	case 6:
-		w.do(sweeping)
+		w.do(schedule.Sweeping)
 	case 7:
 		switch n := below(8).Draw(w.T, "lose ownership"); {
 		case n == 7 && w.foreign && w.cluster == nil, n >= 4 && w.succeeds:
@@ -216,7 +218,7 @@ func (w *world) step() {
 }
 
 // do lets the loop do a task for some reader, whatever its timers say.
-func (w *world) do(t task) {
+func (w *world) do(t schedule.Task) {
 	o := w.loop
 	if o.readInbox(); !o.knowsStates {
 		if err := o.readStates(context.Background()); err != nil {
@@ -226,20 +228,20 @@ func (w *world) do(t task) {
 	}
 	o.watchReceivers()
 	r := pick(w, o.readers)
-	if t == sweeping {
+	if t == schedule.Sweeping {
 		r = cmp.Or(o.sweeping, r)
 	}
 	rows, bytes := r.lanes.Room()
 	switch {
 	case r.walking:
-		t = preparing
-	case t == preparing && !r.onward, t == lookingForDue && r.retries.next.IsZero(), t <= fetching && (rows <= 0 || bytes <= 0):
+		t = schedule.Preparing
+	case t == schedule.Preparing && !r.onward, t == schedule.LookingForDue && r.retries.Next.IsZero(), t <= schedule.Fetching && (rows <= 0 || bytes <= 0):
 		return
-	case t == fetching && below(4).Draw(w.T, "slow") == 3: // as after many readings
-		xids, _ := w.db.transactions(context.Background(), w.db.holders())
+	case t == schedule.Fetching && below(4).Draw(w.T, "slow") == 3: // as after many readings
+		xids, _ := w.db.Transactions(context.Background(), w.db.holders())
 		r.cursor.SetApart(xids)
 	}
-	w.must(readerTasks[t](o, context.Background(), r))
+	w.must(readerTasks[t](o.owner, context.Background(), r))
 	w.Logf("task %d for %s, which is at %d and sure of %d", t, r.Name, r.cursor.At(), r.cursor.Sure())
 }
 
@@ -266,8 +268,8 @@ func (w *world) stamp() {
 // beginAnew is what the poller does when it owns the outbox again, and when the server has refused
 // a statement.
 func (w *world) beginAnew() {
-	w.loop.memory.discard()
-	w.loop = w.loop.newOwner(w, closedGate())
+	w.loop.memory.Discard()
+	w.loop.owner = w.loop.poller.newOwner(w.loop.term)
 }
 
 var errNotNow = errors.New("the server refuses")
@@ -369,26 +371,24 @@ func (w *world) start() bool {
 	fits := func(r *queue.Row) bool {
 		return r.State == queue.Pending && !r.Unwanted && rapid.Bool().Draw(w.T, "fits")
 	}
-	var r *queue.Row
-	if !w.quiet && len(w.running) > 0 && below(4).Draw(w.T, "joins") == 3 {
-		first := pick(w, w.running)
-		r = first.Queue().Join(first, fits)
+	first := w.loop.memory.Next()
+	if first == nil {
+		return false
 	}
-	if r == nil {
-		if r = w.loop.memory.next(); r == nil {
-			return false
+	runs := []queue.Run{{first}}
+	if fits(first) {
+		runs = first.Queue().Gather(first, 6, fits)
+	}
+	for _, run := range runs {
+		r := run[0]
+		for _, other := range w.cluster.running(w) {
+			if other.Aggregate == r.Aggregate && other.Subscriber == r.Subscriber {
+				w.Fatalf("event %d was started while %d of its aggregate was running", r.ID, other.ID)
+			}
 		}
+		w.mayStart(r)
+		w.followers[r], w.running = run[1:], append(w.running, r)
 	}
-	for _, other := range w.cluster.running(w) {
-		if other.Aggregate == r.Aggregate && other.Subscriber == r.Subscriber {
-			w.Fatalf("event %d was started while %d of its aggregate was running", r.ID, other.ID)
-		}
-	}
-	w.mayStart(r)
-	if fits(r) {
-		w.followers[r] = r.Queue().Extend(r, 4, fits)[1:]
-	}
-	w.running = append(w.running, r)
 	return true
 }
 
@@ -440,7 +440,7 @@ func (w *world) end(r *queue.Row, kind dispatch.Kind) {
 		}
 		result := &outcomes[i]
 		switch result.Kind = kind; {
-		case r.Unwanted && r.Owed: // as Poller.deliverOne does
+		case r.Unwanted && r.Owed: // as package deliver does
 			result.Kind = dispatch.Dead
 		case r.Unwanted || i < last:
 			result.Kind = dispatch.Delivered
@@ -463,14 +463,14 @@ func (w *world) end(r *queue.Row, kind dispatch.Kind) {
 			w.fate[c] = result.Kind
 		}
 	}
-	w.loop.endRun(run, outcomes)
+	queue.Run(run).End(outcomes)
 }
 
 // outage lets calls fail until a receiver may count as away.
 func (w *world) outage() {
 	scope := pick(w, []dispatch.Scope{dispatch.ScopeDestination, dispatch.ScopeReceiver})
 	for range 16 {
-		for _, t := range []task{fetching, lookingForDue, reloading} {
+		for _, t := range []schedule.Task{schedule.Fetching, schedule.LookingForDue, schedule.Reloading} {
 			w.do(t)
 		}
 		for n := 0; n < 3 && w.start(); n++ {
@@ -483,7 +483,7 @@ func (w *world) outage() {
 			delete(w.followers, r)
 			w.running = w.running[:len(w.running)-1]
 			w.Logf("%d meets an outage", r.ID)
-			w.loop.endRun(run, []dispatch.Outcome{{Kind: dispatch.Retry, Unavailable: true, Scope: scope, Delay: time.Duration(n) * 9 * time.Microsecond}})
+			queue.Run(run).End([]dispatch.Outcome{{Kind: dispatch.Retry, Unavailable: true, Scope: scope, Delay: time.Duration(n) * 9 * time.Microsecond}})
 		}
 		w.write()
 		w.report()
@@ -517,7 +517,7 @@ func (w *world) write() {
 
 // report tells the loop what has been written.
 func (w *world) report() {
-	w.loop.tookSettled(w.committed)
+	w.loop.poller.tookSettled(w.committed)
 	w.committed = nil
 }
 

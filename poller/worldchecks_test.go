@@ -11,6 +11,7 @@ import (
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/poller/internal/partition"
 	"github.com/outbox/outbox/poller/internal/queue"
+	"github.com/outbox/outbox/poller/internal/schedule"
 )
 
 // finish has the loop choose what to do until everything is at rest, where it finds nothing more to
@@ -23,7 +24,7 @@ func (w *world) finish() {
 	w.loop.knowsStates = false
 	sweeps := w.foreign || w.overlap || w.silently
 	if !sweeps {
-		w.loop.sweep.next = time.Now().Add(time.Hour)
+		w.loop.sweep.Next = time.Now().Add(time.Hour)
 	}
 	for len(w.db.open) > 0 {
 		w.db.commit(w.db.open[0])
@@ -49,7 +50,7 @@ func (w *world) finish() {
 			polls = 0
 		default:
 			polls++
-			w.loop.pace.poll.next = time.Time{}
+			w.loop.pace.RestartPoll(time.Time{}, true)
 			if sweeps {
 				w.sweepAll()
 			}
@@ -108,23 +109,23 @@ func (w *world) work() {
 }
 
 // ready reports whether there is something for handlers.
-func (w *world) ready() bool { return w.loop.memory.startable()+len(w.handled) > 0 }
+func (w *world) ready() bool { return w.loop.memory.Startable()+len(w.handled) > 0 }
 
 // advanceToNextRetry moves the clock if a retry waits for its time, which the loop has to know.
 func (w *world) advanceToNextRetry() (moved bool) {
-	advance := func(r *retries, d dueRows) {
-		if !d.waits && r.next.IsZero() { // else another reader may have moved the clock past this timer
+	advance := func(r *schedule.Retries, d schedule.DuePage) {
+		if !d.Waits && r.Next.IsZero() { // else another reader may have moved the clock past this timer
 			return
 		}
-		if r.next.IsZero() {
+		if r.Next.IsZero() {
 			w.Fatal("a retry waits and the timer is not set")
 		}
-		w.db.now += d.nextIn.Microseconds()
-		r.next, moved = time.Now(), true
+		w.db.now += d.NextIn.Microseconds()
+		r.Next, moved = time.Now(), true
 	}
 	for _, r := range w.loop.readers {
-		d, _ := w.table().fetchDue(context.Background(), r.Name, &r.retries, 0)
-		if !w.overlap || !r.retries.next.IsZero() { // a sweep finds the failures of a former owner
+		d, _ := w.table().Due(context.Background(), r.Name, &r.retries, 0)
+		if !w.overlap || !r.retries.Next.IsZero() { // a sweep finds the failures of a former owner
 			advance(&r.retries, d)
 		}
 	}

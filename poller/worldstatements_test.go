@@ -9,8 +9,10 @@ import (
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/lib/roster"
 	"github.com/outbox/outbox/poller/internal/cursor"
+	"github.com/outbox/outbox/poller/internal/fetch"
 	"github.com/outbox/outbox/poller/internal/flow"
 	"github.com/outbox/outbox/poller/internal/queue"
+	"github.com/outbox/outbox/poller/internal/schedule"
 )
 
 // between is what happens while a statement is on its way.
@@ -36,85 +38,85 @@ func (w *world) ask(name string) error {
 // The statements of the loop, each with something happening before it has its snapshot, and before
 // its answer arrives.
 
-func (w *world) fetch(ctx context.Context, req pageRequest) (page, error) {
+func (w *world) Page(ctx context.Context, req fetch.Request) (fetch.Page, error) {
 	if err := w.ask("fetch"); err != nil {
-		return page{}, err
+		return fetch.Page{}, err
 	}
 	defer w.between()
-	return w.table().fetch(ctx, req)
+	return w.table().Page(ctx, req)
 }
 
-func (w *world) fetchByID(ctx context.Context, readers []roster.Subscriber, ids []int64, maxBytes int) ([]*queue.Row, error) {
+func (w *world) ByID(ctx context.Context, readers []roster.Subscriber, ids []int64, maxBytes int) ([]*queue.Row, error) {
 	if err := w.ask("fetch late commits"); err != nil {
 		return nil, err
 	}
 	defer w.between()
-	return w.table().fetchByID(ctx, readers, ids, maxBytes)
+	return w.table().ByID(ctx, readers, ids, maxBytes)
 }
 
-func (w *world) reload(ctx context.Context, s roster.Subscriber, lanes []queue.Reload, sure int64, perLane, maxBytes int) ([]reloadResult, error) {
+func (w *world) Reload(ctx context.Context, s roster.Subscriber, lanes []queue.Reload, sure int64, perLane, maxBytes int) ([]fetch.Reloaded, error) {
 	if err := w.ask("reload"); err != nil {
 		return nil, err
 	}
 	defer w.between()
-	return w.table().reload(ctx, s, lanes, sure, perLane, maxBytes)
+	return w.table().Reload(ctx, s, lanes, sure, perLane, maxBytes)
 }
 
-func (w *world) fetchDue(ctx context.Context, subscriber string, r *retries, limit int) (dueRows, error) {
+func (w *world) Due(ctx context.Context, subscriber string, r *schedule.Retries, limit int) (schedule.DuePage, error) {
 	if err := w.ask("look for due retries"); err != nil {
-		return dueRows{}, err
+		return schedule.DuePage{}, err
 	}
 	defer w.between()
-	return w.table().fetchDue(ctx, subscriber, r, limit)
+	return w.table().Due(ctx, subscriber, r, limit)
 }
 
-func (w *world) states(ctx context.Context) ([]eventsdb.ReaderStatesRow, error) {
+func (w *world) States(ctx context.Context) ([]eventsdb.ReaderStatesRow, error) {
 	if err := w.ask("look at the subscribers"); err != nil {
 		return nil, err
 	}
 	defer w.between()
-	return w.table().states(ctx)
+	return w.table().States(ctx)
 }
 
-func (w *world) hurry(context.Context, string) (int64, error) { return 0, nil }
+func (w *world) MakeDue(context.Context, string) (int64, error) { return 0, nil }
 
-func (w *world) recall(ctx context.Context, subscriber string, recalls []flow.Recall) error {
+func (w *world) Recall(ctx context.Context, subscriber string, recalls []flow.Recall) error {
 	if err := w.ask("recall"); err != nil {
 		return err
 	}
 	defer w.between()
-	return w.table().recall(ctx, subscriber, recalls)
+	return w.table().Recall(ctx, subscriber, recalls)
 }
 
-func (w *world) unmarked(ctx context.Context, subscriber string, after int64) ([]cursor.Span, bool, error) {
+func (w *world) Unmarked(ctx context.Context, subscriber string, after int64) ([]cursor.Span, bool, error) {
 	if err := w.ask("read the marks"); err != nil {
 		return nil, false, err
 	}
 	defer w.between()
-	return w.table().unmarked(ctx, subscriber, after)
+	return w.table().Unmarked(ctx, subscriber, after)
 }
 
-func (w *world) walk(ctx context.Context, s roster.Subscriber) (eventsdb.WalkRow, bool, error) {
+func (w *world) Walk(ctx context.Context, s roster.Subscriber) (eventsdb.WalkRow, bool, error) {
 	if err := w.ask("walk"); err != nil {
 		return eventsdb.WalkRow{}, false, err
 	}
 	defer w.between()
-	return w.table().walk(ctx, s)
+	return w.table().Walk(ctx, s)
 }
 
-// expand is where a replay begins: all that the subscriber has handled from there on must come
+// Expand is where a replay begins: all that the subscriber has handled from there on must come
 // again, in order.
-func (w *world) expand(ctx context.Context, subscriber string, busy []uuid.UUID) ([]dueRow, error) {
+func (w *world) Expand(ctx context.Context, subscriber string, busy []uuid.UUID) ([]schedule.Due, error) {
 	if err := w.ask("expand"); err != nil {
 		return nil, err
 	}
 	defer w.between()
-	heads, err := w.table().expand(ctx, subscriber, busy)
+	heads, err := w.table().Expand(ctx, subscriber, busy)
 	for _, h := range heads {
-		w.Logf("expand from %d for %s", h.id, subscriber)
+		w.Logf("expand from %d for %s", h.ID, subscriber)
 		for _, r := range w.db.records {
 			c := call{subscriber, r.id}
-			if r.key == h.aggregate && r.id >= h.id && w.fate[c] == dispatch.Delivered && !w.overlap && !w.refused[r.id] {
+			if r.key == h.Aggregate && r.id >= h.ID && w.fate[c] == dispatch.Delivered && !w.overlap && !w.refused[r.id] {
 				delete(w.fate, c)
 			}
 		}
@@ -122,8 +124,8 @@ func (w *world) expand(ctx context.Context, subscriber string, busy []uuid.UUID)
 	return heads, err
 }
 
-// sweep stops early now and then, as it does where there are many rows.
-func (w *world) sweep(ctx context.Context, subscriber string, after, upTo int64) ([]eventsdb.SweepSliceRow, int64, error) {
+// Sweep stops early now and then, as it does where there are many rows.
+func (w *world) Sweep(ctx context.Context, subscriber string, after, upTo int64) ([]eventsdb.SweepSliceRow, int64, error) {
 	if err := w.ask("sweep"); err != nil {
 		return nil, 0, err
 	}
@@ -132,33 +134,33 @@ func (w *world) sweep(ctx context.Context, subscriber string, after, upTo int64)
 	}
 	w.between()
 	defer w.between()
-	return w.table().sweep(ctx, subscriber, after, upTo)
+	return w.table().Sweep(ctx, subscriber, after, upTo)
 }
 
-// readSequence reads the last value first, and then the holders.
-func (w *world) readSequence(context.Context) (q sequence, err error) {
+// Sequence reads the last value first, and then the holders.
+func (w *world) Sequence(context.Context) (q fetch.Sequence, err error) {
 	if err := w.ask("read the sequence"); err != nil {
-		return sequence{}, err
+		return fetch.Sequence{}, err
 	}
 	defer w.between()
-	q.lastValue = w.db.lastValue
+	q.LastValue = w.db.lastValue
 	w.between()
-	q.holders = w.db.holders()
+	q.Holders = w.db.holders()
 	return q, nil
 }
 
-func (w *world) transactions(ctx context.Context, holders []string) (map[string]string, error) {
+func (w *world) Transactions(ctx context.Context, holders []string) (map[string]string, error) {
 	if err := w.ask("look up transactions"); err != nil {
 		return nil, err
 	}
 	defer w.between()
-	return w.db.transactions(ctx, holders)
+	return w.db.Transactions(ctx, holders)
 }
 
-func (w *world) ended(ctx context.Context, xids []string) ([]string, error) {
+func (w *world) Ended(ctx context.Context, xids []string) ([]string, error) {
 	if err := w.ask("ask which transactions have ended"); err != nil {
 		return nil, err
 	}
 	defer w.between()
-	return w.db.ended(ctx, xids)
+	return w.db.Ended(ctx, xids)
 }

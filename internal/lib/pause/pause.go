@@ -15,3 +15,11 @@ func For(ctx context.Context, d time.Duration) error {
 		return nil
 	}
 }
+
+// Signal wakes whoever waits on c, now or later, if c has room for one value. It never blocks.
+func Signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}

@@ -1,12 +1,34 @@
 package queue
 
-// A batch has one handler slot, and a run of consecutive events from each of several lanes.
+import "github.com/outbox/outbox/dispatch"
 
-// Join hands out the head of a ready lane for a handler that is at work on first already, if it
-// fits. It takes no slot.
-func (ls *Lanes) Join(first *Row, fits func(*Row) bool) *Row {
+// Run is some consecutive events of one lane that a handler has taken. A batch has one handler
+// slot, and a run from each of several lanes.
+type Run []*Row
+
+// Gather makes a batch of an event that [Lanes.Next] has handed out, and of others that fit. Each
+// lane gives at most the same number, so that a busy one holds up no other.
+func (ls *Lanes) Gather(first *Row, most int, fits func(*Row) bool) []Run {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
+	heads := []*Row{first}
+	for len(heads) < most {
+		r := ls.join(first, fits)
+		if r == nil {
+			break
+		}
+		heads = append(heads, r)
+	}
+	runs := make([]Run, len(heads))
+	for i := range heads {
+		runs[i] = ls.extend(heads[i:i+1:i+1], most/len(heads), fits)
+	}
+	return runs
+}
+
+// join hands out the head of a ready lane for a handler that is at work on first already, if it
+// fits. It takes no slot.
+func (ls *Lanes) join(first *Row, fits func(*Row) bool) *Row {
 	for !ls.paused && !ls.fresh.empty() {
 		l := ls.fresh.pop()
 		l.ready = false
@@ -24,16 +46,13 @@ func (ls *Lanes) Join(first *Row, fits func(*Row) bool) *Row {
 	return nil
 }
 
-// Extend hands out up to so many events of a lane together: one that has been handed out, and those
-// that follow it and fit.
-func (ls *Lanes) Extend(first *Row, most int, fits func(*Row) bool) []*Row {
-	ls.mu.Lock()
-	defer ls.mu.Unlock()
-	l, n := first.lane, 0
+// extend adds the events to a run of one that follow it and fit, up to most in all.
+func (ls *Lanes) extend(run Run, most int, fits func(*Row) bool) Run {
+	l, n := run[0].lane, 0
 	for n < len(l.queue) && n < most-1 && fits(l.queue[n]) && ls.flow.Join(ls.now()) {
 		n++
 	}
-	run := append([]*Row{first}, l.queue[:n]...)
+	run = append(run, l.queue[:n]...)
 	ls.count(-1, l.queue[:n]...)
 	clear(l.queue[:n])
 	l.queue = l.queue[n:]
@@ -41,29 +60,40 @@ func (ls *Lanes) Extend(first *Row, most int, fits func(*Row) bool) []*Row {
 	return run
 }
 
-// EndEarly gives the success of an event to the settler while its handler is at work on later ones
-// of the lane.
-func (ls *Lanes) EndEarly(o Outcome) {
-	ls.mu.Lock()
-	defer ls.mu.Unlock()
-	ls.flow.Ended(o.Row.lane.call, o.Row.facts(), o.Result, ls.now())
-	ls.toSettler(o)
+// End takes in the outcomes of a run, like [Lanes.End]. The events after the first failure were not
+// tried, and go back to the lane.
+func (run Run) End(outcomes []dispatch.Outcome) (reload bool) {
+	for i, r := range run {
+		if i == len(run)-1 || outcomes[i].Kind != dispatch.Delivered {
+			run.Keep(i + 1)
+			return r.in.End(Outcome{Row: r, Result: &outcomes[i]})
+		}
+		r.in.endEarly(r)
+	}
+	return false
 }
 
-// Shorten takes back the events of a run from an index on, which nobody has handled: they are the
-// first of their lane again.
-func (ls *Lanes) Shorten(run []*Row, from int) {
-	if from >= len(run) {
-		return
-	}
+// endEarly gives a success to the settler, and leaves the lane to the rest of the run.
+func (ls *Lanes) endEarly(r *Row) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	l := run[0].lane
-	if !ls.mine.Has(l.partition) {
-		for _, r := range run[from:] {
-			ls.drop(r)
-		}
+	ls.flow.Ended(r.lane.call, r.facts(), Delivered, ls.now())
+	ls.toSettler(Outcome{Row: r, Result: Delivered})
+}
+
+// Keep returns all but the first n events to the head of their lane; n is at least 1.
+func (run Run) Keep(n int) {
+	if n >= len(run) {
 		return
 	}
-	ls.putBack(l, run[from:]...)
+	ls, l := run[0].in, run[0].lane
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	if ls.mine.Has(l.partition) {
+		ls.putBack(l, run[n:]...)
+		return
+	}
+	for _, r := range run[n:] {
+		ls.drop(r)
+	}
 }

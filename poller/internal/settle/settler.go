@@ -13,6 +13,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
@@ -63,9 +64,9 @@ func (s *Settler) Add(o queue.Outcome) {
 	defer s.mu.Unlock()
 	s.pending = append(s.pending, o)
 	if o.HoldsLane() || len(s.pending) >= gatherMost {
-		signal(s.urgent)
+		pause.Signal(s.urgent)
 	}
-	signal(s.wake)
+	pause.Signal(s.wake)
 }
 
 // Left returns how many outcomes are not written yet.
@@ -228,12 +229,5 @@ func (s *Settler) report(err error, waiting int) {
 		s.log.Warn().Err(err).Int("waiting", waiting).Msg("settle_failing")
 	default:
 		s.log.Info().Msg("settle_recovered")
-	}
-}
-
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
 	}
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/errtext"
+	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/internal/lib/pgsession"
 )
 
@@ -66,14 +67,14 @@ func (s *Stamper) visit(blocks ...int64) {
 	defer s.mu.Unlock()
 	for _, b := range blocks {
 		s.blocks[b] = struct{}{}
-		signal(s.wake)
+		pause.Signal(s.wake)
 	}
 }
 
 // Review asks for a review soon. It never blocks.
 func (s *Stamper) Review() {
 	s.asked.Store(true)
-	signal(s.wake)
+	pause.Signal(s.wake)
 }
 
 // Run stamps until ctx ends. Once last is closed, it visits the blocks that are left and returns.

@@ -1,0 +1,58 @@
+package deliver
+
+import (
+	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/poller/internal/queue"
+)
+
+// batchSize is how many events a handler gets at once at most.
+const batchSize = 500
+
+// batches reports whether a row is handled together with others. What has failed before comes
+// alone.
+func (h *Runner) batches(r *queue.Row) bool {
+	return r.State == queue.Pending && h.cfg.TakesBatches != nil && !r.Unwanted && h.cfg.TakesBatches(r.Subscriber, r.EventType)
+}
+
+// deliverBatch lets a subscriber handle an event together with others that are ready. The next
+// batch gathers while this one is under way.
+func (h *Runner) deliverBatch(first *queue.Row) {
+	from := first.Origin // a batch has one context
+	runs := first.Queue().Gather(first, batchSize, func(r *queue.Row) bool { return r.Origin == from && h.batches(r) })
+	h.Start() // for the events that do not fit
+	if first.Paced {
+		h.cfg.WakeLoop()
+	}
+	events := h.decodeRuns(runs)
+	if len(events) == 0 {
+		return
+	}
+	h.cfg.DeliverBatch(from.Handling, first.Subscriber, events, func(outcomes []dispatch.Outcome) {
+		for _, run := range runs {
+			if run.End(outcomes[:len(run)]) {
+				h.cfg.WakeLoop()
+			}
+			outcomes = outcomes[len(run):]
+		}
+	})
+}
+
+// decodeRuns returns the events of a batch. It cuts each run before an event that cannot be
+// decoded, which is handled alone.
+func (h *Runner) decodeRuns(runs []queue.Run) (events []*event.Event) {
+	for i, run := range runs {
+		for j, r := range run {
+			e, err := r.Event(h.decode)
+			if err != nil {
+				runs[i] = run[:j]
+				if run.Keep(max(1, j)); j == 0 {
+					h.pool.do(func() { h.deliverOne(r) })
+				}
+				break
+			}
+			events = append(events, e)
+		}
+	}
+	return events
+}

@@ -1,0 +1,2 @@
+// Package deliver calls the handlers of queued events.
+package deliver

@@ -1,0 +1,2 @@
+// Package fetch reads events from the database.
+package fetch

@@ -1,0 +1,188 @@
+package fetch
+
+import (
+	"context"
+	"math"
+	"slices"
+
+	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/roster"
+	"github.com/outbox/outbox/poller/internal/cursor"
+	"github.com/outbox/outbox/poller/internal/queue"
+)
+
+// Request asks for one page, for some subscribers.
+type Request struct {
+	Readers         []roster.Subscriber
+	Blockable       []string      // the names of those for which an event may be blocked
+	Gaps, Spans     []cursor.Span // where late commits and new rows can be
+	Limit, MaxBytes int
+	Expected        int // rows
+}
+
+// Page is the result of a fetch.
+type Page struct {
+	Below []int64 // ids in the gaps below the cursor
+	Rows  []*queue.Row
+}
+
+// BytesPerRow is how many bytes each row of a page may have. A page of one row takes it whatever its
+// size.
+func BytesPerRow(limit, maxBytes int) int64 {
+	if limit == 1 {
+		return math.MaxInt64
+	}
+	return int64(maxBytes / limit)
+}
+
+// mostSpans is how many unmarked spans are read at once.
+const mostSpans = 2000
+
+// Unmarked reads the first spans of ids after one where a subscriber has no bit.
+func (s *Source) Unmarked(ctx context.Context, subscriber string, after int64) (spans []cursor.Span, complete bool, err error) {
+	if after == math.MaxInt64 {
+		return nil, true, nil
+	}
+	err = s.on.Ask(ctx, "read the marks", func(ctx context.Context) error {
+		found, err := s.on.Queries.UnmarkedSpans(ctx, eventsdb.UnmarkedSpansParams{Subscriber: subscriber, Named: s.Named, FromID: after + 1, Most: mostSpans})
+		for _, f := range found {
+			spans = append(spans, cursor.Span{First: f.FirstID, Last: f.LastID})
+		}
+		return err
+	})
+	return spans, len(spans) < mostSpans || spans[len(spans)-1].Last == math.MaxInt64, err
+}
+
+// Page reads a page of new rows, and what has appeared in the gaps. A cheaper query will do if
+// there are no gaps, no bits to pass, and nothing can be blocked.
+func (s *Source) Page(ctx context.Context, req Request) (p Page, err error) {
+	plain := len(req.Gaps)+len(req.Blockable) == 0 && len(req.Spans) == 1 && req.Spans[0].Last == math.MaxInt64
+	others, limit := int64(s.others), int64(req.Limit)
+	p.Rows, err = s.read(ctx, BytesPerRow(req.Limit, req.MaxBytes), req.MaxBytes, func(share int64) ([]*queue.Row, error) {
+		switch {
+		case plain && s.Named:
+			return s.rows(ctx, "fetch new", req.Expected, nil, eventsdb.FetchNewOfGroup, share, others, patternsOf(req.Readers), req.Spans[0].First-1, limit)
+		case plain:
+			return s.rows(ctx, "fetch new", req.Expected, nil, eventsdb.FetchNew, share, others, req.Spans[0].First-1, limit)
+		}
+		gapsFrom, gapsTo := ends(req.Gaps)
+		from, to := ends(req.Spans)
+		return s.rows(ctx, "fetch unpublished", req.Expected, &p.Below, eventsdb.FetchPage,
+			gapsFrom, gapsTo, s.Named, others, int32(len(req.Readers)), share, patternsOf(req.Readers), req.Blockable, from, to, limit)
+	})
+	return p, err
+}
+
+func ends(spans []cursor.Span) (first, last []int64) {
+	for _, s := range spans {
+		first, last = append(first, s.First), append(last, s.Last)
+	}
+	return first, last
+}
+
+func patternsOf(readers []roster.Subscriber) (patterns []string) {
+	for _, r := range readers {
+		patterns = append(patterns, r.Patterns...)
+	}
+	return patterns
+}
+
+// ByID reads late commits.
+func (s *Source) ByID(ctx context.Context, readers []roster.Subscriber, ids []int64, maxBytes int) ([]*queue.Row, error) {
+	params := eventsdb.FetchByIDParams{Ids: ids, Named: s.Named, Patterns: patternsOf(readers), HoldBack: s.HoldBack}
+	for _, r := range readers {
+		params.Subscribers = append(params.Subscribers, r.Name)
+	}
+	return s.read(ctx, int64(maxBytes), maxBytes, func(share int64) (rows []*queue.Row, err error) {
+		params.MaxBytes = share
+		err = s.on.Ask(ctx, "fetch late commits", func(ctx context.Context) error {
+			found, err := s.on.Queries.FetchByID(ctx, params)
+			for _, f := range found {
+				rows = append(rows, &queue.Row{
+					ID: f.ID, Aggregate: queue.Aggregate{Type: f.AggregateType, ID: f.AggregateID}, EventType: f.EventType, Payload: f.Payload,
+					OccurredAt: f.OccurredAt, RetryCount: f.RetryCount, State: queue.State(f.State), BlockedFor: f.Blocked, MarkedFor: f.Marked,
+				})
+			}
+			return err
+		})
+		return rows, err
+	})
+}
+
+// rows runs a fetch, of which about so many rows are expected: see [scanner.read].
+func (s *Source) rows(ctx context.Context, name string, expected int, below *[]int64, sql string, args ...any) (rows []*queue.Row, err error) {
+	err = s.on.Ask(ctx, name, func(ctx context.Context) error {
+		answer, err := s.on.Pinned.Query(ctx, sql, args...)
+		if err != nil {
+			return err
+		}
+		rows, err = s.scanner.read(answer, expected, below)
+		return err
+	})
+	return rows, err
+}
+
+// Reloaded is what the database has for one reload.
+type Reloaded struct {
+	Rows    []*queue.Row
+	Blocked bool
+}
+
+// Reload reads up to perLane of the lowest rows of each lane. Everything up to sure has been seen.
+func (s *Source) Reload(ctx context.Context, sub roster.Subscriber, lanes []queue.Reload, sure int64, perLane, maxBytes int) ([]Reloaded, error) {
+	params := eventsdb.ReloadLanesParams{
+		Subscriber: sub.Name, Patterns: sub.Patterns, Named: s.Named, Sure: sure, PerLane: int64(perLane), HoldBack: s.HoldBack,
+	}
+	for _, l := range lanes {
+		params.AggregateTypes = append(params.AggregateTypes, l.Key.Type)
+		params.AggregateIds = append(params.AggregateIds, l.Key.ID)
+		params.FromIds = append(params.FromIds, l.From)
+	}
+	results := make([]Reloaded, len(lanes))
+	rows, err := s.read(ctx, int64(maxBytes), maxBytes*len(lanes), func(share int64) (rows []*queue.Row, err error) {
+		params.MaxBytes = share
+		err = s.on.Ask(ctx, "reload lanes", func(ctx context.Context) error {
+			found, err := s.on.Queries.ReloadLanes(ctx, params)
+			for _, f := range found {
+				e := &queue.Row{
+					ID: f.ID, Aggregate: lanes[f.Lane-1].Key, EventType: f.EventType, Payload: f.Payload, OccurredAt: f.OccurredAt,
+					RetryCount: f.RetryCount, State: queue.State(f.State), Owed: f.Owed, Marked: f.Marked,
+				}
+				r := &results[f.Lane-1]
+				r.Blocked, r.Rows, rows = f.Blocked, append(r.Rows, e), append(rows, e)
+			}
+			return err
+		})
+		return rows, err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return results, s.noteReplays(ctx, sub.Name, slices.DeleteFunc(rows, func(r *queue.Row) bool { return !r.Owed }))
+}
+
+// sweepMostRows is how many unmarked rows a slice of the sweep reads: about 3 ms.
+const sweepMostRows = 10_000
+
+// Sweep reads the rows of an id range that could be handled now, or of its first part where many
+// events are there. It says up to where it has looked.
+func (s *Source) Sweep(ctx context.Context, subscriber string, after, upTo int64) (rows []eventsdb.SweepSliceRow, reached int64, err error) {
+	reached = upTo
+	from := after + 1
+	if after == 0 { // the sequence gives out no id below 1, but somebody may have chosen one
+		from = math.MinInt64 + 2
+	}
+	err = s.on.Ask(ctx, "sweep", func(ctx context.Context) error {
+		if upTo-after > sweepMostRows {
+			reached, err = s.on.Queries.SweepReach(ctx, eventsdb.SweepReachParams{Subscriber: subscriber, Named: s.Named, FromID: from, UpTo: upTo, Most: sweepMostRows})
+			if err != nil {
+				return err
+			}
+		}
+		rows, err = s.on.Queries.SweepSlice(ctx, eventsdb.SweepSliceParams{
+			Subscriber: subscriber, Named: s.Named, Others: int64(s.others), FromID: from, UpTo: reached, HoldBack: s.HoldBack,
+		})
+		return err
+	})
+	return rows, reached, err
+}

@@ -1,0 +1,2 @@
+// Package gate tells publishers whether they must notify.
+package gate

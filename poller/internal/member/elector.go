@@ -1,0 +1,240 @@
+package member
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"github.com/cenkalti/backoff/v4"
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
+	"github.com/rs/zerolog"
+
+	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/pause"
+	"github.com/outbox/outbox/internal/lib/pgnames"
+	"github.com/outbox/outbox/internal/lib/pgsession"
+	"github.com/outbox/outbox/internal/lib/roster"
+	"github.com/outbox/outbox/poller/internal/partition"
+	"github.com/outbox/outbox/poller/internal/session"
+)
+
+// Elector decides which of several workers fetches: the one whose dedicated session holds an
+// advisory lock. The others are hot standbys. They try the lock, and never wait for it inside a
+// statement.
+type Elector struct {
+	Config
+	nudges chan struct{}
+	keys   pgnames.Keys // of the group
+
+	// The rest is as it was logged last.
+	state     string // owner, standby or owner_unreachable
+	faults    []fault
+	apart     bool   // others are set up in another way
+	otherMode bool   // the owner works alone and this worker would share, or the other way round
+	elsewhere string // where the owner's events go, if that is another destination
+}
+
+// Config describes a worker to the others.
+type Config struct {
+	Connect     func(context.Context) (*pgx.Conn, error)
+	Group       string
+	Program     int32  // a checksum of the subscribers and their settings
+	Setup       int32  // the same for a worker that shares the outbox; 0: it works alone
+	Destination string // of this worker's events
+	Refused     func() // called after each try that did not get the ownership
+	Log         zerolog.Logger
+}
+
+// NewElector returns an elector that has not connected yet.
+func NewElector(cfg Config) *Elector {
+	return &Elector{Config: cfg, nudges: make(chan struct{}, 1)}
+}
+
+// Nudge makes a standby try the lock now. It never blocks.
+func (o *Elector) Nudge() { pause.Signal(o.nudges) }
+
+// Lose closes a session that has failed.
+func (o *Elector) Lose(ctx context.Context, held *Ownership, cause error) {
+	o.change("owner_lost", cause)
+	session.Close(ctx, held.Conn)
+}
+
+const (
+	// tryInterval is how often a standby tries; ± a fifth.
+	tryInterval = 250 * time.Millisecond
+	// InspectInterval is how often a standby looks at the owner's session.
+	InspectInterval = 5 * time.Second
+	// StalledAfter is how long an owner's session may be idle before its process counts as stopped:
+	// a working one asks every second. A stopped process keeps its sockets alive.
+	StalledAfter = 30 * time.Second
+	// releaseTimeout bounds each step of giving ownership back.
+	releaseTimeout = 3 * time.Second
+)
+
+// Ownership is a session that holds the lock.
+type Ownership struct {
+	Conn   *pgx.Conn
+	PID    int32     // of the server's process
+	Server time.Time // when it was started
+	Number int16     // of the group
+	locks  locks
+}
+
+// Acquire blocks until this worker owns the outbox; nil once ctx has ended.
+func (o *Elector) Acquire(ctx context.Context) *Ownership {
+	pause := backoff.NewExponentialBackOff(backoff.WithInitialInterval(100*time.Millisecond),
+		backoff.WithMaxInterval(2*time.Second), backoff.WithMaxElapsedTime(0))
+	for ctx.Err() == nil {
+		conn, err := o.Connect(ctx)
+		if err == nil {
+			var held *Ownership
+			if held, err = o.stand(ctx, conn); err == nil {
+				return held
+			}
+			session.Close(ctx, conn)
+			if o.state != "owner_unreachable" {
+				pause.Reset()
+			}
+		}
+		if ctx.Err() != nil {
+			break
+		}
+		o.change("owner_unreachable", err)
+		select {
+		case <-ctx.Done():
+		case <-time.After(pause.NextBackOff()):
+		}
+	}
+	return nil
+}
+
+// stand tries the lock until it is granted, or the connection fails.
+func (o *Elector) stand(ctx context.Context, conn *pgx.Conn) (*Ownership, error) {
+	queries := eventsdb.New(pgsession.Pinned(conn))
+	number, err := o.introduce(ctx, queries)
+	if err != nil {
+		return nil, err
+	}
+	var inspect time.Time // at once: who holds the lock may be no worker at all
+	for {
+		result, err := o.try(ctx, queries)
+		switch {
+		case err != nil:
+			return nil, err
+		case result.InRecovery:
+			// The address may lead to the new primary by now: connect again rather than wait here.
+			o.Refused()
+			return nil, errors.New("the server is a standby (in recovery): no worker can own an outbox there")
+		case result.Owned:
+			tuned, err := queries.TuneSession(ctx)
+			if err != nil {
+				return nil, fmt.Errorf("set up the owner's session: %w", err)
+			}
+			o.change("owner", nil)
+			return &Ownership{Conn: conn, Number: number, PID: result.Pid, Server: tuned.ServerStarted.Time}, nil
+		}
+		o.change("standby", nil)
+		o.Refused()
+		if now := time.Now(); now.After(inspect) {
+			inspect = now.Add(InspectInterval)
+			if err := o.inspect(ctx, conn); err != nil {
+				return nil, err
+			}
+		}
+		select {
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		case <-o.nudges:
+		case <-time.After(tryInterval*4/5 + rand.N(tryInterval*2/5)):
+		}
+	}
+}
+
+// introduce finds the keys of the group, and shows the worker's program to operators.
+func (o *Elector) introduce(ctx context.Context, queries *eventsdb.Queries) (int16, error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*session.Lease)
+	defer cancel()
+	number, err := roster.Number(ctx, queries, o.Group)
+	if err != nil {
+		return 0, err
+	}
+	o.keys = pgnames.KeysOf(number)
+	return number, o.standBy(ctx, queries)
+}
+
+func (o *Elector) standBy(ctx context.Context, queries *eventsdb.Queries) error {
+	return queries.StandBy(ctx, eventsdb.StandByParams{ProgramKey: o.keys.Program, Program: o.Program})
+}
+
+// change logs a change of state, once.
+func (o *Elector) change(state string, err error) {
+	if o.state == state {
+		return
+	}
+	o.state = state
+	if err != nil {
+		o.Log.Warn().Err(err).Msg(state)
+	} else {
+		o.Log.Info().Msg(state)
+	}
+}
+
+func (o *Elector) try(ctx context.Context, queries *eventsdb.Queries) (eventsdb.TryOwnRow, error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*session.Lease)
+	defer cancel()
+	result, err := eventsdb.TryOwnRow{}, error(nil)
+	if o.Setup != 0 {
+		result, err = o.tryShare(ctx, queries)
+	} else {
+		result, err = queries.TryOwn(ctx, o.keys.Owner)
+	}
+	if err != nil {
+		return result, fmt.Errorf("try to own the outbox: %w", err)
+	}
+	return result, nil
+}
+
+// sample is any id that is no palindrome.
+var sample = uuid.MustParse("00010203-0405-0607-0809-0a0b0c0d0e0f")
+
+// tryShare joins the workers that share the outbox, unless they are set up in another way: this
+// worker's subscribers would not get the events of their partitions. Of two that try at once,
+// the later one at least sees the other.
+func (o *Elector) tryShare(ctx context.Context, queries *eventsdb.Queries) (result eventsdb.TryOwnRow, err error) {
+	shared, err := queries.TryShare(ctx, eventsdb.TryShareParams{LockKey: o.keys.Owner, SetupKey: o.keys.Setup, Setup: o.Setup, Sample: sample})
+	if err != nil {
+		return result, err
+	}
+	if int(shared.Partition) != partition.Of(sample) {
+		return result, errors.New("this server hashes in another byte order, so workers cannot share: start all with --single")
+	}
+	result = eventsdb.TryOwnRow{InRecovery: shared.InRecovery, Pid: shared.Pid, Owned: shared.Owned}
+	others, err := queries.OtherSetups(ctx, eventsdb.OtherSetupsParams{SetupKey: int64(o.keys.Setup), Setup: int64(o.Setup)})
+	if err != nil {
+		return result, err
+	}
+	if others && !o.apart {
+		o.Log.Warn().Msg("other_workers_differ: their subscribers, event types, destination, ordering, audit or archive are not this worker's; it stands by until they have stopped. Another program needs a --group of its own")
+	}
+	o.apart = others
+	if others || !result.Owned {
+		result.Owned = false
+		err = o.standBy(ctx, queries)
+	}
+	return result, err
+}
+
+// Release gives ownership back after the last settle, and tells the standbys.
+func (o *Elector) Release(ctx context.Context, conn *pgx.Conn) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
+	defer cancel()
+	defer session.Close(ctx, conn) // which releases the lock too
+	queries := eventsdb.New(pgsession.Pinned(conn))
+	if err := queries.ReleaseAll(ctx); err != nil {
+		return
+	}
+	_ = queries.Notify(ctx, eventsdb.NotifyParams{Channel: pgnames.OfGroup(pgnames.ReleaseChannel, o.Group), Payload: ""}) // without it they find out within tryInterval
+}

@@ -1,0 +1,157 @@
+package schedule
+
+import (
+	"math"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgtype"
+)
+
+func TestRetries(t *testing.T) {
+	t.Parallel()
+	at := func(us int64) pgtype.Timestamptz { return timestamp(us) }
+	t.Run("a fresh owner looks at once, from the very start", func(t *testing.T) {
+		t.Parallel()
+		var r Retries
+		if r.Due(noon) {
+			t.Error("due before it has begun")
+		}
+		r.Found(noon, DuePage{Rows: []Due{{ID: 5, At: at(5)}}}, false)
+		r.FromStart(noon)
+		if !r.Due(noon) || r.AfterTime != (pgtype.Timestamptz{Valid: true, InfinityModifier: pgtype.NegativeInfinity}) || r.AfterID != 0 {
+			t.Errorf("%+v", r)
+		}
+	})
+	t.Run("after a look", func(t *testing.T) {
+		t.Parallel()
+		for _, tc := range []struct {
+			name        string
+			full, waits bool
+			next        time.Time
+		}{
+			{"a full page means to look at once", true, false, noon},
+			{"a full page counts more than the next retry", true, true, noon},
+			{"the next retry sets the timer", false, true, noon.Add(time.Hour)},
+			{"without one there is no timer", false, false, time.Time{}},
+		} {
+			r := Retries{Next: noon}
+			r.Found(noon, DuePage{NextIn: time.Hour, Waits: tc.waits}, tc.full)
+			if !r.Next.Equal(tc.next) {
+				t.Errorf("%s: timer %s", tc.name, r.Next)
+			}
+			if r.Due(noon) != tc.full {
+				t.Errorf("%s: due %t", tc.name, r.Due(noon))
+			}
+		}
+	})
+	t.Run("it is due from its very time on", func(t *testing.T) {
+		t.Parallel()
+		r := Retries{Next: noon}
+		if r.Due(noon.Add(-1)) || !r.Due(noon) || !r.Due(noon.Add(1)) {
+			t.Error("not due exactly from its time on")
+		}
+	})
+	t.Run("the earliest expectation is the timer", func(t *testing.T) {
+		t.Parallel()
+		var r Retries
+		for _, in := range []time.Duration{3, 1, 2} {
+			r.Expect(noon.Add(in*time.Minute), at(1))
+		}
+		if !r.Next.Equal(noon.Add(time.Minute)) {
+			t.Errorf("timer %s", r.Next)
+		}
+	})
+	t.Run("an expectation at or before the position takes it back", func(t *testing.T) {
+		t.Parallel()
+		for _, tc := range []struct {
+			name           string
+			expected       pgtype.Timestamptz
+			afterUS, after int64
+		}{
+			{"before", at(90), 89, 0},
+			{"at", at(100), 99, 0},
+			{"after", at(101), 100, 7},
+			{"unknown", pgtype.Timestamptz{}, 100, 7},
+			{"never", at(deadLetter), 100, 7},
+		} {
+			var r Retries
+			r.Found(noon, DuePage{Rows: []Due{{ID: 3, At: at(90)}, {ID: 7, At: at(100)}}}, false)
+			r.Expect(noon, tc.expected)
+			if r.AfterTime.Time.UnixMicro() != tc.afterUS || r.AfterID != tc.after {
+				t.Errorf("%s: position %d, %d", tc.name, r.AfterTime.Time.UnixMicro(), r.AfterID)
+			}
+		}
+	})
+	t.Run("no event is in retry", func(t *testing.T) {
+		t.Parallel()
+		none := func(change func(r *Retries)) bool {
+			var r Retries
+			r.FromStart(noon)
+			r.Found(noon, DuePage{}, false)
+			change(&r)
+			return r.None()
+		}
+		row := DuePage{Rows: []Due{{ID: 1, At: at(1)}}}
+		for name, tc := range map[string]struct {
+			want   bool
+			change func(r *Retries)
+		}{
+			"after a look from the start that found nothing": {true, func(*Retries) {}},
+			"not before":                                {false, func(r *Retries) { r.FromStart(noon) }},
+			"not once one is settled":                   {false, func(r *Retries) { r.Expect(noon, at(1)) }},
+			"not while one waits":                       {false, func(r *Retries) { r.Found(noon, DuePage{NextIn: time.Hour, Waits: true}, false) }},
+			"not while there are dead letters":          {false, func(r *Retries) { r.Found(noon, DuePage{Dead: true}, false) }},
+			"not once one was due":                      {false, func(r *Retries) { r.Found(noon, row, false) }},
+			"nor after a look at those behind it alone": {false, func(r *Retries) { r.Found(noon, row, false); r.Found(noon, DuePage{}, false) }},
+			"but after another from the start": {true, func(r *Retries) {
+				r.Found(noon, row, false)
+				r.Confirm(noon)
+				r.Found(noon, DuePage{}, false)
+			}},
+			"which has to wait for one that is expected": {false, func(r *Retries) {
+				r.Found(noon, row, false)
+				r.Expect(noon.Add(time.Hour), at(2))
+				r.Confirm(noon)
+				r.Found(noon, DuePage{}, false)
+			}},
+		} {
+			if got := none(tc.change); got != tc.want {
+				t.Errorf("%s: %t", name, got)
+			}
+		}
+	})
+	t.Run("a look to confirm comes now, and goes back only where no retry waits", func(t *testing.T) {
+		t.Parallel()
+		r := Retries{Next: noon.Add(time.Hour), AfterTime: at(3), AfterID: 7, some: true}
+		if r.Confirm(noon); !r.Next.Equal(noon) || r.AfterTime != at(3) || r.AfterID != 7 {
+			t.Errorf("one waits: %+v", r)
+		}
+		r.Next = time.Time{}
+		if r.Confirm(noon); !r.Next.Equal(noon) || r.AfterTime.InfinityModifier != pgtype.NegativeInfinity {
+			t.Errorf("none waits: %+v", r)
+		}
+		r = Retries{}
+		if r.Confirm(noon); !r.Next.IsZero() {
+			t.Errorf("there is none: %+v", r)
+		}
+	})
+	t.Run("a position before all times stays", func(t *testing.T) {
+		t.Parallel()
+		var r Retries
+		r.FromStart(noon)
+		r.Expect(noon, at(5))
+		if r.AfterTime.InfinityModifier != pgtype.NegativeInfinity {
+			t.Errorf("%+v", r)
+		}
+	})
+}
+
+const deadLetter = math.MaxInt64
+
+func timestamp(us int64) pgtype.Timestamptz {
+	if us == deadLetter {
+		return pgtype.Timestamptz{Valid: true, InfinityModifier: pgtype.Infinity}
+	}
+	return pgtype.Timestamptz{Valid: true, Time: time.UnixMicro(us)}
+}

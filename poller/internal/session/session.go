@@ -1,0 +1,195 @@
+package session
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"net"
+	"sync/atomic"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/errtext"
+	"github.com/outbox/outbox/internal/lib/pgsession"
+)
+
+// Session is the owner's dedicated connection. Every fetch runs on it, so that none can succeed
+// without ownership.
+type Session struct {
+	conn      *pgx.Conn
+	PID       int32         // of the server's process
+	Pinned    eventsdb.DBTX // conn, while it has the server session with the locks
+	Queries   *eventsdb.Queries
+	pool      *pgxpool.Pool
+	waiting   func() time.Duration  // for the server's next bytes
+	late      func(error)           // told of a statement that takes long
+	statement atomic.Int64          // counts beginnings and ends of statements: odd while one is under way
+	watchdog  *time.Timer           // runs while a statement does
+	cause     atomic.Pointer[error] // why the session was given up
+	answered  atomic.Int64          // when it last answered, in nanoseconds since started
+}
+
+const (
+	// Silence is how long the next bytes of an answer may take before the server is asked, through
+	// the pool, whether it works on the statement at all. As long as it does the session waits:
+	// without the session the ownership would end, and a standby would repeat what handlers are
+	// working on.
+	Silence = time.Second
+	// silenceAlone is how long the wait may be where the pool does not answer either.
+	silenceAlone = time.Minute
+	// Lease is how long after the last answer handlers may still be started: another worker may own
+	// the outbox since.
+	Lease = 5 * time.Second
+)
+
+// started makes times that survive a change of the wall clock.
+var started = time.Now()
+
+// New wraps the connection of the server's process pid. The watchdog asks about that process
+// through the pool, and calls late for a statement that takes long.
+func New(conn *pgx.Conn, pid int32, pool *pgxpool.Pool, late func(error)) *Session {
+	pinned := pgsession.Pinned(conn)
+	s := &Session{conn: conn, PID: pid, Pinned: pinned, Queries: eventsdb.New(pinned), pool: pool, waiting: pgsession.Waiting(conn), late: late}
+	s.answered.Store(int64(time.Since(started)))
+	return s
+}
+
+// Alive reports whether handlers may be started.
+func (s *Session) Alive() bool {
+	return time.Since(started)-time.Duration(s.answered.Load()) < Lease
+}
+
+var (
+	errSilent = errors.New("the server is not working on the statement, and nothing has arrived for a second: the connection is dead")
+	errAlone  = fmt.Errorf("nothing has arrived for %s, and the database does not answer through the pool either", silenceAlone)
+)
+
+// errLate says that the server has been working on a statement for long.
+func errLate(waited time.Duration) error {
+	return fmt.Errorf("the server has been working on a statement for %s: does something hold a lock on events.outbox?", waited.Round(time.Second))
+}
+
+// Watch has statements end with ctx, and watches over their answers, until end is called.
+func (s *Session) Watch(ctx context.Context) (end func()) {
+	ended, interrupted := make(chan struct{}), make(chan struct{})
+	s.watchdog = time.AfterFunc(math.MaxInt64, func() { s.checkServer(ended) })
+	stop := context.AfterFunc(ctx, func() {
+		s.interrupt()
+		close(interrupted)
+	})
+	return func() {
+		s.watchdog.Stop()
+		close(ended)
+		if !stop() {
+			<-interrupted
+			_ = s.socket().SetDeadline(time.Time{}) // where it found no statement, the connection is as good as before
+		}
+	}
+}
+
+// Ask runs one statement. If the answer is late and the server has no such statement under way, the
+// connection is dead although it looks open (a silent network, a stopped proxy): it is closed, and
+// so is the server's end, which would otherwise keep the ownership.
+//
+// The statement is not given ctx, for whose end pgx would start a goroutine each time: watch waits
+// for it once.
+func (s *Session) Ask(ctx context.Context, name string, statement func(context.Context) error) error {
+	s.statement.Add(1)
+	s.watchdog.Reset(Silence + Silence/20) // the wait for the answer begins a little later
+	err := statement(context.WithoutCancel(ctx))
+	s.watchdog.Stop()
+	s.statement.Add(1)
+	if err != nil {
+		if cause := s.cause.Load(); cause != nil {
+			err = fmt.Errorf("%w: %w", *cause, err)
+		}
+		return fmt.Errorf("%s: %w", name, err)
+	}
+	s.answered.Store(int64(time.Since(started)))
+	return nil
+}
+
+// Change is ask for a statement that writes: see the query ForgetPlans.
+func (s *Session) Change(ctx context.Context, name string, statement func(context.Context) error) error {
+	if err := s.Ask(ctx, name, s.Queries.ForgetPlans); err != nil {
+		return err
+	}
+	return s.Ask(ctx, name, statement)
+}
+
+// checkServer watches the wait for an answer until the statement is over, or the session is. Where
+// nothing arrives it asks through the pool what the server is doing for this session.
+func (s *Session) checkServer(ended <-chan struct{}) {
+	for statement := s.statement.Load(); statement%2 == 1 && s.statement.Load() == statement; {
+		ctx, cancel := context.WithTimeout(context.Background(), Silence)
+		if waited := s.waiting(); waited >= Silence {
+			state, err := AsLogin(ctx, s.pool, (*eventsdb.Queries).SessionState, s.PID)
+			if s.waiting() >= waited { // nothing has arrived meanwhile
+				s.judge(ctx, waited, state, err)
+			}
+		}
+		select {
+		case <-ctx.Done(): // once a silence
+		case <-ended:
+			cancel()
+			return
+		}
+		cancel()
+	}
+}
+
+// judge decides about a session that has waited so long, by what the server is doing for it, or by
+// the error of that question.
+func (s *Session) judge(ctx context.Context, waited time.Duration, state string, err error) {
+	switch {
+	case err != nil && waited >= silenceAlone:
+		s.GiveUp(errAlone)
+	case err != nil:
+	case state == "idle" || state == "gone":
+		_, _ = AsLogin(ctx, s.pool, (*eventsdb.Queries).TerminateSession, s.PID) // at worst the standby's watch does it
+		s.GiveUp(errSilent)
+	case waited >= Lease: // no handler starts any more
+		s.late(errLate(waited))
+	}
+}
+
+// Refused reports whether err is the server's answer to a statement that it did not carry out. The
+// session is as good as before then, and so is the ownership. A session that has lost a prepared
+// statement is another one.
+func (s *Session) Refused(err error) bool {
+	return errtext.SQLState(err) != "" && !errtext.LostStatement(err) && !s.conn.IsClosed()
+}
+
+// GiveUp makes the statement fail.
+func (s *Session) GiveUp(cause error) {
+	s.cause.Store(&cause)
+	s.interrupt()
+}
+
+// interrupt ends the read that is under way, or the next one. By a deadline, since Close makes pgx
+// dial a cancel request.
+func (s *Session) interrupt() { _ = s.socket().SetDeadline(started) }
+
+func (s *Session) socket() net.Conn { return s.conn.PgConn().Conn() }
+
+// AsLogin runs a query about the sessions of workers: see [pgsession.AsLogin].
+func AsLogin[P, R any](ctx context.Context, on pgsession.Beginner, query func(*eventsdb.Queries, context.Context, P) (R, error), params P) (result R, err error) {
+	err = pgsession.Within(ctx, on, pgsession.AsLogin, func(tx pgx.Tx) (err error) {
+		result, err = query(eventsdb.New(pgsession.Statements(tx)), ctx, params)
+		return err
+	})
+	return result, err
+}
+
+const closeTimeout = 3 * time.Second
+
+// Close closes a connection that is of no use any more, whatever that says.
+func Close(ctx context.Context, conn *pgx.Conn) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
+	defer cancel()
+	_ = conn.Close(ctx)
+}

@@ -1,0 +1,22 @@
+package session
+
+import (
+	"testing"
+	"time"
+)
+
+func TestLeaseEndsWithoutAnswers(t *testing.T) {
+	s := &Session{}
+	s.answered.Store(int64(time.Since(started) - 2*Lease))
+	if s.Alive() {
+		t.Error("handlers may start although the server has not answered for long")
+	}
+}
+
+func TestWaitsWhileTheServerWorks(t *testing.T) {
+	var late error
+	s := &Session{late: func(err error) { late = err }}
+	if s.judge(t.Context(), 24*time.Hour, "active", nil); late == nil || s.cause.Load() != nil {
+		t.Errorf("reported %v, given up: %t", late, s.cause.Load() != nil)
+	}
+}
