@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/outbox/outbox/internal/lib/input"
 	"github.com/outbox/outbox/sink/cloudevent"
 )
 
@@ -85,7 +86,7 @@ func (i *Inbox) receive(w http.ResponseWriter, r *http.Request) *refusal {
 	if err != nil {
 		return &refusal{http.StatusBadRequest, "the body could not be read"}
 	}
-	fingerprints, err := verify(i.secrets.keys(), r.Header, body)
+	fingerprints, err := verify(i.secrets.Now(), r.Header, body)
 	if err != nil {
 		return &refusal{http.StatusUnauthorized, err.Error()}
 	}
@@ -109,8 +110,8 @@ func (i *Inbox) receive(w http.ResponseWriter, r *http.Request) *refusal {
 
 // receiveBatch stores the good events of a batch, and names the others by their index.
 func (i *Inbox) receiveBatch(ctx context.Context, body []byte, fingerprints []string) *refusal {
-	var list []json.RawMessage
-	if err := json.Unmarshal(bytes.TrimPrefix(body, []byte("\ufeff")), &list); err != nil {
+	list, err := openList(body)
+	if err != nil {
 		return unprocessable(fmt.Errorf("the body is no list of CloudEvents: %w", err))
 	}
 	var reasons []error
@@ -122,7 +123,11 @@ func (i *Inbox) receiveBatch(ctx context.Context, body []byte, fingerprints []st
 	}
 	var events []*cloudevent.Event
 	var indexes []int
-	for index, text := range list {
+	for index := 0; list.More(); index++ {
+		var text json.RawMessage
+		if err := list.Decode(&text); err != nil {
+			return unprocessable(err)
+		}
 		if e, err := cloudevent.Parse(text); err != nil {
 			refuse(index, err)
 		} else {
@@ -142,6 +147,24 @@ func (i *Inbox) receiveBatch(ctx context.Context, body []byte, fingerprints []st
 		reasons = append(reasons, fmt.Errorf("and %d more", bad-maxReasons))
 	}
 	return unprocessable(errors.Join(reasons...))
+}
+
+// openList returns a decoder at the first element of a JSON array. A slice of all elements could
+// take twenty times the memory of the body.
+func openList(body []byte) (*json.Decoder, error) {
+	body, err := input.Decode(body)
+	if err != nil {
+		return nil, err
+	}
+	if !json.Valid(body) { // a byte that is not UTF-8 refuses only its own event
+		return nil, input.CheckJSON(body)
+	}
+	list := json.NewDecoder(bytes.NewReader(body))
+	// Go writes an empty slice as null.
+	if first, err := list.Token(); err != nil || first != json.Delim('[') && first != nil {
+		return nil, errors.New("it does not begin with [")
+	}
+	return list, nil
 }
 
 // messageOf returns a request as a message.

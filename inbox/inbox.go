@@ -11,6 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -22,6 +23,7 @@ import (
 	"github.com/outbox/outbox/internal/lib/insert"
 	"github.com/outbox/outbox/internal/lib/pgsession"
 	"github.com/outbox/outbox/internal/lib/repeats"
+	"github.com/outbox/outbox/internal/lib/secretfile"
 	"github.com/outbox/outbox/sink/cloudevent"
 )
 
@@ -67,7 +69,7 @@ type Inbox struct {
 	db       insert.Query
 	again    insert.Query // db, with our isolation level and without timeouts
 	reset    func()       // closes the pool's connections
-	secrets  secrets
+	secrets  secretfile.Keys
 	maxBytes int64
 	log      zerolog.Logger
 	refused  repeats.Log // statuses of refusals
@@ -95,7 +97,10 @@ type entry struct {
 
 // New returns an inbox, or everything that is wrong with cfg. It does not connect.
 func New(cfg Config) (*Inbox, error) {
-	secrets, err := openSecrets(cfg)
+	secrets, err := secretfile.OpenKeys(cfg.Secrets, cfg.SecretFiles, cfg.Log)
+	if len(cfg.Secrets) > 0 && strings.TrimSpace(strings.Join(cfg.Secrets, "")) == "" {
+		err = errors.Join(err, errors.New("the secrets are empty")) // everybody could send events
+	}
 	if cfg.DB == nil {
 		err = errors.Join(err, errors.New("DB is required"))
 	}

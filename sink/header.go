@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/outbox/outbox/internal/lib/secretfile"
 )
 
 // ownHeaders are headers that the sink or net/http sets. One Idempotency-Key for all events would
@@ -47,4 +49,33 @@ func checkedHeader(given http.Header) (http.Header, error) {
 		}
 	}
 	return header, errors.Join(errs...)
+}
+
+// headerFiles are the HeaderFiles of a [WebhookConfig].
+type headerFiles map[string][]*secretfile.File[string]
+
+func openHeaderFiles(cfg WebhookConfig) (headerFiles, error) {
+	files := make(headerFiles)
+	var errs []error
+	for header, names := range cfg.HeaderFiles {
+		for _, name := range names {
+			file, err := secretfile.Open(name, func(value string) (string, error) { return value, CheckHeader(header, value) }, cfg.Log)
+			files[header], errs = append(files[header], file), append(errs, err)
+		}
+	}
+	if err := errors.Join(errs...); err != nil {
+		return nil, err
+	}
+	return files, nil
+}
+
+// header returns a copy of the fixed headers, with the values that the files have now.
+func (f headerFiles) header(fixed http.Header) http.Header {
+	header := fixed.Clone()
+	for name, list := range f {
+		for _, file := range list {
+			header.Add(name, file.Value())
+		}
+	}
+	return header
 }

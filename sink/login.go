@@ -5,16 +5,17 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"sync"
 	"time"
+	"unicode/utf8"
 
 	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/internal/lib/redact"
 	"github.com/outbox/outbox/internal/lib/repeats"
+	"github.com/outbox/outbox/internal/lib/secretfile"
 )
 
 // Credentials returns the user and password of the address. The option password-file names a file
@@ -49,19 +50,12 @@ func (a *Address) TLSFor(secure string) *tls.Config {
 func (a *Address) TLS() *tls.Config {
 	cfg := &tls.Config{MinVersion: tls.VersionTLS12}
 	if file := a.Text("ca-file"); file != "" {
-		content, err := os.ReadFile(file)
 		cfg.RootCAs = x509.NewCertPool()
-		if err != nil {
-			a.errs = append(a.errs, fmt.Errorf("ca-file: %w", err))
-		} else if !cfg.RootCAs.AppendCertsFromPEM(content) {
-			a.errs = append(a.errs, fmt.Errorf("ca-file: %s has no certificate", file))
-		}
+		a.errs = append(a.errs, addAuthorities(cfg.RootCAs, file))
 	}
 	if cert, key := a.Text("cert-file"), a.Text("key-file"); cert != "" || key != "" {
-		pair, err := tls.LoadX509KeyPair(cert, key)
-		if err != nil {
-			a.errs = append(a.errs, fmt.Errorf("cert-file and key-file: %w", redact.FileError(err)))
-		}
+		pair, err := readKeyPair(cert, key)
+		a.errs = append(a.errs, err)
 		cfg.Certificates = []tls.Certificate{pair}
 	}
 	return cfg
@@ -123,13 +117,12 @@ func (a *Address) secret(option string) string {
 	if file == "" {
 		return ""
 	}
-	content, err := os.ReadFile(file)
-	text := strings.TrimSpace(strings.TrimPrefix(string(content), "\ufeff"))
+	text, err := secretfile.Read(file)
 	switch {
 	case err != nil:
 		a.errs = append(a.errs, fmt.Errorf("%s: %w", option, redact.FileError(err)))
-	case strings.HasPrefix(text, "\xff\xfe"), strings.HasPrefix(text, "\xfe\xff"):
-		a.errs = append(a.errs, fmt.Errorf("%s: %s is UTF-16: save it as UTF-8", option, file))
+	case strings.Contains(text, "\n"), !utf8.ValidString(text):
+		a.Log.Warn().Str("option", option).Str("file", file).Msg("password_file_doubtful: it is not one line of UTF-8, and all of it is sent")
 	case text == "":
 		a.Log.Warn().Str("option", option).Str("file", file).Msg("password_file_empty")
 	}

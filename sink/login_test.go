@@ -23,7 +23,7 @@ func TestFreshCredentials(t *testing.T) {
 	if a.Err() == nil {
 		t.Error("a file that is missing at the start is no error")
 	}
-	for _, step := range [][2]string{{"one\n", "one"}, {"", "one"}, {"\ufefft wo\r\n", "t wo"}, {"\xff\xfe3\x00", "t wo"}, {"four", "four"}} {
+	for _, step := range [][2]string{{"one\n", "one"}, {"", "one"}, {"\ufefft wo\r\n", "t wo"}, {"\xff\xfe3", "t wo"}, {"four", "four"}} {
 		if err := os.WriteFile(file, []byte(step[0]), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -33,5 +33,17 @@ func TestFreshCredentials(t *testing.T) {
 	}
 	if !strings.Contains(log.String(), "UTF-16") {
 		t.Errorf("log: %s", &log)
+	}
+}
+
+func TestDoubtfulPasswordIsSentAndLogged(t *testing.T) {
+	t.Parallel()
+	for _, content := range []string{"# Redis\nsesame", "caf\xe9"} {
+		var log bytes.Buffer
+		a := withFiles(t, map[string]string{"password-file": content})
+		a.Log = zerolog.New(&log)
+		if _, password := a.Credentials(); password != content || !strings.Contains(log.String(), "password_file_doubtful") {
+			t.Errorf("%q: password %q, log %s", content, password, &log)
+		}
 	}
 }

@@ -20,7 +20,7 @@ import (
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/lib/redact"
-	"github.com/outbox/outbox/internal/lib/signature"
+	"github.com/outbox/outbox/internal/lib/secretfile"
 	"github.com/outbox/outbox/sink/cloudevent"
 )
 
@@ -106,12 +106,12 @@ type Webhook struct {
 	name        string         // URL without credentials and query
 	secrets     redact.Secrets // of URL and headers
 	header      http.Header
-	files       files
+	files       headerFiles
 	auth        authorization
 	credentials string // for people: what the receiver knows the sink by
 	source      string
 	structured  bool
-	signer      signature.Keys
+	keys        secretfile.Keys
 	permanent   []int
 	timeout     time.Duration
 	transport   http.RoundTripper
@@ -123,10 +123,10 @@ type Webhook struct {
 func NewWebhook(cfg WebhookConfig) (*Webhook, error) {
 	address, urlErr := parseAddress(cfg.URL)
 	header, headerErr := checkedHeader(cfg.Header)
-	files, filesErr := openFiles(cfg)
+	files, filesErr := openHeaderFiles(cfg)
 	own := files.header(header)
 	auth, authErr := newAuthorization(address, cfg.Token, own)
-	signer, secretsErr := signature.Parse(cfg.Secrets)
+	keys, secretsErr := secretfile.OpenKeys(cfg.Secrets, cfg.SecretFiles, cfg.Log)
 	permanent, permanentErr := permanentStatuses(cfg.Permanent)
 	var limitsErr error
 	if cfg.Timeout < 0 || cfg.Concurrency < 0 {
@@ -140,11 +140,11 @@ func NewWebhook(cfg WebhookConfig) (*Webhook, error) {
 		name:        (&url.URL{Scheme: address.Scheme, Host: address.Host, Path: address.Path, RawPath: address.RawPath}).String(),
 		secrets:     redact.Of(address),
 		auth:        auth,
-		credentials: credentials(files.keys(signer), auth, own),
+		credentials: credentials(keys.Now(), auth, own),
 		files:       files,
 		source:      cfg.Source,
 		structured:  cfg.Structured,
-		signer:      signer,
+		keys:        keys,
 		permanent:   permanent,
 		timeout:     cmp.Or(cfg.Timeout, DefaultWebhookTimeout),
 		transport:   cfg.Transport,
@@ -199,7 +199,7 @@ func (w *Webhook) Handle(ctx context.Context, e *event.Event) error {
 	}
 	secrets := func() redact.Secrets {
 		sent := []string{strings.TrimPrefix(req.Header.Get("Authorization"), "Bearer ")}
-		for name := range w.files.headers {
+		for name := range w.files {
 			sent = append(sent, req.Header.Values(name)...)
 		}
 		return w.secrets.With(sent...)
@@ -251,7 +251,7 @@ func (w *Webhook) request(ctx context.Context, e *event.Event) (*http.Request, e
 	// The request belongs to the delivery's span, where there is one. The publisher's is in the
 	// event (CloudEvents, "Distributed Tracing extension", says which goes where).
 	propagation.TraceContext{}.Inject(ctx, propagation.HeaderCarrier(req.Header))
-	if err := w.files.keys(w.signer).Sign(req.Header, e.PublicID.String(), time.Now(), body); err != nil {
+	if err := w.keys.Now().Sign(req.Header, e.PublicID.String(), time.Now(), body); err != nil {
 		return nil, err
 	}
 	return req, nil

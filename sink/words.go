@@ -7,12 +7,16 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/outbox/outbox/internal/lib/input"
 	"github.com/outbox/outbox/internal/lib/redact"
 )
 
 // words returns what the body of an answer says to people, on one line: the message in JSON, the
 // title of a page, or the beginning of any other text. Secrets go before the text is cut.
 func words(body []byte, secrets redact.Secrets) string {
+	if text, err := input.Decode(body); err == nil {
+		body = text
+	}
 	var value any
 	_ = json.Unmarshal(body, &value) // else it is no JSON, and value stays nil
 	return oneLine([]byte(secrets.Hide(cmp.Or(message(value), title(string(body)), string(body)))))

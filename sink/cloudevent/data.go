@@ -11,12 +11,11 @@ import (
 	"slices"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/outbox/outbox/internal/lib/input"
 )
 
 const jsonType = "application/json"
-
-// byteOrderMark may be ignored at the start of JSON (RFC 8259, 8.1).
-var byteOrderMark = []byte("\ufeff")
 
 // textFormats are the subtypes and suffixes of media types that are text outside of text/*.
 var textFormats = []string{"xml", "yaml", "toml", "csv", "ndjson", "jsonl", "javascript", "graphql", "sql", "jwt", "text", "www-form-urlencoded"}
@@ -77,9 +76,8 @@ func dataOf(contentType string, body []byte) (data json.RawMessage, binary bool,
 	if len(body) == 0 || isJSON && len(bytes.Trim(body, " \t\r\n")) == 0 {
 		return json.RawMessage("null"), false, nil
 	}
-	if isJSON || kind == "" {
-		data = bytes.TrimPrefix(body, byteOrderMark)
-		if err = checkJSON(data); err == nil {
+	if isJSON || kind == "" && !input.IsUTF16(body) { // other bytes can look like UTF-16
+		if data, err = readJSON(body); err == nil {
 			return data, false, nil
 		}
 		if isJSON {
@@ -105,17 +103,11 @@ func readsAsUTF8(text []byte, charset string) bool {
 	return extendsASCII && !slices.ContainsFunc(text, func(c byte) bool { return c >= utf8.RuneSelf })
 }
 
-// checkJSON says why and where a text is not JSON.
-func checkJSON(text []byte) error {
-	if !utf8.Valid(text) {
-		return errors.New("it is not valid UTF-8")
+// readJSON returns a body as JSON in UTF-8, or says why and where the body is not JSON.
+func readJSON(body []byte) ([]byte, error) {
+	text, err := input.Decode(body)
+	if err != nil {
+		return nil, err
 	}
-	if json.Valid(text) {
-		return nil
-	}
-	err := json.Unmarshal(text, new(json.RawMessage))
-	if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
-		return fmt.Errorf("at byte %d: %w", syntax.Offset, err)
-	}
-	return err
+	return text, input.CheckJSON(text)
 }

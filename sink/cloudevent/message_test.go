@@ -33,7 +33,7 @@ func FuzzParseMessage(f *testing.F) {
 			}
 			return
 		}
-		if text := bytes.TrimSpace(bytes.TrimPrefix(body, byteOrderMark)); len(text) == 0 || json.Valid(text) {
+		if _, err := readJSON(body); err == nil || len(bytes.TrimSpace(body)) == 0 {
 			return
 		}
 		got := []byte(textOf(e.Data))

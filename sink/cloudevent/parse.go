@@ -41,8 +41,8 @@ type attributes map[string]json.RawMessage
 
 // Parse reads an event in the structured mode: one JSON object.
 func Parse(body []byte) (*Event, error) {
-	body = bytes.TrimPrefix(body, byteOrderMark)
-	if err := checkJSON(body); err != nil {
+	body, err := readJSON(body)
+	if err != nil {
 		return nil, fmt.Errorf("the body is no CloudEvent in JSON: %w", err)
 	}
 	if bytes.TrimSpace(body)[0] != '{' {

@@ -103,3 +103,19 @@ func TestRuns(t *testing.T) {
 		t.Errorf("%v", runs)
 	}
 }
+
+func FuzzTemplate(f *testing.F) {
+	f.Add("events.{aggregate_type}.{type}", "a.*>")
+	f.Fuzz(func(t *testing.T, text, value string) {
+		template, err := ParseTemplate(text)
+		if err != nil {
+			return
+		}
+		name := template.For(&event.Event{Type: value, AggregateType: value})
+		for _, mark := range []string{".", "*", ">", "#", " "} {
+			if strings.Count(name, mark) != strings.Count(text, mark) {
+				t.Errorf("the event has added %q to %q", mark, name)
+			}
+		}
+	})
+}

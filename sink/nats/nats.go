@@ -211,7 +211,7 @@ func login(a *sink.Address) (opts []client.Option) {
 		opts = append(opts, client.TokenHandler(func() string { return cmp.Or(credentials()) }))
 	}
 	if file := a.Text("creds-file"); file != "" {
-		opts = append(opts, client.UserCredentials(file))
+		opts = append(opts, credsFile(file))
 	}
 	return opts
 }

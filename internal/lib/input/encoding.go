@@ -45,6 +45,12 @@ func encodingOf(start []byte) (encoding, error) {
 	return encoding{}, nil
 }
 
+// IsUTF16 reports whether [Decode] converts a text with this start.
+func IsUTF16(start []byte) bool {
+	e, _ := encodingOf(start)
+	return e.utf16 != nil
+}
+
 // Decode drops a byte order mark, and converts UTF-16 to UTF-8. It does not copy other text.
 func Decode(text []byte) ([]byte, error) {
 	e, err := encodingOf(text)

@@ -3,18 +3,18 @@ package secretfile
 
 import (
 	"os"
-	"strings"
 	"sync"
 
 	"github.com/rs/zerolog"
 
+	"github.com/outbox/outbox/internal/lib/input"
 	"github.com/outbox/outbox/internal/lib/redact"
 )
 
-// Read returns a file's text, without a byte order mark and without white space around it.
+// Read returns a file's text as [input.ReadSetting] does.
 func Read(name string) (string, error) {
-	content, err := os.ReadFile(name)
-	return strings.TrimSpace(strings.TrimPrefix(string(content), "\ufeff")), err
+	text, err := input.ReadSetting(name)
+	return string(text), err
 }
 
 // Regular reports whether a file can be read more than once, unlike a pipe.

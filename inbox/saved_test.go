@@ -1,0 +1,34 @@
+package inbox_test
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/outbox/outbox/inbox"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/saved"
+)
+
+func TestBodiesInEveryForm(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	in := newInbox(t, inbox.Config{DB: db.Pool})
+	const data = "{\n\"name\": \"café 😀\"\n}\n"
+	for form := range saved.Forms("") {
+		const event = `{"id": "ID", "source": "/shop", "type": "Paid", "data": ` + data + "}"
+		for kind, body := range map[string]string{"json": data, "cloudevents+json": event, "cloudevents-batch+json": "[" + event + "]"} {
+			id := kind + ", " + form
+			r := httptest.NewRequest(http.MethodPost, "/", strings.NewReader(saved.Forms(strings.Replace(body, "ID", id, 1))[form]))
+			r.Header = http.Header{"Content-Type": {"application/" + kind}, "Ce-Id": {id}, "Ce-Source": {"/shop"}, "Ce-Type": {"Paid"}}
+			answer := httptest.NewRecorder()
+			in.ServeHTTP(answer, r)
+			var same bool
+			err := db.Pool.QueryRow(t.Context(), "SELECT payload->'data' = $1 FROM events.outbox WHERE payload#>>'{metadata,causation_id}' = $2", data, id).Scan(&same)
+			if answer.Code != http.StatusNoContent || !same {
+				t.Errorf("%s: %d %s, %v", id, answer.Code, answer.Body, err)
+			}
+		}
+	}
+}

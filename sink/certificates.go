@@ -1,0 +1,54 @@
+package sink
+
+import (
+	"bytes"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+
+	"github.com/outbox/outbox/internal/lib/input"
+	"github.com/outbox/outbox/internal/lib/redact"
+)
+
+// addAuthorities adds the certificates of the option ca-file to a pool.
+func addAuthorities(pool *x509.CertPool, file string) error {
+	text, err := readPEM("ca-file", file)
+	if err == nil && !pool.AppendCertsFromPEM(text) {
+		return fmt.Errorf("ca-file: %s has no certificate", file)
+	}
+	return err
+}
+
+// readKeyPair reads the files of the options cert-file and key-file.
+func readKeyPair(certFile, keyFile string) (tls.Certificate, error) {
+	if certFile == "" || keyFile == "" {
+		return tls.Certificate{}, errors.New("cert-file and key-file: give both; they can name the same file")
+	}
+	cert, certErr := readPEM("cert-file", certFile)
+	key, keyErr := readPEM("key-file", keyFile)
+	if err := errors.Join(certErr, keyErr); err != nil {
+		return tls.Certificate{}, err
+	}
+	pair, err := tls.X509KeyPair(cert, key)
+	switch {
+	case err == nil:
+		return pair, nil
+	case bytes.Contains(key, []byte("ENCRYPTED")):
+		return pair, errors.New("key-file: the key has a passphrase: remove that with `openssl pkey`")
+	}
+	return pair, fmt.Errorf("cert-file and key-file: %w", err)
+}
+
+func readPEM(option, file string) ([]byte, error) {
+	text, err := input.ReadSetting(file)
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("%s: %w", option, redact.FileError(err))
+	case !bytes.Contains(text, []byte("-----BEGIN ")):
+		return nil, fmt.Errorf("%s: %s has no certificate or key in PEM, which begins with -----BEGIN", option, file)
+	case !bytes.Contains(text, []byte("-----\n")):
+		return nil, fmt.Errorf("%s: %s has lost the line breaks of PEM", option, file)
+	}
+	return text, nil
+}
