@@ -7,7 +7,10 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"regexp"
 	"strings"
+
+	"github.com/outbox/outbox/internal/lib/input"
 )
 
 // extent is where the last whole batch of a file ends, and whether the end of its last line is
@@ -17,39 +20,78 @@ type extent struct {
 	open  bool
 }
 
+const (
+	// headBytes of a line show its encoding and the event's id.
+	headBytes = 4096
+	// parsedBytes bounds the memory for the check of one line. Events can be longer.
+	parsedBytes = 32 << 20
+)
+
+// ownStart is the start of a line as [CopyLines] writes it.
+var ownStart = regexp.MustCompile(`^\{"id": ?-?\d+,`)
+
 // wholeLines checks a file of lines: its first line and its end.
 func wholeLines(file io.ReaderAt, size int64) (extent, error) {
+	head, err := readPart(file, 0, min(size, headBytes))
+	switch {
+	case err != nil:
+		return extent{}, err
+	case input.IsUTF16(head):
+		return extent{}, errors.New("it exists already and is UTF-16: save it as UTF-8, or give another file")
+	case bytes.HasPrefix(head, magic):
+		return extent{}, errors.New("it exists already and is compressed: end its name in .gz, or give another file")
+	case size <= headBytes && len(input.Trim(head)) == 0:
+		return extent{whole: size}, nil
+	}
 	start, err := lastLine(file, size)
 	if err != nil {
 		return extent{}, err
 	}
-	if start > 0 && !isEvent(io.NewSectionReader(file, 0, start)) {
+	if (start > 0 || size > parsedBytes) && !isEvent(io.NewSectionReader(file, 0, size)) {
 		return extent{}, errForeign("holds something else than events", 0)
 	}
-	if start == size {
-		return extent{whole: size}, nil
+	return wholeEnd(file, start, size)
+}
+
+// wholeEnd checks the bytes after the last line break. Only the beginning of one event counts as
+// half-written.
+func wholeEnd(file io.ReaderAt, start, size int64) (extent, error) {
+	tail, err := readPart(file, start, min(size-start, parsedBytes))
+	if err != nil {
+		return extent{}, err
 	}
-	begin := make([]byte, min(2, size-start))
-	if _, err := file.ReadAt(begin, start); err != nil {
-		return extent{}, cause(err)
-	}
-	if !bytes.HasPrefix([]byte(`{"`), begin) {
+	tail = input.Trim(tail)
+	values := json.NewDecoder(bytes.NewReader(tail))
+	complete := values.Decode(&struct{}{}) == nil
+	switch rest := tail[values.InputOffset():]; {
+	case len(tail) == 0, complete && len(rest) == 0 && isEvent(bytes.NewReader(tail)):
+		return extent{whole: size, open: start < size}, nil
+	case complete && bytes.ContainsRune(rest, '\r'):
+		return extent{}, errForeign("has lines that end in CR alone", start)
+	case complete, !bytes.HasPrefix([]byte(`{"`), tail[:min(2, len(tail))]):
 		return extent{}, errForeign("holds something else than events", start)
-	}
-	tail := make([]byte, size-start)
-	if _, err := file.ReadAt(tail, start); err != nil {
-		return extent{}, cause(err)
-	}
-	if json.Valid(tail) && isEvent(bytes.NewReader(tail)) {
-		return extent{whole: size, open: true}, nil
 	}
 	return extent{whole: start}, nil
 }
 
-// isEvent reports whether text begins with a copy of an event.
+func readPart(file io.ReaderAt, start, length int64) ([]byte, error) {
+	part := make([]byte, length)
+	_, err := io.ReadFull(io.NewSectionReader(file, start, length), part)
+	return part, cause(err)
+}
+
+// isEvent reports whether text begins with a copy of an event. It parses only a line that another
+// program has rewritten: a payload can be too large or too deep for that.
 func isEvent(text io.Reader) bool {
+	lines := bufio.NewReaderSize(io.LimitReader(text, parsedBytes), headBytes)
+	head, _ := lines.Peek(headBytes) // a text can be shorter
+	trimmed := input.Trim(head)
+	if ownStart.Match(trimmed) {
+		return true
+	}
+	_, _ = lines.Discard(bytes.Index(head, trimmed)) // the head is in the buffer
 	var event struct{ ID *int64 }
-	return json.NewDecoder(text).Decode(&event) == nil && event.ID != nil
+	return json.NewDecoder(lines).Decode(&event) == nil && event.ID != nil
 }
 
 // lastLine returns the position after the last line break.
