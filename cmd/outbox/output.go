@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -142,10 +143,22 @@ func outputFlag(cmd *cobra.Command, formats ...string) *choice {
 
 // writeJSON writes v in several lines, for programs and people.
 func writeJSON(w io.Writer, v any) error {
-	encoder := json.NewEncoder(w)
+	text, err := marshal(v)
+	if err != nil {
+		return err
+	}
+	return screen.WriteJSON(w, text)
+}
+
+func marshal(v any) ([]byte, error) {
+	if own, ok := v.(json.Marshaler); ok {
+		return own.MarshalJSON() // an encoder would refuse more than 10,000 levels
+	}
+	var text bytes.Buffer
+	encoder := json.NewEncoder(&text)
 	encoder.SetEscapeHTML(false)
-	encoder.SetIndent("", "  ")
-	return encoder.Encode(v)
+	err := encoder.Encode(v)
+	return text.Bytes(), err
 }
 
 // counted returns "1 event" or "2 events".

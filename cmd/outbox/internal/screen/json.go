@@ -1,0 +1,67 @@
+package screen
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"strings"
+	"unicode"
+	"unicode/utf16"
+	"unicode/utf8"
+)
+
+// indentedLevels bounds the indentation, which would grow with the square of the depth.
+const indentedLevels = 32
+
+var indentation = "\n" + strings.Repeat("  ", indentedLevels)
+
+// WriteJSON writes valid JSON of any depth as [encoding/json.Indent] does, and a line end. Values
+// below 32 levels stay on one line. Characters that a terminal could obey become escapes of JSON.
+func WriteJSON(to io.Writer, text []byte) error {
+	w := bufio.NewWriter(to) // Flush returns the first error
+	depth, last := 0, byte(0)
+	for len(text) > 0 {
+		c := text[0]
+		if text = text[1:]; c <= ' ' {
+			continue
+		}
+		opened, closes, indented := last == '{' || last == '[', c == '}' || c == ']', depth <= indentedLevels
+		if closes {
+			depth = max(0, depth-1)
+		}
+		if indented && (opened != closes || last == ',') {
+			w.WriteString(indentation[:1+2*depth])
+		}
+		w.WriteByte(c)
+		switch last = c; c {
+		case '{', '[':
+			depth++
+		case ':':
+			w.WriteByte(' ')
+		case '"':
+			text = finishString(w, text)
+		}
+	}
+	w.WriteByte('\n')
+	return w.Flush()
+}
+
+// finishString writes a string up to its closing quote, and returns the text after that.
+func finishString(w *bufio.Writer, text []byte) []byte {
+	for escaped := false; len(text) > 0; {
+		r, size := utf8.DecodeRune(text)
+		text = text[size:]
+		if unicode.IsPrint(r) {
+			w.WriteRune(r)
+		} else {
+			for _, unit := range utf16.AppendRune(nil, r) {
+				fmt.Fprintf(w, `\u%04x`, unit)
+			}
+		}
+		if r == '"' && !escaped {
+			break
+		}
+		escaped = r == '\\' && !escaped
+	}
+	return text
+}
