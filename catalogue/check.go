@@ -2,6 +2,7 @@ package catalogue
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 )
@@ -10,6 +11,10 @@ import (
 type Changes struct {
 	Breaks []string // a subscriber would not understand the events
 	Notes  []string // nothing breaks, if somebody thinks of this
+
+	// Unknown has the parts that Check could not read, and the changes that it cannot judge. They
+	// may break a subscriber. Only files of other tools have such parts.
+	Unknown []string
 }
 
 // Check compares what a service defined before a change with what it defines now. A subscriber
@@ -17,16 +22,25 @@ type Changes struct {
 // types.
 func Check(before, after *Document) Changes {
 	var c Changes
-	now := after.events()
+	for _, part := range before.unread {
+		c.unknown("in the old file, %s", part)
+	}
+	for _, part := range after.unread {
+		c.unknown("in the new file, %s", part)
+	}
+	now, byName := make(map[[2]string]*event), make(map[string]*event)
+	for _, e := range slices.Backward(after.events()) {
+		if e.defined() != nil {
+			now[[2]string{e.name, e.aggregate}], byName[e.name] = e, e
+		}
+	}
 	for _, e := range before.events() {
-		same := slices.IndexFunc(now, func(n *event) bool { return n.name == e.name && n.aggregate == e.aggregate })
-		moved := slices.IndexFunc(now, func(n *event) bool { return n.name == e.name && n.defined() != nil })
-		switch {
+		switch same, moved := now[[2]string{e.name, e.aggregate}], byName[e.name]; {
 		case e.defined() == nil:
-		case same >= 0 && now[same].defined() != nil:
-			c.versions(e, now[same])
-		case moved >= 0:
-			c.breaks("%s was about %s, and is about %s: brokers can get it under another topic", e.name, e.aggregate, now[moved].aggregate)
+		case same != nil:
+			c.versions(e, same)
+		case moved != nil:
+			c.breaks("%s was about %s, and is about %.2048s: brokers can get it under another topic", e.name, e.aggregate, moved.aggregate)
 		default:
 			c.breaks("%s is gone: its subscribers would wait for it in vain", e.name)
 		}
@@ -40,6 +54,10 @@ func (c *Changes) breaks(format string, args ...any) {
 
 func (c *Changes) note(format string, args ...any) {
 	c.Notes = append(c.Notes, fmt.Sprintf(format, args...))
+}
+
+func (c *Changes) unknown(format string, args ...any) {
+	c.Unknown = append(c.Unknown, fmt.Sprintf(format, args...))
 }
 
 // versions compares two states of an event type. The newest version is the one that is published.
@@ -58,9 +76,9 @@ func (c *Changes) versions(before, after *event) {
 		switch {
 		case old.Payload == nil:
 		case now != nil && old.Version == is:
-			c.published(fmt.Sprintf("%s, version %d", before.name, is), old.Payload.fields(), now.Payload.fields())
+			c.published(fmt.Sprintf("%s, version %d", before.name, is), field{schema: old.Payload}, field{schema: now.Payload})
 		case now != nil:
-			c.lifted(fmt.Sprintf("%s, version %d", before.name, old.Version), old.Payload.fields(), now.Payload.fields())
+			c.lifted(fmt.Sprintf("%s, version %d", before.name, old.Version), field{schema: old.Payload}, field{schema: now.Payload})
 		case old.Version < was:
 			c.note("%s no longer lifts version %d: make sure that no event of it is left, also in archives", before.name, old.Version)
 		}
@@ -69,47 +87,76 @@ func (c *Changes) versions(before, after *event) {
 
 // published compares the data of a version that is still published. Old subscribers read new
 // events, and new subscribers read stored ones. So a type may neither widen nor narrow.
-func (c *Changes) published(event string, before, after []field) {
-	for len(before) > 0 {
-		old := before[0]
-		before = before[1:]
-		now := find(after, old.path)
-		switch {
-		case now == nil && old.missing:
-			c.note("%s: %s is gone. It could be missing before", event, old)
-		case now == nil:
-			c.breaks("%s: %s is gone", event, old)
-		case now.kind != old.kind:
-			c.breaks("%s: %s was %s, and is %s", event, old, old.kind, now.kind)
-		default:
-			if now.missing && !old.missing {
-				c.breaks("%s: %s can be missing now", event, old)
-			}
-			if now.null && !old.null {
-				c.breaks("%s: %s can be null now", event, old)
-			}
-			continue
+func (c *Changes) published(event string, old, now field) {
+	switch {
+	case now.schema == nil && old.missing:
+		c.note("%s: %s is gone. It could be missing before", event, old)
+	case now.schema == nil:
+		c.breaks("%s: %s is gone", event, old)
+	case now.kind() != old.kind():
+		c.breaks("%s: %s was %s, and is %s", event, old, old.kind(), now.kind())
+	default:
+		if now.missing && !old.missing {
+			c.breaks("%s: %s can be missing now", event, old)
 		}
-		before = without(before, old.path)
+		if now.canBeNull() && !old.canBeNull() {
+			c.breaks("%s: %s can be null now", event, old)
+		}
+		c.rules(event, old, now)
+		c.forbidden(event, old, now)
+		for _, name := range old.names() {
+			c.published(event, old.member(name), now.member(name))
+		}
+		for i, element := range old.elements() {
+			if element.schema != nil {
+				c.published(event, element, now.elements()[i])
+			}
+		}
 	}
 }
 
 // lifted compares the data of a version that is no longer published. Only the new program reads it,
 // from stored events.
-func (c *Changes) lifted(event string, before, after []field) {
-	for len(after) > 0 {
-		now := after[0]
-		after = after[1:]
-		old := find(before, now.path)
-		switch {
-		case old == nil:
-			c.note("%s: the lift knows %s, which stored events do not have", event, now)
-		case !reads(now.kind, old.kind):
-			c.breaks("%s: %s is %s in stored events, and the lift reads %s", event, now, old.kind, now.kind)
-		default:
-			continue
+func (c *Changes) lifted(event string, old, now field) {
+	switch {
+	case old.schema == nil:
+		c.note("%s: the lift knows %s, which stored events do not have", event, now)
+	case !reads(now.kind(), old.kind()):
+		c.breaks("%s: %s is %s in stored events, and the lift reads %s", event, now, old.kind(), now.kind())
+	default:
+		c.rules(event, old, now)
+		c.forbidden(event, now, old)
+		for _, name := range now.names() {
+			c.lifted(event, old.member(name), now.member(name))
 		}
-		after = without(after, now.path)
+		for i, element := range now.elements() {
+			if stored := old.elements()[i]; element.schema != nil && stored.schema != nil {
+				c.lifted(event, stored, element)
+			}
+		}
+	}
+}
+
+// forbidden finds the writer's fields that a reader with a closed schema refuses.
+func (c *Changes) forbidden(event string, reader, writer field) {
+	if !reader.closed {
+		return
+	}
+	for _, name := range writer.names() {
+		if reader.Properties[name] == nil {
+			c.breaks("%s: %s is unknown to a schema that forbids further fields", event, writer.member(name))
+		}
+	}
+}
+
+// rules finds changes of the keywords that Check does not understand.
+func (c *Changes) rules(event string, old, now field) {
+	keywords := slices.AppendSeq(slices.Collect(maps.Keys(old.rules)), maps.Keys(now.rules))
+	slices.Sort(keywords)
+	for _, keyword := range slices.Compact(keywords) {
+		if old.rules[keyword] != now.rules[keyword] {
+			c.unknown("%s: %q of %s has changed", event, keyword, old)
+		}
 	}
 }
 
@@ -122,7 +169,7 @@ func reads(reader, writer string) bool {
 	case "number":
 		return writer == "integer"
 	case "string":
-		return writer == "date-time" || writer == "uuid" || writer == "base64"
+		return slices.Contains(textFormats, writer)
 	case "map of anything":
 		return writer == "object" || strings.HasPrefix(writer, "map of ")
 	}
@@ -133,30 +180,4 @@ func reads(reader, writer string) bool {
 		}
 	}
 	return false
-}
-
-func find(fields []field, path string) *field {
-	if i := slices.IndexFunc(fields, func(f field) bool { return f.path == path }); i >= 0 {
-		return &fields[i]
-	}
-	return nil
-}
-
-// without drops the parts of a value, which follow it: what has been said of it is enough.
-func without(fields []field, path string) []field {
-	for len(fields) > 0 {
-		part, inside := strings.CutPrefix(fields[0].path, path)
-		if !inside || path != "" && strings.IndexAny(part, ".[{") != 0 {
-			break
-		}
-		fields = fields[1:]
-	}
-	return fields
-}
-
-func (f field) String() string {
-	if f.path == "" {
-		return "the data"
-	}
-	return f.path
 }

@@ -34,6 +34,8 @@ type Document struct {
 	Info        json.RawMessage     `json:"info"` // the title and the version, and what people add
 	ContentType string              `json:"defaultContentType"`
 	Channels    map[string]*channel `json:"channels"` // by [channelID]
+
+	unread []string // the parts that [Parse] did not understand
 }
 
 type channel struct {
@@ -98,28 +100,6 @@ func (d *Document) message(aggregateType, eventType string, version int) *messag
 // channel.
 func channelID(aggregateType string) string { return url.PathEscape(aggregateType) }
 
-// Parse reads a document that this package has written.
-func Parse(text []byte) (*Document, error) {
-	var d Document
-	if err := json.Unmarshal(text, &d); err != nil {
-		return nil, fmt.Errorf("not a catalogue: %w", err)
-	}
-	if !strings.HasPrefix(d.AsyncAPI, "3.") || d.Channels == nil {
-		return nil, errors.New("not a catalogue, which is an AsyncAPI 3 document with channels")
-	}
-	for id, c := range d.Channels {
-		if c == nil {
-			return nil, fmt.Errorf("not a catalogue: channel %q is null", id)
-		}
-		for name, m := range c.Messages {
-			if m == nil || m.Name == "" || m.Version < 0 {
-				return nil, fmt.Errorf("not a catalogue: message %q has no name, or no version", name)
-			}
-		}
-	}
-	return &d, nil
-}
-
 // JSON returns the document as a file has it.
 func (d *Document) JSON() []byte {
 	var text bytes.Buffer
@@ -151,6 +131,7 @@ func Merge(documents ...*Document) *Document {
 	}
 	all, _ := New(strings.Join(titles, ", ")) // without definitions nothing can be wrong
 	for i, d := range documents {
+		all.unread = append(all.unread, d.unread...)
 		for _, e := range d.events() {
 			for _, m := range e.versions {
 				to := all.message(e.aggregate, m.Name, m.Version)
@@ -222,10 +203,9 @@ func (e *event) defined() *message {
 
 // version returns a version that a definition has, or nil.
 func (e *event) version(number int) *message {
-	for _, m := range e.versions {
-		if m.Version == number && m.Payload != nil {
-			return m
-		}
+	i, found := slices.BinarySearchFunc(e.versions, number, func(m *message, number int) int { return number - m.Version })
+	if !found || e.versions[i].Payload == nil {
+		return nil
 	}
-	return nil
+	return e.versions[i]
 }

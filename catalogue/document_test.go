@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"unicode"
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/admin"
@@ -104,6 +105,9 @@ func TestParseRefuses(t *testing.T) {
 // FuzzParse shows and compares whatever Parse accepts.
 func FuzzParse(f *testing.F) {
 	f.Add([]byte(`{"asyncapi":"3.0.0","channels":{"%":{"messages":{"a":{"name":"A","payload":{"properties":{"a":{"properties":{"b":null}},"a.b":{}}}}}}}}`))
+	for _, tt := range foreignChanges {
+		f.Add([]byte(foreign(tt.schema, tt.before)))
+	}
 	if text, err := os.ReadFile("testdata/several.json"); err == nil {
 		f.Add(text)
 	}
@@ -112,8 +116,14 @@ func FuzzParse(f *testing.F) {
 		if err != nil {
 			return
 		}
-		_, _ = d.Markdown(), Check(d, d)
-		if _, err := Parse(Merge(d, d).JSON()); err != nil {
+		if page := d.Markdown(); strings.ContainsFunc(page, func(r rune) bool { return r != '\n' && !unicode.IsPrint(r) }) {
+			t.Errorf("a control character in %q", page)
+		}
+		again, _ := Parse(text)
+		if c := Check(d, again); c.Breaks != nil || c.Notes != nil || len(c.Unknown) != 2*len(d.unread) {
+			t.Errorf("it differs from itself: %q", c)
+		}
+		if _, err := Parse(Merge(d, d).JSON()); err != nil && !strings.Contains(err.Error(), "limit") {
 			t.Error(err)
 		}
 	})

@@ -11,6 +11,8 @@ import (
 	"runtime/debug"
 	"slices"
 	"strings"
+
+	"github.com/outbox/outbox/internal/lib/input"
 )
 
 // T is the part of *testing.T that [Test] needs. So the program does not link package testing.
@@ -47,7 +49,7 @@ func keep(test, file string, update bool, definitions []Definition) error {
 	if err != nil {
 		return err
 	}
-	text, err := os.ReadFile(file)
+	text, err := input.ReadFile(file, MaxBytes)
 	if errors.Is(err, fs.ErrNotExist) {
 		if update {
 			return os.WriteFile(file, now.JSON(), 0o644)
@@ -62,7 +64,7 @@ func keep(test, file string, update bool, definitions []Definition) error {
 	}
 	now.Info = before.Info
 	switch want := now.JSON(); {
-	case bytes.Equal(text, want):
+	case bytes.Equal(input.Trim(text), input.Trim(want)):
 		return nil
 	case update:
 		return os.WriteFile(file, want, 0o644)
@@ -78,12 +80,12 @@ func difference(before, after *Document) string {
 	was, is := before.lines(), after.lines()
 	var lines []string
 	for _, line := range was {
-		if !slices.Contains(is, line) {
+		if _, found := slices.BinarySearch(is, line); !found {
 			lines = append(lines, line+"\x00-")
 		}
 	}
 	for _, line := range is {
-		if !slices.Contains(was, line) {
+		if _, found := slices.BinarySearch(was, line); !found {
 			lines = append(lines, line+"\x00+")
 		}
 	}
@@ -98,7 +100,7 @@ func difference(before, after *Document) string {
 	return strings.Join(lines, "\n")
 }
 
-// lines has a line for each field of each event.
+// lines has a line for each field of each event, sorted.
 func (d *Document) lines() (lines []string) {
 	for _, e := range d.events() {
 		for _, m := range e.versions {
@@ -106,9 +108,10 @@ func (d *Document) lines() (lines []string) {
 				continue
 			}
 			for _, f := range m.Payload.fields() {
-				lines = append(lines, strings.TrimSpace(fmt.Sprintf("%s v%d about %s: %s %s %s", e.name, m.Version, e.aggregate, f, f.kind, f.remarks())))
+				lines = append(lines, strings.TrimSpace(fmt.Sprintf("%s v%d about %s: %s %s %s", e.name, m.Version, e.aggregate, f, f.kind(), f.remarks())))
 			}
 		}
 	}
+	slices.Sort(lines)
 	return lines
 }

@@ -2,6 +2,7 @@ package catalogue
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 
 	"github.com/outbox/outbox/internal/lib/words"
@@ -62,8 +63,11 @@ func (d *Document) Markdown() string {
 			fmt.Fprintf(&data, "\n## %s\n\n%s", name, m.table())
 		}
 	}
+	for _, part := range d.unread {
+		fmt.Fprintf(&attention, "- Not understood: %s.\n", escape(part))
+	}
 	text := "# Events of " + escape(d.Title()) + "\n\n"
-	if len(events) == 0 {
+	if len(events)+len(d.unread) == 0 {
 		return text + "There are none.\n"
 	}
 	text += table.String()
@@ -77,12 +81,12 @@ func (d *Document) Markdown() string {
 func (m *message) table() string {
 	fields := m.Payload.fields()
 	if len(fields) == 1 {
-		return fmt.Sprintf("Version %d. The data is %s.\n", m.Version, fields[0].kind)
+		return fmt.Sprintf("Version %d. The data is %s.\n", m.Version, escape(fields[0].kind()))
 	}
 	var b strings.Builder
 	fmt.Fprintf(&b, "Version %d.\n\n| field | type | |\n|---|---|---|\n", m.Version)
 	for _, f := range fields[1:] {
-		fmt.Fprintf(&b, "| `%s` | %s | %s |\n", strings.ReplaceAll(words.Clean(f.path), "|", `\|`), f.kind, f.remarks())
+		fmt.Fprintf(&b, "| %s | %s | %s |\n", code(f.path), escape(f.kind()), f.remarks())
 	}
 	return b.String()
 }
@@ -103,7 +107,22 @@ func list(names []string) string {
 	return strings.Join(unique, ", ")
 }
 
-var marks = strings.NewReplacer(`\`, `\\`, "`", "\\`", "*", `\*`, "[", `\[`, "<", `\<`, "|", `\|`)
+// marks matches the text up to a character that Markdown would interpret: anywhere, at the edge of
+// a word, at the edge of a line, or as a part of a link.
+var marks = regexp.MustCompile("[`" + `\\*\[<|&~$]|\b_+|_+\b|^[-+#>]|^\d+[.)]|#$|:/|www\.`)
 
-// escape returns a name of the database as text that Markdown does not interpret.
-func escape(name string) string { return marks.Replace(words.Clean(name)) }
+// escape returns a name as text that Markdown does not interpret.
+func escape(name string) string {
+	return marks.ReplaceAllStringFunc(strings.TrimSpace(words.Clean(name)), func(mark string) string {
+		last := len(mark) - 1
+		return strings.ReplaceAll(mark[:last], "_", `\_`) + `\` + mark[last:]
+	})
+}
+
+// code returns a name as code in a table, or as plain text if the name could end the code.
+func code(name string) string {
+	if name == "" || strings.ContainsAny(name, "`\\") {
+		return escape(name)
+	}
+	return "`" + strings.ReplaceAll(words.Clean(name), "|", `\|`) + "`"
+}

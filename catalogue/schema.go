@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"encoding"
 	"encoding/json"
-	"maps"
 	"reflect"
 	"slices"
 	"strings"
@@ -20,9 +19,13 @@ type schema struct {
 	ContentEncoding string             `json:"contentEncoding,omitempty"`
 	Description     string             `json:"description,omitempty"`
 	Properties      map[string]*schema `json:"properties,omitempty"`
-	Required        []string           `json:"required,omitempty"`
+	Required        []string           `json:"required,omitempty"` // sorted
 	Items           *schema            `json:"items,omitempty"`
 	Values          *schema            `json:"additionalProperties,omitempty"` // of a map
+
+	// Only files of other tools have these.
+	closed bool              // it forbids further fields
+	rules  map[string]string // keywords that [Check] does not understand, with hashes of their values
 }
 
 // kinds are the types that a value can have. A single one is written as a text.
@@ -35,14 +38,6 @@ func (k kinds) MarshalJSON() ([]byte, error) {
 		return json.Marshal(k[0])
 	}
 	return json.Marshal([]string(k))
-}
-
-func (k *kinds) UnmarshalJSON(text []byte) error {
-	if text[0] == '"' {
-		*k = make(kinds, 1)
-		return json.Unmarshal(text, &(*k)[0])
-	}
-	return json.Unmarshal(text, (*[]string)(k))
 }
 
 // schemaOf describes a type that is inside of others.
@@ -196,74 +191,4 @@ func (s *schema) addFields(t reflect.Type, above []reflect.Type) {
 // canBeEmpty tells whether omitempty ever leaves out a value of the type.
 func canBeEmpty(t reflect.Type) bool {
 	return t.Kind() != reflect.Struct && (t.Kind() != reflect.Array || t.Len() == 0)
-}
-
-// field is a value somewhere in the data.
-type field struct {
-	path    string // such as items[].price; "" is the data itself
-	kind    string
-	missing bool // it can be
-	null    bool // it can be
-}
-
-// fields lists the data itself and all that is in it. A value comes before its parts.
-func (s *schema) fields() (list []field) {
-	var walk func(s *schema, path string, missing bool)
-	walk = func(s *schema, path string, missing bool) {
-		list = append(list, field{path, s.kind(), missing, s.canBeNull()})
-		for ; s.Items != nil || s.Values != nil; s = cmp.Or(s.Items, s.Values) {
-			if s.Items != nil {
-				path += "[]"
-			} else {
-				path += "{}"
-			}
-		}
-		if path != "" {
-			path += "."
-		}
-		for _, name := range slices.Sorted(maps.Keys(s.Properties)) {
-			if part := s.Properties[name]; part != nil { // a file may have null there
-				walk(part, path+name, !slices.Contains(s.Required, name))
-			}
-		}
-	}
-	walk(s, "", false)
-	return list
-}
-
-// kind names the type in a few words.
-func (s *schema) kind() string {
-	inner, text := s.Items, "list of "
-	if s.Values != nil {
-		inner, text = s.Values, "map of "
-	}
-	if inner != nil {
-		text += inner.kind()
-		if inner.canBeNull() {
-			text += " or null"
-		}
-		return text
-	}
-	if s.Format+s.ContentEncoding != "" {
-		return s.Format + s.ContentEncoding
-	}
-	for _, kind := range s.Type {
-		if kind != null {
-			return kind
-		}
-	}
-	return "anything"
-}
-
-// remarks says what else a reader has to know.
-func (f field) remarks() string {
-	switch {
-	case f.missing && f.null:
-		return "can be missing or null"
-	case f.missing:
-		return "can be missing"
-	case f.null:
-		return "can be null"
-	}
-	return ""
 }

@@ -162,7 +162,7 @@ func TestFields(t *testing.T) {
 	t.Parallel()
 	var lines []string
 	for _, f := range schemaOf(reflect.TypeFor[tree](), nil).fields() {
-		lines = append(lines, strings.TrimSpace(fmt.Sprint(f, ": ", f.kind, " ", f.remarks())))
+		lines = append(lines, strings.TrimSpace(fmt.Sprint(f, ": ", f.kind(), " ", f.remarks())))
 	}
 	want := `the data: object
 ByName: map of object or null can be null

@@ -3,9 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"io"
-	"io/fs"
-	"os"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
@@ -14,6 +11,7 @@ import (
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/catalogue"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
+	"github.com/outbox/outbox/internal/lib/input"
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
@@ -29,7 +27,7 @@ What services define comes from files that their tests keep (see docs/catalogue.
 database, if there is an address: those of the last 30 days. "-" is standard input.
 
 --check compares a file before and after a change, and looks at no database. The exit code is 1 if a subscriber that has the
-old definitions would not understand the new events.`,
+old definitions would not understand the new events, or if the check cannot tell.`,
 		Example: `  outbox catalogue events.json > EVENTS.md
   outbox catalogue                                     what the database has seen
   outbox catalogue shop/events.json billing/events.json -o asyncapi
@@ -65,7 +63,7 @@ old definitions would not understand the new events.`,
 			}
 		}
 		if output.value == "asyncapi" {
-			return a.printf("%s", all.JSON())
+			return outputError(screen.WriteJSON(a.stdout, all.JSON()))
 		}
 		return a.printf("%s", all.Markdown())
 	}
@@ -75,15 +73,12 @@ old definitions would not understand the new events.`,
 // readDocuments reads files, or returns everything that is wrong with them.
 func (a *app) readDocuments(files []string) (documents []*catalogue.Document, err error) {
 	for _, name := range files {
-		read := func() ([]byte, error) { return os.ReadFile(name) }
+		read := func() ([]byte, error) { return input.ReadFile(name, catalogue.MaxBytes) }
 		if name == "-" {
-			read = func() ([]byte, error) { return io.ReadAll(a.stdin) }
+			read = func() ([]byte, error) { return input.Read(a.stdin, catalogue.MaxBytes) }
 		}
 		text, problem := read()
-		if e, ok := errors.AsType[*fs.PathError](problem); ok {
-			problem = e.Err // without the name, which may be an address by mistake
-		}
-		if problem == nil && strings.TrimSpace(string(text)) == "" {
+		if problem = withoutPath(problem); problem == nil && len(input.Trim(text)) == 0 {
 			problem = errors.New("it is empty")
 		}
 		var d *catalogue.Document
@@ -115,6 +110,9 @@ func (a *app) showChanges(c catalogue.Changes) error {
 	for _, change := range c.Breaks {
 		text.WriteString(place.Paint(screen.Bad, "breaks") + "  " + words.Clean(change) + "\n")
 	}
+	for _, change := range c.Unknown {
+		text.WriteString(place.Paint(screen.Bad, "unknown") + " " + words.Clean(change) + "\n")
+	}
 	for _, change := range c.Notes {
 		text.WriteString(place.Paint(screen.Waits, "note") + "    " + words.Clean(change) + "\n")
 	}
@@ -124,6 +122,9 @@ func (a *app) showChanges(c catalogue.Changes) error {
 	err := a.printf("%s", &text)
 	if n := len(c.Breaks); n > 0 && err == nil {
 		err = errors.New(counted(n, "change") + " would break subscribers")
+	}
+	if n := len(c.Unknown); n > 0 && err == nil {
+		err = errors.New("subscribers may break: the check cannot judge " + counted(n, "place"))
 	}
 	return err
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/catalogue"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/saved"
 )
 
 type (
@@ -77,6 +78,17 @@ func TestCatalogue(t *testing.T) {
 		if o.code != exitFailure || o.stdout != "breaks  InvoicePaid, version 1: Amount was integer, and is string\n" || o.stderr != "outbox: 1 change would break subscribers\n" {
 			t.Errorf("%+v", o)
 		}
+	})
+	t.Run("check fails where it cannot tell", func(t *testing.T) {
+		t.Parallel()
+		file := saved.File(t, `{"asyncapi": "3.0.0", "channels": {"order": {"$ref": "order.json"}}}`)
+		if o := execute(t, "", nil, "catalogue", "--check", file, file); o.code != exitFailure || !strings.HasPrefix(o.stdout, "unknown in the old file, #/channels/order: $ref") {
+			t.Errorf("%+v", o)
+		}
+	})
+	t.Run("refuses an endless file", func(t *testing.T) {
+		t.Parallel()
+		execute(t, "", nil, "catalogue", "/dev/zero").fails(t, exitUsage, "limit of 16 MiB")
 	})
 	t.Run("mistakes have another exit code than breaks", func(t *testing.T) {
 		t.Parallel()
