@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bufio"
 	"bytes"
 	"context"
 	"encoding/json"
@@ -10,21 +9,20 @@ import (
 	"io"
 	"strings"
 	"time"
-	"unicode/utf8"
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/lib/input"
+	storable "github.com/outbox/outbox/internal/lib/insert"
 )
 
 const (
 	// batchLines and batchBytes are the limits of a batch.
 	batchLines = 500
 	batchBytes = 8 << 20
-	// readAhead is how many lines are in memory besides the batch. Each can be long.
-	readAhead = 16
 	// maxLine is the longest line, in bytes. The data of an event can have 256 MiB.
 	maxLine = 1<<28 + 1<<16
 )
@@ -33,56 +31,29 @@ const (
 // machine can take this long for the lines of one batch.
 var batchPatience = 100 * time.Millisecond
 
-// byteOrderMark is how some editors and PowerShell begin a file.
-var byteOrderMark = []byte("\ufeff")
-
 // batches cuts NDJSON into batches of messages.
 type batches <-chan line
 
 // line is one line that is not blank, or the error that ended reading.
 type line struct {
-	number int // from 1; blank lines count
-	text   []byte
-	err    error
+	input.Line
+	err error
 }
 
 // newBatches begins to read. The goroutine ends with r or ctx, but nothing can interrupt a read.
 func newBatches(ctx context.Context, r io.Reader) batches {
-	lines := make(chan line, readAhead)
+	lines := make(chan line) // without a buffer: each line can be long
 	go func() {
 		defer close(lines)
-		readLines(r, func(l line) bool {
+		for l, err := range input.JSONLines(r, maxLine) {
 			select {
-			case lines <- l:
-				return true
+			case lines <- line{l, err}:
 			case <-ctx.Done():
-				return false
+				return
 			}
-		})
+		}
 	}()
 	return lines
-}
-
-func readLines(r io.Reader, yield func(line) bool) {
-	scanner := bufio.NewScanner(r)
-	scanner.Buffer(make([]byte, 0, 64<<10), maxLine)
-	number := 0
-	for scanner.Scan() {
-		number++
-		text := scanner.Bytes()
-		if number == 1 {
-			text = bytes.TrimPrefix(text, byteOrderMark)
-		}
-		text = bytes.TrimSpace(text)
-		if len(text) > 0 && !yield(line{number: number, text: bytes.Clone(text)}) {
-			return
-		}
-	}
-	if err := scanner.Err(); errors.Is(err, bufio.ErrTooLong) {
-		yield(line{err: fmt.Errorf("line %d is longer than %d bytes", number+1, maxLine)})
-	} else if err != nil {
-		yield(line{err: fmt.Errorf("read standard input after line %d: %w", number, err)})
-	}
 }
 
 // batch is some messages, and the numbers of their lines.
@@ -106,12 +77,12 @@ func (b batches) next(ctx context.Context) (*batch, error) {
 			if !more || l.err != nil {
 				return batch, l.err
 			}
-			m, err := parseLine(l.text)
+			m, err := parseLine(l.Text)
 			if err != nil {
-				return nil, fmt.Errorf("line %d: %w", l.number, err)
+				return nil, fmt.Errorf("line %d: %w", l.Number, err)
 			}
-			batch.messages, batch.numbers = append(batch.messages, m), append(batch.numbers, l.number)
-			batch.bytes += len(l.text)
+			batch.messages, batch.numbers = append(batch.messages, m), append(batch.numbers, l.Number)
+			batch.bytes += len(l.Text)
 			if patience == nil {
 				patience = time.After(batchPatience)
 			}
@@ -148,20 +119,23 @@ func problems(fields []outbox.FieldError, index int, name func(field string) str
 
 // description describes an event: by the fields of a line, or by flags.
 type description struct {
-	AggregateType string          `json:"aggregate_type"`
-	AggregateID   string          `json:"aggregate_id"`
-	EventType     string          `json:"event_type"`
-	Type          string          `json:"type"` // the same as event_type
-	Data          json.RawMessage `json:"data"` // raw, so that numbers keep every digit
-	Version       *int            `json:"version"`
-	CorrelationID string          `json:"correlation_id"`
-	CausationID   string          `json:"causation_id"`
+	AggregateType string
+	AggregateID   string
+	EventType     string
+	Type          string          // the same as EventType
+	Data          json.RawMessage // raw, so that numbers keep every digit
+	Version       *int
+	CorrelationID string
+	CausationID   string
 }
 
 // message returns the message, and what is wrong with the description. The outbox checks the rest.
 func (d description) message() (m outbox.Message, wrong []outbox.FieldError) {
 	refuse := func(field, format string, args ...any) {
 		wrong = append(wrong, outbox.FieldError{Field: field, Err: fmt.Errorf(format, args...)})
+	}
+	for _, name := range []*string{&d.AggregateType, &d.AggregateID, &d.EventType, &d.Type} {
+		*name = string(input.Trim([]byte(*name)))
 	}
 	m = outbox.Message{AggregateType: d.AggregateType, EventType: d.EventType, Data: d.Data, CorrelationID: d.CorrelationID, CausationID: d.CausationID}
 	if d.EventType == "" {
@@ -180,8 +154,8 @@ func (d description) message() (m outbox.Message, wrong []outbox.FieldError) {
 	}
 	if d.Data == nil {
 		refuse("data", "is missing (for an event without data, write null)")
-	} else if !json.Valid(d.Data) {
-		refuse("data", "is not JSON")
+	} else if err := input.CheckJSON(d.Data); err != nil {
+		refuse("data", "is not JSON: %w", err)
 	}
 	if d.Version != nil {
 		if m.Version = *d.Version; m.Version < 1 {
@@ -214,20 +188,20 @@ func wholeEnvelope(data []byte) string {
 
 // parseLine returns the message of one line.
 func parseLine(text []byte) (outbox.Message, error) {
+	if err := checkLine(text); err != nil {
+		return outbox.Message{}, err
+	}
 	var d description
-	if !utf8.Valid(text) {
-		return outbox.Message{}, errors.New("is not valid UTF-8")
-	}
-	if text[0] != '{' {
-		return outbox.Message{}, errors.New("is not a JSON object")
-	}
-	decoder := json.NewDecoder(bytes.NewReader(text))
-	decoder.DisallowUnknownFields()
-	if err := decoder.Decode(&d); err != nil {
-		return outbox.Message{}, decodeProblem(err)
-	}
-	if decoder.InputOffset() != int64(len(text)) {
-		return outbox.Message{}, errors.New("has something after its JSON object")
+	given := make(map[string]json.RawMessage)
+	for name, value := range event.Attributes(text).All() {
+		name = strings.ToLower(name)
+		if earlier, twice := given[name]; twice && !bytes.Equal(earlier, value) {
+			return outbox.Message{}, fmt.Errorf("has two values for %s", name)
+		}
+		given[name] = value
+		if err := d.set(name, value); err != nil {
+			return outbox.Message{}, err
+		}
 	}
 	m, wrong := d.message()
 	if len(wrong) > 0 {
@@ -236,13 +210,53 @@ func parseLine(text []byte) (outbox.Message, error) {
 	return m, nil
 }
 
-// decodeProblem words an error of package json without Go's types.
-func decodeProblem(err error) error {
-	if e, ok := errors.AsType[*json.UnmarshalTypeError](err); ok && e.Field != "" {
-		return fmt.Errorf("%s cannot be a %s", e.Field, e.Value)
+// checkLine refuses a line that is not one JSON object.
+func checkLine(text []byte) error {
+	switch {
+	case text[0] == '[':
+		return errors.New("is not a JSON object: `jq -c '.[]'` turns an array into lines")
+	case text[0] != '{':
+		return errors.New("is not a JSON object")
+	case len(text) == 1:
+		return errors.New("has only {: `jq -c .` puts each object on one line")
 	}
-	if errors.Is(err, io.ErrUnexpectedEOF) {
-		return errors.New("is not JSON: it ends too early")
+	if err := input.CheckJSON(text); err != nil {
+		return fmt.Errorf("is not JSON: %w", err)
 	}
-	return errors.New(strings.TrimPrefix(err.Error(), "json: "))
+	return nil
+}
+
+// set reads one field of a line.
+func (d *description) set(name string, value json.RawMessage) error {
+	switch name {
+	case "aggregate_type":
+		return decodeField(name, value, &d.AggregateType)
+	case "aggregate_id":
+		return decodeField(name, value, &d.AggregateID)
+	case "event_type":
+		return decodeField(name, value, &d.EventType)
+	case "type":
+		return decodeField(name, value, &d.Type)
+	case "version":
+		return decodeField(name, value, &d.Version)
+	case "correlation_id":
+		return decodeField(name, value, &d.CorrelationID)
+	case "causation_id":
+		return decodeField(name, value, &d.CausationID)
+	case "data":
+		d.Data = value
+		return nil
+	}
+	return fmt.Errorf("unknown field %.100q", name)
+}
+
+func decodeField[T any](name string, value json.RawMessage, to *T) error {
+	if err := storable.CheckJSONB(value); err != nil { // half of a character would become U+FFFD
+		return fmt.Errorf("%s: %w", name, err)
+	}
+	err := json.Unmarshal(value, to)
+	if e, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
+		return fmt.Errorf("%s cannot be a %s", name, e.Value)
+	}
+	return err
 }

@@ -5,8 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"reflect"
 	"strings"
 	"testing"
+
+	"github.com/outbox/outbox/internal/testrig/saved"
 )
 
 func TestParseLine(t *testing.T) {
@@ -32,14 +35,17 @@ func TestParseLine(t *testing.T) {
 		}
 	})
 	for rest, want := range map[string]string{
-		`{"aggregate_type":7}`:             "aggregate_type cannot be a number",
-		`[1]`:                              "is not a JSON object",
-		`null`:                             "is not a JSON object",
-		`hello`:                            "is not a JSON object",
-		"{\"type\":\"\xff\"}":              "is not valid UTF-8",
-		start:                              "is not JSON: it ends too early",
-		start + `,}`:                       "invalid character '}'",
-		start + `,"type":"E","data":1} {}`: "has something after its JSON object",
+		`{"aggregate_type":7}`:                   "aggregate_type cannot be a number",
+		`[1]`:                                    "is not a JSON object",
+		`null`:                                   "is not a JSON object",
+		`hello`:                                  "is not a JSON object",
+		"{\"type\":\"\xff\"}":                    "is not valid UTF-8",
+		start:                                    "is not JSON: at byte 81: unexpected end",
+		`{`:                                      "jq -c .",
+		start + `,"type":"E\ud83d","data":1}`:    "half of a surrogate pair",
+		start + `,"type":"E","data":1,"Data":2}`: "has two values for data",
+		start + `,}`:                             "invalid character '}'",
+		start + `,"type":"E","data":1} {}`:       "after top-level value",
 		start + `,"type":"E","data":1,"payload":{}}`:     `unknown field "payload"`,
 		start + `,"type":"E","event_type":"F","data":1}`: "event_type differs from type",
 		start + `,"type":"E"}`:                           "data is missing (for an event without data, write null)",
@@ -131,21 +137,16 @@ func TestBatches(t *testing.T) {
 			t.Errorf("%+v, %v", last, err)
 		}
 	})
-	t.Run("begin behind a byte order mark", func(t *testing.T) {
+	t.Run("are the same in every form", func(t *testing.T) {
 		t.Parallel()
-		for _, start := range []string{"\ufeff", "\ufeff\n", "\ufeff \r\n"} {
-			if sizes, _, err := read(t, strings.NewReader(start+eventLine(1))); err != nil || fmt.Sprint(sizes) != "[1]" {
-				t.Errorf("%q: %v, %v", start, sizes, err)
+		_, want, _ := read(t, strings.NewReader(eventLines(2)))
+		forms := saved.Forms(eventLines(2))
+		forms["joined files"] = "\ufeff" + eventLine(1) + "\ufeff" + eventLine(2)
+		forms["padded names"] = strings.NewReplacer(`:"`, `:" `, `",`, ` ",`).Replace(eventLines(2))
+		for name, form := range forms {
+			if _, got, err := read(t, strings.NewReader(form)); err != nil || !reflect.DeepEqual(got.messages, want.messages) {
+				t.Errorf("%s: %+v, %v", name, got, err)
 			}
-		}
-		if _, _, err := read(t, strings.NewReader(eventLine(1)+"\ufeff"+eventLine(2))); err == nil || !strings.HasPrefix(err.Error(), "line 2: is not a JSON object") {
-			t.Errorf("one in the middle: %v", err)
-		}
-	})
-	t.Run("name another encoding", func(t *testing.T) {
-		t.Parallel()
-		if _, _, err := read(t, strings.NewReader("\xff\xfe{\x00}\x00\n\x00")); err == nil || err.Error() != "line 1: is not valid UTF-8" {
-			t.Errorf("%v", err)
 		}
 	})
 	t.Run("are none without lines", func(t *testing.T) {
@@ -163,7 +164,7 @@ func TestBatches(t *testing.T) {
 	t.Run("end with an error of reading", func(t *testing.T) {
 		t.Parallel()
 		broken := io.MultiReader(strings.NewReader(eventLine(1)), brokenReader{})
-		if _, _, err := read(t, broken); !errors.Is(err, errBroken) || !strings.HasPrefix(err.Error(), "read standard input after line 1: ") {
+		if _, _, err := read(t, broken); !errors.Is(err, errBroken) || !strings.HasPrefix(err.Error(), "line 2: ") {
 			t.Errorf("%v", err)
 		}
 	})

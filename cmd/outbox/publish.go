@@ -19,6 +19,7 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
+	"github.com/outbox/outbox/internal/lib/input"
 	"github.com/outbox/outbox/internal/lib/pgsession"
 	"github.com/outbox/outbox/internal/lib/words"
 )
@@ -115,7 +116,7 @@ func messageFlags(cmd *cobra.Command) func() (*outbox.Message, error) {
 			d.Version = (*int)(&version)
 		}
 		if flags.Changed("data") {
-			d.Data = json.RawMessage(data)
+			d.Data = append(json.RawMessage{}, input.Trim([]byte(data))...) // not nil
 		}
 		message, wrong := d.message()
 		if len(wrong) > 0 {
