@@ -1,15 +1,11 @@
 package main
 
 import (
-	"bufio"
 	"context"
-	"crypto/sha256"
-	"crypto/subtle"
 	"errors"
 	"fmt"
 	"net"
 	"net/http"
-	"os"
 	"strings"
 	"time"
 
@@ -20,7 +16,6 @@ import (
 
 	"github.com/outbox/outbox/console"
 	"github.com/outbox/outbox/internal/lib/pgnames"
-	"github.com/outbox/outbox/internal/lib/redact"
 )
 
 // consoleAddress is where the console is if nobody says otherwise.
@@ -116,60 +111,6 @@ func (addr *address) openConsole(ctx context.Context, f *consoleFlags, people pe
 		return nil, nil, err
 	}
 	return guard(c, people, isLoopback(listen), log), pool.Close, nil
-}
-
-// people are those who may see the console: their passwords by name. A token has no name.
-type people map[string][sha256.Size]byte
-
-// readPeople reads a password file. Without one there is nobody.
-func readPeople(file string) (people, error) {
-	if file == "" {
-		return nil, nil
-	}
-	f, err := os.Open(file)
-	if err != nil {
-		return nil, usageErrorf("--console-password-file: %w", redact.FileError(err))
-	}
-	defer f.Close()
-	list := make(people)
-	lines := bufio.NewScanner(f)
-	for n := 1; lines.Scan(); n++ {
-		text := strings.TrimSpace(lines.Text())
-		if text == "" || strings.HasPrefix(text, "#") {
-			continue
-		}
-		name, password, named := strings.Cut(text, ":")
-		if !named {
-			name, password = "", text
-		}
-		if len(password) < 8 {
-			return nil, usageErrorf("--console-password-file: the password in line %d has fewer than 8 characters", n)
-		}
-		list[name] = sha256.Sum256([]byte(password))
-	}
-	if err := lines.Err(); err != nil {
-		return nil, usageErrorf("--console-password-file: %w", err)
-	}
-	if len(list) == 0 {
-		return nil, usageErrorf("--console-password-file: it has no line such as NAME:PASSWORD")
-	}
-	return list, nil
-}
-
-// allow reports whether a request has a password or the token. The time that it takes says nothing
-// about them. Whoever gives the token has no name: the one that the browser asks for is forgotten.
-func (p people) allow(r *http.Request) bool {
-	name, password, _ := r.BasicAuth()
-	if token, ok := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer "); ok {
-		name, password = "", token
-	}
-	given := sha256.Sum256([]byte(password))
-	want, known := p[name]
-	if !known {
-		want, known = p[""]
-		r.Header.Del("Authorization")
-	}
-	return subtle.ConstantTimeCompare(given[:], want[:]) == 1 && known
 }
 
 // guard lets in who may see the console. Without passwords that is this machine alone. The name in

@@ -65,7 +65,10 @@ type logins struct {
 
 func newLogins(people people, log zerolog.Logger) *logins {
 	l := &logins{people: people, log: log, seed: maphash.MakeSeed(), browsers: make(map[string]*visitor)}
-	for name := range people {
+	for name, password := range people {
+		if password.doubt != "" {
+			log.Warn().Int("line", password.line).Msg("console_password_doubtful: " + password.doubt)
+		}
 		l.browsers[name] = &visitor{known: true, cookie: rand.Text()}
 	}
 	return l
