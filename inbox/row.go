@@ -40,10 +40,12 @@ func newRow(e *cloudevent.Event, index int) (*row, []outbox.FieldError) {
 	if r.aggregateType == "" {
 		r.aggregateType = e.Source
 	}
-	r.aggregateID = outbox.AggregateID(r.aggregateType, cmp.Or(e.Subject, e.ID)).String()
+	id := outbox.AggregateID(r.aggregateType, cmp.Or(e.Subject, e.ID))
+	r.aggregateID = id.String()
 	envelope := event.Envelope{Version: e.Version, Data: e.Data, Metadata: event.Metadata{
 		Source: e.Source, CausationID: e.ID, CorrelationID: e.CorrelationID, TraceParent: e.TraceParent, TraceState: e.TraceState, Binary: e.Binary,
 	}}
+	envelope.Metadata.AggregateKey = event.OwnKey(r.aggregateType, id, e.Subject)
 	if envelope.Version == 0 {
 		envelope.Version = 1
 	}

@@ -148,9 +148,10 @@ func (d description) message() (m outbox.Message, wrong []outbox.FieldError) {
 			refuse(field[0], "is missing")
 		}
 	}
-	var err error
-	if m.AggregateID, err = uuid.Parse(d.AggregateID); err != nil && d.AggregateID != "" {
-		refuse("aggregate_id", "%s is not a UUID", quoteValue(d.AggregateID))
+	if id, err := uuid.Parse(d.AggregateID); err == nil {
+		m.AggregateID = id
+	} else {
+		m.AggregateKey = d.AggregateID
 	}
 	if d.Data == nil {
 		refuse("data", "is missing (for an event without data, write null)")
@@ -218,7 +219,7 @@ func checkLine(text []byte) error {
 	case text[0] != '{':
 		return errors.New("is not a JSON object")
 	case len(text) == 1:
-		return errors.New("has only {: `jq -c .` puts each object on one line")
+		return errors.New("is not JSON: `jq -c .` puts each object on one line")
 	}
 	if err := input.CheckJSON(text); err != nil {
 		return fmt.Errorf("is not JSON: %w", err)
@@ -232,6 +233,10 @@ func (d *description) set(name string, value json.RawMessage) error {
 	case "aggregate_type":
 		return decodeField(name, value, &d.AggregateType)
 	case "aggregate_id":
+		if len(bytes.Trim(value, "-0123456789")) == 0 { // a whole number
+			d.AggregateID = string(value)
+			return nil
+		}
 		return decodeField(name, value, &d.AggregateID)
 	case "event_type":
 		return decodeField(name, value, &d.EventType)

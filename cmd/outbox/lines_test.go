@@ -50,11 +50,11 @@ func TestParseLine(t *testing.T) {
 		start + `,"type":"E","event_type":"F","data":1}`: "event_type differs from type",
 		start + `,"type":"E"}`:                           "data is missing (for an event without data, write null)",
 		`{"aggregate_id":"7","type":"E","event_type":"F","version":0}`: "event_type differs from type; aggregate_type is missing; " +
-			`aggregate_id "7" is not a UUID; data is missing (for an event without data, write null); version 0 is less than 1`,
-		start + `,"type":"E","data":1,"version":0}`:    "version 0 is less than 1",
-		start + `,"type":"E","data":1,"version":1.5}`:  "version cannot be a number 1.5",
-		`{"type":"E","data":1}`:                        "aggregate_type is missing; aggregate_id is missing",
-		`{"type":"E","data":1,"aggregate_id":"seven"}`: `aggregate_id "seven" is not a UUID`,
+			`data is missing (for an event without data, write null); version 0 is less than 1`,
+		start + `,"type":"E","data":1,"version":0}`:   "version 0 is less than 1",
+		start + `,"type":"E","data":1,"version":1.5}`: "version cannot be a number 1.5",
+		`{"type":"E","data":1}`:                       "aggregate_type is missing; aggregate_id is missing",
+		`{"type":"E","data":1,"aggregate_id":7.5}`:    `aggregate_id cannot be a number`,
 	} {
 		t.Run("refuses "+rest, func(t *testing.T) {
 			t.Parallel()

@@ -94,7 +94,7 @@ func messageFlags(cmd *cobra.Command) func() (*outbox.Message, error) {
 	version := number(1)
 	flags := cmd.Flags()
 	flags.StringVar(&d.AggregateType, "aggregate-type", "", "what the event is about, such as invoice")
-	flags.StringVar(&d.AggregateID, "aggregate-id", "", "which one, as a `UUID`")
+	flags.StringVar(&d.AggregateID, "aggregate-id", "", "which one: its own `KEY`, or a UUID")
 	flags.StringVar(&d.EventType, "type", "", "what happened, such as InvoicePaid; --event-type is the same")
 	flags.StringVar(&data, "data", "", "the data of the event, as `JSON`")
 	flags.Var(&version, "version", "the version of the data's format")

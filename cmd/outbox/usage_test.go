@@ -130,7 +130,6 @@ func TestWrongCommandLine(t *testing.T) {
 
 		{"event without most of it", "publish --data 1", nil, "--aggregate-type is missing; --aggregate-id is missing; --type is missing"},
 		{"event without data", "publish --aggregate-type a --type E --aggregate-id " + invoice, nil, "--data is missing"},
-		{"aggregate id that is no UUID", "publish --aggregate-type a --aggregate-id 7 --type E --data 1", nil, `--aggregate-id "7" is not a UUID`},
 		{"version zero", "publish --version 0", nil, `--version: "0" is not a whole number`},
 		{"step from nowhere", "migrate sql --from x", nil, `--from: "x" is not a whole number`},
 		{"step from a newer version", "migrate sql --from 1000", nil, fmt.Sprintf("there is no step from version 1000 to %d", migrations.Latest)},
@@ -183,7 +182,7 @@ func TestSeveralMistakes(t *testing.T) {
 		{
 			"of an event", "publish --aggregate-id 7 --data 1",
 			[]string{"DATABASE_URL=ali:sesame@cave"},
-			[]string{"DATABASE_URL: not a database address", "--aggregate-type is missing; --type is missing", `--aggregate-id "7" is not a UUID`},
+			[]string{"DATABASE_URL: not a database address", "--aggregate-type is missing; --type is missing"},
 		},
 	} {
 		t.Run("are reported at once: "+tt.name, func(t *testing.T) {
