@@ -1,4 +1,4 @@
-# One outbox on Kubernetes: the schema, and two workers, of which one is a hot standby. Replace what is in capitals, and the image.
+# One outbox on Kubernetes: the schema, and two workers that share the work. Replace what is in capitals, and the image.
 ---
 apiVersion: v1
 kind: Secret
@@ -52,7 +52,7 @@ metadata:
   name: outbox
   labels: {app.kubernetes.io/name: outbox}
 spec:
-  replicas: 2 # more do not deliver faster: one is the owner, the others wait to take over
+  replicas: 2 # each takes a share of the 64 partitions, and takes over if another fails
   strategy:
     type: RollingUpdate # old and new may run at once, as long as they have the same sink
     rollingUpdate: {maxSurge: 1, maxUnavailable: 0}
@@ -74,7 +74,7 @@ spec:
         runAsUser: 65532
         runAsGroup: 65532
         seccompProfile: {type: RuntimeDefault}
-      topologySpreadConstraints: # a standby on the owner's node goes down with it
+      topologySpreadConstraints: # replicas on one node go down together
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
           whenUnsatisfiable: ScheduleAnyway
