@@ -102,3 +102,39 @@ func TestNamedTypesShareBatches(t *testing.T) {
 		t.Fail()
 	}
 }
+
+// An eighth of Config.Concurrency batches are handled at once, also with several types.
+func TestBatchesAtOnce(t *testing.T) {
+	t.Parallel()
+	const events = 200
+	db := pgtest.Database(t)
+	var calls atomic.Int64
+	release := make(chan struct{})
+	broker := batches(func(context.Context, []*outbox.Event) error {
+		calls.Add(1)
+		select {
+		case <-release:
+		case <-t.Context().Done():
+		}
+		return nil
+	})
+	var g got
+	startWorker(t, outbox.Config{DatabaseURL: db.URL, Concurrency: 16, HandlerTimeout: never}, func(w *outbox.Worker) {
+		w.Subscribe("Placed", "broker", broker)
+		w.Subscribe("Paid", "broker", broker)
+		w.Subscribe(outbox.AnyType, "witness", outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error {
+			g.take("witness", e)
+			return nil
+		}))
+	})
+	for n := 20; n <= events; n += 20 { // each round could start another batch
+		publishApart(t, db, 20, "Placed", "Paid")
+		g.wait(t, "witness", n)
+		reaches(t, &calls, int64(min(n/20, 2)))
+	}
+	if n := calls.Load(); n != 2 {
+		t.Errorf("%d batches at once, want 2", n)
+	}
+	close(release)
+	eventually(t, db.Pool, events, "published_at IS NOT NULL AND NOT EXISTS (SELECT FROM events.outbox_owed)")
+}

@@ -18,19 +18,39 @@ import (
 
 var measured = flag.Bool("measure", false, "measure the way from one database to the other")
 
+// amount returns n for a measurement, and a small part of it otherwise.
+func amount(n int) int {
+	if *measured {
+		return n
+	}
+	return n / 100
+}
+
+func wantStored(t *testing.T, db *pgtest.DB, want int) {
+	t.Helper()
+	pgtest.Eventually(t, func() error {
+		var got int
+		err := db.Pool.QueryRow(t.Context(), "SELECT count(*) FROM events.outbox").Scan(&got)
+		if err == nil && got != want {
+			err = fmt.Errorf("%d events are stored, want %d", got, want)
+		}
+		return err
+	})
+}
+
+const backlog = 20_000
+
 const insertMany = `
 	INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
 	SELECT 'account', lpad(to_hex(i % $2::int), 32, '0')::uuid, 'Moved', jsonb_build_object('version', 1, 'data', repeat('x', 200))
 	FROM generate_series(1, $1::int) i`
 
 // TestMeasure measures the time from a commit in one database to the commit in the other, and how
-// many events a second take that way. The floor is a receiver that stores nothing.
+// many events a second take that way. The floor is a receiver that stores nothing. Without the
+// flag it sends few events, and only checks that each arrives once.
 //
 //	go test ./inbox -run TestMeasure -v -args -measure
 func TestMeasure(t *testing.T) {
-	if !*measured {
-		t.Skip("without -args -measure")
-	}
 	t.Run("latency", measureLatency)
 	for _, aggregates := range []int{1000, 10} {
 		t.Run(fmt.Sprintf("throughput of %d aggregates", aggregates), func(t *testing.T) {
@@ -38,7 +58,9 @@ func TestMeasure(t *testing.T) {
 				_, _ = io.Copy(io.Discard, r.Body)
 				w.WriteHeader(http.StatusNoContent)
 			}))
-			measureThroughput(t, "inbox", aggregates, newInbox(t, inbox.Config{DB: pgtest.Database(t).Pool, Secrets: []string{secret}}))
+			to := pgtest.Database(t)
+			measureThroughput(t, "inbox", aggregates, newInbox(t, inbox.Config{DB: to.Pool, Secrets: []string{secret}}))
+			wantStored(t, to, amount(backlog))
 		})
 	}
 }
@@ -56,23 +78,24 @@ func measureLatency(t *testing.T) {
 		t.Fatal(err)
 	}
 	var took []time.Duration
-	for n := range 600 {
+	for n := range amount(600) {
 		time.Sleep(2 * time.Millisecond) // idle
 		publish(t, publisher, 1, 1)
 		committed := time.Now()
 		if _, err := watcher.WaitForNotification(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if n >= 100 {
+		if n >= amount(100) {
 			took = append(took, time.Since(committed))
 		}
 	}
+	wantStored(t, to, amount(600))
 	slices.Sort(took)
 	t.Logf("p50 %s, p99 %s", took[len(took)/2], took[len(took)*99/100])
 }
 
 func measureThroughput(t *testing.T, name string, aggregates int, receiver http.Handler) {
-	const events = 20_000
+	events := amount(backlog)
 	from := pgtest.Database(t)
 	publish(t, from.Connect(t), events, aggregates)
 	answered := make(chan struct{}, events)
@@ -85,7 +108,7 @@ func measureThroughput(t *testing.T, name string, aggregates int, receiver http.
 	for range events {
 		<-answered
 	}
-	t.Logf("%s: %.0f events a second", name, events/time.Since(began).Seconds())
+	t.Logf("%s: %.0f events a second", name, float64(events)/time.Since(began).Seconds())
 }
 
 func publish(t *testing.T, conn *pgx.Conn, events, aggregates int) {

@@ -196,7 +196,7 @@ func TestRepairSaysWhoLostItsGrants(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	role := db.Name + "_worker"
-	exec(t, db, "CREATE ROLE "+role, "GRANT SELECT ON events.outbox, events.outbox_delivery TO "+role)
+	exec(t, db, "CREATE ROLE "+role, "GRANT SELECT ON events.outbox, events.outbox_owed TO "+role)
 	t.Cleanup(func() {
 		if _, err := db.Pool.Exec(context.Background(), "DROP OWNED BY "+role+"; DROP ROLE "+role); err != nil {
 			t.Error(err)

@@ -6,8 +6,11 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"math/rand/v2"
+	"net"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
@@ -152,15 +155,31 @@ func mount(t *testing.T, cfg console.Config) http.Handler {
 	return http.StripPrefix("/ops/outbox", c)
 }
 
-// TestServe is for looking by hand.
+// TestServe checks the server for looking by hand. With -serve it goes on until Ctrl-C.
 func TestServe(t *testing.T) {
-	if *serve == "" {
-		t.Skip("needs -serve")
+	address, size := *serve, 1284
+	if address == "" {
+		address, size = "127.0.0.1:0", 60
 	}
-	n := badNight(t, 1284)
+	n := badNight(t, size)
 	h := mount(t, console.Config{DB: n.db.Pool, Actions: true, Label: "production", Version: "1.4.0", User: func(*http.Request) string { return "ana@example.com" }})
-	server := &http.Server{Addr: *serve, Handler: h}
-	fmt.Printf("http://%s/ops/outbox/ event %d\n", *serve, n.failing)
-	go func() { <-t.Context().Done(); _ = server.Close() }()
-	t.Log(server.ListenAndServe())
+	listener, err := net.Listen("tcp", address)
+	if err != nil {
+		t.Fatal(err)
+	}
+	server := &httptest.Server{Listener: listener, Config: &http.Server{Handler: h}}
+	server.Start()
+	defer server.Close()
+	answer, err := server.Client().Get(fmt.Sprintf("%s/ops/outbox/event?id=%d", server.URL, n.failing))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer answer.Body.Close()
+	if page, err := io.ReadAll(answer.Body); err != nil || answer.StatusCode != http.StatusOK || !strings.Contains(string(page), "503") {
+		t.Fatalf("the failing event: %s, %v\n%s", answer.Status, err, page)
+	}
+	if *serve != "" {
+		fmt.Printf("%s/ops/outbox/ event %d\n", server.URL, n.failing)
+		<-t.Context().Done()
+	}
 }
