@@ -32,7 +32,7 @@ func startNATSWith(t testing.TB, configure func(*server.Options)) *Broker {
 			return
 		}
 		s.Start()
-		if !s.ReadyForConnections(20 * time.Second) {
+		if !s.ReadyForConnections(time.Minute) {
 			t.Error("nats-server is not ready")
 		}
 	}
@@ -99,8 +99,9 @@ func readNATS(ctx context.Context, js jetstream.JetStream) (list []Message, _ er
 	if err != nil {
 		return nil, err
 	}
-	for seq := range stream.CachedInfo().State.LastSeq {
-		stored, err := stream.GetMsg(ctx, seq+1)
+	state := stream.CachedInfo().State
+	for seq := max(state.FirstSeq, 1); seq <= state.LastSeq; seq++ {
+		stored, err := stream.GetMsg(ctx, seq)
 		if err != nil {
 			return nil, err
 		}

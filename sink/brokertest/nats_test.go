@@ -1,6 +1,7 @@
 package brokertest
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -12,6 +13,8 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	natsclient "github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/google/uuid"
 
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
@@ -71,28 +74,52 @@ func TestNATSRefusalInsideOfABatch(t *testing.T) {
 	t.Parallel()
 	large := newEvent("order")
 	large.Metadata.CorrelationID = strings.Repeat("x", 70_000)
-	type trial struct {
+	for name, c := range map[string]struct {
 		bad *event.Event
 		at  int
-		b   *Broker
-		s   sink.Sink
-	}
-	trials, events := []*trial{{bad: newEvent("secret"), at: 150}, {bad: newEvent("secret"), at: 290}, {bad: large, at: 150}}, numbered(300, 2, "order")
-	for _, c := range trials {
-		c.b = startNATSWith(t, func(o *server.Options) {
-			o.NoAuthUser = "app"
-			o.Users = []*server.User{{Username: "app", Permissions: &server.Permissions{Publish: &server.SubjectPermission{Deny: []string{"outbox.event.secret.*"}}}}}
+	}{
+		"forbidden in the middle": {newEvent("secret"), 150}, "forbidden at the end": {newEvent("secret"), 290}, "too large": {large, 150},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			b := startNATSWith(t, func(o *server.Options) {
+				o.NoAuthUser = "app"
+				o.Users = []*server.User{{Username: "app", Permissions: &server.Permissions{Publish: &server.SubjectPermission{Deny: []string{"outbox.event.secret.*"}}}}}
+			})
+			s, events := open(t, b.Address), numbered(300, 2, "order")
+			repeatUntilBatched(t, b, s, events[:10])
+			for i, err := range sendAll(t, s, slices.Insert(slices.Clone(events[10:]), c.at, c.bad)...) {
+				if (err != nil) != (i == c.at) {
+					t.Fatalf("event %d, with the bad one at %d: %v", i, c.at, err)
+				}
+			}
+			checkArrived(t, b.Read(t), len(events))
 		})
-		c.s = open(t, c.b.Address)
-		sendUntilTaken(t, c.s, events[:10]...)
 	}
-	time.Sleep(time.Second) // a sink sends no such batches in its first second
-	for _, c := range trials {
-		for i, err := range sendAll(t, c.s, slices.Insert(slices.Clone(events[10:]), c.at, c.bad)...) {
-			if (err != nil) != (i == c.at) {
-				t.Fatalf("event %d, with the bad one at %d: %v", i, c.at, err)
+}
+
+// repeatUntilBatched sends events until they come as a batch of the stream's. A new sink sends no
+// such batches. The stream then holds only the last round.
+func repeatUntilBatched(t *testing.T, b *Broker, s sink.Sink, events []*event.Event) {
+	t.Helper()
+	js := jetStream(t, b.server)
+	sent, err := js.Conn().SubscribeSync("outbox.event.order.*")
+	must(t, errors.Join(err, js.Conn().FlushTimeout(time.Minute)))
+	stream, err := js.Stream(t.Context(), "OUTBOX")
+	must(t, err)
+	pgtest.Eventually(t, func() error {
+		must(t, stream.Purge(t.Context()))
+		for _, e := range events {
+			e.PublicID = uuid.New() // a repeat would end the batch
+		}
+		sendUntilTaken(t, s, events...)
+		for range events {
+			m, err := sent.NextMsg(time.Minute)
+			must(t, err)
+			if strings.HasSuffix(m.Reply, ".$FI") { // "fast ingest"
+				return sent.Unsubscribe()
 			}
 		}
-		checkArrived(t, c.b.Read(t), len(events))
-	}
+		return errors.New("the sink sends each event by itself")
+	})
 }
