@@ -9,6 +9,19 @@ import (
 	"context"
 )
 
+const IsWorkerRole = `-- name: IsWorkerRole :one
+SELECT (has_column_privilege('events.outbox', 'published_at', 'UPDATE')
+        OR COALESCE(has_table_privilege(to_regclass('events.outbox_attempt')::oid, 'INSERT'), true))::boolean
+`
+
+// Whether the role may mark events or record attempts. An operator and a viewer may do neither.
+func (q *Queries) IsWorkerRole(ctx context.Context) (bool, error) {
+	row := q.db.QueryRow(ctx, IsWorkerRole)
+	var column_1 bool
+	err := row.Scan(&column_1)
+	return column_1, err
+}
+
 const Obstacles = `-- name: Obstacles :one
 
 SELECT current_user::text AS role, session_user::text AS login,

@@ -46,3 +46,8 @@ FROM allowed a
 GROUP BY a.name, a.role
 HAVING NOT bool_and(a.all_rows)
 ORDER BY a.name, a.role;
+
+-- name: IsWorkerRole :one
+-- Whether the role may mark events or record attempts. An operator and a viewer may do neither.
+SELECT (has_column_privilege('events.outbox', 'published_at', 'UPDATE')
+        OR COALESCE(has_table_privilege(to_regclass('events.outbox_attempt')::oid, 'INSERT'), true))::boolean;
