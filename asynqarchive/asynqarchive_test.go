@@ -16,6 +16,7 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/asynqarchive"
+	"github.com/outbox/outbox/internal/testrig/installed"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -24,10 +25,7 @@ func TestMain(m *testing.M) { pgtest.Main(m) }
 // redisServer starts a Redis server for the test, and returns where it is.
 func redisServer(t *testing.T) asynq.RedisClientOpt {
 	t.Helper()
-	program, err := exec.LookPath("redis-server")
-	if err != nil {
-		t.Skip("no redis-server here: install it to run this test (on Debian: apt-get install redis-server)")
-	}
+	program := installed.Program(t, "redis-server")
 	socket := filepath.Join(t.TempDir(), "redis.sock")
 	server := exec.Command(program, "--port", "0", "--unixsocket", socket, "--save", "", "--appendonly", "no", "--dir", filepath.Dir(socket))
 	server.Stdout = io.Discard

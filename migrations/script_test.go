@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/outbox/outbox/internal/testrig/installed"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/migrations"
 )
@@ -16,10 +17,7 @@ import (
 // withPSQL runs a script as an operator does.
 func withPSQL(ctx context.Context, t *testing.T, db *pgtest.DB, script string) (output string, err error) {
 	t.Helper()
-	psql, err := osexec.LookPath("psql")
-	if err != nil {
-		t.Skip("psql is not installed")
-	}
+	psql := installed.Program(t, "psql")
 	command := osexec.CommandContext(ctx, psql, "-X", "-q", "-v", "ON_ERROR_STOP=1", "-f", "-", db.URL)
 	command.Stdin = strings.NewReader(script)
 	text, err := command.CombinedOutput()

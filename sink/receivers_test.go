@@ -64,6 +64,9 @@ func TestReceivers(t *testing.T) {
 		t.Run("in "+language, func(t *testing.T) {
 			t.Parallel()
 			documented.Require(t, language)
+			if language == "python" || language == "ruby" {
+				documented.RequireLibrary(t, language, "standardwebhooks")
+			}
 			db := pgtest.EmptyDatabase(t)
 			if _, err := db.Pool.Exec(t.Context(), code["Receivers"]["sql"]); err != nil {
 				t.Fatal(err)

@@ -1,16 +1,12 @@
 package browsertest
 
 import (
-	"archive/tar"
-	"compress/gzip"
 	"context"
 	"errors"
 	"flag"
 	"fmt"
-	"io"
 	"net/http/httptest"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -24,6 +20,7 @@ import (
 	"github.com/chromedp/chromedp/kb"
 
 	"github.com/outbox/outbox/console"
+	"github.com/outbox/outbox/internal/testrig/installed"
 )
 
 var shots = flag.String("shots", "", "a folder for a picture of each screen")
@@ -40,19 +37,11 @@ type browser struct {
 // open opens a console in Chromium.
 func open(t *testing.T, cfg console.Config) *browser {
 	t.Helper()
-	program := ""
-	for _, name := range []string{"chromium", "chromium-browser", "google-chrome", "chrome"} {
-		if path, err := exec.LookPath(name); err == nil {
-			program = path
-			break
-		}
-	}
-	if program == "" {
-		t.Skip("there is no Chromium on the PATH")
-	}
+	program := installed.Program(t, "chromium", "chromium-browser", "google-chrome", "chrome")
 	server := httptest.NewServer(mount(t, cfg))
 	t.Cleanup(server.Close)
-	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(program), chromedp.Flag("disable-quic", true), chromedp.Flag("disable-component-update", true))
+	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(program), chromedp.WSURLReadTimeout(2*time.Minute),
+		chromedp.Flag("disable-quic", true), chromedp.Flag("disable-component-update", true))
 	if os.Geteuid() == 0 { // Chromium's own sandbox does not start then
 		options = append(options, chromedp.NoSandbox)
 	}
@@ -84,7 +73,7 @@ func (b *browser) listen(event any) {
 // get runs one action, and returns its value.
 func get[T any](t *testing.T, b *browser, action chromedp.Action[T]) T {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(b, 30*time.Second)
+	ctx, cancel := context.WithTimeout(b, 2*time.Minute)
 	defer cancel()
 	value, err := chromedp.Run(ctx, action)
 	if err != nil {
@@ -139,38 +128,14 @@ func (b *browser) press(t *testing.T, text string) {
 }
 
 // axe returns the source of axe-core, which finds faults of accessibility.
-var axe = sync.OnceValues(func() (string, error) {
-	folder, err := os.MkdirTemp("", "outbox-axe-")
+func axe(t *testing.T) string {
+	t.Helper()
+	source, err := os.ReadFile(installed.File(t, "node/node_modules/axe-core/axe.min.js"))
 	if err != nil {
-		return "", err
+		t.Fatal(err)
 	}
-	defer os.RemoveAll(folder)
-	pack := exec.Command("npm", "pack", "--silent", "axe-core@4")
-	pack.Dir = folder
-	name, err := pack.Output()
-	if err != nil {
-		return "", fmt.Errorf("npm pack axe-core: %w", err)
-	}
-	file, err := os.Open(filepath.Join(folder, strings.TrimSpace(string(name))))
-	if err != nil {
-		return "", err
-	}
-	defer file.Close()
-	unzipped, err := gzip.NewReader(file)
-	if err != nil {
-		return "", err
-	}
-	for archive := tar.NewReader(unzipped); ; {
-		header, err := archive.Next()
-		if err != nil {
-			return "", errors.Join(errors.New("axe.min.js is not in the package"), err)
-		}
-		if header.Name == "package/axe.min.js" {
-			source, err := io.ReadAll(archive)
-			return string(source), err
-		}
-	}
-})
+	return string(source)
+}
 
 // size shows the page on a screen of some width.
 func (b *browser) size(t *testing.T, width int64, dark bool) {
@@ -190,10 +155,8 @@ func (b *browser) size(t *testing.T, width int64, dark bool) {
 func TestScreens(t *testing.T) {
 	n := badNight(t, 60)
 	b := open(t, console.Config{DB: n.db.Pool, Actions: true, Label: "production"})
-	source, err := axe()
-	if err != nil {
-		t.Logf("without axe: %v", err)
-	}
+	var source string
+	t.Run("axe is installed", func(t *testing.T) { source = axe(t) }) // the rest needs no axe
 	for name, path := range map[string]string{
 		"index": "", "events": "events", "retrying": "events?state=retrying", "dead": "events?state=dead", "none": "events?state=pending&type=none", "catalogue": "catalogue",
 		"event": fmt.Sprintf("event?id=%d", n.failing), "letter": fmt.Sprintf("event?id=%d", n.dead), "confirm": "confirm?do=retry&state=retrying", "discard": "confirm?do=discard&state=dead",

@@ -1,4 +1,4 @@
-// Package browsertest tries the console in Chromium. Its tests skip if there is none on the PATH.
+// Package browsertest tries the console in Chromium.
 //
 //	go test ./console/browsertest -args -shots /tmp/shots      # and keep a picture of each screen
 //	go test ./console/browsertest -run TestServe -v -timeout 0 -args -serve localhost:8099

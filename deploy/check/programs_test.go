@@ -18,6 +18,8 @@ import (
 	"time"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/outbox/outbox/internal/testrig/installed"
 )
 
 // afterGrace is what an orderly shutdown can take once --shutdown-grace is over: 5 s for handlers
@@ -86,10 +88,7 @@ func TestSystemdUnit(t *testing.T) {
 // TestSystemdVerifies asks systemd itself, with a program at the path of ExecStart that is there.
 func TestSystemdVerifies(t *testing.T) {
 	t.Parallel()
-	analyze, err := exec.LookPath("systemd-analyze")
-	if err != nil {
-		t.Skip("no systemd-analyze")
-	}
+	analyze := installed.Program(t, "systemd-analyze")
 	content, err := os.ReadFile("../systemd/outbox.service")
 	if err != nil {
 		t.Fatal(err)
@@ -189,7 +188,7 @@ func TestKubernetes(t *testing.T) {
 		t.Error("the job's pod would count as a worker")
 	}
 	if worker.Replicas < 2 {
-		t.Error("no standby")
+		t.Error("no second replica")
 	}
 	c := worker.Template.Spec.Containers[0]
 	argument := func(flag string) string {

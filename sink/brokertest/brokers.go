@@ -3,8 +3,6 @@ package brokertest
 import (
 	"crypto/tls"
 	"net/netip"
-	"os"
-	"os/exec"
 	"strings"
 	"testing"
 
@@ -71,17 +69,6 @@ func must(t testing.TB, err error) {
 	if err != nil {
 		t.Fatal(err)
 	}
-}
-
-// installed returns the path of a server's program.
-func installed(t testing.TB, name string) string {
-	t.Helper()
-	program, err := exec.LookPath(name)
-	if err != nil && os.Getenv("CI") == "" {
-		t.Skip(err)
-	}
-	must(t, err)
-	return program
 }
 
 func freePort(t testing.TB) int {

@@ -90,18 +90,14 @@ func buildConsumers(t *testing.T, code map[string]map[string]string) string {
 	return program
 }
 
+var pythonClients = map[string]string{"kafka": "confluent_kafka", "nats": "nats", "rabbitmq": "pika", "redis": "redis"}
+
 // TestConsumers runs the examples of docs/consumers.md one after another, each as another service.
 // Each reads all events from the beginning. It prints only those that no earlier one has handled.
 func TestConsumers(t *testing.T) {
 	t.Parallel()
 	code := documented.Code(t, "../../docs/consumers.md")
 	program := buildConsumers(t, code)
-	languages := []string{"go", "go"}
-	for _, language := range []string{"js", "python"} {
-		if documented.Runs(language) {
-			languages = append(languages, language)
-		}
-	}
 	for name, start := range Brokers {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -116,30 +112,38 @@ func TestConsumers(t *testing.T) {
 				t.Fatal(err)
 			}
 			address := regexp.MustCompile(`127\.0\.0\.1:\d+`).FindString(b.Address)
-			for i, language := range languages {
-				first, last := 3*i+1, 3*i+3
-				if _, err := db.Pool.Exec(t.Context(), publish, first, last, 1); err != nil {
-					t.Fatal(err)
-				}
-				waitUntil(t, db, last, "published_at IS NOT NULL")
+			last := 0
+			for i, language := range []string{"go", "go", "js", "python"} {
+				t.Run("in "+language, func(t *testing.T) {
+					documented.Require(t, language)
+					if language == "python" {
+						documented.RequireLibrary(t, language, pythonClients[name])
+					}
+					first := last + 1
+					last += 3
+					if _, err := db.Pool.Exec(t.Context(), publish, first, last, 1); err != nil {
+						t.Fatal(err)
+					}
+					waitUntil(t, db, last, "published_at IS NOT NULL")
 
-				service := fmt.Sprint("service", i)
-				if name == "redis" {
-					makeGroup(t, address, strings.ReplaceAll(code[headings[name]][""], "billing", service))
-				}
-				example := localhost.ReplaceAllString(strings.ReplaceAll(code[headings[name]][language], "billing", service), address)
-				example = code[eachOnce][language] + "\n\n" + example
-				var cmd *exec.Cmd
-				if language == "go" {
-					cmd = exec.Command(program, name)
-				} else {
-					cmd = documented.Command(t, language, example)
-				}
-				cmd.Env = append(os.Environ(), "DATABASE_URL="+db.Through(t, db.Proxy(t)), "ADDRESS="+address, "SERVICE="+service) // not every client knows sockets
-				want := []string{fmt.Sprint(first), fmt.Sprint(first + 1), fmt.Sprint(last)}
-				if got := handled(t, db, cmd, len(want), last); !slices.Equal(got, want) {
-					t.Errorf("the example in %s handled the events %s, want %s", language, got, want)
-				}
+					service := fmt.Sprint("service", i)
+					if name == "redis" {
+						makeGroup(t, address, strings.ReplaceAll(code[headings[name]][""], "billing", service))
+					}
+					example := localhost.ReplaceAllString(strings.ReplaceAll(code[headings[name]][language], "billing", service), address)
+					example = code[eachOnce][language] + "\n\n" + example
+					var cmd *exec.Cmd
+					if language == "go" {
+						cmd = exec.Command(program, name)
+					} else {
+						cmd = documented.Command(t, language, example)
+					}
+					cmd.Env = append(os.Environ(), "DATABASE_URL="+db.Through(t, db.Proxy(t)), "ADDRESS="+address, "SERVICE="+service) // not every client knows sockets
+					want := []string{fmt.Sprint(first), fmt.Sprint(first + 1), fmt.Sprint(last)}
+					if got := handled(t, db, cmd, len(want), last); !slices.Equal(got, want) {
+						t.Errorf("the example in %s handled the events %s, want %s", language, got, want)
+					}
+				})
 			}
 		})
 	}

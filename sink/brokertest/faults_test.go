@@ -335,7 +335,7 @@ func endure(t *testing.T, b *Broker, o outage) {
 			t.Logf("%s: after %.1f s: %s %s", kind, l.At.Sub(began).Seconds(), l.Message, l.Error)
 		}
 		t.Logf("%s: %d warnings; everything had arrived %.1f s after the end", kind, len(logs[i].warnings(began)), took[i].Seconds())
-		if took[i] > 20*time.Second {
+		if *faultsFor >= time.Minute && took[i] > 20*time.Second { // pauses have had time to grow
 			t.Errorf("%s: that is long", kind)
 		}
 		var attempts int

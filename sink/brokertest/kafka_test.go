@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/testrig/installed"
 	"github.com/outbox/outbox/sink/kafka"
 )
 
@@ -114,9 +114,7 @@ func TestKafkaTimestamp(t *testing.T) {
 // librdkafka shares no code with the sink or with kfake.
 func TestKcatReads(t *testing.T) {
 	t.Parallel()
-	if _, err := exec.LookPath("kcat"); err != nil {
-		pgtest.Missing(t, "kcat")
-	}
+	installed.Program(t, "kcat")
 	b, events := startKafka(t), numbered(100, 1, "order")
 	must(t, cmp.Or(sendAll(t, open(t, b.Address+"&compression=zstd"), events...)...))
 	var want []byte

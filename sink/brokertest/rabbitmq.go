@@ -12,6 +12,8 @@ import (
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/outbox/outbox/internal/testrig/installed"
 )
 
 // process is one that starts others.
@@ -25,12 +27,15 @@ func (p process) kill() {
 	<-p.ended
 }
 
+// noSpinning keeps idle threads of Erlang from using the processor.
+const noSpinning = "+S 2:2 +sbwt none +sbwtdcpu none +sbwtdio none"
+
 func startRabbitMQ(t testing.TB) *Broker { return startRabbitMQWith(t, "", "") }
 
 // startRabbitMQWith runs Debian's RabbitMQ, or that in the folder OUTBOX_TEST_RABBITMQ.
 func startRabbitMQWith(t testing.TB, settings, plugins string) *Broker {
 	folder := cmp.Or(os.Getenv("OUTBOX_TEST_RABBITMQ"), "/usr/lib/rabbitmq/bin")
-	program := installed(t, filepath.Join(folder, "rabbitmq-server"))
+	program := installed.Program(t, filepath.Join(folder, "rabbitmq-server"))
 	dir, port, names, distribution := t.TempDir(), freePort(t), freePort(t), freePort(t)
 	must(t, os.WriteFile(dir+"/rabbitmq.conf", []byte(settings+"\nmax_message_size = 1048576\n"), 0o600))
 	must(t, os.WriteFile(dir+"/plugins", []byte("["+plugins+"]."), 0o600))
@@ -38,7 +43,7 @@ func startRabbitMQWith(t testing.TB, settings, plugins string) *Broker {
 		"HOME="+dir, "RABBITMQ_NODENAME=test@localhost", fmt.Sprintf("RABBITMQ_NODE_PORT=%d", port), fmt.Sprintf("RABBITMQ_DIST_PORT=%d", distribution),
 		"RABBITMQ_NODE_IP_ADDRESS=127.0.0.1", fmt.Sprintf("ERL_EPMD_PORT=%d", names), "RABBITMQ_MNESIA_BASE="+dir, "RABBITMQ_LOG_BASE="+dir, "RABBITMQ_LOGS="+dir+"/log",
 		"RABBITMQ_ENABLED_PLUGINS_FILE="+dir+"/plugins", "RABBITMQ_PID_FILE="+dir+"/pid", "RABBITMQ_CONFIG_FILE="+dir+"/rabbitmq.conf", "RABBITMQ_CONF_ENV_FILE="+dir+"/none",
-		"RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS=+S 2:2 +sbwt none",
+		"RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS="+noSpinning, "RABBITMQ_CTL_ERL_ARGS="+noSpinning,
 	)
 	output := filepath.Join(dir, "output")
 	launch := func(name string, args ...string) process {
@@ -64,7 +69,7 @@ func startRabbitMQWith(t testing.TB, settings, plugins string) *Broker {
 	b := &Broker{server: fmt.Sprintf("127.0.0.1:%d", port), Address: url + "?create=true"}
 	b.Start = func() {
 		server = launch(program)
-		for range 1800 { // on a busy machine it can take over a minute
+		for range 4800 { // on a busy machine it can take minutes
 			if conn, err := amqp.Dial(url); err == nil {
 				_ = conn.Close()
 				return

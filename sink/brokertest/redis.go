@@ -10,12 +10,14 @@ import (
 	"time"
 
 	redisclient "github.com/redis/go-redis/v9"
+
+	"github.com/outbox/outbox/internal/testrig/installed"
 )
 
 func startRedis(t testing.TB) *Broker { return startRedisWith(t) }
 
 func startRedisWith(t testing.TB, first ...string) *Broker {
-	program := installed(t, "redis-server")
+	program := installed.Program(t, "redis-server")
 	dir, port := t.TempDir(), freePort(t)
 	server := fmt.Sprintf("127.0.0.1:%d", port)
 	client := redisclient.NewClient(&redisclient.Options{Addr: server})

@@ -1,24 +1,23 @@
-// Package documented runs the code that the documentation shows in other languages. What has to be
-// installed for a language is named by a flag of the test binary. Without the flag its tests skip.
+// Package documented runs the code that the documentation shows in other languages.
 package documented
 
 import (
-	"flag"
+	"cmp"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
+
+	"github.com/outbox/outbox/internal/testrig/installed"
 )
 
+// The defaults are those of Debian's packages.
 var (
-	node   = flag.String("node", "", "a folder whose node_modules has the packages that the page names: its Node.js runs too")
-	python = flag.String("python", "", "a Python that has the packages that the page names: its Python runs too")
-	ruby   = flag.String("ruby", "", "a Ruby that has the gems that the page names: its Ruby runs too")
-	php    = flag.String("php", "", "a PHP that has the extensions that the page names: its PHP runs too")
-	java   = flag.String("java", "", "a class path that has the packages that the page names: its Java runs too")
-	rust   = flag.String("rust", "", "a folder with a Cargo package that has the crates that the page names: its Rust runs too")
+	python = cmp.Or(os.Getenv("OUTBOX_TEST_PYTHON"), "/usr/bin/python3")
+	jdbc   = cmp.Or(os.Getenv("OUTBOX_TEST_JDBC"), "/usr/share/java/postgresql.jar")
 )
 
 var block = regexp.MustCompile("(?s)\n```(\\w*)\n(.*?\n)```")
@@ -42,21 +41,50 @@ func Code(t *testing.T, page string) map[string]map[string]string {
 	return code
 }
 
-// Runs tells whether a flag lets the code of a language run. Go needs none.
-func Runs(language string) bool {
-	needs := map[string]*string{"js": node, "python": python, "ruby": ruby, "php": php, "java": java, "rust": rust}[language]
-	return needs == nil || *needs != ""
-}
-
-// Require skips the test if the code of a language does not run here.
+// Require ends the test unless a language is installed with its driver for PostgreSQL: see
+// [installed.Missing].
 func Require(t *testing.T, language string) {
 	t.Helper()
-	if !Runs(language) {
-		t.Skipf("docs/development.md says how to run the documented code in %s", language)
+	switch language {
+	case "js":
+		installed.Program(t, "node")
+		installed.File(t, "node/node_modules")
+	case "python":
+		RequireLibrary(t, language, "psycopg")
+	case "ruby":
+		RequireLibrary(t, language, "pg")
+	case "php":
+		RequireLibrary(t, language, "pdo_pgsql")
+	case "java":
+		installed.Program(t, "javac")
+		installed.File(t, jdbc)
+	case "rust":
+		installed.Program(t, "cargo")
+		installed.File(t, "rust/Cargo.lock")
 	}
 }
 
-// Command returns the command that runs a program. The language must be one that [Runs].
+// unpackaged are the libraries that Debian and conda-forge lack, so .ci/install leaves them out.
+var unpackaged = []string{"standardwebhooks", "nats"}
+
+// RequireLibrary ends the test unless Python, Ruby or PHP can load a library.
+func RequireLibrary(t *testing.T, language, library string) {
+	t.Helper()
+	load := map[string][]string{
+		"python": {python, "-c", "import " + library},
+		"ruby":   {"ruby", "-r", library, "-e", ""},
+		"php":    {"php", "--ri", library},
+	}[language]
+	if exec.CommandContext(t.Context(), installed.Program(t, load[0]), load[1:]...).Run() == nil {
+		return
+	}
+	if slices.Contains(unpackaged, library) {
+		t.Skipf("%s lacks %s: install the example's libraries with pip or gem", load[0], library)
+	}
+	installed.Missing(t, library+" for "+load[0])
+}
+
+// Command returns the command that runs a program. Call [Require] first.
 func Command(t *testing.T, language, program string) *exec.Cmd {
 	t.Helper()
 	folder := t.TempDir()
@@ -68,23 +96,30 @@ func Command(t *testing.T, language, program string) *exec.Cmd {
 		}
 		return exec.Command(built)
 	case "js":
-		return exec.Command("node", write(t, *node, "*.mjs", program)) // Node.js looks for node_modules beside it
+		return exec.Command("node", write(t, installed.File(t, "node"), "*.mjs", program)) // Node.js looks for node_modules beside it
 	case "python":
-		return exec.Command(*python, "-u", write(t, folder, "*.py", program))
+		return exec.Command(python, "-u", write(t, folder, "*.py", program))
 	case "ruby":
-		return exec.Command(*ruby, write(t, folder, "*.rb", program))
+		return exec.Command("ruby", write(t, folder, "*.rb", program))
 	case "php":
-		return exec.Command(*php, write(t, folder, "*.php", program))
+		return exec.Command("php", write(t, folder, "*.php", program))
 	case "java":
-		return exec.Command("java", "-cp", *java, write(t, folder, "*.java", program))
+		return exec.Command("java", "-XX:TieredStopAtLevel=1", "-cp", jdbc, write(t, folder, "*.java", program))
 	case "rust":
-		examples := filepath.Join(*rust, "examples")
+		rust := installed.File(t, "rust")
+		examples := filepath.Join(rust, "examples")
 		if err := os.MkdirAll(examples, 0o700); err != nil {
 			t.Fatal(err)
 		}
 		name := strings.TrimSuffix(filepath.Base(write(t, examples, "documented*.rs", program)), ".rs")
-		cmd := exec.Command("cargo", "run", "--quiet", "--example", name)
-		cmd.Dir = *rust // Cargo looks for its configuration there
+		t.Cleanup(func() {
+			built, _ := filepath.Glob(filepath.Join(rust, "target", "debug", "examples", name+"*"))
+			for _, file := range built {
+				_ = os.Remove(file)
+			}
+		})
+		cmd := exec.Command("cargo", "run", "--offline", "--quiet", "--example", name)
+		cmd.Dir = rust // Cargo looks for its configuration there
 		return cmd
 	}
 	t.Fatalf("no way to run %s", language)

@@ -18,6 +18,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/internal/tempdb/testdb"
+	"github.com/outbox/outbox/internal/testrig/installed"
 )
 
 // Exec runs SQL as the superuser, and ends the test if that fails.
@@ -126,10 +127,7 @@ func (d *DB) Client(t testing.TB, program string, args ...string) {
 	if err := d.Pool.QueryRow(t.Context(), "SELECT setting FROM pg_config WHERE name = 'BINDIR'").Scan(&folder); err != nil {
 		t.Fatal(err)
 	}
-	path, err := exec.LookPath(filepath.Join(folder, program))
-	if err != nil {
-		Missing(t, program)
-	}
+	path := installed.Program(t, filepath.Join(folder, program))
 	if out, err := exec.CommandContext(t.Context(), path, append([]string{"--dbname=" + d.URL}, args...)...).CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v: %s", program, err, out)
 	}

@@ -14,16 +14,9 @@ import (
 	"testing"
 
 	"github.com/jackc/pgx/v5/pgconn"
-)
 
-// Missing ends a test that lacks a program. It skips the test on a laptop, and fails it in CI.
-func Missing(t testing.TB, what string) {
-	t.Helper()
-	if os.Getenv("CI") != "" {
-		t.Fatalf("%s is missing", what)
-	}
-	t.Skipf("%s is missing", what)
-}
+	"github.com/outbox/outbox/internal/testrig/installed"
+)
 
 // PgBouncer is a running PgBouncer.
 type PgBouncer struct {
@@ -34,12 +27,7 @@ type PgBouncer struct {
 // PgBouncer starts a PgBouncer in front of the database, with lines for its section [pgbouncer].
 func (d *DB) PgBouncer(t testing.TB, settings ...string) *PgBouncer {
 	t.Helper()
-	program, err := exec.LookPath("pgbouncer")
-	if err != nil {
-		if program, err = exec.LookPath("/usr/sbin/pgbouncer"); err != nil { // not in everybody's PATH
-			Missing(t, "pgbouncer")
-		}
-	}
+	program := installed.Program(t, "pgbouncer", "/usr/sbin/pgbouncer")
 	dir, err := os.MkdirTemp("", "pgbouncer") // unlike t.TempDir, another user's to enter
 	if err != nil {
 		t.Fatal(err)
@@ -127,6 +115,6 @@ func giveAway(t testing.TB, files ...string) (name string) {
 		}
 		return name
 	}
-	Missing(t, "an unprivileged user for pgbouncer")
+	installed.Missing(t, "an unprivileged user for pgbouncer")
 	return ""
 }

@@ -98,13 +98,14 @@ func Cluster(t testing.TB, opts ...func(*temppg.Options)) *temppg.Server {
 // condition said last.
 func Eventually(t testing.TB, condition func() error) {
 	t.Helper()
-	const pause = 5 * time.Millisecond // leaves the processor to what is waited for
-	for deadline := time.Now().Add(time.Minute); ; time.Sleep(pause) {
+	// The pauses grow, to leave the processor to what is waited for.
+	const shortest, longest = 5 * time.Millisecond, 25 * time.Millisecond
+	for began := time.Now(); ; time.Sleep(min(shortest+time.Since(began)/20, longest)) {
 		err := condition()
 		if err == nil {
 			return
 		}
-		if time.Now().After(deadline) {
+		if time.Since(began) > time.Minute {
 			t.Fatalf("waited in vain: %v", err)
 		}
 	}

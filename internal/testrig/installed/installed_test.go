@@ -1,0 +1,34 @@
+package installed
+
+import (
+	"os"
+	"testing"
+)
+
+// ending records how a test would end.
+type ending struct {
+	testing.TB
+	how string
+}
+
+func (e *ending) Skipf(string, ...any)  { e.how = "skipped" }
+func (e *ending) Fatalf(string, ...any) { e.how = "failed" }
+
+func TestMissing(t *testing.T) {
+	self, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for ci, want := range map[string]string{"": "skipped", "true": "failed"} {
+		t.Setenv("CI", ci)
+		program, file, there := &ending{TB: t}, &ending{TB: t}, &ending{TB: t}
+		Program(program, "no-such-program")
+		File(file, "no-such-file")
+		if program.how != want || file.how != want {
+			t.Errorf("CI=%s: %q without a program, %q without a file, want %q", ci, program.how, file.how, want)
+		}
+		if Program(there, "no-such-program", self) != self || File(there, self) != self || there.how != "" {
+			t.Errorf("CI=%s: %s was not found", ci, self)
+		}
+	}
+}
