@@ -7,16 +7,19 @@ STRESS  ?= 5m
 FAULT   ?= 60s
 BENCH   ?= .
 COUNT   ?= 1
-ROUNDS  ?= 3
+ROUNDS  ?= 5
 SEEDS   ?= 1-20
 AT_ONCE ?= 5
 # What only some users need is a module of its own, so that a service inherits nothing that it does not link. go.work joins them.
 PACKAGES = work
 # So are the tools. Without cgo sqlc builds in a quarter of the time.
 TOOL     = GOWORK=off CGO_ENABLED=0 go tool -modfile=tools/go.mod
+# Tests wait for servers, so at least four run at once. `make lint` vets.
+PARALLEL ?= $(shell n=$$(getconf _NPROCESSORS_ONLN); echo $$((n < 4 ? 4 : n)))
+TEST     = go test -vet=off -parallel $(PARALLEL)
 
 .DEFAULT_GOAL := help
-.PHONY: help demo test test/race test/matrix test/peers test/receivers test/asyncapi test/modules test/compat test/databases test/failover test/faults test/deploy test/upgrade chaos stress bench bench/compare bench/report bench/costs bench/peers lint fmt generate generate/check tidy build release
+.PHONY: help demo test test/race test/matrix test/peers test/install test/modules test/compat test/databases test/failover test/faults test/deploy test/upgrade chaos stress bench bench/compare bench/table bench/report bench/costs bench/peers lint lint/ci fmt generate generate/check tidy build build/checks release
 
 help: ## show this list
 	@awk 'BEGIN {FS = ":.*## "} /^[a-z\/]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -25,29 +28,24 @@ demo: ## watch events travel from a transaction to a handler, or through a broke
 	@go run ./cmd/outbox demo --for $(FOR) $(if $(VIA),--via $(VIA))
 
 test: ## run all tests on a temporary PostgreSQL
-	go test -timeout 10m $(PACKAGES)
+	$(TEST) -timeout 20m $(PACKAGES)
 
+# Only the detector needs cgo, and not the programs that tests build. By default, each process with
+# the detector would sleep for a second before it exits.
 test/race: ## run all tests with the race detector
-	go test -race -timeout 12m $(PACKAGES)
+	CGO_ENABLED=1 $(TEST) -race -exec 'env CGO_ENABLED=0 GORACE=atexit_sleep_ms=0' -timeout 20m $(PACKAGES)
+
+test/install: ## install the brokers, the browser and the languages that some tests need, on Debian
+	.ci/install
 
 test/matrix: ## run all tests on several versions of PostgreSQL (MATRIX="15 18")
 	@for version in $(MATRIX); do \
 		echo "== PostgreSQL $$version"; \
-		OUTBOX_PG_VERSION=$$version go test -count=1 -timeout 10m $(PACKAGES) || exit 1; \
+		OUTBOX_PG_VERSION=$$version $(TEST) -count=1 -timeout 20m $(PACKAGES) || exit 1; \
 	done
 
 test/peers: ## check that the libraries that are measured beside it still work
 	cd bench/peers && GOWORK=off go test -timeout 5m ./...
-
-test/receivers: ## run the Node.js of docs/receivers.md and docs/languages.md, with its packages from npm (PYTHON=python3 RUBY=ruby)
-	@folder=$$(mktemp -d) && trap 'rm -rf "$$folder"' EXIT && \
-	npm install --silent --no-audit --no-fund --prefix "$$folder" express@5 postgres@4 standardwebhooks@1 && \
-	go test ./e2e ./sink -run 'TestReceivers|TestLanguages' -count=1 -v -args -node "$$folder" $(if $(PYTHON),-python $(PYTHON)) $(if $(RUBY),-ruby $(RUBY))
-
-test/asyncapi: ## validate the catalogue's documents with the official parser, from npm
-	@folder=$$(mktemp -d) && trap 'rm -rf "$$folder"' EXIT && \
-	npm install --silent --no-audit --no-fund --prefix "$$folder" @asyncapi/parser@3 && \
-	go test ./catalogue -run TestAsyncAPI -count=1 -v -args -node "$$folder"
 
 test/modules: ## check that the modules are tidy, and install from git with and without a release
 	tools/check-modules.sh
@@ -58,20 +56,20 @@ test/compat: ## fail on an incompatible change since the last release
 test/databases: ## run the worker and every command on awkward databases (MATRIX="15 18")
 	@for version in $(MATRIX); do \
 		echo "== PostgreSQL $$version"; \
-		OUTBOX_PG_VERSION=$$version go test -count=1 ./cmd/outbox -run TestAwkwardDatabases || exit 1; \
+		OUTBOX_PG_VERSION=$$version $(TEST) -count=1 ./cmd/outbox -run TestAwkwardDatabases || exit 1; \
 	done
 
 test/failover: ## fail over ten times to a standby that lacks the last transactions
 	go test ./e2e -run TestFailover -count=1 -v -args -failovers 10
 
-test/faults: ## let each broker fail for a minute, in several ways; about 3 minutes (FAULT=60s)
-	go test ./sink/brokertest -run TestOutages -count=1 -v -parallel 8 -timeout 20m -args -faults $(FAULT)
+test/faults: ## let each broker fail for a minute, in several ways; about 5 minutes (FAULT=60s AT_ONCE=5)
+	go test -vet=off ./sink/brokertest -run TestOutages -count=1 $(if $(CI),,-v) -parallel $(AT_ONCE) -timeout 20m -args -faults $(FAULT)
 
 test/deploy: ## check the alerts, the dashboard and the manifests in deploy/, in a module of its own
 	cd deploy/check && GOWORK=off go test -count=1 -timeout 5m ./... # what it checks lies outside its module, where Go sees no change
 
 test/upgrade: ## upgrade a live database from the last release, which is built from git, and go back
-	cd cmd/outbox && go test -run '^TestUpgrade' -count=1 . -args -upgrade
+	cd cmd/outbox && $(TEST) -run '^TestUpgrade' -count=1 . -args -upgrade
 
 chaos: ## disturb worker processes and their database, and check the guarantees; about 7 minutes (SEEDS=1-20 AT_ONCE=5)
 	go test ./internal/testrig/chaos -run TestChaos -count=1 -v -parallel $(AT_ONCE) -timeout 0 -args -seeds '$(SEEDS)'
@@ -80,21 +78,26 @@ stress: ## look for lost wake-ups, for minutes (STRESS=5m), and for repetitions 
 	go test ./poller -run TestGateStress -v -timeout 0 -args -stress $(STRESS)
 	go test ./cmd/outbox -run TestRollingRestarts -count=1 -v -args -restarts 20 -slowest 3s
 
-bench: ## measure, in lines for benchstat; about 15 minutes (BENCH=Latency COUNT=10)
+bench: ## measure, in lines for benchstat; about 45 minutes (BENCH=Latency COUNT=10)
 	go test -run '^$$' -bench '$(BENCH)' -benchtime 1x -count $(COUNT) -timeout 0 ./bench
 
 bench/compare: ## measure in turn with an older commit, and print medians and ratios (REF=d6a5c46 BENCH=Subscribers ROUNDS=3)
 	@tools/bench-compare.sh '$(REF)' '$(value BENCH)' '$(ROUNDS)'
 
-bench/report: ## measure, and write bench/RESULTS.md with its charts
-	OUTBOX_BENCH_REPORT=RESULTS.md OUTBOX_BENCH_COMMAND='make bench/report$(if $(filter-out .,$(BENCH)), BENCH=$(BENCH))' \
-		go test -run '^$$' -bench '$(BENCH)' -benchtime 1x -timeout 0 ./bench
+bench/table: ## print medians for rows of docs/performance.md (ROWS='idle steady' ROUNDS=5 PROFILE=cpu.prof)
+	@go run ./bench/table -rounds '$(ROUNDS)' -profile '$(PROFILE)' $(ROWS)
 
-bench/costs: ## measure what an insert and a mark cost the server, and write bench/COSTS.md; about a minute
-	OUTBOX_BENCH_REPORT=COSTS.md OUTBOX_BENCH_COMMAND='make bench/costs' go test -run '^$$' -bench Costs -benchtime 1x -timeout 0 ./bench
+bench/report: ## the same, written into that page; all rows take about half an hour (ROWS='idle steady')
+	@go run ./bench/table -write -rounds '$(ROUNDS)' $(ROWS)
+
+bench/costs: ## measure what each index and trigger costs an insert and a mark; about 2 minutes
+	@$(MAKE) --no-print-directory bench BENCH=Costs
 
 bench/peers: ## measure other libraries beside it, in a module of its own (BENCH=Latency ROUNDS=3)
-	cd bench/peers && GOWORK=off go test -run '^$$' -bench '$(BENCH)' -timeout 0 . -args -rounds=$(ROUNDS)
+	cd bench/peers && GOWORK=off go test -run '^$$' -bench '$(BENCH)' -benchtime 1x -timeout 0 . -args -rounds=$(ROUNDS)
+
+# These tools spend much of their time collecting garbage.
+lint build/checks: export GOGC = 400
 
 lint: ## vet, staticcheck, gofumpt
 	go vet $(PACKAGES)
@@ -104,6 +107,9 @@ lint: ## vet, staticcheck, gofumpt
 	cd tools/compat && export GOWORK=off CGO_ENABLED=0 && go vet ./... && go tool -modfile=../go.mod staticcheck ./...
 	@unformatted=$$($(TOOL) gofumpt -l .); \
 	if [ -n "$$unformatted" ]; then echo "gofumpt would change:"; echo "$$unformatted"; exit 1; fi
+
+lint/ci: ## actionlint and shellcheck, which `make test/install` installs
+	PATH="$${XDG_CACHE_HOME:-$$HOME/.cache}/outbox-tests/conda/bin:$$PATH"; actionlint .github/workflows/* && shellcheck --severity=warning .ci/*
 
 fmt: ## format the code
 	$(TOOL) gofumpt -w .
@@ -122,6 +128,10 @@ tidy: ## tidy go.mod and go.sum of all modules; use it instead of `go mod tidy`
 
 build: ## build bin/outbox
 	CGO_ENABLED=0 go build -trimpath -o bin/outbox ./cmd/outbox
+
+build/checks: # fills the build cache for the last steps of .ci/run
+	$(TOOL) -n sqlc > /dev/null
+	for module in bench/peers deploy/check tools/compat; do GOWORK=off go -C $$module list -export -test ./... > /dev/null || exit 1; done
 
 release: ## commit and tag a release of all modules, and push nothing (VERSION=v1.2.3)
 	tools/release.sh '$(VERSION)'

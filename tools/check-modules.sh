@@ -26,14 +26,14 @@ git clone --quiet "$work/origin.git" "$work/clone"
 cd "$work/clone"
 
 # as_user COMMAND runs with a module cache of its own. Our modules come from git alone, and the
-# others from the caller's cache if they are there. With -trimpath the build cache works across
-# runs, and the other flags shorten the build.
+# others from the caller's cache if they are there. With -trimpath and without cgo, it shares the
+# build cache with `make build`.
 downloads=$(go env GOMODCACHE)/cache/download
 proxies="file://${downloads// /%20},$(go env GOPROXY)"
 as_user() {
 	GOWORK=off GOMODCACHE=$work/mod GOBIN=$work/bin GOPROXY=$proxies \
 		GOPRIVATE=$module GONOPROXY=$module GONOSUMDB=$module CGO_ENABLED=0 \
-		GOFLAGS="-trimpath -buildvcs=false -ldflags=-s '-gcflags=all=-N -l -dwarf=false'" "$@" 2> "$work/log" ||
+		GOFLAGS="-trimpath -buildvcs=false -ldflags=-s" "$@" 2> "$work/log" ||
 		fail "$*: $(grep -v '^go: \(downloading\|finding\|found\) ' "$work/log")"
 }
 mkdir -p "$work/mod/cache/download"

@@ -11,6 +11,9 @@ jobs:
   test:
     name: PostgreSQL ${{ matrix.postgresql }}
     runs-on: ubuntu-latest
+    container: # the system whose packages .ci/install names
+      image: node:20-bookworm
+      options: --init --shm-size 2g
     timeout-minutes: 45
     strategy:
       fail-fast: false
@@ -18,16 +21,14 @@ jobs:
         postgresql: [15, 18]
     steps:
       - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # `make test/upgrade` builds the last release
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/setup-go@v6
         with:
           go-version-file: go.mod
           cache-dependency-path: "**/go.sum"
-      # The tests start servers of their own, and need only the programs.
-      - name: Install PostgreSQL, PgBouncer and the brokers
-        run: |
-          sudo /usr/share/postgresql-common/pgdg/apt.postgresql.org.sh -y
-          sudo apt-get install --yes --no-install-recommends postgresql-${{ matrix.postgresql }} pgbouncer redis-server rabbitmq-server
-      # `make test/databases` gets the other version of PostgreSQL from conda-forge.
+      # For actionlint, and for the versions of PostgreSQL that Debian lacks.
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
