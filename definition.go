@@ -8,11 +8,9 @@ import (
 	"fmt"
 	"reflect"
 
-	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/dispatch"
-	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/lib/insert"
 )
 
@@ -113,9 +111,7 @@ func (d *Definition[T]) DataTypes() map[int]reflect.Type {
 // Message returns an event to publish. The aggregate is named by its UUID, or by its own key, a
 // text or a whole number: see [AggregateID].
 func (d *Definition[T]) Message(aggregate any, data T) Message {
-	m := Message{AggregateType: d.aggregateType, EventType: d.eventType, Version: d.Version(), Data: data}
-	m.AggregateID, m.wrongKey = idOf(d.aggregateType, aggregate)
-	return m
+	return Message{AggregateType: d.aggregateType, EventType: d.eventType, Version: d.Version(), Data: data}.about(aggregate)
 }
 
 // Subscribe subscribes a function to the events: see [Worker.Subscribe] and [Typed].
@@ -164,16 +160,4 @@ func (d *Definition[T]) lifted(h Handler) Handler {
 		}
 		return next.Handle(ctx, e)
 	})
-}
-
-// idOf returns the id of an aggregate that is named by its UUID or its own key.
-func idOf(aggregateType string, key any) (uuid.UUID, error) {
-	if id, ok := key.(uuid.UUID); ok {
-		return id, nil
-	}
-	v := reflect.ValueOf(key)
-	if v.IsValid() && (v.CanInt() || v.CanUint() || v.Kind() == reflect.String) {
-		return event.AggregateID(aggregateType, keyText(v)), nil
-	}
-	return uuid.Nil, fmt.Errorf("is a %T: name the aggregate by a UUID, a text or a whole number", key)
 }
