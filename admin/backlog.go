@@ -31,6 +31,8 @@ type Backlog struct {
 	Groups []GroupPresence
 	// At is when the events were counted, by the database's clock.
 	At time.Time
+	// Scheduled counts the events for later, which belong to no group yet.
+	Scheduled Scheduled
 }
 
 // SubscriberBacklog is what a subscriber has yet to get. As in [Backlog], each count
@@ -76,6 +78,9 @@ func countBacklog(ctx context.Context, tx pgx.Tx, group *string) (b Backlog, err
 		return b, err
 	}
 	b.At, b.NotifyQueue = server.Now.Time.UTC(), server.NotifyQueue
+	if b.Scheduled, err = countScheduled(ctx, r.q, b.At); err != nil {
+		return b, err
+	}
 	groups, _, err := r.groups(ctx)
 	if err != nil {
 		return b, err

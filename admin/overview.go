@@ -43,6 +43,7 @@ type Overview struct {
 	Workers     Workers
 	Rates       *Rates
 	Groups      []Group
+	Scheduled   Scheduled
 
 	stopped map[State]bool
 }
@@ -129,6 +130,9 @@ func look(ctx context.Context, q *eventsdb.Queries) (*Overview, error) {
 		return nil, err
 	}
 	if o.Rates, err = readRates(ctx, q, o.At); err != nil {
+		return nil, err
+	}
+	if o.Scheduled, err = countScheduled(ctx, q, o.At); err != nil {
 		return nil, err
 	}
 	f := facts{failing: make(map[Part]failing), held: make(map[Part]int64)}

@@ -34,7 +34,8 @@ type Problem struct {
 	HoldsAtLeast bool   // counting stopped
 	// Uncounted says that the latest failures used up no attempts, as after the HTTP status 429.
 	Uncounted bool
-	// Remedies end a problem of workers or groups. Each is a way out by itself.
+	// Remedies end a problem of workers or groups. Each is a way out by itself. The first loses no
+	// events.
 	Remedies []Remedy
 }
 
@@ -89,11 +90,12 @@ const (
 	ProblemMissing   ProblemKind = "missing"   // a group runs without one of its subscribers
 	ProblemStuck     ProblemKind = "stuck"     // a worker, a partition or a subscriber makes no progress
 	ProblemStarting  ProblemKind = "starting"  // a worker searches the table for a subscriber's events
+	ProblemOverdue   ProblemKind = "overdue"   // scheduled events are not published at their time
 )
 
 // judge says how the outbox is, from what was counted.
 func (o *Overview) judge(f *facts) {
-	o.Problems = slices.Concat(o.stoppages(f), o.absences(f), o.failures(f), o.pauses(f), o.deadLetters(f))
+	o.Problems = slices.Concat(o.stoppages(f), o.absences(f), o.failures(f), o.pauses(f), o.overdue(), o.deadLetters(f))
 	switch {
 	case o.Standby:
 		o.Verdict, o.Headline = Warn, "This server is a standby"

@@ -153,6 +153,26 @@ func TestRoles(t *testing.T) {
 		}
 	})
 
+	schedules := func(t *testing.T) {
+		exec(t, publisher, "SELECT events.schedule(key, now(), 'order', 1, 'Placed') FROM unnest('{a,a,b,c,d}'::text[]) key", "SELECT events.cancel('a')")
+		err := pgx.BeginFunc(ctx, publisher, func(tx pgx.Tx) error {
+			m := outbox.Message{AggregateType: "order", AggregateID: uuid.New(), EventType: "Placed"}
+			return errors.Join(outbox.Schedule(ctx, tx, "b", time.Now(), m), ignored(outbox.Cancel(ctx, tx, "b")))
+		})
+		if err != nil {
+			t.Error(err)
+		}
+		viewer := as(t, server, database, "outbox_viewer", "")
+		equal(t, "cancelled", must(admin.CancelScheduled(ctx, operator, "a", "b", "c"))(t), []string{"c"})
+		if listed, batch := must(admin.ListScheduled(ctx, viewer, admin.ScheduledFilter{}))(t), must(queries.MoveDue(ctx))(t); len(listed) != 1 || batch.Moved != 1 {
+			t.Errorf("listed %v, moved %d", listed, batch.Moved)
+		}
+		denied(t, publisher, "SELECT payload FROM events.outbox_scheduled")
+		denied(t, viewer, "DELETE FROM events.outbox_scheduled")
+		denied(t, worker, "UPDATE events.outbox_scheduled SET payload = '{}'")
+	}
+	t.Run("each role does its part for scheduled events", schedules)
+
 	t.Run("the migration from schema 15 gives the new grants", func(t *testing.T) {
 		const grants = `SELECT ARRAY(SELECT concat_ws(' ', a.grantee::regrole, a.privilege_type, o.name)
 			FROM (SELECT relname, relacl FROM pg_class UNION ALL SELECT proname, proacl FROM pg_proc) o (name, acl), aclexplode(o.acl) a
@@ -167,6 +187,7 @@ func TestRoles(t *testing.T) {
 		}
 		equal(t, "grants", slices.Sorted(slices.Values(value[[]string](t, ofOwner, grants))), slices.Sorted(slices.Values(want)))
 		exec(t, ofOwner, "REVOKE DELETE ON events.outbox_mark FROM outbox_operator", "REVOKE EXECUTE ON FUNCTION events.outbox_unmarked FROM outbox_viewer")
+		schedules(t)
 	})
 
 	t.Run("a standby sees the owner's session as its own, and may end it", func(t *testing.T) {
@@ -341,8 +362,8 @@ func TestRoles(t *testing.T) {
 			t.Error("archived nothing")
 		}
 		exec(t, operator, "DELETE FROM events.outbox")
-		if n := value[int](t, ofOwner, "SELECT count(*) FROM events.outbox_delivery"); n != 0 {
-			t.Errorf("%d deliveries are left of discarded events", n)
+		if n := value[int](t, ofOwner, "SELECT count(*) FROM events.outbox"); n != 0 {
+			t.Errorf("%d events are left", n)
 		}
 		denied(t, operator,
 			"UPDATE events.outbox SET published_at = now()",
@@ -450,7 +471,7 @@ func queriesOfWorkers(t *testing.T) map[string]string {
 		}
 		return text.String()
 	}
-	code := read("../poller", "../poller/*/*", "../listener", "../internal/lib/roster", "../internal/lib/history", "../internal/lib/preflight", "../internal/lib/pgsession")
+	code := read("../poller", "../poller/*/*", "../listener", "../internal/lib/roster", "../internal/lib/history", "../internal/lib/scheduled", "../internal/lib/preflight", "../internal/lib/pgsession")
 	found := map[string]string{"MarkPublished": eventsdb.MarkPublished, "MarkRetry": eventsdb.MarkRetry, "FetchUnpublishedBatch": eventsdb.FetchUnpublishedBatch, "ForgetReceived": eventsdb.ForgetReceived}
 	for _, q := range regexp.MustCompile("(?s)const (\\w+) = `(.*?)\n`").FindAllStringSubmatch(read("eventsdb"), -1) {
 		if regexp.MustCompile(`\.`+q[1]+`\b`).MatchString(code) && !strings.Contains(q[2], "FROM events.outbox_delivery") {

@@ -65,6 +65,12 @@ var ofDatabase = []gauge[sample]{
 	of(prometheus.GaugeValue, "sample_timestamp_seconds", "When the owner counted, in seconds since 1970.", func(s sample) float64 { return unixSeconds(s.taken) }),
 }
 
+// Left out if the role cannot read the scheduled events.
+var ofScheduled = []gauge[admin.Scheduled]{
+	of(prometheus.GaugeValue, "scheduled_events", "Events for later, in all groups. Counting stops at 10,001.", func(s admin.Scheduled) float64 { return float64(s.Events.N) }),
+	of(prometheus.GaugeValue, "scheduled_overdue_events", "Scheduled events that are more than five seconds late, or that the outbox refuses.", func(s admin.Scheduled) float64 { return float64(s.Overdue.N) }),
+}
+
 // What the owner counted for each subscriber of its group.
 var ofSubscriber = []gauge[admin.SubscriberBacklog]{
 	of(prometheus.GaugeValue, "subscriber_behind_aggregates", "In how many aggregates a subscriber lacks events. 100,001 and more count as that.", func(b admin.SubscriberBacklog) float64 { return float64(b.Aggregates) }, "subscriber"),
@@ -97,6 +103,9 @@ func (m *Metrics) Describe(to chan<- *prometheus.Desc) {
 		to <- g.desc
 	}
 	for _, g := range ofGroup {
+		to <- g.desc
+	}
+	for _, g := range ofScheduled {
 		to <- g.desc
 	}
 	to <- groupInfo
@@ -134,6 +143,11 @@ func (m *Metrics) Collect(to chan<- prometheus.Metric) {
 	}
 	for _, g := range ofDatabase {
 		to <- prometheus.MustNewConstMetric(g.desc, g.kind, g.value(*s))
+	}
+	if s.Scheduled.Readable {
+		for _, g := range ofScheduled {
+			to <- prometheus.MustNewConstMetric(g.desc, g.kind, g.value(s.Scheduled))
+		}
 	}
 	for _, workers := range s.Groups {
 		for _, g := range ofGroup {

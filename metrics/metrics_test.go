@@ -366,3 +366,12 @@ func TestGroups(t *testing.T) {
 		`outbox_subscriber_away{subscriber="mail/receipts"}`:                                       0, "outbox_pending_events": 0,
 	})
 }
+
+func TestScheduled(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	db.Exec(t, `ALTER TABLE events.outbox ADD CHECK (false);
+		SELECT events.schedule('refused', now(), 'order', 1, 'Placed'), events.schedule('waits', now() + '1 day', 'order', 1, 'Placed')`)
+	m := start(t, db, func(context.Context, *outbox.Event) error { return nil })
+	eventually(t, m, map[string]float64{"outbox_scheduled_events": 2, "outbox_scheduled_overdue_events": 1})
+}

@@ -40,7 +40,7 @@ DECLARE
         'version', version, 'data', COALESCE(data, 'null'),
         'metadata', jsonb_strip_nulls(jsonb_build_object(
             'publisher', NULLIF(current_setting('application_name'), ''), 'correlation_id', correlation_id, 'causation_id', causation_id,
-            'traceparent', traceparent)));
+            'traceparent', traceparent, 'aggregate_key', CASE WHEN about::text <> lower(aggregate_id) THEN aggregate_id END)));
 BEGIN
     IF (aggregate_type <> '' AND aggregate_id <> '' AND event_type <> '' AND version >= 1) IS NOT TRUE THEN
         RAISE EXCEPTION 'events.schedule needs an aggregate_type, an aggregate_id, an event_type and a version from 1 on'

@@ -31,3 +31,15 @@ func TestScheduleAfterRepairUnderPublication(t *testing.T) {
 		t.Errorf("moved %d events, want 1", moved)
 	}
 }
+
+func TestSchedulingIsNoWayAroundRowSecurity(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	down(t, db, 16)
+	role, _ := db.AsWorker(t)
+	exec(t, db, "ALTER TABLE events.outbox ENABLE ROW LEVEL SECURITY")
+	up(t, db)
+	if query[bool](t, db, "SELECT has_table_privilege('"+role+"', 'events.outbox_scheduled', 'SELECT, INSERT')") {
+		t.Error("a role under policies got the table that has none")
+	}
+}

@@ -83,6 +83,9 @@ func (e *examination) workers(ctx context.Context) (string, error) {
 			continue
 		}
 		e.add("workers", problem, p.Remedies[0].Command, "%s. %s %s:", p.Title, p.Text, p.Remedies[0].When)
+		for _, other := range p.Remedies[1:] {
+			e.add("workers", remark, other.Command, "%s. %s:", p.Title, other.When)
+		}
 	}
 	if n := len(o.Workers.Owners); n != 1 {
 		return fmt.Sprintf("%d workers deliver", n), nil

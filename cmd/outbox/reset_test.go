@@ -18,6 +18,7 @@ func TestResetCopy(t *testing.T) {
 		INSERT INTO events.outbox_subscriber (name, group_name, since)
 		VALUES ('out', '', 'infinity'), ('search/out', 'search', '-infinity'), ('absent/out', 'absent', '-infinity');
 		INSERT INTO events.outbox_owed SELECT id, 'out', aggregate_type, aggregate_id, true FROM events.outbox WHERE id = 1;
+		SELECT events.schedule('remind/1', now(), 'invoice', 1, 'InvoicePaid');
 		CREATE TABLE notes (event BIGINT REFERENCES events.outbox)`)
 	const namespace = "SELECT namespace::text FROM events.outbox_meta"
 	before := query[string](t, db, namespace)
@@ -49,6 +50,9 @@ func TestResetCopy(t *testing.T) {
 	alone(db.Name).succeeds(t)
 	if query[string](t, db, namespace) == before {
 		t.Error("the copy has production's public ids")
+	}
+	if n := query[int](t, db, "SELECT count(*) FROM events.outbox_scheduled"); n != 0 {
+		t.Errorf("the copy has %d of production's scheduled events", n)
 	}
 
 	var workers []*running

@@ -92,6 +92,10 @@ func (s *status) text(place screen.Screen) string {
 		}
 	}
 	b.WriteString("\n" + place.Table(s.counts()))
+	if of := s.Scheduled; of.Events.N > 0 {
+		b.WriteString("\n")
+		paragraph(0, of.Events.Of("event")+" scheduled; the first is due "+until(s.At, &of.FirstDue)+".")
+	}
 	if s.Grouped() {
 		b.WriteString("\n" + place.Table(groupTable(s.Overview)))
 	}
@@ -262,6 +266,9 @@ func (s *status) place() string {
 	default:
 		parts = append(parts, fmt.Sprintf("schema %d", s.SchemaVersion))
 	}
+	if !s.Scheduled.Readable && s.SchemaVersion >= s.SchemaNeeded {
+		parts = append(parts, "cannot read events.outbox_scheduled")
+	}
 	if s.Workers.Standbys > 0 {
 		parts = append(parts, words.Events(s.Workers.Standbys, "worker")+" standing by")
 	}
@@ -307,9 +314,12 @@ func (s *status) MarshalJSON() ([]byte, error) {
 		SchemaVersion int           `json:"schema_version"`
 		SchemaNeeded  int           `json:"schema_needed"`
 		Notify        string        `json:"notify"`
+		Scheduled     int64         `json:"scheduled"`
+		Overdue       int64         `json:"scheduled_overdue"`
 		deprecatedStatus
 	}{
 		s.Verdict, s.Headline, s.Summary, problems, s.Pending, s.Held, s.Retrying, s.Dead, s.OldestAt, s.NextRetry, s.Rates.Published.Now(),
-		subscribers, groupsJSON(s.Overview), s.Workers, s.server, s.Database, s.Standby, s.SchemaVersion, s.SchemaNeeded, s.Notify, s.deprecated,
+		subscribers, groupsJSON(s.Overview), s.Workers, s.server, s.Database, s.Standby, s.SchemaVersion, s.SchemaNeeded, s.Notify,
+		s.Scheduled.Events.N, s.Scheduled.Overdue.N, s.deprecated,
 	})
 }

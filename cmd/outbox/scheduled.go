@@ -1,0 +1,130 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/spf13/cobra"
+
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/cmd/outbox/internal/screen"
+	storable "github.com/outbox/outbox/internal/lib/insert"
+	"github.com/outbox/outbox/internal/lib/words"
+)
+
+// mostScheduled bounds the memory of a list.
+const mostScheduled = 1_000_000
+
+func newScheduledCommand(a *app) *cobra.Command {
+	return group(&cobra.Command{
+		Use:   "scheduled",
+		Short: "List the events for later, or cancel them",
+		Example: `  outbox scheduled list
+  outbox scheduled cancel remind/17`,
+	}, newScheduledListCommand(a), newScheduledCancelCommand(a))
+}
+
+func newScheduledListCommand(a *app) *cobra.Command {
+	filter := admin.ScheduledFilter{Limit: 100}
+	cmd := &cobra.Command{
+		Use:   "list",
+		Short: "List the scheduled events, the earliest first",
+		Example: `  outbox scheduled list --overdue
+  outbox scheduled list --key-prefix remind/ -o json`,
+	}
+	flags := cmd.Flags()
+	flags.BoolVar(&filter.Overdue, "overdue", false, "only events that should have been published")
+	flags.StringVar(&filter.KeyPrefix, "key-prefix", "", "only events whose key begins with `TEXT`")
+	flags.Var((*number)(&filter.Limit), "limit", "how many events to list")
+	onlyAsFlags(flags, "overdue", "key-prefix", "limit")
+	check := func(*cobra.Command, []string) error {
+		if filter.Limit < 1 || filter.Limit > mostScheduled {
+			return usageErrorf("--limit: %d is not between 1 and %d", filter.Limit, mostScheduled)
+		}
+		if err := storable.CheckText(filter.KeyPrefix); err != nil {
+			return usageErrorf("--key-prefix %v", err)
+		}
+		return nil
+	}
+	return reporting(a, cmd, view{check: check, wide: true, watch: true, read: func(ctx context.Context, conn *pgx.Conn) (shown, error) {
+		oneMore := filter
+		oneMore.Limit++
+		events, err := admin.ListScheduled(ctx, conn, oneMore)
+		return scheduledList{events[:min(len(events), filter.Limit)], len(events) > filter.Limit}, err
+	}})
+}
+
+// scheduledList is what `outbox scheduled list` shows.
+type scheduledList struct {
+	Events []admin.ScheduledEvent `json:"events"`
+	More   bool                   `json:"more"`
+}
+
+func (l scheduledList) text(place screen.Screen) string {
+	if len(l.Events) == 0 && place.Width > 0 {
+		return "no events\n"
+	}
+	t := screen.Table{Columns: []screen.Column{
+		{Title: "KEY", Least: 16, Middle: true},
+		{Title: "DUE"},
+		{Title: "STATE"},
+		{Title: "TYPE", Least: 12, Middle: true, Spare: 1},
+		{Title: "AGGREGATE", Least: 12, Spare: 2},
+		{Title: "ERROR", Least: 12},
+	}}
+	for _, e := range l.Events {
+		state := screen.Cell{Text: "waiting"}
+		if e.Overdue {
+			state = screen.Cell{Text: "overdue", Tone: screen.Bad}
+		}
+		t.Rows = append(t.Rows, []screen.Cell{
+			{Text: e.Key}, {Text: exactly(&e.DueAt)}, state, {Text: e.EventType}, {Text: e.AggregateType + "/" + cmp.Or(e.AggregateKey, e.AggregateID.String())}, {Text: e.LastError},
+		})
+	}
+	return place.Table(t)
+}
+
+func (l scheduledList) note() string {
+	if l.More {
+		return "there are more: raise --limit, or give --key-prefix"
+	}
+	return ""
+}
+
+func newScheduledCancelCommand(a *app) *cobra.Command {
+	var keys []string
+	check := func(_ *cobra.Command, args []string) error {
+		if keys = args; len(keys) == 0 {
+			return usageErrorf("give the KEY of an event: `outbox scheduled list` shows them")
+		}
+		for _, key := range keys {
+			if err := storable.CheckType(key); err != nil {
+				return usageErrorf("key %.40q %v", key, err)
+			}
+		}
+		return nil
+	}
+	return onDatabase(a, &cobra.Command{
+		Use:     "cancel KEY...",
+		Short:   "Delete scheduled events, so that they are never published",
+		Long:    "Delete scheduled events, so that they are never published. If a key has no event, the command cancels the others and fails.",
+		Example: "  outbox scheduled cancel remind/17",
+		Args:    cobra.ArbitraryArgs,
+	}, check, func(ctx context.Context, addr *address) error {
+		return addr.withOutbox(ctx, 0, func(ctx context.Context, conn *pgx.Conn) error {
+			cancelled, err := admin.CancelScheduled(ctx, conn, keys...)
+			if err != nil {
+				return err
+			}
+			done := "cancelled " + words.Events(int64(len(cancelled)), "event")
+			if keys = slices.DeleteFunc(keys, func(key string) bool { return slices.Contains(cancelled, key) }); len(keys) > 0 {
+				return fmt.Errorf("%s; unknown, or published already: %s", done, words.Clean(strings.Join(keys, ", ")))
+			}
+			return a.printf("%s\n", done)
+		})
+	})
+}

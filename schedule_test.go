@@ -1,0 +1,132 @@
+package outbox_test
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/lib/errtext"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/migrations"
+)
+
+var reminder = outbox.Define[string]("Fällig", "order")
+
+func TestScheduledEventsReachEveryGroup(t *testing.T) {
+	t.Parallel()
+	db, ctx := pgtest.Database(t), t.Context()
+	at := time.Now().Add(time.Second)
+	err := pgx.BeginFunc(ctx, db.Pool, func(tx pgx.Tx) error {
+		err := errors.Join(
+			outbox.Schedule(ctx, tx, "a", at.Add(-time.Hour), reminder.Message(8, "replaced")),
+			outbox.Schedule(ctx, tx, "b", at, reminder.Message(7, "cancelled")),
+			outbox.Schedule(ctx, tx, "", at, reminder.Message(7, "first")),
+			outbox.Schedule(ctx, tx, "", at.Add(time.Hour), reminder.Message(7, "not yet")),
+			outbox.Schedule(ctx, tx, "a", at, reminder.Message(7, "second")))
+		_, err2 := tx.Exec(ctx, `SELECT events.cancel('b'), events.schedule(NULL, $1, 'order', 7, 'Fällig', '"third"')`, at.Add(time.Millisecond))
+		_, err3 := outbox.Publish(ctx, tx, reminder.Message(7, "now"))
+		return errors.Join(err, err2, err3)
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, group := range []string{"billing", "mail"} {
+		w, err := outbox.NewWorker(outbox.Config{DatabaseURL: db.URL, Group: group, Since: time.Unix(0, 0)})
+		if err != nil {
+			t.Fatal(err)
+		}
+		got := make(chan string, 10)
+		_ = reminder.Subscribe(w, "remind", func(_ context.Context, e *outbox.Event, text string) error {
+			if text != "now" && e.OccurredAt.Before(at) || e.Aggregate() != "order/7" {
+				t.Errorf("due at %s: %+v", at, e)
+			}
+			got <- text
+			return nil
+		})
+		pgtest.Run(t, w)
+		for _, want := range []string{"now", "first", "second", "third"} {
+			select {
+			case text := <-got:
+				if text != want {
+					t.Fatalf("%s got %q, want %q", group, text, want)
+				}
+			case <-time.After(time.Minute):
+				t.Fatalf("%s did not get %q", group, want)
+			}
+		}
+	}
+	if n := count(t, db.Pool); n != 4 {
+		t.Errorf("%d events, want 4", n)
+	}
+}
+
+func TestScheduleSQLInLatin1(t *testing.T) {
+	t.Parallel()
+	db, ctx := pgtest.Encoded(t, "LATIN1"), t.Context()
+	if err := migrations.Apply(ctx, db.URL); err != nil {
+		t.Fatal(err)
+	}
+	for _, driver := range []string{"pgx", "postgres"} {
+		pool, err := sql.Open(driver, db.URL)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer pool.Close()
+		tx, err := pool.BeginTx(ctx, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		schedule := func() error {
+			return outbox.ScheduleSQL(ctx, tx, "Müller's", time.Unix(60, 1), reminder.Message(7, "ß"))
+		}
+		err = schedule()
+		for _, want := range []bool{true, false} {
+			if got, err := outbox.CancelSQL(ctx, tx, "Müller's"); err != nil || got != want {
+				t.Errorf("%s: cancelled: %t, %v", driver, got, err)
+			}
+		}
+		if err := errors.Join(err, schedule(), schedule(), tx.Commit()); err != nil {
+			t.Fatal(err)
+		}
+		list, err := admin.ListScheduled(ctx, db.Pool, admin.ScheduledFilter{})
+		if err != nil || len(list) != 1 || list[0].Key != "Müller's" || list[0].EventType != "Fällig" || !list[0].DueAt.Equal(time.Unix(60, 1000)) {
+			t.Errorf("%s: %+v, %v", driver, list, err)
+		}
+	}
+}
+
+func TestScheduleRefuses(t *testing.T) {
+	t.Parallel()
+	now, valid, dated := time.Now(), reminder.Message(7, ""), reminder.Message(7, "")
+	dated.OccurredAt = now
+	_, ofCancel := outbox.Cancel(t.Context(), nil, "\xff")
+	for says, err := range map[string]error{
+		"key: is not valid UTF-8": ofCancel,
+		"key: contains NUL":       outbox.Schedule(t.Context(), nil, "\x00", now, valid),
+		"key: has 2049 bytes":     outbox.Schedule(t.Context(), nil, strings.Repeat("k", 2049), now, valid),
+		"at: is the zero time":    outbox.Schedule(t.Context(), nil, "k", time.Time{}, valid),
+		"outside 1 to 9999":       outbox.Schedule(t.Context(), nil, "k", time.Unix(now.UnixMilli(), 0), valid),
+		"occurred_at: is set":     outbox.Schedule(t.Context(), nil, "k", now, dated),
+		"event_type: is empty":    outbox.Schedule(t.Context(), nil, "k", now, outbox.Message{}),
+	} {
+		if !errors.Is(err, outbox.ErrInvalidMessage) || !strings.Contains(err.Error(), says) {
+			t.Errorf("%v, want %q", err, says)
+		}
+	}
+	db := pgtest.Database(t)
+	for _, arguments := range []string{
+		"'k', NULL, 'order', 7, 'Due'", "'k', 'infinity', 'order', 7, 'Due'", "'k', '10001-01-01', 'order', 7, 'Due'", "'k', now(), '', 7, 'Due'",
+		"'k', now(), 'order', NULL, 'Due'", "'k', now(), 'order', 7, 'Due', version => 0", "repeat('k', 2049), now(), 'order', 7, 'Due'",
+	} {
+		if _, err := db.Pool.Exec(t.Context(), "SELECT events.schedule("+arguments+")"); errtext.SQLState(err) != "22023" {
+			t.Errorf("%s: %v, want invalid_parameter_value", arguments, err)
+		}
+	}
+}
