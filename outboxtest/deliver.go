@@ -29,7 +29,8 @@ type DeadLetter struct {
 //
 // Each subscriber handles one event at a time, in the order of their ids. An event that fails is
 // tried again at once, ten times in all, even if the handler asks for a delay. The test's log shows
-// every failure. Events without a subscriber wait for a Deliver that has one.
+// every failure. Events without a subscriber wait for a Deliver that has one: see
+// [RequireSubscribed]. Scheduled events come once they are due: see [Advance].
 func Deliver(t testing.TB, db *DB, subscribe func(w *outbox.Worker)) {
 	t.Helper()
 	Group("").Deliver(t, db, subscribe)
@@ -124,6 +125,7 @@ func impatient(t testing.TB) outbox.Middleware {
 // with an event when it is published, and a subscriber of a named one when it has set its bit.
 const leftSQL = `
 SELECT $1 = '' AND EXISTS (SELECT FROM events.outbox WHERE published_at IS NULL AND next_retry_at IS DISTINCT FROM 'infinity')
+    OR EXISTS (SELECT FROM events.outbox_scheduled WHERE due_at <= now())
     OR EXISTS (
         SELECT FROM events.outbox_subscriber s
         WHERE s.group_name = $1 AND s.missing_since IS NULL AND (
@@ -138,6 +140,9 @@ func (g Group) untilNothingIsLeft(ctx context.Context, db *DB, settled, ended <-
 	// Not all progress comes with a signal, such as the end of a walk.
 	const lookAgain = 20 * time.Millisecond
 	for {
+		if err := moveDue(ctx, db); err != nil {
+			return err
+		}
 		var left bool
 		if err := db.QueryRow(ctx, leftSQL, string(g)).Scan(&left); err != nil {
 			return fmt.Errorf("look for events: %w", err)
@@ -173,6 +178,8 @@ func (f *failures) note(c outbox.Call) {
 	switch c.Result {
 	case outbox.ResultDelivered:
 		delete(f.last, key)
+	case outbox.ResultNoHandler:
+		f.t.Logf("%s of %s has no subscriber so far", c.Event.Type, name(c.Event))
 	case outbox.ResultFailed, outbox.ResultPermanent:
 		f.t.Logf("%s failed with %s of %s, attempt %d: %s", c.Subscriber, c.Event.Type, name(c.Event), c.Event.Attempt, c.Error)
 		f.last[key] = DeadLetter{c.Event, c.Subscriber, c.Error}

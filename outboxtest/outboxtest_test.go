@@ -288,6 +288,12 @@ func TestChild(t *testing.T) {
 		})
 	case "no subscriber":
 		outboxtest.Deliver(t, db, func(w *outbox.Worker) { _ = w.Subscribe("", "payments", nil) })
+	case "unsubscribed":
+		publish(t, db, shipped.Message(7, "by sea"))
+		outboxtest.RequireSubscribed(t, db)
+	case "refused":
+		_, _ = db.Exec(t.Context(), "ALTER TABLE events.outbox ADD CHECK (false); SELECT events.schedule('remind', now(), 'order', 7, 'Due')")
+		outboxtest.Advance(t, db, time.Hour)
 	case "key":
 		outboxtest.RequirePublished(t, db, placed, 1.5, order{})
 	case "migrate":
@@ -305,14 +311,15 @@ func TestFailures(t *testing.T) {
 	server.Path = "/postgres"
 	for _, tt := range []struct{ what, says string }{
 		{"nothing", "OrderPlaced of order 7 was not published, nor was any other event. Was the transaction committed?"},
-		{"another", "OrderPlaced of order 7 was not published. These events were:\n          OrderShipped of order " +
-			outbox.AggregateID("order", 7).String() + ": \"by sea\"\n          OrderPlaced of order " + outbox.AggregateID("order", 8).String() + ": {\"total\": 42}"},
+		{"another", "OrderPlaced of order 7 was not published. These events were:\n          OrderShipped of order 7: \"by sea\"\n          OrderPlaced of order 8: {\"total\": 42}"},
 		{"different", "OrderPlaced of order 7 was published with other data:\n          items[1]: \"milk\", want \"rum\"\n" +
 			"          placed: nothing, want \"1970-01-01T00:00:00Z\"\n          total: 41, want 42"},
 		{"twice", "OrderPlaced of order 7 was published 2 times with this data"},
-		{"dead", "1 events were not delivered:\n          OrderPlaced of order " + outbox.AggregateID("order", 7).String() + ", by payments after 10 attempts: no money"},
-		{"dead", "payments failed with OrderPlaced of order " + outbox.AggregateID("order", 7).String() + ", attempt 2: no money"},
+		{"dead", "1 events were not delivered:\n          OrderPlaced of order 7, by payments after 10 attempts: no money"},
+		{"dead", "payments failed with OrderPlaced of order 7, attempt 2: no money"},
 		{"no subscriber", "event type"},
+		{"unsubscribed", "no subscriber for OrderShipped"},
+		{"refused", "refuses the scheduled event remind: new row"},
 		{"key", "aggregate_id: is a float64: name the aggregate by"},
 		{"migrate", "no such file"},
 	} {

@@ -14,16 +14,11 @@ const tests = `package shop
 
 import (
 	"context"
-	"errors"
 	"testing"
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/outboxtest"
 )
-
-var _ = errors.New
-
-func handle(ctx context.Context, e *outbox.Event, o Order) error { return nil }
 
 `
 
@@ -55,7 +50,7 @@ func TestPage(t *testing.T) {
 		args = append(args, path)
 	}
 	out, err := exec.CommandContext(t.Context(), "go", args...).CombinedOutput()
-	if n := strings.Count(string(out), "--- PASS"); err != nil || n != 6 {
+	if n := strings.Count(string(out), "--- PASS"); err != nil || n != 3 {
 		t.Errorf("%d tests passed, %v:\n%s", n, err, out)
 	}
 }

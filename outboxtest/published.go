@@ -129,7 +129,7 @@ func requirePublished[T any](t testing.TB, q query, d *outbox.Definition[T], key
 }
 
 // name names an event's aggregate.
-func name(e *outbox.Event) string { return e.AggregateType + " " + e.AggregateID.String() }
+func name(e *outbox.Event) string { return e.AggregateType + " " + e.AggregateKey() }
 
 // summary lists the last events.
 func summary(all []*outbox.Event) string {

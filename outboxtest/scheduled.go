@@ -1,0 +1,38 @@
+package outboxtest
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/outbox/outbox/internal/lib/scheduled"
+)
+
+// Advance lets time pass for the events that are scheduled now, without waiting. Those that become
+// due are published, in the order of their times, so [Published] and [Deliver] see them. No clock
+// changes.
+func Advance(t testing.TB, db *DB, by time.Duration) {
+	t.Helper()
+	_, err := db.Exec(t.Context(), "UPDATE events.outbox_scheduled SET due_at = due_at - $1::interval", by)
+	if err == nil {
+		err = moveDue(t.Context(), db)
+	}
+	if err != nil {
+		t.Fatalf("outboxtest: %v", err)
+	}
+}
+
+// moveDue publishes the scheduled events that are due. An event that cannot be published is an error.
+func moveDue(ctx context.Context, db *DB) error {
+	mover := scheduled.Mover{DB: db.Pool}
+	if _, err := mover.MoveDue(ctx); err != nil {
+		return err
+	}
+	var refused *string
+	err := db.QueryRow(ctx, "SELECT min(key || ': ' || last_error) FROM events.outbox_scheduled").Scan(&refused)
+	if refused != nil {
+		return fmt.Errorf("events.outbox refuses the scheduled event %s", *refused)
+	}
+	return err
+}

@@ -1,0 +1,36 @@
+package outboxtest
+
+import (
+	"strings"
+	"testing"
+)
+
+// unsubscribedSQL leaves out delivered events: a later [Deliver] may have changed the types of their
+// subscriber.
+const unsubscribedSQL = `
+SELECT ARRAY(
+    SELECT e.event_type FROM (
+        SELECT event_type FROM events.outbox
+        WHERE published_at IS NULL OR id IN (SELECT outbox_id FROM events.outbox_owed WHERE subscriber = '')
+        UNION SELECT event_type FROM events.outbox_scheduled) e
+    WHERE NOT EXISTS (SELECT FROM events.outbox_subscriber s WHERE e.event_type LIKE ANY (s.patterns))
+    ORDER BY 1)`
+
+// Unsubscribed returns the types of the published and scheduled events that no subscriber of any
+// group wants. In production such events become dead letters. Call it after each group has had its
+// [Deliver], which registers the subscribers.
+func Unsubscribed(t testing.TB, db *DB) (eventTypes []string) {
+	t.Helper()
+	if err := db.QueryRow(t.Context(), unsubscribedSQL).Scan(&eventTypes); err != nil {
+		t.Fatalf("outboxtest: look for events without a subscriber: %v", err)
+	}
+	return eventTypes
+}
+
+// RequireSubscribed ends the test if [Unsubscribed] finds any event.
+func RequireSubscribed(t testing.TB, db *DB) {
+	t.Helper()
+	if types := Unsubscribed(t, db); len(types) > 0 {
+		t.Fatalf("no subscriber for %s: in production these events become dead letters", strings.Join(types, ", "))
+	}
+}
