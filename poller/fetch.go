@@ -65,7 +65,8 @@ func (o *owner) endRound(began, now time.Time, events int) {
 // the whole page, so that readers of the same speed stay together.
 func (o *owner) gather(ctx context.Context, lead *reader) (party []*reader, req fetch.Request, err error) {
 	rows, bytes := lead.lanes.Room()
-	req.Limit, req.MaxBytes = max(1, min(lead.cursor.PageSize(), rows)), min(bytes, o.cfg.MaxBatchBytes)
+	req.MaxBytes = min(bytes, o.cfg.MaxBatchBytes)
+	req.Limit = lead.fitting(min(lead.cursor.PageSize(), rows), req.MaxBytes)
 	req.Expected = lead.cursor.Expected(req.Limit)
 	if err := o.loadSpans(ctx, lead); err != nil {
 		return nil, req, err

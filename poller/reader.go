@@ -18,12 +18,13 @@ import (
 // wait for one another; those that stand at the same place share a fetch.
 type reader struct {
 	*subscriber
-	cursor  cursor.Cursor
-	retries schedule.Retries
-	behind  bool      // there is more to fetch
-	crowded time.Time // since when its lanes are; zero: they are not
-	swept   swept
-	served  [schedule.Tasks]int // the turn at which each task last served it
+	cursor       cursor.Cursor
+	retries      schedule.Retries
+	behind       bool      // there is more to fetch
+	crowded      time.Time // since when its lanes are; zero: they are not
+	swept        swept
+	payloadBytes int                 // the mean of the last read
+	served       [schedule.Tasks]int // the turn at which each task last served it
 
 	walking   bool      // it must not read yet: see [owner.prepare]
 	onward    bool      // it has onward rows to expand
@@ -64,6 +65,23 @@ func (r *reader) nextPage(now time.Time) time.Time {
 	return r.crowded.Add(crowdedPatience)
 }
 
+// noteSizes takes in how large payloads are.
+func (r *reader) noteSizes(rows []*queue.Row) {
+	var n, bytes int
+	for _, e := range rows {
+		if e.Payload != nil {
+			n, bytes = n+1, bytes+len(e.Payload)
+		}
+	}
+	if n > 0 {
+		r.payloadBytes = bytes / n
+	}
+}
+
+// fitting returns how many of some rows will probably fit into bytes, and at least 1. The server
+// would send more of them in vain.
+func (r *reader) fitting(rows, bytes int) int { return max(1, min(rows, bytes/max(1, r.payloadBytes))) }
+
 // noteRetries takes in whether rows show that some event is in retry or dead.
 func (r *reader) noteRetries(rows []*queue.Row) {
 	r.retries.Note(slices.ContainsFunc(rows, func(e *queue.Row) bool {
@@ -85,6 +103,7 @@ func (o *owner) mayBlock(r *reader) bool { return o.cfg.Ordering == PerAggregate
 
 // assign makes rows the reader's own.
 func (o *owner) assign(r *reader, rows []*queue.Row) {
+	r.noteSizes(rows)
 	var audience []int
 	for i, e := range rows {
 		if i == 0 || e.EventType != rows[i-1].EventType {
@@ -110,11 +129,14 @@ func (o *owner) reloadLanes(ctx context.Context, r *reader) error {
 	limits := r.lanes.Limits()
 	rows, bytes := r.lanes.Room()
 	perLane := limits.PerLane(limits.Rows-rows, r.lanes.WaitingReloads()) + 1 // one more than fits says whether there are more
-	lanes := r.lanes.Reloadable(max(1, (rows-limits.Rows/4)/perLane))
+	bytes = min(bytes, o.cfg.MaxBatchBytes)
+	lanes := r.lanes.Reloadable(r.fitting((rows-limits.Rows/4)/perLane, bytes))
 	if len(lanes) == 0 { // a failure has just held the lane back
 		return nil
 	}
-	results, err := o.source.Reload(ctx, r.Subscriber, lanes, r.cursor.Sure(), perLane, max(1, min(bytes, o.cfg.MaxBatchBytes)/len(lanes)))
+	bytes = max(1, bytes/len(lanes))
+	perLane = r.fitting(perLane, bytes)
+	results, err := o.source.Reload(ctx, r.Subscriber, lanes, r.cursor.Sure(), perLane, bytes)
 	if err != nil {
 		return err
 	}

@@ -61,13 +61,13 @@ func (s *Source) Page(ctx context.Context, req Request) (p Page, err error) {
 	p.Rows, err = s.read(ctx, BytesPerRow(req.Limit, req.MaxBytes), req.MaxBytes, func(share int64) ([]*queue.Row, error) {
 		switch {
 		case plain && s.Named:
-			return s.rows(ctx, "fetch new", req.Expected, nil, eventsdb.FetchNewOfGroup, share, others, patternsOf(req.Readers), req.Spans[0].First-1, limit)
+			return s.rows(ctx, "fetch new", req, nil, eventsdb.FetchNewOfGroup, share, others, patternsOf(req.Readers), req.Spans[0].First-1, limit)
 		case plain:
-			return s.rows(ctx, "fetch new", req.Expected, nil, eventsdb.FetchNew, share, others, req.Spans[0].First-1, limit)
+			return s.rows(ctx, "fetch new", req, nil, eventsdb.FetchNew, share, others, req.Spans[0].First-1, limit)
 		}
 		gapsFrom, gapsTo := ends(req.Gaps)
 		from, to := ends(req.Spans)
-		return s.rows(ctx, "fetch unpublished", req.Expected, &p.Below, eventsdb.FetchPage,
+		return s.rows(ctx, "fetch unpublished", req, &p.Below, eventsdb.FetchPage,
 			gapsFrom, gapsTo, s.Named, others, int32(len(req.Readers)), share, patternsOf(req.Readers), req.Blockable, from, to, limit)
 	})
 	return p, err
@@ -96,7 +96,7 @@ func (s *Source) ByID(ctx context.Context, readers []roster.Subscriber, ids []in
 	return s.read(ctx, int64(maxBytes), maxBytes, func(share int64) (rows []*queue.Row, err error) {
 		params.MaxBytes = share
 		err = s.on.Ask(ctx, "fetch late commits", func(ctx context.Context) error {
-			found, err := s.on.Queries.FetchByID(ctx, params)
+			found, err := eventsdb.New(s.within(maxBytes)).FetchByID(ctx, params)
 			for _, f := range found {
 				rows = append(rows, &queue.Row{
 					ID: f.ID, Aggregate: queue.Aggregate{Type: f.AggregateType, ID: f.AggregateID}, EventType: f.EventType, Payload: f.Payload,
@@ -109,14 +109,14 @@ func (s *Source) ByID(ctx context.Context, readers []roster.Subscriber, ids []in
 	})
 }
 
-// rows runs a fetch, of which about so many rows are expected: see [scanner.read].
-func (s *Source) rows(ctx context.Context, name string, expected int, below *[]int64, sql string, args ...any) (rows []*queue.Row, err error) {
+// rows runs a fetch: see [scanner.read].
+func (s *Source) rows(ctx context.Context, name string, req Request, below *[]int64, sql string, args ...any) (rows []*queue.Row, err error) {
 	err = s.on.Ask(ctx, name, func(ctx context.Context) error {
-		answer, err := s.on.Pinned.Query(ctx, sql, args...)
+		answer, err := s.within(req.MaxBytes).Query(ctx, sql, args...)
 		if err != nil {
 			return err
 		}
-		rows, err = s.scanner.read(answer, expected, below)
+		rows, err = s.scanner.read(answer, req.Expected, below)
 		return err
 	})
 	return rows, err
@@ -142,7 +142,7 @@ func (s *Source) Reload(ctx context.Context, sub roster.Subscriber, lanes []queu
 	rows, err := s.read(ctx, int64(maxBytes), maxBytes*len(lanes), func(share int64) (rows []*queue.Row, err error) {
 		params.MaxBytes = share
 		err = s.on.Ask(ctx, "reload lanes", func(ctx context.Context) error {
-			found, err := s.on.Queries.ReloadLanes(ctx, params)
+			found, err := eventsdb.New(s.within(maxBytes*len(lanes))).ReloadLanes(ctx, params)
 			for _, f := range found {
 				e := &queue.Row{
 					ID: f.ID, Aggregate: lanes[f.Lane-1].Key, EventType: f.EventType, Payload: f.Payload, OccurredAt: f.OccurredAt,
