@@ -77,17 +77,18 @@ func runOn(b *testing.B, on *server, w measure.Workload) {
 	}
 	values := make(map[string][]float64)
 	add := func(unit string, value float64) { values[unit] = append(values[unit], value) }
-	var last measure.Result
 	for b.Loop() {
-		var err error
-		last, err = w.Run(b.Context(), server, w.Budget)
+		result, err := w.Run(b.Context(), server, w.Budget)
 		if errors.Is(err, errors.ErrUnsupported) {
 			b.Skip(err)
 		}
 		if err != nil {
 			b.Fatal(err)
 		}
-		for _, f := range last.Figures {
+		if result.Note != "" {
+			b.Log(result.Note)
+		}
+		for _, f := range result.Figures {
 			add(f.Unit, f.Value)
 			if f.Floor != 0 {
 				add("floor-"+f.Unit, f.Floor)
@@ -101,5 +102,4 @@ func runOn(b *testing.B, on *server, w measure.Workload) {
 		b.ReportMetric(measure.Median(all), unit)
 	}
 	b.ReportMetric(0, "ns/op")
-	results = append(results, last)
 }

@@ -32,10 +32,13 @@ const distance = time.Millisecond
 
 // BenchmarkBrokers measures the sinks of brokers that are a round trip of 2 ms away.
 func BenchmarkBrokers(b *testing.B) {
-	for _, name := range []string{"kafka", "nats", "redis", "rabbitmq"} {
+	for _, name := range []string{"webhook", "kafka", "nats", "redis", "rabbitmq"} {
 		b.Run(name, func(b *testing.B) {
 			open := func() (*measure.Route, error) { return route(b, name) }
 			for _, aggregates := range []int{1000, 1} {
+				if name == "webhook" && aggregates == 1 {
+					continue // that is one request for each round trip
+				}
 				w := measure.DrainTo(name, aggregates, 30_000, open)
 				b.Run(w.Name[strings.LastIndex(w.Name, "/")+1:], func(b *testing.B) { runOne(b, w) })
 			}
@@ -49,6 +52,9 @@ func BenchmarkBrokers(b *testing.B) {
 // route starts a broker, and returns its sink.
 func route(b *testing.B, name string) (*measure.Route, error) {
 	b.Helper()
+	if name == "webhook" {
+		return webhookRoute()
+	}
 	broker := brokertest.Brokers[name](b)
 	far := broker.Behind(b)
 	far.Delay(distance)
@@ -56,7 +62,7 @@ func route(b *testing.B, name string) (*measure.Route, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &measure.Route{Sink: to.(outbox.BatchHandler)}
+	r := &measure.Route{Sink: to}
 	closers := []func(){to.(sink.Closer).Close}
 	r.Close = func() {
 		for _, end := range closers {

@@ -1,14 +1,21 @@
 // Package bench measures the outbox beside what PostgreSQL itself can do.
 //
-//	make bench                            # everything; about 15 minutes on two cores
-//	make bench BENCH=Latency COUNT=10     # a part, ten times, for benchstat
-//	make bench/report                     # writes RESULTS.md with charts
-//	make bench/costs                      # writes COSTS.md
+//	make bench/table ROWS='idle drain'              # medians, for rows of docs/performance.md
+//	make bench/report ROWS='idle drain'             # the same, written into that page
+//	make bench BENCH=Latency COUNT=10               # any benchmark, in lines for benchstat
 //	make bench/compare REF=main BENCH=Subscribers   # in turn with an older commit
 //
 // The benchmarks start a private PostgreSQL with fsync on. To measure another server, set
 // OUTBOX_BENCH_DATABASE_URL; the role needs CREATEDB. `outbox bench` runs a part of the same plan.
 // OUTBOX_BENCH_EVENTS changes the number of events of Subscribers, Down and Restart.
+//
+// # Profiles
+//
+//	make bench/table ROWS=drain-100 ROUNDS=1 PROFILE=cpu.prof
+//	go tool pprof -top -tagfocus side=outbox cpu.prof
+//
+// The tag leaves out floors, peers, publishers and the runtime's own threads. The worker of the row
+// publishers has its own process, and writes cpu.prof.worker.prof.
 //
 // # Floor and ratio
 //
@@ -96,7 +103,10 @@
 // events/s is the rate at which a worker works off 30,000 events into a broker that is a round trip
 // of 2 ms away. The floor is the slower one of worker-events/s, the same worker with a handler that
 // does nothing, and client-events/s, the broker's own client without a worker. Here all of them
-// share the cores. both-events/s is what remains if the CPU time of those two adds up.
+// share the cores. both-events/s is the rate if those two ran one after the other. cpu-events/s is
+// the rate at which their CPU time would fill all cores. It counts every process of the machine.
+//
+// Kafka is franz-go's kfake. The webhook's receiver answers after 2 ms, to 64 requests at a time.
 //
 // latency is the time from a commit to a consumer behind the broker. The floor is the time to a
 // handler, and one round trip.
@@ -112,8 +122,24 @@
 //
 // The statements a second, and the share of one core, of a worker that has nothing to do.
 //
+// # Rest
+//
+// The server's view of a worker that delivered one event half a minute ago: transactions, bytes of
+// WAL and transaction ids. Nothing else may use the server.
+//
+// # Silent
+//
+// max-us is the longest wait of an event, of 50 a second, after Config.ListenURL has gone silent
+// for open and new connections. The main address keeps working.
+//
+// # Snapshot
+//
+// Latency/steady=1000 for ten minutes, with autovacuum, while another session holds a snapshot. t1
+// to t10 are the minutes. MiB is the size of all tables of the outbox, with their indexes.
+//
 // # Memory
 //
 // The resident size of a worker in a process of its own: blocked-MiB while its handlers block, and
-// peak-MiB, the most until some seconds later, while it works off the backlog.
+// peak-MiB, the most until some seconds later, while it works off the backlog. The backlog of
+// compressible is 150 events of 10 MB, which PostgreSQL stores in a hundredth of that.
 package bench

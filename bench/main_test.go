@@ -1,13 +1,10 @@
 package bench
 
 import (
-	"context"
 	"errors"
 	"flag"
 	"fmt"
 	"os"
-	"os/exec"
-	"strings"
 	"testing"
 	"time"
 
@@ -16,20 +13,10 @@ import (
 
 	"github.com/outbox/outbox/internal/measure"
 	"github.com/outbox/outbox/internal/measure/benchserver"
-	"github.com/outbox/outbox/internal/measure/report"
 )
 
-const (
-	// reportVariable names a file for the report. commandVariable is the command that the report
-	// names.
-	reportVariable  = "OUTBOX_BENCH_REPORT"
-	commandVariable = "OUTBOX_BENCH_COMMAND"
-	// patience bounds the start of the server, and the report.
-	patience = 5 * time.Minute
-)
-
-// results are those of the last run of each workload.
-var results []measure.Result
+// patience bounds the start of a server.
+const patience = 5 * time.Minute
 
 // shared is the server of all benchmarks. Autovacuum would slow down one side of a comparison only.
 var shared = server{Server: benchserver.Server{Name: "bench", Patience: patience, Settings: map[string]string{"autovacuum": "off"}}}
@@ -73,30 +60,5 @@ func runAll(m *testing.M) (code int) {
 			code = 1
 		}
 	}()
-	if code = m.Run(); code != 0 {
-		return code
-	}
-	if err := writeReport(); err != nil {
-		fmt.Fprintf(os.Stderr, "bench: %v\n", err)
-		return 1
-	}
-	return 0
-}
-
-func writeReport() error {
-	file := os.Getenv(reportVariable)
-	if file == "" || len(results) == 0 {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
-	defer cancel()
-	commit, err := exec.CommandContext(ctx, "git", "describe", "--always", "--dirty").Output()
-	if err != nil {
-		commit = []byte("of unknown version")
-	}
-	environment, err := shared.opened.Environment(ctx, strings.TrimSpace(string(commit)))
-	if err != nil {
-		return err
-	}
-	return report.Report{Command: os.Getenv(commandVariable), Environment: environment, Results: results}.WriteMarkdown(file)
+	return m.Run()
 }

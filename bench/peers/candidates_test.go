@@ -5,6 +5,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"slices"
 	"strconv"
 	"testing"
 	"time"
@@ -12,8 +13,11 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// rounds is how often every candidate is measured, taking turns.
-var rounds = flag.Int("rounds", 1, "how often every peer is measured, taking turns")
+var (
+	rounds    = flag.Int("rounds", 1, "how often every peer is measured, taking turns")
+	onlyTuned = flag.Bool("tuned", false, "measure each peer only with its tuned settings")
+	length    = flag.Duration("for", 5*time.Second, "how long one round of Latency, Steady and Publishers measures")
+)
 
 // handler is what every consumer calls with the data of an event, first thing. The data is what
 // payload made.
@@ -39,36 +43,77 @@ type candidate struct {
 	// timer is what the consumer lets pass between two looks at the database. Idle is one that has
 	// had this time to itself.
 	timer time.Duration
-	// open makes the system's schema in an empty database, by its own migrations.
-	open func(ctx context.Context, address string) (system, error)
+	// groups is how many consumers get each event.
+	groups int
+	open   opener
 }
 
-// candidates are everything that is measured.
+// opener makes a system's schema by its own migrations, unless the database has it.
+type opener func(ctx context.Context, address string) (system, error)
+
+// candidates take part in every benchmark of one consumer.
 func candidates() []candidate {
-	return []candidate{
-		{"outbox", "defaults", 0, openOutbox},
-		{"river", "defaults", riverDefaults.timer, riverDefaults.open},
-		{"river", "tuned", riverTuned.timer, riverTuned.open},
-		{"river", "tuned-5ms", riverTuned5ms.timer, riverTuned5ms.open},
-		{"watermill-sql", "defaults", watermillDefaults.timer, watermillDefaults.open},
-		{"watermill-sql", "tuned", watermillTuned.timer, watermillTuned.open},
-		{"watermill-sql", "tuned-queue", watermillTunedQueue.timer, watermillTunedQueue.open},
+	tuned := []candidate{
+		{"outbox", "defaults", 0, 1, openOutbox("")},
+		{"river", "tuned", riverTuned.timer, 1, riverTuned.open},
+		{"watermill-sql", "tuned", watermillTuned.timer, 1, watermillTuned.open("")},
 	}
+	if *onlyTuned {
+		return tuned
+	}
+	return append(tuned, []candidate{
+		{"river", "defaults", riverDefaults.timer, 1, riverDefaults.open},
+		{"river", "tuned-5ms", riverTuned5ms.timer, 1, riverTuned5ms.open},
+		{"watermill-sql", "defaults", watermillDefaults.timer, 1, watermillDefaults.open("")},
+		{"watermill-sql", "tuned-queue", watermillTunedQueue.timer, 1, watermillTunedQueue.open("")},
+	}...)
+}
+
+var (
+	namedGroup  = candidate{"outbox", "named-group", 0, 1, openOutbox("a")}
+	threeGroups = []candidate{
+		{"outbox", "three-groups", 0, 3, openOutbox("a", "b", "c")},
+		{"watermill-sql", "three-groups", watermillTuned.timer, 3, watermillTuned.open("a", "b", "c")},
+	}
+	bareTables = []candidate{
+		{"bare", "indexes", bareInterval, 1, openBare(bareTable + bareIndexes)},
+		{"bare", "primary-key", bareInterval, 1, openBare(bareTable)},
+	}
+)
+
+func everyCandidate() []candidate {
+	return append(slices.Concat(candidates(), threeGroups, bareTables), namedGroup)
+}
+
+// startGroups starts a consumer for each group.
+func startGroups[G any](groups []G, start func(G) (stop func() error, err error)) (stop func() error, err error) {
+	stop = func() error { return nil }
+	for _, group := range groups {
+		earlier := stop
+		this, err := start(group)
+		if err != nil {
+			return nil, errors.Join(err, earlier())
+		}
+		stop = func() error { return errors.Join(this(), earlier()) }
+	}
+	return stop, nil
 }
 
 func (c candidate) String() string { return fmt.Sprintf("peer=%s/settings=%s", c.peer, c.settings) }
 
 // takeTurns measures every candidate, round by round. A sub-benchmark is one measurement of one
 // candidate.
-func takeTurns(b *testing.B, measure func(b *testing.B, c candidate)) {
+func takeTurns(b *testing.B, all []candidate, measure func(b *testing.B, c candidate)) {
+	all = slices.Clone(all)
 	for round := range *rounds {
-		for _, c := range candidates() {
+		for _, c := range all {
 			b.Run(fmt.Sprintf("round=%d/%s", round+1, c), func(b *testing.B) {
 				for b.Loop() {
 					measure(b, c)
 				}
 			})
 		}
+		slices.Reverse(all) // so that a drift of the machine favours nobody
 	}
 }
 
@@ -135,12 +180,12 @@ func (d *bed) commit(ctx context.Context, conn *pgx.Conn, n int) (err error) {
 	return tx.Commit(ctx)
 }
 
-// waitSettled blocks until every event has a durable outcome, or the deadline.
-func (d *bed) waitSettled(tb testing.TB, deadline time.Time) bool {
+// waitNone blocks until a query such as anyPending returns false, or the deadline.
+func (d *bed) waitNone(tb testing.TB, query string, deadline time.Time) bool {
 	tb.Helper()
 	for {
 		var pending bool
-		if err := d.pool.QueryRow(tb.Context(), d.anyPending()).Scan(&pending); err != nil {
+		if err := d.pool.QueryRow(tb.Context(), query).Scan(&pending); err != nil {
 			tb.Fatal(err)
 		}
 		if !pending {

@@ -13,7 +13,7 @@ import (
 func TestDelivery(t *testing.T) {
 	t.Parallel()
 	const events = 20
-	for _, c := range candidates() {
+	for _, c := range everyCandidate() {
 		t.Run(c.String(), func(t *testing.T) {
 			t.Parallel()
 			bed := newBed(t, c)
@@ -42,21 +42,29 @@ func TestDelivery(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			seen := map[int]bool{}
-			for deadline := time.After(patience); len(seen) < events; {
+			seen := map[int]int{}
+			for deadline, complete := time.After(patience), 0; complete < events; {
 				select {
 				case n := <-handled:
-					seen[n] = true
+					if seen[n]++; seen[n] == c.groups {
+						complete++
+					}
 				case <-deadline:
-					t.Fatalf("only %d of %d events were handled", len(seen), events)
+					t.Fatalf("only %d of %d events were handled by every group", complete, events)
 				}
 			}
-			if !bed.waitSettled(t, time.Now().Add(patience)) {
+			if !bed.waitNone(t, bed.anyPending(), time.Now().Add(patience)) {
 				t.Error("an event was handled and has no durable outcome")
 			}
 			stop()
-			if seen[events] {
+			if seen[events] > 0 {
 				t.Error("an event was handled whose transaction was rolled back")
+			}
+			if err := bed.commit(t.Context(), conn, events+1); err != nil {
+				t.Fatal(err)
+			}
+			if bed.waitNone(t, bed.anyPending(), time.Now()) {
+				t.Error("an event that nobody has handled is not pending")
 			}
 		})
 	}

@@ -4,17 +4,12 @@
 //
 // Run it with
 //
-//	make bench/peers                               # all of it, three rounds of about six minutes
+//	make bench/table ROWS='latency steady'         # medians of the tuned settings
+//	make bench/peers                               # every round of all settings, for benchstat
 //	make bench/peers BENCH=Drain/.*/river ROUNDS=1 # some of it
 //
-// or, in this folder, with
-//
-//	go test -run '^$' -bench . -timeout 2h . -args -rounds=3 | tee peers.txt
-//	go run ./table < peers.txt
-//
-// The last line makes Markdown tables of the medians. By default a run starts a private PostgreSQL
-// with fsync on and stops it again. With OUTBOX_BENCH_DATABASE_URL (a postgres:// URL of a
-// superuser) it works in temporary databases on that server.
+// By default a run starts a private PostgreSQL with fsync on. With OUTBOX_BENCH_DATABASE_URL (a
+// postgres:// URL of a superuser) it works in temporary databases on that server.
 //
 // # How to read it
 //
@@ -27,15 +22,14 @@
 // The ns/op column is the duration of a whole measurement and says nothing. Percentiles that fewer
 // than one sample lies beyond are left out.
 //
-//	Latency     one event at a time on an idle consumer: from the moment that the publisher has its commit acknowledged to the
-//	            start of the handler
-//	Steady      1,000 events a second from eight connections, whatever the consumer does (open loop): from the moment
-//	            at which an event was to be published to the start of its handler, so the commit is in it
-//	Drain       a backlog of 50,000 events of 20 bytes: from the first handler until the last event is acknowledged,
-//	            completed or published in the database
-//	Publishers  commits per second of 16 sessions with one event each, with the consumer at work, and how long
-//	            such a transaction takes
-//	Idle        what the consumer costs while nothing happens: transactions, and bytes of write-ahead log
+//	Latency        one event at a time, from the acknowledgement of its commit to its handler
+//	Steady         events at a fixed rate from eight connections, from the time that each was due
+//	Drain          a backlog of 50,000 events, from the first handler to the last durable outcome;
+//	               for named groups, published/s goes on to the last published_at
+//	GroupsLatency  Latency of three consumer groups; the delivery to each one counts
+//	GroupsDrain    Drain until each of three consumer groups has all events
+//	Publishers     commits of 16 sessions with one event each, beside a consumer in another process
+//	Idle           transactions and bytes of WAL of a consumer that has nothing to do
 //
 // The README of this folder says how each peer was configured and why, what each does that the
 // others do not, and what a figure does not mean.

@@ -18,7 +18,9 @@ const (
 )
 
 // BenchmarkDrain measures how fast a backlog is worked off: see the package's documentation.
-func BenchmarkDrain(b *testing.B) { takeTurns(b, measureDrain) }
+func BenchmarkDrain(b *testing.B) { takeTurns(b, append(candidates(), namedGroup), measureDrain) }
+
+func BenchmarkGroupsDrain(b *testing.B) { takeTurns(b, threeGroups, measureDrain) }
 
 func measureDrain(b *testing.B, c candidate) {
 	bed := newBed(b, c)
@@ -37,16 +39,27 @@ func measureDrain(b *testing.B, c candidate) {
 		b.Fatal("no event has arrived")
 	}
 	deadline := first.Add(drainFor)
-	for handled.Load() < drainEvents && time.Now().Before(deadline) {
+	for handled.Load() < int64(c.groups)*drainEvents && time.Now().Before(deadline) {
 		time.Sleep(time.Millisecond)
 	}
 	done := int64(drainEvents)
-	if !bed.waitSettled(b, deadline) {
-		done = handled.Load()
+	if !bed.waitNone(b, bed.anyPending(), deadline) {
+		done = handled.Load() / int64(c.groups)
 	}
-	took := time.Since(first)
+	ours, isOurs := bed.system.(outboxSystem)
+	if isOurs { // its marks do not wait for fsync, but this commit does, and flushes them too
+		if _, err := bed.pool.Exec(b.Context(), "SELECT pg_logical_emit_message(true, 'flush', '')"); err != nil {
+			b.Fatal(err)
+		}
+	}
+	b.ReportMetric(float64(done)/time.Since(first).Seconds(), "events/s")
+	if isOurs && ours.named() {
+		if !bed.waitNone(b, anyUnpublished, first.Add(patience)) {
+			b.Fatal("events stay unpublished")
+		}
+		b.ReportMetric(drainEvents/time.Since(first).Seconds(), "published/s")
+	}
 	stop()
-	b.ReportMetric(float64(done)/took.Seconds(), "events/s")
 }
 
 // preload publishes the backlog, and leaves the tables as a server in use would have them:

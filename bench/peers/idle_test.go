@@ -13,7 +13,7 @@ const (
 
 // BenchmarkIdle measures what a consumer costs while nothing happens: see the package's
 // documentation.
-func BenchmarkIdle(b *testing.B) { takeTurns(b, measureIdle) }
+func BenchmarkIdle(b *testing.B) { takeTurns(b, candidates(), measureIdle) }
 
 func measureIdle(b *testing.B, c candidate) {
 	bed := newBed(b, c)

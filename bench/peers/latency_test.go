@@ -7,8 +7,6 @@ import (
 )
 
 const (
-	// latencyFor is how long a measurement takes.
-	latencyFor = 10 * time.Second
 	// latencyWarmUp events come first, unmeasured, for at most latencyWarmUpFor: plans and caches
 	// are made.
 	latencyWarmUp    = 50
@@ -25,7 +23,9 @@ type arrival struct {
 
 // BenchmarkLatency measures the time from commit to handler on an idle consumer: see the package's
 // documentation.
-func BenchmarkLatency(b *testing.B) { takeTurns(b, measureLatency) }
+func BenchmarkLatency(b *testing.B) { takeTurns(b, candidates(), measureLatency) }
+
+func BenchmarkGroupsLatency(b *testing.B) { takeTurns(b, threeGroups, measureLatency) }
 
 func measureLatency(b *testing.B, c candidate) {
 	bed := newBed(b, c)
@@ -39,30 +39,32 @@ func measureLatency(b *testing.B, c candidate) {
 	// next publishes an event and waits until it has arrived. Then it pauses for as long as the
 	// consumer needs to come to rest, and up to twice that, so that the next event meets its timer
 	// anywhere.
-	next := func() time.Duration {
+	next := func(l latencies) {
 		n++
 		if err := bed.commit(b.Context(), publisher, n); err != nil {
 			b.Fatal(err)
 		}
 		committed := time.Now()
-		at := await(b, arrivals, n)
+		for range c.groups {
+			l.add(b, await(b, arrivals, n).Sub(committed))
+		}
 		pause := max(c.timer, latencyPause)
 		time.Sleep(pause + rand.N(pause))
-		return at.Sub(committed)
 	}
-	for began := time.Now(); n < latencyWarmUp && time.Since(began) < latencyWarmUpFor; {
-		next()
+	for began, unused := time.Now(), newLatencies(); n < latencyWarmUp && time.Since(began) < latencyWarmUpFor; {
+		next(unused)
 	}
 	l := newLatencies()
-	for began := time.Now(); time.Since(began) < latencyFor; {
-		l.add(b, next())
+	// The 99th percentile needs a hundred samples. Untuned peers would take minutes for them.
+	for began := time.Now(); time.Since(began) < *length || *onlyTuned && l.h.TotalCount() < 100; {
+		next(l)
 	}
 	stop()
 	l.report(b, "")
 	b.ReportMetric(float64(l.h.TotalCount()), "events")
 }
 
-// await returns when event n was first handled.
+// await returns when event n was next handled.
 func await(b *testing.B, arrivals <-chan arrival, n int) time.Time {
 	b.Helper()
 	deadline := time.NewTimer(patience)

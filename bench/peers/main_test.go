@@ -1,6 +1,7 @@
 package peers
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"testing"
@@ -9,6 +10,13 @@ import (
 )
 
 func TestMain(m *testing.M) {
+	if name := os.Getenv(consumerVariable); name != "" {
+		if err := serveConsumer(context.Background(), name); err != nil {
+			fmt.Fprintf(os.Stderr, "peers: %v\n", err)
+			os.Exit(1)
+		}
+		return
+	}
 	os.Exit(run(m))
 }
 

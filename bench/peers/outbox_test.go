@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
+	"runtime/pprof"
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
@@ -17,11 +18,27 @@ import (
 const aggregates = 1000
 
 // outboxSystem is the product as it comes: its defaults are its best settings.
-type outboxSystem struct{ address string }
-
-func openOutbox(ctx context.Context, address string) (system, error) {
-	return outboxSystem{address}, migrations.Apply(ctx, address)
+type outboxSystem struct {
+	address string
+	groups  []string // the unnamed one alone, or named ones
 }
+
+func openOutbox(groups ...string) opener {
+	return func(ctx context.Context, address string) (system, error) {
+		s := outboxSystem{address, groups}
+		if err := migrations.Apply(ctx, address); err != nil || !s.named() {
+			return s, err
+		}
+		// A group gets the events from its first start on.
+		stop, err := s.start(ctx, func(string) {})
+		if err != nil {
+			return nil, err
+		}
+		return s, stop()
+	}
+}
+
+func (s outboxSystem) named() bool { return s.groups[0] != "" }
 
 func (outboxSystem) close() {}
 
@@ -46,7 +63,11 @@ func (outboxSystem) publishMany(ctx context.Context, tx pgx.Tx, data []string) e
 }
 
 func (s outboxSystem) start(ctx context.Context, handle handler) (stop func() error, err error) {
-	w, err := outbox.NewWorker(outbox.Config{DatabaseURL: s.address})
+	return startGroups(s.groups, func(group string) (func() error, error) { return s.startWorker(ctx, group, handle) })
+}
+
+func (s outboxSystem) startWorker(ctx context.Context, group string, handle handler) (stop func() error, err error) {
+	w, err := outbox.NewWorker(outbox.Config{DatabaseURL: s.address, Group: group})
 	if err != nil {
 		return nil, err
 	}
@@ -63,10 +84,24 @@ func (s outboxSystem) start(ctx context.Context, handle handler) (stop func() er
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	ended := make(chan error, 1)
-	go func() { ended <- w.Run(ctx) }()
-	return func() error { cancel(); return <-ended }, nil
+	go pprof.Do(ctx, pprof.Labels("side", "outbox"), func(ctx context.Context) { ended <- w.Run(ctx) })
+	select {
+	case <-w.Ready():
+		return func() error { cancel(); return <-ended }, nil
+	case err := <-ended:
+		cancel()
+		return nil, fmt.Errorf("the worker has ended: %w", err)
+	}
 }
 
-func (outboxSystem) anyPending() string {
-	return "SELECT EXISTS (SELECT FROM events.outbox WHERE published_at IS NULL)"
+// anyUnpublished looks from the end: there it finds an unpublished event at once.
+const anyUnpublished = "SELECT max(id) IS NOT NULL FROM events.outbox WHERE published_at IS NULL"
+
+// anyPending looks at the bits of named groups: published_at follows later.
+func (s outboxSystem) anyPending() string {
+	if !s.named() {
+		return anyUnpublished
+	}
+	return `SELECT EXISTS (SELECT FROM events.outbox_subscriber s, events.outbox_unmarked(s.name, 1, 9223372036854775807, 100) u
+		WHERE (SELECT min(id) FROM events.outbox WHERE id >= u.first_id) <= u.last_id)`
 }

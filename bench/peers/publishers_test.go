@@ -2,6 +2,8 @@ package peers
 
 import (
 	"context"
+	"slices"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -12,48 +14,47 @@ import (
 const (
 	// publishers is how many sessions publish, each one transaction after another.
 	publishers = 16
-	// publishersFor is how long they are measured, after publishersWarmUp.
-	publishersFor    = 5 * time.Second
-	publishersWarmUp = time.Second
+	// publishersWarmUp passes under load before the measurement.
+	publishersWarmUp = 500 * time.Millisecond
 )
 
 // BenchmarkPublishers measures what publishing costs while a consumer is at work: see the package's
 // documentation.
-func BenchmarkPublishers(b *testing.B) { takeTurns(b, measurePublishers) }
+func BenchmarkPublishers(b *testing.B) {
+	takeTurns(b, slices.Concat(bareTables, candidates()), measurePublishers)
+}
 
 func measurePublishers(b *testing.B, c candidate) {
 	bed := newBed(b, c)
-	from := time.Now().Add(publishersWarmUp)
-	to := from.Add(publishersFor)
-	var handled, next atomic.Int64
-	stop := bed.consume(b, func(string) {
-		if now := time.Now(); now.After(from) && now.Before(to) {
-			handled.Add(1)
-		}
-	})
+	handled := bed.consumeApart(b, c)
+	from := sync.OnceValue(func() time.Time { return time.Now().Add(publishersWarmUp) })
+	var next atomic.Int64
 	took := make([][]time.Duration, publishers)
 	inTurns(b, bed, publishers, func(ctx context.Context, conn *pgx.Conn, session int) error {
 		for {
 			began := time.Now()
-			if began.After(to) {
+			if began.After(from().Add(*length)) {
 				return nil
 			}
 			if err := bed.commit(ctx, conn, int(next.Add(1))); err != nil {
 				return err
 			}
-			if began.After(from) {
+			if began.After(from()) {
 				took[session] = append(took[session], time.Since(began))
 			}
 		}
 	})
-	stop()
+	n, err := handled()
+	if err != nil {
+		b.Fatal(err)
+	}
 	l := newLatencies()
 	for _, durations := range took {
 		for _, d := range durations {
 			l.add(b, d)
 		}
 	}
-	b.ReportMetric(float64(l.h.TotalCount())/publishersFor.Seconds(), "commits/s")
-	b.ReportMetric(float64(handled.Load())/publishersFor.Seconds(), "handled/s")
+	b.ReportMetric(float64(l.h.TotalCount())/length.Seconds(), "commits/s")
+	b.ReportMetric(100*float64(n)/float64(next.Load()), "handled-%")
 	l.report(b, "commit-")
 }

@@ -3,6 +3,7 @@ package peers
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -12,28 +13,38 @@ import (
 )
 
 const (
-	// steadyInterval is the time between two events.
-	steadyInterval = time.Second / 1000
-	// steadyWarmUp events are not measured, the steadyEvents that follow are.
-	steadyWarmUp = 1000
-	steadyEvents = 5000
+	// steadyWarmUp passes under load before the measurement.
+	steadyWarmUp = 500 * time.Millisecond
 	// steadyPublishers is how many connections take turns in publishing.
 	steadyPublishers = 8
 )
 
 // BenchmarkSteady measures latency under a load that does not wait for anyone: see the package's
 // documentation.
-func BenchmarkSteady(b *testing.B) { takeTurns(b, measureSteady) }
+func BenchmarkSteady(b *testing.B) {
+	for _, rate := range []int{100, 1000, 3000} {
+		b.Run(fmt.Sprint("rate=", rate), func(b *testing.B) {
+			takeTurns(b, candidates(), func(b *testing.B, c candidate) { measureSteady(b, c, time.Second/time.Duration(rate)) })
+		})
+	}
+}
 
-func measureSteady(b *testing.B, c candidate) {
+func measureSteady(b *testing.B, c candidate, interval time.Duration) {
 	bed := newBed(b, c)
-	began := time.Now().Add(time.Second) // the consumer's start is no part of it
-	var handled firstTimes
+	warmUp, events := int(steadyWarmUp/interval), int((steadyWarmUp+*length)/interval)
+	handled := firstTimes{since: make([]atomic.Int64, events+1)}
+	began := time.Now()
 	stop := bed.consume(b, func(data string) { handled.note(number(data), time.Since(began)) })
-	due := func(n int) time.Duration { return time.Duration(n) * steadyInterval }
+	// One more event shows that the consumer has started.
+	if err := bed.commit(b.Context(), bed.connect(b), events); err != nil {
+		b.Fatal(err)
+	}
+	handled.wait(b, 1)
+	first := sync.OnceValue(func() time.Duration { return time.Since(began) })
+	due := func(n int) time.Duration { return first() + time.Duration(n)*interval }
 
 	inTurns(b, bed, steadyPublishers, func(ctx context.Context, conn *pgx.Conn, publisher int) error {
-		for n := publisher; n < steadyWarmUp+steadyEvents; n += steadyPublishers {
+		for n := publisher; n < events; n += steadyPublishers {
 			time.Sleep(due(n) - time.Since(began))
 			if err := bed.commit(ctx, conn, n); err != nil {
 				return err
@@ -41,19 +52,19 @@ func measureSteady(b *testing.B, c candidate) {
 		}
 		return nil
 	})
-	handled.wait(b, steadyWarmUp+steadyEvents)
+	handled.wait(b, int64(events+1))
 	stop()
 
 	l := newLatencies()
-	for n := steadyWarmUp; n < steadyWarmUp+steadyEvents; n++ {
+	for n := warmUp; n < events; n++ {
 		l.add(b, handled.at(n)-due(n))
 	}
 	l.report(b, "")
 }
 
-// firstTimes notes when each event was first handled. Its zero value is ready.
+// firstTimes notes when each event was first handled.
 type firstTimes struct {
-	since [steadyWarmUp + steadyEvents]atomic.Int64 // in nanoseconds; 0: not yet
+	since []atomic.Int64 // in nanoseconds; 0: not yet
 	count atomic.Int64
 }
 
@@ -80,8 +91,11 @@ func inTurns(b *testing.B, bed *bed, sessions int, publish func(ctx context.Cont
 	b.Helper()
 	errs := make([]error, sessions)
 	var running sync.WaitGroup
-	for session := range sessions {
-		conn := bed.connect(b)
+	conns := make([]*pgx.Conn, sessions)
+	for session := range conns {
+		conns[session] = bed.connect(b)
+	}
+	for session, conn := range conns {
 		running.Go(func() { errs[session] = publish(b.Context(), conn, session) })
 	}
 	running.Wait()

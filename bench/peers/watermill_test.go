@@ -64,37 +64,39 @@ var (
 // watermillSystem receives messages from the subscriber's channel without a Router, which would
 // only add to the work.
 type watermillSystem struct {
-	settings   watermillSettings
-	pool       *pgxpool.Pool
-	schema     sql.SchemaAdapter
-	subscriber *sql.Subscriber
+	settings    watermillSettings
+	pool        *pgxpool.Pool
+	schema      sql.SchemaAdapter
+	subscribers []*sql.Subscriber // one for each consumer group
 }
 
-func (s watermillSettings) open(ctx context.Context, address string) (system, error) {
-	pool, err := newPool(ctx, address, 0)
-	if err != nil {
-		return nil, err
+func (s watermillSettings) open(groups ...string) opener {
+	return func(ctx context.Context, address string) (system, error) {
+		pool, err := newPool(ctx, address, int32(4*len(groups)))
+		if err != nil {
+			return nil, err
+		}
+		schema, offsets := s.adapters()
+		system := &watermillSystem{settings: s, pool: pool, schema: schema}
+		for _, group := range groups {
+			subscriber, err := sql.NewSubscriber(sql.BeginnerFromPgx(pool), sql.SubscriberConfig{
+				ConsumerGroup:  group,
+				PollInterval:   s.pollInterval,
+				AckDeadline:    s.ackDeadline,
+				SchemaAdapter:  schema,
+				OffsetsAdapter: offsets,
+			}, watermill.NewSlogLogger(slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError}))))
+			if err == nil {
+				err = subscriber.SubscribeInitialize(topic)
+			}
+			if err != nil {
+				pool.Close()
+				return nil, err
+			}
+			system.subscribers = append(system.subscribers, subscriber)
+		}
+		return system, nil
 	}
-	system, err := s.initialize(pool)
-	if err != nil {
-		pool.Close()
-		return nil, err
-	}
-	return system, nil
-}
-
-func (s watermillSettings) initialize(pool *pgxpool.Pool) (*watermillSystem, error) {
-	schema, offsets := s.adapters()
-	subscriber, err := sql.NewSubscriber(sql.BeginnerFromPgx(pool), sql.SubscriberConfig{
-		PollInterval:   s.pollInterval,
-		AckDeadline:    s.ackDeadline,
-		SchemaAdapter:  schema,
-		OffsetsAdapter: offsets,
-	}, watermill.NewSlogLogger(slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError}))))
-	if err != nil {
-		return nil, err
-	}
-	return &watermillSystem{s, pool, schema, subscriber}, subscriber.SubscribeInitialize(topic)
 }
 
 func (s watermillSettings) adapters() (sql.SchemaAdapter, sql.OffsetsAdapter) {
@@ -129,7 +131,11 @@ func (s *watermillSystem) publishMany(ctx context.Context, tx pgx.Tx, data []str
 }
 
 func (s *watermillSystem) start(ctx context.Context, handle handler) (stop func() error, err error) {
-	messages, err := s.subscriber.Subscribe(ctx, topic)
+	return startGroups(s.subscribers, func(group *sql.Subscriber) (func() error, error) { return subscribe(ctx, group, handle) })
+}
+
+func subscribe(ctx context.Context, subscriber *sql.Subscriber, handle handler) (stop func() error, err error) {
+	messages, err := subscriber.Subscribe(ctx, topic)
 	if err != nil {
 		return nil, err
 	}
@@ -148,7 +154,7 @@ func (s *watermillSystem) start(ctx context.Context, handle handler) (stop func(
 		ended <- failed
 	}()
 	return func() error {
-		err := s.subscriber.Close()
+		err := subscriber.Close()
 		return errors.Join(err, <-ended)
 	}, nil
 }
@@ -157,6 +163,7 @@ func (s *watermillSystem) anyPending() string {
 	if s.settings.queue {
 		return `SELECT EXISTS (SELECT FROM watermill_events)`
 	}
-	return `SELECT EXISTS (SELECT FROM watermill_events, watermill_offsets_events
+	return `SELECT EXISTS (SELECT FROM watermill_offsets_events,
+		(SELECT transaction_id, "offset" FROM watermill_events ORDER BY 1 DESC, 2 DESC LIMIT 1) newest
 		WHERE (transaction_id, "offset") > (last_processed_transaction_id, offset_acked))`
 }

@@ -113,7 +113,7 @@ func (t *tally) Handle(context.Context, *outbox.Event) error {
 	return nil
 }
 
-// drainByWorker measures from the first event handled until the last one is settled.
+// drainByWorker measures from the first event handled until the last one is published.
 func drainByWorker(option Option) drainer {
 	return func(ctx context.Context, db *Database, events int, limit time.Duration) (took time.Duration, err error) {
 		t := &tally{}
@@ -123,14 +123,29 @@ func drainByWorker(option Option) drainer {
 
 // drain lets a worker deliver a backlog to a handler that keeps the tally.
 func (t *tally) drain(ctx context.Context, db *Database, h outbox.Handler, events int, limit time.Duration, option Option) (took time.Duration, err error) {
-	w, err := startWorker(ctx, db, h, option)
+	var published atomic.Int64
+	w, err := startWorker(ctx, db, h, func(ctx context.Context, c *outbox.Config) (err error) {
+		if option != nil {
+			err = option(ctx, c)
+		}
+		others := c.Observer.Settled
+		c.Observer.Settled = func(b outbox.SettledBatch) {
+			if others != nil {
+				others(b)
+			}
+			if b.Err == nil {
+				published.Add(int64(b.Published))
+			}
+		}
+		return err
+	})
 	if err != nil {
 		return 0, err
 	}
 	err = w.waitUntil(ctx, func() bool {
 		first := t.began.Load()
 		late := first != nil && limit > 0 && time.Since(*first) > limit
-		return late || t.handled.Load() >= int64(events) && w.settled()
+		return late || published.Load() >= int64(events) && w.settled()
 	})
 	if err != nil {
 		return 0, errors.Join(err, w.stop())

@@ -63,6 +63,15 @@ func machine() string {
 	return text
 }
 
+// machineTime returns the seconds that the average core has been busy, or 0 without Linux. The
+// file counts hundredths of a second: proc_stat(5).
+func machineTime() float64 {
+	stat, _ := os.ReadFile("/proc/stat")
+	var user, nice, system, idle, iowait, irq, softirq float64
+	_, _ = fmt.Sscanf(string(stat), "cpu %f %f %f %f %f %f %f", &user, &nice, &system, &idle, &iowait, &irq, &softirq)
+	return (user + nice + system + irq + softirq) / 100 / float64(runtime.NumCPU())
+}
+
 // field returns the value of the first line "name: value".
 func field(text, name string) string {
 	for line := range strings.Lines(text) {

@@ -12,7 +12,7 @@ import (
 
 // Route is a sink and the broker behind it.
 type Route struct {
-	Sink outbox.BatchHandler
+	Sink outbox.Handler
 	// Direct sends so many messages without a database, as fast as the broker's client can.
 	Direct func(ctx context.Context, messages int) error
 	// RoundTrip asks the broker something that costs it nothing.
@@ -39,39 +39,64 @@ func DrainTo(name string, aggregates, events int, open Opener) Workload {
 		if err != nil {
 			return nil, err
 		}
-		through := func(ctx context.Context, db *Database, events int, limit time.Duration) (time.Duration, error) {
-			s := &counted{sink: route.Sink}
-			return s.drain(ctx, db, s, events, limit, nil)
-		}
-		var rates [2][]float64
-		var direct []float64
-		for began, rounds := time.Now(), time.Duration(1); ; rounds++ {
-			for i, arm := range []drainer{through, drainByWorker(nil)} {
-				if err := db.exec(ctx, "TRUNCATE events.outbox CASCADE"); err != nil {
-					return nil, err
-				}
-				rate, _, err := d.once(ctx, db, arm, 0)
-				if err != nil {
-					return nil, err
-				}
-				rates[i] = append(rates[i], rate)
-			}
-			start := time.Now()
-			if err := route.Direct(ctx, events); err != nil {
-				return nil, fmt.Errorf("send without a worker: %w", err)
-			}
-			direct = append(direct, ratio(float64(events), time.Since(start).Seconds()))
-			if took := time.Since(began); took+took/rounds > t.budget {
-				break
-			}
-		}
-		return []Figure{
-			compare("events/s", Median(rates[0]), min(Median(rates[1]), Median(direct))),
-			{Unit: "worker-events/s", Value: Median(rates[1])},
-			{Unit: "client-events/s", Value: Median(direct)},
-			{Unit: "both-events/s", Value: ratio(1, ratio(1, Median(rates[1]))+ratio(1, Median(direct)))},
-		}, nil
+		return route.compare(ctx, db, d, t.budget)
 	}}
+}
+
+// drain is a drainer into the sink.
+func (r *Route) drain(ctx context.Context, db *Database, events int, limit time.Duration) (time.Duration, error) {
+	s := &counted{sink: r.Sink}
+	if batches, ok := r.Sink.(outbox.BatchHandler); ok {
+		return s.drain(ctx, db, countedBatches{s, batches}, events, limit, nil)
+	}
+	return s.drain(ctx, db, s, events, limit, nil)
+}
+
+// compare lets the sink and its two floors take turns until the budget is spent.
+func (r *Route) compare(ctx context.Context, db *Database, d drain, budget time.Duration) ([]Figure, error) {
+	few := d // opens connections and creates topics
+	few.events = min(d.events, 200)
+	_, _, err := few.once(ctx, db, r.drain, 0)
+	if err := errors.Join(err, r.Direct(ctx, few.events)); err != nil {
+		return nil, fmt.Errorf("warm up: %w", err)
+	}
+	var spent float64 // by both floors in this round, in seconds of the whole machine
+	alone := func(ctx context.Context, db *Database, events int, limit time.Duration) (time.Duration, error) {
+		before := machineTime()
+		defer func() { spent = machineTime() - before }()
+		return drainByWorker(nil)(ctx, db, events, limit)
+	}
+	var rates [2][]float64
+	var direct, allowed []float64
+	for began, rounds := time.Now(), time.Duration(1); ; rounds++ {
+		for i, arm := range []drainer{r.drain, alone} {
+			if err := db.exec(ctx, "TRUNCATE events.outbox CASCADE"); err != nil {
+				return nil, err
+			}
+			rate, _, err := d.once(ctx, db, arm, 0)
+			if err != nil {
+				return nil, err
+			}
+			rates[i] = append(rates[i], rate)
+		}
+		before, start := machineTime(), time.Now()
+		if err := r.Direct(ctx, d.events); err != nil {
+			return nil, fmt.Errorf("send without a worker: %w", err)
+		}
+		direct = append(direct, ratio(float64(d.events), time.Since(start).Seconds()))
+		allowed = append(allowed, ratio(float64(d.events), spent+machineTime()-before))
+		if took := time.Since(began); took+took/rounds > budget {
+			break
+		}
+	}
+	sink, worker, client := Median(rates[0]), Median(rates[1]), Median(direct)
+	return []Figure{
+		compare("events/s", sink, min(worker, client)),
+		{Unit: "worker-events/s", Value: worker},
+		{Unit: "client-events/s", Value: client},
+		{Unit: "both-events/s", Value: ratio(1, ratio(1, worker)+ratio(1, client))},
+		{Unit: "cpu-events/s", Value: Median(allowed)},
+	}, nil
 }
 
 // LatencyTo measures one event at a time from the acknowledgement of its commit to a consumer
@@ -122,7 +147,7 @@ func LatencyTo(name string, open Opener) Workload {
 // counted is a sink with a tally.
 type counted struct {
 	tally
-	sink outbox.BatchHandler
+	sink outbox.Handler
 }
 
 func (c *counted) Handle(ctx context.Context, e *outbox.Event) error {
@@ -134,9 +159,15 @@ func (c *counted) Handle(ctx context.Context, e *outbox.Event) error {
 	return err
 }
 
-func (c *counted) HandleBatch(ctx context.Context, events []*outbox.Event) error {
+// countedBatches is a sink with a tally that takes batches.
+type countedBatches struct {
+	*counted
+	batches outbox.BatchHandler
+}
+
+func (c countedBatches) HandleBatch(ctx context.Context, events []*outbox.Event) error {
 	c.begin()
-	err := c.sink.HandleBatch(ctx, events)
+	err := c.batches.HandleBatch(ctx, events)
 	switch some, partly := errors.AsType[*outbox.BatchError](err); {
 	case err == nil:
 		c.handled.Add(int64(len(events)))

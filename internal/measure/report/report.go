@@ -1,12 +1,10 @@
-// Package report writes the results of package measure as text, Markdown with charts, or HTML.
+// Package report writes the results of package measure as text, or as HTML with charts.
 package report
 
 import (
 	"fmt"
 	"io"
 	"math"
-	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -38,7 +36,6 @@ var explanations = map[string][2]string{
 		"Working off a backlog",
 		"The handler does nothing. The floor reads pages and marks them, without order and retries.",
 	},
-	"Options": {"Options of the worker", "A backlog is worked off with the option. The floor is the worker without it."},
 	"Publish": {
 		"What publishers pay",
 		"Each session publishes one event a transaction, while a worker delivers them. The floor never notifies, and its worker polls. " +
@@ -46,22 +43,6 @@ var explanations = map[string][2]string{
 	},
 	"PublishBatch": {"Publishing in batches", "One session calls PublishBatch. The floor is one INSERT of the same rows."},
 	"Idle":         {"A worker with nothing to do", "The statements that it sends, and its share of one core."},
-	"Memory": {
-		"Memory of a worker with a backlog",
-		"The worker has a process of its own: first its handlers block, then it works off the backlog.",
-	},
-	"Subscribers": {"Subscribers of one program", "CPU time of worker and server for each event of a backlog that n subscribers get."},
-	"Groups":      {"Three groups", "The time from a commit to the handler of each group. The floor is one group."},
-	"Down": {
-		"A group that is stopped",
-		"The latency of a group beside a stopped one; the floor is a group alone. Then the rows, speed and memory of the stopped group, which catches up.",
-	},
-	"Restart": {"Starting on a large table", "The time from the start of a group to its first event: at a restart, with 1 % of the ids rolled back, and at the very first start."},
-	"Costs": {
-		"What one event costs the server",
-		"Bytes of WAL and CPU time to insert an event and to mark it as published. " +
-			"The floor is the same table without the named index, trigger or foreign key. Differences of a few percent are noise.",
-	},
 }
 
 // section is a group of workloads, such as Latency.
@@ -127,9 +108,9 @@ func cells(f measure.Figure) (texts [3]string) {
 	if f.Detail {
 		return texts
 	}
-	texts[0] = number(f.Unit, f.Value)
+	texts[0] = Number(f.Unit, f.Value)
 	if f.Floor != 0 {
-		texts[1] = number(f.Unit, f.Floor)
+		texts[1] = Number(f.Unit, f.Floor)
 	}
 	if f.Ratio != 0 {
 		texts[2] = fmt.Sprintf("%.2f ×", f.Ratio)
@@ -143,8 +124,11 @@ func label(r measure.Result) string {
 	return name
 }
 
-// number writes microseconds in the unit that fits, and thousands apart.
-func number(unit string, v float64) string {
+// Number writes microseconds in the unit that fits, and thousands apart.
+func Number(unit string, v float64) string {
+	if v < 0 {
+		return "-" + Number(unit, -v)
+	}
 	suffix := ""
 	if strings.HasSuffix(unit, "-us") {
 		suffix = " µs"
@@ -184,41 +168,4 @@ func (r Report) WriteText(w io.Writer) error {
 	fmt.Fprintf(&b, "\n%s\n", caution)
 	_, err := io.WriteString(w, b.String())
 	return err
-}
-
-// WriteMarkdown writes a file, and its charts into the folder results beside it.
-func (r Report) WriteMarkdown(file string) error {
-	const folder = "results"
-	if err := os.MkdirAll(filepath.Join(filepath.Dir(file), folder), 0o755); err != nil {
-		return err
-	}
-	var b strings.Builder
-	fmt.Fprintf(&b, "# Results\n\nMade by `%s`. [doc.go](doc.go) explains each figure.\n%s\n\n| | |\n|---|---|\n", r.Command, caution)
-	for _, f := range r.Environment {
-		writeRow(&b, []string{f.Name, f.Value})
-	}
-	for _, s := range r.sections() {
-		fmt.Fprintf(&b, "\n## %s\n\n%s\n\n", s.Title, s.Text)
-		if chart := s.Chart(); chart != "" {
-			name := folder + "/" + strings.ToLower(s.Name) + ".svg"
-			if err := os.WriteFile(filepath.Join(filepath.Dir(file), name), []byte(chart), 0o644); err != nil {
-				return err
-			}
-			fmt.Fprintf(&b, "![%s: outbox and floor](%s)\n\n", s.Title, name)
-		}
-		for i, row := range s.Rows() {
-			writeRow(&b, row)
-			if i == 0 {
-				fmt.Fprintf(&b, "|---%s|\n", strings.Repeat("|--:", len(row)-1))
-			}
-		}
-	}
-	return os.WriteFile(file, []byte(b.String()), 0o644)
-}
-
-func writeRow(w io.Writer, cells []string) {
-	for _, cell := range cells {
-		fmt.Fprintf(w, "| %s ", strings.ReplaceAll(cell, "|", `\|`))
-	}
-	fmt.Fprintln(w, "|")
 }

@@ -4,8 +4,6 @@ import (
 	"encoding/xml"
 	"errors"
 	"io"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -65,26 +63,11 @@ func TestText(t *testing.T) {
 	}
 }
 
-func TestMarkdown(t *testing.T) {
+func TestChart(t *testing.T) {
 	t.Parallel()
-	folder := t.TempDir()
-	if err := example().WriteMarkdown(filepath.Join(folder, "RESULTS.md")); err != nil {
-		t.Fatal(err)
-	}
-	text, err := os.ReadFile(filepath.Join(folder, "RESULTS.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	says(t, string(text), append(answers, "outbox bench <&>", `a\|b`, "(results/latency.svg)", "(results/costs.svg)")...)
-	svg, err := os.ReadFile(filepath.Join(folder, "results", "latency.svg"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	wellFormed(t, string(svg))
-	says(t, string(svg), "420 µs", "400 µs", "&lt;steady&gt;", "prefers-color-scheme:dark")
-	if _, err := os.Stat(filepath.Join(folder, "results", "idle.svg")); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("there is a chart without a floor: %v", err)
-	}
+	svg := string(example().sections()[0].Chart())
+	wellFormed(t, svg)
+	says(t, svg, "420 µs", "400 µs", "&lt;steady&gt;", "prefers-color-scheme:dark")
 }
 
 func wellFormed(t *testing.T, text string) {

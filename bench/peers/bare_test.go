@@ -1,0 +1,102 @@
+package peers
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/internal/lib/pause"
+)
+
+const (
+	// bareTable and bareIndexes are those of the specification.
+	bareTable = `CREATE TABLE IF NOT EXISTS outbox (
+		id BIGSERIAL PRIMARY KEY, aggregate_type TEXT NOT NULL, aggregate_id UUID NOT NULL, event_type TEXT NOT NULL,
+		payload JSONB NOT NULL, occurred_at TIMESTAMPTZ NOT NULL DEFAULT now(), published_at TIMESTAMPTZ,
+		retry_count INTEGER NOT NULL DEFAULT 0 CHECK (retry_count >= 0), last_error TEXT, next_retry_at TIMESTAMPTZ);`
+	bareIndexes = `
+		CREATE INDEX IF NOT EXISTS unpublished ON outbox (id) WHERE published_at IS NULL;
+		CREATE INDEX IF NOT EXISTS retry_due ON outbox (next_retry_at) WHERE published_at IS NULL AND next_retry_at IS NOT NULL;
+		CREATE INDEX IF NOT EXISTS aggregate ON outbox (aggregate_type, aggregate_id, id);
+		CREATE INDEX IF NOT EXISTS type_occurred ON outbox (event_type, occurred_at);`
+	// The bare poller reads rarely and in large pages, which leaves the most to publishers.
+	barePage     = 1000
+	bareInterval = 100 * time.Millisecond
+)
+
+// bareSystem is the floor of publishers: a plain INSERT, and one session that reads and marks. It
+// misses an event that commits after a higher id was read.
+type bareSystem struct{ address string }
+
+func openBare(schema string) opener {
+	return func(ctx context.Context, address string) (system, error) {
+		conn, err := pgx.Connect(ctx, address)
+		if err != nil {
+			return nil, err
+		}
+		_, err = conn.Exec(ctx, schema)
+		return bareSystem{address}, errors.Join(err, conn.Close(ctx))
+	}
+}
+
+func (bareSystem) close() {}
+
+func (bareSystem) publish(ctx context.Context, tx pgx.Tx, data string) error {
+	m := outboxMessage(data)
+	_, err := tx.Exec(ctx, "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload) VALUES ($1, $2, $3, $4)",
+		m.AggregateType, [16]byte(m.AggregateID), m.EventType, `{"version":1,"data":"`+data+`"}`)
+	return err
+}
+
+func (s bareSystem) publishMany(ctx context.Context, tx pgx.Tx, data []string) error {
+	for _, d := range data {
+		if err := s.publish(ctx, tx, d); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s bareSystem) start(ctx context.Context, handle handler) (stop func() error, err error) {
+	conn, err := pgx.Connect(ctx, s.address)
+	if err != nil {
+		return nil, err
+	}
+	running, cancel := context.WithCancel(ctx)
+	ended := make(chan error, 1)
+	go func() { ended <- errors.Join(pollBarely(running, conn, handle), conn.Close(ctx)) }()
+	return func() error { cancel(); return <-ended }, nil
+}
+
+func pollBarely(running context.Context, conn *pgx.Conn, handle handler) error {
+	ctx := context.WithoutCancel(running)
+	// Plans made for the empty table must not scan all of it later. Like Outbox, the poller does
+	// not wait for the fsync of its marks.
+	_, err := conn.Exec(ctx, "SET enable_seqscan = off; SET enable_bitmapscan = off; SET synchronous_commit = off")
+	var e outbox.Event
+	for err == nil && running.Err() == nil {
+		var ids []int64
+		var data string
+		rows, _ := conn.Query(ctx, `SELECT id, aggregate_type, aggregate_id, event_type, payload->>'data', occurred_at FROM outbox
+			WHERE published_at IS NULL AND id > $1 ORDER BY id LIMIT $2`, e.ID, barePage)
+		_, err = pgx.ForEachRow(rows, []any{&e.ID, &e.AggregateType, (*[16]byte)(&e.AggregateID), &e.Type, &data, &e.OccurredAt}, func() error {
+			handle(data)
+			ids = append(ids, e.ID)
+			return nil
+		})
+		if err == nil && len(ids) > 0 {
+			_, err = conn.Exec(ctx, "UPDATE outbox SET published_at = now() WHERE id = ANY ($1)", ids)
+		}
+		if len(ids) < barePage {
+			_ = pause.For(running, bareInterval) // the loop's condition sees the end
+		}
+	}
+	return err
+}
+
+func (bareSystem) anyPending() string {
+	return "SELECT EXISTS (SELECT FROM outbox WHERE published_at IS NULL)"
+}

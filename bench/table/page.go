@@ -1,0 +1,71 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"strconv"
+	"strings"
+
+	"github.com/outbox/outbox/internal/measure/report"
+)
+
+const (
+	pageFile  = "docs/performance.md"
+	chartFile = "docs/performance.svg"
+	// machineHead begins the line about the hardware.
+	machineHead = "Last run: "
+	// peersHead is the head of the table that the chart shows.
+	peersHead = "|row|Outbox|River|watermill-sql|"
+)
+
+func writePage(lines []string, machine string) error {
+	old, err := os.ReadFile(pageFile)
+	if err != nil {
+		return err
+	}
+	page, err := update(string(old), lines, machine)
+	if err != nil {
+		return err
+	}
+	return errors.Join(os.WriteFile(pageFile, []byte(page), 0o644), os.WriteFile(chartFile, []byte(chart(page)), 0o644))
+}
+
+// update replaces the line about the hardware, and the lines of tables with the same first cells.
+func update(page string, lines []string, machine string) (string, error) {
+	byHead := map[string]string{machineHead: machineHead + machine}
+	for _, line := range lines {
+		byHead["|"+cellsOf(line)[0]+"|"] = line
+	}
+	for head, line := range byHead {
+		if n := strings.Count(page, "\n"+head); n != 1 {
+			return "", fmt.Errorf("%s has %d lines that begin with %q, want 1", pageFile, n, head)
+		}
+		before, rest, _ := strings.Cut(page, "\n"+head)
+		_, after, _ := strings.Cut(rest, "\n")
+		page = before + "\n" + line + "\n" + after
+	}
+	return page, nil
+}
+
+func cellsOf(line string) []string { return strings.Split(strings.Trim(line, "|\r\n"), "|") }
+
+// chart draws each line of the peers' table that compares figures.
+func chart(page string) string {
+	_, table, _ := strings.Cut(page, peersHead)
+	table, _, _ = strings.Cut(table, "\n\n")
+	var groups []report.BarGroup
+	for line := range strings.Lines(table) {
+		cells := cellsOf(line)
+		g := report.BarGroup{Label: strings.ReplaceAll(cells[0], "`", "")}
+		for series, text := range cells[1:] {
+			if value, err := strconv.ParseFloat(strings.ReplaceAll(text, ",", ""), 64); err == nil {
+				g.Bars = append(g.Bars, report.Bar{Series: series, Value: value, Text: text})
+			}
+		}
+		if len(g.Bars) > 1 {
+			groups = append(groups, g)
+		}
+	}
+	return report.BarChart("Outbox beside its peers", cellsOf(peersHead)[1:], groups)
+}

@@ -1,0 +1,59 @@
+package main
+
+import (
+	"fmt"
+	"maps"
+	"math"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/outbox/outbox/internal/measure"
+	"github.com/outbox/outbox/internal/measure/report"
+)
+
+// results has the value of each round of one benchmark. A key is a unit, such as "p50-us". Beside
+// the peers the candidate follows: "p50-us river/tuned".
+type results map[string][]float64
+
+// candidate leaves out the number of cores, which go test appends to a name.
+var candidate = regexp.MustCompile(`/peer=([^/]+)/settings=(.+?)(-\d+)?$`)
+
+// parseResults reads the output of go test -bench.
+func parseResults(output string) results {
+	r := results{}
+	for line := range strings.Lines(output) {
+		if !strings.HasPrefix(line, "Benchmark") {
+			continue
+		}
+		fields, of := strings.Fields(line), ""
+		if m := candidate.FindStringSubmatch(fields[0]); m != nil {
+			of = " " + m[1] + "/" + m[2]
+		}
+		for i := 3; i < len(fields); i += 2 {
+			if value, err := strconv.ParseFloat(fields[i-1], 64); err == nil && fields[i] != "ns/op" {
+				r[fields[i]+of] = append(r[fields[i]+of], value)
+			}
+		}
+	}
+	return r
+}
+
+// median is NaN for a figure that was not measured.
+func (r results) median(key string) float64 {
+	if len(r[key]) == 0 {
+		return math.NaN()
+	}
+	return measure.Median(r[key])
+}
+
+// String lists each median with its lowest and highest round.
+func (r results) String() string {
+	var b strings.Builder
+	for _, key := range slices.Sorted(maps.Keys(r)) {
+		fmt.Fprintf(&b, "  %-40s %10s   (%s to %s)\n", key,
+			report.Number("", r.median(key)), report.Number("", slices.Min(r[key])), report.Number("", slices.Max(r[key])))
+	}
+	return b.String()
+}

@@ -1,0 +1,140 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+// module is the folder of a program with benchmarks.
+type module string
+
+const (
+	floors module = "bench"
+	peers  module = "bench/peers"
+)
+
+// row is one benchmark, and the lines of the page that it fills.
+type row struct {
+	name       string
+	module     module
+	benchmark  string
+	length     time.Duration // of a round; 0: one whole backlog
+	once       bool          // it has one long round
+	autovacuum bool          // as the peers always have
+	lines      []line
+}
+
+// Candidates of bench/peers, as they follow a unit.
+const (
+	ours      = " outbox/defaults"
+	named     = " outbox/named-group"
+	river     = " river/tuned"
+	watermill = " watermill-sql/tuned"
+	bare      = " bare/indexes"
+	keyOnly   = " bare/primary-key"
+)
+
+var allRows = []row{
+	latency("latency", "Latency", 2*time.Second),
+	latency("steady-100", "Steady/rate=100", 3*time.Second),
+	latency("steady-1000", "Steady/rate=1000", 2*time.Second),
+	latency("steady-3000", "Steady/rate=3000", 2*time.Second),
+	{name: "backlog", module: peers, benchmark: "Drain", lines: []line{
+		besidePeers("events/s", "events/s"),
+		newLine("named group, events/s", median("events/s"+named), nil, median("events/s"+watermill)),
+		newLine("named group, `published_at`/s", median("published/s"+named), nil, nil),
+	}},
+	{name: "groups-latency", module: peers, benchmark: "GroupsLatency", length: 2 * time.Second, lines: []line{
+		threeGroups("p50, ms", "p50-us"), threeGroups("p99, ms", "p99-us"),
+	}},
+	{name: "groups-backlog", module: peers, benchmark: "GroupsDrain", lines: []line{threeGroups("events/s", "events/s")}},
+	{name: "publishers", module: peers, benchmark: "Publishers", length: 2 * time.Second, lines: []line{
+		besidePeers("commits/s", "commits/s"),
+		besideFloor("beside the bare table, commits/s", "commits/s"+ours, "commits/s"+bare),
+		besideFloor("beside that table without indexes", "commits/s"+ours, "commits/s"+keyOnly),
+		newLine("those indexes' share of the distance to watermill-sql, % (calculated)", shareOfIndexes),
+	}},
+	{name: "idle", module: floors, benchmark: "Latency/idle", length: 4 * time.Second, lines: []line{
+		besideFloor("p50, ms", "p50-us", "floor-p50-us"), besideFloor("p99, ms", "p99-us", "floor-p99-us"),
+	}},
+	drain("drain-1", 1, 100_000),
+	drain("drain-100", 100, 100_000),
+	drain("drain-100000", 100_000, 100_000),
+	drain("million", 100_000, 1_000_000),
+	sink("webhook"), sink("nats"), sink("redis"), sink("kafka"),
+	{name: "costs", module: floors, benchmark: "Costs/all", length: time.Second, lines: []line{
+		besideFloor("insert, WAL bytes", "insert-log-B", "floor-insert-log-B"),
+		besideFloor("mark, WAL bytes", "mark-log-B", "floor-mark-log-B"),
+	}},
+	{name: "silent", module: floors, benchmark: "Silent", length: 3 * time.Second, lines: []line{
+		newLine("longest wait of all rounds when `--listen-url` goes silent, ms", worst("max-us")),
+	}},
+	{name: "rest", module: floors, benchmark: "Rest", length: 64 * time.Second, once: true, lines: []line{
+		newLine("idle worker, transactions/s", median("transactions/s")),
+		newLine("idle worker, WAL bytes/minute", median("WAL-B/min")),
+	}},
+	{name: "memory", module: floors, benchmark: "Memory/compressible", length: 2 * time.Second, lines: []line{
+		newLine("peak with 150 compressible events of 10 MB, MiB", median("peak-MiB")),
+	}},
+	{name: "snapshot", module: floors, benchmark: "Snapshot/group=unnamed", length: 10 * time.Minute, once: true, autovacuum: true, lines: []line{
+		byMinute("p50, ms", "p50-us"), byMinute("p99, ms", "p99-us"), byMinute("tables, MiB", "MiB"),
+	}},
+}
+
+func latency(name, benchmark string, length time.Duration) row {
+	lines := []line{besidePeers("p50, ms", "p50-us"), besidePeers("p99, ms", "p99-us")}
+	return row{name: name, module: peers, benchmark: benchmark, length: length, lines: lines}
+}
+
+func drain(name string, aggregates, events int) row {
+	lines := []line{besideFloor("events/s", "events/s", "floor-events/s")}
+	return row{name: name, module: floors, benchmark: fmt.Sprintf("Drain/bytes=20/aggregates=%d/events=%d", aggregates, events), lines: lines}
+}
+
+func sink(name string) row {
+	lines := []line{besideFloor("events/s", "events/s", "cpu-events/s")}
+	return row{name: "sink-" + name, module: floors, benchmark: "Brokers/" + name + "/aggregates=1000", lines: lines}
+}
+
+func besidePeers(label, unit string) line {
+	return newLine(label, median(unit+ours), median(unit+river), median(unit+watermill))
+}
+
+func threeGroups(label, unit string) line {
+	return newLine(label, median(unit+" outbox/three-groups"), nil, median(unit+" watermill-sql/three-groups"))
+}
+
+func byMinute(label, unit string) line {
+	l := newLine(label)
+	for minute := 1; minute <= 10; minute++ {
+		l.cells = append(l.cells, median(fmt.Sprintf("t%d-%s", minute, unit)))
+	}
+	return l
+}
+
+// shareOfIndexes compares times for a commit, because times add up and rates do not.
+func shareOfIndexes(r results) float64 {
+	took := func(candidate string) float64 { return 1 / r.median("commits/s"+candidate) }
+	return 100 * (took(bare) - took(keyOnly)) / (took(ours) - took(watermill))
+}
+
+// selectRows takes whole names, and names up to a hyphen.
+func selectRows(names []string) (selected []row, err error) {
+	if len(names) == 0 {
+		return allRows, nil
+	}
+	for _, name := range names {
+		matching := slices.DeleteFunc(slices.Clone(allRows), func(r row) bool { return !strings.HasPrefix(r.name+"-", name+"-") })
+		if len(matching) == 0 {
+			var known []string
+			for _, r := range allRows {
+				known = append(known, r.name)
+			}
+			return nil, fmt.Errorf("there is no row %q: choose from %s", name, strings.Join(known, " "))
+		}
+		selected = append(selected, matching...)
+	}
+	return selected, nil
+}

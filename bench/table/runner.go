@@ -1,0 +1,120 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/outbox/outbox/internal/measure"
+	"github.com/outbox/outbox/internal/measure/benchserver"
+)
+
+// runner builds the benchmarks once, and keeps the servers between rows.
+type runner struct {
+	options
+	folder             string // of the programs
+	commit             string // that they are built from
+	vacuumed, noVacuum benchserver.Server
+}
+
+func newRunner(o options) (*runner, error) {
+	const patience = 5 * time.Minute
+	folder, err := os.MkdirTemp("", "outbox-table-")
+	return &runner{
+		options: o, folder: folder,
+		vacuumed: benchserver.Server{Name: "table", Patience: patience},
+		noVacuum: benchserver.Server{Name: "table", Patience: patience, Settings: map[string]string{"autovacuum": "off"}},
+	}, err
+}
+
+func (r *runner) close() error {
+	return errors.Join(r.vacuumed.Close(), r.noVacuum.Close(), os.RemoveAll(r.folder))
+}
+
+func (r *runner) program(m module) string {
+	return filepath.Join(r.folder, filepath.Base(string(m))+".test")
+}
+
+func (r *runner) build(ctx context.Context, rows []row) error {
+	r.commit = "unknown"
+	if commit, err := exec.CommandContext(ctx, "git", "rev-parse", "--short", "HEAD").Output(); err == nil {
+		r.commit = strings.TrimSpace(string(commit))
+		if exec.CommandContext(ctx, "git", "diff", "--quiet", "HEAD", "--", "*.go", "*.sql").Run() != nil {
+			r.commit += "-dirty"
+		}
+	}
+	for _, m := range []module{floors, peers} {
+		if !slices.ContainsFunc(rows, func(row row) bool { return row.module == m }) {
+			continue
+		}
+		cmd := exec.CommandContext(ctx, "go", "-C", string(m), "test", "-vet=off", "-c", "-o", r.program(m))
+		if m == peers {
+			cmd.Env = append(os.Environ(), "GOWORK=off")
+		}
+		if output, err := cmd.CombinedOutput(); err != nil {
+			return fmt.Errorf("build %s: %w\n%s", m, err, output)
+		}
+	}
+	return nil
+}
+
+// address leads to a server like the one that the row's benchmark would start.
+func (r *runner) address(row row) (string, error) {
+	if row.module == peers || row.autovacuum {
+		return r.vacuumed.Address()
+	}
+	return r.noVacuum.Address()
+}
+
+func (r *runner) measure(ctx context.Context, row row) (results, error) {
+	address, err := r.address(row)
+	if err != nil {
+		return nil, err
+	}
+	pattern := "^Benchmark" + strings.ReplaceAll(row.benchmark, "/", "$/^") + "$"
+	args := []string{"-test.run=^$", "-test.benchtime=1x", "-test.bench=" + pattern, "-test.cpuprofile=" + r.profile, fmt.Sprint("-for=", row.length)}
+	if row.module == peers {
+		args = append(args, "-tuned", fmt.Sprint("-rounds=", r.rounds))
+	} else if !row.once {
+		args = append(args, fmt.Sprint("-test.count=", r.rounds))
+	}
+	cmd := exec.CommandContext(ctx, r.program(row.module), args...)
+	cmd.Env = append(os.Environ(), benchserver.Variable+"="+address)
+	cmd.Stderr = os.Stderr
+	output, err := cmd.Output()
+	// A benchmark that fails after its first round leaves the exit status at 0.
+	if err == nil && strings.Contains(string(output), "--- FAIL") {
+		err = errors.New("a round failed")
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w\n%s", err, output)
+	}
+	return parseResults(string(output)), nil
+}
+
+// describe says when and where a row was measured.
+func (r *runner) describe(ctx context.Context, row row) (string, error) {
+	address, err := r.address(row)
+	if err != nil {
+		return "", err
+	}
+	config, err := pgxpool.ParseConfig(address)
+	if err != nil {
+		return "", err
+	}
+	list, err := measure.NewServer(config).Environment(ctx, r.commit)
+	facts := make(map[string]string)
+	for _, f := range list {
+		facts[f.Name] = f.Value
+	}
+	postgres, _, _ := strings.Cut(facts["PostgreSQL"], " ")
+	return fmt.Sprintf("%s, commit %s; %s; PostgreSQL %s.", time.Now().UTC().Format(time.DateOnly), r.commit, facts["machine"], postgres), err
+}

@@ -1,0 +1,91 @@
+package main
+
+import (
+	"os"
+	"slices"
+	"strings"
+	"testing"
+)
+
+const output = `cpu: Some 7 Processor
+BenchmarkGroupsDrain/round=1/peer=outbox/settings=three-groups-2 	1	5 ns/op	9000 events/s
+BenchmarkGroupsDrain/round=1/peer=watermill-sql/settings=three-groups 	1	4000 events/s
+BenchmarkGroupsDrain/round=2/peer=outbox/settings=three-groups-2 	1	1000 events/s
+BenchmarkGroupsDrain/round=3/peer=outbox/settings=three-groups-2 	1	2000 events/s
+PASS
+`
+
+func read(t *testing.T, file string) string {
+	t.Helper()
+	text, err := os.ReadFile("../../" + file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+func TestPageHasEveryLineAndItsChart(t *testing.T) {
+	page := read(t, pageFile)
+	for _, row := range allRows {
+		for _, l := range row.lines {
+			if _, err := update(page, []string{row.head(l)}, ""); err != nil {
+				t.Error(err)
+			}
+		}
+	}
+	if !strings.Contains(page, peersHead) || read(t, chartFile) != chart(page) {
+		t.Errorf("%s does not show the page's table: run make bench/report", chartFile)
+	}
+}
+
+func TestRunReplacesOnlyItsOwnFigures(t *testing.T) {
+	rows, _ := selectRows([]string{"groups-backlog"})
+	lines, err := rows[0].fill(parseResults(output))
+	if err != nil {
+		t.Fatal(err)
+	}
+	const others = "\n\n" + peersHead + "\n|`backlog` events/s|1|2|3|\n"
+	page, err := update("\nLast run: there"+others+"|`groups-backlog` events/s|7||8|\n\nEnd\n", lines, "here")
+	if want := "\nLast run: here" + others + "|`groups-backlog` events/s|2,000||4,000|\n\nEnd\n"; page != want || err != nil {
+		t.Errorf("got %q (%v), want %q", page, err, want)
+	}
+	for _, want := range []string{`class="series0" x="300" y="104" width="180.0"`, `class="series2" x="300" y="122" width="360.0"`} {
+		if svg := chart(page); !strings.Contains(svg, want) {
+			t.Errorf("no %s in %s", want, svg)
+		}
+	}
+	if _, err := update("\nLast run: there"+others, lines, "here"); err == nil {
+		t.Error("a page without the line is accepted")
+	}
+}
+
+func TestMissingFigureIsAnError(t *testing.T) {
+	for _, row := range allRows {
+		if lines, err := row.fill(parseResults("PASS\n")); err == nil {
+			t.Errorf("%s has %q", row.name, lines)
+		}
+	}
+}
+
+func TestSelectRows(t *testing.T) {
+	rows, err := selectRows([]string{"drain-100", "groups"})
+	var names []string
+	for _, r := range rows {
+		names = append(names, r.name)
+	}
+	if err != nil || !slices.Equal(names, []string{"drain-100", "groups-latency", "groups-backlog"}) {
+		t.Errorf("%q, %v", names, err)
+	}
+	if _, err := selectRows([]string{"dra"}); err == nil || !strings.Contains(err.Error(), "drain-1 ") {
+		t.Errorf("an unknown name: %v", err)
+	}
+}
+
+func FuzzParseResults(f *testing.F) {
+	f.Add(output)
+	f.Fuzz(func(t *testing.T, output string) {
+		if r := parseResults(output); strings.Count(r.String(), "\n") != len(r) {
+			t.Errorf("%d figures are printed as %q", len(r), r)
+		}
+	})
+}
