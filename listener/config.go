@@ -52,6 +52,11 @@ type Config struct {
 	// connects again. Defaults to 1 s.
 	ProbeTimeout time.Duration
 
+	// Alive may replace the routine probes of a healthy listener, since each NOTIFY writes WAL. It
+	// has ProbeTimeout to report that the session still works, which counts as an echo. Otherwise
+	// the probe is sent. Alive must not read from conn. Optional.
+	Alive func(ctx context.Context, conn *pgx.Conn) bool
+
 	// OnChange is called for every change between healthy and degraded, and when the listener is
 	// healthy for the first time. It must not block. Optional.
 	OnChange func(State)

@@ -131,7 +131,11 @@ func (l *Listener) watch(ctx context.Context) {
 			abandon() // the probe of an earlier session, if its sending still hangs
 			sendCtx, cancel := context.WithTimeout(ctx, sendTimeout)
 			abandon = cancel
-			sending.Go(func() { l.sendProbe(sendCtx, next.seq) })
+			sending.Go(func() {
+				if !l.spareProbe(sendCtx, next.seq, next.conn) {
+					l.sendProbe(sendCtx, next.seq)
+				}
+			})
 		case closeSession:
 			disconnect(next.conn)
 		case nothing:
@@ -154,7 +158,7 @@ func (l *Listener) watch(ctx context.Context) {
 type todo struct {
 	action  action
 	seq     uint64    // of the probe to send
-	conn    *pgx.Conn // to close
+	conn    *pgx.Conn // to check or to close
 	changes []change
 	due     time.Time
 }
@@ -188,6 +192,20 @@ func (l *Listener) tell(c change) {
 	if !c.repeated {
 		l.cfg.OnChange(c.state)
 	}
+}
+
+// spareProbe reports whether Config.Alive has made a probe unnecessary. Alive can only keep trust:
+// a start, a fault and a suspicion need a real echo.
+func (l *Listener) spareProbe(ctx context.Context, seq uint64, conn *pgx.Conn) (spared bool) {
+	if l.cfg.Alive == nil || !l.Healthy() {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, l.cfg.ProbeTimeout)
+	defer cancel()
+	if l.cfg.Alive(ctx, conn) {
+		l.update(func(m *machine, now time.Time) { spared = m.trust == trusted && m.echo(seq, now) })
+	}
+	return spared
 }
 
 func (l *Listener) sendProbe(ctx context.Context, seq uint64) {

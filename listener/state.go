@@ -16,7 +16,7 @@ type State struct {
 	Degraded bool
 	// Reason says in one line why the listener is not healthy.
 	Reason string
-	// LastEcho is when a probe last came back; zero if none has.
+	// LastEcho is when a probe last came back, or Config.Alive replaced one; zero before that.
 	LastEcho time.Time
 	// Reconnects counts how often the listener has listened again after it had lost its session.
 	Reconnects int64
