@@ -66,8 +66,7 @@ func _(
 `
 
 // TestDocumentedCode compiles every piece of Go in README.md and docs/. What a piece declares and
-// does not use is no fault. TestConsumers in sink/brokertest runs those of docs/consumers.md,
-// and TestPage in outboxtest those of docs/testing.md.
+// does not use is no fault. TestPage in outboxtest runs those of docs/testing.md.
 func TestDocumentedCode(t *testing.T) {
 	t.Parallel()
 	pages, err := filepath.Glob("../docs/*.md")
@@ -78,7 +77,7 @@ func TestDocumentedCode(t *testing.T) {
 	packages := importer.ForCompiler(files, "gc", exported(t))
 	pieces := 0
 	for _, page := range append(pages, "../README.md") {
-		if page == "../docs/consumers.md" || page == "../docs/testing.md" {
+		if page == "../docs/testing.md" {
 			continue
 		}
 		text, err := os.ReadFile(page)

@@ -16,7 +16,7 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// railsProgram is the application around the controller of docs/receivers.md.
+// railsProgram is the application around the controller of examples/receivers.
 const railsProgram = `
 require "logger"
 require "action_controller/railtie"
@@ -44,22 +44,22 @@ server.add_tcp_listener("127.0.0.1", %s)
 server.run.join
 `
 
-// serveProgram starts the application of docs/receivers.md in Python.
+// serveProgram starts the application of examples/receivers in Python.
 const serveProgram = `%s
 import uvicorn
 uvicorn.run(app, port=%s, log_level="warning")
 `
 
-// receivers has the headings of docs/receivers.md, and the program around the code where it needs
-// one.
-var receivers = map[string]struct{ heading, program string }{
-	"go": {heading: "Go"}, "js": {heading: "Express"}, "python": {"FastAPI", serveProgram}, "ruby": {"Rails", railsProgram},
+// receivers has the files of examples/receivers, and the program around a file that needs one.
+var receivers = map[string]struct{ file, program string }{
+	"go": {file: "receiver.go"}, "js": {file: "receiver.mjs"},
+	"python": {"receiver.py", serveProgram}, "ruby": {"events_controller.rb", railsProgram},
 }
 
-// TestReceivers runs the examples of docs/receivers.md. They get signed events from the webhook.
+// TestReceivers runs the programs of examples/receivers. They get signed events from the webhook.
 func TestReceivers(t *testing.T) {
 	t.Parallel()
-	code := documented.Code(t, "../docs/receivers.md")
+	code := documented.Code(t, "../docs/consumers.md")
 	for language, receiver := range receivers {
 		t.Run("in "+language, func(t *testing.T) {
 			t.Parallel()
@@ -68,7 +68,7 @@ func TestReceivers(t *testing.T) {
 				documented.RequireLibrary(t, language, "standardwebhooks")
 			}
 			db := pgtest.EmptyDatabase(t)
-			if _, err := db.Pool.Exec(t.Context(), code["Receivers"]["sql"]); err != nil {
+			if _, err := db.Pool.Exec(t.Context(), code["Handle each event once"]["sql"]); err != nil {
 				t.Fatal(err)
 			}
 			address, err := freeport.Address()
@@ -76,7 +76,11 @@ func TestReceivers(t *testing.T) {
 				t.Fatal(err)
 			}
 			_, port, _ := net.SplitHostPort(address)
-			program := strings.ReplaceAll(code[receiver.heading][language], "3000", port)
+			source, err := os.ReadFile("../examples/receivers/" + receiver.file)
+			if err != nil {
+				t.Fatal(err)
+			}
+			program := strings.ReplaceAll(string(source), "3000", port)
 			if receiver.program != "" {
 				program = fmt.Sprintf(receiver.program, program, port)
 			}

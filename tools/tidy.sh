@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs `go mod tidy` for all modules, or for those in the given folders, such as ./metrics.
 #
-# The modules of go.work do not require one another: docs/development.md says why. `go mod tidy`
+# The modules of go.work do not require one another: CONTRIBUTING.md says why. `go mod tidy`
 # ignores go.work, so it gets a copy of each go.mod that leads to the siblings' folders.
 set -euo pipefail
 cd "$(dirname "$0")/.."

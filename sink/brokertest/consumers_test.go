@@ -19,72 +19,45 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// consumersProgram is the program around the examples in Go.
-const consumersProgram = `package main
-
-import (
-	"context"
-	"errors"
-	"fmt"
-	"log"
-	"os"
-	"time"
-
-	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgxpool"
-	"github.com/nats-io/nats.go"
-	"github.com/nats-io/nats.go/jetstream"
-	amqp "github.com/rabbitmq/amqp091-go"
-	"github.com/redis/go-redis/v9"
-	"github.com/twmb/franz-go/pkg/kgo"
-)
-
-var (
-	pool    *pgxpool.Pool
-	address = os.Getenv("ADDRESS")
-	service = os.Getenv("SERVICE")
-)
-
-func main() {
-	ctx := context.Background()
-	var err error
-	if pool, err = pgxpool.New(ctx, os.Getenv("DATABASE_URL")); err != nil {
-		log.Fatal(err)
-	}
-	log.Fatal(consumers[os.Args[1]](ctx))
+// exampleFiles has the files in examples/consumers by language: the function that all examples
+// import, and the example of a broker.
+var exampleFiles = map[string]struct{ handle, consumer string }{
+	"js": {"node/handle.mjs", "node/%s.mjs"}, "python": {"python/handle.py", "python/from_%s.py"},
 }
 
-%s
-
-var consumers = map[string]func(context.Context) error{
-%s}
-`
-
-// eachOnce is the heading of docs/consumers.md above the function that all examples call. headings
-// are those of the brokers.
-const eachOnce = "Handle each event once"
-
-var headings = map[string]string{"kafka": "Kafka", "nats": "NATS JetStream", "rabbitmq": "RabbitMQ", "redis": "Redis Streams"}
-
 var (
-	localhost = regexp.MustCompile(`localhost:\d+`)
-	printedN  = regexp.MustCompile(`^OrderPaid \W*n\W+(\d+)\W*$`) // each language prints JSON in its own way
+	importOfHandle = regexp.MustCompile(`(?m)^.*import .*handle.*$`)
+	localhost      = regexp.MustCompile(`localhost:\d+`)
+	printedN       = regexp.MustCompile(`^OrderPaid \W*n\W+(\d+)\W*$`) // each language prints JSON in its own way
 )
 
-// buildConsumers makes one program of all examples in Go. Its argument is the broker.
-func buildConsumers(t *testing.T, code map[string]map[string]string) string {
+func readExample(t *testing.T, file string) string {
 	t.Helper()
-	var consumers strings.Builder
-	for name, heading := range headings {
-		example := strings.ReplaceAll(code[heading]["go"], "billing", `" + service + "`)
-		fmt.Fprintf(&consumers, "%q: func(ctx context.Context) error {\n%s\n},\n", name, localhost.ReplaceAllString(example, `" + address + "`))
+	text, err := os.ReadFile("../../examples/consumers/" + file)
+	must(t, err)
+	return string(text)
+}
+
+// buildConsumers builds the example in Go, with the broker's address and the service's name from
+// variables. Its argument is the broker.
+func buildConsumers(t *testing.T) string {
+	t.Helper()
+	sources := map[string]string{
+		"main.go": readExample(t, "go/main.go") + `var address, service = os.Getenv("ADDRESS"), os.Getenv("SERVICE")`,
+	}
+	for name := range Brokers {
+		example := strings.ReplaceAll(readExample(t, "go/"+name+".go"), "billing", `" + service + "`)
+		sources[name+".go"] = localhost.ReplaceAllString(example, `" + address + "`)
 	}
 	folder := t.TempDir()
-	source, program := filepath.Join(folder, "main.go"), filepath.Join(folder, "consumers")
-	if err := os.WriteFile(source, fmt.Appendf(nil, consumersProgram, code[eachOnce]["go"], &consumers), 0o600); err != nil {
-		t.Fatal(err)
+	program := filepath.Join(folder, "consumers")
+	args := []string{"build", "-o", program}
+	for name, source := range sources {
+		file := filepath.Join(folder, name)
+		must(t, os.WriteFile(file, []byte(source), 0o600))
+		args = append(args, file)
 	}
-	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", program, source).CombinedOutput(); err != nil {
+	if out, err := exec.CommandContext(t.Context(), "go", args...).CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	return program
@@ -97,7 +70,7 @@ var pythonClients = map[string]string{"kafka": "confluent_kafka", "nats": "nats"
 func TestConsumers(t *testing.T) {
 	t.Parallel()
 	code := documented.Code(t, "../../docs/consumers.md")
-	program := buildConsumers(t, code)
+	program := buildConsumers(t)
 	for name, start := range Brokers {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -108,7 +81,7 @@ func TestConsumers(t *testing.T) {
 				_, err := channel.QueueDeclare("orders", true, false, false, false, nil)
 				must(t, errors.Join(err, channel.QueueBind("orders", "order.*", "outbox", false, nil)))
 			}
-			if _, err := db.Pool.Exec(t.Context(), code[eachOnce]["sql"]); err != nil {
+			if _, err := db.Pool.Exec(t.Context(), code["Handle each event once"]["sql"]); err != nil {
 				t.Fatal(err)
 			}
 			address := regexp.MustCompile(`127\.0\.0\.1:\d+`).FindString(b.Address)
@@ -128,15 +101,16 @@ func TestConsumers(t *testing.T) {
 
 					service := fmt.Sprint("service", i)
 					if name == "redis" {
-						makeGroup(t, address, strings.ReplaceAll(code[headings[name]][""], "billing", service))
+						makeGroup(t, address, strings.ReplaceAll(code["Redis Streams"][""], "billing", service))
 					}
-					example := localhost.ReplaceAllString(strings.ReplaceAll(code[headings[name]][language], "billing", service), address)
-					example = code[eachOnce][language] + "\n\n" + example
 					var cmd *exec.Cmd
 					if language == "go" {
 						cmd = exec.Command(program, name)
 					} else {
-						cmd = documented.Command(t, language, example)
+						files := exampleFiles[language]
+						example := strings.ReplaceAll(readExample(t, fmt.Sprintf(files.consumer, name)), "billing", service)
+						example = importOfHandle.ReplaceAllLiteralString(example, readExample(t, files.handle))
+						cmd = documented.Command(t, language, localhost.ReplaceAllString(example, address))
 					}
 					cmd.Env = append(os.Environ(), "DATABASE_URL="+db.Through(t, db.Proxy(t)), "ADDRESS="+address, "SERVICE="+service) // not every client knows sockets
 					want := []string{fmt.Sprint(first), fmt.Sprint(first + 1), fmt.Sprint(last)}
