@@ -1,0 +1,215 @@
+//go:build unix
+
+package main
+
+import (
+	"context"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/creack/pty"
+
+	"github.com/outbox/outbox/internal/testrig/installed"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
+)
+
+var (
+	printedBlock   = regexp.MustCompile("(?s)```(\\w*)\n(.*?)```")
+	printedCommand = regexp.MustCompile("(?m)(?:^ *|`)outbox ([a-z][^`#|\n]*)")
+	printedFlag    = regexp.MustCompile(` --([a-z-]+)`)
+)
+
+func manualPage(t *testing.T, name string) string {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join("../..", name))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+// TestDocumentedFlags checks that the commands and flags of all pages exist, also those within a
+// sentence.
+func TestDocumentedFlags(t *testing.T) {
+	t.Parallel()
+	pages, err := filepath.Glob("../../docs/*.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	root, found := newRootCommand(&app{stdout: io.Discard}), 0
+	for _, page := range append(pages, "README.md", "CONTRIBUTING.md") {
+		for _, line := range printedCommand.FindAllStringSubmatch(manualPage(t, strings.TrimPrefix(page, "../../")), -1) {
+			found++
+			cmd, rest, err := root.Find(strings.Fields(line[1]))
+			if err != nil || cmd.HasSubCommands() && len(rest) > 0 && rest[0][0] != '-' {
+				t.Errorf("%s: there is no command for: outbox %s", page, line[1])
+				continue
+			}
+			for _, flag := range printedFlag.FindAllStringSubmatch(line[1], -1) {
+				if flag[1] != "help" && cmd.Flag(flag[1]) == nil {
+					t.Errorf("%s: %s has no --%s", page, cmd.CommandPath(), flag[1])
+				}
+			}
+		}
+	}
+	if found < 100 {
+		t.Errorf("found only %d commands", found)
+	}
+}
+
+// printedSteps returns each line for the shell and each block of SQL of a page, by heading.
+func printedSteps(t *testing.T, page string) map[string][]string {
+	t.Helper()
+	steps := map[string][]string{}
+	for section := range strings.SplitSeq(strings.TrimPrefix(manualPage(t, page), "# "), "\n## ") {
+		heading, text, _ := strings.Cut(section, "\n")
+		for _, block := range printedBlock.FindAllStringSubmatch(text, -1) {
+			switch code := strings.TrimSpace(block[2]); block[1] {
+			case "sql":
+				steps[heading] = append(steps[heading], code)
+			case "":
+				steps[heading] = append(steps[heading], strings.Split(code, "\n")...)
+			}
+		}
+	}
+	return steps
+}
+
+// walkthrough follows one section of a page as a person does: in a shell, in psql, and with "y" to
+// a question. It has a database whose first event gets the id 4711.
+type walkthrough struct {
+	t      *testing.T
+	db     *pgtest.DB
+	url    string   // DATABASE_URL, which decides the role
+	steps  []string // those that have not run yet
+	folder string
+	path   string
+}
+
+// walkThrough runs the scene of each section. Every step needs a scene that takes it.
+func walkThrough(t *testing.T, sections map[string][]string, scenes map[string]func(*testing.T, *walkthrough)) {
+	t.Helper()
+	for heading := range sections {
+		if scenes[heading] == nil {
+			t.Errorf("no test runs the section %q", heading)
+		}
+	}
+	program, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for heading, scene := range scenes {
+		t.Run(heading, func(t *testing.T) {
+			t.Parallel()
+			db := pgtest.Database(t)
+			w := &walkthrough{t: t, db: db, url: db.URL, steps: sections[heading], folder: t.TempDir()}
+			if err := os.Symlink(program, filepath.Join(w.folder, "outbox")); err != nil {
+				t.Fatal(err)
+			}
+			w.path = w.folder + ":" + query[string](t, db, "SELECT setting FROM pg_config WHERE name = 'BINDIR'") + ":" + os.Getenv("PATH")
+			db.Exec(t, "SELECT setval('events.outbox_id_seq', 4710)")
+			scene(t, w)
+			if len(w.steps) > 0 {
+				t.Errorf("not run: %q", w.steps)
+			}
+		})
+	}
+}
+
+// asOperator continues with a role that has only the operator's grants of docs/roles.md.
+func (w *walkthrough) asOperator() {
+	w.t.Helper()
+	role, as := w.db.AsRole(w.t)
+	w.db.Exec(w.t, strings.ReplaceAll(printedSteps(w.t, "docs/roles.md")["Operator"][0], "outbox_operator", role))
+	w.db.Exec(w.t, "GRANT pg_read_all_stats, pg_signal_backend TO "+role)
+	w.url = as.URL
+}
+
+// fill replaces an example, such as a host, in the steps.
+func (w *walkthrough) fill(example, value string) {
+	w.t.Helper()
+	if !slices.ContainsFunc(w.steps, contains(example)) {
+		w.t.Fatalf("no step has %q", example)
+	}
+	for i, step := range w.steps {
+		w.steps[i] = strings.ReplaceAll(step, example, value)
+	}
+}
+
+// take returns the next step, which must contain part.
+func (w *walkthrough) take(part string) (step string) {
+	w.t.Helper()
+	if len(w.steps) == 0 || !strings.Contains(w.steps[0], part) {
+		w.t.Fatalf("the next step is not %q: %q", part, w.steps)
+	}
+	step, w.steps = w.steps[0], w.steps[1:]
+	return step
+}
+
+// do runs the next step in the shell. The step must succeed, and print all of want.
+func (w *walkthrough) do(part string, want ...string) {
+	w.t.Helper()
+	w.shell(w.take(part), want...)
+}
+
+func (w *walkthrough) psql(script string, want ...string) {
+	w.t.Helper()
+	w.shell("psql -X -v ON_ERROR_STOP=1 \"$DATABASE_URL\" <<'END'\n"+script+"\nEND", want...)
+}
+
+func (w *walkthrough) shell(line string, want ...string) {
+	w.t.Helper()
+	keyboard, stdin, err := pty.Open()
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	defer keyboard.Close()
+	defer stdin.Close()
+	if _, err := keyboard.WriteString("y\n"); err != nil {
+		w.t.Fatal(err)
+	}
+	cmd := w.command(line)
+	cmd.Stdin = stdin
+	out, err := cmd.CombinedOutput()
+	if cmd.ProcessState.ExitCode() == 127 { // the shell has not found the program
+		installed.Missing(w.t, strings.Fields(line)[0])
+	}
+	if err != nil {
+		w.t.Fatalf("%s: %v\n%s", line, err, out)
+	}
+	for _, text := range want {
+		if !strings.Contains(string(out), text) {
+			w.t.Errorf("%s does not print %q:\n%s", line, text, out)
+		}
+	}
+}
+
+// leaveRunning starts the next step, which the end of the test stops.
+func (w *walkthrough) leaveRunning(part string) *output {
+	w.t.Helper()
+	cmd, out := w.command("exec "+w.take(part)), newOutput()
+	cmd.Stdout, cmd.Stderr = out, out
+	if err := cmd.Start(); err != nil {
+		w.t.Fatal(err)
+	}
+	w.t.Cleanup(func() { _ = cmd.Wait() })
+	return out
+}
+
+func (w *walkthrough) command(line string) *exec.Cmd {
+	ctx, cancel := context.WithTimeout(w.t.Context(), patience)
+	w.t.Cleanup(cancel)
+	cmd := exec.CommandContext(ctx, "sh", "-c", line)
+	cmd.Dir = w.folder
+	cmd.Env = []string{asProgram + "=1", "PATH=" + w.path, "HOME=" + w.folder, "DATABASE_URL=" + w.url, "GORACE=atexit_sleep_ms=0"}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) } // with the shell's children
+	return cmd
+}
