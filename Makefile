@@ -32,8 +32,8 @@ test: ## run all tests on a temporary PostgreSQL
 
 # Only the detector needs cgo, and not the programs that tests build. By default, each process with
 # the detector would sleep for a second before it exits.
-test/race: ## run all tests with the race detector
-	CGO_ENABLED=1 $(TEST) -race -exec 'env CGO_ENABLED=0 GORACE=atexit_sleep_ms=0' -timeout 20m $(PACKAGES)
+test/race: ## run all tests with the race detector (SKIP=TestLanguages)
+	CGO_ENABLED=1 $(TEST) -race -exec 'env CGO_ENABLED=0 GORACE=atexit_sleep_ms=0' -skip '$(SKIP)' -timeout 20m $(PACKAGES)
 
 test/install: ## install the brokers, the browser and the languages that some tests need, on Debian
 	.ci/install
