@@ -122,7 +122,7 @@ func runner(t *testing.T, db *pgtest.DB, language, program string) func() error 
 // wantEvent checks the only event of an order in the outbox.
 func wantEvent(t *testing.T, db *pgtest.DB, order, eventType, envelope string) {
 	t.Helper()
-	rows, err := db.Pool.Query(t.Context(), "SELECT concat_ws(' ', aggregate_type, aggregate_id, event_type, payload) FROM events.outbox")
+	rows, err := db.Pool.Query(t.Context(), "SELECT concat_ws(' ', aggregate_type, aggregate_id, event_type, payload #- '{metadata,aggregate_key}') FROM events.outbox")
 	if err != nil {
 		t.Fatal(err)
 	}
