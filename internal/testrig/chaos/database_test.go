@@ -52,7 +52,7 @@ func newDatabase(t *testing.T) *database {
 	_, err = d.pool.Exec(t.Context(), `
 		CREATE TABLE published (event int PRIMARY KEY);
 		CREATE TABLE effect (position serial, subscriber text, event int);
-		CREATE TABLE flush ()`)
+		CREATE TABLE flush ();`+promisedSchema)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -111,6 +111,7 @@ const (
 func (r *run) noteMarks() (left int) {
 	r.db.up.RLock()
 	defer r.db.up.RUnlock()
+	r.noteMoves()
 	var names []string
 	var calls []int
 	var ids []int64
@@ -245,6 +246,7 @@ func (r *run) failover(busy []string, late bool) {
 		r.must(r.db.standby.Resume(r.ctx))
 		column[bool](r, promoted, "SELECT pg_promote()")
 		r.noteFates(promoted, func(Fate) Fate { return FailedOver })
+		r.promiseAgain(promoted)
 		for column[int](r, promoted, "SELECT COALESCE(max(id), 0) FROM events.outbox")[0] <= lastID {
 			r.must(r.begin(promoted).add(ofFailover, 20).end(Committed))
 		}

@@ -48,6 +48,7 @@ type run struct {
 	groups     map[string]*group
 	started    atomic.Int64 // processes
 	background sync.WaitGroup
+	promises   string // how the scheduled events ended
 
 	mu        sync.Mutex
 	dice      *rand.Rand
@@ -101,7 +102,7 @@ func (r *run) direct() {
 	var over atomic.Bool
 	var others sync.WaitGroup
 	defer others.Wait()
-	for _, repeated := range []func(){r.publishSteadily, r.publishLate, func() { r.sleep(time.Second); r.noteMarks() }} {
+	for _, repeated := range []func(){r.publishSteadily, r.publishLate, r.scheduleAndCancel, func() { r.sleep(time.Second); r.noteMarks() }} {
 		others.Go(func() {
 			for !over.Load() {
 				repeated()
@@ -115,6 +116,7 @@ func (r *run) direct() {
 	}
 	over.Store(true)
 	others.Wait()
+	r.checkPromises()
 	r.catchUp(r.subscribers()...)
 	r.await("the marks of all accepted events", func() bool { return r.noteMarks() == 0 })
 	r.await("published_at, and the end of all retries", func() bool {
@@ -301,7 +303,7 @@ func (r *run) summary() string {
 	for _, f := range r.history.Faults {
 		faults[f.Kind]++
 	}
-	return fmt.Sprintf("%d events, %d processes, calls %v, faults %v", len(r.history.Events), len(r.processes), answers, faults)
+	return fmt.Sprintf("%d events, %d processes, calls %v, faults %v, scheduled: %s", len(r.history.Events), len(r.processes), answers, faults, r.promises)
 }
 
 // keep saves the history, the servers' logs and the tables of a run that has failed.
@@ -312,7 +314,7 @@ func (r *run) keep(ctx context.Context, folder string) error {
 		log, err := os.ReadFile(filepath.Join(folderOf(server), "server.log"))
 		errs = append(errs, err, os.WriteFile(filepath.Join(folder, name), log, 0o600))
 	}
-	for _, table := range []string{"outbox", "outbox_subscriber", "outbox_mark", "outbox_owed", "outbox_receipt"} {
+	for _, table := range []string{"outbox", "outbox_subscriber", "outbox_mark", "outbox_owed", "outbox_receipt", "outbox_scheduled"} {
 		var rows []byte
 		err := r.db.pool.QueryRow(ctx, `SELECT string_agg(to_json(t)::text, E'\n') FROM events.`+table+" t").Scan(&rows)
 		errs = append(errs, err, os.WriteFile(filepath.Join(folder, table+".jsonl"), rows, 0o600))
