@@ -26,10 +26,6 @@ var (
 	errAway   = outbox.Unavailable(errors.New("connection refused"))
 )
 
-// headStart lets a worker reach a state that it does not show, such as the middle of a shutdown. A
-// correct worker passes with any value.
-const headStart = 50 * time.Millisecond
-
 // overtake lets a subscriber fail, and then pass one that is stalled.
 func overtake(s scene, aggregates, steps int) (w worker, fast, slow *subscriber, release func()) {
 	fast, slow = subscribe("fast", "*"), subscribe("slow", "*")
@@ -63,7 +59,7 @@ func TestCleanStopAfterOvertaking(t *testing.T) {
 	inGroups(t, func(s scene) {
 		w, fast, slow, release := overtake(s, 5, 100)
 		w.interrupt()
-		time.AfterFunc(headStart, release)
+		release()
 		w.stop()
 		s.start(outbox.Config{}, fast, slow)
 		s.publish("A", 5, 101, 101)
@@ -147,7 +143,7 @@ func TestCleanStopKeepsOrderAcrossTypes(t *testing.T) {
 		s.expect(fast, 20, 3)
 		s.awaitCalls(slow, 20)
 		w.interrupt()
-		time.AfterFunc(headStart, release)
+		release()
 		w.stop()
 		s.start(outbox.Config{}, fast, slow)
 		s.expect(slow, 20, 1, 2, 3)
@@ -173,10 +169,10 @@ func TestSlowSubscriberDelaysNoOther(t *testing.T) {
 			s.stall(slow)
 			s.startPaused(fast, slow)
 			s.publish("A", 10, 1, 600)
-			s.awaitCalls(slow, 10)
-			time.Sleep(4 * headStart) // to fill the worker's memory
+			s.publish("A", 11, 601, 601)
+			s.awaitCalls(slow, 11) // the worker has read to the last event, and has kept all that fit
 			s.resume(fast)
-			s.expect(fast, 10, upTo(600)...)
+			s.expect(fast, 10, upTo(601)...)
 		})
 	})
 	t.Run("after an outage", func(t *testing.T) {
@@ -348,7 +344,6 @@ func TestCleanStopDuringFetchForPausedSubscriber(t *testing.T) {
 			return waits
 		})
 		w.interrupt()
-		time.Sleep(headStart)
 		_, err = locker.Exec(s.Context(), "COMMIT")
 		s.must(err)
 		w.stop() // without an error

@@ -7,10 +7,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/admin"
@@ -110,7 +113,7 @@ func (s scene) stall(u *subscriber) (release func()) {
 
 type worker struct {
 	*outbox.Worker
-	interrupt func() // begins a clean stop
+	interrupt func() // begins a clean stop, and returns once no handler can start
 	stop      func() // and waits for its end
 }
 
@@ -125,6 +128,12 @@ func (s scene) start(cfg outbox.Config, subscribers ...*subscriber) worker {
 	}
 	cfg.Group = s.group
 	cfg.HandlerTimeout = time.Hour
+	stopping := make(chan struct{})
+	cfg.Log = zerolog.New(io.Discard).Hook(zerolog.HookFunc(func(_ *zerolog.Event, _ zerolog.Level, message string) {
+		if message == "shutdown_begun" {
+			close(stopping)
+		}
+	}))
 	w, err := outbox.NewWorker(cfg)
 	s.must(err)
 	for _, u := range subscribers {
@@ -147,7 +156,7 @@ func (s scene) start(cfg outbox.Config, subscribers ...*subscriber) worker {
 	case <-ended:
 		s.FailNow()
 	}
-	return worker{w, interrupt, stop}
+	return worker{w, func() { interrupt(); <-stopping }, stop}
 }
 
 func (s scene) await(what string, done func() bool) {
