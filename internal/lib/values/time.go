@@ -1,0 +1,62 @@
+package values
+
+import (
+	"cmp"
+	"errors"
+	"regexp"
+	"strings"
+	"time"
+)
+
+var (
+	errTime = errors.New("is not a time such as 2026-12-01 or 2026-12-01T08:00:00Z")
+	errZone = errors.New("has letters after the time, which can be ambiguous: write 24 hours and an offset, such as 20:00+01")
+	errPast = errors.New("is neither a time such as 2026-12-01 or 2026-12-01T08:00:00Z, nor how long ago that is, such as 12h or 7d")
+
+	// timeShape has the date, hour and minute, seconds, the offset, and the name of a zone.
+	timeShape = regexp.MustCompile(`^(\d{4}-\d\d-\d\d)(?:(?:t| +)(\d\d?:\d\d)(:\d\d(?:[.,]\d+)?)? *([+-][\d:]+)?(z| [a-z/_]+)?)?$`)
+)
+
+// Time reads a date or a time as RFC 3339, psql and Go print it. Without an offset it is in UTC.
+func Time(text string) (time.Time, error) {
+	parts := timeShape.FindStringSubmatch(Word(text))
+	if parts == nil {
+		return time.Time{}, errTime
+	}
+	offset, zone := parts[4], strings.TrimSpace(parts[5])
+	if zone == "pm" || offset == "" && zone != "" && zone != "z" && zone != "utc" && zone != "gmt" {
+		return time.Time{}, errZone
+	}
+	whole := parts[1] + " " + cmp.Or(parts[2], "00:00") + cmp.Or(parts[3], ":00") + cmp.Or(offset, "Z")
+	for _, layout := range []string{"Z07:00", "Z07", "Z0700"} {
+		if at, err := time.Parse(time.DateTime+layout, whole); err == nil {
+			return at, nil
+		}
+	}
+	return time.Time{}, errTime
+}
+
+// Past reads a [Time], or a [Duration] before now: 7d, 2 hours ago.
+func Past(text string, now time.Time) (time.Time, error) {
+	switch ago, err := Duration(strings.TrimSuffix(Bare(text), " ago")); {
+	case err == nil:
+		return now.Add(-ago), nil
+	case errors.Is(err, errMonths):
+		return time.Time{}, err
+	}
+	at, err := Time(text)
+	if errors.Is(err, errTime) {
+		err = errPast
+	}
+	return at, err
+}
+
+// TimeOfDay reads 04:00, 4:00 or 04:00:00.
+func TimeOfDay(text string) (hour, minute int, err error) {
+	for _, layout := range []string{"15:04", time.TimeOnly} {
+		if at, err := time.Parse(layout, Bare(text)); err == nil && at.Second() == 0 {
+			return at.Hour(), at.Minute(), nil
+		}
+	}
+	return 0, 0, errors.New("is not a time of the day, such as 04:00")
+}
