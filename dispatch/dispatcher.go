@@ -49,6 +49,7 @@ type Dispatcher struct {
 	elsewhere   func(string) bool // [Config.HandledElsewhere]
 	log         zerolog.Logger
 	calls       sync.Pool // of *call
+	twice       twiceEncoded
 }
 
 // New returns a dispatcher without subscribers, or everything that is wrong with cfg.

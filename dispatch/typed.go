@@ -46,6 +46,8 @@ func Typed[T any](fn func(ctx context.Context, e *event.Event, data T) error) Ha
 		err := json.Unmarshal(e.Data, &data)
 		if err == nil {
 			err = fields.check(reflect.ValueOf(&data), e)
+		} else if encodedTwice(e.Data) {
+			err = fmt.Errorf("%w: the publisher has encoded the data as JSON twice", err)
 		}
 		if err != nil {
 			return fmt.Errorf("%w into %T (version %d): %w", ErrDecode, data, e.Version, err)
