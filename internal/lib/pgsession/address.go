@@ -12,15 +12,21 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/outbox/outbox/internal/lib/errtext"
+	"github.com/outbox/outbox/internal/lib/pgaddress"
+	"github.com/outbox/outbox/internal/lib/values"
 )
 
 var errShape = errors.New("not a database address, which is postgres://user:password@host:5432/database, " +
 	"with special characters percent-encoded, or host=… port=… user=… password=… dbname=…")
 
-// ParseAddress reads the address of a database, with or without the quotes of an env file. No error
-// shows a part of the address. Connections get our settings, and read the password file anew.
+// ParseAddress reads the address of a database, also in the quotes of an env file or as a framework
+// writes it. No error shows a value of the address. Connections get our settings, and read the
+// password file anew.
 func ParseAddress(address string) (*pgxpool.Config, error) {
-	bare := unquote(address)
+	bare, err := pgaddress.Translate(values.Bare(address))
+	if err != nil {
+		return nil, err
+	}
 	if bare == "" && address != "" { // pgx would connect to the default server
 		return nil, errShape
 	}
@@ -31,18 +37,12 @@ func ParseAddress(address string) (*pgxpool.Config, error) {
 	if misread(bare, &config.ConnConfig.Config) {
 		return nil, errShape
 	}
+	if err := pgaddress.Apply(&config.ConnConfig.Config); err != nil {
+		return nil, err
+	}
 	rereadPassword(config.ConnConfig)
 	setUp(config.ConnConfig, nil)
 	return config, nil
-}
-
-// unquote removes a byte order mark, and the spaces and quotes around an address.
-func unquote(address string) string {
-	text := strings.TrimSpace(strings.TrimPrefix(address, "\ufeff"))
-	if n := len(text); n >= 2 && text[0] == text[n-1] && (text[0] == '"' || text[0] == '\'') {
-		return strings.TrimSpace(text[1 : n-1])
-	}
-	return text
 }
 
 // addressError is an error of pgx without the parts of the address that it quotes.
@@ -54,6 +54,12 @@ func (e *addressError) Error() string {
 	_, problem, found := strings.Cut(strings.ReplaceAll(e.err.Error(), "\n", " "), "`: ")
 	if !found || strings.ContainsAny(problem, "`=@") || strings.HasPrefix(problem, "failed to parse as") {
 		return errShape.Error()
+	}
+	switch { // pgx has no types for these
+	case strings.Contains(problem, `"sslkey" are required`):
+		problem += ": if sslcert is the server's certificate, as in Prisma, call it sslrootcert"
+	case strings.Contains(problem, "unable to add CA"), strings.Contains(problem, "decode sslkey"), strings.Contains(problem, "any PEM data"):
+		problem += ": the file must be PEM, saved as UTF-8 without a byte order mark"
 	}
 	return problem
 }

@@ -13,11 +13,12 @@ const plain = "postgres://app:sesame@db.test:6432/billing?sslmode=disable"
 var (
 	ordinary = []string{
 		plain, `"` + plain + `"`, `'` + plain + `'`, " " + plain + "\r\n", "\ufeff" + plain, plain + "&application_name=a@b",
-		`"host=db.test port=6432 user=app password=sesame dbname=billing"`,
+		`"host=db.test port=6432 user=app password=sesame dbname=billing"`, "POSTGRES://app:sesame@db.test:6432/billing",
+		"jdbc:postgresql://db.test:6432/billing?user=app&password=sesame",
 	}
 	misleading = []string{
-		`"` + plain, "`" + plain + "`", "“" + plain + "”", "<" + plain + ">", "DATABASE_URL=" + plain, "jdbc:" + plain, "dbname=" + plain,
-		"psql '" + plain + "'", "POSTGRES://app:sesame@db.test/billing?a=b", "mysql://app:sesame@db.test/billing?a=b",
+		`"` + plain, "`" + plain + "`", "“" + plain + "”", "<" + plain + ">", "DATABASE_URL=" + plain, "dbname=" + plain,
+		"psql '" + plain + "'", "mysql://app:sesame@db.test/billing?a=b",
 		"app:sesame@db.test/billing?a=b", "postgres://app:12/sesame@db.test/billing", "postgres://app:open@sesame@db.test/billing",
 		"postgres://app:a@b/sesame@db.test/billing", "postgres://app:sesame%zz@db.test/billing", "postgres://app:sesame/billing",
 		"host=db.test;password=sesame", "Host=db.test;Password=sesame", "host=db.test password=open sesame", "user= password=sesame",

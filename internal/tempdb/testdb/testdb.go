@@ -19,6 +19,8 @@ import (
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/outbox/outbox/internal/lib/pgaddress"
+	"github.com/outbox/outbox/internal/lib/values"
 	"github.com/outbox/outbox/internal/tempdb/temppg"
 )
 
@@ -149,6 +151,10 @@ func (s *Server) url(database string) string {
 }
 
 func newServer(admin string) (*Server, error) {
+	admin, err := pgaddress.Translate(values.Bare(admin))
+	if err != nil {
+		return nil, err
+	}
 	u, err := url.Parse(admin)
 	if err != nil || u.Scheme != "postgres" && u.Scheme != "postgresql" {
 		return nil, errors.New("want a URL that begins with postgres://")

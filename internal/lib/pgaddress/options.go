@@ -1,0 +1,119 @@
+package pgaddress
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5/pgconn"
+)
+
+// tuning has the options that concern only another client's pool, caches, logs or own tables. None
+// is a setting that a session of PostgreSQL can have.
+var tuning = strings.Fields(strings.ToLower(strings.Join([]string{
+	// Prisma: quaint/src/connector/postgres/url.rs
+	`schema pgbouncer connection_limit pool_timeout socket_timeout statement_cache_size
+	max_connection_lifetime max_idle_connection_lifetime`,
+	// Rails: HashConfig and PostgreSQLAdapter
+	`adapter pool timeout checkout_timeout idle_timeout reaping_frequency min_threads max_threads
+	encoding min_messages schema_search_path schema_order prepared_statements statement_limit
+	advisory_locks insert_returning query_cache reconnect migrations_paths database_tasks schema_dump`,
+	// Symfony: Doctrine DBAL, "Configuration"
+	`serverVersion charset persistent`,
+	// SQLAlchemy with asyncpg
+	`prepared_statement_cache_size max_cached_statement_lifetime max_cacheable_statement_size
+	command_timeout async_fallback pool_size`,
+	// JDBC: org.postgresql.PGProperty
+	`adaptiveFetch adaptiveFetchMaximum adaptiveFetchMinimum allowEncodingChanges
+	assumeMinServerVersion autosave binaryTransfer binaryTransferDisable binaryTransferEnable
+	cancelSignalTimeout cleanupSavepoints currentSchema databaseMetadataCacheFields
+	databaseMetadataCacheFieldsMiB defaultRowFetchSize disableColumnSanitiser escapeSyntaxCallMode
+	groupStartupParameters hideUnprivilegedObjects hostRecheckSeconds loadBalanceHosts loggerFile
+	loggerLevel loginTimeout logUnclosedConnections maxResultBuffer maxSendBufferSize preferQueryMode
+	preparedStatementCacheQueries preparedStatementCacheSizeMiB prepareThreshold protocolVersion
+	queryTimeout quoteReturningIdentifiers readOnlyMode receiveBufferSize reWriteBatchedInserts
+	sendBufferSize socketTimeout sslResponseTimeout stringtype tcpKeepAlive tcpNoDelay unknownLength`,
+	// Options for MySQL that many URLs for JDBC carry. Its driver for PostgreSQL ignores them too.
+	`useUnicode characterEncoding serverTimezone autoReconnect`,
+	// libpq: PQconndefaults
+	`keepalives keepalives_idle keepalives_interval keepalives_count fallback_application_name
+	load_balance_hosts sslcompression gsslib gssdelegation`,
+}, " ")))
+
+// protections has the options that ask for security which pgx does not have.
+var protections = strings.Fields(strings.ToLower(`gssencmode requirepeer sslcrl sslcrldir
+	scram_client_key scram_server_key oauth_issuer oauth_client_id oauth_client_secret oauth_scope
+	sslidentity sslhostnameverifier sslfactoryarg sslpasswordcallback socketFactory
+	authenticationPluginClassName scramMaxIterations`))
+
+// unprepared says, in the words of other clients, that a pooler loses prepared statements.
+var unprepared = []string{
+	"pgbouncer=true", "prepared_statements=false", "preparethreshold=0", "statement_cache_size=0", "prepared_statement_cache_size=0",
+}
+
+// renamed has the options that libpq or the server know by another name.
+var renamed = []struct {
+	from, to string
+	values   map[string]string
+}{
+	{from: "username", to: "user"},
+	{from: "ApplicationName", to: "application_name"},
+	{from: "connectTimeout", to: "connect_timeout"},
+	{from: "channelBinding", to: "channel_binding"},
+	{from: "requireAuth", to: "require_auth"},
+	{from: "sslMode", to: "sslmode"},
+	{from: "sslNegotiation", to: "sslnegotiation"},
+	{from: "readOnly", to: "default_transaction_read_only"},
+	{from: "targetServerType", to: "target_session_attrs", values: map[string]string{
+		"primary": "read-write", "master": "read-write", "preferPrimary": "read-write",
+		"secondary": "read-only", "slave": "read-only", "preferSecondary": "prefer-standby", "preferSlave": "prefer-standby",
+	}},
+}
+
+// passedOver reports whether an option can be left out. After a wrong separator, its value hides
+// another option: pool=5?sslmode=require.
+func passedOver(name, value string) bool {
+	if name = strings.ToLower(name); name == "gssencmode" {
+		return value == "disable" || value == "allow" || value == "prefer"
+	}
+	return slices.Contains(tuning, name) && !strings.Contains(value, "=")
+}
+
+// Apply obeys, removes or refuses the options that pgx has taken for settings of the server. They
+// can also come from host=… dbname=…, or from a service file.
+func Apply(c *pgconn.Config) error {
+	take := func(name string) string {
+		defer delete(c.RuntimeParams, name)
+		return c.RuntimeParams[name]
+	}
+	errs := []error{
+		limitVersions(c, take("ssl_min_protocol_version"), take("ssl_max_protocol_version")),
+		resolveTo(c, take("hostaddr")),
+	}
+	maps.DeleteFunc(c.RuntimeParams, passedOver)
+	for _, name := range slices.Sorted(maps.Keys(c.RuntimeParams)) {
+		if slices.Contains(protections, strings.ToLower(name)) && take(name) != "" {
+			errs = append(errs, fmt.Errorf("the option %s asks for security that this client lacks: "+
+				"give it an address of its own, with sslmode=verify-full, sslrootcert, sslcert or sslkey", name))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// resolveTo obeys libpq's hostaddr. The name of the host still counts for its certificate.
+func resolveTo(c *pgconn.Config, ip string) error {
+	if ip == "" {
+		return nil
+	}
+	network, _ := pgconn.NetworkAddress(c.Host, c.Port)
+	several := slices.ContainsFunc(c.Fallbacks, func(f *pgconn.FallbackConfig) bool { return f.Host != c.Host })
+	if net.ParseIP(ip) == nil || network != "tcp" || several {
+		return errors.New("the option hostaddr takes one IP address, beside one name in host: else put the addresses into host")
+	}
+	c.LookupFunc = func(context.Context, string) ([]string, error) { return []string{ip}, nil }
+	return nil
+}
