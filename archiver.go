@@ -8,6 +8,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/lib/values"
 )
 
 // archiver deletes old events once a day while this worker is the owner.
@@ -48,15 +49,15 @@ type daily struct {
 
 // parseDaily reads a time such as 04:00 and the IANA name of a time zone ("" is UTC).
 func parseDaily(at, zone string) (daily, error) {
-	t, err := time.Parse("15:04", at)
+	hour, minute, err := values.TimeOfDay(at)
 	if err != nil {
-		return daily{}, fmt.Errorf("ArchiveAt: %q is not a time of the day, such as 04:00", at)
+		return daily{}, fmt.Errorf("ArchiveAt: %q %w", at, err)
 	}
 	location, err := time.LoadLocation(zone)
 	if err != nil {
 		return daily{}, fmt.Errorf("ArchiveZone: %q is not a time zone, such as Europe/Berlin", zone)
 	}
-	return daily{t.Hour(), t.Minute(), location}, nil
+	return daily{hour, minute, location}, nil
 }
 
 // after returns the next such time after t. If a change of the clocks skips it, it is an hour off.

@@ -2,8 +2,10 @@ package main
 
 import (
 	"flag"
+	"fmt"
 	"os"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
@@ -59,13 +61,10 @@ func TestConfigurationPage(t *testing.T) {
 func configurationTable(t *testing.T) string {
 	t.Helper()
 	var table strings.Builder
-	table.WriteString("| flag | variable | field of `outbox.Config` | default | meaning |\n|---|---|---|---|---|\n")
+	table.WriteString("| flag, field of `outbox.Config` | meaning |\n|---|---|\n")
 	escape := strings.NewReplacer("|", `\|`, "<", `\<`)
-	row := func(flag, variable, field, value, meaning string) {
-		for _, cell := range []string{code(flag), code(variable), code(field), code(value), escape.Replace(meaning)} {
-			table.WriteString("| " + cell + " ")
-		}
-		table.WriteString("|\n")
+	row := func(flag, field, meaning string) {
+		fmt.Fprintf(&table, "| %s | %s |\n", strings.Trim(code(flag)+", "+code(field), ", "), escape.Replace(meaning))
 	}
 	fields := make(map[string]string) // by their names in lower case
 	config := reflect.TypeFor[outbox.Config]()
@@ -76,11 +75,13 @@ func configurationTable(t *testing.T) string {
 	newRunCommand(&app{}).Flags().VisitAll(func(f *pflag.Flag) {
 		name := strings.ReplaceAll(f.Name, "-", "")
 		_, meaning := pflag.UnquoteUsage(f)
-		value := f.DefValue
-		if value == "false" || value == "[]" {
-			value = ""
+		if !slices.Contains([]string{"", "false", "[]"}, f.DefValue) {
+			meaning += " (default " + code(f.DefValue) + ")"
 		}
-		row("--"+f.Name, variableOf(f.Name), fields[name], value, meaning)
+		if _, only := f.Annotations[flagOnly]; only {
+			meaning += " (no variable)"
+		}
+		row("--"+f.Name, fields[name], meaning)
 		delete(fields, name)
 	})
 	for i := range config.NumField() {
@@ -91,7 +92,7 @@ func configurationTable(t *testing.T) string {
 		if fieldsWithoutFlag[name] == "" {
 			t.Errorf("outbox.Config.%s has neither a flag nor a line in fieldsWithoutFlag", name)
 		}
-		row("", "", name, "", fieldsWithoutFlag[name])
+		row("", name, fieldsWithoutFlag[name])
 	}
 	return table.String()
 }

@@ -257,6 +257,7 @@ var (
 		"28P01": `wrong password for user "{user}" at {server}: correct it in {source}, PGPASSWORD or ~/.pgpass`,
 		"28000": `{server} does not let user "{user}" in ({message}): correct the user in {source}, or the server's pg_hba.conf`,
 		"3D000": `database "{database}" does not exist at {server}: create it (createdb), or correct {source}`,
+		"42704": `{server} does not know an option ({message}): correct it in {source}, or leave it out`,
 		"42501": `user "{user}" may not connect to database "{database}" at {server}: GRANT CONNECT ON DATABASE "{database}" TO "{user}"`,
 		"53300": `{server} has no connection left ({message}): end some, or raise its max_connections`,
 		"57P03": `{server} does not take connections now ({message}): try again`,

@@ -24,7 +24,7 @@ func TestDuration(t *testing.T) {
 		}
 	}
 	for _, text := range []string{
-		"", "0", "0d", "5", "30 d", "d", "w", "-1d", "+1d", "30days", "3d2w", "2h3d", "1d1d", "1d-1h", "1..5d", ".d", "1y", "1mo",
+		"", "0", "0d", "5", "d", "w", "-1d", "+1d", "1d-1h", "1..5d", ".d",
 		"106752d", "15251w", "106751d24h", "99999999999999999999d",
 	} {
 		var d duration

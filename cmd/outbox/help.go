@@ -16,6 +16,9 @@ import (
 // helpWidth is how wide help is at most: longer lines are hard to read.
 const helpWidth = 100
 
+// narrowest is the least width of a column of text.
+const narrowest = 20
+
 // helpText returns the help of a command. Examples come first, because most people copy one.
 func helpText(cmd *cobra.Command, width int) string {
 	var b strings.Builder
@@ -25,7 +28,7 @@ func helpText(cmd *cobra.Command, width int) string {
 		}
 	}
 	if cmd.HasExample() {
-		b.WriteString(cmd.Example + "\n")
+		b.WriteString(examples(cmd.Example, width))
 	}
 	section("", reflow(cmp.Or(cmd.Long, cmd.Short), width))
 	if cmd.HasAvailableSubCommands() {
@@ -52,6 +55,43 @@ func helpText(cmd *cobra.Command, width int) string {
 		section("", "Variables set flags too: OUTBOX_CONNECT_TIMEOUT sets --connect-timeout.")
 	}
 	return strings.TrimLeft(b.String(), "\n")
+}
+
+// examples fits commands and their remarks to a width. A command can still be copied.
+func examples(text string, width int) string {
+	var b strings.Builder
+	for line := range strings.SplitSeq(text, "\n") {
+		switch parts := remarked.FindStringSubmatch(line); {
+		case screen.Width(line) <= width:
+			b.WriteString(line + "\n")
+		case parts == nil:
+			b.WriteString(continued(line, width))
+		case len(parts[1])+narrowest <= width:
+			b.WriteString(hang(parts[1], parts[2], width))
+		default:
+			b.WriteString(continued(parts[1], width) + hang("        ", parts[2], width))
+		}
+	}
+	return b.String()
+}
+
+var (
+	// remarked is a command, and a remark behind several spaces.
+	remarked = regexp.MustCompile(`^(.*\S  +)(\S.*)$`)
+	// shellWord is a word with the spaces before it, and with its flag if it is a value.
+	shellWord = regexp.MustCompile(` *(--[\w-]+ )?('[^']*'|"[^"]*"|\S)+( \\$)?`)
+)
+
+// continued breaks a command between its words, with backslashes.
+func continued(command string, width int) string {
+	var done, line string
+	for _, word := range shellWord.FindAllString(command, -1) {
+		if line != "" && screen.Width(line+word+` \`) > width {
+			done, line = done+line+" \\\n", "   "
+		}
+		line += word
+	}
+	return done + line + "\n"
 }
 
 // flagList returns what help says about some flags. A flag that is longer than most has a line of
@@ -138,7 +178,7 @@ func reflow(text string, width int) string {
 // hang returns text behind its beginning, and further lines below it.
 func hang(begin, text string, width int) string {
 	var b strings.Builder
-	for i, line := range screen.Wrap(text, max(width-len(begin), 20)) {
+	for i, line := range screen.Wrap(text, max(width-len(begin), narrowest)) {
 		if i > 0 {
 			begin = strings.Repeat(" ", len(begin))
 		}

@@ -9,10 +9,12 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode"
 
 	"github.com/spf13/cobra"
 
 	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/internal/lib/values"
 	"github.com/outbox/outbox/sink"
 	"github.com/outbox/outbox/sink/message"
 )
@@ -32,27 +34,22 @@ type sinkFlag struct {
 	noun, example string         // for a value of another shape
 	webhook       bool           // only webhooks take it
 	secret        bool           // no error may quote it, and "none" takes the default away
-	between       *regexp.Regexp // its first group divides several values; nil: white space does
+	between       *regexp.Regexp // its first group divides several values; nil: spaces and commas do
 	set           func(s *sinkSettings, value string) error
 }
 
 var (
-	betweenWords   = regexp.MustCompile(`(\s+)`)
-	betweenFiles   = regexp.MustCompile(`(\s+)[\pL\pN._-]+=`)
-	betweenHeaders = regexp.MustCompile(`(\s+)[\pL\pN._-]+=(?:[\w-]+:|none\b)`)
+	betweenWords   = regexp.MustCompile(`(\s*,\s*|\s+)`)
+	betweenNames   = regexp.MustCompile(`(\s*,?\s+)[\pL\pN._-]+=`)
+	betweenHeaders = regexp.MustCompile(`(,?\s+)[\pL\pN._-]+=(?:[\w-]+:|none\b)`)
 )
 
 var sinkFlags = []sinkFlag{
 	{
-		name: "sink-types", noun: "types", example: "receipts=InvoicePaid,InvoiceVoided",
+		name: "sink-types", noun: "types", example: "receipts=InvoicePaid,InvoiceVoided", between: betweenNames,
 		usage: "the only `types` of event that a sink gets: 'receipts=InvoicePaid,Order*'. Repeat it for several sinks. " +
 			"Without it a sink gets all types, but no events that were received from other services",
-		set: func(s *sinkSettings, value string) error {
-			if s.types = append(s.types, strings.Split(value, ",")...); slices.Contains(s.types, "") {
-				return errors.New("an event type is empty: put one comma between types, and no space")
-			}
-			return nil
-		},
+		set: (*sinkSettings).addTypes,
 	},
 	{
 		name: "sink-rate", noun: "rate", example: "receipts=20/s",
@@ -73,14 +70,14 @@ var sinkFlags = []sinkFlag{
 		},
 	},
 	{
-		name: "sink-secret-file", noun: "file", example: "receipts=/run/secrets/receipts", webhook: true, secret: true, between: betweenFiles,
+		name: "sink-secret-file", noun: "file", example: "receipts=/run/secrets/receipts", webhook: true, secret: true, between: betweenNames,
 		usage: "a `file` with a webhook's own secrets: receipts=/run/secrets/receipts",
 		set: func(s *sinkSettings, value string) error {
 			return addSecretFile(&s.webhook.SecretFiles, &s.webhook.Secrets, value)
 		},
 	},
 	{
-		name: "sink-token-file", noun: "file", example: "receipts=/run/secrets/token", webhook: true, secret: true, between: betweenFiles,
+		name: "sink-token-file", noun: "file", example: "receipts=/run/secrets/token", webhook: true, secret: true, between: betweenNames,
 		usage: "a webhook's own `file` in place of --webhook-token-file: receipts=/run/secrets/token, or receipts=none",
 		set:   func(s *sinkSettings, value string) error { return setTokenFile(&s.webhook, value) },
 	},
@@ -101,9 +98,22 @@ var sinkFlags = []sinkFlag{
 	},
 }
 
+func (s *sinkSettings) addTypes(list string) error {
+	for _, t := range values.List(list) {
+		switch {
+		case t == "":
+			return errors.New("an event type is empty: put one comma between types")
+		case strings.ContainsFunc(t, unicode.IsSpace):
+			return fmt.Errorf("%s has a space: put a comma between types, or * for a space in a type", quoteValue(t))
+		}
+		s.types = append(s.types, t)
+	}
+	return nil
+}
+
 // split returns the values in a text: a variable holds those of all sinks.
 func (f sinkFlag) split(text string) (specs []string) {
-	text, from := strings.TrimSpace(text), 0
+	text, from := values.Bare(text), 0
 	if text == "" && !f.secret {
 		return nil
 	}
@@ -155,6 +165,11 @@ func (p perSink) check(sinks []namedSink, refuse func(flag, format string, args 
 		names = append(names, s.subscriber)
 	}
 	for _, name := range slices.Sorted(maps.Keys(p)) {
+		for _, t := range p[name].types {
+			if other, _ := splitSink(t); slices.Contains(names, other) {
+				refuse("sink-types", ": %s= stands among the types of another sink: put a space before it", other)
+			}
+		}
 		for _, f := range sinkFlags {
 			if !p[name].has(f.name) {
 				continue

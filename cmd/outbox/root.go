@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/errtext"
@@ -69,19 +70,20 @@ func newRootCommand(a *app) *cobra.Command {
 		Short: "A transactional outbox for PostgreSQL",
 		Long: `Outbox delivers events from PostgreSQL once their transaction has committed: at least once, and in order per
 aggregate.`,
-		Example: `  outbox demo                                         see it work, in a temporary database
+		Example: `  outbox demo                   see it work, in a temporary database
 
   export DATABASE_URL=postgres://app:secret@db.example.com/billing
-  outbox migrate up                                   create the table
-  outbox run --sink stdout                            print events as they are committed
-  outbox run --sink https://example.com/events        or post them
-  outbox status                                       what waits, what failed, who works
-  outbox doctor                                       what is wrong, and what to do`,
+  outbox migrate up             create the table
+  outbox run --sink stdout      print events as they are committed
+  outbox run --sink https://example.com/events       or post them
+  outbox status                 what waits, what failed, who works
+  outbox doctor                 what is wrong, and what to do`,
 		Version:       buildVersion(),
 		SilenceUsage:  true,
 		SilenceErrors: true,
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
 			err := a.readEnvironment(cmd)
+			a.reportUnknownVariables(cmd)
 			a.started = err == nil
 			return err
 		},
@@ -105,6 +107,11 @@ aggregate.`,
 	if completion, _, err := root.Find([]string{"completion"}); err == nil {
 		group(completion) // cobra itself accepts any shell there
 	}
+	visitFlags(root, func(f *pflag.Flag) {
+		if f.Value.Type() == "bool" {
+			f.Value = boolean{f.Value}
+		}
+	})
 	return root
 }
 

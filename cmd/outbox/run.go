@@ -21,6 +21,7 @@ import (
 	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/lib/preflight"
 	"github.com/outbox/outbox/internal/lib/roster"
+	"github.com/outbox/outbox/internal/lib/values"
 	"github.com/outbox/outbox/metrics"
 	"github.com/outbox/outbox/poller"
 	"github.com/outbox/outbox/sink"
@@ -104,7 +105,7 @@ func addRunFlags(cmd *cobra.Command) *runFlags {
 	c, flags := &f.config, cmd.Flags()
 	flags.Func("sink", "where events go: stdout, discard, or the `URL` of a receiver or broker; required. "+
 		"Repeat it for several, with a name for each: receipts=https://…", func(s string) error {
-		f.sinks = append(f.sinks, strings.Fields(s)...)
+		f.sinks = append(f.sinks, splitSinks(s)...)
 		return nil
 	})
 	f.own.add(cmd)
@@ -130,7 +131,7 @@ func addRunFlags(cmd *cobra.Command) *runFlags {
 	flags.Var((*number)(&c.BatchSize), "batch-size", "rows per fetch without a backlog")
 	flags.Var((*number)(&c.MaxBatchSize), "max-batch-size", "rows per fetch at most")
 	flags.Var((*size)(&c.MaxBatchBytes), "max-batch-bytes", "bytes of payloads per fetch; memory can hold four times as much")
-	flags.Var((*number)(&c.Concurrency), "concurrency", "how many events are delivered at once, each of another aggregate")
+	flags.Var((*number)(&c.Concurrency), "concurrency", "how many aggregates a sink gets at once, in each replica")
 	flags.BoolVar(&c.DurableMarks, "durable-marks", false, "wait for fsync when marking events as published. "+
 		"Without it, a crash of the server can repeat the deliveries of its last 0.6 s")
 	flags.Var((*duration)(&c.HandlerTimeout), "handler-timeout", "how long one delivery may take; standard output may take longer")
@@ -140,8 +141,8 @@ func addRunFlags(cmd *cobra.Command) *runFlags {
 	flags.Var((*duration)(&c.DegradedPollInterval), "degraded-poll-interval", "how often to poll while they do not")
 	flags.BoolVar(&c.Audit, "audit", false, "copy every published event to audit.events: see outbox audit")
 	flags.Func("archive-at", "delete old events daily at this time (`HH:MM`); you can also run outbox archive from cron", func(s string) error {
-		if _, err := time.Parse("15:04", s); err != nil && s != "" {
-			return fmt.Errorf("%s is not a time of the day, such as 04:00", quoteValue(s))
+		if _, _, err := values.TimeOfDay(s); err != nil && s != "" {
+			return fmt.Errorf("%s %w", quoteValue(s), err)
 		}
 		c.ArchiveAt = s
 		return nil

@@ -60,7 +60,7 @@ func TestWrongAddressShowsNoSecret(t *testing.T) {
 		}
 	}
 	for address, want := range map[string]string{
-		`"redis://:$@HOST"`:                      "quotation mark",
+		`"redis://:$@HOST`:                       "quotation mark",
 		"example.com/hooks/$":                    "unknown s",
 		"$":                                      "unknown s",
 		"ann:$@redis://HOST":                     "unknown s",
@@ -69,7 +69,7 @@ func TestWrongAddressShowsNoSecret(t *testing.T) {
 		"amqp://HOST?$@HOST":                     "percent-encode",
 		"amqp://HOST#$@HOST":                     "percent-encode",
 		"amqp://HOST,amqp://ann:$@HOST":          "two addresses",
-		"amqp://HOST/a,b=https://HOST/$":         "two addresses",
+		"amqp://HOST/a;b=https://HOST/$":         "two addresses",
 		"amqp://HOST/a&password=$":               "options begin with ?",
 		"amqp://password=$,HOST":                 "host[:port]",
 		"redis://HOST/$":                         "number of the database",
@@ -80,7 +80,7 @@ func TestWrongAddressShowsNoSecret(t *testing.T) {
 		refused(t, want, "run", "--sink", address)
 		refused(t, want, "receive", "--from", address)
 	}
-	refused(t, "two addresses", "run", "--sink", "a=http://HOST/a,b=http://HOST/$")
+	refused(t, "two addresses", "run", "--sink", "http://HOST/a,http://HOST/$")
 	refused(t, "percent-encode", "run", "--sink", "http://$:/x@HOST/")
 	refused(t, "percent-encode", "run", "--sink", "http://$:12#x@HOST/")
 	refused(t, "unknown flag --sink", "run", "--sink http://HOST/$")

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/outbox/outbox/internal/lib/redact"
+	"github.com/outbox/outbox/internal/lib/values"
 	"github.com/outbox/outbox/sink"
 	"github.com/outbox/outbox/sink/cloudevent"
 	"github.com/outbox/outbox/sink/kafka"
@@ -41,6 +42,49 @@ func splitSink(spec string) (name, rest string) {
 		return parts[1], parts[2]
 	}
 	return "", spec
+}
+
+// nextSink matches the text after a comma that begins another sink. Other commas belong to an
+// address, such as those between brokers.
+var nextSink = regexp.MustCompile(`(?i)^(stdout$|[\pL\pN][\pL\pN._-]*=([a-z+]+://|stdout$|discard$))`)
+
+// splitSinks returns the sinks in a text, between white space or commas.
+func splitSinks(text string) (specs []string) {
+	fields := strings.Fields(values.Bare(text))
+	for i, field := range fields {
+		if i < len(fields)-1 {
+			field = strings.TrimSuffix(field, ",")
+		}
+		if field != "" {
+			specs = append(specs, splitAtCommas(values.Bare(field))...)
+		}
+	}
+	for i, spec := range specs {
+		if _, rest := splitSink(spec); isWordSink(spec) {
+			specs[i] = strings.TrimSuffix(spec, rest) + strings.ToLower(rest)
+		}
+	}
+	return specs
+}
+
+// splitAtCommas leaves an address whole if it has other addresses as its arguments.
+func splitAtCommas(field string) []string {
+	parts := strings.Split(field, ",")
+	specs := []string{parts[0]}
+	for _, part := range parts[1:] {
+		if last := &specs[len(specs)-1]; isWordSink(*last) || nextSink.MatchString(part) && strings.Count(*last, "://") == 1 {
+			specs = append(specs, part)
+		} else {
+			*last += "," + part
+		}
+	}
+	return specs
+}
+
+// isWordSink reports whether a sink is one of those without an address.
+func isWordSink(spec string) bool {
+	_, rest := splitSink(spec)
+	return strings.EqualFold(rest, "stdout") || strings.EqualFold(rest, "discard")
 }
 
 // openSinks returns the sinks, or everything that is wrong with them and their flags. addr is nil

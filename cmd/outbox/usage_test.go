@@ -100,7 +100,7 @@ func TestWrongCommandLine(t *testing.T) {
 		{"number for a duration", "run --sink stdout --poll-interval 5", nil, `--poll-interval: "5" is not a duration greater than zero, such as`},
 		{"no duration", "run --sink stdout --shutdown-grace 0s", nil, `--shutdown-grace: "0s" is not`},
 		{"too large a size", "run --sink stdout --max-batch-bytes 2GiB", nil, `--max-batch-bytes: "2GiB" is not a size`},
-		{"unknown unit", "run --sink stdout --max-batch-bytes 4MB", nil, `--max-batch-bytes: "4MB" is not a size`},
+		{"unknown unit", "run --sink stdout --max-batch-bytes 4Mbit", nil, `--max-batch-bytes: "4Mbit" is not a size`},
 		{"unknown log level", "run --sink stdout --log-level verbose", nil, `--log-level: "verbose" is not one of trace, debug, info, warn, error`},
 		{"unknown log format", "run --sink stdout --log-format xml", nil, `--log-format: "xml" is not one of auto, json, console`},
 		{"unknown ordering", "run --sink stdout --ordering total", nil, `--ordering: "total" is not one of per-aggregate, none`},
@@ -209,7 +209,7 @@ func TestHelp(t *testing.T) {
 				t.Errorf("%s has no example, or no description", cmd.CommandPath())
 			}
 			o := execute(t, "", nil, append(strings.Fields(cmd.CommandPath())[1:], "--help")...).succeeds(t)
-			if !strings.HasPrefix(o.stdout, cmd.Example+"\n") {
+			if !strings.HasPrefix(o.stdout, examples(cmd.Example, helpWidth)) {
 				t.Errorf("the help of %s does not begin with its examples", cmd.CommandPath())
 			}
 		})
@@ -219,10 +219,14 @@ func TestHelp(t *testing.T) {
 		const width, height = 80, 48
 		everyCommand(t, func(cmd *cobra.Command) {
 			text := helpText(cmd, width)
+			joined := func(s string) string { return strings.Join(strings.Fields(strings.ReplaceAll(s, "\\\n", "")), " ") }
+			if !strings.HasPrefix(joined(text), joined(cmd.Example)) {
+				t.Errorf("the words of the examples have changed: %s", text)
+			}
 			if n := strings.Count(text, "\n"); n > height && cmd.Name() != "run" {
 				t.Errorf("%s has %d lines", cmd.CommandPath(), n)
 			}
-			for line := range strings.Lines(strings.TrimPrefix(text, cmd.Example)) {
+			for line := range strings.Lines(text) {
 				if line = strings.TrimSuffix(line, "\n"); screen.Width(line) > width {
 					t.Errorf("%s: %q", cmd.CommandPath(), line)
 				}
