@@ -7,9 +7,10 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"net/url"
+	"net/netip"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -17,12 +18,13 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/internal/lib/pgsession"
+	"github.com/outbox/outbox/internal/tempdb/freeport"
 	"github.com/outbox/outbox/internal/tempdb/temppg"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 // tlsServer starts a server that speaks TLS 1.2 at most. Its certificate is for db.test.
-func tlsServer(t *testing.T) (address *url.URL, certificate string) {
+func tlsServer(t *testing.T) (port, certificate string) {
 	t.Helper()
 	public, private, _ := ed25519.GenerateKey(nil)
 	template := &x509.Certificate{DNSNames: []string{"db.test"}, NotAfter: time.Now().Add(time.Hour)}
@@ -33,7 +35,14 @@ func tlsServer(t *testing.T) (address *url.URL, certificate string) {
 	key, _ := x509.MarshalPKCS8PrivateKey(private)
 	both := append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: signed}), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})...)
 
-	server := pgtest.Cluster(t)
+	address, err := freeport.Address()
+	if err != nil {
+		t.Fatal(err)
+	}
+	port = strconv.Itoa(int(netip.MustParseAddrPort(address).Port()))
+	server := pgtest.Cluster(t, func(o *temppg.Options) { // a Unix socket has no TLS
+		o.Settings = map[string]string{"listen_addresses": "127.0.0.1", "port": port}
+	})
 	conn, err := pgx.Connect(t.Context(), server.URL("postgres"))
 	if err != nil {
 		t.Fatal(err)
@@ -47,21 +56,19 @@ func tlsServer(t *testing.T) (address *url.URL, certificate string) {
 			t.Error(err)
 		}
 	}
-	address, err = url.Parse(server.URL("postgres"))
-	if err := errors.Join(err, conn.Close(t.Context()), os.Chmod(certificate, 0o600), server.Restart(t.Context(), temppg.Fast)); err != nil {
+	if err := errors.Join(conn.Close(t.Context()), os.Chmod(certificate, 0o600), server.Restart(t.Context(), temppg.Fast)); err != nil {
 		t.Fatal(err)
 	}
-	return address, certificate
+	return port, certificate
 }
 
 func TestAddressesOfFrameworks(t *testing.T) {
 	t.Parallel()
-	u, certificate := tlsServer(t)
-	password, _ := u.User.Password()
+	port, certificate := tlsServer(t)
 	fill := strings.NewReplacer("CERT", certificate,
-		"NUMBER", fmt.Sprintf("%s@127.0.0.1:%s%s?", u.User, u.Port(), u.Path),
-		"NAME", fmt.Sprintf("%s@db.test:%s%s?hostaddr=127.0.0.1&", u.User, u.Port(), u.Path),
-		"KEYWORDS", fmt.Sprintf("host=127.0.0.1 port=%s user=%s password='%s' dbname=postgres", u.Port(), u.User.Username(), password))
+		"NUMBER", "postgres@127.0.0.1:"+port+"/postgres?",
+		"NAME", "postgres@db.test:"+port+"/postgres?hostaddr=127.0.0.1&",
+		"KEYWORDS", "host=127.0.0.1 user=postgres dbname=postgres port="+port)
 	for address, refusal := range map[string]string{
 		`"postgresql://NUMBERschema=public&pgbouncer=true&connection_limit=5"`:      "",
 		"postgres://NUMBERpool=5&serverVersion=15&charset=utf8":                     "",
