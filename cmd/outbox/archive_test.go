@@ -35,7 +35,7 @@ func TestArchiveCommand(t *testing.T) {
 	}
 	left(6)
 	outboxOn(t, db, "archive", "--to", filepath.Join(path, "nowhere.ndjson")).fails(t, exitFailure, "nowhere.ndjson: ", "nothing was changed")
-	outboxOn(t, db, "archive", "--older-than", "30days").fails(t, exitUsage, "is not a duration")
+	outboxOn(t, db, "archive", "--older-than", "30").fails(t, exitUsage, "is not a duration")
 	left(6)
 
 	busy := db.Connect(t)
@@ -103,8 +103,8 @@ func TestArchiveObeysTheWorkersVariables(t *testing.T) {
 			t.Errorf("%s outbox %s says %q, want %q", c.variable, c.command, o.stdout, c.want)
 		}
 	}
-	with("OUTBOX_RETENTION=1y", "archive").fails(t, exitUsage, `OUTBOX_RETENTION: "1y" is not a duration`)
-	with("OUTBOX_AUDIT=yes", "archive").fails(t, exitUsage, `OUTBOX_AUDIT: "yes" is not true or false`)
+	with("OUTBOX_RETENTION=6M", "archive").fails(t, exitUsage, `OUTBOX_RETENTION: "6M" may count months`)
+	with("OUTBOX_AUDIT=maybe", "archive").fails(t, exitUsage, `OUTBOX_AUDIT: "maybe" is not true or false`)
 	with("OUTBOX_AUDIT=true", "archive").fails(t, exitFailure, "did not delete 1 event without a copy")
 	if n := query[int](t, db, "SELECT count(*) FROM events.outbox"); n != 1 {
 		t.Error("the event is deleted")

@@ -76,7 +76,7 @@ func TestListCommand(t *testing.T) {
 			"--aggregate /" + invoice:      "is not TYPE/ID",
 			"--type=":                      "--type: it is empty",
 			"--state lost":                 `"lost" is not one of unpublished, pending`,
-			"--older-than 7days":           "is not a duration",
+			"--older-than 7":               "is not a duration",
 			"--limit 0":                    "is not a whole number",
 			"--type= --aggregate invoice/": "--type: it is empty; --aggregate: ",
 		} {
