@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/outbox/outbox/internal/testrig/installed"
 )
 
 var distribution = flag.Bool("distribution", false, "download the PostgreSQL of this system's apt sources")
@@ -28,10 +30,7 @@ func mustRun(t *testing.T, program string, args ...string) string {
 // broken.
 func withApt(t *testing.T, major string) *machine {
 	t.Helper()
-	aptGet, err := exec.LookPath("apt-get")
-	if err != nil {
-		t.Skip("no apt-get")
-	}
+	aptGet := installed.Program(t, "apt-get")
 	m := newMachine(t)
 	m.cacheFolder += " with spaces"
 	m.zoneFolder = t.TempDir()

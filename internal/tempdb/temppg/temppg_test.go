@@ -19,6 +19,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	_ "github.com/lib/pq"
 	"go.uber.org/goleak"
+
+	"github.com/outbox/outbox/internal/testrig/installed"
 )
 
 // patience is the deadline of every condition that a test waits for.
@@ -141,10 +143,7 @@ func TestServer(t *testing.T) {
 	})
 	t.Run("is reached with psql", func(t *testing.T) {
 		t.Parallel()
-		psql, err := exec.LookPath("psql")
-		if err != nil {
-			t.Skip("no psql")
-		}
+		psql := installed.Program(t, "psql")
 		out, err := exec.CommandContext(t.Context(), psql, "-XAtc", "SHOW data_directory", s.URL("postgres")).CombinedOutput()
 		if err != nil || strings.TrimSpace(string(out)) != s.DataDir() {
 			t.Errorf("data directory %s, %v", out, err)
