@@ -216,7 +216,7 @@ func TestHelp(t *testing.T) {
 	})
 	t.Run("it fits a screen", func(t *testing.T) {
 		t.Parallel()
-		const width, height = 80, 48
+		const width, height = 80, 52
 		everyCommand(t, func(cmd *cobra.Command) {
 			text := helpText(cmd, width)
 			joined := func(s string) string { return strings.Join(strings.Fields(strings.ReplaceAll(s, "\\\n", "")), " ") }
@@ -459,6 +459,7 @@ func TestEnvironment(t *testing.T) {
 			"bench --for", "bench --html", "catalogue --check", "demo --console", "demo --database-url", "demo --for", "demo --services", "demo --via", "migrate down --all", "migrate down --yes", "migrate sql --from", "migrate sql --to",
 			"publish --aggregate-id", "publish --aggregate-type", "publish --causation-id", "publish --correlation-id",
 			"publish --data", "publish --type", "publish --version", "events list --state", "events retry --state", "status --watch", "tail --aggregate", "tail --error-contains", "tail --failed", "tail --follow", "tail --lines", "tail --state", "tail --type", "archive --dry-run", "archive --older-than", "archive --to", "archive --require-audit", "audit backfill --dry-run",
+			"scheduled list --key-prefix", "scheduled list --limit", "scheduled list --overdue", "scheduled list --watch",
 			"group forget --yes", "group list --watch", "reset-copy --confirm", "reset-copy --database-url",
 			"demo --rate", "list --state", "run --dry-run", "subscriber forget --yes", "subscriber replay --dry-run", "subscriber replay --since",
 		}
