@@ -21,7 +21,7 @@ import (
 
 // Health is what a worker knows about itself.
 type Health struct {
-	// Running is true while Run works on the database.
+	// Running is true while Run or Drain works on the database.
 	Running bool
 	// Owner is true while this worker fetches events, and false on a standby.
 	Owner bool
@@ -86,10 +86,14 @@ type Wakes struct {
 // Health returns a snapshot. It is cheap and does not ask the database.
 func (w *Worker) Health() Health {
 	p, l := w.poller.Load(), w.listener.Load()
-	if p == nil || l == nil {
+	if p == nil {
 		return Health{Reason: "not running"}
 	}
-	h := health(p.Stats(), l.State(), w.dispatcher.Stalled(), schema.RefuseNewer(int(w.schemaVersion.Load())))
+	var hears listener.State
+	if l != nil {
+		hears = l.State()
+	}
+	h := health(p.Stats(), hears, w.dispatcher.Stalled(), schema.RefuseNewer(int(w.schemaVersion.Load())))
 	if reason := w.hindrance.Load(); reason != nil {
 		h.Degraded, h.Reason = true, *reason
 	}

@@ -166,6 +166,9 @@ func (o *owner) lookForDue(ctx context.Context, r *reader) error {
 		o.stats.wakes.retries.Add(1)
 	}
 	for _, d := range found.Rows {
+		if o.drain.leaves(r, d.ID) {
+			continue
+		}
 		r.reloadUnread(d)
 		r.lanes.Pass(d.Aggregate, d.ID)
 	}

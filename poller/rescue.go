@@ -37,7 +37,7 @@ func (o *owner) sweepSlice(ctx context.Context, r *reader) error {
 	var uncovered []eventsdb.SweepSliceRow
 	for _, e := range rows {
 		r.swept.lowest, r.swept.oldest = min(r.swept.lowest, e.ID), max(r.swept.oldest, time.Duration(e.AgeUs)*time.Microsecond)
-		if r.lanes.Covers(queue.Aggregate{Type: e.AggregateType, ID: e.AggregateID}, e.ID) || e.Retry && !r.lanes.WantsRetries() {
+		if r.lanes.Covers(queue.Aggregate{Type: e.AggregateType, ID: e.AggregateID}, e.ID) || e.Retry && (!r.lanes.WantsRetries() || o.drain.leaves(r, e.ID)) {
 			continue
 		}
 		if len(uncovered) == o.cfg.MaxBatchSize { // their lanes take memory: the next slice goes on here

@@ -52,6 +52,9 @@ func (o *owner) watchReceivers() {
 func (o *owner) recallRetries(ctx context.Context, r *reader) error {
 	recalls := r.recalls
 	r.recalls = nil // if the statement fails, the events keep their delays
+	if o.drain != nil {
+		return nil // the next drain would not know of the outage, and count another attempt
+	}
 	r.retries.FromStart(time.Now())
 	return o.source.Recall(ctx, r.Name, recalls)
 }

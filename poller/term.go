@@ -1,6 +1,7 @@
 package poller
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -23,6 +24,7 @@ type term struct {
 	gate         *gate.Gate
 	held         *heldPartitions
 	becomeKeeper func()
+	drain        *drain // nil: none
 }
 
 // own works whenever this worker is the owner, until ctx ends. It returns the session that is to be
@@ -78,11 +80,13 @@ func (p *Poller) work(ctx, asking context.Context, o *member.Ownership, has *hel
 	g, place := p.newGate(), p.ownership.NewSeat(o, s)
 	t := term{
 		source: fetch.New(s, p.cfg.source(&queue.Origin{Server: o.Server, Handling: pgsession.WithServer(p.handling, o.Server)})),
-		seat:   place, gate: g, held: has, becomeKeeper: func() { p.becomeKeeper(ctx, g) },
+		seat:   place, gate: g, held: has, drain: p.drain, becomeKeeper: func() { p.becomeKeeper(ctx, g) },
 	}
 	p.session.Store(s)
 	if !p.cfg.Share {
-		g.Start(ctx, &p.gates)
+		if p.drain == nil { // a drain never sleeps
+			g.Start(ctx, &p.gates)
+		}
 		p.decided()
 	}
 	p.currentGate.Store(g)
@@ -151,7 +155,8 @@ func (p *Poller) persist(ctx context.Context, s *session.Session, t term) error 
 		backoff.WithMaxInterval(2*time.Second), backoff.WithMaxElapsedTime(0))
 	since := time.Now() // it has been refused
 	for {
-		err := p.newOwner(t).run(ctx, p.fetchesWork)
+		o := p.newOwner(t)
+		err := o.run(ctx, func() { p.atRest(ctx, o) })
 		if err == nil || !s.Refused(err) {
 			return err
 		}
@@ -167,6 +172,16 @@ func (p *Poller) persist(ctx context.Context, s *session.Session, t term) error 
 		select {
 		case <-ctx.Done():
 		case <-time.After(pause.NextBackOff()):
+		}
+	}
+}
+
+// atRest is called when the fetch loop has nothing to do.
+func (p *Poller) atRest(ctx context.Context, o *owner) {
+	p.fetchesWork()
+	if d := p.drain; d != nil {
+		if err := cmp.Or(d.checkMarks(p.settler.Failure(), time.Now()), d.atRest(ctx, o)); err != nil {
+			p.quit(err)
 		}
 	}
 }

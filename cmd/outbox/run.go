@@ -44,6 +44,7 @@ type runFlags struct {
 	sinks       []string
 	own         perSink
 	dryRun      bool
+	once        bool
 	since       moment
 	source      string
 	webhook     sink.WebhookConfig
@@ -80,6 +81,7 @@ OTEL_EXPORTER_OTLP_ENDPOINT and the other variables of OpenTelemetry switch on t
   outbox run --sink https://example.com/events --webhook-secret-file /run/secrets/webhook
   outbox run --sink receipts=https://example.com/events --sink analytics=https://example.org/in
   outbox run --sink stdout --database-url postgres://app@pgbouncer:6432/billing --listen-url postgres://app@db:5432/billing
+  outbox run --once --sink https://example.com/events
   outbox run --group relay --sink kafka://broker:9092
   OUTBOX_SINK=stdout OUTBOX_LOG_LEVEL=debug outbox run`,
 		Args: noArguments,
@@ -111,6 +113,7 @@ func addRunFlags(cmd *cobra.Command) *runFlags {
 	f.own.add(cmd)
 	flags.BoolVar(&f.dryRun, "dry-run", false, "connect to the database and the brokers, say what would be delivered where, and stop")
 	onlyAsFlags(flags, "dry-run")
+	flags.BoolVar(&f.once, "once", false, "deliver the events that are due, and exit; the exit code is 75 if another worker is at work")
 	f.database.add(cmd)
 	flags.StringVar(&c.ListenURL, "listen-url", "", "a direct database `URL`, if --database-url is that of a transaction pooler")
 	flags.StringVar(&f.source, "source", "", "the CloudEvents source of every event, a `URI` or path (default /outbox/<database>)")
@@ -242,7 +245,11 @@ func (a *app) runWorker(cmd *cobra.Command, f *runFlags) error {
 		}
 		defer stopServing()
 	}
-	err = work(cmd.Context(), worker, stdout, func() {
+	deliver := worker.Run
+	if f.once {
+		deliver = func(ctx context.Context) error { return drainOnce(ctx, worker, config.Log) }
+	}
+	err = work(cmd.Context(), worker, deliver, stdout, func() {
 		config.Log.Info().Str("version", buildVersion()).Str("sink", describeSinks(sinks)).Bool("signed", allSigned(sinks)).
 			Str("server", addr.server()).Str("database", addr.database()).Bool("traces", spans != nil).Msg("ready")
 	})
@@ -325,6 +332,9 @@ func (a *app) workerConfig(cmd *cobra.Command, f *runFlags, addr *address) (outb
 		}
 		c.Retention = 0
 	}
+	if f.once && c.ArchiveAt != "" {
+		errs = append(errs, usageErrorf("%s does not wait for %s: run `outbox archive` instead", a.spelled("once"), a.spelled("archive-at")))
+	}
 	if c.ListenURL != "" {
 		var err error
 		f.listen, err = parseAddress(c.ListenURL, a.spelled("listen-url"))
@@ -357,12 +367,12 @@ func withoutPasswords(sinks []string) string {
 	return strings.Join(list, " ")
 }
 
-// work runs the worker until ctx ends or standard output breaks. It calls ready when the worker is.
-func work(ctx context.Context, worker *outbox.Worker, stdout *sink.Stdout, ready func()) error {
+// work runs deliver until that returns or standard output breaks. It calls ready when the worker is.
+func work(ctx context.Context, worker *outbox.Worker, deliver func(context.Context) error, stdout *sink.Stdout, ready func()) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	ended := make(chan error, 1)
-	go func() { ended <- worker.Run(ctx) }()
+	go func() { ended <- deliver(ctx) }()
 
 	var broken <-chan struct{} // only standard output can break
 	if stdout != nil {

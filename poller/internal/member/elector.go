@@ -41,10 +41,11 @@ type Elector struct {
 type Config struct {
 	Connect     func(context.Context) (*pgx.Conn, error)
 	Group       string
-	Program     int32  // a checksum of the subscribers and their settings
-	Setup       int32  // the same for a worker that shares the outbox; 0: it works alone
-	Destination string // of this worker's events
-	Refused     func() // called after each try that did not get the ownership
+	Program     int32       // a checksum of the subscribers and their settings
+	Setup       int32       // the same for a worker that shares the outbox; 0: it works alone
+	Destination string      // of this worker's events
+	Refused     func()      // called after each try that did not get the ownership
+	Failed      func(error) // called when a session is lost, or none can be had
 	Log         zerolog.Logger
 }
 
@@ -59,6 +60,7 @@ func (o *Elector) Nudge() { pause.Signal(o.nudges) }
 // Lose closes a session that has failed.
 func (o *Elector) Lose(ctx context.Context, held *Ownership, cause error) {
 	o.change("owner_lost", cause)
+	o.Failed(cause)
 	session.Close(ctx, held.Conn)
 }
 
@@ -103,6 +105,7 @@ func (o *Elector) Acquire(ctx context.Context) *Ownership {
 			break
 		}
 		o.change("owner_unreachable", err)
+		o.Failed(err)
 		select {
 		case <-ctx.Done():
 		case <-time.After(pause.NextBackOff()):

@@ -1,0 +1,139 @@
+package e2e_test
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
+)
+
+func newDrainer(t *testing.T, cfg outbox.Config, handlers map[string]outbox.HandlerFunc) *outbox.Worker {
+	t.Helper()
+	w, err := outbox.NewWorker(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, h := range handlers {
+		w.Subscribe(outbox.AnyType, name, h)
+	}
+	return w
+}
+
+func drains(t *testing.T, w *outbox.Worker, delivered, failed int) outbox.Drained {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	got, err := w.Drain(ctx)
+	if err != nil || got.Delivered != delivered || got.Failed != failed {
+		t.Fatalf("%+v, %v; want %d delivered and %d failed", got, err, delivered, failed)
+	}
+	return got
+}
+
+// holdsNow checks a condition of the database, without waiting for it.
+func holdsNow(t *testing.T, db *pgtest.DB, query string) {
+	t.Helper()
+	var holds bool
+	if err := db.Pool.QueryRow(t.Context(), query).Scan(&holds); err != nil || !holds {
+		t.Fatalf("not true: %s (error: %v)", query, err)
+	}
+}
+
+func takeEvent(context.Context, *outbox.Event) error { return nil }
+
+func TestDrain(t *testing.T) {
+	t.Parallel()
+	for name, config := range map[string]func(*testing.T, *pgtest.DB) outbox.Config{
+		"alone":      func(_ *testing.T, db *pgtest.DB) outbox.Config { return outbox.Config{DatabaseURL: db.URL} },
+		"in a group": func(_ *testing.T, db *pgtest.DB) outbox.Config { return outbox.Config{Pool: db.Pool, Group: "billing"} },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			db := pgtest.Database(t)
+			broken := true
+			w := newDrainer(t, config(t, db), map[string]outbox.HandlerFunc{"test": func(ctx context.Context, e *outbox.Event) (err error) {
+				switch {
+				case e.Type == "Publishes":
+					_, err = db.Pool.Exec(ctx, "SELECT events.publish('order', 1, 'Schedules')")
+				case e.Type == "Schedules":
+					_, err = db.Pool.Exec(ctx, "SELECT events.schedule('next', now(), 'order', '1', 'Placed', '{}')")
+				case e.Type == "Fails" && broken:
+					err = errors.New("not now")
+				}
+				return err
+			}})
+			if got := drains(t, w, 0, 0); !got.NextDue.IsZero() {
+				t.Errorf("an empty outbox is due at %s", got.NextDue)
+			}
+			open := db.Connect(t)
+			if _, err := open.Exec(t.Context(), "BEGIN; SELECT events.publish('order', 9, 'Late')"); err != nil {
+				t.Fatal(err)
+			}
+			db.Exec(t, `SELECT events.publish('cart', i % 7, 'Placed') FROM generate_series(1, 300) i;
+				SELECT events.publish('order', 2, 'Fails'), events.publish('order', 2, 'Blocked');
+				SELECT events.schedule('due', now(), 'order', '1', 'Publishes', '{}');
+				SELECT events.schedule('later', now() + interval '24 hours', 'order', '1', 'Placed', '{}')`)
+			if got := drains(t, w, 303, 1); time.Until(got.NextDue).Round(24*time.Hour) != 0 {
+				t.Errorf("next due at %s, want the retry", got.NextDue)
+			}
+			holdsNow(t, db, "SELECT count(published_at) = 303 FROM events.outbox WHERE event_type <> 'Fails'")
+
+			if _, err := open.Exec(t.Context(), "COMMIT"); err != nil {
+				t.Fatal(err)
+			}
+			broken = false
+			db.Exec(t, "UPDATE events.outbox SET next_retry_at = now() WHERE next_retry_at > now(); UPDATE events.outbox_owed SET next_retry_at = now()")
+			if got := drains(t, w, 3, 0); time.Until(got.NextDue).Round(time.Hour) != 24*time.Hour {
+				t.Errorf("next due at %s, want the scheduled event", got.NextDue)
+			}
+			holdsNow(t, db, "SELECT count(published_at) = count(*) FROM events.outbox")
+		})
+	}
+}
+
+func TestDrainWaitsForNoSubscriber(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	w := newDrainer(t, outbox.Config{Pool: db.Pool}, map[string]outbox.HandlerFunc{
+		"fine": takeEvent, "paused": takeEvent,
+		"away": func(context.Context, *outbox.Event) error { return outbox.Unavailable(errors.New("down")) },
+		"hasty": func(context.Context, *outbox.Event) error {
+			return outbox.RetryAfter(time.Microsecond, errors.New("again"))
+		},
+	})
+	drains(t, w, 0, 0)
+	db.Exec(t, `UPDATE events.outbox_subscriber SET paused_at = now() WHERE name = 'paused';
+		SELECT events.publish('order', i, 'Placed') FROM generate_series(1, 30) i;
+		INSERT INTO events.outbox (id, aggregate_type, aggregate_id, event_type, payload) VALUES (-1, 'order', gen_random_uuid(), 'Placed', '{}')`)
+	got, err := w.Drain(t.Context())
+	if slices.Sort(got.Waiting); err != nil || got.Delivered != 31 || got.NextDue.IsZero() || !slices.Equal(got.Waiting, []string{"away", "paused"}) {
+		t.Errorf("%+v, %v", got, err)
+	}
+	holdsNow(t, db, "SELECT max(retry_count) <= 1 FROM events.outbox_owed")
+}
+
+func TestDrainSaysWhyItStopsEarly(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	w := newDrainer(t, outbox.Config{Pool: db.Pool}, map[string]outbox.HandlerFunc{"test": func(ctx context.Context, e *outbox.Event) (err error) {
+		if cancel(); e.Type == "Cuts" {
+			_, err = db.Pool.Exec(ctx, `SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity
+				WHERE datname = current_database() AND application_name LIKE 'outbox/owner%'`)
+		}
+		return err
+	}})
+	publish1(t, db.Pool, newMessage("Placed"))
+	if got, err := w.Drain(ctx); !errors.Is(err, context.Canceled) || got.Delivered != 1 {
+		t.Errorf("after the context: %+v, %v", got, err)
+	}
+	publish1(t, db.Pool, newMessage("Cuts"))
+	if got, err := w.Drain(t.Context()); err == nil || got.Delivered != 1 {
+		t.Errorf("after the session: %+v, %v", got, err)
+	}
+}
