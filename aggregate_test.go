@@ -61,16 +61,16 @@ func TestPublishFromSQL(t *testing.T) {
 		event.Envelope
 	}{
 		`SELECT events.publish('customer', 42, 'CustomerRenamed', '{"name": "Ana"}')`: {
-			outbox.AggregateID("customer", 42), event.Envelope{Version: 1, Data: json.RawMessage(`{"name": "Ana"}`)},
+			outbox.AggregateID("customer", 42), event.Envelope{Version: 1, Data: json.RawMessage(`{"name": "Ana"}`), Metadata: event.Metadata{AggregateKey: "42"}},
 		},
 		`SELECT events.publish('customer', 'cus_9', 'CustomerRenamed')`: {
-			outbox.AggregateID("customer", "cus_9"), event.Envelope{Version: 1, Data: json.RawMessage("null")},
+			outbox.AggregateID("customer", "cus_9"), event.Envelope{Version: 1, Data: json.RawMessage("null"), Metadata: event.Metadata{AggregateKey: "cus_9"}},
 		},
 		`SELECT events.publish('order', '` + order.String() + `'::uuid, 'OrderPlaced', '[1]', version => 2, correlation_id => 'c')`: {
 			order, event.Envelope{Version: 2, Data: json.RawMessage("[1]"), Metadata: event.Metadata{CorrelationID: "c"}},
 		},
 		`WITH c AS (INSERT INTO customer (name) VALUES ('Ana') RETURNING *) SELECT events.publish('customer', c.id, 'CustomerAdded', to_jsonb(c)) FROM c`: {
-			outbox.AggregateID("customer", 1), event.Envelope{Version: 1, Data: json.RawMessage(`{"id": 1, "name": "Ana"}`)},
+			outbox.AggregateID("customer", 1), event.Envelope{Version: 1, Data: json.RawMessage(`{"id": 1, "name": "Ana"}`), Metadata: event.Metadata{AggregateKey: "1"}},
 		},
 	} {
 		var id int64

@@ -24,6 +24,7 @@ const (
 	VerbDiscard Verb = "discard"
 	VerbPause   Verb = "pause"
 	VerbResume  Verb = "resume"
+	VerbErase   Verb = "erase"
 )
 
 // Order says who wants something done, and in which words. The database keeps both.

@@ -55,12 +55,12 @@ func (o *Overview) down(g *Group) Problem {
 	p := Problem{
 		Kind: ProblemDown, Group: g.Name, Title: "Group " + g.Name + " is down",
 		Text:     "It has no worker. " + g.keeps(),
-		Remedies: []Remedy{{"Start its program again. Or, if it is gone for good, give up its events", "outbox group forget " + cmp.Or(g.Name, "''")}},
+		Remedies: []Remedy{{"Start its program again. Then check", "outbox status"}, {"If it is gone for good, give up its events", "outbox group forget " + cmp.Or(g.Name, "''")}},
 	}
 	if g.Name == "" {
 		p.Title = "The unnamed group is down"
 		p.Text = "It has no worker, and is still registered. Only it sets published_at, so no event is marked as published or archived."
-		p.Remedies[0].When = "Start its program again. Or, if that has moved to --group"
+		p.Remedies[1].When = "If its program has moved to --group"
 	}
 	if b := g.BlockedBy; b != nil {
 		p.Text += fmt.Sprintf(" Process %d (%s) holds its lock, and is no worker.", b.PID, cmp.Or(b.Application, b.User))
@@ -125,7 +125,8 @@ func (o *Overview) missing(s *SubscriberStatus, f *facts) Problem {
 		return f.problemOf(s, ProblemMissing, "is missing", text+" The program that stands by may have it.")
 	}
 	return f.problemOf(s, ProblemMissing, "is missing", text,
-		Remedy{"Start its program again, with this subscriber. Or, if it is gone for good", "outbox subscriber forget " + words.Shell(s.Name)})
+		Remedy{"Start its program again, with this subscriber. Then check", "outbox status"},
+		Remedy{"If it is gone for good", "outbox subscriber forget " + words.Shell(s.Name)})
 }
 
 func (o *Overview) lateness(s *SubscriberStatus, f *facts) Problem {

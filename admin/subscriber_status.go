@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -95,7 +96,7 @@ func (o *Overview) describe(m *member, g *Group, f *facts) SubscriberStatus {
 		s.FailsSince = &since
 	}
 	if away, is := o.Rates.away[m.Name]; is && !s.Missing {
-		s.AwaySince, s.Reason = new(away.Since.UTC()), away.Reason
+		s.AwaySince, s.Reason = new(away.Since.UTC()), cmp.Or(away.Reason, "the error was deleted with its event")
 	}
 	for _, t := range f.types {
 		if slices.Contains(t.Subscribers, m.Name) {

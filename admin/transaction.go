@@ -47,23 +47,30 @@ func within(ctx context.Context, db DB, do func(tx pgx.Tx, q *eventsdb.Queries) 
 // deadlockTries is how often a change is tried. Workers of schema 15 lock rows in any order.
 const deadlockTries = 3
 
+const deadlockDetected = "40P01"
+
 // changeOwed changes what subscribers lack, in a transaction, and makes the workers look. It calls
 // change again after a deadlock.
 func changeOwed(ctx context.Context, db DB, change func(q *eventsdb.Queries) error) error {
+	return changeOwedIn(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error { return change(q) })
+}
+
+// changeOwedIn is changeOwed for a change that needs the transaction.
+func changeOwedIn(ctx context.Context, db DB, change func(tx pgx.Tx, q *eventsdb.Queries) error) error {
 	for try := 1; ; try++ {
-		err := within(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error {
+		err := within(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) error {
 			if err := q.TuneOperation(ctx, lockPatience.Milliseconds()); err != nil {
 				return err
 			}
 			if err := limitIdling(ctx, db, q); err != nil {
 				return err
 			}
-			if err := change(q); err != nil {
+			if err := change(tx, q); err != nil {
 				return err
 			}
 			return q.Notify(ctx, eventsdb.NotifyParams{Channel: pgnames.RetryChannel})
 		})
-		if try == deadlockTries || errtext.SQLState(err) != "40P01" { // deadlock_detected
+		if try == deadlockTries || errtext.SQLState(err) != deadlockDetected {
 			return err
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/internal/lib/pause"
+	"github.com/outbox/outbox/internal/lib/pgnames"
 	"github.com/outbox/outbox/internal/lib/pgsession"
 )
 
@@ -62,6 +63,9 @@ func step(ctx context.Context, db DB, after int64, o BackfillOptions) (copied, l
 		copied = int64(len(page.Missing))
 		if copied == 0 || o.DryRun {
 			return nil
+		}
+		if err := q.AwaitErasure(ctx, pgnames.EraseLock); err != nil {
+			return err
 		}
 		copied, err = q.Record(ctx, page.Missing)
 		return err

@@ -129,6 +129,7 @@ type page interface{ head() *frame }
 // frame is what every page has.
 type frame struct {
 	Title, At     string // At is its place in the navigation
+	Root          string // the way up to the console, from a page that is not found
 	DB, Label     string
 	ReadOnly      bool
 	Every         int // seconds between updates; 0: it stays as it is
@@ -217,6 +218,7 @@ func (c *Console) fail(w http.ResponseWriter, r *http.Request, err error) {
 		refused = &refusal{http.StatusServiceUnavailable, "The database does not answer as it should", errtext.OneLine(err.Error())}
 	}
 	p := &messagePage{frame: frame{Title: refused.title}, Text: refused.text}
+	p.Root = strings.Repeat("../", strings.Count(strings.TrimPrefix(r.URL.EscapedPath(), "/"), "/"))
 	if refused.status == http.StatusServiceUnavailable && r.Method == http.MethodGet {
 		p.Every = 5 // until the database is back
 	}

@@ -384,3 +384,34 @@ func TestDatabaseAway(t *testing.T) {
 		t.Errorf("%d %s", code, body)
 	}
 }
+
+func TestOwnKeys(t *testing.T) {
+	t.Parallel()
+	s := open(t, nil)
+	s.db.Exec(t, `SELECT events.publish('order', k, 'OrderPaid') FROM unnest('{17, <b>a/b, ord_9}'::text[]) k;
+		INSERT INTO events.outbox_type VALUES ('OrderPaid', '{order}', '{}', '{}', '{}')`)
+	s.shows(t, "events", ">order/17<", ">order/&lt;b&gt;a/b<")
+	s.shows(t, "event?id=1", "order/17")
+	for text, shown := range map[string]string{" order/17 ": "order/17", "order/<b>a/b": "order/&lt;b&gt;a/b", "ord_9": "order/ord_9"} {
+		s.shows(t, "events?find="+url.QueryEscape(text), ">"+shown+"<", `value="`+shown+`"`)
+	}
+	for _, text := range []string{"order/18", "order/", "order%00/%ff"} {
+		if code, _ := s.request(t, "GET", "events?find="+text, nil); code != http.StatusNotFound {
+			t.Errorf("%s: %d", text, code)
+		}
+	}
+}
+
+func TestNotFoundLeadsBack(t *testing.T) {
+	t.Parallel()
+	code, body := open(t, nil).request(t, "GET", "events/17", nil)
+	links := regexp.MustCompile(`(?:href|src|action)="([^#"][^"]*)"`).FindAllStringSubmatch(body, -1)
+	if code != http.StatusNotFound || len(links) == 0 {
+		t.Fatal(code, body)
+	}
+	for _, link := range links {
+		if !strings.HasPrefix(link[1], "../") && !strings.HasPrefix(link[1], "data:") {
+			t.Errorf("%s leads to below events/", link[0])
+		}
+	}
+}

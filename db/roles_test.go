@@ -446,6 +446,19 @@ func TestRoles(t *testing.T) {
 		})
 	})
 
+	t.Run("the operator erases, with more grants", func(t *testing.T) {
+		exec(t, publisher, "SELECT events.publish('customer', 7, 'Placed'), events.schedule('k', '2999-01-01', 'customer', 7, 'Reminded')")
+		exec(t, ofOwner, "UPDATE events.outbox SET published_at = now()", "INSERT INTO events.outbox_discarded SELECT id, to_jsonb(o) FROM events.outbox o")
+		must(audit.Backfill(ctx, operator, audit.BackfillOptions{Pause: -1}))(t)
+		if _, err := admin.Erase(ctx, operator, "customer/7", admin.EraseOptions{}); err == nil || !strings.Contains(err.Error(), "Erasing") {
+			t.Errorf("without the grants: %v", err)
+		}
+		exec(t, ofOwner, documented["Erasing"])
+		if e, err := admin.Erase(ctx, operator, "customer/7", admin.EraseOptions{}); err != nil || e.Rows() != 4 {
+			t.Errorf("%+v, %v", e, err)
+		}
+	})
+
 	t.Run("the owner takes it all back, but for the schema that the administrator made", func(t *testing.T) {
 		if err := migrations.DownAll(ctx, ofOwner.Config()); err != nil {
 			t.Fatal(err)

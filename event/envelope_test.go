@@ -186,6 +186,7 @@ func parseWithEncodingJSON(payload []byte) (event.Envelope, bool) {
 	_ = json.Unmarshal(metadata["correlation_id"], &e.Metadata.CorrelationID)
 	_ = json.Unmarshal(metadata["traceparent"], &e.Metadata.TraceParent)
 	_ = json.Unmarshal(metadata["tracestate"], &e.Metadata.TraceState)
+	_ = json.Unmarshal(metadata["aggregate_key"], &e.Metadata.AggregateKey)
 	_ = json.Unmarshal(metadata["publisher"], &e.Metadata.Publisher)
 	_ = json.Unmarshal(metadata["source"], &e.Metadata.Source)
 	_ = json.Unmarshal(metadata["cloudevent"], &e.Metadata.Attributes)

@@ -98,7 +98,7 @@ aggregate.`,
 	})
 	under(root, "Is it healthy, and what happened?", newStatusCommand(a), newTailCommand(a), newEventsCommand(a), newDeadCommand(a), newDoctorCommand(a), newConsoleCommand(a), newCatalogueCommand(a))
 	under(root, "Deliver, receive and publish:", newRunCommand(a), newReceiveCommand(a), newSinksCommand(a), newPublishCommand(a), withRateFlag(newDemoCommand(a)), newBenchCommand(a))
-	under(root, "Operate:", newPauseCommand(a), newResumeCommand(a), newSubscriberCommand(a), newGroupCommand(a), newScheduledCommand(a), newArchiveCommand(a), newAuditCommand(a))
+	under(root, "Operate:", newPauseCommand(a), newResumeCommand(a), newSubscriberCommand(a), newGroupCommand(a), newScheduledCommand(a), newArchiveCommand(a), newEraseCommand(a), newAuditCommand(a))
 	under(root, "Set up:", newMigrateCommand(a), newResetCopyCommand(a), newVersionCommand(a))
 	root.AddCommand(newDeprecatedListCommand(a))
 	root.SetCompletionCommandGroupID("Set up:")

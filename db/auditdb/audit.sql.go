@@ -9,6 +9,16 @@ import (
 	"context"
 )
 
+const awaitErasure = `-- name: AwaitErasure :exec
+SELECT pg_advisory_xact_lock_shared($1::int, 0)
+`
+
+// Keeps erasures out until the transaction ends. An erasure would not see an uncommitted copy.
+func (q *Queries) AwaitErasure(ctx context.Context, lockKey int32) error {
+	_, err := q.db.Exec(ctx, awaitErasure, lockKey)
+	return err
+}
+
 const facts = `-- name: Facts :one
 SELECT (n.oid IS NOT NULL)::boolean AS schema_there,
        (c.oid IS NOT NULL)::boolean AS there,

@@ -294,7 +294,7 @@ SELECT a.id, a.subscriber, a.ended_at, a.took_us, a.error
 FROM (SELECT unnest((SELECT $1::bigint[])) AS id, unnest((SELECT $2::text[])) AS subscriber,
              unnest((SELECT $3::timestamptz[])) AS ended_at, unnest((SELECT $4::bigint[])) AS took_us,
              unnest((SELECT $5::text[])) AS error, unnest((SELECT $6::timestamptz[])) AS occurred_at) a
-WHERE EXISTS (SELECT FROM events.outbox o WHERE o.id = a.id AND o.occurred_at = a.occurred_at)
+WHERE EXISTS (SELECT FROM events.outbox o WHERE o.id = a.id AND o.occurred_at = a.occurred_at FOR KEY SHARE)
 ON CONFLICT DO NOTHING
 `
 
@@ -308,7 +308,8 @@ type RecordAttemptsParams struct {
 }
 
 // What workers write down for operators: failed attempts, counts by minute, and event types. See migration 00014_history.sql.
-// Attempts that failed. Those of events that are gone are left out, and repeated ones. Index: outbox_pkey.
+// Attempts that failed. Those of events that are gone are left out, and repeated ones. The lock
+// waits for an erasure, after which the foreign key would refuse all attempts. Index: outbox_pkey.
 func (q *Queries) RecordAttempts(ctx context.Context, arg RecordAttemptsParams) error {
 	_, err := q.db.Exec(ctx, RecordAttempts,
 		arg.Ids,
@@ -323,7 +324,11 @@ func (q *Queries) RecordAttempts(ctx context.Context, arg RecordAttemptsParams) 
 
 const RecordMinute = `-- name: RecordMinute :exec
 INSERT INTO events.outbox_minute (minute, worker, counts)
-VALUES ($1, $2, $3)
+VALUES ($1, $2, $3::jsonb || jsonb_strip_nulls(jsonb_build_object('away', (
+    SELECT jsonb_object_agg(w.key, CASE
+        WHEN EXISTS (SELECT FROM events.outbox o WHERE o.id = (w.value ->> 'event')::bigint FOR KEY SHARE SKIP LOCKED) THEN w.value
+        ELSE jsonb_build_object('since', w.value -> 'since') END)
+    FROM jsonb_each($3::jsonb -> 'away') w))))
 ON CONFLICT (minute, worker) DO UPDATE SET counts = EXCLUDED.counts
 `
 
@@ -334,6 +339,8 @@ type RecordMinuteParams struct {
 }
 
 // What a worker has done so far in a minute. A repeated write changes nothing.
+// The error of a receiver that is away can quote its event. So the error is written only while that
+// event exists, and no erasure has locked it. Index: outbox_pkey.
 func (q *Queries) RecordMinute(ctx context.Context, arg RecordMinuteParams) error {
 	_, err := q.db.Exec(ctx, RecordMinute, arg.Minute, arg.Worker, arg.Counts)
 	return err

@@ -49,3 +49,7 @@ LEFT JOIN pg_catalog.pg_class c ON c.relname = 'events' AND c.relnamespace = n.o
 -- name: LockCreation :exec
 -- Creators wait for one another.
 SELECT pg_advisory_xact_lock(sqlc.arg(lock_key)::bigint);
+
+-- name: AwaitErasure :exec
+-- Keeps erasures out until the transaction ends. An erasure would not see an uncommitted copy.
+SELECT pg_advisory_xact_lock_shared(sqlc.arg(lock_key)::int, 0);

@@ -117,9 +117,10 @@ RETURNING w.outbox_id, w.subscriber,
 
 -- name: DiscardBatch :exec
 -- Deletes dead letters. If somebody else lacks one, the trigger outbox_keep_pending marks it as
--- published instead. Index: outbox_pkey.
+-- published instead. That is intended, so the (SELECT) spares its warning. Index: outbox_pkey.
 DELETE FROM events.outbox
-WHERE id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[]) AND COALESCE(published_at, 'infinity') = 'infinity' AND next_retry_at = 'infinity';
+WHERE id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[]) AND COALESCE(published_at, 'infinity') = 'infinity' AND next_retry_at = 'infinity'
+  AND (SELECT set_config('outbox.warned_at', extract(epoch FROM statement_timestamp())::text, true)) IS NOT NULL;
 
 -- name: DiscardOwed :exec
 -- Deletes dead letters of single subscribers; the events stay. Index: outbox_owed_pkey or

@@ -1,19 +1,26 @@
 -- What workers write down for operators: failed attempts, counts by minute, and event types. See migration 00014_history.sql.
 
 -- name: RecordAttempts :exec
--- Attempts that failed. Those of events that are gone are left out, and repeated ones. Index: outbox_pkey.
+-- Attempts that failed. Those of events that are gone are left out, and repeated ones. The lock
+-- waits for an erasure, after which the foreign key would refuse all attempts. Index: outbox_pkey.
 INSERT INTO events.outbox_attempt (outbox_id, subscriber, ended_at, took_us, error)
 SELECT a.id, a.subscriber, a.ended_at, a.took_us, a.error
 FROM (SELECT unnest((SELECT sqlc.arg(ids)::bigint[])) AS id, unnest((SELECT sqlc.arg(subscribers)::text[])) AS subscriber,
              unnest((SELECT sqlc.arg(ended_ats)::timestamptz[])) AS ended_at, unnest((SELECT sqlc.arg(took_us)::bigint[])) AS took_us,
              unnest((SELECT sqlc.arg(errors)::text[])) AS error, unnest((SELECT sqlc.arg(occurred_ats)::timestamptz[])) AS occurred_at) a
-WHERE EXISTS (SELECT FROM events.outbox o WHERE o.id = a.id AND o.occurred_at = a.occurred_at)
+WHERE EXISTS (SELECT FROM events.outbox o WHERE o.id = a.id AND o.occurred_at = a.occurred_at FOR KEY SHARE)
 ON CONFLICT DO NOTHING;
 
 -- name: RecordMinute :exec
 -- What a worker has done so far in a minute. A repeated write changes nothing.
+-- The error of a receiver that is away can quote its event. So the error is written only while that
+-- event exists, and no erasure has locked it. Index: outbox_pkey.
 INSERT INTO events.outbox_minute (minute, worker, counts)
-VALUES (sqlc.arg(minute), sqlc.arg(worker), sqlc.arg(counts))
+VALUES (sqlc.arg(minute), sqlc.arg(worker), sqlc.arg(counts)::jsonb || jsonb_strip_nulls(jsonb_build_object('away', (
+    SELECT jsonb_object_agg(w.key, CASE
+        WHEN EXISTS (SELECT FROM events.outbox o WHERE o.id = (w.value ->> 'event')::bigint FOR KEY SHARE SKIP LOCKED) THEN w.value
+        ELSE jsonb_build_object('since', w.value -> 'since') END)
+    FROM jsonb_each(sqlc.arg(counts)::jsonb -> 'away') w))))
 ON CONFLICT (minute, worker) DO UPDATE SET counts = EXCLUDED.counts;
 
 -- name: RecordTypes :exec

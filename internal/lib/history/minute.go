@@ -10,6 +10,8 @@ import (
 	"math/bits"
 	"slices"
 	"time"
+
+	"github.com/google/uuid"
 )
 
 // Minute is what workers did in one minute. The zero value is a minute in which nothing happened.
@@ -45,10 +47,13 @@ type Calls struct {
 	Failed int64 `json:"failed,omitempty"`
 }
 
-// Away says since when a receiver is away, and the error that showed it.
+// Away says since when a receiver is away, and its latest error.
 type Away struct {
 	Since  time.Time `json:"since"`
 	Reason string    `json:"reason"`
+	// Event and Aggregate say whose error that is, so that an erasure finds it.
+	Event     int64     `json:"event,omitempty"`
+	Aggregate uuid.UUID `json:"aggregate,omitzero"`
 }
 
 // maxTypes is how many event types a minute tells apart. The others count as [OtherTypes]: a

@@ -43,7 +43,7 @@ type Config struct {
 	Group string
 	// Ahead is how far the database's clock is ahead of this machine's.
 	Ahead func() time.Duration
-	// Away returns the subscribers whose receivers are away.
+	// Away returns the subscribers whose receivers are away, and since when.
 	Away func() map[string]Away
 	// Retries are the delays between the attempts.
 	Retries []time.Duration
@@ -62,6 +62,7 @@ type Recorder struct {
 	changed  bool
 	attempts eventsdb.RecordAttemptsParams
 	dropped  int
+	failures map[string]Away   // the latest of each subscriber, without Since
 	seen     map[use]bool      // false: to be written
 	stored   map[string]string // by local name, so that a call allocates none
 
@@ -81,7 +82,7 @@ type use struct {
 
 // New returns a recorder. Nothing is written before [Recorder.Run].
 func New(cfg Config) *Recorder {
-	return &Recorder{cfg: cfg, worker: uuid.New(), seen: make(map[use]bool), stored: make(map[string]string)}
+	return &Recorder{cfg: cfg, worker: uuid.New(), seen: make(map[use]bool), stored: make(map[string]string), failures: make(map[string]Away)}
 }
 
 // Called takes in a call of a handler. It is on the worker's hot path.
@@ -105,6 +106,9 @@ func (r *Recorder) Called(c dispatch.Call) {
 	u := use{e.Type, e.AggregateType, cmp.Or(e.Metadata.Publisher, e.Metadata.Source), e.Version}
 	if _, known := r.seen[u]; !known && len(r.seen) < maxSeen {
 		r.seen[u] = false
+	}
+	if failed {
+		r.failures[c.Subscriber] = Away{Reason: c.Error, Event: e.ID, Aggregate: e.AggregateID}
 	}
 	if failed && !c.Free {
 		r.attempt(c, ended)
@@ -228,10 +232,7 @@ func (r *Recorder) writeMinute(ctx context.Context) error {
 		return nil
 	}
 	r.so.Merge(since)
-	r.so.Away = make(map[string]Away)
-	for subscriber, away := range r.cfg.Away() {
-		r.so.Away[groups.Stored(r.cfg.Group, subscriber)] = away
-	}
+	r.so.Away = r.away()
 	q := eventsdb.New(r.cfg.DB)
 	err := r.writeCounts(ctx, q)
 	if pgsession.Untranslatable(err) {
@@ -253,6 +254,20 @@ func (r *Recorder) writeMinute(ctx context.Context) error {
 		return q.ForgetMinutes(ctx)
 	}
 	return nil
+}
+
+// away returns the receivers that are away, with their latest errors.
+func (r *Recorder) away() map[string]Away {
+	now, stored := r.cfg.Away(), make(map[string]Away)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for subscriber, away := range now {
+		name := r.storedName(subscriber)
+		latest := r.failures[name]
+		latest.Since = away.Since
+		stored[name] = latest
+	}
+	return stored
 }
 
 func (r *Recorder) writeCounts(ctx context.Context, q *eventsdb.Queries) error {

@@ -128,3 +128,19 @@ func TestReplayOfAnUnpublishedEvent(t *testing.T) {
 		}
 	}
 }
+
+// A worker remembers the error of an outage for longer than its event may exist.
+func TestErrorsOfErasedEventsAreNotWritten(t *testing.T) {
+	t.Parallel()
+	o := newOutbox(t)
+	o.event.AggregateID = event.AggregateID("order", "17")
+	o.exec("UPDATE events.outbox SET aggregate_id = events.aggregate_id('order', 17)")
+	const texts = "SELECT COALESCE(counts #>> '{away,mail,reason}', '-') FROM events.outbox_minute UNION ALL SELECT error FROM events.outbox_attempt"
+	o.record("", "mail")
+	o.has(texts, "no", "no")
+	if _, err := admin.Erase(t.Context(), o.db.Pool, "order/17", admin.EraseOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	o.record("", "mail")
+	o.has(texts, "-", "-")
+}

@@ -53,6 +53,8 @@ const (
 	// ArchiveLock is the first key of the advisory lock of an archive, "arch" in ASCII; the second
 	// is the OID of events.outbox.
 	ArchiveLock int32 = 0x61726368
+	// EraseLock is the first key of the advisory lock of an erasure, "eras" in ASCII; the second is 0.
+	EraseLock int32 = 0x65726173
 	// OwedLock is the first key of the advisory lock under which a worker of schema 15 writes
 	// events.outbox_owed, "owed" in ASCII; the second is 0.
 	OwedLock int32 = 0x6f776564

@@ -1,0 +1,103 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/outbox/outbox/db/eventsdb"
+)
+
+// The outbox's own tables in an [Erasure].
+const (
+	eventTable     = "events.outbox"
+	scheduledTable = "events.outbox_scheduled"
+	owedTable      = "events.outbox_owed"
+	attemptTable   = "events.outbox_attempt"
+	actionTable    = "events.outbox_action"
+	minuteTable    = "events.outbox_minute"
+)
+
+// traces says where the database has data of an aggregate. Finding them is the slow part of an
+// erasure, and locks no rows.
+type traces struct {
+	aggregate
+	Erasure         // the counts
+	ids     []int64 // of its events, also of those that have only copies left
+}
+
+// findTraces returns the traces of the one meaning of a name that has any, or else of the first.
+func findTraces(ctx context.Context, tx pgx.Tx, meanings []aggregate) (found *traces, err error) {
+	tables, err := queries(tx).ErasableTables(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, a := range meanings {
+		t := &traces{aggregate: a, Erasure: Erasure{AggregateType: a.kind, AggregateID: a.id}}
+		switch err := t.find(ctx, tx, tables); {
+		case err != nil:
+			return nil, err
+		case found != nil && found.Rows() > 0 && t.Rows() > 0:
+			return nil, fmt.Errorf("two aggregates have this name: choose %q or %q", found.aggregate, a)
+		case found == nil, t.Rows() > 0:
+			found = t
+		}
+	}
+	return found, nil
+}
+
+// find follows the flow of the data, so that it misses no event that is moved meanwhile.
+func (t *traces) find(ctx context.Context, tx pgx.Tx, tables []eventsdb.ErasableTablesRow) error {
+	q, of := queries(tx), eventsdb.EventsOfAggregateParams{AggregateType: t.kind, AggregateID: t.id}
+	scheduled, err := q.CountScheduledOfAggregate(ctx, eventsdb.CountScheduledOfAggregateParams(of))
+	if err != nil {
+		return err
+	}
+	if t.ids, err = q.EventsOfAggregate(ctx, of); err != nil {
+		return err
+	}
+	t.add(eventTable, int64(len(t.ids)), "")
+	t.add(scheduledTable, scheduled, "")
+	if _, err := t.countFailures(ctx, q, t.ids); err != nil {
+		return err
+	}
+	for _, table := range tables {
+		if table.Hidden {
+			t.add(table.Schema+"."+table.Name, 0, "row-level security may hide rows from this role")
+		}
+		c, hasCopies := asCopyTable(table)
+		if !hasCopies {
+			continue
+		}
+		ids, err := c.find(ctx, tx, t.aggregate, &t.Erasure)
+		if err != nil {
+			return err
+		}
+		t.ids = append(t.ids, ids...)
+	}
+	return t.countTexts(ctx, q)
+}
+
+// countFailures adds the owed rows and the attempts of some events, and returns the former.
+func (e *Erasure) countFailures(ctx context.Context, q *eventsdb.Queries, ids []int64) (owed int64, err error) {
+	n, err := q.CountFailuresOf(ctx, ids)
+	e.add(owedTable, n.Owed, "")
+	e.add(attemptTable, n.Attempts, "")
+	return n.Owed, err
+}
+
+// countTexts counts the rows that [aggregate.clearTexts] would change.
+func (t *traces) countTexts(ctx context.Context, q *eventsdb.Queries) error {
+	if len(t.ids) == 0 {
+		return nil
+	}
+	actions, err := q.ActionsQuoting(ctx, t.ids)
+	if err != nil {
+		return err
+	}
+	minutes, err := q.CountMinutesQuoting(ctx, t.id.String())
+	t.add(actionTable, int64(len(actions)), "")
+	t.add(minuteTable, minutes, "")
+	return err
+}

@@ -1,0 +1,238 @@
+package admin_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/audit"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
+)
+
+func publishAbout(t *testing.T, db *pgtest.DB, aggregateType, key string) int64 {
+	t.Helper()
+	return value[int64](t, db, "SELECT events.publish($1::text, $2::text, 'Changed', to_jsonb($2::text))", aggregateType, key)
+}
+
+func audited(t *testing.T) *pgtest.DB {
+	t.Helper()
+	db := pgtest.Database(t)
+	if _, err := audit.Create(t.Context(), db.Pool); err != nil {
+		t.Fatal(err)
+	}
+	return db
+}
+
+// spread puts an address into every table that can hold one.
+func spread(t *testing.T, db *pgtest.DB, aggregateType, address string) {
+	t.Helper()
+	must := func(_ any, err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	next := func() int64 { return publishAbout(t, db, aggregateType, address) }
+	archived, discarded, owed, pending := next(), next(), next(), next()
+	exec(t, db, "UPDATE events.outbox SET published_at = now() - interval '1 year' WHERE id = $1", archived)
+	exec(t, db, "UPDATE events.outbox SET "+isDead+" WHERE id = $1", discarded)
+	owe(t, db, owed, "mail", "2, 'no "+address+"', now() + interval '1 hour'")
+	must(audit.Backfill(t.Context(), db.Pool, audit.BackfillOptions{Pause: -1}))
+	must(admin.Archive(t.Context(), db.Pool, admin.ArchiveOptions{Pause: -1, Copy: admin.CopyTable(pgx.Identifier{"public", `Old "events"`})}))
+	must(admin.Discard(t.Context(), db.Pool, []admin.Part{{Event: discarded}}, admin.CopyTable(admin.Discarded), admin.Order{About: "error contains " + address}))
+	exec(t, db, "INSERT INTO events.outbox_attempt VALUES ($1, 'mail', now(), 1, $2)", owed, address)
+	exec(t, db, "SELECT events.schedule($1::text || $2::text, now() + interval '1 day', $1::text, $2::text, 'Reminded')", aggregateType, address)
+	exec(t, db, `INSERT INTO events.outbox_minute SELECT now(), gen_random_uuid(), jsonb_build_object('away', jsonb_build_object(
+		'mail', jsonb_build_object('since', now(), 'reason', $2::text, 'aggregate', aggregate_id))) FROM events.outbox WHERE id = $1`, pending, address)
+}
+
+const groupThatIsDown = "INSERT INTO events.outbox_subscriber (name, group_name, since) VALUES ('crm/sync', 'crm', '-infinity')"
+
+// dumped returns the lines of a pg_dump that contain a text.
+func dumped(t *testing.T, db *pgtest.DB) func(text string) []string {
+	t.Helper()
+	file := filepath.Join(t.TempDir(), "dump.sql")
+	db.Client(t, "pg_dump", "--data-only", "--file="+file)
+	dump, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return func(text string) []string {
+		return slices.DeleteFunc(slices.Sorted(strings.Lines(string(dump))), func(line string) bool { return !strings.Contains(line, text) })
+	}
+}
+
+func TestEraseLeavesNoTraceInADump(t *testing.T) {
+	t.Parallel()
+	db := audited(t)
+	spread(t, db, "customer", "ann@shop.test")
+	spread(t, db, "customer", "bob@shop.test")
+	exec(t, db, groupThatIsDown+`; SELECT events.publish('namesake', events.aggregate_id('customer', 'ann@shop.test'), 'Changed', '"bob@shop.test"');
+		INSERT INTO events.outbox_minute VALUES (now(), gen_random_uuid(), '{"away": {"older release": {"reason": "ann@shop.test"}}}');
+		CREATE TABLE public.strangers AS SELECT 1::bigint AS id, jsonb_build_object('id', 1, 'by', 'bob@shop.test',
+			'aggregate_type', 'customer', 'aggregate_id', events.aggregate_id('customer', 'ann@shop.test')) AS event`)
+	before := dumped(t, db)
+	want := map[string]int64{
+		"events.outbox": 2, "events.outbox_scheduled": 1, "events.outbox_owed": 1, "events.outbox_attempt": 1, "events.outbox_discarded": 1,
+		"audit.events": 2, `public.Old "events"`: 1, "public.strangers": 0, "events.outbox_action": 1, "events.outbox_minute": 2,
+	}
+	for _, dry := range []bool{true, false} {
+		e, err := admin.Erase(t.Context(), db.Pool, "customer/ann@shop.test", admin.EraseOptions{By: "eve", DryRun: dry})
+		got := make(map[string]int64)
+		for _, table := range e.Tables {
+			got[table.Name] = table.Rows
+		}
+		if err != nil || !maps.Equal(got, want) || e.Rows() != int64(len(before("ann@"))) {
+			t.Fatalf("dry run %t: %v, %v; the dump had %q", dry, got, err, before("ann@"))
+		}
+	}
+	if after := dumped(t, db); len(after("ann@")) > 0 || !slices.Equal(before("bob@"), after("bob@")) {
+		t.Errorf("the dump has %q", after("@shop"))
+	}
+	if e, err := admin.Erase(t.Context(), db.Pool, "customer/ann@shop.test", admin.EraseOptions{}); err != nil || e.Rows() != 0 {
+		t.Errorf("again: %+v, %v", e, err)
+	}
+	if !value[bool](t, db, `SELECT array_agg(operator || ' ' || about) = ARRAY['eve customer/' || events.aggregate_id('customer', 'ann@shop.test')]
+		FROM events.outbox_action WHERE verb = 'erase'`) {
+		t.Error("the record is wrong")
+	}
+}
+
+func TestEraseNamesTheTablesThatKeepData(t *testing.T) {
+	t.Parallel()
+	db := audited(t)
+	spread(t, db, "customer", "ann")
+	role, as := db.AsWorker(t)
+	exec(t, db, fmt.Sprintf(`GRANT USAGE ON SCHEMA audit, public TO %s; GRANT SELECT ON audit.events TO %[1]s;
+		CREATE TABLE public.ruled AS TABLE events.outbox_discarded; CREATE RULE stay AS ON DELETE TO public.ruled DO INSTEAD NOTHING;
+		CREATE TABLE public.hidden AS TABLE events.outbox_discarded; ALTER TABLE public.hidden ENABLE ROW LEVEL SECURITY;
+		ALTER TABLE events.outbox ENABLE ROW LEVEL SECURITY; CREATE POLICY whole ON events.outbox TO %[1]s USING (true);
+		GRANT ALL ON public.ruled, public.hidden TO %[1]s; CREATE TABLE public.strangers (id BIGINT, event JSONB)`, role))
+	e, err := admin.Erase(t.Context(), as.Connect(t), "customer/ann", admin.EraseOptions{})
+	var kept []string
+	for _, table := range e.Tables {
+		if table.Problem != "" {
+			kept = append(kept, table.Name)
+		}
+	}
+	if !errors.Is(err, admin.ErrDataRemains) || !slices.Equal(kept, []string{"audit.events", `public.Old "events"`, "public.hidden", "public.ruled"}) {
+		t.Errorf("%q, %v", kept, err)
+	}
+	if value[bool](t, db, "SELECT EXISTS (SELECT FROM events.outbox UNION SELECT FROM events.outbox_discarded)") {
+		t.Error("the other tables were not erased")
+	}
+}
+
+// Each writer commits while the erasure waits for it.
+func TestEraseWaitsForWriters(t *testing.T) {
+	t.Parallel()
+	sql := func(statements string) func(context.Context, pgx.Tx) error {
+		return func(ctx context.Context, tx pgx.Tx) error {
+			_, err := tx.Exec(ctx, statements)
+			return err
+		}
+	}
+	db := audited(t)
+	for name, write := range map[string]func(context.Context, pgx.Tx) error{
+		"a move of a due event":     sql("SELECT events.outbox_move_due()"),
+		"an event behind a blocker": sql("SELECT FROM events.outbox FOR UPDATE; SELECT events.publish('customer', 42, 'Blocked')"),
+		"a backfill": func(ctx context.Context, tx pgx.Tx) error {
+			_, err := audit.Backfill(ctx, tx, audit.BackfillOptions{Pause: -1})
+			return err
+		},
+		"the first discard to a table": func(ctx context.Context, tx pgx.Tx) error {
+			dead := []admin.Part{{value[int64](t, db, "SELECT outbox_id FROM events.outbox_owed"), "mail"}}
+			_, err := admin.Discard(ctx, tx, dead, admin.CopyTable(pgx.Identifier{"public", "fresh"}), admin.Order{})
+			return err
+		},
+	} {
+		owe(t, db, publishAbout(t, db, "customer", "42"), "mail", andIsDead)
+		exec(t, db, "UPDATE events.outbox SET "+isRetrying+" WHERE id = $1", publishAbout(t, db, "customer", "42"))
+		exec(t, db, "SELECT events.schedule('k', now(), 'customer', 42, 'Reminded')")
+		erased := make(chan error, 1)
+		err := pgx.BeginFunc(t.Context(), db.Connect(t), func(tx pgx.Tx) error {
+			if err := write(t.Context(), tx); err != nil {
+				return err
+			}
+			go func() {
+				_, err := admin.Erase(t.Context(), db.Pool, "customer/42", admin.EraseOptions{})
+				erased <- err
+			}()
+			pgtest.Eventually(t, func() error {
+				if len(erased) == 0 && !value[bool](t, db, "SELECT EXISTS (SELECT FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock')") {
+					return errors.New("the erasure does not wait")
+				}
+				return nil
+			})
+			return nil
+		})
+		if err != nil {
+			t.Fatal(name, err)
+		}
+		if err := <-erased; err != nil {
+			t.Fatal(name, err)
+		}
+		if left, err := admin.Erase(t.Context(), db.Pool, "customer/42", admin.EraseOptions{}); err != nil || left.Rows() > 0 {
+			t.Errorf("%s left %+v, %v", name, left, err)
+		}
+	}
+}
+
+func TestEraseNeedsOneAggregate(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	publishAbout(t, db, "a", "b/c")
+	publishAbout(t, db, "a/b", "c")
+	publishAbout(t, db, "a", "b/d")
+	for _, name := range []string{"", "a", "a/", "/c", "a/\x00", "a/b/c"} {
+		if e, err := admin.Erase(t.Context(), db.Pool, name, admin.EraseOptions{}); err == nil {
+			t.Errorf("%q: %+v", name, e)
+		}
+	}
+	if e, err := admin.Erase(t.Context(), db.Pool, "a/b/d", admin.EraseOptions{}); err != nil || value[int](t, db, "SELECT count(*) FROM events.outbox") != 2 {
+		t.Errorf("%+v, %v", e, err)
+	}
+}
+
+func TestSkippedDeleteWarnsOnce(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	exec(t, db, groupThatIsDown+"; SELECT events.publish('customer', n, 'Changed') FROM generate_series(1, 4) n")
+	dead := add(t, db, 1, isDead)
+	warnings, config := 0, db.Pool.Config().ConnConfig
+	config.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) {
+		if n.SeverityUnlocalized == "WARNING" && strings.Contains(n.Hint, "outbox erase") {
+			warnings++
+		}
+	}
+	conn, err := pgx.ConnectConfig(t.Context(), config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close(t.Context())
+	tx, err := conn.Begin(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := admin.Discard(t.Context(), tx, []admin.Part{{Event: dead}}, admin.CopyTable(admin.Discarded), admin.Order{}); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := admin.Erase(t.Context(), tx, "customer/1", admin.EraseOptions{}); err != nil { // must not disarm the trigger
+		t.Fatal(err)
+	}
+	for want := 1; want <= 2; want++ {
+		if deleted, err := tx.Exec(t.Context(), "DELETE FROM events.outbox"); err != nil || deleted.RowsAffected() != 0 || warnings != want {
+			t.Errorf("%s, %v, %d warnings, want %d", deleted, err, warnings, want)
+		}
+	}
+}

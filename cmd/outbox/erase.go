@@ -1,0 +1,112 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/spf13/cobra"
+
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/cmd/outbox/internal/screen"
+	"github.com/outbox/outbox/internal/lib/words"
+)
+
+const beyondErase = `Erase does not reach archive files, backups, logs, brokers, receivers,
+your own tables, or events of other aggregates.`
+
+// eraser is one call of `outbox erase`.
+type eraser struct {
+	*app
+	aggregate   string
+	dryRun, yes bool
+}
+
+func newEraseCommand(a *app) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "erase --aggregate TYPE/ID",
+		Short: "Delete all data of one aggregate, such as a customer",
+		Long: `Delete all data of one aggregate: its events, delivered or not, its scheduled events, their error texts, and their copies in
+the audit and in archive tables. The command shows the rows of each table and asks first. It keeps no copy. It records who
+has erased which aggregate id. Running workers drop the events that they have queued.
+
+` + beyondErase,
+		Example: `  outbox erase --aggregate customer/42 --dry-run
+  outbox erase --aggregate customer/42`,
+	}
+	e, flags := &eraser{app: a}, cmd.Flags()
+	flags.Func("aggregate", "the aggregate, as `TYPE/ID`, with its own key or its UUID", e.choose)
+	flags.BoolVar(&e.dryRun, "dry-run", false, "count the rows, and change nothing")
+	flags.BoolVarP(&e.yes, "yes", "y", false, "do not ask")
+	onlyAsFlags(flags, "aggregate", "dry-run", "yes")
+	a.completeFlag(cmd, "aggregate", aggregateTypes)
+	check := func(*cobra.Command, []string) error {
+		if e.aggregate == "" {
+			return usageErrorf("name one aggregate, such as --aggregate customer/42")
+		}
+		return nil
+	}
+	return onDatabase(a, cmd, check, func(ctx context.Context, addr *address) error { return addr.withOutbox(ctx, 0, e.run) })
+}
+
+func (e *eraser) choose(name string) error {
+	if e.aggregate != "" {
+		return errors.New("it is given twice: erase one aggregate at a time")
+	}
+	e.aggregate = name
+	var f admin.Filter
+	if f.SetAggregate(name) != nil || !f.AggregateID.Valid {
+		return fmt.Errorf("%s is not TYPE/ID, such as customer/42", quoteValue(name))
+	}
+	return nil
+}
+
+func (e *eraser) run(ctx context.Context, conn *pgx.Conn) error {
+	if e.dryRun || !e.yes {
+		if sure, err := e.preview(ctx, conn); !sure {
+			return err
+		}
+	}
+	done, err := admin.Erase(ctx, conn, e.aggregate, admin.EraseOptions{By: operator()})
+	switch {
+	case err != nil && done.Rows() == 0:
+		return nothingChanged(ctx, err)
+	case e.yes:
+		return errors.Join(err, e.report("erased", done))
+	}
+	return errors.Join(err, e.printf("%s\n", e.summary("erased", done)))
+}
+
+// preview shows the counts, and reports whether a person wants to go on.
+func (e *eraser) preview(ctx context.Context, conn *pgx.Conn) (sure bool, err error) {
+	found, err := admin.Erase(ctx, conn, e.aggregate, admin.EraseOptions{DryRun: true})
+	if err != nil && !errors.Is(err, admin.ErrDataRemains) {
+		return false, nothingChanged(ctx, err)
+	}
+	if unwritten := e.report("found", found); unwritten != nil || e.dryRun || found.Rows() == 0 {
+		return false, errors.Join(err, unwritten)
+	}
+	if !screen.IsTerminal(e.stdin) {
+		return false, errors.New("confirm with --yes: nothing was changed")
+	}
+	if sure, err := e.ask(ctx, "Erase these rows for good, undelivered events too?"); !sure {
+		return false, errors.Join(err, e.printf("nothing was changed\n"))
+	}
+	return true, nil
+}
+
+func (e *eraser) report(verb string, of admin.Erasure) error {
+	table := screen.Table{Columns: []screen.Column{{Title: "TABLE", Least: 24, Middle: true}, {Title: "ROWS", Right: true}, {Title: "PROBLEM", Least: 16}}}
+	for _, t := range of.Tables {
+		table.Rows = append(table.Rows, []screen.Cell{{Text: t.Name}, {Text: fmt.Sprint(t.Rows)}, {Text: t.Problem, Tone: screen.Bad}})
+	}
+	return e.printf("%s\n%s\n%s\n", e.screen().Table(table), e.summary(verb, of), beyondErase)
+}
+
+func (e *eraser) summary(verb string, of admin.Erasure) string {
+	if of.Rows() == 0 {
+		return "found no data of " + quoteValue(e.aggregate)
+	}
+	return fmt.Sprintf("%s %s of %s", verb, counted(of.Rows(), "row"), words.Clean(e.aggregate))
+}

@@ -1,0 +1,46 @@
+package main
+
+import (
+	"io"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/outbox/outbox/internal/testrig/pgtest"
+)
+
+func TestErase(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	execSQL(t, db, "SELECT events.publish('customer', n, 'Changed') FROM unnest('{1, 1, 2, 3}'::int[]) n")
+	left := func(want int) {
+		t.Helper()
+		if n := query[int](t, db, "SELECT count(*) FROM events.outbox"); n != want {
+			t.Fatalf("%d events, want %d", n, want)
+		}
+	}
+	prints := func(pattern string, args ...string) {
+		t.Helper()
+		if o := outboxOn(t, db, append([]string{"erase", "--aggregate"}, args...)...).succeeds(t); !regexp.MustCompile("(?s)" + pattern).MatchString(o.stdout) {
+			t.Errorf("%q: %s", args, o.stdout)
+		}
+	}
+	outboxOn(t, db, "erase", "--yes").fails(t, exitUsage, "name one aggregate")
+	outboxOn(t, db, "erase", "--yes", "--aggregate", "customer").fails(t, exitUsage, "TYPE/ID")
+	outboxOn(t, db, "erase", "--yes", "--aggregate", "customer/1", "--aggregate", "customer/2").fails(t, exitUsage, "twice")
+	if o := outboxOn(t, db, "erase", "--aggregate", "customer/1"); o.code != exitFailure || !strings.Contains(o.stderr, "--yes") {
+		t.Errorf("without a terminal: %+v", o)
+	}
+	prints(`events.outbox\s+2.*found 2 rows.*archive files`, "customer/1", "--dry-run", "--yes")
+	left(4)
+	prints(`events.outbox\s+2.*erased 2 rows.*brokers`, "customer/1", "--yes")
+	prints("found no data", "customer/1")
+	for i, answer := range []string{"\n", "y\n"} {
+		term := startOnTerminal(t, db, 80, nil, "erase", "--aggregate", "customer/2")
+		term.stdout.waitFor(t, contains("[y/N]"))
+		if _, err := io.WriteString(term.keyboard, answer); err != nil || term.ends(t) != exitClean {
+			t.Fatal(err, term.stdout)
+		}
+		left(2 - i)
+	}
+}

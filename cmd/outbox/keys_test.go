@@ -1,0 +1,21 @@
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/outbox/outbox/internal/testrig/pgtest"
+)
+
+func TestCommandsShowAndTakeOwnKeys(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	execSQL(t, db, "SELECT events.publish('invoice', k, 'Paid') FROM unnest($1::text[]) k", append([]string{"2026/17"}, hostile...))
+	for _, line := range []string{"events list --aggregate invoice/2026/17", "tail --follow=false --aggregate invoice/2026/17", "events show 1"} {
+		if o := outboxOn(t, db, strings.Fields(line)...).succeeds(t); !strings.Contains(o.stdout, "invoice/2026/17") || strings.Count(o.stdout, "invoice/") != 1 {
+			t.Errorf("%s: %s", line, o.stdout)
+		}
+	}
+	outboxOn(t, db, "events", "show", "invoice/2026/17").fails(t, exitUsage, "--aggregate invoice/2026/17")
+	shownLines(t, onTerminal(t, db, 160, "events", "list"), 160)
+}
