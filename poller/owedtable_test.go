@@ -149,7 +149,7 @@ func (db *table) Walk(_ context.Context, s roster.Subscriber) (eventsdb.WalkRow,
 
 func (db *table) States(context.Context) (list []eventsdb.ReaderStatesRow, err error) {
 	for _, name := range db.program.Names() {
-		s := eventsdb.ReaderStatesRow{Name: name, Paused: slices.Contains(db.pausedNames, name), Walking: db.returning == name}
+		s := eventsdb.ReaderStatesRow{Name: name, Erasures: db.erasures, Paused: slices.Contains(db.pausedNames, name), Walking: db.returning == name}
 		for _, d := range db.owed {
 			if d.subscriber == name {
 				s.Owed, s.Onward = true, s.Onward || d.onward && d.live() && !db.ofOthers(d.key)

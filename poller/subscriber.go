@@ -85,6 +85,7 @@ func (o *owner) readStates(ctx context.Context) error {
 }
 
 func (o *owner) takeState(r *reader, state eventsdb.ReaderStatesRow) {
+	r.lanes.NoteErasures(state.Erasures)
 	if state.Owed && r.retries.None() {
 		r.retries.FromStart(time.Now())
 	}

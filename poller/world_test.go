@@ -32,6 +32,9 @@ type world struct {
 	refused   map[int64]bool              // the database did not take their outcomes: their order is not promised
 	followers map[*queue.Row][]*queue.Row // of a running event, in its batch
 
+	erased       map[int64]int64 // the number of each erased event's erasure; nil: nobody erases
+	erasuresRead int64           // by the loop
+
 	returned string   // a subscriber that was missing
 	succeeds bool     // other workers take over
 	foreign  bool     // ids that are not from the sequence
@@ -287,7 +290,9 @@ func (w *world) must(err error) {
 func (w *world) happen() {
 	switch below(19).Draw(w.T, "happens") {
 	case 0:
-		w.linger()
+		if w.linger(); w.erased != nil && below(3).Draw(w.T, "erase") == 2 {
+			w.erase()
+		}
 	case 1, 2:
 		if key := tableKey(1 + below(worldAggregates).Draw(w.T, "aggregate")); w.foreign || !w.db.writes(key) {
 			w.publish(w.db.begin(key))
@@ -395,6 +400,9 @@ func (w *world) start() bool {
 func (w *world) mayStart(r *queue.Row) {
 	name := w.names()[r.Subscriber]
 	w.Logf("start %d of %d for %s", r.ID, r.Aggregate.ID[15], name)
+	if w.startsErased(r) {
+		return
+	}
 	if !w.overlap {
 		known := w.db.lacked(name, w.db.record(r.ID))
 		if known == nil || known.RetryCount != r.RetryCount || !known.Owed && w.db.state(w.db.record(r.ID)) > queue.Due {

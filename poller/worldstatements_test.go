@@ -74,6 +74,7 @@ func (w *world) States(ctx context.Context) ([]eventsdb.ReaderStatesRow, error) 
 	if err := w.ask("look at the subscribers"); err != nil {
 		return nil, err
 	}
+	defer func(n int64) { w.erasuresRead = n }(w.db.erasures)
 	defer w.between()
 	return w.table().States(ctx)
 }

@@ -19,3 +19,14 @@ func TestCommandsShowAndTakeOwnKeys(t *testing.T) {
 	outboxOn(t, db, "events", "show", "invoice/2026/17").fails(t, exitUsage, "--aggregate invoice/2026/17")
 	shownLines(t, onTerminal(t, db, 160, "events", "list"), 160)
 }
+
+func TestPublishTakesOwnKeys(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	outboxOn(t, db, "publish", "--aggregate-type", "order", "--aggregate-id", "42", "--type", "Paid", "--data", "{}").succeeds(t)
+	execute(t, `{"aggregate_type": "order", "aggregate_id": 42, "type": "Paid", "data": {}}`, []string{"DATABASE_URL=" + db.URL}, "publish").succeeds(t)
+	if n := query[int](t, db, `SELECT count(*) FROM events.outbox
+		WHERE aggregate_id = events.aggregate_id('order', 42) AND payload #>> '{metadata,aggregate_key}' = '42'`); n != 2 {
+		t.Errorf("%d events have the key", n)
+	}
+}

@@ -73,7 +73,7 @@ func (q *Queries) HoldRoster(ctx context.Context, lockKey int32) error {
 }
 
 const ReaderStates = `-- name: ReaderStates :many
-SELECT s.name, (s.paused_at IS NOT NULL)::boolean AS paused, (s.walked IS NOT NULL)::boolean AS walking,
+SELECT s.name, (s.paused_at IS NOT NULL)::boolean AS paused, (s.walked IS NOT NULL)::boolean AS walking, s.erasures,
        EXISTS (SELECT FROM events.outbox_owed o WHERE o.subscriber = s.name ORDER BY o.next_retry_at DESC OFFSET 0)::boolean AS owed,
        EXISTS (SELECT FROM events.outbox_owed o
                WHERE o.subscriber = ANY (ARRAY[s.name]) AND o.onward AND isfinite(o.next_retry_at)
@@ -89,11 +89,12 @@ type ReaderStatesParams struct {
 }
 
 type ReaderStatesRow struct {
-	Name    string
-	Paused  bool
-	Walking bool
-	Owed    bool
-	Onward  bool
+	Name     string
+	Paused   bool
+	Walking  bool
+	Erasures int64
+	Owed     bool
+	Onward   bool
 }
 
 // What the fetch loop has to know of its subscribers. Indexes: outbox_owed_due_idx,
@@ -111,6 +112,7 @@ func (q *Queries) ReaderStates(ctx context.Context, arg ReaderStatesParams) ([]R
 			&i.Name,
 			&i.Paused,
 			&i.Walking,
+			&i.Erasures,
 			&i.Owed,
 			&i.Onward,
 		); err != nil {

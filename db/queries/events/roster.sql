@@ -73,7 +73,7 @@ WHERE o.subscriber || '' = sqlc.arg(subscriber)::text AND o.outbox_id = ANY (ARR
 -- name: ReaderStates :many
 -- What the fetch loop has to know of its subscribers. Indexes: outbox_owed_due_idx,
 -- outbox_owed_onward_idx.
-SELECT s.name, (s.paused_at IS NOT NULL)::boolean AS paused, (s.walked IS NOT NULL)::boolean AS walking,
+SELECT s.name, (s.paused_at IS NOT NULL)::boolean AS paused, (s.walked IS NOT NULL)::boolean AS walking, s.erasures,
        EXISTS (SELECT FROM events.outbox_owed o WHERE o.subscriber = s.name ORDER BY o.next_retry_at DESC OFFSET 0)::boolean AS owed,
        EXISTS (SELECT FROM events.outbox_owed o
                WHERE o.subscriber = ANY (ARRAY[s.name]) AND o.onward AND isfinite(o.next_retry_at)

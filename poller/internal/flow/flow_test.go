@@ -183,3 +183,15 @@ func TestFlappingKeepsTheLadder(t *testing.T) {
 		}
 	}
 }
+
+func TestParkedEventGetsNoErrorOfAnother(t *testing.T) {
+	t.Parallel()
+	w, refusal := newWorld(t), noGateway
+	refusal.Error = "no mail to ann@shop.test"
+	w.answer = func(Event) dispatch.Outcome { return refusal }
+	w.publish(20, "Paid")
+	w.run(time.Second)
+	if o := w.Park(Event{ID: 21, Kind: Kind{Type: "Paid"}}, noon); o == nil || o.Error != parked {
+		t.Errorf("%+v", o)
+	}
+}

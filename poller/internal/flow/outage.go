@@ -79,6 +79,10 @@ func (c *Control) Recalls() (recalls []Recall) {
 // Then memory must keep room for new events.
 func (c *Control) Doubtful() bool { return c.outage.away && !c.outage.sure }
 
+// parked is the error of a parked event. The outage's own error can quote the data of another
+// aggregate, whose erasure would not find that copy.
+const parked = "not tried: the receiver is away"
+
 // Park returns the outcome with which a waiting event may leave a full memory without a call, or
 // nil if the event has to stay.
 func (c *Control) Park(e Event, now time.Time) *dispatch.Outcome {
@@ -86,7 +90,7 @@ func (c *Control) Park(e Event, now time.Time) *dispatch.Outcome {
 	if !c.Doubtful() || !failed || c.outage.rejects && !e.Retry {
 		return nil
 	}
-	return freeRetry(c.outage.reason, longestProbe, now)
+	return freeRetry(parked, longestProbe, now)
 }
 
 func (u *outage) permit(now time.Time) (p Permit, later time.Time) {

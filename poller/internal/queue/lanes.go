@@ -57,6 +57,7 @@ type Lanes struct {
 	blocked     blocked
 	flow        flow.Control
 	recalls     []flow.Recall // whose events are in flight
+	erasures    int64         // see NoteErasures
 	paused      bool
 	closed      bool
 }

@@ -27,6 +27,10 @@ func (ls *Lanes) PassRange(key Aggregate, first, last int64) {
 func (ls *Lanes) Unload() {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
+	ls.unload()
+}
+
+func (ls *Lanes) unload() {
 	ls.fresh.remove(partition.All)
 	ls.retries.remove(partition.All)
 	for _, l := range ls.byKey {

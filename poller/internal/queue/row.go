@@ -60,6 +60,7 @@ type Row struct {
 	decoded *decoded // if several subscribers got the event from one fetch
 	in      *Lanes   // that it was offered to
 	lane    *lane    // that it was put into
+	stale   bool     // it was read before an erasure
 	again   bool     // it became due while in flight, and is read once more
 }
 

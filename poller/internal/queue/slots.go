@@ -204,6 +204,9 @@ func (ls *Lanes) putBack(l *lane, rows ...*Row) {
 	l.queue = slices.Insert(l.queue, 0, rows...)
 	slices.SortFunc(l.queue, func(a, b *Row) int { return cmp.Compare(a.ID, b.ID) })
 	ls.count(1, rows...)
+	if rows[0].stale {
+		ls.dropFrom(l, 0)
+	}
 	ls.arrange(l)
 }
 
