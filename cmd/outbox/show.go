@@ -1,16 +1,12 @@
 package main
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
-	"unicode"
-	"unicode/utf16"
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
@@ -82,15 +78,9 @@ type eventDetail struct {
 	now time.Time // by the database's clock
 }
 
-// MarshalJSON leaves out everything but the event.
-func (d eventDetail) MarshalJSON() ([]byte, error) { return json.Marshal(d.Detail) }
-
 func (d eventDetail) text(place screen.Screen) string {
 	return place.Facts(d.facts(place)) + "\n" + place.Facts(d.history()) + d.payload(place)
 }
-
-// mostPayload is how many lines of the payload a terminal shows.
-const mostPayload = 200
 
 // mostHistory is how many lines of its history a screen has for an event. The newest ones count.
 const mostHistory = 20
@@ -218,35 +208,6 @@ func (d eventDetail) standing(l admin.Lack) string {
 		text += ", the next is " + until(d.now, l.NextRetryAt)
 	}
 	return text
-}
-
-// payload returns the payload in lines. What a terminal could obey is escaped, as JSON allows.
-func (d eventDetail) payload(place screen.Screen) string {
-	if d.Payload == nil {
-		return "\nThe server cannot send the payload.\n"
-	}
-	var lines bytes.Buffer
-	_ = json.Indent(&lines, d.Payload, "", "  ") // PostgreSQL has checked it
-	var b strings.Builder
-	b.WriteString("\n")
-	text, rest := lines.String(), ""
-	if all := strings.SplitAfterN(text, "\n", mostPayload+1); place.Width > 0 && len(all) > mostPayload {
-		rest = all[mostPayload]
-		text = strings.TrimSuffix(text, rest)
-		rest = fmt.Sprintf("… %s more: -o json", counted(strings.Count(rest, "\n")+1, "line"))
-	}
-	for _, r := range text {
-		switch {
-		case r == '\n' || unicode.IsPrint(r):
-			b.WriteRune(r)
-		case r > 0xffff:
-			high, low := utf16.EncodeRune(r)
-			fmt.Fprintf(&b, `\u%04x\u%04x`, high, low)
-		default:
-			fmt.Fprintf(&b, `\u%04x`, r)
-		}
-	}
-	return b.String() + rest + "\n"
 }
 
 // later writes how many events wait for this one.
