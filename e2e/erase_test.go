@@ -63,6 +63,7 @@ func eraseUnder(t *testing.T, groups []string) {
 		cfg := outbox.Config{DatabaseURL: db.URL, Group: group, Audit: group == "", Retry: outbox.Ladder(never)}
 		workers = append(workers, startWorker(t, cfg, func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "mail", handler) }))
 	}
+	waitEqualParts(t, workers[:min(2, len(workers))])
 	db.Exec(t, `SELECT events.publish('customer', k, t, to_jsonb(k || '@shop.test'))
 		FROM unnest('{ann, ann, ann, bob, bob}'::text[], '{Registered, Slow, Queued, Failing, Blocked}'::text[]) u (k, t)`)
 	expect("customer/ann Registered", "customer/ann Slow", "customer/bob Failing")
