@@ -415,3 +415,13 @@ func TestNotFoundLeadsBack(t *testing.T) {
 		}
 	}
 }
+
+func TestErrorsWithoutRecordedAttempts(t *testing.T) {
+	t.Parallel()
+	s := open(t, nil)
+	s.shows(t, fmt.Sprint("event?id=", s.add(t, "Paid", dead)), "422 no")
+	id := s.add(t, "Paid", "published_at = now()")
+	s.db.Exec(t, `INSERT INTO events.outbox_owed
+		SELECT id, 'mail', aggregate_type, aggregate_id, false, 10, '410 gone', 'infinity' FROM events.outbox WHERE id = $1`, id)
+	s.shows(t, fmt.Sprint("event?id=", id), "410 gone")
+}

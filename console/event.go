@@ -179,10 +179,8 @@ func (p *eventPage) tell() {
 		s := step{Kind: "fail", Title: fmt.Sprintf("Attempt %d failed", tries[f.Subscriber]), Text: "after " + words.Duration(f.Took), Subscribers: []attempt{a}}
 		moments = append(moments, moment{f.At, s})
 	}
-	if unknown := d.Attempts - len(d.Failures); unknown > 0 && d.LastError != "" { // from before they were written down
-		moments = append(moments, moment{d.OccurredAt.Add(time.Millisecond), step{
-			Kind: "fail", Title: words.Events(int64(unknown), "attempt") + " failed", Subscribers: []attempt{{State: "bad", Error: d.LastError}},
-		}})
+	for _, s := range unrecorded(d) {
+		moments = append(moments, moment{d.OccurredAt.Add(time.Millisecond), s})
 	}
 	for _, a := range d.Actions {
 		moments = append(moments, moment{a.At, step{Kind: "past", Title: done[a.Verb], Text: d.Describe(a)}})
@@ -205,6 +203,23 @@ func (p *eventPage) tell() {
 		p.Timeline = append(p.Timeline, m.step)
 	}
 	p.foresee()
+}
+
+// unrecorded returns the failures that have an error and no attempt in the history.
+func unrecorded(d *admin.Detail) (steps []step) {
+	own := admin.Lack{Attempts: d.Attempts, LastError: d.LastError}
+	for i, l := range append([]admin.Lack{own}, d.LackedBy...) {
+		recorded := slices.ContainsFunc(d.Failures, func(f admin.Failure) bool { return i == 0 || f.Subscriber == l.Subscriber })
+		if recorded || l.LastError == "" || i > 0 && l.LastError == own.LastError {
+			continue
+		}
+		title := "Failed"
+		if l.Attempts > 0 {
+			title = words.Events(int64(l.Attempts), "attempt") + " failed"
+		}
+		steps = append(steps, step{Kind: "fail", Title: title, Subscribers: []attempt{{State: "bad", Name: l.Subscriber, Error: l.LastError}}})
+	}
+	return steps
 }
 
 // done says what an operator has done.
