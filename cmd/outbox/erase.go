@@ -51,7 +51,7 @@ has erased which aggregate id. Running workers drop the events that they have qu
 }
 
 func (e *eraser) choose(name string) error {
-	if e.aggregate != "" {
+	if e.aggregate != "" && e.aggregate != name {
 		return errors.New("it is given twice: erase one aggregate at a time")
 	}
 	e.aggregate = name
