@@ -402,6 +402,15 @@ func TestOwnKeys(t *testing.T) {
 	}
 }
 
+func TestAgesAreReadLikeFlags(t *testing.T) {
+	t.Parallel()
+	s := open(t, nil)
+	link := fmt.Sprint("event?id=", s.add(t, "Paid", ""))
+	for _, age := range []string{"", "0", "0d", "30D", "2+weeks", "1h0m0s"} {
+		s.shows(t, "events?newer-than="+age, link)
+	}
+}
+
 func TestNotFoundLeadsBack(t *testing.T) {
 	t.Parallel()
 	code, body := open(t, nil).request(t, "GET", "events/17", nil)

@@ -4,13 +4,13 @@ import (
 	"fmt"
 	"net/url"
 	"regexp"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/google/uuid"
 
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/lib/values"
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
@@ -42,7 +42,8 @@ func aggregateLink(name string) string {
 	return "events?" + url.Values{"state": {string(admin.All)}, "aggregate": {name}}.Encode()
 }
 
-var days = regexp.MustCompile(`^([0-9]{1,4})d$`)
+// noLimit matches a duration of zero, which a filter takes and a flag does not.
+var noLimit = regexp.MustCompile(`^(0[0.]*[a-zµ]*)*$`)
 
 // parseFilter reads the parameters of a list.
 func parseFilter(v url.Values) (f admin.Filter, err error) {
@@ -59,14 +60,10 @@ func parseFilter(v url.Values) (f admin.Filter, err error) {
 	}
 	for name, to := range map[string]*time.Duration{"older-than": &f.OlderThan, "newer-than": &f.NewerThan} {
 		text := v.Get(name)
-		if text == "" {
+		if noLimit.MatchString(text) {
 			continue
 		}
-		if m := days.FindStringSubmatch(text); m != nil {
-			n, _ := strconv.Atoi(m[1])
-			text = fmt.Sprintf("%dh", 24*n)
-		}
-		if *to, err = time.ParseDuration(text); err != nil {
+		if *to, err = values.Duration(text); err != nil {
 			return f, fmt.Errorf("%q is not a duration, such as 15m, 24h or 7d", text)
 		}
 	}
