@@ -2,6 +2,7 @@ package catalogue
 
 import (
 	"bytes"
+	"crypto/rand"
 	"flag"
 	"os"
 	"os/exec"
@@ -12,12 +13,10 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/testrig/installed"
 )
 
-var (
-	update = flag.Bool("update", false, "write the files of testdata anew")
-	node   = flag.String("node", "", "a folder whose node_modules has @asyncapi/parser: TestAsyncAPI validates with it")
-)
+var update = flag.Bool("update", false, "write the files of testdata anew")
 
 // several returns what two services define and workers have seen, with names that are hard to
 // write.
@@ -63,13 +62,11 @@ console.log(document ? 'valid, with ' + document.allMessages().length + ' messag
 process.exit(document && diagnostics.every(d => d.severity > 1) ? 0 : 1)
 `
 
-// TestAsyncAPI lets the official parser validate documents. `make test/asyncapi` installs it.
+// TestAsyncAPI lets the official parser validate documents.
 func TestAsyncAPI(t *testing.T) {
 	t.Parallel()
-	if *node == "" {
-		t.Skip("`make test/asyncapi` runs it")
-	}
-	file := filepath.Join(*node, "validate.mjs") // Node.js looks for node_modules beside it
+	installed.Program(t, "node")
+	file := filepath.Join(installed.File(t, "node"), "validate"+rand.Text()+".mjs") // Node.js looks for node_modules beside it
 	if err := os.WriteFile(file, []byte(validator), 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -44,9 +44,9 @@ func parse(text []byte) (*Document, error) {
 	if json.Unmarshal(text, &head) != nil || !strings.HasPrefix(strings.TrimSpace(head.AsyncAPI), "3.") {
 		return nil, nil
 	}
-	tokens := json.NewDecoder(bytes.NewReader(text))
-	tokens.UseNumber()
-	tree, err := readTree(tokens)
+	from := tokens{Decoder: json.NewDecoder(bytes.NewReader(text))}
+	from.UseNumber()
+	tree, err := readTree(&from)
 	root, _ := tree.(object)
 	channels, found := root.get("channels").(object)
 	if !found {

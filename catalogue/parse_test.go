@@ -110,6 +110,7 @@ func TestParseNamesCauseAndPlace(t *testing.T) {
 		{foreign(`{"required": true}`, "{}"), `Paid/payload/required" is not an array`},
 		{strings.Replace(foreign("{}", "{}"), "1.0", "1.5", 1), `x-version": "1.5" is not a whole number`},
 		{strings.Repeat("[", 201), "limit of 200 levels"},
+		{foreign("{}", strings.Repeat("[],", maxValues)+"[]"), "limit of 1,000,000"},
 		{chain(300, "NEXT"), "limit of 200 levels"},
 		{chain(40, `{"properties": {"a": NEXT, "b": NEXT}}`), "limit of 128 MiB"},
 		{chain(40, `{"oneOf": [NEXT, NEXT]}`), "limit of 128 MiB"},

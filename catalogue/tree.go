@@ -9,14 +9,28 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/outbox/outbox/internal/lib/words"
 )
 
 // object is a JSON object. Its values are objects, []any, strings, json.Number, bools and nil.
 type object map[string]any
 
+// maxValues bounds the memory of a tree: an object of 7 bytes takes over 300 as a map.
+const maxValues = 1_000_000
+
+// tokens reads JSON, and counts its values.
+type tokens struct {
+	*json.Decoder
+	values int
+}
+
 // readTree reads the next value of valid JSON. It refuses an object that has a name twice, as after
 // a bad merge: encoding/json would keep the last value.
-func readTree(from *json.Decoder) (any, error) {
+func readTree(from *tokens) (any, error) {
+	if from.values++; from.values > maxValues {
+		return nil, fmt.Errorf("it has more values than the limit of %s", words.Count(maxValues))
+	}
 	token, err := from.Token()
 	switch token {
 	case json.Delim('['):

@@ -3,6 +3,8 @@ package main
 import (
 	"context"
 	"errors"
+	"os"
+	"strconv"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
@@ -86,11 +88,19 @@ func (a *app) readDocuments(files []string) (documents []*catalogue.Document, er
 			d, problem = catalogue.Parse(text)
 		}
 		if problem != nil {
-			err = errors.Join(err, usageErrorf("%s: %w", quoteValue(name), problem))
+			err = errors.Join(err, usageErrorf("%s: %w", quoteFile(name), problem))
 		}
 		documents = append(documents, d)
 	}
 	return documents, err
+}
+
+// quoteFile shows the name of a file that exists. Any other name may be an address by mistake.
+func quoteFile(name string) string {
+	if _, err := os.Stat(name); err == nil {
+		return strconv.Quote(name)
+	}
+	return quoteValue(name)
 }
 
 func (a *app) addSeen(ctx context.Context, addr *address, to *catalogue.Document) error {

@@ -92,6 +92,8 @@ func TestCatalogue(t *testing.T) {
 	})
 	t.Run("mistakes have another exit code than breaks", func(t *testing.T) {
 		t.Parallel()
+		empty := saved.File(t, "")
+		execute(t, "", nil, "catalogue", empty).fails(t, exitUsage, empty)
 		execute(t, "", nil, "catalogue").fails(t, exitUsage, "no database given")
 		execute(t, "", nil, "catalogue", "--check", paid1).fails(t, exitUsage, "--check needs two files")
 		execute(t, "", nil, "catalogue", "--check", "-", paid1).fails(t, exitUsage, `"-": it is empty`)
