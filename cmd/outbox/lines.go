@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"strings"
 	"time"
 
@@ -227,6 +228,9 @@ func checkLine(text []byte) error {
 	return nil
 }
 
+// exportedNumber matches 2 as exports of tables write it: 2.0 or "2".
+var exportedNumber = regexp.MustCompile(`^"?([1-9]\d*)(?:\.0)?"?$`)
+
 // set reads one field of a line.
 func (d *description) set(name string, value json.RawMessage) error {
 	switch name {
@@ -243,6 +247,9 @@ func (d *description) set(name string, value json.RawMessage) error {
 	case "type":
 		return decodeField(name, value, &d.Type)
 	case "version":
+		if whole := exportedNumber.FindSubmatch(value); whole != nil {
+			value = whole[1]
+		}
 		return decodeField(name, value, &d.Version)
 	case "correlation_id":
 		return decodeField(name, value, &d.CorrelationID)

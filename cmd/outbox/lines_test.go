@@ -34,6 +34,14 @@ func TestParseLine(t *testing.T) {
 			t.Errorf("%+v, %v", m, err)
 		}
 	})
+	t.Run("takes a version as exports write it", func(t *testing.T) {
+		t.Parallel()
+		for _, version := range []string{`20.0`, `"20"`} {
+			if m, err := parseLine([]byte(start + `,"type":"E","data":1,"version":` + version + "}")); m.Version != 20 {
+				t.Errorf("%s: %+v, %v", version, m, err)
+			}
+		}
+	})
 	for rest, want := range map[string]string{
 		`{"aggregate_type":7}`:                   "aggregate_type cannot be a number",
 		`[1]`:                                    "is not a JSON object",

@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/outbox/outbox/internal/testrig/installed"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -96,10 +97,7 @@ func redirected(t *testing.T, environ []string, redirection string, args ...stri
 	t.Helper()
 	cmd := process(t, environ, args...)
 	shell := []string{"sh", "-c", `exec "$0" "$@" ` + redirection}
-	path, err := exec.LookPath(shell[0])
-	if err != nil {
-		t.Skip("there is no shell to redirect with")
-	}
+	path := installed.Program(t, shell[0])
 	cmd.Path, cmd.Args = path, append(shell, cmd.Args...)
 	return cmd
 }

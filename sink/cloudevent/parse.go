@@ -132,16 +132,21 @@ func (a attributes) event(prefix string, data json.RawMessage, binary bool) (*Ev
 	return e, nil
 }
 
-// parseTime also takes what RFC 3339 allows and package time does not: small letters, and a leap
-// second. That becomes the next second, as in PostgreSQL.
-func parseTime(text string) (time.Time, error) {
+// parseTime also takes what RFC 3339 allows and package time does not: small letters, a space for
+// the T, and a leap second. That becomes the next second, as in PostgreSQL. The offset can have the
+// shorter forms of ISO 8601.
+func parseTime(text string) (t time.Time, err error) {
 	const seconds = len("2006-01-02T15:04")
-	text = strings.ToUpper(text)
+	text = strings.Replace(strings.ToUpper(text), " ", "T", 1)
 	var leap time.Duration
 	if len(text) > seconds && strings.HasPrefix(text[seconds:], ":60") {
 		text, leap = text[:seconds]+":59"+text[seconds+len(":60"):], time.Second
 	}
-	t, err := time.Parse(time.RFC3339, text)
+	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04:05Z0700", "2006-01-02T15:04:05Z07"} {
+		if t, err = time.Parse(layout, text); err == nil {
+			break
+		}
+	}
 	return t.Add(leap), err
 }
 

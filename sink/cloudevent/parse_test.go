@@ -93,3 +93,15 @@ func FuzzParse(f *testing.F) {
 		}
 	})
 }
+
+func TestTimesOfOtherProducers(t *testing.T) {
+	t.Parallel()
+	for _, text := range []string{"1970-01-01 00:00:01.5Z", "1970-01-01T05:30:01.5+0530", "1970-01-01 02:00:01.5+02"} {
+		if got, err := parseTime(text); got.UnixMilli() != 1500 {
+			t.Errorf("%s: %v, %v", text, got, err)
+		}
+	}
+	if got, err := parseTime("1970-01-01 00:00:01"); err == nil {
+		t.Errorf("a time without a zone is %v", got)
+	}
+}
