@@ -18,6 +18,7 @@ import (
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/lib/redact"
+	"github.com/outbox/outbox/internal/lib/values"
 )
 
 // Scheme is a kind of sink that an address names, such as nats://. Each broker has one, in a module
@@ -144,8 +145,12 @@ func (a *Address) Text(name string) string {
 	return a.known[i].Default
 }
 
-// Number returns an option that is a whole number and not negative.
+// Number returns an option that is a whole number and not negative. If its name ends in "-bytes",
+// it can have a unit, as in 4MB.
 func (a *Address) Number(name string) int {
+	if size, err := values.Size(a.Text(name)); err == nil && strings.HasSuffix(name, "-bytes") {
+		return size
+	}
 	n, err := strconv.ParseInt(a.Text(name), 10, 32)
 	if err != nil || n < 0 {
 		a.refuse(name, "a whole number")
@@ -155,7 +160,7 @@ func (a *Address) Number(name string) int {
 
 // Yes returns an option that is true or false.
 func (a *Address) Yes(name string) bool {
-	yes, err := strconv.ParseBool(a.Text(name))
+	yes, err := values.Bool(a.Text(name))
 	if err != nil {
 		a.refuse(name, "true or false")
 	}
@@ -165,7 +170,10 @@ func (a *Address) Yes(name string) bool {
 // Choice returns an option that is one of some words.
 func (a *Address) Choice(name string, words ...string) string {
 	text := a.Text(name)
-	if !slices.Contains(words, text) {
+	if slices.Contains(words, text) {
+		return text
+	}
+	if text = values.Word(text); !slices.Contains(words, text) {
 		a.refuse(name, "one of "+strings.Join(words, ", "))
 	}
 	return text

@@ -56,13 +56,13 @@ func Parse(spec string, opts Options) (Sink, error) {
 	switch {
 	case spec == "":
 		return nil, errors.New("no sink given: " + opts.choices())
-	case spec == "stdout":
+	case strings.EqualFold(spec, "stdout"):
 		w := opts.Stdout
 		if w == nil {
 			w = os.Stdout
 		}
 		return noNil(NewStdout(w, opts.Source))
-	case spec == "discard":
+	case strings.EqualFold(spec, "discard"):
 		return Discard{}, nil
 	case isHTTP(spec):
 		cfg := opts.Webhook

@@ -55,7 +55,7 @@ func TestParse(t *testing.T) {
 
 	t.Run("anything else is an error of one line that lists the choices", func(t *testing.T) {
 		t.Parallel()
-		for _, spec := range []string{"", "stdin", "Stdout", " stdout", "kafka://broker", "example.com/hook", "a\nb"} {
+		for _, spec := range []string{"", "stdin", "Stdot", " stdout", "kafka://broker", "example.com/hook", "a\nb"} {
 			s, err := Parse(spec, Options{Source: source})
 			if err == nil {
 				t.Errorf("Parse(%q) = %v", spec, s)
@@ -101,6 +101,22 @@ func TestSubscriberNames(t *testing.T) {
 		}
 		if got := to.Subscriber(); got != want {
 			t.Errorf("%s: %s, want %s", spec, got, want)
+		}
+	}
+}
+
+func TestWordsAsPeopleTypeThem(t *testing.T) {
+	t.Parallel()
+	a, err := Scheme{Options: []Option{{Name: "create"}, {Name: "format"}, {Name: "max-bytes"}}}.parse("x://h?create=yes&format=Binary&max-bytes=4MB")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !a.Yes("create") || a.Choice("format", "binary") != "binary" || a.Number("max-bytes") != 4<<20 || a.Err() != nil {
+		t.Errorf("options: %v", a.Err())
+	}
+	for _, spec := range []string{"STDOUT", "Discard"} {
+		if _, err := Parse(spec, Options{Source: "/shop"}); err != nil {
+			t.Error(err)
 		}
 	}
 }

@@ -11,18 +11,19 @@ import (
 
 	"github.com/outbox/outbox/internal/lib/redact"
 	"github.com/outbox/outbox/internal/lib/secretfile"
+	"github.com/outbox/outbox/internal/lib/values"
 	"github.com/outbox/outbox/sink"
 )
 
 // parseStatuses reads the HTTP statuses of --webhook-permanent.
 func parseStatuses(s string) ([]int, error) {
 	list := []int{}
-	if s == "none" {
+	if values.Word(s) == "none" {
 		return list, nil
 	}
 	var errs []error
-	for part := range strings.SplitSeq(s, ",") {
-		status, err := strconv.Atoi(strings.TrimSpace(part))
+	for _, part := range values.List(s) {
+		status, err := strconv.Atoi(part)
 		if err != nil {
 			return nil, fmt.Errorf("%s is not a list of HTTP statuses, such as 410,422, or none", quoteValue(s))
 		}
