@@ -33,7 +33,10 @@ const (
 var batchPatience = 100 * time.Millisecond
 
 // batches cuts NDJSON into batches of messages.
-type batches <-chan line
+type batches struct {
+	lines <-chan line
+	file  bool // all lines are there, so no batch has to end early
+}
 
 // line is one line that is not blank, or the error that ended reading.
 type line struct {
@@ -43,6 +46,11 @@ type line struct {
 
 // newBatches begins to read. The goroutine ends with r or ctx, but nothing can interrupt a read.
 func newBatches(ctx context.Context, r io.Reader) batches {
+	seeker, file := r.(io.Seeker)
+	if file {
+		_, err := seeker.Seek(0, io.SeekCurrent) // fails for a pipe
+		file = err == nil
+	}
 	lines := make(chan line) // without a buffer: each line can be long
 	go func() {
 		defer close(lines)
@@ -54,7 +62,7 @@ func newBatches(ctx context.Context, r io.Reader) batches {
 			}
 		}
 	}()
-	return lines
+	return batches{lines, file}
 }
 
 // batch is some messages, and the numbers of their lines.
@@ -74,7 +82,7 @@ func (b batches) next(ctx context.Context) (*batch, error) {
 			return nil, ctx.Err()
 		case <-patience:
 			return batch, nil
-		case l, more := <-b:
+		case l, more := <-b.lines:
 			if !more || l.err != nil {
 				return batch, l.err
 			}
@@ -84,7 +92,7 @@ func (b batches) next(ctx context.Context) (*batch, error) {
 			}
 			batch.messages, batch.numbers = append(batch.messages, m), append(batch.numbers, l.Number)
 			batch.bytes += len(l.Text)
-			if patience == nil {
+			if patience == nil && !b.file {
 				patience = time.After(batchPatience)
 			}
 		}

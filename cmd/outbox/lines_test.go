@@ -8,6 +8,8 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/outbox/outbox/internal/testrig/saved"
 )
@@ -183,3 +185,21 @@ var errBroken = errors.New("broken")
 type brokenReader struct{}
 
 func (brokenReader) Read([]byte) (int, error) { return 0, errBroken }
+
+// slowFile pauses before each read for longer than a batch from a pipe would wait.
+type slowFile struct{ *strings.Reader }
+
+func (f slowFile) Read(p []byte) (int, error) {
+	time.Sleep(2 * batchPatience)
+	return f.Reader.Read(p[:len(eventLine(1))])
+}
+
+func TestBatchesOfASlowFileAreFull(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		b, err := newBatches(t.Context(), slowFile{strings.NewReader(eventLines(3))}).next(t.Context())
+		if err != nil || len(b.messages) != 3 {
+			t.Errorf("%+v, %v", b, err)
+		}
+	})
+}
