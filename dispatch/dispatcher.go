@@ -21,7 +21,7 @@ type Config struct {
 	// Retry decides when a failed event is tried again. Defaults to [DefaultRetry].
 	Retry RetryPolicy
 	// MaxAttempts is the number of attempts after which a failing event is dead: with 10,
-	// the tenth failure is. Attempts count for the event, not for each subscriber.
+	// the tenth failure is. Attempts count for each subscriber.
 	// Defaults to [DefaultMaxAttempts].
 	MaxAttempts int
 	// Timeout is how long one handler call may take before its context is cancelled.
