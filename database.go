@@ -41,6 +41,7 @@ type database struct {
 	main    *pgx.ConnConfig // the address of the pool
 	direct  *pgx.ConnConfig // the address for LISTEN and advisory locks
 	split   bool            // the two are different
+	pooled  bool            // there is no direct address: see [Config.Pooled]
 	// prepare is the pool's BeforeConnect, by which services give each connection a new password.
 	prepare func(context.Context, *pgx.ConnConfig) error
 	facts   preflight.Facts
@@ -50,7 +51,7 @@ type database struct {
 // connect opens the pool. It checks that a worker can work on the database, and that the direct
 // address leads to the same one.
 func (w *Worker) connect(ctx context.Context) (db *database, err error) {
-	db = &database{pool: w.cfg.Pool, timeout: w.cfg.ConnectTimeout}
+	db = &database{pool: w.cfg.Pool, pooled: w.cfg.Pooled, timeout: w.cfg.ConnectTimeout}
 	defer func() {
 		if err != nil {
 			db.close()
@@ -86,6 +87,9 @@ func (w *Worker) connect(ctx context.Context) (db *database, err error) {
 		return db, err
 	}
 	w.noteSchema(db.facts.Version)
+	if db.pooled {
+		return db, nil
+	}
 	conn, err := db.connectListener(checking)
 	if err != nil {
 		return db, fmt.Errorf("connect to the direct address: %w", err)
@@ -114,6 +118,9 @@ func openPool(ctx context.Context, cfg Config) (*pgxpool.Pool, error) {
 	config.ConnConfig.ConnectTimeout = cfg.ConnectTimeout
 	if config.ConnConfig.RuntimeParams["application_name"] == "" {
 		config.ConnConfig.RuntimeParams["application_name"] = pgnames.Application + "pool"
+	}
+	if mode := &config.ConnConfig.DefaultQueryExecMode; cfg.Pooled && *mode == pgx.QueryExecModeCacheStatement {
+		*mode = pgx.QueryExecModeDescribeExec // for the transactions of handlers and hooks: a pooler loses prepared statements
 	}
 	pool, err := pgxpool.NewWithConfig(ctx, config)
 	if err != nil {
@@ -153,6 +160,9 @@ func (db *database) dial(ctx context.Context, address *pgx.ConnConfig, role stri
 		}
 	}
 	config.ConnectTimeout = min(cmp.Or(config.ConnectTimeout, patience), patience)
+	if db.pooled {
+		return pgsession.ConnectPooled(ctx, config)
+	}
 	config.DefaultQueryExecMode = pgx.QueryExecModeCacheStatement
 	config.StatementCacheCapacity = max(config.StatementCacheCapacity, preparedStatements)
 	return pgx.ConnectConfig(ctx, pgsession.Config(config, role))
@@ -190,8 +200,8 @@ func (db *database) open(ctx context.Context, address *pgx.ConnConfig, role stri
 	ctx, cancel := context.WithTimeout(ctx, db.timeout)
 	defer cancel()
 	conn, err := db.dial(ctx, address, role, patience)
-	if err != nil {
-		return nil, err
+	if err != nil || db.pooled {
+		return conn, err
 	}
 	if err := pgsession.CheckDirect(ctx, db.pool, conn); err != nil {
 		_ = conn.Close(ctx) // the first error says why

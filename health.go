@@ -31,7 +31,8 @@ type Health struct {
 	// Keeper is true at the one owner that also counts the backlog, archives, and tells publishers
 	// whether to notify.
 	Keeper bool
-	// Connected is true while a session listens for notifications.
+	// Connected is true while a session listens for notifications. None does with [Config.Pooled] or
+	// in Drain, and that is no fault.
 	Connected bool
 	// Listening is true while notifications are known to arrive.
 	Listening bool
@@ -141,6 +142,9 @@ func (w *Worker) watchObstacles(ctx context.Context, db *database) {
 	for pause.For(ctx, obstacleInterval) == nil {
 		asking, cancel := context.WithTimeout(ctx, readyTimeout)
 		_ = w.checkObstacles(asking, eventsdb.New(pgsession.Statements(db.pool))) // others report an outage
+		if w.listener.Load() == nil {                                             // else the listener's probes read it
+			_ = w.clock.read(asking, db.pool, w.cfg.Log)
+		}
 		cancel()
 	}
 }

@@ -50,6 +50,9 @@ func TestDrain(t *testing.T) {
 	for name, config := range map[string]func(*testing.T, *pgtest.DB) outbox.Config{
 		"alone":      func(_ *testing.T, db *pgtest.DB) outbox.Config { return outbox.Config{DatabaseURL: db.URL} },
 		"in a group": func(_ *testing.T, db *pgtest.DB) outbox.Config { return outbox.Config{Pool: db.Pool, Group: "billing"} },
+		"pooled": func(t *testing.T, db *pgtest.DB) outbox.Config {
+			return outbox.Config{DatabaseURL: pgbouncer(t, db), Pooled: true, Group: "billing"}
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

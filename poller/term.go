@@ -44,6 +44,10 @@ func (p *Poller) own(ctx, asking context.Context) *member.Ownership {
 	}
 }
 
+// pooledLook is the pause of a pooled worker after a poll that has found events. It doubles with
+// each poll that finds none.
+const pooledLook = 10 * time.Millisecond
+
 // registerPause is the wait after a registration that failed.
 const registerPause = time.Second
 
@@ -73,6 +77,7 @@ func (p *Poller) serve(ctx, asking context.Context, o *member.Ownership) error {
 // [errReplaced] or [errUnregistered]. The first work of a session checks the events in memory.
 func (p *Poller) work(ctx, asking context.Context, o *member.Ownership, has *heldPartitions, first bool) error {
 	s := session.New(o.Conn, o.PID, p.cfg.Pool, p.fetchFailed)
+	s.Hold = o.Hold
 	p.memory().Discard() // what a handler of an earlier term has put back
 	defer p.memory().Discard()
 	ctx, stopGate := context.WithCancel(ctx)
@@ -84,7 +89,12 @@ func (p *Poller) work(ctx, asking context.Context, o *member.Ownership, has *hel
 	}
 	p.session.Store(s)
 	if !p.cfg.Share {
-		if p.drain == nil { // a drain never sleeps
+		switch {
+		case p.drain != nil: // it never sleeps
+		case o.Hold != nil:
+			p.paceLimits.Look, p.paceLimits.LookAtMost = min(pooledLook, p.cfg.DegradedPollInterval), p.cfg.DegradedPollInterval
+			g.LeaveOpen()
+		default:
 			g.Start(ctx, &p.gates)
 		}
 		p.decided()

@@ -116,6 +116,7 @@ func addRunFlags(cmd *cobra.Command) *runFlags {
 	flags.BoolVar(&f.once, "once", false, "deliver the events that are due, and exit; the exit code is 75 if another worker is at work")
 	f.database.add(cmd)
 	flags.StringVar(&c.ListenURL, "listen-url", "", "a direct database `URL`, if --database-url is that of a transaction pooler")
+	flags.BoolVar(&c.Pooled, "pooled", false, "work through a transaction pooler alone: poll for events, and let one replica work while the others stand by")
 	flags.StringVar(&f.source, "source", "", "the CloudEvents source of every event, a `URI` or path (default /outbox/<database>)")
 	flags.Func("webhook-header", "an additional `header`, such as 'X-Api-Key: …'. 'X-Api-Key: @FILE' takes the value from a file. Repeat it for several", func(s string) error {
 		return addHeaders(&f.webhook, s)
@@ -282,6 +283,9 @@ func (f *runFlags) checkDatabase(ctx context.Context, addr *address, c outbox.Co
 	if err := program.Check(ctx, eventsdb.New(conn)); err != nil {
 		return err
 	}
+	if c.Pooled {
+		return checkPooler(ctx, addr, conn, c.Group)
+	}
 	for range 3 { // as for listener, owner and gate: a session pooler must have room for all
 		direct, err := cmp.Or(f.listen, addr).connectDirect(ctx, conn, "dry-run")
 		if err != nil {
@@ -334,6 +338,9 @@ func (a *app) workerConfig(cmd *cobra.Command, f *runFlags, addr *address) (outb
 	}
 	if f.once && c.ArchiveAt != "" {
 		errs = append(errs, usageErrorf("%s does not wait for %s: run `outbox archive` instead", a.spelled("once"), a.spelled("archive-at")))
+	}
+	if c.Pooled && c.ListenURL != "" {
+		errs = append(errs, usageErrorf("%s is for databases without a direct address: leave it out, or %s", a.spelled("pooled"), a.spelled("listen-url")))
 	}
 	if c.ListenURL != "" {
 		var err error

@@ -107,6 +107,7 @@ SELECT a.pid::int AS pid, COALESCE(a.usename, '')::text AS user_name, COALESCE(a
        COALESCE(starts_with(a.state, 'idle'), false)::boolean AS idle, extract(epoch FROM clock_timestamp() - a.xact_start)::float8 AS open_s
 FROM pg_catalog.pg_stat_activity a
 WHERE a.datname = current_database() AND a.backend_type = 'client backend' AND a.pid <> pg_backend_pid()
+  AND NOT (starts_with(a.application_name, 'outbox/owner') AND a.application_name LIKE '%) +pooled') -- it has no snapshot
   AND a.xact_start < clock_timestamp() - interval '1 second'
       * CASE WHEN starts_with(a.state, 'idle') THEN $1::float8 ELSE $2::float8 END
 ORDER BY a.xact_start

@@ -75,6 +75,29 @@ func (q *Queries) GiveWhole(ctx context.Context, partitionKey int32) (bool, erro
 	return given, err
 }
 
+const HoldProgram = `-- name: HoldProgram :exec
+SELECT pg_advisory_xact_lock_shared($1::int, $2::int),
+       (SELECT count(pg_advisory_xact_lock_shared($3::int, hashtext(name))) FROM unnest($4::text[]) AS name)
+`
+
+type HoldProgramParams struct {
+	ProgramKey    int32
+	Program       int32
+	SubscriberKey int32
+	Names         []string
+}
+
+// The locks of StandBy and HoldSubscribers, until the end of the transaction.
+func (q *Queries) HoldProgram(ctx context.Context, arg HoldProgramParams) error {
+	_, err := q.db.Exec(ctx, HoldProgram,
+		arg.ProgramKey,
+		arg.Program,
+		arg.SubscriberKey,
+		arg.Names,
+	)
+	return err
+}
+
 const Join = `-- name: Join :one
 SELECT pg_try_advisory_lock_shared($1::int, 0) AS joined
 `
@@ -363,6 +386,40 @@ func (q *Queries) TerminateSession(ctx context.Context, pid int32) (bool, error)
 	return pg_terminate_backend, err
 }
 
+const TryHold = `-- name: TryHold :one
+SELECT pg_is_in_recovery() AS in_recovery, pg_backend_pid() AS pid, pg_postmaster_start_time()::timestamptz AS server_started,
+       (CASE WHEN pg_is_in_recovery() THEN false
+             WHEN NOT pg_try_advisory_xact_lock_shared($1::int, to_regclass('events.outbox')::oid::int) THEN false
+             WHEN NOT pg_try_advisory_xact_lock($1::int, 0) THEN false
+             ELSE set_config('application_name', $2::text, true) IS NOT NULL END)::boolean AS owned
+`
+
+type TryHoldParams struct {
+	LockKey     int32
+	Application string
+}
+
+type TryHoldRow struct {
+	InRecovery    bool
+	Pid           int32
+	ServerStarted pgtype.Timestamptz
+	Owned         bool
+}
+
+// TryOwn for a pooled worker, until the end of the transaction. For so long the session has an
+// owner's name. to_regclass does not lock the table.
+func (q *Queries) TryHold(ctx context.Context, arg TryHoldParams) (TryHoldRow, error) {
+	row := q.db.QueryRow(ctx, TryHold, arg.LockKey, arg.Application)
+	var i TryHoldRow
+	err := row.Scan(
+		&i.InRecovery,
+		&i.Pid,
+		&i.ServerStarted,
+		&i.Owned,
+	)
+	return i, err
+}
+
 const TryOwn = `-- name: TryOwn :one
 
 SELECT pg_is_in_recovery() AS in_recovery, pg_backend_pid() AS pid,
@@ -442,6 +499,21 @@ func (q *Queries) TryWhole(ctx context.Context, partitionKey int32) (bool, error
 	var locked bool
 	err := row.Scan(&locked)
 	return locked, err
+}
+
+const TunePooled = `-- name: TunePooled :exec
+SELECT set_config('plan_cache_mode', 'force_generic_plan', true), set_config('enable_seqscan', 'off', true),
+       set_config('enable_bitmapscan', 'off', true), set_config('enable_sort', 'off', true), set_config('jit', 'off', true),
+       set_config('lock_timeout', '20s', true),
+       1 / (pg_postmaster_start_time() = $1::timestamptz)::int
+`
+
+// TuneSession for one statement of a pooled owner. Nobody can ask about that statement, so a wait for
+// a lock must end before the connection counts as dead. Fails with a division by zero on a server
+// that was started at another time.
+func (q *Queries) TunePooled(ctx context.Context, serverStarted pgtype.Timestamptz) error {
+	_, err := q.db.Exec(ctx, TunePooled, serverStarted)
+	return err
 }
 
 const TuneSession = `-- name: TuneSession :one

@@ -9,6 +9,20 @@ SELECT pg_is_in_recovery() AS in_recovery, pg_backend_pid() AS pid,
              WHEN NOT pg_try_advisory_lock_shared(sqlc.arg(lock_key)::int, to_regclass('events.outbox')::oid::int) THEN false
              ELSE pg_try_advisory_lock(sqlc.arg(lock_key)::int, 0) END)::boolean AS owned;
 
+-- name: TryHold :one
+-- TryOwn for a pooled worker, until the end of the transaction. For so long the session has an
+-- owner's name. to_regclass does not lock the table.
+SELECT pg_is_in_recovery() AS in_recovery, pg_backend_pid() AS pid, pg_postmaster_start_time()::timestamptz AS server_started,
+       (CASE WHEN pg_is_in_recovery() THEN false
+             WHEN NOT pg_try_advisory_xact_lock_shared(sqlc.arg(lock_key)::int, to_regclass('events.outbox')::oid::int) THEN false
+             WHEN NOT pg_try_advisory_xact_lock(sqlc.arg(lock_key)::int, 0) THEN false
+             ELSE set_config('application_name', sqlc.arg(application)::text, true) IS NOT NULL END)::boolean AS owned;
+
+-- name: HoldProgram :exec
+-- The locks of StandBy and HoldSubscribers, until the end of the transaction.
+SELECT pg_advisory_xact_lock_shared(sqlc.arg(program_key)::int, sqlc.arg(program)::int),
+       (SELECT count(pg_advisory_xact_lock_shared(sqlc.arg(subscriber_key)::int, hashtext(name))) FROM unnest(sqlc.arg(names)::text[]) AS name);
+
 -- name: TryShare :one
 -- TryOwn for a worker that shares the outbox: it is refused while one works alone. The second key of the other lock stands for how
 -- the worker is set up. Nobody takes that exclusively: it is there to be seen. The partition of a sample shows whether this server
@@ -138,6 +152,15 @@ SELECT set_config('plan_cache_mode', 'force_generic_plan', false) AS plan_cache_
        set_config('enable_sort', 'off', false) AS enable_sort,
        set_config('jit', 'off', false) AS jit,
        pg_postmaster_start_time()::timestamptz AS server_started;
+
+-- name: TunePooled :exec
+-- TuneSession for one statement of a pooled owner. Nobody can ask about that statement, so a wait for
+-- a lock must end before the connection counts as dead. Fails with a division by zero on a server
+-- that was started at another time.
+SELECT set_config('plan_cache_mode', 'force_generic_plan', true), set_config('enable_seqscan', 'off', true),
+       set_config('enable_bitmapscan', 'off', true), set_config('enable_sort', 'off', true), set_config('jit', 'off', true),
+       set_config('lock_timeout', '20s', true),
+       1 / (pg_postmaster_start_time() = sqlc.narg(server_started)::timestamptz)::int;
 
 -- name: ForgetPlans :exec
 -- Comes before the owner's statements that write. No order forces their indexes, so their plans

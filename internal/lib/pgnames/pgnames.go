@@ -104,6 +104,17 @@ func OwnerRole(destination string) string {
 	return "owner (" + shorten(destination, "") + ")"
 }
 
+// pooledMark ends the application_name of a pooled owner. The query OpenTransactions knows it too.
+const pooledMark = " +pooled"
+
+// PooledApplication returns the application_name of a pooled owner's transaction.
+func PooledApplication(destination string) string {
+	return Application + OwnerRole(destination) + pooledMark
+}
+
+// Pooled reports whether an owner's application_name comes from [PooledApplication].
+func Pooled(application string) bool { return strings.HasSuffix(application, ")"+pooledMark) }
+
 // checksum ends a destination that was cut.
 var checksum = regexp.MustCompile(`~[0-9a-f]{8}$`)
 

@@ -32,7 +32,7 @@ const stepTimeout = 30 * time.Second
 // Register writes down the subscribers, and gives them the events that had none. conn holds the
 // owner's lock of the group with that number. After an error the worker must not read.
 func (r *Registrar) Register(ctx context.Context, conn *pgx.Conn, number int16) error {
-	q := eventsdb.New(pgsession.Pinned(conn))
+	q := eventsdb.New(pgsession.OfOwner(conn))
 	if err := repeat(ctx, func(ctx context.Context) (bool, error) { return r.save(ctx, conn, q, number) }); err != nil {
 		return fmt.Errorf("write down the subscribers: %w", err)
 	}
@@ -59,8 +59,10 @@ func repeat(ctx context.Context, step func(context.Context) (more bool, err erro
 
 // save takes the roster one step towards the program. A replica of a known program locks nothing.
 func (r *Registrar) save(ctx context.Context, conn *pgx.Conn, q *eventsdb.Queries, number int16) (more bool, err error) {
-	if err := q.HoldSubscribers(ctx, eventsdb.HoldSubscribersParams{LockKey: pgnames.SubscriberLock, Names: r.Names()}); err != nil {
-		return false, err
+	if !pgsession.IsPooled(conn) { // else the transaction with the ownership has these locks
+		if err := q.HoldSubscribers(ctx, eventsdb.HoldSubscribersParams{LockKey: pgnames.SubscriberLock, Names: r.Names()}); err != nil {
+			return false, err
+		}
 	}
 	if r.Since.IsZero() { // kept for later: a failover can lose the registration
 		now, err := q.RosterTime(ctx)

@@ -41,6 +41,7 @@ type Elector struct {
 type Config struct {
 	Connect     func(context.Context) (*pgx.Conn, error)
 	Group       string
+	Subscribers []string    // their stored names
 	Program     int32       // a checksum of the subscribers and their settings
 	Setup       int32       // the same for a worker that shares the outbox; 0: it works alone
 	Destination string      // of this worker's events
@@ -61,6 +62,7 @@ func (o *Elector) Nudge() { pause.Signal(o.nudges) }
 func (o *Elector) Lose(ctx context.Context, held *Ownership, cause error) {
 	o.change("owner_lost", cause)
 	o.Failed(cause)
+	held.Hold.End(ctx)
 	session.Close(ctx, held.Conn)
 }
 
@@ -79,9 +81,10 @@ const (
 // Ownership is a session that holds the lock.
 type Ownership struct {
 	Conn   *pgx.Conn
-	PID    int32     // of the server's process
-	Server time.Time // when it was started
-	Number int16     // of the group
+	Hold   *session.Hold // has the lock in place of Conn, if that is pooled; else nil
+	PID    int32         // of the server's process
+	Server time.Time     // when it was started
+	Number int16         // of the group
 	locks  locks
 }
 
@@ -116,28 +119,36 @@ func (o *Elector) Acquire(ctx context.Context) *Ownership {
 
 // stand tries the lock until it is granted, or the connection fails.
 func (o *Elector) stand(ctx context.Context, conn *pgx.Conn) (*Ownership, error) {
-	queries := eventsdb.New(pgsession.Pinned(conn))
-	number, err := o.introduce(ctx, queries)
+	if pgsession.IsPooled(conn) {
+		return o.standPooled(ctx, conn)
+	}
+	return o.await(ctx, conn, func(ctx context.Context) (*Ownership, error) { return o.try(ctx, conn) })
+}
+
+// errInRecovery makes the worker connect again: the address may lead to the new primary by now.
+var errInRecovery = errors.New("the server is a standby (in recovery): no worker can own an outbox there")
+
+// await repeats try until that returns the ownership or an error.
+func (o *Elector) await(ctx context.Context, conn *pgx.Conn, try func(context.Context) (*Ownership, error)) (*Ownership, error) {
+	number, err := o.introduce(ctx, conn)
 	if err != nil {
 		return nil, err
 	}
 	var inspect time.Time // at once: who holds the lock may be no worker at all
 	for {
-		result, err := o.try(ctx, queries)
+		trying, cancel := context.WithTimeout(ctx, 2*session.Lease)
+		held, err := try(trying)
+		cancel()
 		switch {
+		case errors.Is(err, errInRecovery):
+			o.Refused()
+			return nil, err
 		case err != nil:
 			return nil, err
-		case result.InRecovery:
-			// The address may lead to the new primary by now: connect again rather than wait here.
-			o.Refused()
-			return nil, errors.New("the server is a standby (in recovery): no worker can own an outbox there")
-		case result.Owned:
-			tuned, err := queries.TuneSession(ctx)
-			if err != nil {
-				return nil, fmt.Errorf("set up the owner's session: %w", err)
-			}
+		case held != nil:
 			o.change("owner", nil)
-			return &Ownership{Conn: conn, Number: number, PID: result.Pid, Server: tuned.ServerStarted.Time}, nil
+			held.Number = number
+			return held, nil
 		}
 		o.change("standby", nil)
 		o.Refused()
@@ -157,7 +168,8 @@ func (o *Elector) stand(ctx context.Context, conn *pgx.Conn) (*Ownership, error)
 }
 
 // introduce finds the keys of the group, and shows the worker's program to operators.
-func (o *Elector) introduce(ctx context.Context, queries *eventsdb.Queries) (int16, error) {
+func (o *Elector) introduce(ctx context.Context, conn *pgx.Conn) (int16, error) {
+	queries := eventsdb.New(pgsession.OfOwner(conn))
 	ctx, cancel := context.WithTimeout(ctx, 2*session.Lease)
 	defer cancel()
 	number, err := roster.Number(ctx, queries, o.Group)
@@ -165,6 +177,9 @@ func (o *Elector) introduce(ctx context.Context, queries *eventsdb.Queries) (int
 		return 0, err
 	}
 	o.keys = pgnames.KeysOf(number)
+	if pgsession.IsPooled(conn) { // it has no session to show
+		return number, nil
+	}
 	return number, o.standBy(ctx, queries)
 }
 
@@ -185,19 +200,28 @@ func (o *Elector) change(state string, err error) {
 	}
 }
 
-func (o *Elector) try(ctx context.Context, queries *eventsdb.Queries) (eventsdb.TryOwnRow, error) {
-	ctx, cancel := context.WithTimeout(ctx, 2*session.Lease)
-	defer cancel()
+// try returns the ownership if the session of conn gets the lock, and else nil.
+func (o *Elector) try(ctx context.Context, conn *pgx.Conn) (*Ownership, error) {
+	queries := eventsdb.New(pgsession.Pinned(conn))
 	result, err := eventsdb.TryOwnRow{}, error(nil)
 	if o.Setup != 0 {
 		result, err = o.tryShare(ctx, queries)
 	} else {
 		result, err = queries.TryOwn(ctx, o.keys.Owner)
 	}
-	if err != nil {
-		return result, fmt.Errorf("try to own the outbox: %w", err)
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("try to own the outbox: %w", err)
+	case result.InRecovery:
+		return nil, errInRecovery
+	case !result.Owned:
+		return nil, nil
 	}
-	return result, nil
+	tuned, err := queries.TuneSession(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("set up the owner's session: %w", err)
+	}
+	return &Ownership{Conn: conn, PID: result.Pid, Server: tuned.ServerStarted.Time}, nil
 }
 
 // sample is any id that is no palindrome.
@@ -231,12 +255,14 @@ func (o *Elector) tryShare(ctx context.Context, queries *eventsdb.Queries) (resu
 }
 
 // Release gives ownership back after the last settle, and tells the standbys.
-func (o *Elector) Release(ctx context.Context, conn *pgx.Conn) {
+func (o *Elector) Release(ctx context.Context, held *Ownership) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
 	defer cancel()
-	defer session.Close(ctx, conn) // which releases the lock too
-	queries := eventsdb.New(pgsession.Pinned(conn))
-	if err := queries.ReleaseAll(ctx); err != nil {
+	defer session.Close(ctx, held.Conn) // which releases the lock too
+	queries := eventsdb.New(pgsession.OfOwner(held.Conn))
+	if held.Hold != nil {
+		held.Hold.End(ctx)
+	} else if err := queries.ReleaseAll(ctx); err != nil {
 		return
 	}
 	_ = queries.Notify(ctx, eventsdb.NotifyParams{Channel: pgnames.OfGroup(pgnames.ReleaseChannel, o.Group), Payload: ""}) // without it they find out within tryInterval

@@ -18,12 +18,13 @@ import (
 )
 
 // Session is the owner's dedicated connection. Every fetch runs on it, so that none can succeed
-// without ownership.
+// without ownership. On a pooled connection the hold confirms the ownership after each statement.
 type Session struct {
 	conn      *pgx.Conn
 	PID       int32         // of the server's process
 	Pinned    eventsdb.DBTX // conn, while it has the server session with the locks
 	Queries   *eventsdb.Queries
+	Hold      *Hold // of a pooled connection; set it before Watch
 	pool      *pgxpool.Pool
 	waiting   func() time.Duration  // for the server's next bytes
 	late      func(error)           // told of a statement that takes long
@@ -52,7 +53,7 @@ var started = time.Now()
 // New wraps the connection of the server's process pid. The watchdog asks about that process
 // through the pool, and calls late for a statement that takes long.
 func New(conn *pgx.Conn, pid int32, pool *pgxpool.Pool, late func(error)) *Session {
-	pinned := pgsession.Pinned(conn)
+	pinned := pgsession.OfOwner(conn)
 	s := &Session{conn: conn, PID: pid, Pinned: pinned, Queries: eventsdb.New(pinned), pool: pool, waiting: pgsession.Waiting(conn), late: late}
 	s.answered.Store(int64(time.Since(started)))
 	return s
@@ -109,12 +110,21 @@ func (s *Session) Ask(ctx context.Context, name string, statement func(context.C
 		}
 		return fmt.Errorf("%s: %w", name, err)
 	}
-	s.answered.Store(int64(time.Since(started)))
+	owned := time.Since(started) // before the question: the process may freeze before it reads the answer
+	if s.Hold != nil {
+		if err := s.Hold.confirm(ctx); err != nil {
+			return fmt.Errorf("%s: %w", name, err)
+		}
+	}
+	s.answered.Store(int64(owned))
 	return nil
 }
 
 // Change is ask for a statement that writes: see the query ForgetPlans.
 func (s *Session) Change(ctx context.Context, name string, statement func(context.Context) error) error {
+	if s.Hold != nil { // it keeps no plans
+		return s.Ask(ctx, name, statement)
+	}
 	if err := s.Ask(ctx, name, s.Queries.ForgetPlans); err != nil {
 		return err
 	}
@@ -126,7 +136,9 @@ func (s *Session) Change(ctx context.Context, name string, statement func(contex
 func (s *Session) checkServer(ended <-chan struct{}) {
 	for statement := s.statement.Load(); statement%2 == 1 && s.statement.Load() == statement; {
 		ctx, cancel := context.WithTimeout(context.Background(), Silence)
-		if waited := s.waiting(); waited >= Silence {
+		if waited := s.waiting(); s.Hold != nil {
+			s.judgePooled(waited)
+		} else if waited >= Silence {
 			state, err := AsLogin(ctx, s.pool, (*eventsdb.Queries).SessionState, s.PID)
 			if s.waiting() >= waited { // nothing has arrived meanwhile
 				s.judge(ctx, waited, state, err)
@@ -154,6 +166,17 @@ func (s *Session) judge(ctx context.Context, waited time.Duration, state string,
 		s.GiveUp(errSilent)
 	case waited >= Lease: // no handler starts any more
 		s.late(errLate(waited))
+	}
+}
+
+// judgePooled decides by the time alone: the process that runs the statement is not known.
+func (s *Session) judgePooled(waited time.Duration) {
+	err := fmt.Errorf("the pooler has not answered for %s: is its pool exhausted, or does something hold a lock on events.outbox?", waited.Round(time.Second))
+	switch {
+	case waited >= silenceAlone:
+		s.GiveUp(err)
+	case waited >= Lease:
+		s.late(err)
 	}
 }
 

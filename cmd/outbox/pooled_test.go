@@ -1,0 +1,202 @@
+//go:build unix
+
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
+)
+
+var pooledInFull = flag.Bool("pooled.full", false, "give TestPooledReplicas 20,000 events, wait for the server to end frozen owners, and check the p99")
+
+// pooledOwner ends a query about the transaction with the lock.
+const pooledOwner = ` FROM pg_stat_activity WHERE datname = current_database() AND application_name LIKE '%+pooled'`
+
+// numbered publishes numbered events, and checks them as a webhook.
+type numbered struct {
+	t    *testing.T
+	db   *pgtest.DB
+	sent int
+
+	mu      sync.Mutex
+	seen    map[int]bool
+	repeats int
+	waits   []time.Duration
+}
+
+const numberedAggregates = 20
+
+func (r *numbered) publish(events int, pause time.Duration) {
+	for range events {
+		execSQL(r.t, r.db, "SELECT events.publish('order', $1::int, 'Placed', jsonb_build_object('n', $2::int, 'at', clock_timestamp()))", r.sent%numberedAggregates, r.sent)
+		r.sent++
+		time.Sleep(rand.N(2*pause + 1))
+	}
+}
+
+func (r *numbered) ServeHTTP(_ http.ResponseWriter, request *http.Request) {
+	var e struct {
+		N  int
+		At time.Time
+	}
+	if json.NewDecoder(request.Body).Decode(&e) != nil {
+		return // its sender was killed
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch n := e.N; {
+	case r.seen[n]:
+		r.repeats++
+	case n >= numberedAggregates && !r.seen[n-numberedAggregates]:
+		r.t.Errorf("event %d has overtaken %d", n, n-numberedAggregates)
+	}
+	r.seen[e.N], r.waits = true, append(r.waits, time.Since(e.At))
+}
+
+// arrived waits for all events, and returns the p99 of their waits since its last call.
+func (r *numbered) arrived(phase string) time.Duration {
+	eventually(r.t, r.db, true, "SELECT count(published_at) = count(*) FROM events.outbox")
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if len(r.seen) != r.sent {
+		r.t.Fatalf("%s: %d of %d events have arrived", phase, len(r.seen), r.sent)
+	}
+	slices.Sort(r.waits)
+	p99 := r.waits[len(r.waits)*99/100]
+	r.t.Logf("%s: p50 %s, p99 %s; %d events and %d repeats so far", phase, r.waits[len(r.waits)/2], p99, r.sent, r.repeats)
+	r.waits = nil
+	return p99
+}
+
+type pooledReplica struct {
+	*exec.Cmd
+	log *output
+}
+
+func startReplica(t *testing.T, address string, args []string, role string) pooledReplica {
+	t.Helper()
+	short := process(t, []string{"DATABASE_URL=" + address})
+	r := pooledReplica{exec.CommandContext(t.Context(), short.Path, args...), newOutput()} // without the time limit
+	r.Env, r.Stderr = short.Env, r.log
+	if err := r.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if _ = r.Wait(); t.Failed() {
+			t.Log(r.log)
+		}
+	})
+	r.log.waitFor(t, contains(`"ready"`))
+	r.log.waitFor(t, contains(`"`+role+`"`))
+	return r
+}
+
+func (r pooledReplica) signal(t *testing.T, s os.Signal) {
+	t.Helper()
+	if err := r.Process.Signal(s); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// Two replicas behind PgBouncer are killed and frozen in turn, while events come.
+func TestPooledReplicas(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	pooler := db.At(db.PgBouncer(t, "pool_mode = transaction", "default_pool_size = 3").URL)
+	events := &numbered{t: t, db: db, seen: map[int]bool{}}
+	receiver := httptest.NewServer(events)
+	t.Cleanup(receiver.Close)
+	args := []string{"run", "--pooled", "--sink", receiver.URL + "/hook"}
+	outboxOn(t, pooler, append(args, "--dry-run")...).succeeds(t)
+	owner, standby := startReplica(t, pooler.URL, args, "owner"), startReplica(t, pooler.URL, args, "standby")
+
+	portion, rounds := 40, 1
+	if *pooledInFull {
+		portion, rounds = 2000, 2
+		for n, pause := range map[int]time.Duration{100: 400 * time.Millisecond, 1900: 5 * time.Millisecond} {
+			events.publish(n, pause)
+			if p99 := events.arrived(fmt.Sprint("an event every ", pause)); p99 >= 400*time.Millisecond {
+				t.Errorf("p99 is %s", p99)
+			}
+		}
+	}
+	events.publish(portion, 0)
+	events.arrived("a burst")
+	checkNothingIsHeldUp(t, db)
+	if o := outboxOn(t, pooler, "status", "-o", "json"); !strings.Contains(o.stdout, ") +pooled") {
+		t.Errorf("status shows no pooled owner: %+v", o)
+	}
+
+	for range rounds {
+		events.publish(portion, 0)
+		owner.signal(t, syscall.SIGKILL)
+		events.publish(portion, 0)
+		events.arrived("killed")
+		owner, standby = standby, startReplica(t, pooler.URL, args, "standby")
+
+		events.publish(portion, 0)
+		owner.signal(t, syscall.SIGSTOP)
+		if !*pooledInFull { // as the server does after 30 s
+			db.Exec(t, "SELECT pg_terminate_backend(pid)"+pooledOwner)
+		}
+		events.publish(portion, 0)
+		events.arrived("frozen")
+		owner.signal(t, syscall.SIGCONT)
+		owner.log.waitFor(t, func(log string) bool { return strings.LastIndex(log, `"standby"`) > strings.LastIndex(log, `"owner"`) })
+		owner, standby = standby, owner
+	}
+}
+
+// checkNothingIsHeldUp migrates and vacuums beside an owner's transaction, which must survive that.
+func checkNothingIsHeldUp(t *testing.T, db *pgtest.DB) {
+	t.Helper()
+	began := query[time.Time](t, db, "SELECT xact_start"+pooledOwner)
+	eventually(t, db, true, "SELECT backend_xmin IS NULL AND backend_xid IS NULL"+pooledOwner)
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	for _, sql := range []string{
+		"ALTER TABLE events.outbox ADD COLUMN note text", "CREATE INDEX CONCURRENTLY ON events.outbox (note)",
+		"VACUUM FULL events.outbox, events.outbox_subscriber, events.outbox_group",
+	} {
+		if _, err := db.Pool.Exec(ctx, sql); err != nil {
+			t.Fatalf("%s: %v", sql, err)
+		}
+	}
+	eventually(t, db, true, "SELECT xact_start = $1"+pooledOwner, began)
+	open, err := eventsdb.New(db.Pool).OpenTransactions(ctx, eventsdb.OpenTransactionsParams{})
+	if err != nil || strings.Contains(fmt.Sprint(open), "+pooled") {
+		t.Errorf("the doctor would report %v, %v", open, err)
+	}
+}
+
+func TestPooledRefusesAPoolOfOne(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	outboxOn(t, db, "run", "--pooled", "--sink", "discard", "--listen-url", db.URL).fails(t, exitUsage, "--pooled", "--listen-url")
+	var runs []*running // side by side, since each waits for seconds
+	for _, more := range []string{"--dry-run", "--log-level=error"} {
+		pooler := db.At(db.PgBouncer(t, "pool_mode = transaction", "default_pool_size = 1").URL)
+		runs = append(runs, start(t, pooler, nil, "run", "--pooled", "--sink", "discard", "--group", fmt.Sprint("g", len(runs)), more))
+	}
+	for _, r := range runs {
+		if code := r.ends(t); code != exitFailure || !strings.Contains(r.stderr.String(), "enlarge the pooler's pool") {
+			t.Errorf("exit code %d: %s", code, r.stderr)
+		}
+	}
+}
