@@ -160,7 +160,7 @@ func TestMessageRejections(t *testing.T) {
 			t.Parallel()
 			m := message()
 			tt.change(&m)
-			_, err := publish(t.Context(), neverQueried(t), "test", m)
+			_, err := publish(t.Context(), neverQueried(t), program, m)
 			var invalid *InvalidMessageError
 			if !errors.Is(err, ErrInvalidMessage) || !errors.As(err, &invalid) {
 				t.Fatalf("got %v, want an InvalidMessageError", err)
@@ -180,7 +180,7 @@ func TestInvalidMessageError(t *testing.T) {
 	t.Parallel()
 	t.Run("lists every problem", func(t *testing.T) {
 		t.Parallel()
-		_, err := publish(t.Context(), neverQueried(t), "test", Message{Data: func() {}, Version: -1})
+		_, err := publish(t.Context(), neverQueried(t), program, Message{Data: func() {}, Version: -1})
 		want := "invalid message: aggregate_type: is empty; aggregate_id: is the nil UUID; event_type: is empty; " +
 			"data: json: unsupported type: func(); version: -1 is less than 1"
 		if err.Error() != want {
@@ -195,7 +195,7 @@ func TestInvalidMessageError(t *testing.T) {
 		t.Parallel()
 		bad, worse := message(), message()
 		bad.EventType, worse.Version, worse.CausationID = "", -2, "\x00"
-		_, err := publishBatch(t.Context(), neverQueried(t), "test", []Message{message(), bad, message(), worse})
+		_, err := publishBatch(t.Context(), neverQueried(t), program, []Message{message(), bad, message(), worse})
 		want := "invalid message: message 1: event_type: is empty; message 3: version: -2 is less than 1; message 3: causation_id: contains NUL"
 		if err.Error() != want {
 			t.Fatalf("got  %s\nwant %s", err, want)

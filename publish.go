@@ -5,8 +5,6 @@ import (
 	"database/sql"
 	"encoding/json"
 	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -16,7 +14,6 @@ import (
 
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/lib/insert"
-	"github.com/outbox/outbox/internal/lib/pgnames"
 	"github.com/outbox/outbox/internal/lib/spans"
 )
 
@@ -166,31 +163,12 @@ func LookupPublicIDSQL(ctx context.Context, db SQLQuerier, id int64) (uuid.UUID,
 	return lookupPublicID(ctx, insert.OnSQL(db), id)
 }
 
-// program is the name of this program. It stands in metadata.publisher if the connection has no
-// application_name, or is not known.
-var program = strings.TrimSuffix(filepath.Base(os.Args[0]), ".exe")
-
-// publisherOn returns the application_name of a connection, which the server has reported. The
-// connections of a worker have names that say nothing about the service.
-func publisherOn(db Querier) string {
-	conn, _ := db.(*pgx.Conn)
-	if tx, ok := db.(interface{ Conn() *pgx.Conn }); ok {
-		conn = tx.Conn()
-	}
-	if conn != nil {
-		if name := conn.PgConn().ParameterStatus("application_name"); name != "" && !strings.HasPrefix(name, pgnames.Application) {
-			return name
-		}
-	}
-	return program
-}
-
-func publish(ctx context.Context, query insert.Query, publisher string, m Message) (int64, error) {
+func publish(ctx context.Context, query insert.Query, by publisher, m Message) (int64, error) {
 	r, problems := m.row(ctx, -1)
 	if problems != nil {
 		return 0, &InvalidMessageError{Fields: problems}
 	}
-	r.envelope.Metadata.Publisher = publisher
+	by.complete(&r, m)
 	rows := [1]row{r}
 	ctx, span := startPublishSpan(ctx, rows[:], false)
 	defer span.End()
@@ -207,7 +185,7 @@ func publish(ctx context.Context, query insert.Query, publisher string, m Messag
 	return id, nil
 }
 
-func publishBatch(ctx context.Context, query insert.Query, publisher string, messages []Message) ([]int64, error) {
+func publishBatch(ctx context.Context, query insert.Query, by publisher, messages []Message) ([]int64, error) {
 	if len(messages) == 0 {
 		return nil, nil
 	}
@@ -216,7 +194,7 @@ func publishBatch(ctx context.Context, query insert.Query, publisher string, mes
 	for i, m := range messages {
 		r, wrong := m.row(ctx, i)
 		problems = append(problems, wrong...)
-		r.envelope.Metadata.Publisher = publisher
+		by.complete(&r, m)
 		rows[i] = r
 	}
 	if problems != nil {

@@ -59,7 +59,7 @@ func CancelSQL(ctx context.Context, tx SQLTx, key string) (bool, error) {
 	return cancelScheduled(ctx, insert.OnSQL(tx), key)
 }
 
-func schedule(ctx context.Context, query insert.Query, publisher, key string, at time.Time, m Message) error {
+func schedule(ctx context.Context, query insert.Query, by publisher, key string, at time.Time, m Message) error {
 	r, problems := m.row(ctx, -1)
 	check := func(field string, err error) {
 		if err != nil {
@@ -80,7 +80,7 @@ func schedule(ctx context.Context, query insert.Query, publisher, key string, at
 	if problems != nil {
 		return &InvalidMessageError{Fields: problems}
 	}
-	r.envelope.Metadata.Publisher = publisher
+	by.complete(&r, m)
 	rows := []row{r}
 	ctx, span := startPublishSpan(ctx, rows, false)
 	defer span.End()

@@ -3,6 +3,8 @@ package e2e_test
 import (
 	"testing"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/migrations"
@@ -65,4 +67,20 @@ func TestBytesThatAreNoText(t *testing.T) {
 		t.Errorf("delivered %q", e.Data)
 	}
 	eventually(t, db.Pool, 1, "next_retry_at = 'infinity' AND last_error LIKE '%not UTF-8'")
+}
+
+func TestDefinitionsTakeKeysInAnyEncoding(t *testing.T) {
+	t.Parallel()
+	for want, db := range map[string]*pgtest.DB{"": encoded(t, "LATIN1"), "주문": pgtest.Database(t)} {
+		var key string
+		err := pgx.BeginFunc(t.Context(), db.Pool, func(tx pgx.Tx) error {
+			if _, err := outbox.Publish(t.Context(), tx, outbox.Define[int]("Keyed", "order").Message("주문", 1)); err != nil {
+				return err
+			}
+			return tx.QueryRow(t.Context(), "SELECT COALESCE(payload #>> '{metadata,aggregate_key}', '') FROM events.outbox").Scan(&key)
+		})
+		if err != nil || key != want {
+			t.Errorf("stored the key %q, want %q: %v", key, want, err)
+		}
+	}
 }
