@@ -361,9 +361,10 @@ func TestRoles(t *testing.T) {
 		if n := must(eventsdb.New(operator).ArchiveOldOutboxEvents(ctx, 0))(t); n == 0 {
 			t.Error("archived nothing")
 		}
+		exec(t, ofOwner, fmt.Sprintf("INSERT INTO events.outbox_attempt (outbox_id, subscriber, ended_at, took_us, error) VALUES (%d, 'mail', now(), 1, 'failed')", publish()))
 		exec(t, operator, "DELETE FROM events.outbox")
-		if n := value[int](t, ofOwner, "SELECT count(*) FROM events.outbox"); n != 0 {
-			t.Errorf("%d events are left", n)
+		if n := value[int](t, ofOwner, "SELECT count(*) FROM events.outbox_attempt"); n != 0 {
+			t.Errorf("%d attempts are left", n)
 		}
 		denied(t, operator,
 			"UPDATE events.outbox SET published_at = now()",

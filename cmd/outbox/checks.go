@@ -191,7 +191,11 @@ func (e *examination) privileges(ctx context.Context) (string, error) {
 	if slices.ContainsFunc(w.Owners, func(o admin.Owner) bool { return o.User != e.server.Role }) {
 		return fmt.Sprintf("role %s is not that of the workers, which have what they need", e.server.Role), nil
 	}
-	if e.seesStatus && len(w.Owners) == 0 && preflight.NoWorkerRole(missing) {
+	isWorker, err := e.q.IsWorkerRole(ctx)
+	if err != nil {
+		return "", err
+	}
+	if e.seesStatus && len(w.Owners) == 0 && !isWorker {
 		e.add("privileges", unknown, "", "role %s is not set up for a worker: to check the workers' privileges (docs/roles.md), connect as their role", e.server.Role)
 		return "", nil
 	}

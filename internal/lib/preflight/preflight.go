@@ -148,13 +148,6 @@ func MissingGrants(ctx context.Context, q *eventsdb.Queries, sequence string, ne
 	return missing, err
 }
 
-// NoWorkerRole reports whether a role with these [MissingGrants] can neither mark events nor record
-// attempts, like an operator or a viewer.
-func NoWorkerRole(missing []string) bool {
-	all := strings.Join(missing, ";")
-	return strings.Contains(all, "GRANT UPDATE (published_at") && strings.Contains(all, "GRANT INSERT ON events.outbox_attempt ")
-}
-
 // checkObjects returns an error if the schema is too damaged for a worker, and logs any other
 // damage.
 func checkObjects(ctx context.Context, db DB, log zerolog.Logger) error {
