@@ -20,11 +20,11 @@ import (
 
 // process is one worker process. Its name is in the application_name of its sessions.
 type process struct {
-	name                  string
-	command               *exec.Cmd
-	ready, working, ended chan struct{}
-	result                error       // set before ended is closed
-	told                  atomic.Bool // to end
+	name                           string
+	command                        *exec.Cmd
+	ready, working, drained, ended chan struct{}
+	result                         error       // set before ended is closed
+	told                           atomic.Bool // to end
 
 	// The run's mutex guards these.
 	gone     bool // killed: requests that are still on their way do not count
@@ -42,7 +42,7 @@ type group struct {
 func (r *run) start(of program) *process {
 	r.db.up.RLock() // a worker does not start without its database
 	defer r.db.up.RUnlock()
-	p := &process{ready: make(chan struct{}), working: make(chan struct{}), ended: make(chan struct{})}
+	p := &process{ready: make(chan struct{}), working: make(chan struct{}), drained: make(chan struct{}), ended: make(chan struct{})}
 	p.name = fmt.Sprint(cmp.Or(of.Group, "unnamed"), r.started.Add(1))
 	encoded, err := json.Marshal(job{of, r.db.address(p.name), r.server.URL + "/" + p.name})
 	r.must(err)
@@ -78,6 +78,8 @@ func (r *run) follow(p *process, output io.Reader) {
 			close(p.ready)
 		case line == saysWorking:
 			close(p.working)
+		case line == saysDrained:
+			close(p.drained)
 		case strings.Contains(line, `"owner_lost`):
 			r.locked(func() {
 				if !p.cutOff { // a worker that was frozen or starved may give up its session

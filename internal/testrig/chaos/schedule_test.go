@@ -30,7 +30,7 @@ var archive = episode{"archive", (*run).archive}
 
 // newSchedule plans a run. Each has restarts beside an open transaction, an archive while a
 // subscriber is behind, a crash and a failover. A long run adds deploys, a replica that stays
-// frozen and a call that hangs.
+// frozen, a call that hangs, and jobs that deliver once.
 func newSchedule(seed uint64, long, unnamedOnly bool) *schedule {
 	s := &schedule{seed: seed, dice: rand.New(rand.NewPCG(seed, 0))}
 	all := subscription{Name: "all", Kind: plain, Types: "*", Takes: 5 * time.Millisecond, Flaky: true}
@@ -100,6 +100,9 @@ func newSchedule(seed uint64, long, unnamedOnly bool) *schedule {
 		plans = append(plans, disturbances, func() act {
 			return act{{freezeOut(lasting.Group)}, s.deploys(changing), {rest(10 * time.Second), joinLate(*search), replay("relay/broker")}}
 		})
+	}
+	if long {
+		plans = append(plans, func() act { return act{{besideOpenTransaction(act{{cron(changing.Group)}})}} })
 	}
 	for _, i := range s.dice.Perm(len(plans)) {
 		s.acts = append(s.acts, plans[i]())

@@ -32,6 +32,7 @@ const jobVariable = "OUTBOX_CHAOS_JOB"
 const (
 	saysReady   = "chaos: ready"
 	saysWorking = "chaos: has partitions"
+	saysDrained = "chaos: drained"
 )
 
 type job struct {
@@ -44,6 +45,7 @@ type program struct {
 	Group         string
 	Since         time.Time
 	Subscriptions []subscription
+	Once          bool // Drain instead of Run
 }
 
 type handlerKind string
@@ -106,6 +108,9 @@ func work(encoded string) error {
 				return err
 			}
 		}
+	}
+	if j.Program.Once {
+		return drain(ctx, w)
 	}
 	go func() {
 		<-w.Ready()
