@@ -18,8 +18,9 @@ import (
 )
 
 const (
-	// pollInterval is how soon a mover learns of a new event. Scheduling sends no NOTIFY.
-	pollInterval = time.Second
+	// pollInterval is how soon a mover learns of a new event. Scheduling sends no NOTIFY. After a
+	// whole second, pgxpool would ping the connection first, which is another transaction.
+	pollInterval = 980 * time.Millisecond
 	// leastPause lets events that are due in quick succession share a transaction.
 	leastPause = 10 * time.Millisecond
 	// batchTimeout ends the wait on a silent connection.
