@@ -183,6 +183,11 @@ func (t *tour) live() {
 	t.run("subscriber replay out --since 1h", "3")
 	worker.stdout.waitFor(t.T, lines(7))
 
+	t.db.Exec(t, `SELECT events.schedule(U&'sp\00E4ter', now() + '1 day', 'order', 1, 'Later'), events.schedule('', now(), 'order', 1, 'Reminded')`)
+	worker.stdout.waitFor(t.T, contains("Reminded"))
+	t.run("scheduled list --key-prefix spä", "später")
+	t.run("scheduled cancel später", "1 event")
+
 	receiver := t.start("receive --listen :0")
 	t.serves(receiver.stderr, "GET", "/readyz", "")
 	t.serves(receiver.stderr, "POST", "/", `{"specversion": "1.0", "id": "1", "source": "/shop", "type": "Sold", "time": "2026-01-02T03:04:05Z", "data": "Größe"}`)
