@@ -105,7 +105,7 @@ func (w *Worker) newRecorder(db *database, p *poller.Poller) *history.Recorder {
 			away := make(map[string]history.Away)
 			for _, r := range p.Stats().Receivers {
 				if !r.AwaySince.IsZero() {
-					away[r.Subscriber] = history.Away{Since: r.AwaySince.Add(w.clock.ahead()), Reason: r.Reason}
+					away[r.Subscriber] = history.Away{Since: r.AwaySince.Add(w.clock.ahead())}
 				}
 			}
 			return away
