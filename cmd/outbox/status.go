@@ -269,6 +269,9 @@ func (s *status) place() string {
 	if !s.Scheduled.Readable && s.SchemaVersion >= s.SchemaNeeded {
 		parts = append(parts, "cannot read events.outbox_scheduled")
 	}
+	if slices.ContainsFunc(s.Workers.Owners, func(o admin.Owner) bool { return pgnames.Pooled(o.Application) }) {
+		parts = append(parts, "pooled workers poll, and their standbys do not show")
+	}
 	if s.Workers.Standbys > 0 {
 		parts = append(parts, words.Events(s.Workers.Standbys, "worker")+" standing by")
 	}
