@@ -1,8 +1,8 @@
 // Command outbox creates a transactional outbox, publishes events to it, and delivers them.
 //
 // Exit codes: 0 after success, also after a graceful stop of `outbox run`; 1 after a failure; 2 if
-// the command line or the environment is wrong; 3 if --wait has ended before the events did. An
-// error is one line on standard error.
+// the command line or the environment is wrong; 3 if --wait has ended before the events did; 75 if
+// `outbox run --once` meets another worker. An error is one line on standard error.
 //
 // If the reader of standard output goes away, as in `outbox events list | head -3`, the exit code
 // is 141 and there is no error. Shells report the same for other programs.

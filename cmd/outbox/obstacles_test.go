@@ -62,7 +62,7 @@ func TestDryRunBehindAPooler(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	pooled := db.At(db.Pooled(t))
-	outboxOn(t, pooled, "run", "--sink", "discard", "--dry-run").fails(t, exitFailure, "transaction mode", "--listen-url")
+	outboxOn(t, pooled, "run", "--sink", "discard", "--dry-run").fails(t, exitFailure, "transaction mode", "--listen-url", "--pooled")
 	outboxOn(t, pooled, "run", "--sink", "discard", "--dry-run", "--listen-url", db.LikeNeon(t)).succeeds(t)
 }
 

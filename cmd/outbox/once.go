@@ -10,9 +10,6 @@ import (
 	"github.com/outbox/outbox"
 )
 
-// exitBusy is EX_TEMPFAIL of sysexits.h: `outbox run --once` has met another worker.
-const exitBusy = 75
-
 // drainOnce is `outbox run --once`. The result goes to the log, since standard output can be a sink.
 func drainOnce(ctx context.Context, worker *outbox.Worker, log zerolog.Logger) error {
 	result, err := worker.Drain(ctx)

@@ -23,6 +23,7 @@ const (
 	exitFailure    = 1
 	exitUsage      = 2
 	exitWaiting    = 3   // --wait has ended before the events did
+	exitBusy       = 75  // EX_TEMPFAIL: --once has met another worker
 	exitReaderLeft = 141 // 128 + SIGPIPE
 )
 

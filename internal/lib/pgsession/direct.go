@@ -19,7 +19,7 @@ var (
 	ErrOtherDatabase = errors.New("the direct address (ListenURL, --listen-url) and the main one lead to different databases: correct one of them")
 	// ErrPooled: a transaction pooler is behind the address of the long-lived sessions.
 	ErrPooled = errors.New("the address leads through a pooler in transaction mode, where the worker's lock does not work: " +
-		"give a direct address, or that of a session pooler, as ListenURL (--listen-url)")
+		"give a direct address, or that of a session pooler, as ListenURL (--listen-url); if there is none, set Pooled (--pooled)")
 	// ErrNoSession: a pooler lets a connection in, and has no free server session for it.
 	ErrNoSession = errors.New("the login worked, but no session answered: is the pooler's pool too small? A worker needs up to ten sessions")
 
