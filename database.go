@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -43,9 +44,10 @@ type database struct {
 	split   bool            // the two are different
 	pooled  bool            // there is no direct address: see [Config.Pooled]
 	// prepare is the pool's BeforeConnect, by which services give each connection a new password.
-	prepare func(context.Context, *pgx.ConnConfig) error
-	facts   preflight.Facts
-	timeout time.Duration
+	prepare  func(context.Context, *pgx.ConnConfig) error
+	facts    preflight.Facts
+	timeout  time.Duration
+	silentAt atomic.Pointer[time.Time] // when the owner's session last went silent
 }
 
 // connect opens the pool. It checks that a worker can work on the database, and that the direct
@@ -172,11 +174,17 @@ func (db *database) dial(ctx context.Context, address *pgx.ConnConfig, role stri
 const preparedStatements = 128
 
 // connectAs returns a function that opens a session for the owner or the gate. If the direct
-// address is slow to answer, it tries the main one, unless a transaction pooler is behind that.
+// address is slow to answer, it tries the main one, unless a transaction pooler is behind that. Just
+// after a silence the main address comes first: the pool has answered there.
 func (db *database) connectAs(role string) func(context.Context) (*pgx.Conn, error) {
 	return func(ctx context.Context) (*pgx.Conn, error) {
 		if !db.split {
 			return db.open(ctx, db.main, role, db.timeout)
+		}
+		if at := db.silentAt.Load(); at != nil && time.Since(*at) < directPatience {
+			if conn, err := db.open(ctx, db.main, role, directPatience); err == nil {
+				return conn, nil
+			}
 		}
 		conn, direct := db.open(ctx, db.direct, role, directPatience)
 		if direct == nil || ctx.Err() != nil {

@@ -1,7 +1,10 @@
 package outbox
 
 import (
+	"context"
 	"errors"
+	"net"
+	"slices"
 	"testing"
 	"time"
 
@@ -33,5 +36,25 @@ func TestConnectRefusesAPooler(t *testing.T) {
 				t.Errorf("connection %v, error %v, want ErrPooled", conn, err)
 			}
 		})
+	}
+}
+
+func TestMainAddressComesFirstAfterASilence(t *testing.T) {
+	t.Parallel()
+	pool := pgtest.EmptyDatabase(t).Pool
+	db := &database{pool: pool, main: pool.Config().ConnConfig, direct: pool.Config().ConnConfig, split: true, timeout: time.Minute}
+	var dialed []string
+	for name, config := range map[string]*pgx.ConnConfig{"main": db.main, "direct": db.direct} {
+		config.DialFunc = func(context.Context, string, string) (net.Conn, error) {
+			dialed = append(dialed, name)
+			return nil, errors.New("refused")
+		}
+	}
+	for first, ago := range map[string]time.Duration{"main": -time.Hour, "direct": time.Hour} {
+		dialed = nil
+		db.silentAt.Store(new(time.Now().Add(-ago)))
+		if _, err := db.connectAs("owner")(t.Context()); err == nil || dialed[0] != first || !slices.Contains(dialed, "direct") {
+			t.Errorf("dialed %v (%v), want %s first", dialed, err, first)
+		}
 	}
 }

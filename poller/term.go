@@ -40,6 +40,10 @@ func (p *Poller) own(ctx, asking context.Context) *member.Ownership {
 			return o
 		}
 		p.session.Store(nil)
+		if errors.Is(err, session.ErrSilent) && p.cfg.Silent != nil {
+			p.cfg.Silent()
+			p.cfg.Suspect("the owner's session has gone silent")
+		}
 		p.ownership.Lose(ctx, o, err)
 	}
 }
@@ -78,6 +82,10 @@ func (p *Poller) serve(ctx, asking context.Context, o *member.Ownership) error {
 func (p *Poller) work(ctx, asking context.Context, o *member.Ownership, has *heldPartitions, first bool) error {
 	s := session.New(o.Conn, o.PID, p.cfg.Pool, p.fetchFailed)
 	s.Hold = o.Hold
+	s.NoteRoundTrip(o.RoundTrip)
+	if p.cfg.Silent != nil {
+		defer s.StartPings(p.inbox.ring)()
+	}
 	p.memory().Discard() // what a handler of an earlier term has put back
 	defer p.memory().Discard()
 	ctx, stopGate := context.WithCancel(ctx)
@@ -166,7 +174,7 @@ func (p *Poller) persist(ctx context.Context, s *session.Session, t term) error 
 	since := time.Now() // it has been refused
 	for {
 		o := p.newOwner(t)
-		err := o.run(ctx, func() { p.atRest(ctx, o) })
+		err := o.run(ctx, func() { p.atRest(ctx, s, o) })
 		if err == nil || !s.Refused(err) {
 			return err
 		}
@@ -187,8 +195,12 @@ func (p *Poller) persist(ctx context.Context, s *session.Session, t term) error 
 }
 
 // atRest is called when the fetch loop has nothing to do.
-func (p *Poller) atRest(ctx context.Context, o *owner) {
+func (p *Poller) atRest(ctx context.Context, s *session.Session, o *owner) {
 	p.fetchesWork()
+	if !s.Ping(ctx) {
+		o.knowsStates = false // the next statement reports the failure
+		p.inbox.ring()
+	}
 	if d := p.drain; d != nil {
 		if err := cmp.Or(d.checkMarks(p.settler.Failure(), time.Now()), d.atRest(ctx, o)); err != nil {
 			p.quit(err)

@@ -80,12 +80,13 @@ const (
 
 // Ownership is a session that holds the lock.
 type Ownership struct {
-	Conn   *pgx.Conn
-	Hold   *session.Hold // has the lock in place of Conn, if that is pooled; else nil
-	PID    int32         // of the server's process
-	Server time.Time     // when it was started
-	Number int16         // of the group
-	locks  locks
+	Conn      *pgx.Conn
+	Hold      *session.Hold // has the lock in place of Conn, if that is pooled; else nil
+	PID       int32         // of the server's process
+	Server    time.Time     // when it was started
+	Number    int16         // of the group
+	RoundTrip time.Duration // of a first statement
+	locks     locks
 }
 
 // Acquire blocks until this worker owns the outbox; nil once ctx has ended.
@@ -217,11 +218,12 @@ func (o *Elector) try(ctx context.Context, conn *pgx.Conn) (*Ownership, error) {
 	case !result.Owned:
 		return nil, nil
 	}
+	began := time.Now()
 	tuned, err := queries.TuneSession(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("set up the owner's session: %w", err)
 	}
-	return &Ownership{Conn: conn, PID: result.Pid, Server: tuned.ServerStarted.Time}, nil
+	return &Ownership{Conn: conn, PID: result.Pid, Server: tuned.ServerStarted.Time, RoundTrip: time.Since(began)}, nil
 }
 
 // sample is any id that is no palindrome.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/errtext"
+	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/internal/lib/pgsession"
 )
 
@@ -32,6 +33,9 @@ type Session struct {
 	watchdog  *time.Timer           // runs while a statement does
 	cause     atomic.Pointer[error] // why the session was given up
 	answered  atomic.Int64          // when it last answered, in nanoseconds since started
+	roundTrip atomic.Int64          // the longest of late, in nanoseconds
+	silence   time.Duration         // [Silence], or less with pings
+	pings     *pinger               // nil: none
 }
 
 const (
@@ -40,6 +44,8 @@ const (
 	// without the session the ownership would end, and a standby would repeat what handlers are
 	// working on.
 	Silence = time.Second
+	// leastTransit is how long bytes may be on their way, on the quickest network.
+	leastTransit = 50 * time.Millisecond
 	// silenceAlone is how long the wait may be where the pool does not answer either.
 	silenceAlone = time.Minute
 	// Lease is how long after the last answer handlers may still be started: another worker may own
@@ -54,7 +60,7 @@ var started = time.Now()
 // through the pool, and calls late for a statement that takes long.
 func New(conn *pgx.Conn, pid int32, pool *pgxpool.Pool, late func(error)) *Session {
 	pinned := pgsession.OfOwner(conn)
-	s := &Session{conn: conn, PID: pid, Pinned: pinned, Queries: eventsdb.New(pinned), pool: pool, waiting: pgsession.Waiting(conn), late: late}
+	s := &Session{conn: conn, PID: pid, Pinned: pinned, Queries: eventsdb.New(pinned), pool: pool, waiting: pgsession.Waiting(conn), late: late, silence: Silence}
 	s.answered.Store(int64(time.Since(started)))
 	return s
 }
@@ -65,7 +71,8 @@ func (s *Session) Alive() bool {
 }
 
 var (
-	errSilent = errors.New("the server is not working on the statement, and nothing has arrived for a second: the connection is dead")
+	// ErrSilent says that a connection looks open and passes nothing.
+	ErrSilent = errors.New("the server is not working on the statement, and nothing has arrived for a second: the connection is dead")
 	errAlone  = fmt.Errorf("nothing has arrived for %s, and the database does not answer through the pool either", silenceAlone)
 )
 
@@ -76,15 +83,16 @@ func errLate(waited time.Duration) error {
 
 // Watch has statements end with ctx, and watches over their answers, until end is called.
 func (s *Session) Watch(ctx context.Context) (end func()) {
-	ended, interrupted := make(chan struct{}), make(chan struct{})
-	s.watchdog = time.AfterFunc(math.MaxInt64, func() { s.checkServer(ended) })
+	watching, stopWatching := context.WithCancel(context.WithoutCancel(ctx))
+	interrupted := make(chan struct{})
+	s.watchdog = time.AfterFunc(math.MaxInt64, func() { s.checkServer(watching) })
 	stop := context.AfterFunc(ctx, func() {
 		s.interrupt()
 		close(interrupted)
 	})
 	return func() {
 		s.watchdog.Stop()
-		close(ended)
+		stopWatching()
 		if !stop() {
 			<-interrupted
 			_ = s.socket().SetDeadline(time.Time{}) // where it found no statement, the connection is as good as before
@@ -99,12 +107,7 @@ func (s *Session) Watch(ctx context.Context) (end func()) {
 // The statement is not given ctx, for whose end pgx would start a goroutine each time: watch waits
 // for it once.
 func (s *Session) Ask(ctx context.Context, name string, statement func(context.Context) error) error {
-	s.statement.Add(1)
-	s.watchdog.Reset(Silence + Silence/20) // the wait for the answer begins a little later
-	err := statement(context.WithoutCancel(ctx))
-	s.watchdog.Stop()
-	s.statement.Add(1)
-	if err != nil {
+	if err := s.watched(ctx, statement); err != nil {
 		if cause := s.cause.Load(); cause != nil {
 			err = fmt.Errorf("%w: %w", *cause, err)
 		}
@@ -120,7 +123,17 @@ func (s *Session) Ask(ctx context.Context, name string, statement func(context.C
 	return nil
 }
 
-// Change is ask for a statement that writes: see the query ForgetPlans.
+// watched runs a round trip under the watchdog.
+func (s *Session) watched(ctx context.Context, roundTrip func(context.Context) error) error {
+	s.statement.Add(1)
+	s.watchdog.Reset(s.silence)
+	err := roundTrip(context.WithoutCancel(ctx))
+	s.watchdog.Stop()
+	s.statement.Add(1)
+	return err
+}
+
+// Change is Ask for a statement that writes: see the query ForgetPlans.
 func (s *Session) Change(ctx context.Context, name string, statement func(context.Context) error) error {
 	if s.Hold != nil { // it keeps no plans
 		return s.Ask(ctx, name, statement)
@@ -131,28 +144,48 @@ func (s *Session) Change(ctx context.Context, name string, statement func(contex
 	return s.Ask(ctx, name, statement)
 }
 
-// checkServer watches the wait for an answer until the statement is over, or the session is. Where
-// nothing arrives it asks through the pool what the server is doing for this session.
-func (s *Session) checkServer(ended <-chan struct{}) {
+// checkServer watches the wait for an answer until the statement is over, or the session is.
+func (s *Session) checkServer(ctx context.Context) {
 	for statement := s.statement.Load(); statement%2 == 1 && s.statement.Load() == statement; {
-		ctx, cancel := context.WithTimeout(context.Background(), Silence)
-		if waited := s.waiting(); s.Hold != nil {
+		next := Silence
+		switch waited := s.waiting(); {
+		case waited < s.silence:
+			next = s.silence - waited
+		case s.Hold != nil:
 			s.judgePooled(waited)
-		} else if waited >= Silence {
-			state, err := AsLogin(ctx, s.pool, (*eventsdb.Queries).SessionState, s.PID)
-			if s.waiting() >= waited { // nothing has arrived meanwhile
-				s.judge(ctx, waited, state, err)
-			}
+		default:
+			s.examine(ctx)
 		}
-		select {
-		case <-ctx.Done(): // once a silence
-		case <-ended:
-			cancel()
+		if pause.For(ctx, next) != nil {
 			return
 		}
-		cancel()
 	}
 }
+
+// examine asks through the pool what the server is doing for this session. The statement or its
+// answer may be on the way, so it asks twice. The pause in between grows with the session's round
+// trip and with the pool's, which shows the load of both machines.
+func (s *Session) examine(ctx context.Context) {
+	began := time.Now()
+	state, err := s.state(ctx)
+	if err == nil && unemployed(state) && pause.For(ctx, leastTransit+2*time.Since(began)+4*time.Duration(s.roundTrip.Load())) == nil {
+		state, err = s.state(ctx)
+	}
+	if elapsed, waited := time.Since(began), s.waiting(); waited > elapsed && ctx.Err() == nil { // nothing has arrived meanwhile
+		ctx, cancel := context.WithTimeout(ctx, Silence)
+		defer cancel()
+		s.judge(ctx, waited, state, err)
+	}
+}
+
+func (s *Session) state(ctx context.Context) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, Silence)
+	defer cancel()
+	return AsLogin(ctx, s.pool, (*eventsdb.Queries).SessionState, s.PID)
+}
+
+// unemployed reports whether a result of the query SessionState shows no statement.
+func unemployed(state string) bool { return state == "idle" || state == "gone" }
 
 // judge decides about a session that has waited so long, by what the server is doing for it, or by
 // the error of that question.
@@ -161,9 +194,9 @@ func (s *Session) judge(ctx context.Context, waited time.Duration, state string,
 	case err != nil && waited >= silenceAlone:
 		s.GiveUp(errAlone)
 	case err != nil:
-	case state == "idle" || state == "gone":
+	case unemployed(state):
 		_, _ = AsLogin(ctx, s.pool, (*eventsdb.Queries).TerminateSession, s.PID) // at worst the standby's watch does it
-		s.GiveUp(errSilent)
+		s.GiveUp(ErrSilent)
 	case waited >= Lease: // no handler starts any more
 		s.late(errLate(waited))
 	}
