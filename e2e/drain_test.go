@@ -3,7 +3,10 @@ package e2e_test
 import (
 	"context"
 	"errors"
+	"os"
+	"regexp"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -43,6 +46,19 @@ func holdsNow(t *testing.T, db *pgtest.DB, query string) {
 	}
 }
 
+// asDocumentedWorker returns the database for a role with the worker's grants of docs/roles.md.
+func asDocumentedWorker(t *testing.T, db *pgtest.DB) *pgtest.DB {
+	t.Helper()
+	page, err := os.ReadFile("../docs/roles.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	role, as := db.AsRole(t)
+	grants := regexp.MustCompile("(?s)\n## Worker\n.*?```sql\n(.*?)```").FindSubmatch(page)[1]
+	db.Exec(t, strings.ReplaceAll(string(grants), "outbox_worker", role))
+	return as
+}
+
 func takeEvent(context.Context, *outbox.Event) error { return nil }
 
 func TestDrain(t *testing.T) {
@@ -50,8 +66,8 @@ func TestDrain(t *testing.T) {
 	for name, config := range map[string]func(*testing.T, *pgtest.DB) outbox.Config{
 		"alone":      func(_ *testing.T, db *pgtest.DB) outbox.Config { return outbox.Config{DatabaseURL: db.URL} },
 		"in a group": func(_ *testing.T, db *pgtest.DB) outbox.Config { return outbox.Config{Pool: db.Pool, Group: "billing"} },
-		"pooled": func(t *testing.T, db *pgtest.DB) outbox.Config {
-			return outbox.Config{DatabaseURL: pgbouncer(t, db), Pooled: true, Group: "billing"}
+		"pooled, in the documented role": func(t *testing.T, db *pgtest.DB) outbox.Config {
+			return outbox.Config{DatabaseURL: pgbouncer(t, asDocumentedWorker(t, db)), Pooled: true, Group: "billing"}
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
