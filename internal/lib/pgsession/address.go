@@ -1,6 +1,7 @@
 package pgsession
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net"
@@ -32,7 +33,7 @@ func ParseAddress(address string) (*pgxpool.Config, error) {
 	}
 	config, err := pgxpool.ParseConfig(bare)
 	if err != nil {
-		return nil, &addressError{err}
+		return nil, &addressError{err, oddFiles(bare, "servicefile", "sslrootcert", "sslcert", "sslkey")}
 	}
 	if misread(bare, &config.ConnConfig.Config) {
 		return nil, errShape
@@ -40,13 +41,17 @@ func ParseAddress(address string) (*pgxpool.Config, error) {
 	if err := pgaddress.Apply(&config.ConnConfig.Config); err != nil {
 		return nil, err
 	}
+	config.ConnConfig.Password = passwordOf(bare, &config.ConnConfig.Config)
 	rereadPassword(config.ConnConfig)
 	setUp(config.ConnConfig, nil)
 	return config, nil
 }
 
 // addressError is an error of pgx without the parts of the address that it quotes.
-type addressError struct{ err error }
+type addressError struct {
+	err   error
+	files string // see oddFiles
+}
 
 func (e *addressError) Unwrap() error { return e.err }
 
@@ -58,6 +63,8 @@ func (e *addressError) Error() string {
 	switch { // pgx has no types for these
 	case strings.Contains(problem, `"sslkey" are required`):
 		problem += ": if sslcert is the server's certificate, as in Prisma, call it sslrootcert"
+	case e.files != "":
+		problem += e.files
 	case strings.Contains(problem, "unable to add CA"), strings.Contains(problem, "decode sslkey"), strings.Contains(problem, "any PEM data"):
 		problem += ": the file must be PEM, saved as UTF-8 without a byte order mark"
 	}
@@ -90,8 +97,9 @@ func misread(address string, c *pgconn.Config) bool {
 func rereadPassword(cfg *pgx.ConnConfig) {
 	address, first := cfg.ConnString(), cfg.Password
 	cfg.AfterNetConnect = func(_ context.Context, own *pgconn.Config, conn net.Conn) (net.Conn, error) {
-		if now, err := pgconn.ParseConfig(address); err == nil && own.Password == first && now.Password != "" {
-			own.Password = now.Password // pgx.ConnectConfig has made a copy for this connection
+		if now, err := pgconn.ParseConfig(address); err == nil && own.Password == first {
+			// pgx.ConnectConfig has made a copy for this connection.
+			own.Password = cmp.Or(passwordOf(address, now), first)
 		}
 		return conn, nil
 	}
