@@ -49,6 +49,11 @@ import (
 
 type Payment struct{ Amount int }
 
+var (
+	invoice        Payment
+	PaymentOverdue = outbox.Define[Payment]("PaymentOverdue", "invoice")
+)
+
 func sendReceipt(ctx context.Context, id uuid.UUID, p Payment) error { return nil }
 
 func requireOperator(next http.Handler) http.Handler { return next }
