@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -155,4 +156,18 @@ func TestDrainSaysWhyItStopsEarly(t *testing.T) {
 	if got, err := w.Drain(t.Context()); err == nil || got.Delivered != 1 {
 		t.Errorf("after the session: %+v, %v", got, err)
 	}
+}
+
+// One type that fails like an outage must not keep the others waiting from run to run.
+func TestDrainProbesAReceiverThatSeemsAway(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	db.Exec(t, "SELECT events.publish('order', i, CASE WHEN i <= 40 THEN 'Fails' ELSE 'Placed' END) FROM generate_series(1, 43) i")
+	w := newDrainer(t, outbox.Config{Pool: db.Pool, Concurrency: 1}, map[string]outbox.HandlerFunc{"test": func(_ context.Context, e *outbox.Event) error {
+		if e.Type == "Fails" {
+			return dispatch.PerhapsUnavailable(errors.New("bad gateway"))
+		}
+		return nil
+	}})
+	drains(t, w, 3, 40)
 }

@@ -154,11 +154,15 @@ func (d *drain) complete(o *owner, now time.Time) bool {
 // halted reports whether the subscriber is paused or away.
 func (r *reader) halted() bool { return r.paused || !r.lanes.Receiver().AwaySince.IsZero() }
 
+// probeFor is how long a drain probes a receiver that is away. The receiver may refuse only one type.
+const probeFor = time.Second
+
 // busy reports whether a drain must wait for the reader, while the loop rests.
 func (r *reader) busy() bool {
+	next, startable := r.lanes.StartAt(), r.lanes.Startable() // in the order that an event takes
 	inFlight, running := r.lanes.Counts()
 	if r.halted() {
-		return running+r.lanes.Startable() > 0
+		return startable+running > 0 || !next.IsZero() && next.Sub(r.lanes.Receiver().AwaySince) < probeFor
 	}
 	return inFlight > 0 || r.behind || r.walking || r.onward
 }
