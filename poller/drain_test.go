@@ -30,7 +30,13 @@ func TestDrainEndsWhenNothingCanBeDelivered(t *testing.T) {
 			w.commitOne()
 		}
 		w.employ(*w.loop.cfg)
-		d := newDrain(func(context.Context) error { return nil })
+		scheduled := below(3).Draw(t, "scheduled events")
+		d := newDrain(func(context.Context) error {
+			if scheduled--; scheduled >= 0 {
+				w.commitOne()
+			}
+			return nil
+		})
 		w.loop.poller.drain, w.loop.drain, w.loop.source = d, d, stoppedClock{w}
 		w.runDrain(d)
 		for _, r := range w.loop.readers {
@@ -60,7 +66,7 @@ func (w *world) commitOne() {
 }
 
 func (w *world) runDrain(d *drain) {
-	o, followUps := w.loop.owner, 4
+	o, followUps := w.loop.owner, 40
 	for range 10_000 {
 		for _, r := range o.readers {
 			r.prepareAt, r.crowded = time.Time{}, time.Unix(1, 0) // it waits for no clock
@@ -77,7 +83,7 @@ func (w *world) runDrain(d *drain) {
 		case w.start():
 		case len(w.running) > 0:
 			r := pick(w, w.running)
-			if followUps > 0 && !r.Unwanted && rapid.Bool().Draw(w.T, "publishes") {
+			if followUps > 0 && !r.Unwanted && below(4).Draw(w.T, "publishes") == 3 {
 				followUps--
 				w.commitOne()
 				w.end(r, dispatch.Delivered)

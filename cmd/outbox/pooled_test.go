@@ -139,8 +139,11 @@ func TestPooledReplicas(t *testing.T) {
 	events.publish(portion, 0)
 	events.arrived("a burst")
 	checkNothingIsHeldUp(t, db)
-	if o := outboxOn(t, pooler, "status", "-o", "json"); !strings.Contains(o.stdout, ") +pooled") {
+	if o := outboxOn(t, pooler, "status"); !strings.Contains(o.stdout, "pooled") {
 		t.Errorf("status shows no pooled owner: %+v", o)
+	}
+	if wrong := examined(t, outboxOn(t, pooler, "doctor", "-o", "json")); len(wrong) > 0 {
+		t.Errorf("the doctor finds %+v", wrong)
 	}
 
 	for range rounds {
