@@ -297,3 +297,13 @@ groups:
           summary: "{{ $labels.job }}: a worker has completed no sweep for a quarter of an hour"
           description: "What only the sweep finds would wait. Run: outbox status"
           runbook_url: docs/operations.md#rescued-events
+
+      - alert: OutboxScheduledOverdue
+        expr: max by (namespace, job) (outbox_scheduled_overdue_events) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.job }}: scheduled events are overdue"
+          description: "Their time has come, and they are not in the outbox. Run: outbox scheduled list --overdue"
+          runbook_url: docs/operations.md#scheduled-events-are-overdue

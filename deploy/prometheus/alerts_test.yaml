@@ -471,3 +471,18 @@ tests:
               summary: "shop: subscriber mail/old is missing"
               description: "It is registered, and no worker has it. Run: outbox status"
               runbook_url: docs/operations.md#a-subscriber-is-missing
+
+  - name: scheduled events stay overdue
+    interval: 1m
+    input_series:
+      - {series: 'outbox_scheduled_overdue_events{job="shop", instance="a:9090"}', values: '0x9 3x10'}
+    alert_rule_test:
+      - {eval_time: 13m, alertname: OutboxScheduledOverdue}
+      - eval_time: 17m
+        alertname: OutboxScheduledOverdue
+        exp_alerts:
+          - exp_labels: {job: shop, severity: warning}
+            exp_annotations:
+              summary: "shop: scheduled events are overdue"
+              description: "Their time has come, and they are not in the outbox. Run: outbox scheduled list --overdue"
+              runbook_url: docs/operations.md#scheduled-events-are-overdue
