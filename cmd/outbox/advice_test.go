@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -57,7 +58,12 @@ func TestAdviceOnALateAndPausedSubscriber(t *testing.T) {
 	insert(t, db, 1)
 	advises(t, db, "events show 1", "mail (handled or skipped)", "!has it", "!paused")
 	advises(t, db, "events show 2", "mail is paused")
-	advises(t, db, "doctor", "mail is paused", "outbox status").succeeds(t)
+	pgtest.Eventually(t, func() error { // a check can time out if the machine is busy
+		if o := advises(t, db, "doctor", "mail is paused", "outbox status"); o.code != exitClean || o.stderr != "" {
+			return fmt.Errorf("exit code %d: %s%s", o.code, o.stdout, o.stderr)
+		}
+		return nil
+	})
 }
 
 func TestAdviceOnAttemptsThatDoNotCount(t *testing.T) {

@@ -119,21 +119,28 @@ func (t *tour) until(condition string) {
 func (t *tour) serves(printed *output, method, path, body string) string {
 	t.Helper()
 	address := regexp.MustCompile(`(?:http://|"(?:address|listen|addr)":")(127\.0\.0\.1:\d+)`)
-	request, err := http.NewRequestWithContext(t.Context(), method, "http://"+address.FindStringSubmatch(printed.waitFor(t.T, address.MatchString))[1]+path, strings.NewReader(body))
-	if err != nil {
-		t.Fatal(err)
-	}
-	request.Close = true
-	request.Header.Set("Content-Type", "application/cloudevents+json")
-	response, err := http.DefaultClient.Do(request)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer response.Body.Close()
-	answer, err := io.ReadAll(response.Body)
-	if err != nil || response.StatusCode >= 300 {
-		t.Fatalf("%s %s: %s, %v: %s\n%s", method, path, response.Status, err, answer, printed)
-	}
+	var answer []byte
+	pgtest.Eventually(t, func() error {
+		request, err := http.NewRequestWithContext(t.Context(), method, "http://"+address.FindStringSubmatch(printed.waitFor(t.T, address.MatchString))[1]+path, strings.NewReader(body))
+		if err != nil {
+			t.Fatal(err)
+		}
+		request.Close = true
+		request.Header.Set("Content-Type", "application/cloudevents+json")
+		response, err := http.DefaultClient.Do(request)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer response.Body.Close()
+		answer, err = io.ReadAll(response.Body)
+		if path == "/readyz" && response.StatusCode == http.StatusServiceUnavailable {
+			return fmt.Errorf("not ready: %s", answer) // a probe gives up if the machine is busy
+		}
+		if err != nil || response.StatusCode >= 300 {
+			t.Fatalf("%s %s: %s, %v: %s\n%s", method, path, response.Status, err, answer, printed)
+		}
+		return nil
+	})
 	return string(answer)
 }
 

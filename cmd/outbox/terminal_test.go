@@ -117,6 +117,8 @@ func TestListsFitTheTerminal(t *testing.T) {
 			}
 		}
 	}
+	// The lists above can take minutes on a busy machine.
+	execSQL(t, db, "UPDATE events.outbox SET occurred_at = now() - interval '43 min', next_retry_at = now() + interval '41 min 59 s' WHERE id = $1", ids[0])
 	if text := onTerminal(t, db, 80, "events", "list", "--error-contains", "positive"); text != fmt.Sprintf(`
 ID  STATE     TYPE         WHEN     NEXT    ERROR
 %-2d  retrying  InvoicePaid  43m ago  in 41m  422 amount must be positive
