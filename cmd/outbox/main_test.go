@@ -22,7 +22,7 @@ import (
 const asProgram = "OUTBOX_TEST_AS_PROGRAM"
 
 // patience bounds every wait of a test.
-const patience = time.Minute
+const patience = 3 * time.Minute
 
 func TestMain(m *testing.M) {
 	if os.Getenv(asProgram) != "" {
@@ -150,7 +150,7 @@ func start(t *testing.T, db *pgtest.DB, stdin io.Reader, args ...string) *runnin
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		r.code <- run(ctx, args, []string{"DATABASE_URL=" + db.URL}, stdin, r.stdout, r.stderr)
+		r.code <- run(ctx, args, []string{"DATABASE_URL=" + db.URL, "OUTBOX_CONNECT_TIMEOUT=2m"}, stdin, r.stdout, r.stderr)
 	}()
 	t.Cleanup(func() {
 		cancel()

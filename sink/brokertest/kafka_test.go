@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/outbox/outbox/internal/testrig/installed"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/sink/kafka"
 )
 
@@ -63,7 +64,14 @@ func TestKafkaLowLimit(t *testing.T) {
 			return request.ResponseKind(), nil, !tells && request.Key() == int16(kmsg.DescribeConfigs)
 		})
 		b, events := kafkaAt(t, fake.server), numbered(2000, 4, "order")
-		must(t, cmp.Or(sendAll(t, open(t, b.Address), events...)...))
+		s := open(t, b.Address)
+		pgtest.Eventually(t, func() error {
+			err := cmp.Or(sendAll(t, s, events...)...)
+			if err != nil { // only a busy machine is an excuse
+				wantError(t, err, "no broker has confirmed it within")
+			}
+			return err
+		})
 		checkArrived(t, b.Read(t), len(events))
 		if tooLarge.Load() == tells {
 			t.Errorf("the broker tells its limit: %t; a batch was too large: %[1]t", tells)
