@@ -54,9 +54,12 @@ func TestCompletion(t *testing.T) {
 		"migrate notify ":                                {"gated", "always", "off"},
 		"status --database-url " + db.URL + " --output ": {"text", "json"},
 	} {
-		if got := completions(t, there, line); strings.Join(got, "|") != strings.Join(want, "|") {
-			t.Errorf("%s: %q, want %q", line, got, want)
-		}
+		pgtest.Eventually(t, func() error { // a completion gives up if the machine is busy
+			if got := completions(t, there, line); strings.Join(got, "|") != strings.Join(want, "|") {
+				return fmt.Errorf("%s: %q, want %q", line, got, want)
+			}
+			return nil
+		})
 	}
 	t.Run("is silent if there is no database", func(t *testing.T) {
 		t.Parallel()

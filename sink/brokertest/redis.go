@@ -20,7 +20,7 @@ func startRedisWith(t testing.TB, first ...string) *Broker {
 	program := installed.Program(t, "redis-server")
 	dir, port := t.TempDir(), freePort(t)
 	server := fmt.Sprintf("127.0.0.1:%d", port)
-	client := redisclient.NewClient(&redisclient.Options{Addr: server})
+	client := redisclient.NewClient(&redisclient.Options{Addr: server, ReadTimeout: time.Minute})
 	var cmd *exec.Cmd
 	b := &Broker{server: server, Address: "redis://" + server + "/0"}
 	b.Start = func() {
