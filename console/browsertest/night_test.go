@@ -175,7 +175,7 @@ func TestServe(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer answer.Body.Close()
-	if page, err := io.ReadAll(answer.Body); err != nil || answer.StatusCode != http.StatusOK || !strings.Contains(string(page), "503") {
+	if page, err := io.ReadAll(answer.Body); err != nil || answer.StatusCode != http.StatusOK || !strings.Contains(string(page), "BalanceChanged") {
 		t.Fatalf("the failing event: %s, %v\n%s", answer.Status, err, page)
 	}
 	if *serve != "" {
