@@ -19,7 +19,7 @@ PARALLEL ?= $(shell n=$$(getconf _NPROCESSORS_ONLN); echo $$((n < 4 ? 4 : n)))
 TEST     = go test -vet=off -parallel $(PARALLEL)
 
 .DEFAULT_GOAL := help
-.PHONY: help demo test test/race test/matrix test/peers test/install test/modules test/compat test/databases test/failover test/faults test/deploy test/upgrade chaos stress bench bench/compare bench/table bench/report bench/costs bench/peers lint lint/ci fmt generate generate/check tidy build build/checks release
+.PHONY: help demo test test/race test/matrix test/peers test/install test/modules test/compat test/databases test/failover test/pooled test/faults test/deploy test/upgrade chaos stress bench bench/compare bench/table bench/report bench/costs bench/peers lint lint/ci fmt generate generate/check tidy build build/checks release
 
 help: ## show this list
 	@awk 'BEGIN {FS = ":.*## "} /^[a-z\/]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -61,6 +61,9 @@ test/databases: ## run the worker and every command on awkward databases (MATRIX
 
 test/failover: ## fail over ten times to a standby that lacks the last transactions
 	go test ./e2e -run TestFailover -count=1 -v -args -failovers 10
+
+test/pooled: ## kill and freeze two replicas behind PgBouncer, with 20,000 events; about 3 minutes
+	go -C cmd/outbox test -count=1 -v -run TestPooledReplicas . -args -pooled.full
 
 test/faults: ## let each broker fail for a minute, in several ways; about 5 minutes (FAULT=60s AT_ONCE=5)
 	go test -vet=off ./sink/brokertest -run TestOutages -skip '$(SKIP)' -count=1 $(if $(CI),,-v) -parallel $(AT_ONCE) -timeout 20m -args -faults $(FAULT)
