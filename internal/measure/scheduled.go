@@ -25,9 +25,13 @@ func Scheduled(waiting int) []Workload {
 type scheduled int
 
 func (s scheduled) preload(ctx context.Context, db *Database) error {
-	return db.exec(ctx, fmt.Sprintf(`INSERT INTO events.outbox_scheduled (key, due_at, aggregate_type, aggregate_id, event_type, payload)
+	err := db.exec(ctx, fmt.Sprintf(`INSERT INTO events.outbox_scheduled (key, due_at, aggregate_type, aggregate_id, event_type, payload)
 		SELECT n, now() + interval '1 day' + n * interval '1 s', 'order', md5(n::text)::uuid, 'Due', '{"version": 1, "data": null}'
 		FROM generate_series(1, %d) n`, s), "VACUUM ANALYZE events.outbox_scheduled")
+	if err != nil {
+		return err
+	}
+	return db.vacuum(ctx)
 }
 
 func (s scheduled) idle(ctx context.Context, t *trial) ([]Figure, error) {
