@@ -97,6 +97,9 @@ var ofOwner = []question{
 	{"FetchNew", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.FetchNew(ctx, eventsdb.FetchNewParams{Cursor: pending + 99, RowBytes: 1 << 20, PageSize: 50}))
 	}, []string{"outbox_unpublished_idx"}, 100},
+	{"FetchNewAlone", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+		return ignored(q.FetchNewAlone(ctx, eventsdb.FetchNewAloneParams{Cursor: pending + 99, RowBytes: 1 << 20, PageSize: 50}))
+	}, []string{"outbox_unpublished_idx"}, 100},
 	{"FetchByID", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.FetchByID(ctx, eventsdb.FetchByIDParams{Subscribers: []string{"only"}, Ids: ids(pending, 50), MaxBytes: 1 << 20, HoldBack: true}))
 	}, []string{"outbox_retry_aggregate_idx", "outbox_owed_aggregate_idx", "outbox_mark_pkey", "outbox_pkey"}, 700},

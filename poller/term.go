@@ -112,6 +112,9 @@ func (p *Poller) work(ctx, asking context.Context, o *member.Ownership, has *hel
 	defer p.stats.endTerm()
 	defer s.Watch(asking)()
 	if first {
+		if err := s.Prewake(ctx); err != nil {
+			return err
+		}
 		if err := p.checkMemory(ctx, s); err != nil {
 			return err
 		}

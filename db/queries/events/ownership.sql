@@ -1,4 +1,5 @@
--- Who works: one owner in a database, by a session advisory lock on (a constant, 0). Not on the table's OID: an
+-- Who works: the replicas of a group share a session advisory lock on (a constant, 0), or a single
+-- worker has it alone. Not on the table's OID: an
 -- administrator can replace the table under a running worker, and a second one would own the new table.
 -- Workers of schema 10 do lock the OID, exclusively. Today's share that lock, so the two kinds never work at once.
 

@@ -13,6 +13,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/outbox/outbox/internal/lib/pgnames"
 )
 
 // A dead peer is noticed after idle + count × interval = 11 s of silence, or after userTimeout if
@@ -51,6 +53,10 @@ func Config(base *pgx.ConnConfig, role string) *pgx.ConnConfig {
 	cfg := Whole(base)
 	cfg.RuntimeParams["application_name"] = applicationName(role, cfg.RuntimeParams["application_name"])
 
+	if DropsNotifications(cfg) {
+		cfg.OnNotification = func(*pgconn.PgConn, *pgconn.Notification) {}
+	}
+
 	// Not DialFunc, because base may have its own, such as a cloud provider's connector.
 	wrap := cfg.AfterNetConnect
 	cfg.AfterNetConnect = func(ctx context.Context, c *pgconn.Config, conn net.Conn) (net.Conn, error) {
@@ -74,6 +80,12 @@ func Config(base *pgx.ConnConfig, role string) *pgx.ConnConfig {
 		return nil
 	}
 	return cfg
+}
+
+// DropsNotifications reports whether [Config] has made cfg for an owner. On other connections pgx
+// keeps each notification until somebody waits for it.
+func DropsNotifications(cfg *pgx.ConnConfig) bool {
+	return strings.HasPrefix(cfg.RuntimeParams["application_name"], pgnames.OwnerApplication)
 }
 
 // applicationName puts our part first, because the server cuts the name at 63 bytes.

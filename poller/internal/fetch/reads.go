@@ -62,6 +62,12 @@ func (s *Source) Page(ctx context.Context, req Request) (p Page, err error) {
 		switch {
 		case plain && s.Named:
 			return s.rows(ctx, "fetch new", req, nil, eventsdb.FetchNewOfGroup, share, others, patternsOf(req.Readers), req.Spans[0].First-1, limit)
+		case plain && others == 0:
+			rows, err := s.rows(ctx, "fetch new", req, nil, eventsdb.FetchNewAlone, share, req.Spans[0].First-1, limit)
+			if err != nil || !slices.ContainsFunc(rows, func(r *queue.Row) bool { return r.State != queue.Pending }) {
+				return rows, err
+			}
+			fallthrough
 		case plain:
 			return s.rows(ctx, "fetch new", req, nil, eventsdb.FetchNew, share, others, req.Spans[0].First-1, limit)
 		}
@@ -112,11 +118,11 @@ func (s *Source) ByID(ctx context.Context, readers []roster.Subscriber, ids []in
 // rows runs a fetch: see [scanner.read].
 func (s *Source) rows(ctx context.Context, name string, req Request, below *[]int64, sql string, args ...any) (rows []*queue.Row, err error) {
 	err = s.on.Ask(ctx, name, func(ctx context.Context) error {
-		answer, err := s.within(req.MaxBytes).Query(ctx, sql, args...)
+		answer, err := s.on.Pinned.Query(ctx, sql, args...)
 		if err != nil {
 			return err
 		}
-		rows, err = s.scanner.read(answer, req.Expected, below)
+		rows, err = s.scanner.read(answer, req, below)
 		return err
 	})
 	return rows, err

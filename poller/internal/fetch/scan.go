@@ -1,6 +1,8 @@
 package fetch
 
 import (
+	"fmt"
+
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
@@ -13,49 +15,73 @@ import (
 // their own.
 type scanner struct {
 	names map[string]string
+
+	// The columns of the current row land here.
+	row     queue.Row
+	state   int32
+	below   []int64
+	targets []any
+	plans   []pgtype.ScanPlan // pgx would make them for each answer, while an event waits
 }
+
+// payloadColumn is the same in all fetches.
+const payloadColumn = 4
 
 // maxNames bounds how many names are remembered. Nobody has so many types.
 const maxNames = 1000
 
 // read returns the rows of an answer, which has the columns of FetchNew, and of FetchPage if below
-// is given: the ids of its first row go there. It expects about so many.
-func (sc *scanner) read(answer pgx.Rows, expected int, below *[]int64) ([]*queue.Row, error) {
-	var (
-		r       queue.Row
-		kind    int32
-		columns = []any{
-			&r.ID,
-			name{sc, &r.Aggregate.Type},
-			(*id)(&r.Aggregate.ID),
-			name{sc, &r.EventType},
-			(*[]byte)(&r.Payload),
-			&r.OccurredAt, &r.RetryCount, &kind,
-		}
-	)
-	var ids []int64
-	first := below != nil
-	if first {
-		columns = append(columns, &r.BlockedFor, &ids)
-	}
-	rows := make([]queue.Row, 0, expected) // one allocation; the rows of a page leave memory together
-	for answer.Next() {
-		r = queue.Row{}
-		if err := answer.Scan(columns...); err != nil { // which closes the answer
+// is given: the ids of its first row go there. It keeps to the request's bytes as [budgeted] does.
+func (sc *scanner) read(answer pgx.Rows, req Request, below *[]int64) ([]*queue.Row, error) {
+	defer answer.Close()
+	rows := make([]queue.Row, 0, req.Expected) // one allocation; the rows of a page leave memory together
+	for bytes := req.MaxBytes; answer.Next(); sc.row = (queue.Row{}) {
+		if err := sc.scan(answer, bytes >= 0); err != nil {
 			return nil, err
 		}
-		if first {
-			first, *below = false, ids
+		if below != nil {
+			*below, below = sc.below, nil
 			continue
 		}
-		r.State = queue.State(kind)
-		rows = append(rows, r)
+		sc.row.State = queue.State(sc.state)
+		rows, bytes = append(rows, sc.row), bytes-len(sc.row.Payload)
 	}
 	list := make([]*queue.Row, len(rows))
 	for i := range rows {
 		list[i] = &rows[i]
 	}
 	return list, answer.Err()
+}
+
+func (sc *scanner) scan(answer pgx.Rows, withPayload bool) error {
+	values := answer.RawValues()
+	if len(sc.plans) < len(values) {
+		sc.plan(answer)
+	}
+	for i, value := range values {
+		if i == payloadColumn && !withPayload {
+			value = nil
+		}
+		if err := sc.plans[i].Scan(value, sc.targets[i]); err != nil {
+			return fmt.Errorf("read column %s: %w", answer.FieldDescriptions()[i].Name, err)
+		}
+	}
+	return nil
+}
+
+func (sc *scanner) plan(answer pgx.Rows) {
+	r := &sc.row
+	sc.plans, sc.targets = nil, []any{
+		&r.ID,
+		name{sc, &r.Aggregate.Type},
+		(*id)(&r.Aggregate.ID),
+		name{sc, &r.EventType},
+		(*[]byte)(&r.Payload),
+		&r.OccurredAt, &r.RetryCount, &sc.state, &r.BlockedFor, &sc.below,
+	}
+	for i, f := range answer.FieldDescriptions() {
+		sc.plans = append(sc.plans, answer.Conn().TypeMap().PlanScan(f.DataTypeOID, f.Format, sc.targets[i]))
+	}
 }
 
 // id scans a UUID without a detour through its text, which is the way of a database/sql Scanner

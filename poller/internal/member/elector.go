@@ -21,9 +21,9 @@ import (
 	"github.com/outbox/outbox/poller/internal/session"
 )
 
-// Elector decides which of several workers fetches: the one whose dedicated session holds an
-// advisory lock. The others are hot standbys. They try the lock, and never wait for it inside a
-// statement.
+// Elector decides whether a worker may fetch: its session must hold the group's advisory lock.
+// Replicas share that lock, and a single worker has it alone. The others are standbys. They try the
+// lock, and never wait for it inside a statement.
 type Elector struct {
 	Config
 	nudges chan struct{}
