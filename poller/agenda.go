@@ -85,9 +85,9 @@ func (o *owner) plan(a *agenda, r *reader, fetchAt time.Time) (fetches bool) {
 	}
 	if fetches = (o.held.mine() != 0 || o.held.keeper) && r.hasRoom(rows, bytes); fetches {
 		switch {
-		case r.behind && len(o.readers) > 1:
-			fetchAt = r.nextPage(a.now)
-		case r.behind || r.cursor.WantsFetch() && !o.pace.Open:
+		case r.behind:
+			fetchAt = r.nextPage(a.now, o.woken)
+		case r.cursor.WantsFetch() && !o.pace.Open:
 			fetchAt = a.now
 		}
 		a.add(schedule.Fetching, r, fetchAt)

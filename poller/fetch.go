@@ -66,7 +66,8 @@ func (o *owner) endRound(began, now time.Time, events int) {
 func (o *owner) gather(ctx context.Context, lead *reader) (party []*reader, req fetch.Request, err error) {
 	rows, bytes := lead.lanes.Room()
 	req.MaxBytes = min(bytes, o.cfg.MaxBatchBytes)
-	req.Limit = lead.fitting(min(lead.cursor.PageSize(), rows), req.MaxBytes)
+	page, _ := lead.pageSize()
+	req.Limit = lead.fitting(min(page, rows), req.MaxBytes)
 	req.Expected = lead.cursor.Expected(req.Limit)
 	if err := o.loadSpans(ctx, lead); err != nil {
 		return nil, req, err
@@ -271,6 +272,7 @@ func (o *owner) readSequence(ctx context.Context, party []*reader) error {
 		return err
 	}
 	o.read = time.Now()
+	o.pace.Publishing(len(q.Holders))
 	o.pace.Waiting(o.read, q.Notifying)
 	for _, r := range o.readers {
 		if !r.cursor.WantsReading() && !slices.Contains(party, r) {

@@ -3,6 +3,7 @@ package poller
 import (
 	"context"
 	"testing"
+	"time"
 
 	"github.com/outbox/outbox/poller/internal/fetch"
 	"github.com/outbox/outbox/poller/internal/queue"
@@ -61,5 +62,28 @@ func TestReadersSharePages(t *testing.T) {
 	deliver(0)
 	if rows := deliver(100); rows != 100 || got != [3]int{400, 400, 400} {
 		t.Errorf("together again they read %d rows and got %v", rows, got)
+	}
+}
+
+// The lane of a busy aggregate holds less than two pages. The pages fit it, so no row is read twice.
+func TestPagesFitALongLane(t *testing.T) {
+	t.Parallel()
+	db := &table{holdBack: true, now: 1}
+	o, tx := newOwner(t, db, tens), db.begin(tableKey(1))
+	for range 100 {
+		db.draw(tx, 1)
+	}
+	db.commit(tx)
+	for id := int64(1); id <= 100; id++ {
+		if now := time.Now(); !o.readers[0].nextPage(now, false).After(now) {
+			fetchOnce(t, o)
+		}
+		o.readers[0].crowded = time.Time{} // the handler is quick, whatever this machine is
+		done := queue.Outcome{Row: lanesOf(o).Next(), Result: queue.Delivered}
+		if done.Row == nil || done.Row.ID != id {
+			t.Fatalf("without a reload, event %d is %+v", id, done.Row)
+		}
+		lanesOf(o).End(done)
+		o.takeSettled(db.settle([]queue.Outcome{done}))
 	}
 }

@@ -51,17 +51,29 @@ func (r *reader) hasRoom(rows, bytes int) bool {
 }
 
 // crowdedPatience is how long a backlog waits for handlers to shorten crowded lanes.
-const crowdedPatience = 50 * time.Millisecond
+const crowdedPatience = 25 * time.Millisecond
 
-// nextPage returns when one of several readers goes on with its backlog. Events that crowded lanes
-// pass over are reloaded for each reader alone. So quick handlers get a moment to catch up, and
-// slow ones cost that moment once.
-func (r *reader) nextPage(now time.Time) time.Time {
-	if !r.lanes.Crowded(r.cursor.PageSize()) {
+// pageSize returns how many rows to ask for: no more than the lanes can queue, unless they are
+// crowded, and could not take half a page.
+func (r *reader) pageSize() (rows int, crowded bool) {
+	page, spare := r.cursor.PageSize(), r.lanes.Spare()
+	if spare < page/2 {
+		return page, true
+	}
+	return min(page, spare), false
+}
+
+// nextPage returns when a reader goes on with its backlog. Events that crowded lanes pass over are
+// read twice. So quick handlers get a moment to catch up, and slow ones cost that moment once. A wake
+// ends the moment, since the new event may be of another aggregate.
+func (r *reader) nextPage(now time.Time, woken bool) time.Time {
+	if _, crowded := r.pageSize(); !crowded {
 		r.crowded = time.Time{}
 		return now
 	}
-	r.crowded = cmp.Or(r.crowded, now)
+	if r.crowded = cmp.Or(r.crowded, now); woken {
+		r.crowded = now.Add(-crowdedPatience)
+	}
 	return r.crowded.Add(crowdedPatience)
 }
 

@@ -187,11 +187,16 @@ func (ls *Lanes) Room() (rows, bytes int) {
 	return ls.limits.Rows - len(ls.inFlight), ls.limits.Bytes - ls.bytes
 }
 
-// Crowded reports whether the lanes are so long that they may pass over a part of a page.
-func (ls *Lanes) Crowded(page int) bool {
+// Spare returns how many more events the present lanes can queue before they pass some over, if
+// the events spread evenly. It follows from [Limits.PerLane].
+func (ls *Lanes) Spare() int {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	return ls.queued+page > ls.limits.Rows*2/3 && ls.queued > 2*len(ls.byKey)
+	n := max(1, len(ls.byKey))
+	if ls.queued <= 2*n { // most events begin a lane
+		return ls.limits.Rows
+	}
+	return ls.limits.Rows*n/(n+1) - ls.queued
 }
 
 // Hungry reports whether handler slots are about to have nothing to do.

@@ -10,12 +10,14 @@ import "time"
 // announcements come fast, or publishers are seen waiting for one another, and then open for as
 // long as a look every few milliseconds finds enough.
 type Pace struct {
-	limits PaceLimits
-	Open   bool      // no announcements wanted
-	busy   bool      // the last window brought so many events that throughput counts for more than the next event's wait
-	look   time.Time // when to look, while publishers may be silent
-	rest   time.Duration
-	poll   fallback
+	limits     PaceLimits
+	Open       bool      // no announcements wanted
+	busy       bool      // the last window brought so many events that throughput counts for more than the next event's wait
+	load       int       // the events of that window, up to heavyLoad
+	publishers float64   // how many transactions publish at once, as a moving mean
+	look       time.Time // when to look, while publishers may be silent
+	rest       time.Duration
+	poll       fallback
 
 	began     time.Time // of the window
 	count     int       // in the window: announcements while closed, events while open
@@ -55,13 +57,13 @@ type PaceLimits struct {
 }
 
 // DefaultPace opens at 800 announcements a second and closes below 400 events. Up to there a worker
-// that is woken costs less than one that looks, and is faster. From 1,500 events a second it is
-// busy: what one look finds says too little about that, since commits that share a flush come
+// that is woken costs less than one that looks, and is faster. From 1,500 events a second it can
+// be busy: what one look finds says too little about that, since commits that share a flush come
 // together.
 var DefaultPace = PaceLimits{
 	OpenAt: 16, OpenWithin: 20 * time.Millisecond,
 	KeepAt: 20, busyAt: 75, KeepWithin: 50 * time.Millisecond,
-	Look: time.Millisecond, LookAtMost: 250 * time.Millisecond,
+	Look: 300 * time.Microsecond, LookAtMost: 250 * time.Millisecond,
 }
 
 const (
@@ -72,9 +74,16 @@ const (
 	contentionSeen = 4
 	// frequent is how far apart announcements may be that come often.
 	frequent = 50 * time.Millisecond
+	// lightLoad is the most events in a window for which the pause is Look. With more it grows in
+	// proportion, which leaves the processor to publishers.
+	lightLoad = 50
+	// From heavyLoad on the pace is busy, however few publish at once.
+	heavyLoad = 200
+	// manyPublishers at once show that they compete for the server.
+	manyPublishers = 4
 	// lookShare bounds what looking costs: after a look it rests for so many times as long as that
 	// took, and longer while it is busy.
-	lookShare     = 2
+	lookShare     = 1
 	lookShareBusy = 6
 	// longestRest bounds that rest: a look that was slow for once (a checkpoint, a busy machine)
 	// must not be followed by a pause many times as long in which nobody announces anything.
@@ -142,17 +151,21 @@ func (p *Pace) Waiting(now time.Time, publishers int) {
 	}
 }
 
+// Publishing takes in how many transactions have drawn an id and not ended.
+func (p *Pace) Publishing(n int) { p.publishers += (float64(n) - p.publishers) / 4 }
+
 // Fetched takes in a fetch that began then and found so many new events.
 func (p *Pace) Fetched(began, now time.Time, events int) {
 	if p.Open {
 		p.count += events
 		if now.Sub(p.began) > p.limits.KeepWithin {
-			p.busy = p.count >= p.limits.busyAt
+			p.load = min(p.count, heavyLoad)
+			p.busy = p.count >= p.limits.busyAt && p.publishers >= manyPublishers || p.load == heavyLoad
 			p.set(now, p.count >= p.limits.KeepAt)
 		}
 	}
 	if p.Open || events > 0 {
-		p.rest = p.limits.Look
+		p.rest = max(p.limits.Look, p.limits.Look*time.Duration(p.load)/lightLoad)
 	} else {
 		p.rest = min(max(p.limits.Look, 2*p.rest), p.limits.LookAtMost)
 	}

@@ -108,7 +108,7 @@ func TestPace(t *testing.T) {
 	})
 	t.Run("it is busy by the rate of a window, not by what one look finds", func(t *testing.T) {
 		t.Parallel()
-		p := Pace{limits: l, Open: true, began: start}
+		p := Pace{publishers: manyPublishers, limits: l, Open: true, began: start}
 		if p.Fetched(start, start, l.busyAt); p.busy {
 			t.Error("busy after one look")
 		}
@@ -202,5 +202,27 @@ func TestWhyToFetch(t *testing.T) {
 				t.Errorf("at %s for %d, want %s for %d", at, why, tc.at, tc.why)
 			}
 		})
+	}
+}
+
+func TestPauseFollowsTheLoad(t *testing.T) {
+	t.Parallel()
+	const took = 250 * time.Microsecond
+	for _, c := range []struct {
+		events, publishers int // in a window, and at once
+		want               time.Duration
+	}{
+		{lightLoad, 1, DefaultPace.Look},
+		{lightLoad, 16, DefaultPace.Look},
+		{3 * lightLoad, 1, 3 * DefaultPace.Look},
+		{3 * lightLoad, 16, lookShareBusy * took},
+		{100 * lightLoad, 1, lookShareBusy * took},
+	} {
+		p := Pace{limits: DefaultPace, Open: true}
+		p.Publishing(c.publishers)
+		p.Fetched(noon.Add(-took), noon, c.events)
+		if at, _ := p.Next(noon, Signs{}); at.Sub(noon) != c.want {
+			t.Errorf("%+v: the pause is %s", c, at.Sub(noon))
+		}
 	}
 }
