@@ -22,9 +22,7 @@ import (
 // few milliseconds: a write of its own costs an event as much as all else that the worker does for
 // it. If the database is away it keeps them and tries again, together with what has come meanwhile.
 //
-// One write at a time: two at once were tried, each with its own aggregates, and in turn with
-// commits in order. PostgreSQL then spends up to a quarter more on each mark, and a drain is no
-// faster.
+// It makes one write at a time. On two cores a second session makes a drain no faster.
 type Settler struct {
 	write   func(context.Context, []queue.Outcome) ([]queue.Settlement, error)
 	settled func([]queue.Settlement)

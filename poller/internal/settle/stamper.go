@@ -46,6 +46,9 @@ type Stamper struct {
 const (
 	// stampEvery is the least time between two visits of the same block.
 	stampEvery = 100 * time.Millisecond
+	// backlogBlocks new blocks within stampEvery show a backlog: over 20,000 events a second.
+	backlogBlocks = 3
+	yieldAtMost   = 2 * time.Second
 	// stampAgain is the pause after a failure.
 	stampAgain = time.Second
 	// reviewEvery is the pause between two reviews. A group with a hook stamps for all groups, and
@@ -80,6 +83,7 @@ func (s *Stamper) Review() {
 // Run stamps until ctx ends. Once last is closed, it visits the blocks that are left and returns.
 func (s *Stamper) Run(ctx context.Context, last <-chan struct{}) {
 	for ctx.Err() == nil {
+		s.yield(ctx, last)
 		began, pause := time.Now(), stampEvery
 		err := errors.Join(s.visitBlocks(ctx), s.reviewUntil(ctx, began.Add(stampEvery)))
 		if s.report(ctx, err); err != nil {
@@ -89,6 +93,20 @@ func (s *Stamper) Run(ctx context.Context, last <-chan struct{}) {
 			s.report(ctx, s.visitBlocks(ctx))
 			return
 		}
+	}
+}
+
+// yield leaves the server to a named group that works off a backlog, for yieldAtMost. The group's
+// progress is durable without stamps, and those cost the server more than reading and marking.
+func (s *Stamper) yield(ctx context.Context, last <-chan struct{}) {
+	for end, before := time.Now().Add(yieldAtMost), 0; s.Group != "" && time.Now().Before(end); {
+		s.mu.Lock()
+		blocks := len(s.blocks)
+		s.mu.Unlock()
+		if blocks-before < backlogBlocks || !await(ctx, time.Now().Add(stampEvery), nil, last) {
+			return
+		}
+		before = blocks
 	}
 }
 
