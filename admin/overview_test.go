@@ -193,3 +193,20 @@ func TestResend(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestHealthySaysOnlyWhatIsTrue(t *testing.T) {
+	t.Parallel()
+	db, release := pgtest.Database(t), make(chan struct{})
+	work(t, db, map[string]outbox.HandlerFunc{"ledger": func(context.Context, *outbox.Event) error { <-release; return nil }})
+	db.Exec(t, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, occurred_at)
+		VALUES ('order', gen_random_uuid(), 'Paid', '{"data": 1}', now() - interval '6 s')`)
+	if o := look(t, db); strings.Contains(o.Summary, "Every event is delivered") {
+		t.Errorf("while an event waits: %s", o.Summary)
+	}
+	close(release)
+	until(t, "the rates are written down", func() bool { return look(t, db).Rates.Published.Now() > 0 })
+	db.Exec(t, "DELETE FROM events.outbox")
+	if o := look(t, db); o.Headline != "Healthy" {
+		t.Errorf("after an archive: %s", o.Headline)
+	}
+}

@@ -93,6 +93,9 @@ const (
 	ProblemOverdue   ProblemKind = "overdue"   // scheduled events are not published at their time
 )
 
+// promptWithin is how long an event may wait while the summary says that none does.
+const promptWithin = 5 * time.Second
+
 // judge says how the outbox is, from what was counted.
 func (o *Overview) judge(f *facts) {
 	o.Problems = slices.Concat(o.stoppages(f), o.absences(f), o.failures(f), o.pauses(f), o.overdue(), o.deadLetters(f))
@@ -111,11 +114,14 @@ func (o *Overview) judge(f *facts) {
 			o.Summary = "The subscribers of the workers that deliver lose nothing."
 		}
 		o.Summary += o.givenUp(f)
-	case f.ids.FirstID == 0 && f.ids.LastID == 0:
+	case f.ids.FirstID == 0 && f.ids.LastID == 0 && o.Rates.Published.Now() == 0:
 		o.Verdict, o.Headline = Well, "Ready for the first event"
-		o.Summary = "A worker is connected, and nothing has been published yet."
+		o.Summary = "A worker is connected, and the outbox has no events."
 	default:
 		o.Verdict, o.Headline, o.Summary = Well, "Healthy", "Every event is delivered as it is committed."
+		if age := f.total.overdue.age(o.At); age > promptWithin {
+			o.Summary = "The oldest event has waited " + words.Duration(age) + ". After a minute that counts as a problem."
+		}
 	}
 	if len(f.hidden) > 0 {
 		o.Summary = strings.TrimSpace(fmt.Sprintf("%s Row-level security can keep rows of events.%s from role %s: `outbox doctor` says what to do.",

@@ -261,7 +261,7 @@ func (p *eventsPage) explainEmpty(more bool) {
 		p.EmptyTitle = cmp.Or(p.EmptyTitle, "There are no events")
 		p.EmptyText = "That is good news."
 		if p.Filter.State == admin.All || p.Filter.State == admin.Published {
-			p.EmptyText = "Nothing has been published yet."
+			p.EmptyText = "The outbox has no events."
 		}
 	}
 }

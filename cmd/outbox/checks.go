@@ -101,14 +101,14 @@ var errNoEcho = fmt.Errorf("no notification came within %s", echoPatience)
 func (e *examination) notifications(ctx context.Context) (string, error) {
 	w, _ := admin.FindWorkers(ctx, e.conn) // the check of the workers reports the error
 	listens := slices.ContainsFunc(w.Owners, func(o admin.Owner) bool { return !pgnames.Pooled(o.Application) })
-	if len(w.Owners) > 0 && !listens && e.direct == e.main {
+	if (e.pooled || len(w.Owners) > 0 && !listens) && e.direct == e.main {
 		return "the workers have --pooled: they poll, and need no notifications", nil
 	}
 	took, err := e.echo(ctx)
 	_, connecting := errors.AsType[*pgconn.ConnectError](err)
 	switch {
 	case errors.Is(err, pgsession.ErrPooled):
-		e.add("notifications", problem, "outbox doctor --listen-url URL     the server's own address, which workers without --pooled need too",
+		e.add("notifications", problem, "outbox doctor --listen-url URL     the server's own address; or --pooled, if the workers have that",
 			"%s is a pooler: it passes no notifications", e.direct.server())
 	case errors.Is(err, pgsession.ErrOtherDatabase):
 		e.add("notifications", problem, "", "%s and %s lead to different databases: correct one of them", e.main.source, e.direct.source)

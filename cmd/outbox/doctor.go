@@ -19,6 +19,7 @@ import (
 
 func newDoctorCommand(a *app) *cobra.Command {
 	var listenURL string
+	var pooled bool
 	cmd := &cobra.Command{
 		Use:   "doctor",
 		Short: "Check the database and the workers, and say what to do",
@@ -30,6 +31,7 @@ It changes nothing. It sends one notification, on a channel of its own.`,
   outbox doctor --database-url postgres://app@pgbouncer:6432/billing --listen-url postgres://app@db:5432/billing
   outbox doctor -o json | jq -r '.findings[] | select(.result == "problem").do'`,
 	}
+	cmd.Flags().BoolVar(&pooled, "pooled", false, "check for workers with --pooled, which need no notifications")
 	cmd.Flags().StringVar(&listenURL, "listen-url", "", "the direct `URL` of the workers, if theirs is not --database-url")
 	output := outputFlag(cmd, "text", "json")
 	var direct *address
@@ -45,7 +47,7 @@ It changes nothing. It sends one notification, on a channel of its own.`,
 		}
 		ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 		defer cancel()
-		e := &examination{main: addr, direct: direct, limits: usualLimits}
+		e := &examination{main: addr, direct: direct, pooled: pooled, limits: usualLimits}
 		e.run(ctx)
 		var err error
 		if output.value == "json" {
@@ -65,6 +67,7 @@ type examination struct {
 	Findings []finding `json:"findings"`
 
 	main, direct *address // the same, unless workers have --listen-url
+	pooled       bool     // the workers have --pooled
 	limits       limits
 	conn         *pgx.Conn // to main
 	q            *eventsdb.Queries

@@ -203,3 +203,14 @@ func TestPooledRefusesAPoolOfOne(t *testing.T) {
 		}
 	}
 }
+
+func TestDoctorBeforeAPooledWorkerRuns(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	pooler := db.At(db.Pooled(t))
+	for flag, want := range map[string]bool{"--pooled=false": true, "--pooled": false} {
+		if o := outboxOn(t, pooler, "doctor", flag); strings.Contains(o.stdout, "is a pooler") != want || o.stdout == "" {
+			t.Errorf("%s: %+v", flag, o)
+		}
+	}
+}
