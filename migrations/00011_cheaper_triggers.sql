@@ -1,4 +1,4 @@
--- Cheaper triggers for those who insert events and mark them. bench/COSTS.md has the figures.
+-- Cheaper triggers for those who insert events and mark them. `make bench/costs` measures them.
 --
 -- outbox_notify took half as long as the insert itself, for two reasons.
 -- SET search_path cost more than the rest of the function. Now the function names every function by

@@ -1,4 +1,4 @@
--- The index from 00005 is not needed, and cost each insert a fifth of its log (bench/COSTS.md). The
+-- The index from 00005 is not needed, and cost each insert a fifth of its log (`make bench/costs`). The
 -- specification's outbox_aggregate_idx does as well: the worker knows from which event on it reads
 -- an aggregate, and reads a limited number of rows at a time.
 
