@@ -73,6 +73,12 @@ type Backlog = admin.Backlog
 // SubscriberBacklog is what a subscriber has yet to get: see [admin.SubscriberBacklog].
 type SubscriberBacklog = admin.SubscriberBacklog
 
+// Scheduled counts the events for later: see [admin.Scheduled].
+type Scheduled = admin.Scheduled
+
+// Number is a count that may have stopped at a bound: see [admin.Number].
+type Number = admin.Number
+
 // GroupPresence says whether a group has its workers: see [admin.GroupPresence].
 type GroupPresence = admin.GroupPresence
 
