@@ -40,6 +40,14 @@ func (k kinds) MarshalJSON() ([]byte, error) {
 	return json.Marshal([]string(k))
 }
 
+func (k *kinds) UnmarshalJSON(text []byte) error {
+	if text[0] == '"' {
+		*k = make(kinds, 1)
+		return json.Unmarshal(text, &(*k)[0])
+	}
+	return json.Unmarshal(text, (*[]string)(k))
+}
+
 // schemaOf describes a type that is inside of others.
 func schemaOf(t reflect.Type, above []reflect.Type) *schema {
 	if t.Kind() == reflect.Pointer {
