@@ -174,8 +174,8 @@ func (db *database) dial(ctx context.Context, address *pgx.ConnConfig, role stri
 const preparedStatements = 128
 
 // connectAs returns a function that opens a session for the owner or the gate. If the direct
-// address is slow to answer, it tries the main one, unless a transaction pooler is behind that. Just
-// after a silence the main address comes first: the pool has answered there.
+// address is slow to answer, it tries the main one, unless a transaction pooler is behind that.
+// Just after a silence the main address comes first: the pool has answered there.
 func (db *database) connectAs(role string) func(context.Context) (*pgx.Conn, error) {
 	return func(ctx context.Context) (*pgx.Conn, error) {
 		if !db.split {

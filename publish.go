@@ -5,9 +5,9 @@ import (
 	"database/sql"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
-	"unicode/utf8"
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
@@ -55,10 +55,8 @@ var asUTF8 = strings.NewReplacer(
 // inUTF8 returns the insert for some texts. ASCII is the same in all encodings, and saves the server
 // the conversions.
 func inUTF8(statement string, texts ...string) string {
-	for _, text := range texts {
-		if utf8.RuneCountInString(text) != len(text) {
-			return asUTF8.Replace(statement)
-		}
+	if slices.ContainsFunc(texts, insert.Multibyte) {
+		return asUTF8.Replace(statement)
 	}
 	return statement
 }

@@ -4,10 +4,10 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/outbox/outbox/internal/lib/insert"
 	"github.com/outbox/outbox/internal/lib/pgnames"
 )
 
@@ -42,7 +42,7 @@ func publisherOn(db Querier) publisher {
 func (p publisher) complete(r *row, m Message) {
 	meta := &r.envelope.Metadata
 	meta.Publisher = p.name
-	if !p.unicode && m.AggregateKey == "" && utf8.RuneCountInString(meta.AggregateKey) != len(meta.AggregateKey) {
+	if !p.unicode && m.AggregateKey == "" && insert.Multibyte(meta.AggregateKey) {
 		meta.AggregateKey = ""
 	}
 }

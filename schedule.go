@@ -9,7 +9,8 @@ import (
 	"github.com/outbox/outbox/internal/lib/insert"
 )
 
-// These statements run on any driver, like [insertSQL], and have their texts in the same parameters.
+// These statements run on any driver, like [insertSQL], and have their texts in the same
+// parameters.
 var (
 	scheduleSQL = strings.ReplaceAll(`
 INSERT INTO events.outbox_scheduled (aggregate_type, aggregate_id, event_type, payload, due_at, key)

@@ -64,7 +64,8 @@ func (c copyTable) find(ctx context.Context, tx pgx.Tx, a aggregate, found *Eras
 	return ids, err
 }
 
-// erase deletes an aggregate's copies among some ids. A table without any needs no DELETE privilege.
+// erase deletes an aggregate's copies among some ids. A table without any needs no DELETE
+// privilege.
 func (c copyTable) erase(ctx context.Context, tx pgx.Tx, a aggregate, ids []int64, done *Erasure) error {
 	from := c.from() + " AND " + c.id + " = ANY ($3::bigint[])"
 	return c.try(ctx, tx, done, func(db eventsdb.DBTX) error {

@@ -15,7 +15,8 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
-// overdueAfter is how late a scheduled event is when it counts as overdue. Workers look each second.
+// overdueAfter is how late a scheduled event is when it counts as overdue. Workers look each
+// second.
 const overdueAfter = 5 * time.Second
 
 // ScheduledEvent is an event that waits for its time.

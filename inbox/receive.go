@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/internal/lib/insert"
@@ -125,7 +124,7 @@ func store(ctx context.Context, query insert.Query, statement string, rows []*ro
 // inUTF8 returns a statement with up to nine parameters, and its arguments. It encodes them unless
 // all are ASCII, which is the same in every encoding and saves the server the conversions.
 func inUTF8(statement string, texts ...string) (string, []any) {
-	encoded := slices.ContainsFunc(texts, func(text string) bool { return utf8.RuneCountInString(text) != len(text) })
+	encoded := slices.ContainsFunc(texts, insert.Multibyte)
 	args := make([]any, len(texts))
 	for n, text := range texts {
 		if encoded {

@@ -16,6 +16,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgxlisten"
+
+	"github.com/outbox/outbox/internal/lib/pause"
 )
 
 const (
@@ -177,10 +179,7 @@ func (l *Listener) update(f func(m *machine, now time.Time)) {
 	l.mu.Lock()
 	f(&l.machine, time.Now())
 	l.mu.Unlock()
-	select {
-	case l.kick <- struct{}{}:
-	default:
-	}
+	pause.Signal(l.kick)
 }
 
 func (l *Listener) tell(c change) {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/lib/pause"
 )
 
 // DeadLetter is an event that a subscriber has given up.
@@ -72,10 +73,7 @@ func (g Group) DeadLetters(t testing.TB, db *DB, subscribe func(w *outbox.Worker
 	w, err := outbox.NewWorker(outbox.Config{
 		DatabaseURL: db.URL, Group: string(g), Since: since, Concurrency: 1, Retry: outbox.Ladder(0),
 		Observer: outbox.Observer{Called: failures.note, Settled: func(outbox.SettledBatch) {
-			select {
-			case settled <- struct{}{}:
-			default:
-			}
+			pause.Signal(settled)
 		}},
 	})
 	if err != nil {

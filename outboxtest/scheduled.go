@@ -23,7 +23,8 @@ func Advance(t testing.TB, db *DB, by time.Duration) {
 	}
 }
 
-// moveDue publishes the scheduled events that are due. An event that cannot be published is an error.
+// moveDue publishes the scheduled events that are due. An event that cannot be published is an
+// error.
 func moveDue(ctx context.Context, db *DB) error {
 	mover := scheduled.Mover{DB: db.Pool}
 	if _, err := mover.MoveDue(ctx); err != nil {

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// unsubscribedSQL leaves out delivered events: a later [Deliver] may have changed the types of their
-// subscriber.
+// unsubscribedSQL leaves out delivered events: a later [Deliver] may have changed the types of
+// their subscriber.
 const unsubscribedSQL = `
 SELECT ARRAY(
     SELECT e.event_type FROM (

@@ -154,7 +154,8 @@ func (d *drain) complete(o *owner, now time.Time) bool {
 // halted reports whether the subscriber is paused or away.
 func (r *reader) halted() bool { return r.paused || !r.lanes.Receiver().AwaySince.IsZero() }
 
-// probeFor is how long a drain probes a receiver that is away. The receiver may refuse only one type.
+// probeFor is how long a drain probes a receiver that is away. The receiver may refuse only one
+// type.
 const probeFor = time.Second
 
 // busy reports whether a drain must wait for the reader, while the loop rests.

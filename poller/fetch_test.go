@@ -65,7 +65,8 @@ func TestReadersSharePages(t *testing.T) {
 	}
 }
 
-// The lane of a busy aggregate holds less than two pages. The pages fit it, so no row is read twice.
+// The lane of a busy aggregate holds less than two pages. The pages fit it, so no row is read
+// twice.
 func TestPagesFitALongLane(t *testing.T) {
 	t.Parallel()
 	db := &table{holdBack: true, now: 1}

@@ -64,8 +64,8 @@ func (r *reader) pageSize() (rows int, crowded bool) {
 }
 
 // nextPage returns when a reader goes on with its backlog. Events that crowded lanes pass over are
-// read twice. So quick handlers get a moment to catch up, and slow ones cost that moment once. A wake
-// ends the moment, since the new event may be of another aggregate.
+// read twice. So quick handlers get a moment to catch up, and slow ones cost that moment once. A
+// wake ends the moment, since the new event may be of another aggregate.
 func (r *reader) nextPage(now time.Time, woken bool) time.Time {
 	if _, crowded := r.pageSize(); !crowded {
 		r.crowded = time.Time{}

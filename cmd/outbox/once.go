@@ -10,7 +10,8 @@ import (
 	"github.com/outbox/outbox"
 )
 
-// drainOnce is `outbox run --once`. The result goes to the log, since standard output can be a sink.
+// drainOnce is `outbox run --once`. The result goes to the log, since standard output can be a
+// sink.
 func drainOnce(ctx context.Context, worker *outbox.Worker, log zerolog.Logger) error {
 	result, err := worker.Drain(ctx)
 	if errors.Is(err, outbox.ErrBusy) {

@@ -374,7 +374,8 @@ func withoutPasswords(sinks []string) string {
 	return strings.Join(list, " ")
 }
 
-// work runs deliver until that returns or standard output breaks. It calls ready when the worker is.
+// work runs deliver until that returns or standard output breaks. It calls ready when the worker
+// is.
 func work(ctx context.Context, worker *outbox.Worker, deliver func(context.Context) error, stdout *sink.Stdout, ready func()) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()

@@ -309,7 +309,8 @@ const SetErasing = `-- name: SetErasing :exec
 SELECT set_config('outbox.erasing', $1::text, true)
 `
 
-// With 'on', the triggers of events.outbox let this transaction delete events that subscribers lack.
+// With 'on', the triggers of events.outbox let this transaction delete events that subscribers
+// lack.
 func (q *Queries) SetErasing(ctx context.Context, setting string) error {
 	_, err := q.db.Exec(ctx, SetErasing, setting)
 	return err

@@ -509,9 +509,9 @@ SELECT set_config('plan_cache_mode', 'force_generic_plan', true), set_config('en
        1 / (pg_postmaster_start_time() = $1::timestamptz)::int
 `
 
-// TuneSession for one statement of a pooled owner. Nobody can ask about that statement, so a wait for
-// a lock must end before the connection counts as dead. Fails with a division by zero on a server
-// that was started at another time.
+// TuneSession for one statement of a pooled owner. Nobody can ask about that statement, so a wait
+// for a lock must end before the connection counts as dead. Fails with a division by zero on a
+// server that was started at another time.
 func (q *Queries) TunePooled(ctx context.Context, serverStarted pgtype.Timestamptz) error {
 	_, err := q.db.Exec(ctx, TunePooled, serverStarted)
 	return err

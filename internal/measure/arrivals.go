@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"sync"
 	"time"
+
+	"github.com/outbox/outbox/internal/lib/pause"
 )
 
 // arrivals notes when each event reached a handler. One goroutine may wait.
@@ -25,10 +27,7 @@ func (a *arrivals) add(id int64) {
 		a.at[id] = now
 	}
 	a.mu.Unlock()
-	select {
-	case a.news <- struct{}{}:
-	default:
-	}
+	pause.Signal(a.news)
 }
 
 func (a *arrivals) of(id int64) (at time.Time, arrived bool) {

@@ -109,10 +109,7 @@ func (l latency) startFloor(ctx context.Context, t *trial) (*latencyArm, error) 
 	}
 	commits := make(chan struct{}, 1)
 	a.wake = func() {
-		select {
-		case commits <- struct{}{}:
-		default:
-		}
+		pause.Signal(commits)
 	}
 	wait, err := l.wakes.waiter(ctx, conns[0], commits)
 	if err != nil {

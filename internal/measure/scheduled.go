@@ -12,8 +12,8 @@ import (
 )
 
 // Scheduled returns two workloads beside so many events that are scheduled for later days. One
-// measures the latency of ordinary events; its floor is a worker without scheduled events. The other
-// measures how late scheduled events reach their handler.
+// measures the latency of ordinary events; its floor is a worker without scheduled events. The
+// other measures how late scheduled events reach their handler.
 func Scheduled(waiting int) []Workload {
 	s := scheduled(waiting)
 	return []Workload{

@@ -91,7 +91,8 @@ ORDER BY o.id
 FOR UPDATE;
 
 -- name: SetErasing :exec
--- With 'on', the triggers of events.outbox let this transaction delete events that subscribers lack.
+-- With 'on', the triggers of events.outbox let this transaction delete events that subscribers
+-- lack.
 SELECT set_config('outbox.erasing', sqlc.arg(setting)::text, true);
 
 -- name: EraseEvents :execrows

@@ -155,9 +155,9 @@ SELECT set_config('plan_cache_mode', 'force_generic_plan', false) AS plan_cache_
        pg_postmaster_start_time()::timestamptz AS server_started;
 
 -- name: TunePooled :exec
--- TuneSession for one statement of a pooled owner. Nobody can ask about that statement, so a wait for
--- a lock must end before the connection counts as dead. Fails with a division by zero on a server
--- that was started at another time.
+-- TuneSession for one statement of a pooled owner. Nobody can ask about that statement, so a wait
+-- for a lock must end before the connection counts as dead. Fails with a division by zero on a
+-- server that was started at another time.
 SELECT set_config('plan_cache_mode', 'force_generic_plan', true), set_config('enable_seqscan', 'off', true),
        set_config('enable_bitmapscan', 'off', true), set_config('enable_sort', 'off', true), set_config('jit', 'off', true),
        set_config('lock_timeout', '20s', true),

@@ -113,3 +113,7 @@ func (a *Array) Add(element *string) {
 
 // String returns the array. It needs at least one element.
 func (a *Array) String() string { return a.text.String() + "}" }
+
+// Multibyte reports whether text has a character of several bytes. ASCII is the same in every
+// encoding of a database, so only such a text needs a conversion.
+func Multibyte(text string) bool { return utf8.RuneCountInString(text) != len(text) }

@@ -13,8 +13,8 @@ import (
 	"github.com/outbox/outbox/internal/lib/errtext"
 )
 
-// Holding is the transaction that has the locks of a pooled worker. The server ends it if the worker
-// freezes.
+// Holding is the transaction that has the locks of a pooled worker. The server ends it if the
+// worker freezes.
 var Holding = Writing + "; SET LOCAL idle_in_transaction_session_timeout = '30s'"
 
 // ErrSmallPool says that the transaction of a pooled worker has taken the pooler's last session.

@@ -87,7 +87,8 @@ func (r *run) promiseAgain(promoted *pgxpool.Pool) {
 	}
 }
 
-// checkPromises demands that each scheduled event was either cancelled, or moved once and not early.
+// checkPromises demands that each scheduled event was either cancelled, or moved once and not
+// early.
 func (r *run) checkPromises() {
 	r.await("the last scheduled event", func() bool {
 		return len(column[string](r, r.db.pool, "SELECT key FROM events.outbox_scheduled")) == 0

@@ -5,9 +5,10 @@ import (
 	"sync/atomic"
 )
 
-// goroutinePool does a job on as many goroutines at once as it is called. Some of those that are done wait
-// for the next call: a goroutine begins with a small stack, and to grow it costs an event that
-// finds an idle worker, on cold caches, as much as its lane, its decoding and its context together.
+// goroutinePool does a job on as many goroutines at once as it is called. Some of those that are
+// done wait for the next call: a goroutine begins with a small stack, and to grow it costs an event
+// that finds an idle worker, on cold caches, as much as its lane, its decoding and its context
+// together.
 type goroutinePool struct {
 	job     func()
 	members sync.WaitGroup

@@ -26,8 +26,8 @@ type Page struct {
 	Rows  []*queue.Row
 }
 
-// BytesPerRow is how many bytes each row of a page may have. A page of one row takes it whatever its
-// size.
+// BytesPerRow is how many bytes each row of a page may have. A page of one row takes it whatever
+// its size.
 func BytesPerRow(limit, maxBytes int) int64 {
 	if limit == 1 {
 		return math.MaxInt64

@@ -19,12 +19,12 @@ import (
 	"github.com/outbox/outbox/poller/internal/session"
 )
 
-// gateState says whether publishers notify. The public poller.GateState has the same values.
-type gateState int32
+// State says whether publishers notify. The public poller.GateState has the same values.
+type State int32
 
 // The states of a [Gate].
 const (
-	Open gateState = iota
+	Open State = iota
 	Closing
 	Closed
 	Lost
@@ -83,7 +83,7 @@ func (g *Gate) Start(ctx context.Context, running *sync.WaitGroup) {
 }
 
 // Now returns the current state.
-func (g *Gate) Now() gateState { return gateState(g.state.Load()) }
+func (g *Gate) Now() State { return State(g.state.Load()) }
 
 // Closed reports whether every event that is committed from now on is announced.
 func (g *Gate) Closed() bool { return g.Now() == Closed || g.Now() == Elsewhere }
@@ -243,10 +243,13 @@ func (g *Gate) ask(statement func(context.Context) error) error {
 var errGateSilent = fmt.Errorf("the server has not answered on the gate's session within %s", gateTimeout)
 
 // set changes the state, tells the loop, and reports whether it is another one.
-func (g *Gate) set(s gateState) (changed bool) {
-	changed = gateState(g.state.Swap(int32(s))) != s
+func (g *Gate) set(s State) (changed bool) {
+	changed = State(g.state.Swap(int32(s))) != s
 	if changed || s == Closing {
 		g.turned()
 	}
 	return changed
 }
+
+// LeaveOpen replaces [Gate.Start] for a worker that hears no notifications, and so always polls.
+func (g *Gate) LeaveOpen() { g.state.Store(int32(Open)) }

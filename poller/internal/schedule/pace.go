@@ -43,16 +43,16 @@ func (p *Pace) Unannounced() bool { return p.poll.missed > 1 }
 
 // PaceLimits are the numbers of a pace.
 type PaceLimits struct {
-	// OpenAt announcements within openWithin open the gate.
+	// OpenAt announcements within OpenWithin open the gate.
 	OpenAt     int
 	OpenWithin time.Duration
-	// It stays open while a window of keepWithin brings keepAt events.
+	// It stays open while a window of KeepWithin brings KeepAt events.
 	KeepAt     int
 	KeepWithin time.Duration
 	// busyAt events in such a window are a throughput to think of.
 	busyAt int
 	// Look is the pause between two looks that find something; while the gate is on its way to
-	// being closed and nothing comes it doubles, up to lookAtMost.
+	// being closed and nothing comes it doubles, up to LookAtMost.
 	Look, LookAtMost time.Duration
 }
 
@@ -103,7 +103,7 @@ const (
 
 // Signs is what speaks for a fetch.
 type Signs struct {
-	Woken     bool // see forWake
+	Woken     bool // see ForWake
 	Listening bool // notifications are known to arrive
 	Announced bool // publishers announce all that they commit: the gate is closed
 }

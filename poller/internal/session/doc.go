@@ -1,2 +1,3 @@
-// Package session runs statements on the owner's connection, and notices when that connection is dead.
+// Package session runs statements on the owner's connection, and notices when that connection is
+// dead.
 package session

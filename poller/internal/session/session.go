@@ -104,7 +104,7 @@ func (s *Session) Watch(ctx context.Context) (end func()) {
 // connection is dead although it looks open (a silent network, a stopped proxy): it is closed, and
 // so is the server's end, which would otherwise keep the ownership.
 //
-// The statement is not given ctx, for whose end pgx would start a goroutine each time: watch waits
+// The statement is not given ctx, for whose end pgx would start a goroutine each time: Watch waits
 // for it once.
 func (s *Session) Ask(ctx context.Context, name string, statement func(context.Context) error) error {
 	if err := s.watched(ctx, statement); err != nil {
