@@ -27,7 +27,8 @@
 // # Latency
 //
 // The time until the handler starts: p50-us is the median in microseconds. The floor is a session
-// that is woken the same way, reads the new rows and passes them to a goroutine.
+// that is woken the same way, reads the new rows and passes them to a goroutine. samples counts the
+// measured events.
 //
 //	idle       one event at a time, measured from the acknowledgement of its commit
 //	woken      the same without NOTIFY: the publisher calls Worker.Wake

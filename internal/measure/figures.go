@@ -84,5 +84,7 @@ func percentiles(d, floor *durations) (figures []Figure) {
 		f.Detail = p == 95 || p == 99.9
 		figures = append(figures, f)
 	}
-	return append(figures, Figure{Unit: "max-us", Value: d.at(100)})
+	return append(figures,
+		Figure{Unit: "max-us", Value: d.at(100)},
+		Figure{Unit: "samples", Value: float64(len(d.values)), Floor: float64(len(floor.values)), Detail: true})
 }

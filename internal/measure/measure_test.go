@@ -123,7 +123,10 @@ func TestLatency(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			all := figures(t, 300*time.Millisecond, l.run)
-			compared(t, all, "p99.9-us") // the others can be 0: a handler can start before the publisher has its answer
+			// Any percentile can be 0: a handler can start before the publisher has its answer.
+			if f := all["samples"]; f.Value == 0 || f.Floor+all["missed"].Floor != f.Value {
+				t.Errorf("worker and floor must measure the same events: %+v", all)
+			}
 			if all["p50-us"].Value > all["p99-us"].Value || all["p99-us"].Value > all["max-us"].Value {
 				t.Errorf("percentiles do not rise: %+v", all)
 			}
@@ -268,7 +271,9 @@ func TestSubscribers(t *testing.T) {
 
 func TestGroups(t *testing.T) {
 	t.Parallel()
-	compared(t, figures(t, 100*time.Millisecond, idleGroups), "p99.9-us")
+	if f := figures(t, 100*time.Millisecond, idleGroups)["samples"]; f.Floor == 0 || f.Value != 3*f.Floor {
+		t.Errorf("three groups must have three deliveries for each of the floor: %+v", f)
+	}
 }
 
 func TestDown(t *testing.T) {
