@@ -115,3 +115,21 @@ func TestRedisTrimmedUnread(t *testing.T) {
 		}
 	}
 }
+
+// Without MULTI the server would add the entries, and the sink would add them again at each probe.
+func TestRedisUserLacksACommand(t *testing.T) {
+	t.Parallel()
+	b := startRedis(t)
+	for _, command := range []string{"multi", "xadd"} {
+		awaitAnswer(t, b, "OK", "acl", "setuser", command, "on", ">pw", "~*", "+@all", "-"+command)
+		s, reason := openUnchecked(t, "redis://"+command+":pw@"+b.server), "'"+command+"' command"
+		wantError(t, s.(sink.Checker).Check(t.Context()), reason)
+		wantError(t, s.Handle(t.Context(), newEvent("order")), reason)
+	}
+	open(t, b.Address)
+	if keys, err := redisClient(t, b).Keys(t.Context(), "*").Result(); err != nil || len(keys) > 0 {
+		t.Errorf("the server has the keys %v, %v", keys, err)
+	}
+	awaitAnswer(t, b, "OK", "acl", "setuser", "multi", "+multi")
+	must(t, open(t, "redis://multi:pw@"+b.server).Handle(t.Context(), newEvent("order")))
+}

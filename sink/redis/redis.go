@@ -71,7 +71,7 @@ func open(a *sink.Address, source string, configure func(*client.UniversalOption
 		return nil, err
 	}
 	broker.WarnOfOrder(a, a.Text("stream"))
-	if sends := a.Group == ""; sends && a.Text("primary") != "" && s.replicas == 0 {
+	if servers.sends && a.Text("primary") != "" && s.replicas == 0 {
 		a.Log.Warn().Stringer("sink", s).Msg("replicas_not_awaited: a failover loses the last events; use ?replicas=1")
 	}
 	return s, nil
@@ -85,7 +85,8 @@ func (s *Sink) HandleBatch(ctx context.Context, events []*event.Event) error {
 	return s.watch.Batch(ctx, events, s.add)
 }
 
-// Check reports whether Redis answers, takes the credentials, and is a primary.
+// Check reports whether Redis answers, takes the credentials, is a primary, and lets the user add
+// entries.
 func (s *Sink) Check(ctx context.Context) error {
 	err := broker.Within(ctx, func() error {
 		c, err := s.servers.take(ctx)
@@ -95,11 +96,24 @@ func (s *Sink) Check(ctx context.Context) error {
 		if err = c.Ping(ctx).Err(); err == nil && c.replica {
 			err = errors.New("the server is a replica: name the primary")
 		}
+		if err == nil {
+			err = s.checkAdd(ctx, c)
+		}
 		s.servers.release(c, err != nil)
 		return err
 	})
 	if err != nil {
 		return fmt.Errorf("connect to %s: %w", s.name, sink.Broken(err))
+	}
+	return nil
+}
+
+// checkAdd returns an error if the user may not run XADD. No entry can have the id 0-0, so nothing
+// is added.
+func (s *Sink) checkAdd(ctx context.Context, c *connection) error {
+	err := c.XAdd(ctx, &client.XAddArgs{Stream: s.stream.Pattern("_"), ID: "0-0", Values: []string{"data", ""}}).Err()
+	if client.HasErrorPrefix(err, "NOPERM") && !forbiddenKey(err) {
+		return err
 	}
 	return nil
 }

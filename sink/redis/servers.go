@@ -17,6 +17,7 @@ import (
 // servers makes the client that fits an address: for one server, a cluster, or Sentinel.
 type servers struct {
 	options func() *client.UniversalOptions
+	sends   bool // the connections are a sink's
 
 	mu       sync.Mutex
 	current  *connection // nil: the next call connects
@@ -57,7 +58,7 @@ func newServers(a *sink.Address, configure func(*client.UniversalOptions)) (*ser
 		common.Addrs = append(common.Addrs, host)
 	}
 	credentials, config, sentinelPassword := a.FreshCredentials(), a.FreshTLS("rediss"), a.FreshSecret("sentinel-password-file")
-	return &servers{options: func() *client.UniversalOptions {
+	return &servers{sends: a.Group == "", options: func() *client.UniversalOptions {
 		opts := common
 		opts.Username, opts.Password = credentials()
 		opts.SentinelPassword = sentinelPassword()
@@ -83,7 +84,7 @@ func (s *servers) take(ctx context.Context) (*connection, error) {
 	case s.failedAt.After(asked): // while this call waited for the lock
 		return nil, s.failed
 	default:
-		if s.current, s.failed = connect(ctx, s.options()); s.failed != nil {
+		if s.current, s.failed = s.connect(ctx); s.failed != nil {
 			s.failedAt = time.Now()
 			return nil, s.failed
 		}
@@ -119,9 +120,15 @@ func (s *servers) close() {
 }
 
 // connect asks the first server that answers what kind it is.
-func connect(ctx context.Context, opts *client.UniversalOptions) (_ *connection, err error) {
+func (s *servers) connect(ctx context.Context) (_ *connection, err error) {
+	opts := s.options()
 	if opts.MasterName != "" {
-		return &connection{UniversalClient: client.NewFailoverClient(opts.Failover())}, nil
+		primary := client.NewFailoverClient(opts.Failover())
+		if err := s.checkMulti(ctx, primary); err != nil {
+			_ = primary.Close()
+			return nil, err
+		}
+		return &connection{UniversalClient: primary}, nil
 	}
 	for _, address := range opts.Addrs {
 		one := opts.Simple()
@@ -132,6 +139,9 @@ func connect(ctx context.Context, opts *client.UniversalOptions) (_ *connection,
 			err = nil // old servers and proxies lack HELLO, and other errors come again
 		}
 		mode := hello.Val()["mode"]
+		if err == nil && mode != "sentinel" {
+			err = s.checkMulti(ctx, server)
+		}
 		if err == nil && mode != "cluster" && mode != "sentinel" && len(opts.Addrs) == 1 {
 			return &connection{UniversalClient: server, replica: hello.Val()["role"] == "replica"}, nil
 		}
@@ -150,6 +160,21 @@ func connect(ctx context.Context, opts *client.UniversalOptions) (_ *connection,
 		return &connection{UniversalClient: cluster, cluster: cluster}, nil
 	}
 	return nil, err
+}
+
+// checkMulti returns an error if the server refuses a sink's MULTI. The client sends the commands
+// behind it without waiting. So the server would add the entries, again at each failed attempt.
+func (s *servers) checkMulti(ctx context.Context, server *client.Client) error {
+	if !s.sends {
+		return nil
+	}
+	empty := server.Pipeline()
+	multi := empty.Do(ctx, "multi")
+	empty.Do(ctx, "exec")
+	if _, err := empty.Exec(ctx); multi.Val() == nil {
+		return err
+	}
+	return nil
 }
 
 // answered reports whether an error is the server's.
