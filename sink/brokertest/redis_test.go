@@ -133,3 +133,15 @@ func TestRedisUserLacksACommand(t *testing.T) {
 	awaitAnswer(t, b, "OK", "acl", "setuser", "multi", "+multi")
 	must(t, open(t, "redis://multi:pw@"+b.server).Handle(t.Context(), newEvent("order")))
 }
+
+// SCAN also names the streams that the user may not read.
+func TestRedisSourcePassesAForbiddenStream(t *testing.T) {
+	t.Parallel()
+	b := startRedisWith(t, "--user", "app", "on", ">pw", "~outbox.event.order", "+@all")
+	sendUntilTaken(t, open(t, b.Address), numbered(10, 1, "order", "secret")...)
+	r := receive(t, "redis://app:pw@"+b.server)
+	r.await(t, 5)
+	r.log.await(t, "stream_left_out")
+	awaitAnswer(t, b, "OK", "acl", "setuser", "app", "~outbox.event.secret")
+	r.await(t, 10)
+}

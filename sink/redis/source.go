@@ -12,6 +12,7 @@ import (
 	client "github.com/redis/go-redis/v9"
 	"github.com/rs/zerolog"
 
+	"github.com/outbox/outbox/internal/lib/repeats"
 	"github.com/outbox/outbox/sink"
 	"github.com/outbox/outbox/sink/cloudevent"
 	"github.com/outbox/outbox/sink/message"
@@ -33,12 +34,14 @@ const (
 // are exactly the ones that the reader has just got, they are next. Else others are older, of a
 // replica or from before a restart, and the reader begins with the first of them.
 type reader struct {
-	redis   *Sink
-	group   string
-	log     zerolog.Logger
-	conn    *connection // nil before the first Connect
-	gaps    gaps
-	foreign map[string]bool // streams that the log has named as left out
+	redis *Sink
+	group string
+	log   zerolog.Logger
+	conn  *connection // nil before the first Connect
+	gaps  gaps
+
+	foreign   map[string]bool // streams that the log has named as left out
+	forbidden repeats.Log
 
 	streams []string
 	lookAt  time.Time           // when to look for new ones
@@ -81,7 +84,13 @@ func (r *reader) findStreams(ctx context.Context) error {
 		if known[name] {
 			continue
 		}
-		if err := r.join(ctx, name); err != nil {
+		switch err := r.join(ctx, name); {
+		case forbiddenKey(err) && name != r.redis.stream.Pattern("*"): // the next look tries again
+			if !r.forbidden.Lately(name, time.Now()) {
+				r.log.Warn().Str("stream", name).Err(err).Msg("stream_left_out: the user may not read it")
+			}
+			continue
+		case err != nil:
 			return r.explain(err)
 		}
 		known[name], r.behind[name] = true, true
