@@ -105,6 +105,7 @@ func TestFaults(t *testing.T) {
 			if name == "rabbitmq" { // it is slow to start, so these share one
 				t.Run("a message above max-bytes", func(t *testing.T) { aboveMaxBytes(t, b) })
 				t.Run("a lost binding", func(t *testing.T) { lostBinding(t, b) })
+				t.Run("an operator's exchange", func(t *testing.T) { operatorsExchange(t, b) })
 				t.Run("a full queue", func(t *testing.T) { fullQueue(t, b) })
 				t.Run("the catch-all queue", func(t *testing.T) { catchAllQueue(t, b) })
 				t.Run("keys and prefixes", func(t *testing.T) { keysAndPrefixes(t, b) })

@@ -103,3 +103,12 @@ func keysAndPrefixes(t *testing.T, b *Broker) {
 	}}))
 	r.await(t, 12)
 }
+
+// operatorsExchange uses ?create=exchange where the exchange is there, with arguments of its own.
+func operatorsExchange(t *testing.T, b *Broker) {
+	must(t, amqpChannel(t, b).ExchangeDeclare("theirs", "topic", true, false, false, false, amqp.Table{"alternate-exchange": "none"}))
+	address := "amqp://" + b.server + "?exchange=theirs&group=theirs&create="
+	s, r := open(t, address+"exchange"), receive(t, address+"Exchange")
+	sendUntilTaken(t, s, newEvent("order"))
+	r.await(t, 1)
+}

@@ -25,13 +25,21 @@ func (l *line) prepare() error {
 	return l.channel.QueueBind(catchAllQueue, "#", s.exchange, false, nil)
 }
 
+// declareExchange checks or creates the exchange. One that is there may have any type and
+// arguments.
 func (l *line) declareExchange() error {
 	s := l.sink
 	switch {
 	case s.exchange == "": // it is always there, and nobody may declare it
 		return nil
 	case s.create:
-		return l.channel.ExchangeDeclare(s.exchange, "topic", true, false, false, false, nil)
+		err := l.aside(func(c *amqp.Channel) error {
+			return c.ExchangeDeclarePassive(s.exchange, "topic", true, false, false, false, nil)
+		})
+		if hasCode(err, amqp.NotFound) {
+			err = l.channel.ExchangeDeclare(s.exchange, "topic", true, false, false, false, nil)
+		}
+		return err
 	}
 	if err := l.channel.ExchangeDeclarePassive(s.exchange, "topic", true, false, false, false, nil); err != nil {
 		return fmt.Errorf("exchange %s: %w: create it, for example by rabbitmqadmin declare exchange name=%[1]s type=topic, or add ?create=exchange to the address", s.exchange, reworded(err))
@@ -41,8 +49,9 @@ func (l *line) declareExchange() error {
 
 // declareQueue creates a queue that is not there. One that is may have any type and arguments.
 func (l *line) declareQueue(name string, args amqp.Table) error {
-	err := l.aside(func(c *amqp.Channel) (amqp.Queue, error) {
-		return c.QueueDeclarePassive(name, true, false, false, false, nil)
+	err := l.aside(func(c *amqp.Channel) error {
+		_, err := c.QueueDeclarePassive(name, true, false, false, false, nil)
+		return err
 	})
 	if hasCode(err, amqp.NotFound) {
 		_, err = l.channel.QueueDeclare(name, true, false, false, false, args)
@@ -52,16 +61,17 @@ func (l *line) declareQueue(name string, args amqp.Table) error {
 
 // isPlain reports whether a queue has no arguments, so that its consumers take turns.
 func (l *line) isPlain(queue string) bool {
-	return l.aside(func(c *amqp.Channel) (amqp.Queue, error) {
-		return c.QueueDeclare(queue, true, false, false, false, nil)
+	return l.aside(func(c *amqp.Channel) error {
+		_, err := c.QueueDeclare(queue, true, false, false, false, nil)
+		return err
 	}) == nil
 }
 
-// aside declares a queue on a channel of its own, since a refusal ends the channel.
-func (l *line) aside(declare func(*amqp.Channel) (amqp.Queue, error)) error {
+// aside declares on a channel of its own, since a refusal ends the channel.
+func (l *line) aside(declare func(*amqp.Channel) error) error {
 	c, err := l.conn.Channel()
 	if err == nil {
-		_, err = declare(c)
+		err = declare(c)
 		_ = c.Close()
 	}
 	return err

@@ -17,6 +17,7 @@ import (
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/lib/values"
 	"github.com/outbox/outbox/sink"
 	"github.com/outbox/outbox/sink/internal/broker"
 	"github.com/outbox/outbox/sink/message"
@@ -83,7 +84,7 @@ type Sink struct {
 func open(a *sink.Address, source string, configure func(*amqp.Config)) (*Sink, error) {
 	key, err := message.ParseTemplate(a.Text("key"))
 	s := &Sink{exchange: a.Text("exchange"), key: key, dryRun: a.DryRun, pipeline: a.Yes("pipeline"), maxBytes: a.Number("max-bytes"), form: message.NewForm("cloudEvents:", source, a.Choice("format", message.Formats...)), name: a.String(), prepare: (*line).prepare}
-	if s.create = a.Text("create") == "exchange"; !s.create {
+	if s.create = values.Word(a.Text("create")) == "exchange"; !s.create {
 		s.catchAll = a.Yes("create")
 		s.create = s.catchAll
 	}
