@@ -123,3 +123,15 @@ func repeatUntilBatched(t *testing.T, b *Broker, s sink.Sink, events []*event.Ev
 		return errors.New("the sink sends each event by itself")
 	})
 }
+
+func TestNATSOwnStreamHasOtherSubjects(t *testing.T) {
+	t.Parallel()
+	b := startNATS(t)
+	open(t, b.Address)
+	for _, dryRun := range []bool{true, false} {
+		s, err := sink.Parse("nats://"+b.server+"/mail.{type}?create=true", sink.Options{Source: "/outbox/test", Schemes: schemes, DryRun: dryRun})
+		must(t, err)
+		t.Cleanup(s.(sink.Closer).Close)
+		wantError(t, s.(sink.Checker).Check(t.Context()), "add mail.* to its subjects")
+	}
+}

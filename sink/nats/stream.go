@@ -71,19 +71,32 @@ func (s *Sink) streamOf(ctx context.Context, subject string) (name string, err e
 	return name, err
 }
 
-func (s *Sink) createStream(ctx context.Context) error {
+// createStream makes the stream of ?create=true. A dry run only checks that the name is free.
+func (s *Sink) createStream(ctx context.Context) (err error) {
 	if s.dryRun {
-		return nil
-	}
-	return s.denials.guard(ctx, jetstream.DefaultAPIPrefix+"STREAM.CREATE."+ownStream, func(ctx context.Context) error {
-		_, err := s.js.CreateStream(ctx, jetstream.StreamConfig{
-			Name: ownStream, Subjects: []string{s.filter}, Storage: jetstream.FileStorage,
-			Duplicates:        10 * time.Minute, // the second retry comes after six
-			AllowBatchPublish: true,
+		err = s.denials.guard(ctx, jetstream.DefaultAPIPrefix+"STREAM.INFO."+ownStream, func(ctx context.Context) error {
+			_, err := s.js.Stream(ctx, ownStream)
+			return err
 		})
 		if err != nil {
-			return fmt.Errorf("create the stream %s for %s: %w", ownStream, s.filter, err)
+			return nil
 		}
-		return nil
-	})
+		err = jetstream.ErrStreamNameAlreadyInUse
+	} else {
+		err = s.denials.guard(ctx, jetstream.DefaultAPIPrefix+"STREAM.CREATE."+ownStream, func(ctx context.Context) error {
+			_, err := s.js.CreateStream(ctx, jetstream.StreamConfig{
+				Name: ownStream, Subjects: []string{s.filter}, Storage: jetstream.FileStorage,
+				Duplicates:        10 * time.Minute, // the second retry comes after six
+				AllowBatchPublish: true,
+			})
+			return err
+		})
+	}
+	switch {
+	case errors.Is(err, jetstream.ErrStreamNameAlreadyInUse):
+		return fmt.Errorf("the stream %s is for other events: add %s to its subjects, or create another stream: %w", ownStream, s.filter, err)
+	case err != nil && !errors.Is(err, client.ErrPermissionViolation):
+		return fmt.Errorf("create the stream %s for %s: %w", ownStream, s.filter, err)
+	}
+	return err
 }
