@@ -16,6 +16,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/sink"
@@ -134,4 +135,27 @@ func TestNATSOwnStreamHasOtherSubjects(t *testing.T) {
 		t.Cleanup(s.(sink.Closer).Close)
 		wantError(t, s.(sink.Checker).Check(t.Context()), "add mail.* to its subjects")
 	}
+}
+
+// A plain subscriber, such as `nats sub`, keeps the server from saying that no stream is there.
+func TestNATSSubscriberHidesAMissingStream(t *testing.T) {
+	t.Parallel()
+	b := startNATS(t)
+	b.Allow(t, "order")
+	conn := jetStream(t, b.server).Conn()
+	seen, err := conn.SubscribeSync("outbox.event.cart.*")
+	must(t, errors.Join(err, conn.FlushTimeout(time.Minute)))
+	s := open(t, "nats://"+b.server)
+	for range 3 {
+		errs := sendAll(t, s, newEvent("cart"), newEvent("order"))
+		if wantError(t, errs[0], "no stream takes"); dispatch.ScopeOf(errs[0]) != dispatch.ScopeDestination || errs[1] != nil {
+			t.Fatalf("the failure does not keep to its subject: %v", errs)
+		}
+	}
+	must(t, conn.FlushTimeout(time.Minute))
+	if n, _, err := seen.Pending(); n != 1 {
+		t.Errorf("%d messages have waited for an answer, %v", n, err)
+	}
+	b.Allow(t, "order", "cart")
+	sendUntilTaken(t, s, newEvent("cart"))
 }

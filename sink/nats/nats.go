@@ -281,6 +281,9 @@ func (s *Sink) send(ctx context.Context, e *event.Event, m *client.Msg) (answer 
 		return func() error { return s.explain(m, err) }
 	}
 	sent := time.Now()
+	if err := s.stillNoStream(ctx, m, sent); err != nil {
+		return func() error { return err }
+	}
 	ack, err := s.js.PublishMsgAsync(m)
 	if err != nil {
 		return func() error { return s.explain(m, err) }
@@ -290,6 +293,8 @@ func (s *Sink) send(ctx context.Context, e *event.Event, m *client.Msg) (answer 
 		switch {
 		case errors.Is(err, jetstream.ErrNoStreamResponse), errors.Is(err, client.ErrNoResponders):
 			return s.whyNoStream(ctx, m)
+		case errors.Is(err, jetstream.ErrAsyncPublishTimeout):
+			return s.whySilent(ctx, m, err)
 		case err != nil:
 			return s.explain(m, err)
 		case !stored.Duplicate:

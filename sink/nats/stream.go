@@ -1,10 +1,12 @@
 package nats
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	client "github.com/nats-io/nats.go"
@@ -19,13 +21,53 @@ const (
 	ownStream = "OUTBOX"
 	// lookupHolds is how long the reason for a missing answer holds for similar subjects.
 	lookupHolds = time.Second
+	// askFirstFor is how long the sink looks for a stream before it sends, after a message without a
+	// stream got no answer. It has an end, since the server does not list another account's streams.
+	askFirstFor = time.Minute
 )
+
+// noStream marks the reason of a lookup in which the server has listed no stream.
+type noStream struct{ error }
+
+func (e noStream) Unwrap() error { return e.error }
 
 // lookups spares the server one question for each message that no stream has answered.
 type lookups struct {
 	mu      sync.Mutex
 	reasons map[string]error // by subject, without the aggregate's id
+	away    error            // a reason that holds for all subjects
 	at      time.Time        // of the first reason
+
+	askFirst      sync.Map     // until when, by subject without the aggregate's id
+	askFirstUntil atomic.Int64 // the latest of those times, in Unix nanoseconds
+}
+
+// whySilent says why a message has had no answer. The server reports a missing stream only if the
+// subject has no plain subscriber either.
+func (s *Sink) whySilent(ctx context.Context, m *client.Msg, timeout error) error {
+	missing, ok := errors.AsType[noStream](s.whyNoStream(ctx, m))
+	if !ok {
+		return s.explain(m, timeout)
+	}
+	until := time.Now().Add(askFirstFor)
+	s.lookups.askFirst.Store(withoutID(m.Subject), until)
+	s.lookups.askFirstUntil.Store(until.UnixNano())
+	return missing.error
+}
+
+// stillNoStream returns an error for a message that would hold up its batch by waiting in vain.
+func (s *Sink) stillNoStream(ctx context.Context, m *client.Msg, now time.Time) error {
+	if now.UnixNano() >= s.lookups.askFirstUntil.Load() {
+		return nil
+	}
+	subject := withoutID(m.Subject)
+	if until, ok := s.lookups.askFirst.Load(subject); ok && now.Before(until.(time.Time)) {
+		if missing, ok := errors.AsType[noStream](s.whyNoStream(ctx, m)); ok {
+			return missing.error
+		}
+	}
+	s.lookups.askFirst.Delete(subject)
+	return nil
 }
 
 // whyNoStream says why no stream has answered a message.
@@ -33,14 +75,16 @@ func (s *Sink) whyNoStream(ctx context.Context, m *client.Msg) error {
 	l, subject := &s.lookups, withoutID(m.Subject)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if err := l.reasons[subject]; err != nil && time.Since(l.at) < lookupHolds {
+	if err := cmp.Or(l.away, l.reasons[subject]); err != nil && time.Since(l.at) < lookupHolds {
 		return err
 	}
 	err := s.lookUp(ctx, m)
 	if time.Since(l.at) >= lookupHolds {
-		l.reasons, l.at = make(map[string]error), time.Now()
+		l.reasons, l.away, l.at = make(map[string]error), nil, time.Now()
 	}
-	l.reasons[subject] = err
+	if l.reasons[subject] = err; dispatch.ScopeOf(err) == dispatch.ScopeReceiver {
+		l.away = err
+	}
 	return err
 }
 
@@ -50,7 +94,8 @@ func (s *Sink) lookUp(ctx context.Context, m *client.Msg) error {
 	ctx, cancel := context.WithTimeout(ctx, listWithin)
 	defer cancel()
 	name, err := s.streamOf(ctx, m.Subject)
-	if errors.Is(err, jetstream.ErrStreamNotFound) && s.create {
+	missing := errors.Is(err, jetstream.ErrStreamNotFound)
+	if missing && s.create {
 		if name, err = ownStream, s.createStream(ctx); err == nil {
 			s.renew() // the new stream takes batches
 		}
@@ -58,9 +103,14 @@ func (s *Sink) lookUp(ctx context.Context, m *client.Msg) error {
 		err = jetstream.ErrStreamNotFound // the likeliest reason
 	}
 	if err != nil {
-		return s.explain(m, sink.Broken(err))
+		err = s.explain(m, sink.Broken(err))
+	} else {
+		err = dispatch.RetryAfter(lookupHolds, dispatch.Blocked(fmt.Errorf("%s: the stream %s has not answered: it is new, or has no leader", s.task, name)))
 	}
-	return dispatch.RetryAfter(lookupHolds, dispatch.Blocked(fmt.Errorf("%s: the stream %s has not answered: it is new, or has no leader", s.task, name)))
+	if missing {
+		return noStream{err}
+	}
+	return err
 }
 
 func (s *Sink) streamOf(ctx context.Context, subject string) (name string, err error) {
