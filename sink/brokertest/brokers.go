@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/nats-io/nats-server/v2/server"
 	"github.com/twmb/franz-go/pkg/kfake"
 
 	"github.com/outbox/outbox/internal/tempdb/freeport"
@@ -41,6 +42,7 @@ type Broker struct {
 
 	secure  *tls.Config // of Kafka or NATS, from the next start on
 	kafka   *kfake.Cluster
+	nats    *server.Server
 	control func(t testing.TB, args ...string) // runs rabbitmqctl
 
 	server     string // host:port

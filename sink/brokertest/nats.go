@@ -31,6 +31,7 @@ func startNATSWith(t testing.TB, configure func(*server.Options)) *Broker {
 			t.Error(err)
 			return
 		}
+		b.nats = s
 		s.Start()
 		if !s.ReadyForConnections(time.Minute) {
 			t.Error("nats-server is not ready")

@@ -159,3 +159,29 @@ func TestNATSSubscriberHidesAMissingStream(t *testing.T) {
 	b.Allow(t, "order", "cart")
 	sendUntilTaken(t, s, newEvent("cart"))
 }
+
+// The user may publish, but may not subscribe to the acknowledgements until the rule is changed.
+func TestNATSForbiddenAnswers(t *testing.T) {
+	t.Parallel()
+	var options *server.Options
+	b := startNATSWith(t, func(o *server.Options) {
+		o.NoAuthUser = "operator"
+		o.Users = []*server.User{
+			{Username: "operator"},
+			{Username: "app", Password: "pw", Permissions: &server.Permissions{Subscribe: &server.SubjectPermission{Allow: []string{"app.>"}}}},
+		}
+		options = o.Clone()
+	})
+	b.Allow(t, "order")
+	s, e := openUnchecked(t, "nats://app:pw@"+b.server), newEvent("order")
+	pgtest.Eventually(t, func() error {
+		if err := s.(sink.Checker).Check(t.Context()); !strings.Contains(fmt.Sprint(err), `Subscription to "_INBOX.`) {
+			return fmt.Errorf("the check says: %v", err)
+		}
+		return nil
+	})
+	wantError(t, s.Handle(t.Context(), e), `Subscription to "_INBOX.`)
+	options.Users[1].Permissions = nil
+	must(t, b.nats.ReloadOptions(options))
+	sendUntilTaken(t, s, e)
+}

@@ -3,6 +3,7 @@ package nats
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"strconv"
 	"strings"
@@ -85,4 +86,28 @@ func (d *denials) guard(ctx context.Context, subject string, request func(contex
 		case <-next:
 		}
 	}
+}
+
+// forbiddenAnswers returns a reason if an error of the connection forbids a subscription, or nil.
+// The sink subscribes only to answers.
+func forbiddenAnswers(err error) error {
+	if !errors.Is(err, client.ErrPermissionViolation) || !strings.Contains(err.Error(), "Subscription to ") {
+		return nil
+	}
+	return fmt.Errorf("the user gets no answers: let it subscribe to _INBOX.>: %w", err)
+}
+
+// whyDeaf returns why the user gets no answers, or nil. The client does not repeat a forbidden
+// subscription, so whyDeaf makes a new connection: the user may have the right by then.
+func (s *Sink) whyDeaf() error {
+	session := s.session.Load()
+	reason := session.deaf.Load()
+	if reason == nil {
+		return nil
+	}
+	session.reconnect.Do(func() {
+		s.reason.Store((*reason).Error())
+		_ = s.conn.ForceReconnect()
+	})
+	return *reason
 }

@@ -93,6 +93,9 @@ type session struct {
 
 	once    sync.Once // the server may be another one
 	batches bool
+
+	deaf      atomic.Pointer[error] // why the user gets no answers; nil: it does
+	reconnect sync.Once
 }
 
 // renew begins a session, and ends the last one.
@@ -174,6 +177,9 @@ func connect(a *sink.Address, task string, own []client.Option) (*Sink, error) {
 		client.ErrorHandler(func(_ *client.Conn, _ *client.Subscription, err error) {
 			if subject := s.denials.note(err); subject != "" && covers(s.filter, subject) {
 				s.careful.Store(time.Now().Add(laterCare).UnixNano()) // a batch would end at that subject
+			}
+			if reason := forbiddenAnswers(err); reason != nil {
+				s.session.Load().deaf.Store(&reason)
 			}
 		}),
 	)
@@ -341,6 +347,9 @@ func (s *Sink) Check(ctx context.Context) error {
 		}
 	}
 	_, err := s.streamOf(ctx, s.filter)
+	if err := s.whyDeaf(); err != nil {
+		return fmt.Errorf("connect to %s: %w", s.name, err)
+	}
 	switch {
 	case errors.Is(err, client.ErrPermissionViolation): // a user who may only publish
 		return nil

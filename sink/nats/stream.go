@@ -45,6 +45,9 @@ type lookups struct {
 // whySilent says why a message has had no answer. The server reports a missing stream only if the
 // subject has no plain subscriber either.
 func (s *Sink) whySilent(ctx context.Context, m *client.Msg, timeout error) error {
+	if err := s.whyDeaf(); err != nil {
+		return dispatch.Unavailable(fmt.Errorf("%s: %w", s.task, err))
+	}
 	missing, ok := errors.AsType[noStream](s.whyNoStream(ctx, m))
 	if !ok {
 		return s.explain(m, timeout)
