@@ -21,11 +21,13 @@ const (
 	// confirmWithin bounds a confirmation. It has its own time, because a shutdown must not prevent
 	// that of events which have been stored.
 	confirmWithin = 5 * time.Second
+	// silentFor is how long a source that stops waits for a reader that ignores its context.
+	silentFor = time.Second
 	// IdleWait is how long [Reader.Next] waits for messages.
 	IdleWait = 2 * time.Second
 )
 
-// Reader reads the messages of a broker. One goroutine calls it.
+// Reader reads the messages of a broker. It gets one call at a time.
 type Reader interface {
 	// Connect returns when the broker is there and [Reader.Next] can go on. It is called first, and
 	// after every error. What was not confirmed comes again, before everything that is newer.
@@ -117,7 +119,8 @@ func (s *Source) RunKeeping(ctx context.Context, store func(ctx context.Context,
 }
 
 func (s *Source) run(ctx context.Context, store func(ctx context.Context, events []*cloudevent.Event) error, keep bool) error {
-	defer s.reader.Close()
+	var reading chan error // the answer of a read that the end of ctx has left behind
+	defer func() { s.close(reading) }()
 	broker := outage{log: s.log, begins: "broker_away", ends: "broker_back"}
 	database := outage{log: s.log, begins: "store_failed", ends: "store_works"}
 	connected := false
@@ -134,7 +137,18 @@ func (s *Source) run(ctx context.Context, store func(ctx context.Context, events
 			connected = err == nil
 			return err
 		}
-		if !broker.try(ctx, read) {
+		readUntilStopped := func() error {
+			answer := make(chan error, 1)
+			go func() { answer <- read() }()
+			select {
+			case err := <-answer:
+				return err
+			case <-ctx.Done():
+				reading = answer
+				return ctx.Err()
+			}
+		}
+		if !broker.try(ctx, readUntilStopped) {
 			return nil
 		}
 		if len(b.events) > 0 && !database.try(ctx, func() error { return store(ctx, b.events) }) {
@@ -149,6 +163,23 @@ func (s *Source) run(ctx context.Context, store func(ctx context.Context, events
 			wait(ctx, firstPause)
 		}
 	}
+}
+
+// close closes the reader after its last read. If the broker is silent, that goes on in the
+// background.
+func (s *Source) close(reading <-chan error) {
+	if reading != nil {
+		select {
+		case <-reading:
+		case <-time.After(silentFor):
+			go func() {
+				<-reading
+				s.reader.Close()
+			}()
+			return
+		}
+	}
+	s.reader.Close()
 }
 
 func (s *Source) confirm(ctx context.Context) error {
