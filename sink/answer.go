@@ -3,6 +3,7 @@ package sink
 import (
 	"context"
 	"io"
+	"math"
 	"net/http"
 	"strconv"
 	"strings"
@@ -107,19 +108,17 @@ func (a answer) text() string {
 
 // retryAfter reads Retry-After (RFC 9110, section 10.2.3): seconds or a date. A date is compared
 // with the answer's own Date, so that the two clocks need not agree. A time that has passed is
-// ignored: the receiver would get the event again at once.
+// ignored: the receiver would get the event again at once. The RFC has no fractions, but a receiver
+// that writes "2.0" wants its pause too.
 func retryAfter(header http.Header, now time.Time) (time.Duration, bool) {
 	value := strings.TrimSpace(header.Get("Retry-After"))
 	if value == "" {
 		return 0, false
 	}
-	delay := maxRetryAfter
-	if strings.Trim(value, "0123456789") == "" {
-		// A number that is too large for an integer is above the limit.
-		seconds, err := strconv.ParseInt(value, 10, 64)
-		if err == nil && seconds < int64(maxRetryAfter/time.Second) {
-			delay = time.Duration(seconds) * time.Second
-		}
+	var delay time.Duration
+	if strings.Trim(value, "0123456789.") == "" {
+		seconds, _ := strconv.ParseFloat(value, 64) // 0 if it is malformed, infinite if it is too large
+		delay = time.Duration(min(math.Ceil(seconds), maxRetryAfter.Seconds())) * time.Second
 	} else {
 		at, err := http.ParseTime(value)
 		if err != nil {
