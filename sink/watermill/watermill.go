@@ -1,4 +1,7 @@
 // Package watermill is a sink for whatever a publisher of watermill reaches.
+//
+// On a broker with partitions, order needs a partition key. Let the publisher take it from the
+// metadata ce_subject, which is the id of the aggregate.
 package watermill
 
 import (
