@@ -34,7 +34,7 @@ type Drained struct {
 // Drain ends when every event that was committed before the call is delivered, has failed, or is
 // blocked. It also takes events that come meanwhile, until a fetch is empty. It never waits for a
 // retry, an open transaction or a paused subscriber. It probes a receiver that is away for one
-// second. It does not archive.
+// second, and sits out the short pauses of one that throttles. It does not archive.
 //
 // Drain works alone, as with [Config.Single], or returns [ErrBusy]. Failed events are no error. If
 // ctx ends or the database fails, Drain stops as [Worker.Run] does, and returns the cause with the

@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -170,4 +171,21 @@ func TestDrainProbesAReceiverThatSeemsAway(t *testing.T) {
 		return nil
 	}})
 	drains(t, w, 3, 40)
+}
+
+func TestDrainSitsOutShortPauses(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	var refused sync.Map
+	w := newDrainer(t, outbox.Config{Pool: db.Pool}, map[string]outbox.HandlerFunc{"test": func(_ context.Context, e *outbox.Event) error {
+		if _, before := refused.LoadOrStore(e.ID, true); e.Type == "Never" || e.Type == "Later" && !before {
+			return outbox.Throttled(time.Second, errors.New("slow down"))
+		}
+		return nil
+	}})
+	db.Exec(t, "SELECT events.publish('order', 1, t) FROM unnest(ARRAY['Placed', 'Later', 'Placed', 'Never', 'Blocked']) t")
+	if got := drains(t, w, 3, 1); got.NextDue.IsZero() {
+		t.Errorf("%+v, want the retry's time", got)
+	}
+	holdsNow(t, db, "SELECT max(retry_count) = 0 FROM events.outbox")
 }

@@ -56,9 +56,16 @@ type drain struct {
 	failingAt time.Time // since when outcomes cannot be written; zero: they can
 
 	mu       sync.Mutex
-	checking *owner                 // whose last round has begun, with no outcome since
-	retries  map[delivery]time.Time // the failures of this drain, and when they are due
-	result   Drained                // without those
+	checking *owner // whose last round has begun, with no outcome since
+	retries  map[delivery]drainRetry
+	result   Drained // without the retries
+}
+
+// drainRetry is a failure during a drain.
+type drainRetry struct {
+	due       time.Time
+	delivered int  // the drain's count when the event failed
+	again     bool // this drain tries the event again
 }
 
 // delivery is an event for a subscriber.
@@ -68,7 +75,7 @@ type delivery struct {
 }
 
 func newDrain(refill func(context.Context) error) *drain {
-	return &drain{refill: refill, retries: make(map[delivery]time.Time)}
+	return &drain{refill: refill, retries: make(map[delivery]drainRetry)}
 }
 
 // count takes in committed outcomes. d may be nil.
@@ -81,10 +88,17 @@ func (d *drain) count(list []queue.Settlement) {
 	for i := range list {
 		s := &list[i]
 		key := delivery{s.Row.Subscriber, s.Row.ID}
+		last, failedBefore := d.retries[key]
 		delete(d.retries, key)
 		switch {
 		case s.Result.Kind == dispatch.Retry:
-			d.retries[key] = earliest(s.DueAt, time.Now().Add(s.Result.Delay))
+			// A pause holds for the whole subscriber, so the event loses no time by a further try.
+			// Each try after the second needs a delivery, so that the drain ends.
+			pauses := s.Result.Scope == dispatch.ScopeRate && s.Result.Pause > 0
+			d.retries[key] = drainRetry{
+				due: earliest(s.DueAt, time.Now().Add(s.Result.Delay)), delivered: d.result.Delivered,
+				again: pauses && (!failedBefore || last.delivered < d.result.Delivered),
+			}
 		case s.Result.Kind == dispatch.Dead || s.Orphaned:
 			d.result.Failed++
 		case s.Row.Unwanted:
@@ -104,18 +118,35 @@ func (d *drain) leaves(r *reader, id int64) bool {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	_, failed := d.retries[delivery{r.index, id}]
-	return failed
+	retry, failed := d.retries[delivery{r.index, id}]
+	return failed && !retry.again
+}
+
+// awaitsRetry reports whether an event is about to be tried again. An operator may have removed the
+// event, so the wait ends soon after its time.
+func (d *drain) awaitsRetry(o *owner, now time.Time) bool {
+	halted := make([]bool, len(o.readers))
+	for i, r := range o.readers {
+		halted[i] = r.halted()
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for key, retry := range d.retries {
+		if retry.again && !halted[key.subscriber] && now.Before(retry.due.Add(probeFor)) {
+			return true
+		}
+	}
+	return false
 }
 
 // atRest is called when the loop has nothing to do. It returns [errDrained] at the end, and wakes
 // the loop if it has given the loop more work.
 func (d *drain) atRest(ctx context.Context, o *owner) error {
-	if slices.ContainsFunc(o.readers, (*reader).busy) {
+	now := time.Now()
+	if slices.ContainsFunc(o.readers, (*reader).busy) || d.awaitsRetry(o, now) {
 		return nil
 	}
 	defer o.inbox.ring()
-	now := time.Now()
 	if slices.ContainsFunc(o.readers, func(r *reader) bool { return !r.halted() && r.swept.whole.IsZero() }) {
 		o.sweep.Next = now // only the sweep finds ids below 1
 		return nil
@@ -187,8 +218,8 @@ func (d *drain) checkMarks(failure string, now time.Time) error {
 // outcome returns the result, after the run.
 func (d *drain) outcome() Drained {
 	result := d.result
-	for _, due := range d.retries {
-		result.Failed, result.NextDue = result.Failed+1, earliest(result.NextDue, due)
+	for _, retry := range d.retries {
+		result.Failed, result.NextDue = result.Failed+1, earliest(result.NextDue, retry.due)
 	}
 	return result
 }

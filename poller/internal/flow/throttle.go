@@ -108,7 +108,9 @@ func (t *throttle) refused(call, latest Call, e Event, o *dispatch.Outcome, now 
 	}
 	if t.pauses {
 		t.outdated = latest
-		return freeRetry(o.Error, o.Pause, now)
+		retry := freeRetry(o.Error, o.Pause, now)
+		retry.Scope, retry.Pause = dispatch.ScopeRate, o.Pause
+		return retry
 	}
 	n := t.repeats[e.ID]
 	remember(&t.repeats, e.ID, n+1)
