@@ -17,6 +17,8 @@ import (
 //     backlog from draining, or an index from being built.
 //   - A search path that does not name pg_catalog looks there first, and no schema can have a name
 //     such as pg_none. The other schemas stay, for the triggers and hooks of users.
+//   - Our plans need index scans and nested loops. Some also need a sort or a sequential scan of
+//     the catalog. If those are off, such a plan costs so much that JIT would take seconds.
 const makeSettings = `SELECT pg_catalog.set_config(name, value, %t) FROM (VALUES
 	('client_encoding', CASE pg_catalog.current_setting('server_encoding') WHEN 'SQL_ASCII' THEN 'SQL_ASCII' ELSE 'UTF8' END),
 	('default_transaction_isolation', 'read committed'),
@@ -31,7 +33,10 @@ const makeSettings = `SELECT pg_catalog.set_config(name, value, %t) FROM (VALUES
 	('bytea_output', 'hex'),
 	('array_nulls', 'on'),
 	('standard_conforming_strings', 'on'),
-	('quote_all_identifiers', 'off')
+	('quote_all_identifiers', 'off'),
+	('enable_indexscan', 'on'),
+	('enable_nestloop', 'on'),
+	('jit', CASE WHEN 'off' IN (pg_catalog.current_setting('enable_seqscan'), pg_catalog.current_setting('enable_sort')) THEN 'off' END)
 ) AS ours (name, value) WHERE pg_catalog.current_setting(name, true) <> value`
 
 var (

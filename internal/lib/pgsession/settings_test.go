@@ -133,3 +133,26 @@ func TestPinned(t *testing.T) {
 		t.Errorf("the statement ran: %t, %v", ran, err)
 	}
 }
+
+// A plan that needs a disabled kind of node costs so much that the server compiles the query.
+func TestPlannerDefaults(t *testing.T) {
+	t.Parallel()
+	const show = `SELECT concat_ws(' ', current_setting('enable_indexscan'), current_setting('enable_nestloop'), current_setting('jit'))`
+	for setting, want := range map[string]string{
+		"enable_indexscan = off": "on on on",
+		"enable_nestloop = off":  "on on on",
+		"enable_seqscan = off":   "on on off",
+		"enable_sort = off":      "on on off",
+	} {
+		db := pgtest.EmptyDatabase(t)
+		db.SetDefaults(t, "jit = on", setting)
+		own := connect(t, pgsession.Whole(parse(t, db.URL)))
+		shared := pgsession.Statements(db.Connect(t))
+		for _, on := range []eventsdb.DBTX{own, shared} {
+			var got string
+			if err := on.QueryRow(t.Context(), show).Scan(&got); err != nil || got != want {
+				t.Errorf("%s: settings %q, error %v, want %q", setting, got, err, want)
+			}
+		}
+	}
+}
