@@ -19,7 +19,6 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/errtext"
 	"github.com/outbox/outbox/internal/lib/pgnames"
 )
@@ -297,7 +296,7 @@ func unknownSubscriber(ctx context.Context, conn *pgx.Conn, f admin.Filter) (*ad
 	if f.Subscriber == "" {
 		return nil, nil
 	}
-	all, err := eventsdb.New(conn).KnownSubscribers(ctx, int64(pgnames.SubscriberLock))
+	all, err := queries(conn).KnownSubscribers(ctx, int64(pgnames.SubscriberLock))
 	if err != nil {
 		return nil, err
 	}

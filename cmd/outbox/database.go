@@ -147,6 +147,9 @@ func (addr *address) connectDirect(ctx context.Context, main *pgx.Conn, role str
 	return conn, nil
 }
 
+// queries runs statements with our settings, which a connection through a pooler lacks.
+func queries(conn *pgx.Conn) *eventsdb.Queries { return eventsdb.New(pgsession.Statements(conn)) }
+
 func closeConn(ctx context.Context, conn *pgx.Conn) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*time.Second)
 	defer cancel()
@@ -178,7 +181,7 @@ func (l *link) use(ctx context.Context, limit time.Duration, do func(context.Con
 		ctx, cancel = context.WithTimeout(ctx, limit)
 		defer cancel()
 	}
-	_, version, err := readSchema(ctx, eventsdb.New(l.conn))
+	_, version, err := readSchema(ctx, queries(l.conn))
 	if err == nil {
 		l.address.warnOfHiddenRows(ctx, l.conn)
 		err = explainOldSchema(do(ctx, l.conn), version)
@@ -194,7 +197,7 @@ func (addr *address) warnOfHiddenRows(ctx context.Context, conn *pgx.Conn) {
 	if addr.stderr == nil {
 		return
 	}
-	hidden, err := eventsdb.New(conn).RowSecurity(ctx, eventsdb.RowSecurityParams{Commands: []string{"r"}})
+	hidden, err := queries(conn).RowSecurity(ctx, eventsdb.RowSecurityParams{Commands: []string{"r"}})
 	if err == nil && len(hidden) > 0 {
 		fmt.Fprintf(addr.stderr, "outbox: row-level security can keep rows of events.%s from role %q: see `outbox doctor`\n", hidden[0].Name, hidden[0].Role)
 	}

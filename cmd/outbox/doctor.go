@@ -12,7 +12,6 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/errtext"
-	"github.com/outbox/outbox/internal/lib/pgsession"
 	"github.com/outbox/outbox/internal/lib/preflight"
 	"github.com/outbox/outbox/internal/lib/words"
 )
@@ -115,7 +114,7 @@ func (e *examination) run(ctx context.Context) {
 		return
 	}
 	defer closeConn(ctx, conn)
-	e.conn, e.q = conn, eventsdb.New(pgsession.Statements(conn))
+	e.conn, e.q = conn, queries(conn)
 	e.server, err = e.q.DoctorServer(ctx)
 	if err != nil {
 		e.add("database", problem, "", "%s", oneLine(ctx, e.main.explain(err)))

@@ -57,7 +57,7 @@ events themselves stay, and the archive can delete them again. The unnamed group
 		Example: `  outbox group forget search`,
 	}, func(ctx context.Context, conn *pgx.Conn, names []string) error {
 		who := "group " + cmp.Or(names[0], "''")
-		all, err := eventsdb.New(conn).GroupsToChange(ctx)
+		all, err := queries(conn).GroupsToChange(ctx)
 		if err != nil {
 			return err
 		}

@@ -12,7 +12,6 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/errtext"
 	"github.com/outbox/outbox/internal/lib/words"
 )
@@ -135,7 +134,7 @@ type eventPage struct {
 }
 
 func readPage(ctx context.Context, conn *pgx.Conn, filter admin.Filter, page admin.Page) (*eventPage, error) {
-	now, err := eventsdb.New(conn).ServerTime(ctx)
+	now, err := queries(conn).ServerTime(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -13,7 +13,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/errtext"
 	"github.com/outbox/outbox/internal/lib/preflight"
 	"github.com/outbox/outbox/migrations"
@@ -130,7 +129,7 @@ func refuseToLoseOwed(ctx context.Context, config *pgx.ConnConfig) error {
 		return err
 	}
 	defer conn.Close(ctx)
-	states, err := eventsdb.New(conn).SubscriberStates(ctx)
+	states, err := queries(conn).SubscriberStates(ctx)
 	if err != nil {
 		return nil // an older schema has no such table
 	}

@@ -58,6 +58,24 @@ func TestSettingsThatHinder(t *testing.T) {
 	}
 }
 
+// Behind a pooler, only a transaction gives a statement our settings. The test shows that by the
+// search path, because a time limit would depend on the machine.
+func TestCommandsBehindAPoolerHaveOurSettings(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	insert(t, db, 1)
+	db.Exec(t, `INSERT INTO events.outbox_group VALUES ('search', 1);
+		INSERT INTO events.outbox_subscriber (name, group_name, patterns) VALUES ('search/index', 'search', '{%}');
+		CREATE FUNCTION public.isfinite(timestamptz) RETURNS int RETURN 0;
+		CREATE FUNCTION public.current_database() RETURNS name RETURN 'other'`)
+	db.SetDefaults(t, "search_path = public, pg_catalog")
+	pooled := db.At(db.PgBouncer(t, "pool_mode = session").URL)
+	outboxOn(t, pooled, "group", "forget", "search").fails(t, exitFailure, "has yet to get 1 event")
+	if o := execute(t, "", nil, "reset-copy", "--database-url", pooled.URL); !strings.Contains(o.stderr, db.Name) {
+		t.Errorf("reset-copy: %+v", o)
+	}
+}
+
 func TestDryRunBehindAPooler(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)

@@ -46,7 +46,7 @@ refuses while a worker or a publisher is connected. Without --confirm it only sa
 	}
 	onDatabase(a, cmd, check, func(ctx context.Context, addr *address) error {
 		return addr.withOutbox(ctx, 0, func(ctx context.Context, conn *pgx.Conn) error {
-			database, err := unusedDatabase(ctx, eventsdb.New(conn))
+			database, err := unusedDatabase(ctx, queries(conn))
 			if err != nil {
 				return nothingChanged(ctx, err)
 			}

@@ -14,7 +14,6 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/errtext"
 	"github.com/outbox/outbox/internal/lib/words"
 )
@@ -47,7 +46,7 @@ func newShowCommand(a *app) *cobra.Command {
 			return err
 		},
 		read: func(ctx context.Context, conn *pgx.Conn) (shown, error) {
-			now, err := eventsdb.New(conn).ServerTime(ctx)
+			now, err := queries(conn).ServerTime(ctx)
 			if err != nil {
 				return nil, err
 			}

@@ -150,7 +150,7 @@ themselves stay, and the archive can delete them again.`,
 
 // confirmLoss reports whether subscribers may be removed: they lack nothing, or a person agrees.
 func (a *app) confirmLoss(ctx context.Context, conn *pgx.Conn, who string, of eventsdb.LossOfParams) (bool, error) {
-	lost, err := eventsdb.New(conn).LossOf(ctx, of)
+	lost, err := queries(conn).LossOf(ctx, of)
 	if err != nil || lost.Events+lost.Dead == 0 {
 		return err == nil, err
 	}
