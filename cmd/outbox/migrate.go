@@ -130,8 +130,11 @@ func refuseToLoseOwed(ctx context.Context, config *pgx.ConnConfig) error {
 	}
 	defer conn.Close(ctx)
 	states, err := queries(conn).SubscriberStates(ctx)
+	if errtext.SQLState(err) == "42P01" { // undefined_table: an older schema
+		return nil
+	}
 	if err != nil {
-		return nil // an older schema has no such table
+		return fmt.Errorf("look for subscribers that have yet to get events: %w", err)
 	}
 	for _, s := range states {
 		if s.Owed || s.Paused {

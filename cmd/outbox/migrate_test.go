@@ -160,6 +160,18 @@ func TestMigrateDownForgetsNoSubscriber(t *testing.T) {
 	outboxOn(t, db, "migrate", "down", "--yes").succeeds(t)
 }
 
+func TestMigrateDownStopsIfItCannotLook(t *testing.T) {
+	t.Parallel()
+	role, db := pgtest.EmptyDatabase(t).AsRole(t)
+	db.Exec(t, "GRANT CREATE ON DATABASE "+db.Name+" TO "+role)
+	outboxOn(t, db, "migrate", "up").succeeds(t)
+	for range migrations.Latest - 15 {
+		outboxOn(t, db, "migrate", "down").succeeds(t)
+	}
+	db.Exec(t, "REVOKE SELECT ON events.outbox_owed FROM "+role)
+	outboxOn(t, db, "migrate", "down").fails(t, exitFailure, "outbox_owed")
+}
+
 func TestCommandsBeforeTheMigration(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
