@@ -8,9 +8,12 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/lib/pgnames"
+	"github.com/outbox/outbox/internal/lib/pgsession"
 )
 
 // Errors of [RenameGroup] and [ForgetGroup].
@@ -104,8 +107,12 @@ func keepStopped(ctx context.Context, q *eventsdb.Queries, g *eventsdb.GroupsToC
 }
 
 // changeRoster changes which groups and subscribers there are, while no worker can register.
+// Foreign keys make a subscriber's bits and owed rows follow it.
 func changeRoster(ctx context.Context, db DB, change func(*eventsdb.Queries, registered) error) error {
-	return changeOwed(ctx, db, func(q *eventsdb.Queries) error {
+	return changeOwedIn(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) error {
+		if err := pgsession.CheckTriggers(ctx, tx); err != nil {
+			return err
+		}
 		if err := q.HoldRoster(ctx, pgnames.RosterLock); err != nil {
 			return err
 		}

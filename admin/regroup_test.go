@@ -130,3 +130,24 @@ func TestForgetInGroups(t *testing.T) {
 		t.Errorf("groups and bits: %s", got)
 	}
 }
+
+// Without triggers, the bits and owed rows would not follow their subscriber.
+func TestRosterNeedsTriggers(t *testing.T) {
+	t.Parallel()
+	db := withEvents(t, isPublished)
+	enrol(t, db, "search/index")
+	handled(t, db, "search/index", 1)
+	db.SetDefaults(t, "session_replication_role = replica")
+	ctx, conn := t.Context(), db.Connect(t)
+	refused := func(err error) {
+		t.Helper()
+		if err == nil || !strings.Contains(err.Error(), "session_replication_role") {
+			t.Errorf("error %v", err)
+		}
+	}
+	refused(admin.Rename(ctx, conn, "search/index", "search/words"))
+	_, err := admin.RenameGroup(ctx, conn, "search", "find")
+	refused(err)
+	refused(admin.Forget(ctx, conn, "search/index"))
+	refused(admin.ForgetGroup(ctx, conn, "search"))
+}

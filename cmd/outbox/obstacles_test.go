@@ -58,6 +58,16 @@ func TestSettingsThatHinder(t *testing.T) {
 	}
 }
 
+func TestDoctorFindsTriggersOff(t *testing.T) {
+	t.Parallel()
+	_, db := pgtest.Database(t).AsWorker(t)
+	db.SetDefaults(t, "session_replication_role = replica")
+	db.Exec(t, cure(t, db, "session_replication_role"))
+	if o := outboxOn(t, db, "doctor"); !strings.Contains(o.stdout, "the schema is complete") {
+		t.Errorf("after the cure: %+v", o)
+	}
+}
+
 // Behind a pooler, only a transaction gives a statement our settings. The test shows that by the
 // search path, because a time limit would depend on the machine.
 func TestCommandsBehindAPoolerHaveOurSettings(t *testing.T) {
