@@ -141,7 +141,7 @@ func (e *examination) run(ctx context.Context) {
 		before := len(e.Findings)
 		for _, o := range obstacles {
 			if o.Check == check.name {
-				e.add(check.name, problem, o.Do, "%s", o.Text)
+				e.addObstacle(ctx, o)
 			}
 		}
 		text, err := check.look(e, ctx)
@@ -155,6 +155,18 @@ func (e *examination) run(ctx context.Context) {
 	if len(e.elsewhere) > 0 {
 		e.add("events", remark, "", "see `outbox status`: %s", some(e.elsewhere))
 	}
+}
+
+// addObstacle reports what hinders a worker. The settings of an operator's or a viewer's role need
+// not be those of the workers, and changing them helps no worker.
+func (e *examination) addObstacle(ctx context.Context, o preflight.Obstacle) {
+	if o.Name == "read_only" || o.Name == "activity_hidden" {
+		if isWorker, err := e.q.IsWorkerRole(ctx); err == nil && !isWorker {
+			e.add(o.Check, unknown, "", "if the workers have the settings of role %s, %s: to check that, connect as their role", e.server.Role, o.Text)
+			return
+		}
+	}
+	e.add(o.Check, problem, o.Do, "%s", o.Text)
 }
 
 // text has the problems first, and below each what to do.

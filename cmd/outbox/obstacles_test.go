@@ -58,6 +58,21 @@ func TestSettingsThatHinder(t *testing.T) {
 	}
 }
 
+// A viewer is often read-only on purpose. Changing its role would not help a worker.
+func TestSettingsOfAnotherRole(t *testing.T) {
+	t.Parallel()
+	role, db := pgtest.Database(t).AsRole(t)
+	db.Exec(t, "GRANT pg_read_all_data TO "+role)
+	for name, value := range map[string]string{"track_activities": "off", "default_transaction_read_only": "on"} {
+		db.Exec(t, "ALTER ROLE "+role+" SET "+name+" = "+value)
+		wrong := examined(t, outboxOn(t, db, "doctor", "-o", "json"))
+		i := slices.IndexFunc(wrong, func(f finding) bool { return strings.Contains(f.Text, name) })
+		if i < 0 || wrong[i].Result != unknown || wrong[i].Do != "" {
+			t.Errorf("%s: %+v", name, wrong)
+		}
+	}
+}
+
 func TestDoctorFindsTriggersOff(t *testing.T) {
 	t.Parallel()
 	_, db := pgtest.Database(t).AsWorker(t)
