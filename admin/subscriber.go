@@ -22,12 +22,17 @@ type UnknownSubscriberError struct {
 	Known []string
 }
 
-// Error also says which subscribers there are.
+// Error also says which subscribers there are. If the name is an address, typed by mistake, Error
+// shows only its scheme: the rest can be secret.
 func (e *UnknownSubscriberError) Error() string {
-	if len(e.Known) == 0 {
-		return fmt.Sprintf("there is no subscriber %q: no worker has run yet", e.Name)
+	name := e.Name
+	if scheme, _, isAddress := strings.Cut(name, "://"); isAddress {
+		name = scheme + "://…"
 	}
-	return fmt.Sprintf("there is no subscriber %q; the known ones are %s", e.Name, strings.Join(e.Known, ", "))
+	if len(e.Known) == 0 {
+		return fmt.Sprintf("there is no subscriber %q: no worker has run yet", name)
+	}
+	return fmt.Sprintf("there is no subscriber %q; the known ones are %s", name, strings.Join(e.Known, ", "))
 }
 
 // Pause keeps events from a subscriber until [Resume]. Its events wait, and the other subscribers

@@ -97,6 +97,16 @@ func TestWrongAddressShowsNoSecret(t *testing.T) {
 	}
 }
 
+func TestUnknownSubscriberShowsNoSecret(t *testing.T) {
+	t.Parallel()
+	db, address := pgtest.Database(t), "amqp://ann:"+hush+"@example.com/"+hush
+	for _, line := range []string{"pause", "resume", "subscriber forget", "subscriber replay --since 1h", "events retry --yes --subscriber"} {
+		if o := outboxOn(t, db, append(arguments(line), address)...); !strings.Contains(o.stderr, "there is no subscriber") || strings.Contains(o.stderr, hush) {
+			t.Errorf("%s: %+v", line, o)
+		}
+	}
+}
+
 func TestHelpShowsNoSecret(t *testing.T) {
 	t.Parallel()
 	environ := []string{"OUTBOX_SINK=" + hush, "OUTBOX_FROM=" + hush, "OUTBOX_WEBHOOK_SECRET=" + hush}
