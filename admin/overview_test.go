@@ -67,7 +67,7 @@ func TestLook(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		add(t, db, 1, isPending)
-		if o := look(t, db); o.Verdict != admin.Bad || o.Headline != "Nobody delivers" || !strings.Contains(o.Summary, "1 events are safe") || o.Pending != 1 {
+		if o := look(t, db); o.Verdict != admin.Bad || o.Headline != "Nobody delivers" || !strings.Contains(o.Summary, "1 event is safe") || o.Pending != 1 {
 			t.Errorf("%+v", o)
 		}
 	})
@@ -95,7 +95,7 @@ func TestLook(t *testing.T) {
 			t.Fatalf("%+v", o)
 		}
 		p := o.Problems[0]
-		if p.Title != "One order is held up" || p.Event != failing || p.Holds != 1 || p.HoldsWhat != "later events of this order" ||
+		if p.Title != "One order is held up" || p.Event != failing || p.Holds != 1 || p.HoldsWhat != "later event of this order" ||
 			!strings.HasPrefix(p.Text, "Closed 1 has failed once. The next attempt is in ") || p.Errors[0].Text != "period 2026-11 is closed" {
 			t.Errorf("%+v", p)
 		}

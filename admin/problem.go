@@ -55,6 +55,13 @@ func (p *Problem) hold(n Number) {
 	}
 }
 
+func (p *Problem) laterEvents() string {
+	if p.HoldsNumber() == (Number{N: 1}) {
+		return "later event"
+	}
+	return "later events"
+}
+
 // problemOf returns a problem that holds up all events of a subscriber.
 func (f *facts) problemOf(s *SubscriberStatus, kind ProblemKind, title, text string, remedies ...Remedy) Problem {
 	p := Problem{Kind: kind, Subscriber: s.Name, Group: s.Group, Title: s.Name + " " + title, Text: text, Remedies: remedies, Filter: Filter{State: Unpublished}}
@@ -140,9 +147,12 @@ func (o *Overview) nobodyDelivers(waiting Number) {
 	if at := o.Rates.LastAt; !at.IsZero() {
 		o.Summary = "No worker has delivered since " + at.Format("15:04") + ". "
 	}
-	if waiting.N > 0 {
+	switch {
+	case waiting == Number{N: 1}:
+		o.Summary += "1 event is safe in the table, and goes out as soon as one runs."
+	case waiting.N > 0:
 		o.Summary += waiting.String() + " events are safe in the table, and go out as soon as one runs."
-	} else {
+	default:
 		o.Summary += "New events are safe in the table, and go out as soon as one runs."
 	}
 	if len(o.Subscribers) > 0 && !o.Grouped() {
@@ -273,9 +283,9 @@ func (o *Overview) failure(k *kind, f *facts) Problem {
 	}
 	e := f.failing[Part{k.first, k.subscriber}]
 	if k.held > 0 || p.HoldsAtLeast {
-		p.HoldsWhat = "later events of " + Number{k.heldOf, p.HoldsAtLeast && k.events > 1}.Of("aggregate")
+		p.HoldsWhat = p.laterEvents() + " of " + Number{k.heldOf, p.HoldsAtLeast && k.events > 1}.Of("aggregate")
 		if k.heldOf == 1 && e.aggregateType != "" {
-			p.HoldsWhat = "later events of this " + e.aggregateType
+			p.HoldsWhat = p.laterEvents() + " of this " + e.aggregateType
 		}
 	}
 	next := "The next attempt is due."
@@ -321,7 +331,7 @@ func (o *Overview) others(kinds []*kind) Problem {
 	p.Title = Number{p.Events, o.stopped[Retrying]}.String() + " events fail for other reasons"
 	p.Text = "They are tried again by themselves."
 	if p.Holds > 0 || p.HoldsAtLeast {
-		p.HoldsWhat = "later events"
+		p.HoldsWhat = p.laterEvents()
 	}
 	return p
 }

@@ -78,11 +78,7 @@ func (s *status) text(place screen.Screen) string {
 			b.WriteString(screen.Cut("  "+times+words.Clean(errtext.Answer(e.Text)), width, false) + "\n")
 		}
 		if p.Holds > 0 || p.HoldsAtLeast {
-			what := p.HoldsWhat
-			if p.Holds == 1 && !p.HoldsAtLeast {
-				what = strings.Replace(what, "events", "event", 1)
-			}
-			paragraph(2, "Holds up "+p.HoldsNumber().String()+" "+what+".")
+			paragraph(2, "Holds up "+p.HoldsNumber().String()+" "+p.HoldsWhat+".")
 		}
 		for _, r := range s.remedies(p) {
 			if r.When != "" {
