@@ -15,6 +15,7 @@ import (
 	"github.com/outbox/outbox/internal/lib/errtext"
 	"github.com/outbox/outbox/internal/lib/insert"
 	"github.com/outbox/outbox/internal/lib/pgnames"
+	"github.com/outbox/outbox/internal/lib/pgsession"
 )
 
 // EraseOptions are the options of [Erase].
@@ -99,6 +100,9 @@ func (t *traces) eraseAll(ctx context.Context, db DB, by string) (Erasure, error
 	for pass, again := 0, true; again && pass < erasePasses; pass++ {
 		var done Erasure
 		err := changeOwedIn(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) (err error) {
+			if err := pgsession.CheckTriggers(ctx, tx); err != nil { // foreign keys delete the errors
+				return err
+			}
 			if done, again, err = t.erase(ctx, tx); err != nil || done.Rows() == 0 {
 				return err
 			}

@@ -131,8 +131,9 @@ func TestForgetInGroups(t *testing.T) {
 	}
 }
 
-// Without triggers, the bits and owed rows would not follow their subscriber.
-func TestRosterNeedsTriggers(t *testing.T) {
+// Without triggers, the bits and owed rows would not follow their subscriber, and the errors of an
+// erased event would stay.
+func TestChangesThatNeedTriggers(t *testing.T) {
 	t.Parallel()
 	db := withEvents(t, isPublished)
 	enrol(t, db, "search/index")
@@ -150,4 +151,7 @@ func TestRosterNeedsTriggers(t *testing.T) {
 	refused(err)
 	refused(admin.Forget(ctx, conn, "search/index"))
 	refused(admin.ForgetGroup(ctx, conn, "search"))
+	db.Exec(t, "SELECT events.publish('order', 1, 'Placed')")
+	_, err = admin.Erase(ctx, conn, "order/1", admin.EraseOptions{})
+	refused(err)
 }

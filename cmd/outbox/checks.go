@@ -170,13 +170,6 @@ func (e *examination) schema(ctx context.Context) (string, error) {
 		e.add("schema", problem, "", "the schema has version %d, and this program knows %d: use a newer one", version, migrations.Latest)
 		return "", nil
 	}
-	switch err := pgsession.CheckTriggers(ctx, e.conn); {
-	case errors.Is(err, pgsession.ErrTriggersOff):
-		database := pgx.Identifier{e.main.database()}.Sanitize()
-		e.add("schema", problem, fmt.Sprintf("ALTER DATABASE %s SET session_replication_role = origin;", database), "%s", err)
-	case err != nil:
-		return "", err
-	}
 	config := e.direct.connConfig("doctor")
 	config.DefaultQueryExecMode = pgx.QueryExecModeExec // a pooler may be in between
 	differences, err := migrations.Check(ctx, config)

@@ -73,10 +73,13 @@ func TestSettingsOfAnotherRole(t *testing.T) {
 	}
 }
 
-func TestDoctorFindsTriggersOff(t *testing.T) {
+func TestTriggersOff(t *testing.T) {
 	t.Parallel()
 	_, db := pgtest.Database(t).AsWorker(t)
 	db.SetDefaults(t, "session_replication_role = replica")
+	if o := outboxOn(t, db, "run", "--sink", "discard", "--dry-run"); !strings.Contains(o.stderr, "triggers_off") {
+		t.Errorf("the worker's checks: %+v", o)
+	}
 	db.Exec(t, cure(t, db, "session_replication_role"))
 	if o := outboxOn(t, db, "doctor"); !strings.Contains(o.stdout, "the schema is complete") {
 		t.Errorf("after the cure: %+v", o)

@@ -27,7 +27,8 @@ const Obstacles = `-- name: Obstacles :one
 SELECT current_user::text AS role, session_user::text AS login,
        (current_setting('track_activities')::boolean OR has_parameter_privilege('track_activities', 'SET'))::boolean AS tracked,
        current_setting('default_transaction_read_only')::boolean AS read_only,
-       pg_notification_queue_usage()::float8 AS notify_queue
+       (current_setting('session_replication_role') = 'replica')::boolean AS triggers_off,
+       current_database()::text AS database, pg_notification_queue_usage()::float8 AS notify_queue
 `
 
 type ObstaclesRow struct {
@@ -35,6 +36,8 @@ type ObstaclesRow struct {
 	Login       string
 	Tracked     bool
 	ReadOnly    bool
+	TriggersOff bool
+	Database    string
 	NotifyQueue float64
 }
 
@@ -48,6 +51,8 @@ func (q *Queries) Obstacles(ctx context.Context) (ObstaclesRow, error) {
 		&i.Login,
 		&i.Tracked,
 		&i.ReadOnly,
+		&i.TriggersOff,
+		&i.Database,
 		&i.NotifyQueue,
 	)
 	return i, err

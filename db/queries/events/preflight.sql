@@ -5,7 +5,8 @@
 SELECT current_user::text AS role, session_user::text AS login,
        (current_setting('track_activities')::boolean OR has_parameter_privilege('track_activities', 'SET'))::boolean AS tracked,
        current_setting('default_transaction_read_only')::boolean AS read_only,
-       pg_notification_queue_usage()::float8 AS notify_queue;
+       (current_setting('session_replication_role') = 'replica')::boolean AS triggers_off,
+       current_database()::text AS database, pg_notification_queue_usage()::float8 AS notify_queue;
 
 -- name: RowSecurity :many
 -- The tables of the outbox in which row-level security can keep rows from this role, and, if asked,

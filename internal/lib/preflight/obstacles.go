@@ -9,6 +9,7 @@ import (
 
 	"github.com/outbox/outbox/audit"
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/pgsession"
 )
 
 // Obstacle is something about the server or the role that hinders a worker without an error.
@@ -56,6 +57,12 @@ func Obstacles(ctx context.Context, q *eventsdb.Queries, workers bool) (list []O
 		list = append(list, Obstacle{
 			Name: "activity_hidden", Check: "workers", Text: "track_activities is off, so nobody sees a worker that hangs, and its events wait",
 			Do: fmt.Sprintf("ALTER ROLE %s SET track_activities = on;", login),
+		})
+	}
+	if s.TriggersOff {
+		list = append(list, Obstacle{
+			Name: "triggers_off", Check: "schema", Text: pgsession.ErrTriggersOff.Error(),
+			Do: fmt.Sprintf("ALTER DATABASE %s SET session_replication_role = origin;", pgx.Identifier{s.Database}.Sanitize()),
 		})
 	}
 	if s.NotifyQueue >= fullQueue {
