@@ -137,16 +137,32 @@ func (c *Changes) lifted(event string, old, now field) {
 	}
 }
 
-// forbidden finds the writer's fields that a reader with a closed schema refuses.
+// forbidden finds the writer's fields that a reader does not know, and refuses or may refuse.
 func (c *Changes) forbidden(event string, reader, writer field) {
-	if !reader.closed {
-		return
-	}
+	restricted := reader.restrictsFurtherFields()
 	for _, name := range writer.names() {
-		if reader.Properties[name] == nil {
+		switch {
+		case reader.Properties[name] != nil:
+		case reader.closed:
 			c.breaks("%s: %s is unknown to a schema that forbids further fields", event, writer.member(name))
+		case restricted:
+			c.unknown("%s: %s may break the rules of a schema for further fields", event, writer.member(name))
 		}
 	}
+}
+
+// furtherFieldRules are the keywords that apply to fields which "properties" does not name.
+var furtherFieldRules = []string{"maxproperties", "patternproperties", "propertynames", "unevaluatedproperties"}
+
+// restrictsFurtherFields reports whether an object has rules for the fields that it does not name.
+func (s *schema) restrictsFurtherFields() bool {
+	for keyword := range s.rules {
+		if slices.Contains(furtherFieldRules, strings.ToLower(keyword)) {
+			return true
+		}
+	}
+	v := s.Values
+	return v != nil && (v.kind() != "anything" || len(v.Properties)+len(v.rules) > 0)
 }
 
 // rules finds changes of the keywords that Check does not understand.

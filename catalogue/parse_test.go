@@ -42,12 +42,16 @@ var foreignChanges = []struct{ schema, before, after, want string }{
 	{`{"schemaFormat": "application/vnd.apache.avro", "schema": PART}`, `"int"`, `"long"`, `unknown: "schema" of the data has changed`},
 	{`{"items": PART}`, `{"enum": [1]}`, `{"enum": ["1"]}`, `unknown: "enum" of [] has changed`},
 	{`{"properties": {"a": PART}}`, `{"items": PART}`, `{"items": SELF}`, `unknown: "$ref" of a[] has changed`},
+	{`{"additionalProperties": {"type": "integer"}, "allOf": [PART]}`, `{}`, `{"properties": {"a": {}}}`, "unknown: a may break the rules of a schema for further fields"},
+	{`{"patternProperties": {"^a": {"type": "integer"}}, "allOf": [PART]}`, `{}`, `{"properties": {"a": {}}}`, "unknown: a may break the rules of a schema for further fields"},
+	{`{"maxProperties": 1, "allOf": [PART]}`, `{"properties": {"a": {}}}`, `{"properties": {"a": {}, "b": {}}}`, "unknown: b may break the rules of a schema for further fields"},
 	{`PART`, `true`, `false`, `unknown: "not" of the data has changed`},
 	{`PART`, `{}`, `{"$ref": "b.json"}`, `unknown: $ref "b.json" is in another file: bundle the files into one`},
 	{`PART`, `{}`, `{"$ref": "#/b"}`, `unknown: $ref "#/b" names nothing in this file`},
 	{`PART`, `{}`, `SELF`, `unknown: $ref "#/components/schemas/Data" leads only to itself`},
 
 	{`PART`, `{"enum": [1, 2]}`, `{"enum": [2, 1], "title": "a", "examples": [{"$ref": "b"}]}`, ""},
+	{`{"additionalProperties": {}, "allOf": [PART]}`, `{}`, `{"properties": {"a": {"type": "string"}}}`, ""},
 	{`PART`, `{"type": ["integer", "string"]}`, `{"Type": ["string", "integer"]}`, ""},
 }
 
