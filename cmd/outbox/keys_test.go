@@ -30,3 +30,32 @@ func TestPublishTakesOwnKeys(t *testing.T) {
 		t.Errorf("%d events have the key", n)
 	}
 }
+
+func TestPublishTellsKeysFromUUIDs(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	digits := strings.ReplaceAll(invoice, "-", "")
+	for _, tt := range []struct {
+		given, meant string
+		warnings     int
+	}{
+		{strings.ToUpper(invoice), invoice, 0},
+		{"a" + invoice + "7", "a" + invoice + "7", 0},
+		{digits, invoice, 1},
+		{"{" + invoice + "}", invoice, 1},
+	} {
+		line := `{"aggregate_type": "order", "aggregate_id": "` + tt.given + `", "type": "Paid", "data": {}}` + "\n"
+		for _, o := range []outcome{
+			outboxOn(t, db, "publish", "--aggregate-type", "order", "--aggregate-id", tt.given, "--type", "Paid", "--data", "{}"),
+			execute(t, line+line, []string{"DATABASE_URL=" + db.URL}, "publish"),
+		} {
+			if o.code != exitClean || strings.Count(o.stderr, "is read as the UUID "+invoice) != tt.warnings {
+				t.Errorf("%s: %+v", tt.given, o)
+			}
+		}
+		if n := query[int](t, db, `WITH gone AS (DELETE FROM events.outbox RETURNING aggregate_id)
+			SELECT count(*) FROM gone WHERE aggregate_id = events.aggregate_id('order', $1::text)`, tt.meant); n != 3 {
+			t.Errorf("%s: %d events are about %s", tt.given, n, tt.meant)
+		}
+	}
+}

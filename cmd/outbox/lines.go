@@ -36,6 +36,7 @@ var batchPatience = 100 * time.Millisecond
 type batches struct {
 	lines <-chan line
 	file  bool // all lines are there, so no batch has to end early
+	warn  func(text string)
 }
 
 // line is one line that is not blank, or the error that ended reading.
@@ -45,7 +46,7 @@ type line struct {
 }
 
 // newBatches begins to read. The goroutine ends with r or ctx, but nothing can interrupt a read.
-func newBatches(ctx context.Context, r io.Reader) batches {
+func newBatches(ctx context.Context, r io.Reader, warn func(string)) batches {
 	seeker, file := r.(io.Seeker)
 	if file {
 		_, err := seeker.Seek(0, io.SeekCurrent) // fails for a pipe
@@ -62,7 +63,7 @@ func newBatches(ctx context.Context, r io.Reader) batches {
 			}
 		}
 	}()
-	return batches{lines, file}
+	return batches{lines, file, warn}
 }
 
 // batch is some messages, and the numbers of their lines.
@@ -86,7 +87,7 @@ func (b batches) next(ctx context.Context) (*batch, error) {
 			if !more || l.err != nil {
 				return batch, l.err
 			}
-			m, err := parseLine(l.Text)
+			m, err := parseLine(l.Text, b.warn)
 			if err != nil {
 				return nil, fmt.Errorf("line %d: %w", l.Number, err)
 			}
@@ -139,7 +140,7 @@ type description struct {
 }
 
 // message returns the message, and what is wrong with the description. The outbox checks the rest.
-func (d description) message() (m outbox.Message, wrong []outbox.FieldError) {
+func (d description) message(warn func(string)) (m outbox.Message, wrong []outbox.FieldError) {
 	refuse := func(field, format string, args ...any) {
 		wrong = append(wrong, outbox.FieldError{Field: field, Err: fmt.Errorf(format, args...)})
 	}
@@ -157,11 +158,7 @@ func (d description) message() (m outbox.Message, wrong []outbox.FieldError) {
 			refuse(field[0], "is missing")
 		}
 	}
-	if id, err := uuid.Parse(d.AggregateID); err == nil {
-		m.AggregateID = id
-	} else {
-		m.AggregateKey = d.AggregateID
-	}
+	m.AggregateID, m.AggregateKey = idOrKey(d.AggregateID, warn)
 	if d.Data == nil {
 		refuse("data", "is missing (for an event without data, write null)")
 	} else if err := input.CheckJSON(d.Data); err != nil {
@@ -175,6 +172,19 @@ func (d description) message() (m outbox.Message, wrong []outbox.FieldError) {
 		refuse("data", "%s, or add a version if you mean it", problem)
 	}
 	return m, wrong
+}
+
+// idOrKey reads an aggregate id. A UUID in braces or without dashes stays a UUID for compatibility,
+// although [event.AggregateID] hashes it as a key.
+func idOrKey(text string, warn func(string)) (id uuid.UUID, key string) {
+	if uuid.Validate(text) != nil { // Parse takes any two characters for braces
+		return id, text
+	}
+	if id = uuid.MustParse(text); !strings.EqualFold(text, id.String()) {
+		warn(fmt.Sprintf("the aggregate id %s is read as the UUID %s, but SQL and Go read this form as a key of another aggregate: "+
+			"write the UUID with dashes, or for the key the result of events.aggregate_id", text, id))
+	}
+	return id, ""
 }
 
 // wholeEnvelope returns what is wrong with data that looks like a whole envelope, since publishing
@@ -197,7 +207,7 @@ func wholeEnvelope(data []byte) string {
 }
 
 // parseLine returns the message of one line.
-func parseLine(text []byte) (outbox.Message, error) {
+func parseLine(text []byte, warn func(string)) (outbox.Message, error) {
 	if err := checkLine(text); err != nil {
 		return outbox.Message{}, err
 	}
@@ -213,7 +223,7 @@ func parseLine(text []byte) (outbox.Message, error) {
 			return outbox.Message{}, err
 		}
 	}
-	m, wrong := d.message()
+	m, wrong := d.message(warn)
 	if len(wrong) > 0 {
 		return m, errors.New(problems(wrong, 0, func(field string) string { return field }))
 	}
@@ -248,6 +258,9 @@ func (d *description) set(name string, value json.RawMessage) error {
 		if len(bytes.Trim(value, "-0123456789")) == 0 { // a whole number
 			d.AggregateID = string(value)
 			return nil
+		}
+		if value[0] == '-' || '0' <= value[0] && value[0] <= '9' {
+			return fmt.Errorf("aggregate_id %.40s is ambiguous: write a whole number such as 17, or put it in quotes", value)
 		}
 		return decodeField(name, value, &d.AggregateID)
 	case "event_type":

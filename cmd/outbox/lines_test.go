@@ -14,13 +14,15 @@ import (
 	"github.com/outbox/outbox/internal/testrig/saved"
 )
 
+func unheard(string) {}
+
 func TestParseLine(t *testing.T) {
 	t.Parallel()
 	const start = `{"aggregate_type":"invoice","aggregate_id":"018f6b1e-7c5d-7e2a-8a3b-4c5d6e7f8091"`
 
 	t.Run("reads every field", func(t *testing.T) {
 		t.Parallel()
-		m, err := parseLine([]byte(start + `,"event_type":"InvoicePaid","data":{"n":12345678901234567890.10},"version":3,"correlation_id":"c","causation_id":"e"}`))
+		m, err := parseLine([]byte(start+`,"event_type":"InvoicePaid","data":{"n":12345678901234567890.10},"version":3,"correlation_id":"c","causation_id":"e"}`), unheard)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -31,7 +33,7 @@ func TestParseLine(t *testing.T) {
 	})
 	t.Run("takes type for event_type, and null for data", func(t *testing.T) {
 		t.Parallel()
-		m, err := parseLine([]byte(start + `,"type":"InvoicePaid","data":null}`))
+		m, err := parseLine([]byte(start+`,"type":"InvoicePaid","data":null}`), unheard)
 		if err != nil || m.EventType != "InvoicePaid" || fmt.Sprintf("%s", m.Data) != "null" {
 			t.Errorf("%+v, %v", m, err)
 		}
@@ -39,7 +41,7 @@ func TestParseLine(t *testing.T) {
 	t.Run("takes a version as exports write it", func(t *testing.T) {
 		t.Parallel()
 		for _, version := range []string{`20.0`, `"20"`} {
-			if m, err := parseLine([]byte(start + `,"type":"E","data":1,"version":` + version + "}")); m.Version != 20 {
+			if m, err := parseLine([]byte(start+`,"type":"E","data":1,"version":`+version+"}"), unheard); m.Version != 20 {
 				t.Errorf("%s: %+v, %v", version, m, err)
 			}
 		}
@@ -64,11 +66,11 @@ func TestParseLine(t *testing.T) {
 		start + `,"type":"E","data":1,"version":0}`:   "version 0 is less than 1",
 		start + `,"type":"E","data":1,"version":1.5}`: "version cannot be a number 1.5",
 		`{"type":"E","data":1}`:                       "aggregate_type is missing; aggregate_id is missing",
-		`{"type":"E","data":1,"aggregate_id":7.5}`:    `aggregate_id cannot be a number`,
+		`{"type":"E","data":1,"aggregate_id":7.5}`:    `aggregate_id 7.5 is ambiguous`,
 	} {
 		t.Run("refuses "+rest, func(t *testing.T) {
 			t.Parallel()
-			if _, err := parseLine([]byte(rest)); err == nil || !strings.Contains(err.Error(), want) {
+			if _, err := parseLine([]byte(rest), unheard); err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("%v, want %s", err, want)
 			}
 		})
@@ -82,7 +84,7 @@ func FuzzParseLine(f *testing.F) {
 		if len(text) == 0 {
 			return // newBatches skips blank lines
 		}
-		m, err := parseLine(text)
+		m, err := parseLine(text, unheard)
 		if err != nil && strings.Contains(err.Error(), "\n") {
 			t.Errorf("the error has several lines: %q", err)
 		}
@@ -111,7 +113,7 @@ func TestBatches(t *testing.T) {
 		t.Helper()
 		ctx, cancel := context.WithTimeout(t.Context(), patience)
 		defer cancel()
-		b := newBatches(ctx, r)
+		b := newBatches(ctx, r, unheard)
 		for {
 			batch, err := b.next(ctx)
 			if err != nil || len(batch.messages) == 0 {
@@ -197,7 +199,7 @@ func (f slowFile) Read(p []byte) (int, error) {
 func TestBatchesOfASlowFileAreFull(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		b, err := newBatches(t.Context(), slowFile{strings.NewReader(eventLines(3))}).next(t.Context())
+		b, err := newBatches(t.Context(), slowFile{strings.NewReader(eventLines(3))}, unheard).next(t.Context())
 		if err != nil || len(b.messages) != 3 {
 			t.Errorf("%+v, %v", b, err)
 		}

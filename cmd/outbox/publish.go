@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -42,7 +43,7 @@ If TRACEPARENT is set, the events belong to that trace.`,
 	}
 	var message *outbox.Message // nil: read standard input
 	var how exporting
-	describe := messageFlags(cmd)
+	describe := messageFlags(cmd, a.warnOnce())
 	a.completeFlag(cmd, "type", eventTypes)
 	a.completeFlag(cmd, "aggregate-type", aggregateTypes)
 	check := func(cmd *cobra.Command, _ []string) (err error) {
@@ -81,6 +82,12 @@ If TRACEPARENT is set, the events belong to that trace.`,
 	})
 }
 
+// warnOnce returns a function that prints only its first warning: each line of a file can have one.
+func (a *app) warnOnce() func(text string) {
+	var once sync.Once
+	return func(text string) { once.Do(func() { a.warn(text, nil) }) }
+}
+
 // messageFlag returns the flag for a field of a message.
 func messageFlag(field string) string {
 	return "--" + strings.ReplaceAll(strings.TrimPrefix(field, "event_"), "_", "-")
@@ -88,7 +95,7 @@ func messageFlag(field string) string {
 
 // messageFlags adds the flags that describe an event. The function that it returns reads them: nil
 // if there are none.
-func messageFlags(cmd *cobra.Command) func() (*outbox.Message, error) {
+func messageFlags(cmd *cobra.Command, warn func(string)) func() (*outbox.Message, error) {
 	var d description
 	var data string
 	version := number(1)
@@ -118,7 +125,7 @@ func messageFlags(cmd *cobra.Command) func() (*outbox.Message, error) {
 		if flags.Changed("data") {
 			d.Data = append(json.RawMessage{}, input.Trim([]byte(data))...) // not nil
 		}
-		message, wrong := d.message()
+		message, wrong := d.message(warn)
 		if len(wrong) > 0 {
 			return nil, usageErrorf("%s", problems(wrong, 0, messageFlag))
 		}
@@ -142,7 +149,7 @@ func (a *app) publishLines(ctx context.Context, conn *pgx.Conn) error {
 	if screen.IsTerminal(a.stderr) {
 		p.progress = &progress{w: a.stderr, began: time.Now()}
 	}
-	err := p.run(ctx, newBatches(ctx, a.stdin))
+	err := p.run(ctx, newBatches(ctx, a.stdin, a.warnOnce()))
 	p.progress.show(p.published, time.Now(), "\n")
 	if err == nil && p.published == 0 {
 		a.warn("nothing was published: standard input had no events", nil)

@@ -205,7 +205,7 @@ func TestPublishLines(t *testing.T) {
 		}}
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		err := p.run(ctx, newBatches(ctx, strings.NewReader("\n"+eventLines(3))))
+		err := p.run(ctx, newBatches(ctx, strings.NewReader("\n"+eventLines(3)), unheard))
 		if err == nil || !strings.HasPrefix(err.Error(), "the server did not confirm lines 2 to 4: check whether they were published before you repeat them: ") {
 			t.Errorf("%v", err)
 		}
