@@ -76,7 +76,7 @@ func Erase(ctx context.Context, db DB, name string, o EraseOptions) (e Erasure, 
 	}
 	var found *traces
 	err = within(ctx, db, func(tx pgx.Tx, _ *eventsdb.Queries) (err error) {
-		found, err = findTraces(ctx, tx, meanings(name))
+		found, err = findTraces(ctx, tx, meaningsToErase(name))
 		return err
 	})
 	if err != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/db/eventsdb"
@@ -25,6 +26,18 @@ type traces struct {
 	aggregate
 	Erasure         // the counts
 	ids     []int64 // of its events, also of those that have only copies left
+}
+
+// meaningsToErase adds to [meanings] the UUID that a key spells in braces or without dashes.
+// `outbox publish` and PostgreSQL's type uuid read such a key as that UUID.
+func meaningsToErase(name string) []aggregate {
+	all := meanings(name)
+	if kind, key := all[0].kind, name[len(all[0].kind)+1:]; uuid.Validate(key) == nil {
+		if a := (aggregate{kind, uuid.MustParse(key)}); a != all[0] {
+			all = append(all, a)
+		}
+	}
+	return all
 }
 
 // findTraces returns the traces of the one meaning of a name that has any, or else of the first.

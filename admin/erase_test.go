@@ -204,6 +204,24 @@ func TestEraseNeedsOneAggregate(t *testing.T) {
 	}
 }
 
+// `outbox publish` reads 32 hexadecimal digits as a UUID, and events.publish as a key.
+func TestEraseFindsAUUIDWithoutDashes(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	const id, digits = "018f6b1e-7c5d-7e2a-8a3b-4c5d6e7f8091", "018f6b1e7c5d7e2a8a3b4c5d6e7f8091"
+	publishAbout(t, db, "customer", id)
+	if e, err := admin.Erase(t.Context(), db.Pool, "customer/"+digits, admin.EraseOptions{DryRun: true}); err != nil || e.Rows() != 1 {
+		t.Errorf("the UUID alone: %+v, %v", e, err)
+	}
+	publishAbout(t, db, "customer", digits)
+	if _, err := admin.Erase(t.Context(), db.Pool, "customer/"+digits, admin.EraseOptions{}); err == nil || !strings.Contains(err.Error(), "customer/"+id) {
+		t.Errorf("the UUID and the key: %v", err)
+	}
+	if n := value[int](t, db, "SELECT count(*) FROM events.outbox"); n != 2 {
+		t.Errorf("%d events are left, want both", n)
+	}
+}
+
 func TestSkippedDeleteWarnsOnce(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
