@@ -4,12 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/spf13/cobra"
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
+	"github.com/outbox/outbox/internal/lib/input"
+	"github.com/outbox/outbox/internal/lib/values"
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
@@ -63,6 +66,9 @@ func (e *eraser) choose(name string) error {
 }
 
 func (e *eraser) run(ctx context.Context, conn *pgx.Conn) error {
+	if err := e.checkSpelling(ctx, conn); err != nil {
+		return err
+	}
 	if e.dryRun || !e.yes {
 		if sure, err := e.preview(ctx, conn); !sure {
 			return err
@@ -76,6 +82,23 @@ func (e *eraser) run(ctx context.Context, conn *pgx.Conn) error {
 		return errors.Join(err, e.report("erased", done))
 	}
 	return errors.Join(err, e.printf("%s\n", e.summary("erased", done)))
+}
+
+// checkSpelling refuses a name that has no data and has white space or quotes around a part. The
+// command does not tidy the name itself: "42 " and "42" can be two customers.
+func (e *eraser) checkSpelling(ctx context.Context, conn *pgx.Conn) error {
+	parts := strings.Split(values.Bare(e.aggregate), "/")
+	for i, part := range parts {
+		parts[i] = values.Bare(string(input.Trim([]byte(part))))
+	}
+	tidy := strings.Join(parts, "/")
+	if tidy == e.aggregate {
+		return nil
+	}
+	if found, err := admin.Erase(ctx, conn, e.aggregate, admin.EraseOptions{DryRun: true}); err != nil || found.Rows() > 0 {
+		return nil // the erasure itself reports an error
+	}
+	return usageErrorf("found no data of %s, which has white space or quotes: did you mean %s?", quoteValue(e.aggregate), quoteValue(tidy))
 }
 
 // preview shows the counts, and reports whether a person wants to go on.

@@ -44,3 +44,19 @@ func TestErase(t *testing.T) {
 		left(2 - i)
 	}
 }
+
+// A script that reads names from a Windows file must not report erasures that did not happen.
+func TestEraseFailsForAnUntidyName(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	execSQL(t, db, "SELECT events.publish('customer', k, 'Changed') FROM unnest(ARRAY['42', '43 ']) k")
+	for _, name := range []string{"customer/42\r", "customer/\ufeff42", " customer / 42", `"customer/42"`, `customer/"42"`} {
+		for _, flag := range []string{"--yes", "--dry-run"} {
+			outboxOn(t, db, "erase", flag, "--aggregate", name).fails(t, exitUsage, `did you mean "customer/42"`)
+		}
+	}
+	outboxOn(t, db, "erase", "--yes", "--aggregate", "customer/43 ").succeeds(t)
+	if left := query[string](t, db, "SELECT string_agg(payload #>> '{metadata,aggregate_key}', ',') FROM events.outbox"); left != "42" {
+		t.Errorf("left: %q", left)
+	}
+}
