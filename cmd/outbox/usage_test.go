@@ -118,7 +118,7 @@ func TestWrongCommandLine(t *testing.T) {
 		{"address of another kind", "status --database-url mysql://ali:sesame@cave/db", nil, "--database-url: not a database address, which is postgres://user:password@host:5432/database"},
 		{"malformed address", "status --database-url postgres://ali:ses@me@[cave/db", nil, "--database-url: not a database address"},
 		{"password that is not quoted", "status --database-url host=cave␣password=open␣sesame␣dbname=db", nil, "--database-url: not a database address"},
-		{"password with a slash", "status --database-url postgres://ali:open/sesame@cave/db", nil, "--database-url: invalid port"},
+		{"password with a slash", "status --database-url postgres://ali:open/sesame@cave/db", nil, "--database-url: the URL has an @ after a slash: in a password, write / as %2F"},
 		{"address with a wrong setting", "status --database-url postgres://ali:sesame@cave/db?sslmode=maybe", nil, "--database-url: failed to configure TLS (sslmode is invalid)"},
 		{"malformed address in OUTBOX_DATABASE_URL", "status", []string{"OUTBOX_DATABASE_URL=ali:sesame@cave"}, "OUTBOX_DATABASE_URL: not a database address"},
 		{"malformed address in DATABASE_URL", "status", []string{"DATABASE_URL=ali:sesame@cave"}, "DATABASE_URL: not a database address"},

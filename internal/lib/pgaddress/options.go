@@ -39,6 +39,8 @@ var tuning = strings.Fields(strings.ToLower(strings.Join([]string{
 	sendBufferSize socketTimeout sslResponseTimeout stringtype tcpKeepAlive tcpNoDelay unknownLength`,
 	// Options for MySQL that many URLs for JDBC carry. Its driver for PostgreSQL ignores them too.
 	`useUnicode characterEncoding serverTimezone autoReconnect`,
+	// Prisma through node-postgres, and the addresses that Supabase gives to Vercel
+	`uselibpqcompat supa`,
 	// libpq: PQconndefaults
 	`keepalives keepalives_idle keepalives_interval keepalives_count fallback_application_name
 	load_balance_hosts sslcompression gsslib gssdelegation`,

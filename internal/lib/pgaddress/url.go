@@ -25,6 +25,10 @@ func Translate(address string) (string, error) {
 		return address, nil
 	}
 	scheme, place, text := strings.ToLower(parts[1]), parts[2], parts[3]
+	if _, path, _ := strings.Cut(place, "/"); strings.Contains(path, "@") {
+		// pgx would take the rest of the password for the database's name, and errors would show it.
+		return "", errors.New("the URL has an @ after a slash: in a password, write / as %2F")
+	}
 	jdbc := strings.HasPrefix(scheme, "jdbc:")
 	foreign := scheme != "postgres" && scheme != "postgresql"
 	if foreign { // these clients decode options as a form

@@ -20,6 +20,7 @@ func TestTranslate(t *testing.T) {
 		{"postgres", "sslmode=no-verify", "sslmode=require"},
 		{"postgres", "password=a+b&work_mem=1MB&ssl=true", "password=a+b&work_mem=1MB&ssl=true"},
 		{"postgres", "sslmod=require&pool=5?sslmode=require", "sslmod=require&pool=5?sslmode=require"},
+		{"postgres", "sslmode=require&supa=base-pooler.x&uselibpqcompat=true", "sslmode=require"},
 		{"postgis", "pool=5&encoding=unicode&username=ann", "user=ann"},
 		{"pdo-pgsql", "serverVersion=15&charset=utf8", ""},
 		{"postgresql+asyncpg", "ssl=verify-ca", "sslmode=verify-ca"},

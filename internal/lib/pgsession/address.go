@@ -35,7 +35,7 @@ func ParseAddress(address string) (*pgxpool.Config, error) {
 	if err != nil {
 		return nil, &addressError{err, oddFiles(bare, "servicefile", "sslrootcert", "sslcert", "sslkey")}
 	}
-	if misread(bare, &config.ConnConfig.Config) {
+	if misread(&config.ConnConfig.Config) {
 		return nil, errShape
 	}
 	if err := pgaddress.Apply(&config.ConnConfig.Config); err != nil {
@@ -73,15 +73,13 @@ func (e *addressError) Error() string {
 
 var (
 	settingName = regexp.MustCompile(`^[\pL_][\pL\pN_.$-]*$`)
-	// atInPath finds a URL whose password has a slash: the rest of it becomes the database's name.
-	atInPath = regexp.MustCompile(`^postgres(ql)?://[^/]*/[^?]*@`)
 	// carried finds a URL or a password inside of another value, as in "host=db;password=…".
 	carried = regexp.MustCompile(`(?i)://|(password|pwd)\s*=`)
 )
 
 // misread reports whether pgx has taken what may be a password for something else. pgx would send
 // that to a name server or to the default server, and errors would show it.
-func misread(address string, c *pgconn.Config) bool {
+func misread(c *pgconn.Config) bool {
 	for name, value := range c.RuntimeParams {
 		if !settingName.MatchString(name) || carried.MatchString(name+"="+value) && !strings.Contains(name, ".") {
 			return true
@@ -89,7 +87,7 @@ func misread(address string, c *pgconn.Config) bool {
 	}
 	server := errtext.Server(c)
 	return strings.Contains(server, "@") && !strings.HasPrefix(server, "/") ||
-		atInPath.MatchString(address) || carried.MatchString(server+" "+c.User+" "+c.Database)
+		carried.MatchString(server+" "+c.User+" "+c.Database)
 }
 
 // rereadPassword makes each connection look into the password file and the service file. pgx reads
