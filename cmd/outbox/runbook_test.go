@@ -140,6 +140,7 @@ func TestDocumentedRunbook(t *testing.T) {
 			w.publish(1)
 			die(t, w.db, "no such invoice", 4711)
 			putBack(discard, load+whole)
+			putBack(`sed -i.old "s/$/$(printf '\r')/" discarded.ndjson && `+discard, load+whole) // saved on Windows
 			putBack("outbox dead discard 4711", strings.Replace(whole, "FROM kept", "FROM events.outbox_discarded", 1))
 			w.db.Exec(t, "UPDATE events.outbox SET payload = 'null'")
 			putBack(discard, load+null)
