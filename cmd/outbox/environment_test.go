@@ -9,6 +9,8 @@ import (
 	"unicode"
 
 	"github.com/spf13/cobra"
+
+	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 func TestValuesAsPeopleTypeThem(t *testing.T) {
@@ -78,7 +80,7 @@ func TestListsOfSinks(t *testing.T) {
 
 func TestListsForEachSink(t *testing.T) {
 	t.Parallel()
-	for _, types := range []string{"a=A,B b=C", "a=A, B, b=C", `a="A,B" b='C'`, `a="A" , "B"` + "\r\nb=C"} {
+	for _, types := range []string{"a=A,B b=C", "a=A, B, b=C", `a="A,B" b='C'`, `a=[A,B] b=["C"]`, `a=["A", "B"] b=C`, `a="A" , "B"` + "\r\nb=C"} {
 		cmd, own := &cobra.Command{}, perSink{}
 		own.add(cmd)
 		err := cmd.ParseFlags([]string{"--sink-types", types, "--sink-rate", "a=1/S,b=2/minute"})
@@ -113,4 +115,15 @@ func FuzzLists(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestTypesWithAnotherSeparatorWarn(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	for types, warns := range map[string]bool{"a=A;B": true, "a=A|B": true, "a=A,B": false} {
+		o := outboxOn(t, db, "run", "--dry-run", "--sink", "a=discard", "--sink-types", types)
+		if o.code != exitClean || strings.Contains(o.stderr, "type_looks_like_a_list") != warns {
+			t.Errorf("%s: %+v", types, o)
+		}
+	}
 }

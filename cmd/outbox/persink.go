@@ -11,6 +11,7 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/rs/zerolog"
 	"github.com/spf13/cobra"
 
 	"github.com/outbox/outbox"
@@ -178,6 +179,17 @@ func (p perSink) check(sinks []namedSink, refuse func(flag, format string, args 
 				refuse(f.name, ": there is no sink %s, only %s", f.quote(name, "of that name"), strings.Join(names, ", "))
 			} else if _, webhook := sinks[i].Sink.(*sink.Webhook); f.webhook && !webhook {
 				refuse(f.name, " is only for an http:// or https:// sink, and %s is none", name)
+			}
+		}
+	}
+}
+
+// warn logs types that look like several. A type may have any character, so they are not refused.
+func (p perSink) warn(log zerolog.Logger) {
+	for _, name := range slices.Sorted(maps.Keys(p)) {
+		for _, t := range p[name].types {
+			if strings.ContainsAny(t, ";|") {
+				log.Warn().Str("subscriber", name).Str("event_type", t).Msg("type_looks_like_a_list: put a comma between types")
 			}
 		}
 	}

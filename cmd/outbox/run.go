@@ -196,6 +196,7 @@ func (a *app) runWorker(cmd *cobra.Command, f *runFlags) error {
 		return err
 	}
 	defer closeSinks(sinks)
+	f.own.warn(config.Log)
 	if f.dryRun {
 		if err := f.checkDatabase(cmd.Context(), addr, config, sinks); err != nil {
 			return f.explain(err, addr)

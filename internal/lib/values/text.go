@@ -6,6 +6,7 @@ package values
 
 import (
 	"errors"
+	"regexp"
 	"strings"
 )
 
@@ -33,10 +34,14 @@ func Bool(text string) (bool, error) {
 	return false, errors.New("is not true or false")
 }
 
-// List returns the items between commas. The list and each item may be in quotes. Empty items stay,
-// so that the caller can refuse them: an unset variable of a shell leaves one.
+// bracketed is a list as JSON and YAML write it.
+var bracketed = regexp.MustCompile(`^\[([^][]*)\]$`)
+
+// List returns the items between commas. The list may be in brackets, and the list and each item in
+// quotes. Empty items stay, so that the caller can refuse them: an unset variable of a shell leaves
+// one.
 func List(text string) []string {
-	items := strings.Split(Bare(text), ",")
+	items := strings.Split(bracketed.ReplaceAllString(Bare(text), "$1"), ",")
 	for i, item := range items {
 		items[i] = Bare(item)
 	}

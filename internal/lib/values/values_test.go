@@ -90,10 +90,10 @@ func FuzzList(f *testing.F) {
 		if len(List(a)) != strings.Count(a, ",")+1 {
 			t.Errorf("an item is lost: %q", List(a))
 		}
-		if strings.ContainsAny(a+b, "\ufeff,'\"") {
+		if strings.ContainsAny(a+b, "\ufeff,'\"[]") {
 			return
 		}
-		for _, form := range []string{`%s,%s`, `"%s, %s"`, `"%s" , "%s"`} {
+		for _, form := range []string{`%s,%s`, `"%s, %s"`, `"%s" , "%s"`, `["%s", "%s"]`} {
 			if got := List(fmt.Sprintf(form, a, b)); !slices.Equal(got, []string{Bare(a), Bare(b)}) {
 				t.Errorf("%s: %q", form, got)
 			}
