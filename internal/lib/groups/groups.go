@@ -4,8 +4,10 @@ package groups
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"regexp"
+	"strings"
 )
 
 var validName = regexp.MustCompile(`^[a-z0-9][a-z0-9_-]{0,39}$`)
@@ -14,6 +16,9 @@ var validName = regexp.MustCompile(`^[a-z0-9][a-z0-9_-]{0,39}$`)
 func CheckName(group string) error {
 	if group == "" || validName.MatchString(group) {
 		return nil
+	}
+	if strings.ContainsAny(group, ":@=") { // it may have a password
+		return errors.New("an address is no name for a group")
 	}
 	return fmt.Errorf("%.60q is no name for a group: use up to 40 of a-z, 0-9, _ and -, and begin with a letter or digit", group)
 }
