@@ -31,6 +31,9 @@ func ParseAddress(address string) (*pgxpool.Config, error) {
 	if bare == "" && address != "" { // pgx would connect to the default server
 		return nil, errShape
 	}
+	if err := checkFileSizes(bare); err != nil {
+		return nil, err
+	}
 	config, err := pgxpool.ParseConfig(bare)
 	if err != nil {
 		return nil, &addressError{err, oddFiles(bare, "servicefile", "sslrootcert", "sslcert", "sslkey")}

@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"maps"
 	"net/url"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -29,9 +31,9 @@ var (
 )
 
 // fileOf returns the file of an option, which pgx does not tell. It returns "" unless that is a
-// regular file within the limit: pgx has emptied a pipe.
-func fileOf(address, option string) string {
-	name := os.Getenv("PG" + strings.ToUpper(option))
+// regular file: pgx has emptied a pipe.
+func fileOf(address, option string) (name string, size int64) {
+	name = os.Getenv("PG" + strings.ToUpper(option))
 	if home, err := os.UserHomeDir(); err == nil {
 		name = cmp.Or(name, filepath.Join(home, defaultFiles[option]))
 	}
@@ -46,10 +48,21 @@ func fileOf(address, option string) string {
 			name = strings.Trim(found[2], "'")
 		}
 	}
-	if info, err := os.Stat(name); err != nil || !info.Mode().IsRegular() || info.Size() > input.MaxSetting {
-		return ""
+	info, err := os.Stat(name)
+	if err != nil || !info.Mode().IsRegular() {
+		return "", 0
 	}
-	return name
+	return name, info.Size()
+}
+
+// checkFileSizes refuses a file beyond the limit, before pgx reads all of it.
+func checkFileSizes(address string) error {
+	for _, option := range slices.Sorted(maps.Keys(defaultFiles)) {
+		if name, size := fileOf(address, option); size > input.MaxSetting {
+			return fmt.Errorf("%s %q is larger than the limit of %d MiB", option, name, input.MaxSetting>>20)
+		}
+	}
+	return nil
 }
 
 // passwordOf returns the password that pgx has found, or else that of a password file in a form
@@ -58,7 +71,8 @@ func passwordOf(address string, c *pgconn.Config) string {
 	if c.Password != "" {
 		return c.Password
 	}
-	text, _ := input.ReadSetting(fileOf(address, "passfile")) // the server may need no password
+	name, _ := fileOf(address, "passfile")
+	text, _ := input.ReadSetting(name) // the server may need no password
 	file, err := pgpassfile.ParsePassfile(bytes.NewReader(text))
 	if err != nil {
 		return ""
@@ -73,7 +87,7 @@ func passwordOf(address string, c *pgconn.Config) string {
 // oddFiles names the files of some options that pgx cannot read for their form.
 func oddFiles(address string, options ...string) (said string) {
 	for _, option := range options {
-		name := fileOf(address, option)
+		name, _ := fileOf(address, option)
 		var form string
 		switch text, _ := os.ReadFile(name); { // pgx reports a file that it cannot open
 		case input.IsUTF16(text):

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/outbox/outbox/internal/lib/input"
 	"github.com/outbox/outbox/internal/lib/pgsession"
 	"github.com/outbox/outbox/internal/testrig/saved"
 )
@@ -52,6 +53,18 @@ func TestFilesOfPgxWorkOrAreNamed(t *testing.T) {
 			if err == nil && config.ConnConfig.Host != "db.test" || err != nil && !strings.Contains(err.Error(), fmt.Sprintf("%s %q", option, file)) {
 				t.Errorf("%s, %s: %v", option, name, err)
 			}
+		}
+	}
+}
+
+// pgx would read such a file whole, at each connection.
+func TestFilesOfPgxHaveALimit(t *testing.T) {
+	t.Parallel()
+	large := saved.File(t, strings.Repeat("\n", input.MaxSetting+1))
+	for _, option := range []string{"passfile", "servicefile", "sslrootcert", "sslcert", "sslkey"} {
+		_, err := pgsession.ParseAddress("host=db.test " + option + "=" + large)
+		if err == nil || !strings.Contains(err.Error(), fmt.Sprintf("%s %q is larger than the limit of 4 MiB", option, large)) {
+			t.Errorf("%s: %v", option, err)
 		}
 	}
 }
