@@ -42,6 +42,7 @@ func TestBatches(t *testing.T) {
 					var g got
 					var mu sync.Mutex
 					largest := 0
+					var spoilt atomic.Int64 // calls in which other events were with the refused one
 					startWorker(t, outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(time.Millisecond), MaxAttempts: 3}, func(w *outbox.Worker) {
 						w.Subscribe("Happened", "broker", batches(func(_ context.Context, list []*outbox.Event) error {
 							time.Sleep(time.Millisecond) // until its acknowledgement
@@ -50,6 +51,9 @@ func TestBatches(t *testing.T) {
 							mu.Unlock()
 							var some outbox.BatchError
 							refused := slices.IndexFunc(list, func(e *outbox.Event) bool { return e.ID == poison })
+							if refused >= 0 && len(list) > 1 {
+								spoilt.Add(1)
+							}
 							if refused >= 0 && !named {
 								return errors.New("something in it is refused")
 							}
@@ -77,6 +81,9 @@ func TestBatches(t *testing.T) {
 					eventually(t, db.Pool, 0, "(published_at IS NULL OR EXISTS (SELECT FROM events.outbox_owed w WHERE w.outbox_id = outbox.id)) AND NOT ("+dead+")")
 					if g.again > 0 {
 						t.Errorf("%d events came again", g.again)
+					}
+					if n := spoilt.Load(); n > 3 { // an event that is read again after a suspected outage may join another
+						t.Errorf("the refused event was in %d batches, and each cost its aggregate a retry", n)
 					}
 					if largest < 10 {
 						t.Errorf("no batch had more than %d events", largest)

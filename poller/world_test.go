@@ -374,7 +374,7 @@ func (w *world) publish(tx *transaction) {
 // start lets a handler take an event, perhaps into a batch, and checks that it may.
 func (w *world) start() bool {
 	fits := func(r *queue.Row) bool {
-		return r.State == queue.Pending && !r.Unwanted && rapid.Bool().Draw(w.T, "fits")
+		return r.State == queue.Pending && !r.Suspect && !r.Unwanted && rapid.Bool().Draw(w.T, "fits")
 	}
 	first := w.loop.memory.Next()
 	if first == nil {
@@ -462,6 +462,8 @@ func (w *world) end(r *queue.Row, kind dispatch.Kind) {
 				result.Scope = dispatch.ScopeDestination
 			case n == 2 && !result.Unavailable:
 				result.Scope, result.Free = dispatch.ScopeRate, true
+			case n == 1:
+				result.OfBatch = true
 			}
 		}
 		c := call{w.names()[r.Subscriber], r.ID}

@@ -9,10 +9,10 @@ import (
 // batchSize is how many events a handler gets at once at most.
 const batchSize = 500
 
-// batches reports whether a row is handled together with others. What has failed before comes
-// alone.
+// batches reports whether a row is handled together with others. A row that has failed before comes
+// alone, and so does one whose batch has.
 func (h *Runner) batches(r *queue.Row) bool {
-	return r.State == queue.Pending && h.cfg.TakesBatches != nil && !r.Unwanted && h.cfg.TakesBatches(r.Subscriber, r.EventType)
+	return r.State == queue.Pending && !r.Suspect && h.cfg.TakesBatches != nil && !r.Unwanted && h.cfg.TakesBatches(r.Subscriber, r.EventType)
 }
 
 // deliverBatch lets a subscriber handle an event together with others that are ready. The next

@@ -55,6 +55,7 @@ type Lanes struct {
 	turn        int       // picks that both lists wanted
 	reloads     reloads
 	blocked     blocked
+	suspects    suspects
 	flow        flow.Control
 	recalls     []flow.Recall // whose events are in flight
 	erasures    int64         // see NoteErasures
@@ -97,7 +98,7 @@ type lane struct {
 func New(l Limits, toSettler func(Outcome)) *Lanes {
 	return &Lanes{
 		limits: l, byKey: make(map[Aggregate]*lane), flight: flight{inFlight: make(map[int64]*Row)}, reloads: make(reloads),
-		blocked: make(blocked), toSettler: toSettler, mine: partition.All, flow: flow.New(l.Rate),
+		blocked: make(blocked), suspects: make(suspects), toSettler: toSettler, mine: partition.All, flow: flow.New(l.Rate),
 	}
 }
 

@@ -55,6 +55,7 @@ type Row struct {
 	Marked     bool // it has the bit, or published_at says so; only an owed event can be
 	Unwanted   bool // it does not want the type
 	Unclaimed  bool // nor does another subscriber of this worker
+	Suspect    bool // it may have made a batch fail, and is handled alone
 	Paced      bool // its call was not free to start, so the next one may need a timer: see [Lanes.StartAt]
 
 	decoded *decoded // if several subscribers got the event from one fetch

@@ -8,9 +8,10 @@ type Run []*Row
 
 // Gather makes a batch of an event that [Lanes.Next] has handed out, and of others that fit. Each
 // lane gives at most the same number, so that a busy one holds up no other.
-func (ls *Lanes) Gather(first *Row, most int, fits func(*Row) bool) []Run {
+func (ls *Lanes) Gather(first *Row, most int, takes func(*Row) bool) []Run {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
+	fits := func(r *Row) bool { return takes(r) && !ls.suspects.has(r) }
 	heads := []*Row{first}
 	for len(heads) < most {
 		r := ls.join(first, fits)
@@ -65,12 +66,21 @@ func (ls *Lanes) extend(run Run, most int, fits func(*Row) bool) Run {
 func (run Run) End(outcomes []dispatch.Outcome) (reload bool) {
 	for i, r := range run {
 		if i == len(run)-1 || outcomes[i].Kind != dispatch.Delivered {
+			if outcomes[i].OfBatch {
+				r.in.suspect(run[i:])
+			}
 			run.Keep(i + 1)
 			return r.in.End(Outcome{Row: r, Result: &outcomes[i]})
 		}
 		r.in.endEarly(r)
 	}
 	return false
+}
+
+func (ls *Lanes) suspect(run Run) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	ls.suspects.add(run)
 }
 
 // endEarly gives a success to the settler, and leaves the lane to the rest of the run.

@@ -161,7 +161,7 @@ func (ls *Lanes) start(l *lane) {
 		l.queue = l.single[:0]
 	}
 	ls.count(-1, r)
-	l.current = r
+	l.current, r.Suspect = r, ls.suspects.take(r) || r.Suspect
 	if l.joined {
 		ls.joined++
 	} else {
