@@ -59,8 +59,7 @@ const (
 )
 
 // SettledBatch is one write of outcomes to the database: how many events are now published, wait
-// for a retry, or are dead letters. If Err is set, nothing was written, and the worker writes all
-// of it again.
+// for a retry, or are dead letters. If Err is set, the worker writes all of it again.
 type SettledBatch struct {
 	Published, Retried, Dead int
 	Took                     time.Duration

@@ -31,7 +31,7 @@ func (o Observer) writes() func(settle.Written) {
 	}
 }
 
-// Batch is one write of outcomes. With an Err nothing of it was written, and all of it comes again.
+// Batch is one write of outcomes. After an Err all of it is written again.
 type Batch struct {
 	Published, Retried, Dead int
 	Took                     time.Duration

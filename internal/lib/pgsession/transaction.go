@@ -40,9 +40,9 @@ var (
 	// Registering is Writing under the roster's lock, which other workers need to start. The server
 	// ends it soon if the worker freezes.
 	Registering = Writing + "; SET LOCAL lock_timeout = '10s'; SET LOCAL idle_in_transaction_session_timeout = '5s'"
-	// single is Writing around one statement. A process that freezes before its COMMIT must not keep
+	// Single is Writing around one statement. A process that freezes before its COMMIT must not keep
 	// the statement's locks.
-	single = Writing + "; SET LOCAL idle_in_transaction_session_timeout = '5s'"
+	Single = Writing + "; SET LOCAL idle_in_transaction_session_timeout = '5s'"
 	// Handler is for the statements of a service, which keep the service's settings.
 	Handler = Kind("BEGIN ISOLATION LEVEL READ COMMITTED")
 )
@@ -123,7 +123,7 @@ func query(ctx context.Context, conn *pgx.Conn, sql string, args []any) (pgx.Row
 	if !differs {
 		return db.FreshPlans(conn).Query(ctx, sql, args...)
 	}
-	tx, err := Begin(ctx, conn, single)
+	tx, err := Begin(ctx, conn, Single)
 	if err != nil {
 		return nil, err
 	}

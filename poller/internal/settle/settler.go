@@ -22,7 +22,7 @@ import (
 // few milliseconds: a write of its own costs an event as much as all else that the worker does for
 // it. If the database is away it keeps them and tries again, together with what has come meanwhile.
 //
-// It makes one write at a time. On two cores a second session makes a drain no faster.
+// It makes one write at a time. So the outcomes of an aggregate are committed in their order.
 type Settler struct {
 	write   func(context.Context, []queue.Outcome) ([]queue.Settlement, error)
 	settled func([]queue.Settlement)

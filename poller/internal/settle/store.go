@@ -27,7 +27,7 @@ type Target struct {
 	Observe     func(Written)
 }
 
-// Written describes one write. With an Err nothing of it was written.
+// Written describes one write. After an Err all of it is written again.
 type Written struct {
 	Published, Retried, Dead int
 	Took                     time.Duration
@@ -60,6 +60,8 @@ type Store struct {
 	stamper *Stamper
 	others  otherTypes
 	locked  bool // somebody had locked events when it last wrote
+
+	wholeUntil time.Time // see markPublished
 }
 
 // NewStore returns a store that tells a stamper where it has set bits.
@@ -73,8 +75,8 @@ const settleTimeout = 30 * time.Second
 // written.
 var errLocked = errors.New("locked by another session: \"Cannot mark\" in docs/operations.md shows whose")
 
-// Settle writes a batch of outcomes in one transaction, in id order. An open transaction that has
-// changed an event, or locked it, keeps the outcome of that event waiting, and no other.
+// Settle writes a batch of outcomes, in id order. An open transaction that has changed an event, or
+// locked it, keeps the outcome of that event waiting, and no other.
 func (st *Store) Settle(ctx context.Context, batch []queue.Outcome) (done []queue.Settlement, err error) {
 	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
 	defer cancel()
@@ -193,11 +195,10 @@ func settleOwed(ctx context.Context, q *eventsdb.Queries, w *Writes, events iden
 	return err
 }
 
-// commitColumns writes a lone subscriber's batch: in one statement if it has only successes.
+// commitColumns writes a lone subscriber's batch: without a lookup if it has only successes.
 func (st *Store) commitColumns(ctx context.Context, batch []queue.Outcome, plan planner) error {
 	if w := plan(nil); len(w.Published) == len(batch) && st.OnPublished == nil && len(w.Settle.OwedIds) == 0 {
-		n, err := st.markRecognised(ctx, identify(batch, nil))
-		if n == int64(len(batch)) || err != nil {
+		if all, err := st.markPublished(ctx, batch); all || err != nil {
 			return err
 		}
 	}
@@ -215,19 +216,6 @@ func (st *Store) commitColumns(ctx context.Context, batch []queue.Outcome, plan 
 			return errSuperseded
 		}
 		return err
-	})
-}
-
-// markRecognised sets published_at, and returns on how many of the events.
-func (st *Store) markRecognised(ctx context.Context, events identities) (int64, error) {
-	if marks := events.byOffset(); marks != nil {
-		return st.queries().MarkRecognisedRange(ctx, eventsdb.MarkRecognisedRangeParams{
-			FirstID: events.ids[0], LastID: events.ids[len(events.ids)-1],
-			Marks: marks, Server: events.server, Subscriber: st.Subscribers[0], Durable: st.Durable,
-		})
-	}
-	return st.queries().MarkRecognised(ctx, eventsdb.MarkRecognisedParams{
-		Ids: events.ids, Marks: events.marks, Server: events.server, Subscriber: st.Subscribers[0], Durable: st.Durable,
 	})
 }
 
