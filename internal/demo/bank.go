@@ -16,6 +16,7 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/inbox"
+	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/internal/lib/pgsession"
 	"github.com/outbox/outbox/sink"
 )
@@ -90,8 +91,15 @@ func ServeBank(ctx context.Context, in io.Reader) error {
 		defer stop()
 		_, _ = io.Copy(io.Discard, in) // ends with the parent
 	}()
-	return b.serve(ctx)
+	// A worker fails if its connections are cut while it starts. A service manager would restart it.
+	for {
+		if err := b.serve(ctx); pause.For(ctx, restartAfter) != nil {
+			return err
+		}
+	}
 }
+
+const restartAfter = 100 * time.Millisecond
 
 // serve runs the bank's inbox, and a worker that sends its events and handles those of the other.
 func (b *bank) serve(ctx context.Context) error {

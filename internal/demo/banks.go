@@ -209,7 +209,7 @@ func (b *banks) count(ctx context.Context) error {
 		for _, of := range b.of {
 			n, err := value(ctx, of.db, `SELECT (SELECT count(*) FROM events.outbox WHERE published_at IS NULL) + (SELECT count(*) FROM events.outbox_owed)`)
 			if err != nil {
-				return err
+				return fmt.Errorf("wait for the transfers that are under way: %w", err)
 			}
 			left += n
 		}

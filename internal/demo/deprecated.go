@@ -17,5 +17,5 @@ func pauseOf(ctx context.Context) time.Duration {
 	if d, ok := ctx.Value(pauseKey{}).(time.Duration); ok {
 		return d
 	}
-	return pause
+	return eventGap
 }

@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// pause is the time between two events: short enough to be lively, long enough to read a line.
-	pause = 400 * time.Millisecond
+	// eventGap is the time between two events: lively, but long enough to read a line.
+	eventGap = 400 * time.Millisecond
 	// outage is how long the broker stays away after an event did not reach it.
 	outage = time.Second
 )
