@@ -88,7 +88,8 @@ func (r release) restore(dump string) {
 	_, err = conn.Exec(r.Context(), string(script))
 	r.must(err)
 	r.must(migrations.Up(r.Context(), conn.Config(), func(line string) {
-		if !strings.HasPrefix(line, "applied ") {
+		// The dumps have no privileges, so PUBLIC may execute every function.
+		if !strings.HasPrefix(line, "applied ") && !strings.Contains(line, "EXECUTE on function") {
 			r.Errorf("the restored schema counts as damaged: %s", line)
 		}
 	}))

@@ -162,6 +162,8 @@ func (r *repairer) repair(ctx context.Context, d schema.Difference) error {
 		return r.run(ctx, alter+"SET ("+want.Definition+")")
 	case schema.KindFunction:
 		return r.createFunction(ctx, want)
+	case schema.KindExecute:
+		return r.restrictFunction(ctx, want)
 	case schema.KindTrigger: // which enables it too
 		if strings.Contains(want.Definition, "outbox_clear_marks()") {
 			if err := r.repairMarks(ctx); err != nil {
@@ -262,7 +264,7 @@ func (r *repairer) createTable(ctx context.Context, d schema.Difference) error {
 // createFunction makes a function. Functions that depend on the mode of NOTIFY are made for the
 // default, and then set to the mode of the others.
 func (r *repairer) createFunction(ctx context.Context, want schema.Object) error {
-	if err := r.run(ctx, want.Definition); err != nil || !strings.HasPrefix(want.Name, "outbox_notify") {
+	if err := r.defineFunction(ctx, want); err != nil || !strings.HasPrefix(want.Name, "outbox_notify") {
 		return err
 	}
 	var whole bool

@@ -207,6 +207,27 @@ func (q *Queries) FormerTable(ctx context.Context) (FormerTableRow, error) {
 	return i, err
 }
 
+const FunctionAccess = `-- name: FunctionAccess :one
+SELECT COALESCE(bool_or(p.prosecdef AND has_function_privilege('public', p.oid, 'EXECUTE')), false)::boolean AS open_definer,
+       COALESCE(bool_or(p.prorettype = 'trigger'::regtype), false)::boolean AS is_trigger
+FROM pg_catalog.pg_proc p
+WHERE p.pronamespace = to_regnamespace('events') AND p.proname = $1::text
+`
+
+type FunctionAccessRow struct {
+	OpenDefiner bool
+	IsTrigger   bool
+}
+
+// Whether a function of schema events is SECURITY DEFINER and open to every role, and whether it is
+// a trigger function.
+func (q *Queries) FunctionAccess(ctx context.Context, name string) (FunctionAccessRow, error) {
+	row := q.db.QueryRow(ctx, FunctionAccess, name)
+	var i FunctionAccessRow
+	err := row.Scan(&i.OpenDefiner, &i.IsTrigger)
+	return i, err
+}
+
 const MarkFaults = `-- name: MarkFaults :one
 SELECT EXISTS (SELECT FROM events.outbox_subscriber s JOIN events.outbox_mark m ON m.subscriber = s.name AND m.block >= t.id >> 10
                WHERE bit_count(m.bits << CASE m.block WHEN t.id >> 10 THEN (t.id & 1023)::int + 1 ELSE 0 END) > 0)::boolean AS rewound,
@@ -320,4 +341,35 @@ func (q *Queries) RowFaults(ctx context.Context) (RowFaultsRow, error) {
 	var i RowFaultsRow
 	err := row.Scan(&i.StaleReceipts, &i.LostSubscribers, &i.LostGroups)
 	return i, err
+}
+
+const WorkerRoles = `-- name: WorkerRoles :many
+SELECT (CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END)::text AS role
+FROM pg_catalog.pg_class c, aclexplode(COALESCE(c.relacl, acldefault('r', c.relowner))) a
+WHERE c.oid = to_regclass('events.outbox_subscriber') AND a.privilege_type = 'INSERT'
+UNION
+SELECT m.roleid::regrole::text
+FROM pg_catalog.pg_auth_members m
+WHERE m.roleid = 'pg_write_all_data'::regrole
+`
+
+// The roles that may register subscribers, quoted for GRANT. Migration 00019 uses the same rule.
+func (q *Queries) WorkerRoles(ctx context.Context) ([]string, error) {
+	rows, err := q.db.Query(ctx, WorkerRoles)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	items := []string{}
+	for rows.Next() {
+		var role string
+		if err := rows.Scan(&role); err != nil {
+			return nil, err
+		}
+		items = append(items, role)
+	}
+	if err := rows.Err(); err != nil {
+		return nil, err
+	}
+	return items, nil
 }

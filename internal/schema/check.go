@@ -49,6 +49,9 @@ func lookAt(want Object, modes, actual []Object) *Difference {
 	if want.Kind != KindTable && want.Relation != "" && !has(actual, KindLogging, want.Relation, want.Relation) {
 		return nil // the missing table is a difference already
 	}
+	if want.Kind == KindExecute && !has(actual, KindExecute, "", want.Name) {
+		return nil // the function is missing or is not SECURITY DEFINER, which is a difference already
+	}
 	if strings.HasPrefix(want.Definition, "nextval(") {
 		return nil // see lookAtSequence
 	}

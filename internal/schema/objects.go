@@ -14,7 +14,7 @@ import (
 )
 
 // Latest is the schema version that this build needs: the number of the newest migration.
-const Latest = 18
+const Latest = 19
 
 // IDSequence is the name that BIGSERIAL gives to the sequence of events.outbox.id.
 const IDSequence = "events.outbox_id_seq"
@@ -75,6 +75,7 @@ const (
 	KindNotNull     = "NOT NULL of column"
 	KindDefault     = "default of column"
 	KindFunction    = "function"
+	KindExecute     = "EXECUTE on function"
 	KindTrigger     = "trigger"
 	KindAutovacuum  = "autovacuum setting"
 	KindStatistics  = "statistics target of column"
@@ -93,8 +94,8 @@ const (
 
 // kinds is the order of repairs: first what others need, last what takes long.
 var kinds = []string{
-	KindTable, KindLogging, KindIdentity, KindColumn, KindNamespace, KindSequence, KindNotNull, KindDefault, KindFunction, KindTrigger,
-	KindAutovacuum, KindStatistics, KindPrimaryKey, KindCheck, KindForeignKey, KindIndex,
+	KindTable, KindLogging, KindIdentity, KindColumn, KindNamespace, KindSequence, KindNotNull, KindDefault, KindFunction, KindExecute,
+	KindTrigger, KindAutovacuum, KindStatistics, KindPrimaryKey, KindCheck, KindForeignKey, KindIndex,
 }
 
 // The states of an object that differs. Else the state is what stands in its place.
@@ -119,7 +120,7 @@ func (d Difference) Name() string {
 	switch d.Want.Kind {
 	case KindSequence:
 		return d.Want.Kind + " " + d.Want.Name
-	case KindTable, KindLogging, KindIdentity, KindFunction:
+	case KindTable, KindLogging, KindIdentity, KindFunction, KindExecute:
 		return d.Want.Kind + " events." + d.Want.Name
 	case KindAutovacuum, KindNamespace, KindReceipt, KindSubscribers, KindGroups, KindMark, KindRecord:
 		return d.Want.Kind + " in events." + d.Want.Relation

@@ -137,3 +137,21 @@ SELECT lost.subscriber, count(*) AS events, min(lost.outbox_id)::bigint AS first
 FROM lost
 GROUP BY lost.subscriber
 ORDER BY lost.subscriber;
+
+-- name: FunctionAccess :one
+-- Whether a function of schema events is SECURITY DEFINER and open to every role, and whether it is
+-- a trigger function.
+SELECT COALESCE(bool_or(p.prosecdef AND has_function_privilege('public', p.oid, 'EXECUTE')), false)::boolean AS open_definer,
+       COALESCE(bool_or(p.prorettype = 'trigger'::regtype), false)::boolean AS is_trigger
+FROM pg_catalog.pg_proc p
+WHERE p.pronamespace = to_regnamespace('events') AND p.proname = sqlc.arg(name)::text;
+
+-- name: WorkerRoles :many
+-- The roles that may register subscribers, quoted for GRANT. Migration 00019 uses the same rule.
+SELECT (CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END)::text AS role
+FROM pg_catalog.pg_class c, aclexplode(COALESCE(c.relacl, acldefault('r', c.relowner))) a
+WHERE c.oid = to_regclass('events.outbox_subscriber') AND a.privilege_type = 'INSERT'
+UNION
+SELECT m.roleid::regrole::text
+FROM pg_catalog.pg_auth_members m
+WHERE m.roleid = 'pg_write_all_data'::regrole;

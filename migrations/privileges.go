@@ -1,0 +1,79 @@
+package migrations
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/schema"
+)
+
+// defineFunction creates or replaces a function. PostgreSQL lets PUBLIC execute a new function, so
+// a SECURITY DEFINER function loses that privilege in the same transaction.
+func (r *repairer) defineFunction(ctx context.Context, function schema.Object) error {
+	return r.restrictAfter(ctx, function.Definition, function.Name)
+}
+
+// restrictFunction revokes EXECUTE on a SECURITY DEFINER function from PUBLIC. A dump that was
+// restored without privileges leaves every function open.
+func (r *repairer) restrictFunction(ctx context.Context, privilege schema.Object) error {
+	return r.restrictAfter(ctx, "", privilege.Name)
+}
+
+// restrictAfter runs a statement, which can be empty, and then [revokeFromPublic], in one
+// transaction. signature is the name of the function with its arguments.
+func (r *repairer) restrictAfter(ctx context.Context, statement, signature string) error {
+	var revoked bool
+	err := r.transact(ctx, func(tx pgx.Tx) error {
+		_, err := tx.Exec(ctx, statement)
+		if err != nil {
+			return err
+		}
+		revoked, err = revokeFromPublic(ctx, tx, signature)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	if revoked && strings.HasPrefix(signature, "outbox_complete(") {
+		r.done("not repaired: EXECUTE on function events.outbox_complete for roles other than the workers'; " +
+			"grant it to each role that runs TypedTx handlers; see docs/roles.md")
+	}
+	return nil
+}
+
+// revokeFromPublic revokes EXECUTE from PUBLIC if the function is SECURITY DEFINER, and reports
+// whether PUBLIC had it. Running workers may depend on PUBLIC's privilege. So their roles get a
+// grant of their own, except on trigger functions, which fire without it.
+func revokeFromPublic(ctx context.Context, tx pgx.Tx, signature string) (bool, error) {
+	queries := eventsdb.New(tx)
+	name, _, _ := strings.Cut(signature, "(")
+	access, err := queries.FunctionAccess(ctx, name)
+	if err != nil {
+		return false, fmt.Errorf("read the privileges: %w", err)
+	}
+	if !access.OpenDefiner {
+		return false, nil
+	}
+	_, err = tx.Exec(ctx, "REVOKE EXECUTE ON FUNCTION events."+signature+" FROM PUBLIC")
+	if err != nil {
+		return false, err
+	}
+	if access.IsTrigger {
+		return true, nil
+	}
+	workers, err := queries.WorkerRoles(ctx)
+	if err != nil {
+		return false, fmt.Errorf("list the roles of workers: %w", err)
+	}
+	for _, worker := range workers {
+		_, err := tx.Exec(ctx, "GRANT EXECUTE ON FUNCTION events."+signature+" TO "+worker)
+		if err != nil {
+			return false, err
+		}
+	}
+	return true, nil
+}
