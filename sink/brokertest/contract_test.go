@@ -22,6 +22,7 @@ import (
 
 func TestMain(m *testing.M) {
 	flag.Parse()
+	redis.Quiet() // go-redis would log every failed dial to stderr
 	if address := os.Getenv(receiveFrom); address != "" {
 		receiveUntilKilled(address)
 	}
