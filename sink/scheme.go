@@ -64,7 +64,8 @@ func Broken(err error) error {
 	return err
 }
 
-// Closer is a sink that has connections to give back. Close waits for none.
+// Closer is a sink that has connections to give back. Close waits for none. Deliveries that still
+// wait for the broker fail, as do later ones, and neither uses up an attempt.
 type Closer interface{ Close() }
 
 // Address is an address of a sink. Its options have been checked for their names.

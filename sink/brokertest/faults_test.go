@@ -113,6 +113,8 @@ func TestFaults(t *testing.T) {
 			t.Run("renewed files", func(t *testing.T) { renewedFiles(t, name, b) })
 			proxy := b.Behind(t)
 			t.Run("a cut network", func(t *testing.T) { cutNetwork(t, b, proxy) })
+			t.Run("a close during silence", func(t *testing.T) { closeDuringSilence(t, b, proxy) })
+			t.Run("a source stops during silence", func(t *testing.T) { stopSourceDuringSilence(t, b, proxy) })
 			t.Run("a stop during silence", func(t *testing.T) { stopDuringSilence(t, b, proxy) })
 		})
 	}

@@ -26,6 +26,7 @@ type clients struct {
 
 	mu     sync.Mutex
 	idle   []*producer
+	inUse  []*producer
 	closed bool
 }
 
@@ -52,6 +53,20 @@ func (c *clients) borrow(ctx context.Context) (*producer, error) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	p, err := c.idleOrNew()
+	if err != nil {
+		<-c.lent
+		return nil, err
+	}
+	c.inUse = append(c.inUse, p)
+	return p, nil
+}
+
+// idleOrNew returns a producer that is not in use. The caller holds the lock.
+func (c *clients) idleOrNew() (*producer, error) {
+	if c.closed {
+		return nil, kgo.ErrClientClosed
+	}
 	if last := len(c.idle) - 1; last >= 0 {
 		p := c.idle[last]
 		c.idle = c.idle[:last]
@@ -59,7 +74,6 @@ func (c *clients) borrow(ctx context.Context) (*producer, error) {
 	}
 	client, err := kgo.NewClient(append(c.opts, kgo.ManualFlushing(), kgo.MaxBufferedRecords(math.MaxInt32))...)
 	if err != nil {
-		<-c.lent
 		return nil, err
 	}
 	return &producer{client, make(map[string]bool)}, nil
@@ -68,9 +82,12 @@ func (c *clients) borrow(ctx context.Context) (*producer, error) {
 func (c *clients) giveBack(p *producer, stale bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if stale || c.closed {
+	c.inUse = slices.DeleteFunc(c.inUse, func(other *producer) bool { return other == p })
+	switch {
+	case c.closed: // close has closed it
+	case stale:
 		go p.Close()
-	} else {
+	default:
 		c.idle = append(c.idle, p)
 	}
 	<-c.lent
@@ -89,15 +106,19 @@ func (c *clients) replace(stale *kgo.Client) {
 	}
 }
 
+// close closes all clients, including the producers in use. Only Close fails the records that a
+// client has buffered: with its context canceled, a flush would wait for them forever.
 func (c *clients) close() {
 	c.cancel() // else a client waits a second for a broker that is away
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	var group sync.WaitGroup
 	group.Go(c.shared.Load().Close)
-	for _, p := range c.idle {
+	for _, p := range slices.Concat(c.idle, c.inUse) {
 		group.Go(p.Close)
 	}
-	c.idle, c.closed = nil, true
+	c.idle = nil
+	c.inUse = nil
+	c.closed = true
 	group.Wait()
 }

@@ -212,8 +212,11 @@ func (s *Sink) Check(ctx context.Context) error {
 		s, pattern, s.topic.Pattern("order"))
 }
 
-// Close gives back the connections.
-func (s *Sink) Close() { broker.Close(s.clients.close) }
+// Close closes the connections. Deliveries that still wait for a broker fail, as do later ones.
+func (s *Sink) Close() {
+	s.watch.Close()
+	broker.Close(s.clients.close)
+}
 
 // String returns the address without credentials and options.
 func (s *Sink) String() string { return strings.TrimSuffix(s.name, "/") }

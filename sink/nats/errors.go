@@ -12,6 +12,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/sink/internal/broker"
 )
 
 // explain gives an error its scope.
@@ -28,6 +29,8 @@ func (s *Sink) explain(m *client.Msg, err error) error {
 			s.task, withoutID(m.Subject), s.filter))
 	case errors.Is(err, jetstream.ErrStreamMessageExceedsMaximum):
 		return dispatch.Undeliverable(fmt.Errorf("%s: the message has %d bytes, and its stream takes fewer (max_msg_size)", s.task, m.Size()))
+	case errors.Is(err, broker.ErrClosed):
+		return dispatch.Unavailable(fmt.Errorf("%s: %w", s.task, broker.ErrClosed))
 	case !s.conn.IsConnected():
 		return dispatch.Unavailable(fmt.Errorf("%s: not connected: %w", s.task, s.away()))
 	}

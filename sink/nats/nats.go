@@ -283,7 +283,7 @@ func (s *Sink) send(ctx context.Context, e *event.Event, m *client.Msg) (answer 
 	if s.tooLarge(m) {
 		return func() error { return s.explain(m, client.ErrMaxPayload) }
 	}
-	if err := ctx.Err(); err != nil {
+	if err := context.Cause(ctx); err != nil {
 		return func() error { return s.explain(m, err) }
 	}
 	sent := time.Now()
@@ -295,7 +295,7 @@ func (s *Sink) send(ctx context.Context, e *event.Event, m *client.Msg) (answer 
 		return func() error { return s.explain(m, err) }
 	}
 	return func() error {
-		stored, err := s.await(ack, sent)
+		stored, err := s.await(ctx, ack, sent)
 		switch {
 		case errors.Is(err, jetstream.ErrNoStreamResponse), errors.Is(err, client.ErrNoResponders):
 			return s.whyNoStream(ctx, m)
@@ -315,8 +315,9 @@ func (s *Sink) send(ctx context.Context, e *event.Event, m *client.Msg) (answer 
 	}
 }
 
-// await waits for an acknowledgement, or until the server forbids the subject.
-func (s *Sink) await(ack jetstream.PubAckFuture, sent time.Time) (*jetstream.PubAck, error) {
+// await waits for an acknowledgement, until the server forbids the subject, or until ctx ends. The
+// client fails its futures when it loses the connection, but not when the connection is closed.
+func (s *Sink) await(ctx context.Context, ack jetstream.PubAckFuture, sent time.Time) (*jetstream.PubAck, error) {
 	for {
 		next, err := s.denials.since(sent, ack.Msg().Subject)
 		if err != nil {
@@ -327,6 +328,8 @@ func (s *Sink) await(ack jetstream.PubAckFuture, sent time.Time) (*jetstream.Pub
 			return stored, nil
 		case err := <-ack.Err():
 			return nil, err
+		case <-ctx.Done():
+			return nil, context.Cause(ctx)
 		case <-next:
 		}
 	}
@@ -362,8 +365,9 @@ func (s *Sink) Check(ctx context.Context) error {
 	return s.explain(client.NewMsg(s.filter), err)
 }
 
-// Close gives back the connection.
+// Close closes the connection. Deliveries that still wait for the server fail, as do later ones.
 func (s *Sink) Close() {
+	s.watch.Close()
 	openSinks.Delete(s.sharing)
 	broker.Close(s.conn.Close)
 	s.session.Load().end()

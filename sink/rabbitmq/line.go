@@ -1,7 +1,9 @@
 package rabbitmq
 
 import (
+	"context"
 	"fmt"
+	"net"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -25,7 +27,24 @@ type line struct {
 }
 
 func (s *Sink) dial(server string) (*line, error) {
-	conn, err := amqp.DialConfig(server, s.config())
+	// The client takes no context. Closing the socket is the only way to interrupt it while it logs
+	// in and declares.
+	config := s.config()
+	dialSocket := config.Dial
+	if dialSocket == nil {
+		dialSocket = amqp.DefaultDial(dialWithin)
+	}
+	unwatch := func() bool { return false }
+	defer func() { unwatch() }()
+	config.Dial = func(network, address string) (net.Conn, error) {
+		socket, err := dialSocket(network, address)
+		if err == nil {
+			unwatch = context.AfterFunc(s.open, func() { _ = socket.Close() })
+		}
+		return socket, err
+	}
+
+	conn, err := amqp.DialConfig(server, config)
 	if err != nil {
 		return nil, reworded(err)
 	}

@@ -75,6 +75,9 @@ type Sink struct {
 	watch  broker.Watch
 	strict atomic.Bool // the broker has refused a message below usualSize
 
+	open   context.Context // ends with Close
+	cancel context.CancelFunc
+
 	mu       sync.Mutex
 	line     *line // nil: not connected
 	failed   error
@@ -102,6 +105,7 @@ func open(a *sink.Address, source string, configure func(*amqp.Config)) (*Sink, 
 	if err = errors.Join(err, a.Err()); err != nil {
 		return nil, err
 	}
+	s.open, s.cancel = context.WithCancel(context.Background())
 	if sends := a.Group == ""; sends && s.catchAll {
 		a.Log.Warn().Stringer("sink", s).Msg("catch_all_queue: the queue outbox takes every event, so a receiver without a binding misses events unnoticed; use ?create=exchange")
 	}
@@ -230,6 +234,9 @@ func (s *Sink) message(ctx context.Context, e *event.Event) amqp.Publishing {
 func (s *Sink) connected() (*line, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.open.Err() != nil {
+		return nil, broker.ErrClosed
+	}
 	if s.line != nil && !s.line.conn.IsClosed() && !s.line.channel.IsClosed() {
 		return s.line, nil
 	}
@@ -279,8 +286,12 @@ func (s *Sink) Check(ctx context.Context) error {
 	return nil
 }
 
-// Close gives back the connection.
-func (s *Sink) Close() { broker.Close(s.disconnect) }
+// Close closes the connection. Deliveries that still wait for the broker fail, as do later ones.
+func (s *Sink) Close() {
+	s.watch.Close()
+	s.cancel() // before the lock, which a call holds while it connects
+	broker.Close(s.disconnect)
+}
 
 func (s *Sink) disconnect() {
 	s.mu.Lock()

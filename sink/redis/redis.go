@@ -121,8 +121,11 @@ func (s *Sink) checkAdd(ctx context.Context, c *connection) error {
 // Quiet ends the client's own log, in the whole program. The errors say the same.
 func Quiet() { logging.Disable() }
 
-// Close gives back the connections.
-func (s *Sink) Close() { broker.Close(s.servers.close) }
+// Close closes the connections. Deliveries that still wait for Redis fail, as do later ones.
+func (s *Sink) Close() {
+	s.watch.Close()
+	broker.Close(s.servers.close)
+}
 
 // String returns the address without credentials and options.
 func (s *Sink) String() string { return s.name }

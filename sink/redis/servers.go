@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"io"
 	"net"
 	"strconv"
 	"sync"
@@ -19,11 +20,15 @@ type servers struct {
 	options func() *client.UniversalOptions
 	sends   bool // the connections are a sink's
 
+	// open ends with close. That interrupts the clients that are not current: one that is still
+	// connecting, and those that were replaced while they were in use.
+	open   context.Context
+	cancel context.CancelFunc
+
 	mu       sync.Mutex
 	current  *connection // nil: the next call connects
 	failed   error       // of the last attempt to connect
 	failedAt time.Time
-	closed   bool
 }
 
 // connection is a client with its pool.
@@ -58,7 +63,8 @@ func newServers(a *sink.Address, configure func(*client.UniversalOptions)) (*ser
 		common.Addrs = append(common.Addrs, host)
 	}
 	credentials, config, sentinelPassword := a.FreshCredentials(), a.FreshTLS("rediss"), a.FreshSecret("sentinel-password-file")
-	return &servers{sends: a.Group == "", options: func() *client.UniversalOptions {
+	open, cancel := context.WithCancel(context.Background())
+	return &servers{sends: a.Group == "", open: open, cancel: cancel, options: func() *client.UniversalOptions {
 		opts := common
 		opts.Username, opts.Password = credentials()
 		opts.SentinelPassword = sentinelPassword()
@@ -78,7 +84,7 @@ func (s *servers) take(ctx context.Context) (*connection, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
-	case s.closed:
+	case s.open.Err() != nil:
 		return nil, client.ErrClosed
 	case s.current != nil:
 	case s.failedAt.After(asked): // while this call waited for the lock
@@ -105,6 +111,8 @@ func (s *servers) release(c *connection, failed bool) {
 	if s.current == c {
 		s.current = nil
 		go func() {
+			unwatch := s.interruptOnClose(c)
+			defer unwatch()
 			c.users.Wait()
 			_ = c.Close()
 		}()
@@ -112,11 +120,18 @@ func (s *servers) release(c *connection, failed bool) {
 }
 
 func (s *servers) close() {
+	s.cancel() // before the lock, which a call holds while it connects
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.closed = true; s.current != nil {
+	if s.current != nil {
 		_ = s.current.Close()
 	}
+}
+
+// interruptOnClose closes a client if the sink is closed before unwatch is called. Nothing else
+// interrupts a command that waits for its answer: the client ignores the command's context then.
+func (s *servers) interruptOnClose(c io.Closer) (unwatch func() bool) {
+	return context.AfterFunc(s.open, func() { _ = c.Close() })
 }
 
 // connect asks the first server that answers what kind it is.
@@ -124,6 +139,8 @@ func (s *servers) connect(ctx context.Context) (_ *connection, err error) {
 	opts := s.options()
 	if opts.MasterName != "" {
 		primary := client.NewFailoverClient(opts.Failover())
+		unwatch := s.interruptOnClose(primary)
+		defer unwatch()
 		if err := s.checkMulti(ctx, primary); err != nil {
 			_ = primary.Close()
 			return nil, err
@@ -134,6 +151,8 @@ func (s *servers) connect(ctx context.Context) (_ *connection, err error) {
 		one := opts.Simple()
 		one.Addr = address
 		server := client.NewClient(one)
+		unwatch := s.interruptOnClose(server)
+		defer unwatch()
 		hello := client.NewMapStringInterfaceCmd(ctx, "hello") // unlike INFO, it needs no permission
 		if err = server.Process(ctx, hello); len(opts.Addrs) == 1 && answered(err) {
 			err = nil // old servers and proxies lack HELLO, and other errors come again

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -24,12 +25,32 @@ const (
 // results of its aggregate do not count.
 //
 // The handler's timeout does not end ctx: cut off halfway, nobody would know whether an event is
-// there. So Send needs limits of its own.
+// there. So Send needs limits of its own. ctx ends when the delivery is abandoned or the sink is
+// closed. Send must return at the latest when both ctx has ended and the client is closed.
 type Send func(ctx context.Context, events []*event.Event) []error
 
-// Watch runs the deliveries of a sink. It gives them up if the worker stops while the broker is
-// silent. The zero value is ready.
-type Watch struct{ confirmed atomic.Int64 }
+// ErrClosed is the reason why a closed sink delivers nothing.
+var ErrClosed = errors.New("the sink is closed")
+
+// Watch runs the deliveries of a sink. It cancels them if the sink is closed, or if the worker
+// stops while the broker is silent. The zero value is ready.
+type Watch struct {
+	confirmed atomic.Int64
+
+	once  sync.Once
+	open  context.Context // ends with Close
+	close context.CancelFunc
+}
+
+func (w *Watch) init() {
+	w.once.Do(func() { w.open, w.close = context.WithCancel(context.Background()) })
+}
+
+// Close cancels the running deliveries with the cause [ErrClosed], and refuses later ones.
+func (w *Watch) Close() {
+	w.init()
+	w.close()
+}
 
 // Confirmed notes that the broker has taken a message.
 func (w *Watch) Confirmed() { w.confirmed.Add(1) }
@@ -51,8 +72,15 @@ func (w *Watch) Batch(ctx context.Context, events []*event.Event, send Send) err
 }
 
 func (w *Watch) run(ctx context.Context, deliver func(context.Context) error) error {
-	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	defer cancel()
+	w.init()
+	if w.open.Err() != nil {
+		return dispatch.Unavailable(ErrClosed)
+	}
+	ctx, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	defer cancel(nil)
+	unwatch := context.AfterFunc(w.open, func() { cancel(ErrClosed) })
+	defer unwatch()
+
 	done := start(func() error { return deliver(ctx) })
 	select {
 	case err := <-done:
