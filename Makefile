@@ -17,6 +17,8 @@ TOOL     = GOWORK=off CGO_ENABLED=0 go tool -modfile=tools/go.mod
 # Tests wait for servers, so at least four run at once. `make lint` vets.
 PARALLEL ?= $(shell n=$$(getconf _NPROCESSORS_ONLN); echo $$((n < 4 ? 4 : n)))
 TEST     = go test -vet=off -parallel $(PARALLEL)
+# The same, but it ends by naming the tests that were skipped.
+REPORT   = bin/testreport -vet=off -parallel $(PARALLEL)
 
 .DEFAULT_GOAL := help
 .PHONY: help demo test test/race test/matrix test/peers test/install test/modules test/compat test/databases test/failover test/pooled test/faults test/deploy test/upgrade chaos stress bench bench/compare bench/table bench/report bench/costs bench/peers lint lint/ci fmt generate generate/check tidy build build/checks release
@@ -27,21 +29,26 @@ help: ## show this list
 demo: ## watch events travel from a transaction to a handler, or through a broker (FOR=10s VIA=nats)
 	@go run ./cmd/outbox demo --for $(FOR) $(if $(VIA),--via $(VIA))
 
-test: ## run all tests on a temporary PostgreSQL
-	$(TEST) -timeout 20m $(PACKAGES)
+test: bin/testreport ## run all tests on a temporary PostgreSQL, and name those that were skipped
+	$(REPORT) -timeout 20m $(PACKAGES)
+
+# `go run` would replace the exit code. Go knows whether the program is up to date.
+.PHONY: bin/testreport
+bin/testreport:
+	@go build -buildvcs=false -o $@ ./internal/testrig/testreport
 
 # Only the detector needs cgo, and not the programs that tests build. By default, each process with
 # the detector would sleep for a second before it exits.
-test/race: ## run all tests with the race detector (SKIP=TestLanguages)
-	CGO_ENABLED=1 $(TEST) -race -exec 'env CGO_ENABLED=0 GORACE=atexit_sleep_ms=0' -skip '$(SKIP)' -timeout 20m $(PACKAGES)
+test/race: bin/testreport ## run all tests with the race detector (SKIP=TestLanguages)
+	CGO_ENABLED=1 $(REPORT) -race -exec 'env CGO_ENABLED=0 GORACE=atexit_sleep_ms=0' -skip '$(SKIP)' -timeout 20m $(PACKAGES)
 
 test/install: ## install the brokers, the browser and the languages that some tests need, on Debian
 	.ci/install
 
-test/matrix: ## run all tests on several versions of PostgreSQL (MATRIX="15 18")
+test/matrix: bin/testreport ## run all tests on several versions of PostgreSQL (MATRIX="15 18")
 	@for version in $(MATRIX); do \
 		echo "== PostgreSQL $$version"; \
-		OUTBOX_PG_VERSION=$$version $(TEST) -count=1 -timeout 20m $(PACKAGES) || exit 1; \
+		OUTBOX_PG_VERSION=$$version $(REPORT) -count=1 -timeout 20m $(PACKAGES) || exit 1; \
 	done
 
 test/peers: ## check that the libraries that are measured beside it still work
