@@ -48,6 +48,8 @@ type database struct {
 	facts    preflight.Facts
 	timeout  time.Duration
 	silentAt atomic.Pointer[time.Time] // when the owner's session last went silent
+	// ownerErr is why the last attempt to open the owner's session failed. It is nil after a success.
+	ownerErr atomic.Pointer[error]
 }
 
 // connect opens the pool. It checks that a worker can work on the database, and that the direct
@@ -77,6 +79,9 @@ func (w *Worker) connect(ctx context.Context) (db *database, err error) {
 
 	checking, cancel := context.WithTimeout(ctx, w.cfg.ConnectTimeout)
 	defer cancel()
+	if !db.ownPool {
+		_ = pgsession.FollowPrimary(checking, db.pool) // The next check reports any failure.
+	}
 	needs := preflight.Needs{Audit: w.cfg.Audit, Archive: w.cfg.ArchiveAt != ""}
 	if db.facts, err = preflight.Check(checking, db.pool, needs, w.cfg.Log); err != nil {
 		return db, err
@@ -173,6 +178,30 @@ func (db *database) dial(ctx context.Context, address *pgx.ConnConfig, role stri
 // preparedStatements is more than a session has. Addresses of poolers often switch the cache off.
 const preparedStatements = 128
 
+// connectOwner is [database.connectAs] for the owner's session. It remembers a failure, because a
+// worker without that session can neither deliver nor take over.
+func (db *database) connectOwner(role string) func(context.Context) (*pgx.Conn, error) {
+	connect := db.connectAs(role)
+	return func(ctx context.Context) (*pgx.Conn, error) {
+		conn, err := connect(ctx)
+		switch {
+		case err == nil:
+			db.ownerErr.Store(nil)
+		case ctx.Err() == nil:
+			db.ownerErr.Store(&err)
+		}
+		return conn, err
+	}
+}
+
+// checkOwnerSession returns an error while the session with the worker's lock cannot be opened.
+func (db *database) checkOwnerSession() error {
+	if err := db.ownerErr.Load(); err != nil {
+		return fmt.Errorf("the worker cannot open its session, so events wait: %w", *err)
+	}
+	return nil
+}
+
 // connectAs returns a function that opens a session for the owner or the gate. If the direct
 // address is slow to answer, it tries the main one, unless a transaction pooler is behind that.
 // Just after a silence the main address comes first: the pool has answered there.
@@ -208,12 +237,32 @@ func (db *database) open(ctx context.Context, address *pgx.ConnConfig, role stri
 	ctx, cancel := context.WithTimeout(ctx, db.timeout)
 	defer cancel()
 	conn, err := db.dial(ctx, address, role, patience)
-	if err != nil || db.pooled {
-		return conn, err
+	if err != nil {
+		return nil, err
 	}
-	if err := pgsession.CheckDirect(ctx, db.pool, conn); err != nil {
+	if err := db.checkSession(ctx, conn); err != nil {
 		_ = conn.Close(ctx) // the first error says why
 		return nil, err
 	}
 	return conn, nil
+}
+
+// checkSession returns an error unless a new session leads to the primary, and to the pool's
+// database. Advisory locks on a standby would exclude nobody.
+func (db *database) checkSession(ctx context.Context, conn *pgx.Conn) error {
+	if err := pgsession.CheckPrimary(ctx, conn); err != nil {
+		return err
+	}
+	if db.pooled {
+		return nil
+	}
+	err := pgsession.CheckDirect(ctx, db.pool, conn)
+	if !errors.Is(err, ErrOtherDatabase) {
+		return err
+	}
+	// The pool may have connected while its address led to a standby.
+	if err := pgsession.FollowPrimary(ctx, db.pool); err != nil {
+		return err
+	}
+	return pgsession.CheckDirect(ctx, db.pool, conn)
 }

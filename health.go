@@ -11,6 +11,7 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/lib/errtext"
 	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/internal/lib/pgsession"
 	"github.com/outbox/outbox/internal/lib/preflight"
@@ -98,6 +99,10 @@ func (w *Worker) Health() Health {
 	if reason := w.hindrance.Load(); reason != nil {
 		h.Degraded, h.Reason = true, *reason
 	}
+	if err := w.database.Load().checkOwnerSession(); err != nil {
+		h.Degraded = true
+		h.Reason = errtext.Line(err)
+	}
 	h.ClockOffset = w.clock.ahead()
 	if wrong := w.clock.differences(); wrong != "" && !h.Degraded {
 		h.Degraded, h.Reason = true, wrong
@@ -109,7 +114,8 @@ func (w *Worker) Health() Health {
 // Use it as a readiness probe: [Worker.ReadyHandler] does, over HTTP.
 //
 // Faults that leave the worker working are no error: [Worker.Health] shows them as degraded. So a
-// worker stays ready after a newer build has migrated the database.
+// worker stays ready after a newer build has migrated the database. It is not ready while its
+// address leads to a server in recovery ([ErrStandby]), or while it cannot open its session.
 //
 // Check asks the database on a connection of the worker's pool, so give ctx a deadline.
 func (w *Worker) Check(ctx context.Context) error {
@@ -121,6 +127,12 @@ func (w *Worker) Check(ctx context.Context) error {
 	case <-p.Started():
 	default:
 		return errors.New("the worker does not know yet whether it is the owner or a standby")
+	}
+	if err := pgsession.FollowPrimary(ctx, db.pool); err != nil {
+		return fmt.Errorf("reach the database: %w", err)
+	}
+	if err := db.checkOwnerSession(); err != nil {
+		return err
 	}
 	queries := eventsdb.New(pgsession.Statements(db.pool))
 	version, err := queries.SchemaVersion(ctx)

@@ -2,11 +2,15 @@ package console
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgxpool"
+
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/lib/pgsession"
 )
 
 // How old an overview may be: ten viewers must not cost ten times as much.
@@ -28,11 +32,16 @@ type taken struct {
 
 // get returns an overview that is no older than an age. Whoever comes while another one reads it
 // waits for that.
-func (c *overviewCache) get(ctx context.Context, db admin.DB, age time.Duration) (*admin.Overview, error) {
+func (c *overviewCache) get(ctx context.Context, db *pgxpool.Pool, age time.Duration) (*admin.Overview, error) {
 	c.turn.Lock()
 	defer c.turn.Unlock()
 	if t := c.newest.Load(); t != nil && time.Since(t.at) < age {
 		return t.Overview, nil
+	}
+	// A standby shows no workers. If the address itself leads to one, the console goes on with it.
+	err := pgsession.FollowPrimary(ctx, db)
+	if err != nil && !errors.Is(err, pgsession.ErrStandby) {
+		return nil, err
 	}
 	o, err := admin.Look(ctx, db)
 	if err != nil {

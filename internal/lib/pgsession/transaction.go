@@ -80,8 +80,17 @@ func wrapper(on Beginner) bool {
 	return true
 }
 
-// Within runs do in a transaction of [Begin], and commits it if do returns nil.
+// Within runs do in a transaction of [Begin], and commits it if do returns nil. If a read-only
+// server refuses a transaction of a pool, it calls [Renew].
 func Within(ctx context.Context, on Beginner, k Kind, do func(pgx.Tx) error) error {
+	err := transact(ctx, on, k, do)
+	if pool, ok := on.(*pgxpool.Pool); ok {
+		renewIfReadOnly(ctx, pool, err)
+	}
+	return err
+}
+
+func transact(ctx context.Context, on Beginner, k Kind, do func(pgx.Tx) error) error {
 	tx, err := Begin(ctx, on, k)
 	if err != nil {
 		return err
@@ -96,7 +105,7 @@ func Within(ctx context.Context, on Beginner, k Kind, do func(pgx.Tx) error) err
 // Statements runs single statements with our settings, on a pool or a connection. A statement gets
 // a transaction of [Begin] only if its session has other settings. In a transaction, statements run
 // as they are. All go through [db.FreshPlans], so they work in each of pgx's modes and behind any
-// pooler.
+// pooler. If a read-only server refuses a statement of a pool, they call [Renew].
 func Statements(on eventsdb.DBTX) eventsdb.DBTX {
 	switch on := on.(type) {
 	case *pgx.Conn:
@@ -108,7 +117,11 @@ func Statements(on eventsdb.DBTX) eventsdb.DBTX {
 				return nil, err
 			}
 			rows, err := query(ctx, conn.Conn(), sql, args)
-			return endWith(rows, err, func(err error) error { conn.Release(); return err })
+			return endWith(rows, err, func(err error) error {
+				conn.Release()
+				renewIfReadOnly(ctx, on, err)
+				return err
+			})
 		})
 	default:
 		return db.FreshPlans(on)

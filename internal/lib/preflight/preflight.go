@@ -22,7 +22,7 @@ import (
 // Errors that the root package documents.
 var (
 	ErrNotMigrated = errors.New("the outbox schema is not up to date")
-	ErrStandby     = errors.New("the server is a standby (in recovery)")
+	ErrStandby     = pgsession.ErrStandby
 )
 
 // DB is a pool or a connection.

@@ -14,11 +14,12 @@ import (
 
 // Proxy forwards connections to one target. Its methods are safe for concurrent use.
 type Proxy struct {
-	network, target string
-	listener        net.Listener
-	running         sync.WaitGroup
+	listener net.Listener
+	running  sync.WaitGroup
 
 	mu      sync.Mutex
+	network string
+	target  string
 	state   state
 	changed chan struct{}   // closed when the state changes
 	links   context.Context // ends when all connections are cut
@@ -68,6 +69,15 @@ func (p *Proxy) Blackhole() { p.set(black) }
 
 // Heal lets new connections through, and those from the black hole go on where they were.
 func (p *Proxy) Heal() { p.set(open) }
+
+// Redirect sends new connections to another target, as a changed name in the DNS does. Open
+// connections stay where they are.
+func (p *Proxy) Redirect(network, target string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.network = network
+	p.target = target
+}
 
 // Throttle limits each direction of each new connection to so many bytes a second. The proxy takes
 // what is sent faster and keeps it, as the buffers of a slow network do: the sender is done long
@@ -122,7 +132,10 @@ func (p *Proxy) serve(links context.Context, client net.Conn, rate int, delay ti
 	if !p.pass(ctx) {
 		return
 	}
-	server, err := (&net.Dialer{}).DialContext(ctx, p.network, p.target)
+	p.mu.Lock()
+	network, target := p.network, p.target
+	p.mu.Unlock()
+	server, err := (&net.Dialer{}).DialContext(ctx, network, target)
 	if err != nil {
 		return
 	}

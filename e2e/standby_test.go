@@ -1,0 +1,202 @@
+package e2e_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/console"
+	"github.com/outbox/outbox/internal/lib/scheduled"
+	"github.com/outbox/outbox/internal/tempdb/temppg"
+	"github.com/outbox/outbox/internal/testrig/netcut"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
+)
+
+// replicated is a database on a primary with a streaming standby.
+type replicated struct {
+	*pgtest.DB
+	primary *temppg.Server
+	standby *temppg.Server
+}
+
+func newReplicated(t *testing.T) replicated {
+	t.Helper()
+	primary := pgtest.Cluster(t)
+	db := pgtest.DatabaseOn(t, primary)
+	standby := pgtest.Standby(t, primary)
+	db.Pool.Reset() // The primary has been restarted.
+	return replicated{DB: db, primary: primary, standby: standby}
+}
+
+// leadTo makes the new connections of an address go to a server.
+func leadTo(t *testing.T, address *netcut.Proxy, server *temppg.Server) {
+	t.Helper()
+	config, err := pgconn.ParseConfig(server.URL("postgres"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	address.Redirect(pgconn.NetworkAddress(config.Host, config.Port))
+}
+
+// strandedPool returns a pool whose address leads to the primary, and whose open connection leads
+// to the standby.
+func (r replicated) strandedPool(t *testing.T) *pgxpool.Pool {
+	t.Helper()
+	address := r.Proxy(t)
+	leadTo(t, address, r.standby)
+	pool := poolOf(t, r.Through(t, address), 4)
+	if err := pool.Ping(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	leadTo(t, address, r.primary)
+	return pool
+}
+
+// poolOf returns a pool as a service opens it.
+func poolOf(t *testing.T, address string, size int32) *pgxpool.Pool {
+	t.Helper()
+	config, err := pgxpool.ParseConfig(address)
+	if err != nil {
+		t.Fatal(err)
+	}
+	config.MaxConns = size
+	pool, err := pgxpool.NewWithConfig(context.Background(), config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(pool.Close)
+	return pool
+}
+
+// awaitNotReady waits until a worker's readiness probe fails for a reason.
+func awaitNotReady(t *testing.T, w *running, reason string) {
+	t.Helper()
+	pgtest.Eventually(t, func() error {
+		code, body := probe(t, w.ReadyHandler())
+		if code != http.StatusServiceUnavailable || !strings.Contains(body.Reason, reason) {
+			return fmt.Errorf("the probe answers %d %+v, want 503 with %q", code, body, reason)
+		}
+		return nil
+	})
+}
+
+// awaitHealthyOwner waits until a worker owns the outbox and has all its sessions. It does not call
+// Check, because the worker must recover without a readiness probe.
+func awaitHealthyOwner(t *testing.T, w *running) {
+	t.Helper()
+	pgtest.Eventually(t, func() error {
+		if h := w.Health(); !h.Owner || h.Degraded {
+			return fmt.Errorf("the worker's health is %+v", h)
+		}
+		return nil
+	})
+}
+
+// The subtests share two servers, and run one after another.
+func TestAddressLeadsToStandby(t *testing.T) {
+	t.Parallel()
+	db := newReplicated(t)
+
+	// Each of these returns a worker's configuration, in which address is used.
+	for name, configure := range map[string]func(t *testing.T, address string) outbox.Config{
+		"the worker's pool": func(_ *testing.T, address string) outbox.Config {
+			return outbox.Config{DatabaseURL: address + "&pool_max_conns=1"}
+		},
+		"the service's pool": func(t *testing.T, address string) outbox.Config {
+			return outbox.Config{Pool: poolOf(t, address, 1)}
+		},
+		"only the direct address": func(_ *testing.T, address string) outbox.Config {
+			return outbox.Config{Pool: db.Pool, ListenURL: address}
+		},
+		"a pooled worker": func(_ *testing.T, address string) outbox.Config {
+			return outbox.Config{DatabaseURL: address, Pooled: true}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			address := db.Proxy(t)
+			events, handler := collect()
+			cfg := configure(t, db.Through(t, address))
+			if cfg.Pooled {
+				cfg.PollInterval = patience / 100
+			}
+			w := startWorker(t, cfg, func(w *outbox.Worker) { w.Subscribe("Placed", "test", handler) })
+
+			leadTo(t, address, db.standby)
+			address.Cut()
+			address.Heal()
+			if cfg.ListenURL == "" {
+				awaitNotReady(t, w, "standby (in recovery)")
+			} else { // The main address replaces the direct one for the owner, but not for the listener.
+				pgtest.Eventually(t, func() error {
+					if h := w.Health(); !h.Owner || !strings.Contains(h.Reason, "standby") {
+						return fmt.Errorf("the worker's health is %+v", h)
+					}
+					return nil
+				})
+			}
+
+			leadTo(t, address, db.primary)
+			awaitHealthyOwner(t, w)
+			id := publish1(t, db.Pool, newMessage("Placed"))
+			if e := receive(t, events); e.ID != id {
+				t.Errorf("delivered event %d, want %d", e.ID, id)
+			}
+			eventually(t, db.Pool, 0, "published_at IS NULL")
+			if err := w.Check(t.Context()); err != nil {
+				t.Errorf("Check after the recovery: %v", err)
+			}
+		})
+	}
+
+	t.Run("a pool on the primary is kept, and the worker is not ready", func(t *testing.T) {
+		address := db.Proxy(t)
+		pool := poolOf(t, db.Through(t, address), 1)
+		w := startWorker(t, outbox.Config{Pool: pool}, func(*outbox.Worker) {})
+		leadTo(t, address, db.standby)
+		db.Exec(t, "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name LIKE 'outbox/%'")
+		awaitNotReady(t, w, "standby (in recovery)")
+		if err := w.Check(t.Context()); !errors.Is(err, outbox.ErrStandby) {
+			t.Errorf("Check returned %v, want ErrStandby", err)
+		}
+		leadTo(t, address, db.primary)
+		awaitHealthyOwner(t, w)
+		if opened := pool.Stat().NewConnsCount(); opened != 1 {
+			t.Errorf("the service's pool has opened %d connections, want 1", opened)
+		}
+	})
+
+	t.Run("a worker starts on a stranded pool", func(t *testing.T) {
+		w := startWorker(t, outbox.Config{Pool: db.strandedPool(t)}, func(*outbox.Worker) {})
+		awaitHealthyOwner(t, w)
+	})
+
+	t.Run("the mover of scheduled events", func(t *testing.T) {
+		mover := scheduled.Mover{DB: db.strandedPool(t)}
+		_, _ = mover.MoveDue(t.Context()) // The standby may refuse this one.
+		if _, err := mover.MoveDue(t.Context()); err != nil {
+			t.Error(err)
+		}
+	})
+
+	t.Run("the console", func(t *testing.T) {
+		pool := db.strandedPool(t)
+		c, err := console.New(console.Config{DB: pool})
+		if err != nil {
+			t.Fatal(err)
+		}
+		c.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/", nil))
+		var onStandby bool
+		err = pool.QueryRow(t.Context(), "SELECT pg_is_in_recovery()").Scan(&onStandby)
+		if err != nil || onStandby {
+			t.Errorf("the console still reads the standby: %v", err)
+		}
+	})
+}
