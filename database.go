@@ -45,6 +45,7 @@ type database struct {
 	pooled  bool            // there is no direct address: see [Config.Pooled]
 	// prepare is the pool's BeforeConnect, by which services give each connection a new password.
 	prepare  func(context.Context, *pgx.ConnConfig) error
+	monitors poolMonitors
 	facts    preflight.Facts
 	timeout  time.Duration
 	silentAt atomic.Pointer[time.Time] // when the owner's session last went silent
@@ -77,10 +78,14 @@ func (w *Worker) connect(ctx context.Context) (db *database, err error) {
 		db.split = true
 	}
 
+	db.monitors = w.newPoolMonitors(db.pool)
+
 	checking, cancel := context.WithTimeout(ctx, w.cfg.ConnectTimeout)
 	defer cancel()
 	if !db.ownPool {
-		_ = pgsession.FollowPrimary(checking, db.pool) // The next check reports any failure.
+		if err := db.checkPool(checking); err != nil && !errors.Is(err, ErrStandby) {
+			return db, err // The next check says what to do about a standby.
+		}
 	}
 	needs := preflight.Needs{Audit: w.cfg.Audit, Archive: w.cfg.ArchiveAt != ""}
 	if db.facts, err = preflight.Check(checking, db.pool, needs, w.cfg.Log); err != nil {
@@ -102,6 +107,24 @@ func (w *Worker) connect(ctx context.Context) (db *database, err error) {
 		return db, fmt.Errorf("connect to the direct address: %w", err)
 	}
 	return db, errors.Join(pgsession.CheckDirect(checking, db.pool, conn), conn.Close(checking))
+}
+
+// checkPool returns an error unless the pool has a connection to the primary before ctx ends. If
+// all connections are in use, the error says so and does not blame the database.
+func (db *database) checkPool(ctx context.Context) error {
+	monitor := db.monitors.ofWorker()
+	full := monitor.err()
+	if full == nil {
+		full = monitor.update(ctx)
+	}
+	err := pgsession.FollowPrimary(ctx, db.pool)
+	switch {
+	case err == nil:
+		return nil
+	case full != nil && errors.Is(err, context.DeadlineExceeded):
+		return full
+	}
+	return fmt.Errorf("reach the database: %w", err)
 }
 
 // ErrOtherDatabase: the direct address leads to another database than the main one.

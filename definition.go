@@ -142,7 +142,7 @@ func (d *Definition[T]) subscribe(w *Worker, subscriber string, h Handler, opts 
 	if _, ok := h.(dispatch.SelfCompleting); ok {
 		opts = append([]SubscribeOption{Transactional()}, opts...)
 	}
-	return w.Subscribe(d.eventType, subscriber, d.lifted(h), opts...)
+	return w.Subscribe(d.eventType, subscriber, d.lifted(h), w.withAdmission(subscriber, h, opts)...)
 }
 
 // lifted returns a handler for the events of every version that the definition knows.

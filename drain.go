@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/internal/lib/scheduled"
-	"github.com/outbox/outbox/internal/lib/stopping"
 	"github.com/outbox/outbox/poller"
 )
 
@@ -43,7 +42,7 @@ func (w *Worker) Drain(ctx context.Context) (result Drained, err error) {
 	select {
 	case w.working <- struct{}{}:
 		defer func() { <-w.working }()
-		result, err = w.drain(stopping.With(ctx))
+		result, err = w.drain(ctx)
 	case <-time.After(poller.BusyAfter):
 		err = ErrBusy
 	case <-ctx.Done():

@@ -1,6 +1,7 @@
 package outbox
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -43,7 +44,8 @@ type Health struct {
 	Degraded bool
 	Reason   string
 	// InFlight counts events that were fetched and whose outcome is not written yet. Handling
-	// counts those that a handler works on, and Unsettled those that only wait for the write.
+	// counts those that a handler works on or that wait for its connection, and Unsettled those that
+	// only wait for the write.
 	InFlight, Handling, Unsettled int
 	// LastSweep is when this owner last finished a walk over all unpublished events; zero before
 	// that, and on a standby.
@@ -99,7 +101,8 @@ func (w *Worker) Health() Health {
 	if reason := w.hindrance.Load(); reason != nil {
 		h.Degraded, h.Reason = true, *reason
 	}
-	if err := w.database.Load().checkOwnerSession(); err != nil {
+	db := w.database.Load()
+	if err := cmp.Or(db.monitors.err(), db.checkOwnerSession()); err != nil {
 		h.Degraded = true
 		h.Reason = errtext.Line(err)
 	}
@@ -117,7 +120,8 @@ func (w *Worker) Health() Health {
 // worker stays ready after a newer build has migrated the database. It is not ready while its
 // address leads to a server in recovery ([ErrStandby]), or while it cannot open its session.
 //
-// Check asks the database on a connection of the worker's pool, so give ctx a deadline.
+// Check asks the database on a connection of the worker's pool, so give ctx a deadline. If no
+// connection becomes free before then, the error says that the pool is full.
 func (w *Worker) Check(ctx context.Context) error {
 	db, p := w.database.Load(), w.poller.Load()
 	if db == nil || p == nil {
@@ -128,8 +132,8 @@ func (w *Worker) Check(ctx context.Context) error {
 	default:
 		return errors.New("the worker does not know yet whether it is the owner or a standby")
 	}
-	if err := pgsession.FollowPrimary(ctx, db.pool); err != nil {
-		return fmt.Errorf("reach the database: %w", err)
+	if err := db.checkPool(ctx); err != nil {
+		return err
 	}
 	if err := db.checkOwnerSession(); err != nil {
 		return err

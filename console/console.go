@@ -28,6 +28,7 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/errtext"
+	"github.com/outbox/outbox/internal/lib/pgsession"
 )
 
 // Payloads says who sees the payloads of events.
@@ -214,8 +215,7 @@ func (c *Console) fail(w http.ResponseWriter, r *http.Request, err error) {
 	case errors.Is(err, admin.ErrNoAction):
 		refused = &refusal{http.StatusNotFound, "There is no such action", ""}
 	default:
-		c.cfg.Log.Warn().Err(err).Str("page", r.URL.Path).Msg("console_failed")
-		refused = &refusal{http.StatusServiceUnavailable, "The database does not answer as it should", errtext.OneLine(err.Error())}
+		refused = c.explainFailure(r, err)
 	}
 	p := &messagePage{frame: frame{Title: refused.title}, Text: refused.text}
 	p.Root = strings.Repeat("../", strings.Count(strings.TrimPrefix(r.URL.EscapedPath(), "/"), "/"))
@@ -223,6 +223,20 @@ func (c *Console) fail(w http.ResponseWriter, r *http.Request, err error) {
 		p.Every = 5 // until the database is back
 	}
 	_ = c.render(w, "message", refused.status, p)
+}
+
+// explainFailure logs a failure of the database, and says whether a full pool has caused it.
+func (c *Console) explainFailure(r *http.Request, err error) *refusal {
+	title := "The database does not answer as it should"
+	if errors.Is(err, context.DeadlineExceeded) {
+		// The request's own deadline has passed. CheckPool limits its time by itself.
+		if full := pgsession.CheckPool(context.WithoutCancel(r.Context()), c.cfg.DB); full != nil {
+			title = "The connection pool is full"
+			err = full
+		}
+	}
+	c.cfg.Log.Warn().Err(err).Str("page", r.URL.Path).Msg("console_failed")
+	return &refusal{http.StatusServiceUnavailable, title, errtext.OneLine(err.Error())}
 }
 
 // messagePage says one thing.

@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -125,7 +126,7 @@ func TestAddressLeadsToStandby(t *testing.T) {
 			events, handler := collect()
 			cfg := configure(t, db.Through(t, address))
 			if cfg.Pooled {
-				cfg.PollInterval = patience / 100
+				cfg.PollInterval = time.Second
 			}
 			w := startWorker(t, cfg, func(w *outbox.Worker) { w.Subscribe("Placed", "test", handler) })
 
@@ -180,10 +181,28 @@ func TestAddressLeadsToStandby(t *testing.T) {
 
 	t.Run("the mover of scheduled events", func(t *testing.T) {
 		mover := scheduled.Mover{DB: db.strandedPool(t)}
-		_, _ = mover.MoveDue(t.Context()) // The standby may refuse this one.
-		if _, err := mover.MoveDue(t.Context()); err != nil {
-			t.Error(err)
+		db.Exec(t, "SELECT events.schedule('soon', now() + interval '10 ms', 'order', 1, 'Due', '{}')")
+		pgtest.Eventually(t, func() error {
+			result, err := mover.MoveDue(t.Context())
+			if result.Moved != 1 {
+				return errors.Join(err, errors.New("the event was not moved"))
+			}
+			return nil
+		})
+	})
+
+	t.Run("a handler's own pool costs no attempt", func(t *testing.T) {
+		pool := db.strandedPool(t)
+		// The standby lags behind, so it does not have the event.
+		onStandby := poolOf(t, db.standby.URL("postgres"), 1)
+		if _, err := onStandby.Exec(t.Context(), "SELECT pg_wal_replay_pause()"); err != nil {
+			t.Fatal(err)
 		}
+		defer func() { _, _ = onStandby.Exec(t.Context(), "SELECT pg_wal_replay_resume()") }()
+		cfg := outbox.Config{DatabaseURL: db.URL, MaxAttempts: 1, PollInterval: time.Second}
+		startWorker(t, cfg, func(w *outbox.Worker) { w.Subscribe("Placed", "test", outbox.TypedTx(pool, succeed)) })
+		id := publish1(t, db.Pool, newMessage("Placed"))
+		eventually(t, db.Pool, 1, fmt.Sprintf("id = %d AND published_at IS NOT NULL AND retry_count = 0", id))
 	})
 
 	t.Run("the console", func(t *testing.T) {

@@ -1,0 +1,379 @@
+package e2e_test
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/jackc/pgx/v5/stdlib"
+
+	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/console"
+	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
+)
+
+// blocker is the body of handlers that keep their connection until the test lets them go.
+type blocker struct {
+	running atomic.Int32
+	calls   atomic.Int32
+	proceed chan struct{}
+	release func()
+}
+
+func newBlocker() *blocker {
+	b := &blocker{proceed: make(chan struct{})}
+	b.release = sync.OnceFunc(func() { close(b.proceed) })
+	return b
+}
+
+func (b *blocker) block() error {
+	b.calls.Add(1)
+	b.running.Add(1)
+	defer b.running.Add(-1)
+	<-b.proceed
+	return nil
+}
+
+func (b *blocker) onPGX(context.Context, pgx.Tx, *outbox.Event, any) error  { return b.block() }
+func (b *blocker) onSQL(context.Context, *sql.Tx, *outbox.Event, any) error { return b.block() }
+
+func (b *blocker) await(t *testing.T, running int32) {
+	t.Helper()
+	pgtest.Eventually(t, func() error {
+		if got := b.running.Load(); got != running {
+			return fmt.Errorf("%d handlers run, want %d", got, running)
+		}
+		return nil
+	})
+}
+
+func succeed(context.Context, pgx.Tx, *outbox.Event, any) error { return nil }
+
+// backlog publishes events of a type, each of another aggregate.
+func backlog(t *testing.T, db *pgtest.DB, eventType string, events int) {
+	t.Helper()
+	db.Exec(t, "SELECT events.publish($1, g, $1, '{}') FROM generate_series(1, $2::int) g", eventType, events)
+}
+
+// occupy takes all connections of a pool, as a busy service does.
+func occupy(t *testing.T, pool *pgxpool.Pool) (release func()) {
+	t.Helper()
+	var conns []*pgxpool.Conn
+	for range pool.Stat().MaxConns() {
+		conn, err := pool.Acquire(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		conns = append(conns, conn)
+	}
+	release = func() {
+		for _, conn := range conns {
+			conn.Release()
+		}
+	}
+	t.Cleanup(release)
+	return release
+}
+
+func awaitReason(t *testing.T, w *running, reason string) {
+	t.Helper()
+	pgtest.Eventually(t, func() error {
+		if h := w.Health(); !h.Degraded || !strings.Contains(h.Reason, reason) {
+			return fmt.Errorf("the worker's health is %+v, want the reason %q", h, reason)
+		}
+		return nil
+	})
+}
+
+func awaitLog(t *testing.T, w *running, name string) {
+	t.Helper()
+	pgtest.Eventually(t, func() error {
+		if !strings.Contains(w.log.String(), name) {
+			return fmt.Errorf("the log has no %s", name)
+		}
+		return nil
+	})
+}
+
+// tenantPool is a service's own type around its pool.
+type tenantPool struct{ pool *pgxpool.Pool }
+
+func (p tenantPool) Begin(ctx context.Context) (pgx.Tx, error) { return p.pool.Begin(ctx) }
+
+func TestBacklogLeavesHalfOfThePool(t *testing.T) {
+	t.Parallel()
+	for name, subscribe := range map[string]func(t *testing.T, w *outbox.Worker, pool *pgxpool.Pool, b *blocker){
+		"TypedTx": func(_ *testing.T, w *outbox.Worker, pool *pgxpool.Pool, b *blocker) {
+			w.Subscribe("Paid", "ledger", outbox.TypedTx(pool, b.onPGX))
+		},
+		"several subscribers": func(_ *testing.T, w *outbox.Worker, pool *pgxpool.Pool, b *blocker) {
+			for _, subscriber := range []string{"a", "b", "c", "d"} {
+				w.Subscribe("Paid", subscriber, outbox.TypedTx(pool, b.onPGX))
+			}
+		},
+		"a definition": func(_ *testing.T, w *outbox.Worker, pool *pgxpool.Pool, b *blocker) {
+			outbox.Define[any]("Paid", "Paid").SubscribeTx(w, "ledger", pool, b.onPGX)
+		},
+		"a type around the pool": func(_ *testing.T, w *outbox.Worker, pool *pgxpool.Pool, b *blocker) {
+			w.Subscribe("Paid", "ledger", outbox.TypedTx(tenantPool{pool}, b.onPGX))
+		},
+		"a handler around TypedTx": func(_ *testing.T, w *outbox.Worker, pool *pgxpool.Pool, b *blocker) {
+			inner := outbox.TypedTx(pool, b.onPGX)
+			w.Subscribe("Paid", "ledger", outbox.HandlerFunc(inner.Handle), outbox.Transactional())
+		},
+		"database/sql on the pool": func(t *testing.T, w *outbox.Worker, pool *pgxpool.Pool, b *blocker) {
+			sqlDB := stdlib.OpenDBFromPool(pool)
+			t.Cleanup(func() { _ = sqlDB.Close() })
+			w.Subscribe("Paid", "ledger", outbox.TypedSQLTx(sqlDB, b.onSQL))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			db := pgtest.Database(t)
+			pool := poolOf(t, db.URL, 4)
+			b := newBlocker()
+			defer b.release()
+			mails, mail := collect()
+			w := startWorker(t, outbox.Config{Pool: pool, HandlerTimeout: never}, func(w *outbox.Worker) {
+				subscribe(t, w, pool, b)
+				w.Subscribe("Placed", "mail", mail)
+			})
+			backlog(t, db, "Paid", 100)
+			b.await(t, 2)
+
+			// The worker marks the events of another subscriber, and is ready.
+			publish1(t, db.Pool, newMessage("Placed"))
+			receive(t, mails)
+			eventually(t, db.Pool, 1, "published_at IS NOT NULL")
+			ctx, cancel := context.WithTimeout(t.Context(), patience)
+			defer cancel()
+			if err := w.Check(ctx); err != nil {
+				t.Errorf("Check: %v", err)
+			}
+			if running := b.running.Load(); running != 2 {
+				t.Errorf("%d handlers hold a connection, want 2", running)
+			}
+
+			b.release()
+			eventually(t, db.Pool, 0, "published_at IS NULL")
+			if strings.Contains(w.log.String(), "event_failed") {
+				t.Error("an event has failed")
+			}
+		})
+	}
+}
+
+func TestWorkersShareTheHandlersHalf(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	pool := poolOf(t, db.URL, 4)
+	b := newBlocker()
+	defer b.release()
+	var workers []*running
+	for _, group := range []string{"a", "b", "c"} {
+		workers = append(workers, startWorker(t, outbox.Config{Pool: pool, Group: group, HandlerTimeout: never}, func(w *outbox.Worker) {
+			w.Subscribe("Paid", "ledger", outbox.TypedTx(pool, b.onPGX))
+		}))
+	}
+	backlog(t, db, "Paid", 20)
+	pgtest.Eventually(t, func() error {
+		for _, w := range workers {
+			if handling := w.Health().Handling; handling != 3 {
+				return fmt.Errorf("a worker has started %d calls, want 3", handling)
+			}
+		}
+		return nil
+	})
+	b.await(t, 2)
+	b.release()
+	eventually(t, db.Pool, 0, "published_at IS NULL")
+}
+
+func TestSlowTransactionsStarveNoOtherSubscriber(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	pool := poolOf(t, db.URL, 4)
+	slow := newBlocker()
+	defer slow.release()
+	startWorker(t, outbox.Config{Pool: pool, HandlerTimeout: never}, func(w *outbox.Worker) {
+		w.Subscribe("Paid", "slow", outbox.TypedTx(pool, slow.onPGX))
+		w.Subscribe("Placed", "quick", outbox.TypedTx(pool, succeed))
+	})
+	backlog(t, db, "Paid", 100)
+	slow.await(t, 1)
+	backlog(t, db, "Placed", 50)
+	eventually(t, db.Pool, 50, "published_at IS NOT NULL")
+}
+
+// The handlers and their middleware take further connections of the pool.
+func TestSmallPools(t *testing.T) {
+	t.Parallel()
+	for _, size := range []int32{1, 2, 3} {
+		t.Run(fmt.Sprint(size), func(t *testing.T) {
+			t.Parallel()
+			db := pgtest.Database(t)
+			pool := poolOf(t, db.URL, size)
+			w := startWorker(t, outbox.Config{Pool: pool, HandlerTimeout: never}, func(w *outbox.Worker) {
+				w.Use(func(next outbox.Handler) outbox.Handler {
+					return outbox.HandlerFunc(func(ctx context.Context, e *outbox.Event) error {
+						return errors.Join(pool.Ping(ctx), next.Handle(ctx, e))
+					})
+				})
+				handler := outbox.TypedTx(pool, func(ctx context.Context, _ pgx.Tx, _ *outbox.Event, _ any) error {
+					if size == 1 {
+						return nil
+					}
+					return pool.Ping(ctx)
+				})
+				w.Subscribe("Paid", "a", handler)
+				w.Subscribe("Paid", "b", handler)
+			})
+			backlog(t, db, "Paid", 50)
+			eventually(t, db.Pool, 0, "published_at IS NULL")
+			if strings.Contains(w.log.String(), "event_failed") {
+				t.Error("an event has failed")
+			}
+		})
+	}
+}
+
+func TestHandlersTakeTurnsOnOneConnection(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	conn := db.Connect(t)
+	startWorker(t, outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(never)}, func(w *outbox.Worker) {
+		w.Subscribe("Paid", "ledger", outbox.TypedTx(conn, succeed))
+	})
+	backlog(t, db, "Paid", 50)
+	eventually(t, db.Pool, 0, "published_at IS NULL")
+}
+
+func TestFullPool(t *testing.T) {
+	t.Parallel()
+	const full = "the connection pool is full: all its connections (2) are in use"
+
+	t.Run("is reported, and costs the handler neither an attempt nor its time", func(t *testing.T) {
+		t.Parallel()
+		db := pgtest.Database(t)
+		pool := poolOf(t, db.URL, 2)
+		deadlines := make(chan time.Time, 1)
+		w := startWorker(t, outbox.Config{Pool: pool, HandlerTimeout: never}, func(w *outbox.Worker) {
+			w.Subscribe("Paid", "ledger", outbox.TypedTx(pool, func(ctx context.Context, _ pgx.Tx, _ *outbox.Event, _ any) error {
+				deadline, _ := ctx.Deadline()
+				deadlines <- deadline
+				return nil
+			}))
+		})
+		awaitHealthyOwner(t, w)
+		awaitLog(t, w, "listener healthy")
+		release := occupy(t, pool)
+		backlog(t, db, "Paid", 1)
+		awaitReason(t, w, full)
+		awaitNotReady(t, w, full)
+
+		c, err := console.New(console.Config{DB: pool})
+		if err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+		defer cancel()
+		page := httptest.NewRecorder()
+		c.ServeHTTP(page, httptest.NewRequestWithContext(ctx, http.MethodGet, "/", nil))
+		if page.Code != http.StatusServiceUnavailable || !strings.Contains(page.Body.String(), full) {
+			t.Errorf("the console answers %d: %s", page.Code, page.Body)
+		}
+
+		released := time.Now()
+		release()
+		eventually(t, db.Pool, 1, "published_at IS NOT NULL AND retry_count = 0 AND last_error IS NULL")
+		if started := (<-deadlines).Add(-never); started.Before(released) {
+			t.Error("the handler's timeout started before it had a connection")
+		}
+		awaitLog(t, w, "pool_recovered")
+		if n := strings.Count(w.log.String(), `"pool_full"`); n != 1 {
+			t.Errorf("pool_full was logged %d times", n)
+		}
+	})
+
+	t.Run("of database/sql is reported, and does not hold up a stop", func(t *testing.T) {
+		t.Parallel()
+		db := pgtest.Database(t)
+		sqlDB := stdlib.OpenDB(*db.Pool.Config().ConnConfig)
+		defer sqlDB.Close()
+		sqlDB.SetMaxOpenConns(2)
+		for range 2 {
+			conn, err := sqlDB.Conn(t.Context())
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer conn.Close()
+		}
+		b := newBlocker()
+		defer b.release()
+		cfg := outbox.Config{DatabaseURL: db.URL, HandlerTimeout: never, ShutdownGrace: never}
+		w := startWorker(t, cfg, func(w *outbox.Worker) { w.Subscribe("Paid", "ledger", outbox.TypedSQLTx(sqlDB, b.onSQL)) })
+		backlog(t, db, "Paid", 10)
+		awaitReason(t, w, full+"; raise SetMaxOpenConns")
+		if err := w.stop(); err != nil {
+			t.Fatal(err)
+		}
+		eventually(t, db.Pool, 10, "published_at IS NULL AND retry_count = 0 AND last_error IS NULL")
+	})
+
+	t.Run("costs a wrapped handler no attempt", func(t *testing.T) {
+		t.Parallel()
+		db := pgtest.Database(t)
+		pool := poolOf(t, db.URL, 2)
+		occupy(t, pool)
+		startWorker(t, outbox.Config{DatabaseURL: db.URL, HandlerTimeout: 100 * time.Millisecond}, func(w *outbox.Worker) {
+			w.Subscribe("Paid", "ledger", outbox.HandlerFunc(outbox.TypedTx(pool, succeed).Handle), outbox.Transactional())
+			w.Subscribe("Placed", "ledger", outbox.TypedTx(tenantPool{pool}, succeed))
+		})
+		backlog(t, db, "Paid", 1)
+		backlog(t, db, "Placed", 1)
+		eventually(t, db.Pool, 2, "retry_count = 0 AND last_error LIKE '%pool%'")
+	})
+
+	t.Run("is named at the start", func(t *testing.T) {
+		t.Parallel()
+		pool := poolOf(t, pgtest.Database(t).URL, 2)
+		occupy(t, pool)
+		w, err := outbox.NewWorker(outbox.Config{Pool: pool, ConnectTimeout: 5 * time.Second})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := w.Run(t.Context()); err == nil || !strings.Contains(err.Error(), full) {
+			t.Errorf("Run returned %v", err)
+		}
+	})
+
+	t.Run("is not blamed for a silent database", func(t *testing.T) {
+		t.Parallel()
+		db := pgtest.Database(t)
+		network := db.Proxy(t)
+		pool := poolOf(t, db.Through(t, network), 2)
+		w := startWorker(t, outbox.Config{Pool: pool}, func(*outbox.Worker) {})
+		network.Blackhole()
+		defer network.Heal()
+		for range 2 {
+			go func() { _ = pool.Ping(t.Context()) }()
+		}
+		for range 2 {
+			awaitNotReady(t, w, "reach the database")
+		}
+		if strings.Contains(w.log.String(), "pool_full") {
+			t.Error("the log blames the pool")
+		}
+	})
+}
