@@ -25,16 +25,16 @@ func Translate(address string) (string, error) {
 		return address, nil
 	}
 	scheme, place, text := strings.ToLower(parts[1]), parts[2], parts[3]
-	if _, path, _ := strings.Cut(place, "/"); strings.Contains(path, "@") {
-		// pgx would take the rest of the password for the database's name, and errors would show it.
-		return "", errors.New("the URL has an @ after a slash: in a password, write / as %2F")
-	}
 	jdbc := strings.HasPrefix(scheme, "jdbc:")
 	foreign := scheme != "postgres" && scheme != "postgresql"
 	if foreign { // these clients decode options as a form
 		scheme, text = "postgres", strings.NewReplacer("+", "%20", " ", "%20").Replace(text)
 	}
 	q := parseQuery(text)
+	if slashInPassword(place, q) {
+		// pgx would take the rest of the password for the database's name, and errors would show it.
+		return "", errors.New("the URL has an @ after a slash: in a password, write / as %2F; in a database's name, write @ as %40")
+	}
 	if err := errors.Join(q.rename(), q.translateTLS(jdbc)); err != nil {
 		return "", err
 	}
@@ -50,6 +50,22 @@ func Translate(address string) (string, error) {
 		place += "?" + strings.Join(q, "&")
 	}
 	return scheme + "://" + place, nil
+}
+
+// slashInPassword reports whether an @ after the first slash probably ends a password, and is not a
+// part of the database's name. place is the URL between the scheme and the options.
+func slashInPassword(place string, options query) bool {
+	authority, path, _ := strings.Cut(place, "/")
+	_, afterAt, hasAt := strings.Cut(path, "@")
+	switch {
+	case !hasAt:
+		return false
+	case strings.ContainsAny(afterAt, ":/"): // A port or a database follows, so this is a host.
+		return true
+	case strings.Contains(authority, "@"), options.get("user") != "": // The user is named elsewhere.
+		return false
+	}
+	return strings.Contains(authority, ":") // host:5432/a@b could also be user:password@host.
 }
 
 // query has the pairs name=value of a URL, still encoded and in their order: the last one counts.

@@ -24,6 +24,8 @@ var (
 		"host=db.test;password=sesame", "Host=db.test;Password=sesame", "host=db.test password=open sesame", "user= password=sesame",
 		"postgres://db.test/billing?sslmode=disable;password=sesame", "postgres://db.test/billing?connect_timeout=1?password=sesame",
 		"postgres://db.test/billing&password=sesame", "postgres://db.test/billing?Password=sesame", `""`,
+		"postgres://app:12/sesame@db.test", "postgres://app:/sesame@db.test", "postgres://app:a@b/sesame@db.test:5432",
+		"postgres://app:12/sesame@db.test/billing@eu", "postgres://app:a@b/sesame@db.test/billing@eu",
 	}
 )
 
@@ -40,6 +42,22 @@ func TestParseAddress(t *testing.T) {
 	for _, address := range misleading {
 		if _, err := pgsession.ParseAddress(address); err == nil || strings.Contains(err.Error(), "sesame") {
 			t.Errorf("%q: error %v, want one without the password", address, err)
+		}
+	}
+}
+
+func TestDatabaseNameWithAt(t *testing.T) {
+	t.Parallel()
+	for _, address := range []string{
+		"postgres://db.test/billing@eu", "postgres://app@db.test/billing@eu", "postgres://app@db.test:5432/billing@eu",
+		"postgres://app:sesame@db.test:5432/billing@eu?sslmode=disable", "postgres://db.test:5432/billing%40eu",
+		"jdbc:postgresql://db.test:5432/billing@eu?user=app&password=sesame",
+	} {
+		config, err := pgsession.ParseAddress(address)
+		if err != nil {
+			t.Errorf("%q: %v", address, err)
+		} else if c := config.ConnConfig; c.Host != "db.test" || c.Database != "billing@eu" {
+			t.Errorf("%q is read as host %q and database %q", address, c.Host, c.Database)
 		}
 	}
 }
