@@ -13,6 +13,7 @@ import (
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/audit"
 	"github.com/outbox/outbox/internal/lib/pgsession"
+	"github.com/outbox/outbox/internal/lib/words"
 )
 
 func newArchiveCommand(a *app) *cobra.Command {
@@ -44,7 +45,13 @@ It obeys two variables of the worker: OUTBOX_RETENTION sets --older-than, and OU
 	flags.BoolVar(&requireAudit, "require-audit", false, "delete only events that have a copy in audit.events (outbox audit)")
 	onlyAsFlags(flags, "older-than", "dry-run", "require-audit")
 	cmd.PreRunE = func(*cobra.Command, []string) error {
-		return errors.Join(a.readWorkerVariable(flags, "older-than", "retention"), a.readWorkerVariable(flags, "require-audit", "audit"))
+		byFlag := flags.Changed("older-than")
+		err := errors.Join(a.readWorkerVariable(flags, "older-than", "retention"), a.readWorkerVariable(flags, "require-audit", "audit"))
+		if err == nil && !byFlag && o.Retention < admin.DefaultRetention { // The variable may be meant only for a worker.
+			a.warn(fmt.Sprintf("%s shortens the retention from %s to %s; --older-than overrides it",
+				variableOf("retention"), words.Duration(admin.DefaultRetention), words.Duration(o.Retention)), nil)
+		}
+		return err
 	}
 	return onOutbox(a, cmd, func(ctx context.Context, conn *pgx.Conn) (err error) {
 		if requireAudit {

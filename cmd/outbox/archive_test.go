@@ -103,6 +103,11 @@ func TestArchiveObeysTheWorkersVariables(t *testing.T) {
 			t.Errorf("%s outbox %s says %q, want %q", c.variable, c.command, o.stdout, c.want)
 		}
 	}
+	const warning = "outbox: OUTBOX_RETENTION shortens the retention from 30 days to 7 days; --older-than overrides it\n"
+	if o := with("OUTBOX_RETENTION=7d", "archive --dry-run"); o.code != exitClean || o.stderr != warning {
+		t.Errorf("a shorter retention: exit code %d, stderr %q", o.code, o.stderr)
+	}
+	with("OUTBOX_RETENTION=7d", "archive --dry-run --older-than 7d").succeeds(t)
 	with("OUTBOX_RETENTION=6M", "archive").fails(t, exitUsage, `OUTBOX_RETENTION: "6M" may count months`)
 	with("OUTBOX_AUDIT=maybe", "archive").fails(t, exitUsage, `OUTBOX_AUDIT: "maybe" is not true or false`)
 	with("OUTBOX_AUDIT=true", "archive").fails(t, exitFailure, "did not delete 1 event without a copy")
