@@ -2,6 +2,8 @@ package admin
 
 import (
 	"context"
+	"fmt"
+	"slices"
 
 	"github.com/google/uuid"
 
@@ -15,10 +17,49 @@ type Resent struct {
 	Parts  int       // an event counts for each subscriber that gets it again
 }
 
-// Resend makes subscribers get published events once more: one of them, or, if the name is empty,
-// all that get the events' types. The public ids stay the same, so whoever deduplicates drops the
-// repetition. The events come after later ones of their aggregates. A subscriber that lacks an
-// event, or does not want its type, is left alone.
+// FindHandled returns the ids of the events that match a filter and can be resent, in order. These
+// are the published events, and those that f.Subscriber has handled while another subscriber is
+// behind. If f.Subscriber is empty, any subscriber counts. f.State is ignored.
+func FindHandled(ctx context.Context, db DB, f Filter) (ids []int64, err error) {
+	subscriber := f.Subscriber
+	f.Subscriber = ""
+	// The unpublished events come first, so that one which is published meanwhile is not missed.
+	f.State = Unpublished
+	unpublished, err := Find(ctx, db, f)
+	if err != nil {
+		return nil, err
+	}
+	for batch := range slices.Chunk(unique(eventsOf(unpublished)), batchSize) {
+		receivers, err := queries(db).ReceiversOf(ctx, eventsdb.ReceiversOfParams{Ids: batch, Subscriber: subscriber})
+		if err != nil {
+			return nil, fmt.Errorf("find handled events: %w", err)
+		}
+		for _, r := range receivers {
+			ids = append(ids, r.ID)
+		}
+	}
+	f.State = Published
+	published, err := Find(ctx, db, f)
+	if err != nil {
+		return nil, err
+	}
+	return unique(append(ids, eventsOf(published)...)), nil
+}
+
+func eventsOf(parts []Part) []int64 {
+	ids := make([]int64, len(parts))
+	for i, part := range parts {
+		ids[i] = part.Event
+	}
+	return ids
+}
+
+// Resend makes subscribers get events that they have handled once more: one of them, or, if the
+// name is empty, all that get the events' types. [FindHandled] finds such events by a filter.
+//
+// The public ids stay the same, so whoever deduplicates drops the repetition. The events come after
+// later ones of their aggregates. A subscriber that lacks an event, or does not want its type, is
+// left alone.
 //
 // Resend works in batches, a transaction each. The result says what was done, even if there is an
 // error.

@@ -237,8 +237,8 @@ func (p *confirmPage) word(c *Console, n int64, s selection) {
 		p.Effects = []string{"The others go out at once.", "This one stays until somebody retries or discards it. If it is retried, it comes after them."}
 	case admin.VerbResend:
 		p.Question, p.Button = "Send "+it+" again?", "Send again"
-		p.Lead = "Every subscriber has " + map[bool]string{true: "it", false: "them"}[n == 1] + " already. Whoever deduplicates by the public id drops the repetition."
-		p.Effects = []string{"Each subscriber gets it once more, after later events of its aggregate.", "If one of them fails, it is tried again as always."}
+		p.Lead = them + " sent to the subscribers that have " + map[bool]string{true: "it", false: "them"}[n == 1] + " already. Whoever deduplicates by the public id drops the repetition."
+		p.Effects = []string{"Each of those subscribers gets it once more, after later events of its aggregate.", "If one of them fails, it is tried again as always."}
 	}
 }
 

@@ -126,13 +126,18 @@ func (p *eventPage) summarise() {
 		if d.Delivered() != nil {
 			p.Sum = "after " + words.Duration(d.PublishedAt.Sub(d.OccurredAt)) + "."
 		}
-		p.Do = []button{{Text: "Send again…", Href: "confirm?do=resend&" + one}}
 	case admin.Held:
 		p.Sum = fmt.Sprintf("behind event %d, which fails.", d.BlockedBy)
 	case admin.Pending:
 		p.Sum = "for " + words.Duration(p.Now.Sub(d.OccurredAt)) + "."
 	case admin.Waiting:
 		p.Sum = "for " + strings.Join(worst, ", ") + "."
+	}
+	// An event that another subscriber still waits for can go again to those that have it. On the
+	// page of a failed event, the button would be mistaken for a retry.
+	failed := d.State == admin.Retrying || d.State == admin.Dead
+	if d.State == admin.Published || !failed && len(d.Has) > 0 {
+		p.Do = []button{{Text: "Send again…", Href: "confirm?do=resend&" + one}}
 	}
 	if d.LaterWaiting > 0 && p.Waiting.N > 0 {
 		p.Do = append([]button{{Text: "Let " + admin.Number{N: d.LaterWaiting, AtLeast: d.LaterAtLeast}.String() + " others pass…", Href: "confirm?do=pass&" + one}}, p.Do...)

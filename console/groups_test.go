@@ -5,6 +5,20 @@ import (
 	"testing"
 )
 
+func TestResendWhileAnotherSubscriberIsBehind(t *testing.T) {
+	t.Parallel()
+	s := open(t, nil)
+	for range 2 {
+		s.add(t, "Placed", "published_at = NULL")
+	}
+	s.db.Exec(t, `INSERT INTO events.outbox_subscriber (name, since) VALUES ('mail', '-infinity'), ('other', '-infinity');
+		INSERT INTO events.outbox_mark VALUES ('mail', 0, B'01'::bit(1024))`)
+	s.shows(t, "event?id=1", "Send again…")
+	if strings.Contains(s.shows(t, "event?id=2"), "Send again…") {
+		t.Error("the page offers to resend an event that nobody has")
+	}
+}
+
 // In one order, a and b have given up the first event, and c fails it. Group search is down.
 func TestPagesAgree(t *testing.T) {
 	t.Parallel()

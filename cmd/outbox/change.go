@@ -169,14 +169,8 @@ func (s *selection) find(ctx context.Context, conn *pgx.Conn) error {
 func (s *selection) findIn(ctx context.Context, conn *pgx.Conn, state admin.State, ids []int64) ([]admin.Part, error) {
 	filter := s.filter
 	filter.State = state
-	if state == admin.Published { // the subscriber is who gets them again
-		if len(ids) > 0 && filter.Subscriber != "" { // others may still lack them
-			parts, err := admin.Choose(ctx, conn, ids, state, filter.Subscriber)
-			if _, wrong := errors.AsType[*admin.StateError](err); !wrong {
-				return parts, err
-			}
-		}
-		filter.Subscriber = ""
+	if state == admin.Published {
+		return findHandled(ctx, conn, filter, ids)
 	}
 	if len(ids) > 0 {
 		return admin.Choose(ctx, conn, ids, state, filter.Subscriber)

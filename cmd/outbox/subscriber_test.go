@@ -65,6 +65,31 @@ func TestSubscriberCommands(t *testing.T) {
 	fails(exitFailure, `there is no subscriber "reports"; the known ones are receipts`, "forget", "reports")
 }
 
+// Of three events, mail has handled the first two. The paused subscriber has none.
+func TestResendBesidePausedSubscriber(t *testing.T) {
+	t.Parallel()
+	for _, choice := range []string{"--all --subscriber mail", "--newer-than 1h --subscriber mail", "--all", "1 2"} {
+		t.Run(choice, func(t *testing.T) {
+			t.Parallel()
+			db := pgtest.Database(t)
+			insert(t, db, 3)
+			execSQL(t, db, `INSERT INTO events.outbox_subscriber (name, since) VALUES ('mail', '-infinity'), ('other', '-infinity');
+				INSERT INTO events.outbox_mark VALUES ('mail', 0, B'011'::bit(1024))`)
+			outboxOn(t, db, "pause", "other")
+			if o := outboxOn(t, db, "events", "resend", "--all", "--subscriber", "other", "--yes").succeeds(t); !strings.Contains(o.stdout, "nothing to do") {
+				t.Errorf("for the subscriber that has no event: %q", o.stdout)
+			}
+			outboxOn(t, db, "events", "resend", "1", "3", "--yes").fails(t, exitFailure, "event 3 is", "not published")
+
+			outboxOn(t, db, strings.Fields("events resend --yes "+choice)...).succeeds(t)
+			owed := query[string](t, db, "SELECT coalesce(string_agg(subscriber || outbox_id, ' ' ORDER BY outbox_id), '') FROM events.outbox_owed")
+			if owed != "mail1 mail2" {
+				t.Errorf("sent again: %q, want the first two events to mail", owed)
+			}
+		})
+	}
+}
+
 func TestResendWhileAnotherGroupIsDown(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
