@@ -75,7 +75,7 @@ func publishNumbered(t *testing.T, pool *pgxpool.Pool, lost bool, day string) {
 
 func (r *reissue) start(t *testing.T, address string) {
 	r.release, r.got = make(chan struct{}), make(map[string][]int)
-	pool := poolAt(t, address)
+	pool := poolOf(t, address, 2*reissueAggregates) // Handlers get half of it, and all run at once.
 	r.worker = startWorker(t, outbox.Config{DatabaseURL: address, PollInterval: time.Second}, func(w *outbox.Worker) {
 		w.Use(func(next outbox.Handler) outbox.Handler {
 			return outbox.HandlerFunc(func(ctx context.Context, e *outbox.Event) error {

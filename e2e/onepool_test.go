@@ -248,6 +248,25 @@ func TestSmallPools(t *testing.T) {
 	}
 }
 
+func TestConnectionThatBreaksDuringMiddleware(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	network := db.Proxy(t)
+	pool := poolOf(t, db.Through(t, network), 4)
+	startWorker(t, outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(never)}, func(w *outbox.Worker) {
+		w.Use(func(next outbox.Handler) outbox.Handler {
+			return outbox.HandlerFunc(func(ctx context.Context, e *outbox.Event) error {
+				network.Cut()
+				network.Heal()
+				return next.Handle(ctx, e)
+			})
+		})
+		w.Subscribe("Paid", "ledger", outbox.TypedTx(pool, succeed))
+	})
+	backlog(t, db, "Paid", 1)
+	eventually(t, db.Pool, 1, "published_at IS NOT NULL AND retry_count = 0")
+}
+
 func TestHandlersTakeTurnsOnOneConnection(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
