@@ -19,6 +19,7 @@ import (
 	"github.com/outbox/outbox/internal/lib/errtext"
 	"github.com/outbox/outbox/internal/lib/pgnames"
 	"github.com/outbox/outbox/internal/lib/pgsession"
+	"github.com/outbox/outbox/internal/lib/preflight"
 )
 
 const (
@@ -216,7 +217,7 @@ func readSchema(ctx context.Context, queries *eventsdb.Queries) (there eventsdb.
 		return there, 0, fmt.Errorf("look for the schema: %w", err)
 	}
 	if !there.Versioned {
-		return there, 0, fmt.Errorf("database %q has no outbox: run `outbox migrate up`", there.Database)
+		return there, 0, preflight.Unmigrated(there)
 	}
 	if version, err = queries.SchemaVersion(ctx); err != nil {
 		return there, 0, fmt.Errorf("read the schema's version: %w", err)

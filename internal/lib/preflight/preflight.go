@@ -99,16 +99,22 @@ func version(ctx context.Context, q *eventsdb.Queries) (int32, error) {
 		return 0, fmt.Errorf("reach the database: %w", err)
 	case there.InRecovery:
 		return 0, fmt.Errorf("%w: connect to the primary (with several hosts, add target_session_attrs=read-write)", ErrStandby)
-	case !there.Versioned && there.TableThere:
-		return 0, fmt.Errorf("%w: database %q has a table events.outbox that is not migrated; run `outbox migrate up` to adopt it", ErrNotMigrated, there.Database)
 	case !there.Versioned:
-		return 0, fmt.Errorf("%w: database %q has no outbox; run `outbox migrate up`", ErrNotMigrated, there.Database)
+		return 0, fmt.Errorf("%w: %w", ErrNotMigrated, Unmigrated(there))
 	}
 	version, err := q.SchemaVersion(ctx)
 	if err != nil {
 		return 0, fmt.Errorf("read the schema's version: %w", err)
 	}
 	return version, CheckVersion(version)
+}
+
+// Unmigrated says what to do about a database without the schema. Workers and commands both say it.
+func Unmigrated(there eventsdb.SchemaThereRow) error {
+	if there.TableThere {
+		return fmt.Errorf("database %q has a table events.outbox that can be adopted with its rows: run `outbox migrate up` to adopt it", there.Database)
+	}
+	return fmt.Errorf("database %q has no outbox: run `outbox migrate up`", there.Database)
 }
 
 // CheckVersion returns an error if the schema is too old for a worker of this build.
