@@ -26,8 +26,8 @@ import (
 var (
 	// ErrNotMigrated: the schema is missing, too old for this build, or too damaged.
 	ErrNotMigrated = preflight.ErrNotMigrated
-	// ErrNewerSchema: the schema is newer than this build. Only package migrations returns it; a
-	// worker goes on.
+	// ErrNewerSchema: the schema is newer than this build. A worker and migrations.Apply go on;
+	// only migrations.Down, DownAll and Status return it.
 	ErrNewerSchema = schema.ErrNewer
 	// ErrStandby: the server is in recovery.
 	ErrStandby = preflight.ErrStandby

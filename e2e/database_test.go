@@ -99,8 +99,8 @@ func TestNewerSchema(t *testing.T) {
 	if h := w.Health(); !h.Degraded || !strings.Contains(h.Reason, want) || strings.Count(w.log.String(), `"newer_schema"`) != 1 {
 		t.Errorf("%+v", h)
 	}
-	if err := migrations.Apply(t.Context(), db.URL); !errors.Is(err, outbox.ErrNewerSchema) || !strings.Contains(err.Error(), want) {
-		t.Errorf("Migrate: %v, want ErrNewerSchema with what to do", err)
+	if err := migrations.Apply(migrations.WithWarnings(t.Context(), func(string) {}), db.URL); err != nil {
+		t.Errorf("Apply: %v", err)
 	}
 }
 

@@ -7,11 +7,9 @@ import (
 	"slices"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/stdlib"
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/errtext"
-	"github.com/outbox/outbox/internal/lib/pgsession"
 	"github.com/outbox/outbox/internal/schema"
 )
 
@@ -19,33 +17,41 @@ import (
 // returns nothing for a schema of another version than [Latest]. The role needs SELECT on
 // events.outbox and events.outbox_meta.
 func Check(ctx context.Context, config *pgx.ConnConfig) (differences []schema.Difference, err error) {
-	config = pgsession.Whole(config)
-	db := stdlib.OpenDB(*config)
-	defer db.Close()
-	version, foreign, err := inspect(ctx, db)
-	unrecorded := version > 0 && errtext.SQLState(err) == notPrivileged // as for the role of a worker
-	if unrecorded {
-		err = nil
-	}
+	_, differences, err = examine(ctx, config)
+	return differences, err
+}
+
+// examine returns the version of the schema, and its differences if that is [Latest].
+func examine(ctx context.Context, config *pgx.ConnConfig) (version int, differences []schema.Difference, err error) {
+	version, differences, err = examineRecord(ctx, config)
 	if err != nil || version != Latest {
-		return nil, err
+		return version, nil, err
 	}
-	if !foreign && !unrecorded {
-		whole, err := recordIsWhole(ctx, db, version)
-		if err != nil {
-			return nil, err
-		}
-		if !whole {
-			differences = append(differences, incompleteRecord)
-		}
-	}
-	conn, err := pgx.ConnectConfig(ctx, config)
+	conn, err := pgx.ConnectConfig(ctx, workConfig(config))
 	if err != nil {
-		return nil, fmt.Errorf("connect: %w", err)
+		return version, nil, fmt.Errorf("connect: %w", err)
 	}
 	defer func() { err = errors.Join(err, conn.Close(context.WithoutCancel(ctx))) }()
 	others, err := check(ctx, conn)
-	return append(differences, others...), err
+	return version, append(differences, others...), err
+}
+
+// examineRecord returns the version of the schema, and a difference if goose's record is incomplete.
+func examineRecord(ctx context.Context, config *pgx.ConnConfig) (int, []schema.Difference, error) {
+	db := openDB(config)
+	defer db.Close()
+	version, foreign, err := inspect(ctx, db)
+	if version > 0 && errtext.SQLState(err) == notPrivileged { // as for the role of a worker
+		return version, nil, nil
+	}
+	if err != nil || version != Latest || foreign {
+		return version, nil, err
+	}
+	whole, err := recordIsWhole(ctx, db, version)
+	if err != nil || whole {
+		return version, nil, err
+	}
+	return version, []schema.Difference{incompleteRecord}, nil
 }
 
 func check(ctx context.Context, conn *pgx.Conn) ([]schema.Difference, error) {

@@ -9,10 +9,12 @@ import (
 	"github.com/outbox/outbox/internal/schema"
 )
 
-// ErrForeignTool is returned for a schema that another migration tool made from [SQL].
+// ErrForeignTool is returned for a schema that another migration tool made from [Script] or
+// [WriteFiles]. Only that tool may change its version. [Up] repairs it if it is at [Latest].
 var ErrForeignTool = errors.New("the outbox schema was applied by another migration tool; change it with that tool (`outbox migrate sql` prints the SQL)")
 
-// ErrNewer is returned for a schema with migrations that this build does not know.
+// ErrNewer is returned by [Down], [DownAll] and [Status] for a schema with migrations that this build
+// does not know. [Apply] and [Up] accept such a schema, with a warning.
 var ErrNewer = schema.ErrNewer
 
 // ErrNotMigrated is returned by [Down] and [DownAll] if there is nothing to take back.
@@ -33,6 +35,7 @@ const (
 	lockNotAvailable  = "55P03"
 	deadlockDetected  = "40P01"
 	notPrivileged     = "42501"
+	queryCanceled     = "57014"
 	duplicateTable    = "42P07" // or index, or sequence
 	undefinedTable    = "42P01"
 	undefinedFunction = "42883"
@@ -57,6 +60,8 @@ func describe(err error) error {
 	switch {
 	case isLocked(err):
 		return fmt.Errorf("events.outbox stayed locked by other sessions; migrate again when long transactions have ended (what was applied stays): %w", err)
+	case pg.Code == queryCanceled:
+		return fmt.Errorf("a statement was cancelled; behind a transaction pooler, the role's statement_timeout limits an index build, so raise it or use the direct address (what was applied stays): %w", err)
 	case pg.Code == notPrivileged && pg.Hint != "": // ours: it says what to do
 		return fmt.Errorf("%s (%s): %w", pg.Message, pg.Hint, err)
 	case pg.Code == notPrivileged:

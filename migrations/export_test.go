@@ -9,7 +9,8 @@ import (
 
 // UpOnce is [Up] that does not try again where the table is locked.
 func UpOnce(ctx context.Context, config *pgx.ConnConfig) error {
-	return upTrying(ctx, config, 1, func(string) {})
+	ignore := func(string) {}
+	return up(ctx, config, 1, reporter{done: ignore, adoption: ignore})
 }
 
 // UpOnly is [Up] without the repairs, which need objects.json.
@@ -18,6 +19,6 @@ func UpOnly(ctx context.Context, config *pgx.ConnConfig) error {
 		if err := createSchema(ctx, db); err != nil {
 			return err
 		}
-		return apply(ctx, db, lockTries, func(string) {})
+		return apply(ctx, db, Latest, lockTries, func(string) {})
 	})
 }

@@ -2,7 +2,11 @@ package migrations_test
 
 import (
 	"context"
+	"fmt"
 	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/internal/lib/pgnames"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
@@ -39,8 +43,7 @@ func TestUpOnALockedTable(t *testing.T) {
 		t.Parallel()
 		db := specified(t)
 		commit := publish(t, db)
-		result := make(chan error, 1)
-		go func() { result <- migrations.Up(t.Context(), config(t, db), nil) }()
+		result := upInBackground(t.Context(), t, db)
 		eventually(t, db, waiting, "")
 		first := query[string](t, db, `SELECT virtualtransaction FROM pg_locks l JOIN pg_stat_activity a USING (pid)
 			WHERE a.datname = current_database() AND a.application_name = 'outbox/migrate' AND NOT l.granted`)
@@ -119,26 +122,74 @@ func TestUpAfterAnIndexWasCutOff(t *testing.T) {
 	}
 }
 
+// lockAsOlderRelease takes the migration lock as a session lock.
+func lockAsOlderRelease(t *testing.T, db *pgtest.DB) *pgx.Conn {
+	t.Helper()
+	conn := db.Connect(t)
+	if _, err := conn.Exec(t.Context(), "SET application_name = 'deploy'"); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := conn.Exec(t.Context(), "SELECT pg_advisory_lock($1)", pgnames.MigrationLock); err != nil {
+		t.Fatal(err)
+	}
+	return conn
+}
+
 func TestUpWaitsItsTurn(t *testing.T) {
 	t.Parallel()
 	db := pgtest.EmptyDatabase(t)
-	other := db.Connect(t)
-	if _, err := other.Exec(t.Context(), "SELECT pg_advisory_lock($1)", pgnames.MigrationLock); err != nil {
-		t.Fatal(err)
-	}
+	other := lockAsOlderRelease(t, db)
+	holder := fmt.Sprintf("session %d (user ", other.PgConn().PID())
 	before := catalog(t, db)
-	ctx, cancel := context.WithCancel(t.Context())
+	ctx, warnings := collectWarnings(t)
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	result := make(chan error, 1)
-	go func() { result <- migrations.Up(ctx, config(t, db), nil) }()
-	eventually(t, db, `SELECT EXISTS (SELECT FROM pg_stat_activity
-		WHERE datname = current_database() AND application_name = 'outbox/migrate' AND query LIKE '%pg_try_advisory_lock%')`)
+	result := upInBackground(ctx, t, db)
+	select {
+	case warning := <-warnings:
+		assertSays(t, warning, "waiting for another process that migrates", holder, "application deploy")
+	case <-time.After(patience):
+		t.Fatal("Up does not say whom it waits for")
+	}
 	cancel()
-	assertOneLine(t, <-result, "wait for another process that migrates")
+	assertOneLine(t, <-result, "wait for another process that migrates", holder)
 	assertCatalog(t, before, catalog(t, db))
 
 	if err := other.Close(t.Context()); err != nil { // as if that process had been killed
 		t.Fatal(err)
 	}
+	up(t, db)
+}
+
+func TestCurrentSchemaNeedsNoLock(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	lockAsOlderRelease(t, db)
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	if err := migrations.Apply(ctx, db.URL); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestUpHasItsLockWhileItWorks(t *testing.T) {
+	t.Parallel()
+	db := pgtest.EmptyDatabase(t)
+	endSnapshot := oldSnapshot(t, db)
+	result := upInBackground(t.Context(), t, db)
+	eventually(t, db, waiting, "")
+	if query[bool](t, db, "SELECT pg_try_advisory_lock($1)", pgnames.MigrationLock) {
+		t.Fatal("an older release can migrate at the same time")
+	}
+
+	exec(t, db, `SELECT pg_terminate_backend(l.pid) FROM pg_locks l JOIN pg_database d ON d.oid = l.database
+		WHERE l.locktype = 'advisory' AND d.datname = current_database()`)
+	select {
+	case err := <-result:
+		assertOneLine(t, err, "the migration lock was lost", "migrate again")
+	case <-time.After(patience):
+		t.Fatal("Up goes on without its lock")
+	}
+	endSnapshot()
 	up(t, db)
 }

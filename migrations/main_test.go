@@ -1,8 +1,10 @@
 package migrations_test
 
 import (
+	"context"
 	_ "embed"
 	"errors"
+	"log/slog"
 	"slices"
 	"strings"
 	"testing"
@@ -15,7 +17,10 @@ import (
 	"github.com/outbox/outbox/migrations"
 )
 
-func TestMain(m *testing.M) { pgtest.Main(m) }
+func TestMain(m *testing.M) {
+	slog.SetDefault(slog.New(slog.DiscardHandler)) // a test that expects a warning collects it
+	pgtest.Main(m)
+}
 
 // patience is how long a test waits for what has to happen.
 const patience = 30 * time.Second
@@ -38,6 +43,12 @@ func config(t *testing.T, db *pgtest.DB) *pgx.ConnConfig {
 		t.Fatal(err)
 	}
 	return c
+}
+
+// collectWarnings returns a context whose warnings go to a channel.
+func collectWarnings(t *testing.T) (context.Context, <-chan string) {
+	warnings := make(chan string, 100)
+	return migrations.WithWarnings(t.Context(), func(warning string) { warnings <- warning }), warnings
 }
 
 func up(t *testing.T, db *pgtest.DB) {

@@ -9,7 +9,6 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/lib/pgsession"
 	"github.com/outbox/outbox/internal/schema"
 )
 
@@ -70,7 +69,7 @@ func notifyMode(ctx context.Context, q *eventsdb.Queries) (NotifyMode, error) {
 
 // withQueries calls ask on a database, and returns [ErrNoModes] if its schema has no modes.
 func withQueries(ctx context.Context, config *pgx.ConnConfig, ask func(*eventsdb.Queries) error) (err error) {
-	conn, err := pgx.ConnectConfig(ctx, pgsession.Whole(config))
+	conn, err := pgx.ConnectConfig(ctx, workConfig(config))
 	if err != nil {
 		return fmt.Errorf("connect: %w", err)
 	}

@@ -41,18 +41,13 @@ type repairer struct {
 }
 
 // repair restores what it can, and calls done with a line for each object. [ErrDamaged] names the
-// rest. foreign says that another tool made the schema.
-func repair(ctx context.Context, config *pgx.ConnConfig, foreign bool, tries int, done func(string)) (err error) {
-	conn, err := pgx.ConnectConfig(ctx, pgsession.Whole(config))
+// rest.
+func repair(ctx context.Context, config *pgx.ConnConfig, tries int, done func(string)) (err error) {
+	conn, err := pgx.ConnectConfig(ctx, workConfig(config))
 	if err != nil {
 		return fmt.Errorf("connect: %w", err)
 	}
 	defer func() { err = errors.Join(err, conn.Close(context.WithoutCancel(ctx))) }()
-	if foreign {
-		if err := refuseForeignDamage(ctx, conn); err != nil {
-			return err
-		}
-	}
 	r := &repairer{conn, tries, done}
 	left := map[string]error{} // why a difference is still there
 	for {
@@ -383,17 +378,3 @@ func (r *repairer) transact(ctx context.Context, do func(pgx.Tx) error) error {
 }
 
 func quoted(name string) string { return pgx.Identifier{name}.Sanitize() }
-
-// refuseForeignDamage returns an [ErrForeignTool] if objects differ in a schema that another tool
-// made. That tool knows nothing of the rows, so they may be repaired here.
-func refuseForeignDamage(ctx context.Context, conn *pgx.Conn) error {
-	differences, err := schema.Differences(ctx, conn)
-	if err != nil || len(differences) == 0 {
-		return describe(err)
-	}
-	texts := make([]string, len(differences))
-	for i, d := range differences {
-		texts[i] = d.String()
-	}
-	return fmt.Errorf("%s: %w", strings.Join(texts, ", "), ErrForeignTool)
-}

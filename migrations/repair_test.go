@@ -208,21 +208,21 @@ func TestRepairSaysWhoLostItsGrants(t *testing.T) {
 	}
 }
 
-func TestRepairIsNotForAnotherTool(t *testing.T) {
+func TestRepairAfterAnotherTool(t *testing.T) {
 	t.Parallel()
-	db := pgtest.Database(t)
-	exec(t, db, "DROP TABLE "+migrations.Table)
-	if err := migrations.Up(t.Context(), config(t, db), nil); err != nil {
+	script, err := migrations.SQL(0, migrations.Latest)
+	if err != nil {
 		t.Fatal(err)
 	}
-	exec(t, db, "DROP TRIGGER outbox_notify ON events.outbox")
-	before := catalog(t, db)
-	err := migrations.Up(t.Context(), config(t, db), nil)
-	assertOneLine(t, err, "trigger outbox_notify of events.outbox is missing", "change it with that tool")
-	if !errors.Is(err, migrations.ErrForeignTool) {
-		t.Errorf("%v is not ErrForeignTool", err)
+	db := pgtest.EmptyDatabase(t)
+	exec(t, db, script, insert, likeAll+fill+swap)
+	assertSays(t, repair(t, db), "repaired trigger outbox_notify", "repaired foreign key")
+	if differences, err := migrations.Check(t.Context(), config(t, db)); err != nil || len(differences) > 0 {
+		t.Errorf("differences: %v, error: %v", differences, err)
 	}
-	assertCatalog(t, before, catalog(t, db))
+	if _, err := migrations.Status(t.Context(), config(t, db)); !errors.Is(err, migrations.ErrForeignTool) {
+		t.Errorf("the schema is no longer the other tool's: %v", err)
+	}
 }
 
 func TestRepairOnALockedTable(t *testing.T) {

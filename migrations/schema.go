@@ -20,7 +20,7 @@ func inspect(ctx context.Context, db *sql.DB) (version int, foreign bool, err er
 	case !function && !meta:
 		return 0, false, nil
 	case !function && !record:
-		return 0, true, fmt.Errorf("function events.outbox_schema_version() is missing: %w", ErrForeignTool)
+		return 0, true, fmt.Errorf("function events.outbox_schema_version() is missing; run its last CREATE in your migration files again: %w", ErrForeignTool)
 	}
 	if function {
 		if err := db.QueryRowContext(ctx, "SELECT events.outbox_schema_version()").Scan(&version); err != nil {

@@ -2,66 +2,168 @@ package migrations
 
 import (
 	"fmt"
-	"io/fs"
 	"regexp"
+	"slices"
 	"strings"
 )
 
-// SQL returns the migrations after version from, up to version to, as one script for other
-// migration tools: SQL(0, [Latest]) is the whole schema. Stop the script at the first error. If it
-// builds indexes concurrently, it says so, and cannot run in a transaction.
-func SQL(from, to int) (string, error) {
-	if from < 0 || to > Latest || from >= to {
-		return "", fmt.Errorf("there is no step from version %d to %d: this build knows versions up to %d", from, to, Latest)
+// Format says which tool runs the SQL of [Script] and [WriteFiles].
+type Format string
+
+const (
+	// FormatPlain is for tools that send a file as one query, such as golang-migrate, Rails and
+	// Django. psql runs it too.
+	FormatPlain Format = "plain"
+	// FormatPSQL is for tools that send one statement at a time, such as psql. The script builds
+	// indexes concurrently, so it can adopt a large table while publishers go on.
+	FormatPSQL Format = "psql"
+	// FormatGoose is for goose. It builds indexes concurrently too.
+	FormatGoose Format = "goose"
+)
+
+func (f Format) validate() error {
+	if f != FormatPlain && f != FormatPSQL && f != FormatGoose {
+		return fmt.Errorf("unknown format %q: use plain (for golang-migrate, Rails and Django), psql or goose", string(f))
 	}
-	steps, err := sources()
+	return nil
+}
+
+// SQL returns the [Script] in [FormatPlain]: SQL(0, [Latest]) is the whole schema.
+func SQL(from, to int) (string, error) { return Script(FormatPlain, from, to) }
+
+// Script returns the migrations after version from, up to version to, as one file for another
+// migration tool. Its first lines say if it cannot run in a transaction.
+//
+// From version 0, [FormatPlain] runs as one query or in one transaction, where no index can be built
+// concurrently. So it refuses an existing table of more than 8 MB, and changes nothing. Use another
+// format or [WriteFiles] for such a table.
+func Script(format Format, from, to int) (string, error) {
+	if err := format.validate(); err != nil {
+		return "", err
+	}
+	steps, err := readSources(from, to)
 	if err != nil {
 		return "", err
 	}
-	var script strings.Builder
-	for _, step := range steps[from:to] {
-		text, err := fs.ReadFile(files, step.Name)
-		if err != nil {
-			return "", err
-		}
-		up, _, _ := strings.Cut(string(text), "-- +goose Down")
-		script.WriteString("\n-- " + step.Name + "\n" + plain(up))
+	switch {
+	case format == FormatGoose:
+		return gooseScript(steps), nil
+	case format == FormatPlain && from == 0:
+		return oneQueryScript(steps), nil
 	}
-	return head(from, to, strings.Contains(script.String(), "INDEX CONCURRENTLY")) + script.String(), nil
+	return psqlScript(steps), nil
 }
 
-// head explains the script, and makes it refuse a schema of another version.
-func head(from, to int, concurrently bool) string {
-	what, begin := fmt.Sprintf("version %d", to), "CREATE SCHEMA IF NOT EXISTS events;\n"
-	if from > 0 {
-		what = fmt.Sprintf("from version %d to %d", from, to)
-		begin = fmt.Sprintf(`DO $$
+const stopAtFirstError = "-- Stop at the first error: psql -v ON_ERROR_STOP=1 -f FILE\n\n"
+
+// psqlScript returns the steps as they are, for a tool that sends one statement at a time.
+func psqlScript(steps []source) string {
+	var script strings.Builder
+	script.WriteString(heading(steps))
+	if hasConcurrentStep(steps) {
+		script.WriteString("-- Do not wrap it in a transaction or send it as one query: it creates indexes concurrently.\n" +
+			"-- For golang-migrate, Rails and Django, `outbox migrate sql --dir` writes a file per step.\n")
+	}
+	script.WriteString(stopAtFirstError + precondition(steps[0]))
+	for _, step := range steps {
+		script.WriteString("\n-- " + step.name + "\n" + plain(step.up))
+	}
+	return script.String()
+}
+
+// oneQueryScript returns the steps from version 0 without CONCURRENTLY, which PostgreSQL refuses in
+// a query of several statements.
+func oneQueryScript(steps []source) string {
+	var script strings.Builder
+	script.WriteString(heading(steps) + "-- It can run as one query, and in a transaction.\n" + stopAtFirstError)
+	if hasConcurrentStep(steps) {
+		script.WriteString(unlessLarge("") + "\n")
+	}
+	script.WriteString(precondition(steps[0]))
+	for _, step := range steps {
+		up := step.up
+		if !step.transactional {
+			up = withoutConcurrently(up)
+		}
+		script.WriteString("\n-- " + step.name + "\n" + plain(up))
+	}
+	return script.String()
+}
+
+// withoutConcurrently rewrites a part so that it can run in a transaction. Each index build checks
+// the table's size again, because psql goes on after an error unless ON_ERROR_STOP is set.
+func withoutConcurrently(part string) string {
+	rewritten := []string{"SET LOCAL lock_timeout = '1s';\n"}
+	for _, s := range splitStatements(part) {
+		text := strings.Replace(string(s), "INDEX CONCURRENTLY", "INDEX", 1)
+		if s.buildsIndex() {
+			text = unlessLarge(text)
+		}
+		rewritten = append(rewritten, text)
+	}
+	return strings.Join(rewritten, "\n")
+}
+
+// unlessLarge returns a block that fails if an index build on events.outbox would block publishers
+// for more than a moment, and runs statements otherwise.
+func unlessLarge(statements string) string {
+	return `DO $$
+BEGIN
+    IF pg_catalog.pg_relation_size(pg_catalog.to_regclass('events.outbox')) > 8 * 1024 * 1024 THEN
+        RAISE EXCEPTION 'events.outbox is larger than 8 MB, and this script would block publishers while it builds indexes: '
+            'use outbox migrate sql with --format psql, --format goose or --dir, which build them concurrently';
+    END IF;
+` + indent(statements) + "END\n$$;\n"
+}
+
+func indent(text string) string {
+	var indented strings.Builder
+	for line := range strings.Lines(text) {
+		indented.WriteString("    " + line)
+	}
+	return indented.String()
+}
+
+func hasConcurrentStep(steps []source) bool {
+	return slices.ContainsFunc(steps, func(s source) bool { return !s.transactional })
+}
+
+// heading returns the first line of a file, which names its versions.
+func heading(steps []source) string {
+	from := steps[0].version - 1
+	to := steps[len(steps)-1].version
+	if from == 0 {
+		return fmt.Sprintf("-- Schema of the outbox, version %d.\n", to)
+	}
+	return fmt.Sprintf("-- Schema of the outbox, from version %d to %d.\n", from, to)
+}
+
+const createEventsSchema = "CREATE SCHEMA IF NOT EXISTS events;\n"
+
+// precondition returns the statement that comes before a step. It creates the schema for the first
+// step, and refuses a database of another version for the others.
+func precondition(step source) string {
+	if step.version == 1 {
+		return createEventsSchema
+	}
+	return fmt.Sprintf(`DO $$
 BEGIN
     IF events.outbox_schema_version() <> %d THEN
         RAISE EXCEPTION 'the outbox schema has version %%, and this script is for version %[1]d', events.outbox_schema_version();
     END IF;
 END
 $$;
-`, from)
-	}
-	transaction := ""
-	if concurrently {
-		transaction = " Do not wrap it in a transaction: it creates indexes concurrently."
-	}
-	return "-- Schema of the outbox, " + what + "." + transaction + "\n-- Stop at the first error: psql -v ON_ERROR_STOP=1 -f FILE\n\n" + begin
+`, step.version-1)
 }
 
-var (
-	annotation = regexp.MustCompile(`(?m)^-- \+goose .*\n`)
-	setLocal   = regexp.MustCompile(`(?m)^SET LOCAL lock_timeout`)
-)
+var setLocal = regexp.MustCompile(`(?m)^SET LOCAL lock_timeout`)
 
-// plain turns the Up part of a file into plain SQL. SET LOCAL needs a transaction, so it becomes
+// plain turns a part of a goose file into plain SQL. SET LOCAL needs a transaction, so it becomes
 // SET, with a RESET at the end.
-func plain(up string) string {
-	text := setLocal.ReplaceAllString(annotation.ReplaceAllString(up, ""), "SET lock_timeout")
-	if text = strings.TrimSpace(text) + "\n"; strings.Contains(text, "\nSET lock_timeout") {
-		text += "\nRESET lock_timeout;\n"
+func plain(part string) string {
+	text := withoutAnnotations(part)
+	if !setLocal.MatchString(text) {
+		return text
 	}
-	return text
+	return setLocal.ReplaceAllString(text, "SET lock_timeout") + "\nRESET lock_timeout;\n"
 }

@@ -54,6 +54,10 @@ func TestSQL(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	concurrent, err := migrations.Script(migrations.FormatPSQL, 0, migrations.Latest)
+	if err != nil {
+		t.Fatal(err)
+	}
 	migrated := pgtest.EmptyDatabase(t)
 	exec(t, migrated, "CREATE SCHEMA events")
 	up(t, migrated)
@@ -67,6 +71,12 @@ func TestSQL(t *testing.T) {
 			}
 		},
 		"statement by statement": func(t *testing.T, db *pgtest.DB) { exec(t, db, statements(script)...) },
+		"as one query":           func(t *testing.T, db *pgtest.DB) { exec(t, db, script) },
+		"in the format for psql": func(t *testing.T, db *pgtest.DB) {
+			if output, err := withPSQL(t.Context(), t, db, concurrent); err != nil {
+				t.Fatalf("psql: %v\n%s", err, output)
+			}
+		},
 	}
 	for name, run := range ways {
 		t.Run("makes the schema that Up makes, "+name, func(t *testing.T) {
@@ -112,10 +122,40 @@ func TestSQL(t *testing.T) {
 		assertCatalog(t, before, catalog(t, db))
 	})
 
+	t.Run("adopts a small table", func(t *testing.T) {
+		t.Parallel()
+		db := specified(t)
+		exec(t, db, insert, script)
+		if !query[bool](t, db, "SELECT adopted FROM events.outbox_meta") {
+			t.Error("the table was not adopted")
+		}
+	})
+
+	t.Run("builds no index on a large table, and names a format that does", func(t *testing.T) {
+		t.Parallel()
+		db := specified(t)
+		exec(t, db, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
+			SELECT 'order', gen_random_uuid(), 'Placed', to_jsonb(repeat('x', 1800)) FROM generate_series(1, 5000)`)
+		before := catalog(t, db)
+		output, err := withPSQL(t.Context(), t, db, script)
+		if err == nil {
+			t.Fatal("psql succeeded")
+		}
+		assertSays(t, output, "would block publishers", "--format psql")
+		assertCatalog(t, before, catalog(t, db))
+
+		if output, err := withPSQL(t.Context(), t, db, "\\set ON_ERROR_STOP off\n"+script); err != nil {
+			t.Fatalf("psql: %v\n%s", err, output)
+		}
+		if query[bool](t, db, "SELECT to_regclass('events.outbox_dead_idx') IS NOT NULL") {
+			t.Error("without ON_ERROR_STOP, psql has built an index")
+		}
+	})
+
 	t.Run("leaves no lock_timeout to the indexes that wait for old transactions, and none to the session", func(t *testing.T) {
 		t.Parallel()
 		timeout := false
-		for line := range strings.Lines(script) {
+		for line := range strings.Lines(concurrent) {
 			switch {
 			case strings.HasPrefix(line, "SET lock_timeout"):
 				timeout = true
@@ -128,7 +168,7 @@ func TestSQL(t *testing.T) {
 		if timeout {
 			t.Error("the session is left with a lock_timeout")
 		}
-		if !slices.ContainsFunc(statements(script), func(s string) bool { return strings.Contains(s, "SET lock_timeout = '1s'") }) {
+		if !slices.ContainsFunc(statements(concurrent), func(s string) bool { return strings.Contains(s, "SET lock_timeout = '1s'") }) {
 			t.Error("no statement is under a lock_timeout")
 		}
 	})

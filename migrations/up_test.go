@@ -165,13 +165,18 @@ func TestNewerSchema(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			db := pgtest.Database(t)
-			exec(t, db, statement)
+			exec(t, db, statement, "DROP INDEX events.outbox_dead_idx") // as the newer migration may have done
 			before := catalog(t, db)
+			ctx, warnings := collectWarnings(t)
+			if err := migrations.Apply(ctx, db.URL); err != nil || len(warnings) != 1 {
+				t.Fatalf("Apply: %d warnings, error %v", len(warnings), err)
+			}
+			assertSays(t, <-warnings, "newer than this build", "version 99")
+
 			_, down := migrations.Down(t.Context(), config(t, db))
 			steps, status := migrations.Status(t.Context(), config(t, db))
 			for what, err := range map[string]error{
-				"Up": migrations.Up(t.Context(), config(t, db), nil), "Down": down, "Status": status,
-				"DownAll": migrations.DownAll(t.Context(), config(t, db)),
+				"Down": down, "Status": status, "DownAll": migrations.DownAll(t.Context(), config(t, db)),
 			} {
 				if !errors.Is(err, migrations.ErrNewer) {
 					t.Errorf("%s: %v, want ErrNewer", what, err)

@@ -252,7 +252,7 @@ func explain(err error, format string, args ...any) error {
 }
 
 const pooled = `{server} seems to be a transaction pooler, which loses prepared statements ({message}, SQLSTATE {code}): ` +
-	`give the direct address in {source}, or add ` + errtext.WithoutStatements + ` to it (migrations need the direct one)`
+	`give the direct address in {source}, or add ` + errtext.WithoutStatements + ` to it`
 
 // Advice on errors of the server by SQLSTATE, while connecting and afterwards.
 // https://www.postgresql.org/docs/current/errcodes-appendix.html

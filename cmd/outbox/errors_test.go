@@ -25,7 +25,7 @@ func TestPreparedStatementsThroughAPooler(t *testing.T) {
 		t.Run("are explained ("+code+")", func(t *testing.T) {
 			t.Parallel()
 			err := addr.explain(cause)
-			for _, want := range []string{"cave:6432", "transaction pooler", "default_query_exec_mode=exec", "migrations need the direct one", "DATABASE_URL", code} {
+			for _, want := range []string{"cave:6432", "transaction pooler", "default_query_exec_mode=exec", "DATABASE_URL", code} {
 				if !strings.Contains(err.Error(), want) {
 					t.Errorf("%v does not say %s", err, want)
 				}

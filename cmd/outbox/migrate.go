@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jackc/pgx/v5"
 	"github.com/spf13/cobra"
 
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
@@ -22,7 +21,7 @@ func newMigrateCommand(a *app) *cobra.Command {
 	return group(&cobra.Command{
 		Use:   "migrate",
 		Short: "Create, update and show the schema",
-		Long:  "Create, update and show the schema. This needs the server's direct address, not that of a transaction pooler.",
+		Long:  "Create, update and show the schema. The address may be that of a transaction pooler.",
 		Example: `  outbox migrate up            create the schema, or update it
   outbox migrate status        which migrations are applied
   outbox migrate notify        when publishers send NOTIFY, and how to change it
@@ -38,25 +37,31 @@ func newMigrateUpCommand(a *app) *cobra.Command {
 can go on meanwhile. Several processes can run this at once.
 
 If a table events.outbox exists that this program did not create, it is adopted if it has the specified columns. If not,
-the command lists the differences and changes nothing.`,
+the command lists the differences and changes nothing. After an adoption, it says what it found and what comes next.
+
+A schema that another migration tool made is repaired, but only that tool updates it. A schema that is newer than this
+program stays as it is, with a warning.`,
 		Example: `  outbox migrate up
   outbox migrate up --database-url postgres://owner:secret@db.example.com/billing`,
 	}, nil, func(ctx context.Context, addr *address) error {
 		config := addr.connConfig(addr.session)
 		_, err := migrations.Status(ctx, config)
 		foreign := errors.Is(err, migrations.ErrForeignTool)
-		if err != nil && !foreign {
+		newer := errors.Is(err, migrations.ErrNewer)
+		if err != nil && !foreign && !newer {
 			return err
 		}
 		changes := 0
 		var printing error
-		err = migrations.Up(ctx, config, func(change string) {
+		err = migrations.Up(withMigrationWarnings(ctx, a), config, func(change string) {
 			changes++
 			printing = errors.Join(printing, a.printf("%s\n", change))
 		})
 		switch {
 		case err != nil:
 			return err
+		case newer:
+			return a.printf("nothing to do: the schema is newer than version %d\n", migrations.Latest)
 		case foreign:
 			return a.printf("up to date: version %d, applied by another migration tool\n", migrations.Latest)
 		case changes == 0:
@@ -64,6 +69,11 @@ the command lists the differences and changes nothing.`,
 		}
 		return printing
 	})
+}
+
+// withMigrationWarnings sends the warnings of package migrations to standard error.
+func withMigrationWarnings(ctx context.Context, a *app) context.Context {
+	return migrations.WithWarnings(ctx, func(warning string) { a.warn(warning, nil) })
 }
 
 func newMigrateDownCommand(a *app) *cobra.Command {
@@ -89,6 +99,7 @@ groups or missing subscribers, and version 17 while events are scheduled. Stop t
 		return nil
 	}
 	return onDatabase(a, cmd, check, func(ctx context.Context, addr *address) error {
+		ctx = withMigrationWarnings(ctx, a)
 		config := addr.connConfig(addr.session)
 		if all {
 			if err := migrations.DownAll(ctx, config); err != nil {
@@ -105,7 +116,7 @@ groups or missing subscribers, and version 17 while events are scheduled. Stop t
 				return usageErrorf("migrate down would take back %s, which drops events.outbox, and every event in it is lost: add --yes to confirm", steps[0].Name)
 			}
 			if steps[groupsVersion-1].AppliedAt.IsZero() {
-				if err := refuseToLoseOwed(ctx, config); err != nil {
+				if err := refuseToLoseOwed(ctx, addr); err != nil {
 					return err
 				}
 			}
@@ -123,8 +134,8 @@ const groupsVersion = 16
 
 // refuseToLoseOwed returns an error while published events wait for some subscriber, or one is
 // paused: the table that says so can be the next to go.
-func refuseToLoseOwed(ctx context.Context, config *pgx.ConnConfig) error {
-	conn, err := pgx.ConnectConfig(ctx, config)
+func refuseToLoseOwed(ctx context.Context, addr *address) error {
+	conn, err := addr.connect(ctx)
 	if err != nil {
 		return err
 	}
@@ -229,34 +240,6 @@ func newMigrateNotifyCommand(a *app) *cobra.Command {
 		}
 		return a.printf("%s\n", now)
 	})
-}
-
-func newMigrateSQLCommand(a *app) *cobra.Command {
-	var from number
-	to := number(migrations.Latest)
-	cmd := &cobra.Command{
-		Use:   "sql",
-		Short: "Print the schema as SQL, for another migration tool",
-		Long: `Print the SQL that creates the schema, for people with another migration tool. After an upgrade, --from prints only the
-new part. ` + "`outbox migrate status`" + ` shows the version that a database has.
-
-Its first lines say if it cannot run in a transaction.`,
-		Example: `  outbox migrate sql > db/migrations/V42__outbox.sql
-  outbox migrate sql --from 8 > db/migrations/V57__outbox.sql           after an upgrade of outbox
-  outbox migrate sql | psql -v ON_ERROR_STOP=1 billing`,
-		Args: noArguments,
-		RunE: func(*cobra.Command, []string) error {
-			script, err := migrations.SQL(int(from), int(to))
-			if err != nil {
-				return &usageError{err}
-			}
-			return a.printf("%s", script)
-		},
-	}
-	cmd.Flags().Var(&from, "from", "the `VERSION` that the database has; without it, the script creates the whole schema")
-	cmd.Flags().Var(&to, "to", "the `VERSION` to end at")
-	onlyAsFlags(cmd.Flags(), "from", "to")
-	return cmd
 }
 
 // explainOldSchema names the cause if a command needs an object of a migration that is missing.

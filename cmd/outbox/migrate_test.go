@@ -2,6 +2,8 @@ package main
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -74,8 +76,7 @@ func TestMigrate(t *testing.T) {
 		t.Parallel()
 		db := pgtest.EmptyDatabase(t)
 		script := execute(t, "", nil, "migrate", "sql").succeeds(t).stdout
-		// One statement at a time, like psql: the script creates indexes concurrently.
-		runScript(t, db, script)
+		execSQL(t, db, script) // as one query
 		outboxOn(t, db, strings.Fields(needing[2])...).succeeds(t)
 		if o := outboxOn(t, db, "migrate", "up").succeeds(t); o.stdout != fmt.Sprintf("up to date: version %d, applied by another migration tool\n", migrations.Latest) {
 			t.Errorf("up: %s", o.stdout)
@@ -84,6 +85,64 @@ func TestMigrate(t *testing.T) {
 			t.Errorf("status: %s", o.stdout)
 		}
 		outboxOn(t, db, "migrate", "down").fails(t, exitFailure, "applied by another migration tool")
+		execSQL(t, db, "DROP INDEX events.outbox_dead_idx")
+		if o := outboxOn(t, db, "migrate", "up").succeeds(t); !strings.HasPrefix(o.stdout, "repaired index outbox_dead_idx") {
+			t.Errorf("up, damaged: %s", o.stdout)
+		}
+	})
+	t.Run("sql takes a format, and version 0", func(t *testing.T) {
+		t.Parallel()
+		o := execute(t, "", nil, "migrate", "sql", "--format", "goose", "--from", "0").succeeds(t)
+		if !strings.Contains(o.stdout, "\n-- +goose Up\n") {
+			t.Errorf("%.300s", o.stdout)
+		}
+		execute(t, "", nil, "migrate", "sql", "--format", "flyway").fails(t, exitUsage, "is not one of plain, psql, goose")
+	})
+	t.Run("sql --dir lists its files, and says which cannot run in a transaction", func(t *testing.T) {
+		t.Parallel()
+		dir := t.TempDir()
+		line := []string{"migrate", "sql", "--from", "9", "--to", "10", "--dir", dir}
+		o := execute(t, "", nil, line...).succeeds(t)
+		const want = `00001_outbox_v10_dead_idx_1.up.sql  (cannot run in a transaction)
+00001_outbox_v10_dead_idx_1.down.sql  (cannot run in a transaction)
+00002_outbox_v10_dead_idx_2.up.sql
+00002_outbox_v10_dead_idx_2.down.sql
+`
+		if got := strings.ReplaceAll(o.stdout, dir+string(filepath.Separator), ""); got != want {
+			t.Errorf("%s", got)
+		}
+		execute(t, "", nil, line...).fails(t, exitUsage, "the folder is up to date")
+		execute(t, "", nil, "migrate", "sql", "--dir", "").fails(t, exitUsage, "--dir is empty")
+		execute(t, "", nil, "migrate", "sql", "--dir", "migrate.go").fails(t, exitFailure, "--dir", "not a directory")
+	})
+	t.Run("up accepts a newer schema, with a warning", func(t *testing.T) {
+		t.Parallel()
+		db := pgtest.Database(t)
+		execSQL(t, db, "CREATE OR REPLACE FUNCTION events.outbox_schema_version() RETURNS INTEGER LANGUAGE sql AS 'SELECT 99'")
+		o := outboxOn(t, db, "migrate", "up")
+		if o.code != exitClean || !strings.HasPrefix(o.stderr, "outbox: the outbox schema is newer than this build: it has version 99") {
+			t.Errorf("%+v", o)
+		}
+	})
+	t.Run("commands say that a table can be adopted, and up says that it was", func(t *testing.T) {
+		t.Parallel()
+		db := pgtest.EmptyDatabase(t)
+		specification, err := os.ReadFile("../../migrations/testdata/specification.sql")
+		if err != nil {
+			t.Fatal(err)
+		}
+		execSQL(t, db, "CREATE SCHEMA events;"+string(specification))
+		for _, line := range []string{"status", "doctor", "events list", "run --once --sink stdout"} {
+			o := outboxOn(t, db, arguments(line)...)
+			text := strings.Join(strings.Fields(o.stdout+o.stderr), " ")
+			if o.code == exitClean || !strings.Contains(text, "can be adopted") || !strings.Contains(text, "outbox migrate up") {
+				t.Errorf("%s: %+v", line, o)
+			}
+		}
+		o := outboxOn(t, db, "migrate", "up")
+		if o.code != exitClean || !strings.Contains(o.stdout, "adopted events.outbox with 0 events") || !strings.Contains(o.stderr, "poller") {
+			t.Errorf("%+v", o)
+		}
 	})
 	t.Run("what is missing is shown, and repaired with a line for each thing", func(t *testing.T) {
 		t.Parallel()

@@ -1,0 +1,117 @@
+package migrations
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+
+	"github.com/outbox/outbox/internal/lib/words"
+)
+
+const (
+	// adoptionVersion is the migration that adopts a table.
+	adoptionVersion = 1
+	// deadLettersVersion is the migration that changes rows of an adopted table.
+	deadLettersVersion = 2
+	// firstReleasedVersion is the oldest schema that a release has left in a database. An adopted
+	// table with an older one is in the middle of its adoption.
+	firstReleasedVersion = 15
+
+	// ownPoller is the subscriber that stands for the poller of an adopted table.
+	ownPoller = "own-poller"
+)
+
+// migrate applies the migrations after version from. If they adopt a table, it reports what they
+// found and changed, and what comes next.
+func migrate(ctx context.Context, db *sql.DB, from, tries int, report reporter) error {
+	if from < adoptionVersion {
+		if err := apply(ctx, db, adoptionVersion, tries, report.done); err != nil {
+			return err
+		}
+	}
+	adopting, err := isAdopting(ctx, db, from)
+	if err != nil {
+		return err
+	}
+	if adopting && from < deadLettersVersion {
+		if err := convertDeadLetters(ctx, db, tries, report); err != nil {
+			return err
+		}
+	}
+	if err := apply(ctx, db, Latest, tries, report.done); err != nil {
+		return err
+	}
+	if !adopting {
+		return nil
+	}
+	if err := reportAdoption(ctx, db, report.adoption); err != nil {
+		warn(ctx, "events.outbox is adopted, but its events could not be counted ("+err.Error()+"): see docs/groups.md before you start a worker")
+	}
+	return nil
+}
+
+// isAdopting reports whether the migrations after version from complete an adoption. An earlier run
+// may have begun it.
+func isAdopting(ctx context.Context, db *sql.DB, from int) (bool, error) {
+	if from >= firstReleasedVersion {
+		return false, nil
+	}
+	var adopted bool
+	if err := db.QueryRowContext(ctx, "SELECT EXISTS (SELECT FROM events.outbox_meta WHERE adopted)").Scan(&adopted); err != nil {
+		return false, fmt.Errorf("read events.outbox_meta: %w", err)
+	}
+	return adopted, nil
+}
+
+// countExhausted counts the rows that 00002_dead_letters.sql changes, by outbox_unpublished_idx.
+const countExhausted = `SELECT count(*) FROM events.outbox
+	WHERE published_at IS NULL AND retry_count >= 10 AND next_retry_at IS DISTINCT FROM 'infinity'`
+
+// convertDeadLetters applies the migration that changes rows. It reports the change at once, because
+// a later migration can fail, and the next run could not count the rows again.
+func convertDeadLetters(ctx context.Context, db *sql.DB, tries int, report reporter) error {
+	var exhausted int64
+	if err := db.QueryRowContext(ctx, countExhausted).Scan(&exhausted); err != nil {
+		return fmt.Errorf("count the dead letters: %w", err)
+	}
+	if err := apply(ctx, db, deadLettersVersion, tries, report.done); err != nil {
+		return err
+	}
+	if exhausted > 0 {
+		report.adoption(fmt.Sprintf("changed next_retry_at to infinity for %s with 10 or more attempts, which marks a dead letter",
+			words.Events(exhausted, "event")))
+	}
+	return nil
+}
+
+// countAdopted reads the whole table once. It takes no lock that publishers wait for.
+const countAdopted = `SELECT count(*), count(published_at),
+	       count(*) FILTER (WHERE published_at IS NULL AND next_retry_at IS NULL),
+	       count(*) FILTER (WHERE published_at IS NULL AND next_retry_at < 'infinity'),
+	       count(*) FILTER (WHERE published_at IS NULL AND next_retry_at = 'infinity'),
+	       EXISTS (SELECT FROM events.outbox_subscriber WHERE name = $1)
+	FROM events.outbox`
+
+// reportAdoption says what the adopted table holds, and how to go on.
+func reportAdoption(ctx context.Context, db *sql.DB, say func(string)) error {
+	var total, published, pending, retrying, dead int64
+	var hasPoller bool
+	err := db.QueryRowContext(ctx, countAdopted, ownPoller).Scan(&total, &published, &pending, &retrying, &dead, &hasPoller)
+	if err != nil {
+		return err
+	}
+	say(fmt.Sprintf("adopted events.outbox with %s: %s published, %s pending, %s in retry, %s",
+		words.Events(total, "event"), words.Count(published), words.Count(pending), words.Count(retrying), words.Events(dead, "dead letter")))
+	if dead > 0 {
+		say("its dead letters stay dead for every group until you decide: see `outbox dead list`")
+	}
+	if hasPoller {
+		say("your own poller keeps setting published_at: no named group sets it while subscriber " + ownPoller + " exists")
+		say("next: run a pilot beside the poller with `outbox run --group NAME`; a worker without a group takes over from the poller")
+		say("to cut over: stop your poller, then run `outbox subscriber forget " + ownPoller + "`")
+	} else {
+		warn(ctx, "no poller of your own is registered for events.outbox: if one reads the table, it will lose events to a named group, "+
+			"which sets published_at; stop it before you start a worker, or register it as docs/groups.md says")
+	}
+	return nil
+}

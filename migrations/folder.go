@@ -1,0 +1,192 @@
+package migrations
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// File is a file that [WriteFiles] has written.
+type File struct {
+	// Path begins with the folder.
+	Path string
+	// Transactional is false if the file builds or drops an index concurrently. The migration tool
+	// must not wrap such a file in a transaction.
+	Transactional bool
+}
+
+// WriteFiles writes the migrations after version from, up to version to, into the folder of another
+// migration tool. It creates the folder if necessary. The files build indexes concurrently, so they
+// can adopt or upgrade a large table while publishers go on.
+//
+// [FormatGoose] writes one file per step. The other formats write pairs of .up.sql and .down.sql as
+// golang-migrate reads them. Each of those can be sent as one query.
+//
+// The names continue the numbering of the folder, by sequence or by timestamp. WriteFiles never
+// overwrites a file, and leaves no file behind if it fails. It refuses a folder that has one of the
+// steps already, or the files of another format.
+func WriteFiles(dir string, format Format, from, to int) ([]File, error) {
+	if err := format.validate(); err != nil {
+		return nil, err
+	}
+	steps, err := readSources(from, to)
+	if err != nil {
+		return nil, err
+	}
+	parts, err := partsOf(format, steps)
+	if err != nil {
+		return nil, err
+	}
+	existing, err := readFolder(dir)
+	if err != nil {
+		return nil, err
+	}
+	if err := refuseOtherFormat(existing, format); err != nil {
+		return nil, err
+	}
+	if err := refuseRepeats(existing, parts); err != nil {
+		return nil, err
+	}
+	if err := os.MkdirAll(dir, 0o777); err != nil {
+		return nil, err
+	}
+	return writeParts(dir, parts, nextNumbers(existing, len(parts), time.Now()))
+}
+
+// numberedFile is a migration that a folder has already.
+type numberedFile struct {
+	path   string
+	number int64
+	width  int // of the number, with its leading zeros
+}
+
+var numberedName = regexp.MustCompile(`^(\d+)_.*\.(?:sql|go)$`)
+
+// readFolder lists the migrations in a folder. A missing folder has none.
+func readFolder(dir string) ([]numberedFile, error) {
+	entries, err := os.ReadDir(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	var existing []numberedFile
+	for _, entry := range entries {
+		found := numberedName.FindStringSubmatch(entry.Name())
+		if found == nil {
+			continue
+		}
+		path := filepath.Join(dir, entry.Name())
+		number, err := strconv.ParseInt(found[1], 10, 63) // leaves room for the next numbers
+		if err != nil {
+			return nil, fmt.Errorf("the number of %s is too large to continue", path)
+		}
+		existing = append(existing, numberedFile{path: path, number: number, width: len(found[1])})
+	}
+	return existing, nil
+}
+
+// refuseOtherFormat keeps a folder readable for its tool: goose fails on golang-migrate's files,
+// and golang-migrate silently ignores those of goose.
+func refuseOtherFormat(existing []numberedFile, format Format) error {
+	for _, file := range existing {
+		text, err := os.ReadFile(file.path)
+		if err != nil {
+			return err
+		}
+		isGoose := bytes.Contains(bytes.ToLower(text), []byte("+goose up"))
+		switch {
+		case isGoose && format != FormatGoose:
+			return fmt.Errorf("%s is a goose migration: add --format goose", file.path)
+		case !isGoose && format == FormatGoose && strings.HasSuffix(file.path, upExtension):
+			return fmt.Errorf("%s is not a goose migration: leave out --format goose", file.path)
+		}
+	}
+	return nil
+}
+
+// refuseRepeats names the newest step that the folder has already.
+func refuseRepeats(existing []numberedFile, parts []part) error {
+	for _, p := range slices.Backward(parts) {
+		for _, file := range existing {
+			if !strings.HasSuffix(file.path, "_"+p.title+p.contents[0].extension) {
+				continue
+			}
+			if p.version == parts[len(parts)-1].version {
+				return fmt.Errorf("%s is the step to version %d: the folder is up to date", file.path, p.version)
+			}
+			return fmt.Errorf("%s is the step to version %d: add --from %[2]d for the steps after it", file.path, p.version)
+		}
+	}
+	return nil
+}
+
+// timestampLayout is how goose, golang-migrate and Rails number by time, in UTC.
+const timestampLayout = "20060102150405"
+
+// nextNumbers returns count numbers that follow those of a folder. Timestamps end at now if there is
+// room, so that the team's next migration comes after them.
+func nextNumbers(existing []numberedFile, count int, now time.Time) []string {
+	highest := numberedFile{width: 5}
+	for _, file := range existing {
+		if file.number >= highest.number {
+			highest = file
+		}
+	}
+	numbers := make([]string, count)
+	newest, err := time.Parse(timestampLayout, strconv.FormatInt(highest.number, 10))
+	if err != nil {
+		for i := range numbers {
+			numbers[i] = fmt.Sprintf("%0*d", highest.width, highest.number+int64(i)+1)
+		}
+		return numbers
+	}
+	start := now.UTC().Add(-time.Duration(count) * time.Second)
+	if start.Before(newest) {
+		start = newest
+	}
+	for i := range numbers {
+		numbers[i] = start.Add(time.Duration(i+1) * time.Second).Format(timestampLayout)
+	}
+	return numbers
+}
+
+// writeParts writes all files, or none.
+func writeParts(dir string, parts []part, numbers []string) ([]File, error) {
+	var written []File
+	for i, p := range parts {
+		for _, c := range p.contents {
+			path := filepath.Join(dir, numbers[i]+"_"+p.title+c.extension)
+			if err := writeNewFile(path, c.text); err != nil {
+				for _, file := range written {
+					_ = os.Remove(file.Path) // the first error says what is wrong with the folder
+				}
+				return nil, err
+			}
+			written = append(written, File{Path: path, Transactional: p.transactional})
+		}
+	}
+	return written, nil
+}
+
+func writeNewFile(path, text string) error {
+	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o666)
+	if err != nil {
+		return err
+	}
+	_, err = file.WriteString(text)
+	err = errors.Join(err, file.Close())
+	if err != nil {
+		_ = os.Remove(path) // half a migration is worse than none
+	}
+	return err
+}

@@ -1,0 +1,115 @@
+package migrations
+
+import (
+	"fmt"
+	"io/fs"
+	"regexp"
+	"strings"
+)
+
+// source is one embedded goose file, taken apart so that it can be written for other tools.
+type source struct {
+	version       int
+	name          string // of the file, such as 00004_retry_aggregate_idx.sql
+	text          string // the whole file
+	up, down      string // its two parts, with their annotations
+	transactional bool   // false if it builds or drops an index concurrently
+}
+
+const (
+	gooseUp            = "-- +goose Up\n"
+	gooseDown          = "-- +goose Down\n"
+	gooseBegin         = "-- +goose StatementBegin\n"
+	gooseEnd           = "-- +goose StatementEnd\n"
+	gooseNoTransaction = "-- +goose NO TRANSACTION\n"
+)
+
+// readSources returns the migrations after version from, up to version to.
+func readSources(from, to int) ([]source, error) {
+	if from < 0 || to > Latest || from >= to {
+		return nil, fmt.Errorf("there is no step from version %d to %d: this build knows versions up to %d", from, to, Latest)
+	}
+	steps, err := sources()
+	if err != nil {
+		return nil, err
+	}
+	var list []source
+	for _, step := range steps[from:to] {
+		content, err := fs.ReadFile(files, step.Name)
+		if err != nil {
+			return nil, err
+		}
+		text := strings.ReplaceAll(string(content), "\r\n", "\n") // Git can convert a checkout
+		up, down, _ := strings.Cut(text, gooseDown)
+		list = append(list, source{
+			version:       int(step.Version),
+			name:          step.Name,
+			text:          text,
+			up:            up,
+			down:          down,
+			transactional: !strings.Contains(text, gooseNoTransaction),
+		})
+	}
+	return list, nil
+}
+
+// title returns the file's name without its number and extension.
+func (s source) title() string {
+	_, title, _ := strings.Cut(strings.TrimSuffix(s.name, ".sql"), "_")
+	return title
+}
+
+// statement is one SQL statement with its semicolon, and without the comments before it.
+type statement string
+
+// splitStatements cuts a part of a goose file where goose does: after a line that ends with a
+// semicolon, except between StatementBegin and StatementEnd.
+func splitStatements(part string) []statement {
+	var list []statement
+	var pending strings.Builder
+	enclosed := false
+	for line := range strings.Lines(part) {
+		trimmed := strings.TrimSpace(line)
+		complete := false
+		switch {
+		case line == gooseBegin:
+			enclosed = true
+		case line == gooseEnd:
+			enclosed = false
+			complete = true
+		case pending.Len() == 0 && (trimmed == "" || strings.HasPrefix(trimmed, "--")):
+		default:
+			pending.WriteString(line)
+			code, _, _ := strings.Cut(trimmed, " --")
+			complete = !enclosed && strings.HasSuffix(strings.TrimSpace(code), ";")
+		}
+		if complete {
+			list = append(list, statement(pending.String()))
+			pending.Reset()
+		}
+	}
+	return list
+}
+
+var concurrentIndex = regexp.MustCompile(`^(?:CREATE (?:UNIQUE )?|DROP )INDEX CONCURRENTLY (?:IF EXISTS )?(?:events\.)?(\w+)`)
+
+// index returns the name of the index that the statement builds or drops concurrently, or "".
+func (s statement) index() string {
+	found := concurrentIndex.FindStringSubmatch(string(s))
+	if found == nil {
+		return ""
+	}
+	return found[1]
+}
+
+// buildsIndex reports whether the statement is a CREATE INDEX CONCURRENTLY.
+func (s statement) buildsIndex() bool {
+	return s.index() != "" && strings.HasPrefix(string(s), "CREATE")
+}
+
+var annotation = regexp.MustCompile(`(?m)^-- \+goose .*\n`)
+
+// withoutAnnotations returns a part of a goose file as SQL for one transaction.
+func withoutAnnotations(part string) string {
+	return strings.TrimSpace(annotation.ReplaceAllString(part, "")) + "\n"
+}
