@@ -21,7 +21,7 @@ TEST     = go test -vet=off -parallel $(PARALLEL)
 REPORT   = bin/testreport -vet=off -parallel $(PARALLEL)
 
 .DEFAULT_GOAL := help
-.PHONY: help demo test test/race test/matrix test/peers test/install test/modules test/compat test/databases test/failover test/pooled test/faults test/deploy test/upgrade chaos stress bench bench/compare bench/table bench/report bench/costs bench/peers lint lint/ci fmt generate generate/check tidy build build/checks release
+.PHONY: help demo test test/race test/matrix test/peers test/tools test/install test/modules test/compat test/databases test/failover test/pooled test/faults test/deploy test/upgrade chaos stress bench bench/compare bench/table bench/report bench/costs bench/peers lint lint/ci fmt generate generate/check tidy build build/checks release
 
 help: ## show this list
 	@awk 'BEGIN {FS = ":.*## "} /^[a-z\/]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -53,6 +53,9 @@ test/matrix: bin/testreport ## run all tests on several versions of PostgreSQL (
 
 test/peers: ## check that the libraries that are measured beside it still work
 	cd bench/peers && GOWORK=off go test -timeout 5m ./...
+
+test/tools: ## run the SQL of `outbox migrate sql` with goose, golang-migrate and sqlc, in a module of its own
+	cd migrations/tooltest && GOWORK=off $(TEST) -timeout 5m ./...
 
 test/modules: ## check that the modules are tidy, and install from git with and without a release
 	tools/check-modules.sh
@@ -115,6 +118,7 @@ lint: ## vet, staticcheck, gofumpt
 	for example in examples/consumers/go examples/receivers; do go vet $$example/*.go && $$($(TOOL) -n staticcheck) $$example/*.go || exit 1; done
 	cd bench/peers && export GOWORK=off CGO_ENABLED=0 && go vet ./... && go tool -modfile=../../tools/go.mod staticcheck ./...
 	cd deploy/check && export GOWORK=off CGO_ENABLED=0 && go vet ./... && go tool -modfile=../../tools/go.mod staticcheck ./...
+	cd migrations/tooltest && export GOWORK=off CGO_ENABLED=0 && go vet ./... && go tool -modfile=../../tools/go.mod staticcheck ./...
 	cd tools/compat && export GOWORK=off CGO_ENABLED=0 && go vet ./... && go tool -modfile=../go.mod staticcheck ./...
 	@unformatted=$$($(TOOL) gofumpt -l .); \
 	if [ -n "$$unformatted" ]; then echo "gofumpt would change:"; echo "$$unformatted"; exit 1; fi
@@ -142,7 +146,7 @@ build: ## build bin/outbox
 
 build/checks: # fills the build cache for the last steps of .ci/run
 	$(TOOL) -n sqlc > /dev/null
-	for module in bench/peers deploy/check tools/compat; do GOWORK=off go -C $$module list -export -test ./... > /dev/null || exit 1; done
+	for module in bench/peers deploy/check migrations/tooltest tools/compat; do GOWORK=off go -C $$module list -export -test ./... > /dev/null || exit 1; done
 
 release: ## commit and tag a release of all modules, and push nothing (VERSION=v1.2.3)
 	tools/release.sh '$(VERSION)'

@@ -1,0 +1,81 @@
+package tooltest
+
+import (
+	"encoding/json"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/outbox/outbox/migrations"
+)
+
+const queries = `-- name: Publish :exec
+SELECT events.publish($1, $2::text, $3, $4);
+
+-- name: Unpublished :many
+SELECT id, payload FROM events.outbox WHERE published_at IS NULL;
+`
+
+// TestSQLC generates a service's queries from each form of the schema. One call of sqlc does all of
+// them, because its start takes seconds.
+func TestSQLC(t *testing.T) {
+	t.Parallel()
+	root := t.TempDir()
+	writeFile(t, root, "queries.sql", queries)
+	var packages []string
+	folder := func(name string) string {
+		packages = append(packages, name)
+		dir := filepath.Join(root, name)
+		if err := os.Mkdir(dir, 0o700); err != nil {
+			t.Fatal(err)
+		}
+		return dir
+	}
+	for _, format := range []migrations.Format{migrations.FormatPlain, migrations.FormatGoose} {
+		writeScript(t, folder(string(format)+"script"), "00001_outbox.sql", format, 0, migrations.Latest)
+		writeSteps(t, folder(string(format)+"steps"), format, 0, migrations.Latest)
+	}
+	adopted := folder("adopted")
+	writeFile(t, adopted, "00001_table.sql", "-- +goose Up\n"+specification(t))
+	writeScript(t, adopted, "00002_outbox.sql", migrations.FormatGoose, 0, migrations.Latest)
+	writeFile(t, root, "sqlc.json", sqlcConfig(t, packages))
+
+	sqlc := exec.CommandContext(t.Context(), "go", "tool", "-modfile=tools/go.mod", "sqlc", "generate", "-f", filepath.Join(root, "sqlc.json"))
+	sqlc.Dir = "../.."
+	sqlc.Env = append(os.Environ(), "GOWORK=off", "CGO_ENABLED=0")
+	if output, err := sqlc.CombinedOutput(); err != nil {
+		t.Fatalf("sqlc: %v\n%s", err, output)
+	}
+	for _, name := range packages {
+		code, err := os.ReadFile(filepath.Join(root, "generated", name, "queries.sql.go"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if strings.Contains(string(code), "interface{}") {
+			t.Errorf("%s: sqlc does not know the types:\n%s", name, code)
+		}
+	}
+}
+
+// sqlcConfig returns a configuration that generates a package from each folder.
+func sqlcConfig(t *testing.T, folders []string) string {
+	t.Helper()
+	type entry struct {
+		Engine  string                       `json:"engine"`
+		Schema  string                       `json:"schema"`
+		Queries string                       `json:"queries"`
+		Gen     map[string]map[string]string `json:"gen"`
+	}
+	var entries []entry
+	for _, name := range folders {
+		options := map[string]string{"out": "generated/" + name, "sql_package": "pgx/v5"}
+		entries = append(entries, entry{"postgresql", name, "queries.sql", map[string]map[string]string{"go": options}})
+	}
+	list, err := json.Marshal(entries)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return `{"version": "2", "sql": ` + string(list) + "}"
+}
