@@ -40,6 +40,9 @@ type DB struct {
 // migrate makes the service's own tables; nil makes none. It runs once in a test binary, and each
 // test gets a copy of the result. A function that captures variables runs for each call, because it
 // can do something else each time.
+//
+// migrate first gets a database that has the outbox. If it fails there, it gets an empty one, so it
+// may make schema events or the outbox itself. If it fails on both, the test shows both errors.
 func New(t testing.TB, migrate func(ctx context.Context, databaseURL string) error) *DB {
 	t.Helper()
 	server, err := testdb.Shared()

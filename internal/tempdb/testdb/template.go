@@ -3,9 +3,11 @@ package testdb
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 	"unsafe"
 
+	"github.com/outbox/outbox/internal/lib/pgsession"
 	"github.com/outbox/outbox/migrations"
 )
 
@@ -32,31 +34,58 @@ func (s *Server) template(ctx context.Context, migrate Migrate) (string, error) 
 		s.templates[address] = made
 	}
 	s.mu.Unlock()
-	made.once.Do(func() { made.name, made.err = s.makeTemplate(ctx, migrate) })
+	made.once.Do(func() {
+		made.err = errMigrateEnded // stays if migrate does not return
+		made.name, made.err = s.makeTemplate(ctx, migrate)
+	})
 	return made.name, made.err
 }
 
+var errMigrateEnded = errors.New("the service's migrations panicked or ended the first test that ran them: see that test's failure")
+
+// makeTemplate runs a service's migrations on a database that has the outbox. If they fail there,
+// they may make schema events or the outbox themselves, so they get an empty database.
 func (s *Server) makeTemplate(ctx context.Context, migrate Migrate) (string, error) {
 	if migrate == nil {
-		return s.make(ctx, "template0", migrations.Apply)
+		return s.make(ctx, "template0", migrateOutbox)
 	}
 	outbox, err := s.template(ctx, nil)
 	if err != nil {
 		return "", err
 	}
-	name, err := s.make(ctx, outbox, migrate)
-	if err == nil {
+	name, afterOutbox := s.make(ctx, outbox, migrate)
+	if afterOutbox == nil {
 		return name, nil
 	}
-	// Perhaps the service's own migrations make the outbox: see "Another migration tool" in
-	// docs/schema.md.
-	name, err2 := s.make(ctx, "template0", func(ctx context.Context, url string) error {
-		return errors.Join(migrate(ctx, url), migrations.Apply(ctx, url))
+
+	migrated := false
+	name, onEmpty := s.make(ctx, "template0", func(ctx context.Context, url string) error {
+		if err := migrate(ctx, url); err != nil {
+			return err
+		}
+		migrated = true
+		return migrateOutbox(ctx, url)
 	})
-	if err2 != nil {
-		return "", err
+	switch {
+	case onEmpty == nil:
+		return name, nil
+	case migrated:
+		return "", fmt.Errorf("the service's migrations make an outbox that this version of the library cannot use: %w", onEmpty)
+	case onEmpty.Error() == afterOutbox.Error():
+		return "", fmt.Errorf("the service's migrations: %w", onEmpty)
 	}
-	return name, nil
+	// Only the service's authors know which of the two databases their migrations expect.
+	return "", fmt.Errorf("the service's migrations fail\n  on an empty database: %w\n  on a database that has the outbox: %w", onEmpty, afterOutbox)
+}
+
+// migrateOutbox is migrations.Apply without its log lines, which are advice for an operator.
+func migrateOutbox(ctx context.Context, databaseURL string) error {
+	config, err := pgsession.ParseAddress(databaseURL)
+	if err != nil {
+		return err
+	}
+	quiet := migrations.WithWarnings(ctx, func(string) {})
+	return migrations.Up(quiet, config.ConnConfig, nil)
 }
 
 // make copies a template, and lets migrate change the copy. Nobody can connect to it afterwards:
