@@ -34,10 +34,11 @@ func check(workFile, baselineFile string, update bool) error {
 	if err != nil {
 		return err
 	}
-	current, err := loadWorkspace(workFile)
+	code, err := loadWorkspace(workFile, baselinePaths(text))
 	if err != nil {
 		return err
 	}
+	current := code.packages
 	promised, err := readBaseline(text, current)
 	if err != nil {
 		return fmt.Errorf("read %s: %w", baselineFile, err)
@@ -51,7 +52,8 @@ func check(workFile, baselineFile string, update bool) error {
 	if !update {
 		return nil
 	}
-	if text, err = writeBaseline(current); err != nil {
+	text, err = writeBaseline(current, slices.Concat(code.borrowed, internalNames(promised)))
+	if err != nil {
 		return err
 	}
 	return os.WriteFile(baselineFile, text, 0o644)

@@ -37,6 +37,13 @@ func Publish(id int64) {}
 package row
 type Event struct{ Payload []byte }
 func Insert() {}
+-- internal/label/label.go --
+package label
+type Set struct{ Limit int }
+func New() Set { return Set{} }
+func Clean(text string) {}
+func Unused() {}
+func ForProgram() {}
 -- db/eventsdb/db.go --
 package eventsdb
 func Fetch() {}
@@ -50,6 +57,14 @@ go 1.26.0
 package metrics
 import "` + module + `"
 func Observe(outbox.Health) {}
+-- metrics/labels.go --
+package metrics
+import "` + module + `/internal/label"
+func init() { label.Clean(""); _ = label.New().Limit }
+-- metrics/cmd/main.go --
+package main
+import "` + module + `/internal/label"
+func main() { label.ForProgram() }
 `
 
 // checkTree unpacks a workspace and checks it. It returns the baseline as it is afterwards.
@@ -88,6 +103,11 @@ func TestCheck(t *testing.T) {
 		{"new field", "Running bool", "Running, Ready bool", ""},
 		{"private field", "stop func()", "stops []int", ""},
 		{"internal function", "Insert", "insert", ""},
+		{"internal function that no other module uses", "Unused", "unused", ""},
+		{"internal function that only a program uses", "ForProgram", "ForCommand", ""},
+		{"internal function that another module uses", "Clean", "Tidy", "label: Clean: removed"},
+		{"internal field that another module uses", "Limit", "Most", "Set.Limit: removed"},
+		{"internal package that another module uses", "internal/label", "internal/lib/label", "label: package removed"},
 		{"generated query", "Fetch", "fetch", ""},
 		{"newer schema", "= 15", "= 16", ""},
 		{"older schema", "= 15", "= 14", "Latest: value changed"},
@@ -109,7 +129,7 @@ func TestCheck(t *testing.T) {
 			if !strings.Contains(released, tt.old) {
 				t.Fatalf("the workspace lacks %q", tt.old)
 			}
-			after, err := checkTree(t, strings.Replace(released, tt.old, tt.new, 1), baseline, true)
+			after, err := checkTree(t, strings.ReplaceAll(released, tt.old, tt.new), baseline, true)
 			if (err == nil) != (tt.want == "") || err != nil && !strings.Contains(err.Error(), tt.want) {
 				t.Errorf("got %v, want %q", err, tt.want)
 			}
@@ -117,5 +137,19 @@ func TestCheck(t *testing.T) {
 				t.Error("the update has dropped a promise")
 			}
 		})
+	}
+}
+
+// A released module goes on using an internal name after today's modules have stopped.
+func TestUpdateKeepsBorrowedNames(t *testing.T) {
+	t.Parallel()
+	baseline, err := checkTree(t, released, nil, true)
+	if err != nil {
+		t.Fatal(err)
+	}
+	independent := strings.Replace(released, "-- metrics/labels.go --", "-- metrics/labels.txt --", 1)
+	after, err := checkTree(t, independent, baseline, true)
+	if err != nil || !bytes.Equal(after, baseline) {
+		t.Errorf("the baseline has become (%v):\n%s", err, after)
 	}
 }

@@ -10,6 +10,15 @@ import (
 	"golang.org/x/tools/txtar"
 )
 
+// baselinePaths returns the import paths of a baseline's packages.
+func baselinePaths(text []byte) []string {
+	var paths []string
+	for _, f := range txtar.Parse(text).Files {
+		paths = append(paths, f.Name)
+	}
+	return paths
+}
+
 // readBaseline type-checks the text of [writeBaseline]. Other people's packages come from current.
 func readBaseline(text []byte, current packageSet) (packageSet, error) {
 	r := &reader{sources: make(map[string][]byte), checked: make(packageSet), current: current}

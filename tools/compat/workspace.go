@@ -27,21 +27,37 @@ func public(p *types.Package) bool {
 	return ours(p) && p.Name() != "main" && !unpromised.MatchString(strings.TrimPrefix(p.Path(), module)+"/")
 }
 
-// loadWorkspace returns the packages of all modules of a go.work file, and their dependencies.
-func loadWorkspace(workFile string) (packageSet, error) {
+// workspace is the code of all modules of a go.work file.
+type workspace struct {
+	packages packageSet // the public ones, those of the baseline, and their dependencies
+	borrowed []name     // see [borrowedNames]
+}
+
+// loadWorkspace loads a workspace. promised has the import paths of the baseline, which count even
+// if no public package imports them any more.
+func loadWorkspace(workFile string, promised []string) (workspace, error) {
 	workFile, err := filepath.Abs(workFile)
 	if err != nil {
-		return nil, err
+		return workspace{}, err
 	}
 	config := &packages.Config{
-		Mode: packages.NeedName | packages.NeedImports | packages.NeedDeps,
+		Mode: packages.NeedName | packages.NeedModule | packages.NeedImports | packages.NeedDeps,
 		Dir:  filepath.Dir(workFile), Env: append(os.Environ(), "GOWORK="+workFile),
 	}
-	roots, err := packages.Load(config, "work")
+	all, err := packages.Load(config, "work")
 	if err != nil {
-		return nil, fmt.Errorf("list the packages: %w", err)
+		return workspace{}, fmt.Errorf("list the packages: %w", err)
 	}
-	roots = slices.DeleteFunc(roots, func(p *packages.Package) bool { return !public(types.NewPackage(p.PkgPath, p.Name)) })
+	var libraries, roots []*packages.Package
+	for _, p := range all {
+		isPublic := public(types.NewPackage(p.PkgPath, p.Name))
+		if isPublic {
+			libraries = append(libraries, p)
+		}
+		if isPublic || slices.Contains(promised, p.PkgPath) {
+			roots = append(roots, p)
+		}
+	}
 	// With NeedDeps, every dependency would be checked from source. Asked for by name, each comes
 	// from the build cache.
 	var paths []string
@@ -57,5 +73,9 @@ func loadWorkspace(workFile string) (packageSet, error) {
 			errs = append(errs, p.Errors[0])
 		}
 	}
-	return set, errors.Join(errs...)
+	if err := errors.Join(errs...); err != nil {
+		return workspace{}, err
+	}
+	borrowed, err := borrowedNames(*config, libraries)
+	return workspace{set, borrowed}, err
 }

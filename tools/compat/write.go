@@ -14,8 +14,9 @@ import (
 )
 
 // writeBaseline returns the public API as Go declarations with empty bodies, a section per package.
-// Unlike the compiler's export data, people and later versions of Go can read that.
-func writeBaseline(current packageSet) ([]byte, error) {
+// Unlike the compiler's export data, people and later versions of Go can read that. The
+// internal names are added to it.
+func writeBaseline(current packageSet, internal []name) ([]byte, error) {
 	w := make(writer)
 	for _, path := range slices.Sorted(maps.Keys(current)) {
 		if p := current[path]; public(p) {
@@ -26,6 +27,9 @@ func writeBaseline(current packageSet) ([]byte, error) {
 				}
 			}
 		}
+	}
+	for _, n := range internal {
+		w.declare(current[n.path].Scope().Lookup(n.identifier))
 	}
 	archive := &txtar.Archive{Comment: []byte("Written by tools/compat/check.sh --update.\n\n")}
 	for _, path := range slices.Sorted(maps.Keys(w)) {
