@@ -87,13 +87,24 @@ func (r release) restore(dump string) {
 	conn := r.db.Connect(r) // the script changes the settings of its session
 	_, err = conn.Exec(r.Context(), string(script))
 	r.must(err)
+	r.exec(storedRows + "; CREATE TABLE restored AS SELECT * FROM stored_rows()")
 	r.must(migrations.Up(r.Context(), conn.Config(), func(line string) {
 		// The dumps have no privileges, so PUBLIC may execute every function.
 		if !strings.HasPrefix(line, "applied ") && !strings.Contains(line, "EXECUTE on function") {
 			r.Errorf("the restored schema counts as damaged: %s", line)
 		}
 	}))
+	r.must(r.none("lost or changed by the migrations", `WITH migrated AS MATERIALIZED (SELECT * FROM stored_rows())
+		SELECT * FROM restored r WHERE NOT EXISTS (SELECT FROM migrated m WHERE m.relation = r.relation AND m.content @> r.content)`))
 }
+
+// storedRows creates a function that returns every row of the outbox and the audit as JSON.
+const storedRows = `CREATE FUNCTION stored_rows() RETURNS TABLE (relation TEXT, content JSONB) LANGUAGE plpgsql AS $$
+	BEGIN
+		FOR relation IN SELECT schemaname || '.' || tablename FROM pg_tables WHERE schemaname IN ('events', 'audit') LOOP
+			RETURN QUERY EXECUTE format('SELECT %L::text, to_jsonb(t) FROM %s t', relation, relation);
+		END LOOP;
+	END $$`
 
 func (r release) receiveAgain() {
 	rows, _ := r.db.Pool.Query(r.Context(), "SELECT source, id FROM events.outbox_received")
@@ -125,26 +136,50 @@ func (r release) startWorker() {
 	pgtest.Run(r, worker)
 }
 
+// startGroups starts a worker for each named group. The writer gives each one subscriber of Paid.
+func (r release) startGroups() {
+	const call = "INSERT INTO calls VALUES (DEFAULT, $1, $2, $3, 'today')"
+	rows, _ := r.db.Pool.Query(r.Context(), "SELECT name FROM events.outbox_subscriber WHERE group_name <> ''")
+	names, err := pgx.CollectRows(rows, pgx.RowTo[string])
+	r.must(err)
+	for _, name := range names {
+		group, subscriber, _ := strings.Cut(name, "/")
+		worker, err := outbox.NewWorker(outbox.Config{DatabaseURL: r.db.URL, Group: group})
+		r.must(err)
+		r.must(worker.Subscribe("Paid", subscriber, outbox.HandlerFunc(func(ctx context.Context, e *outbox.Event) error {
+			_, err := r.db.Pool.Exec(ctx, call, name, e.ID, e.PublicID)
+			return err
+		})))
+		pgtest.Run(r, worker)
+	}
+}
+
 // deliver checks that each subscriber gets once, and in order, what the release has not given it.
 func (r release) deliver() {
 	r.exec(`UPDATE events.outbox SET next_retry_at = now() WHERE next_retry_at < 'infinity';
 		UPDATE events.outbox_owed SET next_retry_at = now() WHERE next_retry_at < 'infinity';
+		UPDATE events.outbox_scheduled SET due_at = now();
+		CREATE TABLE scheduled AS SELECT aggregate_id, event_type, payload FROM events.outbox_scheduled;
+		CREATE TABLE subscribers AS VALUES ('mail'), ('ledger') UNION SELECT name FROM events.outbox_subscriber;
 		CREATE TABLE paused AS SELECT name FROM events.outbox_subscriber WHERE paused_at IS NOT NULL;
 		CREATE VIEW parts AS
 		SELECT o.id, o.aggregate_type, s.name, count(*) FILTER (WHERE c.outcome IN ('ok', 'committed', 'today')) AS got,
 			count(*) FILTER (WHERE c.outcome = 'dead') > 0 AS dead
-		FROM events.outbox o JOIN (VALUES ('mail'), ('ledger')) s (name) ON s.name = 'mail' OR o.event_type = 'Paid'
+		FROM events.outbox o JOIN subscribers s (name) ON s.name = 'mail' OR o.event_type = 'Paid'
 		LEFT JOIN calls c ON c.event_id = o.id AND c.subscriber = s.name
 		WHERE o.aggregate_type <> 'discarded' GROUP BY o.id, s.name`)
 	wait := func() {
 		pgtest.Eventually(r, func() error {
 			return r.none("still waiting", `SELECT id FROM parts WHERE got = 0 AND NOT dead AND name NOT IN (TABLE paused)
 				UNION SELECT id FROM events.outbox WHERE published_at IS NULL AND next_retry_at IS DISTINCT FROM 'infinity' AND NOT EXISTS (TABLE paused)
-				UNION SELECT outbox_id FROM events.outbox_owed WHERE next_retry_at < 'infinity' AND subscriber NOT IN (TABLE paused)`)
+				UNION SELECT outbox_id FROM events.outbox_owed WHERE next_retry_at < 'infinity' AND subscriber NOT IN (TABLE paused)
+				UNION SELECT 0 FROM events.outbox_scheduled`)
 		})
 	}
 	r.startWorker()
+	r.startGroups()
 	wait()
+	r.must(r.none("scheduled and not published", "TABLE scheduled EXCEPT SELECT aggregate_id, event_type, payload FROM events.outbox"))
 	r.must(r.none("called in a pause", "SELECT * FROM calls WHERE outcome = 'today' AND subscriber IN (TABLE paused)"))
 
 	r.must(admin.Resume(r.Context(), r.db.Pool, "mail", admin.Order{}))

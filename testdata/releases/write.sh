@@ -20,6 +20,7 @@ git -C "$here/../.." archive "$release" | tar -x -C "$build"
 cp -r "$here/writer" "$build"
 cd "$build"
 [ -d inbox ] || rm writer/schema15.go
+[ -f migrations/00018_erase.sql ] || rm writer/schema18.go
 go build -o bin/ ./cmd/outbox ./writer
 PATH=$build/bin:$PATH
 
