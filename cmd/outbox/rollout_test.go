@@ -35,6 +35,7 @@ type delivery struct {
 type rollout struct {
 	*testing.T
 	db                *pgtest.DB
+	oldSchema         int // the version that the old release makes
 	url               string
 	stopLoad          func()
 	workers, troubles int
@@ -51,9 +52,9 @@ type rollout struct {
 	failed, rejected map[delivery]int
 }
 
-func newRollout(t *testing.T, old build) *rollout {
+func newRollout(t *testing.T, old build, oldSchema int) *rollout {
 	r := &rollout{
-		T: t, db: pgtest.EmptyDatabase(t), aggregateOf: map[int64]string{},
+		T: t, db: pgtest.EmptyDatabase(t), oldSchema: oldSchema, aggregateOf: map[int64]string{},
 		mended: map[string]bool{}, byWorker: map[string]int{}, failed: map[delivery]int{}, rejected: map[delivery]int{},
 	}
 	server := httptest.NewServer(r)
@@ -81,6 +82,19 @@ func (r *rollout) publish(aggregate int, eventType string) (id int64) {
 	}
 	r.aggregateOf[id] = key
 	return id
+}
+
+// publishScheduled schedules the only event of an aggregate, and waits until a worker has moved it.
+func (r *rollout) publishScheduled() {
+	r.Helper()
+	r.db.Exec(r.T, "SELECT events.schedule('reminder', now(), 'reminder', 1, 'Paid')")
+	var id int64
+	pgtest.Eventually(r, func() error {
+		return r.db.Pool.QueryRow(r.Context(), "SELECT id FROM events.outbox WHERE aggregate_type = 'reminder'").Scan(&id)
+	})
+	r.publishing.Lock()
+	defer r.publishing.Unlock()
+	r.aggregateOf[id] = "reminder"
 }
 
 // ServeHTTP receives at /SINK. Events of two types fail until they are mended.

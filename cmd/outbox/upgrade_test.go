@@ -10,40 +10,58 @@ import (
 	"github.com/outbox/outbox/migrations"
 )
 
-var upgrade = flag.Bool("upgrade", false, "run TestUpgrade, which builds the last release from the git history")
+var upgrade = flag.Bool("upgrade", false, "run TestUpgrade, which builds past releases from the git history")
 
-const (
-	lastRelease = "d6a5c46"
-	lastSchema  = 15
-)
+// pastRelease is a release that users upgrade from.
+type pastRelease struct {
+	commit  string
+	schema  int
+	stories map[string]func(r *rollout, old build)
+}
 
-// TestUpgrade replaces the last release by this build and back, while events are published.
-func TestUpgrade(t *testing.T) {
-	if !*upgrade {
-		t.Skip("make test/upgrade runs it")
-	}
-	old := buildRelease(t)
-	for name, story := range map[string]func(*rollout, build){
+// pastReleases has the stories that each release is upgraded by. Each story costs CI some seconds,
+// so a release has only those that depend on its own code or schema.
+var pastReleases = []pastRelease{
+	{"d6a5c46", 15, map[string]func(*rollout, build){
 		"one subscriber":           upgradeOne,
 		"several subscribers":      upgradeSeveral,
 		"back to stay":             func(r *rollout, old build) { rollBack(r, old, false) },
 		"back and forward again":   func(r *rollout, old build) { rollBack(r, old, true) },
 		"old beside a named group": oldBesideGroup,
 		"into a group and back":    intoGroupAndBack,
-	} {
-		t.Run(name, func(t *testing.T) {
+	}},
+	{"eef4229", 18, map[string]func(*rollout, build){
+		"one subscriber": upgradeOne,
+		"named groups":   upgradeGroups,
+		"back to stay":   func(r *rollout, old build) { rollBack(r, old, false) },
+	}},
+}
+
+// TestUpgrade replaces each past release by this build and back, while events are published.
+func TestUpgrade(t *testing.T) {
+	if !*upgrade {
+		t.Skip("make test/upgrade runs it")
+	}
+	for _, release := range pastReleases {
+		t.Run(release.commit, func(t *testing.T) {
+			old := buildRelease(t, release.commit) // before any story runs, which it would starve
 			t.Parallel()
-			story(newRollout(t, old), old)
+			for name, story := range release.stories {
+				t.Run(name, func(t *testing.T) {
+					t.Parallel()
+					story(newRollout(t, old, release.schema), old)
+				})
+			}
 		})
 	}
 }
 
-func buildRelease(t *testing.T) build {
+func buildRelease(t *testing.T, commit string) build {
 	dir := t.TempDir()
 	cmd := exec.CommandContext(t.Context(), "sh", "-ec",
-		`git -C ../.. archive "$1" | tar -x -C "$2"; cd "$2"; go build -trimpath -o bin/ ./cmd/outbox`, "sh", lastRelease, dir)
+		`git -C ../.. archive "$1" | tar -x -C "$2"; cd "$2"; go build -trimpath -o bin/ ./cmd/outbox`, "sh", commit, dir)
 	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("build release %s, which the git history must have: %v\n%s", lastRelease, err, out)
+		t.Fatalf("build release %s, which the git history must have: %v\n%s", commit, err, out)
 	}
 	return build(filepath.Join(dir, "bin", "outbox"))
 }
@@ -109,7 +127,7 @@ func rollBack(r *rollout, old build, forward bool) {
 		second.stop()
 		r.flows(third, "a")
 	} else {
-		for range migrations.Latest - lastSchema {
+		for range migrations.Latest - r.oldSchema {
 			r.do(thisBuild, "migrate down")
 		}
 		r.do(old, "migrate up")
@@ -146,9 +164,32 @@ func intoGroupAndBack(r *rollout, old build) {
 	r.flows(second, "a")
 	second.stop()
 	r.do(thisBuild, "group rename billing ''")
-	for range migrations.Latest - lastSchema {
+	for range migrations.Latest - r.oldSchema {
 		r.do(thisBuild, "migrate down")
 	}
 	r.flows(r.worker(old, "", "a"), "a")
 	r.finish(old, "a")
+}
+
+// Named groups are upgraded one by one. One of them is down during the migration. The workers have
+// a role without function grants, which must still be able to publish scheduled events.
+func upgradeGroups(r *rollout, old build) {
+	role, asWorker := r.db.AsRole(r.T)
+	r.db.Exec(r.T, fmt.Sprintf(`GRANT USAGE ON SCHEMA events TO %s; GRANT ALL ON ALL TABLES IN SCHEMA events TO %[1]s;
+		GRANT SELECT ON ALL SEQUENCES IN SCHEMA events TO %[1]s`, role))
+	billing := "--database-url " + asWorker.URL + " --group billing --since 1h"
+	search := "--database-url " + asWorker.URL + " --group search --since 1h"
+	oldBilling := r.worker(old, billing, "a", "b")
+	oldSearch := r.worker(old, search, "c")
+	r.trouble("a", "b", "c")
+	oldSearch.stop()
+	r.do(thisBuild, "migrate up")
+	r.publishScheduled()
+	r.trouble("a", "b")
+	newBilling := r.worker(thisBuild, billing, "a", "b")
+	oldBilling.stop()
+	r.flows(newBilling, "a")
+	r.flows(r.worker(old, search, "c"), "c")
+	r.trouble("a", "b", "c")
+	r.finish(thisBuild, "a", "b", "c")
 }
