@@ -113,6 +113,7 @@ func TestRoles(t *testing.T) {
 		}); err != nil {
 			t.Error(err)
 		}
+		must(eventsdb.New(publisher).SchemaVersion(t.Context()))(t) // `outbox receive` asks at its start
 		exec(t, publisher, "SELECT meta.namespace, outbox.occurred_at FROM events.outbox AS outbox, events.outbox_meta AS meta WHERE outbox.id = 1")
 		const insert = "INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, "
 		denied(t, publisher,
@@ -468,6 +469,64 @@ func TestRoles(t *testing.T) {
 			t.Errorf("%d relations are left", n)
 		}
 	})
+}
+
+// TestRoleLimits holds the roles to what docs/roles.md says that they cannot do. PUBLIC keeps
+// PostgreSQL's default privileges here. The catalog is searched, so future objects are covered too.
+func TestRoleLimits(t *testing.T) {
+	t.Parallel()
+	const database = "postgres"
+	server := pgtest.Cluster(t)
+	documented := documentedSQL(t)
+	administrator := as(t, server, database, "postgres", "")
+	exec(t, administrator, documented["Roles"], "CREATE SCHEMA audit AUTHORIZATION outbox_owner")
+	owner := as(t, server, database, "outbox_owner", "")
+	if err := migrations.Up(t.Context(), owner.Config(), nil); err != nil {
+		t.Fatal(err)
+	}
+	must(audit.Create(t.Context(), owner))(t)
+	for _, heading := range []string{"Publisher", "Publisher, 2", "Receiver", "Worker", "Operator", "Viewer", "Audit", "Erasing"} {
+		exec(t, owner, documented[heading])
+	}
+	exec(t, administrator, documented["Operator, 2"])
+
+	const ours = "relnamespace IN ('events'::regnamespace, 'audit'::regnamespace)"
+	names := func(query, role string) []string {
+		t.Helper()
+		return value[[]string](t, administrator, "SELECT ARRAY("+query+" ORDER BY 1)", role)
+	}
+	triggerFunctions := value[[]string](t, administrator,
+		"SELECT array_agg(oid::regprocedure::text) FROM pg_proc WHERE prosecdef AND prorettype = 'trigger'::regtype")
+	for role, mayExecute := range map[string][]string{
+		"outbox_publisher": {},
+		"outbox_worker":    {"outbox_move_due"},
+		"outbox_operator":  {},
+		"outbox_viewer":    {},
+	} {
+		equal(t, "functions that "+role+" runs as the owner",
+			names("SELECT proname::text FROM pg_proc WHERE prosecdef AND has_function_privilege($1, oid, 'EXECUTE')", role), mayExecute)
+		equal(t, "tables that "+role+" may truncate or put a trigger on",
+			names("SELECT relname::text FROM pg_class WHERE "+ours+" AND has_table_privilege($1, oid, 'TRUNCATE, TRIGGER')", role), []string{})
+		conn := as(t, server, database, role, "")
+		exec(t, conn, "CREATE TEMP TABLE mine (id BIGINT)")
+		for _, function := range triggerFunctions {
+			denied(t, conn, "CREATE TRIGGER mine BEFORE DELETE ON mine FOR EACH ROW EXECUTE FUNCTION "+function)
+		}
+		denied(t, conn, "CREATE TABLE events.mine ()", "SELECT events.outbox_set_notify('off')")
+	}
+
+	equal(t, "tables and sequences that the viewer may change", names(`SELECT relname::text FROM pg_class WHERE `+ours+`
+		AND CASE relkind WHEN 'S' THEN has_sequence_privilege($1, oid, 'USAGE, UPDATE')
+			ELSE has_any_column_privilege($1, oid, 'INSERT, UPDATE') OR has_table_privilege($1, oid, 'DELETE') END`, "outbox_viewer"), []string{})
+	denied(t, as(t, server, database, "outbox_viewer", ""),
+		"SELECT events.publish('order', 1, 'Placed')",
+		"SELECT events.schedule('key', now(), 'order', 1, 'Placed')",
+		"SELECT events.cancel('key')",
+		"SELECT events.outbox_move_due()",
+		"SELECT events.outbox_complete(1, 'mail')",
+	)
+	equal(t, "payloads that the publisher may read", names(`SELECT relname || '.' || attname FROM pg_class c JOIN pg_attribute ON attrelid = c.oid
+		WHERE `+ours+` AND atttypid = 'jsonb'::regtype AND has_column_privilege($1, c.oid, attnum, 'SELECT')`, "outbox_publisher"), []string{})
 }
 
 // queriesOfWorkers returns the generated queries that the worker's packages name. Those on
