@@ -86,6 +86,9 @@ func countBacklog(ctx context.Context, tx pgx.Tx, group *string) (b Backlog, err
 		return b, err
 	}
 	for _, g := range groups {
+		if g.OwnPoller { // it never has a worker, so it must not count as down
+			continue
+		}
 		b.Groups = append(b.Groups, GroupPresence{g.Name, g.Partitions(), len(g.Differing)})
 	}
 	if group != nil {

@@ -19,6 +19,10 @@ type Group struct {
 	Dead     Number
 	// Stamps says that the group sets published_at, alone or with others.
 	Stamps bool
+	// OwnPoller says that the group is the poller of an adopted table, and has no worker of ours.
+	OwnPoller bool
+	// Awaited has the subscriptions that only standbys of the group have, or had.
+	Awaited []Awaited
 
 	awaited bool // an event stays unpublished until this group has read it
 	unread  bool // it lacks such an event
@@ -48,6 +52,7 @@ func (r *roster) groups(ctx context.Context) ([]Group, Workers, error) {
 	hook := slices.ContainsFunc(groups, func(g Group) bool { return g.hook })
 	for i := range groups {
 		g := &groups[i]
+		g.OwnPoller = g.Name == "" && len(g.Owners) == 0 && r.lone() == OwnPoller && r.member(OwnPoller).OwnPoller
 		g.awaited = g.Name == "" || !unnamed
 		g.Stamps = g.Name == "" || !unnamed && g.hook == hook
 	}
@@ -76,6 +81,8 @@ func (g *GroupWorkers) phrase() string {
 // State says in a few words how the group is, and how bad that is.
 func (g *Group) State() (string, Verdict) {
 	switch {
+	case g.OwnPoller:
+		return "your own poller", Well
 	case len(g.Owners) == 0:
 		return "down", Bad
 	case slices.ContainsFunc(g.Owners, func(o Owner) bool { return o.Silent > SilentAfter }):
@@ -105,7 +112,7 @@ const joinTime = 3 * time.Second
 // HoldsBack names what waits for the group: "published_at" and "archive", the latter, or nothing.
 // An event that failed or is sent again holds back only the archive.
 func (g *Group) HoldsBack() []string {
-	switch down := len(g.Owners) == 0; {
+	switch down := len(g.Owners) == 0 && !g.OwnPoller; {
 	case g.awaited && (down || g.unread):
 		return []string{"published_at", "archive"}
 	case down, g.Lacks != Number{}, g.Dead.N > 0:

@@ -129,6 +129,12 @@ func look(ctx context.Context, q *eventsdb.Queries) (*Overview, error) {
 	if o.Groups, o.Workers, err = r.groups(ctx); err != nil {
 		return nil, err
 	}
+	for i := range o.Groups {
+		o.Groups[i].Awaited, err = awaitedIn(ctx, q, o.Groups[i].Name)
+		if err != nil {
+			return nil, err
+		}
+	}
 	if o.Rates, err = readRates(ctx, q, o.At); err != nil {
 		return nil, err
 	}

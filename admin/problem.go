@@ -97,6 +97,7 @@ const (
 	ProblemMissing   ProblemKind = "missing"   // a group runs without one of its subscribers
 	ProblemStuck     ProblemKind = "stuck"     // a worker, a partition or a subscriber makes no progress
 	ProblemStarting  ProblemKind = "starting"  // a worker searches the table for a subscriber's events
+	ProblemAwaited   ProblemKind = "awaited"   // events wait for a release that stood by, and is gone
 	ProblemOverdue   ProblemKind = "overdue"   // scheduled events are not published at their time
 )
 
@@ -110,7 +111,9 @@ func (o *Overview) judge(f *facts) {
 	case o.Standby:
 		o.Verdict, o.Headline = Warn, "This server is a standby"
 		o.Summary = "It does not see the workers. Ask the primary."
-	case len(o.Workers.Owners) == 0:
+	case o.hasOwnPoller() && !o.Grouped():
+		o.onlyPollerDelivers()
+	case len(o.Workers.Owners) == 0 && !o.hasOwnPoller():
 		o.nobodyDelivers(f.total.lacks())
 	case len(f.hidden) > 0:
 		o.Verdict, o.Headline = Warn, "Events may be hidden"
@@ -129,6 +132,9 @@ func (o *Overview) judge(f *facts) {
 		if age := f.total.overdue.age(o.At); age > promptWithin {
 			o.Summary = "The oldest event has waited " + words.Duration(age) + ". After a minute that counts as a problem."
 		}
+	}
+	if o.hasOwnPoller() && o.Grouped() {
+		o.Summary += " Your own poller sets published_at, until `outbox subscriber forget " + OwnPoller + "` retires it."
 	}
 	if len(f.hidden) > 0 {
 		o.Summary = strings.TrimSpace(fmt.Sprintf("%s Row-level security can keep rows of events.%s from role %s: `outbox doctor` says what to do.",

@@ -45,6 +45,13 @@ func forgetGroup(ctx context.Context, q *eventsdb.Queries, g *eventsdb.GroupsToC
 			return err
 		}
 	}
+	err := q.ForgetPeriodsOfGroup(ctx, g.Name)
+	if err != nil {
+		return err
+	}
+	if g.Name == "" {
+		return afterUnnamedForgotten(ctx, q, g.HasPoller)
+	}
 	return q.ForgetGroup(ctx, g.Name)
 }
 
@@ -61,13 +68,16 @@ func RenameGroup(ctx context.Context, db DB, group, newName string) (subscribers
 		if err != nil {
 			return err
 		}
+		if g.HasPoller {
+			return errOwnPoller
+		}
 		if subscribers, err = all.namesIn(newName, g); err != nil {
 			return err
 		}
 		if err := keepStopped(ctx, q, g); err != nil {
 			return err
 		}
-		if err := moveGroup(ctx, q, group, newName); err != nil {
+		if err := moveGroup(ctx, q, g, newName); err != nil {
 			return err
 		}
 		for i, name := range g.Subscribers {
@@ -84,14 +94,34 @@ func RenameGroup(ctx context.Context, db DB, group, newName string) (subscribers
 }
 
 // moveGroup also converts the group's progress: only the unnamed group uses the events' columns.
-func moveGroup(ctx context.Context, q *eventsdb.Queries, from, to string) error {
-	switch {
-	case from == "":
-		return q.NameGroup(ctx, to)
-	case to == "":
-		return q.UnnameGroup(ctx, from)
+func moveGroup(ctx context.Context, q *eventsdb.Queries, g *eventsdb.GroupsToChangeRow, to string) error {
+	err := movePeriods(ctx, q, g.Name, to)
+	if err != nil {
+		return err
 	}
-	return q.RenameGroup(ctx, eventsdb.RenameGroupParams{Name: from, NewName: to})
+	switch {
+	case g.Name == "":
+		return nameGroup(ctx, q, g.Subscribers, to)
+	case to == "":
+		return q.UnnameGroup(ctx, g.Name)
+	}
+	return q.RenameGroup(ctx, eventsdb.RenameGroupParams{Name: g.Name, NewName: to})
+}
+
+// nameGroup names the unnamed group. The dead letters that none of its subscribers wants stay dead.
+func nameGroup(ctx context.Context, q *eventsdb.Queries, subscribers []string, name string) error {
+	err := q.NameGroup(ctx, name)
+	if err != nil {
+		return err
+	}
+	for _, subscriber := range subscribers {
+		// Without an unnamed group all of them count as adopted, so no time is needed.
+		err = q.PassDeadLetters(ctx, eventsdb.PassDeadLettersParams{Subscriber: subscriber, Patterns: []string{"%"}})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // keepStopped returns [ErrGroupInUse], or keeps the group from starting during the transaction.
@@ -163,7 +193,7 @@ func (r registered) namesIn(newName string, g *eventsdb.GroupsToChangeRow) (name
 		}
 	}
 	for _, name := range g.Subscribers {
-		name = groups.Stored(newName, localName(g.Name, name))
+		name = movedName(name, g.Name, newName)
 		if other := r.groupOf(name); other != nil {
 			return nil, takenBy(other, name)
 		}
@@ -174,6 +204,11 @@ func (r registered) namesIn(newName string, g *eventsdb.GroupsToChangeRow) (name
 
 func takenBy(g *eventsdb.GroupsToChangeRow, subscriber string) error {
 	return fmt.Errorf("%s has a subscriber %q already", groupInWords(g.Name), subscriber)
+}
+
+// movedName returns the stored name that a subscriber has under a new name of its group.
+func movedName(subscriber, group, newGroup string) string {
+	return groups.Stored(newGroup, localName(group, subscriber))
 }
 
 // localName returns the name that a subscriber has in its program.

@@ -58,6 +58,7 @@ func Retry(ctx context.Context, db DB, parts []Part, o Order) (done Retried, err
 // retried is what one transaction has done.
 type retried struct {
 	parts     []Part // without those that nobody subscribes to
+	unclaimed int    // of the events whose failure was in their own row
 	owed      []eventsdb.RedriveOwedRow
 	overtaken []eventsdb.OvertakersRow
 	waiting   []eventsdb.HeldBackRow
@@ -68,17 +69,23 @@ func retry(ctx context.Context, q *eventsdb.Queries, p eventsdb.RedriveOwedParam
 	if err != nil {
 		return r, err
 	}
+	err = q.LockParts(ctx, eventsdb.LockPartsParams(p))
+	if err != nil {
+		return r, err
+	}
+	r.owed, err = q.RedriveOwed(ctx, p)
+	if err != nil {
+		return r, err
+	}
+	failed, r.parts, r.unclaimed, err = handOverFailures(ctx, q, failed)
+	if err != nil {
+		return r, err
+	}
 	if err := q.RedriveBatch(ctx, failed); err != nil {
 		return r, err
 	}
 	for _, id := range failed {
 		r.parts = append(r.parts, Part{Event: id})
-	}
-	if err := q.LockParts(ctx, eventsdb.LockPartsParams(p)); err != nil {
-		return r, err
-	}
-	if r.owed, err = q.RedriveOwed(ctx, p); err != nil {
-		return r, err
 	}
 	if err := q.TuneLookups(ctx); err != nil {
 		return r, err
@@ -101,6 +108,7 @@ func retry(ctx context.Context, q *eventsdb.Queries, p eventsdb.RedriveOwedParam
 
 func (r *Retried) add(batch retried) {
 	r.Parts += len(batch.parts)
+	r.Unclaimed += batch.unclaimed
 	for _, o := range batch.owed {
 		if o.Subscriber == "" {
 			r.Unclaimed++

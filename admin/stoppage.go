@@ -16,13 +16,16 @@ func (o *Overview) stoppages(f *facts) (problems []Problem) {
 	}
 	for i := range o.Groups {
 		g := &o.Groups[i]
-		if len(g.Owners) == 0 && o.Grouped() {
+		if len(g.Owners) == 0 && o.Grouped() && !g.OwnPoller {
 			problems = append(problems, o.down(g))
 		}
 		problems = append(problems, g.workerProblems()...)
+		problems = append(problems, o.awaitedProblems(g)...)
 	}
 	for i := range o.Subscribers {
 		switch s := &o.Subscribers[i]; {
+		case s.ownPoller:
+			problems = append(problems, o.pollerProblem(s, f)...)
 		case s.Missing:
 			problems = append(problems, o.missing(s, f))
 		case s.Started != nil:
@@ -85,7 +88,7 @@ func (g *Group) workerProblems() (problems []Problem) {
 	if len(g.Differing) > 0 {
 		problems = append(problems, Problem{
 			Kind: ProblemDiffering, Group: g.Name, Title: "Another program stands by in " + g.phrase(),
-			Text: fmt.Sprintf("Session %s delivers. Session %s stands by and gets no events, because the two are set up differently. During a deploy, this ends when the old replicas stop.",
+			Text: fmt.Sprintf("Session %s delivers. Session %s stands by and gets no events, because the two are set up differently. During a deploy, this ends when the old replicas stop, and it then gets the events of the types that it adds.",
 				g.Owners[0].program(), g.Differing[0].program()),
 			Remedies: []Remedy{{"Else stop the one that does not belong here, or give it a new group (--group, Config.Group). Then check", "outbox status"}},
 		})

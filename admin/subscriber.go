@@ -78,16 +78,23 @@ var ErrSubscriberInUse = errors.New("a running worker has this subscriber: repla
 
 // Forget removes a subscriber that no worker has any more. What it had yet to get, and its dead
 // letters, are no reason any more to keep the events. A group goes with its last subscriber.
+//
+// Forgetting [OwnPoller] retires the poller of an adopted table. Its dead letters stay.
 func Forget(ctx context.Context, db DB, subscriber string) (err error) {
 	defer wrap(&err, "forget")
 	return changeRoster(ctx, db, func(q *eventsdb.Queries, all registered) error {
 		if err := unused(ctx, q, subscriber); err != nil {
 			return err
 		}
-		if g := all.groupOf(subscriber); g.Name != "" && len(g.Subscribers) == 1 {
+		g := all.groupOf(subscriber)
+		if g.Name != "" && len(g.Subscribers) == 1 {
 			return forgetGroup(ctx, q, g)
 		}
-		return q.ForgetSubscriber(ctx, subscriber)
+		err := q.ForgetSubscriber(ctx, subscriber)
+		if err != nil || g.Name != "" {
+			return err
+		}
+		return afterUnnamedForgotten(ctx, q, g.HasPoller && subscriber == OwnPoller)
 	})
 }
 
@@ -104,6 +111,9 @@ func Rename(ctx context.Context, db DB, subscriber, newName string) (err error) 
 			return err
 		}
 		g := all.groupOf(subscriber)
+		if g.HasPoller && subscriber == OwnPoller {
+			return errOwnPoller
+		}
 		local := localName(g.Name, newName)
 		if err := dispatch.CheckName(local); err != nil {
 			return err
@@ -119,6 +129,14 @@ func Rename(ctx context.Context, db DB, subscriber, newName string) (err error) 
 			}
 		default:
 			return takenBy(other, newName)
+		}
+		err := q.ForgetPeriods(ctx, newName) // the subscriber has got those events under its old name
+		if err != nil {
+			return err
+		}
+		err = q.MovePeriods(ctx, eventsdb.MovePeriodsParams{Subscriber: subscriber, NewName: newName, NewGroup: g.Name})
+		if err != nil {
+			return err
 		}
 		return rename(ctx, q, subscriber, newName)
 	})

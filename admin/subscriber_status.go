@@ -39,6 +39,7 @@ type SubscriberStatus struct {
 	// precedes its first event, also after a return or a change of types. nil: none is under way.
 	Started *float64
 
+	ownPoller     bool
 	down          bool // its group has no worker
 	failing, dead Number
 	late          *lateEvent
@@ -82,6 +83,7 @@ func (o *Overview) describe(m *member, g *Group, f *facts) SubscriberStatus {
 		Failing: t.retrying, Dead: t.dead, Waiting: t.pending + t.held, Lacks: t.lacks(), BehindSince: t.oldest.timeOrNil(),
 		down: len(g.Owners) == 0 && !o.Standby, failing: Number{t.retrying, t.moreRetrying}, dead: Number{t.dead, t.moreDead},
 	}
+	s.ownPoller = g.OwnPoller && m.OwnPoller
 	if f.alone(m.Name) {
 		s.Waiting = t.lacked
 	}
@@ -126,6 +128,8 @@ func (s *SubscriberStatus) works() bool {
 // State says in a few words how the subscriber is, and how bad that is. now is [Overview].At.
 func (s *SubscriberStatus) State(now time.Time) (string, Verdict) {
 	switch {
+	case s.ownPoller:
+		return "your own poller", Well
 	case s.Missing:
 		return "missing", Warn
 	case s.PausedAt != nil:

@@ -110,7 +110,7 @@ func viewProblem(q admin.Problem) problem {
 	p := problem{Problem: q, Icon: map[admin.ProblemKind]string{
 		admin.ProblemAway: "bad", admin.ProblemFailing: "retrying", admin.ProblemDead: "dead", admin.ProblemPaused: "paused", admin.ProblemSlow: "pending",
 		admin.ProblemDown: "bad", admin.ProblemStuck: "bad", admin.ProblemDiffering: "warn", admin.ProblemMissing: "warn", admin.ProblemStarting: "pending",
-		admin.ProblemOverdue: "warn",
+		admin.ProblemOverdue: "warn", admin.ProblemAwaited: "warn",
 	}[q.Kind]}
 	list := "events?" + query(q.Filter).Encode()
 	if q.Event != 0 {

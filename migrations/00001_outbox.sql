@@ -150,6 +150,10 @@ CREATE TABLE IF NOT EXISTS events.outbox (
 DO $indexes$
 BEGIN
     IF (SELECT adopted FROM events.outbox_meta) THEN
+        -- Migration 00020 reads this comment. A table that an earlier release adopted has none.
+        IF EXISTS (SELECT FROM events.outbox WHERE published_at IS NOT NULL) THEN
+            COMMENT ON TABLE events.outbox_meta IS 'events.outbox has a poller';
+        END IF;
         RETURN; -- they are there, and CREATE INDEX IF NOT EXISTS would lock a live table to find out
     END IF;
 

@@ -45,7 +45,7 @@ func migrate(ctx context.Context, db *sql.DB, from, tries int, report reporter) 
 		return nil
 	}
 	if err := reportAdoption(ctx, db, report.adoption); err != nil {
-		warn(ctx, "events.outbox is adopted, but its events could not be counted ("+err.Error()+"): see docs/groups.md before you start a worker")
+		warn(ctx, "events.outbox is adopted, but its events could not be counted ("+err.Error()+"): see docs/adopting.md for the next steps")
 	}
 	return nil
 }
@@ -108,10 +108,11 @@ func reportAdoption(ctx context.Context, db *sql.DB, say func(string)) error {
 	if hasPoller {
 		say("your own poller keeps setting published_at: no named group sets it while subscriber " + ownPoller + " exists")
 		say("next: run a pilot beside the poller with `outbox run --group NAME`; a worker without a group takes over from the poller")
-		say("to cut over: stop your poller, then run `outbox subscriber forget " + ownPoller + "`")
+		say("to cut over: stop your poller, start the group that replaces it, then run `outbox subscriber forget " + ownPoller + "`")
 	} else {
 		warn(ctx, "no poller of your own is registered for events.outbox: if one reads the table, it will lose events to a named group, "+
-			"which sets published_at; stop it before you start a worker, or register it as docs/groups.md says")
+			"which sets published_at; stop it before you start a worker, or register it as docs/adopting.md says")
 	}
+	say("docs/adopting.md has each step, and the way back")
 	return nil
 }

@@ -57,7 +57,7 @@ func TestAdoptionReport(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		assertSays(t, said, counts, changed, "stay dead for every group")
+		assertSays(t, said, counts, changed, "stay dead for every group", "docs/adopting.md")
 
 		down(t, db, migrations.Latest-1)
 		if said, err := upSaying(ctx, t, db); said != "" || err != nil {
@@ -76,12 +76,12 @@ func TestAdoptionReport(t *testing.T) {
 		}
 		assertSays(t, said, changed)
 
-		exec(t, db, "DROP TABLE events.outbox_attempt", "INSERT INTO events.outbox_subscriber (name) VALUES ('own-poller')")
+		exec(t, db, "DROP TABLE events.outbox_attempt")
 		said, err = upSaying(ctx, t, db)
 		if err != nil {
 			t.Fatal(err)
 		}
-		assertSays(t, said, counts, "poller keeps setting published_at", "--group NAME", "stop your poller, then run `outbox subscriber forget own-poller`")
+		assertSays(t, said, counts, "poller keeps setting published_at", "--group NAME", "stop your poller, start the group that replaces it, then run `outbox subscriber forget own-poller`")
 		if len(warnings) > 0 {
 			t.Errorf("warning: %s", <-warnings)
 		}

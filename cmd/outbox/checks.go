@@ -70,6 +70,7 @@ func (e *examination) workers(ctx context.Context) (string, error) {
 	e.seesStatus = true
 	switch b := o.Workers.BlockedBy; {
 	case o.Grouped(): // each group that is down is a problem
+	case len(o.Groups) == 1 && o.Groups[0].OwnPoller: // it delivers
 	case b != nil:
 		e.add("workers", problem, terminate(b.PID), "nobody delivers: session %d (%s) holds the workers' lock, and is none", b.PID, cmp.Or(b.Application, b.User))
 	case len(o.Workers.Owners) == 0 && len(o.Subscribers) > 0: // another program would take their events
@@ -78,7 +79,7 @@ func (e *examination) workers(ctx context.Context) (string, error) {
 		e.add("workers", problem, "outbox run --sink URL     or start the service that has the worker", "nobody delivers: no worker is connected")
 	}
 	for _, p := range o.Problems {
-		if len(p.Remedies) == 0 || p.Kind == admin.ProblemStarting {
+		if len(p.Remedies) == 0 || p.Kind == admin.ProblemStarting || p.Kind == admin.ProblemAwaited {
 			e.elsewhere = append(e.elsewhere, p.Title)
 			continue
 		}

@@ -23,7 +23,7 @@ without --group is the unnamed group, which is written ''.`,
 		Example: `  outbox group list
   outbox group rename '' billing
   outbox group forget search`,
-	}, newGroupListCommand(a), newGroupRenameCommand(a), newGroupForgetCommand(a))
+	}, newGroupListCommand(a), newGroupRenameCommand(a), newGroupForgetCommand(a), newForgetStandbyCommand(a))
 }
 
 func newGroupRenameCommand(a *app) *cobra.Command {
@@ -62,7 +62,8 @@ events themselves stay, and the archive can delete them again. The unnamed group
 			return err
 		}
 		for _, g := range all {
-			if g.Name == names[0] && !yes {
+			onlyPoller := g.HasPoller && len(g.Subscribers) == 1 // retiring it gives up no event
+			if g.Name == names[0] && !yes && !onlyPoller {
 				if sure, err := a.confirmLoss(ctx, conn, who, eventsdb.LossOfParams{Names: g.Subscribers, WholeGroup: true}); !sure {
 					return err
 				}
@@ -76,6 +77,34 @@ events themselves stay, and the archive can delete them again. The unnamed group
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
 	onlyAsFlags(cmd.Flags(), "yes")
 	return cmd
+}
+
+func newForgetStandbyCommand(a *app) *cobra.Command {
+	return onGroups(a, &cobra.Command{
+		Use:   "forget-standby GROUP",
+		Short: "Stop keeping events for a release that was rolled back",
+		Long: `Stop keeping events for a release that was rolled back. A replica that stands by records the types and subscribers that
+it adds, and their events wait until such a replica takes over. After this command, a later release with those
+subscriptions does not get the earlier events. They stay in the table, for ` + "`outbox subscriber replay`" + `. The group's workers
+can keep running. The unnamed group is written ''.`,
+		Example: `  outbox group forget-standby billing`,
+	}, func(ctx context.Context, conn *pgx.Conn, names []string) error {
+		ended, err := admin.ForgetStandby(ctx, conn, names[0])
+		if err != nil {
+			return err
+		}
+		if len(ended) == 0 {
+			return a.printf("no events wait for a standby of group %s\n", cmp.Or(names[0], "''"))
+		}
+		for _, awaited := range ended {
+			subscription := words.Clean(awaited.Subscriber + " to " + strings.Join(awaited.Types, ", "))
+			err = a.printf("forgot the subscription of %s, with %s\n", subscription, awaited.Events.Of("event"))
+			if err != nil {
+				return err
+			}
+		}
+		return nil
+	})
 }
 
 // onGroups makes cmd take as many names of groups as its usage shows.

@@ -130,9 +130,20 @@ func newForgetCommand(a *app) *cobra.Command {
 		Use:   "forget SUBSCRIBER",
 		Short: "Remove a subscriber that no worker has any more",
 		Long: `Remove a subscriber that no worker has any more, with all that it has yet to get, and its dead letters. The events
-themselves stay, and the archive can delete them again.`,
-		Example: `  outbox subscriber forget analytics`,
+themselves stay, and the archive can delete them again.
+
+The subscriber own-poller stands for the poller of an adopted table. Forget it after that poller has stopped and the group
+that replaces it has started. Named groups then set published_at. The poller's dead letters stay.`,
+		Example: `  outbox subscriber forget analytics
+  outbox subscriber forget own-poller`,
 	}, func(ctx context.Context, conn *pgx.Conn, name, _ string) error {
+		all, err := queries(conn).GroupsToChange(ctx)
+		if err != nil {
+			return err
+		}
+		if name == admin.OwnPoller && slices.ContainsFunc(all, func(g eventsdb.GroupsToChangeRow) bool { return g.HasPoller }) {
+			return a.retirePoller(ctx, conn)
+		}
 		if !yes {
 			if sure, err := a.confirmLoss(ctx, conn, name, eventsdb.LossOfParams{Names: []string{name}}); !sure {
 				return err
@@ -146,6 +157,15 @@ themselves stay, and the archive can delete them again.`,
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
 	onlyAsFlags(cmd.Flags(), "yes")
 	return cmd
+}
+
+// retirePoller asks no question, because the poller's events and dead letters are kept.
+func (a *app) retirePoller(ctx context.Context, conn *pgx.Conn) error {
+	err := admin.Forget(ctx, conn, admin.OwnPoller)
+	if err != nil {
+		return err
+	}
+	return a.printf("retired your own poller: workers set published_at from now on, so do not start the poller again\n")
 }
 
 // confirmLoss reports whether subscribers may be removed: they lack nothing, or a person agrees.

@@ -402,7 +402,7 @@ WITH chosen AS MATERIALIZED (
     CROSS JOIN LATERAL (
         SELECT e.id FROM events.outbox e
         WHERE e.aggregate_type = ANY (ARRAY[c.aggregate_type]) AND e.aggregate_id = c.aggregate_id AND e.id > c.outbox_id
-          AND e.event_type LIKE ANY (COALESCE(s.patterns, '{%}'))
+          AND e.event_type LIKE ANY (COALESCE(s.patterns, '{%}')) AND (e.next_retry_at IS NULL OR (e.id <@ s.withheld) IS NOT TRUE)
           AND k.onward = COALESCE(e.published_at < COALESCE(s.since, 'infinity')
               OR (SELECT get_bit(m.bits, (e.id & 1023)::int) FROM events.outbox_mark m WHERE m.subscriber = s.name AND m.block = e.id >> 10) = 1, false)
           AND (k.onward OR s.group_name <> '' OR e.next_retry_at IS DISTINCT FROM 'infinity')
@@ -453,7 +453,7 @@ const ReceiversOf = `-- name: ReceiversOf :many
 SELECT o.id, s.name
 FROM events.outbox o
 JOIN events.outbox_subscriber s ON o.event_type LIKE ANY (s.patterns)
-WHERE o.id = ANY ((SELECT $1::bigint[])::bigint[])
+WHERE o.id = ANY ((SELECT $1::bigint[])::bigint[]) AND (o.next_retry_at IS NULL OR NOT o.id <@ s.withheld)
   AND (o.published_at < s.since
        OR (SELECT get_bit(m.bits, (o.id & 1023)::int) FROM events.outbox_mark m WHERE m.subscriber = s.name AND m.block = o.id >> 10) = 1)
   AND CASE WHEN $2::text <> '' THEN s.name = $2::text

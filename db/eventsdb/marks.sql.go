@@ -130,6 +130,7 @@ WITH counted AS MATERIALIZED (
     UPDATE events.outbox e
     SET published_at = now()
     WHERE e.published_at IS NULL AND e.id BETWEEN $1::bigint AND $4::bigint AND EXISTS (SELECT FROM counted)
+      AND (e.next_retry_at IS NULL OR e.retry_count < 10 OR $2::text = '')
       AND CASE WHEN get_bit((SELECT bit_and(c.bits) FROM counted c), (e.id & 1023)::int) = 0 AND (
                         get_bit((SELECT bit_or(c.bits) FROM counted c), (e.id & 1023)::int) = 0 OR e.next_retry_at IS NOT NULL
                         OR EXISTS (SELECT FROM counted c WHERE get_bit(c.bits, (e.id & 1023)::int) = 0 AND e.event_type LIKE ANY (c.patterns)))
@@ -156,7 +157,8 @@ type StampParams struct {
 // have its bit. An event with next_retry_at waits for the others too, since it blocks them.
 //
 // The unnamed group stamps by its own subscribers. A named one stamps by all, and only if neither
-// the unnamed group nor a hook of another worker needs the column. Index: outbox_unpublished_idx.
+// the unnamed group nor a hook of another worker needs the column. It leaves the dead letters of an
+// adopted table to the operator. Index: outbox_unpublished_idx.
 func (q *Queries) Stamp(ctx context.Context, arg StampParams) ([]int64, error) {
 	row := q.db.QueryRow(ctx, Stamp,
 		arg.FromID,

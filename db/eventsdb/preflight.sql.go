@@ -63,7 +63,7 @@ WITH guarded AS MATERIALIZED (
     SELECT c.oid, c.relowner, c.relforcerowsecurity, c.relname::text AS name,
            CASE c.relname WHEN 'outbox' THEN 'rw' WHEN 'outbox_meta' THEN 'r' WHEN 'outbox_owed' THEN 'rawd'
                           WHEN 'outbox_subscriber' THEN 'raw' WHEN 'outbox_group' THEN 'raw' WHEN 'outbox_mark' THEN 'rawd'
-                          WHEN 'outbox_receipt' THEN 'rd' END AS commands
+                          WHEN 'outbox_period' THEN 'rawd' WHEN 'outbox_receipt' THEN 'rd' END AS commands
     FROM pg_catalog.pg_class c
     WHERE c.relrowsecurity AND c.relnamespace = to_regnamespace('events') AND c.relname LIKE 'outbox%'
 ), bound AS (

@@ -23,6 +23,32 @@ func (q *Queries) AddGroup(ctx context.Context, name string) error {
 	return err
 }
 
+const AddSubscriber = `-- name: AddSubscriber :exec
+INSERT INTO events.outbox_subscriber (name, group_name, types, patterns, since, missing_since)
+VALUES ($1::text, $2::text, $3::text[], $4::text[], $5::timestamptz, now())
+`
+
+type AddSubscriberParams struct {
+	Name      string
+	GroupName string
+	Types     []string
+	Patterns  []string
+	Since     pgtype.Timestamptz
+}
+
+// Adds a subscriber as a missing one, so that it can have bits before it reads. SaveSubscriber
+// makes it present.
+func (q *Queries) AddSubscriber(ctx context.Context, arg AddSubscriberParams) error {
+	_, err := q.db.Exec(ctx, AddSubscriber,
+		arg.Name,
+		arg.GroupName,
+		arg.Types,
+		arg.Patterns,
+		arg.Since,
+	)
+	return err
+}
+
 const AssignFailures = `-- name: AssignFailures :execrows
 WITH failed AS MATERIALIZED (
     SELECT o.id, o.aggregate_type, o.aggregate_id, o.event_type, o.retry_count, o.last_error, o.next_retry_at
@@ -70,6 +96,31 @@ SELECT pg_advisory_xact_lock($1::int, 0)
 func (q *Queries) HoldRoster(ctx context.Context, lockKey int32) error {
 	_, err := q.db.Exec(ctx, HoldRoster, lockKey)
 	return err
+}
+
+const HurryUnwanted = `-- name: HurryUnwanted :execrows
+UPDATE events.outbox_owed o
+SET next_retry_at = now()
+WHERE o.subscriber || '' = $1::text AND o.outbox_id = ANY (ARRAY(
+    SELECT w.outbox_id FROM events.outbox_owed w
+    WHERE w.subscriber = $1::text AND w.next_retry_at > now() AND w.next_retry_at < 'infinity'
+      AND NOT (SELECT e.event_type FROM events.outbox e WHERE e.id = w.outbox_id) LIKE ANY ($2::text[])
+    LIMIT 1000))
+`
+
+type HurryUnwantedParams struct {
+	Subscriber string
+	Patterns   []string
+}
+
+// Makes up to 1,000 retries due whose types the subscriber has dropped. The worker then makes dead
+// letters of them, which frees their aggregates. Index: outbox_owed_due_idx.
+func (q *Queries) HurryUnwanted(ctx context.Context, arg HurryUnwantedParams) (int64, error) {
+	result, err := q.db.Exec(ctx, HurryUnwanted, arg.Subscriber, arg.Patterns)
+	if err != nil {
+		return 0, err
+	}
+	return result.RowsAffected(), nil
 }
 
 const ReaderStates = `-- name: ReaderStates :many

@@ -138,6 +138,7 @@ WITH RECURSIVE owing AS (
 )
 SELECT n.name::text AS name, (s.name IS NOT NULL)::boolean AS registered, COALESCE(s.group_name, '')::text AS group_name,
        COALESCE(s.since, 'infinity')::timestamptz AS since, s.walked, s.missing_since, s.paused_at,
+       COALESCE(s.name = 'own-poller' AND s.types IS NULL, false)::boolean AS own_poller,
        (hashtext(n.name)::oid = ANY (ARRAY(
            SELECT l.objid FROM pg_catalog.pg_locks l
            WHERE l.locktype = 'advisory' AND l.granted AND l.objsubid = 2 AND l.mode = 'ShareLock' AND l.classid::bigint = $1::bigint
@@ -158,6 +159,7 @@ type KnownSubscribersRow struct {
 	Walked       *int64
 	MissingSince pgtype.Timestamptz
 	PausedAt     pgtype.Timestamptz
+	OwnPoller    bool
 	Served       bool
 	Owed         bool
 	Onward       bool
@@ -183,6 +185,7 @@ func (q *Queries) KnownSubscribers(ctx context.Context, lockKey int64) ([]KnownS
 			&i.Walked,
 			&i.MissingSince,
 			&i.PausedAt,
+			&i.OwnPoller,
 			&i.Served,
 			&i.Owed,
 			&i.Onward,

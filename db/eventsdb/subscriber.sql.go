@@ -16,7 +16,7 @@ const FirstSince = `-- name: FirstSince :many
 SELECT o.aggregate_type, o.aggregate_id, min(o.id)::bigint AS id, count(*) AS events
 FROM events.outbox o
 JOIN events.outbox_subscriber s ON s.name = $1::text AND o.event_type LIKE ANY (s.patterns)
-WHERE o.occurred_at >= $2::timestamptz
+WHERE o.occurred_at >= $2::timestamptz AND (o.next_retry_at IS NULL OR NOT o.id <@ s.withheld)
   AND (o.published_at < s.since
        OR (SELECT get_bit(m.bits, (o.id & 1023)::int) FROM events.outbox_mark m WHERE m.subscriber = s.name AND m.block = o.id >> 10) = 1)
   AND NOT EXISTS (SELECT FROM events.outbox_owed x WHERE x.outbox_id = o.id AND x.subscriber = $1::text AND x.next_retry_at = 'infinity')
@@ -77,6 +77,8 @@ WITH owed AS (
     DELETE FROM events.outbox_owed o WHERE o.subscriber = $1::text
 ), receipts AS (
     DELETE FROM events.outbox_receipt r WHERE r.subscriber = $1::text
+), periods AS (
+    DELETE FROM events.outbox_period p WHERE p.subscriber = $1::text
 )
 DELETE FROM events.outbox_subscriber s WHERE s.name = $1::text
 `
@@ -248,6 +250,7 @@ JOIN events.outbox_subscriber s ON s.name = $1::text
 CROSS JOIN LATERAL (
     SELECT o.id FROM events.outbox o
     WHERE o.aggregate_type = ANY (ARRAY[w.aggregate_type]) AND o.aggregate_id = w.aggregate_id AND o.id >= w.from_id AND o.event_type LIKE ANY (s.patterns)
+      AND (o.next_retry_at IS NULL OR NOT o.id <@ s.withheld)
       AND (o.published_at < s.since
            OR (SELECT get_bit(m.bits, (o.id & 1023)::int) FROM events.outbox_mark m WHERE m.subscriber = s.name AND m.block = o.id >> 10) = 1)
       AND NOT EXISTS (SELECT FROM events.outbox_owed x WHERE x.outbox_id = o.id AND x.subscriber = $1::text AND x.next_retry_at = 'infinity')

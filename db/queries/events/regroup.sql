@@ -3,7 +3,8 @@
 -- name: GroupsToChange :many
 -- Every group with its subscribers. The unnamed group exists while it has one.
 SELECT COALESCE(g.name, s.group_name)::text AS name, COALESCE(g.number, 0)::smallint AS number, COALESCE(g.stamps, false)::boolean AS stamps,
-       array_remove(array_agg(s.name ORDER BY s.name), NULL)::text[] AS subscribers
+       array_remove(array_agg(s.name ORDER BY s.name), NULL)::text[] AS subscribers,
+       COALESCE(bool_or(s.name = 'own-poller' AND s.types IS NULL), false)::boolean AS has_poller
 FROM events.outbox_group g FULL JOIN events.outbox_subscriber s ON s.group_name = g.name
 GROUP BY 1, 2, 3
 ORDER BY 1;
@@ -15,6 +16,15 @@ SELECT pg_try_advisory_xact_lock(sqlc.arg(owner_key)::int, 0);
 -- name: ForgetGroup :exec
 DELETE FROM events.outbox_group g WHERE g.name = sqlc.arg(name)::text;
 
+-- name: ForgetRowFailures :exec
+-- Gives up the failures in the columns of events after the unnamed group has gone, so that the named
+-- groups can set published_at. A dead letter that a subscriber waits for stays. Without a named
+-- group all failures stay, for the next worker. Index: outbox_retry_due_idx.
+UPDATE events.outbox e SET next_retry_at = NULL
+WHERE e.published_at IS NULL AND e.next_retry_at IS NOT NULL
+  AND EXISTS (SELECT FROM events.outbox_subscriber)
+  AND NOT EXISTS (SELECT FROM events.outbox_subscriber s WHERE s.group_name = '' OR e.id <@ s.withheld);
+
 -- name: RenameGroup :exec
 WITH renamed AS (
     UPDATE events.outbox_group g SET name = sqlc.arg(new_name)::text WHERE g.name = sqlc.arg(name)::text
@@ -24,13 +34,16 @@ UPDATE events.outbox_subscriber s SET group_name = sqlc.arg(new_name)::text WHER
 -- name: NameGroup :exec
 -- Gives the unnamed group a name. Its failures move from the events' columns to owed rows. The
 -- program may have an audit, so no other group sets published_at until its worker has registered.
--- Index: outbox_unpublished_idx.
+-- A dead letter that none of its subscribers wants stays in the columns: run PassDeadLetters after
+-- this. Index: outbox_unpublished_idx.
 WITH failed AS MATERIALIZED (
     SELECT e.id, e.aggregate_type, e.aggregate_id, e.event_type, e.retry_count, e.last_error, e.next_retry_at
     FROM events.outbox e
     WHERE e.published_at IS NULL AND e.next_retry_at IS NOT NULL
+      AND (e.next_retry_at < 'infinity' OR EXISTS (
+          SELECT FROM events.outbox_subscriber w WHERE w.group_name = '' AND w.missing_since IS NULL AND e.event_type LIKE ANY (w.patterns)))
     ORDER BY e.id
-    FOR NO KEY UPDATE
+    FOR NO KEY UPDATE OF e
 ), cleared AS (
     UPDATE events.outbox e SET next_retry_at = NULL WHERE e.id = ANY (ARRAY(SELECT f.id FROM failed f))
 ), owed AS (

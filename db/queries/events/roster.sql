@@ -29,6 +29,12 @@ VALUES (sqlc.arg(name)::text, sqlc.arg(group_name)::text, sqlc.arg(types)::text[
         CASE WHEN sqlc.arg(walks)::boolean THEN -9223372036854775807 END)
 ON CONFLICT (name) DO UPDATE SET types = EXCLUDED.types, patterns = EXCLUDED.patterns, walked = EXCLUDED.walked, missing_since = NULL;
 
+-- name: AddSubscriber :exec
+-- Adds a subscriber as a missing one, so that it can have bits before it reads. SaveSubscriber
+-- makes it present.
+INSERT INTO events.outbox_subscriber (name, group_name, types, patterns, since, missing_since)
+VALUES (sqlc.arg(name)::text, sqlc.arg(group_name)::text, sqlc.arg(types)::text[], sqlc.arg(patterns)::text[], sqlc.arg(since)::timestamptz, now());
+
 -- name: SetMissing :exec
 -- The unnamed group publishes without a missing subscriber, which lacks those events from now on.
 UPDATE events.outbox_subscriber
@@ -68,6 +74,17 @@ WHERE o.subscriber || '' = sqlc.arg(subscriber)::text AND o.outbox_id = ANY (ARR
     SELECT w.outbox_id FROM events.outbox_owed w
     WHERE w.subscriber = sqlc.arg(subscriber)::text AND w.next_retry_at = 'infinity' AND w.last_error = sqlc.arg(reason)::text
       AND (SELECT e.event_type FROM events.outbox e WHERE e.id = w.outbox_id) LIKE ANY (sqlc.arg(patterns)::text[])
+    LIMIT 1000));
+
+-- name: HurryUnwanted :execrows
+-- Makes up to 1,000 retries due whose types the subscriber has dropped. The worker then makes dead
+-- letters of them, which frees their aggregates. Index: outbox_owed_due_idx.
+UPDATE events.outbox_owed o
+SET next_retry_at = now()
+WHERE o.subscriber || '' = sqlc.arg(subscriber)::text AND o.outbox_id = ANY (ARRAY(
+    SELECT w.outbox_id FROM events.outbox_owed w
+    WHERE w.subscriber = sqlc.arg(subscriber)::text AND w.next_retry_at > now() AND w.next_retry_at < 'infinity'
+      AND NOT (SELECT e.event_type FROM events.outbox e WHERE e.id = w.outbox_id) LIKE ANY (sqlc.arg(patterns)::text[])
     LIMIT 1000));
 
 -- name: ReaderStates :many

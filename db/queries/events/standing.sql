@@ -15,6 +15,7 @@ WITH RECURSIVE owing AS (
 )
 SELECT n.name::text AS name, (s.name IS NOT NULL)::boolean AS registered, COALESCE(s.group_name, '')::text AS group_name,
        COALESCE(s.since, 'infinity')::timestamptz AS since, s.walked, s.missing_since, s.paused_at,
+       COALESCE(s.name = 'own-poller' AND s.types IS NULL, false)::boolean AS own_poller,
        (hashtext(n.name)::oid = ANY (ARRAY(
            SELECT l.objid FROM pg_catalog.pg_locks l
            WHERE l.locktype = 'advisory' AND l.granted AND l.objsubid = 2 AND l.mode = 'ShareLock' AND l.classid::bigint = sqlc.arg(lock_key)::bigint

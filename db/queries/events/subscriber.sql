@@ -31,7 +31,7 @@ SELECT pg_try_advisory_xact_lock(sqlc.arg(lock_key)::int, hashtext(sqlc.arg(name
 SELECT o.aggregate_type, o.aggregate_id, min(o.id)::bigint AS id, count(*) AS events
 FROM events.outbox o
 JOIN events.outbox_subscriber s ON s.name = sqlc.arg(subscriber)::text AND o.event_type LIKE ANY (s.patterns)
-WHERE o.occurred_at >= sqlc.arg(since)::timestamptz
+WHERE o.occurred_at >= sqlc.arg(since)::timestamptz AND (o.next_retry_at IS NULL OR NOT o.id <@ s.withheld)
   AND (o.published_at < s.since
        OR (SELECT get_bit(m.bits, (o.id & 1023)::int) FROM events.outbox_mark m WHERE m.subscriber = s.name AND m.block = o.id >> 10) = 1)
   AND NOT EXISTS (SELECT FROM events.outbox_owed x WHERE x.outbox_id = o.id AND x.subscriber = sqlc.arg(subscriber)::text AND x.next_retry_at = 'infinity')
@@ -49,6 +49,7 @@ JOIN events.outbox_subscriber s ON s.name = sqlc.arg(subscriber)::text
 CROSS JOIN LATERAL (
     SELECT o.id FROM events.outbox o
     WHERE o.aggregate_type = ANY (ARRAY[w.aggregate_type]) AND o.aggregate_id = w.aggregate_id AND o.id >= w.from_id AND o.event_type LIKE ANY (s.patterns)
+      AND (o.next_retry_at IS NULL OR NOT o.id <@ s.withheld)
       AND (o.published_at < s.since
            OR (SELECT get_bit(m.bits, (o.id & 1023)::int) FROM events.outbox_mark m WHERE m.subscriber = s.name AND m.block = o.id >> 10) = 1)
       AND NOT EXISTS (SELECT FROM events.outbox_owed x WHERE x.outbox_id = o.id AND x.subscriber = sqlc.arg(subscriber)::text AND x.next_retry_at = 'infinity')
@@ -61,6 +62,8 @@ WITH owed AS (
     DELETE FROM events.outbox_owed o WHERE o.subscriber = sqlc.arg(name)::text
 ), receipts AS (
     DELETE FROM events.outbox_receipt r WHERE r.subscriber = sqlc.arg(name)::text
+), periods AS (
+    DELETE FROM events.outbox_period p WHERE p.subscriber = sqlc.arg(name)::text
 )
 DELETE FROM events.outbox_subscriber s WHERE s.name = sqlc.arg(name)::text;
 

@@ -112,7 +112,7 @@ func version(ctx context.Context, q *eventsdb.Queries) (int32, error) {
 // Unmigrated says what to do about a database without the schema. Workers and commands both say it.
 func Unmigrated(there eventsdb.SchemaThereRow) error {
 	if there.TableThere {
-		return fmt.Errorf("database %q has a table events.outbox that can be adopted with its rows: run `outbox migrate up` to adopt it", there.Database)
+		return fmt.Errorf("database %q has a table events.outbox that can be adopted with its rows: run `outbox migrate up` to adopt it, and see docs/adopting.md", there.Database)
 	}
 	return fmt.Errorf("database %q has no outbox: run `outbox migrate up`", there.Database)
 }

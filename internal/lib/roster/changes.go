@@ -10,6 +10,7 @@ import (
 
 // changes is how a program differs from the stored roster.
 type changes struct {
+	added   []Subscriber // that are not registered yet
 	save    []eventsdb.SaveSubscriberParams
 	retyped []Subscriber // known ones with other types
 	missing []string     // that were not missing before
@@ -29,9 +30,10 @@ func (p *Program) compare(s stored) (c changes) {
 	}
 	var staying, leaving []Subscriber
 	for _, sub := range p.Subscribers {
-		was := eventsdb.RosterSubscribersRow{Since: since, Missing: true}
-		if i := slices.IndexFunc(s.subscribers, func(r eventsdb.RosterSubscribersRow) bool { return r.Name == sub.Name }); i >= 0 {
-			was = s.subscribers[i]
+		was, registered := s.subscriber(sub.Name)
+		if !registered {
+			was = eventsdb.RosterSubscribersRow{Since: since, Missing: true}
+			c.added = append(c.added, sub)
 		}
 		patterns, same := sub.Patterns, was.Types != nil && slices.Equal(was.Types, sub.Types)
 		if was.Types != nil && !slices.Contains(patterns, "%") { // it still lacks events of the former types

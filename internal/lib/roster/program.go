@@ -1,5 +1,5 @@
 // Package roster writes down which groups and subscribers there are. Each worker does so when it
-// takes over, and before it reads an event.
+// takes over, and before it reads an event. A standby records the subscriptions that it would add.
 package roster
 
 import (
@@ -7,11 +7,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/internal/lib/periods"
 )
 
 // Program is what the replicas of a group have in common.
@@ -33,17 +33,13 @@ type Subscriber struct {
 // found by this text.
 const Unwanted = "the subscriber lacked this event when it stopped subscribing to the type; the event comes when it subscribes again"
 
-var like = strings.NewReplacer(`\`, `\\`, `%`, `\%`, `_`, `\_`, `*`, `%`)
-
 // Subscribers describes the subscribers of a group, each with its event types.
 func Subscribers(group string, names []string, types [][]string) []Subscriber {
 	list := make([]Subscriber, len(names))
 	for i, name := range names {
-		s := Subscriber{Name: groups.Stored(group, name), Types: append([]string{}, types[i]...), Patterns: []string{}}
+		s := Subscriber{Name: groups.Stored(group, name), Types: append([]string{}, types[i]...)}
 		slices.Sort(s.Types)
-		for _, t := range s.Types {
-			s.Patterns = append(s.Patterns, like.Replace(t))
-		}
+		s.Patterns = periods.Patterns(s.Types)
 		list[i] = s
 	}
 	return list
@@ -76,16 +72,39 @@ func wanted(list []Subscriber) (w eventsdb.ClaimOwedParams) {
 type stored struct {
 	groups      []eventsdb.OutboxGroup
 	subscribers []eventsdb.RosterSubscribersRow
+	periods     map[string][]periods.Period // of the subscribers of one group
 }
 
-func read(ctx context.Context, q *eventsdb.Queries) (s stored, err error) {
-	if s.groups, err = q.RosterGroups(ctx); err == nil {
-		s.subscribers, err = q.RosterSubscribers(ctx)
-	}
+func read(ctx context.Context, q *eventsdb.Queries, group string) (s stored, err error) {
+	s.groups, err = q.RosterGroups(ctx)
 	if err != nil {
-		return s, fmt.Errorf("read the groups and subscribers: %w", err)
+		return s, fmt.Errorf("read the groups: %w", err)
 	}
-	return s, nil
+	s.subscribers, err = q.RosterSubscribers(ctx)
+	if err != nil {
+		return s, fmt.Errorf("read the subscribers: %w", err)
+	}
+	s.periods, err = periods.Read(ctx, q, group)
+	return s, err
+}
+
+// subscriber returns the registered subscriber with a name.
+func (s stored) subscriber(name string) (eventsdb.RosterSubscribersRow, bool) {
+	for _, row := range s.subscribers {
+		if row.Name == name {
+			return row, true
+		}
+	}
+	return eventsdb.RosterSubscribersRow{}, false
+}
+
+// ownPoller is the name of the subscriber that stands for the poller of an adopted table.
+const ownPoller = "own-poller"
+
+// hasOwnPoller reports whether the poller of an adopted table is registered.
+func (s stored) hasOwnPoller() bool {
+	row, found := s.subscriber(ownPoller)
+	return found && row.Types == nil
 }
 
 // group returns the zero value for a group that is not there, and for the unnamed one.
@@ -98,7 +117,7 @@ func (s stored) group(name string) (g eventsdb.OutboxGroup) {
 
 // Check returns an error if the program cannot work beside the registered ones.
 func (p *Program) Check(ctx context.Context, q *eventsdb.Queries) error {
-	s, err := read(ctx, q)
+	s, err := read(ctx, q, p.Group)
 	if err != nil {
 		return err
 	}
@@ -124,6 +143,8 @@ func (p *Program) conflict(s stored) error {
 		case o.GroupName == p.Group:
 		case slices.Contains(names, o.Name):
 			return fmt.Errorf("another group has a subscriber %q: choose another name, or use `outbox subscriber rename`", o.Name)
+		case o.Name == ownPoller && s.hasOwnPoller() && p.Hooked:
+			return errors.New("your own poller marks events as published, so no group can audit them or have OnPublished yet: start without that until `outbox subscriber forget own-poller`, or replace the poller by a worker without a group")
 		case o.GroupName == "" && p.Hooked:
 			return errors.New("the unnamed group marks events as published, so only it can audit them or have OnPublished: name it with `outbox group rename '' NAME`")
 		}

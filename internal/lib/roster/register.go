@@ -21,28 +21,52 @@ type Registrar struct {
 	// Pool and OnPublished are for events that the registration marks as published.
 	Pool        pgsession.Beginner
 	OnPublished func(ctx context.Context, tx pgx.Tx, ids []int64) error
+	Sequence    string // the qualified name of the sequence of events.outbox.id
 	Log         zerolog.Logger
 
-	warned []string // subscribers that the log has named
+	warned  []string           // subscribers that the log has named
+	earlier map[periodKey]bool // the periods that began before this worker started
 }
 
 // stepTimeout bounds one transaction of a registration.
 const stepTimeout = 30 * time.Second
 
-// Register writes down the subscribers, and gives them the events that had none. conn holds the
-// owner's lock of the group with that number. After an error the worker must not read.
+// Register writes down the subscribers. It gives them the events that were skipped while a standby
+// waited for them, and those that had no subscriber. conn holds the owner's lock of the group with
+// that number. After an error the worker must not read.
 func (r *Registrar) Register(ctx context.Context, conn *pgx.Conn, number int16) error {
 	q := eventsdb.New(pgsession.OfOwner(conn))
-	if err := repeat(ctx, func(ctx context.Context) (bool, error) { return r.save(ctx, conn, q, number) }); err != nil {
+	progress := newCatchUp()
+	err := repeat(ctx, func(ctx context.Context) (bool, error) { return r.save(ctx, conn, q, number, progress) })
+	if err != nil {
 		return fmt.Errorf("write down the subscribers: %w", err)
 	}
-	if err := r.convertDeliveries(ctx, q); err != nil && ctx.Err() == nil {
+	for _, sub := range r.Subscribers {
+		if n := progress.owed[sub.Name]; n > 0 {
+			r.Log.Info().Str("subscriber", sub.Name).Int64("events", n).Msg("skipped_events_queued: they came while a replica with this subscription stood by")
+		}
+	}
+	err = r.convertDeliveries(ctx, q)
+	if err != nil && ctx.Err() == nil {
 		r.Log.Warn().Err(err).Msg("deliveries_not_converted: events that failed in part under schema 10 can go to all subscribers again")
 	}
-	if err := r.takeOver(ctx, q); err != nil && ctx.Err() == nil {
+	err = forgetStaleReceipts(ctx, q)
+	if err != nil && ctx.Err() == nil {
 		r.Log.Warn().Err(err).Msg("take_over_failed") // the next owner tries again
 	}
-	return nil
+	return repeat(ctx, func(ctx context.Context) (bool, error) { return r.claim(ctx, conn, q) })
+}
+
+// underLock runs a transaction that holds the roster's lock.
+func underLock(ctx context.Context, conn *pgx.Conn, do func(*eventsdb.Queries) error) error {
+	return pgsession.Within(ctx, conn, pgsession.Registering, func(tx pgx.Tx) error {
+		q := eventsdb.New(tx)
+		err := q.HoldRoster(ctx, pgnames.RosterLock)
+		if err != nil {
+			return err
+		}
+		return do(q)
+	})
 }
 
 // repeat runs a step for as long as it has more to do.
@@ -58,7 +82,7 @@ func repeat(ctx context.Context, step func(context.Context) (more bool, err erro
 }
 
 // save takes the roster one step towards the program. A replica of a known program locks nothing.
-func (r *Registrar) save(ctx context.Context, conn *pgx.Conn, q *eventsdb.Queries, number int16) (more bool, err error) {
+func (r *Registrar) save(ctx context.Context, conn *pgx.Conn, q *eventsdb.Queries, number int16, progress *catchUp) (more bool, err error) {
 	if !pgsession.IsPooled(conn) { // else the transaction with the ownership has these locks
 		if err := q.HoldSubscribers(ctx, eventsdb.HoldSubscribersParams{LockKey: pgnames.SubscriberLock, Names: r.Names()}); err != nil {
 			return false, err
@@ -75,25 +99,22 @@ func (r *Registrar) save(ctx context.Context, conn *pgx.Conn, q *eventsdb.Querie
 	if err != nil {
 		return false, err
 	}
-	if r.compare(s).none() {
+	r.noteEarlierPeriods(s)
+	if r.compare(s).none() && len(r.behind(s)) == 0 {
 		return false, r.warn(ctx, q, s)
 	}
-	return true, pgsession.Within(ctx, conn, pgsession.Registering, func(tx pgx.Tx) error {
-		q := eventsdb.New(tx)
-		if err := q.HoldRoster(ctx, pgnames.RosterLock); err != nil {
-			return err
-		}
+	return true, underLock(ctx, conn, func(q *eventsdb.Queries) error {
 		s, err := r.readFitting(ctx, q, number)
 		if err != nil {
 			return err
 		}
-		return r.apply(ctx, q, r.compare(s))
+		return r.apply(ctx, q, s, progress)
 	})
 }
 
 // readFitting reads the roster, if the program fits into it.
 func (r *Registrar) readFitting(ctx context.Context, q *eventsdb.Queries, number int16) (stored, error) {
-	s, err := read(ctx, q)
+	s, err := read(ctx, q, r.Group)
 	if err != nil {
 		return s, err
 	}
@@ -104,23 +125,45 @@ func (r *Registrar) readFitting(ctx context.Context, q *eventsdb.Queries, number
 }
 
 // apply changes one slice of events, or the roster once no event is left to change.
-func (r *Registrar) apply(ctx context.Context, q *eventsdb.Queries, c changes) error {
+func (r *Registrar) apply(ctx context.Context, q *eventsdb.Queries, s stored, progress *catchUp) error {
+	c := r.compare(s)
+	if len(c.added) > 0 {
+		return r.addSubscribers(ctx, q, s, c)
+	}
 	if heirs := wanted(c.heirs); len(c.heirs) > 0 {
 		n, err := q.AssignFailures(ctx, eventsdb.AssignFailuresParams{Wanting: heirs.Wanting, WantedTypes: heirs.WantedTypes})
 		if n > 0 || err != nil {
 			return err
 		}
 	}
-	for _, s := range c.retyped {
-		n, err := q.ReviveUnwanted(ctx, eventsdb.ReviveUnwantedParams{Subscriber: s.Name, Patterns: s.Patterns, Reason: Unwanted})
+	for _, sub := range c.retyped {
+		n, err := q.ReviveUnwanted(ctx, eventsdb.ReviveUnwantedParams{Subscriber: sub.Name, Patterns: sub.Patterns, Reason: Unwanted})
+		if n > 0 || err != nil {
+			return err
+		}
+		n, err = q.HurryUnwanted(ctx, eventsdb.HurryUnwantedParams{Subscriber: sub.Name, Patterns: sub.Patterns})
 		if n > 0 || err != nil {
 			return err
 		}
 	}
-	for _, s := range c.save {
-		if err := q.SaveSubscriber(ctx, s); err != nil {
+	owed, err := r.oweSkipped(ctx, q, s, progress)
+	if owed || err != nil {
+		return err
+	}
+	for _, sub := range slices.Concat(c.retyped, r.behind(s)) {
+		err := r.servePeriods(ctx, q, s, sub)
+		if err != nil {
 			return err
 		}
+	}
+	for _, row := range c.save {
+		err := q.SaveSubscriber(ctx, row)
+		if err != nil {
+			return err
+		}
+	}
+	if s.hasOwnPoller() && slices.Contains(c.missing, ownPoller) {
+		r.Log.Warn().Msg("own_poller_retired: this worker has no group, so it sets published_at; your own poller must be stopped")
 	}
 	if err := q.SetMissing(ctx, c.missing); err != nil || !c.stamps {
 		return err
@@ -153,24 +196,12 @@ func (r *Registrar) warn(ctx context.Context, q *eventsdb.Queries, s stored) err
 	return nil
 }
 
-// takeOver deletes stale receipts, and claims all events that had no subscriber.
-func (r *Registrar) takeOver(ctx context.Context, q *eventsdb.Queries) error {
-	limited, cancel := context.WithTimeout(ctx, stepTimeout)
+func forgetStaleReceipts(ctx context.Context, q *eventsdb.Queries) error {
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
-	if err := q.ForgetStaleReceipts(limited); err != nil {
+	err := q.ForgetStaleReceipts(ctx)
+	if err != nil {
 		return fmt.Errorf("delete the receipts of events that are gone: %w", err)
 	}
-	return repeat(ctx, func(ctx context.Context) (bool, error) { return r.claim(ctx, q) })
-}
-
-// claim gives some events that had no subscriber to those that want them now.
-func (r *Registrar) claim(ctx context.Context, q *eventsdb.Queries) (more bool, err error) {
-	n, err := q.ClaimOwed(ctx, wanted(r.Subscribers))
-	if err != nil {
-		return false, fmt.Errorf("claim events without a subscriber: %w", err)
-	}
-	if n > 0 {
-		r.Log.Info().Int64("events", n).Msg("events_claimed")
-	}
-	return n > 0, nil
+	return nil
 }

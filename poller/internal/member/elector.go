@@ -28,6 +28,7 @@ type Elector struct {
 	Config
 	nudges chan struct{}
 	keys   pgnames.Keys // of the group
+	others bool         // the last try found workers that are set up in another way
 
 	// The rest is as it was logged last.
 	state     string // owner, standby or owner_unreachable
@@ -41,13 +42,15 @@ type Elector struct {
 type Config struct {
 	Connect     func(context.Context) (*pgx.Conn, error)
 	Group       string
-	Subscribers []string    // their stored names
-	Program     int32       // a checksum of the subscribers and their settings
-	Setup       int32       // the same for a worker that shares the outbox; 0: it works alone
-	Destination string      // of this worker's events
-	Refused     func()      // called after each try that did not get the ownership
-	Failed      func(error) // called when a session is lost, or none can be had
-	Log         zerolog.Logger
+	Subscribers []string // their stored names
+	Program     int32    // a checksum of the subscribers and their settings
+	Setup       int32    // the same for a worker that shares the outbox; 0: it works alone
+	Destination string   // of this worker's events
+	// StandBy is called before the worker counts as a standby, and then every [InspectInterval].
+	StandBy func(context.Context, *pgx.Conn) error
+	Refused func()      // called after each try that did not get the ownership
+	Failed  func(error) // called when a session is lost, or none can be had
+	Log     zerolog.Logger
 }
 
 // NewElector returns an elector that has not connected yet.
@@ -147,14 +150,23 @@ func (o *Elector) await(ctx context.Context, conn *pgx.Conn, try func(context.Co
 		case err != nil:
 			return nil, err
 		case held != nil:
+			o.apart = false
 			o.change("owner", nil)
 			held.Number = number
 			return held, nil
 		}
+		due := time.Now().After(inspect)
+		if due {
+			err := o.StandBy(ctx, conn)
+			if err != nil {
+				return nil, err
+			}
+		}
+		o.warnOfOthers()
 		o.change("standby", nil)
 		o.Refused()
-		if now := time.Now(); now.After(inspect) {
-			inspect = now.Add(InspectInterval)
+		if due {
+			inspect = time.Now().Add(InspectInterval)
 			if err := o.inspect(ctx, conn); err != nil {
 				return nil, err
 			}
@@ -245,15 +257,20 @@ func (o *Elector) tryShare(ctx context.Context, queries *eventsdb.Queries) (resu
 	if err != nil {
 		return result, err
 	}
-	if others && !o.apart {
-		o.Log.Warn().Msg("other_workers_differ: their subscribers, event types, destination, ordering, audit or archive are not this worker's; it stands by until they have stopped. Another program needs a --group of its own")
-	}
-	o.apart = others
+	o.others = others
 	if others || !result.Owned {
 		result.Owned = false
 		err = o.standBy(ctx, queries)
 	}
 	return result, err
+}
+
+// warnOfOthers says once that the workers which share the outbox are set up in another way.
+func (o *Elector) warnOfOthers() {
+	if o.others && !o.apart {
+		o.Log.Warn().Msg("other_workers_differ: their subscribers, event types, destination, ordering, audit or archive are not this worker's; it stands by until they have stopped. Another program needs a --group of its own")
+	}
+	o.apart = o.others
 }
 
 // Release gives ownership back after the last settle, and tells the standbys.

@@ -1,0 +1,150 @@
+package e2e_test
+
+import (
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/migrations"
+)
+
+// adopted returns the specification's table after `outbox migrate up`. It has one published event,
+// and a dead letter of type Paid and one of type Odd, each 20 days old.
+func adopted(t *testing.T) *programs {
+	t.Parallel()
+	p := &programs{t: t, db: pgtest.EmptyDatabase(t)}
+	specification, err := os.ReadFile("../migrations/testdata/specification.sql")
+	if err != nil {
+		t.Fatal(err)
+	}
+	p.db.Exec(t, "CREATE SCHEMA events; "+string(specification))
+	p.publishType("Paid", 1)
+	p.db.Exec(t, "UPDATE events.outbox SET published_at = now() - interval '40 days', occurred_at = now() - interval '40 days'")
+	p.publishType("Paid", 1)
+	p.publishType("Odd", 1)
+	p.giveUp("published_at IS NULL")
+	err = migrations.Apply(t.Context(), p.db.URL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return p
+}
+
+// giveUp fails events for the tenth time, as the specification's poller does.
+func (p *programs) giveUp(where string) {
+	p.t.Helper()
+	p.db.Exec(p.t, `UPDATE events.outbox SET retry_count = 10, last_error = 'card declined',
+		occurred_at = now() - interval '20 days', next_retry_at = now() - interval '1 day' WHERE `+where)
+}
+
+// deadLetters returns the dead letters, of which there must be n.
+func (p *programs) deadLetters(n int) []admin.Part {
+	p.t.Helper()
+	parts, err := admin.Find(p.t.Context(), p.db.Pool, admin.Filter{State: admin.Dead})
+	if err != nil || len(parts) != n {
+		p.t.Fatalf("want %d dead letters, got %v, error %v", n, parts, err)
+	}
+	return parts
+}
+
+func (p *programs) retirePoller() {
+	p.t.Helper()
+	err := admin.Forget(p.t.Context(), p.db.Pool, admin.OwnPoller)
+	if err != nil {
+		p.t.Fatal(err)
+	}
+}
+
+const untouchedDead = "published_at IS NULL AND next_retry_at = 'infinity' AND last_error = 'card declined'"
+
+func TestAdoptedDeadLettersStayDead(t *testing.T) {
+	p := adopted(t)
+	p.publishType("Paid", 1)
+	p.giveUp("id = 4") // after the migration
+	billing := p.start(outbox.Config{Group: "billing"}, "billing=Paid")
+	p.retirePoller()
+	search := p.start(outbox.Config{Group: "search", Since: time.Now().AddDate(0, 0, -30)}, "search=Paid")
+	replayed, err := admin.Replay(t.Context(), p.db.Pool, "billing/billing", admin.ReplayOptions{Since: time.Now().AddDate(0, 0, -30)})
+	if err != nil || replayed.Events != 0 {
+		t.Fatalf("replayed %+v, error %v", replayed, err)
+	}
+	p.publishType("Paid", 1) // of the same aggregate, so a dead letter would come first
+	p.rows(1, "id = 5 AND published_at IS NOT NULL")
+	p.wait(t, "search", 1)
+	p.exactly("billing", 1)
+	p.exactly("search", 1)
+	p.rows(3, untouchedDead)
+
+	retried, err := admin.Retry(t.Context(), p.db.Pool, p.deadLetters(3), admin.Order{})
+	if err != nil || retried.Parts != 4 || retried.Unclaimed != 1 {
+		t.Fatalf("retried %+v, error %v", retried, err)
+	}
+	p.wait(t, "billing", 3)
+	p.wait(t, "search", 3)
+	p.stop(search)
+	p.stop(billing)
+	p.start(outbox.Config{Group: "billing"}, "billing=Paid", "billing=Odd")
+	p.wait(t, "billing", 4)
+	p.rows(0, "published_at IS NULL OR EXISTS (SELECT FROM events.outbox_owed)")
+	p.exactly("billing", 4)
+}
+
+func TestPilotLeavesEventsToThePoller(t *testing.T) {
+	p := adopted(t)
+	overview, err := admin.Look(t.Context(), p.db.Pool)
+	if err != nil || !strings.Contains(overview.Headline, "your own poller") {
+		t.Fatalf("status says %+v, error %v", overview, err)
+	}
+	p.publishType("Paid", 5)
+	p.publishType("Ticket", 1)
+	drains(t, newDrainerOf(t, outbox.Config{DatabaseURL: p.db.URL, Group: "support"}, "Ticket"), 1, 0)
+	p.rows(6, "published_at IS NULL AND next_retry_at IS NULL AND NOT EXISTS (SELECT FROM events.outbox_owed)")
+	p.start(outbox.Config{Group: "support"}, "tickets=Ticket")
+	if down := p.problems(admin.ProblemDown); len(down) > 0 {
+		t.Errorf("the poller counts as a group that is down: %+v", down)
+	}
+
+	// The operator retires the poller too early. Its events wait for the next subscriber.
+	p.retirePoller()
+	p.rows(2, "published_at IS NULL")
+	p.start(outbox.Config{Group: "billing"}, "billing=Paid")
+	p.wait(t, "billing", 5)
+	p.rows(2, untouchedDead)
+}
+
+// newDrainerOf returns a worker whose subscriber "tickets" takes one type.
+func newDrainerOf(t *testing.T, cfg outbox.Config, eventType string) *outbox.Worker {
+	w, err := outbox.NewWorker(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	w.Subscribe(eventType, "tickets", outbox.HandlerFunc(takeEvent))
+	return w
+}
+
+func TestUnnamedWorkerRetiresThePoller(t *testing.T) {
+	p := adopted(t)
+	p.publishType("Paid", 2)
+	p.giveUp("id = 4")
+	w := p.start(outbox.Config{}, "billing=Paid")
+	p.rows(1, "id = 5 AND published_at IS NOT NULL AND NOT EXISTS (SELECT FROM events.outbox_subscriber WHERE name = 'own-poller')")
+	p.stop(w)
+	p.exactly("billing", 1)
+	p.rows(3, untouchedDead)
+
+	// Naming the program leaves all of them dead, also the one that it does not subscribe to.
+	_, err := admin.RenameGroup(t.Context(), p.db.Pool, "", "billing")
+	if err != nil {
+		t.Fatal(err)
+	}
+	w = p.start(outbox.Config{Group: "billing"}, "billing")
+	p.publishType("Paid", 1)
+	p.rows(1, "id = 6 AND published_at IS NOT NULL")
+	p.stop(w)
+	p.exactly("billing", 2)
+	p.deadLetters(3)
+}
