@@ -155,17 +155,26 @@ func (c *checker) checkEffects() {
 	if !c.Transactional {
 		return
 	}
-	effects, last := make(map[int]int), make(map[int]int)
+	type sequence struct {
+		aggregate int
+		strand    strand
+	}
+	effects := make(map[int]int)
+	last := make(map[sequence]int)
 	for _, n := range c.Effects {
-		aggregate := c.Events[n].Aggregate
 		effects[n]++
+		previous := NoEvent
+		for _, s := range c.strands(c.Events[n]) {
+			in := sequence{c.Events[n].Aggregate, s}
+			previous = max(previous, last[in])
+			last[in] = n
+		}
 		switch replays := c.replaysReaching(n); {
 		case effects[n] > 1+replays:
 			c.report(WrongEffect, n, fmt.Sprintf("took effect %d times", effects[n]))
-		case n < last[aggregate] && replays == 0:
-			c.report(Disorder, n, "took effect after "+c.name(last[aggregate]))
+		case n < previous && replays == 0:
+			c.report(Disorder, n, "took effect after "+c.name(previous))
 		}
-		last[aggregate] = n
 	}
 	accepted := c.answered(Accepted)
 	for n, e := range c.Events {

@@ -46,13 +46,19 @@ type Event struct {
 	Type      string
 	Fate      Fate
 	Archived  Span // the archive that deleted it
+	// CommitSent is when the publisher sent COMMIT. It is zero if that time is unknown.
+	CommitSent time.Duration
 }
 
 // Subscriber is the history of one subscriber, in all replicas.
 type Subscriber struct {
-	// Wants says, by event type, when the subscription certainly held. An event that was published
-	// within that span must arrive. Other events of the type may.
+	// Wants says, by event type, when the subscription certainly held. An event that committed
+	// within that span must arrive. Other events of the type may. A subscription begins when its
+	// first replica is ready, even if that replica stands by.
 	Wants map[string]Span
+	// Added has, by event type, the rolling deploy that added the type to a running subscriber. The
+	// old release skips events of the type during that span.
+	Added map[string]Span
 	// Unprotected are the periods in which the archive may delete events that the subscriber lacks.
 	Unprotected []Span
 	Calls       []Call // in the order in which they began
@@ -124,9 +130,24 @@ type Fault struct {
 // due reports whether the subscriber must be called with an event.
 func (s *Subscriber) due(e Event) bool {
 	wanted, ok := s.Wants[e.Type]
-	return ok && e.Fate == Committed && wanted.From <= e.From && e.To <= wanted.To &&
-		!slices.ContainsFunc(s.Unprotected, e.Archived.overlaps)
+	if !ok || e.Fate != Committed {
+		return false
+	}
+	if slices.ContainsFunc(s.Unprotected, e.Archived.overlaps) || e.Archived.overlaps(s.Added[e.Type]) {
+		return false // The event was deleted while nothing kept it for this subscriber.
+	}
+	return wanted.From <= max(e.From, e.CommitSent) && e.To <= wanted.To
 }
+
+// skippable reports whether an old release may have skipped an event, because it did not subscribe
+// to the event's type. Such an event may come after later events of other types.
+func (s *Subscriber) skippable(e Event) bool {
+	deploy, added := s.Added[e.Type]
+	return added && e.From < deploy.To
+}
+
+// awaitsTakeover reports whether the deploy that adds the event's type is still in progress.
+func (s *Subscriber) awaitsTakeover(e Event) bool { return s.Added[e.Type].To == Never }
 
 // dropped reports whether a deploy has taken the event's type from the subscriber. An event that
 // it lacked then may become its dead letter.
@@ -135,7 +156,8 @@ func (s *Subscriber) dropped(e Event) bool {
 	return ok && wanted.To != Never
 }
 
-// Awaited returns the events, committed before a time, that still have to reach a subscriber.
+// Awaited returns the events, committed before a time, that still have to reach a subscriber. It
+// leaves out a type while the deploy that adds it is in progress.
 func (h *History) Awaited(subscriber string, before time.Duration) (events []int) {
 	s := h.Subscribers[subscriber]
 	last := make(map[int]Call)
@@ -149,7 +171,7 @@ func (h *History) Awaited(subscriber string, before time.Duration) (events []int
 		again := came && c.Answer == Accepted && slices.ContainsFunc(s.Replays, func(r Replay) bool {
 			return c.Marked < r.From && slices.Contains(r.Events, n)
 		})
-		if (!came || again) && e.To < before && s.due(e) && !s.dropped(e) {
+		if (!came || again) && e.To < before && s.due(e) && !s.dropped(e) && !s.awaitsTakeover(e) {
 			events = append(events, n)
 		}
 	}

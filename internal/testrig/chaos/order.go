@@ -1,6 +1,7 @@
 package chaos
 
 import (
+	"maps"
 	"slices"
 	"time"
 )
@@ -20,31 +21,50 @@ const unaware = 15 * time.Second
 //
 // A worker that has lost its session works beside its successor. Rules 3 and 4 do not hold for the
 // events that it had.
+//
+// An event that an old release may have skipped can come after later events of other types. So rule
+// 1 lets those pass it, and rules 2 and 3 apply to each [strand] separately.
 type lane struct {
 	*checker
 	events  []int
 	calls   []Call
-	outcome map[int]Answer // Accepted or Refused
+	outcome map[int]Answer  // Accepted or Refused
+	last    map[strand]Call // the latest accepted call
 	faults  map[repetition]bool
-	replays map[int]bool // that have caused a step back
+	replays map[rewind]bool
 }
 
 // repetition is a step back to an event that a fault has caused.
-type repetition struct{ fault, event int }
+type repetition struct {
+	fault, event int
+	strand       strand
+}
+
+// rewind is a step back that a replay has caused.
+type rewind struct {
+	replay int
+	strand strand
+}
 
 // checkOrder reports the first violation in an aggregate. Later ones mostly follow from it.
 func (c *checker) checkOrder(events []int, calls []Call, atRest bool) {
-	l := lane{c, events, calls, make(map[int]Answer), make(map[repetition]bool), make(map[int]bool)}
-	before, last := len(c.found), Call{Event: NoEvent}
+	l := lane{
+		checker: c,
+		events:  events,
+		calls:   calls,
+		outcome: make(map[int]Answer),
+		last:    make(map[strand]Call),
+		faults:  make(map[repetition]bool),
+		replays: make(map[rewind]bool),
+	}
+	before := len(c.found)
 	for i, call := range calls {
 		l.checkTurn(call, calls[:i])
 		if call.Answer == Accepted {
-			if call.Event <= last.Event {
-				l.checkStepBack(last, call)
-			} else if n := l.leftOut(last, call); n != NoEvent {
-				c.report(Disorder, call.Event, "followed a repeat of "+c.name(last.Event)+" without "+c.name(n))
+			for _, s := range c.strands(c.Events[call.Event]) {
+				l.checkStep(s, call)
+				l.last[s] = call
 			}
-			last = call
 		}
 		if len(c.found) > before {
 			c.found = c.found[:before+1]
@@ -54,14 +74,46 @@ func (c *checker) checkOrder(events []int, calls []Call, atRest bool) {
 			l.outcome[call.Event] = call.Answer
 		}
 	}
-	if n := l.leftOut(last, Call{Span: Span{Never, Never}, Event: len(c.Events)}); atRest && n != NoEvent {
-		c.report(Disorder, last.Event, "came last, after the later "+c.name(n))
+	if atRest {
+		l.checkEnd()
+	}
+}
+
+// checkStep checks rules 2 and 3 for an accepted call.
+func (l *lane) checkStep(s strand, call Call) {
+	last, begun := l.last[s]
+	if !begun {
+		return
+	}
+	if call.Event <= last.Event {
+		l.checkStepBack(s, last, call)
+		return
+	}
+	n := l.leftOut(s, last, call)
+	if n != NoEvent {
+		l.report(Disorder, call.Event, "followed a repeat of "+l.name(last.Event)+" without "+l.name(n))
+	}
+}
+
+// checkEnd checks rule 3 for the last call of each strand.
+func (l *lane) checkEnd() {
+	end := Call{Span: Span{Never, Never}, Event: len(l.Events)}
+	for _, s := range slices.Sorted(maps.Keys(l.last)) {
+		last := l.last[s]
+		n := l.leftOut(s, last, end)
+		if n != NoEvent {
+			l.report(Disorder, last.Event, "came last, after the later "+l.name(n))
+			return
+		}
 	}
 }
 
 // checkTurn checks rules 1 and 4.
 func (l *lane) checkTurn(call Call, earlier []Call) {
 	for _, n := range l.events {
+		if l.skippable(l.Events[n]) && l.Events[n].Type != l.Events[call.Event].Type {
+			continue
+		}
 		inBatch := func(c Call) bool { return c.Event == n && c.Request == call.Request && c.Answer == Unanswered }
 		if n < call.Event && l.outcome[n] == "" && l.due(l.Events[n]) && !l.dropped(l.Events[n]) && !slices.ContainsFunc(earlier, inBatch) {
 			l.report(Disorder, call.Event, "came while the subscriber lacked "+l.name(n))
@@ -75,16 +127,17 @@ func (l *lane) checkTurn(call Call, earlier []Call) {
 }
 
 // checkStepBack checks rule 2.
-func (l *lane) checkStepBack(last, call Call) {
+func (l *lane) checkStepBack(s strand, last, call Call) {
 	for i, f := range l.Faults {
-		if cause := (repetition{i, call.Event}); !l.faults[cause] && l.met(f, call.Event, call.From) {
+		if cause := (repetition{i, call.Event, s}); !l.faults[cause] && l.met(f, call.Event, call.From) {
 			l.faults[cause] = true
 			return
 		}
 	}
 	for i, r := range l.Replays {
-		if !l.replays[i] && r.From < call.From && slices.Contains(r.Events, call.Event) {
-			l.replays[i] = true
+		cause := rewind{i, s}
+		if !l.replays[cause] && r.From < call.From && slices.Contains(r.Events, call.Event) {
+			l.replays[cause] = true
 			return
 		}
 	}
@@ -95,12 +148,12 @@ func (l *lane) checkStepBack(last, call Call) {
 	}
 }
 
-// leftOut returns an event between two calls that rule 3 misses, or NoEvent.
-func (l *lane) leftOut(last, next Call) int {
+// leftOut returns an event of a strand between two calls that rule 3 misses, or NoEvent.
+func (l *lane) leftOut(s strand, last, next Call) int {
 	for _, n := range l.events {
 		e := l.Events[n]
 		if last.Event < n && n < next.Event && l.outcome[n] == Accepted && !l.dropped(e) && !e.Archived.overlaps(Span{0, last.From}) &&
-			!l.contested(last.Event, next.From) && !l.contested(n, next.From) {
+			slices.Contains(l.strands(e), s) && !l.contested(last.Event, next.From) && !l.contested(n, next.From) {
 			return n
 		}
 	}

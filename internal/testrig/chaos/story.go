@@ -43,6 +43,10 @@ func (h *History) Story(subscriber string, event int) string {
 	for _, r := range s.Replays {
 		lines = append(lines, line{r.Span, NoEvent, "== replay"})
 	}
+	for eventType, deploy := range s.Added {
+		text := fmt.Sprintf("== deploy adds type %s; ready at %s", eventType, seconds(s.Wants[eventType].From))
+		lines = append(lines, line{deploy, NoEvent, text})
+	}
 	for _, f := range h.Faults {
 		lines = append(lines, line{f.Span, NoEvent, strings.TrimSpace(fmt.Sprint("== ", f.Kind, " ", f.Worker))})
 	}
