@@ -68,11 +68,7 @@ func cutOff(name string) episode {
 	return onReplica("end the sessions of", name, func(r *run, _ *group, last *process) {
 		r.whileUp(func() {
 			defer r.fault(LostSession, last.name)()
-			pids := column[int](r, r.db.pool, "SELECT pid FROM pg_stat_activity WHERE application_name ~ $1", last.name+`\M`)
-			r.exec("SELECT pg_terminate_backend(unnest($1::int[]))", pids)
-			r.await("sessions to end", func() bool {
-				return len(column[int](r, r.db.pool, "SELECT pid FROM pg_stat_activity WHERE pid = ANY ($1)", pids)) == 0
-			})
+			r.endSessions(last)
 		})
 	})
 }

@@ -42,7 +42,8 @@ func (r *run) promise(eventType string) (n int) {
 // do not count: the database can be down.
 func (r *run) scheduleAndCancel() {
 	r.sleep(r.upTo(300 * time.Millisecond))
-	eventType := string(eventTypes[r.roll(len(eventTypes))])
+	types := r.publishedTypes()
+	eventType := string(types[r.roll(len(types))])
 	n, at := r.promise(eventType), time.Now().Add(r.upTo(1500*time.Millisecond))
 	key := fmt.Sprint(n)
 	_ = pgx.BeginFunc(r.ctx, r.db.pool, func(tx pgx.Tx) error {

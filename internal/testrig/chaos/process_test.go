@@ -10,6 +10,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -134,6 +135,15 @@ func (r *run) kill(p *process) {
 	r.awaitClosed(p.name+" to die", p.ended)
 }
 
+// endSessions ends all database sessions of a process. The database must be up.
+func (r *run) endSessions(p *process) {
+	pids := column[int](r, r.db.pool, "SELECT pid FROM pg_stat_activity WHERE application_name ~ $1", p.name+`\M`)
+	r.exec("SELECT pg_terminate_backend(unnest($1::int[]))", pids)
+	r.await("sessions to end", func() bool {
+		return len(column[int](r, r.db.pool, "SELECT pid FROM pg_stat_activity WHERE pid = ANY ($1)", pids)) == 0
+	})
+}
+
 // fault writes the beginning of a fault into the history, for one worker or for all.
 func (r *run) fault(kind FaultKind, worker string) (end func()) {
 	r.mu.Lock()
@@ -146,25 +156,52 @@ func (r *run) fault(kind FaultKind, worker string) (end func()) {
 	return func() { r.locked(func() { r.history.Faults[i].To = r.now() }) }
 }
 
-// introduce gives a program's new subscribers a receiver and a history, in which nothing is due
-// yet. It ends the subscriptions to the types that the program has dropped.
+// introduce gives a program's new subscribers a receiver and a history. Nothing is due yet for a
+// new subscriber or a new type.
 func (r *run) introduce(p program) {
 	for _, s := range p.Subscriptions {
-		name, types := groups.Stored(p.Group, s.Name), strings.Replace(s.Types, "*", eventTypes, 1)
+		name := groups.Stored(p.Group, s.Name)
 		if r.receivers[name] == nil {
 			r.receivers[name] = &receiver{subscription: s, hold: make(map[int]chan struct{}), failures: make(map[int]int)}
-			r.history.Subscribers[name] = &Subscriber{Wants: make(map[string]Span), Transactional: s.Kind == transactional}
-			for _, t := range types {
-				r.history.Subscribers[name].Wants[string(t)] = Span{Never, Never}
+			r.history.Subscribers[name] = &Subscriber{
+				Wants:         make(map[string]Span),
+				Added:         make(map[string]Span),
+				Transactional: s.Kind == transactional,
 			}
 		}
 		wants := r.history.Subscribers[name].Wants
-		for t, span := range wants {
-			if !strings.Contains(types, t) {
-				wants[t] = Span{span.From, min(span.To, r.now())}
+		for _, t := range s.eventTypes() {
+			_, known := wants[t]
+			if !known {
+				wants[t] = Span{Never, Never}
 			}
 		}
 	}
+}
+
+// endDroppedTypes ends the subscriptions to the types that a program has dropped.
+func (r *run) endDroppedTypes(p program) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, s := range p.Subscriptions {
+		subscriber := r.history.Subscribers[groups.Stored(p.Group, s.Name)]
+		if subscriber == nil {
+			continue
+		}
+		for t, span := range subscriber.Wants {
+			if !slices.Contains(s.eventTypes(), t) {
+				subscriber.Wants[t] = Span{span.From, min(span.To, r.now())}
+			}
+		}
+	}
+}
+
+// eventTypes returns the types of a subscription, with "*" spelled out.
+func (s subscription) eventTypes() []string {
+	if s.Types == "*" {
+		return strings.Split(firstTypes+laterTypes, "")
+	}
+	return strings.Split(s.Types, "")
 }
 
 // expect makes the events from a time on due for the subscribers of a program.
@@ -181,6 +218,7 @@ func (r *run) expect(p program, from time.Duration) {
 
 // deploy replaces a group's replicas. The new ones stand by until the old ones have stopped.
 func (r *run) deploy(p program, replicas int) {
+	r.endDroppedTypes(p)
 	g := r.groups[p.Group]
 	old := g.replicas
 	g.program, g.replicas = p, nil

@@ -11,7 +11,12 @@ import (
 	"github.com/outbox/outbox"
 )
 
-const eventTypes = "ABC"
+// An event type is a letter. Publishers begin with firstTypes, and each rolling deploy brings the
+// next of laterTypes.
+const (
+	firstTypes = "ABC"
+	laterTypes = "DEF"
+)
 
 // aggregates is a range of aggregates. Each range has one publisher at a time, so the order of ids
 // in an aggregate is the order of commits.
@@ -26,6 +31,10 @@ var (
 	ofOpen     = aggregates{40, 1}
 	ofFailover = aggregates{50, 12}
 	ofHung     = aggregates{70, 1}
+	// These belong to a rolling deploy.
+	ofAcrossStart  = aggregates{75, 2}
+	ofAcrossDeploy = aggregates{80, 2}
+	ofOverlap      = aggregates{85, 3}
 	// These reach all partitions. A replica that joins gets the idle ones, and needs events too.
 	ofMany   = aggregates{100, 200}
 	ofFreeze = aggregates{300, 200}
@@ -44,8 +53,21 @@ func (r *run) begin(pool *pgxpool.Pool) *publication {
 	return &publication{run: r, tx: tx, err: err}
 }
 
-// add publishes events, and writes each into the table "published" too, which no archive touches.
+// publishedTypes returns the event types that the releases so far publish.
+func (r *run) publishedTypes() string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.types
+}
+
+// add publishes events of any type.
 func (p *publication) add(in aggregates, count int) *publication {
+	return p.addOf(p.publishedTypes(), in, count)
+}
+
+// addOf publishes events of the given types. It writes each into the table "published" too, which
+// no archive touches.
+func (p *publication) addOf(types string, in aggregates, count int) *publication {
 	if p.err != nil {
 		return p
 	}
@@ -53,7 +75,7 @@ func (p *publication) add(in aggregates, count int) *publication {
 	var messages []outbox.Message
 	p.locked(func() {
 		for range count {
-			e := Event{Span: Span{p.now(), Never}, Aggregate: in.first + p.dice.IntN(in.count), Type: string(eventTypes[p.dice.IntN(len(eventTypes))]), Fate: Undecided}
+			e := Event{Span: Span{p.now(), Never}, Aggregate: in.first + p.dice.IntN(in.count), Type: string(types[p.dice.IntN(len(types))]), Fate: Undecided}
 			n := len(p.history.Events)
 			p.history.Events, events = append(p.history.Events, e), append(events, n)
 			messages = append(messages, outbox.Message{AggregateType: "order", AggregateID: outbox.AggregateID("order", e.Aggregate), EventType: e.Type, Data: payload{n}})
@@ -81,6 +103,7 @@ func (p *publication) end(fate Fate) error {
 	}
 	p.db.committing.RLock()
 	defer p.db.committing.RUnlock()
+	sent := p.now()
 	if p.err != nil || fate == RolledBack {
 		_, fate = p.tx.Rollback(p.ctx), RolledBack // a lost session rolls back too
 	} else if p.err = p.tx.Commit(p.ctx); p.err != nil {
@@ -90,6 +113,7 @@ func (p *publication) end(fate Fate) error {
 	p.locked(func() {
 		for _, n := range p.events {
 			p.history.Events[n].Fate, p.history.Events[n].To = fate, p.now()
+			p.history.Events[n].CommitSent = sent
 		}
 	})
 	return p.err

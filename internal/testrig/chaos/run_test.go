@@ -53,6 +53,7 @@ type run struct {
 	mu        sync.Mutex
 	dice      *rand.Rand
 	history   History
+	types     string // that publishers use, a letter for each
 	lastCall  time.Duration
 	receivers map[string]*receiver
 	processes map[string]*process
@@ -64,6 +65,7 @@ func play(t *testing.T, s *schedule) {
 	r := &run{
 		schedule: s, db: newDatabase(t), began: time.Now(), dice: rand.New(rand.NewPCG(s.seed, 1)), groups: make(map[string]*group),
 		history: History{Subscribers: make(map[string]*Subscriber)}, receivers: make(map[string]*receiver), processes: make(map[string]*process),
+		types: firstTypes,
 	}
 	for _, p := range s.programs {
 		r.groups[p.Group] = &group{}

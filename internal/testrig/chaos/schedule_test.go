@@ -17,8 +17,9 @@ type schedule struct {
 	opening  act        // before the first event
 	acts     []act
 
-	dice  *rand.Rand
-	added int // subscribers
+	dice   *rand.Rand
+	added  int // subscribers
+	rolled int // rolling deploys
 }
 
 type (
@@ -26,11 +27,14 @@ type (
 	track []episode
 )
 
-var archive = episode{"archive", (*run).archive}
+var (
+	archive = episode{"archive", (*run).archive}
+	crash   = episode{"crash the database", (*run).crash}
+)
 
 // newSchedule plans a run. Each has restarts beside an open transaction, an archive while a
-// subscriber is behind, a crash and a failover. A long run adds deploys, a replica that stays
-// frozen, a call that hangs, and jobs that deliver once.
+// subscriber is behind, a rolling deploy, a crash and a failover. A long run adds more deploys, a
+// replica that stays frozen, a call that hangs, and jobs that deliver once.
 func newSchedule(seed uint64, long, unnamedOnly bool) *schedule {
 	s := &schedule{seed: seed, dice: rand.New(rand.NewPCG(seed, 0))}
 	all := subscription{Name: "all", Kind: plain, Types: "*", Takes: 5 * time.Millisecond, Flaky: true}
@@ -60,9 +64,18 @@ func newSchedule(seed uint64, long, unnamedOnly bool) *schedule {
 		}
 		return a
 	}
+	last := replicated[len(replicated)-1]
+	// One group gets the deploys. The first replica of the other one runs from beginning to end.
+	changing, lasting := shop, last
+	if seed/3%2 == 1 {
+		changing, lasting = lasting, changing
+	}
+	if len(changing.Subscriptions) == 1 && long && !unnamedOnly {
+		// A lone subscriber can only gain a type if it names its types. The relay takes all types.
+		changing.Subscriptions[0].Types = firstTypes
+	}
 	s.opening = each(func(p *program) track { return track{release(*p, 2)} })
 
-	last := replicated[len(replicated)-1]
 	plans := []func() act{
 		func() act {
 			return act{{besideOpenTransaction(each(func(p *program) track { return track{restart(p.Group)} }))}}
@@ -75,25 +88,30 @@ func newSchedule(seed uint64, long, unnamedOnly bool) *schedule {
 			return a
 		},
 		func() act {
+			if long && seed%4 < 2 {
+				return each(func(p *program) track {
+					if p == changing {
+						return track{s.crashDuringDeploy(p)}
+					}
+					return track{kill(p.Group), s.disturbance(p)}
+				})
+			}
 			return append(each(func(p *program) track { return track{kill(p.Group), s.disturbance(p)} }),
-				track{rest(time.Duration(s.dice.IntN(2000)) * time.Millisecond), {"crash the database", (*run).crash}})
+				track{rest(time.Duration(s.dice.IntN(2000)) * time.Millisecond), crash})
 		},
 		func() act {
 			busy, late := []string{shop.subscribers()[0], last.subscribers()[0]}[:len(replicated)], s.dice.IntN(2) == 0
 			return act{{{fmt.Sprintf("fail over during calls of %s, which return late: %t", busy, late), func(r *run) { r.failover(busy, late) }}}}
 		},
 	}
-	// One group gets the deploys. The first replica of the other one runs from beginning to end.
-	changing, lasting := shop, last
-	if seed/3%2 == 1 {
-		changing, lasting = lasting, changing
-	}
 	disturbances := func() act {
 		return each(func(p *program) track { return track{s.disturbance(p), s.disturbance(p), s.disturbance(p)} })
 	}
 	switch {
+	case !long && unnamedOnly:
+		plans = append(plans, func() act { return act{{s.addType(shop).episode(), s.rollback(shop)}} })
 	case !long:
-		plans = append(plans, func() act { return act{{s.rollback(shop)}} })
+		plans = append(plans, func() act { return act{{s.rollback(shop)}, {s.addType(mail).episode()}} })
 	case unnamedOnly:
 		plans = append(plans, disturbances, func() act { return act{append(s.deploys(shop), freezeOut(""))} })
 	default:
@@ -125,11 +143,14 @@ func (s *schedule) disturbance(p *program) episode {
 	return pick(s, e, e, paused(*p, subscriber, e), away(*p, subscriber, e))
 }
 
-// deploys plans each kind of deploy once, with disturbances in between.
-func (s *schedule) deploys(p *program) (t track) {
-	plans := []func(*program) episode{s.add, s.narrow, s.rollback, s.stray, func(p *program) episode { return down(p.Group) }}
+// deploys plans each kind of deploy once, with disturbances in between. The added type comes first,
+// so that a lone subscriber is still alone then.
+func (s *schedule) deploys(p *program) track {
+	t := track{s.disturbed(s.addType(p)), s.disturbance(p)}
+	add := func(p *program) episode { return s.disturbed(s.addSubscriber(p)) }
+	plans := []func(*program) episode{add, s.narrow, s.rollback, s.stray, func(p *program) episode { return down(p.Group) }}
 	for _, i := range s.dice.Perm(len(plans)) {
-		t = append(t, plans[i](p), s.disturbance(p), s.disturbance(p))
+		t = append(t, plans[i](p), s.disturbance(p))
 	}
 	return t
 }
@@ -137,12 +158,6 @@ func (s *schedule) deploys(p *program) (t track) {
 func (s *schedule) newSubscription() subscription {
 	s.added++
 	return subscription{Name: fmt.Sprint("new", s.added), Kind: pick(s, plain, batch, transactional), Types: pick(s, "AB", "BC"), Flaky: true}
-}
-
-func (s *schedule) add(p *program) episode {
-	before := *p
-	p.Subscriptions = append(slices.Clone(p.Subscriptions), s.newSubscription())
-	return away(before, before.subscribers()[0], release(*p, 2))
 }
 
 // narrow takes a type from a subscriber that is behind. The first subscriber keeps all types.
