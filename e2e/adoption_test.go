@@ -1,10 +1,13 @@
 package e2e_test
 
 import (
+	"context"
 	"os"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/admin"
@@ -83,12 +86,11 @@ func TestAdoptedDeadLettersStayDead(t *testing.T) {
 	if err != nil || retried.Parts != 4 || retried.Unclaimed != 1 {
 		t.Fatalf("retried %+v, error %v", retried, err)
 	}
-	p.wait(t, "billing", 3)
-	p.wait(t, "search", 3)
+	p.rows(0, "id IN (SELECT outbox_id FROM events.outbox_owed WHERE subscriber <> '')")
 	p.stop(search)
 	p.stop(billing)
+	p.exactly("search", 3)
 	p.start(outbox.Config{Group: "billing"}, "billing=Paid", "billing=Odd")
-	p.wait(t, "billing", 4)
 	p.rows(0, "published_at IS NULL OR EXISTS (SELECT FROM events.outbox_owed)")
 	p.exactly("billing", 4)
 }
@@ -147,4 +149,19 @@ func TestUnnamedWorkerRetiresThePoller(t *testing.T) {
 	p.stop(w)
 	p.exactly("billing", 2)
 	p.deadLetters(3)
+}
+
+func TestGroupWithAHookReplacesThePoller(t *testing.T) {
+	p := adopted(t)
+	p.db.Exec(t, "CREATE TABLE public.copies (id BIGINT PRIMARY KEY)")
+	hook := func(ctx context.Context, tx pgx.Tx, ids []int64) error {
+		_, err := tx.Exec(ctx, "INSERT INTO public.copies SELECT unnest($1::bigint[])", ids)
+		return err
+	}
+	p.publishType("Paid", 3)
+	w := p.start(outbox.Config{Group: "billing", OnPublished: hook}, "billing=Paid")
+	w.waitForLog("own_poller_publishes")
+	p.wait(t, "billing", 3)
+	p.retirePoller()
+	p.rows(3, "published_at IS NOT NULL AND id IN (SELECT id FROM public.copies)")
 }

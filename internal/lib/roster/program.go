@@ -143,8 +143,7 @@ func (p *Program) conflict(s stored) error {
 		case o.GroupName == p.Group:
 		case slices.Contains(names, o.Name):
 			return fmt.Errorf("another group has a subscriber %q: choose another name, or use `outbox subscriber rename`", o.Name)
-		case o.Name == ownPoller && s.hasOwnPoller() && p.Hooked:
-			return errors.New("your own poller marks events as published, so no group can audit them or have OnPublished yet: start without that until `outbox subscriber forget own-poller`, or replace the poller by a worker without a group")
+		case o.Name == ownPoller && s.hasOwnPoller(): // a group with a hook must be able to replace it
 		case o.GroupName == "" && p.Hooked:
 			return errors.New("the unnamed group marks events as published, so only it can audit them or have OnPublished: name it with `outbox group rename '' NAME`")
 		}

@@ -176,6 +176,8 @@ func (r *Registrar) warn(ctx context.Context, q *eventsdb.Queries, s stored) err
 	for _, o := range s.subscribers {
 		var text string
 		switch {
+		case o.Name == ownPoller && s.hasOwnPoller() && r.Hooked:
+			text = "own_poller_publishes: the audit and OnPublished see only the events that are still unpublished when `outbox subscriber forget own-poller` retires your poller"
 		case o.GroupName == r.Group && o.Missing:
 			text = "subscriber_missing: this program does not have it, and its events wait; if it is gone for good, run `outbox subscriber forget`"
 		case o.GroupName == "" && r.Group != "" && slices.Contains(r.Names(), groups.Stored(r.Group, o.Name)):
