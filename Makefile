@@ -129,14 +129,18 @@ lint/ci: ## actionlint and shellcheck, which `make test/install` installs
 fmt: ## format the code
 	$(TOOL) gofumpt -w .
 
-generate: ## write what is generated: db/eventsdb, the list of the schema's objects, docs/configuration.md
+generate: ## write what is generated: db/eventsdb, the list of the schema's objects, docs/configuration.md, parts of examples/adopting
 	$(TOOL) sqlc generate
 	go test ./migrations -run '^TestObjects$$' -count=1 -args -update
 	cd cmd/outbox && go test -run TestConfigurationPage -count=1 . -args -update
+	go run ./cmd/outbox migrate sql --format goose > examples/adopting/db/migrations/00003_outbox.sql
+	$(TOOL) sqlc generate -f examples/adopting/sqlc.yaml
 
 generate/check: ## fail if the generated files are not up to date
 	$(TOOL) sqlc diff
 	go test ./migrations -run '^TestObjects$$' -count=1
+	go run ./cmd/outbox migrate sql --format goose | diff examples/adopting/db/migrations/00003_outbox.sql -
+	$(TOOL) sqlc diff -f examples/adopting/sqlc.yaml
 
 tidy: ## tidy go.mod and go.sum of all modules; use it instead of `go mod tidy`
 	tools/tidy.sh

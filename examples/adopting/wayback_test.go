@@ -1,0 +1,129 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/examples/adopting/internal/billingdb"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
+)
+
+// TestWayBack runs the guide's SQL for going back to the poller on each state in which a worker can
+// leave an event. The type of each event says what happens to it.
+func TestWayBack(t *testing.T) {
+	db := pgtest.Database(t)
+	publish := func(aggregate, eventType string) {
+		db.Exec(t, `SELECT events.publish('subscription', $1::text, $2, '{}')`, aggregate, eventType)
+	}
+	publish("a", "Handled")
+	publish("b", "Retrying")
+	publish("b", "HeldByRetry")
+	publish("c", "Dead")
+	publish("d", "Unwanted")
+	publish("e", "FailedByPilot")
+	publish("f", "ReplayedFirst")
+	publish("f", "ReplayedSecond")
+
+	failure := errors.New("the mailbox is full")
+	pilot := newScriptedWorker(t, db, "pilot", map[string]map[string]error{
+		"webhook": {"FailedByPilot": failure},
+	})
+	billing := newScriptedWorker(t, db, "billing", map[string]map[string]error{
+		"receipts": {
+			"Handled":       nil,
+			"Retrying":      failure,
+			"HeldByRetry":   nil,
+			"Dead":          outbox.Undeliverable(failure),
+			"FailedByPilot": nil,
+		},
+		"ledger": {"ReplayedFirst": nil, "ReplayedSecond": nil},
+	})
+	// The poller's row keeps the first group from marking events before the second has started.
+	wayBack := sqlOfGuide(t, "Go back to the poller")
+	registerPoller := wayBack[0]
+	db.Exec(t, registerPoller)
+	drain(t, billing)
+	drain(t, pilot)
+	err := admin.Forget(t.Context(), db.Pool, "own-poller")
+	if err != nil {
+		t.Fatal(err)
+	}
+	drain(t, billing)
+	_, err = admin.Replay(t.Context(), db.Pool, "billing/ledger", admin.ReplayOptions{Since: time.Now().Add(-time.Hour)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	publish("g", "Handled")
+	requireFetched(t, db, "HeldByRetry", "Handled")
+
+	for _, script := range wayBack {
+		db.Exec(t, script)
+	}
+	err = admin.ForgetGroup(t.Context(), db.Pool, "billing")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	requireFetched(t, db, "Retrying", "HeldByRetry", "Unwanted", "ReplayedFirst", "ReplayedSecond", "Handled")
+	rows, _ := db.Pool.Query(t.Context(), `
+		SELECT event_type || ': ' || last_error FROM events.outbox
+		WHERE published_at IS NULL AND retry_count >= 10 AND next_retry_at = 'infinity'`)
+	dead, err := pgx.CollectRows(rows, pgx.RowTo[string]) // also returns the error of Query
+	if err != nil || !slices.Equal(dead, []string{"Dead: the mailbox is full"}) {
+		t.Errorf("the dead letters are %q (error: %v)", dead, err)
+	}
+	_, err = db.Pool.Exec(t.Context(), `UPDATE events.outbox SET published_at = NULL`)
+	if err == nil {
+		t.Error("the trigger outbox_keep_published is still disabled")
+	}
+}
+
+// newScriptedWorker returns a worker whose handlers return fixed results, by subscriber and type.
+func newScriptedWorker(t *testing.T, db *pgtest.DB, group string, results map[string]map[string]error) *outbox.Worker {
+	t.Helper()
+	worker, err := outbox.NewWorker(outbox.Config{DatabaseURL: db.URL, Group: group})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for subscriber, byType := range results {
+		for eventType, result := range byType {
+			handler := outbox.HandlerFunc(func(context.Context, *outbox.Event) error { return result })
+			err := worker.Subscribe(eventType, subscriber, handler)
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	return worker
+}
+
+func drain(t *testing.T, worker *outbox.Worker) {
+	t.Helper()
+	_, err := worker.Drain(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// requireFetched checks the types of the events that the team's poller would fetch.
+func requireFetched(t *testing.T, db *pgtest.DB, want ...string) {
+	t.Helper()
+	batch, err := billingdb.New(db.Pool).FetchUnpublishedBatch(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	var got []string
+	for _, row := range batch {
+		got = append(got, row.EventType)
+	}
+	if !slices.Equal(got, want) {
+		t.Fatalf("the poller would fetch %q, want %q", got, want)
+	}
+}
