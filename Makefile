@@ -81,7 +81,7 @@ test/faults: ## let each broker fail for a minute, in several ways; about 5 minu
 test/deploy: ## check the alerts, the dashboard and the manifests in deploy/, in a module of its own
 	cd deploy/check && GOWORK=off go test -count=1 -timeout 5m ./... # what it checks lies outside its module, where Go sees no change
 
-test/upgrade: ## upgrade a live database from the last release, which is built from git, and go back
+test/upgrade: ## upgrade a live database from past releases, which are built from git, and go back
 	cd cmd/outbox && $(TEST) -run '^TestUpgrade' -count=1 . -args -upgrade
 
 chaos: ## disturb worker processes and their database, and check the guarantees; about 7 minutes (SEEDS=1-20 AT_ONCE=5)
