@@ -122,3 +122,20 @@ func TestApplyLogs(t *testing.T) {
 	}
 	assertSays(t, log.String(), `level=INFO msg="outbox migrate: adopted events.outbox`, `level=WARN msg="outbox migrate: no poller`)
 }
+
+// An earlier release has adopted the table, and its workers may rely on setting published_at.
+func TestUpgradeRegistersNoPoller(t *testing.T) {
+	t.Parallel()
+	db := polled(t)
+	up(t, db)
+	const subscribers = "SELECT COALESCE(string_agg(name, ' '), '') FROM events.outbox_subscriber"
+	if names := query[string](t, db, subscribers); names != "own-poller" {
+		t.Fatalf("the adoption has registered %q", names)
+	}
+	exec(t, db, "DELETE FROM events.outbox_subscriber")
+	down(t, db, 18)
+	up(t, db)
+	if names := query[string](t, db, subscribers); names != "" {
+		t.Errorf("the upgrade has registered %q", names)
+	}
+}

@@ -33,6 +33,7 @@ var pastReleases = []pastRelease{
 	{"eef4229", 18, map[string]func(*rollout, build){
 		"one subscriber": upgradeOne,
 		"named groups":   upgradeGroups,
+		"an added type":  deployAddedType,
 		"back to stay":   func(r *rollout, old build) { rollBack(r, old, false) },
 	}},
 }
@@ -192,4 +193,23 @@ func upgradeGroups(r *rollout, old build) {
 	r.flows(r.worker(old, search, "c"), "c")
 	r.trouble("a", "b", "c")
 	r.finish(thisBuild, "a", "b", "c")
+}
+
+// The old release skips the type that the new one adds, beside a relay of all types.
+func deployAddedType(r *rollout, old build) {
+	r.do(thisBuild, "migrate up")
+	relay := r.worker(old, "--group relay --since 1h", "b")
+	first := r.worker(old, "--group shop --since 1h --sink-types a=Paid", "a")
+	r.worker(thisBuild, "--group shop --sink-types a=Paid,Refunded", "a")
+	r.mu.Lock()
+	r.mended["Refunded"] = true
+	r.mu.Unlock()
+	var last int64
+	for range 20 {
+		last = r.publish(100, "Refunded") // an aggregate of their own, where no other type overtakes
+	}
+	eventually(r.T, r.db, true, "SELECT published_at IS NOT NULL FROM events.outbox WHERE id = $1", last)
+	first.stop()
+	r.flows(relay, "b")
+	r.finish(thisBuild, "a", "b")
 }

@@ -1,0 +1,55 @@
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/outbox/outbox/internal/testrig/pgtest"
+)
+
+func TestForgetStandby(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	outboxOn(t, db, "group", "forget-standby", "shop").fails(t, exitFailure, "there is no such group")
+	execSQL(t, db, `INSERT INTO events.outbox_group VALUES ('shop', 1);
+		INSERT INTO events.outbox_subscriber (name, group_name, types, patterns, since) VALUES ('shop/mail', 'shop', '{Placed}', '{Placed}', '-infinity');
+		INSERT INTO events.outbox_period VALUES ('shop/mail', 1, 'shop', now(), '{Placed}', '{Paid}', '{[2,)}', '-infinity');
+		SELECT events.publish('order', 1, t) FROM unnest('{Paid,Paid,Placed,Paid}'::text[]) t`)
+	outboxOn(t, db, "group", "rename", "shop", "store").succeeds(t)
+
+	status := outboxOn(t, db, "status").succeeds(t).stdout
+	for _, want := range []string{"2 events wait for a new release of store/mail", "    outbox group forget-standby store\n"} {
+		if !strings.Contains(status, want) {
+			t.Errorf("%q is not in:\n%s", want, status)
+		}
+	}
+	for _, want := range []string{
+		"forgot the subscription of store/mail to Paid, with 2 events\n",
+		"no events wait for a standby of group store\n",
+	} {
+		said := outboxOn(t, db, "group", "forget-standby", "store").succeeds(t).stdout
+		if said != want {
+			t.Errorf("it says %q, want %q", said, want)
+		}
+	}
+}
+
+func TestRetireOwnPoller(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	execSQL(t, db, `INSERT INTO events.outbox_subscriber (name) VALUES ('own-poller');
+		INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, occurred_at, retry_count)
+		SELECT 'order', gen_random_uuid(), 'Paid', '{}', now() - interval '1 hour', attempts FROM unnest('{0,10}'::int[]) attempts`)
+	status := outboxOn(t, db, "status").succeeds(t).stdout
+	if !strings.Contains(status, "own-poller is behind") || !strings.Contains(status, "    outbox subscriber forget own-poller\n") {
+		t.Errorf("%s", status)
+	}
+	outboxOn(t, db, "group", "rename", "", "billing").fails(t, exitFailure, "stands for your own poller")
+	outboxOn(t, db, "subscriber", "rename", "own-poller", "mail").fails(t, exitFailure, "stands for your own poller")
+
+	outboxOn(t, db, "subscriber", "forget", "own-poller").succeeds(t)
+	states := query[string](t, db, "SELECT string_agg(COALESCE(next_retry_at::text, 'pending'), ' ' ORDER BY id) FROM events.outbox WHERE published_at IS NULL")
+	if states != "pending infinity" {
+		t.Errorf("the poller's events are %s", states)
+	}
+}
