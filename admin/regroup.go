@@ -45,14 +45,30 @@ func forgetGroup(ctx context.Context, q *eventsdb.Queries, g *eventsdb.GroupsToC
 			return err
 		}
 	}
-	err := q.ForgetPeriodsOfGroup(ctx, g.Name)
+	err := q.ForgetGroup(ctx, g.Name)
 	if err != nil {
 		return err
 	}
-	if g.Name == "" {
+	return withPeriods(ctx, q, func() error {
+		err := q.ForgetPeriodsOfGroup(ctx, g.Name)
+		if err != nil || g.Name != "" {
+			return err
+		}
 		return afterUnnamedForgotten(ctx, q, g.HasPoller)
+	})
+}
+
+// periodsVersion is the first schema with periods and withheld dead letters.
+const periodsVersion = 20
+
+// withPeriods runs change unless the schema is older than periods. Renaming and forgetting must work
+// there too, because `outbox migrate down` asks for them on the way to schema 15.
+func withPeriods(ctx context.Context, q *eventsdb.Queries, change func() error) error {
+	version, err := q.SchemaVersion(ctx)
+	if err != nil || version < periodsVersion {
+		return err
 	}
-	return q.ForgetGroup(ctx, g.Name)
+	return change()
 }
 
 // RenameGroup gives a stopped group another name. Its subscribers keep their progress, failures and
@@ -95,7 +111,7 @@ func RenameGroup(ctx context.Context, db DB, group, newName string) (subscribers
 
 // moveGroup also converts the group's progress: only the unnamed group uses the events' columns.
 func moveGroup(ctx context.Context, q *eventsdb.Queries, g *eventsdb.GroupsToChangeRow, to string) error {
-	err := movePeriods(ctx, q, g.Name, to)
+	err := withPeriods(ctx, q, func() error { return movePeriods(ctx, q, g.Name, to) })
 	if err != nil {
 		return err
 	}
@@ -116,7 +132,8 @@ func nameGroup(ctx context.Context, q *eventsdb.Queries, subscribers []string, n
 	}
 	for _, subscriber := range subscribers {
 		// Without an unnamed group all of them count as adopted, so no time is needed.
-		err = q.PassDeadLetters(ctx, eventsdb.PassDeadLettersParams{Subscriber: subscriber, Patterns: []string{"%"}})
+		all := eventsdb.PassDeadLettersParams{Subscriber: subscriber, Patterns: []string{"%"}}
+		err = withPeriods(ctx, q, func() error { return q.PassDeadLetters(ctx, all) })
 		if err != nil {
 			return err
 		}

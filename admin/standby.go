@@ -100,6 +100,16 @@ func countAwaited(ctx context.Context, q *eventsdb.Queries, list []periods.Perio
 	return awaited, nil
 }
 
+// renamePeriods gives a subscriber's periods to its new name. What a standby has recorded under that
+// name ends, because the subscriber has got those events under its old name.
+func renamePeriods(ctx context.Context, q *eventsdb.Queries, group, subscriber, newName string) error {
+	err := q.ForgetPeriods(ctx, newName)
+	if err != nil {
+		return err
+	}
+	return q.MovePeriods(ctx, eventsdb.MovePeriodsParams{Subscriber: subscriber, NewName: newName, NewGroup: group})
+}
+
 // movePeriods gives the periods of a group's subscribers to a new name of the group.
 func movePeriods(ctx context.Context, q *eventsdb.Queries, group, newGroup string) error {
 	bySubscriber, err := periods.Read(ctx, q, group)

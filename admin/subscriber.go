@@ -91,10 +91,16 @@ func Forget(ctx context.Context, db DB, subscriber string) (err error) {
 			return forgetGroup(ctx, q, g)
 		}
 		err := q.ForgetSubscriber(ctx, subscriber)
-		if err != nil || g.Name != "" {
+		if err != nil {
 			return err
 		}
-		return afterUnnamedForgotten(ctx, q, g.HasPoller && subscriber == OwnPoller)
+		return withPeriods(ctx, q, func() error {
+			err := q.ForgetPeriods(ctx, subscriber)
+			if err != nil || g.Name != "" {
+				return err
+			}
+			return afterUnnamedForgotten(ctx, q, g.HasPoller && subscriber == OwnPoller)
+		})
 	})
 }
 
@@ -130,11 +136,7 @@ func Rename(ctx context.Context, db DB, subscriber, newName string) (err error) 
 		default:
 			return takenBy(other, newName)
 		}
-		err := q.ForgetPeriods(ctx, newName) // the subscriber has got those events under its old name
-		if err != nil {
-			return err
-		}
-		err = q.MovePeriods(ctx, eventsdb.MovePeriodsParams{Subscriber: subscriber, NewName: newName, NewGroup: g.Name})
+		err := withPeriods(ctx, q, func() error { return renamePeriods(ctx, q, g.Name, subscriber, newName) })
 		if err != nil {
 			return err
 		}

@@ -226,6 +226,7 @@ func (t *tour) live() {
 	t.run("erase --aggregate customer/Müller --yes", "erased 1 row")
 	t.run("group rename '' billing", "billing/out")
 	t.run("group list", "billing")
+	t.run("group forget-standby billing", "no events wait")
 	t.run("group forget billing", "removed")
 	t.ran = append(t.ran, "reset-copy") // the test's own sessions are signs of production
 	outboxOn(t.T, t.db, "reset-copy", "--database-url", t.db.URL).fails(t.T, exitFailure, "may be production")

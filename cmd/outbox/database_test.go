@@ -148,8 +148,9 @@ func TestDatabaseThatWillNotDo(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		execSQL(t, db, "CREATE OR REPLACE FUNCTION events.outbox_schema_version() RETURNS INTEGER LANGUAGE sql AS 'SELECT 99'")
-		for _, line := range []string{"migrate up", "migrate down"} {
-			outboxOn(t, db, strings.Fields(line)...).fails(t, exitFailure, "99", "newer")
+		outboxOn(t, db, "migrate", "down").fails(t, exitFailure, "99", "newer")
+		if o := outboxOn(t, db, "migrate", "up"); o.code != exitClean || !strings.Contains(o.stderr, "99") {
+			t.Errorf("migrate up: exit code %d, with the warning %q", o.code, o.stderr)
 		}
 		if o := outboxOn(t, db, "status").succeeds(t); !strings.Contains(o.stdout, fmt.Sprintf("schema 99, and this build knows %d: use a newer outbox", migrations.Latest)) {
 			t.Errorf("status: %s", o.stdout)

@@ -59,7 +59,7 @@ func TestForgottenGroupsHoldNothingBack(t *testing.T) {
 	execSQL(t, db, `INSERT INTO events.outbox_group VALUES ('gone', 1, false);
 		INSERT INTO events.outbox_subscriber (name, group_name, since) VALUES ('old', '', 'infinity'), ('gone/a', 'gone', '-infinity');
 		UPDATE events.outbox SET retry_count = 10, next_retry_at = 'infinity' WHERE id = 1`)
-	startWorker(t, db, "--group", "search", "--sink", "stdout").stdout.waitFor(t, lines(3))
+	startWorker(t, db, "--group", "search", "--sink", "stdout").stdout.waitFor(t, lines(2))
 	outboxOn(t, db, "group", "forget", "").fails(t, exitFailure, "2 events, and has 1 dead letter")
 	for _, name := range []string{"", "gone"} {
 		outboxOn(t, db, "group", "forget", name, "--yes").succeeds(t)

@@ -65,6 +65,14 @@ func TestDocumentedRunbook(t *testing.T) {
 			w.do("forget")
 			eventually(t, w.db, "reports", "SELECT string_agg(name, ' ') FROM events.outbox_subscriber")
 		},
+		"Events wait for a new release": func(t *testing.T, w *walkthrough) {
+			startWorker(t, w.db, "--sink", "analytics=discard")
+			w.stop(startWorker(t, w.db, "--sink", "canary=discard"))
+			eventually(t, w.db, "canary", "SELECT string_agg(subscriber, ' ') FROM events.outbox_period")
+			w.asOperator()
+			w.do("forget-standby", "canary")
+			eventually(t, w.db, 0, "SELECT count(*) FROM events.outbox_period")
+		},
 		"One aggregate is stuck": func(t *testing.T, w *walkthrough) {
 			analytics, _ := w.failing(500)
 			w.publish(2)

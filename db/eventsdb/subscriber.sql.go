@@ -77,8 +77,6 @@ WITH owed AS (
     DELETE FROM events.outbox_owed o WHERE o.subscriber = $1::text
 ), receipts AS (
     DELETE FROM events.outbox_receipt r WHERE r.subscriber = $1::text
-), periods AS (
-    DELETE FROM events.outbox_period p WHERE p.subscriber = $1::text
 )
 DELETE FROM events.outbox_subscriber s WHERE s.name = $1::text
 `

@@ -62,8 +62,6 @@ WITH owed AS (
     DELETE FROM events.outbox_owed o WHERE o.subscriber = sqlc.arg(name)::text
 ), receipts AS (
     DELETE FROM events.outbox_receipt r WHERE r.subscriber = sqlc.arg(name)::text
-), periods AS (
-    DELETE FROM events.outbox_period p WHERE p.subscriber = sqlc.arg(name)::text
 )
 DELETE FROM events.outbox_subscriber s WHERE s.name = sqlc.arg(name)::text;
 
