@@ -256,6 +256,9 @@ const mostKinds = 5
 func (o *Overview) failures(f *facts) (problems []Problem) {
 	kinds := slices.DeleteFunc(f.kinds(), func(k *kind) bool {
 		s := o.statusOf(cmp.Or(k.subscriber, f.lone()))
+		if s != nil && s.ownPoller { // it has its own schedule and its own alerts
+			return true
+		}
 		return s != nil && (s.Missing || s.AwaySince != nil || s.PausedAt != nil) // which says all
 	})
 	slices.SortStableFunc(kinds, func(a, b *kind) int { return cmp.Compare(b.events+b.held, a.events+a.held) })

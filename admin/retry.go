@@ -58,7 +58,8 @@ func Retry(ctx context.Context, db DB, parts []Part, o Order) (done Retried, err
 // retried is what one transaction has done.
 type retried struct {
 	parts     []Part // without those that nobody subscribes to
-	unclaimed int    // of the events whose failure was in their own row
+	count     int    // an event whose failure was in its own row counts once
+	unclaimed int    // of those events
 	owed      []eventsdb.RedriveOwedRow
 	overtaken []eventsdb.OvertakersRow
 	waiting   []eventsdb.HeldBackRow
@@ -77,10 +78,12 @@ func retry(ctx context.Context, q *eventsdb.Queries, p eventsdb.RedriveOwedParam
 	if err != nil {
 		return r, err
 	}
+	r.count = len(failed)
 	failed, r.parts, r.unclaimed, err = handOverFailures(ctx, q, failed)
 	if err != nil {
 		return r, err
 	}
+	r.count -= r.unclaimed
 	if err := q.RedriveBatch(ctx, failed); err != nil {
 		return r, err
 	}
@@ -96,6 +99,7 @@ func retry(ctx context.Context, q *eventsdb.Queries, p eventsdb.RedriveOwedParam
 	for _, o := range r.owed {
 		if o.Subscriber != "" {
 			r.parts = append(r.parts, Part{o.OutboxID, o.Subscriber})
+			r.count++
 		}
 	}
 	due := eventsdb.OvertakersParams{Bound: LookAhead}
@@ -107,7 +111,7 @@ func retry(ctx context.Context, q *eventsdb.Queries, p eventsdb.RedriveOwedParam
 }
 
 func (r *Retried) add(batch retried) {
-	r.Parts += len(batch.parts)
+	r.Parts += batch.count
 	r.Unclaimed += batch.unclaimed
 	for _, o := range batch.owed {
 		if o.Subscriber == "" {

@@ -83,7 +83,7 @@ func TestAdoptedDeadLettersStayDead(t *testing.T) {
 	p.rows(3, untouchedDead)
 
 	retried, err := admin.Retry(t.Context(), p.db.Pool, p.deadLetters(3), admin.Order{})
-	if err != nil || retried.Parts != 4 || retried.Unclaimed != 1 {
+	if err != nil || retried.Parts != 2 || retried.Unclaimed != 1 {
 		t.Fatalf("retried %+v, error %v", retried, err)
 	}
 	p.rows(0, "id IN (SELECT outbox_id FROM events.outbox_owed WHERE subscriber <> '')")

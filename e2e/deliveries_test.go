@@ -118,6 +118,7 @@ func TestDeliveriesThatTheRoleMayNotRead(t *testing.T) {
 		}
 	}
 	run(`CREATE ROLE WORKER LOGIN PASSWORD 'worker'; GRANT USAGE ON SCHEMA events TO WORKER; GRANT ALL ON events.outbox_id_seq TO WORKER;
+		GRANT EXECUTE ON FUNCTION events.outbox_move_due TO WORKER;
 		GRANT ALL ON ALL TABLES IN SCHEMA events TO WORKER; REVOKE ALL ON events.outbox_delivery FROM WORKER`)
 	t.Cleanup(func() { run("DROP OWNED BY WORKER; DROP ROLE WORKER") })
 	address, err := url.Parse(db.URL)

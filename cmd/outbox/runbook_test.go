@@ -66,8 +66,11 @@ func TestDocumentedRunbook(t *testing.T) {
 			eventually(t, w.db, "reports", "SELECT string_agg(name, ' ') FROM events.outbox_subscriber")
 		},
 		"Events wait for a new release": func(t *testing.T, w *walkthrough) {
-			startWorker(t, w.db, "--sink", "analytics=discard")
-			w.stop(startWorker(t, w.db, "--sink", "canary=discard"))
+			worker := startWorker(t, w.db, "--sink", "analytics=discard")
+			canary := startWorker(t, w.db, "--sink", "canary=discard")
+			canary.stop()
+			canary.ends(t)
+			w.stop(worker)
 			eventually(t, w.db, "canary", "SELECT string_agg(subscriber, ' ') FROM events.outbox_period")
 			w.asOperator()
 			w.do("forget-standby", "canary")

@@ -73,6 +73,9 @@ func (r *Registrar) requests(s stored) requests {
 	if r.conflict(s) != nil { // this program cannot take over
 		return wanted
 	}
+	if r.Group == "" && len(s.subscribers) == 0 { // a worker of schema 10 registers nothing, so no subscriber is known to be new
+		return wanted
+	}
 	for _, sub := range r.Subscribers {
 		last := periods.Period{Subscriber: sub.Name}
 		for i, period := range r.periodsOf(s, sub) {
