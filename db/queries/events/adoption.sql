@@ -1,11 +1,10 @@
 -- The dead letters in the columns of events, and the poller of an adopted table: see migration 00020.
 
 -- name: EndPollersAttempts :exec
--- While the service's own poller is registered, makes dead letters of the events that it has given
--- up, as migration 00002 does. Index: outbox_unpublished_idx.
+-- Makes dead letters of the events that the service's own poller has given up, as migration 00002
+-- does. Run it only while that poller is registered. Index: outbox_unpublished_idx.
 UPDATE events.outbox e SET next_retry_at = 'infinity'
-WHERE e.published_at IS NULL AND e.retry_count >= 10 AND e.next_retry_at IS DISTINCT FROM 'infinity'
-  AND EXISTS (SELECT FROM events.outbox_subscriber s WHERE s.name = 'own-poller' AND s.types IS NULL);
+WHERE e.published_at IS NULL AND e.retry_count >= 10 AND e.next_retry_at IS DISTINCT FROM 'infinity';
 
 -- name: PassDeadLetters :exec
 -- Sets a new subscriber's bits for the dead letters in the columns of events that match patterns.

@@ -10,11 +10,14 @@ import (
 
 // addSubscribers writes down the new subscribers of a program, and where each of them begins.
 func (r *Registrar) addSubscribers(ctx context.Context, q *eventsdb.Queries, s stored, c changes) error {
-	err := q.EndPollersAttempts(ctx)
-	if err != nil {
-		return err
+	if s.hasOwnPoller() {
+		err := q.EndPollersAttempts(ctx)
+		if err != nil {
+			return err
+		}
 	}
 	for _, sub := range c.added {
+		var err error
 		if r.Group == "" {
 			err = r.addToUnnamedGroup(ctx, q, sub, c.heirs)
 		} else {
