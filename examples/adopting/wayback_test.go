@@ -79,6 +79,11 @@ func TestWayBack(t *testing.T) {
 	if err != nil || !slices.Equal(dead, []string{"Dead: the mailbox is full"}) {
 		t.Errorf("the dead letters are %q (error: %v)", dead, err)
 	}
+	var unclaimed int
+	err = db.Pool.QueryRow(t.Context(), `SELECT count(*) FROM events.outbox_owed WHERE subscriber = ''`).Scan(&unclaimed)
+	if err != nil || unclaimed > 0 {
+		t.Errorf("%d dead letters of (nobody) remain, which a later worker would deliver again (error: %v)", unclaimed, err)
+	}
 	_, err = db.Pool.Exec(t.Context(), `UPDATE events.outbox SET published_at = NULL`)
 	if err == nil {
 		t.Error("the trigger outbox_keep_published is still disabled")
