@@ -117,7 +117,17 @@ func (b *bundle) fetchUnderLock(db *pgtest.DB) (lock pgx.Tx, fetching int32) {
 		b.t.Fatal(err)
 	}
 	fetching = b.session.Load().PID
-	b.wait("a fetch that waits for the lock", func() bool { b.Wake(); return b.sessionState(fetching) == "active" })
+	// An active session is not enough: it can be in another statement, which ends by itself.
+	const waits = "SELECT EXISTS (SELECT FROM pg_locks WHERE pid = $1 AND relation = 'events.outbox'::regclass AND NOT granted)"
+	b.wait("a fetch that waits for the lock", func() bool {
+		b.Wake()
+		var waiting bool
+		err := lock.QueryRow(b.t.Context(), waits, fetching).Scan(&waiting)
+		if err != nil {
+			b.t.Fatal(err)
+		}
+		return waiting
+	})
 	return lock, fetching
 }
 
