@@ -10,11 +10,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/console"
+	"github.com/outbox/outbox/internal/lib/pgsession"
 	"github.com/outbox/outbox/internal/lib/scheduled"
 	"github.com/outbox/outbox/internal/tempdb/temppg"
 	"github.com/outbox/outbox/internal/testrig/netcut"
@@ -75,6 +77,35 @@ func poolOf(t *testing.T, address string, size int32) *pgxpool.Pool {
 	}
 	t.Cleanup(pool.Close)
 	return pool
+}
+
+// primaryOnlyPool returns a pool that never has a connection to a standby. An ordinary pool can get
+// one at any time, because pgx closes a connection whose statement is cancelled, and a worker
+// cancels its checks when it loses a session.
+func primaryOnlyPool(t *testing.T, address string) *pgxpool.Pool {
+	t.Helper()
+	config, err := pgxpool.ParseConfig(address)
+	if err != nil {
+		t.Fatal(err)
+	}
+	config.MaxConns = 2
+	config.AfterConnect = pgsession.CheckPrimary
+	pool, err := pgxpool.NewWithConfig(context.Background(), config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(pool.Close)
+	return pool
+}
+
+// isIdleIn reports whether conn is one of a pool's idle connections.
+func isIdleIn(t *testing.T, pool *pgxpool.Pool, conn *pgx.Conn) bool {
+	found := false
+	for _, idle := range pool.AcquireAllIdle(t.Context()) {
+		found = found || idle.Conn() == conn
+		idle.Release()
+	}
+	return found
 }
 
 // awaitNotReady waits until a worker's readiness probe fails for a reason.
@@ -159,7 +190,13 @@ func TestAddressLeadsToStandby(t *testing.T) {
 
 	t.Run("a pool on the primary is kept, and the worker is not ready", func(t *testing.T) {
 		address := db.Proxy(t)
-		pool := poolOf(t, db.Through(t, address), 1)
+		pool := primaryOnlyPool(t, db.Through(t, address))
+		held, err := pool.Acquire(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer held.Release()
+		witness := held.Conn()
 		w := startWorker(t, outbox.Config{Pool: pool}, func(*outbox.Worker) {})
 		leadTo(t, address, db.standby)
 		db.Exec(t, "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name LIKE 'outbox/%'")
@@ -169,9 +206,15 @@ func TestAddressLeadsToStandby(t *testing.T) {
 		}
 		leadTo(t, address, db.primary)
 		awaitHealthyOwner(t, w)
-		if opened := pool.Stat().NewConnsCount(); opened != 1 {
-			t.Errorf("the service's pool has opened %d connections, want 1", opened)
-		}
+
+		// After a reset, the pool would close the connection instead of handing it out again.
+		held.Release()
+		pgtest.Eventually(t, func() error {
+			if !isIdleIn(t, pool, witness) {
+				return errors.New("the service's pool has dropped a connection to the primary")
+			}
+			return nil
+		})
 	})
 
 	t.Run("a worker starts on a stranded pool", func(t *testing.T) {
