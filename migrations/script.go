@@ -34,9 +34,9 @@ func SQL(from, to int) (string, error) { return Script(FormatPlain, from, to) }
 // Script returns the migrations after version from, up to version to, as one file for another
 // migration tool. Its first lines say if it cannot run in a transaction.
 //
-// From version 0, [FormatPlain] runs as one query or in one transaction, where no index can be built
-// concurrently. So it refuses an existing table of more than 8 MB, and changes nothing. Use another
-// format or [WriteFiles] for such a table.
+// From version 0, [FormatPlain] runs as one query or in one transaction, where no index can be
+// built concurrently. On an existing table, publishers wait for the builds: about a second for
+// 256 MB. It refuses a larger table, and changes nothing. Use another format or [WriteFiles] there.
 func Script(format Format, from, to int) (string, error) {
 	if err := format.validate(); err != nil {
 		return "", err
@@ -105,12 +105,12 @@ func withoutConcurrently(part string) string {
 }
 
 // unlessLarge returns a block that fails if an index build on events.outbox would block publishers
-// for more than a moment, and runs statements otherwise.
+// for more than about a second, and runs statements otherwise.
 func unlessLarge(statements string) string {
 	return `DO $$
 BEGIN
-    IF pg_catalog.pg_relation_size(pg_catalog.to_regclass('events.outbox')) > 8 * 1024 * 1024 THEN
-        RAISE EXCEPTION 'events.outbox is larger than 8 MB, and this script would block publishers while it builds indexes: '
+    IF pg_catalog.pg_relation_size(pg_catalog.to_regclass('events.outbox')) > 256 * 1024 * 1024 THEN
+        RAISE EXCEPTION 'events.outbox is larger than 256 MB, and this script would block publishers while it builds indexes: '
             'use outbox migrate sql with --format psql, --format goose or --dir, which build them concurrently';
     END IF;
 ` + indent(statements) + "END\n$$;\n"

@@ -134,8 +134,10 @@ func TestSQL(t *testing.T) {
 	t.Run("builds no index on a large table, and names a format that does", func(t *testing.T) {
 		t.Parallel()
 		db := specified(t)
-		exec(t, db, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
-			SELECT 'order', gen_random_uuid(), 'Placed', to_jsonb(repeat('x', 1800)) FROM generate_series(1, 5000)`)
+		// Each row takes a page of 8 kB.
+		exec(t, db, "ALTER TABLE events.outbox SET (fillfactor = 10)",
+			`INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
+			SELECT 'order', gen_random_uuid(), 'Placed', to_jsonb(repeat('x', 500)) FROM generate_series(1, 33000)`)
 		before := catalog(t, db)
 		output, err := withPSQL(t.Context(), t, db, script)
 		if err == nil {

@@ -21,7 +21,7 @@ func newMigrateSQLCommand(a *app) *cobra.Command {
 		Long: `Print the SQL that creates the schema, for people with another migration tool. After an upgrade, --from prints only the
 new part. ` + "`outbox migrate status`" + ` shows the version that a database has.
 
-  plain   runs as one query, as golang-migrate, Rails and Django send it; refuses an existing table of more than 8 MB
+  plain   runs as one query, as golang-migrate, Rails and Django send it; refuses an existing table of more than 256 MB
   psql    runs one statement at a time, and adopts a table of any size while publishers go on
   goose   a goose migration, which adopts a table of any size too
 

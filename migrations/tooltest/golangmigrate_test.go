@@ -2,7 +2,6 @@ package tooltest
 
 import (
 	"os"
-	"strings"
 	"testing"
 
 	"github.com/golang-migrate/migrate/v4"
@@ -88,14 +87,11 @@ func TestGolangMigrate(t *testing.T) {
 		requireBareTable(t, db)
 	})
 
-	t.Run("the script refuses a large table, and changes nothing", func(t *testing.T) {
+	t.Run("the script adopts a table with rows", func(t *testing.T) {
 		t.Parallel()
 		db, dir := golangMigrateTeam(t)
 		writeScript(t, dir, "000008_outbox.up.sql", migrations.FormatPlain, 0, migrations.Latest)
-		err := newGolangMigrate(t, db, dir).Up()
-		if err == nil || !strings.HasPrefix(err.Error(), "migration failed: events.outbox is larger than 8 MB") {
-			t.Errorf("%.200v", err)
-		}
-		requireBareTable(t, db)
+		whilePublishing(t, db, func() { golangMigrateUp(t, db, dir) })
+		requireAdopted(t, db)
 	})
 }
