@@ -11,7 +11,7 @@ import (
 
 // passes reports whether an event passes a subscriber by. Only received events do.
 func (s *subscription) passes(e *event.Event) bool {
-	return e.Metadata.Source != "" && (s.ownOnly || e.Type == event.RefusedType && !s.pattern.literal())
+	return e.Metadata.Source != "" && (s.ownOnly || e.Type == event.RefusedType && !s.pattern.Literal())
 }
 
 // pass returns the outcome of an event that passes a subscriber by: as if it had been delivered, or

@@ -39,7 +39,7 @@ func (p Period) Waiting() []string { return Uncovered(p.Awaited, p.Served) }
 
 // HasEventsFor reports whether events of the period can wait for a subscriber with these types.
 func (p Period) HasEventsFor(types []string) bool {
-	return mayOverlap(p.Waiting(), Uncovered(types, p.Served))
+	return overlap(p.Waiting(), Uncovered(types, p.Served))
 }
 
 // Save writes the period's types.

@@ -3,6 +3,8 @@ package periods
 import (
 	"slices"
 	"strings"
+
+	"github.com/outbox/outbox/internal/lib/typepattern"
 )
 
 var like = strings.NewReplacer(`\`, `\\`, `%`, `\%`, `_`, `\_`, `*`, `%`)
@@ -20,7 +22,8 @@ func Patterns(types []string) []string {
 func Uncovered(types, served []string) []string {
 	uncovered := []string{}
 	for _, eventType := range types {
-		covered := slices.ContainsFunc(served, func(wide string) bool { return covers(wide, eventType) })
+		narrow := typepattern.New(eventType)
+		covered := slices.ContainsFunc(served, func(wide string) bool { return typepattern.New(wide).Covers(narrow) })
 		if !covered {
 			uncovered = append(uncovered, eventType)
 		}
@@ -28,33 +31,11 @@ func Uncovered(types, served []string) []string {
 	return uncovered
 }
 
-// covers reports whether wide matches every event type that narrow matches. It matches narrow as
-// plain text, in which only a "*" of wide can take a "*".
-func covers(wide, narrow string) bool {
-	parts := strings.Split(wide, "*")
-	if len(parts) == 1 {
-		return wide == narrow
-	}
-	rest, found := strings.CutPrefix(narrow, parts[0])
-	if !found {
-		return false
-	}
-	for _, part := range parts[1 : len(parts)-1] {
-		_, rest, found = strings.Cut(rest, part)
-		if !found {
-			return false
-		}
-	}
-	return strings.HasSuffix(rest, parts[len(parts)-1])
-}
-
-// mayOverlap reports whether an event can match a type of both lists. For two types with a
-// wildcard it assumes so.
-func mayOverlap(these, those []string) bool {
+// overlap reports whether an event can match a type of both lists.
+func overlap(these, those []string) bool {
 	for _, a := range these {
 		for _, b := range those {
-			wildcards := strings.Contains(a, "*") && strings.Contains(b, "*")
-			if wildcards || covers(a, b) || covers(b, a) {
+			if typepattern.New(a).Overlaps(typepattern.New(b)) {
 				return true
 			}
 		}

@@ -1,0 +1,47 @@
+// Package typepattern matches event types against the types of subscriptions.
+package typepattern
+
+import "strings"
+
+// Pattern is the event type of a subscription, split at each "*". A "*" matches any run of
+// characters, like "%" in SQL's LIKE. Nothing else is special.
+type Pattern []string
+
+// New returns the pattern of a subscription's event type.
+func New(eventType string) Pattern { return strings.Split(eventType, "*") }
+
+// Literal reports whether the pattern names one type.
+func (p Pattern) Literal() bool { return len(p) == 1 }
+
+// Matches reports whether an event of the type belongs to the subscription.
+func (p Pattern) Matches(eventType string) bool {
+	rest, found := strings.CutPrefix(eventType, p[0])
+	if !found || p.Literal() {
+		return found && rest == ""
+	}
+	for _, part := range p[1 : len(p)-1] {
+		_, rest, found = strings.Cut(rest, part)
+		if !found {
+			return false
+		}
+	}
+	return strings.HasSuffix(rest, p[len(p)-1])
+}
+
+// Covers reports whether p matches every type that q matches. It matches q as plain text, in which
+// only a "*" of p can take a "*".
+func (p Pattern) Covers(q Pattern) bool { return p.Matches(strings.Join(q, "*")) }
+
+// Overlaps reports whether some type matches both patterns.
+func (p Pattern) Overlaps(q Pattern) bool {
+	switch {
+	case p.Literal():
+		return q.Matches(p[0])
+	case q.Literal():
+		return p.Matches(q[0])
+	}
+	// The stars of each can take the inner parts of the other, so only the ends must agree.
+	pEnd, qEnd := p[len(p)-1], q[len(q)-1]
+	return (strings.HasPrefix(p[0], q[0]) || strings.HasPrefix(q[0], p[0])) &&
+		(strings.HasSuffix(pEnd, qEnd) || strings.HasSuffix(qEnd, pEnd))
+}
