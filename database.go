@@ -49,7 +49,8 @@ type database struct {
 	facts    preflight.Facts
 	timeout  time.Duration
 	silentAt atomic.Pointer[time.Time] // when the owner's session last went silent
-	// ownerErr is why the last attempt to open the owner's session failed. It is nil after a success.
+	// ownerErr is why the last attempt to open the owner's session failed. It is nil after a
+	// success.
 	ownerErr atomic.Pointer[error]
 }
 

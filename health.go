@@ -44,8 +44,8 @@ type Health struct {
 	Degraded bool
 	Reason   string
 	// InFlight counts events that were fetched and whose outcome is not written yet. Handling
-	// counts those that a handler works on or that wait for its connection, and Unsettled those that
-	// only wait for the write.
+	// counts those that a handler works on or that wait for its connection, and Unsettled those
+	// that only wait for the write.
 	InFlight, Handling, Unsettled int
 	// LastSweep is when this owner last finished a walk over all unpublished events; zero before
 	// that, and on a standby.

@@ -22,8 +22,9 @@ type boundedPool interface {
 
 // txDatabase is the db of [TypedTx] or [TypedSQLTx].
 type txDatabase interface {
-	// pool returns the pool that its connections count against, or nil if none is known. servicePool
-	// is [Config.Pool], or nil. A db that shows no size of its own probably draws on that one.
+	// pool returns the pool that its connections count against, or nil if none is known.
+	// servicePool is [Config.Pool], or nil. A db that shows no size of its own probably draws on
+	// that one.
 	pool(servicePool *pgxpool.Pool) boundedPool
 	// reserve waits for a connection.
 	reserve(ctx context.Context) (reservation, error)

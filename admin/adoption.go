@@ -7,19 +7,20 @@ import (
 	"strconv"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
 // OwnPoller is the subscriber that stands for the poller of an adopted table. While it is
 // registered, no named group sets published_at. [Forget] retires it, and so does the start of a
 // worker without a group.
-const OwnPoller = "own-poller"
+const OwnPoller = groups.OwnPoller
 
 // errOwnPoller refuses a rename, after which named groups would wait for the poller for ever.
 var errOwnPoller = errors.New(OwnPoller + " stands for your own poller: stop that, and retire it with `outbox subscriber forget " + OwnPoller + "`")
 
-// afterUnnamedForgotten leaves the events of subscribers that the unnamed group has lost to the named
-// groups. It does nothing while the unnamed group has other subscribers.
+// afterUnnamedForgotten leaves the events of subscribers that the unnamed group has lost to the
+// named groups. It does nothing while the unnamed group has other subscribers.
 func afterUnnamedForgotten(ctx context.Context, q *eventsdb.Queries, wasPoller bool) error {
 	if wasPoller {
 		return q.KeepPollersEvents(ctx)

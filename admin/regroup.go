@@ -61,8 +61,8 @@ func forgetGroup(ctx context.Context, q *eventsdb.Queries, g *eventsdb.GroupsToC
 // periodsVersion is the first schema with periods and withheld dead letters.
 const periodsVersion = 20
 
-// withPeriods runs change unless the schema is older than periods. Renaming and forgetting must work
-// there too, because `outbox migrate down` asks for them on the way to schema 15.
+// withPeriods runs change unless the schema is older than periods. Renaming and forgetting must
+// work there too, because `outbox migrate down` asks for them on the way to schema 15.
 func withPeriods(ctx context.Context, q *eventsdb.Queries, change func() error) error {
 	version, err := q.SchemaVersion(ctx)
 	if err != nil || version < periodsVersion {
@@ -130,15 +130,16 @@ func nameGroup(ctx context.Context, q *eventsdb.Queries, subscribers []string, n
 	if err != nil {
 		return err
 	}
-	for _, subscriber := range subscribers {
-		// Without an unnamed group all of them count as adopted, so no time is needed.
-		all := eventsdb.PassDeadLettersParams{Subscriber: subscriber, Patterns: []string{"%"}}
-		err = withPeriods(ctx, q, func() error { return q.PassDeadLetters(ctx, all) })
-		if err != nil {
-			return err
+	return withPeriods(ctx, q, func() error {
+		for _, subscriber := range subscribers {
+			// Without an unnamed group all of them count as adopted, so no time is needed.
+			err := q.PassDeadLetters(ctx, eventsdb.PassDeadLettersParams{Subscriber: subscriber, Patterns: []string{"%"}})
+			if err != nil {
+				return err
+			}
 		}
-	}
-	return nil
+		return nil
+	})
 }
 
 // keepStopped returns [ErrGroupInUse], or keeps the group from starting during the transaction.

@@ -24,9 +24,9 @@ type Awaited struct {
 	Events     Number    // that were committed since
 }
 
-// ForgetStandby ends the subscriptions that standbys of a group have recorded, as after a canary was
-// rolled back, and returns them. A later replica with those subscriptions does not get the events
-// that waited. The events stay in the table, and a standby that still runs records its
+// ForgetStandby ends the subscriptions that standbys of a group have recorded, as after a canary
+// was rolled back, and returns them. A later replica with those subscriptions does not get the
+// events that waited. The events stay in the table, and a standby that still runs records its
 // subscriptions again. The empty name is that of the unnamed group.
 func ForgetStandby(ctx context.Context, db DB, group string) (ended []Awaited, err error) {
 	defer wrap(&err, "forget the standbys of "+groupInWords(group))
@@ -100,8 +100,8 @@ func countAwaited(ctx context.Context, q *eventsdb.Queries, list []periods.Perio
 	return awaited, nil
 }
 
-// renamePeriods gives a subscriber's periods to its new name. What a standby has recorded under that
-// name ends, because the subscriber has got those events under its old name.
+// renamePeriods gives a subscriber's periods to its new name. What a standby has recorded under
+// that name ends, because the subscriber has got those events under its old name.
 func renamePeriods(ctx context.Context, q *eventsdb.Queries, group, subscriber, newName string) error {
 	err := q.ForgetPeriods(ctx, newName)
 	if err != nil {

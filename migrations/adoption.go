@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"fmt"
 
+	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
@@ -16,9 +17,6 @@ const (
 	// firstReleasedVersion is the oldest schema that a release has left in a database. An adopted
 	// table with an older one is in the middle of its adoption.
 	firstReleasedVersion = 15
-
-	// ownPoller is the subscriber that stands for the poller of an adopted table.
-	ownPoller = "own-poller"
 )
 
 // migrate applies the migrations after version from. If they adopt a table, it reports what they
@@ -67,8 +65,8 @@ func isAdopting(ctx context.Context, db *sql.DB, from int) (bool, error) {
 const countExhausted = `SELECT count(*) FROM events.outbox
 	WHERE published_at IS NULL AND retry_count >= 10 AND next_retry_at IS DISTINCT FROM 'infinity'`
 
-// convertDeadLetters applies the migration that changes rows. It reports the change at once, because
-// a later migration can fail, and the next run could not count the rows again.
+// convertDeadLetters applies the migration that changes rows. It reports the change at once,
+// because a later migration can fail, and the next run could not count the rows again.
 func convertDeadLetters(ctx context.Context, db *sql.DB, tries int, report reporter) error {
 	var exhausted int64
 	if err := db.QueryRowContext(ctx, countExhausted).Scan(&exhausted); err != nil {
@@ -96,7 +94,7 @@ const countAdopted = `SELECT count(*), count(published_at),
 func reportAdoption(ctx context.Context, db *sql.DB, say func(string)) error {
 	var total, published, pending, retrying, dead int64
 	var hasPoller bool
-	err := db.QueryRowContext(ctx, countAdopted, ownPoller).Scan(&total, &published, &pending, &retrying, &dead, &hasPoller)
+	err := db.QueryRowContext(ctx, countAdopted, groups.OwnPoller).Scan(&total, &published, &pending, &retrying, &dead, &hasPoller)
 	if err != nil {
 		return err
 	}
@@ -106,9 +104,9 @@ func reportAdoption(ctx context.Context, db *sql.DB, say func(string)) error {
 		say("its dead letters stay dead for every group until you decide: see `outbox dead list`")
 	}
 	if hasPoller {
-		say("your own poller keeps setting published_at: no named group sets it while subscriber " + ownPoller + " exists")
+		say("your own poller keeps setting published_at: no named group sets it while subscriber " + groups.OwnPoller + " exists")
 		say("next: run a pilot beside the poller with `outbox run --group NAME`; a worker without a group takes over from the poller")
-		say("to cut over: stop your poller, start the group that replaces it, then run `outbox subscriber forget " + ownPoller + "`")
+		say("to cut over: stop your poller, start the group that replaces it, then run `outbox subscriber forget " + groups.OwnPoller + "`")
 	} else {
 		warn(ctx, "no poller of your own is registered for events.outbox: if one reads the table, it will lose events to a named group, "+
 			"which sets published_at; stop it before you start a worker, or register it as docs/adopting.md says")

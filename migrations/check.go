@@ -36,7 +36,8 @@ func examine(ctx context.Context, config *pgx.ConnConfig) (version int, differen
 	return version, append(differences, others...), err
 }
 
-// examineRecord returns the version of the schema, and a difference if goose's record is incomplete.
+// examineRecord returns the version of the schema, and a difference if goose's record is
+// incomplete.
 func examineRecord(ctx context.Context, config *pgx.ConnConfig) (int, []schema.Difference, error) {
 	db := openDB(config)
 	defer db.Close()

@@ -13,8 +13,8 @@ import (
 // [WriteFiles]. Only that tool may change its version. [Up] repairs it if it is at [Latest].
 var ErrForeignTool = errors.New("the outbox schema was applied by another migration tool; change it with that tool (`outbox migrate sql` prints the SQL)")
 
-// ErrNewer is returned by [Down], [DownAll] and [Status] for a schema with migrations that this build
-// does not know. [Apply] and [Up] accept such a schema, with a warning.
+// ErrNewer is returned by [Down], [DownAll] and [Status] for a schema with migrations that this
+// build does not know. [Apply] and [Up] accept such a schema, with a warning.
 var ErrNewer = schema.ErrNewer
 
 // ErrNotMigrated is returned by [Down] and [DownAll] if there is nothing to take back.

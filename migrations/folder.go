@@ -133,8 +133,8 @@ func refuseRepeats(existing []numberedFile, parts []part) error {
 // timestampLayout is how goose, golang-migrate and Rails number by time, in UTC.
 const timestampLayout = "20060102150405"
 
-// nextNumbers returns count numbers that follow those of a folder. Timestamps end at now if there is
-// room, so that the team's next migration comes after them.
+// nextNumbers returns count numbers that follow those of a folder. Timestamps end at now if there
+// is room, so that the team's next migration comes after them.
 func nextNumbers(existing []numberedFile, count int, now time.Time) []string {
 	highest := numberedFile{width: 5}
 	for _, file := range existing {

@@ -33,10 +33,11 @@ const (
 	holderInterval = time.Second
 	// lockWaitTimeout limits the wait. The other process may be building an index on a large table.
 	lockWaitTimeout = 5 * time.Minute
-	// heartbeatInterval keeps the transaction within the idle timeouts of the server and the pooler.
+	// heartbeatInterval keeps the transaction within the idle timeouts of the server and the
+	// pooler.
 	heartbeatInterval = 250 * time.Millisecond
-	// heartbeatTimeout is shorter than the 30 seconds after which the server ends the transaction of
-	// a frozen process: see [pgsession.Holding].
+	// heartbeatTimeout is shorter than the 30 seconds after which the server ends the transaction
+	// of a frozen process: see [pgsession.Holding].
 	heartbeatTimeout = 20 * time.Second
 	// unlockTimeout limits giving the lock back.
 	unlockTimeout = 5 * time.Second
@@ -134,7 +135,8 @@ func lockHolder(ctx context.Context, conn *pgx.Conn) string {
 // keepLock sends heartbeats until ctx ends. It returns [errLockLost] if one fails.
 func keepLock(ctx context.Context, conn *pgx.Conn) error {
 	for pause.For(ctx, heartbeatInterval) == nil {
-		// A cancelled ping would close the connection, and the lock would outlive the call by a moment.
+		// A cancelled ping would close the connection, and the lock would outlive the call by a
+		// moment.
 		pinging, cancel := context.WithTimeout(context.WithoutCancel(ctx), heartbeatTimeout)
 		err := conn.Ping(pinging)
 		cancel()

@@ -57,7 +57,8 @@ $$;
 func enclose(sql string) string { return gooseBegin + sql + gooseEnd }
 
 // resumable returns a part of a step that takes effect only on a schema of the given version. A
-// concurrent index statement cannot be conditional, but the steps are written so that it can repeat.
+// concurrent index statement cannot be conditional, but the steps are written so that it can
+// repeat.
 func resumable(step source, part string, version int) string {
 	text := "\n-- " + step.name + "\n"
 	if step.transactional {

@@ -266,7 +266,7 @@ const childVariable = "OUTBOXTEST_TEST_CHILD"
 func TestChild(t *testing.T) {
 	what := os.Getenv(childVariable)
 	if what == "" {
-		t.Skip("for TestFailures")
+		t.Skip("another test runs it as a child process")
 	}
 	db := outboxtest.New(t, nil)
 	switch what {

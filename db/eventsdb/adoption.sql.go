@@ -17,7 +17,8 @@ UPDATE events.outbox e SET next_retry_at = 'infinity'
 WHERE e.published_at IS NULL AND e.retry_count >= 10 AND e.next_retry_at IS DISTINCT FROM 'infinity'
 `
 
-// The dead letters in the columns of events, and the poller of an adopted table: see migration 00020.
+// The dead letters in the columns of events, and the poller of an adopted table: see migration
+// 00020.
 // Makes dead letters of the events that the service's own poller has given up, as migration 00002
 // does. Run it only while that poller is registered. Index: outbox_unpublished_idx.
 func (q *Queries) EndPollersAttempts(ctx context.Context) error {
@@ -61,8 +62,8 @@ FOR KEY SHARE OF e
 ON CONFLICT (outbox_id, subscriber) DO NOTHING
 `
 
-// After the poller has been retired, makes nobody's dead letters of its pending events that no named
-// group wants. Those groups have passed the events, and would now mark them as published.
+// After the poller has been retired, makes nobody's dead letters of its pending events that no
+// named group wants. Those groups have passed the events, and would now mark them as published.
 // Index: outbox_unpublished_idx.
 func (q *Queries) KeepPollersEvents(ctx context.Context) error {
 	_, err := q.db.Exec(ctx, KeepPollersEvents)

@@ -25,9 +25,9 @@ WHERE e.published_at IS NULL AND e.next_retry_at IS NOT NULL
   AND NOT EXISTS (SELECT FROM events.outbox_subscriber s WHERE s.group_name = '' OR e.id <@ s.withheld)
 `
 
-// Gives up the failures in the columns of events after the unnamed group has gone, so that the named
-// groups can set published_at. A dead letter that a subscriber waits for stays. Without a named
-// group all failures stay, for the next worker. Index: outbox_retry_due_idx.
+// Gives up the failures in the columns of events after the unnamed group has gone, so that the
+// named groups can set published_at. A dead letter that a subscriber waits for stays. Without a
+// named group all failures stay, for the next worker. Index: outbox_retry_due_idx.
 func (q *Queries) ForgetRowFailures(ctx context.Context) error {
 	_, err := q.db.Exec(ctx, ForgetRowFailures)
 	return err

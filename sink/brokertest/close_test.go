@@ -148,7 +148,8 @@ func wantClosed(t *testing.T, err error) {
 }
 
 // withoutLeaks calls do, and waits for the end of all goroutines that it has started, also through
-// a client library. Goroutines inherit pprof labels, so unlike goleak this works beside other tests.
+// a client library. Goroutines inherit pprof labels, so unlike goleak this works beside other
+// tests.
 func withoutLeaks(t *testing.T, do func()) {
 	t.Helper()
 	pprof.Do(t.Context(), pprof.Labels("test", t.Name()), func(context.Context) { do() })

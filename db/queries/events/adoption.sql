@@ -1,4 +1,5 @@
--- The dead letters in the columns of events, and the poller of an adopted table: see migration 00020.
+-- The dead letters in the columns of events, and the poller of an adopted table: see migration
+-- 00020.
 
 -- name: EndPollersAttempts :exec
 -- Makes dead letters of the events that the service's own poller has given up, as migration 00002
@@ -78,8 +79,8 @@ ORDER BY d.id
 ON CONFLICT (outbox_id, subscriber) DO NOTHING;
 
 -- name: KeepPollersEvents :exec
--- After the poller has been retired, makes nobody's dead letters of its pending events that no named
--- group wants. Those groups have passed the events, and would now mark them as published.
+-- After the poller has been retired, makes nobody's dead letters of its pending events that no
+-- named group wants. Those groups have passed the events, and would now mark them as published.
 -- Index: outbox_unpublished_idx.
 INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, last_error, next_retry_at)
 SELECT e.id, '', e.aggregate_type, e.aggregate_id, false, 10, 'no subscriber for event type "' || left(e.event_type, 200) || '"', 'infinity'

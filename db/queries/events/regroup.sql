@@ -17,9 +17,9 @@ SELECT pg_try_advisory_xact_lock(sqlc.arg(owner_key)::int, 0);
 DELETE FROM events.outbox_group g WHERE g.name = sqlc.arg(name)::text;
 
 -- name: ForgetRowFailures :exec
--- Gives up the failures in the columns of events after the unnamed group has gone, so that the named
--- groups can set published_at. A dead letter that a subscriber waits for stays. Without a named
--- group all failures stay, for the next worker. Index: outbox_retry_due_idx.
+-- Gives up the failures in the columns of events after the unnamed group has gone, so that the
+-- named groups can set published_at. A dead letter that a subscriber waits for stays. Without a
+-- named group all failures stay, for the next worker. Index: outbox_retry_due_idx.
 UPDATE events.outbox e SET next_retry_at = NULL
 WHERE e.published_at IS NULL AND e.next_retry_at IS NOT NULL
   AND EXISTS (SELECT FROM events.outbox_subscriber)

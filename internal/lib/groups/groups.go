@@ -10,6 +10,9 @@ import (
 	"strings"
 )
 
+// OwnPoller is the subscriber of the unnamed group that stands for the poller of an adopted table.
+const OwnPoller = "own-poller"
+
 var validName = regexp.MustCompile(`^[a-z0-9][a-z0-9_-]{0,39}$`)
 
 // CheckName returns an error for a name that no group can have.

@@ -32,7 +32,8 @@ func Translate(address string) (string, error) {
 	}
 	q := parseQuery(text)
 	if slashInPassword(place, q) {
-		// pgx would take the rest of the password for the database's name, and errors would show it.
+		// pgx would take the rest of the password for the database's name, and errors would show
+		// it.
 		return "", errors.New("the URL has an @ after a slash: in a password, write / as %2F; in a database's name, write @ as %40")
 	}
 	if err := errors.Join(q.rename(), q.translateTLS(jdbc)); err != nil {

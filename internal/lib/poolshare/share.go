@@ -33,8 +33,8 @@ func Of[P any](pool *P) *Share {
 // Two rules keep a slow subscriber from starving the others:
 //
 //   - If there are several subscribers, the last free slot goes only to one that has no slot.
-//   - A free slot goes to the waiting subscriber with the fewest slots. Among equals, it goes to the
-//     one that has held slots for the shortest time.
+//   - A free slot goes to the waiting subscriber with the fewest slots. Among equals, it goes to
+//     the one that has held slots for the shortest time.
 type Share struct {
 	mu          sync.Mutex
 	slots       int

@@ -98,12 +98,9 @@ func (s stored) subscriber(name string) (eventsdb.RosterSubscribersRow, bool) {
 	return eventsdb.RosterSubscribersRow{}, false
 }
 
-// ownPoller is the name of the subscriber that stands for the poller of an adopted table.
-const ownPoller = "own-poller"
-
 // hasOwnPoller reports whether the poller of an adopted table is registered.
 func (s stored) hasOwnPoller() bool {
-	row, found := s.subscriber(ownPoller)
+	row, found := s.subscriber(groups.OwnPoller)
 	return found && row.Types == nil
 }
 
@@ -143,7 +140,7 @@ func (p *Program) conflict(s stored) error {
 		case o.GroupName == p.Group:
 		case slices.Contains(names, o.Name):
 			return fmt.Errorf("another group has a subscriber %q: choose another name, or use `outbox subscriber rename`", o.Name)
-		case o.Name == ownPoller && s.hasOwnPoller(): // a group with a hook must be able to replace it
+		case o.Name == groups.OwnPoller && s.hasOwnPoller(): // a group with a hook must be able to replace it
 		case o.GroupName == "" && p.Hooked:
 			return errors.New("the unnamed group marks events as published, so only it can audit them or have OnPublished: name it with `outbox group rename '' NAME`")
 		}

@@ -162,7 +162,7 @@ func (r *Registrar) apply(ctx context.Context, q *eventsdb.Queries, s stored, pr
 			return err
 		}
 	}
-	if s.hasOwnPoller() && slices.Contains(c.missing, ownPoller) {
+	if s.hasOwnPoller() && slices.Contains(c.missing, groups.OwnPoller) {
 		r.Log.Warn().Msg("own_poller_retired: this worker has no group, so it sets published_at; your own poller must be stopped")
 	}
 	if err := q.SetMissing(ctx, c.missing); err != nil || !c.stamps {
@@ -176,7 +176,7 @@ func (r *Registrar) warn(ctx context.Context, q *eventsdb.Queries, s stored) err
 	for _, o := range s.subscribers {
 		var text string
 		switch {
-		case o.Name == ownPoller && s.hasOwnPoller() && r.Hooked:
+		case o.Name == groups.OwnPoller && s.hasOwnPoller() && r.Hooked:
 			text = "own_poller_publishes: the audit and OnPublished see only the events that are still unpublished when `outbox subscriber forget own-poller` retires your poller"
 		case o.GroupName == r.Group && o.Missing:
 			text = "subscriber_missing: this program does not have it, and its events wait; if it is gone for good, run `outbox subscriber forget`"

@@ -24,7 +24,7 @@ const childVariable = "TESTDB_TEST_CHILD"
 // killed.
 func TestChild(t *testing.T) {
 	if os.Getenv(childVariable) == "" {
-		t.Skip("for TestLeftOver")
+		t.Skip("another test runs it as a child process")
 	}
 	s, err := testdb.Shared()
 	if err != nil {

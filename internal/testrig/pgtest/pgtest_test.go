@@ -137,7 +137,7 @@ const childVariable = "PGTEST_TEST_CHILD"
 func TestChild(t *testing.T) {
 	switch os.Getenv(childVariable) {
 	case "":
-		t.Skip("for TestMainOf")
+		t.Skip("another test runs it as a child process")
 	case "pass":
 		db := pgtest.Database(t)
 		run(t, db, insertEvent)
