@@ -69,6 +69,7 @@ func startWorker(t *testing.T, cfg outbox.Config, register func(*outbox.Worker))
 	select {
 	case <-w.Ready():
 	case err := <-ended:
+		ended <- nil // The cleanup waits for Run too.
 		t.Fatalf("Run returned early: %v", err)
 	case <-time.After(patience):
 		t.Fatal("not ready")

@@ -271,7 +271,6 @@ func TestWorkerWithoutItsListener(t *testing.T) {
 		events, handler := collect()
 		w := startWorker(t, outbox.Config{
 			DatabaseURL: db.URL, ListenURL: db.Through(t, proxy), PollInterval: 100 * time.Millisecond, DegradedPollInterval: 20 * time.Millisecond,
-			ConnectTimeout: time.Second,
 		}, func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "test", handler) })
 		waitHealth(t, w, "listening", func(h outbox.Health) bool { return h.Listening && h.Owner })
 		proxy.Blackhole()
