@@ -45,14 +45,25 @@ func cron(name string) episode {
 			for range atOnce {
 				jobs = append(jobs, r.start(once))
 			}
-			for _, job := range jobs {
-				r.awaitClosed(job.name+" to drain", job.drained)
-			}
+			r.awaitDrained(jobs)
 			r.locked(func() { r.judge(r.leftBehind(once, began)) })
 			r.stop(jobs...)
 		}
 		r.deploy(g.program, 2)
 	}}
+}
+
+// publishBesideDrain is how long the publishers go on while jobs drain.
+const publishBesideDrain = 10 * time.Second
+
+// awaitDrained waits until jobs have drained. A Drain ends only at an empty fetch, and on a busy
+// machine the publishers can outrun it. So they pause after a while.
+func (r *run) awaitDrained(jobs []*process) {
+	r.locked(func() { r.publishUntil = r.now() + publishBesideDrain })
+	defer r.locked(func() { r.publishUntil = Never })
+	for _, job := range jobs {
+		r.awaitClosed(job.name+" to drain", job.drained)
+	}
 }
 
 // leftBehind returns the events from before a Drain that are neither delivered, nor held up by a

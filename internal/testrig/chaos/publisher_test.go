@@ -135,6 +135,18 @@ func (r *run) publishSteadily() {
 	}
 }
 
+// awaitPublishing waits while the background publishers pause.
+func (r *run) awaitPublishing() {
+	for {
+		var paused bool
+		r.locked(func() { paused = r.now() > r.publishUntil })
+		if !paused {
+			return
+		}
+		r.sleep(lookEvery)
+	}
+}
+
 // publishLate commits events that the workers' cursors have passed, together with later ones of the
 // same aggregates. It commits just while another commit makes the workers fetch.
 func (r *run) publishLate() {

@@ -57,6 +57,9 @@ type run struct {
 	lastCall  time.Duration
 	receivers map[string]*receiver
 	processes map[string]*process
+
+	// publishUntil is when the background publishers pause. It needs mu.
+	publishUntil time.Duration
 }
 
 var errPassed = errors.New("passed")
@@ -65,7 +68,7 @@ func play(t *testing.T, s *schedule) {
 	r := &run{
 		schedule: s, db: newDatabase(t), began: time.Now(), dice: rand.New(rand.NewPCG(s.seed, 1)), groups: make(map[string]*group),
 		history: History{Subscribers: make(map[string]*Subscriber)}, receivers: make(map[string]*receiver), processes: make(map[string]*process),
-		types: firstTypes,
+		types: firstTypes, publishUntil: Never,
 	}
 	for _, p := range s.programs {
 		r.groups[p.Group] = &group{}
@@ -104,13 +107,20 @@ func (r *run) direct() {
 	var over atomic.Bool
 	var others sync.WaitGroup
 	defer others.Wait()
-	for _, repeated := range []func(){r.publishSteadily, r.publishLate, r.scheduleAndCancel, func() { r.sleep(time.Second); r.noteMarks() }} {
+	for _, publish := range []func(){r.publishSteadily, r.publishLate, r.scheduleAndCancel} {
 		others.Go(func() {
 			for !over.Load() {
-				repeated()
+				r.awaitPublishing()
+				publish()
 			}
 		})
 	}
+	others.Go(func() {
+		for !over.Load() {
+			r.sleep(time.Second)
+			r.noteMarks()
+		}
+	})
 	for _, a := range r.schedule.acts {
 		r.perform(a)
 		r.catchUp(r.subscribers()...)
