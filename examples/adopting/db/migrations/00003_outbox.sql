@@ -2142,9 +2142,112 @@ AFTER INSERT OR UPDATE OF types, missing_since OR DELETE ON events.outbox_subscr
 FOR EACH ROW
 EXECUTE FUNCTION events.outbox_follow_subscriber();
 
--- Until the first worker starts, all dead letters of an adopted table are adopted ones. If migration
--- 00001 found published rows, the service has a poller. That poller counts as the unnamed group, so
--- no named group sets published_at while it is registered.
+-- Migration 00016 describes this function. A success can come late, from a worker that has lost its
+-- ownership. Its receipt now stays if the event has become a dead letter meanwhile, or if the
+-- subscriber has dropped the type. In both cases the subscriber can get the event again, and only
+-- the receipt keeps a transactional handler from taking effect twice.
+CREATE OR REPLACE FUNCTION events.outbox_settle(
+    first_ids BIGINT[], last_ids BIGINT[], identities BYTEA, server TIMESTAMPTZ,
+    mark_subscribers TEXT[], mark_blocks BIGINT[], mark_bits TEXT[],
+    owed_ids BIGINT[], subscribers TEXT[], old_counts INTEGER[], new_counts INTEGER[], delays_us BIGINT[], errors TEXT[]
+) RETURNS TABLE (event_id BIGINT, subscriber_name TEXT, due_at TIMESTAMPTZ)
+LANGUAGE plpgsql
+SET lock_timeout = '1s' SET plan_cache_mode = force_generic_plan SET jit = off
+SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off
+AS $$
+DECLARE
+    r RECORD;
+    owed TID[];
+BEGIN
+    IF cardinality(owed_ids) > 0 THEN
+        PERFORM FROM events.outbox e
+        WHERE e.id = ANY (ARRAY(SELECT o.id FROM unnest(owed_ids, old_counts, delays_us) o (id, old_count, delay_us)
+                                WHERE o.old_count < 0 AND o.delay_us > -2))
+        ORDER BY e.id FOR KEY SHARE;
+    END IF;
+
+    IF server <> pg_postmaster_start_time() OR identities <> (
+        SELECT COALESCE(string_agg(timestamptz_send(COALESCE(e.occurred_at, '-infinity')) || uuid_send(e.aggregate_id), ''), '')
+        FROM unnest(first_ids, last_ids) s (first_id, last_id),
+             LATERAL (SELECT i.occurred_at, i.aggregate_id FROM events.outbox i
+                      WHERE i.id BETWEEN s.first_id AND s.last_id ORDER BY i.id OFFSET 0) e)
+    THEN
+        RETURN NEXT;
+        RETURN;
+    END IF;
+
+    IF cardinality(owed_ids) > 0 THEN
+        PERFORM (SELECT true FROM events.outbox_owed w
+                 WHERE w.outbox_id = ANY (ARRAY[o.id]) AND w.subscriber || '' = o.name ORDER BY w.outbox_id FOR UPDATE)
+        FROM unnest(owed_ids, subscribers) o (id, name);
+        -- Two workers can have one event for a moment. The second one must see the first one's outcome.
+        INSERT INTO events.outbox_mark AS m (subscriber, block, bits)
+        SELECT b.name, b.block, 0::bit(1024)
+        FROM unnest(mark_subscribers, mark_blocks) b (name, block) JOIN events.outbox_subscriber s ON s.name = b.name
+        ORDER BY 1, 2
+        ON CONFLICT (subscriber, block) DO UPDATE SET bits = m.bits WHERE false;
+        owed := ARRAY(SELECT (SELECT w.ctid FROM events.outbox_owed w
+                              WHERE w.outbox_id = ANY (ARRAY[o.id]) AND w.subscriber || '' = o.name ORDER BY w.outbox_id FOR UPDATE)
+                      FROM unnest(owed_ids, subscribers) o (id, name));
+
+        FOR r IN
+            SELECT o.*, CASE WHEN o.delay_us < 0 THEN 'infinity' ELSE now() + o.delay_us * interval '1 microsecond' END AS due
+            FROM unnest(owed_ids, subscribers, owed, old_counts, new_counts, delays_us, errors)
+                 o (id, name, place, old_count, new_count, delay_us, error)
+        LOOP
+            IF r.delay_us = -2 THEN
+                DELETE FROM events.outbox_owed w
+                WHERE w.ctid = r.place AND (w.next_retry_at = 'infinity') IS FALSE AND NOT w.onward;
+                DELETE FROM events.outbox_receipt c
+                WHERE c.outbox_id = r.id AND c.subscriber = r.name
+                  AND NOT EXISTS (SELECT FROM events.outbox_owed w
+                                  WHERE w.ctid = r.place AND w.subscriber || '' = c.subscriber AND NOT w.onward OFFSET 0)
+                  AND NOT EXISTS (SELECT FROM events.outbox_subscriber s
+                                  WHERE s.name = c.subscriber AND s.types IS NOT NULL AND NOT (
+                                      SELECT e.event_type FROM events.outbox e WHERE e.id = ANY (ARRAY[r.id]) ORDER BY e.id
+                                  ) LIKE ANY (ARRAY( -- s.patterns keeps a dropped type until the walk ends
+                                      SELECT replace(regexp_replace(t.name, E'([\\\\%_])', E'\\\\\\1', 'g'), '*', '%')
+                                      FROM unnest(s.types) t (name)
+                                  )) OFFSET 0);
+                CONTINUE;
+            END IF;
+            UPDATE events.outbox_owed w
+            SET retry_count = r.new_count, last_error = r.error, next_retry_at = r.due
+            WHERE w.ctid = r.place AND (w.next_retry_at = 'infinity') IS FALSE AND NOT w.onward
+              AND w.retry_count = r.old_count;
+            IF NOT FOUND THEN -- the first failure, or a failover has lost the owed row
+                INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, last_error, next_retry_at)
+                SELECT e.id, r.name, e.aggregate_type, e.aggregate_id, false, r.new_count, r.error, r.due
+                FROM (SELECT * FROM events.outbox i WHERE i.id = ANY (ARRAY[r.id]) ORDER BY i.id OFFSET 0) e
+                WHERE CASE r.name
+                    WHEN '' THEN e.published_at IS NULL AND NOT EXISTS (
+                        SELECT FROM events.outbox_subscriber s
+                        WHERE e.event_type LIKE ANY (s.patterns) AND (s.group_name <> '' OR s.missing_since IS NULL))
+                    ELSE COALESCE((SELECT get_bit(m.bits, (r.id & 1023)::int) = 0 FROM events.outbox_mark m
+                                   WHERE m.subscriber = r.name AND m.block = r.id >> 10), true)
+                         AND (e.published_at IS NULL OR cardinality(mark_blocks) > 0) END
+                ON CONFLICT (outbox_id, subscriber) DO NOTHING;
+            END IF;
+            IF FOUND THEN
+                event_id := r.id;
+                subscriber_name := r.name;
+                due_at := r.due;
+                RETURN NEXT;
+            END IF;
+        END LOOP;
+    END IF;
+
+    INSERT INTO events.outbox_mark AS m (subscriber, block, bits)
+    SELECT b.name, b.block, ('x' || b.bits)::bit(1024)
+    FROM unnest(mark_subscribers, mark_blocks, mark_bits) b (name, block, bits) JOIN events.outbox_subscriber s ON s.name = b.name
+    ORDER BY 1, 2
+    ON CONFLICT (subscriber, block) DO UPDATE SET bits = m.bits | EXCLUDED.bits;
+END
+$$;
+
+-- Until the first worker starts, all dead letters of an adopted table are adopted ones. If
+-- migration 00001 found published rows, the service has a poller. That poller counts as the unnamed
+-- group, so no named group sets published_at while it is registered.
 UPDATE events.outbox_meta SET adopted_up_to = (SELECT max(e.id) FROM events.outbox e)
 WHERE adopted AND NOT EXISTS (SELECT FROM events.outbox_subscriber);
 
@@ -2383,6 +2486,95 @@ DROP FUNCTION events.outbox_follow_subscriber() CASCADE;
 DROP TABLE events.outbox_period;
 ALTER TABLE events.outbox_subscriber DROP withheld;
 ALTER TABLE events.outbox_meta DROP adopted_up_to;
+
+CREATE OR REPLACE FUNCTION events.outbox_settle(
+    first_ids BIGINT[], last_ids BIGINT[], identities BYTEA, server TIMESTAMPTZ,
+    mark_subscribers TEXT[], mark_blocks BIGINT[], mark_bits TEXT[],
+    owed_ids BIGINT[], subscribers TEXT[], old_counts INTEGER[], new_counts INTEGER[], delays_us BIGINT[], errors TEXT[]
+) RETURNS TABLE (event_id BIGINT, subscriber_name TEXT, due_at TIMESTAMPTZ)
+LANGUAGE plpgsql
+SET lock_timeout = '1s' SET plan_cache_mode = force_generic_plan SET jit = off
+SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off
+AS $$
+DECLARE
+    r RECORD;
+    owed TID[];
+BEGIN
+    IF cardinality(owed_ids) > 0 THEN
+        PERFORM FROM events.outbox e
+        WHERE e.id = ANY (ARRAY(SELECT o.id FROM unnest(owed_ids, old_counts, delays_us) o (id, old_count, delay_us)
+                                WHERE o.old_count < 0 AND o.delay_us > -2))
+        ORDER BY e.id FOR KEY SHARE;
+    END IF;
+
+    IF server <> pg_postmaster_start_time() OR identities <> (
+        SELECT COALESCE(string_agg(timestamptz_send(COALESCE(e.occurred_at, '-infinity')) || uuid_send(e.aggregate_id), ''), '')
+        FROM unnest(first_ids, last_ids) s (first_id, last_id),
+             LATERAL (SELECT i.occurred_at, i.aggregate_id FROM events.outbox i
+                      WHERE i.id BETWEEN s.first_id AND s.last_id ORDER BY i.id OFFSET 0) e)
+    THEN
+        RETURN NEXT;
+        RETURN;
+    END IF;
+
+    IF cardinality(owed_ids) > 0 THEN
+        PERFORM (SELECT true FROM events.outbox_owed w
+                 WHERE w.outbox_id = ANY (ARRAY[o.id]) AND w.subscriber || '' = o.name ORDER BY w.outbox_id FOR UPDATE)
+        FROM unnest(owed_ids, subscribers) o (id, name);
+        -- Two workers can have one event for a moment. The second one must see the first one's outcome.
+        INSERT INTO events.outbox_mark AS m (subscriber, block, bits)
+        SELECT b.name, b.block, 0::bit(1024)
+        FROM unnest(mark_subscribers, mark_blocks) b (name, block) JOIN events.outbox_subscriber s ON s.name = b.name
+        ORDER BY 1, 2
+        ON CONFLICT (subscriber, block) DO UPDATE SET bits = m.bits WHERE false;
+        owed := ARRAY(SELECT (SELECT w.ctid FROM events.outbox_owed w
+                              WHERE w.outbox_id = ANY (ARRAY[o.id]) AND w.subscriber || '' = o.name ORDER BY w.outbox_id FOR UPDATE)
+                      FROM unnest(owed_ids, subscribers) o (id, name));
+
+        FOR r IN
+            SELECT o.*, CASE WHEN o.delay_us < 0 THEN 'infinity' ELSE now() + o.delay_us * interval '1 microsecond' END AS due
+            FROM unnest(owed_ids, subscribers, owed, old_counts, new_counts, delays_us, errors)
+                 o (id, name, place, old_count, new_count, delay_us, error)
+        LOOP
+            IF r.delay_us = -2 THEN
+                DELETE FROM events.outbox_owed w
+                WHERE w.ctid = r.place AND (w.next_retry_at = 'infinity') IS FALSE AND NOT w.onward;
+                DELETE FROM events.outbox_receipt c WHERE c.outbox_id = r.id AND c.subscriber = r.name;
+                CONTINUE;
+            END IF;
+            UPDATE events.outbox_owed w
+            SET retry_count = r.new_count, last_error = r.error, next_retry_at = r.due
+            WHERE w.ctid = r.place AND (w.next_retry_at = 'infinity') IS FALSE AND NOT w.onward
+              AND w.retry_count = r.old_count;
+            IF NOT FOUND THEN -- the first failure, or a failover has lost the owed row
+                INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, last_error, next_retry_at)
+                SELECT e.id, r.name, e.aggregate_type, e.aggregate_id, false, r.new_count, r.error, r.due
+                FROM (SELECT * FROM events.outbox i WHERE i.id = ANY (ARRAY[r.id]) ORDER BY i.id OFFSET 0) e
+                WHERE CASE r.name
+                    WHEN '' THEN e.published_at IS NULL AND NOT EXISTS (
+                        SELECT FROM events.outbox_subscriber s
+                        WHERE e.event_type LIKE ANY (s.patterns) AND (s.group_name <> '' OR s.missing_since IS NULL))
+                    ELSE COALESCE((SELECT get_bit(m.bits, (r.id & 1023)::int) = 0 FROM events.outbox_mark m
+                                   WHERE m.subscriber = r.name AND m.block = r.id >> 10), true)
+                         AND (e.published_at IS NULL OR cardinality(mark_blocks) > 0) END
+                ON CONFLICT (outbox_id, subscriber) DO NOTHING;
+            END IF;
+            IF FOUND THEN
+                event_id := r.id;
+                subscriber_name := r.name;
+                due_at := r.due;
+                RETURN NEXT;
+            END IF;
+        END LOOP;
+    END IF;
+
+    INSERT INTO events.outbox_mark AS m (subscriber, block, bits)
+    SELECT b.name, b.block, ('x' || b.bits)::bit(1024)
+    FROM unnest(mark_subscribers, mark_blocks, mark_bits) b (name, block, bits) JOIN events.outbox_subscriber s ON s.name = b.name
+    ORDER BY 1, 2
+    ON CONFLICT (subscriber, block) DO UPDATE SET bits = m.bits | EXCLUDED.bits;
+END
+$$;
 
 CREATE OR REPLACE FUNCTION events.outbox_schema_version() RETURNS INTEGER
 LANGUAGE sql STABLE PARALLEL SAFE
