@@ -84,7 +84,9 @@ test/deploy: ## check the alerts, the dashboard and the manifests in deploy/, in
 test/upgrade: ## upgrade a live database from past releases, which are built from git, and go back
 	cd cmd/outbox && $(TEST) -run '^TestUpgrade' -count=1 . -args -upgrade
 
-chaos: ## disturb worker processes and their database, and check the guarantees; up to half an hour on two cores (SEEDS=1-20 AT_ONCE=5)
+# More runs at once saturate two cores. Their publishers keep their pace, so the whole takes longer.
+chaos: AT_ONCE = 3
+chaos: ## disturb worker processes and their database, and check the guarantees; about 15 minutes (SEEDS=1-20 AT_ONCE=3)
 	go test ./internal/testrig/chaos -run TestChaos -count=1 -v -parallel $(AT_ONCE) -timeout 0 -args -seeds '$(SEEDS)'
 
 stress: ## look for lost wake-ups, for minutes (STRESS=5m), and for repetitions in 20 rolling restarts
