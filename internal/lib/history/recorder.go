@@ -243,9 +243,11 @@ func (r *Recorder) writeMinute(ctx context.Context) error {
 		err = r.writeCounts(ctx, q)
 	}
 	if err != nil {
+		r.writeAgain()
 		return fmt.Errorf("write down the minute: %w", err)
 	}
 	if err := r.writeTypes(ctx, q, fresh); err != nil {
+		r.writeAgain()
 		return fmt.Errorf("write down event types: %w", err)
 	}
 	if hour := now.Truncate(time.Hour); !hour.Equal(r.hour) {
@@ -254,6 +256,13 @@ func (r *Recorder) writeMinute(ctx context.Context) error {
 		return q.ForgetMinutes(ctx)
 	}
 	return nil
+}
+
+// writeAgain makes the next write repeat one that has failed, also if nothing happens until then.
+func (r *Recorder) writeAgain() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.changed = true
 }
 
 // away returns the receivers that are away, with their latest errors.
