@@ -64,13 +64,16 @@ func (r replicated) strandedPool(t *testing.T) *pgxpool.Pool {
 }
 
 // poolOf returns a pool as a service opens it.
-func poolOf(t *testing.T, address string, size int32) *pgxpool.Pool {
+func poolOf(t *testing.T, address string, size int32, options ...func(*pgxpool.Config)) *pgxpool.Pool {
 	t.Helper()
 	config, err := pgxpool.ParseConfig(address)
 	if err != nil {
 		t.Fatal(err)
 	}
 	config.MaxConns = size
+	for _, option := range options {
+		option(config)
+	}
 	pool, err := pgxpool.NewWithConfig(context.Background(), config)
 	if err != nil {
 		t.Fatal(err)
@@ -79,23 +82,11 @@ func poolOf(t *testing.T, address string, size int32) *pgxpool.Pool {
 	return pool
 }
 
-// primaryOnlyPool returns a pool that never has a connection to a standby. An ordinary pool can get
-// one at any time, because pgx closes a connection whose statement is cancelled, and a worker
-// cancels its checks when it loses a session.
-func primaryOnlyPool(t *testing.T, address string) *pgxpool.Pool {
-	t.Helper()
-	config, err := pgxpool.ParseConfig(address)
-	if err != nil {
-		t.Fatal(err)
-	}
-	config.MaxConns = 2
+// primaryOnly makes a pool refuse connections to a standby. An ordinary pool can get one at any
+// time, because pgx closes a connection whose statement is cancelled, and a worker cancels its
+// checks when it loses a session.
+func primaryOnly(config *pgxpool.Config) {
 	config.AfterConnect = pgsession.CheckPrimary
-	pool, err := pgxpool.NewWithConfig(context.Background(), config)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(pool.Close)
-	return pool
 }
 
 // isIdleIn reports whether conn is one of a pool's idle connections.
@@ -190,7 +181,7 @@ func TestAddressLeadsToStandby(t *testing.T) {
 
 	t.Run("a pool on the primary is kept, and the worker is not ready", func(t *testing.T) {
 		address := db.Proxy(t)
-		pool := primaryOnlyPool(t, db.Through(t, address))
+		pool := poolOf(t, db.Through(t, address), 2, primaryOnly)
 		held, err := pool.Acquire(t.Context())
 		if err != nil {
 			t.Fatal(err)
