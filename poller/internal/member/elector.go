@@ -242,9 +242,18 @@ func (o *Elector) try(ctx context.Context, conn *pgx.Conn) (*Ownership, error) {
 var sample = uuid.MustParse("00010203-0405-0607-0809-0a0b0c0d0e0f")
 
 // tryShare joins the workers that share the outbox, unless they are set up in another way: this
-// worker's subscribers would not get the events of their partitions. Of two that try at once,
-// the later one at least sees the other.
+// worker's subscribers would not get the events of their partitions.
+//
+// It looks for such workers before it takes the lock, because whoever holds the lock counts as an
+// owner in `outbox status` and the metrics. It looks again afterwards, so that of two workers that
+// try at once, at least the later one sees the other.
 func (o *Elector) tryShare(ctx context.Context, queries *eventsdb.Queries) (result eventsdb.TryOwnRow, err error) {
+	setup := eventsdb.OtherSetupsParams{SetupKey: int64(o.keys.Setup), Setup: int64(o.Setup)}
+	o.others, err = queries.OtherSetups(ctx, setup)
+	if err != nil || o.others {
+		return result, err
+	}
+
 	shared, err := queries.TryShare(ctx, eventsdb.TryShareParams{LockKey: o.keys.Owner, SetupKey: o.keys.Setup, Setup: o.Setup, Sample: sample})
 	if err != nil {
 		return result, err
@@ -253,12 +262,15 @@ func (o *Elector) tryShare(ctx context.Context, queries *eventsdb.Queries) (resu
 		return result, errors.New("this server hashes in another byte order, so workers cannot share: start all with --single")
 	}
 	result = eventsdb.TryOwnRow{InRecovery: shared.InRecovery, Pid: shared.Pid, Owned: shared.Owned}
-	others, err := queries.OtherSetups(ctx, eventsdb.OtherSetupsParams{SetupKey: int64(o.keys.Setup), Setup: int64(o.Setup)})
+	if !result.Owned {
+		return result, nil
+	}
+
+	o.others, err = queries.OtherSetups(ctx, setup)
 	if err != nil {
 		return result, err
 	}
-	o.others = others
-	if others || !result.Owned {
+	if o.others {
 		result.Owned = false
 		err = o.standBy(ctx, queries)
 	}
