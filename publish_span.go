@@ -19,6 +19,11 @@ var (
 	producerSpan      = []trace.SpanStartOption{trace.WithSpanKind(trace.SpanKindProducer), publishAttributes}
 	// For messages with a trace context of their own: no delivery links to the span.
 	clientSpan = []trace.SpanStartOption{trace.WithSpanKind(trace.SpanKindClient), publishAttributes}
+	// For a queued event, which the caller sends later.
+	createSpan = []trace.SpanStartOption{
+		trace.WithSpanKind(trace.SpanKindProducer),
+		trace.WithAttributes(spans.System, semconv.MessagingOperationName("create"), semconv.MessagingOperationTypeCreate),
+	}
 )
 
 // startPublishSpan begins the span of a publish call, the "send" of the conventions for messaging
@@ -29,12 +34,7 @@ var (
 // The span covers the INSERT. Whether the transaction commits is not known yet.
 func startPublishSpan(ctx context.Context, rows []row, batch bool) (context.Context, trace.Span) {
 	tracer := spans.Tracer(ctx)
-	inherited := trace.SpanContext{}
-	if !trace.SpanContextFromContext(ctx).IsValid() {
-		if inherited = spans.Parse(event.TraceParent(ctx), event.TraceState(ctx)); inherited.IsValid() {
-			ctx = trace.ContextWithRemoteSpanContext(ctx, inherited)
-		}
-	}
+	ctx, inherited := inheritTrace(ctx)
 	name, options := "publish", clientSpan
 	eventType := commonType(rows)
 	if eventType != "" {
@@ -58,6 +58,42 @@ func startPublishSpan(ctx context.Context, rows []row, batch bool) (context.Cont
 		}
 	}
 	return ctx, span
+}
+
+// traceCreation records the span of a Queue call, the "create" of the conventions for messaging,
+// and gives the row its trace context. Without a tracer provider the row gets that of the context.
+// A row with a trace context of its own needs no span, because no delivery would link to it.
+//
+// The span ends at once: the batch may never be sent.
+func traceCreation(ctx context.Context, r *row) {
+	if r.traced {
+		return
+	}
+	tracer := spans.Tracer(ctx)
+	ctx, inherited := inheritTrace(ctx)
+	_, span := tracer.Start(ctx, "create "+r.eventType, createSpan...)
+	defer span.End()
+	if span.IsRecording() {
+		span.SetAttributes(semconv.MessagingDestinationName(r.eventType))
+	}
+	sc := span.SpanContext()
+	if !sc.IsValid() || sc.Equal(inherited) { // the row has it already
+		return
+	}
+	r.envelope.Metadata.TraceParent, r.envelope.Metadata.TraceState = spans.Format(sc)
+}
+
+// inheritTrace gives a context without a span the trace context that package event keeps in it,
+// such as that of the handled event. The span context is invalid if nothing was inherited.
+func inheritTrace(ctx context.Context) (context.Context, trace.SpanContext) {
+	if trace.SpanContextFromContext(ctx).IsValid() {
+		return ctx, trace.SpanContext{}
+	}
+	inherited := spans.Parse(event.TraceParent(ctx), event.TraceState(ctx))
+	if !inherited.IsValid() {
+		return ctx, inherited
+	}
+	return trace.ContextWithRemoteSpanContext(ctx, inherited), inherited
 }
 
 // describePublishSpan adds attributes, and links to the trace contexts that messages have of their
