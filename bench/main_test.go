@@ -39,6 +39,10 @@ func (s *server) open(b *testing.B) *measure.Server {
 		if err != nil {
 			b.Fatal(err)
 		}
+		err = s.Warm(b.Context())
+		if err != nil {
+			b.Fatal(err)
+		}
 		config, err := pgxpool.ParseConfig(address)
 		if err != nil {
 			b.Fatal(fmt.Errorf("%s: %w", benchserver.Variable, err))

@@ -44,11 +44,20 @@ func openBare(schema string) opener {
 
 func (bareSystem) close() {}
 
+const bareInsert = "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload) VALUES ($1, $2, $3, $4)"
+
+func barePayload(data string) string { return `{"version":1,"data":"` + data + `"}` }
+
 func (bareSystem) publish(ctx context.Context, tx pgx.Tx, data string) error {
 	m := outboxMessage(data)
-	_, err := tx.Exec(ctx, "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload) VALUES ($1, $2, $3, $4)",
-		m.AggregateType, [16]byte(m.AggregateID), m.EventType, `{"version":1,"data":"`+data+`"}`)
+	_, err := tx.Exec(ctx, bareInsert, m.AggregateType, [16]byte(m.AggregateID), m.EventType, barePayload(data))
 	return err
+}
+
+func (bareSystem) queue(_ context.Context, batch *pgx.Batch, data string) error {
+	m := outboxMessage(data)
+	batch.Queue(bareInsert, m.AggregateType, [16]byte(m.AggregateID), m.EventType, barePayload(data))
+	return nil
 }
 
 func (s bareSystem) publishMany(ctx context.Context, tx pgx.Tx, data []string) error {

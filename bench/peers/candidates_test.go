@@ -16,7 +16,7 @@ import (
 var (
 	rounds    = flag.Int("rounds", 1, "how often every peer is measured, taking turns")
 	onlyTuned = flag.Bool("tuned", false, "measure each peer only with its tuned settings")
-	length    = flag.Duration("for", 5*time.Second, "how long one round of Latency, Steady and Publishers measures")
+	length    = flag.Duration("for", 10*time.Second, "how long one round of Latency, Steady and Publishers measures")
 )
 
 // handler is what every consumer calls with the data of an event, first thing. The data is what
@@ -46,6 +46,27 @@ type candidate struct {
 	// groups is how many consumers get each event.
 	groups int
 	open   opener
+	scene  scene
+}
+
+// scene is what surrounds a consumer under load. The zero value is one process next to an empty
+// table, with publishers that always commit.
+type scene struct {
+	replicas  int           // processes that share the events; 0: one
+	roundTrip time.Duration // between the consumer and the database
+	worn      bool          // the table has dead letters, and some transactions roll back
+	batched   bool          // the event travels with its COMMIT: see [queuer]
+}
+
+// in returns the candidate in a scene, under another name.
+func (c candidate) in(settings string, s scene) candidate {
+	c.settings, c.scene = settings, s
+	return c
+}
+
+// queuer is a system that can add an event to a batch of statements.
+type queuer interface {
+	queue(ctx context.Context, batch *pgx.Batch, data string) error
 }
 
 // opener makes a system's schema by its own migrations, unless the database has it.
@@ -53,36 +74,55 @@ type opener func(ctx context.Context, address string) (system, error)
 
 // candidates take part in every benchmark of one consumer.
 func candidates() []candidate {
-	tuned := []candidate{
-		{"outbox", "defaults", 0, 1, openOutbox("")},
-		{"river", "tuned", riverTuned.timer, 1, riverTuned.open},
-		{"watermill-sql", "tuned", watermillTuned.timer, 1, watermillTuned.open("")},
-	}
+	tuned := []candidate{loneSubscriber, tunedRiver, tunedWatermill}
 	if *onlyTuned {
 		return tuned
 	}
 	return append(tuned, []candidate{
-		{"river", "defaults", riverDefaults.timer, 1, riverDefaults.open},
-		{"river", "tuned-5ms", riverTuned5ms.timer, 1, riverTuned5ms.open},
-		{"watermill-sql", "defaults", watermillDefaults.timer, 1, watermillDefaults.open("")},
-		{"watermill-sql", "tuned-queue", watermillTunedQueue.timer, 1, watermillTunedQueue.open("")},
+		{peer: "river", settings: "defaults", timer: riverDefaults.timer, groups: 1, open: riverDefaults.open},
+		{peer: "river", settings: "tuned-5ms", timer: riverTuned5ms.timer, groups: 1, open: riverTuned5ms.open},
+		{peer: "watermill-sql", settings: "defaults", timer: watermillDefaults.timer, groups: 1, open: watermillDefaults.open("")},
+		{peer: "watermill-sql", settings: "tuned-queue", timer: watermillTunedQueue.timer, groups: 1, open: watermillTunedQueue.open("")},
 	}...)
 }
 
 var (
-	namedGroup  = candidate{"outbox", "named-group", 0, 1, openOutbox("a")}
-	threeGroups = []candidate{
-		{"outbox", "three-groups", 0, 3, openOutbox("a", "b", "c")},
-		{"watermill-sql", "three-groups", watermillTuned.timer, 3, watermillTuned.open("a", "b", "c")},
+	loneSubscriber = candidate{peer: "outbox", settings: "defaults", groups: 1, open: openOutbox("")}
+	tunedRiver     = candidate{peer: "river", settings: "tuned", timer: riverTuned.timer, groups: 1, open: riverTuned.open}
+	tunedWatermill = candidate{peer: "watermill-sql", settings: "tuned", timer: watermillTuned.timer, groups: 1, open: watermillTuned.open("")}
+	namedGroup     = candidate{peer: "outbox", settings: "named-group", groups: 1, open: openOutbox("a")}
+	threeGroups    = []candidate{
+		{peer: "outbox", settings: "three-groups", groups: 3, open: openOutbox("a", "b", "c")},
+		{peer: "watermill-sql", settings: "three-groups", timer: watermillTuned.timer, groups: 3, open: watermillTuned.open("a", "b", "c")},
 	}
 	bareTables = []candidate{
-		{"bare", "indexes", bareInterval, 1, openBare(bareTable + bareIndexes)},
-		{"bare", "primary-key", bareInterval, 1, openBare(bareTable)},
+		{peer: "bare", settings: "indexes", timer: bareInterval, groups: 1, open: openBare(bareTable + bareIndexes)},
+		{peer: "bare", settings: "primary-key", timer: bareInterval, groups: 1, open: openBare(bareTable)},
 	}
 )
 
-func everyCandidate() []candidate {
+// The candidates in other scenes.
+var (
+	besideDeadLetters = loneSubscriber.in("dead-letters", scene{worn: true})
+	threeReplicas     = namedGroup.in("three-replicas", scene{replicas: 3})
+	farAway           = []candidate{
+		loneSubscriber.in("far", scene{roundTrip: 2 * time.Millisecond}),
+		tunedRiver.in("far", scene{roundTrip: 2 * time.Millisecond}),
+		tunedWatermill.in("far", scene{roundTrip: 2 * time.Millisecond}),
+	}
+	batched = []candidate{
+		loneSubscriber.in("batched", scene{batched: true}),
+		bareTables[0].in("batched", scene{batched: true}),
+	}
+)
+
+// everySystem has each library and each of its settings once.
+func everySystem() []candidate {
 	return append(slices.Concat(candidates(), threeGroups, bareTables), namedGroup)
+}
+
+func everyScene() []candidate {
+	return append(slices.Concat(farAway, batched), besideDeadLetters, threeReplicas)
 }
 
 // startGroups starts a consumer for each group.
@@ -104,16 +144,16 @@ func (c candidate) String() string { return fmt.Sprintf("peer=%s/settings=%s", c
 // takeTurns measures every candidate, round by round. A sub-benchmark is one measurement of one
 // candidate.
 func takeTurns(b *testing.B, all []candidate, measure func(b *testing.B, c candidate)) {
-	all = slices.Clone(all)
+	warmServer(b)
 	for round := range *rounds {
-		for _, c := range all {
+		first := round % len(all) // so that no place in a round favours one candidate
+		for _, c := range slices.Concat(all[first:], all[:first]) {
 			b.Run(fmt.Sprintf("round=%d/%s", round+1, c), func(b *testing.B) {
 				for b.Loop() {
 					measure(b, c)
 				}
 			})
 		}
-		slices.Reverse(all) // so that a drift of the machine favours nobody
 	}
 }
 
@@ -127,73 +167,4 @@ func number(data string) int {
 		panic(err) // an event that nobody here has published
 	}
 	return n
-}
-
-// bed is a candidate in its database.
-type bed struct {
-	system
-	*database
-}
-
-// newBed opens a candidate in a fresh database. close ends both; so does the end of the test.
-func newBed(tb testing.TB, c candidate) *bed {
-	tb.Helper()
-	db := newDatabase(tb)
-	s, err := c.open(tb.Context(), db.url)
-	if err != nil {
-		tb.Fatal(err)
-	}
-	tb.Cleanup(s.close)
-	return &bed{s, db}
-}
-
-// consume runs the consumer until stop is called or the test ends.
-func (d *bed) consume(tb testing.TB, handle handler) (stop func()) {
-	tb.Helper()
-	stopSystem, err := d.start(context.WithoutCancel(tb.Context()), handle)
-	if err != nil {
-		tb.Fatal(err)
-	}
-	stopped := false
-	stop = func() {
-		if stopped {
-			return
-		}
-		stopped = true
-		if err := stopSystem(); err != nil {
-			tb.Errorf("stop: %v", err)
-		}
-	}
-	tb.Cleanup(stop)
-	return stop
-}
-
-// commit publishes one event in a transaction of its own.
-func (d *bed) commit(ctx context.Context, conn *pgx.Conn, n int) (err error) {
-	tx, err := conn.Begin(ctx)
-	if err != nil {
-		return fmt.Errorf("begin: %w", err)
-	}
-	if err := d.publish(ctx, tx, payload(n)); err != nil {
-		return errors.Join(fmt.Errorf("publish: %w", err), tx.Rollback(ctx))
-	}
-	return tx.Commit(ctx)
-}
-
-// waitNone blocks until a query such as anyPending returns false, or the deadline.
-func (d *bed) waitNone(tb testing.TB, query string, deadline time.Time) bool {
-	tb.Helper()
-	for {
-		var pending bool
-		if err := d.pool.QueryRow(tb.Context(), query).Scan(&pending); err != nil {
-			tb.Fatal(err)
-		}
-		if !pending {
-			return true
-		}
-		if time.Now().After(deadline) {
-			return false
-		}
-		time.Sleep(2 * time.Millisecond)
-	}
 }

@@ -13,7 +13,7 @@ import (
 func TestDelivery(t *testing.T) {
 	t.Parallel()
 	const events = 20
-	for _, c := range everyCandidate() {
+	for _, c := range everySystem() {
 		t.Run(c.String(), func(t *testing.T) {
 			t.Parallel()
 			bed := newBed(t, c)

@@ -26,12 +26,18 @@ func measureDrain(b *testing.B, c candidate) {
 	bed := newBed(b, c)
 	bed.preload(b)
 	var handled atomic.Int64
+	// Consumers start one after another. The handlers of several wait until all are ready.
+	ready := make(chan struct{})
 	began := make(chan time.Time, 1)
 	stop := bed.consume(b, func(string) {
+		if c.groups > 1 {
+			<-ready
+		}
 		if handled.Add(1) == 1 {
 			began <- time.Now()
 		}
 	})
+	close(ready)
 	var first time.Time
 	select {
 	case first = <-began:

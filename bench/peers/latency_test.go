@@ -60,8 +60,9 @@ func measureLatency(b *testing.B, c candidate) {
 		next(l)
 	}
 	stop()
-	l.report(b, "")
-	b.ReportMetric(float64(l.h.TotalCount()), "events")
+	f := figures{"events": float64(l.h.TotalCount())}
+	f.addPercentiles("", l)
+	f.report(b)
 }
 
 // await returns when event n was next handled.

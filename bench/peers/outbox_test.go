@@ -53,6 +53,16 @@ func (outboxSystem) publish(ctx context.Context, tx pgx.Tx, data string) error {
 	return err
 }
 
+func (outboxSystem) queue(ctx context.Context, batch *pgx.Batch, data string) error {
+	return outbox.Queue(ctx, batch, outboxMessage(data))
+}
+
+// addDeadLetters gives every tenth aggregate a dead letter.
+const addDeadLetters = `
+	INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, retry_count, last_error, next_retry_at)
+	SELECT 'order', (lpad(to_hex(n), 4, '0') || lpad('1', 28, '0'))::uuid, 'OrderPlaced', '{}', 10, 'refused', 'infinity'
+	FROM generate_series(0, 999, 10) n`
+
 func (outboxSystem) publishMany(ctx context.Context, tx pgx.Tx, data []string) error {
 	messages := make([]outbox.Message, len(data))
 	for i, d := range data {

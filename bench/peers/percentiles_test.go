@@ -22,16 +22,24 @@ func (l latencies) add(tb testing.TB, d time.Duration) {
 	}
 }
 
-// report adds the percentiles in microseconds to the results, with a prefix to their names. One
-// that less than one sample lies beyond is left out: it would be the greatest sample by another
-// name.
-func (l latencies) report(b *testing.B, prefix string) {
+// figures are the results of a measurement, by unit.
+type figures map[string]float64
+
+func (f figures) report(b *testing.B) {
+	for unit, value := range f {
+		b.ReportMetric(value, unit)
+	}
+}
+
+// addPercentiles adds percentiles in microseconds, with a prefix to their names. One that less than
+// one sample lies beyond is left out: it would be the greatest sample by another name.
+func (f figures) addPercentiles(prefix string, l latencies) {
 	for _, p := range []struct {
 		name    string
 		percent float64
 	}{{"p50", 50}, {"p95", 95}, {"p99", 99}, {"p99.9", 99.9}} {
 		if float64(l.h.TotalCount())*(100-p.percent) >= 100 {
-			b.ReportMetric(float64(l.h.ValueAtPercentile(p.percent))/float64(time.Microsecond), prefix+p.name+"-us")
+			f[prefix+p.name+"-us"] = float64(l.h.ValueAtPercentile(p.percent)) / float64(time.Microsecond)
 		}
 	}
 }

@@ -3,16 +3,23 @@ package peers
 import (
 	"bufio"
 	"context"
+	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
+	"io"
+	"net/url"
 	"os"
 	"os/exec"
 	"runtime/pprof"
 	"slices"
-	"sync/atomic"
+	"sync"
 	"testing"
 	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/outbox/outbox/internal/testrig/netcut"
 )
 
 const (
@@ -24,47 +31,87 @@ const (
 	profileVariable = "OUTBOX_PEERS_PROFILE"
 )
 
-// consumeApart runs the consumer in a process of its own, until the test ends. The function that
-// it returns asks how many events were handled.
-func (d *bed) consumeApart(tb testing.TB, c candidate) (handled func() (int64, error)) {
+// call is the start of a handler in a consumer's process.
+type call struct {
+	Event    int
+	UnixNano int64 // processes have only the wall clock in common
+}
+
+// consumerProcess is a consumer in a process of its own, so that its CPU time can be told apart.
+type consumerProcess struct {
+	pid     int
+	input   io.Writer
+	answers *json.Decoder
+}
+
+// startConsumer runs a consumer until the test ends. It returns when the consumer is ready.
+func (d *bed) startConsumer(tb testing.TB, c candidate) *consumerProcess {
 	tb.Helper()
 	executable, err := os.Executable()
 	if err != nil {
 		tb.Fatal(err)
 	}
 	cmd := exec.Command(executable)
-	cmd.Env = append(os.Environ(), consumerVariable+"="+c.String(), addressVariable+"="+d.url)
-	if profile := flag.Lookup("test.cpuprofile").Value.String(); profile != "" && c.peer == "outbox" {
-		cmd.Env = append(cmd.Env, profileVariable+"="+profile+".worker.prof")
+	cmd.Env = append(os.Environ(), consumerVariable+"="+c.String(), addressVariable+"="+d.addressAt(tb, c.scene.roundTrip))
+	profile := flag.Lookup("test.cpuprofile").Value.String()
+	if profile != "" && c.peer == "outbox" {
+		cmd.Env = append(cmd.Env, profileVariable+"="+profile+"."+c.settings+".prof")
 	}
 	cmd.Stderr = os.Stderr
 	input, inputErr := cmd.StdinPipe()
 	output, outputErr := cmd.StdoutPipe()
-	if err := errors.Join(inputErr, outputErr, cmd.Start()); err != nil {
+	err = errors.Join(inputErr, outputErr, cmd.Start())
+	if err != nil {
 		tb.Fatal(err)
 	}
 	tb.Cleanup(func() {
-		if err := errors.Join(input.Close(), cmd.Wait()); err != nil {
+		err := errors.Join(input.Close(), cmd.Wait())
+		if err != nil {
 			tb.Errorf("the consumer: %v", err)
 		}
 	})
-	answers := bufio.NewReader(output)
-	handled = func() (n int64, err error) {
-		if _, err = fmt.Fprintln(input); err == nil {
-			_, err = fmt.Fscanln(answers, &n)
-		}
-		return n, err
-	}
-	if _, err := handled(); err != nil {
-		tb.Fatalf("the consumer has not started: %v", err)
-	}
-	return handled
+	p := &consumerProcess{pid: cmd.Process.Pid, input: input, answers: json.NewDecoder(output)}
+	p.newCalls(tb)
+	return p
 }
 
-// serveConsumer answers each line of its input with the number of handled events, until the input
-// ends.
+// addressAt returns an address of the database whose round trips take so much longer.
+func (d *database) addressAt(tb testing.TB, roundTrip time.Duration) string {
+	tb.Helper()
+	if roundTrip == 0 {
+		return d.url
+	}
+	address, err := url.Parse(d.url)
+	if err != nil {
+		tb.Fatal(err)
+	}
+	server := d.pool.Config().ConnConfig
+	network, target := pgconn.NetworkAddress(server.Host, server.Port)
+	proxy := netcut.New(tb, network, target)
+	proxy.Delay(roundTrip / 2)
+	query := address.Query()
+	query.Del("host")
+	query.Del("port")
+	address.Host, address.RawQuery = proxy.Addr(), query.Encode()
+	return address.String()
+}
+
+// newCalls returns the handler calls since it was last asked.
+func (p *consumerProcess) newCalls(tb testing.TB) (calls []call) {
+	tb.Helper()
+	_, err := fmt.Fprintln(p.input)
+	if err == nil {
+		err = p.answers.Decode(&calls)
+	}
+	if err != nil {
+		tb.Fatalf("ask the consumer: %v", err)
+	}
+	return calls
+}
+
+// serveConsumer answers each line of its input with the new handler calls, until the input ends.
 func serveConsumer(ctx context.Context, name string) error {
-	all := everyCandidate()
+	all := append(everySystem(), everyScene()...)
 	i := slices.IndexFunc(all, func(c candidate) bool { return c.String() == name })
 	if i < 0 {
 		return fmt.Errorf("%s: there is no candidate %q", consumerVariable, name)
@@ -74,38 +121,46 @@ func serveConsumer(ctx context.Context, name string) error {
 		return err
 	}
 	defer s.close()
-	if path := os.Getenv(profileVariable); path != "" {
-		file, err := os.Create(path)
-		if err != nil {
-			return err
-		}
-		defer file.Close()
-		if err := pprof.StartCPUProfile(file); err != nil {
-			return err
-		}
-		defer pprof.StopCPUProfile()
-	}
-	var handled atomic.Int64
-	stop, err := s.start(ctx, func(string) { handled.Add(1) })
+	endProfile, err := beginProfile(os.Getenv(profileVariable))
 	if err != nil {
 		return err
 	}
-	for questions := bufio.NewScanner(os.Stdin); questions.Scan(); {
-		fmt.Println(handled.Load())
+	defer endProfile()
+
+	var mu sync.Mutex
+	var calls []call
+	stop, err := s.start(ctx, func(data string) {
+		c := call{Event: number(data), UnixNano: time.Now().UnixNano()}
+		mu.Lock()
+		defer mu.Unlock()
+		calls = append(calls, c)
+	})
+	if err != nil {
+		return err
 	}
-	return stop()
+	questions, answers := bufio.NewScanner(os.Stdin), json.NewEncoder(os.Stdout)
+	for err == nil && questions.Scan() {
+		mu.Lock()
+		answer := calls
+		calls = nil
+		mu.Unlock()
+		err = answers.Encode(answer)
+	}
+	return errors.Join(err, stop())
 }
 
-func TestConsumerApart(t *testing.T) {
-	t.Parallel()
-	c := candidates()[0]
-	bed := newBed(t, c)
-	handled := bed.consumeApart(t, c)
-	if err := bed.commit(t.Context(), bed.connect(t), 1); err != nil {
-		t.Fatal(err)
+// beginProfile writes a CPU profile until end is called, unless path is empty.
+func beginProfile(path string) (end func(), err error) {
+	if path == "" {
+		return func() {}, nil
 	}
-	bed.waitNone(t, bed.anyPending(), time.Now().Add(patience))
-	if n, err := handled(); n != 1 || err != nil {
-		t.Errorf("%d events were handled: %v", n, err)
+	file, err := os.Create(path)
+	if err != nil {
+		return nil, err
 	}
+	end = func() {
+		pprof.StopCPUProfile()
+		_ = file.Close() // pprof reports a profile that is cut short
+	}
+	return end, pprof.StartCPUProfile(file)
 }

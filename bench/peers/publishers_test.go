@@ -1,21 +1,16 @@
 package peers
 
 import (
-	"context"
 	"slices"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
-
-	"github.com/jackc/pgx/v5"
 )
 
 const (
 	// publishers is how many sessions publish, each one transaction after another.
 	publishers = 16
-	// publishersWarmUp passes under load before the measurement.
-	publishersWarmUp = 500 * time.Millisecond
+	// catchUp is how long a consumer has for the last events, after the publishers have stopped.
+	catchUp = 300 * time.Millisecond
 )
 
 // BenchmarkPublishers measures what publishing costs while a consumer is at work: see the package's
@@ -24,37 +19,28 @@ func BenchmarkPublishers(b *testing.B) {
 	takeTurns(b, slices.Concat(bareTables, candidates()), measurePublishers)
 }
 
-func measurePublishers(b *testing.B, c candidate) {
-	bed := newBed(b, c)
-	handled := bed.consumeApart(b, c)
-	from := sync.OnceValue(func() time.Time { return time.Now().Add(publishersWarmUp) })
-	var next atomic.Int64
-	took := make([][]time.Duration, publishers)
-	inTurns(b, bed, publishers, func(ctx context.Context, conn *pgx.Conn, session int) error {
-		for {
-			began := time.Now()
-			if began.After(from().Add(*length)) {
-				return nil
-			}
-			if err := bed.commit(ctx, conn, int(next.Add(1))); err != nil {
-				return err
-			}
-			if began.After(from()) {
-				took[session] = append(took[session], time.Since(began))
-			}
-		}
+// BenchmarkBatched is BenchmarkPublishers for events that travel with their COMMIT.
+func BenchmarkBatched(b *testing.B) { takeTurns(b, batched, measurePublishers) }
+
+func measurePublishers(b *testing.B, c candidate) { publishFlatOut(b, c, *length).report(b) }
+
+func publishFlatOut(tb testing.TB, c candidate, length time.Duration) figures {
+	tb.Helper()
+	l := newLoad(tb, c, publishers)
+	events, f := l.run(tb, length, func(_ time.Time, publisher, n int) (int, time.Time) {
+		return n*publishers + publisher, time.Now()
 	})
-	n, err := handled()
-	if err != nil {
-		b.Fatal(err)
+	commits, delivery := newLatencies(), newLatencies()
+	for _, e := range events {
+		commits.add(tb, e.committed.Sub(e.due))
 	}
-	l := newLatencies()
-	for _, durations := range took {
-		for _, d := range durations {
-			l.add(b, d)
-		}
+	arrived := l.await(tb, events, catchUp)
+	for _, e := range arrived {
+		delivery.add(tb, l.handled[e.event].Sub(e.committed))
 	}
-	b.ReportMetric(float64(l.h.TotalCount())/length.Seconds(), "commits/s")
-	b.ReportMetric(100*float64(n)/float64(next.Load()), "handled-%")
-	l.report(b, "commit-")
+	f["commits/s"] = float64(len(events)) / length.Seconds()
+	f["handled-%"] = 100 * float64(len(arrived)) / float64(len(events))
+	f.addPercentiles("commit-", commits)
+	f.addPercentiles("deliver-", delivery)
+	return f
 }

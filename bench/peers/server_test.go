@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/url"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -22,6 +23,20 @@ const patience = 2 * time.Minute
 // shared is where databases are made. Autovacuum stays on: consumers that delete rows or write them
 // anew may rely on it.
 var shared = benchserver.Server{Name: "peers", Patience: patience}
+
+// warmServer prepares the server for measurements, once.
+func warmServer(b *testing.B) {
+	b.Helper()
+	err := shared.Warm(b.Context())
+	if err != nil {
+		b.Fatal(err)
+	}
+	warmedUp.Do(func() {
+		b.Run("warm-up", func(b *testing.B) { publishFlatOut(b, loneSubscriber, time.Second) })
+	})
+}
+
+var warmedUp sync.Once
 
 // admin returns the address of the server.
 func admin() (*url.URL, error) {

@@ -67,15 +67,20 @@ func (r *runner) build(ctx context.Context, rows []row) error {
 }
 
 // address leads to a server like the one that the row's benchmark would start.
-func (r *runner) address(row row) (string, error) {
+func (r *runner) address(ctx context.Context, row row) (string, error) {
+	server := &r.noVacuum
 	if row.module == peers || row.autovacuum {
-		return r.vacuumed.Address()
+		server = &r.vacuumed
 	}
-	return r.noVacuum.Address()
+	err := server.Warm(ctx)
+	if err != nil {
+		return "", err
+	}
+	return server.Address()
 }
 
 func (r *runner) measure(ctx context.Context, row row) (results, error) {
-	address, err := r.address(row)
+	address, err := r.address(ctx, row)
 	if err != nil {
 		return nil, err
 	}
@@ -102,7 +107,7 @@ func (r *runner) measure(ctx context.Context, row row) (results, error) {
 
 // describe says when and where a row was measured.
 func (r *runner) describe(ctx context.Context, row row) (string, error) {
-	address, err := r.address(row)
+	address, err := r.address(ctx, row)
 	if err != nil {
 		return "", err
 	}

@@ -53,7 +53,8 @@ func (d drain) compare(ctx context.Context, t *trial, worker, floor drainer) ([]
 	// Each arm makes a backlog and works it off: four steps.
 	limit := t.budget / 4
 	for began, rounds := time.Now(), time.Duration(1); ; rounds++ {
-		for i, arm := range []drainer{worker, floor} {
+		for _, i := range t.server.nextOrder() {
+			arm := []drainer{worker, floor}[i]
 			if err := db.exec(ctx, "TRUNCATE events.outbox CASCADE"); err != nil {
 				return nil, err
 			}

@@ -39,7 +39,7 @@ func DrainTo(name string, aggregates, events int, open Opener) Workload {
 		if err != nil {
 			return nil, err
 		}
-		return route.compare(ctx, db, d, t.budget)
+		return route.compare(ctx, t, db, d)
 	}}
 }
 
@@ -53,7 +53,7 @@ func (r *Route) drain(ctx context.Context, db *Database, events int, limit time.
 }
 
 // compare lets the sink and its two floors take turns until the budget is spent.
-func (r *Route) compare(ctx context.Context, db *Database, d drain, budget time.Duration) ([]Figure, error) {
+func (r *Route) compare(ctx context.Context, t *trial, db *Database, d drain) ([]Figure, error) {
 	few := d // opens connections and creates topics
 	few.events = min(d.events, 200)
 	_, _, err := few.once(ctx, db, r.drain, 0)
@@ -69,7 +69,8 @@ func (r *Route) compare(ctx context.Context, db *Database, d drain, budget time.
 	var rates [2][]float64
 	var direct, allowed []float64
 	for began, rounds := time.Now(), time.Duration(1); ; rounds++ {
-		for i, arm := range []drainer{r.drain, alone} {
+		for _, i := range t.server.nextOrder() {
+			arm := []drainer{r.drain, alone}[i]
 			if err := db.exec(ctx, "TRUNCATE events.outbox CASCADE"); err != nil {
 				return nil, err
 			}
@@ -85,7 +86,7 @@ func (r *Route) compare(ctx context.Context, db *Database, d drain, budget time.
 		}
 		direct = append(direct, ratio(float64(d.events), time.Since(start).Seconds()))
 		allowed = append(allowed, ratio(float64(d.events), spent+machineTime()-before))
-		if took := time.Since(began); took+took/rounds > budget {
+		if took := time.Since(began); took+took/rounds > t.budget {
 			break
 		}
 	}

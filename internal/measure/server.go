@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -26,10 +27,22 @@ const (
 var ErrCreateDB = errors.New("the role may not create databases")
 
 // Server creates temporary databases.
-type Server struct{ config *pgxpool.Config }
+type Server struct {
+	config *pgxpool.Config
+	rounds atomic.Int64 // of comparisons
+}
+
+// nextOrder returns the order in which the two sides of a comparison run. It changes each time, so
+// that going first favours neither.
+func (s *Server) nextOrder() [2]int {
+	if s.rounds.Add(1)%2 == 0 {
+		return [2]int{1, 0}
+	}
+	return [2]int{0, 1}
+}
 
 // NewServer returns the server of an address. It only connects to that database to create others.
-func NewServer(config *pgxpool.Config) *Server { return &Server{config.Copy()} }
+func NewServer(config *pgxpool.Config) *Server { return &Server{config: config.Copy()} }
 
 // CheckPrivileges fails with [ErrCreateDB] for a role that may not create databases.
 func (s *Server) CheckPrivileges(ctx context.Context) error {

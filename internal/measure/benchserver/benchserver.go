@@ -6,8 +6,11 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"strings"
 	"sync"
 	"time"
+
+	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/internal/tempdb/temppg"
 )
@@ -18,6 +21,7 @@ const Variable = "OUTBOX_BENCH_DATABASE_URL"
 // settings of a private server avoid checkpoints, which would slow down one side of a comparison.
 var settings = map[string]string{
 	"shared_buffers":     "512MB",
+	"min_wal_size":       "1GB",
 	"max_wal_size":       "8GB",
 	"checkpoint_timeout": "1h",
 }
@@ -34,6 +38,7 @@ type Server struct {
 	mu      sync.Mutex
 	address string
 	stop    func() error
+	warm    bool
 	err     error // of the only attempt to start
 }
 
@@ -61,6 +66,36 @@ func (s *Server) start() error {
 		return err
 	}
 	s.stop, s.address = private.Stop, private.URL("postgres")
+	return nil
+}
+
+// warmSegments is how many segments of the log, of 16 MB each, Warm prepares.
+const warmSegments = 32
+
+// Warm makes a private server create segments of its log, which a checkpoint then keeps for reuse.
+// A new server stalls all commits for each segment that it creates, so the first side of a
+// comparison would be the slowest. Warm does nothing to the user's server, or a second time.
+func (s *Server) Warm(ctx context.Context) error {
+	address, err := s.Address()
+	if err != nil {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.stop == nil || s.warm {
+		return nil
+	}
+	s.warm = true
+	conn, err := pgx.Connect(ctx, address)
+	if err != nil {
+		return fmt.Errorf("warm the server: %w", err)
+	}
+	defer conn.Close(ctx)
+	nextSegment := "SELECT pg_logical_emit_message(false, 'warm', ''), pg_switch_wal();"
+	_, err = conn.Exec(ctx, strings.Repeat(nextSegment, warmSegments)+"CHECKPOINT")
+	if err != nil {
+		return fmt.Errorf("warm the server: %w", err)
+	}
 	return nil
 }
 

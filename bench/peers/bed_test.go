@@ -1,0 +1,106 @@
+package peers
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+)
+
+// bed is a candidate in its database.
+type bed struct {
+	system
+	*database
+}
+
+// newBed opens a candidate in a fresh database. close ends both; so does the end of the test.
+func newBed(tb testing.TB, c candidate) *bed {
+	tb.Helper()
+	db := newDatabase(tb)
+	s, err := c.open(tb.Context(), db.url)
+	if err != nil {
+		tb.Fatal(err)
+	}
+	tb.Cleanup(s.close)
+	return &bed{s, db}
+}
+
+// consume runs the consumer until stop is called or the test ends.
+func (d *bed) consume(tb testing.TB, handle handler) (stop func()) {
+	tb.Helper()
+	stopSystem, err := d.start(context.WithoutCancel(tb.Context()), handle)
+	if err != nil {
+		tb.Fatal(err)
+	}
+	stopped := false
+	stop = func() {
+		if stopped {
+			return
+		}
+		stopped = true
+		if err := stopSystem(); err != nil {
+			tb.Errorf("stop: %v", err)
+		}
+	}
+	tb.Cleanup(stop)
+	return stop
+}
+
+// commit publishes one event in a transaction of its own.
+func (d *bed) commit(ctx context.Context, conn *pgx.Conn, n int) (err error) {
+	tx, err := conn.Begin(ctx)
+	if err != nil {
+		return fmt.Errorf("begin: %w", err)
+	}
+	if err := d.publish(ctx, tx, payload(n)); err != nil {
+		return errors.Join(fmt.Errorf("publish: %w", err), tx.Rollback(ctx))
+	}
+	return tx.Commit(ctx)
+}
+
+// commitBatched sends the event together with the COMMIT. BEGIN keeps its round trip, which stands
+// for the service's own statement.
+func (d *bed) commitBatched(ctx context.Context, conn *pgx.Conn, n int) error {
+	_, err := conn.Exec(ctx, "begin")
+	if err != nil {
+		return fmt.Errorf("begin: %w", err)
+	}
+	var batch pgx.Batch
+	err = d.system.(queuer).queue(ctx, &batch, payload(n))
+	if err != nil {
+		return fmt.Errorf("queue: %w", err)
+	}
+	batch.Queue("commit")
+	return conn.SendBatch(ctx, &batch).Close()
+}
+
+// rollBack publishes an event and takes it back, which leaves a gap among the ids.
+func (d *bed) rollBack(ctx context.Context, conn *pgx.Conn, n int) error {
+	tx, err := conn.Begin(ctx)
+	if err != nil {
+		return fmt.Errorf("begin: %w", err)
+	}
+	err = d.publish(ctx, tx, payload(n))
+	return errors.Join(err, tx.Rollback(ctx))
+}
+
+// waitNone blocks until a query such as anyPending returns false, or the deadline.
+func (d *bed) waitNone(tb testing.TB, query string, deadline time.Time) bool {
+	tb.Helper()
+	for {
+		var pending bool
+		if err := d.pool.QueryRow(tb.Context(), query).Scan(&pending); err != nil {
+			tb.Fatal(err)
+		}
+		if !pending {
+			return true
+		}
+		if time.Now().After(deadline) {
+			return false
+		}
+		time.Sleep(2 * time.Millisecond)
+	}
+}
