@@ -111,8 +111,8 @@ func (e FieldError) Error() string {
 
 func (e FieldError) Unwrap() error { return e.Err }
 
-// row is a message as the INSERT takes it. Every value is text and is cast in SQL: all drivers, and
-// all execution modes of pgx, send text alike.
+// row is a message as the INSERT takes it. Every value is text that the server parses: all drivers,
+// and all execution modes of pgx, send text alike.
 type row struct {
 	aggregateType, aggregateID, eventType string
 	envelope                              event.Envelope

@@ -18,12 +18,13 @@ import (
 )
 
 // These statements are constants and not sqlc queries, because sqlc writes code for one driver.
-// These run on any driver. All parameters are text: lib/pq, pgx, and the execution modes of pgx
-// send any other type in different ways.
+// These run on any driver. All arguments are strings: lib/pq, pgx, and the execution modes of pgx
+// send any other type in different ways. The single insert lets the server parse them as it binds
+// them, because it would set up each cast from text anew for each execution.
 const (
 	insertSQL = `
 INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, occurred_at)
-VALUES ($1::text, $2::text::uuid, $3::text, $4::text::jsonb, COALESCE($5::text::timestamptz, now()))
+VALUES ($1::text, $2::uuid, $3::text, $4::jsonb, COALESCE($5::timestamptz, now()))
 RETURNING id`
 
 	// ids rise with the position, because they are drawn after the sort.
