@@ -31,6 +31,7 @@ type Config struct {
 type Runner struct {
 	cfg          Config
 	pool         *goroutinePool
+	coming       atomic.Bool // a goroutine has been called, and has not looked for an event yet
 	misspelt     misspelt
 	notEnvelopes atomic.Int64
 }
@@ -48,14 +49,23 @@ func (h *Runner) Stop() { h.pool.end() }
 // NotEnvelopes counts the events whose payload was not an envelope.
 func (h *Runner) NotEnvelopes() int64 { return h.notEnvelopes.Load() }
 
-// Start starts as many handlers as there are lanes ready and slots free.
+// Start starts as many handlers as there are lanes ready and slots free. It calls one goroutine,
+// and each that gets an event calls the next. So slow handlers fill all slots, and quick ones share
+// a few goroutines.
 func (h *Runner) Start() {
-	h.pool.call(h.cfg.Queues().Startable())
+	if h.coming.Load() || h.cfg.Queues().Startable() == 0 {
+		return
+	}
+	first := h.coming.CompareAndSwap(false, true)
+	if first {
+		h.pool.call()
+	}
 }
 
 // handle takes one event after another until there is none for it. A handler may end this goroutine
 // (runtime.Goexit): the loop calls for another when that event's outcome is settled.
 func (h *Runner) handle() {
+	h.coming.Store(false) // before the first look, which then sees whatever a Start has left to it
 	for h.cfg.Owns() {
 		r := h.cfg.Queues().Next()
 		if r == nil {
@@ -71,8 +81,8 @@ func (h *Runner) deliver(r *queue.Row) {
 		h.deliverBatch(r)
 		return
 	}
-	if r.Paced { // the next call starts now, or the loop sets a timer for it
-		h.Start()
+	h.Start()
+	if r.Paced { // the loop sets a timer if the next call could not start
 		h.cfg.WakeLoop()
 	}
 	h.deliverOne(r)

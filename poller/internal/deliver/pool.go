@@ -28,19 +28,17 @@ func newGoroutinePool(job func()) *goroutinePool {
 	return &goroutinePool{job: job, calls: make(chan struct{}), over: make(chan struct{})}
 }
 
-// call starts the job n times more. It does not block. After the end it does nothing.
-func (c *goroutinePool) call(n int) {
+// call starts the job once more. It does not block. After the end it does nothing.
+func (c *goroutinePool) call() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.ended {
 		return
 	}
-	for range n {
-		select {
-		case c.calls <- struct{}{}:
-		default:
-			c.members.Go(c.member)
-		}
+	select {
+	case c.calls <- struct{}{}:
+	default:
+		c.members.Go(c.member)
 	}
 }
 

@@ -21,13 +21,17 @@ func TestGoroutinePool(t *testing.T) {
 				done.Add(1)
 			})
 			const many = 3 * maxWaiting
-			c.call(many)
+			for range many {
+				c.call()
+			}
 			if synctest.Wait(); doing.Load() != many {
 				t.Errorf("%d at once", doing.Load())
 			}
 			close(release)
 			synctest.Wait()
-			c.call(many)
+			for range many {
+				c.call()
+			}
 			if c.end(); done.Load() != 2*many {
 				t.Errorf("done %d times, called %d times", done.Load(), 2*many)
 			}
@@ -38,17 +42,19 @@ func TestGoroutinePool(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			release := make(chan struct{})
 			c := newGoroutinePool(func() { <-release })
-			c.call(2 * maxWaiting)
+			for range 2 * maxWaiting {
+				c.call()
+			}
 			close(release)
 			if synctest.Wait(); c.waiting.Load() != maxWaiting {
 				t.Errorf("%d wait", c.waiting.Load())
 			}
-			c.call(1)
+			c.call()
 			if synctest.Wait(); c.waiting.Load() != maxWaiting {
 				t.Errorf("after a call %d wait", c.waiting.Load())
 			}
 			c.end() // synctest fails the test if one remains
-			c.call(1)
+			c.call()
 			if synctest.Wait(); c.waiting.Load() != 0 {
 				t.Errorf("a call after the end was answered")
 			}
@@ -63,7 +69,7 @@ func TestGoroutinePool(t *testing.T) {
 				runtime.Goexit()
 			})
 			for range 3 {
-				c.call(1)
+				c.call()
 				synctest.Wait()
 			}
 			if c.end(); done.Load() != 3 || c.waiting.Load() != 0 {
