@@ -13,8 +13,9 @@ import (
 )
 
 const (
-	// splitFrom is the size of a batch from which a second session pays for its transaction.
-	splitFrom = 256
+	// splitFrom is the size of a batch from which a second session pays for its transaction. A
+	// steady load stays below it: there the second session would only cost CPU time.
+	splitFrom = 500
 	// firstHalfWait is how long the second half waits for the first. If the pool or a pooler has no
 	// further session, the first half waits for that of the second.
 	firstHalfWait = 100 * time.Millisecond

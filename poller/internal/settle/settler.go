@@ -18,32 +18,38 @@ import (
 )
 
 // Settler writes outcomes. It batches by itself: while one write is under way outcomes pile up, and
-// the next takes them all, in id order. Where they come one after another it also waits for more, a
-// few milliseconds: a write of its own costs an event as much as all else that the worker does for
-// it. If the database is away it keeps them and tries again, together with what has come meanwhile.
+// the next takes them all, in id order. Where they come one after another it also waits for more:
+// a write of its own costs an event more than all else that the worker does for it. If the database
+// is away it keeps them and tries again, together with what has come meanwhile.
 //
 // It makes one write at a time. So the outcomes of an aggregate are committed in their order.
 type Settler struct {
 	write   func(context.Context, []queue.Outcome) ([]queue.Settlement, error)
 	settled func([]queue.Settlement)
 	log     zerolog.Logger
+	full    Batch
 	Condition
 
 	mu      sync.Mutex
 	pending []queue.Outcome
+	bytes   int             // of their payloads
 	spare   []queue.Outcome // the last batch's, to be used again
 	writing int             // outcomes in the write that is under way
 	wake    chan struct{}
 	urgent  chan struct{} // something waits for what is pending
 	began   time.Time     // the last write
+	wait    time.Duration // from then until the next one, unless that is urgent
 }
 
+// Batch is the size from which a batch is written at once: its events take up room that the next
+// fetch needs.
+type Batch struct{ Outcomes, Bytes int }
+
+// The time between the beginnings of two writes, unless outcomes are urgent. The first write after
+// a pause begins at once. A crash repeats the deliveries of this time.
 const (
-	// gatherFor is the least time between the beginnings of two writes, unless outcomes are urgent.
-	// The first one after a pause is written at once.
-	gatherFor = 10 * time.Millisecond
-	// gatherMost outcomes wait no longer.
-	gatherMost = 64
+	gatherLeast = 10 * time.Millisecond
+	gatherMost  = 80 * time.Millisecond
 )
 
 // maxSpare is how many outcomes a batch may hold that is kept to be used again.
@@ -52,8 +58,9 @@ const maxSpare = 4096
 // offenderDelay is when an event is tried again whose outcome the database refused.
 const offenderDelay = time.Minute
 
-func New(write func(context.Context, []queue.Outcome) ([]queue.Settlement, error), settled func([]queue.Settlement), log zerolog.Logger) *Settler {
-	return &Settler{write: write, settled: settled, log: log, wake: make(chan struct{}, 1), urgent: make(chan struct{}, 1)}
+// New returns a settler that gives each batch to write, and what is committed to settled.
+func New(write func(context.Context, []queue.Outcome) ([]queue.Settlement, error), settled func([]queue.Settlement), full Batch, log zerolog.Logger) *Settler {
+	return &Settler{write: write, settled: settled, full: full, log: log, wake: make(chan struct{}, 1), urgent: make(chan struct{}, 1)}
 }
 
 // Add queues an outcome.
@@ -61,11 +68,14 @@ func (s *Settler) Add(o queue.Outcome) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.pending = append(s.pending, o)
-	if o.HoldsLane() || len(s.pending) >= gatherMost {
+	s.bytes += len(o.Row.Payload)
+	if o.HoldsLane() || s.isFull() {
 		pause.Signal(s.urgent)
 	}
 	pause.Signal(s.wake)
 }
+
+func (s *Settler) isFull() bool { return len(s.pending) >= s.full.Outcomes || s.bytes >= s.full.Bytes }
 
 // Left returns how many outcomes are not written yet.
 func (s *Settler) Left() int {
@@ -87,8 +97,8 @@ func (s *Settler) Run(ctx context.Context, drain <-chan struct{}) {
 		case <-ctx.Done():
 			return
 		}
-		if batch := s.take(); len(batch) > 0 {
-			s.began = time.Now()
+		batch := s.take()
+		if len(batch) > 0 {
 			s.settle(ctx, batch)
 		}
 	}
@@ -96,7 +106,7 @@ func (s *Settler) Run(ctx context.Context, drain <-chan struct{}) {
 
 // gather waits for more outcomes if the last write began only just before.
 func (s *Settler) gather(ctx context.Context, drain <-chan struct{}) {
-	timer := time.NewTimer(time.Until(s.began.Add(gatherFor)))
+	timer := time.NewTimer(time.Until(s.began.Add(s.wait)))
 	defer timer.Stop()
 	select {
 	case <-timer.C:
@@ -116,10 +126,24 @@ func (s *Settler) take() []queue.Outcome {
 		default:
 		}
 	}
-	batch := s.pending
-	s.pending, s.spare, s.writing = s.spare, nil, len(batch)
+	batch, full := s.pending, s.isFull()
+	s.pending, s.bytes = s.spare, 0
+	s.spare, s.writing = nil, len(batch)
 	slices.SortFunc(batch, func(a, b queue.Outcome) int { return cmp.Compare(a.Row.ID, b.Row.ID) })
+	if len(batch) > 0 {
+		s.began, s.wait = time.Now(), nextWait(s.wait, batch, full)
+	}
 	return batch
+}
+
+// nextWait doubles the wait for as long as that gathers several events. A single event does not
+// wait long, since its publisher may be waiting for it. Nor does the end of a backlog.
+func nextWait(last time.Duration, batch []queue.Outcome, full bool) time.Duration {
+	single := batch[0].Row.ID == batch[len(batch)-1].Row.ID
+	if single || full {
+		return gatherLeast
+	}
+	return min(max(gatherLeast, 2*last), gatherMost)
 }
 
 // keep ends the write of a batch, of which rest has to be written later.

@@ -82,7 +82,7 @@ func newSettlerBench(t rapid.TB, events int) *settlerBench {
 	for id := range int64(events) {
 		b.db[id+1] = &columns{}
 	}
-	b.Settler = New(b.writeBatch, b.take, zerolog.New(&b.log))
+	b.Settler = New(b.writeBatch, b.take, fullBatch, zerolog.New(&b.log))
 	return b
 }
 
@@ -267,23 +267,15 @@ func TestSettler(t *testing.T) {
 		}
 		b.complete()
 	})
-	run("outcomes that come one after another are written together, a few milliseconds later", func(t *testing.T, b *settlerBench) {
+	run("an event that waits for the one before it is written after the shortest wait", func(t *testing.T, b *settlerBench) {
 		b.start()
-		began := time.Now()
-		for id := range int64(30) {
+		for id := range int64(10) {
 			b.handle(id+1, dispatch.Delivered)
+			time.Sleep(gatherLeast)
 			synctest.Wait()
-			time.Sleep(time.Millisecond)
-		}
-		time.Sleep(gatherFor)
-		synctest.Wait()
-		if most := int(time.Since(began)/gatherFor) + 1; b.writes > most || len(b.results) != 30 {
-			t.Errorf("%d writes, want at most %d; %d events settled", b.writes, most, len(b.results))
-		}
-		time.Sleep(gatherFor)
-		b.handle(31, dispatch.Delivered)
-		if synctest.Wait(); b.Left() != 0 {
-			t.Error("the first one after a pause waits too")
+			if b.Left() != 0 {
+				t.Errorf("event %d waits longer", id+1)
+			}
 		}
 		b.complete()
 	})
@@ -291,9 +283,12 @@ func TestSettler(t *testing.T) {
 		"a failure":       func(b *settlerBench) { b.handle(2, dispatch.Retry) },
 		"that of a retry": func(b *settlerBench) { b.db[2].state = queue.Due; b.handle(2, dispatch.Delivered) },
 		"the last of a large batch": func(b *settlerBench) {
-			for id := range int64(gatherMost) {
+			for id := range int64(fullBatch.Outcomes) {
 				b.handle(id+2, dispatch.Delivered)
 			}
+		},
+		"of a large event": func(b *settlerBench) {
+			b.Add(queue.Outcome{Row: &queue.Row{ID: 2, Payload: make([]byte, fullBatch.Bytes)}, Result: queue.Delivered})
 		},
 	} {
 		run("an outcome does not wait if it is "+name, func(t *testing.T, b *settlerBench) {
@@ -440,3 +435,5 @@ func TestSettler(t *testing.T) {
 		b.complete()
 	})
 }
+
+var fullBatch = Batch{Outcomes: 64, Bytes: 1 << 20}

@@ -1,0 +1,59 @@
+package settle
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/outbox/outbox/poller/internal/queue"
+)
+
+// Under a steady load the number of writes does not grow with the rate, and no outcome waits longer
+// than the manual says.
+func TestMarksPerSecond(t *testing.T) {
+	t.Parallel()
+	const seconds = 5
+	for _, rate := range []int{300, 1000, 3000, 5000} {
+		t.Run(fmt.Sprint(rate, " events a second"), func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				began, interval := time.Now(), time.Second/time.Duration(rate)
+				writes, written, longest := 0, 0, time.Duration(0)
+				write := func(_ context.Context, batch []queue.Outcome) ([]queue.Settlement, error) {
+					writes++
+					written += len(batch)
+					longest = max(longest, time.Since(began)-time.Duration(batch[0].Row.ID)*interval)
+					return nil, nil
+				}
+				s := New(write, func([]queue.Settlement) {}, Batch{Outcomes: 500, Bytes: 1 << 20}, zerolog.Nop())
+				drain, ended := make(chan struct{}), make(chan struct{})
+				go func() {
+					defer close(ended)
+					s.Run(t.Context(), drain)
+				}()
+				for id := range int64(seconds * rate) {
+					s.Add(queue.Outcome{Row: &queue.Row{ID: id}, Result: queue.Delivered})
+					time.Sleep(interval)
+				}
+				close(drain)
+				<-ended
+				if writes > 14*seconds || written != seconds*rate || longest > 80*time.Millisecond {
+					t.Errorf("%d writes in %d s, of %d outcomes; one has waited for %s", writes, seconds, written, longest)
+				}
+			})
+		})
+	}
+}
+
+func TestEndOfABacklogWaitsBriefly(t *testing.T) {
+	t.Parallel()
+	several := []queue.Outcome{{Row: &queue.Row{ID: 1}}, {Row: &queue.Row{ID: 2}}}
+	wait := nextWait(gatherMost, several, true)
+	if wait != gatherLeast {
+		t.Errorf("after a full batch the settler waits for %s", wait)
+	}
+}
