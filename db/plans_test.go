@@ -100,6 +100,22 @@ var ofOwner = []question{
 	{"FetchNewAlone", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.FetchNewAlone(ctx, eventsdb.FetchNewAloneParams{Cursor: pending + 99, RowBytes: 1 << 20, PageSize: 50}))
 	}, []string{"outbox_unpublished_idx"}, 100},
+	{"FetchNewAndLate", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+		return ignored(q.FetchNewAndLate(ctx, eventsdb.FetchNewAndLateParams{LateIds: ids(pending, 20), Cursor: pending + 99, RowBytes: 1 << 20, PageSize: 50}))
+	}, []string{"outbox_unpublished_idx", "outbox_pkey"}, 200},
+	{"FetchNewAndLateOfGroup", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+		return ignored(q.FetchNewAndLateOfGroup(ctx, eventsdb.FetchNewAndLateOfGroupParams{LateIds: ids(pending, 20), Cursor: pending + 99, PageSize: 50}))
+	}, []string{"outbox_pkey"}, 200},
+	{"FetchTail", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+		return ignored(q.FetchTail(ctx, eventsdb.FetchTailParams{
+			LateIds: ids(pending, 20), Cursor: pending + 99, RowBytes: 1 << 20, PageSize: 50, Readers: 1, Blockable: []string{"only"},
+		}))
+	}, []string{"outbox_retry_aggregate_idx", "outbox_owed_aggregate_idx", "outbox_unpublished_idx", "outbox_pkey"}, 700},
+	{"FetchTailOfGroup", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+		return ignored(q.FetchTailOfGroup(ctx, eventsdb.FetchTailOfGroupParams{
+			LateIds: ids(pending, 20), Cursor: pending + 99, RowBytes: 1 << 20, PageSize: 50, Readers: 1, Blockable: []string{"crm"}, Patterns: []string{"%"},
+		}))
+	}, []string{"outbox_owed_aggregate_idx", "outbox_pkey"}, 550},
 	{"FetchByID", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.FetchByID(ctx, eventsdb.FetchByIDParams{Subscribers: []string{"only"}, Ids: ids(pending, 50), MaxBytes: 1 << 20, HoldBack: true}))
 	}, []string{"outbox_retry_aggregate_idx", "outbox_owed_aggregate_idx", "outbox_mark_pkey", "outbox_pkey"}, 700},

@@ -40,8 +40,19 @@ func (p *Poller) runRelay(ctx context.Context) {
 	}
 }
 
-// relayPause is how long after a relay the next one comes while the keeper has no room for events.
+// relayPause is the least time between two relays under load. A relay costs the server more than a
+// poll, and replicas that find events so fast poll by themselves.
 const relayPause = 10 * time.Millisecond
+
+// relayAfterFetch has the others look too, while publishers may be silent. Under load a relay can be
+// left out, since the next fetch follows soon.
+func (o *owner) relayAfterFetch(now time.Time) {
+	if o.gate.Closed() || o.pace.Open && now.Before(o.relayed.Add(relayPause)) {
+		return
+	}
+	o.relayed = now
+	o.relay()
+}
 
 // relayWhileFull has the others look while publishers may be silent and this worker, which keeps
 // the gate, does not. It returns when to do that next.

@@ -159,14 +159,16 @@ func (c *twins) compareReads() {
 		req.Spans = cursor.Union(spans)
 		return fmt.Sprint(req.Spans, complete), err
 	})
-	if rapid.Bool().Draw(c.T, "plain") {
+	if rapid.Bool().Draw(c.T, "tail") {
 		req.Spans = []cursor.Span{{First: after + 1, Last: math.MaxInt64}}
-	} else if req.Gaps = []cursor.Span{{First: 1, Last: 2}, {First: 1022, Last: 1024}}; c.model.holdBack {
+	}
+	req.Gaps = []cursor.Span{{First: 1, Last: 2}, {First: 1022, Last: 1024}}[:below(3).Draw(c.T, "gaps")]
+	if c.model.holdBack && rapid.Bool().Draw(c.T, "blockable") {
 		req.Blockable = c.model.program.Names()
 	}
 	c.same("fetch", func(s statements) (string, error) {
 		p, err := s.Page(ctx, req)
-		return fmt.Sprint(p.Below, showRows(p.Rows)), err
+		return fmt.Sprint(p.Below, p.Elsewhere, showRows(p.Late), "new: ", showRows(p.Rows)), err
 	})
 	var mine []int64
 	for _, r := range c.model.records {

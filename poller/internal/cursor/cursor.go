@@ -16,6 +16,9 @@ type Cursor struct {
 	page      pageSize
 	atEnd     bool // the last page was short
 
+	oldestGap int64 // the first id of the lowest gap above the watermark
+	gapAge    int   // fetches that have found it the lowest
+
 	reopened     bool  // a transaction that was set apart has ended: see ended
 	reopenedFrom int64 // none of the ids up to there was its
 }
@@ -98,9 +101,30 @@ func (c *Cursor) Scanned(new []int64, taken, limit int) (short bool) {
 		c.watermark.complete(c.position)
 	}
 	c.trim()
+	c.ageGaps()
 	c.page.after(limit, exhausted, taken < len(new))
+	c.page.last = len(new)
 	return c.atEnd
 }
+
+// ageGaps counts the fetches for which the lowest gap has stayed the same.
+func (c *Cursor) ageGaps() {
+	open := c.unseen.above(c.watermark.low)
+	switch {
+	case len(open) == 0:
+		c.gapAge = 0
+	case open[0].First == c.oldestGap:
+		c.gapAge++
+	default:
+		c.oldestGap, c.gapAge = open[0].First, 1
+	}
+}
+
+// lastingGap is how many fetches a gap must outlive to count as more than a commit on its way.
+const lastingGap = 8
+
+// GapLasts reports whether fetches keep looking into the same gap. Only the watermark may end that.
+func (c *Cursor) GapLasts() bool { return c.gapAge > lastingGap }
 
 // WantsFetch reports whether a fetch would close the cursor, also if it finds nothing.
 func (c *Cursor) WantsFetch() bool { return c.watermark.confirming || c.reopened }
@@ -157,6 +181,7 @@ func (c *Cursor) Rewind(id int64) {
 type pageSize struct {
 	first, most int
 	current     int // 0: first
+	last        int // rows that the last page had
 }
 
 func (p *pageSize) size() int {
@@ -166,11 +191,11 @@ func (p *pageSize) size() int {
 	return p.current
 }
 
-// expected is how many rows a page of limit rows will have: a few at first, and all of them once
-// the pages before it were full.
+// expected is how many rows a page of limit rows will have: a few more than the last one, and all
+// of them once the pages before it were full.
 func (p *pageSize) expected(limit int) int {
 	if p.current <= p.first {
-		return min(limit, 4)
+		return min(limit, p.last+4)
 	}
 	return limit
 }

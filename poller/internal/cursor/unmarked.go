@@ -33,11 +33,14 @@ func (c *Cursor) Tail() (after int64, ok bool) {
 	return 0, false
 }
 
-// Marked takes in a bit that was set. One above the position comes from a reload of its lane.
+// Marked takes in a bit that was set. One above the position or in a gap comes from a reload of its
+// lane. A fetch does not look at bits, so it must not ask for that id any more.
 func (c *Cursor) Marked(id int64) {
 	if id > c.position {
 		c.ahead = unmarked{}
+		return
 	}
+	c.unseen.fill([]int64{id})
 }
 
 // advance moves the position over the ids of new rows. The other unmarked ids become gaps. If the

@@ -11,30 +11,6 @@ import (
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
-// Request asks for one page, for some subscribers.
-type Request struct {
-	Readers         []roster.Subscriber
-	Blockable       []string      // the names of those for which an event may be blocked
-	Gaps, Spans     []cursor.Span // where late commits and new rows can be
-	Limit, MaxBytes int
-	Expected        int // rows
-}
-
-// Page is the result of a fetch.
-type Page struct {
-	Below []int64 // ids in the gaps below the cursor
-	Rows  []*queue.Row
-}
-
-// BytesPerRow is how many bytes each row of a page may have. A page of one row takes it whatever
-// its size.
-func BytesPerRow(limit, maxBytes int) int64 {
-	if limit == 1 {
-		return math.MaxInt64
-	}
-	return int64(maxBytes / limit)
-}
-
 // mostSpans is how many unmarked spans are read at once.
 const mostSpans = 2000
 
@@ -51,39 +27,6 @@ func (s *Source) Unmarked(ctx context.Context, subscriber string, after int64) (
 		return err
 	})
 	return spans, len(spans) < mostSpans || spans[len(spans)-1].Last == math.MaxInt64, err
-}
-
-// Page reads a page of new rows, and what has appeared in the gaps. A cheaper query will do if
-// there are no gaps, no bits to pass, and nothing can be blocked.
-func (s *Source) Page(ctx context.Context, req Request) (p Page, err error) {
-	plain := len(req.Gaps)+len(req.Blockable) == 0 && len(req.Spans) == 1 && req.Spans[0].Last == math.MaxInt64
-	others, limit := int64(s.others), int64(req.Limit)
-	p.Rows, err = s.read(ctx, BytesPerRow(req.Limit, req.MaxBytes), req.MaxBytes, func(share int64) ([]*queue.Row, error) {
-		switch {
-		case plain && s.Named:
-			return s.rows(ctx, "fetch new", req, nil, eventsdb.FetchNewOfGroup, share, others, patternsOf(req.Readers), req.Spans[0].First-1, limit)
-		case plain && others == 0:
-			rows, err := s.rows(ctx, "fetch new", req, nil, eventsdb.FetchNewAlone, share, req.Spans[0].First-1, limit)
-			if err != nil || !slices.ContainsFunc(rows, func(r *queue.Row) bool { return r.State != queue.Pending }) {
-				return rows, err
-			}
-			fallthrough
-		case plain:
-			return s.rows(ctx, "fetch new", req, nil, eventsdb.FetchNew, share, others, req.Spans[0].First-1, limit)
-		}
-		gapsFrom, gapsTo := ends(req.Gaps)
-		from, to := ends(req.Spans)
-		return s.rows(ctx, "fetch unpublished", req, &p.Below, eventsdb.FetchPage,
-			gapsFrom, gapsTo, s.Named, others, int32(len(req.Readers)), share, patternsOf(req.Readers), req.Blockable, from, to, limit)
-	})
-	return p, err
-}
-
-func ends(spans []cursor.Span) (first, last []int64) {
-	for _, s := range spans {
-		first, last = append(first, s.First), append(last, s.Last)
-	}
-	return first, last
 }
 
 func patternsOf(readers []roster.Subscriber) (patterns []string) {
@@ -113,19 +56,6 @@ func (s *Source) ByID(ctx context.Context, readers []roster.Subscriber, ids []in
 		})
 		return rows, err
 	})
-}
-
-// rows runs a fetch: see [scanner.read].
-func (s *Source) rows(ctx context.Context, name string, req Request, below *[]int64, sql string, args ...any) (rows []*queue.Row, err error) {
-	err = s.on.Ask(ctx, name, func(ctx context.Context) error {
-		answer, err := s.on.Pinned.Query(ctx, sql, args...)
-		if err != nil {
-			return err
-		}
-		rows, err = s.scanner.read(answer, req, below)
-		return err
-	})
-	return rows, err
 }
 
 // Reloaded is what the database has for one reload.

@@ -176,11 +176,12 @@ func (ls *Lanes) Covers(key Aggregate, id int64) bool {
 
 // Room returns how many rows and bytes may be fetched. While a handler slot is idle and no lane is
 // ready, what is queued behind other events must not stop fetching: the longest lanes give up their
-// tails.
+// tails. Each lane in a batch counts as a busy slot, or a quick batch handler would have most events
+// read twice.
 func (ls *Lanes) Room() (rows, bytes int) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	if ls.running < ls.limits.Concurrency && ls.fresh.empty() && ls.retries.empty() {
+	if ls.running+ls.joined < ls.limits.Concurrency && ls.fresh.empty() && ls.retries.empty() {
 		for ls.queued > ls.limits.Rows/2 || ls.queuedBytes > ls.limits.Bytes/2 {
 			ls.dropLongestTail()
 		}

@@ -11,10 +11,8 @@ import "time"
 // long as a look every few milliseconds finds enough.
 type Pace struct {
 	limits     PaceLimits
-	Open       bool      // no announcements wanted
-	busy       bool      // the last window brought so many events that throughput counts for more than the next event's wait
-	load       int       // the events of that window, up to heavyLoad
-	publishers float64   // how many transactions publish at once, as a moving mean
+	Open       bool // no announcements wanted
+	congestion congestion
 	look       time.Time // when to look, while publishers may be silent
 	rest       time.Duration
 	poll       fallback
@@ -49,20 +47,16 @@ type PaceLimits struct {
 	// It stays open while a window of KeepWithin brings KeepAt events.
 	KeepAt     int
 	KeepWithin time.Duration
-	// busyAt events in such a window are a throughput to think of.
-	busyAt int
-	// Look is the pause between two looks that find something; while the gate is on its way to
-	// being closed and nothing comes it doubles, up to LookAtMost.
+	// Look is the pause between two looks, unless the server is congested. While the gate is on its
+	// way to being closed and nothing comes it doubles, up to LookAtMost.
 	Look, LookAtMost time.Duration
 }
 
 // DefaultPace opens at 800 announcements a second and closes below 400 events. Up to there a worker
-// that is woken costs less than one that looks, and is faster. From 1,500 events a second it can
-// be busy: what one look finds says too little about that, since commits that share a flush come
-// together.
+// that is woken costs less than one that looks, and is faster.
 var DefaultPace = PaceLimits{
 	OpenAt: 16, OpenWithin: 20 * time.Millisecond,
-	KeepAt: 20, busyAt: 75, KeepWithin: 50 * time.Millisecond,
+	KeepAt: 20, KeepWithin: 50 * time.Millisecond,
 	Look: 300 * time.Microsecond, LookAtMost: 250 * time.Millisecond,
 }
 
@@ -74,21 +68,6 @@ const (
 	contentionSeen = 4
 	// frequent is how far apart announcements may be that come often.
 	frequent = 50 * time.Millisecond
-	// lightLoad is the most events in a window for which the pause is Look. With more it grows in
-	// proportion, which leaves the processor to publishers.
-	lightLoad = 50
-	// From heavyLoad on the pace is busy, however few publish at once.
-	heavyLoad = 200
-	// manyPublishers at once show that they compete for the server.
-	manyPublishers = 4
-	// lookShare bounds what looking costs: after a look it rests for so many times as long as that
-	// took, and longer while it is busy.
-	lookShare     = 1
-	lookShareBusy = 6
-	// longestRest bounds that rest: a look that was slow for once (a checkpoint, a busy machine)
-	// must not be followed by a pause many times as long in which nobody announces anything.
-	longestRest     = 3 * time.Millisecond
-	longestRestBusy = 10 * time.Millisecond
 )
 
 // Reason is why the loop fetches.
@@ -137,7 +116,8 @@ func (p *Pace) Announced(now time.Time, n int) {
 	if now.Sub(p.began) > p.limits.OpenWithin {
 		p.began, p.count = now, 0
 	}
-	if p.count += n; p.count >= p.limits.OpenAt {
+	p.count += n
+	if p.count >= p.limits.OpenAt {
 		p.set(now, true)
 	}
 }
@@ -151,29 +131,24 @@ func (p *Pace) Waiting(now time.Time, publishers int) {
 	}
 }
 
-// Publishing takes in how many transactions have drawn an id and not ended.
-func (p *Pace) Publishing(n int) { p.publishers += (float64(n) - p.publishers) / 4 }
-
-// Fetched takes in a fetch that began then and found so many new events.
-func (p *Pace) Fetched(began, now time.Time, events int) {
+// Fetched takes in a fetch that has just ended. Its statement took so long, and found so many new
+// events.
+func (p *Pace) Fetched(now time.Time, took time.Duration, events int) {
 	if p.Open {
 		p.count += events
 		if now.Sub(p.began) > p.limits.KeepWithin {
-			p.load = min(p.count, heavyLoad)
-			p.busy = p.count >= p.limits.busyAt && p.publishers >= manyPublishers || p.load == heavyLoad
 			p.set(now, p.count >= p.limits.KeepAt)
 		}
 	}
-	if p.Open || events > 0 {
-		p.rest = max(p.limits.Look, p.limits.Look*time.Duration(p.load)/lightLoad)
-	} else {
+	switch {
+	case p.Open:
+		p.rest = p.congestion.pauseAfter(took, p.limits.Look)
+	case events > 0:
+		p.rest = p.limits.Look
+	default:
 		p.rest = min(max(p.limits.Look, 2*p.rest), p.limits.LookAtMost)
 	}
-	share, longest := time.Duration(lookShare), longestRest
-	if p.busy {
-		share, longest = lookShareBusy, longestRestBusy
-	}
-	p.look = now.Add(max(p.rest, min(share*now.Sub(began), longest)))
+	p.look = now.Add(p.rest)
 }
 
 // LookSoon has the next look come soon: something has changed with the gate.

@@ -81,55 +81,28 @@ func TestPace(t *testing.T) {
 		now := start
 		for range 500 { // five hundred looks of an event each
 			now = now.Add(l.KeepWithin / time.Duration(l.KeepAt+1))
-			if p.Fetched(now, now, 1); !p.Open {
+			if p.Fetched(now, 0, 1); !p.Open {
 				t.Fatalf("closed after %s", now.Sub(start))
 			}
 		}
 		for end := now.Add(2*l.KeepWithin + 2*l.Look); p.Open; now = now.Add(l.Look) {
-			if p.Fetched(now, now, 0); now.After(end) {
+			if p.Fetched(now, 0, 0); now.After(end) {
 				t.Fatal("open although nothing comes")
 			}
 		}
 	})
-	t.Run("while it is open it looks again and again, and rests longer after a slow look", func(t *testing.T) {
+	t.Run("while it is open it looks again and again, and more rarely on a congested server", func(t *testing.T) {
 		t.Parallel()
 		p := Pace{limits: l, Open: true, began: start}
 		for range 3 {
-			if p.Fetched(start, start, 0); p.look.Sub(start) != l.Look {
+			p.Fetched(start, l.Look, 0)
+			if p.look.Sub(start) != l.Look {
 				t.Errorf("the next look is in %s, want %s", p.look.Sub(start), l.Look)
 			}
 		}
-		for busy, share := range map[bool]time.Duration{false: lookShare, true: lookShareBusy} {
-			p.busy = busy
-			if p.Fetched(start, start.Add(l.Look), 1); p.look.Sub(start) != (1+share)*l.Look {
-				t.Errorf("busy: %t: after a slow look the next is in %s", busy, p.look.Sub(start))
-			}
-		}
-	})
-	t.Run("it is busy by the rate of a window, not by what one look finds", func(t *testing.T) {
-		t.Parallel()
-		p := Pace{publishers: manyPublishers, limits: l, Open: true, began: start}
-		if p.Fetched(start, start, l.busyAt); p.busy {
-			t.Error("busy after one look")
-		}
-		now := start
-		for _, events := range []int{l.busyAt, l.busyAt - 1, l.busyAt} {
-			p.set(now, true)
-			p.Fetched(now, now, events)
-			now = now.Add(l.KeepWithin + 1)
-			if p.Fetched(now, now, 0); p.busy != (events == l.busyAt) {
-				t.Errorf("after a window with %d events busy: %t", events, p.busy)
-			}
-		}
-	})
-	t.Run("after a look that took very long it rests no longer than after another", func(t *testing.T) {
-		t.Parallel()
-		for busy, longest := range map[bool]time.Duration{false: longestRest, true: longestRestBusy} {
-			p := Pace{limits: l, Open: true, busy: busy, began: start.Add(time.Second)} // a fresh window
-			end := start.Add(time.Second)
-			if p.Fetched(start, end, 1); p.look.Sub(end) != longest {
-				t.Errorf("busy: %t: it rests for %s", busy, p.look.Sub(end))
-			}
+		p.Fetched(start, 10*l.Look, 0)
+		if p.look.Sub(start) <= l.Look {
+			t.Errorf("after a slow look the next is in %s", p.look.Sub(start))
 		}
 	})
 	t.Run("while it is closing it looks ever less often, until something has changed or was found", func(t *testing.T) {
@@ -138,7 +111,7 @@ func TestPace(t *testing.T) {
 		rest := func() time.Duration { return p.look.Sub(start) }
 		last := time.Duration(0)
 		for range 20 {
-			if p.Fetched(start, start, 0); rest() < last {
+			if p.Fetched(start, 0, 0); rest() < last {
 				t.Fatalf("%s after %s", rest(), last)
 			}
 			last = rest()
@@ -149,8 +122,8 @@ func TestPace(t *testing.T) {
 		if p.LookSoon(start); rest() != l.Look {
 			t.Errorf("after a change it looks in %s, want %s", rest(), l.Look)
 		}
-		p.Fetched(start, start, 0)
-		if p.Fetched(start, start, 1); rest() != l.Look {
+		p.Fetched(start, 0, 0)
+		if p.Fetched(start, 0, 1); rest() != l.Look {
 			t.Errorf("after an event it looks in %s, want %s", rest(), l.Look)
 		}
 	})
@@ -166,12 +139,12 @@ func TestPace(t *testing.T) {
 				case 1:
 					p.Waiting(now, rapid.IntRange(0, 5).Draw(t, "publishers"))
 				case 2:
-					p.Fetched(now, now, rapid.IntRange(0, 100).Draw(t, "events"))
+					p.Fetched(now, 0, rapid.IntRange(0, 100).Draw(t, "events"))
 				}
 			}
 			for range 500 {
 				now = now.Add(l.Look)
-				p.Fetched(now, now, 0)
+				p.Fetched(now, 0, 0)
 			}
 			if p.Open {
 				t.Fatal("open")
@@ -202,27 +175,5 @@ func TestWhyToFetch(t *testing.T) {
 				t.Errorf("at %s for %d, want %s for %d", at, why, tc.at, tc.why)
 			}
 		})
-	}
-}
-
-func TestPauseFollowsTheLoad(t *testing.T) {
-	t.Parallel()
-	const took = 250 * time.Microsecond
-	for _, c := range []struct {
-		events, publishers int // in a window, and at once
-		want               time.Duration
-	}{
-		{lightLoad, 1, DefaultPace.Look},
-		{lightLoad, 16, DefaultPace.Look},
-		{3 * lightLoad, 1, 3 * DefaultPace.Look},
-		{3 * lightLoad, 16, lookShareBusy * took},
-		{100 * lightLoad, 1, lookShareBusy * took},
-	} {
-		p := Pace{limits: DefaultPace, Open: true}
-		p.Publishing(c.publishers)
-		p.Fetched(noon.Add(-took), noon, c.events)
-		if at, _ := p.Next(noon, Signs{}); at.Sub(noon) != c.want {
-			t.Errorf("%+v: the pause is %s", c, at.Sub(noon))
-		}
 	}
 }
