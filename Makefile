@@ -102,7 +102,7 @@ bench/compare: ## measure in turn with an older commit, and print medians and ra
 bench/table: ## print medians for rows of docs/performance.md (ROWS='idle steady' ROUNDS=5 PROFILE=cpu.prof)
 	@go run ./bench/table -rounds '$(ROUNDS)' -profile '$(PROFILE)' $(ROWS)
 
-bench/report: ## the same, written into that page; all rows take about half an hour (ROWS='idle steady')
+bench/report: ## the same, written into that page; all rows take about an hour (ROWS='idle steady')
 	@go run ./bench/table -write -rounds '$(ROUNDS)' $(ROWS)
 
 bench/costs: ## measure what each index and trigger costs an insert and a mark; about 2 minutes

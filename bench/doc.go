@@ -14,8 +14,8 @@
 //	make bench/table ROWS=drain-100 ROUNDS=1 PROFILE=cpu.prof
 //	go tool pprof -top -tagfocus side=outbox cpu.prof
 //
-// The tag leaves out floors, peers, publishers and the runtime's own threads. The worker of the row
-// publishers has its own process, and writes cpu.prof.worker.prof.
+// The tag leaves out floors, peers, publishers and the runtime's own threads. Under load, as in
+// steady and publishers, the worker has its own process, and writes cpu.prof.defaults.prof.
 //
 // # Floor and ratio
 //

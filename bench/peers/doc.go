@@ -14,7 +14,8 @@
 // # How to read it
 //
 // Every line is one round of one peer with one set of settings, in a fresh database, with nothing
-// else at work. The peers take turns within each round, so that a noisy minute hits them all alike:
+// else at work. The peers take turns within each round, so that a noisy minute hits them all alike.
+// Each round begins with another peer, after one unmeasured warm-up:
 //
 //	benchstat -ignore /round -col /peer,/settings peers.txt
 //
@@ -24,12 +25,28 @@
 //
 //	Latency        one event at a time, from the acknowledgement of its commit to its handler
 //	Steady         events at a fixed rate from eight connections, from the time that each was due
+//	Replicas       Steady at 3,000 events a second, with three processes that share them
+//	Far            Steady at 1,000 events a second, with 2 ms between consumer and database
 //	Drain          a backlog of 50,000 events, from the first handler to the last durable outcome;
 //	               for named groups, published/s goes on to the last published_at
 //	GroupsLatency  Latency of three consumer groups; the delivery to each one counts
 //	GroupsDrain    Drain until each of three consumer groups has all events
-//	Publishers     commits of 16 sessions with one event each, beside a consumer in another process
+//	Publishers     commits of 16 sessions with one event each, beside a consumer
+//	Batched        Publishers whose event travels in one batch with the COMMIT
 //	Idle           transactions and bytes of WAL of a consumer that has nothing to do
+//
+// Under load each consumer has a process of its own, and these units are added:
+//
+//	deliver-p50-us          from the acknowledgement of an event's commit to its handler
+//	cpu-worker              microseconds of CPU time for each event, in the consumer's processes
+//	cpu-worker-sessions     the same, in their sessions on the server
+//	cpu-consuming           the sum of those two
+//	cpu-publisher           in the publishers' process, which also runs the proxy of Far
+//	cpu-publisher-sessions  in their sessions on the server
+//	cpu-publishing          the sum of those two
+//	steal-%                 the time that the host gave to other machines: distrust such a round
+//
+// CPU time needs Linux, and that of sessions a server on the same machine.
 //
 // The README of this folder says how each peer was configured and why, what each does that the
 // others do not, and what a figure does not mean.

@@ -11,11 +11,12 @@ import (
 
 // line is a line of a table in the page. Its row's name and its label identify it.
 type line struct {
-	label string
-	cells []cell // nil stays empty
+	label    string
+	cells    []cell // nil stays empty
+	optional bool   // a figure that was not measured becomes a dash
 }
 
-func newLine(label string, cells ...cell) line { return line{label, cells} }
+func newLine(label string, cells ...cell) line { return line{label: label, cells: cells} }
 
 // cell computes a figure.
 type cell func(results) float64
@@ -45,10 +46,14 @@ func (row row) fill(r results) (lines []string, err error) {
 		for _, c := range l.cells {
 			if c != nil {
 				value := c(r)
-				if math.IsNaN(value) || math.IsInf(value, 0) {
+				switch {
+				case !math.IsNaN(value) && !math.IsInf(value, 0):
+					text += report.Number("", value)
+				case l.optional:
+					text += "–"
+				default:
 					return nil, fmt.Errorf("no figure for %q: the benchmark was skipped, or had too few samples", l.label)
 				}
-				text += report.Number("", value)
 			}
 			text += "|"
 		}

@@ -48,12 +48,16 @@ func (r results) median(key string) float64 {
 	return measure.Median(r[key])
 }
 
-// String lists each median with its lowest and highest round.
+// String lists each median with its range, and then every round.
 func (r results) String() string {
 	var b strings.Builder
 	for _, key := range slices.Sorted(maps.Keys(r)) {
-		fmt.Fprintf(&b, "  %-40s %10s   (%s to %s)\n", key,
-			report.Number("", r.median(key)), report.Number("", slices.Min(r[key])), report.Number("", slices.Max(r[key])))
+		var rounds []string
+		for _, value := range r[key] {
+			rounds = append(rounds, report.Number("", value))
+		}
+		fmt.Fprintf(&b, "  %-48s %10s   (%s to %s)   %s\n", key, report.Number("", r.median(key)),
+			report.Number("", slices.Min(r[key])), report.Number("", slices.Max(r[key])), strings.Join(rounds, " "))
 	}
 	return b.String()
 }

@@ -28,19 +28,27 @@ type row struct {
 
 // Candidates of bench/peers, as they follow a unit.
 const (
-	ours      = " outbox/defaults"
-	named     = " outbox/named-group"
-	river     = " river/tuned"
-	watermill = " watermill-sql/tuned"
-	bare      = " bare/indexes"
-	keyOnly   = " bare/primary-key"
+	ours       = " outbox/defaults"
+	named      = " outbox/named-group"
+	besideDead = " outbox/dead-letters"
+	river      = " river/tuned"
+	watermill  = " watermill-sql/tuned"
+	bare       = " bare/indexes"
+	keyOnly    = " bare/primary-key"
 )
+
+// underLoad is the length of a round under load. A shorter one makes a p99 of two or three stalls.
+const underLoad = 10 * time.Second
 
 var allRows = []row{
 	latency("latency", "Latency", 2*time.Second),
-	latency("steady-100", "Steady/rate=100", 3*time.Second),
-	latency("steady-1000", "Steady/rate=1000", 2*time.Second),
-	latency("steady-3000", "Steady/rate=3000", 2*time.Second),
+	steady(100), steady(1000, cpuLines()...), steady(3000),
+	{name: "replicas", module: peers, benchmark: "Replicas", length: underLoad, lines: []line{
+		newLine("commit to handler, p50, ms", median("deliver-p50-us outbox/three-replicas")),
+	}},
+	{name: "far", module: peers, benchmark: "Far", length: underLoad, lines: []line{
+		newLine("commit to handler, p50, ms", median("deliver-p50-us outbox/far"), median("deliver-p50-us river/far"), median("deliver-p50-us watermill-sql/far")),
+	}},
 	{name: "backlog", module: peers, benchmark: "Drain", lines: []line{
 		besidePeers("events/s", "events/s"),
 		newLine("named group, events/s", median("events/s"+named), nil, median("events/s"+watermill)),
@@ -50,11 +58,15 @@ var allRows = []row{
 		threeGroups("p50, ms", "p50-us"), threeGroups("p99, ms", "p99-us"),
 	}},
 	{name: "groups-backlog", module: peers, benchmark: "GroupsDrain", lines: []line{threeGroups("events/s", "events/s")}},
-	{name: "publishers", module: peers, benchmark: "Publishers", length: 2 * time.Second, lines: []line{
+	{name: "publishers", module: peers, benchmark: "Publishers", length: underLoad, lines: append(cpuLines(),
 		besidePeers("commits/s", "commits/s"),
+		besidePeers("commit to handler, p50, ms", "deliver-p50-us"),
 		besideFloor("beside the bare table, commits/s", "commits/s"+ours, "commits/s"+bare),
 		besideFloor("beside that table without indexes", "commits/s"+ours, "commits/s"+keyOnly),
 		newLine("those indexes' share of the distance to watermill-sql, % (calculated)", shareOfIndexes),
+	)},
+	{name: "queue", module: peers, benchmark: "Batched", length: underLoad, lines: []line{
+		besideFloor("beside the bare table, commits/s", "commits/s outbox/batched", "commits/s bare/batched"),
 	}},
 	{name: "idle", module: floors, benchmark: "Latency/idle", length: 4 * time.Second, lines: []line{
 		besideFloor("p50, ms", "p50-us", "floor-p50-us"), besideFloor("p99, ms", "p99-us", "floor-p99-us"),
@@ -86,6 +98,30 @@ var allRows = []row{
 func latency(name, benchmark string, length time.Duration) row {
 	lines := []line{besidePeers("p50, ms", "p50-us"), besidePeers("p99, ms", "p99-us")}
 	return row{name: name, module: peers, benchmark: benchmark, length: length, lines: lines}
+}
+
+func steady(rate int, more ...line) row {
+	const delivery = "deliver-p50-us"
+	lines := []line{
+		besidePeers("commit to handler, p50, ms", delivery),
+		besidePeers("with the transaction, p50, ms", "p50-us"),
+		besidePeers("with the transaction, p99, ms", "p99-us"),
+		newLine("by setup, p50, ms", median(delivery+ours), median(delivery+named), median(delivery+besideDead)),
+	}
+	return row{name: fmt.Sprint("steady-", rate), module: peers, benchmark: fmt.Sprint("Steady/rate=", rate), length: underLoad, lines: append(lines, more...)}
+}
+
+// cpuLines need Linux, and a server on this machine.
+func cpuLines() []line {
+	lines := []line{
+		besidePeers("worker", "cpu-worker"),
+		besidePeers("the worker's server sessions", "cpu-worker-sessions"),
+		besidePeers("publisher, with its server session", "cpu-publishing"),
+	}
+	for i := range lines {
+		lines[i].optional = true
+	}
+	return lines
 }
 
 func drain(name string, aggregates, events int) row {

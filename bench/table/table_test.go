@@ -89,3 +89,10 @@ func FuzzParseResults(f *testing.F) {
 		}
 	})
 }
+
+func TestCPUTimeMayBeMissing(t *testing.T) {
+	lines, err := row{name: "load", lines: cpuLines()[:1]}.fill(results{})
+	if err != nil || !slices.Equal(lines, []string{"|`load` worker|–|–|–|"}) {
+		t.Errorf("%q, %v", lines, err)
+	}
+}
