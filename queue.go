@@ -20,7 +20,8 @@ var queueSQL = strings.TrimSuffix(insertSQL, "\nRETURNING id")
 //
 // A batch that is sent with tx.SendBatch joins the transaction. A batch that is sent on a pool or
 // an idle connection is one implicit transaction: all its statements are committed, or none. If the
-// batch has a COMMIT, queue the event before it. Always check the error of the results' Close.
+// batch has a COMMIT, queue the event before it. Always check the error of the results' Close. An
+// error of a callback or a Scan, such as pgx.ErrNoRows, does not roll an implicit transaction back.
 //
 // The events of one aggregate are delivered in the order of the Queue calls. If two transactions
 // can write one aggregate at the same time, queue the statement that locks its row first.
