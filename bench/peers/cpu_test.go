@@ -1,15 +1,14 @@
 package peers
 
 import (
-	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/outbox/outbox/internal/measure/cputime"
 )
 
 // The units of CPU time, in microseconds for each event.
@@ -23,9 +22,9 @@ const (
 // cpuReading is the CPU time that the parts of a load have used so far. It needs Linux, and has the
 // server's sessions only if those are on this machine.
 type cpuReading struct {
-	used       map[int]time.Duration // by process
-	unit       map[int]string        // that a process counts for
-	steal, all float64               // ticks of the machine
+	used    map[int]time.Duration // by process
+	unit    map[int]string        // that a process counts for
+	machine cputime.Ticks
 }
 
 // readCPU counts all sessions of the database for the consumer, except those of the publishers.
@@ -41,10 +40,11 @@ func (l *load) readCPU(tb testing.TB) cpuReading {
 	if err != nil {
 		tb.Fatal(err)
 	}
+	database := l.pool.Config().ConnConfig.Database
 	for _, pid := range sessions {
 		publishes := slices.ContainsFunc(l.publishers, func(c *pgx.Conn) bool { return int(c.PgConn().PID()) == pid })
 		switch {
-		case !isPostgres(pid):
+		case !cputime.IsSession(pid, database):
 		case publishes:
 			r.unit[pid] = publisherSessionCPU
 		default:
@@ -52,15 +52,15 @@ func (l *load) readCPU(tb testing.TB) cpuReading {
 		}
 	}
 	for pid := range r.unit {
-		r.used[pid] = timeOnCPU(pid)
+		r.used[pid] = cputime.Process(pid)
 	}
-	r.steal, r.all = machineTicks()
+	r.machine = cputime.Machine()
 	return r
 }
 
 // addCPU adds the CPU time between two readings, and the share of the machine that its host took.
 func (f figures) addCPU(before, after cpuReading, events int) {
-	if after.all <= before.all {
+	if after.machine.All <= before.machine.All {
 		return
 	}
 	for pid, used := range after.used {
@@ -71,30 +71,5 @@ func (f figures) addCPU(before, after cpuReading, events int) {
 		f["cpu-consuming"] = f[workerCPU] + sessions
 		f["cpu-publishing"] = f[publisherCPU] + f[publisherSessionCPU]
 	}
-	f["steal-%"] = 100 * (after.steal - before.steal) / (after.all - before.all)
-}
-
-func isPostgres(pid int) bool {
-	name, _ := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid))
-	return strings.HasPrefix(string(name), "postgres")
-}
-
-// timeOnCPU adds up the threads of a process: https://docs.kernel.org/scheduler/sched-stats.html.
-func timeOnCPU(pid int) (sum time.Duration) {
-	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", pid))
-	for _, file := range threads {
-		text, _ := os.ReadFile(file) // a thread that has just ended counts as 0
-		var nanoseconds int64
-		_, _ = fmt.Sscan(string(text), &nanoseconds)
-		sum += time.Duration(nanoseconds)
-	}
-	return sum
-}
-
-// machineTicks returns the ticks that the host gave to other machines, and all ticks: proc_stat(5).
-func machineTicks() (steal, all float64) {
-	stat, _ := os.ReadFile("/proc/stat")
-	var user, nice, system, idle, iowait, irq, softirq float64
-	_, _ = fmt.Sscanf(string(stat), "cpu %f %f %f %f %f %f %f %f", &user, &nice, &system, &idle, &iowait, &irq, &softirq, &steal)
-	return steal, user + nice + system + idle + iowait + irq + softirq + steal
+	f["steal-%"] = 100 * (after.machine.Steal - before.machine.Steal) / (after.machine.All - before.machine.All)
 }

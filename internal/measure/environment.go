@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/outbox/outbox/internal/measure/cputime"
 )
 
 // Fact is something that the figures depend on.
@@ -63,14 +65,8 @@ func machine() string {
 	return text
 }
 
-// machineTime returns the seconds that the average core has been busy, or 0 without Linux. The
-// file counts hundredths of a second: proc_stat(5).
-func machineTime() float64 {
-	stat, _ := os.ReadFile("/proc/stat")
-	var user, nice, system, idle, iowait, irq, softirq float64
-	_, _ = fmt.Sscanf(string(stat), "cpu %f %f %f %f %f %f %f", &user, &nice, &system, &idle, &iowait, &irq, &softirq)
-	return (user + nice + system + irq + softirq) / 100 / float64(runtime.NumCPU())
-}
+// machineTime returns the seconds that the average core has been busy, or 0 without Linux.
+func machineTime() float64 { return cputime.Machine().Busy / 100 / float64(runtime.NumCPU()) }
 
 // field returns the value of the first line "name: value".
 func field(text, name string) string {

@@ -4,17 +4,16 @@ package measure
 // the last release has.
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/internal/measure/cputime"
 	"github.com/outbox/outbox/migrations"
 )
 
@@ -115,13 +114,8 @@ func sessionTime(ctx context.Context, conn *pgx.Conn, after time.Time) (sum time
 		return 0, fmt.Errorf("list the worker's sessions: %w", err)
 	}
 	for _, pid := range pids {
-		// The title shows that the process is this session. The first number of schedstat is its
-		// CPU time in nanoseconds (Linux, Documentation/scheduler/sched-stats.rst).
-		title, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
-		stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/schedstat", pid))
-		var spent time.Duration
-		if _, err := fmt.Sscan(string(stat), &spent); err == nil && bytes.Contains(title, []byte(conn.Config().Database)) {
-			sum += spent
+		if cputime.IsSession(pid, conn.Config().Database) {
+			sum += cputime.Process(pid)
 		}
 	}
 	if sum == 0 {
