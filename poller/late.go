@@ -20,15 +20,17 @@ func (o *owner) takeLate(ctx context.Context, party []*reader, p fetch.Page, req
 	var ids []int64
 	for _, r := range party {
 		late := r.cursor.Late(p.Below)
-		if rows, _ := r.lanes.Room(); len(late) > max(0, min(o.cfg.MaxBatchSize, rows)) {
+		rows, _ := r.lanes.Room()
+		if len(late) > max(0, min(o.cfg.MaxBatchSize, rows)) {
 			r.goBack(late[0] - 1)
 			continue
 		}
 		ready, ids = append(ready, r), append(ids, late...)
 	}
-	if slices.Sort(ids); len(ids) == 0 {
+	if len(ids) == 0 {
 		return ready, 0, nil
 	}
+	slices.Sort(ids)
 	ids = slices.Compact(ids)
 	found, err := o.lateRows(ctx, p, req, ids)
 	if err != nil {
@@ -36,7 +38,9 @@ func (o *owner) takeLate(ctx context.Context, party []*reader, p fetch.Page, req
 	}
 	party, ready = ready, nil
 	for i, rows := range queue.ForEach(found, len(party)) {
-		if r := party[i]; o.offerLate(r, r.cursor.Late(ids), rows) {
+		r := party[i]
+		pageIsGood := o.offerLate(r, r.cursor.Late(ids), rows)
+		if pageIsGood {
 			ready = append(ready, r)
 		}
 	}
@@ -64,7 +68,8 @@ func (o *owner) offerLate(r *reader, late []int64, rows []*queue.Row) bool {
 	})
 	r.noteRetries(rows)
 	o.assign(r, rows)
-	if taken, _ := r.lanes.OfferPage(rows); taken < len(rows) {
+	taken, _ := r.lanes.OfferPage(rows)
+	if taken < len(rows) {
 		r.goBack(rows[taken].ID - 1)
 		return false
 	}

@@ -44,8 +44,8 @@ func (p *Poller) runRelay(ctx context.Context) {
 // poll, and replicas that find events so fast poll by themselves.
 const relayPause = 10 * time.Millisecond
 
-// relayAfterFetch has the others look too, while publishers may be silent. Under load a relay can be
-// left out, since the next fetch follows soon.
+// relayAfterFetch has the others look too, while publishers may be silent. Under load a relay can
+// be left out, since the next fetch follows soon.
 func (o *owner) relayAfterFetch(now time.Time) {
 	if o.gate.Closed() || o.pace.Open && now.Before(o.relayed.Add(relayPause)) {
 		return

@@ -46,7 +46,8 @@ func (o *owner) readSequence(ctx context.Context, party []*reader) error {
 			o.log.Warn().Int64("event_id", r.cursor.At()).Int64("sequence", q.LastValue).
 				Msg("ids_above_sequence: each fetch reads them anew; see \"Ids above the sequence\" in docs/operations.md")
 		}
-		if r.cursor.Sequence(q.LastValue, q.Holders) {
+		setBack := r.cursor.Sequence(q.LastValue, q.Holders)
+		if setBack {
 			r.behind = true
 		}
 		if slow := r.cursor.Slow(); len(slow) > 0 {

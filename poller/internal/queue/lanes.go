@@ -176,8 +176,8 @@ func (ls *Lanes) Covers(key Aggregate, id int64) bool {
 
 // Room returns how many rows and bytes may be fetched. While a handler slot is idle and no lane is
 // ready, what is queued behind other events must not stop fetching: the longest lanes give up their
-// tails. Each lane in a batch counts as a busy slot, or a quick batch handler would have most events
-// read twice.
+// tails. Each lane in a batch counts as a busy slot, or a quick batch handler would have most
+// events read twice.
 func (ls *Lanes) Room() (rows, bytes int) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()

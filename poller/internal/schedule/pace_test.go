@@ -81,12 +81,14 @@ func TestPace(t *testing.T) {
 		now := start
 		for range 500 { // five hundred looks of an event each
 			now = now.Add(l.KeepWithin / time.Duration(l.KeepAt+1))
-			if p.Fetched(now, 0, 1); !p.Open {
+			p.Fetched(now, 0, 1)
+			if !p.Open {
 				t.Fatalf("closed after %s", now.Sub(start))
 			}
 		}
 		for end := now.Add(2*l.KeepWithin + 2*l.Look); p.Open; now = now.Add(l.Look) {
-			if p.Fetched(now, 0, 0); now.After(end) {
+			p.Fetched(now, 0, 0)
+			if now.After(end) {
 				t.Fatal("open although nothing comes")
 			}
 		}
@@ -111,7 +113,8 @@ func TestPace(t *testing.T) {
 		rest := func() time.Duration { return p.look.Sub(start) }
 		last := time.Duration(0)
 		for range 20 {
-			if p.Fetched(start, 0, 0); rest() < last {
+			p.Fetched(start, 0, 0)
+			if rest() < last {
 				t.Fatalf("%s after %s", rest(), last)
 			}
 			last = rest()
@@ -123,7 +126,8 @@ func TestPace(t *testing.T) {
 			t.Errorf("after a change it looks in %s, want %s", rest(), l.Look)
 		}
 		p.Fetched(start, 0, 0)
-		if p.Fetched(start, 0, 1); rest() != l.Look {
+		p.Fetched(start, 0, 1)
+		if rest() != l.Look {
 			t.Errorf("after an event it looks in %s, want %s", rest(), l.Look)
 		}
 	})
