@@ -47,19 +47,20 @@ var errReplaced = errors.New("the database does not have some events any more th
 
 // checkMemory returns [errReplaced] unless the database of a new session has all events in flight.
 func (p *Poller) checkMemory(ctx context.Context, s *session.Session) error {
-	rows := p.memory().Flying()
-	if len(rows) == 0 {
-		return nil
+	for rows := range slices.Chunk(p.memory().Flying(), p.cfg.MaxBatchSize) {
+		var lost map[*queue.Row]settle.Loss
+		err := s.Ask(ctx, "look for the events in flight", func(ctx context.Context) (err error) {
+			lost, err = settle.FindLost(ctx, s.Queries, rows)
+			return err
+		})
+		if len(lost) > 0 || s.Refused(err) {
+			return errReplaced
+		}
+		if err != nil {
+			return err
+		}
 	}
-	var lost map[*queue.Row]settle.Loss
-	err := s.Ask(ctx, "look for the events in flight", func(ctx context.Context) (err error) {
-		lost, err = settle.FindLost(ctx, s.Queries, rows)
-		return err
-	})
-	if len(lost) > 0 || s.Refused(err) {
-		return errReplaced
-	}
-	return err
+	return nil
 }
 
 // replacePatience is how long handlers may take to return before their memory is replaced. The

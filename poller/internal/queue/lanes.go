@@ -52,6 +52,7 @@ type Lanes struct {
 	running     int       // handler slots in use
 	retrying    int       // of them, those that have a retry
 	joined      int       // events in the batch of another event's handler
+	unsettled   int       // see [Limits.Unsettled]
 	turn        int       // picks that both lists wanted
 	reloads     reloads
 	blocked     blocked
@@ -73,6 +74,9 @@ type Limits struct {
 	Rate        float64 // events a second; 0: any number
 	Now         func() time.Time
 	HoldBack    bool // a failed event holds back its aggregate (Ordering: PerAggregate)
+	// Unsettled is how many outcomes that write a row may wait for the settler. No handler starts
+	// beyond that, so that a stop can write them all in time. 0: any number.
+	Unsettled int
 }
 
 // PerLane returns how many events each of some lanes may queue: together half of the room that is
@@ -355,8 +359,14 @@ func (ls *Lanes) drop(r *Row) {
 }
 
 func (ls *Lanes) forget(r *Row) {
-	if ls.flight.end(r) && r.Owed && ls.limits.HoldBack {
+	if !ls.flight.end(r) {
+		return
+	}
+	if r.Owed && ls.limits.HoldBack {
 		r.lane.owed--
+	}
+	if r.costly {
+		ls.unsettled--
 	}
 }
 

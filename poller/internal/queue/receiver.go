@@ -20,7 +20,7 @@ func (ls *Lanes) Receiver() flow.Status {
 func (ls *Lanes) StartAt() (at time.Time) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	if !ls.paused && ls.fresh.len()+ls.retries.len() > 0 {
+	if !ls.stopped() && ls.fresh.len()+ls.retries.len() > 0 {
 		_, at = ls.flow.Permit(ls.now())
 	}
 	return at
@@ -103,7 +103,7 @@ func (ls *Lanes) park(now time.Time) {
 		return
 	}
 	for _, l := range ls.ready() {
-		if !above(1) {
+		if !above(1) || ls.stopped() {
 			return
 		}
 		head := l.queue[0]

@@ -62,6 +62,7 @@ type Row struct {
 	in      *Lanes   // that it was offered to
 	lane    *lane    // that it was put into
 	stale   bool     // it was read before an erasure
+	costly  bool     // its outcome counts against [Limits.Unsettled]
 	again   bool     // it became due while in flight, and is read once more
 }
 
@@ -164,6 +165,10 @@ type Outcome struct {
 func (o Outcome) HoldsLane() bool {
 	return o.Result.Kind != dispatch.Delivered || o.Row.State == Due || o.Row.Owed
 }
+
+// WritesRow reports whether the outcome changes an owed row, a receipt or the retry columns. That
+// costs the server far more than a mark.
+func (o Outcome) WritesRow() bool { return o.HoldsLane() || o.Result.Receipt }
 
 // Delivered is the result of most.
 var Delivered = &dispatch.Outcome{Kind: dispatch.Delivered}

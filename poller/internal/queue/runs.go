@@ -30,7 +30,7 @@ func (ls *Lanes) Gather(first *Row, most int, takes func(*Row) bool) []Run {
 // join hands out the head of a ready lane for a handler that is at work on first already, if it
 // fits. It takes no slot.
 func (ls *Lanes) join(first *Row, fits func(*Row) bool) *Row {
-	for !ls.paused && !ls.fresh.empty() {
+	for !ls.stopped() && !ls.fresh.empty() {
 		l := ls.fresh.pop()
 		l.ready = false
 		if r := l.queue[0]; ls.listFor(r) == &ls.fresh {
@@ -88,7 +88,7 @@ func (ls *Lanes) endEarly(r *Row) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	ls.flow.Ended(r.lane.call, r.facts(), Delivered, ls.now())
-	ls.toSettler(Outcome{Row: r, Result: Delivered})
+	ls.submit(Outcome{Row: r, Result: Delivered})
 }
 
 // Keep returns all but the first n events to the head of their lane; n is at least 1.

@@ -14,7 +14,7 @@ import (
 func (ls *Lanes) Startable() int {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	if ls.paused {
+	if ls.stopped() {
 		return 0
 	}
 	fresh, retries := min(ls.fresh.len(), ls.slotsFor(&ls.fresh)), min(ls.retries.len(), ls.slotsFor(&ls.retries))
@@ -29,6 +29,20 @@ func (ls *Lanes) Startable() int {
 	default:
 		return min(1, fresh+retries)
 	}
+}
+
+// stopped reports whether no handler may start, whatever the state of the receiver.
+func (ls *Lanes) stopped() bool {
+	return ls.paused || ls.limits.Unsettled > 0 && ls.unsettled >= ls.limits.Unsettled
+}
+
+// submit gives the outcome of a handler to the settler.
+func (ls *Lanes) submit(o Outcome) {
+	if o.WritesRow() {
+		o.Row.costly = true
+		ls.unsettled++
+	}
+	ls.toSettler(o)
 }
 
 // slotsFor returns how many more handlers may serve a ready list.
@@ -50,7 +64,7 @@ func (ls *Lanes) slotsFor(list *readyList) int {
 func (ls *Lanes) Next() *Row {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	if ls.paused {
+	if ls.stopped() {
 		return nil
 	}
 	now := ls.now()
@@ -108,7 +122,7 @@ func (ls *Lanes) End(o Outcome) (reload bool) {
 // record frees a row's slot, and gives its outcome to the settler.
 func (ls *Lanes) record(o Outcome) (reload bool) {
 	if o.Result.Kind != dispatch.Untouched {
-		ls.toSettler(o)
+		ls.submit(o)
 		return ls.takeBack(o.Row, o.Result.Kind == dispatch.Retry)
 	}
 	ls.takeBack(o.Row, false)

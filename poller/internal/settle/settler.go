@@ -1,7 +1,6 @@
 package settle
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,14 +12,15 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/lib/pagesize"
 	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
 // Settler writes outcomes. It batches by itself: while one write is under way outcomes pile up, and
-// the next takes them all, in id order. Where they come one after another it also waits for more:
-// a write of its own costs an event more than all else that the worker does for it. If the database
-// is away it keeps them and tries again, together with what has come meanwhile.
+// the next write takes as many as fit. Where they come one after another it also waits for more,
+// because a write of its own costs an event more than all else that the worker does for it. If the
+// database is unavailable it keeps the outcomes and tries again. After a timeout it writes fewer.
 //
 // It makes one write at a time. So the outcomes of an aggregate are committed in their order.
 type Settler struct {
@@ -28,11 +28,11 @@ type Settler struct {
 	settled func([]queue.Settlement)
 	log     zerolog.Logger
 	full    Batch
+	size    pagesize.Limit // of a write, by its cost
 	Condition
 
 	mu      sync.Mutex
-	pending []queue.Outcome
-	bytes   int             // of their payloads
+	pending pending
 	spare   []queue.Outcome // the last batch's, to be used again
 	writing int             // outcomes in the write that is under way
 	wake    chan struct{}
@@ -52,6 +52,9 @@ const (
 	gatherMost  = 80 * time.Millisecond
 )
 
+// fullBatches bounds the payloads of one write, which an audit copies, to so many full batches.
+const fullBatches = 8
+
 // maxSpare is how many outcomes a batch may hold that is kept to be used again.
 const maxSpare = 4096
 
@@ -67,21 +70,22 @@ func New(write func(context.Context, []queue.Outcome) ([]queue.Settlement, error
 func (s *Settler) Add(o queue.Outcome) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.pending = append(s.pending, o)
-	s.bytes += len(o.Row.Payload)
+	s.pending.add(o)
 	if o.HoldsLane() || s.isFull() {
 		pause.Signal(s.urgent)
 	}
 	pause.Signal(s.wake)
 }
 
-func (s *Settler) isFull() bool { return len(s.pending) >= s.full.Outcomes || s.bytes >= s.full.Bytes }
+func (s *Settler) isFull() bool {
+	return s.pending.outcomes >= s.full.Outcomes || s.pending.bytes >= s.full.Bytes
+}
 
 // Left returns how many outcomes are not written yet.
 func (s *Settler) Left() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return len(s.pending) + s.writing
+	return s.pending.outcomes + s.writing
 }
 
 // Run writes until ctx ends; drain, once closed, lets it return as soon as nothing is left.
@@ -116,7 +120,7 @@ func (s *Settler) gather(ctx context.Context, drain <-chan struct{}) {
 	}
 }
 
-// take returns everything that waits, in id order.
+// take returns the outcomes of the next write, in id order.
 func (s *Settler) take() []queue.Outcome {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -126,10 +130,14 @@ func (s *Settler) take() []queue.Outcome {
 		default:
 		}
 	}
-	batch, full := s.pending, s.isFull()
-	s.pending, s.bytes = s.spare, 0
+	full := s.isFull()
+	cost := s.size.Of(min(s.pending.cost, writeCost))
+	batch := s.pending.take(s.spare, cost, fullBatches*s.full.Bytes)
 	s.spare, s.writing = nil, len(batch)
-	slices.SortFunc(batch, func(a, b queue.Outcome) int { return cmp.Compare(a.Row.ID, b.Row.ID) })
+	if s.pending.outcomes > 0 { // the next write follows at once
+		pause.Signal(s.wake)
+		pause.Signal(s.urgent)
+	}
 	if len(batch) > 0 {
 		s.began, s.wait = time.Now(), nextWait(s.wait, batch, full)
 	}
@@ -146,11 +154,12 @@ func nextWait(last time.Duration, batch []queue.Outcome, full bool) time.Duratio
 	return min(max(gatherLeast, 2*last), gatherMost)
 }
 
-// keep ends the write of a batch, of which rest has to be written later.
-func (s *Settler) keep(batch, rest []queue.Outcome) {
+// keep ends the write of a batch, of which rest has to be written later because of err.
+func (s *Settler) keep(batch, rest []queue.Outcome, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.pending, s.writing = append(s.pending, rest...), 0
+	s.pending.putBack(rest, takesOthers(err))
+	s.writing = 0
 	if cap(batch) <= maxSpare {
 		clear(batch)
 		s.spare = batch[:0]
@@ -164,7 +173,8 @@ func (s *Settler) settle(ctx context.Context, batch []queue.Outcome) {
 		backoff.WithMaxInterval(3*time.Second), backoff.WithMaxElapsedTime(0))
 	for {
 		done, rest, err := s.attempt(ctx, batch)
-		s.keep(batch, rest)
+		s.size.Note(err)
+		s.keep(batch, rest, err)
 		if len(done) > 0 {
 			s.settled(done)
 		}

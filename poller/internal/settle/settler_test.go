@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -157,6 +158,9 @@ func (b *settlerBench) take(list []queue.Settlement) {
 	}
 }
 
+// left returns the outcomes that a settler has not written when it has ended.
+func (b *settlerBench) left() []queue.Outcome { return b.pending.take(nil, math.MaxInt, math.MaxInt) }
+
 func ids(batch []queue.Outcome) (list []int64) {
 	for _, o := range batch {
 		list = append(list, o.Row.ID)
@@ -232,7 +236,7 @@ func TestSettlerSettlesEveryOutcomeOnce(t *testing.T) {
 			if b.Left() != events-len(b.results) {
 				t.Errorf("%d are left of %d, %d are settled", b.Left(), events, len(b.results))
 			}
-			for _, o := range b.pending {
+			for _, o := range b.left() {
 				if _, settled := b.results[o.Row.ID]; settled || o.Result.Kind != b.added[o.Row.ID].Result.Kind {
 					t.Errorf("left is %+v, added was %+v, settled: %t", o.Result, b.added[o.Row.ID].Result, settled)
 				}
@@ -424,7 +428,7 @@ func TestSettler(t *testing.T) {
 		time.Sleep(time.Second)
 		synctest.Wait()
 		b.end()
-		left := ids(b.pending)
+		left := ids(b.left())
 		slices.Sort(left)
 		if !slices.Equal(left, []int64{1, 2, 3, 4, 5}) || len(b.results) != 0 {
 			t.Errorf("left %v, settled %v", left, slices.Collect(maps.Keys(b.results)))

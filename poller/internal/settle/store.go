@@ -94,14 +94,18 @@ func (st *Store) Settle(ctx context.Context, batch []queue.Outcome) (done []queu
 		return nil, fmt.Errorf("look for locked events: %w", err)
 	}
 	st.locked = len(locked) > 0
-	free := slices.DeleteFunc(slices.Clone(batch), func(o queue.Outcome) bool { return slices.Contains(locked, o.Row.ID) })
+	slices.Sort(locked)
+	free := slices.DeleteFunc(slices.Clone(batch), func(o queue.Outcome) bool {
+		_, isLocked := slices.BinarySearch(locked, o.Row.ID)
+		return isLocked
+	})
 	if len(free) > 0 {
 		if done, err = st.write(ctx, free); err != nil {
 			return nil, err
 		}
 	}
 	if st.locked {
-		which := fmt.Sprintf("event %d", slices.Min(locked))
+		which := fmt.Sprintf("event %d", locked[0])
 		if others := len(locked) - 1; others > 0 {
 			which += fmt.Sprintf(" and %d more", others)
 		}

@@ -1,0 +1,56 @@
+package pagesize
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+
+	"github.com/jackc/pgx/v5/pgconn"
+)
+
+func TestOnlyTimeoutsShrinkAPage(t *testing.T) {
+	t.Parallel()
+	for err, want := range map[error]int{
+		nil:                              1000,
+		errors.New("connection refused"): 1000,
+		&pgconn.PgError{Code: "55P03"}:   1000,
+		&pgconn.PgError{Code: "57014"}:   250,
+		fmt.Errorf("write: %w", context.DeadlineExceeded): 250,
+	} {
+		var limit Limit
+		limit.Of(1000)
+		shrunk := limit.Note(err)
+		if got := limit.Of(1000); got != want || shrunk != (want < 1000) {
+			t.Errorf("after %v the page has %d rows, want %d; shrunk: %t", err, got, want, shrunk)
+		}
+	}
+}
+
+// A server that manages 30 rows in time gets most pages through. When it has recovered, the pages
+// return to their full size.
+func TestPagesFollowTheServer(t *testing.T) {
+	t.Parallel()
+	var limit Limit
+	run := func(pages, manages int) (timeouts, last int) {
+		for range pages {
+			var err error
+			last = limit.Of(10_000)
+			if last > manages {
+				err = context.DeadlineExceeded
+				timeouts++
+			}
+			limit.Note(err)
+		}
+		return timeouts, last
+	}
+	if timeouts, _ := run(1000, 30); timeouts > 50 {
+		t.Errorf("%d of 1,000 pages have timed out", timeouts)
+	}
+	if _, last := run(100, 0); last != 1 {
+		t.Errorf("in an outage the page has %d rows", last)
+	}
+	if _, last := run(250, 10_000); last != 10_000 {
+		t.Errorf("after the outage the page has %d rows", last)
+	}
+}
