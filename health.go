@@ -47,10 +47,10 @@ type Health struct {
 	// counts those that a handler works on or that wait for its connection, and Unsettled those
 	// that only wait for the write.
 	InFlight, Handling, Unsettled int
-	// LastSweep is when this owner last finished a walk over all unpublished events; zero before
-	// that, and on a standby.
+	// LastSweep is when this owner's sweep last got through the events that a subscriber has yet to
+	// get; zero before that, and on a standby.
 	LastSweep time.Time
-	// OldestPending is the age, at LastSweep, of the oldest event that could have been delivered.
+	// OldestPending is the age of the oldest event in flight. It is updated each second.
 	OldestPending time.Duration
 	// Rescues counts events that only the sweep found. It should stay 0: see "Rescued events" in
 	// docs/operations.md.

@@ -12,6 +12,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/pagesize"
 	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/internal/lib/pgnames"
 )
@@ -32,7 +33,7 @@ type ArchiveOptions struct {
 	Retention time.Duration // how long published events are kept; 0: 30 days
 	BatchSize int           // rows per transaction; 0: 1,000
 	Pause     time.Duration // between two transactions; 0: 100 ms, negative: none
-	Timeout   time.Duration // for one statement; 0: 30 s
+	Timeout   time.Duration // for one statement, which is then tried with fewer rows; 0: 30 s
 	Copy      CopyFunc      // copies the events before they are deleted; nil: no copy
 	Allow     AllowFunc     // chooses which of them may be deleted; nil: all
 	DryRun    bool          // count, and delete nothing
@@ -116,6 +117,10 @@ func Archive(ctx context.Context, db DB, o ArchiveOptions) (archived Archived, e
 		n, err := w.step(ctx, db, o)
 		archived.Events += n.Events
 		archived.Withheld += n.Withheld
+		smaller := w.size.Note(err)
+		if smaller && ctx.Err() == nil {
+			continue
+		}
 		if err != nil {
 			return archived, err
 		}
@@ -130,6 +135,7 @@ func Archive(ctx context.Context, db DB, o ArchiveOptions) (archived Archived, e
 // walk is the position of an archive.
 type walk struct {
 	after int64
+	size  pagesize.Limit
 	young int  // batches in a row that were too young
 	rests bool // it deleted something, so it pauses before the next batch
 	done  bool
@@ -139,6 +145,7 @@ type walk struct {
 // before it reads anything: so it keeps the archive's lock during the pause.
 func (w *walk) step(ctx context.Context, db DB, o ArchiveOptions) (n Archived, err error) {
 	var found eventsdb.ArchiveRangeRow
+	size := w.size.Of(o.BatchSize)
 	err = within(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) error {
 		may, err := q.TryArchive(ctx, eventsdb.TryArchiveParams{OnlyLook: o.DryRun, TimeoutMs: o.Timeout.Milliseconds(), LockKey: pgnames.ArchiveLock})
 		if err != nil {
@@ -153,7 +160,7 @@ func (w *walk) step(ctx context.Context, db DB, o ArchiveOptions) (n Archived, e
 			}
 		}
 		found, err = q.ArchiveRange(ctx, eventsdb.ArchiveRangeParams{
-			OnlyLook: o.DryRun, After: w.after, RetentionUs: o.Retention.Microseconds(), PageSize: int64(o.BatchSize),
+			OnlyLook: o.DryRun, After: w.after, RetentionUs: o.Retention.Microseconds(), PageSize: int64(size),
 		})
 		if err != nil || len(found.Expired) == 0 {
 			return err
@@ -164,7 +171,7 @@ func (w *walk) step(ctx context.Context, db DB, o ArchiveOptions) (n Archived, e
 	if err != nil {
 		return Archived{}, err
 	}
-	w.took(found, o.BatchSize)
+	w.took(found, size)
 	return n, nil
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/lib/pgnames"
 	"github.com/outbox/outbox/internal/lib/pgsession"
+	registration "github.com/outbox/outbox/internal/lib/roster"
 )
 
 // Errors of [RenameGroup] and [ForgetGroup].
@@ -133,7 +134,8 @@ func nameGroup(ctx context.Context, q *eventsdb.Queries, subscribers []string, n
 	return withPeriods(ctx, q, func() error {
 		for _, subscriber := range subscribers {
 			// Without an unnamed group all of them count as adopted, so no time is needed.
-			err := q.PassDeadLetters(ctx, eventsdb.PassDeadLettersParams{Subscriber: subscriber, Patterns: []string{"%"}})
+			all := eventsdb.PassDeadLettersParams{Subscriber: subscriber, Patterns: []string{"%"}}
+			err := registration.PassDeadLetters(ctx, q, all, func() int64 { return batchSize })
 			if err != nil {
 				return err
 			}

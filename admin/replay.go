@@ -45,7 +45,11 @@ func ReplayWithProgress(ctx context.Context, db DB, subscriber string, o ReplayO
 	if err := knownSubscriber(ctx, q, subscriber); err != nil {
 		return done, err
 	}
-	first, err := q.FirstSince(ctx, eventsdb.FirstSinceParams{Since: pgtype.Timestamptz{Time: o.Since, Valid: true}, Subscriber: subscriber})
+	var first []eventsdb.FirstSinceRow
+	err = withRoster(ctx, db, func(r *roster) (err error) {
+		first, err = r.q.FirstSince(ctx, eventsdb.FirstSinceParams{Since: pgtype.Timestamptz{Time: o.Since, Valid: true}, Subscriber: subscriber})
+		return err
+	})
 	if err != nil {
 		return done, err
 	}

@@ -30,6 +30,8 @@ type roster struct {
 type member struct {
 	eventsdb.KnownSubscribersRow
 	missing bool // its group runs without it, or did so last
+	// checkpoint has the ids at which it can have unread events, in rising order; nil: all.
+	checkpoint []span
 }
 
 // withRoster runs do in one snapshot, so that an event that moves on meanwhile is in one state. It
@@ -75,7 +77,10 @@ func readRoster(ctx context.Context, q *eventsdb.Queries) (*roster, error) {
 		if row.Served && row.MissingSince.Valid && row.GroupName == "" { // back in such a worker, which sets no bits
 			row.Since.InfinityModifier = pgtype.Infinity
 		}
-		r.members = append(r.members, &member{row, row.Registered && !row.Served && (row.MissingSince.Valid || runs[row.GroupName])})
+		r.members = append(r.members, &member{
+			KnownSubscribersRow: row,
+			missing:             row.Registered && !row.Served && (row.MissingSince.Valid || runs[row.GroupName]),
+		})
 	}
 	return r, nil
 }

@@ -163,6 +163,12 @@ func (r *roster) sources(ctx context.Context, f Filter) ([]source, error) {
 	sources := []source{r.owed(f), onward}
 	if f.Subscriber == "" {
 		sources, members = append(sources, r.rows(f, Unpublished)), slices.DeleteFunc(members, (*member).former)
+	} else if slices.ContainsFunc(members, (*member).obeysRow) {
+		retrying, err := r.q.RowsInRetry(ctx, ProblemsAtMost)
+		if err != nil {
+			return nil, err
+		}
+		sources = append(sources, r.rows(f, Dead), r.among(f, retrying))
 	}
 	cohorts, err := r.cohorts(ctx, members)
 	for _, c := range cohorts {

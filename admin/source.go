@@ -138,13 +138,18 @@ type cohort struct {
 	first int64 // no lower id is searched
 }
 
-// cohorts returns searches that together find the unread events of some subscribers.
+// cohorts returns searches that together find the unread events of some subscribers. They leave out
+// the failures in the events' own rows, which can lie outside of a checkpoint.
 func (r *roster) cohorts(ctx context.Context, members []*member) (all []cohort, err error) {
+	err = r.readCheckpoints(ctx)
+	if err != nil {
+		return nil, err
+	}
 	unpublished, always := cohort{state: Unpublished, first: math.MinInt64}, cohort{state: All, first: math.MinInt64}
 	for _, m := range members {
 		switch {
 		case !m.Registered:
-		case m.Since.InfinityModifier == pgtype.NegativeInfinity:
+		case m.Since.InfinityModifier == pgtype.NegativeInfinity, m.GroupName != "" && m.checkpoint != nil:
 			always.names = append(always.names, m.Name)
 		case m.Since.InfinityModifier == pgtype.Finite:
 			first, err := r.firstSince(ctx, m.Since)
@@ -186,8 +191,9 @@ const blocksAtOnce = 512
 func (r *roster) unread(f Filter, c cohort) source {
 	f.State = c.state
 	return source(func(ctx context.Context, s span, most int64) (ids []int64, rest span, err error) {
+		ranges := r.searched(c, s.newest)
 		for !s.empty() {
-			next, err := r.look(ctx, Filter{State: c.state}, []span{s}, 1)
+			next, err := r.look(ctx, Filter{State: c.state}, s.within(ranges), 1)
 			if err != nil || next.Looked == 0 {
 				return ids, nowhere, err
 			}
@@ -196,7 +202,15 @@ func (r *roster) unread(f Filter, c cohort) source {
 			if err != nil {
 				return nil, nowhere, err
 			}
-			found, err := r.look(ctx, f, window.without(marks), most)
+			blocks := make(map[int64]bitmap, len(marks))
+			for _, m := range marks {
+				blocks[m.Block] = m.Bits.Bytes
+			}
+			var unmarked []span
+			for _, part := range window.within(ranges) {
+				unmarked = append(unmarked, part.without(blocks)...)
+			}
+			found, err := r.look(ctx, f, unmarked, most)
 			if ids, most = append(ids, found.Ids...), most-found.Looked; err != nil || most == 0 {
 				return ids, s.past(found.LastID), err
 			}
@@ -218,11 +232,7 @@ func (s span) window(id int64) (window span, end int64) {
 }
 
 // without returns the parts of a span whose bits are not set, in the order of reading.
-func (s span) without(marks []eventsdb.CommonMarksRow) (parts []span) {
-	blocks := make(map[int64]bitmap, len(marks))
-	for _, m := range marks {
-		blocks[m.Block] = m.Bits.Bytes
-	}
+func (s span) without(blocks map[int64]bitmap) (parts []span) {
 	add := func(first, last int64) {
 		switch part, n := (span{max(first, s.first), min(last, s.last), s.newest}), len(parts); {
 		case part.empty():

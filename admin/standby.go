@@ -66,8 +66,11 @@ func awaitedIn(ctx context.Context, q *eventsdb.Queries, group string) ([]Awaite
 	return list, nil
 }
 
-// awaitedPages is how many pages of events are looked at for one subscriber.
-const awaitedPages = 5
+// So many pages of so many events are looked at for one subscriber.
+const (
+	awaitedPages    = 5
+	awaitedPageSize = 10_000
+)
 
 // countAwaited sums up the periods of one subscriber. A period that has ended counts only if events
 // were skipped in it.
@@ -82,7 +85,7 @@ func countAwaited(ctx context.Context, q *eventsdb.Queries, list []periods.Perio
 		var events int64
 		search := periods.NewSearch()
 		for !search.Done && pagesLeft > 0 {
-			ids, err := search.Next(ctx, q, period, waiting)
+			ids, err := search.Next(ctx, q, period, waiting, awaitedPageSize)
 			if err != nil {
 				return awaited, err
 			}

@@ -36,12 +36,12 @@ func TestReaderPlans(t *testing.T) {
 				Subscriber: name, Named: true, Patterns: all, HoldBack: true, PerLane: 17,
 				AggregateTypes: slices.Repeat([]string{"order"}, 10), AggregateIds: uuids(10), FromIds: make([]int64, 10),
 			}))
-		}, []string{"outbox_aggregate_idx", "outbox_owed_aggregate_idx", "outbox_mark_pkey"}, 700},
-		{"SweepSlice", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-			return ignored(q.SweepSlice(ctx, eventsdb.SweepSliceParams{Subscriber: name, Named: true, HoldBack: true, FromID: 1, UpTo: 30_050}))
-		}, []string{"outbox_pkey", "outbox_owed_aggregate_idx"}, 300},
+		}, []string{"outbox_aggregate_idx", "outbox_owed_aggregate_idx", "outbox_mark_pkey", "outbox_subscriber_pkey"}, 700},
+		{"Sweep", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.Sweep(ctx, eventsdb.SweepParams{Subscriber: name, Named: true, HoldBack: true, AfterIds: []int64{29_950, 0, 0}, UpTo: 30_050, Most: 100}))
+		}, []string{"outbox_pkey", "outbox_owed_aggregate_idx"}, 500},
 		{"ReaderStates", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-			return ignored(q.ReaderStates(ctx, eventsdb.ReaderStatesParams{Names: names}))
+			return ignored(q.ReaderStates(ctx, eventsdb.ReaderStatesParams{Names: names, Named: true}))
 		}, []string{"outbox_subscriber_pkey", "outbox_owed_due_idx", "outbox_owed_onward_idx"}, 50},
 		{"Settle", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return ignored(q.Settle(ctx, eventsdb.SettleParams{
@@ -52,7 +52,7 @@ func TestReaderPlans(t *testing.T) {
 	}
 	replanned := []question{ // see ForgetPlans
 		{"ExpandOnward", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-			return ignored(q.ExpandOnward(ctx, eventsdb.ExpandOnwardParams{Subscriber: name}))
+			return ignored(q.ExpandOnward(ctx, eventsdb.ExpandOnwardParams{Subscriber: name, Most: 10_000}))
 		}, []string{"outbox_subscriber_pkey", "outbox_owed_onward_idx", "outbox_owed_pkey", "outbox_aggregate_idx", "outbox_pkey", "outbox_mark_pkey"}, 0},
 		{"Walk", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return ignored(q.Walk(ctx, eventsdb.WalkParams{Subscriber: "shop/new", Patterns: all, PageSize: 100}))

@@ -97,9 +97,6 @@ var ofOwner = []question{
 	{"FetchNew", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.FetchNew(ctx, eventsdb.FetchNewParams{Cursor: pending + 99, RowBytes: 1 << 20, PageSize: 50}))
 	}, []string{"outbox_unpublished_idx"}, 100},
-	{"FetchNewAlone", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-		return ignored(q.FetchNewAlone(ctx, eventsdb.FetchNewAloneParams{Cursor: pending + 99, RowBytes: 1 << 20, PageSize: 50}))
-	}, []string{"outbox_unpublished_idx"}, 100},
 	{"FetchNewAndLate", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.FetchNewAndLate(ctx, eventsdb.FetchNewAndLateParams{LateIds: ids(pending, 20), Cursor: pending + 99, RowBytes: 1 << 20, PageSize: 50}))
 	}, []string{"outbox_unpublished_idx", "outbox_pkey"}, 200},
@@ -124,18 +121,15 @@ var ofOwner = []question{
 			HoldBack: true, MaxBytes: 1 << 20, PerLane: 17,
 			AggregateTypes: slices.Repeat([]string{"order"}, 10), AggregateIds: uuids(10), FromIds: ids(pending, 10),
 		}))
-	}, []string{"outbox_aggregate_idx", "outbox_retry_aggregate_idx", "outbox_owed_aggregate_idx", "outbox_mark_pkey"}, 1500},
+	}, []string{"outbox_aggregate_idx", "outbox_retry_aggregate_idx", "outbox_owed_aggregate_idx", "outbox_mark_pkey", "outbox_subscriber_pkey"}, 1500},
 	{"FetchDue", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.FetchDue(ctx, eventsdb.FetchDueParams{
 			AfterTime: pgtype.Timestamptz{InfinityModifier: pgtype.NegativeInfinity, Valid: true}, PageSize: 100,
 		}))
 	}, []string{"outbox_retry_due_idx", "outbox_owed_due_idx"}, 800},
-	{"SweepReach", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-		return ignored(q.SweepReach(ctx, eventsdb.SweepReachParams{FromID: 1, UpTo: end, Most: 50}))
-	}, []string{"outbox_unpublished_idx"}, 100},
-	{"SweepSlice", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-		return ignored(q.SweepSlice(ctx, eventsdb.SweepSliceParams{FromID: 1, UpTo: pending + 100, HoldBack: true}))
-	}, []string{"outbox_retry_aggregate_idx", "outbox_owed_aggregate_idx", "outbox_unpublished_idx"}, 700},
+	{"Sweep", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+		return ignored(q.Sweep(ctx, eventsdb.SweepParams{AfterIds: []int64{0, 0, 0}, UpTo: end, Most: 50, HoldBack: true}))
+	}, []string{"outbox_retry_aggregate_idx", "outbox_owed_aggregate_idx", "outbox_mark_pkey", "outbox_pkey"}, 900},
 	{"ReadSequence", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.ReadSequence(ctx, sequence))
 	}, nil, 40},

@@ -304,21 +304,11 @@ func TestStrangeTimes(t *testing.T) {
 	for i, at := range times {
 		add(t, d.Pool, byte(i), "occurred_at = '"+at+"'")
 	}
-	ordinary := add(t, d.Pool, 9, isPending)
+	add(t, d.Pool, 9, isPending)
 
 	_, rows := fetchPage(t, d.Pool, nil)
 	if len(rows) != len(times)+1 || rows[0].OccurredAt.InfinityModifier != pgtype.Infinity || rows[1].OccurredAt.InfinityModifier != pgtype.NegativeInfinity {
 		t.Errorf("page: %+v", rows)
-	}
-	swept, err := queries.SweepSlice(t.Context(), eventsdb.SweepSliceParams{UpTo: ordinary, HoldBack: true})
-	if err != nil || len(swept) != len(times)+1 {
-		t.Fatalf("sweep: %+v, %v", swept, err)
-	}
-	century := float64(100 * 365.25 * 24 * time.Hour / time.Microsecond)
-	for i, want := range []float64{0, 0, century, 0} {
-		if swept[i].AgeUs != want {
-			t.Errorf("age of an event of %s: %g µs, want %g", times[i], swept[i].AgeUs, want)
-		}
 	}
 	reloaded, err := queries.ReloadLanes(t.Context(), eventsdb.ReloadLanesParams{
 		MaxBytes: 1 << 20, PerLane: 10, AggregateTypes: []string{"order"}, AggregateIds: []uuid.UUID{{0}}, FromIds: []int64{1},
@@ -365,7 +355,7 @@ func TestReloadLanes(t *testing.T) {
 	}
 
 	t.Run("returns what is unpublished, lane by lane and in id order", func(t *testing.T) {
-		rows := reload(t, nil)
+		rows := reload(t, func(p *eventsdb.ReloadLanesParams) { p.HoldBack = false })
 		equal(t, "ids", ids(rows), []int64{waiting, held, dead, due, behind})
 		var lanes, states []int32
 		for _, r := range rows {
@@ -373,6 +363,10 @@ func TestReloadLanes(t *testing.T) {
 		}
 		equal(t, "lanes", lanes, []int32{1, 1, 2, 2, 2})
 		equal(t, "states", states, []int32{2, 0, 3, 1, 0})
+	})
+
+	t.Run("ends a lane with its first blocker", func(t *testing.T) {
+		equal(t, "ids", ids(reload(t, nil)), []int64{waiting, dead, due})
 	})
 
 	t.Run("leaves out the payload of what cannot be handled now", func(t *testing.T) {
@@ -390,8 +384,8 @@ func TestReloadLanes(t *testing.T) {
 			want     []bool
 			holdBack bool
 		}{
-			{"from the start", 1, 1, []bool{false, false, false, false, false}, true},
-			{"behind a dead letter", due, waiting, []bool{false, false, false, false}, true},
+			{"from the start", 1, 1, []bool{false, false, false}, true},
+			{"behind a dead letter", due, waiting, []bool{false, false}, true},
 			{"behind a due and behind a waiting event", behind, held, []bool{true, true}, true},
 			{"the same without holding back", behind, held, []bool{false, false}, false},
 		} {
@@ -446,7 +440,7 @@ func TestReloadLanes(t *testing.T) {
 	})
 
 	t.Run("returns so many rows a lane", func(t *testing.T) {
-		equal(t, "ids", ids(reload(t, func(p *eventsdb.ReloadLanesParams) { p.PerLane = 2 })), []int64{waiting, held, dead, due})
+		equal(t, "ids", ids(reload(t, func(p *eventsdb.ReloadLanesParams) { p.PerLane, p.HoldBack = 2, false })), []int64{waiting, held, dead, due})
 	})
 
 	t.Run("returns so many bytes a lane, and always one event", func(t *testing.T) {
@@ -528,64 +522,6 @@ func TestFetchDue(t *testing.T) {
 
 // patience is how long a test may take to come from one statement to the next.
 const patience = time.Minute
-
-func TestSweepSlice(t *testing.T) {
-	t.Parallel()
-	d := pgtest.Database(t)
-	pending := add(t, d.Pool, 1, "occurred_at = now() - interval '1 hour'")
-	due := add(t, d.Pool, 2, isDue)
-	behindDue := add(t, d.Pool, 2, isPending)
-	waiting := add(t, d.Pool, 3, isWaiting)
-	behindWaiting := add(t, d.Pool, 3, isPending)
-	add(t, d.Pool, 4, isDead)
-	behindDead := add(t, d.Pool, 4, isPending)
-	add(t, d.Pool, 5, isPublished)
-	sweep := func(after, upTo int64, holdBack bool) (ids []int64) {
-		t.Helper()
-		rows := must(eventsdb.New(d.Pool).SweepSlice(t.Context(), eventsdb.SweepSliceParams{FromID: cmp.Or(after, math.MinInt64) + 1, UpTo: upTo, HoldBack: holdBack}))(t)
-		for _, r := range rows {
-			ids = append(ids, r.ID)
-			if hour := float64(time.Hour.Microseconds()); r.ID == pending && (r.AgeUs < hour || r.AgeUs > hour+float64(patience.Microseconds())) {
-				t.Errorf("age %g µs, want an hour", r.AgeUs)
-			}
-			if r.Retry != (r.ID == due) {
-				t.Errorf("event %d: a retry: %t", r.ID, r.Retry)
-			}
-		}
-		return ids
-	}
-	add(t, d.Pool, 6, "id = -1") // chosen by hand
-	equal(t, "what could be handled now", sweep(0, math.MaxInt64, true), []int64{-1, pending, due, behindDead})
-	equal(t, "what could be handled now, without holding back", sweep(0, math.MaxInt64, false), []int64{-1, pending, due, behindDue, behindWaiting, behindDead})
-	equal(t, "up to nothing", sweep(0, 0, true), []int64{-1})
-	equal(t, "after the first, up to the second", sweep(pending, due, true), []int64{due})
-	equal(t, "of a range without any", sweep(due, waiting, true), nil)
-}
-
-func TestSweepReach(t *testing.T) {
-	t.Parallel()
-	d := pgtest.Database(t)
-	add(t, d.Pool, 1, "id = -1") // chosen by hand: it belongs to the first slice, which begins at 0
-	add(t, d.Pool, 1, "id = -2")
-	first := add(t, d.Pool, 1, isPending)
-	add(t, d.Pool, 1, isPublished)
-	second, third := add(t, d.Pool, 1, isDead), add(t, d.Pool, 1, isDue)
-	for _, c := range []struct{ after, upTo, most, want int64 }{
-		{0, 1000, 1, first},
-		{0, 1000, 2, second},
-		{0, 1000, 3, third},
-		{0, 1000, 4, 1000},
-		{0, second, 3, second},
-		{first, 1000, 2, third},
-		{third, 1000, 1, 1000},
-		{0, 0, 1, 0},
-	} {
-		p := eventsdb.SweepReachParams{FromID: c.after + 1, UpTo: c.upTo, Most: c.most}
-		if got := must(eventsdb.New(d.Pool).SweepReach(t.Context(), p))(t); got != c.want {
-			t.Errorf("%+v: %d, want %d", p, got, c.want)
-		}
-	}
-}
 
 func TestMarkPublishedBatch(t *testing.T) {
 	t.Parallel()

@@ -165,7 +165,7 @@ func TestRoles(t *testing.T) {
 		}
 		viewer := as(t, server, database, "outbox_viewer", "")
 		equal(t, "cancelled", must(admin.CancelScheduled(ctx, operator, "a", "b", "c"))(t), []string{"c"})
-		if listed, batch := must(admin.ListScheduled(ctx, viewer, admin.ScheduledFilter{}))(t), must(queries.MoveDue(ctx))(t); len(listed) != 1 || batch.Moved != 1 {
+		if listed, batch := must(admin.ListScheduled(ctx, viewer, admin.ScheduledFilter{}))(t), must(queries.MoveDue(ctx, 1000))(t); len(listed) != 1 || batch.Moved != 1 {
 			t.Errorf("listed %v, moved %d", listed, batch.Moved)
 		}
 		denied(t, publisher, "SELECT payload FROM events.outbox_scheduled")

@@ -89,14 +89,15 @@ func TestGroupStartsSince(t *testing.T) {
 	now := p.start(outbox.Config{Group: "now"}, "now")
 	p.wait(t, "now", 10)
 	p.stop(now)
-	if log := now.log.String(); !strings.Contains(log, "subscriber_preparing") {
-		t.Errorf("the log shows no progress:\n%s", log)
-	}
 	for i, days := range []int{2, 30} { // only the first start counts
 		past := p.start(outbox.Config{Group: "past", Since: time.Now().AddDate(0, 0, -days)}, "past")
 		p.publish(1)
 		p.wait(t, "past", 101+i)
 		p.stop(past)
+		log := past.log.String()
+		if i == 0 && !strings.Contains(log, "subscriber_preparing") {
+			t.Errorf("the log shows no progress:\n%s", log)
+		}
 	}
 	p.exactly("now", 10)
 	p.exactly("past", 102)

@@ -34,7 +34,7 @@ func TestTriggersOfGroups(t *testing.T) {
 	db := pgtest.Database(t)
 	exec(t, db, searchHasTwo)
 	const (
-		deleteAll = "; DELETE FROM events.outbox"
+		deleteAll = "; SET CONSTRAINTS ALL IMMEDIATE; DELETE FROM events.outbox" // as if it committed
 		set       = "UPDATE events.outbox_subscriber SET "
 		owed      = "SELECT ARRAY(SELECT concat_ws(':', outbox_id, onward, retry_count) FROM events.outbox_owed)::text"
 	)

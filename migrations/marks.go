@@ -63,7 +63,10 @@ func (r *repairer) repairMarks(ctx context.Context) error {
 	if err := r.forgetOrphanedMarks(ctx); err != nil {
 		return err
 	}
-	return r.distrustMarks(ctx)
+	if err := r.distrustMarks(ctx); err != nil {
+		return err
+	}
+	return r.run(ctx, eventsdb.ForgetCheckpoints)
 }
 
 // marksRewound reports whether the sequence has yet to give out an id that has a bit.

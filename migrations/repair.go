@@ -165,6 +165,9 @@ func (r *repairer) repair(ctx context.Context, d schema.Difference) error {
 				return err
 			}
 		}
+		if strings.HasPrefix(want.Definition, "CREATE CONSTRAINT ") { // such a trigger cannot be replaced
+			return r.run(ctx, "DROP TRIGGER IF EXISTS "+name+" ON events."+quoted(want.Relation)+"; "+want.Definition)
+		}
 		return r.run(ctx, strings.Replace(want.Definition, "CREATE ", "CREATE OR REPLACE ", 1))
 	case schema.KindPrimaryKey:
 		index, err := r.createIndex(ctx, want.Relation, want.Name, strings.Replace(want.Definition, "PRIMARY KEY", "UNIQUE btree", 1))
@@ -296,7 +299,8 @@ func (r *repairer) repairSequence(ctx context.Context) error {
 	if !sequence.Owned {
 		steps += "ALTER SEQUENCE " + name + " OWNED BY events.outbox.id;"
 	}
-	return r.run(ctx, steps+fmt.Sprintf("SELECT setval(%s, %d) FROM %s WHERE %s < %[2]d", literal, highest, name, lastValue))
+	steps += fmt.Sprintf("SELECT setval(%s, %d) FROM %s WHERE %s < %[2]d;", literal, highest, name, lastValue)
+	return r.run(ctx, steps+eventsdb.ForgetCheckpoints) // new events may have got old ids meanwhile
 }
 
 // createIndex builds an index concurrently and returns its name. The name gets a number if an index

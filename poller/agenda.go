@@ -59,7 +59,11 @@ func (o *owner) choose() (work func(context.Context) error, next time.Time) {
 	}
 	r := a.reader[t]
 	r.served[t] = o.turns.Now
-	return func(ctx context.Context) error { return readerTasks[t](o, ctx, r) }, a.next
+	return func(ctx context.Context) error {
+		err := readerTasks[t](o, ctx, r)
+		o.sizes[t].Note(err)
+		return err
+	}, a.next
 }
 
 var readerTasks = [schedule.Tasks]func(*owner, context.Context, *reader) error{
@@ -108,7 +112,7 @@ func (o *owner) plan(a *agenda, r *reader, fetchAt time.Time) (fetches bool) {
 		a.add(schedule.Preparing, r, r.prepareAt)
 	}
 	if o.sweeping == nil || o.sweeping == r {
-		a.add(schedule.Sweeping, r, o.sweep.Next)
+		a.add(schedule.Sweeping, r, o.sweepAt)
 	}
 	return fetches
 }
@@ -116,4 +120,16 @@ func (o *owner) plan(a *agenda, r *reader, fetchAt time.Time) (fetches bool) {
 // nextFetch returns when all readers are to fetch, and why.
 func (o *owner) nextFetch(now time.Time) (time.Time, schedule.Reason) {
 	return o.pace.Next(now, schedule.Signs{Woken: o.woken, Listening: o.cfg.Listening(), Announced: o.gate.Closed()})
+}
+
+// sharedPage is how many owed rows a statement writes or reads in a program with several
+// subscribers. The others' fetches wait for that statement, which takes about 3 ms.
+const sharedPage = 100
+
+// pageOf returns the page size of a task that works through a replay or a walk, at most rows.
+func (o *owner) pageOf(t schedule.Task, rows, shared int) int {
+	if len(o.readers) > 1 {
+		rows = min(rows, shared)
+	}
+	return o.sizes[t].Of(rows)
 }

@@ -156,7 +156,7 @@ func (c *cluster) finish() {
 		idle := true
 		for _, w := range c.worlds {
 			if !silently {
-				w.loop.sweep.Next = time.Now().Add(time.Hour)
+				w.loop.sweepAt = time.Now().Add(time.Hour)
 			}
 			w.work()
 			c.balance(w)

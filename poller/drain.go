@@ -147,10 +147,6 @@ func (d *drain) atRest(ctx context.Context, o *owner) error {
 		return nil
 	}
 	defer o.inbox.ring()
-	if slices.ContainsFunc(o.readers, func(r *reader) bool { return !r.halted() && r.swept.whole.IsZero() }) {
-		o.sweep.Next = now // only the sweep finds ids below 1
-		return nil
-	}
 	if d.complete(o, now) {
 		return errDrained
 	}

@@ -14,7 +14,7 @@ import (
 
 // fetchPage reads a page for a reader, and for the others that stand at the same place.
 func (o *owner) fetchPage(ctx context.Context, lead *reader) error {
-	began, from, wasBehind := time.Now(), lead.cursor.At(), lead.behind
+	began, from, wasBehind := time.Now(), max(lead.cursor.At(), 0), lead.behind
 	at, why := o.nextFetch(began)
 	called := !began.Before(at) // by a wake or a timer, which is for all readers
 	party, req, err := o.gather(ctx, lead)
@@ -38,7 +38,7 @@ func (o *owner) fetchPage(ctx context.Context, lead *reader) error {
 	}
 	now, events := time.Now(), found.new
 	if !o.warned { // the gate is for the events of all replicas and groups
-		events = max(events, int(min(lead.cursor.At()-from, int64(req.Limit))))
+		events = max(events, int(min(max(lead.cursor.At(), 0)-from, int64(req.Limit))))
 	}
 	if round {
 		if why == schedule.ForWake && heard == 0 && o.held.shared && !o.held.keeper {
@@ -66,7 +66,7 @@ func (o *owner) gather(ctx context.Context, lead *reader) (party []*reader, req 
 	rows, bytes := lead.lanes.Room()
 	req.MaxBytes = min(bytes, o.cfg.MaxBatchBytes)
 	page, _ := lead.pageSize()
-	req.Limit = lead.fitting(min(page, rows), req.MaxBytes)
+	req.Limit = o.sizes[schedule.Fetching].Of(lead.fitting(min(page, rows), req.MaxBytes))
 	req.Expected = lead.cursor.Expected(req.Limit)
 	if err := o.loadSpans(ctx, lead); err != nil {
 		return nil, req, err
@@ -84,7 +84,7 @@ func (o *owner) gather(ctx context.Context, lead *reader) (party []*reader, req 
 		if err := o.loadSpans(ctx, r); err != nil {
 			return nil, req, err
 		}
-		if after, ok := r.cursor.Tail(); ok && max(highest, after)-min(lowest, after) < int64(req.Limit) {
+		if after, ok := r.cursor.Tail(); ok && uint64(max(highest, after)-min(lowest, after)) < uint64(req.Limit) {
 			party, lowest, highest = append(party, r), min(lowest, after), max(highest, after)
 			req.Spans[0].First = lowest + 1
 		}
@@ -96,11 +96,14 @@ func (o *owner) gather(ctx context.Context, lead *reader) (party []*reader, req 
 	return party, req, nil
 }
 
+// mostSpans is how many unmarked spans are read at once.
+const mostSpans = 2000
+
 func (o *owner) loadSpans(ctx context.Context, r *reader) error {
 	if !r.cursor.NeedsSpans() {
 		return nil
 	}
-	spans, complete, err := o.source.Unmarked(ctx, r.Name, r.cursor.At())
+	spans, complete, err := o.source.Unmarked(ctx, r.Name, r.cursor.At(), o.sizes[schedule.Fetching].Cap(mostSpans))
 	if err != nil {
 		return err
 	}

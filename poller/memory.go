@@ -83,6 +83,7 @@ func (p *Poller) replaceMemory(ctx context.Context) {
 // tookSettled tells the fetch loop what has been settled of its memory.
 func (p *Poller) tookSettled(list []queue.Settlement) {
 	p.drain.count(list)
+	p.checkpoints.Wake()
 	for i := range list {
 		if list[i].Orphaned {
 			p.handlers.ReportUnclaimed(list[i].Row)

@@ -25,10 +25,10 @@ func TestLoopSurvivesFailovers(t *testing.T) {
 		}
 		steps()
 		records, owed, lastValue, fate := copies(w.db.records), copies(w.db.owed), w.db.lastValue, maps.Clone(w.fate)
-		returning := w.db.returning
+		returning, closed := w.db.returning, maps.Clone(w.db.closed)
 		steps()
 		w.Log("failover")
-		w.db.returning = returning
+		w.db.returning, w.db.closed = returning, closed
 		w.db.records, w.db.owed, w.db.lastValue, w.db.open = records, owed, lastValue, nil
 		w.db.failovers++
 		for c, kind := range fate { // a replay that the standby lacks asks for nothing

@@ -4,12 +4,12 @@ import (
 	"cmp"
 	"context"
 	"encoding/hex"
-	"math"
 	"slices"
 
 	"github.com/google/uuid"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/checkpoint"
 	"github.com/outbox/outbox/internal/lib/roster"
 	"github.com/outbox/outbox/poller/internal/cursor"
 	"github.com/outbox/outbox/poller/internal/queue"
@@ -70,7 +70,7 @@ func (db *table) named() bool { return db.program.Group != "" }
 
 // marked reports whether an event is not pending for a subscriber.
 func (db *table) marked(r *record, subscriber string) bool {
-	return r.published && !db.named() || r.bits&db.bit(subscriber) != 0
+	return r.published && !db.named() || r.earlier || r.bits&db.bit(subscriber) != 0
 }
 
 func (db *table) wants(subscriber string, r *record) bool {
@@ -78,21 +78,29 @@ func (db *table) wants(subscriber string, r *record) bool {
 	return slices.Contains(types, r.eventType) || slices.Contains(types, "*")
 }
 
-func (db *table) Unmarked(_ context.Context, subscriber string, after int64) (spans []cursor.Span, complete bool, err error) {
-	counts := db.named() // from the first unpublished event on
-	for _, r := range db.records {
-		if r.id <= after {
+func (db *table) Unmarked(_ context.Context, subscriber string, after int64, _ int) (spans []cursor.Span, complete bool, err error) {
+	for _, open := range db.checkpoint(subscriber) {
+		if open.Last <= after {
 			continue
 		}
-		if counts = counts || !r.published; counts && r.bits&db.bit(subscriber) != 0 {
-			if r.id > after+1 {
-				spans = append(spans, cursor.Span{First: after + 1, Last: r.id - 1})
+		passed := max(after, open.First-1)
+		counts := db.named() // from the first unpublished event on
+		for _, r := range db.records {
+			if r.id <= passed || r.id > open.Last {
+				continue
 			}
-			after = r.id
+			counts = counts || !r.published
+			if !counts || r.bits&db.bit(subscriber) == 0 {
+				continue
+			}
+			if r.id > passed+1 {
+				spans = append(spans, cursor.Span{First: passed + 1, Last: r.id - 1})
+			}
+			passed = r.id
 		}
-	}
-	if after < math.MaxInt64 {
-		spans = append(spans, cursor.Span{First: after + 1, Last: math.MaxInt64})
+		if passed < open.Last {
+			spans = append(spans, cursor.Span{First: passed + 1, Last: open.Last})
+		}
 	}
 	most := db.bound(2)
 	return firstOf(spans, most), len(spans) <= most, nil
@@ -106,15 +114,18 @@ func (db *table) bound(small int) int {
 	return small
 }
 
-func (db *table) Expand(_ context.Context, subscriber string, busy []uuid.UUID) (heads []schedule.Due, err error) {
+func (db *table) Expand(_ context.Context, subscriber string, busy []uuid.UUID, _ int) (heads []schedule.Due, err error) {
 	for _, d := range slices.Clone(db.owed) {
 		if d.subscriber != subscriber || !d.onward || !d.live() || db.ofOthers(d.key) || slices.Contains(busy, d.key.ID) {
 			continue
 		}
 		busy, heads = append(busy, d.key.ID), append(heads, schedule.Due{ID: d.id, Aggregate: d.key})
 		for i, r := range firstOf(db.replayed(subscriber, d.key, d.id), db.bound(2)) {
-			next := db.owe(r, subscriber)
-			next.onward = next.onward || i+1 == db.bound(2)
+			last := i+1 == db.bound(2)
+			if last || db.wants(subscriber, r) {
+				next := db.owe(r, subscriber)
+				next.onward = next.onward || last
+			}
 		}
 		if d.onward = false; !d.failed && !db.wants(subscriber, db.record(d.id)) {
 			db.pay(d)
@@ -123,11 +134,11 @@ func (db *table) Expand(_ context.Context, subscriber string, busy []uuid.UUID) 
 	return heads, nil
 }
 
-// replayed returns the later events that an onward row asks for.
+// replayed returns the later events that an onward row asks for, and those of other types.
 func (db *table) replayed(subscriber string, key queue.Aggregate, after int64) (list []*record) {
 	for _, r := range db.records {
 		d := db.debt(r.id, subscriber)
-		if r.key == key && r.id > after && db.wants(subscriber, r) && db.marked(r, subscriber) && (d == nil || d.live()) {
+		if r.key == key && r.id > after && db.marked(r, subscriber) && (d == nil || d.live()) {
 			list = append(list, r)
 		}
 	}
@@ -135,25 +146,41 @@ func (db *table) replayed(subscriber string, key queue.Aggregate, after int64) (
 }
 
 // Walk gives a subscriber that was missing its published events, one at a time.
-func (db *table) Walk(_ context.Context, s roster.Subscriber) (eventsdb.WalkRow, bool, error) {
+func (db *table) Walk(_ context.Context, s roster.Subscriber, _ int64, _ int) (eventsdb.WalkRow, bool, error) {
 	for _, r := range db.records {
 		if db.returning == s.Name && r.published && r.bits&db.bit(s.Name) == 0 && db.wants(s.Name, r) {
 			db.owe(r, s.Name)
 			r.bits |= db.bit(s.Name)
-			return eventsdb.WalkRow{Walked: &r.id}, true, nil
+			return eventsdb.WalkRow{Reached: r.id}, true, nil
 		}
 	}
 	db.returning = ""
-	return eventsdb.WalkRow{}, true, nil
+	return eventsdb.WalkRow{Ended: true}, true, nil
 }
 
 func (db *table) States(context.Context) (list []eventsdb.ReaderStatesRow, err error) {
-	for _, name := range db.program.Names() {
-		s := eventsdb.ReaderStatesRow{Name: name, Erasures: db.erasures, Paused: slices.Contains(db.pausedNames, name), Walking: db.returning == name}
+	for _, sub := range db.program.Subscribers {
+		s := eventsdb.ReaderStatesRow{
+			Name: sub.Name, Patterns: sub.Patterns, Erasures: db.erasures, Paused: slices.Contains(db.pausedNames, sub.Name),
+			Walking: db.returning == sub.Name, Since: timestamp(deadLetter), Swept: checkpoint.BeforeAll, Now: timestamp(db.now),
+		}
+		if db.named() {
+			s.Since = timestamp(1)
+		}
+		var times []int64
 		for _, d := range db.owed {
-			if d.subscriber == name {
-				s.Owed, s.Onward = true, s.Onward || d.onward && d.live() && !db.ofOthers(d.key)
+			if d.subscriber == sub.Name {
+				times = append(times, d.retryAt)
+				s.Onward = s.Onward || d.onward && d.live() && !db.ofOthers(d.key)
 			}
+		}
+		for _, r := range db.records {
+			if !r.published && db.state(r) != queue.Pending {
+				times = append(times, r.retryAt)
+			}
+		}
+		if len(times) > 0 {
+			s.FirstRetryAt = timestamp(slices.Min(times))
 		}
 		list = append(list, s)
 	}

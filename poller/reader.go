@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/outbox/outbox/internal/lib/checkpoint"
 	"github.com/outbox/outbox/poller/internal/cursor"
 	"github.com/outbox/outbox/poller/internal/fetch"
 	"github.com/outbox/outbox/poller/internal/queue"
@@ -22,19 +23,26 @@ type reader struct {
 	retries      schedule.Retries
 	behind       bool      // there is more to fetch
 	crowded      time.Time // since when its lanes are; zero: they are not
-	swept        swept
+	swept        fetch.Passes
+	since        queue.Moment        // it gets no event that was published earlier
+	replaying    bool                // its last reload has read owed events
 	payloadBytes int                 // the mean of the last read
 	served       [schedule.Tasks]int // the turn at which each task last served it
 
 	walking   bool      // it must not read yet: see [owner.prepare]
+	walked    int64     // the id that its walk has reached
 	onward    bool      // it has onward rows to expand
 	prepareAt time.Time // not before
 	reported  time.Time // the walk's progress, in the log
 }
 
-// restart makes the reader read everything from the start.
+func newReader(sub *subscriber, c cursor.Cursor) *reader {
+	return &reader{subscriber: sub, cursor: c, swept: fetch.NewPasses(), since: queue.Always, walked: checkpoint.BeforeAll}
+}
+
+// restart makes the reader read everything in its checkpoint again.
 func (r *reader) restart() {
-	r.goBack(0)
+	r.goBack(checkpoint.BeforeAll)
 	r.retries.FromStart(time.Now())
 }
 
@@ -126,6 +134,9 @@ func (o *owner) assign(r *reader, rows []*queue.Row) {
 		if e.Unwanted && (e.Payload == nil || !e.Unclaimed) {
 			e.Payload = noPayload
 		}
+		if e.PublishedAt.Before(r.since) {
+			e.State = queue.Others
+		}
 		if e.State == queue.Pending && !o.lone {
 			e.RetryCount = 0 // the column has counted another subscriber's attempts
 		}
@@ -140,9 +151,13 @@ var noPayload = []byte("null")
 func (o *owner) reloadLanes(ctx context.Context, r *reader) error {
 	limits := r.lanes.Limits()
 	rows, bytes := r.lanes.Room()
-	perLane := limits.PerLane(limits.Rows-rows, r.lanes.WaitingReloads()) + 1 // one more than fits says whether there are more
+	most := o.sizes[schedule.Reloading].Of(limits.Rows)
+	if r.replaying || r.onward {
+		most = o.pageOf(schedule.Reloading, limits.Rows, sharedPage)
+	}
+	perLane := min(most, limits.PerLane(limits.Rows-rows, r.lanes.WaitingReloads())+1) // one more than fits says whether there are more
 	bytes = min(bytes, o.cfg.MaxBatchBytes)
-	lanes := r.lanes.Reloadable(r.fitting((rows-limits.Rows/4)/perLane, bytes))
+	lanes := r.lanes.Reloadable(r.fitting(min(most, rows-limits.Rows/4)/perLane, bytes))
 	if len(lanes) == 0 { // a failure has just held the lane back
 		return nil
 	}
@@ -152,7 +167,9 @@ func (o *owner) reloadLanes(ctx context.Context, r *reader) error {
 	if err != nil {
 		return err
 	}
+	r.replaying = false
 	for i, l := range lanes {
+		r.replaying = r.replaying || slices.ContainsFunc(results[i].Rows, isReplayed)
 		r.retries.Note(results[i].Blocked)
 		r.noteRetries(results[i].Rows)
 		o.assign(r, results[i].Rows)
@@ -160,6 +177,8 @@ func (o *owner) reloadLanes(ctx context.Context, r *reader) error {
 	}
 	return nil
 }
+
+func isReplayed(e *queue.Row) bool { return e.Owed && e.State == queue.Pending }
 
 // lookForDue makes the lanes of due retries and owed events reload themselves.
 func (o *owner) lookForDue(ctx context.Context, r *reader) error {
@@ -169,7 +188,7 @@ func (o *owner) lookForDue(ctx context.Context, r *reader) error {
 	if r.resumed {
 		return o.makeDue(ctx, r)
 	}
-	limit := o.cfg.MaxBatchSize
+	limit := o.sizes[schedule.LookingForDue].Of(o.cfg.MaxBatchSize)
 	found, err := o.source.Due(ctx, r.Name, &r.retries, limit)
 	if err != nil {
 		return err
@@ -198,11 +217,13 @@ func (r *reader) reloadUnread(d schedule.Due) {
 
 // makeDue ends the wait of retries, a page at a time.
 func (o *owner) makeDue(ctx context.Context, r *reader) error {
-	n, err := o.source.MakeDue(ctx, r.Name)
+	limit := o.sizes[schedule.LookingForDue].Of(o.cfg.MaxBatchSize)
+	n, err := o.source.MakeDue(ctx, r.Name, limit)
 	if err != nil {
 		return err
 	}
-	if r.resumed = n >= fetch.MakeDuePage; !r.resumed {
+	r.resumed = n >= int64(limit)
+	if !r.resumed {
 		r.retries.FromStart(time.Now())
 	}
 	return nil

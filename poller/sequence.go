@@ -41,14 +41,19 @@ func (o *owner) readSequence(ctx context.Context, party []*reader) error {
 		if !r.cursor.WantsReading() && !slices.Contains(party, r) {
 			continue
 		}
-		if !o.warned && r.cursor.Above(q.LastValue) {
+		above := !o.warned && r.cursor.Above(q.LastValue)
+		if above {
 			o.warned = true
 			o.log.Warn().Int64("event_id", r.cursor.At()).Int64("sequence", q.LastValue).
 				Msg("ids_above_sequence: each fetch reads them anew; see \"Ids above the sequence\" in docs/operations.md")
 		}
 		setBack := r.cursor.Sequence(q.LastValue, q.Holders)
-		if setBack {
-			r.behind = true
+		r.behind = r.behind || setBack
+		if above || setBack {
+			err := o.source.ForgetCheckpoints(ctx, q.LastValue)
+			if err != nil {
+				return err
+			}
 		}
 		if slow := r.cursor.Slow(); len(slow) > 0 {
 			xids, err := o.source.Transactions(ctx, slow)

@@ -1,10 +1,12 @@
 package poller
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -15,6 +17,7 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/lib/checkpoint"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/poller/internal/cursor"
 	"github.com/outbox/outbox/poller/internal/fetch"
@@ -66,7 +69,7 @@ func randomTable(t *rapid.T, cfg Config) *table {
 	oneIn := func(n int) bool { return below(n).Draw(t, "one in") == n-1 }
 	at := func() int64 { return []int64{db.now - 24*hour, db.now + 24*hour, deadLetter}[below(3).Draw(t, "time")] }
 	for _, id := range edgeIDs {
-		if oneIn(8) {
+		if oneIn(8) && id != 3 {
 			continue
 		}
 		r := &record{
@@ -74,6 +77,7 @@ func randomTable(t *rapid.T, cfg Config) *table {
 			eventType: []string{"Happened", "Happened", "ForFirst", "ForNobody"}[below(4).Draw(t, "type")],
 			bits:      uint8(below(1<<len(cfg.Subscribers)).Draw(t, "bits")),
 		}
+		r.earlier = db.named() && r.published && oneIn(2)
 		if oneIn(8) {
 			r.retryAt = at()
 		}
@@ -85,6 +89,11 @@ func randomTable(t *rapid.T, cfg Config) *table {
 		}
 		db.records = append(db.records, r)
 	}
+	db.lastValue = []int64{0, 1022, 4096}[below(3).Draw(t, "horizon")]
+	for _, name := range db.program.Names() {
+		db.advance(name)
+	}
+	db.records[0].bits, db.records[0].earlier = 0, false // its id has come again
 	return db
 }
 
@@ -111,12 +120,18 @@ func (c *twins) load() {
 		b.Queue("DELETE FROM events." + name)
 	}
 	for _, s := range c.model.program.Subscribers {
-		b.Queue(`INSERT INTO events.outbox_subscriber (name, group_name, types, patterns, since)
-			VALUES ($1, $2, $3, $4, CASE $2 WHEN '' THEN 'infinity' ELSE '-infinity' END::timestamptz)`, s.Name, c.cfg.Group, s.Types, s.Patterns)
+		var unread []string
+		for _, open := range c.model.checkpoint(s.Name) {
+			unread = append(unread, strings.Replace(fmt.Sprintf("[%d,%d]", open.First, open.Last), fmt.Sprint(math.MaxInt64, "]"), ")", 1))
+		}
+		b.Queue(`INSERT INTO events.outbox_subscriber (name, group_name, types, patterns, since, unread, anchor_id, anchor_at)
+			VALUES ($1, $2, $3, $4, CASE $2 WHEN '' THEN 'infinity' ELSE $5::timestamptz END, $6::text::int8multirange, $7, 'epoch')`,
+			s.Name, c.cfg.Group, s.Types, s.Patterns, timestamp(1), "{"+strings.Join(unread, ",")+"}", c.model.records[0].id)
 	}
 	for _, r := range c.model.records {
 		b.Queue(`INSERT INTO events.outbox (id, aggregate_type, aggregate_id, event_type, payload, occurred_at, next_retry_at, published_at)
-			VALUES ($1, $2, $3, $4, '1', 'epoch', $5, CASE WHEN $6 THEN now() END)`, r.id, r.key.Type, r.key.ID, r.eventType, timestamp(r.retryAt), r.published)
+			VALUES ($1, $2, $3, $4, '1', 'epoch', $5, CASE WHEN $7 THEN 'epoch' WHEN $6 THEN now() END)`,
+			r.id, r.key.Type, r.key.ID, r.eventType, timestamp(r.retryAt), r.published, r.earlier)
 		for _, name := range c.model.program.Names() {
 			if r.bits&c.model.bit(name) != 0 {
 				b.Queue(`INSERT INTO events.outbox_mark AS m VALUES ($1, $2, set_bit(0::bit(1024), $3, 1))
@@ -143,7 +158,7 @@ func (c *twins) same(name string, ask func(statements) (string, error)) {
 
 func showRows(rows []*queue.Row) (text string) {
 	for _, r := range rows {
-		text += fmt.Sprintln(r.ID, r.State, r.Payload != nil, r.Owed, r.Marked, r.BlockedFor, r.MarkedFor)
+		text += fmt.Sprintln(r.ID, r.State, r.Payload != nil, r.Owed, r.Marked, r.BlockedFor, r.MarkedFor, r.PublishedAt.Before(queue.MomentOf(timestamp(1))))
 	}
 	return text
 }
@@ -155,7 +170,7 @@ func (c *twins) compareReads() {
 	who, after, upTo := readers[len(readers)-1], max(0, c.id()-1), c.id()
 	req := fetch.Request{Readers: readers, Limit: 2 + below(8).Draw(c.T, "limit"), MaxBytes: 1 << 20}
 	c.same("unmarked", func(s statements) (string, error) {
-		spans, complete, err := s.Unmarked(ctx, who.Name, after)
+		spans, complete, err := s.Unmarked(ctx, who.Name, after, mostSpans)
 		req.Spans = cursor.Union(spans)
 		return fmt.Sprint(req.Spans, complete), err
 	})
@@ -194,15 +209,16 @@ func (c *twins) compareReads() {
 		return fmt.Sprint(dueIDs(d.Rows), d.Waits, d.Dead), err
 	})
 	c.same("sweep", func(s statements) (text string, err error) {
-		rows, _, err := s.Sweep(ctx, who.Name, after, upTo)
-		for _, r := range rows {
-			text += fmt.Sprintln(r.ID, r.Retry)
+		slice, err := s.Sweep(ctx, who.Name, fetch.Passes{after, checkpoint.BeforeAll, -2}, upTo, sweepRows)
+		slices.SortFunc(slice.Events, func(a, b fetch.Unmarked) int { return cmp.Compare(a.ID, b.ID) })
+		return fmt.Sprint(slice), err
+	})
+	c.same("states", func(s statements) (text string, err error) {
+		list, err := s.States(ctx)
+		for _, s := range list {
+			text += fmt.Sprintln(s.Name, s.Paused, s.Walking, s.Patterns, s.Onward, s.Swept, queue.MomentOf(s.Since), s.FirstRetryAt.Valid, queue.MomentOf(s.FirstRetryAt))
 		}
 		return text, err
-	})
-	c.same("states", func(s statements) (string, error) {
-		list, err := s.States(ctx)
-		return fmt.Sprint(list), err
 	})
 }
 
@@ -218,7 +234,7 @@ func (c *twins) compareWrites() {
 	ctx, names := context.Background(), c.model.program.Names()
 	busy := []uuid.UUID{tableKey(1).ID}[:below(2).Draw(c.T, "busy")]
 	c.same("expand", func(s statements) (string, error) {
-		heads, err := s.Expand(ctx, names[0], busy)
+		heads, err := s.Expand(ctx, names[0], busy, prepareRows)
 		return fmt.Sprint(dueIDs(heads)), err
 	})
 	var batch []queue.Outcome

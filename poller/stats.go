@@ -47,10 +47,11 @@ type Stats struct {
 	SettleError string
 	// FetchError is why events cannot be fetched, or take long; empty: they can.
 	FetchError string
-	// LastSweep is when this owner's last complete sweep ended; zero: none has, or it is a standby.
+	// LastSweep is when this owner's sweep last got through a subscriber's checkpoint; zero: it has
+	// not, or this worker is a standby.
 	LastSweep time.Time
-	// OldestPending is the age of the oldest event that the last sweep found waiting, by its
-	// occurred_at.
+	// OldestPending is the age of the oldest event in flight, by its occurred_at. It is updated each
+	// second.
 	OldestPending time.Duration
 	// Rescues counts events that only the sweep found. It should stay 0.
 	Rescues int64

@@ -8,8 +8,10 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/roster"
+	"github.com/outbox/outbox/poller/internal/fetch"
 	"github.com/outbox/outbox/poller/internal/flow"
 	"github.com/outbox/outbox/poller/internal/queue"
+	"github.com/outbox/outbox/poller/internal/schedule"
 )
 
 // subscriber is what the worker keeps of a subscriber from one term of ownership to the next. Its
@@ -71,32 +73,66 @@ func (o *owner) readStates(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	now := time.Now()
+	polls := now.Sub(o.polledAt) >= statesEvery // a replay has the states read after each slice
+	var oldest time.Duration
 	for _, r := range o.readers {
 		i := slices.IndexFunc(states, func(s eventsdb.ReaderStatesRow) bool { return s.Name == r.Name })
-		switch {
-		case i >= 0:
-			o.takeState(r, states[i])
-		case r.Name != "":
+		if i < 0 && r.Name != "" {
 			return errUnregistered
 		}
+		if i < 0 {
+			continue
+		}
+		o.takeState(r, states[i])
+		if polls {
+			r.pollRetries(states[i], now)
+			oldest = max(oldest, r.oldestAge(states[i].Now.Time))
+		}
 	}
-	o.knowsStates, o.redriven, o.statesAt = true, false, time.Now().Add(statesEvery)
+	if polls {
+		o.polledAt = now
+		o.stats.oldestUS.Store(oldest.Microseconds())
+	}
+	o.knowsStates, o.redriven, o.statesAt = true, false, o.polledAt.Add(statesEvery)
 	return nil
+}
+
+// pollRetries finds the retries that somebody has made due without a notification, as for a pooled
+// worker.
+func (r *reader) pollRetries(state eventsdb.ReaderStatesRow, now time.Time) {
+	inFlight, _ := r.lanes.Counts()
+	due := !queue.MomentOf(state.Now).Before(queue.MomentOf(state.FirstRetryAt))
+	r.retries.Poll(now, schedule.Stored{Any: state.FirstRetryAt.Valid, Due: due}, inFlight == 0)
+}
+
+// oldestAge returns the age of the reader's oldest event in flight, at a time of the database.
+func (r *reader) oldestAge(now time.Time) time.Duration {
+	oldest := r.lanes.Oldest()
+	if oldest.IsZero() {
+		return 0
+	}
+	return now.Sub(oldest)
 }
 
 func (o *owner) takeState(r *reader, state eventsdb.ReaderStatesRow) {
 	r.lanes.NoteErasures(state.Erasures)
-	if state.Owed && r.retries.None() {
+	r.since = queue.MomentOf(state.Since)
+	if o.polledAt.IsZero() { // the first reading of this term
+		r.swept[fetch.History] = state.Swept
+	}
+	if state.FirstRetryAt.Valid && r.retries.None() {
 		r.retries.FromStart(time.Now())
 	}
 	if state.Onward && (!r.onward || o.redriven || r.paused && !state.Paused) {
 		r.lanes.Unload() // a replay restarts its aggregates
 	}
-	if r.walking && !state.Walking {
+	walking := state.Walking || !slices.Equal(state.Patterns, r.Patterns)
+	if r.walking && !walking {
 		r.restart()
 		o.stamper.Review()
 	}
-	r.onward, r.walking = state.Onward, state.Walking
+	r.onward, r.walking = state.Onward, walking
 	if state.Paused == r.paused {
 		return
 	}

@@ -96,6 +96,7 @@ func (p *Poller) work(ctx, asking context.Context, o *member.Ownership, has *hel
 		seat:   place, gate: g, held: has, drain: p.drain, becomeKeeper: func() { p.becomeKeeper(ctx, g) },
 	}
 	p.session.Store(s)
+	p.checkpoints.Wake() // an earlier release may have worked, or a worker that has crashed
 	if !p.cfg.Share {
 		switch {
 		case p.drain != nil: // it never sleeps

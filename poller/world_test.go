@@ -12,6 +12,7 @@ import (
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/lib/roster"
+	"github.com/outbox/outbox/poller/internal/fetch"
 	"github.com/outbox/outbox/poller/internal/partition"
 	"github.com/outbox/outbox/poller/internal/queue"
 	"github.com/outbox/outbox/poller/internal/schedule"
@@ -93,6 +94,9 @@ func newWorld(t *rapid.T, ordering Ordering, subscribers int) *world {
 	if !w.db.named() && below(4).Draw(t, "returns") == 3 {
 		w.miss(pick(w, w.names()))
 	}
+	if w.db.named() && below(4).Draw(t, "has a past") == 3 {
+		w.precede()
+	}
 	return w
 }
 
@@ -109,6 +113,23 @@ func (w *world) miss(name string) {
 			if other != name {
 				r.bits |= w.db.bit(other)
 				w.fate[call{other, r.id}], w.closed[call{other, r.id}] = dispatch.Delivered, true
+			}
+		}
+	}
+}
+
+// precede begins the history with events of which some were published before the subscribers' time.
+func (w *world) precede() {
+	for range 6 {
+		tx := w.db.begin(tableKey(1 + below(2).Draw(w.T, "aggregate")))
+		w.publish(tx)
+		r := tx.drawn[0]
+		w.db.commit(tx)
+		r.earlier = below(4).Draw(w.T, "earlier") > 0
+		r.published = r.earlier
+		for _, name := range w.names() {
+			if r.earlier {
+				w.fate[call{name, r.id}], w.closed[call{name, r.id}] = dispatch.Delivered, true
 			}
 		}
 	}
@@ -248,14 +269,20 @@ func (w *world) do(t schedule.Task) {
 	w.Logf("task %d for %s, which is at %d and sure of %d", t, r.Name, r.cursor.At(), r.cursor.Sure())
 }
 
-// sweepAll walks from the lowest id to the end, for each reader.
+// sweepAll takes each pass of the sweep from the lowest id to the end, for each reader. It also lets
+// the minute pass after which the loop scans for retries from the start.
 func (w *world) sweepAll() {
 	w.loop.readInbox()
 	w.loop.knowsStates = false
 	for _, r := range w.loop.readers {
-		r.swept.whole, w.loop.sweeping = time.Time{}, nil
-		for first := true; first || w.loop.sweeping != nil; first = false {
+		r.swept = fetch.NewPasses()
+		for range len(w.db.records)/2 + 1 {
 			w.must(w.loop.sweepSlice(context.Background(), r))
+		}
+		stored, _ := w.table().States(context.Background())
+		r.pollRetries(stored[r.index], time.Now().Add(time.Minute))
+		if !r.retries.Next.IsZero() {
+			r.retries.Next = time.Now()
 		}
 	}
 }
@@ -288,7 +315,7 @@ func (w *world) must(err error) {
 
 // happen is one thing that does not come from the loop.
 func (w *world) happen() {
-	switch below(19).Draw(w.T, "happens") {
+	switch below(20).Draw(w.T, "happens") {
 	case 0:
 		if w.linger(); w.erased != nil && below(3).Draw(w.T, "erase") == 2 {
 			w.erase()
@@ -325,6 +352,10 @@ func (w *world) happen() {
 		w.db.now += int64(1 + below(10).Draw(w.T, "µs"))
 	case 15:
 		w.stamp()
+	case 19:
+		name := pick(w, w.names())
+		w.db.advance(name)
+		w.Logf("the checkpoint of %s is %v", name, w.db.checkpoint(name))
 	case 16:
 		w.redriveOwed()
 	case 17:

@@ -24,7 +24,7 @@ func (w *world) finish() {
 	w.loop.knowsStates = false
 	sweeps := w.foreign || w.overlap || w.silently
 	if !sweeps {
-		w.loop.sweep.Next = time.Now().Add(time.Hour)
+		w.loop.sweepAt = time.Now().Add(time.Hour)
 	}
 	for len(w.db.open) > 0 {
 		w.db.commit(w.db.open[0])

@@ -79,7 +79,15 @@ func (w *world) States(ctx context.Context) ([]eventsdb.ReaderStatesRow, error) 
 	return w.table().States(ctx)
 }
 
-func (w *world) MakeDue(context.Context, string) (int64, error) { return 0, nil }
+func (w *world) MakeDue(context.Context, string, int) (int64, error) { return 0, nil }
+
+func (w *world) ForgetCheckpoints(ctx context.Context, lastValue int64) error {
+	return w.db.ForgetCheckpoints(ctx, lastValue)
+}
+
+func (w *world) ReopenCheckpoints(ctx context.Context, ids []int64) error {
+	return w.db.ReopenCheckpoints(ctx, ids)
+}
 
 func (w *world) Recall(ctx context.Context, subscriber string, recalls []flow.Recall) error {
 	if err := w.ask("recall"); err != nil {
@@ -89,30 +97,30 @@ func (w *world) Recall(ctx context.Context, subscriber string, recalls []flow.Re
 	return w.table().Recall(ctx, subscriber, recalls)
 }
 
-func (w *world) Unmarked(ctx context.Context, subscriber string, after int64) ([]cursor.Span, bool, error) {
+func (w *world) Unmarked(ctx context.Context, subscriber string, after int64, most int) ([]cursor.Span, bool, error) {
 	if err := w.ask("read the marks"); err != nil {
 		return nil, false, err
 	}
 	defer w.between()
-	return w.table().Unmarked(ctx, subscriber, after)
+	return w.table().Unmarked(ctx, subscriber, after, most)
 }
 
-func (w *world) Walk(ctx context.Context, s roster.Subscriber) (eventsdb.WalkRow, bool, error) {
+func (w *world) Walk(ctx context.Context, s roster.Subscriber, after int64, rows int) (eventsdb.WalkRow, bool, error) {
 	if err := w.ask("walk"); err != nil {
 		return eventsdb.WalkRow{}, false, err
 	}
 	defer w.between()
-	return w.table().Walk(ctx, s)
+	return w.table().Walk(ctx, s, after, rows)
 }
 
 // Expand is where a replay begins: all that the subscriber has handled from there on must come
 // again, in order.
-func (w *world) Expand(ctx context.Context, subscriber string, busy []uuid.UUID) ([]schedule.Due, error) {
+func (w *world) Expand(ctx context.Context, subscriber string, busy []uuid.UUID, rows int) ([]schedule.Due, error) {
 	if err := w.ask("expand"); err != nil {
 		return nil, err
 	}
 	defer w.between()
-	heads, err := w.table().Expand(ctx, subscriber, busy)
+	heads, err := w.table().Expand(ctx, subscriber, busy, rows)
 	for _, h := range heads {
 		w.Logf("expand from %d for %s", h.ID, subscriber)
 		for _, r := range w.db.records {
@@ -126,16 +134,16 @@ func (w *world) Expand(ctx context.Context, subscriber string, busy []uuid.UUID)
 }
 
 // Sweep stops early now and then, as it does where there are many rows.
-func (w *world) Sweep(ctx context.Context, subscriber string, after, upTo int64) ([]eventsdb.SweepSliceRow, int64, error) {
+func (w *world) Sweep(ctx context.Context, subscriber string, after fetch.Passes, upTo int64, rows int) (fetch.Slice, error) {
 	if err := w.ask("sweep"); err != nil {
-		return nil, 0, err
+		return fetch.Slice{}, err
 	}
-	if upTo > after+1 && w.db.lastValue%3 == 0 {
-		upTo = after + (upTo-after)/2
+	if w.db.lastValue%3 == 0 {
+		rows = 2
 	}
 	w.between()
 	defer w.between()
-	return w.table().Sweep(ctx, subscriber, after, upTo)
+	return w.table().Sweep(ctx, subscriber, after, upTo, rows)
 }
 
 // Sequence reads the last value first, and then the holders.

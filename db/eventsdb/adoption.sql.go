@@ -11,19 +11,39 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 )
 
-const EndPollersAttempts = `-- name: EndPollersAttempts :exec
+const EndPollersAttempts = `-- name: EndPollersAttempts :one
 
-UPDATE events.outbox e SET next_retry_at = 'infinity'
-WHERE e.published_at IS NULL AND e.retry_count >= 10 AND e.next_retry_at IS DISTINCT FROM 'infinity'
+WITH page AS MATERIALIZED (
+    SELECT u.id, u.retry_count FROM events.outbox u
+    WHERE u.published_at IS NULL AND u.id > $1::bigint ORDER BY u.id LIMIT $2::bigint
+), ended AS (
+    UPDATE events.outbox e SET next_retry_at = 'infinity'
+    WHERE e.id = ANY (ARRAY(SELECT p.id FROM page p WHERE p.retry_count >= 10))
+      AND COALESCE(e.published_at, 'infinity') = 'infinity' AND e.next_retry_at IS DISTINCT FROM 'infinity'
+)
+SELECT count(*) AS scanned, COALESCE(max(page.id), 0)::bigint AS last_id FROM page
 `
+
+type EndPollersAttemptsParams struct {
+	AfterID  int64
+	PageSize int64
+}
+
+type EndPollersAttemptsRow struct {
+	Scanned int64
+	LastID  int64
+}
 
 // The dead letters in the columns of events, and the poller of an adopted table: see migration
 // 00020.
 // Makes dead letters of the events that the service's own poller has given up, as migration 00002
-// does. Run it only while that poller is registered. Index: outbox_unpublished_idx.
-func (q *Queries) EndPollersAttempts(ctx context.Context) error {
-	_, err := q.db.Exec(ctx, EndPollersAttempts)
-	return err
+// does, in the next page of unpublished events. Run it only while that poller is registered.
+// Indexes: outbox_unpublished_idx, outbox_pkey.
+func (q *Queries) EndPollersAttempts(ctx context.Context, arg EndPollersAttemptsParams) (EndPollersAttemptsRow, error) {
+	row := q.db.QueryRow(ctx, EndPollersAttempts, arg.AfterID, arg.PageSize)
+	var i EndPollersAttemptsRow
+	err := row.Scan(&i.Scanned, &i.LastID)
+	return i, err
 }
 
 const EndRowFailures = `-- name: EndRowFailures :execrows
@@ -93,13 +113,14 @@ WITH periods AS MATERIALIZED (
                SELECT FROM events.outbox_subscriber u
                WHERE u.group_name = '' AND NOT (u.name = 'own-poller' AND u.types IS NULL)) AS adopted
     FROM events.outbox e
-    WHERE e.published_at IS NULL AND e.next_retry_at >= 'infinity' AND e.event_type LIKE ANY ($2::text[])
+    WHERE e.id = ANY ((SELECT $2::bigint[])::bigint[]) AND COALESCE(e.published_at, 'infinity') = 'infinity'
+      AND e.next_retry_at = 'infinity' AND e.event_type LIKE ANY ($3::text[])
       AND (e.id <@ (SELECT unread FROM periods)) IS NOT TRUE
 ), marked AS (
     INSERT INTO events.outbox_mark AS k (subscriber, block, bits)
     SELECT $1::text, d.id >> 10, bit_or(set_bit(0::bit(1024), (d.id & 1023)::int, 1))
     FROM dead d
-    WHERE d.adopted OR d.occurred_at < $3::timestamptz
+    WHERE d.adopted OR d.occurred_at < $4::timestamptz
     GROUP BY 2 ORDER BY 2
     ON CONFLICT (subscriber, block) DO UPDATE SET bits = k.bits | EXCLUDED.bits
 )
@@ -110,19 +131,25 @@ WHERE s.name = $1::text AND s.group_name <> ''
 
 type PassDeadLettersParams struct {
 	Subscriber string
+	Ids        []int64
 	Patterns   []string
 	Before     pgtype.Timestamptz
 }
 
-// Sets a new subscriber's bits for the dead letters in the columns of events that match patterns.
+// Sets a new subscriber's bits for the dead letters in the columns of some events that match patterns.
 //   - An adopted one is always passed. It has no subscriber but the service's own poller, or is
 //     from that poller's time. A subscriber of a named group notes it as withheld.
 //   - One of another subscriber is passed if it occurred before a time.
 //   - One that came while the subscriber stood by is never passed.
 //
-// Indexes: outbox_retry_due_idx, outbox_mark_pkey.
+// Indexes: outbox_pkey, outbox_mark_pkey.
 func (q *Queries) PassDeadLetters(ctx context.Context, arg PassDeadLettersParams) error {
-	_, err := q.db.Exec(ctx, PassDeadLetters, arg.Subscriber, arg.Patterns, arg.Before)
+	_, err := q.db.Exec(ctx, PassDeadLetters,
+		arg.Subscriber,
+		arg.Ids,
+		arg.Patterns,
+		arg.Before,
+	)
 	return err
 }
 

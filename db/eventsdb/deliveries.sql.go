@@ -111,13 +111,18 @@ SELECT DISTINCT d.outbox_id
 FROM events.outbox_delivery d
 WHERE d.outbox_id >= (SELECT o.id FROM events.outbox o WHERE o.published_at IS NULL AND o.id > $1::bigint ORDER BY o.id LIMIT 1)
 ORDER BY d.outbox_id
-LIMIT 1000
+LIMIT $2::bigint
 `
+
+type NextDeliveriesParams struct {
+	After    int64
+	PageSize int64
+}
 
 // The next events that have deliveries, from the next unpublished event on. Indexes:
 // outbox_delivery_pkey, outbox_unpublished_idx.
-func (q *Queries) NextDeliveries(ctx context.Context, after int64) ([]int64, error) {
-	rows, err := q.db.Query(ctx, NextDeliveries, after)
+func (q *Queries) NextDeliveries(ctx context.Context, arg NextDeliveriesParams) ([]int64, error) {
+	rows, err := q.db.Query(ctx, NextDeliveries, arg.After, arg.PageSize)
 	if err != nil {
 		return nil, err
 	}

@@ -15,25 +15,37 @@ const NextToStamp = `-- name: NextToStamp :one
 SELECT n.block
 FROM events.outbox_subscriber s CROSS JOIN LATERAL (
     SELECT m.block FROM events.outbox_mark m
-    WHERE m.subscriber = s.name
-      AND m.block >= (SELECT u.id >> 10 FROM events.outbox u WHERE u.published_at IS NULL AND u.id >= $1::bigint ORDER BY u.id LIMIT 1)
+    WHERE m.subscriber = s.name AND m.block >= (
+        SELECT page.id >> 10
+        FROM (SELECT u.id, u.next_retry_at, row_number() OVER (ORDER BY u.id ROWS UNBOUNDED PRECEDING) AS nth FROM events.outbox u
+              WHERE u.published_at IS NULL AND u.id >= $1::bigint ORDER BY u.id LIMIT $2::bigint) page
+        WHERE page.next_retry_at IS DISTINCT FROM 'infinity' OR page.nth = $2::bigint
+        LIMIT 1)
     ORDER BY m.block LIMIT 1) n
-WHERE CASE $2::text WHEN '' THEN s.group_name = '' AND s.missing_since IS NULL ELSE
+WHERE CASE $3::text WHEN '' THEN s.group_name = '' AND s.missing_since IS NULL ELSE
         NOT EXISTS (SELECT FROM events.outbox_subscriber u WHERE u.group_name = '')
-        AND NOT EXISTS (SELECT FROM events.outbox_group g WHERE g.stamps AND (g.name <> $2::text OR NOT $3::boolean)) END
+        AND NOT EXISTS (SELECT FROM events.outbox_group g WHERE g.stamps AND (g.name <> $3::text OR NOT $4::boolean)) END
+  AND EXISTS (SELECT FROM events.outbox_mark k WHERE k.subscriber = s.name OFFSET 0)
 ORDER BY n.block LIMIT 1
 `
 
 type NextToStampParams struct {
 	FromID    int64
+	PageSize  int64
 	GroupName string
 	Hooked    bool
 }
 
-// The first block from an id on in which Stamp may find something. Indexes: outbox_unpublished_idx,
-// outbox_mark_pkey.
+// The next block from an id on in which Stamp may find something: it has bits, and an unpublished
+// event that is no dead letter. If a page of unpublished events has only dead letters, the result is
+// the block where that page ends. Indexes: outbox_unpublished_idx, outbox_mark_pkey.
 func (q *Queries) NextToStamp(ctx context.Context, arg NextToStampParams) (int64, error) {
-	row := q.db.QueryRow(ctx, NextToStamp, arg.FromID, arg.GroupName, arg.Hooked)
+	row := q.db.QueryRow(ctx, NextToStamp,
+		arg.FromID,
+		arg.PageSize,
+		arg.GroupName,
+		arg.Hooked,
+	)
 	var block int64
 	err := row.Scan(&block)
 	return block, err

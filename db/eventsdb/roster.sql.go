@@ -49,18 +49,18 @@ func (q *Queries) AddSubscriber(ctx context.Context, arg AddSubscriberParams) er
 	return err
 }
 
-const AssignFailures = `-- name: AssignFailures :execrows
+const AssignFailures = `-- name: AssignFailures :exec
 WITH failed AS MATERIALIZED (
     SELECT o.id, o.aggregate_type, o.aggregate_id, o.event_type, o.retry_count, o.last_error, o.next_retry_at
     FROM events.outbox o
-    WHERE o.published_at IS NULL AND o.next_retry_at IS NOT NULL AND o.event_type LIKE ANY ($1::text[])
-    ORDER BY o.next_retry_at LIMIT 1000
+    WHERE o.id = ANY ((SELECT $1::bigint[])::bigint[]) AND COALESCE(o.published_at, 'infinity') = 'infinity'
+      AND o.next_retry_at IS NOT NULL AND o.event_type LIKE ANY ($2::text[])
     FOR NO KEY UPDATE SKIP LOCKED
 ), owed AS (
     INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, last_error, next_retry_at)
     SELECT f.id, w.name, f.aggregate_type, f.aggregate_id, false, f.retry_count, f.last_error, f.next_retry_at
-    FROM failed f JOIN (SELECT unnest($2::text[]) AS name, unnest($1::text[]) AS pattern) w ON f.event_type LIKE w.pattern
-    WHERE COALESCE((SELECT get_bit(m.bits, (f.id & 1023)::int) FROM events.outbox_mark m WHERE m.subscriber = w.name AND m.block = f.id >> 10), 0) = 0
+    FROM failed f JOIN (SELECT unnest($3::text[]) AS name, unnest($2::text[]) AS pattern) w ON f.event_type LIKE w.pattern
+    WHERE NOT EXISTS (SELECT FROM events.outbox_bit(w.name, f.id))
     ON CONFLICT (outbox_id, subscriber) DO NOTHING
     RETURNING outbox_id, subscriber
 ), marked AS (
@@ -72,19 +72,79 @@ UPDATE events.outbox e SET next_retry_at = NULL WHERE e.id = ANY (ARRAY(SELECT f
 `
 
 type AssignFailuresParams struct {
+	Ids         []int64
 	WantedTypes []string
 	Wanting     []string
 }
 
-// Turns up to 1,000 failures in the columns of events into owed rows of those subscribers that want
-// the events. The other subscribers then find pending events. Indexes: outbox_retry_due_idx,
-// outbox_pkey.
-func (q *Queries) AssignFailures(ctx context.Context, arg AssignFailuresParams) (int64, error) {
-	result, err := q.db.Exec(ctx, AssignFailures, arg.WantedTypes, arg.Wanting)
-	if err != nil {
-		return 0, err
-	}
-	return result.RowsAffected(), nil
+// Turns the failures in the columns of some events into owed rows of those subscribers that want
+// the events. The other subscribers then find pending events. Index: outbox_pkey.
+func (q *Queries) AssignFailures(ctx context.Context, arg AssignFailuresParams) error {
+	_, err := q.db.Exec(ctx, AssignFailures, arg.Ids, arg.WantedTypes, arg.Wanting)
+	return err
+}
+
+const BeginNow = `-- name: BeginNow :exec
+UPDATE events.outbox_subscriber s SET since = clock_timestamp() WHERE s.name = $1::text
+`
+
+// Makes a new subscriber begin with the events that are unpublished now. Its checkpoint, which was
+// made from the unpublished events of a moment ago, then has all of them.
+func (q *Queries) BeginNow(ctx context.Context, subscriber string) error {
+	_, err := q.db.Exec(ctx, BeginNow, subscriber)
+	return err
+}
+
+const BeginWithPeriod = `-- name: BeginWithPeriod :exec
+UPDATE events.outbox_subscriber s
+SET unread = COALESCE((SELECT s.unread + p.unread + p.unpublished FROM events.outbox_period p
+                       WHERE p.subscriber = s.name AND p.number = $1::int), '{(,)}')
+WHERE s.name = $2::text
+`
+
+type BeginWithPeriodParams struct {
+	Number     int32
+	Subscriber string
+}
+
+// Widens the checkpoint of a new subscriber by the events that were unpublished when its standby
+// began a period, and by all later ones.
+func (q *Queries) BeginWithPeriod(ctx context.Context, arg BeginWithPeriodParams) error {
+	_, err := q.db.Exec(ctx, BeginWithPeriod, arg.Number, arg.Subscriber)
+	return err
+}
+
+const FollowTypes = `-- name: FollowTypes :exec
+UPDATE events.outbox_owed o
+SET next_retry_at = now(),
+    retry_count = CASE WHEN isfinite(o.next_retry_at) THEN o.retry_count ELSE 0 END,
+    last_error = CASE WHEN isfinite(o.next_retry_at) THEN o.last_error END
+WHERE o.subscriber || '' = $1::text AND o.outbox_id = ANY ((SELECT $2::bigint[])::bigint[])
+  AND CASE WHEN (SELECT e.event_type FROM events.outbox e WHERE e.id = o.outbox_id) LIKE ANY ($3::text[])
+           THEN o.next_retry_at = 'infinity' AND o.last_error = $4::text
+           ELSE o.next_retry_at > now() AND o.next_retry_at < 'infinity' END
+`
+
+type FollowTypesParams struct {
+	Subscriber string
+	Ids        []int64
+	Patterns   []string
+	Reason     string
+}
+
+// Makes those of some owed events due that a change of the subscriber's types concerns.
+//   - A dead letter with that reason starts anew if the subscriber wants its type again.
+//   - A retry of a dropped type then becomes a dead letter, which frees its aggregate.
+//
+// Indexes: outbox_owed_pkey, outbox_pkey.
+func (q *Queries) FollowTypes(ctx context.Context, arg FollowTypesParams) error {
+	_, err := q.db.Exec(ctx, FollowTypes,
+		arg.Subscriber,
+		arg.Ids,
+		arg.Patterns,
+		arg.Reason,
+	)
+	return err
 }
 
 const HoldRoster = `-- name: HoldRoster :exec
@@ -98,60 +158,77 @@ func (q *Queries) HoldRoster(ctx context.Context, lockKey int32) error {
 	return err
 }
 
-const HurryUnwanted = `-- name: HurryUnwanted :execrows
-UPDATE events.outbox_owed o
-SET next_retry_at = now()
-WHERE o.subscriber || '' = $1::text AND o.outbox_id = ANY (ARRAY(
-    SELECT w.outbox_id FROM events.outbox_owed w
-    WHERE w.subscriber = $1::text AND w.next_retry_at > now() AND w.next_retry_at < 'infinity'
-      AND NOT (SELECT e.event_type FROM events.outbox e WHERE e.id = w.outbox_id) LIKE ANY ($2::text[])
-    LIMIT 1000))
+const NextFailedRows = `-- name: NextFailedRows :one
+SELECT COALESCE(array_agg(page.id), '{}')::bigint[] AS ids, max(page.next_retry_at)::timestamptz AS last_at
+FROM ((SELECT r.id, r.next_retry_at FROM events.outbox r
+       WHERE r.published_at IS NULL AND r.next_retry_at < 'infinity' AND r.next_retry_at >= $2::timestamptz
+         AND (r.next_retry_at, r.id) > ($2::timestamptz, $3::bigint)
+       ORDER BY r.next_retry_at, r.id LIMIT $1::bigint)
+      UNION ALL
+      (SELECT d.id, d.next_retry_at FROM events.outbox d
+       WHERE d.published_at IS NULL AND d.next_retry_at = 'infinity'
+         AND d.id > CASE WHEN $2::timestamptz = 'infinity' THEN $3::bigint ELSE -9223372036854775807 END
+       ORDER BY d.id LIMIT $1::bigint)
+      LIMIT $1::bigint) page
 `
 
-type HurryUnwantedParams struct {
-	Subscriber string
-	Patterns   []string
+type NextFailedRowsParams struct {
+	PageSize  int64
+	AfterTime pgtype.Timestamptz
+	AfterID   int64
 }
 
-// Makes up to 1,000 retries due whose types the subscriber has dropped. The worker then makes dead
-// letters of them, which frees their aggregates. Index: outbox_owed_due_idx.
-func (q *Queries) HurryUnwanted(ctx context.Context, arg HurryUnwantedParams) (int64, error) {
-	result, err := q.db.Exec(ctx, HurryUnwanted, arg.Subscriber, arg.Patterns)
-	if err != nil {
-		return 0, err
-	}
-	return result.RowsAffected(), nil
+type NextFailedRowsRow struct {
+	Ids    []int64
+	LastAt pgtype.Timestamptz
+}
+
+// NextOwed for the failures in the columns of events. Indexes: outbox_retry_due_idx, outbox_dead_idx.
+func (q *Queries) NextFailedRows(ctx context.Context, arg NextFailedRowsParams) (NextFailedRowsRow, error) {
+	row := q.db.QueryRow(ctx, NextFailedRows, arg.PageSize, arg.AfterTime, arg.AfterID)
+	var i NextFailedRowsRow
+	err := row.Scan(&i.Ids, &i.LastAt)
+	return i, err
 }
 
 const ReaderStates = `-- name: ReaderStates :many
-SELECT s.name, (s.paused_at IS NOT NULL)::boolean AS paused, (s.walked IS NOT NULL)::boolean AS walking, s.erasures,
-       EXISTS (SELECT FROM events.outbox_owed o WHERE o.subscriber = s.name ORDER BY o.next_retry_at DESC OFFSET 0)::boolean AS owed,
+SELECT s.name, (s.paused_at IS NOT NULL)::boolean AS paused, (s.walked IS NOT NULL)::boolean AS walking, s.erasures, s.patterns, s.since,
+       COALESCE(s.swept, -9223372036854775807)::bigint AS swept, now()::timestamptz AS now,
+       LEAST((SELECT o.next_retry_at FROM events.outbox_owed o WHERE o.subscriber = s.name ORDER BY o.next_retry_at LIMIT 1),
+             (SELECT e.next_retry_at FROM events.outbox e
+              WHERE NOT $1::boolean AND e.published_at IS NULL AND e.next_retry_at IS NOT NULL
+              ORDER BY e.next_retry_at LIMIT 1))::timestamptz AS first_retry_at,
        EXISTS (SELECT FROM events.outbox_owed o
                WHERE o.subscriber = ANY (ARRAY[s.name]) AND o.onward AND isfinite(o.next_retry_at)
-                 AND ($1::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 0
+                 AND ($2::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 0
                ORDER BY o.subscriber, o.outbox_id OFFSET 0)::boolean AS onward
 FROM events.outbox_subscriber s
-WHERE s.name = ANY ($2::text[]) AND s.types IS NOT NULL
+WHERE s.name = ANY ($3::text[]) AND s.types IS NOT NULL
 `
 
 type ReaderStatesParams struct {
+	Named  bool
 	Others int64
 	Names  []string
 }
 
 type ReaderStatesRow struct {
-	Name     string
-	Paused   bool
-	Walking  bool
-	Erasures int64
-	Owed     bool
-	Onward   bool
+	Name         string
+	Paused       bool
+	Walking      bool
+	Erasures     int64
+	Patterns     []string
+	Since        pgtype.Timestamptz
+	Swept        int64
+	Now          pgtype.Timestamptz
+	FirstRetryAt pgtype.Timestamptz
+	Onward       bool
 }
 
-// What the fetch loop has to know of its subscribers. Indexes: outbox_owed_due_idx,
-// outbox_owed_onward_idx.
+// What the fetch loop has to know of its subscribers. first_retry_at is that of any event which is
+// owed, in retry or dead. Indexes: outbox_owed_due_idx, outbox_retry_due_idx, outbox_owed_onward_idx.
 func (q *Queries) ReaderStates(ctx context.Context, arg ReaderStatesParams) ([]ReaderStatesRow, error) {
-	rows, err := q.db.Query(ctx, ReaderStates, arg.Others, arg.Names)
+	rows, err := q.db.Query(ctx, ReaderStates, arg.Named, arg.Others, arg.Names)
 	if err != nil {
 		return nil, err
 	}
@@ -164,7 +241,11 @@ func (q *Queries) ReaderStates(ctx context.Context, arg ReaderStatesParams) ([]R
 			&i.Paused,
 			&i.Walking,
 			&i.Erasures,
-			&i.Owed,
+			&i.Patterns,
+			&i.Since,
+			&i.Swept,
+			&i.Now,
+			&i.FirstRetryAt,
 			&i.Onward,
 		); err != nil {
 			return nil, err
@@ -175,32 +256,6 @@ func (q *Queries) ReaderStates(ctx context.Context, arg ReaderStatesParams) ([]R
 		return nil, err
 	}
 	return items, nil
-}
-
-const ReviveUnwanted = `-- name: ReviveUnwanted :execrows
-UPDATE events.outbox_owed o
-SET retry_count = 0, last_error = NULL, next_retry_at = now()
-WHERE o.subscriber || '' = $1::text AND o.outbox_id = ANY (ARRAY(
-    SELECT w.outbox_id FROM events.outbox_owed w
-    WHERE w.subscriber = $1::text AND w.next_retry_at = 'infinity' AND w.last_error = $2::text
-      AND (SELECT e.event_type FROM events.outbox e WHERE e.id = w.outbox_id) LIKE ANY ($3::text[])
-    LIMIT 1000))
-`
-
-type ReviveUnwantedParams struct {
-	Subscriber string
-	Reason     string
-	Patterns   []string
-}
-
-// Makes up to 1,000 dead letters with that reason due, whose types the subscriber wants again.
-// Index: outbox_owed_due_idx.
-func (q *Queries) ReviveUnwanted(ctx context.Context, arg ReviveUnwantedParams) (int64, error) {
-	result, err := q.db.Exec(ctx, ReviveUnwanted, arg.Subscriber, arg.Reason, arg.Patterns)
-	if err != nil {
-		return 0, err
-	}
-	return result.RowsAffected(), nil
 }
 
 const RosterGroups = `-- name: RosterGroups :many
@@ -228,18 +283,21 @@ func (q *Queries) RosterGroups(ctx context.Context) ([]OutboxGroup, error) {
 }
 
 const RosterSubscribers = `-- name: RosterSubscribers :many
-SELECT s.name, s.group_name, s.types, s.patterns, s.since, (s.walked IS NOT NULL)::boolean AS walking, (s.missing_since IS NOT NULL)::boolean AS missing
+SELECT s.name, s.group_name, s.types, s.patterns, s.since, s.claims, (s.walked IS NOT NULL)::boolean AS walking,
+       (s.missing_since IS NOT NULL)::boolean AS missing, (events.outbox_checkpoint(s.name) <> '{(,)}')::boolean AS has_checkpoint
 FROM events.outbox_subscriber s ORDER BY s.name
 `
 
 type RosterSubscribersRow struct {
-	Name      string
-	GroupName string
-	Types     []string
-	Patterns  []string
-	Since     pgtype.Timestamptz
-	Walking   bool
-	Missing   bool
+	Name          string
+	GroupName     string
+	Types         []string
+	Patterns      []string
+	Since         pgtype.Timestamptz
+	Claims        bool
+	Walking       bool
+	Missing       bool
+	HasCheckpoint bool
 }
 
 func (q *Queries) RosterSubscribers(ctx context.Context) ([]RosterSubscribersRow, error) {
@@ -257,8 +315,10 @@ func (q *Queries) RosterSubscribers(ctx context.Context) ([]RosterSubscribersRow
 			&i.Types,
 			&i.Patterns,
 			&i.Since,
+			&i.Claims,
 			&i.Walking,
 			&i.Missing,
+			&i.HasCheckpoint,
 		); err != nil {
 			return nil, err
 		}
@@ -326,11 +386,13 @@ func (q *Queries) SetGroupStamps(ctx context.Context, arg SetGroupStampsParams) 
 
 const SetMissing = `-- name: SetMissing :exec
 UPDATE events.outbox_subscriber
-SET missing_since = now(), walked = NULL, since = CASE group_name WHEN '' THEN LEAST(since, now()) ELSE since END
+SET missing_since = now(), walked = NULL, since = CASE group_name WHEN '' THEN LEAST(since, now()) ELSE since END,
+    unread = CASE group_name WHEN '' THEN '{(,)}' ELSE unread END
 WHERE name = ANY ($1::text[])
 `
 
 // The unnamed group publishes without a missing subscriber, which lacks those events from now on.
+// The dead letters in the columns of events can change hands meanwhile, so its checkpoint ends.
 func (q *Queries) SetMissing(ctx context.Context, names []string) error {
 	_, err := q.db.Exec(ctx, SetMissing, names)
 	return err
@@ -338,18 +400,25 @@ func (q *Queries) SetMissing(ctx context.Context, names []string) error {
 
 const Walk = `-- name: Walk :one
 WITH who AS MATERIALIZED (
-    SELECT s.name, s.group_name <> '' AS named, s.patterns, s.since, s.walked
+    SELECT s.name, s.group_name <> '' AS named, s.patterns, s.since, s.walked IS NOT NULL AS whole,
+           s.group_name = '' AND s.since = 'infinity' AS only_unpublished,
+           CASE WHEN s.walked IS NULL AND s.group_name <> '' THEN events.outbox_checkpoint(s.name) ELSE '{(,)}' END
+               * int8multirange(int8range(LEAST(COALESCE(s.walked, $3::bigint), 9223372036854775806), NULL, '()')) AS ids
     FROM events.outbox_subscriber s
-    WHERE s.name = $3::text AND s.walked IS NOT NULL
+    WHERE s.name = $4::text AND (s.walked IS NOT NULL OR s.patterns <> $1::text[])
       AND NOT EXISTS (SELECT FROM events.outbox_owed o WHERE o.subscriber = ANY (ARRAY[s.name]) AND o.onward AND isfinite(o.next_retry_at)
                       ORDER BY o.subscriber, o.outbox_id OFFSET 0)
     FOR NO KEY UPDATE OF s SKIP LOCKED
 ), slice AS MATERIALIZED (
     SELECT e.id, e.event_type, e.published_at
-    FROM events.outbox e
-    WHERE e.id > (SELECT CASE WHEN who.named OR who.since < 'infinity' THEN who.walked ELSE (
-                      SELECT u.id - 1 FROM events.outbox u WHERE u.published_at IS NULL AND u.id > who.walked ORDER BY u.id LIMIT 1) END FROM who)
-    ORDER BY e.id LIMIT $2::bigint
+    FROM who, events.outbox_ranges(who.ids) r
+    CROSS JOIN LATERAL (
+        (SELECT u.id, u.event_type, u.published_at FROM events.outbox u
+         WHERE who.only_unpublished AND u.published_at IS NULL AND u.id BETWEEN r.first_id AND r.last_id ORDER BY u.id OFFSET 0)
+        UNION ALL
+        (SELECT a.id, a.event_type, a.published_at FROM events.outbox a
+         WHERE NOT who.only_unpublished AND a.id BETWEEN r.first_id AND r.last_id ORDER BY a.id OFFSET 0)) e
+    LIMIT $2::bigint
 ), lacked AS MATERIALIZED (
     SELECT e.id, e.aggregate_type, e.aggregate_id, e.event_type LIKE ANY ($1::text[]) AS wanted
     FROM events.outbox e
@@ -357,57 +426,64 @@ WITH who AS MATERIALIZED (
         SELECT r.id FROM slice r, who
         WHERE CASE WHEN COALESCE(r.published_at, 'infinity') >= who.since AND r.event_type LIKE ANY (who.patterns)
                         AND (r.published_at IS NOT NULL AND NOT who.named OR NOT r.event_type LIKE ANY ($1::text[]))
-                   THEN COALESCE((SELECT get_bit(m.bits, (r.id & 1023)::int) FROM events.outbox_mark m WHERE m.subscriber = who.name AND m.block = r.id >> 10), 0) = 0 END))
+                   THEN NOT EXISTS (SELECT FROM events.outbox_bit(who.name, r.id)) END))
     FOR KEY SHARE OF e
 ), owed AS (
     INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, last_error, next_retry_at)
-    SELECT l.id, $3::text, l.aggregate_type, l.aggregate_id, false, CASE WHEN l.wanted THEN 0 ELSE 10 END,
-           CASE WHEN NOT l.wanted THEN $4::text END, CASE WHEN l.wanted THEN now() ELSE 'infinity' END
+    SELECT l.id, $4::text, l.aggregate_type, l.aggregate_id, false, CASE WHEN l.wanted THEN 0 ELSE 10 END,
+           CASE WHEN NOT l.wanted THEN $5::text END, CASE WHEN l.wanted THEN now() ELSE 'infinity' END
     FROM lacked l
     ON CONFLICT (outbox_id, subscriber) DO NOTHING
 ), marked AS (
     INSERT INTO events.outbox_mark AS k (subscriber, block, bits)
-    SELECT $3::text, d.id >> 10, bit_or(set_bit(0::bit(1024), (d.id & 1023)::int, 1))
+    SELECT $4::text, d.id >> 10, bit_or(set_bit(0::bit(1024), (d.id & 1023)::int, 1))
     FROM (SELECT l.id FROM lacked l UNION ALL SELECT r.id FROM slice r, who WHERE who.named AND r.published_at < who.since) d
     GROUP BY 2 ORDER BY 2
     ON CONFLICT (subscriber, block) DO UPDATE SET bits = k.bits | EXCLUDED.bits
 )
 UPDATE events.outbox_subscriber t
-SET walked = reached.id,
+SET walked = CASE WHEN who.whole THEN reached.id END,
     patterns = CASE WHEN reached.id IS NULL THEN $1::text[] ELSE t.patterns END,
-    since = CASE WHEN reached.id IS NOT NULL THEN t.since WHEN who.named THEN '-infinity' ELSE 'infinity' END
+    since = CASE WHEN reached.id IS NOT NULL OR NOT who.whole THEN t.since WHEN who.named THEN '-infinity' ELSE 'infinity' END
 FROM who, (SELECT CASE WHEN count(*) = $2::bigint THEN max(r.id) END AS id FROM slice r) reached
 WHERE t.name = who.name
-RETURNING t.walked, (SELECT COALESCE(max(e.id), 0) FROM events.outbox e)::bigint AS last_id
+RETURNING (reached.id IS NULL)::boolean AS ended, COALESCE(reached.id, 0)::bigint AS reached,
+          (SELECT COALESCE(max(e.id), 0) FROM events.outbox e)::bigint AS last_id
 `
 
 type WalkParams struct {
 	Patterns   []string
 	PageSize   int64
+	AfterID    int64
 	Subscriber string
 	Reason     string
 }
 
 type WalkRow struct {
-	Walked *int64
-	LastID int64
+	Ended   bool
+	Reached int64
+	LastID  int64
 }
 
-// One slice of the walk that comes before a subscriber reads, and the id that it has reached (NULL:
-// the end).
+// One slice of the walk that comes before a subscriber reads, and the id that it has reached.
 //   - An event that it lacks and does not want any more becomes its dead letter.
 //   - In the unnamed group, a published event that it lacks becomes owed.
 //   - In a named group, an event that was published before its time gets the bit.
 //
-// No row: another replica is at it, or onward rows still need the old patterns. Index: outbox_pkey.
+// A walk that the registration has asked for (walked) reads all events. Any other one only narrows
+// the patterns: it goes on after after_id, and reads only the events that can be unmarked. Workers of
+// earlier releases know just the first kind, and would take the end of the second for all bits.
+// No row: another replica is at it, or onward rows still need the old patterns.
+// Indexes: outbox_pkey, outbox_unpublished_idx.
 func (q *Queries) Walk(ctx context.Context, arg WalkParams) (WalkRow, error) {
 	row := q.db.QueryRow(ctx, Walk,
 		arg.Patterns,
 		arg.PageSize,
+		arg.AfterID,
 		arg.Subscriber,
 		arg.Reason,
 	)
 	var i WalkRow
-	err := row.Scan(&i.Walked, &i.LastID)
+	err := row.Scan(&i.Ended, &i.Reached, &i.LastID)
 	return i, err
 }

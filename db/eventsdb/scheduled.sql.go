@@ -160,6 +160,7 @@ const MoveDue = `-- name: MoveDue :one
 SELECT m.moved::int AS moved, m.refused::int AS refused, m.more::boolean AS more, m.next_at::timestamptz AS next_at,
        clock_timestamp()::timestamptz AS now
 FROM events.outbox_move_due() AS m (moved, refused, more, next_at)
+WHERE (SELECT set_config('outbox.move_at_most', $1::int::text, true)) IS NOT NULL
 `
 
 type MoveDueRow struct {
@@ -171,8 +172,8 @@ type MoveDueRow struct {
 }
 
 // Events for later. Migration 00017 has their table and the function that moves them.
-func (q *Queries) MoveDue(ctx context.Context) (MoveDueRow, error) {
-	row := q.db.QueryRow(ctx, MoveDue)
+func (q *Queries) MoveDue(ctx context.Context, most int32) (MoveDueRow, error) {
+	row := q.db.QueryRow(ctx, MoveDue, most)
 	var i MoveDueRow
 	err := row.Scan(
 		&i.Moved,

@@ -13,13 +13,24 @@ import (
 )
 
 const FirstSince = `-- name: FirstSince :many
+WITH RECURSIVE types AS (
+    (SELECT f.event_type FROM events.outbox f ORDER BY f.event_type LIMIT 1)
+    UNION ALL
+    SELECT (SELECT f.event_type FROM events.outbox f WHERE f.event_type > t.event_type ORDER BY f.event_type LIMIT 1)
+    FROM types t WHERE t.event_type IS NOT NULL
+)
 SELECT o.aggregate_type, o.aggregate_id, min(o.id)::bigint AS id, count(*) AS events
-FROM events.outbox o
-JOIN events.outbox_subscriber s ON s.name = $1::text AND o.event_type LIKE ANY (s.patterns)
-WHERE o.occurred_at >= $2::timestamptz AND (o.next_retry_at IS NULL OR NOT o.id <@ s.withheld)
+FROM (SELECT t.event_type, u.name, u.since, u.withheld
+      FROM types t JOIN events.outbox_subscriber u ON u.name = $1::text AND t.event_type LIKE ANY (u.patterns)
+      OFFSET 0) s
+CROSS JOIN LATERAL (
+    SELECT e.id, e.aggregate_type, e.aggregate_id, e.published_at, e.next_retry_at FROM events.outbox e
+    WHERE e.event_type = s.event_type AND e.occurred_at >= $2::timestamptz
+    ORDER BY e.occurred_at OFFSET 0) o
+WHERE (o.next_retry_at IS NULL OR NOT o.id <@ s.withheld)
   AND (o.published_at < s.since
-       OR (SELECT get_bit(m.bits, (o.id & 1023)::int) FROM events.outbox_mark m WHERE m.subscriber = s.name AND m.block = o.id >> 10) = 1)
-  AND NOT EXISTS (SELECT FROM events.outbox_owed x WHERE x.outbox_id = o.id AND x.subscriber = $1::text AND x.next_retry_at = 'infinity')
+       OR EXISTS (SELECT FROM events.outbox_bit(s.name, o.id)))
+  AND NOT EXISTS (SELECT FROM events.outbox_owed x WHERE x.outbox_id = o.id AND x.subscriber = $1::text AND x.next_retry_at = 'infinity' OFFSET 0)
 GROUP BY o.aggregate_type, o.aggregate_id
 ORDER BY min(o.id)
 `
@@ -37,7 +48,9 @@ type FirstSinceRow struct {
 }
 
 // The first event of each aggregate that occurred at a time or later, and how many there are. Only
-// events count that a subscriber wants, and that are neither pending nor dead for it.
+// events count that a subscriber wants, and that are neither pending nor dead for it. It reads only
+// the events since that time, type by type. Run it after TuneLookups.
+// Index: outbox_event_type_occurred_idx.
 func (q *Queries) FirstSince(ctx context.Context, arg FirstSinceParams) ([]FirstSinceRow, error) {
 	rows, err := q.db.Query(ctx, FirstSince, arg.Subscriber, arg.Since)
 	if err != nil {
@@ -250,7 +263,7 @@ CROSS JOIN LATERAL (
     WHERE o.aggregate_type = ANY (ARRAY[w.aggregate_type]) AND o.aggregate_id = w.aggregate_id AND o.id >= w.from_id AND o.event_type LIKE ANY (s.patterns)
       AND (o.next_retry_at IS NULL OR NOT o.id <@ s.withheld)
       AND (o.published_at < s.since
-           OR (SELECT get_bit(m.bits, (o.id & 1023)::int) FROM events.outbox_mark m WHERE m.subscriber = s.name AND m.block = o.id >> 10) = 1)
+           OR EXISTS (SELECT FROM events.outbox_bit(s.name, o.id)))
       AND NOT EXISTS (SELECT FROM events.outbox_owed x WHERE x.outbox_id = o.id AND x.subscriber = $1::text AND x.next_retry_at = 'infinity')
     ORDER BY o.aggregate_type, o.id LIMIT 1 FOR KEY SHARE OF o) n
 ORDER BY n.id

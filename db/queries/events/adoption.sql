@@ -1,19 +1,27 @@
 -- The dead letters in the columns of events, and the poller of an adopted table: see migration
 -- 00020.
 
--- name: EndPollersAttempts :exec
+-- name: EndPollersAttempts :one
 -- Makes dead letters of the events that the service's own poller has given up, as migration 00002
--- does. Run it only while that poller is registered. Index: outbox_unpublished_idx.
-UPDATE events.outbox e SET next_retry_at = 'infinity'
-WHERE e.published_at IS NULL AND e.retry_count >= 10 AND e.next_retry_at IS DISTINCT FROM 'infinity';
+-- does, in the next page of unpublished events. Run it only while that poller is registered.
+-- Indexes: outbox_unpublished_idx, outbox_pkey.
+WITH page AS MATERIALIZED (
+    SELECT u.id, u.retry_count FROM events.outbox u
+    WHERE u.published_at IS NULL AND u.id > sqlc.arg(after_id)::bigint ORDER BY u.id LIMIT sqlc.arg(page_size)::bigint
+), ended AS (
+    UPDATE events.outbox e SET next_retry_at = 'infinity'
+    WHERE e.id = ANY (ARRAY(SELECT p.id FROM page p WHERE p.retry_count >= 10))
+      AND COALESCE(e.published_at, 'infinity') = 'infinity' AND e.next_retry_at IS DISTINCT FROM 'infinity'
+)
+SELECT count(*) AS scanned, COALESCE(max(page.id), 0)::bigint AS last_id FROM page;
 
 -- name: PassDeadLetters :exec
--- Sets a new subscriber's bits for the dead letters in the columns of events that match patterns.
+-- Sets a new subscriber's bits for the dead letters in the columns of some events that match patterns.
 --   - An adopted one is always passed. It has no subscriber but the service's own poller, or is
 --     from that poller's time. A subscriber of a named group notes it as withheld.
 --   - One of another subscriber is passed if it occurred before a time.
 --   - One that came while the subscriber stood by is never passed.
--- Indexes: outbox_retry_due_idx, outbox_mark_pkey.
+-- Indexes: outbox_pkey, outbox_mark_pkey.
 WITH periods AS MATERIALIZED (
     SELECT range_agg(r.ids) AS unread
     FROM events.outbox_period p, unnest(p.unread) AS r (ids)
@@ -24,7 +32,8 @@ WITH periods AS MATERIALIZED (
                SELECT FROM events.outbox_subscriber u
                WHERE u.group_name = '' AND NOT (u.name = 'own-poller' AND u.types IS NULL)) AS adopted
     FROM events.outbox e
-    WHERE e.published_at IS NULL AND e.next_retry_at >= 'infinity' AND e.event_type LIKE ANY (sqlc.arg(patterns)::text[])
+    WHERE e.id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[]) AND COALESCE(e.published_at, 'infinity') = 'infinity'
+      AND e.next_retry_at = 'infinity' AND e.event_type LIKE ANY (sqlc.arg(patterns)::text[])
       AND (e.id <@ (SELECT unread FROM periods)) IS NOT TRUE
 ), marked AS (
     INSERT INTO events.outbox_mark AS k (subscriber, block, bits)

@@ -33,8 +33,7 @@ WITH named AS MATERIALIZED (
                              AND w.next_retry_at < 'infinity' AND w.onward IS NOT FALSE AND w.outbox_id < p.id OFFSET 0)
            AND NOT EXISTS (SELECT FROM named s
                            WHERE p.event_type LIKE ANY (s.patterns) AND p.published_at >= s.since
-                             AND COALESCE((SELECT get_bit(m.bits, (p.id & 1023)::int) FROM events.outbox_mark m
-                                           WHERE m.subscriber = s.name AND m.block = p.id >> 10), 0) = 0) AS expired
+                             AND NOT EXISTS (SELECT FROM events.outbox_bit(s.name, p.id))) AS expired
     FROM (SELECT o.id, o.aggregate_type, o.aggregate_id, o.event_type, o.occurred_at, o.published_at,
                  now() - sqlc.arg(retention_us)::bigint * interval '1 microsecond' AS cutoff
           FROM events.outbox o

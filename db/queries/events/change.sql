@@ -82,7 +82,7 @@ CROSS JOIN LATERAL (
         LIMIT sqlc.arg(bound)::bigint) next
     WHERE next.event_type LIKE ANY (COALESCE(s.patterns, '{%}'))
       AND (next.published_at < COALESCE(s.since, 'infinity')
-           OR (SELECT get_bit(m.bits, (next.id & 1023)::int) FROM events.outbox_mark m WHERE m.subscriber = s.name AND m.block = next.id >> 10) = 1)
+           OR EXISTS (SELECT FROM events.outbox_bit(s.name, next.id)))
       AND NOT EXISTS (SELECT FROM events.outbox_owed w WHERE w.outbox_id = next.id AND w.subscriber || '' IN (s.name, r.subscriber, '') OFFSET 0)
       AND (next.id > (SELECT min(w.outbox_id + 0) FROM events.outbox_owed w
                       WHERE w.aggregate_type = o.aggregate_type AND w.aggregate_id = o.aggregate_id AND w.subscriber || '' = COALESCE(s.name, r.subscriber)
@@ -138,7 +138,7 @@ FROM events.outbox o
 JOIN events.outbox_subscriber s ON o.event_type LIKE ANY (s.patterns)
 WHERE o.id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[]) AND (o.next_retry_at IS NULL OR NOT o.id <@ s.withheld)
   AND (o.published_at < s.since
-       OR (SELECT get_bit(m.bits, (o.id & 1023)::int) FROM events.outbox_mark m WHERE m.subscriber = s.name AND m.block = o.id >> 10) = 1)
+       OR EXISTS (SELECT FROM events.outbox_bit(s.name, o.id)))
   AND CASE WHEN sqlc.arg(subscriber)::text <> '' THEN s.name = sqlc.arg(subscriber)::text
            WHEN s.missing_since IS NOT NULL THEN false
            WHEN s.types IS NOT NULL THEN true
@@ -206,7 +206,7 @@ WITH chosen AS MATERIALIZED (
         WHERE e.aggregate_type = ANY (ARRAY[c.aggregate_type]) AND e.aggregate_id = c.aggregate_id AND e.id > c.outbox_id
           AND e.event_type LIKE ANY (COALESCE(s.patterns, '{%}')) AND (e.next_retry_at IS NULL OR (e.id <@ s.withheld) IS NOT TRUE)
           AND k.onward = COALESCE(e.published_at < COALESCE(s.since, 'infinity')
-              OR (SELECT get_bit(m.bits, (e.id & 1023)::int) FROM events.outbox_mark m WHERE m.subscriber = s.name AND m.block = e.id >> 10) = 1, false)
+              OR EXISTS (SELECT FROM events.outbox_bit(s.name, e.id)), false)
           AND (k.onward OR s.group_name <> '' OR e.next_retry_at IS DISTINCT FROM 'infinity')
           AND NOT EXISTS (SELECT FROM events.outbox_owed x WHERE x.outbox_id = e.id AND x.subscriber = c.subscriber AND x.next_retry_at = 'infinity')
           AND NOT EXISTS (SELECT FROM chosen x WHERE x.outbox_id = e.id AND x.subscriber = c.subscriber)

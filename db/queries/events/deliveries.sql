@@ -14,7 +14,7 @@ SELECT DISTINCT d.outbox_id
 FROM events.outbox_delivery d
 WHERE d.outbox_id >= (SELECT o.id FROM events.outbox o WHERE o.published_at IS NULL AND o.id > sqlc.arg(after)::bigint ORDER BY o.id LIMIT 1)
 ORDER BY d.outbox_id
-LIMIT 1000;
+LIMIT sqlc.arg(page_size)::bigint;
 
 -- name: ConvertDeliveries :many
 -- Marks events that failed in part as published, writes down who lacks them, and returns their ids.

@@ -50,15 +50,21 @@ WITH counted AS MATERIALIZED (
 SELECT array_agg(stamped.id)::bigint[] AS ids FROM stamped;
 
 -- name: NextToStamp :one
--- The first block from an id on in which Stamp may find something. Indexes: outbox_unpublished_idx,
--- outbox_mark_pkey.
+-- The next block from an id on in which Stamp may find something: it has bits, and an unpublished
+-- event that is no dead letter. If a page of unpublished events has only dead letters, the result is
+-- the block where that page ends. Indexes: outbox_unpublished_idx, outbox_mark_pkey.
 SELECT n.block
 FROM events.outbox_subscriber s CROSS JOIN LATERAL (
     SELECT m.block FROM events.outbox_mark m
-    WHERE m.subscriber = s.name
-      AND m.block >= (SELECT u.id >> 10 FROM events.outbox u WHERE u.published_at IS NULL AND u.id >= sqlc.arg(from_id)::bigint ORDER BY u.id LIMIT 1)
+    WHERE m.subscriber = s.name AND m.block >= (
+        SELECT page.id >> 10
+        FROM (SELECT u.id, u.next_retry_at, row_number() OVER (ORDER BY u.id ROWS UNBOUNDED PRECEDING) AS nth FROM events.outbox u
+              WHERE u.published_at IS NULL AND u.id >= sqlc.arg(from_id)::bigint ORDER BY u.id LIMIT sqlc.arg(page_size)::bigint) page
+        WHERE page.next_retry_at IS DISTINCT FROM 'infinity' OR page.nth = sqlc.arg(page_size)::bigint
+        LIMIT 1)
     ORDER BY m.block LIMIT 1) n
 WHERE CASE sqlc.arg(group_name)::text WHEN '' THEN s.group_name = '' AND s.missing_since IS NULL ELSE
         NOT EXISTS (SELECT FROM events.outbox_subscriber u WHERE u.group_name = '')
         AND NOT EXISTS (SELECT FROM events.outbox_group g WHERE g.stamps AND (g.name <> sqlc.arg(group_name)::text OR NOT sqlc.arg(hooked)::boolean)) END
+  AND EXISTS (SELECT FROM events.outbox_mark k WHERE k.subscriber = s.name OFFSET 0)
 ORDER BY n.block LIMIT 1;

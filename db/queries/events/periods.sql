@@ -10,22 +10,28 @@ ORDER BY p.subscriber, p.number;
 -- name: BeginPeriod :exec
 -- No event below from_id can be committed any more, unless the sequence has a cache. The dead
 -- letters in the columns of events never belong to the period.
--- Indexes: outbox_mark_pkey, outbox_retry_due_idx.
+-- For a new subscriber of a named group it notes the unpublished events, unless they are too many.
+-- Indexes: outbox_mark_pkey, outbox_dead_idx, outbox_unpublished_idx.
 WITH start AS MATERIALIZED (
     SELECT CASE WHEN EXISTS (SELECT FROM pg_catalog.pg_sequence q WHERE q.seqrelid = to_regclass(sqlc.arg(sequence)::text) AND q.seqcache > 1)
                 THEN -9223372036854775807 ELSE sqlc.arg(from_id)::bigint END AS id
+), unpublished AS (
+    SELECT COALESCE(range_agg(int8range(e.id, NULLIF(e.id, 9223372036854775807), '[]')), '{}') AS ids
+    FROM (SELECT u.id FROM events.outbox u WHERE u.published_at IS NULL ORDER BY u.id LIMIT 10000) e
+    HAVING count(*) < 10000
 ), unmarked AS (
     SELECT range_agg(int8range(u.first_id, NULLIF(u.last_id, 9223372036854775807), '[]')) AS ids
     FROM events.outbox_unmarked(sqlc.arg(subscriber)::text, (SELECT id FROM start), 9223372036854775807, 2147483647) u
 ), dead AS (
     SELECT range_agg(int8range(e.id, NULLIF(e.id, 9223372036854775807), '[]')) AS ids
     FROM events.outbox e
-    WHERE e.published_at IS NULL AND e.next_retry_at >= 'infinity' AND e.id >= (SELECT id FROM start)
+    WHERE e.published_at IS NULL AND e.next_retry_at = 'infinity' AND e.id >= (SELECT id FROM start)
 )
-INSERT INTO events.outbox_period (subscriber, number, group_name, since, served, awaited, unread, published_from)
+INSERT INTO events.outbox_period (subscriber, number, group_name, since, served, awaited, unread, published_from, unpublished)
 SELECT sqlc.arg(subscriber)::text, sqlc.arg(number)::int, sqlc.arg(group_name)::text, now(), sqlc.arg(served)::text[], sqlc.arg(awaited)::text[],
        COALESCE(unmarked.ids, '{}') - COALESCE(dead.ids, '{}'),
-       COALESCE((SELECT s.since FROM events.outbox_subscriber s WHERE s.name = sqlc.arg(subscriber)::text AND s.group_name <> ''), now())
+       COALESCE((SELECT s.since FROM events.outbox_subscriber s WHERE s.name = sqlc.arg(subscriber)::text AND s.group_name <> ''), now()),
+       CASE WHEN sqlc.arg(group_name)::text <> '' AND sqlc.arg(served)::text[] = '{}' THEN (SELECT u.ids FROM unpublished u) END
 FROM unmarked, dead;
 
 -- name: SetPeriodTypes :exec
@@ -46,8 +52,8 @@ SET subscriber = sqlc.arg(new_name)::text, group_name = sqlc.arg(new_group)::tex
 WHERE p.subscriber = sqlc.arg(subscriber)::text;
 
 -- name: SkippedEvents :one
--- Looks at the next page of events after an id, and returns those of a period that its workers
--- skipped, or would have: they match awaited and wanted, and do not match served.
+-- Looks at the next page of events, from a period's first id after after_id. It returns those of the
+-- period that its workers skipped, or would have: they match awaited and wanted, and do not match served.
 -- The + '{}' reads a large value from its TOAST table once, and not for each event.
 -- Index: outbox_pkey.
 WITH periods AS MATERIALIZED (
@@ -57,7 +63,9 @@ WITH periods AS MATERIALIZED (
 ), page AS MATERIALIZED (
     SELECT e.id, e.event_type, e.published_at
     FROM events.outbox e
-    WHERE e.id > GREATEST(sqlc.arg(after_id)::bigint, (SELECT lower(p.unread) - 1 FROM periods p WHERE p.number = sqlc.arg(number)::int))
+    WHERE e.id > GREATEST(sqlc.arg(after_id)::bigint, (
+        SELECT lower(p.unread - int8multirange(int8range(NULL, LEAST(sqlc.arg(after_id)::bigint, 9223372036854775806), '(]'))) - 1
+        FROM periods p WHERE p.number = sqlc.arg(number)::int))
     ORDER BY e.id LIMIT sqlc.arg(page_size)::bigint
 )
 SELECT count(*) AS scanned, COALESCE(max(e.id), 0)::bigint AS last_id,

@@ -127,7 +127,7 @@ WITH lost AS (
         SELECT e.id FROM events.outbox e
         WHERE e.aggregate_type = ANY (ARRAY[l.aggregate_type]) AND e.aggregate_id = l.aggregate_id AND e.id > l.outbox_id
           AND (e.published_at IS NOT NULL
-               OR (SELECT get_bit(m.bits, (e.id & 1023)::int) FROM events.outbox_mark m WHERE m.subscriber = l.subscriber AND m.block = e.id >> 10) = 1)
+               OR EXISTS (SELECT FROM events.outbox_bit(l.subscriber, e.id)))
           AND NOT EXISTS (SELECT FROM events.outbox_owed x WHERE x.outbox_id = e.id AND x.subscriber = l.subscriber AND x.next_retry_at = 'infinity')
         ORDER BY e.aggregate_type, e.id LIMIT 1) n
     WHERE l.onward

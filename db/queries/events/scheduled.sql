@@ -3,7 +3,8 @@
 -- name: MoveDue :one
 SELECT m.moved::int AS moved, m.refused::int AS refused, m.more::boolean AS more, m.next_at::timestamptz AS next_at,
        clock_timestamp()::timestamptz AS now
-FROM events.outbox_move_due() AS m (moved, refused, more, next_at);
+FROM events.outbox_move_due() AS m (moved, refused, more, next_at)
+WHERE (SELECT set_config('outbox.move_at_most', sqlc.arg(most)::int::text, true)) IS NOT NULL;
 
 -- name: ScheduledReadable :one
 SELECT COALESCE(has_table_privilege(to_regclass('events.outbox_scheduled')::oid, 'SELECT'), false)::boolean;

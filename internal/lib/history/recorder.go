@@ -18,6 +18,7 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/internal/lib/pagesize"
 	"github.com/outbox/outbox/internal/lib/pgsession"
 )
 
@@ -56,6 +57,8 @@ type Config struct {
 type Recorder struct {
 	cfg    Config
 	worker uuid.UUID
+
+	attemptsSize, forgetSize pagesize.Limit
 
 	mu       sync.Mutex
 	now      Minute // what was counted since the last take
@@ -186,8 +189,9 @@ func (r *Recorder) write(ctx context.Context, minute bool) {
 // writeAttempts writes failed attempts. What cannot be written now is written later.
 func (r *Recorder) writeAttempts(ctx context.Context) error {
 	r.mu.Lock()
-	batch, dropped := r.attempts, r.dropped
-	r.attempts, r.dropped = eventsdb.RecordAttemptsParams{}, 0
+	batch, later := splitAttempts(r.attempts, r.attemptsSize.Of(len(r.attempts.Ids)))
+	dropped := r.dropped
+	r.attempts, r.dropped = later, 0
 	r.mu.Unlock()
 	if dropped > 0 {
 		r.cfg.Log.Warn().Int("attempts", dropped).Msg("history_incomplete: too many attempts failed at once to write down each")
@@ -200,6 +204,7 @@ func (r *Recorder) writeAttempts(ctx context.Context) error {
 		pgsession.Escape(batch.Errors)
 		err = eventsdb.New(r.cfg.DB).RecordAttempts(ctx, batch)
 	}
+	r.attemptsSize.Note(err)
 	if err == nil {
 		return nil
 	}
@@ -212,6 +217,17 @@ func (r *Recorder) writeAttempts(ctx context.Context) error {
 		later.Errors, later.OccurredAts = slices.Concat(batch.Errors, later.Errors), slices.Concat(batch.OccurredAts, later.OccurredAts)
 	}
 	return fmt.Errorf("write down failed attempts: %w", err)
+}
+
+// splitAttempts returns the first n attempts, and the others.
+func splitAttempts(all eventsdb.RecordAttemptsParams, n int) (first, later eventsdb.RecordAttemptsParams) {
+	first.Ids, later.Ids = all.Ids[:n], all.Ids[n:]
+	first.Subscribers, later.Subscribers = all.Subscribers[:n], all.Subscribers[n:]
+	first.EndedAts, later.EndedAts = all.EndedAts[:n], all.EndedAts[n:]
+	first.TookUs, later.TookUs = all.TookUs[:n], all.TookUs[n:]
+	first.Errors, later.Errors = all.Errors[:n], all.Errors[n:]
+	first.OccurredAts, later.OccurredAts = all.OccurredAts[:n], all.OccurredAts[n:]
+	return first, later
 }
 
 // writeMinute writes what has happened so far in this minute, and event types that are new.
@@ -289,8 +305,11 @@ func (r *Recorder) writeCounts(ctx context.Context, q *eventsdb.Queries) error {
 
 // forgetReceived forgets some of the events that were received long ago. The next call goes on.
 func (r *Recorder) forgetReceived(ctx context.Context) error {
-	n, err := eventsdb.New(r.cfg.DB).ForgetReceived(ctx, forgetAtOnce)
-	if r.forgets = n >= forgetAtOnce; err != nil {
+	size := r.forgetSize.Of(forgetAtOnce)
+	n, err := eventsdb.New(r.cfg.DB).ForgetReceived(ctx, int32(size))
+	smaller := r.forgetSize.Note(err)
+	r.forgets = smaller || n >= int64(size)
+	if err != nil {
 		return fmt.Errorf("forget received events: %w", err)
 	}
 	return nil

@@ -27,11 +27,16 @@ type Limit struct {
 
 // Of returns the size of the next page, which is at most wanted.
 func (l *Limit) Of(wanted int) int {
-	l.last = wanted
-	if l.most > 0 {
-		l.last = min(wanted, l.most)
-	}
+	l.last = l.Cap(wanted)
 	return l.last
+}
+
+// Cap is [Limit.Of] for a further statement that goes with the page.
+func (l *Limit) Cap(wanted int) int {
+	if l.most == 0 {
+		return wanted
+	}
+	return min(wanted, l.most)
 }
 
 // Note records how the statement with the last page has ended. It reports whether the statement

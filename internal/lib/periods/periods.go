@@ -56,11 +56,8 @@ type Search struct {
 // NewSearch returns a search that begins at the period's first event.
 func NewSearch() *Search { return &Search{after: math.MinInt64} }
 
-// pageSize is how many events one step of a search looks at.
-const pageSize = 10_000
-
 // Next looks at the next page of events, and returns the skipped ones that have one of the types.
-func (s *Search) Next(ctx context.Context, q *eventsdb.Queries, p Period, types []string) ([]int64, error) {
+func (s *Search) Next(ctx context.Context, q *eventsdb.Queries, p Period, types []string, pageSize int64) ([]int64, error) {
 	page, err := q.SkippedEvents(ctx, eventsdb.SkippedEventsParams{
 		Subscriber: p.Subscriber,
 		Number:     p.Number,

@@ -18,6 +18,17 @@ func Patterns(types []string) []string {
 	return patterns
 }
 
+var unlike = strings.NewReplacer(`\\`, `\`, `\%`, `%`, `\_`, `_`, `%`, `*`)
+
+// Types is the inverse of [Patterns].
+func Types(patterns []string) []string {
+	types := make([]string, len(patterns))
+	for i, pattern := range patterns {
+		types[i] = unlike.Replace(pattern)
+	}
+	return types
+}
+
 // Uncovered returns those of types that can match an event which no type of served matches.
 func Uncovered(types, served []string) []string {
 	uncovered := []string{}

@@ -8,17 +8,6 @@ import (
 	"github.com/outbox/outbox/internal/lib/periods"
 )
 
-// catchUp is the progress of one registration through the events that were skipped while a standby
-// waited for them. It is not stored: after a failure, the old release may have skipped more.
-type catchUp struct {
-	searches map[periodKey]*periods.Search
-	owed     map[string]int64 // by subscriber
-}
-
-func newCatchUp() *catchUp {
-	return &catchUp{searches: make(map[periodKey]*periods.Search), owed: make(map[string]int64)}
-}
-
 // behind returns the subscribers for which skipped events can wait.
 func (r *Registrar) behind(s stored) []Subscriber {
 	var behind []Subscriber
@@ -35,7 +24,7 @@ func (r *Registrar) behind(s stored) []Subscriber {
 //
 // Events that the old workers have not marked yet become owed too, because their last marks can
 // still be on the way.
-func (r *Registrar) oweSkipped(ctx context.Context, q *eventsdb.Queries, s stored, progress *catchUp) (bool, error) {
+func (r *Registrar) oweSkipped(ctx context.Context, q *eventsdb.Queries, s stored, progress *progress) (bool, error) {
 	for _, sub := range r.Subscribers {
 		for _, period := range r.periodsOf(s, sub) {
 			if !period.HasEventsFor(sub.Types) {
@@ -49,7 +38,7 @@ func (r *Registrar) oweSkipped(ctx context.Context, q *eventsdb.Queries, s store
 			if search.Done {
 				continue
 			}
-			ids, err := search.Next(ctx, q, period, sub.Types)
+			ids, err := search.Next(ctx, q, period, sub.Types, r.nextPage())
 			if err != nil {
 				return false, err
 			}

@@ -6,6 +6,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/periods"
 )
 
 // changes is how a program differs from the stored roster.
@@ -23,10 +24,9 @@ func (c changes) none() bool { return len(c.save)+len(c.missing) == 0 && !c.stam
 // compare is pure.
 func (p *Program) compare(s stored) (c changes) {
 	c.stamps = p.Group != "" && s.group(p.Group).Stamps != p.Hooked
-	// A subscriber can read once its since is at rest: see migration 00016.
-	since, atRest := pgtype.Timestamptz{Time: p.Since, Valid: true}, pgtype.NegativeInfinity
+	since := pgtype.Timestamptz{Time: p.Since, Valid: true}
 	if p.Group == "" {
-		since.InfinityModifier, atRest = pgtype.Infinity, pgtype.Infinity
+		since = never
 	}
 	var staying, leaving []Subscriber
 	for _, sub := range p.Subscribers {
@@ -36,10 +36,11 @@ func (p *Program) compare(s stored) (c changes) {
 			c.added = append(c.added, sub)
 		}
 		patterns, same := sub.Patterns, was.Types != nil && slices.Equal(was.Types, sub.Types)
-		if was.Types != nil && !slices.Contains(patterns, "%") { // it still lacks events of the former types
-			patterns = slices.Compact(slices.Sorted(slices.Values(slices.Concat(patterns, was.Patterns))))
+		dropped := periods.Uncovered(periods.Types(was.Patterns), sub.Types)
+		if was.Types != nil && len(dropped) > 0 { // it lacks their events until a walk has narrowed the patterns
+			patterns = periods.Union(patterns, periods.Patterns(dropped))
 		}
-		walks := was.Since.InfinityModifier != atRest || len(patterns) > len(sub.Patterns)
+		walks := was.Walking || p.needsWholeWalk(was)
 		if was.Missing || !same || walks != was.Walking {
 			c.save = append(c.save, eventsdb.SaveSubscriberParams{
 				Name: sub.Name, GroupName: p.Group, Types: sub.Types, Patterns: patterns, Since: since, Walks: walks,
@@ -66,4 +67,13 @@ func (p *Program) compare(s stored) (c changes) {
 		c.heirs = slices.Concat(staying, leaving)
 	}
 	return c
+}
+
+// needsWholeWalk reports whether a subscriber is owed the events that were published since a time,
+// and only a walk through all events can find them: see migration 00016.
+func (p *Program) needsWholeWalk(row eventsdb.RosterSubscribersRow) bool {
+	if p.Group == "" {
+		return row.Since.InfinityModifier != pgtype.Infinity
+	}
+	return row.Since.InfinityModifier != pgtype.NegativeInfinity && !row.HasCheckpoint
 }

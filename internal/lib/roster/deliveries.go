@@ -23,23 +23,19 @@ func (r *Registrar) convertDeliveries(ctx context.Context, owner *eventsdb.Queri
 		return nil
 	}
 	wanted := wanted(r.Subscribers)
-	for after := int64(math.MinInt64); ; {
-		ids, err := nextDeliveries(ctx, owner, after)
+	after := int64(math.MinInt64)
+	return r.repeat(ctx, func(ctx context.Context) (more bool, err error) {
+		ids, err := nextDeliveries(ctx, owner, after, r.nextPage())
 		if err != nil || len(ids) == 0 {
-			return err
-		}
-		err = r.convertPage(ctx, eventsdb.ConvertDeliveriesParams{Ids: ids, Wanting: wanted.Wanting, WantedTypes: wanted.WantedTypes})
-		if err != nil {
-			return err
+			return false, err
 		}
 		after = ids[len(ids)-1]
-	}
+		return true, r.convertPage(ctx, eventsdb.ConvertDeliveriesParams{Ids: ids, Wanting: wanted.Wanting, WantedTypes: wanted.WantedTypes})
+	})
 }
 
 // nextDeliveries asks on the owner's session, which standbys end if it is idle for long.
-func nextDeliveries(ctx context.Context, owner *eventsdb.Queries, after int64) ([]int64, error) {
-	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
-	defer cancel()
+func nextDeliveries(ctx context.Context, owner *eventsdb.Queries, after, pageSize int64) ([]int64, error) {
 	table, err := owner.DeliveryTable(ctx)
 	if err != nil || !table.Used {
 		return nil, err
@@ -47,12 +43,10 @@ func nextDeliveries(ctx context.Context, owner *eventsdb.Queries, after int64) (
 	if !table.Readable {
 		return nil, fmt.Errorf("run GRANT SELECT ON events.outbox_delivery TO %s, and restart the worker", table.Role)
 	}
-	return owner.NextDeliveries(ctx, after)
+	return owner.NextDeliveries(ctx, eventsdb.NextDeliveriesParams{After: after, PageSize: pageSize})
 }
 
 func (r *Registrar) convertPage(ctx context.Context, page eventsdb.ConvertDeliveriesParams) error {
-	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
-	defer cancel()
 	var published []int64
 	err := pgsession.Within(ctx, r.Pool, pgsession.Registering, func(tx pgx.Tx) (err error) {
 		q := eventsdb.New(db.FreshPlans(tx))

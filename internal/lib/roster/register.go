@@ -10,7 +10,10 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/checkpoint"
 	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/internal/lib/pagesize"
+	"github.com/outbox/outbox/internal/lib/periods"
 	"github.com/outbox/outbox/internal/lib/pgnames"
 	"github.com/outbox/outbox/internal/lib/pgsession"
 )
@@ -24,20 +27,43 @@ type Registrar struct {
 	Sequence    string // the qualified name of the sequence of events.outbox.id
 	Log         zerolog.Logger
 
-	warned  []string           // subscribers that the log has named
-	earlier map[periodKey]bool // the periods that began before this worker started
+	warned   []string           // subscribers that the log has named
+	earlier  map[periodKey]bool // the periods that began before this worker started
+	advancer checkpoint.Advancer
+	size     pagesize.Limit // of the pages of a registration
+	deadline *time.Timer    // of the current step
 }
 
-// stepTimeout bounds one transaction of a registration.
-const stepTimeout = 30 * time.Second
+// progress is how far one registration has come. It is not stored: after a failure, an old release
+// may have changed more.
+type progress struct {
+	searches  map[periodKey]*periods.Search
+	owed      map[string]int64     // skipped events, by subscriber
+	inherited *failures            // in the columns of events
+	retyped   map[string]*failures // owed rows, by subscriber
+	beginsNow bool                 // a new subscriber gets nothing that is published already
+	prepared  bool                 // see [Registrar.prepareCheckpoints]
+	roster    stored               // after the last step
+}
 
 // Register writes down the subscribers. It gives them the events that were skipped while a standby
 // waited for them, and those that had no subscriber. conn holds the owner's lock of the group with
 // that number. After an error the worker must not read.
 func (r *Registrar) Register(ctx context.Context, conn *pgx.Conn, number int16) error {
 	q := eventsdb.New(pgsession.OfOwner(conn))
-	progress := newCatchUp()
-	err := repeat(ctx, func(ctx context.Context) (bool, error) { return r.save(ctx, conn, q, number, progress) })
+	r.advancer.Horizon.Sequence = r.Sequence
+	progress := &progress{
+		searches:  make(map[periodKey]*periods.Search),
+		owed:      make(map[string]int64),
+		inherited: allFailures(),
+		retyped:   make(map[string]*failures),
+		beginsNow: r.Since.IsZero(),
+	}
+	err := r.repeat(ctx, func(ctx context.Context) (bool, error) { return false, r.checkCheckpoints(ctx, q) })
+	if err != nil {
+		return err
+	}
+	err = r.repeat(ctx, func(step context.Context) (bool, error) { return r.save(step, conn, q, number, progress) })
 	if err != nil {
 		return fmt.Errorf("write down the subscribers: %w", err)
 	}
@@ -54,7 +80,32 @@ func (r *Registrar) Register(ctx context.Context, conn *pgx.Conn, number int16) 
 	if err != nil && ctx.Err() == nil {
 		r.Log.Warn().Err(err).Msg("take_over_failed") // the next owner tries again
 	}
-	return repeat(ctx, func(ctx context.Context) (bool, error) { return r.claim(ctx, conn, q) })
+	return r.claim(ctx, conn, q, r.mustClaim(progress.roster))
+}
+
+func (r *Registrar) checkCheckpoints(ctx context.Context, q *eventsdb.Queries) error {
+	forgotten, err := checkpoint.Check(ctx, q, r.Sequence, r.Names(), r.nextPage)
+	if forgotten && err == nil {
+		r.Log.Warn().Msg("checkpoints_forgotten: old ids have been given again, as after a restore; each group reads the table once")
+	}
+	return err
+}
+
+// prepareCheckpoints comes before a change of the roster, outside of its lock. The checkpoint of a
+// new subscriber needs the horizon. And a change of types begins a period, which lists the unmarked
+// ids of the checkpoint in one statement, so those must be few.
+func (r *Registrar) prepareCheckpoints(ctx context.Context, q *eventsdb.Queries, c changes) error {
+	if len(c.retyped) > 0 {
+		r.deadline.Stop() // each statement of a round has its own
+		defer r.deadline.Reset(stepTimeout)
+		_, err := r.advancer.Round(ctx, q, (&Program{Subscribers: c.retyped}).Names())
+		return err
+	}
+	if len(c.added) > 0 && r.Group != "" {
+		_, err := r.advancer.Horizon.Await(ctx, q, publishersTimeout)
+		return err
+	}
+	return nil
 }
 
 // underLock runs a transaction that holds the roster's lock.
@@ -69,20 +120,8 @@ func underLock(ctx context.Context, conn *pgx.Conn, do func(*eventsdb.Queries) e
 	})
 }
 
-// repeat runs a step for as long as it has more to do.
-func repeat(ctx context.Context, step func(context.Context) (more bool, err error)) error {
-	for {
-		limited, cancel := context.WithTimeout(ctx, stepTimeout)
-		more, err := step(limited)
-		cancel()
-		if !more || err != nil {
-			return err
-		}
-	}
-}
-
 // save takes the roster one step towards the program. A replica of a known program locks nothing.
-func (r *Registrar) save(ctx context.Context, conn *pgx.Conn, q *eventsdb.Queries, number int16, progress *catchUp) (more bool, err error) {
+func (r *Registrar) save(ctx context.Context, conn *pgx.Conn, q *eventsdb.Queries, number int16, progress *progress) (more bool, err error) {
 	if !pgsession.IsPooled(conn) { // else the transaction with the ownership has these locks
 		if err := q.HoldSubscribers(ctx, eventsdb.HoldSubscribersParams{LockKey: pgnames.SubscriberLock, Names: r.Names()}); err != nil {
 			return false, err
@@ -100,8 +139,14 @@ func (r *Registrar) save(ctx context.Context, conn *pgx.Conn, q *eventsdb.Querie
 		return false, err
 	}
 	r.noteEarlierPeriods(s)
-	if r.compare(s).none() && len(r.behind(s)) == 0 {
+	c := r.compare(s)
+	if c.none() && len(r.behind(s)) == 0 {
+		progress.roster = s
 		return false, r.warn(ctx, q, s)
+	}
+	if !progress.prepared {
+		progress.prepared = true
+		return true, r.prepareCheckpoints(ctx, q, c)
 	}
 	return true, underLock(ctx, conn, func(q *eventsdb.Queries) error {
 		s, err := r.readFitting(ctx, q, number)
@@ -125,25 +170,20 @@ func (r *Registrar) readFitting(ctx context.Context, q *eventsdb.Queries, number
 }
 
 // apply changes one slice of events, or the roster once no event is left to change.
-func (r *Registrar) apply(ctx context.Context, q *eventsdb.Queries, s stored, progress *catchUp) error {
+func (r *Registrar) apply(ctx context.Context, q *eventsdb.Queries, s stored, progress *progress) error {
 	c := r.compare(s)
 	if len(c.added) > 0 {
-		return r.addSubscribers(ctx, q, s, c)
+		return r.addSubscribers(ctx, q, s, c, progress)
 	}
-	if heirs := wanted(c.heirs); len(c.heirs) > 0 {
-		n, err := q.AssignFailures(ctx, eventsdb.AssignFailuresParams{Wanting: heirs.Wanting, WantedTypes: heirs.WantedTypes})
-		if n > 0 || err != nil {
-			return err
-		}
+	if len(c.heirs) > 0 && !progress.inherited.done {
+		return r.assignFailures(ctx, q, c.heirs, progress.inherited)
 	}
 	for _, sub := range c.retyped {
-		n, err := q.ReviveUnwanted(ctx, eventsdb.ReviveUnwantedParams{Subscriber: sub.Name, Patterns: sub.Patterns, Reason: Unwanted})
-		if n > 0 || err != nil {
-			return err
+		if progress.retyped[sub.Name] == nil {
+			progress.retyped[sub.Name] = allFailures()
 		}
-		n, err = q.HurryUnwanted(ctx, eventsdb.HurryUnwantedParams{Subscriber: sub.Name, Patterns: sub.Patterns})
-		if n > 0 || err != nil {
-			return err
+		if position := progress.retyped[sub.Name]; !position.done {
+			return r.followTypes(ctx, q, sub, position)
 		}
 	}
 	owed, err := r.oweSkipped(ctx, q, s, progress)
@@ -169,6 +209,25 @@ func (r *Registrar) apply(ctx context.Context, q *eventsdb.Queries, s stored, pr
 		return err
 	}
 	return q.SetGroupStamps(ctx, eventsdb.SetGroupStampsParams{Name: r.Group, Stamps: r.Hooked})
+}
+
+// assignFailures gives the next page of failures in the columns of events to the heirs.
+func (r *Registrar) assignFailures(ctx context.Context, q *eventsdb.Queries, heirs []Subscriber, position *failures) error {
+	ids, err := position.nextRows(ctx, q, r.nextPage())
+	if err != nil || len(ids) == 0 {
+		return err
+	}
+	w := wanted(heirs)
+	return q.AssignFailures(ctx, eventsdb.AssignFailuresParams{Ids: ids, Wanting: w.Wanting, WantedTypes: w.WantedTypes})
+}
+
+// followTypes adapts the next page of a subscriber's owed rows to its new types.
+func (r *Registrar) followTypes(ctx context.Context, q *eventsdb.Queries, sub Subscriber, position *failures) error {
+	ids, err := position.nextOwed(ctx, q, sub.Name, r.nextPage())
+	if err != nil || len(ids) == 0 {
+		return err
+	}
+	return q.FollowTypes(ctx, eventsdb.FollowTypesParams{Subscriber: sub.Name, Ids: ids, Patterns: sub.Patterns, Reason: Unwanted})
 }
 
 // warn names subscribers that this program has left behind, each once.

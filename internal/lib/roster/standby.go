@@ -10,7 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/lib/pause"
+	"github.com/outbox/outbox/internal/lib/checkpoint"
 	"github.com/outbox/outbox/internal/lib/periods"
 	"github.com/outbox/outbox/internal/lib/pgsession"
 )
@@ -164,51 +164,13 @@ func (r *Registrar) periodsOf(s stored, sub Subscriber) []periods.Period {
 	return list
 }
 
-const (
-	// publishersTimeout is how long a standby waits for the transactions that are publishing.
-	publishersTimeout = time.Second
-	publishersPoll    = 10 * time.Millisecond
-)
+// publishersTimeout is how long a worker waits for the transactions that are publishing.
+const publishersTimeout = time.Second
 
 // firstOpenID returns an id below which no event can be committed any more. It waits briefly for
-// the transactions that have drawn ids. If one of them stays open, its events can have any id.
+// the transactions that have drawn ids. If one of them stays open, that id is from an earlier time.
 func (r *Registrar) firstOpenID(ctx context.Context, q *eventsdb.Queries) (int64, error) {
-	const anyID = math.MinInt64 + 1
-	lastID, open, err := r.readSequence(ctx, q)
-	if err != nil {
-		return 0, err
-	}
-	deadline := time.Now().Add(publishersTimeout)
-	for len(open) > 0 {
-		if time.Now().After(deadline) {
-			return anyID, nil
-		}
-		err = pause.For(ctx, publishersPoll)
-		if err != nil {
-			return 0, err
-		}
-		_, holders, err := r.readSequence(ctx, q)
-		if err != nil {
-			return 0, err
-		}
-		open = slices.DeleteFunc(open, func(holder string) bool { return !slices.Contains(holders, holder) })
-	}
-	return min(lastID, math.MaxInt64-1) + 1, nil
-}
-
-// readSequence returns the last id that was drawn, and the open transactions that have drawn one.
-func (r *Registrar) readSequence(ctx context.Context, q *eventsdb.Queries) (lastID int64, holders []string, err error) {
-	rows, err := q.ReadSequence(ctx, r.Sequence)
-	if err != nil {
-		return 0, nil, fmt.Errorf("read the id sequence: %w", err)
-	}
-	for _, row := range rows {
-		switch {
-		case row.Holder == "":
-			lastID = row.LastValue
-		case !row.Notifying:
-			holders = append(holders, row.Holder)
-		}
-	}
-	return lastID, holders, nil
+	horizon := checkpoint.Horizon{Sequence: r.Sequence}
+	_, err := horizon.Await(ctx, q, publishersTimeout)
+	return min(horizon.ID(), math.MaxInt64-1) + 1, err
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/errtext"
+	"github.com/outbox/outbox/internal/lib/pagesize"
 	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/internal/lib/pgsession"
 	"github.com/outbox/outbox/internal/lib/repeats"
@@ -23,6 +24,8 @@ const (
 	pollInterval = 980 * time.Millisecond
 	// leastPause lets events that are due in quick succession share a transaction.
 	leastPause = 10 * time.Millisecond
+	// batchSize is the most that events.outbox_move_due moves at once.
+	batchSize = 1000
 	// batchTimeout ends the wait on a silent connection.
 	batchTimeout = 30 * time.Second
 	// failuresToLog leaves out a single failure, such as that of a stale connection of the pool.
@@ -36,6 +39,7 @@ type Mover struct {
 	Log  zerolog.Logger
 
 	refusals repeats.Log
+	size     pagesize.Limit
 }
 
 // Result is the outcome of [Mover.MoveDue].
@@ -55,6 +59,10 @@ func (m *Mover) MoveDue(ctx context.Context) (Result, error) {
 	r := Result{pause: pollInterval}
 	for {
 		batch, err := m.moveBatch(ctx)
+		smaller := m.size.Note(err)
+		if smaller && ctx.Err() == nil && errtext.SQLState(err) != "" { // without an answer, the server may be gone
+			continue
+		}
 		if err != nil {
 			return r, fmt.Errorf("move scheduled events: %w", err)
 		}
@@ -77,7 +85,7 @@ func (m *Mover) MoveDue(ctx context.Context) (Result, error) {
 func (m *Mover) moveBatch(ctx context.Context) (eventsdb.MoveDueRow, error) {
 	ctx, cancel := context.WithTimeout(ctx, batchTimeout)
 	defer cancel()
-	batch, err := eventsdb.New(pgsession.Statements(m.DB)).MoveDue(ctx)
+	batch, err := eventsdb.New(pgsession.Statements(m.DB)).MoveDue(ctx, int32(m.size.Of(batchSize)))
 	if err != nil {
 		return batch, err
 	}

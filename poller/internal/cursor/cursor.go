@@ -167,10 +167,11 @@ func (c *Cursor) Sequence(lastValue int64, holders []string) (setBack bool) {
 // given out: somebody chose it, or the sequence did not come along with the rows.
 func (c *Cursor) Above(lastValue int64) bool { return c.atEnd && lastValue < c.position }
 
-// Rewind takes the cursor back, so that the next fetch reads everything after id again.
+// Rewind takes the cursor back, so that the next fetch reads everything after id again. The
+// sequence gives out no id below 1, so no late commit is expected there.
 func (c *Cursor) Rewind(id int64) {
 	c.position, c.ahead = min(c.position, id), unmarked{}
-	c.watermark.rewind(id)
+	c.watermark.rewind(max(id, 0))
 	c.trim()
 }
 

@@ -51,7 +51,7 @@ func (c *Cursor) advance(ids []int64, exhausted bool) {
 	}
 	if n := len(c.ahead.spans); exhausted && n > 0 {
 		if last := c.ahead.spans[n-1]; c.ahead.complete {
-			c.position = max(c.position, last.First-1)
+			c.position = max(c.position, last.First-1, 0)
 		} else {
 			c.position = last.Last
 		}

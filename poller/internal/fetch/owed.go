@@ -36,26 +36,24 @@ func (s *Source) Due(ctx context.Context, subscriber string, r *schedule.Retries
 	return d, err
 }
 
-// MakeDuePage is how many events MakeDue makes due at once.
-const MakeDuePage = 1000
-
 // MakeDue ends the wait of a page of retries, and returns how many that were.
-func (s *Source) MakeDue(ctx context.Context, subscriber string) (n int64, err error) {
+func (s *Source) MakeDue(ctx context.Context, subscriber string, rows int) (n int64, err error) {
 	err = s.on.Change(ctx, "make retries due", func(ctx context.Context) (err error) {
-		if n, err = s.on.Queries.HurryOwed(ctx, subscriber); err != nil || s.Named {
+		n, err = s.on.Queries.HurryOwed(ctx, eventsdb.HurryOwedParams{Subscriber: subscriber, PageSize: int64(rows)})
+		if err != nil || s.Named {
 			return err
 		}
-		whole, err := s.on.Queries.HurryRetries(ctx)
+		whole, err := s.on.Queries.HurryRetries(ctx, int64(rows))
 		n += whole
 		return err
 	})
 	return n, err
 }
 
-// Expand turns some onward rows into plain ones, and returns where they were.
-func (s *Source) Expand(ctx context.Context, subscriber string, busy []uuid.UUID) (heads []schedule.Due, err error) {
+// Expand turns some onward rows into about so many plain ones, and returns where they were.
+func (s *Source) Expand(ctx context.Context, subscriber string, busy []uuid.UUID, rows int) (heads []schedule.Due, err error) {
 	err = s.on.Change(ctx, "prepare a replay", func(ctx context.Context) error {
-		found, err := s.on.Queries.ExpandOnward(ctx, eventsdb.ExpandOnwardParams{Subscriber: subscriber, Others: int64(s.others), Busy: busy})
+		found, err := s.on.Queries.ExpandOnward(ctx, eventsdb.ExpandOnwardParams{Subscriber: subscriber, Others: int64(s.others), Busy: busy, Most: int64(rows)})
 		for _, f := range found {
 			heads = append(heads, schedule.Due{ID: f.OutboxID, Aggregate: queue.Aggregate{Type: f.AggregateType, ID: f.AggregateID}})
 		}
@@ -64,13 +62,12 @@ func (s *Source) Expand(ctx context.Context, subscriber string, busy []uuid.UUID
 	return heads, err
 }
 
-// walkPage is how many events one slice of a walk looks at.
-const walkPage = 10_000
-
 // Walk does one slice of the query Walk. It does not move while another replica does that.
-func (s *Source) Walk(ctx context.Context, sub roster.Subscriber) (at eventsdb.WalkRow, moved bool, err error) {
+func (s *Source) Walk(ctx context.Context, sub roster.Subscriber, after int64, rows int) (at eventsdb.WalkRow, moved bool, err error) {
 	err = s.on.Change(ctx, "prepare a subscriber", func(ctx context.Context) (err error) {
-		at, err = s.on.Queries.Walk(ctx, eventsdb.WalkParams{Subscriber: sub.Name, Patterns: sub.Patterns, Reason: roster.Unwanted, PageSize: walkPage})
+		at, err = s.on.Queries.Walk(ctx, eventsdb.WalkParams{
+			Subscriber: sub.Name, Patterns: sub.Patterns, Reason: roster.Unwanted, AfterID: after, PageSize: int64(rows),
+		})
 		if moved = err == nil; errors.Is(err, pgx.ErrNoRows) {
 			return nil
 		}

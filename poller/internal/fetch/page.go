@@ -3,7 +3,6 @@ package fetch
 import (
 	"context"
 	"math"
-	"slices"
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/roster"
@@ -101,12 +100,6 @@ func (s *Source) fetchNew(ctx context.Context, req Request, share, after int64) 
 	others, limit := int64(s.others), int64(req.Limit)
 	if s.Named {
 		return s.rows(ctx, "fetch new", req, nil, eventsdb.FetchNewOfGroup, share, others, patternsOf(req.Readers), after, limit)
-	}
-	if others == 0 {
-		rows, err := s.rows(ctx, "fetch new", req, nil, eventsdb.FetchNewAlone, share, after, limit)
-		if err != nil || !slices.ContainsFunc(rows, func(r *queue.Row) bool { return r.State != queue.Pending }) {
-			return rows, err
-		}
 	}
 	return s.rows(ctx, "fetch new", req, nil, eventsdb.FetchNew, share, others, after, limit)
 }

@@ -11,22 +11,19 @@ import (
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
-// mostSpans is how many unmarked spans are read at once.
-const mostSpans = 2000
-
-// Unmarked reads the first spans of ids after one where a subscriber has no bit.
-func (s *Source) Unmarked(ctx context.Context, subscriber string, after int64) (spans []cursor.Span, complete bool, err error) {
+// Unmarked reads the first spans of ids after one where a subscriber can have unmarked events.
+func (s *Source) Unmarked(ctx context.Context, subscriber string, after int64, most int) (spans []cursor.Span, complete bool, err error) {
 	if after == math.MaxInt64 {
 		return nil, true, nil
 	}
 	err = s.on.Ask(ctx, "read the marks", func(ctx context.Context) error {
-		found, err := s.on.Queries.UnmarkedSpans(ctx, eventsdb.UnmarkedSpansParams{Subscriber: subscriber, Named: s.Named, FromID: after + 1, Most: mostSpans})
+		found, err := s.on.Queries.UnmarkedSpans(ctx, eventsdb.UnmarkedSpansParams{Subscriber: subscriber, Named: s.Named, FromID: after + 1, Most: int32(most)})
 		for _, f := range found {
 			spans = append(spans, cursor.Span{First: f.FirstID, Last: f.LastID})
 		}
 		return err
 	})
-	return spans, len(spans) < mostSpans || spans[len(spans)-1].Last == math.MaxInt64, err
+	return spans, len(spans) < most || spans[len(spans)-1].Last == math.MaxInt64, err
 }
 
 func patternsOf(readers []roster.Subscriber) (patterns []string) {
@@ -50,6 +47,7 @@ func (s *Source) ByID(ctx context.Context, readers []roster.Subscriber, ids []in
 				rows = append(rows, &queue.Row{
 					ID: f.ID, Aggregate: queue.Aggregate{Type: f.AggregateType, ID: f.AggregateID}, EventType: f.EventType, Payload: f.Payload,
 					OccurredAt: f.OccurredAt, RetryCount: f.RetryCount, State: queue.State(f.State), BlockedFor: f.Blocked, MarkedFor: f.Marked,
+					PublishedAt: queue.MomentOf(f.PublishedAt),
 				})
 			}
 			return err
@@ -95,30 +93,4 @@ func (s *Source) Reload(ctx context.Context, sub roster.Subscriber, lanes []queu
 		return nil, err
 	}
 	return results, s.noteReplays(ctx, sub.Name, slices.DeleteFunc(rows, func(r *queue.Row) bool { return !r.Owed }))
-}
-
-// sweepMostRows is how many unmarked rows a slice of the sweep reads: about 3 ms.
-const sweepMostRows = 10_000
-
-// Sweep reads the rows of an id range that could be handled now, or of its first part where many
-// events are there. It says up to where it has looked.
-func (s *Source) Sweep(ctx context.Context, subscriber string, after, upTo int64) (rows []eventsdb.SweepSliceRow, reached int64, err error) {
-	reached = upTo
-	from := after + 1
-	if after == 0 { // the sequence gives out no id below 1, but somebody may have chosen one
-		from = math.MinInt64 + 2
-	}
-	err = s.on.Ask(ctx, "sweep", func(ctx context.Context) error {
-		if upTo-after > sweepMostRows {
-			reached, err = s.on.Queries.SweepReach(ctx, eventsdb.SweepReachParams{Subscriber: subscriber, Named: s.Named, FromID: from, UpTo: upTo, Most: sweepMostRows})
-			if err != nil {
-				return err
-			}
-		}
-		rows, err = s.on.Queries.SweepSlice(ctx, eventsdb.SweepSliceParams{
-			Subscriber: subscriber, Named: s.Named, Others: int64(s.others), FromID: from, UpTo: reached, HoldBack: s.HoldBack,
-		})
-		return err
-	})
-	return rows, reached, err
 }

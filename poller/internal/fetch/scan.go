@@ -17,11 +17,12 @@ type scanner struct {
 	names map[string]string
 
 	// The columns of the current row land here.
-	row     queue.Row
-	state   int32
-	below   []int64
-	targets []any
-	plans   []pgtype.ScanPlan // pgx would make them for each answer, while an event waits
+	row         queue.Row
+	state       int32
+	publishedAt pgtype.Timestamptz
+	below       []int64
+	targets     []any
+	plans       []pgtype.ScanPlan // pgx would make them for each answer, while an event waits
 }
 
 // payloadColumn is the same in all fetches.
@@ -44,6 +45,7 @@ func (sc *scanner) read(answer pgx.Rows, req Request, below *[]int64) ([]*queue.
 			continue
 		}
 		sc.row.State = queue.State(sc.state)
+		sc.row.PublishedAt = queue.MomentOf(sc.publishedAt)
 		rows, bytes = append(rows, sc.row), bytes-len(sc.row.Payload)
 	}
 	list := make([]*queue.Row, len(rows))
@@ -77,7 +79,7 @@ func (sc *scanner) plan(answer pgx.Rows) {
 		(*id)(&r.Aggregate.ID),
 		name{sc, &r.EventType},
 		(*[]byte)(&r.Payload),
-		&r.OccurredAt, &r.RetryCount, &sc.state, &r.BlockedFor, &sc.below,
+		&r.OccurredAt, &r.RetryCount, &sc.state, &sc.publishedAt, &r.BlockedFor, &sc.below,
 	}
 	for i, f := range answer.FieldDescriptions() {
 		sc.plans = append(sc.plans, answer.Conn().TypeMap().PlanScan(f.DataTypeOID, f.Format, sc.targets[i]))

@@ -40,7 +40,7 @@ func (s *Source) Share(mine partition.Set) { s.others = partition.All.Without(mi
 // States returns what the database says of each subscriber.
 func (s *Source) States(ctx context.Context) (list []eventsdb.ReaderStatesRow, err error) {
 	err = s.on.Ask(ctx, "look at the subscribers", func(ctx context.Context) (err error) {
-		list, err = s.on.Queries.ReaderStates(ctx, eventsdb.ReaderStatesParams{Names: s.Subscribers, Others: int64(s.others)})
+		list, err = s.on.Queries.ReaderStates(ctx, eventsdb.ReaderStatesParams{Names: s.Subscribers, Named: s.Named, Others: int64(s.others)})
 		return err
 	})
 	return list, err

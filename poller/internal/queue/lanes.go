@@ -156,6 +156,20 @@ func (ls *Lanes) Flying() []*Row {
 	return slices.Collect(maps.Values(ls.inFlight))
 }
 
+// Oldest returns when the oldest event in flight occurred, or the zero time. Events that have failed
+// for this subscriber alone do not count, nor do replays.
+func (ls *Lanes) Oldest() (oldest time.Time) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	for _, r := range ls.inFlight {
+		at := r.OccurredAt.Time // zero if it is infinite
+		if !r.Owed && !at.IsZero() && (oldest.IsZero() || at.Before(oldest)) {
+			oldest = at
+		}
+	}
+	return oldest
+}
+
 // Busy returns the ids of the aggregates that have events in flight for a handler.
 func (ls *Lanes) Busy() (ids []uuid.UUID) {
 	for _, r := range ls.Flying() {

@@ -78,6 +78,9 @@ func (ls *Lanes) Reloaded(req Reload, rows []*Row, limit int, blocked bool) {
 		case r.State == Further:
 			ls.passOverAfter(l, r.ID-1, req.to)
 			return
+		case ls.flies(r.ID) && ls.limits.HoldBack && (r.State == Due || r.State == Waiting):
+			ls.inFlight[r.ID].again = true // the rows may end here, so the lane reloads once it is settled
+			return
 		case ls.flies(r.ID) || r.State == Dead:
 			continue
 		case r.skipped():

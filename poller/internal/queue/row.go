@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"sync"
 	"time"
 	"unicode/utf8"
@@ -31,22 +32,23 @@ const (
 	Waiting              // failed, and its time has not come
 	Dead                 // a dead letter
 	Further              // no event: a reload has looked at many marked ones, and goes on at this id
-	Others               // of a partition that another worker has
+	Others               // of a partition that another worker has, or from before the subscriber's time
 )
 
 // Row is one event as it was read: not yet decoded, so that one bad row fails alone.
 type Row struct {
-	ID         int64
-	Aggregate  Aggregate
-	EventType  string
-	Payload    json.RawMessage // nil where the row cannot be handled now, or did not fit the page
-	OccurredAt pgtype.Timestamptz
-	RetryCount int32
-	State      State
-	BlockedFor []string // subscribers for which an earlier event of the aggregate is in retry or owed
-	MarkedFor  []string // of a late commit: subscribers that have its bit
-	Origin     *Origin
-	Unreadable error // why the server cannot send the payload
+	ID          int64
+	Aggregate   Aggregate
+	EventType   string
+	Payload     json.RawMessage // nil where the row cannot be handled now, or did not fit the page
+	OccurredAt  pgtype.Timestamptz
+	RetryCount  int32
+	State       State
+	PublishedAt Moment   // [Never] unless a named group has read it
+	BlockedFor  []string // subscribers for which an earlier event of the aggregate is in retry or owed
+	MarkedFor   []string // of a late commit: subscribers that have its bit
+	Origin      *Origin
+	Unreadable  error // why the server cannot send the payload
 
 	// The rest is about one subscriber: each has a row of its own.
 	Subscriber int  // its index
@@ -65,6 +67,30 @@ type Row struct {
 	costly  bool     // its outcome counts against [Limits.Unsettled]
 	again   bool     // it became due while in flight, and is read once more
 }
+
+// Moment is a time of the database in few bytes: its distance from the end of time, in microseconds.
+type Moment uint64
+
+const (
+	// Never is the moment of NULL and of infinity.
+	Never Moment = 0
+	// Always is the moment of -infinity.
+	Always Moment = math.MaxUint64
+)
+
+// MomentOf converts a time.
+func MomentOf(at pgtype.Timestamptz) Moment {
+	switch {
+	case !at.Valid || at.InfinityModifier == pgtype.Infinity:
+		return Never
+	case at.InfinityModifier == pgtype.NegativeInfinity:
+		return Always
+	}
+	return math.MaxInt64 - Moment(at.Time.UnixMicro())
+}
+
+// Before reports whether m is earlier than other.
+func (m Moment) Before(other Moment) bool { return m > other }
 
 // Origin says where rows were read. Many share one.
 type Origin struct {

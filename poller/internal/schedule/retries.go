@@ -18,11 +18,12 @@ type Retries struct {
 	AfterID   int64
 	Next      time.Time // zero: no retry is known to wait
 	some      bool      // an event may be in retry, due or not, and hold back its aggregate; or dead, and be redriven at any time
+	started   time.Time // the last scan from the start
 }
 
 // FromStart is the state for a fresh owner: look at once, from the very start.
 func (r *Retries) FromStart(now time.Time) {
-	*r = Retries{AfterTime: pgtype.Timestamptz{InfinityModifier: pgtype.NegativeInfinity, Valid: true}, Next: now, some: true}
+	*r = Retries{AfterTime: pgtype.Timestamptz{InfinityModifier: pgtype.NegativeInfinity, Valid: true}, Next: now, some: true, started: now}
 }
 
 // None reports whether nothing can hold back an aggregate, by a look from the start that found
@@ -33,12 +34,21 @@ func (r *Retries) None() bool { return !r.some }
 // Note takes in whether something shows that an event is in retry or dead.
 func (r *Retries) Note(some bool) { r.some = r.some || some }
 
-// Confirm has a look come now: from the beginning if that may show that no event is in retry any
-// more, else for what somebody has made due since the last one and told nobody.
-func (r *Retries) Confirm(now time.Time) {
+// Stored is what the database has of a subscriber's retries and dead letters.
+type Stored struct{ Any, Due bool }
+
+// rescanEvery is how often a scan starts over while events are due. Somebody may have given an event
+// a time that lies before the position.
+const rescanEvery = time.Minute
+
+// Poll schedules a scan if somebody may have changed retries without a notification. The loop calls
+// it each second. idle says that nothing is in flight, so that few events can be due.
+func (r *Retries) Poll(now time.Time, stored Stored, idle bool) {
 	switch {
-	case !r.some:
-	case r.Next.IsZero():
+	case stored.Any != r.some: // only a scan from the start can prove that none is left
+		r.FromStart(now)
+	case !stored.Due:
+	case idle && r.Next.IsZero(), now.Sub(r.started) >= rescanEvery:
 		r.FromStart(now)
 	default:
 		r.Next = now

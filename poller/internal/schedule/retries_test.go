@@ -106,13 +106,13 @@ func TestRetries(t *testing.T) {
 			"nor after a look at those behind it alone": {false, func(r *Retries) { r.Found(noon, row, false); r.Found(noon, DuePage{}, false) }},
 			"but after another from the start": {true, func(r *Retries) {
 				r.Found(noon, row, false)
-				r.Confirm(noon)
+				r.Poll(noon, Stored{}, false)
 				r.Found(noon, DuePage{}, false)
 			}},
 			"which has to wait for one that is expected": {false, func(r *Retries) {
 				r.Found(noon, row, false)
 				r.Expect(noon.Add(time.Hour), at(2))
-				r.Confirm(noon)
+				r.Poll(noon, Stored{Any: true}, true)
 				r.Found(noon, DuePage{}, false)
 			}},
 		} {
@@ -121,18 +121,31 @@ func TestRetries(t *testing.T) {
 			}
 		}
 	})
-	t.Run("a look to confirm comes now, and goes back only where no retry waits", func(t *testing.T) {
+	t.Run("a poll scans only if an event is due, and starts over only where that is cheap or overdue", func(t *testing.T) {
 		t.Parallel()
-		r := Retries{Next: noon.Add(time.Hour), AfterTime: at(3), AfterID: 7, some: true}
-		if r.Confirm(noon); !r.Next.Equal(noon) || r.AfterTime != at(3) || r.AfterID != 7 {
-			t.Errorf("one waits: %+v", r)
+		due, later := Stored{Any: true, Due: true}, noon.Add(time.Hour)
+		for name, tc := range map[string]struct {
+			next, started    time.Time
+			stored           Stored
+			idle             bool
+			scans, fromStart bool
+		}{
+			"only dead letters":     {time.Time{}, noon, Stored{Any: true}, true, false, false},
+			"idle":                  {time.Time{}, noon, due, true, true, true},
+			"busy":                  {time.Time{}, noon, due, false, true, false},
+			"another retry waits":   {later, noon, due, true, true, false},
+			"busy for a minute":     {later, noon.Add(-rescanEvery), due, false, true, true},
+			"the last one has gone": {later, noon, Stored{}, false, true, true},
+		} {
+			r := Retries{Next: tc.next, AfterTime: at(3), AfterID: 7, some: true, started: tc.started}
+			r.Poll(noon, tc.stored, tc.idle)
+			if r.Due(noon) != tc.scans || (r.AfterTime != at(3)) != tc.fromStart {
+				t.Errorf("%s: %+v", name, r)
+			}
 		}
-		r.Next = time.Time{}
-		if r.Confirm(noon); !r.Next.Equal(noon) || r.AfterTime.InfinityModifier != pgtype.NegativeInfinity {
-			t.Errorf("none waits: %+v", r)
-		}
-		r = Retries{}
-		if r.Confirm(noon); !r.Next.IsZero() {
+		var r Retries
+		r.Poll(noon, Stored{}, true)
+		if !r.Next.IsZero() {
 			t.Errorf("there is none: %+v", r)
 		}
 	})
@@ -146,6 +159,8 @@ func TestRetries(t *testing.T) {
 		}
 	})
 }
+
+var noon = time.Date(2024, 5, 17, 12, 0, 0, 0, time.UTC)
 
 const deadLetter = math.MaxInt64
 

@@ -35,6 +35,7 @@ type Session struct {
 	answered  atomic.Int64          // when it last answered, in nanoseconds since started
 	roundTrip atomic.Int64          // the longest of late, in nanoseconds
 	silence   time.Duration         // [Silence], or less with pings
+	planned   time.Time             // when the plans were last discarded
 	pings     *pinger               // nil: none
 }
 
@@ -133,13 +134,18 @@ func (s *Session) watched(ctx context.Context, roundTrip func(context.Context) e
 	return err
 }
 
+// plansLast is how long the plans of statements that write are used. A replay runs hundreds of them
+// a second, and the next fetch would be planned anew after each.
+const plansLast = time.Second
+
 // Change is Ask for a statement that writes: see the query ForgetPlans.
 func (s *Session) Change(ctx context.Context, name string, statement func(context.Context) error) error {
-	if s.Hold != nil { // it keeps no plans
-		return s.Ask(ctx, name, statement)
-	}
-	if err := s.Ask(ctx, name, s.Queries.ForgetPlans); err != nil {
-		return err
+	if s.Hold == nil && time.Since(s.planned) >= plansLast { // a pooled session keeps no plans
+		s.planned = time.Now()
+		err := s.Ask(ctx, name, s.Queries.ForgetPlans)
+		if err != nil {
+			return err
+		}
 	}
 	return s.Ask(ctx, name, statement)
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/errtext"
+	"github.com/outbox/outbox/internal/lib/pagesize"
 	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/internal/lib/pgsession"
 )
@@ -38,6 +39,8 @@ type Stamper struct {
 	wake   chan struct{}
 	asked  atomic.Bool // for a review
 
+	stampSize, reviewSize pagesize.Limit
+
 	lockedAt   time.Time // when a locked event last made a stamp fail
 	reviewAt   time.Time // the next step of the review
 	reviewFrom int64     // the id that it has come to
@@ -54,8 +57,10 @@ const (
 	// reviewEvery is the pause between two reviews. A group with a hook stamps for all groups, and
 	// finds their bits only by reviewing.
 	reviewEvery, reviewForAll = 5 * time.Second, 250 * time.Millisecond
-	// reviewRest is how many times as long as it took a fruitless step of a review rests.
-	reviewRest = 50
+	// reviewRest limits the cost of reviews. It is the pause after a step that stamps nothing.
+	reviewRest = 50 * time.Millisecond
+	// reviewRows is how many dead letters one step of a review passes over.
+	reviewRows = 10_000
 	// skipLockedFor is how long stamps lock each event first after they met a locked one.
 	skipLockedFor = time.Minute
 )
@@ -168,7 +173,7 @@ func (s *Stamper) reviewUntil(ctx context.Context, end time.Time) error {
 			return err
 		}
 		if n == 0 {
-			s.reviewAt = began.Add(max(0, s.reviewAt.Sub(began)) + min(reviewRest*time.Since(began), stampAgain))
+			s.reviewAt = began.Add(max(0, s.reviewAt.Sub(began)) + reviewRest)
 		}
 	}
 	return nil
@@ -184,16 +189,29 @@ func (s *Stamper) endReview() {
 func (s *Stamper) nextBlock(ctx context.Context) (int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
 	defer cancel()
-	return s.queries().NextToStamp(ctx, eventsdb.NextToStampParams{FromID: s.reviewFrom, GroupName: s.Group, Hooked: s.OnPublished != nil})
+	block, err := s.queries().NextToStamp(ctx, eventsdb.NextToStampParams{
+		FromID: s.reviewFrom, GroupName: s.Group, Hooked: s.OnPublished != nil, PageSize: int64(s.reviewSize.Of(reviewRows)),
+	})
+	s.reviewSize.Note(err)
+	return block, err
 }
 
-// stampBlock stamps a block, and remembers it if that fails.
-func (s *Stamper) stampBlock(ctx context.Context, block int64) (int, error) {
-	n, err := s.stampRange(ctx, block<<blockBits, block<<blockBits|blockMask)
-	if err != nil {
+// stampBlock stamps a block, and remembers it if that fails. After a timeout it stamps in parts.
+func (s *Stamper) stampBlock(ctx context.Context, block int64) (stamped int, failure error) {
+	const blockSize = 1 << blockBits
+	for offset := 0; offset < blockSize && (failure == nil || refusesEvent(failure)); {
+		size := min(s.stampSize.Of(blockSize), blockSize-offset)
+		from := block<<blockBits + int64(offset)
+		n, err := s.stampRange(ctx, from, from+int64(size-1))
+		s.stampSize.Note(err)
+		stamped += n
+		offset += size
+		failure = cmp.Or(err, failure)
+	}
+	if failure != nil {
 		s.visit(block)
 	}
-	return n, err
+	return stamped, failure
 }
 
 // refusesEvent reports whether single events are the cause of err.

@@ -1,0 +1,67 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+)
+
+// checkpointsVersion is the first schema with checkpoints.
+const checkpointsVersion = 21
+
+// readCheckpoints gives the members their checkpoints. A search for unread events then leaves out
+// the history, where each id that was rolled back would cost a lookup.
+func (r *roster) readCheckpoints(ctx context.Context) error {
+	version, err := r.q.SchemaVersion(ctx)
+	if err != nil || version < checkpointsVersion {
+		return err
+	}
+	rows, err := r.q.CheckpointRanges(ctx)
+	if err != nil {
+		return fmt.Errorf("read the checkpoints: %w", err)
+	}
+	ranges := make(map[string][]span)
+	for _, row := range rows {
+		ranges[row.Name] = append(ranges[row.Name], span{first: row.FirstID, last: row.LastID})
+	}
+	for _, m := range r.members {
+		m.checkpoint = ranges[m.Name]
+	}
+	return nil
+}
+
+// searched returns the ids at which some subscriber of a cohort can have unread events, in the order
+// of reading.
+func (r *roster) searched(c cohort, newest bool) []span {
+	var all []span
+	for _, name := range c.names {
+		m := r.member(name)
+		if m.checkpoint == nil || m.former() {
+			return []span{everywhere}
+		}
+		all = append(all, m.checkpoint...)
+	}
+	slices.SortFunc(all, func(a, b span) int { return cmp.Compare(a.first, b.first) })
+	var joined []span
+	for _, s := range all {
+		last := len(joined) - 1
+		if last >= 0 && s.first <= joined[last].last {
+			joined[last].last = max(joined[last].last, s.last)
+			continue
+		}
+		joined = append(joined, s)
+	}
+	return inOrder(span{newest: newest}, joined)
+}
+
+// within returns the parts of a span that are in some ranges.
+func (s span) within(ranges []span) (parts []span) {
+	for _, r := range ranges {
+		part := span{max(s.first, r.first), min(s.last, r.last), s.newest}
+		if !part.empty() {
+			parts = append(parts, part)
+		}
+	}
+	return parts
+}

@@ -1,0 +1,133 @@
+package db_test
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+	"pgregory.net/rapid"
+
+	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
+)
+
+func TestSweep(t *testing.T) {
+	t.Parallel()
+	d := pgtest.Database(t)
+	pending := add(t, d.Pool, 1, "occurred_at = 'infinity'")
+	due := add(t, d.Pool, 2, isDue)
+	behindDue := add(t, d.Pool, 2, isPending)
+	waiting := add(t, d.Pool, 3, isWaiting)
+	behindWaiting := add(t, d.Pool, 3, isPending)
+	dead := add(t, d.Pool, 4, isDead)
+	behindDead := add(t, d.Pool, 4, isPending)
+	add(t, d.Pool, 5, isPublished)
+	add(t, d.Pool, 6, "id = -1") // chosen by hand
+	var reached int64            // by the first pass; 0: the end
+	sweep := func(after, upTo int64, most int32, holdBack bool) (ids []int64) {
+		t.Helper()
+		p := eventsdb.SweepParams{AfterIds: []int64{after, after}, UpTo: upTo, Most: most, HoldBack: holdBack}
+		for _, r := range must(eventsdb.New(d.Pool).Sweep(t.Context(), p))(t) {
+			if r.Pass == 1 {
+				reached = r.ID
+			}
+			if r.Pass > 0 {
+				continue
+			}
+			ids = append(ids, r.ID)
+			if r.Retry != (r.ID == due) {
+				t.Errorf("event %d: a retry: %t", r.ID, r.Retry)
+			}
+		}
+		slices.Sort(ids)
+		return ids
+	}
+	const lowest, highest = math.MinInt64 + 1, math.MaxInt64
+	equal(t, "what could be handled now", sweep(lowest, highest, 100, true), []int64{-1, pending, due, behindDead})
+	equal(t, "the same without holding back", sweep(lowest, highest, 100, false), []int64{-1, pending, due, behindDue, behindWaiting, behindDead})
+	equal(t, "up to nothing", sweep(lowest, 0, 100, true), []int64{-1})
+	equal(t, "after the first, up to the second", sweep(pending, due, 100, true), []int64{due})
+	equal(t, "of a range without any", sweep(due, waiting, 100, true), nil)
+	equal(t, "from above the watermark", sweep(highest, due, 100, true), nil)
+	equal(t, "the end of that", []int64{reached}, []int64{0})
+	equal(t, "four rows", sweep(due, highest, 4, true), nil)
+	equal(t, "the end of four rows", []int64{reached}, []int64{dead})
+}
+
+// However a checkpoint is advanced, it keeps each unmarked event and all ids above the newest event
+// that it has seen. In the end it has no block without an unmarked event.
+func TestCheckpointKeepsUnmarkedEvents(t *testing.T) {
+	t.Parallel()
+	d := pgtest.Database(t)
+	conn := d.Connect(t)
+	q := eventsdb.New(conn)
+	server := must(q.ServerStarted(t.Context()))(t)
+	places := []int64{-1025, -1, 1, 2, 1023, 1024, 1025, 5000, 1 << 40, 1<<40 + 1, math.MaxInt64 - 1, math.MaxInt64}
+	rapid.Check(t, func(r *rapid.T) {
+		group := rapid.SampledFrom([]string{"", "shop"}).Draw(r, "group")
+		var b pgx.Batch
+		b.Queue("DELETE FROM events.outbox_subscriber")
+		b.Queue("DELETE FROM events.outbox")
+		b.Queue("INSERT INTO events.outbox_subscriber (name, group_name, since) VALUES ('mail', $1, CASE $1 WHEN '' THEN 'infinity' ELSE '2020-01-01' END::timestamptz)", group)
+		var unmarked []int64
+		for _, id := range places {
+			state := rapid.SampledFrom([]string{"missing", "pending", "bit", "published", "earlier", "dead"}).Draw(r, fmt.Sprint(id))
+			b.Queue(`INSERT INTO events.outbox (id, aggregate_type, aggregate_id, event_type, payload, published_at, next_retry_at, retry_count)
+				SELECT $1, 'order', gen_random_uuid(), 'Placed', '{}', CASE $2 WHEN 'published' THEN now() WHEN 'earlier' THEN '2019-01-01' END,
+				       CASE $2 WHEN 'dead' THEN 'infinity'::timestamptz END, 10 WHERE $2 <> 'missing'`, id, state)
+			if state == "bit" {
+				b.Queue(`INSERT INTO events.outbox_mark AS m VALUES ('mail', $1, set_bit(0::bit(1024), $2, 1))
+					ON CONFLICT (subscriber, block) DO UPDATE SET bits = m.bits | EXCLUDED.bits`, id>>10, id&1023)
+			}
+			if state == "pending" || group != "" && (state == "published" || state == "dead") {
+				unmarked = append(unmarked, id)
+			}
+		}
+		if err := conn.SendBatch(t.Context(), &b).Close(); err != nil {
+			r.Fatal(err)
+		}
+		advance := func(from, to int64, most int32) {
+			p := eventsdb.AdvanceCheckpointParams{Subscriber: "mail", FromID: from, ToID: to, Most: most, Server: server}
+			if _, err := q.AdvanceCheckpoint(t.Context(), p); err != nil {
+				r.Fatal(err)
+			}
+			var kept bool
+			err := conn.QueryRow(t.Context(), `SELECT c @> ALL ($1::bigint[]) AND c @> int8range(COALESCE(s.anchor_id, 0), NULL, '()')
+				FROM events.outbox_subscriber s, events.outbox_checkpoint('mail') c`, append([]int64{math.MaxInt64}, unmarked...)).Scan(&kept)
+			if err != nil || !kept {
+				r.Fatalf("after %+v the checkpoint has lost one of %v: %v", p, unmarked, err)
+			}
+		}
+		for range 4 {
+			advance(rapid.SampledFrom(places).Draw(r, "from"), rapid.SampledFrom(places).Draw(r, "to"), rapid.Int32Range(1, 100).Draw(r, "rows"))
+		}
+		advance(math.MinInt64+2, math.MaxInt64, 10_000)
+		var needless []int64
+		err := conn.QueryRow(t.Context(), `SELECT array_agg(id) FROM events.outbox
+			WHERE id <@ events.outbox_checkpoint('mail') AND id >> 10 <> ALL (SELECT unnest($1::bigint[]) >> 10)`,
+			append([]int64{math.MaxInt64}, unmarked...)).Scan(&needless)
+		if err != nil || len(needless) > 0 {
+			r.Fatalf("the checkpoint still has %v: %v", needless, err)
+		}
+	})
+}
+
+func TestCheckpointNeedsItsAnchor(t *testing.T) {
+	t.Parallel()
+	for change, counts := range map[string]bool{
+		"DELETE FROM events.outbox WHERE id = 1":                      true,
+		"DELETE FROM events.outbox WHERE id = 2":                      false,
+		"UPDATE events.outbox SET occurred_at = 'epoch' WHERE id = 2": false,
+		"TRUNCATE events.outbox CASCADE":                              false,
+	} {
+		d := pgtest.Database(t)
+		add(t, d.Pool, 1, isPublished)
+		add(t, d.Pool, 1, isPublished)
+		d.Exec(t, "INSERT INTO events.outbox_subscriber (name) VALUES ('mail'); SELECT events.outbox_advance('mail', 1, 2, false, 10);"+change)
+		if anchors := must(eventsdb.New(d.Pool).Anchors(t.Context(), []string{"mail"}))(t); (len(anchors) == 1) != counts {
+			t.Errorf("after %s the anchors are %+v", change, anchors)
+		}
+	}
+}
