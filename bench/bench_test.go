@@ -24,7 +24,7 @@ func BenchmarkRest(b *testing.B)         { run(b, "Rest") }
 func BenchmarkMemory(b *testing.B)       { run(b, "Memory") }
 func BenchmarkGroups(b *testing.B)       { run(b, "Groups") }
 func BenchmarkDown(b *testing.B)         { runEach(b, measure.Down(eventsOr(b, 1_000_000))) }
-func BenchmarkRestart(b *testing.B)      { runEach(b, measure.Restart(eventsOr(b, 10_000_000))) }
+func BenchmarkAged(b *testing.B)         { runEach(b, measure.Aged(eventsOr(b, 10_000_000))) }
 
 func BenchmarkSilent(b *testing.B) {
 	runOne(b, measure.Silent(func(network, target string) measure.Proxy { return netcut.New(b, network, target) }))

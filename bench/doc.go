@@ -7,7 +7,7 @@
 //
 // The benchmarks start a private PostgreSQL with fsync on. To measure another server, set
 // OUTBOX_BENCH_DATABASE_URL; the role needs CREATEDB. `outbox bench` runs a part of the same plan.
-// OUTBOX_BENCH_EVENTS changes the number of events of Subscribers, Down and Restart.
+// OUTBOX_BENCH_EVENTS changes the number of events of Subscribers, Down and Aged.
 //
 // # Profiles
 //
@@ -76,12 +76,21 @@
 // all events, and published/s the rate until all are marked as published. Compare the second with
 // Drain. peak-MiB is its largest resident size.
 //
-// # Restart
+// # Aged
 //
-// The time from the start of a group's worker to its first event, on ten million published events.
-// first-us is the very first start, which walks through the table. restart-us is the median of five
-// later starts. rollbacks-us is the same with every hundredth id missing, as after rollbacks and a
-// VACUUM. The server's caches are warm. Table and WAL need about 7 GB.
+// An outbox in its third year, with ten million events and ten subscribers in three groups. Package
+// internal/tempdb/aged describes its history. Each time is that of the slowest group, as the median
+// of five where a step can be repeated:
+//
+//   - upgrade-us is the first `run --once` after an upgrade, which reads the history to write
+//     checkpoints.
+//   - restart-us lasts from the start of a worker to its first event.
+//   - first-us is the same for the very first start of a fourth group.
+//   - once-us is `run --once` with nothing to do, and status-us is `status`.
+//
+// p50-us is the idle latency, and events/s the rate at which all groups settle a backlog of 100,000
+// events. Their floor is a new outbox with the same subscribers. The server's caches are warm. Table
+// and WAL need about 7 GB.
 //
 // # Publish
 //

@@ -174,7 +174,7 @@ func (d *Database) preload(ctx context.Context, b drain, limit time.Duration) (e
 		chunk := min(preloadChunk, b.events-events)
 		_, err := d.pool.Exec(ctx, `
 			INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
-			SELECT 'order', lpad(to_hex(n % $3), 32, '0')::uuid, 'OrderPlaced', jsonb_build_object('version', 1, 'data', $4::text)
+			SELECT 'order', lpad(to_hex(n % $3), 32, '0')::uuid, 'order.placed', jsonb_build_object('version', 1, 'data', $4::text)
 			FROM generate_series($1::bigint, $2) n`, events+1, events+chunk, b.aggregates, data)
 		if err != nil {
 			return 0, fmt.Errorf("preload events: %w", err)

@@ -155,3 +155,25 @@ func catchUp(ctx context.Context, t *trial, db *Database, events int) ([]Figure,
 		{Unit: "peak-MiB", Value: peak},
 	}, err
 }
+
+// preloadPublished fills an empty outbox with published events. It builds the secondary indexes
+// afterwards, which is quicker.
+func (d *Database) preloadPublished(ctx context.Context, events int) error {
+	_, err := d.pool.Exec(ctx, fmt.Sprintf(`DO $$
+	DECLARE
+		names TEXT;
+		definitions TEXT;
+	BEGIN
+		SELECT string_agg(indexrelid::regclass::text, ', '), string_agg(pg_get_indexdef(indexrelid), '; ') INTO names, definitions
+		FROM pg_catalog.pg_index WHERE indrelid = 'events.outbox'::regclass AND NOT indisprimary;
+		EXECUTE 'DROP INDEX ' || names;
+		INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, published_at)
+		SELECT 'order', lpad(to_hex(n / 10), 32, '0')::uuid, 'order.placed', '{"version": 1, "data": "xxxxxxxxxxxxxxxxxx"}', now()
+		FROM (SELECT generate_series(1, %d) AS n) ids;
+		EXECUTE definitions;
+	END $$`, events))
+	if err != nil {
+		return fmt.Errorf("preload events: %w", err)
+	}
+	return d.vacuum(ctx)
+}

@@ -285,9 +285,11 @@ func TestDown(t *testing.T) {
 	}
 }
 
-func TestRestart(t *testing.T) {
+func TestAged(t *testing.T) {
 	t.Parallel()
-	positive(t, figures(t, 0, Restart(2000).run), "first-us", "restart-us", "rollbacks-us")
+	all := figures(t, time.Millisecond, Aged(1000).run)
+	positive(t, all, "upgrade-us", "first-us", "restart-us", "once-us", "status-us")
+	compared(t, all, "events/s")
 }
 
 func TestCosts(t *testing.T) {

@@ -25,7 +25,7 @@ func (m memory) preload(ctx context.Context, db *Database) error {
 	// The copies of the first row need no compressing.
 	const insert = "INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload) "
 	return db.exec(ctx,
-		fmt.Sprintf(insert+`VALUES ('order', md5('0')::uuid, 'OrderPlaced', jsonb_build_object('version', 1, 'data', repeat('x', %d)))`, m.repeated),
+		fmt.Sprintf(insert+`VALUES ('order', md5('0')::uuid, 'order.placed', jsonb_build_object('version', 1, 'data', repeat('x', %d)))`, m.repeated),
 		fmt.Sprintf(insert+`SELECT aggregate_type, md5(mod(n, %d)::text)::uuid, event_type, payload
 			FROM events.outbox, generate_series(1, %d) n`, m.aggregates, m.events-1))
 }

@@ -20,7 +20,7 @@ type publisher func(ctx context.Context, tx pgx.Tx) error
 
 // smallMessage is an event with 20 bytes of data, of an aggregate of its own.
 func smallMessage() outbox.Message {
-	return outbox.Message{AggregateType: "order", AggregateID: uuid.New(), EventType: "OrderPlaced", Data: "xxxxxxxxxxxxxxxxxx"}
+	return outbox.Message{AggregateType: "order", AggregateID: uuid.New(), EventType: "order.placed", Data: "xxxxxxxxxxxxxxxxxx"}
 }
 
 func publishSmall(ctx context.Context, tx pgx.Tx) error {
@@ -146,7 +146,7 @@ func (size publishBatch) insert(ctx context.Context, tx pgx.Tx) error {
 	}
 	_, err := tx.Exec(ctx, `
 		INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
-		SELECT 'order', id, 'OrderPlaced', '{"version": 1, "data": "xxxxxxxxxxxxxxxxxx"}' FROM unnest($1::uuid[]) id`, aggregates)
+		SELECT 'order', id, 'order.placed', '{"version": 1, "data": "xxxxxxxxxxxxxxxxxx"}' FROM unnest($1::uuid[]) id`, aggregates)
 	return err
 }
 
