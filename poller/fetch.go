@@ -166,11 +166,14 @@ func (o *owner) fetchFor(ctx context.Context, party []*reader, req fetch.Request
 	return result, nil
 }
 
-// readPage asks whether rows are blocked only for readers that may have an event in retry or dead.
+// readPage asks whether rows are blocked only for readers that may have an event in retry.
 func (o *owner) readPage(ctx context.Context, party []*reader, req fetch.Request) (p fetch.Page, err error) {
 	for read := false; ; read = true {
 		var blockable []string
 		for _, r := range party {
+			if p.Retried {
+				r.retries.FromStart(time.Now())
+			}
 			r.noteRetries(p.Late)
 			r.noteRetries(p.Rows)
 			if o.mayBlock(r) {

@@ -193,6 +193,7 @@ func (o *owner) lookForDue(ctx context.Context, r *reader) error {
 	if err != nil {
 		return err
 	}
+	found.Dead = found.Dead && !o.source.HearsRetries()
 	if len(found.Rows) > 0 {
 		o.stats.wakes.retries.Add(1)
 	}

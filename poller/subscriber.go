@@ -6,6 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgtype"
+
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/roster"
 	"github.com/outbox/outbox/poller/internal/fetch"
@@ -83,6 +85,9 @@ func (o *owner) readStates(ctx context.Context) error {
 		}
 		if i < 0 {
 			continue
+		}
+		if states[i].FirstRetryAt.InfinityModifier == pgtype.Infinity && o.source.HearsRetries() {
+			states[i].FirstRetryAt = pgtype.Timestamptz{} // there are only dead letters, and no fetch has to expect their retry
 		}
 		o.takeState(r, states[i])
 		if polls {

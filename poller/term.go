@@ -112,10 +112,11 @@ func (p *Poller) work(ctx, asking context.Context, o *member.Ownership, has *hel
 	defer p.currentGate.Store(nil)
 	defer p.stats.endTerm()
 	defer s.Watch(asking)()
+	err := s.Listen(ctx)
+	if err != nil {
+		return err
+	}
 	if first {
-		if err := s.Prewake(ctx); err != nil {
-			return err
-		}
 		if err := p.checkMemory(ctx, s); err != nil {
 			return err
 		}

@@ -33,8 +33,9 @@ type world struct {
 	refused   map[int64]bool              // the database did not take their outcomes: their order is not promised
 	followers map[*queue.Row][]*queue.Row // of a running event, in its batch
 
-	erased       map[int64]int64 // the number of each erased event's erasure; nil: nobody erases
-	erasuresRead int64           // by the loop
+	erased        map[int64]int64 // the number of each erased event's erasure; nil: nobody erases
+	redrivesHeard int             // by the session
+	erasuresRead  int64           // by the loop
 
 	returned string   // a subscriber that was missing
 	succeeds bool     // other workers take over
@@ -85,7 +86,7 @@ func worldAudience(subscribers int) func(string) []int {
 func newWorld(t *rapid.T, ordering Ordering, subscribers int) *world {
 	w := &world{
 		T:       t,
-		db:      &table{holdBack: ordering == PerAggregate},
+		db:      &table{holdBack: ordering == PerAggregate, hears: rapid.Bool().Draw(t, "hears retries")},
 		fate:    map[call]dispatch.Kind{},
 		closed:  map[call]bool{},
 		refused: map[int64]bool{}, followers: map[*queue.Row][]*queue.Row{},
@@ -577,6 +578,7 @@ func (w *world) redrive() {
 		if !r.published && r.retryAt == deadLetter {
 			w.Logf("redrive %d", r.id)
 			r.retryAt = w.db.now
+			w.db.redrives++
 			if rapid.Bool().Draw(w.T, "tell") {
 				w.cluster.redriven(w)
 			}
@@ -594,6 +596,7 @@ func (w *world) redriveOwed() {
 		if !d.live() && d.subscriber != "" {
 			w.Logf("redrive %d for %s", d.id, d.subscriber)
 			d.retryAt = w.db.now
+			w.db.redrives++
 			if rapid.Bool().Draw(w.T, "tell") {
 				w.cluster.redriven(w)
 			}

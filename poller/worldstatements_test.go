@@ -43,8 +43,13 @@ func (w *world) Page(ctx context.Context, req fetch.Request) (fetch.Page, error)
 		return fetch.Page{}, err
 	}
 	defer w.between()
-	return w.table().Page(ctx, req)
+	p, err := w.table().Page(ctx, req)
+	p.Retried = w.db.hears && w.redrivesHeard != w.db.redrives
+	w.redrivesHeard = w.db.redrives
+	return p, err
 }
+
+func (w *world) HearsRetries() bool { return w.db.hears }
 
 func (w *world) ByID(ctx context.Context, readers []roster.Subscriber, ids []int64, maxBytes int) ([]*queue.Row, error) {
 	if err := w.ask("fetch late commits"); err != nil {

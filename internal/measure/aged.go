@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/outbox/outbox"
@@ -213,22 +212,24 @@ func compareDrains(ctx context.Context, t *trial, dbs [2]*Database, events int) 
 	return compare("events/s", Median(rates[0]), Median(rates[1])), nil
 }
 
-// timeDrain makes a backlog. It returns the time from the start of all groups until they have
+// timeDrain makes a backlog. It returns the time from the first delivery until all groups have
 // settled the backlog.
 func timeDrain(ctx context.Context, db *Database, events int) (time.Duration, error) {
 	_, err := db.preload(ctx, drain{bytes: 20, aggregates: 100_000, events: events}, 0)
 	if err != nil {
 		return 0, err
 	}
-	var handled atomic.Int64
-	began := time.Now()
-	workers, err := startAgedWorkers(ctx, db, func(int, *outbox.Event) { handled.Add(1) })
+	var calls tally
+	workers, err := startAgedWorkers(ctx, db, func(_ int, e *outbox.Event) { _ = calls.Handle(ctx, e) }) // it never fails
 	if err != nil {
 		return 0, err
 	}
-	err = workers[0].waitUntil(ctx, func() bool { return handled.Load() >= int64(len(workers)*events) })
-	err = errors.Join(err, workers.awaitSettled(ctx))
-	took := time.Since(began)
+	err = workers[0].waitUntil(ctx, func() bool { return calls.handled.Load() >= int64(len(workers)*events) })
+	if err != nil {
+		return 0, errors.Join(err, workers.stop())
+	}
+	err = workers.awaitSettled(ctx)
+	took := time.Since(*calls.began.Load())
 	err = errors.Join(err, workers.stop())
 	for _, group := range aged.Groups { // the next round begins with nothing left over
 		if err == nil {

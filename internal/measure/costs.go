@@ -15,6 +15,7 @@ import (
 
 // additions are what the outbox adds to the specification's table.
 var additions = []struct{ name, reason, drop string }{
+	{"outbox_announce_retry", "tells workers that a dead letter has become a retry", "DROP TRIGGER outbox_announce_retry ON events.outbox"},
 	{
 		"outbox_attempt_outbox_id_fkey", "deletes the failed attempts at an event together with the event",
 		"ALTER TABLE events.outbox_attempt DROP CONSTRAINT outbox_attempt_outbox_id_fkey",

@@ -54,7 +54,7 @@ func Config(base *pgx.ConnConfig, role string) *pgx.ConnConfig {
 	cfg.RuntimeParams["application_name"] = applicationName(role, cfg.RuntimeParams["application_name"])
 
 	if DropsNotifications(cfg) {
-		cfg.OnNotification = func(*pgconn.PgConn, *pgconn.Notification) {}
+		cfg.OnNotification = noteRetry
 	}
 
 	// Not DialFunc, because base may have its own, such as a cloud provider's connector.
@@ -86,6 +86,24 @@ func Config(base *pgx.ConnConfig, role string) *pgx.ConnConfig {
 // keeps each notification until somebody waits for it.
 func DropsNotifications(cfg *pgx.ConnConfig) bool {
 	return strings.HasPrefix(cfg.RuntimeParams["application_name"], pgnames.OwnerApplication)
+}
+
+const retryNoticeKey = "outbox/retried"
+
+// noteRetry drops a notification, but remembers that there was one of a retry.
+func noteRetry(conn *pgconn.PgConn, n *pgconn.Notification) {
+	if n.Channel == pgnames.RetryChannel {
+		conn.CustomData()[retryNoticeKey] = true
+	}
+}
+
+// TakeRetryNotice reports whether an owner's connection has received a notification on
+// [pgnames.RetryChannel] since the last call. Only the goroutine that uses conn may call it.
+func TakeRetryNotice(conn *pgx.Conn) bool {
+	data := conn.PgConn().CustomData()
+	_, noticed := data[retryNoticeKey]
+	delete(data, retryNoticeKey)
+	return noticed
 }
 
 // applicationName puts our part first, because the server cuts the name at 63 bytes.

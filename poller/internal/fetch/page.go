@@ -41,6 +41,8 @@ func (req Request) Tail() (after int64, lateIDs []int64, ok bool) {
 type Page struct {
 	Below []int64 // ids that have appeared in the gaps, in this worker's partitions
 	Rows  []*queue.Row
+	// Retried says that a dead letter may have become a retry since the previous page.
+	Retried bool
 
 	// Only the page of a [Request.Tail] has these.
 	Late      []*queue.Row // the rows of Below
@@ -89,11 +91,16 @@ func (s *Source) Page(ctx context.Context, req Request) (Page, error) {
 			return s.fetchNew(ctx, req, share, after)
 		}
 	})
+	p := Page{Below: below, Rows: rows}
 	if tail {
-		return TailPage(rows, after), err
+		p = TailPage(rows, after)
 	}
-	return Page{Below: below, Rows: rows}, err
+	p.Retried = err == nil && s.on.Retried()
+	return p, err
 }
+
+// HearsRetries reports whether [Page.Retried] can be relied on.
+func (s *Source) HearsRetries() bool { return s.on.HearsRetries() }
 
 // fetchNew reads new rows alone, of which none can be blocked.
 func (s *Source) fetchNew(ctx context.Context, req Request, share, after int64) ([]*queue.Row, error) {

@@ -17,7 +17,7 @@ type Retries struct {
 	AfterTime pgtype.Timestamptz
 	AfterID   int64
 	Next      time.Time // zero: no retry is known to wait
-	some      bool      // an event may be in retry, due or not, and hold back its aggregate; or dead, and be redriven at any time
+	some      bool      // an event may be in retry, due or not, and hold back its aggregate
 	started   time.Time // the last scan from the start
 }
 
@@ -27,8 +27,8 @@ func (r *Retries) FromStart(now time.Time) {
 }
 
 // None reports whether nothing can hold back an aggregate, by a look from the start that found
-// nothing and all that has been taken in since. A dead letter can: a person makes it a retry, and
-// what is published after that has to wait.
+// nothing and all that has been taken in since. A dead letter counts only if the worker
+// would not hear of its retry, as behind a pooler.
 func (r *Retries) None() bool { return !r.some }
 
 // Note takes in whether something shows that an event is in retry or dead.
@@ -99,5 +99,5 @@ type DuePage struct {
 	Rows   []Due
 	NextIn time.Duration // until the next one that is not due, if one waits
 	Waits  bool
-	Dead   bool // there are dead letters
+	Dead   bool // there are dead letters, which can become retries unannounced
 }

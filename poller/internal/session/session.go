@@ -36,6 +36,7 @@ type Session struct {
 	roundTrip atomic.Int64          // the longest of late, in nanoseconds
 	silence   time.Duration         // [Silence], or less with pings
 	planned   time.Time             // when the plans were last discarded
+	listens   bool                  // to the channel of retries
 	pings     *pinger               // nil: none
 }
 

@@ -1,4 +1,4 @@
--- Schema of the outbox, version 21.
+-- Schema of the outbox, version 22.
 -- Each step commits alone, and is tried again while the table is locked. Publishers go on meanwhile.
 -- If goose fails, run it again: the file skips the steps that the schema has.
 
@@ -12,8 +12,8 @@ BEGIN
     IF pg_catalog.to_regprocedure('events.outbox_schema_version()') IS NOT NULL THEN
         found_version := events.outbox_schema_version();
     END IF;
-    IF found_version NOT BETWEEN 0 AND 21 THEN
-        RAISE EXCEPTION 'the outbox schema has version %, and this file is for versions 0 to 21', found_version;
+    IF found_version NOT BETWEEN 0 AND 22 THEN
+        RAISE EXCEPTION 'the outbox schema has version %, and this file is for versions 0 to 22', found_version;
     END IF;
 END
 $$;
@@ -2720,6 +2720,86 @@ END
 $outbox_step$;
 -- +goose StatementEnd
 
+-- 00022_announce_retries.sql
+-- +goose StatementBegin
+DO $outbox_step$
+BEGIN
+    IF events.outbox_schema_version() <> 21 THEN
+        RETURN;
+    END IF;
+    FOR try IN 1..10 LOOP
+        BEGIN
+            EXECUTE $outbox_sql$
+-- A dead letter that becomes a retry blocks the later events of its aggregate. Workers had to expect
+-- that in each fetch. Now the database announces it, also if somebody has changed the row by hand,
+-- so dead letters cost a fetch nothing.
+
+-- Other sessions lock these tables in any order. So each try gets both locks or releases them within
+-- a second, before PostgreSQL would end one of those sessions for a deadlock.
+DO $$
+DECLARE
+    last_try BOOLEAN;
+BEGIN
+    -- Only vacuum conflicts with this lock, and autovacuum gives way after a second.
+    SET LOCAL lock_timeout = '2s';
+    LOCK TABLE events.outbox, events.outbox_owed IN SHARE UPDATE EXCLUSIVE MODE;
+    FOR try IN 1..10 LOOP
+        BEGIN
+            last_try := true; -- a long transaction must not make publishers wait ten times
+            SET LOCAL lock_timeout = '800ms';
+            LOCK TABLE events.outbox IN SHARE ROW EXCLUSIVE MODE;
+            last_try := try = 10;
+            SET LOCAL lock_timeout = '40ms';
+            LOCK TABLE events.outbox_owed IN SHARE ROW EXCLUSIVE MODE;
+            EXIT;
+        EXCEPTION WHEN lock_not_available THEN
+            IF last_try THEN
+                RAISE;
+            END IF;
+            PERFORM pg_sleep(0.1);
+        END;
+    END LOOP;
+END
+$$;
+SET LOCAL lock_timeout = '1s';
+
+CREATE FUNCTION events.outbox_announce_retry() RETURNS TRIGGER
+LANGUAGE plpgsql
+AS $$
+BEGIN
+    NOTIFY events_outbox_retry;
+    RETURN NULL;
+END
+$$;
+
+CREATE TRIGGER outbox_announce_retry
+AFTER UPDATE OF next_retry_at ON events.outbox
+FOR EACH ROW
+WHEN (OLD.next_retry_at = 'infinity' AND NEW.next_retry_at < 'infinity')
+EXECUTE FUNCTION events.outbox_announce_retry();
+
+CREATE TRIGGER outbox_announce_owed_retry
+AFTER UPDATE OF next_retry_at ON events.outbox_owed
+FOR EACH ROW
+WHEN (OLD.next_retry_at = 'infinity' AND NEW.next_retry_at < 'infinity')
+EXECUTE FUNCTION events.outbox_announce_retry();
+
+CREATE OR REPLACE FUNCTION events.outbox_schema_version() RETURNS INTEGER
+LANGUAGE sql STABLE PARALLEL SAFE
+AS 'SELECT 22';
+$outbox_sql$;
+            RETURN;
+        EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
+            IF try = 10 THEN
+                RAISE;
+            END IF;
+        END;
+        PERFORM pg_catalog.pg_sleep(2);
+    END LOOP;
+END
+$outbox_step$;
+-- +goose StatementEnd
+
 -- For sqlc, which does not read DO blocks: what your own queries can use. This changes nothing.
 -- +goose StatementBegin
 BEGIN;
@@ -2884,11 +2964,42 @@ BEGIN
     IF pg_catalog.to_regprocedure('events.outbox_schema_version()') IS NOT NULL THEN
         found_version := events.outbox_schema_version();
     END IF;
-    IF found_version NOT BETWEEN 0 AND 21 THEN
-        RAISE EXCEPTION 'the outbox schema has version %, and this file is for versions 0 to 21', found_version;
+    IF found_version NOT BETWEEN 0 AND 22 THEN
+        RAISE EXCEPTION 'the outbox schema has version %, and this file is for versions 0 to 22', found_version;
     END IF;
 END
 $$;
+-- +goose StatementEnd
+
+-- 00022_announce_retries.sql
+-- +goose StatementBegin
+DO $outbox_step$
+BEGIN
+    IF events.outbox_schema_version() <> 22 THEN
+        RETURN;
+    END IF;
+    FOR try IN 1..10 LOOP
+        BEGIN
+            EXECUTE $outbox_sql$
+SET LOCAL lock_timeout = '300ms';
+LOCK TABLE events.outbox, events.outbox_owed IN ACCESS EXCLUSIVE MODE;
+
+DROP FUNCTION events.outbox_announce_retry CASCADE; -- with its triggers, also that of a former table
+
+CREATE OR REPLACE FUNCTION events.outbox_schema_version() RETURNS INTEGER
+LANGUAGE sql STABLE PARALLEL SAFE
+AS 'SELECT 21';
+$outbox_sql$;
+            RETURN;
+        EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
+            IF try = 10 THEN
+                RAISE;
+            END IF;
+        END;
+        PERFORM pg_catalog.pg_sleep(2);
+    END LOOP;
+END
+$outbox_step$;
 -- +goose StatementEnd
 
 -- 00021_checkpoints.sql
