@@ -41,7 +41,7 @@ var ofWorker = []gauge[outbox.Health]{
 	owner,
 }
 
-var lastSweep = desc("last_sweep_timestamp_seconds", "When the owner last finished a sweep over all unpublished events, in seconds since 1970.")
+var lastSweep = desc("last_sweep_timestamp_seconds", "When the owner's sweep last got through a subscriber's undelivered events, in seconds since 1970.")
 
 var away = desc("subscriber_away", "1 while a subscriber's receiver is unavailable, and its events wait.", "subscriber")
 

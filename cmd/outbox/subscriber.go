@@ -65,7 +65,7 @@ func newReplayCommand(a *app) *cobra.Command {
 		Use:   "replay SUBSCRIBER --since TIME",
 		Short: "Send published events to a subscriber once more",
 		Long: `Send published events to a subscriber once more, in order per aggregate. So a new subscriber gets the past. Other
-subscribers notice nothing. Dead letters stay as they are. Archived events are gone. A handler does its work again, also one
+subscribers go on. Dead letters stay as they are. Archived events are gone. A handler does its work again, also one
 with ` + "`outbox.TypedTx`" + `.
 
 Events that are published meanwhile can come before the others, and then come again.`,
