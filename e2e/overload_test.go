@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/outbox/outbox/admin"
+
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
@@ -51,5 +53,82 @@ func TestManySubscribersFailTogether(t *testing.T) {
 	err := db.Pool.QueryRow(t.Context(), "SELECT sum(bit_count(bits)) FROM events.outbox_mark WHERE subscriber = 'healthy'").Scan(&marked)
 	if err != nil || marked != events || healthy.again != 0 {
 		t.Errorf("%d of %d events are marked, and %d came twice: %v", marked, events, healthy.again, err)
+	}
+}
+
+// timeoutAbove makes each statement time out that writes more than 20 rows of a table in one way.
+const timeoutAbove = `
+	CREATE FUNCTION time_out() RETURNS trigger LANGUAGE plpgsql AS $$
+	BEGIN
+		IF (SELECT count(*) FROM written) > 20 THEN
+			RAISE query_canceled USING MESSAGE = 'canceling statement due to statement timeout';
+		END IF;
+		RETURN NULL;
+	END $$;
+	CREATE TRIGGER time_out AFTER %s ON events.%s REFERENCING %s TABLE AS written EXECUTE FUNCTION time_out()`
+
+func TestStatementsShrinkAfterTimeouts(t *testing.T) {
+	t.Parallel()
+	const events = 100
+	limit := func(p *programs, operation, table, rows string) {
+		p.db.Exec(p.t, fmt.Sprintf(timeoutAbove, operation, table, rows))
+	}
+	for name, run := range map[string]func(*programs){
+		"marks of a lone subscriber": func(p *programs) {
+			p.publish(events)
+			limit(p, "UPDATE", "outbox", "NEW")
+			p.start(outbox.Config{}, "a")
+			p.rows(events, "published_at IS NOT NULL")
+		},
+		"published_at of a group": func(p *programs) {
+			p.publish(events)
+			limit(p, "UPDATE", "outbox", "NEW")
+			p.start(outbox.Config{Group: "shop"}, "a")
+			p.rows(events, "published_at IS NOT NULL")
+		},
+		"dead letters of nobody": func(p *programs) {
+			p.publish(events)
+			limit(p, "INSERT", "outbox_owed", "NEW")
+			p.start(outbox.Config{Group: "shop"}, "a=Other")
+			p.rows(events, "id IN (SELECT outbox_id FROM events.outbox_owed)")
+		},
+		"their claim": func(p *programs) {
+			p.publish(events)
+			other := p.start(outbox.Config{Group: "shop"}, "a=Other")
+			p.rows(events, "id IN (SELECT outbox_id FROM events.outbox_owed)")
+			p.stop(other)
+			limit(p, "INSERT", "outbox_owed", "NEW")
+			p.start(outbox.Config{Group: "shop"}, "a")
+			p.wait(p.t, "a", events)
+		},
+		"a replay": func(p *programs) {
+			p.publish(events)
+			p.once("shop", "a")
+			p.got = got{}
+			limit(p, "INSERT", "outbox_owed", "NEW")
+			_, err := admin.Replay(p.t.Context(), p.db.Pool, "shop/a", admin.ReplayOptions{Since: time.Now().Add(-time.Hour)})
+			if err != nil {
+				p.t.Fatal(err)
+			}
+			p.start(outbox.Config{Group: "shop"}, "a")
+			p.wait(p.t, "a", events)
+		},
+		"scheduled events": func(p *programs) {
+			p.db.Exec(p.t, "SELECT events.schedule(n::text, now(), 'order', n, 'Due', '1') FROM generate_series(1, $1::int) n", events)
+			limit(p, "DELETE", "outbox_scheduled", "OLD")
+			p.start(outbox.Config{}, "a")
+			p.wait(p.t, "a", events)
+		},
+		"the archive": func(p *programs) {
+			p.publish(events)
+			p.db.Exec(p.t, "UPDATE events.outbox SET occurred_at = now() - interval '60 days', published_at = now() - interval '60 days'")
+			limit(p, "DELETE", "outbox", "OLD")
+			archived, err := admin.Archive(p.t.Context(), p.db.Pool, admin.ArchiveOptions{Pause: -1})
+			if err != nil || archived.Events != events {
+				p.t.Errorf("%+v, %v", archived, err)
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) { run(newPrograms(t)) })
 	}
 }

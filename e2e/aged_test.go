@@ -1,0 +1,157 @@
+package e2e_test
+
+import (
+	"flag"
+	"fmt"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/tempdb/aged"
+)
+
+var (
+	agedEvents = flag.Int("aged.events", 20_000, "the smaller history of TestCostDoesNotGrowWithHistory")
+	agedIdle   = flag.Duration("aged.idle", time.Minute, "how long its workers are idle")
+)
+
+// agedScenario is something that must cost an old outbox no more than a young one.
+type agedScenario struct {
+	name   string
+	starts int64 // how often it starts the groups of the fixture
+	run    func(*oldOutbox)
+}
+
+// agedScenarios run in this order on one database. Each includes the start of its workers.
+var agedScenarios = []agedScenario{
+	{"idle", 1, func(o *oldOutbox) {
+		o.startAll()
+		time.Sleep(*agedIdle) // the time is the scenario
+	}},
+	{"start", 1, func(o *oldOutbox) {
+		id := o.publish(aged.Placed)
+		o.startAll()
+		o.awaitAll(id)
+	}},
+	{"one event", 1, func(o *oldOutbox) {
+		o.startAll()
+		o.awaitAll(o.publish(aged.Placed))
+	}},
+	{"takeover", 1, func(o *oldOutbox) {
+		first := o.start("billing", aged.Subscribers)
+		o.start("billing", aged.Subscribers)
+		o.must(first.stop())
+		for range 10 {
+			o.await(delivery{"billing", "invoices", o.publish(aged.Placed)}, 1)
+		}
+	}},
+	{"once", 1, (*oldOutbox).drainAll},
+	{"retry", 1, func(o *oldOutbox) {
+		o.startAll()
+		operator := o.connect()
+		var id int64
+		o.must(operator.QueryRow(o.t.Context(), `SELECT min(outbox_id) FROM events.outbox_owed
+			WHERE subscriber = 'search/index' AND next_retry_at = 'infinity'`).Scan(&id))
+		_, err := admin.Retry(o.t.Context(), operator, []admin.Part{{Event: id, Subscriber: "search/index"}}, admin.Order{})
+		o.must(err)
+		o.await(delivery{"search", "index", id}, 1)
+	}},
+	{"replay", 2, func(o *oldOutbox) {
+		id := o.publish(aged.Placed)
+		o.drainAll()
+		o.startAll()
+		_, err := admin.Replay(o.t.Context(), o.connect(), "billing/ledger", admin.ReplayOptions{Since: time.Now().Add(-time.Hour)})
+		o.must(err)
+		o.await(delivery{"billing", "ledger", id}, 2)
+	}},
+	{"status", 0, func(o *oldOutbox) {
+		overview, err := admin.Look(o.t.Context(), o.connect())
+		o.must(err)
+		if overview.Pending != 0 || overview.Dead == 0 {
+			o.t.Errorf("status counts %d pending events and %d dead letters", overview.Pending, overview.Dead)
+		}
+	}},
+	{"a wider type", 1, func(o *oldOutbox) { retype(o, "order.*", aged.Paid) }},
+	{"a dropped type", 1, func(o *oldOutbox) { retype(o, aged.Paid, aged.Paid) }},
+	{"a new group", 0, func(o *oldOutbox) {
+		o.start("reports", []aged.Subscriber{{Group: "reports", Name: "daily", Type: aged.Placed}})
+		o.await(delivery{"reports", "daily", o.publish(aged.Placed)}, 1)
+	}},
+	{"a subscriber that a deploy adds", 1, func(o *oldOutbox) {
+		old := o.start("billing", aged.Subscribers)
+		o.start("billing", append(slices.Clone(aged.Subscribers), aged.Subscriber{Group: "billing", Name: "dunning", Type: aged.Placed}))
+		id := o.publish(aged.Placed)
+		o.await(delivery{"billing", "invoices", id}, 1)
+		o.must(old.stop())
+		o.await(delivery{"billing", "dunning", id}, 1)
+	}},
+}
+
+// retype starts group search with another type for its subscriber trends, which then gets an event.
+func retype(o *oldOutbox, subscription, eventType string) {
+	subscribers := slices.Clone(aged.Subscribers)
+	subscribers[slices.IndexFunc(subscribers, func(s aged.Subscriber) bool { return s.Name == "trends" })].Type = subscription
+	o.start("search", subscribers)
+	o.await(delivery{"search", "trends", o.publish(eventType)}, 1)
+}
+
+// TestCostDoesNotGrowWithHistory runs the same scenarios on two old outboxes, of which one has ten
+// times the history. It compares the statements, the rows read and the buffers.
+func TestCostDoesNotGrowWithHistory(t *testing.T) {
+	t.Parallel()
+	var costs [2][]cost
+	var deadLetters [2]int64
+	var sizes sync.WaitGroup
+	for i, events := range []int{*agedEvents, 10 * *agedEvents} {
+		sizes.Go(func() {
+			t.Run(fmt.Sprint(events, " events"), func(t *testing.T) {
+				o := newOldOutbox(t, events)
+				o.measure(func(o *oldOutbox) { // the first start after an upgrade reads the history once
+					o.drainAll()
+					o.must(o.connect().QueryRow(t.Context(), "SELECT count(*) FROM events.outbox_owed").Scan(&deadLetters[i]))
+				})
+				for _, s := range agedScenarios {
+					costs[i] = append(costs[i], o.measure(s.run))
+				}
+			})
+		})
+	}
+	sizes.Wait()
+	for i, s := range agedScenarios[:min(len(costs[0]), len(costs[1]))] {
+		small, large := costs[0][i], costs[1][i]
+		allowed := allowance(small, large, costs[0][0])
+		allowed.rows += s.starts * startRows
+		allowed.buffers += s.starts * startBuffers
+		if readsDeadLetters(s.name) {
+			allowed.rows += 4 * (deadLetters[1] - deadLetters[0])
+			allowed.buffers += 5 * (deadLetters[1] - deadLetters[0])
+		}
+		report := t.Logf
+		if large.statements > allowed.statements || large.rows > allowed.rows || large.buffers > allowed.buffers {
+			report = t.Errorf
+		}
+		report("%s: statements %d → %d (at most %d), rows %d → %d (%d), buffers %d → %d (%d)", s.name,
+			small.statements, large.statements, allowed.statements, small.rows, large.rows, allowed.rows, small.buffers, large.buffers, allowed.buffers)
+	}
+}
+
+// A start reads one slice of the history for each subscriber. That slice has many rows among the
+// recent events, and many buffers in the holes of the archive. These are the most for all groups.
+const startRows, startBuffers = 40_000, 4000
+
+// readsDeadLetters reports whether a scenario has to: status counts them up to its bound, and new
+// types claim those of nobody.
+func readsDeadLetters(scenario string) bool {
+	return slices.Contains([]string{"status", "a wider type", "a dropped type", "a new group", "a subscriber that a deploy adds"}, scenario)
+}
+
+// allowance returns what a scenario may cost on the larger history. Indexes are deeper there.
+// Timers go on while a scenario runs, so one that took longer on a
+// busy machine may cost that many idle seconds more.
+func allowance(small, large, idle cost) cost {
+	longer := (max(0, large.took-small.took) + 2*time.Second).Seconds() / idle.took.Seconds()
+	allow := func(small, idle int64) int64 { return small*5/4 + int64(longer*float64(idle)) }
+	return cost{statements: allow(small.statements, idle.statements), rows: allow(small.rows, idle.rows), buffers: allow(small.buffers, idle.buffers)}
+}

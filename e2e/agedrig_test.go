@@ -1,0 +1,198 @@
+package e2e_test
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/internal/tempdb/aged"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
+)
+
+// oldOutbox is the fixture of package aged behind a round trip of 2 ms. It counts what its clients
+// cost the server.
+type oldOutbox struct {
+	t          *testing.T
+	db         *pgtest.DB
+	far        string // the address with the delay
+	statements atomic.Int64
+	pools      []*pgxpool.Pool
+	workers    []*running
+
+	mu  sync.Mutex
+	got map[delivery]int // how often
+}
+
+type delivery struct {
+	group, subscriber string
+	id                int64
+}
+
+func newOldOutbox(t *testing.T, events int) *oldOutbox {
+	o := &oldOutbox{t: t, db: pgtest.Database(t), got: make(map[delivery]int)}
+	for _, table := range []string{"outbox", "outbox_owed", "outbox_mark", "outbox_subscriber"} {
+		o.db.Exec(t, "ALTER TABLE events."+table+" SET (autovacuum_enabled = off)") // it would be counted
+	}
+	if err := aged.Fill(t.Context(), o.db.Pool, events, aged.Subscribers); err != nil {
+		t.Fatal(err)
+	}
+	o.db.Pool.Reset() // a session reports its counts when it ends
+	proxy := o.db.Proxy(t)
+	proxy.Delay(time.Millisecond)
+	o.far = o.db.Through(t, proxy)
+	t.Cleanup(o.disconnect)
+	return o
+}
+
+func (o *oldOutbox) TraceQueryStart(ctx context.Context, _ *pgx.Conn, _ pgx.TraceQueryStartData) context.Context {
+	o.statements.Add(1)
+	return ctx
+}
+
+func (o *oldOutbox) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndData) {}
+
+func (o *oldOutbox) must(err error) {
+	o.t.Helper()
+	if err != nil {
+		o.t.Fatal(err)
+	}
+}
+
+// connect returns a pool whose statements are counted, as are those of a worker that gets it.
+func (o *oldOutbox) connect() *pgxpool.Pool {
+	config, err := pgxpool.ParseConfig(o.far)
+	o.must(err)
+	config.ConnConfig.Tracer = o
+	pool, err := pgxpool.NewWithConfig(o.t.Context(), config)
+	o.must(err)
+	o.pools = append(o.pools, pool)
+	return pool
+}
+
+// subscribe returns a function that gives a worker those of some subscribers that are in a group.
+func (o *oldOutbox) subscribe(group string, subscribers []aged.Subscriber) func(*outbox.Worker) {
+	return func(w *outbox.Worker) {
+		for _, s := range subscribers {
+			if s.Group != group {
+				continue
+			}
+			o.must(w.Subscribe(s.Type, s.Name, outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error {
+				o.mu.Lock()
+				defer o.mu.Unlock()
+				o.got[delivery{group, s.Name, e.ID}]++
+				return nil
+			})))
+		}
+	}
+}
+
+func (o *oldOutbox) start(group string, subscribers []aged.Subscriber) *running {
+	w := startWorker(o.t, outbox.Config{Pool: o.connect(), Group: group, PollInterval: 5 * time.Second}, o.subscribe(group, subscribers))
+	o.workers = append(o.workers, w)
+	return w
+}
+
+func (o *oldOutbox) startAll() {
+	for _, group := range aged.Groups {
+		o.start(group, aged.Subscribers)
+	}
+}
+
+// drainAll is `outbox run --once` for each group.
+func (o *oldOutbox) drainAll() {
+	ctx, cancel := context.WithTimeout(o.t.Context(), patience)
+	defer cancel()
+	for _, group := range aged.Groups {
+		w, err := outbox.NewWorker(outbox.Config{Pool: o.connect(), Group: group})
+		o.must(err)
+		o.subscribe(group, aged.Subscribers)(w)
+		_, err = w.Drain(ctx)
+		o.must(err)
+	}
+}
+
+func (o *oldOutbox) publish(eventType string) int64 {
+	return publish1(o.t, o.connect(), newMessage(eventType))
+}
+
+// await waits until a subscriber has got an event so many times.
+func (o *oldOutbox) await(d delivery, times int) {
+	o.t.Helper()
+	pgtest.Eventually(o.t, func() error {
+		o.mu.Lock()
+		defer o.mu.Unlock()
+		if o.got[d] != times {
+			return fmt.Errorf("%+v has happened %d times, want %d", d, o.got[d], times)
+		}
+		return nil
+	})
+}
+
+// awaitAll waits until each group has got a new event.
+func (o *oldOutbox) awaitAll(id int64) {
+	o.t.Helper()
+	for _, d := range []delivery{{"", "mail", id}, {"billing", "invoices", id}, {"search", "index", id}} {
+		o.await(d, 1)
+	}
+}
+
+// disconnect stops all workers, and closes all pools.
+func (o *oldOutbox) disconnect() {
+	for _, w := range o.workers {
+		if err := w.stop(); err != nil {
+			o.t.Error(err)
+		}
+		if n := w.Health().Rescues; n > 0 {
+			o.t.Errorf("only the sweep has found %d events", n)
+		}
+	}
+	for _, pool := range o.pools {
+		pool.Close()
+	}
+	o.workers, o.pools = nil, nil
+}
+
+// cost is what the server has done. Rows and buffers are those of the outbox's tables and indexes.
+type cost struct {
+	statements, rows, buffers int64
+	took                      time.Duration
+}
+
+// measure runs a scenario, from the first connection to the end of the last.
+func (o *oldOutbox) measure(scenario func(*oldOutbox)) cost {
+	before, began := o.counters(), time.Now()
+	scenario(o)
+	o.disconnect()
+	took := time.Since(began)
+	after := o.counters()
+	return cost{after.statements - before.statements, after.rows - before.rows, after.buffers - before.buffers, took}
+}
+
+func (o *oldOutbox) counters() cost {
+	conn, err := pgx.Connect(o.t.Context(), o.db.URL)
+	o.must(err)
+	defer conn.Close(o.t.Context())
+	pgtest.Eventually(o.t, func() error {
+		var others int
+		o.must(conn.QueryRow(o.t.Context(), `SELECT count(*) FROM pg_stat_activity
+			WHERE datname = current_database() AND backend_type = 'client backend' AND pid <> pg_backend_pid()`).Scan(&others))
+		if others > 0 {
+			return fmt.Errorf("%d sessions have not ended", others)
+		}
+		return nil
+	})
+	c := cost{statements: o.statements.Load()}
+	o.must(conn.QueryRow(o.t.Context(), `SELECT
+		(SELECT sum(seq_tup_read) FROM pg_stat_user_tables WHERE schemaname = 'events')
+			+ (SELECT sum(idx_tup_read + idx_scan) FROM pg_stat_user_indexes WHERE schemaname = 'events'),
+		(SELECT sum(heap_blks_read + heap_blks_hit + COALESCE(idx_blks_read + idx_blks_hit, 0)) FROM pg_statio_user_tables WHERE schemaname = 'events')`,
+	).Scan(&c.rows, &c.buffers))
+	return c
+}
