@@ -16,6 +16,8 @@ const (
 	// interval is the least time between two rounds. After a crash, the next start reads the ids of
 	// this time again.
 	interval = 5 * time.Second
+	// firstRound is how long the first round waits. A worker that starts has more urgent work.
+	firstRound = time.Second
 	// lastRound is how long the checkpoints may delay a stop.
 	lastRound = 2 * time.Second
 )
@@ -63,11 +65,12 @@ func (w *Writer) Run(stopping context.Context) {
 	deadline := time.AfterFunc(math.MaxInt64, cancel)
 	defer deadline.Stop()
 	defer context.AfterFunc(stopping, func() { deadline.Reset(lastRound) })()
+	_ = pause.For(stopping, firstRound) // the loop's condition notices the end
 	for stopping.Err() == nil {
 		select {
 		case <-w.wake:
 			w.report(ctx, w.round(ctx))
-			_ = pause.For(stopping, interval) // the loop's condition notices the end
+			_ = pause.For(stopping, interval)
 		case <-stopping.Done():
 		}
 	}
