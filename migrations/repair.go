@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"strconv"
 	"strings"
 
@@ -134,7 +135,10 @@ func (r *repairer) repair(ctx context.Context, d schema.Difference) error {
 	case schema.KindNamespace:
 		return r.beginNamespace(ctx)
 	case schema.KindReceipt:
-		return r.run(ctx, eventsdb.ForgetStaleReceipts)
+		return r.transact(ctx, func(tx pgx.Tx) error {
+			_, err := eventsdb.New(tx).ForgetStaleReceipts(ctx, math.MaxInt64)
+			return err
+		})
 	case schema.KindSubscribers:
 		return r.run(ctx, eventsdb.RestoreSubscribers)
 	case schema.KindGroups:

@@ -169,18 +169,24 @@ func (q *Queries) ForgetOrphanedOwed(ctx context.Context) ([]ForgetOrphanedOwedR
 	return items, nil
 }
 
-const ForgetStaleReceipts = `-- name: ForgetStaleReceipts :exec
-DELETE FROM events.outbox_receipt r
-WHERE r.outbox_id > (SELECT COALESCE(max(o.id), 0) FROM events.outbox o) AND NOT row_security_active('events.outbox')
-  AND NOT EXISTS (SELECT FROM events.outbox_owed w WHERE w.subscriber = r.subscriber AND w.outbox_id <= r.outbox_id)
+const ForgetStaleReceipts = `-- name: ForgetStaleReceipts :execrows
+DELETE FROM events.outbox_receipt d
+WHERE (d.outbox_id, d.subscriber) IN (
+    SELECT r.outbox_id, r.subscriber FROM events.outbox_receipt r
+    WHERE r.outbox_id > (SELECT COALESCE(max(o.id), 0) FROM events.outbox o) AND NOT row_security_active('events.outbox')
+      AND NOT EXISTS (SELECT FROM events.outbox_owed w WHERE w.subscriber = r.subscriber AND w.outbox_id <= r.outbox_id)
+    LIMIT $1::bigint)
 `
 
 // Receipts have no foreign key, so they outlive TRUNCATE events.outbox RESTART IDENTITY CASCADE. A
 // handler would skip the next event with such an id. An event that is owed can come back after a
 // swap, so its receipt stays. Index: outbox_receipt_pkey, outbox_pkey.
-func (q *Queries) ForgetStaleReceipts(ctx context.Context) error {
-	_, err := q.db.Exec(ctx, ForgetStaleReceipts)
-	return err
+func (q *Queries) ForgetStaleReceipts(ctx context.Context, pageSize int64) (int64, error) {
+	result, err := q.db.Exec(ctx, ForgetStaleReceipts, pageSize)
+	if err != nil {
+		return 0, err
+	}
+	return result.RowsAffected(), nil
 }
 
 const FormerTable = `-- name: FormerTable :one

@@ -60,13 +60,16 @@ WHERE m.subscriber = h.subscriber AND m.block = h.block AND bit_count(h.bits) > 
 -- name: ForgetEmptyMarks :exec
 DELETE FROM events.outbox_mark m WHERE bit_count(m.bits) = 0;
 
--- name: ForgetStaleReceipts :exec
+-- name: ForgetStaleReceipts :execrows
 -- Receipts have no foreign key, so they outlive TRUNCATE events.outbox RESTART IDENTITY CASCADE. A
 -- handler would skip the next event with such an id. An event that is owed can come back after a
 -- swap, so its receipt stays. Index: outbox_receipt_pkey, outbox_pkey.
-DELETE FROM events.outbox_receipt r
-WHERE r.outbox_id > (SELECT COALESCE(max(o.id), 0) FROM events.outbox o) AND NOT row_security_active('events.outbox')
-  AND NOT EXISTS (SELECT FROM events.outbox_owed w WHERE w.subscriber = r.subscriber AND w.outbox_id <= r.outbox_id);
+DELETE FROM events.outbox_receipt d
+WHERE (d.outbox_id, d.subscriber) IN (
+    SELECT r.outbox_id, r.subscriber FROM events.outbox_receipt r
+    WHERE r.outbox_id > (SELECT COALESCE(max(o.id), 0) FROM events.outbox o) AND NOT row_security_active('events.outbox')
+      AND NOT EXISTS (SELECT FROM events.outbox_owed w WHERE w.subscriber = r.subscriber AND w.outbox_id <= r.outbox_id)
+    LIMIT sqlc.arg(page_size)::bigint);
 
 -- name: RestoreSubscribers :exec
 -- Registers the names that other tables have. In a named group, a subscriber that has lost its bits

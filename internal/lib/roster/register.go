@@ -76,7 +76,7 @@ func (r *Registrar) Register(ctx context.Context, conn *pgx.Conn, number int16) 
 	if err != nil && ctx.Err() == nil {
 		r.Log.Warn().Err(err).Msg("deliveries_not_converted: events that failed in part under schema 10 can go to all subscribers again")
 	}
-	err = forgetStaleReceipts(ctx, q)
+	err = r.repeat(ctx, func(ctx context.Context) (bool, error) { return r.forgetStaleReceipts(ctx, q) })
 	if err != nil && ctx.Err() == nil {
 		r.Log.Warn().Err(err).Msg("take_over_failed") // the next owner tries again
 	}
@@ -257,12 +257,12 @@ func (r *Registrar) warn(ctx context.Context, q *eventsdb.Queries, s stored) err
 	return nil
 }
 
-func forgetStaleReceipts(ctx context.Context, q *eventsdb.Queries) error {
-	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
-	defer cancel()
-	err := q.ForgetStaleReceipts(ctx)
+// forgetStaleReceipts deletes a page of the receipts of events that are gone.
+func (r *Registrar) forgetStaleReceipts(ctx context.Context, q *eventsdb.Queries) (more bool, err error) {
+	size := r.nextPage()
+	deleted, err := q.ForgetStaleReceipts(ctx, size)
 	if err != nil {
-		return fmt.Errorf("delete the receipts of events that are gone: %w", err)
+		return false, fmt.Errorf("delete the receipts of events that are gone: %w", err)
 	}
-	return nil
+	return deleted == size, nil
 }
