@@ -16,6 +16,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/outbox/outbox/internal/tempdb/aged"
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/tempdb/temppg"
@@ -34,7 +35,12 @@ type database struct {
 	deleting   sync.Mutex   // locked to delete events, or to rely on those in the table
 }
 
-func newDatabase(t *testing.T) *database {
+// oldEvents is the size of the history of an old outbox.
+const oldEvents = 20_000
+
+// newDatabase starts a primary and its standby. An old outbox has the published events of package
+// aged, which no subscriber of a run may get.
+func newDatabase(t *testing.T, old bool) *database {
 	replicating := func(o *temppg.Options) {
 		o.Settings = map[string]string{"wal_keep_size": "256MB", "wal_retrieve_retry_interval": "200ms", "log_line_prefix": "%m [%p] %a "}
 	}
@@ -43,11 +49,18 @@ func newDatabase(t *testing.T) *database {
 	if err := errors.Join(os.Symlink(".", d.route), migrations.Apply(t.Context(), d.primary.URL("postgres"))); err != nil {
 		t.Fatal(err)
 	}
-	d.standby = pgtest.Standby(t, d.primary, replicating)
 	var err error
-	if d.pool, err = pgxpool.New(t.Context(), d.address("chaos")+" pool_max_conns=16"); err != nil {
+	d.pool, err = pgxpool.New(t.Context(), d.address("chaos")+" pool_max_conns=16")
+	if err != nil {
 		t.Fatal(err)
 	}
+	if old {
+		err = aged.Fill(t.Context(), d.pool, oldEvents, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	d.standby = pgtest.Standby(t, d.primary, replicating)
 	t.Cleanup(d.pool.Close)
 	_, err = d.pool.Exec(t.Context(), `
 		CREATE TABLE published (event int PRIMARY KEY);

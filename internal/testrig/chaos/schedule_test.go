@@ -13,6 +13,7 @@ import (
 // act interleave, so a failure can need several runs to come again.
 type schedule struct {
 	seed     uint64
+	old      bool       // the outbox is in its third year
 	programs []*program // as the episodes that are planned so far leave them
 	opening  act        // before the first event
 	acts     []act
@@ -36,7 +37,7 @@ var (
 // subscriber is behind, a rolling deploy, a crash and a failover. A long run adds more deploys, a
 // replica that stays frozen, a call that hangs, and jobs that deliver once.
 func newSchedule(seed uint64, long, unnamedOnly bool) *schedule {
-	s := &schedule{seed: seed, dice: rand.New(rand.NewPCG(seed, 0))}
+	s := &schedule{seed: seed, old: seed%5 < 2, dice: rand.New(rand.NewPCG(seed, 0))}
 	all := subscription{Name: "all", Kind: plain, Types: "*", Takes: 5 * time.Millisecond, Flaky: true}
 	hook := subscription{Name: "hook", Kind: webhook, Types: "A", PerSecond: 25, RetryAfter: s.dice.IntN(2) == 0}
 	ledger := subscription{Name: "ledger", Kind: transactional, Types: "AC", Flaky: true}
@@ -186,7 +187,7 @@ func (s *schedule) stray(p *program) episode {
 }
 
 func (s *schedule) String() string {
-	text := "opening" + s.opening.String()
+	text := fmt.Sprintf("an old outbox: %t\nopening%s", s.old, s.opening)
 	for i, a := range s.acts {
 		text += fmt.Sprintf("\nact %d%s", i+1, a)
 	}
