@@ -85,12 +85,14 @@ func TestCheckpointKeepsUnmarkedEvents(t *testing.T) {
 				unmarked = append(unmarked, id)
 			}
 		}
-		if err := conn.SendBatch(t.Context(), &b).Close(); err != nil {
+		err := conn.SendBatch(t.Context(), &b).Close()
+		if err != nil {
 			r.Fatal(err)
 		}
 		advance := func(from, to int64, most int32) {
 			p := eventsdb.AdvanceCheckpointParams{Subscriber: "mail", FromID: from, ToID: to, Most: most, Server: server}
-			if _, err := q.AdvanceCheckpoint(t.Context(), p); err != nil {
+			_, err := q.AdvanceCheckpoint(t.Context(), p)
+			if err != nil {
 				r.Fatal(err)
 			}
 			var kept bool

@@ -40,7 +40,8 @@ func newOldOutbox(t *testing.T, events int) *oldOutbox {
 	for _, table := range []string{"outbox", "outbox_owed", "outbox_mark", "outbox_subscriber"} {
 		o.db.Exec(t, "ALTER TABLE events."+table+" SET (autovacuum_enabled = off)") // it would be counted
 	}
-	if err := aged.Fill(t.Context(), o.db.Pool, events, aged.Subscribers); err != nil {
+	err := aged.Fill(t.Context(), o.db.Pool, events, aged.Subscribers)
+	if err != nil {
 		t.Fatal(err)
 	}
 	o.db.Pool.Reset() // a session reports its counts when it ends
@@ -146,7 +147,8 @@ func (o *oldOutbox) awaitAll(id int64) {
 // disconnect stops all workers, and closes all pools.
 func (o *oldOutbox) disconnect() {
 	for _, w := range o.workers {
-		if err := w.stop(); err != nil {
+		err := w.stop()
+		if err != nil {
 			o.t.Error(err)
 		}
 		if n := w.Health().Rescues; n > 0 {

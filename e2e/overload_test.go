@@ -43,14 +43,15 @@ func TestManySubscribersFailTogether(t *testing.T) {
 		}
 		return nil
 	})
-	if err := w.stop(); err != nil {
+	err := w.stop()
+	if err != nil {
 		t.Errorf("the stop is not clean: %v", err)
 	}
 	if strings.Contains(w.log.String(), "settle_failing") {
 		t.Error("a write has failed")
 	}
 	var marked int
-	err := db.Pool.QueryRow(t.Context(), "SELECT sum(bit_count(bits)) FROM events.outbox_mark WHERE subscriber = 'healthy'").Scan(&marked)
+	err = db.Pool.QueryRow(t.Context(), "SELECT sum(bit_count(bits)) FROM events.outbox_mark WHERE subscriber = 'healthy'").Scan(&marked)
 	if err != nil || marked != events || healthy.again != 0 {
 		t.Errorf("%d of %d events are marked, and %d came twice: %v", marked, events, healthy.again, err)
 	}

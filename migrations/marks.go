@@ -57,13 +57,15 @@ func (r *repairer) forgetOrphanedMarks(ctx context.Context) error {
 // repairMarks is for events that were removed while no trigger cleared their bits. An event can get
 // such an id at any moment, so the bits without events go between two looks at the others.
 func (r *repairer) repairMarks(ctx context.Context) error {
-	if err := r.distrustMarks(ctx); err != nil {
+	err := r.distrustMarks(ctx)
+	if err != nil {
 		return err
 	}
 	if err := r.forgetOrphanedMarks(ctx); err != nil {
 		return err
 	}
-	if err := r.distrustMarks(ctx); err != nil {
+	err = r.distrustMarks(ctx)
+	if err != nil {
 		return err
 	}
 	return r.run(ctx, eventsdb.ForgetCheckpoints)

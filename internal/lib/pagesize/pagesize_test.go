@@ -21,7 +21,8 @@ func TestOnlyTimeoutsShrinkAPage(t *testing.T) {
 		var limit Limit
 		limit.Of(1000)
 		shrunk := limit.Note(err)
-		if got := limit.Of(1000); got != want || shrunk != (want < 1000) {
+		got := limit.Of(1000)
+		if got != want || shrunk != (want < 1000) {
 			t.Errorf("after %v the page has %d rows, want %d; shrunk: %t", err, got, want, shrunk)
 		}
 	}
@@ -44,13 +45,16 @@ func TestPagesFollowTheServer(t *testing.T) {
 		}
 		return timeouts, last
 	}
-	if timeouts, _ := run(1000, 30); timeouts > 50 {
+	timeouts, _ := run(1000, 30)
+	if timeouts > 50 {
 		t.Errorf("%d of 1,000 pages have timed out", timeouts)
 	}
-	if _, last := run(100, 0); last != 1 {
+	_, last := run(100, 0)
+	if last != 1 {
 		t.Errorf("in an outage the page has %d rows", last)
 	}
-	if _, last := run(250, 10_000); last != 10_000 {
+	_, last = run(250, 10_000)
+	if last != 10_000 {
 		t.Errorf("after the outage the page has %d rows", last)
 	}
 }

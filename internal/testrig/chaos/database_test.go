@@ -59,6 +59,7 @@ func newDatabase(t *testing.T, old bool) *database {
 		if err != nil {
 			t.Fatal(err)
 		}
+		d.pool.Reset() // the primary stops while the standby is copied
 	}
 	d.standby = pgtest.Standby(t, d.primary, replicating)
 	t.Cleanup(d.pool.Close)

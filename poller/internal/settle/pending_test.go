@@ -85,7 +85,8 @@ func TestStuckOutcomesLeaveRoom(t *testing.T) {
 		p.add(outcome(0, id, queue.Delivered))
 	}
 	p.putBack(p.take(nil, 10, 1), true)
-	if batch := p.take(nil, 10, 1); len(batch) != 11 {
+	batch := p.take(nil, 10, 1)
+	if len(batch) != 11 {
 		t.Errorf("behind 10 locked events a write has %v", ids(batch))
 	}
 }
@@ -96,7 +97,8 @@ func TestWriteIsBoundedByBytes(t *testing.T) {
 	for id := range int64(100) {
 		p.add(queue.Outcome{Row: &queue.Row{ID: id, Payload: make([]byte, 1000)}, Result: queue.Delivered})
 	}
-	if batch := p.take(nil, writeCost, 9500); len(batch) != 10 {
+	batch := p.take(nil, writeCost, 9500)
+	if len(batch) != 10 {
 		t.Errorf("a write of 9,500 bytes has %d events of 1,000", len(batch))
 	}
 }
