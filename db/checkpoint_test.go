@@ -96,7 +96,7 @@ func TestCheckpointKeepsUnmarkedEvents(t *testing.T) {
 				r.Fatal(err)
 			}
 			var kept bool
-			err := conn.QueryRow(t.Context(), `SELECT c @> ALL ($1::bigint[]) AND c @> int8range(COALESCE(s.anchor_id, 0), NULL, '()')
+			err = conn.QueryRow(t.Context(), `SELECT c @> ALL ($1::bigint[]) AND c @> int8range(COALESCE(s.anchor_id, 0), NULL, '()')
 				FROM events.outbox_subscriber s, events.outbox_checkpoint('mail') c`, append([]int64{math.MaxInt64}, unmarked...)).Scan(&kept)
 			if err != nil || !kept {
 				r.Fatalf("after %+v the checkpoint has lost one of %v: %v", p, unmarked, err)
@@ -107,7 +107,7 @@ func TestCheckpointKeepsUnmarkedEvents(t *testing.T) {
 		}
 		advance(math.MinInt64+2, math.MaxInt64, 10_000)
 		var needless []int64
-		err := conn.QueryRow(t.Context(), `SELECT array_agg(id) FROM events.outbox
+		err = conn.QueryRow(t.Context(), `SELECT array_agg(id) FROM events.outbox
 			WHERE id <@ events.outbox_checkpoint('mail') AND id >> 10 <> ALL (SELECT unnest($1::bigint[]) >> 10)`,
 			append([]int64{math.MaxInt64}, unmarked...)).Scan(&needless)
 		if err != nil || len(needless) > 0 {
