@@ -133,3 +133,25 @@ func TestCheckpointNeedsItsAnchor(t *testing.T) {
 		}
 	}
 }
+
+// A new subscriber is owed the events that were published since its period began. The period must
+// list them all, also one that was published while its own transaction was waiting for a lock.
+func TestPeriodListsAllEventsSinceItsStart(t *testing.T) {
+	t.Parallel()
+	d := pgtest.Database(t)
+	id := add(t, d.Pool, 1, isPending)
+	tx := must(d.Connect(t).Begin(t.Context()))(t)
+	d.Exec(t, "UPDATE events.outbox SET published_at = now()")
+	err := eventsdb.New(tx).BeginPeriod(t.Context(), eventsdb.BeginPeriodParams{
+		Subscriber: "mail/new", Number: 1, GroupName: "mail", Served: []string{}, Awaited: []string{"*"}, Sequence: "events.outbox_id_seq", FromID: id + 1,
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var unlisted int
+	err = tx.QueryRow(t.Context(), `SELECT count(*) FROM events.outbox e, events.outbox_period p
+		WHERE e.published_at >= p.since AND NOT (p.unread + p.unpublished) @> e.id`).Scan(&unlisted)
+	if err != nil || unlisted > 0 {
+		t.Errorf("the period lacks %d events: %v", unlisted, err)
+	}
+}

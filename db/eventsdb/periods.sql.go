@@ -28,7 +28,7 @@ WITH start AS MATERIALIZED (
     WHERE e.published_at IS NULL AND e.next_retry_at = 'infinity' AND e.id >= (SELECT id FROM start)
 )
 INSERT INTO events.outbox_period (subscriber, number, group_name, since, served, awaited, unread, published_from, unpublished)
-SELECT $1::text, $2::int, $3::text, now(), $4::text[], $5::text[],
+SELECT $1::text, $2::int, $3::text, clock_timestamp(), $4::text[], $5::text[],
        COALESCE(unmarked.ids, '{}') - COALESCE(dead.ids, '{}'),
        COALESCE((SELECT s.since FROM events.outbox_subscriber s WHERE s.name = $1::text AND s.group_name <> ''), now()),
        CASE WHEN $3::text <> '' AND $4::text[] = '{}' THEN (SELECT u.ids FROM unpublished u) END
@@ -48,6 +48,7 @@ type BeginPeriodParams struct {
 // No event below from_id can be committed any more, unless the sequence has a cache. The dead
 // letters in the columns of events never belong to the period.
 // For a new subscriber of a named group it notes the unpublished events, unless they are too many.
+// since lies after this statement's snapshot, so that they include all that are published later.
 // Indexes: outbox_mark_pkey, outbox_dead_idx, outbox_unpublished_idx.
 func (q *Queries) BeginPeriod(ctx context.Context, arg BeginPeriodParams) error {
 	_, err := q.db.Exec(ctx, BeginPeriod,

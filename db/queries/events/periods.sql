@@ -11,6 +11,7 @@ ORDER BY p.subscriber, p.number;
 -- No event below from_id can be committed any more, unless the sequence has a cache. The dead
 -- letters in the columns of events never belong to the period.
 -- For a new subscriber of a named group it notes the unpublished events, unless they are too many.
+-- since lies after this statement's snapshot, so that they include all that are published later.
 -- Indexes: outbox_mark_pkey, outbox_dead_idx, outbox_unpublished_idx.
 WITH start AS MATERIALIZED (
     SELECT CASE WHEN EXISTS (SELECT FROM pg_catalog.pg_sequence q WHERE q.seqrelid = to_regclass(sqlc.arg(sequence)::text) AND q.seqcache > 1)
@@ -28,7 +29,7 @@ WITH start AS MATERIALIZED (
     WHERE e.published_at IS NULL AND e.next_retry_at = 'infinity' AND e.id >= (SELECT id FROM start)
 )
 INSERT INTO events.outbox_period (subscriber, number, group_name, since, served, awaited, unread, published_from, unpublished)
-SELECT sqlc.arg(subscriber)::text, sqlc.arg(number)::int, sqlc.arg(group_name)::text, now(), sqlc.arg(served)::text[], sqlc.arg(awaited)::text[],
+SELECT sqlc.arg(subscriber)::text, sqlc.arg(number)::int, sqlc.arg(group_name)::text, clock_timestamp(), sqlc.arg(served)::text[], sqlc.arg(awaited)::text[],
        COALESCE(unmarked.ids, '{}') - COALESCE(dead.ids, '{}'),
        COALESCE((SELECT s.since FROM events.outbox_subscriber s WHERE s.name = sqlc.arg(subscriber)::text AND s.group_name <> ''), now()),
        CASE WHEN sqlc.arg(group_name)::text <> '' AND sqlc.arg(served)::text[] = '{}' THEN (SELECT u.ids FROM unpublished u) END
