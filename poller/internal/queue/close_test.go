@@ -1,0 +1,34 @@
+package queue
+
+import (
+	"math"
+	"testing"
+	"time"
+)
+
+// A statement can return after a shutdown has stopped the settler. An outcome from its rows would
+// never be written, and the worker would end with an error.
+func TestClosedLanesIgnoreLateRows(t *testing.T) {
+	t.Parallel()
+	arrivals := map[string]func(*Lanes, []*Row){
+		"a fetch":  func(ls *Lanes, rows []*Row) { ls.OfferPage(rows) },
+		"a reload": func(ls *Lanes, rows []*Row) { ls.Reloaded(Reload{Key: rows[0].Aggregate}, rows, 10, false) },
+	}
+	for name, arrive := range arrivals {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			limits := Limits{Concurrency: 4, LaneCap: 3, Rows: 6, Bytes: math.MaxInt, HoldBack: true, Now: time.Now}
+			ls := New(limits, func(o Outcome) { t.Errorf("event %d went to the settler", o.Row.ID) })
+			unwanted := testRow(101, Pending)
+			unwanted.Unwanted = true
+
+			ls.Close()
+			arrive(ls, []*Row{unwanted, testRow(102, Pending)})
+
+			inFlight, _ := ls.Counts()
+			if inFlight != 0 {
+				t.Errorf("%d events are in flight", inFlight)
+			}
+		})
+	}
+}
