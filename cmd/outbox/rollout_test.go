@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"os/exec"
 	"path"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -35,7 +36,7 @@ type delivery struct {
 type rollout struct {
 	*testing.T
 	db                *pgtest.DB
-	oldSchema         int // the version that the old release makes
+	release           pastRelease
 	url               string
 	stopLoad          func()
 	workers, troubles int
@@ -52,9 +53,9 @@ type rollout struct {
 	failed, rejected map[delivery]int
 }
 
-func newRollout(t *testing.T, old build, oldSchema int) *rollout {
+func newRollout(t *testing.T, old build, release pastRelease) *rollout {
 	r := &rollout{
-		T: t, db: pgtest.EmptyDatabase(t), oldSchema: oldSchema, aggregateOf: map[int64]string{},
+		T: t, db: pgtest.EmptyDatabase(t), release: release, aggregateOf: map[int64]string{},
 		mended: map[string]bool{}, byWorker: map[string]int{}, failed: map[delivery]int{}, rejected: map[delivery]int{},
 	}
 	server := httptest.NewServer(r)
@@ -156,11 +157,20 @@ func (r *rollout) worker(b build, flags string, sinks ...string) deployed {
 	log.waitFor(r.T, contains(`"ready"`))
 	w.stop = func() {
 		send(r.T, cmd, syscall.SIGTERM)
-		if code := exitCode(r.T, cmd); code != exitClean {
+		code := exitCode(r.T, cmd)
+		if code != exitClean && !r.isFalseAlarm(b, log.String()) {
 			r.Errorf("worker %s: exit code %d", w.number, code)
 		}
 	}
 	return w
+}
+
+// isFalseAlarm reports whether a worker's only error is the known false alarm of the old release.
+func (r *rollout) isFalseAlarm(b build, log string) bool {
+	if b == thisBuild || r.release.falseAlarm == "" || strings.Contains(log, "settle_failing") {
+		return false
+	}
+	return regexp.MustCompile(`\noutbox: \d+` + r.release.falseAlarm + `\n$`).MatchString(log)
 }
 
 func (r *rollout) calls(w deployed, sink string) int {

@@ -17,7 +17,14 @@ type pastRelease struct {
 	commit  string
 	schema  int
 	stories map[string]func(r *rollout, old build)
+	// falseAlarm is an error with which the release's worker can exit after an orderly stop. The
+	// stories tolerate its exit code, but no lost or repeated event.
+	falseAlarm string
 }
+
+// unsettledAfterLateFetch is a fault of d6a5c46, also on its own schema. If a fetch returns after
+// the settler has stopped, the worker counts events that no handler got as unsettled.
+const unsettledAfterLateFetch = " handled events could not be settled and will be delivered again"
 
 // pastReleases has the stories that each release is upgraded by. Each story costs CI some seconds,
 // so a release has only those that depend on its own code or schema.
@@ -29,13 +36,13 @@ var pastReleases = []pastRelease{
 		"back and forward again":   func(r *rollout, old build) { rollBack(r, old, true) },
 		"old beside a named group": oldBesideGroup,
 		"into a group and back":    intoGroupAndBack,
-	}},
+	}, unsettledAfterLateFetch},
 	{"eef4229", 18, map[string]func(*rollout, build){
 		"one subscriber": upgradeOne,
 		"named groups":   upgradeGroups,
 		"an added type":  deployAddedType,
 		"back to stay":   func(r *rollout, old build) { rollBack(r, old, false) },
-	}},
+	}, ""},
 }
 
 // TestUpgrade replaces each past release by this build and back, while events are published.
@@ -50,7 +57,7 @@ func TestUpgrade(t *testing.T) {
 			for name, story := range release.stories {
 				t.Run(name, func(t *testing.T) {
 					t.Parallel()
-					story(newRollout(t, old, release.schema), old)
+					story(newRollout(t, old, release), old)
 				})
 			}
 		})
@@ -128,7 +135,7 @@ func rollBack(r *rollout, old build, forward bool) {
 		second.stop()
 		r.flows(third, "a")
 	} else {
-		for range migrations.Latest - r.oldSchema {
+		for range migrations.Latest - r.release.schema {
 			r.do(thisBuild, "migrate down")
 		}
 		r.do(old, "migrate up")
@@ -165,7 +172,7 @@ func intoGroupAndBack(r *rollout, old build) {
 	r.flows(second, "a")
 	second.stop()
 	r.do(thisBuild, "group rename billing ''")
-	for range migrations.Latest - r.oldSchema {
+	for range migrations.Latest - r.release.schema {
 		r.do(thisBuild, "migrate down")
 	}
 	r.flows(r.worker(old, "", "a"), "a")
