@@ -46,8 +46,12 @@ func ReplayWithProgress(ctx context.Context, db DB, subscriber string, o ReplayO
 		return done, err
 	}
 	var first []eventsdb.FirstSinceRow
-	err = withRoster(ctx, db, func(r *roster) (err error) {
-		first, err = r.q.FirstSince(ctx, eventsdb.FirstSinceParams{Since: pgtype.Timestamptz{Time: o.Since, Valid: true}, Subscriber: subscriber})
+	err = withSnapshot(ctx, db, func(q *eventsdb.Queries) error {
+		err := q.TuneLookups(ctx)
+		if err != nil {
+			return err
+		}
+		first, err = q.FirstSince(ctx, eventsdb.FirstSinceParams{Since: pgtype.Timestamptz{Time: o.Since, Valid: true}, Subscriber: subscriber})
 		return err
 	})
 	if err != nil {

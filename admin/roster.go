@@ -34,9 +34,20 @@ type member struct {
 	checkpoint []span
 }
 
-// withRoster runs do in one snapshot, so that an event that moves on meanwhile is in one state. It
-// ends with a rollback, which gives a caller's transaction its planner settings back.
+// withRoster reads the roster and runs do, both in the snapshot of [withSnapshot].
 func withRoster(ctx context.Context, db DB, do func(*roster) error) error {
+	return withSnapshot(ctx, db, func(q *eventsdb.Queries) error {
+		r, err := readRoster(ctx, q)
+		if err != nil {
+			return err
+		}
+		return do(r)
+	})
+}
+
+// withSnapshot runs do in one snapshot, so that an event that moves on meanwhile is in one state.
+// It ends with a rollback, which gives a caller's transaction its planner settings back.
+func withSnapshot(ctx context.Context, db DB, do func(*eventsdb.Queries) error) error {
 	kind := pgsession.Reading // a snapshot would bypass the Begin of a service's own type
 	switch db.(type) {
 	case *pgx.Conn, *pgxpool.Conn, *pgxpool.Pool:
@@ -46,10 +57,7 @@ func withRoster(ctx context.Context, db DB, do func(*roster) error) error {
 	if err != nil {
 		return err
 	}
-	r, err := readRoster(ctx, queries(tx))
-	if err == nil {
-		err = do(r)
-	}
+	err = do(queries(tx))
 	ending, cancel := outliving(ctx, closing)
 	defer cancel()
 	return cmp.Or(err, tx.Rollback(ending))
