@@ -15,8 +15,8 @@ const (
 	Checkpoint = iota
 	// History goes through all other ids, which takes long in a large table.
 	History
-	// Unpublished finds those of them sooner that are not published. The unnamed group needs no such
-	// pass, since it reads only unpublished events anyway.
+	// Unpublished finds those of them sooner that are not published. The unnamed group needs no
+	// such pass, since it reads only unpublished events anyway.
 	Unpublished
 )
 
@@ -66,13 +66,13 @@ func (s *Source) Sweep(ctx context.Context, subscriber string, after Passes, upT
 
 // ReopenCheckpoints adds some events to the checkpoints of all groups.
 func (s *Source) ReopenCheckpoints(ctx context.Context, ids []int64) error {
-	return s.on.Ask(ctx, "reopen the checkpoints", func(ctx context.Context) error { return s.on.Queries.ReopenCheckpoints(ctx, ids) })
+	return s.on.Change(ctx, "reopen the checkpoints", func(ctx context.Context) error { return s.on.Queries.ReopenCheckpoints(ctx, ids) })
 }
 
 // ForgetCheckpoints forgets the checkpoints of all groups if one of this group's leaves out ids
 // above the sequence's last value. The sequence is about to give out those ids again.
 func (s *Source) ForgetCheckpoints(ctx context.Context, lastValue int64) error {
-	return s.on.Ask(ctx, "forget the checkpoints", func(ctx context.Context) error {
+	return s.on.Change(ctx, "forget the checkpoints", func(ctx context.Context) error {
 		anchors, err := s.on.Queries.Anchors(ctx, s.Subscribers)
 		if err != nil || !slices.ContainsFunc(anchors, func(a eventsdb.AnchorsRow) bool { return a.AnchorID > lastValue }) {
 			return err
