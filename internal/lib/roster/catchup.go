@@ -38,7 +38,7 @@ func (r *Registrar) oweSkipped(ctx context.Context, q *eventsdb.Queries, s store
 			if search.Done {
 				continue
 			}
-			ids, err := search.Next(ctx, q, period, sub.Types, r.nextPage())
+			ids, err := search.Next(ctx, q, period, sub.Types, r.beginPage())
 			if err != nil {
 				return false, err
 			}

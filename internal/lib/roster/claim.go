@@ -31,7 +31,7 @@ func (r *Registrar) claim(ctx context.Context, conn *pgx.Conn, q *eventsdb.Queri
 	}
 	position := allFailures()
 	return r.repeat(ctx, func(ctx context.Context) (more bool, err error) {
-		ids, err := position.nextOwed(ctx, q, "", r.nextPage())
+		ids, err := position.nextOwed(ctx, q, "", r.beginPage())
 		if err != nil {
 			return false, fmt.Errorf("look for events without a subscriber: %w", err)
 		}

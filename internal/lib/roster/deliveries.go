@@ -25,7 +25,7 @@ func (r *Registrar) convertDeliveries(ctx context.Context, owner *eventsdb.Queri
 	wanted := wanted(r.Subscribers)
 	after := int64(math.MinInt64)
 	return r.repeat(ctx, func(ctx context.Context) (more bool, err error) {
-		ids, err := nextDeliveries(ctx, owner, after, r.nextPage())
+		ids, err := nextDeliveries(ctx, owner, after, r.beginPage())
 		if err != nil || len(ids) == 0 {
 			return false, err
 		}

@@ -36,7 +36,7 @@ func (r *Registrar) addSubscribers(ctx context.Context, q *eventsdb.Queries, s s
 func (r *Registrar) endPollersAttempts(ctx context.Context, q *eventsdb.Queries) error {
 	p := eventsdb.EndPollersAttemptsParams{AfterID: math.MinInt64}
 	for {
-		p.PageSize = r.nextPage()
+		p.PageSize = r.beginPage()
 		page, err := q.EndPollersAttempts(ctx, p)
 		if err != nil || page.Scanned < p.PageSize {
 			return err
@@ -52,11 +52,12 @@ func (r *Registrar) addToUnnamedGroup(ctx context.Context, q *eventsdb.Queries, 
 	if err != nil || len(heirs) == 0 {
 		return err
 	}
-	return PassDeadLetters(ctx, q, eventsdb.PassDeadLettersParams{Subscriber: sub.Name, Patterns: wanted(heirs).WantedTypes, Before: never}, r.nextPage)
+	return PassDeadLetters(ctx, q, eventsdb.PassDeadLettersParams{Subscriber: sub.Name, Patterns: wanted(heirs).WantedTypes, Before: never}, r.beginPage)
 }
 
 // addToNamedGroup adds a subscriber that begins with the events that were unpublished at a time:
-// now, the one that the program asks for, or the start of the first standby that had the subscriber.
+// now, the one that the program asks for, or the start of the first standby that had the
+// subscriber.
 //
 // No index has published_at, so only a walk finds the events of any time in the past. For now and
 // for a standby's start they are known, and become the subscriber's checkpoint.
@@ -72,7 +73,7 @@ func (r *Registrar) addToNamedGroup(ctx context.Context, q *eventsdb.Queries, s 
 	if err != nil {
 		return err
 	}
-	err = PassDeadLetters(ctx, q, eventsdb.PassDeadLettersParams{Subscriber: sub.Name, Patterns: []string{"%"}, Before: since}, r.nextPage)
+	err = PassDeadLetters(ctx, q, eventsdb.PassDeadLettersParams{Subscriber: sub.Name, Patterns: []string{"%"}, Before: since}, r.beginPage)
 	if err != nil {
 		return err
 	}
@@ -88,7 +89,7 @@ func (r *Registrar) addToNamedGroup(ctx context.Context, q *eventsdb.Queries, s 
 // beginCheckpoint gives a new subscriber the events that are unpublished now, or that were at the
 // start of a standby's period, unless that is nil.
 func (r *Registrar) beginCheckpoint(ctx context.Context, q *eventsdb.Queries, sub Subscriber, standby *periods.Period) error {
-	err := checkpoint.Begin(ctx, q, &r.advancer.Horizon, sub.Name, r.nextPage)
+	err := checkpoint.Begin(ctx, q, &r.advancer.Horizon, sub.Name, r.beginPage)
 	if err != nil {
 		return err
 	}

@@ -38,8 +38,8 @@ func (r *Registrar) repeat(ctx context.Context, step func(context.Context) (more
 	}
 }
 
-// nextPage returns the size of the next page of a step of [Registrar.repeat], and renews its timeout.
-func (r *Registrar) nextPage() int64 {
+// beginPage renews the timeout of a step of [Registrar.repeat], and returns the page's size.
+func (r *Registrar) beginPage() int64 {
 	r.deadline.Reset(stepTimeout)
 	return int64(r.size.Of(pageRows))
 }

@@ -84,7 +84,7 @@ func (r *Registrar) Register(ctx context.Context, conn *pgx.Conn, number int16) 
 }
 
 func (r *Registrar) checkCheckpoints(ctx context.Context, q *eventsdb.Queries) error {
-	forgotten, err := checkpoint.Check(ctx, q, r.Sequence, r.Names(), r.nextPage)
+	forgotten, err := checkpoint.Check(ctx, q, r.Sequence, r.Names(), r.beginPage)
 	if forgotten && err == nil {
 		r.Log.Warn().Msg("checkpoints_forgotten: old ids have been given again, as after a restore; each group reads the table once")
 	}
@@ -213,7 +213,7 @@ func (r *Registrar) apply(ctx context.Context, q *eventsdb.Queries, s stored, pr
 
 // assignFailures gives the next page of failures in the columns of events to the heirs.
 func (r *Registrar) assignFailures(ctx context.Context, q *eventsdb.Queries, heirs []Subscriber, position *failures) error {
-	ids, err := position.nextRows(ctx, q, r.nextPage())
+	ids, err := position.nextRows(ctx, q, r.beginPage())
 	if err != nil || len(ids) == 0 {
 		return err
 	}
@@ -223,7 +223,7 @@ func (r *Registrar) assignFailures(ctx context.Context, q *eventsdb.Queries, hei
 
 // followTypes adapts the next page of a subscriber's owed rows to its new types.
 func (r *Registrar) followTypes(ctx context.Context, q *eventsdb.Queries, sub Subscriber, position *failures) error {
-	ids, err := position.nextOwed(ctx, q, sub.Name, r.nextPage())
+	ids, err := position.nextOwed(ctx, q, sub.Name, r.beginPage())
 	if err != nil || len(ids) == 0 {
 		return err
 	}
@@ -259,7 +259,7 @@ func (r *Registrar) warn(ctx context.Context, q *eventsdb.Queries, s stored) err
 
 // forgetStaleReceipts deletes a page of the receipts of events that are gone.
 func (r *Registrar) forgetStaleReceipts(ctx context.Context, q *eventsdb.Queries) (more bool, err error) {
-	size := r.nextPage()
+	size := r.beginPage()
 	deleted, err := q.ForgetStaleReceipts(ctx, size)
 	if err != nil {
 		return false, fmt.Errorf("delete the receipts of events that are gone: %w", err)
