@@ -31,8 +31,8 @@ func (r *roster) readCheckpoints(ctx context.Context) error {
 	return nil
 }
 
-// searched returns the ids at which some subscriber of a cohort can have unread events, in the order
-// of reading.
+// searched returns the ids at which some subscriber of a cohort can have unread events, in the
+// order of reading.
 func (r *roster) searched(c cohort, newest bool) []span {
 	var all []span
 	for _, name := range c.names {

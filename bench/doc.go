@@ -89,8 +89,8 @@
 //   - once-us is `run --once` with nothing to do, and status-us is `status`.
 //
 // p50-us is the idle latency, and events/s the rate at which all groups settle a backlog of 100,000
-// events. Their floor is a new outbox with the same subscribers. The server's caches are warm. Table
-// and WAL need about 7 GB.
+// events. Their floor is a new outbox with the same subscribers. The server's caches are warm.
+// Table and WAL need about 7 GB.
 //
 // # Publish
 //

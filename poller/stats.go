@@ -50,8 +50,8 @@ type Stats struct {
 	// LastSweep is when this owner's sweep last got through a subscriber's checkpoint; zero: it has
 	// not, or this worker is a standby.
 	LastSweep time.Time
-	// OldestPending is the age of the oldest event in flight, by its occurred_at. It is updated each
-	// second.
+	// OldestPending is the age of the oldest event in flight, by its occurred_at. It is updated
+	// each second.
 	OldestPending time.Duration
 	// Rescues counts events that only the sweep found. It should stay 0.
 	Rescues int64

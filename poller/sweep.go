@@ -13,9 +13,9 @@ import (
 // The sweep is the safety net behind the cursor. It finds events whose ids were not drawn by their
 // own transactions, and events whose blocker somebody else has ended. Nothing waits for it.
 //
-// Each statement takes one slice of each pass: see [fetch.Passes]. The readers take turns, and a turn
-// ends with the pass through the reader's checkpoint. The other passes go on at the next turn. So an
-// idle worker reads a fixed number of rows a second, however long the history is.
+// Each statement takes one slice of each pass: see [fetch.Passes]. The readers take turns, and a
+// turn ends with the pass through the reader's checkpoint. The other passes go on at the next turn.
+// So an idle worker reads a fixed number of rows a second, however long the history is.
 const (
 	// sweepRows is the size of one slice.
 	sweepRows = 1000

@@ -270,8 +270,8 @@ func (w *world) do(t schedule.Task) {
 	w.Logf("task %d for %s, which is at %d and sure of %d", t, r.Name, r.cursor.At(), r.cursor.Sure())
 }
 
-// sweepAll takes each pass of the sweep from the lowest id to the end, for each reader. It also lets
-// the minute pass after which the loop scans for retries from the start.
+// sweepAll takes each pass of the sweep from the lowest id to the end, for each reader. It also
+// lets the minute pass after which the loop scans for retries from the start.
 func (w *world) sweepAll() {
 	w.loop.readInbox()
 	w.loop.knowsStates = false

@@ -136,7 +136,8 @@ type PassDeadLettersParams struct {
 	Before     pgtype.Timestamptz
 }
 
-// Sets a new subscriber's bits for the dead letters in the columns of some events that match patterns.
+// Sets a new subscriber's bits for the dead letters in the columns of some events that match
+// patterns.
 //   - An adopted one is always passed. It has no subscriber but the service's own poller, or is
 //     from that poller's time. A subscriber of a named group notes it as withheld.
 //   - One of another subscriber is passed if it occurred before a time.

@@ -111,9 +111,9 @@ type CheckCheckpointRow struct {
 	Swept    int64
 }
 
-// Looks for signs that ids outside a subscriber's checkpoint have been given again: a sequence below
-// the anchor, or a pending event. It searches the first unpublished events, and the sweep's next
-// slice. swept is where the sweep goes on after that slice.
+// Looks for signs that ids outside a subscriber's checkpoint have been given again: a sequence
+// below the anchor, or a pending event. It searches the first unpublished events, and the sweep's
+// next slice. swept is where the sweep goes on after that slice.
 func (q *Queries) CheckCheckpoint(ctx context.Context, arg CheckCheckpointParams) (CheckCheckpointRow, error) {
 	row := q.db.QueryRow(ctx, CheckCheckpoint, arg.Sequence, arg.Most, arg.Subscriber)
 	var i CheckCheckpointRow

@@ -37,8 +37,8 @@ type NextToStampParams struct {
 }
 
 // The next block from an id on in which Stamp may find something: it has bits, and an unpublished
-// event that is no dead letter. If a page of unpublished events has only dead letters, the result is
-// the block where that page ends. Indexes: outbox_unpublished_idx, outbox_mark_pkey.
+// event that is no dead letter. If a page of unpublished events has only dead letters, the result
+// is the block where that page ends. Indexes: outbox_unpublished_idx, outbox_mark_pkey.
 func (q *Queries) NextToStamp(ctx context.Context, arg NextToStampParams) (int64, error) {
 	row := q.db.QueryRow(ctx, NextToStamp,
 		arg.FromID,

@@ -229,9 +229,9 @@ type SkippedEventsRow struct {
 	Ids     []int64
 }
 
-// Looks at the next page of events, from a period's first id after after_id. It returns those of the
-// period that its workers skipped, or would have: they match awaited and wanted, and do not match served.
-// The + '{}' reads a large value from its TOAST table once, and not for each event.
+// Looks at the next page of events, from a period's first id after after_id. It returns those of
+// the period that its workers skipped, or would have: they match awaited and wanted, and do not
+// match served. The + '{}' reads a large value from its TOAST table once, and not for each event.
 // Index: outbox_pkey.
 func (q *Queries) SkippedEvents(ctx context.Context, arg SkippedEventsParams) (SkippedEventsRow, error) {
 	row := q.db.QueryRow(ctx, SkippedEvents,

@@ -183,7 +183,8 @@ type NextFailedRowsRow struct {
 	LastAt pgtype.Timestamptz
 }
 
-// NextOwed for the failures in the columns of events. Indexes: outbox_retry_due_idx, outbox_dead_idx.
+// NextOwed for the failures in the columns of events. Indexes: outbox_retry_due_idx,
+// outbox_dead_idx.
 func (q *Queries) NextFailedRows(ctx context.Context, arg NextFailedRowsParams) (NextFailedRowsRow, error) {
 	row := q.db.QueryRow(ctx, NextFailedRows, arg.PageSize, arg.AfterTime, arg.AfterID)
 	var i NextFailedRowsRow
@@ -226,7 +227,8 @@ type ReaderStatesRow struct {
 }
 
 // What the fetch loop has to know of its subscribers. first_retry_at is that of any event which is
-// owed, in retry or dead. Indexes: outbox_owed_due_idx, outbox_retry_due_idx, outbox_owed_onward_idx.
+// owed, in retry or dead. Indexes: outbox_owed_due_idx, outbox_retry_due_idx,
+// outbox_owed_onward_idx.
 func (q *Queries) ReaderStates(ctx context.Context, arg ReaderStatesParams) ([]ReaderStatesRow, error) {
 	rows, err := q.db.Query(ctx, ReaderStates, arg.Named, arg.Others, arg.Names)
 	if err != nil {
@@ -471,10 +473,10 @@ type WalkRow struct {
 //   - In a named group, an event that was published before its time gets the bit.
 //
 // A walk that the registration has asked for (walked) reads all events. Any other one only narrows
-// the patterns: it goes on after after_id, and reads only the events that can be unmarked. Workers of
-// earlier releases know just the first kind, and would take the end of the second for all bits.
-// No row: another replica is at it, or onward rows still need the old patterns.
-// Indexes: outbox_pkey, outbox_unpublished_idx.
+// the patterns: it goes on after after_id, and reads only the events that can be unmarked. Workers
+// of earlier releases know just the first kind, and would take the end of the second for all bits.
+// No row: another replica is at it, or onward rows still need the old patterns. Indexes:
+// outbox_pkey, outbox_unpublished_idx.
 func (q *Queries) Walk(ctx context.Context, arg WalkParams) (WalkRow, error) {
 	row := q.db.QueryRow(ctx, Walk,
 		arg.Patterns,

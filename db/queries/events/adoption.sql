@@ -16,7 +16,8 @@ WITH page AS MATERIALIZED (
 SELECT count(*) AS scanned, COALESCE(max(page.id), 0)::bigint AS last_id FROM page;
 
 -- name: PassDeadLetters :exec
--- Sets a new subscriber's bits for the dead letters in the columns of some events that match patterns.
+-- Sets a new subscriber's bits for the dead letters in the columns of some events that match
+-- patterns.
 --   - An adopted one is always passed. It has no subscriber but the service's own poller, or is
 --     from that poller's time. A subscriber of a named group notes it as withheld.
 --   - One of another subscriber is passed if it occurred before a time.

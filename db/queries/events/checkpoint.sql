@@ -30,9 +30,9 @@ WHERE pg_postmaster_start_time() = sqlc.arg(server)::timestamptz
   AND (SELECT CASE WHEN NOT sqlc.arg(only_unpublished)::boolean THEN set_config('synchronous_commit', 'off', true) ELSE 'as it is' END) IS NOT NULL;
 
 -- name: CheckCheckpoint :one
--- Looks for signs that ids outside a subscriber's checkpoint have been given again: a sequence below
--- the anchor, or a pending event. It searches the first unpublished events, and the sweep's next
--- slice. swept is where the sweep goes on after that slice.
+-- Looks for signs that ids outside a subscriber's checkpoint have been given again: a sequence
+-- below the anchor, or a pending event. It searches the first unpublished events, and the sweep's
+-- next slice. swept is where the sweep goes on after that slice.
 SELECT (COALESCE(CASE WHEN has_sequence_privilege(to_regclass(sqlc.arg(sequence)::text)::oid, 'SELECT, USAGE')
                       THEN pg_sequence_last_value(to_regclass(sqlc.arg(sequence)::text)) END, 0) < COALESCE(s.anchor_id, 0)
         OR EXISTS (SELECT FROM unnest(unpublished.unmarked || slice.unmarked) AS u (id)

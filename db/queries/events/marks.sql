@@ -51,8 +51,8 @@ SELECT array_agg(stamped.id)::bigint[] AS ids FROM stamped;
 
 -- name: NextToStamp :one
 -- The next block from an id on in which Stamp may find something: it has bits, and an unpublished
--- event that is no dead letter. If a page of unpublished events has only dead letters, the result is
--- the block where that page ends. Indexes: outbox_unpublished_idx, outbox_mark_pkey.
+-- event that is no dead letter. If a page of unpublished events has only dead letters, the result
+-- is the block where that page ends. Indexes: outbox_unpublished_idx, outbox_mark_pkey.
 SELECT n.block
 FROM events.outbox_subscriber s CROSS JOIN LATERAL (
     SELECT m.block FROM events.outbox_mark m

@@ -53,9 +53,9 @@ SET subscriber = sqlc.arg(new_name)::text, group_name = sqlc.arg(new_group)::tex
 WHERE p.subscriber = sqlc.arg(subscriber)::text;
 
 -- name: SkippedEvents :one
--- Looks at the next page of events, from a period's first id after after_id. It returns those of the
--- period that its workers skipped, or would have: they match awaited and wanted, and do not match served.
--- The + '{}' reads a large value from its TOAST table once, and not for each event.
+-- Looks at the next page of events, from a period's first id after after_id. It returns those of
+-- the period that its workers skipped, or would have: they match awaited and wanted, and do not
+-- match served. The + '{}' reads a large value from its TOAST table once, and not for each event.
 -- Index: outbox_pkey.
 WITH periods AS MATERIALIZED (
     SELECT p.number, p.unread + '{}'::int8multirange AS unread, p.published_from

@@ -58,7 +58,8 @@ SET missing_since = now(), walked = NULL, since = CASE group_name WHEN '' THEN L
 WHERE name = ANY (sqlc.arg(names)::text[]);
 
 -- name: NextFailedRows :one
--- NextOwed for the failures in the columns of events. Indexes: outbox_retry_due_idx, outbox_dead_idx.
+-- NextOwed for the failures in the columns of events. Indexes: outbox_retry_due_idx,
+-- outbox_dead_idx.
 SELECT COALESCE(array_agg(page.id), '{}')::bigint[] AS ids, max(page.next_retry_at)::timestamptz AS last_at
 FROM ((SELECT r.id, r.next_retry_at FROM events.outbox r
        WHERE r.published_at IS NULL AND r.next_retry_at < 'infinity' AND r.next_retry_at >= sqlc.arg(after_time)::timestamptz
@@ -110,7 +111,8 @@ WHERE o.subscriber || '' = sqlc.arg(subscriber)::text AND o.outbox_id = ANY ((SE
 
 -- name: ReaderStates :many
 -- What the fetch loop has to know of its subscribers. first_retry_at is that of any event which is
--- owed, in retry or dead. Indexes: outbox_owed_due_idx, outbox_retry_due_idx, outbox_owed_onward_idx.
+-- owed, in retry or dead. Indexes: outbox_owed_due_idx, outbox_retry_due_idx,
+-- outbox_owed_onward_idx.
 SELECT s.name, (s.paused_at IS NOT NULL)::boolean AS paused, (s.walked IS NOT NULL)::boolean AS walking, s.erasures, s.patterns, s.since,
        COALESCE(s.swept, -9223372036854775807)::bigint AS swept, now()::timestamptz AS now,
        LEAST((SELECT o.next_retry_at FROM events.outbox_owed o WHERE o.subscriber = s.name ORDER BY o.next_retry_at LIMIT 1),
@@ -130,10 +132,10 @@ WHERE s.name = ANY (sqlc.arg(names)::text[]) AND s.types IS NOT NULL;
 --   - In the unnamed group, a published event that it lacks becomes owed.
 --   - In a named group, an event that was published before its time gets the bit.
 -- A walk that the registration has asked for (walked) reads all events. Any other one only narrows
--- the patterns: it goes on after after_id, and reads only the events that can be unmarked. Workers of
--- earlier releases know just the first kind, and would take the end of the second for all bits.
--- No row: another replica is at it, or onward rows still need the old patterns.
--- Indexes: outbox_pkey, outbox_unpublished_idx.
+-- the patterns: it goes on after after_id, and reads only the events that can be unmarked. Workers
+-- of earlier releases know just the first kind, and would take the end of the second for all bits.
+-- No row: another replica is at it, or onward rows still need the old patterns. Indexes:
+-- outbox_pkey, outbox_unpublished_idx.
 WITH who AS MATERIALIZED (
     SELECT s.name, s.group_name <> '' AS named, s.patterns, s.since, s.walked IS NOT NULL AS whole,
            s.group_name = '' AND s.since = 'infinity' AS only_unpublished,

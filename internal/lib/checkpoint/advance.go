@@ -58,9 +58,9 @@ func (a *Advancer) Round(ctx context.Context, q *eventsdb.Queries, subscribers [
 	return current, nil
 }
 
-// advance reads the events above the anchor, and then those below it that were in flight, blocked or
-// in a backlog. Each of the two passes ends with a slice that removes nothing, and goes on in the
-// next round. So a backlog costs two slices in each round, however long it is.
+// advance reads the events above the anchor, and then those below it that were in flight, blocked
+// or in a backlog. Each of the two passes ends with a slice that removes nothing, and goes on in
+// the next round. So a backlog costs two slices in each round, however long it is.
 func (a *Advancer) advance(ctx context.Context, q *eventsdb.Queries, anchor eventsdb.AnchorsRow) error {
 	p := eventsdb.AdvanceCheckpointParams{Subscriber: anchor.Name, FromID: anchor.AnchorID + 1, ToID: a.Horizon.ID()}
 	for p.FromID <= p.ToID {

@@ -11,8 +11,8 @@ import (
 )
 
 // Check compares the checkpoints of some subscribers with the table and the sequence, before a
-// worker reads by them. If ids have come again, it forgets the checkpoints of all groups, and reports
-// that. It reads two pages for each subscriber.
+// worker reads by them. If ids have come again, it forgets the checkpoints of all groups, and
+// reports that. It reads two pages for each subscriber.
 //
 // One of those pages is the sweep's next slice. So the sweep gets through the table even if each
 // run of a worker is short.

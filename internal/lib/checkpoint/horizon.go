@@ -48,7 +48,8 @@ func (h *Horizon) Await(ctx context.Context, q *eventsdb.Queries, timeout time.D
 	}
 }
 
-// record moves the horizon by a reading. With wait, it also begins to wait for that reading's holders.
+// record moves the horizon by a reading. With wait, it also begins to wait for that reading's
+// holders.
 func (h *Horizon) record(reading eventsdb.PublishersRow, wait bool) {
 	if !reading.Server.Time.Equal(h.last.Server.Time) || reading.LastValue < h.last.LastValue {
 		h.id, h.waiting, wait = 0, nil, true // ids come again

@@ -18,7 +18,8 @@ const (
 	ReleaseChannel = "events_outbox_release"
 	// RelayChannel is notified by the keeper of the gate while publishers may be silent.
 	RelayChannel = "events_outbox_relay"
-	// RetryChannel is notified by package admin, and by a trigger when a dead letter becomes a retry.
+	// RetryChannel is notified by package admin, and by a trigger when a dead letter becomes a
+	// retry.
 	RetryChannel = "events_outbox_retry"
 	// ProbeChannel carries the probes of the listeners.
 	ProbeChannel = "events_outbox_probe"

@@ -156,8 +156,8 @@ func (ls *Lanes) Flying() []*Row {
 	return slices.Collect(maps.Values(ls.inFlight))
 }
 
-// Oldest returns when the oldest event in flight occurred, or the zero time. Events that have failed
-// for this subscriber alone do not count, nor do replays.
+// Oldest returns when the oldest event in flight occurred, or the zero time. Events that have
+// failed for this subscriber alone do not count, nor do replays.
 func (ls *Lanes) Oldest() (oldest time.Time) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()

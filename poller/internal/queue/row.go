@@ -68,7 +68,8 @@ type Row struct {
 	again   bool     // it became due while in flight, and is read once more
 }
 
-// Moment is a time of the database in few bytes: its distance from the end of time, in microseconds.
+// Moment is a time of the database in few bytes: its distance from the end of time, in
+// microseconds.
 type Moment uint64
 
 const (

@@ -37,8 +37,8 @@ func (r *Retries) Note(some bool) { r.some = r.some || some }
 // Stored is what the database has of a subscriber's retries and dead letters.
 type Stored struct{ Any, Due bool }
 
-// rescanEvery is how often a scan starts over while events are due. Somebody may have given an event
-// a time that lies before the position.
+// rescanEvery is how often a scan starts over while events are due. Somebody may have given an
+// event a time that lies before the position.
 const rescanEvery = time.Minute
 
 // Poll schedules a scan if somebody may have changed retries without a notification. The loop calls

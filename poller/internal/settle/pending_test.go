@@ -19,7 +19,8 @@ func outcome(subscriber int, id int64, result *dispatch.Outcome) queue.Outcome {
 	return queue.Outcome{Row: &queue.Row{ID: id, Subscriber: subscriber}, Result: result}
 }
 
-// Writes of any size succeed or fail. Each subscriber's outcomes are committed once, in their order.
+// Writes of any size succeed or fail. Each subscriber's outcomes are committed once, in their
+// order.
 func TestPendingKeepsOrder(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
