@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -35,13 +36,14 @@ type delivery struct {
 // rollout is a database with a steady publisher, and the receiver of all its workers' sinks.
 type rollout struct {
 	*testing.T
-	db                *pgtest.DB
-	release           pastRelease
-	url               string
-	stopLoad          func()
-	workers, troubles int
-	mayRepeat         bool
-	discarded         delivery
+	db        *pgtest.DB
+	release   pastRelease
+	url       string
+	stopLoad  func()
+	workers   []deployed
+	troubles  int
+	mayRepeat bool
+	discarded delivery
 
 	publishing  sync.Mutex // events are committed in the order of their ids
 	aggregateOf map[int64]string
@@ -136,18 +138,20 @@ func (r *rollout) do(b build, line string) {
 // deployed is a running worker.
 type deployed struct {
 	number string
+	build  build
+	log    *output
 	stop   func()
 }
 
 func (r *rollout) worker(b build, flags string, sinks ...string) deployed {
 	r.Helper()
-	r.workers++
-	w := deployed{number: strconv.Itoa(r.workers)}
+	w := deployed{number: strconv.Itoa(len(r.workers) + 1), build: b}
 	for _, sink := range sinks {
 		flags += " --sink " + sink + "=" + r.url + "/" + sink
 	}
 	cmd := r.command(b, "run --webhook-header Worker:"+w.number+" "+flags)
 	log := begin(r.T, cmd)
+	w.log = log
 	r.Cleanup(func() {
 		_ = cmd.Wait() // the end of the test has killed it
 		if strings.Contains(log.String(), "deadlock") || r.Failed() {
@@ -162,7 +166,24 @@ func (r *rollout) worker(b build, flags string, sinks ...string) deployed {
 			r.Errorf("worker %s: exit code %d", w.number, code)
 		}
 	}
+	r.workers = append(r.workers, w)
 	return w
+}
+
+// retries returns how often the worker has logged that a delivery failed and will be retried.
+func (w deployed) retries(d delivery) (n int) {
+	for line := range strings.Lines(w.log.String()) {
+		var entry struct {
+			Message, Subscriber string
+			EventID             int64 `json:"event_id"`
+		}
+		err := json.Unmarshal([]byte(line), &entry)
+		logged := delivery{path.Base(entry.Subscriber), entry.EventID} // without the group's prefix
+		if err == nil && entry.Message == "event_failed" && logged == d {
+			n++
+		}
+	}
+	return n
 }
 
 // isFalseAlarm reports whether a worker's only error is the known false alarm of the old release.
@@ -200,6 +221,7 @@ func (r *rollout) trouble(sinks ...string) (dead int64) {
 	retrying := r.publish(r.troubles, "Fails")
 	r.publish(r.troubles, "Paid")
 	pgtest.Eventually(r, func() error {
+		r.retryRejected(dead, sinks)
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		for _, sink := range sinks {
@@ -212,6 +234,18 @@ func (r *rollout) trouble(sinks ...string) (dead int64) {
 	eventually(r.T, r.db, true, `SELECT EXISTS (SELECT FROM events.outbox WHERE id = $1 AND retry_count > 0)
 		OR EXISTS (SELECT FROM events.outbox_owed WHERE outbox_id = $1 AND retry_count > 0)`, dead)
 	return dead
+}
+
+// retryRejected ends the wait of a rejected event that has not become a dead letter. A worker
+// retries an event that a receiver rejects right after another one: see outbox.Permanent. That can
+// happen whenever a sink works through a backlog.
+func (r *rollout) retryRejected(event int64, sinks []string) {
+	r.Helper()
+	for _, w := range r.workers {
+		if slices.ContainsFunc(sinks, func(sink string) bool { return w.retries(delivery{sink, event}) > 0 }) {
+			r.do(w.build, "events retry --state retrying --type Dies --yes")
+		}
+	}
 }
 
 // finish mends the retries, and then the dead letters. Each sink must have got every event.
@@ -266,6 +300,9 @@ func (r *rollout) checkOrder() {
 		}
 	}
 	for d, n := range r.rejected {
+		for _, w := range r.workers {
+			n -= w.retries(d) // the event was no dead letter yet
+		}
 		if n > 1 && !r.mayRepeat {
 			r.Errorf("%s got dead letter %d again", d.sink, d.event)
 		}
