@@ -186,12 +186,16 @@ func (w deployed) retries(d delivery) (n int) {
 	return n
 }
 
-// isFalseAlarm reports whether a worker's only error is the known false alarm of the old release.
+var endsUnsettled = regexp.MustCompile(`\noutbox: \d+ handled events could not be settled and will be delivered again\n$`)
+
+// isFalseAlarm reports whether a worker's only error is a known fault of d6a5c46. If a fetch
+// returns after the settler has stopped, that release counts events that no handler got as
+// unsettled. The stories tolerate its exit code, but no lost or repeated event.
 func (r *rollout) isFalseAlarm(b build, log string) bool {
-	if b == thisBuild || r.release.falseAlarm == "" || strings.Contains(log, "settle_failing") {
+	if b == thisBuild || r.release.commit != "d6a5c46" {
 		return false
 	}
-	return regexp.MustCompile(`\noutbox: \d+` + r.release.falseAlarm + `\n$`).MatchString(log)
+	return endsUnsettled.MatchString(log) && !strings.Contains(log, "settle_failing")
 }
 
 func (r *rollout) calls(w deployed, sink string) int {

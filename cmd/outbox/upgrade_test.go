@@ -17,14 +17,7 @@ type pastRelease struct {
 	commit  string
 	schema  int
 	stories map[string]func(r *rollout, old build)
-	// falseAlarm is an error with which the release's worker can exit after an orderly stop. The
-	// stories tolerate its exit code, but no lost or repeated event.
-	falseAlarm string
 }
-
-// unsettledAfterLateFetch is a fault of d6a5c46, also on its own schema. If a fetch returns after
-// the settler has stopped, the worker counts events that no handler got as unsettled.
-const unsettledAfterLateFetch = " handled events could not be settled and will be delivered again"
 
 // pastReleases has the stories that each release is upgraded by. Each story costs CI some seconds,
 // so a release has only those that depend on its own code or schema.
@@ -36,13 +29,13 @@ var pastReleases = []pastRelease{
 		"back and forward again":   func(r *rollout, old build) { rollBack(r, old, true) },
 		"old beside a named group": oldBesideGroup,
 		"into a group and back":    intoGroupAndBack,
-	}, unsettledAfterLateFetch},
+	}},
 	{"eef4229", 18, map[string]func(*rollout, build){
 		"one subscriber": upgradeOne,
 		"named groups":   upgradeGroups,
 		"an added type":  deployAddedType,
 		"back to stay":   func(r *rollout, old build) { rollBack(r, old, false) },
-	}, ""},
+	}},
 }
 
 // TestUpgrade replaces each past release by this build and back, while events are published.
