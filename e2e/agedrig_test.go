@@ -111,10 +111,9 @@ func (o *oldOutbox) drainAll() {
 	ctx, cancel := context.WithTimeout(o.t.Context(), patience)
 	defer cancel()
 	for _, group := range aged.Groups {
-		w, err := outbox.NewWorker(outbox.Config{Pool: o.connect(), Group: group})
-		o.must(err)
+		w := newDrainer(o.t, outbox.Config{Pool: o.connect(), Group: group}, nil)
 		o.subscribe(group, aged.Subscribers)(w)
-		_, err = w.Drain(ctx)
+		_, err := w.Drain(ctx)
 		o.must(err)
 	}
 }

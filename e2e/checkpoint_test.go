@@ -13,20 +13,12 @@ import (
 // once is `outbox run --once` for a group with one subscriber of all types.
 func (p *programs) once(group, subscriber string) {
 	p.t.Helper()
-	w, err := outbox.NewWorker(outbox.Config{DatabaseURL: p.db.URL, Group: group})
-	if err != nil {
-		p.t.Fatal(err)
-	}
-	w.Subscribe(outbox.AnyType, subscriber, outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error {
+	take := func(_ context.Context, e *outbox.Event) error {
 		p.take(subscriber, e)
 		return nil
-	}))
-	ctx, cancel := context.WithTimeout(p.t.Context(), patience)
-	defer cancel()
-	_, err = w.Drain(ctx)
-	if err != nil {
-		p.t.Fatal(err)
 	}
+	cfg := outbox.Config{DatabaseURL: p.db.URL, Group: group}
+	drain(p.t, newDrainer(p.t, cfg, map[string]outbox.HandlerFunc{subscriber: take}))
 }
 
 // checkpointsEndAt fails unless the checkpoints of all subscribers have left out all ids up to one.

@@ -28,13 +28,23 @@ func newDrainer(t *testing.T, cfg outbox.Config, handlers map[string]outbox.Hand
 	return w
 }
 
-func drains(t *testing.T, w *outbox.Worker, delivered, failed int) outbox.Drained {
+// drain fails the test unless the worker's Drain ends in time and without an error.
+func drain(t *testing.T, w *outbox.Worker) outbox.Drained {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	got, err := w.Drain(ctx)
-	if err != nil || got.Delivered != delivered || got.Failed != failed {
-		t.Fatalf("%+v, %v; want %d delivered and %d failed", got, err, delivered, failed)
+	if err != nil {
+		t.Fatalf("%+v, %v", got, err)
+	}
+	return got
+}
+
+func drains(t *testing.T, w *outbox.Worker, delivered, failed int) outbox.Drained {
+	t.Helper()
+	got := drain(t, w)
+	if got.Delivered != delivered || got.Failed != failed {
+		t.Fatalf("%+v; want %d delivered and %d failed", got, delivered, failed)
 	}
 	return got
 }

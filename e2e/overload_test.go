@@ -9,9 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/outbox/outbox/admin"
-
 	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )

@@ -1,10 +1,6 @@
 package queue
 
-import (
-	"math"
-	"testing"
-	"time"
-)
+import "testing"
 
 // A statement can return after a shutdown has stopped the settler. An outcome from its rows would
 // never be written, and the worker would end with an error.
@@ -17,8 +13,8 @@ func TestClosedLanesIgnoreLateRows(t *testing.T) {
 	for name, arrive := range arrivals {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			limits := Limits{Concurrency: 4, LaneCap: 3, Rows: 6, Bytes: math.MaxInt, HoldBack: true, Now: time.Now}
-			ls := New(limits, func(o Outcome) { t.Errorf("event %d went to the settler", o.Row.ID) })
+			ls := newLanesBench(t).Lanes
+			ls.toSettler = func(o Outcome) { t.Errorf("event %d went to the settler", o.Row.ID) }
 			unwanted := testRow(101, Pending)
 			unwanted.Unwanted = true
 

@@ -12,19 +12,27 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
+// openSession returns a watched session in a role, which ends with the test.
+func openSession(t *testing.T, db *pgtest.DB, role string) (*Session, *pgx.Conn) {
+	t.Helper()
+	ctx := context.WithoutCancel(t.Context()) // that context ends before the cleanups run
+	conn, err := pgx.ConnectConfig(ctx, pgsession.Config(db.Pool.Config().ConnConfig, role))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { Close(ctx, conn) })
+	s := New(conn, int32(conn.PgConn().PID()), db.Pool, func(error) {})
+	t.Cleanup(s.Watch(ctx))
+	return s, conn
+}
+
 func TestListenKeepsNoNotifications(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	for role, want := range map[string]int{"owner": 2, "other": 0} {
-		conn, err := pgx.ConnectConfig(t.Context(), pgsession.Config(db.Pool.Config().ConnConfig, role))
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer Close(t.Context(), conn)
-		s := New(conn, int32(conn.PgConn().PID()), db.Pool, func(error) {})
-		defer s.Watch(t.Context())()
+		s, conn := openSession(t, db, role)
 		var channels int
-		err = errors.Join(s.Listen(t.Context()),
+		err := errors.Join(s.Listen(t.Context()),
 			conn.QueryRow(t.Context(), "SELECT count(*), pg_notify($1, '') FROM pg_listening_channels()", pgnames.WakeChannel).Scan(&channels, nil))
 		ended, cancel := context.WithCancel(t.Context())
 		cancel()
@@ -41,14 +49,8 @@ func TestRetryIsHeardBeforeTheNextAnswer(t *testing.T) {
 		INSERT INTO events.outbox_subscriber (name, types) VALUES ('mail', '{*}');
 		INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward)
 		SELECT id, 'mail', aggregate_type, aggregate_id, false FROM events.outbox`)
-	conn, err := pgx.ConnectConfig(t.Context(), pgsession.Config(db.Pool.Config().ConnConfig, "owner"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer Close(t.Context(), conn)
-	s := New(conn, int32(conn.PgConn().PID()), db.Pool, func(error) {})
-	defer s.Watch(t.Context())()
-	err = s.Listen(t.Context())
+	s, conn := openSession(t, db, "owner")
+	err := s.Listen(t.Context())
 	if err != nil || !s.HearsRetries() {
 		t.Fatalf("the session does not listen: %v", err)
 	}
