@@ -1,10 +1,10 @@
--- A dead letter that becomes a retry blocks the later events of its aggregate. Workers had to expect
--- that in each fetch. Now the database announces it, also if somebody has changed the row by hand,
--- so dead letters cost a fetch nothing.
+-- A dead letter that becomes a retry blocks the later events of its aggregate. The database
+-- announces that change, also if somebody has made it by hand. So a fetch need not expect it, and
+-- dead letters cost a fetch nothing.
 
 -- +goose Up
--- Other sessions lock these tables in any order. So each try gets both locks or releases them within
--- a second, before PostgreSQL would end one of those sessions for a deadlock.
+-- Other sessions lock these tables in any order. So each try gets both locks or releases them
+-- within a second, before PostgreSQL would end one of those sessions for a deadlock.
 -- +goose StatementBegin
 DO $$
 DECLARE
