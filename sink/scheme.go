@@ -45,6 +45,15 @@ type Checker interface {
 	Check(ctx context.Context) error
 }
 
+// PartialChecker is a [Checker] that cannot verify everything without sending an event or creating
+// something. `outbox run --dry-run` prints these gaps.
+type PartialChecker interface {
+	Checker
+	// Unchecked lists the conditions that the latest Check did not verify, each as a phrase that
+	// follows "not checked:", such as "whether the user may publish to the exchange".
+	Unchecked() []string
+}
+
 // Later is [dispatch.Blocked]: the broker does not take an event now, and may take others.
 func Later(err error) error { return dispatch.Blocked(err) }
 

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,11 +15,8 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/admin"
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/lib/groups"
-	"github.com/outbox/outbox/internal/lib/preflight"
-	"github.com/outbox/outbox/internal/lib/roster"
 	"github.com/outbox/outbox/internal/lib/values"
 	"github.com/outbox/outbox/metrics"
 	"github.com/outbox/outbox/poller"
@@ -260,40 +256,6 @@ func (a *app) runWorker(cmd *cobra.Command, f *runFlags) error {
 		return f.explain(err, addr)
 	}
 	config.Log.Info().Msg("stopped")
-	return nil
-}
-
-// checkDatabase makes the checks of a worker that starts.
-func (f *runFlags) checkDatabase(ctx context.Context, addr *address, c outbox.Config, sinks []namedSink) error {
-	ctx, cancel := context.WithTimeout(ctx, c.ConnectTimeout)
-	defer cancel()
-	conn, err := addr.connect(ctx)
-	if err != nil {
-		return err
-	}
-	defer closeConn(ctx, conn)
-	if _, err := preflight.Check(ctx, conn, preflight.Needs{Audit: c.Audit, Archive: c.ArchiveAt != ""}, c.Log); err != nil {
-		return err
-	}
-	var names []string
-	var types [][]string
-	for _, s := range sinks {
-		names, types = append(names, s.subscriber), append(types, f.own[s.subscriber].patterns())
-	}
-	program := roster.Program{Group: c.Group, Hooked: c.Audit, Subscribers: roster.Subscribers(c.Group, names, types)}
-	if err := program.Check(ctx, eventsdb.New(conn)); err != nil {
-		return err
-	}
-	if c.Pooled {
-		return checkPooler(ctx, addr, conn, c.Group)
-	}
-	for range 3 { // as for listener, owner and gate: a session pooler must have room for all
-		direct, err := cmp.Or(f.listen, addr).connectDirect(ctx, conn, "dry-run")
-		if err != nil {
-			return err
-		}
-		defer closeConn(ctx, direct)
-	}
 	return nil
 }
 

@@ -2,15 +2,11 @@ package main
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"regexp"
 	"strings"
-	"sync"
-	"time"
 
-	"github.com/rs/zerolog"
 	"github.com/spf13/cobra"
 
 	"github.com/outbox/outbox/internal/lib/redact"
@@ -236,49 +232,6 @@ func closeSinks(sinks []namedSink) {
 			s.Close()
 		}
 	}
-}
-
-// checkSinks connects to brokers. It returns an error for each that would not take events now.
-func checkSinks(ctx context.Context, sinks []namedSink, patience time.Duration) map[string]error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	answers := make([]error, len(sinks))
-	var group sync.WaitGroup
-	for i, s := range sinks {
-		if broker, ok := s.Sink.(sink.Checker); ok {
-			group.Go(func() { answers[i] = broker.Check(ctx) })
-		}
-	}
-	group.Wait()
-	failed := make(map[string]error)
-	for i, err := range answers {
-		if err != nil {
-			failed[sinks[i].subscriber] = err
-		}
-	}
-	return failed
-}
-
-// warnOfSinks logs which brokers are not ready. The worker starts all the same: their events wait.
-func warnOfSinks(ctx context.Context, sinks []namedSink, log zerolog.Logger) {
-	for name, err := range checkSinks(ctx, sinks, 2*time.Second) {
-		log.Warn().Str("subscriber", name).Err(err).Msg("sink_not_ready")
-	}
-}
-
-// tryRun connects to the database and to the brokers, and says what a run would do.
-func (a *app) tryRun(ctx context.Context, addr *address, sinks []namedSink) error {
-	failed := checkSinks(ctx, sinks, 10*time.Second)
-	var errs []error
-	for _, s := range sinks {
-		state := "ready"
-		if err := failed[s.subscriber]; err != nil {
-			state = "not ready"
-			errs = append(errs, fmt.Errorf("%s: %w", s.subscriber, err))
-		}
-		errs = append(errs, a.printf("would deliver the events of database %s to %s (%s)\n", addr.database(), describeSinks([]namedSink{s}), state))
-	}
-	return errors.Join(errs...)
 }
 
 func newSinksCommand(a *app) *cobra.Command {
