@@ -89,6 +89,10 @@ func store(ctx context.Context, query insert.Query, statement string, rows []*ro
 	if len(rows) == 0 {
 		return 0, nil
 	}
+	encodeKeys, err := mustEncodeKeys(ctx, query, rows)
+	if err != nil {
+		return 0, insert.Explain("receive", receiverNeeds, err)
+	}
 	var sources, ids, aggregateTypes, aggregateIDs, eventTypes, payloads, occurredAts insert.Array
 	var fingerprints, positions []string // neither needs quotes
 	known := make(map[key]bool, len(rows))
@@ -109,7 +113,11 @@ func store(ctx context.Context, query insert.Query, statement string, rows []*ro
 		aggregateTypes.Add(&r.aggregateType)
 		aggregateIDs.Add(&r.aggregateID)
 		eventTypes.Add(&r.eventType)
-		payloads.Add(&r.payload)
+		if encodeKeys && r.payloadWithEncodedKey != "" {
+			payloads.Add(&r.payloadWithEncodedKey)
+		} else {
+			payloads.Add(&r.payload)
+		}
 		occurredAts.Add(r.occurredAt)
 	}
 	statement, args := inUTF8(statement, sources.String(), ids.String(), aggregateTypes.String(), aggregateIDs.String(),

@@ -25,6 +25,7 @@ type row struct {
 	aggregateType, aggregateID, eventType, payload string
 	occurredAt                                     *string  // nil: the database's now()
 	fingerprints                                   []string // of its request: see verify
+	payloadWithEncodedKey                          string   // empty unless the sender's key is not ASCII
 }
 
 // newRow returns the row of an event, or everything that keeps it from being stored. index is its
@@ -45,7 +46,8 @@ func newRow(e *cloudevent.Event, index int) (*row, []outbox.FieldError) {
 	envelope := event.Envelope{Version: e.Version, Data: e.Data, Metadata: event.Metadata{
 		Source: e.Source, CausationID: e.ID, CorrelationID: e.CorrelationID, TraceParent: e.TraceParent, TraceState: e.TraceState, Binary: e.Binary,
 	}}
-	envelope.Metadata.AggregateKey = event.OwnKey(r.aggregateType, id, e.Subject)
+	sent := sentKey(e, r.aggregateType, id)
+	envelope.Metadata.AggregateKey = cmp.Or(sent, event.OwnKey(r.aggregateType, id, e.Subject))
 	if envelope.Version == 0 {
 		envelope.Version = 1
 	}
@@ -74,6 +76,10 @@ func newRow(e *cloudevent.Event, index int) (*row, []outbox.FieldError) {
 	var err error
 	if problems == nil {
 		envelope.Metadata.Attributes, err = otherAttributes(e, r.aggregateID)
+		check("attributes", err)
+	}
+	if problems == nil && insert.Multibyte(sent) {
+		r.payloadWithEncodedKey, err = withEncodedKey(*e, envelope, r.aggregateID)
 		check("attributes", err)
 	}
 	r.occurredAt, err = insert.Timestamp(e.Time)

@@ -26,6 +26,7 @@ type sinkSettings struct {
 	types       []string
 	rate        perTime
 	concurrency number
+	omitKey     bool
 	webhook     sink.WebhookConfig
 }
 
@@ -61,6 +62,12 @@ var sinkFlags = []sinkFlag{
 		name: "sink-concurrency", noun: "concurrency", example: "receipts=4",
 		usage: "a sink's own `number` in place of --concurrency: receipts=4",
 		set:   func(s *sinkSettings, value string) error { return s.concurrency.Set(value) },
+	},
+	{
+		name: "sink-aggregate-key", noun: "setting", example: "receipts=false",
+		usage: "a `setting` that says whether a sink sends the aggregate's own key, as it does by default. " +
+			"For keys that are personal data: receipts=false",
+		set: (*sinkSettings).setAggregateKey,
 	},
 	{
 		name: "sink-secret", noun: "secret", example: "receipts=whsec_…", webhook: true, secret: true,
@@ -109,6 +116,15 @@ func (s *sinkSettings) addTypes(list string) error {
 		}
 		s.types = append(s.types, t)
 	}
+	return nil
+}
+
+func (s *sinkSettings) setAggregateKey(value string) error {
+	send, err := values.Bool(value)
+	if err != nil {
+		return fmt.Errorf("%s is not true or false", quoteValue(value))
+	}
+	s.omitKey = !send
 	return nil
 }
 
@@ -232,8 +248,12 @@ func (s sinkSettings) subscribe(worker *outbox.Worker, to namedSink, timeout tim
 	if s.has("sink-concurrency") {
 		options = append(options, outbox.WithConcurrency(int(s.concurrency)))
 	}
+	handler := to.Sink
+	if s.omitKey {
+		handler = sink.WithoutAggregateKey(handler)
+	}
 	for _, t := range s.patterns() {
-		if err := worker.Subscribe(t, to.subscriber, to.Sink, options...); err != nil {
+		if err := worker.Subscribe(t, to.subscriber, handler, options...); err != nil {
 			return &usageError{err}
 		}
 	}

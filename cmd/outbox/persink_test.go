@@ -118,3 +118,30 @@ func FuzzRate(f *testing.F) {
 		}
 	})
 }
+
+func TestAggregateKeyPerSink(t *testing.T) {
+	t.Parallel()
+	seen := newOutput()
+	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		if r.Header.Get("Ce-Aggregatekey") == "ord_9s6XK" || strings.Contains(string(body), `"aggregatekey":"ord_9s6XK"`) {
+			_, _ = io.WriteString(seen, r.URL.Path+"\n")
+		}
+	}))
+	defer server.Close()
+	db := pgtest.Database(t)
+	execSQL(t, db, "SELECT events.publish('order', 'ord_9s6XK', 'OrderPaid')")
+	args := []string{"run", "--once", "--sink", "stdout", "--sink-format", "b=structured d=structured", "--sink-aggregate-key", "b=true c=false d=false stdout=false"}
+	for _, name := range []string{"a", "b", "c", "d"} {
+		args = append(args, "--sink", name+"="+server.URL+"/"+name)
+	}
+	o := outboxOn(t, db, args...)
+	if o.code != exitClean || !strings.Contains(o.stdout, "OrderPaid") || strings.Contains(o.stdout, "ord_9s6XK") {
+		t.Errorf("%+v", o)
+	}
+	if got := slices.Sorted(strings.FieldsSeq(seen.String())); !slices.Equal(got, []string{"/a", "/b"}) {
+		t.Errorf("%s got the key, want /a and /b", got)
+	}
+	outboxOn(t, db, "run", "--sink", "stdout", "--sink-aggregate-key", "stdout=hashed").fails(t, exitUsage, `"hashed" is not true or false`)
+	outboxOn(t, db, "run", "--sink", "stdout", "--sink-aggregate-key", "other=false").fails(t, exitUsage, `there is no sink "other"`)
+}

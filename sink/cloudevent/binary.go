@@ -15,7 +15,7 @@ import (
 type Headers struct {
 	prefix string
 
-	specVersion, id, source, eventType, subject, time, outboxID, aggregateType, version, correlation, causation, parent, state string
+	specVersion, id, source, eventType, subject, time, outboxID, aggregateType, aggregateKey, version, correlation, causation, parent, state string
 }
 
 // NewHeaders returns the names for a binding whose headers begin with the prefix, such as "ce-".
@@ -24,7 +24,7 @@ func NewHeaders(prefix string) Headers {
 		prefix: prefix, specVersion: prefix + "specversion", id: prefix + "id", source: prefix + "source", eventType: prefix + "type",
 		subject: prefix + "subject", time: prefix + "time", outboxID: prefix + "outboxid", aggregateType: prefix + "aggregatetype",
 		version: prefix + "eventversion", correlation: prefix + "correlationid", causation: prefix + "causationid",
-		parent: prefix + "traceparent", state: prefix + "tracestate",
+		parent: prefix + "traceparent", state: prefix + "tracestate", aggregateKey: prefix + event.KeyAttribute,
 	}
 }
 
@@ -38,6 +38,7 @@ func (h *Headers) Each(source string, e *event.Event, add func(name, value strin
 	if e.Version != 0 {
 		version = strconv.Itoa(e.Version)
 	}
+	key := e.OwnKey()
 	add(h.specVersion, "1.0")
 	add(h.id, e.PublicID.String())
 	add(h.source, source)
@@ -46,28 +47,33 @@ func (h *Headers) Each(source string, e *event.Event, add func(name, value strin
 	add(h.time, at)
 	add(h.outboxID, strconv.FormatInt(e.ID, 10))
 	add(h.aggregateType, e.AggregateType)
+	add(h.aggregateKey, sendable(key))
 	add(h.version, version)
 	add(h.correlation, e.Metadata.CorrelationID)
 	add(h.causation, e.Metadata.CausationID)
 	add(h.parent, e.Metadata.TraceParent)
 	add(h.state, e.Metadata.TraceState)
 	if e.Metadata.Attributes != "" {
-		h.eachRelayed(e.Metadata.Attributes, add)
+		h.eachRelayed(e.Metadata.Attributes, key, add)
 	}
 }
+
+// AlwaysEncoded reports whether a header is written as by [HeaderValue] even if the others are not.
+// That is the key in the binding of NATS: its headers must be ASCII, and some clients cannot read a
+// message with other bytes.
+func AlwaysEncoded(name string) bool { return name == "ce-"+event.KeyAttribute }
 
 // HeaderValue encodes an attribute for an HTTP header: a space, a double quote, a percent sign and
 // everything outside of printable ASCII becomes %XX.
 //
 // https://github.com/cloudevents/spec/blob/v1.0.2/cloudevents/bindings/http-protocol-binding.md#3132-http-header-values
 func HeaderValue(text string) string {
-	escaped := func(r rune) bool { return r <= ' ' || r > '~' || r == '"' || r == '%' }
-	if !strings.ContainsFunc(text, escaped) {
+	if !strings.ContainsFunc(text, needsEscape) {
 		return text
 	}
 	var value strings.Builder
 	for _, r := range text { // a byte that is not UTF-8 is read as U+FFFD
-		if !escaped(r) {
+		if !needsEscape(r) {
 			value.WriteRune(r)
 			continue
 		}
@@ -77,6 +83,8 @@ func HeaderValue(text string) string {
 	}
 	return value.String()
 }
+
+func needsEscape(r rune) bool { return r <= ' ' || r > '~' || r == '"' || r == '%' }
 
 // A quoted string and an escape within it (RFC 7230, 3.2.6).
 var quotedString, quotedPair = regexp.MustCompile(`^"(?:[^"\\]|\\.)*"$`), regexp.MustCompile(`\\(.)`)

@@ -13,12 +13,16 @@
 //	datacontenttype  "application/json"
 //	outboxid         extension: the row's id, a string because JavaScript rounds large numbers
 //	aggregatetype    extension: the aggregate type
+//	aggregatekey     extension: the aggregate's own key, of which the subject is a hash
 //	eventversion     extension: the envelope's version, a number; absent for 0
 //	correlationid    extension: the envelope's correlation_id; absent if empty
 //	causationid      extension: the envelope's causation_id; absent if empty
 //	traceparent      extension: the envelope's traceparent; absent if empty
 //	tracestate       extension: the envelope's tracestate; absent if empty
 //	data             the envelope's data
+//
+// aggregatekey is absent if the publisher gave no key, or a UUID. It is also absent for a key with a
+// control character or a noncharacter, or with more than 1,024 bytes as a [HeaderValue].
 //
 // A received event also has its dataschema and extensions, before the data. If its data is bytes,
 // it has their datacontenttype, and data_base64 in the place of data.
@@ -52,7 +56,8 @@ const (
 // CloudEvents forbids an empty event type and control characters in it. Such an event is still
 // passed on: the receiver decides.
 func Append(dst []byte, source string, e *event.Event) []byte {
-	dst = slices.Grow(dst, fixedSize+len(source)+len(e.Type)+len(e.AggregateType)+len(e.Data)+
+	key := e.OwnKey()
+	dst = slices.Grow(dst, fixedSize+len(source)+len(e.Type)+len(e.AggregateType)+len(key)+len(e.Data)+
 		len(e.Metadata.CorrelationID)+len(e.Metadata.CausationID)+len(e.Metadata.TraceParent)+len(e.Metadata.TraceState))
 
 	dst = append(dst, `{"specversion":"1.0","id":"`...)
@@ -74,13 +79,14 @@ func Append(dst []byte, source string, e *event.Event) []byte {
 	dst = strconv.AppendInt(dst, e.ID, 10)
 	dst = append(dst, '"')
 	dst = appendOptional(dst, "aggregatetype", e.AggregateType)
+	dst = appendOptional(dst, event.KeyAttribute, sendable(key))
 	dst = appendVersion(dst, e.Version)
 	dst = appendOptional(dst, "correlationid", e.Metadata.CorrelationID)
 	dst = appendOptional(dst, "causationid", e.Metadata.CausationID)
 	dst = appendOptional(dst, "traceparent", e.Metadata.TraceParent)
 	dst = appendOptional(dst, "tracestate", e.Metadata.TraceState)
 	if e.Metadata.Attributes != "" {
-		dst = appendRelayed(dst, e.Metadata.Attributes)
+		dst = appendRelayed(dst, e.Metadata.Attributes, key)
 	}
 	if binary {
 		dst = appendBytes(append(dst, `,"data_base64":`...), body)

@@ -73,7 +73,7 @@ func (h *Headers) Message(attribute func(name string) string, contentType string
 	m := &Message{Headers: []Header{{"content-type", contentType}}, Body: body}
 	for _, name := range []string{
 		h.specVersion, h.id, h.source, h.eventType, h.subject, h.time, h.prefix + "dataschema",
-		h.outboxID, h.aggregateType, h.version, h.correlation, h.causation, h.parent, h.state,
+		h.outboxID, h.aggregateType, h.aggregateKey, h.version, h.correlation, h.causation, h.parent, h.state,
 	} {
 		if value := attribute(name); value != "" {
 			m.Headers = append(m.Headers, Header{name, value})
@@ -92,7 +92,7 @@ func (h *Headers) parseBinary(m *Message) (*Event, error) {
 		if len(header.Name) < n || !strings.EqualFold(header.Name[:n], h.prefix) {
 			continue
 		}
-		if m.Encoded {
+		if m.Encoded || AlwaysEncoded(header.Name) {
 			header.Value = ParseHeaderValue(header.Value)
 		}
 		if !utf8.ValidString(header.Value) {

@@ -23,6 +23,13 @@ var ownNames = []string{
 	"correlationid", "causationid", "traceparent", "tracestate", "data",
 }
 
+// renamed has the outgoing names of received attributes that an outgoing event has itself.
+var renamed = map[string]string{
+	"subject":          "receivedsubject",
+	"datacontenttype":  "receivedcontenttype",
+	event.KeyAttribute: "receivedaggregatekey",
+}
+
 // Body returns the content type and the body of e in the binary mode. That is JSON, unless the
 // event was received with bytes as its data.
 func Body(e *event.Event) (contentType string, body []byte) {
@@ -48,13 +55,14 @@ func binaryData(e *event.Event) (contentType string, body []byte, ok bool) {
 }
 
 // relayed yields the attributes of a received event that a sink sends on: those that CloudEvents
-// allows. The outgoing event has a subject and a content type of its own, so the received ones get
-// other names.
-func relayed(a event.Attributes) iter.Seq2[string, json.RawMessage] {
+// allows, and some of them [renamed]. It leaves out an aggregatekey that is the event's own key.
+func relayed(a event.Attributes, key string) iter.Seq2[string, json.RawMessage] {
 	forbidden := func(r rune) bool { return (r < 'a' || r > 'z') && (r < '0' || r > '9') }
-	renamed := map[string]string{"subject": "receivedsubject", "datacontenttype": "receivedcontenttype"}
 	return func(yield func(string, json.RawMessage) bool) {
 		for name, value := range a.All() {
+			if name == event.KeyAttribute && (textOf(value) == key || textOf(value) == HeaderValue(key)) {
+				continue
+			}
 			if other, ok := renamed[name]; ok {
 				if a.Get(other) != "" { // from an earlier relay
 					continue
@@ -72,9 +80,9 @@ func relayed(a event.Attributes) iter.Seq2[string, json.RawMessage] {
 }
 
 // eachRelayed calls add for the relayed attributes that fit into headers.
-func (h *Headers) eachRelayed(a event.Attributes, add func(name, value string)) {
+func (h *Headers) eachRelayed(a event.Attributes, key string, add func(name, value string)) {
 	headers, room := maxRelayedHeaders, maxRelayedBytes
-	for name, value := range relayed(a) {
+	for name, value := range relayed(a, key) {
 		name, text := h.prefix+name, textOf(value)
 		if size := len(name) + len(HeaderValue(text)); headers > 0 && size <= room && len(name) <= maxShortText {
 			headers, room = headers-1, room-size
@@ -84,8 +92,8 @@ func (h *Headers) eachRelayed(a event.Attributes, add func(name, value string)) 
 }
 
 // appendRelayed appends the relayed attributes as members of an object.
-func appendRelayed(dst []byte, a event.Attributes) []byte {
-	for name, value := range relayed(a) {
+func appendRelayed(dst []byte, a event.Attributes, key string) []byte {
+	for name, value := range relayed(a, key) {
 		dst = appendString(append(dst, ','), name)
 		dst = append(append(dst, ':'), value...)
 	}

@@ -44,8 +44,11 @@ func NewForm(prefix, source, format string) Form {
 // becomes traceparent. Without one, and in a batch, that is the publisher's. A header without a
 // value is left out.
 func (f *Form) Render(ctx context.Context, e *event.Event) (headers []Header, body []byte) {
-	list := make([]Header, 0, 18)
+	list := make([]Header, 0, 20)
 	add := func(name, value string) {
+		if cloudevent.AlwaysEncoded(name) {
+			value = cloudevent.HeaderValue(value)
+		}
 		if value != "" {
 			list = append(list, Header{name, value})
 		}

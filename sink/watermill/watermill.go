@@ -11,6 +11,7 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/sink/cloudevent"
 	"github.com/outbox/outbox/sink/message"
 )
 
@@ -24,6 +25,8 @@ type Config struct {
 	Topic string
 	// Source is the CloudEvents source of every event, such as "/billing".
 	Source string
+	// OmitAggregateKey leaves out the metadata ce_aggregatekey, for keys that are personal data.
+	OmitAggregateKey bool
 }
 
 // New returns a handler that publishes each event, or what is wrong with the topic. The message's
@@ -38,6 +41,9 @@ func New(cfg Config) (outbox.Handler, error) {
 	}
 	form := message.NewForm("ce_", cfg.Source, "binary")
 	return handler{func(ctx context.Context, e *event.Event) error {
+		if cfg.OmitAggregateKey {
+			e = cloudevent.WithoutAggregateKey(e)
+		}
 		headers, body := form.Render(ctx, e)
 		m := wm.NewMessage(e.PublicID.String(), wm.Payload(body))
 		for _, h := range headers {

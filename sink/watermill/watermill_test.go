@@ -35,3 +35,29 @@ func TestPublishes(t *testing.T) {
 		t.Error("a field that does not exist is taken")
 	}
 }
+
+func TestAggregateKey(t *testing.T) {
+	t.Parallel()
+	channel := gochannel.NewGoChannel(gochannel.Config{OutputChannelBuffer: 1}, wm.NopLogger{})
+	defer channel.Close()
+	messages, err := channel.Subscribe(t.Context(), "outbox.event.order")
+	if err != nil {
+		t.Fatal(err)
+	}
+	e := &outbox.Event{AggregateType: "order", AggregateID: outbox.AggregateID("order", 42)}
+	e.Metadata.AggregateKey = "42"
+	for omit, want := range map[bool]string{false: "42", true: ""} {
+		h, err := New(Config{Publisher: channel, Source: "/shop", OmitAggregateKey: omit})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := h.Handle(t.Context(), e); err != nil {
+			t.Fatal(err)
+		}
+		m := <-messages
+		m.Ack()
+		if got := m.Metadata.Get("ce_aggregatekey"); got != want {
+			t.Errorf("OmitAggregateKey is %t: the key is %q, want %q", omit, got, want)
+		}
+	}
+}

@@ -1,0 +1,46 @@
+package inbox
+
+import (
+	"context"
+	"encoding/json"
+	"maps"
+	"slices"
+
+	"github.com/google/uuid"
+
+	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/lib/insert"
+	"github.com/outbox/outbox/sink/cloudevent"
+)
+
+// sentKey returns the attribute aggregatekey if it is the key that the aggregate's id was made
+// from, and "" otherwise.
+func sentKey(e *cloudevent.Event, aggregateType string, id uuid.UUID) string {
+	var key string
+	if json.Unmarshal(e.Attributes[event.KeyAttribute], &key) != nil {
+		return ""
+	}
+	return event.OwnKey(aggregateType, id, key)
+}
+
+// withEncodedKey returns the payload of an event with its key only as a percent-encoded attribute.
+// A database of any encoding can store that, and [event.Event.OwnKey] reads it.
+func withEncodedKey(e cloudevent.Event, envelope event.Envelope, aggregateID string) (string, error) {
+	e.Attributes = maps.Clone(e.Attributes)
+	e.Attributes[event.KeyAttribute] = quote(cloudevent.HeaderValue(envelope.Metadata.AggregateKey))
+	attributes, err := otherAttributes(&e, aggregateID)
+	envelope.Metadata.Attributes = attributes
+	envelope.Metadata.AggregateKey = ""
+	return string(envelope.AppendJSON(nil)), err
+}
+
+// mustEncodeKeys reports whether a row has a key that the database's encoding may lack. It asks the
+// server only if a key is not ASCII.
+func mustEncodeKeys(ctx context.Context, query insert.Query, rows []*row) (bool, error) {
+	if !slices.ContainsFunc(rows, func(r *row) bool { return r.payloadWithEncodedKey != "" }) {
+		return false, nil
+	}
+	var must bool
+	err := query(ctx, "SELECT current_setting('server_encoding') <> 'UTF8'").Scan(&must)
+	return must, err
+}

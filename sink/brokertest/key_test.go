@@ -1,0 +1,73 @@
+package brokertest
+
+import (
+	"context"
+	"flag"
+	"strings"
+	"testing"
+
+	"github.com/rs/zerolog"
+
+	"github.com/outbox/outbox/inbox"
+	"github.com/outbox/outbox/internal/lib/insert"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
+)
+
+var keysThroughRabbitMQ = flag.Bool("keys.rabbitmq", false, "run TestKeysReachTheInbox on RabbitMQ too")
+
+// Every event reaches the inbox, whatever its key. It has its key if a header can carry that.
+func TestKeysReachTheInbox(t *testing.T) {
+	t.Parallel()
+	carried := []string{"42", " a b ", "%41", `"a"`, "Müller€", strings.Repeat("x", 1024)}
+	leftOut := []string{"a\r\nb: c", strings.Repeat("x", 200_000)}
+	for name, start := range Brokers {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			if name == "rabbitmq" && !*keysThroughRabbitMQ {
+				t.Skip("RabbitMQ takes seconds to start: add -args -keys.rabbitmq")
+			}
+			db, into, b := pgtest.Database(t), pgtest.Database(t), start(t)
+			to := open(t, b.Address)
+			consumeInto(t, b, into)
+			db.Exec(t, "SELECT events.publish('order', k, 'OrderPaid') FROM unnest($1::text[] || $2::text[]) k", carried, leftOut)
+			deliver(t, db, to)
+
+			waitUntil(t, into, len(carried)+len(leftOut), "event_type = 'OrderPaid'")
+			var wrong []string
+			err := into.Pool.QueryRow(t.Context(), `SELECT ARRAY(
+				SELECT left(k, 40) FROM unnest($1::text[] || $2::text[]) k
+				LEFT JOIN events.outbox o ON o.aggregate_id = events.aggregate_id('order', k)
+				WHERE o.id IS NULL
+				   OR o.payload #>> '{metadata,aggregate_key}' IS DISTINCT FROM CASE WHEN k = ANY ($1) THEN k END)`,
+				carried, leftOut).Scan(&wrong)
+			if err != nil || len(wrong) > 0 {
+				t.Errorf("these keys have not arrived as they should: %q, %v", wrong, err)
+			}
+			if name != "nats" {
+				return
+			}
+			for _, m := range b.Read(t) {
+				if key := m.Attribute("aggregatekey"); insert.Multibyte(key) {
+					t.Errorf("the header %q is not ASCII", key)
+				}
+			}
+		})
+	}
+}
+
+// consumeInto stores the broker's events in a database until the test ends.
+func consumeInto(t *testing.T, b *Broker, into *pgtest.DB) {
+	t.Helper()
+	source, err := openSource(b.Address, zerolog.Nop())
+	must(t, err)
+	in, err := inbox.New(inbox.Config{DB: into.Pool})
+	must(t, err)
+	ctx, stop := context.WithCancel(t.Context())
+	ended := make(chan error, 1)
+	go func() { ended <- in.Consume(ctx, source) }()
+	t.Cleanup(func() {
+		stop()
+		must(t, <-ended)
+	})
+	awaitReceiver(t, b)
+}

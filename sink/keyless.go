@@ -1,0 +1,46 @@
+package sink
+
+import (
+	"context"
+
+	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/sink/cloudevent"
+)
+
+// WithoutAggregateKey returns a sink that sends events to s without the attribute aggregatekey. Use
+// it if keys are personal data, such as e-mail addresses, that the receiver must not get.
+//
+// Subscribe the result in place of s. It has the same name, and takes batches if s does. To check
+// or close the sink, use s.
+func WithoutAggregateKey(s Sink) Sink {
+	if batches, ok := s.(dispatch.BatchHandler); ok {
+		return keylessBatches{keyless{s}, batches}
+	}
+	return keyless{s}
+}
+
+// keyless is a value, so that the dispatcher takes two wrappers of one sink for the same handler.
+type keyless struct{ Sink }
+
+func (k keyless) Handle(ctx context.Context, e *event.Event) error {
+	return k.Sink.Handle(ctx, cloudevent.WithoutAggregateKey(e))
+}
+
+func (k keyless) BackPressure() bool {
+	s, ok := k.Sink.(dispatch.BackPressured)
+	return ok && s.BackPressure()
+}
+
+type keylessBatches struct {
+	keyless
+	batches dispatch.BatchHandler
+}
+
+func (k keylessBatches) HandleBatch(ctx context.Context, events []*event.Event) error {
+	without := make([]*event.Event, len(events))
+	for i, e := range events {
+		without[i] = cloudevent.WithoutAggregateKey(e)
+	}
+	return k.batches.HandleBatch(ctx, without)
+}
