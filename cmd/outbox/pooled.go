@@ -24,5 +24,5 @@ func checkPooler(ctx context.Context, addr *address, conn *pgx.Conn, group strin
 		return err
 	}
 	defer closeConn(ctx, second)
-	return pgsession.Within(ctx, conn, pgsession.Holding, func(pgx.Tx) error { return pgsession.CheckRoom(ctx, second) })
+	return pgsession.Within(ctx, conn, pgsession.Owning, func(pgx.Tx) error { return pgsession.CheckRoom(ctx, second) })
 }

@@ -155,7 +155,7 @@ func TestPooledReplicas(t *testing.T) {
 
 		events.publish(portion, 0)
 		owner.signal(t, syscall.SIGSTOP)
-		if !*pooledInFull { // as the server does after 30 s
+		if !*pooledInFull { // as the server does after 8 s
 			db.Exec(t, "SELECT pg_terminate_backend(pid)"+pooledOwner)
 		}
 		events.publish(portion, 0)
@@ -166,10 +166,10 @@ func TestPooledReplicas(t *testing.T) {
 	}
 }
 
-// checkNothingIsHeldUp migrates and vacuums beside an owner's transaction, which must survive that.
+// checkNothingIsHeldUp migrates and vacuums beside an owner, whose session must survive that.
 func checkNothingIsHeldUp(t *testing.T, db *pgtest.DB) {
 	t.Helper()
-	began := query[time.Time](t, db, "SELECT xact_start"+pooledOwner)
+	pid := query[int32](t, db, "SELECT pid"+pooledOwner)
 	eventually(t, db, true, "SELECT backend_xmin IS NULL AND backend_xid IS NULL"+pooledOwner)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
@@ -181,7 +181,7 @@ func checkNothingIsHeldUp(t *testing.T, db *pgtest.DB) {
 			t.Fatalf("%s: %v", sql, err)
 		}
 	}
-	eventually(t, db, true, "SELECT xact_start = $1"+pooledOwner, began)
+	eventually(t, db, true, "SELECT pid = $1"+pooledOwner, pid)
 	open, err := eventsdb.New(db.Pool).OpenTransactions(ctx, eventsdb.OpenTransactionsParams{})
 	if err != nil || strings.Contains(fmt.Sprint(open), "+pooled") {
 		t.Errorf("the doctor would report %v, %v", open, err)

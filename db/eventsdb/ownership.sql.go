@@ -75,26 +75,41 @@ func (q *Queries) GiveWhole(ctx context.Context, partitionKey int32) (bool, erro
 	return given, err
 }
 
-const HoldProgram = `-- name: HoldProgram :exec
-SELECT pg_advisory_xact_lock_shared($1::int, $2::int),
-       (SELECT count(pg_advisory_xact_lock_shared($3::int, hashtext(name))) FROM unnest($4::text[]) AS name)
+const HoldInSession = `-- name: HoldInSession :exec
+SELECT pg_advisory_lock($1::int, 0),
+       (SELECT count(pg_advisory_lock_shared(($2::int[])[i], ($3::int[])[i]))
+        FROM generate_subscripts($2::int[], 1) AS i)
 `
 
-type HoldProgramParams struct {
-	ProgramKey    int32
-	Program       int32
-	SubscriberKey int32
-	Names         []string
+type HoldInSessionParams struct {
+	LockKey    int32
+	FirstKeys  []int32
+	SecondKeys []int32
 }
 
-// The locks of StandBy and HoldSubscribers, until the end of the transaction.
-func (q *Queries) HoldProgram(ctx context.Context, arg HoldProgramParams) error {
-	_, err := q.db.Exec(ctx, HoldProgram,
-		arg.ProgramKey,
-		arg.Program,
-		arg.SubscriberKey,
-		arg.Names,
-	)
+// Takes the locks of HoldInTransaction once more, so that they survive a commit. It never waits,
+// because the session has them already.
+func (q *Queries) HoldInSession(ctx context.Context, arg HoldInSessionParams) error {
+	_, err := q.db.Exec(ctx, HoldInSession, arg.LockKey, arg.FirstKeys, arg.SecondKeys)
+	return err
+}
+
+const HoldInTransaction = `-- name: HoldInTransaction :exec
+SELECT pg_advisory_xact_lock($1::int, 0),
+       (SELECT count(pg_advisory_xact_lock_shared(($2::int[])[i], ($3::int[])[i]))
+        FROM generate_subscripts($2::int[], 1) AS i)
+`
+
+type HoldInTransactionParams struct {
+	LockKey    int32
+	FirstKeys  []int32
+	SecondKeys []int32
+}
+
+// Takes the locks of a pooled owner until the end of the transaction: the owner's lock, and a
+// shared lock for each pair of keys. The session must have the owner's lock already.
+func (q *Queries) HoldInTransaction(ctx context.Context, arg HoldInTransactionParams) error {
+	_, err := q.db.Exec(ctx, HoldInTransaction, arg.LockKey, arg.FirstKeys, arg.SecondKeys)
 	return err
 }
 
@@ -270,6 +285,24 @@ func (q *Queries) ReleaseAll(ctx context.Context) error {
 	return err
 }
 
+const ReleaseInSession = `-- name: ReleaseInSession :exec
+SELECT pg_advisory_unlock($1::int, 0),
+       (SELECT count(pg_advisory_unlock_shared(($2::int[])[i], ($3::int[])[i]))
+        FROM generate_subscripts($2::int[], 1) AS i)
+`
+
+type ReleaseInSessionParams struct {
+	LockKey    int32
+	FirstKeys  []int32
+	SecondKeys []int32
+}
+
+// Undoes HoldInSession. Other clients of the pooler may have left locks in the session, which stay.
+func (q *Queries) ReleaseInSession(ctx context.Context, arg ReleaseInSessionParams) error {
+	_, err := q.db.Exec(ctx, ReleaseInSession, arg.LockKey, arg.FirstKeys, arg.SecondKeys)
+	return err
+}
+
 const RequireSession = `-- name: RequireSession :exec
 SELECT 1 / (pg_catalog.pg_backend_pid() = $1::int)::int
 `
@@ -391,31 +424,39 @@ SELECT pg_is_in_recovery() AS in_recovery, pg_backend_pid() AS pid, pg_postmaste
        (CASE WHEN pg_is_in_recovery() THEN false
              WHEN NOT pg_try_advisory_xact_lock_shared($1::int, to_regclass('events.outbox')::oid::int) THEN false
              WHEN NOT pg_try_advisory_xact_lock($1::int, 0) THEN false
-             ELSE set_config('application_name', $2::text, true) IS NOT NULL END)::boolean AS owned
+             ELSE set_config('application_name', $2::text, false) IS NOT NULL END)::boolean AS owned,
+       COALESCE(to_regclass('events.outbox')::oid::int, 0)::int AS table_key,
+       ARRAY(SELECT hashtext(name) FROM unnest($3::text[]) AS name)::int[] AS subscriber_keys
 `
 
 type TryHoldParams struct {
 	LockKey     int32
 	Application string
+	Subscribers []string
 }
 
 type TryHoldRow struct {
-	InRecovery    bool
-	Pid           int32
-	ServerStarted pgtype.Timestamptz
-	Owned         bool
+	InRecovery     bool
+	Pid            int32
+	ServerStarted  pgtype.Timestamptz
+	Owned          bool
+	TableKey       int32
+	SubscriberKeys []int32
 }
 
-// TryOwn for a pooled worker, until the end of the transaction. For so long the session has an
-// owner's name. to_regclass does not lock the table.
+// TryOwn for a pooled worker, until the end of the transaction. The session gets an owner's name,
+// which has to outlast the renewals. to_regclass does not lock the table. table_key is 0 if the
+// table is missing. subscriber_keys are the second keys of HoldSubscribers.
 func (q *Queries) TryHold(ctx context.Context, arg TryHoldParams) (TryHoldRow, error) {
-	row := q.db.QueryRow(ctx, TryHold, arg.LockKey, arg.Application)
+	row := q.db.QueryRow(ctx, TryHold, arg.LockKey, arg.Application, arg.Subscribers)
 	var i TryHoldRow
 	err := row.Scan(
 		&i.InRecovery,
 		&i.Pid,
 		&i.ServerStarted,
 		&i.Owned,
+		&i.TableKey,
+		&i.SubscriberKeys,
 	)
 	return i, err
 }

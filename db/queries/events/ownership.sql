@@ -11,18 +11,36 @@ SELECT pg_is_in_recovery() AS in_recovery, pg_backend_pid() AS pid,
              ELSE pg_try_advisory_lock(sqlc.arg(lock_key)::int, 0) END)::boolean AS owned;
 
 -- name: TryHold :one
--- TryOwn for a pooled worker, until the end of the transaction. For so long the session has an
--- owner's name. to_regclass does not lock the table.
+-- TryOwn for a pooled worker, until the end of the transaction. The session gets an owner's name,
+-- which has to outlast the renewals. to_regclass does not lock the table. table_key is 0 if the
+-- table is missing. subscriber_keys are the second keys of HoldSubscribers.
 SELECT pg_is_in_recovery() AS in_recovery, pg_backend_pid() AS pid, pg_postmaster_start_time()::timestamptz AS server_started,
        (CASE WHEN pg_is_in_recovery() THEN false
              WHEN NOT pg_try_advisory_xact_lock_shared(sqlc.arg(lock_key)::int, to_regclass('events.outbox')::oid::int) THEN false
              WHEN NOT pg_try_advisory_xact_lock(sqlc.arg(lock_key)::int, 0) THEN false
-             ELSE set_config('application_name', sqlc.arg(application)::text, true) IS NOT NULL END)::boolean AS owned;
+             ELSE set_config('application_name', sqlc.arg(application)::text, false) IS NOT NULL END)::boolean AS owned,
+       COALESCE(to_regclass('events.outbox')::oid::int, 0)::int AS table_key,
+       ARRAY(SELECT hashtext(name) FROM unnest(sqlc.arg(subscribers)::text[]) AS name)::int[] AS subscriber_keys;
 
--- name: HoldProgram :exec
--- The locks of StandBy and HoldSubscribers, until the end of the transaction.
-SELECT pg_advisory_xact_lock_shared(sqlc.arg(program_key)::int, sqlc.arg(program)::int),
-       (SELECT count(pg_advisory_xact_lock_shared(sqlc.arg(subscriber_key)::int, hashtext(name))) FROM unnest(sqlc.arg(names)::text[]) AS name);
+-- name: HoldInTransaction :exec
+-- Takes the locks of a pooled owner until the end of the transaction: the owner's lock, and a
+-- shared lock for each pair of keys. The session must have the owner's lock already.
+SELECT pg_advisory_xact_lock(sqlc.arg(lock_key)::int, 0),
+       (SELECT count(pg_advisory_xact_lock_shared((sqlc.arg(first_keys)::int[])[i], (sqlc.arg(second_keys)::int[])[i]))
+        FROM generate_subscripts(sqlc.arg(first_keys)::int[], 1) AS i);
+
+-- name: HoldInSession :exec
+-- Takes the locks of HoldInTransaction once more, so that they survive a commit. It never waits,
+-- because the session has them already.
+SELECT pg_advisory_lock(sqlc.arg(lock_key)::int, 0),
+       (SELECT count(pg_advisory_lock_shared((sqlc.arg(first_keys)::int[])[i], (sqlc.arg(second_keys)::int[])[i]))
+        FROM generate_subscripts(sqlc.arg(first_keys)::int[], 1) AS i);
+
+-- name: ReleaseInSession :exec
+-- Undoes HoldInSession. Other clients of the pooler may have left locks in the session, which stay.
+SELECT pg_advisory_unlock(sqlc.arg(lock_key)::int, 0),
+       (SELECT count(pg_advisory_unlock_shared((sqlc.arg(first_keys)::int[])[i], (sqlc.arg(second_keys)::int[])[i]))
+        FROM generate_subscripts(sqlc.arg(first_keys)::int[], 1) AS i);
 
 -- name: TryShare :one
 -- TryOwn for a worker that shares the outbox: it is refused while one works alone. The second key of the other lock stands for how

@@ -13,9 +13,26 @@ import (
 	"github.com/outbox/outbox/internal/lib/errtext"
 )
 
-// Holding is the transaction that has the locks of a pooled worker. The server ends it if the
-// worker freezes.
-var Holding = Writing + "; SET LOCAL idle_in_transaction_session_timeout = '30s'"
+var (
+	// Holding is a transaction that keeps an advisory lock behind a pooler. The server ends it if
+	// the process freezes.
+	Holding = Writing + "; SET LOCAL idle_in_transaction_session_timeout = '30s'"
+	// Owning is Holding for the locks of a pooled worker. The server ends it sooner, but only after
+	// the five seconds in which a worker may start handlers without an answer.
+	Owning = Writing + "; " + owningTimeout
+)
+
+const owningTimeout = "SET LOCAL idle_in_transaction_session_timeout = '8s'"
+
+// QueueNextOwning adds statements to a batch that commit an [Owning] transaction and begin the next
+// one. The session is never outside of a transaction, even if one of them fails. So a pooler cannot
+// give it to another client.
+func QueueNextOwning(batch *pgx.Batch) {
+	batch.Queue("COMMIT AND CHAIN")
+	batch.Queue("SET LOCAL statement_timeout = 0")
+	batch.Queue(transactionSettings)
+	batch.Queue(owningTimeout)
+}
 
 // ErrSmallPool says that the transaction of a pooled worker has taken the pooler's last session.
 var ErrSmallPool = errors.New("the pooler has no second session free: each group with Pooled (--pooled) keeps one, and needs more to work; enlarge the pooler's pool")

@@ -128,7 +128,16 @@ func (d *DB) Client(t testing.TB, program string, args ...string) {
 		t.Fatal(err)
 	}
 	path := installed.Program(t, filepath.Join(folder, program))
-	if out, err := exec.CommandContext(t.Context(), path, append([]string{"--dbname=" + d.URL}, args...)...).CombinedOutput(); err != nil {
+	server, err := pgx.ParseConfig(d.URL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	// In parts, because pg_repack takes no URL.
+	address := []string{"--host=" + server.Host, fmt.Sprint("--port=", server.Port), "--username=" + server.User, "--dbname=" + server.Database}
+	command := exec.CommandContext(t.Context(), path, append(address, args...)...)
+	command.Env = append(command.Environ(), "PGPASSWORD="+server.Password)
+	out, err := command.CombinedOutput()
+	if err != nil {
 		t.Fatalf("%s: %v: %s", program, err, out)
 	}
 }

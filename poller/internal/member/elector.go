@@ -30,6 +30,8 @@ type Elector struct {
 	keys   pgnames.Keys // of the group
 	others bool         // the last try found workers that are set up in another way
 
+	precedence precedence // of a pooled owner over this worker
+
 	// The rest is as it was logged last.
 	state     string // owner, standby or owner_unreachable
 	faults    []fault
@@ -65,7 +67,7 @@ func (o *Elector) Nudge() { pause.Signal(o.nudges) }
 func (o *Elector) Lose(ctx context.Context, held *Ownership, cause error) {
 	o.change("owner_lost", cause)
 	o.Failed(cause)
-	held.Hold.End(ctx)
+	held.Hold.End()
 	session.Close(ctx, held.Conn)
 }
 
@@ -292,7 +294,7 @@ func (o *Elector) Release(ctx context.Context, held *Ownership) {
 	defer session.Close(ctx, held.Conn) // which releases the lock too
 	queries := eventsdb.New(pgsession.OfOwner(held.Conn))
 	if held.Hold != nil {
-		held.Hold.End(ctx)
+		held.Hold.End()
 	} else if err := queries.ReleaseAll(ctx); err != nil {
 		return
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/pgnames"
+	"github.com/outbox/outbox/internal/lib/pgsession"
 	"github.com/outbox/outbox/poller/internal/session"
 )
 
@@ -81,8 +82,8 @@ func (o *Elector) inspect(ctx context.Context, conn *pgx.Conn) error {
 	return nil
 }
 
-func (o *Elector) sessions(ctx context.Context, conn *pgx.Conn) ([]eventsdb.OwnerSessionsRow, error) {
-	return session.AsLogin(ctx, conn, (*eventsdb.Queries).OwnerSessions, eventsdb.OwnerSessionsParams{
+func (o *Elector) sessions(ctx context.Context, on pgsession.Beginner) ([]eventsdb.OwnerSessionsRow, error) {
+	return session.AsLogin(ctx, on, (*eventsdb.Queries).OwnerSessions, eventsdb.OwnerSessionsParams{
 		ApplicationPrefix: pgnames.OwnerApplication, LockKey: int64(o.keys.Owner), PartitionKey: int64(o.keys.Partition), KeeperKey: int64(o.keys.Keeper),
 	})
 }

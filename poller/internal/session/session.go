@@ -69,6 +69,9 @@ func New(conn *pgx.Conn, pid int32, pool *pgxpool.Pool, late func(error)) *Sessi
 
 // Alive reports whether handlers may be started.
 func (s *Session) Alive() bool {
+	if s.Hold != nil && !s.Hold.steady() {
+		return false
+	}
 	return time.Since(started)-time.Duration(s.answered.Load()) < Lease
 }
 
@@ -110,6 +113,9 @@ func (s *Session) Watch(ctx context.Context) (end func()) {
 // for it once.
 func (s *Session) Ask(ctx context.Context, name string, statement func(context.Context) error) error {
 	if err := s.watched(ctx, statement); err != nil {
+		if s.Hold != nil && s.Hold.err() != nil { // it has interrupted the statement
+			err = s.Hold.err()
+		}
 		if cause := s.cause.Load(); cause != nil {
 			err = fmt.Errorf("%w: %w", *cause, err)
 		}
@@ -235,7 +241,9 @@ func (s *Session) GiveUp(cause error) {
 
 // interrupt ends the read that is under way, or the next one. By a deadline, since Close makes pgx
 // dial a cancel request.
-func (s *Session) interrupt() { _ = s.socket().SetDeadline(started) }
+func (s *Session) interrupt() { interrupt(s.conn) }
+
+func interrupt(conn *pgx.Conn) { _ = conn.PgConn().Conn().SetDeadline(started) }
 
 func (s *Session) socket() net.Conn { return s.conn.PgConn().Conn() }
 

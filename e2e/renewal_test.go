@@ -1,0 +1,145 @@
+package e2e_test
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/internal/lib/pgnames"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
+)
+
+// busyReplicas are a pooled owner and its standby behind a pool of two sessions. The owner's
+// handler is busy with the first of three events of one aggregate.
+type busyReplicas struct {
+	db             *pgtest.DB
+	pooler         *pgtest.PgBouncer
+	owner, standby *running
+	finish         func() // lets the handler return
+
+	mu        sync.Mutex
+	published []int64
+	handled   []int64
+}
+
+func startBusyReplicas(t *testing.T) *busyReplicas {
+	t.Helper()
+	r := &busyReplicas{db: pgtest.Database(t)}
+	r.pooler = r.db.PgBouncer(t, "pool_mode = transaction", "default_pool_size = 2")
+	calls := make(chan *outbox.Event, 100)
+	finished := make(chan struct{})
+	r.finish = sync.OnceFunc(func() { close(finished) })
+	subscribe := func(w *outbox.Worker) {
+		w.Subscribe(outbox.AnyType, "test", outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error {
+			calls <- e
+			<-finished
+			r.mu.Lock()
+			defer r.mu.Unlock()
+			r.handled = append(r.handled, e.ID)
+			return nil
+		}))
+	}
+	cfg := outbox.Config{DatabaseURL: r.pooler.URL, Pooled: true, PollInterval: time.Second, HandlerTimeout: patience}
+	r.owner = startWorker(t, cfg, subscribe)
+	r.standby = startWorker(t, cfg, subscribe)
+	t.Cleanup(r.finish)
+	message := newMessage("Placed")
+	for range 3 {
+		r.published = append(r.published, publish1(t, r.db.Pool, message))
+	}
+	receive(t, calls)
+	return r
+}
+
+// checkDelivery fails unless the owner has handled each event once, and in order.
+func (r *busyReplicas) checkDelivery(t *testing.T) {
+	t.Helper()
+	eventually(t, r.db.Pool, len(r.published), "published_at IS NOT NULL")
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !slices.Equal(r.handled, r.published) {
+		t.Errorf("handled %v, want %v", r.handled, r.published)
+	}
+	if strings.Contains(r.standby.log.String(), `"owner"`) {
+		t.Error("the standby has taken over")
+	}
+}
+
+// hold is the transaction of a pooled owner, as the server shows it between two statements.
+type hold struct {
+	transaction, locks string
+}
+
+// nextHold waits for another transaction than last. It must have no snapshot.
+func nextHold(t *testing.T, db *pgtest.DB, last hold) (next hold) {
+	t.Helper()
+	const sql = `SELECT min(l.virtualtransaction), string_agg(concat_ws(' ', l.classid, l.objid, l.mode), ', ' ORDER BY l.classid, l.objid)
+		FROM pg_stat_activity a JOIN pg_locks l USING (pid)
+		WHERE a.datname = current_database() AND a.application_name LIKE '%+pooled' AND l.locktype = 'advisory'
+		  AND a.state = 'idle in transaction' AND a.backend_xmin IS NULL AND a.backend_xid IS NULL
+		GROUP BY a.pid`
+	pgtest.Eventually(t, func() error {
+		err := db.Pool.QueryRow(t.Context(), sql).Scan(&next.transaction, &next.locks)
+		if err == nil && next.transaction == last.transaction {
+			return errors.New("the transaction is still the same")
+		}
+		return err
+	})
+	return next
+}
+
+// pg_repack and index builds wait for the end of a transaction.
+func TestPooledOwnerRenewsItsTransaction(t *testing.T) {
+	t.Parallel()
+	r := startBusyReplicas(t)
+	// A session that waits for the lock would get it in the shortest gap.
+	rival := r.db.Connect(t)
+	rivalEnded := make(chan error, 1)
+	go func() {
+		_, err := rival.Exec(t.Context(), "SELECT pg_advisory_lock($1, 0)", pgnames.OwnerLock)
+		rivalEnded <- err
+	}()
+	eventually(t, r.db.Pool, len(r.published), `EXISTS (SELECT FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'advisory')`)
+
+	before := nextHold(t, r.db, hold{})
+	after := nextHold(t, r.db, before)
+	if after.locks != before.locks || strings.Count(after.locks, "Lock") != 4 {
+		t.Errorf("the locks were %s, and are %s", before.locks, after.locks)
+	}
+	r.finish()
+	r.checkDelivery(t)
+	if log := r.owner.log.String() + r.standby.log.String(); len(rivalEnded) > 0 || strings.Contains(log, `"warn"`) {
+		t.Fatal("the renewal has disturbed the ownership")
+	}
+
+	err := errors.Join(r.standby.stop(), r.owner.stop())
+	if err != nil {
+		t.Fatal(err)
+	}
+	err = <-rivalEnded
+	if err != nil {
+		t.Fatal(err)
+	}
+	var left int
+	err = r.db.Pool.QueryRow(t.Context(), `SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND pid <> $1
+		AND (application_name LIKE 'outbox/owner%' OR pid IN (SELECT pid FROM pg_locks WHERE locktype = 'advisory'))`, rival.PgConn().PID()).Scan(&left)
+	if err != nil || left > 0 {
+		t.Errorf("%d sessions of the pooler have kept a lock or the owner's name (%v)", left, err)
+	}
+}
+
+// The handler may itself be waiting for the pooler, so the pause must not wait for it.
+func TestPooledOwnerLetsThePoolerPause(t *testing.T) {
+	t.Parallel()
+	r := startBusyReplicas(t)
+	r.pooler.Tell(t, "PAUSE")
+	r.owner.waitForLog("is the pooler paused")
+	r.finish() // the outcome cannot be written yet
+	r.pooler.Tell(t, "RESUME")
+	r.checkDelivery(t)
+}
