@@ -3,6 +3,7 @@ package e2e_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -125,12 +126,7 @@ func TestPooledOwnerRenewsItsTransaction(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var left int
-	err = r.db.Pool.QueryRow(t.Context(), `SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND pid <> $1
-		AND (application_name LIKE 'outbox/owner%' OR pid IN (SELECT pid FROM pg_locks WHERE locktype = 'advisory'))`, rival.PgConn().PID()).Scan(&left)
-	if err != nil || left > 0 {
-		t.Errorf("%d sessions of the pooler have kept a lock or the owner's name (%v)", left, err)
-	}
+	waitForCleanSessions(t, r.db, rival.PgConn().PID())
 }
 
 // The handler may itself be waiting for the pooler, so the pause must not wait for it.
@@ -142,4 +138,37 @@ func TestPooledOwnerLetsThePoolerPause(t *testing.T) {
 	r.finish() // the outcome cannot be written yet
 	r.pooler.Tell(t, "RESUME")
 	r.checkDelivery(t)
+}
+
+// The pooler's next client gets the session, which must not keep the locks that bridge a renewal.
+func TestFailedRenewalLeavesNoLock(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	_, asWorker := db.AsWorker(t)
+	db.Exec(t, "REVOKE EXECUTE ON FUNCTION pg_advisory_unlock(int, int) FROM PUBLIC")
+	_, handler := collect()
+	w := startWorker(t, outbox.Config{DatabaseURL: pgbouncer(t, asWorker), Pooled: true, PollInterval: time.Second}, func(w *outbox.Worker) {
+		w.Subscribe(outbox.AnyType, "test", handler)
+	})
+	w.waitForLog("permission denied for function pg_advisory_unlock")
+	err := w.stop()
+	if err != nil {
+		t.Fatal(err)
+	}
+	waitForCleanSessions(t, db, 0)
+}
+
+// waitForCleanSessions waits until no session but one has an advisory lock or an owner's name.
+func waitForCleanSessions(t *testing.T, db *pgtest.DB, except uint32) {
+	t.Helper()
+	const sql = `SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND pid <> $1
+		AND (application_name LIKE 'outbox/owner%' OR pid IN (SELECT pid FROM pg_locks WHERE locktype = 'advisory'))`
+	pgtest.Eventually(t, func() error {
+		var count int
+		err := db.Pool.QueryRow(t.Context(), sql, except).Scan(&count)
+		if err == nil && count > 0 {
+			return fmt.Errorf("%d sessions have kept a lock or the owner's name", count)
+		}
+		return err
+	})
 }
