@@ -107,7 +107,7 @@ func (w *Worker) connect(ctx context.Context) (db *database, err error) {
 	if err != nil {
 		return db, fmt.Errorf("connect to the direct address: %w", err)
 	}
-	return db, errors.Join(pgsession.CheckDirect(checking, db.pool, conn), conn.Close(checking))
+	return db, errors.Join(db.checkDirect(checking, conn), conn.Close(checking))
 }
 
 // checkPool returns an error unless the pool has a connection to the primary before ctx ends. If
@@ -280,7 +280,7 @@ func (db *database) checkSession(ctx context.Context, conn *pgx.Conn) error {
 	if db.pooled {
 		return nil
 	}
-	err := pgsession.CheckDirect(ctx, db.pool, conn)
+	err := db.checkDirect(ctx, conn)
 	if !errors.Is(err, ErrOtherDatabase) {
 		return err
 	}
@@ -288,5 +288,14 @@ func (db *database) checkSession(ctx context.Context, conn *pgx.Conn) error {
 	if err := pgsession.FollowPrimary(ctx, db.pool); err != nil {
 		return err
 	}
-	return pgsession.CheckDirect(ctx, db.pool, conn)
+	return db.checkDirect(ctx, conn)
+}
+
+// checkDirect is [pgsession.CheckDirect], with an error that fits the number of addresses.
+func (db *database) checkDirect(ctx context.Context, conn *pgx.Conn) error {
+	err := pgsession.CheckDirect(ctx, db.pool, conn)
+	if errors.Is(err, ErrOtherDatabase) && !db.split {
+		return pgsession.ErrSeveralDatabases
+	}
+	return err
 }

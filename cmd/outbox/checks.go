@@ -111,6 +111,8 @@ func (e *examination) notifications(ctx context.Context) (string, error) {
 	case errors.Is(err, pgsession.ErrPooled):
 		e.add("notifications", problem, "outbox doctor --listen-url URL     the server's own address; or --pooled, if the workers have that",
 			"%s is a pooler: it passes no notifications", e.direct.server())
+	case errors.Is(err, pgsession.ErrOtherDatabase) && e.direct == e.main:
+		e.add("notifications", problem, "", "%s: %s", e.main.source, pgsession.ErrSeveralDatabases)
 	case errors.Is(err, pgsession.ErrOtherDatabase):
 		e.add("notifications", problem, "", "%s and %s lead to different databases: correct one of them", e.main.source, e.direct.source)
 	case errors.Is(err, errNoEcho):

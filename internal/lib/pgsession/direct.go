@@ -17,6 +17,8 @@ import (
 var (
 	// ErrOtherDatabase: the direct address leads to another database than the main one.
 	ErrOtherDatabase = errors.New("the direct address (ListenURL, --listen-url) and the main one lead to different databases: correct one of them")
+	// ErrSeveralDatabases is [ErrOtherDatabase] where there is only one address.
+	ErrSeveralDatabases error = severalDatabases{}
 	// ErrPooled: a transaction pooler is behind the address of the long-lived sessions.
 	ErrPooled = errors.New("the address leads through a pooler in transaction mode, where the worker's lock does not work: " +
 		"give a direct address, or that of a session pooler, as ListenURL (--listen-url); if there is none, set Pooled (--pooled)")
@@ -25,6 +27,14 @@ var (
 
 	errNotExamined = errors.New("the connection was not set up as a long-lived session")
 )
+
+type severalDatabases struct{}
+
+func (severalDatabases) Error() string {
+	return "two connections to the same address have reached different databases: give an address that leads only to the primary"
+}
+
+func (severalDatabases) Unwrap() error { return ErrOtherDatabase }
 
 // CheckDirect returns an error if a long-lived session leads to another database than main: a
 // worker would fetch events there and mark them here. It also returns an error if the connection

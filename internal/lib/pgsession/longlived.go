@@ -47,11 +47,12 @@ type setting struct{ Name, Value string }
 // notice within seconds if the other one is gone. The session's application_name is
 // "outbox/<role>", followed by that of base.
 //
-// The settings are made after connecting, because a pooler refuses unknown startup parameters.
-// Hooks of base are kept.
+// The settings are made after connecting, because a pooler refuses unknown startup parameters, and
+// may change the name. Hooks of base are kept.
 func Config(base *pgx.ConnConfig, role string) *pgx.ConnConfig {
 	cfg := Whole(base)
-	cfg.RuntimeParams["application_name"] = applicationName(role, cfg.RuntimeParams["application_name"])
+	name := applicationName(role, cfg.RuntimeParams["application_name"])
+	cfg.RuntimeParams["application_name"] = name
 
 	if DropsNotifications(cfg) {
 		cfg.OnNotification = noteRetry
@@ -77,9 +78,22 @@ func Config(base *pgx.ConnConfig, role string) *pgx.ConnConfig {
 		if err := apply(ctx, conn, watchful); err != nil {
 			return fmt.Errorf("set up session: %w", err)
 		}
-		return nil
+		return restoreName(ctx, conn, name)
 	}
 	return cfg
+}
+
+// restoreName sets application_name unless it begins with name. Workers and commands find sessions
+// by that beginning, and Supabase's pooler puts its own name in front. A pooler's addition at the
+// end stays, such as the client's host.
+func restoreName(ctx context.Context, conn *pgconn.PgConn, name string) error {
+	const sql = `SELECT pg_catalog.set_config('application_name', $1, false)
+		WHERE NOT pg_catalog.starts_with(pg_catalog.current_setting('application_name'), $1)`
+	_, err := conn.ExecParams(ctx, sql, [][]byte{[]byte(name)}, nil, nil, nil).Close()
+	if err != nil {
+		return fmt.Errorf("name the session: %w", err)
+	}
+	return nil
 }
 
 // DropsNotifications reports whether [Config] has made cfg for an owner. On other connections pgx

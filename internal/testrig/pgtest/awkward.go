@@ -3,16 +3,11 @@ package pgtest
 import (
 	"context"
 	"crypto/rand"
-	"encoding/binary"
 	"fmt"
-	"io"
-	"net"
 	"net/url"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
-	"sync"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
@@ -68,37 +63,6 @@ func (d *DB) AsWorker(t testing.TB) (role string, as *DB) {
 // At returns the database with another URL. The pool stays.
 func (d *DB) At(address string) *DB {
 	return &DB{&testdb.DB{Name: d.Name, URL: address, Pool: d.Pool}}
-}
-
-// LikeNeon returns the database's URL by way of a proxy that gives each client one server session
-// for life, and announces a random process id, as Neon's does.
-func (d *DB) LikeNeon(t testing.TB) string {
-	t.Helper()
-	target := d.Proxy(t).Addr()
-	return d.behind(t, func(client net.Conn) {
-		server, err := net.Dial("tcp", target)
-		if err != nil {
-			return
-		}
-		var up sync.WaitGroup
-		up.Go(func() { _, _ = io.Copy(server, client); _ = server.Close() })
-		defer up.Wait()
-		defer client.Close()
-		for head := make([]byte, 5); head[0] != 'K'; { // BackendKeyData
-			if _, err := io.ReadFull(server, head); err != nil {
-				return
-			}
-			body := make([]byte, binary.BigEndian.Uint32(head[1:])-4)
-			if _, err := io.ReadFull(server, body); err != nil {
-				return
-			}
-			if head[0] == 'K' {
-				_, _ = rand.Read(body)
-			}
-			_, _ = client.Write(slices.Concat(head, body))
-		}
-		_, _ = io.Copy(client, server)
-	})
 }
 
 // Unsendable is SQL for a JSON value that a database in WIN1252 stores, and cannot send as UTF-8.
