@@ -1,54 +1,59 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/lib/preflight"
-	"github.com/outbox/outbox/internal/lib/roster"
 	"github.com/outbox/outbox/sink"
 )
 
-// checkDatabase makes the checks of a worker that starts.
-func (f *runFlags) checkDatabase(ctx context.Context, addr *address, c outbox.Config, sinks []namedSink) error {
-	ctx, cancel := context.WithTimeout(ctx, c.ConnectTimeout)
-	defer cancel()
-	conn, err := addr.connect(ctx)
+// dryRun checks the last steps of a worker's start. It says what a run would do, and what it could
+// not check.
+func (a *app) dryRun(ctx context.Context, f *runFlags, addr *address, worker *outbox.Worker, sinks []namedSink, traced bool) error {
+	gaps, err := checkAdminAddress(ctx, f.adminAddr)
 	if err != nil {
 		return err
 	}
-	defer closeConn(ctx, conn)
-	if _, err := preflight.Check(ctx, conn, preflight.Needs{Audit: c.Audit, Archive: c.ArchiveAt != ""}, c.Log); err != nil {
-		return err
+	err = worker.DryRun(ctx)
+	if err != nil {
+		return f.explain(err, addr)
 	}
-	var names []string
-	var types [][]string
-	for _, s := range sinks {
-		names, types = append(names, s.subscriber), append(types, f.own[s.subscriber].patterns())
+	if traced {
+		gaps = append(gaps, "whether the collector takes traces")
 	}
-	program := roster.Program{Group: c.Group, Hooked: c.Audit, Subscribers: roster.Subscribers(c.Group, names, types)}
-	if err := program.Check(ctx, eventsdb.New(conn)); err != nil {
-		return err
+	if f.once {
+		gaps = append(gaps, "whether another worker of the group will be at work, which --once does not wait for")
 	}
-	if c.Pooled {
-		return checkPooler(ctx, addr, conn, c.Group)
+	sinksErr := a.reportSinks(ctx, addr, sinks)
+	return errors.Join(sinksErr, a.printGaps("", gaps))
+}
+
+// wsaAddrInUse is EADDRINUSE on Windows.
+const wsaAddrInUse = syscall.Errno(10048)
+
+// checkAdminAddress listens at --admin-addr for a moment. An address that is in use is a gap and no
+// error, because a dry run may be made beside the worker that has it.
+func checkAdminAddress(ctx context.Context, address string) (gaps []string, err error) {
+	if address == "" {
+		return nil, nil
 	}
-	for range 3 { // as for listener, owner and gate: a session pooler must have room for all
-		direct, err := cmp.Or(f.listen, addr).connectDirect(ctx, conn, "dry-run")
-		if err != nil {
-			return err
-		}
-		defer closeConn(ctx, direct)
+	stop, err := serveEndpoints(ctx, address, http.NotFoundHandler(), zerolog.Nop())
+	switch {
+	case errors.Is(err, syscall.EADDRINUSE), errors.Is(err, wsaAddrInUse):
+		return []string{fmt.Sprintf("whether --admin-addr %s will be free: it is in use now, perhaps by a running worker", address)}, nil
+	case err != nil:
+		return nil, err
 	}
-	return nil
+	stop()
+	return nil, nil
 }
 
 // checkSinks connects to brokers. It returns an error for each that would not take events now.
@@ -79,22 +84,37 @@ func warnOfSinks(ctx context.Context, sinks []namedSink, log zerolog.Logger) {
 	}
 }
 
-// tryRun connects to the database and to the brokers, and says what a run would do.
-func (a *app) tryRun(ctx context.Context, addr *address, sinks []namedSink) error {
+// reportSinks connects to the brokers, and prints the state of each sink.
+func (a *app) reportSinks(ctx context.Context, addr *address, sinks []namedSink) error {
 	failed := checkSinks(ctx, sinks, 10*time.Second)
 	var errs []error
 	for _, s := range sinks {
 		state := "ready"
+		var gaps []string
+		switch to := s.Sink.(type) {
+		case *sink.Webhook:
+			state = "not checked"
+			gaps = []string{"whether the receiver answers and accepts the requests, because a dry run sends none"}
+		case sink.PartialChecker:
+			gaps = to.Unchecked()
+		}
 		if err := failed[s.subscriber]; err != nil {
 			state = "not ready"
 			errs = append(errs, fmt.Errorf("%s: %w", s.subscriber, err))
 		}
 		errs = append(errs, a.printf("would deliver the events of database %s to %s (%s)\n", addr.database(), describeSinks([]namedSink{s}), state))
-		if partial, ok := s.Sink.(sink.PartialChecker); ok {
-			for _, gap := range partial.Unchecked() {
-				errs = append(errs, a.printf("  not checked: %s\n", gap))
-			}
-		}
+		errs = append(errs, a.printGaps("  ", gaps))
 	}
 	return errors.Join(errs...)
+}
+
+// printGaps prints a line for each condition that the dry run did not verify.
+func (a *app) printGaps(indent string, gaps []string) error {
+	for _, gap := range gaps {
+		err := a.printf("%snot checked: %s\n", indent, gap)
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }

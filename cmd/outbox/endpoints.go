@@ -43,8 +43,8 @@ func parseAdminAddress(s string) (string, error) {
 }
 
 // serveEndpoints serves /metrics, /livez, /readyz and the console until stop is called.
-func serveEndpoints(ctx context.Context, address string, worker *outbox.Worker, m *metrics.Metrics, console http.Handler, log zerolog.Logger) (stop func(), err error) {
-	bound, stop, err := serve(ctx, address, handleEndpoints(worker, m, console), log)
+func serveEndpoints(ctx context.Context, address string, endpoints http.Handler, log zerolog.Logger) (stop func(), err error) {
+	bound, stop, err := serve(ctx, address, endpoints, log)
 	if err != nil {
 		return nil, fmt.Errorf("--admin-addr: %w", err)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"net/url"
 	"os"
 	"slices"
@@ -107,7 +108,7 @@ func addRunFlags(cmd *cobra.Command) *runFlags {
 		return nil
 	})
 	f.own.add(cmd)
-	flags.BoolVar(&f.dryRun, "dry-run", false, "connect to the database and the brokers, say what would be delivered where, and stop")
+	flags.BoolVar(&f.dryRun, "dry-run", false, "check what a worker needs to start, say what would be delivered where and what was not checked, and stop")
 	onlyAsFlags(flags, "dry-run")
 	flags.BoolVar(&f.once, "once", false, "deliver the events that are due, and exit; the exit code is 75 if another worker is at work")
 	f.database.add(cmd)
@@ -193,13 +194,6 @@ func (a *app) runWorker(cmd *cobra.Command, f *runFlags) error {
 	}
 	defer closeSinks(sinks)
 	f.own.warn(config.Log)
-	if f.dryRun {
-		if err := f.checkDatabase(cmd.Context(), addr, config, sinks); err != nil {
-			return f.explain(err, addr)
-		}
-		return a.tryRun(cmd.Context(), addr, sinks)
-	}
-	warnOfSinks(cmd.Context(), sinks, config.Log)
 	var measured *metrics.Metrics
 	if f.adminAddr != "" {
 		measured = metrics.New()
@@ -231,13 +225,24 @@ func (a *app) runWorker(cmd *cobra.Command, f *runFlags) error {
 		return err
 	}
 	worker.Use(spans.middleware())
+	var endpoints http.Handler
 	if f.adminAddr != "" {
 		console, closePool, err := addr.openConsole(cmd.Context(), &f.console, people, f.adminAddr, config.Log)
 		if err != nil {
 			return err
 		}
 		defer closePool()
-		stopServing, err := serveEndpoints(cmd.Context(), f.adminAddr, worker, measured, console, config.Log)
+		endpoints = handleEndpoints(worker, measured, console)
+	}
+
+	// A dry run shares all steps above. Each step below needs its counterpart in dryRun.
+	if f.dryRun {
+		defer spans.close()
+		return a.dryRun(cmd.Context(), f, addr, worker, sinks, spans != nil)
+	}
+	warnOfSinks(cmd.Context(), sinks, config.Log)
+	if endpoints != nil {
+		stopServing, err := serveEndpoints(cmd.Context(), f.adminAddr, endpoints, config.Log)
 		if err != nil {
 			return err
 		}

@@ -1,5 +1,5 @@
-// Package preflight checks that a worker can work on a database. A worker that starts, `outbox run
-// --dry-run` and `outbox doctor` all ask here.
+// Package preflight checks that a worker can work on a database. A worker that starts and `outbox
+// doctor` both ask here.
 package preflight
 
 import (
