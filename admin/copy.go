@@ -63,6 +63,9 @@ func CopyTable(table pgx.Identifier) CopyFunc {
 		if !there { // IF NOT EXISTS needs the right to create even if the table exists
 			_, err := tx.Exec(ctx, "CREATE TABLE "+name+" (id BIGINT NOT NULL, event JSONB NOT NULL, "+
 				"kept_at TIMESTAMPTZ NOT NULL DEFAULT now(), kept_by TEXT NOT NULL DEFAULT session_user)")
+			if err == nil { // statistics would keep whole events after an erasure
+				_, err = tx.Exec(ctx, "ALTER TABLE "+name+" ALTER event SET STATISTICS 0")
+			}
 			if err != nil {
 				return tableError(name, err)
 			}

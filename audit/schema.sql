@@ -15,4 +15,7 @@ CREATE TABLE audit.events (
     PRIMARY KEY (outbox_id, occurred_at)
 );
 
+-- Statistics would keep whole values after their rows were erased.
+ALTER TABLE audit.events ALTER payload SET STATISTICS 0, ALTER last_error SET STATISTICS 0;
+
 COMMENT ON TABLE audit.events IS 'made by outbox audit create';

@@ -32,7 +32,7 @@ func partsOf(format Format, steps []source) ([]part, error) {
 		case step.transactional:
 			parts = append(parts, plainPart(step))
 		default:
-			pieces, err := concurrentParts(step)
+			pieces, err := statementParts(step)
 			if err != nil {
 				return nil, err
 			}
@@ -71,10 +71,10 @@ func plainPart(step source) part {
 	}
 }
 
-// concurrentParts gives each statement of a step its own file, because PostgreSQL refuses
-// CONCURRENTLY in a query of several statements. The statements of the Down part must undo those of
-// the Up part one by one, in the same order.
-func concurrentParts(step source) ([]part, error) {
+// statementParts gives each statement of a step its own file, so that each commits alone.
+// PostgreSQL refuses CONCURRENTLY in a query of several statements. The statements of the Down part
+// must undo those of the Up part one by one, in the same order.
+func statementParts(step source) ([]part, error) {
 	ups := withoutCleanups(splitStatements(step.up))
 	downs := withoutCleanups(splitStatements(step.down))
 	if len(ups) != len(downs) {

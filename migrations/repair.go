@@ -155,8 +155,9 @@ func (r *repairer) repair(ctx context.Context, d schema.Difference) error {
 			alter+"ALTER "+name+" SET NOT NULL; "+alter+"DROP CONSTRAINT "+check)
 	case schema.KindDefault:
 		return r.run(ctx, alter+"ALTER "+name+" SET DEFAULT "+want.Definition)
-	case schema.KindStatistics:
-		return r.run(ctx, alter+"ALTER "+name+" SET STATISTICS "+want.Definition)
+	case schema.KindStatistics: // ANALYZE may have gathered users' data meanwhile
+		return r.run(ctx, "SELECT events.outbox_drop_statistics('events."+want.Relation+"'); "+
+			alter+"ALTER "+name+" SET STATISTICS "+want.Definition)
 	case schema.KindAutovacuum:
 		return r.run(ctx, alter+"SET ("+want.Definition+")")
 	case schema.KindFunction:

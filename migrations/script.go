@@ -60,9 +60,12 @@ const stopAtFirstError = "-- Stop at the first error: psql -v ON_ERROR_STOP=1 -f
 func psqlScript(steps []source) string {
 	var script strings.Builder
 	script.WriteString(heading(steps))
-	if hasConcurrentStep(steps) {
-		script.WriteString("-- Do not wrap it in a transaction or send it as one query: it creates indexes concurrently.\n" +
-			"-- For golang-migrate, Rails and Django, `outbox migrate sql --dir` writes a file per step.\n")
+	const filePerStep = "-- For golang-migrate, Rails and Django, `outbox migrate sql --dir` writes a file per step.\n"
+	switch {
+	case hasConcurrentStep(steps):
+		script.WriteString("-- Do not wrap it in a transaction or send it as one query: it creates indexes concurrently.\n" + filePerStep)
+	case slices.ContainsFunc(steps, func(s source) bool { return !s.transactional }):
+		script.WriteString("-- In a transaction or as one query, it locks several tables together, and can deadlock with publishers.\n" + filePerStep)
 	}
 	script.WriteString(stopAtFirstError + precondition(steps[0]))
 	for _, step := range steps {
@@ -82,7 +85,7 @@ func oneQueryScript(steps []source) string {
 	script.WriteString(precondition(steps[0]))
 	for _, step := range steps {
 		up := step.up
-		if !step.transactional {
+		if step.concurrent() {
 			up = withoutConcurrently(up)
 		}
 		script.WriteString("\n-- " + step.name + "\n" + plain(up))
@@ -124,9 +127,7 @@ func indent(text string) string {
 	return indented.String()
 }
 
-func hasConcurrentStep(steps []source) bool {
-	return slices.ContainsFunc(steps, func(s source) bool { return !s.transactional })
-}
+func hasConcurrentStep(steps []source) bool { return slices.ContainsFunc(steps, source.concurrent) }
 
 // heading returns the first line of a file, which names its versions.
 func heading(steps []source) string {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io/fs"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -13,7 +14,7 @@ type source struct {
 	name          string // of the file, such as 00004_retry_aggregate_idx.sql
 	text          string // the whole file
 	up, down      string // its two parts, with their annotations
-	transactional bool   // false if it builds or drops an index concurrently
+	transactional bool   // false if each statement commits alone
 }
 
 const (
@@ -57,6 +58,12 @@ func readSources(from, to int) ([]source, error) {
 func (s source) title() string {
 	_, title, _ := strings.Cut(strings.TrimSuffix(s.name, ".sql"), "_")
 	return title
+}
+
+// concurrent reports whether the step builds or drops an index concurrently, which PostgreSQL
+// refuses in a transaction.
+func (s source) concurrent() bool {
+	return slices.ContainsFunc(splitStatements(s.up), func(s statement) bool { return s.index() != "" })
 }
 
 // statement is one SQL statement with its semicolon, and without the comments before it.
