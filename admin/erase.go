@@ -60,15 +60,16 @@ var ErrDataRemains = errors.New("data may remain")
 const erasePasses = 5
 
 // Erase deletes all data of one aggregate, which is named TYPE/KEY or TYPE/ID, such as
-// "customer/42". That is its events, delivered or not, its scheduled events, their error texts, and
-// their copies in audit.events and in the tables of [CopyTable]. A row in events.outbox_action
-// records who has erased which aggregate id.
+// "customer/42". That is its events, delivered or not, its scheduled events, the refused messages
+// that name it, their error texts, and their copies in audit.events and in the tables of
+// [CopyTable]. A row in events.outbox_action records who has erased which aggregate id.
 //
 // Workers drop the queued events within about a second, and handlers that have begun finish. Events
 // that are published after Erase has returned are delivered as usual.
 //
 // Erase does not reach files, backups, logs, brokers, receivers, or events of other aggregates. It
-// reads the audit and each table of copies in full. After an error, call it again.
+// reads all refused messages, and the audit and each table of copies in full. After an error, call
+// it again.
 func Erase(ctx context.Context, db DB, name string, o EraseOptions) (e Erasure, err error) {
 	defer wrap(&err, "erase")
 	if err := insert.CheckText(name); err != nil || meanings(name) == nil {
@@ -84,6 +85,9 @@ func Erase(ctx context.Context, db DB, name string, o EraseOptions) (e Erasure, 
 	}
 	if e = found.Erasure; !o.DryRun && e.Rows() > 0 {
 		e, err = found.eraseAll(ctx, db, o.By)
+	}
+	if err == nil {
+		err = e.dropStatistics(ctx, db, o.DryRun)
 	}
 	return e, cmp.Or(err, e.problems())
 }
@@ -158,8 +162,8 @@ func (t *traces) erase(ctx context.Context, tx pgx.Tx) (done Erasure, blocked bo
 }
 
 // lockEvents locks the events and their owed rows, and reports whether an event is in retry.
-func (a aggregate) lockEvents(ctx context.Context, q *eventsdb.Queries) (ids []int64, inRetry bool, err error) {
-	rows, err := q.LockAggregate(ctx, eventsdb.LockAggregateParams{AggregateType: a.kind, AggregateID: a.id})
+func (t *traces) lockEvents(ctx context.Context, q *eventsdb.Queries) (ids []int64, inRetry bool, err error) {
+	rows, err := q.LockAggregate(ctx, eventsdb.LockAggregateParams{AggregateType: t.kind, AggregateID: t.id, Refused: t.refused.events})
 	if err != nil {
 		return nil, false, err
 	}
@@ -170,7 +174,7 @@ func (a aggregate) lockEvents(ctx context.Context, q *eventsdb.Queries) (ids []i
 }
 
 // clearTexts clears the texts that can quote the errors of some events.
-func (a aggregate) clearTexts(ctx context.Context, q *eventsdb.Queries, ids []int64, done *Erasure) error {
+func (t *traces) clearTexts(ctx context.Context, q *eventsdb.Queries, ids []int64, done *Erasure) error {
 	actions, err := q.ActionsQuoting(ctx, ids)
 	if err != nil {
 		return err
@@ -180,7 +184,7 @@ func (a aggregate) clearTexts(ctx context.Context, q *eventsdb.Queries, ids []in
 		return err
 	}
 	done.add(actionTable, n, "")
-	n, err = q.ClearMinutes(ctx, a.id.String())
+	n, err = q.ClearMinutes(ctx, t.aggregateIDs())
 	done.add(minuteTable, n, "")
 	return err
 }

@@ -3,12 +3,14 @@ package admin
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/lib/pgsession"
 )
 
@@ -19,16 +21,30 @@ type copyTable struct {
 	copyForm
 }
 
-// copyForm has the column of the event's id, and the condition for the aggregate $1/$2.
-type copyForm struct{ id, condition string }
+// copyForm has the expressions for the parts of an event, and a condition that all copies meet.
+type copyForm struct{ id, aggregateType, aggregateID, eventType, data, isCopy string }
 
 // copyForms has the forms that the query ErasableTables tells apart. A stranger's table can have
 // the columns of [CopyTable] too, so a row must also look like a row of events.outbox.
 var copyForms = map[string]copyForm{
-	"audit": {"outbox_id", "aggregate_type = $1::text AND aggregate_id = $2::text::uuid"},
-	"copies": {"id", "event ->> 'aggregate_id' = $2::text AND event ->> 'aggregate_type' = $1::text AND event ->> 'id' = id::text " +
-		"AND event ?& '{payload, published_at, retry_count, next_retry_at}'"},
+	"audit": {
+		id: "outbox_id", aggregateType: "aggregate_type", aggregateID: "aggregate_id", eventType: "event_type",
+		data: "payload -> 'data'", isCopy: "true",
+	},
+	"copies": {
+		id: "id", aggregateType: "event ->> 'aggregate_type'", aggregateID: "event ->> 'aggregate_id'", eventType: "event ->> 'event_type'",
+		data:   "event #> '{payload,data}'",
+		isCopy: "event ->> 'id' = id::text AND event ?& '{payload, published_at, retry_count, next_retry_at}'",
+	},
 }
+
+// ofAggregate is the condition for the aggregate $1/$2. PostgreSQL gives $2 the type of the id.
+func (f copyForm) ofAggregate() string {
+	return "(" + f.aggregateID + " = $2 AND " + f.aggregateType + " = $1::text)"
+}
+
+// isRefused is the condition for a refused message.
+func (f copyForm) isRefused() string { return f.eventType + " = '" + event.RefusedType + "'" }
 
 const keepsRows = "a trigger or a policy keeps rows from being deleted"
 
@@ -39,11 +55,11 @@ func asCopyTable(t eventsdb.ErasableTablesRow) (c copyTable, hasCopies bool) {
 
 // eraseCopies deletes the copies of some events. It lists the tables anew, because an archive may
 // have just made one.
-func (a aggregate) eraseCopies(ctx context.Context, tx pgx.Tx, ids []int64, done *Erasure) error {
+func (t *traces) eraseCopies(ctx context.Context, tx pgx.Tx, ids []int64, done *Erasure) error {
 	tables, err := queries(tx).ErasableTables(ctx)
 	for _, table := range tables {
 		if c, hasCopies := asCopyTable(table); hasCopies {
-			if err := c.erase(ctx, tx, a, ids, done); err != nil {
+			if err := c.erase(ctx, tx, t, ids, done); err != nil {
 				return err
 			}
 		}
@@ -53,28 +69,55 @@ func (a aggregate) eraseCopies(ctx context.Context, tx pgx.Tx, ids []int64, done
 
 func (c copyTable) String() string { return strings.Join(c.name, ".") }
 
-func (c copyTable) from() string { return " FROM " + c.name.Sanitize() + " WHERE " + c.condition }
-
-// find returns the ids of an aggregate's copies, and counts them.
-func (c copyTable) find(ctx context.Context, tx pgx.Tx, a aggregate, found *Erasure) (ids []int64, err error) {
-	err = c.try(ctx, tx, found, func(db eventsdb.DBTX) error {
-		return db.QueryRow(ctx, "SELECT ARRAY(SELECT "+c.id+c.from()+")", a.kind, a.id.String()).Scan(&ids)
-	})
-	found.add(c.String(), int64(len(ids)), "")
-	return ids, err
+// from selects the copies of the aggregate $1/$2, and the refused messages that meet a condition.
+func (c copyTable) from(refused string) string {
+	return fmt.Sprintf(" FROM %s WHERE (%s OR %s AND %s) AND %s", c.name.Sanitize(), c.ofAggregate(), c.isRefused(), refused, c.isCopy)
 }
 
-// erase deletes an aggregate's copies among some ids. A table without any needs no DELETE
-// privilege.
-func (c copyTable) erase(ctx context.Context, tx pgx.Tx, a aggregate, ids []int64, done *Erasure) error {
-	from := c.from() + " AND " + c.id + " = ANY ($3::bigint[])"
-	return c.try(ctx, tx, done, func(db eventsdb.DBTX) error {
-		var there int64
-		if err := db.QueryRow(ctx, "SELECT count(*)"+from, a.kind, a.id.String(), ids).Scan(&there); err != nil || there == 0 {
+// find adds the copies of an aggregate and of its refused messages to its traces. It reads the
+// table once.
+func (c copyTable) find(ctx context.Context, tx pgx.Tx, t *traces) error {
+	// The data is NULL for an event of the aggregate itself.
+	sql := fmt.Sprintf("SELECT %s, COALESCE((%s)::text, ''), CASE WHEN %s THEN NULL ELSE COALESCE(%s, 'null') END",
+		c.id, c.aggregateID, c.ofAggregate(), c.data)
+	before := len(t.ids)
+	err := c.try(ctx, tx, &t.Erasure, func(db eventsdb.DBTX) error {
+		rows, err := db.Query(ctx, sql+c.from("true"), t.kind, t.id.String())
+		if err != nil {
 			return err
 		}
-		deleted, err := db.Exec(ctx, "DELETE"+from, a.kind, a.id.String(), ids)
-		if done.add(c.String(), deleted.RowsAffected(), ""); err == nil && deleted.RowsAffected() < there {
+		var id int64
+		var own string
+		var data []byte
+		_, err = pgx.ForEachRow(rows, []any{&id, &own, &data}, func() error {
+			switch {
+			case data == nil:
+				t.ids = append(t.ids, id)
+			case t.namedBy(data):
+				t.ids = append(t.ids, id)
+				t.refused.aggregates = append(t.refused.aggregates, own)
+			}
+			return nil
+		})
+		return err
+	})
+	t.add(c.String(), int64(len(t.ids)-before), "")
+	return err
+}
+
+// erase deletes the copies of an aggregate and of its refused messages among some ids. A table
+// without any needs no DELETE privilege.
+func (c copyTable) erase(ctx context.Context, tx pgx.Tx, t *traces, ids []int64, done *Erasure) error {
+	from := c.from("("+c.aggregateID+")::text = ANY ($3::text[])") + " AND " + c.id + " = ANY ($4::bigint[])"
+	args := []any{t.kind, t.id.String(), t.refused.aggregates, ids}
+	return c.try(ctx, tx, done, func(db eventsdb.DBTX) error {
+		var there int64
+		if err := db.QueryRow(ctx, "SELECT count(*)"+from, args...).Scan(&there); err != nil || there == 0 {
+			return err
+		}
+		deleted, err := db.Exec(ctx, "DELETE"+from, args...)
+		done.add(c.String(), deleted.RowsAffected(), "")
+		if err == nil && deleted.RowsAffected() < there {
 			done.add(c.String(), 0, keepsRows)
 		}
 		return err

@@ -20,12 +20,20 @@ const (
 	minuteTable    = "events.outbox_minute"
 )
 
+const auditTable = "audit.events"
+
 // traces says where the database has data of an aggregate. Finding them is the slow part of an
 // erasure, and locks no rows.
 type traces struct {
 	aggregate
 	Erasure         // the counts
 	ids     []int64 // of its events, also of those that have only copies left
+	refused refusals
+}
+
+// aggregateIDs returns the id of the aggregate, and those of its refused messages.
+func (t *traces) aggregateIDs() []string {
+	return append([]string{t.id.String()}, t.refused.aggregates...)
 }
 
 // meaningsToErase adds to [meanings] the UUID that a key spells in braces or without dashes.
@@ -70,6 +78,10 @@ func (t *traces) find(ctx context.Context, tx pgx.Tx, tables []eventsdb.Erasable
 	if t.ids, err = q.EventsOfAggregate(ctx, of); err != nil {
 		return err
 	}
+	if err := t.findRefused(ctx, tx); err != nil {
+		return err
+	}
+	t.ids = unique(append(t.ids, t.refused.events...))
 	t.add(eventTable, int64(len(t.ids)), "")
 	t.add(scheduledTable, scheduled, "")
 	if _, err := t.countFailures(ctx, q, t.ids); err != nil {
@@ -83,11 +95,9 @@ func (t *traces) find(ctx context.Context, tx pgx.Tx, tables []eventsdb.Erasable
 		if !hasCopies {
 			continue
 		}
-		ids, err := c.find(ctx, tx, t.aggregate, &t.Erasure)
-		if err != nil {
+		if err := c.find(ctx, tx, t); err != nil {
 			return err
 		}
-		t.ids = append(t.ids, ids...)
 	}
 	return t.countTexts(ctx, q)
 }
@@ -100,7 +110,7 @@ func (e *Erasure) countFailures(ctx context.Context, q *eventsdb.Queries, ids []
 	return n.Owed, err
 }
 
-// countTexts counts the rows that [aggregate.clearTexts] would change.
+// countTexts counts the rows that [traces.clearTexts] would change.
 func (t *traces) countTexts(ctx context.Context, q *eventsdb.Queries) error {
 	if len(t.ids) == 0 {
 		return nil
@@ -109,7 +119,7 @@ func (t *traces) countTexts(ctx context.Context, q *eventsdb.Queries) error {
 	if err != nil {
 		return err
 	}
-	minutes, err := q.CountMinutesQuoting(ctx, t.id.String())
+	minutes, err := q.CountMinutesQuoting(ctx, t.aggregateIDs())
 	t.add(actionTable, int64(len(actions)), "")
 	t.add(minuteTable, minutes, "")
 	return err

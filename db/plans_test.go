@@ -166,6 +166,12 @@ var ofPool = []question{
 
 // ofOperator are the queries of operators, planned for each filter: see db.FreshPlans.
 var ofOperator = []question{
+	{"RefusedMessages", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+		return ignored(q.RefusedMessages(ctx, "outbox.refused"))
+	}, []string{"outbox_event_type_occurred_idx"}, 20},
+	{"LockAggregate", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+		return ignored(q.LockAggregate(ctx, eventsdb.LockAggregateParams{AggregateType: "customer", Refused: ids(dead, 5)}))
+	}, []string{"outbox_aggregate_idx", "outbox_pkey"}, 100},
 	{"EventsByID", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.EventsByID(ctx, eventsdb.EventsByIDParams{Ids: ids(pending, 50), Payloads: true}))
 	}, []string{"outbox_pkey"}, 400},

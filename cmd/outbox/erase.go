@@ -30,9 +30,9 @@ func newEraseCommand(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "erase --aggregate TYPE/ID",
 		Short: "Delete all data of one aggregate, such as a customer",
-		Long: `Delete all data of one aggregate: its events, delivered or not, its scheduled events, their error texts, and their copies in
-the audit and in archive tables. The command shows the rows of each table and asks first. It keeps no copy. It records who
-has erased which aggregate id. Running workers drop the events that they have queued.
+		Long: `Delete all data of one aggregate: its events, delivered or not, its scheduled events, the refused messages that name it,
+their error texts, and their copies in the audit and in archive tables. The command shows the rows of each table and asks
+first. It keeps no copy. It records who has erased which aggregate id. Running workers drop the events that they have queued.
 
 ` + beyondErase,
 		Example: `  outbox erase --aggregate customer/42 --dry-run

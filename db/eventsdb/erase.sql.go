@@ -66,16 +66,16 @@ func (q *Queries) ClearActions(ctx context.Context, ids []uuid.UUID) (int64, err
 const ClearMinutes = `-- name: ClearMinutes :execrows
 UPDATE events.outbox_minute m
 SET counts = jsonb_set(m.counts, '{away}', (
-    SELECT jsonb_object_agg(w.key, CASE WHEN w.value ->> 'aggregate' <> $1::text THEN w.value
+    SELECT jsonb_object_agg(w.key, CASE WHEN w.value ->> 'aggregate' <> ALL ($1::text[]) THEN w.value
                                         ELSE jsonb_build_object('since', w.value -> 'since') END)
     FROM jsonb_each(m.counts -> 'away') w))
 WHERE EXISTS (SELECT FROM jsonb_each(m.counts -> 'away') w
-              WHERE w.value ->> 'reason' <> '' AND (w.value ->> 'aggregate' = $1::text) IS NOT FALSE)
+              WHERE w.value ->> 'reason' <> '' AND (w.value ->> 'aggregate' = ANY ($1::text[])) IS NOT FALSE)
 `
 
 // Removes the errors from the minutes that CountMinutesQuoting counts.
-func (q *Queries) ClearMinutes(ctx context.Context, aggregateID string) (int64, error) {
-	result, err := q.db.Exec(ctx, ClearMinutes, aggregateID)
+func (q *Queries) ClearMinutes(ctx context.Context, aggregateIds []string) (int64, error) {
+	result, err := q.db.Exec(ctx, ClearMinutes, aggregateIds)
 	if err != nil {
 		return 0, err
 	}
@@ -104,13 +104,13 @@ func (q *Queries) CountFailuresOf(ctx context.Context, ids []int64) (CountFailur
 const CountMinutesQuoting = `-- name: CountMinutesQuoting :one
 SELECT count(*) FROM events.outbox_minute m
 WHERE EXISTS (SELECT FROM jsonb_each(m.counts -> 'away') w
-              WHERE w.value ->> 'reason' <> '' AND (w.value ->> 'aggregate' = $1::text) IS NOT FALSE)
+              WHERE w.value ->> 'reason' <> '' AND (w.value ->> 'aggregate' = ANY ($1::text[])) IS NOT FALSE)
 `
 
-// The minutes in which a receiver was away with an error about an aggregate. Workers of earlier
+// The minutes in which a receiver was away with an error about some aggregates. Workers of earlier
 // releases do not say which aggregate it was. Reads the whole table, which holds one day.
-func (q *Queries) CountMinutesQuoting(ctx context.Context, aggregateID string) (int64, error) {
-	row := q.db.QueryRow(ctx, CountMinutesQuoting, aggregateID)
+func (q *Queries) CountMinutesQuoting(ctx context.Context, aggregateIds []string) (int64, error) {
+	row := q.db.QueryRow(ctx, CountMinutesQuoting, aggregateIds)
 	var count int64
 	err := row.Scan(&count)
 	return count, err
@@ -131,6 +131,15 @@ func (q *Queries) CountScheduledOfAggregate(ctx context.Context, arg CountSchedu
 	var count int64
 	err := row.Scan(&count)
 	return count, err
+}
+
+const DropStatistics = `-- name: DropStatistics :exec
+SELECT events.outbox_drop_statistics($1::text::regclass)
+`
+
+func (q *Queries) DropStatistics(ctx context.Context, quoted string) error {
+	_, err := q.db.Exec(ctx, DropStatistics, quoted)
+	return err
 }
 
 const ErasableTables = `-- name: ErasableTables :many
@@ -258,12 +267,14 @@ func (q *Queries) EventsOfAggregate(ctx context.Context, arg EventsOfAggregatePa
 const LockAggregate = `-- name: LockAggregate :many
 SELECT o.id, ((o.published_at IS NULL AND o.next_retry_at < 'infinity') IS TRUE)::boolean AS blocks
 FROM events.outbox o
-WHERE o.aggregate_type = $1 AND o.aggregate_id = $2
+WHERE o.id = ANY ($1::bigint[] || ARRAY(
+    SELECT e.id FROM events.outbox e WHERE e.aggregate_type = $2 AND e.aggregate_id = $3))
 ORDER BY o.id
 FOR UPDATE
 `
 
 type LockAggregateParams struct {
+	Refused       []int64
 	AggregateType string
 	AggregateID   uuid.UUID
 }
@@ -273,10 +284,10 @@ type LockAggregateRow struct {
 	Blocks bool
 }
 
-// Locks the events of an aggregate, and says which of them block later ones. Index:
-// outbox_aggregate_idx.
+// Locks the events of an aggregate and some refused messages, and says which of them block later
+// ones. Indexes: outbox_aggregate_idx, outbox_pkey.
 func (q *Queries) LockAggregate(ctx context.Context, arg LockAggregateParams) ([]LockAggregateRow, error) {
-	rows, err := q.db.Query(ctx, LockAggregate, arg.AggregateType, arg.AggregateID)
+	rows, err := q.db.Query(ctx, LockAggregate, arg.Refused, arg.AggregateType, arg.AggregateID)
 	if err != nil {
 		return nil, err
 	}
@@ -305,6 +316,39 @@ func (q *Queries) LockErasure(ctx context.Context, lockKey int32) error {
 	return err
 }
 
+const RefusedMessages = `-- name: RefusedMessages :many
+SELECT o.id, o.aggregate_id, (o.payload -> 'data')::jsonb AS data
+FROM events.outbox o
+WHERE o.event_type = $1::text
+`
+
+type RefusedMessagesRow struct {
+	ID          int64
+	AggregateID uuid.UUID
+	Data        []byte
+}
+
+// Index: outbox_event_type_occurred_idx.
+func (q *Queries) RefusedMessages(ctx context.Context, refusedType string) ([]RefusedMessagesRow, error) {
+	rows, err := q.db.Query(ctx, RefusedMessages, refusedType)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	items := []RefusedMessagesRow{}
+	for rows.Next() {
+		var i RefusedMessagesRow
+		if err := rows.Scan(&i.ID, &i.AggregateID, &i.Data); err != nil {
+			return nil, err
+		}
+		items = append(items, i)
+	}
+	if err := rows.Err(); err != nil {
+		return nil, err
+	}
+	return items, nil
+}
+
 const SetErasing = `-- name: SetErasing :exec
 SELECT set_config('outbox.erasing', $1::text, true)
 `
@@ -314,4 +358,50 @@ SELECT set_config('outbox.erasing', $1::text, true)
 func (q *Queries) SetErasing(ctx context.Context, setting string) error {
 	_, err := q.db.Exec(ctx, SetErasing, setting)
 	return err
+}
+
+const TablesWithStatistics = `-- name: TablesWithStatistics :many
+SELECT (n.nspname || '.' || c.relname)::text AS name, format('%I.%I', n.nspname, c.relname)::text AS quoted,
+       pg_has_role(c.relowner, 'USAGE')::boolean AS owned
+FROM pg_catalog.pg_class c
+JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
+WHERE c.relkind IN ('r', 'p') AND n.nspname || '.' || c.relname = ANY ($1::text[])
+  AND EXISTS (
+      SELECT FROM pg_catalog.pg_class p
+      JOIN pg_catalog.pg_namespace m ON m.oid = p.relnamespace
+      JOIN pg_catalog.pg_attribute a ON a.attrelid = p.oid
+      WHERE p.oid = ANY (c.oid || ARRAY(SELECT t.relid::oid FROM pg_partition_tree(c.oid) t (relid)))
+        AND CASE WHEN c.oid = 'events.outbox'::regclass THEN a.attname IN ('payload', 'last_error')
+                 ELSE a.attname IN ('payload', 'last_error', 'event') OR n.nspname = 'events' AND a.attstattarget = 0 END
+        AND EXISTS (SELECT FROM pg_catalog.pg_stats s WHERE s.schemaname = m.nspname AND s.tablename = p.relname AND s.attname = a.attname OFFSET 0)
+      OFFSET 0)
+ORDER BY 1
+`
+
+type TablesWithStatisticsRow struct {
+	Name   string
+	Quoted string
+	Owned  bool
+}
+
+// Those of some tables whose data is in pg_stats, also that of a partition. The columns are those
+// of events.outbox_drop_statistics.
+func (q *Queries) TablesWithStatistics(ctx context.Context, names []string) ([]TablesWithStatisticsRow, error) {
+	rows, err := q.db.Query(ctx, TablesWithStatistics, names)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	items := []TablesWithStatisticsRow{}
+	for rows.Next() {
+		var i TablesWithStatisticsRow
+		if err := rows.Scan(&i.Name, &i.Quoted, &i.Owned); err != nil {
+			return nil, err
+		}
+		items = append(items, i)
+	}
+	if err := rows.Err(); err != nil {
+		return nil, err
+	}
+	return items, nil
 }

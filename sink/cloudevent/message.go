@@ -37,6 +37,11 @@ func (m *Message) get(name string) string {
 	return ""
 }
 
+// isStructured reports whether the content type says that the body is the whole event.
+func (m *Message) isStructured() bool {
+	return strings.HasPrefix(strings.ToLower(m.get("content-type")), "application/cloudevents")
+}
+
 // underscored has the second spelling of the AMQP binding (3.1.3.1). A queue can hold both.
 var underscored = NewHeaders("cloudEvents_")
 
@@ -49,7 +54,7 @@ func (h *Headers) ParseMessage(m *Message) (e *Event, err error) {
 	switch {
 	case slices.Contains([]string{"gzip", "x-gzip", "deflate", "compress", "br", "zstd"}, encoding):
 		err = fmt.Errorf("the body is compressed with %s: send it uncompressed", encoding)
-	case strings.HasPrefix(strings.ToLower(m.get("content-type")), "application/cloudevents") || !h.HasID(m.get):
+	case m.isStructured() || !h.HasID(m.get):
 		e, err = Parse(m.Body)
 	default:
 		e, err = h.parseBinary(m)

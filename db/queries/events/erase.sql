@@ -31,6 +31,12 @@ ORDER BY t.schema <> 'events', t.schema, t.name;
 -- Index: outbox_aggregate_idx.
 SELECT o.id FROM events.outbox o WHERE o.aggregate_type = sqlc.arg(aggregate_type) AND o.aggregate_id = sqlc.arg(aggregate_id);
 
+-- name: RefusedMessages :many
+-- Index: outbox_event_type_occurred_idx.
+SELECT o.id, o.aggregate_id, (o.payload -> 'data')::jsonb AS data
+FROM events.outbox o
+WHERE o.event_type = sqlc.arg(refused_type)::text;
+
 -- name: CountScheduledOfAggregate :one
 -- Reads the whole table. An index for this rare question would cost every publisher.
 SELECT count(*) FROM events.outbox_scheduled s WHERE s.aggregate_type = sqlc.arg(aggregate_type) AND s.aggregate_id = sqlc.arg(aggregate_id);
@@ -54,21 +60,21 @@ WHERE a.about <> '' AND a.id IN (
 UPDATE events.outbox_action SET about = '' WHERE id = ANY (sqlc.arg(ids)::uuid[]);
 
 -- name: CountMinutesQuoting :one
--- The minutes in which a receiver was away with an error about an aggregate. Workers of earlier
+-- The minutes in which a receiver was away with an error about some aggregates. Workers of earlier
 -- releases do not say which aggregate it was. Reads the whole table, which holds one day.
 SELECT count(*) FROM events.outbox_minute m
 WHERE EXISTS (SELECT FROM jsonb_each(m.counts -> 'away') w
-              WHERE w.value ->> 'reason' <> '' AND (w.value ->> 'aggregate' = sqlc.arg(aggregate_id)::text) IS NOT FALSE);
+              WHERE w.value ->> 'reason' <> '' AND (w.value ->> 'aggregate' = ANY (sqlc.arg(aggregate_ids)::text[])) IS NOT FALSE);
 
 -- name: ClearMinutes :execrows
 -- Removes the errors from the minutes that CountMinutesQuoting counts.
 UPDATE events.outbox_minute m
 SET counts = jsonb_set(m.counts, '{away}', (
-    SELECT jsonb_object_agg(w.key, CASE WHEN w.value ->> 'aggregate' <> sqlc.arg(aggregate_id)::text THEN w.value
+    SELECT jsonb_object_agg(w.key, CASE WHEN w.value ->> 'aggregate' <> ALL (sqlc.arg(aggregate_ids)::text[]) THEN w.value
                                         ELSE jsonb_build_object('since', w.value -> 'since') END)
     FROM jsonb_each(m.counts -> 'away') w))
 WHERE EXISTS (SELECT FROM jsonb_each(m.counts -> 'away') w
-              WHERE w.value ->> 'reason' <> '' AND (w.value ->> 'aggregate' = sqlc.arg(aggregate_id)::text) IS NOT FALSE);
+              WHERE w.value ->> 'reason' <> '' AND (w.value ->> 'aggregate' = ANY (sqlc.arg(aggregate_ids)::text[])) IS NOT FALSE);
 
 -- name: LockErasure :exec
 -- Waits for other erasures, and for a backfill of the audit, which locks no events.
@@ -82,11 +88,12 @@ UPDATE events.outbox_subscriber SET erasures = erasures + 1;
 DELETE FROM events.outbox_scheduled s WHERE s.aggregate_type = sqlc.arg(aggregate_type) AND s.aggregate_id = sqlc.arg(aggregate_id);
 
 -- name: LockAggregate :many
--- Locks the events of an aggregate, and says which of them block later ones. Index:
--- outbox_aggregate_idx.
+-- Locks the events of an aggregate and some refused messages, and says which of them block later
+-- ones. Indexes: outbox_aggregate_idx, outbox_pkey.
 SELECT o.id, ((o.published_at IS NULL AND o.next_retry_at < 'infinity') IS TRUE)::boolean AS blocks
 FROM events.outbox o
-WHERE o.aggregate_type = sqlc.arg(aggregate_type) AND o.aggregate_id = sqlc.arg(aggregate_id)
+WHERE o.id = ANY (sqlc.arg(refused)::bigint[] || ARRAY(
+    SELECT e.id FROM events.outbox e WHERE e.aggregate_type = sqlc.arg(aggregate_type) AND e.aggregate_id = sqlc.arg(aggregate_id)))
 ORDER BY o.id
 FOR UPDATE;
 
@@ -98,3 +105,25 @@ SELECT set_config('outbox.erasing', sqlc.arg(setting)::text, true);
 -- name: EraseEvents :execrows
 -- Owed rows, attempts, bits and receipts go with their events. Index: outbox_pkey.
 DELETE FROM events.outbox WHERE id = ANY (sqlc.arg(ids)::bigint[]);
+
+-- name: TablesWithStatistics :many
+-- Those of some tables whose data is in pg_stats, also that of a partition. The columns are those
+-- of events.outbox_drop_statistics.
+SELECT (n.nspname || '.' || c.relname)::text AS name, format('%I.%I', n.nspname, c.relname)::text AS quoted,
+       pg_has_role(c.relowner, 'USAGE')::boolean AS owned
+FROM pg_catalog.pg_class c
+JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
+WHERE c.relkind IN ('r', 'p') AND n.nspname || '.' || c.relname = ANY (sqlc.arg(names)::text[])
+  AND EXISTS (
+      SELECT FROM pg_catalog.pg_class p
+      JOIN pg_catalog.pg_namespace m ON m.oid = p.relnamespace
+      JOIN pg_catalog.pg_attribute a ON a.attrelid = p.oid
+      WHERE p.oid = ANY (c.oid || ARRAY(SELECT t.relid::oid FROM pg_partition_tree(c.oid) t (relid)))
+        AND CASE WHEN c.oid = 'events.outbox'::regclass THEN a.attname IN ('payload', 'last_error')
+                 ELSE a.attname IN ('payload', 'last_error', 'event') OR n.nspname = 'events' AND a.attstattarget = 0 END
+        AND EXISTS (SELECT FROM pg_catalog.pg_stats s WHERE s.schemaname = m.nspname AND s.tablename = p.relname AND s.attname = a.attname OFFSET 0)
+      OFFSET 0)
+ORDER BY 1;
+
+-- name: DropStatistics :exec
+SELECT events.outbox_drop_statistics(sqlc.arg(quoted)::text::regclass);

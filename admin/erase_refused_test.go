@@ -1,0 +1,67 @@
+package admin_test
+
+import (
+	"errors"
+	"slices"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/audit"
+	"github.com/outbox/outbox/inbox"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/sink/cloudevent"
+)
+
+// refuse has the inbox keep a refused message about a customer, and returns the id of that event.
+func refuse(t *testing.T, db *pgtest.DB, customer, place string) int64 {
+	t.Helper()
+	m := &cloudevent.Message{Place: place, Body: []byte(`"` + customer + `@shop.test"`), Headers: []cloudevent.Header{
+		{Name: "ce_aggregatetype", Value: "customer"}, {Name: "ce_subject", Value: customer},
+	}}
+	err := pgx.BeginFunc(t.Context(), db.Pool, func(tx pgx.Tx) error {
+		_, err := inbox.Receive(t.Context(), tx, m.Refused(errors.New("no id")))
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return value[int64](t, db, "SELECT max(id) FROM events.outbox")
+}
+
+func TestEraseFindsRefusedMessages(t *testing.T) {
+	t.Parallel()
+	db := audited(t)
+	must := func(_ any, err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, customer := range []string{"ann", "bob"} {
+		archived := refuse(t, db, customer, "first")
+		exec(t, db, "UPDATE events.outbox SET published_at = now() - interval '1 year' WHERE id = $1", archived)
+		discarded := refuse(t, db, customer, "second")
+		exec(t, db, "UPDATE events.outbox SET "+isDead+" WHERE id = $1", discarded)
+		owed := refuse(t, db, customer, "third")
+		owe(t, db, owed, "mail", "2, 'no "+customer+"@shop.test', 'infinity'")
+		exec(t, db, `INSERT INTO events.outbox_minute SELECT now(), gen_random_uuid(), jsonb_build_object('away', jsonb_build_object(
+			'mail', jsonb_build_object('since', now(), 'reason', $2 || '@shop.test', 'aggregate', aggregate_id))) FROM events.outbox WHERE id = $1`, owed, customer)
+		must(audit.Backfill(t.Context(), db.Pool, audit.BackfillOptions{Pause: -1}))
+		must(admin.Archive(t.Context(), db.Pool, admin.ArchiveOptions{Pause: -1, Copy: admin.CopyTable(pgx.Identifier{"public", "old"})}))
+		must(admin.Discard(t.Context(), db.Pool, []admin.Part{{Event: discarded}}, admin.CopyTable(admin.Discarded), admin.Order{About: customer + "@shop.test"}))
+	}
+	exec(t, db, `SELECT events.publish('other', 1, 'outbox.refused', '["bob@shop.test"]')`)
+
+	before := dumped(t, db)
+	for _, dry := range []bool{true, false} {
+		e, err := admin.Erase(t.Context(), db.Pool, "customer/ann", admin.EraseOptions{DryRun: dry})
+		if err != nil || e.Rows() != int64(len(before("ann@"))) || e.Rows() < 7 {
+			t.Fatalf("dry run %t: %+v, %v; the dump had %q", dry, e, err, before("ann@"))
+		}
+	}
+	if after := dumped(t, db); len(after("ann@")) > 0 || !slices.Equal(before("bob@"), after("bob@")) {
+		t.Errorf("the dump has %q", after("@shop"))
+	}
+}

@@ -1,0 +1,64 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/outbox/outbox/db/eventsdb"
+)
+
+// dropStatistics deals with tables whose data is in pg_stats although the migrations have turned
+// that off: they can have another owner, or be newer. It drops the statistics where the role may,
+// and makes the others a problem of their table.
+func (e *Erasure) dropStatistics(ctx context.Context, db DB, dryRun bool) error {
+	tables, err := queries(db).TablesWithStatistics(ctx, e.ourTables())
+	if err != nil || len(tables) == 0 {
+		return err
+	}
+	if !dryRun {
+		if tables, err = e.dropOwnedStatistics(ctx, db, tables); err != nil {
+			return err
+		}
+	}
+	for _, table := range tables {
+		if dryRun && table.Owned {
+			continue
+		}
+		literal := strings.ReplaceAll(table.Quoted, "'", "''")
+		e.add(table.Name, 0, fmt.Sprintf("pg_stats has some of its values: as its owner, run SELECT events.outbox_drop_statistics('%s')", literal))
+	}
+	return nil
+}
+
+// dropOwnedStatistics returns the tables that still have statistics. Each table has a transaction
+// of its own, because the lock on it can block publishers.
+func (e *Erasure) dropOwnedStatistics(ctx context.Context, db DB, tables []eventsdb.TablesWithStatisticsRow) ([]eventsdb.TablesWithStatisticsRow, error) {
+	for _, table := range tables {
+		if !table.Owned {
+			continue
+		}
+		err := within(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error { return q.DropStatistics(ctx, table.Quoted) })
+		if pg, refused := errors.AsType[*pgconn.PgError](err); refused && ctx.Err() == nil {
+			e.add(table.Name, 0, "pg_stats has some of its values: "+pg.Message)
+		} else if err != nil {
+			return nil, err
+		}
+	}
+	return queries(db).TablesWithStatistics(ctx, e.ourTables())
+}
+
+// ourTables leaves out the tables that may be a stranger's: they have the columns of [CopyTable],
+// but no copy of the aggregate.
+func (e Erasure) ourTables() (names []string) {
+	for _, t := range e.Tables {
+		if t.Rows > 0 || strings.HasPrefix(t.Name, eventTable) || t.Name == auditTable {
+			names = append(names, t.Name)
+		}
+	}
+	return names
+}
