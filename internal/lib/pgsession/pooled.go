@@ -17,12 +17,9 @@ var (
 	// Holding is a transaction that keeps an advisory lock behind a pooler. The server ends it if
 	// the process freezes.
 	Holding = Writing + "; SET LOCAL idle_in_transaction_session_timeout = '30s'"
-	// Owning is Holding for the locks of a pooled worker. The server ends it sooner, but only after
-	// the five seconds in which a worker may start handlers without an answer.
-	Owning = Writing + "; " + owningTimeout
+	// Owning is Holding for the locks of a pooled worker, with the shorter [idleLimit].
+	Owning = Writing + "; " + idleLimit
 )
-
-const owningTimeout = "SET LOCAL idle_in_transaction_session_timeout = '8s'"
 
 // QueueNextOwning adds statements to a batch that commit an [Owning] transaction and begin the next
 // one. The session is never outside of a transaction, even if one of them fails. So a pooler cannot
@@ -31,7 +28,7 @@ func QueueNextOwning(batch *pgx.Batch) {
 	batch.Queue("COMMIT AND CHAIN")
 	batch.Queue("SET LOCAL statement_timeout = 0")
 	batch.Queue(transactionSettings)
-	batch.Queue(owningTimeout)
+	batch.Queue(idleLimit)
 }
 
 // ErrSmallPool says that the transaction of a pooled worker has taken the pooler's last session.

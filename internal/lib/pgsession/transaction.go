@@ -27,13 +27,13 @@ type Kind string
 var (
 	// Writing lets each statement see what was committed while the one before waited for a lock.
 	Writing = kind("READ COMMITTED")
-	// Reading is Writing without the right to write.
-	Reading = kind("READ COMMITTED READ ONLY")
-	// Snapshot sees one state of the database.
-	Snapshot = kind("REPEATABLE READ READ ONLY")
-	// AsLogin is Writing as the role that has logged in. After SET ROLE, a session does not see
-	// what the other sessions of its login do, and may not end them.
-	AsLogin = Writing + "; SET LOCAL ROLE NONE"
+	// Reading is Writing without the right to write, and with [idleLimit].
+	Reading = kind("READ COMMITTED READ ONLY") + "; " + idleLimit
+	// Snapshot is Reading that sees one state of the database.
+	Snapshot = kind("REPEATABLE READ READ ONLY") + "; " + idleLimit
+	// AsLogin is Writing as the role that has logged in, with [idleLimit]. After SET ROLE, a session
+	// does not see what the other sessions of its login do, and may not end them.
+	AsLogin = Writing + "; SET LOCAL ROLE NONE; " + idleLimit
 	// Marking is Writing for outcomes. It waits only briefly for an event that somebody has locked,
 	// and the server ends it if the worker freezes: other replicas wait for its locks.
 	Marking = Writing + "; SET LOCAL lock_timeout = '1s'; SET LOCAL idle_in_transaction_session_timeout = '30s'"
@@ -46,6 +46,11 @@ var (
 	// Handler is for the statements of a service, which keep the service's settings.
 	Handler = Kind("BEGIN ISOLATION LEVEL READ COMMITTED")
 )
+
+// idleLimit makes the server end the transaction of a frozen process, which would hold up VACUUM,
+// pg_repack and a pooler's pause. It must be longer than the five seconds in which a pooled worker
+// may start handlers without an answer.
+const idleLimit = "SET LOCAL idle_in_transaction_session_timeout = '8s'"
 
 func kind(mode string) Kind {
 	return Kind("BEGIN ISOLATION LEVEL " + mode + "; SET LOCAL statement_timeout = 0; " + transactionSettings)
