@@ -14,8 +14,8 @@ import (
 
 // DryRun returns the error that [Worker.Run] would return at its start, or nil. It checks the
 // subscriptions, the schema, the privileges and the addresses, and opens as many sessions as a
-// worker keeps. It takes no lock of a worker, calls no handler, and changes nothing in the database.
-// So you can call it beside a running worker, such as before a deploy.
+// worker keeps. It takes no lock of a worker, calls no handler, and changes nothing in the
+// database. So you can call it beside a running worker, such as before a deploy.
 func (w *Worker) DryRun(ctx context.Context) error {
 	err := w.dryRun(ctx)
 	if err != nil {
@@ -41,7 +41,7 @@ func (w *Worker) dryRun(ctx context.Context) error {
 // or the three of a pooled worker.
 const workerSessions = 3
 
-// checkSessions returns an error unless the server and the pooler have room for a worker's sessions.
+// checkSessions returns an error unless the server and the pooler have room for a worker.
 func (db *database) checkSessions(ctx context.Context, group string) error {
 	var conns []*pgx.Conn
 	for range workerSessions {

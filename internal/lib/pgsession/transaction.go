@@ -31,8 +31,8 @@ var (
 	Reading = kind("READ COMMITTED READ ONLY") + "; " + idleLimit
 	// Snapshot is Reading that sees one state of the database.
 	Snapshot = kind("REPEATABLE READ READ ONLY") + "; " + idleLimit
-	// AsLogin is Writing as the role that has logged in, with [idleLimit]. After SET ROLE, a session
-	// does not see what the other sessions of its login do, and may not end them.
+	// AsLogin is Writing as the role that has logged in, with [idleLimit]. After SET ROLE, a
+	// session does not see what the other sessions of its login do, and may not end them.
 	AsLogin = Writing + "; SET LOCAL ROLE NONE; " + idleLimit
 	// Marking is Writing for outcomes. It waits only briefly for an event that somebody has locked,
 	// and the server ends it if the worker freezes: other replicas wait for its locks.

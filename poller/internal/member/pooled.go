@@ -35,7 +35,7 @@ func (o *Elector) standPooled(ctx context.Context, conn *pgx.Conn) (held *Owners
 	})
 }
 
-// tryHold leaves a transaction open on the holder if that gets the lock. A standby keeps no session.
+// tryHold leaves a transaction open on the holder if that gets the lock. A standby keeps none.
 func (o *Elector) tryHold(ctx context.Context, conns session.HoldConns) (*Ownership, error) {
 	tx, err := pgsession.Begin(ctx, conns.Holder, pgsession.Owning)
 	if err != nil {
