@@ -3,12 +3,17 @@ package rabbitmq
 import (
 	"errors"
 	"fmt"
+	"maps"
+	"math"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
 // catchAllQueue is the queue of ?create=true.
 const catchAllQueue = "outbox"
+
+// singleConsumer returns the arguments of a queue whose consumers do not share the messages.
+func singleConsumer() amqp.Table { return amqp.Table{amqp.SingleActiveConsumerArg: true} }
 
 // prepare makes or checks what a sink needs.
 func (l *line) prepare() error {
@@ -19,7 +24,9 @@ func (l *line) prepare() error {
 	if err := l.declareExchange(); err != nil || !s.catchAll {
 		return err
 	}
-	if err := l.declareQueue(catchAllQueue, nil); err != nil {
+	// A classic queue gets no arguments, because other programs declare it without any. Inboxes
+	// read it as exclusive consumers.
+	if err := l.declareEventQueue(catchAllQueue, nil); err != nil {
 		return err
 	}
 	return l.channel.QueueBind(catchAllQueue, "#", s.exchange, false, nil)
@@ -29,49 +36,77 @@ func (l *line) prepare() error {
 // arguments.
 func (l *line) declareExchange() error {
 	s := l.sink
-	switch {
-	case s.exchange == "": // it is always there, and nobody may declare it
+	if s.exchange == "" { // it is always there, and nobody may declare it
 		return nil
+	}
+	err := l.findExchange()
+	switch {
+	case !hasCode(err, amqp.NotFound):
+		return unlessForbidden(err)
 	case s.create:
-		err := l.aside(func(c *amqp.Channel) error {
-			return c.ExchangeDeclarePassive(s.exchange, "topic", true, false, false, false, nil)
-		})
-		if hasCode(err, amqp.NotFound) {
-			err = l.channel.ExchangeDeclare(s.exchange, "topic", true, false, false, false, nil)
-		}
-		return err
+		return l.channel.ExchangeDeclare(s.exchange, "topic", true, false, false, false, nil)
 	}
-	if err := l.channel.ExchangeDeclarePassive(s.exchange, "topic", true, false, false, false, nil); err != nil {
-		return fmt.Errorf("exchange %s: %w: create it, for example by rabbitmqadmin declare exchange name=%[1]s type=topic, or add ?create=exchange to the address", s.exchange, reworded(err))
-	}
-	return nil
+	return fmt.Errorf("exchange %s: %w: create it, for example by rabbitmqadmin declare exchange name=%[1]s type=topic, or add ?create=exchange to the address", s.exchange, reworded(err))
 }
 
-// declareQueue creates a queue that is not there. One that is may have any type and arguments.
-func (l *line) declareQueue(name string, args amqp.Table) error {
-	err := l.aside(func(c *amqp.Channel) error {
-		_, err := c.QueueDeclarePassive(name, true, false, false, false, nil)
-		return err
-	})
-	if hasCode(err, amqp.NotFound) {
-		_, err = l.channel.QueueDeclare(name, true, false, false, false, args)
+// declareEventQueue creates a missing queue of events. One that is there may have any type and
+// arguments.
+//
+// The virtual host decides the type of a new queue, and AMQP does not tell it. So the first attempt
+// has the arguments for a quorum queue, and the second those in classic. A quorum queue ignores
+// exclusive consumers, and by default RabbitMQ 4 drops a message from it after 20 redeliveries.
+func (l *line) declareEventQueue(name string, classic amqp.Table) error {
+	_, err := l.findQueue(name)
+	if !hasCode(err, amqp.NotFound) {
+		return unlessForbidden(err)
+	}
+	quorum := amqp.Table{"x-delivery-limit": int32(math.MaxInt32)} // only RabbitMQ 4 knows -1
+	maps.Copy(quorum, singleConsumer())
+	err = l.declareQueue(name, quorum)
+	if hasCode(err, amqp.PreconditionFailed) {
+		return l.declareQueue(name, classic)
 	}
 	return err
 }
 
-// isPlain reports whether a queue has no arguments, so that its consumers take turns.
-func (l *line) isPlain(queue string) bool {
+// declareQueue creates a durable queue. It fails if the queue is there with other arguments.
+func (l *line) declareQueue(name string, args amqp.Table) error {
 	return l.aside(func(c *amqp.Channel) error {
-		_, err := c.QueueDeclare(queue, true, false, false, false, nil)
+		_, err := c.QueueDeclare(name, true, false, false, false, args)
 		return err
-	}) == nil
+	})
 }
 
-// aside declares on a channel of its own, since a refusal ends the channel.
-func (l *line) aside(declare func(*amqp.Channel) error) error {
+// findExchange returns an error with the code [amqp.NotFound] if the exchange is missing.
+func (l *line) findExchange() error {
+	return l.aside(func(c *amqp.Channel) error {
+		return c.ExchangeDeclarePassive(l.sink.exchange, "topic", true, false, false, false, nil)
+	})
+}
+
+// findQueue returns a queue's counts, or an error with the code [amqp.NotFound].
+func (l *line) findQueue(name string) (queue amqp.Queue, err error) {
+	err = l.aside(func(c *amqp.Channel) (err error) {
+		queue, err = c.QueueDeclarePassive(name, true, false, false, false, nil)
+		return err
+	})
+	return queue, err
+}
+
+// unlessForbidden drops the error of a lookup that the user may not make. RabbitMQ 4.2.6 and 4.3.0
+// want the permission to configure for it. Publishing or consuming shows what is missing.
+func unlessForbidden(err error) error {
+	if hasCode(err, amqp.AccessRefused) {
+		return nil
+	}
+	return err
+}
+
+// aside works on a channel of its own, since a refusal ends the channel.
+func (l *line) aside(work func(*amqp.Channel) error) error {
 	c, err := l.conn.Channel()
 	if err == nil {
-		err = declare(c)
+		err = work(c)
 		_ = c.Close()
 	}
 	return err

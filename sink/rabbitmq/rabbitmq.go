@@ -72,8 +72,9 @@ type Sink struct {
 	name     string
 	prepare  func(*line) error // a new connection
 
-	watch  broker.Watch
-	strict atomic.Bool // the broker has refused a message below usualSize
+	watch     broker.Watch
+	unchecked broker.Unchecked
+	strict    atomic.Bool // the broker has refused a message below usualSize
 
 	open   context.Context // ends with Close
 	cancel context.CancelFunc
@@ -276,14 +277,6 @@ func reworded(err error) error {
 		return errors.New("the connection was closed, or there was no answer in time")
 	}
 	return fmt.Errorf("%s (%d)", refused.Reason, refused.Code)
-}
-
-// Check reports whether the broker answers, takes the credentials, and has the exchange.
-func (s *Sink) Check(ctx context.Context) error {
-	if err := broker.Within(ctx, func() error { _, err := s.connected(); return err }); err != nil {
-		return fmt.Errorf("connect to %s: %w", s.name, sink.Broken(err))
-	}
-	return nil
 }
 
 // Close closes the connection. Deliveries that still wait for the broker fail, as do later ones.

@@ -1,24 +1,28 @@
 package rabbitmq
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/rs/zerolog"
 
+	"github.com/outbox/outbox/internal/lib/repeats"
 	"github.com/outbox/outbox/sink"
 	"github.com/outbox/outbox/sink/internal/broker"
 	"github.com/outbox/outbox/sink/message"
 )
 
 // reader reads a queue. If the connection ends, the broker puts what was not acknowledged back into
-// its place.
+// its place. A quorum queue counts that as a delivery, and drops a message after too many. So the
+// reader keeps its connection whatever else fails.
 type reader struct {
-	broker *Sink
-	queue  string
+	broker  *Sink
+	queue   string
+	refused *refusedQueue
+	log     zerolog.Logger
+	logged  repeats.Log
 
 	line     *line
 	messages chan amqp.Delivery
@@ -31,7 +35,7 @@ func receive(a *sink.Address, configure func(*amqp.Config)) (sink.Source, error)
 	if err != nil {
 		return nil, err
 	}
-	r := &reader{broker: server, queue: a.Group}
+	r := &reader{broker: server, queue: a.Group, refused: newRefusedQueue(a.Group+".refused", server), log: a.Log}
 	server.prepare = r.prepare
 	return message.NewSource(a, "cloudEvents:", r), nil
 }
@@ -49,20 +53,13 @@ func (r *reader) Connect(context.Context) error {
 
 // prepare creates the queue if it is not there, binds it, and begins to consume.
 func (r *reader) prepare(l *line) error {
-	if err := l.declareExchange(); err != nil {
+	if err := r.declare(l); err != nil {
 		return err
 	}
-	err := l.declareQueue(r.queue, amqp.Table{amqp.SingleActiveConsumerArg: true}) // else replicas share the events
-	if key := broker.Filter(r.broker.key); err == nil && key != "" && r.broker.exchange != "" {
-		err = l.channel.QueueBind(r.queue, key, r.broker.exchange, false, nil)
-	}
-	if err == nil {
-		err = l.channel.Qos(2*message.MaxBatch, 0, false)
-	}
-	if err != nil {
+	if err := l.channel.Qos(2*message.MaxBatch, 0, false); err != nil {
 		return err
 	}
-	exclusive := r.queue == catchAllQueue && l.isPlain(r.queue) // a sender has made it
+	exclusive := r.queue == catchAllQueue && l.declareQueue(r.queue, nil) == nil // a sender has made it
 	deliveries, err := l.channel.Consume(r.queue, "", false, exclusive, false, false, nil)
 	if exclusive && hasCode(err, amqp.AccessRefused) {
 		return fmt.Errorf("this replica stands by until it can read the queue alone: %w", reworded(err))
@@ -78,7 +75,43 @@ func (r *reader) prepare(l *line) error {
 		}
 	}()
 	r.messages = messages
+	r.warnOfSharing(l)
 	return nil
+}
+
+// declare creates and binds the queue. A reader that binds nothing needs no exchange.
+func (r *reader) declare(l *line) error {
+	exchange, key := r.broker.exchange, broker.Filter(r.broker.key)
+	binds := exchange != "" && key != ""
+	if binds || r.broker.create {
+		if err := l.declareExchange(); err != nil {
+			return err
+		}
+	}
+	if err := l.declareEventQueue(r.queue, singleConsumer()); err != nil || !binds {
+		return err
+	}
+	err := l.channel.QueueBind(r.queue, key, exchange, false, nil)
+	if hasCode(err, amqp.AccessRefused) {
+		return fmt.Errorf("the user may not bind the queue %s; if it is bound already, add an empty ?key= to the address: %w", r.queue, reworded(err))
+	}
+	return err
+}
+
+// warnOfSharing logs if the queue has another consumer that may get a part of the events.
+//
+// A quorum queue does not count the consumers that stand by, but a classic one does. AMQP cannot
+// read a queue's arguments: only a declaration with exactly the same ones confirms them.
+func (r *reader) warnOfSharing(l *line) {
+	queue, err := l.findQueue(r.queue)
+	if err != nil || queue.Consumers < 2 {
+		return
+	}
+	if err := l.declareQueue(r.queue, singleConsumer()); err == nil {
+		return
+	}
+	r.log.Warn().Str("queue", r.queue).Int("consumers", queue.Consumers).
+		Msg("order_at_risk: several consumers keep the order only if the queue has x-single-active-consumer, which the inbox could not confirm")
 }
 
 // Next returns what the broker has sent.
@@ -114,47 +147,28 @@ func (r *reader) Next(ctx context.Context, b *message.Batch) error {
 	return nil
 }
 
-// refused is the queue of messages that are no events. RabbitMQ forgets what is acknowledged, while
-// other brokers still have it.
-func (r *reader) refused() string { return r.queue + ".refused" }
-
-// copySkipped puts the skipped messages into that queue.
-func (r *reader) copySkipped(ctx context.Context) error {
-	if len(r.skipped) == 0 {
-		return nil
-	}
-	if err := r.line.declareQueue(r.refused(), nil); err != nil {
-		return err
-	}
-	var confirmations []*amqp.DeferredConfirmation
-	for _, d := range r.skipped {
-		confirmation, err := r.line.channel.PublishWithDeferredConfirmWithContext(ctx, "", r.refused(), false, false, amqp.Publishing{
-			Headers: d.Headers, ContentType: d.ContentType, ContentEncoding: d.ContentEncoding, DeliveryMode: amqp.Persistent, Priority: d.Priority,
-			CorrelationId: d.CorrelationId, ReplyTo: d.ReplyTo, MessageId: d.MessageId, Timestamp: d.Timestamp, Type: d.Type, AppId: d.AppId, Body: d.Body,
-		})
-		if err != nil {
-			return err
-		}
-		confirmations = append(confirmations, confirmation)
-	}
-	for _, confirmation := range confirmations {
-		if taken, err := confirmation.WaitContext(ctx); !taken {
-			return cmp.Or(err, errors.New("the broker has refused it"))
-		}
-	}
-	return nil
-}
-
 // Confirm acknowledges the last message, and all before it. Skipped messages are copied only now:
-// a batch that could not be stored comes again.
+// a batch that could not be stored comes again. A failed copy does not stop the acknowledgement.
 func (r *reader) Confirm(ctx context.Context) error {
-	if err := r.copySkipped(ctx); err != nil {
-		return fmt.Errorf("receive from %s: put a message into the queue %s: %w", r.broker.name, r.refused(), reworded(err))
-	}
+	r.copySkipped(ctx)
 	if err := r.line.channel.Ack(r.last, true); err != nil {
 		return fmt.Errorf("receive from %s: %w", r.broker.name, reworded(err))
 	}
 	return nil
 }
 
-func (r *reader) Close() { r.broker.Close() }
+func (r *reader) copySkipped(ctx context.Context) {
+	if len(r.skipped) == 0 {
+		return
+	}
+	err := r.refused.add(ctx, r.skipped)
+	if err != nil && !r.logged.Lately(r.refused.name, time.Now()) {
+		r.log.Warn().Str("queue", r.refused.name).Err(reworded(err)).
+			Msg("refused_not_copied: messages that are not events are acknowledged without a copy in the broker")
+	}
+}
+
+func (r *reader) Close() {
+	r.broker.Close()
+	r.refused.close()
+}

@@ -20,6 +20,9 @@ func Filter(t message.Template) string {
 	return strings.Join(words, ".")
 }
 
+// IsFixed reports whether a template has no field, so that all events go to one name.
+func IsFixed(t message.Template) bool { return t.Pattern("") == t.Pattern("*") }
+
 // WarnOfOrder logs if a template spreads an aggregate over several topics or streams.
 func WarnOfOrder(a *sink.Address, template string) {
 	if strings.Contains(template, "{type}") {
