@@ -150,7 +150,7 @@ func (s *Sink) replicated(ctx context.Context, c *connection, entries []*entry) 
 		if route != nil {
 			err = tx.Unwatch(ctx).Err()
 		}
-		if err == nil && s.lagging.Load() { // else each attempt would add a repeat
+		if err == nil && !s.caughtUp.Load() { // else each attempt would add a repeat
 			err = s.awaitReplicas(ctx, tx)
 		}
 		if err != nil {
@@ -168,14 +168,21 @@ func (s *Sink) replicated(ctx context.Context, c *connection, entries []*entry) 
 }
 
 func (s *Sink) awaitReplicas(ctx context.Context, tx *client.Tx) error {
-	n, err := tx.Wait(ctx, s.replicas, replicateWithin).Result()
-	if err != nil {
-		err = dispatch.Unavailable(err) // no event is the cause
-	} else if int(n) < s.replicas {
-		err = fmt.Errorf("%d of %d replicas have answered within %s", n, s.replicas, replicateWithin)
-	}
-	s.lagging.Store(err != nil)
+	err := s.countReplicas(ctx, tx, replicateWithin)
+	s.caughtUp.Store(err == nil)
 	return err
+}
+
+// countReplicas returns an error unless enough replicas have the writes of a connection in time.
+func (s *Sink) countReplicas(ctx context.Context, tx *client.Tx, timeout time.Duration) error {
+	n, err := tx.Wait(ctx, s.replicas, timeout).Result()
+	if err != nil {
+		return dispatch.Unavailable(err) // no event is the cause
+	}
+	if int(n) < s.replicas {
+		return fmt.Errorf("%d of %d replicas have answered within %s", n, s.replicas, timeout)
+	}
+	return nil
 }
 
 // multi returns the client's error for each entry.
@@ -205,18 +212,31 @@ var ofServer = []string{
 	"CLUSTERDOWN", "MOVED", "CROSSSLOT", "max number of clients", "DB index", "AUTH", "unknown command",
 }
 
+// isOutage reports whether an error would hit any event.
+func isOutage(err error) bool {
+	return !answered(err) || slices.ContainsFunc(ofServer, func(prefix string) bool { return client.HasErrorPrefix(err, prefix) })
+}
+
+func forbiddenStream(name string, reason error) error {
+	return fmt.Errorf("the user may not write to the stream %s: %w", name, reason)
+}
+
+func notAStream(name string, reason error) error {
+	return fmt.Errorf("the key %s is no stream: rename it, or choose another name by the option stream: %w", name, reason)
+}
+
 // explain gives an error its scope.
 func (s *Sink) explain(stream string, err error) error {
 	begins := func(prefix string) bool { return client.HasErrorPrefix(err, prefix) }
 	explained := fmt.Errorf("add to %s: %w", s.name, sink.Broken(err))
 	switch {
 	case forbiddenKey(err):
-		return dispatch.Blocked(fmt.Errorf("add to %s: the user may not write to the stream %s: %w", s.name, stream, err))
+		return dispatch.Blocked(fmt.Errorf("add to %s: %w", s.name, forbiddenStream(stream, err)))
 	case begins("WRONGTYPE"):
-		return dispatch.Blocked(fmt.Errorf("add to %s: the key %s is no stream: rename it, or choose another name by the option stream: %w", s.name, stream, err))
+		return dispatch.Blocked(fmt.Errorf("add to %s: %w", s.name, notAStream(stream, err)))
 	case begins("ASK"), begins("TRYAGAIN"): // the stream moves to another node
 		return dispatch.Blocked(explained)
-	case !answered(err), slices.ContainsFunc(ofServer, begins):
+	case isOutage(err):
 		return dispatch.Unavailable(explained)
 	}
 	return explained

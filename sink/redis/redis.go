@@ -4,7 +4,6 @@ package redis
 import (
 	"context"
 	"errors"
-	"fmt"
 	"sync/atomic"
 	"time"
 
@@ -56,8 +55,9 @@ type Sink struct {
 	form     message.Form
 	name     string
 
-	watch   broker.Watch
-	lagging atomic.Bool // the last WAIT found too few replicas
+	watch     broker.Watch
+	unchecked broker.Unchecked
+	caughtUp  atomic.Bool // the last WAIT found enough replicas
 }
 
 func open(a *sink.Address, source string, configure func(*client.UniversalOptions)) (*Sink, error) {
@@ -83,39 +83,6 @@ func (s *Sink) Handle(ctx context.Context, e *event.Event) error { return s.watc
 // HandleBatch adds many events at once.
 func (s *Sink) HandleBatch(ctx context.Context, events []*event.Event) error {
 	return s.watch.Batch(ctx, events, s.add)
-}
-
-// Check reports whether Redis answers, takes the credentials, is a primary, and lets the user add
-// entries.
-func (s *Sink) Check(ctx context.Context) error {
-	err := broker.Within(ctx, func() error {
-		c, err := s.servers.take(ctx)
-		if err != nil {
-			return err
-		}
-		if err = c.Ping(ctx).Err(); err == nil && c.replica {
-			err = errors.New("the server is a replica: name the primary")
-		}
-		if err == nil {
-			err = s.checkAdd(ctx, c)
-		}
-		s.servers.release(c, err != nil)
-		return err
-	})
-	if err != nil {
-		return fmt.Errorf("connect to %s: %w", s.name, sink.Broken(err))
-	}
-	return nil
-}
-
-// checkAdd returns an error if the user may not run XADD. No entry can have the id 0-0, so nothing
-// is added.
-func (s *Sink) checkAdd(ctx context.Context, c *connection) error {
-	err := c.XAdd(ctx, &client.XAddArgs{Stream: s.stream.Pattern("_"), ID: "0-0", Values: []string{"data", ""}}).Err()
-	if client.HasErrorPrefix(err, "NOPERM") && !forbiddenKey(err) {
-		return err
-	}
-	return nil
 }
 
 // Quiet ends the client's own log, in the whole program. The errors say the same.

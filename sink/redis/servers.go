@@ -11,6 +11,7 @@ import (
 	"time"
 
 	client "github.com/redis/go-redis/v9"
+	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/sink"
 )
@@ -19,6 +20,7 @@ import (
 type servers struct {
 	options func() *client.UniversalOptions
 	sends   bool // the connections are a sink's
+	log     zerolog.Logger
 
 	// open ends with close. That interrupts the clients that are not current: one that is still
 	// connecting, and those that were replaced while they were in use.
@@ -29,14 +31,16 @@ type servers struct {
 	current  *connection // nil: the next call connects
 	failed   error       // of the last attempt to connect
 	failedAt time.Time
+	evicting string // the policy that the last connection found, if it can delete streams
 }
 
 // connection is a client with its pool.
 type connection struct {
 	client.UniversalClient
-	cluster *client.ClusterClient // the same client; nil: the server is in no cluster
-	replica bool
-	users   sync.WaitGroup
+	cluster  *client.ClusterClient // the same client; nil: the server is in no cluster
+	replica  bool
+	eviction eviction
+	users    sync.WaitGroup
 }
 
 func newServers(a *sink.Address, configure func(*client.UniversalOptions)) (*servers, error) {
@@ -45,7 +49,7 @@ func newServers(a *sink.Address, configure func(*client.UniversalOptions)) (*ser
 		return nil, errors.New("the path is the number of the database, such as /0")
 	}
 	common := client.UniversalOptions{
-		MasterName: a.Text("primary"), DB: database, ClientName: "outbox",
+		MasterName: a.Text("primary"), DB: database,
 		DialTimeout: answerWithin, ReadTimeout: answerWithin, WriteTimeout: answerWithin,
 		MaxRetries: -1, // the client would send again what has been carried out
 		PoolSize:   poolSize, DialerRetries: 1, DisableIdentity: true,
@@ -64,7 +68,8 @@ func newServers(a *sink.Address, configure func(*client.UniversalOptions)) (*ser
 	}
 	credentials, config, sentinelPassword := a.FreshCredentials(), a.FreshTLS("rediss"), a.FreshSecret("sentinel-password-file")
 	open, cancel := context.WithCancel(context.Background())
-	return &servers{sends: a.Group == "", open: open, cancel: cancel, options: func() *client.UniversalOptions {
+	log := a.Log.With().Stringer("address", a).Logger()
+	return &servers{sends: a.Group == "", log: log, open: open, cancel: cancel, options: func() *client.UniversalOptions {
 		opts := common
 		opts.Username, opts.Password = credentials()
 		opts.SentinelPassword = sentinelPassword()
@@ -74,8 +79,28 @@ func newServers(a *sink.Address, configure func(*client.UniversalOptions)) (*ser
 		if configure != nil {
 			configure(&opts)
 		}
+		nameConnections(&opts)
 		return &opts
 	}}, nil
+}
+
+// nameConnections names each connection where the server allows that. With the option ClientName,
+// the client would give up a connection whose server forbids the command CLIENT.
+func nameConnections(opts *client.UniversalOptions) {
+	if opts.ClientName != "" {
+		return
+	}
+	then := opts.OnConnect
+	opts.OnConnect = func(ctx context.Context, conn *client.Conn) error {
+		err := conn.ClientSetName(ctx, "outbox").Err()
+		switch {
+		case err != nil && !answered(err):
+			return err
+		case then != nil:
+			return then(ctx, conn)
+		}
+		return nil
+	}
 }
 
 // take returns the connection, which the caller must release.
@@ -94,9 +119,24 @@ func (s *servers) take(ctx context.Context) (*connection, error) {
 			s.failedAt = time.Now()
 			return nil, s.failed
 		}
+		s.warnOfEviction(ctx, s.current)
 	}
 	s.current.users.Add(1)
 	return s.current, nil
+}
+
+// warnOfEviction asks a new connection for its policy, and logs one that can delete streams. The
+// caller holds the lock.
+func (s *servers) warnOfEviction(ctx context.Context, c *connection) {
+	unwatch := s.interruptOnClose(c)
+	defer unwatch()
+	c.eviction = askEviction(ctx, c)
+	policy := c.eviction.policy
+	if policy != "" && policy != s.evicting {
+		s.log.Warn().Str("policy", policy).
+			Msg("streams_evictable: when its memory is full, Redis deletes whole streams with their unread events; set maxmemory-policy to noeviction")
+	}
+	s.evicting = policy
 }
 
 // release ends a use of a connection. After a failure the next call gets a new one: the address

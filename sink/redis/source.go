@@ -85,7 +85,7 @@ func (r *reader) findStreams(ctx context.Context) error {
 			continue
 		}
 		switch err := r.join(ctx, name); {
-		case forbiddenKey(err) && name != r.redis.stream.Pattern("*"): // the next look tries again
+		case client.HasErrorPrefix(err, "NOPERM") && name != r.redis.stream.Pattern("*"): // the next look tries again
 			if !r.forbidden.Lately(name, time.Now()) {
 				r.log.Warn().Str("stream", name).Err(err).Msg("stream_left_out: the user may not read it")
 			}
@@ -129,13 +129,25 @@ func (r *reader) scan(ctx context.Context) (names []string, err error) {
 	return names, err
 }
 
-// join creates the group, and takes over what it has given to consumers of other names.
+// join creates the group, and takes over what it has given to consumers of other names. If the
+// group is there, it does not matter why the server refuses to create it: the user may lack the
+// command, or the memory may be full.
 func (r *reader) join(ctx context.Context, stream string) error {
-	err := r.conn.XGroupCreateMkStream(ctx, stream, r.group, "0").Err()
-	if err != nil && !client.HasErrorPrefix(err, "BUSYGROUP") {
+	notCreated := r.conn.XGroupCreateMkStream(ctx, stream, r.group, "0").Err()
+	if notCreated != nil && !answered(notCreated) {
+		return notCreated
+	}
+	pending, err := r.conn.XPending(ctx, stream, r.group).Result()
+	if client.HasErrorPrefix(err, "NOGROUP") && notCreated != nil {
+		return fmt.Errorf("create the group %s of the stream %s: %w", r.group, stream, notCreated)
+	}
+	if err != nil {
 		return err
 	}
-	r.gaps.begin(stream, askCounts(ctx, r.conn, stream), err == nil)
+	r.gaps.begin(stream, askCounts(ctx, r.conn, stream), notCreated == nil)
+	if pending.Count == pending.Consumers[consumer] {
+		return nil
+	}
 	for start := "0-0"; ; {
 		_, next, err := r.conn.XAutoClaimJustID(ctx, &client.XAutoClaimArgs{Stream: stream, Group: r.group, Consumer: consumer, Start: start, Count: 1000}).Result()
 		if err != nil || next == "0-0" {
