@@ -7,6 +7,7 @@ import (
 	"time"
 
 	client "github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
 	"github.com/synadia-io/orbit.go/jetstreamext"
 )
 
@@ -65,17 +66,19 @@ func (s *Sink) batches() bool {
 	session.once.Do(func() {
 		ctx, cancel := context.WithTimeout(session.ctx, listWithin)
 		defer cancel()
-		pattern := s.filter
-		name, err := s.streamOf(ctx, pattern)
+		name, err := s.streamOf(ctx, s.filter)
 		if err != nil {
 			return
 		}
-		if stream, err := s.js.Stream(ctx, name); err == nil {
-			config := stream.CachedInfo().Config
-			session.batches = config.AllowBatchPublish && slices.ContainsFunc(config.Subjects, func(of string) bool { return covers(of, pattern) })
-		}
+		config, err := s.configOf(ctx, name)
+		session.batches = err == nil && config.AllowBatchPublish && takesAll(config, s.filter)
 	})
 	return session.batches
+}
+
+// takesAll reports whether a stream takes all subjects of a pattern.
+func takesAll(stream jetstream.StreamConfig, pattern string) bool {
+	return slices.ContainsFunc(stream.Subjects, func(subject string) bool { return covers(subject, pattern) })
 }
 
 // covers reports whether a subject of a stream includes all that a pattern does.

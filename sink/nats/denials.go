@@ -18,6 +18,7 @@ import (
 type denials struct {
 	mu       sync.Mutex
 	subjects map[string]denial
+	latest   denial
 	swept    time.Time
 	next     chan struct{} // closed at the next denial; nil: nobody waits
 }
@@ -45,7 +46,8 @@ func (d *denials) note(err error) string {
 		maps.DeleteFunc(d.subjects, func(_ string, old denial) bool { return old.at.Before(d.swept) })
 		d.swept = now
 	}
-	d.subjects[subject] = denial{err, now}
+	d.latest = denial{err, now}
+	d.subjects[subject] = d.latest
 	if d.next != nil {
 		close(d.next)
 		d.next = nil
@@ -53,12 +55,19 @@ func (d *denials) note(err error) string {
 	return subject
 }
 
+// anySubject stands for all subjects in [denials.since] and [denials.guard].
+const anySubject = ""
+
 // since returns the server's error if it has forbidden a subject since a time. Else it returns a
 // channel that says when to ask again.
 func (d *denials) since(sent time.Time, subject string) (<-chan struct{}, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if last := d.subjects[subject]; !last.at.Before(sent) {
+	last := d.subjects[subject]
+	if subject == anySubject {
+		last = d.latest
+	}
+	if !last.at.Before(sent) {
 		return nil, last.err
 	}
 	if d.next == nil {
@@ -69,9 +78,14 @@ func (d *denials) since(sent time.Time, subject string) (<-chan struct{}, error)
 
 // guard makes a request, and ends it if the server forbids its subject.
 func (d *denials) guard(ctx context.Context, subject string, request func(context.Context) error) error {
+	return d.guardSince(ctx, time.Now(), subject, request)
+}
+
+// guardSince is [denials.guard], and also heeds the denials since an earlier time.
+func (d *denials) guardSince(ctx context.Context, sent time.Time, subject string, request func(context.Context) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	sent, done := time.Now(), make(chan error, 1)
+	done := make(chan error, 1)
 	go func() { done <- request(ctx) }()
 	for {
 		next, err := d.since(sent, subject)

@@ -68,6 +68,13 @@ func withoutID(subject string) string {
 var ofServer = []jetstream.ErrorCode{10023, 10002, 10028, 10047}
 
 const (
-	headersTooLarge jetstream.ErrorCode = 10097
-	clusterAway     jetstream.ErrorCode = 10008
+	headersTooLarge     jetstream.ErrorCode = 10097
+	clusterAway         jetstream.ErrorCode = 10008
+	invalidJSON         jetstream.ErrorCode = 10025
+	invalidStreamConfig jetstream.ErrorCode = 10052
 )
+
+func hasCode(err error, code jetstream.ErrorCode) bool {
+	refused, ok := errors.AsType[*jetstream.APIError](err)
+	return ok && refused.ErrorCode == code
+}

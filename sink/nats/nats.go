@@ -73,9 +73,10 @@ type Sink struct {
 	careful atomic.Int64 // until when events may be repeats, in Unix nanoseconds; 0: there was none yet
 	session atomic.Pointer[session]
 
-	watch   broker.Watch
-	denials denials
-	lookups lookups
+	watch     broker.Watch
+	denials   denials
+	lookups   lookups
+	unchecked broker.Unchecked
 
 	sharing *sharing                            // nil for a source
 	dropped func(e *event.Event, stream string) // logs a duplicate
@@ -333,36 +334,6 @@ func (s *Sink) await(ctx context.Context, ack jetstream.PubAckFuture, sent time.
 		case <-next:
 		}
 	}
-}
-
-// Check reports whether the server answers, takes the credentials, and has a stream for the
-// subject. It creates the stream if the address says so.
-func (s *Sink) Check(ctx context.Context) error {
-	before := s.refused.Load() // the server can be back since
-	for !s.conn.IsConnected() {
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("connect to %s: %w", s.name, s.away())
-		case <-time.After(20 * time.Millisecond):
-			if s.refused.Load() >= before+int64(s.servers) {
-				return fmt.Errorf("connect to %s: %w", s.name, s.away())
-			}
-		}
-	}
-	_, err := s.streamOf(ctx, s.filter)
-	if err := s.whyDeaf(); err != nil {
-		return fmt.Errorf("connect to %s: %w", s.name, err)
-	}
-	switch {
-	case errors.Is(err, client.ErrPermissionViolation): // a user who may only publish
-		return nil
-	case errors.Is(err, jetstream.ErrStreamNotFound) && s.create:
-		err = s.createStream(ctx)
-	}
-	if errors.Is(err, jetstream.ErrJetStreamNotEnabled) {
-		return fmt.Errorf("connect to %s: the server keeps no streams: start it with JetStream (nats-server -js)", s.name)
-	}
-	return s.explain(client.NewMsg(s.filter), err)
 }
 
 // Close closes the connection. Deliveries that still wait for the server fail, as do later ones.

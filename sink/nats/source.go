@@ -41,6 +41,8 @@ type reader struct {
 	messages chan jetstream.Msg
 	session  *session
 
+	connectedAt time.Time
+
 	inStep    bool
 	next      uint64          // the message of the stream to read next
 	confirmed uint64          // the first message of the stream that can still be unconfirmed
@@ -68,48 +70,80 @@ func (r *reader) Connect(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, answerWithin)
 	defer cancel()
 	r.stop()
-	if err := r.server.Check(ctx); err != nil {
+	if _, err := r.server.findStream(ctx); err != nil {
 		return err
 	}
 	r.session = r.server.session.Load()
+	r.connectedAt = time.Now()
+	return r.guard(ctx, func(ctx context.Context) error {
+		if err := r.declareConsumer(ctx); err != nil {
+			return err
+		}
+		return r.startFeed()
+	})
+}
+
+func (r *reader) declareConsumer(ctx context.Context) (err error) {
 	subject := r.server.filter
 	var names []string
 	list := r.server.js.StreamNames(ctx, jetstream.WithStreamListSubject(subject))
 	for name := range list.Name() {
 		names = append(names, name)
 	}
-	err := list.Err()
-	if err == nil && len(names) != 1 {
-		return fmt.Errorf("%s: the streams %s have such subjects: choose those of one in the address", r.server.task, strings.Join(names, ", "))
+	if err := list.Err(); err != nil {
+		return err
 	}
-	if err == nil {
-		r.stream, err = r.server.js.Stream(ctx, names[0])
+	if len(names) != 1 {
+		return fmt.Errorf("the streams %s have such subjects: choose those of one in the address", strings.Join(names, ", "))
 	}
-	if err == nil {
-		r.consumer, err = r.stream.CreateOrUpdateConsumer(ctx, jetstream.ConsumerConfig{
-			Durable: r.group, FilterSubject: subject, AckPolicy: r.ackPolicy(), MaxAckPending: -1, // else those of a reader that is gone hold up the others
-			PriorityPolicy: jetstream.PriorityPolicyPinned, PriorityGroups: []string{replicas}, PinnedTTL: pinnedFor,
-		})
+	r.stream, err = r.server.js.Stream(ctx, names[0])
+	if err != nil {
+		return err
 	}
-	if err == nil {
-		messages := make(chan jetstream.Msg, 2*message.MaxBatch)
-		feeding, stop := context.WithCancel(r.session.ctx)
-		r.messages, r.stopFeed, r.inStep = messages, stop, false
-		r.feed, err = r.consumer.Consume(func(m jetstream.Msg) {
-			select {
-			case messages <- m:
-			case <-feeding.Done():
-			}
-		}, jetstream.PullMaxMessages(message.MaxBatch), jetstream.PullExpiry(pullFor), jetstream.PullPriorityGroup(replicas))
+	r.consumer, err = r.stream.CreateOrUpdateConsumer(ctx, jetstream.ConsumerConfig{
+		Durable: r.group, FilterSubject: subject, AckPolicy: r.ackPolicy(), MaxAckPending: -1, // else those of a reader that is gone hold up the others
+		PriorityPolicy: jetstream.PriorityPolicyPinned, PriorityGroups: []string{replicas}, PinnedTTL: pinnedFor,
+	})
+	return err
+}
+
+// startFeed begins to pull messages. A server before NATS 2.11 ignores the priority group, and
+// sends messages to all replicas. That is slower, and keeps the order too: see [reader].
+func (r *reader) startFeed() (err error) {
+	opts := []jetstream.PullConsumeOpt{jetstream.PullMaxMessages(message.MaxBatch), jetstream.PullExpiry(pullFor)}
+	if len(r.consumer.CachedInfo().Config.PriorityGroups) > 0 {
+		opts = append(opts, jetstream.PullPriorityGroup(replicas))
 	}
+	messages := make(chan jetstream.Msg, 2*message.MaxBatch)
+	feeding, stop := context.WithCancel(r.session.ctx)
+	r.messages = messages
+	r.stopFeed = stop
+	r.inStep = false
+	r.feed, err = r.consumer.Consume(func(m jetstream.Msg) {
+		select {
+		case messages <- m:
+		case <-feeding.Done():
+		}
+	}, opts...)
+	return err
+}
+
+// Next reads what the consumer has sent before, and then what it sends.
+func (r *reader) Next(ctx context.Context, b *message.Batch) error {
+	return r.guard(ctx, func(ctx context.Context) error { return r.read(ctx, b) })
+}
+
+// guard ends a step if the server has forbidden any subject since the reader connected, and names
+// that subject. The server does not answer such a request, so the reader would wait in silence.
+func (r *reader) guard(ctx context.Context, step func(context.Context) error) error {
+	err := r.server.denials.guardSince(ctx, r.connectedAt, anySubject, step)
 	if err != nil {
 		return fmt.Errorf("%s: %w", r.server.task, err)
 	}
 	return nil
 }
 
-// Next reads what the consumer has sent before, and then what it sends.
-func (r *reader) Next(ctx context.Context, b *message.Batch) error {
+func (r *reader) read(ctx context.Context, b *message.Batch) error {
 	r.confirmed, r.unacked = r.next, nil
 	idle := time.NewTimer(message.IdleWait)
 	defer idle.Stop()
@@ -136,14 +170,14 @@ func (r *reader) Next(ctx context.Context, b *message.Batch) error {
 			case <-ctx.Done():
 				return ctx.Err()
 			case <-r.session.ctx.Done():
-				return fmt.Errorf("%s: %w", r.server.task, r.server.away())
+				return r.server.away()
 			case <-r.feed.Closed():
-				return fmt.Errorf("%s: the consumer %s was deleted", r.server.task, r.group)
+				return fmt.Errorf("the consumer %s was deleted", r.group)
 			}
 		}
 		at, err := m.Metadata()
 		if err != nil {
-			return fmt.Errorf("%s: %w", r.server.task, err)
+			return err
 		}
 		seq, delivery := at.Sequence.Stream, at.Sequence.Consumer
 		if delivery > r.delivery+1 || seq >= r.next && delivery <= r.delivery {
@@ -168,7 +202,7 @@ func (r *reader) Next(ctx context.Context, b *message.Batch) error {
 func (r *reader) findPlace(ctx context.Context) error {
 	info, err := r.consumer.Info(ctx)
 	if err != nil {
-		return fmt.Errorf("%s: %w", r.server.task, err)
+		return err
 	}
 	r.next, r.sent, r.delivery, r.inStep = info.AckFloor.Stream+1, info.Delivered.Stream, info.Delivered.Consumer, true
 	r.confirmed = r.next
@@ -185,7 +219,7 @@ func (r *reader) readStream(ctx context.Context, b *message.Batch) error {
 			return nil
 		}
 		if err != nil {
-			return fmt.Errorf("%s: %w", r.server.task, err)
+			return err
 		}
 		r.next = m.Sequence + 1
 		r.add(b, m.Sequence, m.Subject, m.Header, m.Data)
@@ -235,10 +269,7 @@ func (r *reader) Confirm(ctx context.Context) error {
 			_ = m.Ack() // if the connection is lost, the last one fails too
 		}
 	}
-	if err := r.unacked[last].DoubleAck(ctx); err != nil {
-		return fmt.Errorf("%s: %w", r.server.task, err)
-	}
-	return nil
+	return r.guard(ctx, r.unacked[last].DoubleAck)
 }
 
 func (r *reader) stop() {

@@ -124,26 +124,27 @@ func (s *Sink) streamOf(ctx context.Context, subject string) (name string, err e
 	return name, err
 }
 
+// configOf returns the configuration of a stream.
+func (s *Sink) configOf(ctx context.Context, name string) (config jetstream.StreamConfig, err error) {
+	err = s.denials.guard(ctx, jetstream.DefaultAPIPrefix+"STREAM.INFO."+name, func(ctx context.Context) error {
+		stream, err := s.js.Stream(ctx, name)
+		if err == nil {
+			config = stream.CachedInfo().Config
+		}
+		return err
+	})
+	return config, err
+}
+
 // createStream makes the stream of ?create=true. A dry run only checks that the name is free.
 func (s *Sink) createStream(ctx context.Context) (err error) {
 	if s.dryRun {
-		err = s.denials.guard(ctx, jetstream.DefaultAPIPrefix+"STREAM.INFO."+ownStream, func(ctx context.Context) error {
-			_, err := s.js.Stream(ctx, ownStream)
-			return err
-		})
-		if err != nil {
+		if _, err := s.configOf(ctx, ownStream); err != nil {
 			return nil
 		}
 		err = jetstream.ErrStreamNameAlreadyInUse
 	} else {
-		err = s.denials.guard(ctx, jetstream.DefaultAPIPrefix+"STREAM.CREATE."+ownStream, func(ctx context.Context) error {
-			_, err := s.js.CreateStream(ctx, jetstream.StreamConfig{
-				Name: ownStream, Subjects: []string{s.filter}, Storage: jetstream.FileStorage,
-				Duplicates:        10 * time.Minute, // the second retry comes after six
-				AllowBatchPublish: true,
-			})
-			return err
-		})
+		err = s.denials.guard(ctx, jetstream.DefaultAPIPrefix+"STREAM.CREATE."+ownStream, s.requestStream)
 	}
 	switch {
 	case errors.Is(err, jetstream.ErrStreamNameAlreadyInUse):
@@ -152,4 +153,25 @@ func (s *Sink) createStream(ctx context.Context) (err error) {
 		return fmt.Errorf("create the stream %s for %s: %w", ownStream, s.filter, err)
 	}
 	return err
+}
+
+// requestStream asks for the stream of ?create=true. It drops the optional settings that the server
+// refuses.
+func (s *Sink) requestStream(ctx context.Context) error {
+	config := jetstream.StreamConfig{
+		Name: ownStream, Subjects: []string{s.filter}, Storage: jetstream.FileStorage,
+		Duplicates:        10 * time.Minute, // the second retry comes after six
+		AllowBatchPublish: true,
+	}
+	for {
+		_, err := s.js.CreateStream(ctx, config)
+		switch {
+		case hasCode(err, invalidJSON) && config.AllowBatchPublish: // NATS 2.12 refuses unknown fields
+			config.AllowBatchPublish = false
+		case hasCode(err, invalidStreamConfig) && config.Duplicates != 0: // a server can limit it
+			config.Duplicates = 0
+		default:
+			return err
+		}
+	}
 }
