@@ -5,15 +5,12 @@ package kafka
 import (
 	"context"
 	"errors"
-	"fmt"
-	"path"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/rs/zerolog"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
@@ -72,6 +69,8 @@ type Sink struct {
 	watch  broker.Watch
 	topics sync.Map // the [topic] of each name that works, until a record for it fails
 	quota  quota
+
+	unchecked broker.Unchecked
 }
 
 func open(a *sink.Address, source string, own []kgo.Opt) (*Sink, error) {
@@ -185,31 +184,6 @@ func size(r *kgo.Record) int {
 		n += len(h.Key) + len(h.Value) + 4
 	}
 	return n
-}
-
-// Check reports whether a broker answers and takes the credentials, and whether a topic is there
-// for some events. With a field in its name others can be missing.
-func (s *Sink) Check(ctx context.Context) error {
-	client := s.clients.shared.Load()
-	err := broker.Within(ctx, func() error { return client.Ping(ctx) }) // unlike other requests, it is not repeated
-	if err != nil {
-		return fmt.Errorf("connect to %s: %w", s.name, s.cause(err))
-	}
-	if s.create {
-		return nil
-	}
-	answer, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, client) // of all topics
-	if err != nil {
-		return fmt.Errorf("connect to %s: %w", s.name, s.cause(err))
-	}
-	pattern := s.topic.Pattern("*")
-	for _, topic := range answer.Topics {
-		if there, _ := path.Match(pattern, *topic.Topic); there {
-			return nil
-		}
-	}
-	return fmt.Errorf("%s: no topic is called %s: create one, for example by kafka-topics.sh --create --topic %s, or add ?create=true to the address",
-		s, pattern, s.topic.Pattern("order"))
 }
 
 // Close closes the connections. Deliveries that still wait for a broker fail, as do later ones.

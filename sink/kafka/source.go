@@ -63,7 +63,8 @@ func receive(a *sink.Address, own []kgo.Opt) (sink.Source, error) {
 func (r *reader) Connect(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, askWithin)
 	defer cancel()
-	return r.brokers.Check(ctx)
+	_, err := r.brokers.findTopics(ctx)
+	return err
 }
 
 // Next polls. The client says nothing of brokers that are away, so it asks if nothing comes.
