@@ -21,7 +21,7 @@ TEST     = go test -vet=off -parallel $(PARALLEL)
 REPORT   = bin/testreport -vet=off -parallel $(PARALLEL)
 
 .DEFAULT_GOAL := help
-.PHONY: help demo test test/race test/matrix test/peers test/tools test/install test/modules test/compat test/databases test/failover test/pooled test/faults test/deploy test/upgrade chaos stress bench bench/compare bench/table bench/report bench/costs bench/peers lint lint/ci fmt generate generate/check tidy build build/checks release
+.PHONY: help demo test test/race test/matrix test/peers test/tools test/install test/modules test/compat test/databases test/failover test/pooled test/faults test/brokers test/deploy test/upgrade chaos stress bench bench/compare bench/table bench/report bench/costs bench/peers lint lint/ci fmt generate generate/check tidy build build/checks release
 
 help: ## show this list
 	@awk 'BEGIN {FS = ":.*## "} /^[a-z\/]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -77,6 +77,9 @@ test/pooled: ## kill and freeze two replicas behind PgBouncer, with 20,000 event
 
 test/faults: ## let each broker fail for a minute, in several ways; about 5 minutes (FAULT=60s AT_ONCE=5)
 	go test -vet=off ./sink/brokertest -run TestOutages -skip '$(SKIP)' -count=1 $(if $(CI),,-v) -parallel $(AT_ONCE) -timeout 20m -args -faults $(FAULT)
+
+test/brokers: ## test the sinks and inboxes on the oldest and newest brokers, which it installs; about 10 minutes (SERVERS=redis-server=8.8.0)
+	tools/test-brokers.sh $(SERVERS)
 
 test/deploy: ## check the alerts, the dashboard and the manifests in deploy/, in a module of its own
 	cd deploy/check && GOWORK=off go test -count=1 -timeout 5m ./... # what it checks lies outside its module, where Go sees no change

@@ -40,10 +40,11 @@ type Broker struct {
 	// Empty: it takes everybody. RabbitMQ always wants "guest" instead.
 	Password string
 
-	secure  *tls.Config // of Kafka or NATS, from the next start on
-	kafka   *kfake.Cluster
-	nats    *server.Server
-	control func(t testing.TB, args ...string) // runs rabbitmqctl
+	secure   *tls.Config // of Kafka or NATS, from the next start on
+	settings string      // in the format of NATS, from its next start on
+	kafka    *kfake.Cluster
+	nats     *server.Server
+	control  func(t testing.TB, args ...string) // runs rabbitmqctl
 
 	server     string // host:port
 	advertised string // where a Kafka broker says that it is; empty: the same

@@ -3,6 +3,7 @@ package brokertest
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"strings"
@@ -86,14 +87,21 @@ type receiver struct {
 	log logBook
 	end func()
 
-	mu  sync.Mutex
-	ids map[string]bool
+	mu       sync.Mutex
+	ids      map[string]bool
+	arrived  []*cloudevent.Event // without repeats
+	refusing bool                // the store fails
 }
 
 func receive(t *testing.T, address string) *receiver {
 	t.Helper()
+	return receiveWith(t, address, schemes...)
+}
+
+func receiveWith(t *testing.T, address string, schemes ...sink.Scheme) *receiver {
+	t.Helper()
 	r := &receiver{ids: make(map[string]bool)}
-	source, err := openSource(address, zerolog.New(&r.log))
+	source, err := sink.ParseSource(address, sink.SourceOptions{Database: "test", Log: zerolog.New(&r.log), Schemes: schemes})
 	must(t, err)
 	ctx, stop := contextOf(t)
 	ended := make(chan error, 1)
@@ -101,7 +109,13 @@ func receive(t *testing.T, address string) *receiver {
 		ended <- source.Run(ctx, func(_ context.Context, events []*cloudevent.Event) error {
 			r.mu.Lock()
 			defer r.mu.Unlock()
+			if r.refusing {
+				return errors.New("the database is down")
+			}
 			for _, e := range events {
+				if !r.ids[e.ID] {
+					r.arrived = append(r.arrived, e)
+				}
 				r.ids[e.ID] = true
 			}
 			return nil
@@ -126,4 +140,27 @@ func (r *receiver) await(t *testing.T, want int) {
 		}
 		return nil
 	})
+}
+
+// refuse makes the store fail from now on.
+func (r *receiver) refuse() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.refusing = true
+}
+
+// checkOrder checks that the [numbered] events of each aggregate have arrived in their order.
+func (r *receiver) checkOrder(t *testing.T) {
+	t.Helper()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	last := make(map[string]int)
+	for _, e := range r.arrived {
+		var data struct{ N int }
+		must(t, json.Unmarshal(e.Data, &data))
+		if data.N <= last[e.Subject] {
+			t.Fatalf("event %d of %s came after %d", data.N, e.Subject, last[e.Subject])
+		}
+		last[e.Subject] = data.N
+	}
 }

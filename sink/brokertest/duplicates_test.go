@@ -50,7 +50,8 @@ func (n *natsStreams) must(err error) {
 }
 
 func (n *natsStreams) stream(name string, subjects ...string) jetstream.Stream {
-	stream, err := n.js.CreateOrUpdateStream(n.Context(), jetstream.StreamConfig{Name: name, Subjects: subjects, AllowBatchPublish: true})
+	batches := !strings.HasPrefix(n.js.Conn().ConnectedServerVersion(), "2.12.") // it refuses the field
+	stream, err := n.js.CreateOrUpdateStream(n.Context(), jetstream.StreamConfig{Name: name, Subjects: subjects, AllowBatchPublish: batches})
 	n.must(err)
 	return stream
 }

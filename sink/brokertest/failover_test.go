@@ -136,6 +136,13 @@ func TestOutagesRedisCluster(t *testing.T) {
 	awaitAnswer(t, next, "OK", "cluster", "replicate", redisClient(t, old).ClusterMyID(t.Context()).Val())
 	awaitAnswer(t, next, "master_link_status:up", "info", "replication")
 	awaitAnswer(t, old, "slave", "cluster", "nodes")
+	for _, b := range []*Broker{old, next} {
+		addRedisUsers(t, b, "+cluster|slots +command +wait +watch +unwatch")
+	}
+	awaitAnswer(t, old, "cluster_state:ok", "cluster", "info")
+	sender := "redis://sender:secret@" + old.server
+	wantNotReady(t, sender+"?replicas=2", "1 of 2 replicas")
+	open(t, sender+"?replicas=1")
 	underLoad(t, old.Address+"?replicas=1", func() { awaitAnswer(t, next, "OK", "cluster", "failover") })
 	awaitAnswer(t, next, "role:master", "info", "replication")
 	checkArrived(t, next.Read(t), underLoadEvents)

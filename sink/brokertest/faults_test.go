@@ -98,6 +98,9 @@ func TestFaults(t *testing.T) {
 	for name, start := range Brokers {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+			if name == "rabbitmq" {
+				start = func(testing.TB) *Broker { return startRabbitMQWithUsers(t) }
+			}
 			b := start(t)
 			t.Run("a wrong password", func(t *testing.T) { wrongPassword(t, name, b) })
 			t.Run("no place for one type", func(t *testing.T) { missingForOneType(t, name, b) })
@@ -109,6 +112,13 @@ func TestFaults(t *testing.T) {
 				t.Run("a full queue", func(t *testing.T) { fullQueue(t, b) })
 				t.Run("the catch-all queue", func(t *testing.T) { catchAllQueue(t, b) })
 				t.Run("keys and prefixes", func(t *testing.T) { keysAndPrefixes(t, b) })
+				t.Run("least privileges", func(t *testing.T) { rabbitMQPrivileges(t, b) })
+				t.Run("a forbidden copy", func(t *testing.T) { forbiddenCopy(t, b) })
+				t.Run("a copy with CC", func(t *testing.T) { copyWithCC(t, b) })
+				t.Run("forbidden lookups", func(t *testing.T) { forbiddenLookups(t, b) })
+				t.Run("quorum queues by default", func(t *testing.T) { quorumByDefault(t, b) })
+				t.Run("a shared queue", func(t *testing.T) { sharedQueue(t, b) })
+				t.Run("a dry run", func(t *testing.T) { rabbitMQDryRun(t, b) })
 			}
 			t.Run("renewed files", func(t *testing.T) { renewedFiles(t, name, b) })
 			proxy := b.Behind(t)

@@ -4,40 +4,86 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
 	"testing"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 	natsclient "github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/outbox/outbox/internal/testrig/installed"
 )
 
-func startNATS(t testing.TB) *Broker { return startNATSWith(t, func(*server.Options) {}) }
+// startNATS runs the server in this process, or else the program OUTBOX_TEST_NATS.
+func startNATS(t testing.TB) *Broker {
+	if program := os.Getenv("OUTBOX_TEST_NATS"); program != "" {
+		return startNATSBy(t, func(b *Broker, dir string) func() { return runNATSProgram(t, b, dir, program) })
+	}
+	return startNATSWith(t, func(*server.Options) {})
+}
 
+// startNATSWith always runs the server in this process.
 func startNATSWith(t testing.TB, configure func(*server.Options)) *Broker {
-	dir, port := t.TempDir(), freePort(t)
-	address := fmt.Sprintf("127.0.0.1:%d", port)
-	var s *server.Server
-	b := &Broker{server: address, Address: "nats://" + address + "/outbox.event.{aggregate_type}.{aggregate_id}?create=true"}
-	b.Start = func() {
-		var err error
-		opts := &server.Options{Host: "127.0.0.1", Port: port, JetStream: true, JetStreamMaxStore: 256 << 20, StoreDir: dir, NoSigs: true, NoLog: true}
-		if b.Password != "" {
-			opts.Username, opts.Password = "outbox", b.Password
-		}
-		opts.TLSConfig, opts.TLSTimeout, opts.AuthTimeout = b.secure, 60, 60
+	return startNATSBy(t, func(b *Broker, dir string) (stop func()) {
+		opts := &server.Options{NoSigs: true, NoLog: true}
+		must(t, opts.ProcessConfigFile(writeNATSConfig(t, b, dir)))
+		opts.TLSConfig = b.secure
+		opts.TLSTimeout = 60
+		opts.AuthTimeout = 60
 		configure(opts)
-		if s, err = server.NewServer(opts); err != nil {
-			t.Error(err)
-			return
-		}
+		s, err := server.NewServer(opts)
+		must(t, err)
 		b.nats = s
 		s.Start()
 		if !s.ReadyForConnections(time.Minute) {
 			t.Error("nats-server is not ready")
 		}
+		return func() {
+			s.Shutdown()
+			s.WaitForShutdown()
+		}
+	})
+}
+
+// runNATSProgram starts a server without TLS.
+func runNATSProgram(t testing.TB, b *Broker, dir, program string) (stop func()) {
+	cmd := exec.Command(installed.Program(t, program), "--config", writeNATSConfig(t, b, dir))
+	must(t, cmd.Start())
+	stop = func() {
+		_ = cmd.Process.Signal(os.Interrupt) // as the server in this process, it writes what it has
+		_ = cmd.Wait()
 	}
-	b.Stop = func() { s.Shutdown(); s.WaitForShutdown() }
+	for range 3000 {
+		conn, err := natsclient.Connect(b.server)
+		conn.Close()
+		if err == nil || errors.Is(err, natsclient.ErrAuthorization) {
+			return stop
+		}
+		time.Sleep(20 * time.Millisecond)
+	}
+	t.Error("nats-server is not ready")
+	return stop
+}
+
+func writeNATSConfig(t testing.TB, b *Broker, dir string) (file string) {
+	config := fmt.Sprintf("listen: %q\njetstream: {store_dir: %q, max_file_store: 256MB}\n%s\n", b.server, dir, b.settings)
+	if b.Password != "" {
+		config += fmt.Sprintf("authorization: {user: outbox, password: %q}\n", b.Password)
+	}
+	file = filepath.Join(dir, "conf")
+	must(t, os.WriteFile(file, []byte(config), 0o600))
+	return file
+}
+
+func startNATSBy(t testing.TB, run func(b *Broker, dir string) (stop func())) *Broker {
+	dir, address := t.TempDir(), fmt.Sprintf("127.0.0.1:%d", freePort(t))
+	b := &Broker{server: address, Address: "nats://" + address + "/outbox.event.{aggregate_type}.{aggregate_id}?create=true"}
+	var stop func()
+	b.Start = func() { stop = run(b, dir) }
+	b.Stop = func() { stop() }
 	manage := func(t testing.TB, do func(ctx context.Context, js jetstream.JetStream) error) {
 		t.Helper()
 		conn, err := natsclient.Connect("nats://"+address, natsclient.Timeout(time.Minute))

@@ -1,6 +1,7 @@
 package brokertest
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -20,6 +21,7 @@ import (
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/sink"
+	"github.com/outbox/outbox/sink/nats"
 )
 
 func jetStream(t *testing.T, address string) jetstream.JetStream {
@@ -175,7 +177,9 @@ func TestNATSForbiddenAnswers(t *testing.T) {
 	b.Allow(t, "order")
 	s, e := openUnchecked(t, "nats://app:pw@"+b.server), newEvent("order")
 	pgtest.Eventually(t, func() error {
-		if err := s.(sink.Checker).Check(t.Context()); !strings.Contains(fmt.Sprint(err), `Subscription to "_INBOX.`) {
+		briefly, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond) // no answer comes
+		defer cancel()
+		if err := s.(sink.Checker).Check(briefly); !strings.Contains(fmt.Sprint(err), `Subscription to "_INBOX.`) {
 			return fmt.Errorf("the check says: %v", err)
 		}
 		return nil
@@ -184,4 +188,44 @@ func TestNATSForbiddenAnswers(t *testing.T) {
 	options.Users[1].Permissions = nil
 	must(t, b.nats.ReloadOptions(options))
 	sendUntilTaken(t, s, e)
+}
+
+// NATS 2.12 does not know the field allow_batched. Here the field gets a name that no server knows.
+func TestNATSCreatesItsStreamWithoutOptionalSettings(t *testing.T) {
+	t.Parallel()
+	old := nats.SchemeWith(natsclient.SetCustomDialer(rewriter{strings.NewReplacer("allow_batched", "allow_unknown")}))
+	for limit, want := range map[time.Duration]time.Duration{0: 10 * time.Minute, time.Minute: time.Minute} {
+		b := startNATSWith(t, func(o *server.Options) { o.JetStreamLimits.Duplicates = limit })
+		s, _ := openWith(t, b.Address, old)
+		must(t, s.(sink.Checker).Check(t.Context()))
+		must(t, s.Handle(t.Context(), newEvent("order")))
+		stream, err := jetStream(t, b.server).Stream(t.Context(), "OUTBOX")
+		must(t, err)
+		if got := stream.CachedInfo().Config.Duplicates; got != want {
+			t.Errorf("with the limit %s, the duplicate window is %s, want %s", limit, got, want)
+		}
+	}
+}
+
+// A server before NATS 2.11 ignores priority groups. Here the request has none.
+func TestNATSInboxWithoutPriorityGroups(t *testing.T) {
+	t.Parallel()
+	var blanks []string
+	for _, field := range []string{`,"priority_policy":"pinned_client"`, `,"priority_timeout":6000000000`, `,"priority_groups":["replicas"]`} {
+		blanks = append(blanks, field, strings.Repeat(" ", len(field)))
+	}
+	old := nats.SchemeWith(natsclient.SetCustomDialer(rewriter{strings.NewReplacer(blanks...)}))
+	b := startNATS(t)
+	sendUntilTaken(t, open(t, b.Address), numbered(10, 1, "order")...)
+	before := receiveWith(t, b.Address+"&group=billing", old)
+	before.await(t, 10)
+	before.end()
+	consumer, err := jetStream(t, b.server).Consumer(t.Context(), "OUTBOX", "billing")
+	must(t, err)
+	if groups := consumer.CachedInfo().Config.PriorityGroups; len(groups) > 0 {
+		t.Errorf("the consumer has the priority groups %q", groups)
+	}
+	upgraded := receive(t, b.Address+"&group=billing")
+	sendUntilTaken(t, open(t, b.Address), newEvent("order"))
+	upgraded.await(t, 1)
 }

@@ -11,7 +11,12 @@ import (
 
 func amqpChannel(t *testing.T, b *Broker) *amqp.Channel {
 	t.Helper()
-	conn, err := amqp.Dial("amqp://guest:guest@" + b.server)
+	return amqpChannelIn(t, b, "")
+}
+
+func amqpChannelIn(t *testing.T, b *Broker, virtualHost string) *amqp.Channel {
+	t.Helper()
+	conn, err := amqp.Dial("amqp://guest:guest@" + b.server + "/" + virtualHost)
 	must(t, err)
 	t.Cleanup(func() { _ = conn.Close() })
 	channel, err := conn.Channel()

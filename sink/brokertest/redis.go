@@ -1,8 +1,10 @@
 package brokertest
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"os"
 	"os/exec"
 	"slices"
 	"syscall"
@@ -16,8 +18,9 @@ import (
 
 func startRedis(t testing.TB) *Broker { return startRedisWith(t) }
 
+// startRedisWith runs Debian's Redis, or the program OUTBOX_TEST_REDIS.
 func startRedisWith(t testing.TB, first ...string) *Broker {
-	program := installed.Program(t, "redis-server")
+	program := installed.Program(t, cmp.Or(os.Getenv("OUTBOX_TEST_REDIS"), "redis-server"))
 	dir, port := t.TempDir(), freePort(t)
 	server := fmt.Sprintf("127.0.0.1:%d", port)
 	client := redisclient.NewClient(&redisclient.Options{Addr: server, ReadTimeout: time.Minute})

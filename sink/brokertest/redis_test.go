@@ -1,6 +1,7 @@
 package brokertest
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -62,6 +63,16 @@ func TestRedisCluster(t *testing.T) {
 		t.Error("one node has all streams")
 	}
 	receive(t, fmt.Sprintf("redis://127.0.0.1:%d,%s", freePort(t), first.server)).await(t, 600)
+	for _, b := range nodes {
+		addRedisUsers(t, b, "+cluster|slots +command")
+	}
+	awaitAnswer(t, nodes[1], "OK", "config", "set", "maxmemory", "1gb", "maxmemory-policy", "allkeys-lru")
+	s, book := openWith(t, first.Address, redis.Scheme)
+	must(t, s.(sink.Checker).Check(t.Context()))
+	book.await(t, "streams_evictable")
+	must(t, cmp.Or(sendAll(t, open(t, "redis://sender:secret@"+first.server), numbered(4, 1, "a", "b", "c", "d")...)...))
+	receive(t, "redis://inbox:secret@"+first.server+"?group=billing").await(t, 604)
+	wantNotReady(t, "redis://sender:secret@"+first.server+"?replicas=1", "'watch' command")
 	wantError(t, openUnchecked(t, "redis://"+first.server+"/1").(sink.Checker).Check(t.Context()), "cluster")
 }
 
@@ -144,4 +155,83 @@ func TestRedisSourcePassesAForbiddenStream(t *testing.T) {
 	r.log.await(t, "stream_left_out")
 	awaitAnswer(t, b, "OK", "acl", "setuser", "app", "~outbox.event.secret")
 	r.await(t, 10)
+}
+
+// A connection has a name if the server has the command CLIENT, and works in any case.
+func TestRedisWithoutOptionalCommands(t *testing.T) {
+	t.Parallel()
+	b := startRedis(t)
+	open(t, b.Address)
+	awaitAnswer(t, b, "name=outbox", "client", "list")
+
+	var settings []string
+	for _, command := range []string{"CLIENT", "CONFIG", "INFO", "HELLO", "COMMAND", "TYPE", "XINFO", "XAUTOCLAIM"} {
+		settings = append(settings, "--rename-command", command, "")
+	}
+	b = startRedisWith(t, settings...)
+	sendAndReceive(t, b.Address, b.Address+"?group=billing&stream=outbox.event.order")
+}
+
+// A full server refuses XGROUP CREATE, also for a group that is there.
+func TestRedisInboxReadsAFullServer(t *testing.T) {
+	t.Parallel()
+	b := startRedis(t)
+	sendUntilTaken(t, open(t, b.Address), numbered(10, 1, "order")...)
+	awaitAnswer(t, b, "OK", "xgroup", "create", "outbox.event.order", "billing", "0")
+	b.Fill(t)
+	receive(t, b.Address+"?group=billing").await(t, 10)
+}
+
+func TestRedisInboxTakesOverFromAnotherConsumer(t *testing.T) {
+	t.Parallel()
+	b := startRedis(t)
+	sendUntilTaken(t, open(t, b.Address), numbered(10, 1, "order")...)
+	awaitAnswer(t, b, "OK", "xgroup", "create", "outbox.event.order", "billing", "0")
+	awaitAnswer(t, b, "ce_id", "xreadgroup", "group", "billing", "other", "count", 4, "streams", "outbox.event.order", ">")
+	addRedisUsers(t, b, "+xautoclaim")
+	r := receive(t, "redis://inbox:secret@"+b.server+"?group=billing")
+	r.await(t, 10)
+	r.checkOrder(t)
+}
+
+func TestRedisEviction(t *testing.T) {
+	t.Parallel()
+	b := startRedis(t)
+	for _, c := range []struct {
+		policy, limit, rules string
+		warnings             int
+	}{
+		{"allkeys-lru", "1gb", "-config", 1},
+		{"allkeys-lfu", "1gb", "-info", 1},
+		{"allkeys-lru", "1gb", "-config -info", 0},
+		{"allkeys-lru", "0", "", 0},
+		{"volatile-lru", "1gb", "", 0},
+		{"noeviction", "1gb", "", 0},
+	} {
+		operator := redisClient(t, b)
+		must(t, operator.ConfigSet(t.Context(), "maxmemory-policy", c.policy).Err())
+		must(t, operator.ConfigSet(t.Context(), "maxmemory", c.limit).Err())
+		must(t, operator.ACLSetUser(t.Context(), "app", strings.Fields("on >pw ~* +@all "+c.rules)...).Err())
+		address := "redis://app:pw@" + b.server + "?group=billing"
+		s, book := openWith(t, address, redis.Scheme)
+		must(t, s.Handle(t.Context(), newEvent("order")))
+		must(t, s.(sink.Checker).Check(t.Context()))
+		r := receive(t, address)
+		r.await(t, 1)
+		r.end()
+		awaitAnswer(t, b, "blocked_clients:0", "info", "clients")
+		if book.count("streams_evictable") != c.warnings || r.log.count("streams_evictable") != c.warnings {
+			t.Errorf("%+v: the sender has logged %v, and the inbox %v", c, book.lines, r.log.lines)
+		}
+	}
+}
+
+// Each run of `outbox run --once` has a new sink. It must not add an entry that it cannot confirm.
+func TestRedisAddsNothingWithoutReplicas(t *testing.T) {
+	t.Parallel()
+	b := startRedis(t)
+	wantError(t, openUnchecked(t, b.Address+"?replicas=1").Handle(t.Context(), newEvent("order")), "0 of 1 replicas")
+	if entries := b.Read(t); len(entries) > 0 {
+		t.Errorf("the stream has %v", entries)
+	}
 }

@@ -1,0 +1,182 @@
+package brokertest
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/sink"
+	"github.com/outbox/outbox/sink/rabbitmq"
+)
+
+// These tests are about the queue of a RabbitMQ inbox.
+
+var singleConsumer = amqp.Table{amqp.SingleActiveConsumerArg: true}
+
+// awaitQueue waits until a queue has the given numbers of ready messages and of consumers.
+func awaitQueue(t *testing.T, b *Broker, host, name string, messages, consumers int) {
+	t.Helper()
+	conn, err := amqp.Dial("amqp://guest:guest@" + b.server + "/" + host)
+	must(t, err)
+	defer conn.Close()
+	pgtest.Eventually(t, func() error {
+		channel, err := conn.Channel()
+		must(t, err)
+		defer channel.Close()
+		queue, err := channel.QueueDeclarePassive(name, true, false, false, false, nil)
+		if err == nil && (queue.Messages != messages || queue.Consumers != consumers) {
+			err = fmt.Errorf("the queue is %+v", queue)
+		}
+		return err
+	})
+}
+
+// consumeWithoutAck returns when the queue has one more consumer.
+func consumeWithoutAck(t *testing.T, b *Broker, host, queue string) (*amqp.Channel, <-chan amqp.Delivery) {
+	t.Helper()
+	channel := amqpChannelIn(t, b, host)
+	deliveries, err := channel.Consume(queue, "", false, false, false, false, nil)
+	must(t, err)
+	return channel, deliveries
+}
+
+// forbiddenCopy gives a message that is not an event to a user who may only read. The queue drops
+// each message at its first redelivery, so one reconnect would lose events.
+func forbiddenCopy(t *testing.T, b *Broker) {
+	operator := amqpChannelIn(t, b, "least")
+	declareBilling(t, operator, amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": 0})
+	s := open(t, "amqp://"+b.server+"/least?pipeline=true")
+	for _, queueIsThere := range []bool{false, true} {
+		if queueIsThere {
+			_, err := operator.QueueDeclare("billing.refused", true, false, false, false, nil)
+			must(t, err)
+		}
+		const events = 600 // more than a batch
+		must(t, publishConfirmed(operator, "outbox", "a.b", amqp.Publishing{Body: []byte("hello")}))
+		must(t, cmp.Or(sendAll(t, s, numbered(events, 7, "order")...)...))
+		r := receive(t, "amqp://reader:secret@"+b.server+"/least?group=billing&key=")
+		r.await(t, events)
+		r.log.await(t, "refused_not_copied")
+		r.end()
+		if r.log.count("broker_away") > 0 || !strings.Contains(fmt.Sprint(r.log.lines), "ACCESS_REFUSED") {
+			t.Errorf("the inbox has logged %v", r.log.lines)
+		}
+		awaitQueue(t, b, "least", "billing", 0, 0)
+	}
+}
+
+// copyWithCC sends a message that is not an event, and names the inbox's queue in its header CC.
+// The copy must not come back.
+func copyWithCC(t *testing.T, b *Broker) {
+	address := "amqp://" + b.server + "?exchange=&key=cc&group=cc"
+	r := receive(t, address)
+	awaitQueue(t, b, "", "cc", 0, 1)
+	must(t, publishConfirmed(amqpChannel(t, b), "", "nobody", amqp.Publishing{Headers: amqp.Table{"CC": []any{"cc"}}}))
+	r.log.await(t, "message_skipped")
+	for n := range 2 { // the second one is behind anything that has come back
+		sendUntilTaken(t, open(t, address), newEvent("order"))
+		r.await(t, n+1)
+	}
+	if n := r.log.count("message_skipped"); n != 1 {
+		t.Fatalf("the message has arrived %d times", n)
+	}
+	awaitQueue(t, b, "", "cc.refused", 1, 0)
+}
+
+// During an alarm the broker does not read from a connection that has published. The inbox must
+// still acknowledge, which is what ends the alarm.
+func TestOutagesRabbitMQCopyDuringAlarm(t *testing.T) {
+	slow(t)
+	b := startRabbitMQ(t)
+	s := open(t, b.Address+"&pipeline=true")
+	must(t, publishConfirmed(amqpChannel(t, b), "outbox", "a.b", amqp.Publishing{Body: []byte("hello")}))
+	const events = 1100 // more than the broker sends without an acknowledgement
+	must(t, cmp.Or(sendAll(t, s, numbered(events, 7, "order")...)...))
+	b.Fill(t)
+	r := receive(t, b.Address+"&group=outbox")
+	r.await(t, events)
+	if r.log.count("refused_not_copied") != 1 || r.log.count("broker_away") > 0 {
+		t.Errorf("the inbox has logged %v", r.log.lines)
+	}
+}
+
+// forbiddenLookups turns passive declarations into active ones. The broker then wants the
+// permission to configure, as RabbitMQ 4.2.6 and 4.3.0 do for passive ones.
+func forbiddenLookups(t *testing.T, b *Broker) {
+	declareBilling(t, amqpChannelIn(t, b, "least"), singleConsumer)
+	const passive, active = "\x03", "\x02" // the flags after the name; both say "durable"
+	dialer := rewriter{strings.NewReplacer("\x05topic"+passive, "\x05topic"+active, "\x07billing"+passive, "\x07billing"+active)}
+	strict := rabbitmq.SchemeWith(func(c *amqp.Config) { c.Dial = dialer.Dial })
+	s, _ := openWith(t, "amqp://sender:secret@"+b.server+"/least", strict)
+	must(t, s.(sink.Checker).Check(t.Context()))
+	wantUnchecked(t, s, "whether the exchange outbox exists")
+	must(t, s.Handle(t.Context(), newEvent("order")))
+	receiveWith(t, "amqp://reader:secret@"+b.server+"/least?group=billing&key=", strict).await(t, 1)
+}
+
+// quorumByDefault lets a sender and an inbox create their queues as quorum queues. Of two replicas
+// only one gets events, and the queue keeps a message that is delivered again and again.
+func quorumByDefault(t *testing.T, b *Broker) {
+	_, err := amqpChannelIn(t, b, "quorum").QueueDeclare("probe", true, false, false, false, amqp.Table{"x-delivery-limit": 1})
+	if refused, ok := errors.AsType[*amqp.Error](err); ok && refused.Code == amqp.PreconditionFailed {
+		t.Skip("this RabbitMQ has no default type of queues")
+	}
+	must(t, err)
+	for queue, options := range map[string]string{"outbox": "create=true", "billing": "create=exchange&exchange=own"} {
+		address := "amqp://" + b.server + "/quorum?pipeline=true&group=" + queue + "&" + options
+		s := open(t, address)
+		inbox := receive(t, address)
+		awaitQueue(t, b, "quorum", queue, 0, 1)
+		replica, _ := consumeWithoutAck(t, b, "quorum", queue)
+		must(t, cmp.Or(sendAll(t, s, numbered(50, 1, "order")...)...))
+		inbox.await(t, 50)
+		inbox.checkOrder(t)
+		must(t, replica.Close())
+		inbox.end()
+
+		must(t, s.Handle(t.Context(), newEvent("order")))
+		for range 22 { // RabbitMQ 4 allows 20 by default
+			awaitQueue(t, b, "quorum", queue, 1, 0)
+			crashing, deliveries := consumeWithoutAck(t, b, "quorum", queue)
+			<-deliveries
+			must(t, crashing.Close())
+		}
+	}
+}
+
+// sharedQueue starts two replicas on queues that are there already. All of them work, and the log
+// warns of those that give events to both.
+func sharedQueue(t *testing.T, b *Broker) {
+	operator := amqpChannelIn(t, b, "least")
+	address := "amqp://" + b.server + "/least?group=billing"
+	s := open(t, address)
+	for _, args := range []amqp.Table{
+		nil,
+		{"x-queue-type": "quorum", "x-dead-letter-exchange": "dead"},
+		{amqp.SingleActiveConsumerArg: false},
+		singleConsumer,
+	} {
+		declareBilling(t, operator, args)
+		first := receive(t, address)
+		must(t, s.Handle(t.Context(), newEvent("order")))
+		first.await(t, 1)
+		second := receive(t, address)
+		awaitQueue(t, b, "least", "billing", 0, 2)
+		shares := args[amqp.SingleActiveConsumerArg] != true
+		if shares {
+			second.log.await(t, "order_at_risk")
+		}
+		first.end()
+		must(t, s.Handle(t.Context(), newEvent("order")))
+		second.await(t, 1)
+		second.end()
+		if first.log.count("order_at_risk") > 0 || !shares && second.log.count("order_at_risk") > 0 {
+			t.Errorf("%v: the replicas have logged %v and %v", args, first.log.lines, second.log.lines)
+		}
+	}
+}
