@@ -2,9 +2,13 @@ package brokertest
 
 import (
 	"crypto/tls"
+	"errors"
+	"net"
 	"net/netip"
 	"strings"
+	"syscall"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/twmb/franz-go/pkg/kfake"
@@ -80,7 +84,23 @@ func freePort(t testing.TB) int {
 	if err != nil {
 		t.Fatal(err)
 	}
+	awaitClosed(address)
 	return int(netip.MustParseAddrPort(address).Port())
+}
+
+// awaitClosed waits until nothing listens at an address whose listener this process has closed. A
+// program that another test is starting has a copy of each socket between its fork and its exec.
+func awaitClosed(address string) {
+	for range 1000 {
+		conn, err := net.DialTimeout("tcp", address, time.Second)
+		if errors.Is(err, syscall.ECONNREFUSED) {
+			return
+		}
+		if err == nil {
+			_ = conn.Close()
+		}
+		time.Sleep(5 * time.Millisecond)
+	}
 }
 
 // Attribute returns a CloudEvents attribute, whatever prefix the broker's binding has.

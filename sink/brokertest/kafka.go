@@ -43,6 +43,7 @@ func startKafka(t testing.TB) *Broker {
 		return listener{l, b}, err
 	}
 	b.Start = func() {
+		awaitClosed(server)
 		opts := []kfake.Opt{kfake.ListenFn(listen), kfake.NumBrokers(1), kfake.Ports(port), kfake.DataDir(dir), kfake.AllowAutoTopicCreation(), kfake.DefaultNumPartitions(4)}
 		_ = os.Remove(filepath.Join(dir, "sasl.json")) // the password of the last start
 		if b.Password != "" {

@@ -82,7 +82,10 @@ func startNATSBy(t testing.TB, run func(b *Broker, dir string) (stop func())) *B
 	dir, address := t.TempDir(), fmt.Sprintf("127.0.0.1:%d", freePort(t))
 	b := &Broker{server: address, Address: "nats://" + address + "/outbox.event.{aggregate_type}.{aggregate_id}?create=true"}
 	var stop func()
-	b.Start = func() { stop = run(b, dir) }
+	b.Start = func() {
+		awaitClosed(address)
+		stop = run(b, dir)
+	}
 	b.Stop = func() { stop() }
 	manage := func(t testing.TB, do func(ctx context.Context, js jetstream.JetStream) error) {
 		t.Helper()
