@@ -37,9 +37,9 @@ func TestUnanswered(t *testing.T) {
 		surely bool   // the event is not the cause
 	}{
 		{name: "a refused connection", cfg: WebhookConfig{URL: closed().URL}, want: "connection refused", surely: true},
-		{name: "a refused connection to a proxy", cfg: WebhookConfig{URL: "http://example.com", Transport: throughProxy}, want: "connection refused; it was the proxy: check HTTP_PROXY and HTTPS_PROXY"},
-		{name: "an unknown certificate", cfg: WebhookConfig{URL: untrusted.URL}, want: "certificate signed by unknown authority"},
-		{name: "no TLS", cfg: WebhookConfig{URL: strings.Replace(serve(t, http.NotFound).URL, "http:", "https:", 1)}, want: "the receiver does not speak TLS: perhaps its address begins with http://"},
+		{name: "a refused connection to a proxy", cfg: WebhookConfig{URL: "http://example.com", Transport: throughProxy}, want: "connection refused; it was the proxy: check HTTP_PROXY and HTTPS_PROXY", surely: true},
+		{name: "an unknown certificate", cfg: WebhookConfig{URL: untrusted.URL}, want: "certificate signed by unknown authority", surely: true},
+		{name: "no TLS", cfg: WebhookConfig{URL: strings.Replace(serve(t, http.NotFound).URL, "http:", "https:", 1)}, want: "the receiver does not speak TLS: perhaps its address begins with http://", surely: true},
 		{name: "a closed connection", cfg: WebhookConfig{URL: rawServer(t, "")}, want: "the connection was closed"},
 		{name: "a header cut off", cfg: WebhookConfig{URL: rawServer(t, "HTTP/1.1 200 OK\r\nContent-")}, want: "malformed MIME header"},
 		{name: "something that is not HTTP", cfg: WebhookConfig{URL: rawServer(t, "SSH-2.0-OpenSSH_9.2\r\n")}, want: `malformed HTTP response "SSH-2.0-OpenSSH_9.2"`},

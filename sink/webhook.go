@@ -30,6 +30,9 @@ const (
 	DefaultWebhookConcurrency = 64
 )
 
+// DefaultWebhookConnectionAge is the default of [WebhookConfig].MaxConnectionAge.
+const DefaultWebhookConnectionAge = time.Minute
+
 // WebhookConfig says where and how [NewWebhook] delivers.
 type WebhookConfig struct {
 	// URL is the receiver's address, http or https. Required. A user and password in it are sent as
@@ -84,8 +87,14 @@ type WebhookConfig struct {
 	// Transport is set.
 	Concurrency int
 
+	// MaxConnectionAge is how long a connection gets new requests. A new connection looks the
+	// receiver's name up again, so the webhook follows a change in DNS. While requests fail, it opens
+	// new connections sooner. Defaults to a minute.
+	MaxConnectionAge time.Duration
+
 	// Transport sends the requests, for example with a client certificate. The default obeys
-	// HTTP_PROXY, HTTPS_PROXY and NO_PROXY.
+	// HTTP_PROXY, HTTPS_PROXY and NO_PROXY. To renew the connections of your own transport, the
+	// webhook calls its method CloseIdleConnections, which leaves busy connections open.
 	Transport http.RoundTripper
 
 	// Version is the program's version, sent as "User-Agent: outbox/<version>".
@@ -99,8 +108,9 @@ type WebhookConfig struct {
 // not followed. An error begins with the status and the receiver's own words, such as "422 amount
 // must be positive".
 //
-// 429 slows the subscriber down, and its Retry-After pauses all requests. With 408, 425 and 5xx,
-// Retry-After delays one event. The limit is 24 hours, and such attempts do not count.
+// 429 and 503 slow the subscriber down, and the Retry-After of 429 pauses all requests: see
+// [dispatch.Throttled]. With 408, 425 and 5xx, Retry-After delays one event. The limit is 24 hours.
+// Such attempts do not count, nor do those that get no connection, directly or through a proxy.
 type Webhook struct {
 	target      string         // URL without credentials
 	name        string         // URL without credentials and query
@@ -114,7 +124,7 @@ type Webhook struct {
 	keys        secretfile.Keys
 	permanent   []int
 	timeout     time.Duration
-	transport   http.RoundTripper
+	connections *connections
 	log         zerolog.Logger
 	toldOfGone  *atomic.Bool
 }
@@ -129,13 +139,15 @@ func NewWebhook(cfg WebhookConfig) (*Webhook, error) {
 	keys, secretsErr := secretfile.OpenKeys(cfg.Secrets, cfg.SecretFiles, cfg.Log)
 	permanent, permanentErr := permanentStatuses(cfg.Permanent)
 	var limitsErr error
-	if cfg.Timeout < 0 || cfg.Concurrency < 0 {
-		limitsErr = errors.New("timeout and concurrency must not be negative")
+	if cfg.Timeout < 0 || cfg.Concurrency < 0 || cfg.MaxConnectionAge < 0 {
+		limitsErr = errors.New("timeout, concurrency and connection age must not be negative")
 	}
 	if err := errors.Join(urlErr, headerErr, filesErr, authErr, cloudevent.CheckSource(cfg.Source), secretsErr, permanentErr, limitsErr); err != nil {
 		return nil, fmt.Errorf("webhook sink: %w", err)
 	}
 
+	concurrency := cmp.Or(cfg.Concurrency, DefaultWebhookConcurrency)
+	maxAge := cmp.Or(cfg.MaxConnectionAge, DefaultWebhookConnectionAge)
 	w := &Webhook{
 		name:        (&url.URL{Scheme: address.Scheme, Host: address.Host, Path: address.Path, RawPath: address.RawPath}).String(),
 		secrets:     redact.Of(address),
@@ -147,7 +159,7 @@ func NewWebhook(cfg WebhookConfig) (*Webhook, error) {
 		keys:        keys,
 		permanent:   permanent,
 		timeout:     cmp.Or(cfg.Timeout, DefaultWebhookTimeout),
-		transport:   cfg.Transport,
+		connections: newConnections(cfg.Transport, concurrency, maxAge),
 		log:         cfg.Log,
 		toldOfGone:  new(atomic.Bool),
 		header:      header,
@@ -161,37 +173,30 @@ func NewWebhook(cfg WebhookConfig) (*Webhook, error) {
 	// Not sent, because it has no value. It allows net/http to repeat a request if the receiver has
 	// just closed the idle connection.
 	header["Idempotency-Key"] = nil
-	if w.transport == nil {
-		w.transport = newTransport(cmp.Or(cfg.Concurrency, DefaultWebhookConcurrency))
-	}
 	// Without credentials no error of a lower layer can quote them.
 	address.User = nil
 	w.target = address.String()
 	return w, nil
 }
 
-// newTransport keeps a connection open for each concurrent handler. http.DefaultTransport keeps
-// two.
-func newTransport(concurrency int) *http.Transport {
-	return &http.Transport{
-		Proxy:                  http.ProxyFromEnvironment,
-		OnProxyConnectResponse: proxyRefusal,
-		DialContext:            (&net.Dialer{Timeout: 10 * time.Second, KeepAlive: 15 * time.Second}).DialContext,
-		TLSHandshakeTimeout:    10 * time.Second,
-		ForceAttemptHTTP2:      true,
-		MaxIdleConnsPerHost:    concurrency,
-		IdleConnTimeout:        90 * time.Second,
-		MaxResponseHeaderBytes: 64 << 10,
-		// All requests share one HTTP/2 connection; without pings a silent one fails them all until
-		// the operating system gives it up.
-		HTTP2: &http.HTTP2Config{SendPingTimeout: 15 * time.Second, PingTimeout: 5 * time.Second},
-	}
-}
-
 // Handle posts e and judges the answer. If ctx ends first, it returns the context's error, wrapped.
 func (w *Webhook) Handle(ctx context.Context, e *event.Event) error {
+	pool := w.connections.acquire()
+	failed := true // if a transport panics
+	defer func() { w.connections.release(pool, failed) }()
+	err := w.post(ctx, pool, e)
+	scope := dispatch.ScopeEvent
+	if err != nil {
+		scope = dispatch.ScopeOf(err)
+	}
+	failed = scope == dispatch.ScopeReceiver || scope == dispatch.ScopeDestination
+	return err
+}
+
+func (w *Webhook) post(ctx context.Context, transport http.RoundTripper, e *event.Event) error {
 	reqCtx, cancel := context.WithTimeout(ctx, w.timeout)
 	defer cancel()
+	reqCtx, connecting := traceConnecting(reqCtx)
 
 	req, err := w.request(reqCtx, e)
 	if err != nil {
@@ -205,20 +210,25 @@ func (w *Webhook) Handle(ctx context.Context, e *event.Event) error {
 		return w.secrets.With(sent...)
 	}
 	// Not through an http.Client: it would follow redirects and put the address into its errors.
-	resp, err := w.transport.RoundTrip(req)
-	switch {
-	case err == nil:
+	resp, err := transport.RoundTrip(req)
+	if err == nil {
 		return w.judge(readAnswer(resp, cancel, secrets), time.Now())
+	}
+	blame := dispatch.PerhapsUnavailable
+	network, isNetwork := errors.AsType[*net.OpError](err)
+	if connecting.Load() || isNetwork && network.Op == "dial" { // a transport need not be traceable
+		blame = dispatch.Unavailable
+	}
+	switch {
+	case ctx.Err() != nil && connecting.Load():
+		return blame(fmt.Errorf("no connection: %w", ctx.Err()))
 	case ctx.Err() != nil:
 		return fmt.Errorf("no answer: %w", ctx.Err())
 	case reqCtx.Err() != nil:
-		return dispatch.PerhapsUnavailable(fmt.Errorf("no answer within %s", w.timeout))
+		return blame(fmt.Errorf("no answer within %s", w.timeout))
+	default:
+		return blame(secrets().HideError(unanswered(err)))
 	}
-	cause := secrets().HideError(unanswered(err))
-	if network, ok := errors.AsType[*net.OpError](err); ok && network.Op == "dial" { // it got nothing of the event
-		return dispatch.Unavailable(cause)
-	}
-	return dispatch.PerhapsUnavailable(cause)
 }
 
 // attributes are the headers of the binary mode.
@@ -258,11 +268,7 @@ func (w *Webhook) request(ctx context.Context, e *event.Event) (*http.Request, e
 }
 
 // CloseIdleConnections closes connections that no request is using.
-func (w *Webhook) CloseIdleConnections() {
-	if t, ok := w.transport.(interface{ CloseIdleConnections() }); ok {
-		t.CloseIdleConnections()
-	}
-}
+func (w *Webhook) CloseIdleConnections() { w.connections.closeIdle() }
 
 // String returns the address without credentials and query. Replicas compare it. The path can be a
 // secret, so use [Webhook.Redacted] for a log.
