@@ -19,8 +19,9 @@ type Drained struct {
 	// Failed counts the events that have failed in this call: they wait for a retry, or are dead
 	// letters. Scheduled events that the outbox has refused count too.
 	Failed int
-	// NextDue is when the next retry or scheduled event is due, by this machine's clock. It is now
-	// if a receiver is away, and zero if no event waits for a time.
+	// NextDue is when the next retry or scheduled event is due, by this machine's clock. For a
+	// receiver that is away it is the end of the pause that the receiver has asked for, or else now.
+	// It is zero if no event waits for a time.
 	NextDue time.Time
 	// Waiting names the subscribers that are paused, or whose receiver is away. They keep their
 	// events for a later call.
@@ -32,8 +33,9 @@ type Drained struct {
 //
 // Drain ends when every event that was committed before the call is delivered, has failed, or is
 // blocked. It also takes events that come meanwhile, until a fetch is empty. It never waits for a
-// retry, an open transaction or a paused subscriber. It probes a receiver that is away for one
-// second, and sits out the short pauses of one that throttles. It does not archive.
+// delay of the retry policy, an open transaction or a paused subscriber. It probes a receiver that
+// is away for one second, sits out the short pauses of one that throttles, and repeats a first
+// failure that the receiver may have caused. It does not archive.
 //
 // Drain works alone, as with [Config.Single], or returns [ErrBusy]. Failed events are no error. If
 // ctx ends or the database fails, Drain stops as [Worker.Run] does, and returns the cause with the

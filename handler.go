@@ -91,7 +91,8 @@ func Unavailable(err error) error { return dispatch.Unavailable(err) }
 func Blocked(err error) error { return dispatch.Blocked(err) }
 
 // Throttled says that the receiver wants fewer calls. The subscriber slows down, and this attempt
-// does not count. If pause is positive, the subscriber starts no call for that long.
+// does not count. If pause is positive, the subscriber starts no call for that long. If only one
+// tenant is refused, only its aggregates wait: see [dispatch.Throttled].
 func Throttled(pause time.Duration, err error) error { return dispatch.Throttled(pause, err) }
 
 // RetryAfter sets the time until the next attempt, in place of [Config.Retry]. This attempt does

@@ -29,6 +29,9 @@ type Config struct {
 	Timeout time.Duration
 	// Called is told of each handler call that has ended, on the call's goroutine. nil: nobody is.
 	Called func(Call)
+	// CallerReports leaves the log line of a failed attempt to the caller, who may still decide that
+	// the attempt does not count, and then calls [Dispatcher.Report].
+	CallerReports bool
 	// HandledElsewhere reports whether another group handles received events of a type. They are
 	// then no dead letters of this group. Optional.
 	HandledElsewhere func(eventType string) bool
@@ -47,6 +50,7 @@ type Dispatcher struct {
 	timeout     time.Duration
 	called      func(Call)        // [Config.Called]
 	elsewhere   func(string) bool // [Config.HandledElsewhere]
+	reports     bool              // the opposite of [Config.CallerReports]
 	log         zerolog.Logger
 	calls       sync.Pool // of *call
 	twice       twiceEncoded
@@ -68,6 +72,7 @@ func New(cfg Config) (*Dispatcher, error) {
 		return nil, fmt.Errorf("dispatch config: %w", errors.Join(errs...))
 	}
 	d := &Dispatcher{retry: cfg.Retry, maxAttempts: cfg.MaxAttempts, timeout: cfg.Timeout, called: cfg.Called, elsewhere: cfg.HandledElsewhere, log: cfg.Log}
+	d.reports = !cfg.CallerReports
 	if d.retry == nil {
 		d.retry = DefaultRetry()
 	}

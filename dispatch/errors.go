@@ -56,15 +56,24 @@ func Unavailable(err error) error {
 }
 
 // PerhapsUnavailable is [Unavailable] for an error that one event can cause too, such as a timeout.
-// The attempt counts. After ten such errors in a row, in three aggregates, the receiver is the
-// cause: events wait for it, and no more attempts count. While ten aggregates are ready, an event's
-// first such failure does not count either. An error of a network connection
-// (*net.OpError) is treated like this without a mark.
+// The event's first such failure does not count, and the event is tried again within a second. Later
+// failures count, unless the receiver is down: events of three aggregates have failed, and none has
+// passed since. An error of a network connection (*net.OpError) is treated like this without a mark.
 func PerhapsUnavailable(err error) error {
 	if err == nil {
 		return nil
 	}
 	return &scopedError{err: err, scope: ScopeReceiver}
+}
+
+// Overloaded says that the receiver takes nothing at the moment, as with the HTTP status 503. The
+// attempt does not count. Among successes the error slows the subscriber, like [Throttled] without a
+// pause. After ten in a row all events wait for the receiver. Overloaded(nil) is nil.
+func Overloaded(err error) error {
+	if err == nil {
+		return nil
+	}
+	return &scopedError{err: err, scope: ScopeReceiver, overloaded: true}
 }
 
 // blockedPause is the time between two attempts with an event whose destination is blocked.
@@ -93,7 +102,10 @@ func PerhapsBlocked(err error) error {
 
 // Throttled says that the receiver wants fewer calls, as with the HTTP status 429. The subscriber
 // slows down to the rate that the receiver takes, and the attempt does not count. If pause is
-// positive, the subscriber starts no call for that long. Throttled(pause, nil) is nil.
+// positive, the subscriber starts no call for that long.
+//
+// If an event is refused again while others pass, the limit is taken for that of one tenant. Then
+// only the event's aggregate waits, with a growing delay. Throttled(pause, nil) is nil.
 func Throttled(pause time.Duration, err error) error {
 	if err == nil {
 		return nil
@@ -123,7 +135,7 @@ const (
 	ScopeEvent       Scope = iota // this event: a plain error, [Permanent], [RetryAfter]
 	ScopeDestination              // the events for one topic or queue: [Blocked], [PerhapsBlocked]
 	ScopeRate                     // the calls beyond some rate: [Throttled]
-	ScopeReceiver                 // all events: [Unavailable], [PerhapsUnavailable]
+	ScopeReceiver                 // all events: [Unavailable], [PerhapsUnavailable], [Overloaded]
 )
 
 // ScopeOf returns the scope of a handler's error. The outermost mark decides, and [Permanent]
@@ -131,23 +143,24 @@ const (
 func ScopeOf(err error) Scope { return failure(err).scope }
 
 type scopedError struct {
-	err   error
-	scope Scope
-	sure  bool // the event cannot be the cause
+	err        error
+	scope      Scope
+	sure       bool // the event cannot be the cause
+	overloaded bool // fewer calls may help
 }
 
 func (e *scopedError) Error() string { return e.err.Error() }
 func (e *scopedError) Unwrap() error { return e.err }
 
-// markedScope returns the scope of an error that is not permanent.
-func markedScope(err error) (scope Scope, sure bool) {
+// scopeMark returns the mark of an error that is not permanent.
+func scopeMark(err error) scopedError {
 	if e, ok := errors.AsType[*scopedError](err); ok {
-		return e.scope, e.sure
+		return *e
 	}
 	if _, network := errors.AsType[*net.OpError](err); network {
-		return ScopeReceiver, false
+		return scopedError{scope: ScopeReceiver}
 	}
-	return ScopeEvent, false
+	return scopedError{scope: ScopeEvent}
 }
 
 type permanentError struct {

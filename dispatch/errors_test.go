@@ -27,6 +27,7 @@ func TestScopesOfFailure(t *testing.T) {
 		"blocked for long":    {dispatch.RetryAfter(time.Hour, dispatch.Blocked(no)), dispatch.ScopeDestination, time.Hour, 0},
 		"perhaps blocked":     {dispatch.PerhapsBlocked(no), dispatch.ScopeDestination, 0, 0},
 		"outermost mark":      {dispatch.Blocked(dispatch.Unavailable(no)), dispatch.ScopeDestination, 5 * time.Second, 0},
+		"overloaded":          {dispatch.Overloaded(no), dispatch.ScopeReceiver, time.Second, 0},
 		"throttled":           {dispatch.Throttled(-1, no), dispatch.ScopeRate, time.Second, 0},
 		"throttled for long":  {dispatch.Throttled(time.Hour, no), dispatch.ScopeRate, time.Hour, time.Hour},
 		"away":                {dispatch.Unavailable(no), dispatch.ScopeReceiver, time.Second, 0},
@@ -44,7 +45,7 @@ func TestScopesOfFailure(t *testing.T) {
 			t.Errorf("%s: %+v", name, o)
 		}
 	}
-	if err := errors.Join(dispatch.Blocked(nil), dispatch.Throttled(time.Second, nil)); err != nil {
+	if err := errors.Join(dispatch.Blocked(nil), dispatch.Overloaded(nil), dispatch.Throttled(time.Second, nil)); err != nil {
 		t.Errorf("a mark made an error of nil: %v", err)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -198,4 +199,71 @@ func TestDrainSitsOutShortPauses(t *testing.T) {
 		t.Errorf("%+v, want the retry's time", got)
 	}
 	holdsNow(t, db, "SELECT max(retry_count) = 0 FROM events.outbox")
+}
+
+// Under cron, each run finds the outage anew.
+func TestDrainsUseNoAttemptsInAnOutage(t *testing.T) {
+	t.Parallel()
+	failure := errors.New("bad gateway")
+	for name, tt := range map[string]struct {
+		err    error
+		events int
+	}{
+		"502, many events": {dispatch.PerhapsUnavailable(failure), 20},
+		"502, few events":  {dispatch.PerhapsUnavailable(failure), 3},
+		"404":              {dispatch.PerhapsBlocked(failure), 20},
+		"503, one event":   {dispatch.Overloaded(failure), 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			db := pgtest.Database(t)
+			publishApart(t, db, tt.events, "Paid")
+			var answer atomic.Pointer[error]
+			answer.Store(&tt.err)
+			cfg := outbox.Config{Pool: db.Pool, Retry: outbox.Ladder(200 * time.Millisecond)}
+			w := newDrainer(t, cfg, map[string]outbox.HandlerFunc{"test": func(context.Context, *outbox.Event) error { return *answer.Load() }})
+			for range 2 {
+				drain(t, w)
+				db.Exec(t, "UPDATE events.outbox SET next_retry_at = now() WHERE next_retry_at IS NOT NULL")
+			}
+			holdsNow(t, db, "SELECT max(retry_count) = 0 FROM events.outbox")
+			answer.Store(new(error))
+			drains(t, w, tt.events, 0)
+		})
+	}
+}
+
+func TestDrainCountsTheAttemptsOfBadEvents(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	publishApart(t, db, 20, "Paid")
+	w := newDrainer(t, outbox.Config{Pool: db.Pool}, map[string]outbox.HandlerFunc{"test": func(_ context.Context, e *outbox.Event) error {
+		if e.ID <= 5 {
+			return dispatch.PerhapsUnavailable(errors.New("bad gateway"))
+		}
+		return nil
+	}})
+	drains(t, w, 15, 5)
+	holdsNow(t, db, "SELECT sum(retry_count) = 5 FROM events.outbox")
+}
+
+func TestDrainReportsTheReceiversPause(t *testing.T) {
+	t.Parallel()
+	failure := errors.New("come back in an hour")
+	for name, err := range map[string]error{
+		"429": outbox.Throttled(time.Hour, failure),
+		"503": outbox.RetryAfter(time.Hour, dispatch.Overloaded(failure)),
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			db := pgtest.Database(t)
+			publishApart(t, db, 300, "Paid")
+			w := newDrainer(t, outbox.Config{Pool: db.Pool}, map[string]outbox.HandlerFunc{"test": func(context.Context, *outbox.Event) error { return err }})
+			began := time.Now()
+			got := drain(t, w)
+			if got.NextDue.Before(began.Add(time.Hour)) || len(got.Waiting) != 1 {
+				t.Errorf("%+v", got)
+			}
+		})
+	}
 }

@@ -109,9 +109,9 @@ func TestReceiverSetUpWrong(t *testing.T) {
 		"another clock":  {func(r *receiver) { r.clock = 10 * time.Minute }, "about 10 min behind"},
 		"no such route":  {func(r *receiver) { r.instead = http.NotFound }, "404 page not found; check the path"},
 		"a redirect":     {func(r *receiver) { r.instead = http.RedirectHandler("/v2", http.StatusPermanentRedirect).ServeHTTP }, "; redirects are not followed"},
-		"a proxy in between": {func(r *receiver) {
-			r.instead = func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusProxyAuthRequired) }
-		}, "407 "},
+		"another method": {func(r *receiver) {
+			r.instead = func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusMethodNotAllowed) }
+		}, "405 "},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -174,7 +174,7 @@ func TestRetryEverythingNow(t *testing.T) {
 	db := pgtest.Database(t)
 	cfg := outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(never)}
 	startWorker(t, cfg, func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "webhook", webhook) })
-	const events = 5 // few enough to be failures of events, and not of the receiver
+	const events = 2 // few enough to be failures of events, and not of the receiver
 	for range events {
 		publish1(t, db.Pool, newMessage("Placed"))
 	}

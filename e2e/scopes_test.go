@@ -100,6 +100,10 @@ func TestRefusedEventsKeepNoOthersOut(t *testing.T) {
 					return http.StatusOK
 				}))
 				reaches(t, &good, 10)
+				if status == http.StatusServiceUnavailable {
+					holdsNow(t, db, "SELECT count(*) = 0 FROM events.outbox WHERE "+usedAttempts)
+					return
+				}
 				eventually(t, db.Pool, refused, usedAttempts)
 			})
 		})
@@ -117,7 +121,7 @@ func TestOutagesLeaveTheLadderAlone(t *testing.T) {
 				return http.StatusInternalServerError
 			}
 			if down.Load() {
-				return http.StatusServiceUnavailable
+				return http.StatusBadGateway
 			}
 			good.Add(1)
 			return http.StatusOK
@@ -125,7 +129,7 @@ func TestOutagesLeaveTheLadderAlone(t *testing.T) {
 		publishApart(t, db, 1, "Bad")
 		eventually(t, db.Pool, 1, usedAttempts)
 		down.Store(true)
-		publishApart(t, db, 1, "Paid") // its attempt counts, since nothing shows the outage yet
+		publishApart(t, db, 1, "Paid") // its second failure counts, since nothing shows the outage yet
 		eventually(t, db.Pool, 2, usedAttempts)
 		publishApart(t, db, 29, "Paid")
 		r.untilAway(t)

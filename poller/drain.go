@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/poller/internal/flow"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
@@ -26,7 +27,7 @@ var errDrained = errors.New("drained")
 type Drained struct {
 	Delivered int
 	Failed    int       // they wait for a retry, or are dead letters
-	NextDue   time.Time // of a retry; now if a receiver is away; zero: none waits
+	NextDue   time.Time // of a retry, or the end of a receiver's pause; now if one is away; zero: none waits
 	Waiting   []string  // the subscribers that are paused or away
 }
 
@@ -58,7 +59,8 @@ type drain struct {
 	mu       sync.Mutex
 	checking *owner // whose last round has begun, with no outcome since
 	retries  map[delivery]drainRetry
-	result   Drained // without the retries
+	pauses   map[int]time.Time // subscribers → until when their receivers have asked to be left alone
+	result   Drained           // without the retries
 }
 
 // drainRetry is a failure during a drain.
@@ -75,7 +77,7 @@ type delivery struct {
 }
 
 func newDrain(refill func(context.Context) error) *drain {
-	return &drain{refill: refill, retries: make(map[delivery]drainRetry)}
+	return &drain{refill: refill, retries: make(map[delivery]drainRetry), pauses: make(map[int]time.Time)}
 }
 
 // count takes in committed outcomes. d may be nil.
@@ -92,12 +94,12 @@ func (d *drain) count(list []queue.Settlement) {
 		delete(d.retries, key)
 		switch {
 		case s.Result.Kind == dispatch.Retry:
-			// A pause holds for the whole subscriber, so the event loses no time by a further try.
 			// Each try after the second needs a delivery, so that the drain ends.
-			pauses := s.Result.Scope == dispatch.ScopeRate && s.Result.Pause > 0
+			progress := !failedBefore || last.delivered < d.result.Delivered
 			d.retries[key] = drainRetry{
-				due: earliest(s.DueAt, time.Now().Add(s.Result.Delay)), delivered: d.result.Delivered,
-				again: pauses && (!failedBefore || last.delivered < d.result.Delivered),
+				due:       earliest(s.DueAt, time.Now().Add(s.Result.Delay)),
+				delivered: d.result.Delivered,
+				again:     flow.RetrySoon(s.Result) && progress,
 			}
 		case s.Result.Kind == dispatch.Dead || s.Orphaned:
 			d.result.Failed++
@@ -169,7 +171,13 @@ func (d *drain) complete(o *owner, now time.Time) bool {
 	for _, r := range o.readers {
 		due := r.retries.Next
 		if r.halted() {
-			d.result.Waiting, due = append(d.result.Waiting, o.cfg.Subscribers[r.index]), now
+			d.result.Waiting = append(d.result.Waiting, o.cfg.Subscribers[r.index])
+			due = now
+		}
+		until := r.lanes.Receiver().Until
+		if until.After(now) {
+			d.pauses[r.index] = until
+			due = until
 		}
 		if !r.paused {
 			d.result.NextDue = earliest(d.result.NextDue, due)
@@ -214,8 +222,11 @@ func (d *drain) checkMarks(failure string, now time.Time) error {
 // outcome returns the result, after the run.
 func (d *drain) outcome() Drained {
 	result := d.result
-	for _, retry := range d.retries {
-		result.Failed, result.NextDue = result.Failed+1, earliest(result.NextDue, retry.due)
+	for key, retry := range d.retries {
+		result.Failed++
+		if _, pauses := d.pauses[key.subscriber]; !pauses {
+			result.NextDue = earliest(result.NextDue, retry.due)
+		}
 	}
 	return result
 }

@@ -47,7 +47,7 @@ func TestDrainEndsWhenNothingCanBeDelivered(t *testing.T) {
 	})
 }
 
-// stoppedClock is a world in which no retry becomes due by waiting.
+// stoppedClock is a world in which no retry becomes due by waiting, unless the drain waits for it.
 type stoppedClock struct{ *world }
 
 func (s stoppedClock) Due(ctx context.Context, subscriber string, r *schedule.Retries, limit int) (schedule.DuePage, error) {
@@ -70,6 +70,9 @@ func (w *world) runDrain(d *drain) {
 	for range 10_000 {
 		for _, r := range o.readers {
 			r.prepareAt, r.crowded = time.Time{}, time.Unix(1, 0) // it waits for no clock
+		}
+		if d.awaitsRetry(o, time.Now()) && below(20).Draw(w.T, "a second passes") == 0 {
+			w.passSecond(d)
 		}
 		o.readInbox()
 		o.watchReceivers()
@@ -97,6 +100,18 @@ func (w *world) runDrain(d *drain) {
 		w.check()
 	}
 	w.Fatalf("the drain does not end: %s", w.describe())
+}
+
+// passSecond moves the database's clock and the drain's.
+func (w *world) passSecond(d *drain) {
+	w.db.now += time.Second.Microseconds()
+	for _, r := range w.loop.readers {
+		r.retries.FromStart(time.Now())
+	}
+	for key, retry := range d.retries {
+		retry.due = retry.due.Add(-time.Second)
+		d.retries[key] = retry
+	}
 }
 
 func (w *world) checkDrained(d *drain, r *reader) {

@@ -15,25 +15,31 @@ import (
 func TestReceiverAwayForAMoment(t *testing.T) {
 	t.Parallel()
 	o := newOwner(t, &table{}, tens)
-	const failures = 12
 	ls := lanesOf(o)
 	var written []queue.Settlement
 	o.poller.settle = func(o queue.Outcome) { written = append(written, queue.Settlement{Outcome: o, Applied: true}) }
-	for id := range int64(failures + 1) {
-		ls.OfferPage([]*queue.Row{{ID: 1 + id, Aggregate: tableKey(int(id)), Payload: []byte("1")}})
-		r := ls.Next()
-		result := &dispatch.Outcome{Kind: dispatch.Retry, Unavailable: true, Delay: time.Hour}
-		if id == failures {
-			result = queue.Delivered
-		}
-		ls.End(queue.Outcome{Row: r, Result: result})
+	call := func(id int, result *dispatch.Outcome) {
+		ls.OfferPage([]*queue.Row{{ID: int64(id), Aggregate: tableKey(id), Payload: []byte("1")}})
+		ls.End(queue.Outcome{Row: ls.Next(), Result: result})
 	}
+	failure := &dispatch.Outcome{Kind: dispatch.Retry, Unavailable: true, Scope: dispatch.ScopeDestination, Delay: time.Hour}
+	for id := 1; id <= 2; id++ { // their second failures count
+		call(id, failure)
+		ls.Settled(written[len(written)-1:])
+		written = written[:len(written)-1]
+		ls.Discard() // so that the lanes take the event again
+		call(id, failure)
+	}
+	for id := 3; id <= 12; id++ {
+		call(id, failure)
+	}
+	call(13, queue.Delivered)
 	r := o.readers[0]
 	if o.watchReceivers(); r.receiver != (flow.Status{Returns: 1}) || len(r.recalls) > 0 {
 		t.Errorf("before the commit: %+v", r.subscriber)
 	}
 	ls.Settled(written)
-	if o.watchReceivers(); r.resumed || len(r.recalls) != 9 {
+	if o.watchReceivers(); r.resumed || len(r.recalls) != 2 {
 		t.Errorf("after the commit: %+v", r.subscriber)
 	}
 }

@@ -81,12 +81,11 @@ func (a answer) forSome() bool {
 	return a.status == http.StatusForbidden || a.status == http.StatusNotFound || a.status == http.StatusGone
 }
 
-// forAll reports whether any event would get this answer: the receiver is down or overloaded, or it
-// is set up wrong.
+// forAll reports whether any event would get this answer: the receiver is down, or it is set up
+// wrong.
 func (a answer) forAll() bool {
 	switch a.status {
-	case http.StatusUnauthorized, http.StatusMethodNotAllowed, http.StatusProxyAuthRequired,
-		http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
+	case http.StatusUnauthorized, http.StatusMethodNotAllowed, http.StatusBadGateway, http.StatusGatewayTimeout:
 		return true
 	default:
 		return a.redirect()

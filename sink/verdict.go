@@ -66,6 +66,10 @@ func (w *Webhook) judge(a answer, now time.Time) error {
 	switch {
 	case a.status == http.StatusTooManyRequests:
 		return dispatch.Throttled(delay, err)
+	case a.status == http.StatusServiceUnavailable:
+		err = dispatch.Overloaded(err)
+	case a.status == http.StatusProxyAuthRequired: // the receiver has not seen the event
+		err = dispatch.Unavailable(err)
 	case a.forSome():
 		err = dispatch.PerhapsBlocked(err)
 	case a.forAll():

@@ -252,7 +252,7 @@ func TestWebhookOutcome(t *testing.T) {
 		{status: 404, want: dispatch.Retry},
 		{status: 409, want: dispatch.Retry},
 		{status: 405, want: dispatch.Retry},
-		{status: 407, want: dispatch.Retry},
+		{status: 407, want: dispatch.Retry, delay: time.Second},
 		{status: 499, want: dispatch.Retry},
 		{status: 401, header: map[string]string{"Retry-After": "5"}, want: dispatch.Retry},
 
@@ -267,7 +267,7 @@ func TestWebhookOutcome(t *testing.T) {
 		{status: 500, want: dispatch.Retry},
 		{status: 501, want: dispatch.Retry},
 		{status: 502, want: dispatch.Retry},
-		{status: 503, want: dispatch.Retry},
+		{status: 503, want: dispatch.Retry, delay: time.Second},
 		{status: 504, want: dispatch.Retry},
 		{status: 505, want: dispatch.Retry},
 		{status: 599, want: dispatch.Retry},
@@ -677,8 +677,8 @@ func TestWebhookTransport(t *testing.T) {
 			transport := newTransport(1)
 			transport.Proxy = http.ProxyURL(address)
 			got := outcome(t.Context(), t, newWebhook(t, WebhookConfig{URL: "https://example.com", Transport: transport}), newEvent(1))
-			if want := strings.Replace(want, "%s", proxy.URL, 1); got.Kind != dispatch.Retry || got.Error != want {
-				t.Errorf("%s: %s, want %s", got.Kind, got.Error, want)
+			if want := strings.Replace(want, "%s", proxy.URL, 1); !got.Surely || got.Error != want {
+				t.Errorf("%+v, want %s", got, want)
 			}
 		}
 	})

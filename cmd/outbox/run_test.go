@@ -270,7 +270,7 @@ func TestRunToWebhook(t *testing.T) {
 		t.Parallel()
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if r.Header.Get("ce-outboxid") == "1" {
-				w.WriteHeader(http.StatusServiceUnavailable)
+				w.WriteHeader(http.StatusInternalServerError)
 			}
 		}))
 		t.Cleanup(server.Close)

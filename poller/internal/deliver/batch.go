@@ -1,6 +1,8 @@
 package deliver
 
 import (
+	"slices"
+
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/poller/internal/queue"
@@ -30,12 +32,24 @@ func (h *Runner) deliverBatch(first *queue.Row) {
 	}
 	h.cfg.DeliverBatch(from.Handling, first.Subscriber, events, func(outcomes []dispatch.Outcome) {
 		for _, run := range runs {
-			if run.End(outcomes[:len(run)]) {
-				h.cfg.WakeLoop()
-			}
+			h.finishRun(run, events[:len(run)], outcomes[:len(run)])
+			events = events[len(run):]
 			outcomes = outcomes[len(run):]
 		}
 	})
+}
+
+// finishRun hands the outcomes of a run over to the settler.
+func (h *Runner) finishRun(run queue.Run, events []*event.Event, outcomes []dispatch.Outcome) {
+	var report func(dispatch.Outcome)
+	failed := slices.IndexFunc(outcomes, func(o dispatch.Outcome) bool { return o.Kind != dispatch.Delivered })
+	if failed >= 0 {
+		report = h.reporter(run[failed], events[failed])
+	}
+	reload := run.EndAndReport(outcomes, report)
+	if reload {
+		h.cfg.WakeLoop()
+	}
 }
 
 // decodeRuns returns the events of a batch. It cuts each run before an event that cannot be

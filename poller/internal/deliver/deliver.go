@@ -13,11 +13,12 @@ import (
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
-// Config connects a runner. The first five fields are those of poller.Config.
+// Config connects a runner. The first six fields are those of poller.Config.
 type Config struct {
 	Deliver      func(ctx context.Context, subscriber int, e *event.Event, done func(dispatch.Outcome))
 	TakesBatches func(subscriber int, eventType string) bool
 	DeliverBatch func(ctx context.Context, subscriber int, events []*event.Event, done func([]dispatch.Outcome))
+	Report       func(subscriber int, e *event.Event, stored dispatch.Outcome)
 	Unclaimed    func(e *event.Event)
 	Namespace    uuid.UUID
 
@@ -107,11 +108,22 @@ func (h *Runner) deliverOne(r *queue.Row) {
 	h.cfg.Deliver(r.Origin.Handling, r.Subscriber, e, func(o dispatch.Outcome) {
 		if o.Kind == dispatch.Delivered && !o.Receipt {
 			h.finish(r, queue.Delivered) // costs no allocation
-		} else {
-			failure := o
-			h.finish(r, &failure)
+			return
+		}
+		result := o
+		reload := r.Queue().EndAndReport(queue.Outcome{Row: r, Result: &result}, h.reporter(r, e))
+		if reload {
+			h.cfg.WakeLoop()
 		}
 	})
+}
+
+// reporter returns the function that logs a failure of an event, or nil if Deliver logs it.
+func (h *Runner) reporter(r *queue.Row, e *event.Event) func(dispatch.Outcome) {
+	if h.cfg.Report == nil {
+		return nil
+	}
+	return func(stored dispatch.Outcome) { h.cfg.Report(r.Subscriber, e, stored) }
 }
 
 // decode makes the event that handlers see.

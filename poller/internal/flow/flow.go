@@ -1,16 +1,21 @@
 // Package flow decides when a subscriber may call its receiver, and what a failure costs. It has no
 // clock and no I/O.
 //
-// Each failure has a scope, and only that scope waits:
+// These five rules say whether an attempt counts. docs/handlers.md has them for users, and
+// rules_test.go checks them.
 //
-//	this event        the outcome is recorded as it is: the retry ladder, or a dead letter
-//	this destination  the outcome is recorded as it is: a retry that does not count
-//	slow down         calls are spaced out, and no attempt counts (throttle.go)
-//	away              single events probe the receiver, and no attempt counts (outage.go)
+//	the failure is                   the attempt counts     who waits
+//	1 the event's own                yes                    its aggregate
+//	2 a request to come back later   no                     its aggregate
+//	3 a request for fewer calls      no                     all, or a suspect alone (throttle.go)
+//	4 the receiver's                 no                     all (breaker.go)
+//	5 the event's or the receiver's  if the event has failed before, unless the receiver is down
+//
+// A suspect is an event that keeps failing while others pass (history.go).
 //
 // Invariants:
 //
-//  1. No call starts during a pause that the receiver has asked for, or beyond the configured rate.
+//  1. No call starts during a pause of the subscriber, or beyond the configured rate.
 //  2. After an attempt that counts, no other of that event counts until its whole delay is over.
 //  3. While no call is under way, a call may start or has a time at which it may.
 package flow
@@ -32,7 +37,6 @@ type Event struct {
 	Kind      Kind
 	Failures  int32 // attempts that have counted
 	Retry     bool  // a failure of it is recorded, whether that counted or not
-	Others    int   // aggregates whose events are ready or being handled
 }
 
 // Kind is what receivers route by. So a destination that fails shows as a kind that fails.
@@ -56,11 +60,12 @@ const (
 // concurrent use.
 type Control struct {
 	limit    *rate.Limiter // of events, as configured; nil: none
+	history  history
 	throttle throttle
-	outage   outage
-	calls    Call          // the latest
-	failedAt map[Kind]Call // the latest call in which the receiver did not take an event of a kind
+	breaker  breaker
+	calls    Call // the latest
 	probes   int
+	recalls  []Recall
 }
 
 // New returns a control that lets so many events a second pass at most; 0: any number.
@@ -73,31 +78,39 @@ func New(perSecond float64) Control {
 
 // Open reports whether every call may start at any time. Then Permit, Start, Join and the Ended of
 // a success ignore their time, and the caller can save reading the clock.
-func (c *Control) Open() bool { return c.limit == nil && c.throttle.pace == nil && !c.outage.away }
+func (c *Control) Open() bool { return c.limit == nil && c.throttle.open() && !c.breaker.open }
 
 // Permit returns which call may start now. If waiting permits more, later says until when.
 func (c *Control) Permit(now time.Time) (p Permit, later time.Time) {
 	if c.Open() {
 		return Any, later
 	}
-	if wait := max(untilToken(c.limit, now), c.throttle.wait(now)); wait > 0 {
+	wait := max(untilToken(c.limit, now), c.throttle.wait(now))
+	switch {
+	case wait > 0:
 		return None, now.Add(wait)
-	}
-	if c.outage.away {
-		return c.outage.permit(now)
-	}
-	if c.throttle.refusals > 0 && now.Sub(c.throttle.refusedSince) > stuckAfter {
+	case c.breaker.open:
+		return c.breaker.permit(now)
+	case c.throttle.picks():
 		return Probe, later
+	default:
+		return Any, later
 	}
-	return Any, later
 }
 
 // Pick chooses the event of a probe, and returns its index, or -1 if there is none. waiting has the
-// events in the order in which they began to wait. The kind that failed longest ago goes first.
-// Within that kind, the newest event takes turns with the first untried one and the first retry.
+// events in the order in which they began to wait.
+//
+// A refused event goes first if its next answer can show whom the receiver throttles. Otherwise the
+// probe is to pass, so the kind that failed longest ago goes first. Within that kind, the newest
+// event takes turns with the first untried one and the first retry.
 func (c *Control) Pick(waiting iter.Seq2[int, Event]) int {
+	retests := !c.breaker.open && (c.throttle.retest || c.throttle.perTenant && c.probes%2 == 1)
 	index, best := -1, Event{}
 	for i, e := range waiting {
+		if retests && c.history.awaitsRetest(e.ID) {
+			return i
+		}
 		if index < 0 || c.probesBefore(e, best) {
 			index, best = i, e
 		}
@@ -106,53 +119,62 @@ func (c *Control) Pick(waiting iter.Seq2[int, Event]) int {
 }
 
 func (c *Control) probesBefore(a, b Event) bool {
-	switch x, y := c.failedAt[a.Kind], c.failedAt[b.Kind]; {
-	case x != y:
-		return x < y
+	var failedA, failedB Call
+	if a.Kind != b.Kind {
+		failedA = c.history.kinds[a.Kind].latest
+		failedB = c.history.kinds[b.Kind].latest
+	}
+	switch {
+	case failedA != failedB:
+		return failedA < failedB
 	case a.Retry != b.Retry:
 		return a.Retry == (c.probes%4 == 3)
 	default:
-		return c.probes%2 == 0 && a.ID > b.ID && c.throttle.repeats[a.ID] == 0
+		return c.probes%2 == 0 && a.ID > b.ID && (a.Retry || c.history.events[a.ID] == nil)
 	}
 }
 
-// Start takes in that a permitted call starts.
+// Start records that a permitted call starts.
 func (c *Control) Start(p Permit, now time.Time) Call {
 	c.calls++
 	takeToken(c.limit, now)
-	takeToken(c.throttle.pace, now)
+	takeToken(c.throttle.limiter, now)
 	if p == Probe {
 		c.probes++
-		if c.outage.away {
-			c.outage.probe = c.calls
+		c.throttle.retest = false
+		if c.breaker.open {
+			c.breaker.probe = c.calls
 		}
 	}
 	return c.calls
 }
 
 // Join reports whether one more event may join a call that is starting, and counts it if so.
-func (c *Control) Join(now time.Time) bool { return !c.outage.away && takeToken(c.limit, now) }
+func (c *Control) Join(now time.Time) bool { return !c.breaker.open && takeToken(c.limit, now) }
 
-// Ended takes in the outcome of an event, and returns the outcome to record. nil means that the
-// event goes back to its queue, as if it had not been tried. o is not changed.
-func (c *Control) Ended(call Call, e Event, o *dispatch.Outcome, now time.Time) *dispatch.Outcome {
-	switch {
-	case o.Kind == dispatch.Untouched || o.Passed || o.Kind == dispatch.Dead && o.Surely: // the receiver had no say
-		if c.outage.probe == call {
-			c.outage.probe = 0
-		}
-		return o
-	case o.Unavailable:
-		remember(&c.failedAt, e.Kind, call)
-		return c.outage.failed(call, c.calls, e, o, now)
+// Recalls returns the recalls that have arisen since it was last called.
+func (c *Control) Recalls() []Recall {
+	recalls := c.recalls
+	c.recalls = nil
+	return recalls
+}
+
+// Doubtful reports whether the receiver counts as away, but might take events that it has not seen.
+// Then memory must keep room for new events.
+func (c *Control) Doubtful() bool { return c.breaker.open && !c.breaker.sure || c.throttle.doubtful() }
+
+// parked is the error of a parked event. The outage's own error can quote the data of another
+// aggregate, whose erasure would not find that copy.
+const parked = "not tried: the receiver is away"
+
+// Park returns the outcome with which a waiting event may leave a full memory without a call, or
+// nil if the event has to stay.
+func (c *Control) Park(e Event, now time.Time) *dispatch.Outcome {
+	_, failed := c.history.kinds[e.Kind]
+	if !c.Doubtful() || !failed || c.breaker.open && c.breaker.rejects && !e.Retry {
+		return nil
 	}
-	c.outage.answered(call, c.calls, e, o)
-	if o.Scope == dispatch.ScopeRate {
-		remember(&c.failedAt, e.Kind, call)
-		return c.throttle.refused(call, c.calls, e, o, now)
-	}
-	c.throttle.passed(call, e, now)
-	return c.outage.keepDelay(e, o, now)
+	return freeRetry(&dispatch.Outcome{Error: parked}, longestProbe, now)
 }
 
 // Resume forgets that the receiver has asked for a pause or for fewer calls: an operator says so.
@@ -161,6 +183,7 @@ func (c *Control) Resume() { c.throttle = throttle{} }
 // Status is the state of a receiver, for operators.
 type Status struct {
 	AwaySince time.Time // since when it takes nothing; zero: it takes events
+	Until     time.Time // if it is away, the end of the pause that it has asked for
 	Throttled bool      // it has asked for fewer calls lately
 	Reason    string    // its latest error, if it is away or throttled
 	Returns   int       // how often it has come back from an outage
@@ -168,16 +191,17 @@ type Status struct {
 
 // Status returns the state of the receiver.
 func (c *Control) Status() Status {
-	s := Status{AwaySince: c.throttle.closedSince, Throttled: c.throttle.pace != nil, Reason: c.throttle.reason, Returns: c.outage.returns}
-	if c.outage.away {
-		s.AwaySince, s.Reason = c.outage.since, c.outage.reason
+	s := Status{Throttled: !c.throttle.open(), Reason: c.throttle.reason, Returns: c.breaker.returns}
+	switch {
+	case c.breaker.open:
+		s.AwaySince = c.breaker.since
+		s.Until = c.breaker.until
+		s.Reason = c.breaker.reason
+	case !c.throttle.closedSince.IsZero():
+		s.AwaySince = c.throttle.closedSince
+		s.Until = c.throttle.until
 	}
 	return s
-}
-
-// freeRetry returns the outcome of an attempt that does not count.
-func freeRetry(reason string, delay time.Duration, now time.Time) *dispatch.Outcome {
-	return &dispatch.Outcome{Kind: dispatch.Retry, Free: true, Error: reason, Delay: delay, Ended: now}
 }
 
 // burst is the allowance of 10 ms, since a timer cannot wake the caller for each of many calls.
@@ -191,13 +215,3 @@ func untilToken(l *rate.Limiter, now time.Time) time.Duration {
 }
 
 func takeToken(l *rate.Limiter, now time.Time) bool { return l == nil || l.AllowN(now, 1) }
-
-// remembered bounds each map of this package. To forget costs only some more calls.
-const remembered = 1 << 15
-
-func remember[K comparable, V any](m *map[K]V, key K, value V) {
-	if *m == nil || len(*m) >= remembered {
-		*m = make(map[K]V)
-	}
-	(*m)[key] = value
-}

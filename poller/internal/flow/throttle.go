@@ -3,149 +3,207 @@ package flow
 import (
 	"time"
 
-	"golang.org/x/time/rate"
-
 	"github.com/outbox/outbox/dispatch"
 )
 
 const (
-	firstPace, leastPace = 10.0, 1.0 // calls a second
-	// searchStep is how much each accepted call raises the pace during the search: sevenfold in a
-	// second.
-	searchStep = 2.0
-	// refusalWeight is how many accepted calls make up for one refusal without a pause. So about one
-	// call in eight is refused, and the receiver is never idle.
-	refusalWeight = 7
-	// pauseCut is the share of the pace that is left after a pause, and searchCut after a pause that
-	// ends the search.
-	pauseCut, searchCut = 0.9, 0.75
-	// regain is the time after a pause in which the pace grows by a tenth. Then it grows ever faster.
-	regain = 8 * time.Second
-	// calm is the time without a refusal after which calls are no longer spaced out.
-	calm = time.Minute
-	// closedAfter is how long a receiver may take nothing before operators see it as away.
-	closedAfter = 10 * time.Second
-	// stuckAfter is how long a receiver may refuse every call before other events go first.
-	stuckAfter = 2 * time.Second
-	// quickRepeats is how often a refused event goes back to its queue before it waits by itself.
+	// quickRepeats is how often a refused event goes back to its queue before the refusal is recorded.
 	quickRepeats = 4
+	// sureWaits is how often a suspect waits alone before its refusals can no longer be chance.
+	sureWaits = 3
+	// longestWait is the longest that a suspect waits alone, unless the receiver asks for more.
+	longestWait = 32 * time.Second
+	// A refused event that passes is evidence for a limit for all events. It holds until there have
+	// been suspectsInRow suspects since, and for at least sharedFor.
+	suspectsInRow, sharedFor = 8, 3 * time.Second
+	// With a limit per tenant, each success multiplies the pace by tenantGrowth, until it is open
+	// at openPace.
+	tenantGrowth, openPace = 4, 5000
+	// longRun is how many refusals in a row slow a fast subscriber with a limit per tenant. Refusals
+	// return sooner than successes, so it exceeds the calls that run at once.
+	longRun = 128
 )
 
-// throttle finds the rate that a receiver takes.
+// throttle decides whom a refusal concerns: one tenant, whose aggregate waits alone, or all events,
+// which slows the [pace] and pauses the subscriber.
 //
-//	open       No call was refused lately. Calls are not spaced out.
-//	searching  The pace starts low and rises quickly, until a refusal follows an accepted call.
-//	following  Each accepted call raises the pace a little, and each refusal lowers it. A refusal
-//	           with a pause costs much time, so the pace then rises only slowly.
+// Once another event has passed, a refused event is retested. Under a limit for all events it then
+// passes too. Under a limit per tenant it is refused again, and is a suspect. While only the latter
+// happens, the pace rises steeply, and the first refusal of any other event is attributed to its
+// tenant too. So a tenant with many aggregates does not cost a pause for each.
 type throttle struct {
-	pace      *rate.Limiter // of calls; nil: open
-	searching bool
-	pauses    bool      // the latest refusal asked for a pause
-	until     time.Time // the end of that pause, or the time of that refusal
-	reason    string
+	pace
 
-	outdated                Call // calls up to this one say nothing about the present pace
-	lastPassed, lastRefused Call // a batch counts once
+	perTenant  bool      // the receiver is known to refuse some events while it takes the others
+	doubts     int       // how many suspects are needed for that, beyond the first
+	sharedAt   time.Time // of the latest evidence for a limit for all events
+	paceBefore float64   // calls a second when perTenant was set; 0: open
+	run        int       // refusals in a row that were attributed to tenants
 
-	accepted     int // calls since the latest refusal
-	refusals     int // in a row
-	refusedSince time.Time
-	closedSince  time.Time     // refusedSince, once that has lasted for closedAfter
-	repeats      map[int64]int // refusals of each event
+	afterPass bool // the latest answer was no refusal
+	retest    bool // the next call is to repeat a refused event
+
+	lastPaused   [16]byte // the aggregate that was last refused with a pause
+	othersPassed bool     // since then
 }
 
-// wait returns the time until the next call may start.
-func (t *throttle) wait(now time.Time) time.Duration {
-	if t.pace == nil {
+// doubtful reports whether only a tenant's events are waiting, or the receiver refuses everything.
+func (t *throttle) doubtful() bool { return t.perTenant && t.refusals >= awayFailures }
+
+// picks reports whether the next call is to be chosen, and not simply the next in the queue.
+func (t *throttle) picks() bool {
+	return !t.open() && (t.retest || t.refusals > 1 || !t.afterPass && (t.pauses || t.perTenant))
+}
+
+// passed records an answer that is no refusal. wasRefused says that the event has been refused.
+func (t *throttle) passed(call Call, e Event, wasRefused bool, now time.Time) {
+	single := t.run > 2 && !t.stuck(now) // a shared limit lets single calls pass between refusals
+	t.afterPass = true
+	t.run = 0
+	t.othersPassed = t.othersPassed || e.Aggregate != t.lastPaused
+	if wasRefused {
+		t.limitIsShared(now)
+	}
+	relevant := t.pace.passed(call, now)
+	switch {
+	case !relevant || t.open() || t.perTenant && single:
+	case t.perTenant:
+		t.set(max(tenantGrowth*t.perSecond(), firstPace), now)
+		if t.perSecond() >= openPace && !t.until.After(now) {
+			t.pace = pace{}
+		}
+	case t.accepted == 1 && now.Sub(t.sharedAt) >= time.Second:
+		// The retest skips a turn, so that a limit for all events has room for it.
+		t.retest = true
+		t.limiter.ReserveN(now, 1)
+	}
+}
+
+// limitIsShared records evidence for a limit for all events, and takes back the steep rise of the
+// pace.
+func (t *throttle) limitIsShared(now time.Time) {
+	if t.perTenant && !t.open() && t.paceBefore > 0 {
+		t.set(min(t.perSecond(), t.paceBefore), now)
+	}
+	t.perTenant = false
+	t.doubts = suspectsInRow - 1
+	t.sharedAt = now
+}
+
+// charge lets slow lower the pace, and notes the difference in the record of the refused event.
+func (t *throttle) charge(r *record, slow func()) {
+	if t.open() {
+		slow()
+		return
+	}
+	before := t.perSecond()
+	slow()
+	r.cost += before - t.perSecond()
+}
+
+// refusedAgain records the refusal of an event that has waited alone. At first that can be chance,
+// so it lowers the pace. Once it cannot, the pace gets back all that the event has cost.
+func (t *throttle) refusedAgain(call, latest Call, r *record, o *dispatch.Outcome, now time.Time) {
+	switch {
+	case t.perTenant:
+	case r.waits < sureWaits:
+		t.charge(r, func() { t.pace.refused(call, latest, o.Error, 0, now) })
+	case !t.open():
+		t.set(t.perSecond()+r.cost, now)
+		r.cost = 0
+	}
+}
+
+// alone records a refusal, and reports whether it concerns only the event's aggregate. suspect says
+// that the event, or its kind, keeps failing while others pass.
+func (t *throttle) alone(call, latest Call, e Event, r *record, o *dispatch.Outcome, suspect bool, now time.Time) bool {
+	if r.waits > 0 {
+		t.refusedAgain(call, latest, r, o, now)
+		return true
+	}
+	// A limit for all events refuses whole runs of events, and suspects among them.
+	singledOut := suspect && t.afterPass
+	t.afterPass = false
+	switch {
+	case t.perTenant:
+		if !singledOut {
+			t.extendRun(call, latest, o, now)
+		}
+		return true
+	case singledOut:
+		t.addSuspect(call, latest, r, o, now)
+		return true
+	default: // a tenant's quota lets each event pass after the pause, and refuses a later one
+		return subscriberPause(o) > 0 && e.Aggregate == t.lastPaused && t.othersPassed
+	}
+}
+
+// addSuspect records that a retest has failed. That can be chance, so it lowers the pace too.
+func (t *throttle) addSuspect(call, latest Call, r *record, o *dispatch.Outcome, now time.Time) {
+	t.paceBefore = 0
+	if !t.open() {
+		t.charge(r, func() { t.lower(call, latest, subscriberPause(o), now) })
+		t.paceBefore = t.perSecond()
+	}
+	t.perTenant = t.doubts == 0 && now.Sub(t.sharedAt) >= sharedFor
+	t.doubts = max(t.doubts-1, 0)
+}
+
+// extendRun records a refusal that is attributed to a tenant without evidence of its own. A long run
+// is either a tenant's backlog, or a receiver that now refuses everything. Slow probes serve both.
+func (t *throttle) extendRun(call, latest Call, o *dispatch.Outcome, now time.Time) {
+	if call <= t.outdated {
+		return
+	}
+	t.run++
+	fast := t.open() || t.perSecond() > fastPace
+	if fast && t.run < longRun {
+		return
+	}
+	if fast {
+		t.pace = pace{}
+	}
+	t.pace.refused(call, latest, o.Error, 0, now)
+}
+
+// waitAlone returns the outcome of a refusal that concerns only the event's aggregate.
+func waitAlone(r *record, o *dispatch.Outcome, now time.Time) *dispatch.Outcome {
+	delay := min(firstProbe<<min(r.waits, 16), longestWait)
+	r.waits++
+	return freeRetry(o, max(delay, o.Pause), now)
+}
+
+// refused records a refusal that concerns all events, and returns the outcome to record.
+func (t *throttle) refused(call, latest Call, e Event, r *record, o *dispatch.Outcome, now time.Time) *dispatch.Outcome {
+	if t.open() {
+		t.doubts = 0 // passes of long ago say nothing about this limit
+	}
+	pause := subscriberPause(o)
+	// A longer run of an overloaded receiver's refusals is left to the circuit breaker. A slower pace
+	// would delay both the discovery of an outage and the recovery from it.
+	outage := o.Overloaded && t.refusals >= sureFailures && t.perSecond() <= firstPace/2
+	if !outage {
+		t.charge(r, func() { t.pace.refused(call, latest, o.Error, pause, now) })
+	}
+	if pause > 0 {
+		t.lastPaused = e.Aggregate
+		t.othersPassed = false
+	}
+	switch {
+	case o.Pause > 0:
+		return freeRetry(o, o.Pause, now)
+	case r.failures <= quickRepeats:
+		return nil
+	default:
+		return freeRetry(o, longestProbe, now)
+	}
+}
+
+// subscriberPause returns how long a refusal asks the whole subscriber to wait. The delay of an
+// overloaded receiver is for one event.
+func subscriberPause(o *dispatch.Outcome) time.Duration {
+	if o.Scope != dispatch.ScopeRate {
 		return 0
 	}
-	return max(t.until.Sub(now), untilToken(t.pace, now))
-}
-
-// passed takes in an answer that is no refusal.
-func (t *throttle) passed(call Call, e Event, now time.Time) {
-	if t.pace == nil {
-		return
-	}
-	delete(t.repeats, e.ID)
-	if call <= t.outdated || call == t.lastPassed {
-		return
-	}
-	t.lastPassed, t.refusals, t.closedSince = call, 0, time.Time{}
-	t.accepted++
-	switch pace, quiet := float64(t.pace.Limit()), now.Sub(t.until); {
-	case quiet > calm:
-		*t = throttle{}
-	case t.searching:
-		t.set(pace+min(searchStep, pace/4), now)
-	case t.pauses:
-		x := float64(quiet) / float64(regain)
-		t.set(pace+min(0.3*x*x/regain.Seconds(), step(pace)), now)
-	default:
-		t.set(pace+step(pace), now)
-	}
-}
-
-// refused takes in a refusal, and returns the outcome to record.
-func (t *throttle) refused(call, latest Call, e Event, o *dispatch.Outcome, now time.Time) *dispatch.Outcome {
-	if t.refusals == 0 {
-		t.refusedSince = now
-	}
-	t.reason, t.pauses = o.Error, o.Pause > 0
-	switch {
-	case t.pace == nil:
-		t.pace, t.searching, t.outdated, t.refusals = rate.NewLimiter(firstPace, 1), true, latest, 1
-		takeToken(t.pace, now)
-	case call > t.outdated && call != t.lastRefused:
-		t.lastRefused = call
-		t.slowDown(o.Pause, now)
-	}
-	if end := now.Add(o.Pause); end.After(t.until) {
-		t.until = end
-	}
-	if t.until.Sub(t.refusedSince) >= closedAfter {
-		t.closedSince = t.refusedSince
-	}
-	if t.pauses {
-		t.outdated = latest
-		retry := freeRetry(o.Error, o.Pause, now)
-		retry.Scope, retry.Pause = dispatch.ScopeRate, o.Pause
-		return retry
-	}
-	n := t.repeats[e.ID]
-	remember(&t.repeats, e.ID, n+1)
-	if n < quickRepeats {
-		return nil
-	}
-	// The limit may be that of one customer, whose events must not use up the calls of all.
-	return freeRetry(o.Error, firstProbe<<min(n-quickRepeats, 7), now)
-}
-
-func (t *throttle) slowDown(pause time.Duration, now time.Time) {
-	pace := float64(t.pace.Limit())
-	found := t.searching && t.refusals == 0
-	switch {
-	case !t.pauses:
-		pace -= refusalWeight * step(pace)
-	case found:
-		pace *= searchCut
-	default:
-		pace *= pauseCut
-	}
-	if t.pauses && !t.searching && t.accepted > 0 { // a quota has let only so many calls pass in about the time of a pause
-		pace = min(pace, max(pace*searchCut/pauseCut, pauseCut*float64(t.accepted)/pause.Seconds()))
-	}
-	t.refusals, t.accepted = t.refusals+1, 0
-	// A quota that has run out says nothing about the pace after it.
-	t.searching = t.searching && !found || pace < leastPace && now.Sub(t.refusedSince) > stuckAfter
-	t.set(pace, now)
-}
-
-// step is how much an accepted call raises the pace: by 3 %, and by a third in a second at most.
-func step(pace float64) float64 { return min(0.03*pace, 0.3) }
-
-func (t *throttle) set(pace float64, now time.Time) {
-	pace = max(pace, leastPace)
-	t.pace.SetLimitAt(now, rate.Limit(pace))
-	t.pace.SetBurstAt(now, burst(pace))
+	return o.Pause
 }

@@ -1,6 +1,7 @@
 package flow
 
 import (
+	"encoding/binary"
 	"slices"
 	"time"
 
@@ -11,12 +12,13 @@ import (
 
 // The outcomes that the dispatcher makes of a receiver's answers.
 var (
-	ok        = dispatch.Outcome{Kind: dispatch.Delivered}
-	bad       = dispatch.Outcome{Kind: dispatch.Retry, Delay: time.Hour}
-	blocked   = dispatch.Outcome{Kind: dispatch.Retry, Delay: 5 * time.Second, Free: true, Scope: dispatch.ScopeDestination}
-	notFound  = dispatch.Outcome{Kind: dispatch.Retry, Delay: time.Hour, Scope: dispatch.ScopeDestination, Unavailable: true}
-	noGateway = dispatch.Outcome{Kind: dispatch.Retry, Delay: time.Hour, Scope: dispatch.ScopeReceiver, Unavailable: true}
-	nobody    = dispatch.Outcome{Kind: dispatch.Retry, Delay: time.Second, Free: true, Scope: dispatch.ScopeReceiver, Unavailable: true, Surely: true}
+	ok         = dispatch.Outcome{Kind: dispatch.Delivered}
+	bad        = dispatch.Outcome{Kind: dispatch.Retry, Delay: time.Hour}
+	blocked    = dispatch.Outcome{Kind: dispatch.Retry, Delay: 5 * time.Second, Free: true, Scope: dispatch.ScopeDestination}
+	notFound   = dispatch.Outcome{Kind: dispatch.Retry, Delay: time.Hour, Scope: dispatch.ScopeDestination, Unavailable: true}
+	noGateway  = dispatch.Outcome{Kind: dispatch.Retry, Delay: time.Hour, Scope: dispatch.ScopeReceiver, Unavailable: true}
+	overloaded = dispatch.Outcome{Kind: dispatch.Retry, Delay: time.Second, Free: true, Scope: dispatch.ScopeReceiver, Unavailable: true, Overloaded: true}
+	nobody     = dispatch.Outcome{Kind: dispatch.Retry, Delay: time.Second, Free: true, Scope: dispatch.ScopeReceiver, Unavailable: true, Surely: true}
 )
 
 func tooMany(pause time.Duration) dispatch.Outcome {
@@ -25,18 +27,23 @@ func tooMany(pause time.Duration) dispatch.Outcome {
 
 var noon = time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC)
 
-// world is a queue and a receiver around a [Control], in simulated time. It checks the invariants
-// of the package at each call.
+// world is a queue and a receiver around a [Control], in simulated time. Like the real queue, it
+// keeps the order of each aggregate, and lets retries take turns with other events. It checks the
+// invariants of the package at each call.
 type world struct {
 	Control
 	t       rapid.TB
 	slots   int
 	latency time.Duration
 	answer  func(Event) dispatch.Outcome
+	delay   func() time.Duration // of the latest answer, beyond the latency; nil: none
+	ended   func(e Event, o dispatch.Outcome, stored *dispatch.Outcome)
 
 	now, pausedUntil time.Duration
-	ready            []Event
-	running, stored  []timed // by their times
+	fresh, retries   []Event              // ready
+	behind           map[[16]byte][]Event // of each aggregate that has an event under way
+	running, stored  []timed              // by their times
+	turn             int
 	ids              int64
 	requests         int
 	counted          int                     // attempts
@@ -44,7 +51,7 @@ type world struct {
 	delivered        map[int64]time.Duration
 }
 
-// timed is a call with its end, or a recorded retry with the time at which it is due.
+// timed is a call with its end, or a stored retry with the time at which it is due.
 type timed struct {
 	Event
 	at      time.Duration
@@ -53,32 +60,77 @@ type timed struct {
 }
 
 func newWorld(t rapid.TB) *world {
-	return &world{t: t, ladder: make(map[int64]time.Duration), slots: 64, latency: 5 * time.Millisecond, delivered: make(map[int64]time.Duration)}
+	return &world{
+		t: t, slots: 64, latency: 5 * time.Millisecond, behind: make(map[[16]byte][]Event),
+		ladder: make(map[int64]time.Duration), delivered: make(map[int64]time.Duration),
+	}
 }
 
+// publish adds n events, each of an aggregate of its own.
 func (w *world) publish(n int, eventType string) {
 	for range n {
-		w.ids++
-		w.ready = append(w.ready, Event{ID: w.ids, Aggregate: [16]byte{byte(w.ids)}, Kind: Kind{Type: eventType}})
+		w.publishFor(-w.ids-1, eventType)
 	}
+}
+
+// publishFor adds an event of an aggregate, and returns the event's id.
+func (w *world) publishFor(aggregate int64, eventType string) int64 {
+	w.ids++
+	e := Event{ID: w.ids, Kind: Kind{Type: eventType}}
+	binary.BigEndian.PutUint64(e.Aggregate[:], uint64(aggregate))
+	waiting, busy := w.behind[e.Aggregate]
+	if busy {
+		w.behind[e.Aggregate] = append(waiting, e)
+	} else {
+		w.behind[e.Aggregate] = nil
+		w.enqueue(e)
+	}
+	return e.ID
+}
+
+func (w *world) enqueue(e Event) {
+	if e.Retry {
+		w.retries = append(w.retries, e)
+	} else {
+		w.fresh = append(w.fresh, e)
+	}
+}
+
+// restart replaces the worker, and with it everything that is only in memory.
+func (w *world) restart() {
+	for _, c := range w.running {
+		w.enqueue(c.Event)
+	}
+	w.running = nil
+	w.pausedUntil = 0
+	w.Control = Control{}
 }
 
 // run goes on for a time, or until all is delivered.
 func (w *world) run(d time.Duration) {
-	for end := w.now + d; w.now < end; {
-		for ; len(w.running) > 0 && w.running[0].at <= w.now; w.running = w.running[1:] {
-			w.end(w.running[0])
+	w.runUntil(d, func() bool { return len(w.delivered) == int(w.ids) })
+}
+
+func (w *world) runUntil(d time.Duration, done func() bool) {
+	end := w.now + d
+	for w.now < end {
+		for len(w.running) > 0 && w.running[0].at <= w.now {
+			c := w.running[0]
+			w.running = w.running[1:]
+			w.end(c)
 		}
-		for ; len(w.stored) > 0 && w.stored[0].at <= w.now; w.stored = w.stored[1:] {
-			w.ready = append(w.ready, w.stored[0].Event)
+		for len(w.stored) > 0 && w.stored[0].at <= w.now {
+			w.enqueue(w.stored[0].Event)
+			w.stored = w.stored[1:]
 		}
-		if len(w.delivered) == int(w.ids) {
+		if done() {
 			return
 		}
 		next := end
-		if later := w.start(); !later.IsZero() {
+		later := w.start()
+		if !later.IsZero() {
 			next = min(next, later.Sub(noon))
-		} else if len(w.ready) > 0 && len(w.running) == 0 {
+		} else if len(w.fresh)+len(w.retries) > 0 && len(w.running) == 0 {
 			w.t.Fatalf("events wait, and nothing will start them")
 		}
 		for _, list := range [][]timed{w.running, w.stored} {
@@ -91,67 +143,131 @@ func (w *world) run(d time.Duration) {
 }
 
 func (w *world) start() (later time.Time) {
-	for len(w.ready) > 0 && len(w.running) < w.slots {
+	for len(w.fresh)+len(w.retries) > 0 && len(w.running) < w.slots {
 		p, later := w.Permit(noon.Add(w.now))
-		i := -1
-		switch p {
-		case Any:
-			i = 0
-		case Probe:
-			i = w.Pick(slices.All(w.ready))
-		case Untried:
-			i = slices.IndexFunc(w.ready, func(e Event) bool { return !e.Retry })
-		}
-		if i < 0 {
+		e, found := w.take(p)
+		if !found {
 			return later
 		}
 		if w.now < w.pausedUntil {
 			w.t.Fatalf("a call at %s, in a pause until %s", w.now, w.pausedUntil)
 		}
-		e := w.ready[i]
-		copy(w.ready[1:], w.ready[:i])
-		w.ready = w.ready[1:]
 		w.requests++
-		w.running = insert(w.running, timed{e, w.now + w.latency, w.Start(p, noon.Add(w.now)), w.answer(e)})
+		c := timed{e, w.now + w.latency, w.Start(p, noon.Add(w.now)), w.answer(e)}
+		if w.delay != nil {
+			c.at += w.delay()
+		}
+		w.running = insert(w.running, c)
 	}
 	return later
 }
 
+// take removes the event that a permit lets start.
+func (w *world) take(p Permit) (e Event, found bool) {
+	i := -1
+	switch p {
+	case Any:
+		w.turn++
+		i = 0
+		if len(w.retries) > 0 && w.turn%2 == 0 {
+			i = len(w.fresh)
+		}
+	case Probe:
+		i = w.Pick(w.ready)
+	case Untried:
+		i = min(0, len(w.fresh)-1)
+	}
+	if i < 0 {
+		return e, false
+	}
+	list := &w.fresh
+	if i >= len(w.fresh) {
+		i -= len(w.fresh)
+		list = &w.retries
+	}
+	e = (*list)[i]
+	copy((*list)[1:], (*list)[:i])
+	*list = (*list)[1:]
+	return e, true
+}
+
+// ready yields the events that can start. Like the real queue, it has room for only so many.
+func (w *world) ready(yield func(int, Event) bool) {
+	const memory = 2000
+	for i, e := range w.fresh {
+		inMemory := i < memory || i >= len(w.fresh)-w.slots
+		if inMemory && !yield(i, e) {
+			return
+		}
+	}
+	for i, e := range w.retries {
+		if !yield(len(w.fresh)+i, e) {
+			return
+		}
+	}
+}
+
 func (w *world) end(c timed) {
-	e, o, wasAway := c.Event, c.outcome, w.outage.away
-	w.pausedUntil = max(w.pausedUntil, w.now+o.Pause)
-	e.Others = len(w.ready) + len(w.running) - 1
-	record := w.Ended(c.call, e, &c.outcome, noon.Add(w.now))
-	early := o == bad && w.now < w.ladder[e.ID]
-	excusable := early || o.Unavailable || o.Scope == dispatch.ScopeRate
-	if free := record == nil || record.Free; (!excusable || !free) && (record == nil || *record != o) || wasAway && excusable && !free {
-		w.t.Fatalf("%+v is recorded as %+v; away: %t", o, record, wasAway)
+	e, o := c.Event, c.outcome
+	stored := w.Ended(c.call, e, &c.outcome, noon.Add(w.now))
+	if c.outcome != o {
+		w.t.Fatalf("%+v was changed to %+v", o, c.outcome)
+	}
+	w.pausedUntil = max(w.pausedUntil, w.throttle.until.Sub(noon))
+	if w.ended != nil {
+		w.ended(e, o, stored)
 	}
 	switch {
-	case record == nil:
-		w.ready = append(w.ready, e)
-	case record.Kind == dispatch.Delivered:
-		w.delivered[e.ID] = w.now
+	case stored == nil:
+		w.enqueue(e)
+	case stored.Kind == dispatch.Delivered:
+		w.deliver(e)
 	default:
-		if e.Retry = true; !record.Free {
-			if w.now < w.ladder[e.ID] {
-				w.t.Fatalf("an attempt of %+v counts at %s, before %s", e, w.now, w.ladder[e.ID])
-			}
-			w.ladder[e.ID] = w.now + record.Delay
-			e.Failures++
-			w.counted++
-		}
-		w.stored = insert(w.stored, timed{Event: e, at: w.now + record.Delay, outcome: o})
+		w.store(e, o, stored)
 	}
 	for _, r := range w.Recalls() {
-		if i := slices.IndexFunc(w.stored, func(s timed) bool { return r == Recall{s.ID, s.Failures} }); i >= 0 {
-			s := w.stored[i]
-			if !s.outcome.Unavailable {
-				w.t.Fatalf("the event's own failure is recalled: %+v", s)
-			}
-			w.stored, w.ready = slices.Delete(w.stored, i, i+1), append(w.ready, s.Event)
-		}
+		w.recall(r)
 	}
+}
+
+func (w *world) deliver(e Event) {
+	w.delivered[e.ID] = w.now
+	waiting := w.behind[e.Aggregate]
+	if len(waiting) == 0 {
+		delete(w.behind, e.Aggregate)
+		return
+	}
+	w.behind[e.Aggregate] = waiting[1:]
+	w.enqueue(waiting[0])
+}
+
+func (w *world) store(e Event, o dispatch.Outcome, stored *dispatch.Outcome) {
+	if stored.Delay < o.Pause {
+		w.t.Fatalf("%+v is retried after %s", o, stored.Delay)
+	}
+	e.Retry = true
+	if !stored.Free {
+		if w.now < w.ladder[e.ID] {
+			w.t.Fatalf("an attempt of %+v counts at %s, before %s", e, w.now, w.ladder[e.ID])
+		}
+		w.ladder[e.ID] = w.now + stored.Delay
+		e.Failures++
+		w.counted++
+	}
+	w.stored = insert(w.stored, timed{Event: e, at: w.now + stored.Delay, outcome: o})
+}
+
+func (w *world) recall(r Recall) {
+	i := slices.IndexFunc(w.stored, func(s timed) bool { return r == Recall{s.ID, s.Failures} })
+	if i < 0 {
+		return
+	}
+	s := w.stored[i]
+	if !s.outcome.Unavailable && w.ladder[s.ID] == s.at && w.history.events[s.ID].notBefore != noon.Add(s.at) {
+		w.t.Fatalf("the event's own failure is recalled: %+v", s)
+	}
+	w.stored = slices.Delete(w.stored, i, i+1)
+	w.enqueue(s.Event)
 }
 
 func insert(list []timed, t timed) []timed {

@@ -63,14 +63,17 @@ func (ls *Lanes) extend(run Run, most int, fits func(*Row) bool) Run {
 
 // End takes in the outcomes of a run, like [Lanes.End]. The events after the first failure were not
 // tried, and go back to the lane.
-func (run Run) End(outcomes []dispatch.Outcome) (reload bool) {
+func (run Run) End(outcomes []dispatch.Outcome) (reload bool) { return run.EndAndReport(outcomes, nil) }
+
+// EndAndReport is [Run.End] with the report of [Lanes.EndAndReport], for the first failure.
+func (run Run) EndAndReport(outcomes []dispatch.Outcome, report func(stored dispatch.Outcome)) (reload bool) {
 	for i, r := range run {
 		if i == len(run)-1 || outcomes[i].Kind != dispatch.Delivered {
 			if outcomes[i].OfBatch {
 				r.in.suspect(run[i:])
 			}
 			run.Keep(i + 1)
-			return r.in.End(Outcome{Row: r, Result: &outcomes[i]})
+			return r.in.EndAndReport(Outcome{Row: r, Result: &outcomes[i]}, report)
 		}
 		r.in.endEarly(r)
 	}

@@ -95,22 +95,35 @@ func (ls *Lanes) Pause(paused bool) {
 // End takes back a row whose handling has ended, and gives its outcome to the settler. It does both
 // at once, so that the settler gets the outcomes of a lane in their order. It returns whether the
 // fetch loop has something new to do.
-func (ls *Lanes) End(o Outcome) (reload bool) {
+func (ls *Lanes) End(o Outcome) (reload bool) { return ls.EndAndReport(o, nil) }
+
+// EndAndReport is [Lanes.End]. Before the settler gets a failure, report learns what is stored for
+// it. An event that goes back to its queue is reported as a retry without a delay. report may be nil.
+func (ls *Lanes) EndAndReport(o Outcome, report func(stored dispatch.Outcome)) (reload bool) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	wasOpen, now, l := ls.flow.Open(), ls.now(), o.Row.lane
-	if wasOpen && o.Result.Kind != dispatch.Delivered {
+	l := o.Row.lane
+	wasOpen := ls.flow.Open()
+	now := ls.now()
+	result := o.Result
+	failed := result.Kind != dispatch.Delivered
+	if wasOpen && failed {
 		now = ls.limits.Now()
 	}
 	if l.probes {
 		defer ls.park(now)
 	}
-	e := o.Row.facts()
-	e.Others = ls.fresh.len() + ls.retries.len() + ls.running + ls.joined - 1
-	if o.Result = ls.flow.Ended(l.call, e, o.Result, now); o.Result != nil {
+	o.Result = ls.flow.Ended(l.call, o.Row.facts(), result, now)
+	if failed && report != nil {
+		ls.mu.Unlock() // a log can block. The lane still counts as running
+		report(*cmp.Or(o.Result, flow.Requeued(result)))
+		ls.mu.Lock()
+	}
+	if o.Result != nil {
 		return ls.record(o) || !wasOpen || !ls.flow.Open()
 	}
-	if ls.vacate(o.Row); ls.mine.Has(l.partition) {
+	ls.vacate(o.Row)
+	if ls.mine.Has(l.partition) {
 		ls.putBack(l, o.Row)
 	} else { // another worker will have it
 		ls.drop(o.Row)

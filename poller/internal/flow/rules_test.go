@@ -1,0 +1,258 @@
+package flow
+
+import (
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"pgregory.net/rapid"
+
+	"github.com/outbox/outbox/dispatch"
+)
+
+// fate is what a working receiver does with an event.
+type fate int
+
+const (
+	healthy   fate = iota
+	invalid        // rule 1
+	postponed      // rule 2
+	throttled      // rule 3: its tenant is over a limit
+	missing        // rule 5: 404
+	crashing       // rule 5: 502
+)
+
+// scene is a receiver with tenants, a rate limiter, outages and bad events, all at once.
+type scene struct {
+	*world
+	random *rand.Rand
+	fates  map[int64]fate
+
+	tenantRefusal, sharedRefusal dispatch.Outcome
+	takes                        limiter           // nil: no limit for all events
+	outage                       *dispatch.Outcome // the answer to everything; nil: none
+
+	// The rest is what a user can read from the log.
+	everFailed   map[int64]bool
+	failedBefore map[int64]bool    // since the latest outage
+	failing      map[[16]byte]bool // the aggregates that have failed since the last other answer
+	wasAway      bool              // before the latest outcome
+	attempts     map[int64]int
+}
+
+func newScene(t *rapid.T) *scene {
+	refusal := rapid.SampledFrom([]dispatch.Outcome{tooMany(0), tooMany(time.Second), tooMany(5 * time.Second), overloaded})
+	s := &scene{
+		world:         newWorld(t),
+		random:        rand.New(rand.NewPCG(rapid.Uint64().Draw(t, "seed"), 0)),
+		fates:         make(map[int64]fate),
+		tenantRefusal: refusal.Draw(t, "tenant's refusal"),
+		sharedRefusal: refusal.Draw(t, "shared refusal"),
+		failedBefore:  make(map[int64]bool),
+		everFailed:    make(map[int64]bool),
+		failing:       make(map[[16]byte]bool),
+		attempts:      make(map[int64]int),
+	}
+	s.slots = rapid.SampledFrom([]int{1, 8, 64}).Draw(t, "slots")
+	s.latency = time.Duration(rapid.IntRange(1, 50).Draw(t, "latency")) * time.Millisecond
+	s.delay = func() time.Duration { return time.Duration(s.random.Int64N(int64(s.latency))) }
+	perSecond := rapid.SampledFrom([]int{0, 0, 20, 200}).Draw(t, "limit")
+	if perSecond > 0 {
+		name := rapid.SampledFrom([]string{"bucket", "small bucket", "fixed window", "sliding window"}).Draw(t, "limiter")
+		s.takes = limiters(perSecond)[name]
+	}
+	s.answer = s.receive
+	s.ended = s.checkRules
+	return s
+}
+
+func (s *scene) receive(e Event) dispatch.Outcome {
+	if s.outage != nil {
+		return *s.outage
+	}
+	if s.takes != nil && !s.takes(s.now) {
+		return s.sharedRefusal
+	}
+	answers := [...]dispatch.Outcome{
+		healthy: ok, invalid: bad, postponed: blocked, throttled: s.tenantRefusal, missing: notFound, crashing: noGateway,
+	}
+	return answers[s.fates[e.ID]]
+}
+
+// publishMixed adds n events. A share of them is not healthy, each in an aggregate of its own.
+func (s *scene) publishMixed(n int, share float64) {
+	for range n {
+		eventType := []string{"A", "B", "C"}[s.random.IntN(3)]
+		if s.random.Float64() >= share {
+			s.publishFor(s.random.Int64N(100), eventType)
+			continue
+		}
+		s.publish(1, eventType)
+		s.fates[s.ids] = invalid + fate(s.random.IntN(int(crashing)))
+	}
+}
+
+// checkRules compares the stored outcome of each call with the five rules.
+func (s *scene) checkRules(e Event, o dispatch.Outcome, stored *dispatch.Outcome) {
+	counts := stored != nil && stored.Kind != dispatch.Delivered && !stored.Free
+	early := s.now < s.ladder[e.ID] // the event was recalled after an outage
+	away := s.wasAway || s.breaker.open
+	if s.wasAway && !s.breaker.open {
+		clear(s.failedBefore)
+	}
+	s.wasAway = s.breaker.open
+	if o.Unavailable {
+		s.failing[e.Aggregate] = true
+	} else {
+		clear(s.failing)
+	}
+	var must, mustNot bool
+	switch {
+	case o.Kind == dispatch.Delivered:
+		return
+	case o == bad:
+		must = !early
+		mustNot = early
+	case o.Free: // rules 2, 3 and 4
+		mustNot = true
+	default:
+		// With three failing aggregates the receiver is down, unless suspects are among them.
+		must = s.failedBefore[e.ID] && len(s.failing) < downAggregates && !away && !early && stored != nil
+		mustNot = !s.everFailed[e.ID] || away || early
+	}
+	if must && !counts || mustNot && counts {
+		s.t.Fatalf("at %s, %+v of %+v is stored as %+v", s.now, o, e, stored)
+	}
+	if !o.Surely && (o.Unavailable || o.Scope == dispatch.ScopeRate) {
+		s.everFailed[e.ID] = true
+		s.failedBefore[e.ID] = s.failedBefore[e.ID] || stored != nil
+	}
+	if counts {
+		s.attempts[e.ID]++
+	}
+}
+
+// waiting returns how many healthy events have not arrived.
+func (s *scene) waiting() int { return int(s.ids) - len(s.fates) - len(s.delivered) }
+
+// healthyAttempts returns the attempts that healthy events have used.
+func (s *scene) healthyAttempts() (n int) {
+	for id, attempts := range s.attempts {
+		if s.fates[id] == healthy {
+			n += attempts
+		}
+	}
+	return n
+}
+
+// The five rules hold for each call, whatever is mixed. Healthy events all arrive beside the others,
+// and bad events use attempts.
+func TestRules(t *testing.T) {
+	t.Parallel()
+	outages := rapid.SampledFrom([]*dispatch.Outcome{nil, nil, &nobody, &overloaded, &noGateway, &notFound})
+	rapid.Check(t, func(t *rapid.T) {
+		s := newScene(t)
+		share := rapid.SampledFrom([]float64{0, 0.02, 0.2}).Draw(t, "share of bad events")
+		unclearOutages := 0
+		for range rapid.IntRange(1, 5).Draw(t, "phases") {
+			s.outage = outages.Draw(t, "outage")
+			if s.outage != nil && !s.outage.Free {
+				unclearOutages++
+			}
+			s.publishMixed(rapid.IntRange(0, 200).Draw(t, "events"), share)
+			s.runUntil(time.Duration(rapid.IntRange(1, 30).Draw(t, "seconds"))*time.Second, never)
+		}
+		if unclearOutages == 0 && s.healthyAttempts() > 0 {
+			t.Fatalf("healthy events have used %d attempts", s.healthyAttempts())
+		}
+
+		s.outage = nil
+		for range 60 {
+			s.publishMixed(1, 0)
+			s.runUntil(5*time.Second, never)
+		}
+		onTheLadder := make(map[[16]byte]bool)
+		for _, e := range s.stored {
+			onTheLadder[e.Aggregate] = e.Failures > 0
+		}
+		for aggregate, behind := range s.behind {
+			if len(behind) > 0 && !onTheLadder[aggregate] {
+				t.Fatalf("%d healthy events have not arrived, %+v", s.waiting(), s.Status())
+			}
+		}
+		if s.healthyAttempts() == 0 && s.waiting() > 0 {
+			t.Fatalf("%d healthy events have not arrived, %+v", s.waiting(), s.Status())
+		}
+		for id, f := range s.fates {
+			want := f == invalid || f == missing || f == crashing
+			if want && s.attempts[id] == 0 {
+				t.Fatalf("event %d with fate %d has used no attempt, %+v", id, f, s.Status())
+			}
+		}
+	})
+}
+
+func never() bool { return false }
+
+// Under cron, each run is a new worker that finds the outage anew.
+func TestRestartsInAnOutageUseNoAttempts(t *testing.T) {
+	t.Parallel()
+	for _, answer := range []dispatch.Outcome{nobody, overloaded, noGateway, notFound} {
+		for _, events := range []int{downAggregates, 9, 20, 100} {
+			for _, slots := range []int{1, 64} {
+				w := newWorld(t)
+				w.slots = slots
+				w.answer = func(Event) dispatch.Outcome { return answer }
+				w.publish(events, "A")
+				for range 20 {
+					w.run(3 * time.Second)
+					w.restart()
+				}
+				w.answer = func(Event) dispatch.Outcome { return ok }
+				w.run(2 * time.Second)
+				if w.counted > 0 || len(w.delivered) != events {
+					t.Errorf("%+v, %d slots: %d attempts, %d of %d delivered", answer, slots, w.counted, len(w.delivered), events)
+				}
+			}
+		}
+	}
+}
+
+// A receiver that takes one event and goes down again has not shown that the others are bad.
+func TestCrashLoopUsesNoAttempts(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	up := false
+	w.answer = func(Event) dispatch.Outcome {
+		if up {
+			up = false
+			return ok
+		}
+		return noGateway
+	}
+	w.publish(20, "A")
+	w.run(time.Minute)
+	up = true
+	w.run(time.Hour)
+	if w.counted > 0 || len(w.delivered) != 1 {
+		t.Errorf("%d attempts, %d delivered", w.counted, len(w.delivered))
+	}
+}
+
+// More bad events than the history has room for must use their attempts too.
+func TestForgottenFailuresCount(t *testing.T) {
+	t.Parallel()
+	var c Control
+	fail := func(e Event) (counts bool) {
+		c.Ended(c.Start(Any, noon), Event{}, &ok, noon)
+		return !c.Ended(c.Start(Any, noon), e, &notFound, noon).Free
+	}
+	for id := range int64(remembered + 1) {
+		if fail(Event{ID: 1 + id}) {
+			t.Fatalf("the first failure of event %d counts", 1+id)
+		}
+	}
+	if !fail(Event{ID: 1, Retry: true}) {
+		t.Error("the second failure does not count")
+	}
+}

@@ -1,0 +1,323 @@
+package flow
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"github.com/outbox/outbox/dispatch"
+)
+
+// limiter reports whether a receiver takes a call at a time.
+type limiter func(now time.Duration) bool
+
+func bucket(perSecond, size int) limiter {
+	l := rate.NewLimiter(rate.Limit(perSecond), size)
+	return func(now time.Duration) bool { return l.AllowN(noon.Add(now), 1) }
+}
+
+func fixedWindow(n int, length time.Duration) limiter {
+	windows := make(map[time.Duration]int)
+	return func(now time.Duration) bool {
+		windows[now/length]++
+		return windows[now/length] <= n
+	}
+}
+
+func slidingWindow(perSecond int) limiter {
+	var taken []time.Duration
+	return func(now time.Duration) bool {
+		if len(taken) >= perSecond && now-taken[len(taken)-perSecond] < time.Second {
+			return false
+		}
+		taken = append(taken, now)
+		return true
+	}
+}
+
+// limiters returns the usual ways to take n calls a second.
+func limiters(n int) map[string]limiter {
+	return map[string]limiter{
+		"bucket":         bucket(n, n),
+		"small bucket":   bucket(n, 1+n/10),
+		"least bucket":   bucket(n, burst(2*float64(n))),
+		"fixed window":   fixedWindow(n, time.Second),
+		"sliding window": slidingWindow(n),
+	}
+}
+
+// refusals are the ways to ask for fewer calls.
+var refusals = map[string]dispatch.Outcome{"429": tooMany(0), "429 for 1 s": tooMany(time.Second), "503": overloaded}
+
+// limit lets the receiver refuse the calls that a limiter does not take.
+func (w *world) limit(takes limiter, refusal dispatch.Outcome) {
+	w.answer = func(Event) dispatch.Outcome {
+		if takes(w.now) {
+			return ok
+		}
+		return refusal
+	}
+}
+
+func TestFindsTheReceiversRate(t *testing.T) {
+	t.Parallel()
+	for perSecond, events := range map[int]int{2: 600, 50: 1000, 500: 10000} {
+		for status, refusal := range refusals {
+			for latency, slots := range map[time.Duration]int{time.Millisecond: 1, 5 * time.Millisecond: 64, 100 * time.Millisecond: 64} {
+				for name, takes := range limiters(perSecond) {
+					w := newWorld(t)
+					w.latency = latency
+					w.slots = slots
+					w.limit(takes, refusal)
+					w.publish(events, "A")
+					w.run(time.Hour)
+					w.checkRate(fmt.Sprintf("%d/s, %s, %s, latency %s", perSecond, name, status, latency), perSecond)
+				}
+			}
+		}
+	}
+}
+
+// A few aggregates or many kinds must not make a limit for all events look like that of a tenant.
+func TestFindsTheRateOfAnyMix(t *testing.T) {
+	t.Parallel()
+	const perSecond, events = 50, 1000
+	for _, aggregates := range []int64{1, 2, 5, 30, events} {
+		for _, kinds := range []int{1, 3, 40} {
+			for status, refusal := range refusals {
+				for name, takes := range limiters(perSecond) {
+					w := newWorld(t)
+					w.limit(takes, refusal)
+					random := rand.New(rand.NewPCG(1, 2))
+					for i := range int64(events) {
+						w.publishFor(i%aggregates, fmt.Sprint(random.IntN(kinds)))
+					}
+					w.run(time.Hour)
+					w.checkRate(fmt.Sprintf("%d aggregates, %d kinds, %s, %s", aggregates, kinds, name, status), perSecond)
+				}
+			}
+		}
+	}
+}
+
+func (w *world) checkRate(name string, perSecond int) {
+	requests := float64(w.requests) / float64(w.ids)
+	took := w.now.Seconds() * float64(perSecond) / float64(w.ids)
+	if requests > 1.3 || took > 1.5 || w.counted > 0 {
+		w.t.Errorf("%s: %.2f requests per event, %.2f × the least time, %d attempts", name, requests, took, w.counted)
+	}
+}
+
+// nginx's limit_req refuses at once what exceeds the burst. Without nodelay it lets the burst wait.
+func TestNginx(t *testing.T) {
+	t.Parallel()
+	const interval, burst, events = time.Second / 50, 20, 600
+	for _, nodelay := range []bool{true, false} {
+		for _, aggregates := range []int64{5, 30, events} {
+			w := newWorld(t)
+			w.latency = time.Millisecond
+			var freeAt, wait time.Duration
+			w.delay = func() time.Duration { return wait }
+			w.answer = func(Event) dispatch.Outcome {
+				wait = 0
+				freeAt = max(freeAt, w.now)
+				if freeAt-w.now > burst*interval {
+					return overloaded
+				}
+				if !nodelay {
+					wait = freeAt - w.now
+				}
+				freeAt += interval
+				return ok
+			}
+			for i := range int64(events) {
+				w.publishFor(i%aggregates, "A")
+			}
+			w.run(time.Hour)
+			w.checkRate(fmt.Sprintf("%d aggregates, nodelay %t", aggregates, nodelay), 50)
+		}
+	}
+}
+
+func TestThrottlingEnds(t *testing.T) {
+	t.Parallel()
+	for _, pause := range []time.Duration{0, time.Second, 2 * time.Minute} {
+		w := newWorld(t)
+		w.answer = func(Event) dispatch.Outcome { return tooMany(pause) }
+		w.publish(5000, "A")
+		w.run(2 * time.Minute)
+		if w.Status().AwaySince.IsZero() || w.requests > 200 {
+			t.Errorf("pause %s: %d requests, %+v", pause, w.requests, w.Status())
+		}
+		w.answer = func(Event) dispatch.Outcome { return ok }
+		w.run(15 * time.Second)
+		if len(w.delivered) < 4990 {
+			t.Errorf("pause %s: %d delivered", pause, len(w.delivered))
+		}
+		w.now += calm
+		w.publish(1, "A")
+		w.run(time.Second)
+		if !w.Open() {
+			t.Errorf("pause %s: %+v", pause, w.Status())
+		}
+	}
+}
+
+// tenantLayouts publish the events of a throttled tenant beside n others. Each calls tenant for an
+// aggregate of the tenant, and other for another event.
+var tenantLayouts = map[string]func(w *world, n int, tenant func(aggregate int64), other func()){
+	"one event, long before": func(w *world, n int, tenant func(int64), other func()) {
+		tenant(1)
+		w.run(100 * time.Second)
+		repeat(n, other)
+	},
+	"one event, just before": func(w *world, n int, tenant func(int64), other func()) {
+		tenant(1)
+		w.run(10 * time.Millisecond)
+		repeat(n, other)
+	},
+	"one aggregate": func(_ *world, n int, tenant func(int64), other func()) {
+		for range n {
+			tenant(1)
+			other()
+		}
+	},
+	"a tenth of the aggregates": shuffled(0.1),
+	"half of the aggregates":    shuffled(0.5),
+	"a backlog ahead": func(_ *world, n int, tenant func(int64), other func()) {
+		for i := range int64(300) {
+			tenant(1 + i)
+		}
+		repeat(n, other)
+	},
+}
+
+func shuffled(share float64) func(*world, int, func(int64), func()) {
+	return func(w *world, n int, tenant func(int64), other func()) {
+		random := rand.New(rand.NewPCG(3, 4))
+		for n > 0 {
+			if random.Float64() < share {
+				tenant(1 + w.ids)
+				continue
+			}
+			other()
+			n--
+		}
+	}
+}
+
+func repeat(n int, f func()) {
+	for range n {
+		f()
+	}
+}
+
+func TestThrottledTenantStopsNoOthers(t *testing.T) {
+	t.Parallel()
+	const others = 500
+	for layout, publish := range tenantLayouts {
+		for _, refusal := range []dispatch.Outcome{tooMany(time.Second), tooMany(5 * time.Second), tooMany(30 * time.Second), tooMany(0), overloaded} {
+			for _, latency := range []time.Duration{5 * time.Millisecond, 100 * time.Millisecond} {
+				w := newWorld(t)
+				w.latency = latency
+				throttled := make(map[int64]bool)
+				w.answer = func(e Event) dispatch.Outcome {
+					if throttled[e.ID] {
+						return refusal
+					}
+					return ok
+				}
+				tenant := func(aggregate int64) { throttled[w.publishFor(aggregate, "A")] = true }
+				publish(w, others, tenant, func() { w.publish(1, "A") })
+				began := w.now
+				w.runUntil(time.Hour, func() bool { return len(w.delivered) == others })
+
+				pause := refusal.Pause
+				if pause == 0 { // the time of a probe, and of its retest
+					pause = 3 * longestProbe
+				}
+				took := w.now - began
+				// The first call of each of the tenant's aggregates takes a slot like any other.
+				unthrottled := time.Duration(others+len(w.behind)) * latency / time.Duration(w.slots)
+				most := 2*unthrottled + 2*pause
+				if len(w.behind) > longRun { // a run of refusals slows the pace, which takes round trips to rise
+					most += 5 * latency
+				}
+				if took > most || w.counted > 0 {
+					t.Errorf("%s, %+v, latency %s: %s, at most %s; %d attempts", layout, refusal.Pause, latency, took, most, w.counted)
+				}
+			}
+		}
+	}
+}
+
+// The tenant's events pass after each pause, until its quota is used up again.
+func TestTenantWithAQuotaPausesNoOthers(t *testing.T) {
+	t.Parallel()
+	const pause = 5 * time.Second
+	w := newWorld(t)
+	quota := fixedWindow(10, pause)
+	w.answer = func(e Event) dispatch.Outcome {
+		if e.ID <= 1000 && !quota(w.now) {
+			return tooMany(pause)
+		}
+		return ok
+	}
+	for range 1000 {
+		w.publishFor(1, "A")
+	}
+	for range 200 {
+		began := w.now
+		id := w.publishFor(-w.ids, "A")
+		w.run(500 * time.Millisecond)
+		if _, arrived := w.delivered[id]; !arrived && began > 3*pause {
+			t.Fatalf("the event of %s waits", began)
+		}
+	}
+}
+
+// A receiver that has throttled one tenant can come to refuse everything. It then gets a probe each
+// second.
+func TestClosureAfterATenant(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	closed := false
+	w.answer = func(e Event) dispatch.Outcome {
+		if closed || e.ID == 1 {
+			return tooMany(time.Minute)
+		}
+		return ok
+	}
+	w.publish(500, "A")
+	w.run(3 * time.Minute)
+	closed = true
+	w.requests = 0
+	w.publish(5000, "A")
+	w.run(50 * time.Second)
+	if w.requests > longRun+w.slots+60 || w.Status().AwaySince.IsZero() {
+		t.Errorf("%d requests, %+v", w.requests, w.Status())
+	}
+}
+
+// Each drain is a new worker, and ends at a long pause.
+func TestInheritedRetryPausesNoOthers(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	w.slots = 1
+	w.answer = func(e Event) dispatch.Outcome {
+		if e.ID == 1 {
+			return tooMany(time.Minute)
+		}
+		return ok
+	}
+	w.publish(500, "A")
+	w.run(time.Minute)
+	w.restart()
+	w.run(5 * time.Second)
+	if len(w.delivered) != 499 {
+		t.Errorf("%d delivered", len(w.delivered))
+	}
+}
