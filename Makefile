@@ -78,7 +78,7 @@ test/pooled: ## kill and freeze two replicas behind PgBouncer, with 20,000 event
 test/faults: ## let each broker fail for a minute, in several ways; about 5 minutes (FAULT=60s AT_ONCE=5)
 	go test -vet=off ./sink/brokertest -run TestOutages -skip '$(SKIP)' -count=1 $(if $(CI),,-v) -parallel $(AT_ONCE) -timeout 20m -args -faults $(FAULT)
 
-test/brokers: ## test the sinks and inboxes on the oldest and newest brokers, which it installs; about 10 minutes (SERVERS=redis-server=8.8.0)
+test/brokers: ## test the sinks and inboxes on the oldest and newest brokers, which it installs; about 7 minutes (SERVERS=redis-server=8.8.0)
 	tools/test-brokers.sh $(SERVERS)
 
 test/deploy: ## check the alerts, the dashboard and the manifests in deploy/, in a module of its own

@@ -10,7 +10,7 @@ folder=${XDG_CACHE_HOME:-$HOME/.cache}/outbox-tests/brokers
 
 servers=("$@")
 [ $# -gt 0 ] || servers=(
-	nats-server=2.9.25 nats-server=2.10.27 nats-server=2.11.17 nats-server=2.12.15 nats-server=2.15.4
+	nats-server=2.9.25 nats-server=2.10.27 nats-server=2.11.17 nats-server=2.12.15 nats-server=2.15.3
 	rabbitmq-server=3.10.5 rabbitmq-server=4.2.5
 	redis-server=6.2.5 redis-server=8.8.0 valkey-server=9.1.0
 )

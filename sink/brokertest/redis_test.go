@@ -73,7 +73,11 @@ func TestRedisCluster(t *testing.T) {
 	must(t, cmp.Or(sendAll(t, open(t, "redis://sender:secret@"+first.server), numbered(4, 1, "a", "b", "c", "d")...)...))
 	receive(t, "redis://inbox:secret@"+first.server+"?group=billing").await(t, 604)
 	wantNotReady(t, "redis://sender:secret@"+first.server+"?replicas=1", "'watch' command")
-	wantError(t, openUnchecked(t, "redis://"+first.server+"/1").(sink.Checker).Check(t.Context()), "cluster")
+	reason := "cluster"
+	if strings.Contains(redisClient(t, first).Info(t.Context(), "server").Val(), "valkey") {
+		reason = "DB index is out of range"
+	}
+	wantNotReady(t, "redis://"+first.server+"/1", reason)
 }
 
 // The address leads to a new primary, and the old one lives on as its replica.
