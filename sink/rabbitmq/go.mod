@@ -2,7 +2,10 @@ module github.com/outbox/outbox/sink/rabbitmq
 
 go 1.26.0
 
-require github.com/rabbitmq/amqp091-go v1.17.0
+require (
+	github.com/rabbitmq/amqp091-go v1.17.0
+	github.com/rs/zerolog v1.35.1
+)
 
 require (
 	github.com/cenkalti/backoff/v4 v4.3.0 // indirect
@@ -12,7 +15,6 @@ require (
 	github.com/google/uuid v1.6.0 // indirect
 	github.com/mattn/go-colorable v0.1.14 // indirect
 	github.com/mattn/go-isatty v0.0.24 // indirect
-	github.com/rs/zerolog v1.35.1 // indirect
 	github.com/standard-webhooks/standard-webhooks/libraries v0.0.1 // indirect
 	go.opentelemetry.io/auto/sdk v1.2.1 // indirect
 	go.opentelemetry.io/otel v1.47.0 // indirect
