@@ -21,7 +21,7 @@ TEST     = go test -vet=off -parallel $(PARALLEL)
 REPORT   = bin/testreport -vet=off -parallel $(PARALLEL)
 
 .DEFAULT_GOAL := help
-.PHONY: help demo test test/race test/matrix test/peers test/tools test/install test/modules test/compat test/databases test/failover test/pooled test/faults test/brokers test/deploy test/upgrade chaos stress bench bench/compare bench/table bench/report bench/costs bench/peers lint lint/ci fmt generate generate/check tidy build build/checks release
+.PHONY: help demo test test/race test/matrix test/peers test/tools test/install test/modules test/compat test/databases test/failover test/pooled test/faults test/outages test/brokers test/deploy test/upgrade chaos stress bench bench/compare bench/table bench/report bench/costs bench/peers lint lint/ci fmt generate generate/check tidy build build/checks release
 
 help: ## show this list
 	@awk 'BEGIN {FS = ":.*## "} /^[a-z\/]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -75,7 +75,11 @@ test/failover: ## fail over ten times to a standby that lacks the last transacti
 test/pooled: ## kill and freeze two replicas behind PgBouncer, with 20,000 events; about 3 minutes
 	go -C cmd/outbox test -count=1 -v -run TestPooledReplicas . -args -pooled.full
 
-test/faults: ## let each broker fail for a minute, in several ways; about 5 minutes (FAULT=60s AT_ONCE=5)
+test/faults: test/outages ## test/outages, and the times beside rate limits, PAUSE and pg_repack; about 7 minutes
+	go test -vet=off ./e2e -run 'TestNginxRateLimit|TestThrottledTenant' -count=1 -v -parallel 3 -args -gateways.measure
+	go -C cmd/outbox test -vet=off -run TestMaintenanceBesidePooledReplicas -count=1 -v . -args -pooled.maintenance
+
+test/outages: ## let each broker fail for a minute, in several ways; about 5 minutes (FAULT=60s AT_ONCE=5)
 	go test -vet=off ./sink/brokertest -run TestOutages -skip '$(SKIP)' -count=1 $(if $(CI),,-v) -parallel $(AT_ONCE) -timeout 20m -args -faults $(FAULT)
 
 test/brokers: ## test the sinks and inboxes on the oldest and newest brokers, which it installs; about 7 minutes (SERVERS=redis-server=8.8.0)

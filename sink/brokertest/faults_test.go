@@ -292,7 +292,7 @@ var outages = map[string]outage{
 	},
 }
 
-// TestOutages lets each broker fail for a minute: `make test/faults`. One worker has many events
+// TestOutages lets each broker fail for a minute: `make test/outages`. One worker has many events
 // then, and another a single one. No attempt is used up, nothing is lost, and soon after the end
 // everything has arrived in order. The log tells how long that took, and what the worker said.
 func TestOutages(t *testing.T) {
