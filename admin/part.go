@@ -19,21 +19,57 @@ type Part struct {
 }
 
 // Find returns all that matches a filter, in the order of the ids, for [Retry], [Pass] and
-// [Discard].
+// [Discard]. It reads a large result in several transactions, and each event in one of them.
 func Find(ctx context.Context, db DB, f Filter) ([]Part, error) {
 	return FindOldest(ctx, db, f, math.MaxInt)
 }
 
-// FindOldest returns what matches a filter of the oldest events that do, up to so many.
+// FindOldest returns what matches a filter of the oldest events that do. most limits the
+// number of events, unless it is negative.
 func FindOldest(ctx context.Context, db DB, f Filter, most int) (parts []Part, err error) {
 	defer wrap(&err, "find events")
 	if err := f.Validate(); err != nil {
 		return nil, err
 	}
-	err = withRoster(ctx, db, func(r *roster) error {
-		_, err := r.search(ctx, f, Page{Limit: most}, math.MaxInt64, func(e Event) { parts = append(parts, partsOf(e.ID, e.LackedBy)...) })
-		return err
-	})
+	if most < 0 {
+		most = math.MaxInt
+	}
+	return findInPages(ctx, db, f, most, findAtOnce)
+}
+
+// findAtOnce is how many matching events one transaction finds.
+const findAtOnce = 15_000
+
+// findInPages reads each page in a snapshot of its own, so that a large result does not keep one
+// transaction open. It ends at the newest event of the first snapshot: publishers could outrun it.
+func findInPages(ctx context.Context, db DB, f Filter, limit, pageSize int) (parts []Part, err error) {
+	var after *int64
+	lastID := int64(math.MaxInt64)
+	collect := func(e Event) {
+		if e.ID <= lastID {
+			parts = append(parts, partsOf(e.ID, e.LackedBy)...)
+		}
+	}
+	for ; limit > 0; limit -= pageSize {
+		page := Page{Limit: min(limit, pageSize), After: after}
+		err = withRoster(ctx, db, func(r *roster) (err error) {
+			f, err = f.resolved(ctx, r.q)
+			if err != nil {
+				return err
+			}
+			f.name = "" // later pages keep this meaning
+			after, err = r.search(ctx, f, page, math.MaxInt64, collect)
+			if err != nil || after == nil || page.After != nil {
+				return err
+			}
+			ids, err := r.q.EventIDRange(ctx)
+			lastID = ids.LastID
+			return err
+		})
+		if err != nil || after == nil || *after >= lastID {
+			break
+		}
+	}
 	return parts, err
 }
 

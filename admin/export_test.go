@@ -1,0 +1,4 @@
+package admin
+
+// FindInPages is [FindOldest] with a size of its pages.
+var FindInPages = findInPages
