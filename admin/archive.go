@@ -15,6 +15,7 @@ import (
 	"github.com/outbox/outbox/internal/lib/pagesize"
 	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/internal/lib/pgnames"
+	"github.com/outbox/outbox/internal/lib/pgsession"
 )
 
 // Defaults of [ArchiveOptions].
@@ -27,6 +28,9 @@ const (
 
 // youngRanges is how many batches in a row without an old event end an archive.
 const youngRanges = 10
+
+// longestRest is how long one transaction pauses. pg_repack and a pooler's pause wait for its end.
+const longestRest = time.Second
 
 // ArchiveOptions says what to delete, and how gently. The zero value is a good choice.
 type ArchiveOptions struct {
@@ -46,7 +50,7 @@ type ArchiveOptions struct {
 
 // AllowFunc returns the events that may be deleted, out of those with the given ids. audit.Recorded
 // allows those that have a copy. It is called in the transaction tx that deletes them, where they
-// are locked.
+// are locked. Like a [CopyFunc], it may take as long as it needs.
 type AllowFunc func(ctx context.Context, tx pgx.Tx, ids []int64) ([]int64, error)
 
 // Archived is what an archive did.
@@ -141,23 +145,25 @@ type walk struct {
 	done  bool
 }
 
-// step archives the next range of ids in one transaction. It pauses inside of the transaction,
-// before it reads anything: so it keeps the archive's lock during the pause.
+// step archives the next range of ids in one transaction. It pauses first, inside of transactions,
+// so that it keeps the archive's lock. A long pause takes several transactions.
 func (w *walk) step(ctx context.Context, db DB, o ArchiveOptions) (n Archived, err error) {
+	var pauseLeft time.Duration
+	if w.rests {
+		pauseLeft = o.Pause
+	}
+	for ; pauseLeft > longestRest; pauseLeft -= longestRest {
+		err := withArchiveLock(ctx, db, o, func(tx pgx.Tx, _ *eventsdb.Queries) error { return rest(ctx, db, tx, longestRest) })
+		if err != nil {
+			return Archived{}, err
+		}
+	}
 	var found eventsdb.ArchiveRangeRow
 	size := w.size.Of(o.BatchSize)
-	err = within(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) error {
-		may, err := q.TryArchive(ctx, eventsdb.TryArchiveParams{OnlyLook: o.DryRun, TimeoutMs: o.Timeout.Milliseconds(), LockKey: pgnames.ArchiveLock})
+	err = withArchiveLock(ctx, db, o, func(tx pgx.Tx, q *eventsdb.Queries) error {
+		err := rest(ctx, db, tx, pauseLeft)
 		if err != nil {
 			return err
-		}
-		if !may {
-			return ErrArchiving
-		}
-		if w.rests && o.Pause > 0 {
-			if err := rest(ctx, tx, o.Pause); err != nil {
-				return err
-			}
 		}
 		found, err = q.ArchiveRange(ctx, eventsdb.ArchiveRangeParams{
 			OnlyLook: o.DryRun, After: w.after, RetentionUs: o.Retention.Microseconds(), PageSize: int64(size),
@@ -175,10 +181,31 @@ func (w *walk) step(ctx context.Context, db DB, o ArchiveOptions) (n Archived, e
 	return n, nil
 }
 
-// rest pauses in a transaction, and tells the server not to end it as forgotten. SET also releases
-// the snapshot of the query before it, which would hold up VACUUM.
-func rest(ctx context.Context, tx pgx.Tx, d time.Duration) error {
-	if _, err := tx.Exec(ctx, "SET LOCAL idle_in_transaction_session_timeout = 0"); err != nil {
+// withArchiveLock runs do in a transaction that has the archive's lock, or returns [ErrArchiving].
+func withArchiveLock(ctx context.Context, db DB, o ArchiveOptions, do func(pgx.Tx, *eventsdb.Queries) error) error {
+	return within(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) error {
+		may, err := q.TryArchive(ctx, eventsdb.TryArchiveParams{OnlyLook: o.DryRun, TimeoutMs: o.Timeout.Milliseconds(), LockKey: pgnames.ArchiveLock})
+		if err != nil {
+			return err
+		}
+		if !may {
+			return ErrArchiving
+		}
+		return do(tx, q)
+	})
+}
+
+// rest pauses in a transaction. It first sends a statement without a snapshot, which releases the
+// snapshot of the query before it. That one would hold up VACUUM.
+func rest(ctx context.Context, db DB, tx pgx.Tx, d time.Duration) error {
+	if d <= 0 {
+		return nil
+	}
+	statement := "SHOW transaction_isolation"
+	if !pgsession.GetsSettings(db) { // the service's own limit may be shorter than the pause
+		statement = "SET LOCAL idle_in_transaction_session_timeout = 0"
+	}
+	if _, err := tx.Exec(ctx, statement); err != nil {
 		return err
 	}
 	return pause.For(ctx, d)
@@ -188,7 +215,11 @@ func rest(ctx context.Context, tx pgx.Tx, d time.Duration) error {
 func archive(ctx context.Context, db DB, tx pgx.Tx, ids []int64, o ArchiveOptions) (n Archived, err error) {
 	may := ids
 	if o.Allow != nil {
-		if may, err = o.Allow(ctx, tx, ids); err != nil {
+		err = pgsession.Callback(ctx, tx, func() (err error) {
+			may, err = o.Allow(ctx, tx, ids)
+			return err
+		})
+		if err != nil {
 			return n, fmt.Errorf("ask which events may be deleted: %w", err)
 		}
 		n.Withheld = int64(len(ids) - len(may))
@@ -198,8 +229,8 @@ func archive(ctx context.Context, db DB, tx pgx.Tx, ids []int64, o ArchiveOption
 		return n, nil
 	}
 	if o.Copy != nil {
-		if err := o.Copy(ctx, tx, may); err != nil {
-			return n, fmt.Errorf("copy the events: %w", err)
+		if err := copyEvents(ctx, tx, o.Copy, may); err != nil {
+			return n, err
 		}
 	}
 	q := queries(tx)

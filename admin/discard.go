@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/pgsession"
 )
 
 // CopyFunc copies events to a safe place before they are deleted. It is called in the transaction
@@ -17,7 +18,19 @@ import (
 //
 // What it writes with tx is committed together with the deletion. What it writes elsewhere must be
 // safe when it returns, and can be there twice, or without the deletion.
+//
+// It may take as long as it needs: the transaction has no idle timeout meanwhile. But an open
+// transaction holds up VACUUM, pg_repack and a pooler's pause.
 type CopyFunc func(ctx context.Context, tx pgx.Tx, ids []int64) error
+
+// copyEvents calls save, which may wait for a disk or a pipe.
+func copyEvents(ctx context.Context, tx pgx.Tx, save CopyFunc, ids []int64) error {
+	err := pgsession.Callback(ctx, tx, func() error { return save(ctx, tx, ids) })
+	if err != nil {
+		return fmt.Errorf("copy the events: %w", err)
+	}
+	return nil
+}
 
 // Discard deletes dead letters after copying them. What is no dead letter any more is left alone.
 // [Find] and [Choose] find the parts.
@@ -74,8 +87,8 @@ func discard(ctx context.Context, db DB, tx pgx.Tx, p eventsdb.RedriveOwedParams
 	if len(ids) == 0 {
 		return nil, nil
 	}
-	if err := save(ctx, tx, unique(ids)); err != nil {
-		return nil, fmt.Errorf("copy the events: %w", err)
+	if err := copyEvents(ctx, tx, save, unique(ids)); err != nil {
+		return nil, err
 	}
 	if err := limitIdling(ctx, db, q); err != nil {
 		return nil, err

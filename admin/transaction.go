@@ -76,10 +76,11 @@ func changeOwedIn(ctx context.Context, db DB, change func(tx pgx.Tx, q *eventsdb
 	}
 }
 
-// limitIdling keeps a frozen process from holding rows that workers need. It leaves a transaction
-// of the caller as it is.
+// limitIdling keeps a frozen process from holding rows that workers need, if db is of a service's
+// own type whose transactions lack our settings. It leaves a transaction of the caller as it is.
 func limitIdling(ctx context.Context, db DB, q *eventsdb.Queries) error {
-	if _, callers := db.(pgx.Tx); callers {
+	_, callers := db.(pgx.Tx)
+	if callers || pgsession.GetsSettings(db) {
 		return nil
 	}
 	return q.LimitIdling(ctx)

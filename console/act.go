@@ -15,6 +15,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/lib/pgsession"
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
@@ -416,7 +417,7 @@ func (c *Console) do(ctx context.Context, verb admin.Verb, parts []admin.Part, f
 		if n := strconv.FormatInt(countEvents(parts), 10); n != "1" && form.Get("typed") != n {
 			return "", &refusal{http.StatusBadRequest, "The number is another one", "Nothing was changed. Go back, and type " + n + "."}
 		}
-		n, err := admin.Discard(ctx, db, parts, admin.CopyTable(admin.Discarded), o)
+		n, err := admin.Discard(pgsession.WithOwnCallbacks(ctx), db, parts, admin.CopyTable(admin.Discarded), o)
 		return fmt.Sprintf("events?state=dead&discarded=%d", n), err
 	case admin.VerbPause:
 		_, err := admin.Pause(ctx, db, subscriber, o)

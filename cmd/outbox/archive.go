@@ -134,12 +134,19 @@ func (c *copyFlag) set(s string) error {
 	return nil
 }
 
-// copy copies events, as [admin.CopyFunc] does. It opens a file with the first events. So an
-// archive notices another one before both open the same file.
-func (c *copyFlag) copy(ctx context.Context, tx pgx.Tx, ids []int64) (err error) {
-	switch {
-	case c.table != nil:
+// copy copies events, as [admin.CopyFunc] does. A slow disk or pipe does not end the transaction,
+// but a frozen process does.
+func (c *copyFlag) copy(ctx context.Context, tx pgx.Tx, ids []int64) error {
+	if c.table != nil {
 		return admin.CopyTable(c.table)(ctx, tx, ids)
+	}
+	return pgsession.KeepAlive(ctx, tx, func(tx pgx.Tx) error { return c.write(ctx, tx, ids) })
+}
+
+// write copies events to standard output or a file. It opens a file with the first events. So an
+// archive notices another one before both open the same file.
+func (c *copyFlag) write(ctx context.Context, tx pgx.Tx, ids []int64) (err error) {
+	switch {
 	case c.place == "-" && isClosed(c.app.stdout):
 		return errors.New("standard output is closed")
 	case c.place == "-":

@@ -115,3 +115,16 @@ func TestArchiveObeysTheWorkersVariables(t *testing.T) {
 		t.Error("the event is deleted")
 	}
 }
+
+// The program's copies are not a service's callbacks, which may idle.
+func TestArchiveCopiesWithAnIdleLimit(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	insert(t, db, 1)
+	execSQL(t, db, "UPDATE events.outbox SET published_at = now() - interval '31 days'")
+	execSQL(t, db, "CREATE TABLE old (id bigint, event jsonb, idle_limit text DEFAULT current_setting('idle_in_transaction_session_timeout'))")
+	outboxOn(t, db, "archive", "--to", "table:public.old").succeeds(t)
+	if limit := query[string](t, db, "SELECT idle_limit FROM old"); limit != "8s" {
+		t.Errorf("the copy had a limit of %q", limit)
+	}
+}

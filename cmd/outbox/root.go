@@ -15,6 +15,7 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/errtext"
+	"github.com/outbox/outbox/internal/lib/pgsession"
 )
 
 // Exit codes.
@@ -48,7 +49,7 @@ func run(ctx context.Context, args, environ []string, stdin io.Reader, stdout, s
 	}
 	root := newRootCommand(a)
 	root.SetArgs(append([]string{}, args...)) // nil would mean os.Args
-	cmd, err := root.ExecuteContextC(ctx)
+	cmd, err := root.ExecuteContextC(pgsession.WithOwnCallbacks(ctx))
 	if err == nil && a.help.Len() > 0 {
 		a.started, err = true, a.printf("%s", &a.help)
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -18,8 +19,12 @@ var (
 	// the process freezes.
 	Holding = Writing + "; SET LOCAL idle_in_transaction_session_timeout = '30s'"
 	// Owning is Holding for the locks of a pooled worker, with the shorter [idleLimit].
-	Owning = Writing + "; " + idleLimit
+	Owning = Writing
 )
+
+// NextHolding is the SQL that commits a [Holding] transaction and begins the next one, without
+// giving the session back to a pooler.
+var NextHolding = strings.Replace(string(Holding), "BEGIN ISOLATION LEVEL READ COMMITTED", "COMMIT AND CHAIN", 1)
 
 // QueueNextOwning adds statements to a batch that commit an [Owning] transaction and begin the next
 // one. The session is never outside of a transaction, even if one of them fails. So a pooler cannot
@@ -28,7 +33,7 @@ func QueueNextOwning(batch *pgx.Batch) {
 	batch.Queue("COMMIT AND CHAIN")
 	batch.Queue("SET LOCAL statement_timeout = 0")
 	batch.Queue(transactionSettings)
-	batch.Queue(idleLimit)
+	batch.Queue(limitIdling)
 }
 
 // ErrSmallPool says that the transaction of a pooled worker has taken the pooler's last session.

@@ -56,7 +56,8 @@ func TestSharedSessions(t *testing.T) {
 		}
 		hasSettings(t, statements, strings.Replace(ours, "0 0 0", "0 0 5s", 1)) // against a frozen process
 		for kind, want := range map[pgsession.Kind]string{
-			pgsession.Writing: ours, pgsession.Handler: strings.Replace(theirs, "serializable", "read committed", 1),
+			pgsession.Writing: strings.Replace(ours, "0 0 0", "0 0 8s", 1),
+			pgsession.Handler: strings.Replace(theirs, "serializable", "read committed", 1),
 		} {
 			if err := pgsession.Within(t.Context(), pool, kind, func(tx pgx.Tx) error { hasSettings(t, tx, want); return nil }); err != nil {
 				t.Fatal(err)

@@ -20,23 +20,38 @@ type Beginner interface {
 	Begin(ctx context.Context) (pgx.Tx, error)
 }
 
+// txBeginner is a pool or a connection. A transaction has no BeginTx.
+type txBeginner interface {
+	BeginTx(context.Context, pgx.TxOptions) (pgx.Tx, error)
+}
+
+// GetsSettings reports whether [Begin] gives a transaction on db the settings of its [Kind]. If
+// not, db may be a transaction of the caller.
+func GetsSettings(db Beginner) bool {
+	_, begins := db.(txBeginner)
+	return begins
+}
+
 // Kind is a kind of transaction, as the SQL that begins it.
 type Kind string
 
-// The kinds of transactions. All but Handler have our settings.
+// The kinds of transactions. All but Handler have our settings, and a limit on idling: [idleLimit],
+// unless they set another.
 var (
 	// Writing lets each statement see what was committed while the one before waited for a lock.
 	Writing = kind("READ COMMITTED")
-	// Reading is Writing without the right to write, and with [idleLimit].
-	Reading = kind("READ COMMITTED READ ONLY") + "; " + idleLimit
+	// Reading is Writing without the right to write.
+	Reading = kind("READ COMMITTED READ ONLY")
 	// Snapshot is Reading that sees one state of the database.
-	Snapshot = kind("REPEATABLE READ READ ONLY") + "; " + idleLimit
-	// AsLogin is Writing as the role that has logged in, with [idleLimit]. After SET ROLE, a
-	// session does not see what the other sessions of its login do, and may not end them.
-	AsLogin = Writing + "; SET LOCAL ROLE NONE; " + idleLimit
-	// Marking is Writing for outcomes. It waits only briefly for an event that somebody has locked,
-	// and the server ends it if the worker freezes: other replicas wait for its locks.
-	Marking = Writing + "; SET LOCAL lock_timeout = '1s'; SET LOCAL idle_in_transaction_session_timeout = '30s'"
+	Snapshot = kind("REPEATABLE READ READ ONLY")
+	// AsLogin is Writing as the role that has logged in. After SET ROLE, a session does not see
+	// what the other sessions of its login do, and may not end them.
+	AsLogin = Writing + "; SET LOCAL ROLE NONE"
+	// Marking is Writing for outcomes. It waits only briefly for an event that somebody has locked.
+	Marking = Writing + "; SET LOCAL lock_timeout = '1s'"
+	// MarkingWithHook is Marking that a service's hook joins. The hook may wait for other systems,
+	// for as long as a write of outcomes may take.
+	MarkingWithHook = Marking + "; SET LOCAL idle_in_transaction_session_timeout = '30s'"
 	// Registering is Writing under the roster's lock, which other workers need to start. The server
 	// ends it soon if the worker freezes.
 	Registering = Writing + "; SET LOCAL lock_timeout = '10s'; SET LOCAL idle_in_transaction_session_timeout = '5s'"
@@ -47,21 +62,14 @@ var (
 	Handler = Kind("BEGIN ISOLATION LEVEL READ COMMITTED")
 )
 
-// idleLimit makes the server end the transaction of a frozen process, which would hold up VACUUM,
-// pg_repack and a pooler's pause. It must be longer than the five seconds in which a pooled worker
-// may start handlers without an answer.
-const idleLimit = "SET LOCAL idle_in_transaction_session_timeout = '8s'"
-
 func kind(mode string) Kind {
-	return Kind("BEGIN ISOLATION LEVEL " + mode + "; SET LOCAL statement_timeout = 0; " + transactionSettings)
+	return Kind("BEGIN ISOLATION LEVEL " + mode + "; SET LOCAL statement_timeout = 0; " + transactionSettings + "; " + limitIdling)
 }
 
 // Begin begins a transaction, in one round trip. Within a transaction of the caller it makes a
 // savepoint, and leaves the caller's settings as they are.
 func Begin(ctx context.Context, on Beginner, k Kind) (pgx.Tx, error) {
-	outermost, begins := on.(interface {
-		BeginTx(context.Context, pgx.TxOptions) (pgx.Tx, error)
-	})
+	outermost, begins := on.(txBeginner)
 	if begins && (k == Snapshot || !wrapper(on)) {
 		return outermost.BeginTx(ctx, pgx.TxOptions{BeginQuery: string(k)})
 	}

@@ -21,6 +21,7 @@ func TestTransactionsCannotIdleForLong(t *testing.T) {
 	}
 	for name, kind := range map[string]pgsession.Kind{
 		"Reading": pgsession.Reading, "Snapshot": pgsession.Snapshot, "AsLogin": pgsession.AsLogin, "Owning": pgsession.Owning,
+		"Writing": pgsession.Writing, "Marking": pgsession.Marking,
 	} {
 		err := pgsession.Within(t.Context(), conn, kind, func(pgx.Tx) error {
 			check(name)

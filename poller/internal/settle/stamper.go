@@ -250,7 +250,7 @@ func (s *Stamper) stamp(ctx context.Context, from, to int64) (n int, err error) 
 	}
 	var ids []int64
 	if hooked {
-		err = pgsession.Within(ctx, s.Pool, pgsession.Marking, func(tx pgx.Tx) (err error) {
+		err = pgsession.Within(ctx, s.Pool, s.marking(ctx), func(tx pgx.Tx) (err error) {
 			if ids, err = eventsdb.New(pgsession.Statements(tx)).Stamp(ctx, p); err != nil {
 				return err
 			}

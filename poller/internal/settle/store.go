@@ -36,6 +36,14 @@ type Written struct {
 
 func (t *Target) queries() *eventsdb.Queries { return eventsdb.New(pgsession.Statements(t.Pool)) }
 
+// marking returns the kind of a transaction that marks events.
+func (t *Target) marking(ctx context.Context) pgsession.Kind {
+	if t.OnPublished == nil || pgsession.HasOwnCallbacks(ctx) {
+		return pgsession.Marking
+	}
+	return pgsession.MarkingWithHook
+}
+
 // hook runs what joins the transaction that marks events as published.
 func (t *Target) hook(ctx context.Context, tx pgx.Tx, ids []int64) error {
 	if t.OnPublished == nil || len(ids) == 0 {
@@ -206,7 +214,7 @@ func (st *Store) commitColumns(ctx context.Context, batch []queue.Outcome, plan 
 			return err
 		}
 	}
-	return pgsession.Within(ctx, st.Pool, pgsession.Marking, func(tx pgx.Tx) error {
+	return pgsession.Within(ctx, st.Pool, st.marking(ctx), func(tx pgx.Tx) error {
 		q := eventsdb.New(pgsession.Statements(tx))
 		lost, err := FindLost(ctx, q, rowsOf(batch))
 		if err != nil {

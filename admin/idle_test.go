@@ -1,0 +1,84 @@
+package admin_test
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/lib/pgnames"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
+)
+
+// The server must end the transaction of a frozen process, but not that of a slow callback.
+func TestOnlyCallbacksMayIdle(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	exec(t, db, `CREATE TABLE limits (value text);
+		CREATE FUNCTION note_limit() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN
+			INSERT INTO public.limits VALUES (current_setting('idle_in_transaction_session_timeout')); RETURN NULL; END$$;
+		CREATE TRIGGER note_limit AFTER DELETE ON events.outbox FOR EACH ROW EXECUTE FUNCTION note_limit()`)
+	note := func(ctx context.Context, tx pgx.Tx, _ []int64) error {
+		_, err := tx.Exec(ctx, "INSERT INTO limits VALUES (current_setting('idle_in_transaction_session_timeout'))")
+		return err
+	}
+	allow := func(ctx context.Context, tx pgx.Tx, ids []int64) ([]int64, error) { return ids, note(ctx, tx, ids) }
+	check := func(name string, want ...string) {
+		t.Helper()
+		got := value[[]string](t, db, "WITH gone AS (DELETE FROM limits RETURNING value) SELECT array_agg(value) FROM gone")
+		if !slices.Equal(got, want) {
+			t.Errorf("%s had the limits %q, want %q", name, got, want)
+		}
+	}
+	must := func(_ any, err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	options := admin.ArchiveOptions{Allow: allow, Copy: note}
+
+	add(t, db, 1, isOld)
+	must(admin.Archive(t.Context(), db.Pool, options))
+	check("Archive", "0", "0", "8s")
+
+	must(admin.Discard(t.Context(), db.Pool, []admin.Part{{Event: add(t, db, 1, isDead)}}, note, admin.Order{}))
+	check("Discard", "0", "8s")
+
+	must(admin.DiscardAny(t.Context(), db.Pool, []int64{add(t, db, 1, isDead)}, note))
+	check("DiscardAny", "0", "8s")
+
+	add(t, db, 1, isOld)
+	err := pgx.BeginFunc(t.Context(), db.Pool, func(tx pgx.Tx) error {
+		must(tx.Exec(t.Context(), "SET LOCAL idle_in_transaction_session_timeout = '1h'"))
+		_, err := admin.Archive(t.Context(), tx, options)
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	check("a transaction of the caller", "1h", "1h", "1h")
+}
+
+func TestArchivePausesInShortTransactions(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	stop := archiving(t, db)
+	// Only a pause has neither a snapshot nor rows.
+	const pausing = `SELECT l.virtualtransaction FROM pg_locks l JOIN pg_stat_activity a USING (pid)
+		WHERE l.locktype = 'advisory' AND l.classid::bigint = $1 AND a.datname = current_database()
+		  AND a.backend_xmin IS NULL AND a.backend_xid IS NULL AND l.virtualtransaction <> $2`
+	var transaction string
+	for range 2 {
+		pgtest.Eventually(t, func() error {
+			return db.Pool.QueryRow(t.Context(), pausing, int64(pgnames.ArchiveLock), transaction).Scan(&transaction)
+		})
+	}
+	n, err := stop()
+	if n.Events != 1 || !errors.Is(err, context.Canceled) {
+		t.Errorf("archived %v (%v), want the first batch", n, err)
+	}
+}

@@ -1,0 +1,25 @@
+package settle
+
+import (
+	"context"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/outbox/outbox/internal/lib/pgsession"
+)
+
+func TestOnlyAServicesHookMayIdleForLonger(t *testing.T) {
+	t.Parallel()
+	plain := Target{}
+	hooked := Target{OnPublished: func(context.Context, pgx.Tx, []int64) error { return nil }}
+	if plain.marking(t.Context()) != pgsession.Marking {
+		t.Error("a write without a hook has the long limit")
+	}
+	if hooked.marking(pgsession.WithOwnCallbacks(t.Context())) != pgsession.Marking {
+		t.Error("our own hook has the long limit")
+	}
+	if hooked.marking(t.Context()) != pgsession.MarkingWithHook {
+		t.Error("a service's hook has the short limit")
+	}
+}
