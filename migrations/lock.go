@@ -19,11 +19,12 @@ import (
 // transaction keeps its server session behind any pooler, and its lock ends with it. Older releases
 // take the same key as a session lock, and the two kinds exclude each other.
 //
-// CREATE INDEX CONCURRENTLY waits for every transaction that it sees with an older snapshot. So the
-// lock's transaction must never have one while the work runs:
-//  1. It is READ COMMITTED, and takes the lock by the simple protocol. The extended protocol would
-//     leave a portal open, with its snapshot.
-//  2. Its heartbeat is an empty query, which takes no snapshot.
+// pg_repack waits for every open transaction, and CREATE INDEX CONCURRENTLY for every one that it
+// sees with an older snapshot. Either can hold up the work in turn, and the server cannot see that
+// deadlock. So:
+//  1. Each heartbeat moves the lock to a new transaction.
+//  2. That is READ COMMITTED, and takes the lock by the simple protocol. The extended protocol
+//     would leave a portal open, with its snapshot.
 //  3. A process that waits for the lock polls, and ends its transaction after each try.
 
 const (
@@ -33,8 +34,8 @@ const (
 	holderInterval = time.Second
 	// lockWaitTimeout limits the wait. The other process may be building an index on a large table.
 	lockWaitTimeout = 5 * time.Minute
-	// heartbeatInterval keeps the transaction within the idle timeouts of the server and the
-	// pooler.
+	// heartbeatInterval is how long each transaction of the lock lasts. It is within the idle
+	// timeouts of the server and the pooler.
 	heartbeatInterval = 250 * time.Millisecond
 	// heartbeatTimeout is shorter than the 30 seconds after which the server ends the transaction
 	// of a frozen process: see [pgsession.Holding].
@@ -132,13 +133,20 @@ func lockHolder(ctx context.Context, conn *pgx.Conn) string {
 	return fmt.Sprintf("session %d (%s) has the migration lock; if no migration is running, end it: SELECT pg_terminate_backend(%[1]d)", pid, details)
 }
 
+// renewal moves the lock to a new transaction. A lock of the session bridges the commit, so no
+// other process can get in between. It is one message, so the session does not keep that lock if
+// the process freezes or dies.
+var renewal = fmt.Sprintf(`SELECT pg_catalog.pg_advisory_lock(%[1]d); %[2]s;
+	SELECT pg_catalog.pg_advisory_xact_lock(%[1]d); SELECT pg_catalog.pg_advisory_unlock(%[1]d)`,
+	pgnames.MigrationLock, pgsession.NextHolding)
+
 // keepLock sends heartbeats until ctx ends. It returns [errLockLost] if one fails.
 func keepLock(ctx context.Context, conn *pgx.Conn) error {
 	for pause.For(ctx, heartbeatInterval) == nil {
-		// A cancelled ping would close the connection, and the lock would outlive the call by a
+		// A cancelled renewal would close the connection, and the lock would outlive the call by a
 		// moment.
-		pinging, cancel := context.WithTimeout(context.WithoutCancel(ctx), heartbeatTimeout)
-		err := conn.Ping(pinging)
+		renewing, cancel := context.WithTimeout(context.WithoutCancel(ctx), heartbeatTimeout)
+		err := conn.PgConn().Exec(renewing, renewal).Close()
 		cancel()
 		if err != nil {
 			return fmt.Errorf("%w: %s", errLockLost, err.Error()) // not wrapped: it must not pass for an error of the work
@@ -152,8 +160,11 @@ func keepLock(ctx context.Context, conn *pgx.Conn) error {
 func unlock(ctx context.Context, conn *pgx.Conn) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), unlockTimeout)
 	defer cancel()
-	if !conn.IsClosed() && conn.PgConn().TxStatus() != 'I' {
+	switch conn.PgConn().TxStatus() {
+	case 'T':
 		_ = conn.PgConn().Exec(ctx, "ROLLBACK").Close()
+	case 'E': // a renewal may have failed halfway, and left the lock of the session
+		_ = conn.PgConn().Exec(ctx, "ROLLBACK; SELECT pg_catalog.pg_advisory_unlock_all()").Close()
 	}
 	_ = conn.Close(ctx)
 }

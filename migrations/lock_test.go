@@ -193,3 +193,36 @@ func TestUpHasItsLockWhileItWorks(t *testing.T) {
 	endSnapshot()
 	up(t, db)
 }
+
+// pg_repack waits for every transaction that was open when it began.
+func TestUpRenewsTheTransactionOfItsLock(t *testing.T) {
+	t.Parallel()
+	db := pgtest.EmptyDatabase(t)
+	endSnapshot := oldSnapshot(t, db)
+	result := upInBackground(t.Context(), t, db)
+	eventually(t, db, waiting, "")
+	const holder = `FROM pg_locks l JOIN pg_stat_activity a USING (pid)
+		WHERE l.locktype = 'advisory' AND l.granted AND a.datname = current_database()`
+	first := query[string](t, db, "SELECT l.virtualtransaction "+holder)
+	rival := db.Connect(t)
+	rivalEnded := make(chan error, 1)
+	go func() {
+		_, err := rival.Exec(t.Context(), "SELECT pg_advisory_xact_lock($1)", pgnames.MigrationLock)
+		rivalEnded <- err
+	}()
+	const rivalWaits = "SELECT cardinality(pg_blocking_pids($1)) > 0"
+	eventually(t, db, rivalWaits, rival.PgConn().PID())
+	for range 2 {
+		eventually(t, db, "SELECT EXISTS (SELECT "+holder+" AND l.virtualtransaction <> $1)", first)
+		first = query[string](t, db, "SELECT l.virtualtransaction "+holder)
+	}
+	if !query[bool](t, db, rivalWaits, rival.PgConn().PID()) {
+		t.Error("the lock was free during a renewal")
+	}
+	exec(t, db, fmt.Sprintf("SELECT pg_cancel_backend(%d)", rival.PgConn().PID())) // the index build would wait for it
+	<-rivalEnded
+	endSnapshot()
+	if err := <-result; err != nil {
+		t.Fatal(err)
+	}
+}

@@ -150,10 +150,23 @@ func TestMigrationThroughAPooler(t *testing.T) {
 		endSnapshot := oldSnapshot(t, db)
 		result := upInBackground(t.Context(), t, db.At(pooler.URL))
 		eventually(t, db, `SELECT EXISTS (SELECT FROM pg_locks l JOIN pg_stat_activity a USING (pid)
-			WHERE l.locktype = 'advisory' AND a.datname = current_database() AND a.xact_start < now() - interval '4s')`)
+			WHERE l.locktype = 'advisory' AND a.datname = current_database() AND a.backend_start < now() - interval '4s')`)
 		endSnapshot()
 		if err := <-result; err != nil {
 			t.Fatal(err)
+		}
+	})
+
+	t.Run("leaves no lock in the session if a renewal fails halfway", func(t *testing.T) {
+		t.Parallel()
+		db := pgtest.EmptyDatabase(t)
+		role, as := db.AsRole(t)
+		exec(t, db, "GRANT CREATE ON DATABASE "+query[string](t, db, "SELECT current_database()")+" TO "+role)
+		exec(t, db, "REVOKE EXECUTE ON FUNCTION pg_advisory_xact_lock(bigint) FROM PUBLIC")
+		oldSnapshot(t, db)
+		assertOneLine(t, migrations.Apply(t.Context(), transactionPooler(t, as).URL), "the migration lock was lost")
+		if locks := query[int](t, db, advisoryLocks); locks > 0 {
+			t.Errorf("%d locks are left", locks)
 		}
 	})
 
