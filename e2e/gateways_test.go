@@ -18,6 +18,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/internal/testrig/installed"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
@@ -244,5 +246,36 @@ func TestThrottledTenantStopsNoOthers(t *testing.T) {
 				t.Errorf("want at most %s", most)
 			}
 		}
+	}
+}
+
+// The tenant's events pass at its own rate, so only the other events can show that the limit is not
+// one for everybody.
+func TestTenantWithALimitSlowsNoOthers(t *testing.T) {
+	t.Parallel()
+	const backlog, others = 1000, 200
+	var tenant, rest orderedReceiver
+	limit := rate.NewLimiter(10, 5)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		id, _ := strconv.Atoi(r.Header.Get("ce-outboxid"))
+		switch {
+		case id > backlog:
+			rest.ServeHTTP(w, r)
+		case limit.Allow():
+			tenant.ServeHTTP(w, r)
+		default:
+			w.WriteHeader(http.StatusTooManyRequests)
+		}
+	}))
+	t.Cleanup(server.Close)
+	db := pgtest.Database(t)
+	publishApart(t, db, backlog, "Billed")
+	startWebhookWorker(t, db, sink.WebhookConfig{URL: server.URL})
+	reaches(t, &tenant.taken, 10)
+	db.Exec(t, fmt.Sprintf("SELECT events.publish('order', i %% 50, 'Billed') FROM generate_series(1, %d) i", others))
+	reaches(t, &rest.taken, others)
+	rest.checkOrder(t)
+	if tenant.taken.Load() == backlog {
+		t.Error("the others have waited for the tenant's backlog")
 	}
 }

@@ -54,6 +54,7 @@ const (
 	Any            // that of any event
 	Probe          // that of the event which [Control.Pick] chooses
 	Untried        // that of an event which is no retry
+	Newest         // that of the newest event which [Control.MayBypass] admits
 )
 
 // Control decides for one subscriber. The zero value has no configured rate. It is not safe for
@@ -62,6 +63,7 @@ type Control struct {
 	limit    *rate.Limiter // of events, as configured; nil: none
 	history  history
 	throttle throttle
+	bypass   bypass
 	breaker  breaker
 	calls    Call // the latest
 	probes   int
@@ -85,8 +87,16 @@ func (c *Control) Permit(now time.Time) (p Permit, later time.Time) {
 	if c.Open() {
 		return Any, later
 	}
-	wait := max(untilToken(c.limit, now), c.throttle.wait(now))
+	limited := untilToken(c.limit, now)
+	wait := max(limited, c.throttle.wait(now))
 	switch {
+	case wait > 0 && c.bypasses():
+		// The bypass keeps the configured rate and the receiver's pauses.
+		ownWait := max(limited, c.throttle.until.Sub(now))
+		if ownWait > 0 {
+			return None, now.Add(ownWait)
+		}
+		return Newest, now.Add(wait)
 	case wait > 0:
 		return None, now.Add(wait)
 	case c.breaker.open:
@@ -97,6 +107,14 @@ func (c *Control) Permit(now time.Time) (p Permit, later time.Time) {
 		return Any, later
 	}
 }
+
+// bypasses reports whether a call may take the bypass.
+func (c *Control) bypasses() bool {
+	return c.throttle.allowsBypass() && !c.breaker.open && c.bypass.hasRoom()
+}
+
+// MayBypass reports whether an event may start by the permit [Newest].
+func (c *Control) MayBypass(e Event) bool { return c.bypass.admits(e) }
 
 // Pick chooses the event of a probe, and returns its index, or -1 if there is none. waiting has the
 // events in the order in which they began to wait.
@@ -138,6 +156,10 @@ func (c *Control) probesBefore(a, b Event) bool {
 func (c *Control) Start(p Permit, now time.Time) Call {
 	c.calls++
 	takeToken(c.limit, now)
+	if p == Newest {
+		c.bypass.start(c.calls)
+		return c.calls
+	}
 	takeToken(c.throttle.limiter, now)
 	if p == Probe {
 		c.probes++

@@ -18,16 +18,20 @@ const (
 // goes back to its queue, as if it had not been tried. o is not changed.
 func (c *Control) Ended(call Call, e Event, o *dispatch.Outcome, now time.Time) *dispatch.Outcome {
 	var stored *dispatch.Outcome
+	bypassed := c.bypass.end(call)
+	refusal := o.Overloaded || o.Scope == dispatch.ScopeRate
 	switch {
 	case o.Kind == dispatch.Untouched || o.Passed || o.Kind == dispatch.Dead && o.Surely:
 		stored = o // the receiver had no say
 		if c.breaker.probe == call {
 			c.breaker.probe = 0
 		}
-	case o.Unavailable || o.Scope == dispatch.ScopeRate:
+	case refusal && bypassed:
+		stored = c.refusedInBypass(call, e, o, now)
+	case refusal || o.Unavailable:
 		stored = c.failed(call, e, o, now)
 	default:
-		stored = c.answered(call, e, o, now)
+		stored = c.answered(call, e, o, bypassed, now)
 	}
 	if stored != nil && stored.Kind == dispatch.Dead {
 		delete(c.history.events, e.ID)
@@ -36,15 +40,18 @@ func (c *Control) Ended(call Call, e Event, o *dispatch.Outcome, now time.Time) 
 }
 
 // answered handles a success, or a failure that is the event's own or that of its destination.
-func (c *Control) answered(call Call, e Event, o *dispatch.Outcome, now time.Time) *dispatch.Outcome {
+func (c *Control) answered(call Call, e Event, o *dispatch.Outcome, bypassed bool, now time.Time) *dispatch.Outcome {
 	c.receiverAnswered(call, now)
+	c.bypass.answered(bypassed)
+	wasRefused := false
 	if o.Kind == dispatch.Delivered {
 		r := c.history.delivered(call, e)
-		c.throttle.passed(call, e, r != nil && r.refused, now)
-		return o
+		wasRefused = r != nil && r.refused
 	}
-	c.throttle.passed(call, e, false, now)
-	if o.Free || o.Kind == dispatch.Dead {
+	if !bypassed {
+		c.throttle.passed(call, e, wasRefused, now)
+	}
+	if o.Kind != dispatch.Retry || o.Free {
 		return o
 	}
 	return c.count(e, o, now)
@@ -85,6 +92,10 @@ func (c *Control) failed(call Call, e Event, o *dispatch.Outcome, now time.Time)
 // refused handles a request for fewer calls. The attempt never counts.
 func (c *Control) refused(call Call, e Event, r *record, o *dispatch.Outcome, suspect bool, now time.Time) *dispatch.Outcome {
 	r.refused = true
+	if c.throttle.open() {
+		c.bypass = bypass{} // it knows only of an earlier limit
+	}
+	c.bypass.noteRefusal(e, false)
 	if c.throttle.alone(call, c.calls, e, r, o, suspect, now) {
 		return waitAlone(r, o, now)
 	}
@@ -99,6 +110,17 @@ func (c *Control) refused(call Call, e Event, r *record, o *dispatch.Outcome, su
 		c.blameReceiver(call, e, o, now)
 	}
 	return stored
+}
+
+// refusedInBypass handles a refusal that says nothing about the pace. Its pause holds all the same.
+func (c *Control) refusedInBypass(call Call, e Event, o *dispatch.Outcome, now time.Time) *dispatch.Outcome {
+	c.history.failed(call, e, c.breaker.returns, false).refused = true
+	c.bypass.noteRefusal(e, true)
+	c.throttle.pause(subscriberPause(o), now)
+	if o.Pause > 0 {
+		return freeRetry(o, o.Pause, now)
+	}
+	return nil
 }
 
 // unclear handles a failure that either the event or the receiver has caused. The attempt counts if

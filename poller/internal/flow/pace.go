@@ -38,6 +38,7 @@ const (
 type pace struct {
 	limiter   *rate.Limiter // of calls; nil: open
 	searching bool
+	found     bool      // a search has ended
 	pauses    bool      // the latest refusal asked for a pause
 	until     time.Time // the end of that pause, or the time of that refusal
 	reason    string
@@ -114,9 +115,17 @@ func (p *pace) refused(call, latest Call, reason string, pause time.Duration, no
 	} else {
 		p.lower(call, latest, pause, now)
 	}
-	end := now.Add(pause)
+	p.pause(pause, now)
+}
+
+// pause lets no call start for a time.
+func (p *pace) pause(d time.Duration, now time.Time) {
+	end := now.Add(d)
 	if end.After(p.until) {
 		p.until = end
+	}
+	if p.refusals == 0 {
+		p.refusedSince = now
 	}
 	if p.until.Sub(p.refusedSince) >= closedAfter {
 		p.closedSince = p.refusedSince
@@ -153,6 +162,7 @@ func (p *pace) lower(call, latest Call, pause time.Duration, now time.Time) {
 	// A quota that has run out says nothing about the pace after it.
 	stuck := next < probePace && p.stuck(now)
 	p.searching = p.searching && !found || stuck
+	p.found = p.found || found
 	if p.refusals > 0 {
 		next = max(next, min(p.perSecond(), probePace))
 	}

@@ -47,6 +47,12 @@ type throttle struct {
 	othersPassed bool     // since then
 }
 
+// allowsBypass reports whether the pace has found a limit that may still be only a tenant's. If the
+// receiver pauses, a failed experiment costs much time, so it is made only at a low pace.
+func (t *throttle) allowsBypass() bool {
+	return t.found && !t.perTenant && (!t.pauses || t.perSecond() < fastPace/2)
+}
+
 // doubtful reports whether only a tenant's events are waiting, or the receiver refuses everything.
 func (t *throttle) doubtful() bool { return t.perTenant && t.refusals >= awayFailures }
 

@@ -279,6 +279,56 @@ func TestTenantWithAQuotaPausesNoOthers(t *testing.T) {
 	}
 }
 
+// The tenant's refused events pass later, as they would under a limit for all events.
+func TestTenantWithALimitSlowsNoOthers(t *testing.T) {
+	t.Parallel()
+	const backlog, others = 300, 500
+	for status, refusal := range refusals {
+		for _, aggregates := range []int64{1, 5, backlog} {
+			for _, perSecond := range []int{1, 10} {
+				w := newWorld(t)
+				takes := bucket(perSecond, perSecond)
+				taken := 0
+				w.answer = func(e Event) dispatch.Outcome {
+					if e.ID > backlog {
+						taken++
+					} else if !takes(w.now) {
+						return refusal
+					}
+					return ok
+				}
+				for i := range int64(backlog) {
+					w.publishFor(i%aggregates, "A")
+				}
+				w.run(10 * time.Second)
+				w.publish(others, "A")
+				w.runUntil(2*time.Second, func() bool { return taken == others })
+				if taken < others {
+					t.Errorf("%s, %d aggregates, %d/s: %d others have arrived", status, aggregates, perSecond, taken)
+				}
+			}
+		}
+	}
+}
+
+// New events take the bypass all the time. That must not cost a limit for all events many calls.
+func TestFindsTheRateOfArrivingEvents(t *testing.T) {
+	t.Parallel()
+	const perSecond = 20
+	for status, refusal := range refusals {
+		for name, takes := range limiters(perSecond) {
+			w := newWorld(t)
+			w.limit(takes, refusal)
+			for range 1000 {
+				w.publish(1, "A")
+				w.runUntil(time.Second/perSecond/2, never)
+			}
+			w.run(time.Hour)
+			w.checkRate(name+", "+status, perSecond)
+		}
+	}
+}
+
 // A receiver that has throttled one tenant can come to refuse everything. It then gets a probe each
 // second.
 func TestClosureAfterATenant(t *testing.T) {

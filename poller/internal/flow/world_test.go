@@ -174,6 +174,12 @@ func (w *world) take(p Permit) (e Event, found bool) {
 		}
 	case Probe:
 		i = w.Pick(w.ready)
+	case Newest:
+		for j := len(w.fresh) - 1; j >= max(0, len(w.fresh)-256) && i < 0; j-- {
+			if w.MayBypass(w.fresh[j]) {
+				i = j
+			}
+		}
 	case Untried:
 		i = min(0, len(w.fresh)-1)
 	}

@@ -93,6 +93,37 @@ func (ls *Lanes) takeProbe() *Row {
 	return lanes[i].current
 }
 
+// bypassDepth is how many of the newest ready lanes are searched for one that may bypass the pace.
+const bypassDepth = 256
+
+// newestToBypass returns the index in the list fresh of the last lane whose head may bypass the pace,
+// or -1. Batches are exempt: the pace limits their calls, and not the events in them.
+func (ls *Lanes) newestToBypass() int {
+	if ls.limits.Batches > 0 || ls.slotsFor(&ls.fresh) <= 0 {
+		return -1
+	}
+	lanes := ls.fresh.lanes
+	for i := len(lanes) - 1; i >= max(ls.fresh.head, len(lanes)-bypassDepth); i-- {
+		if ls.flow.MayBypass(lanes[i].queue[0].facts()) {
+			return i
+		}
+	}
+	return -1
+}
+
+// takeNewest starts the event of [Lanes.newestToBypass].
+func (ls *Lanes) takeNewest() *Row {
+	i := ls.newestToBypass()
+	if i < 0 {
+		return nil
+	}
+	l := ls.fresh.lanes[i]
+	ls.fresh.lanes = slices.Delete(ls.fresh.lanes, i, i+1)
+	l.ready = false
+	ls.start(l)
+	return l.current
+}
+
 // park makes room for new events if the queues fill most of the memory. The heads of lanes become
 // retries without a call. Batches are exempt: retries come one by one, and would be slow to drain.
 func (ls *Lanes) park(now time.Time) {

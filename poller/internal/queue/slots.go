@@ -26,6 +26,11 @@ func (ls *Lanes) Startable() int {
 		return 0
 	case flow.Untried:
 		return min(1, fresh)
+	case flow.Newest:
+		if ls.newestToBypass() < 0 {
+			return 0
+		}
+		return 1
 	default:
 		return min(1, fresh+retries)
 	}
@@ -75,6 +80,8 @@ func (ls *Lanes) Next() *Row {
 		r = ls.take(permit == flow.Any)
 	case flow.Probe:
 		r = ls.takeProbe()
+	case flow.Newest:
+		r = ls.takeNewest()
 	}
 	if r != nil {
 		r.Paced, r.lane.call, r.lane.probes = !ls.flow.Open(), ls.flow.Start(permit, now), permit == flow.Probe
