@@ -1,0 +1,47 @@
+package queue
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/outbox/outbox/dispatch"
+)
+
+// The clock stands still, so only the bypass can start events. It takes the newest aggregate first,
+// keeps the order of each, and leaves the refused aggregate to the pace.
+func TestBypassKeepsTheOrderOfEachAggregate(t *testing.T) {
+	t.Parallel()
+	now := time.Unix(1, 0)
+	limits := Limits{Concurrency: 4, LaneCap: 10, Rows: 100, Bytes: 1 << 20, HoldBack: true, Now: func() time.Time { return now }}
+	ls := New(limits, func(Outcome) {})
+	var id int64
+	offer := func(aggregates ...byte) {
+		for _, a := range aggregates {
+			id++
+			ls.OfferPage([]*Row{{ID: id, Aggregate: Aggregate{ID: uuid.UUID{a}}, Payload: []byte("1")}})
+		}
+	}
+	refused := &dispatch.Outcome{Kind: dispatch.Retry, Free: true, Scope: dispatch.ScopeRate}
+	offer(1, 1, 1)
+	for _, result := range []*dispatch.Outcome{refused, Delivered, refused} {
+		now = now.Add(time.Second)
+		ls.End(Outcome{Row: ls.Next(), Result: result})
+	}
+	if ls.Startable() != 0 || ls.StartAt().IsZero() {
+		t.Fatal("the refused aggregate does not wait for the pace")
+	}
+
+	offer(2, 3, 2, 3, 1)
+	var started []int64
+	for ls.Startable() > 0 {
+		r := ls.Next()
+		started = append(started, r.ID)
+		ls.End(Outcome{Row: r, Result: Delivered})
+	}
+	if want := []int64{5, 7, 4, 6}; !slices.Equal(started, want) {
+		t.Errorf("started %v, want %v", started, want)
+	}
+}
