@@ -78,9 +78,12 @@ func New(perSecond float64) Control {
 	return Control{limit: rate.NewLimiter(rate.Limit(perSecond), burst(perSecond))}
 }
 
-// Open reports whether every call may start at any time. Then Permit, Start, Join and the Ended of
-// a success ignore their time, and the caller can save reading the clock.
+// Open reports whether every call may start at any time.
 func (c *Control) Open() bool { return c.limit == nil && c.throttle.open() && !c.breaker.open }
+
+// NeedsClock reports whether Permit, Start, Join and the Ended of a success use their time. If not,
+// the caller can pass the zero time, and save reading the clock.
+func (c *Control) NeedsClock() bool { return !c.Open() || c.throttle.perTenant }
 
 // Permit returns which call may start now. If waiting permits more, later says until when.
 func (c *Control) Permit(now time.Time) (p Permit, later time.Time) {

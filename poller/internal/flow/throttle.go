@@ -93,7 +93,9 @@ func (t *throttle) limitIsShared(now time.Time) {
 	}
 	t.perTenant = false
 	t.doubts = suspectsInRow - 1
-	t.sharedAt = now
+	if !now.IsZero() { // see [Control.NeedsClock]
+		t.sharedAt = now
+	}
 }
 
 // charge lets slow lower the pace, and notes the difference in the record of the refused event.

@@ -215,7 +215,11 @@ func (w *world) ready(yield func(int, Event) bool) {
 
 func (w *world) end(c timed) {
 	e, o := c.Event, c.outcome
-	stored := w.Ended(c.call, e, &c.outcome, noon.Add(w.now))
+	now := noon.Add(w.now)
+	if o.Kind == dispatch.Delivered && !w.NeedsClock() {
+		now = time.Time{}
+	}
+	stored := w.Ended(c.call, e, &c.outcome, now)
 	if c.outcome != o {
 		w.t.Fatalf("%+v was changed to %+v", o, c.outcome)
 	}

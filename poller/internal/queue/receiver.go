@@ -50,7 +50,7 @@ func (ls *Lanes) WantsRetries() bool {
 
 // now reads the clock if the time can decide whether a call starts.
 func (ls *Lanes) now() (now time.Time) {
-	if !ls.flow.Open() {
+	if ls.flow.NeedsClock() {
 		now = ls.limits.Now()
 	}
 	return now
