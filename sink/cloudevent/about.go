@@ -18,15 +18,15 @@ var bindingPrefixes = []string{"ce-", "ce_", "cloudevents:", "cloudevents_"}
 
 // RefusedIsAbout reports whether an inbox would have stored a refused message in an aggregate. It
 // reads only the attributes that name the aggregate, since the rest of the message is faulty. A
-// message with two subjects is about both aggregates.
+// message with two subjects, or with the key of another aggregate, is about both aggregates.
 func RefusedIsAbout(r event.Refused, aggregateType string, id uuid.UUID) bool {
 	m := &Message{Place: r.Place, Headers: keptHeaders(r.Headers), Properties: keptHeaders(r.Properties)}
 	named := m.namesInHeaders()
-	if m.isStructured() || len(named.keys()) == 0 {
+	if m.isStructured() || len(named.keys())+len(named[event.KeyAttribute]) == 0 {
 		named = namesInBody([]byte(cmp.Or(r.Body, string(r.BodyBytes))))
 	}
 	isKey := func(key string) bool { return event.AggregateID(aggregateType, key) == id }
-	return slices.Contains(named.types(), aggregateType) && slices.ContainsFunc(named.keys(), isKey)
+	return slices.Contains(named.types(), aggregateType) && (slices.ContainsFunc(named.keys(), isKey) || slices.ContainsFunc(named[event.KeyAttribute], isKey))
 }
 
 // keptHeaders undoes [refusedHeaders].
@@ -42,7 +42,7 @@ func keptHeaders(kept []event.RefusedHeader) []Header {
 type names map[string][]string
 
 func (n names) add(name, value string) {
-	if value != "" && slices.Contains([]string{"aggregatetype", "source", "subject", "id"}, name) {
+	if value != "" && slices.Contains([]string{"aggregatetype", "source", "subject", "id", event.KeyAttribute}, name) {
 		n[name] = append(n[name], value)
 	}
 }

@@ -31,6 +31,8 @@ func TestRefusedIsAbout(t *testing.T) {
 		{"ce_id=7 ce_source=/crm ce_subject=42", "", "/crm 42"},
 		{"ce_id=7 ce_source=/crm id=42 subject=42", "", "/crm 7"},
 		{"ce_aggregatetype=customer ce_subject=42 ce_subject=43", "", "customer 42, customer 43"},
+		{"ce_id=7 ce_aggregatetype=customer ce_aggregatekey=42", "", "customer 42, customer 7"},
+		{"ce_aggregatetype=customer ce_aggregatekey=42", "", "customer 42"},
 		{"Ce-Aggregatetype=customer Ce-Subject=%342", "", "customer 42"},
 		{"ce-aggregatetype=customer ce-subject=%342 ce-outboxid=1 eventType=T", "", "customer %342"},
 		{"ce_aggregatetype=customer ce_subject=%342", "", "customer %342"},
