@@ -27,8 +27,8 @@ type connections struct {
 
 	mu       sync.Mutex
 	current  *pool
-	passedAt time.Time // when the receiver last answered in a way that shows it is there
-	failing  bool      // the latest answer, or its absence, suggests that it is not
+	passedAt time.Time // when the receiver last took an event
+	failing  bool      // it has not taken the latest one
 }
 
 // pool is one generation of connections.
@@ -79,7 +79,7 @@ func (c *connections) outdated(now time.Time) bool {
 	return failingFor >= failingAge || failingFor >= probeGap && c.current.requests == 0
 }
 
-// release ends a request. failed says that the receiver may be gone from where the pool leads.
+// release ends a request.
 func (c *connections) release(p *pool, failed bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

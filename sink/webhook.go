@@ -185,11 +185,7 @@ func (w *Webhook) Handle(ctx context.Context, e *event.Event) error {
 	failed := true // if a transport panics
 	defer func() { w.connections.release(pool, failed) }()
 	err := w.post(ctx, pool, e)
-	scope := dispatch.ScopeEvent
-	if err != nil {
-		scope = dispatch.ScopeOf(err)
-	}
-	failed = scope == dispatch.ScopeReceiver || scope == dispatch.ScopeDestination
+	failed = err != nil
 	return err
 }
 
