@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/cenkalti/backoff/v4"
+	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
@@ -337,3 +338,27 @@ func TestLog(t *testing.T) {
 }
 
 func panicsDeepInside(context.Context, *event.Event) error { panic("deep") }
+
+// The log leaves out a long series of free failures, but no attempt that counts.
+func TestReportLogsWhatIsStored(t *testing.T) {
+	t.Parallel()
+	var log strings.Builder
+	d, err := dispatch.New(dispatch.Config{CallerReports: true, Log: zerolog.New(&log).Level(zerolog.InfoLevel)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := d.Subscribe(dispatch.AnyType, "hook", failWith(dispatch.PerhapsBlocked(errBoom))); err != nil {
+		t.Fatal(err)
+	}
+	for i := range 40 {
+		e := &event.Event{Type: "Paid", Attempt: 1}
+		stored := d.Dispatch(t.Context(), 0, e)
+		stored.Free = i%2 == 0
+		d.Report(0, e, stored)
+	}
+	counted := strings.Count(log.String(), `"counted":true`)
+	free := strings.Count(log.String(), `"counted":false`)
+	if counted != 20 || free != 5 {
+		t.Errorf("%d lines of counted attempts and %d of free ones", counted, free)
+	}
+}
