@@ -67,6 +67,7 @@ type Control struct {
 	breaker  breaker
 	calls    Call // the latest
 	probes   int
+	newest   int64 // the highest id that a probe for a new event has seen; 0: calls flow freely
 	recalls  []Recall
 }
 
@@ -123,18 +124,23 @@ func (c *Control) MayBypass(e Event) bool { return c.bypass.admits(e) }
 // events in the order in which they began to wait.
 //
 // A refused event goes first if its next answer can show whom the receiver throttles. Otherwise the
-// probe is to pass, so the kind that failed longest ago goes first. Within that kind, the newest
-// event takes turns with the first untried one and the first retry.
+// probe is to pass, so the kind that failed longest ago goes first. Within that kind, the probes take
+// turns: a new event, any untried one, a new event again, and the first retry.
 func (c *Control) Pick(waiting iter.Seq2[int, Event]) int {
-	retests := !c.breaker.open && (c.throttle.retest || c.throttle.perTenant && c.probes%2 == 1)
+	retests := !c.breaker.open && c.throttle.retests(c.probes)
 	index, best := -1, Event{}
+	newest := c.newest
 	for i, e := range waiting {
+		newest = max(newest, e.ID)
 		if retests && c.history.awaitsRetest(e.ID) {
 			return i
 		}
 		if index < 0 || c.probesBefore(e, best) {
 			index, best = i, e
 		}
+	}
+	if c.probes%2 == 0 {
+		c.newest = newest
 	}
 	return index
 }
@@ -151,13 +157,38 @@ func (c *Control) probesBefore(a, b Event) bool {
 	case a.Retry != b.Retry:
 		return a.Retry == (c.probes%4 == 3)
 	default:
-		return c.probes%2 == 0 && a.ID > b.ID && (a.Retry || c.history.events[a.ID] == nil)
+		return c.rank(a) > c.rank(b)
+	}
+}
+
+// rank orders events for the next probe. The choice looks random, because a fixed place in the queue
+// can always hold a bad event.
+func (c *Control) rank(e Event) int64 {
+	if !e.Retry && c.history.events[e.ID] != nil { // it has gone back to its queue
+		return math.MinInt64
+	}
+	mixed := (uint64(e.ID) + uint64(c.probes)<<32) * 0x9e3779b97f4a7c15
+	mixed = (mixed ^ mixed>>32) * 0x9e3779b97f4a7c15
+	chance := int64(mixed >> 40)
+	wantsNew := c.probes%2 == 0
+	switch {
+	case wantsNew && c.newest > 0 && e.ID > c.newest: // any that has come since, before all others
+		return math.MaxInt64 - chance
+	case wantsNew:
+		return e.ID
+	case e.Retry:
+		return 0 // the first one stays the best
+	default:
+		return chance
 	}
 }
 
 // Start records that a permitted call starts.
 func (c *Control) Start(p Permit, now time.Time) Call {
 	c.calls++
+	if c.Open() {
+		c.newest = 0
+	}
 	takeToken(c.limit, now)
 	if p == Newest {
 		c.bypass.start(c.calls)

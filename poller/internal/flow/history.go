@@ -25,6 +25,8 @@ type record struct {
 	returns  int  // how many outages had ended by then
 	outages  int  // that have ended between two of its failures
 	suspect  bool
+	// inherited says that the event had failed before its first failure in this record.
+	inherited bool
 
 	refused bool // a failure asked for fewer calls
 	waits   int  // how often it has waited alone after such a refusal
@@ -89,12 +91,21 @@ func (h *history) recordOf(e Event, returns int) *record {
 		h.overflowed = h.events != nil
 		h.events = make(map[int64]*record)
 	}
-	r := &record{returns: returns}
+	r := &record{returns: returns, inherited: e.Retry}
 	if h.overflowed && e.Retry { // else each of very many bad events would always fail "first"
 		r.failures = 1
 	}
 	h.events[e.ID] = r
 	return r
+}
+
+// inherit makes an event a suspect that failed under an earlier worker, or for another reason, if
+// the receiver has taken events. Each drain is a new worker, and would else never find a bad event.
+// After an outage, a retry may have been parked without a call.
+func (h *history) inherit(r *record, mayFlap bool) {
+	if r.inherited && h.passed > 0 && (r.returns == 0 || !mayFlap) {
+		r.suspect = true
+	}
 }
 
 // overtaken reports whether the receiver has taken an event that was sent after r's latest failure.

@@ -8,7 +8,7 @@ import (
 
 const (
 	// shortOutage is the longest outage that may have been a rate limit. After a longer one the pace
-	// starts over.
+	// is dropped.
 	shortOutage = 3 * time.Second
 	// firstCalls is how many calls a worker needs to meet the retries that it has inherited.
 	firstCalls = 128
@@ -59,8 +59,8 @@ func (c *Control) answered(call Call, e Event, o *dispatch.Outcome, bypassed boo
 
 func (c *Control) receiverAnswered(call Call, now time.Time) {
 	closed := c.breaker.answered(call, c.calls)
-	if closed && now.Sub(c.breaker.since) > shortOutage && !c.throttle.until.After(now) {
-		c.throttle.pace = pace{}
+	if closed && now.Sub(c.breaker.since) > shortOutage {
+		c.throttle.afterOutage(c.calls, now)
 	}
 }
 
@@ -77,12 +77,16 @@ func (c *Control) failed(call Call, e Event, o *dispatch.Outcome, now time.Time)
 	}
 	mayFlap := o.Scope == dispatch.ScopeReceiver && !o.Free
 	r := c.history.failed(call, e, c.breaker.returns, mayFlap)
+	refusal := o.Overloaded || o.Scope == dispatch.ScopeRate
+	if !refusal {
+		c.history.inherit(r, mayFlap)
+	}
 	suspect := r.suspect || c.history.suspectKind(e.Kind)
 	switch {
 	case o.Unavailable && c.breaker.open && call > c.breaker.changed:
 		c.blameReceiver(call, e, o, now)
 		return c.inOutage(call, o, now)
-	case o.Overloaded || o.Scope == dispatch.ScopeRate:
+	case refusal:
 		return c.refused(call, e, r, o, suspect, now)
 	default:
 		return c.unclear(call, e, r, o, suspect, now)
@@ -101,7 +105,7 @@ func (c *Control) refused(call Call, e Event, r *record, o *dispatch.Outcome, su
 	}
 	// An earlier worker may have known this event as a suspect. A drain that paused for it would
 	// never reach the other events. They ask for the pause themselves if it concerns them.
-	inherited := e.Retry && r.failures == 1 && call <= firstCalls && c.throttle.open()
+	inherited := r.inherited && r.failures == 1 && call <= firstCalls && c.throttle.open()
 	if inherited && subscriberPause(o) > 0 {
 		return freeRetry(o, o.Pause, now)
 	}
@@ -132,7 +136,7 @@ func (c *Control) unclear(call Call, e Event, r *record, o *dispatch.Outcome, su
 	switch {
 	case o.Free || c.breaker.open:
 		return c.inOutage(call, o, now)
-	case r.failures == 1 || c.breaker.down():
+	case r.failures == 1 && !r.suspect || c.breaker.down():
 		delay := longestProbe
 		if o.Kind == dispatch.Retry {
 			delay = min(delay, o.Delay)

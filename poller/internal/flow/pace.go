@@ -36,12 +36,13 @@ const (
 //	following  Each accepted call raises the pace a little, and each refusal lowers it. A refusal
 //	           with a pause costs much time, so the pace then rises only slowly.
 type pace struct {
-	limiter   *rate.Limiter // of calls; nil: open
-	searching bool
-	found     bool      // a search has ended
-	pauses    bool      // the latest refusal asked for a pause
-	until     time.Time // the end of that pause, or the time of that refusal
-	reason    string
+	limiter    *rate.Limiter // of calls; nil: open
+	searching  bool
+	found      bool      // a search has ended
+	recovering bool      // no call has been refused since an outage
+	pauses     bool      // the latest refusal asked for a pause
+	until      time.Time // the end of that pause, or the time of that refusal
+	reason     string
 
 	outdated                Call // calls up to this one say nothing about the present pace
 	lastPassed, lastRefused Call // a batch counts once
@@ -106,6 +107,7 @@ func (p *pace) passed(call Call, now time.Time) (relevant bool) {
 
 // refused records a refusal that concerns all events. pause is how long no call may start.
 func (p *pace) refused(call, latest Call, reason string, pause time.Duration, now time.Time) {
+	p.recovering = false
 	p.reason = reason
 	p.pauses = pause > 0
 	if p.open() {

@@ -118,7 +118,7 @@ func (s *scene) checkRules(e Event, o dispatch.Outcome, stored *dispatch.Outcome
 	default:
 		// With three failing aggregates the receiver is down, unless suspects are among them.
 		must = s.failedBefore[e.ID] && len(s.failing) < downAggregates && !away && !early && stored != nil
-		mustNot = !s.everFailed[e.ID] || away || early
+		mustNot = !s.everFailed[e.ID] && !e.Retry || away || early
 	}
 	if must && !counts || mustNot && counts {
 		s.t.Fatalf("at %s, %+v of %+v is stored as %+v", s.now, o, e, stored)
@@ -213,6 +213,31 @@ func TestRestartsInAnOutageUseNoAttempts(t *testing.T) {
 				if w.counted > 0 || len(w.delivered) != events {
 					t.Errorf("%+v, %d slots: %d attempts, %d of %d delivered", answer, slots, w.counted, len(w.delivered), events)
 				}
+			}
+		}
+	}
+}
+
+// Under cron, the events that pass can be the first of each run.
+func TestRestartsCountTheAttemptsOfBadEvents(t *testing.T) {
+	t.Parallel()
+	for _, answer := range []dispatch.Outcome{noGateway, notFound} {
+		for _, badEvents := range []int{5, 100} {
+			w := newWorld(t)
+			w.answer = func(e Event) dispatch.Outcome {
+				if e.ID <= int64(badEvents) {
+					return answer
+				}
+				return ok
+			}
+			w.publish(badEvents, "A")
+			for range 16 {
+				w.restart()
+				w.publish(3, "A")
+				w.run(2 * time.Second)
+			}
+			if w.counted != badEvents {
+				t.Errorf("%+v: %d attempts of %d events", answer, w.counted, badEvents)
 			}
 		}
 	}

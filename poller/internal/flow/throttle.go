@@ -41,6 +41,7 @@ type throttle struct {
 	run        int       // refusals in a row that were attributed to tenants
 
 	afterPass bool // the latest answer was no refusal
+	mayRun    bool // an event has passed since the latest long run
 	retest    bool // the next call is to repeat a refused event
 
 	lastPaused   [16]byte // the aggregate that was last refused with a pause
@@ -56,6 +57,12 @@ func (t *throttle) allowsBypass() bool {
 // doubtful reports whether only a tenant's events are waiting, or the receiver refuses everything.
 func (t *throttle) doubtful() bool { return t.perTenant && t.refusals >= awayFailures }
 
+// retests reports whether a probe is to repeat a refused event. While a limit per tenant may be a
+// mistake, every second probe does so.
+func (t *throttle) retests(probe int) bool {
+	return t.retest || t.perTenant && !t.doubtful() && probe%2 == 1
+}
+
 // picks reports whether the next call is to be chosen, and not simply the next in the queue.
 func (t *throttle) picks() bool {
 	return !t.open() && (t.retest || t.refusals > 1 || !t.afterPass && (t.pauses || t.perTenant))
@@ -64,6 +71,7 @@ func (t *throttle) picks() bool {
 // passed records an answer that is no refusal. wasRefused says that the event has been refused.
 func (t *throttle) passed(call Call, e Event, wasRefused bool, now time.Time) {
 	single := t.run > 2 && !t.stuck(now) // a shared limit lets single calls pass between refusals
+	t.mayRun = true
 	t.afterPass = true
 	t.run = 0
 	t.othersPassed = t.othersPassed || e.Aggregate != t.lastPaused
@@ -72,16 +80,37 @@ func (t *throttle) passed(call Call, e Event, wasRefused bool, now time.Time) {
 	}
 	relevant := t.pace.passed(call, now)
 	switch {
+	case relevant && t.recovering:
+		t.openUp(now)
 	case !relevant || t.open() || t.perTenant && single:
 	case t.perTenant:
 		t.set(max(tenantGrowth*t.perSecond(), firstPace), now)
-		if t.perSecond() >= openPace && !t.until.After(now) {
-			t.pace = pace{}
+		if t.perSecond() >= openPace {
+			t.openUp(now)
 		}
 	case t.accepted == 1 && now.Sub(t.sharedAt) >= time.Second:
 		// The retest skips a turn, so that a limit for all events has room for it.
 		t.retest = true
 		t.limiter.ReserveN(now, 1)
+	}
+}
+
+// afterOutage ends the pacing after one more call. That call is a retest, which shows whether
+// the outage was a tenant's backlog.
+func (t *throttle) afterOutage(latest Call, now time.Time) {
+	if t.open() || t.until.After(now) {
+		return
+	}
+	t.pace = pace{reason: t.reason, recovering: true}
+	t.search(latest, now)
+	t.doubts = 0
+	t.retest = true
+}
+
+// openUp ends the pacing, unless a pause lasts.
+func (t *throttle) openUp(now time.Time) {
+	if !t.until.After(now) {
+		t.pace = pace{}
 	}
 }
 
@@ -155,21 +184,29 @@ func (t *throttle) addSuspect(call, latest Call, r *record, o *dispatch.Outcome,
 	}
 	t.perTenant = t.doubts == 0 && now.Sub(t.sharedAt) >= sharedFor
 	t.doubts = max(t.doubts-1, 0)
+	if t.perTenant && t.recovering {
+		t.openUp(now)
+	}
 }
 
-// extendRun records a refusal that is attributed to a tenant without evidence of its own. A long run
-// is either a tenant's backlog, or a receiver that now refuses everything. Slow probes serve both.
+// extendRun records a refusal that is attributed to a tenant without evidence of its own. Many in a
+// row are a tenant's backlog, or a receiver that now refuses everything. So each success pays for
+// one long run at full speed, which takes that many events out of the way. Slow probes follow.
 func (t *throttle) extendRun(call, latest Call, o *dispatch.Outcome, now time.Time) {
 	if call <= t.outdated {
 		return
 	}
 	t.run++
 	fast := t.open() || t.perSecond() > fastPace
-	if fast && t.run < longRun {
+	switch {
+	case fast && t.run < longRun:
 		return
-	}
-	if fast {
+	case fast:
+		t.mayRun = false
 		t.pace = pace{}
+	case t.mayRun && t.stuck(now): // a shared limit would have let a call pass by now
+		t.openUp(now)
+		return
 	}
 	t.pace.refused(call, latest, o.Error, 0, now)
 }

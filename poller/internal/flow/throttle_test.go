@@ -371,3 +371,41 @@ func TestInheritedRetryPausesNoOthers(t *testing.T) {
 		t.Errorf("%d delivered", len(w.delivered))
 	}
 }
+
+// Neither the oldest nor the newest event is one of the others.
+func TestProbesFindOthersAmongATenantsEvents(t *testing.T) {
+	t.Parallel()
+	for _, refusal := range []dispatch.Outcome{tooMany(0), overloaded, noGateway} {
+		w := newWorld(t)
+		others := make(map[int64]bool)
+		w.answer = func(e Event) dispatch.Outcome {
+			if others[e.ID] {
+				return ok
+			}
+			return refusal
+		}
+		w.publish(200, "A")
+		w.run(30 * time.Second)
+		for range 120 {
+			others[w.publishFor(w.ids, "A")] = true
+			w.publish(1, "A")
+			w.run(250 * time.Millisecond)
+		}
+		if len(w.delivered) < len(others)-4 {
+			t.Errorf("%+v: %d of %d live events have arrived", refusal, len(w.delivered), len(others))
+		}
+
+		w = newWorld(t)
+		w.answer = func(e Event) dispatch.Outcome {
+			if e.ID > 100 && e.ID <= 120 {
+				return ok
+			}
+			return refusal
+		}
+		w.publish(220, "A")
+		w.runUntil(2*time.Minute, func() bool { return len(w.delivered) == 20 })
+		if len(w.delivered) < 20 {
+			t.Errorf("%+v: %d of 20 events of the backlog have arrived", refusal, len(w.delivered))
+		}
+	}
+}
