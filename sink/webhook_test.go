@@ -574,6 +574,7 @@ func TestWebhookConnections(t *testing.T) {
 		server.Start()
 		t.Cleanup(server.Close)
 		w := newWebhook(t, WebhookConfig{URL: server.URL, Concurrency: concurrency})
+		w.connections.now = func() time.Time { return time.Unix(0, 0) } // a slow round would be a probe
 
 		for round := range 3 {
 			var wg sync.WaitGroup
