@@ -132,8 +132,17 @@ func (s *scene) checkRules(e Event, o dispatch.Outcome, stored *dispatch.Outcome
 	}
 }
 
-// waiting returns how many healthy events have not arrived.
-func (s *scene) waiting() int { return int(s.ids) - len(s.fates) - len(s.delivered) }
+// waiting returns how many healthy events have not arrived, unless an attempt has put their aggregate
+// on the retry ladder.
+func (s *scene) waiting() int {
+	n := int(s.ids) - len(s.fates) - len(s.delivered)
+	for _, e := range s.stored {
+		if s.fates[e.ID] == healthy && e.Failures > 0 {
+			n -= 1 + len(s.behind[e.Aggregate])
+		}
+	}
+	return n
+}
 
 // healthyAttempts returns the attempts that healthy events have used.
 func (s *scene) healthyAttempts() (n int) {
@@ -171,16 +180,12 @@ func TestRules(t *testing.T) {
 			s.publishMixed(1, 0)
 			s.runUntil(5*time.Second, never)
 		}
-		onTheLadder := make(map[[16]byte]bool)
-		for _, e := range s.stored {
-			onTheLadder[e.Aggregate] = e.Failures > 0
+		// A shared limit beside a tenant with many aggregates can keep the pace at its floor for long.
+		for minutes := 0; minutes < 45 && s.waiting() > 0; minutes++ {
+			s.publishMixed(1, 0)
+			s.runUntil(time.Minute, never)
 		}
-		for aggregate, behind := range s.behind {
-			if len(behind) > 0 && !onTheLadder[aggregate] {
-				t.Fatalf("%d healthy events have not arrived, %+v", s.waiting(), s.Status())
-			}
-		}
-		if s.healthyAttempts() == 0 && s.waiting() > 0 {
+		if s.waiting() > 0 {
 			t.Fatalf("%d healthy events have not arrived, %+v", s.waiting(), s.Status())
 		}
 		for id, f := range s.fates {
