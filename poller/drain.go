@@ -59,8 +59,8 @@ type drain struct {
 	mu       sync.Mutex
 	checking *owner // whose last round has begun, with no outcome since
 	retries  map[delivery]drainRetry
-	pauses   map[int]time.Time // subscribers → until when their receivers have asked to be left alone
-	result   Drained           // without the retries
+	pauses   map[int]bool // the subscribers whose receivers have asked for a pause that still lasts
+	result   Drained      // without the retries
 }
 
 // drainRetry is a failure during a drain.
@@ -77,7 +77,7 @@ type delivery struct {
 }
 
 func newDrain(refill func(context.Context) error) *drain {
-	return &drain{refill: refill, retries: make(map[delivery]drainRetry), pauses: make(map[int]time.Time)}
+	return &drain{refill: refill, retries: make(map[delivery]drainRetry), pauses: make(map[int]bool)}
 }
 
 // count takes in committed outcomes. d may be nil.
@@ -176,7 +176,7 @@ func (d *drain) complete(o *owner, now time.Time) bool {
 		}
 		until := r.lanes.Receiver().Until
 		if until.After(now) {
-			d.pauses[r.index] = until
+			d.pauses[r.index] = true
 			due = until
 		}
 		if !r.paused {
@@ -224,7 +224,7 @@ func (d *drain) outcome() Drained {
 	result := d.result
 	for key, retry := range d.retries {
 		result.Failed++
-		if _, pauses := d.pauses[key.subscriber]; !pauses {
+		if !d.pauses[key.subscriber] {
 			result.NextDue = earliest(result.NextDue, retry.due)
 		}
 	}

@@ -35,11 +35,13 @@ func TestReceiverAwayForAMoment(t *testing.T) {
 	}
 	call(13, queue.Delivered)
 	r := o.readers[0]
-	if o.watchReceivers(); r.receiver != (flow.Status{Returns: 1}) || len(r.recalls) > 0 {
+	o.watchReceivers()
+	if r.receiver != (flow.Status{Returns: 1}) || len(r.recalls) > 0 {
 		t.Errorf("before the commit: %+v", r.subscriber)
 	}
 	ls.Settled(written)
-	if o.watchReceivers(); r.resumed || len(r.recalls) != 2 {
+	o.watchReceivers()
+	if r.resumed || len(r.recalls) != 2 {
 		t.Errorf("after the commit: %+v", r.subscriber)
 	}
 }

@@ -19,7 +19,7 @@ const (
 func (c *Control) Ended(call Call, e Event, o *dispatch.Outcome, now time.Time) *dispatch.Outcome {
 	var stored *dispatch.Outcome
 	bypassed := c.bypass.end(call)
-	refusal := o.Overloaded || o.Scope == dispatch.ScopeRate
+	refusal := isRefusal(o)
 	switch {
 	case o.Kind == dispatch.Untouched || o.Passed || o.Kind == dispatch.Dead && o.Surely:
 		stored = o // the receiver had no say
@@ -38,6 +38,9 @@ func (c *Control) Ended(call Call, e Event, o *dispatch.Outcome, now time.Time) 
 	}
 	return stored
 }
+
+// isRefusal reports whether an outcome asks for fewer calls.
+func isRefusal(o *dispatch.Outcome) bool { return o.Overloaded || o.Scope == dispatch.ScopeRate }
 
 // answered handles a success, or a failure that is the event's own or that of its destination.
 func (c *Control) answered(call Call, e Event, o *dispatch.Outcome, bypassed bool, now time.Time) *dispatch.Outcome {
@@ -77,7 +80,7 @@ func (c *Control) failed(call Call, e Event, o *dispatch.Outcome, now time.Time)
 	}
 	mayFlap := o.Scope == dispatch.ScopeReceiver && !o.Free
 	r := c.history.failed(call, e, c.breaker.returns, mayFlap)
-	refusal := o.Overloaded || o.Scope == dispatch.ScopeRate
+	refusal := isRefusal(o)
 	if !refusal {
 		c.history.inherit(r, mayFlap)
 	}

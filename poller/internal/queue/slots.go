@@ -122,8 +122,12 @@ func (ls *Lanes) EndAndReport(o Outcome, report func(stored dispatch.Outcome)) (
 	}
 	o.Result = ls.flow.Ended(l.call, o.Row.facts(), result, now)
 	if failed && report != nil {
+		stored := o.Result
+		if stored == nil {
+			stored = flow.Requeued(result)
+		}
 		ls.mu.Unlock() // a log can block. The lane still counts as running
-		report(*cmp.Or(o.Result, flow.Requeued(result)))
+		report(*stored)
 		ls.mu.Lock()
 	}
 	if o.Result != nil {
