@@ -20,8 +20,8 @@ type Drained struct {
 	// letters. Scheduled events that the outbox has refused count too.
 	Failed int
 	// NextDue is when the next retry or scheduled event is due, by this machine's clock. For a
-	// receiver that is away it is the end of the pause that the receiver has asked for, or else now.
-	// It is zero if no event waits for a time.
+	// receiver that is away it is the end of the pause that the receiver has asked for, or else
+	// now. It is zero if no event waits for a time.
 	NextDue time.Time
 	// Waiting names the subscribers that are paused, or whose receiver is away. They keep their
 	// events for a later call.

@@ -29,8 +29,8 @@ type Config struct {
 	Timeout time.Duration
 	// Called is told of each handler call that has ended, on the call's goroutine. nil: nobody is.
 	Called func(Call)
-	// CallerReports leaves the log line of a failed attempt to the caller, who may still decide that
-	// the attempt does not count, and then calls [Dispatcher.Report].
+	// CallerReports leaves the log line of a failed attempt to the caller, who may still decide
+	// that the attempt does not count, and then calls [Dispatcher.Report].
 	CallerReports bool
 	// HandledElsewhere reports whether another group handles received events of a type. They are
 	// then no dead letters of this group. Optional.

@@ -56,9 +56,10 @@ func Unavailable(err error) error {
 }
 
 // PerhapsUnavailable is [Unavailable] for an error that one event can cause too, such as a timeout.
-// The event's first such failure does not count, and the event is tried again within a second. Later
-// failures count, unless the receiver is down: events of three aggregates have failed, and none has
-// passed since. An error of a network connection (*net.OpError) is treated like this without a mark.
+// The event's first such failure does not count, and the event is tried again within a second.
+// Later failures count, unless the receiver is down: events of three aggregates have failed, and
+// none has passed since. An error of a network connection (*net.OpError) is treated like this
+// without a mark.
 func PerhapsUnavailable(err error) error {
 	if err == nil {
 		return nil
@@ -67,8 +68,8 @@ func PerhapsUnavailable(err error) error {
 }
 
 // Overloaded says that the receiver takes nothing at the moment, as with the HTTP status 503. The
-// attempt does not count. Among successes the error slows the subscriber, like [Throttled] without a
-// pause. After ten in a row all events wait for the receiver. Overloaded(nil) is nil.
+// attempt does not count. Among successes the error slows the subscriber, like [Throttled] without
+// a pause. After ten in a row all events wait for the receiver. Overloaded(nil) is nil.
 func Overloaded(err error) error {
 	if err == nil {
 		return nil

@@ -39,8 +39,8 @@ func freeAddress(t *testing.T) *net.TCPAddr {
 	return listener.Addr().(*net.TCPAddr)
 }
 
-// startServer runs a program with a configuration file until the test ends. DIR in the configuration
-// is replaced by the file's folder, and the file's name is the last argument.
+// startServer runs a program with a configuration file until the test ends. DIR in the
+// configuration is replaced by the file's folder, and the file's name is the last argument.
 func startServer(t *testing.T, address net.Addr, config, program string, args ...string) (dir string) {
 	t.Helper()
 	dir = t.TempDir()

@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// probeGap is how long a receiver must have taken nothing before a lone request is sent on a new
-	// connection. It is shorter than the time between two probes of the circuit breaker.
+	// probeGap is how long a receiver must have taken nothing before a lone request is sent on a
+	// new connection. It is shorter than the time between two probes of the circuit breaker.
 	probeGap = 200 * time.Millisecond
 	// failingAge is the maximum age of connections on which requests overlap and all fail.
 	failingAge = 5 * time.Second

@@ -88,8 +88,8 @@ type WebhookConfig struct {
 	Concurrency int
 
 	// MaxConnectionAge is how long a connection gets new requests. A new connection looks the
-	// receiver's name up again, so the webhook follows a change in DNS. While requests fail, it opens
-	// new connections sooner. Defaults to a minute.
+	// receiver's name up again, so the webhook follows a change in DNS. While requests fail, it
+	// opens new connections sooner. Defaults to a minute.
 	MaxConnectionAge time.Duration
 
 	// Transport sends the requests, for example with a client certificate. The default obeys

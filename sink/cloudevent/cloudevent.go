@@ -21,8 +21,8 @@
 //	tracestate       extension: the envelope's tracestate; absent if empty
 //	data             the envelope's data
 //
-// aggregatekey is absent if the publisher gave no key, or a UUID. It is also absent for a key with a
-// control character or a noncharacter, or with more than 1,024 bytes as a [HeaderValue].
+// aggregatekey is absent if the publisher gave no key, or a UUID. It is also absent for a key with
+// a control character or a noncharacter, or with more than 1,024 bytes as a [HeaderValue].
 //
 // A received event also has its dataschema and extensions, before the data. If its data is bytes,
 // it has their datacontenttype, and data_base64 in the place of data.

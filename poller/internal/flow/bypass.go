@@ -13,9 +13,10 @@ const (
 // bypass lets new events overtake the pace for as long as they pass.
 //
 // A tenant with a limit of its own and a backlog looks like a limit for all events: its refused
-// events pass later. The pace then settles at the tenant's rate. Only an experiment shows that other
-// events need no pace. So the newest events of aggregates that were never refused are sent without
-// one. The first refusal marks where the backlog begins, and older events are left to the pace.
+// events pass later. The pace then settles at the tenant's rate. Only an experiment shows that
+// other events need no pace. So the newest events of aggregates that were never refused are sent
+// without one. The first refusal marks where the backlog begins, and older events are left to the
+// pace.
 type bypass struct {
 	refused map[[16]byte]struct{} // aggregates
 	horizon int64                 // the highest id that was refused in the bypass; 0: none

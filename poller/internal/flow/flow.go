@@ -124,8 +124,8 @@ func (c *Control) MayBypass(e Event) bool { return c.bypass.admits(e) }
 // events in the order in which they began to wait.
 //
 // A refused event goes first if its next answer can show whom the receiver throttles. Otherwise the
-// probe is to pass, so the kind that failed longest ago goes first. Within that kind, the probes take
-// turns: a new event, any untried one, a new event again, and the first retry.
+// probe is to pass, so the kind that failed longest ago goes first. Within that kind, the probes
+// take turns: a new event, any untried one, a new event again, and the first retry.
 func (c *Control) Pick(waiting iter.Seq2[int, Event]) int {
 	retests := !c.breaker.open && c.throttle.retests(c.probes)
 	index, best := -1, Event{}
@@ -161,8 +161,8 @@ func (c *Control) probesBefore(a, b Event) bool {
 	}
 }
 
-// rank orders events for the next probe. The choice looks random, because a fixed place in the queue
-// can always hold a bad event.
+// rank orders events for the next probe. The choice looks random, because a fixed place in the
+// queue can always hold a bad event.
 func (c *Control) rank(e Event) int64 {
 	if !e.Retry && c.history.events[e.ID] != nil { // it has gone back to its queue
 		return math.MinInt64

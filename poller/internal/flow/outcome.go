@@ -7,8 +7,8 @@ import (
 )
 
 const (
-	// shortOutage is the longest outage that may have been a rate limit. After a longer one the pace
-	// is dropped.
+	// shortOutage is the longest outage that may have been a rate limit. After a longer one the
+	// pace is dropped.
 	shortOutage = 3 * time.Second
 	// firstCalls is how many calls a worker needs to meet the retries that it has inherited.
 	firstCalls = 128
@@ -175,8 +175,8 @@ func (c *Control) inOutage(call Call, o *dispatch.Outcome, now time.Time) *dispa
 	}
 }
 
-// count lets an attempt count. A recalled event that fails early goes back to its place on the retry
-// ladder instead.
+// count lets an attempt count. A recalled event that fails early goes back to its place on the
+// retry ladder instead.
 func (c *Control) count(e Event, o *dispatch.Outcome, now time.Time) *dispatch.Outcome {
 	r := c.history.events[e.ID]
 	if r != nil && r.notBefore.After(now) {
@@ -198,8 +198,8 @@ func freeRetry(o *dispatch.Outcome, delay time.Duration, now time.Time) *dispatc
 // Requeued describes, for the log, a failure after which the event goes back to its queue.
 func Requeued(o *dispatch.Outcome) *dispatch.Outcome { return freeRetry(o, 0, o.Ended) }
 
-// RetrySoon reports whether a stored outcome postpones the decision about an event for a short time.
-// A drain waits for such a retry.
+// RetrySoon reports whether a stored outcome postpones the decision about an event for a short
+// time. A drain waits for such a retry.
 func RetrySoon(o *dispatch.Outcome) bool {
 	refused := o.Scope == dispatch.ScopeRate
 	unclear := o.Unavailable && !o.Surely && o.Pause == 0

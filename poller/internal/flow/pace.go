@@ -13,13 +13,14 @@ const (
 	// searchStep is how much each accepted call raises the pace during the search: sevenfold in a
 	// second.
 	searchStep = 2.0
-	// refusalWeight is how many accepted calls make up for one refusal without a pause. So about one
-	// call in nine is refused, and the receiver is never idle.
+	// refusalWeight is how many accepted calls make up for one refusal without a pause. So about
+	// one call in nine is refused, and the receiver is never idle.
 	refusalWeight = 8
-	// pauseCut is the share of the pace that is left after a pause, and searchCut after a pause that
-	// ends the search.
+	// pauseCut is the share of the pace that is left after a pause, and searchCut after a pause
+	// that ends the search.
 	pauseCut, searchCut = 0.9, 0.75
-	// regain is the time after a pause in which the pace grows by a tenth. Then it grows ever faster.
+	// regain is the time after a pause in which the pace grows by a tenth. Then it grows ever
+	// faster.
 	regain = 8 * time.Second
 	// calm is the time without a refusal after which calls are no longer spaced out.
 	calm = time.Minute

@@ -132,8 +132,8 @@ func (s *scene) checkRules(e Event, o dispatch.Outcome, stored *dispatch.Outcome
 	}
 }
 
-// waiting returns how many healthy events have not arrived, unless an attempt has put their aggregate
-// on the retry ladder.
+// waiting returns how many healthy events have not arrived, unless an attempt has put their
+// aggregate on the retry ladder.
 func (s *scene) waiting() int {
 	n := int(s.ids) - len(s.fates) - len(s.delivered)
 	for _, e := range s.stored {
@@ -154,8 +154,8 @@ func (s *scene) healthyAttempts() (n int) {
 	return n
 }
 
-// The five rules hold for each call, whatever is mixed. Healthy events all arrive beside the others,
-// and bad events use attempts.
+// The five rules hold for each call, whatever is mixed. Healthy events all arrive beside the
+// others, and bad events use attempts.
 func TestRules(t *testing.T) {
 	t.Parallel()
 	outages := rapid.SampledFrom([]*dispatch.Outcome{nil, nil, &nobody, &overloaded, &noGateway, &notFound})
@@ -180,7 +180,8 @@ func TestRules(t *testing.T) {
 			s.publishMixed(1, 0)
 			s.runUntil(5*time.Second, never)
 		}
-		// A shared limit beside a tenant with many aggregates can keep the pace at its floor for long.
+		// A shared limit beside a tenant with many aggregates can keep the pace at its floor for
+		// long.
 		for minutes := 0; minutes < 45 && s.waiting() > 0; minutes++ {
 			s.publishMixed(1, 0)
 			s.runUntil(time.Minute, never)

@@ -7,7 +7,8 @@ import (
 )
 
 const (
-	// quickRepeats is how often a refused event goes back to its queue before the refusal is recorded.
+	// quickRepeats is how often a refused event goes back to its queue before the refusal is
+	// recorded.
 	quickRepeats = 4
 	// sureWaits is how often a suspect waits alone before its refusals can no longer be chance.
 	sureWaits = 3
@@ -19,8 +20,8 @@ const (
 	// With a limit per tenant, each success multiplies the pace by tenantGrowth, until it is open
 	// at openPace.
 	tenantGrowth, openPace = 4, 5000
-	// longRun is how many refusals in a row slow a fast subscriber with a limit per tenant. Refusals
-	// return sooner than successes, so it exceeds the calls that run at once.
+	// longRun is how many refusals in a row slow a fast subscriber with a limit per tenant.
+	// Refusals return sooner than successes, so it exceeds the calls that run at once.
 	longRun = 128
 )
 
@@ -224,8 +225,8 @@ func (t *throttle) refused(call, latest Call, e Event, r *record, o *dispatch.Ou
 		t.doubts = 0 // passes of long ago say nothing about this limit
 	}
 	pause := subscriberPause(o)
-	// A longer run of an overloaded receiver's refusals is left to the circuit breaker. A slower pace
-	// would delay both the discovery of an outage and the recovery from it.
+	// A longer run of an overloaded receiver's refusals is left to the circuit breaker. A slower
+	// pace would delay both the discovery of an outage and the recovery from it.
 	outage := o.Overloaded && t.refusals >= sureFailures && t.perSecond() <= firstPace/2
 	if !outage {
 		t.charge(r, func() { t.pace.refused(call, latest, o.Error, pause, now) })

@@ -96,8 +96,8 @@ func (ls *Lanes) takeProbe() *Row {
 // bypassDepth is how many of the newest ready lanes are searched for one that may bypass the pace.
 const bypassDepth = 256
 
-// newestToBypass returns the index in the list fresh of the last lane whose head may bypass the pace,
-// or -1. Batches are exempt: the pace limits their calls, and not the events in them.
+// newestToBypass returns the index in the list fresh of the last lane whose head may bypass the
+// pace, or -1. Batches are exempt: the pace limits their calls, and not the events in them.
 func (ls *Lanes) newestToBypass() int {
 	if ls.limits.Batches > 0 || ls.slotsFor(&ls.fresh) <= 0 {
 		return -1

@@ -105,7 +105,8 @@ func (ls *Lanes) Pause(paused bool) {
 func (ls *Lanes) End(o Outcome) (reload bool) { return ls.EndAndReport(o, nil) }
 
 // EndAndReport is [Lanes.End]. Before the settler gets a failure, report learns what is stored for
-// it. An event that goes back to its queue is reported as a retry without a delay. report may be nil.
+// it. An event that goes back to its queue is reported as a retry without a delay. report may be
+// nil.
 func (ls *Lanes) EndAndReport(o Outcome, report func(stored dispatch.Outcome)) (reload bool) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
