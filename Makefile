@@ -78,6 +78,7 @@ test/pooled: ## kill and freeze two replicas behind PgBouncer, with 20,000 event
 test/faults: test/outages ## test/outages, and the times beside rate limits, PAUSE and pg_repack; about 7 minutes
 	go test -vet=off ./e2e -run 'TestNginxRateLimit|TestThrottledTenant' -count=1 -v -parallel 3 -args -gateways.measure
 	go -C cmd/outbox test -vet=off -run TestMaintenanceBesidePooledReplicas -count=1 -v . -args -pooled.maintenance
+	go test -vet=off ./sink/brokertest -run TestKeysReachTheInbox -count=1 -args -keys.rabbitmq
 
 test/outages: ## let each broker fail for a minute, in several ways; about 5 minutes (FAULT=60s AT_ONCE=5)
 	go test -vet=off ./sink/brokertest -run TestOutages -skip '$(SKIP)' -count=1 $(if $(CI),,-v) -parallel $(AT_ONCE) -timeout 20m -args -faults $(FAULT)
