@@ -151,7 +151,9 @@ func (c *twins) same(name string, ask func(statements) (string, error)) {
 	c.Helper()
 	got, err := ask(c.real)
 	c.must(err)
-	if want, _ := ask(c.model); got != want {
+	want, err := ask(c.model)
+	c.must(err)
+	if got != want {
 		c.Fatalf("%s:\ndatabase: %s\nmodel:    %s", name, got, want)
 	}
 }
@@ -208,10 +210,10 @@ func (c *twins) compareReads() {
 		d, err := s.Due(ctx, who.Name, &at, req.Limit)
 		return fmt.Sprint(dueIDs(d.Rows), d.Waits, d.Dead), err
 	})
-	c.same("sweep", func(s statements) (text string, err error) {
-		slice, err := s.Sweep(ctx, who.Name, fetch.Passes{after, checkpoint.BeforeAll, -2}, upTo, sweepRows)
-		slices.SortFunc(slice.Events, func(a, b fetch.Unmarked) int { return cmp.Compare(a.ID, b.ID) })
-		return fmt.Sprint(slice), err
+	sliceRows := []int{3, sweepRows}[below(2).Draw(c.T, "slice")]
+	c.same("sweep", func(s statements) (string, error) {
+		events, err := sweepToEnd(ctx, s, who.Name, fetch.Passes{after, checkpoint.BeforeAll, -2}, upTo, sliceRows)
+		return fmt.Sprint(events), err
 	})
 	c.same("states", func(s statements) (text string, err error) {
 		list, err := s.States(ctx)
@@ -220,6 +222,32 @@ func (c *twins) compareReads() {
 		}
 		return text, err
 	})
+}
+
+// sweepToEnd returns the events of all slices, by id. Single slices may differ between the database
+// and the model: only the database counts each block of marks against the size of a slice.
+func sweepToEnd(ctx context.Context, s statements, subscriber string, after fetch.Passes, upTo int64, rows int) ([]fetch.Unmarked, error) {
+	var events []fetch.Unmarked
+	ended := make([]bool, len(after))
+	for slices.Contains(ended, false) {
+		slice, err := s.Sweep(ctx, subscriber, after, upTo, rows)
+		if err != nil {
+			return nil, err
+		}
+		events = append(events, slice.Events...)
+		for pass, next := range slice.Next {
+			switch {
+			case next == checkpoint.BeforeAll || next == upTo:
+				ended[pass] = true // it repeats its last slice while the others go on
+			case next <= after[pass] || next > upTo:
+				return nil, fmt.Errorf("pass %d went from %d to %d, and should end at %d", pass, after[pass], next, upTo)
+			default:
+				after[pass] = next
+			}
+		}
+	}
+	slices.SortFunc(events, func(a, b fetch.Unmarked) int { return cmp.Compare(a.ID, b.ID) })
+	return slices.Compact(events), nil
 }
 
 func dueIDs(rows []schedule.Due) (ids []int64) {
