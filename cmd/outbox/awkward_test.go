@@ -144,6 +144,28 @@ func (t *tour) serves(printed *output, method, path, body string) string {
 	return string(answer)
 }
 
+// contend makes each write fail that runs under the lock timeout of strictDefaults, as if it had
+// met a lock. Real locks are too rare here to show a statement that lacks our settings.
+func (t *tour) contend() {
+	t.db.Exec(t, `
+		CREATE FUNCTION public.contend() RETURNS trigger LANGUAGE plpgsql AS $$
+		BEGIN
+			IF current_setting('lock_timeout') = '1ms' THEN
+				RAISE lock_not_available;
+			END IF;
+			RETURN NULL;
+		END $$;
+		DO $$
+		DECLARE
+			name text;
+		BEGIN
+			FOR name IN SELECT tablename FROM pg_tables WHERE schemaname = 'events' LOOP
+				EXECUTE format('CREATE TRIGGER contend BEFORE INSERT OR UPDATE OR DELETE ON events.%I
+					EXECUTE FUNCTION public.contend()', name);
+			END LOOP;
+		END $$`)
+}
+
 func (t *tour) live() {
 	t.run("migrate up", "")
 	t.db.Exec(t, "ANALYZE")
@@ -151,6 +173,7 @@ func (t *tour) live() {
 	t.run("migrate status", "")
 	t.run("migrate notify gated", "gated")
 	t.run("audit create", "")
+	t.contend()
 
 	var mended atomic.Bool
 	hook := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {

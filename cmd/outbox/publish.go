@@ -71,7 +71,7 @@ If TRACEPARENT is set, the events belong to that trace.`,
 			return a.publishLines(ctx, conn)
 		}
 		// Not interrupted: nobody would know whether it was committed.
-		id, err := outbox.PublishWithoutTransaction(context.WithoutCancel(ctx), conn, *message)
+		id, err := publishOne(context.WithoutCancel(ctx), conn, *message)
 		if invalid, ok := errors.AsType[*outbox.InvalidMessageError](err); ok {
 			return usageErrorf("%s", problems(invalid.Fields, invalid.Fields[0].Index, messageFlag))
 		}
@@ -80,6 +80,15 @@ If TRACEPARENT is set, the events belong to that trace.`,
 		}
 		return a.printf("%d\n", id)
 	})
+}
+
+// publishOne uses a transaction, because behind a pooler only a transaction has our settings.
+func publishOne(ctx context.Context, conn *pgx.Conn, message outbox.Message) (id int64, err error) {
+	err = pgsession.Within(ctx, conn, pgsession.Writing, func(tx pgx.Tx) (err error) {
+		id, err = outbox.Publish(ctx, tx, message)
+		return err
+	})
+	return id, err
 }
 
 // warnOnce returns a function that prints only its first warning: each line of a file can have one.

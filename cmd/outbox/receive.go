@@ -13,7 +13,6 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/spf13/cobra"
 
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/inbox"
 	"github.com/outbox/outbox/internal/lib/pgnames"
 	"github.com/outbox/outbox/internal/lib/pgsession"
@@ -192,7 +191,7 @@ func (p *databaseProbe) ask(ctx context.Context) error {
 
 // canReceive returns an error if the schema is from before there was an inbox.
 func canReceive(ctx context.Context, conn *pgx.Conn) error {
-	_, version, err := readSchema(ctx, eventsdb.New(conn))
+	_, version, err := readSchema(ctx, queries(conn))
 	if err == nil && version < receivedSchema {
 		err = fmt.Errorf("the outbox schema has version %d, and receiving needs %d: run `outbox migrate up`", version, receivedSchema)
 	}
