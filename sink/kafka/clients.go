@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 )
@@ -30,10 +31,25 @@ type clients struct {
 	closed bool
 }
 
-// producer is a client that serves one call at a time, and sends nothing until it has all records.
+// producer is a client that serves one call at a time, and handles no response until it has all
+// records of a flush. So a refused batch fails all later records of its partition.
 type producer struct {
 	*kgo.Client
-	known map[string]bool // the topics whose partitions the client has loaded
+	known     map[string]bool // the topics whose partitions the client has loaded
+	responses *responseGate
+}
+
+// responseGate keeps a client from handling responses while the gate is locked.
+//
+// [kgo.ManualFlushing] is not enough. It keeps the client from starting the goroutine that sends,
+// but that goroutine can outlive the previous flush, and then sends records as they are added.
+type responseGate struct{ sync.RWMutex }
+
+// OnBrokerRead implements [kgo.HookBrokerRead]. The client calls it between reading a response and
+// handling it.
+func (g *responseGate) OnBrokerRead(kgo.BrokerMetadata, int16, int, time.Duration, time.Duration, error) {
+	g.RLock()
+	defer g.RUnlock()
 }
 
 func newClients(opts []kgo.Opt) (*clients, error) {
@@ -72,11 +88,12 @@ func (c *clients) idleOrNew() (*producer, error) {
 		c.idle = c.idle[:last]
 		return p, nil
 	}
-	client, err := kgo.NewClient(append(c.opts, kgo.ManualFlushing(), kgo.MaxBufferedRecords(math.MaxInt32))...)
+	responses := new(responseGate)
+	client, err := kgo.NewClient(append(c.opts, kgo.ManualFlushing(), kgo.MaxBufferedRecords(math.MaxInt32), kgo.WithHooks(responses))...)
 	if err != nil {
 		return nil, err
 	}
-	return &producer{client, make(map[string]bool)}, nil
+	return &producer{Client: client, known: make(map[string]bool), responses: responses}, nil
 }
 
 func (c *clients) giveBack(p *producer, stale bool) {

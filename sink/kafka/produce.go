@@ -156,7 +156,9 @@ func (c *call) sendHalving(ctx context.Context, p *producer, records []*outgoing
 		c.failAll(records, err)
 		return
 	}
+	p.responses.Lock()
 	answers := c.enqueue(ctx, p.Client, records)
+	p.responses.Unlock()
 	_ = p.Flush(context.WithoutCancel(ctx)) // the records end with ctx, but only during a flush
 	answers.Wait()
 	if last := records[len(records)-1]; last.err == nil {
