@@ -53,8 +53,17 @@ func TestEndpoints(t *testing.T) {
 		}
 		insert(t, db, 3)
 		eventually(t, db, 3, published)
+		// The worker counts a write only after its commit, which others can see sooner.
+		pgtest.Eventually(t, func() error {
+			const want = "\noutbox_settled_events_total{outcome=\"published\"} 3\n"
+			_, _, body := get(t, owner, "GET", "/metrics")
+			if !strings.Contains(body, want) {
+				return fmt.Errorf("no %q in %s", want, body)
+			}
+			return nil
+		})
 		_, kind, body := get(t, owner, "GET", "/metrics")
-		for _, want := range []string{"\noutbox_partitions 64\n", "\noutbox_build_info{version=", "\noutbox_settled_events_total{outcome=\"published\"} 3\n", "\ngo_goroutines "} {
+		for _, want := range []string{"\noutbox_partitions 64\n", "\noutbox_build_info{version=", "\ngo_goroutines "} {
 			if !strings.Contains(body, want) {
 				t.Errorf("no %q in %s", want, body)
 			}
