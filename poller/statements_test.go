@@ -224,8 +224,9 @@ func (c *twins) compareReads() {
 	})
 }
 
-// sweepToEnd returns the events of all slices, by id. Single slices may differ between the database
-// and the model: only the database counts each block of marks against the size of a slice.
+// sweepToEnd runs each pass of the sweep to its end, and returns the events sorted by id. A single
+// slice cannot be compared with the model's, because only the database counts each block of marks
+// against the size of a slice.
 func sweepToEnd(ctx context.Context, s statements, subscriber string, after fetch.Passes, upTo int64, rows int) ([]fetch.Unmarked, error) {
 	var events []fetch.Unmarked
 	ended := make([]bool, len(after))
