@@ -25,10 +25,6 @@ import (
 
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/rs/zerolog"
-
-	"github.com/outbox/outbox/admin"
-	"github.com/outbox/outbox/internal/lib/errtext"
-	"github.com/outbox/outbox/internal/lib/pgsession"
 )
 
 // Payloads says who sees the payloads of events.
@@ -107,8 +103,18 @@ const policy = "default-src 'none'; style-src 'self'; script-src 'self'; img-src
 //go:embed templates/*.html
 var templateFiles embed.FS
 
-//go:embed console.css
-var css []byte
+//go:embed styles/*.css
+var styleFiles embed.FS
+
+// css has the files of styles/ in the order of their names, so base.css comes first.
+var css = func() (all []byte) {
+	entries, _ := styleFiles.ReadDir("styles") // Embedded files cannot fail.
+	for _, entry := range entries {
+		content, _ := styleFiles.ReadFile("styles/" + entry.Name())
+		all = append(all, content...)
+	}
+	return all
+}()
 
 //go:embed console.js
 var js []byte
@@ -193,56 +199,6 @@ func serveAsset(w http.ResponseWriter, r *http.Request, kind string, content []b
 		w.Header().Set("Cache-Control", "max-age=31536000, immutable")
 	}
 	_, _ = w.Write(content) // a browser that went away needs nothing
-}
-
-// refusal is an error of the visitor's, or one that says what to do.
-type refusal struct {
-	status      int
-	title, text string
-}
-
-func (e *refusal) Error() string { return e.title + ": " + e.text }
-
-// fail shows what went wrong.
-func (c *Console) fail(w http.ResponseWriter, r *http.Request, err error) {
-	refused, ok := errors.AsType[*refusal](err)
-	switch {
-	case errors.Is(r.Context().Err(), context.Canceled):
-		return // nobody is there to read it
-	case ok:
-	case errors.Is(err, admin.ErrNotFound):
-		refused = &refusal{http.StatusNotFound, "There is no such event", "It may have been archived or discarded."}
-	case errors.Is(err, admin.ErrNoAction):
-		refused = &refusal{http.StatusNotFound, "There is no such action", ""}
-	default:
-		refused = c.explainFailure(r, err)
-	}
-	p := &messagePage{frame: frame{Title: refused.title}, Text: refused.text}
-	p.Root = strings.Repeat("../", strings.Count(strings.TrimPrefix(r.URL.EscapedPath(), "/"), "/"))
-	if refused.status == http.StatusServiceUnavailable && r.Method == http.MethodGet {
-		p.Every = 5 // until the database is back
-	}
-	_ = c.render(w, "message", refused.status, p)
-}
-
-// explainFailure logs a failure of the database, and says whether a full pool has caused it.
-func (c *Console) explainFailure(r *http.Request, err error) *refusal {
-	title := "The database does not answer as it should"
-	if errors.Is(err, context.DeadlineExceeded) {
-		// The request's own deadline has passed. CheckPool limits its time by itself.
-		if full := pgsession.CheckPool(context.WithoutCancel(r.Context()), c.cfg.DB); full != nil {
-			title = "The connection pool is full"
-			err = full
-		}
-	}
-	c.cfg.Log.Warn().Err(err).Str("page", r.URL.Path).Msg("console_failed")
-	return &refusal{http.StatusServiceUnavailable, title, errtext.OneLine(err.Error())}
-}
-
-// messagePage says one thing.
-type messagePage struct {
-	frame
-	Text string
 }
 
 // render writes a page. It is made in memory first, so that an error is not half a page.
