@@ -139,7 +139,8 @@ type frame struct {
 	Root          string // the way up to the console, from a page that is not found
 	DB, Label     string
 	ReadOnly      bool
-	Every         int // seconds between updates; 0: it stays as it is
+	SearchesData  bool // the search box takes a value in the data
+	Every         int  // seconds between updates; 0: it stays as it is
 	Now           time.Time
 	Assets        string
 	Version       string
@@ -204,7 +205,11 @@ func serveAsset(w http.ResponseWriter, r *http.Request, kind string, content []b
 // render writes a page. It is made in memory first, so that an error is not half a page.
 func (c *Console) render(w http.ResponseWriter, name string, status int, p page) error {
 	f := p.head()
-	f.Label, f.ReadOnly, f.Assets, f.Version = c.cfg.Label, !c.cfg.Actions, assets, c.cfg.Version
+	f.Label = c.cfg.Label
+	f.ReadOnly = !c.cfg.Actions
+	f.SearchesData = c.cfg.Payloads != PayloadsHidden
+	f.Assets = assets
+	f.Version = c.cfg.Version
 	f.DB = c.cfg.DB.Config().ConnConfig.Database
 	if f.Now.IsZero() {
 		f.Now = time.Now().UTC()

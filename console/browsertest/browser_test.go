@@ -220,7 +220,7 @@ func TestIncident(t *testing.T) {
 		t.Error(text)
 	}
 	b.press(t, "Let 23 others pass")
-	b.press(t, "Let them pass")
+	b.press(t, "Dead-letter 1 event")
 	if text := b.shown(t, ".sum"); !strings.Contains(text, "Dead") {
 		t.Error(text)
 	}

@@ -1,0 +1,99 @@
+package console
+
+import (
+	"context"
+	"net/http"
+	"strconv"
+
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/lib/pgsession"
+)
+
+// actOnEvents retries, resends, passes or discards the deliveries that a form names. A confirmation
+// sends them as parts. A button on an event's page sends the event's id.
+func (c *Console) actOnEvents(ctx context.Context, s submission) (actionResult, error) {
+	parts, err := readParts(s.form["part"])
+	if err != nil {
+		return actionResult{}, errInvalidForm
+	}
+	if id := s.form.Get("id"); id != "" {
+		parts, err = c.partsByID(ctx, s.verb, []string{id}, s.subscriber)
+		if err != nil {
+			return actionResult{}, err
+		}
+	}
+	if len(parts) == 0 {
+		return actionResult{}, &refusal{http.StatusBadRequest, "No event was chosen", nothingChanged}
+	}
+
+	result := actionResult{events: len(parts)}
+	switch s.verb {
+	case admin.VerbRetry:
+		result.next, err = c.retry(ctx, s, parts)
+	case admin.VerbResend:
+		result.next, err = c.resend(ctx, s, parts)
+	case admin.VerbPass:
+		result.next, err = c.pass(ctx, s, parts)
+	case admin.VerbDiscard:
+		result.next, err = c.discard(ctx, s, parts)
+	}
+	return result, err
+}
+
+func (c *Console) retry(ctx context.Context, s submission, parts []admin.Part) (next string, err error) {
+	retried, err := admin.Retry(ctx, c.cfg.DB, parts, s.order)
+	if err != nil {
+		return "", err
+	}
+	if retried.Parts == 0 && retried.Unclaimed > 0 {
+		return "", &refusal{
+			http.StatusConflict, "Nobody subscribes to this type",
+			nothingChanged + " A worker that subscribes to it delivers the event when it starts.",
+		}
+	}
+	return pageAfter(parts, retried.Parts, progressLink(retried.Action, s.subscriber))
+}
+
+func (c *Console) resend(ctx context.Context, s submission, parts []admin.Part) (next string, err error) {
+	resent, err := admin.Resend(ctx, c.cfg.DB, eventIDs(parts), s.subscriber, s.order)
+	if err != nil {
+		return "", err
+	}
+	return pageAfter(parts, resent.Parts, progressLink(resent.Action, s.subscriber))
+}
+
+func (c *Console) pass(ctx context.Context, s submission, parts []admin.Part) (next string, err error) {
+	passed, err := admin.Pass(ctx, c.cfg.DB, parts, s.order)
+	if err != nil {
+		return "", err
+	}
+	return pageAfter(parts, passed, deadLettersLink(s.subscriber))
+}
+
+func (c *Console) discard(ctx context.Context, s submission, parts []admin.Part) (next string, err error) {
+	count := strconv.Itoa(len(eventIDs(parts)))
+	if count != "1" && s.form.Get("typed") != count {
+		return "", &refusal{http.StatusBadRequest, "The number does not match", nothingChanged + " Go back, and type " + count + "."}
+	}
+	discarded, err := admin.Discard(pgsession.WithOwnCallbacks(ctx), c.cfg.DB, parts, admin.CopyTable(admin.Discarded), s.order)
+	if err != nil {
+		return "", err
+	}
+	return deadLettersLink(s.subscriber) + "&discarded=" + strconv.Itoa(discarded), nil
+}
+
+// pageAfter returns the page to show once an action has changed some of the parts: the page of
+// their only event, or else summary.
+func pageAfter(parts []admin.Part, changed int, summary string) (string, error) {
+	switch {
+	case changed == 0:
+		return "", errChanged
+	case len(eventIDs(parts)) == 1:
+		return eventLink(parts[0].Event), nil
+	}
+	return summary, nil
+}
+
+func deadLettersLink(subscriber string) string {
+	return "events?" + query(admin.Filter{State: admin.Dead, Subscriber: subscriber}).Encode()
+}

@@ -1,0 +1,210 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/lib/words"
+)
+
+// samplesAtMost is how many events a confirmation shows.
+const samplesAtMost = 3
+
+// confirmEvents fills in the confirmation of a retry, a resend, a pass or a discard.
+func (c *Console) confirmEvents(ctx context.Context, v url.Values, p *confirmPage) error {
+	verb := admin.Verb(v.Get("do"))
+	subscriber := v.Get("subscriber")
+	chosen, err := c.choose(ctx, verb, v)
+	if err != nil {
+		return err
+	}
+	ids := eventIDs(chosen.parts)
+	if len(ids) == 0 {
+		return &refusal{http.StatusNotFound, "No event matches any more", nothingChanged}
+	}
+	oldest, err := admin.Read(ctx, c.cfg.DB, ids[:min(samplesAtMost, len(ids))])
+	if err != nil {
+		return err
+	}
+	if len(oldest) == 0 {
+		return admin.ErrNotFound
+	}
+	o, err := c.overview.get(ctx, c.cfg.DB, known)
+	if err != nil {
+		return err
+	}
+
+	p.At = "Events"
+	p.Form.Set("about", chosen.about)
+	p.Form["part"] = writeParts(chosen.parts)
+	p.Terminal = chosen.command
+	p.Back = "events?" + without(v, "do").Encode()
+	if len(v["id"]) == 1 {
+		p.Back = eventLink(ids[0])
+	}
+	count := int64(len(ids))
+	p.listSamples(verb, oldest, chosen.parts, count)
+	p.describeSelection(chosen, count)
+
+	object := newActionObject(oldest[0], count, subscriber)
+	switch verb {
+	case admin.VerbRetry:
+		p.askRetry(object)
+		p.warnOfFailures(o, subscriber)
+	case admin.VerbDiscard:
+		p.askDiscard(object)
+	case admin.VerbPass:
+		p.askPass(object)
+	case admin.VerbResend:
+		p.askResend(object)
+	}
+	if subscriber != "" {
+		p.describeOthers(o, verb, chosen.parts)
+	}
+	if chosen.byFilter {
+		p.Effects = append(p.Effects, "Events that have come to match since "+p.Now.Format("15:04:05")+" are left alone.")
+	}
+	return nil
+}
+
+// listSamples shows the oldest of count events, each with the error of its first chosen delivery.
+func (p *confirmPage) listSamples(verb admin.Verb, oldest []admin.Event, parts []admin.Part, count int64) {
+	for _, e := range oldest {
+		first := slices.IndexFunc(parts, func(part admin.Part) bool { return part.Event == e.ID })
+		s := sampleOf(e, parts[first].Subscriber)
+		if verb == admin.VerbResend {
+			s.Error = "" // An error would be an old one, or that of another subscriber.
+		}
+		p.Samples = append(p.Samples, s)
+	}
+	more := count - int64(len(oldest))
+	switch {
+	case count == 1:
+		p.ListTitle = "The event"
+	case more == 0:
+		p.ListTitle = "All of them"
+	default:
+		p.ListTitle = "The oldest of them"
+		p.More = words.Count(more) + " more"
+		p.MoreHref = p.Back
+	}
+}
+
+func (p *confirmPage) describeSelection(chosen selection, count int64) {
+	if !chosen.byFilter {
+		return
+	}
+	p.Lead = "All " + chosen.about + ". "
+	if len(chosen.parts) == actOnAtMost {
+		p.Lead = "The oldest " + words.Count(count) + " " + chosen.about + ". "
+	}
+}
+
+// actionObject has the words for the events of an action.
+type actionObject struct {
+	count         int64
+	name          string // "OrderPaid 17", or "3 events"
+	theyAre, them string // in the singular for one event
+	subscriber    string // empty: all
+}
+
+func newActionObject(first admin.Event, count int64, subscriber string) actionObject {
+	if count == 1 {
+		name := fmt.Sprintf("%s %d", first.EventType, first.ID)
+		return actionObject{count: count, name: name, theyAre: "It is", them: "it", subscriber: subscriber}
+	}
+	return actionObject{count: count, name: words.Events(count, "event"), theyAre: "They are", them: "them", subscriber: subscriber}
+}
+
+// phrase names the events and the subscriber, if there is one: "3 events for mail".
+func (o actionObject) phrase(preposition string) string {
+	if o.subscriber == "" {
+		return o.name
+	}
+	return o.name + " " + preposition + " " + o.subscriber
+}
+
+func (p *confirmPage) askRetry(o actionObject) {
+	p.Question = "Retry " + o.phrase("for") + " now?"
+	p.Button = "Retry " + words.Events(o.count, "event")
+	p.Effects = []string{
+		"Each is sent at once, and uses up one attempt.",
+		"Those of one aggregate go out in their order. Later events that wait for them follow.",
+	}
+}
+
+func (p *confirmPage) askDiscard(o actionObject) {
+	p.Question = "Discard " + o.phrase("for") + "?"
+	p.Button = "Discard " + words.Events(o.count, "event")
+	p.Danger = true
+	p.BackText = "Keep " + o.them
+	p.Lead += o.theyAre + " given up for good, and never delivered to " + cmp.Or(o.subscriber, "the subscribers that failed") + "."
+	p.Effects = []string{
+		"A copy of each goes to the table events.outbox_discarded first. The runbook says how to put one back.",
+		"No other event waits for " + o.them + ".",
+	}
+	if o.count > 1 {
+		p.Type = strconv.FormatInt(o.count, 10)
+	}
+}
+
+func (p *confirmPage) askPass(o actionObject) {
+	p.Question = "Dead-letter " + o.phrase("for") + "?"
+	p.Button = "Dead-letter " + words.Events(o.count, "event")
+	p.Lead += o.theyAre + " no longer retried, and later events of the same aggregate pass " + o.them + "."
+	p.Warnings = append(p.Warnings, "This breaks the order: "+cmp.Or(o.subscriber, "a subscriber")+" gets the later events without "+o.them+".")
+	p.Effects = []string{
+		"Later events that are held up go out at once.",
+		"A dead letter stays until somebody retries or discards it. If it is retried, it comes after them.",
+	}
+}
+
+func (p *confirmPage) askResend(o actionObject) {
+	p.Question = "Send " + o.phrase("to") + " again?"
+	p.Button = "Send again"
+	p.Lead += o.theyAre + " sent once more to " + cmp.Or(o.subscriber, "the subscribers that have received "+o.them) +
+		". A receiver that deduplicates by the public id drops the repetition."
+	p.Effects = []string{
+		"Each arrives after later events of its aggregate.",
+		"A delivery that fails is retried as usual.",
+	}
+}
+
+// warnOfFailures says so if a retry would probably fail as well.
+func (p *confirmPage) warnOfFailures(o *admin.Overview, subscriber string) {
+	for _, s := range o.Subscribers {
+		calls := s.Calls.All.Now()
+		allFail := s.FailsSince != nil && calls > 0 && s.Calls.Failed.Now() >= calls
+		if allFail && (subscriber == "" || subscriber == s.Name) {
+			p.Warnings = append(p.Warnings, s.Name+" has failed every attempt since "+s.FailsSince.Format("15:04")+
+				". If it still does, each event uses up an attempt for nothing.")
+			return
+		}
+	}
+}
+
+// describeOthers says what an action for one subscriber means for the others. A failure in the
+// event's own row belongs to the whole unnamed group, which may have grown since then.
+func (p *confirmPage) describeOthers(o *admin.Overview, verb admin.Verb, parts []admin.Part) {
+	var unnamed []string
+	for _, s := range o.Subscribers {
+		if s.Group == "" && !s.Missing {
+			unnamed = append(unnamed, s.Name)
+		}
+	}
+	inRow := slices.ContainsFunc(parts, func(part admin.Part) bool { return part.Subscriber == "" })
+	switch {
+	case inRow && len(unnamed) > 1 && verb != admin.VerbResend:
+		p.Warnings = append(p.Warnings, "A failure here was recorded for the whole event. So the action applies to each of these "+
+			"subscribers that still waits for it: "+strings.Join(unnamed, ", ")+".")
+	case len(o.Subscribers) > 1:
+		p.Effects = append(p.Effects, "Other subscribers are not affected.")
+	}
+}

@@ -1,0 +1,63 @@
+package console
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+	"time"
+
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/lib/words"
+)
+
+// confirmPause fills in the confirmation of a pause, or of its end.
+func (c *Console) confirmPause(ctx context.Context, v url.Values, p *confirmPage) error {
+	_, s, err := c.findSubscriber(ctx, v.Get("subscriber"))
+	if err != nil {
+		return err
+	}
+	verb := admin.Verb(v.Get("do"))
+	p.At = "Overview"
+	p.Back = "."
+	p.Terminal = "outbox " + string(verb) + " " + words.Shell(s.Name)
+	if verb == admin.VerbResume {
+		p.Button = "Resume " + s.Name
+		p.Lead = "Its undelivered events go out at once, also those that wait for their next attempt."
+	} else {
+		p.Button = "Pause " + s.Name
+		p.Lead = "Its events wait, and use up no attempts. Every other subscriber goes on."
+		p.Effects = []string{
+			"Its lag grows by about " + perMinute(s.Calls.All.Now()) + " events a minute.",
+			"The pause survives restarts, and ends when somebody resumes " + s.Name + ".",
+			"Then its events go out at once, and those of one aggregate in their order.",
+		}
+	}
+	p.Question = p.Button + "?"
+	return nil
+}
+
+// setPaused pauses or resumes a subscriber.
+func (c *Console) setPaused(ctx context.Context, s submission) (actionResult, error) {
+	result := actionResult{next: "."}
+	if s.verb == admin.VerbResume {
+		return result, admin.Resume(ctx, c.cfg.DB, s.subscriber, s.order)
+	}
+	_, err := admin.Pause(ctx, c.cfg.DB, s.subscriber, s.order)
+	return result, err
+}
+
+// findSubscriber returns a recent overview, and a subscriber's entry in it.
+func (c *Console) findSubscriber(ctx context.Context, name string) (*admin.Overview, *admin.SubscriberStatus, error) {
+	for _, maxAge := range []time.Duration{fresh, 0} { // The subscriber may be newer than the cache.
+		o, err := c.overview.get(ctx, c.cfg.DB, maxAge)
+		if err != nil {
+			return nil, nil, err
+		}
+		for i := range o.Subscribers {
+			if o.Subscribers[i].Name == name {
+				return o, &o.Subscribers[i], nil
+			}
+		}
+	}
+	return nil, nil, &refusal{http.StatusNotFound, "There is no such subscriber", "It may have been renamed or removed. The overview lists all subscribers."}
+}

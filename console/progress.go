@@ -1,0 +1,66 @@
+package console
+
+import (
+	"net/http"
+	"net/url"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/lib/words"
+)
+
+// progressLink leads to the progress of an action. The page shows the errors of the subscriber,
+// unless that is empty.
+func progressLink(action uuid.UUID, subscriber string) string {
+	link := "action?id=" + action.String()
+	if subscriber != "" {
+		link += "&subscriber=" + url.QueryEscape(subscriber)
+	}
+	return link
+}
+
+// showAction answers: how far is a retry or a resend?
+func (c *Console) showAction(w http.ResponseWriter, r *http.Request) error {
+	id, err := uuid.Parse(r.URL.Query().Get("id"))
+	if err != nil {
+		return admin.ErrNoAction
+	}
+	progress, err := admin.Follow(r.Context(), c.cfg.DB, id)
+	if err != nil {
+		return err
+	}
+	p := &confirmPage{frame: frame{At: "Events", Now: time.Now().UTC()}, Progress: &progress, Back: ".", BackText: "Back to the overview"}
+	p.Question = progressTitle(progress)
+	p.Title = p.Question
+	p.Lead = "Started at " + words.Clock(progress.At, p.Now) + " by " + progress.By + "."
+	if progress.Left > 0 {
+		p.Every = 1
+		p.Lead += " It goes on if you leave this page."
+	}
+	p.ListTitle = "Failed again"
+	for _, e := range progress.FailedEvents {
+		p.Samples = append(p.Samples, sampleOf(e, r.URL.Query().Get("subscriber")))
+	}
+	if more := progress.Failed - int64(len(p.Samples)); more > 0 {
+		p.More = words.Count(more) + " more"
+	}
+	return c.render(w, "confirm", http.StatusOK, p)
+}
+
+func progressTitle(progress admin.Progress) string {
+	events := words.Events(progress.Events, "event")
+	running := progress.Left > 0
+	switch {
+	case progress.Verb == admin.VerbRetry && running:
+		return "Retrying " + events
+	case progress.Verb == admin.VerbRetry:
+		return "Retried " + events
+	case progress.Verb == admin.VerbResend && running:
+		return "Sending " + events + " again"
+	case progress.Verb == admin.VerbResend:
+		return "Sent " + events + " again"
+	}
+	return events
+}
