@@ -127,6 +127,8 @@ type Detail struct {
 	KeptFor []string `json:"kept_for,omitempty"`
 	// Stopped says why some of Lacks get no events now: "is missing", "is paused" or "has no worker".
 	Stopped map[string]string `json:"stopped,omitempty"`
+	// Outcomes says for each subscriber whether it has got the event, in the order of their names.
+	Outcomes []Outcome `json:"outcomes,omitempty"`
 	// Failures are the attempts that failed, and Actions what operators did to the event.
 	Failures []Failure `json:"failures"`
 	Actions  []Action  `json:"actions"`
@@ -195,6 +197,7 @@ func (r *roster) show(ctx context.Context, id int64, payload bool) (*Detail, err
 	if d.Stopped, err = r.stopped(ctx, s.lacks); err != nil {
 		return nil, err
 	}
+	d.Outcomes = r.outcomes(d, s)
 	return d, d.readDeliveries(ctx, r.q)
 }
 

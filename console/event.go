@@ -1,9 +1,11 @@
 package console
 
 import (
+	"cmp"
 	"fmt"
 	"html/template"
 	"net/http"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,8 +23,8 @@ type eventPage struct {
 	Sum        string       // a sentence beside the state
 	Waiting    admin.Number // events that wait for this one
 	WaitingFor string       // the subscribers for which they wait; empty: all
-	Audience   []attempt    // who lacks the event, and who does not
-	Do         []button
+	Rows       []deliveryRow
+	ForAll     eventActions
 	Timeline   []step
 
 	EnvelopeVersion int
@@ -33,8 +35,11 @@ type eventPage struct {
 	Order, Causes []neighbour
 	More          string
 	MoreHref      string
-	IDs           []fact
+	IDs           []identifier
 }
+
+// identifier is one of an event's ids. Href leads to the events that share it, if it is set.
+type identifier struct{ Name, Value, Href string }
 
 // step is a moment in an event's life.
 type step struct {
@@ -86,14 +91,15 @@ func (c *Console) showEvent(w http.ResponseWriter, r *http.Request) error {
 		p.Every = 5
 	}
 	p.summarise()
-	p.listAudience()
+	p.listSubscribers()
+	p.offerForAll()
 	p.tell()
 	p.place(around)
 	p.showPayload(c, r)
 	return c.render(w, "event", http.StatusOK, p)
 }
 
-// summarise says in a sentence how the event stands, and offers what can be done.
+// summarise says in a sentence how the event stands.
 func (p *eventPage) summarise() {
 	d := p.Detail
 	var worst, holding []string
@@ -106,14 +112,12 @@ func (p *eventPage) summarise() {
 		}
 	}
 	p.Waiting.AtLeast, p.WaitingFor = d.LaterAtLeast, strings.Join(holding, ", ")
-	one := fmt.Sprintf("id=%d", d.ID)
 	switch d.State {
 	case admin.Retrying:
 		if len(d.LackedBy) == 0 {
 			p.Waiting.N = d.LaterWaiting
 		}
 		p.Sum = "for " + words.Duration(p.Now.Sub(d.OccurredAt)) + "."
-		p.Do = []button{{Text: "Retry now", Href: "retry"}}
 	case admin.Dead:
 		if len(worst) > 0 {
 			p.Sum = "for " + strings.Join(worst, ", ") + ". "
@@ -121,7 +125,6 @@ func (p *eventPage) summarise() {
 		if p.Waiting.N == 0 {
 			p.Sum += "Nothing waits for it."
 		}
-		p.Do = []button{{Text: "Discard…", Href: "confirm?do=discard&" + one}, {Text: "Retry now", Href: "retry"}}
 	case admin.Published:
 		if d.Delivered() != nil {
 			p.Sum = "after " + words.Duration(d.PublishedAt.Sub(d.OccurredAt)) + "."
@@ -132,36 +135,6 @@ func (p *eventPage) summarise() {
 		p.Sum = "for " + words.Duration(p.Now.Sub(d.OccurredAt)) + "."
 	case admin.Waiting:
 		p.Sum = "for " + strings.Join(worst, ", ") + "."
-	}
-	// An event that another subscriber still waits for can go again to those that have it. On the
-	// page of a failed event, the button would be mistaken for a retry.
-	failed := d.State == admin.Retrying || d.State == admin.Dead
-	if d.State == admin.Published || !failed && len(d.Has) > 0 {
-		p.Do = []button{{Text: "Send again…", Href: "confirm?do=resend&" + one}}
-	}
-	if d.LaterWaiting > 0 && p.Waiting.N > 0 {
-		p.Do = append([]button{{Text: "Let " + admin.Number{N: d.LaterWaiting, AtLeast: d.LaterAtLeast}.String() + " others pass…", Href: "confirm?do=pass&" + one}}, p.Do...)
-	}
-}
-
-// listAudience says who lacks the event, and who does not.
-func (p *eventPage) listAudience() {
-	for _, name := range p.Lacks {
-		state := p.State
-		if i := slices.IndexFunc(p.LackedBy, func(l admin.Lack) bool { return l.Subscriber == name }); i >= 0 {
-			state = p.LackedBy[i].Standing()
-		}
-		text := "lacks it: " + strings.ToLower(word(state))
-		if why := p.Stopped[name]; why != "" {
-			text += ", and " + why
-		}
-		p.Audience = append(p.Audience, attempt{State: string(state), Name: name, Text: text})
-	}
-	for _, name := range p.KeptFor {
-		p.Audience = append(p.Audience, attempt{State: "warn", Name: name, Text: "lacks it, and is missing"})
-	}
-	for _, name := range p.Has {
-		p.Audience = append(p.Audience, attempt{State: "published", Name: name, Text: "handled or skipped it"})
 	}
 }
 
@@ -232,45 +205,49 @@ var done = map[admin.Verb]string{
 	admin.VerbRetry: "Retried", admin.VerbResend: "Sent again", admin.VerbPass: "Others let pass", admin.VerbDiscard: "Discarded",
 }
 
-// foresee adds what comes next.
+// foresee adds what comes next: attempts in the order of their times, then what has no time.
 func (p *eventPage) foresee() {
-	d := p.Detail
-	next := func(name string, at *time.Time) {
-		s := step{Kind: "next", Title: "Next attempt", Text: "is due"}
-		if at != nil && at.After(p.Now) {
-			s.Text = "in " + words.Duration(at.Sub(p.Now))
-		}
-		if name != "" {
-			s.Title += " of " + name
-		}
-		if at != nil {
-			s.At = clock(*at, p.Now)
-		}
-		p.Timeline = append(p.Timeline, s)
+	var timed []admin.Lack
+	var waiting, ended []step
+	lacks := p.LackedBy
+	if len(lacks) == 0 && p.State != admin.Published && p.State != admin.Pending {
+		lacks = []admin.Lack{{State: p.State, NextRetryAt: p.NextRetryAt, Behind: p.BlockedBy}}
 	}
-	switch {
-	case d.State == admin.Held && len(d.LackedBy) == 0:
-		p.Timeline = append(p.Timeline, step{Kind: "next", Text: fmt.Sprintf("Goes out after event %d", d.BlockedBy)})
-	case d.State == admin.Retrying && len(d.LackedBy) == 0:
-		next("", d.NextRetryAt)
-	}
-	for _, l := range d.LackedBy {
+	for _, l := range lacks {
 		switch {
-		case l.State == admin.Dead && l.Subscriber == "":
-			p.Timeline = append(p.Timeline, step{Kind: "last", Text: "Nobody subscribes to this type"})
+		case l.State == admin.Dead && l.Subscriber != "":
+			ended = append(ended, step{Kind: "last", Text: "Given up for " + l.Subscriber})
+		case l.State == admin.Dead && p.Unclaimed():
+			ended = append(ended, step{Kind: "last", Text: "Nobody subscribes to this type. A worker that does gets the event when it starts"})
 		case l.State == admin.Dead:
-			p.Timeline = append(p.Timeline, step{Kind: "last", Text: "Given up for " + l.Subscriber})
+			ended = append(ended, step{Kind: "last", Text: "Given up. It is not tried again by itself"})
+		case l.Behind != 0 && l.Subscriber == "":
+			waiting = append(waiting, step{Kind: "next", Text: fmt.Sprintf("Goes out after event %d", l.Behind)})
 		case l.Behind != 0:
-			p.Timeline = append(p.Timeline, step{Kind: "next", Text: fmt.Sprintf("%s gets it after event %d", l.Subscriber, l.Behind)})
+			waiting = append(waiting, step{Kind: "next", Text: fmt.Sprintf("%s gets it after event %d", l.Subscriber, l.Behind)})
 		case l.State == admin.Waiting:
-			p.Timeline = append(p.Timeline, step{Kind: "next", Text: l.Subscriber + " has yet to get it"})
+			waiting = append(waiting, step{Kind: "next", Text: l.Subscriber + " has yet to get it"})
 		default:
-			next(l.Subscriber, l.NextRetryAt)
+			l.NextRetryAt = cmp.Or(l.NextRetryAt, &p.Now)
+			timed = append(timed, l)
 		}
 	}
-	if d.State == admin.Dead && len(d.LackedBy) == 0 {
-		p.Timeline = append(p.Timeline, step{Kind: "last", Text: "Given up. It is not tried again by itself"})
+	slices.SortStableFunc(timed, func(a, b admin.Lack) int { return a.NextRetryAt.Compare(*b.NextRetryAt) })
+	for _, l := range timed {
+		p.Timeline = append(p.Timeline, p.nextAttempt(l.Subscriber, *l.NextRetryAt))
 	}
+	p.Timeline = slices.Concat(p.Timeline, waiting, ended)
+}
+
+func (p *eventPage) nextAttempt(subscriber string, at time.Time) step {
+	s := step{Kind: "next", At: clock(at, p.Now), Title: "Next attempt", Text: "is due"}
+	if at.After(p.Now) {
+		s.Text = "in " + words.Duration(at.Sub(p.Now))
+	}
+	if subscriber != "" {
+		s.Title += " of " + subscriber
+	}
+	return s
 }
 
 // place shows the event among others.
@@ -321,7 +298,7 @@ func (p *eventPage) showPayload(c *Console, r *http.Request) {
 	}
 	add := func(name, value string) {
 		if value != "" {
-			p.IDs = append(p.IDs, fact{Name: name, Value: value})
+			p.IDs = append(p.IDs, identifier{Name: name, Value: value})
 		}
 	}
 	add("Public id", p.PublicID.String())
@@ -330,7 +307,9 @@ func (p *eventPage) showPayload(c *Console, r *http.Request) {
 	}
 	add("Aggregate", p.AggregateID.String())
 	add("Publisher", envelope.Metadata.Publisher)
-	add("Correlation", envelope.Metadata.CorrelationID)
+	if id := envelope.Metadata.CorrelationID; id != "" {
+		p.IDs = append(p.IDs, identifier{Name: "Correlation", Value: id, Href: "events?find=" + url.QueryEscape(id)})
+	}
 	if parts := strings.Split(envelope.Metadata.TraceParent, "-"); len(parts) == 4 {
 		add("Trace", parts[1])
 	}

@@ -40,7 +40,7 @@ func TestPagesAgree(t *testing.T) {
 		INSERT INTO events.outbox_attempt VALUES (1, 'c', now(), 1, '500')`)
 	s.shows(t, "", "Group search is down", "outbox group forget search", "(unnamed)")
 	page := s.shows(t, "event?id=1", "for a, b.", "Let 2 others pass", "For c, <strong>2 later events</strong>",
-		`>d</span> <span class="muted">handled or skipped it`, `>search/index</span> <span class="muted">lacks it: waiting, and has no worker`)
+		`<strong>Unknown</strong>`, `<strong>Waiting</strong> <span class="muted">search/index has no worker`)
 	if strings.Contains(page, "Nothing waits") {
 		t.Error("the page also says that nothing waits")
 	}

@@ -20,6 +20,8 @@ type Program struct {
 	Since       time.Time // of new subscribers in a named group; zero: the first registration
 	Hooked      bool      // something joins the transaction that sets published_at
 	Subscribers []Subscriber
+	// Received says for each of Subscribers, by type, whether it gets received events; nil: not known.
+	Received []map[string]bool
 }
 
 // Subscriber is one subscriber of a program.

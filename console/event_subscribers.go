@@ -1,0 +1,133 @@
+package console
+
+import (
+	"cmp"
+	"fmt"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/lib/words"
+)
+
+// deliveryRow says on an event's page what became of the event for one subscriber.
+type deliveryRow struct {
+	Name, Icon, Answer, Note, Error string
+	Actions                         eventActions
+}
+
+// eventActions are the buttons for one subscriber's delivery, or for the whole event.
+type eventActions struct {
+	ID         int64
+	Subscriber string   // empty: all
+	Confirmed  []button // each leads to a confirmation
+	Retry      string   // the text of the button that retries at once; empty: none
+}
+
+// Any reports whether there is a button.
+func (a eventActions) Any() bool { return a.Retry != "" || len(a.Confirmed) > 0 }
+
+func (a *eventActions) offer(text string, verb admin.Verb) {
+	query := url.Values{"do": {string(verb)}, "id": {strconv.FormatInt(a.ID, 10)}}
+	if a.Subscriber != "" {
+		query.Set("subscriber", a.Subscriber)
+	}
+	a.Confirmed = append(a.Confirmed, button{Text: text, Href: "confirm?" + query.Encode()})
+}
+
+// offerCures adds the buttons for a failed delivery. waiting counts the events that it blocks.
+func (a *eventActions) offerCures(state admin.State, waiting admin.Number) {
+	a.Retry = "Retry now"
+	switch {
+	case state == admin.Dead:
+		a.offer("Discard…", admin.VerbDiscard)
+	case waiting.N > 0:
+		a.offer("Let "+waiting.Of("other")+" pass…", admin.VerbPass)
+	default:
+		a.offer("Make a dead letter…", admin.VerbPass)
+	}
+}
+
+// answerStyles has the icon and the word of each answer, and its place in the list.
+var answerStyles = map[admin.Answer]struct {
+	icon, word string
+	rank       int
+}{
+	admin.AnswerOutstanding:   {rank: 0}, // shown by its state
+	admin.AnswerDiscarded:     {"dead", "Discarded", 1},
+	admin.AnswerDelivered:     {"well", "Delivered", 2},
+	admin.AnswerUnknown:       {"warn", "Unknown", 3},
+	admin.AnswerNotSubscribed: {"none", "Not subscribed", 4},
+}
+
+// listSubscribers adds a row for each subscriber. Outstanding deliveries come first.
+func (p *eventPage) listSubscribers() {
+	outcomes := slices.SortedStableFunc(slices.Values(p.Outcomes), func(a, b admin.Outcome) int {
+		return cmp.Compare(answerStyles[a.Answer].rank, answerStyles[b.Answer].rank)
+	})
+	for _, o := range outcomes {
+		style := answerStyles[o.Answer]
+		row := deliveryRow{Name: o.Subscriber, Icon: style.icon, Answer: style.word, Note: o.Reason}
+		row.Actions = eventActions{ID: p.ID, Subscriber: o.Subscriber}
+		if l := o.Outstanding; l != nil {
+			row.Icon = string(l.Standing())
+			row.Answer = word(l.Standing())
+			row.Note = p.progressOf(o)
+		}
+		switch {
+		case o.Failed():
+			row.Error = o.Outstanding.LastError
+			row.Actions.offerCures(o.Outstanding.State, admin.Number{N: o.Outstanding.LaterWaiting, AtLeast: p.LaterAtLeast})
+		case o.CanResend && o.Answer == admin.AnswerNotSubscribed:
+			row.Actions.offer("Send…", admin.VerbResend)
+		case o.CanResend:
+			row.Actions.offer("Send again…", admin.VerbResend)
+		}
+		p.Rows = append(p.Rows, row)
+	}
+}
+
+// progressOf describes an outstanding delivery.
+func (p *eventPage) progressOf(o admin.Outcome) string {
+	var notes []string
+	l := o.Outstanding
+	if o.Failed() && l.Attempts > 0 {
+		notes = append(notes, words.Events(int64(l.Attempts), "attempt")+" failed")
+	}
+	if l.Behind != 0 {
+		notes = append(notes, fmt.Sprintf("behind event %d", l.Behind))
+	} else if l.NextRetryAt != nil && l.NextRetryAt.After(p.Now) {
+		notes = append(notes, "next attempt in "+words.Duration(l.NextRetryAt.Sub(p.Now)))
+	}
+	if o.Reason != "" {
+		notes = append(notes, o.Reason)
+	}
+	return strings.Join(notes, ", ")
+}
+
+// offerForAll adds the buttons for the whole event, unless one subscriber's buttons do the same.
+func (p *eventPage) offerForAll() {
+	var failures, resendable int
+	for _, o := range p.Outcomes {
+		if o.Failed() {
+			failures++
+		}
+		if o.CanResend {
+			resendable++
+		}
+	}
+	p.ForAll.ID = p.ID
+	switch {
+	case failures > 1:
+		p.ForAll.Retry = "Retry for all that failed"
+	case failures == 1:
+	case p.Unclaimed():
+		p.ForAll.offer("Discard…", admin.VerbDiscard)
+	case p.State == admin.Retrying || p.State == admin.Dead:
+		p.ForAll.offerCures(p.State, p.Waiting)
+	case resendable > 1:
+		p.ForAll.offer("Send again to all…", admin.VerbResend)
+	}
+}
