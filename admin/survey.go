@@ -310,14 +310,37 @@ func (v *survey) countFailedRows(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	v.total.dead += dead
+	v.groups[""].dead += dead
 	tallies := []*tally{&v.total, v.groups[""]}
 	for _, m := range v.where((*member).obeysRow) {
 		tallies = append(tallies, v.subscribers[m.Name])
 	}
 	for _, t := range tallies {
-		t.dead, t.moreDead, t.moreRetrying = t.dead+dead, t.moreDead || dead > v.most, t.moreRetrying || int64(len(retrying)) > v.most
+		t.moreDead = t.moreDead || dead > v.most
+		t.moreRetrying = t.moreRetrying || int64(len(retrying)) > v.most
+	}
+	if err := v.attributeDeadRows(ctx, dead); err != nil {
+		return err
 	}
 	return v.addNew(ctx, retrying)
+}
+
+// attributeDeadRows counts the dead letters in the events' own rows for the subscribers that have
+// not received them.
+func (v *survey) attributeDeadRows(ctx context.Context, deadRows int64) error {
+	if deadRows == 0 {
+		return nil
+	}
+	params := eventsdb.CountDeadRowsBySubscriberParams{DeadRows: deadRows}
+	for _, m := range v.where((*member).obeysRow) {
+		params.Subscribers = append(params.Subscribers, m.Name)
+	}
+	counts, err := v.q.CountDeadRowsBySubscriber(ctx, params)
+	for _, count := range counts {
+		v.subscribers[count.Name].dead += count.Dead
+	}
+	return err
 }
 
 // countUnpublished adds the events that no subscriber lacks. If failed events fill the bound, it
