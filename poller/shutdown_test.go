@@ -51,7 +51,10 @@ func TestShutdown(t *testing.T) {
 		go func() { stopped <- b.stop() }()
 		b.wait("the stop to be noticed", func() bool { return b.Stats().InFlight == 4 })
 		commit(t, lock)
-		b.wait("the fetch to end", func() bool { return b.sessionState(fetching) != "active" })
+		b.wait("the fetch to end", func() bool {
+			state := b.sessionState(fetching)
+			return state != "active" && state != "blocked"
+		})
 		if other, err := eventsdb.New(db.Connect(t)).TryOwn(t.Context(), pgnames.OwnerLock); err != nil || other.Owned {
 			t.Fatalf("the outbox is free while handlers run: %+v, error %v", other, err)
 		}

@@ -335,12 +335,14 @@ func (q *Queries) SessionHere(ctx context.Context, arg SessionHereParams) (bool,
 }
 
 const SessionState = `-- name: SessionState :one
-SELECT COALESCE((SELECT COALESCE(a.state, 'hidden') FROM pg_catalog.pg_stat_activity a
+SELECT COALESCE((SELECT CASE WHEN a.wait_event_type = 'Lock' THEN 'blocked' ELSE COALESCE(a.state, 'hidden') END
+                 FROM pg_catalog.pg_stat_activity a
                  WHERE a.pid = $1::int AND starts_with(a.application_name, 'outbox/')), 'gone')::text AS state
 `
 
-// What a session is doing by the server: active, idle, or gone. An owner that waits for an answer while its session is
-// idle has lost its connection. After a failover, somebody else's process can have the same id.
+// What a session is doing by the server: active, blocked (by a lock), idle, or gone. An owner that
+// waits for an answer while its session is idle has lost its connection. After a failover, somebody
+// else's process can have the same id.
 func (q *Queries) SessionState(ctx context.Context, pid int32) (string, error) {
 	row := q.db.QueryRow(ctx, SessionState, pid)
 	var state string

@@ -140,9 +140,11 @@ ORDER BY worker, idle_s DESC;
 SELECT pg_terminate_backend(sqlc.arg(pid)::int);
 
 -- name: SessionState :one
--- What a session is doing by the server: active, idle, or gone. An owner that waits for an answer while its session is
--- idle has lost its connection. After a failover, somebody else's process can have the same id.
-SELECT COALESCE((SELECT COALESCE(a.state, 'hidden') FROM pg_catalog.pg_stat_activity a
+-- What a session is doing by the server: active, blocked (by a lock), idle, or gone. An owner that
+-- waits for an answer while its session is idle has lost its connection. After a failover, somebody
+-- else's process can have the same id.
+SELECT COALESCE((SELECT CASE WHEN a.wait_event_type = 'Lock' THEN 'blocked' ELSE COALESCE(a.state, 'hidden') END
+                 FROM pg_catalog.pg_stat_activity a
                  WHERE a.pid = sqlc.arg(pid)::int AND starts_with(a.application_name, 'outbox/')), 'gone')::text AS state;
 
 -- name: SessionHere :one

@@ -81,8 +81,13 @@ var (
 	errAlone  = fmt.Errorf("nothing has arrived for %s, and the database does not answer through the pool either", silenceAlone)
 )
 
-// errLate says that the server has been working on a statement for long.
-func errLate(waited time.Duration) error {
+// errLate says that the server has been working on a statement for long. state is a result of the
+// query SessionState.
+func errLate(waited time.Duration, state string) error {
+	if state == "active" {
+		return fmt.Errorf("the server has been working on a statement for %s, and waits for no lock: "+
+			"the events may be very large, or the server or the network slow", waited.Round(time.Second))
+	}
 	return fmt.Errorf("the server has been working on a statement for %s: does something hold a lock on events.outbox?", waited.Round(time.Second))
 }
 
@@ -211,7 +216,7 @@ func (s *Session) judge(ctx context.Context, waited time.Duration, state string,
 		_, _ = AsLogin(ctx, s.pool, (*eventsdb.Queries).TerminateSession, s.PID) // at worst the standby's watch does it
 		s.GiveUp(ErrSilent)
 	case waited >= Lease: // no handler starts any more
-		s.late(errLate(waited))
+		s.late(errLate(waited, state))
 	}
 }
 

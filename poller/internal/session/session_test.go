@@ -1,6 +1,7 @@
 package session
 
 import (
+	"strings"
 	"testing"
 	"time"
 )
@@ -18,5 +19,15 @@ func TestWaitsWhileTheServerWorks(t *testing.T) {
 	s := &Session{late: func(err error) { late = err }}
 	if s.judge(t.Context(), 24*time.Hour, "active", nil); late == nil || s.cause.Load() != nil {
 		t.Errorf("reported %v, given up: %t", late, s.cause.Load() != nil)
+	}
+}
+
+func TestLateStatementBlamesOnlyAPossibleLock(t *testing.T) {
+	t.Parallel()
+	for state, want := range map[string]string{"active": "waits for no lock", "blocked": "hold a lock", "hidden": "hold a lock"} {
+		err := errLate(time.Minute, state)
+		if !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v", state, err)
+		}
 	}
 }

@@ -414,6 +414,9 @@ func TestSettler(t *testing.T) {
 		}
 		b.start()
 		synctest.Wait()
+		if !strings.Contains(b.Failure(), "the audit or OnPublished failed") {
+			t.Errorf("the failure does not name the hook: %s", b.Failure())
+		}
 		b.end()
 		if b.writes != 1 || b.Left() != 10 {
 			t.Errorf("%d writes, %d left", b.writes, b.Left())

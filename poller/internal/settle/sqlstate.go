@@ -16,7 +16,7 @@ const (
 // tried again for it.
 type hookError struct{ err error }
 
-func (e *hookError) Error() string { return "what is to join the marks failed: " + e.err.Error() }
+func (e *hookError) Error() string { return "the audit or OnPublished failed: " + e.err.Error() }
 func (e *hookError) Unwrap() error { return e.err }
 
 // isDataFault reports whether an error lies in the rows of a statement, so that the same rows will
