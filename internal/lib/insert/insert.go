@@ -86,7 +86,17 @@ func Explain(what, needs string, err error) error {
 	case "42501": // insufficient_privilege
 		return fmt.Errorf("%s: the role lacks a privilege (it needs %s): %w", what, needs, err)
 	}
+	if argumentsDropped(err) {
+		return fmt.Errorf("%s: the arguments did not reach the driver (with bun, pass tx.Tx or db.DB): %w", what, err)
+	}
 	return fmt.Errorf("%s: %w", what, err)
+}
+
+// argumentsDropped reports whether a statement was sent without its arguments. bun does that: it
+// knows only ? as a placeholder. pgx notices it before the server does, in an error without a type.
+func argumentsDropped(err error) bool {
+	const undefinedParameter = "42P02"
+	return errtext.SQLState(err) == undefinedParameter || strings.HasSuffix(err.Error(), " arguments, got 0")
 }
 
 // Array builds the text form of a PostgreSQL text[]. database/sql has no arrays, and pgx and lib/pq

@@ -1,0 +1,42 @@
+package outbox_test
+
+import (
+	"context"
+	"database/sql"
+	"strings"
+	"testing"
+
+	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
+)
+
+// bunTx behaves like bun.Tx, which fills in ? itself and passes no arguments to the driver.
+type bunTx struct{ *sql.Tx }
+
+func (tx bunTx) QueryRowContext(ctx context.Context, query string, _ ...any) *sql.Row {
+	return tx.Tx.QueryRowContext(ctx, query)
+}
+
+func TestPublishExplainsDroppedArguments(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	for _, driver := range []string{"pgx", "postgres"} {
+		t.Run(driver, func(t *testing.T) {
+			t.Parallel()
+			pool, err := sql.Open(driver, db.URL)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer pool.Close()
+			tx, err := pool.BeginTx(t.Context(), nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer func() { _ = tx.Rollback() }()
+			_, err = outbox.PublishSQL(t.Context(), bunTx{tx}, placed(1))
+			if err == nil || !strings.Contains(err.Error(), "with bun, pass tx.Tx") {
+				t.Errorf("got %v", err)
+			}
+		})
+	}
+}
