@@ -8,3 +8,6 @@ var (
 )
 
 type Setting = setting
+
+// CheckFileSize judges a file that pgx would read.
+var CheckFileSize = checkFileSize

@@ -3,6 +3,7 @@ package pgsession
 import (
 	"bytes"
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"net/url"
@@ -30,9 +31,8 @@ var (
 	keywordOption = regexp.MustCompile(`(\w+)\s*=\s*('(?:\\.|[^'])*'|\S*)`)
 )
 
-// fileOf returns the file of an option, which pgx does not tell. It returns "" unless that is a
-// regular file: pgx has emptied a pipe.
-func fileOf(address, option string) (name string, size int64) {
+// pathOf returns the path that an option names, which pgx does not tell.
+func pathOf(address, option string) (name string) {
 	name = os.Getenv("PG" + strings.ToUpper(option))
 	if home, err := os.UserHomeDir(); err == nil {
 		name = cmp.Or(name, filepath.Join(home, defaultFiles[option]))
@@ -48,21 +48,47 @@ func fileOf(address, option string) (name string, size int64) {
 			name = strings.Trim(found[2], "'")
 		}
 	}
+	return name
+}
+
+// fileOf returns the path of an option, or "" unless it is a regular file: pgx has emptied a pipe.
+func fileOf(address, option string) string {
+	name := pathOf(address, option)
 	info, err := os.Stat(name)
 	if err != nil || !info.Mode().IsRegular() {
-		return "", 0
+		return ""
 	}
-	return name, info.Size()
+	return name
 }
 
 // checkFileSizes refuses a file beyond the limit, before pgx reads all of it.
 func checkFileSizes(address string) error {
 	for _, option := range slices.Sorted(maps.Keys(defaultFiles)) {
-		if name, size := fileOf(address, option); size > input.MaxSetting {
-			return fmt.Errorf("%s %q is larger than the limit of %d MiB", option, name, input.MaxSetting>>20)
+		name := pathOf(address, option)
+		info, err := os.Stat(name)
+		if err != nil {
+			continue // pgx reports a file that it needs
+		}
+		if err := checkFileSize(info); err != nil {
+			return fmt.Errorf("%s %q %w", option, name, err)
 		}
 	}
 	return nil
+}
+
+// checkFileSize also refuses a device, which can be endless. The null device turns a file off.
+func checkFileSize(info os.FileInfo) error {
+	if info.Mode().IsRegular() && info.Size() > input.MaxSetting {
+		return fmt.Errorf("is larger than the limit of %d MiB", input.MaxSetting>>20)
+	}
+	if info.Mode()&os.ModeDevice == 0 {
+		return nil
+	}
+	null, err := os.Stat(os.DevNull)
+	if err == nil && os.SameFile(info, null) {
+		return nil
+	}
+	return errors.New("is a device, not a file")
 }
 
 // passwordOf returns the password that pgx has found, or else that of a password file in a form
@@ -71,7 +97,7 @@ func passwordOf(address string, c *pgconn.Config) string {
 	if c.Password != "" {
 		return c.Password
 	}
-	name, _ := fileOf(address, "passfile")
+	name := fileOf(address, "passfile")
 	text, _ := input.ReadSetting(name) // the server may need no password
 	file, err := pgpassfile.ParsePassfile(bytes.NewReader(text))
 	if err != nil {
@@ -87,7 +113,7 @@ func passwordOf(address string, c *pgconn.Config) string {
 // oddFiles names the files of some options that pgx cannot read for their form.
 func oddFiles(address string, options ...string) (said string) {
 	for _, option := range options {
-		name, _ := fileOf(address, option)
+		name := fileOf(address, option)
 		var form string
 		switch text, _ := os.ReadFile(name); { // pgx reports a file that it cannot open
 		case input.IsUTF16(text):

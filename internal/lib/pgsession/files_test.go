@@ -7,8 +7,10 @@ import (
 	"encoding/pem"
 	"fmt"
 	"net/url"
+	"os"
 	"strings"
 	"testing"
+	"testing/fstest"
 
 	"github.com/outbox/outbox/internal/lib/input"
 	"github.com/outbox/outbox/internal/lib/pgsession"
@@ -66,5 +68,22 @@ func TestFilesOfPgxHaveALimit(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), fmt.Sprintf("%s %q is larger than the limit of 4 MiB", option, large)) {
 			t.Errorf("%s: %v", option, err)
 		}
+	}
+}
+
+// The device is made up: without the check, an endless one would exhaust the memory.
+func TestFilesOfPgxAreNoDevices(t *testing.T) {
+	t.Parallel()
+	device, err := fstest.MapFS{"zero": {Mode: os.ModeDevice | os.ModeCharDevice}}.Stat("zero")
+	if err != nil {
+		t.Fatal(err)
+	}
+	err = pgsession.CheckFileSize(device)
+	if err == nil || !strings.Contains(err.Error(), "is a device") {
+		t.Errorf("a device: %v", err)
+	}
+	_, err = pgsession.ParseAddress("host=db.test passfile=" + os.DevNull)
+	if err != nil {
+		t.Errorf("the null device: %v", err)
 	}
 }
