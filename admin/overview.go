@@ -98,12 +98,6 @@ type facts struct {
 	hidden  []eventsdb.RowSecurityRow // tables of which this role or a worker may not see all rows
 }
 
-// failing is an event in retry, with the lack that says why.
-type failing struct {
-	Lack
-	eventType, aggregateType string
-}
-
 func look(ctx context.Context, q *eventsdb.Queries) (*Overview, error) {
 	r, err := readRoster(ctx, q)
 	if err != nil {
@@ -162,8 +156,7 @@ func (f *facts) noteFailures(s *standing) {
 	for _, l := range s.lacks {
 		switch blocker := l.part(l.Behind); {
 		case l.State == Retrying:
-			l.LastError = fmt.Sprintf("%.300s", l.LastError)
-			f.failing[l.part(s.ID)] = failing{l, s.EventType, s.AggregateType}
+			f.noteFailure(s, l)
 		case l.Held && !slices.Contains(blockers, blocker):
 			blockers = append(blockers, blocker)
 			f.held[blocker]++

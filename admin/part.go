@@ -12,7 +12,7 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 )
 
-// Part is an event, or, if one of several subscribers has failed it, that subscriber's part of it.
+// Part identifies one delivery: an event and a subscriber.
 type Part struct {
 	Event      int64
 	Subscriber string // empty: of all subscribers, or nobody subscribes to the event's type

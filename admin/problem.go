@@ -35,6 +35,9 @@ type Problem struct {
 	// Remedies end a problem of workers or groups. Each is a way out by itself. The first loses no
 	// events.
 	Remedies []Remedy
+	// Exact says that Filter finds only the failures of this problem, so it is safe for a retry.
+	// It is set for [ProblemFailing], and judged by the first [ProblemsAtMost] failures.
+	Exact bool
 }
 
 // Remedy is a command that ends a problem.

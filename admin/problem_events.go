@@ -39,14 +39,14 @@ func (o *Overview) givenUp(f *facts) string {
 	return " If nobody acts, the first event is given up " + words.Moment(first, o.At) + "."
 }
 
-// absences are the receivers that cannot be reached.
+// absences are the subscribers whose circuit breaker is open.
 func (o *Overview) absences(f *facts) (problems []Problem) {
 	for _, s := range o.Subscribers {
 		if s.AwaySince == nil || s.PausedAt != nil {
 			continue
 		}
-		p := f.problemOf(&s, ProblemAway, "is away",
-			"It has taken no event since "+words.Clock(*s.AwaySince, o.At)+". Its events use up no attempts, and go out as soon as it takes them.")
+		p := f.problemOf(&s, ProblemAway, "is unavailable",
+			"Its circuit breaker has been open since "+words.Clock(*s.AwaySince, o.At)+". Its events use up no attempts, and go out as soon as the receiver accepts one.")
 		p.Errors = []ErrorCount{{Text: oneLine(s.Reason)}}
 		problems = append(problems, p)
 	}
@@ -55,36 +55,46 @@ func (o *Overview) absences(f *facts) (problems []Problem) {
 
 // kind is a kind of failure: the events of one subscriber whose errors are alike.
 type kind struct {
-	subscriber   string // empty: the failures are in the events' own rows
+	subscriber   string // empty: the failures concern several subscribers, or none
 	errors       []ErrorCount
+	parts        map[Part]bool
 	events       int64
-	first        int64
+	first        Part
 	next         time.Time
 	held, heldOf int64
 	counted      bool // some of the failures used up an attempt
 }
 
+// add counts a failure, and the held events that wait for it.
+func (k *kind) add(part Part, l failing, held int64) {
+	k.parts[part] = true
+	k.events++
+	k.held += held
+	k.heldOf += min(1, held)
+	k.counted = k.counted || !l.uncounted()
+	if l.NextRetryAt != nil && (k.next.IsZero() || l.NextRetryAt.Before(k.next)) {
+		k.next = *l.NextRetryAt
+	}
+}
+
 // kinds sorts the failures into kinds, in the order of their first events.
 func (f *facts) kinds() (kinds []*kind) {
-	byPattern, byText := make(map[bySubscriber[string]]*kind), make(map[bySubscriber[string]]*kind)
+	byPattern := make(map[bySubscriber[string]]*kind)
+	byText := make(map[bySubscriber[string]]*kind)
 	times := make(map[bySubscriber[string]]int64)
 	for _, part := range slices.SortedFunc(maps.Keys(f.failing), compareParts) {
 		l := f.failing[part]
-		text := bySubscriber[string]{part.Subscriber, oneLine(l.LastError)}
-		if times[text]++; byText[text] == nil {
-			pattern := bySubscriber[string]{part.Subscriber, alike(text.key)}
+		text := bySubscriber[string]{l.owner(), oneLine(l.LastError)}
+		times[text]++
+		if byText[text] == nil {
+			pattern := bySubscriber[string]{l.owner(), alike(text.key)}
 			if byPattern[pattern] == nil {
-				byPattern[pattern] = &kind{subscriber: part.Subscriber, first: part.Event}
+				byPattern[pattern] = &kind{subscriber: l.owner(), first: part, parts: make(map[Part]bool)}
 				kinds = append(kinds, byPattern[pattern])
 			}
 			byText[text] = byPattern[pattern]
 		}
-		k := byText[text]
-		k.counted = k.counted || !l.uncounted()
-		k.events, k.held, k.heldOf = k.events+1, k.held+f.held[part], k.heldOf+min(1, f.held[part])
-		if l.NextRetryAt != nil && (k.next.IsZero() || l.NextRetryAt.Before(k.next)) {
-			k.next = *l.NextRetryAt
-		}
+		byText[text].add(part, l, f.held[part])
 	}
 	for text, k := range byText {
 		k.errors = append(k.errors, ErrorCount{times[text], text.key})
@@ -95,13 +105,16 @@ func (f *facts) kinds() (kinds []*kind) {
 	return kinds
 }
 
+// inexactList ends the text of a problem whose events no filter separates from others.
+const inexactList = " Their list has other failures too, so retry them one by one."
+
 // mostKinds is how many kinds of failures are problems of their own.
 const mostKinds = 5
 
 // failures are the events that fail and are tried again, by subscriber and kind of error.
 func (o *Overview) failures(f *facts) (problems []Problem) {
 	kinds := slices.DeleteFunc(f.kinds(), func(k *kind) bool {
-		s := o.statusOf(cmp.Or(k.subscriber, f.lone()))
+		s := o.statusOf(k.subscriber)
 		if s != nil && s.ownPoller { // it has its own schedule and its own alerts
 			return true
 		}
@@ -113,8 +126,12 @@ func (o *Overview) failures(f *facts) (problems []Problem) {
 			return append(problems, o.others(kinds[i:]))
 		}
 		p := o.failure(k, f)
-		if p.Uncounted = !k.counted; p.Uncounted {
+		p.Uncounted = !k.counted
+		if p.Uncounted {
 			p.Text += " The latest attempts did not count."
+		}
+		if !p.Exact && p.Event == 0 {
+			p.Text += inexactList
 		}
 		problems = append(problems, p)
 	}
@@ -124,23 +141,20 @@ func (o *Overview) failures(f *facts) (problems []Problem) {
 func (o *Overview) failure(k *kind, f *facts) Problem {
 	p := Problem{
 		Kind: ProblemFailing, Subscriber: k.subscriber, Events: k.events, Errors: k.errors[:min(3, len(k.errors))], Holds: k.held,
-		Filter: Filter{State: Retrying, Subscriber: k.subscriber, ErrorContains: common(k.errors)},
 	}
-	s := o.statusOf(cmp.Or(k.subscriber, f.lone()))
+	p.Filter, p.Exact = f.filterFor(k)
+	s := o.statusOf(k.subscriber)
 	who, events := "A handler", Number{k.events, f.total.moreRetrying}
 	p.HoldsAtLeast = f.total.more
 	if s != nil {
 		who, p.Subscriber, p.Group = s.Name, s.Name, s.Group
 		events.AtLeast, p.HoldsAtLeast = s.failing.AtLeast, s.Lacks.AtLeast
-		if !f.alone(s.Name) {
-			p.Filter.Subscriber = s.Name
-		}
 	}
-	e := f.failing[Part{k.first, k.subscriber}]
+	e := f.failing[k.first]
 	if k.held > 0 || p.HoldsAtLeast {
 		p.HoldsWhat = p.laterEvents() + " of " + Number{k.heldOf, p.HoldsAtLeast && k.events > 1}.Of("aggregate")
-		if k.heldOf == 1 && e.aggregateType != "" {
-			p.HoldsWhat = p.laterEvents() + " of this " + e.aggregateType
+		if k.events == 1 {
+			p.HoldsWhat = p.laterEvents() + " of this aggregate"
 		}
 	}
 	next := "The next attempt is due."
@@ -148,17 +162,17 @@ func (o *Overview) failure(k *kind, f *facts) Problem {
 		next = "The next attempt is in " + words.Duration(in) + "."
 	}
 	if k.events == 1 {
-		p.Event = k.first
+		p.Event = k.first.Event
 		p.Title = who + " fails " + words.Events(1, "event")
 		if k.held > 0 && e.aggregateType != "" {
-			p.Title = "One " + e.aggregateType + " is held up"
-			if k.subscriber != "" {
+			p.Title = "One “" + e.aggregateType + "” aggregate is blocked"
+			if k.first.Subscriber != "" {
 				p.Title += " for " + k.subscriber
 			}
 		}
-		p.Text = fmt.Sprintf("%s %d has failed. %s", e.eventType, k.first, next)
+		p.Text = fmt.Sprintf("%s %d has failed. %s", e.eventType, p.Event, next)
 		if e.RetryCount > 0 {
-			p.Text = fmt.Sprintf("%s %d has failed %s. %s", e.eventType, k.first, words.Times(e.RetryCount), next)
+			p.Text = fmt.Sprintf("%s %d has failed %s. %s", e.eventType, p.Event, words.Times(e.RetryCount), next)
 		}
 		return p
 	}
@@ -184,7 +198,7 @@ func (o *Overview) others(kinds []*kind) Problem {
 	slices.SortStableFunc(p.Errors, func(a, b ErrorCount) int { return cmp.Compare(b.Events, a.Events) })
 	p.Errors = p.Errors[:min(3, len(p.Errors))]
 	p.Title = Number{p.Events, o.stopped[Retrying]}.String() + " events fail for other reasons"
-	p.Text = "They are tried again by themselves."
+	p.Text = "They are tried again by themselves." + inexactList
 	if p.Holds > 0 || p.HoldsAtLeast {
 		p.HoldsWhat = p.laterEvents()
 	}
@@ -257,26 +271,4 @@ func statusOf(errors []ErrorCount) string {
 		}
 	}
 	return status
-}
-
-// common returns the beginning that errors share, for a filter. It can be empty. It does not end
-// within an id, whose first digits the errors share only by chance.
-func common(errors []ErrorCount) string {
-	text := []rune(errors[0].Text)
-	for _, e := range errors {
-		other := []rune(e.Text)
-		n := 0
-		for n < len(text) && n < len(other) && text[n] == other[n] {
-			n++
-		}
-		text = text[:n]
-	}
-	shared := len(string(text))
-	for _, id := range particular.FindAllStringIndex(errors[0].Text, -1) {
-		if id[0] > 0 && id[0] < shared && shared < id[1] {
-			text = []rune(errors[0].Text[:id[0]])
-		}
-	}
-	const most = 60
-	return strings.TrimSpace(string(text[:min(most, len(text))]))
 }

@@ -114,8 +114,11 @@ func (r *roster) gatherBlockers(ctx context.Context, rows []eventsdb.EventsByIDR
 	var of eventsdb.FirstInRetryParams
 	seen := make(map[aggregate]bool, len(rows))
 	for i := range rows {
-		if a := (aggregate{rows[i].AggregateType, rows[i].AggregateID}); !seen[a] {
-			seen[a], of.AggregateTypes, of.AggregateIds = true, append(of.AggregateTypes, a.kind), append(of.AggregateIds, a.id)
+		a := aggregate{rows[i].AggregateType, rows[i].AggregateID}
+		if !seen[a] {
+			seen[a] = true
+			of.AggregateTypes = append(of.AggregateTypes, a.kind)
+			of.AggregateIds = append(of.AggregateIds, a.id)
 		}
 	}
 	for _, m := range r.where(func(m *member) bool { return m.Owed }) {

@@ -132,7 +132,7 @@ func TestAwayHoldsUpAll(t *testing.T) {
 		exec(t, db, `INSERT INTO events.outbox_minute VALUES (date_trunc('minute', now()) - interval '1 min', gen_random_uuid(), $1),
 			(date_trunc('minute', now()), gen_random_uuid(), $2)`, string(away), string(other))
 		p := look(t, db).Problems
-		return len(p) == 1 && p[0].Kind == admin.ProblemAway && p[0].Holds == 300 && strings.HasPrefix(p[0].Text, "It has taken no event")
+		return len(p) == 1 && p[0].Kind == admin.ProblemAway && p[0].Holds == 300 && strings.HasPrefix(p[0].Text, "Its circuit breaker has been open")
 	})
 }
 

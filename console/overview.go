@@ -121,7 +121,7 @@ func viewProblem(q admin.Problem) problem {
 	switch {
 	case q.Kind == admin.ProblemPaused:
 		p.Do = append(p.Do, button{"Resume…", "confirm?do=resume&subscriber=" + url.QueryEscape(q.Subscriber), true})
-	case q.Kind == admin.ProblemFailing && q.Event == 0 && !q.Uncounted:
+	case q.Kind == admin.ProblemFailing && q.Event == 0 && q.Exact && !q.Uncounted:
 		v := query(q.Filter)
 		v.Set("do", "retry")
 		p.Do = append(p.Do, button{"Retry all " + words.AtMost(q.Events, admin.ProblemsAtMost) + "…", "confirm?" + v.Encode(), true})

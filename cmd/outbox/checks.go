@@ -88,6 +88,9 @@ func (e *examination) workers(ctx context.Context) (string, error) {
 			e.add("workers", remark, other.Command, "%s. %s:", p.Title, other.When)
 		}
 	}
+	if len(o.Groups) == 1 && o.Groups[0].OwnPoller {
+		return "your own poller delivers, and no worker has run yet", nil
+	}
 	if n := len(o.Workers.Owners); n != 1 {
 		return fmt.Sprintf("%d workers deliver", n), nil
 	}

@@ -19,7 +19,7 @@ filters, say how many events that are, and ask.`,
   outbox events list --state dead --newer-than 24h
   outbox events show 4711                                 one event: what happened, and its payload
   outbox events retry 4711                                try it now
-  outbox events retry --type InvoicePaid                  the receiver is mended: try all that failed
+  outbox events retry --type InvoicePaid                  the receiver is fixed: try all that failed
   outbox events pass 4711                                 give it up, so that later events of its aggregate go on
   outbox events resend 4711 --subscriber receipts         send a published event once more
   outbox events discard 4711                              delete a dead letter, and keep a copy`,
@@ -30,7 +30,7 @@ filters, say how many events that are, and ask.`,
 func newDeadCommand(a *app) *cobra.Command {
 	return group(&cobra.Command{
 		Use:   "dead",
-		Short: "The same for dead letters: events that failed for good",
+		Short: "List, retry and discard dead letters",
 		Long: `A dead letter is an event that failed ten times, or that its receiver refused for good. Nobody tries it again until you
 say so. Later events do not wait for it.
 

@@ -85,16 +85,18 @@ func checkHandled(ctx context.Context, conn *pgx.Conn, subscriber string, ids []
 }
 
 func newPassCommand(a *app) *cobra.Command {
-	return changing(a, &cobra.Command{
+	cmd := &cobra.Command{
 		Use:   "pass [ID …]",
 		Short: "Give up failing events, so that later ones of their aggregates pass",
 		Long: `Make dead letters of events that fail, so that the later events of their aggregates need not wait for them any longer.
 
-` + "`outbox events retry`" + ` sends a dead letter later, after the events that passed it. If order matters to the receiver, mend the
+` + "`outbox events retry`" + ` sends a dead letter later, after the events that passed it. If order matters to the receiver, fix the
 cause instead.`,
 		Example: `  outbox events show 4711                what fails, and how many events wait for it
   outbox events pass 4711`,
-	}, &selection{states: []admin.State{admin.Retrying}}, change{
+	}
+	stateFlag(cmd, "", "only events in this state; no others can be given up", admin.Retrying)
+	return changing(a, cmd, &selection{states: []admin.State{admin.Retrying}}, change{
 		verb: "give up",
 		do: func(ctx context.Context, conn *pgx.Conn, s *selection) (changed, error) {
 			n, err := admin.Pass(ctx, conn, s.parts, s.order())

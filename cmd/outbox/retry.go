@@ -22,14 +22,14 @@ func newRetryCommand(a *app, state admin.State) *cobra.Command {
 		Long: `Try dead letters again now. Each gets one attempt: if that fails, it is dead again. Until then, later events of its
 aggregate wait.
 
-If one of the given ids is no dead letter, nothing is changed.`,
+If one of the given ids is not a dead letter, nothing is changed.`,
 		Example: `  outbox dead retry 4711 4712
   outbox dead retry --type InvoicePaid --error-contains timeout --dry-run
   outbox dead retry --all --yes`,
 	}
 	s := &selection{states: []admin.State{state}}
 	if state == "" {
-		cmd.Short = "Try failed events again now: dead letters, and what waits for its next attempt"
+		cmd.Short = "Retry failed events now, including dead letters"
 		cmd.Long = `Try failed events again now, when their receiver works again: dead letters, and events that wait for their next attempt.
 Each uses up one attempt. A dead letter has only that one. Until it ends, later events of its aggregate wait.
 

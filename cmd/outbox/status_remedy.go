@@ -1,14 +1,10 @@
 package main
 
 import (
-	"cmp"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/outbox/outbox/admin"
-	"github.com/outbox/outbox/cmd/outbox/internal/screen"
-	"github.com/outbox/outbox/internal/lib/errtext"
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
@@ -17,58 +13,46 @@ func (s *status) remedies(p admin.Problem) []admin.Remedy {
 	if len(p.Remedies) > 0 {
 		return p.Remedies
 	}
-	return []admin.Remedy{{Command: s.remedy(p)}}
+	return []admin.Remedy{eventsRemedy(p)}
 }
 
-// remedy returns the command that helps with a problem of events.
-func (s *status) remedy(p admin.Problem) string {
-	switch p.Kind {
-	case admin.ProblemPaused:
-		return "outbox resume " + words.Shell(p.Subscriber)
-	case admin.ProblemDead, admin.ProblemFailing:
-		if p.Event != 0 {
-			return fmt.Sprintf("outbox events show %d", p.Event)
-		}
+// eventsRemedy returns the command that helps with a problem of events. A command that changes
+// events selects those of the problem and no others, as the console's button does.
+func eventsRemedy(p admin.Problem) admin.Remedy {
+	failing := p.Kind == admin.ProblemFailing
+	switch {
+	case p.Kind == admin.ProblemPaused:
+		return admin.Remedy{Command: resumeLine(p.Subscriber)}
+	case p.Event != 0 && (failing || p.Kind == admin.ProblemDead):
+		return admin.Remedy{Command: fmt.Sprintf("outbox events show %d", p.Event)}
+	case p.Kind == admin.ProblemDead:
+		return admin.Remedy{Command: "outbox dead list"}
+	case failing && p.Exact && !p.Uncounted:
+		return admin.Remedy{When: "Once the cause is fixed", Command: "outbox events retry" + filterLine(p.Filter)}
 	}
-	switch p.Kind {
-	case admin.ProblemDead:
-		return "outbox dead list"
-	case admin.ProblemFailing: // once the cause is mended
-		if p.Uncounted {
-			break
-		}
-		f := p.Filter
-		f.State = "" // also what it has made dead letters of
-		if s.Retrying == p.Events {
-			return "outbox events retry --all"
-		}
-		if of := s.subscriber(f.Subscriber); of != nil && of.Failing == p.Events {
-			f.ErrorContains = ""
-		}
-		return "outbox events retry" + cmp.Or(filterLine(f), " --all")
-	}
-	return "outbox events list" + filterLine(p.Filter)
+	return admin.Remedy{Command: "outbox events list" + filterLine(p.Filter)}
 }
 
-// subscriber returns the subscriber with a name, or nil.
-func (s *status) subscriber(name string) *admin.SubscriberStatus {
-	i := slices.IndexFunc(s.Subscribers, func(of admin.SubscriberStatus) bool { return of.Name == name })
-	if i < 0 {
-		return nil
+// resumeLine returns the command that ends a subscriber's pause.
+func resumeLine(subscriber string) string {
+	if strings.HasPrefix(subscriber, "-") {
+		return "outbox resume -- " + words.Shell(subscriber)
 	}
-	return &s.Subscribers[i]
+	return "outbox resume " + words.Shell(subscriber)
 }
 
-// filterLine returns the flags that make a filter.
+// filterLine returns the flags that make a problem's filter.
 func filterLine(f admin.Filter) (line string) {
-	const enough = 20 // characters of an error
-	about := strings.TrimSpace(strings.TrimSuffix(screen.Cut(errtext.Answer(f.ErrorContains), enough, false), "…"))
-	for _, flag := range [][2]string{
-		{"state", string(f.State)}, {"type", f.EventType}, {"subscriber", f.Subscriber}, {"error-contains", about},
-	} {
-		if flag[1] != "" && flag[1] != string(admin.Unpublished) {
-			line += " --" + flag[0] + " " + words.Shell(flag[1])
+	add := func(flag, value string) {
+		if value != "" {
+			line += " --" + flag + " " + words.Shell(value)
 		}
 	}
+	if f.State != admin.Unpublished { // the default
+		add("state", string(f.State))
+	}
+	add("type", f.EventType)
+	add("subscriber", f.Subscriber)
+	add("error-contains", f.ErrorContains)
 	return line
 }

@@ -76,8 +76,8 @@ func TestStatus(t *testing.T) {
 		}
 		text := onTerminal(t, db, 80, "status")
 		for _, want := range []string{
-			"Delivering, with ", "\n  503 it's down\n", "\n  Holds up 1 later event of this invoice.\n",
-			"\n    outbox events retry --error-contains '503 it'\\''s down'\n", "\n    outbox dead list\n",
+			"Delivering, with ", "\n  503 it's down\n", "\n  Holds up 1 later event of 1 aggregate.\n",
+			"\n    outbox events retry --state retrying --error-contains '503 it'\\''s down'\n", "\n    outbox dead list\n",
 		} {
 			if !strings.Contains(text, want) {
 				t.Errorf("no %q in %s", want, text)

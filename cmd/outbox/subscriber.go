@@ -13,6 +13,7 @@ import (
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/words"
 )
 
 func newPauseCommand(a *app) *cobra.Command {
@@ -28,7 +29,7 @@ subscribers go on. All replicas obey, also after a restart.`,
 		if err != nil {
 			return err
 		}
-		return a.printf("%s has been paused since %s. To end the pause: `outbox resume %[1]s`\n", name, stamp(&since))
+		return a.printf("%s has been paused since %s. To end the pause: `%s`\n", words.Clean(name), stamp(&since), resumeLine(name))
 	})
 }
 
@@ -43,15 +44,15 @@ its next attempt.`,
 		if err := admin.Resume(ctx, conn, name, admin.Order{By: operator()}); err != nil {
 			return err
 		}
-		return a.printf("%s gets events again\n", name)
+		return a.printf("%s gets events again\n", words.Clean(name))
 	})
 }
 
 func newSubscriberCommand(a *app) *cobra.Command {
 	return group(&cobra.Command{
 		Use:   "subscriber",
-		Short: "Send the past to a subscriber, rename it, or remove it",
-		Long:  `Send the past to a subscriber, such as a sink, rename it, or remove it. ` + "`outbox status`" + ` shows which ones are behind.`,
+		Short: "Replay events to a subscriber, rename it, or remove it",
+		Long:  `Replay events to a subscriber, such as a sink, rename it, or remove it. ` + "`outbox status`" + ` shows which ones are behind.`,
 		Example: `  outbox subscriber replay analytics --since 7d
   outbox subscriber rename analytics reports
   outbox subscriber forget analytics`,

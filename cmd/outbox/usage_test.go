@@ -466,7 +466,7 @@ func TestEnvironment(t *testing.T) {
 			"demo --rate", "list --state", "run --dry-run", "subscriber forget --yes", "subscriber replay --dry-run", "subscriber replay --since",
 		}
 		for command, flags := range map[string][]string{
-			"list": listFlags, "dead list": listFlags, "events list": listFlags, "events pass": actFlags,
+			"list": listFlags, "dead list": listFlags, "events list": listFlags, "events pass": append([]string{"state"}, actFlags...),
 			"events retry": append([]string{"wait", "timeout"}, actFlags...), "dead retry": append([]string{"wait", "timeout"}, actFlags...), "events resend": append([]string{"wait", "timeout"}, actFlags...),
 			"dead discard": append([]string{"to"}, actFlags...), "events discard": append([]string{"to"}, actFlags...),
 		} {

@@ -1,0 +1,150 @@
+package admin_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
+)
+
+// addFailure adds an event of a new aggregate that has failed for a subscriber. Without a
+// subscriber, the failure is in the event's own row.
+func addFailure(t *testing.T, db *pgtest.DB, subscriber, eventType, lastError, nextRetry string) admin.Part {
+	t.Helper()
+	id := value[int64](t, db, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
+		VALUES ('order', gen_random_uuid(), $1, '{}') RETURNING id`, eventType)
+	if subscriber == "" {
+		exec(t, db, "UPDATE events.outbox SET retry_count = 1, last_error = $2, next_retry_at = $3::text::timestamptz WHERE id = $1", id, lastError, nextRetry)
+	} else {
+		owe(t, db, id, subscriber, andIsDead)
+		exec(t, db, "UPDATE events.outbox_owed SET last_error = $2, next_retry_at = $3::text::timestamptz WHERE outbox_id = $1", id, lastError, nextRetry)
+	}
+	return admin.Part{Event: id, Subscriber: subscriber}
+}
+
+func TestProblemFilterFindsOnlyItsEvents(t *testing.T) {
+	t.Parallel()
+	long := strings.Repeat("very ", 12)
+	tests := []struct {
+		name, first, second, other string
+		otherType                  string
+		exact                      bool
+	}{
+		{"another error", "smtp is down", "smtp is down", "no address", "Paid", true},
+		{"shared prefix", long + "slow", long + "slow", long + "full", "Paid", true},
+		{"empty prefix", `"ana" is unknown`, `"bo" is unknown`, `"cy" is blocked`, "Paid", true},
+		{"white space", "smtp\n\tis  down", "smtp is down", "no address", "Paid", true},
+		{"control characters", "\x1b[1mrefused\u202e!", "\x1b[1mrefused\u202e!", "no address", "Paid", true},
+		{"broker", "produce to a:9092: too large", "produce to a:9093: too large", "produce to a:9092: denied", "Paid", true},
+		{"status", "500 Oops", "500 Oops", "502 Oops", "Paid", true},
+		{"only the type differs", "timeout", "timeout", "read timeout", "Placed", true},
+		{"part of another error", "timeout", "timeout", "read TIMEOUT", "Paid", false},
+		{"beyond the shown text", "timeout", "timeout", strings.Repeat(long, 10) + "timeout", "Paid", false},
+		{"beyond the searched text", "timeout", "timeout", strings.Repeat(long, 50) + "timeout", "Paid", false},
+		{"no text", "", "", "no address", "Paid", false},
+	}
+	for name, subscriber := range map[string]string{"lone": "", "one of several": "mail"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			db := pgtest.Database(t)
+			addSubscribers(t, db, "mail")
+			if subscriber != "" {
+				addSubscribers(t, db, "crm")
+			}
+			for _, tt := range tests {
+				exec(t, db, "DELETE FROM events.outbox_owed; DELETE FROM events.outbox")
+				want := []admin.Part{
+					addFailure(t, db, subscriber, "Paid", tt.first, "tomorrow"),
+					addFailure(t, db, subscriber, "Paid", tt.second, "tomorrow"),
+				}
+				other := addFailure(t, db, subscriber, tt.otherType, tt.other, "tomorrow")
+				addFailure(t, db, subscriber, "Paid", tt.first, "infinity")
+				addFailure(t, db, "crm", "Paid", tt.first, "tomorrow")
+				if !tt.exact {
+					want = append(want, other)
+				}
+				p := look(t, db).Problems[0]
+				got := find(t, db.Pool, p.Filter)
+				if p.Events != 2 || p.Exact != tt.exact || !slices.Equal(got, want) {
+					t.Errorf("%s: found %v, want %v, for %+v", tt.name, got, want, p)
+				}
+			}
+		})
+	}
+}
+
+func TestRareFailuresHaveNoExactFilter(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	for _, text := range []string{"one", "two", "three", "four", "five", "six"} {
+		addFailure(t, db, "", "Paid", text, "tomorrow")
+	}
+	p := look(t, db).Problems[4]
+	if p.Title != "2 events fail for other reasons" || p.Exact {
+		t.Errorf("%+v", p)
+	}
+}
+
+// Failures in an event's own row come from an adopted table, or from a time with one subscriber.
+func TestRowFailuresCountOnlyForTheirSubscribers(t *testing.T) {
+	t.Parallel()
+	for _, names := range [][]string{{"analytics"}, {"analytics", "crm", "mail", "ship/label"}} {
+		db := pgtest.Database(t)
+		addSubscribers(t, db, names...)
+		exec(t, db, "UPDATE events.outbox_subscriber SET patterns = '{License%}' WHERE name = 'analytics'")
+		for _, eventType := range []string{"Paid", "Paid", "LicenseIssued"} {
+			addFailure(t, db, "", eventType, "declined", "infinity")
+			addFailure(t, db, "", eventType, "timeout", "tomorrow")
+		}
+		exec(t, db, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
+			SELECT aggregate_type, aggregate_id, event_type, payload FROM events.outbox`)
+		if slices.Contains(names, "crm") {
+			setBits(t, db, "crm", "id <= 2")
+		}
+		listed := func(subscriber string, state admin.State) int64 {
+			return int64(len(find(t, db.Pool, admin.Filter{State: state, Subscriber: subscriber})))
+		}
+
+		o := look(t, db)
+		for _, s := range o.Subscribers {
+			retrying := listed(s.Name, admin.Retrying)
+			got := []int64{s.Dead, s.Failing, s.Lacks.N}
+			want := []int64{listed(s.Name, admin.Dead), retrying, retrying + listed(s.Name, admin.Held) + listed(s.Name, admin.Pending)}
+			if !slices.Equal(got, want) || s.Name == "analytics" && s.Dead != 1 {
+				t.Errorf("%s of %v: status counts %v, the lists have %v", s.Name, names, got, want)
+			}
+		}
+		for _, p := range o.Problems {
+			if p.Kind == admin.ProblemFailing && p.Events > listed(p.Subscriber, admin.Retrying) {
+				t.Errorf("%v: the list has fewer events than %+v", names, p)
+			}
+		}
+		backlog, err := countBacklog(t, db)
+		if err != nil || backlog.Dead != 3 || len(backlog.Subscribers) != len(names) {
+			t.Fatalf("%+v, %v", backlog, err)
+		}
+		for _, s := range backlog.Subscribers {
+			if want := listed(s.Subscriber, admin.Dead); s.Dead != want {
+				t.Errorf("%s of %v: the metrics count %d dead letters, the list has %d", s.Subscriber, names, s.Dead, want)
+			}
+		}
+	}
+}
+
+// A terminal cleans a printed command, and the console trims a parameter.
+func FuzzPhrases(f *testing.F) {
+	for _, seed := range []string{"", "503 it's down", "a\x00b\xff   c\u00a0d", strings.Repeat("주문 ", 40), "kafka: produce to a:1: full"} {
+		f.Add(seed)
+	}
+	f.Fuzz(func(t *testing.T, lastError string) {
+		for _, phrase := range admin.Phrases(lastError) {
+			err := admin.Filter{ErrorContains: phrase}.Validate()
+			if err != nil || phrase == "" || strings.TrimSpace(words.Clean(phrase)) != phrase {
+				t.Errorf("%q: %v", phrase, err)
+			}
+		}
+	})
+}
