@@ -71,6 +71,12 @@ func files(t *testing.T, db *pgtest.DB) []string {
 		FROM pg_class c JOIN pg_attribute a ON a.attrelid = c.oid WHERE c.relnamespace::regnamespace::text IN ('events', 'audit')`)
 }
 
+// keptFiles returns those entries of before that [files] still has. Later migrations add others.
+func keptFiles(t *testing.T, db *pgtest.DB, before []string) []string {
+	t.Helper()
+	return slices.DeleteFunc(files(t, db), func(entry string) bool { return !slices.Contains(before, entry) })
+}
+
 func TestUpgradeDropsStatisticsOfData(t *testing.T) {
 	t.Parallel()
 	script, err := migrations.SQL(withStatistics, migrations.Latest)
@@ -96,7 +102,7 @@ func TestUpgradeDropsStatisticsOfData(t *testing.T) {
 			if got := shown(t, db); got != "" {
 				t.Errorf("pg_stats shows %s", got)
 			}
-			assertCatalog(t, before, files(t, db))
+			assertCatalog(t, before, keptFiles(t, db, before))
 		})
 	}
 }
@@ -114,7 +120,7 @@ func TestStatisticsOfColumnsWithDependents(t *testing.T) {
 	if err := migrations.Up(ctx, config(t, db), nil); err != nil {
 		t.Fatal(err)
 	}
-	assertCatalog(t, before, files(t, db))
+	assertCatalog(t, before, keptFiles(t, db, before))
 
 	want := "events.payload outbox.last_error outbox.payload outbox_attempt.error"
 	if query[bool](t, db, "SELECT current_setting('server_version_num')::int >= 180000") {

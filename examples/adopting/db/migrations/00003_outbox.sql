@@ -1,4 +1,4 @@
--- Schema of the outbox, version 23.
+-- Schema of the outbox, version 24.
 -- Each step commits alone, and is tried again while the table is locked. Publishers go on meanwhile.
 -- If goose fails, run it again: the file skips the steps that the schema has.
 
@@ -12,8 +12,8 @@ BEGIN
     IF pg_catalog.to_regprocedure('events.outbox_schema_version()') IS NOT NULL THEN
         found_version := events.outbox_schema_version();
     END IF;
-    IF found_version NOT BETWEEN 0 AND 23 THEN
-        RAISE EXCEPTION 'the outbox schema has version %, and this file is for versions 0 to 23', found_version;
+    IF found_version NOT BETWEEN 0 AND 24 THEN
+        RAISE EXCEPTION 'the outbox schema has version %, and this file is for versions 0 to 24', found_version;
     END IF;
 END
 $$;
@@ -3073,6 +3073,68 @@ END
 $outbox_step$;
 -- +goose StatementEnd
 
+-- 00024_workers.sql
+-- +goose StatementBegin
+DO $outbox_step$
+BEGIN
+    IF events.outbox_schema_version() <> 23 THEN
+        RETURN;
+    END IF;
+    FOR try IN 1..10 LOOP
+        BEGIN
+            EXECUTE $outbox_sql$
+-- Workers tell operators where they run, and why they cannot work. The rows only inform: advisory
+-- locks alone decide who delivers.
+
+SET LOCAL lock_timeout = '1s';
+
+-- A row counts while its session exists. A worker without a session of its own renews expires_at
+-- instead. See internal/lib/presence for the report.
+CREATE TABLE events.outbox_worker (
+    worker       UUID PRIMARY KEY,
+    session_pid  INTEGER NOT NULL, -- 0: the worker has no session
+    reported_at  TIMESTAMPTZ NOT NULL,
+    expires_at   TIMESTAMPTZ,
+    report       JSONB NOT NULL
+);
+
+ALTER TABLE events.outbox_worker ALTER report SET STATISTICS 0;
+
+-- Each role gets the privileges that it has on events.outbox_minute, which workers write too.
+DO $$
+DECLARE
+    statement TEXT;
+BEGIN
+    FOR statement IN
+        SELECT format('GRANT %s ON events.outbox_worker TO %s%s', a.privilege_type,
+                      CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END,
+                      CASE WHEN a.is_grantable THEN ' WITH GRANT OPTION' END)
+        FROM pg_catalog.pg_class c, aclexplode(COALESCE(c.relacl, acldefault('r', c.relowner))) a
+        WHERE c.oid = 'events.outbox_minute'::regclass
+          AND a.privilege_type IN ('SELECT', 'INSERT', 'UPDATE', 'DELETE', 'TRUNCATE')
+          AND pg_get_userbyid(a.grantee) <> current_user
+    LOOP
+        EXECUTE statement;
+    END LOOP;
+END
+$$;
+
+CREATE OR REPLACE FUNCTION events.outbox_schema_version() RETURNS INTEGER
+LANGUAGE sql STABLE PARALLEL SAFE
+AS 'SELECT 24';
+$outbox_sql$;
+            RETURN;
+        EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
+            IF try = 10 THEN
+                RAISE;
+            END IF;
+        END;
+        PERFORM pg_catalog.pg_sleep(2);
+    END LOOP;
+END
+$outbox_step$;
+-- +goose StatementEnd
+
 -- For sqlc, which does not read DO blocks: what your own queries can use. This changes nothing.
 -- +goose StatementBegin
 BEGIN;
@@ -3237,11 +3299,41 @@ BEGIN
     IF pg_catalog.to_regprocedure('events.outbox_schema_version()') IS NOT NULL THEN
         found_version := events.outbox_schema_version();
     END IF;
-    IF found_version NOT BETWEEN 0 AND 23 THEN
-        RAISE EXCEPTION 'the outbox schema has version %, and this file is for versions 0 to 23', found_version;
+    IF found_version NOT BETWEEN 0 AND 24 THEN
+        RAISE EXCEPTION 'the outbox schema has version %, and this file is for versions 0 to 24', found_version;
     END IF;
 END
 $$;
+-- +goose StatementEnd
+
+-- 00024_workers.sql
+-- +goose StatementBegin
+DO $outbox_step$
+BEGIN
+    IF events.outbox_schema_version() <> 24 THEN
+        RETURN;
+    END IF;
+    FOR try IN 1..10 LOOP
+        BEGIN
+            EXECUTE $outbox_sql$
+SET LOCAL lock_timeout = '1s';
+
+DROP TABLE events.outbox_worker;
+
+CREATE OR REPLACE FUNCTION events.outbox_schema_version() RETURNS INTEGER
+LANGUAGE sql STABLE PARALLEL SAFE
+AS 'SELECT 23';
+$outbox_sql$;
+            RETURN;
+        EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
+            IF try = 10 THEN
+                RAISE;
+            END IF;
+        END;
+        PERFORM pg_catalog.pg_sleep(2);
+    END LOOP;
+END
+$outbox_step$;
 -- +goose StatementEnd
 
 -- 00023_no_statistics_of_data.sql
