@@ -25,9 +25,11 @@ const (
 	VerbPause   Verb = "pause"
 	VerbResume  Verb = "resume"
 	VerbErase   Verb = "erase"
+	VerbReplay  Verb = "replay" // By this record, workers tell a replay from a repeat after a crash.
+	VerbCancel  Verb = "cancel" // of a scheduled event
 )
 
-// Order says who wants something done, and in which words. The database keeps both.
+// Order is the audit record of an operator's action: who did it, and how the events were chosen.
 type Order struct {
 	// By is a person, such as ana@example.com. Defaults to the role of the database.
 	By string

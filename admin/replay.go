@@ -2,6 +2,8 @@ package admin
 
 import (
 	"context"
+	"errors"
+	"math"
 	"slices"
 	"time"
 
@@ -11,8 +13,8 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 )
 
-// verbReplay is the action by which workers know a replay from a repeat after a crash.
-const verbReplay Verb = "replay"
+// ErrReplayTooLarge is returned for a replay above the Limit of its [ReplayOptions].
+var ErrReplayTooLarge = errors.New("more events than the limit")
 
 // ReplayOptions say what [Replay] sends again.
 type ReplayOptions struct {
@@ -20,6 +22,11 @@ type ReplayOptions struct {
 	Since time.Time
 	// DryRun only counts the events.
 	DryRun bool
+	// Limit bounds the cost, also of a dry run. If more events of the subscriber's types have
+	// occurred since then, nothing is sent and the error is [ErrReplayTooLarge]. Defaults to no limit.
+	Limit int64
+	// By is the person for the record of the action. Defaults to the role of the database.
+	By string
 }
 
 // Replayed is what [Replay] did.
@@ -51,6 +58,9 @@ func ReplayWithProgress(ctx context.Context, db DB, subscriber string, o ReplayO
 		if err != nil {
 			return err
 		}
+		if err := o.checkLimit(ctx, q, subscriber); err != nil {
+			return err
+		}
 		first, err = q.FirstSince(ctx, eventsdb.FirstSinceParams{Since: pgtype.Timestamptz{Time: o.Since, Valid: true}, Subscriber: subscriber})
 		return err
 	})
@@ -69,14 +79,16 @@ func ReplayWithProgress(ctx context.Context, db DB, subscriber string, o ReplayO
 		p := eventsdb.ReplayFromParams{Subscriber: subscriber}
 		var events int64
 		for _, f := range batch {
-			p.AggregateTypes, p.AggregateIds, p.FromIds = append(p.AggregateTypes, f.AggregateType), append(p.AggregateIds, f.AggregateID), append(p.FromIds, f.ID)
+			p.AggregateTypes = append(p.AggregateTypes, f.AggregateType)
+			p.AggregateIds = append(p.AggregateIds, f.AggregateID)
+			p.FromIds = append(p.FromIds, f.ID)
 			events += f.Events
 		}
 		err := changeOwed(ctx, db, func(q *eventsdb.Queries) error {
 			if err := q.ReplayFrom(ctx, p); err != nil {
 				return err
 			}
-			return Order{About: subscriber}.record(ctx, q, action, verbReplay, nil)
+			return Order{By: o.By, About: subscriber}.record(ctx, q, action, VerbReplay, nil)
 		})
 		if err != nil {
 			return done, err
@@ -88,4 +100,22 @@ func ReplayWithProgress(ctx context.Context, db DB, subscriber string, o ReplayO
 		}
 	}
 	return done, nil
+}
+
+func (o ReplayOptions) checkLimit(ctx context.Context, q *eventsdb.Queries, subscriber string) error {
+	if o.Limit <= 0 || o.Limit == math.MaxInt64 {
+		return nil
+	}
+	count, err := q.CountSince(ctx, eventsdb.CountSinceParams{
+		Subscriber: subscriber,
+		Since:      pgtype.Timestamptz{Time: o.Since, Valid: true},
+		Bound:      o.Limit + 1,
+	})
+	if err != nil {
+		return err
+	}
+	if count > o.Limit {
+		return ErrReplayTooLarge
+	}
+	return nil
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
-// overdueAfter is how late a scheduled event is when it counts as overdue. Workers look each
+// overdueAfter is how late a scheduled event is when it counts as overdue. Workers poll each
 // second.
 const overdueAfter = 5 * time.Second
 
@@ -35,6 +35,28 @@ type ScheduledEvent struct {
 	RetryAt   *time.Time `json:"retry_at"`
 }
 
+// Aggregate returns TYPE/KEY, or TYPE/ID if the publisher gave no key.
+func (e ScheduledEvent) Aggregate() string {
+	return e.AggregateType + "/" + cmp.Or(e.AggregateKey, e.AggregateID.String())
+}
+
+func scheduledEventOf(r eventsdb.ListScheduledRow, now time.Time) ScheduledEvent {
+	return ScheduledEvent{
+		Key:           r.Key,
+		DueAt:         r.DueAt.Time.UTC(),
+		ScheduledAt:   r.ScheduledAt.Time.UTC(),
+		AggregateType: r.AggregateType,
+		AggregateID:   r.AggregateID,
+		AggregateKey:  event.OwnKey(r.AggregateType, r.AggregateID, r.AggregateKey),
+		EventType:     r.EventType,
+		Overdue:       r.RetryAt.Valid || r.DueAt.Time.Before(overdueBefore(now).Time),
+		LastError:     r.LastError,
+		RetryAt:       finiteOrNil(r.RetryAt),
+	}
+}
+
+const defaultScheduledLimit = 100
+
 // ScheduledFilter chooses scheduled events. The zero value chooses the first 100.
 type ScheduledFilter struct {
 	KeyPrefix string
@@ -52,18 +74,14 @@ func ListScheduled(ctx context.Context, db DB, f ScheduledFilter) (events []Sche
 			return err
 		}
 		before := overdueBefore(server.Now.Time)
-		p := eventsdb.ListScheduledParams{Prefix: f.KeyPrefix, Bound: int64(cmp.Or(f.Limit, 100)), DueBefore: before}
+		p := eventsdb.ListScheduledParams{Prefix: f.KeyPrefix, Bound: int64(cmp.Or(f.Limit, defaultScheduledLimit)), DueBefore: before}
 		if !f.Overdue {
 			p.DueBefore.InfinityModifier = pgtype.Infinity
 		}
 		rows, err := q.ListScheduled(ctx, p)
 		events = make([]ScheduledEvent, len(rows))
 		for i, r := range rows {
-			events[i] = ScheduledEvent{
-				Key: r.Key, DueAt: r.DueAt.Time.UTC(), ScheduledAt: r.ScheduledAt.Time.UTC(),
-				AggregateType: r.AggregateType, AggregateID: r.AggregateID, AggregateKey: event.OwnKey(r.AggregateType, r.AggregateID, r.AggregateKey), EventType: r.EventType,
-				Overdue: r.RetryAt.Valid || r.DueAt.Time.Before(before.Time), LastError: r.LastError, RetryAt: finiteOrNil(r.RetryAt),
-			}
+			events[i] = scheduledEventOf(r, server.Now.Time)
 		}
 		return err
 	})

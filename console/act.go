@@ -44,6 +44,14 @@ type submission struct {
 	form       url.Values
 }
 
+// checkTyped refuses the action unless the operator has typed the number of its events.
+func (s submission) checkTyped(count string) error {
+	if s.form.Get("typed") != count {
+		return &refusal{http.StatusBadRequest, "The number does not match", nothingChanged + " Go back, and type " + count + "."}
+	}
+	return nil
+}
+
 // actionResult is the result of an action.
 type actionResult struct {
 	next   string // the page to show
@@ -96,6 +104,10 @@ func (c *Console) perform(ctx context.Context, s submission) (actionResult, erro
 		return c.actOnEvents(ctx, s)
 	case admin.VerbPause, admin.VerbResume:
 		return c.setPaused(ctx, s)
+	case admin.VerbReplay:
+		return c.replay(ctx, s)
+	case admin.VerbCancel:
+		return c.cancelScheduled(ctx, s)
 	}
 	return actionResult{}, errUnknownVerb
 }

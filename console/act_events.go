@@ -67,19 +67,20 @@ func (c *Console) pass(ctx context.Context, s submission, parts []admin.Part) (n
 	if err != nil {
 		return "", err
 	}
-	return pageAfter(parts, passed, deadLettersLink(s.subscriber))
+	return pageAfter(parts, passed, deliveriesLink(s.subscriber, admin.Dead))
 }
 
 func (c *Console) discard(ctx context.Context, s submission, parts []admin.Part) (next string, err error) {
-	count := strconv.Itoa(len(eventIDs(parts)))
-	if count != "1" && s.form.Get("typed") != count {
-		return "", &refusal{http.StatusBadRequest, "The number does not match", nothingChanged + " Go back, and type " + count + "."}
+	if count := len(eventIDs(parts)); count > 1 {
+		if err := s.checkTyped(strconv.Itoa(count)); err != nil {
+			return "", err
+		}
 	}
 	discarded, err := admin.Discard(pgsession.WithOwnCallbacks(ctx), c.cfg.DB, parts, admin.CopyTable(admin.Discarded), s.order)
 	if err != nil {
 		return "", err
 	}
-	return deadLettersLink(s.subscriber) + "&discarded=" + strconv.Itoa(discarded), nil
+	return deliveriesLink(s.subscriber, admin.Dead) + "&discarded=" + strconv.Itoa(discarded), nil
 }
 
 // pageAfter returns the page to show once an action has changed some of the parts: the page of
@@ -92,8 +93,4 @@ func pageAfter(parts []admin.Part, changed int, summary string) (string, error) 
 		return eventLink(parts[0].Event), nil
 	}
 	return summary, nil
-}
-
-func deadLettersLink(subscriber string) string {
-	return "events?" + query(admin.Filter{State: admin.Dead, Subscriber: subscriber}).Encode()
 }

@@ -5,9 +5,11 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
+	"strings"
 	"time"
 
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/lib/words"
 )
 
 // confirmPage answers: what exactly will this do?
@@ -24,7 +26,8 @@ type confirmPage struct {
 	Button         string
 	Danger         bool
 	Back, BackText string
-	Terminal       string
+	Terminal       string // the same action as a command
+	Command        string // to run instead, if the console cannot do it
 	Progress       *admin.Progress
 }
 
@@ -69,6 +72,10 @@ func (c *Console) confirm(w http.ResponseWriter, r *http.Request) error {
 		err = c.confirmEvents(r.Context(), v, p)
 	case admin.VerbPause, admin.VerbResume:
 		err = c.confirmPause(r.Context(), v, p)
+	case admin.VerbReplay:
+		err = c.confirmReplay(r.Context(), v, p)
+	case admin.VerbCancel:
+		err = c.confirmCancel(r.Context(), v, p)
 	default:
 		err = errUnknownVerb
 	}
@@ -79,9 +86,17 @@ func (c *Console) confirm(w http.ResponseWriter, r *http.Request) error {
 	return c.render(w, "confirm", http.StatusOK, p)
 }
 
-// without returns a copy of v that lacks one parameter.
+// without returns a copy of v without one parameter.
 func without(v url.Values, name string) url.Values {
 	rest := maps.Clone(v)
 	rest.Del(name)
 	return rest
+}
+
+// shellArgument quotes the last argument of a command, and keeps it from being read as a flag.
+func shellArgument(text string) string {
+	if strings.HasPrefix(text, "-") {
+		return "-- " + words.Shell(text)
+	}
+	return words.Shell(text)
 }

@@ -46,6 +46,9 @@ func (c *Console) confirmEvents(ctx context.Context, v url.Values, p *confirmPag
 	p.Form["part"] = writeParts(chosen.parts)
 	p.Terminal = chosen.command
 	p.Back = "events?" + without(v, "do").Encode()
+	if v.Has("error-class") {
+		p.Back = "failures?" + without(v, "do").Encode()
+	}
 	if len(v["id"]) == 1 {
 		p.Back = eventLink(ids[0])
 	}
@@ -102,8 +105,8 @@ func (p *confirmPage) describeSelection(chosen selection, count int64) {
 		return
 	}
 	p.Lead = "All " + chosen.about + ". "
-	if len(chosen.parts) == actOnAtMost {
-		p.Lead = "The oldest " + words.Count(count) + " " + chosen.about + ". "
+	if chosen.limitedTo != "" {
+		p.Lead = "The " + chosen.limitedTo + " " + words.Count(count) + " " + chosen.about + ". "
 	}
 }
 

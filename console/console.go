@@ -45,8 +45,8 @@ type Config struct {
 	// DB is the database. A page takes one connection for some milliseconds. With a role that may
 	// only read, the console can only show: see docs/roles.md.
 	DB *pgxpool.Pool
-	// Actions lets people retry, resend and discard events, and pause subscribers. Defaults to
-	// false: the console only shows.
+	// Actions lets people retry, resend and discard events, pause subscribers, replay events to
+	// them, and cancel scheduled events. Defaults to false: the console is read-only.
 	Actions bool
 	// Payloads says who sees payloads. Defaults to [PayloadsShown].
 	Payloads Payloads
@@ -94,8 +94,8 @@ func userOf(r *http.Request) string {
 	return r.RemoteAddr
 }
 
-// patience is how long the database may take for one page.
-const patience = 15 * time.Second
+// pageTimeout is how long the database may take for one page.
+const pageTimeout = 15 * time.Second
 
 // policy lets a page load only what this handler serves, and nobody else frame it.
 const policy = "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; frame-ancestors 'self'; base-uri 'none'"
@@ -163,7 +163,7 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusPermanentRedirect)
 		return
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), patience)
+	ctx, cancel := context.WithTimeout(r.Context(), pageTimeout)
 	defer cancel()
 	r = r.WithContext(ctx)
 	var err error
@@ -171,7 +171,7 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case r.Method == http.MethodPost && name == "act":
 		err = c.act(w, r)
 	case r.Method != http.MethodGet && r.Method != http.MethodHead:
-		err = &refusal{http.StatusMethodNotAllowed, "This page only shows", "Nothing was changed."}
+		err = &refusal{http.StatusMethodNotAllowed, "This page is read-only", nothingChanged}
 	case name == "console.css":
 		serveAsset(w, r, "text/css; charset=utf-8", css)
 	case name == "icon.svg":
@@ -179,19 +179,37 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case name == "console.js":
 		serveAsset(w, r, "text/javascript; charset=utf-8", js)
 	default:
-		show := map[string]func(http.ResponseWriter, *http.Request) error{
-			"": c.showOverview, "events": c.showEvents, "event": c.showEvent, "catalogue": c.showCatalogue, "confirm": c.confirm, "action": c.showAction,
-		}[name]
-		if show == nil {
-			show = func(http.ResponseWriter, *http.Request) error {
-				return &refusal{http.StatusNotFound, "There is no such page", "The overview has links to all of them."}
-			}
-		}
-		err = show(w, r)
+		err = c.showPage(w, r, name)
 	}
 	if err != nil {
 		c.fail(w, r, err)
 	}
+}
+
+func (c *Console) showPage(w http.ResponseWriter, r *http.Request, name string) error {
+	switch name {
+	case "":
+		return c.showOverview(w, r)
+	case "subscriber":
+		return c.showSubscriber(w, r)
+	case "failures":
+		return c.showFailures(w, r)
+	case "events":
+		return c.showEvents(w, r)
+	case "event":
+		return c.showEvent(w, r)
+	case "scheduled":
+		return c.showScheduled(w, r)
+	case "catalogue":
+		return c.showCatalogue(w, r)
+	case "replay":
+		return c.showReplay(w, r)
+	case "confirm":
+		return c.confirm(w, r)
+	case "action":
+		return c.showAction(w, r)
+	}
+	return &refusal{http.StatusNotFound, "There is no such page", "The overview has links to all of them."}
 }
 
 func serveAsset(w http.ResponseWriter, r *http.Request, kind string, content []byte) {

@@ -25,6 +25,7 @@ type overviewPage struct {
 	Command     string // to be typed in a terminal
 	Wrong       []problem
 	Backlog     []tile
+	Scheduled   admin.Scheduled
 	Vitals      []vital
 	From        string  // when the charts begin
 	Groups      []group // none if there is only the unnamed one
@@ -91,6 +92,7 @@ func (c *Console) showOverview(w http.ResponseWriter, r *http.Request) error {
 	for _, q := range o.Problems {
 		p.Wrong = append(p.Wrong, viewProblem(q))
 	}
+	p.Scheduled = o.Scheduled
 	if !fresh {
 		p.Backlog, p.Vitals = backlogOf(o), vitalsOf(o)
 		for _, s := range o.Subscribers {
@@ -119,6 +121,8 @@ func viewProblem(q admin.Problem) problem {
 		p.Do = append(p.Do, button{Text: "Show them", Href: list})
 	}
 	switch {
+	case q.Kind == admin.ProblemOverdue:
+		p.Do = append(p.Do, button{Text: "Show them", Href: "scheduled?overdue"})
 	case q.Kind == admin.ProblemPaused:
 		p.Do = append(p.Do, button{"Resume…", "confirm?do=resume&subscriber=" + url.QueryEscape(q.Subscriber), true})
 	case q.Kind == admin.ProblemFailing && q.Event == 0 && q.Exact && !q.Uncounted:

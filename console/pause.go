@@ -2,12 +2,9 @@ package console
 
 import (
 	"context"
-	"net/http"
 	"net/url"
-	"time"
 
 	"github.com/outbox/outbox/admin"
-	"github.com/outbox/outbox/internal/lib/words"
 )
 
 // confirmPause fills in the confirmation of a pause, or of its end.
@@ -18,8 +15,8 @@ func (c *Console) confirmPause(ctx context.Context, v url.Values, p *confirmPage
 	}
 	verb := admin.Verb(v.Get("do"))
 	p.At = "Overview"
-	p.Back = "."
-	p.Terminal = "outbox " + string(verb) + " " + words.Shell(s.Name)
+	p.Back = subscriberLink(s.Name)
+	p.Terminal = "outbox " + string(verb) + " " + shellArgument(s.Name)
 	if verb == admin.VerbResume {
 		p.Button = "Resume " + s.Name
 		p.Lead = "Its undelivered events go out at once, also those that wait for their next attempt."
@@ -38,26 +35,10 @@ func (c *Console) confirmPause(ctx context.Context, v url.Values, p *confirmPage
 
 // setPaused pauses or resumes a subscriber.
 func (c *Console) setPaused(ctx context.Context, s submission) (actionResult, error) {
-	result := actionResult{next: "."}
+	result := actionResult{next: subscriberLink(s.subscriber)}
 	if s.verb == admin.VerbResume {
 		return result, admin.Resume(ctx, c.cfg.DB, s.subscriber, s.order)
 	}
 	_, err := admin.Pause(ctx, c.cfg.DB, s.subscriber, s.order)
 	return result, err
-}
-
-// findSubscriber returns a recent overview, and a subscriber's entry in it.
-func (c *Console) findSubscriber(ctx context.Context, name string) (*admin.Overview, *admin.SubscriberStatus, error) {
-	for _, maxAge := range []time.Duration{fresh, 0} { // The subscriber may be newer than the cache.
-		o, err := c.overview.get(ctx, c.cfg.DB, maxAge)
-		if err != nil {
-			return nil, nil, err
-		}
-		for i := range o.Subscribers {
-			if o.Subscribers[i].Name == name {
-				return o, &o.Subscribers[i], nil
-			}
-		}
-	}
-	return nil, nil, &refusal{http.StatusNotFound, "There is no such subscriber", "It may have been renamed or removed. The overview lists all subscribers."}
 }

@@ -19,10 +19,11 @@ const actOnAtMost = 50_000
 
 // selection has the deliveries that an action is about.
 type selection struct {
-	parts    []admin.Part
-	byFilter bool
-	about    string // how they were chosen, for the record of the action
-	command  string // the same action in a terminal
+	parts     []admin.Part
+	byFilter  bool
+	limitedTo string // "oldest" or "newest", if more may match than were chosen
+	about     string // how they were chosen, for the record of the action
+	command   string // the same action in a terminal
 }
 
 // statesFor has the states in which a delivery can be the object of an action.
@@ -33,8 +34,12 @@ var statesFor = map[admin.Verb][]admin.State{
 	admin.VerbResend:  {admin.Published},
 }
 
-// choose finds the deliveries of the events with the given ids, or else all that match a filter.
+// choose finds the deliveries of the events with the given ids, those with a class of errors, or
+// else all that match a filter.
 func (c *Console) choose(ctx context.Context, verb admin.Verb, v url.Values) (selection, error) {
+	if v.Has("error-class") {
+		return c.chooseByError(ctx, verb, v)
+	}
 	if !v.Has("id") {
 		return c.chooseByFilter(ctx, verb, v)
 	}
@@ -65,10 +70,29 @@ func (c *Console) chooseByFilter(ctx context.Context, verb admin.Verb, v url.Val
 		return selection{}, err
 	}
 	s := selection{parts: parts[:min(len(parts), actOnAtMost)], byFilter: true, about: f.String()}
+	if len(s.parts) == actOnAtMost {
+		s.limitedTo = "oldest"
+	}
 	if len(statesFor[verb]) == 1 {
 		f.State = "" // The command implies it.
 	}
 	s.command = strings.Replace(command(f), "events list", "events "+string(verb)+" --all", 1)
+	return s, nil
+}
+
+func (c *Console) chooseByError(ctx context.Context, verb admin.Verb, v url.Values) (selection, error) {
+	f := admin.Filter{State: admin.State(v.Get("state")), Subscriber: v.Get("subscriber")}
+	if !slices.Contains(statesFor[verb], f.State) {
+		return selection{}, &refusal{http.StatusBadRequest, "This action does not apply to events in this state", nothingChanged}
+	}
+	class, complete, err := c.findClass(ctx, v)
+	if err != nil {
+		return selection{}, err
+	}
+	s := selection{parts: class.Parts, byFilter: true, about: f.String() + ", with the same error"}
+	if !complete {
+		s.limitedTo = "newest"
+	}
 	return s, nil
 }
 

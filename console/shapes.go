@@ -12,7 +12,7 @@ import (
 
 // functions are for templates.
 var functions = template.FuncMap{
-	"icon": icon, "n": words.Count, "word": word, "short": short, "clock": clock, "exact": exact, "soon": soon,
+	"icon": icon, "n": words.Count, "word": word, "short": short, "clock": clock, "exact": exact, "soon": soon, "date": date,
 }
 
 // states are the words for the states of events.
@@ -30,6 +30,12 @@ func short(id fmt.Stringer) string {
 
 // clock shows a time of the past, with the exact one as its title.
 func clock(at, now time.Time) template.HTML { return moment(at, words.Clock(at, now)) }
+
+// dateAndTime is the layout of a time in UTC that may be far from now.
+const dateAndTime = "2 Jan 2006, 15:04:05 UTC"
+
+// date shows a time with its date.
+func date(at time.Time) template.HTML { return moment(at, at.UTC().Format(dateAndTime)) }
 
 // exact shows a time of the past to the millisecond.
 func exact(at, now time.Time) template.HTML {

@@ -19,6 +19,7 @@ import (
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 
+	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/console"
 	"github.com/outbox/outbox/internal/testrig/installed"
 )
@@ -157,14 +158,21 @@ func TestScreens(t *testing.T) {
 	b := open(t, console.Config{DB: n.db.Pool, Actions: true, Label: "production"})
 	var source string
 	t.Run("axe is installed", func(t *testing.T) { source = axe(t) }) // the rest needs no axe
+	b.do(t, b.to("subscriber?name=ledger"))
+	failures := get(t, b, chromedp.Evaluate[string](`document.querySelector(".error-classes a").getAttribute("href")`))
 	for name, path := range map[string]string{
 		"index": "", "events": "events", "retrying": "events?state=retrying", "dead": "events?state=dead", "none": "events?state=pending&type=none", "catalogue": "catalogue",
 		"event": fmt.Sprintf("event?id=%d", n.failing), "letter": fmt.Sprintf("event?id=%d", n.dead), "confirm": "confirm?do=retry&state=retrying", "discard": "confirm?do=discard&state=dead",
 		"pause": "confirm?do=pause&subscriber=warehouse", "missing": "event?id=4711",
+		"subscriber": "subscriber?name=warehouse", "failures": failures, "replay": "replay?subscriber=search",
+		"scheduled": "scheduled", "reminder": "scheduled?key=remind/1",
 	} {
 		t.Run(name, func(t *testing.T) {
 			for _, width := range []int64{360, 768, 1280} {
 				for _, dark := range []bool{false, true} {
+					if dark && width == 768 { // The other widths check the same colours.
+						continue
+					}
 					where := fmt.Sprintf("%s-%d-%s", name, width, map[bool]string{false: "light", true: "dark"}[dark])
 					b.size(t, width, dark)
 					b.do(t, b.to(path))
@@ -238,7 +246,7 @@ func TestIncident(t *testing.T) {
 	b.clean(t, "the incident")
 }
 
-// TestWithoutScript retries an event with the forms alone.
+// TestWithoutScript retries, replays and cancels events with the forms alone.
 func TestWithoutScript(t *testing.T) {
 	n := badNight(t, 10)
 	b := open(t, console.Config{DB: n.db.Pool, Actions: true})
@@ -247,6 +255,29 @@ func TestWithoutScript(t *testing.T) {
 	}
 	b.do(t, b.to("events?state=retrying&type=BalanceChanged"), chromedp.Click(`//tbody//th//a`), chromedp.WaitVisible(chromedp.CSS(".event-head")),
 		chromedp.Click(chromedp.CSS(`button[value=retry]`)), chromedp.WaitVisible(`//strong[text()="Retried"]`))
+
+	b.do(t, b.to(""))
+	b.press(t, "search")
+	b.press(t, "Replay")
+	until(t, "search has all its events", func() bool {
+		size, err := admin.Replay(t.Context(), n.db.Pool, "search", admin.ReplayOptions{DryRun: true})
+		return err == nil && size.Events == 10
+	})
+	b.press(t, "Count the events")
+	b.do(t, chromedp.SendKeys(chromedp.CSS("input[name=typed]"), "10"))
+	b.press(t, "Replay 10 events")
+	if text := b.shown(t, ".notice"); !strings.Contains(text, "Queued 10 events") {
+		t.Error(text)
+	}
+
+	n.db.Exec(t, `SELECT events.schedule(E'two\nlines', now() + '1h', 'invoice', 9, 'PaymentOverdue')`)
+	b.do(t, b.to("scheduled"))
+	b.press(t, "two lines")
+	b.press(t, "Cancel the event")
+	b.press(t, "Cancel the event")
+	if text := b.shown(t, "main"); !strings.Contains(text, "The event is cancelled") || strings.Contains(text, "two lines") {
+		t.Error(text)
+	}
 	b.clean(t, "without scripts")
 }
 

@@ -97,6 +97,8 @@ func badNight(t *testing.T, events int) *night {
 		n.publish(t, eventType, "order", orders[i%len(orders)], fmt.Sprintf(`{"total": %d}`, i))
 		n.publish(t, "ProductChanged", "product", uuid.New(), `{}`)
 	}
+	n.db.Exec(t, `SELECT events.schedule('remind/' || i, now() + i * interval '9 hours', 'invoice', i, 'PaymentOverdue', '{"total": 4200}')
+		FROM generate_series(1, 4) i`)
 	n.remember(t)
 	until(t, "all have failed", func() bool {
 		o, err := admin.Look(t.Context(), n.db.Pool)

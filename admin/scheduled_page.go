@@ -1,0 +1,156 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgtype"
+
+	"github.com/outbox/outbox/db/eventsdb"
+)
+
+// maxScheduledRetry exceeds the longest delay that events.outbox_move_due gives a refused event.
+const maxScheduledRetry = 6 * time.Minute
+
+// ScheduledPage is a page of scheduled events.
+type ScheduledPage struct {
+	Events []ScheduledEvent
+	// Next is the cursor of the next page. It is empty on the last one.
+	Next string
+	// SearchedUntil is how far the search went, if it stopped after [LookAtMost] events. The page
+	// may then be short or empty. Otherwise it is zero.
+	SearchedUntil time.Time
+}
+
+// ErrInvalidCursor is returned for a cursor that is not the Next of a [ScheduledPage].
+var ErrInvalidCursor = errors.New("invalid cursor")
+
+// PageScheduled returns scheduled events in the order in which workers will publish them. cursor is
+// empty for the first page. Unlike [ListScheduled], it reads a bounded number of events.
+//
+// The event whose key equals f.KeyPrefix is always found. It comes first, in addition to f.Limit.
+func PageScheduled(ctx context.Context, db DB, f ScheduledFilter, cursor string) (page ScheduledPage, err error) {
+	defer wrap(&err, "list the scheduled events")
+	limit := cmp.Or(f.Limit, defaultScheduledLimit)
+	if limit < 0 {
+		return page, fmt.Errorf("the limit %d is negative", limit)
+	}
+	after, err := parseScheduledPosition(cursor)
+	if err != nil {
+		return page, err
+	}
+	err = withSnapshot(ctx, db, func(q *eventsdb.Queries) error {
+		now, err := beginScheduledLookup(ctx, q)
+		if err != nil {
+			return err
+		}
+		rows, err := q.ScanScheduled(ctx, f.scanParams(after, limit+1, now))
+		if err != nil {
+			return err
+		}
+		var keys []string
+		if cursor == "" {
+			keys = append(keys, f.KeyPrefix)
+		}
+		for _, row := range rows[:min(limit, len(rows))] {
+			if row.Matches && row.Key != f.KeyPrefix {
+				keys = append(keys, row.Key)
+			}
+			if row.AtLimit {
+				page.Next = scheduledCursor(row)
+				page.SearchedUntil = finite(row.NextAt)
+			}
+		}
+		if len(rows) > limit {
+			page.Next = scheduledCursor(rows[limit-1])
+		}
+		events, err := readScheduled(ctx, q, keys, now)
+		page.Events = slices.DeleteFunc(events, func(e ScheduledEvent) bool { return f.Overdue && !e.Overdue })
+		return err
+	})
+	return page, err
+}
+
+func (f ScheduledFilter) scanParams(after scheduledPosition, pageSize int, now time.Time) eventsdb.ScanScheduledParams {
+	never := pgtype.Timestamptz{InfinityModifier: pgtype.Infinity, Valid: true}
+	p := eventsdb.ScanScheduledParams{
+		Prefix:           f.KeyPrefix,
+		DueBefore:        never,
+		NextBefore:       never,
+		AfterNextAt:      after.nextAt,
+		AfterDueAt:       after.dueAt,
+		AfterScheduledAt: after.scheduledAt,
+		AfterKey:         after.key,
+		ScanLimit:        LookAtMost,
+		PageSize:         int64(pageSize),
+	}
+	if f.Overdue {
+		p.DueBefore = overdueBefore(now)
+		p.NextBefore = pgtype.Timestamptz{Time: now.Add(maxScheduledRetry), Valid: true}
+	}
+	return p
+}
+
+// scheduledPosition is a place in the order of scheduled events. It stays valid when its event is
+// published or cancelled.
+type scheduledPosition struct {
+	nextAt, dueAt, scheduledAt pgtype.Timestamptz
+	key                        string
+}
+
+// scheduledCursor writes the position of a row: three times and the key, with commas between them.
+func scheduledCursor(row eventsdb.ScanScheduledRow) string {
+	var fields []string
+	for _, at := range []pgtype.Timestamptz{row.NextAt, row.DueAt, row.ScheduledAt} {
+		fields = append(fields, at.Time.UTC().Format(time.RFC3339Nano))
+	}
+	return strings.Join(append(fields, row.Key), ",")
+}
+
+// parseScheduledPosition reads a cursor. The empty one precedes all events.
+func parseScheduledPosition(cursor string) (scheduledPosition, error) {
+	if cursor == "" {
+		start := pgtype.Timestamptz{InfinityModifier: pgtype.NegativeInfinity, Valid: true}
+		return scheduledPosition{nextAt: start, dueAt: start, scheduledAt: start}, nil
+	}
+	fields := strings.SplitN(cursor, ",", 4)
+	if len(fields) != 4 {
+		return scheduledPosition{}, ErrInvalidCursor
+	}
+	position := scheduledPosition{key: fields[3]}
+	for i, target := range []*pgtype.Timestamptz{&position.nextAt, &position.dueAt, &position.scheduledAt} {
+		at, err := time.Parse(time.RFC3339Nano, fields[i])
+		if err != nil {
+			return scheduledPosition{}, ErrInvalidCursor
+		}
+		*target = pgtype.Timestamptz{Time: at, Valid: true}
+	}
+	return position, nil
+}
+
+// beginScheduledLookup sets up the planner for q's transaction, and returns the database's time.
+func beginScheduledLookup(ctx context.Context, q *eventsdb.Queries) (time.Time, error) {
+	if err := q.TuneLookups(ctx); err != nil {
+		return time.Time{}, err
+	}
+	server, err := q.ServerState(ctx)
+	return server.Now.Time, err
+}
+
+// readScheduled returns the events that wait under some keys, in the order of the keys.
+func readScheduled(ctx context.Context, q *eventsdb.Queries, keys []string, now time.Time) ([]ScheduledEvent, error) {
+	rows, err := q.ScheduledByKey(ctx, keys)
+	if err != nil {
+		return nil, err
+	}
+	events := make([]ScheduledEvent, len(rows))
+	for i, row := range rows {
+		events[i] = scheduledEventOf(eventsdb.ListScheduledRow(row), now)
+	}
+	return events, nil
+}

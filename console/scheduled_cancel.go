@@ -1,0 +1,63 @@
+package console
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"net/url"
+	"time"
+
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/lib/errtext"
+)
+
+// confirmCancel fills in the confirmation for cancelling a scheduled event.
+func (c *Console) confirmCancel(ctx context.Context, v url.Values, p *confirmPage) error {
+	e, _, err := admin.ShowScheduled(ctx, c.cfg.DB, v.Get("key"), false)
+	if err != nil {
+		return explainScheduled(err)
+	}
+	p.At = "Scheduled"
+	p.Question = "Cancel the scheduled " + e.EventType + "?"
+	p.Lead = "It has the key “" + e.Key + "”, belongs to " + e.Aggregate() + ", and is due on " + e.DueAt.Format(dateAndTime) + "."
+	p.Effects = []string{
+		"The event is deleted, and no subscriber gets it. No copy is kept.",
+		"If it is published or rescheduled before you confirm, nothing is changed.",
+	}
+	p.Button = "Cancel the event"
+	p.Danger = true
+	p.Back = scheduledLink(e.Key)
+	p.BackText = "Keep it"
+	p.Terminal = "outbox scheduled cancel " + shellArgument(e.Key)
+	p.Form.Set("key", url.QueryEscape(e.Key)) // A browser would rewrite line breaks in a plain key.
+	p.Form.Set("scheduled-at", e.ScheduledAt.Format(time.RFC3339Nano))
+	p.Form.Set("about", e.EventType+", due "+e.DueAt.Format(time.RFC3339))
+	return nil
+}
+
+// cancelScheduled deletes the scheduled event that the confirmation has shown.
+func (c *Console) cancelScheduled(ctx context.Context, s submission) (actionResult, error) {
+	key, err := url.QueryUnescape(s.form.Get("key"))
+	if err != nil {
+		return actionResult{}, errInvalidForm
+	}
+	if err := checkText(url.Values{"key": {key}}); err != nil {
+		return actionResult{}, err
+	}
+	scheduledAt, err := time.Parse(time.RFC3339Nano, s.form.Get("scheduled-at"))
+	if err != nil {
+		return actionResult{}, errInvalidForm
+	}
+
+	const lockNotAvailable = "55P03"
+	err = admin.CancelScheduledEvent(ctx, c.cfg.DB, key, scheduledAt, s.order)
+	switch {
+	case errors.Is(err, admin.ErrNotScheduled):
+		err = &refusal{http.StatusConflict, "The event is no longer scheduled", nothingChanged + " It was published meanwhile, or somebody else has cancelled it."}
+	case errors.Is(err, admin.ErrRescheduled):
+		err = &refusal{http.StatusConflict, "The event was rescheduled meanwhile", nothingChanged + " Open its key again to see the event that waits now."}
+	case errtext.SQLState(err) == lockNotAvailable:
+		err = &refusal{http.StatusConflict, "The event is locked", nothingChanged + " An open transaction is changing it. Try again when that has ended."}
+	}
+	return actionResult{next: "scheduled?cancelled", events: 1}, err
+}

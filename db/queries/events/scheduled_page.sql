@@ -1,0 +1,45 @@
+-- name: ScanScheduled :many
+-- Reads up to scan_limit scheduled events after a position, in the order in which workers take
+-- them, and returns those that match. If it reaches scan_limit, it also returns the last event
+-- that it read. Run it after TuneLookups. Index: outbox_scheduled_next_idx.
+SELECT w.key, w.next_at::timestamptz AS next_at, w.due_at, w.scheduled_at,
+       w.matches::boolean AS matches,
+       (w.number = sqlc.arg(scan_limit)::bigint)::boolean AS at_limit
+FROM (
+    SELECT s.key, COALESCE(s.retry_at, s.due_at) AS next_at, s.due_at, s.scheduled_at,
+           starts_with(s.key, sqlc.arg(prefix)::text)
+               AND (s.retry_at IS NOT NULL OR s.due_at < sqlc.arg(due_before)::timestamptz) AS matches,
+           row_number() OVER (
+               ORDER BY COALESCE(s.retry_at, s.due_at), s.due_at, s.scheduled_at, s.key
+               ROWS UNBOUNDED PRECEDING) AS number
+    FROM events.outbox_scheduled s
+    WHERE (COALESCE(s.retry_at, s.due_at), s.due_at, s.scheduled_at, s.key)
+        > (sqlc.arg(after_next_at)::timestamptz, sqlc.arg(after_due_at)::timestamptz,
+           sqlc.arg(after_scheduled_at)::timestamptz, sqlc.arg(after_key)::text)
+      AND COALESCE(s.retry_at, s.due_at) < sqlc.arg(next_before)::timestamptz
+    ORDER BY COALESCE(s.retry_at, s.due_at), s.due_at, s.scheduled_at, s.key
+    LIMIT sqlc.arg(scan_limit)::bigint
+) w
+WHERE w.matches OR w.number = sqlc.arg(scan_limit)::bigint
+ORDER BY w.next_at, w.due_at, w.scheduled_at, w.key
+LIMIT sqlc.arg(page_size)::bigint;
+
+-- name: ScheduledByKey :many
+-- The columns of ListScheduled, in the order of the keys. Index: outbox_scheduled_pkey.
+SELECT s.key, s.due_at, s.scheduled_at, s.aggregate_type, s.aggregate_id, s.event_type, s.retry_at,
+       COALESCE(s.last_error, '')::text AS last_error,
+       COALESCE(s.payload #>> '{metadata,aggregate_key}', '')::text AS aggregate_key
+FROM events.outbox_scheduled s
+WHERE s.key = ANY (sqlc.arg(keys)::text[])
+ORDER BY array_position(sqlc.arg(keys)::text[], s.key);
+
+-- name: ScheduledPayload :one
+-- Index: outbox_scheduled_pkey.
+SELECT s.payload FROM events.outbox_scheduled s WHERE s.key = sqlc.arg(key)::text;
+
+-- name: CancelScheduledVersion :one
+-- Deletes an event unless it was replaced: events.schedule renews scheduled_at.
+-- Index: outbox_scheduled_pkey.
+DELETE FROM events.outbox_scheduled s
+WHERE s.key = sqlc.arg(key)::text AND s.scheduled_at = sqlc.arg(scheduled_at)::timestamptz
+RETURNING s.event_type, s.due_at;
