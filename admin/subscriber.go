@@ -35,6 +35,18 @@ func (e *UnknownSubscriberError) Error() string {
 	return fmt.Sprintf("there is no subscriber %q; the known ones are %s", name, strings.Join(e.Known, ", "))
 }
 
+// SubscribedTypes returns a subscriber's event types as its workers have registered them, such as
+// OrderPaid or Invoice*. It returns none if only workers before schema 16 have had the subscriber.
+func SubscribedTypes(ctx context.Context, db DB, subscriber string) (types []string, err error) {
+	defer wrap(&err, "read the subscribed types")
+	q := queries(db)
+	types, err = q.SubscribedTypes(ctx, subscriber)
+	if errors.Is(err, pgx.ErrNoRows) {
+		return nil, knownSubscriber(ctx, q, subscriber)
+	}
+	return types, err
+}
+
 // Pause keeps events from a subscriber until [Resume]. Its events wait, and the other subscribers
 // go on. Handlers that are running finish. All replicas obey, also after a restart. Pause returns
 // since when the subscriber is paused.

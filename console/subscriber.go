@@ -25,6 +25,7 @@ type subscriberPage struct {
 	Vitals      []vital
 	From        string // when the charts begin
 	Failures    []failureTable
+	Subscribed  []string // types and patterns
 }
 
 func subscriberLink(name string) string { return "subscriber?name=" + url.QueryEscape(name) }
@@ -60,6 +61,10 @@ func (c *Console) showSubscriber(w http.ResponseWriter, r *http.Request) error {
 			p.Wrong = append(p.Wrong, viewProblem(problem))
 		}
 	}
+	p.Subscribed, err = admin.SubscribedTypes(r.Context(), c.cfg.DB, s.Name)
+	if err != nil {
+		return unknownSubscriber(err)
+	}
 	p.Failures, err = c.failureTables(r.Context(), s)
 	if err != nil {
 		return err
@@ -83,9 +88,13 @@ func concerns(p admin.Problem, s *admin.SubscriberStatus) bool {
 
 func subscriberBacklog(s *admin.SubscriberStatus, now time.Time) []tile {
 	count := func(name string, state admin.State, n admin.Number, note string) tile {
-		return tile{Name: name, State: string(state), Href: deliveriesLink(s.Name, state), Count: n.String(), Note: note, None: n == admin.Number{}}
+		t := tile{Name: name, State: string(state), Href: deliveriesLink(s.Name, state), Count: n.String(), None: n == admin.Number{}}
+		if !t.None {
+			t.Note = note
+		}
+		return t
 	}
-	lag := count("Lag in events", admin.Unpublished, s.Lacks, "undelivered, and not dead")
+	lag := count("Lag in events", admin.Unpublished, s.Lacks, "without dead letters")
 	lag.State = string(admin.Pending)
 	age := tile{Name: "Lag in seconds", State: lag.State, Href: lag.Href + "&order=oldest", Count: "0", None: true}
 	if s.BehindSince != nil {

@@ -54,7 +54,7 @@ func TestSubscriberPage(t *testing.T) {
 	s.addDelivered(t, "Paid", 3)
 	s.db.Exec(t, `INSERT INTO events.outbox_subscriber (name, paused_at) VALUES ('mail', NULL), ('sms', now());
 		INSERT INTO events.outbox_group VALUES ('search', 1);
-		INSERT INTO events.outbox_subscriber (name, group_name, since) VALUES ('search/index', 'search', '-infinity');
+		INSERT INTO events.outbox_subscriber (name, group_name, since, types) VALUES ('search/index', 'search', '-infinity', '{Pa*}');
 		INSERT INTO events.outbox_type (event_type, aggregate_types, publishers, versions, subscribers)
 		VALUES ('Paid', '{order}', '{}', '{}', '{search/index}')`)
 
@@ -62,7 +62,7 @@ func TestSubscriberPage(t *testing.T) {
 	if other := linkTo(t, s.shows(t, "catalogue"), ">search/index"); other != link {
 		t.Errorf("the overview leads to %s, the catalogue to %s", link, other)
 	}
-	page := s.shows(t, link, "<h1>search/index</h1>", "Nobody delivers", "Group search is down", "outbox group forget search", ">Paid</a>")
+	page := s.shows(t, link, "<h1>search/index</h1>", "Nobody delivers", "Group search is down", "outbox group forget search", ">Pa*<", ">Paid</a>")
 	wantAbsent(t, page, "The unnamed group is down", "sms is paused")
 	if !regexp.MustCompile(`(?s)Lag in events</span>\s*<strong>3<.*Lag in seconds</span>\s*<strong>7,\d\d\d<`).MatchString(page) {
 		t.Errorf("want a lag of 3 events and two hours: %s", page)

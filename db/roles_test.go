@@ -165,6 +165,11 @@ func TestRoles(t *testing.T) {
 		}
 		viewer := as(t, server, database, "outbox_viewer", "")
 		equal(t, "cancelled", must(admin.CancelScheduled(ctx, operator, "a", "b", "c"))(t), []string{"c"})
+		exec(t, publisher, "SELECT events.schedule('seen', now() + '1h', 'order', 1, 'Reminder')")
+		seen := must(admin.PageScheduled(ctx, viewer, admin.ScheduledFilter{KeyPrefix: "seen"}, ""))(t).Events[0]
+		if err := admin.CancelScheduledEvent(ctx, operator, seen.Key, seen.ScheduledAt, admin.Order{}); err != nil {
+			t.Error(err)
+		}
 		if listed, batch := must(admin.ListScheduled(ctx, viewer, admin.ScheduledFilter{}))(t), must(queries.MoveDue(ctx, 1000))(t); len(listed) != 1 || batch.Moved != 1 {
 			t.Errorf("listed %v, moved %d", listed, batch.Moved)
 		}
