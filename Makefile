@@ -21,13 +21,16 @@ TEST     = go test -vet=off -parallel $(PARALLEL)
 REPORT   = bin/testreport -vet=off -parallel $(PARALLEL)
 
 .DEFAULT_GOAL := help
-.PHONY: help demo test test/race test/matrix test/peers test/tools test/install test/modules test/compat test/databases test/failover test/pooled test/faults test/outages test/brokers test/deploy test/upgrade chaos stress bench bench/compare bench/table bench/report bench/costs bench/peers lint lint/ci fmt generate generate/check tidy build build/checks release
+.PHONY: help demo picture test test/race test/matrix test/peers test/tools test/install test/modules test/compat test/databases test/failover test/pooled test/faults test/outages test/brokers test/deploy test/upgrade chaos stress bench bench/compare bench/table bench/report bench/costs bench/peers lint lint/ci fmt generate generate/check tidy build build/checks release
 
 help: ## show this list
 	@awk 'BEGIN {FS = ":.*## "} /^[a-z\/]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 demo: ## watch events travel from a transaction to a handler, or through a broker (FOR=10s VIA=nats)
 	@go run ./cmd/outbox demo --for $(FOR) $(if $(VIA),--via $(VIA))
+
+picture: ## take docs/console.png from the demo, with Chromium, in five minutes
+	tools/console-picture.sh
 
 test: bin/testreport ## run all tests on a temporary PostgreSQL, and name those that were skipped
 	$(REPORT) -timeout 20m $(PACKAGES)

@@ -21,6 +21,8 @@ func newDemoCommand(a *app) *cobra.Command {
 		Long: `Watch events travel from a transaction to a handler, and see how long each one takes. One transaction is rolled back,
 and one handler fails once.
 
+With --console, three more subscribers fail some events, which you can find and retry in the console.
+
 With --services 2, two services with a database each send each other money, while their processes and connections are
 killed at random. In the end the sum is the same.
 

@@ -2,7 +2,7 @@
 // event in each transaction. A worker gives every event to a handler, or to a broker.
 //
 // Read demo.go first, which starts the worker. shop.go publishes and handles the events. story.go
-// has the texts. database.go makes the temporary database.
+// has the texts. database.go makes the temporary database. office.go adds failures for the console.
 package demo
 
 import (
@@ -40,8 +40,8 @@ type Broker interface {
 
 // Run publishes events for a while, or until ctx ends, and prints each one when its handler has it.
 // It works in a temporary database on the given server; nil starts a temporary server. With a
-// broker, the worker publishes the events there, and the broker's consumer gets them. opened is
-// told of the database, and may be nil.
+// broker, the worker publishes the events there, and the broker's consumer gets them. opened
+// starts a console on the database, and may be nil. With a console, the demo has more subscribers.
 func Run(ctx context.Context, out io.Writer, length time.Duration, server *pgxpool.Config, broker Broker, opened func(*pgxpool.Pool) error) error {
 	database, remove, err := makeDatabase(ctx, out, server)
 	if err != nil {
@@ -63,7 +63,9 @@ func runShop(ctx context.Context, out io.Writer, length time.Duration, database 
 		return err
 	}
 
+	retry := outbox.Ladder(retryAfter)
 	if opened != nil {
+		retry = outbox.Ladder(retryAfter, officeRetryAfter)
 		if err := opened(pool); err != nil {
 			return err
 		}
@@ -72,7 +74,7 @@ func runShop(ctx context.Context, out io.Writer, length time.Duration, database 
 	s := newShop(out, pool, broker)
 	worker, err := outbox.NewWorker(outbox.Config{
 		Pool:          pool,
-		Retry:         outbox.Ladder(retryAfter),
+		Retry:         retry,
 		ShutdownGrace: time.Second,
 	})
 	if err != nil {
@@ -80,6 +82,12 @@ func runShop(ctx context.Context, out io.Writer, length time.Duration, database 
 	}
 	if err := worker.Subscribe(outbox.AnyType, "demo", outbox.Typed(s.handle)); err != nil {
 		return err
+	}
+	if opened != nil {
+		s.hasConsole = true
+		if err := openOffice(ctx, pool, worker); err != nil {
+			return err
+		}
 	}
 
 	// Ctrl-C ends ctx and closes the shop. The worker goes on until the last event is handled.

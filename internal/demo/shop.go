@@ -17,7 +17,7 @@ import (
 const (
 	// eventGap is the time between two events: lively, but long enough to read a line.
 	eventGap = 400 * time.Millisecond
-	// outage is how long the broker stays away after an event did not reach it.
+	// outage is how long the broker stays down after an event did not reach it.
 	outage = time.Second
 )
 
@@ -45,6 +45,8 @@ type shop struct {
 	underway  map[change]*delivery // what is committed and has not arrived
 	latencies [][]time.Duration    // of what has arrived, for each step
 	repair    <-chan time.Time     // when to start the broker again
+	// hasConsole says that a visitor can send events again, and keep them from arriving.
+	hasConsole bool
 }
 
 // delivery is the way of one event.
@@ -101,7 +103,11 @@ func (s *shop) open(ctx context.Context, closing <-chan struct{}) error {
 				err = s.print(brokerBack)
 			}
 		case <-closing:
-			ticks, closing = nil, nil
+			ticks = nil
+			closing = nil
+			if s.hasConsole {
+				clear(s.underway) // They never arrive if the visitor has paused the subscriber.
+			}
 		case <-ctx.Done():
 			err = fmt.Errorf("%d events have not arrived: %w", len(s.underway), ctx.Err())
 		}
@@ -193,6 +199,9 @@ func (s *shop) consume(ctx context.Context, eventType string, data []byte) {
 // show prints an event that has arrived, or failed to.
 func (s *shop) show(a arrival) error {
 	d := s.underway[a.change]
+	if d == nil && s.hasConsole {
+		return s.print(s.line(a.change, nil, "sent again from the console"))
+	}
 	if d == nil {
 		return fmt.Errorf("%s of invoice %d was rolled back, or has come before", a.eventType, a.invoice.Number)
 	}

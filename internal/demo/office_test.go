@@ -1,0 +1,71 @@
+package demo
+
+import (
+	"bytes"
+	"context"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
+)
+
+// A visitor of the console finds failures, ends them by a retry, replays events, and leaves the
+// demo's own subscriber paused. The demo survives all that, and stops when it is told to.
+func TestVisitorOfTheConsole(t *testing.T) {
+	t.Parallel()
+	ctx, stop := context.WithCancel(WithPause(t.Context(), 50*time.Millisecond))
+	defer stop()
+	db := pgtest.Database(t)
+	var out bytes.Buffer
+	ended := make(chan error, 1)
+	go func() {
+		ended <- runShop(ctx, &out, time.Hour, db.Pool.Config(), nil, func(*pgxpool.Pool) error { return nil })
+	}()
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	waitFor := func(condition string) {
+		t.Helper()
+		deadline := time.After(time.Minute)
+		for holds := false; !holds; {
+			select {
+			case err := <-ended:
+				t.Fatalf("the demo has ended: %v", err)
+			case <-deadline:
+				t.Fatalf("never true: %s", condition)
+			case <-time.After(20 * time.Millisecond):
+				check(db.Pool.QueryRow(ctx, "SELECT "+condition).Scan(&holds))
+			}
+		}
+	}
+
+	const earlyFailures = "FROM events.outbox_owed WHERE outbox_id <= 7"
+	waitFor("count(DISTINCT subscriber) = 3 " + earlyFailures + " AND retry_count >= 2")
+	waitFor("count(*) = 3 FROM events.outbox_scheduled")
+	for _, state := range []admin.State{admin.Retrying, admin.Dead} {
+		parts, err := admin.Find(ctx, db.Pool, admin.Filter{State: state})
+		check(err)
+		_, err = admin.Retry(ctx, db.Pool, parts, admin.Order{})
+		check(err)
+	}
+	waitFor("EXISTS (SELECT FROM events.outbox_bit('demo', 1))")
+	_, err := admin.Replay(ctx, db.Pool, "demo", admin.ReplayOptions{})
+	check(err)
+	waitFor("count(*) = 0 " + earlyFailures)
+
+	_, err = admin.Pause(ctx, db.Pool, "demo", admin.Order{})
+	check(err)
+	waitFor("count(*) > 5 FROM events.outbox o WHERE NOT EXISTS (SELECT FROM events.outbox_bit('demo', o.id))")
+	stop()
+	check(<-ended)
+	if !strings.Contains(out.String(), "sent again from the console") {
+		t.Errorf("no replayed event was printed:\n%s", &out)
+	}
+}
