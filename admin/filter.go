@@ -5,10 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"time"
-	"unicode/utf8"
 
 	"github.com/google/uuid"
 
@@ -22,7 +22,7 @@ type Filter struct {
 	AggregateType string        // empty: any
 	AggregateID   uuid.NullUUID // of AggregateType, or of any type
 	EventType     string        // empty: any
-	Subscriber    string        // only what this subscriber lacks; empty: any event
+	Subscriber    string        // only events undelivered to this subscriber; empty: any event
 	ErrorContains string        // a part of the last error, in upper or lower case; empty: any
 	OlderThan     time.Duration // since OccurredAt; 0: any
 	NewerThan     time.Duration // since OccurredAt; 0: any
@@ -43,12 +43,12 @@ func (f Filter) Validate() error {
 		errs = append(errs, fmt.Errorf("nothing is both older than %s and newer than %s", f.OlderThan, f.NewerThan))
 	}
 	if f.Subscriber != "" && f.State == Published {
-		errs = append(errs, errors.New("a subscriber is that of events which it has yet to get: choose another state than published"))
+		errs = append(errs, errors.New("the filter by subscriber shows undelivered events: choose another state than published"))
 	}
 	for _, text := range []struct{ name, value string }{
 		{"aggregate type", f.AggregateType}, {"event type", f.EventType}, {"text of the error", f.ErrorContains}, {"subscriber", f.Subscriber},
 	} {
-		if !utf8.ValidString(text.value) || strings.ContainsRune(text.value, 0) {
+		if !isText(text.value) {
 			errs = append(errs, fmt.Errorf("the %s %q is not UTF-8", text.name, text.value))
 		}
 	}
@@ -185,6 +185,22 @@ type Page struct {
 	After  *int64 // [Listing].Next of the page before; nil: the first page
 }
 
+func (p Page) validate() error {
+	if p.Limit < 1 {
+		return fmt.Errorf("a page of %d events", p.Limit)
+	}
+	return nil
+}
+
+// span returns the ids that this page and the later ones can have.
+func (p Page) span() span {
+	s := span{math.MinInt64, math.MaxInt64, p.Newest}
+	if p.After != nil {
+		return s.past(*p.After)
+	}
+	return s
+}
+
 // Listing is a page of a list.
 type Listing struct {
 	Events []Event
@@ -201,11 +217,7 @@ const LookAtMost = 50_000
 // payloads.
 func List(ctx context.Context, db DB, f Filter, p Page) (l Listing, err error) {
 	defer wrap(&err, "list events")
-	err = f.Validate()
-	if p.Limit < 1 {
-		err = errors.Join(err, fmt.Errorf("a page of %d events", p.Limit))
-	}
-	if err != nil {
+	if err := errors.Join(f.Validate(), p.validate()); err != nil {
 		return l, err
 	}
 	l.Events = []Event{}
@@ -213,15 +225,21 @@ func List(ctx context.Context, db DB, f Filter, p Page) (l Listing, err error) {
 		if l.Next, err = r.search(ctx, f, p, LookAtMost, func(e Event) { l.Events = append(l.Events, e) }); err != nil {
 			return err
 		}
-		if len(l.Events) == 0 && p.After == nil && f.Subscriber != "" {
-			return knownSubscriber(ctx, r.q, f.Subscriber) // a typo must not look like good news
-		}
-		if err := addKeys(ctx, r.q, l.Events); err != nil {
-			return err
-		}
-		return countAttempts(ctx, r.q, l.Events)
+		return r.completePage(ctx, f, p, l.Events)
 	})
 	return l, err
+}
+
+// completePage adds keys and attempts to the events of a page. If the first page is empty, it checks
+// the subscriber's name: a typo must not look like good news.
+func (r *roster) completePage(ctx context.Context, f Filter, p Page, events []Event) error {
+	if len(events) == 0 && p.After == nil && f.Subscriber != "" {
+		return knownSubscriber(ctx, r.q, f.Subscriber)
+	}
+	if err := addKeys(ctx, r.q, events); err != nil {
+		return err
+	}
+	return countAttempts(ctx, r.q, events)
 }
 
 // Count returns how many events match a filter, up to most. It looks at no more events than [List];

@@ -16,32 +16,22 @@ const firstLook = 250
 // search visits a page of the events that match a filter, in the page's order. It looks at no more
 // than so many events of each source. next is as in [Listing].
 func (r *roster) search(ctx context.Context, f Filter, p Page, most int64, visit func(Event)) (next *int64, err error) {
-	if f.State = cmp.Or(f.State, Unpublished); f.State == All && r.alone(f.Subscriber) {
-		f.Subscriber = ""
-	}
-	if f, err = f.resolved(ctx, r.q); err != nil {
-		return nil, err
-	}
-	sources, err := r.sources(ctx, f)
+	f, err = r.normalize(ctx, f)
 	if err != nil {
 		return nil, err
 	}
-	s := span{math.MinInt64, math.MaxInt64, p.Newest}
-	if p.After != nil {
-		s = s.past(*p.After)
+	sources, err := r.perAggregateType(ctx, f, r.sources)
+	if err != nil {
+		return nil, err
 	}
-	m := merger{sources: sources, rests: slices.Repeat([]span{s}, len(sources)), left: slices.Repeat([]int64{most}, len(sources)), rest: s}
+	s := p.span()
+	m := newMerger(sources, s, most)
 	for step, left := int64(firstLook), p.Limit; !m.done(); step = min(2*step, 4*readAtOnce) {
 		ids, err := m.next(ctx, step)
 		if err != nil {
 			return nil, err
 		}
-		var found []Event
-		err = r.each(ctx, ids, false, func(s *standing) {
-			if e, matches := f.apply(s); matches {
-				found = append(found, e)
-			}
-		})
+		found, err := r.matching(ctx, f, ids)
 		if err != nil {
 			return nil, err
 		}
@@ -53,13 +43,48 @@ func (r *roster) search(ctx context.Context, f Filter, p Page, most int64, visit
 			left, next = left-1, new(e.ID)
 		}
 	}
-	switch {
-	case m.rest.empty():
-		return nil, nil
-	case p.Newest:
-		return new(m.rest.last + 1), nil
+	return m.position(), nil
+}
+
+// normalize returns a filter with its default state, and with one meaning of its aggregate.
+func (r *roster) normalize(ctx context.Context, f Filter) (Filter, error) {
+	f.State = cmp.Or(f.State, Unpublished)
+	if f.State == All && r.alone(f.Subscriber) {
+		f.Subscriber = ""
 	}
-	return new(m.rest.first - 1), nil
+	return f.resolved(ctx, r.q)
+}
+
+// matching returns those of some events that pass [Filter.apply], in rising order.
+func (r *roster) matching(ctx context.Context, f Filter, ids []int64) (found []Event, err error) {
+	err = r.each(ctx, ids, false, func(s *standing) {
+		if e, matches := f.apply(s); matches {
+			found = append(found, e)
+		}
+	})
+	return found, err
+}
+
+// perAggregateType returns the sources of a filter. No index begins with the aggregate's id, so an
+// id without a type gets sources for each type that has it.
+func (r *roster) perAggregateType(ctx context.Context, f Filter, sourcesOf func(context.Context, Filter) ([]source, error)) ([]source, error) {
+	if !f.AggregateID.Valid || f.AggregateType != "" {
+		return sourcesOf(ctx, f)
+	}
+	types, err := r.q.TypesOfAggregateID(ctx, f.AggregateID.UUID)
+	if err != nil {
+		return nil, err
+	}
+	var all []source
+	for _, aggregateType := range types {
+		f.AggregateType = aggregateType
+		sources, err := sourcesOf(ctx, f)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, sources...)
+	}
+	return all, nil
 }
 
 // merger reads several sources in step.
@@ -69,6 +94,27 @@ type merger struct {
 	left    []int64 // how many more events each source may look at
 	rest    span    // that some source has yet to read
 	ahead   []int64 // found in rest
+}
+
+// newMerger returns a merger that reads a span, and at most limit events of each source.
+func newMerger(sources []source, s span, limit int64) *merger {
+	return &merger{
+		sources: sources,
+		rests:   slices.Repeat([]span{s}, len(sources)),
+		left:    slices.Repeat([]int64{limit}, len(sources)),
+		rest:    s,
+	}
+}
+
+// position returns the [Page].After at which reading continues; nil: all is read.
+func (m *merger) position() *int64 {
+	switch {
+	case m.rest.empty():
+		return nil
+	case m.rest.newest:
+		return new(m.rest.last + 1)
+	}
+	return new(m.rest.first - 1)
 }
 
 // done reports whether all is read, or a hindmost source may look no further.
@@ -115,7 +161,10 @@ func (f Filter) apply(s *standing) (e Event, matches bool) {
 	says := func(text string) bool {
 		return f.ErrorContains == "" || strings.Contains(strings.ToLower(text), strings.ToLower(f.ErrorContains))
 	}
-	if f.State == Published || f.State == All && f.Subscriber == "" && says(s.LastError) {
+	if f.State == Published {
+		return s.Event, says(s.LastError)
+	}
+	if f.State == All && f.Subscriber == "" && says(s.LastError) {
 		return s.Event, true
 	}
 	lacks, state := s.of(f.Subscriber), f.State

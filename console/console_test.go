@@ -135,7 +135,7 @@ func TestPages(t *testing.T) {
 	s.shows(t, "catalogue", "No event type yet")
 
 	failing, held, given := s.add(t, "Paid", retrying), s.add(t, "Sent", ""), s.add(t, "Lost", dead)
-	s.shows(t, "events?state=retrying", "<strong>1</strong> event matches", "503 Service Unavailable", "Retry all 1…")
+	s.shows(t, "events?state=retrying", "<strong>1</strong> event matches", "503 Service Unavailable", "Retry this event…")
 	s.shows(t, "events?state=held", fmt.Sprintf(`waits for <a href="event?id=%d">`, failing))
 	s.shows(t, "events?error-contains=none", "Nothing matches")
 	s.shows(t, fmt.Sprintf("event?id=%d", failing), "Retry now", "1 later event</strong> of this order waits for it", `<span class="n">42</span>`)

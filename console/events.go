@@ -15,7 +15,6 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/outbox/outbox/admin"
-	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
@@ -30,6 +29,15 @@ type eventsPage struct {
 	Age    string
 	Ages   []choice
 	Wrong  string // with the filter
+
+	Subscribers []string // to filter by
+	// Undelivered says that the filter by subscriber leaves out delivered events, although the tab
+	// is that of all states.
+	Undelivered bool
+
+	Query admin.Query
+	Steps []button // to other steps of a search
+	Hints bool     // explain the search box
 
 	Rows         []row
 	Mixed        bool // events in different states
@@ -49,6 +57,7 @@ type eventsPage struct {
 type tab struct {
 	Name, Count, Href string
 	On                bool
+	state             admin.State
 }
 
 type choice struct{ Value, Name string }
@@ -76,41 +85,90 @@ var periods = []choice{{"", "At any time"}, {"15m", "In the last 15 min"}, {"1h"
 
 func (c *Console) showEvents(w http.ResponseWriter, r *http.Request) error {
 	v := r.URL.Query()
-	if text := v.Get("find"); text != "" {
+	text := strings.TrimSpace(v.Get("find"))
+	if text != "" {
 		return c.find(w, r, text)
 	}
-	o, err := c.overview.get(r.Context(), c.cfg.DB, known)
+	return c.showList(w, r, v)
+}
+
+// showList shows the list or the search that some parameters describe.
+func (c *Console) showList(w http.ResponseWriter, r *http.Request, v url.Values) error {
+	search := parseSearch(v)
+	maxAge := known
+	if !search.IsZero() {
+		maxAge = menusMaxAge
+	}
+	o, err := c.overview.get(r.Context(), c.cfg.DB, maxAge)
 	if err != nil {
 		return err
 	}
-	f, filterErr := parseFilter(v)
+	f, filterErr := parseListFilter(v)
 	p := &eventsPage{
-		frame: frame{Title: "Events", At: "Events", Now: time.Now().UTC()}, Filter: f, Agg: f.Aggregate(), Age: v.Get("newer-than"), Ages: periods,
-		Tabs: tabsOf(o, f.State), Mixed: f.State == admin.All || f.State == admin.Unpublished || f.State == "", Terminal: command(f),
-		Filtered: len(v) > 0 && f != admin.Filter{State: f.State}, OldestFirst: v.Get("order") == "oldest",
+		frame:       frame{Title: "Events", At: "Events", Now: time.Now().UTC()},
+		Tabs:        tabsOf(o, f.State),
+		Filter:      f,
+		Agg:         f.Aggregate(),
+		Age:         v.Get("newer-than"),
+		Query:       search,
+		Mixed:       f.State == admin.All || f.State == admin.Unpublished,
+		Filtered:    f != admin.Filter{State: f.State} || !search.IsZero(),
+		OldestFirst: v.Get("order") == "oldest",
+		Terminal:    searchCommand(f, search),
 	}
-	if p.Age != "" && !slices.ContainsFunc(periods, func(a choice) bool { return a.Value == p.Age }) {
-		p.Ages = append(slices.Clone(periods), choice{p.Age, "In the last " + p.Age})
-	}
+	p.fillChoices(o)
 	if n, err := strconv.ParseInt(v.Get("discarded"), 10, 64); err == nil {
 		p.Notice = words.Events(n, "dead letter") + " discarded. The copies are in the table events.outbox_discarded."
 	}
-	for _, s := range o.Subscribers {
-		p.Types = append(p.Types, s.Types...)
-	}
-	slices.Sort(p.Types)
-	p.Types = slices.Compact(p.Types)
-	if f.EventType != "" && !slices.Contains(p.Types, f.EventType) {
-		p.Types = append([]string{f.EventType}, p.Types...)
-	}
-	if filterErr != nil {
-		p.Wrong = filterErr.Error()
+	if err := cmp.Or(filterErr, search.Validate()); err != nil {
+		p.Wrong = err.Error()
+		if v.Has("find") {
+			p.Hints = true
+			return c.render(w, "events", http.StatusNotFound, p)
+		}
 		return c.render(w, "events", http.StatusBadRequest, p)
 	}
-	if err := p.list(r, c, o, v); err != nil {
+	status := http.StatusOK
+	if search.IsZero() {
+		err = p.list(r, c, o, v)
+	} else {
+		status, err = p.search(r, c, o, v)
+	}
+	if _, unknown := errors.AsType[*admin.UnknownSubscriberError](err); unknown {
+		p.Wrong = err.Error()
+		return c.render(w, "events", http.StatusOK, p)
+	}
+	if err != nil {
 		return err
 	}
-	return c.render(w, "events", http.StatusOK, p)
+	// The only subscriber of an outbox has all events in its list.
+	delivered := slices.ContainsFunc(p.Rows, func(e row) bool { return e.State == admin.Published })
+	p.Undelivered = f.Subscriber != "" && f.State == admin.All && !delivered
+	return c.render(w, "events", status, p)
+}
+
+// fillChoices fills the menus of the form. Each has the chosen value, even an unknown one.
+func (p *eventsPage) fillChoices(o *admin.Overview) {
+	p.Ages = periods
+	if !slices.ContainsFunc(periods, func(a choice) bool { return a.Value == p.Age }) {
+		p.Ages = append(slices.Clone(periods), choice{p.Age, "In the last " + p.Age})
+	}
+	types := []string{p.Filter.EventType}
+	subscribers := []string{p.Filter.Subscriber}
+	for _, s := range o.Subscribers {
+		types = append(types, s.Types...)
+		if p.Filter.State != admin.Published { // which has no filter by subscriber
+			subscribers = append(subscribers, s.Name)
+		}
+	}
+	p.Types = menuOf(types)
+	p.Subscribers = menuOf(subscribers)
+}
+
+// menuOf sorts names, and removes empty and repeated ones.
+func menuOf(names []string) []string {
+	slices.Sort(names)
+	return slices.DeleteFunc(slices.Compact(names), func(name string) bool { return name == "" })
 }
 
 // list fills in a page of events. The parameter after is the last id of the page before, and before
@@ -124,10 +182,6 @@ func (p *eventsPage) list(r *http.Request, c *Console, o *admin.Overview, v url.
 		page.After, page.Newest, back = &id, !newest, true
 	}
 	list, err := admin.List(r.Context(), c.cfg.DB, p.Filter, page)
-	if _, unknown := errors.AsType[*admin.UnknownSubscriberError](err); unknown {
-		p.Wrong = err.Error()
-		return nil
-	}
 	if err != nil {
 		return err
 	}
@@ -164,7 +218,8 @@ func (p *eventsPage) list(r *http.Request, c *Console, o *admin.Overview, v url.
 	if err := p.count(r, c, page.After == nil && list.Next == nil); err != nil {
 		return err
 	}
-	p.offer()
+	p.offerBulk()
+	p.offerPicked()
 	if len(p.Rows) == 0 {
 		p.explainEmpty(list.Next != nil)
 	}
@@ -193,12 +248,17 @@ func (p *eventsPage) count(r *http.Request, c *Console, whole bool) error {
 	if !whole {
 		p.Count += "+"
 	}
-	p.Match = "events match"
-	if n == 1 {
-		p.Match = "event matches"
-	}
+	p.Match = matchWords(n)
 	p.Shown = fmt.Sprintf("%d of %s, %s", len(p.Rows), p.Count, order)
 	return p.countTab(r, c, n, whole)
+}
+
+// matchWords returns the words that follow the number of matches.
+func matchWords(n int) string {
+	if n == 1 {
+		return "event matches"
+	}
+	return "events match"
 }
 
 // countTab makes the open tab agree with a list of n events: the overview can be some seconds old.
@@ -223,19 +283,31 @@ func (p *eventsPage) countTab(r *http.Request, c *Console, n int, whole bool) er
 	return err
 }
 
-// offer adds what can be done with all that match, and with some of them.
-func (p *eventsPage) offer() {
+// offerBulk adds the actions on all events that match.
+func (p *eventsPage) offerBulk() {
+	which := " all " + p.Count + " events…"
+	if p.Count == "1" {
+		which = " this event…"
+	}
 	all := func(text, do string) button {
 		q := query(p.Filter)
 		q.Set("do", do)
-		return button{Text: text + " all " + p.Count + "…", Href: "confirm?" + q.Encode(), Writes: true}
+		return button{Text: text + which, Href: "confirm?" + q.Encode(), Writes: true}
 	}
 	switch p.Filter.State {
 	case admin.Retrying:
 		p.Bulk = []button{all("Retry", "retry")}
-		p.Picked = []button{{Text: "Retry…", Href: "retry"}}
 	case admin.Dead:
 		p.Bulk = []button{all("Discard", "discard"), all("Retry", "retry")}
+	}
+}
+
+// offerPicked adds the actions on the events that the visitor selects.
+func (p *eventsPage) offerPicked() {
+	switch p.Filter.State {
+	case admin.Retrying:
+		p.Picked = []button{{Text: "Retry…", Href: "retry"}}
+	case admin.Dead:
 		p.Picked = []button{{Text: "Discard…", Href: "discard"}, {Text: "Retry…", Href: "retry"}}
 	case admin.Published:
 		p.Picked = []button{{Text: "Send again…", Href: "resend"}}
@@ -247,12 +319,12 @@ func (p *eventsPage) explainEmpty(more bool) {
 	everywhere.Set("state", string(admin.All))
 	switch {
 	case more:
-		p.EmptyTitle, p.EmptyText = "Nothing found so far", "It has looked at "+words.Count(admin.LookAtMost)+" events."
-		p.EmptyDo = []button{{Text: "Look further back", Href: p.Older}}
+		p.EmptyTitle, p.EmptyText = "Nothing found so far", "Searched "+words.Count(admin.LookAtMost)+" events."
+		p.EmptyDo = []button{{Text: "Search further back", Href: p.Older}}
 	case p.Filtered:
 		p.EmptyTitle, p.EmptyText = "Nothing matches", "There are no "+p.Filter.String()+"."
 		if p.Filter.State != admin.All {
-			p.EmptyDo = []button{{Text: "Look in all states", Href: "events?" + everywhere.Encode()}}
+			p.EmptyDo = []button{{Text: "Search in all states", Href: "events?" + everywhere.Encode()}}
 		}
 	default:
 		p.EmptyTitle = map[admin.State]string{
@@ -307,37 +379,16 @@ func viewRow(e admin.Event, o *admin.Overview, now time.Time) row {
 }
 
 func tabsOf(o *admin.Overview, on admin.State) []tab {
-	tabs := []tab{{Name: "All", Href: "events"}}
+	tabs := []tab{{Name: "All", Href: "events", state: admin.All}}
 	for _, t := range backlogOf(o) {
 		count := t.Count
 		if t.None {
 			count = ""
 		}
-		tabs = append(tabs, tab{t.Name, count, t.Href, string(on) == t.State})
+		tabs = append(tabs, tab{t.Name, count, t.Href, string(on) == t.State, admin.State(t.State)})
 	}
 	tabs[0].On = on == admin.All
-	return append(tabs, tab{Name: "Published", Href: "events?state=published", On: on == admin.Published})
-}
-
-// find leads to what an id means.
-func (c *Console) find(w http.ResponseWriter, r *http.Request, text string) error {
-	place, err := admin.Locate(r.Context(), c.cfg.DB, text)
-	if errors.Is(err, admin.ErrNotFound) {
-		return &refusal{
-			http.StatusNotFound, "Nothing has this id",
-			"Look for the id of an event, its public id among the newest 100,000 events, or an aggregate, such as order/17. You looked for “" + text + "”.",
-		}
-	}
-	if err != nil {
-		return err
-	}
-	to := eventLink(place.Event)
-	if place.Event == 0 {
-		key := strings.TrimPrefix(strings.TrimSpace(text), place.AggregateType+"/")
-		key = cmp.Or(event.OwnKey(place.AggregateType, place.AggregateID, key), place.AggregateID.String())
-		to = aggregateLink(place.AggregateType + "/" + key)
-	}
-	return redirect(w, to)
+	return append(tabs, tab{Name: "Published", Href: "events?state=published", On: on == admin.Published, state: admin.Published})
 }
 
 // redirect leads to another page. Its address is relative, as all of them are.

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"errors"
 	"fmt"
 	"net/url"
 	"regexp"
@@ -45,8 +46,17 @@ func aggregateLink(name string) string {
 // noLimit matches a duration of zero, which a filter takes and a flag does not.
 var noLimit = regexp.MustCompile(`^(0[0.]*[a-zµ]*)*$`)
 
-// parseFilter reads the parameters of a list.
-func parseFilter(v url.Values) (f admin.Filter, err error) {
+// parseFilter reads the filter of an action. It refuses a search: without the search, the filter
+// would choose more events than the list has shown.
+func parseFilter(v url.Values) (admin.Filter, error) {
+	if !parseSearch(v).IsZero() {
+		return admin.Filter{}, errors.New("an action cannot search: select the events in the result of the search")
+	}
+	return parseListFilter(v)
+}
+
+// parseListFilter reads the parameters of a list, except those of [parseSearch].
+func parseListFilter(v url.Values) (f admin.Filter, err error) {
 	f = admin.Filter{State: admin.State(v.Get("state")), EventType: v.Get("type"), Subscriber: v.Get("subscriber"), ErrorContains: strings.TrimSpace(v.Get("error-contains"))}
 	if f.State == "" {
 		f.State = admin.All

@@ -229,6 +229,14 @@ var ofLookups = []question{
 	{"LookNewest, published", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.LookNewest(ctx, eventsdb.LookNewestParams{FirstIds: []int64{0}, LastIds: []int64{live}, State: "published", Most: 50}))
 	}, []string{"outbox_pkey"}, 100},
+	{"SearchPayloads", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+		return ignored(q.SearchPayloads(ctx, eventsdb.SearchPayloadsParams{
+			Ids: ids(1, 50), TimeoutUs: 60e6, EventType: new("none"), AggregateType: new("none"), CorrelationID: new("none"), Variables: "{}",
+		}))
+	}, []string{"outbox_pkey"}, 300},
+	{"TypesOfAggregateID", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+		return ignored(q.TypesOfAggregateID(ctx, uuid.Max))
+	}, []string{"outbox_aggregate_idx"}, 100},
 	{"FirstInRetry", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.FirstInRetry(ctx, eventsdb.FirstInRetryParams{AggregateTypes: slices.Repeat([]string{"order"}, 50), AggregateIds: uuids(50)}))
 	}, []string{"outbox_retry_aggregate_idx"}, 400},

@@ -36,7 +36,7 @@ func filterFlags(a *app, cmd *cobra.Command, f *admin.Filter) {
 	originFlags(a, cmd, f)
 	flags := cmd.Flags()
 	textFlag(cmd, &f.ErrorContains, "error-contains", "only if the last error contains this `TEXT`, in any case")
-	textFlag(cmd, &f.Subscriber, "subscriber", "only what this subscriber lacks: its `NAME`")
+	textFlag(cmd, &f.Subscriber, "subscriber", "only events that the subscriber `NAME` has not received")
 	flags.Var((*duration)(&f.NewerThan), "newer-than", "only events newer than this: 2h, 30d")
 	flags.Var((*duration)(&f.OlderThan), "older-than", "only events older than this")
 	onlyAsFlags(flags, "subscriber", "error-contains", "older-than", "newer-than")
@@ -86,6 +86,7 @@ func newListCommand(a *app, state admin.State) *cobra.Command {
 		Short: "List dead letters",
 		Example: `  outbox dead list
   outbox dead list --type InvoicePaid --error-contains timeout --newer-than 24h
+  outbox dead list --data customer.id=17
   outbox dead list -o json | jq -r '.events[].id'`,
 	}
 	chosen := &choice{value: string(state)}
@@ -94,16 +95,23 @@ func newListCommand(a *app, state admin.State) *cobra.Command {
 		cmd.Example = `  outbox events list                                       what is not published yet
   outbox events list --state retrying --type InvoicePaid
   outbox events list --state published --newest --limit 10
-  outbox events list --subscriber analytics                what analytics has yet to get
+  outbox events list --subscriber analytics                undelivered to analytics
+  outbox events list --data order_id=17                    also published events
+  outbox events list --correlation-id req-8f3a
   outbox events list --state dead -o json | jq -r '.events[].id'`
-		chosen = stateFlag(cmd, admin.Unpublished, "only events in this state", admin.States...)
+		chosen = stateFlag(cmd, admin.Unpublished, "only events in this state; a search defaults to all", admin.States...)
 	}
-	cmd.Long = `The oldest event comes first. If its subscribers stand differently, an event has a line for each that lacks it.
+	cmd.Long = `The oldest event comes first. If its subscribers stand differently, an event has a line for each that has not received it.
+
+--data and --correlation-id search the payloads, from the newest event back. Each call searches for a fraction of a second, says how
+far it went, and prints the command that continues.
 
 On a terminal the lines fit its width. In a pipe, and with -o wide, they have everything. Times are in UTC.`
 	var filter admin.Filter
 	page := admin.Page{Limit: 50}
 	filterFlags(a, cmd, &filter)
+	var search admin.Query
+	searchFlags(cmd, &search)
 	flags := cmd.Flags()
 	flags.BoolVar(&page.Newest, "newest", false, "list the newest event first")
 	flags.Var((*number)(&page.Limit), "limit", "how many events a page has")
@@ -117,16 +125,28 @@ On a terminal the lines fit its width. In a pipe, and with -o wide, they have ev
 		wide: true, watch: true,
 		check: func(*cobra.Command, []string) error {
 			filter.State = admin.State(chosen.value)
-			return checkFilter(filter)
+			if search.IsZero() {
+				return checkFilter(filter)
+			}
+			if state == "" && !flags.Changed("state") {
+				filter.State = admin.All
+			}
+			return errors.Join(checkFilter(filter), checkSearch(cmd, search, page))
 		},
-		read: func(ctx context.Context, conn *pgx.Conn) (shown, error) { return readPage(ctx, conn, filter, page) },
+		read: func(ctx context.Context, conn *pgx.Conn) (shown, error) {
+			if search.IsZero() {
+				return readPage(ctx, conn, filter, page)
+			}
+			return readSearch(ctx, conn, cmd, filter, search, page)
+		},
 	})
 }
 
 // eventPage is a page of a list.
 type eventPage struct {
-	Events []admin.Event `json:"events"`
-	Next   *int64        `json:"next_after"` // the --after of the next page; null on the last page
+	Events []admin.Event   `json:"events"`
+	Next   *int64          `json:"next_after"` // the --after of the next page; null on the last page
+	Search *searchProgress `json:"search,omitempty"`
 
 	state    admin.State // that was asked for
 	filtered bool        // more was asked for than a state
@@ -139,11 +159,14 @@ func readPage(ctx context.Context, conn *pgx.Conn, filter admin.Filter, page adm
 		return nil, err
 	}
 	list, err := admin.List(ctx, conn, filter, page)
-	return &eventPage{list.Events, list.Next, filter.State, filter != admin.Filter{State: filter.State}, now.Time}, err
+	filtered := filter != admin.Filter{State: filter.State}
+	return &eventPage{Events: list.Events, Next: list.Next, state: filter.State, filtered: filtered, now: now.Time}, err
 }
 
 func (p *eventPage) note() string {
 	switch {
+	case p.Search != nil:
+		return p.Search.note(p.Next)
 	case p.Next == nil:
 		return ""
 	case len(p.Events) == 0:
@@ -155,6 +178,8 @@ func (p *eventPage) note() string {
 func (p *eventPage) text(place screen.Screen) string {
 	switch {
 	case len(p.Events) > 0 || place.Width == 0:
+	case p.Next != nil && p.Search != nil:
+		return "no events match in this step\n"
 	case p.Next != nil:
 		return ""
 	case p.filtered:

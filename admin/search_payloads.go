@@ -1,0 +1,212 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/outbox/outbox/db/eventsdb"
+)
+
+// Query says what [Search] looks for in payloads. An event must match every field that is set.
+//
+// It is no part of a [Filter], because the record of an action keeps its filter, where [Erase] does
+// not reach. To act on the result of a search, pass the ids to [Choose].
+type Query struct {
+	// CorrelationID is the whole metadata.correlation_id of an envelope.
+	CorrelationID string
+	// Data has up to 16 conditions of the form PATH=VALUE, such as "customer.id=17". A path begins
+	// at the envelope's data, or at the payload if that is no envelope. An array matches if one of
+	// its elements does. 17 matches the number and the string, and "17" in quotes only the string.
+	// Put a name in quotes if it contains a dot.
+	Data []string
+}
+
+// IsZero reports whether the query asks for nothing.
+func (q Query) IsZero() bool { return q.CorrelationID == "" && len(q.Data) == 0 }
+
+// Validate returns what is wrong with a query. The error does not quote it.
+func (q Query) Validate() error {
+	if !isText(q.CorrelationID) {
+		return errors.New("a correlation id must be UTF-8 text without NUL")
+	}
+	_, _, err := compileConditions(q.Data)
+	return err
+}
+
+// SearchResult is the result of one step of a search.
+type SearchResult struct {
+	// Listing has the matches. Next is nil once no event is left to search.
+	Listing
+	// Searched counts the events that this step has searched, whether they match or not.
+	Searched int64
+	// Reached is when the last of them occurred; nil: there was none, or its time is infinite.
+	Reached *time.Time
+}
+
+// stepLimits end a step of a search, whichever is reached first.
+type stepLimits struct {
+	events  int64
+	timeout time.Duration
+}
+
+// maxSearchBatch is how many events a source reads between two checks of the limits.
+const maxSearchBatch = 4000
+
+// Search runs one step of a search for the events that match both a filter and a query. It returns
+// them without payloads. A filter without a state means [All] here.
+//
+// No index has the payloads. So a step ends when the page is full, after about 100,000 events, or
+// after 300 ms and the payload that it is reading. Pass Next as [Page].After to continue.
+func Search(ctx context.Context, db DB, f Filter, q Query, p Page) (SearchResult, error) {
+	return searchWithin(ctx, db, f, q, p, stepLimits{events: 100_000, timeout: 300 * time.Millisecond})
+}
+
+func searchWithin(ctx context.Context, db DB, f Filter, q Query, p Page, limits stepLimits) (_ SearchResult, err error) {
+	defer wrap(&err, "search events")
+	if err := errors.Join(f.Validate(), q.Validate(), p.validate()); err != nil {
+		return SearchResult{}, err
+	}
+	f.State = cmp.Or(f.State, All)
+	step := &searchStep{query: q, page: p, limits: limits}
+	step.result.Events = []Event{}
+	err = withRoster(ctx, db, func(r *roster) (err error) {
+		step.roster = r
+		step.filter, err = r.normalize(ctx, f)
+		if err != nil {
+			return err
+		}
+		if err := step.run(ctx); err != nil {
+			return err
+		}
+		if err := step.readReached(ctx); err != nil {
+			return err
+		}
+		return r.completePage(ctx, f, p, step.result.Events)
+	})
+	return step.result, err
+}
+
+// searchStep is the state of one call of [Search].
+type searchStep struct {
+	roster *roster
+	filter Filter
+	query  Query
+	page   Page
+	limits stepLimits
+
+	result SearchResult
+	lastID int64 // of the last event that was searched
+}
+
+// run searches batches of events, until none is left or a limit is reached.
+func (s *searchStep) run(ctx context.Context) error {
+	sources, err := s.candidates(ctx)
+	if err != nil {
+		return err
+	}
+	whole := s.page.span()
+	m := newMerger(sources, whole, math.MaxInt64)
+	deadline := time.Now().Add(s.limits.timeout)
+	for size := int64(firstLook); !m.done(); size = min(2*size, maxSearchBatch) {
+		ids, err := m.next(ctx, min(size, s.limits.events-s.result.Searched))
+		if err != nil {
+			return err
+		}
+		ids = inOrder(whole, unique(ids))
+		// A slow source or network must not leave a step without time for the payloads.
+		searched, err := s.searchBatch(ctx, ids, max(time.Until(deadline), s.limits.timeout/4))
+		if err != nil {
+			return err
+		}
+		s.result.Searched += int64(searched)
+		if searched > 0 {
+			s.lastID = ids[searched-1]
+		}
+		if searched < len(ids) {
+			s.result.Next = new(s.lastID)
+			return nil
+		}
+		if s.full() || s.result.Searched >= s.limits.events || !time.Now().Before(deadline) {
+			break
+		}
+	}
+	s.result.Next = m.position()
+	return nil
+}
+
+func (s *searchStep) full() bool { return len(s.result.Events) == s.page.Limit }
+
+// candidates returns the sources of the events to search. They get only the part of the filter that
+// an index serves: with the rest, a source could read any number of rows to find one.
+func (s *searchStep) candidates(ctx context.Context) ([]source, error) {
+	r := s.roster
+	return r.perAggregateType(ctx, s.filter, func(ctx context.Context, f Filter) ([]source, error) {
+		switch {
+		case f.AggregateID.Valid:
+			return []source{r.rows(Filter{AggregateType: f.AggregateType, AggregateID: f.AggregateID}, All)}, nil
+		case f.State == Published, f.State == All && f.Subscriber == "":
+			return []source{r.rows(Filter{}, All)}, nil
+		}
+		return r.sources(ctx, Filter{State: f.State, Subscriber: f.Subscriber})
+	})
+}
+
+// searchBatch adds the matches among some events to the result. It returns how many events it has
+// searched before the timeout passed or the page was full.
+func (s *searchStep) searchBatch(ctx context.Context, ids []int64, timeout time.Duration) (int, error) {
+	tested, err := s.testPayloads(ctx, ids, timeout)
+	if err != nil {
+		return 0, fmt.Errorf("read payloads: %w", err)
+	}
+	ids = ids[:tested.Tested]
+	matches, err := s.roster.matching(ctx, s.filter, tested.Ids)
+	if err != nil {
+		return 0, err
+	}
+	for _, e := range inOrder(s.page.span(), matches) {
+		position := slices.Index(ids, e.ID)
+		if position < 0 { // The server's clock went back after the timeout. The next step finds it.
+			break
+		}
+		s.result.Events = append(s.result.Events, e)
+		if s.full() {
+			return position + 1, nil
+		}
+	}
+	return len(ids), nil
+}
+
+func (s *searchStep) testPayloads(ctx context.Context, ids []int64, timeout time.Duration) (eventsdb.SearchPayloadsRow, error) {
+	predicate, variables, err := compileConditions(s.query.Data)
+	if err != nil {
+		return eventsdb.SearchPayloadsRow{}, err
+	}
+	return s.roster.q.SearchPayloads(ctx, eventsdb.SearchPayloadsParams{
+		Ids:           ids,
+		TimeoutUs:     timeout.Microseconds(),
+		Published:     s.filter.State == Published,
+		EventType:     textOrNil(s.filter.EventType),
+		AggregateType: textOrNil(s.filter.AggregateType),
+		OlderThanUs:   microseconds(s.filter.OlderThan),
+		NewerThanUs:   microseconds(s.filter.NewerThan),
+		CorrelationID: textOrNil(s.query.CorrelationID),
+		Predicate:     textOrNil(predicate),
+		Variables:     variables,
+	})
+}
+
+func (s *searchStep) readReached(ctx context.Context) error {
+	if s.result.Searched == 0 {
+		return nil
+	}
+	rows, err := s.roster.q.EventsByID(ctx, eventsdb.EventsByIDParams{Ids: []int64{s.lastID}})
+	if len(rows) > 0 {
+		s.result.Reached = finiteOrNil(rows[0].OccurredAt)
+	}
+	return err
+}

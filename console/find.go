@@ -1,0 +1,38 @@
+package console
+
+import (
+	"cmp"
+	"errors"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/event"
+)
+
+// find answers the search box. It leads to the event or the aggregate that a text names. Any other
+// text starts a search.
+func (c *Console) find(w http.ResponseWriter, r *http.Request, text string) error {
+	place, err := admin.Locate(r.Context(), c.cfg.DB, text)
+	switch {
+	case errors.Is(err, admin.ErrNotFound):
+		return c.showList(w, r, searchFor(text))
+	case err != nil:
+		return err
+	case place.Event != 0:
+		return redirect(w, eventLink(place.Event))
+	}
+	key := strings.TrimPrefix(text, place.AggregateType+"/")
+	key = cmp.Or(event.OwnKey(place.AggregateType, place.AggregateID, key), place.AggregateID.String())
+	return redirect(w, aggregateLink(place.AggregateType+"/"+key))
+}
+
+// searchFor returns the parameters of a search for PATH=VALUE, or else for a correlation id. An id
+// in base64 can end with =.
+func searchFor(text string) url.Values {
+	if strings.Contains(strings.TrimRight(text, "="), "=") {
+		return url.Values{"find": {text}, "data": {text}}
+	}
+	return url.Values{"find": {text}, "correlation-id": {text}}
+}
