@@ -7,7 +7,7 @@
 //
 // The benchmarks start a private PostgreSQL with fsync on. To measure another server, set
 // OUTBOX_BENCH_DATABASE_URL; the role needs CREATEDB. `outbox bench` runs a part of the same plan.
-// OUTBOX_BENCH_EVENTS changes the number of events of Subscribers, Down and Aged.
+// OUTBOX_BENCH_EVENTS changes the number of events of Subscribers, Down, Aged and Console.
 //
 // # Profiles
 //
@@ -91,6 +91,14 @@
 // p50-us is the idle latency, and events/s the rate at which all groups settle a backlog of 100,000
 // events. Their floor is a new outbox with the same subscribers. The server's caches are warm.
 // Table and WAL need about 7 GB.
+//
+// # Console
+//
+// Each page of the console, and each kind of search, on the outbox of Aged. It also has 100,000 new
+// events of 500 bytes, 2,000 of 1 MB, 5,000 retries, a backlog and 10,000 scheduled events. max-ms
+// is the slowest of five requests. cold-ms is the first request to a new console, which also reads
+// the overview. search/to-the-end follows a search without a match through the whole table: max-ms
+// is its slowest step.
 //
 // # Publish
 //

@@ -11,7 +11,7 @@ import (
 	"github.com/outbox/outbox/internal/measure"
 )
 
-// eventsVariable replaces the number of events of Subscribers, Down and Aged.
+// eventsVariable replaces the number of events of Subscribers, Down, Aged and Console.
 const eventsVariable = "OUTBOX_BENCH_EVENTS"
 
 func BenchmarkSubscribers(b *testing.B) { runEach(b, measure.Subscribers(eventsOr(b, 100_000))...) }
