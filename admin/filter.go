@@ -250,7 +250,7 @@ func Count(ctx context.Context, db DB, f Filter, most int) (n int, whole bool, e
 		return 0, false, err
 	}
 	err = withRoster(ctx, db, func(r *roster) error {
-		next, err := r.search(ctx, f, Page{Limit: max(1, most)}, LookAtMost, func(Event) { n++ })
+		next, err := r.searchParts(ctx, f, Page{Limit: max(1, most)}, LookAtMost, func(Event) { n++ })
 		whole = next == nil
 		return err
 	})

@@ -16,6 +16,13 @@ const firstLook = 250
 // search visits a page of the events that match a filter, in the page's order. It looks at no more
 // than so many events of each source. next is as in [Listing].
 func (r *roster) search(ctx context.Context, f Filter, p Page, most int64, visit func(Event)) (next *int64, err error) {
+	return r.searchWith(ctx, r.matching, f, p, most, visit)
+}
+
+// matcher returns those of some events that match a filter, in rising order.
+type matcher func(ctx context.Context, f Filter, ids []int64) ([]Event, error)
+
+func (r *roster) searchWith(ctx context.Context, match matcher, f Filter, p Page, most int64, visit func(Event)) (next *int64, err error) {
 	f, err = r.normalize(ctx, f)
 	if err != nil {
 		return nil, err
@@ -31,7 +38,7 @@ func (r *roster) search(ctx context.Context, f Filter, p Page, most int64, visit
 		if err != nil {
 			return nil, err
 		}
-		found, err := r.matching(ctx, f, ids)
+		found, err := match(ctx, f, ids)
 		if err != nil {
 			return nil, err
 		}
@@ -156,15 +163,16 @@ func (s span) before(other span) bool {
 	return s.newest && s.last > other.last || !s.newest && s.first < other.first
 }
 
+func (f Filter) matchesError(text string) bool {
+	return f.ErrorContains == "" || strings.Contains(strings.ToLower(text), strings.ToLower(f.ErrorContains))
+}
+
 // apply returns an event with the lacks that match. Sources have checked type, aggregate and age.
 func (f Filter) apply(s *standing) (e Event, matches bool) {
-	says := func(text string) bool {
-		return f.ErrorContains == "" || strings.Contains(strings.ToLower(text), strings.ToLower(f.ErrorContains))
-	}
 	if f.State == Published {
-		return s.Event, says(s.LastError)
+		return s.Event, f.matchesError(s.LastError)
 	}
-	if f.State == All && f.Subscriber == "" && says(s.LastError) {
+	if f.State == All && f.Subscriber == "" && f.matchesError(s.LastError) {
 		return s.Event, true
 	}
 	lacks, state := s.of(f.Subscriber), f.State
@@ -178,7 +186,7 @@ func (f Filter) apply(s *standing) (e Event, matches bool) {
 		}
 	}
 	lacks = slices.DeleteFunc(lacks, func(l Lack) bool {
-		return !says(l.LastError) || state != All && state != Unpublished && l.Standing() != state
+		return !f.matchesError(l.LastError) || state != All && state != Unpublished && l.Standing() != state
 	})
 	return s.with(lacks), len(lacks) > 0
 }
@@ -188,6 +196,8 @@ func (r *roster) sources(ctx context.Context, f Filter) ([]source, error) {
 	switch {
 	case f.State == Published:
 		return []source{r.rows(f, Published)}, nil
+	case f.State == All && f.Subscriber == "" && f.ErrorContains == "":
+		return []source{r.rows(f, All)}, nil
 	case f.State == All && f.Subscriber == "":
 		return []source{r.owed(f), r.rows(f, All)}, nil
 	case f.State == Dead:

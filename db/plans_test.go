@@ -234,6 +234,9 @@ var ofLookups = []question{
 			Ids: ids(1, 50), TimeoutUs: 60e6, EventType: new("none"), AggregateType: new("none"), CorrelationID: new("none"), Variables: "{}",
 		}))
 	}, []string{"outbox_pkey"}, 300},
+	{"FailedRowsAmong", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+		return ignored(q.FailedRowsAmong(ctx, ids(dead, 50)))
+	}, []string{"outbox_pkey", "outbox_unpublished_idx"}, 300},
 	{"TypesOfAggregateID", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.TypesOfAggregateID(ctx, uuid.Max))
 	}, []string{"outbox_aggregate_idx"}, 100},

@@ -11,6 +11,36 @@ import (
 	"github.com/google/uuid"
 )
 
+const FailedRowsAmong = `-- name: FailedRowsAmong :many
+SELECT o.id
+FROM events.outbox o
+WHERE o.id = ANY ((SELECT $1::bigint[])::bigint[])
+  AND o.published_at IS NULL AND o.next_retry_at IS NOT NULL
+ORDER BY o.id
+`
+
+// Those of some events whose own row is in retry or dead. Index: outbox_unpublished_idx or
+// outbox_pkey.
+func (q *Queries) FailedRowsAmong(ctx context.Context, ids []int64) ([]int64, error) {
+	rows, err := q.db.Query(ctx, FailedRowsAmong, ids)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	items := []int64{}
+	for rows.Next() {
+		var id int64
+		if err := rows.Scan(&id); err != nil {
+			return nil, err
+		}
+		items = append(items, id)
+	}
+	if err := rows.Err(); err != nil {
+		return nil, err
+	}
+	return items, nil
+}
+
 const SearchPayloads = `-- name: SearchPayloads :one
 
 SELECT COALESCE(min(t.position) FILTER (WHERE t.matches IS NULL) - 1, count(*))::bigint AS tested,

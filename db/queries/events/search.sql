@@ -63,3 +63,12 @@ CROSS JOIN LATERAL (
     SELECT o.aggregate_type FROM events.outbox o
     WHERE o.aggregate_type = ANY (ARRAY[k.aggregate_type]) AND o.aggregate_id = sqlc.arg(aggregate_id)::uuid
     ORDER BY o.aggregate_type, o.id LIMIT 1) e;
+
+-- name: FailedRowsAmong :many
+-- Those of some events whose own row is in retry or dead. Index: outbox_unpublished_idx or
+-- outbox_pkey.
+SELECT o.id
+FROM events.outbox o
+WHERE o.id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
+  AND o.published_at IS NULL AND o.next_retry_at IS NOT NULL
+ORDER BY o.id;

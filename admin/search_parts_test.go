@@ -1,0 +1,56 @@
+package admin_test
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
+)
+
+// Count and Find take a shortcut for failures, and List and Choose do not.
+func TestFailuresAreFoundAsListed(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	exec(t, db, "INSERT INTO events.outbox_subscriber (name) VALUES ('mail'), ('Stock'), ('tax')")
+	var aggregate byte
+	for _, own := range []string{isPending, isRetrying, isDead, isPublished} {
+		add(t, db, aggregate, own)
+		for _, mail := range []string{andWaits, andRetries, andIsDead} {
+			aggregate++
+			id := add(t, db, aggregate, own)
+			for subscriber, why := range map[string]string{"mail": mail, "Stock": andIsDead} {
+				exec(t, db, `INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, last_error, next_retry_at)
+					SELECT id, $2, aggregate_type, aggregate_id, false, `+why+` FROM events.outbox WHERE id = $1`, id, subscriber)
+			}
+		}
+	}
+	for _, f := range []admin.Filter{
+		{State: admin.Dead},
+		{State: admin.Dead, Subscriber: "mail"},
+		{State: admin.Dead, Subscriber: "tax"},
+		{State: admin.Retrying},
+		{State: admin.Retrying, Subscriber: "mail", ErrorContains: "timeout"},
+	} {
+		list, err := admin.List(t.Context(), db.Pool, f, admin.Page{Limit: 100})
+		if err != nil || len(list.Events) == 0 {
+			t.Fatalf("%s: %v, %v", f, list, err)
+		}
+		var ids []int64
+		for _, e := range list.Events {
+			ids = append(ids, e.ID)
+		}
+		n, _, err := admin.Count(t.Context(), db.Pool, f, 100)
+		if err != nil || n != len(ids) {
+			t.Errorf("%s: counted %d, want %d: %v", f, n, len(ids), err)
+		}
+		want, err := admin.Choose(t.Context(), db.Pool, ids, f.State, f.Subscriber)
+		if err != nil {
+			t.Fatal(err)
+		}
+		got, err := admin.Find(t.Context(), db.Pool, f)
+		if err != nil || !slices.Equal(got, want) {
+			t.Errorf("%s: found %v, want %v: %v", f, got, want, err)
+		}
+	}
+}
