@@ -14,6 +14,7 @@ import (
 
 	"github.com/outbox/outbox/audit"
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/incident"
 	"github.com/outbox/outbox/internal/lib/pgnames"
 	"github.com/outbox/outbox/internal/lib/pgsession"
 	"github.com/outbox/outbox/internal/lib/preflight"
@@ -52,12 +53,22 @@ type database struct {
 	// ownerErr is why the last attempt to open the owner's session failed. It is nil after a
 	// success.
 	ownerErr atomic.Pointer[error]
+	// ownerPID is the server's process of that session, or 0 after a failure.
+	ownerPID atomic.Int32
+	// incident is the lock or the read-only default that the last diagnosis has found.
+	incident atomic.Pointer[incident.Incident]
+	// diagnoses takes requests for a diagnosis, each a channel to close afterwards. unwatched is
+	// closed once nobody answers them.
+	diagnoses chan chan struct{}
+	unwatched chan struct{}
 }
 
 // connect opens the pool. It checks that a worker can work on the database, and that the direct
 // address leads to the same one.
 func (w *Worker) connect(ctx context.Context) (db *database, err error) {
 	db = &database{pool: w.cfg.Pool, pooled: w.cfg.Pooled, timeout: w.cfg.ConnectTimeout}
+	db.diagnoses = make(chan chan struct{})
+	db.unwatched = make(chan struct{})
 	defer func() {
 		if err != nil {
 			db.close()
@@ -211,8 +222,10 @@ func (db *database) connectOwner(role string) func(context.Context) (*pgx.Conn, 
 		switch {
 		case err == nil:
 			db.ownerErr.Store(nil)
+			db.ownerPID.Store(pgsession.ServerPID(conn))
 		case ctx.Err() == nil:
 			db.ownerErr.Store(&err)
+			db.ownerPID.Store(0)
 		}
 		return conn, err
 	}

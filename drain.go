@@ -81,7 +81,8 @@ func (w *Worker) drain(ctx context.Context) (Drained, error) {
 	if err := move(ctx); err != nil {
 		return Drained{}, err
 	}
-	defer w.accompany(ctx, db, p)()
+	report := func(ctx context.Context) { w.report(ctx, db, p, nil, func() {}) }
+	defer w.accompany(ctx, db, p, report)()
 	result, err := p.Drain(ctx, move)
 	result.Failed += refused
 	if due := moved.NextDue.Add(-w.clock.ahead()); !moved.NextDue.IsZero() && (result.NextDue.IsZero() || due.Before(result.NextDue)) {

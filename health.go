@@ -1,7 +1,6 @@
 package outbox
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,9 +12,11 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/lib/errtext"
+	"github.com/outbox/outbox/internal/lib/incident"
 	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/internal/lib/pgsession"
 	"github.com/outbox/outbox/internal/lib/preflight"
+	"github.com/outbox/outbox/internal/lib/presence"
 	"github.com/outbox/outbox/internal/schema"
 	"github.com/outbox/outbox/listener"
 	"github.com/outbox/outbox/poller"
@@ -27,7 +28,7 @@ type Health struct {
 	Running bool
 	// Owner is true while this worker fetches events, and false on a standby.
 	Owner bool
-	// Partitions is how many of the 64 parts of the aggregates this worker handles: all of them,
+	// Partitions is how many of the 64 partitions this worker handles: all of them,
 	// unless others share the outbox with it; none on a standby.
 	Partitions int
 	// Keeper is true at the one owner that also counts the backlog, archives, and tells publishers
@@ -89,28 +90,59 @@ type Wakes struct {
 
 // Health returns a snapshot. It is cheap and does not ask the database.
 func (w *Worker) Health() Health {
-	p, l := w.poller.Load(), w.listener.Load()
+	h, _ := w.healthAndFault()
+	return h
+}
+
+// healthAndFault also returns the fault that the worker reports to `outbox status`. That leaves out
+// the causes that status finds in the database by itself.
+func (w *Worker) healthAndFault() (Health, presence.Fault) {
+	p := w.poller.Load()
 	if p == nil {
-		return Health{Reason: "not running"}
+		return Health{Reason: "not running"}, presence.Fault{}
 	}
 	var hears listener.State
-	if l != nil {
+	if l := w.listener.Load(); l != nil {
 		hears = l.State()
 	}
-	h := health(p.Stats(), hears, w.dispatcher.Stalled(), schema.RefuseNewer(int(w.schemaVersion.Load())))
-	if reason := w.hindrance.Load(); reason != nil {
-		h.Degraded, h.Reason = true, *reason
-	}
-	db := w.database.Load()
-	if err := cmp.Or(db.monitors.err(), db.checkOwnerSession()); err != nil {
-		h.Degraded = true
-		h.Reason = errtext.Line(err)
-	}
+	h, fault := health(p.Stats(), hears, w.dispatcher.Stalled(), schema.RefuseNewer(int(w.schemaVersion.Load())))
 	h.ClockOffset = w.clock.ahead()
 	if wrong := w.clock.differences(); wrong != "" && !h.Degraded {
-		h.Degraded, h.Reason = true, wrong
+		h.degrade(wrong)
+		fault = presence.Fault{Kind: presence.Clock, Reason: wrong}
 	}
-	return h
+
+	// Each of these can cause the reasons above it, and so replaces them.
+	if reason := w.hindrance.Load(); reason != nil {
+		h.degrade(*reason)
+	}
+	db := w.database.Load()
+	if err := db.checkOwnerSession(); err != nil {
+		h.degrade(errtext.Line(err))
+		fault = presence.FaultOf(presence.NoSession, err)
+	}
+	if err := db.monitors.err(); err != nil {
+		h.degrade(errtext.Line(err))
+		fault = presence.FaultOf(presence.PoolFull, err)
+	}
+	if cause := db.incident.Load(); cause != nil {
+		h.degrade(withCause(cause, h.Reason))
+	}
+	return h, fault
+}
+
+func (h *Health) degrade(reason string) {
+	h.Degraded = true
+	h.Reason = reason
+}
+
+// withCause adds an incident of the database to the symptom that the worker has noticed, if any.
+func withCause(cause *incident.Incident, symptom string) string {
+	if symptom == "" {
+		return cause.Error()
+	}
+	symptom, _, _ = strings.Cut(symptom, ": ") // The rest guesses at the cause.
+	return symptom + ": " + cause.Error()
 }
 
 // Check returns nil while the worker does its job, as the owner or a standby, and else the reason.
@@ -121,7 +153,8 @@ func (w *Worker) Health() Health {
 // address leads to a server in recovery ([ErrStandby]), or while it cannot open its session.
 //
 // Check asks the database on a connection of the worker's pool, so give ctx a deadline. If no
-// connection becomes free before then, the error says that the pool is full.
+// connection becomes free before then, the error says that the pool is full. Check also finds a
+// locked table and a read-only server, which [Worker.Health] then names.
 func (w *Worker) Check(ctx context.Context) error {
 	db, p := w.database.Load(), w.poller.Load()
 	if db == nil || p == nil {
@@ -133,6 +166,9 @@ func (w *Worker) Check(ctx context.Context) error {
 		return errors.New("the worker does not know yet whether it is the owner or a standby")
 	}
 	if err := db.checkPool(ctx); err != nil {
+		if cause := db.incident.Load(); cause != nil && errors.Is(err, pgsession.ErrPoolFull) {
+			return fmt.Errorf("%w: %w", pgsession.ErrPoolFull, cause) // A larger pool would fill too.
+		}
 		return err
 	}
 	if err := db.checkOwnerSession(); err != nil {
@@ -147,7 +183,11 @@ func (w *Worker) Check(ctx context.Context) error {
 	if err := preflight.CheckVersion(version); err != nil {
 		return err
 	}
-	return w.checkObstacles(ctx, queries)
+	if err := w.checkObstacles(ctx, queries); err != nil {
+		return err
+	}
+	db.awaitDiagnosis(ctx)
+	return nil
 }
 
 // obstacleInterval is how often a worker asks whether row-level security has been switched on. Its
@@ -186,7 +226,7 @@ func (w *Worker) noteSchema(version int32) {
 	}
 }
 
-func health(p poller.Stats, l listener.State, stalled []dispatch.Stalled, newerSchema error) Health {
+func health(p poller.Stats, l listener.State, stalled []dispatch.Stalled, newerSchema error) (Health, presence.Fault) {
 	h := Health{
 		Running:       true,
 		Owner:         p.Owner,
@@ -213,24 +253,34 @@ func health(p poller.Stats, l listener.State, stalled []dispatch.Stalled, newerS
 			away = append(away, Receiver(r))
 		}
 	}
+	var fault presence.Fault
 	switch {
-	case p.SettleError != "":
-		h.Degraded, h.Reason = true, "delivered events cannot be marked as published: "+strings.Join(strings.Fields(p.SettleError), " ")
-	case p.FetchError != "":
-		h.Degraded, h.Reason = true, "events cannot be fetched: "+strings.Join(strings.Fields(p.FetchError), " ")
+	case p.SettleCause != nil:
+		h.degrade("delivered events cannot be marked as published: " + strings.Join(strings.Fields(p.SettleCause.Error()), " "))
+		return h, presence.FaultOf(presence.Marks, p.SettleCause)
+	case p.FetchCause != nil:
+		h.degrade("events cannot be fetched: " + strings.Join(strings.Fields(p.FetchCause.Error()), " "))
+		return h, presence.FaultOf(presence.Fetches, p.FetchCause)
 	case len(stalled) > 0:
-		h.Degraded, h.Reason = true, fmt.Sprintf("the receiver of %s has taken nothing since %s: events wait, and use up no attempt",
-			stalled[0].Subscriber, stalled[0].Since.UTC().Format(time.RFC3339))
+		fault.Kind = presence.Stalled
+		h.degrade(fmt.Sprintf("the receiver of %s has taken nothing since %s: events wait, and use up no attempt",
+			stalled[0].Subscriber, stalled[0].Since.UTC().Format(time.RFC3339)))
 	case len(away) > 0:
-		h.Degraded, h.Reason = true, fmt.Sprintf("the receiver of %s is away since %s: events wait, and use up no attempt: %s",
-			away[0].Subscriber, away[0].AwaySince.UTC().Format(time.RFC3339), strings.Join(strings.Fields(away[0].Reason), " "))
-	case h.Degraded:
+		h.degrade(fmt.Sprintf("the receiver of %s is away since %s: events wait, and use up no attempt: %s",
+			away[0].Subscriber, away[0].AwaySince.UTC().Format(time.RFC3339), strings.Join(strings.Fields(away[0].Reason), " ")))
+	case l.Degraded:
+		fault.Kind = presence.Polling
 	case p.Unannounced:
-		h.Degraded, h.Reason = true, "events arrive that no notification announced: see `outbox migrate notify`"
+		fault.Kind = presence.Unannounced
+		h.degrade("events arrive that no notification announced: see `outbox migrate notify`")
 	case p.Owner && p.Gate == poller.GateLost:
-		h.Degraded, h.Reason = true, "the session of the gate is not connected: events are found by polling"
+		fault.Kind = presence.Polling
+		h.degrade("the session of the gate is not connected: events are found by polling")
 	case newerSchema != nil:
-		h.Degraded, h.Reason = true, newerSchema.Error()
+		h.degrade(newerSchema.Error())
 	}
-	return h
+	if fault.Kind != "" {
+		fault.Reason = h.Reason
+	}
+	return h, fault
 }

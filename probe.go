@@ -26,11 +26,13 @@ func (w *Worker) LiveHandler() http.Handler {
 //
 //	status     "ready" or "not ready"
 //	role       "owner" or "standby"; absent if it is not ready
-//	partitions how many of the 64 parts of the aggregates it handles
+//	partitions how many of the 64 partitions it handles
 //	degraded   true if something is wrong but the worker still works
 //	reason     what is wrong, on one line; absent if nothing is
 //	in_flight  events that were fetched and whose outcome is not written yet
 //	unsettled  events that were handled and whose outcome is not written yet
+//
+// The header Outbox-Unchecked says what the probe cannot see, and which commands can.
 func (w *Worker) ReadyHandler() http.Handler {
 	return http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), readyTimeout)
@@ -40,9 +42,13 @@ func (w *Worker) ReadyHandler() http.Handler {
 		if err != nil {
 			code = http.StatusServiceUnavailable
 		}
+		rw.Header().Set("Outbox-Unchecked", unchecked)
 		answerProbe(rw, code, readinessOf(w.Health(), err))
 	})
 }
+
+// unchecked keeps an operator from reading "ready" as "the outbox is healthy".
+const unchecked = "failed or late events, other workers, indexes and connection limits; run `outbox status` and `outbox doctor`"
 
 // readiness is the body of the answer of a readiness probe.
 type readiness struct {

@@ -47,6 +47,10 @@ type Stats struct {
 	SettleError string
 	// FetchError is why events cannot be fetched, or take long; empty: they can.
 	FetchError string
+	// SettleCause and FetchCause are the errors that those two texts come from.
+	SettleCause, FetchCause error `json:"-"`
+	// SessionPID is the server's process that holds this worker's lock; 0 on a standby.
+	SessionPID int32
 	// LastSweep is when this owner's sweep last got through a subscriber's checkpoint; zero: it has
 	// not, or this worker is a standby.
 	LastSweep time.Time
@@ -83,13 +87,22 @@ func (p *Poller) Stats() Stats {
 		Partitions:    int(p.stats.partitions.Load()),
 		Keeper:        p.Keeper(),
 		Unsettled:     p.settler.Left(),
-		SettleError:   cmp.Or(p.settler.Failure(), p.stamper.Failure()),
-		FetchError:    p.fetching.Failure(),
+		SettleCause:   cmp.Or(p.settler.Err(), p.stamper.Err()),
+		FetchCause:    p.fetching.Err(),
 		OldestPending: time.Duration(p.stats.oldestUS.Load()) * time.Microsecond,
 		Rescues:       p.stats.rescues.Load(),
 		NotEnvelopes:  p.handlers.NotEnvelopes(),
 		Unannounced:   p.stats.polling.Load(),
 		Wakes:         p.stats.wakes.counts(),
+	}
+	if s.SettleCause != nil {
+		s.SettleError = s.SettleCause.Error()
+	}
+	if s.FetchCause != nil {
+		s.FetchError = s.FetchCause.Error()
+	}
+	if session := p.session.Load(); session != nil {
+		s.SessionPID = session.PID
 	}
 	if g := p.currentGate.Load(); g != nil {
 		s.Gate = GateState(g.Now())

@@ -20,11 +20,13 @@ import (
 
 	"github.com/mattn/go-colorable"
 
+	"github.com/outbox/outbox/internal/lib/presence"
 	"github.com/outbox/outbox/sink/redis"
 )
 
 func main() {
 	redis.Quiet()
+	presence.ReleaseVersion = version
 	colorable.EnableColorsStdout(nil) // Windows shows them only if a program asks
 	ctx := interruptible(context.Background(), os.Stderr)
 	os.Exit(run(ctx, os.Args[1:], os.Environ(), os.Stdin, os.Stdout, os.Stderr))

@@ -16,5 +16,11 @@ func SQLState(err error) string {
 	return ""
 }
 
+// LockNotAvailable is the SQLSTATE of a statement that has run into lock_timeout.
+const LockNotAvailable = "55P03"
+
+// TooManyConnections is the SQLSTATE of a login beyond the limit of the server, database or role.
+const TooManyConnections = "53300"
+
 // InsufficientPrivilege is the SQLSTATE of a statement that the role may not run.
 const InsufficientPrivilege = "42501"

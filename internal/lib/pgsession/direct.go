@@ -73,6 +73,10 @@ func sessionOf(conn *pgconn.PgConn) session {
 	return session{doubt: errNotExamined}
 }
 
+// ServerPID returns the server's process of a connection from [Config], also behind a proxy that
+// announces another one. It returns 0 for any other connection.
+func ServerPID(conn *pgx.Conn) int32 { return sessionOf(conn.PgConn()).pid }
+
 // connector opens another connection to the same address.
 type connector func(context.Context) (*pgx.Conn, error)
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/outbox/outbox/internal/lib/errtext"
@@ -64,4 +65,39 @@ func Answers(ctx context.Context, pool *pgxpool.Pool) bool {
 	}
 	defer conn.Close(ctx)
 	return conn.Ping(ctx) == nil
+}
+
+// acquireTimeout is how long [EvenIfFull] waits for a connection of an exhausted pool.
+const acquireTimeout = 200 * time.Millisecond
+
+// EvenIfFull calls do with a connection of the pool, or with a temporary one if the pool has none
+// free. It is for the few statements that explain an incident, since many incidents fill the pool.
+func EvenIfFull(ctx context.Context, pool *pgxpool.Pool, do func(*pgx.Conn) error) error {
+	waiting := ctx
+	if Exhausted(pool) {
+		var cancel context.CancelFunc
+		waiting, cancel = context.WithTimeout(ctx, acquireTimeout)
+		defer cancel()
+	}
+	pooled, err := pool.Acquire(waiting)
+	if err == nil {
+		err = do(pooled.Conn())
+		pooled.Release()
+		renewIfReadOnly(ctx, pool, err)
+		return err
+	}
+	if waiting.Err() == nil || ctx.Err() != nil {
+		return err
+	}
+	conn, err := connectBeside(ctx, pool)
+	if err != nil {
+		return err
+	}
+	defer conn.Close(ctx)
+	if setUp := pool.Config().AfterConnect; setUp != nil { // It may choose the role.
+		if err := setUp(ctx, conn); err != nil {
+			return err
+		}
+	}
+	return do(conn)
 }

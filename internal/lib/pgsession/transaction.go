@@ -62,6 +62,9 @@ var (
 	Handler = Kind("BEGIN ISOLATION LEVEL READ COMMITTED")
 )
 
+// ErrEventLocked says that a [Marking] transaction has left out events that another one has locked.
+var ErrEventLocked = errors.New("locked by another session")
+
 func kind(mode string) Kind {
 	return Kind("BEGIN ISOLATION LEVEL " + mode + "; SET LOCAL statement_timeout = 0; " + transactionSettings + "; " + limitIdling)
 }

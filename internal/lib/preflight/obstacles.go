@@ -9,6 +9,7 @@ import (
 
 	"github.com/outbox/outbox/audit"
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/incident"
 	"github.com/outbox/outbox/internal/lib/pgsession"
 )
 
@@ -50,7 +51,7 @@ func Obstacles(ctx context.Context, q *eventsdb.Queries, workers bool) (list []O
 	if s.ReadOnly {
 		list = append(list, Obstacle{
 			Name: "read_only", Check: "privileges", Text: "default_transaction_read_only is on, so a worker cannot mark events as published",
-			Do: fmt.Sprintf("ALTER ROLE %s SET default_transaction_read_only = off;", login),
+			Do: incident.AllowWrites("ROLE " + login),
 		})
 	}
 	if !s.Tracked {

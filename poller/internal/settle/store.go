@@ -81,7 +81,7 @@ const settleTimeout = 30 * time.Second
 
 // errLocked is returned for outcomes of events that somebody else has locked. The others are
 // written.
-var errLocked = errors.New("locked by another session: \"Cannot mark\" in docs/operations.md shows whose")
+var errLocked = pgsession.ErrEventLocked
 
 // Settle writes a batch of outcomes, in id order. An open transaction that has changed an event, or
 // locked it, keeps the outcome of that event waiting, and no other.

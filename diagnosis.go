@@ -1,0 +1,139 @@
+package outbox
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"hash/crc32"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/incident"
+	"github.com/outbox/outbox/internal/lib/pause"
+	"github.com/outbox/outbox/internal/lib/pgsession"
+	"github.com/outbox/outbox/internal/lib/presence"
+	"github.com/outbox/outbox/poller"
+)
+
+// report keeps the worker's row of events.outbox_worker up to date until ctx ends. It begins when
+// started is closed, or else after a second, so a short drain writes nothing. It calls reported
+// after each update.
+func (w *Worker) report(ctx context.Context, db *database, p *poller.Poller, started <-chan struct{}, reported func()) {
+	select {
+	case <-started:
+	case <-time.After(presence.Interval):
+	case <-ctx.Done():
+		return
+	}
+	reporter := presence.NewReporter(db.pool, w.cfg.Log)
+	defer reporter.Withdraw(ctx)
+	report := presence.Report{
+		Process:       presence.ThisProcess(),
+		Group:         w.cfg.Group,
+		Pooled:        db.pooled,
+		Audit:         w.cfg.Audit,
+		Subscribers:   strings.Join(slices.Sorted(slices.Values(w.dispatcher.Subscribers())), "\n"),
+		Subscriptions: w.subscriptionsChecksum(),
+	}
+	for {
+		_, report.Fault = w.healthAndFault()
+		report.Session = db.ownerPID.Load()
+		if db.pooled {
+			report.Session = p.Stats().SessionPID
+		}
+		reporter.Update(ctx, report)
+		reported()
+		if pause.For(ctx, presence.Interval) != nil {
+			return
+		}
+	}
+}
+
+// subscriptionsChecksum is equal for workers whose subscribers take the same types.
+func (w *Worker) subscriptionsChecksum() uint32 {
+	var subscriptions []string
+	names := w.dispatcher.Subscribers()
+	for i, types := range w.dispatcher.Types() {
+		for _, eventType := range types {
+			subscriptions = append(subscriptions, fmt.Sprintf("%q %q", names[i], eventType))
+		}
+	}
+	slices.Sort(subscriptions)
+	return crc32.ChecksumIEEE(fmt.Append(nil, subscriptions))
+}
+
+// watchIncidents asks the database for the cause while statements fail or wait, until a known
+// incident has ended, and for each readiness probe. Otherwise it runs no query.
+func (w *Worker) watchIncidents(ctx context.Context, db *database, p *poller.Poller) {
+	defer close(db.unwatched)
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case done := <-db.diagnoses:
+			w.diagnose(ctx, db)
+			close(done)
+		case <-time.After(presence.Interval):
+			stats := p.Stats()
+			symptom := cmp.Or(stats.SettleCause, stats.FetchCause, db.monitors.ofWorker().err())
+			if symptom != nil || db.incident.Load() != nil {
+				w.diagnose(ctx, db)
+			}
+		}
+	}
+}
+
+// awaitDiagnosis asks [Worker.watchIncidents] for a diagnosis, unless an incident is known. So only
+// the first probe waits while a lock is confirmed, and the diagnosis survives that probe's timeout.
+func (db *database) awaitDiagnosis(ctx context.Context) {
+	if db.incident.Load() != nil {
+		return
+	}
+	done := make(chan struct{})
+	select {
+	case db.diagnoses <- done:
+	case <-db.unwatched:
+		return
+	case <-ctx.Done():
+		return
+	}
+	select {
+	case <-done:
+	case <-ctx.Done():
+	}
+}
+
+// diagnoseTimeout limits [Worker.diagnose], which needs a second to confirm a lock.
+const diagnoseTimeout = 5 * incident.LockedAfter
+
+// diagnose checks for a lock or a read-only default that hinders this worker, and logs a change.
+func (w *Worker) diagnose(ctx context.Context, db *database) {
+	_, fault := w.healthAndFault()
+	self := incident.Workers{Roles: []string{db.main.User}, Audit: w.cfg.Audit, LockedEvent: fault.Kind == presence.LockedEvent}
+	asking, cancel := context.WithTimeout(ctx, diagnoseTimeout)
+	defer cancel()
+	var found *incident.Incident
+	err := pgsession.EvenIfFull(asking, db.pool, func(conn *pgx.Conn) (err error) {
+		q := eventsdb.New(pgsession.Statements(conn))
+		found, err = incident.FindLock(asking, q, self)
+		if err == nil && found == nil {
+			found, err = incident.FindReadOnly(asking, q, self)
+		}
+		return err
+	})
+	if ctx.Err() != nil { // An interrupted check shows nothing.
+		return
+	}
+	// After an error found is nil, so that an old incident does not hide an outage.
+	before := db.incident.Swap(found)
+	switch {
+	case found != nil && (before == nil || before.Title != found.Title):
+		w.cfg.Log.Warn().Str("kind", string(found.Kind)).Err(found).Msg("database_incident")
+	case found == nil && before != nil && err == nil:
+		w.cfg.Log.Info().Str("kind", string(before.Kind)).Msg("database_incident_ended")
+	}
+}

@@ -1,0 +1,61 @@
+package incident
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/redact"
+)
+
+// NoConnectionAdvice is for a tool that the server has refused because of a connection limit.
+const NoConnectionAdvice = "end some, or raise its max_connections or the CONNECTION LIMIT. " +
+	"To see which program has them, run `outbox doctor` as a superuser, who may still connect"
+
+// spareConnections is how many connections a remedy frees: enough for a worker and an operator.
+const spareConnections = 15
+
+func findConnectionLimit(ctx context.Context, q *eventsdb.Queries, _ Workers) (*Incident, error) {
+	limits, err := q.ReachedConnectionLimits(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("check the connection limits: %w", err)
+	}
+	if len(limits) == 0 {
+		return nil, nil
+	}
+	limit := limits[0]
+	program := cmp.Or(redact.Addresses(limit.Application), "a program without a name")
+	found := &Incident{
+		Kind:  Connections,
+		Title: "The server has no connection left",
+		Text: fmt.Sprintf("%d of %d connections are in use, %d of them by %s (user %s). Open sessions go on, but a worker or publisher that needs another one has to wait.",
+			limit.Used, limit.Allowed, limit.Connections, program, limit.UserName),
+	}
+	if limit.Scope != "server" {
+		name := pgx.Identifier{limit.Name}.Sanitize()
+		raised := (limit.Used + spareConnections + 9) / 10 * 10 // a round number
+		found.Title = "The " + limit.Scope + " " + name + " has no connection left"
+		found.Remedies = append(found.Remedies, Remedy{
+			When:    "Raise the limit",
+			Command: fmt.Sprintf("ALTER %s %s CONNECTION LIMIT %d;", strings.ToUpper(limit.Scope), name, raised),
+		})
+	}
+	if len(limit.Idle) == 0 {
+		found.Remedies = append(found.Remedies, Remedy{"Stop that program, or shrink its pool. Then check", "outbox status"})
+		return found, nil
+	}
+	var pids []string
+	for _, pid := range limit.Idle[:min(len(limit.Idle), spareConnections)] {
+		pids = append(pids, strconv.Itoa(int(pid)))
+	}
+	found.Remedies = append(found.Remedies, Remedy{
+		When:    "Shrink that program's pool. To free connections now, end its idle sessions",
+		Command: "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE state = 'idle' AND pid IN (" + strings.Join(pids, ", ") + ");",
+	})
+	return found, nil
+}

@@ -1,0 +1,191 @@
+package incident
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/pause"
+	"github.com/outbox/outbox/internal/lib/redact"
+	"github.com/outbox/outbox/internal/lib/words"
+)
+
+const (
+	// LockedAfter is how long a lock must last to be an incident. Migrations take shorter ones.
+	LockedAfter = time.Second
+	// lockPoll is how often a lock is checked during that time.
+	lockPoll = 100 * time.Millisecond
+)
+
+// The headline and summary of a status that a lock has prevented.
+const (
+	LockedHeadline = "A table is locked"
+	LockedSummary  = "Events and workers cannot be shown until the lock ends. Do not restart the workers: they go on by themselves."
+)
+
+// FindLock returns the lock that hinders the workers most, or nil. It returns at once if there is
+// none, and else watches the lock for [LockedAfter].
+func FindLock(ctx context.Context, q *eventsdb.Queries, workers Workers) (*Incident, error) {
+	found, err := findTableLock(ctx, q, workers)
+	if err == nil && found == nil && workers.LockedEvent {
+		found, err = findEventLock(ctx, q)
+	}
+	if errors.Is(err, pgx.ErrNoRows) { // The holder has just ended.
+		return nil, nil
+	}
+	if err != nil {
+		return nil, fmt.Errorf("check for locks: %w", err)
+	}
+	return found, nil
+}
+
+// Watch accompanies an operation that may wait for a lock. While the operation lasts, Watch calls
+// find every [LockedAfter], and calls found with the first lock that blocks reads. stop ends the
+// watch, and returns that lock or nil.
+func Watch(ctx context.Context, find func(context.Context) (*Incident, error), found func(*Incident)) (stop func() *Incident) {
+	ctx, cancel := context.WithCancel(ctx)
+	result := make(chan *Incident, 1)
+	go func() {
+		defer close(result)
+		for pause.For(ctx, LockedAfter) == nil {
+			lock, _ := find(ctx) // The operation itself reports an outage.
+			if lock != nil && lock.BlocksReads {
+				result <- lock
+				found(lock)
+				return
+			}
+		}
+	}()
+	return func() (lock *Incident) {
+		cancel()
+		for lock = range result { // This waits for the goroutine's end.
+		}
+		return lock
+	}
+}
+
+// lasting returns the rows that read keeps returning for [LockedAfter]. pg_locks does not say since
+// when a lock is held, and only privileged roles see the age of a transaction.
+func lasting[Row comparable](ctx context.Context, read func(context.Context) ([]Row, error)) ([]Row, error) {
+	rows, err := read(ctx)
+	if err != nil {
+		return nil, err
+	}
+	until := time.Now().Add(LockedAfter)
+	for len(rows) > 0 && time.Now().Before(until) {
+		if err := pause.For(ctx, lockPoll); err != nil {
+			return nil, err
+		}
+		current, err := read(ctx)
+		if err != nil {
+			return nil, err
+		}
+		rows = slices.DeleteFunc(rows, func(row Row) bool { return !slices.Contains(current, row) })
+	}
+	return rows, nil
+}
+
+func findTableLock(ctx context.Context, q *eventsdb.Queries, workers Workers) (*Incident, error) {
+	locks, err := lasting(ctx, func(ctx context.Context) ([]eventsdb.TableLocksRow, error) {
+		return q.TableLocks(ctx, workers.tables())
+	})
+	if err != nil || len(locks) == 0 {
+		return nil, err
+	}
+	lock := locks[0]
+	found := &Incident{Kind: Locked, BlocksReads: lock.BlocksReads, StopsAll: lock.TableName == "events.outbox"}
+	effect := "Writes to the table wait, and no event is lost."
+	if lock.BlocksReads {
+		effect = "Reads and writes of the table wait, and no event is lost."
+	}
+
+	if lock.Pid == 0 {
+		name, err := q.PreparedTransactionOf(ctx, lock.Transaction)
+		if err != nil {
+			return nil, err
+		}
+		found.Title = lock.TableName + " is locked by prepared transaction " + quoteLiteral(name)
+		found.Text = effect
+		found.Remedies = []Remedy{{"Let its coordinator commit it. If it was abandoned", "ROLLBACK PREPARED " + quoteLiteral(name) + ";"}}
+		return found, nil
+	}
+
+	holder, err := q.DescribeSession(ctx, lock.Pid)
+	if err != nil {
+		return nil, err
+	}
+	found.Title = fmt.Sprintf("%s is locked by session %d", lock.TableName, lock.Pid)
+	if lock.Granted {
+		found.Text = "The holder is " + describe(lock.Pid, holder) + ". " + effect
+		found.Remedies = []Remedy{endSession(lock.Pid)}
+		return found, nil
+	}
+
+	// Later statements queue behind a request, so cancelling the request frees them all.
+	found.Text = "Statements queue behind " + describe(lock.Pid, holder) + ", which has requested the lock"
+	found.Remedies = []Remedy{{"Cancel the request, and repeat its statement later", fmt.Sprintf("SELECT pg_cancel_backend(%d);", lock.Pid)}}
+	if len(holder.WaitsFor) > 0 && holder.WaitsFor[0] != 0 {
+		pid := holder.WaitsFor[0]
+		blocker, err := q.DescribeSession(ctx, pid)
+		if err != nil {
+			return nil, err
+		}
+		found.Text += " and waits for " + describe(pid, blocker)
+		found.Remedies = append(found.Remedies, Remedy{"Or end the session that it waits for", endSession(pid).Command})
+	}
+	found.Text += ". " + effect
+	return found, nil
+}
+
+func findEventLock(ctx context.Context, q *eventsdb.Queries) (*Incident, error) {
+	locks, err := lasting(ctx, q.EventLockHolders)
+	if err != nil || len(locks) == 0 {
+		return nil, err
+	}
+	lock := locks[0]
+	holder, err := q.DescribeSession(ctx, lock.Pid)
+	if err != nil {
+		return nil, err
+	}
+	return &Incident{
+		Kind:     Locked,
+		Title:    fmt.Sprintf("Event %d is locked by session %d", lock.EventID, lock.Pid),
+		Text:     "The holder is " + describe(lock.Pid, holder) + ". The event cannot be marked as published, and other events go on.",
+		Remedies: []Remedy{endSession(lock.Pid)},
+	}, nil
+}
+
+func endSession(pid int32) Remedy {
+	return Remedy{
+		When:    "Let it finish. If it was left open, end the session, which rolls its transaction back",
+		Command: fmt.Sprintf("SELECT pg_terminate_backend(%d);", pid),
+	}
+}
+
+// describe names a session with all that the role can see of it. It leaves out the statement, which
+// can contain users' data.
+func describe(pid int32, s eventsdb.DescribeSessionRow) string {
+	var facts []string
+	add := func(label, value string) {
+		if value != "" {
+			facts = append(facts, label+value)
+		}
+	}
+	add("", redact.Addresses(s.Application))
+	add("user ", s.UserName)
+	add("from ", s.Client)
+	add("", s.State)
+	if s.OpenS >= 0 {
+		add("open for ", words.Duration(time.Duration(s.OpenS*float64(time.Second))))
+	}
+	if len(facts) == 0 {
+		return fmt.Sprintf("session %d", pid)
+	}
+	return fmt.Sprintf("session %d (%s)", pid, words.Clean(strings.Join(facts, ", ")))
+}
