@@ -27,6 +27,8 @@ type Group struct {
 	awaited bool // an event stays unpublished until this group has read it
 	unread  bool // it lacks such an event
 	hook    bool // it has Audit or OnPublished
+	blocked bool // the database takes no marks
+	unseen  bool // the server is a standby, which shows no workers
 }
 
 // Groups returns the groups by name. The unnamed one is among them if it has a subscriber or a
@@ -83,10 +85,16 @@ func (g *Group) State() (string, Verdict) {
 	switch {
 	case g.OwnPoller:
 		return "your own poller", Well
+	case g.unseen:
+		return "unknown", Warn
 	case len(g.Owners) == 0:
 		return "down", Bad
+	case g.blocked:
+		return "blocked", Bad
 	case slices.ContainsFunc(g.Owners, func(o Owner) bool { return o.Silent > SilentAfter }):
 		return "a worker is silent", Bad
+	case slices.ContainsFunc(g.Owners, Owner.halted):
+		return "a worker fails", Bad
 	case slices.ContainsFunc(g.Subscribers, func(s SubscriberStatus) bool { return s.Started != nil }):
 		return "starting", Warn
 	case g.unserved():
@@ -112,7 +120,7 @@ const joinTime = 3 * time.Second
 // HoldsBack names what waits for the group: "published_at" and "archive", the latter, or nothing.
 // An event that failed or is sent again holds back only the archive.
 func (g *Group) HoldsBack() []string {
-	switch down := len(g.Owners) == 0 && !g.OwnPoller; {
+	switch down := len(g.Owners) == 0 && !g.OwnPoller && !g.unseen; {
 	case g.awaited && (down || g.unread):
 		return []string{"published_at", "archive"}
 	case down, g.Lacks != Number{}, g.Dead.N > 0:

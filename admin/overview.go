@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/incident"
 	"github.com/outbox/outbox/internal/lib/pgsession"
 	"github.com/outbox/outbox/internal/schema"
 )
@@ -58,6 +59,9 @@ func (o *Overview) Grouped() bool {
 	return slices.ContainsFunc(o.Groups, func(g Group) bool { return g.Name != "" })
 }
 
+// Unchecked names the troubles that an [Overview] cannot see.
+const Unchecked = "Not checked here: the schema, privileges, bloat, old transactions and replication slots. `outbox doctor` checks those."
+
 // ProblemsAtMost is how many events of each state and subscriber [Look] looks at.
 const ProblemsAtMost = 10_000
 
@@ -72,13 +76,27 @@ const (
 )
 
 // Look returns an overview. It reads a bounded number of events, however large the table is.
+//
+// If a table stays locked against reads for about two seconds, Look returns an error that names the
+// holder: see [ProblemOf].
 func Look(ctx context.Context, db DB) (o *Overview, err error) {
-	defer wrap(&err, "look at the outbox")
-	err = snapshot(ctx, db, func(tx pgx.Tx) (err error) {
-		o, err = look(ctx, queries(tx))
+	defer wrap(&err, "read the outbox's status")
+	var f *facts
+	err = unlessLocked(ctx, db, func(q *eventsdb.Queries) (err error) {
+		f = &facts{failing: make(map[Part]failing), held: make(map[Part]int64)}
+		o, err = look(ctx, q, f)
 		return err
 	})
-	return o, err
+	if err != nil {
+		return nil, err
+	}
+	// This follows the snapshot, whose own locks could be the ones that a migration waits for.
+	f.incidents, err = o.findIncidents(ctx, queries(db))
+	if err != nil {
+		return nil, err
+	}
+	o.judge(f)
+	return o, nil
 }
 
 // snapshot runs do in a transaction that sees one state of the database. A transaction of the
@@ -96,9 +114,12 @@ type facts struct {
 	ids     eventsdb.EventIDRangeRow
 	types   []eventsdb.OutboxType
 	hidden  []eventsdb.RowSecurityRow // tables of which this role or a worker may not see all rows
+
+	incidents []*incident.Incident
+	twoPhase  bool // notifications are off, and the server allows two-phase commit, which needs that
 }
 
-func look(ctx context.Context, q *eventsdb.Queries) (*Overview, error) {
+func look(ctx context.Context, q *eventsdb.Queries, f *facts) (*Overview, error) {
 	r, err := readRoster(ctx, q)
 	if err != nil {
 		return nil, err
@@ -120,6 +141,13 @@ func look(ctx context.Context, q *eventsdb.Queries) (*Overview, error) {
 	if o.Notify, err = q.NotifyMode(ctx); err != nil {
 		return nil, fmt.Errorf("look at the trigger: %w", err)
 	}
+	if o.Notify == "off" {
+		settings, err := q.SchemaFacts(ctx)
+		if err != nil {
+			return nil, fmt.Errorf("read the server's settings: %w", err)
+		}
+		f.twoPhase = settings.MaxPreparedTransactions > 0
+	}
 	if o.Groups, o.Workers, err = r.groups(ctx); err != nil {
 		return nil, err
 	}
@@ -135,18 +163,16 @@ func look(ctx context.Context, q *eventsdb.Queries) (*Overview, error) {
 	if o.Scheduled, err = countScheduled(ctx, q, o.At); err != nil {
 		return nil, err
 	}
-	f := facts{failing: make(map[Part]failing), held: make(map[Part]int64)}
 	if f.survey, err = r.survey(ctx, o.At, ProblemsAtMost, f.noteFailures); err != nil {
 		return nil, fmt.Errorf("count events: %w", err)
 	}
 	if err := f.read(ctx, q); err != nil {
 		return nil, err
 	}
-	o.count(&f)
-	if err := o.addSubscribers(ctx, &f); err != nil {
+	o.count(f)
+	if err := o.addSubscribers(ctx, f); err != nil {
 		return nil, err
 	}
-	o.judge(&f)
 	return o, nil
 }
 

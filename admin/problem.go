@@ -100,6 +100,15 @@ const (
 	ProblemStarting  ProblemKind = "starting"  // a worker searches the table for a subscriber's events
 	ProblemAwaited   ProblemKind = "awaited"   // events wait for a release that stood by, and is gone
 	ProblemOverdue   ProblemKind = "overdue"   // scheduled events are not published at their time
+
+	ProblemMarks    ProblemKind = "marks"    // a worker cannot mark events, and must not be restarted
+	ProblemWorker   ProblemKind = "worker"   // a worker reports another fault that makes events wait
+	ProblemDegraded ProblemKind = "degraded" // a worker reports a fault, and still delivers
+
+	ProblemLocked       ProblemKind = "locked"        // another session has locked a table or an event
+	ProblemReadOnly     ProblemKind = "read_only"     // the workers' new sessions cannot write
+	ProblemConnections  ProblemKind = "connections"   // a connection limit is reached
+	ProblemInvalidIndex ProblemKind = "invalid_index" // an interrupted REINDEX has left an index behind
 )
 
 // promptWithin is how long an event may wait while the summary says that none does.
@@ -107,11 +116,16 @@ const promptWithin = 5 * time.Second
 
 // judge says how the outbox is, from what was counted.
 func (o *Overview) judge(f *facts) {
-	o.Problems = slices.Concat(o.stoppages(f), o.absences(f), o.failures(f), o.pauses(f), o.overdue(), o.deadLetters(f))
+	o.noteCauses(f)
+	o.Problems = slices.Concat(f.incidentProblems(), o.stoppages(f), o.absences(f), o.failures(f), o.pauses(f), o.overdue(), o.deadLetters(f))
 	switch {
 	case o.Standby:
 		o.Verdict, o.Headline = Warn, "This server is a standby"
-		o.Summary = "It does not see the workers. Ask the primary."
+		o.Summary = "It does not see the workers. Ask the primary. To an address with several hosts, add target_session_attrs=read-write."
+	case f.allStopped():
+		o.Verdict = Bad
+		o.Headline = "The database blocks delivery"
+		o.Summary = "Nothing is lost. Running workers go on by themselves once the cause is gone."
 	case o.hasOwnPoller() && !o.Grouped():
 		o.onlyPollerDelivers()
 	case len(o.Workers.Owners) == 0 && !o.hasOwnPoller():
@@ -146,7 +160,7 @@ func (o *Overview) judge(f *facts) {
 func (o *Overview) nobodyDelivers(waiting Number) {
 	o.Verdict, o.Headline = Bad, "Nobody delivers"
 	if b := o.Workers.BlockedBy; b != nil {
-		o.Summary = fmt.Sprintf("The lock of the workers is held by process %d (%s, user %s), which is no worker. End that session: SELECT pg_terminate_backend(%[1]d);",
+		o.Summary = fmt.Sprintf("The lock of the workers is held by session %d (%s, user %s), which is no worker. End that session: SELECT pg_terminate_backend(%[1]d);",
 			b.PID, cmp.Or(b.Application, "no application"), b.User)
 		return
 	}
@@ -162,7 +176,7 @@ func (o *Overview) nobodyDelivers(waiting Number) {
 	default:
 		o.Summary += "New events are safe in the table, and go out as soon as one runs."
 	}
-	if len(o.Subscribers) > 0 && !o.Grouped() {
+	if len(o.Subscribers) > 0 && !o.Grouped() && len(o.Workers.StandingBy) == 0 {
 		o.Summary += " Start the worker's program again."
 	}
 }

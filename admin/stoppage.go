@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
+	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/pgnames"
 	"github.com/outbox/outbox/internal/lib/words"
 )
@@ -19,7 +21,8 @@ func (o *Overview) stoppages(f *facts) (problems []Problem) {
 		if len(g.Owners) == 0 && o.Grouped() && !g.OwnPoller {
 			problems = append(problems, o.down(g))
 		}
-		problems = append(problems, g.workerProblems()...)
+		problems = append(problems, o.faultProblems(g, f)...)
+		problems = append(problems, g.workerProblems(f)...)
 		problems = append(problems, o.awaitedProblems(g)...)
 	}
 	for i := range o.Subscribers {
@@ -31,26 +34,60 @@ func (o *Overview) stoppages(f *facts) (problems []Problem) {
 		case s.Started != nil:
 			problems = append(problems, f.problemOf(s, ProblemStarting, "is starting",
 				"Its worker has searched "+percent(*s.Started)+" of the table for its events. Delivery begins after that.", Remedy{"To follow it", "outbox status --watch"}))
-		case s.late != nil:
+		case s.late != nil && !s.late.explained:
 			problems = append(problems, o.lateness(s, f))
 		}
 	}
-	if age := f.unstamped.overdue.age(o.At); age > slowAfter && len(problems) == 0 && len(o.Workers.Owners) > 0 {
+	if age := f.unstamped.overdue.age(o.At); age > slowAfter && len(problems) == 0 && !f.writesBlocked() && len(o.Workers.Owners) > 0 {
 		problems = append(problems, Problem{
 			Kind: ProblemSlow, Events: f.unstamped.lacked, Title: f.unstamped.lacks().Of("event") + " not marked as published", Filter: Filter{State: Pending},
-			Text: "No subscriber lacks them, and the oldest has waited for " + words.Duration(age) + ". See “Cannot mark” in the runbook.",
+			Text: "Every subscriber has handled them, and the oldest has waited for " + words.Duration(age) + ". See “Cannot mark” in the runbook.",
 		})
 	}
 	return problems
 }
 
-// program names the worker of a session.
-func (s Session) program() string {
-	return fmt.Sprintf("%d (%s)", s.PID, cmp.Or(pgnames.Destination(s.Application), "handlers"))
+// noteCauses marks the groups and the late events that wait because of the database, or because of
+// a fault that their worker reports. Those get no advice of their own.
+func (o *Overview) noteCauses(f *facts) {
+	for i := range o.Groups {
+		o.Groups[i].blocked = f.allStopped()
+		o.Groups[i].unseen = o.Standby
+	}
+	closed := slices.ContainsFunc(f.hidden, func(table eventsdb.RowSecurityRow) bool { return table.Closed })
+	byDatabase := o.Standby || closed || f.writesBlocked()
+	for _, s := range o.Subscribers {
+		if late := s.late; late != nil {
+			late.explained = byDatabase || late.worker != nil && late.worker.halted()
+		}
+	}
+}
+
+// program names a worker with its subscribers, after the word "worker".
+func (g *Group) program(s Session) string {
+	names := strings.Join(g.subscribersOf(s), ", ")
+	if addresses := pgnames.Destination(s.Application); addresses != "" && addresses != names {
+		names += " (" + addresses + ")" // Two programs may differ only in these.
+	}
+	return s.phrase() + " with " + names
 }
 
 func endSession(why string, pid int32) Remedy {
 	return Remedy{why, fmt.Sprintf("SELECT pg_terminate_backend(%d);", pid)}
+}
+
+// restart is the remedy for a handler that hangs. The end of the session is not enough, because the
+// worker connects again while the call goes on. The warning is for a server that takes no writes at
+// all, as with a full disk, since that takes no report of failing marks either.
+func restart(worker Session) Remedy {
+	const unless = "If its log says settle_failing, correct that cause. Otherwise restart that worker"
+	if !worker.reports() {
+		return endSession(unless+", or let another take over", worker.PID)
+	}
+	return Remedy{
+		When:    unless + ". On its host, this stops the process",
+		Command: fmt.Sprintf(`test "$(uname -n)" = %s && kill %d`, words.Shell(worker.Host), worker.ProcessID),
+	}
 }
 
 // down gives no command that starts a worker: another program would take the group's events.
@@ -65,8 +102,11 @@ func (o *Overview) down(g *Group) Problem {
 		p.Text = "It has no worker, and is still registered. Only it sets published_at, so no event is marked as published or archived."
 		p.Remedies[1].When = "If its program has moved to --group"
 	}
+	if len(g.StandingBy) > 0 { // Its program runs.
+		p.Remedies = []Remedy{thenCheck("The worker " + g.StandingBy[0].phrase() + " runs, and takes over as soon as it can")}
+	}
 	if b := g.BlockedBy; b != nil {
-		p.Text += fmt.Sprintf(" Process %d (%s) holds its lock, and is no worker.", b.PID, cmp.Or(b.Application, b.User))
+		p.Text += fmt.Sprintf(" Session %d (%s) holds its lock, and is no worker.", b.PID, cmp.Or(b.Application, b.User))
 		p.Remedies = []Remedy{endSession("End that session", b.PID)}
 	}
 	if p.hold(g.Lacks); g.Lacks.N > 0 {
@@ -84,12 +124,12 @@ func (g *Group) keeps() string {
 	return "Its events are kept, and the archive cannot delete them."
 }
 
-func (g *Group) workerProblems() (problems []Problem) {
+func (g *Group) workerProblems(f *facts) (problems []Problem) {
 	if len(g.Differing) > 0 {
 		problems = append(problems, Problem{
 			Kind: ProblemDiffering, Group: g.Name, Title: "Another program stands by in " + g.phrase(),
-			Text: fmt.Sprintf("Session %s delivers. Session %s stands by and gets no events, because the two are set up differently. During a deploy, this ends when the old replicas stop, and it then gets the events of the types that it adds.",
-				g.Owners[0].program(), g.Differing[0].program()),
+			Text: fmt.Sprintf("The worker %s delivers. The worker %s stands by and gets no events, because the two are set up differently. During a deploy, this ends when the old replicas stop, and it then gets the events of the types that it adds.",
+				g.program(g.Owners[0].Session), g.program(g.Differing[0])),
 			Remedies: []Remedy{{"Else stop the one that does not belong here, or give it a new group (--group, Config.Group). Then check", "outbox status"}},
 		})
 	}
@@ -97,16 +137,17 @@ func (g *Group) workerProblems() (problems []Problem) {
 		if w.Silent > SilentAfter {
 			problems = append(problems, Problem{
 				Kind: ProblemStuck, Group: g.Name, Title: "A worker of " + g.phrase() + " may hang",
-				Text:     fmt.Sprintf("Session %d has been silent for %s. It has %d of %d partitions.", w.PID, words.Duration(w.Silent), w.Partitions, pgnames.Partitions),
+				Text:     fmt.Sprintf("The worker %s has been silent for %s. It has %d of %d partitions.", w.phrase(), words.Duration(w.Silent), w.Partitions, pgnames.Partitions),
 				Remedies: []Remedy{endSession("Restart that worker, or let another take over", w.PID)},
 			})
 		}
 	}
-	if g.unserved() {
+	// A partition changes its worker only after its last mark.
+	if g.unserved() && !f.writesBlocked() && !slices.ContainsFunc(g.Owners, Owner.halted) {
 		least := slices.MinFunc(g.Owners, func(a, b Owner) int { return a.Partitions - b.Partitions })
 		problems = append(problems, Problem{
 			Kind: ProblemStuck, Group: g.Name, Title: "No replica serves " + words.Events(int64(pgnames.Partitions-g.Partitions()), "partition") + " of " + g.phrase(),
-			Text:     fmt.Sprintf("Their events wait. The worker of session %d has only %d of %d.", least.PID, least.Partitions, pgnames.Partitions),
+			Text:     fmt.Sprintf("Their events wait. The worker %s has only %d of %d.", least.phrase(), least.Partitions, pgnames.Partitions),
 			Remedies: []Remedy{endSession("If this lasts, restart that worker, or end its session", least.PID)},
 		})
 	}
@@ -138,10 +179,12 @@ func (o *Overview) lateness(s *SubscriberStatus, f *facts) Problem {
 	if late.worker == nil {
 		return f.problemOf(s, ProblemSlow, "is behind", text+fmt.Sprintf("No replica serves its partition, %d.", late.partition))
 	}
-	text += fmt.Sprintf("The worker of session %d has its partition, %d. ", late.worker.PID, late.partition)
-	if late.stuck {
-		return f.problemOf(s, ProblemStuck, "is stuck", text+"No call of the handler has ended in the last minute.",
-			endSession("Restart that worker, or let another take over", late.worker.PID))
+	text += fmt.Sprintf("The worker %s has its partition, %d. ", late.worker.phrase(), late.partition)
+	if !late.worker.reports() {
+		text += "That worker does not report its state, so failing marks or a full pool show only in its log and /readyz. "
 	}
-	return f.problemOf(s, ProblemSlow, "is behind", text+"The handler may be slow. If this event stays the oldest, restart that worker.")
+	if late.stuck {
+		return f.problemOf(s, ProblemStuck, "is stuck", text+"No call of the handler has ended in the last minute.", restart(late.worker.Session))
+	}
+	return f.problemOf(s, ProblemSlow, "is behind", text+"The handler may be slow: see “Backlog grows” in the runbook.")
 }

@@ -51,6 +51,7 @@ type lateEvent struct {
 	partition int32
 	worker    *Owner // nil: the partition has none
 	stuck     bool   // no call of the subscriber ends
+	explained bool   // a problem of the database or of the worker is the cause
 }
 
 // slowAfter is how long an event may be due before it is a problem.
@@ -140,7 +141,7 @@ func (s *SubscriberStatus) State(now time.Time) (string, Verdict) {
 		return "starting, " + percent(*s.Started), Warn
 	case s.AwaySince != nil:
 		return "away since " + words.Clock(*s.AwaySince, now), Bad
-	case s.late != nil && s.late.stuck:
+	case s.late != nil && s.late.stuck && !s.late.explained:
 		return "stuck", Bad
 	case s.FailsSince != nil && s.Failing > 0:
 		return "fails since " + s.FailsSince.Format("15:04"), Bad

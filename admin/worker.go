@@ -12,15 +12,25 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/pgnames"
+	"github.com/outbox/outbox/internal/lib/presence"
 	"github.com/outbox/outbox/internal/lib/redact"
 )
 
 // Session is a session of the database. Fields that the role cannot see are empty.
 type Session struct {
-	PID         int32  `json:"pid"`
+	PID         int32  `json:"pid"` // of PostgreSQL's process; 0 for a worker without a session
 	User        string `json:"user"`
 	Application string `json:"application"`
 	Client      string `json:"client"` // empty over a Unix socket
+
+	// A worker reports the rest itself. It is empty for a worker from before schema 24.
+	Host      string `json:"host"` // on Kubernetes, the pod
+	ProcessID int    `json:"process_id"`
+	Program   string `json:"program"` // the name of the executable
+	Version   string `json:"version"` // of Outbox
+	Fault     string `json:"fault"`   // why it is degraded or cannot work; empty: it works
+
+	report presence.Report
 }
 
 // Owner is the session of a worker that delivers events.
@@ -51,6 +61,8 @@ type Workers struct {
 	BlockedBy *Session `json:"blocked_by"`
 	Standbys  int64    `json:"standbys"` // workers that wait for others to stop
 	Listeners int64    `json:"listeners"`
+	// StandingBy has the standbys, and the workers that cannot open their session.
+	StandingBy []Session `json:"standing_by"`
 }
 
 // FindWorkers returns who delivers events, and who can take over.
@@ -70,7 +82,12 @@ func findWorkers(ctx context.Context, q *eventsdb.Queries) (groups []Group, all 
 	if err != nil {
 		return nil, all, fmt.Errorf("read the groups: %w", err)
 	}
+	reports, err := presence.Read(ctx, q)
+	if err != nil {
+		return nil, all, err
+	}
 	all.Owners = []Owner{}
+	all.StandingBy = []Session{}
 	for _, row := range rows {
 		if strings.HasPrefix(row.Application, pgnames.ListenerApplication) {
 			all.Listeners++
@@ -78,7 +95,9 @@ func findWorkers(ctx context.Context, q *eventsdb.Queries) (groups []Group, all 
 	}
 	for _, known := range append(named, eventsdb.OutboxGroup{}) { // the unnamed group takes the rest
 		g := Group{GroupWorkers: GroupWorkers{Name: known.Name, Owners: []Owner{}}, hook: known.Stamps}
-		rows = g.claim(rows, pgnames.KeysOf(known.Number))
+		rows = g.claim(rows, pgnames.KeysOf(known.Number), reports)
+		g.addSessionless(reports)
+		all.StandingBy = append(all.StandingBy, g.StandingBy...)
 		all.Owners, all.Standbys, all.BlockedBy = append(all.Owners, g.Owners...), all.Standbys+g.Standbys, cmp.Or(g.BlockedBy, all.BlockedBy)
 		groups = append(groups, g)
 	}
@@ -95,6 +114,8 @@ type GroupWorkers struct {
 	Standbys  int64
 	// Differing has the standbys that run another program than the owners. They get no events.
 	Differing []Session
+	// StandingBy has all standbys, and the workers that cannot open their session.
+	StandingBy []Session
 }
 
 // Partitions returns how many of the group's 64 partitions have a worker.
@@ -106,10 +127,15 @@ func (g *GroupWorkers) Partitions() (n int) {
 }
 
 // claim takes in the group's sessions, and returns the others.
-func (g *GroupWorkers) claim(rows []eventsdb.WorkerSessionsRow, keys pgnames.Keys) (others []eventsdb.WorkerSessionsRow) {
+func (g *GroupWorkers) claim(rows []eventsdb.WorkerSessionsRow, keys pgnames.Keys, reports []presence.Report) (others []eventsdb.WorkerSessionsRow) {
 	var owners, standbys []holder
 	for _, row := range rows {
-		switch h, worker := holderOf(row, keys), strings.HasPrefix(row.Application, pgnames.OwnerApplication); {
+		h := holderOf(row, keys)
+		worker := strings.HasPrefix(row.Application, pgnames.OwnerApplication)
+		if worker {
+			h.describe(reportOf(row.Pid, reports))
+		}
+		switch {
 		case h.owns && worker:
 			h.Group = g.Name
 			owners, g.Owners = append(owners, h), append(g.Owners, h.Owner)
@@ -123,6 +149,7 @@ func (g *GroupWorkers) claim(rows []eventsdb.WorkerSessionsRow, keys pgnames.Key
 	}
 	g.Standbys = int64(len(standbys))
 	for _, h := range standbys {
+		g.StandingBy = append(g.StandingBy, h.Session)
 		if len(owners) > 0 && !slices.ContainsFunc(owners, h.sameProgram) {
 			g.Differing = append(g.Differing, h.Session)
 		}

@@ -63,9 +63,10 @@ type Config struct {
 
 // Console is an [http.Handler]. Make one with [New].
 type Console struct {
-	cfg      Config
-	overview overviewCache
-	origin   *http.CrossOriginProtection
+	cfg       Config
+	overview  overviewCache
+	lockCheck lockCheck
+	origin    *http.CrossOriginProtection
 }
 
 // New returns a console, or everything that is wrong with cfg.
@@ -165,6 +166,8 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), pageTimeout)
 	defer cancel()
+	ctx, stopWatch := c.watchForLocks(ctx, r.Method)
+	defer stopWatch()
 	r = r.WithContext(ctx)
 	var err error
 	switch name := strings.TrimPrefix(r.URL.Path, "/"); {

@@ -3,11 +3,13 @@ package console
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"strings"
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/errtext"
+	"github.com/outbox/outbox/internal/lib/incident"
 	"github.com/outbox/outbox/internal/lib/pgsession"
 )
 
@@ -21,6 +23,11 @@ func (e *refusal) Error() string { return e.title + ": " + e.text }
 
 // fail shows what went wrong.
 func (c *Console) fail(w http.ResponseWriter, r *http.Request, err error) {
+	lock, locked := admin.ProblemOf(errors.Join(err, context.Cause(r.Context())))
+	if locked {
+		c.showLock(w, r, lock)
+		return
+	}
 	refused, ok := errors.AsType[*refusal](err)
 	switch {
 	case errors.Is(r.Context().Err(), context.Canceled):
@@ -41,9 +48,19 @@ func (c *Console) fail(w http.ResponseWriter, r *http.Request, err error) {
 	_ = c.render(w, "message", refused.status, p)
 }
 
-// explainFailure logs a failure of the database, and says whether a full pool has caused it.
+// explainFailure logs a failure of the database, and says whether a full pool or a connection
+// limit has caused it.
 func (c *Console) explainFailure(r *http.Request, err error) *refusal {
 	title := "The database does not answer as it should"
+	switch errtext.SQLState(err) {
+	case errtext.TooManyConnections:
+		title = "The database has no connection left"
+		err = fmt.Errorf("%w: %s", err, incident.NoConnectionAdvice)
+	case errtext.ReadOnlyTransaction:
+		title = "The database is read-only, or a standby"
+	case errtext.LockNotAvailable:
+		title = "Another session holds a lock"
+	}
 	if errors.Is(err, context.DeadlineExceeded) {
 		// The request's own deadline has passed. CheckPool limits its time by itself.
 		if full := pgsession.CheckPool(context.WithoutCancel(r.Context()), c.cfg.DB); full != nil {
@@ -52,7 +69,7 @@ func (c *Console) explainFailure(r *http.Request, err error) *refusal {
 		}
 	}
 	c.cfg.Log.Warn().Err(err).Str("page", r.URL.Path).Msg("console_failed")
-	return &refusal{http.StatusServiceUnavailable, title, errtext.OneLine(err.Error())}
+	return &refusal{http.StatusServiceUnavailable, title, errtext.Line(err)}
 }
 
 // messagePage says one thing.

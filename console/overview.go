@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/admin"
-	"github.com/outbox/outbox/internal/lib/pgnames"
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
@@ -31,6 +30,8 @@ type overviewPage struct {
 	Groups      []group // none if there is only the unnamed one
 	Subscribers []subscriber
 	Facts       []fact
+	Replicas    []replica
+	Unchecked   string
 }
 
 // problem is what is wrong, what it holds up, and what to do.
@@ -105,6 +106,10 @@ func (c *Console) showOverview(w http.ResponseWriter, r *http.Request) error {
 		}
 	}
 	p.Facts = factsOf(o)
+	for _, g := range o.Groups {
+		p.Replicas = append(p.Replicas, replicasOf(g)...)
+	}
+	p.Unchecked = admin.Unchecked
 	return c.render(w, "overview", http.StatusOK, p)
 }
 
@@ -113,6 +118,8 @@ func viewProblem(q admin.Problem) problem {
 		admin.ProblemAway: "bad", admin.ProblemFailing: "retrying", admin.ProblemDead: "dead", admin.ProblemPaused: "paused", admin.ProblemSlow: "pending",
 		admin.ProblemDown: "bad", admin.ProblemStuck: "bad", admin.ProblemDiffering: "warn", admin.ProblemMissing: "warn", admin.ProblemStarting: "pending",
 		admin.ProblemOverdue: "warn", admin.ProblemAwaited: "warn",
+		admin.ProblemMarks: "bad", admin.ProblemWorker: "bad", admin.ProblemDegraded: "warn",
+		admin.ProblemLocked: "bad", admin.ProblemReadOnly: "bad", admin.ProblemConnections: "warn", admin.ProblemInvalidIndex: "warn",
 	}[q.Kind]}
 	list := "events?" + query(q.Filter).Encode()
 	if q.Event != 0 {
@@ -128,7 +135,7 @@ func viewProblem(q admin.Problem) problem {
 	case q.Kind == admin.ProblemFailing && q.Event == 0 && q.Exact && !q.Uncounted:
 		v := query(q.Filter)
 		v.Set("do", "retry")
-		p.Do = append(p.Do, button{"Retry all " + words.AtMost(q.Events, admin.ProblemsAtMost) + "…", "confirm?" + v.Encode(), true})
+		p.Do = append(p.Do, button{"Retry " + words.AtMost(q.Events, admin.ProblemsAtMost) + " events…", "confirm?" + v.Encode(), true})
 		p.Hint = "Retry once the cause is fixed."
 	case q.Kind == admin.ProblemFailing && q.Holds > 0:
 		p.Icon = "held"
@@ -194,7 +201,7 @@ func vitalsOf(o *admin.Overview) []vital {
 		failing = "bad"
 	}
 	return []vital{
-		{"Oldest not delivered", value, unit, "", tone, chart("Age of the oldest event that a subscriber lacks, in the last hour: now "+value+" "+unit, line{"a", true, &oldest})},
+		{"Oldest not delivered", value, unit, "", tone, chart("Age of the oldest event that is not delivered, in the last hour: now "+value+" "+unit, line{"a", true, &oldest})},
 		{"Published", perMinute(r.Published.Now()), "a minute", "", "", chart("Events published a minute, in the last hour: now "+perMinute(r.Published.Now()), line{"a", true, &r.Published})},
 		{"Commit to handler", age, ageUnit, also, "", chart("Time from the commit to the handler, in the last hour: now half within "+age+" "+ageUnit, line{"soft", false, &r.Age99}, line{"a", true, &r.Age50})},
 		{"Failed attempts", perMinute(r.Failed.Now()), "a minute", "", failing, chart("Failed attempts a minute, in the last hour: now "+perMinute(r.Failed.Now()), line{"a", true, &r.Failed})},
@@ -252,34 +259,26 @@ func viewSubscriber(s admin.SubscriberStatus, o *admin.Overview) subscriber {
 }
 
 func factsOf(o *admin.Overview) []fact {
-	var owners []string
-	for _, w := range o.Workers.Owners {
-		name := cmp.Or(w.Client, "this machine")
-		if o.Grouped() {
-			name = cmp.Or(w.Group, admin.UnnamedLabel) + " on " + name
-		}
-		if w.Partitions < pgnames.Partitions {
-			name += fmt.Sprintf(" (%d of 64 parts)", w.Partitions)
-		}
-		if w.Silent > admin.SilentAfter {
-			name += ", silent for " + words.Duration(w.Silent)
-		}
-		owners = append(owners, name)
-	}
-	delivering := fact{Name: "Delivering", Value: words.Events(int64(len(owners)), "worker"), Note: strings.Join(owners, ", ")}
-	if len(owners) == 0 {
-		delivering.Value, delivering.Tone = "nobody", "bad"
+	delivering := fact{Name: "Delivering", Value: words.Events(int64(len(o.Workers.Owners)), "worker")}
+	standing := fact{Name: "Standing by", Value: words.Count(o.Workers.Standbys)}
+	switch {
+	case o.Standby:
+		delivering.Value = "unknown"
+		standing.Value = "unknown"
+	case o.Verdict == admin.Bad || len(o.Workers.Owners) == 0:
+		delivering.Value = "nobody"
+		delivering.Tone = "bad"
 	}
 	notify := map[string]fact{
 		"off": {Value: "off", Note: "events are found by polling"}, "missing": {Value: "missing", Note: "run outbox migrate up", Tone: "bad"},
 	}[o.Notify]
 	notify.Name = "Notifications"
 	if notify.Value == "" {
-		notify.Value, notify.Note = "on", o.Notify
+		notify.Value = "on"
 	}
 	last := fact{Name: "Last event handled", Value: "–"}
 	if at := o.Rates.LastAt; !at.IsZero() {
 		last.Value = at.Format("15:04")
 	}
-	return []fact{delivering, {Name: "Standing by", Value: words.Count(o.Workers.Standbys)}, notify, last}
+	return []fact{delivering, standing, notify, last}
 }

@@ -18,28 +18,34 @@ import (
 	"github.com/outbox/outbox/audit"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/incident"
 	"github.com/outbox/outbox/internal/lib/pgnames"
 	"github.com/outbox/outbox/internal/lib/pgsession"
 	"github.com/outbox/outbox/internal/lib/preflight"
 	"github.com/outbox/outbox/migrations"
 )
 
-// checks are those of `outbox doctor`, in the order in which somebody would look. Each adds the
-// problems that it finds. If it adds none, its text says what is fine.
-var checks = []struct {
-	name string
-	look func(*examination, context.Context) (fine string, err error)
-}{
-	{"workers", (*examination).workers},
-	{"notifications", (*examination).notifications},
-	{"schema", (*examination).schema},
-	{"privileges", (*examination).privileges},
-	{"order", (*examination).sequence},
-	{"transactions", (*examination).transactions},
-	{"replication", (*examination).slots},
-	{"indexes", (*examination).indexes},
-	{"clock", (*examination).clock},
-	{"start", (*examination).start},
+// check is one check of `outbox doctor`. look adds the problems that it finds. If there are none,
+// its text says what is fine.
+type check struct {
+	name       string
+	look       func(*examination, context.Context) (fine string, err error)
+	besideLock bool // It reads no table of the outbox, so it works while one is locked.
+}
+
+// checks are in the order in which somebody would look.
+var checks = []check{
+	{name: "workers", look: (*examination).workers},
+	{name: "server", look: (*examination).incidents, besideLock: true},
+	{name: "notifications", look: (*examination).notifications},
+	{name: "schema", look: (*examination).schema},
+	{name: "privileges", look: (*examination).privileges},
+	{name: "order", look: (*examination).sequence},
+	{name: "transactions", look: (*examination).transactions, besideLock: true},
+	{name: "replication", look: (*examination).slots, besideLock: true},
+	{name: "indexes", look: (*examination).indexes},
+	{name: "clock", look: (*examination).clock, besideLock: true},
+	{name: "start", look: (*examination).start},
 }
 
 // limits say from when on something is a problem.
@@ -64,6 +70,9 @@ func (e *examination) workers(ctx context.Context) (string, error) {
 		return "", err
 	}
 	o, err := admin.Look(ctx, e.conn)
+	if errors.As(err, &e.lock) { // It has come meanwhile.
+		return "", nil
+	}
 	if err != nil {
 		return "", err
 	}
@@ -72,21 +81,24 @@ func (e *examination) workers(ctx context.Context) (string, error) {
 	case o.Grouped(): // each group that is down is a problem
 	case len(o.Groups) == 1 && o.Groups[0].OwnPoller: // it delivers
 	case b != nil:
-		e.add("workers", problem, terminate(b.PID), "nobody delivers: session %d (%s) holds the workers' lock, and is none", b.PID, cmp.Or(b.Application, b.User))
+		e.add("workers", problem, terminate(b.PID), "nobody delivers: session %d (%s) holds the workers' lock, and is not a worker", b.PID, cmp.Or(b.Application, b.User))
+	case len(o.Workers.Owners) == 0 && len(o.Workers.StandingBy) > 0:
+		e.add("workers", problem, "", "nobody delivers: a worker runs, but has not taken over")
 	case len(o.Workers.Owners) == 0 && len(o.Subscribers) > 0: // another program would take their events
 		e.add("workers", problem, "start the worker's program again", "nobody delivers: no worker is connected")
 	case len(o.Workers.Owners) == 0:
 		e.add("workers", problem, "outbox run --sink URL     or start the service that has the worker", "nobody delivers: no worker is connected")
 	}
 	for _, p := range o.Problems {
-		if len(p.Remedies) == 0 || p.Kind == admin.ProblemStarting || p.Kind == admin.ProblemAwaited {
+		if len(p.Remedies) == 0 || p.Kind == admin.ProblemStarting || p.Kind == admin.ProblemAwaited || p.Kind == admin.ProblemDegraded {
 			e.elsewhere = append(e.elsewhere, p.Title)
 			continue
 		}
-		e.add("workers", problem, p.Remedies[0].Command, "%s. %s %s:", p.Title, p.Text, p.Remedies[0].When)
-		for _, other := range p.Remedies[1:] {
-			e.add("workers", remark, other.Command, "%s. %s:", p.Title, other.When)
-		}
+		e.addProblem(p)
+	}
+	stopped := slices.ContainsFunc(e.obstacles, func(o preflight.Obstacle) bool { return o.Stops })
+	if stopped || o.Verdict == admin.Bad { // A problem says why.
+		return "", nil
 	}
 	if len(o.Groups) == 1 && o.Groups[0].OwnPoller {
 		return "your own poller delivers, and no worker has run yet", nil
@@ -95,6 +107,23 @@ func (e *examination) workers(ctx context.Context) (string, error) {
 		return fmt.Sprintf("%d workers deliver", n), nil
 	}
 	return "a worker delivers", nil
+}
+
+// incidents reports the states of the database that hinder workers, unless they have come with the
+// status. They need neither privileges nor a current schema.
+func (e *examination) incidents(ctx context.Context) (text string, err error) {
+	var found []*incident.Incident
+	switch {
+	case e.lock != nil:
+		found = append(found, e.lock)
+	case !e.seesStatus:
+		found, err = incident.Find(ctx, e.q, incident.Workers{})
+	}
+	for _, one := range found {
+		p, _ := admin.ProblemOf(one)
+		e.addProblem(p)
+	}
+	return "no table is locked, and connections are free", err
 }
 
 // echoPatience is how long a notification may take.
@@ -200,7 +229,7 @@ func (e *examination) privileges(ctx context.Context) (string, error) {
 	}
 	w, _ := admin.FindWorkers(ctx, e.conn) // the role may lack this too
 	if slices.ContainsFunc(w.Owners, func(o admin.Owner) bool { return o.User != e.server.Role }) {
-		return fmt.Sprintf("role %s is not that of the workers, which have what they need", e.server.Role), nil
+		return fmt.Sprintf("role %s is not that of the workers, which checked theirs at the start", e.server.Role), nil
 	}
 	isWorker, err := e.q.IsWorkerRole(ctx)
 	if err != nil {
@@ -244,7 +273,7 @@ func (e *examination) transactions(ctx context.Context) (string, error) {
 		e.add("transactions", unknown, fmt.Sprintf("GRANT pg_read_all_stats TO %s;", pgx.Identifier{e.server.Role}.Sanitize()),
 			"role %s does not see how long the transactions of others are open", e.server.Role)
 	}
-	return "no transaction was left open", err
+	return "no transaction is old enough to hold up VACUUM", err
 }
 
 func quoteSQL(text string) string { return "'" + strings.ReplaceAll(text, "'", "''") + "'" }
@@ -268,7 +297,7 @@ func (e *examination) indexes(ctx context.Context) (string, error) {
 				"index %s has %s for %.0f entries", i.Name, bytesOf(i.Bytes), i.Entries)
 		}
 	}
-	return "no index is larger than it should be", err
+	return "no index is invalid or bloated", err
 }
 
 // bytesOf returns a number of bytes with a unit.

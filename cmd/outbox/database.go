@@ -17,6 +17,7 @@ import (
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/errtext"
+	"github.com/outbox/outbox/internal/lib/incident"
 	"github.com/outbox/outbox/internal/lib/pgnames"
 	"github.com/outbox/outbox/internal/lib/pgsession"
 	"github.com/outbox/outbox/internal/lib/preflight"
@@ -169,6 +170,7 @@ func (addr *address) withOutbox(ctx context.Context, limit time.Duration, do fun
 type link struct {
 	address *address
 	conn    *pgx.Conn
+	waits   func(*incident.Incident) // is told once if a table is locked against reads; may be nil
 }
 
 func (l *link) use(ctx context.Context, limit time.Duration, do func(context.Context, *pgx.Conn) error) (err error) {
@@ -182,15 +184,38 @@ func (l *link) use(ctx context.Context, limit time.Duration, do func(context.Con
 		ctx, cancel = context.WithTimeout(ctx, limit)
 		defer cancel()
 	}
+	if l.waits != nil {
+		defer incident.Watch(ctx, l.address.findLock, l.waits)()
+	}
 	_, version, err := readSchema(ctx, queries(l.conn))
 	if err == nil {
 		l.address.warnOfHiddenRows(ctx, l.conn)
 		err = explainOldSchema(do(ctx, l.conn), version)
 	}
-	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		return explain(err, "no answer within %s: does something hold a lock on events.outbox? Else narrow a list by --type, --aggregate or --newer-than", limit)
+	timedOut := err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded)
+	if timedOut || errtext.SQLState(err) == errtext.LockNotAvailable {
+		lock, _ := l.address.findLock(context.WithoutCancel(ctx)) // The first error says more.
+		if lock != nil {
+			return explain(err, "%s", lock)
+		}
+	}
+	if timedOut {
+		return explain(err, "no answer within %s: narrow a list by --type, --aggregate or --newer-than, or run `outbox doctor`", limit)
 	}
 	return l.address.explain(explainPrivilege(err, l.conn.Config().User))
+}
+
+// findLock returns the lock that a command may be waiting for, or nil. It uses a connection of its
+// own, because that of the command is busy or closed.
+func (addr *address) findLock(ctx context.Context) (*incident.Incident, error) {
+	ctx, cancel := context.WithTimeout(ctx, 5*incident.LockedAfter)
+	defer cancel()
+	conn, err := addr.connect(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer closeConn(ctx, conn)
+	return incident.FindLock(ctx, queries(conn), incident.Workers{})
 }
 
 // warnOfHiddenRows says once that an empty result may be due to row-level security.
@@ -263,12 +288,12 @@ var (
 		"3D000": `database "{database}" does not exist at {server}: create it (createdb), or correct {source}`,
 		"42704": `{server} does not know an option ({message}): correct it in {source}, or leave it out`,
 		"42501": `user "{user}" may not connect to database "{database}" at {server}: GRANT CONNECT ON DATABASE "{database}" TO "{user}"`,
-		"53300": `{server} has no connection left ({message}): end some, or raise its max_connections`,
+		"53300": `{server} has no connection left ({message}): ` + incident.NoConnectionAdvice,
 		"57P03": `{server} does not take connections now ({message}): try again`,
 	}
 	queryAdvice = map[string]string{
 		"25006": `{server} is a standby or read-only: connect to the primary (with several hosts in {source}, add target_session_attrs=read-write)`,
-		"55P03": `another session has locked events.outbox, or one of its events: "Cannot mark" in docs/operations.md finds it`,
+		"55P03": `another session has locked events.outbox, or one of its events: "Locked table" in docs/operations.md finds it`,
 		"42P05": pooled,
 		"26000": pooled,
 	}

@@ -227,7 +227,7 @@ func TestStandby(t *testing.T) {
 	execute(t, "", environ, "run", "--sink", "discard").fails(t, exitFailure, "the server is a standby", "connect to the primary")
 	execute(t, "", environ, strings.Fields(needing[2])...).fails(t, exitFailure, "is a standby or read-only: connect to the primary")
 	execute(t, "", environ, "migrate", "down").fails(t, exitFailure, "is a standby or read-only: connect to the primary")
-	if o := execute(t, "", environ, "status").succeeds(t); !strings.Contains(o.stdout, "This server is a standby\nIt does not see the workers. Ask the primary.\n") {
+	if o := execute(t, "", environ, "status").succeeds(t); !strings.Contains(o.stdout, "This server is a standby\nIt does not see the workers. Ask the primary.") {
 		t.Errorf("status: %s", o.stdout)
 	}
 	for _, attributes := range []string{"read-write", "primary"} {

@@ -4,14 +4,18 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/spf13/cobra"
 
+	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/errtext"
+	"github.com/outbox/outbox/internal/lib/incident"
 	"github.com/outbox/outbox/internal/lib/preflight"
 	"github.com/outbox/outbox/internal/lib/words"
 )
@@ -71,8 +75,10 @@ type examination struct {
 	conn         *pgx.Conn // to main
 	q            *eventsdb.Queries
 	server       eventsdb.DoctorServerRow
-	elsewhere    []string // the titles of the problems that only `outbox status` explains
-	seesStatus   bool     // the role can read all that `outbox status` shows
+	elsewhere    []string           // the titles of the problems that only `outbox status` explains
+	seesStatus   bool               // the role can read all that `outbox status` shows
+	lock         *incident.Incident // keeps a table from being read; nil: none
+	obstacles    []preflight.Obstacle
 }
 
 // finding is what a check says.
@@ -113,8 +119,8 @@ func (e *examination) run(ctx context.Context) {
 		e.add("database", problem, "", "%s", oneLine(ctx, e.main.explain(err)))
 		return
 	}
-	defer closeConn(ctx, conn)
-	e.conn, e.q = conn, queries(conn)
+	e.use(conn)
+	defer func() { closeConn(ctx, e.conn) }()
 	e.server, err = e.q.DoctorServer(ctx)
 	if err != nil {
 		e.add("database", problem, "", "%s", oneLine(ctx, e.main.explain(err)))
@@ -122,7 +128,7 @@ func (e *examination) run(ctx context.Context) {
 	}
 	there, _, err := readSchema(ctx, e.q)
 	if there.InRecovery {
-		e.add("database", problem, "", "%s is a standby: give the address of the primary", e.main.server())
+		e.add("database", problem, "", "%s is a standby: give the address of the primary (with several hosts, add target_session_attrs=read-write)", e.main.server())
 		return
 	}
 	server, _, _ := strings.Cut(e.server.Version, " ")
@@ -136,24 +142,92 @@ func (e *examination) run(ctx context.Context) {
 		e.add("schema", problem, do, "%s", what)
 		return
 	}
-	obstacles, _ := preflight.Obstacles(ctx, e.q, true) // the last check reports the error
-	for _, check := range checks {
-		before := len(e.Findings)
-		for _, o := range obstacles {
-			if o.Check == check.name {
-				e.addObstacle(ctx, o)
-			}
+	e.lock, _ = incident.FindLock(ctx, e.q, incident.Workers{}) // The check of the server reports an error.
+	if e.lock != nil && !e.lock.BlocksReads {
+		e.lock = nil
+	}
+	if e.lock == nil {
+		e.obstacles, _ = preflight.Obstacles(ctx, e.q, true) // The last check reports an error.
+	}
+	var skipped []string
+	for _, c := range checks {
+		if e.lock != nil && !c.besideLock {
+			skipped = append(skipped, c.name)
+			continue
 		}
-		text, err := check.look(e, ctx)
-		switch {
-		case err != nil:
-			e.add(check.name, unknown, "", "%s: %s", check.name, oneLine(ctx, e.main.explain(explainPrivilege(err, e.server.Role))))
-		case len(e.Findings) == before && text != "":
-			e.add(check.name, fine, "", "%s", text)
-		}
+		e.runCheck(ctx, c)
+	}
+	if len(skipped) > 0 {
+		e.add("server", unknown, "", "not checked until the lock ends: %s", strings.Join(skipped, ", "))
 	}
 	if len(e.elsewhere) > 0 {
 		e.add("events", remark, "", "see `outbox status`: %s", some(e.elsewhere))
+	}
+}
+
+func (e *examination) use(conn *pgx.Conn) {
+	e.conn = conn
+	e.q = queries(conn)
+}
+
+// checkTimeout limits one check, so that a slow one leaves time for the others.
+const checkTimeout = 12 * time.Second
+
+func (e *examination) runCheck(ctx context.Context, c check) {
+	checking, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	var text string
+	err := e.reconnect(checking)
+	if err == nil {
+		text, err = c.look(e, checking)
+	}
+	for _, o := range e.obstacles {
+		if o.Check == c.name {
+			e.addObstacle(checking, o)
+		}
+	}
+	switch {
+	case err != nil && errors.Is(checking.Err(), context.DeadlineExceeded):
+		e.add(c.name, unknown, "", "%s: the check has timed out", c.name)
+	case err != nil:
+		e.add(c.name, unknown, "", "%s: %s", c.name, oneLine(ctx, e.main.explain(explainPrivilege(err, e.server.Role))))
+	case text != "" && !e.hasFinding(c.name):
+		e.add(c.name, fine, "", "%s", text)
+	}
+}
+
+// reconnect replaces a connection that an earlier check's timeout has closed.
+func (e *examination) reconnect(ctx context.Context) error {
+	if !e.conn.IsClosed() {
+		return nil
+	}
+	conn, err := e.main.connect(ctx)
+	if err != nil {
+		return err
+	}
+	e.use(conn)
+	return nil
+}
+
+func (e *examination) hasFinding(check string) bool {
+	return slices.ContainsFunc(e.Findings, func(f finding) bool { return f.Check == check })
+}
+
+// addProblem reports a problem in the words of `outbox status`.
+func (e *examination) addProblem(p admin.Problem) {
+	check := "workers"
+	switch p.Kind {
+	case admin.ProblemLocked, admin.ProblemConnections:
+		check = "server"
+	case admin.ProblemReadOnly:
+		check = "privileges"
+		e.obstacles = slices.DeleteFunc(e.obstacles, func(o preflight.Obstacle) bool { return o.Name == "read_only" })
+	case admin.ProblemInvalidIndex:
+		check = "indexes"
+	}
+	e.add(check, problem, p.Remedies[0].Command, "%s. %s %s:", p.Title, p.Text, p.Remedies[0].When)
+	for _, other := range p.Remedies[1:] {
+		e.add(check, remark, other.Command, "%s. %s:", p.Title, other.When)
 	}
 }
 

@@ -17,12 +17,12 @@ import (
 func newGroupListCommand(a *app) *cobra.Command {
 	return reporting(a, &cobra.Command{
 		Use:   "list",
-		Short: "List the groups: their workers, and what they lack",
-		Long: `List the groups. LACKS counts the events that a group has yet to get, and OLDEST is the age of the oldest. HOLDS BACK says what
+		Short: "List the groups: their workers, and their lag",
+		Long: `List the groups. LAG counts the events that a group has yet to get, and OLDEST is the age of the oldest. HOLDS BACK says what
 waits for the group. A count with a + has stopped at its bound.`,
 		Example: `  outbox group list
   outbox group list -o json | jq -r '.groups[].name'`,
-	}, view{wide: true, watch: true, read: func(ctx context.Context, conn *pgx.Conn) (shown, error) {
+	}, view{wide: true, watch: true, namesLock: true, read: func(ctx context.Context, conn *pgx.Conn) (shown, error) {
 		o, err := admin.Look(ctx, conn)
 		return groupList{o}, err
 	}})
@@ -55,7 +55,7 @@ func groupTable(o *admin.Overview) screen.Table {
 		{Title: "GROUP", Least: 10, Middle: true},
 		{Title: "STATE"},
 		{Title: "WORKERS", Right: true},
-		{Title: "LACKS", Right: true},
+		{Title: "LAG", Right: true},
 		{Title: "OLDEST", Right: true, Spare: 1},
 		{Title: "DEAD", Right: true},
 		{Title: "HOLDS BACK", Least: 12, Spare: 2},

@@ -20,6 +20,7 @@ import (
 
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/internal/lib/errtext"
+	"github.com/outbox/outbox/internal/lib/incident"
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
@@ -29,12 +30,17 @@ type shown interface{ text(s screen.Screen) string }
 // noted is one with a remark that is not part of its data, such as that there is more.
 type noted interface{ note() string }
 
+// partial is one that could not be read in full. The command shows it, and then fails.
+type partial interface{ failure() error }
+
 // view is how a command gets and shows its report.
 type view struct {
 	check cobra.PositionalArgs // see [onDatabase]
 	read  func(context.Context, *pgx.Conn) (shown, error)
 	wide  bool // it is a list, which -o wide shows in full
 	watch bool // --watch refreshes it
+	// namesLock says that read does not wait for a locked table, and names the holder itself.
+	namesLock bool
 }
 
 // reporting makes cmd show a report on the outbox.
@@ -56,12 +62,15 @@ func reporting(a *app, cmd *cobra.Command, v view) *cobra.Command {
 		case watches && output.value == "json":
 			err = errors.Join(err, usageErrorf("--watch shows text: leave out --output json"))
 		case watches && !screen.IsTerminal(a.stdout):
-			err = errors.Join(err, usageErrorf("--watch needs a terminal, and standard output is none: leave it out"))
+			err = errors.Join(err, usageErrorf("--watch needs a terminal, but standard output is not one: leave it out"))
 		}
 		return err
 	}
 	return onDatabase(a, cmd, check, func(ctx context.Context, addr *address) error {
 		l := &link{address: addr}
+		if !watches && !v.namesLock {
+			l.waits = func(lock *incident.Incident) { a.warn("waiting for a lock", lock) }
+		}
 		defer l.close(ctx)
 		read := func() (r shown, err error) {
 			err = l.use(ctx, queryTimeout, func(ctx context.Context, conn *pgx.Conn) (err error) {
@@ -74,19 +83,29 @@ func reporting(a *app, cmd *cobra.Command, v view) *cobra.Command {
 			return a.watch(ctx, output.value, read)
 		}
 		r, err := read()
-		switch {
-		case err != nil:
+		if err != nil {
 			return err
-		case output.value == "json":
-			return outputError(writeJSON(a.stdout, r))
 		}
-		place := a.screen()
-		err = a.printf("%s", render(r, place, output.value))
-		if n, ok := r.(noted); ok && place.Width == 0 && n.note() != "" && err == nil {
-			a.warn(n.note(), nil)
+		if err := a.printReport(r, output.value); err != nil {
+			return err
 		}
-		return err
+		if p, ok := r.(partial); ok {
+			return p.failure()
+		}
+		return nil
 	})
+}
+
+func (a *app) printReport(r shown, format string) error {
+	if format == "json" {
+		return outputError(writeJSON(a.stdout, r))
+	}
+	place := a.screen()
+	err := a.printf("%s", render(r, place, format))
+	if n, ok := r.(noted); ok && place.Width == 0 && n.note() != "" && err == nil {
+		a.warn(n.note(), nil)
+	}
+	return err
 }
 
 // render returns a report as text. On a terminal that includes its note, which elsewhere would get

@@ -115,7 +115,7 @@ func TestDocumentedRunbook(t *testing.T) {
 			w.asOperator()
 			w.psql(w.take("pg_stat_activity"), w.culprit("BEGIN"))
 		},
-		"Cannot mark": func(t *testing.T, w *walkthrough) {
+		"Locked table": func(t *testing.T, w *walkthrough) {
 			w.asOperator()
 			w.psql(w.take("pg_locks"), w.culprit("BEGIN; LOCK events.outbox"), "AccessExclusiveLock", "(1 row)")
 		},

@@ -24,20 +24,24 @@ func newStatusCommand(a *app) *cobra.Command {
 		Use:   "status",
 		Short: "Is it healthy, and if not, what to do?",
 		Long: `Say whether the outbox is healthy. Problems come first, each with what it holds up and the command that helps. Then follow
-the events that subscribers lack, the groups, the subscribers, and the workers.
+the undelivered events, the groups, the subscribers, and the workers.
 
   pending   on its way
   held      waits for an earlier event of its aggregate, which failed
   retrying  failed, and will be tried again
   dead      failed for good, and stays until somebody acts
 
-A count with a + has stopped at its bound.`,
+LAG counts the events that a subscriber or group has yet to get. A count with a + has stopped at its bound. PID is the worker's
+process on its HOST, and SESSION is PostgreSQL's. If a table is locked against reads, the command names the holder and exits with 1.`,
 		Example: `  outbox status
   outbox status --watch
   outbox status -o json | jq .pending`,
 	}
-	return reporting(a, cmd, view{watch: true, read: func(ctx context.Context, conn *pgx.Conn) (shown, error) {
+	return reporting(a, cmd, view{watch: true, namesLock: true, read: func(ctx context.Context, conn *pgx.Conn) (shown, error) {
 		o, err := admin.Look(ctx, conn)
+		if lock, locked := admin.ProblemOf(err); locked {
+			return newLockedStatus(lock), nil
+		}
 		s := &status{Overview: o, server: errtext.Server(&conn.Config().Config)}
 		if err == nil && cmd.Flag("output").Value.String() == "json" {
 			err = s.deprecated.read(ctx, conn, o)
@@ -57,14 +61,36 @@ var verdictTones = map[admin.Verdict]screen.Tone{admin.Well: screen.Well, admin.
 
 func (s *status) text(place screen.Screen) string {
 	var b strings.Builder
+	b.WriteString(s.verdictText(place))
+	paragraph := func(indent int, text string) { b.WriteString(wrapParagraph(place, indent, text)) }
+	b.WriteString("\n" + place.Table(s.counts()))
+	if of := s.Scheduled; of.Events.N > 0 {
+		b.WriteString("\n")
+		paragraph(0, of.Events.Of("event")+" scheduled; the first is due "+until(s.At, &of.FirstDue)+".")
+	}
+	if s.Grouped() {
+		b.WriteString("\n" + place.Table(groupTable(s.Overview)))
+	}
+	if len(s.Subscribers) > 0 {
+		b.WriteString("\n" + place.Table(s.subscribers()))
+	}
+	if len(s.Workers.Owners)+len(s.Workers.StandingBy) > 0 {
+		b.WriteString("\n" + place.Table(s.workers()))
+	}
+	b.WriteString("\n")
+	paragraph(0, s.place())
+	paragraph(0, admin.Unchecked)
+	return b.String()
+}
+
+// verdictText has the headline, and the problems with their remedies.
+func (s *status) verdictText(place screen.Screen) string {
+	var b strings.Builder
 	b.WriteString(place.Paint(verdictTones[s.Verdict], s.Headline) + "\n")
 	width := cmp.Or(place.Width, 1<<20)
-	paragraph := func(indent int, text string) {
-		const most = 3 // lines; the name of an event can have 2,000 characters
-		b.WriteString(hang(strings.Repeat(" ", indent), screen.Cut(words.Clean(text), most*width, true), width))
-	}
+	paragraph := func(indent int, text string) { b.WriteString(wrapParagraph(place, indent, text)) }
 	paragraph(0, s.Summary)
-	if s.Verdict == admin.Bad && s.Workers.BlockedBy == nil && len(s.Groups) == 0 { // no program has run yet
+	if s.Verdict == admin.Bad && s.Workers.BlockedBy == nil && len(s.Groups) == 0 && s.Headline == "Nobody delivers" { // no program has run yet
 		b.WriteString("    " + place.Paint(screen.Bold, "outbox run --sink URL") + "\n")
 	}
 	for _, p := range s.Problems {
@@ -87,23 +113,16 @@ func (s *status) text(place screen.Screen) string {
 			b.WriteString("    " + place.Paint(screen.Bold, words.Clean(r.Command)) + "\n")
 		}
 	}
-	b.WriteString("\n" + place.Table(s.counts()))
-	if of := s.Scheduled; of.Events.N > 0 {
-		b.WriteString("\n")
-		paragraph(0, of.Events.Of("event")+" scheduled; the first is due "+until(s.At, &of.FirstDue)+".")
-	}
-	if s.Grouped() {
-		b.WriteString("\n" + place.Table(groupTable(s.Overview)))
-	}
-	if len(s.Subscribers) > 0 {
-		b.WriteString("\n" + place.Table(s.subscribers()))
-	}
-	if len(s.Workers.Owners) > 0 {
-		b.WriteString("\n" + place.Table(s.workers()))
-	}
-	b.WriteString("\n")
-	paragraph(0, s.place())
 	return b.String()
+}
+
+func wrapParagraph(place screen.Screen, indent int, text string) string {
+	const most = 600 // columns; the name of an event can have 2,000 characters
+	text = words.Clean(text)
+	if place.Width > 0 {
+		text = screen.Cut(text, most, true)
+	}
+	return hang(strings.Repeat(" ", indent), text, cmp.Or(place.Width, 1<<20))
 }
 
 func (s *status) counts() screen.Table {
@@ -136,7 +155,7 @@ func countCell(n admin.Number, tone screen.Tone) screen.Cell {
 
 func (s *status) subscribers() screen.Table {
 	t := screen.Table{Columns: []screen.Column{
-		{Title: "SUBSCRIBER", Least: 12, Middle: true}, {Title: "STATE"}, {Title: "LACKS", Right: true}, {Title: "CALLS/MIN", Right: true, Spare: 1}, {Title: "FAILED/MIN", Right: true, Spare: 2}, {Title: "P95", Right: true, Spare: 3},
+		{Title: "SUBSCRIBER", Least: 12, Middle: true}, {Title: "STATE"}, {Title: "LAG", Right: true}, {Title: "CALLS/MIN", Right: true, Spare: 1}, {Title: "FAILED/MIN", Right: true, Spare: 2}, {Title: "P95", Right: true, Spare: 3},
 	}}
 	for _, of := range s.Subscribers {
 		state, verdict := of.State(s.At)
@@ -149,45 +168,6 @@ func (s *status) subscribers() screen.Table {
 		})
 	}
 	return t
-}
-
-func (s *status) workers() screen.Table {
-	t := screen.Table{Columns: []screen.Column{{Title: "WORKER"}, {Title: "FROM", Spare: 1}, {Title: "DELIVERS TO", Least: 12}, {Title: "PARTITIONS"}, {Title: "STATE"}}}
-	for _, o := range s.Workers.Owners {
-		state, tone := "ok", screen.Well
-		if o.Keeper && o.Partitions < pgnames.Partitions {
-			state = "ok, keeper"
-		}
-		if o.Silent > admin.SilentAfter {
-			state, tone = "silent for "+short(o.Silent)+": it may hang", screen.Bad
-		}
-		t.Rows = append(t.Rows, []screen.Cell{
-			{Text: fmt.Sprint("pid ", o.PID)}, {Text: o.Client}, {Text: s.destination(o)}, {Text: fmt.Sprintf("%d/%d", o.Partitions, pgnames.Partitions)}, {Text: state, Tone: tone},
-		})
-	}
-	if s.Grouped() {
-		t.Columns = slices.Insert(t.Columns, 1, screen.Column{Title: "GROUP", Least: 10, Middle: true})
-		for i, o := range s.Workers.Owners {
-			t.Rows[i] = slices.Insert(t.Rows[i], 1, screen.Cell{Text: cmp.Or(o.Group, admin.UnnamedLabel)})
-		}
-	}
-	return t
-}
-
-// destination says where a worker delivers. A session's name has no room for several addresses, so
-// several subscribers are shown by name.
-func (s *status) destination(o admin.Owner) string {
-	var names []string
-	for _, of := range s.Subscribers {
-		if of.Group == o.Group && !of.Missing {
-			names = append(names, strings.TrimPrefix(of.Name, o.Group+"/"))
-		}
-	}
-	if len(names) < 2 && o.Destination != "" {
-		return o.Destination
-	}
-	slices.Sort(names)
-	return strings.Join(names, ", ")
 }
 
 // place says which database this is, and how it is set up.
@@ -205,7 +185,7 @@ func (s *status) place() string {
 		parts = append(parts, "cannot read events.outbox_scheduled")
 	}
 	if slices.ContainsFunc(s.Workers.Owners, func(o admin.Owner) bool { return pgnames.Pooled(o.Application) }) {
-		parts = append(parts, "pooled workers poll, and their standbys do not show")
+		parts = append(parts, "pooled workers poll")
 	}
 	if s.Workers.Standbys > 0 {
 		parts = append(parts, words.Events(s.Workers.Standbys, "worker")+" standing by")
@@ -213,16 +193,37 @@ func (s *status) place() string {
 	return strings.Join(parts, "; ")
 }
 
+// problemJSON is a problem for programs.
+type problemJSON struct {
+	Kind         admin.ProblemKind `json:"kind"`
+	Title        string            `json:"title"`
+	Text         string            `json:"text"`
+	Group        string            `json:"group"`
+	Subscriber   string            `json:"subscriber"`
+	Events       int64             `json:"events"`
+	Holds        int64             `json:"holds"`
+	HoldsAtLeast bool              `json:"holds_at_least"`
+	Do           string            `json:"do"`
+	Remedies     []admin.Remedy    `json:"remedies"`
+}
+
+func (s *status) problemsJSON() []problemJSON {
+	problems := []problemJSON{}
+	for _, p := range s.Problems {
+		remedies := s.remedies(p)
+		problems = append(problems, problemJSON{
+			Kind: p.Kind, Title: p.Title, Text: p.Text, Group: p.Group, Subscriber: p.Subscriber,
+			Events: p.Events, Holds: p.Holds, HoldsAtLeast: p.HoldsAtLeast,
+			Do: remedies[0].Command, Remedies: remedies,
+		})
+	}
+	return problems
+}
+
 // MarshalJSON writes what programs ask for.
 func (s *status) MarshalJSON() ([]byte, error) {
 	type object map[string]any
-	problems, subscribers := []object{}, []object{}
-	for _, p := range s.Problems {
-		problems = append(problems, object{
-			"kind": p.Kind, "title": p.Title, "text": p.Text, "subscriber": p.Subscriber, "events": p.Events, "holds": p.Holds, "do": s.remedies(p)[0].Command,
-			"group": p.Group, "holds_at_least": p.HoldsAtLeast, "remedies": s.remedies(p),
-		})
-	}
+	subscribers := []object{}
 	for _, of := range s.Subscribers {
 		state, _ := of.State(s.At)
 		subscribers = append(subscribers, object{
@@ -235,7 +236,7 @@ func (s *status) MarshalJSON() ([]byte, error) {
 		Verdict       admin.Verdict `json:"verdict"`
 		Headline      string        `json:"headline"`
 		Summary       string        `json:"summary"`
-		Problems      []object      `json:"problems"`
+		Problems      []problemJSON `json:"problems"`
 		Pending       int64         `json:"pending"`
 		Held          int64         `json:"held"`
 		Retrying      int64         `json:"retrying"`
@@ -256,7 +257,7 @@ func (s *status) MarshalJSON() ([]byte, error) {
 		Overdue       int64         `json:"scheduled_overdue"`
 		deprecatedStatus
 	}{
-		s.Verdict, s.Headline, s.Summary, problems, s.Pending, s.Held, s.Retrying, s.Dead, s.OldestAt, s.NextRetry, s.Rates.Published.Now(),
+		s.Verdict, s.Headline, s.Summary, s.problemsJSON(), s.Pending, s.Held, s.Retrying, s.Dead, s.OldestAt, s.NextRetry, s.Rates.Published.Now(),
 		subscribers, groupsJSON(s.Overview), s.Workers, s.server, s.Database, s.Standby, s.SchemaVersion, s.SchemaNeeded, s.Notify,
 		s.Scheduled.Events.N, s.Scheduled.Overdue.N, s.deprecated,
 	})

@@ -52,7 +52,7 @@ func TestSubscriberCommands(t *testing.T) {
 	run("analytics would get 3 events of 2 aggregates again", "replay", "analytics", "--since", "60h", "--dry-run")
 	run("analytics gets 3 events of 2 aggregates again", "replay", "analytics", "--since", "60h")
 	run("analytics gets 10 events of 2 aggregates again", "replay", "analytics", "--since", "2001-02-03") // once more does no harm
-	if o := outboxOn(t, db, "status").succeeds(t); !strings.Contains(o.stdout, "no worker     10") {
+	if o := outboxOn(t, db, "status").succeeds(t); !strings.Contains(o.stdout, "no worker   10") {
 		t.Errorf("%s", o.stdout)
 	}
 	fails(exitUsage, "give the name of a subscriber, and the new one", "rename", "analytics")

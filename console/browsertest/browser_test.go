@@ -214,7 +214,7 @@ func TestIncident(t *testing.T) {
 
 	// The first problem: warehouse refuses everything. Somebody mends it.
 	close(n.mended)
-	b.press(t, "Retry all")
+	b.press(t, "Retry 2")
 	if text := b.shown(t, "main"); !strings.Contains(text, "warehouse has failed every attempt") {
 		t.Errorf("no warning: %s", text)
 	}

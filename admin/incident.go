@@ -1,0 +1,104 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/errtext"
+	"github.com/outbox/outbox/internal/lib/incident"
+	"github.com/outbox/outbox/internal/lib/pgsession"
+	"github.com/outbox/outbox/internal/lib/presence"
+)
+
+// ProblemOf returns the problem of the database that has made [Look] fail, such as a locked table
+// with its holder. ok is false for any other error.
+func ProblemOf(err error) (p Problem, ok bool) {
+	cause, ok := errors.AsType[*incident.Incident](err)
+	if !ok {
+		return Problem{}, false
+	}
+	return incidentProblem(cause), true
+}
+
+func incidentProblem(found *incident.Incident) Problem {
+	p := Problem{Kind: ProblemKind(found.Kind), Title: found.Title, Text: found.Text}
+	for _, remedy := range found.Remedies {
+		p.Remedies = append(p.Remedies, Remedy(remedy))
+	}
+	return p
+}
+
+// unlessLocked runs read in a snapshot. It waits out a short lock, and returns a lasting one as its
+// error. A transaction of the caller keeps its own lock timeout.
+func unlessLocked(ctx context.Context, db DB, read func(*eventsdb.Queries) error) error {
+	ours := pgsession.GetsSettings(db)
+	for {
+		err := snapshot(ctx, db, func(tx pgx.Tx) error {
+			q := queries(tx)
+			if ours {
+				if err := q.LimitLockWaits(ctx, incident.LockedAfter.Milliseconds()); err != nil {
+					return err
+				}
+			}
+			return read(q)
+		})
+		if !ours || errtext.SQLState(err) != errtext.LockNotAvailable {
+			return err
+		}
+		lock, err := incident.FindLock(ctx, queries(db), incident.Workers{})
+		if err != nil {
+			return err
+		}
+		if lock != nil && lock.BlocksReads {
+			return lock
+		}
+	}
+}
+
+// findIncidents returns the states of the database that hinder the overview's workers.
+func (o *Overview) findIncidents(ctx context.Context, q *eventsdb.Queries) ([]*incident.Incident, error) {
+	if o.Standby { // Their remedies belong on the primary.
+		return nil, nil
+	}
+	var workers incident.Workers
+	for _, w := range o.Workers.Owners {
+		if !slices.Contains(workers.Roles, w.User) {
+			workers.Roles = append(workers.Roles, w.User)
+		}
+		workers.Audit = workers.Audit || w.report.Audit
+		workers.LockedEvent = workers.LockedEvent || w.report.Fault.Kind == presence.LockedEvent
+	}
+	return incident.Find(ctx, q, workers)
+}
+
+// incidentProblems are the problems of the database itself.
+func (f *facts) incidentProblems() (problems []Problem) {
+	for _, found := range f.incidents {
+		p := incidentProblem(found)
+		switch {
+		case found.StopsAll && f.total.lacked > 0:
+			p.hold(f.total.lacks())
+		case found.Kind == incident.InvalidIndex:
+			p.hold(Number{})
+		}
+		problems = append(problems, p)
+	}
+	return problems
+}
+
+// writesBlocked reports whether a lock or a read-only default explains why events wait. Advice
+// about the symptoms, such as a restart, would then do harm.
+func (f *facts) writesBlocked() bool {
+	return slices.ContainsFunc(f.incidents, func(found *incident.Incident) bool {
+		return found.Kind == incident.Locked || found.Kind == incident.ReadOnly
+	})
+}
+
+// allStopped reports whether the database takes the marks of no worker.
+func (f *facts) allStopped() bool {
+	return slices.ContainsFunc(f.incidents, func(found *incident.Incident) bool { return found.StopsAll })
+}

@@ -1,0 +1,213 @@
+package admin
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/outbox/outbox/internal/lib/errtext"
+	"github.com/outbox/outbox/internal/lib/presence"
+	"github.com/outbox/outbox/internal/schema"
+)
+
+// faultAdvice is what operators are told about one kind of a worker's fault.
+type faultAdvice struct {
+	kind  ProblemKind
+	state string // for the table of workers
+	title string // follows "A worker"
+	text  string
+	fix   Remedy
+}
+
+const noRestart = "The worker keeps trying. Do not restart it: that repeats the events that it could not mark."
+
+func thenCheck(action string) Remedy { return Remedy{action + ". Then check", "outbox status"} }
+
+var faultAdvices = map[presence.FaultKind]faultAdvice{
+	presence.Marks: {
+		kind:  ProblemMarks,
+		state: "cannot mark",
+		title: "cannot mark events",
+		text:  "The database refuses its marks. " + noRestart,
+		fix:   Remedy{"Correct the cause. To check the worker's privileges, connect as its role and run", "outbox doctor"},
+	},
+	presence.Audit: {
+		kind:  ProblemMarks,
+		state: "cannot mark",
+		title: "cannot mark events, because the audit fails",
+		text:  "An event is marked only together with its copy in audit.events. " + noRestart,
+		fix:   thenCheck("Make audit.events accept the copies"),
+	},
+	presence.Hook: {
+		kind:  ProblemMarks,
+		state: "cannot mark",
+		title: "cannot mark events, because OnPublished fails",
+		text:  "An event is marked only if that hook of your service succeeds. " + noRestart,
+		fix:   thenCheck("Correct the cause that the log line settle_failing gives"),
+	},
+	presence.LockedEvent: {
+		kind:  ProblemMarks,
+		state: "cannot mark",
+		title: "cannot mark a locked event",
+		text:  "PostgreSQL does not show which transaction holds this row lock. " + noRestart,
+		fix: Remedy{
+			"Find the holder among the open transactions that have written, oldest first",
+			"SELECT pid, usename, application_name, xact_start FROM pg_stat_activity WHERE datname = current_database() AND backend_xid IS NOT NULL ORDER BY xact_start;",
+		},
+	},
+	presence.Fetches: {
+		kind:  ProblemWorker,
+		state: "cannot fetch",
+		title: "cannot fetch events",
+		text:  "Its events wait. The worker keeps trying, so a restart does not help.",
+		fix:   Remedy{"Correct the cause. To check the worker's privileges, connect as its role and run", "outbox doctor"},
+	},
+	presence.PoolFull: {
+		kind:  ProblemWorker,
+		state: "pool is full",
+		title: "waits, because its connection pool is full",
+		text:  "The database answers, but marks and handlers wait for a connection of that process. They use no attempts.",
+		fix:   thenCheck("Free the connections that the service holds, or enlarge its pool"),
+	},
+	presence.NoSession: {
+		kind:  ProblemWorker,
+		state: "cannot connect",
+		title: "cannot open its session",
+		text:  "It can neither deliver nor take over. The worker keeps trying, so a restart does not help.",
+		fix:   thenCheck("Make its direct address reachable"),
+	},
+	presence.Stalled: {
+		kind:  ProblemWorker,
+		state: "output stalled",
+		title: "waits for the reader of its output",
+		text:  "A restart of the worker does not help.",
+		fix:   thenCheck("Make that program read again"),
+	},
+	presence.Unannounced: {
+		kind:  ProblemDegraded,
+		state: "polls",
+		title: "is degraded: publishers do not notify",
+		text:  "It finds events by polling, which adds latency.",
+		fix:   Remedy{"Check the trigger", "outbox doctor"},
+	},
+	presence.Polling: {
+		kind:  ProblemDegraded,
+		state: "polls",
+		title: "is degraded: notifications do not arrive",
+		text:  "It finds events by polling, which adds latency.",
+		fix:   Remedy{"Check its direct address. On its host and with its settings, run", "outbox doctor"},
+	},
+	presence.Clock: {
+		kind:  ProblemDegraded,
+		state: "wrong clock",
+		title: "has a wrong clock",
+		text:  "It still delivers.",
+		fix:   Remedy{"On its host, run", "timedatectl set-ntp true"},
+	},
+}
+
+// unknownFault is for a kind that a newer release reports.
+var unknownFault = faultAdvice{
+	kind:  ProblemWorker,
+	state: "has a fault",
+	title: "reports a fault",
+	text:  "This build does not know that kind of fault.",
+	fix:   thenCheck("Read the worker's log"),
+}
+
+// advice returns the advice on the worker's fault. Its kind is empty if there is no fault.
+func (s Session) advice() faultAdvice {
+	if s.report.Fault.Kind == "" {
+		return faultAdvice{}
+	}
+	return cmp.Or(faultAdvices[s.report.Fault.Kind], unknownFault)
+}
+
+// halted reports whether the worker has a fault that makes events wait.
+func (s Session) halted() bool {
+	kind := s.advice().kind
+	return kind == ProblemMarks || kind == ProblemWorker
+}
+
+// faultProblems are the faults that a group's workers report, one problem for each kind.
+func (o *Overview) faultProblems(g *Group, f *facts) (problems []Problem) {
+	var faulty []Session
+	for _, w := range g.Owners {
+		if w.Silent <= SilentAfter { // The report of a frozen worker is out of date.
+			faulty = append(faulty, w.Session)
+		}
+	}
+	faulty = append(faulty, g.StandingBy...)
+	faulty = slices.DeleteFunc(faulty, func(s Session) bool { return s.Fault == "" || f.explains(s.report.Fault) })
+	for len(faulty) > 0 {
+		first := faulty[0]
+		before := len(faulty)
+		faulty = slices.DeleteFunc(faulty, func(s Session) bool { return s.report.Fault.Kind == first.report.Fault.Kind })
+		problems = append(problems, o.faultProblem(g, first, before-len(faulty)-1))
+	}
+	return problems
+}
+
+// explains reports whether a fault is intended, or only the symptom of an incident that has its own
+// problem.
+func (f *facts) explains(fault presence.Fault) bool {
+	if fault.Kind == presence.Unannounced {
+		return f.twoPhase
+	}
+	if !f.writesBlocked() {
+		return false
+	}
+	switch fault.Kind {
+	case presence.Marks, presence.Audit, presence.Fetches, presence.LockedEvent, presence.PoolFull:
+		return slices.Contains([]string{"", errtext.LockNotAvailable, errtext.ReadOnlyTransaction}, fault.SQLState)
+	}
+	return false
+}
+
+// faultProblem describes the fault of a worker, which some others share.
+func (o *Overview) faultProblem(g *Group, worker Session, others int) Problem {
+	advice := worker.advice()
+	subject := "A worker "
+	if g.Name != "" {
+		subject = "A worker of " + g.phrase() + " "
+	}
+	text := fmt.Sprintf("The worker %s reports: %s. %s", worker.phrase(), worker.Fault, advice.text)
+	if others > 0 {
+		text += fmt.Sprintf(" %d of the other replicas report the same.", others)
+	}
+	p := Problem{Kind: advice.kind, Group: g.Name, Title: subject + advice.title, Text: text, Remedies: []Remedy{advice.fix}}
+	switch {
+	case !worker.halted():
+		p.hold(Number{})
+	case len(g.Owners) == 1 && g.Owners[0].PID == worker.PID && g.Lacks.N > 0:
+		p.hold(g.Lacks)
+	}
+	switch kind := worker.report.Fault.Kind; {
+	case kind == presence.Audit:
+		p.Remedies = auditRemedies(worker, advice.fix)
+	case kind == presence.Unannounced && o.Notify == "off":
+		p.Remedies = []Remedy{{"Turn notifications on", "outbox migrate notify gated"}}
+	case kind == presence.Unannounced && o.Notify == schema.Missing:
+		p.Remedies = []Remedy{{"Restore the trigger", "outbox migrate up"}}
+	}
+	return p
+}
+
+const undefinedTable = "42P01"
+
+func auditRemedies(worker Session, general Remedy) []Remedy {
+	fault := worker.report.Fault
+	switch {
+	case fault.SQLState == undefinedTable:
+		return []Remedy{{"If the table was renamed, rename it back. Otherwise create it, as the schema's owner", "outbox audit create"}}
+	case fault.SQLState == errtext.InsufficientPrivilege && worker.User != "":
+		role := pgx.Identifier{worker.User}.Sanitize()
+		return []Remedy{{"As the owner of the audit, run", fmt.Sprintf("GRANT USAGE ON SCHEMA audit TO %s; GRANT INSERT ON audit.events TO %[1]s;", role)}}
+	case fault.Check != "":
+		drop := "ALTER TABLE audit.events DROP CONSTRAINT " + pgx.Identifier{fault.Check}.Sanitize() + ";"
+		return []Remedy{{"Correct that constraint. If it is a mistake, drop it", drop}}
+	}
+	return []Remedy{general}
+}
