@@ -101,26 +101,32 @@ func walkThrough(t *testing.T, sections map[string][]string, scenes map[string]f
 			t.Errorf("no test runs the section %q", heading)
 		}
 	}
-	program, err := os.Executable()
-	if err != nil {
-		t.Fatal(err)
-	}
 	for heading, scene := range scenes {
 		t.Run(heading, func(t *testing.T) {
 			t.Parallel()
-			db := pgtest.Database(t)
-			w := &walkthrough{t: t, db: db, url: db.URL, steps: sections[heading], folder: t.TempDir()}
-			if err := os.Symlink(program, filepath.Join(w.folder, "outbox")); err != nil {
-				t.Fatal(err)
-			}
-			w.path = w.folder + ":" + query[string](t, db, "SELECT setting FROM pg_config WHERE name = 'BINDIR'") + ":" + os.Getenv("PATH")
-			db.Exec(t, "SELECT setval('events.outbox_id_seq', 4710)")
+			w := newWalkthrough(t, pgtest.Database(t))
+			w.steps = sections[heading]
 			scene(t, w)
 			if len(w.steps) > 0 {
 				t.Errorf("not run: %q", w.steps)
 			}
 		})
 	}
+}
+
+func newWalkthrough(t *testing.T, db *pgtest.DB) *walkthrough {
+	t.Helper()
+	program, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	w := &walkthrough{t: t, db: db, url: db.URL, folder: t.TempDir()}
+	if err := os.Symlink(program, filepath.Join(w.folder, "outbox")); err != nil {
+		t.Fatal(err)
+	}
+	w.path = w.folder + ":" + query[string](t, db, "SELECT setting FROM pg_config WHERE name = 'BINDIR'") + ":" + os.Getenv("PATH")
+	db.Exec(t, "SELECT setval('events.outbox_id_seq', 4710)")
+	return w
 }
 
 // asOperator continues with a role that has only the operator's grants of docs/roles.md.

@@ -1,0 +1,110 @@
+//go:build unix
+
+package main
+
+import (
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/lib/pgnames"
+)
+
+func TestDrillNobodyDelivers(t *testing.T) {
+	t.Parallel()
+	d := startDrill(t)
+	d.stopWorker()
+	d.publishLate(1)
+	d.observe(says{all: []string{"obody delivers", "the worker's program again", "!outbox run", "!forget", "!is stuck"}})
+
+	d.startWorker(d.db)
+	d.ended("obody delivers")
+	d.delivered("1")
+}
+
+func TestDrillForeignSessionHoldsTheWorkersLock(t *testing.T) {
+	t.Parallel()
+	d := startDrill(t)
+	d.stopWorker()
+	holder := d.session("script", fmt.Sprintf("SELECT pg_advisory_lock(%d, 0)", pgnames.OwnerLock)).PgConn().PID()
+	d.startWorker(d.db)
+	d.publish(1)
+	v := d.observe(says{all: []string{"obody delivers", fmt.Sprintf("session %d (script", holder), "!program again"}})
+
+	command := d.doctorsRemedy(v, "workers")
+	if !strings.HasSuffix(v.report.Summary, command) {
+		t.Errorf("doctor advises %q, and status says %q", command, v.report.Summary)
+	}
+	d.follow(command)
+	d.ended("obody delivers")
+	d.delivered("1")
+}
+
+// runOnce starts another worker, and stops it once it is ready.
+func (d *drill) runOnce(args ...string) {
+	d.t.Helper()
+	other := startWorker(d.t, d.db, args...)
+	other.stop()
+	other.ends(d.t)
+}
+
+const registeredNames = "SELECT string_agg(name, ' ' ORDER BY name) FROM events.outbox_subscriber"
+
+func TestDrillGroupIsDown(t *testing.T) {
+	t.Parallel()
+	d := startDrill(t, "--group", "shop")
+	d.runOnce("--group", "search", "--sink", "index=discard")
+	d.publish(1)
+	v := d.observe(says{all: []string{"Group search is down", "Start its program again", "!outbox run"}})
+
+	d.follow(d.remedies(v, admin.ProblemDown)[1].Command)
+	d.ended("is down")
+	d.delivered("1")
+	eventually(t, d.db, "shop/mail", registeredNames)
+}
+
+func TestDrillSubscriberIsMissing(t *testing.T) {
+	t.Parallel()
+	d := startDrill(t, "--group", "shop", "--sink", "receipts=discard")
+	d.stopWorker()
+	d.startWorker(d.db, "--group", "shop")
+	d.publish(1)
+	v := d.observe(says{all: []string{"shop/receipts is missing", "with this subscriber"}})
+
+	d.follow(d.remedies(v, admin.ProblemMissing)[1].Command)
+	d.ended("is missing")
+	d.delivered("1")
+	eventually(t, d.db, "shop/mail", registeredNames)
+}
+
+// A canary stands by, and is rolled back. A pooled standby has no session, so only its report tells
+// the two states apart.
+func TestDrillProgramsDifferAndEventsWait(t *testing.T) {
+	t.Parallel()
+	for _, mode := range []string{"--pooled=false", "--pooled"} {
+		t.Run(mode, func(t *testing.T) {
+			t.Parallel()
+			d := startDrill(t, mode, "--group", "shop")
+			canary := d.startProcess(d.db, mode, "--group", "shop", "--sink", "canary=discard")
+			d.publish(1)
+			v := d.observe(says{all: []string{"Another program stands by in group shop", "with canary", "!forget"}})
+
+			// The advice is to stop the program that does not belong here. The text says where it runs.
+			named := regexp.MustCompile(`delivers\. The worker on \S+ \(process (\d+)`).FindStringSubmatch(v.status)
+			if named == nil || named[1] != strconv.Itoa(canary.Process.Pid) {
+				t.Fatalf("the standby is process %d: %s", canary.Process.Pid, v.status)
+			}
+			send(t, canary, syscall.SIGTERM)
+			v = d.observe(says{all: []string{"for a new release of shop/canary", "!Another program"}})
+
+			d.follow(d.remedies(v, admin.ProblemAwaited)[1].Command)
+			d.ended("new release")
+			d.delivered("1")
+			eventually(t, d.db, "shop/mail", registeredNames)
+		})
+	}
+}
