@@ -19,7 +19,7 @@ import (
 	"github.com/outbox/outbox/poller"
 )
 
-// report keeps the worker's row of events.outbox_worker up to date until ctx ends. It begins when
+// report keeps the worker's row of events.outbox_replica up to date until ctx ends. It begins when
 // started is closed, or else after a second, so a short drain writes nothing. It calls reported
 // after each update.
 func (w *Worker) report(ctx context.Context, db *database, p *poller.Poller, started <-chan struct{}, reported func()) {

@@ -79,7 +79,7 @@ func TestOperatorsFindAWorker(t *testing.T) {
 
 	// A role that may not read the reports sees the sessions, as for a worker of an earlier release.
 	role, old := d.db.AsWorker(t)
-	d.db.Exec(t, "REVOKE ALL ON events.outbox_worker FROM "+role)
+	d.db.Exec(t, "REVOKE ALL ON events.outbox_replica FROM "+role)
 	advises(t, old, "status", fmt.Sprintf("- - %d node 64/64 ok", session)).succeeds(t)
 }
 
@@ -140,7 +140,7 @@ func TestDrillFailingHook(t *testing.T) {
 		all:   []string{"because OnPublished fails", "Do not restart", "settle_failing", "!ada@", "!may be slow"},
 		ready: []string{"no account for"},
 	})
-	eventually(t, d.db, 0, "SELECT count(*) FROM events.outbox_worker WHERE report::text LIKE '%ada@%'")
+	eventually(t, d.db, 0, "SELECT count(*) FROM events.outbox_replica WHERE report::text LIKE '%ada@%'")
 
 	broken.Store(false)
 	d.ended("cannot mark")

@@ -12,7 +12,7 @@ import (
 )
 
 const DeleteReport = `-- name: DeleteReport :exec
-DELETE FROM events.outbox_worker w WHERE w.worker = $1::uuid
+DELETE FROM events.outbox_replica w WHERE w.worker = $1::uuid
 `
 
 func (q *Queries) DeleteReport(ctx context.Context, worker uuid.UUID) error {
@@ -22,7 +22,7 @@ func (q *Queries) DeleteReport(ctx context.Context, worker uuid.UUID) error {
 
 const LiveReports = `-- name: LiveReports :many
 SELECT w.session_pid, w.report
-FROM events.outbox_worker w
+FROM events.outbox_replica w
 WHERE COALESCE(w.expires_at > now(), EXISTS (
     SELECT FROM pg_catalog.pg_stat_activity a
     WHERE a.pid = w.session_pid AND COALESCE(a.backend_start <= w.reported_at, true)))
@@ -57,7 +57,7 @@ func (q *Queries) LiveReports(ctx context.Context) ([]LiveReportsRow, error) {
 }
 
 const MayReadReports = `-- name: MayReadReports :one
-SELECT COALESCE(has_table_privilege(to_regclass('events.outbox_worker')::oid, 'SELECT'), false)::boolean
+SELECT COALESCE(has_table_privilege(to_regclass('events.outbox_replica')::oid, 'SELECT'), false)::boolean
 `
 
 // False on an older schema, and for a role without the privilege.
@@ -71,16 +71,16 @@ func (q *Queries) MayReadReports(ctx context.Context) (bool, error) {
 const WriteReport = `-- name: WriteReport :exec
 
 WITH gone AS (
-    DELETE FROM events.outbox_worker d
+    DELETE FROM events.outbox_replica d
     WHERE d.worker IN (
-        SELECT w.worker FROM events.outbox_worker w
+        SELECT w.worker FROM events.outbox_replica w
         WHERE w.worker <> $1::uuid
           AND w.reported_at < now() - interval '1 minute'
           AND COALESCE(w.expires_at < now(),
                        NOT EXISTS (SELECT FROM pg_catalog.pg_stat_activity a WHERE a.pid = w.session_pid))
         FOR UPDATE SKIP LOCKED)
 )
-INSERT INTO events.outbox_worker (worker, session_pid, reported_at, expires_at, report)
+INSERT INTO events.outbox_replica (worker, session_pid, reported_at, expires_at, report)
 VALUES ($1::uuid, $2::int, now(),
         now() + interval '1 second' * NULLIF($3::float8, 0),
         $4::text::jsonb)

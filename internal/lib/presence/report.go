@@ -1,5 +1,5 @@
 // Package presence lets workers tell operators where they run, and why they cannot work. Each
-// worker keeps one row of events.outbox_worker, which it writes only when something changes.
+// worker keeps one row of events.outbox_replica, which it writes only when something changes.
 //
 // A report only informs. Advisory locks alone decide who delivers.
 package presence
