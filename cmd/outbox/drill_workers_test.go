@@ -10,6 +10,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"os/exec"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -254,4 +255,39 @@ func TestDrillWrongClock(t *testing.T) {
 	d := newDrill(t, pgtest.Database(t))
 	d.startWorker(d.db.At(d.db.ClockAhead(t, "10 minutes")))
 	d.observe(says{all: []string{"has a wrong clock"}, status: []string{"behind the database's", "timedatectl set-ntp true"}, ready: []string{"behind the database's"}})
+}
+
+func TestDrillStalledOutput(t *testing.T) {
+	t.Parallel()
+	d := startDrill(t, "--sink", "pipe=stdout")
+	d.worker.stdout.waitFor(t, lines(1))
+	d.worker.stdout.mu.Lock() // The reader takes nothing.
+	readAgain := sync.OnceFunc(d.worker.stdout.mu.Unlock)
+	defer readAgain()
+	d.publishLate(1)
+	d.worker.stderr.waitFor(t, contains("receiver_stalled"))
+	v := d.observe(says{all: []string{"pipe has taken nothing", "read again", "!is stuck", "!may be slow"}, ready: []string{"pipe has taken nothing"}})
+
+	readAgain()
+	d.ended("has taken nothing")
+	d.follow(d.remedies(v, admin.ProblemWorker)[0].Command, "Delivering")
+	d.delivered("1")
+}
+
+// The worker's pool works through a pooler, so it can still say why it does not deliver.
+func TestDrillWorkerWithoutSession(t *testing.T) {
+	t.Parallel()
+	d := newDrill(t, pgtest.Database(t))
+	direct := d.db.Proxy(t)
+	d.startWorker(d.db.At(d.db.Pooled(t)), "--listen-url", d.db.Through(t, direct))
+	d.addBystanders()
+	direct.Cut()
+	d.publish(1)
+	cause := []string{"cannot open its session", direct.Addr(), "!program again"}
+	v := d.observe(says{all: cause, status: []string{"Nobody delivers"}, ready: cause})
+
+	direct.Heal()
+	d.ended("cannot open its session")
+	d.follow(d.remedies(v, admin.ProblemWorker)[0].Command, "Delivering")
+	d.delivered("1")
 }

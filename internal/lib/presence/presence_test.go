@@ -1,0 +1,133 @@
+package presence
+
+import (
+	"errors"
+	"fmt"
+	"runtime/debug"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/migrations"
+)
+
+func TestMain(m *testing.M) { pgtest.Main(m) }
+
+func assertReports(t *testing.T, db *pgtest.DB, want ...Report) {
+	t.Helper()
+	got, err := Read(t.Context(), eventsdb.New(db.Pool))
+	if err != nil || !slices.Equal(got, want) {
+		t.Fatalf("got %+v, %v; want %+v", got, err, want)
+	}
+}
+
+// rowVersions changes with each write of a report.
+func rowVersions(t *testing.T, db *pgtest.DB) (versions []string) {
+	t.Helper()
+	err := db.Pool.QueryRow(t.Context(), "SELECT array_agg(xmin::text) FROM events.outbox_replica").Scan(&versions)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return versions
+}
+
+func TestOnlyChangesAreWritten(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	r := NewReporter(db.Pool, zerolog.Nop())
+	healthy := Report{Process: ThisProcess(), Session: int32(db.Connect(t).PgConn().PID())}
+	faulty := healthy
+	faulty.Fault = Fault{Kind: PoolFull, Reason: "full"}
+
+	r.Update(t.Context(), healthy)
+	before := rowVersions(t, db)
+	r.triedAt = r.triedAt.Add(-time.Hour)
+	for _, report := range []Report{healthy, faulty, healthy, faulty} {
+		r.Update(t.Context(), report)
+	}
+	if !slices.Equal(rowVersions(t, db), before) {
+		t.Error("an idle worker, or a fault of one moment, was written")
+	}
+	r.Update(t.Context(), faulty)
+	assertReports(t, db, faulty)
+	r.Update(t.Context(), healthy)
+	assertReports(t, db, healthy)
+}
+
+func TestReportsOfWorkersThatAreGone(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	pid := int32(db.Connect(t).PgConn().PID())
+	NewReporter(db.Pool, zerolog.Nop()).Update(t.Context(), Report{Session: pid})
+	NewReporter(db.Pool, zerolog.Nop()).Update(t.Context(), Report{Session: pid, Pooled: true})
+	db.Exec(t, "UPDATE events.outbox_replica SET reported_at = reported_at - interval '1 h', expires_at = expires_at - interval '1 h'")
+	assertReports(t, db) // The pid belongs to a later session, and the pooled report has expired.
+
+	db.Exec(t, "SELECT pg_terminate_backend($1, 60000)", pid)
+	r := NewReporter(db.Pool, zerolog.Nop())
+	standby := Report{Pooled: true}
+	r.Update(t.Context(), standby)
+	before := rowVersions(t, db)
+	if len(before) != 1 {
+		t.Errorf("%d rows are left", len(before))
+	}
+	r.triedAt = r.triedAt.Add(-renewal)
+	r.Update(t.Context(), standby)
+	if slices.Equal(rowVersions(t, db), before) {
+		t.Error("the report was not renewed")
+	}
+	assertReports(t, db, standby)
+	r.Withdraw(t.Context())
+	assertReports(t, db)
+}
+
+func TestReportInAnotherEncoding(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Encoded(t, "LATIN1")
+	if err := migrations.Apply(t.Context(), db.URL); err != nil {
+		t.Fatal(err)
+	}
+	NewReporter(db.Pool, zerolog.Nop()).Update(t.Context(), Report{Process: Process{Host: "서울"}})
+	assertReports(t, db, Report{Process: Process{Host: `\uc11c\uc6b8`}})
+}
+
+func TestFaultQuotesNoData(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	db.Exec(t, "CREATE TABLE mails (address TEXT CHECK (address = ''))")
+	for _, sql := range []string{
+		"INSERT INTO mails VALUES ('ada@example.com')",
+		"SELECT 'ada@example.com'::int",
+		"DO $$ BEGIN RAISE 'ada@example.com'; END $$",
+		"DO $$ BEGIN RAISE check_violation USING MESSAGE = 'ada@example.com'; END $$",
+	} {
+		_, refused := db.Pool.Exec(t.Context(), sql)
+		for _, err := range []error{refused, &StepError{Step: Hook, Err: errors.Join(errors.New("mail to ada@example.com"), refused)}} {
+			fault := FaultOf(Marks, err)
+			if strings.Contains(fmt.Sprint(fault), "ada") || fault.SQLState == "" || fault.Check != "" {
+				t.Errorf("%s: %+v", sql, fault)
+			}
+		}
+	}
+}
+
+func TestVersion(t *testing.T) {
+	t.Parallel()
+	service := debug.Module{Path: modulePath + "-user", Version: "v9.0.0"}
+	engine := &debug.Module{Path: modulePath, Version: "v0.3.0"}
+	replaced := &debug.Module{Path: modulePath, Version: "v0.3.0", Replace: &debug.Module{Path: "../outbox", Version: "(devel)"}}
+	for want, info := range map[string]*debug.BuildInfo{
+		"v0.3.0": {Main: service, Deps: []*debug.Module{engine}},
+		"devel":  {Main: service, Deps: []*debug.Module{replaced}},
+		"v0.2.0": {Main: debug.Module{Path: modulePath + "/cmd/outbox", Version: "v0.2.0"}, Deps: []*debug.Module{engine}},
+	} {
+		if got := versionIn(info); got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+}
