@@ -49,14 +49,13 @@ func (c *Console) cancelScheduled(ctx context.Context, s submission) (actionResu
 		return actionResult{}, errInvalidForm
 	}
 
-	const lockNotAvailable = "55P03"
 	err = admin.CancelScheduledEvent(ctx, c.cfg.DB, key, scheduledAt, s.order)
 	switch {
 	case errors.Is(err, admin.ErrNotScheduled):
 		err = &refusal{http.StatusConflict, "The event is no longer scheduled", nothingChanged + " It was published meanwhile, or somebody else has cancelled it."}
 	case errors.Is(err, admin.ErrRescheduled):
 		err = &refusal{http.StatusConflict, "The event was rescheduled meanwhile", nothingChanged + " Open its key again to see the event that waits now."}
-	case errtext.SQLState(err) == lockNotAvailable:
+	case errtext.SQLState(err) == errtext.LockNotAvailable:
 		err = &refusal{http.StatusConflict, "The event is locked", nothingChanged + " An open transaction is changing it. Try again when that has ended."}
 	}
 	return actionResult{next: "scheduled?cancelled", events: 1}, err

@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/outbox/outbox/admin"
@@ -26,6 +27,7 @@ type subscriberPage struct {
 	From        string // when the charts begin
 	Failures    []failureTable
 	Subscribed  []string // types and patterns
+	Replicas    []replica
 }
 
 func subscriberLink(name string) string { return "subscriber?name=" + url.QueryEscape(name) }
@@ -47,12 +49,13 @@ func (c *Console) showSubscriber(w http.ResponseWriter, r *http.Request) error {
 		MayControl: c.cfg.Actions && !group.OwnPoller,
 		Backlog:    subscriberBacklog(s, o.At),
 		Vitals:     subscriberVitals(summary),
+		Replicas:   replicasServing(group, s.Name),
 		From:       o.Rates.Since.Format("15:04"),
 	}
 	if replayed, err := strconv.ParseInt(v.Get("replayed"), 10, 64); err == nil {
 		p.Notice = "Queued " + words.Events(replayed, "event") + " for the replay. The lag shows what is left."
 	}
-	// These verdicts have a cause that no problem names.
+	// The cause of these verdicts is not always among the problems.
 	if o.Verdict == admin.Bad || o.Standby || o.Verdict == admin.Warn && len(o.Problems) == 0 {
 		p.Warning = o.Headline + ". " + o.Summary
 	}
@@ -80,10 +83,20 @@ func concerns(p admin.Problem, s *admin.SubscriberStatus) bool {
 	switch p.Kind {
 	case admin.ProblemFailing, admin.ProblemDead:
 		return false // These sum up several subscribers. The page lists its own failures.
-	case admin.ProblemDown, admin.ProblemDiffering, admin.ProblemStuck, admin.ProblemAwaited:
+	case admin.ProblemDown, admin.ProblemDiffering, admin.ProblemStuck, admin.ProblemAwaited,
+		admin.ProblemMarks, admin.ProblemWorker, admin.ProblemDegraded:
 		return p.Group == s.Group // An empty name means the unnamed group here.
 	}
 	return p.Group == "" || p.Group == s.Group
+}
+
+// replicasServing returns the workers of a group that have a subscriber, standbys included.
+func replicasServing(g admin.Group, subscriber string) []replica {
+	localName := subscriber
+	if g.Name != "" {
+		localName = strings.TrimPrefix(subscriber, g.Name+"/")
+	}
+	return slices.DeleteFunc(replicasOf(g), func(r replica) bool { return !slices.Contains(r.Subscribers, localName) })
 }
 
 func subscriberBacklog(s *admin.SubscriberStatus, now time.Time) []tile {

@@ -1,14 +1,18 @@
 package console_test
 
 import (
+	"context"
 	"html"
 	"net/http"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 // linkTo returns the target of the first link whose markup, on one line, contains text.
@@ -73,6 +77,29 @@ func TestSubscriberPage(t *testing.T) {
 	page = s.submit(t, hidden(s.shows(t, linkTo(t, page, "Pause…"))), "<h1>mail</h1>", "mail is paused")
 	page = s.submit(t, hidden(s.shows(t, linkTo(t, page, "Resume…"))), "<h1>mail</h1>")
 	wantAbsent(t, page, "is paused")
+}
+
+func TestSubscriberPageNamesItsReplicas(t *testing.T) {
+	t.Parallel()
+	s := open(t, nil)
+	worker, err := outbox.NewWorker(outbox.Config{DatabaseURL: s.db.URL, Group: "shop"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	err = worker.Subscribe(outbox.AnyType, "mail", outbox.HandlerFunc(func(context.Context, *outbox.Event) error { return nil }))
+	if err != nil {
+		t.Fatal(err)
+	}
+	pgtest.Run(t, worker)
+	select {
+	case <-worker.Ready():
+	case <-time.After(time.Minute):
+		t.Fatal("the worker is not ready")
+	}
+	s.db.Exec(t, `INSERT INTO events.outbox_subscriber (name, group_name, missing_since) VALUES ('shop/sms', 'shop', now())`)
+
+	s.shows(t, "subscriber?name=shop/mail", "shop: mail", " of 64", "all types")
+	wantAbsent(t, s.shows(t, "subscriber?name=shop/sms", "shop/sms is missing", "sees no worker"), "shop: mail")
 }
 
 // One error is a part of another, and both occur in two states.
