@@ -91,7 +91,14 @@ func (w *Worker) called(c dispatch.Call) {
 	}
 }
 
-// settled does the same for a write of outcomes.
+// recordFailure adds a failed attempt to its event's history.
+func (w *Worker) recordFailure(f dispatch.Failure) {
+	if r := w.recorder.Load(); r != nil {
+		r.Failed(f)
+	}
+}
+
+// settled tells the recorder and the observer of a write of outcomes.
 func (w *Worker) settled(b poller.Batch) {
 	if r := w.recorder.Load(); r != nil && b.Err == nil {
 		r.Published(b.Published)

@@ -104,8 +104,7 @@ func (d *Detail) Describe(a Action) string {
 		return text
 	}
 	text += ", for " + strings.Join(whose, " and ")
-	lacking := slices.ContainsFunc(d.LackedBy, func(l Lack) bool { return slices.Contains(whose, l.Subscriber) })
-	if !lacking && (a.Verb == VerbRetry || a.Verb == VerbResend) && !d.GivenUp(whose...) {
+	if (a.Verb == VerbRetry || a.Verb == VerbResend) && d.deliveredTo(whose) {
 		text += ": delivered"
 	}
 	return text

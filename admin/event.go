@@ -119,7 +119,7 @@ type Detail struct {
 	// LaterAtLeast says that counting stopped, so that each LaterWaiting is a lower bound.
 	LaterAtLeast bool `json:"later_at_least,omitempty"`
 	// Has names the subscribers of the event's type that do not lack it. They have handled it, began
-	// after it, or did not want its type then: the database does not know which. Lacks names those
+	// after it, or did not want its type then: Outcomes says which. Lacks names those
 	// that have yet to get it. KeptFor names the missing subscribers of the unnamed group that get it
 	// if they return. They do not affect its state.
 	Has     []string `json:"has,omitempty"`
@@ -140,6 +140,10 @@ type Failure struct {
 	At         time.Time     `json:"at"` // its end
 	Took       time.Duration `json:"took_ns"`
 	Error      string        `json:"error"`
+	// Free says that the attempt did not count, because the receiver may have been at fault.
+	Free bool `json:"free,omitempty"`
+	// Stack is that of a panic. Only the last panic of each subscriber has it.
+	Stack string `json:"stack,omitempty"`
 }
 
 // CountAtMost is where counts stop.
@@ -185,7 +189,7 @@ func (r *roster) show(ctx context.Context, id int64, payload bool) (*Detail, err
 	if err := d.readHistory(ctx, r.q); err != nil {
 		return nil, err
 	}
-	d.Has = slices.DeleteFunc(s.has, func(name string) bool { return d.GivenUp(name) })
+	d.Has = slices.DeleteFunc(slices.Clone(s.has), func(name string) bool { return d.GivenUp(name) })
 	for _, l := range s.lacks {
 		if l.Subscriber != "" {
 			d.Lacks = append(d.Lacks, l.Subscriber)
@@ -197,7 +201,10 @@ func (r *roster) show(ctx context.Context, id int64, payload bool) (*Detail, err
 	if d.Stopped, err = r.stopped(ctx, s.lacks); err != nil {
 		return nil, err
 	}
-	d.Outcomes = r.outcomes(d, s)
+	d.Outcomes, err = r.outcomes(ctx, d, s)
+	if err != nil {
+		return nil, err
+	}
 	return d, d.readDeliveries(ctx, r.q)
 }
 
@@ -257,8 +264,16 @@ func (d *Detail) readHistory(ctx context.Context, q *eventsdb.Queries) error {
 	if err != nil {
 		return err
 	}
-	for _, f := range failed {
-		d.Failures = append(d.Failures, Failure{f.Subscriber, f.EndedAt.Time.UTC(), time.Duration(f.TookUs) * time.Microsecond, f.Error})
+	lastPanic := make(map[string]int) // by subscriber
+	for i, f := range failed {
+		took := time.Duration(f.TookUs) * time.Microsecond
+		d.Failures = append(d.Failures, Failure{Subscriber: f.Subscriber, At: f.EndedAt.Time.UTC(), Took: took, Error: f.Error, Free: f.Free})
+		if f.Stack != "" {
+			lastPanic[f.Subscriber] = i
+		}
+	}
+	for _, i := range lastPanic {
+		d.Failures[i].Stack = failed[i].Stack
 	}
 	actions, err := q.ActionsOn(ctx, d.ID)
 	if err != nil {

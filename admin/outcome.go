@@ -1,7 +1,11 @@
 package admin
 
 import (
+	"context"
 	"slices"
+	"strings"
+
+	"github.com/outbox/outbox/db/eventsdb"
 )
 
 // Answer says whether a subscriber has got an event.
@@ -39,17 +43,57 @@ func (d *Detail) Unclaimed() bool {
 	return slices.ContainsFunc(d.LackedBy, func(l Lack) bool { return l.Subscriber == "" && !l.inRow })
 }
 
-// outcomes returns the outcome for each subscriber, by name.
-func (r *roster) outcomes(d *Detail, s *standing) []Outcome {
-	var all []Outcome
-	for _, m := range r.where(func(m *member) bool { return m.Name != "" }) {
-		if lacks := s.of(m.Name); len(lacks) > 0 {
-			all = append(all, d.outstanding(lacks[0]))
-		} else if slices.Contains(d.Has, m.Name) {
-			all = append(all, Outcome{Subscriber: m.Name, Answer: AnswerUnknown, Reason: "handled or skipped it", CanResend: true})
+// deliveredTo reports whether all of some subscribers are known to have got the event.
+func (d *Detail) deliveredTo(subscribers []string) bool {
+	for _, name := range subscribers {
+		if !slices.ContainsFunc(d.Outcomes, func(o Outcome) bool { return o.Subscriber == name && o.Answer == AnswerDelivered }) {
+			return false
 		}
 	}
-	return all
+	return true
+}
+
+// outcomes returns the outcome for each subscriber, by name.
+func (r *roster) outcomes(ctx context.Context, d *Detail, s *standing) ([]Outcome, error) {
+	history, err := readSubscriptionHistory(ctx, r.q, d)
+	if err != nil {
+		return nil, err
+	}
+	rows, err := r.q.SubscribersOfEvent(ctx, d.ID)
+	if err != nil {
+		return nil, err
+	}
+	registered := make(map[string]eventsdb.SubscribersOfEventRow)
+	for _, row := range rows {
+		registered[row.Name] = row
+	}
+	deadInRow := slices.ContainsFunc(s.lacks, func(l Lack) bool { return l.inRow && l.State == Dead })
+	var all []Outcome
+	for _, m := range r.where(func(m *member) bool { return m.Name != "" }) {
+		now := registered[m.Name]
+		o := Outcome{Subscriber: m.Name}
+		switch lacks := s.of(m.Name); {
+		case len(lacks) > 0:
+			o = d.outstanding(lacks[0])
+		case now.Withheld && now.Wanted && deadInRow:
+			o.Answer = AnswerOutstanding
+			o.Outstanding = &Lack{Subscriber: m.Name, State: Waiting}
+			o.Reason = "it gets this adopted dead letter when an operator retries it"
+		case m.missing != m.MissingSince.Valid:
+			o.Answer = AnswerUnknown
+			o.Reason = "the running worker has not registered its subscribers"
+		default:
+			v := history.verdictFor(now)
+			o.Answer = v.answer
+			o.Reason = v.reason
+			o.CanResend = slices.Contains(s.has, m.Name) && !m.OwnPoller && !history.skipsNow(m.Name)
+		}
+		if (o.Answer == AnswerOutstanding || o.Answer == AnswerDiscarded) && history.repeated(m.Name) {
+			o.Reason = strings.TrimPrefix(o.Reason+"; it may have been delivered before a resend or replay", "; ")
+		}
+		all = append(all, o)
+	}
+	return all, nil
 }
 
 // outstanding returns the outcome for a subscriber that has yet to get the event.

@@ -99,7 +99,7 @@ func ReplayWithProgress(ctx context.Context, db DB, subscriber string, o ReplayO
 			progress(done, all)
 		}
 	}
-	return done, nil
+	return done, recordReplayEnd(ctx, q, action, o.Since)
 }
 
 func (o ReplayOptions) checkLimit(ctx context.Context, q *eventsdb.Queries, subscriber string) error {

@@ -46,6 +46,7 @@ type step struct {
 	Kind        string // past, fail, wait, next or last
 	At          template.HTML
 	Title, Text string
+	Stack       string // of a panic
 	Subscribers []attempt
 }
 
@@ -148,13 +149,24 @@ func (p *eventPage) tell() {
 	moments := []moment{{d.OccurredAt, step{Kind: "past", Title: "Committed"}}}
 	tries, last := make(map[string]int), make(map[string]string)
 	for _, f := range d.Failures {
-		tries[f.Subscriber]++
+		title := "A call failed"
+		text := "after " + words.Duration(f.Took)
+		switch {
+		case f.Subscriber == "":
+			moments = append(moments, moment{f.At, step{Kind: "fail", Title: "No subscriber", Text: "for this type"}})
+			continue
+		case f.Free:
+			text += ", and used no attempt"
+		default:
+			tries[f.Subscriber]++
+			title = fmt.Sprintf("Attempt %d failed", tries[f.Subscriber])
+		}
 		a := attempt{State: "bad", Name: f.Subscriber, Error: f.Error}
 		if last[f.Subscriber] == f.Error {
 			a.Error, a.Text = "", "same error"
 		}
 		last[f.Subscriber] = f.Error
-		s := step{Kind: "fail", Title: fmt.Sprintf("Attempt %d failed", tries[f.Subscriber]), Text: "after " + words.Duration(f.Took), Subscribers: []attempt{a}}
+		s := step{Kind: "fail", Title: title, Text: text, Stack: f.Stack, Subscribers: []attempt{a}}
 		moments = append(moments, moment{f.At, s})
 	}
 	for _, s := range unrecorded(d) {
@@ -166,7 +178,7 @@ func (p *eventPage) tell() {
 	if d.Delivered() != nil {
 		text := ""
 		if len(d.Failures) > 0 {
-			text = "with attempt " + fmt.Sprint(len(d.Failures)+1)
+			text = "with attempt " + fmt.Sprint(tries[d.Failures[0].Subscriber]+1)
 		}
 		moments = append(moments, moment{*d.PublishedAt, step{Kind: "past", Title: "Published", Text: text}})
 	}
@@ -202,7 +214,7 @@ func unrecorded(d *admin.Detail) (steps []step) {
 
 // done says what an operator has done.
 var done = map[admin.Verb]string{
-	admin.VerbRetry: "Retried", admin.VerbResend: "Sent again", admin.VerbPass: "Others let pass", admin.VerbDiscard: "Discarded",
+	admin.VerbRetry: "Retried", admin.VerbResend: "Sent again", admin.VerbPass: "Made a dead letter", admin.VerbDiscard: "Discarded",
 }
 
 // foresee adds what comes next: attempts in the order of their times, then what has no time.

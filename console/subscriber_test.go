@@ -180,5 +180,5 @@ func TestReplay(t *testing.T) {
 	form.Set("typed", "3")
 	s.submit(t, form, "<h1>mail</h1>", "Queued 3 events")
 	s.wantRow(t, owedStates, "mail:due mail:due mail:due")
-	s.wantRow(t, "SELECT (verb, operator, about) FROM events.outbox_action", "(replay,ana,mail)")
+	s.wantRow(t, "SELECT DISTINCT (verb, operator, about) FROM events.outbox_action", "(replay,ana,mail)")
 }

@@ -260,6 +260,9 @@ var ofLookups = []question{
 	{"FirstOwedIn", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.FirstOwedIn(ctx, eventsdb.FirstOwedInParams{Subscriber: "mail", Onward: true, AggregateTypes: slices.Repeat([]string{"order"}, 50), AggregateIds: uuids(50)}))
 	}, []string{"outbox_owed_aggregate_idx"}, 1000},
+	{"SubscriptionsOfEvent", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+		return ignored(q.SubscriptionsOfEvent(ctx, dead))
+	}, []string{"outbox_pkey", "outbox_subscription_pkey"}, 50},
 	{"KnownSubscribers", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.KnownSubscribers(ctx, 0))
 	}, []string{"outbox_owed_due_idx", "outbox_owed_onward_idx", "outbox_subscriber_pkey"}, 100},

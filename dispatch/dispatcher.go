@@ -29,6 +29,9 @@ type Config struct {
 	Timeout time.Duration
 	// Called is told of each handler call that has ended, on the call's goroutine. nil: nobody is.
 	Called func(Call)
+	// Failed is told of each failed attempt when it is logged, except for those that never count,
+	// such as [RetryAfter]. Optional.
+	Failed func(Failure)
 	// CallerReports leaves the log line of a failed attempt to the caller, who may still decide
 	// that the attempt does not count, and then calls [Dispatcher.Report].
 	CallerReports bool
@@ -49,6 +52,7 @@ type Dispatcher struct {
 	maxAttempts int
 	timeout     time.Duration
 	called      func(Call)        // [Config.Called]
+	failed      func(Failure)     // [Config.Failed]
 	elsewhere   func(string) bool // [Config.HandledElsewhere]
 	reports     bool              // the opposite of [Config.CallerReports]
 	log         zerolog.Logger
@@ -72,6 +76,7 @@ func New(cfg Config) (*Dispatcher, error) {
 		return nil, fmt.Errorf("dispatch config: %w", errors.Join(errs...))
 	}
 	d := &Dispatcher{retry: cfg.Retry, maxAttempts: cfg.MaxAttempts, timeout: cfg.Timeout, called: cfg.Called, elsewhere: cfg.HandledElsewhere, log: cfg.Log}
+	d.failed = cfg.Failed
 	d.reports = !cfg.CallerReports
 	if d.retry == nil {
 		d.retry = DefaultRetry()

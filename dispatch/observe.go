@@ -30,6 +30,18 @@ type Call struct {
 	Free bool
 }
 
+// Failure is a failed attempt, for an event's history.
+type Failure struct {
+	Event      *event.Event
+	Subscriber string // empty: nobody subscribes to the event's type
+	Took       time.Duration
+	Error      string // as [CleanError] returns it
+	// Stack is that of a panic: valid UTF-8, and at most [MaxStackBytes] long.
+	Stack string
+	// Free says that the caller of [Dispatcher.Report] did not count the attempt.
+	Free bool
+}
+
 // result is the verdict's name for observers.
 func (v verdict) result() Result {
 	switch v {

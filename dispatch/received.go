@@ -14,6 +14,19 @@ func (s *subscription) passes(e *event.Event) bool {
 	return e.Metadata.Source != "" && (s.ownOnly || e.Type == event.RefusedType && !s.pattern.Literal())
 }
 
+// Received says for each of [Dispatcher.Types] whether the subscriber gets received events: see
+// [WithReceived].
+func (r *registry) Received() []map[string]bool {
+	received := make([]map[string]bool, len(r.Subscribers()))
+	for i := range received {
+		received[i] = make(map[string]bool)
+	}
+	for _, s := range r.subs {
+		received[s.index][s.eventType] = !s.ownOnly
+	}
+	return received
+}
+
 // pass returns the outcome of an event that passes a subscriber by: as if it had been delivered, or
 // a dead letter if nobody else gets the event. The log says once that there are such events.
 func (d *Dispatcher) pass(s *subscription, e *event.Event) Outcome {
@@ -27,6 +40,9 @@ func (d *Dispatcher) pass(s *subscription, e *event.Event) Outcome {
 	}
 	if d.called != nil {
 		d.called(Call{Event: e, Subscriber: s.name, Result: ResultPermanent, Error: text})
+	}
+	if d.failed != nil {
+		d.failed(Failure{Event: e, Subscriber: s.name, Error: text})
 	}
 	return Outcome{Kind: Dead, Passed: true, Error: text, Ended: time.Now()}
 }

@@ -51,6 +51,7 @@ func repair(ctx context.Context, config *pgx.ConnConfig, tries int, done func(st
 	defer func() { err = errors.Join(err, conn.Close(context.WithoutCancel(ctx))) }()
 	r := &repairer{conn, tries, done}
 	left := map[string]error{} // why a difference is still there
+	historyBroken := false
 	for {
 		differences, err := check(ctx, conn)
 		if err != nil {
@@ -69,11 +70,18 @@ func repair(ctx context.Context, config *pgx.ConnConfig, tries int, done func(st
 			}
 			if err == nil {
 				done(repaired(d))
+				historyBroken = historyBroken || breaksHistory(d)
 				err = byHand("it was repaired, and came back")
 			}
 			left[d.String()] = err
 			if d.Want.Kind == schema.KindTable { // its primary key comes before the foreign keys of others
 				break
+			}
+		}
+		if historyBroken && len(problems) == len(differences) { // nothing more can be repaired
+			err := r.restartHistory(ctx)
+			if err != nil && len(problems) == 0 {
+				return describe(fmt.Errorf("restart the history of subscriptions: %w", err))
 			}
 		}
 		switch { // a repair can show new differences: a table comes back without its constraints

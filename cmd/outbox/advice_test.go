@@ -56,7 +56,7 @@ func TestAdviceOnALateAndPausedSubscriber(t *testing.T) {
 	execSQL(t, db, "INSERT INTO events.outbox_subscriber (name, paused_at) VALUES ('mail', now())")
 	startWorker(t, db, "--sink", "mail=discard")
 	insert(t, db, 1)
-	advises(t, db, "events show 1", "mail (handled or skipped)", "!has it", "!paused")
+	advises(t, db, "events show 1", "mail: unknown", "!has it", "!paused")
 	advises(t, db, "events show 2", "mail is paused")
 	pgtest.Eventually(t, func() error { // a check can time out if the machine is busy
 		if o := advises(t, db, "doctor", "mail is paused", "outbox status"); o.code != exitClean || o.stderr != "" {

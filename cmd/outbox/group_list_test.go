@@ -23,7 +23,7 @@ func TestGroupList(t *testing.T) {
 	for command, texts := range map[string][]string{
 		"group list":    {line},
 		"status":        {line, "PUBLISHED/MIN 10,000+ 0 0", "Holds up 10,000+ events.", "outbox group forget search"},
-		"events show 1": {"lacks it search/index"},
+		"events show 1": {"search/index: waiting"},
 	} {
 		text := onTerminal(t, db, 80, strings.Fields(command)...)
 		shownLines(t, text, 80)

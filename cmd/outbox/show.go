@@ -78,7 +78,7 @@ type eventDetail struct {
 }
 
 func (d eventDetail) text(place screen.Screen) string {
-	return place.Facts(d.facts(place)) + "\n" + place.Facts(d.history()) + d.payload(place)
+	return place.Facts(d.facts(place)) + "\n" + place.Facts(d.history()) + d.stacks() + d.payload(place)
 }
 
 // mostHistory is how many lines of its history a screen has for an event. The newest ones count.
@@ -94,8 +94,12 @@ func (d eventDetail) history() (facts []screen.Fact) {
 	all := []happened{{at: d.OccurredAt, text: "committed"}}
 	last, times := "", make(map[string]int)
 	for _, f := range d.Failures {
+		if f.Subscriber == "" {
+			all = append(all, happened{f.At, "no subscriber for this type", screen.Bad})
+			continue
+		}
 		who, what := "", errtext.Answer(f.Error)
-		if times[f.Subscriber]++; len(d.LackedBy) > 0 || len(d.Has) > 1 {
+		if len(d.LackedBy) > 0 || len(d.Outcomes) > 1 {
 			who = " of " + whoseName(f.Subscriber)
 		}
 		if last == f.Subscriber+what {
@@ -103,6 +107,11 @@ func (d eventDetail) history() (facts []screen.Fact) {
 		} else {
 			last = f.Subscriber + what
 		}
+		if f.Free {
+			all = append(all, happened{f.At, fmt.Sprintf("a call%s failed, after %s, and used no attempt: %s", who, short(f.Took), what), screen.Bad})
+			continue
+		}
+		times[f.Subscriber]++
 		all = append(all, happened{f.At, fmt.Sprintf("attempt %d%s failed, after %s: %s", times[f.Subscriber], who, short(f.Took), what), screen.Bad})
 	}
 	for _, a := range d.Actions {
@@ -135,30 +144,12 @@ func (d eventDetail) facts(place screen.Screen) (facts []screen.Fact) {
 		name = screen.Cut(words.Clean(name), place.Width, true)
 	}
 	add("event", fmt.Sprintf("%d, %s", d.ID, name), screen.Bold)
-	for _, l := range d.LackedBy {
-		add("subscriber", whoseName(l.Subscriber)+": "+d.standing(l), toneOf(l.State))
-		add("error", errtext.Answer(l.LastError), screen.Plain)
-		if l.LaterWaiting > 0 {
-			add("holds up", d.later(l.LaterWaiting)+" of its aggregate for "+whoseName(l.Subscriber), screen.Plain)
-		}
-	}
 	if len(d.LackedBy) == 0 {
 		own := admin.Lack{State: d.State, Attempts: d.Attempts, NextRetryAt: d.NextRetryAt}
 		add("state", d.standing(own), toneOf(d.State))
 		add("error", errtext.Answer(d.LastError), screen.Plain)
 	}
-	for _, name := range d.Lacks {
-		if why := d.Stopped[name]; why != "" {
-			add("stopped", whoseName(name)+" "+why, screen.Waits)
-		}
-	}
-	if len(d.Has) > 0 {
-		add("past it", strings.Join(d.Has, ", ")+" (handled or skipped)", screen.Plain)
-	}
-	add("lacks it", strings.Join(d.Lacks, ", "), screen.Plain)
-	if len(d.KeptFor) > 0 {
-		add("lacks it", strings.Join(d.KeptFor, ", ")+" (missing)", screen.Plain)
-	}
+	facts = append(facts, d.subscribers()...)
 	if d.PublishedAt == nil && len(d.LackedBy) == 0 {
 		if d.State == admin.Retrying && d.LaterWaiting > 0 {
 			add("holds up", d.later(d.LaterWaiting)+" of its aggregate", screen.Plain)
@@ -170,18 +161,8 @@ func (d eventDetail) facts(place screen.Screen) (facts []screen.Fact) {
 			add("overtaken by", atMost(d.LaterPublished, "later event")+" of its aggregate", screen.Plain)
 		}
 	}
-	switch d.State {
-	case admin.Retrying:
-		add("try it now", fmt.Sprintf("outbox events retry %d", d.ID), screen.Bold)
-		if d.LaterWaiting > 0 {
-			add("or give it up", fmt.Sprintf("outbox events pass %d", d.ID), screen.Bold)
-		}
-	case admin.Dead:
-		add("try it again", fmt.Sprintf("outbox events retry %d", d.ID), screen.Bold)
-		add("or delete it", fmt.Sprintf("outbox events discard %d", d.ID), screen.Bold)
-		if d.LaterWaiting > 0 && slices.ContainsFunc(d.LackedBy, func(l admin.Lack) bool { return l.State == admin.Retrying }) {
-			add("or give it up", fmt.Sprintf("outbox events pass %d", d.ID), screen.Bold)
-		}
+	if len(d.LackedBy) == 0 {
+		facts = append(facts, d.cures(admin.Lack{State: d.State, LaterWaiting: d.LaterWaiting})...)
 	}
 	add("aggregate", aggregate(place, d.Event), screen.Plain)
 	if d.AggregateKey != "" {

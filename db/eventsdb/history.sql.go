@@ -55,7 +55,11 @@ func (q *Queries) ActionsOn(ctx context.Context, id int64) ([]ActionsOnRow, erro
 }
 
 const AttemptsOf = `-- name: AttemptsOf :many
-SELECT a.subscriber, a.ended_at, a.took_us, a.error FROM events.outbox_attempt a WHERE a.outbox_id = $1::bigint ORDER BY a.ended_at LIMIT 1000
+SELECT a.subscriber, a.ended_at, a.took_us, a.error,
+       COALESCE(to_jsonb(a) ->> 'stack', '')::text AS stack, (to_jsonb(a) @> '{"free": true}')::boolean AS free
+FROM events.outbox_attempt a
+WHERE a.outbox_id = $1::bigint
+ORDER BY a.ended_at LIMIT 1000
 `
 
 type AttemptsOfRow struct {
@@ -63,9 +67,12 @@ type AttemptsOfRow struct {
 	EndedAt    pgtype.Timestamptz
 	TookUs     int64
 	Error      string
+	Stack      string
+	Free       bool
 }
 
-// The failed attempts of an event, in their order. Index: outbox_attempt_pkey.
+// The failed attempts of an event, in their order. to_jsonb reads the columns that schemas before
+// 25 do not have. Index: outbox_attempt_pkey.
 func (q *Queries) AttemptsOf(ctx context.Context, id int64) ([]AttemptsOfRow, error) {
 	rows, err := q.db.Query(ctx, AttemptsOf, id)
 	if err != nil {
@@ -80,6 +87,8 @@ func (q *Queries) AttemptsOf(ctx context.Context, id int64) ([]AttemptsOfRow, er
 			&i.EndedAt,
 			&i.TookUs,
 			&i.Error,
+			&i.Stack,
+			&i.Free,
 		); err != nil {
 			return nil, err
 		}
@@ -142,7 +151,7 @@ func (q *Queries) CatalogueTypes(ctx context.Context) ([]CatalogueTypesRow, erro
 const CountAttempts = `-- name: CountAttempts :many
 SELECT a.outbox_id, a.subscriber, count(*) AS failed
 FROM events.outbox_attempt a
-WHERE a.outbox_id = ANY ((SELECT $1::bigint[])::bigint[])
+WHERE a.outbox_id = ANY ((SELECT $1::bigint[])::bigint[]) AND NOT to_jsonb(a) @> '{"free": true}'
 GROUP BY a.outbox_id, a.subscriber
 `
 
@@ -152,7 +161,8 @@ type CountAttemptsRow struct {
 	Failed     int64
 }
 
-// How many attempts of some events failed, by subscriber. Index: outbox_attempt_pkey.
+// How many attempts of some events failed and counted, by subscriber. See AttemptsOf for to_jsonb.
+// Index: outbox_attempt_pkey.
 func (q *Queries) CountAttempts(ctx context.Context, ids []int64) ([]CountAttemptsRow, error) {
 	rows, err := q.db.Query(ctx, CountAttempts, ids)
 	if err != nil {
@@ -289,22 +299,26 @@ func (q *Queries) RecordAction(ctx context.Context, arg RecordActionParams) erro
 
 const RecordAttempts = `-- name: RecordAttempts :exec
 
-INSERT INTO events.outbox_attempt (outbox_id, subscriber, ended_at, took_us, error)
-SELECT a.id, a.subscriber, a.ended_at, a.took_us, a.error
-FROM (SELECT unnest((SELECT $1::bigint[])) AS id, unnest((SELECT $2::text[])) AS subscriber,
-             unnest((SELECT $3::timestamptz[])) AS ended_at, unnest((SELECT $4::bigint[])) AS took_us,
-             unnest((SELECT $5::text[])) AS error, unnest((SELECT $6::timestamptz[])) AS occurred_at) a
+INSERT INTO events.outbox_attempt (outbox_id, subscriber, ended_at, took_us, error, stack, free)
+SELECT a.id, a.subscriber, a.ended_at, a.took_us, a.error, NULLIF(left(a.stack, $1::int), ''), a.free IS TRUE
+FROM (SELECT unnest((SELECT $2::bigint[])) AS id, unnest((SELECT $3::text[])) AS subscriber,
+             unnest((SELECT $4::timestamptz[])) AS ended_at, unnest((SELECT $5::bigint[])) AS took_us,
+             unnest((SELECT $6::text[])) AS error, unnest((SELECT $7::timestamptz[])) AS occurred_at,
+             unnest((SELECT $8::text[])) AS stack, unnest((SELECT $9::boolean[])) AS free) a
 WHERE EXISTS (SELECT FROM events.outbox o WHERE o.id = a.id AND o.occurred_at = a.occurred_at FOR KEY SHARE)
 ON CONFLICT DO NOTHING
 `
 
 type RecordAttemptsParams struct {
+	MaxStack    int32
 	Ids         []int64
 	Subscribers []string
 	EndedAts    []pgtype.Timestamptz
 	TookUs      []int64
 	Errors      []string
 	OccurredAts []pgtype.Timestamptz
+	Stacks      []string
+	Free        []bool
 }
 
 // What workers write down for operators: failed attempts, counts by minute, and event types. See migration 00014_history.sql.
@@ -312,12 +326,15 @@ type RecordAttemptsParams struct {
 // waits for an erasure, after which the foreign key would refuse all attempts. Index: outbox_pkey.
 func (q *Queries) RecordAttempts(ctx context.Context, arg RecordAttemptsParams) error {
 	_, err := q.db.Exec(ctx, RecordAttempts,
+		arg.MaxStack,
 		arg.Ids,
 		arg.Subscribers,
 		arg.EndedAts,
 		arg.TookUs,
 		arg.Errors,
 		arg.OccurredAts,
+		arg.Stacks,
+		arg.Free,
 	)
 	return err
 }

@@ -29,7 +29,7 @@ func (q *Queries) EmptyOutbox(ctx context.Context) error {
 }
 
 const EmptyRoster = `-- name: EmptyRoster :exec
-TRUNCATE events.outbox_mark, events.outbox_receipt, events.outbox_subscriber, events.outbox_group, events.outbox_period
+TRUNCATE events.outbox_mark, events.outbox_receipt, events.outbox_subscriber, events.outbox_group, events.outbox_period, events.outbox_subscription
 `
 
 // Apart from EmptyOutbox, whose trigger writes to some of these tables.

@@ -285,7 +285,7 @@ func (q *Queries) RosterGroups(ctx context.Context) ([]OutboxGroup, error) {
 }
 
 const RosterSubscribers = `-- name: RosterSubscribers :many
-SELECT s.name, s.group_name, s.types, s.patterns, s.since, s.claims, (s.walked IS NOT NULL)::boolean AS walking,
+SELECT s.name, s.group_name, s.types, s.patterns, s.received, s.since, s.claims, (s.walked IS NOT NULL)::boolean AS walking,
        (s.missing_since IS NOT NULL)::boolean AS missing, (events.outbox_checkpoint(s.name) <> '{(,)}')::boolean AS has_checkpoint
 FROM events.outbox_subscriber s ORDER BY s.name
 `
@@ -295,6 +295,7 @@ type RosterSubscribersRow struct {
 	GroupName     string
 	Types         []string
 	Patterns      []string
+	Received      []byte
 	Since         pgtype.Timestamptz
 	Claims        bool
 	Walking       bool
@@ -316,6 +317,7 @@ func (q *Queries) RosterSubscribers(ctx context.Context) ([]RosterSubscribersRow
 			&i.GroupName,
 			&i.Types,
 			&i.Patterns,
+			&i.Received,
 			&i.Since,
 			&i.Claims,
 			&i.Walking,
@@ -344,10 +346,11 @@ func (q *Queries) RosterTime(ctx context.Context) (pgtype.Timestamptz, error) {
 }
 
 const SaveSubscriber = `-- name: SaveSubscriber :exec
-INSERT INTO events.outbox_subscriber (name, group_name, types, patterns, since, walked)
+INSERT INTO events.outbox_subscriber (name, group_name, types, patterns, since, walked, received)
 VALUES ($1::text, $2::text, $3::text[], $4::text[], $5::timestamptz,
-        CASE WHEN $6::boolean THEN -9223372036854775807 END)
-ON CONFLICT (name) DO UPDATE SET types = EXCLUDED.types, patterns = EXCLUDED.patterns, walked = EXCLUDED.walked, missing_since = NULL
+        CASE WHEN $6::boolean THEN -9223372036854775807 END, $7::jsonb)
+ON CONFLICT (name) DO UPDATE
+SET types = EXCLUDED.types, patterns = EXCLUDED.patterns, walked = EXCLUDED.walked, received = EXCLUDED.received, missing_since = NULL
 `
 
 type SaveSubscriberParams struct {
@@ -357,6 +360,7 @@ type SaveSubscriberParams struct {
 	Patterns  []string
 	Since     pgtype.Timestamptz
 	Walks     bool
+	Received  []byte
 }
 
 // since is for a new subscriber. A walk starts from the lowest id.
@@ -368,6 +372,7 @@ func (q *Queries) SaveSubscriber(ctx context.Context, arg SaveSubscriberParams) 
 		arg.Patterns,
 		arg.Since,
 		arg.Walks,
+		arg.Received,
 	)
 	return err
 }

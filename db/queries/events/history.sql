@@ -3,11 +3,12 @@
 -- name: RecordAttempts :exec
 -- Attempts that failed. Those of events that are gone are left out, and repeated ones. The lock
 -- waits for an erasure, after which the foreign key would refuse all attempts. Index: outbox_pkey.
-INSERT INTO events.outbox_attempt (outbox_id, subscriber, ended_at, took_us, error)
-SELECT a.id, a.subscriber, a.ended_at, a.took_us, a.error
+INSERT INTO events.outbox_attempt (outbox_id, subscriber, ended_at, took_us, error, stack, free)
+SELECT a.id, a.subscriber, a.ended_at, a.took_us, a.error, NULLIF(left(a.stack, sqlc.arg(max_stack)::int), ''), a.free IS TRUE
 FROM (SELECT unnest((SELECT sqlc.arg(ids)::bigint[])) AS id, unnest((SELECT sqlc.arg(subscribers)::text[])) AS subscriber,
              unnest((SELECT sqlc.arg(ended_ats)::timestamptz[])) AS ended_at, unnest((SELECT sqlc.arg(took_us)::bigint[])) AS took_us,
-             unnest((SELECT sqlc.arg(errors)::text[])) AS error, unnest((SELECT sqlc.arg(occurred_ats)::timestamptz[])) AS occurred_at) a
+             unnest((SELECT sqlc.arg(errors)::text[])) AS error, unnest((SELECT sqlc.arg(occurred_ats)::timestamptz[])) AS occurred_at,
+             unnest((SELECT sqlc.arg(stacks)::text[])) AS stack, unnest((SELECT sqlc.arg(free)::boolean[])) AS free) a
 WHERE EXISTS (SELECT FROM events.outbox o WHERE o.id = a.id AND o.occurred_at = a.occurred_at FOR KEY SHARE)
 ON CONFLICT DO NOTHING;
 
@@ -74,14 +75,20 @@ SELECT t.event_type, t.aggregate_types, t.publishers, t.versions, t.seen_at,
 FROM events.outbox_type t ORDER BY t.event_type LIMIT 1000;
 
 -- name: AttemptsOf :many
--- The failed attempts of an event, in their order. Index: outbox_attempt_pkey.
-SELECT a.subscriber, a.ended_at, a.took_us, a.error FROM events.outbox_attempt a WHERE a.outbox_id = sqlc.arg(id)::bigint ORDER BY a.ended_at LIMIT 1000;
+-- The failed attempts of an event, in their order. to_jsonb reads the columns that schemas before
+-- 25 do not have. Index: outbox_attempt_pkey.
+SELECT a.subscriber, a.ended_at, a.took_us, a.error,
+       COALESCE(to_jsonb(a) ->> 'stack', '')::text AS stack, (to_jsonb(a) @> '{"free": true}')::boolean AS free
+FROM events.outbox_attempt a
+WHERE a.outbox_id = sqlc.arg(id)::bigint
+ORDER BY a.ended_at LIMIT 1000;
 
 -- name: CountAttempts :many
--- How many attempts of some events failed, by subscriber. Index: outbox_attempt_pkey.
+-- How many attempts of some events failed and counted, by subscriber. See AttemptsOf for to_jsonb.
+-- Index: outbox_attempt_pkey.
 SELECT a.outbox_id, a.subscriber, count(*) AS failed
 FROM events.outbox_attempt a
-WHERE a.outbox_id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
+WHERE a.outbox_id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[]) AND NOT to_jsonb(a) @> '{"free": true}'
 GROUP BY a.outbox_id, a.subscriber;
 
 -- name: RecordAction :exec

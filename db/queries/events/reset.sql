@@ -17,7 +17,7 @@ TRUNCATE events.outbox_scheduled, events.outbox, events.outbox_owed, events.outb
 
 -- name: EmptyRoster :exec
 -- Apart from EmptyOutbox, whose trigger writes to some of these tables.
-TRUNCATE events.outbox_mark, events.outbox_receipt, events.outbox_subscriber, events.outbox_group, events.outbox_period;
+TRUNCATE events.outbox_mark, events.outbox_receipt, events.outbox_subscriber, events.outbox_group, events.outbox_period, events.outbox_subscription;
 
 -- name: ChangeNamespace :exec
 UPDATE events.outbox_meta SET namespace = gen_random_uuid();

@@ -7,7 +7,7 @@ SELECT pg_advisory_xact_lock(sqlc.arg(lock_key)::int, 0);
 SELECT g.name, g.number, g.stamps FROM events.outbox_group g ORDER BY g.name;
 
 -- name: RosterSubscribers :many
-SELECT s.name, s.group_name, s.types, s.patterns, s.since, s.claims, (s.walked IS NOT NULL)::boolean AS walking,
+SELECT s.name, s.group_name, s.types, s.patterns, s.received, s.since, s.claims, (s.walked IS NOT NULL)::boolean AS walking,
        (s.missing_since IS NOT NULL)::boolean AS missing, (events.outbox_checkpoint(s.name) <> '{(,)}')::boolean AS has_checkpoint
 FROM events.outbox_subscriber s ORDER BY s.name;
 
@@ -25,10 +25,11 @@ SELECT now()::timestamptz;
 
 -- name: SaveSubscriber :exec
 -- since is for a new subscriber. A walk starts from the lowest id.
-INSERT INTO events.outbox_subscriber (name, group_name, types, patterns, since, walked)
+INSERT INTO events.outbox_subscriber (name, group_name, types, patterns, since, walked, received)
 VALUES (sqlc.arg(name)::text, sqlc.arg(group_name)::text, sqlc.arg(types)::text[], sqlc.arg(patterns)::text[], sqlc.arg(since)::timestamptz,
-        CASE WHEN sqlc.arg(walks)::boolean THEN -9223372036854775807 END)
-ON CONFLICT (name) DO UPDATE SET types = EXCLUDED.types, patterns = EXCLUDED.patterns, walked = EXCLUDED.walked, missing_since = NULL;
+        CASE WHEN sqlc.arg(walks)::boolean THEN -9223372036854775807 END, sqlc.narg(received)::jsonb)
+ON CONFLICT (name) DO UPDATE
+SET types = EXCLUDED.types, patterns = EXCLUDED.patterns, walked = EXCLUDED.walked, received = EXCLUDED.received, missing_since = NULL;
 
 -- name: AddSubscriber :exec
 -- Adds a subscriber as a missing one, so that it can have bits before it reads. SaveSubscriber

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"slices"
 	"sync"
 	"time"
 
@@ -28,8 +27,6 @@ const (
 	minuteEvery = 5
 	// writeTimeout bounds one write.
 	writeTimeout = 5 * time.Second
-	// maxAttempts is how many attempts the memory keeps for the next write.
-	maxAttempts = 10_000
 	// forgetAtOnce is how many received events are forgotten in an interval.
 	forgetAtOnce = 10_000
 	// maxSeen is how many different uses of event types the memory keeps.
@@ -60,14 +57,15 @@ type Recorder struct {
 
 	attemptsSize, forgetSize pagesize.Limit
 
-	mu       sync.Mutex
-	now      Minute // what was counted since the last take
-	changed  bool
-	attempts eventsdb.RecordAttemptsParams
-	dropped  int
-	failures map[string]Away   // the latest of each subscriber, without Since
-	seen     map[use]bool      // false: to be written
-	stored   map[string]string // by local name, so that a call allocates none
+	mu         sync.Mutex
+	now        Minute // what was counted since the last take
+	changed    bool
+	attempts   []attempt
+	stackBytes int // of attempts
+	dropped    int
+	failures   map[string]Away   // the latest of each subscriber, without Since
+	seen       map[use]bool      // false: to be written
+	stored     map[string]string // by local name, so that a call allocates none
 
 	// Only Run uses the rest.
 	minute  time.Time
@@ -113,9 +111,6 @@ func (r *Recorder) Called(c dispatch.Call) {
 	if failed {
 		r.failures[c.Subscriber] = Away{Reason: c.Error, Event: e.ID, Aggregate: e.AggregateID}
 	}
-	if failed && !c.Free {
-		r.attempt(c, ended)
-	}
 }
 
 func (r *Recorder) storedName(subscriber string) string {
@@ -125,20 +120,6 @@ func (r *Recorder) storedName(subscriber string) string {
 		r.stored[subscriber] = name
 	}
 	return name
-}
-
-func (r *Recorder) attempt(c dispatch.Call, ended time.Time) {
-	a := &r.attempts
-	if len(a.Ids) >= maxAttempts {
-		r.dropped++
-		return
-	}
-	a.Ids = append(a.Ids, c.Event.ID)
-	a.OccurredAts = append(a.OccurredAts, pgtype.Timestamptz{Time: c.Event.OccurredAt, Valid: true})
-	a.Subscribers = append(a.Subscribers, c.Subscriber)
-	a.EndedAts = append(a.EndedAts, pgtype.Timestamptz{Time: ended, Valid: true})
-	a.TookUs = append(a.TookUs, c.Took.Microseconds())
-	a.Errors = append(a.Errors, c.Error)
 }
 
 // Published takes in how many events were marked as published.
@@ -184,50 +165,6 @@ func (r *Recorder) write(ctx context.Context, minute bool) {
 		r.cfg.Log.Info().Msg("history_recovered")
 		r.failing = false
 	}
-}
-
-// writeAttempts writes failed attempts. What cannot be written now is written later.
-func (r *Recorder) writeAttempts(ctx context.Context) error {
-	r.mu.Lock()
-	batch, later := splitAttempts(r.attempts, r.attemptsSize.Of(len(r.attempts.Ids)))
-	dropped := r.dropped
-	r.attempts, r.dropped = later, 0
-	r.mu.Unlock()
-	if dropped > 0 {
-		r.cfg.Log.Warn().Int("attempts", dropped).Msg("history_incomplete: too many attempts failed at once to write down each")
-	}
-	if len(batch.Ids) == 0 {
-		return nil
-	}
-	err := eventsdb.New(r.cfg.DB).RecordAttempts(ctx, batch)
-	if pgsession.Untranslatable(err) {
-		pgsession.Escape(batch.Errors)
-		err = eventsdb.New(r.cfg.DB).RecordAttempts(ctx, batch)
-	}
-	r.attemptsSize.Note(err)
-	if err == nil {
-		return nil
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if len(r.attempts.Ids)+len(batch.Ids) <= maxAttempts {
-		later := &r.attempts
-		later.Ids, later.Subscribers = slices.Concat(batch.Ids, later.Ids), slices.Concat(batch.Subscribers, later.Subscribers)
-		later.EndedAts, later.TookUs = slices.Concat(batch.EndedAts, later.EndedAts), slices.Concat(batch.TookUs, later.TookUs)
-		later.Errors, later.OccurredAts = slices.Concat(batch.Errors, later.Errors), slices.Concat(batch.OccurredAts, later.OccurredAts)
-	}
-	return fmt.Errorf("write down failed attempts: %w", err)
-}
-
-// splitAttempts returns the first n attempts, and the others.
-func splitAttempts(all eventsdb.RecordAttemptsParams, n int) (first, later eventsdb.RecordAttemptsParams) {
-	first.Ids, later.Ids = all.Ids[:n], all.Ids[n:]
-	first.Subscribers, later.Subscribers = all.Subscribers[:n], all.Subscribers[n:]
-	first.EndedAts, later.EndedAts = all.EndedAts[:n], all.EndedAts[n:]
-	first.TookUs, later.TookUs = all.TookUs[:n], all.TookUs[n:]
-	first.Errors, later.Errors = all.Errors[:n], all.Errors[n:]
-	first.OccurredAts, later.OccurredAts = all.OccurredAts[:n], all.OccurredAts[n:]
-	return first, later
 }
 
 // writeMinute writes what has happened so far in this minute, and event types that are new.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"math"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -57,6 +58,7 @@ func (o *outbox) record(group, subscriber string) {
 		Audience: func(string) []string { return []string{subscriber} },
 	})
 	r.Called(dispatch.Call{Event: &o.event, Subscriber: subscriber, Result: dispatch.ResultFailed, Error: "no"})
+	r.Failed(dispatch.Failure{Event: &o.event, Subscriber: subscriber, Error: "no"})
 	ended, end := context.WithCancel(o.Context())
 	end()
 	r.Run(ended)
@@ -143,4 +145,19 @@ func TestErrorsOfErasedEventsAreNotWritten(t *testing.T) {
 	}
 	o.record("", "mail")
 	o.has(texts, "-", "-")
+}
+
+func TestStacksInMemoryAreBounded(t *testing.T) {
+	t.Parallel()
+	o := newOutbox(t)
+	r := history.New(history.Config{DB: o.db.Pool, Ahead: func() time.Duration { return 0 }})
+	ended, end := context.WithCancel(o.Context())
+	end()
+	for _, want := range []string{"300 256", "600 512"} { // a write frees the room
+		for i := range 300 {
+			r.Failed(dispatch.Failure{Event: &o.event, Subscriber: strconv.Itoa(i), Stack: strings.Repeat("x", dispatch.MaxStackBytes)})
+		}
+		r.Run(ended)
+		o.has("SELECT count(*) || ' ' || count(stack) FROM events.outbox_attempt", want)
+	}
 }

@@ -1,6 +1,8 @@
 package roster
 
 import (
+	"encoding/json"
+	"maps"
 	"slices"
 
 	"github.com/jackc/pgx/v5/pgtype"
@@ -29,7 +31,7 @@ func (p *Program) compare(s stored) (c changes) {
 		since = never
 	}
 	var staying, leaving []Subscriber
-	for _, sub := range p.Subscribers {
+	for i, sub := range p.Subscribers {
 		was, registered := s.subscriber(sub.Name)
 		if !registered {
 			was = eventsdb.RosterSubscribersRow{Since: since, Missing: true}
@@ -41,9 +43,10 @@ func (p *Program) compare(s stored) (c changes) {
 			patterns = periods.Union(patterns, periods.Patterns(dropped))
 		}
 		walks := was.Walking || p.needsWholeWalk(was)
-		if was.Missing || !same || walks != was.Walking {
+		received, sameReceived := p.received(i, was.Received)
+		if was.Missing || !same || !sameReceived || walks != was.Walking {
 			c.save = append(c.save, eventsdb.SaveSubscriberParams{
-				Name: sub.Name, GroupName: p.Group, Types: sub.Types, Patterns: patterns, Since: since, Walks: walks,
+				Name: sub.Name, GroupName: p.Group, Types: sub.Types, Patterns: patterns, Since: since, Walks: walks, Received: received,
 			})
 		}
 		if was.Types != nil && !same {
@@ -67,6 +70,17 @@ func (p *Program) compare(s stored) (c changes) {
 		c.heirs = slices.Concat(staying, leaving)
 	}
 	return c
+}
+
+// received returns the column of that name for a subscriber, and whether it is stored already.
+func (p *Program) received(subscriber int, stored []byte) (column []byte, same bool) {
+	if subscriber >= len(p.Received) {
+		return nil, stored == nil
+	}
+	column, _ = json.Marshal(p.Received[subscriber]) // cannot fail for this type
+	var was map[string]bool
+	err := json.Unmarshal(stored, &was)
+	return column, err == nil && maps.Equal(was, p.Received[subscriber])
 }
 
 // needsWholeWalk reports whether a subscriber is owed the events that were published since a time,

@@ -1,4 +1,4 @@
--- Schema of the outbox, version 24.
+-- Schema of the outbox, version 25.
 -- Each step commits alone, and is tried again while the table is locked. Publishers go on meanwhile.
 -- If goose fails, run it again: the file skips the steps that the schema has.
 
@@ -12,8 +12,8 @@ BEGIN
     IF pg_catalog.to_regprocedure('events.outbox_schema_version()') IS NOT NULL THEN
         found_version := events.outbox_schema_version();
     END IF;
-    IF found_version NOT BETWEEN 0 AND 24 THEN
-        RAISE EXCEPTION 'the outbox schema has version %, and this file is for versions 0 to 24', found_version;
+    IF found_version NOT BETWEEN 0 AND 25 THEN
+        RAISE EXCEPTION 'the outbox schema has version %, and this file is for versions 0 to 25', found_version;
     END IF;
 END
 $$;
@@ -3135,6 +3135,252 @@ END
 $outbox_step$;
 -- +goose StatementEnd
 
+-- 00025_subscriptions.sql
+-- +goose StatementBegin
+DO $outbox_step$
+BEGIN
+    IF events.outbox_schema_version() <> 24 THEN
+        RETURN;
+    END IF;
+    FOR try IN 1..10 LOOP
+        BEGIN
+            EXECUTE $outbox_sql$
+-- Operators can tell whether a subscriber has handled an event or skipped it, and see the stack of
+-- a panic. Delivery depends on none of this.
+
+-- Only vacuum conflicts with the first lock, and autovacuum gives way after a second. The others
+-- come or fail within a second, before PostgreSQL would end another session for a deadlock.
+DO $$
+BEGIN
+    SET LOCAL lock_timeout = '2s';
+    LOCK TABLE events.outbox, events.outbox_owed, events.outbox_mark IN ACCESS SHARE MODE;
+    LOCK TABLE events.outbox_subscriber, events.outbox_attempt, events.outbox_action IN SHARE UPDATE EXCLUSIVE MODE;
+    SET LOCAL lock_timeout = '300ms';
+    LOCK TABLE events.outbox_subscriber, events.outbox_attempt, events.outbox_action IN ACCESS EXCLUSIVE MODE;
+END
+$$;
+SET LOCAL lock_timeout = '1s';
+
+-- For each type, whether the subscriber gets received events. Workers of earlier releases leave the
+-- column alone, so it counts only while its keys are the subscriber's types.
+ALTER TABLE events.outbox_subscriber ADD received JSONB;
+
+-- The last row of a replay has the time from which it sends events. An interrupted one has none.
+ALTER TABLE events.outbox_action ADD replayed_since TIMESTAMPTZ;
+
+ALTER TABLE events.outbox_attempt
+    ADD stack  TEXT,     -- of a panic
+    ADD free   BOOLEAN;  -- true: the receiver was blamed, so it did not count
+ALTER TABLE events.outbox_attempt ALTER stack SET STATISTICS 0;
+
+-- Adds the stack to the columns of data that this function knows: see migration 00023.
+DO $$
+BEGIN
+    EXECUTE replace(pg_get_functiondef('events.outbox_drop_statistics'::regproc), '{error}', '{error, stack}');
+END
+$$;
+
+-- The history of subscriptions: a row for each time that a subscriber began, returned, or changed
+-- its types or its name. An event was read under the last row at whose start it was unread: its id
+-- is in unread, and it had no published_at before published_from. admin/verdict.go has the rules.
+CREATE TABLE events.outbox_subscription (
+    subscriber      TEXT NOT NULL,                         -- follows a rename
+    recorded_at     TIMESTAMPTZ NOT NULL DEFAULT clock_timestamp(),
+    registered_at   TIMESTAMPTZ NOT NULL DEFAULT now(),    -- the same for one program's subscribers
+    forgotten_at    TIMESTAMPTZ,
+    name            TEXT NOT NULL,                         -- at that time, as actions have it
+    group_name      TEXT NOT NULL,
+    types           TEXT[],                                -- NULL: not known
+    received        JSONB,                                 -- NULL: not known
+    shared          BOOLEAN NOT NULL DEFAULT false,        -- other replicas were at work
+    published_from  TIMESTAMPTZ NOT NULL,
+    unread          INT8MULTIRANGE NOT NULL,
+    maybe_unread    INT8MULTIRANGE NOT NULL DEFAULT '{}',
+    owed            INT8MULTIRANGE NOT NULL DEFAULT '{}',
+    maybe_owed      INT8MULTIRANGE NOT NULL DEFAULT '{}',
+    unclaimed       INT8MULTIRANGE NOT NULL DEFAULT '{}',  -- nobody's dead letters, of any type
+    PRIMARY KEY (subscriber, recorded_at)
+);
+
+-- Adds a row with a subscriber's present state. Each lookup is bounded, and the ids that it has not
+-- reached go to the maybe_ columns.
+CREATE FUNCTION events.outbox_record_subscription(subscriber_name TEXT) RETURNS VOID
+LANGUAGE plpgsql
+SET search_path = pg_catalog, pg_temp SET jit = off
+SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off
+AS $$
+DECLARE
+    most CONSTANT INTEGER := 10000;
+    highest CONSTANT BIGINT := 9223372036854775807; -- a range cannot end there
+    newest CONSTANT BIGINT := (SELECT LEAST(COALESCE(max(e.id), 0), highest - 1) FROM events.outbox e);
+    s RECORD;
+    searched INT8MULTIRANGE;
+    reached BIGINT;
+    too_many BOOLEAN;
+    unread_ids INT8MULTIRANGE := '{}';
+    maybe_unread_ids INT8MULTIRANGE := '{}';
+    owed_ids INT8MULTIRANGE;
+    maybe_owed_ids INT8MULTIRANGE;
+    unclaimed_ids INT8MULTIRANGE;
+BEGIN
+    SELECT u.name, u.group_name, u.types, u.received, u.since, u.claims INTO STRICT s
+    FROM events.outbox_subscriber u WHERE u.name = subscriber_name;
+
+    IF s.group_name <> '' THEN
+        searched := events.outbox_checkpoint(s.name);
+    ELSIF s.since = 'infinity' THEN -- below the first unpublished event, published_at alone decides
+        searched := int8multirange(int8range(
+            COALESCE((SELECT e.id FROM events.outbox e WHERE e.published_at IS NULL ORDER BY e.id LIMIT 1), newest), NULL));
+        unread_ids := '{(,)}' - searched;
+    ELSE
+        searched := '{(,)}';
+    END IF;
+    SELECT unread_ids + COALESCE(range_agg(int8range(z.first_id, NULLIF(z.last_id, highest), '[]')), '{}'), count(*) = most, max(z.last_id)
+    INTO unread_ids, too_many, reached
+    FROM (SELECT u.first_id, u.last_id
+          FROM events.outbox_ranges(searched) r, events.outbox_unmarked(s.name, r.first_id, r.last_id, most) u
+          LIMIT most) z;
+    IF too_many THEN
+        unread_ids := unread_ids + int8multirange(int8range(newest, NULL, '()'));
+        maybe_unread_ids := searched * int8multirange(int8range(LEAST(reached, newest), newest, '(]'));
+    END IF;
+
+    -- An onward row asks for later events of whatever types the subscriber has when it is expanded.
+    SELECT COALESCE(range_agg(int8range(w.outbox_id, NULLIF(w.outbox_id, highest), '[]')) FILTER (WHERE NOT w.onward), '{}'),
+           CASE WHEN count(*) = most OR bool_or(w.onward) THEN '{(,)}' ELSE '{}' END::int8multirange
+    INTO owed_ids, maybe_owed_ids
+    FROM (SELECT o.outbox_id, o.onward FROM events.outbox_owed o WHERE o.subscriber = s.name ORDER BY o.next_retry_at LIMIT most) w;
+
+    SELECT COALESCE(range_agg(int8range(w.outbox_id, NULLIF(w.outbox_id, highest), '[]')), '{}'), count(*) = most, max(w.outbox_id)
+    INTO unclaimed_ids, too_many, reached
+    FROM (SELECT o.outbox_id FROM events.outbox_owed o
+          WHERE s.claims AND o.subscriber = '' ORDER BY o.next_retry_at, o.outbox_id LIMIT most) w;
+    IF too_many THEN
+        maybe_owed_ids := maybe_owed_ids + int8multirange(int8range(reached, NULL));
+    END IF;
+
+    -- A release without periods leaves a standby's events to a later worker with the same types.
+    SELECT maybe_owed_ids + COALESCE(range_agg(range_merge(p.unread)), '{}') INTO maybe_owed_ids
+    FROM events.outbox_period p
+    WHERE p.subscriber = s.name AND p.awaited <> '{}' AND NOT p.served @> s.types;
+
+    INSERT INTO events.outbox_subscription (
+        subscriber, name, group_name, types, received, shared, published_from, unread, maybe_unread, owed, maybe_owed, unclaimed)
+    VALUES (
+        s.name, s.name, s.group_name, s.types,
+        CASE WHEN s.received - s.types = '{}' AND jsonb_exists_all(s.received, s.types) THEN s.received END,
+        EXISTS (SELECT FROM pg_locks l -- "subs": see the query HoldSubscribers
+                WHERE l.locktype = 'advisory' AND l.classid = x'73756273'::int::oid AND l.objid = hashtext(s.name)::oid
+                  AND l.database = (SELECT d.oid FROM pg_database d WHERE d.datname = current_database()) AND l.pid <> pg_backend_pid()),
+        CASE s.group_name WHEN '' THEN LEAST(s.since, now()) ELSE s.since END,
+        unread_ids, maybe_unread_ids, owed_ids, maybe_owed_ids, unclaimed_ids);
+END
+$$;
+
+-- Keeps the history. This is a trigger, because workers and commands can be of earlier releases.
+CREATE FUNCTION events.outbox_track_subscriptions() RETURNS TRIGGER
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp SET jit = off
+AS $$
+BEGIN
+    -- A TRUNCATE of the events includes their attempts. Ids can come again after it.
+    IF TG_RELID = to_regclass('events.outbox_attempt') THEN
+        IF NOT EXISTS (SELECT FROM events.outbox) THEN
+            DELETE FROM events.outbox_subscription h
+            WHERE h.forgotten_at IS NOT NULL
+               OR h.recorded_at < (SELECT max(l.recorded_at) FROM events.outbox_subscription l
+                                   WHERE l.subscriber = h.subscriber AND l.forgotten_at IS NULL);
+            UPDATE events.outbox_subscription
+            SET recorded_at = now(), registered_at = now(), published_from = now(),
+                unread = '{(,)}', maybe_unread = '{}', owed = '{}', maybe_owed = '{}', unclaimed = '{}';
+        END IF;
+        RETURN NULL;
+    END IF;
+    IF TG_RELID IS DISTINCT FROM to_regclass('events.outbox_subscriber') THEN
+        RETURN NULL;
+    END IF;
+    IF TG_OP = 'INSERT' AND NOT NEW.claims THEN -- a row from a dump, which has its history too
+        RETURN NULL;
+    END IF;
+
+    IF NEW.name IS DISTINCT FROM OLD.name THEN -- the name's last holder is gone
+        UPDATE events.outbox_subscription h SET forgotten_at = clock_timestamp()
+        WHERE h.subscriber = COALESCE(NEW.name, OLD.name) AND h.forgotten_at IS NULL;
+    END IF;
+    IF TG_OP = 'DELETE' THEN
+        RETURN NULL;
+    END IF;
+
+    IF TG_OP = 'INSERT' THEN -- it has had no types since the history began
+        INSERT INTO events.outbox_subscription (subscriber, name, group_name, types, published_from, unread)
+        SELECT NEW.name, NEW.name, NEW.group_name, CASE WHEN NEW.types IS NOT NULL THEN '{}'::text[] END,
+               COALESCE(min(h.registered_at), now()), '{(,)}'
+        FROM events.outbox_subscription h;
+    ELSIF NEW.name <> OLD.name THEN -- the new row only has the name, and takes no events
+        UPDATE events.outbox_subscription h SET subscriber = NEW.name WHERE h.subscriber = OLD.name AND h.forgotten_at IS NULL;
+        INSERT INTO events.outbox_subscription (subscriber, name, group_name, types, received, published_from, unread)
+        SELECT NEW.name, NEW.name, NEW.group_name, h.types, h.received, 'infinity', '{}'
+        FROM events.outbox_subscription h
+        WHERE h.subscriber = NEW.name AND h.forgotten_at IS NULL
+        ORDER BY h.recorded_at DESC LIMIT 1;
+    END IF;
+
+    IF NEW.missing_since IS NULL
+       AND (NEW.types, NEW.received, NEW.missing_since) IS DISTINCT FROM (OLD.types, OLD.received, OLD.missing_since)
+    THEN
+        PERFORM events.outbox_record_subscription(NEW.name);
+    END IF;
+    RETURN NULL;
+END
+$$;
+REVOKE ALL ON FUNCTION events.outbox_track_subscriptions() FROM PUBLIC;
+
+-- Triggers fire in the order of their names, so outbox_follow_subscriber has set claims before.
+CREATE TRIGGER outbox_track_subscriptions
+AFTER INSERT OR UPDATE OF name, types, received, missing_since OR DELETE ON events.outbox_subscriber
+FOR EACH ROW
+EXECUTE FUNCTION events.outbox_track_subscriptions();
+
+CREATE TRIGGER outbox_restart_subscriptions
+AFTER TRUNCATE ON events.outbox_attempt
+FOR EACH STATEMENT
+EXECUTE FUNCTION events.outbox_track_subscriptions();
+
+-- The history begins now. A role that reads or empties the subscribers may do the same with it.
+DO $$
+DECLARE
+    statement TEXT;
+BEGIN
+    PERFORM events.outbox_record_subscription(s.name) FROM events.outbox_subscriber s;
+    FOR statement IN
+        SELECT format('GRANT %s ON events.outbox_subscription TO %s%s', a.privilege_type,
+                      CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END,
+                      CASE WHEN a.is_grantable THEN ' WITH GRANT OPTION' END)
+        FROM pg_catalog.pg_class c, aclexplode(COALESCE(c.relacl, acldefault('r', c.relowner))) a
+        WHERE c.oid = 'events.outbox_subscriber'::regclass AND a.privilege_type IN ('SELECT', 'TRUNCATE')
+          AND pg_get_userbyid(a.grantee) <> current_user
+    LOOP
+        EXECUTE statement;
+    END LOOP;
+END
+$$;
+
+CREATE OR REPLACE FUNCTION events.outbox_schema_version() RETURNS INTEGER
+LANGUAGE sql STABLE PARALLEL SAFE
+AS 'SELECT 25';
+$outbox_sql$;
+            RETURN;
+        EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
+            IF try = 10 THEN
+                RAISE;
+            END IF;
+        END;
+        PERFORM pg_catalog.pg_sleep(2);
+    END LOOP;
+END
+$outbox_step$;
+-- +goose StatementEnd
+
 -- For sqlc, which does not read DO blocks: what your own queries can use. This changes nothing.
 -- +goose StatementBegin
 BEGIN;
@@ -3299,11 +3545,53 @@ BEGIN
     IF pg_catalog.to_regprocedure('events.outbox_schema_version()') IS NOT NULL THEN
         found_version := events.outbox_schema_version();
     END IF;
-    IF found_version NOT BETWEEN 0 AND 24 THEN
-        RAISE EXCEPTION 'the outbox schema has version %, and this file is for versions 0 to 24', found_version;
+    IF found_version NOT BETWEEN 0 AND 25 THEN
+        RAISE EXCEPTION 'the outbox schema has version %, and this file is for versions 0 to 25', found_version;
     END IF;
 END
 $$;
+-- +goose StatementEnd
+
+-- 00025_subscriptions.sql
+-- +goose StatementBegin
+DO $outbox_step$
+BEGIN
+    IF events.outbox_schema_version() <> 25 THEN
+        RETURN;
+    END IF;
+    FOR try IN 1..10 LOOP
+        BEGIN
+            EXECUTE $outbox_sql$
+DO $$
+BEGIN
+    SET LOCAL lock_timeout = '300ms';
+    LOCK TABLE events.outbox_subscriber, events.outbox_attempt, events.outbox_action IN ACCESS EXCLUSIVE MODE;
+    EXECUTE replace(pg_get_functiondef('events.outbox_drop_statistics'::regproc), '{error, stack}', '{error}');
+END
+$$;
+SET LOCAL lock_timeout = '1s';
+
+DROP FUNCTION events.outbox_track_subscriptions() CASCADE;
+DROP FUNCTION events.outbox_record_subscription;
+DROP TABLE events.outbox_subscription;
+ALTER TABLE events.outbox_attempt DROP stack, DROP free;
+ALTER TABLE events.outbox_action DROP replayed_since;
+ALTER TABLE events.outbox_subscriber DROP received;
+
+CREATE OR REPLACE FUNCTION events.outbox_schema_version() RETURNS INTEGER
+LANGUAGE sql STABLE PARALLEL SAFE
+AS 'SELECT 24';
+$outbox_sql$;
+            RETURN;
+        EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
+            IF try = 10 THEN
+                RAISE;
+            END IF;
+        END;
+        PERFORM pg_catalog.pg_sleep(2);
+    END LOOP;
+END
+$outbox_step$;
 -- +goose StatementEnd
 
 -- 00024_workers.sql

@@ -1,0 +1,66 @@
+package console_test
+
+import (
+	"html"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// rowOf returns the row of a subscriber on an event's page.
+func rowOf(t *testing.T, page, subscriber string) string {
+	t.Helper()
+	_, row, found := strings.Cut(page, `<li data-subscriber="`+html.EscapeString(subscriber)+`">`)
+	if !found {
+		t.Fatalf("no row for %s: %s", subscriber, page)
+	}
+	row, _, _ = strings.Cut(row, "</li>")
+	return row
+}
+
+func TestEventPageAnswersForEachSubscriber(t *testing.T) {
+	t.Parallel()
+	s := open(t, nil)
+	const hostile = `a&id=2"><script>`
+	s.db.Exec(t, `INSERT INTO events.outbox_subscriber (name, types, patterns)
+		VALUES ($1, '{*}', '{%}'), ('b', '{*}', '{%}'), ('mail', '{Paid}', '{Paid}'), ('search', '{Odd}', '{Odd}')`, hostile)
+	s.add(t, "Paid", `published_at = now(), payload = '{"version": 1, "data": {}, "metadata": {"correlation_id": "r&1"}}'`)
+	s.add(t, "Paid", "published_at = now()")
+	s.db.Exec(t, `INSERT INTO events.outbox_owed
+		SELECT id, f.name, aggregate_type, aggregate_id, f.name = 'b', 1, 'error of ' || f.name, now() + f.delay::interval
+		FROM events.outbox, (VALUES ($1, '2 h'), ('b', '1 h')) f (name, delay) WHERE id = 1`, hostile)
+	s.db.Exec(t, `INSERT INTO events.outbox_attempt VALUES
+		(1, 'b', now(), 1, '502', NULL, true), (1, 'b', now() + '1 s', 1, 'panic: no', '</pre><script>', false)`)
+
+	page := s.shows(t, "event?id=1", `href="events?find=r%261"`, "used no attempt", "Attempt 1 failed", "&lt;/pre&gt;&lt;script&gt;")
+	for subscriber, want := range map[string]string{hostile: "error of a", "b": "Let 1 other pass…", "mail": "Delivered", "search": "Not subscribed"} {
+		if row := rowOf(t, page, subscriber); !strings.Contains(row, want) {
+			t.Errorf("want %q in %s", want, row)
+		}
+	}
+	for _, absent := range []string{"<script>", "Attempt 2"} {
+		if strings.Contains(page, absent) {
+			t.Errorf("the page has %q", absent)
+		}
+	}
+	if strings.Index(page, "Next attempt of b") > strings.Index(page, "Next attempt of a") {
+		t.Error("the later attempt comes first")
+	}
+
+	retry := hidden(rowOf(t, page, "b"))
+	retry.Set("do", "retry")
+	s.submit(t, retry)
+	s.wantRow(t, owedStates, hostile+":later b:due")
+	pass := regexp.MustCompile(`href="(confirm[^"]+)"`).FindStringSubmatch(rowOf(t, page, hostile))[1]
+	s.shows(t, html.UnescapeString(pass), "Paid 1 for "+html.EscapeString(hostile))
+}
+
+func TestEventWithoutASubscriberOffersNoRetry(t *testing.T) {
+	t.Parallel()
+	s := open(t, nil)
+	s.add(t, "Odd", "published_at = now()")
+	s.db.Exec(t, `INSERT INTO events.outbox_owed SELECT id, '', aggregate_type, aggregate_id, false, 10, 'no subscriber', 'infinity' FROM events.outbox`)
+	if page := s.shows(t, "event?id=1", "Nobody subscribes", "Discard…"); strings.Contains(page, "Retry") {
+		t.Errorf("a retry would leave the event alone: %s", page)
+	}
+}

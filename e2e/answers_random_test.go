@@ -1,0 +1,88 @@
+package e2e_test
+
+import (
+	"errors"
+	"flag"
+	"math/rand/v2"
+	"strconv"
+	"testing"
+
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/lib/groups"
+)
+
+var answerSeeds = flag.Int("answer-seeds", 1, "how many histories TestAnswersAreNeverFalse plays")
+
+// randomHistory deploys two programs, and acts as their operator.
+type randomHistory struct {
+	*programs
+	random *rand.Rand
+	groups [2]string
+	events int64
+}
+
+var randomSubscribers = [2][]string{{"a", "b"}, {"c", "d"}}
+
+func (h *randomHistory) oneOf(choices ...string) string { return choices[h.random.IntN(len(choices))] }
+
+func (h *randomHistory) deploy(program int) {
+	var subscriptions []string
+	for _, i := range h.random.Perm(2)[:1+h.random.IntN(2)] {
+		subscriptions = append(subscriptions, randomSubscribers[program][i]+"="+h.oneOf("Paid", "Odd", "P*", "*")+h.oneOf("", "", "!"))
+	}
+	h.t.Logf("group %q runs %v", h.groups[program], subscriptions)
+	h.runOnce(h.groups[program], subscriptions...)
+}
+
+func (h *randomHistory) operate(program int) {
+	ctx := h.t.Context()
+	subscriber := groups.Stored(h.groups[program], h.oneOf(randomSubscribers[program]...))
+	_, err := admin.Resend(ctx, h.db.Pool, nil, subscriber, admin.Order{})
+	if _, unknown := errors.AsType[*admin.UnknownSubscriberError](err); unknown {
+		return
+	}
+	h.must(err)
+	dead, err := admin.Find(ctx, h.db.Pool, admin.Filter{State: admin.Dead})
+	h.must(err)
+	dead = dead[h.random.IntN(len(dead)+1)/2:]
+	id := 1 + h.random.Int64N(h.events)
+	action := h.oneOf("retry", "discard", "discard", "resend", "replay", "forget", "regroup")
+	h.t.Logf("%s: subscriber %s, event %d, dead letters %v", action, subscriber, id, dead)
+	switch action {
+	case "retry":
+		h.redrive(dead...)
+	case "discard":
+		h.discard(dead...)
+	case "resend":
+		h.resend(subscriber, id)
+	case "replay":
+		h.replayFrom(subscriber, id)
+	case "forget":
+		h.must(admin.Forget(ctx, h.db.Pool, subscriber))
+	case "regroup":
+		to := map[string]string{"": "shop", "shop": "", "relay": "sink", "sink": "relay"}[h.groups[program]]
+		_, err := admin.RenameGroup(ctx, h.db.Pool, h.groups[program], to)
+		h.must(err)
+		h.groups[program] = to
+	}
+}
+
+func TestAnswersAreNeverFalse(t *testing.T) {
+	t.Parallel()
+	for seed := range *answerSeeds {
+		t.Run(strconv.Itoa(seed), func(t *testing.T) {
+			h := &randomHistory{programs: newPrograms(t), random: rand.New(rand.NewPCG(uint64(seed), 0)), groups: [2]string{"", "relay"}}
+			for range 12 {
+				eventType := h.oneOf("Paid", "Placed", "Odd")
+				h.emit(eventType)
+				h.events++
+				t.Logf("event %d is %s", h.events, eventType)
+				h.deploy(h.random.IntN(3) / 2)
+				h.operate(h.random.IntN(3) / 2)
+				for id := range h.events {
+					h.checkedOutcomes(id + 1)
+				}
+			}
+		})
+	}
+}

@@ -1,0 +1,343 @@
+package e2e_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/migrations"
+)
+
+// answerLetters abbreviates the answers for a row of events.
+var answerLetters = map[admin.Answer]string{
+	admin.AnswerDelivered: "D", admin.AnswerNotSubscribed: "-", admin.AnswerOutstanding: "o", admin.AnswerDiscarded: "x", admin.AnswerUnknown: "?",
+}
+
+func (p *programs) must(err error) {
+	p.t.Helper()
+	if err != nil {
+		p.t.Fatal(err)
+	}
+}
+
+// emit publishes one event of each type.
+func (p *programs) emit(types ...string) {
+	p.t.Helper()
+	for _, eventType := range types {
+		p.publishType(eventType, 1)
+	}
+}
+
+// runOnce drains the outbox with subscriptions such as "mail=Paid". With a "!" at its end, a
+// subscription makes dead letters. With a "~", it skips received events.
+func (p *programs) runOnce(group string, subscriptions ...string) {
+	p.t.Helper()
+	w, err := outbox.NewWorker(outbox.Config{Pool: p.db.Pool, Group: group})
+	p.must(err)
+	for _, s := range subscriptions {
+		name, eventType, _ := strings.Cut(strings.TrimRight(s, "!~"), "=")
+		handle := func(_ context.Context, e *outbox.Event) error {
+			if strings.HasSuffix(s, "!") {
+				return outbox.Undeliverable(errors.New("refused"))
+			}
+			p.take(name, e)
+			return nil
+		}
+		w.Subscribe(eventType, name, outbox.HandlerFunc(handle), outbox.WithReceived(!strings.HasSuffix(s, "~")))
+	}
+	_, err = w.Drain(p.t.Context())
+	p.must(err)
+	p.awaitStopped()
+}
+
+// checkedOutcomes returns an event's outcomes, and fails if one contradicts what the handlers saw.
+func (p *programs) checkedOutcomes(id int64) []admin.Outcome {
+	p.t.Helper()
+	d, err := admin.Show(p.t.Context(), p.db.Pool, id)
+	if errors.Is(err, admin.ErrNotFound) {
+		return nil
+	}
+	p.must(err)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, o := range d.Outcomes {
+		local := o.Subscriber[strings.Index(o.Subscriber, "/")+1:]
+		handled := slices.Contains(p.first[local][d.AggregateID], id)
+		if o.Answer == admin.AnswerDelivered && !handled || o.Answer == admin.AnswerNotSubscribed && handled {
+			p.t.Fatalf("event %d of type %s: false answer %+v", id, d.EventType, o)
+		}
+		if o.Answer == admin.AnswerUnknown && o.Reason == "" {
+			p.t.Fatalf("event %d: no reason in %+v", id, o)
+		}
+	}
+	return d.Outcomes
+}
+
+// answers checks a subscriber's answers for the events 1, 2, …, in [answerLetters].
+func (p *programs) answers(subscriber, want string) {
+	p.t.Helper()
+	var got, reasons string
+	for i := range len(want) {
+		for _, o := range p.checkedOutcomes(int64(i + 1)) {
+			if o.Subscriber == subscriber {
+				got += answerLetters[o.Answer]
+				reasons += fmt.Sprintf("\n%d: %s", i+1, o.Reason)
+			}
+		}
+	}
+	if got != want {
+		p.t.Fatalf("%s: answers %s, want %s%s", subscriber, got, want, reasons)
+	}
+}
+
+func (p *programs) discard(parts ...admin.Part) {
+	p.t.Helper()
+	_, err := admin.Discard(p.t.Context(), p.db.Pool, parts, admin.CopyTable(admin.Discarded), admin.Order{})
+	p.must(err)
+}
+
+func (p *programs) redrive(parts ...admin.Part) {
+	p.t.Helper()
+	_, err := admin.Retry(p.t.Context(), p.db.Pool, parts, admin.Order{})
+	p.must(err)
+}
+
+func (p *programs) resend(subscriber string, ids ...int64) {
+	p.t.Helper()
+	_, err := admin.Resend(p.t.Context(), p.db.Pool, ids, subscriber, admin.Order{})
+	p.must(err)
+}
+
+// replayFrom replays the events from an id on.
+func (p *programs) replayFrom(subscriber string, id int64) {
+	p.t.Helper()
+	var since time.Time
+	p.must(p.db.Pool.QueryRow(p.t.Context(), "SELECT COALESCE(min(occurred_at), now()) FROM events.outbox WHERE id >= $1", id).Scan(&since))
+	_, err := admin.Replay(p.t.Context(), p.db.Pool, subscriber, admin.ReplayOptions{Since: since})
+	p.must(err)
+}
+
+func TestAnswersAcrossDeploys(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		group  string
+		others []string
+	}{"lone": {}, "unnamed": {"", []string{"other=Odd"}}, "named": {group: "shop"}} {
+		t.Run(name, func(t *testing.T) {
+			p := newPrograms(t)
+			mail := groups.Stored(c.group, "mail")
+			run := func(subscriptions ...string) { p.runOnce(c.group, append(subscriptions, c.others...)...) }
+			p.runOnce("relay", "relay=P*")
+			p.emit("Placed", "Paid", "Unclaimed") // before the first start
+			run("mail=Placed")
+			p.answers(mail, "D--")
+
+			p.emit("Paid")
+			run("mail=P*", "mail=Unclaimed")
+			p.answers(mail, "D-DD")
+
+			p.emit("Paid", "Paid") // a backlog of the type that is dropped
+			run("mail=Placed")
+			p.emit("Paid")
+			run("mail=Placed")
+			p.discard(admin.Part{Event: 5, Subscriber: mail})
+			p.answers(mail, "D-DDxo-")
+
+			run("mail=P*")
+			p.answers(mail, "D-DDxD-")
+			p.replayFrom(mail, 5)
+			p.answers(mail, "D-DDooo")
+			run("mail=P*")
+			p.answers(mail, "D-DDDDD")
+
+			p.db.Exec(t, "DELETE FROM events.outbox_action WHERE replayed_since IS NOT NULL") // as an earlier release
+			p.answers(mail, "D?DD?D?")
+			p.resend(mail, 2)
+			run("mail=P*")
+			p.answers(mail, "DDDD?D?")
+			p.answers("relay/relay", "oo-oooo")
+		})
+	}
+}
+
+func TestAnswersAfterARollingDeploy(t *testing.T) {
+	eachDeploy(t, func(t *testing.T, p *programs, d deployed) {
+		cfg := outbox.Config{Group: d.group}
+		old := p.start(cfg, d.old...)
+		p.emit("Paid")
+		p.allPublished()
+		if d.group != "" { // published_at does not wait for a subscriber that skips the event
+			p.rows(1, "EXISTS (SELECT FROM events.outbox_bit('shop/mail', id))")
+		}
+		standby := p.start(cfg, d.new...)
+		p.emit("Paid")
+		p.allPublished()
+		p.stop(old)
+		p.emit("Paid")
+		p.gotInOrder(standby, d.gains, 2)
+		p.answers(groups.Stored(d.group, d.gains), "-DD")
+	})
+}
+
+func TestAnswersForDeadLettersInRows(t *testing.T) {
+	p := newPrograms(t)
+	p.runOnce("relay", "relay=*") // it is behind, so deleted dead letters become published
+	p.emit("Paid", "Paid", "Paid", "Paid")
+	p.runOnce("", "mail=Paid!")
+	p.discard(admin.Part{Event: 1})
+	p.db.Exec(t, "DELETE FROM events.outbox WHERE id = 2")
+	p.redrive(admin.Part{Event: 3})
+	p.runOnce("", "mail=Paid")
+	p.answers("mail", "x?Do")
+
+	p.runOnce("", "mail=Paid", "late=Paid")
+	p.answers("late", "----")
+	p.discard(p.deadLetters(1)...)
+	_, err := admin.RenameGroup(t.Context(), p.db.Pool, "", "shop")
+	p.must(err)
+	p.emit("Paid")
+	p.runOnce("shop", "mail=Paid", "late=Paid")
+	p.answers("shop/mail", "x?DxD")
+
+	_, err = admin.RenameGroup(t.Context(), p.db.Pool, "shop", "")
+	p.must(err)
+	p.must(admin.Rename(t.Context(), p.db.Pool, "mail", "renamed/mail"))
+	p.answers("renamed/mail", "x?DxD")
+	p.answers("late", "----D")
+}
+
+func TestAnswersForMissingAndForgottenSubscribers(t *testing.T) {
+	p := newPrograms(t)
+	p.emit("Paid")
+	p.runOnce("", "all=*", "mail=Paid")
+	p.emit("Paid", "Odd")
+	p.runOnce("", "all=*")
+	p.answers("mail", "Do-")
+	p.runOnce("", "all=*", "mail=Paid")
+	p.answers("mail", "DD-")
+
+	p.must(admin.Forget(t.Context(), p.db.Pool, "mail"))
+	p.emit("Paid")
+	p.runOnce("", "all=*")
+	p.emit("Paid")
+	p.runOnce("", "all=*", "mail=Paid")
+	p.answers("mail", "??--D")
+}
+
+func TestAnswersForAnAdoptedTable(t *testing.T) {
+	p := adopted(t)
+	p.runOnce("shop", "mail=Paid")
+	p.answers(admin.OwnPoller, "?oo")
+	p.retirePoller()
+	p.answers("shop/mail", "?o-")
+	p.redrive(admin.Part{Event: 2})
+	p.runOnce("shop", "mail=Paid")
+	p.answers("shop/mail", "?D-")
+}
+
+func TestAnswersForReceivedEvents(t *testing.T) {
+	p := newPrograms(t)
+	receive := func() {
+		p.db.Exec(t, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
+			VALUES ('order', gen_random_uuid(), 'Paid', '{"version": 1, "data": {}, "metadata": {"source": "/crm"}}')`)
+	}
+	p.emit("Paid")
+	receive()
+	p.runOnce("", "mail=Paid", "relay=*~")
+	p.resend("relay", 2)
+	p.runOnce("", "mail=Paid", "relay=*~")
+	receive()
+	p.runOnce("", "mail=Paid", "relay=*")
+	p.answers("mail", "DDD")
+	p.answers("relay", "D-D")
+
+	// An earlier release registers other types, and delivers.
+	p.db.Exec(t, "UPDATE events.outbox_subscriber SET types = '{P*}', patterns = '{P%}' WHERE name = 'relay'")
+	p.db.Exec(t, "DELETE FROM events.outbox_subscriber WHERE name = 'mail'")
+	receive()
+	p.emit("Odd")
+	p.db.Exec(t, "UPDATE events.outbox SET published_at = now() WHERE published_at IS NULL")
+	p.answers("relay", "D-D?-")
+}
+
+func TestAnswersAfterTheHistoryIsLost(t *testing.T) {
+	t.Parallel()
+	for name, lose := range map[string]func(*programs){
+		"an upgrade": func(p *programs) {
+			for range migrations.Latest - 24 {
+				_, err := migrations.Down(p.t.Context(), p.db.Pool.Config().ConnConfig)
+				p.must(err)
+			}
+			p.answers("shop/mail", "??o")
+		},
+		"a dropped table": func(p *programs) { p.db.Exec(p.t, "DROP TABLE events.outbox_subscription") },
+		"a dropped trigger": func(p *programs) {
+			p.db.Exec(p.t, "DROP TRIGGER outbox_track_subscriptions ON events.outbox_subscriber")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := newPrograms(t)
+			p.emit("Paid", "Odd")
+			p.runOnce("shop", "mail=Paid")
+			p.emit("Paid", "Odd")
+			lose(p)
+			p.must(migrations.Apply(t.Context(), p.db.URL))
+			p.runOnce("shop", "mail=Paid")
+			p.answers("shop/mail", "??D-")
+		})
+	}
+}
+
+func TestAnswersWhenIDsComeAgain(t *testing.T) {
+	t.Parallel()
+	for empty, want := range map[string]string{
+		"TRUNCATE events.outbox RESTART IDENTITY CASCADE":                            "-D",
+		"DELETE FROM events.outbox; SELECT setval('events.outbox_id_seq', 1, false)": "??",
+	} {
+		t.Run(want, func(t *testing.T) {
+			p := newPrograms(t)
+			p.emit("Paid", "Odd")
+			p.runOnce("shop", "all=*", "mail=Paid!")
+			p.discard(p.deadLetters(1)...)
+			p.runOnce("shop", "all=*", "mail=Odd")
+			p.db.Exec(t, empty)
+			p.emit("Paid", "Odd")
+			p.runOnce("shop", "all=*", "mail=Odd")
+			p.answers("shop/mail", want)
+		})
+	}
+}
+
+// The history lists at most 10,000 ranges of a backlog.
+func TestAnswersBeyondTheRecordedBacklog(t *testing.T) {
+	p := newPrograms(t)
+	p.runOnce("shop", "mail=Placed")
+	p.db.Exec(t, `INSERT INTO events.outbox_mark SELECT 'shop/mail', block, repeat('01', 512)::bit(1024) FROM generate_series(-21, -1) block`)
+	p.emit("Placed", "Paid")
+	p.db.Exec(t, "UPDATE events.outbox_subscriber SET types = '{P*}', patterns = '{P%}', received = '{\"P*\": true}'")
+	p.emit("Paid")
+	p.runOnce("shop", "mail=P*")
+	p.answers("shop/mail", "D?D")
+}
+
+// awaitStopped waits until the server has ended the sessions of stopped workers.
+func (p *programs) awaitStopped() {
+	p.t.Helper()
+	pgtest.Eventually(p.t, func() error {
+		var locks int
+		err := p.db.Pool.QueryRow(p.t.Context(), `SELECT count(*) FROM pg_locks l JOIN pg_database d ON d.oid = l.database
+			WHERE l.locktype = 'advisory' AND d.datname = current_database()`).Scan(&locks)
+		if err == nil && locks > 0 {
+			err = fmt.Errorf("%d advisory locks are held", locks)
+		}
+		return err
+	})
+}
