@@ -347,7 +347,7 @@ func viewRow(e admin.Event, o *admin.Overview, now time.Time) row {
 		v.Error = ""
 	}
 	next := e.NextRetryAt
-	var lacking []string
+	var undelivered, alsoFailed []string
 	for _, l := range e.LackedBy { // the failures are those of its subscribers
 		if l.Behind != 0 && (v.WaitsFor == 0 || v.WaitsFor == l.Behind) {
 			v.WaitsFor, v.Waits = l.Behind, l.Subscriber+" waits for"
@@ -355,7 +355,10 @@ func viewRow(e admin.Event, o *admin.Overview, now time.Time) row {
 		if l.Attempts > 0 && l.Attempts >= v.Tries {
 			v.Tries, v.Of = l.Attempts, o.Rates.MaxAttemptsOf(l.Subscriber)
 		}
-		lacking = append(lacking, l.Subscriber)
+		undelivered = append(undelivered, l.Subscriber)
+		if l.LastError != "" && v.Error != "" && l.LastError != e.LastError && l.Subscriber != "" {
+			alsoFailed = append(alsoFailed, l.Subscriber)
+		}
 		if l.LastError != "" && v.Error == "" {
 			v.Error = l.LastError
 			if l.Subscriber != "" {
@@ -366,8 +369,11 @@ func viewRow(e admin.Event, o *admin.Overview, now time.Time) row {
 			next = l.NextRetryAt
 		}
 	}
+	if len(alsoFailed) > 0 {
+		v.Error += "; also failed for " + strings.Join(alsoFailed, ", ")
+	}
 	if e.State == admin.Waiting && v.WaitsFor == 0 {
-		v.Error = "not yet at " + strings.Join(lacking, ", ")
+		v.Error = "not yet at " + strings.Join(undelivered, ", ")
 	}
 	if e.State == admin.Retrying {
 		v.Next = soon(next, now)

@@ -158,6 +158,7 @@ func TestListShowsItsSubscriber(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.shows(t, "events?subscriber=mail", `<option value="mail" selected>`, `<option value="&lt;b&gt;">`, "undelivered to mail")
+	s.shows(t, "events", "&lt;b&gt;: no; also failed for mail")
 	s.shows(t, "events?subscriber=mial&"+kimSearch, `role="alert"`)
 	if got := hidden(s.shows(t, "events?state=dead&subscriber=mail")).Get("subscriber"); got != "mail" {
 		t.Errorf("an action on selected events is for %q", got)
