@@ -100,10 +100,13 @@ func (p *eventsPage) search(r *http.Request, c *Console, o *admin.Overview, v ur
 
 	p.Hints = true
 	p.offerAsCorrelationID(v)
-	if v.Has("find") {
-		return http.StatusNotFound, nil
+	if !v.Has("find") {
+		return http.StatusOK, nil
 	}
-	return http.StatusOK, nil
+	if p.Query.CorrelationID != "" {
+		p.EmptyText = "No event or aggregate was found by this text, so it was read as a correlation id. " + p.EmptyText
+	}
+	return http.StatusNotFound, nil
 }
 
 // describeStep says what a step has found and how far it went. start is the link to the first step.
