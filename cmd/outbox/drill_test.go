@@ -294,7 +294,8 @@ func (v *views) agree() error {
 		errs = append(errs, errors.New("doctor blames the connection, which status has used"))
 	}
 	all := v.String()
-	if strings.Contains(all, "Do not restart") && restartAdvice.MatchString(all) {
+	forbidden := strings.Contains(all, "Do not restart") || strings.Contains(all, "does not help")
+	if forbidden && restartAdvice.MatchString(all) {
 		errs = append(errs, errors.New("a restart is both advised and forbidden"))
 	}
 	return errors.Join(errs...)

@@ -284,7 +284,7 @@ func TestDrillWorkerWithoutSession(t *testing.T) {
 	direct.Cut()
 	d.publish(1)
 	cause := []string{"cannot open its session", direct.Addr(), "!program again"}
-	v := d.observe(says{all: cause, status: []string{"Nobody delivers"}, ready: cause})
+	v := d.observe(says{all: cause, status: []string{"Nobody delivers", "direct address reachable"}, ready: cause})
 
 	direct.Heal()
 	d.ended("cannot open its session")
