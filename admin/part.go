@@ -58,7 +58,7 @@ func findInPages(ctx context.Context, db DB, f Filter, limit, pageSize int) (par
 				return err
 			}
 			f.name = "" // later pages keep this meaning
-			after, err = r.search(ctx, f, page, math.MaxInt64, collect)
+			after, err = r.searchParts(ctx, f, page, math.MaxInt64, collect)
 			if err != nil || after == nil || page.After != nil {
 				return err
 			}
