@@ -74,7 +74,7 @@ Events that are published meanwhile can come before the others, and then come ag
   outbox subscriber replay analytics --since 7d
   outbox subscriber replay analytics --since 2026-12-01`,
 	}, func(ctx context.Context, conn *pgx.Conn, name, _ string) error {
-		done, err := a.replay(ctx, conn, name, admin.ReplayOptions{Since: since.Time, DryRun: dryRun})
+		done, err := a.replay(ctx, conn, name, admin.ReplayOptions{Since: since.Time, DryRun: dryRun, By: operator()})
 		if err != nil && done.Events == 0 {
 			return err
 		}
