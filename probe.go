@@ -48,7 +48,7 @@ func (w *Worker) ReadyHandler() http.Handler {
 }
 
 // unchecked keeps an operator from reading "ready" as "the outbox is healthy".
-const unchecked = "failed or late events, other workers, indexes and connection limits; run `outbox status` and `outbox doctor`"
+const unchecked = "failed or late events, other workers, schema damage, bloat and connection limits; run `outbox status` and `outbox doctor`"
 
 // readiness is the body of the answer of a readiness probe.
 type readiness struct {

@@ -148,6 +148,7 @@ func (o *Overview) judge(f *facts) {
 			o.Summary = "The oldest event has waited " + words.Duration(age) + ". After a minute that counts as a problem."
 		}
 	}
+	o.noteDegraded()
 	if o.hasOwnPoller() && o.Grouped() {
 		o.Summary += " Your own poller sets published_at, until `outbox subscriber forget " + OwnPoller + "` retires it."
 	}

@@ -140,7 +140,7 @@ func (s *SubscriberStatus) State(now time.Time) (string, Verdict) {
 	case s.Started != nil:
 		return "starting, " + percent(*s.Started), Warn
 	case s.AwaySince != nil:
-		return "away since " + words.Clock(*s.AwaySince, now), Bad
+		return "unavailable since " + words.Clock(*s.AwaySince, now), Bad
 	case s.late != nil && s.late.stuck && !s.late.explained:
 		return "stuck", Bad
 	case s.FailsSince != nil && s.Failing > 0:

@@ -158,6 +158,9 @@ func (e *examination) notifications(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	if mode == "missing" { // The check of the schema reports the trigger.
+		return "", nil
+	}
 	facts, err := e.q.SchemaFacts(ctx)
 	if mode == "off" && facts.MaxPreparedTransactions == 0 { // else it is for two-phase commit
 		e.add("notifications", problem, "outbox migrate notify gated", "publishers do not notify, so workers have to poll")
@@ -248,6 +251,9 @@ func (e *examination) sequence(ctx context.Context) (string, error) {
 	if s.Cache > 1 {
 		e.add("order", problem, fmt.Sprintf("ALTER SEQUENCE %s CACHE 1;", s.Name), "sessions draw %d ids at once, so events can change places", s.Cache)
 	}
+	if s.Drawn && !s.Readable {
+		e.add("order", unknown, "", "role %s cannot read %s: to check for ids above the sequence, connect as a worker's role", e.server.Role, s.Name)
+	}
 	return "ids are drawn one by one, so events keep their order", err
 }
 
@@ -283,7 +289,7 @@ func (e *examination) slots(ctx context.Context) (string, error) {
 	for _, s := range slots {
 		if s.Bytes >= e.limits.wal || s.Rows {
 			e.add("replication", problem, fmt.Sprintf("SELECT pg_drop_replication_slot(%s);", quoteSQL(s.Name)),
-				"nobody reads replication slot %s, which keeps %s of log", s.Name, bytesOf(s.Bytes))
+				"nobody reads replication slot %s, which keeps %s of log. Start its consumer again, or if that is gone for good:", s.Name, bytesOf(s.Bytes))
 		}
 	}
 	return "no replication slot was forgotten", err

@@ -274,7 +274,7 @@ func (v *views) agree() error {
 	same := []string{v.report.Headline}
 	for _, p := range v.report.Problems {
 		same = append(same, singleSpaced(p.Title))
-		if p.Remedies[0].When != "" { // For the other problems, the console has buttons.
+		if p.Remedies[0].When != "" && p.Kind != admin.ProblemFailing { // For the other problems, the console has buttons.
 			same = append(same, p.Do)
 		}
 		for _, f := range v.findings {
