@@ -7,7 +7,7 @@ cd "$(dirname "$0")/.."
 seconds=${1:-300}
 browser=${CHROMIUM:-chromium}
 # The picture ends above the workers, which name this machine.
-size=1280,1210
+size=1280,1240
 
 if ! command -v "$browser" >/dev/null; then
 	echo "$browser is not installed: set CHROMIUM to the program of Chromium or Chrome" >&2
