@@ -5,6 +5,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/outbox/outbox/admin"
 )
 
 // rowOf returns the row of a subscriber on an event's page.
@@ -63,4 +65,15 @@ func TestEventWithoutASubscriberOffersNoRetry(t *testing.T) {
 	if page := s.shows(t, "event?id=1", "Nobody subscribes", "Discard…"); strings.Contains(page, "Retry") {
 		t.Errorf("a retry would leave the event alone: %s", page)
 	}
+}
+
+func TestEventPageShowsEffects(t *testing.T) {
+	t.Parallel()
+	s := open(t, nil)
+	cause, err := admin.Show(t.Context(), s.db.Pool, s.add(t, "Paid", ""))
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.db.Exec(t, "SELECT events.publish('mail', 1, 'MailSent', causation_id => $1)", cause.PublicID.String())
+	s.shows(t, "event?id=1", "Cause and effects", "MailSent")
 }
