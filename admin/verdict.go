@@ -209,7 +209,9 @@ func (in *inquiry) followReplay(i int, replay eventsdb.ReplaysReachingRow, disca
 // checkSkip looks for signs that a subscriber of this name was called all the same.
 func (in *inquiry) checkSkip() {
 	predecessor := slices.ContainsFunc(in.subscriptions, func(s subscription) bool {
-		sameName := slices.ContainsFunc(in.own, func(own subscription) bool { return own.Name == s.Subscriber })
+		sameName := slices.ContainsFunc(in.own, func(own subscription) bool { // the group may have been renamed
+			return localName(own.GroupName, own.Name) == localName(s.GroupName, s.Name) || own.Name == s.Subscriber
+		})
 		return sameName && s.matches && s.ForgottenAt.Valid && !in.predates(s.ForgottenAt.Time)
 	})
 	switch {

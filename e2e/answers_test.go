@@ -227,9 +227,11 @@ func TestAnswersForMissingAndForgottenSubscribers(t *testing.T) {
 	p.must(admin.Forget(t.Context(), p.db.Pool, "mail"))
 	p.emit("Paid")
 	p.runOnce("", "all=*")
+	_, err := admin.RenameGroup(t.Context(), p.db.Pool, "", "shop")
+	p.must(err)
 	p.emit("Paid")
-	p.runOnce("", "all=*", "mail=Paid")
-	p.answers("mail", "??--D")
+	p.runOnce("shop", "all=*", "mail=Paid")
+	p.answers("shop/mail", "??--D")
 }
 
 func TestAnswersForAnAdoptedTable(t *testing.T) {

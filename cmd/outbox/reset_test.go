@@ -51,6 +51,7 @@ func TestResetCopy(t *testing.T) {
 	if query[string](t, db, namespace) == before {
 		t.Error("the copy has production's public ids")
 	}
+	eventually(t, db, 0, "SELECT count(*) FROM events.outbox_subscription")
 	if n := query[int](t, db, "SELECT count(*) FROM events.outbox_scheduled"); n != 0 {
 		t.Errorf("the copy has %d of production's scheduled events", n)
 	}

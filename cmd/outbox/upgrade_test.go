@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"testing"
 
 	"github.com/outbox/outbox/migrations"
@@ -209,7 +210,10 @@ func deployAddedType(r *rollout, old build) {
 		last = r.publish(100, "Refunded") // an aggregate of their own, where no other type overtakes
 	}
 	eventually(r.T, r.db, true, "SELECT published_at IS NOT NULL FROM events.outbox WHERE id = $1", last)
+	show := "events show " + strconv.FormatInt(last, 10)
+	advises(r.T, r.db, show, "relay/b: delivered", "shop/a: not subscribed")
 	first.stop()
 	r.flows(relay, "b")
 	r.finish(thisBuild, "a", "b")
+	advises(r.T, r.db, show, "relay/b: delivered", "shop/a: delivered")
 }
