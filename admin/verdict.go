@@ -104,6 +104,8 @@ func (in *inquiry) conclude(v verdict, recorded time.Time) {
 func (in *inquiry) followRead(s subscription) {
 	switch {
 	case !s.Unpublished:
+	case s.Unread && in.subscriber.Withheld: // naming its group has set the bit, read or not
+		in.verdict = s.onRead.or(verdict{answer: AnswerNotSubscribed}, "the event was a dead letter when its group was named")
 	case s.Unread:
 		in.verdict = s.onRead
 	case s.MaybeUnread:

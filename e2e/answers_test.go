@@ -234,6 +234,20 @@ func TestAnswersForMissingAndForgottenSubscribers(t *testing.T) {
 	p.answers("shop/mail", "??--D")
 }
 
+// Naming a group sets a missing subscriber's bit for a dead letter that it has never read.
+func TestAnswersForADeadLetterThatWasPassed(t *testing.T) {
+	p := newPrograms(t)
+	p.runOnce("", "all=*", "mail=Odd")
+	p.emit("Odd")
+	p.runOnce("", "all=*!")
+	p.runOnce("", "all=Paid")
+	_, err := admin.RenameGroup(t.Context(), p.db.Pool, "", "shop")
+	p.must(err)
+	p.answers("shop/mail", "o")
+	p.runOnce("shop", "all=Paid", "mail=Paid")
+	p.answers("shop/mail", "?")
+}
+
 func TestAnswersForAnAdoptedTable(t *testing.T) {
 	p := adopted(t)
 	p.runOnce("shop", "mail=Paid")
