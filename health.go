@@ -266,7 +266,7 @@ func health(p poller.Stats, l listener.State, stalled []dispatch.Stalled, newerS
 		h.degrade(fmt.Sprintf("the receiver of %s has taken nothing since %s: events wait, and use up no attempt",
 			stalled[0].Subscriber, stalled[0].Since.UTC().Format(time.RFC3339)))
 	case len(away) > 0:
-		h.degrade(fmt.Sprintf("the receiver of %s is unavailable since %s: events wait, and use up no attempt: %s",
+		h.degrade(fmt.Sprintf("the receiver of %s is away since %s: events wait, and use up no attempt: %s",
 			away[0].Subscriber, away[0].AwaySince.UTC().Format(time.RFC3339), strings.Join(strings.Fields(away[0].Reason), " ")))
 	case l.Degraded:
 		fault.Kind = presence.Polling

@@ -60,7 +60,7 @@ func (o *Overview) Grouped() bool {
 }
 
 // Unchecked names the troubles that an [Overview] cannot see.
-const Unchecked = "Not checked here: the schema, privileges, bloat, old transactions and replication slots. `outbox doctor` checks those."
+const Unchecked = "Not checked here: the schema, privileges, bloat, old transactions and replication slots. The command outbox doctor checks those."
 
 // ProblemsAtMost is how many events of each state and subscriber [Look] looks at.
 const ProblemsAtMost = 10_000

@@ -175,7 +175,7 @@ func TestReceiverAway(t *testing.T) {
 				}
 				return nil
 			})
-			if h := w.Health(); h.Receivers[0].AwaySince.IsZero() || !strings.Contains(h.Reason, "analytics is unavailable since") {
+			if h := w.Health(); h.Receivers[0].AwaySince.IsZero() || !strings.Contains(h.Reason, "analytics is away since") {
 				t.Errorf("%+v", h)
 			}
 			if others > 0 {

@@ -168,7 +168,7 @@ func TestDrillUnavailableReceiver(t *testing.T) {
 	d.asOperator()
 	eventually(t, d.db, true, "SELECT EXISTS (SELECT FROM events.outbox_minute WHERE counts ? 'away')")
 	cause := []string{"circuit breaker", "503 Service Unavailable", "!events retry", "!Retry "}
-	v := d.observe(says{all: []string{"mail is unavailable"}, status: cause, console: cause, ready: []string{"mail is unavailable", "503"}})
+	v := d.observe(says{all: []string{"mail is unavailable"}, status: cause, console: cause, ready: []string{"mail is away", "503"}})
 	crm.taken.waitFor(t, func(text string) bool { return len(strings.Fields(text)) == 1+orders })
 
 	d.follow(d.remedies(v, admin.ProblemAway)[0].Command, "4712", "4723")

@@ -325,7 +325,7 @@ func (d *drill) doctorsRemedy(v *views, check string) string {
 func (d *drill) follow(command string, want ...string) {
 	d.t.Helper()
 	if !strings.HasSuffix(command, ";") {
-		d.shell(command, want...)
+		d.shell(command+" || exit 1", want...) // A missing program is wrong advice, and no reason to skip.
 		return
 	}
 	d.psql(command, want...)

@@ -226,6 +226,7 @@ func (s *status) MarshalJSON() ([]byte, error) {
 	subscribers := []object{}
 	for _, of := range s.Subscribers {
 		state, _ := of.State(s.At)
+		state = strings.Replace(state, "unavailable since", "away since", 1) // Scripts match this text.
 		subscribers = append(subscribers, object{
 			"group": of.Group, "state": state, "lacks": of.Lacks.N, "lacks_at_least": of.Lacks.AtLeast, "missing": of.Missing, "started": of.Started,
 			"name": of.Name, "paused_at": of.PausedAt, "away_since": of.AwaySince, "failing": of.Failing, "dead": of.Dead, "waiting": of.Waiting, "behind_since": of.BehindSince,
