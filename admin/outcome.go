@@ -1,11 +1,14 @@
 package admin
 
 import (
+	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"strings"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/periods"
 )
 
 // Answer says whether a subscriber has got an event.
@@ -93,7 +96,57 @@ func (r *roster) outcomes(ctx context.Context, d *Detail, s *standing) ([]Outcom
 		}
 		all = append(all, o)
 	}
-	return all, nil
+	awaiting, err := r.standbysAwaiting(ctx, d.ID)
+	if err != nil {
+		return nil, err
+	}
+	return withStandbys(all, awaiting), nil
+}
+
+// standbysAwaiting returns the subscribers that get an event when a standby takes over.
+func (r *roster) standbysAwaiting(ctx context.Context, id int64) (subscribers []string, err error) {
+	groups := make(map[string]bool)
+	for _, m := range r.members {
+		groups[m.GroupName] = true
+	}
+	for group := range groups {
+		bySubscriber, err := periods.Read(ctx, r.q, group)
+		if err != nil {
+			return nil, err
+		}
+		for _, period := range slices.Concat(slices.Collect(maps.Values(bySubscriber))...) {
+			skipped, err := period.Skipped(ctx, r.q, id)
+			if err != nil {
+				return nil, err
+			}
+			if skipped {
+				subscribers = append(subscribers, period.Subscriber)
+			}
+		}
+	}
+	return subscribers, nil
+}
+
+// withStandbys corrects "not subscribed" for subscribers whose next release gets the event, and adds
+// those that only that release has.
+func withStandbys(all []Outcome, awaiting []string) []Outcome {
+	for _, name := range awaiting {
+		waiting := Outcome{
+			Subscriber:  name,
+			Answer:      AnswerOutstanding,
+			Reason:      "a new release subscribes to this type, and gets the event when it takes over",
+			Outstanding: &Lack{Subscriber: name, State: Waiting},
+		}
+		i := slices.IndexFunc(all, func(o Outcome) bool { return o.Subscriber == name })
+		switch {
+		case i < 0:
+			all = append(all, waiting)
+		case all[i].Answer == AnswerNotSubscribed:
+			all[i] = waiting
+		}
+	}
+	slices.SortFunc(all, func(a, b Outcome) int { return cmp.Compare(a.Subscriber, b.Subscriber) })
+	return all
 }
 
 // outstanding returns the outcome for a subscriber that has yet to get the event.

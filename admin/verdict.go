@@ -126,7 +126,7 @@ func (in *inquiry) followOwed(s subscription) {
 	case claimed:
 		in.verdict = in.verdict.or(readAgain, "the event had no subscriber, and this one may have claimed it")
 	case s.MaybeOwed:
-		in.verdict = in.verdict.or(readAgain, "it may have caught up on this event when its types changed")
+		in.verdict = in.verdict.or(readAgain, "a deploy changed its types, and the new release may have got this event")
 	}
 }
 

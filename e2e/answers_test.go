@@ -180,6 +180,14 @@ func TestAnswersAfterARollingDeploy(t *testing.T) {
 		standby := p.start(cfg, d.new...)
 		p.emit("Paid")
 		p.allPublished()
+		meanwhile, err := admin.Show(t.Context(), p.db.Pool, 2)
+		p.must(err)
+		waits := func(o admin.Outcome) bool {
+			return o.Subscriber == groups.Stored(d.group, d.gains) && o.Answer == admin.AnswerOutstanding
+		}
+		if !slices.ContainsFunc(meanwhile.Outcomes, waits) {
+			t.Errorf("during the deploy, the outcomes are %+v", meanwhile.Outcomes)
+		}
 		p.stop(old)
 		p.emit("Paid")
 		p.gotInOrder(standby, d.gains, 2)

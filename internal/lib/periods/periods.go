@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/outbox/outbox/db/eventsdb"
@@ -45,6 +46,13 @@ func (p Period) HasEventsFor(types []string) bool {
 // Save writes the period's types.
 func (p Period) Save(ctx context.Context, q *eventsdb.Queries) error {
 	return q.SetPeriodTypes(ctx, eventsdb.SetPeriodTypesParams{Subscriber: p.Subscriber, Number: p.Number, Served: p.Served, Awaited: p.Awaited})
+}
+
+// Skipped reports whether an event waits for a standby of the period.
+func (p Period) Skipped(ctx context.Context, q *eventsdb.Queries, id int64) (bool, error) {
+	search := Search{after: id - 1}
+	ids, err := search.Next(ctx, q, p, p.Waiting(), 1)
+	return slices.Contains(ids, id), err
 }
 
 // Search goes through the table for the skipped events of one period, in id order.
