@@ -33,11 +33,16 @@ func consoleRequests(b *testing.B, pool *pgxpool.Pool) []consoleRequest {
 		unknownID = "11111111-1111-5111-8111-111111111111"
 		miss      = "events?data=customer_id=none"
 	)
+	subscriber, _ := getPage(b, newConsole(b, pool), "subscriber?name=mail", "failures?")
+	failures := html.UnescapeString(regexp.MustCompile(`failures\?[^"]+`).FindString(subscriber))
 	return []consoleRequest{
 		{"overview", "", "mail"},
 		{"catalogue", "catalogue", "order.placed"},
 		{"subscriber/failing", "subscriber?name=mail", "503"},
 		{"subscriber/named", "subscriber?name=billing/ledger", "ledger"},
+		{"subscriber/failures", failures, "503"},
+		{"subscriber/replay", "replay?subscriber=mail", "Replay events"},
+		{"scheduled/one", "scheduled?key=" + id("SELECT min(key) FROM events.outbox_scheduled"), "remind/"},
 		{"scheduled/all", "scheduled", "remind/"},
 		{"scheduled/miss", "scheduled?key-prefix=none", none},
 
@@ -64,6 +69,7 @@ func consoleRequests(b *testing.B, pool *pgxpool.Pool) []consoleRequest {
 		{"confirm/discard", "confirm?do=discard&state=dead", `action="act"`},
 		{"confirm/pause", "confirm?do=pause&subscriber=mail", `action="act"`},
 		{"confirm/replay", "confirm?do=replay&subscriber=mail&since=30d", `action="act"`},
+		{"confirm/replay-all", "confirm?do=replay&subscriber=billing/ledger&since=2000-01-01", "eplay"},
 
 		{"search/hit", "events?find=customer_id=4999", rows},
 		{"search/full-page", "events?data=items.sku=B", rows},
