@@ -57,6 +57,8 @@ type database struct {
 	ownerPID atomic.Int32
 	// incident is the lock or the read-only default that the last diagnosis has found.
 	incident atomic.Pointer[incident.Incident]
+	// poolSilent is set when a statement on the pool times out, and until no incident is found.
+	poolSilent atomic.Bool
 	// diagnoses takes requests for a diagnosis, each a channel to close afterwards. unwatched is
 	// closed once nobody answers them.
 	diagnoses chan chan struct{}

@@ -3,6 +3,7 @@ package outbox
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"hash/crc32"
 	"slices"
@@ -80,7 +81,7 @@ func (w *Worker) watchIncidents(ctx context.Context, db *database, p *poller.Pol
 		case <-time.After(presence.Interval):
 			stats := p.Stats()
 			symptom := cmp.Or(stats.SettleCause, stats.FetchCause, db.monitors.ofWorker().err())
-			if symptom != nil || db.incident.Load() != nil {
+			if symptom != nil || db.poolSilent.Load() || db.incident.Load() != nil {
 				w.diagnose(ctx, db)
 			}
 		}
@@ -107,6 +108,38 @@ func (db *database) awaitDiagnosis(ctx context.Context) {
 	}
 }
 
+// explainPool adds the cause to the error of a pool that is full or does not answer. If none is
+// known, it starts the search for one.
+func (db *database) explainPool(err error) error {
+	full := errors.Is(err, pgsession.ErrPoolFull)
+	silent := errors.Is(err, context.DeadlineExceeded) || errors.Is(err, pgsession.ErrNoSession)
+	cause := db.incident.Load()
+	switch {
+	case full && cause != nil:
+		return fmt.Errorf("%w: %w", pgsession.ErrPoolFull, cause) // A larger pool would fill too.
+	case silent && cause != nil:
+		return fmt.Errorf("%w: %w", err, cause)
+	case silent:
+		db.poolSilent.Store(true)
+		return fmt.Errorf("%w; %s", err, incident.FullPoolerAdvice)
+	}
+	return err
+}
+
+// forDiagnosis calls do with a connection that is likely to answer. That is one to the direct
+// address, if there is one and the pool is silent, as behind a full pooler.
+func (db *database) forDiagnosis(ctx context.Context, do func(*pgx.Conn) error) error {
+	if !db.split || !db.poolSilent.Load() {
+		return pgsession.EvenIfFull(ctx, db.pool, do)
+	}
+	conn, err := db.dial(ctx, db.direct, "diagnosis", db.timeout)
+	if err != nil {
+		return err
+	}
+	defer conn.Close(ctx)
+	return do(conn)
+}
+
 // diagnoseTimeout limits [Worker.diagnose], which needs a second to confirm a lock.
 const diagnoseTimeout = 5 * incident.LockedAfter
 
@@ -117,7 +150,7 @@ func (w *Worker) diagnose(ctx context.Context, db *database) {
 	asking, cancel := context.WithTimeout(ctx, diagnoseTimeout)
 	defer cancel()
 	var found *incident.Incident
-	err := pgsession.EvenIfFull(asking, db.pool, func(conn *pgx.Conn) (err error) {
+	err := db.forDiagnosis(asking, func(conn *pgx.Conn) (err error) {
 		q := eventsdb.New(pgsession.Statements(conn))
 		found, err = incident.FindLock(asking, q, self)
 		if err == nil && found == nil {
@@ -127,6 +160,9 @@ func (w *Worker) diagnose(ctx context.Context, db *database) {
 	})
 	if ctx.Err() != nil { // An interrupted check shows nothing.
 		return
+	}
+	if found == nil {
+		db.poolSilent.Store(asking.Err() != nil)
 	}
 	// After an error found is nil, so that an old incident does not hide an outage.
 	before := db.incident.Swap(found)

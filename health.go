@@ -166,10 +166,7 @@ func (w *Worker) Check(ctx context.Context) error {
 		return errors.New("the worker does not know yet whether it is the owner or a standby")
 	}
 	if err := db.checkPool(ctx); err != nil {
-		if cause := db.incident.Load(); cause != nil && errors.Is(err, pgsession.ErrPoolFull) {
-			return fmt.Errorf("%w: %w", pgsession.ErrPoolFull, cause) // A larger pool would fill too.
-		}
-		return err
+		return db.explainPool(err)
 	}
 	if err := db.checkOwnerSession(); err != nil {
 		return err

@@ -60,11 +60,12 @@ func unlessLocked(ctx context.Context, db DB, read func(*eventsdb.Queries) error
 }
 
 // findIncidents returns the states of the database that hinder the overview's workers.
-func (o *Overview) findIncidents(ctx context.Context, q *eventsdb.Queries) ([]*incident.Incident, error) {
+func (o *Overview) findIncidents(ctx context.Context, q *eventsdb.Queries, f *facts) ([]*incident.Incident, error) {
 	if o.Standby { // Their remedies belong on the primary.
 		return nil, nil
 	}
-	var workers incident.Workers
+	// With several subscribers a worker skips a locked event without an error, and stamps it later.
+	workers := incident.Workers{LockedEvent: f.unstamped.overdue.age(o.At) > promptWithin}
 	for _, w := range o.Workers.Owners {
 		if !slices.Contains(workers.Roles, w.User) {
 			workers.Roles = append(workers.Roles, w.User)

@@ -91,7 +91,7 @@ func Look(ctx context.Context, db DB) (o *Overview, err error) {
 		return nil, err
 	}
 	// This follows the snapshot, whose own locks could be the ones that a migration waits for.
-	f.incidents, err = o.findIncidents(ctx, queries(db))
+	f.incidents, err = o.findIncidents(ctx, queries(db), f)
 	if err != nil {
 		return nil, err
 	}

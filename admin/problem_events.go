@@ -106,7 +106,7 @@ func (f *facts) kinds() (kinds []*kind) {
 }
 
 // inexactList ends the text of a problem whose events no filter separates from others.
-const inexactList = " Their list has other failures too, so retry them one by one."
+const inexactList = " No filter selects only these events, so list them and retry them by id."
 
 // mostKinds is how many kinds of failures are problems of their own.
 const mostKinds = 5

@@ -41,7 +41,7 @@ func (o *Overview) stoppages(f *facts) (problems []Problem) {
 	if age := f.unstamped.overdue.age(o.At); age > slowAfter && len(problems) == 0 && !f.writesBlocked() && len(o.Workers.Owners) > 0 {
 		problems = append(problems, Problem{
 			Kind: ProblemSlow, Events: f.unstamped.lacked, Title: f.unstamped.lacks().Of("event") + " not marked as published", Filter: Filter{State: Pending},
-			Text: "Every subscriber has handled them, and the oldest has waited for " + words.Duration(age) + ". See “Cannot mark” in the runbook.",
+			Text: "No subscriber is waiting, but published_at is missing after " + words.Duration(age) + ". No worker reports a cause: see their logs, and “Cannot mark” in the runbook.",
 		})
 	}
 	return problems

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 
@@ -185,6 +186,8 @@ func (o *Overview) faultProblem(g *Group, worker Session, others int) Problem {
 		p.hold(g.Lacks)
 	}
 	switch kind := worker.report.Fault.Kind; {
+	case worker.report.Fault.SQLState == errtext.ReadOnlyTransaction:
+		p.Remedies = []Remedy{renewSessions(worker)}
 	case kind == presence.Audit:
 		p.Remedies = auditRemedies(worker, advice.fix)
 	case kind == presence.Unannounced && o.Notify == "off":
@@ -193,6 +196,19 @@ func (o *Overview) faultProblem(g *Group, worker Session, others int) Problem {
 		p.Remedies = []Remedy{{"Restore the trigger", "outbox migrate up"}}
 	}
 	return p
+}
+
+// renewSessions is the remedy for sessions that began under a read-only default which has ended.
+func renewSessions(worker Session) Remedy {
+	const reconnect = "A pooler keeps sessions that began read-only. Let it reconnect (PgBouncer: RECONNECT)"
+	if worker.User == "" {
+		return thenCheck(reconnect)
+	}
+	return Remedy{
+		When: reconnect + ", or end the idle sessions of the worker's role until this problem is gone",
+		Command: "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = current_database() AND state = 'idle'" +
+			" AND usename = '" + strings.ReplaceAll(worker.User, "'", "''") + "' AND application_name !~ '^outbox/(owner|listener|gate)';",
+	}
 }
 
 const undefinedTable = "42P01"

@@ -65,7 +65,7 @@ type Config struct {
 type Console struct {
 	cfg       Config
 	overview  overviewCache
-	lockCheck lockCheck
+	diagnoses diagnosisCache
 	origin    *http.CrossOriginProtection
 }
 
@@ -166,7 +166,7 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), pageTimeout)
 	defer cancel()
-	ctx, stopWatch := c.watchForLocks(ctx, r.Method)
+	ctx, stopWatch := c.watchDatabase(ctx, r)
 	defer stopWatch()
 	r = r.WithContext(ctx)
 	var err error

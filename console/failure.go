@@ -23,14 +23,18 @@ func (e *refusal) Error() string { return e.title + ": " + e.text }
 
 // fail shows what went wrong.
 func (c *Console) fail(w http.ResponseWriter, r *http.Request, err error) {
-	lock, locked := admin.ProblemOf(errors.Join(err, context.Cause(r.Context())))
+	cause := context.Cause(r.Context())
+	if cause != nil && cause != r.Context().Err() { // watchDatabase has ended the page.
+		err = cause
+	}
+	lock, locked := admin.ProblemOf(err)
 	if locked {
 		c.showLock(w, r, lock)
 		return
 	}
 	refused, ok := errors.AsType[*refusal](err)
 	switch {
-	case errors.Is(r.Context().Err(), context.Canceled):
+	case errors.Is(cause, context.Canceled):
 		return // nobody is there to read it
 	case ok:
 	case errors.Is(err, admin.ErrNotFound):
@@ -58,15 +62,20 @@ func (c *Console) explainFailure(r *http.Request, err error) *refusal {
 		err = fmt.Errorf("%w: %s", err, incident.NoConnectionAdvice)
 	case errtext.ReadOnlyTransaction:
 		title = "The database is read-only, or a standby"
+	case errtext.InsufficientPrivilege:
+		title = "The console's role is missing a privilege"
+		err = fmt.Errorf("%w: docs/roles.md has the grants of a viewer and of an operator", err)
 	case errtext.LockNotAvailable:
 		title = "Another session holds a lock"
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
 		// The request's own deadline has passed. CheckPool limits its time by itself.
 		if full := pgsession.CheckPool(context.WithoutCancel(r.Context()), c.cfg.DB); full != nil {
-			title = "The connection pool is full"
 			err = full
 		}
+	}
+	if errors.Is(err, pgsession.ErrPoolFull) {
+		title = "The connection pool is full"
 	}
 	c.cfg.Log.Warn().Err(err).Str("page", r.URL.Path).Msg("console_failed")
 	return &refusal{http.StatusServiceUnavailable, title, errtext.Line(err)}

@@ -26,6 +26,8 @@ import (
 const (
 	// queryTimeout bounds a command that only reads.
 	queryTimeout = 30 * time.Second
+	// diagnosisTimeout is the sessionTimeout of status and doctor, which must answer in an incident.
+	diagnosisTimeout = 3 * time.Second
 	// oldestSchema is the oldest version of the schema that commands work with.
 	oldestSchema = 14
 )
@@ -77,6 +79,9 @@ type address struct {
 	config  *pgxpool.Config
 	session string    // the name of the sessions in pg_stat_activity
 	stderr  io.Writer // for the warning of hidden rows; nil: none is needed, or it was given
+	// sessionTimeout limits the first statement after the login, which a full pooler queues. 0 means
+	// no limit.
+	sessionTimeout time.Duration
 }
 
 var errNoDatabase = usageErrorf("no database given: set --database-url, DATABASE_URL, or PGHOST, PGDATABASE and so on")
@@ -105,6 +110,12 @@ func (a *app) address(cmd *cobra.Command, flags *databaseFlags) (*address, error
 		connect.ConnectTimeout = time.Duration(flags.connectTimeout)
 	}
 	addr.session = strings.ReplaceAll(commandName(cmd), " ", "-")
+	if addr.session == "status" || addr.session == "doctor" {
+		addr.sessionTimeout = diagnosisTimeout
+		if cmd.Flags().Changed("connect-timeout") {
+			addr.sessionTimeout = connect.ConnectTimeout
+		}
+	}
 	if addr.session != "status" && addr.session != "receive" { // one says it itself, the other only inserts
 		addr.stderr = a.stderr
 	}
@@ -125,8 +136,22 @@ func (addr *address) connect(ctx context.Context) (*pgx.Conn, error) {
 	config := addr.connConfig(addr.session)
 	// A few statements are not worth preparing, and a transaction pooler loses prepared ones.
 	config.DefaultQueryExecMode = pgx.QueryExecModeExec
+	if setUp := config.AfterConnect; setUp != nil && addr.sessionTimeout > 0 {
+		config.AfterConnect = func(ctx context.Context, conn *pgconn.PgConn) error {
+			ctx, cancel := context.WithTimeout(ctx, addr.sessionTimeout)
+			defer cancel()
+			err := setUp(ctx, conn)
+			if errors.Is(err, pgsession.ErrNoSession) {
+				return errNoAnswer
+			}
+			return err
+		}
+	}
 	return pgx.ConnectConfig(ctx, config)
 }
+
+// errNoAnswer says that a connection has run into its address's sessionTimeout.
+var errNoAnswer = errors.New("the login worked, but no session answered")
 
 func (addr *address) connConfig(session string) *pgx.ConnConfig {
 	config := addr.config.ConnConfig.Copy()
@@ -317,6 +342,8 @@ func (addr *address) explain(err error) error {
 	text := advice[pg.Code]
 	switch {
 	case text != "":
+	case errors.Is(err, errNoAnswer):
+		text = fmt.Sprintf("{server}: %s within %s; %s, or raise --connect-timeout", errNoAnswer, addr.sessionTimeout, incident.FullPoolerAdvice)
 	case errors.Is(err, pgsession.ErrNoSession):
 		text = "{server}: " + pgsession.ErrNoSession.Error()
 	case connecting && answered:

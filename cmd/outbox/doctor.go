@@ -115,6 +115,12 @@ func (e *examination) count(r result) (n int) {
 // run makes all checks, or only the first if there is no outbox to look at.
 func (e *examination) run(ctx context.Context) {
 	conn, err := e.main.connect(ctx)
+	if errors.Is(err, errNoAnswer) && e.direct != e.main {
+		e.lock, _ = e.direct.findLock(ctx) // The first error is reported below.
+	}
+	if e.lock != nil {
+		_, _ = e.incidents(ctx) // It cannot fail for a known lock.
+	}
 	if err != nil {
 		e.add("database", problem, "", "%s", oneLine(ctx, e.main.explain(err)))
 		return

@@ -101,6 +101,16 @@ func TestDrillNoFreeConnection(t *testing.T) {
 	}
 }
 
+// An operator who has the last connection learns that nobody else can connect.
+func TestLastConnectionShowsTheLimit(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	role, app := db.AsWorker(t)
+	db.Exec(t, "ALTER ROLE "+role+" CONNECTION LIMIT 3")
+	leakConnections(t, app.URL, 2)
+	advises(t, app, "status", "3 of 3 connections are in use, 2 of them by leaky").succeeds(t)
+}
+
 // leakConnections opens n connections, or as many as the server allows.
 func leakConnections(t *testing.T, url string, n int) {
 	t.Helper()

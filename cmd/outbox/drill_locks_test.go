@@ -82,18 +82,27 @@ func TestDrillLockOfPreparedTransaction(t *testing.T) {
 
 func TestDrillLockedEvent(t *testing.T) {
 	t.Parallel()
-	d := startDrill(t)
-	d.stopWorker()
-	d.publishLate(1)
-	holder := d.session("psql", "BEGIN; SELECT FROM events.outbox WHERE id = 4712 FOR UPDATE").PgConn().PID()
-	d.startWorker(d.db)
-	cause := []string{fmt.Sprintf("Event 4712 is locked by session %d", holder), "!is stuck", "!is behind"}
-	v := d.observe(says{all: cause, ready: cause})
+	for name, args := range map[string][]string{"lone": nil, "several": {"--sink", "analytics=discard"}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			d := startDrill(t, args...)
+			d.stopWorker()
+			d.publishLate(1)
+			holder := d.session("psql", "BEGIN; SELECT FROM events.outbox WHERE id = 4712 FOR UPDATE").PgConn().PID()
+			d.startWorker(d.db, args...)
+			cause := []string{fmt.Sprintf("Event 4712 is locked by session %d", holder), "!is stuck", "!is behind"}
+			want := says{all: cause}
+			if args == nil { // Only a lone subscriber's marks need the row.
+				want.ready = cause
+			}
+			v := d.observe(want)
 
-	d.follow(d.remedies(v, admin.ProblemLocked)[0].Command)
-	d.ended("is locked by")
-	d.delivered("1")
-	d.keptItsSession()
+			d.follow(d.remedies(v, admin.ProblemLocked)[0].Command)
+			d.ended("is locked by")
+			d.delivered("1")
+			d.keptItsSession()
+		})
+	}
 }
 
 // A viewer sees nothing of what other roles do, and still learns the holder on every page.

@@ -42,11 +42,15 @@ type drill struct {
 
 	bystander *pgx.Conn // an open transaction that has nothing to do with the incident
 	untouched string    // the result of bystanders before the incident
+
+	closing sync.WaitGroup // the pools of consoles
 }
 
 func newDrill(t *testing.T, db *pgtest.DB) *drill {
 	t.Helper()
-	return &drill{walkthrough: newWalkthrough(t, db), mail: newEndpoint(t, http.StatusOK)}
+	d := &drill{walkthrough: newWalkthrough(t, db), mail: newEndpoint(t, http.StatusOK)}
+	t.Cleanup(d.closing.Wait)
+	return d
 }
 
 // startDrill starts a worker with the sink "mail" on a new database, and adds the bystanders.
@@ -223,7 +227,12 @@ func (d *drill) page(path string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	defer pool.Close()
+	defer d.closing.Go(pool.Close) // It can take long while a pooler answers nothing.
+	return d.pageOn(pool, path)
+}
+
+// pageOn is page for a console that is mounted on a service's pool.
+func (d *drill) pageOn(pool *pgxpool.Pool, path string) (string, error) {
 	c, err := console.New(console.Config{DB: pool, Actions: true})
 	if err != nil {
 		return "", err

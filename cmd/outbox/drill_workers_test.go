@@ -109,11 +109,20 @@ func TestDrillFullPool(t *testing.T) {
 		ready: []string{"not ready", "connection pool is full"},
 	})
 	check := d.remedies(v, admin.ProblemWorker)[0].Command
+	mountedSays := func(texts ...string) {
+		t.Helper()
+		d.eventually(func() error {
+			page, err := d.pageOn(pool, "/")
+			return errors.Join(err, hasTexts("the mounted console", page, texts, ""))
+		})
+	}
+	mountedSays("The connection pool is full")
 
 	// A lock can fill a pool too. It then is the cause, and a larger pool is no remedy.
 	holder := d.session("deploy", "BEGIN; LOCK events.outbox IN SHARE MODE")
 	cause := []string{fmt.Sprint("is locked by session ", holder.PgConn().PID()), "!pool_max_conns"}
 	d.observe(says{all: cause, ready: cause})
+	mountedSays(cause...)
 	closeConn(t.Context(), holder)
 
 	for _, conn := range held {

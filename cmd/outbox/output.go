@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -67,6 +68,7 @@ func reporting(a *app, cmd *cobra.Command, v view) *cobra.Command {
 		return err
 	}
 	return onDatabase(a, cmd, check, func(ctx context.Context, addr *address) error {
+		addr.sessionTimeout = cmp.Or(addr.sessionTimeout, max(queryTimeout, addr.config.ConnConfig.ConnectTimeout))
 		l := &link{address: addr}
 		if !watches && !v.namesLock {
 			l.waits = func(lock *incident.Incident) { a.warn("waiting for a lock", lock) }

@@ -28,7 +28,7 @@ To send the past in order, use ` + "`outbox subscriber replay`.",
 		Example: `  outbox events resend 4711 --subscriber receipts
   outbox events resend --type InvoicePaid --newer-than 2h --wait`,
 	}
-	return changing(a, cmd, s, change{
+	changing(a, cmd, s, change{
 		verb: "resend", waits: true,
 		do: func(ctx context.Context, conn *pgx.Conn, s *selection) (changed, error) {
 			done, err := admin.Resend(ctx, conn, s.events(), s.filter.Subscriber, s.order())
@@ -42,6 +42,8 @@ To send the past in order, use ` + "`outbox subscriber replay`.",
 			return changed{done.Parts, done.Action}, errors.Join(err, a.printf("sending %s again\n", counted(done.Parts, "event")))
 		},
 	})
+	cmd.Flag("subscriber").Usage = "send the events only to the subscriber `NAME`"
+	return cmd
 }
 
 // findHandled returns the events to resend: those with the given ids, or else those that match a

@@ -47,7 +47,7 @@ func (q *Queries) DescribeSession(ctx context.Context, pid int32) (DescribeSessi
 
 const EventLockHolders = `-- name: EventLockHolders :many
 WITH oldest AS MATERIALIZED (
-    SELECT o.id, o.xmax::text AS locker FROM events.outbox o
+    SELECT o.id, o.next_retry_at, o.xmax::text AS locker FROM events.outbox o
     WHERE o.published_at IS NULL
     ORDER BY o.id
     LIMIT 10000
@@ -56,6 +56,7 @@ SELECT l.pid::int AS pid, l.virtualtransaction::text AS transaction, min(oldest.
 FROM oldest
 JOIN pg_catalog.pg_locks l ON l.transactionid::text = oldest.locker
 WHERE l.granted AND l.mode = 'ExclusiveLock' AND l.pid <> pg_backend_pid()
+  AND oldest.next_retry_at IS DISTINCT FROM 'infinity' -- no worker writes a dead letter
 GROUP BY l.pid, l.virtualtransaction
 ORDER BY event_id
 `
@@ -167,7 +168,8 @@ const ReachedConnectionLimits = `-- name: ReachedConnectionLimits :many
 WITH sessions AS MATERIALIZED (
     SELECT a.pid, a.datname, a.usename, a.application_name, a.state, a.state_change
     FROM pg_catalog.pg_stat_activity a
-    WHERE a.pid <> pg_backend_pid() AND a.datname IS NOT NULL AND a.usename IS NOT NULL
+    WHERE (a.pid <> pg_backend_pid() OR current_setting('is_superuser') = 'off') -- a superuser has a reserve
+      AND a.datname IS NOT NULL AND a.usename IS NOT NULL
       AND COALESCE(a.backend_type, 'client backend') = 'client backend'
 ), limits AS (
     SELECT 'server' AS scope, ''::text AS name,
@@ -210,8 +212,8 @@ type ReachedConnectionLimitsRow struct {
 	Idle        []int32
 }
 
-// The limits of the server, this database and the roles that can mark events, if other sessions
-// use them up. Each comes with the program that has most of those sessions, and its idle ones. A
+// The limits of the server, this database and the roles that can mark events, if they are
+// used up. Each comes with the program that has most of those sessions, and its idle ones. A
 // limit that only our own sessions fill was chosen for them, and is left out.
 func (q *Queries) ReachedConnectionLimits(ctx context.Context) ([]ReachedConnectionLimitsRow, error) {
 	rows, err := q.db.Query(ctx, ReachedConnectionLimits)

@@ -52,7 +52,7 @@ func (i *Incident) Error() string {
 type Workers struct {
 	Roles       []string // with which they log in
 	Audit       bool     // one of them writes audit.events
-	LockedEvent bool     // one of them cannot mark an event that is locked
+	LockedEvent bool     // a row lock may keep one of them from marking an event
 }
 
 // Find returns all incidents, the most severe first. It takes a second if there is a lock.
@@ -77,9 +77,9 @@ var tableNames = sync.OnceValue(func() []string {
 	return expected.Tables()
 })
 
-// tables returns the tables that the workers use, with their schemas.
+// tables returns the tables that workers and commands use, with their schemas.
 func (w Workers) tables() []string {
-	var tables []string
+	tables := []string{"events.outbox_migrations"}
 	for _, name := range tableNames() {
 		tables = append(tables, "events."+name)
 	}

@@ -29,6 +29,10 @@ const (
 	LockedSummary  = "Events and workers cannot be shown until the lock ends. Do not restart the workers: they go on by themselves."
 )
 
+// FullPoolerAdvice is for a tool whose statements get no answer, so that it cannot check for locks.
+const FullPoolerAdvice = "behind a pooler, statements that wait for a locked table can fill the pool: " +
+	"to see the cause, run `outbox status` with the server's direct address"
+
 // FindLock returns the lock that hinders the workers most, or nil. It returns at once if there is
 // none, and else watches the lock for [LockedAfter].
 func FindLock(ctx context.Context, q *eventsdb.Queries, workers Workers) (*Incident, error) {

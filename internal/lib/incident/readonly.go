@@ -49,7 +49,7 @@ func FindReadOnly(ctx context.Context, q *eventsdb.Queries, workers Workers) (*I
 		Title: subject + " is read-only",
 		Text: "default_transaction_read_only is on, so new sessions can neither publish nor mark events. " +
 			"Do not restart the workers: that repeats the events that they could not mark.",
-		Remedies: []Remedy{{"Providers set this when the disk is full, and during maintenance. Once the reason is gone", command}},
+		Remedies: []Remedy{{"Providers set this when the disk is full, and during maintenance. Once the reason is gone, run this, and let any pooler reconnect", command}},
 		StopsAll: s.Role == "" || len(roles) == 1,
 	}, nil
 }

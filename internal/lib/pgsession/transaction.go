@@ -40,6 +40,8 @@ type Kind string
 var (
 	// Writing lets each statement see what was committed while the one before waited for a lock.
 	Writing = kind("READ COMMITTED")
+	// ReadWrite is Writing, also in a session whose default is read-only.
+	ReadWrite = kind("READ COMMITTED READ WRITE")
 	// Reading is Writing without the right to write.
 	Reading = kind("READ COMMITTED READ ONLY")
 	// Snapshot is Reading that sees one state of the database.

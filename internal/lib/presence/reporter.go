@@ -11,6 +11,8 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/errtext"
+	"github.com/outbox/outbox/internal/lib/incident"
 	"github.com/outbox/outbox/internal/lib/pgsession"
 )
 
@@ -101,8 +103,23 @@ func (r *Reporter) write(ctx context.Context, report Report) error {
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
 	return pgsession.EvenIfFull(ctx, r.pool, func(conn *pgx.Conn) error {
-		return eventsdb.New(pgsession.Statements(conn)).WriteReport(ctx, params)
+		err := eventsdb.New(pgsession.Statements(conn)).WriteReport(ctx, params)
+		if errtext.SQLState(err) == errtext.ReadOnlyTransaction && leftReadOnly(ctx, conn) {
+			return pgsession.Within(ctx, conn, pgsession.ReadWrite, func(tx pgx.Tx) error {
+				return eventsdb.New(pgsession.Statements(tx)).WriteReport(ctx, params)
+			})
+		}
+		return err
 	})
+}
+
+// leftReadOnly reports whether a read-only session has outlived the setting that made it so, as a
+// pooler's sessions do. Operators cannot see that, so the report overrides the session's default. It
+// never overrides a setting that is still in force.
+func leftReadOnly(ctx context.Context, conn *pgx.Conn) bool {
+	self := incident.Workers{Roles: []string{conn.Config().User}}
+	setting, err := incident.FindReadOnly(ctx, eventsdb.New(pgsession.Statements(conn)), self)
+	return err == nil && setting == nil
 }
 
 // Withdraw deletes a report that would outlive its worker. ctx may have ended.
