@@ -53,7 +53,7 @@ func TestStatusOnlyListsWithoutAnExactFilter(t *testing.T) {
 	insert(t, db, 3)
 	execSQL(t, db, `UPDATE events.outbox SET retry_count = 1, next_retry_at = now() + interval '1 h',
 		last_error = CASE id WHEN 3 THEN 'read timeout' ELSE 'timeout' END`)
-	advises(t, db, "status", "has other failures too", "outbox events list --state retrying --error-contains timeout", "!events retry")
+	advises(t, db, "status", "No filter selects only these events", "outbox events list --state retrying --error-contains timeout", "!events retry")
 }
 
 func TestPassTakesTheFlagsOfRetry(t *testing.T) {

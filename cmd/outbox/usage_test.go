@@ -448,7 +448,7 @@ func TestEnvironment(t *testing.T) {
 	t.Run("only what belongs to one call has no variable", func(t *testing.T) {
 		t.Parallel()
 		var excluded []string
-		listFlags, actFlags := []string{"after", "limit", "newest", "watch"}, []string{"all", "dry-run", "yes"}
+		listFlags, actFlags := []string{"after", "correlation-id", "data", "limit", "newest", "watch"}, []string{"all", "dry-run", "yes"}
 		everyCommand(t, func(cmd *cobra.Command) {
 			cmd.Flags().VisitAll(func(f *pflag.Flag) {
 				if _, found := f.Annotations[flagOnly]; found {
