@@ -168,14 +168,14 @@ func TestScreens(t *testing.T) {
 		"scheduled": "scheduled", "reminder": "scheduled?key=remind/1",
 	} {
 		t.Run(name, func(t *testing.T) {
+			// The layout is CSS alone, so one load of the page and of axe serves all sizes.
+			b.do(t, b.to(path))
+			get(t, b, chromedp.Evaluate[bool](`document.querySelector(".live[aria-pressed=true]")?.click(); true`))
+			get(t, b, chromedp.Evaluate[bool](source+"; true"))
 			for _, width := range []int64{360, 768, 1280} {
 				for _, dark := range []bool{false, true} {
-					if dark && width == 768 { // The other widths check the same colours.
-						continue
-					}
 					where := fmt.Sprintf("%s-%d-%s", name, width, map[bool]string{false: "light", true: "dark"}[dark])
 					b.size(t, width, dark)
-					b.do(t, b.to(path))
 					if wide := get(t, b, chromedp.Evaluate[int64](`document.documentElement.scrollWidth`)); wide > width {
 						t.Errorf("%s: it is %d pixels wide", where, wide)
 					}
@@ -191,8 +191,7 @@ func TestScreens(t *testing.T) {
 					if source == "" {
 						continue
 					}
-					get(t, b, chromedp.Evaluate[bool](source+"; true"))
-					faults := get(t, b, chromedp.Evaluate[[]string](`axe.run({runOnly: ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa", "best-practice"]}).then(r =>
+					faults := get(t, b, chromedp.Evaluate[[]string](`axe.run({resultTypes: ["violations"], runOnly: ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa", "best-practice"]}).then(r =>
 					r.violations.map(v => v.id + ": " + v.nodes.map(n => n.html.slice(0, 200) + " " + n.failureSummary).slice(0, 2).join(" | ")))`, chromedp.EvalAwaitPromise))
 					for _, fault := range faults {
 						t.Errorf("%s: %s", where, fault)
