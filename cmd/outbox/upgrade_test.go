@@ -211,7 +211,7 @@ func deployAddedType(r *rollout, old build) {
 	}
 	eventually(r.T, r.db, true, "SELECT published_at IS NOT NULL FROM events.outbox WHERE id = $1", last)
 	show := "events show " + strconv.FormatInt(last, 10)
-	advises(r.T, r.db, show, "relay/b: delivered", "shop/a: not subscribed")
+	advises(r.T, r.db, show, "relay/b: delivered", "shop/a: waiting (a new release")
 	first.stop()
 	r.flows(relay, "b")
 	r.finish(thisBuild, "a", "b")
