@@ -57,7 +57,7 @@ func (o *Overview) pollerProblem(s *SubscriberStatus, f *facts) []Problem {
 	text := "Event " + strconv.FormatInt(overdue.id, 10) + " has waited " + words.Duration(overdue.age(o.At)) +
 		" for your own poller. While that is registered, no named group sets published_at, and the archive cannot delete new events."
 	return []Problem{f.problemOf(s, ProblemSlow, "is behind", text,
-		Remedy{"If the poller should run, start it. Then check", "outbox status"},
+		thenCheck("If the poller should run, start it"),
 		Remedy{"If it has stopped for good, and the group that replaces it has started", "outbox subscriber forget " + OwnPoller})}
 }
 

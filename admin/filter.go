@@ -230,8 +230,8 @@ func List(ctx context.Context, db DB, f Filter, p Page) (l Listing, err error) {
 	return l, err
 }
 
-// completePage adds keys and attempts to the events of a page. If the first page is empty, it checks
-// the subscriber's name: a typo must not look like good news.
+// completePage adds keys and attempts to the events of a page. If the first page is empty, it
+// checks the subscriber's name: a typo must not look like good news.
 func (r *roster) completePage(ctx context.Context, f Filter, p Page, events []Event) error {
 	if len(events) == 0 && p.After == nil && f.Subscriber != "" {
 		return knownSubscriber(ctx, r.q, f.Subscriber)

@@ -127,8 +127,8 @@ func (r *roster) standbysAwaiting(ctx context.Context, id int64) (subscribers []
 	return subscribers, nil
 }
 
-// withStandbys corrects "not subscribed" for subscribers whose next release gets the event, and adds
-// those that only that release has.
+// withStandbys corrects "not subscribed" for subscribers whose next release gets the event, and
+// adds those that only that release has.
 func withStandbys(all []Outcome, awaiting []string) []Outcome {
 	for _, name := range awaiting {
 		waiting := Outcome{

@@ -156,7 +156,7 @@ func (o *Overview) awaitedProblems(g *Group) []Problem {
 			Text: fmt.Sprintf("A replica stood by at %s that subscribes it to %s, and no such replica has taken over. The events hold up neither published_at nor the archive.",
 				words.Clock(awaited.Since, o.At), strings.Join(awaited.Types, ", ")),
 			Remedies: []Remedy{
-				{"Deploy that release, which then gets the events. Then check", "outbox status"},
+				thenCheck("Deploy that release, which then gets the events"),
 				{"If it was rolled back for good", "outbox group forget-standby " + cmp.Or(g.Name, "''")},
 			},
 		})

@@ -95,7 +95,7 @@ func (o *Overview) down(g *Group) Problem {
 	p := Problem{
 		Kind: ProblemDown, Group: g.Name, Title: "Group " + g.Name + " is down",
 		Text:     "It has no worker. " + g.keeps(),
-		Remedies: []Remedy{{"Start its program again. Then check", "outbox status"}, {"If it is gone for good, give up its events", "outbox group forget " + cmp.Or(g.Name, "''")}},
+		Remedies: []Remedy{thenCheck("Start its program again"), {"If it is gone for good, give up its events", "outbox group forget " + cmp.Or(g.Name, "''")}},
 	}
 	if g.Name == "" {
 		p.Title = "The unnamed group is down"
@@ -130,7 +130,7 @@ func (g *Group) workerProblems(f *facts) (problems []Problem) {
 			Kind: ProblemDiffering, Group: g.Name, Title: "Another program stands by in " + g.phrase(),
 			Text: fmt.Sprintf("The worker %s delivers. The worker %s stands by and gets no events, because the two are set up differently. During a deploy, this ends when the old replicas stop, and it then gets the events of the types that it adds.",
 				g.program(g.Owners[0].Session), g.program(g.Differing[0])),
-			Remedies: []Remedy{{"Else stop the one that does not belong here, or give it a new group (--group, Config.Group). Then check", "outbox status"}},
+			Remedies: []Remedy{thenCheck("Else stop the one that does not belong here, or give it a new group (--group, Config.Group)")},
 		})
 	}
 	for _, w := range g.Owners {
@@ -169,7 +169,7 @@ func (o *Overview) missing(s *SubscriberStatus, f *facts) Problem {
 		return f.problemOf(s, ProblemMissing, "is missing", text+" The program that stands by may have it.")
 	}
 	return f.problemOf(s, ProblemMissing, "is missing", text,
-		Remedy{"Start its program again, with this subscriber. Then check", "outbox status"},
+		thenCheck("Start its program again, with this subscriber"),
 		Remedy{"If it is gone for good", "outbox subscriber forget " + words.Shell(s.Name)})
 }
 

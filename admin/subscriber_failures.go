@@ -60,7 +60,8 @@ type errorClassifier struct {
 	byText    map[string]int // spares the regular expressions for an error that repeats
 }
 
-// add takes an event that a filter by subscriber has found, which has at most one entry in LackedBy.
+// add takes an event that a filter by subscriber has found, which has at most one entry in
+// LackedBy.
 func (c *errorClassifier) add(e Event) {
 	text := e.LastError
 	if len(e.LackedBy) > 0 {

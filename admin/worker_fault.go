@@ -4,12 +4,12 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/internal/lib/errtext"
 	"github.com/outbox/outbox/internal/lib/presence"
+	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/schema"
 )
 
@@ -207,7 +207,7 @@ func renewSessions(worker Session) Remedy {
 	return Remedy{
 		When: reconnect + ", or end the idle sessions of the worker's role until this problem is gone",
 		Command: "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = current_database() AND state = 'idle'" +
-			" AND usename = '" + strings.ReplaceAll(worker.User, "'", "''") + "' AND application_name !~ '^outbox/(owner|listener|gate)';",
+			" AND usename = " + words.SQLLiteral(worker.User) + " AND application_name !~ '^outbox/(owner|listener|gate)';",
 	}
 }
 

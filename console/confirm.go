@@ -5,11 +5,9 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
-	"strings"
 	"time"
 
 	"github.com/outbox/outbox/admin"
-	"github.com/outbox/outbox/internal/lib/words"
 )
 
 // confirmPage answers: what exactly will this do?
@@ -91,12 +89,4 @@ func without(v url.Values, name string) url.Values {
 	rest := maps.Clone(v)
 	rest.Del(name)
 	return rest
-}
-
-// shellArgument quotes the last argument of a command, and keeps it from being read as a flag.
-func shellArgument(text string) string {
-	if strings.HasPrefix(text, "-") {
-		return "-- " + words.Shell(text)
-	}
-	return words.Shell(text)
 }

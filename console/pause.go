@@ -5,6 +5,7 @@ import (
 	"net/url"
 
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/lib/words"
 )
 
 // confirmPause fills in the confirmation of a pause, or of its end.
@@ -16,7 +17,7 @@ func (c *Console) confirmPause(ctx context.Context, v url.Values, p *confirmPage
 	verb := admin.Verb(v.Get("do"))
 	p.At = "Overview"
 	p.Back = subscriberLink(s.Name)
-	p.Terminal = "outbox " + string(verb) + " " + shellArgument(s.Name)
+	p.Terminal = "outbox " + string(verb) + " " + words.ShellArgument(s.Name)
 	if verb == admin.VerbResume {
 		p.Button = "Resume " + s.Name
 		p.Lead = "Its undelivered events go out at once, also those that wait for their next attempt."

@@ -37,8 +37,8 @@ func (c *Console) showReplay(w http.ResponseWriter, r *http.Request) error {
 	return c.render(w, "replay", http.StatusOK, p)
 }
 
-// confirmReplay fills in the confirmation of a replay. If the replay is empty or too large, the page
-// says so and has no button.
+// confirmReplay fills in the confirmation of a replay. If the replay is empty or too large, the
+// page says so and has no button.
 func (c *Console) confirmReplay(ctx context.Context, v url.Values, p *confirmPage) error {
 	o, s, err := c.findSubscriber(ctx, v.Get("subscriber"))
 	if err != nil {
@@ -53,7 +53,7 @@ func (c *Console) confirmReplay(ctx context.Context, v url.Values, p *confirmPag
 	period := "since " + since.UTC().Format(dateAndTime)
 	p.At = "Overview"
 	p.Back = subscriberLink(s.Name)
-	command := "outbox subscriber replay --since " + exactly + " " + shellArgument(s.Name)
+	command := "outbox subscriber replay --since " + exactly + " " + words.ShellArgument(s.Name)
 
 	size, err := admin.Replay(ctx, c.cfg.DB, s.Name, admin.ReplayOptions{Since: since, DryRun: true, Limit: replayAtMost})
 	switch {

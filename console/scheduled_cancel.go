@@ -9,6 +9,7 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/errtext"
+	"github.com/outbox/outbox/internal/lib/words"
 )
 
 // confirmCancel fills in the confirmation for cancelling a scheduled event.
@@ -28,7 +29,7 @@ func (c *Console) confirmCancel(ctx context.Context, v url.Values, p *confirmPag
 	p.Danger = true
 	p.Back = scheduledLink(e.Key)
 	p.BackText = "Keep it"
-	p.Terminal = "outbox scheduled cancel " + shellArgument(e.Key)
+	p.Terminal = "outbox scheduled cancel " + words.ShellArgument(e.Key)
 	p.Form.Set("key", url.QueryEscape(e.Key)) // A browser would rewrite line breaks in a plain key.
 	p.Form.Set("scheduled-at", e.ScheduledAt.Format(time.RFC3339Nano))
 	p.Form.Set("about", e.EventType+", due "+e.DueAt.Format(time.RFC3339))

@@ -145,7 +145,8 @@ func subscriberVitals(s subscriber) []vital {
 	return []vital{delivered, failed}
 }
 
-// deliveriesLink leads to the events that are in a state for a subscriber, or for any if it is empty.
+// deliveriesLink leads to the events that are in a state for a subscriber, or for any if it is
+// empty.
 func deliveriesLink(subscriber string, state admin.State) string {
 	return "events?" + query(admin.Filter{State: state, Subscriber: subscriber}).Encode()
 }

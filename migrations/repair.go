@@ -13,6 +13,7 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/pgsession"
+	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/schema"
 )
 
@@ -304,7 +305,7 @@ func (r *repairer) repairSequence(ctx context.Context) error {
 		name = schema.IDSequence
 		steps += "CREATE SEQUENCE " + name + ";"
 	}
-	literal := "'" + strings.ReplaceAll(name, "'", "''") + "'"
+	literal := words.SQLLiteral(name)
 	if !sequence.Drawn {
 		steps = strings.Replace(steps, "SHARE ROW", "ACCESS", 1)
 		steps += "ALTER TABLE events.outbox ALTER id SET DEFAULT nextval(" + literal + ");"

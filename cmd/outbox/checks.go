@@ -22,6 +22,7 @@ import (
 	"github.com/outbox/outbox/internal/lib/pgnames"
 	"github.com/outbox/outbox/internal/lib/pgsession"
 	"github.com/outbox/outbox/internal/lib/preflight"
+	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/migrations"
 )
 
@@ -120,8 +121,7 @@ func (e *examination) incidents(ctx context.Context) (text string, err error) {
 		found, err = incident.Find(ctx, e.q, incident.Workers{})
 	}
 	for _, one := range found {
-		p, _ := admin.ProblemOf(one)
-		e.addProblem(p)
+		e.addIncident(one)
 	}
 	return "no table is locked, and connections are free", err
 }
@@ -272,7 +272,7 @@ func (e *examination) transactions(ctx context.Context) (string, error) {
 	}
 	prepared, err := e.q.PreparedTransactions(ctx, e.limits.idle.Seconds())
 	for _, t := range prepared {
-		e.add("transactions", problem, fmt.Sprintf("ROLLBACK PREPARED %s;     or commit it", quoteSQL(t.Gid)),
+		e.add("transactions", problem, fmt.Sprintf("ROLLBACK PREPARED %s;     or commit it", words.SQLLiteral(t.Gid)),
 			"a transaction of %s was prepared %s ago, and holds up VACUUM", t.Owner, short(seconds(t.OpenS)))
 	}
 	if len(open)+len(prepared) == 0 && !e.server.SeesAll {
@@ -282,13 +282,11 @@ func (e *examination) transactions(ctx context.Context) (string, error) {
 	return "no transaction is old enough to hold up VACUUM", err
 }
 
-func quoteSQL(text string) string { return "'" + strings.ReplaceAll(text, "'", "''") + "'" }
-
 func (e *examination) slots(ctx context.Context) (string, error) {
 	slots, err := e.q.IdleSlots(ctx)
 	for _, s := range slots {
 		if s.Bytes >= e.limits.wal || s.Rows {
-			e.add("replication", problem, fmt.Sprintf("SELECT pg_drop_replication_slot(%s);", quoteSQL(s.Name)),
+			e.add("replication", problem, fmt.Sprintf("SELECT pg_drop_replication_slot(%s);", words.SQLLiteral(s.Name)),
 				"nobody reads replication slot %s, which keeps %s of log. Start its consumer again, or if that is gone for good:", s.Name, bytesOf(s.Bytes))
 		}
 	}

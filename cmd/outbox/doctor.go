@@ -119,7 +119,7 @@ func (e *examination) run(ctx context.Context) {
 		e.lock, _ = e.direct.findLock(ctx) // The first error is reported below.
 	}
 	if e.lock != nil {
-		_, _ = e.incidents(ctx) // It cannot fail for a known lock.
+		e.addIncident(e.lock)
 	}
 	if err != nil {
 		e.add("database", problem, "", "%s", oneLine(ctx, e.main.explain(err)))
@@ -217,6 +217,11 @@ func (e *examination) reconnect(ctx context.Context) error {
 
 func (e *examination) hasFinding(check string) bool {
 	return slices.ContainsFunc(e.Findings, func(f finding) bool { return f.Check == check })
+}
+
+func (e *examination) addIncident(found *incident.Incident) {
+	p, _ := admin.ProblemOf(found) // Every incident has a problem.
+	e.addProblem(p)
 }
 
 // addProblem reports a problem in the words of `outbox status`.

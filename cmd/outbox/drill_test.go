@@ -23,6 +23,7 @@ import (
 	"github.com/outbox/outbox/console"
 	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/internal/lib/presence"
+	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -108,7 +109,7 @@ func (d *drill) addBystanders() {
 func (d *drill) session(name, sql string) *pgx.Conn {
 	d.t.Helper()
 	conn := d.db.Connect(d.t)
-	for _, statements := range []string{"SET application_name = " + quoteSQL(name), sql} {
+	for _, statements := range []string{"SET application_name = " + words.SQLLiteral(name), sql} {
 		if _, err := conn.Exec(d.t.Context(), statements); err != nil {
 			d.t.Fatal(err)
 		}

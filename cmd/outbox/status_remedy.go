@@ -2,7 +2,6 @@ package main
 
 import (
 	"fmt"
-	"strings"
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/words"
@@ -35,10 +34,7 @@ func eventsRemedy(p admin.Problem) admin.Remedy {
 
 // resumeLine returns the command that ends a subscriber's pause.
 func resumeLine(subscriber string) string {
-	if strings.HasPrefix(subscriber, "-") {
-		return "outbox resume -- " + words.Shell(subscriber)
-	}
-	return "outbox resume " + words.Shell(subscriber)
+	return "outbox resume " + words.ShellArgument(subscriber)
 }
 
 // filterLine returns the flags that make a problem's filter.

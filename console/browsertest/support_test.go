@@ -70,7 +70,8 @@ func newComplaint(t *testing.T) *complaint {
 	return c
 }
 
-// waitForDeadLetters waits until n deliveries of the customer's event are dead, and the others done.
+// waitForDeadLetters waits until n deliveries of the customer's event are dead, and the others
+// done.
 func (c *complaint) waitForDeadLetters(t *testing.T, n int) {
 	t.Helper()
 	until(t, fmt.Sprint(n, " dead letters"), func() bool {

@@ -278,9 +278,9 @@ type ReadOnlyDefaultsRow struct {
 	Database   string
 }
 
-// The settings that make new sessions of some roles read-only. The empty role stands for one without
-// settings of its own. The ORDER BY is PostgreSQL's precedence: the address of this session, role
-// and database, role, database, all roles, and the server.
+// The settings that make new sessions of some roles read-only. The empty role stands for one
+// without settings of its own. The ORDER BY is PostgreSQL's precedence: the address of this
+// session, role and database, role, database, all roles, and the server.
 func (q *Queries) ReadOnlyDefaults(ctx context.Context, roles []string) ([]ReadOnlyDefaultsRow, error) {
 	rows, err := q.db.Query(ctx, ReadOnlyDefaults, roles)
 	if err != nil {

@@ -63,9 +63,9 @@ GROUP BY l.pid, l.virtualtransaction
 ORDER BY event_id;
 
 -- name: ReadOnlyDefaults :many
--- The settings that make new sessions of some roles read-only. The empty role stands for one without
--- settings of its own. The ORDER BY is PostgreSQL's precedence: the address of this session, role
--- and database, role, database, all roles, and the server.
+-- The settings that make new sessions of some roles read-only. The empty role stands for one
+-- without settings of its own. The ORDER BY is PostgreSQL's precedence: the address of this
+-- session, role and database, role, database, all roles, and the server.
 WITH settings AS (
     SELECT COALESCE(r.rolname, '')::text AS role, s.setdatabase <> 0 AS in_database, 'catalog' AS source,
            split_part(c.entry, '=', 2)::boolean AS read_only

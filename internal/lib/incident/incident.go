@@ -7,7 +7,6 @@ package incident
 
 import (
 	"context"
-	"strings"
 	"sync"
 
 	"github.com/outbox/outbox/db/eventsdb"
@@ -88,5 +87,3 @@ func (w Workers) tables() []string {
 	}
 	return tables
 }
-
-func quoteLiteral(text string) string { return "'" + strings.ReplaceAll(text, "'", "''") + "'" }

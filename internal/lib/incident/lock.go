@@ -114,9 +114,9 @@ func findTableLock(ctx context.Context, q *eventsdb.Queries, workers Workers) (*
 		if err != nil {
 			return nil, err
 		}
-		found.Title = lock.TableName + " is locked by prepared transaction " + quoteLiteral(name)
+		found.Title = lock.TableName + " is locked by prepared transaction " + words.SQLLiteral(name)
 		found.Text = effect
-		found.Remedies = []Remedy{{"Let its coordinator commit it. If it was abandoned", "ROLLBACK PREPARED " + quoteLiteral(name) + ";"}}
+		found.Remedies = []Remedy{{"Let its coordinator commit it. If it was abandoned", "ROLLBACK PREPARED " + words.SQLLiteral(name) + ";"}}
 		return found, nil
 	}
 

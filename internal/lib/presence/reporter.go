@@ -114,8 +114,8 @@ func (r *Reporter) write(ctx context.Context, report Report) error {
 }
 
 // leftReadOnly reports whether a read-only session has outlived the setting that made it so, as a
-// pooler's sessions do. Operators cannot see that, so the report overrides the session's default. It
-// never overrides a setting that is still in force.
+// pooler's sessions do. Operators cannot see that, so the report overrides the session's default.
+// It never overrides a setting that is still in force.
 func leftReadOnly(ctx context.Context, conn *pgx.Conn) bool {
 	self := incident.Workers{Roles: []string{conn.Config().User}}
 	setting, err := incident.FindReadOnly(ctx, eventsdb.New(pgsession.Statements(conn)), self)

@@ -20,6 +20,14 @@ func Shell(word string) string {
 	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 }
 
+// ShellArgument quotes the last argument of a command, and keeps it from being read as a flag.
+func ShellArgument(text string) string {
+	if strings.HasPrefix(text, "-") {
+		return "-- " + Shell(text)
+	}
+	return Shell(text)
+}
+
 // shellEscaped writes a word in the $'…' quotes of bash, zsh and POSIX.1-2024. It escapes single
 // quotes too, so that an older shell still reads one word.
 func shellEscaped(word string) string {

@@ -1,0 +1,6 @@
+package words
+
+import "strings"
+
+// SQLLiteral quotes a text as a string constant of SQL.
+func SQLLiteral(text string) string { return "'" + strings.ReplaceAll(text, "'", "''") + "'" }
