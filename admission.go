@@ -12,8 +12,8 @@ import (
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/lib/groups"
-	"github.com/outbox/outbox/internal/lib/poolshare"
 	"github.com/outbox/outbox/internal/lib/stopping"
+	"github.com/outbox/outbox/internal/worker/poolshare"
 	"github.com/outbox/outbox/poller"
 )
 

@@ -9,7 +9,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/lib/insert"
+	"github.com/outbox/outbox/internal/pg/insert"
 )
 
 // Key is what a service calls an aggregate by: a text or a whole number.

@@ -14,12 +14,12 @@ import (
 
 	"github.com/outbox/outbox/audit"
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/lib/incident"
-	"github.com/outbox/outbox/internal/lib/pgnames"
-	"github.com/outbox/outbox/internal/lib/pgsession"
-	"github.com/outbox/outbox/internal/lib/preflight"
-	"github.com/outbox/outbox/internal/lib/roster"
+	"github.com/outbox/outbox/internal/pg/incident"
+	"github.com/outbox/outbox/internal/pg/pgnames"
+	"github.com/outbox/outbox/internal/pg/pgsession"
+	"github.com/outbox/outbox/internal/pg/preflight"
 	"github.com/outbox/outbox/internal/schema"
+	"github.com/outbox/outbox/internal/worker/roster"
 )
 
 // Errors of a database that a worker cannot start on. Each comes wrapped in a line that says what

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/outbox/outbox/internal/lib/scheduled"
+	"github.com/outbox/outbox/internal/worker/scheduled"
 	"github.com/outbox/outbox/poller"
 )
 

@@ -11,13 +11,13 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/dispatch"
-	"github.com/outbox/outbox/internal/lib/errtext"
-	"github.com/outbox/outbox/internal/lib/incident"
 	"github.com/outbox/outbox/internal/lib/pause"
-	"github.com/outbox/outbox/internal/lib/pgsession"
-	"github.com/outbox/outbox/internal/lib/preflight"
-	"github.com/outbox/outbox/internal/lib/presence"
+	"github.com/outbox/outbox/internal/pg/errtext"
+	"github.com/outbox/outbox/internal/pg/incident"
+	"github.com/outbox/outbox/internal/pg/pgsession"
+	"github.com/outbox/outbox/internal/pg/preflight"
 	"github.com/outbox/outbox/internal/schema"
+	"github.com/outbox/outbox/internal/worker/presence"
 	"github.com/outbox/outbox/listener"
 	"github.com/outbox/outbox/poller"
 )

@@ -12,7 +12,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/lib/insert"
+	"github.com/outbox/outbox/internal/pg/insert"
 )
 
 // Message is an event to publish.

@@ -13,7 +13,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/lib/insert"
+	"github.com/outbox/outbox/internal/pg/insert"
 )
 
 var aggregateID = uuid.MustParse("0198a3c4-7a52-7cc3-98c4-dc0c0c07398f")

@@ -9,8 +9,8 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/dispatch"
-	"github.com/outbox/outbox/internal/lib/history"
-	"github.com/outbox/outbox/internal/lib/pgsession"
+	"github.com/outbox/outbox/internal/pg/pgsession"
+	"github.com/outbox/outbox/internal/worker/history"
 	"github.com/outbox/outbox/poller"
 )
 

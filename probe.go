@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/outbox/outbox/internal/lib/errtext"
+	"github.com/outbox/outbox/internal/pg/errtext"
 )
 
 // readyTimeout limits the query of [Worker.ReadyHandler].

@@ -13,8 +13,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/lib/insert"
 	"github.com/outbox/outbox/internal/lib/spans"
+	"github.com/outbox/outbox/internal/pg/insert"
 )
 
 // These statements are constants and not sqlc queries, because sqlc writes code for one driver.

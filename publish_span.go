@@ -8,8 +8,8 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/lib/errtext"
 	"github.com/outbox/outbox/internal/lib/spans"
+	"github.com/outbox/outbox/internal/pg/errtext"
 )
 
 // What the span of a publish call starts with. It is made once, because most calls are not traced.

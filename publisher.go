@@ -7,8 +7,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/outbox/outbox/internal/lib/insert"
-	"github.com/outbox/outbox/internal/lib/pgnames"
+	"github.com/outbox/outbox/internal/pg/insert"
+	"github.com/outbox/outbox/internal/pg/pgnames"
 )
 
 // publisher is what a connection tells about itself without a round trip.

@@ -9,7 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/outbox/outbox/internal/lib/insert"
+	"github.com/outbox/outbox/internal/pg/insert"
 )
 
 // queueSQL is the insert of Publish without a result, which saves both sides some work.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/admin"
-	"github.com/outbox/outbox/internal/lib/errtext"
+	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/migrations"
 )

@@ -14,7 +14,7 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/lib/insert"
+	"github.com/outbox/outbox/internal/pg/insert"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/outbox/outbox/internal/lib/pgnames"
+	"github.com/outbox/outbox/internal/pg/pgnames"
 )
 
 // Group says how one worker program is, with its replicas.

@@ -9,7 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/admin"
-	"github.com/outbox/outbox/internal/lib/pgnames"
+	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 

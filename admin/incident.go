@@ -8,10 +8,10 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/lib/errtext"
-	"github.com/outbox/outbox/internal/lib/incident"
-	"github.com/outbox/outbox/internal/lib/pgsession"
-	"github.com/outbox/outbox/internal/lib/presence"
+	"github.com/outbox/outbox/internal/pg/errtext"
+	"github.com/outbox/outbox/internal/pg/incident"
+	"github.com/outbox/outbox/internal/pg/pgsession"
+	"github.com/outbox/outbox/internal/worker/presence"
 )
 
 // ProblemOf returns the problem of the database that has made [Look] fail, such as a locked table

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/lib/periods"
+	"github.com/outbox/outbox/internal/worker/periods"
 )
 
 // Answer says whether a subscriber has got an event.

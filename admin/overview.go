@@ -10,8 +10,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/lib/incident"
-	"github.com/outbox/outbox/internal/lib/pgsession"
+	"github.com/outbox/outbox/internal/pg/incident"
+	"github.com/outbox/outbox/internal/pg/pgsession"
 	"github.com/outbox/outbox/internal/schema"
 )
 

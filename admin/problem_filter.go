@@ -6,7 +6,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/outbox/outbox/internal/lib/errtext"
+	"github.com/outbox/outbox/internal/pg/errtext"
 )
 
 // The lengths of an error's parts, in characters.

@@ -10,7 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/lib/history"
+	"github.com/outbox/outbox/internal/worker/history"
 )
 
 // RateMinutes is how many minutes [Rates] have. The last one is the last 60 seconds.

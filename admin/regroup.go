@@ -12,9 +12,9 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/groups"
-	"github.com/outbox/outbox/internal/lib/pgnames"
-	"github.com/outbox/outbox/internal/lib/pgsession"
-	registration "github.com/outbox/outbox/internal/lib/roster"
+	"github.com/outbox/outbox/internal/pg/pgnames"
+	"github.com/outbox/outbox/internal/pg/pgsession"
+	registration "github.com/outbox/outbox/internal/worker/roster"
 )
 
 // Errors of [RenameGroup] and [ForgetGroup].

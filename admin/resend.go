@@ -8,7 +8,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/lib/pgnames"
+	"github.com/outbox/outbox/internal/pg/pgnames"
 )
 
 // Resent is what [Resend] did.

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/lib/periods"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/worker/periods"
 )
 
 // Awaited is a subscription that a standby has recorded, and that the workers of its group do not

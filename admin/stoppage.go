@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/lib/pgnames"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/pg/pgnames"
 )
 
 // stoppages are the problems in which no event has failed, and yet somebody gets none.

@@ -11,9 +11,9 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/admin"
-	"github.com/outbox/outbox/internal/lib/history"
-	"github.com/outbox/outbox/internal/lib/pgnames"
+	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/worker/history"
 )
 
 // addSubscribers registers subscribers of all types, and the groups in their names.

@@ -13,7 +13,7 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/lib/groups"
-	"github.com/outbox/outbox/internal/lib/pgnames"
+	"github.com/outbox/outbox/internal/pg/pgnames"
 )
 
 // UnknownSubscriberError names a subscriber that no worker has had.

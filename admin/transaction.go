@@ -11,9 +11,9 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/lib/errtext"
-	"github.com/outbox/outbox/internal/lib/pgnames"
-	"github.com/outbox/outbox/internal/lib/pgsession"
+	"github.com/outbox/outbox/internal/pg/errtext"
+	"github.com/outbox/outbox/internal/pg/pgnames"
+	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
 // lockPatience is how long to wait for an event that somebody else has locked.

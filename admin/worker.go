@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/lib/pgnames"
-	"github.com/outbox/outbox/internal/lib/presence"
 	"github.com/outbox/outbox/internal/lib/redact"
+	"github.com/outbox/outbox/internal/pg/pgnames"
+	"github.com/outbox/outbox/internal/worker/presence"
 )
 
 // Session is a session of the database. Fields that the role cannot see are empty.

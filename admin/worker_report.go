@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/outbox/outbox/internal/lib/pgnames"
-	"github.com/outbox/outbox/internal/lib/presence"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/pg/pgnames"
+	"github.com/outbox/outbox/internal/worker/presence"
 )
 
 // describe adds a worker's own report to its session.

@@ -20,8 +20,8 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/db/auditdb"
-	"github.com/outbox/outbox/internal/lib/pgnames"
-	"github.com/outbox/outbox/internal/lib/pgsession"
+	"github.com/outbox/outbox/internal/pg/pgnames"
+	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
 // DB is a *pgxpool.Pool, a *pgx.Conn or a pgx.Tx.

@@ -6,7 +6,7 @@ import (
 	"strconv"
 
 	"github.com/outbox/outbox/admin"
-	"github.com/outbox/outbox/internal/lib/pgsession"
+	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
 // actOnEvents retries, resends, passes or discards the deliveries that a form names. A confirmation

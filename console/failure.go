@@ -8,9 +8,9 @@ import (
 	"strings"
 
 	"github.com/outbox/outbox/admin"
-	"github.com/outbox/outbox/internal/lib/errtext"
-	"github.com/outbox/outbox/internal/lib/incident"
-	"github.com/outbox/outbox/internal/lib/pgsession"
+	"github.com/outbox/outbox/internal/pg/errtext"
+	"github.com/outbox/outbox/internal/pg/incident"
+	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
 // refusal is an error of the visitor's, or one that says what to do.

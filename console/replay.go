@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/admin"
-	"github.com/outbox/outbox/internal/lib/errtext"
 	"github.com/outbox/outbox/internal/lib/values"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/pg/errtext"
 )
 
 // replayAtMost is the largest replay that the console confirms, in events. A larger one would take

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/admin"
-	"github.com/outbox/outbox/internal/lib/errtext"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/pg/errtext"
 )
 
 // confirmCancel fills in the confirmation for cancelling a scheduled event.

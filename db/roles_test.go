@@ -22,7 +22,7 @@ import (
 	"github.com/outbox/outbox/audit"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/inbox"
-	"github.com/outbox/outbox/internal/lib/pgnames"
+	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/tempdb/temppg"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/migrations"
@@ -549,7 +549,7 @@ func queriesOfWorkers(t *testing.T) map[string]string {
 		}
 		return text.String()
 	}
-	code := read("../poller", "../poller/*/*", "../listener", "../internal/lib/roster", "../internal/lib/history", "../internal/lib/scheduled", "../internal/lib/preflight", "../internal/lib/pgsession")
+	code := read("../poller", "../poller/*/*", "../listener", "../internal/worker/roster", "../internal/worker/history", "../internal/worker/scheduled", "../internal/pg/preflight", "../internal/pg/pgsession")
 	found := map[string]string{"MarkPublished": eventsdb.MarkPublished, "MarkRetry": eventsdb.MarkRetry, "FetchUnpublishedBatch": eventsdb.FetchUnpublishedBatch, "ForgetReceived": eventsdb.ForgetReceived}
 	for _, q := range regexp.MustCompile("(?s)const (\\w+) = `(.*?)\n`").FindAllStringSubmatch(read("eventsdb"), -1) {
 		if regexp.MustCompile(`\.`+q[1]+`\b`).MatchString(code) && !strings.Contains(q[2], "FROM events.outbox_delivery") {

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/internal/lib/pgnames"
+	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 

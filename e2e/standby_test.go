@@ -16,11 +16,11 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/console"
-	"github.com/outbox/outbox/internal/lib/pgsession"
-	"github.com/outbox/outbox/internal/lib/scheduled"
+	"github.com/outbox/outbox/internal/pg/pgsession"
 	"github.com/outbox/outbox/internal/tempdb/temppg"
 	"github.com/outbox/outbox/internal/testrig/netcut"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/internal/worker/scheduled"
 )
 
 // replicated is a database on a primary with a streaming standby.

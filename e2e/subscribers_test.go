@@ -18,7 +18,7 @@ import (
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/audit"
 	"github.com/outbox/outbox/dispatch"
-	"github.com/outbox/outbox/internal/lib/pgnames"
+	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 

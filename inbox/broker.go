@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/outbox/outbox/internal/lib/errtext"
-	"github.com/outbox/outbox/internal/lib/insert"
 	"github.com/outbox/outbox/internal/lib/pause"
+	"github.com/outbox/outbox/internal/pg/errtext"
+	"github.com/outbox/outbox/internal/pg/insert"
 	"github.com/outbox/outbox/sink"
 	"github.com/outbox/outbox/sink/cloudevent"
 )

@@ -9,7 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/outbox/outbox/internal/lib/errtext"
+	"github.com/outbox/outbox/internal/pg/errtext"
 )
 
 // durableSQL is receiveSQL for a transaction of the inbox's own. The sender forgets an event that

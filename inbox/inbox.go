@@ -19,11 +19,11 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/lib/errtext"
-	"github.com/outbox/outbox/internal/lib/insert"
-	"github.com/outbox/outbox/internal/lib/pgsession"
 	"github.com/outbox/outbox/internal/lib/repeats"
 	"github.com/outbox/outbox/internal/lib/secretfile"
+	"github.com/outbox/outbox/internal/pg/errtext"
+	"github.com/outbox/outbox/internal/pg/insert"
+	"github.com/outbox/outbox/internal/pg/pgsession"
 	"github.com/outbox/outbox/sink/cloudevent"
 )
 

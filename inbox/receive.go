@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/internal/lib/insert"
+	"github.com/outbox/outbox/internal/pg/insert"
 	"github.com/outbox/outbox/sink/cloudevent"
 )
 

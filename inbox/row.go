@@ -8,7 +8,7 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/lib/insert"
+	"github.com/outbox/outbox/internal/pg/insert"
 	"github.com/outbox/outbox/sink/cloudevent"
 )
 

@@ -14,7 +14,7 @@ CREATE TABLE events.outbox_attempt (
     PRIMARY KEY (outbox_id, subscriber, ended_at)
 );
 
--- What a worker did in a minute: see internal/lib/history.
+-- What a worker did in a minute: see internal/worker/history.
 CREATE TABLE events.outbox_minute (
     minute  TIMESTAMPTZ NOT NULL,
     worker  UUID NOT NULL,

@@ -5,7 +5,7 @@
 SET LOCAL lock_timeout = '1s';
 
 -- A row counts while its session exists. A worker without a session of its own renews expires_at
--- instead. See internal/lib/presence for the report.
+-- instead. See internal/worker/presence for the report.
 CREATE TABLE events.outbox_replica (
     worker       UUID PRIMARY KEY,
     session_pid  INTEGER NOT NULL, -- 0: the worker has no session

@@ -8,7 +8,7 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/outbox/outbox/internal/lib/preflight"
+	"github.com/outbox/outbox/internal/pg/preflight"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/migrations"
 )

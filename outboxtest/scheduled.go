@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/outbox/outbox/internal/lib/scheduled"
+	"github.com/outbox/outbox/internal/worker/scheduled"
 )
 
 // Advance lets time pass for the events that are scheduled now, without waiting. Those that become

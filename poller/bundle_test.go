@@ -18,7 +18,7 @@ import (
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/lib/pause"
-	"github.com/outbox/outbox/internal/lib/pgsession"
+	"github.com/outbox/outbox/internal/pg/pgsession"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 

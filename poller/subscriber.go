@@ -9,7 +9,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/lib/roster"
+	"github.com/outbox/outbox/internal/worker/roster"
 	"github.com/outbox/outbox/poller/internal/fetch"
 	"github.com/outbox/outbox/poller/internal/flow"
 	"github.com/outbox/outbox/poller/internal/queue"

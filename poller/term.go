@@ -9,7 +9,7 @@ import (
 	"github.com/cenkalti/backoff/v4"
 
 	"github.com/outbox/outbox/internal/lib/pause"
-	"github.com/outbox/outbox/internal/lib/pgsession"
+	"github.com/outbox/outbox/internal/pg/pgsession"
 	"github.com/outbox/outbox/poller/internal/fetch"
 	"github.com/outbox/outbox/poller/internal/gate"
 	"github.com/outbox/outbox/poller/internal/member"

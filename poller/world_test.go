@@ -11,7 +11,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/outbox/outbox/dispatch"
-	"github.com/outbox/outbox/internal/lib/roster"
+	"github.com/outbox/outbox/internal/worker/roster"
 	"github.com/outbox/outbox/poller/internal/fetch"
 	"github.com/outbox/outbox/poller/internal/partition"
 	"github.com/outbox/outbox/poller/internal/queue"

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/admin"
-	"github.com/outbox/outbox/internal/lib/pgnames"
+	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 

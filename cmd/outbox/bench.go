@@ -15,9 +15,9 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
-	"github.com/outbox/outbox/internal/lib/errtext"
 	"github.com/outbox/outbox/internal/measure"
 	"github.com/outbox/outbox/internal/measure/report"
+	"github.com/outbox/outbox/internal/pg/errtext"
 )
 
 const (

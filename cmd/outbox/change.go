@@ -19,8 +19,8 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
-	"github.com/outbox/outbox/internal/lib/errtext"
-	"github.com/outbox/outbox/internal/lib/pgnames"
+	"github.com/outbox/outbox/internal/pg/errtext"
+	"github.com/outbox/outbox/internal/pg/pgnames"
 )
 
 // change is what a command does to events.

@@ -14,7 +14,7 @@ import (
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/demo"
-	"github.com/outbox/outbox/internal/lib/pgsession"
+	"github.com/outbox/outbox/internal/pg/pgsession"
 	"github.com/outbox/outbox/poller"
 )
 

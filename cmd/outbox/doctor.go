@@ -14,10 +14,10 @@ import (
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/lib/errtext"
-	"github.com/outbox/outbox/internal/lib/incident"
-	"github.com/outbox/outbox/internal/lib/preflight"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/pg/errtext"
+	"github.com/outbox/outbox/internal/pg/incident"
+	"github.com/outbox/outbox/internal/pg/preflight"
 )
 
 func newDoctorCommand(a *app) *cobra.Command {

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/admin"
-	"github.com/outbox/outbox/internal/lib/pgnames"
+	"github.com/outbox/outbox/internal/pg/pgnames"
 )
 
 func TestDrillNobodyDelivers(t *testing.T) {

@@ -17,7 +17,7 @@ import (
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/lib/input"
-	storable "github.com/outbox/outbox/internal/lib/insert"
+	storable "github.com/outbox/outbox/internal/pg/insert"
 )
 
 const (

@@ -20,7 +20,7 @@ import (
 
 	"github.com/mattn/go-colorable"
 
-	"github.com/outbox/outbox/internal/lib/presence"
+	"github.com/outbox/outbox/internal/worker/presence"
 	"github.com/outbox/outbox/sink/redis"
 )
 

@@ -21,8 +21,8 @@ import (
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/internal/lib/input"
-	"github.com/outbox/outbox/internal/lib/pgsession"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
 func newPublishCommand(a *app) *cobra.Command {

@@ -12,8 +12,8 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
-	storable "github.com/outbox/outbox/internal/lib/insert"
 	"github.com/outbox/outbox/internal/lib/words"
+	storable "github.com/outbox/outbox/internal/pg/insert"
 )
 
 // mostScheduled bounds the memory of a list.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
-	"github.com/outbox/outbox/internal/lib/incident"
+	"github.com/outbox/outbox/internal/pg/incident"
 )
 
 // lockedStatus is all that `outbox status` can say while a table is locked against reads. It has no

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
-	"github.com/outbox/outbox/internal/lib/pgnames"
+	"github.com/outbox/outbox/internal/pg/pgnames"
 )
 
 // workers is the table of workers. A narrow terminal keeps the columns that find the process.

@@ -22,9 +22,9 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/lib/errtext"
-	"github.com/outbox/outbox/internal/lib/pgsession"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/pg/errtext"
+	"github.com/outbox/outbox/internal/pg/pgsession"
 	"github.com/outbox/outbox/sink/cloudevent"
 )
 

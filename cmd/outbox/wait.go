@@ -13,8 +13,8 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
-	"github.com/outbox/outbox/internal/lib/errtext"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/pg/errtext"
 )
 
 // waitFlags let a command wait until the events that it sends have an outcome.

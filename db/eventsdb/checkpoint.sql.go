@@ -184,7 +184,7 @@ type PublishersRow struct {
 	Server    pgtype.Timestamptz
 }
 
-// The checkpoints of subscribers: see migration 00021 and internal/lib/checkpoint.
+// The checkpoints of subscribers: see migration 00021 and internal/worker/checkpoint.
 // The sequence's last value, and after it the transactions that have drawn an id and not ended, as
 // in ReadSequence. anchor is the highest one of all checkpoints.
 func (q *Queries) Publishers(ctx context.Context, sequence string) (PublishersRow, error) {

@@ -96,7 +96,7 @@ type DeliveryTableRow struct {
 }
 
 // What workers of schema 10 have left in events.outbox_delivery: see
-// internal/lib/roster/deliveries.go.
+// internal/worker/roster/deliveries.go.
 // Whether the table can have rows. That needs no privilege: only roles from the time of schema 10
 // are sure to have one.
 func (q *Queries) DeliveryTable(ctx context.Context) (DeliveryTableRow, error) {

@@ -141,7 +141,7 @@ type PeriodsOfGroupRow struct {
 }
 
 // The periods in which workers skip events that a standby subscribes to: see migration 00020 and
-// internal/lib/roster. Whatever writes comes after HoldRoster.
+// internal/worker/roster. Whatever writes comes after HoldRoster.
 func (q *Queries) PeriodsOfGroup(ctx context.Context, groupName string) ([]PeriodsOfGroupRow, error) {
 	rows, err := q.db.Query(ctx, PeriodsOfGroup, groupName)
 	if err != nil {

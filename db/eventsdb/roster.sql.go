@@ -152,7 +152,7 @@ const HoldRoster = `-- name: HoldRoster :exec
 SELECT pg_advisory_xact_lock($1::int, 0)
 `
 
-// How a worker writes down its group and subscribers: see internal/lib/roster.
+// How a worker writes down its group and subscribers: see internal/worker/roster.
 func (q *Queries) HoldRoster(ctx context.Context, lockKey int32) error {
 	_, err := q.db.Exec(ctx, HoldRoster, lockKey)
 	return err

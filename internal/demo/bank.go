@@ -17,7 +17,7 @@ import (
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/inbox"
 	"github.com/outbox/outbox/internal/lib/pause"
-	"github.com/outbox/outbox/internal/lib/pgsession"
+	"github.com/outbox/outbox/internal/pg/pgsession"
 	"github.com/outbox/outbox/sink"
 )
 

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/internal/lib/errtext"
+	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/migrations"
 )
 

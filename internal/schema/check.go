@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/lib/pgsession"
+	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
 // Differences compares the objects in a database of version [Latest] with what the migrations make.

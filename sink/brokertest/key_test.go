@@ -9,7 +9,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/inbox"
-	"github.com/outbox/outbox/internal/lib/insert"
+	"github.com/outbox/outbox/internal/pg/insert"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/lib/insert"
+	"github.com/outbox/outbox/internal/pg/insert"
 )
 
 // FuzzParseMessage checks that the body of any message survives, in its event or in its refusal.

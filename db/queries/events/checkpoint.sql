@@ -1,4 +1,4 @@
--- The checkpoints of subscribers: see migration 00021 and internal/lib/checkpoint.
+-- The checkpoints of subscribers: see migration 00021 and internal/worker/checkpoint.
 
 -- name: Publishers :one
 -- The sequence's last value, and after it the transactions that have drawn an id and not ended, as

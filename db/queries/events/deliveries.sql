@@ -1,5 +1,5 @@
 -- What workers of schema 10 have left in events.outbox_delivery: see
--- internal/lib/roster/deliveries.go.
+-- internal/worker/roster/deliveries.go.
 
 -- name: DeliveryTable :one
 -- Whether the table can have rows. That needs no privilege: only roles from the time of schema 10

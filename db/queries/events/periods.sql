@@ -1,5 +1,5 @@
 -- The periods in which workers skip events that a standby subscribes to: see migration 00020 and
--- internal/lib/roster. Whatever writes comes after HoldRoster.
+-- internal/worker/roster. Whatever writes comes after HoldRoster.
 
 -- name: PeriodsOfGroup :many
 SELECT p.subscriber, p.number, p.since, p.served, p.awaited

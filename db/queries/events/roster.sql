@@ -1,4 +1,4 @@
--- How a worker writes down its group and subscribers: see internal/lib/roster.
+-- How a worker writes down its group and subscribers: see internal/worker/roster.
 
 -- name: HoldRoster :exec
 SELECT pg_advisory_xact_lock(sqlc.arg(lock_key)::int, 0);

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"unsafe"
 
-	"github.com/outbox/outbox/internal/lib/pgsession"
+	"github.com/outbox/outbox/internal/pg/pgsession"
 	"github.com/outbox/outbox/migrations"
 )
 

@@ -19,8 +19,8 @@ import (
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/outbox/outbox/internal/lib/pgaddress"
 	"github.com/outbox/outbox/internal/lib/values"
+	"github.com/outbox/outbox/internal/pg/pgaddress"
 	"github.com/outbox/outbox/internal/tempdb/temppg"
 )
 

@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/lib/errtext"
 	"github.com/outbox/outbox/internal/lib/replays"
+	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/lib/checkpoint"
+	"github.com/outbox/outbox/internal/worker/checkpoint"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 

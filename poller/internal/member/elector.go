@@ -14,9 +14,9 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/pause"
-	"github.com/outbox/outbox/internal/lib/pgnames"
-	"github.com/outbox/outbox/internal/lib/pgsession"
-	"github.com/outbox/outbox/internal/lib/roster"
+	"github.com/outbox/outbox/internal/pg/pgnames"
+	"github.com/outbox/outbox/internal/pg/pgsession"
+	"github.com/outbox/outbox/internal/worker/roster"
 	"github.com/outbox/outbox/poller/internal/partition"
 	"github.com/outbox/outbox/poller/internal/session"
 )

@@ -8,8 +8,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/lib/pgnames"
-	"github.com/outbox/outbox/internal/lib/pgsession"
+	"github.com/outbox/outbox/internal/pg/pgnames"
+	"github.com/outbox/outbox/internal/pg/pgsession"
 	"github.com/outbox/outbox/poller/internal/session"
 )
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/lib/pgnames"
+	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/poller/internal/partition"
 	"github.com/outbox/outbox/poller/internal/session"
 )

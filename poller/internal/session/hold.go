@@ -12,7 +12,7 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/pause"
-	"github.com/outbox/outbox/internal/lib/pgsession"
+	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
 // Hold keeps the locks of a pooled owner in an open transaction, because a pooler must leave a

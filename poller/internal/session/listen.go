@@ -3,8 +3,8 @@ package session
 import (
 	"context"
 
-	"github.com/outbox/outbox/internal/lib/pgnames"
-	"github.com/outbox/outbox/internal/lib/pgsession"
+	"github.com/outbox/outbox/internal/pg/pgnames"
+	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
 // Listen makes the session listen too, if it can. For a new event, its server process then wakes

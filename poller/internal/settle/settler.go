@@ -12,8 +12,8 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/dispatch"
-	"github.com/outbox/outbox/internal/lib/pagesize"
 	"github.com/outbox/outbox/internal/lib/pause"
+	"github.com/outbox/outbox/internal/pg/pagesize"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"strings"
 
-	"github.com/outbox/outbox/internal/lib/errtext"
+	"github.com/outbox/outbox/internal/pg/errtext"
 )
 
 const (

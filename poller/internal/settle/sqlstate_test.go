@@ -8,7 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/outbox/outbox/internal/lib/errtext"
+	"github.com/outbox/outbox/internal/pg/errtext"
 )
 
 func TestSQLState(t *testing.T) {

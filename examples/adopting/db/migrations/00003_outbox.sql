@@ -968,7 +968,7 @@ CREATE TABLE events.outbox_attempt (
     PRIMARY KEY (outbox_id, subscriber, ended_at)
 );
 
--- What a worker did in a minute: see internal/lib/history.
+-- What a worker did in a minute: see internal/worker/history.
 CREATE TABLE events.outbox_minute (
     minute  TIMESTAMPTZ NOT NULL,
     worker  UUID NOT NULL,
@@ -3089,7 +3089,7 @@ BEGIN
 SET LOCAL lock_timeout = '1s';
 
 -- A row counts while its session exists. A worker without a session of its own renews expires_at
--- instead. See internal/lib/presence for the report.
+-- instead. See internal/worker/presence for the report.
 CREATE TABLE events.outbox_replica (
     worker       UUID PRIMARY KEY,
     session_pid  INTEGER NOT NULL, -- 0: the worker has no session

@@ -1,0 +1,89 @@
+package preflight
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/rs/zerolog"
+
+	"github.com/outbox/outbox/audit"
+	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/pg/incident"
+	"github.com/outbox/outbox/internal/pg/pgsession"
+)
+
+// Obstacle is something about the server or the role that hinders a worker without an error.
+type Obstacle struct {
+	Name  string // in the log
+	Check string // of `outbox doctor`
+	Text  string
+	Do    string // SQL
+	Stops bool   // a worker cannot deliver at all
+}
+
+// fullQueue is from when on the queue of notifications is an obstacle. PostgreSQL warns from there.
+const fullQueue = 0.5
+
+// Obstacles returns what hinders a worker with the role of q. With workers, it also looks at
+// row-level security for the roles of the workers that are connected.
+func Obstacles(ctx context.Context, q *eventsdb.Queries, workers bool) (list []Obstacle, err error) {
+	tables, err := q.RowSecurity(ctx, eventsdb.RowSecurityParams{Commands: []string{"r", "a", "w", "d"}, Workers: workers})
+	if err != nil {
+		return nil, fmt.Errorf("look at row-level security: %w", err)
+	}
+	for _, t := range tables {
+		role, verb := pgx.Identifier{t.Role}.Sanitize(), "can keep some"
+		if t.Closed {
+			verb = "keeps all"
+		}
+		list = append(list, Obstacle{
+			Name: "row_security", Check: "privileges", Stops: t.Closed,
+			Text: fmt.Sprintf("row-level security %s rows of events.%s from role %s", verb, t.Name, role),
+			Do:   fmt.Sprintf("CREATE POLICY %[2]s ON events.%[1]s TO %[2]s USING (true);", t.Name, role),
+		})
+	}
+	s, err := q.Obstacles(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("look at the server's settings: %w", err)
+	}
+	login := pgx.Identifier{s.Login}.Sanitize()
+	if s.ReadOnly {
+		list = append(list, Obstacle{
+			Name: "read_only", Check: "privileges", Text: "default_transaction_read_only is on, so a worker cannot mark events as published",
+			Do: incident.AllowWrites("ROLE " + login),
+		})
+	}
+	if !s.Tracked {
+		list = append(list, Obstacle{
+			Name: "activity_hidden", Check: "workers", Text: "track_activities is off, so nobody sees a worker that hangs, and its events wait",
+			Do: fmt.Sprintf("ALTER ROLE %s SET track_activities = on;", login),
+		})
+	}
+	if s.TriggersOff {
+		list = append(list, Obstacle{
+			Name: "triggers_off", Check: "schema", Text: pgsession.ErrTriggersOff.Error(),
+			Do: fmt.Sprintf("ALTER DATABASE %s SET session_replication_role = origin;", pgx.Identifier{s.Database}.Sanitize()),
+		})
+	}
+	if s.NotifyQueue >= fullQueue {
+		list = append(list, Obstacle{
+			Name: "notify_queue_full", Check: "notifications",
+			Text: fmt.Sprintf("the queue of notifications is %.0f%% full: a session listens, and does not read", 100*s.NotifyQueue),
+			Do:   "SELECT pid, application_name FROM pg_stat_activity WHERE state LIKE 'idle in%' ORDER BY xact_start;",
+		})
+	}
+	return list, nil
+}
+
+// CheckObstacles returns the first obstacle that stops a worker, and logs the others.
+func CheckObstacles(ctx context.Context, q *eventsdb.Queries, log zerolog.Logger) error {
+	list, err := Obstacles(ctx, q, false)
+	for _, o := range list {
+		if o.Stops {
+			return fmt.Errorf("%w: %s; as the owner of the schema, run %s", audit.ErrPrivileges, o.Text, o.Do)
+		}
+		log.Warn().Str("do", o.Do).Msg(o.Name + ": " + o.Text)
+	}
+	return err
+}

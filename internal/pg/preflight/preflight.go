@@ -1,0 +1,211 @@
+// Package preflight checks that a worker can work on a database. A worker that starts and `outbox
+// doctor` both ask here.
+package preflight
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
+	"github.com/rs/zerolog"
+
+	"github.com/outbox/outbox/audit"
+	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/pg/errtext"
+	"github.com/outbox/outbox/internal/pg/pgsession"
+	"github.com/outbox/outbox/internal/schema"
+)
+
+// Errors that the root package documents.
+var (
+	ErrNotMigrated = errors.New("the outbox schema is not up to date")
+	ErrStandby     = pgsession.ErrStandby
+)
+
+// DB is a pool or a connection.
+type DB interface {
+	audit.DB
+	BeginTx(ctx context.Context, options pgx.TxOptions) (pgx.Tx, error)
+}
+
+// Needs says what a worker does besides delivering.
+type Needs struct{ Audit, Archive bool }
+
+// Facts is what a worker has to know of the database.
+type Facts struct {
+	Version   int32     // of the schema
+	Namespace uuid.UUID // of the public ids
+	Sequence  string    // of events.outbox.id
+}
+
+// Check returns an error that says what to do if a worker cannot work on the database. It logs what
+// weakens a guarantee.
+func Check(ctx context.Context, db DB, needs Needs, log zerolog.Logger) (f Facts, err error) {
+	defer func() {
+		if errtext.SQLState(err) == errtext.InsufficientPrivilege {
+			err = fmt.Errorf("%w: see docs/roles.md: %w", audit.ErrPrivileges, err)
+		}
+	}()
+	q := eventsdb.New(pgsession.Statements(db))
+	if f.Version, err = version(ctx, q); err != nil {
+		return f, err
+	}
+	if f.Version == schema.Latest {
+		if err := checkObjects(ctx, db, log); err != nil {
+			return f, err
+		}
+	}
+	if err := CheckObstacles(ctx, q, log); err != nil { // first: row security can hide the namespace
+		return f, err
+	}
+	facts, err := q.SchemaFacts(ctx)
+	if err != nil {
+		return f, fmt.Errorf("read events.outbox_meta: %w", err)
+	}
+	if f.Namespace = facts.Namespace; f.Namespace == uuid.Nil {
+		return f, fmt.Errorf("%w: it has lost the namespace of the public ids; `outbox migrate up` says what to do", ErrNotMigrated)
+	}
+	ids, err := IDSequence(ctx, q)
+	if err != nil {
+		return f, err
+	}
+	f.Sequence = ids.Name
+	grants, err := MissingGrants(ctx, q, ids.Name, needs)
+	if err != nil {
+		return f, err
+	}
+	if len(grants) > 0 {
+		return f, fmt.Errorf("%w: as the owner of the schema, run %s (docs/roles.md has the least of them)", audit.ErrPrivileges, strings.Join(grants, "; "))
+	}
+	if err := checkMarks(ctx, q, ids.Name); err != nil {
+		return f, err
+	}
+	if needs.Audit {
+		if err := audit.Check(ctx, db, true, needs.Archive); err != nil {
+			return f, err
+		}
+	}
+	return f, warn(ctx, q, facts, ids, log)
+}
+
+// version returns the version of the schema, if a worker can work with it on this server.
+func version(ctx context.Context, q *eventsdb.Queries) (int32, error) {
+	there, err := q.SchemaThere(ctx)
+	switch {
+	case err != nil:
+		return 0, fmt.Errorf("reach the database: %w", err)
+	case there.InRecovery:
+		return 0, fmt.Errorf("%w: connect to the primary (with several hosts, add target_session_attrs=read-write)", ErrStandby)
+	case !there.Versioned:
+		return 0, fmt.Errorf("%w: %w", ErrNotMigrated, Unmigrated(there))
+	}
+	version, err := q.SchemaVersion(ctx)
+	if err != nil {
+		return 0, fmt.Errorf("read the schema's version: %w", err)
+	}
+	return version, CheckVersion(version)
+}
+
+// Unmigrated says what to do about a database without the schema. Workers and commands both say it.
+func Unmigrated(there eventsdb.SchemaThereRow) error {
+	if there.TableThere {
+		return fmt.Errorf("database %q has a table events.outbox that can be adopted with its rows: run `outbox migrate up` to adopt it, and see docs/adopting.md", there.Database)
+	}
+	return fmt.Errorf("database %q has no outbox: run `outbox migrate up`", there.Database)
+}
+
+// CheckVersion returns an error if the schema is too old for a worker of this build.
+func CheckVersion(version int32) error {
+	if version < schema.Latest {
+		return fmt.Errorf("%w: it has version %d, this build needs %d; run `outbox migrate up`", ErrNotMigrated, version, schema.Latest)
+	}
+	return nil
+}
+
+// IDSequence returns the sequence of events.outbox.id. A missing one has the name that a repair
+// gives it.
+func IDSequence(ctx context.Context, q *eventsdb.Queries) (eventsdb.IDSequenceRow, error) {
+	ids, err := q.IDSequence(ctx)
+	if errors.Is(err, pgx.ErrNoRows) {
+		return eventsdb.IDSequenceRow{Name: schema.IDSequence}, nil
+	}
+	if err != nil {
+		return ids, fmt.Errorf("look for the id sequence: %w", err)
+	}
+	return ids, nil
+}
+
+// MissingGrants returns a GRANT statement for each privilege of a worker that the role lacks.
+func MissingGrants(ctx context.Context, q *eventsdb.Queries, sequence string, needs Needs) ([]string, error) {
+	missing, err := q.MissingPrivileges(ctx, eventsdb.MissingPrivilegesParams{Sequence: sequence, Archives: needs.Archive})
+	if err != nil {
+		return nil, fmt.Errorf("check privileges: %w", err)
+	}
+	if len(missing) == 0 {
+		return nil, nil
+	}
+	session, err := q.Obstacles(ctx)
+	for i, privilege := range missing {
+		missing[i] = "GRANT " + privilege + " TO " + pgx.Identifier{session.Role}.Sanitize()
+	}
+	return missing, err
+}
+
+// checkObjects returns an error if the schema is too damaged for a worker, and logs any other
+// damage.
+func checkObjects(ctx context.Context, db DB, log zerolog.Logger) error {
+	differences, err := schema.Differences(ctx, db)
+	if err != nil {
+		return err
+	}
+	var stops, others []string
+	for _, d := range differences {
+		if d.StopsWorkers() {
+			stops = append(stops, d.String())
+		} else {
+			others = append(others, d.String())
+		}
+	}
+	if len(stops) > 0 {
+		return fmt.Errorf("%w: %s; run `outbox migrate up`, which repairs it or says how", ErrNotMigrated, strings.Join(stops, ", "))
+	}
+	if len(others) > 0 {
+		log.Warn().Strs("differences", others).Msg("schema_damaged: run `outbox migrate up`, which repairs it or says how")
+	}
+	return nil
+}
+
+// checkMarks returns an error if the bits of lost events could make new events count as delivered.
+func checkMarks(ctx context.Context, q *eventsdb.Queries, sequence string) error {
+	faults, err := q.MarkFaults(ctx, sequence)
+	if err != nil {
+		return fmt.Errorf("compare the subscribers' progress with the events: %w", err)
+	}
+	if faults.Rewound || faults.Replaced {
+		return fmt.Errorf("%w: events.outbox was restored or emptied, so new events could count as delivered; run `outbox migrate up`", ErrNotMigrated)
+	}
+	return nil
+}
+
+// warn logs settings that weaken a guarantee.
+func warn(ctx context.Context, q *eventsdb.Queries, facts eventsdb.SchemaFactsRow, ids eventsdb.IDSequenceRow, log zerolog.Logger) error {
+	if ids.Cache > 1 {
+		log.Warn().Int64("cache", ids.Cache).
+			Msg("sequence_cache: ids are drawn ahead of their transaction, so order within an aggregate is not guaranteed; ALTER SEQUENCE … CACHE 1")
+	}
+	mode, err := q.NotifyMode(ctx)
+	if err != nil {
+		return fmt.Errorf("look at the trigger: %w", err)
+	}
+	switch {
+	case mode == "off", mode == schema.Missing:
+		log.Warn().Msg("notify_off: events are found by polling")
+	case facts.MaxPreparedTransactions > 0:
+		log.Warn().Int32("max_prepared_transactions", facts.MaxPreparedTransactions).
+			Msg("two_phase_commit: PREPARE TRANSACTION refuses NOTIFY; if publishers use it, run `outbox migrate notify off`")
+	}
+	return nil
+}

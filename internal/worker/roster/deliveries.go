@@ -1,0 +1,66 @@
+package roster
+
+import (
+	"context"
+	"fmt"
+	"math"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/outbox/outbox/db"
+	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/pg/pgnames"
+	"github.com/outbox/outbox/internal/pg/pgsession"
+)
+
+// convertDeliveries takes over the events that workers of schema 10 delivered in part. Those
+// workers wrote to events.outbox_delivery who has an event; events.outbox_owed says who lacks it.
+//
+// No migration can do this. Only a worker knows the subscribers, and old workers write deliveries
+// until they give up the ownership. The rows stay until their events are deleted.
+func (r *Registrar) convertDeliveries(ctx context.Context, owner *eventsdb.Queries) error {
+	if r.Group != "" {
+		return nil
+	}
+	wanted := wanted(r.Subscribers)
+	after := int64(math.MinInt64)
+	return r.repeat(ctx, func(ctx context.Context) (more bool, err error) {
+		ids, err := nextDeliveries(ctx, owner, after, r.beginPage())
+		if err != nil || len(ids) == 0 {
+			return false, err
+		}
+		after = ids[len(ids)-1]
+		return true, r.convertPage(ctx, eventsdb.ConvertDeliveriesParams{Ids: ids, Wanting: wanted.Wanting, WantedTypes: wanted.WantedTypes})
+	})
+}
+
+// nextDeliveries asks on the owner's session, which standbys end if it is idle for long.
+func nextDeliveries(ctx context.Context, owner *eventsdb.Queries, after, pageSize int64) ([]int64, error) {
+	table, err := owner.DeliveryTable(ctx)
+	if err != nil || !table.Used {
+		return nil, err
+	}
+	if !table.Readable {
+		return nil, fmt.Errorf("run GRANT SELECT ON events.outbox_delivery TO %s, and restart the worker", table.Role)
+	}
+	return owner.NextDeliveries(ctx, eventsdb.NextDeliveriesParams{After: after, PageSize: pageSize})
+}
+
+func (r *Registrar) convertPage(ctx context.Context, page eventsdb.ConvertDeliveriesParams) error {
+	var published []int64
+	err := pgsession.Within(ctx, r.Pool, pgsession.Registering, func(tx pgx.Tx) (err error) {
+		q := eventsdb.New(db.FreshPlans(tx))
+		if err := q.HoldRoster(ctx, pgnames.RosterLock); err != nil {
+			return err
+		}
+		published, err = q.ConvertDeliveries(ctx, page)
+		if err != nil || len(published) == 0 || r.OnPublished == nil {
+			return err
+		}
+		return r.OnPublished(ctx, tx, published)
+	})
+	if err == nil && len(published) > 0 {
+		r.Log.Info().Int("events", len(published)).Msg("deliveries_converted")
+	}
+	return err
+}
