@@ -165,7 +165,7 @@ type KnownSubscribersRow struct {
 	Onward       bool
 }
 
-// The facts from which admin/standing.go tells who lacks an event. Run them after TuneLookups.
+// The facts from which admin/state_event.go tells who lacks an event. Run them after TuneLookups.
 // The registered subscribers, and the names that only owed rows have. served says that a worker has
 // the subscriber now. Indexes: outbox_owed_due_idx, outbox_owed_onward_idx.
 func (q *Queries) KnownSubscribers(ctx context.Context, lockKey int64) ([]KnownSubscribersRow, error) {

@@ -159,7 +159,7 @@ type SubscriptionsAccessRow struct {
 	Readable bool
 }
 
-// The history of subscriptions, from which admin/verdict.go tells whether an event was delivered:
+// The history of subscriptions, from which admin/delivery_verdict.go tells whether an event was delivered:
 // see migration 00025.
 // Whether the schema has the history, and whether the role may read it.
 func (q *Queries) SubscriptionsAccess(ctx context.Context) (SubscriptionsAccessRow, error) {

@@ -1,4 +1,4 @@
--- The facts from which admin/standing.go tells who lacks an event. Run them after TuneLookups.
+-- The facts from which admin/state_event.go tells who lacks an event. Run them after TuneLookups.
 
 -- name: KnownSubscribers :many
 -- The registered subscribers, and the names that only owed rows have. served says that a worker has

@@ -1,4 +1,4 @@
--- The history of subscriptions, from which admin/verdict.go tells whether an event was delivered:
+-- The history of subscriptions, from which admin/delivery_verdict.go tells whether an event was delivered:
 -- see migration 00025.
 
 -- name: SubscriptionsAccess :one

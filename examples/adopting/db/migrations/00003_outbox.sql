@@ -3182,7 +3182,7 @@ $$;
 
 -- The history of subscriptions: a row for each time that a subscriber began, returned, or changed
 -- its types or its name. An event was read under the last row at whose start it was unread: its id
--- is in unread, and it had no published_at before published_from. admin/verdict.go has the rules.
+-- is in unread, and it had no published_at before published_from. admin/delivery_verdict.go has the rules.
 CREATE TABLE events.outbox_subscription (
     subscriber      TEXT NOT NULL,                         -- follows a rename
     recorded_at     TIMESTAMPTZ NOT NULL DEFAULT clock_timestamp(),
