@@ -103,5 +103,5 @@ func wrap(err *error, what string) {
 	}
 }
 
-// queries plans each statement for its own parameters, as db/queries/events/operate.sql needs.
+// queries plans each statement for its own parameters, as db/queries/events/admin_events.sql needs.
 func queries(conn eventsdb.DBTX) *eventsdb.Queries { return eventsdb.New(pgsession.Statements(conn)) }

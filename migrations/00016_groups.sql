@@ -229,7 +229,7 @@ $$;
 -- A skipped dead letter becomes published: the unnamed group has discarded it.
 --
 -- The statistics often say that these tables are empty. The settings and the ORDER BY force the
--- indexes all the same, as db/queries/events/fetch.sql explains.
+-- indexes all the same, as db/queries/events/poller_fetch.sql explains.
 -- +goose StatementBegin
 CREATE OR REPLACE FUNCTION events.outbox_keep_owed() RETURNS TRIGGER
 LANGUAGE plpgsql SECURITY DEFINER

@@ -108,7 +108,7 @@ ON CONFLICT DO NOTHING
 `
 
 // Copies of published events in audit.events. Index: outbox_pkey and events_pkey throughout; arrays come from a (SELECT) for the
-// reason that db/queries/events/settle.sql gives.
+// reason that db/queries/events/poller_settle.sql gives.
 // Copies events that are published; what has a copy is left alone.
 func (q *Queries) Record(ctx context.Context, ids []int64) (int64, error) {
 	result, err := q.db.Exec(ctx, record, ids)

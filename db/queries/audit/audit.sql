@@ -1,5 +1,5 @@
 -- Copies of published events in audit.events. Index: outbox_pkey and events_pkey throughout; arrays come from a (SELECT) for the
--- reason that db/queries/events/settle.sql gives.
+-- reason that db/queries/events/poller_settle.sql gives.
 
 -- name: Record :execrows
 -- Copies events that are published; what has a copy is left alone.
