@@ -74,7 +74,7 @@ func TestReleases(t *testing.T) {
 
 func filesOfReleases(t *testing.T, release, pattern string) []string {
 	t.Helper()
-	files, err := filepath.Glob(filepath.Join("..", "testdata", "releases", release, pattern))
+	files, err := filepath.Glob(filepath.Join("testdata", "releases", release, pattern))
 	if len(files) == 0 {
 		t.Fatalf("release %s has no %s: %v", release, pattern, err)
 	}

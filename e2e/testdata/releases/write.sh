@@ -2,7 +2,7 @@
 # Lets a release write a database and its files, and keeps them in a folder beside this script.
 # TestReleases opens every such folder.
 #
-#   DATABASE_URL=postgres://localhost/empty testdata/releases/write.sh COMMIT
+#   DATABASE_URL=postgres://localhost/empty e2e/testdata/releases/write.sh COMMIT
 #
 # The database must be empty. Server and pg_dump must have the oldest supported version.
 set -euo pipefail
@@ -16,7 +16,7 @@ fi
 build=$(mktemp -d)
 trap 'rm -rf "$build"' EXIT
 
-git -C "$here/../.." archive "$release" | tar -x -C "$build"
+git -C "$here/../../.." archive "$release" | tar -x -C "$build"
 cp -r "$here/writer" "$build"
 cd "$build"
 [ -d inbox ] || rm writer/schema15.go
