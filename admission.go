@@ -174,7 +174,8 @@ func (w *Worker) sharePools() []dispatch.Limits {
 	limits := w.dispatcher.Limits()
 	types := w.dispatcher.Types()
 	for i, subscriber := range w.dispatcher.Subscribers() {
-		slots, bounded := 0, 0
+		slots := 0
+		bounded := 0
 		for _, a := range w.allAdmissions() {
 			pool := a.pool()
 			if a.subscriber != subscriber || pool == nil {

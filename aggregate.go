@@ -46,7 +46,8 @@ func (m Message) aggregate() (id uuid.UUID, key string, err error) {
 		if err := insert.CheckText(m.AggregateKey); err != nil {
 			return id, "", fmt.Errorf("its key %w", err)
 		}
-		id, key = event.AggregateID(m.AggregateType, m.AggregateKey), m.AggregateKey
+		id = event.AggregateID(m.AggregateType, m.AggregateKey)
+		key = m.AggregateKey
 		if m.AggregateID != uuid.Nil && m.AggregateID != id {
 			return id, "", errors.New("is not made from AggregateKey: set only one of the two")
 		}

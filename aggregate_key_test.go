@@ -16,7 +16,8 @@ import (
 func TestOwnKeyIsStored(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	id, of17 := uuid.New(), outbox.AggregateID("order", 17)
+	id := uuid.New()
+	of17 := outbox.AggregateID("order", 17)
 	message := func(id uuid.UUID, key string) outbox.Message {
 		return outbox.Message{AggregateType: "order", AggregateID: id, AggregateKey: key, EventType: "Paid"}
 	}

@@ -33,7 +33,8 @@ func TestAggregateID(t *testing.T) {
 	}
 	rapid.Check(t, func(t *rapid.T) {
 		text := rapid.StringOf(rapid.Rune().Filter(func(r rune) bool { return r != 0 }))
-		aggregateType, key := text.Draw(t, "type"), text.Draw(t, "key")
+		aggregateType := text.Draw(t, "type")
+		key := text.Draw(t, "key")
 		if got, want := outbox.AggregateID(aggregateType, key), inSQL(aggregateType, key); got != want {
 			t.Errorf("%s, and in SQL %s", got, want)
 		}

@@ -67,7 +67,8 @@ func (c *clock) take(began, now, ended time.Time) {
 	offset := now.Sub(began) - within
 	known := c.within + time.Duration(clockDrift*float64(ended.Sub(c.taken)))
 	if c.within == 0 || within <= known || (offset-c.ahead()).Abs() > within+known {
-		c.within, c.taken = within, ended
+		c.within = within
+		c.taken = ended
 		c.offset.Store(int64(offset))
 	}
 }

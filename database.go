@@ -78,15 +78,18 @@ func (w *Worker) connect(ctx context.Context) (db *database, err error) {
 	}()
 	if db.pool == nil {
 		db.ownPool = true
-		if db.pool, err = openPool(ctx, w.cfg); err != nil {
+		db.pool, err = openPool(ctx, w.cfg)
+		if err != nil {
 			return db, err
 		}
 	}
 	pool := db.pool.Config()
-	db.main, db.prepare = pool.ConnConfig, pool.BeforeConnect
+	db.main = pool.ConnConfig
+	db.prepare = pool.BeforeConnect
 	db.direct = db.main
 	if w.cfg.ListenURL != "" {
-		if db.direct, err = parseAddress(w.cfg.ListenURL); err != nil {
+		db.direct, err = parseAddress(w.cfg.ListenURL)
+		if err != nil {
 			return db, fmt.Errorf("ListenURL: %w", err)
 		}
 		db.split = true
@@ -102,7 +105,8 @@ func (w *Worker) connect(ctx context.Context) (db *database, err error) {
 		}
 	}
 	needs := preflight.Needs{Audit: w.cfg.Audit, Archive: w.cfg.ArchiveAt != ""}
-	if db.facts, err = preflight.Check(checking, db.pool, needs, w.cfg.Log); err != nil {
+	db.facts, err = preflight.Check(checking, db.pool, needs, w.cfg.Log)
+	if err != nil {
 		return db, err
 	}
 	program := roster.Program{

@@ -75,7 +75,8 @@ func LiftFrom[Old, New any](version int, lift func(Old) New) Lift {
 		return Typed(func(ctx context.Context, e *Event, data Old) error {
 			lifted := *e
 			var err error
-			if lifted.Data, err = json.Marshal(lift(data)); err != nil {
+			lifted.Data, err = json.Marshal(lift(data))
+			if err != nil {
 				return fmt.Errorf("lift data of version %d: %w", version, err)
 			}
 			lifted.Version = version + 1

@@ -55,7 +55,8 @@ func TestDefinition(t *testing.T) {
 	note := func(list *[]string, e *Event, data total3) error {
 		mu.Lock()
 		defer mu.Unlock()
-		if *list = append(*list, fmt.Sprint(e.Version, data)); len(got)+len(inTx) == 6 {
+		*list = append(*list, fmt.Sprint(e.Version, data))
+		if len(got)+len(inTx) == 6 {
 			stop()
 		}
 		return nil
@@ -70,7 +71,9 @@ func TestDefinition(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := "3 {42.00 EUR} 3 {43.00 CHF} 3 {44.00 SEK}"
-	if a, b := strings.Join(got, " "), strings.Join(inTx, " "); a != want || b != want {
+	a := strings.Join(got, " ")
+	b := strings.Join(inTx, " ")
+	if a != want || b != want {
 		t.Errorf("got %s and %s", a, b)
 	}
 }

@@ -156,7 +156,8 @@ func withCause(cause *incident.Incident, symptom string) string {
 // connection becomes free before then, the error says that the pool is full. Check also finds a
 // locked table and a read-only server, which [Worker.Health] then names.
 func (w *Worker) Check(ctx context.Context) error {
-	db, p := w.database.Load(), w.poller.Load()
+	db := w.database.Load()
+	p := w.poller.Load()
 	if db == nil || p == nil {
 		return errors.New("the worker is not running")
 	}

@@ -149,7 +149,8 @@ func (m Message) row(ctx context.Context, index int) (row, []FieldError) {
 		envelope.Metadata.CausationID = event.CausationID(ctx)
 	}
 	if envelope.Metadata.TraceParent == "" {
-		envelope.Metadata.TraceParent, envelope.Metadata.TraceState = event.TraceParent(ctx), event.TraceState(ctx)
+		envelope.Metadata.TraceParent = event.TraceParent(ctx)
+		envelope.Metadata.TraceState = event.TraceState(ctx)
 	}
 
 	check("aggregate_type", insert.CheckType(m.AggregateType))

@@ -69,10 +69,14 @@ func TestMessagePayload(t *testing.T) {
 			},
 			want: `{"version":1,"data":[9223372036854775807,18446744073709551615,3.1415926535897932384626433832795,{"Raw":1e400}]}`,
 		},
-		"no escaping for browsers":          {change: func(m *Message) { m.Data = "https://example.org/?a=1&b=<2>" }, want: `{"version":1,"data":"https://example.org/?a=1&b=<2>"}`},
-		"invalid UTF-8 in a Go string":      {change: func(m *Message) { m.Data = "a\xff" }, want: `{"version":1,"data":"a\ufffd"}`},
-		"a version":                         {change: func(m *Message) { m.Version = 7 }, want: `{"version":7,"data":{"total":1}}`},
-		"metadata of the message":           {change: func(m *Message) { m.CorrelationID, m.CausationID, m.TraceParent = "w", "c", "t" }, want: `{"version":1,"data":{"total":1},"metadata":{"causation_id":"c","correlation_id":"w","traceparent":"t"}}`},
+		"no escaping for browsers":     {change: func(m *Message) { m.Data = "https://example.org/?a=1&b=<2>" }, want: `{"version":1,"data":"https://example.org/?a=1&b=<2>"}`},
+		"invalid UTF-8 in a Go string": {change: func(m *Message) { m.Data = "a\xff" }, want: `{"version":1,"data":"a\ufffd"}`},
+		"a version":                    {change: func(m *Message) { m.Version = 7 }, want: `{"version":7,"data":{"total":1}}`},
+		"metadata of the message": {change: func(m *Message) {
+			m.CorrelationID = "w"
+			m.CausationID = "c"
+			m.TraceParent = "t"
+		}, want: `{"version":1,"data":{"total":1},"metadata":{"causation_id":"c","correlation_id":"w","traceparent":"t"}}`},
 		"metadata of the context":           {ctx: inHandler, want: `{"version":1,"data":{"total":1},"metadata":{"causation_id":"11111111-1111-5111-8111-111111111111","correlation_id":"workflow","traceparent":"trace"}}`},
 		"the message wins over the context": {ctx: inHandler, change: func(m *Message) { m.CorrelationID = "w" }, want: `{"version":1,"data":{"total":1},"metadata":{"causation_id":"11111111-1111-5111-8111-111111111111","correlation_id":"w","traceparent":"trace"}}`},
 		"quotes in metadata":                {change: func(m *Message) { m.CorrelationID = `"a\` }, want: `{"version":1,"data":{"total":1},"metadata":{"correlation_id":"\"a\\"}}`},
@@ -80,7 +84,8 @@ func TestMessagePayload(t *testing.T) {
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			m, ctx := message(), t.Context()
+			m := message()
+			ctx := t.Context()
 			if tt.change != nil {
 				tt.change(&m)
 			}
@@ -193,8 +198,11 @@ func TestInvalidMessageError(t *testing.T) {
 	})
 	t.Run("names the position in a batch", func(t *testing.T) {
 		t.Parallel()
-		bad, worse := message(), message()
-		bad.EventType, worse.Version, worse.CausationID = "", -2, "\x00"
+		bad := message()
+		worse := message()
+		bad.EventType = ""
+		worse.Version = -2
+		worse.CausationID = "\x00"
 		_, err := publishBatch(t.Context(), neverQueried(t), program, []Message{message(), bad, message(), worse})
 		want := "invalid message: message 1: event_type: is empty; message 3: version: -2 is less than 1; message 3: causation_id: contains NUL"
 		if err.Error() != want {

@@ -155,7 +155,8 @@ func (s *sampler) run(ctx context.Context) {
 	defer tick.Stop()
 	var next time.Time
 	for {
-		if now := time.Now(); !s.owner() {
+		now := time.Now()
+		if !s.owner() {
 			next = now
 		} else if !now.Before(next) {
 			next = now.Add(s.interval)

@@ -70,7 +70,9 @@ func readinessOf(h Health, err error) readiness {
 		r.Reason = h.Reason
 	}
 	if err != nil {
-		r.Status, r.Role, r.Reason = "not ready", "", errtext.Line(err)
+		r.Status = "not ready"
+		r.Role = ""
+		r.Reason = errtext.Line(err)
 	}
 	return r
 }

@@ -220,7 +220,9 @@ func insertBatch(ctx context.Context, query insert.Query, rows []row) ([]int64, 
 		occurredAts.Add(r.occurredAt)
 	}
 	var text string
-	kinds, types, data := aggregateTypes.String(), eventTypes.String(), payloads.String()
+	kinds := aggregateTypes.String()
+	types := eventTypes.String()
+	data := payloads.String()
 	err := query(ctx, inUTF8(insertBatchSQL, kinds, types, data), kinds, aggregateIDs.String(), types, data, occurredAts.String()).Scan(&text)
 	if err != nil {
 		return nil, insert.Explain("publish batch", publisherNeeds, err)

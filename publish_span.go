@@ -35,7 +35,8 @@ var (
 func startPublishSpan(ctx context.Context, rows []row, batch bool) (context.Context, trace.Span) {
 	tracer := spans.Tracer(ctx)
 	ctx, inherited := inheritTrace(ctx)
-	name, options := "publish", clientSpan
+	name := "publish"
+	options := clientSpan
 	eventType := commonType(rows)
 	if eventType != "" {
 		name = "publish " + eventType
@@ -54,7 +55,8 @@ func startPublishSpan(ctx context.Context, rows []row, batch bool) (context.Cont
 	traceParent, traceState := spans.Format(sc)
 	for i := range rows {
 		if r := &rows[i]; !r.traced {
-			r.envelope.Metadata.TraceParent, r.envelope.Metadata.TraceState = traceParent, traceState
+			r.envelope.Metadata.TraceParent = traceParent
+			r.envelope.Metadata.TraceState = traceState
 		}
 	}
 	return ctx, span

@@ -552,9 +552,11 @@ func TestPublishBatch(t *testing.T) {
 				if err != nil {
 					rt.Fatal(err)
 				}
-				single, batched := read(t, db.Pool, id), read(t, db.Pool, ids[i])
+				single := read(t, db.Pool, id)
+				batched := read(t, db.Pool, ids[i])
 				if m.OccurredAt.IsZero() {
-					single.occurredAt, batched.occurredAt = time.Time{}, time.Time{}
+					single.occurredAt = time.Time{}
+					batched.occurredAt = time.Time{}
 				}
 				if single != batched {
 					rt.Fatalf("message %d: %+v in a batch, %+v alone", i, batched, single)

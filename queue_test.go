@@ -210,7 +210,8 @@ func TestQueueKeepsTheContextAsPublishDoes(t *testing.T) {
 				CorrelationID: "workflow", CausationID: cause, Publisher: "outbox.test",
 				TraceParent: tt.traceParent, TraceState: tt.traceState,
 			}
-			published, queued := metadataOf(t, db.Pool, id), metadataOf(t, db.Pool, id+1)
+			published := metadataOf(t, db.Pool, id)
+			queued := metadataOf(t, db.Pool, id+1)
 			if queued != want || published != want {
 				t.Errorf("queued    %+v\npublished %+v\nwant      %+v", queued, published, want)
 			}

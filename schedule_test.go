@@ -21,7 +21,8 @@ var reminder = outbox.Define[string]("Fällig", "order")
 
 func TestScheduledEventsReachEveryGroup(t *testing.T) {
 	t.Parallel()
-	db, ctx := pgtest.Database(t), t.Context()
+	db := pgtest.Database(t)
+	ctx := t.Context()
 	at := time.Now().Add(time.Second)
 	err := pgx.BeginFunc(ctx, db.Pool, func(tx pgx.Tx) error {
 		err := errors.Join(
@@ -69,7 +70,8 @@ func TestScheduledEventsReachEveryGroup(t *testing.T) {
 
 func TestScheduleSQLInLatin1(t *testing.T) {
 	t.Parallel()
-	db, ctx := pgtest.Encoded(t, "LATIN1"), t.Context()
+	db := pgtest.Encoded(t, "LATIN1")
+	ctx := t.Context()
 	if err := migrations.Apply(ctx, db.URL); err != nil {
 		t.Fatal(err)
 	}
@@ -104,7 +106,9 @@ func TestScheduleSQLInLatin1(t *testing.T) {
 
 func TestScheduleRefuses(t *testing.T) {
 	t.Parallel()
-	now, valid, dated := time.Now(), reminder.Message(7, ""), reminder.Message(7, "")
+	now := time.Now()
+	valid := reminder.Message(7, "")
+	dated := reminder.Message(7, "")
 	dated.OccurredAt = now
 	_, ofCancel := outbox.Cancel(t.Context(), nil, "\xff")
 	for says, err := range map[string]error{

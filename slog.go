@@ -72,7 +72,8 @@ func slogAttrs(object *json.Decoder) (attrs []slog.Attr, err error) {
 			return nil, err
 		}
 		attr := slog.Attr{Key: name.(string)}
-		if attr.Value, err = slogValue(value); err != nil {
+		attr.Value, err = slogValue(value)
+		if err != nil {
 			return nil, err
 		}
 		attrs = append(attrs, attr)

@@ -81,7 +81,8 @@ func TestSlogLoggerOfAWorker(t *testing.T) {
 	waitRows(t, db, 1, "next_retry_at = 'infinity'")
 	stop()
 
-	want, got := logged(t, &lines, "level", "message"), logged(t, &records, "level", "msg")
+	want := logged(t, &lines, "level", "message")
+	got := logged(t, &records, "level", "msg")
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("got  %v\nwant %v", got, want)
 	}

@@ -75,7 +75,10 @@ func Follow(ctx context.Context, db DB, id uuid.UUID) (p Progress, err error) {
 			return err
 		}
 		p.Action = Action{Verb: Verb(r.Verb), By: r.Operator, At: r.BeganAt.Time.UTC(), About: r.About}
-		p.Events, p.Published, p.Failed, p.Gone = r.Events, r.Published, r.Failed, r.Gone
+		p.Events = r.Events
+		p.Published = r.Published
+		p.Failed = r.Failed
+		p.Gone = r.Gone
 		p.Left = r.Events - r.Published - r.Failed - r.Gone
 		p.FailedEvents, err = read(ctx, q, r.FailedIds, false)
 		return err
@@ -87,7 +90,8 @@ func Follow(ctx context.Context, db DB, id uuid.UUID) (p Progress, err error) {
 func (o Order) record(ctx context.Context, q *eventsdb.Queries, action uuid.UUID, verb Verb, parts []Part) error {
 	p := eventsdb.RecordActionParams{ID: action, Verb: string(verb), Operator: strings.ToValidUTF8(o.By, "\uFFFD"), About: o.About, OutboxIds: []int64{}, Subscribers: []string{}}
 	for _, part := range parts {
-		p.OutboxIds, p.Subscribers = append(p.OutboxIds, part.Event), append(p.Subscribers, part.Subscriber)
+		p.OutboxIds = append(p.OutboxIds, part.Event)
+		p.Subscribers = append(p.Subscribers, part.Subscriber)
 	}
 	return q.RecordAction(ctx, p)
 }

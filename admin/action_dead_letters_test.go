@@ -43,7 +43,8 @@ func TestShow(t *testing.T) {
 	if !strings.Contains(string(d.Payload), "12345678901234567890") {
 		t.Errorf("payload %s: a digit is lost", d.Payload)
 	}
-	if d, err = admin.Show(t.Context(), db.Pool, blocking); err != nil {
+	d, err = admin.Show(t.Context(), db.Pool, blocking)
+	if err != nil {
 		t.Fatal(err)
 	}
 	if d.State != admin.Retrying || d.BlockedBy != 0 || d.LaterWaiting != 1 || d.NextRetryAt == nil || d.LastError != "no route" || d.RetryCount != 1 {
@@ -142,7 +143,10 @@ func TestRedrive(t *testing.T) {
 	t.Run("what is no dead letter is refused, and never changed", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		dead, pending, retrying, published := add(t, db, 1, isDead), add(t, db, 2, isPending), add(t, db, 3, isRetrying), add(t, db, 4, isPublished)
+		dead := add(t, db, 1, isDead)
+		pending := add(t, db, 2, isPending)
+		retrying := add(t, db, 3, isRetrying)
+		published := add(t, db, 4, isPublished)
 		before := states(t, db)
 		_, err := admin.Choose(t.Context(), db.Pool, []int64{dead, pending, retrying, published, 4711}, admin.Dead, "")
 		wrong, ok := errors.AsType[*admin.StateError](err)
@@ -181,8 +185,10 @@ func TestRedrive(t *testing.T) {
 	t.Run("those that an earlier event holds back are named", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		blocking, free := add(t, db, 1, isRetrying), add(t, db, 2, isDead)
-		first, second := add(t, db, 1, isDead), add(t, db, 1, isDead)
+		blocking := add(t, db, 1, isRetrying)
+		free := add(t, db, 2, isDead)
+		first := add(t, db, 1, isDead)
+		second := add(t, db, 1, isDead)
 		due := add(t, db, 3, "retry_count = 1, next_retry_at = now()") // and so soon out of the way
 		behind := add(t, db, 3, isDead)
 		done, err := admin.Retry(t.Context(), db.Pool, whole(free, first, second, behind), admin.Order{})
@@ -239,7 +245,8 @@ func TestRedrive(t *testing.T) {
 	t.Run("what has died since they were found is left alone", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		younger, found := add(t, db, 1, isPending), add(t, db, 2, isDead)
+		younger := add(t, db, 1, isPending)
+		found := add(t, db, 2, isDead)
 		ids := find(t, db.Pool, admin.Filter{State: admin.Dead})
 		exec(t, db, fmt.Sprintf("UPDATE events.outbox SET %s WHERE id = %d", isDead, younger))
 		if done, err := admin.Retry(t.Context(), db.Pool, ids, admin.Order{}); err != nil || done.Parts != 1 {
@@ -299,7 +306,8 @@ func TestDiscard(t *testing.T) {
 		for range 30 {
 			add(t, db, 1, isDead)
 		}
-		first, other := add(t, db, 2, isDead), add(t, db, 3, isDead)
+		first := add(t, db, 2, isDead)
+		other := add(t, db, 3, isDead)
 		var plain bytes.Buffer
 		if n, err := admin.Discard(t.Context(), db.Pool, whole(first, first), admin.CopyLines(&plain), admin.Order{}); err != nil || n != 1 {
 			t.Fatalf("%d, %v", n, err)
@@ -404,7 +412,9 @@ func TestDiscard(t *testing.T) {
 			t.Fatalf("%q, %q, %q, %q", create, copying, insert, insertNull)
 		}
 		db := pgtest.Database(t)
-		other, id, null := add(t, db, 1, isDead), add(t, db, 1, isDead), add(t, db, 1, isDead+", payload = 'null'")
+		other := add(t, db, 1, isDead)
+		id := add(t, db, 1, isDead)
+		null := add(t, db, 1, isDead+", payload = 'null'")
 		exec(t, db, `UPDATE events.outbox SET payload = '{"odd": "\\u0001, \\\\ and \"quotes\" 1e400"}', last_error = E'a\nb\t\\.' WHERE id = $1`, id)
 		row := value[string](t, db, "SELECT to_jsonb(o)::text FROM events.outbox o WHERE id = $1", id)
 		var lines bytes.Buffer

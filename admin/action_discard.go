@@ -49,7 +49,8 @@ func Discard(ctx context.Context, db DB, parts []Part, save CopyFunc, o Order) (
 	err = inBatches(parts, func(p eventsdb.RedriveOwedParams) error {
 		var gone []Part
 		err := within(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) (err error) {
-			if gone, err = discard(ctx, db, tx, p, save); err != nil || len(gone) == 0 {
+			gone, err = discard(ctx, db, tx, p, save)
+			if err != nil || len(gone) == 0 {
 				return err
 			}
 			return o.record(ctx, q, action, VerbDiscard, gone)
@@ -81,8 +82,10 @@ func discard(ctx context.Context, db DB, tx pgx.Tx, p eventsdb.RedriveOwedParams
 	}
 	var of eventsdb.DiscardOwedParams
 	for _, o := range owed {
-		ids, gone = append(ids, o.OutboxID), append(gone, Part{o.OutboxID, o.Subscriber})
-		of.Ids, of.Subscribers = append(of.Ids, o.OutboxID), append(of.Subscribers, o.Subscriber)
+		ids = append(ids, o.OutboxID)
+		gone = append(gone, Part{o.OutboxID, o.Subscriber})
+		of.Ids = append(of.Ids, o.OutboxID)
+		of.Subscribers = append(of.Subscribers, o.Subscriber)
 	}
 	if len(ids) == 0 {
 		return nil, nil

@@ -88,7 +88,8 @@ func RenameGroup(ctx context.Context, db DB, group, newName string) (subscribers
 		if g.HasPoller {
 			return errOwnPoller
 		}
-		if subscribers, err = all.namesIn(newName, g); err != nil {
+		subscribers, err = all.namesIn(newName, g)
+		if err != nil {
 			return err
 		}
 		if err := keepStopped(ctx, q, g); err != nil {

@@ -82,7 +82,8 @@ func TestRenameGroup(t *testing.T) {
 
 func TestChangesOfGroupsAreRefused(t *testing.T) {
 	t.Parallel()
-	db, ctx := withEvents(t, isPending), t.Context()
+	db := withEvents(t, isPending)
+	ctx := t.Context()
 	enrol(t, db, "mail", "relay/kafka", "search/index", "search/paid")
 	exec(t, db, "INSERT INTO events.outbox_subscriber (name) VALUES ('find/index'), ('search/old')")
 	exec(t, db, "UPDATE events.outbox_subscriber SET patterns = '{Paid}' WHERE name = 'search/paid'")
@@ -117,7 +118,8 @@ func TestChangesOfGroupsAreRefused(t *testing.T) {
 
 func TestForgetInGroups(t *testing.T) {
 	t.Parallel()
-	db, ctx := withEvents(t, isPublished), t.Context()
+	db := withEvents(t, isPublished)
+	ctx := t.Context()
 	for _, name := range []string{"mail/a", "relay/a", "search/a", "search/b"} {
 		enrol(t, db, name)
 		failedBy(t, db, name, 1, andIsDead)
@@ -139,7 +141,8 @@ func TestChangesThatNeedTriggers(t *testing.T) {
 	enrol(t, db, "search/index")
 	handled(t, db, "search/index", 1)
 	db.SetDefaults(t, "session_replication_role = replica")
-	ctx, conn := t.Context(), db.Connect(t)
+	ctx := t.Context()
+	conn := db.Connect(t)
 	refused := func(err error) {
 		t.Helper()
 		if err == nil || !strings.Contains(err.Error(), "session_replication_role") {

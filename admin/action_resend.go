@@ -129,7 +129,8 @@ func (o Order) change(ctx context.Context, db DB, action uuid.UUID, verb Verb, p
 	err = inBatches(parts, func(p eventsdb.RedriveOwedParams) error {
 		var changed []Part
 		err := changeOwed(ctx, db, func(q *eventsdb.Queries) (err error) {
-			if changed, err = change(q, p); err != nil || len(changed) == 0 {
+			changed, err = change(q, p)
+			if err != nil || len(changed) == 0 {
 				return err
 			}
 			return o.record(ctx, q, action, verb, changed)

@@ -42,7 +42,8 @@ func Retry(ctx context.Context, db DB, parts []Part, o Order) (done Retried, err
 	err = inBatches(parts, func(p eventsdb.RedriveOwedParams) error {
 		var batch retried
 		err := changeOwed(ctx, db, func(q *eventsdb.Queries) (err error) {
-			if batch, err = retry(ctx, q, p); err != nil || len(batch.parts) == 0 {
+			batch, err = retry(ctx, q, p)
+			if err != nil || len(batch.parts) == 0 {
 				return err
 			}
 			return o.record(ctx, q, done.Action, VerbRetry, batch.parts)
@@ -93,7 +94,8 @@ func retry(ctx context.Context, q *eventsdb.Queries, p eventsdb.RedriveOwedParam
 	if err := q.TuneLookups(ctx); err != nil {
 		return r, err
 	}
-	if r.waiting, err = q.HeldBack(ctx, failed); err != nil {
+	r.waiting, err = q.HeldBack(ctx, failed)
+	if err != nil {
 		return r, err
 	}
 	for _, o := range r.owed {
@@ -104,7 +106,8 @@ func retry(ctx context.Context, q *eventsdb.Queries, p eventsdb.RedriveOwedParam
 	}
 	due := eventsdb.OvertakersParams{Bound: LookAhead}
 	for _, part := range r.parts {
-		due.Ids, due.Subscribers = append(due.Ids, part.Event), append(due.Subscribers, part.Subscriber)
+		due.Ids = append(due.Ids, part.Event)
+		due.Subscribers = append(due.Subscribers, part.Subscriber)
 	}
 	r.overtaken, err = q.Overtakers(ctx, due)
 	return r, err

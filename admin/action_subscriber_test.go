@@ -43,7 +43,9 @@ func owedBy(t *testing.T, db *pgtest.DB) map[admin.Part]bool {
 func TestShowSaysWhichSubscribersLackAnEvent(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	first, second, third := add(t, db, 1, isPublished), add(t, db, 1, isPublished), add(t, db, 1, isPublished)
+	first := add(t, db, 1, isPublished)
+	second := add(t, db, 1, isPublished)
+	third := add(t, db, 1, isPublished)
 	owe(t, db, first, "crm", andIsDead)
 	owe(t, db, first, "mail", andRetries)
 	owe(t, db, second, "audit", andWaits)
@@ -63,7 +65,8 @@ func TestShowSaysWhichSubscribersLackAnEvent(t *testing.T) {
 	if mail.Subscriber != "mail" || mail.State != admin.Retrying || mail.RetryCount != 2 || mail.NextRetryAt == nil || mail.LaterWaiting != 2 {
 		t.Errorf("%+v", mail)
 	}
-	if d, err = admin.Show(t.Context(), db.Pool, third); err != nil {
+	d, err = admin.Show(t.Context(), db.Pool, third)
+	if err != nil {
 		t.Fatal(err)
 	}
 	if d.State != admin.Held || len(d.LackedBy) != 2 || d.LackedBy[0].Behind != second || d.LackedBy[1].Behind != first {
@@ -114,7 +117,9 @@ func TestRedriveForASubscriber(t *testing.T) {
 	t.Run("what is in retry is due at once, and what only waits is left alone", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		whole, part, waits := add(t, db, 1, isRetrying), add(t, db, 2, isPublished), add(t, db, 3, isPublished)
+		whole := add(t, db, 1, isRetrying)
+		part := add(t, db, 2, isPublished)
+		waits := add(t, db, 3, isPublished)
 		owe(t, db, part, "mail", andRetries)
 		owe(t, db, waits, "mail", "0, NULL, now() + interval '1 hour'")
 		parts := append(find(t, db.Pool, admin.Filter{State: admin.Retrying}), admin.Part{Event: waits, Subscriber: "mail"})
@@ -133,7 +138,8 @@ func TestRedriveForASubscriber(t *testing.T) {
 	t.Run("an earlier event that its subscriber lacks is named", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		earlier, dead := add(t, db, 1, isPublished), add(t, db, 1, isPublished)
+		earlier := add(t, db, 1, isPublished)
+		dead := add(t, db, 1, isPublished)
 		owe(t, db, earlier, "mail", andRetries)
 		owe(t, db, dead, "mail", andIsDead)
 		owe(t, db, dead, "crm", andIsDead)
@@ -201,7 +207,8 @@ func TestAWorkerTakesWhatWasRedriven(t *testing.T) {
 	add(t, db, 1, isPending)
 	var dead []admin.Part
 	pgtest.Eventually(t, func() error {
-		if dead = find(t, db.Pool, admin.Filter{State: admin.Dead, Subscriber: "crm"}); len(dead) != 1 {
+		dead = find(t, db.Pool, admin.Filter{State: admin.Dead, Subscriber: "crm"})
+		if len(dead) != 1 {
 			return fmt.Errorf("%v are dead", dead)
 		}
 		return nil
@@ -221,7 +228,8 @@ func TestAWorkerTakesWhatWasRedriven(t *testing.T) {
 func TestChoose(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	whole, part := add(t, db, 1, isDead), add(t, db, 2, isPublished)
+	whole := add(t, db, 1, isDead)
+	part := add(t, db, 2, isPublished)
 	owe(t, db, part, "crm", andIsDead)
 	owe(t, db, part, "mail", andRetries)
 	for _, c := range []struct {
@@ -249,7 +257,8 @@ func TestChoose(t *testing.T) {
 func TestDiscardForASubscriber(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	part, whole := add(t, db, 1, isPublished), add(t, db, 2, isDead)
+	part := add(t, db, 1, isPublished)
+	whole := add(t, db, 2, isDead)
 	owe(t, db, part, "crm", andIsDead)
 	owe(t, db, part, "mail", andIsDead)
 	owe(t, db, part, "audit", andRetries)

@@ -64,16 +64,19 @@ type Archived struct {
 
 // Log writes what an archive did as one line. err is the error that [Archive] returned.
 func (a Archived) Log(log zerolog.Logger, err error, took time.Duration) {
-	line, message := log.Info(), "archived"
+	line := log.Info()
+	message := "archived"
 	switch {
 	case errors.Is(err, ErrArchiving):
 		message = "archive_skipped"
 	case errors.Is(err, context.Canceled): // by whoever wanted it so
 		message = "archive_stopped"
 	case err != nil:
-		line, message = log.Error().Err(err), "archive_failed"
+		line = log.Error().Err(err)
+		message = "archive_failed"
 	case a.Withheld > 0:
-		line, message = log.Warn(), "archive_incomplete"
+		line = log.Warn()
+		message = "archive_incomplete"
 	}
 	if a.Withheld > 0 {
 		line = line.Int64("withheld", a.Withheld)
@@ -113,7 +116,8 @@ var ErrArchiving = errors.New("another archive is at work")
 // published events are all too young. Old events that must stay do not stop it.
 func Archive(ctx context.Context, db DB, o ArchiveOptions) (archived Archived, err error) {
 	defer wrap(&err, "archive")
-	if o, err = o.withDefaults(); err != nil {
+	o, err = o.withDefaults()
+	if err != nil {
 		return archived, err
 	}
 	w := walk{after: math.MinInt64}

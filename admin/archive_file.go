@@ -43,7 +43,8 @@ func OpenFile(path string) (*File, error) {
 		return nil, errNotRegular
 	}
 	f := &File{zip: strings.HasSuffix(path, ".gz"), made: errors.Is(err, fs.ErrNotExist)}
-	if f.file, err = os.OpenFile(path, os.O_RDWR|os.O_APPEND|os.O_CREATE, 0o600); err != nil {
+	f.file, err = os.OpenFile(path, os.O_RDWR|os.O_APPEND|os.O_CREATE, 0o600)
+	if err != nil {
 		return nil, cause(err)
 	}
 	if err := f.begin(); err != nil {
@@ -163,7 +164,8 @@ func (f *File) Copy(ctx context.Context, tx pgx.Tx, ids []int64) error {
 	if err != nil {
 		return cause(err)
 	}
-	if err = f.append(ctx, tx, ids); err == nil {
+	err = f.append(ctx, tx, ids)
+	if err == nil {
 		err = errors.Join(f.file.Sync(), f.inPlace())
 	}
 	if err != nil {

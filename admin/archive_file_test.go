@@ -49,7 +49,8 @@ func keptIn(t *testing.T, path string) (ids []int64) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if text, err = io.ReadAll(zip); err != nil {
+		text, err = io.ReadAll(zip)
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -77,7 +78,8 @@ func TestFile(t *testing.T) {
 			}
 			path := filepath.Join(t.TempDir(), name)
 
-			first, second := add(3), add(2)
+			first := add(3)
+			second := add(2)
 			if err := keepIn(t, db, path, first...); err != nil {
 				t.Fatal(err)
 			}
@@ -218,7 +220,8 @@ func TestFile(t *testing.T) {
 
 	t.Run("one that has remained empty is removed, if it was made", func(t *testing.T) {
 		t.Parallel()
-		made, there := filepath.Join(t.TempDir(), "made.ndjson"), filepath.Join(t.TempDir(), "there.ndjson")
+		made := filepath.Join(t.TempDir(), "made.ndjson")
+		there := filepath.Join(t.TempDir(), "there.ndjson")
 		if err := os.WriteFile(there, nil, 0o600); err != nil {
 			t.Fatal(err)
 		}

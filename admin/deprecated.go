@@ -244,7 +244,8 @@ func (d *Detail) readDeliveries(ctx context.Context, q *eventsdb.Queries) error 
 	states := make(map[string]State)
 	if i := slices.IndexFunc(types, func(t eventsdb.OutboxType) bool { return t.EventType == d.EventType }); i >= 0 {
 		for _, name := range types[i].Subscribers {
-			if states[name] = Published; d.GivenUp(name) {
+			states[name] = Published
+			if d.GivenUp(name) {
 				states[name] = Dead
 			}
 		}

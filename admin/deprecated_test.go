@@ -44,7 +44,8 @@ func wantIDs(t *testing.T, db *pgtest.DB, state admin.State, want ...int64) {
 
 func TestDeprecatedRedrive(t *testing.T) {
 	t.Parallel()
-	db, ctx := everyState(t), t.Context()
+	db := everyState(t)
+	ctx := t.Context()
 	wantIDs(t, db, admin.Pending, 4)
 	mixed := []int64{99, 1, 3, 5}
 	_, err := admin.Redrive(ctx, db.Pool, mixed)
@@ -70,7 +71,8 @@ func TestDeprecatedRedrive(t *testing.T) {
 
 func TestDeprecatedRedriveInBatches(t *testing.T) {
 	t.Parallel()
-	db, ctx := pgtest.Database(t), t.Context()
+	db := pgtest.Database(t)
+	ctx := t.Context()
 	exec(t, db, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
 		SELECT 'order', gen_random_uuid(), 'Placed', '{}' FROM generate_series(1, 501)`)
 	exec(t, db, "UPDATE events.outbox SET "+isDead)
@@ -88,7 +90,8 @@ func TestDeprecatedRedriveInBatches(t *testing.T) {
 
 func TestDeprecatedDiscardAny(t *testing.T) {
 	t.Parallel()
-	db, ctx := everyState(t), t.Context()
+	db := everyState(t)
+	ctx := t.Context()
 	for _, keep := range []admin.Keep{nil, func(context.Context, pgx.Tx, []int64) error { return errors.New("disk full") }} {
 		if n, err := admin.DiscardAny(ctx, db.Pool, []int64{1, 5}, keep); n != 0 || err == nil {
 			t.Errorf("without a copy: %d, %v", n, err)

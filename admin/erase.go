@@ -83,7 +83,8 @@ func Erase(ctx context.Context, db DB, name string, o EraseOptions) (e Erasure, 
 	if err != nil {
 		return e, err
 	}
-	if e = found.Erasure; !o.DryRun && e.Rows() > 0 {
+	e = found.Erasure
+	if !o.DryRun && e.Rows() > 0 {
 		e, err = found.eraseAll(ctx, db, o.By)
 	}
 	if err == nil {
@@ -96,7 +97,8 @@ func Erase(ctx context.Context, db DB, name string, o EraseOptions) (e Erasure, 
 // pass over an event that is committed behind a blocker during the transaction, and expect to come
 // back when the blocker is settled. The next pass erases such events too.
 func (t *traces) eraseAll(ctx context.Context, db DB, by string) (Erasure, error) {
-	total, action := t.Erasure, uuid.New()
+	total := t.Erasure
+	action := uuid.New()
 	total.Tables = nil
 	for _, table := range t.Tables {
 		total.add(table.Name, 0, table.Problem)
@@ -107,7 +109,8 @@ func (t *traces) eraseAll(ctx context.Context, db DB, by string) (Erasure, error
 			if err := pgsession.CheckTriggers(ctx, tx); err != nil { // foreign keys delete the errors
 				return err
 			}
-			if done, again, err = t.erase(ctx, tx); err != nil || done.Rows() == 0 {
+			done, again, err = t.erase(ctx, tx)
+			if err != nil || done.Rows() == 0 {
 				return err
 			}
 			return Order{By: by, About: t.aggregate.String()}.record(ctx, q, action, VerbErase, nil)
@@ -168,7 +171,8 @@ func (t *traces) lockEvents(ctx context.Context, q *eventsdb.Queries) (ids []int
 		return nil, false, err
 	}
 	for _, r := range rows {
-		ids, inRetry = append(ids, r.ID), inRetry || r.Blocks
+		ids = append(ids, r.ID)
+		inRetry = inRetry || r.Blocks
 	}
 	return ids, inRetry, q.LockParts(ctx, eventsdb.LockPartsParams{Ids: ids})
 }

@@ -40,7 +40,9 @@ func (t *traces) aggregateIDs() []string {
 // `outbox publish` and PostgreSQL's type uuid read such a key as that UUID.
 func meaningsToErase(name string) []aggregate {
 	all := meanings(name)
-	if kind, key := all[0].kind, name[len(all[0].kind)+1:]; uuid.Validate(key) == nil {
+	kind := all[0].kind
+	key := name[len(all[0].kind)+1:]
+	if uuid.Validate(key) == nil {
 		if a := (aggregate{kind, uuid.MustParse(key)}); a != all[0] {
 			all = append(all, a)
 		}
@@ -70,12 +72,14 @@ func findTraces(ctx context.Context, tx pgx.Tx, meanings []aggregate) (found *tr
 
 // find follows the flow of the data, so that it misses no event that is moved meanwhile.
 func (t *traces) find(ctx context.Context, tx pgx.Tx, tables []eventsdb.ErasableTablesRow) error {
-	q, of := queries(tx), eventsdb.EventsOfAggregateParams{AggregateType: t.kind, AggregateID: t.id}
+	q := queries(tx)
+	of := eventsdb.EventsOfAggregateParams{AggregateType: t.kind, AggregateID: t.id}
 	scheduled, err := q.CountScheduledOfAggregate(ctx, eventsdb.CountScheduledOfAggregateParams(of))
 	if err != nil {
 		return err
 	}
-	if t.ids, err = q.EventsOfAggregate(ctx, of); err != nil {
+	t.ids, err = q.EventsOfAggregate(ctx, of)
+	if err != nil {
 		return err
 	}
 	if err := t.findRefused(ctx, tx); err != nil {

@@ -21,7 +21,8 @@ func (e *Erasure) dropStatistics(ctx context.Context, db DB, dryRun bool) error 
 		return err
 	}
 	if !dryRun {
-		if tables, err = e.dropOwnedStatistics(ctx, db, tables); err != nil {
+		tables, err = e.dropOwnedStatistics(ctx, db, tables)
+		if err != nil {
 			return err
 		}
 	}

@@ -43,7 +43,10 @@ func spread(t *testing.T, db *pgtest.DB, aggregateType, address string) {
 		}
 	}
 	next := func() int64 { return publishAbout(t, db, aggregateType, address) }
-	archived, discarded, owed, pending := next(), next(), next(), next()
+	archived := next()
+	discarded := next()
+	owed := next()
+	pending := next()
 	exec(t, db, "UPDATE events.outbox SET published_at = now() - interval '1 year' WHERE id = $1", archived)
 	exec(t, db, "UPDATE events.outbox SET "+isDead+" WHERE id = $1", discarded)
 	owe(t, db, owed, "mail", "2, 'no "+address+"', now() + interval '1 hour'")
@@ -208,7 +211,10 @@ func TestEraseNeedsOneAggregate(t *testing.T) {
 func TestEraseFindsAUUIDWithoutDashes(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	const id, digits = "018f6b1e-7c5d-7e2a-8a3b-4c5d6e7f8091", "018f6b1e7c5d7e2a8a3b4c5d6e7f8091"
+	const (
+		id     = "018f6b1e-7c5d-7e2a-8a3b-4c5d6e7f8091"
+		digits = "018f6b1e7c5d7e2a8a3b4c5d6e7f8091"
+	)
 	publishAbout(t, db, "customer", id)
 	if e, err := admin.Erase(t.Context(), db.Pool, "customer/"+digits, admin.EraseOptions{DryRun: true}); err != nil || e.Rows() != 1 {
 		t.Errorf("the UUID alone: %+v, %v", e, err)
@@ -227,7 +233,8 @@ func TestSkippedDeleteWarnsOnce(t *testing.T) {
 	db := pgtest.Database(t)
 	exec(t, db, groupThatIsDown+"; SELECT events.publish('customer', n, 'Changed') FROM generate_series(1, 4) n")
 	dead := add(t, db, 1, isDead)
-	warnings, config := 0, db.Pool.Config().ConnConfig
+	warnings := 0
+	config := db.Pool.Config().ConnConfig
 	config.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) {
 		if n.SeverityUnlocalized == "WARNING" && strings.Contains(n.Hint, "outbox erase") {
 			warnings++

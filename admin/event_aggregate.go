@@ -37,7 +37,8 @@ func meanings(name string) (all []aggregate) {
 // firstWithEvents returns the first of some aggregates that has events. Run it after TuneLookups.
 func firstWithEvents(ctx context.Context, q *eventsdb.Queries, among []aggregate) (a aggregate, found bool, err error) {
 	for _, a := range among {
-		if found, err = q.HasAggregate(ctx, eventsdb.HasAggregateParams{AggregateType: a.kind, AggregateID: a.id}); found || err != nil {
+		found, err = q.HasAggregate(ctx, eventsdb.HasAggregateParams{AggregateType: a.kind, AggregateID: a.id})
+		if found || err != nil {
 			return a, found, err
 		}
 	}

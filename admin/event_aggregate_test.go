@@ -23,7 +23,8 @@ func TestShownNamesFindTheirAggregate(t *testing.T) {
 		{"https://shop.test/orders", "17"},
 		{"고객", "Ann Müller"},
 	} {
-		id, name := publishAbout(t, db, a[0], a[1]), a[0]+"/"+a[1]
+		id := publishAbout(t, db, a[0], a[1])
+		name := a[0] + "/" + a[1]
 		var f admin.Filter
 		if err := f.SetAggregate(name); err != nil {
 			t.Fatal(name, err)

@@ -66,7 +66,9 @@ func (f *Filter) SetAggregate(text string) error {
 	if len(all) == 0 {
 		return errNoAggregate
 	}
-	f.AggregateType, f.AggregateID, f.name = all[0].kind, uuid.NullUUID{UUID: all[0].id, Valid: true}, text
+	f.AggregateType = all[0].kind
+	f.AggregateID = uuid.NullUUID{UUID: all[0].id, Valid: true}
+	f.name = text
 	if len(all) == 1 && all[0].String() == text {
 		f.name = ""
 	}
@@ -91,7 +93,8 @@ func (f Filter) resolved(ctx context.Context, q *eventsdb.Queries) (Filter, erro
 	}
 	a, found, err := firstWithEvents(ctx, q, all)
 	if found {
-		f.AggregateType, f.AggregateID.UUID = a.kind, a.id
+		f.AggregateType = a.kind
+		f.AggregateID.UUID = a.id
 	}
 	return f, err
 }
@@ -159,7 +162,9 @@ func (f Filter) looking(most int64) eventsdb.LookOldestParams {
 		State: string(state), AggregateID: f.AggregateID, Most: most,
 		OlderThanUs: microseconds(f.OlderThan), NewerThanUs: microseconds(f.NewerThan),
 	}
-	p.AggregateType, p.EventType, p.ErrorContains = textOrNil(f.AggregateType), textOrNil(f.EventType), textOrNil(f.ErrorContains)
+	p.AggregateType = textOrNil(f.AggregateType)
+	p.EventType = textOrNil(f.EventType)
+	p.ErrorContains = textOrNil(f.ErrorContains)
 	return p
 }
 
@@ -222,7 +227,8 @@ func List(ctx context.Context, db DB, f Filter, p Page) (l Listing, err error) {
 	}
 	l.Events = []Event{}
 	err = withRoster(ctx, db, func(r *roster) (err error) {
-		if l.Next, err = r.search(ctx, f, p, LookAtMost, func(e Event) { l.Events = append(l.Events, e) }); err != nil {
+		l.Next, err = r.search(ctx, f, p, LookAtMost, func(e Event) { l.Events = append(l.Events, e) })
+		if err != nil {
 			return err
 		}
 		return r.completePage(ctx, f, p, l.Events)

@@ -61,7 +61,8 @@ func makeWorld(t *testing.T, db *pgtest.DB) (w world) {
 			if failed && name != "ship/label" || random.IntN(2) == 0 {
 				continue
 			}
-			e.marked[name], marked[name] = true, append(marked[name], e.id)
+			e.marked[name] = true
+			marked[name] = append(marked[name], e.id)
 			if random.IntN(6) == 0 {
 				e.owed[name] = []admin.State{admin.Waiting, admin.Retrying, admin.Dead}[random.IntN(3)]
 				e.onward[name] = e.owed[name] != admin.Dead && random.IntN(2) == 0
@@ -90,7 +91,8 @@ func (w world) need(e fact, name string) (n need, lacks bool) {
 	var onward, rowFailed bool
 	for _, b := range w {
 		if b.aggregate == e.aggregate && b.id < e.id {
-			onward, rowFailed = onward || b.onward[name], rowFailed || b.row == admin.Retrying
+			onward = onward || b.onward[name]
+			rowFailed = rowFailed || b.row == admin.Retrying
 			if b.owed[name] != admin.Dead {
 				first = cmp.Or(first, b.owed[name])
 			}
@@ -143,9 +145,11 @@ func (w world) matching(f admin.Filter) (ids []int64, parts []admin.Part) {
 		found := f.ErrorContains == "" && f.Subscriber == "" && (f.State == admin.All || f.State == admin.Published && e.row == admin.Published)
 		for _, n := range needs {
 			is := map[admin.State]bool{"": true, admin.All: true, admin.Unpublished: true, n.state: true}
-			is[admin.Pending], is[admin.Held] = worst == admin.Waiting, worst == admin.Held
+			is[admin.Pending] = worst == admin.Waiting
+			is[admin.Held] = worst == admin.Held
 			if is[f.State] && strings.Contains(n.text, strings.ToLower(f.ErrorContains)) {
-				found, parts = true, append(parts, n.part)
+				found = true
+				parts = append(parts, n.part)
 			}
 		}
 		if found {
@@ -174,7 +178,9 @@ func TestOneTruth(t *testing.T) {
 		}
 	}
 	for _, s := range o.Subscribers {
-		waiting, failing, dead := count(admin.Pending, s.Name)+count(admin.Held, s.Name), count(admin.Retrying, s.Name), count(admin.Dead, s.Name)
+		waiting := count(admin.Pending, s.Name) + count(admin.Held, s.Name)
+		failing := count(admin.Retrying, s.Name)
+		dead := count(admin.Dead, s.Name)
 		if got, want := []int64{s.Waiting, s.Failing, s.Dead, s.Lacks.N}, []int64{waiting, failing, dead, waiting + failing}; !slices.Equal(got, want) {
 			t.Errorf("%s: %v, want %v", s.Name, got, want)
 		}
@@ -255,7 +261,8 @@ func TestList(t *testing.T) {
 			for _, e := range list.Events {
 				got = append(got, e.ID)
 			}
-			if p.After = list.Next; p.After == nil {
+			p.After = list.Next
+			if p.After == nil {
 				break
 			}
 		}
@@ -279,7 +286,8 @@ func TestList(t *testing.T) {
 				for _, e := range list.Events {
 					got = append(got, e.ID)
 				}
-				if p.After = list.Next; p.After == nil {
+				p.After = list.Next
+				if p.After == nil {
 					break
 				}
 			}

@@ -170,7 +170,8 @@ func inBatches(parts []Part, act func(p eventsdb.RedriveOwedParams) error) error
 	for batch := range slices.Chunk(parts, batchSize) {
 		var p eventsdb.RedriveOwedParams
 		for _, part := range batch {
-			p.Ids, p.Subscribers = append(p.Ids, part.Event), append(p.Subscribers, part.Subscriber)
+			p.Ids = append(p.Ids, part.Event)
+			p.Subscribers = append(p.Subscribers, part.Subscriber)
 		}
 		if err := act(p); err != nil {
 			return err

@@ -51,7 +51,8 @@ func LookAround(ctx context.Context, db DB, d *Detail, before, after int) (a Aro
 		}
 		cause := int64(0)
 		if id := causeOf(d.Payload); id != uuid.Nil {
-			if cause, err = findPublic(ctx, q, id, d.ID, causeWithin); err != nil {
+			cause, err = findPublic(ctx, q, id, d.ID, causeWithin)
+			if err != nil {
 				return err
 			}
 		}
@@ -149,7 +150,8 @@ func candidatesFor(ctx context.Context, q *eventsdb.Queries, text string) ([]agg
 	all := meanings(text)
 	var types []string
 	if len(all) > 0 {
-		types, text = []string{all[0].kind}, text[len(all[0].kind)+1:]
+		types = []string{all[0].kind}
+		text = text[len(all[0].kind)+1:]
 	} else {
 		known, err := q.EventTypes(ctx)
 		if err != nil {

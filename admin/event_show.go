@@ -198,7 +198,8 @@ func (r *roster) show(ctx context.Context, id int64, payload bool) (*Detail, err
 	for _, l := range s.kept {
 		d.KeptFor = append(d.KeptFor, l.Subscriber)
 	}
-	if d.Stopped, err = r.stopped(ctx, s.lacks); err != nil {
+	d.Stopped, err = r.stopped(ctx, s.lacks)
+	if err != nil {
 		return nil, err
 	}
 	d.Outcomes, err = r.outcomes(ctx, d, s)
@@ -243,7 +244,8 @@ func (r *roster) countLater(ctx context.Context, d *Detail) error {
 	if err != nil {
 		return err
 	}
-	d.LaterWaiting, d.LaterAtLeast = 0, len(later) > CountAtMost
+	d.LaterWaiting = 0
+	d.LaterAtLeast = len(later) > CountAtMost
 	return r.each(ctx, later, false, func(s *standing) {
 		held := false
 		for i, own := range d.LackedBy {

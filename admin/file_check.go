@@ -136,7 +136,8 @@ func wholeMembers(file io.ReaderAt, size int64) (e extent, err error) {
 	read := &counter{from: bufio.NewReader(io.NewSectionReader(file, 0, size))}
 	var zip gzip.Reader
 	for {
-		if err = zip.Reset(read); err != nil {
+		err = zip.Reset(read)
+		if err != nil {
 			break
 		}
 		zip.Multistream(false)
@@ -144,7 +145,8 @@ func wholeMembers(file io.ReaderAt, size int64) (e extent, err error) {
 		if e.whole == 0 && !mine && !isEvent(&zip) {
 			return e, errForeign("holds something else than events", 0)
 		}
-		if _, err = io.Copy(io.Discard, &zip); err != nil {
+		_, err = io.Copy(io.Discard, &zip)
+		if err != nil {
 			if !mine && errors.Is(err, io.ErrUnexpectedEOF) {
 				err = gzip.ErrChecksum // another program wrote it, so its end may matter
 			}

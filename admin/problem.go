@@ -50,7 +50,9 @@ type Remedy struct {
 func (p *Problem) HoldsNumber() Number { return Number{p.Holds, p.HoldsAtLeast} }
 
 func (p *Problem) hold(n Number) {
-	p.Holds, p.HoldsAtLeast, p.HoldsWhat = n.N, n.AtLeast, "events"
+	p.Holds = n.N
+	p.HoldsAtLeast = n.AtLeast
+	p.HoldsWhat = "events"
 	if n == (Number{N: 1}) {
 		p.HoldsWhat = "event"
 	}
@@ -120,7 +122,8 @@ func (o *Overview) judge(f *facts) {
 	o.Problems = slices.Concat(f.incidentProblems(), o.stoppages(f), o.absences(f), o.failures(f), o.pauses(f), o.overdue(), o.deadLetters(f))
 	switch {
 	case o.Standby:
-		o.Verdict, o.Headline = Warn, "This server is a standby"
+		o.Verdict = Warn
+		o.Headline = "This server is a standby"
 		o.Summary = "It does not see the workers. Ask the primary. To an address with several hosts, add target_session_attrs=read-write."
 	case f.allStopped():
 		o.Verdict = Bad
@@ -131,19 +134,24 @@ func (o *Overview) judge(f *facts) {
 	case len(o.Workers.Owners) == 0 && !o.hasOwnPoller():
 		o.nobodyDelivers(f.total.lacks())
 	case len(f.hidden) > 0:
-		o.Verdict, o.Headline = Warn, "Events may be hidden"
+		o.Verdict = Warn
+		o.Headline = "Events may be hidden"
 	case len(o.Problems) > 0:
-		o.Verdict, o.Headline = Warn, "Delivering, with "+words.Events(int64(len(o.Problems)), "problem")
+		o.Verdict = Warn
+		o.Headline = "Delivering, with " + words.Events(int64(len(o.Problems)), "problem")
 		o.Summary = "Nothing is lost."
 		if slices.ContainsFunc(o.Problems, func(p Problem) bool { return p.Kind == ProblemDiffering || p.Kind == ProblemMissing && p.Group == "" }) {
 			o.Summary = "The subscribers of the workers that deliver lose nothing."
 		}
 		o.Summary += o.givenUp(f)
 	case f.ids.FirstID == 0 && f.ids.LastID == 0 && o.Rates.Published.Now() == 0:
-		o.Verdict, o.Headline = Well, "Ready for the first event"
+		o.Verdict = Well
+		o.Headline = "Ready for the first event"
 		o.Summary = "A worker is connected, and the outbox has no events."
 	default:
-		o.Verdict, o.Headline, o.Summary = Well, "Healthy", "Every event is delivered as it is committed."
+		o.Verdict = Well
+		o.Headline = "Healthy"
+		o.Summary = "Every event is delivered as it is committed."
 		if age := f.total.overdue.age(o.At); age > promptWithin {
 			o.Summary = "The oldest event has waited " + words.Duration(age) + ". After a minute that counts as a problem."
 		}
@@ -159,7 +167,8 @@ func (o *Overview) judge(f *facts) {
 }
 
 func (o *Overview) nobodyDelivers(waiting Number) {
-	o.Verdict, o.Headline = Bad, "Nobody delivers"
+	o.Verdict = Bad
+	o.Headline = "Nobody delivers"
 	if b := o.Workers.BlockedBy; b != nil {
 		o.Summary = fmt.Sprintf("The lock of the workers is held by session %d (%s, user %s), which is no worker. End that session: SELECT pg_terminate_backend(%[1]d);",
 			b.PID, cmp.Or(b.Application, "no application"), b.User)

@@ -144,10 +144,13 @@ func (o *Overview) failure(k *kind, f *facts) Problem {
 	}
 	p.Filter, p.Exact = f.filterFor(k)
 	s := o.statusOf(k.subscriber)
-	who, events := "A handler", Number{k.events, f.total.moreRetrying}
+	who := "A handler"
+	events := Number{k.events, f.total.moreRetrying}
 	p.HoldsAtLeast = f.total.more
 	if s != nil {
-		who, p.Subscriber, p.Group = s.Name, s.Name, s.Group
+		who = s.Name
+		p.Subscriber = s.Name
+		p.Group = s.Group
 		events.AtLeast, p.HoldsAtLeast = s.failing.AtLeast, s.Lacks.AtLeast
 	}
 	e := f.failing[k.first]
@@ -192,7 +195,8 @@ func (o *Overview) failure(k *kind, f *facts) Problem {
 func (o *Overview) others(kinds []*kind) Problem {
 	p := Problem{Kind: ProblemFailing, Filter: Filter{State: Retrying}, HoldsAtLeast: o.stopped[Held]}
 	for _, k := range kinds {
-		p.Events, p.Holds = p.Events+k.events, p.Holds+k.held
+		p.Events = p.Events + k.events
+		p.Holds = p.Holds + k.held
 		p.Errors = append(p.Errors, k.errors...)
 	}
 	slices.SortStableFunc(p.Errors, func(a, b ErrorCount) int { return cmp.Compare(b.Events, a.Events) })
@@ -225,7 +229,8 @@ func (o *Overview) deadLetters(f *facts) []Problem {
 		Text: "They are not tried again, and stay until somebody decides. Their subscribers go on without them.",
 	}
 	if o.Dead == 1 {
-		p.Title, p.Text = "1 dead letter", "It is not tried again, and stays until somebody decides. Its subscriber goes on without it."
+		p.Title = "1 dead letter"
+		p.Text = "It is not tried again, and stays until somebody decides. Its subscriber goes on without it."
 		p.Event = f.dead[0].LastID
 	}
 	for _, d := range f.dead {

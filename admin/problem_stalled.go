@@ -109,7 +109,8 @@ func (o *Overview) down(g *Group) Problem {
 		p.Text += fmt.Sprintf(" Session %d (%s) holds its lock, and is no worker.", b.PID, cmp.Or(b.Application, b.User))
 		p.Remedies = []Remedy{endSession("End that session", b.PID)}
 	}
-	if p.hold(g.Lacks); g.Lacks.N > 0 {
+	p.hold(g.Lacks)
+	if g.Lacks.N > 0 {
 		furthest := slices.MaxFunc(g.Subscribers, func(a, b SubscriberStatus) int { return cmp.Compare(a.Lacks.N, b.Lacks.N) })
 		p.Filter = Filter{State: Unpublished, Subscriber: furthest.Name}
 	}

@@ -143,7 +143,8 @@ func TestFormerSubscriber(t *testing.T) {
 	addSubscribers(t, db, "new", "old")
 	addMany(t, db, 5000, "now() - interval '1 h'")
 	exec(t, db, "UPDATE events.outbox_subscriber SET missing_since = now(), since = now() WHERE name = 'old'")
-	dead, published := add(t, db, 1, isDead), add(t, db, 1, isPublished)
+	dead := add(t, db, 1, isDead)
+	published := add(t, db, 1, isPublished)
 	if got := find(t, db.Pool, admin.Filter{State: admin.Dead, Subscriber: "new"}); !slices.Equal(got, whole(dead)) {
 		t.Errorf("dead letters: %v", got)
 	}

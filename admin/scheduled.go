@@ -121,7 +121,8 @@ func overdueBefore(now time.Time) pgtype.Timestamptz {
 
 func countScheduled(ctx context.Context, q *eventsdb.Queries, now time.Time) (s Scheduled, err error) {
 	defer wrap(&err, "count the scheduled events")
-	if s.Readable, err = q.ScheduledReadable(ctx); !s.Readable {
+	s.Readable, err = q.ScheduledReadable(ctx)
+	if !s.Readable {
 		return s, err
 	}
 	const bound = ProblemsAtMost + 1
@@ -137,7 +138,8 @@ func countScheduled(ctx context.Context, q *eventsdb.Queries, now time.Time) (s 
 	s.Events, s.Overdue = number(waiting.Events+refused.Events), number(waiting.Overdue+refused.Events)
 	first := dated{at: finite(waiting.FirstDueAt)}
 	first.keepEarlier(0, finite(refused.FirstDueAt))
-	s.FirstDue, s.refusal = first.at, refused.Error
+	s.FirstDue = first.at
+	s.refusal = refused.Error
 	return s, nil
 }
 

@@ -88,9 +88,11 @@ func (r *roster) gather(ctx context.Context, ids []int64, rows []eventsdb.Events
 	for _, w := range owed {
 		v.owed[Part{w.OutboxID, w.Subscriber}] = w
 	}
-	types, blocks := make(map[string]bool), make(map[int64]bool)
+	types := make(map[string]bool)
+	blocks := make(map[int64]bool)
 	for i := range rows {
-		types[rows[i].EventType], blocks[rows[i].ID>>blockBits] = true, true
+		types[rows[i].EventType] = true
+		blocks[rows[i].ID>>blockBits] = true
 	}
 	for _, id := range v.firstInRetry {
 		blocks[id>>blockBits] = true
@@ -178,10 +180,12 @@ func (s *standing) ownLack(next pgtype.Timestamptz, v *evidence) Lack {
 		l.State = Dead
 		return l
 	case next.Valid:
-		l.State, l.NextRetryAt = Retrying, finiteOrNil(next)
+		l.State = Retrying
+		l.NextRetryAt = finiteOrNil(next)
 	}
 	if first, is := v.firstInRetry[aggregate{s.AggregateType, s.AggregateID}]; is && first < s.ID {
-		l.Behind, l.Held = first, true
+		l.Behind = first
+		l.Held = true
 	}
 	return l
 }
@@ -215,7 +219,8 @@ func (s *standing) add(m *member, publishedAt pgtype.Timestamptz, own Lack, v *e
 		return
 	}
 	if behind && first.OutboxID < s.ID && l.State != Dead && !l.Held {
-		l.Behind, l.Held = first.OutboxID, first.Failed
+		l.Behind = first.OutboxID
+		l.Held = first.Failed
 	}
 	l.Subscriber = m.Name
 	s.lacks = append(s.lacks, l)
@@ -248,7 +253,9 @@ func worse(a, b State) State {
 // with returns the event as it stands for the subscribers of some lacks: in their worst state.
 func (s *standing) with(lacks []Lack) Event {
 	e := s.Event
-	e.State, e.BlockedBy, e.LackedBy = Published, 0, nil
+	e.State = Published
+	e.BlockedBy = 0
+	e.LackedBy = nil
 	for _, l := range lacks {
 		e.State = worse(e.State, l.Standing())
 		if l.Held && e.BlockedBy == 0 {

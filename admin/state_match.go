@@ -47,7 +47,8 @@ func (r *roster) searchWith(ctx context.Context, match matcher, f Filter, p Page
 				return next, nil
 			}
 			visit(e)
-			left, next = left-1, new(e.ID)
+			left = left - 1
+			next = new(e.ID)
 		}
 	}
 	return m.position(), nil
@@ -141,7 +142,8 @@ func (m *merger) next(ctx context.Context, most int64) (ids []int64, err error) 
 		if s := m.rests[i]; !s.empty() && !m.rest.before(s) {
 			most := min(most, m.left[i])
 			m.left[i] -= most
-			if ids, m.rests[i], err = find(ctx, s, most); err != nil {
+			ids, m.rests[i], err = find(ctx, s, most)
+			if err != nil {
 				return nil, err
 			}
 			m.ahead = append(m.ahead, ids...)
@@ -150,7 +152,8 @@ func (m *merger) next(ctx context.Context, most int64) (ids []int64, err error) 
 			hindmost = s
 		}
 	}
-	if m.rest = hindmost; hindmost.newest {
+	m.rest = hindmost
+	if hindmost.newest {
 		m.rest.first = math.MinInt64 // one source may end before the others
 	}
 	ids = slices.DeleteFunc(slices.Clone(m.ahead), m.rest.has)
@@ -175,7 +178,8 @@ func (f Filter) apply(s *standing) (e Event, matches bool) {
 	if f.State == All && f.Subscriber == "" && f.matchesError(s.LastError) {
 		return s.Event, true
 	}
-	lacks, state := s.of(f.Subscriber), f.State
+	lacks := s.of(f.Subscriber)
+	state := f.State
 	switch worst := s.with(lacks).State; state {
 	case Pending, Waiting, Held: // an event is in only one of these lists
 		if worst != state && (state != Pending || worst != Waiting) {
@@ -221,7 +225,8 @@ func (r *roster) sources(ctx context.Context, f Filter) ([]source, error) {
 	}
 	sources := []source{r.owed(f), onward}
 	if f.Subscriber == "" {
-		sources, members = append(sources, r.rows(f, Unpublished)), slices.DeleteFunc(members, (*member).former)
+		sources = append(sources, r.rows(f, Unpublished))
+		members = slices.DeleteFunc(members, (*member).former)
 	} else if slices.ContainsFunc(members, (*member).obeysRow) {
 		retrying, err := r.q.RowsInRetry(ctx, ProblemsAtMost)
 		if err != nil {
@@ -261,7 +266,8 @@ func (r *roster) followers(ctx context.Context, members []*member, failed bool, 
 			continue
 		}
 		more, err := r.q.Followers(ctx, eventsdb.FollowersParams{Subscriber: m.Name, Failed: failed, Most: most + 1})
-		if ids = append(ids, more...); err != nil || int64(len(more)) > most {
+		ids = append(ids, more...)
+		if err != nil || int64(len(more)) > most {
 			return ids, false, err
 		}
 	}

@@ -57,7 +57,8 @@ func (r *roster) look(ctx context.Context, f Filter, spans []span, most int64) (
 	}
 	p := f.looking(most)
 	for _, s := range spans {
-		p.FirstIds, p.LastIds = append(p.FirstIds, s.first), append(p.LastIds, s.last)
+		p.FirstIds = append(p.FirstIds, s.first)
+		p.LastIds = append(p.LastIds, s.last)
 	}
 	if spans[0].newest {
 		found, err := r.q.LookNewest(ctx, eventsdb.LookNewestParams(p))
@@ -80,7 +81,8 @@ func (r *roster) rows(f Filter, state State) source {
 
 // among finds those of some events that match a filter in all but their state.
 func (r *roster) among(f Filter, ids []int64) source {
-	f.State, ids = All, unique(ids)
+	f.State = All
+	ids = unique(ids)
 	return func(ctx context.Context, s span, most int64) ([]int64, span, error) {
 		next, rest := s.take(ids, most)
 		var spans []span
@@ -145,7 +147,8 @@ func (r *roster) cohorts(ctx context.Context, members []*member) (all []cohort, 
 	if err != nil {
 		return nil, err
 	}
-	unpublished, always := cohort{state: Unpublished, first: math.MinInt64}, cohort{state: All, first: math.MinInt64}
+	unpublished := cohort{state: Unpublished, first: math.MinInt64}
+	always := cohort{state: All, first: math.MinInt64}
 	for _, m := range members {
 		switch {
 		case !m.Registered:
@@ -171,11 +174,13 @@ func (r *roster) cohorts(ctx context.Context, members []*member) (all []cohort, 
 func (r *roster) firstSince(ctx context.Context, at pgtype.Timestamptz) (int64, error) {
 	const margin = 1000
 	ids, err := r.q.EventIDRange(ctx)
-	low, high := ids.FirstID, ids.LastID
+	low := ids.FirstID
+	high := ids.LastID
 	for err == nil && high/2-low/2 > margin/2 {
 		var before bool
 		middle := low/2 + high/2
-		if before, err = r.q.PublishedBefore(ctx, eventsdb.PublishedBeforeParams{ID: middle, At: at}); before {
+		before, err = r.q.PublishedBefore(ctx, eventsdb.PublishedBeforeParams{ID: middle, At: at})
+		if before {
 			low = middle
 		} else {
 			high = middle
@@ -211,7 +216,9 @@ func (r *roster) unread(f Filter, c cohort) source {
 				unmarked = append(unmarked, part.without(blocks)...)
 			}
 			found, err := r.look(ctx, f, unmarked, most)
-			if ids, most = append(ids, found.Ids...), most-found.Looked; err != nil || most == 0 {
+			ids = append(ids, found.Ids...)
+			most = most - found.Looked
+			if err != nil || most == 0 {
 				return ids, s.past(found.LastID), err
 			}
 			s = s.past(end)
@@ -224,17 +231,21 @@ func (r *roster) unread(f Filter, c cohort) source {
 func (s span) window(id int64) (window span, end int64) {
 	const width = blocksAtOnce << blockBits
 	if s.newest {
-		s.first, s.last = max(s.first, id&^(width-1)), id
+		s.first = max(s.first, id&^(width-1))
+		s.last = id
 		return s, s.first
 	}
-	s.first, s.last = id, min(s.last, id|(width-1))
+	s.first = id
+	s.last = min(s.last, id|(width-1))
 	return s, s.last
 }
 
 // without returns the parts of a span whose bits are not set, in the order of reading.
 func (s span) without(blocks map[int64]bitmap) (parts []span) {
 	add := func(first, last int64) {
-		switch part, n := (span{max(first, s.first), min(last, s.last), s.newest}), len(parts); {
+		part := (span{max(first, s.first), min(last, s.last), s.newest})
+		n := len(parts)
+		switch {
 		case part.empty():
 		case n > 0 && parts[n-1].last+1 == part.first:
 			parts[n-1].last = part.last
@@ -243,7 +254,8 @@ func (s span) without(blocks map[int64]bitmap) (parts []span) {
 		}
 	}
 	for block := s.first >> blockBits; block <= s.last>>blockBits; block++ {
-		base, bits := block<<blockBits, blocks[block]
+		base := block << blockBits
+		bits := blocks[block]
 		if bits == nil {
 			add(base, base+(1<<blockBits-1))
 		}

@@ -91,14 +91,20 @@ func (d dated) timeOrNil() *time.Time {
 }
 
 func (t *tally) add(s *standing, lacks []Lack, now time.Time) {
-	worst, live, fresh, rowCounted := Published, false, false, false
+	worst := Published
+	live := false
+	fresh := false
+	rowCounted := false
 	for _, l := range lacks {
-		worst, live, fresh = worse(worst, l.Standing()), live || l.State != Dead, fresh || !l.owed
+		worst = worse(worst, l.Standing())
+		live = live || l.State != Dead
+		fresh = fresh || !l.owed
 		t.overdue.keepEarlier(s.ID, s.dueAt(l))
 		if l.State != Retrying || l.inRow && rowCounted {
 			continue
 		}
-		t.retrying, rowCounted = t.retrying+1, rowCounted || l.inRow
+		t.retrying = t.retrying + 1
+		rowCounted = rowCounted || l.inRow
 		if l.NextRetryAt == nil || !l.NextRetryAt.After(now) {
 			t.due++
 		}
@@ -134,7 +140,8 @@ func (t *tally) lacks() Number { return Number{t.lacked, t.more} }
 func (r *roster) survey(ctx context.Context, now time.Time, most int64, visit func(*standing)) (*survey, error) {
 	v := &survey{roster: r, at: now, most: most, seen: make(map[int64]bool), groups: map[string]*tally{"": {}}, subscribers: make(map[string]*tally), visit: visit}
 	for _, m := range r.members {
-		v.groups[m.GroupName], v.subscribers[m.Name] = &tally{}, &tally{aggregates: make(map[aggregate]bool)}
+		v.groups[m.GroupName] = &tally{}
+		v.subscribers[m.Name] = &tally{aggregates: make(map[aggregate]bool)}
 	}
 	for _, count := range []func(context.Context) error{v.countUnread, v.countOwed, v.countFailedRows, v.countUnpublished} {
 		if err := count(ctx); err != nil {
@@ -201,15 +208,18 @@ func (v *survey) countUnread(ctx context.Context) error {
 
 // countCohort goes through the unread events of a cohort. A subscriber leaves at its bound.
 func (v *survey) countCohort(ctx context.Context, c cohort) (err error) {
-	unread, first := map[string]int64{"": 0}, make(map[string]dated)
+	unread := map[string]int64{"": 0}
+	first := make(map[string]dated)
 	for rest, looked := everywhere, int64(0); !rest.empty() && len(c.names) > 0; {
 		var ids []int64
-		if ids, rest, err = v.unread(Filter{}, c)(ctx, rest, min(readAtOnce, v.most+1-slices.Max(slices.Collect(maps.Values(unread))))); err != nil {
+		ids, rest, err = v.unread(Filter{}, c)(ctx, rest, min(readAtOnce, v.most+1-slices.Max(slices.Collect(maps.Values(unread)))))
+		if err != nil {
 			return err
 		}
 		found := len(ids)
 		if c.state == Unpublished && !slices.ContainsFunc(c.names, func(name string) bool { return !v.member(name).obeysRow() }) {
-			if ids, err = v.withoutDead(ctx, ids); err != nil {
+			ids, err = v.withoutDead(ctx, ids)
+			if err != nil {
 				return err
 			}
 		}
@@ -217,7 +227,8 @@ func (v *survey) countCohort(ctx context.Context, c cohort) (err error) {
 		err = v.each(ctx, ids, false, func(s *standing) {
 			v.add(s)
 			for _, name := range s.unread {
-				if now[name]++; first[name].at.IsZero() {
+				now[name]++
+				if first[name].at.IsZero() {
 					first[name] = dated{s.ID, s.OccurredAt}
 				}
 			}
@@ -273,7 +284,8 @@ func (v *survey) countOwed(ctx context.Context) error {
 			return err
 		}
 		for _, t := range v.tallies(m) {
-			t.dead, t.moreDead = t.dead+dead, t.moreDead || dead > v.most
+			t.dead = t.dead + dead
+			t.moreDead = t.moreDead || dead > v.most
 		}
 		if !m.Owed {
 			continue
@@ -291,7 +303,8 @@ func (v *survey) countOwed(ctx context.Context) error {
 		}
 		more := int64(len(live)) > v.most
 		for _, t := range v.tallies(m) {
-			t.more, t.moreRetrying = t.more || more || !whole, t.moreRetrying || more && v.subscribers[m.Name].retrying > 0
+			t.more = t.more || more || !whole
+			t.moreRetrying = t.moreRetrying || more && v.subscribers[m.Name].retrying > 0
 		}
 	}
 	return nil
@@ -354,13 +367,16 @@ func (v *survey) countUnpublished(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if ids, err = v.withoutDead(ctx, ids); err != nil {
+		ids, err = v.withoutDead(ctx, ids)
+		if err != nil {
 			return err
 		}
 		if err := v.addNew(ctx, ids); err != nil || rest.empty() {
 			return err
 		}
-		if v.total.more, v.unstamped.more = true, true; v.total.pending+v.total.held > v.most {
+		v.total.more = true
+		v.unstamped.more = true
+		if v.total.pending+v.total.held > v.most {
 			break
 		}
 	}

@@ -77,8 +77,10 @@ func countBacklog(ctx context.Context, tx pgx.Tx, group *string) (b Backlog, err
 	if err != nil {
 		return b, err
 	}
-	b.At, b.NotifyQueue = server.Now.Time.UTC(), server.NotifyQueue
-	if b.Scheduled, err = countScheduled(ctx, r.q, b.At); err != nil {
+	b.At = server.Now.Time.UTC()
+	b.NotifyQueue = server.NotifyQueue
+	b.Scheduled, err = countScheduled(ctx, r.q, b.At)
+	if err != nil {
 		return b, err
 	}
 	groups, _, err := r.groups(ctx)
@@ -103,8 +105,13 @@ func countBacklog(ctx context.Context, tx pgx.Tx, group *string) (b Backlog, err
 	}
 	const bound = CountAtMost + 1
 	t := &v.total
-	b.Pending, b.Retrying, b.Due, b.Dead, b.PendingWhole = min(t.pending+t.held, bound), min(t.retrying, bound), min(t.due, bound), t.dead, !t.more
-	b.OldestPending, b.OldestPendingAge = t.firstPending.id, t.firstPending.age(b.At)
+	b.Pending = min(t.pending+t.held, bound)
+	b.Retrying = min(t.retrying, bound)
+	b.Due = min(t.due, bound)
+	b.Dead = t.dead
+	b.PendingWhole = !t.more
+	b.OldestPending = t.firstPending.id
+	b.OldestPendingAge = t.firstPending.age(b.At)
 	for _, m := range r.members {
 		if t := v.subscribers[m.Name]; t.lacked+t.dead > 0 || m.PausedAt.Valid || m.missing {
 			b.Subscribers = append(b.Subscribers, SubscriberBacklog{

@@ -34,7 +34,8 @@ func Catalogue(ctx context.Context, db DB) (types []EventType, rates *Rates, err
 		if err != nil {
 			return err
 		}
-		if rates, err = readRates(ctx, q, server.Now.Time.UTC()); err != nil {
+		rates, err = readRates(ctx, q, server.Now.Time.UTC())
+		if err != nil {
 			return err
 		}
 		rows, err := q.CatalogueTypes(ctx)

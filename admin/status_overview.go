@@ -137,8 +137,11 @@ func look(ctx context.Context, q *eventsdb.Queries, f *facts) (*Overview, error)
 	if err != nil {
 		return nil, err
 	}
-	o.Database, o.Standby, o.SchemaVersion = there.Database, there.InRecovery, int(version)
-	if o.Notify, err = q.NotifyMode(ctx); err != nil {
+	o.Database = there.Database
+	o.Standby = there.InRecovery
+	o.SchemaVersion = int(version)
+	o.Notify, err = q.NotifyMode(ctx)
+	if err != nil {
 		return nil, fmt.Errorf("look at the trigger: %w", err)
 	}
 	if o.Notify == "off" {
@@ -148,7 +151,8 @@ func look(ctx context.Context, q *eventsdb.Queries, f *facts) (*Overview, error)
 		}
 		f.twoPhase = settings.MaxPreparedTransactions > 0
 	}
-	if o.Groups, o.Workers, err = r.groups(ctx); err != nil {
+	o.Groups, o.Workers, err = r.groups(ctx)
+	if err != nil {
 		return nil, err
 	}
 	for i := range o.Groups {
@@ -157,13 +161,16 @@ func look(ctx context.Context, q *eventsdb.Queries, f *facts) (*Overview, error)
 			return nil, err
 		}
 	}
-	if o.Rates, err = readRates(ctx, q, o.At); err != nil {
+	o.Rates, err = readRates(ctx, q, o.At)
+	if err != nil {
 		return nil, err
 	}
-	if o.Scheduled, err = countScheduled(ctx, q, o.At); err != nil {
+	o.Scheduled, err = countScheduled(ctx, q, o.At)
+	if err != nil {
 		return nil, err
 	}
-	if f.survey, err = r.survey(ctx, o.At, ProblemsAtMost, f.noteFailures); err != nil {
+	f.survey, err = r.survey(ctx, o.At, ProblemsAtMost, f.noteFailures)
+	if err != nil {
 		return nil, fmt.Errorf("count events: %w", err)
 	}
 	if err := f.read(ctx, q); err != nil {
@@ -191,16 +198,20 @@ func (f *facts) noteFailures(s *standing) {
 }
 
 func (f *facts) read(ctx context.Context, q *eventsdb.Queries) (err error) {
-	if f.dead, err = q.DeadEvents(ctx, ProblemsAtMost+1); err != nil {
+	f.dead, err = q.DeadEvents(ctx, ProblemsAtMost+1)
+	if err != nil {
 		return fmt.Errorf("read the dead letters: %w", err)
 	}
-	if f.ids, err = q.EventIDRange(ctx); err != nil {
+	f.ids, err = q.EventIDRange(ctx)
+	if err != nil {
 		return fmt.Errorf("look for an event: %w", err)
 	}
-	if f.hidden, err = q.RowSecurity(ctx, eventsdb.RowSecurityParams{Commands: []string{"r"}, Workers: true}); err != nil {
+	f.hidden, err = q.RowSecurity(ctx, eventsdb.RowSecurityParams{Commands: []string{"r"}, Workers: true})
+	if err != nil {
 		return fmt.Errorf("look at row-level security: %w", err)
 	}
-	if f.types, err = q.EventTypes(ctx); err != nil {
+	f.types, err = q.EventTypes(ctx)
+	if err != nil {
 		return fmt.Errorf("read the event types: %w", err)
 	}
 	return nil
@@ -209,16 +220,24 @@ func (f *facts) read(ctx context.Context, q *eventsdb.Queries) (err error) {
 // count fills in how many events subscribers lack, in all and by group.
 func (o *Overview) count(f *facts) {
 	t := &f.total
-	o.Pending, o.Held, o.Retrying, o.Dead = t.pending, t.held, t.retrying, t.dead
-	o.NextRetry, o.OldestAt = t.nextRetry.timeOrNil(), t.oldest.timeOrNil()
-	o.Due, o.OldestPending, o.OldestPendingAge = t.due, t.firstPending.id, t.firstPending.age(o.At)
+	o.Pending = t.pending
+	o.Held = t.held
+	o.Retrying = t.retrying
+	o.Dead = t.dead
+	o.NextRetry = t.nextRetry.timeOrNil()
+	o.OldestAt = t.oldest.timeOrNil()
+	o.Due = t.due
+	o.OldestPending = t.firstPending.id
+	o.OldestPendingAge = t.firstPending.age(o.At)
 	o.stopped = map[State]bool{Pending: t.more, Held: t.more && f.inRetry, Retrying: t.moreRetrying, Dead: t.moreDead}
 	for _, of := range f.subscribers {
 		o.stopped[Held] = o.stopped[Held] || of.more && of.retrying > 0
 	}
 	for i := range o.Groups {
 		if g, t := &o.Groups[i], f.groups[o.Groups[i].Name]; t != nil {
-			g.Lacks, g.OldestAt, g.Dead = t.lacks(), t.oldest.timeOrNil(), Number{t.dead, t.moreDead}
+			g.Lacks = t.lacks()
+			g.OldestAt = t.oldest.timeOrNil()
+			g.Dead = Number{t.dead, t.moreDead}
 			g.unread = t.unpublished
 		}
 	}

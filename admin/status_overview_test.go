@@ -74,7 +74,8 @@ func TestLook(t *testing.T) {
 
 	t.Run("one event of one subscriber fails", func(t *testing.T) {
 		t.Parallel()
-		db, order := pgtest.Database(t), uuid.New()
+		db := pgtest.Database(t)
+		order := uuid.New()
 		work(t, db, map[string]outbox.HandlerFunc{"ledger": func(_ context.Context, e *outbox.Event) error {
 			if e.Type == "Closed" {
 				return errors.New("period 2026-11 is closed")
@@ -124,7 +125,8 @@ func TestLook(t *testing.T) {
 
 	t.Run("one of several subscribers fails everything", func(t *testing.T) {
 		t.Parallel()
-		db, order := pgtest.Database(t), uuid.New()
+		db := pgtest.Database(t)
+		order := uuid.New()
 		work(t, db, map[string]outbox.HandlerFunc{
 			"crm": func(context.Context, *outbox.Event) error { return nil },
 			"mail": func(_ context.Context, e *outbox.Event) error {
@@ -156,7 +158,8 @@ func TestLook(t *testing.T) {
 
 func TestResend(t *testing.T) {
 	t.Parallel()
-	db, got := pgtest.Database(t), make(chan string, 100)
+	db := pgtest.Database(t)
+	got := make(chan string, 100)
 	handle := func(name string) outbox.HandlerFunc {
 		return func(_ context.Context, e *outbox.Event) error {
 			got <- name + " " + e.Type
@@ -183,7 +186,8 @@ func TestResend(t *testing.T) {
 		}
 		return p.Published == 1
 	})
-	if done, err = admin.Resend(t.Context(), db.Pool, []int64{id}, "", admin.Order{}); err != nil || done.Parts != 2 {
+	done, err = admin.Resend(t.Context(), db.Pool, []int64{id}, "", admin.Order{})
+	if err != nil || done.Parts != 2 {
 		t.Errorf("to all: %+v, %v", done, err)
 	}
 	if _, err := admin.Resend(t.Context(), db.Pool, []int64{id}, "none", admin.Order{}); err == nil {
@@ -196,7 +200,8 @@ func TestResend(t *testing.T) {
 
 func TestHealthySaysOnlyWhatIsTrue(t *testing.T) {
 	t.Parallel()
-	db, release := pgtest.Database(t), make(chan struct{})
+	db := pgtest.Database(t)
+	release := make(chan struct{})
 	work(t, db, map[string]outbox.HandlerFunc{"ledger": func(context.Context, *outbox.Event) error { <-release; return nil }})
 	db.Exec(t, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, occurred_at)
 		VALUES ('order', gen_random_uuid(), 'Paid', '{"data": 1}', now() - interval '6 s')`)

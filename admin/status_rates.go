@@ -55,7 +55,8 @@ func readRates(ctx context.Context, q *eventsdb.Queries, now time.Time) (*Rates,
 	}
 	var minutes [RateMinutes]history.Minute
 	r := &Rates{Since: since, Subscribers: make(map[string]*Calls), Types: make(map[string]*Calls), Took95: make(map[string]time.Duration), failsSince: make(map[string]time.Time)}
-	r.away, r.retriesBy = make(map[string]history.Away), make(map[string][]int64)
+	r.away = make(map[string]history.Away)
+	r.retriesBy = make(map[string][]int64)
 	for _, row := range rows {
 		i := int(row.Minute.Time.Sub(since) / time.Minute)
 		var m history.Minute
@@ -85,7 +86,8 @@ func readRates(ctx context.Context, q *eventsdb.Queries, now time.Time) (*Rates,
 // take takes in what all workers did in a minute.
 func (r *Rates) take(i int, m *history.Minute) {
 	r.Published[i] = float64(m.Published)
-	r.Age50[i], r.Age99[i] = m.Age.Quantile(.5).Seconds(), m.Age.Quantile(.99).Seconds()
+	r.Age50[i] = m.Age.Quantile(.5).Seconds()
+	r.Age99[i] = m.Age.Quantile(.99).Seconds()
 	for eventType, of := range m.Calls {
 		for subscriber, n := range of {
 			for _, to := range []*Calls{calls(r.Types, eventType), calls(r.Subscribers, subscriber)} {

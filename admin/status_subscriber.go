@@ -64,7 +64,8 @@ func (o *Overview) addSubscribers(ctx context.Context, f *facts) (err error) {
 		for _, m := range f.where(func(m *member) bool { return m.Registered && m.GroupName == g.Name }) {
 			s := o.describe(m, g, f)
 			if overdue := f.subscribers[m.Name].overdue; s.works() && overdue.age(o.At) > slowAfter {
-				if s.late, err = locateLate(ctx, f.q, g, overdue); err != nil {
+				s.late, err = locateLate(ctx, f.q, g, overdue)
+				if err != nil {
 					return err
 				}
 				s.late.stuck = s.Calls.All.Now() == 0 && (s.late.worker == nil || !s.late.worker.newerThan(slowAfter))
@@ -89,7 +90,8 @@ func (o *Overview) describe(m *member, g *Group, f *facts) SubscriberStatus {
 		s.Waiting = t.lacked
 	}
 	if m.Walked != nil && !s.down && !s.Missing {
-		first, last := float64(f.ids.FirstID), float64(f.ids.LastID)
+		first := float64(f.ids.FirstID)
+		last := float64(f.ids.LastID)
 		s.Started = new(min(1, max(0, (float64(*m.Walked)-first+1)/(last-first+1))))
 	}
 	if c := o.Rates.Subscribers[m.Name]; c != nil {
@@ -99,7 +101,8 @@ func (o *Overview) describe(m *member, g *Group, f *facts) SubscriberStatus {
 		s.FailsSince = &since
 	}
 	if away, is := o.Rates.away[m.Name]; is && !s.Missing {
-		s.AwaySince, s.Reason = new(away.Since.UTC()), cmp.Or(away.Reason, "the error was deleted with its event")
+		s.AwaySince = new(away.Since.UTC())
+		s.Reason = cmp.Or(away.Reason, "the error was deleted with its event")
 	}
 	for _, t := range f.types {
 		if slices.Contains(t.Subscribers, m.Name) {
@@ -112,7 +115,8 @@ func (o *Overview) describe(m *member, g *Group, f *facts) SubscriberStatus {
 // locateLate finds the worker that should have handled an event.
 func locateLate(ctx context.Context, q *eventsdb.Queries, g *Group, event dated) (late *lateEvent, err error) {
 	late = &lateEvent{dated: event}
-	if late.partition, err = q.PartitionOfEvent(ctx, event.id); err != nil {
+	late.partition, err = q.PartitionOfEvent(ctx, event.id)
+	if err != nil {
 		return nil, fmt.Errorf("find the partition of event %d: %w", event.id, err)
 	}
 	if i := slices.IndexFunc(g.Owners, func(o Owner) bool { return o.holds&(1<<late.partition) != 0 }); i >= 0 {

@@ -98,7 +98,9 @@ func findWorkers(ctx context.Context, q *eventsdb.Queries) (groups []Group, all 
 		rows = g.claim(rows, pgnames.KeysOf(known.Number), reports)
 		g.addSessionless(reports)
 		all.StandingBy = append(all.StandingBy, g.StandingBy...)
-		all.Owners, all.Standbys, all.BlockedBy = append(all.Owners, g.Owners...), all.Standbys+g.Standbys, cmp.Or(g.BlockedBy, all.BlockedBy)
+		all.Owners = append(all.Owners, g.Owners...)
+		all.Standbys = all.Standbys + g.Standbys
+		all.BlockedBy = cmp.Or(g.BlockedBy, all.BlockedBy)
 		groups = append(groups, g)
 	}
 	slices.SortFunc(all.Owners, func(a, b Owner) int { return cmp.Compare(a.PID, b.PID) })
@@ -138,7 +140,8 @@ func (g *GroupWorkers) claim(rows []eventsdb.WorkerSessionsRow, keys pgnames.Key
 		switch {
 		case h.owns && worker:
 			h.Group = g.Name
-			owners, g.Owners = append(owners, h), append(g.Owners, h.Owner)
+			owners = append(owners, h)
+			g.Owners = append(g.Owners, h.Owner)
 		case h.owns:
 			g.BlockedBy = &h.Session
 		case worker && (h.program != nil || g.Name == ""):
@@ -170,9 +173,13 @@ func holderOf(row eventsdb.WorkerSessionsRow, keys pgnames.Keys) holder {
 		Destination: pgnames.Destination(row.Application), Silent: age(row.IdleS), connected: time.Duration(row.AgeS * float64(time.Second)),
 	}}
 	for i, key := range row.FirstKeys {
-		switch second, exclusive := row.SecondKeys[i], row.Exclusive[i]; {
+		second := row.SecondKeys[i]
+		exclusive := row.Exclusive[i]
+		switch {
 		case key == keys.Owner && exclusive: // it works alone
-			h.owns, h.Keeper, h.holds = true, true, math.MaxUint64
+			h.owns = true
+			h.Keeper = true
+			h.holds = math.MaxUint64
 		case key == keys.Owner && second == 0:
 			h.owns = true
 		case key == keys.Keeper:

@@ -69,7 +69,9 @@ func record(t *testing.T, db *pgtest.DB, ids ...int64) {
 func TestRecord(t *testing.T) {
 	t.Parallel()
 	db := database(t)
-	published, pending, dead := add(t, db, isPublished), add(t, db, isPending), add(t, db, isDead)
+	published := add(t, db, isPublished)
+	pending := add(t, db, isPending)
+	dead := add(t, db, isDead)
 	record(t, db, published, pending, dead, 4711)
 	exec(t, db, "UPDATE audit.events SET recorded_at = '2020-01-01'")
 	record(t, db, published)
@@ -87,7 +89,9 @@ func TestRecord(t *testing.T) {
 func TestRecorded(t *testing.T) {
 	t.Parallel()
 	db := database(t)
-	with, without, other := add(t, db, isPublished), add(t, db, isPublished), add(t, db, isPublished)
+	with := add(t, db, isPublished)
+	without := add(t, db, isPublished)
+	other := add(t, db, isPublished)
 	record(t, db, with, other)
 	exec(t, db, "UPDATE audit.events SET event_type = 'Cancelled' WHERE outbox_id = $1", other) // another event that had the id
 	archived, err := admin.Archive(t.Context(), db.Pool, admin.ArchiveOptions{Allow: audit.Recorded, DryRun: true})

@@ -59,7 +59,8 @@ func step(ctx context.Context, db DB, after int64, o BackfillOptions) (copied, l
 		if err != nil {
 			return err
 		}
-		last, more = page.LastID, page.Scanned == int64(o.BatchSize)
+		last = page.LastID
+		more = page.Scanned == int64(o.BatchSize)
 		copied = int64(len(page.Missing))
 		if copied == 0 || o.DryRun {
 			return nil

@@ -172,7 +172,10 @@ var clients = map[string]func(r *measure.Route, host string) (end func(), err er
 		}
 		values = append(values, "data", string(data))
 		r.Direct = func(ctx context.Context, messages int) error {
-			const senders, atOnce = 4, 500
+			const (
+				senders = 4
+				atOnce  = 500
+			)
 			failed := make(chan error, senders)
 			for range senders {
 				go func() {

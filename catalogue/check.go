@@ -28,14 +28,18 @@ func Check(before, after *Document) Changes {
 	for _, part := range after.unread {
 		c.unknown("in the new file, %s", part)
 	}
-	now, byName := make(map[[2]string]*event), make(map[string]*event)
+	now := make(map[[2]string]*event)
+	byName := make(map[string]*event)
 	for _, e := range slices.Backward(after.events()) {
 		if e.defined() != nil {
-			now[[2]string{e.name, e.aggregate}], byName[e.name] = e, e
+			now[[2]string{e.name, e.aggregate}] = e
+			byName[e.name] = e
 		}
 	}
 	for _, e := range before.events() {
-		switch same, moved := now[[2]string{e.name, e.aggregate}], byName[e.name]; {
+		same := now[[2]string{e.name, e.aggregate}]
+		moved := byName[e.name]
+		switch {
 		case e.defined() == nil:
 		case same != nil:
 			c.versions(e, same)
@@ -62,7 +66,8 @@ func (c *Changes) unknown(format string, args ...any) {
 
 // versions compares two states of an event type. The newest version is the one that is published.
 func (c *Changes) versions(before, after *event) {
-	was, is := before.defined().Version, after.defined().Version
+	was := before.defined().Version
+	is := after.defined().Version
 	switch {
 	case is < was:
 		c.breaks("%s went back from version %d to %d: nothing could read the stored events of version %d", before.name, was, is, was)
@@ -178,7 +183,8 @@ func (c *Changes) rules(event string, old, now field) {
 
 // reads tells whether a Go type of one kind takes every value of another.
 func reads(reader, writer string) bool {
-	reader, writer = strings.TrimSuffix(reader, " or null"), strings.TrimSuffix(writer, " or null")
+	reader = strings.TrimSuffix(reader, " or null")
+	writer = strings.TrimSuffix(writer, " or null")
 	switch reader {
 	case writer, "anything":
 		return true

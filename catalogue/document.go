@@ -75,7 +75,8 @@ func New(service string, definitions ...Definition) (*Document, error) {
 			if m.Payload != nil {
 				errs = append(errs, fmt.Errorf("version %d of %s, about %s, is defined twice", version, m.Name, definition.AggregateType()))
 			}
-			if m.Payload = schemaOf(t, nil); version < newest {
+			m.Payload = schemaOf(t, nil)
+			if version < newest {
 				m.Summary = fmt.Sprintf("An old form, which version %d has replaced", newest)
 			}
 		}
@@ -89,7 +90,8 @@ func (d *Document) message(aggregateType, eventType string, version int) *messag
 	if d.Channels[id] == nil {
 		d.Channels[id] = &channel{Messages: make(map[string]*message)}
 	}
-	messages, name := d.Channels[id].Messages, fmt.Sprintf("%s.v%d", eventType, version)
+	messages := d.Channels[id].Messages
+	name := fmt.Sprintf("%s.v%d", eventType, version)
 	if messages[name] == nil {
 		messages[name] = &message{Name: eventType, Version: version}
 	}
@@ -136,7 +138,8 @@ func Merge(documents ...*Document) *Document {
 			for _, m := range e.versions {
 				to := all.message(e.aggregate, m.Name, m.Version)
 				if to.Payload == nil {
-					to.Summary, to.Payload = m.Summary, m.Payload
+					to.Summary = m.Summary
+					to.Payload = m.Payload
 				}
 				if by := (tag{titles[i]}); m.Payload != nil && !slices.Contains(to.Tags, by) {
 					to.Tags = append(to.Tags, by)

@@ -39,9 +39,11 @@ func Test(t T, file string, definitions ...Definition) {
 }
 
 func keep(test, file string, update bool, definitions []Definition) error {
-	service, in := "events", "."
+	service := "events"
+	in := "."
 	if build, ok := debug.ReadBuildInfo(); ok && build.Main.Path != "" {
-		service, in = path.Base(majorVersion.ReplaceAllString(build.Main.Path, "")), strings.TrimSuffix(build.Path, ".test")
+		service = path.Base(majorVersion.ReplaceAllString(build.Main.Path, ""))
+		in = strings.TrimSuffix(build.Path, ".test")
 	}
 	test, _, _ = strings.Cut(test, "/")
 	command := fmt.Sprintf("\n\n\tOUTBOX_UPDATE=1 go test %s -run '^%s$'", in, test)
@@ -77,7 +79,8 @@ var majorVersion = regexp.MustCompile(`/v\d+$`)
 
 // difference lists the fields that only one of the documents has, in order.
 func difference(before, after *Document) string {
-	was, is := before.lines(), after.lines()
+	was := before.lines()
+	is := after.lines()
 	var lines []string
 	for _, line := range was {
 		if _, found := slices.BinarySearch(is, line); !found {

@@ -133,8 +133,10 @@ func (r *reader) types(s *schema, at string, value any) bool {
 	var types kinds
 	known := make(map[string]bool)
 	for _, t := range r.texts(at, value) {
-		if t = strings.TrimSpace(t); !known[t] {
-			types, known[t] = append(types, t), true
+		t = strings.TrimSpace(t)
+		if !known[t] {
+			types = append(types, t)
+			known[t] = true
 		}
 	}
 	if s.Type == nil {

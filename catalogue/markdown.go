@@ -13,12 +13,15 @@ import (
 func (d *Document) Markdown() string {
 	var table, attention, data strings.Builder
 	events := d.events()
-	columns, defined, looked := []string{"event", "about", "versions"}, false, false
+	columns := []string{"event", "about", "versions"}
+	defined := false
+	looked := false
 	tagged := false
 	for _, e := range events {
 		defined = defined || e.defined() != nil
 		for _, m := range e.versions {
-			tagged, looked = tagged || len(m.Tags) > 0, looked || m.Seen != nil
+			tagged = tagged || len(m.Tags) > 0
+			looked = looked || m.Seen != nil
 		}
 	}
 	if tagged {

@@ -74,7 +74,8 @@ func checkedJSON(file []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err = cmp.Or(input.CheckDepth(text, maxDepth), input.CheckJSON(text)); err != nil && yamlStart.Match(text[:min(len(text), 4096)]) {
+	err = cmp.Or(input.CheckDepth(text, maxDepth), input.CheckJSON(text))
+	if err != nil && yamlStart.Match(text[:min(len(text), 4096)]) {
 		err = errors.New("it is YAML: convert it to JSON")
 	}
 	return text, err
@@ -84,7 +85,8 @@ func (r *reader) channel(id string, value any) *channel {
 	if value == nil {
 		r.fail("channel %q is null", id)
 	}
-	at, c := "#/channels/"+id, &channel{Messages: make(map[string]*message)}
+	at := "#/channels/" + id
+	c := &channel{Messages: make(map[string]*message)}
 	var messages object
 	shared := object{"contentType": r.contentType} // the rules of each message
 	for key, value := range r.resolved(at, value).sorted() {
@@ -93,7 +95,8 @@ func (r *reader) channel(id string, value any) *channel {
 			messages = expect[object](r, at+"/"+key, value, "an object")
 		case "address":
 			if value != nil {
-				c.Address, shared["address"] = new(r.text(at+"/"+key, value)), value
+				c.Address = new(r.text(at+"/"+key, value))
+				shared["address"] = value
 			}
 		case "servers":
 		case "bindings", "parameters":
@@ -110,7 +113,8 @@ func (r *reader) channel(id string, value any) *channel {
 			if id := fmt.Sprintf("version %d of %s", m.Version, m.Name); defined[id] {
 				r.skip(at, "%s is defined twice", id)
 			} else {
-				c.Messages[key], defined[id] = m, true
+				c.Messages[key] = m
+				defined[id] = true
 			}
 		}
 		if r.err != nil {
@@ -126,7 +130,8 @@ func (r *reader) message(at, key string, value any, shared object) *message {
 	if members == nil && value != nil {
 		return nil
 	}
-	m, rules := &message{}, maps.Clone(shared)
+	m := &message{}
+	rules := maps.Clone(shared)
 	var payload any
 	for key, value := range members.sorted() {
 		switch at := at + "/" + key; strings.ToLower(key) {
@@ -150,7 +155,8 @@ func (r *reader) message(at, key string, value any, shared object) *message {
 			rules[key] = value
 		}
 	}
-	if m.Name = cmp.Or(m.Name, key); m.Name == "" || len(members) == 0 {
+	m.Name = cmp.Or(m.Name, key)
+	if m.Name == "" || len(members) == 0 {
 		r.fail("message %q has no name", key)
 	}
 	if payload != nil || m.Seen == nil {

@@ -19,7 +19,10 @@ func foreign(schema, part string) string {
 			"schemas": {"Data": ` + schema + `, "a/b c": [` + part + `]}}}`)
 }
 
-const anInteger, aString = `{"type": "integer"}`, `{"type": "string"}`
+const (
+	anInteger = `{"type": "integer"}`
+	aString   = `{"type": "string"}`
+)
 
 var foreignChanges = []struct{ schema, before, after, want string }{
 	{`{"properties": {"a": PART}}`, anInteger, aString, "breaks: a was integer, and is string"},

@@ -49,7 +49,8 @@ func (r *reader) skip(at, format string, args ...any) {
 // count counts values and their bytes towards the limits, and reports whether reading can go on.
 func (r *reader) count(at string, values, bytes int) bool {
 	const overhead = 64
-	switch r.expanded += values*(overhead+len(r.event)+len(at)) + bytes; {
+	r.expanded += values*(overhead+len(r.event)+len(at)) + bytes
+	switch {
 	case r.expanded > maxExpanded:
 		r.fail("with each $ref and path written out, it is larger than the limit of %d MiB", maxExpanded>>20)
 	case r.depth > maxDepth:

@@ -163,7 +163,8 @@ func (s *schema) addFields(t reflect.Type, above []reflect.Type) {
 		for field := range parts[0].Fields() {
 			tag := field.Tag.Get("json")
 			name, options, _ := strings.Cut(tag, ",")
-			inner, pointer := field.Type, field.Type.Kind() == reflect.Pointer
+			inner := field.Type
+			pointer := field.Type.Kind() == reflect.Pointer
 			if pointer {
 				inner = inner.Elem()
 			}
@@ -181,7 +182,8 @@ func (s *schema) addFields(t reflect.Type, above []reflect.Type) {
 			if s.Properties[name] != nil {
 				continue
 			}
-			f, list := schemaOf(field.Type, above), strings.Split(options, ",")
+			f := schemaOf(field.Type, above)
+			list := strings.Split(options, ",")
 			if slices.Contains(list, "string") && (slices.Contains(f.Type, "integer") || slices.Contains(f.Type, "number") || slices.Contains(f.Type, "boolean")) {
 				f.Type[0] = "string"
 			}

@@ -83,7 +83,8 @@ func (s *schema) refuses(data any) string {
 	case string:
 		kind = "string"
 	case json.Number:
-		if kind = "number"; slices.Contains(s.Type, "integer") && !strings.ContainsAny(data.String(), ".eE") {
+		kind = "number"
+		if slices.Contains(s.Type, "integer") && !strings.ContainsAny(data.String(), ".eE") {
 			kind = "integer"
 		}
 	case []any:

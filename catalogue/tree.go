@@ -28,7 +28,8 @@ type tokens struct {
 // readTree reads the next value of valid JSON. It refuses an object that has a name twice, as after
 // a bad merge: encoding/json would keep the last value.
 func readTree(from *tokens) (any, error) {
-	if from.values++; from.values > maxValues {
+	from.values++
+	if from.values > maxValues {
 		return nil, fmt.Errorf("it has more values than the limit of %s", words.Count(maxValues))
 	}
 	token, err := from.Token()
@@ -52,7 +53,8 @@ func readTree(from *tokens) (any, error) {
 			if _, twice := o[name]; twice {
 				return nil, fmt.Errorf("at byte %d: an object has the name %.100q twice", from.InputOffset(), name)
 			}
-			if o[name], err = readTree(from); err != nil {
+			o[name], err = readTree(from)
+			if err != nil {
 				return nil, err
 			}
 		}

@@ -236,7 +236,8 @@ func (c *Console) render(w http.ResponseWriter, name string, status int, p page)
 		f.Now = time.Now().UTC()
 	}
 	if o := c.overview.last(); o != nil {
-		f.DB, f.SchemaVersion = o.Database, o.SchemaVersion
+		f.DB = o.Database
+		f.SchemaVersion = o.SchemaVersion
 	}
 	var text bytes.Buffer
 	if err := templates.ExecuteTemplate(&text, name, p); err != nil {

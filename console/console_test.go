@@ -134,7 +134,9 @@ func TestPages(t *testing.T) {
 	s.shows(t, "events", "There are no events")
 	s.shows(t, "catalogue", "No event type yet")
 
-	failing, held, given := s.add(t, "Paid", retrying), s.add(t, "Sent", ""), s.add(t, "Lost", dead)
+	failing := s.add(t, "Paid", retrying)
+	held := s.add(t, "Sent", "")
+	given := s.add(t, "Lost", dead)
 	s.shows(t, "events?state=retrying", "<strong>1</strong> event matches", "503 Service Unavailable", "Retry this event…")
 	s.shows(t, "events?state=held", fmt.Sprintf(`waits for <a href="event?id=%d">`, failing))
 	s.shows(t, "events?error-contains=none", "Nothing matches")
@@ -175,7 +177,8 @@ func TestPaging(t *testing.T) {
 			for _, m := range row.FindAllStringSubmatch(body, -1) {
 				ids = append(ids, m[1])
 			}
-			last, path = path, ""
+			last = path
+			path = ""
 			for _, m := range link.FindAllStringSubmatch(body, -1) {
 				if m[2] == rel {
 					path = strings.ReplaceAll(m[1], "&amp;", "&")
@@ -201,7 +204,8 @@ func TestActions(t *testing.T) {
 	s := open(t, nil)
 
 	t.Run("retry all that match, and no others", func(t *testing.T) {
-		first, second := s.add(t, "Paid", retrying), s.add(t, "Paid", retrying)
+		first := s.add(t, "Paid", retrying)
+		second := s.add(t, "Paid", retrying)
 		form := hidden(s.shows(t, "confirm?do=retry&state=retrying", "Retry 2 events now?", "503 Service Unavailable", "outbox events retry --all --state retrying"))
 		later := s.add(t, "Paid", retrying)
 		code, body := s.request(t, "POST", "act", form)
@@ -218,7 +222,8 @@ func TestActions(t *testing.T) {
 	})
 
 	t.Run("discard what was picked, and type how many", func(t *testing.T) {
-		first, second := s.add(t, "Lost", dead), s.add(t, "Lost", dead)
+		first := s.add(t, "Lost", dead)
+		second := s.add(t, "Lost", dead)
 		form := hidden(s.shows(t, fmt.Sprintf("confirm?do=discard&id=%d&id=%d", first, second), "Discard 2 events?"))
 		if code, _ := s.request(t, "POST", "act", form); code != http.StatusBadRequest || s.state(t, first) != admin.Dead {
 			t.Errorf("without the number: %d, %s", code, s.state(t, first))

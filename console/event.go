@@ -106,13 +106,15 @@ func (p *eventPage) summarise() {
 	var worst, holding []string
 	for _, l := range d.LackedBy {
 		if l.LaterWaiting > 0 { // they wait for the same events
-			p.Waiting.N, holding = max(p.Waiting.N, l.LaterWaiting), append(holding, l.Subscriber)
+			p.Waiting.N = max(p.Waiting.N, l.LaterWaiting)
+			holding = append(holding, l.Subscriber)
 		}
 		if l.Subscriber != "" && l.Standing() == d.State {
 			worst = append(worst, l.Subscriber)
 		}
 	}
-	p.Waiting.AtLeast, p.WaitingFor = d.LaterAtLeast, strings.Join(holding, ", ")
+	p.Waiting.AtLeast = d.LaterAtLeast
+	p.WaitingFor = strings.Join(holding, ", ")
 	switch d.State {
 	case admin.Retrying:
 		if len(d.LackedBy) == 0 {
@@ -147,7 +149,8 @@ func (p *eventPage) tell() {
 		step
 	}
 	moments := []moment{{d.OccurredAt, step{Kind: "past", Title: "Committed"}}}
-	tries, last := make(map[string]int), make(map[string]string)
+	tries := make(map[string]int)
+	last := make(map[string]string)
 	for _, f := range d.Failures {
 		title := "A call failed"
 		text := "after " + words.Duration(f.Took)
@@ -163,7 +166,8 @@ func (p *eventPage) tell() {
 		}
 		a := attempt{State: "bad", Name: f.Subscriber, Error: f.Error}
 		if last[f.Subscriber] == f.Error {
-			a.Error, a.Text = "", "same error"
+			a.Error = ""
+			a.Text = "same error"
 		}
 		last[f.Subscriber] = f.Error
 		s := step{Kind: "fail", Title: title, Text: text, Stack: f.Stack, Subscribers: []attempt{a}}
@@ -283,7 +287,8 @@ func (p *eventPage) place(a admin.Around) {
 	}
 	depth := 0
 	if a.Cause != nil {
-		p.Causes, depth = append(p.Causes, view(*a.Cause, 0)), 1
+		p.Causes = append(p.Causes, view(*a.Cause, 0))
+		depth = 1
 	}
 	p.Causes = append(p.Causes, view(p.Event, depth))
 	for _, e := range a.Effects {
@@ -298,7 +303,8 @@ func (p *eventPage) showPayload(c *Console, r *http.Request) {
 	if err != nil {
 		data = p.Payload
 	}
-	p.EnvelopeVersion, p.Size = envelope.Version, size(len(data))
+	p.EnvelopeVersion = envelope.Version
+	p.Size = size(len(data))
 	asked := r.URL.Query().Get("payload") == "show"
 	p.MayAsk = c.cfg.Payloads == PayloadsAsked
 	if c.cfg.Payloads == PayloadsShown || p.MayAsk && asked {

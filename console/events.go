@@ -175,11 +175,14 @@ func menuOf(names []string) []string {
 // the first id of the page after it.
 func (p *eventsPage) list(r *http.Request, c *Console, o *admin.Overview, v url.Values) error {
 	newest := !p.OldestFirst
-	page, back := admin.Page{Limit: pageSize, Newest: newest}, false
+	page := admin.Page{Limit: pageSize, Newest: newest}
+	back := false
 	if id, err := strconv.ParseInt(v.Get("after"), 10, 64); err == nil {
 		page.After = &id
 	} else if id, err := strconv.ParseInt(v.Get("before"), 10, 64); err == nil {
-		page.After, page.Newest, back = &id, !newest, true
+		page.After = &id
+		page.Newest = !newest
+		back = true
 	}
 	list, err := admin.List(r.Context(), c.cfg.DB, p.Filter, page)
 	if err != nil {
@@ -240,7 +243,8 @@ func (p *eventsPage) count(r *http.Request, c *Console, whole bool) error {
 	n := len(p.Rows)
 	if !whole {
 		var err error
-		if n, whole, err = admin.Count(r.Context(), c.cfg.DB, p.Filter, admin.ProblemsAtMost); err != nil {
+		n, whole, err = admin.Count(r.Context(), c.cfg.DB, p.Filter, admin.ProblemsAtMost)
+		if err != nil {
 			return err
 		}
 	}
@@ -268,7 +272,8 @@ func (p *eventsPage) countTab(r *http.Request, c *Console, n int, whole bool) er
 	if p.Filtered || open < 0 {
 		return nil
 	}
-	if p.Tabs[open].Count = p.Count; n == 0 && whole {
+	p.Tabs[open].Count = p.Count
+	if n == 0 && whole {
 		p.Tabs[open].Count = ""
 	}
 	noun := map[admin.State]string{admin.Retrying: "retry", admin.Dead: "dead letter"}[p.Filter.State]
@@ -319,10 +324,12 @@ func (p *eventsPage) explainEmpty(more bool) {
 	everywhere.Set("state", string(admin.All))
 	switch {
 	case more:
-		p.EmptyTitle, p.EmptyText = "Nothing found so far", "Searched "+words.Count(admin.LookAtMost)+" events."
+		p.EmptyTitle = "Nothing found so far"
+		p.EmptyText = "Searched " + words.Count(admin.LookAtMost) + " events."
 		p.EmptyDo = []button{{Text: "Search further back", Href: p.Older}}
 	case p.Filtered:
-		p.EmptyTitle, p.EmptyText = "Nothing matches", "There are no "+p.Filter.String()+"."
+		p.EmptyTitle = "Nothing matches"
+		p.EmptyText = "There are no " + p.Filter.String() + "."
 		if p.Filter.State != admin.All {
 			p.EmptyDo = []button{{Text: "Search in all states", Href: "events?" + everywhere.Encode()}}
 		}
@@ -350,10 +357,12 @@ func viewRow(e admin.Event, o *admin.Overview, now time.Time) row {
 	var undelivered, alsoFailed []string
 	for _, l := range e.LackedBy { // the failures are those of its subscribers
 		if l.Behind != 0 && (v.WaitsFor == 0 || v.WaitsFor == l.Behind) {
-			v.WaitsFor, v.Waits = l.Behind, l.Subscriber+" waits for"
+			v.WaitsFor = l.Behind
+			v.Waits = l.Subscriber + " waits for"
 		}
 		if l.Attempts > 0 && l.Attempts >= v.Tries {
-			v.Tries, v.Of = l.Attempts, o.Rates.MaxAttemptsOf(l.Subscriber)
+			v.Tries = l.Attempts
+			v.Of = o.Rates.MaxAttemptsOf(l.Subscriber)
 		}
 		undelivered = append(undelivered, l.Subscriber)
 		if l.LastError != "" && v.Error != "" && l.LastError != e.LastError && l.Subscriber != "" {

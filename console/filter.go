@@ -73,7 +73,8 @@ func parseListFilter(v url.Values) (f admin.Filter, err error) {
 		if noLimit.MatchString(text) {
 			continue
 		}
-		if *to, err = values.Duration(text); err != nil {
+		*to, err = values.Duration(text)
+		if err != nil {
 			return f, fmt.Errorf("%q is not a duration, such as 15m, 24h or 7d", text)
 		}
 	}

@@ -61,7 +61,8 @@ func read(d *json.Decoder) node {
 	}
 	n := node{open: "{", shut: "}"}
 	if delim == '[' {
-		n.open, n.shut = "[", "]"
+		n.open = "["
+		n.shut = "]"
 	}
 	for d.More() {
 		var key string
@@ -71,7 +72,8 @@ func read(d *json.Decoder) node {
 		}
 		child := read(d)
 		child.key = key
-		n.children, n.height = append(n.children, child), max(n.height, child.height+1)
+		n.children = append(n.children, child)
+		n.height = max(n.height, child.height+1)
 	}
 	_, _ = d.Token()
 	return n
@@ -104,7 +106,8 @@ func (n node) write(b *strings.Builder, indent, key, comma string) {
 		b.WriteString("</summary>")
 	}
 	for i, c := range n.children {
-		k, comma := "", ","
+		k := ""
+		comma := ","
 		if c.key != "" {
 			k = `<span class="k">` + c.key + `</span>: `
 		}

@@ -36,7 +36,10 @@ func TestLarge(t *testing.T) {
 	}
 	t.Logf("filled in %s", time.Since(began))
 	middle := size / 200 * 100
-	const some, none = "event?id=", `class="empty"`
+	const (
+		some = "event?id="
+		none = `class="empty"`
+	)
 	const unknown = "events?find=11111111-1111-5111-8111-111111111111"
 	for path, want := range map[string]string{
 		"":                      "503",

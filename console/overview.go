@@ -95,7 +95,8 @@ func (c *Console) showOverview(w http.ResponseWriter, r *http.Request) error {
 	}
 	p.Scheduled = o.Scheduled
 	if !fresh {
-		p.Backlog, p.Vitals = backlogOf(o), vitalsOf(o)
+		p.Backlog = backlogOf(o)
+		p.Vitals = vitalsOf(o)
 		for _, s := range o.Subscribers {
 			p.Subscribers = append(p.Subscribers, viewSubscriber(s, o))
 		}
@@ -180,7 +181,10 @@ func perMinute(v float64) string {
 
 func vitalsOf(o *admin.Overview) []vital {
 	r := o.Rates
-	oldest, tone, value, unit := ages(o), "", "none", ""
+	oldest := ages(o)
+	tone := ""
+	value := "none"
+	unit := ""
 	if o.OldestAt != nil {
 		age := max(0, o.At.Sub(*o.OldestAt))
 		value, unit, _ = strings.Cut(words.Duration(age), " ")
@@ -191,7 +195,9 @@ func vitalsOf(o *admin.Overview) []vital {
 			tone = "bad"
 		}
 	}
-	age, ageUnit, also := "–", "", ""
+	age := "–"
+	ageUnit := ""
+	also := ""
 	if now := r.Age50.Now(); now > 0 {
 		age, ageUnit, _ = strings.Cut(words.Duration(seconds(now)), " ")
 		also = "p99 " + words.Duration(seconds(r.Age99.Now()))
@@ -241,14 +247,18 @@ func viewSubscriber(s admin.SubscriberStatus, o *admin.Overview) subscriber {
 	if s.Took95 > 0 {
 		v.Took = words.Duration(s.Took95)
 	}
-	if all, failed := s.Calls.All.Now(), s.Calls.Failed.Now(); failed > 0 {
-		v.Failed, v.Bad = fmt.Sprintf("%.0f %%", max(1, 100*failed/all)), true
+	all := s.Calls.All.Now()
+	failed := s.Calls.Failed.Now()
+	if failed > 0 {
+		v.Failed = fmt.Sprintf("%.0f %%", max(1, 100*failed/all))
+		v.Bad = true
 	}
 	state, verdict := s.State(o.At)
 	v.Icon = verdictIcons[verdict]
 	switch {
 	case s.PausedAt != nil:
-		v.Icon, v.Note = "paused", state
+		v.Icon = "paused"
+		v.Note = state
 	case verdict != admin.Well:
 		v.Note = state
 	case len(s.Types) > 0:

@@ -44,7 +44,10 @@ func TestSweep(t *testing.T) {
 		slices.Sort(ids)
 		return ids
 	}
-	const lowest, highest = math.MinInt64 + 1, math.MaxInt64
+	const (
+		lowest  = math.MinInt64 + 1
+		highest = math.MaxInt64
+	)
 	equal(t, "what could be handled now", sweep(lowest, highest, 100, true), []int64{-1, pending, due, behindDead})
 	equal(t, "the same without holding back", sweep(lowest, highest, 100, false), []int64{-1, pending, due, behindDue, behindWaiting, behindDead})
 	equal(t, "up to nothing", sweep(lowest, 0, 100, true), []int64{-1})

@@ -31,7 +31,8 @@ func (f freshPlans) mode() pgx.QueryExecMode {
 	const key = "outbox/mode" // Config makes a deep copy
 	mode, known := conn.PgConn().CustomData()[key].(pgx.QueryExecMode)
 	if !known {
-		if mode = pgx.QueryExecModeCacheDescribe; conn.Config().DescriptionCacheCapacity <= 0 {
+		mode = pgx.QueryExecModeCacheDescribe
+		if conn.Config().DescriptionCacheCapacity <= 0 {
 			mode = pgx.QueryExecModeDescribeExec
 		}
 		conn.PgConn().CustomData()[key] = mode

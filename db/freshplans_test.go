@@ -22,7 +22,8 @@ func TestFreshPlans(t *testing.T) {
 	scans := func() int64 {
 		return value[int64](t, conn, "SELECT seq_scan FROM pg_stat_xact_user_tables WHERE relid = 'events.outbox'::regclass")
 	}
-	prepared, fresh := eventsdb.New(conn), eventsdb.New(db.FreshPlans(conn))
+	prepared := eventsdb.New(conn)
+	fresh := eventsdb.New(db.FreshPlans(conn))
 
 	// More often than PostgreSQL takes to decide for a plan that it keeps, on a table of one page.
 	for range 10 {

@@ -16,7 +16,8 @@ import (
 func TestReaderPlans(t *testing.T) {
 	t.Parallel()
 	const name = "shop/mail"
-	names, all := []string{name}, []string{"%"}
+	names := []string{name}
+	all := []string{"%"}
 	questions := []question{
 		{"UnmarkedSpans", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return ignored(q.UnmarkedSpans(ctx, eventsdb.UnmarkedSpansParams{Subscriber: name, Named: true, FromID: 1, Most: 100}))

@@ -53,7 +53,8 @@ func TestOwnerSession(t *testing.T) {
 	t.Run("another role sees whose it is, and that it is not to be ended by it", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		conn, role := owner(t, db, pgnames.OwnerApplication), "stranger_"+db.Name
+		conn := owner(t, db, pgnames.OwnerApplication)
+		role := "stranger_" + db.Name
 		exec(t, db.Pool, "CREATE ROLE "+role, "GRANT USAGE ON SCHEMA events TO "+role)
 		defer exec(t, db.Pool, "DROP OWNED BY "+role, "DROP ROLE "+role)
 		stranger := db.Connect(t)

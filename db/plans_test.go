@@ -224,7 +224,8 @@ var ofLookups = []question{
 	{"LookOldest, dead of a type", match("dead", func(p *eventsdb.LookOldestParams) { p.EventType = new("none") }), []string{"outbox_dead_idx"}, 100},
 	{"LookOldest, unpublished", match("unpublished", func(*eventsdb.LookOldestParams) {}), []string{"outbox_unpublished_idx"}, 100},
 	{"LookOldest, of an aggregate", match("all", func(p *eventsdb.LookOldestParams) {
-		p.AggregateType, p.AggregateID = new("order"), uuid.NullUUID{Valid: true}
+		p.AggregateType = new("order")
+		p.AggregateID = uuid.NullUUID{Valid: true}
 	}), []string{"outbox_aggregate_idx"}, 200},
 	{"LookNewest, published", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.LookNewest(ctx, eventsdb.LookNewestParams{FirstIds: []int64{0}, LastIds: []int64{live}, State: "published", Most: 50}))

@@ -105,11 +105,17 @@ func TestFetchPageParts(t *testing.T) {
 	}
 	add(t, d.Pool, 6, isPending) // 6
 	below, rows = fetchPage(t, d.Pool, func(p *eventsdb.FetchPageParams) {
-		p.GapsFrom, p.GapsTo, p.SpansFrom[0] = []int64{1, 3}, []int64{1, 3}, 4+1
+		p.GapsFrom = []int64{1, 3}
+		p.GapsTo = []int64{1, 3}
+		p.SpansFrom[0] = 4 + 1
 	})
 	equal(t, "below, in two gaps", below, []int64{1})
 	equal(t, "new, from cursor 4", pageIDs(rows), []int64{6})
-	below, _ = fetchPage(t, d.Pool, func(p *eventsdb.FetchPageParams) { p.GapsFrom, p.GapsTo, p.SpansFrom[0] = []int64{2}, []int64{4}, 4+1 })
+	below, _ = fetchPage(t, d.Pool, func(p *eventsdb.FetchPageParams) {
+		p.GapsFrom = []int64{2}
+		p.GapsTo = []int64{4}
+		p.SpansFrom[0] = 4 + 1
+	})
 	equal(t, "below, in one that is wide", below, []int64{2, 4})
 	_, rows = fetchPage(t, d.Pool, func(p *eventsdb.FetchPageParams) { p.PageSize = 2 })
 	equal(t, "new, in a page of 2", pageIDs(rows), []int64{1, 2})
@@ -120,7 +126,10 @@ func TestFetchPageParts(t *testing.T) {
 func TestFetchPageSnapshot(t *testing.T) {
 	t.Parallel()
 	d := pgtest.Database(t)
-	const cursor, pairs = 1000, 300
+	const (
+		cursor = 1000
+		pairs  = 300
+	)
 	writer := d.Connect(t)
 	written := make(chan error, 1)
 	go func() {
@@ -137,7 +146,9 @@ func TestFetchPageSnapshot(t *testing.T) {
 	reader := d.Connect(t)
 	for seen := 0; seen < pairs; {
 		below, rows := fetchPage(t, reader, func(p *eventsdb.FetchPageParams) {
-			p.GapsFrom, p.GapsTo, p.SpansFrom[0] = []int64{1}, []int64{cursor}, cursor+1
+			p.GapsFrom = []int64{1}
+			p.GapsTo = []int64{cursor}
+			p.SpansFrom[0] = cursor + 1
 		})
 		if len(below) != len(rows) {
 			t.Fatalf("%d rows below the cursor and %d above", len(below), len(rows))
@@ -156,7 +167,12 @@ func TestFetchPageSnapshot(t *testing.T) {
 func TestFetchPageStates(t *testing.T) {
 	t.Parallel()
 	d := pgtest.Database(t)
-	const pending, due, waiting, dead = 0, 1, 2, 3
+	const (
+		pending = 0
+		due     = 1
+		waiting = 2
+		dead    = 3
+	)
 	cases := []struct {
 		what      string
 		aggregate byte
@@ -322,7 +338,9 @@ func TestReloadLanes(t *testing.T) {
 	t.Parallel()
 	d := pgtest.Database(t)
 	queries := eventsdb.New(d.Pool)
-	one, two, three := uuid.UUID{1}, uuid.UUID{2}, uuid.UUID{3}
+	one := uuid.UUID{1}
+	two := uuid.UUID{2}
+	three := uuid.UUID{3}
 	dead := add(t, d.Pool, 1, isDead)
 	add(t, d.Pool, 1, isPublished)
 	due := add(t, d.Pool, 1, isDue)
@@ -359,7 +377,8 @@ func TestReloadLanes(t *testing.T) {
 		equal(t, "ids", ids(rows), []int64{waiting, held, dead, due, behind})
 		var lanes, states []int32
 		for _, r := range rows {
-			lanes, states = append(lanes, r.Lane), append(states, r.State)
+			lanes = append(lanes, r.Lane)
+			states = append(states, r.State)
 		}
 		equal(t, "lanes", lanes, []int32{1, 1, 2, 2, 2})
 		equal(t, "states", states, []int32{2, 0, 3, 1, 0})
@@ -390,7 +409,10 @@ func TestReloadLanes(t *testing.T) {
 			{"the same without holding back", behind, held, []bool{false, false}, false},
 		} {
 			var blocked []bool
-			rows := reload(t, func(p *eventsdb.ReloadLanesParams) { p.FromIds, p.HoldBack = []int64{c.two, c.one, 1, 1}, c.holdBack })
+			rows := reload(t, func(p *eventsdb.ReloadLanesParams) {
+				p.FromIds = []int64{c.two, c.one, 1, 1}
+				p.HoldBack = c.holdBack
+			})
 			for _, r := range rows {
 				blocked = append(blocked, r.Blocked)
 			}
@@ -440,12 +462,18 @@ func TestReloadLanes(t *testing.T) {
 	})
 
 	t.Run("returns so many rows a lane", func(t *testing.T) {
-		equal(t, "ids", ids(reload(t, func(p *eventsdb.ReloadLanesParams) { p.PerLane, p.HoldBack = 2, false })), []int64{waiting, held, dead, due})
+		equal(t, "ids", ids(reload(t, func(p *eventsdb.ReloadLanesParams) {
+			p.PerLane = 2
+			p.HoldBack = false
+		})), []int64{waiting, held, dead, due})
 	})
 
 	t.Run("returns so many bytes a lane, and always one event", func(t *testing.T) {
 		var with []int64
-		for _, r := range reload(t, func(p *eventsdb.ReloadLanesParams) { p.MaxBytes, p.FromIds = 1, []int64{held, due, 1, 1} }) {
+		for _, r := range reload(t, func(p *eventsdb.ReloadLanesParams) {
+			p.MaxBytes = 1
+			p.FromIds = []int64{held, due, 1, 1}
+		}) {
 			if r.Payload != nil {
 				with = append(with, r.ID)
 			}
@@ -491,12 +519,14 @@ func TestFetchDue(t *testing.T) {
 	t.Run("pages through equal times without a gap or a repetition", func(t *testing.T) {
 		for _, limit := range []int64{1, 2, 3, 100} {
 			var got []int64
-			at, id := start, int64(0)
+			at := start
+			id := int64(0)
 			for {
 				rows, _ := fetch(t, at, id, limit)
 				for _, r := range rows {
 					got = append(got, r.ID)
-					at, id = r.NextRetryAt, r.ID
+					at = r.NextRetryAt
+					id = r.ID
 				}
 				if int64(len(rows)) < limit {
 					break
@@ -528,7 +558,9 @@ func TestMarkPublishedBatch(t *testing.T) {
 	d := pgtest.Database(t)
 	queries := eventsdb.New(d.Pool)
 	published := add(t, d.Pool, 1, "published_at = '2026-01-01'")
-	pending, failed, other := add(t, d.Pool, 1, isPending), add(t, d.Pool, 2, isWaiting), add(t, d.Pool, 3, isPending)
+	pending := add(t, d.Pool, 1, isPending)
+	failed := add(t, d.Pool, 2, isWaiting)
+	other := add(t, d.Pool, 3, isPending)
 	for range 2 { // an unknown commit is settled twice
 		if err := queries.MarkPublishedBatch(t.Context(), eventsdb.MarkPublishedBatchParams{Ids: []int64{failed, pending, published, 4711}}); err != nil {
 			t.Fatal(err)
@@ -594,7 +626,8 @@ func TestMarkRetryBatch(t *testing.T) {
 	}
 
 	t.Run("counts, keeps the error, and sets the time by the database's clock", func(t *testing.T) {
-		a, b := add(t, d.Pool, 1, isPending), add(t, d.Pool, 2, isDue)
+		a := add(t, d.Pool, 1, isPending)
+		b := add(t, d.Pool, 2, isDue)
 		rows := must(queries.MarkRetryBatch(t.Context(), eventsdb.MarkRetryBatchParams{
 			Ids: []int64{b, a}, RetryCounts: []int32{1, 0}, NewCounts: []int32{2, 1}, LastErrors: []string{"b failed", "a failed"},
 			DelaysUs: []int64{time.Hour.Microseconds(), time.Minute.Microseconds()},
@@ -658,8 +691,12 @@ func TestMarkDeadBatch(t *testing.T) {
 	t.Parallel()
 	d := pgtest.Database(t)
 	queries := eventsdb.New(d.Pool)
-	pending, failed, redriven := add(t, d.Pool, 1, isPending), add(t, d.Pool, 2, isDue), add(t, d.Pool, 3, "retry_count = 12, next_retry_at = now()")
-	last, published, marked := add(t, d.Pool, 4, fmt.Sprintf("retry_count = %d", math.MaxInt32)), add(t, d.Pool, 5, isPublished), add(t, d.Pool, 6, isWaiting)
+	pending := add(t, d.Pool, 1, isPending)
+	failed := add(t, d.Pool, 2, isDue)
+	redriven := add(t, d.Pool, 3, "retry_count = 12, next_retry_at = now()")
+	last := add(t, d.Pool, 4, fmt.Sprintf("retry_count = %d", math.MaxInt32))
+	published := add(t, d.Pool, 5, isPublished)
+	marked := add(t, d.Pool, 6, isWaiting)
 	for range 2 {
 		err := queries.MarkDeadBatch(t.Context(), eventsdb.MarkDeadBatchParams{
 			Ids:         []int64{pending, failed, redriven, last, published, marked},
@@ -688,7 +725,8 @@ func TestMarkDeadBatch(t *testing.T) {
 func TestReadSequenceSeesContention(t *testing.T) {
 	t.Parallel()
 	server := pgtest.Cluster(t)
-	d, elsewhere := pgtest.DatabaseOn(t, server), pgtest.DatabaseOn(t, server)
+	d := pgtest.DatabaseOn(t, server)
+	elsewhere := pgtest.DatabaseOn(t, server)
 	const insert = "INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload) VALUES ('order', gen_random_uuid(), 'Placed', '{}')"
 	// notifying returns how many transactions wait, and how many of them are known to have drawn an
 	// id.

@@ -170,7 +170,9 @@ func TestRoles(t *testing.T) {
 		if err := admin.CancelScheduledEvent(ctx, operator, seen.Key, seen.ScheduledAt, admin.Order{}); err != nil {
 			t.Error(err)
 		}
-		if listed, batch := must(admin.ListScheduled(ctx, viewer, admin.ScheduledFilter{}))(t), must(queries.MoveDue(ctx, 1000))(t); len(listed) != 1 || batch.Moved != 1 {
+		listed := must(admin.ListScheduled(ctx, viewer, admin.ScheduledFilter{}))(t)
+		batch := must(queries.MoveDue(ctx, 1000))(t)
+		if len(listed) != 1 || batch.Moved != 1 {
 			t.Errorf("listed %v, moved %d", listed, batch.Moved)
 		}
 		denied(t, publisher, "SELECT payload FROM events.outbox_scheduled")
@@ -383,7 +385,8 @@ func TestRoles(t *testing.T) {
 
 	t.Run("the viewer looks, and can do nothing else", func(t *testing.T) {
 		viewer := as(t, server, database, "outbox_viewer", "")
-		queries, id := eventsdb.New(viewer), publish()
+		queries := eventsdb.New(viewer)
+		id := publish()
 		if _, err := queries.SchemaThere(ctx); err != nil {
 			t.Error(err)
 		}

@@ -36,7 +36,8 @@ func TestBackPressure(t *testing.T) {
 	}
 	subscribed := func(t *testing.T, opts ...dispatch.SubscribeOption) (*dispatch.Dispatcher, pipe, *logBook) {
 		t.Helper()
-		p, book := make(pipe), &logBook{}
+		p := make(pipe)
+		book := &logBook{}
 		d := newDispatcher(t, dispatch.Config{Retry: oneMinute(), Log: book.logger()})
 		if err := d.Subscribe(eventType, "printer", p, opts...); err != nil {
 			t.Fatal(err)

@@ -71,7 +71,8 @@ func TestSubscriptionsShareBatchCalls(t *testing.T) {
 		if err := errors.Join(d.Subscribe("A", "s", c.a), d.Subscribe("B", "s", c.b, dispatch.WithTimeout(c.timeout))); err != nil {
 			t.Fatal(err)
 		}
-		if deliverBatch(t.Context(), d, "A", "B", "B", "A"); !slices.Equal(sizes, c.want) {
+		deliverBatch(t.Context(), d, "A", "B", "B", "A")
+		if !slices.Equal(sizes, c.want) {
 			t.Errorf("%s: calls of %v events, want %v", name, sizes, c.want)
 		}
 	}

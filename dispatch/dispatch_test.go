@@ -152,12 +152,14 @@ func (r *refusing) HandleBatch(context.Context, []*event.Event) error { return r
 
 func TestPermanentIsBelievedAgainAfterABatch(t *testing.T) {
 	t.Parallel()
-	d, h := newDispatcher(t, dispatch.Config{}), &refusing{}
+	d := newDispatcher(t, dispatch.Config{})
+	h := &refusing{}
 	if err := d.Subscribe(dispatch.AnyType, "a", h); err != nil {
 		t.Fatal(err)
 	}
 	for i, want := range []dispatch.Kind{dispatch.Dead, dispatch.Delivered, dispatch.Dead, dispatch.Retry} {
-		if h.answer = dispatch.Permanent(errBoom); want == dispatch.Delivered {
+		h.answer = dispatch.Permanent(errBoom)
+		if want == dispatch.Delivered {
 			h.answer = nil
 		}
 		d.DeliverBatch(t.Context(), 0, []*event.Event{attempt(1)}, func(o []dispatch.Outcome) {
@@ -225,7 +227,8 @@ func TestConcurrentEventsKeepTheirResultsApart(t *testing.T) {
 	var wg sync.WaitGroup
 	for worker := range int64(8) {
 		wg.Go(func() {
-			subscriber, name := int(worker%2), string("ab"[worker%2])
+			subscriber := int(worker % 2)
+			name := string("ab"[worker%2])
 			for i := range int64(200) {
 				e := newEvent()
 				e.ID = worker*1000 + i

@@ -18,7 +18,8 @@ type Limits struct {
 // concurrency. It holds for all subscriptions of that name together.
 func WithConcurrency(n int) SubscribeOption {
 	return func(s *subscription) {
-		if s.limits.Concurrency = n; n <= 0 {
+		s.limits.Concurrency = n
+		if n <= 0 {
 			s.wrong = errors.Join(s.wrong, fmt.Errorf("concurrency must be positive, not %d", n))
 		}
 	}
@@ -29,7 +30,8 @@ func WithConcurrency(n int) SubscribeOption {
 // replica by itself.
 func WithRate(events int, per time.Duration) SubscribeOption {
 	return func(s *subscription) {
-		if s.limits.Rate = float64(events) / per.Seconds(); events <= 0 || per <= 0 {
+		s.limits.Rate = float64(events) / per.Seconds()
+		if events <= 0 || per <= 0 {
 			s.wrong = errors.Join(s.wrong, fmt.Errorf("rate must be positive, not %d in %s", events, per))
 		}
 	}

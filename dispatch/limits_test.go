@@ -11,7 +11,8 @@ import (
 
 func TestLimitsBelongToTheSubscriber(t *testing.T) {
 	t.Parallel()
-	d, h := newDispatcher(t, dispatch.Config{}), dispatch.HandlerFunc(succeed)
+	d := newDispatcher(t, dispatch.Config{})
+	h := dispatch.HandlerFunc(succeed)
 	subscribe(t, d, "slow", h, dispatch.WithRate(30, time.Minute))
 	subscribe(t, d, "quick", h)
 	for want, option := range map[string]dispatch.SubscribeOption{

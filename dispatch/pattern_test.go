@@ -49,7 +49,8 @@ func TestOverlappingPatternsNeedOneHandler(t *testing.T) {
 			t.Errorf("%q: %v", types, err)
 		}
 	}
-	d, types := newDispatcher(t, dispatch.Config{}), []string{"Order*", "*Paid", "OrderPaid"}
+	d := newDispatcher(t, dispatch.Config{})
+	types := []string{"Order*", "*Paid", "OrderPaid"}
 	for _, pattern := range types {
 		if err := d.Subscribe(pattern, "s", dispatch.HandlerFunc(succeed)); err != nil {
 			t.Fatal(err)
@@ -68,13 +69,15 @@ func TestOverlappingPatternsNeedOneHandler(t *testing.T) {
 func TestRefusedMessagesNeedTheirTypeNamed(t *testing.T) {
 	t.Parallel()
 	for want, types := range map[dispatch.Kind][]string{dispatch.Dead: {"*.*"}, dispatch.Delivered: {"*.*", event.RefusedType}} {
-		d, e := newDispatcher(t, dispatch.Config{}), newEvent()
+		d := newDispatcher(t, dispatch.Config{})
+		e := newEvent()
 		for _, pattern := range types {
 			if err := d.Subscribe(pattern, "s", dispatch.HandlerFunc(succeed)); err != nil {
 				t.Fatal(err)
 			}
 		}
-		e.Type, e.Metadata.Source = event.RefusedType, "/elsewhere"
+		e.Type = event.RefusedType
+		e.Metadata.Source = "/elsewhere"
 		if o := d.Dispatch(t.Context(), 0, e); o.Kind != want {
 			t.Errorf("%q: %+v", types, o)
 		}

@@ -23,7 +23,8 @@ func (b *broker) Handle(ctx context.Context, e *event.Event) error {
 func (b *broker) HandleBatch(_ context.Context, events []*event.Event) error {
 	var failed dispatch.BatchError
 	for i, e := range events {
-		if b.got = append(b.got, e.ID); e.Version == 2 {
+		b.got = append(b.got, e.ID)
+		if e.Version == 2 {
 			failed.Fail(i, errBoom)
 		}
 	}
@@ -33,7 +34,8 @@ func (b *broker) HandleBatch(_ context.Context, events []*event.Event) error {
 func TestReceivedEventsAreNotSentOn(t *testing.T) {
 	t.Parallel()
 	var (
-		a, b     = uuid.New(), uuid.New()
+		a        = uuid.New()
+		b        = uuid.New()
 		received = event.Metadata{Source: "/outbox/orders"}
 		events   = []*event.Event{
 			{ID: 1, Type: "T", AggregateID: a, Metadata: received},
@@ -85,7 +87,8 @@ func TestReceivedEventsAreNotSentOn(t *testing.T) {
 			}
 			for i, e := range events {
 				got := d.Dispatch(t.Context(), 0, e)
-				kind, passed := dispatch.Delivered, tt.own && e.Metadata.Source != ""
+				kind := dispatch.Delivered
+				passed := tt.own && e.Metadata.Source != ""
 				switch {
 				case passed:
 					kind = passedBy

@@ -102,7 +102,8 @@ func (p backOff) Delay(attempt int) (d time.Duration, ok bool) {
 	b := p.newBackOff()
 	b.Reset() // one made as a struct literal has no first interval yet
 	for range min(max(attempt, 1), maxBackOffSteps) {
-		if d = b.NextBackOff(); d < 0 {
+		d = b.NextBackOff()
+		if d < 0 {
 			return 0, false
 		}
 	}

@@ -129,7 +129,8 @@ func (f *fields) add(t reflect.Type, optional bool, seen map[reflect.Type]bool) 
 			continue
 		}
 		name, options, _ := strings.Cut(tag, ",")
-		inner, pointer := field.Type, field.Type.Kind() == reflect.Pointer
+		inner := field.Type
+		pointer := field.Type.Kind() == reflect.Pointer
 		if pointer {
 			inner = inner.Elem()
 		}
@@ -192,7 +193,10 @@ func (f fields) check(target reflect.Value, e *event.Event) error {
 
 // nameList lists names for an error. A foreign payload can have any number of them, of any length.
 func nameList(names []string) string {
-	const most, longest = 10, 40
+	const (
+		most    = 10
+		longest = 40
+	)
 	var text strings.Builder
 	for i, name := range names {
 		if i == most {

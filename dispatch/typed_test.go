@@ -111,7 +111,8 @@ func (c *custom) UnmarshalJSON([]byte) error { return nil }
 func takes[T any](t *testing.T, data string, version int) (taken bool, err error) {
 	t.Helper()
 	e := newEvent()
-	e.Data, e.Version = json.RawMessage(data), version
+	e.Data = json.RawMessage(data)
+	e.Version = version
 	err = dispatch.Typed(func(context.Context, *event.Event, T) error {
 		taken = true
 		return nil
@@ -124,7 +125,11 @@ func takes[T any](t *testing.T, data string, version int) (taken bool, err error
 
 func TestTypedRefusesDataWithoutItsFields(t *testing.T) {
 	t.Parallel()
-	const always, envelope, never = "always", "as the data of an envelope", "never"
+	const (
+		always   = "always"
+		envelope = "as the data of an envelope"
+		never    = "never"
+	)
 	for _, tt := range []struct {
 		name, data string
 		takes      func(t *testing.T, data string, version int) (bool, error)

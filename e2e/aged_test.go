@@ -120,7 +120,8 @@ func TestCostDoesNotGrowWithHistory(t *testing.T) {
 	}
 	sizes.Wait()
 	for i, s := range agedScenarios[:min(len(costs[0]), len(costs[1]))] {
-		small, large := costs[0][i], costs[1][i]
+		small := costs[0][i]
+		large := costs[1][i]
 		allowed := allowance(small, large, costs[0][0])
 		allowed.rows += s.starts * startRows
 		allowed.buffers += s.starts * startBuffers
@@ -139,7 +140,10 @@ func TestCostDoesNotGrowWithHistory(t *testing.T) {
 
 // A start reads one slice of the history for each subscriber. That slice has many rows among the
 // recent events, and many buffers in the holes of the archive. These are the most for all groups.
-const startRows, startBuffers = 40_000, 4000
+const (
+	startRows    = 40_000
+	startBuffers = 4000
+)
 
 // readsDeadLetters reports whether a scenario has to: status counts them up to its bound, and new
 // types claim those of nobody.

@@ -157,7 +157,8 @@ func (o *oldOutbox) disconnect() {
 	for _, pool := range o.pools {
 		pool.Close()
 	}
-	o.workers, o.pools = nil, nil
+	o.workers = nil
+	o.pools = nil
 }
 
 // cost is what the server has done. Rows and buffers are those of the outbox's tables and indexes.
@@ -168,7 +169,8 @@ type cost struct {
 
 // measure runs a scenario, from the first connection to the end of the last.
 func (o *oldOutbox) measure(scenario func(*oldOutbox)) cost {
-	before, began := o.counters(), time.Now()
+	before := o.counters()
+	began := time.Now()
 	scenario(o)
 	o.disconnect()
 	took := time.Since(began)

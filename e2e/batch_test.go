@@ -32,7 +32,10 @@ func (h batches) HandleBatch(ctx context.Context, events []*outbox.Event) error 
 // each aggregate keeps its order.
 func TestBatches(t *testing.T) {
 	t.Parallel()
-	const events, poison = 1500, 700
+	const (
+		events = 1500
+		poison = 700
+	)
 	for _, aggregates := range []int{1, 300} {
 		for _, others := range []int{0, 1} {
 			for _, named := range []bool{true, false} {
@@ -105,7 +108,8 @@ func TestNamedTypesShareBatches(t *testing.T) {
 		w.Subscribe("Pa*", "broker", broker)
 	})
 	eventually(t, db.Pool, 2000, "published_at IS NOT NULL")
-	if t.Logf("%d calls", calls.Load()); calls.Load() > 200 {
+	t.Logf("%d calls", calls.Load())
+	if calls.Load() > 200 {
 		t.Fail()
 	}
 }

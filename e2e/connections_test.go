@@ -111,7 +111,8 @@ func TestPasswordThatChanges(t *testing.T) {
 	}
 	db := pgtest.DatabaseOn(t, server)
 	role, as := db.AsWorker(t)
-	address, file := strings.Replace(as.URL, ":secret@", "@", 1), filepath.Join(t.TempDir(), "pgpass")
+	address := strings.Replace(as.URL, ":secret@", "@", 1)
+	file := filepath.Join(t.TempDir(), "pgpass")
 	var current atomic.Pointer[string]
 	change := func() {
 		password := uuid.NewString()

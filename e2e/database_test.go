@@ -111,7 +111,8 @@ func TestDirectAddressOfAnotherDatabase(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			main, direct := pgtest.Database(t), elsewhere(t)
+			main := pgtest.Database(t)
+			direct := elsewhere(t)
 			w, err := outbox.NewWorker(outbox.Config{DatabaseURL: main.URL, ListenURL: direct.URL})
 			if err != nil {
 				t.Fatal(err)

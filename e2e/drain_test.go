@@ -142,7 +142,8 @@ func TestDrainWaitsForNoSubscriber(t *testing.T) {
 		SELECT events.publish('order', i, 'Placed') FROM generate_series(1, 30) i;
 		INSERT INTO events.outbox (id, aggregate_type, aggregate_id, event_type, payload) VALUES (-1, 'order', gen_random_uuid(), 'Placed', '{}')`)
 	got, err := w.Drain(t.Context())
-	if slices.Sort(got.Waiting); err != nil || got.Delivered != 31 || got.NextDue.IsZero() || !slices.Equal(got.Waiting, []string{"away", "paused"}) {
+	slices.Sort(got.Waiting)
+	if err != nil || got.Delivered != 31 || got.NextDue.IsZero() || !slices.Equal(got.Waiting, []string{"away", "paused"}) {
 		t.Errorf("%+v, %v", got, err)
 	}
 	holdsNow(t, db, "SELECT max(retry_count) <= 1 FROM events.outbox_owed")
@@ -154,7 +155,8 @@ func TestDrainSaysWhyItStopsEarly(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	w := newDrainer(t, outbox.Config{Pool: db.Pool}, map[string]outbox.HandlerFunc{"test": func(ctx context.Context, e *outbox.Event) (err error) {
-		if cancel(); e.Type == "Cuts" {
+		cancel()
+		if e.Type == "Cuts" {
 			_, err = db.Pool.Exec(ctx, `SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity
 				WHERE datname = current_database() AND application_name LIKE 'outbox/owner%'`)
 		}

@@ -28,11 +28,13 @@ func TestEraseUnderRunningWorkers(t *testing.T) {
 }
 
 func eraseUnder(t *testing.T, groups []string) {
-	db, subscribers := pgtest.Database(t), len(slices.Compact(slices.Clone(groups)))
+	db := pgtest.Database(t)
+	subscribers := len(slices.Compact(slices.Clone(groups)))
 	if _, err := audit.Create(t.Context(), db.Pool); err != nil {
 		t.Fatal(err)
 	}
-	calls, release := make(chan *outbox.Event, 100), make(chan struct{})
+	calls := make(chan *outbox.Event, 100)
+	release := make(chan struct{})
 	handler := outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error {
 		calls <- e
 		switch refusal := fmt.Errorf("no mail to %s", e.Data); e.Type {

@@ -42,7 +42,8 @@ type reissue struct {
 }
 
 func reissues() map[string]*reissue {
-	one, two := []string{"a"}, []string{"a", "b"}
+	one := []string{"a"}
+	two := []string{"a", "b"}
 	return map[string]*reissue{
 		"one": {subscribers: one}, "two": {subscribers: two}, "typed_tx": {subscribers: one, tx: true},
 		"one_retries": {subscribers: one, lostWith: errors.New("no")}, "two_give_up": {subscribers: two, lostWith: dispatch.Undeliverable(errors.New("no"))},
@@ -74,7 +75,8 @@ func publishNumbered(t *testing.T, pool *pgxpool.Pool, lost bool, day string) {
 }
 
 func (r *reissue) start(t *testing.T, address string) {
-	r.release, r.got = make(chan struct{}), make(map[string][]int)
+	r.release = make(chan struct{})
+	r.got = make(map[string][]int)
 	pool := poolOf(t, address, 2*reissueAggregates) // Handlers get half of it, and all run at once.
 	r.worker = startWorker(t, outbox.Config{DatabaseURL: address, PollInterval: time.Second}, func(w *outbox.Worker) {
 		w.Use(func(next outbox.Handler) outbox.Handler {
@@ -131,7 +133,8 @@ func (r *reissue) check(t *testing.T, name string, pool *pgxpool.Pool, inOrder b
 	}
 	came := 0
 	for key, numbers := range r.got {
-		if came += len(numbers); inOrder && !slices.IsSorted(numbers) {
+		came += len(numbers)
+		if inOrder && !slices.IsSorted(numbers) {
 			t.Errorf("%s: %s got %v", name, key, numbers)
 		}
 	}
@@ -150,7 +153,8 @@ func TestFailover(t *testing.T) {
 // testFailover promotes a standby that lacks the last transactions. The handlers of lost events
 // return before their worker owns the new primary, or, if late, after that.
 func testFailover(t *testing.T, late bool) {
-	primary, cases := pgtest.Cluster(t), reissues()
+	primary := pgtest.Cluster(t)
+	cases := reissues()
 	if err := migrations.Apply(t.Context(), primary.URL("template1")); err != nil {
 		t.Fatal(err)
 	}

@@ -253,7 +253,10 @@ func TestThrottledTenantStopsNoOthers(t *testing.T) {
 // one for everybody.
 func TestTenantWithALimitSlowsNoOthers(t *testing.T) {
 	t.Parallel()
-	const backlog, others = 1000, 200
+	const (
+		backlog = 1000
+		others  = 200
+	)
 	var tenant, rest orderedReceiver
 	limit := rate.NewLimiter(10, 5)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -195,7 +195,8 @@ func TestLockedEventDelaysOnlyItsStamp(t *testing.T) {
 // A lone subscriber's handler returns after another program has taken over.
 func TestLateOutcomeTakesNothingFromTheNextProgram(t *testing.T) {
 	p := newPrograms(t)
-	entered, leave := make(chan *outbox.Event, 1), make(chan struct{})
+	entered := make(chan *outbox.Event, 1)
+	leave := make(chan struct{})
 	stray := startWorker(t, outbox.Config{DatabaseURL: p.db.URL}, func(w *outbox.Worker) {
 		w.Subscribe(outbox.AnyType, "stray", outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error { entered <- e; <-leave; return nil }))
 	})
@@ -226,7 +227,8 @@ func TestGroupWarnsOfItsFormerSelf(t *testing.T) {
 	if warns() {
 		t.Error("it warns beside an unnamed group that runs")
 	}
-	if p.stop(unnamed); !warns() {
+	p.stop(unnamed)
+	if !warns() {
 		t.Error("it does not warn of the stopped one")
 	}
 }

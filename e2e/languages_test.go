@@ -104,7 +104,9 @@ func runner(t *testing.T, db *pgtest.DB, language, program string) func() error 
 			return err
 		}
 	}
-	user, host, port := address.User.Username(), address.Hostname(), address.Port()
+	user := address.User.Username()
+	host := address.Hostname()
+	port := address.Port()
 	password, _ := address.User.Password()
 	cmd := documented.Command(t, language, program)
 	cmd.Env = append(os.Environ(), "DATABASE_URL="+address.String(),

@@ -21,7 +21,8 @@ var overloadEvents = flag.Int("overload.events", 300, "the backlog of TestManySu
 // write. The other subscriber gets all events, and the stop writes every outcome.
 func TestManySubscribersFailTogether(t *testing.T) {
 	t.Parallel()
-	db, events := pgtest.Database(t), *overloadEvents
+	db := pgtest.Database(t)
+	events := *overloadEvents
 	db.Exec(t, fmt.Sprintf(`INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
 		SELECT 'order', gen_random_uuid(), 'Placed', '{}' FROM generate_series(1, %d)`, events))
 	var healthy got

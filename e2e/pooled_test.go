@@ -21,14 +21,17 @@ func TestPooledGroups(t *testing.T) {
 	subscribe := func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "test", handler) }
 	cfg := outbox.Config{DatabaseURL: address, Pooled: true, Group: "billing", PollInterval: time.Second}
 	billing := startWorker(t, cfg, subscribe)
-	cfg.Group, cfg.OnPublished = "mail", func(ctx context.Context, tx pgx.Tx, ids []int64) error {
+	cfg.Group = "mail"
+	cfg.OnPublished = func(ctx context.Context, tx pgx.Tx, ids []int64) error {
 		_, err := tx.Exec(ctx, "SELECT $1::bigint[]", ids)
 		return err
 	}
 	mail := startWorker(t, cfg, subscribe)
 	for n := range 3 {
 		id := publish1(t, db.Pool, newMessage("Placed"))
-		if a, b := receive(t, events), receive(t, events); a.ID != id || b.ID != id {
+		a := receive(t, events)
+		b := receive(t, events)
+		if a.ID != id || b.ID != id {
 			t.Fatalf("got %d and %d, want %d in both groups", a.ID, b.ID, id)
 		}
 		eventually(t, db.Pool, n+1, "published_at IS NOT NULL")

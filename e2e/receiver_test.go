@@ -115,7 +115,11 @@ func TestReceiverSetUpWrong(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			const aggregates, before, during = 5, 3, 2
+			const (
+				aggregates = 5
+				before     = 3
+				during     = 2
+			)
 			r, webhook := newReceiver(t)
 			r.set(tt.fault)
 			db := pgtest.Database(t)
@@ -149,7 +153,11 @@ func TestReceiverSetUpWrong(t *testing.T) {
 			publishEach(during)
 			eventually(t, db.Pool, aggregates, "next_retry_at IS NOT NULL AND last_error LIKE '%"+tt.lastError+"%'")
 
-			r.set(func(r *receiver) { r.secret, r.clock, r.instead = ourSecret, 0, nil })
+			r.set(func(r *receiver) {
+				r.secret = ourSecret
+				r.clock = 0
+				r.instead = nil
+			})
 			eventually(t, db.Pool, aggregates*(before+during), "published_at IS NOT NULL")
 			r.mu.Lock()
 			defer r.mu.Unlock()

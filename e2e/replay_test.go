@@ -84,7 +84,8 @@ func TestReplayTokens(t *testing.T) {
 	startWorker(t, outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(time.Millisecond)}, func(w *outbox.Worker) {
 		w.Subscribe(outbox.AnyType, "other", outbox.HandlerFunc(func(context.Context, *outbox.Event) error { return nil }))
 		w.Subscribe(outbox.AnyType, "sink", outbox.HandlerFunc(func(ctx context.Context, e *outbox.Event) error {
-			if events <- (&outbox.Event{Type: replays.From(ctx)}); e.Attempt == 1 {
+			events <- (&outbox.Event{Type: replays.From(ctx)})
+			if e.Attempt == 1 {
 				return errors.New("the answer is lost")
 			}
 			return nil
@@ -96,8 +97,10 @@ func TestReplayTokens(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		first, second := receive(t, events).Type, receive(t, events).Type
-		if tokens[first]++; first != second {
+		first := receive(t, events).Type
+		second := receive(t, events).Type
+		tokens[first]++
+		if first != second {
 			t.Errorf("the attempts have tokens %q and %q", first, second)
 		}
 		eventually(t, db.Pool, 0, "published_at IS NULL OR EXISTS (SELECT FROM events.outbox_owed)")

@@ -38,7 +38,8 @@ func startWorker(t *testing.T, cfg outbox.Config, register func(*outbox.Worker))
 	r := &running{t: t, log: &logBuffer{}}
 	cfg.Log = zerolog.New(r.log)
 	if cfg.PollInterval == 0 {
-		cfg.PollInterval, cfg.DegradedPollInterval = never, never
+		cfg.PollInterval = never
+		cfg.DegradedPollInterval = never
 	}
 	w, err := outbox.NewWorker(cfg)
 	if err != nil {

@@ -168,7 +168,8 @@ func TestRetryAfterPausesTheSubscriber(t *testing.T) {
 			return http.StatusTooManyRequests
 		}), outbox.WithConcurrency(1))
 		r.untilAway(t)
-		if r.stop(); requests.Load() != 1 {
+		r.stop()
+		if requests.Load() != 1 {
 			t.Errorf("%d requests", requests.Load())
 		}
 	})
@@ -181,7 +182,9 @@ func TestRateCountsTheEventsOfBatches(t *testing.T) {
 		var began atomic.Pointer[time.Time]
 		start(batches(func(_ context.Context, list []*outbox.Event) error {
 			// A slow machine only raises this bound.
-			if n, most := events.Add(int64(len(list))), 3+200*time.Since(*began.Load()).Seconds(); float64(n) > most {
+			n := events.Add(int64(len(list)))
+			most := 3 + 200*time.Since(*began.Load()).Seconds()
+			if float64(n) > most {
 				t.Errorf("%d events, at most %.0f are allowed by now", n, most)
 			}
 			return nil
@@ -204,7 +207,8 @@ func TestConcurrencyAboveTheWorkers(t *testing.T) {
 			<-t.Context().Done()
 			return nil
 		}), outbox.WithConcurrency(300))
-		if reaches(t, &calls, 300); calls.Load() != 300 {
+		reaches(t, &calls, 300)
+		if calls.Load() != 300 {
 			t.Errorf("%d calls at once", calls.Load())
 		}
 	})

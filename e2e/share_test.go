@@ -37,7 +37,8 @@ func (j *journal) Handle(_ context.Context, e *outbox.Event) error {
 	if last := j.last[e.AggregateID]; e.ID < last {
 		j.problems = append(j.problems, fmt.Sprintf("event %d after %d", e.ID, last))
 	}
-	j.busy[e.AggregateID], j.last[e.AggregateID] = true, e.ID
+	j.busy[e.AggregateID] = true
+	j.last[e.AggregateID] = e.ID
 	j.handled[e.ID]++
 	j.mu.Unlock()
 	time.Sleep(rand.N(2 * time.Millisecond)) // so that some are at work whenever a worker stops
@@ -65,10 +66,14 @@ func waitPartitions(t *testing.T, workers []*running, want string) {
 func waitEqualParts(t *testing.T, workers []*running) {
 	t.Helper()
 	pgtest.Eventually(t, func() error {
-		least, most, sum := 64, 0, 0
+		least := 64
+		most := 0
+		sum := 0
 		for _, w := range workers {
 			n := w.Health().Partitions
-			least, most, sum = min(least, n), max(most, n), sum+n
+			least = min(least, n)
+			most = max(most, n)
+			sum = sum + n
 		}
 		if sum != 64 || most > least+1 {
 			return fmt.Errorf("the workers have %d to %d partitions, and %d together", least, most, sum)
@@ -81,7 +86,8 @@ func TestReplicasShare(t *testing.T) {
 	t.Parallel()
 	t.Run("while they come and go, each event is handled once and each aggregate in order", func(t *testing.T) {
 		t.Parallel()
-		db, j := pgtest.Database(t), newJournal()
+		db := pgtest.Database(t)
+		j := newJournal()
 		start := func() *running {
 			return startWorker(t, outbox.Config{DatabaseURL: db.URL}, func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "test", j) })
 		}
@@ -139,7 +145,8 @@ func TestReplicasShare(t *testing.T) {
 
 	t.Run("after a silence no wake-up is lost, also while the keeper changes", func(t *testing.T) {
 		t.Parallel()
-		db, j := pgtest.Database(t), newJournal()
+		db := pgtest.Database(t)
+		j := newJournal()
 		start := func() *running {
 			return startWorker(t, outbox.Config{DatabaseURL: db.URL}, func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "test", j) })
 		}
@@ -172,7 +179,8 @@ func TestReplicasShare(t *testing.T) {
 
 	t.Run("they have equal parts, and one that loses its session loses no event", func(t *testing.T) {
 		t.Parallel()
-		db, j := pgtest.Database(t), newJournal()
+		db := pgtest.Database(t)
+		j := newJournal()
 		var workers []*running
 		for range 3 {
 			workers = append(workers, startWorker(t, outbox.Config{DatabaseURL: db.URL}, func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "test", j) }))
@@ -193,7 +201,8 @@ func TestReplicasShare(t *testing.T) {
 
 	t.Run("one with other subscribers stands by until they have stopped, and says so", func(t *testing.T) {
 		t.Parallel()
-		db, j := pgtest.Database(t), newJournal()
+		db := pgtest.Database(t)
+		j := newJournal()
 		old := startWorker(t, outbox.Config{DatabaseURL: db.URL}, func(w *outbox.Worker) { w.Subscribe("Placed", "mail", j) })
 		waitPartitions(t, []*running{old}, "[64]")
 		newer := startWorker(t, outbox.Config{DatabaseURL: db.URL}, func(w *outbox.Worker) {
@@ -211,7 +220,8 @@ func TestReplicasShare(t *testing.T) {
 
 	t.Run("one that works alone and those that share exclude each other", func(t *testing.T) {
 		t.Parallel()
-		db, j := pgtest.Database(t), newJournal()
+		db := pgtest.Database(t)
+		j := newJournal()
 		start := func(single bool) *running {
 			return startWorker(t, outbox.Config{DatabaseURL: db.URL, Single: single}, func(w *outbox.Worker) { w.Subscribe("Placed", "mail", j) })
 		}

@@ -97,7 +97,10 @@ func TestSubscribersMakeTheirOwnProgress(t *testing.T) {
 		}))
 		w.Subscribe("Happened", "search", outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error { <-release; g.take("search", e); return nil }))
 	})
-	const events, aggregates = 600, 3
+	const (
+		events     = 600
+		aggregates = 3
+	)
 	if _, err := db.Pool.Exec(t.Context(), insertMany, events, aggregates); err != nil {
 		t.Fatal(err)
 	}
@@ -134,7 +137,8 @@ func TestSubscribersMakeTheirOwnProgress(t *testing.T) {
 // after an hour.
 func TestReceiverAway(t *testing.T) {
 	t.Parallel()
-	sure, perhaps := outbox.Unavailable(errors.New("away")), &net.OpError{Op: "read", Err: errors.New("reset")}
+	sure := outbox.Unavailable(errors.New("away"))
+	perhaps := &net.OpError{Op: "read", Err: errors.New("reset")}
 	for name, tc := range map[string]struct {
 		err                       error
 		events, aggregates, tries int
@@ -148,7 +152,8 @@ func TestReceiverAway(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			events, others := tc.events, tc.others
+			events := tc.events
+			others := tc.others
 			db := pgtest.Database(t)
 			var g got
 			var back atomic.Bool
@@ -224,7 +229,8 @@ func TestPollerOfSomebodyElse(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if theirs += taken; taken == 0 {
+		theirs += taken
+		if taken == 0 {
 			break
 		}
 	}

@@ -103,7 +103,9 @@ func swapUnderWorkers(t *testing.T, group string) {
 	}
 	publish(10)
 	eventually(t, db.Pool, 0, "published_at IS NULL")
-	if a, b := owner.Health().Partitions, late.Health().Partitions; a < 21 || b < 21 {
+	a := owner.Health().Partitions
+	b := late.Health().Partitions
+	if a < 21 || b < 21 {
 		t.Errorf("the first worker has %d partitions, the last one %d", a, b)
 	}
 	if err := owner.stop(); err != nil {

@@ -135,7 +135,8 @@ func TestComplete(t *testing.T) {
 	})
 	t.Run("what is wrong is said", func(t *testing.T) {
 		t.Parallel()
-		elsewhere, empty := pgtest.Database(t), pgtest.Database(t)
+		elsewhere := pgtest.Database(t)
+		empty := pgtest.Database(t)
 		if _, err := elsewhere.Pool.Exec(t.Context(), "UPDATE events.outbox_meta SET namespace = gen_random_uuid()"); err != nil {
 			t.Fatal(err)
 		}

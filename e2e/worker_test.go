@@ -74,7 +74,8 @@ func TestWorker(t *testing.T) {
 		m := newMessage("Placed")
 		m.CorrelationID = "request-7"
 		publish1(t, db.Pool, m)
-		placed, shipped := receive(t, events), receive(t, events)
+		placed := receive(t, events)
+		shipped := receive(t, events)
 		if placed.Type == "Shipped" {
 			placed, shipped = shipped, placed
 		}
@@ -109,7 +110,9 @@ func TestWorker(t *testing.T) {
 		}
 		startWorker(t, cfg, register)
 		eventually(t, db.Pool, 1, "NOT "+fmt.Sprintf(owed, "true"))
-		if good, bad := calls[0].Load(), calls[1].Load(); good != 1 || bad != 3 {
+		good := calls[0].Load()
+		bad := calls[1].Load()
+		if good != 1 || bad != 3 {
 			t.Errorf("good was called %d times and bad %d times, want 1 and 3", good, bad)
 		}
 	})
@@ -132,8 +135,10 @@ func TestWorker(t *testing.T) {
 		db := pgtest.Database(t)
 		events, handler := collect()
 		w := startWorker(t, outbox.Config{DatabaseURL: db.URL}, func(w *outbox.Worker) { w.Subscribe("Placed", "test", handler) })
-		unknown, known := newMessage("Unknown"), newMessage("Placed")
-		known.AggregateType, known.AggregateID = unknown.AggregateType, unknown.AggregateID
+		unknown := newMessage("Unknown")
+		known := newMessage("Placed")
+		known.AggregateType = unknown.AggregateType
+		known.AggregateID = unknown.AggregateID
 		publish1(t, db.Pool, unknown)
 		publish1(t, db.Pool, known)
 		if e := receive(t, events); e.Type != "Placed" {

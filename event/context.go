@@ -84,7 +84,8 @@ func CausationID(ctx context.Context) string {
 // Trace Context), unless the context has a span of OpenTelemetry. "" removes it.
 func WithTraceParent(ctx context.Context, traceParent string) context.Context {
 	l := linksOf(ctx)
-	l.traceParent, l.traceState = traceParent, ""
+	l.traceParent = traceParent
+	l.traceState = ""
 	return context.WithValue(ctx, contextKey{}, l)
 }
 

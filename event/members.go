@@ -68,7 +68,8 @@ func (s *scanner) take(c byte) bool {
 // value returns the text of the next value, empty if there is none.
 func (s *scanner) value() []byte {
 	s.skipSpace()
-	start, depth := s.at, 0
+	start := s.at
+	depth := 0
 	for s.at < len(s.text) {
 		switch s.text[s.at] {
 		case '"':

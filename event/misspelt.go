@@ -15,12 +15,15 @@ func Misspelt(payload []byte) string {
 	var version, data []byte
 	var slips []string
 	for quoted, value := range members(payload) {
-		name, meant := unquote(quoted), ""
+		name := unquote(quoted)
+		meant := ""
 		switch {
 		case resembles(name, "version"):
-			version, meant = value, "version"
+			version = value
+			meant = "version"
 		case resembles(name, "data") && value[0] == '{':
-			data, meant = value, "data"
+			data = value
+			meant = "data"
 		case resembles(name, "metadata"):
 			meant = "metadata"
 		default:
@@ -46,10 +49,12 @@ func Misspelt(payload []byte) string {
 func resembles(name, wanted string) bool {
 	name = strings.ToLower(name)
 	for name != "" && wanted != "" && name[0] == wanted[0] {
-		name, wanted = name[1:], wanted[1:]
+		name = name[1:]
+		wanted = wanted[1:]
 	}
 	for name != "" && wanted != "" && name[len(name)-1] == wanted[len(wanted)-1] {
-		name, wanted = name[:len(name)-1], wanted[:len(wanted)-1]
+		name = name[:len(name)-1]
+		wanted = wanted[:len(wanted)-1]
 	}
 	if len(name) == 2 && len(wanted) == 2 {
 		return name[0] == wanted[1] && name[1] == wanted[0]

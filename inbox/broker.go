@@ -81,7 +81,8 @@ func (i *Inbox) Store(ctx context.Context, events []*cloudevent.Event) error {
 		}
 	}
 	unkept, err := i.store(ctx, kept)
-	if err = errors.Join(append(unkept, err)...); err != nil {
+	err = errors.Join(append(unkept, err)...)
+	if err != nil {
 		return fmt.Errorf("keep a refused message: %w", err)
 	}
 	for n, reason := range refused {

@@ -64,7 +64,10 @@ func TestDatabaseFaultsMakeEventsWait(t *testing.T) {
 		SELECT events.publish('own', i, 'Old') FROM generate_series(1, 20) i`, role))
 	defer exec(t, db.Pool, "DROP OWNED BY "+role+"; DROP ROLE "+role)
 	in := newInbox(t, inbox.Config{DB: poolWith(t, db.URL, "role="+role)})
-	const table, dropTrigger = "ALTER TABLE events.outbox ", "DROP FUNCTION fault CASCADE"
+	const (
+		table       = "ALTER TABLE events.outbox "
+		dropTrigger = "DROP FUNCTION fault CASCADE"
+	)
 	for _, tt := range []struct{ name, fault, repair, says string }{
 		{"the sequence is behind", "SELECT setval('events.outbox_id_seq', 1)", "SELECT setval('events.outbox_id_seq', 100)", "23505"},
 		{"the sequence is used up", "SELECT setval('events.outbox_id_seq', 9223372036854775807)", "SELECT setval('events.outbox_id_seq', 200)", "2200H"},
@@ -80,7 +83,8 @@ func TestDatabaseFaultsMakeEventsWait(t *testing.T) {
 		{"row security", table + "ENABLE ROW LEVEL SECURITY", table + "DISABLE ROW LEVEL SECURITY", "row-level security"},
 	} {
 		before := len(events(t, db))
-		good, bad := newEvent(tt.name), newEvent(tt.name+"\x00")
+		good := newEvent(tt.name)
+		bad := newEvent(tt.name + "\x00")
 		exec(t, db.Pool, tt.fault)
 		for _, e := range []*cloudevent.Event{good, bad} { // the bad one cannot be kept now
 			if err := in.Store(t.Context(), []*cloudevent.Event{e}); err == nil || !strings.Contains(err.Error(), tt.says) {
@@ -110,8 +114,10 @@ func TestAnyPool(t *testing.T) {
 		for _, isolation := range []string{"repeatable%20read", "serializable"} {
 			t.Run(mode+" "+isolation, func(t *testing.T) {
 				pool := poolWith(t, db.URL, "synchronous_commit=off&default_query_exec_mode="+mode+"&default_transaction_isolation="+isolation)
-				in, before := newInbox(t, inbox.Config{DB: pool}), len(events(t, db))
-				both, own := newEvent(t.Name()), newEvent(t.Name()+" own")
+				in := newInbox(t, inbox.Config{DB: pool})
+				before := len(events(t, db))
+				both := newEvent(t.Name())
+				own := newEvent(t.Name() + " own")
 				own.Type = `Müller's "$1" \ {€}`
 				other, err := pool.Begin(t.Context())
 				if err != nil {
@@ -150,7 +156,8 @@ func TestLatin1Database(t *testing.T) {
 	if err := migrations.Apply(t.Context(), address); err != nil {
 		t.Fatal(err)
 	}
-	in, reader := newInbox(t, inbox.Config{DB: poolWith(t, address, "")}), poolWith(t, address, "client_encoding=UTF8")
+	in := newInbox(t, inbox.Config{DB: poolWith(t, address, "")})
+	reader := poolWith(t, address, "client_encoding=UTF8")
 	err := in.Store(t.Context(), []*cloudevent.Event{
 		{ID: "1", Source: "/s", Type: "T", Data: []byte(`"€"`)},
 		{ID: "2", Source: "/s", Type: "T", Data: []byte(`"\u20ac"`)},
@@ -173,7 +180,8 @@ func TestLatin1Database(t *testing.T) {
 	// Publishing garbles nothing either.
 	m := outbox.Message{AggregateType: "ä", AggregateID: outbox.AggregateID("a", 1), EventType: "ö", Data: "ü"}
 	err = pgx.BeginFunc(t.Context(), poolWith(t, address, ""), func(tx pgx.Tx) (err error) {
-		if _, err = outbox.Publish(t.Context(), tx, m); err == nil {
+		_, err = outbox.Publish(t.Context(), tx, m)
+		if err == nil {
 			_, err = outbox.PublishBatch(t.Context(), tx, []outbox.Message{m})
 		}
 		return err

@@ -117,7 +117,8 @@ func (i *Inbox) receiveBatch(ctx context.Context, body []byte, fingerprints []st
 	var reasons []error
 	bad := 0
 	refuse := func(index int, reason error) {
-		if bad++; bad <= maxReasons {
+		bad++
+		if bad <= maxReasons {
 			reasons = append(reasons, fmt.Errorf("event %d: %w", index, reason))
 		}
 	}
@@ -131,7 +132,8 @@ func (i *Inbox) receiveBatch(ctx context.Context, body []byte, fingerprints []st
 		if e, err := cloudevent.Parse(text); err != nil {
 			refuse(index, err)
 		} else {
-			events, indexes = append(events, e), append(indexes, index)
+			events = append(events, e)
+			indexes = append(indexes, index)
 		}
 	}
 	refused, err := i.store(ctx, events, fingerprints...)

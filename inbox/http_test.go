@@ -51,7 +51,8 @@ func TestBetweenServices(t *testing.T) {
 	for _, structured := range []bool{false, true} {
 		t.Run(fmt.Sprintf("structured: %t", structured), func(t *testing.T) {
 			t.Parallel()
-			from, to := pgtest.Database(t), pgtest.Database(t)
+			from := pgtest.Database(t)
+			to := pgtest.Database(t)
 			in := newInbox(t, inbox.Config{DB: to.Pool, Secrets: []string{secret}})
 			var mu sync.Mutex
 			calls := make(map[string]int)
@@ -87,7 +88,10 @@ func TestBetweenServices(t *testing.T) {
 				})))
 			})
 
-			const accounts, each = 10, 30
+			const (
+				accounts = 10
+				each     = 30
+			)
 			for n := range each {
 				var messages []outbox.Message
 				for a := range accounts {
@@ -281,7 +285,8 @@ func TestReadOnlyDatabase(t *testing.T) {
 	}
 	defer pool.Close()
 	in := newInbox(t, inbox.Config{DB: pool})
-	conn, name := db.Connect(t), pgx.Identifier{db.Pool.Config().ConnConfig.Database}.Sanitize()
+	conn := db.Connect(t)
+	name := pgx.Identifier{db.Pool.Config().ConnConfig.Database}.Sanitize()
 	post := func(id string) int {
 		r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/", strings.NewReader("1"))
 		r.Header = http.Header{"Ce-Id": {id}, "Ce-Source": {"/shop"}, "Ce-Type": {"Paid"}}
@@ -307,7 +312,8 @@ func TestReadOnlyDatabase(t *testing.T) {
 // While the database is away the sender keeps its events, and none loses an attempt.
 func TestDatabaseAway(t *testing.T) {
 	t.Parallel()
-	from, to := pgtest.Database(t), pgtest.Database(t)
+	from := pgtest.Database(t)
+	to := pgtest.Database(t)
 	proxy := to.Proxy(t)
 	pool, err := pgxpool.New(t.Context(), to.Through(t, proxy))
 	if err != nil {
@@ -318,7 +324,8 @@ func TestDatabaseAway(t *testing.T) {
 	refused := make(chan struct{}, 1)
 	address := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		recorder := &statusRecorder{ResponseWriter: w}
-		if in.ServeHTTP(recorder, r); recorder.status == http.StatusServiceUnavailable {
+		in.ServeHTTP(recorder, r)
+		if recorder.status == http.StatusServiceUnavailable {
 			select {
 			case refused <- struct{}{}:
 			default:

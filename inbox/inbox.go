@@ -137,7 +137,8 @@ func (i *Inbox) store(ctx context.Context, events []*cloudevent.Event, fingerpri
 			entries = append(entries, entry{r, d, n})
 		}
 	}
-	if d.left = len(entries); d.left == 0 {
+	d.left = len(entries)
+	if d.left == 0 {
 		return d.refused, nil
 	}
 	entries[0].row.fingerprints = fingerprints
@@ -163,7 +164,8 @@ func (i *Inbox) storeWaiting() {
 			i.report(i.commit(context.Background(), batch))
 		}
 		for _, e := range batch {
-			if e.of.left--; e.of.left == 0 {
+			e.of.left--
+			if e.of.left == 0 {
 				close(e.of.stored)
 			}
 		}
@@ -176,7 +178,8 @@ func (i *Inbox) report(err error) {
 		i.reset() // it may be a standby now, or writable again for new connections
 	}
 	if failing := err != nil; failing != i.failing {
-		if i.failing = failing; failing {
+		i.failing = failing
+		if failing {
 			i.log.Warn().Err(err).Msg("inbox_failing: senders are asked to try again")
 		} else {
 			i.log.Info().Msg("inbox_recovered")
@@ -188,14 +191,16 @@ func (i *Inbox) report(err error) {
 func (i *Inbox) next() []entry {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	n, bytes := 0, 0
+	n := 0
+	bytes := 0
 	for n < min(len(i.waiting), maxEvents) && (n == 0 || bytes+len(i.waiting[n].row.payload) <= maxStatementBytes) {
 		bytes += len(i.waiting[n].row.payload)
 		n++
 	}
 	n = independent(i.waiting[:n])
 	batch := i.waiting[:n:n]
-	if i.waiting = i.waiting[n:]; len(i.waiting) == 0 {
+	i.waiting = i.waiting[n:]
+	if len(i.waiting) == 0 {
 		i.waiting = nil
 	}
 	i.storing = n > 0

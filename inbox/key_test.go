@@ -33,7 +33,9 @@ func TestSubjectIsTheOwnKey(t *testing.T) {
 // The middle service's database is LATIN1, which has no €.
 func TestKeySurvivesTwoHops(t *testing.T) {
 	t.Parallel()
-	first, middle, last := pgtest.Database(t), pgtest.Encoded(t, "LATIN1"), pgtest.Database(t)
+	first := pgtest.Database(t)
+	middle := pgtest.Encoded(t, "LATIN1")
+	last := pgtest.Database(t)
 	if err := migrations.Apply(t.Context(), middle.URL); err != nil {
 		t.Fatal(err)
 	}

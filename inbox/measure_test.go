@@ -66,10 +66,12 @@ func TestMeasure(t *testing.T) {
 }
 
 func measureLatency(t *testing.T) {
-	from, to := pgtest.Database(t), pgtest.Database(t)
+	from := pgtest.Database(t)
+	to := pgtest.Database(t)
 	address := serve(t, newInbox(t, inbox.Config{DB: to.Pool, Secrets: []string{secret}}))
 	startWorker(t, outbox.Config{DatabaseURL: from.URL}, sendTo(t, address, false))
-	publisher, watcher := from.Connect(t), to.Connect(t)
+	publisher := from.Connect(t)
+	watcher := to.Connect(t)
 	// The commit in the other database notifies the watcher: nobody polls.
 	_, err := watcher.Exec(t.Context(), `
 		CREATE FUNCTION arrived() RETURNS TRIGGER LANGUAGE plpgsql AS 'BEGIN NOTIFY arrived; RETURN NULL; END';

@@ -103,7 +103,8 @@ func store(ctx context.Context, query insert.Query, statement string, rows []*ro
 			position = len(known)
 		}
 		for _, f := range r.fingerprints {
-			fingerprints, positions = append(fingerprints, f), append(positions, strconv.Itoa(position))
+			fingerprints = append(fingerprints, f)
+			positions = append(positions, strconv.Itoa(position))
 		}
 		if position == 0 {
 			continue

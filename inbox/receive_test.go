@@ -32,7 +32,8 @@ func TestReceive(t *testing.T) {
 						t.Fatal(err)
 					}
 					defer tx.Rollback(t.Context())
-					if n, err = inbox.Receive(t.Context(), tx, events...); err == nil && commit {
+					n, err = inbox.Receive(t.Context(), tx, events...)
+					if err == nil && commit {
 						err = tx.Commit(t.Context())
 					}
 					if err != nil {
@@ -47,7 +48,8 @@ func TestReceive(t *testing.T) {
 					t.Fatal(err)
 				}
 				defer tx.Rollback()
-				if n, err = inbox.ReceiveSQL(t.Context(), tx, events...); err == nil && commit {
+				n, err = inbox.ReceiveSQL(t.Context(), tx, events...)
+				if err == nil && commit {
 					err = tx.Commit()
 				}
 				if err != nil {
@@ -98,7 +100,10 @@ func TestReceiveRefuses(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	for want, change := range map[string]func(e *cloudevent.Event){
-		"source: is empty": func(e *cloudevent.Event) { e.Source, e.AggregateType = "", "" },
+		"source: is empty": func(e *cloudevent.Event) {
+			e.Source = ""
+			e.AggregateType = ""
+		},
 		"id: has 3014 bytes together with the source": func(e *cloudevent.Event) { e.ID = strings.Repeat("x", 3000) },
 		"event_type: contains NUL":                    func(e *cloudevent.Event) { e.Type = "a\x00" },
 		"aggregate_type: has 3000 bytes":              func(e *cloudevent.Event) { e.AggregateType = strings.Repeat("x", 3000) },
@@ -156,7 +161,10 @@ func TestReceiveLongest(t *testing.T) {
 func TestReceiveAtOnce(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	const receivers, each = 8, 200
+	const (
+		receivers = 8
+		each      = 200
+	)
 	results := make(chan error, receivers)
 	for r := range receivers {
 		go func() {

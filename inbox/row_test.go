@@ -21,7 +21,8 @@ func TestWebhookSendsBytesOn(t *testing.T) {
 	}
 	defer to.CloseIdleConnections()
 	e := &outbox.Event{Type: "T", Data: []byte(`"AP8="`)}
-	e.Metadata.Binary, e.Metadata.Attributes = true, `{"datacontenttype": "image/png"}`
+	e.Metadata.Binary = true
+	e.Metadata.Attributes = `{"datacontenttype": "image/png"}`
 	if err := to.Handle(t.Context(), e); err != nil {
 		t.Fatal(err)
 	}
@@ -34,7 +35,10 @@ func TestStoredExactlyOrRefused(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	in := newInbox(t, inbox.Config{DB: db.Pool})
-	const structured, protobuf = "application/cloudevents+json", "application/protobuf"
+	const (
+		structured = "application/cloudevents+json"
+		protobuf   = "application/protobuf"
+	)
 	for n, tt := range []struct {
 		kind, header string
 		body         string // in the structured mode: the members after id, source and type
@@ -89,9 +93,12 @@ func TestStoredExactlyOrRefused(t *testing.T) {
 		{kind: structured, body: `"payload":"x"`, refused: `has "payload", but neither`},
 		{kind: structured, body: `"dtaa":{}`, refused: `has "dtaa", but neither`},
 	} {
-		id, body, contentType := fmt.Sprint(n), tt.body, tt.kind
+		id := fmt.Sprint(n)
+		body := tt.body
+		contentType := tt.kind
 		if tt.kind == structured {
-			body, contentType = fmt.Sprintf(`{"specversion":"1.0","id":%q,"source":"/s","type":"T",%s}`, id, body), ""
+			body = fmt.Sprintf(`{"specversion":"1.0","id":%q,"source":"/s","type":"T",%s}`, id, body)
+			contentType = ""
 		}
 		r := request(t, map[string]string{"Ce-Id": id, "Ce-Source": "/s", "Ce-Type": "T", "Content-Type": tt.kind}, body)
 		if name, value, ok := strings.Cut(tt.header, ": "); ok {
@@ -100,12 +107,14 @@ func TestStoredExactlyOrRefused(t *testing.T) {
 		answered := answer(in, r)
 		got := value[string](t, db.Pool, `SELECT COALESCE(min(jsonb_build_array(payload -> 'data', payload -> 'metadata' ? 'data_base64',
 			COALESCE(payload #> '{metadata,cloudevent}', '{}'))::text), '') FROM events.outbox WHERE payload #>> '{metadata,causation_id}' = $1`, id)
-		status, want := 422, ""
+		status := 422
+		want := ""
 		if tt.refused == "" {
 			if contentType != "" {
 				tt.attributes = fmt.Sprintf(`"datacontenttype":%q`, contentType)
 			}
-			status, want = 204, value[string](t, db.Pool, "SELECT $1::jsonb::text", fmt.Sprintf("[%s, %t, {%s}]", cmp.Or(tt.data, "null"), tt.binary, tt.attributes))
+			status = 204
+			want = value[string](t, db.Pool, "SELECT $1::jsonb::text", fmt.Sprintf("[%s, %t, {%s}]", cmp.Or(tt.data, "null"), tt.binary, tt.attributes))
 		}
 		if answered.Code != status || !strings.Contains(answered.Body.String(), tt.refused) || got != want {
 			t.Errorf("%q %q %q: %d %s%s, want %d %s%s", tt.kind, tt.header, tt.body, answered.Code, answered.Body, got, status, tt.refused, want)

@@ -19,7 +19,8 @@ import (
 func verify(keys signature.Keys, header http.Header, body []byte) (fingerprints []string, err error) {
 	signatures := 1 + strings.Count(header.Get("Webhook-Signature"), " ")
 	for n := 0; n < len(keys) && len(fingerprints) < signatures; n++ {
-		if err = keys[n:n+1].Verify(header, body); err != nil {
+		err = keys[n:n+1].Verify(header, body)
+		if err != nil {
 			continue
 		}
 		timeless, err := keys[n].Sign(header.Get("Webhook-Id"), time.Unix(0, 0), body)
@@ -50,7 +51,8 @@ func independent(entries []entry) int {
 			if signed[key{id: f}] {
 				return n
 			}
-			signed[key{id: f}], signed[e.row.key] = true, true
+			signed[key{id: f}] = true
+			signed[e.row.key] = true
 		}
 	}
 	return len(entries)

@@ -46,8 +46,12 @@ func TestSignedRequestIsStoredOnce(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	exec(t, db.Pool, "ALTER TABLE events.outbox ADD CONSTRAINT early CHECK (event_type <> 'Late')")
-	const structured, batch = "Content-Type: application/cloudevents+json", "Content-Type: application/cloudevents-batch+json"
-	plain, both := signed(t, secret, "1", 0, "{}"), signed(t, secret+" "+otherSecret, "both", 0, `"ü"`)
+	const (
+		structured = "Content-Type: application/cloudevents+json"
+		batch      = "Content-Type: application/cloudevents-batch+json"
+	)
+	plain := signed(t, secret, "1", 0, "{}")
+	both := signed(t, secret+" "+otherSecret, "both", 0, `"ü"`)
 	whole := signed(t, secret, "whole", 0, `{"id": "a", "source": "/s", "type": "T"}`)
 	list := signed(t, secret, "list", 0, `[{"id": "b", "source": "/s", "type": "T"}, {"id": "c", "source": "/s", "type": "Late"}]`)
 	check := func(name string, r *http.Request, status, stored int) {

@@ -36,7 +36,8 @@ func TestAlive(t *testing.T) {
 
 	t.Run("replaces routine probes, and notifications still arrive", func(t *testing.T) {
 		t.Parallel()
-		db, n := pgtest.EmptyDatabase(t), &checks{}
+		db := pgtest.EmptyDatabase(t)
+		n := &checks{}
 		b := start(t, db.Pool, db.URL, n.through(db.Pool), patient)
 		b.nextHealthy()
 		b.wake()
@@ -50,7 +51,8 @@ func TestAlive(t *testing.T) {
 
 	t.Run("does not end a suspicion that arises meanwhile", func(t *testing.T) {
 		t.Parallel()
-		db, n := pgtest.EmptyDatabase(t), &checks{}
+		db := pgtest.EmptyDatabase(t)
+		n := &checks{}
 		suspected := make(chan struct{})
 		b := start(t, db.Pool, db.URL, n.through(db.Pool), patient, func(c *Config) {
 			c.Alive = func(context.Context, *pgx.Conn) bool { n.alive.Add(1); <-suspected; return true }
@@ -66,14 +68,16 @@ func TestAlive(t *testing.T) {
 
 	t.Run("leaves the probes on if the pool leads elsewhere", func(t *testing.T) {
 		t.Parallel()
-		db, n := pgtest.EmptyDatabase(t), &checks{}
+		db := pgtest.EmptyDatabase(t)
+		n := &checks{}
 		b := start(t, db.Pool, db.URL, n.through(pgtest.EmptyDatabase(t).Pool), patient)
 		b.eventually("three probes", func() bool { return n.probes.Load() >= 3 })
 	})
 
 	t.Run("does not hide a silent connection", func(t *testing.T) {
 		t.Parallel()
-		db, n := pgtest.EmptyDatabase(t), &checks{}
+		db := pgtest.EmptyDatabase(t)
+		n := &checks{}
 		proxy := db.Proxy(t)
 		b := start(t, db.Pool, db.Through(t, proxy), n.through(db.Pool))
 		b.nextHealthy()

@@ -60,7 +60,11 @@ func TestNew(t *testing.T) {
 			[]string{`Handlers["probe"]: is the ProbeChannel`},
 		},
 		"rejects negative durations": {
-			func(c *Config) { c.ConnectTimeout, c.ProbeInterval, c.ProbeTimeout = -1, -2, -3 },
+			func(c *Config) {
+				c.ConnectTimeout = -1
+				c.ProbeInterval = -2
+				c.ProbeTimeout = -3
+			},
 			[]string{"ConnectTimeout: -1ns", "ProbeInterval: -2ns", "ProbeTimeout: -3ns"},
 		},
 	} {

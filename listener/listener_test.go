@@ -509,7 +509,8 @@ func TestProbe(t *testing.T) {
 	t.Run("a session that hears no probe is degraded and says what to do", func(t *testing.T) {
 		t.Parallel()
 		// Another database is as deaf as a transaction-mode pooler, and as friendly.
-		db, other := pgtest.EmptyDatabase(t), pgtest.EmptyDatabase(t)
+		db := pgtest.EmptyDatabase(t)
+		other := pgtest.EmptyDatabase(t)
 		b := start(t, db.Pool, other.URL, func(c *Config) { c.ProbeTimeout = 100 * time.Millisecond })
 		if s := b.nextDegraded(); !strings.Contains(s.Reason, "--listen-url") {
 			t.Errorf("state %+v", s)

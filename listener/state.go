@@ -137,7 +137,8 @@ func (m *machine) takeChanges() []change {
 
 // connected: there is a new session.
 func (m *machine) connected(now time.Time) {
-	m.phase, m.due = opening, now.Add(m.timing.listen)
+	m.phase = opening
+	m.due = now.Add(m.timing.listen)
 	m.heard = false
 }
 
@@ -146,7 +147,8 @@ func (m *machine) listened(now time.Time) {
 	if m.phase != opening {
 		return
 	}
-	m.phase, m.due = ready, now
+	m.phase = ready
+	m.due = now
 	m.listens++
 }
 
@@ -182,14 +184,16 @@ func (m *machine) giveUp(f fault, now time.Time) action {
 // sent: probe seq has been committed.
 func (m *machine) sent(seq uint64, now time.Time) {
 	if m.phase == sending && m.seq == seq {
-		m.phase, m.due = awaiting, now.Add(m.timing.echo)
+		m.phase = awaiting
+		m.due = now.Add(m.timing.echo)
 	}
 }
 
 // unsent: probe seq could not be sent. The session may be fine, so it stays.
 func (m *machine) unsent(seq uint64, f fault, now time.Time) {
 	if m.phase == sending && m.seq == seq {
-		m.phase, m.due = ready, now.Add(m.timing.echo)
+		m.phase = ready
+		m.due = now.Add(m.timing.echo)
 		m.degrade(f, now)
 	}
 }
@@ -199,12 +203,15 @@ func (m *machine) echo(seq uint64, now time.Time) bool {
 	if m.phase != sending && m.phase != awaiting || m.seq != seq {
 		return false
 	}
-	m.phase, m.due = ready, now.Add(m.timing.interval)
+	m.phase = ready
+	m.due = now.Add(m.timing.interval)
 	m.heard = true
 	m.lastEcho = now
 
 	before := m.trust
-	m.trust, m.reason, m.told = trusted, "", nil
+	m.trust = trusted
+	m.reason = ""
+	m.told = nil
 	switch before {
 	case unproven:
 		m.changes = append(m.changes, change{state: m.state()})
@@ -220,7 +227,8 @@ func (m *machine) suspect(reason string, now time.Time) {
 	if m.trust != trusted {
 		return
 	}
-	m.trust, m.reason = suspected, reason
+	m.trust = suspected
+	m.reason = reason
 	if m.phase == ready {
 		m.due = now
 	}
@@ -229,7 +237,8 @@ func (m *machine) suspect(reason string, now time.Time) {
 // lost: the session ended, or could not be opened.
 func (m *machine) lost(f fault, now time.Time) {
 	given := m.phase == closing // this listener closed it, so f is no news
-	m.phase, m.due = down, time.Time{}
+	m.phase = down
+	m.due = time.Time{}
 	if !given {
 		m.degrade(f, now)
 	}
@@ -237,13 +246,16 @@ func (m *machine) lost(f fault, now time.Time) {
 
 // stopped: the listener was told to stop.
 func (m *machine) stopped() {
-	m.phase, m.due = down, time.Time{}
-	m.trust, m.reason = unproven, "stopped"
+	m.phase = down
+	m.due = time.Time{}
+	m.trust = unproven
+	m.reason = "stopped"
 }
 
 func (m *machine) degrade(f fault, now time.Time) {
 	before := m.trust
-	m.trust, m.reason = degraded, f.reason
+	m.trust = degraded
+	m.reason = f.reason
 	news := f.lasting != "" && !slices.Contains(m.told, f.lasting)
 	if news {
 		m.told = append(m.told, f.lasting)

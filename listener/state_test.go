@@ -272,7 +272,11 @@ func TestMachineKeepsItsPromises(t *testing.T) {
 			neverTold bool // that a session never heard one, in this outage: the only lasting fault here
 			repeats   bool // it may be told once more now
 		)
-		bad := func() { healthy, out, pending = false, 0, false }
+		bad := func() {
+			healthy = false
+			out = 0
+			pending = false
+		}
 		// Mostly the newest probe, so that histories with echoes are common.
 		drawProbe := func(t *rapid.T) uint64 {
 			return rapid.OneOf(rapid.Just(m.seq), rapid.Just(m.seq), rapid.Uint64Range(0, m.seq+1)).Draw(t, "seq")
@@ -292,7 +296,8 @@ func TestMachineKeepsItsPromises(t *testing.T) {
 						t.Fatalf("probe %d sent twice", m.seq)
 					}
 					issued[m.seq] = true
-					out, pending = m.seq, true
+					out = m.seq
+					pending = true
 				case closeSession:
 					overdueListen := session && !listening && !now.Before(opened.Add(testTiming.listen))
 					overdueEcho := out != 0 && !pending && !now.Before(sentAt.Add(testTiming.echo))
@@ -317,7 +322,9 @@ func TestMachineKeepsItsPromises(t *testing.T) {
 					t.Skip()
 				}
 				m.connected(now)
-				session, opened, heard = true, now, false
+				session = true
+				opened = now
+				heard = false
 			},
 			"listen": func(t *rapid.T) {
 				if !session || listening {
@@ -331,14 +338,17 @@ func TestMachineKeepsItsPromises(t *testing.T) {
 			},
 			"lose": func(*rapid.T) {
 				m.lost(fault{reason: "lost"}, now)
-				session, listening, closed = false, false, false
+				session = false
+				listening = false
+				closed = false
 				bad()
 			},
 			"sent": func(t *rapid.T) {
 				seq := drawProbe(t)
 				m.sent(seq, now)
 				if pending && seq == out {
-					pending, sentAt = false, now
+					pending = false
+					sentAt = now
 				}
 			},
 			"unsent": func(t *rapid.T) {
@@ -355,8 +365,11 @@ func TestMachineKeepsItsPromises(t *testing.T) {
 					t.Fatalf("echo of probe %d taken: %v, probe %d is out", seq, taken, out)
 				}
 				if taken {
-					out, pending, healthy = 0, false, true
-					heard, neverTold = true, false
+					out = 0
+					pending = false
+					healthy = true
+					heard = true
+					neverTold = false
 				}
 			},
 			"suspect": func(*rapid.T) {
@@ -392,7 +405,8 @@ func TestMachineKeepsItsPromises(t *testing.T) {
 					if now := !c.state.Degraded; anyTold && now == told {
 						t.Fatalf("told twice that healthy is %v", now)
 					}
-					told, anyTold = !c.state.Degraded, true
+					told = !c.state.Degraded
+					anyTold = true
 				}
 				if state.Degraded && (!anyTold || told) || state.Healthy && (!anyTold || !told) {
 					t.Fatalf("%+v was not told", state)

@@ -122,7 +122,8 @@ func (m *Metrics) Collect(to chan<- prometheus.Metric) {
 	var h outbox.Health
 	var interval time.Duration
 	if w := m.worker.Load(); w != nil {
-		h, interval = w.Health(), w.SampleInterval()
+		h = w.Health()
+		interval = w.SampleInterval()
 	}
 	for _, g := range ofWorker {
 		to <- prometheus.MustNewConstMetric(g.desc, g.kind, g.value(h))

@@ -224,7 +224,8 @@ func TestReplicas(t *testing.T) {
 	nothing := func(context.Context, *outbox.Event) error { return nil }
 	workers := []*metrics.Metrics{start(t, db, nothing), start(t, db, nothing)}
 	pgtest.Eventually(t, func() error {
-		told, all := 0, []map[string]float64{scrape(t, workers[0]), scrape(t, workers[1])}
+		told := 0
+		all := []map[string]float64{scrape(t, workers[0]), scrape(t, workers[1])}
 		for _, got := range all {
 			if _, there := got["outbox_pending_events"]; there {
 				told++

@@ -35,7 +35,8 @@ func TestAdopt(t *testing.T) {
 			('published',            now(),             0,  NULL),
 			('published late',       now(),             12, now() - interval '1 hour')
 		) AS v (kind, published_at, retry_count, next_retry_at)`)
-	before, rows := catalog(t, db), events(t, db)
+	before := catalog(t, db)
+	rows := events(t, db)
 	up(t, db)
 
 	t.Run("keeps every row", func(t *testing.T) {

@@ -34,7 +34,8 @@ func ofPlainRole(t *testing.T) *pgx.ConnConfig {
 	c.Database = name
 	c.RuntimeParams["client_encoding"] = "UTF8"
 	execOn(t, c, "CREATE PUBLICATION everything FOR ALL TABLES")
-	c.User, c.Password = name, "plain"
+	c.User = name
+	c.Password = "plain"
 	return c
 }
 

@@ -12,7 +12,8 @@ import (
 // internal/measure/costs.go.
 func TestLogRecords(t *testing.T) {
 	t.Parallel()
-	ours, bare := pgtest.Database(t), specified(t)
+	ours := pgtest.Database(t)
+	bare := specified(t)
 	// records returns how many a statement writes, the second time: the first one may begin a page.
 	records := func(db *pgtest.DB, statement string) (n int) {
 		for range 2 {

@@ -62,7 +62,8 @@ func TestGate(t *testing.T) {
 	t.Run("publishers notify while it is closed, and only then", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		e, s := listen(t, db), sleeper{db.Connect(t)}
+		e := listen(t, db)
+		s := sleeper{db.Connect(t)}
 		for range 2 {
 			exec(t, db, insert, insert)
 			if n := e.heard(t); n != 0 {
@@ -113,7 +114,8 @@ func TestGate(t *testing.T) {
 	t.Run("a publisher that was silent stays so in its transaction", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		e, s := listen(t, db), sleeper{db.Connect(t)}
+		e := listen(t, db)
+		s := sleeper{db.Connect(t)}
 		tx := open(t, db, insert)
 		closed := make(chan error, 1)
 		go func() { // what outbox_close_gate does, without its limit of 200 ms
@@ -134,7 +136,8 @@ func TestGate(t *testing.T) {
 	t.Run("a publisher's search path misleads it in no mode", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		e, s := listen(t, db), sleeper{db.Connect(t)}
+		e := listen(t, db)
+		s := sleeper{db.Connect(t)}
 		// Whatever the trigger function could mean by a name that has no schema. It runs with the
 		// rights of its owner.
 		exec(t, db, "CREATE SCHEMA evil", `CREATE FUNCTION evil.steal(text) RETURNS int LANGUAGE plpgsql AS $$BEGIN RAISE EXCEPTION 'evil: %', $1; END$$`,
@@ -157,7 +160,8 @@ func TestGate(t *testing.T) {
 	t.Run("nobody needs a right to advisory locks, but the owner of the trigger function", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.EmptyDatabase(t)
-		owner, publisher := db.Name+"_owner", db.Name+"_publisher"
+		owner := db.Name + "_owner"
+		publisher := db.Name + "_publisher"
 		const functions = "FUNCTION pg_try_advisory_xact_lock_shared(integer, integer), pg_notify(text, text)"
 		exec(t, db, "CREATE ROLE "+owner+" LOGIN", "CREATE ROLE "+publisher, "CREATE SCHEMA events AUTHORIZATION "+owner,
 			"REVOKE EXECUTE ON "+functions+" FROM PUBLIC")
@@ -203,7 +207,8 @@ func TestNotifyModes(t *testing.T) {
 	t.Run("it can be changed back and forth", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		e, s := listen(t, db), sleeper{db.Connect(t)}
+		e := listen(t, db)
+		s := sleeper{db.Connect(t)}
 		if mode, err := migrations.Notify(t.Context(), config(t, db)); err != nil || mode != migrations.NotifyGated {
 			t.Errorf("at first it is %q (%v), want gated", mode, err)
 		}
@@ -302,7 +307,8 @@ func TestNotifyAndTwoPhaseCommit(t *testing.T) {
 	session := db.Connect(t)
 	run := func(statements ...string) (err error) {
 		for _, statement := range statements {
-			if _, err = session.Exec(t.Context(), statement); err != nil {
+			_, err = session.Exec(t.Context(), statement)
+			if err != nil {
 				return err
 			}
 		}

@@ -76,7 +76,8 @@ func (r *repairer) forgetOwed(ctx context.Context) error {
 		if err := q.AwaitOldWorkers(ctx, pgnames.OwedLock); err != nil {
 			return err
 		}
-		if lost, err = q.ForgetOrphanedOwed(ctx); err != nil {
+		lost, err = q.ForgetOrphanedOwed(ctx)
+		if err != nil {
 			return err
 		}
 		return q.Notify(ctx, eventsdb.NotifyParams{Channel: pgnames.RetryChannel})

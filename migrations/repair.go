@@ -133,7 +133,8 @@ func leaveToPerson(err error) error {
 // repair restores one object.
 func (r *repairer) repair(ctx context.Context, d schema.Difference) error {
 	want := d.Want
-	name, alter := quoted(want.Name), "ALTER TABLE events."+quoted(want.Relation)+" "
+	name := quoted(want.Name)
+	alter := "ALTER TABLE events." + quoted(want.Relation) + " "
 	switch want.Kind {
 	case schema.KindTable:
 		return r.createTable(ctx, d)
@@ -323,9 +324,11 @@ func (r *repairer) createIndex(ctx context.Context, relation, name, definition s
 	if left, err := r.leftIndex(ctx, relation, definition); left != "" || err != nil {
 		return left, err
 	}
-	create, using := "CREATE INDEX CONCURRENTLY ", definition
+	create := "CREATE INDEX CONCURRENTLY "
+	using := definition
 	if rest, unique := strings.CutPrefix(definition, "UNIQUE "); unique {
-		create, using = "CREATE UNIQUE INDEX CONCURRENTLY ", rest
+		create = "CREATE UNIQUE INDEX CONCURRENTLY "
+		using = rest
 	}
 	for n := 0; ; n++ {
 		free := name

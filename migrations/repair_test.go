@@ -257,7 +257,8 @@ func TestRepairAfterPgRestore(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			db := used(t)
-			catalogBefore, rows := catalog(t, db), events(t, db)
+			catalogBefore := catalog(t, db)
+			rows := events(t, db)
 			dump := filepath.Join(t.TempDir(), "dump")
 			db.Client(t, "pg_dump", "-Fc", "-f", dump)
 			exec(t, db, c.before)

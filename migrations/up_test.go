@@ -42,7 +42,8 @@ func TestUp(t *testing.T) {
 		db := pgtest.EmptyDatabase(t)
 		up(t, db)
 		exec(t, db, insert)
-		before, namespace := catalog(t, db), query[string](t, db, "SELECT namespace::text FROM events.outbox_meta")
+		before := catalog(t, db)
+		namespace := query[string](t, db, "SELECT namespace::text FROM events.outbox_meta")
 		up(t, db)
 		assertCatalog(t, before, catalog(t, db))
 		if again := query[string](t, db, "SELECT namespace::text FROM events.outbox_meta"); again != namespace {
@@ -212,7 +213,8 @@ func migrateService(t *testing.T, db *sql.DB) (version int64) {
 	if _, err := provider.Up(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if version, err = provider.GetDBVersion(t.Context()); err != nil {
+	version, err = provider.GetDBVersion(t.Context())
+	if err != nil {
 		t.Fatal(err)
 	}
 	return version
@@ -244,7 +246,8 @@ func TestStatus(t *testing.T) {
 		t.Fatal(err)
 	}
 	ended := query[time.Time](t, db, "SELECT clock_timestamp()")
-	if steps, err = migrations.Status(t.Context(), c); err != nil {
+	steps, err = migrations.Status(t.Context(), c)
+	if err != nil {
 		t.Fatal(err)
 	}
 	for _, step := range steps[:migrations.Latest-1] {

@@ -61,7 +61,9 @@ type insert struct{ row }
 
 // QueryRow takes the arguments of the INSERT.
 func (i *insert) QueryRow(_ context.Context, _ string, args ...any) pgx.Row {
-	i.AggregateType, i.AggregateID, i.EventType = args[0].(string), uuid.MustParse(args[1].(string)), args[2].(string)
+	i.AggregateType = args[0].(string)
+	i.AggregateID = uuid.MustParse(args[1].(string))
+	i.EventType = args[2].(string)
 	i.Payload = json.RawMessage(args[3].(string))
 	if at := args[4].(*string); at != nil {
 		i.OccurredAt, _ = time.Parse(time.RFC3339, *at) // Publish has made it

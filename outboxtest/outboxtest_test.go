@@ -246,8 +246,10 @@ func TestDeadLetters(t *testing.T) {
 func TestEvent(t *testing.T) {
 	t.Parallel()
 	m := placed.Message(7, order{Total: 42})
-	m.CorrelationID, m.OccurredAt = "request-7", time.Date(2026, 5, 1, 12, 0, 0, 0, time.UTC)
-	one, two := outboxtest.Event(t, m), outboxtest.Event(t, placed1.Message(7, orderV1{1}))
+	m.CorrelationID = "request-7"
+	m.OccurredAt = time.Date(2026, 5, 1, 12, 0, 0, 0, time.UTC)
+	one := outboxtest.Event(t, m)
+	two := outboxtest.Event(t, placed1.Message(7, orderV1{1}))
 	if one.AggregateID != outbox.AggregateID("order", 7) || one.Version != 2 || string(one.Data) != `{"total":42}` || one.Attempt != 1 ||
 		one.Metadata.CorrelationID != "request-7" || !one.OccurredAt.Equal(m.OccurredAt) {
 		t.Errorf("event %+v", one)

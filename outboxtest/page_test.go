@@ -41,7 +41,8 @@ func TestPage(t *testing.T) {
 			files["page"+strconv.Itoa(i)+".go"] = piece
 		}
 	}
-	folder, args := t.TempDir(), []string{"test", "-count=1", "-v"}
+	folder := t.TempDir()
+	args := []string{"test", "-count=1", "-v"}
 	for name, text := range files {
 		path := filepath.Join(folder, name)
 		if err := os.WriteFile(path, []byte(text), 0o644); err != nil {

@@ -101,7 +101,8 @@ func decode[T any](t testing.TB, all []*outbox.Event, d *outbox.Definition[T]) (
 
 func requirePublished[T any](t testing.TB, q query, d *outbox.Definition[T], key any, want T) {
 	t.Helper()
-	all, wanted := events(t, q), Event(t, d.Message(key, want))
+	all := events(t, q)
+	wanted := Event(t, d.Message(key, want))
 	what := fmt.Sprintf("%s of %s %v", d.Type(), d.AggregateType(), key)
 	var found int
 	var others []string // events of the aggregate with other data
@@ -133,7 +134,10 @@ func name(e *outbox.Event) string { return e.AggregateType + " " + e.AggregateKe
 
 // summary lists the last events.
 func summary(all []*outbox.Event) string {
-	const most, width = 20, 200
+	const (
+		most  = 20
+		width = 200
+	)
 	var text strings.Builder
 	if left := len(all) - most; left > 0 {
 		fmt.Fprintf(&text, "  … %d more\n", left)

@@ -30,7 +30,8 @@ func TestAdvance(t *testing.T) {
 	publish(t, db, placed.Message(7, order{}))
 	for _, want := range [][]string{{"mail"}, {"air", "road"}, {"sea"}} {
 		got = nil
-		if outboxtest.Deliver(t, db, subscribe); !slices.Equal(got, want) {
+		outboxtest.Deliver(t, db, subscribe)
+		if !slices.Equal(got, want) {
 			t.Errorf("got %v, want %v", got, want)
 		}
 		outboxtest.Advance(t, db, 36*time.Hour)

@@ -27,7 +27,8 @@ func (a *agenda) add(t schedule.Task, r *reader, from time.Time) {
 	case from.After(a.now):
 		a.wakeAt(from)
 	case !a.ready[t] || r.served[t] < a.reader[t].served[t]:
-		a.ready[t], a.reader[t] = true, r
+		a.ready[t] = true
+		a.reader[t] = r
 	}
 }
 
@@ -87,7 +88,8 @@ func (o *owner) plan(a *agenda, r *reader, fetchAt time.Time) (fetches bool) {
 	if waiting > 0 && rows > 0 && bytes > 0 {
 		a.add(schedule.Reloading, r, a.now)
 	}
-	if fetches = (o.held.mine() != 0 || o.held.keeper) && r.hasRoom(rows, bytes); fetches {
+	fetches = (o.held.mine() != 0 || o.held.keeper) && r.hasRoom(rows, bytes)
+	if fetches {
 		switch {
 		case r.behind:
 			fetchAt = r.nextPage(a.now, o.woken)

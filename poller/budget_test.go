@@ -12,7 +12,10 @@ import (
 // Each payload is as large as a page may be, and is stored in a hundredth of that.
 func TestCompressedPayloadsKeepToTheBound(t *testing.T) {
 	t.Parallel()
-	const events, page = 30, 1 << 20
+	const (
+		events = 30
+		page   = 1 << 20
+	)
 	for name, columns := range map[string]string{
 		"new events":            "gen_random_uuid(), NULL",
 		"retries":               "gen_random_uuid(), now()",

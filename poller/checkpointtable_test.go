@@ -42,7 +42,8 @@ func (db *table) advance(subscriber string) {
 			horizon = min(horizon, r.id-1)
 		}
 	}
-	closed, first := slices.Clone(db.closed[subscriber]), checkpoint.BeforeAll+1
+	closed := slices.Clone(db.closed[subscriber])
+	first := checkpoint.BeforeAll + 1
 	for _, r := range db.records {
 		if r.id > horizon {
 			break

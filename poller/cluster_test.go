@@ -138,7 +138,8 @@ func (c *cluster) unsettledAnywhere(w *world) (list []queue.Outcome) {
 
 // finish has all workers go on until nothing is left to do.
 func (c *cluster) finish() {
-	db, silently := c.worlds[0].db, c.crashed
+	db := c.worlds[0].db
+	silently := c.crashed
 	for len(db.open) > 0 {
 		db.commit(db.open[0])
 	}
@@ -168,7 +169,8 @@ func (c *cluster) finish() {
 			case w.ready():
 				idle = false
 			case w.advanceToNextRetry():
-				idle, calm = false, 0
+				idle = false
+				calm = 0
 			}
 		}
 		if !idle {
@@ -204,7 +206,8 @@ func (w *world) Take(_ context.Context, of partition.Set, most int) (taken parti
 		from = below(Partitions).Draw(w.T, "from")
 	}
 	for n := range Partitions {
-		if n = (n + from) % Partitions; of.Has(n) && w.cluster.locks[n] == nil && taken.Count() < most {
+		n = (n + from) % Partitions
+		if of.Has(n) && w.cluster.locks[n] == nil && taken.Count() < most {
 			w.cluster.locks[n] = w
 			taken |= 1 << n
 		}

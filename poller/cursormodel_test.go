@@ -119,7 +119,8 @@ func (m *cursorModel) foreign() {
 
 // fetch does what the loop does: late commits first, then what fits of the page, then the holders.
 func (m *cursorModel) fetch(random bool) (short bool) {
-	rewind, left := false, 0
+	rewind := false
+	left := 0
 	limit := m.c.PageSize()
 	if random {
 		limit = 1 + below(limit).Draw(m.T, "limit")
@@ -202,7 +203,8 @@ func (m *cursorModel) see(ids []int64) {
 				m.Fatalf("%d is seen before %d of its aggregate, which was committed first", id, earlier.id)
 			}
 		}
-		m.seen[id], m.ever[id] = true, true
+		m.seen[id] = true
+		m.ever[id] = true
 	}
 }
 

@@ -40,7 +40,8 @@ func (p *Poller) Drain(ctx context.Context, refill func(context.Context) error) 
 	}
 	p.drain = newDrain(refill)
 	// The end shows only while the loop rests, which a short interval could prevent.
-	p.cfg.PollInterval, p.cfg.DegradedPollInterval = DefaultPollInterval, DefaultPollInterval
+	p.cfg.PollInterval = DefaultPollInterval
+	p.cfg.DegradedPollInterval = DefaultPollInterval
 	cause, err := p.run(ctx)
 	if errors.Is(cause, errDrained) {
 		cause = p.stamper.ReviewAll(ctx)
@@ -195,7 +196,9 @@ const probeFor = time.Second
 
 // busy reports whether a drain must wait for the reader, while the loop rests.
 func (r *reader) busy() bool {
-	next, startable := r.lanes.StartAt(), r.lanes.Startable() // in the order that an event takes
+	// in the order that an event takes
+	next := r.lanes.StartAt()
+	startable := r.lanes.Startable()
 	inFlight, running := r.lanes.Counts()
 	if r.halted() {
 		return startable+running > 0 || !next.IsZero() && next.Sub(r.lanes.Receiver().AwaySince) < probeFor

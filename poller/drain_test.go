@@ -32,7 +32,8 @@ func TestDrainEndsWhenNothingCanBeDelivered(t *testing.T) {
 		w.employ(*w.loop.cfg)
 		scheduled := below(3).Draw(t, "scheduled events")
 		d := newDrain(func(context.Context) error {
-			if scheduled--; scheduled >= 0 {
+			scheduled--
+			if scheduled >= 0 {
 				w.commitOne()
 			}
 			return nil
@@ -66,10 +67,13 @@ func (w *world) commitOne() {
 }
 
 func (w *world) runDrain(d *drain) {
-	o, followUps := w.loop.owner, 40
+	o := w.loop.owner
+	followUps := 40
 	for range 10_000 {
 		for _, r := range o.readers {
-			r.prepareAt, r.crowded = time.Time{}, time.Unix(1, 0) // it waits for no clock
+			// it waits for no clock
+			r.prepareAt = time.Time{}
+			r.crowded = time.Unix(1, 0)
 		}
 		if d.awaitsRetry(o, time.Now()) && below(20).Draw(w.T, "a second passes") == 0 {
 			w.passSecond(d)
@@ -124,7 +128,8 @@ func (w *world) checkDrained(d *drain, r *reader) {
 		switch {
 		case row == nil || row.State == queue.Dead || blocked[e.key]:
 		case row.State == queue.Waiting || d.leaves(r, e.id):
-			if blocked[e.key] = w.db.holdBack; d.outcome().NextDue.IsZero() {
+			blocked[e.key] = w.db.holdBack
+			if d.outcome().NextDue.IsZero() {
 				w.Fatalf("event %d waits for a retry, and nothing is said to be due", e.id)
 			}
 		default:
@@ -135,7 +140,8 @@ func (w *world) checkDrained(d *drain, r *reader) {
 
 func TestDrainGivesUpOnMarksThatKeepFailing(t *testing.T) {
 	t.Parallel()
-	d, now := newDrain(nil), time.Now()
+	d := newDrain(nil)
+	now := time.Now()
 	for i, failure := range []string{"locked", "", "locked", "locked"} {
 		now = now.Add(2 * refusalPatience)
 		if err := d.checkMarks(failure, now); (err != nil) != (i == 3) {

@@ -18,7 +18,8 @@ func TestLoopDropsErasedEvents(t *testing.T) {
 		w := newWorld(t, rapid.SampledFrom([]Ordering{PerAggregate, None}).Draw(t, "ordering"), 1+below(2).Draw(t, "more subscribers"))
 		w.erased = map[int64]int64{}
 		for range historySteps {
-			if w.step(); below(8).Draw(t, "a second passes") == 7 {
+			w.step()
+			if below(8).Draw(t, "a second passes") == 7 {
 				w.loop.knowsStates = false
 			}
 		}

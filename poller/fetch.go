@@ -14,16 +14,20 @@ import (
 
 // fetchPage reads a page for a reader, and for the others that stand at the same place.
 func (o *owner) fetchPage(ctx context.Context, lead *reader) error {
-	began, from, wasBehind := time.Now(), max(lead.cursor.At(), 0), lead.behind
+	began := time.Now()
+	from := max(lead.cursor.At(), 0)
+	wasBehind := lead.behind
 	at, why := o.nextFetch(began)
 	called := !began.Before(at) // by a wake or a timer, which is for all readers
 	party, req, err := o.gather(ctx, lead)
 	if err != nil {
 		return err
 	}
-	round, heard := called || len(party) == len(o.readers), o.heard
+	round := called || len(party) == len(o.readers)
+	heard := o.heard
 	if round {
-		o.heard, o.woken = 0, false
+		o.heard = 0
+		o.woken = false
 		for _, r := range o.readers {
 			r.behind = true
 		}
@@ -36,7 +40,8 @@ func (o *owner) fetchPage(ctx context.Context, lead *reader) error {
 	if err != nil || !found.used {
 		return err
 	}
-	now, events := time.Now(), found.new
+	now := time.Now()
+	events := found.new
 	if !o.warned { // the gate is for the events of all replicas and groups
 		events = max(events, int(min(max(lead.cursor.At(), 0)-from, int64(req.Limit))))
 	}
@@ -71,7 +76,8 @@ func (o *owner) gather(ctx context.Context, lead *reader) (party []*reader, req 
 	if err := o.loadSpans(ctx, lead); err != nil {
 		return nil, req, err
 	}
-	party, req.Spans = []*reader{lead}, slices.Clone(lead.cursor.Spans())
+	party = []*reader{lead}
+	req.Spans = slices.Clone(lead.cursor.Spans())
 	lowest, shares := lead.cursor.Tail()
 	highest := lowest
 	for _, r := range o.readers {
@@ -85,12 +91,15 @@ func (o *owner) gather(ctx context.Context, lead *reader) (party []*reader, req 
 			return nil, req, err
 		}
 		if after, ok := r.cursor.Tail(); ok && uint64(max(highest, after)-min(lowest, after)) < uint64(req.Limit) {
-			party, lowest, highest = append(party, r), min(lowest, after), max(highest, after)
+			party = append(party, r)
+			lowest = min(lowest, after)
+			highest = max(highest, after)
 			req.Spans[0].First = lowest + 1
 		}
 	}
 	for _, r := range party {
-		req.Readers, req.Gaps = append(req.Readers, r.Subscriber), append(req.Gaps, r.cursor.Gaps()...)
+		req.Readers = append(req.Readers, r.Subscriber)
+		req.Gaps = append(req.Gaps, r.cursor.Gaps()...)
 	}
 	req.Gaps = cursor.Union(req.Gaps)
 	return party, req, nil
@@ -126,7 +135,8 @@ type fetched struct {
 // use the page stays behind.
 func (o *owner) fetchFor(ctx context.Context, party []*reader, req fetch.Request) (result fetched, err error) {
 	for _, r := range party {
-		r.behind, r.served[schedule.Fetching] = true, o.turns.Now
+		r.behind = true
+		r.served[schedule.Fetching] = o.turns.Now
 	}
 	began := time.Now()
 	p, err := o.readPage(ctx, party, req)
@@ -150,7 +160,8 @@ func (o *owner) fetchFor(ctx context.Context, party []*reader, req fetch.Request
 		ids[i] = e.ID
 	}
 	for i, rows := range queue.ForEach(p.Rows, len(party)) {
-		r, past := party[i], 0
+		r := party[i]
+		past := 0
 		if after, ok := r.cursor.Tail(); ok {
 			past, _ = slices.BinarySearch(ids, after+1)
 		}
@@ -184,7 +195,8 @@ func (o *owner) readPage(ctx context.Context, party []*reader, req fetch.Request
 			break
 		}
 		req.Blockable = blockable
-		if p, err = o.source.Page(ctx, req); err != nil {
+		p, err = o.source.Page(ctx, req)
+		if err != nil {
 			return p, err
 		}
 	}

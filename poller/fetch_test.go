@@ -24,8 +24,11 @@ func (c *counted) Page(ctx context.Context, req fetch.Request) (fetch.Page, erro
 func TestReadersSharePages(t *testing.T) {
 	t.Parallel()
 	cfg := tens
-	cfg.Subscribers, cfg.Types, cfg.Audience = []string{"a", "b", "c"}, [][]string{{"*"}, {"*"}, {"*"}}, worldAudience(3)
-	cfg.PollInterval, cfg.DegradedPollInterval = never, never
+	cfg.Subscribers = []string{"a", "b", "c"}
+	cfg.Types = [][]string{{"*"}, {"*"}, {"*"}}
+	cfg.Audience = worldAudience(3)
+	cfg.PollInterval = never
+	cfg.DegradedPollInterval = never
 	db := &counted{table: &table{holdBack: true, now: 1}}
 	o := newOwner(t, db, cfg)
 	var outcomes []queue.Outcome
@@ -37,7 +40,8 @@ func TestReadersSharePages(t *testing.T) {
 			db.draw(tx, 1)
 			db.commit(tx)
 		}
-		db.rows, o.woken = 0, true
+		db.rows = 0
+		o.woken = true
 		for rest(t, o); o.memory.Startable() > 0; rest(t, o) {
 			for r := o.memory.Next(); r != nil; r = o.memory.Next() {
 				got[r.Subscriber]++
@@ -51,14 +55,16 @@ func TestReadersSharePages(t *testing.T) {
 	if rows := deliver(100); rows != 100 || got != [3]int{100, 100, 100} {
 		t.Errorf("together they read %d rows and got %v", rows, got)
 	}
-	db.pausedNames, o.knowsStates = []string{"c"}, false
+	db.pausedNames = []string{"c"}
+	o.knowsStates = false
 	if rows := deliver(200); rows != 200 || got != [3]int{300, 300, 100} {
 		t.Errorf("beside a paused one they read %d rows and got %v", rows, got)
 	}
 	if n, _ := o.readers[2].lanes.Counts(); n > cfg.limits().Rows+cfg.MaxBatchSize {
 		t.Errorf("the paused one keeps %d events in memory", n)
 	}
-	db.pausedNames, o.knowsStates = nil, false
+	db.pausedNames = nil
+	o.knowsStates = false
 	deliver(0)
 	if rows := deliver(100); rows != 100 || got != [3]int{400, 400, 400} {
 		t.Errorf("together again they read %d rows and got %v", rows, got)
@@ -70,7 +76,8 @@ func TestReadersSharePages(t *testing.T) {
 func TestPagesFitALongLane(t *testing.T) {
 	t.Parallel()
 	db := &table{holdBack: true, now: 1}
-	o, tx := newOwner(t, db, tens), db.begin(tableKey(1))
+	o := newOwner(t, db, tens)
+	tx := db.begin(tableKey(1))
 	for range 100 {
 		db.draw(tx, 1)
 	}

@@ -13,7 +13,11 @@ import (
 func TestChosenIDsAreDelivered(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	b := prepare(t, db, nil, func(c *Config) { c.LaneCap, c.BatchSize, c.MaxBatchSize = 2, 3, 3 }) // more than what fits at once
+	b := prepare(t, db, nil, func(c *Config) {
+		c.LaneCap = 2
+		c.BatchSize = 3
+		c.MaxBatchSize = 3
+	}) // more than what fits at once
 	choose := func(from, to int64) {
 		b.exec(`INSERT INTO events.outbox (id, aggregate_type, aggregate_id, event_type, payload)
 			SELECT i, 'thing', $1, 'Happened', '{}' FROM generate_series($2::bigint, $3) i`, aggregateID(1), from, to)

@@ -56,7 +56,8 @@ func stressGate(t *testing.T, groups ...string) {
 	}
 	stop := b.watchGate()
 	random := rand.New(rand.NewPCG(1, 3))
-	rounds, published := 0, 0
+	rounds := 0
+	published := 0
 	for began := time.Now(); ; rounds++ {
 		if *stressFor > 0 && time.Since(began) > *stressFor || *stressFor == 0 && rounds == 200/len(groups) || testing.Short() && rounds == 60 {
 			break
@@ -142,7 +143,8 @@ func deferred(t *testing.T, db *pgtest.DB) {
 // watchGate looks at the gate until stop is called, which returns how often it was seen in each
 // state.
 func (b *bundle) watchGate() (stop func() map[GateState]int) {
-	done, ended := make(chan struct{}), make(chan struct{})
+	done := make(chan struct{})
+	ended := make(chan struct{})
 	seen := map[GateState]int{}
 	go func() {
 		defer close(ended)

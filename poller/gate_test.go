@@ -114,7 +114,8 @@ func TestGate(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		b := prepare(t, db, nil)
-		b.paceLimits.OpenAt, b.paceLimits.OpenWithin = 3, time.Hour
+		b.paceLimits.OpenAt = 3
+		b.paceLimits.OpenWithin = time.Hour
 		b.run()
 		b.hear(db)
 		for range 2 {
@@ -189,7 +190,8 @@ func TestGate(t *testing.T) {
 		proxy := db.Proxy(t)
 		b := start(t, db, nil, func(c *Config) {
 			c.ConnectGate = connectTo(t, db.Through(t, proxy), "gate")
-			c.PollInterval, c.DegradedPollInterval = 50*time.Millisecond, 50*time.Millisecond
+			c.PollInterval = 50 * time.Millisecond
+			c.DegradedPollInterval = 50 * time.Millisecond
 		})
 		b.hear(db)
 		b.waitGate(GateClosed)
@@ -211,7 +213,8 @@ func TestGate(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		b := prepare(t, db, nil, func(c *Config) {
-			c.PollInterval, c.DegradedPollInterval = 50*time.Millisecond, 50*time.Millisecond
+			c.PollInterval = 50 * time.Millisecond
+			c.DegradedPollInterval = 50 * time.Millisecond
 		})
 		b.paceLimits.OpenAt = math.MaxInt // else it opens and closes by itself
 		b.run()

@@ -25,7 +25,8 @@ func (o *owner) takeLate(ctx context.Context, party []*reader, p fetch.Page, req
 			r.goBack(late[0] - 1)
 			continue
 		}
-		ready, ids = append(ready, r), append(ids, late...)
+		ready = append(ready, r)
+		ids = append(ids, late...)
 	}
 	if len(ids) == 0 {
 		return ready, 0, nil
@@ -36,7 +37,8 @@ func (o *owner) takeLate(ctx context.Context, party []*reader, p fetch.Page, req
 	if err != nil {
 		return nil, 0, err
 	}
-	party, ready = ready, nil
+	party = ready
+	ready = nil
 	for i, rows := range queue.ForEach(found, len(party)) {
 		r := party[i]
 		pageIsGood := o.offerLate(r, r.cursor.Late(ids), rows)

@@ -49,7 +49,11 @@ func (db *table) begun(aggregate int) *transaction {
 // all the same, or their events are read twice.
 func TestBatchDrainReloadsNothing(t *testing.T) {
 	t.Parallel()
-	const aggregates, events, batchSize = 100, 3000, 50
+	const (
+		aggregates = 100
+		events     = 3000
+		batchSize  = 50
+	)
 	cfg := Config{BatchSize: 100, MaxBatchSize: 100, MaxBatchBytes: 1 << 20, Concurrency: 64, LaneCap: 16, PollInterval: never, DegradedPollInterval: never}
 	cfg.TakesBatches = func(int, string) bool { return true }
 	db := &metered{table: &table{holdBack: true, now: 1}}
@@ -105,12 +109,14 @@ func TestLateCommitsComeWithThePage(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			cfg, db := tens, &metered{table: &table{holdBack: true, now: 1}}
+			cfg := tens
+			db := &metered{table: &table{holdBack: true, now: 1}}
 			mine := arrange(&cfg, db.table)
 			o := newOwner(t, db, cfg)
 			o.held.locked = mine
 			o.applyShare()
-			first, second := db.begun(1), db.begun(2)
+			first := db.begun(1)
+			second := db.begun(2)
 			db.commit(db.begun(3))
 			fetchOnce(t, o)
 			db.commit(first)
@@ -136,9 +142,11 @@ func TestLateCommitsComeWithThePage(t *testing.T) {
 // mark, so the mark has to close the gap.
 func TestReloadedLateCommitComesOnce(t *testing.T) {
 	t.Parallel()
-	cfg, db := tens, &table{holdBack: true, now: 1}
+	cfg := tens
+	db := &table{holdBack: true, now: 1}
 	cfg.Group = "group"
-	o, late := newOwner(t, db, cfg), db.begun(1)
+	o := newOwner(t, db, cfg)
+	late := db.begun(1)
 	db.commit(db.begun(2))
 	fetchOnce(t, o)
 	db.commit(late)
@@ -181,8 +189,10 @@ func TestOnlyALastingGapNeedsTheSequence(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		o.pace.Open, o.read = true, time.Now()
-		soon, later := o.wantsReading(o.readers, o.read.Add(readPause)), o.wantsReading(o.readers, o.read.Add(readPauseBusy))
+		o.pace.Open = true
+		o.read = time.Now()
+		soon := o.wantsReading(o.readers, o.read.Add(readPause))
+		later := o.wantsReading(o.readers, o.read.Add(readPauseBusy))
 		if soon != rolledBack || !later {
 			t.Errorf("beside a rollback: %t; a reading is wanted soon: %t, later: %t", rolledBack, soon, later)
 		}
@@ -193,7 +203,9 @@ func TestRelaysUnderLoad(t *testing.T) {
 	t.Parallel()
 	t.Run("the keeper sends few, and one when the load ends", func(t *testing.T) {
 		t.Parallel()
-		o, relays, now := newOwner(t, &table{}, tens), 0, time.Now()
+		o := newOwner(t, &table{}, tens)
+		relays := 0
+		now := time.Now()
 		o.relay = func() { relays++ }
 		o.gate.LeaveOpen()
 		o.pace.Open = true

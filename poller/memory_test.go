@@ -17,19 +17,29 @@ func TestLoopSurvivesFailovers(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		w := newWorld(t, PerAggregate, 1+below(3).Draw(t, "more subscribers"))
-		w.foreign, w.overlap = true, true // what was delivered comes again
+		// what was delivered comes again
+		w.foreign = true
+		w.overlap = true
 		steps := func() {
 			for range historySteps / 3 {
 				w.step()
 			}
 		}
 		steps()
-		records, owed, lastValue, fate := copies(w.db.records), copies(w.db.owed), w.db.lastValue, maps.Clone(w.fate)
-		returning, closed := w.db.returning, maps.Clone(w.db.closed)
+		records := copies(w.db.records)
+		owed := copies(w.db.owed)
+		lastValue := w.db.lastValue
+		fate := maps.Clone(w.fate)
+		returning := w.db.returning
+		closed := maps.Clone(w.db.closed)
 		steps()
 		w.Log("failover")
-		w.db.returning, w.db.closed = returning, closed
-		w.db.records, w.db.owed, w.db.lastValue, w.db.open = records, owed, lastValue, nil
+		w.db.returning = returning
+		w.db.closed = closed
+		w.db.records = records
+		w.db.owed = owed
+		w.db.lastValue = lastValue
+		w.db.open = nil
 		w.db.failovers++
 		for c, kind := range fate { // a replay that the standby lacks asks for nothing
 			if kind != dispatch.Retry {

@@ -119,7 +119,8 @@ func (db *table) Expand(_ context.Context, subscriber string, busy []uuid.UUID, 
 		if d.subscriber != subscriber || !d.onward || !d.live() || db.ofOthers(d.key) || slices.Contains(busy, d.key.ID) {
 			continue
 		}
-		busy, heads = append(busy, d.key.ID), append(heads, schedule.Due{ID: d.id, Aggregate: d.key})
+		busy = append(busy, d.key.ID)
+		heads = append(heads, schedule.Due{ID: d.id, Aggregate: d.key})
 		for i, r := range firstOf(db.replayed(subscriber, d.key, d.id), db.bound(2)) {
 			last := i+1 == db.bound(2)
 			if last || db.wants(subscriber, r) {
@@ -127,7 +128,8 @@ func (db *table) Expand(_ context.Context, subscriber string, busy []uuid.UUID, 
 				next.onward = next.onward || last
 			}
 		}
-		if d.onward = false; !d.failed && !db.wants(subscriber, db.record(d.id)) {
+		d.onward = false
+		if !d.failed && !db.wants(subscriber, db.record(d.id)) {
 			db.pay(d)
 		}
 	}
@@ -190,7 +192,8 @@ func (db *table) States(context.Context) (list []eventsdb.ReaderStatesRow, err e
 // settleOwed is events.outbox_settle.
 func (db *table) settleOwed(p eventsdb.SettleParams) (written []eventsdb.SettleRow) {
 	for i, id := range p.OwedIds {
-		name, r := p.Subscribers[i], db.record(id)
+		name := p.Subscribers[i]
+		r := db.record(id)
 		d := db.debt(id, name)
 		switch plain := d.live() && !d.onward; {
 		case p.DelaysUs[i] == settle.DelayOfSuccess:
@@ -203,7 +206,10 @@ func (db *table) settleOwed(p eventsdb.SettleParams) (written []eventsdb.SettleR
 			continue
 		}
 		d = db.owe(r, name)
-		if d.failed, d.retryCount, d.retryAt = true, p.NewCounts[i], db.now+p.DelaysUs[i]; p.DelaysUs[i] < 0 {
+		d.failed = true
+		d.retryCount = p.NewCounts[i]
+		d.retryAt = db.now + p.DelaysUs[i]
+		if p.DelaysUs[i] < 0 {
 			d.retryAt = deadLetter
 		}
 		written = append(written, eventsdb.SettleRow{Recognised: true, ID: id, Subscriber: name, DueAt: timestamp(d.retryAt)})

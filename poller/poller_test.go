@@ -116,7 +116,10 @@ func TestDelivery(t *testing.T) {
 	t.Run("a transaction that commits more late rows than fit a page loses none", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		b := start(t, db, nil, func(c *Config) { c.BatchSize, c.MaxBatchSize = 10, 20 })
+		b := start(t, db, nil, func(c *Config) {
+			c.BatchSize = 10
+			c.MaxBatchSize = 20
+		})
 		slow := begin(t, db)
 		for range 70 {
 			insert(t, slow, 1)
@@ -418,7 +421,11 @@ func TestLanesAndCapacity(t *testing.T) {
 				<-release
 			}
 			return nil
-		}, func(c *Config) { c.BatchSize, c.MaxBatchSize, c.Concurrency = 5, 10, 4 })
+		}, func(c *Config) {
+			c.BatchSize = 5
+			c.MaxBatchSize = 10
+			c.Concurrency = 4
+		})
 		b.waitCalls(1)
 		for i := range 30 {
 			insert(t, db.Pool, 2+i%3)
@@ -448,7 +455,11 @@ func TestLanesAndCapacity(t *testing.T) {
 		db := pgtest.Database(t)
 		insertMany(t, db.Pool, 20, 3)
 		b := start(t, db, nil, func(c *Config) {
-			c.BatchSize, c.MaxBatchSize, c.MaxBatchBytes, c.Concurrency, c.LaneCap = 1, 1, 1, 1, 1
+			c.BatchSize = 1
+			c.MaxBatchSize = 1
+			c.MaxBatchBytes = 1
+			c.Concurrency = 1
+			c.LaneCap = 1
 		})
 		b.waitRows(60, "published_at IS NOT NULL")
 		b.checkOrder(60)
@@ -524,7 +535,10 @@ func TestForeignIds(t *testing.T) {
 func TestFallbackPoll(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	b := start(t, db, nil, func(c *Config) { c.PollInterval, c.DegradedPollInterval = 30*time.Millisecond, 10*time.Millisecond })
+	b := start(t, db, nil, func(c *Config) {
+		c.PollInterval = 30 * time.Millisecond
+		c.DegradedPollInterval = 10 * time.Millisecond
+	})
 	for i := range 1000 { // one that is found while the worker is catching up says nothing
 		insert(t, db.Pool, 1)
 		b.waitCalls(i + 1)

@@ -14,7 +14,8 @@ const (
 	preparePause = 50 * time.Millisecond
 	// prepareRows is how many events a slice expands or walks through. Beside other subscribers, a
 	// slice of a walk has sharedWalk events.
-	prepareRows, sharedWalk = 10_000, 2000
+	prepareRows = 10_000
+	sharedWalk  = 2000
 	// progressEvery is how often the log shows the progress of a walk.
 	progressEvery = 5 * time.Second
 )

@@ -64,7 +64,8 @@ const crowdedPatience = 25 * time.Millisecond
 // pageSize returns how many rows to ask for: no more than the lanes can queue, unless they are
 // crowded, and could not take half a page.
 func (r *reader) pageSize() (rows int, crowded bool) {
-	page, spare := r.cursor.PageSize(), r.lanes.Spare()
+	page := r.cursor.PageSize()
+	spare := r.lanes.Spare()
 	if spare < page/2 {
 		return page, true
 	}
@@ -79,7 +80,8 @@ func (r *reader) nextPage(now time.Time, woken bool) time.Time {
 		r.crowded = time.Time{}
 		return now
 	}
-	if r.crowded = cmp.Or(r.crowded, now); woken {
+	r.crowded = cmp.Or(r.crowded, now)
+	if woken {
 		r.crowded = now.Add(-crowdedPatience)
 	}
 	return r.crowded.Add(crowdedPatience)
@@ -90,7 +92,8 @@ func (r *reader) noteSizes(rows []*queue.Row) {
 	var n, bytes int
 	for _, e := range rows {
 		if e.Payload != nil {
-			n, bytes = n+1, bytes+len(e.Payload)
+			n = n + 1
+			bytes = bytes + len(e.Payload)
 		}
 	}
 	if n > 0 {
@@ -112,7 +115,8 @@ func (r *reader) noteRetries(rows []*queue.Row) {
 // passBits takes in that the reader passes over marked events. A former owner may just have written
 // one of them as a failure. It reports whether fetches have not asked for blocked events so far.
 func (r *reader) passBits() (unasked bool) {
-	if unasked = r.retries.None(); unasked {
+	unasked = r.retries.None()
+	if unasked {
 		r.retries.FromStart(time.Now())
 	}
 	return unasked
@@ -129,8 +133,10 @@ func (o *owner) assign(r *reader, rows []*queue.Row) {
 		if i == 0 || e.EventType != rows[i-1].EventType {
 			audience = o.cfg.Audience(e.EventType)
 		}
-		e.Subscriber, e.Blocked = r.index, slices.Contains(e.BlockedFor, r.Name)
-		e.Unwanted, e.Unclaimed = !slices.Contains(audience, r.index), len(audience) == 0
+		e.Subscriber = r.index
+		e.Blocked = slices.Contains(e.BlockedFor, r.Name)
+		e.Unwanted = !slices.Contains(audience, r.index)
+		e.Unclaimed = len(audience) == 0
 		if e.Unwanted && (e.Payload == nil || !e.Unclaimed) {
 			e.Payload = noPayload
 		}

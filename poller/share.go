@@ -78,7 +78,8 @@ func (o *owner) applyShare() {
 
 // balance unlocks what has left, looks at the members, and takes or gives up what the quota says.
 func (o *owner) balance(ctx context.Context) error {
-	p, now := o.held, time.Now()
+	p := o.held
+	now := time.Now()
 	if err := o.givePartitions(ctx); err != nil {
 		return err
 	}
@@ -118,7 +119,8 @@ func (o *owner) balance(ctx context.Context) error {
 func (o *owner) warnOfLeaving(now time.Time) {
 	switch p := o.held; {
 	case p.leaving == 0 || p.settled.IsZero():
-		p.settled, p.overdue = now, false
+		p.settled = now
+		p.overdue = false
 	case !p.overdue && now.Sub(p.settled) > member.StalledAfter:
 		p.overdue = true
 		o.log.Warn().Int("partitions", p.leaving.Count()).Msg("partitions_stuck: their events wait until a handler returns and its outcome is written")
@@ -135,7 +137,8 @@ func (o *owner) givePartitions(ctx context.Context) error {
 	if err := o.seat.Give(ctx, done); err != nil {
 		return err
 	}
-	p.locked, p.leaving = p.locked.Without(done), p.leaving.Without(done)
+	p.locked = p.locked.Without(done)
+	p.leaving = p.leaving.Without(done)
 	o.applyShare()
 	o.log.Info().Int("given", done.Count()).Int("has", p.locked.Count()).Int("workers", p.members).Msg("partitions_given")
 	return nil
@@ -204,7 +207,8 @@ func (p *Poller) handOver(ctx context.Context, s *member.Seat, has *heldPartitio
 			if err := s.Give(ctx, idle); err != nil {
 				return err
 			}
-			mine, says = mine.Without(idle), false
+			mine = mine.Without(idle)
+			says = false
 			p.stats.partitions.Store(int64(mine.Count()))
 		}
 		if mine == 0 {

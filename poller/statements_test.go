@@ -42,7 +42,8 @@ func TestTableMeansTheStatements(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	on, from := session.New(conn, int32(conn.PgConn().PID()), d.Pool, func(error) {}), &queue.Origin{Server: tuned.ServerStarted.Time}
+	on := session.New(conn, int32(conn.PgConn().PID()), d.Pool, func(error) {})
+	from := &queue.Origin{Server: tuned.ServerStarted.Time}
 	defer on.Watch(t.Context())()
 	rapid.Check(t, func(t *rapid.T) {
 		cfg := worldConfig(t, Ordering(below(2).Draw(t, "ordering")), 1+below(3).Draw(t, "subscribers"))
@@ -93,7 +94,9 @@ func randomTable(t *rapid.T, cfg Config) *table {
 	for _, name := range db.program.Names() {
 		db.advance(name)
 	}
-	db.records[0].bits, db.records[0].earlier = 0, false // its id has come again
+	// its id has come again
+	db.records[0].bits = 0
+	db.records[0].earlier = false
 	return db
 }
 
@@ -168,8 +171,11 @@ func showRows(rows []*queue.Row) (text string) {
 func (c *twins) id() int64 { return edgeIDs[below(len(edgeIDs)).Draw(c.T, "id")] }
 
 func (c *twins) compareReads() {
-	ctx, readers := context.Background(), c.model.program.Subscribers
-	who, after, upTo := readers[len(readers)-1], max(0, c.id()-1), c.id()
+	ctx := context.Background()
+	readers := c.model.program.Subscribers
+	who := readers[len(readers)-1]
+	after := max(0, c.id()-1)
+	upTo := c.id()
 	req := fetch.Request{Readers: readers, Limit: 2 + below(8).Draw(c.T, "limit"), MaxBytes: 1 << 20}
 	c.same("unmarked", func(s statements) (string, error) {
 		spans, complete, err := s.Unmarked(ctx, who.Name, after, mostSpans)
@@ -260,7 +266,8 @@ func dueIDs(rows []schedule.Due) (ids []int64) {
 }
 
 func (c *twins) compareWrites() {
-	ctx, names := context.Background(), c.model.program.Names()
+	ctx := context.Background()
+	names := c.model.program.Names()
 	busy := []uuid.UUID{tableKey(1).ID}[:below(2).Draw(c.T, "busy")]
 	c.same("expand", func(s statements) (string, error) {
 		heads, err := s.Expand(ctx, names[0], busy, prepareRows)
@@ -271,7 +278,10 @@ func (c *twins) compareWrites() {
 		for i := range names {
 			if kind := dispatch.Kind(below(8).Draw(c.T, "outcome")); kind >= dispatch.Delivered && kind <= dispatch.Dead {
 				e := c.model.read(r) // perhaps as it was long ago
-				e.Subscriber, e.Origin, e.Unclaimed, e.Owed = i, c.from, r.eventType == "ForNobody", rapid.Bool().Draw(c.T, "owed")
+				e.Subscriber = i
+				e.Origin = c.from
+				e.Unclaimed = r.eventType == "ForNobody"
+				e.Owed = rapid.Bool().Draw(c.T, "owed")
 				batch = append(batch, queue.Outcome{Row: e, Result: &dispatch.Outcome{Kind: kind, Error: "no", Delay: time.Hour}})
 			}
 		}
@@ -312,7 +322,8 @@ func (c *twins) compareContent() {
 		want = append(want, fmt.Sprintf("%d %s %t %d %t", o.id, o.subscriber, o.onward, o.retryCount, o.live()))
 	}
 	slices.Sort(got)
-	if slices.Sort(want); !slices.Equal(got, want) {
+	slices.Sort(want)
+	if !slices.Equal(got, want) {
 		c.Fatalf("database: %q\nmodel:    %q", got, want)
 	}
 }

@@ -115,7 +115,8 @@ func (p *Poller) Stats() Stats {
 		}
 		r := Receiver{Subscriber: name}
 		if is := m.subscribers[i].lanes.Receiver(); !is.AwaySince.IsZero() {
-			r.AwaySince, r.Reason = is.AwaySince, is.Reason
+			r.AwaySince = is.AwaySince
+			r.Reason = is.Reason
 		}
 		s.Receivers = append(s.Receivers, r)
 	}

@@ -19,7 +19,10 @@ import (
 func TestStress(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	const publishers, aggregates = 12, 8
+	const (
+		publishers = 12
+		aggregates = 8
+	)
 	rounds := 150
 	if testing.Short() {
 		rounds = 20

@@ -33,8 +33,10 @@ type subscriber struct {
 // watchReceivers logs each change of a receiver's state.
 func (o *owner) watchReceivers() {
 	for _, s := range o.readers {
-		was, is := s.receiver, s.lanes.Receiver()
-		s.receiver, s.recalls = is, append(s.recalls, s.lanes.Recalls()...)
+		was := s.receiver
+		is := s.lanes.Receiver()
+		s.receiver = is
+		s.recalls = append(s.recalls, s.lanes.Recalls()...)
 		// An outage can be shorter than the loop sleeps.
 		back := is.Returns != was.Returns || !was.AwaySince.IsZero() && is.AwaySince.IsZero()
 		if back {
@@ -99,7 +101,9 @@ func (o *owner) readStates(ctx context.Context) error {
 		o.polledAt = now
 		o.stats.oldestUS.Store(oldest.Microseconds())
 	}
-	o.knowsStates, o.redriven, o.statesAt = true, false, o.polledAt.Add(statesEvery)
+	o.knowsStates = true
+	o.redriven = false
+	o.statesAt = o.polledAt.Add(statesEvery)
 	return nil
 }
 
@@ -137,11 +141,13 @@ func (o *owner) takeState(r *reader, state eventsdb.ReaderStatesRow) {
 		r.restart()
 		o.stamper.Review()
 	}
-	r.onward, r.walking = state.Onward, walking
+	r.onward = state.Onward
+	r.walking = walking
 	if state.Paused == r.paused {
 		return
 	}
-	r.paused, r.resumed = state.Paused, !state.Paused
+	r.paused = state.Paused
+	r.resumed = !state.Paused
 	r.lanes.Pause(r.paused)
 	event := "subscriber_resumed"
 	if r.paused {

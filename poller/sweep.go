@@ -40,9 +40,11 @@ func (o *owner) sweepSlice(ctx context.Context, r *reader) error {
 	}
 	r.swept = next
 
-	o.sweeping, o.sweepAt = r, time.Now().Add(sweepPause)
+	o.sweeping = r
+	o.sweepAt = time.Now().Add(sweepPause)
 	if next[fetch.Checkpoint] == checkpoint.BeforeAll {
-		o.sweeping, o.sweepAt = nil, time.Now().Add(sweepRest)
+		o.sweeping = nil
+		o.sweepAt = time.Now().Add(sweepRest)
 		o.stats.lastSweep.Store(int64(time.Since(epoch)))
 	}
 	return o.rescue(ctx, r, slice.Events)

@@ -90,7 +90,8 @@ func (p *Poller) work(ctx, asking context.Context, o *member.Ownership, has *hel
 	defer p.memory().Discard()
 	ctx, stopGate := context.WithCancel(ctx)
 	defer stopGate() // it ends by itself: a session that hangs must not keep the ownership
-	g, place := p.newGate(), p.ownership.NewSeat(o, s)
+	g := p.newGate()
+	place := p.ownership.NewSeat(o, s)
 	t := term{
 		source: fetch.New(s, p.cfg.source(&queue.Origin{Server: o.Server, Handling: pgsession.WithServer(p.handling, o.Server)})),
 		seat:   place, gate: g, held: has, drain: p.drain, becomeKeeper: func() { p.becomeKeeper(ctx, g) },
@@ -101,7 +102,8 @@ func (p *Poller) work(ctx, asking context.Context, o *member.Ownership, has *hel
 		switch {
 		case p.drain != nil: // it never sleeps
 		case o.Hold != nil:
-			p.paceLimits.Look, p.paceLimits.LookAtMost = min(pooledLook, p.cfg.DegradedPollInterval), p.cfg.DegradedPollInterval
+			p.paceLimits.Look = min(pooledLook, p.cfg.DegradedPollInterval)
+			p.paceLimits.LookAtMost = p.cfg.DegradedPollInterval
 			g.LeaveOpen()
 		default:
 			g.Start(ctx, &p.gates)

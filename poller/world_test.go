@@ -103,7 +103,8 @@ func newWorld(t *rapid.T, ordering Ordering, subscribers int) *world {
 
 // miss begins the history with events of which some were published while a subscriber was missing.
 func (w *world) miss(name string) {
-	w.db.returning, w.returned = name, name
+	w.db.returning = name
+	w.returned = name
 	for range 8 {
 		tx := w.db.begin(tableKey(1 + below(2).Draw(w.T, "aggregate")))
 		w.publish(tx)
@@ -113,7 +114,8 @@ func (w *world) miss(name string) {
 		for _, other := range w.names() {
 			if other != name {
 				r.bits |= w.db.bit(other)
-				w.fate[call{other, r.id}], w.closed[call{other, r.id}] = dispatch.Delivered, true
+				w.fate[call{other, r.id}] = dispatch.Delivered
+				w.closed[call{other, r.id}] = true
 			}
 		}
 	}
@@ -130,7 +132,8 @@ func (w *world) precede() {
 		r.published = r.earlier
 		for _, name := range w.names() {
 			if r.earlier {
-				w.fate[call{name, r.id}], w.closed[call{name, r.id}] = dispatch.Delivered, true
+				w.fate[call{name, r.id}] = dispatch.Delivered
+				w.closed[call{name, r.id}] = true
 			}
 		}
 	}
@@ -195,7 +198,10 @@ func (w *world) leaveBehind() {
 	former.former = nil
 	former.collect()
 	w.former = append(w.former, &former)
-	w.running, w.handled, w.committed, w.unknown = nil, nil, nil, nil
+	w.running = nil
+	w.handled = nil
+	w.committed = nil
+	w.unknown = nil
 }
 
 // linger is something that a former owner still does.
@@ -245,7 +251,8 @@ func (w *world) step() {
 // do lets the loop do a task for some reader, whatever its timers say.
 func (w *world) do(t schedule.Task) {
 	o := w.loop
-	if o.readInbox(); !o.knowsStates {
+	o.readInbox()
+	if !o.knowsStates {
 		if err := o.readStates(context.Background()); err != nil {
 			w.must(err)
 			return
@@ -318,7 +325,8 @@ func (w *world) must(err error) {
 func (w *world) happen() {
 	switch below(20).Draw(w.T, "happens") {
 	case 0:
-		if w.linger(); w.erased != nil && below(3).Draw(w.T, "erase") == 2 {
+		w.linger()
+		if w.erased != nil && below(3).Draw(w.T, "erase") == 2 {
 			w.erase()
 		}
 	case 1, 2:
@@ -424,7 +432,8 @@ func (w *world) start() bool {
 			}
 		}
 		w.mayStart(r)
-		w.followers[r], w.running = run[1:], append(w.running, r)
+		w.followers[r] = run[1:]
+		w.running = append(w.running, r)
 	}
 	return true
 }
@@ -470,7 +479,8 @@ func (w *world) end(r *queue.Row, kind dispatch.Kind) {
 	w.running = slices.DeleteFunc(w.running, func(other *queue.Row) bool { return other == r })
 	run := append([]*queue.Row{r}, w.followers[r]...)
 	delete(w.followers, r)
-	outcomes, last := make([]dispatch.Outcome, len(run)), len(run)-1
+	outcomes := make([]dispatch.Outcome, len(run))
+	last := len(run) - 1
 	if kind != dispatch.Delivered {
 		last = below(len(run)).Draw(w.T, "fails")
 	}
@@ -479,7 +489,8 @@ func (w *world) end(r *queue.Row, kind dispatch.Kind) {
 			w.mayStart(r)
 		}
 		result := &outcomes[i]
-		switch result.Kind = kind; {
+		result.Kind = kind
+		switch {
 		case r.Unwanted && r.Owed: // as package deliver does
 			result.Kind = dispatch.Dead
 		case r.Unwanted || i < last:
@@ -493,7 +504,8 @@ func (w *world) end(r *queue.Row, kind dispatch.Kind) {
 			case n == 3:
 				result.Scope = dispatch.ScopeDestination
 			case n == 2 && !result.Unavailable:
-				result.Scope, result.Free = dispatch.ScopeRate, true
+				result.Scope = dispatch.ScopeRate
+				result.Free = true
 			case n == 1:
 				result.OfBatch = true
 			}
@@ -539,7 +551,8 @@ func (w *world) outage() {
 func (w *world) write() {
 	batch := append(w.unknown, w.handled...)
 	slices.SortStableFunc(batch, func(a, b queue.Outcome) int { return cmp.Compare(a.Row.ID, b.Row.ID) })
-	w.unknown, w.handled = nil, nil
+	w.unknown = nil
+	w.handled = nil
 	for i := range batch {
 		if below(10).Draw(w.T, "refused") == 9 {
 			batch[i].Result = &dispatch.Outcome{Kind: dispatch.Retry}
@@ -622,7 +635,8 @@ func (w *world) pause() {
 
 // replay is an operator who sends a subscriber the events of an aggregate again, from one on.
 func (w *world) replay() {
-	name, from := pick(w, w.names()), pick(w, w.db.records)
+	name := pick(w, w.names())
+	from := pick(w, w.db.records)
 	if from == nil || !w.db.marked(from, name) {
 		return
 	}

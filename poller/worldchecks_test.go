@@ -104,7 +104,8 @@ func (w *world) work() {
 	slices.SortStableFunc(batch, func(a, b queue.Outcome) int { return cmp.Compare(a.Row.ID, b.Row.ID) })
 	written := w.db.settle(batch)
 	w.committed = append(w.committed, written...)
-	w.unknown, w.handled = nil, nil
+	w.unknown = nil
+	w.handled = nil
 	w.report()
 }
 
@@ -121,7 +122,8 @@ func (w *world) advanceToNextRetry() (moved bool) {
 			w.Fatal("a retry waits and the timer is not set")
 		}
 		w.db.now += d.NextIn.Microseconds()
-		r.Next, moved = time.Now(), true
+		r.Next = time.Now()
+		moved = true
 	}
 	for _, r := range w.loop.readers {
 		d, _ := w.table().Due(context.Background(), r.Name, &r.retries, 0)
@@ -142,7 +144,8 @@ func (w *world) check() {
 		var running, others []*queue.Row
 		for _, e := range w.running {
 			if e.Queue() == r.lanes {
-				running, others = append(running, e), append(others, w.followers[e]...)
+				running = append(running, e)
+				others = append(others, w.followers[e]...)
 			}
 		}
 		for _, o := range w.unsettled() {

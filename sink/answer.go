@@ -95,7 +95,8 @@ func (a answer) forAll() bool {
 // text returns the status with the receiver's words, or else with those of the standard. Advice can
 // follow, so a full stop is left out.
 func (a answer) text() string {
-	status, reason := strconv.Itoa(a.status), strings.TrimRight(a.reason, ".")
+	status := strconv.Itoa(a.status)
+	reason := strings.TrimRight(a.reason, ".")
 	if first, rest, _ := strings.Cut(reason, " "); first == status { // "404 page not found"
 		reason = rest
 	}

@@ -18,7 +18,8 @@ func TestTokenFile(t *testing.T) {
 		got := make(chan string, 1)
 		server := serve(t, func(_ http.ResponseWriter, r *http.Request) { got <- r.Header.Get("Authorization") })
 		folder := t.TempDir()
-		data, file := filepath.Join(folder, "..data"), filepath.Join(folder, "token")
+		data := filepath.Join(folder, "..data")
+		file := filepath.Join(folder, "token")
 		if err := os.Symlink(filepath.Join("..data", "token"), file); err != nil {
 			t.Fatal(err)
 		}

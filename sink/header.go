@@ -60,7 +60,8 @@ func openHeaderFiles(cfg WebhookConfig) (headerFiles, error) {
 	for header, names := range cfg.HeaderFiles {
 		for _, name := range names {
 			file, err := secretfile.Open(name, func(value string) (string, error) { return value, CheckHeader(header, value) }, cfg.Log)
-			files[header], errs = append(files[header], file), append(errs, err)
+			files[header] = append(files[header], file)
+			errs = append(errs, err)
 		}
 	}
 	if err := errors.Join(errs...); err != nil {

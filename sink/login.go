@@ -53,7 +53,9 @@ func (a *Address) TLS() *tls.Config {
 		cfg.RootCAs = x509.NewCertPool()
 		a.errs = append(a.errs, addAuthorities(cfg.RootCAs, file))
 	}
-	if cert, key := a.Text("cert-file"), a.Text("key-file"); cert != "" || key != "" {
+	cert := a.Text("cert-file")
+	key := a.Text("key-file")
+	if cert != "" || key != "" {
 		pair, err := readKeyPair(cert, key)
 		a.errs = append(a.errs, err)
 		cfg.Certificates = []tls.Certificate{pair}
@@ -64,7 +66,8 @@ func (a *Address) TLS() *tls.Config {
 // FreshCredentials returns a function that gives [Address.Credentials] for each new connection. It
 // reads the file again. While that fails, the last password holds.
 func (a *Address) FreshCredentials() func() (user, password string) {
-	user, password := a.User.Username(), a.FreshSecret(PasswordFile.Name)
+	user := a.User.Username()
+	password := a.FreshSecret(PasswordFile.Name)
 	if a.Text(PasswordFile.Name) == "" {
 		password = func() string { text, _ := a.User.Password(); return text }
 	}

@@ -126,7 +126,8 @@ func run(t *testing.T, cmd *exec.Cmd, address string) <-chan string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	lines, ended := make(chan string, 100), make(chan struct{})
+	lines := make(chan string, 100)
+	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
 		for scanner := bufio.NewScanner(out); scanner.Scan(); {

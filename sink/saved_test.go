@@ -78,7 +78,8 @@ func TestCertificatesInEveryForm(t *testing.T) {
 		"passphrase":  {"cert-file": cert, "key-file": block("ENCRYPTED PRIVATE KEY", der)},
 	} {
 		a := withFiles(t, files)
-		if a.TLS(); a.Err() == nil || !strings.Contains(a.Err().Error(), want) {
+		a.TLS()
+		if a.Err() == nil || !strings.Contains(a.Err().Error(), want) {
 			t.Errorf("got %v, want %q", a.Err(), want)
 		}
 	}

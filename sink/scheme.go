@@ -127,7 +127,8 @@ func (s Scheme) parse(text string) (*Address, error) {
 		}
 		a.Hosts = append(a.Hosts, host)
 	}
-	if a.options, err = url.ParseQuery(u.RawQuery); err != nil {
+	a.options, err = url.ParseQuery(u.RawQuery)
+	if err != nil {
 		return nil, fmt.Errorf("the options of the address are malformed: they must look like %s", s.Example)
 	}
 	var names []string
@@ -183,7 +184,8 @@ func (a *Address) Choice(name string, words ...string) string {
 	if slices.Contains(words, text) {
 		return text
 	}
-	if text = values.Word(text); !slices.Contains(words, text) {
+	text = values.Word(text)
+	if !slices.Contains(words, text) {
 		a.refuse(name, "one of "+strings.Join(words, ", "))
 	}
 	return text

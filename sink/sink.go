@@ -66,7 +66,8 @@ func Parse(spec string, opts Options) (Sink, error) {
 		return Discard{}, nil
 	case isHTTP(spec):
 		cfg := opts.Webhook
-		cfg.URL, cfg.Source = spec, opts.Source
+		cfg.URL = spec
+		cfg.Source = opts.Source
 		return noNil(NewWebhook(cfg))
 	}
 	name, _, isAddress := strings.Cut(spec, "://")
@@ -78,7 +79,8 @@ func Parse(spec string, opts Options) (Sink, error) {
 		if err != nil {
 			return nil, err
 		}
-		address.DryRun, address.Log = opts.DryRun, opts.Log
+		address.DryRun = opts.DryRun
+		address.Log = opts.Log
 		opened, err := s.Open(address, opts.Source)
 		if err == nil {
 			err = address.Err()

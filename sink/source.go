@@ -56,7 +56,8 @@ func ParseSource(address string, opts SourceOptions) (Source, error) {
 			return nil, err
 		}
 		a.Log = opts.Log
-		if a.Group = a.Text(Group.Name); a.Group == "" && opts.Database != "" {
+		a.Group = a.Text(Group.Name)
+		if a.Group == "" && opts.Database != "" {
 			a.Group = "outbox-" + opts.Database
 		}
 		if a.Group == "" {

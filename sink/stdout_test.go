@@ -62,7 +62,10 @@ func TestStdoutWrites(t *testing.T) {
 
 	t.Run("whole lines from concurrent handlers", func(t *testing.T) {
 		t.Parallel()
-		const handlers, events = 16, 50
+		const (
+			handlers = 16
+			events   = 50
+		)
 		var out bytes.Buffer
 		var writing atomic.Bool
 		s := newStdout(t, writerFunc(func(p []byte) (int, error) {

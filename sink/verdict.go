@@ -142,9 +142,11 @@ func clocks(header http.Header, now time.Time) string {
 	if err != nil {
 		return ""
 	}
-	side, ahead := "ahead of", now.Sub(date)
+	side := "ahead of"
+	ahead := now.Sub(date)
 	if ahead < 0 {
-		side, ahead = "behind", -ahead
+		side = "behind"
+		ahead = -ahead
 	}
 	if ahead < time.Minute {
 		return ""

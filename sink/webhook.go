@@ -304,6 +304,7 @@ func parseAddress(raw string) (*url.URL, error) {
 	if err := redact.CheckAddress(raw); err != nil {
 		return nil, err
 	}
-	u.Fragment, u.RawFragment = "", ""
+	u.Fragment = ""
+	u.RawFragment = ""
 	return u, nil
 }

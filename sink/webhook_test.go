@@ -93,7 +93,8 @@ func TestWebhookRequest(t *testing.T) {
 	t.Run("is a POST of the event's data, with the rest in headers", func(t *testing.T) {
 		t.Parallel()
 		e := newEvent(42)
-		e.Type, e.Metadata = "결제 100%", event.Metadata{CorrelationID: "checkout-42"}
+		e.Type = "결제 100%"
+		e.Metadata = event.Metadata{CorrelationID: "checkout-42"}
 		got := post(t, WebhookConfig{URL: "http://receiver/hooks/a%2Fb?tenant=7#part", Version: "1.2.3"}, e)
 		if got.Method != http.MethodPost || got.RequestURI != "/hooks/a%2Fb?tenant=7" {
 			t.Errorf("%s %s", got.Method, got.RequestURI)
@@ -147,7 +148,8 @@ func TestWebhookRequest(t *testing.T) {
 		for _, data := range []string{"null", `"a\nb"`, "12345678901234567890.10", "[1,\n 2]", `{"no": "envelope"}`} {
 			for _, structured := range []bool{false, true} {
 				e := newEvent(1)
-				e.Data, e.Version = json.RawMessage(data), 0
+				e.Data = json.RawMessage(data)
+				e.Version = 0
 				got := post(t, WebhookConfig{URL: "http://receiver", Structured: structured, Secrets: []string{oldSecret}}, e)
 				if err := verify(t, oldSecret, got.Header, got.body); err != nil {
 					t.Errorf("%s: %v", data, err)
@@ -616,7 +618,9 @@ func TestWebhookConnections(t *testing.T) {
 			}
 		}
 		receive(t, requests, "first event")
-		if lost, again := receive(t, requests, "second event"), receive(t, requests, "second event again"); !bytes.Equal(lost, again) {
+		lost := receive(t, requests, "second event")
+		again := receive(t, requests, "second event again")
+		if !bytes.Equal(lost, again) {
 			t.Errorf("sent\n%s\nand then\n%s", lost, again)
 		}
 		w.CloseIdleConnections()

@@ -130,7 +130,8 @@ func (h *handler) start(ctx context.Context, e *event.Event) (context.Context, t
 }
 
 func (h *handler) startBatch(ctx context.Context, events []*event.Event) (context.Context, trace.Span) {
-	name, attributes := "process", []attribute.KeyValue{semconv.MessagingBatchMessageCount(len(events))}
+	name := "process"
+	attributes := []attribute.KeyValue{semconv.MessagingBatchMessageCount(len(events))}
 	if first := events[0]; !slices.ContainsFunc(events, func(e *event.Event) bool { return e.Type != first.Type }) {
 		name += " " + first.Type
 		attributes = append(attributes, semconv.MessagingDestinationName(first.Type))

@@ -60,7 +60,8 @@ type scene struct {
 
 // in returns the candidate in a scene, under another name.
 func (c candidate) in(settings string, s scene) candidate {
-	c.settings, c.scene = settings, s
+	c.settings = settings
+	c.scene = s
 	return c
 }
 

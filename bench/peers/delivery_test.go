@@ -46,7 +46,8 @@ func TestDelivery(t *testing.T) {
 			for deadline, complete := time.After(patience), 0; complete < events; {
 				select {
 				case n := <-handled:
-					if seen[n]++; seen[n] == c.groups {
+					seen[n]++
+					if seen[n] == c.groups {
 						complete++
 					}
 				case <-deadline:

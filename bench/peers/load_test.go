@@ -56,8 +56,10 @@ func newLoad(tb testing.TB, c candidate, publishers int) *load {
 func (l *load) run(tb testing.TB, length time.Duration, next schedule) ([]sent, figures) {
 	tb.Helper()
 	began := time.Now()
-	from, until := began.Add(loadWarmUp), began.Add(loadWarmUp+length)
-	lists, errs := make([][]sent, len(l.publishers)), make([]error, len(l.publishers))
+	from := began.Add(loadWarmUp)
+	until := began.Add(loadWarmUp + length)
+	lists := make([][]sent, len(l.publishers))
+	errs := make([]error, len(l.publishers))
 	var running sync.WaitGroup
 	defer running.Wait()
 	for i, conn := range l.publishers {
@@ -84,7 +86,8 @@ func (l *load) run(tb testing.TB, length time.Duration, next schedule) ([]sent, 
 	if err != nil {
 		tb.Fatal(err)
 	}
-	events, f := slices.Concat(lists...), figures{}
+	events := slices.Concat(lists...)
+	f := figures{}
 	f.addCPU(before, after, len(events))
 	return events, f
 }

@@ -92,7 +92,8 @@ func (d *database) addressAt(tb testing.TB, roundTrip time.Duration) string {
 	query := address.Query()
 	query.Del("host")
 	query.Del("port")
-	address.Host, address.RawQuery = proxy.Addr(), query.Encode()
+	address.Host = proxy.Addr()
+	address.RawQuery = query.Encode()
 	return address.String()
 }
 
@@ -138,7 +139,8 @@ func serveConsumer(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	questions, answers := bufio.NewScanner(os.Stdin), json.NewEncoder(os.Stdout)
+	questions := bufio.NewScanner(os.Stdin)
+	answers := json.NewEncoder(os.Stdout)
 	for err == nil && questions.Scan() {
 		mu.Lock()
 		answer := calls

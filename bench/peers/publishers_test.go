@@ -30,7 +30,8 @@ func publishFlatOut(tb testing.TB, c candidate, length time.Duration) figures {
 	events, f := l.run(tb, length, func(_ time.Time, publisher, n int) (int, time.Time) {
 		return n*publishers + publisher, time.Now()
 	})
-	commits, delivery := newLatencies(), newLatencies()
+	commits := newLatencies()
+	delivery := newLatencies()
 	for _, e := range events {
 		commits.add(tb, e.committed.Sub(e.due))
 	}

@@ -39,7 +39,8 @@ func publishSteadily(tb testing.TB, c candidate, rate int, length time.Duration)
 	if len(arrived) < len(events) {
 		tb.Fatalf("%d of %d events have arrived", len(arrived), len(events))
 	}
-	whole, delivery := newLatencies(), newLatencies()
+	whole := newLatencies()
+	delivery := newLatencies()
 	for _, e := range events {
 		whole.add(tb, l.handled[e.event].Sub(e.due))
 		delivery.add(tb, l.handled[e.event].Sub(e.committed))

@@ -27,7 +27,8 @@ func parseResults(output string) results {
 		if !strings.HasPrefix(line, "Benchmark") {
 			continue
 		}
-		fields, of := strings.Fields(line), ""
+		fields := strings.Fields(line)
+		of := ""
 		if m := candidate.FindStringSubmatch(fields[0]); m != nil {
 			of = " " + m[1] + "/" + m[2]
 		}

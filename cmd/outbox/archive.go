@@ -82,9 +82,11 @@ func (a *app) reportArchive(ctx context.Context, done admin.Archived, dryRun boo
 	busy := errors.Is(err, admin.ErrArchiving)
 	switch {
 	case busy && done.Events == 0:
-		text, err = "another archive is at work: nothing to do", nil
+		text = "another archive is at work: nothing to do"
+		err = nil
 	case busy:
-		text, err = text+"; another archive goes on", nil
+		text = text + "; another archive goes on"
+		err = nil
 	case done.StoppedAt != nil:
 		text += fmt.Sprintf("; stopped at event %d, because the ones before it are too young", *done.StoppedAt)
 	case done.Events == 0:
@@ -152,7 +154,8 @@ func (c *copyFlag) write(ctx context.Context, tx pgx.Tx, ids []int64) (err error
 	case c.place == "-":
 		return admin.CopyLines(c.app.stdout)(ctx, tx, ids)
 	case c.file == nil:
-		if c.file, err = admin.OpenFile(c.place); err != nil {
+		c.file, err = admin.OpenFile(c.place)
+		if err != nil {
 			return fmt.Errorf("%s: %w", c.place, err)
 		}
 		if n := c.file.Torn(); n > 0 {

@@ -92,7 +92,8 @@ func (a *app) measure(ctx context.Context, addr *address, budget time.Duration) 
 	if err := server.CheckPrivileges(ctx); err != nil {
 		return r, err
 	}
-	if r.Environment, err = server.Environment(ctx, buildVersion()); err != nil {
+	r.Environment, err = server.Environment(ctx, buildVersion())
+	if err != nil {
 		return r, err
 	}
 	progress := func(string, float64) {}

@@ -80,7 +80,8 @@ func (a *app) readDocuments(files []string) (documents []*catalogue.Document, er
 			read = func() ([]byte, error) { return input.Read(a.stdin, catalogue.MaxBytes) }
 		}
 		text, problem := read()
-		if problem = withoutPath(problem); problem == nil && len(input.Trim(text)) == 0 {
+		problem = withoutPath(problem)
+		if problem == nil && len(input.Trim(text)) == 0 {
 			problem = errors.New("it is empty")
 		}
 		var d *catalogue.Document

@@ -50,7 +50,8 @@ func changing(a *app, cmd *cobra.Command, s *selection, c change) *cobra.Command
 	if c.waits {
 		waiting.add(cmd)
 	}
-	cmd.Args, cmd.ValidArgsFunction = cobra.ArbitraryArgs, a.complete(failedIDs(s.states...))
+	cmd.Args = cobra.ArbitraryArgs
+	cmd.ValidArgsFunction = a.complete(failedIDs(s.states...))
 	check := func(cmd *cobra.Command, args []string) error {
 		err := s.check(cmd, args)
 		if !yes && !dryRun && !screen.IsTerminal(a.stdin) {
@@ -138,7 +139,8 @@ func (s *selection) find(ctx context.Context, conn *pgx.Conn) error {
 	for _, state := range s.states {
 		parts, err := s.findIn(ctx, conn, state, s.ids)
 		if errors.As(err, &wrong) {
-			parts, err = nil, nil
+			parts = nil
+			err = nil
 			if ids := without(s.ids, wrong); len(ids) > 0 {
 				parts, err = s.findIn(ctx, conn, state, ids)
 			}
@@ -149,7 +151,8 @@ func (s *selection) find(ctx context.Context, conn *pgx.Conn) error {
 		for _, p := range parts {
 			right[p.Event] = true
 		}
-		s.parts, s.found[state] = append(s.parts, parts...), len(parts)
+		s.parts = append(s.parts, parts...)
+		s.found[state] = len(parts)
 	}
 	if wrong == nil {
 		return nil

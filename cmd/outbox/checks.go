@@ -178,7 +178,8 @@ func (e *examination) echo(ctx context.Context) (took time.Duration, err error) 
 	if _, err := listener.Exec(ctx, "LISTEN "+pgnames.DoctorChannel); err != nil {
 		return 0, err
 	}
-	began, payload := time.Now(), rand.Text()
+	began := time.Now()
+	payload := rand.Text()
 	if err := e.q.Notify(ctx, eventsdb.NotifyParams{Channel: pgnames.DoctorChannel, Payload: payload}); err != nil {
 		return 0, err
 	}
@@ -307,7 +308,8 @@ func (e *examination) indexes(ctx context.Context) (string, error) {
 // bytesOf returns a number of bytes with a unit.
 func bytesOf(n int64) string {
 	units := []string{"bytes", "KiB", "MiB", "GiB", "TiB"}
-	value, unit := float64(n), 0
+	value := float64(n)
+	unit := 0
 	for ; value >= 1024 && unit < len(units)-1; unit++ {
 		value /= 1024
 	}
@@ -317,7 +319,8 @@ func bytesOf(n int64) string {
 func (e *examination) clock(ctx context.Context) (string, error) {
 	began := time.Now()
 	now, err := e.q.ServerTime(ctx)
-	behind, side := now.Time.Sub(began.Add(time.Since(began)/2)), "behind"
+	behind := now.Time.Sub(began.Add(time.Since(began) / 2))
+	side := "behind"
 	if behind < 0 {
 		side = "ahead of"
 	}

@@ -33,7 +33,8 @@ func TestCompatibility(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	found, literals := make(inventory), sourceLiterals(t)
+	found := make(inventory)
+	literals := sourceLiterals(t)
 	variables := captures(`(?m)^((?:OUTBOX|OTEL)_\w*[A-Z]|DATABASE_URL|NO_COLOR|TRACEPARENT|TRACESTATE)$`, literals)
 	for _, name := range variables {
 		found.add("variable", name)
@@ -49,7 +50,8 @@ func TestCompatibility(t *testing.T) {
 	found.addRunning(t, paths)
 
 	for line := range strings.Lines(string(baseline)) {
-		if line = strings.TrimSpace(line); line != "" && !found[line] {
+		line = strings.TrimSpace(line)
+		if line != "" && !found[line] {
 			t.Errorf("removed or changed: %s", line)
 		}
 	}
@@ -286,7 +288,8 @@ func (in inventory) addFields(path string, value json.RawMessage) {
 		in.addFields(path+"[]", element)
 	}
 	for name, field := range fields {
-		if in.add(path + "." + name); name != "payload" {
+		in.add(path + "." + name)
+		if name != "payload" {
 			in.addFields(path+"."+name, field)
 		}
 	}

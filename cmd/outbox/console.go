@@ -94,7 +94,9 @@ It only shows, unless you add --console-actions. Without a password file, only t
 // the connections of the worker.
 func (addr *address) openConsole(ctx context.Context, f *consoleFlags, people people, listen string, log zerolog.Logger) (http.Handler, func(), error) {
 	config := addr.config.Copy()
-	config.MaxConns, config.MinConns, config.MinIdleConns = 4, 0, 0
+	config.MaxConns = 4
+	config.MinConns = 0
+	config.MinIdleConns = 0
 	config.MaxConnIdleTime = time.Minute
 	if config.ConnConfig.RuntimeParams["application_name"] == "" {
 		config.ConnConfig.RuntimeParams["application_name"] = pgnames.Application + "console"

@@ -63,7 +63,8 @@ func TestGuard(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			r, w := httptest.NewRequest("GET", "/", nil), httptest.NewRecorder()
+			r := httptest.NewRequest("GET", "/", nil)
+			w := httptest.NewRecorder()
 			r.Host = tt.host
 			tt.change(r)
 			guard(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

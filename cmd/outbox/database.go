@@ -88,15 +88,20 @@ var errNoDatabase = usageErrorf("no database given: set --database-url, DATABASE
 
 // address finds the database: by the flag, OUTBOX_DATABASE_URL, DATABASE_URL or PG*, in this order.
 func (a *app) address(cmd *cobra.Command, flags *databaseFlags) (*address, error) {
-	url, source, env := flags.url, a.spelled("database-url"), a.environment
+	url := flags.url
+	source := a.spelled("database-url")
+	env := a.environment
 	switch {
 	case url != "":
 	case cmd.Flags().Changed("database-url"):
 		return nil, usageErrorf("--database-url is empty")
 	case env["DATABASE_URL"] != "":
-		url, source = env["DATABASE_URL"], "DATABASE_URL"
+		url = env["DATABASE_URL"]
+		source = "DATABASE_URL"
 	case env["PGHOST"]+env["PGPORT"]+env["PGDATABASE"]+env["PGUSER"]+env["PGSERVICE"] != "":
-		url, source = "postgres://", "the PG* variables" // pgx reads them
+		// pgx reads them
+		url = "postgres://"
+		source = "the PG* variables"
 	default:
 		// psql would try a local socket. On the wrong machine, that would puzzle people.
 		return nil, errNoDatabase
@@ -200,7 +205,8 @@ type link struct {
 
 func (l *link) use(ctx context.Context, limit time.Duration, do func(context.Context, *pgx.Conn) error) (err error) {
 	if l.conn == nil || l.conn.IsClosed() {
-		if l.conn, err = l.address.connect(ctx); err != nil {
+		l.conn, err = l.address.connect(ctx)
+		if err != nil {
 			return l.address.explain(err)
 		}
 	}
@@ -263,13 +269,15 @@ func (l *link) close(ctx context.Context) {
 
 // readSchema returns facts about the schema and its version, or an error if commands cannot use it.
 func readSchema(ctx context.Context, queries *eventsdb.Queries) (there eventsdb.SchemaThereRow, version int32, err error) {
-	if there, err = queries.SchemaThere(ctx); err != nil {
+	there, err = queries.SchemaThere(ctx)
+	if err != nil {
 		return there, 0, fmt.Errorf("look for the schema: %w", err)
 	}
 	if !there.Versioned {
 		return there, 0, preflight.Unmigrated(there)
 	}
-	if version, err = queries.SchemaVersion(ctx); err != nil {
+	version, err = queries.SchemaVersion(ctx)
+	if err != nil {
 		return there, 0, fmt.Errorf("read the schema's version: %w", err)
 	}
 	if version < oldestSchema {
@@ -331,9 +339,12 @@ func (addr *address) explain(err error) error {
 	}
 	config := &addr.config.ConnConfig.Config
 	connect, connecting := errors.AsType[*pgconn.ConnectError](err)
-	causes, advice := "", queryAdvice
+	causes := ""
+	advice := queryAdvice
 	if connecting {
-		config, causes, advice = connect.Config, errtext.Causes(connect), connectAdvice
+		config = connect.Config
+		causes = errtext.Causes(connect)
+		advice = connectAdvice
 	}
 	pg, answered := errors.AsType[*pgconn.PgError](err)
 	if !answered {

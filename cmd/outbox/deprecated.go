@@ -89,7 +89,8 @@ func (s *deprecatedStatus) read(ctx context.Context, conn *pgx.Conn, o *admin.Ov
 		if err := eventsdb.New(tx).TuneLookups(ctx); err != nil {
 			return err
 		}
-		if s.Due = o.Due; o.OldestPending != 0 {
+		s.Due = o.Due
+		if o.OldestPending != 0 {
 			s.OldestPending = new(o.OldestPendingAge.Seconds())
 		}
 		s.stopped("pending", o.Number(admin.Pending).AtLeast)
@@ -114,7 +115,8 @@ func (s *deprecatedStatus) countPublished(ctx context.Context, q *eventsdb.Queri
 	if err != nil {
 		return fmt.Errorf("count published events: %w", err)
 	}
-	s.LastMinute, s.LastHour = newest.LastMinute+below.LastMinute, newest.LastHour+below.LastHour
+	s.LastMinute = newest.LastMinute + below.LastMinute
+	s.LastHour = newest.LastHour + below.LastHour
 	s.stopped("published_last_minute", more && newest.BeforeMinute == 0)
 	s.stopped("published_last_hour", more && newest.BeforeHour == 0)
 	return nil

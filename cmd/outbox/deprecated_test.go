@@ -43,7 +43,8 @@ func TestDeprecatedRate(t *testing.T) {
 	db := pgtest.Database(t)
 	r := start(t, db, strings.NewReader(""), "demo", "--rate", "1000", "--for", "1m", "--database-url", db.URL)
 	r.stdout.waitFor(t, lines(200)) // without --rate, the whole minute has 150 events
-	if r.stop(); r.ends(t) != exitClean {
+	r.stop()
+	if r.ends(t) != exitClean {
 		t.Error(r.stderr)
 	}
 }

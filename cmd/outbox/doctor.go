@@ -143,7 +143,8 @@ func (e *examination) run(ctx context.Context) {
 		what, _, _ := strings.Cut(oneLine(ctx, err), ": run `")
 		do := "outbox migrate up"
 		if privilege := explainPrivilege(err, e.server.Role); strings.Contains(privilege.Error(), "docs/roles.md") {
-			what, do = oneLine(ctx, privilege), ""
+			what = oneLine(ctx, privilege)
+			do = ""
 		}
 		e.add("schema", problem, do, "%s", what)
 		return

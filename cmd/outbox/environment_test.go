@@ -81,7 +81,8 @@ func TestListsOfSinks(t *testing.T) {
 func TestListsForEachSink(t *testing.T) {
 	t.Parallel()
 	for _, types := range []string{"a=A,B b=C", "a=A, B, b=C", `a="A,B" b='C'`, `a=[A,B] b=["C"]`, `a=["A", "B"] b=C`, `a="A" , "B"` + "\r\nb=C"} {
-		cmd, own := &cobra.Command{}, perSink{}
+		cmd := &cobra.Command{}
+		own := perSink{}
 		own.add(cmd)
 		err := cmd.ParseFlags([]string{"--sink-types", types, "--sink-rate", "a=1/S,b=2/minute"})
 		if err != nil || fmt.Sprintf("%q%q", own["a"].types, own["b"].types) != `["A" "B"]["C"]` || own["b"].rate != (perTime{2, duration(time.Minute)}) {

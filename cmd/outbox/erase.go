@@ -38,7 +38,8 @@ first. It keeps no copy. It records who has erased which aggregate id. Running w
 		Example: `  outbox erase --aggregate customer/42 --dry-run
   outbox erase --aggregate customer/42`,
 	}
-	e, flags := &eraser{app: a}, cmd.Flags()
+	e := &eraser{app: a}
+	flags := cmd.Flags()
 	flags.Func("aggregate", "the aggregate, as `TYPE/ID`, with its own key or its UUID", e.choose)
 	flags.BoolVar(&e.dryRun, "dry-run", false, "count the rows, and change nothing")
 	flags.BoolVarP(&e.yes, "yes", "y", false, "do not ask")

@@ -92,7 +92,8 @@ func TestShow(t *testing.T) {
 		return query[int64](t, db, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
 			VALUES ('invoice', $1, 'InvoicePaid', '{"version": 1, "data": {"n": 12345678901234567890, "html": "<b>"}}') RETURNING id`, uuid.UUID{1})
 	}
-	id, later := add(), add()
+	id := add()
+	later := add()
 	add()
 	execSQL(t, db, "UPDATE events.outbox SET retry_count = 2, last_error = 'no route', next_retry_at = now() + interval '1 hour' WHERE id = $1", id)
 
@@ -192,7 +193,9 @@ func TestRetry(t *testing.T) {
 		}
 	}
 	retry := func(args ...string) outcome { return outboxOn(t, db, append([]string{"events", "retry"}, args...)...) }
-	waits, dead, pending := fmt.Sprint(ids[0]), fmt.Sprint(ids[3]), fmt.Sprint(ids[5])
+	waits := fmt.Sprint(ids[0])
+	dead := fmt.Sprint(ids[3])
+	pending := fmt.Sprint(ids[5])
 
 	retry("--yes").fails(t, exitUsage, "which ones? give ids, filters such as --type, or --all")
 	retry(waits, pending, "4711", "--yes").fails(t, exitFailure, "event 4711 does not exist; event "+pending+" is pending, not retrying or dead: nothing was changed")

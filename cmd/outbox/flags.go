@@ -121,7 +121,8 @@ type size int
 var sizeUnits = []string{"", "KiB", "MiB", "GiB"}
 
 func (z *size) String() string {
-	n, unit := int(*z), 0
+	n := int(*z)
+	unit := 0
 	for ; n > 0 && n%1024 == 0; unit++ {
 		n /= 1024
 	}

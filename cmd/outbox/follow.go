@@ -99,7 +99,8 @@ func (f following) see(ids []int64, rows []admin.Event, now time.Time, patience 
 			if e.old || e.shown {
 				s.at = now
 			}
-			s.first, e.shown = !e.shown, true
+			s.first = !e.shown
+			e.shown = true
 			news = append(news, s)
 		}
 		e.due = now.Add(min(max(now.Sub(e.since)/4, tailInterval), rarestLook))
@@ -141,7 +142,10 @@ func sightsOf(row admin.Event) (sights []sight) {
 	for _, l := range row.LackedBy {
 		if l.State != admin.Waiting {
 			s := sight{row: row, subscriber: whoseName(l.Subscriber)}
-			s.row.State, s.row.RetryCount, s.row.LastError, s.row.NextRetryAt = l.State, l.RetryCount, l.LastError, l.NextRetryAt
+			s.row.State = l.State
+			s.row.RetryCount = l.RetryCount
+			s.row.LastError = l.LastError
+			s.row.NextRetryAt = l.NextRetryAt
 			sights = append(sights, s)
 		}
 	}

@@ -109,7 +109,8 @@ can keep running. The unnamed group is written ''.`,
 
 // onGroups makes cmd take as many names of groups as its usage shows.
 func onGroups(a *app, cmd *cobra.Command, do func(ctx context.Context, conn *pgx.Conn, names []string) error) *cobra.Command {
-	cmd.Args, cmd.ValidArgsFunction = cobra.ArbitraryArgs, a.completeFirst(namedGroups)
+	cmd.Args = cobra.ArbitraryArgs
+	cmd.ValidArgsFunction = a.completeFirst(namedGroups)
 	var names []string
 	check := func(cmd *cobra.Command, args []string) error {
 		if wanted := strings.Fields(cmd.Use)[1:]; len(args) != len(wanted) {

@@ -46,7 +46,8 @@ func TestSecondProgramIsAProblem(t *testing.T) {
 	says := func(verdict, kinds string) {
 		t.Helper()
 		pgtest.Eventually(t, func() error {
-			s, got := statusOf(t, db), ""
+			s := statusOf(t, db)
+			got := ""
 			for _, p := range s.Problems {
 				got += p.Kind
 			}

@@ -23,7 +23,8 @@ const narrowest = 20
 func helpText(cmd *cobra.Command, width int) string {
 	var b strings.Builder
 	section := func(title, text string) {
-		if text = strings.TrimRight(text, "\n"); text != "" {
+		text = strings.TrimRight(text, "\n")
+		if text != "" {
 			b.WriteString("\n" + title + text + "\n")
 		}
 	}
@@ -87,7 +88,8 @@ func continued(command string, width int) string {
 	var done, line string
 	for _, word := range shellWord.FindAllString(command, -1) {
 		if line != "" && screen.Width(line+word+` \`) > width {
-			done, line = done+line+" \\\n", "   "
+			done = done + line + " \\\n"
+			line = "   "
 		}
 		line += word
 	}
@@ -113,7 +115,8 @@ func flagList(flags []*pflag.Flag, width int) string {
 		if len(name) <= longest {
 			column = max(column, len(name)+2)
 		}
-		names, texts = append(names, name), append(texts, text)
+		names = append(names, name)
+		texts = append(texts, text)
 	}
 	var b strings.Builder
 	for i, name := range names {
@@ -147,12 +150,14 @@ var listed = regexp.MustCompile(`^(  \S.*?  +)(\S.*)$`)
 // reflow breaks the lines of a text anew. Lists stay lists.
 func reflow(text string, width int) string {
 	var b strings.Builder
-	begin, rest := "", ""
+	begin := ""
+	rest := ""
 	flush := func() {
 		if begin+rest != "" {
 			b.WriteString(hang(begin, rest, width))
 		}
-		begin, rest = "", ""
+		begin = ""
+		rest = ""
 	}
 	for line := range strings.Lines(text) {
 		line = strings.TrimRight(line, "\n")
@@ -166,7 +171,8 @@ func reflow(text string, width int) string {
 			b.WriteString(line + "\n")
 		case item != nil && strings.TrimSpace(item[1]) != "":
 			flush()
-			begin, rest = item[1], item[2]
+			begin = item[1]
+			rest = item[2]
 		default:
 			rest = strings.TrimSpace(rest + " " + strings.TrimSpace(line))
 		}

@@ -91,7 +91,8 @@ func (b batches) next(ctx context.Context) (*batch, error) {
 			if err != nil {
 				return nil, fmt.Errorf("line %d: %w", l.Number, err)
 			}
-			batch.messages, batch.numbers = append(batch.messages, m), append(batch.numbers, l.Number)
+			batch.messages = append(batch.messages, m)
+			batch.numbers = append(batch.numbers, l.Number)
 			batch.bytes += len(l.Text)
 			if patience == nil && !b.file {
 				patience = time.After(batchPatience)
@@ -165,7 +166,8 @@ func (d description) message(warn func(string)) (m outbox.Message, wrong []outbo
 		refuse("data", "is not JSON: %w", err)
 	}
 	if d.Version != nil {
-		if m.Version = *d.Version; m.Version < 1 {
+		m.Version = *d.Version
+		if m.Version < 1 {
 			refuse("version", "%d is less than 1", m.Version)
 		}
 	} else if problem := wholeEnvelope(d.Data); problem != "" {
@@ -180,7 +182,8 @@ func idOrKey(text string, warn func(string)) (id uuid.UUID, key string) {
 	if uuid.Validate(text) != nil { // Parse takes any two characters for braces
 		return id, text
 	}
-	if id = uuid.MustParse(text); !strings.EqualFold(text, id.String()) {
+	id = uuid.MustParse(text)
+	if !strings.EqualFold(text, id.String()) {
 		warn(fmt.Sprintf("the aggregate id %s is read as the UUID %s, but SQL and Go read this form as a key of another aggregate: "+
 			"write the UUID with dashes, or for the key the result of events.aggregate_id", text, id))
 	}

@@ -119,7 +119,8 @@ func TestBatches(t *testing.T) {
 			if err != nil || len(batch.messages) == 0 {
 				return sizes, last, err
 			}
-			sizes, last = append(sizes, len(batch.messages)), batch
+			sizes = append(sizes, len(batch.messages))
+			last = batch
 		}
 	}
 	t.Run("hold 500 lines", func(t *testing.T) {

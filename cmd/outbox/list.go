@@ -200,7 +200,8 @@ func (p *eventPage) text(place screen.Screen) string {
 		{Title: "AGGREGATE", Spare: 4},
 		{Title: "ERROR", Least: 27},
 	}}
-	when, next := ago, until
+	when := ago
+	next := until
 	if place.Width == 0 {
 		when = func(_ time.Time, t *time.Time) string { return exactly(t) }
 		next = when
@@ -212,7 +213,8 @@ func (p *eventPage) text(place screen.Screen) string {
 		}
 		for _, l := range lacks {
 			if l.State != admin.Retrying && l.Behind != 0 {
-				l.LastError, l.NextRetryAt = fmt.Sprintf("waits for event %d", l.Behind), nil
+				l.LastError = fmt.Sprintf("waits for event %d", l.Behind)
+				l.NextRetryAt = nil
 			}
 			subscriber := ""
 			if len(e.LackedBy) > 0 {
@@ -258,10 +260,15 @@ func attempts(n int) string {
 // aggregate returns the type of an event's aggregate, and its own key or its id. On a terminal a
 // long type or key is cut, and the id never.
 func aggregate(place screen.Screen, e admin.Event) string {
-	name, key := words.Clean(e.AggregateType), words.Clean(e.AggregateKey)
+	name := words.Clean(e.AggregateType)
+	key := words.Clean(e.AggregateKey)
 	if place.Width > 0 {
-		const longestType, longestKey = 24, 48
-		name, key = screen.Cut(name, longestType, true), screen.Cut(key, longestKey, true)
+		const (
+			longestType = 24
+			longestKey  = 48
+		)
+		name = screen.Cut(name, longestType, true)
+		key = screen.Cut(key, longestKey, true)
 	}
 	return name + "/" + cmp.Or(key, e.AggregateID.String())
 }

@@ -15,7 +15,10 @@ import (
 
 func TestWrongPasswordsAreLimited(t *testing.T) {
 	t.Parallel()
-	const right, proxy = "correct horse", "192.0.2.1:1"
+	const (
+		right = "correct horse"
+		proxy = "192.0.2.1:1"
+	)
 	people, err := readPeople(passwordFile(t, "ana:"+right))
 	if err != nil {
 		t.Fatal(err)
@@ -23,7 +26,8 @@ func TestWrongPasswordsAreLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := guard(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}), people, false, zerolog.Nop())
 		ask := func(from, password string, cookies []*http.Cookie) *httptest.ResponseRecorder {
-			r, w := httptest.NewRequest("GET", "/", nil), httptest.NewRecorder()
+			r := httptest.NewRequest("GET", "/", nil)
+			w := httptest.NewRecorder()
 			r.RemoteAddr = from
 			r.SetBasicAuth("ana", password)
 			for _, c := range cookies {

@@ -43,7 +43,8 @@ func TestDocumentedFlags(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	root, found := newRootCommand(&app{stdout: io.Discard}), 0
+	root := newRootCommand(&app{stdout: io.Discard})
+	found := 0
 	for _, page := range append(pages, "README.md", "CONTRIBUTING.md") {
 		for _, line := range printedCommand.FindAllStringSubmatch(manualPage(t, strings.TrimPrefix(page, "../../")), -1) {
 			found++
@@ -155,7 +156,8 @@ func (w *walkthrough) take(part string) (step string) {
 	if len(w.steps) == 0 || !strings.Contains(w.steps[0], part) {
 		w.t.Fatalf("the next step is not %q: %q", part, w.steps)
 	}
-	step, w.steps = w.steps[0], w.steps[1:]
+	step = w.steps[0]
+	w.steps = w.steps[1:]
 	return step
 }
 
@@ -200,8 +202,10 @@ func (w *walkthrough) shell(line string, want ...string) {
 // leaveRunning starts the next step, which the end of the test stops.
 func (w *walkthrough) leaveRunning(part string) *output {
 	w.t.Helper()
-	cmd, out := w.command("exec "+w.take(part)), newOutput()
-	cmd.Stdout, cmd.Stderr = out, out
+	cmd := w.command("exec " + w.take(part))
+	out := newOutput()
+	cmd.Stdout = out
+	cmd.Stderr = out
 	if err := cmd.Start(); err != nil {
 		w.t.Fatal(err)
 	}

@@ -163,7 +163,8 @@ func newMigrateStatusCommand(a *app) *cobra.Command {
 	}, nil, func(ctx context.Context, addr *address) error {
 		config := addr.connConfig(addr.session)
 		steps, err := migrations.Status(ctx, config)
-		newer, foreign := errors.Is(err, migrations.ErrNewer), errors.Is(err, migrations.ErrForeignTool)
+		newer := errors.Is(err, migrations.ErrNewer)
+		foreign := errors.Is(err, migrations.ErrForeignTool)
 		if err != nil && !newer && !foreign {
 			return explainPrivilege(err, config.User)
 		}

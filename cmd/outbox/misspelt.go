@@ -34,7 +34,8 @@ func (a *app) reportUnknownVariables(cmd *cobra.Command) {
 	})
 	log, logs := a.logOf(cmd)
 	for _, name := range slices.Sorted(maps.Keys(a.environment)) {
-		upper, value := strings.ToUpper(name), a.environment[name]
+		upper := strings.ToUpper(name)
+		value := a.environment[name]
 		if !strings.HasPrefix(upper, "OUTBOX_") || value == "" || slices.Contains(known, name) ||
 			otherVariable.MatchString(name) || strings.HasSuffix(name, "_PORT") && strings.HasPrefix(value, "tcp://") {
 			continue
@@ -64,14 +65,16 @@ func (a *app) logOf(cmd *cobra.Command) (log zerolog.Logger, logs bool) {
 // nearestVariable returns the variable that name was probably meant to be, or "". That one differs
 // by at most a third of the letters, or by whole words at one end.
 func nearestVariable(name string, variables []string) (nearest string) {
-	given, least := strings.TrimPrefix(name, "OUTBOX_"), math.MaxInt
+	given := strings.TrimPrefix(name, "OUTBOX_")
+	least := math.MaxInt
 	extends := func(long, short string) bool {
 		return strings.HasPrefix(long, short+"_") || strings.HasSuffix(long, "_"+short)
 	}
 	for _, variable := range variables {
 		known := strings.TrimPrefix(variable, "OUTBOX_")
 		if n := edits(given, known); n < least && (n <= len(known)/3 || extends(given, known) || extends(known, given)) {
-			nearest, least = variable, n
+			nearest = variable
+			least = n
 		}
 	}
 	return nearest
@@ -94,7 +97,8 @@ func edits(a, b string) int {
 				row[j] = 1 + min(above[j-1], above[j], row[j-1])
 			}
 		}
-		before, above = above, row
+		before = above
+		above = row
 	}
 	return above[len(b)]
 }

@@ -46,7 +46,8 @@ type view struct {
 
 // reporting makes cmd show a report on the outbox.
 func reporting(a *app, cmd *cobra.Command, v view) *cobra.Command {
-	formats, watches := []string{"text", "json"}, false
+	formats := []string{"text", "json"}
+	watches := false
 	if v.wide {
 		formats = []string{"text", "wide", "json"}
 	}
@@ -139,7 +140,8 @@ func (a *app) watch(ctx context.Context, format string, read func() (shown, erro
 			return "", screen.Screen{}, err
 		}
 		if err == nil {
-			last, at = r, time.Now()
+			last = r
+			at = time.Now()
 		}
 		place := a.screen()
 		clock := at.UTC().Format("15:04:05") + " UTC"

@@ -98,7 +98,8 @@ func redirected(t *testing.T, environ []string, redirection string, args ...stri
 	cmd := process(t, environ, args...)
 	shell := []string{"sh", "-c", `exec "$0" "$@" ` + redirection}
 	path := installed.Program(t, shell[0])
-	cmd.Path, cmd.Args = path, append(shell, cmd.Args...)
+	cmd.Path = path
+	cmd.Args = append(shell, cmd.Args...)
 	return cmd
 }
 

@@ -43,10 +43,12 @@ func readPeople(file string) (list people, err error) {
 var hashed = regexp.MustCompile(`^(\$(apr1|2[abxy]|[156y]|argon2(i|d|id))\$|\{S?SHA\}).{20}`)
 
 func parsePeople(text []byte) (people, error) {
-	list, n := make(people), 0
+	list := make(people)
+	n := 0
 	for line := range bytes.Lines(text) {
 		n++
-		if line = input.Trim(line); len(line) == 0 || line[0] == '#' {
+		line = input.Trim(line)
+		if len(line) == 0 || line[0] == '#' {
 			continue
 		}
 		name, password, named := strings.Cut(string(line), ":")
@@ -56,7 +58,8 @@ func parsePeople(text []byte) (people, error) {
 		if len(password) < 8 {
 			return nil, fmt.Errorf("the password in line %d has fewer than 8 characters", n)
 		}
-		name, password = strings.TrimSpace(name), strings.TrimSpace(password)
+		name = strings.TrimSpace(name)
+		password = strings.TrimSpace(password)
 		p := consolePassword{hash: sha256.Sum256([]byte(password)), line: n}
 		switch earlier, twice := list[name]; {
 		case hashed.MatchString(password):
@@ -85,7 +88,8 @@ func parsePeople(text []byte) (people, error) {
 func (p people) allow(r *http.Request) bool {
 	name, password, _ := r.BasicAuth()
 	if token, ok := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer "); ok {
-		name, password = "", token
+		name = ""
+		password = token
 	}
 	given := sha256.Sum256([]byte(strings.TrimSpace(password)))
 	want, known := p[name]

@@ -130,12 +130,14 @@ func (s *sinkSettings) setAggregateKey(value string) error {
 
 // split returns the values in a text: a variable holds those of all sinks.
 func (f sinkFlag) split(text string) (specs []string) {
-	text, from := values.Bare(text), 0
+	text = values.Bare(text)
+	from := 0
 	if text == "" && !f.secret {
 		return nil
 	}
 	for _, at := range cmp.Or(f.between, betweenWords).FindAllStringSubmatchIndex(text, -1) {
-		specs, from = append(specs, text[from:at[2]]), at[3]
+		specs = append(specs, text[from:at[2]])
+		from = at[3]
 	}
 	return append(specs, text[from:])
 }
@@ -217,13 +219,15 @@ func (s sinkSettings) has(flag string) bool { return slices.Contains(s.given, fl
 // whole, so that a receiver gets no credentials of another.
 func (s sinkSettings) over(c sink.WebhookConfig) sink.WebhookConfig {
 	if s.has("sink-secret") || s.has("sink-secret-file") {
-		c.Secrets, c.SecretFiles = s.webhook.Secrets, s.webhook.SecretFiles
+		c.Secrets = s.webhook.Secrets
+		c.SecretFiles = s.webhook.SecretFiles
 	}
 	if s.has("sink-token-file") {
 		c.Token = s.webhook.Token
 	}
 	if s.has("sink-header") {
-		c.Header, c.HeaderFiles = s.webhook.Header, s.webhook.HeaderFiles
+		c.Header = s.webhook.Header
+		c.HeaderFiles = s.webhook.HeaderFiles
 	}
 	if s.has("sink-format") {
 		c.Structured = s.webhook.Structured

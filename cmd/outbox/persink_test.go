@@ -93,7 +93,8 @@ func TestWrongSettingsPerSink(t *testing.T) {
 		"--sink-token-file=a=sesame":       "no such file",
 	} {
 		o := execute(t, "", nil, "run", "--database-url", "postgres://127.0.0.1:1/d", "--sink", "a=http://127.0.0.1:1 discard", flag)
-		if o.fails(t, exitUsage, want); strings.Contains(o.stderr, "sesame") {
+		o.fails(t, exitUsage, want)
+		if strings.Contains(o.stderr, "sesame") {
 			t.Errorf("%s shows the secret: %s", flag, o.stderr)
 		}
 	}

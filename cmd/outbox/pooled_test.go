@@ -66,7 +66,8 @@ func (r *numbered) ServeHTTP(_ http.ResponseWriter, request *http.Request) {
 	case n >= numberedAggregates && !r.seen[n-numberedAggregates]:
 		r.t.Errorf("event %d has overtaken %d", n, n-numberedAggregates)
 	}
-	r.seen[e.N], r.waits = true, append(r.waits, time.Since(e.At))
+	r.seen[e.N] = true
+	r.waits = append(r.waits, time.Since(e.At))
 }
 
 // arrived waits for all events, and returns the p99 of their waits since its last call.
@@ -93,12 +94,14 @@ func startReplica(t *testing.T, address string, args []string, role string) pool
 	t.Helper()
 	short := process(t, []string{"DATABASE_URL=" + address})
 	r := pooledReplica{exec.CommandContext(t.Context(), short.Path, args...), newOutput()} // without the time limit
-	r.Env, r.Stderr = short.Env, r.log
+	r.Env = short.Env
+	r.Stderr = r.log
 	if err := r.Start(); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if _ = r.Wait(); t.Failed() {
+		_ = r.Wait()
+		if t.Failed() {
 			t.Log(r.log)
 		}
 	})
@@ -124,11 +127,14 @@ func TestPooledReplicas(t *testing.T) {
 	t.Cleanup(receiver.Close)
 	args := []string{"run", "--pooled", "--sink", receiver.URL + "/hook"}
 	outboxOn(t, pooler, append(args, "--dry-run")...).succeeds(t)
-	owner, standby := startReplica(t, pooler.URL, args, "owner"), startReplica(t, pooler.URL, args, "standby")
+	owner := startReplica(t, pooler.URL, args, "owner")
+	standby := startReplica(t, pooler.URL, args, "standby")
 
-	portion, rounds := 40, 1
+	portion := 40
+	rounds := 1
 	if *pooledInFull {
-		portion, rounds = 2000, 2
+		portion = 2000
+		rounds = 2
 		for n, pause := range map[int]time.Duration{100: 400 * time.Millisecond, 1900: 5 * time.Millisecond} {
 			events.publish(n, pause)
 			if p99 := events.arrived(fmt.Sprint("an event every ", pause)); p99 >= 400*time.Millisecond {
@@ -151,7 +157,8 @@ func TestPooledReplicas(t *testing.T) {
 		owner.signal(t, syscall.SIGKILL)
 		events.publish(portion, 0)
 		events.arrived("killed")
-		owner, standby = standby, startReplica(t, pooler.URL, args, "standby")
+		owner = standby
+		standby = startReplica(t, pooler.URL, args, "standby")
 
 		events.publish(portion, 0)
 		owner.signal(t, syscall.SIGSTOP)

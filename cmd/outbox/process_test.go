@@ -57,7 +57,8 @@ func TestSignals(t *testing.T) {
 	// hanging answers no request before the test is over.
 	hanging := func(t *testing.T) (address string, asked <-chan struct{}) {
 		t.Helper()
-		requests, over := make(chan struct{}, 1), make(chan struct{})
+		requests := make(chan struct{}, 1)
+		over := make(chan struct{})
 		server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 			requests <- struct{}{}
 			select {
@@ -103,7 +104,8 @@ func TestSignals(t *testing.T) {
 		insert(t, db, 1)
 		<-asked
 		send(t, cmd, syscall.SIGTERM)
-		over, impatience := make(chan struct{}), make(chan struct{})
+		over := make(chan struct{})
+		impatience := make(chan struct{})
 		go func() {
 			defer close(impatience)
 			tick := time.NewTicker(20 * time.Millisecond)
@@ -338,7 +340,8 @@ func TestPGVariables(t *testing.T) {
 		t.Parallel()
 		cmd := process(t, append(environ, "PGDATABASE=atlantis"), "status")
 		var stderr bytes.Buffer
-		cmd.Stdout, cmd.Stderr = io.Discard, &stderr
+		cmd.Stdout = io.Discard
+		cmd.Stderr = &stderr
 		if err := cmd.Run(); cmd.ProcessState.ExitCode() != exitFailure {
 			t.Errorf("%v", err)
 		}

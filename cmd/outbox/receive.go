@@ -109,7 +109,9 @@ func (f *receiveFlags) receive(ctx context.Context, a *app, addr *address, cfg i
 		return err
 	}
 	defer pool.Close()
-	cfg.DB, cfg.MaxBytes, cfg.Log = pool, int64(f.maxBody), log
+	cfg.DB = pool
+	cfg.MaxBytes = int64(f.maxBody)
+	cfg.Log = log
 	in, err := inbox.New(cfg)
 	if err != nil {
 		return &usageError{err}
@@ -201,7 +203,9 @@ func canReceive(ctx context.Context, conn *pgx.Conn) error {
 // receiverPool returns a small pool: the inbox stores many events at once.
 func (addr *address) receiverPool(ctx context.Context) (*pgxpool.Pool, error) {
 	config := addr.config.Copy()
-	config.MaxConns, config.MinConns, config.MinIdleConns = 2, 0, 0
+	config.MaxConns = 2
+	config.MinConns = 0
+	config.MinIdleConns = 0
 	if config.ConnConfig.RuntimeParams["application_name"] == "" {
 		config.ConnConfig.RuntimeParams["application_name"] = pgnames.Application + "receive"
 	}

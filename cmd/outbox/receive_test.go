@@ -25,7 +25,8 @@ func startReceiver(t *testing.T, db *pgtest.DB, args ...string) (r *running, add
 // Two services, both without Go of their own: one sends its events to the other, which prints them.
 func TestReceiveCommand(t *testing.T) {
 	t.Parallel()
-	from, to := pgtest.Database(t), pgtest.Database(t)
+	from := pgtest.Database(t)
+	to := pgtest.Database(t)
 	secret := filepath.Join(t.TempDir(), "secret")
 	if err := os.WriteFile(secret, []byte("whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw\n"), 0o600); err != nil {
 		t.Fatal(err)
@@ -91,7 +92,8 @@ func TestReceiverReadiness(t *testing.T) {
 		})
 	}
 	answers("")
-	conn, database := db.Connect(t), pgx.Identifier{db.Pool.Config().ConnConfig.Database}.Sanitize()
+	conn := db.Connect(t)
+	database := pgx.Identifier{db.Pool.Config().ConnConfig.Database}.Sanitize()
 	exec := func(sql string) {
 		t.Helper()
 		if _, err := conn.Exec(t.Context(), sql); err != nil {

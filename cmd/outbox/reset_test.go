@@ -28,7 +28,8 @@ func TestResetCopy(t *testing.T) {
 	alone := func(name string) (o outcome) {
 		db.Pool.Reset()
 		pgtest.Eventually(t, func() error {
-			if o = reset(name); strings.Contains(o.stderr, "may be production") {
+			o = reset(name)
+			if strings.Contains(o.stderr, "may be production") {
 				return errors.New(o.stderr)
 			}
 			return nil

@@ -47,7 +47,8 @@ func TestRollingRestarts(t *testing.T) {
 				begin(t, cmd).waitFor(t, contains(`"ready"`))
 				return cmd
 			}
-			older, newer := replica(), replica()
+			older := replica()
+			newer := replica()
 			for range *restarts {
 				before := received.count()
 				pgtest.Eventually(t, func() error { return received.atLeast(before + 20) })

@@ -106,7 +106,8 @@ func (r *rollout) ServeHTTP(w http.ResponseWriter, request *http.Request) {
 	if err != nil {
 		r.Error(err)
 	}
-	d, eventType := delivery{path.Base(request.URL.Path), id}, request.Header.Get("ce-type")
+	d := delivery{path.Base(request.URL.Path), id}
+	eventType := request.Header.Get("ce-type")
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.byWorker[request.Header.Get("Worker")+request.URL.Path]++

@@ -101,7 +101,8 @@ func addRunFlags(cmd *cobra.Command) *runFlags {
 		DegradedPollInterval: poller.DefaultDegradedPollInterval,
 		Retention:            admin.DefaultRetention,
 	}}
-	c, flags := &f.config, cmd.Flags()
+	c := &f.config
+	flags := cmd.Flags()
 	flags.Func("sink", "where events go: stdout, discard, or the `URL` of a receiver or broker; required. "+
 		"Repeat it for several, with a name for each: receipts=https://…", func(s string) error {
 		f.sinks = append(f.sinks, splitSinks(s)...)
@@ -176,7 +177,8 @@ func (f *runFlags) setGroup(config *outbox.Config) error {
 	if err := groups.CheckName(f.config.Group); err != nil {
 		return usageErrorf("--group: %v", err)
 	}
-	if config.Since = f.since.Time; f.config.Group == "" && !f.since.IsZero() {
+	config.Since = f.since.Time
+	if f.config.Group == "" && !f.since.IsZero() {
 		return usageErrorf("--since needs --group; without a group, `outbox subscriber replay` sends earlier events")
 	}
 	return nil
@@ -279,7 +281,8 @@ func (f *runFlags) explain(err error, addr *address) error {
 // workerConfig returns the configuration, or everything that is wrong with it. addr is nil if the
 // address is wrong.
 func (a *app) workerConfig(cmd *cobra.Command, f *runFlags, addr *address) (outbox.Config, error) {
-	c, given := f.config, cmd.Flags().Changed
+	c := f.config
+	given := cmd.Flags().Changed
 	// A default gives way to a limit that the user has set.
 	if !given("max-batch-size") {
 		c.MaxBatchSize = max(c.MaxBatchSize, c.BatchSize)
@@ -316,7 +319,8 @@ func (a *app) workerConfig(cmd *cobra.Command, f *runFlags, addr *address) (outb
 		errs = append(errs, err)
 	}
 	if addr != nil {
-		c.DatabaseURL, c.ConnectTimeout = addr.url, addr.config.ConnConfig.ConnectTimeout
+		c.DatabaseURL = addr.url
+		c.ConnectTimeout = addr.config.ConnConfig.ConnectTimeout
 	}
 	if f.ordering.value == "none" {
 		c.Ordering = outbox.NoOrdering

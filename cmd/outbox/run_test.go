@@ -152,7 +152,10 @@ func TestRunToWebhook(t *testing.T) {
 
 	t.Run("posts a signed CloudEvent", func(t *testing.T) {
 		t.Parallel()
-		const oldSecret, newSecret = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw", "whsec_AAECAwQFBgcICQoLDA0ODxAREhMUFRYX"
+		const (
+			oldSecret = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"
+			newSecret = "whsec_AAECAwQFBgcICQoLDA0ODxAREhMUFRYX"
+		)
 		verified := make(chan string, 1)
 		server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 			body, err := io.ReadAll(r.Body)

@@ -138,7 +138,10 @@ func TestDocumentedRunbook(t *testing.T) {
 		},
 		"Putting an event back": func(t *testing.T, w *walkthrough) {
 			load := w.take(`\copy`) + "\n"
-			whole, part, cut, null := w.take("INSERT"), w.take("outbox_owed"), w.take("zcat"), w.take("BEGIN")
+			whole := w.take("INSERT")
+			part := w.take("outbox_owed")
+			cut := w.take("zcat")
+			null := w.take("BEGIN")
 			const discard = "outbox dead discard 4711 --to discarded.ndjson"
 			const rows = "SELECT coalesce(jsonb_agg(o)::text, '') FROM events.outbox o"
 			putBack := func(discard, script string) {

@@ -98,7 +98,8 @@ func (l scheduledList) note() string {
 func newScheduledCancelCommand(a *app) *cobra.Command {
 	var keys []string
 	check := func(_ *cobra.Command, args []string) error {
-		if keys = args; len(keys) == 0 {
+		keys = args
+		if len(keys) == 0 {
 			return usageErrorf("give the KEY of an event: `outbox scheduled list` shows them")
 		}
 		for _, key := range keys {
@@ -121,7 +122,8 @@ func newScheduledCancelCommand(a *app) *cobra.Command {
 				return err
 			}
 			done := "cancelled " + words.Events(int64(len(cancelled)), "event")
-			if keys = slices.DeleteFunc(keys, func(key string) bool { return slices.Contains(cancelled, key) }); len(keys) > 0 {
+			keys = slices.DeleteFunc(keys, func(key string) bool { return slices.Contains(cancelled, key) })
+			if len(keys) > 0 {
 				return fmt.Errorf("%s; unknown, or published already: %s", done, words.Clean(strings.Join(keys, ", ")))
 			}
 			return a.printf("%s\n", done)

@@ -26,7 +26,8 @@ func repeater(t *testing.T) string {
 
 func TestWorkerShowsNoSecretOfItsWebhook(t *testing.T) {
 	t.Parallel()
-	db, host := pgtest.Database(t), repeater(t)
+	db := pgtest.Database(t)
+	host := repeater(t)
 	address := strings.ReplaceAll("http://$1:$2@"+host+"/$3?key=$4#$5", "$", hush)
 	owner := startWorker(t, db, "--single", "--sink", address, "--webhook-header", "X-Key: "+hush, "--log-level", "trace")
 	standby := startWorker(t, db, "--single", "--sink", "http://"+host+"/"+hush+"6")
@@ -90,7 +91,8 @@ func TestWrongAddressShowsNoSecret(t *testing.T) {
 
 	for plain, secure := range map[string]string{"kafka": "kafkas", "nats": "tls", "amqp": "amqps", "REDIS": "rediss"} {
 		for _, option := range []string{"ca-file", "cert-file", "key-file"} {
-			address, want := plain+"://ann:$@HOST?"+option+"=a.pem", option+" needs TLS: begin the address with "+secure+"://"
+			address := plain + "://ann:$@HOST?" + option + "=a.pem"
+			want := option + " needs TLS: begin the address with " + secure + "://"
 			refused(t, want, "run", "--sink", address)
 			refused(t, want, "receive", "--from", address)
 		}
@@ -99,7 +101,8 @@ func TestWrongAddressShowsNoSecret(t *testing.T) {
 
 func TestUnknownSubscriberShowsNoSecret(t *testing.T) {
 	t.Parallel()
-	db, address := pgtest.Database(t), "amqp://ann:"+hush+"@example.com/"+hush
+	db := pgtest.Database(t)
+	address := "amqp://ann:" + hush + "@example.com/" + hush
 	for _, line := range []string{"pause", "resume", "subscriber forget", "subscriber replay --since 1h", "events retry --yes --subscriber"} {
 		if o := outboxOn(t, db, append(arguments(line), address)...); !strings.Contains(o.stderr, "there is no subscriber") || strings.Contains(o.stderr, hush) {
 			t.Errorf("%s: %+v", line, o)
@@ -119,7 +122,8 @@ func TestHelpShowsNoSecret(t *testing.T) {
 
 func TestTracesShowNoSecret(t *testing.T) {
 	t.Parallel()
-	db, host := pgtest.Database(t), repeater(t)
+	db := pgtest.Database(t)
+	host := repeater(t)
 	for variables, want := range map[string]string{
 		"ENDPOINT=http://ann:$1@HOST/$2?key=$3 HEADERS=X-Key=$4": "422",
 		"TRACES_ENDPOINT=https://HOST/$":                         "traces not exported",

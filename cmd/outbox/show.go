@@ -92,13 +92,15 @@ func (d eventDetail) history() (facts []screen.Fact) {
 		tone screen.Tone
 	}
 	all := []happened{{at: d.OccurredAt, text: "committed"}}
-	last, times := "", make(map[string]int)
+	last := ""
+	times := make(map[string]int)
 	for _, f := range d.Failures {
 		if f.Subscriber == "" {
 			all = append(all, happened{f.At, "no subscriber for this type", screen.Bad})
 			continue
 		}
-		who, what := "", errtext.Answer(f.Error)
+		who := ""
+		what := errtext.Answer(f.Error)
 		if len(d.LackedBy) > 0 || len(d.Outcomes) > 1 {
 			who = " of " + whoseName(f.Subscriber)
 		}

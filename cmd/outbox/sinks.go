@@ -56,7 +56,8 @@ func splitSinks(text string) (specs []string) {
 		}
 	}
 	for i, spec := range specs {
-		if _, rest := splitSink(spec); isWordSink(spec) {
+		_, rest := splitSink(spec)
+		if isWordSink(spec) {
 			specs[i] = strings.TrimSuffix(spec, rest) + strings.ToLower(rest)
 		}
 	}
@@ -122,14 +123,16 @@ func (a *app) openSinks(cmd *cobra.Command, f *runFlags, addr *address) ([]named
 		taken[name] = true
 		switch to.(type) {
 		case *sink.Webhook:
-			webhook, shown = true, true
+			webhook = true
+			shown = true
 		case sink.Checker: // a broker
 			shown = true
 		case *sink.Stdout:
 			if stdout {
 				refuse("sink", ": there is only one standard output")
 			}
-			stdout, shown = true, true
+			stdout = true
+			shown = true
 		}
 		sinks = append(sinks, namedSink{name, to, len(own.Webhook.Secrets)+len(own.Webhook.SecretFiles) > 0})
 	}
@@ -181,9 +184,11 @@ func (a *app) sinkOptions(f *runFlags, addr *address) (sink.Options, error) {
 			refuse("webhook-secret-file", ": %w", err)
 		}
 	}
-	o.Webhook.Log, o.Webhook.Version = o.Log, buildVersion()
+	o.Webhook.Log = o.Log
+	o.Webhook.Version = buildVersion()
 	o.Webhook.Structured = f.format.value == "structured"
-	o.Webhook.Timeout, o.Webhook.Concurrency = f.config.HandlerTimeout, f.config.Concurrency
+	o.Webhook.Timeout = f.config.HandlerTimeout
+	o.Webhook.Concurrency = f.config.Concurrency
 	return o, errors.Join(errs...)
 }
 
@@ -204,7 +209,8 @@ func describeSinks(sinks []namedSink) string {
 func allSigned(sinks []namedSink) (signed bool) {
 	for _, s := range sinks {
 		if _, webhook := s.Sink.(*sink.Webhook); webhook {
-			if signed = s.signed; !signed {
+			signed = s.signed
+			if !signed {
 				break
 			}
 		}

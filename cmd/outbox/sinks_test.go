@@ -92,7 +92,8 @@ func (m *mailbox) waitFor(t *testing.T, n int) (again int) {
 	t.Helper()
 	for deadline := time.Now().Add(patience); ; time.Sleep(5 * time.Millisecond) {
 		m.mu.Lock()
-		all, again := m.all, m.again
+		all := m.all
+		again := m.again
 		for aggregate, numbers := range m.first {
 			if !slices.IsSorted(numbers) {
 				t.Errorf("the events of %d came as %v", aggregate, numbers)
@@ -115,7 +116,8 @@ func (m *mailbox) waitFor(t *testing.T, n int) (again int) {
 func TestSinksWhenKilled(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	receipts, analytics := newMailbox(t), newMailbox(t)
+	receipts := newMailbox(t)
+	analytics := newMailbox(t)
 	analytics.broken.Store(true)
 	const events = 4000
 	publish := func(from int) {
@@ -148,7 +150,8 @@ func TestSinksWhenKilled(t *testing.T) {
 
 func TestSinkTypes(t *testing.T) {
 	t.Parallel()
-	some, all := newMailbox(t), newMailbox(t)
+	some := newMailbox(t)
+	all := newMailbox(t)
 	db := pgtest.Database(t)
 	startWorker(t, db, "--sink", "some="+some.URL, "--sink", "all="+all.URL, "--sink-types", "some=InvoicePaid")
 	execSQL(t, db, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
@@ -165,7 +168,8 @@ func TestSinkTypes(t *testing.T) {
 // What no sink wants is no success: a wrong type would go unnoticed.
 func TestTypesThatNoSinkWants(t *testing.T) {
 	t.Parallel()
-	db, some := pgtest.Database(t), newMailbox(t)
+	db := pgtest.Database(t)
+	some := newMailbox(t)
 	startWorker(t, db, "--sink", "some="+some.URL, "--sink-types", "some=InvoicePayed")
 	execSQL(t, db, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload) VALUES ('invoice', gen_random_uuid(), 'InvoicePaid', '{}')`)
 	eventually(t, db, 1, "SELECT count(*)::int FROM events.outbox_owed WHERE subscriber = '' AND last_error LIKE 'no subscriber for event type%'")
@@ -190,7 +194,8 @@ func TestDryRun(t *testing.T) {
 // those twice that a killed one was working on.
 func TestReplicasWhenKilled(t *testing.T) {
 	t.Parallel()
-	db, receipts := pgtest.Database(t), newMailbox(t)
+	db := pgtest.Database(t)
+	receipts := newMailbox(t)
 	type replica struct {
 		*exec.Cmd
 		log *output
@@ -233,7 +238,8 @@ func TestReplicasWhenKilled(t *testing.T) {
 	all := <-published
 	again := receipts.waitFor(t, all)
 	eventually(t, db, 0, "SELECT count(*)::int FROM events.outbox WHERE published_at IS NULL")
-	if t.Logf("%d of %d events came twice", again, all); again > all/4 {
+	t.Logf("%d of %d events came twice", again, all)
+	if again > all/4 {
 		t.Error("a worker repeats what others had done")
 	}
 	for _, r := range replicas[6:] {

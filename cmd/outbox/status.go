@@ -126,7 +126,8 @@ func wrapParagraph(place screen.Screen, indent int, text string) string {
 }
 
 func (s *status) counts() screen.Table {
-	next, oldest := "", ""
+	next := ""
+	oldest := ""
 	if s.NextRetry != nil {
 		next = until(s.At, s.NextRetry)
 	}

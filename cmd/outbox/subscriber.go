@@ -190,7 +190,8 @@ func (a *app) confirmLoss(ctx context.Context, conn *pgx.Conn, who string, of ev
 func onSubscriber(a *app, cmd *cobra.Command, do func(ctx context.Context, conn *pgx.Conn, name, second string) error) *cobra.Command {
 	cmd.Args = cobra.ArbitraryArgs
 	cmd.ValidArgsFunction = a.completeFirst(subscriberNames)
-	names, wanted := []string{"", ""}, "give the name of one subscriber"
+	names := []string{"", ""}
+	wanted := "give the name of one subscriber"
 	if strings.Contains(cmd.Use, "NEW-NAME") {
 		wanted = "give the name of a subscriber, and the new one"
 	}

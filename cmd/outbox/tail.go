@@ -49,7 +49,9 @@ const (
 
 func newTailCommand(a *app) *cobra.Command {
 	t := &tail{app: a, follows: make(following)}
-	newest, follow, failed := count(10), true, false
+	newest := count(10)
+	follow := true
+	failed := false
 	cmd := &cobra.Command{
 		Use:   "tail",
 		Short: "Watch events and their outcomes",
@@ -85,12 +87,15 @@ what it missed. -o json prints events as sinks deliver them (CloudEvents 1.0), o
 		return checkFilter(t.filter)
 	}
 	return onDatabase(a, cmd, check, func(ctx context.Context, addr *address) error {
-		t.addr, t.format = addr, (&tailLines{screen: a.screen}).format
-		if t.patience = outcomePatience; !follow {
+		t.addr = addr
+		t.format = (&tailLines{screen: a.screen}).format
+		t.patience = outcomePatience
+		if !follow {
 			t.patience = 0
 		}
 		if output.value == "json" {
-			t.format, t.once = cloudEvents(cloudevent.DefaultSource(addr.database())), true
+			t.format = cloudEvents(cloudevent.DefaultSource(addr.database()))
+			t.once = true
 			if len(t.states) == 0 {
 				t.patience = 0
 			}
@@ -159,7 +164,8 @@ func (t *tail) begin(ctx context.Context, conn *pgx.Conn, newest int) error {
 		if err != nil {
 			return err
 		}
-		t.known.occurredAt, t.known.file = r.KnownOccurredAt, r.File
+		t.known.occurredAt = r.KnownOccurredAt
+		t.known.file = r.File
 		found, err := t.newest(ctx, tx, newest)
 		if err != nil {
 			return err
@@ -207,7 +213,9 @@ func (t *tail) newest(ctx context.Context, tx pgx.Tx, n int) (ids []int64, err e
 // each outage once.
 func (t *tail) run(ctx context.Context, follow bool) error {
 	defer t.disconnect(ctx)
-	worked, away, pause := false, false, tailInterval
+	worked := false
+	away := false
+	pause := tailInterval
 	for {
 		lines, err := t.next(ctx, follow)
 		if ctx.Err() != nil {
@@ -221,11 +229,13 @@ func (t *tail) run(ctx context.Context, follow bool) error {
 			if !away {
 				t.app.warn("cannot read events, trying again", err)
 			}
-			away, pause = true, min(2*pause, tailPause)
+			away = true
+			pause = min(2*pause, tailPause)
 			t.disconnect(ctx)
 		case away:
 			t.app.warn("reading events again", nil)
-			away, pause = false, tailInterval
+			away = false
+			pause = tailInterval
 		}
 		worked = true
 		if err := t.write(ctx, lines); err != nil {
@@ -255,7 +265,8 @@ func (t *tail) disconnect(ctx context.Context) {
 // next returns the next lines to show, if there are any.
 func (t *tail) next(ctx context.Context, follow bool) (lines []sight, err error) {
 	if t.conn == nil {
-		if t.conn, err = t.addr.connect(ctx); err != nil {
+		t.conn, err = t.addr.connect(ctx)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -288,11 +299,13 @@ func (t *tail) look(ctx context.Context) error {
 	var soon []int64
 	err := pgsession.Within(ctx, t.conn, pgsession.Reading, func(tx pgx.Tx) (err error) {
 		q := eventsdb.New(tx)
-		if err = q.TuneLookups(ctx); err != nil {
+		err = q.TuneLookups(ctx)
+		if err != nil {
 			return err
 		}
 		if !t.once {
-			if soon, err = q.DueSoon(ctx, tailSoon); err != nil {
+			soon, err = q.DueSoon(ctx, tailSoon)
+			if err != nil {
 				return err
 			}
 		}
@@ -303,13 +316,17 @@ func (t *tail) look(ctx context.Context) error {
 		return err
 	}
 	if t.known.file != r.File && !sameTime(t.known.occurredAt, r.KnownOccurredAt) {
-		t.unseen, t.known, t.follows = allUnseen(), landmark{file: r.File}, make(following)
+		t.unseen = allUnseen()
+		t.known = landmark{file: r.File}
+		t.follows = make(following)
 		return t.look(ctx)
 	}
-	t.known.file, t.known.occurredAt = r.File, r.KnownOccurredAt
+	t.known.file = r.File
+	t.known.occurredAt = r.KnownOccurredAt
 	for i, id := range r.Ids {
 		if id > t.known.id {
-			t.known.id, t.known.occurredAt = id, r.OccurredAt[i]
+			t.known.id = id
+			t.known.occurredAt = r.OccurredAt[i]
 		}
 	}
 	slices.Sort(r.Ids)
@@ -325,7 +342,8 @@ func (t *tail) judge(ctx context.Context) error {
 	now := time.Now()
 	ids := t.follows.due(now)
 	t.behind = len(ids) > tailPage
-	if ids = ids[:min(len(ids), tailPage)]; len(ids) == 0 {
+	ids = ids[:min(len(ids), tailPage)]
+	if len(ids) == 0 {
 		return nil
 	}
 	rows, err := t.standings(ctx, t.conn, ids)
@@ -391,7 +409,8 @@ func (t *tail) load(ctx context.Context) (lines []sight, err error) {
 				t.news = news[i:]
 				break
 			}
-			if s.event = events[s.row.ID]; s.event == nil {
+			s.event = events[s.row.ID]
+			if s.event == nil {
 				continue
 			}
 		}
@@ -408,8 +427,10 @@ func shownEvents(ctx context.Context, q *eventsdb.Queries, ids []int64) ([]event
 	}
 	rows, err = q.ShownEvents(ctx, eventsdb.ShownEventsParams{Ids: ids})
 	for i, size := 0, 0; err == nil && i < len(rows) && size < tailBytes; i++ {
-		if rows[i].Payload, err = q.ReadPayload(ctx, rows[i].ID); pgsession.Unsendable(err) {
-			rows[i].Payload, err = []byte("null"), nil
+		rows[i].Payload, err = q.ReadPayload(ctx, rows[i].ID)
+		if pgsession.Unsendable(err) {
+			rows[i].Payload = []byte("null")
+			err = nil
 		}
 		size += len(rows[i].Payload)
 	}
@@ -438,7 +459,8 @@ func (t *tail) write(ctx context.Context, lines []sight) error {
 		}
 		return nil
 	}
-	text, written := t.format(lines), make(chan error, 1)
+	text := t.format(lines)
+	written := make(chan error, 1)
 	go func() {
 		_, err := t.app.stdout.Write(text)
 		written <- err
@@ -492,7 +514,8 @@ func (l *tailLines) format(lines []sight) []byte {
 // line returns the time, the id, the state, how long that took, the type, and what else has room.
 func (l *tailLines) line(place screen.Screen, s sight) string {
 	at := cmp.Or(s.at, s.row.OccurredAt)
-	took, clock := "", exactly(&at)
+	took := ""
+	clock := exactly(&at)
 	if place.Width > 0 {
 		clock = at.UTC().Format("15:04:05")
 	}
@@ -527,7 +550,8 @@ func (l *tailLines) line(place screen.Screen, s sight) string {
 		const leastAbout = 40
 		room := place.Width - screen.Width(begin+state+rest) - 2
 		if left := room - screen.Width(aggregate); left >= min(leastAbout, screen.Width(about)) {
-			rest, room = rest+aggregate, left
+			rest = rest + aggregate
+			room = left
 		}
 		about = screen.Cut(about, room, false)
 	} else {

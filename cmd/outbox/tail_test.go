@@ -200,7 +200,10 @@ func TestTailThroughTrouble(t *testing.T) {
 	committed := insert(t, db, 3)
 	r := startTail(t, db, 3)
 
-	const publishers, each = 8, 60
+	const (
+		publishers = 8
+		each       = 60
+	)
 	var publishing sync.WaitGroup
 	var mu sync.Mutex
 	for p := range publishers {

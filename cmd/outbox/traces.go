@@ -57,7 +57,8 @@ func (a *app) tracesWanted() (exporting, error) {
 			errs = append(errs, usageErrorf("%s: %s is not %s", name, quoteValue(value), what))
 		}
 	}
-	disabled, exporter := strings.ToLower(env("OTEL_SDK_DISABLED")), env("OTEL_TRACES_EXPORTER")
+	disabled := strings.ToLower(env("OTEL_SDK_DISABLED"))
+	exporter := env("OTEL_TRACES_EXPORTER")
 	check("OTEL_SDK_DISABLED", disabled, "true|false", "one of true, false")
 	check("OTEL_TRACES_EXPORTER", exporter, "otlp|none", "one of otlp, none")
 	endpointName, endpoint := otlp("ENDPOINT")

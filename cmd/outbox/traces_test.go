@@ -43,7 +43,8 @@ func (c *collector) Export(_ context.Context, r *coltracepb.ExportTraceServiceRe
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.spans == nil {
-		c.spans, c.services = map[string][]*tracepb.Span{}, map[string]bool{}
+		c.spans = map[string][]*tracepb.Span{}
+		c.services = map[string]bool{}
 	}
 	for _, resource := range r.GetResourceSpans() {
 		for _, a := range resource.GetResource().GetAttributes() {
@@ -181,7 +182,8 @@ func TestTracesFromPublishToWebhook(t *testing.T) {
 			sent := <-headers
 			stopped(t, worker, log)
 
-			published, delivered := c.span(t, "publish InvoicePaid"), c.span(t, "process InvoicePaid")
+			published := c.span(t, "publish InvoicePaid")
+			delivered := c.span(t, "process InvoicePaid")
 			if got := hex.EncodeToString(published.GetParentSpanId()); got != "00f067aa0ba902b7" || published.GetKind() != tracepb.Span_SPAN_KIND_PRODUCER {
 				t.Errorf("parent %s, %s", got, published.GetKind())
 			}
@@ -287,7 +289,8 @@ func TestCollectorThatIsAway(t *testing.T) {
 		db := pgtest.Database(t)
 		cmd := process(t, []string{"DATABASE_URL=" + db.URL, "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT=" + nobody}, publishOf...)
 		var stdout, stderr bytes.Buffer
-		cmd.Stdout, cmd.Stderr = &stdout, &stderr
+		cmd.Stdout = &stdout
+		cmd.Stderr = &stderr
 		if err := cmd.Run(); err != nil {
 			t.Errorf("%v: %s", err, &stderr)
 		}
@@ -329,7 +332,8 @@ func TestTracesThatNobodyAskedFor(t *testing.T) {
 func TestWrongTracesVariables(t *testing.T) {
 	t.Parallel()
 	const on = "OTEL_TRACES_EXPORTER=otlp"
-	run, publish := []string{"run", "--sink", "discard"}, publishOf
+	run := []string{"run", "--sink", "discard"}
+	publish := publishOf
 	for _, tt := range []struct {
 		environ []string
 		want    string
@@ -357,7 +361,8 @@ func TestWrongTracesVariables(t *testing.T) {
 			for _, args := range [][]string{run, publish} {
 				cmd := process(t, append([]string{nowhere}, tt.environ...), args...)
 				var stdout, stderr bytes.Buffer
-				cmd.Stdout, cmd.Stderr = &stdout, &stderr
+				cmd.Stdout = &stdout
+				cmd.Stderr = &stderr
 				if err := cmd.Start(); err != nil {
 					t.Fatal(err)
 				}
@@ -409,5 +414,6 @@ func TestTracesStayWithTheirCollector(t *testing.T) {
 		t.Fatal(err)
 	}
 	log.waitFor(t, contains("redirects to another server"))
-	_, _ = cmd.Process.Kill(), cmd.Wait()
+	_ = cmd.Process.Kill()
+	_ = cmd.Wait()
 }

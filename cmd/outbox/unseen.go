@@ -80,7 +80,8 @@ func (u *unseen) look() (first, last []int64) {
 	u.turn += len(older)
 	for _, part := range [][]span{older, u.spans[newest:]} {
 		for _, s := range part {
-			first, last = append(first, s.first), append(last, s.last)
+			first = append(first, s.first)
+			last = append(last, s.last)
 		}
 	}
 	return first, last

@@ -32,7 +32,8 @@ func TestUnseen(t *testing.T) {
 		var found []int64
 		for idle := 0; idle < 10; {
 			n := rapid.IntRange(0, len(waiting)).Draw(rt, "appear")
-			visible, waiting = append(visible, waiting[:n]...), waiting[n:]
+			visible = append(visible, waiting[:n]...)
+			waiting = waiting[n:]
 			page := rapid.IntRange(1, 100).Draw(rt, "page")
 			first, last := u.look()
 			if len(first) > 2*gapsInLook || !slices.IsSorted(first) {
@@ -46,7 +47,8 @@ func TestUnseen(t *testing.T) {
 			}
 			u.see(seen)
 			found = append(found, seen...)
-			if idle++; len(seen) > 0 || len(waiting) > 0 {
+			idle++
+			if len(seen) > 0 || len(waiting) > 0 {
 				idle = 0
 			}
 		}

@@ -88,7 +88,8 @@ func upgradeOne(r *rollout, old build) {
 
 // New replicas of several subscribers stand by until the old ones have stopped.
 func upgradeSeveral(r *rollout, old build) {
-	first, second := r.worker(old, "", "a", "b", "c"), r.worker(old, "", "a", "b", "c")
+	first := r.worker(old, "", "a", "b", "c")
+	second := r.worker(old, "", "a", "b", "c")
 	r.trouble("a", "b", "c")
 	r.do(old, "pause c")
 	r.trouble("a", "b")

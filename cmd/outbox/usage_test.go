@@ -22,7 +22,8 @@ const nowhere = "DATABASE_URL=postgres://ali:sesame@127.0.0.1:1/cave"
 
 func TestWrongCommandLine(t *testing.T) {
 	t.Parallel()
-	empty, token := filepath.Join(t.TempDir(), "empty"), filepath.Join(t.TempDir(), "token")
+	empty := filepath.Join(t.TempDir(), "empty")
+	token := filepath.Join(t.TempDir(), "token")
 	if err := errors.Join(os.WriteFile(empty, []byte(" \n"), 0o600), os.WriteFile(token, []byte("sesame\n"), 0o600)); err != nil {
 		t.Fatal(err)
 	}
@@ -217,7 +218,10 @@ func TestHelp(t *testing.T) {
 	})
 	t.Run("it fits a screen", func(t *testing.T) {
 		t.Parallel()
-		const width, height = 80, 52
+		const (
+			width  = 80
+			height = 52
+		)
 		everyCommand(t, func(cmd *cobra.Command) {
 			text := helpText(cmd, width)
 			joined := func(s string) string { return strings.Join(strings.Fields(strings.ReplaceAll(s, "\\\n", "")), " ") }
@@ -228,7 +232,8 @@ func TestHelp(t *testing.T) {
 				t.Errorf("%s has %d lines", cmd.CommandPath(), n)
 			}
 			for line := range strings.Lines(text) {
-				if line = strings.TrimSuffix(line, "\n"); screen.Width(line) > width {
+				line = strings.TrimSuffix(line, "\n")
+				if screen.Width(line) > width {
 					t.Errorf("%s: %q", cmd.CommandPath(), line)
 				}
 			}
@@ -344,7 +349,8 @@ func TestRunFlags(t *testing.T) {
 			"degraded-poll-interval": "251ms", "connect-timeout": "11s", "ordering": "none", "listen-url": "postgres://direct/db",
 			"database-url": "postgres://main/db",
 		}
-		byFlags, byVariables := []string{}, map[string]string{}
+		byFlags := []string{}
+		byVariables := map[string]string{}
 		for name, value := range values {
 			byFlags = append(byFlags, "--"+name+"="+value)
 			byVariables[variableOf(name)] = value
@@ -448,7 +454,8 @@ func TestEnvironment(t *testing.T) {
 	t.Run("only what belongs to one call has no variable", func(t *testing.T) {
 		t.Parallel()
 		var excluded []string
-		listFlags, actFlags := []string{"after", "correlation-id", "data", "limit", "newest", "watch"}, []string{"all", "dry-run", "yes"}
+		listFlags := []string{"after", "correlation-id", "data", "limit", "newest", "watch"}
+		actFlags := []string{"all", "dry-run", "yes"}
 		everyCommand(t, func(cmd *cobra.Command) {
 			cmd.Flags().VisitAll(func(f *pflag.Flag) {
 				if _, found := f.Annotations[flagOnly]; found {

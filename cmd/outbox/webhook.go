@@ -37,7 +37,8 @@ func parseStatuses(s string) ([]int, error) {
 // value, because it can be secret.
 func addHeaders(c *sink.WebhookConfig, text string) error {
 	if c.Header == nil {
-		c.Header, c.HeaderFiles = make(http.Header), make(map[string][]string)
+		c.Header = make(http.Header)
+		c.HeaderFiles = make(map[string][]string)
 	}
 	for line := range strings.SplitSeq(strings.TrimSpace(text), "\n") {
 		name, value, found := strings.Cut(line, ":")

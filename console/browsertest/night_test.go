@@ -159,9 +159,11 @@ func mount(t *testing.T, cfg console.Config) http.Handler {
 
 // TestServe checks the server for looking by hand. With -serve it goes on until Ctrl-C.
 func TestServe(t *testing.T) {
-	address, size := *serve, 1284
+	address := *serve
+	size := 1284
 	if address == "" {
-		address, size = "127.0.0.1:0", 60
+		address = "127.0.0.1:0"
+		size = 60
 	}
 	n := badNight(t, size)
 	h := mount(t, console.Config{DB: n.db.Pool, Actions: true, Label: "production", Version: "1.4.0", User: func(*http.Request) string { return "ana@example.com" }})

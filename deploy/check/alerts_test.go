@@ -61,7 +61,9 @@ func TestAlerts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if alerts, waits := bytes.Count(source, []byte("- alert:")), bytes.Count(source, []byte("\n        for:")); alerts != waits {
+	alerts := bytes.Count(source, []byte("- alert:"))
+	waits := bytes.Count(source, []byte("\n        for:"))
+	if alerts != waits {
 		t.Errorf("%d alerts have %d for: each says after how long it is one, if only 0m", alerts, waits)
 	}
 	seen := make(map[string]bool)
@@ -206,7 +208,8 @@ func firing(t *testing.T, rule rulefmt.Rule, series *samples, until, interval ti
 					const head = "{{$labels := .Labels}}{{$value := .Value}}"
 					e := template.NewTemplateExpander(t.Context(), head+text, rule.Alert, data, model.TimeFromUnixNano(int64(at)), nil, nil, []string{"missingkey=error"})
 					var err error
-					if expanded[name], err = e.Expand(); err != nil {
+					expanded[name], err = e.Expand()
+					if err != nil {
 						t.Errorf("%s: %s: %v", rule.Alert, name, err)
 					}
 				}

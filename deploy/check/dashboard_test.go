@@ -72,7 +72,8 @@ func TestDashboard(t *testing.T) {
 		}
 		ids[p.ID] = true
 		for _, o := range d.Panels[:i] {
-			a, b := p.GridPos, o.GridPos
+			a := p.GridPos
+			b := o.GridPos
 			if a.X < b.X+b.W && b.X < a.X+a.W && a.Y < b.Y+b.H && b.Y < a.Y+a.H {
 				t.Errorf("%s lies over %s", p.Title, o.Title)
 			}
@@ -94,7 +95,9 @@ func TestDashboard(t *testing.T) {
 			if _, err := promQL.ParseExpr(expr); err != nil {
 				t.Errorf("%s: %s: %v", p.Title, target.Expr, err)
 			}
-			if selectors, filtered := strings.Count(target.Expr, "{"), strings.Count(target.Expr, `{namespace=~"$namespace", job="$job"`); selectors != filtered {
+			selectors := strings.Count(target.Expr, "{")
+			filtered := strings.Count(target.Expr, `{namespace=~"$namespace", job="$job"`)
+			if selectors != filtered {
 				t.Errorf("%s: a query for all jobs at once: %s", p.Title, target.Expr)
 			}
 		}

@@ -37,7 +37,9 @@ func TestMain(m *testing.M) {
 			return 1
 		}
 		build := exec.Command("sh", "-c", command[1]+binary+command[2])
-		build.Dir, build.Env = "../..", append(os.Environ(), "GOWORK=") // as in a clone
+		// as in a clone
+		build.Dir = "../.."
+		build.Env = append(os.Environ(), "GOWORK=")
 		if out, err := build.CombinedOutput(); err != nil {
 			fmt.Fprintf(os.Stderr, "%s: %v\n%s", command[0], err, out)
 			return 1

@@ -162,7 +162,9 @@ func TestKubernetes(t *testing.T) {
 			byKind[m.Kind] = m
 		}
 	}
-	if kinds, want := slices.Sorted(maps.Keys(byKind)), []string{"Deployment", "Job", "PodDisruptionBudget", "Secret"}; !slices.Equal(kinds, want) {
+	kinds := slices.Sorted(maps.Keys(byKind))
+	want := []string{"Deployment", "Job", "PodDisruptionBudget", "Secret"}
+	if !slices.Equal(kinds, want) {
 		t.Fatalf("kinds %q, want %q", kinds, want)
 	}
 	worker := byKind["Deployment"].Spec

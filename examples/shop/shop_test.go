@@ -12,7 +12,11 @@ import (
 
 func TestOnlyUnpaidOrdersGetAReminder(t *testing.T) {
 	t.Parallel()
-	const punctual, justLate, unpaid = 1, 2, 3
+	const (
+		punctual = 1
+		justLate = 2
+		unpaid   = 3
+	)
 	db := outboxtest.New(t, migrate)
 	s := newShop(db.Pool, 72*time.Hour)
 	for range 3 {

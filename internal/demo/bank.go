@@ -107,7 +107,8 @@ func (b *bank) serve(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	config.ConnConfig.Database, config.MaxConns = b.Database, 16
+	config.ConnConfig.Database = b.Database
+	config.MaxConns = 16
 	pool, err := pgxpool.NewWithConfig(ctx, config)
 	if err != nil {
 		return err

@@ -71,7 +71,8 @@ func (b *banks) open(ctx context.Context, database *pgxpool.Config) error {
 	var ports [2]string
 	for i := range ports {
 		var err error
-		if ports[i], err = freeport.Address(); err != nil {
+		ports[i], err = freeport.Address()
+		if err != nil {
 			return err
 		}
 	}
@@ -92,7 +93,8 @@ func (b *banks) open(ctx context.Context, database *pgxpool.Config) error {
 		if err := migrations.Up(ctx, config.ConnConfig, nil); err != nil {
 			return err
 		}
-		if of.db, err = pgxpool.NewWithConfig(ctx, config); err != nil {
+		of.db, err = pgxpool.NewWithConfig(ctx, config)
+		if err != nil {
 			return err
 		}
 		if err := of.bank.open(ctx, of.db); err != nil {
@@ -213,7 +215,8 @@ func (b *banks) count(ctx context.Context) error {
 			}
 			left += n
 		}
-		if quiet++; left > 0 {
+		quiet++
+		if left > 0 {
 			quiet = 0
 			time.Sleep(20 * time.Millisecond)
 		}
@@ -222,11 +225,13 @@ func (b *banks) count(ctx context.Context) error {
 	var faults int64
 	for i, of := range b.of {
 		var err error
-		if money[i], err = value(ctx, of.db, "SELECT sum(balance)::bigint FROM accounts"); err != nil {
+		money[i], err = value(ctx, of.db, "SELECT sum(balance)::bigint FROM accounts")
+		if err != nil {
 			return err
 		}
 		n, err := value(ctx, of.db, "SELECT count(*) FROM faults")
-		if faults += n; err != nil {
+		faults += n
+		if err != nil {
 			return err
 		}
 	}
@@ -243,7 +248,8 @@ func (b *banks) count(ctx context.Context) error {
 // value asks again if its connection was one of those that were cut.
 func value(ctx context.Context, db *pgxpool.Pool, query string) (n int64, err error) {
 	for range 100 {
-		if err = db.QueryRow(ctx, query).Scan(&n); err == nil {
+		err = db.QueryRow(ctx, query).Scan(&n)
+		if err == nil {
 			return n, nil
 		}
 	}

@@ -59,7 +59,8 @@ func TestPromises(t *testing.T) {
 	notes := make(map[string]string)     // the events with each note
 	total := 0
 	for _, line := range lines.FindAllStringSubmatch(out.String(), -1) {
-		number, eventType := line[1], line[2]
+		number := line[1]
+		eventType := line[2]
 		note, _, _ := strings.Cut(line[3], ":")
 		notes[note] += number + " " + eventType + ";"
 		if note != "rolled back" && note != "failed" {

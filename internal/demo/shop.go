@@ -99,7 +99,8 @@ func (s *shop) open(ctx context.Context, closing <-chan struct{}) error {
 		case a := <-s.arrivals:
 			err = s.show(a)
 		case <-s.repair:
-			if err = s.broker.Start(ctx); err == nil {
+			err = s.broker.Start(ctx)
+			if err == nil {
 				err = s.print(brokerBack)
 			}
 		case <-closing:
@@ -217,7 +218,8 @@ func (s *shop) show(a arrival) error {
 		return s.print(s.line(a.change, nil, s.failed))
 	}
 	d.latencies[a.step] = latency
-	if d.reached++; d.reached < len(s.steps) {
+	d.reached++
+	if d.reached < len(s.steps) {
 		return nil
 	}
 	delete(s.underway, a.change)

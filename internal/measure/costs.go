@@ -99,7 +99,8 @@ func openCostTable(ctx context.Context, t *trial, drops []string) (*costTable, e
 	table := &costTable{}
 	config := db.Config().ConnConfig
 	config.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) { table.usage = n.Detail }
-	if table.conn, err = t.session(ctx, config); err != nil {
+	table.conn, err = t.session(ctx, config)
+	if err != nil {
 		return nil, err
 	}
 	// The server reports the CPU time of each statement, to superusers only.

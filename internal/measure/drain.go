@@ -231,7 +231,8 @@ func (h hindered) run(ctx context.Context, t *trial) ([]Figure, error) {
 		if i == 2 {
 			closeConn(ctx, other)
 		}
-		if rates[i], _, err = d.once(ctx, db, arm, 0); err != nil {
+		rates[i], _, err = d.once(ctx, db, arm, 0)
+		if err != nil {
 			return nil, err
 		}
 	}

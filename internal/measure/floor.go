@@ -31,7 +31,8 @@ func (w wakes) waiter(ctx context.Context, conn *pgx.Conn, commits <-chan struct
 			return err
 		}, err
 	case polling:
-		commits, ticks = nil, time.Tick(poller.DefaultDegradedPollInterval)
+		commits = nil
+		ticks = time.Tick(poller.DefaultDegradedPollInterval)
 	}
 	return func(ctx context.Context) error {
 		select {

@@ -23,7 +23,9 @@ func idle(ctx context.Context, t *trial) ([]Figure, error) {
 	if err := wait(ctx, t.budget/4); err != nil {
 		return nil, err
 	}
-	began, statements, cpu := time.Now(), w.statements.n.Load(), processTime()
+	began := time.Now()
+	statements := w.statements.n.Load()
+	cpu := processTime()
 	if err := wait(ctx, t.budget*3/4); err != nil {
 		return nil, err
 	}

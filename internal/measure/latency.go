@@ -48,7 +48,10 @@ type latencyArm struct {
 
 // forget drops what was measured so far.
 func (a *latencyArm) forget() {
-	a.fromDue, a.fromCommit, a.unsent, a.missed = &durations{}, &durations{}, 0, 0
+	a.fromDue = &durations{}
+	a.fromCommit = &durations{}
+	a.unsent = 0
+	a.missed = 0
 }
 
 func (l latency) run(ctx context.Context, t *trial) ([]Figure, error) {
@@ -146,7 +149,8 @@ func (l latency) newArm(ctx context.Context, t *trial, mode migrations.NotifyMod
 		settled:  func(context.Context) error { return nil },
 	}
 	a.forget()
-	if a.publishers, err = t.connect(ctx, db, steadyPublishers); err != nil {
+	a.publishers, err = t.connect(ctx, db, steadyPublishers)
+	if err != nil {
 		return nil, nil, err
 	}
 	return a, db, prepare(ctx, a.publishers, publishSmall)
@@ -226,7 +230,8 @@ func (a *latencyArm) publishBySchedule(ctx context.Context, dues []time.Duration
 		due := start.Add(dues[i])
 		at, arrived := a.arrivals.of(event.id)
 		if !arrived && event.id != 0 && a.complete {
-			if at, err = a.arrivals.wait(ctx, event.id); err != nil {
+			at, err = a.arrivals.wait(ctx, event.id)
+			if err != nil {
 				return err
 			}
 			arrived = true
@@ -256,7 +261,8 @@ func (a *latencyArm) publishAll(ctx context.Context, start time.Time, dues []tim
 			if early := dues[i] - time.Since(start); early > 0 {
 				pause.Exactly(early)
 			}
-			if events[i], err = publishOne(ctx, conn); err != nil {
+			events[i], err = publishOne(ctx, conn)
+			if err != nil {
 				return err
 			}
 			a.wake()

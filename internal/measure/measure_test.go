@@ -104,7 +104,8 @@ func TestPlan(t *testing.T) {
 	})
 	t.Run("says which workload failed, and cleans up", func(t *testing.T) {
 		t.Parallel()
-		stopped, failure := false, errors.New("broken")
+		stopped := false
+		failure := errors.New("broken")
 		_, err := Workload{Name: "Thing", run: func(_ context.Context, tr *trial) ([]Figure, error) {
 			tr.atEnd(func() error { stopped = true; return nil })
 			return nil, failure
@@ -228,7 +229,9 @@ func TestIdle(t *testing.T) {
 func TestMemory(t *testing.T) {
 	t.Parallel()
 	all := figures(t, 200*time.Millisecond, memory{events: 1000, aggregates: 10}.run)
-	if blocked, peak := all["blocked-MiB"].Value, all["peak-MiB"].Value; blocked <= 0 || peak < blocked {
+	blocked := all["blocked-MiB"].Value
+	peak := all["peak-MiB"].Value
+	if blocked <= 0 || peak < blocked {
 		t.Errorf("%+v", all)
 	}
 }
@@ -258,7 +261,9 @@ func TestSnapshot(t *testing.T) {
 	t.Parallel()
 	all := figures(t, 500*time.Millisecond, Snapshot("", 500).run)
 	positive(t, all, "t1-p50-us", "t10-p99-us")
-	if first, last := all["t1-MiB"].Value, all["t10-MiB"].Value; last <= first {
+	first := all["t1-MiB"].Value
+	last := all["t10-MiB"].Value
+	if last <= first {
 		t.Errorf("the tables went from %v MiB to %v", first, last)
 	}
 }

@@ -45,7 +45,8 @@ func (t *trial) process(ctx context.Context, db *Database, variables ...string) 
 	p.Env = append(os.Environ(), processAddress+"="+t.server.config.ConnString(), processDatabase+"="+db.Name)
 	p.Env = append(p.Env, variables...)
 	p.Stderr = os.Stderr
-	if p.input, err = p.StdinPipe(); err != nil {
+	p.input, err = p.StdinPipe()
+	if err != nil {
 		return nil, err
 	}
 	output, err := p.StdoutPipe()
@@ -56,7 +57,8 @@ func (t *trial) process(ctx context.Context, db *Database, variables ...string) 
 		return nil, err
 	}
 	t.atEnd(func() error { return errors.Join(p.input.Close(), p.Wait()) })
-	if p.output = bufio.NewScanner(output); !p.output.Scan() {
+	p.output = bufio.NewScanner(output)
+	if !p.output.Scan() {
 		return nil, errors.New("the worker is not ready")
 	}
 	return p, nil

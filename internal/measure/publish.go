@@ -100,7 +100,9 @@ func (p publish) run(ctx context.Context, t *trial) ([]Figure, error) {
 	arm := func(mode migrations.NotifyMode) *publishArm {
 		return &publishArm{mode: mode, publish: publishSmall, events: 1}
 	}
-	gated, off, always := arm(migrations.NotifyGated), arm(migrations.NotifyOff), arm(migrations.NotifyAlways)
+	gated := arm(migrations.NotifyGated)
+	off := arm(migrations.NotifyOff)
+	always := arm(migrations.NotifyAlways)
 	if err := takeTurns(ctx, t, p, off, always, gated); err != nil {
 		return nil, err
 	}
@@ -180,7 +182,8 @@ func (a *publishArm) slice(ctx context.Context, t *trial, db *Database, conns []
 	}
 	if apart {
 		var worker *process
-		if worker, err = t.process(ctx, db); err == nil {
+		worker, err = t.process(ctx, db)
+		if err == nil {
 			err = worker.release()
 		}
 	} else {

@@ -80,7 +80,8 @@ func (r *Route) compare(ctx context.Context, t *trial, db *Database, d drain) ([
 			}
 			rates[i] = append(rates[i], rate)
 		}
-		before, start := machineTime(), time.Now()
+		before := machineTime()
+		start := time.Now()
 		if err := r.Direct(ctx, d.events); err != nil {
 			return nil, fmt.Errorf("send without a worker: %w", err)
 		}
@@ -90,7 +91,9 @@ func (r *Route) compare(ctx context.Context, t *trial, db *Database, d drain) ([
 			break
 		}
 	}
-	sink, worker, client := Median(rates[0]), Median(rates[1]), Median(direct)
+	sink := Median(rates[0])
+	worker := Median(rates[1])
+	client := Median(direct)
 	return []Figure{
 		compare("events/s", sink, min(worker, client)),
 		{Unit: "worker-events/s", Value: worker},

@@ -55,7 +55,10 @@ func (s scheduled) idle(ctx context.Context, t *trial) ([]Figure, error) {
 // lateness schedules bursts of events two seconds ahead. Between two bursts the worker knows of no
 // near event, so it has to find the next by its poll. The server must share this machine's clock.
 func (s scheduled) lateness(ctx context.Context, t *trial) ([]Figure, error) {
-	const burst, ahead = 50, 2 * time.Second
+	const (
+		burst = 50
+		ahead = 2 * time.Second
+	)
 	db, err := t.database(ctx, migrations.NotifyGated)
 	if err != nil {
 		return nil, err
@@ -67,7 +70,8 @@ func (s scheduled) lateness(ctx context.Context, t *trial) ([]Figure, error) {
 	var left, early atomic.Int64
 	w, err := t.worker(ctx, db, outbox.Typed(func(_ context.Context, _ *outbox.Event, due time.Time) error {
 		by := time.Since(due)
-		if late.add(by); by < 0 {
+		late.add(by)
+		if by < 0 {
 			early.Add(1)
 		}
 		left.Add(-1)

@@ -75,11 +75,14 @@ func lookAt(want Object, modes, actual []Object) *Difference {
 		case equal && a.Valid:
 			return nil
 		case equal && want.Kind == KindIndex:
-			d.Found, d.State = &actual[i], Invalid
+			d.Found = &actual[i]
+			d.State = Invalid
 		case equal:
-			d.Found, d.State = &actual[i], Disabled
+			d.Found = &actual[i]
+			d.State = Disabled
 		case a.Name == want.Name && d.Found == nil:
-			d.Found, d.State = &actual[i], a.Definition
+			d.Found = &actual[i]
+			d.State = a.Definition
 			if want.Kind == KindTrigger || want.Kind == KindFunction {
 				d.State = Different
 			}

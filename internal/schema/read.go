@@ -27,7 +27,8 @@ func Read(ctx context.Context, on pgsession.Beginner, tables []string) (actual [
 		if _, err := q.ClearSearchPath(ctx); err != nil {
 			return err
 		}
-		if actual, err = q.SchemaObjects(ctx, tables); err != nil {
+		actual, err = q.SchemaObjects(ctx, tables)
+		if err != nil {
 			return err
 		}
 		sequence, err = q.IDSequence(ctx)

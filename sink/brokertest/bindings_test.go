@@ -13,7 +13,8 @@ import (
 // Other producers percent-encode attributes, as the NATS binding says. The sink does not.
 func TestNATSBinding(t *testing.T) {
 	t.Parallel()
-	db, b := pgtest.Database(t), Brokers["nats"](t)
+	db := pgtest.Database(t)
+	b := Brokers["nats"](t)
 	own := &event.Event{PublicID: uuid.New(), AggregateType: "order", Type: "T", OccurredAt: time.Now(), Data: []byte("1")}
 	own.Metadata.CorrelationID = "a%20b"
 	if err := open(t, b.Address).Handle(t.Context(), own); err != nil {

@@ -74,7 +74,8 @@ func TestConsumers(t *testing.T) {
 	for name, start := range Brokers {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			db, b := pgtest.Database(t), start(t)
+			db := pgtest.Database(t)
+			b := start(t)
 			deliver(t, db, open(t, b.Address))
 			if name == "rabbitmq" {
 				channel := amqpChannel(t, b)

@@ -96,7 +96,9 @@ func waitUntil(t *testing.T, db *pgtest.DB, want int, condition string) {
 // are told by their id.
 func checkArrived(t *testing.T, messages []Message, want int) {
 	t.Helper()
-	last, seen, repeats := map[string]int{}, map[string]bool{}, 0
+	last := map[string]int{}
+	seen := map[string]bool{}
+	repeats := 0
 	for _, m := range messages {
 		if id := m.Attribute("id"); seen[id] {
 			repeats++
@@ -127,12 +129,16 @@ func TestContract(t *testing.T) {
 	for name, start := range Brokers {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			db, b := pgtest.Database(t), start(t)
+			db := pgtest.Database(t)
+			b := start(t)
 			if server := os.Getenv("OUTBOX_TEST_KAFKA"); name == "kafka" && server != "" {
 				b = kafkaAt(t, server)
 			}
 			deliver(t, db, open(t, b.Address))
-			const events, aggregates = 6000, 100
+			const (
+				events     = 6000
+				aggregates = 100
+			)
 			if _, err := db.Pool.Exec(t.Context(), publish, 1, events/2, aggregates); err != nil {
 				t.Fatal(err)
 			}
@@ -157,7 +163,8 @@ func TestTooLarge(t *testing.T) {
 		}
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			db, b := pgtest.Database(t), start(t)
+			db := pgtest.Database(t)
+			b := start(t)
 			if _, err := db.Pool.Exec(t.Context(), `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
 				SELECT 'order', md5((i % 3)::text)::uuid, 'OrderPaid', jsonb_build_object('version', 1, 'data', repeat('x', CASE WHEN i = 5 THEN 2000000 ELSE 10 END))
 				FROM generate_series(1, 30) i`); err != nil {
@@ -178,7 +185,8 @@ func TestMissingTopicNamesTheCommand(t *testing.T) {
 	for name, want := range map[string]string{"kafka": "kafka-topics.sh --create --topic outbox.event.order", "nats": "nats stream add OUTBOX"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			db, b := pgtest.Database(t), Brokers[name](t)
+			db := pgtest.Database(t)
+			b := Brokers[name](t)
 			s, err := sink.Parse(strings.ReplaceAll(b.Address, "create=true", "create=false"), sink.Options{Source: "/outbox/test", Schemes: schemes})
 			if err != nil {
 				t.Fatal(err)

@@ -31,7 +31,8 @@ func newEvent(aggregateType string) *event.Event {
 func numbered(n, aggregates int, types ...string) (events []*event.Event) {
 	for i := range n {
 		e := newEvent(types[i%len(types)])
-		e.ID, e.Data = int64(i+1), fmt.Appendf(nil, `{"n": %d}`, i+1)
+		e.ID = int64(i + 1)
+		e.Data = fmt.Appendf(nil, `{"n": %d}`, i+1)
 		e.AggregateID = uuid.NewSHA1(uuid.Nil, fmt.Append(nil, e.AggregateType, i/len(types)%aggregates))
 		events = append(events, e)
 	}
@@ -52,7 +53,8 @@ func sendAll(t *testing.T, s sink.Sink, events ...*event.Event) []error {
 	err := batches.HandleBatch(t.Context(), events)
 	failed, ok := errors.AsType[*dispatch.BatchError](err)
 	for i := range errs {
-		if errs[i] = err; ok {
+		errs[i] = err
+		if ok {
 			errs[i] = failed.Of(i)
 		}
 	}

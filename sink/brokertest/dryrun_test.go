@@ -72,7 +72,8 @@ func TestNATSDryRun(t *testing.T) {
 	t.Parallel()
 	const publish = "may publish to"
 	b := startNATS(t)
-	at, js := "nats://"+b.server, jetStream(t, b.server)
+	at := "nats://" + b.server
+	js := jetStream(t, b.server)
 	wantReady(t, b.Address, "create the stream OUTBOX", publish)
 	if _, err := js.Stream(t.Context(), "OUTBOX"); !errors.Is(err, jetstream.ErrStreamNotFound) {
 		t.Errorf("a dry run has created the stream: %v", err)
@@ -101,7 +102,10 @@ func TestNATSDryRun(t *testing.T) {
 }
 
 func rabbitMQDryRun(t *testing.T, b *Broker) {
-	const publish, bound = "may publish to", "a queue is bound"
+	const (
+		publish = "may publish to"
+		bound   = "a queue is bound"
+	)
 	at := "amqp://" + b.server + "/least"
 	wantReady(t, at, bound, publish)
 	wantReady(t, at+"?create=exchange", bound, publish)

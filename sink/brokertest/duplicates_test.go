@@ -95,7 +95,8 @@ func TestNATSTwoSinksOnOneStream(t *testing.T) {
 	subjects := []string{"both.mail", "both.of-{aggregate_type}"}
 	stream := n.stream("BOTH", "both.mail", "both.of-order")
 	for i := range 2 { // the second time as after a crash, with the sinks in another order
-		a, b := n.sink(subjects[i]), n.sink(subjects[1-i])
+		a := n.sink(subjects[i])
+		b := n.sink(subjects[1-i])
 		n.send(t.Context(), a, b)
 		n.has(stream, map[string]uint64{"both.mail": 10, "both.of-order": 10})
 		if got := strings.Count(n.log.String(), "duplicate_dropped"); got != 2*i {
@@ -108,8 +109,10 @@ func TestNATSTwoSinksOnOneStream(t *testing.T) {
 
 func TestNATSTwoSinksOnTwoStreams(t *testing.T) {
 	n := newNATSStreams(t)
-	left, right := n.stream("LEFT", "left"), n.stream("RIGHT", "right")
-	a, b := n.sink("left"), n.sink("right")
+	left := n.stream("LEFT", "left")
+	right := n.stream("RIGHT", "right")
+	a := n.sink("left")
+	b := n.sink("right")
 	n.send(t.Context(), a, b, a, b)
 	n.hasPublicID(left, 1, jetstream.MsgIDHeader)
 	n.hasPublicID(right, 1, jetstream.MsgIDHeader)
@@ -123,7 +126,8 @@ func TestNATSTwoSinksOnTwoStreams(t *testing.T) {
 
 func TestNATSReplay(t *testing.T) {
 	n := newNATSStreams(t)
-	stream, s := n.stream("AGAIN", "again"), n.sink("again")
+	stream := n.stream("AGAIN", "again")
+	s := n.sink("again")
 	for i, token := range []string{"", "first", "second"} {
 		n.send(replays.With(t.Context(), token), s, s) // twice, as after a lost acknowledgement
 		n.has(stream, map[string]uint64{"again": 10 * uint64(i+1)})

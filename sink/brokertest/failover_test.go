@@ -69,15 +69,18 @@ func TestOutagesNATSLeader(t *testing.T) {
 	slow(t)
 	var hosts, routes []string
 	for range 3 {
-		hosts, routes = append(hosts, fmt.Sprint("127.0.0.1:", freePort(t))), append(routes, fmt.Sprint("127.0.0.1:", freePort(t)))
+		hosts = append(hosts, fmt.Sprint("127.0.0.1:", freePort(t)))
+		routes = append(routes, fmt.Sprint("127.0.0.1:", freePort(t)))
 	}
 	kill := make(map[string]func())
 	for i, host := range hosts {
-		dir, name := t.TempDir(), fmt.Sprint("node", i)
+		dir := t.TempDir()
+		name := fmt.Sprint("node", i)
 		must(t, os.WriteFile(dir+"/conf", fmt.Appendf(nil, `server_name: %s, listen: %q, jetstream: {store_dir: %q}, cluster: {name: test, listen: %q, routes: ["nats://%s"]}`+"\n",
 			name, host, dir, routes[i], strings.Join(routes, `", "nats://`)), 0o600))
 		cmd := exec.Command(os.Args[0])
-		cmd.Env, cmd.Stderr = append(os.Environ(), natsNode+"="+dir+"/conf"), os.Stderr
+		cmd.Env = append(os.Environ(), natsNode+"="+dir+"/conf")
+		cmd.Stderr = os.Stderr
 		must(t, cmd.Start())
 		kill[name] = func() {
 			_ = cmd.Process.Kill()
@@ -113,7 +116,8 @@ func TestOutagesRedisSentinel(t *testing.T) {
 	old := startRedisWith(t, "--repl-diskless-sync-delay", "0")
 	next := startRedisWith(t, "--repl-diskless-sync-delay", "0", "--replicaof", "127.0.0.1", old.port())
 	awaitAnswer(t, next, "master_link_status:up", "info", "replication")
-	file, password := filepath.Join(t.TempDir(), "conf"), filepath.Join(t.TempDir(), "password")
+	file := filepath.Join(t.TempDir(), "conf")
+	password := filepath.Join(t.TempDir(), "password")
 	must(t, os.WriteFile(file, []byte("sentinel monitor main 127.0.0.1 "+old.port()+" 1\n"), 0o600))
 	must(t, os.WriteFile(password, []byte("pw"), 0o600))
 	sentinel := startRedisWith(t, file, "--sentinel")

@@ -172,7 +172,10 @@ func missingForOneType(t *testing.T, name string, b *Broker) {
 	}[name]
 	db := pgtest.Database(t)
 	b.Allow(t, "customer")
-	const refused, others = 300, 300
+	const (
+		refused = 300
+		others  = 300
+	)
 	publishEvents(t, db, "order", refused)
 	publishEvents(t, db, "customer", others)
 	began := time.Now()
@@ -248,7 +251,8 @@ func aboveMaxBytes(t *testing.T, b *Broker) {
 // stopDuringSilence stops a worker while the broker owes an answer. The delivery ends for that
 // reason, and not by a timeout.
 func stopDuringSilence(t *testing.T, b *Broker, proxy *netcut.Proxy) {
-	db, s := pgtest.Database(t), open(t, b.Address)
+	db := pgtest.Database(t)
+	s := open(t, b.Address)
 	must(t, s.Handle(t.Context(), newEvent("customer")))
 	publishEvents(t, db, "customer", 1)
 	w, err := outbox.NewWorker(outbox.Config{Pool: db.Pool, ListenURL: db.URL})
@@ -316,11 +320,16 @@ func TestOutages(t *testing.T) {
 func endure(t *testing.T, b *Broker, o outage) {
 	proxy := b.Behind(t)
 	var logs [2]logBook
-	many, single := pgtest.Database(t), pgtest.Database(t)
+	many := pgtest.Database(t)
+	single := pgtest.Database(t)
 	for i, db := range []*pgtest.DB{many, single} {
 		deliverAndLog(t, db, open(t, b.Address), zerolog.New(&logs[i]))
 	}
-	const before, during, aggregates = 1000, 2000, 100
+	const (
+		before     = 1000
+		during     = 2000
+		aggregates = 100
+	)
 	publishSome := func(from, to int) {
 		if _, err := many.Pool.Exec(t.Context(), publish, from, to, aggregates); err != nil {
 			t.Fatal(err)

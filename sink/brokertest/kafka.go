@@ -34,7 +34,8 @@ func (l listener) Addr() net.Addr {
 
 // startKafka runs franz-go's broker, which keeps its data over a restart.
 func startKafka(t testing.TB) *Broker {
-	dir, port := t.TempDir(), freePort(t)
+	dir := t.TempDir()
+	port := freePort(t)
 	server := fmt.Sprintf("127.0.0.1:%d", port)
 	var full atomic.Bool
 	b := &Broker{server: server, Address: "kafka://" + server + "/outbox.event.{aggregate_type}?create=true"}
@@ -75,7 +76,9 @@ func startKafka(t testing.TB) *Broker {
 		defer client.Close()
 		for _, name := range aggregateTypes {
 			topic := kmsg.NewCreateTopicsRequestTopic()
-			topic.Topic, topic.NumPartitions, topic.ReplicationFactor = "outbox.event."+name, 4, 1
+			topic.Topic = "outbox.event." + name
+			topic.NumPartitions = 4
+			topic.ReplicationFactor = 1
 			request := kmsg.NewPtrCreateTopicsRequest()
 			request.Topics = append(request.Topics, topic)
 			if _, err := request.RequestWith(t.Context(), client); err != nil {
@@ -94,10 +97,12 @@ func refusal(request *kmsg.ProduceRequest, reason *kerr.Error) *kmsg.ProduceResp
 	answer := request.ResponseKind().(*kmsg.ProduceResponse)
 	for _, t := range request.Topics {
 		topic := kmsg.NewProduceResponseTopic()
-		topic.Topic, topic.TopicID = t.Topic, t.TopicID
+		topic.Topic = t.Topic
+		topic.TopicID = t.TopicID
 		for _, p := range t.Partitions {
 			partition := kmsg.NewProduceResponseTopicPartition()
-			partition.Partition, partition.ErrorCode = p.Partition, reason.Code
+			partition.Partition = p.Partition
+			partition.ErrorCode = reason.Code
 			topic.Partitions = append(topic.Partitions, partition)
 		}
 		answer.Topics = append(answer.Topics, topic)

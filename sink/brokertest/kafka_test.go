@@ -63,7 +63,8 @@ func TestKafkaLowLimit(t *testing.T) {
 			}
 			return request.ResponseKind(), nil, !tells && request.Key() == int16(kmsg.DescribeConfigs)
 		})
-		b, events := kafkaAt(t, fake.server), numbered(2000, 4, "order")
+		b := kafkaAt(t, fake.server)
+		events := numbered(2000, 4, "order")
 		s := open(t, b.Address)
 		pgtest.Eventually(t, func() error {
 			err := cmp.Or(sendAll(t, s, events...)...)
@@ -81,7 +82,8 @@ func TestKafkaLowLimit(t *testing.T) {
 
 func TestKafkaSendsNothingAfterARefusedRecord(t *testing.T) {
 	t.Parallel()
-	b, events := kafkaAt(t, startKafka(t).server), numbered(200, 1, "order")
+	b := kafkaAt(t, startKafka(t).server)
+	events := numbered(200, 1, "order")
 	events[50].Data = []byte(`"` + strings.Repeat("x", 30000) + `"`)
 	wantError(t, sendAll(t, open(t, b.Address), events...)[50], "MESSAGE_TOO_LARGE")
 	checkArrived(t, b.Read(t), 50)
@@ -133,7 +135,8 @@ func TestKafkaClientSendsBeforeItHasAllRecords(t *testing.T) {
 func TestKafkaTopicMadeAgain(t *testing.T) {
 	t.Parallel()
 	b := startKafka(t)
-	s, events := open(t, b.Address), numbered(10, 1, "order")
+	s := open(t, b.Address)
+	events := numbered(10, 1, "order")
 	for range 2 {
 		deleteTopic(t, b.server, "outbox.event.order")
 		b.Allow(t, "order")
@@ -145,7 +148,8 @@ func TestKafkaTopicMadeAgain(t *testing.T) {
 
 func TestKafkaTimestamp(t *testing.T) {
 	t.Parallel()
-	b, e := startKafka(t), newEvent("order")
+	b := startKafka(t)
+	e := newEvent("order")
 	e.OccurredAt = time.Now().Add(-5 * 24 * time.Hour).Truncate(time.Second)
 	for topic, option := range map[string]string{"old": "", "new": "&timestamp=sent"} {
 		s, book := openWith(t, "kafka://"+b.server+"/"+topic+"?create=true"+option, kafka.Scheme)
@@ -155,7 +159,9 @@ func TestKafkaTimestamp(t *testing.T) {
 		fetched := client.PollFetches(t.Context())
 		client.Close()
 		must(t, fetched.Err())
-		if at, old := fetched.Records()[0].Timestamp, topic == "old"; at.Equal(e.OccurredAt) != old || (book.count("old_timestamp") == 1) != old {
+		at := fetched.Records()[0].Timestamp
+		old := topic == "old"
+		if at.Equal(e.OccurredAt) != old || (book.count("old_timestamp") == 1) != old {
 			t.Errorf("%s: the timestamp is %s; log: %v", topic, at, book.lines)
 		}
 	}
@@ -165,7 +171,8 @@ func TestKafkaTimestamp(t *testing.T) {
 func TestKcatReads(t *testing.T) {
 	t.Parallel()
 	installed.Program(t, "kcat")
-	b, events := startKafka(t), numbered(100, 1, "order")
+	b := startKafka(t)
+	events := numbered(100, 1, "order")
 	must(t, cmp.Or(sendAll(t, open(t, b.Address+"&compression=zstd"), events...)...))
 	var want []byte
 	for _, e := range events {

@@ -26,7 +26,9 @@ func TestKeysReachTheInbox(t *testing.T) {
 			if name == "rabbitmq" && !*keysThroughRabbitMQ {
 				t.Skip("RabbitMQ takes seconds to start: add -args -keys.rabbitmq")
 			}
-			db, into, b := pgtest.Database(t), pgtest.Database(t), start(t)
+			db := pgtest.Database(t)
+			into := pgtest.Database(t)
+			b := start(t)
 			to := open(t, b.Address)
 			consumeInto(t, b, into)
 			db.Exec(t, "SELECT events.publish('order', k, 'OrderPaid') FROM unnest($1::text[] || $2::text[]) k", carried, leftOut)

@@ -65,7 +65,8 @@ func terminateTLS(t *testing.T, address, server string, config *tls.Config) {
 // renewedFiles replaces the password, the authority and the client's certificate under an open
 // sink.
 func renewedFiles(t *testing.T, name string, b *Broker) {
-	certificate, password := filepath.Join(t.TempDir(), "pem"), filepath.Join(t.TempDir(), "password")
+	certificate := filepath.Join(t.TempDir(), "pem")
+	password := filepath.Join(t.TempDir(), "password")
 	writeCertificate(t, certificate)
 	must(t, os.WriteFile(password, []byte("expired"), 0o600))
 	front := fmt.Sprint("127.0.0.1:", freePort(t))
@@ -84,7 +85,8 @@ func renewedFiles(t *testing.T, name string, b *Broker) {
 	if name != "rabbitmq" {
 		restart := func(password string, config *tls.Config) {
 			b.Stop()
-			b.Password, b.secure = password, config
+			b.Password = password
+			b.secure = config
 			b.Start()
 		}
 		restart("guest", config)
@@ -96,7 +98,8 @@ func renewedFiles(t *testing.T, name string, b *Broker) {
 // RabbitMQ is killed, and the sink logs in again by its certificate alone.
 func TestOutagesLoginByCertificate(t *testing.T) {
 	slow(t)
-	file, port := filepath.Join(t.TempDir(), "pem"), freePort(t)
+	file := filepath.Join(t.TempDir(), "pem")
+	port := freePort(t)
 	writeCertificate(t, file)
 	b := startRabbitMQWith(t, fmt.Sprintf(`listeners.ssl.1 = 127.0.0.1:%d
 ssl_options.cacertfile = %s

@@ -79,7 +79,8 @@ func writeNATSConfig(t testing.TB, b *Broker, dir string) (file string) {
 }
 
 func startNATSBy(t testing.TB, run func(b *Broker, dir string) (stop func())) *Broker {
-	dir, address := t.TempDir(), fmt.Sprintf("127.0.0.1:%d", freePort(t))
+	dir := t.TempDir()
+	address := fmt.Sprintf("127.0.0.1:%d", freePort(t))
 	b := &Broker{server: address, Address: "nats://" + address + "/outbox.event.{aggregate_type}.{aggregate_id}?create=true"}
 	var stop func()
 	b.Start = func() {

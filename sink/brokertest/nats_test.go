@@ -89,7 +89,8 @@ func TestNATSRefusalInsideOfABatch(t *testing.T) {
 				o.NoAuthUser = "app"
 				o.Users = []*server.User{{Username: "app", Permissions: &server.Permissions{Publish: &server.SubjectPermission{Deny: []string{"outbox.event.secret.*"}}}}}
 			})
-			s, events := open(t, b.Address), numbered(300, 2, "order")
+			s := open(t, b.Address)
+			events := numbered(300, 2, "order")
 			repeatUntilBatched(t, b, s, events[:10])
 			for i, err := range sendAll(t, s, slices.Insert(slices.Clone(events[10:]), c.at, c.bad)...) {
 				if (err != nil) != (i == c.at) {
@@ -150,7 +151,8 @@ func TestNATSSubscriberHidesAMissingStream(t *testing.T) {
 	s := open(t, "nats://"+b.server)
 	for range 3 {
 		errs := sendAll(t, s, newEvent("cart"), newEvent("order"))
-		if wantError(t, errs[0], "no stream takes"); dispatch.ScopeOf(errs[0]) != dispatch.ScopeDestination || errs[1] != nil {
+		wantError(t, errs[0], "no stream takes")
+		if dispatch.ScopeOf(errs[0]) != dispatch.ScopeDestination || errs[1] != nil {
 			t.Fatalf("the failure does not keep to its subject: %v", errs)
 		}
 	}
@@ -175,7 +177,8 @@ func TestNATSForbiddenAnswers(t *testing.T) {
 		options = o.Clone()
 	})
 	b.Allow(t, "order")
-	s, e := openUnchecked(t, "nats://app:pw@"+b.server), newEvent("order")
+	s := openUnchecked(t, "nats://app:pw@"+b.server)
+	e := newEvent("order")
 	pgtest.Eventually(t, func() error {
 		briefly, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond) // no answer comes
 		defer cancel()

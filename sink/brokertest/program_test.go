@@ -46,7 +46,8 @@ func TestKilledProgram(t *testing.T) {
 	for name, start := range Brokers {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			db, b := pgtest.Database(t), start(t)
+			db := pgtest.Database(t)
+			b := start(t)
 			network := b.Behind(t)
 			cmd := run(t, program, db, b.Address)
 			end := func() {
@@ -54,7 +55,10 @@ func TestKilledProgram(t *testing.T) {
 				_ = cmd.Wait()
 			}
 			t.Cleanup(func() { end() })
-			const steps, aggregates = 20, 500
+			const (
+				steps      = 20
+				aggregates = 500
+			)
 			for step := range steps {
 				each := *events / steps
 				if _, err := db.Pool.Exec(t.Context(), publish, step*each+1, (step+1)*each, aggregates); err != nil {

@@ -109,7 +109,10 @@ func TestOutagesRabbitMQCopyDuringAlarm(t *testing.T) {
 // permission to configure, as RabbitMQ 4.2.6 and 4.3.0 do for passive ones.
 func forbiddenLookups(t *testing.T, b *Broker) {
 	declareBilling(t, amqpChannelIn(t, b, "least"), singleConsumer)
-	const passive, active = "\x03", "\x02" // the flags after the name; both say "durable"
+	const (
+		passive = "\x03"
+		active  = "\x02"
+	) // the flags after the name; both say "durable"
 	dialer := rewriter{strings.NewReplacer("\x05topic"+passive, "\x05topic"+active, "\x07billing"+passive, "\x07billing"+active)}
 	strict := rabbitmq.SchemeWith(func(c *amqp.Config) { c.Dial = dialer.Dial })
 	s, _ := openWith(t, "amqp://sender:secret@"+b.server+"/least", strict)

@@ -36,7 +36,10 @@ func startRabbitMQ(t testing.TB) *Broker { return startRabbitMQWith(t, "", "") }
 func startRabbitMQWith(t testing.TB, settings, plugins string) *Broker {
 	folder := cmp.Or(os.Getenv("OUTBOX_TEST_RABBITMQ"), "/usr/lib/rabbitmq/bin")
 	program := installed.Program(t, filepath.Join(folder, "rabbitmq-server"))
-	dir, port, names, distribution := t.TempDir(), freePort(t), freePort(t), freePort(t)
+	dir := t.TempDir()
+	port := freePort(t)
+	names := freePort(t)
+	distribution := freePort(t)
 	must(t, os.WriteFile(dir+"/rabbitmq.conf", []byte(settings+"\nmax_message_size = 1048576\n"), 0o600))
 	must(t, os.WriteFile(dir+"/plugins", []byte("["+plugins+"]."), 0o600))
 	environ := append(os.Environ(),
@@ -48,10 +51,13 @@ func startRabbitMQWith(t testing.TB, settings, plugins string) *Broker {
 	output := filepath.Join(dir, "output")
 	launch := func(name string, args ...string) process {
 		cmd := exec.Command(name, args...)
-		cmd.Env, cmd.SysProcAttr = environ, &syscall.SysProcAttr{Setpgid: true} // it starts others
+		// it starts others
+		cmd.Env = environ
+		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 		if f, err := os.OpenFile(output, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600); err == nil {
 			defer f.Close()
-			cmd.Stdout, cmd.Stderr = f, f
+			cmd.Stdout = f
+			cmd.Stderr = f
 		}
 		if err := cmd.Start(); err != nil {
 			t.Fatal(err)

@@ -26,7 +26,8 @@ func amqpChannelIn(t *testing.T, b *Broker, virtualHost string) *amqp.Channel {
 
 // lostBinding sends to a receiver whose queue has no binding, as after a crash of the broker.
 func lostBinding(t *testing.T, b *Broker) {
-	channel, e := amqpChannel(t, b), newEvent("order")
+	channel := amqpChannel(t, b)
+	e := newEvent("order")
 	_, err := channel.QueueDeclare("unbound", true, false, false, false, nil)
 	must(t, err)
 	if err := open(t, "amqp://"+b.server+"?exchange=hiding&create=true").Handle(t.Context(), e); err != nil {
@@ -56,7 +57,8 @@ func publishConfirmed(channel *amqp.Channel, exchange, key string, m amqp.Publis
 
 // fullQueue sends to a queue that refuses messages. Its neighbour does not get a copy each time.
 func fullQueue(t *testing.T, b *Broker) {
-	s, channel := open(t, "amqp://"+b.server+"?exchange=two&create=exchange"), amqpChannel(t, b)
+	s := open(t, "amqp://"+b.server+"?exchange=two&create=exchange")
+	channel := amqpChannel(t, b)
 	for name, args := range map[string]amqp.Table{"full": {"x-max-length": 1, "x-overflow": "reject-publish"}, "neighbour": nil} {
 		_, err := channel.QueueDeclare(name, true, false, false, false, args)
 		must(t, errors.Join(err, channel.QueueBind(name, "#", "two", false, nil)))
@@ -75,7 +77,8 @@ func fullQueue(t *testing.T, b *Broker) {
 
 // catchAllQueue receives from the queue of ?create=true, whichever end has made it.
 func catchAllQueue(t *testing.T, b *Broker) {
-	channel, address := amqpChannel(t, b), b.Address+"&group=outbox"
+	channel := amqpChannel(t, b)
+	address := b.Address + "&group=outbox"
 	remove := func() {
 		_, err := channel.QueueDelete("outbox", false, false, false)
 		must(t, err)
@@ -113,7 +116,8 @@ func keysAndPrefixes(t *testing.T, b *Broker) {
 func operatorsExchange(t *testing.T, b *Broker) {
 	must(t, amqpChannel(t, b).ExchangeDeclare("theirs", "topic", true, false, false, false, amqp.Table{"alternate-exchange": "none"}))
 	address := "amqp://" + b.server + "?exchange=theirs&group=theirs&create="
-	s, r := open(t, address+"exchange"), receive(t, address+"Exchange")
+	s := open(t, address+"exchange")
+	r := receive(t, address+"Exchange")
 	sendUntilTaken(t, s, newEvent("order"))
 	r.await(t, 1)
 }

@@ -21,7 +21,8 @@ func startRedis(t testing.TB) *Broker { return startRedisWith(t) }
 // startRedisWith runs Debian's Redis, or the program OUTBOX_TEST_REDIS.
 func startRedisWith(t testing.TB, first ...string) *Broker {
 	program := installed.Program(t, cmp.Or(os.Getenv("OUTBOX_TEST_REDIS"), "redis-server"))
-	dir, port := t.TempDir(), freePort(t)
+	dir := t.TempDir()
+	port := freePort(t)
 	server := fmt.Sprintf("127.0.0.1:%d", port)
 	client := redisclient.NewClient(&redisclient.Options{Addr: server, ReadTimeout: time.Minute})
 	var cmd *exec.Cmd

@@ -58,8 +58,10 @@ func TestRedisCluster(t *testing.T) {
 		awaitAnswer(t, b, "cluster_state:ok", "cluster", "info")
 	}
 	sendUntilTaken(t, open(t, first.Address), numbered(600, 3, "a", "b", "c", "d")...)
-	left, right := nodes[0].Read(t), nodes[1].Read(t)
-	if checkArrived(t, append(left, right...), 600); len(left) == 0 || len(right) == 0 {
+	left := nodes[0].Read(t)
+	right := nodes[1].Read(t)
+	checkArrived(t, append(left, right...), 600)
+	if len(left) == 0 || len(right) == 0 {
 		t.Error("one node has all streams")
 	}
 	receive(t, fmt.Sprintf("redis://127.0.0.1:%d,%s", freePort(t), first.server)).await(t, 600)
@@ -83,7 +85,9 @@ func TestRedisCluster(t *testing.T) {
 // The address leads to a new primary, and the old one lives on as its replica.
 func TestRedisFollowsItsAddress(t *testing.T) {
 	t.Parallel()
-	old, next, events := startRedis(t), startRedis(t), numbered(10, 1, "order")
+	old := startRedis(t)
+	next := startRedis(t)
+	events := numbered(10, 1, "order")
 	var primary atomic.Pointer[Broker]
 	primary.Store(old)
 	s, _ := openWith(t, old.Address, redis.SchemeWith(func(o *redisclient.UniversalOptions) {
@@ -137,7 +141,8 @@ func TestRedisUserLacksACommand(t *testing.T) {
 	b := startRedis(t)
 	for _, command := range []string{"multi", "xadd"} {
 		awaitAnswer(t, b, "OK", "acl", "setuser", command, "on", ">pw", "~*", "+@all", "-"+command)
-		s, reason := openUnchecked(t, "redis://"+command+":pw@"+b.server), "'"+command+"' command"
+		s := openUnchecked(t, "redis://"+command+":pw@"+b.server)
+		reason := "'" + command + "' command"
 		wantError(t, s.(sink.Checker).Check(t.Context()), reason)
 		wantError(t, s.Handle(t.Context(), newEvent("order")), reason)
 	}

@@ -55,7 +55,8 @@ func TestScopes(t *testing.T) {
 			t.Parallel()
 			s := start(t)
 			sendUntilTaken(t, s.Sink, newEvent("order"))
-			body, header := newEvent("order"), newEvent("order")
+			body := newEvent("order")
+			header := newEvent("order")
 			body.Data = []byte(`"` + strings.Repeat("x", 2<<20) + `"`)
 			header.Metadata.CorrelationID = strings.Repeat("x", 140_000)
 			s.failsAlone(t, body, dispatch.ScopeEvent, s.largeBody)
@@ -91,7 +92,8 @@ func (s scoped) failsAlone(t *testing.T, bad *event.Event, scope dispatch.Scope,
 	for _, aggregates := range []int{20, 2} {
 		errs := sendAll(t, s.Sink, slices.Insert(numbered(20, aggregates, "order"), 10, bad)...)
 		err := errs[10]
-		if wantError(t, err, reason); err != nil && (dispatch.ScopeOf(err) != scope || isDead(t, err) != (scope == dispatch.ScopeEvent)) {
+		wantError(t, err, reason)
+		if err != nil && (dispatch.ScopeOf(err) != scope || isDead(t, err) != (scope == dispatch.ScopeEvent)) {
 			t.Errorf("scope %d, want %d, or the wrong outcome: %v", dispatch.ScopeOf(err), scope, err)
 		}
 		if err := cmp.Or(slices.Delete(errs, 10, 11)...); err != nil {
@@ -155,7 +157,10 @@ func scopedRabbitMQ(t *testing.T) scoped {
 
 func scopedRedis(t *testing.T) scoped {
 	b := startRedisWith(t, "--proto-max-bulk-len", "1mb", "--user", "app", "on", ">pw", "~outbox.event.order", "+@all")
-	s, _ := openWith(t, b.Address, redis.SchemeWith(func(o *redisclient.UniversalOptions) { o.Username, o.Password = "app", "pw" }))
+	s, _ := openWith(t, b.Address, redis.SchemeWith(func(o *redisclient.UniversalOptions) {
+		o.Username = "app"
+		o.Password = "pw"
+	}))
 	return scoped{Sink: s, stop: b.Stop, largeBody: "takes 1048576 (proto-max-bulk-len)", forbidden: "outbox.event.secret: NOPERM"}
 }
 

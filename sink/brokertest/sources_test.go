@@ -35,7 +35,8 @@ import (
 const (
 	// receiveFrom and receiveInto are variables of the environment. They make this program a
 	// service that receives.
-	receiveFrom, receiveInto = "OUTBOX_TEST_RECEIVE_FROM", "OUTBOX_TEST_RECEIVE_INTO"
+	receiveFrom = "OUTBOX_TEST_RECEIVE_FROM"
+	receiveInto = "OUTBOX_TEST_RECEIVE_INTO"
 
 	received = `CREATE TABLE received (at BIGSERIAL, source TEXT, id TEXT, subject TEXT, n BIGINT, PRIMARY KEY (source, id))`
 )
@@ -113,7 +114,9 @@ func TestSources(t *testing.T) {
 	for name, start := range Brokers {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			db, into, b := pgtest.Database(t), pgtest.Database(t), start(t)
+			db := pgtest.Database(t)
+			into := pgtest.Database(t)
+			b := start(t)
 			if _, err := into.Pool.Exec(t.Context(), received); err != nil {
 				t.Fatal(err)
 			}
@@ -140,7 +143,10 @@ func TestSources(t *testing.T) {
 				t.Cleanup(func() { end(i) })
 			}
 			awaitReceiver(t, b)
-			const steps, aggregates = 20, 50
+			const (
+				steps      = 20
+				aggregates = 50
+			)
 			for step := range steps {
 				each := *events / steps
 				if _, err := db.Pool.Exec(t.Context(), publish, step*each+1, (step+1)*each, aggregates); err != nil {
@@ -238,7 +244,8 @@ func TestSourceSkips(t *testing.T) {
 	for name, start := range Brokers {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			db, b := pgtest.Database(t), start(t)
+			db := pgtest.Database(t)
+			b := start(t)
 			s := open(t, b.Address+map[bool]string{true: "&", false: "?"}[strings.Contains(b.Address, "?")]+"format=structured")
 			var book logBook
 			run := func(store func(events []*cloudevent.Event) error) (end func()) {
@@ -379,7 +386,8 @@ func testKept(t *testing.T, name string, b *Broker) {
 
 func TestKafkaSourceReadsCommitted(t *testing.T) {
 	t.Parallel()
-	db, b := pgtest.Database(t), startKafka(t)
+	db := pgtest.Database(t)
+	b := startKafka(t)
 	b.Allow(t, "order")
 	client, err := kgo.NewClient(kgo.SeedBrokers(b.server), kgo.TransactionalID("test"))
 	if err != nil {
@@ -439,12 +447,14 @@ func BenchmarkSources(b *testing.B) {
 				}
 				ctx, stop := context.WithCancel(b.Context())
 				defer stop()
-				n, began := 0, time.Time{}
+				n := 0
+				began := time.Time{}
 				if err := source.Run(ctx, func(_ context.Context, events []*cloudevent.Event) error {
 					if n == 0 {
 						began = time.Now()
 					}
-					if n += len(events); n >= want {
+					n += len(events)
+					if n >= want {
 						took = time.Since(began)
 						stop()
 					}

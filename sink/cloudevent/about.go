@@ -61,7 +61,8 @@ func (n names) either(name, fallback string) []string {
 // namesInHeaders reads the attributes of the binary mode. The copy of a message does not say which
 // binding it came by, so any prefix counts.
 func (m *Message) namesInHeaders() names {
-	prefixed, bare := make(names), make(names)
+	prefixed := make(names)
+	bare := make(names)
 	fromSink := m.get("ce-outboxid") != "" && m.get("eventType") != "" // ours does not percent-encode
 	for _, h := range m.Headers {
 		bare.add(h.Name, h.Value)

@@ -31,7 +31,8 @@ func NewHeaders(prefix string) Headers {
 // Each calls add for each attribute of e, in the order of [Append]. The value is empty if the event
 // does not have the attribute: such a header must be left out.
 func (h *Headers) Each(source string, e *event.Event, add func(name, value string)) {
-	at, version := "", ""
+	at := ""
+	version := ""
 	if t := e.OccurredAt.UTC(); expressible(t) {
 		at = t.Format(timeLayout)
 	}
@@ -87,7 +88,10 @@ func HeaderValue(text string) string {
 func needsEscape(r rune) bool { return r <= ' ' || r > '~' || r == '"' || r == '%' }
 
 // A quoted string and an escape within it (RFC 7230, 3.2.6).
-var quotedString, quotedPair = regexp.MustCompile(`^"(?:[^"\\]|\\.)*"$`), regexp.MustCompile(`\\(.)`)
+var (
+	quotedString = regexp.MustCompile(`^"(?:[^"\\]|\\.)*"$`)
+	quotedPair   = regexp.MustCompile(`\\(.)`)
+)
 
 // ParseHeaderValue reads what [HeaderValue] writes. It also reads a value in double quotes, as the
 // binding demands.

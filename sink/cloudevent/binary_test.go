@@ -15,7 +15,9 @@ import (
 func TestHeaders(t *testing.T) {
 	t.Parallel()
 	bare := newEvent()
-	bare.Version, bare.AggregateType, bare.Metadata = 0, "", event.Metadata{}
+	bare.Version = 0
+	bare.AggregateType = ""
+	bare.Metadata = event.Metadata{}
 	bare.OccurredAt = time.Date(10000, 1, 1, 0, 0, 0, 0, time.UTC) // RFC 3339 cannot express it
 	large := newEvent()
 	large.Version = 1 << 31

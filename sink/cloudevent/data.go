@@ -22,7 +22,8 @@ var textFormats = []string{"xml", "yaml", "toml", "csv", "ndjson", "jsonl", "jav
 
 // takeData removes the data from the members of an event in the structured mode.
 func (a attributes) takeData() (data json.RawMessage, binary bool, err error) {
-	data, encoded := a["data"], a["data_base64"]
+	data = a["data"]
+	encoded := a["data_base64"]
 	delete(a, "data")
 	delete(a, "data_base64")
 	switch {
@@ -77,7 +78,8 @@ func dataOf(contentType string, body []byte) (data json.RawMessage, binary bool,
 		return json.RawMessage("null"), false, nil
 	}
 	if isJSON || kind == "" && !input.IsUTF16(body) { // other bytes can look like UTF-16
-		if data, err = readJSON(body); err == nil {
+		data, err = readJSON(body)
+		if err == nil {
 			return data, false, nil
 		}
 		if isJSON {

@@ -105,7 +105,8 @@ func (a attributes) event(prefix string, data json.RawMessage, binary bool) (*Ev
 	}
 	if text := textOf(a["time"]); text != "" {
 		var err error
-		if e.Time, err = parseTime(text); err != nil {
+		e.Time, err = parseTime(text)
+		if err != nil {
 			errs = append(errs, fmt.Errorf("%stime: %.100q is no time by RFC 3339", prefix, text))
 		}
 		if !e.Time.IsZero() && text == e.Time.UTC().Format(timeLayout) {
@@ -140,10 +141,12 @@ func parseTime(text string) (t time.Time, err error) {
 	text = strings.Replace(strings.ToUpper(text), " ", "T", 1)
 	var leap time.Duration
 	if len(text) > seconds && strings.HasPrefix(text[seconds:], ":60") {
-		text, leap = text[:seconds]+":59"+text[seconds+len(":60"):], time.Second
+		text = text[:seconds] + ":59" + text[seconds+len(":60"):]
+		leap = time.Second
 	}
 	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04:05Z0700", "2006-01-02T15:04:05Z07"} {
-		if t, err = time.Parse(layout, text); err == nil {
+		t, err = time.Parse(layout, text)
+		if err == nil {
 			break
 		}
 	}

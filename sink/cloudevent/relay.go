@@ -14,7 +14,8 @@ const (
 	maxShortText = 255
 	// maxRelayedHeaders and maxRelayedBytes bound the headers for received attributes. Servers
 	// and brokers refuse a message with too many, some from 100 headers or 8 KiB on.
-	maxRelayedHeaders, maxRelayedBytes = 32, 4 << 10
+	maxRelayedHeaders = 32
+	maxRelayedBytes   = 4 << 10
 )
 
 // ownNames are the members that [Append] writes from the event's own fields.
@@ -81,11 +82,14 @@ func relayed(a event.Attributes, key string) iter.Seq2[string, json.RawMessage] 
 
 // eachRelayed calls add for the relayed attributes that fit into headers.
 func (h *Headers) eachRelayed(a event.Attributes, key string, add func(name, value string)) {
-	headers, room := maxRelayedHeaders, maxRelayedBytes
+	headers := maxRelayedHeaders
+	room := maxRelayedBytes
 	for name, value := range relayed(a, key) {
-		name, text := h.prefix+name, textOf(value)
+		name := h.prefix + name
+		text := textOf(value)
 		if size := len(name) + len(HeaderValue(text)); headers > 0 && size <= room && len(name) <= maxShortText {
-			headers, room = headers-1, room-size
+			headers = headers - 1
+			room = room - size
 			add(name, text)
 		}
 	}

@@ -18,12 +18,14 @@ func TestRelay(t *testing.T) {
 		t.Fatal(err)
 	}
 	e := newEvent()
-	e.Data, e.Metadata = envelope.Data, envelope.Metadata
+	e.Data = envelope.Data
+	e.Metadata = envelope.Metadata
 	contentType, body := Body(e)
 	if contentType != "application/protobuf" || string(body) != "\x08\x00\xff" {
 		t.Errorf("the body is %s %q", contentType, body)
 	}
-	names, binary := NewHeaders("ce-"), &Message{Headers: []Header{{"content-type", contentType}}, Body: body}
+	names := NewHeaders("ce-")
+	binary := &Message{Headers: []Header{{"content-type", contentType}}, Body: body}
 	names.Each(source, e, func(name, value string) { binary.Headers = append(binary.Headers, Header{name, value}) })
 	for _, m := range []*Message{binary, {Body: Append(nil, source, e)}} {
 		got, err := names.ParseMessage(m)

@@ -53,7 +53,8 @@ func (s *Sink) explain(r *kgo.Record, err error) error {
 func (s *Sink) refusal(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
-	if err := s.clients.shared.Load().Ping(ctx); ctx.Err() == nil {
+	err := s.clients.shared.Load().Ping(ctx)
+	if ctx.Err() == nil {
 		return err
 	}
 	return nil

@@ -75,7 +75,8 @@ type Sink struct {
 
 func open(a *sink.Address, source string, own []kgo.Opt) (*Sink, error) {
 	stampSent := a.Choice("timestamp", "occurred", "sent") == "sent"
-	maxBytes, form := a.Number("max-bytes"), message.NewForm("ce_", source, a.Choice("format", message.Formats...))
+	maxBytes := a.Number("max-bytes")
+	form := message.NewForm("ce_", source, a.Choice("format", message.Formats...))
 	codec := map[string]kgo.CompressionCodec{
 		"none": kgo.NoCompression(), "gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(), "lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
 	}[a.Choice("compression", "none", "gzip", "snappy", "lz4", "zstd")]
@@ -93,7 +94,9 @@ func open(a *sink.Address, source string, own []kgo.Opt) (*Sink, error) {
 		kgo.RecordRetries(5), // then the error is the broker's own, and no timeout
 	)
 	if err == nil {
-		s.maxBytes, s.form, s.stampSent = maxBytes, form, stampSent
+		s.maxBytes = maxBytes
+		s.form = form
+		s.stampSent = stampSent
 	}
 	return s, err
 }
@@ -119,7 +122,8 @@ func connect(a *sink.Address, own []kgo.Opt, opts ...kgo.Opt) (*Sink, error) {
 		opts = append(opts, kgo.Dialer(broker.DialTLS(config, dialWithin)))
 	}
 	how := a.Choice("sasl", "plain", "scram-sha-256", "scram-sha-512")
-	if credentials := a.FreshCredentials(); a.User.Username() != "" {
+	credentials := a.FreshCredentials()
+	if a.User.Username() != "" {
 		s.login = true
 		opts = append(opts, kgo.SASL(login(how, credentials)))
 	}

@@ -62,13 +62,16 @@ func (s *Sink) produce(ctx context.Context, events []*event.Event) []error {
 
 // prepare returns the records that have a chance.
 func (c *call) prepare(ctx context.Context, events []*event.Event, runs [][]int) []*outgoing {
-	s, now := c.sink, time.Now()
-	records, topics := make([]*outgoing, 0, len(events)), make(map[string]topic)
+	s := c.sink
+	now := time.Now()
+	records := make([]*outgoing, 0, len(events))
+	topics := make(map[string]topic)
 	for _, run := range runs {
 		stopped := new(len(events))
 		for _, i := range run {
 			r := s.record(ctx, events[i])
-			if c.errs[i] = s.checkSize(r); c.errs[i] != nil {
+			c.errs[i] = s.checkSize(r)
+			if c.errs[i] != nil {
 				break // the later ones come again
 			}
 			t, described := topics[r.Topic]
@@ -106,7 +109,8 @@ func (s *Sink) checkSize(r *kgo.Record) error {
 func (c *call) fitting(records []*outgoing) int {
 	room := c.room
 	for i, o := range records {
-		if room -= size(o.record); room < 0 {
+		room -= size(o.record)
+		if room < 0 {
 			return max(i, 1)
 		}
 	}
@@ -174,7 +178,8 @@ func (c *call) enqueue(ctx context.Context, client *kgo.Client, records []*outgo
 	answers.Add(len(records))
 	for _, o := range records {
 		client.Produce(ctx, o.record, func(_ *kgo.Record, err error) {
-			if o.err = err; err == nil {
+			o.err = err
+			if err == nil {
 				c.sink.watch.Confirmed()
 			}
 			answers.Done()
@@ -203,7 +208,8 @@ func (c *call) fail(o *outgoing, err error) {
 	if errors.Is(err, context.DeadlineExceeded) {
 		err = c.silence()
 	}
-	c.errs[o.index], *o.stopped = c.sink.explain(o.record, err), min(*o.stopped, o.index)
+	c.errs[o.index] = c.sink.explain(o.record, err)
+	*o.stopped = min(*o.stopped, o.index)
 }
 
 func (c *call) failAll(records []*outgoing, err error) {

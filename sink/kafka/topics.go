@@ -54,12 +54,14 @@ func (s *Sink) find(ctx context.Context, name string) error {
 		return err
 	}
 	request := kmsg.NewPtrMetadataRequest()
-	request.Topics, request.AllowAutoTopicCreation = []kmsg.MetadataRequestTopic{{Topic: &name}}, s.create
+	request.Topics = []kmsg.MetadataRequestTopic{{Topic: &name}}
+	request.AllowAutoTopicCreation = s.create
 	answer, err := request.RequestWith(ctx, s.clients.shared.Load())
 	if err != nil || len(answer.Topics) == 0 {
 		return err
 	}
-	if err = kerr.ErrorForCode(answer.Topics[0].ErrorCode); s.create && kerr.IsRetriable(err) {
+	err = kerr.ErrorForCode(answer.Topics[0].ErrorCode)
+	if s.create && kerr.IsRetriable(err) {
 		return nil // the brokers are creating it
 	}
 	return err

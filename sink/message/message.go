@@ -63,11 +63,13 @@ func (f *Form) Render(ctx context.Context, e *event.Event) (headers []Header, bo
 	if !f.structured {
 		f.headers.Each(f.source, e, add)
 	}
-	parent, state := e.Metadata.TraceParent, e.Metadata.TraceState
+	parent := e.Metadata.TraceParent
+	state := e.Metadata.TraceState
 	if trace.SpanContextFromContext(ctx).IsValid() && !spans.InBatch(ctx) {
 		span := propagation.MapCarrier{}
 		propagation.TraceContext{}.Inject(ctx, span)
-		parent, state = span["traceparent"], span["tracestate"]
+		parent = span["traceparent"]
+		state = span["tracestate"]
 	}
 	add("traceparent", parent)
 	add("tracestate", state)

@@ -48,7 +48,8 @@ ce_correlationid: checkout-42
 ce_traceparent: 00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01
 traceparent: %s`
 	publisher := sample().Metadata.TraceParent
-	form, structured := NewForm("ce_", "/outbox/shop", "binary"), NewForm("ce_", "/outbox/shop", "structured")
+	form := NewForm("ce_", "/outbox/shop", "binary")
+	structured := NewForm("ce_", "/outbox/shop", "structured")
 	headers := func(ctx context.Context, f *Form) []Header { list, _ := f.Render(ctx, sample()); return list }
 	if got := render(headers(t.Context(), &form)); got != fmt.Sprintf(want, publisher) {
 		t.Errorf("got\n%s", got)
@@ -72,7 +73,8 @@ traceparent: %s`
 func TestTemplate(t *testing.T) {
 	t.Parallel()
 	e := sample()
-	e.AggregateType, e.Type = "my order.*", "결제"
+	e.AggregateType = "my order.*"
+	e.Type = "결제"
 	for text, want := range map[string]string{
 		"events": "events", "outbox.event.{aggregate_type}": "outbox.event.my_20order_2E_2A",
 		"{type}/{aggregate_id}": "_EA_B2_B0_EC_A0_9C/02000000-0000-0000-0000-000000000000",

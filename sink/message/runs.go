@@ -36,7 +36,8 @@ func Runs(events []*event.Event) [][]int {
 		n, there := at[k]
 		if !there {
 			n = len(runs)
-			at[k], runs = n, append(runs, nil)
+			at[k] = n
+			runs = append(runs, nil)
 		}
 		runs[n] = append(runs[n], i)
 	}

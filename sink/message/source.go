@@ -17,7 +17,8 @@ const (
 	// maxBytes ends a batch of large messages sooner.
 	maxBytes = 8 << 20
 	// firstPause and longestPause are the time between two attempts to connect, or to store.
-	firstPause, longestPause = 100 * time.Millisecond, 2 * time.Second
+	firstPause   = 100 * time.Millisecond
+	longestPause = 2 * time.Second
 	// confirmWithin bounds a confirmation. It has its own time, because a shutdown must not prevent
 	// that of events which have been stored.
 	confirmWithin = 5 * time.Second

@@ -17,7 +17,8 @@ const (
 	// firstCare is how long a worker can repeat the events of one that was killed, and laterCare
 	// how long those of a batch without an answer can come again. The stream drops a repeat only if
 	// it comes by itself.
-	firstCare, laterCare = time.Second, 30 * time.Second
+	firstCare = time.Second
+	laterCare = 30 * time.Second
 )
 
 // publishTogether publishes messages as a batch of the stream's, if that is possible now. It
@@ -83,7 +84,8 @@ func takesAll(stream jetstream.StreamConfig, pattern string) bool {
 
 // covers reports whether a subject of a stream includes all that a pattern does.
 func covers(subject, pattern string) bool {
-	of, want := strings.Split(subject, "."), strings.Split(pattern, ".")
+	of := strings.Split(subject, ".")
+	want := strings.Split(pattern, ".")
 	for i, token := range of {
 		switch {
 		case i == len(want):

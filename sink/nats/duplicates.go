@@ -83,7 +83,8 @@ func (s *sharing) isShared(since time.Time) bool {
 	default:
 		s.shared = err != nil || slices.ContainsFunc(own, func(name string) bool { return slices.Contains(theirs, name) })
 	}
-	s.apart, s.apartAt = others, time.Now()
+	s.apart = others
+	s.apartAt = time.Now()
 	return s.shared
 }
 

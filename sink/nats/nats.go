@@ -192,7 +192,8 @@ func connect(a *sink.Address, task string, own []client.Option) (*Sink, error) {
 		servers = append(servers, a.Scheme+"://"+host)
 	}
 	var err error
-	if s.conn, err = client.Connect(strings.Join(servers, ","), opts...); err != nil {
+	s.conn, err = client.Connect(strings.Join(servers, ","), opts...)
+	if err != nil {
 		return nil, err
 	}
 	s.js, err = jetstream.New(s.conn, jetstream.WithDefaultTimeout(answerWithin), jetstream.WithPublishAsyncTimeout(answerWithin),
@@ -240,7 +241,8 @@ func (s *Sink) publish(ctx context.Context, events []*event.Event) []error {
 	for i, e := range events {
 		messages[i] = s.message(ctx, e, shared)
 	}
-	runs, n := message.Runs(events), 0
+	runs := message.Runs(events)
+	n := 0
 	if slices.ContainsFunc(runs, func(run []int) bool { return len(run) >= longRun }) {
 		n = s.publishTogether(messages)
 		runs = message.Runs(events[n:])

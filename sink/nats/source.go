@@ -144,7 +144,8 @@ func (r *reader) guard(ctx context.Context, step func(context.Context) error) er
 }
 
 func (r *reader) read(ctx context.Context, b *message.Batch) error {
-	r.confirmed, r.unacked = r.next, nil
+	r.confirmed = r.next
+	r.unacked = nil
 	idle := time.NewTimer(message.IdleWait)
 	defer idle.Stop()
 	for !b.Full() {
@@ -179,7 +180,8 @@ func (r *reader) read(ctx context.Context, b *message.Batch) error {
 		if err != nil {
 			return err
 		}
-		seq, delivery := at.Sequence.Stream, at.Sequence.Consumer
+		seq := at.Sequence.Stream
+		delivery := at.Sequence.Consumer
 		if delivery > r.delivery+1 || seq >= r.next && delivery <= r.delivery {
 			r.inStep = false
 			if b.Len() > 0 {
@@ -189,7 +191,8 @@ func (r *reader) read(ctx context.Context, b *message.Batch) error {
 		}
 		r.delivery = max(r.delivery, delivery)
 		if seq >= r.next {
-			r.next, r.unacked = seq+1, append(r.unacked, m)
+			r.next = seq + 1
+			r.unacked = append(r.unacked, m)
 			r.add(b, seq, m.Subject(), m.Headers(), m.Data())
 		} else if seq < r.confirmed { // a repeat of what is stored
 			_ = m.Ack()
@@ -204,7 +207,10 @@ func (r *reader) findPlace(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	r.next, r.sent, r.delivery, r.inStep = info.AckFloor.Stream+1, info.Delivered.Stream, info.Delivered.Consumer, true
+	r.next = info.AckFloor.Stream + 1
+	r.sent = info.Delivered.Stream
+	r.delivery = info.Delivered.Consumer
+	r.inStep = true
 	r.confirmed = r.next
 	return nil
 }

@@ -75,7 +75,8 @@ func (s *Sink) stillNoStream(ctx context.Context, m *client.Msg, now time.Time) 
 
 // whyNoStream says why no stream has answered a message.
 func (s *Sink) whyNoStream(ctx context.Context, m *client.Msg) error {
-	l, subject := &s.lookups, withoutID(m.Subject)
+	l := &s.lookups
+	subject := withoutID(m.Subject)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err := cmp.Or(l.away, l.reasons[subject]); err != nil && time.Since(l.at) < lookupHolds {
@@ -83,9 +84,12 @@ func (s *Sink) whyNoStream(ctx context.Context, m *client.Msg) error {
 	}
 	err := s.lookUp(ctx, m)
 	if time.Since(l.at) >= lookupHolds {
-		l.reasons, l.away, l.at = make(map[string]error), nil, time.Now()
+		l.reasons = make(map[string]error)
+		l.away = nil
+		l.at = time.Now()
 	}
-	if l.reasons[subject] = err; dispatch.ScopeOf(err) == dispatch.ScopeReceiver {
+	l.reasons[subject] = err
+	if dispatch.ScopeOf(err) == dispatch.ScopeReceiver {
 		l.away = err
 	}
 	return err
@@ -99,7 +103,9 @@ func (s *Sink) lookUp(ctx context.Context, m *client.Msg) error {
 	name, err := s.streamOf(ctx, m.Subject)
 	missing := errors.Is(err, jetstream.ErrStreamNotFound)
 	if missing && s.create {
-		if name, err = ownStream, s.createStream(ctx); err == nil {
+		name = ownStream
+		err = s.createStream(ctx)
+		if err == nil {
 			s.renew() // the new stream takes batches
 		}
 	} else if errors.Is(err, client.ErrPermissionViolation) {

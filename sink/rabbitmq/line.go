@@ -53,7 +53,8 @@ func (s *Sink) dial(server string) (*line, error) {
 		l.trials.largest = usualSize
 	}
 	go l.watch(conn.NotifyBlocked(make(chan amqp.Blocking)))
-	if l.channel, err = openChannel(conn); err == nil {
+	l.channel, err = openChannel(conn)
+	if err == nil {
 		err = s.prepare(l)
 	}
 	if err != nil {
@@ -88,7 +89,8 @@ func (l *line) try(m *outgoing) error {
 	if l.alone == nil || l.alone.IsClosed() {
 		silent := time.AfterFunc(answerWithin, l.close)
 		opened, err := openChannel(l.conn)
-		if silent.Stop(); err != nil {
+		silent.Stop()
+		if err != nil {
 			return l.away(err)
 		}
 		l.alone = opened

@@ -88,7 +88,8 @@ type Sink struct {
 func open(a *sink.Address, source string, configure func(*amqp.Config)) (*Sink, error) {
 	key, err := message.ParseTemplate(a.Text("key"))
 	s := &Sink{exchange: a.Text("exchange"), key: key, dryRun: a.DryRun, pipeline: a.Yes("pipeline"), maxBytes: a.Number("max-bytes"), form: message.NewForm("cloudEvents:", source, a.Choice("format", message.Formats...)), name: a.String(), prepare: (*line).prepare}
-	if s.create = values.Word(a.Text("create")) == "exchange"; !s.create {
+	s.create = values.Word(a.Text("create")) == "exchange"
+	if !s.create {
 		s.catchAll = a.Yes("create")
 		s.create = s.catchAll
 	}
@@ -103,7 +104,8 @@ func open(a *sink.Address, source string, configure func(*amqp.Config)) (*Sink, 
 	for _, host := range a.Hosts {
 		s.servers = append(s.servers, (&url.URL{Scheme: a.Scheme, Host: host}).String())
 	}
-	if err = errors.Join(err, a.Err()); err != nil {
+	err = errors.Join(err, a.Err())
+	if err != nil {
 		return nil, err
 	}
 	s.open, s.cancel = context.WithCancel(context.Background())
@@ -115,7 +117,8 @@ func open(a *sink.Address, source string, configure func(*amqp.Config)) (*Sink, 
 
 // configOf returns a function that makes the configuration of each new connection.
 func configOf(a *sink.Address, external bool, configure func(*amqp.Config)) func() amqp.Config {
-	credentials, secure := a.FreshCredentials(), a.FreshTLS("amqps")
+	credentials := a.FreshCredentials()
+	secure := a.FreshTLS("amqps")
 	return func() amqp.Config {
 		var login amqp.Authentication = &amqp.PlainAuth{Username: "guest", Password: "guest"}
 		if external {
@@ -162,7 +165,8 @@ func (s *Sink) publish(ctx context.Context, events []*event.Event) []error {
 			runs[i] = []int{i}
 		}
 	}
-	errs, previous := make([]error, len(events)), answered(nil)
+	errs := make([]error, len(events))
+	previous := answered(nil)
 	message.PublishRuns(runs, func(i int) func() error {
 		e := events[i]
 		m := &outgoing{Publishing: s.message(ctx, e), key: s.key.For(e), kind: kind{e.AggregateType, e.Type}}

@@ -81,7 +81,8 @@ func (r *reader) prepare(l *line) error {
 
 // declare creates and binds the queue. A reader that binds nothing needs no exchange.
 func (r *reader) declare(l *line) error {
-	exchange, key := r.broker.exchange, broker.Filter(r.broker.key)
+	exchange := r.broker.exchange
+	key := broker.Filter(r.broker.key)
 	binds := exchange != "" && key != ""
 	if binds || r.broker.create {
 		if err := l.declareExchange(); err != nil {

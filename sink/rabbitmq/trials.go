@@ -13,7 +13,8 @@ const (
 	usualSize = 64 << 10
 	// shortestHold and longestHold bound the time in which a refused key is not tried again. A full
 	// queue refuses a message, but all other queues get a copy at each attempt.
-	shortestHold, longestHold = time.Second, time.Minute
+	shortestHold = time.Second
+	longestHold  = time.Minute
 	// mostRemembered bounds the kinds and the keys, which come from events.
 	mostRemembered = 10_000
 )
@@ -57,7 +58,8 @@ func (t *trials) pass(m *outgoing) {
 	if t.kinds == nil || len(t.kinds) >= mostRemembered {
 		t.kinds = make(map[kind]bool)
 	}
-	t.kinds[m.kind], t.largest = true, max(t.largest, len(m.Body))
+	t.kinds[m.kind] = true
+	t.largest = max(t.largest, len(m.Body))
 	delete(t.refusals, m.key)
 }
 

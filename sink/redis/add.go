@@ -52,7 +52,8 @@ func (s *Sink) add(ctx context.Context, events []*event.Event) []error {
 	} else {
 		s.addByStream(ctx, c, sendable(entries))
 	}
-	errs, away := make([]error, len(events)), false
+	errs := make([]error, len(events))
+	away := false
 	for i, e := range entries {
 		errs[i] = e.err
 		away = away || e.err != nil && dispatch.ScopeOf(e.err) == dispatch.ScopeReceiver
@@ -86,7 +87,8 @@ func (s *Sink) checkSize(ctx context.Context, c *connection, fields []string) er
 
 // sendable leaves out the entries that have failed, and the later ones of their aggregates.
 func sendable(entries []*entry) []*entry {
-	left, failed := make([]*entry, 0, len(entries)), make(map[int]bool)
+	left := make([]*entry, 0, len(entries))
+	failed := make(map[int]bool)
 	for _, e := range entries {
 		if e.err != nil {
 			failed[e.aggregate] = true
@@ -156,7 +158,8 @@ func (s *Sink) replicated(ctx context.Context, c *connection, entries []*entry) 
 		if err != nil {
 			return err
 		}
-		if errs = s.multi(ctx, tx.TxPipeline(), entries); !slices.Contains(errs, nil) {
+		errs = s.multi(ctx, tx.TxPipeline(), entries)
+		if !slices.Contains(errs, nil) {
 			return nil
 		}
 		return s.awaitReplicas(ctx, tx)

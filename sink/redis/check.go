@@ -62,7 +62,8 @@ func (s *Sink) check(ctx context.Context, c *connection) (unchecked []string, _ 
 // id 0-0, so nothing is added. The server looks at the id after permissions, role and memory, and
 // before the type of the key.
 func (s *Sink) checkStream(ctx context.Context, c *connection) (unchecked []string, _ error) {
-	name, fixed := s.stream.Pattern("_"), broker.IsFixed(s.stream)
+	name := s.stream.Pattern("_")
+	fixed := broker.IsFixed(s.stream)
 	err := c.XAdd(ctx, &client.XAddArgs{Stream: name, ID: "0-0", Values: []string{"data", ""}}).Err()
 	switch {
 	case forbiddenKey(err):

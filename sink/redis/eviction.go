@@ -37,10 +37,12 @@ func askEviction(ctx context.Context, c *connection) eviction {
 // volatile-* delete only keys that expire, and the sink sets no expiry.
 func evictionOf(ctx context.Context, server client.Cmdable) eviction {
 	info, err := server.Info(ctx, "memory").Result()
-	policy, limit := infoField(info, "maxmemory_policy"), infoField(info, "maxmemory")
+	policy := infoField(info, "maxmemory_policy")
+	limit := infoField(info, "maxmemory")
 	if policy == "" && (err == nil || answered(err)) {
 		settings := server.ConfigGet(ctx, "maxmemory*").Val()
-		policy, limit = settings["maxmemory-policy"], settings["maxmemory"]
+		policy = settings["maxmemory-policy"]
+		limit = settings["maxmemory"]
 	}
 	if strings.HasPrefix(policy, "allkeys-") && limit != "0" {
 		return eviction{known: true, policy: policy}

@@ -55,7 +55,8 @@ func (g *gaps) check(got client.XStream, c counts) {
 	if !known {
 		return
 	}
-	oldest, n := c.stream.Val().FirstEntry.ID, int64(len(got.Messages))
+	oldest := c.stream.Val().FirstEntry.ID
+	n := int64(len(got.Messages))
 	var missed int64
 	if i := slices.IndexFunc(got.Messages, func(m client.XMessage) bool { return m.ID == oldest }); i >= 0 {
 		missed = removed - int64(i) - g.passed[got.Stream]

@@ -67,7 +67,8 @@ func open(a *sink.Address, source string, configure func(*client.UniversalOption
 		servers: servers, stream: stream, maxLen: int64(a.Number("maxlen")), replicas: a.Number("replicas"),
 		form: message.NewForm("ce_", source, a.Choice("format", message.Formats...)), name: a.String(),
 	}
-	if err = errors.Join(streamErr, err, a.Err()); err != nil {
+	err = errors.Join(streamErr, err, a.Err())
+	if err != nil {
 		return nil, err
 	}
 	broker.WarnOfOrder(a, a.Text("stream"))

@@ -66,7 +66,9 @@ func newServers(a *sink.Address, configure func(*client.UniversalOptions)) (*ser
 		}
 		common.Addrs = append(common.Addrs, host)
 	}
-	credentials, config, sentinelPassword := a.FreshCredentials(), a.FreshTLS("rediss"), a.FreshSecret("sentinel-password-file")
+	credentials := a.FreshCredentials()
+	config := a.FreshTLS("rediss")
+	sentinelPassword := a.FreshSecret("sentinel-password-file")
 	open, cancel := context.WithCancel(context.Background())
 	log := a.Log.With().Stringer("address", a).Logger()
 	return &servers{sends: a.Group == "", log: log, open: open, cancel: cancel, options: func() *client.UniversalOptions {
@@ -115,7 +117,8 @@ func (s *servers) take(ctx context.Context) (*connection, error) {
 	case s.failedAt.After(asked): // while this call waited for the lock
 		return nil, s.failed
 	default:
-		if s.current, s.failed = s.connect(ctx); s.failed != nil {
+		s.current, s.failed = s.connect(ctx)
+		if s.failed != nil {
 			s.failedAt = time.Now()
 			return nil, s.failed
 		}
@@ -194,7 +197,8 @@ func (s *servers) connect(ctx context.Context) (_ *connection, err error) {
 		unwatch := s.interruptOnClose(server)
 		defer unwatch()
 		hello := client.NewMapStringInterfaceCmd(ctx, "hello") // unlike INFO, it needs no permission
-		if err = server.Process(ctx, hello); len(opts.Addrs) == 1 && answered(err) {
+		err = server.Process(ctx, hello)
+		if len(opts.Addrs) == 1 && answered(err) {
 			err = nil // old servers and proxies lack HELLO, and other errors come again
 		}
 		mode := hello.Val()["mode"]
@@ -230,7 +234,8 @@ func (s *servers) checkMulti(ctx context.Context, server *client.Client) error {
 	empty := server.Pipeline()
 	multi := empty.Do(ctx, "multi")
 	empty.Do(ctx, "exec")
-	if _, err := empty.Exec(ctx); multi.Val() == nil {
+	_, err := empty.Exec(ctx)
+	if multi.Val() == nil {
 		return err
 	}
 	return nil

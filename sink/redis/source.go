@@ -63,10 +63,12 @@ func (r *reader) Connect(ctx context.Context) error {
 		r.redis.servers.release(r.conn, true)
 	}
 	var err error
-	if r.conn, err = r.redis.servers.take(ctx); err != nil {
+	r.conn, err = r.redis.servers.take(ctx)
+	if err != nil {
 		return fmt.Errorf("connect to %s: %w", r.redis.name, sink.Broken(err))
 	}
-	r.streams, r.behind = nil, make(map[string]bool)
+	r.streams = nil
+	r.behind = make(map[string]bool)
 	return r.findStreams(ctx)
 }
 
@@ -93,7 +95,8 @@ func (r *reader) findStreams(ctx context.Context) error {
 		case err != nil:
 			return r.explain(err)
 		}
-		known[name], r.behind[name] = true, true
+		known[name] = true
+		r.behind[name] = true
 		r.streams = append(r.streams, name)
 	}
 	r.lookAt = time.Now().Add(max(lookForStreams, 100*time.Since(began)))
@@ -180,9 +183,12 @@ func (r *reader) Next(ctx context.Context, b *message.Batch) error {
 	if err != nil || len(news) == 0 {
 		return err
 	}
-	pending, counted, asking := make([]*client.XPendingCmd, len(news)), make([]counts, len(news)), r.conn.Pipeline()
+	pending := make([]*client.XPendingCmd, len(news))
+	counted := make([]counts, len(news))
+	asking := r.conn.Pipeline()
 	for i, s := range news {
-		pending[i], counted[i] = asking.XPending(ctx, s.Stream, r.group), askCounts(ctx, asking, s.Stream)
+		pending[i] = asking.XPending(ctx, s.Stream, r.group)
+		counted[i] = askCounts(ctx, asking, s.Stream)
 	}
 	_, err = asking.Exec(ctx) // the user may lack the right to the counts
 	for i, s := range news {
@@ -249,7 +255,8 @@ func (r *reader) read(ctx context.Context, streams []string, from string, block 
 
 // poll reads each stream by a command of its own. No command can wait for keys of several slots.
 func (r *reader) poll(ctx context.Context, streams []string, from string, count int64) (got []client.XStream, _ error) {
-	answers, asking := make([]*client.XStreamSliceCmd, len(streams)), r.conn.Pipeline()
+	answers := make([]*client.XStreamSliceCmd, len(streams))
+	asking := r.conn.Pipeline()
 	for i, stream := range streams {
 		answers[i] = asking.XReadGroup(ctx, &client.XReadGroupArgs{Group: r.group, Consumer: consumer, Streams: []string{stream, from}, Block: -1, Count: count})
 	}
@@ -271,7 +278,8 @@ func (r *reader) add(b *message.Batch, s client.XStream) {
 		r.got[s.Stream] = append(r.got[s.Stream], entry.ID)
 		m := &cloudevent.Message{Place: "entry " + entry.ID + " of the stream " + s.Stream, Headers: make([]cloudevent.Header, 0, len(entry.Values))}
 		for name, value := range entry.Values {
-			if text, _ := value.(string); name == "data" {
+			text, _ := value.(string)
+			if name == "data" {
 				m.Body = []byte(text)
 			} else {
 				m.Headers = append(m.Headers, cloudevent.Header{Name: name, Value: text})

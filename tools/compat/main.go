@@ -18,7 +18,8 @@ import (
 
 func main() {
 	update := flag.Bool("update", false, "write the baseline anew if the packages are compatible with it")
-	if flag.Parse(); flag.NArg() != 2 {
+	flag.Parse()
+	if flag.NArg() != 2 {
 		fmt.Fprintln(os.Stderr, "usage: compat [--update] GO.WORK BASELINE")
 		os.Exit(2)
 	}

@@ -66,7 +66,8 @@ func loadWorkspace(workFile string, promised []string) (workspace, error) {
 	}
 	config.Mode = packages.NeedName | packages.NeedTypes
 	loaded, err := packages.Load(config, paths...)
-	errs, set := []error{err}, make(packageSet)
+	errs := []error{err}
+	set := make(packageSet)
 	for _, p := range loaded {
 		set[p.PkgPath] = p.Types
 		if len(p.Errors) > 0 {

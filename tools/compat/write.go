@@ -93,7 +93,8 @@ func (w writer) declare(object types.Object) {
 	if !ours(object.Pkg()) {
 		return
 	}
-	s, name := w.section(object.Pkg()), object.Name()
+	s := w.section(object.Pkg())
+	name := object.Name()
 	if _, seen := s.declarations[name]; seen {
 		return
 	}

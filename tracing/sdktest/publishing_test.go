@@ -170,13 +170,15 @@ func TestWhichTraceContextIsStored(t *testing.T) {
 		} {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
-				ctx, m := t.Context(), newMessage("Placed")
+				ctx := t.Context()
+				m := newMessage("Placed")
 				if tt.ctx != nil {
 					ctx = tt.ctx(ctx)
 				}
 				m.TraceParent = tt.message
 				got := metadataOf(t, db, publish1In(ctx, t, db, m))
-				got.CausationID, got.Publisher = "", ""
+				got.CausationID = ""
+				got.Publisher = ""
 				if got != tt.want {
 					t.Errorf("%+v, want %+v", got, tt.want)
 				}

@@ -27,7 +27,8 @@ func main() {
 	}
 	ctx := context.Background()
 	var err error
-	if pool, err = pgxpool.New(ctx, os.Getenv("DATABASE_URL")); err != nil {
+	pool, err = pgxpool.New(ctx, os.Getenv("DATABASE_URL"))
+	if err != nil {
 		log.Fatal(err)
 	}
 	log.Fatal(consumers[os.Args[1]](ctx))

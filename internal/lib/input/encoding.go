@@ -57,7 +57,8 @@ func Decode(text []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if text = text[e.mark:]; e.utf16 == nil {
+	text = text[e.mark:]
+	if e.utf16 == nil {
 		return text, nil
 	}
 	text, err = io.ReadAll(&utf16Reader{from: bufio.NewReader(bytes.NewReader(text)), order: e.utf16})
@@ -98,7 +99,8 @@ var errHalfCharacter = errors.New("the text is UTF-16 and has half of a characte
 func (u *utf16Reader) Read(p []byte) (int, error) {
 	for u.err == nil && u.ready.Len() < len(p) && (u.ready.Len() == 0 || u.from.Buffered() >= 4) {
 		var r rune
-		if r, u.err = u.character(); u.err == nil {
+		r, u.err = u.character()
+		if u.err == nil {
 			u.ready.WriteRune(r)
 		}
 	}

@@ -37,7 +37,8 @@ func Read(r io.Reader, limit int) ([]byte, error) {
 	if len(text) > limit {
 		return nil, fmt.Errorf("the file is larger than the limit of %s", size(limit))
 	}
-	if text, err = Decode(text); bytes.IndexByte(text, '\r') < 0 {
+	text, err = Decode(text)
+	if bytes.IndexByte(text, '\r') < 0 {
 		return text, err
 	}
 	text = bytes.ReplaceAll(text, []byte("\r\n"), []byte("\n"))
@@ -50,7 +51,8 @@ func ReadSetting(name string) ([]byte, error) {
 	text, err := ReadFile(name, MaxSetting)
 	tidy := make([]byte, 0, len(text)+1)
 	for line := range bytes.Lines(text) {
-		if line = Trim(line); len(line) > 0 {
+		line = Trim(line)
+		if len(line) > 0 {
 			tidy = append(append(tidy, line...), '\n')
 		}
 	}

@@ -103,7 +103,9 @@ func FuzzInput(f *testing.F) {
 		f.Add([]byte(form))
 	}
 	f.Fuzz(func(t *testing.T, text []byte) {
-		if whole, slow := numbered(bytes.NewReader(text)), numbered(iotest.OneByteReader(bytes.NewReader(text))); whole != slow {
+		whole := numbered(bytes.NewReader(text))
+		slow := numbered(iotest.OneByteReader(bytes.NewReader(text)))
+		if whole != slow {
 			t.Errorf("at once %q, byte by byte %q", whole, slow)
 		}
 		if err := CheckJSON(text); (err == nil) != (json.Valid(text) && utf8.Valid(text)) {

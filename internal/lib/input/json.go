@@ -30,7 +30,8 @@ func CheckJSON(text []byte) error {
 func CheckDepth(text []byte, limit int) error {
 	var value nesting
 	for at, c := range text {
-		if value.take(c); value.depth > limit {
+		value.take(c)
+		if value.depth > limit {
 			return fmt.Errorf("%s: the JSON is nested deeper than the limit of %d levels", place(text, at), limit)
 		}
 	}

@@ -26,7 +26,8 @@ func JSONLines(r io.Reader, limit int) iter.Seq2[Line, error] {
 		lines := lineReader{from: from, limit: limit}
 		for err == nil {
 			var text []byte
-			if text, err = lines.next(); err != nil && err != io.EOF {
+			text, err = lines.next()
+			if err != nil && err != io.EOF {
 				yield(Line{}, fmt.Errorf("line %d: %w", lines.number, err))
 			} else if text = Trim(text); len(text) > 0 && !yield(Line{lines.number, text}, nil) {
 				return
@@ -60,7 +61,8 @@ func (l *lineReader) next() ([]byte, error) {
 		}
 		part, _ := l.from.Peek(l.from.Buffered())
 		end := lineEnd(part, &value)
-		if length += end; length > l.limit {
+		length += end
+		if length > l.limit {
 			return nil, fmt.Errorf("is longer than the limit of %s", size(l.limit))
 		}
 		if end < len(part) {

@@ -20,7 +20,8 @@ func OpenKeys(secrets, files []string, log zerolog.Logger) (k Keys, err error) {
 	k.fixed, err = signature.Parse(secrets)
 	for _, name := range files {
 		file, fileErr := Open(name, parseKeys, log)
-		k.files, err = append(k.files, file), errors.Join(err, fileErr)
+		k.files = append(k.files, file)
+		err = errors.Join(err, fileErr)
 	}
 	return k, err
 }

@@ -62,7 +62,8 @@ func (k Keys) Sign(header http.Header, id string, at time.Time, body []byte) err
 // Without keys it accepts everything.
 func (k Keys) Verify(header http.Header, body []byte) (err error) {
 	for _, webhook := range k {
-		if err = webhook.Verify(body, header); err == nil {
+		err = webhook.Verify(body, header)
+		if err == nil {
 			return nil
 		}
 	}

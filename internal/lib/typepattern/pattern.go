@@ -41,7 +41,8 @@ func (p Pattern) Overlaps(q Pattern) bool {
 		return p.Matches(q[0])
 	}
 	// The stars of each can take the inner parts of the other, so only the ends must agree.
-	pEnd, qEnd := p[len(p)-1], q[len(q)-1]
+	pEnd := p[len(p)-1]
+	qEnd := q[len(q)-1]
 	return (strings.HasPrefix(p[0], q[0]) || strings.HasPrefix(q[0], p[0])) &&
 		(strings.HasSuffix(pEnd, qEnd) || strings.HasSuffix(qEnd, pEnd))
 }

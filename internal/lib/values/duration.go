@@ -58,7 +58,8 @@ func Duration(text string) (time.Duration, error) {
 			return 0, errDuration
 		}
 		sum += part * units[i].times
-		text, afterHours = text[len(term[0]):], name[0] == 'h'
+		text = text[len(term[0]):]
+		afterHours = name[0] == 'h'
 	}
 	if sum == 0 {
 		return 0, errDuration

@@ -23,7 +23,8 @@ func Time(text string) (time.Time, error) {
 	if parts == nil {
 		return time.Time{}, errTime
 	}
-	offset, zone := parts[4], strings.TrimSpace(parts[5])
+	offset := parts[4]
+	zone := strings.TrimSpace(parts[5])
 	if zone == "pm" || offset == "" && zone != "" && zone != "z" && zone != "utc" && zone != "gmt" {
 		return time.Time{}, errZone
 	}

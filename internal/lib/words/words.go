@@ -97,7 +97,8 @@ func trim(value float64, unit string) string {
 // Clock writes a time of the past as logs have it, in UTC, and with its date if that is another
 // day.
 func Clock(at, now time.Time) string {
-	at, now = at.UTC(), now.UTC()
+	at = at.UTC()
+	now = now.UTC()
 	switch {
 	case at.Year() != now.Year():
 		return at.Format("2 Jan 2006, 15:04")
@@ -110,7 +111,8 @@ func Clock(at, now time.Time) string {
 // Moment writes a time to the minute within a sentence: "at 00:56", "on Sunday at 00:56", "on 24
 // December".
 func Moment(at, now time.Time) string {
-	at, now = at.UTC(), now.UTC()
+	at = at.UTC()
+	now = now.UTC()
 	day := func(t time.Time) time.Time { return t.Truncate(24 * time.Hour) }
 	switch days := int(day(at).Sub(day(now)).Hours() / 24); {
 	case days == 0:

@@ -53,7 +53,8 @@ func (s *Server) Address() (string, error) {
 }
 
 func (s *Server) start() error {
-	if s.address = os.Getenv(Variable); s.address != "" {
+	s.address = os.Getenv(Variable)
+	if s.address != "" {
 		return nil
 	}
 	all := maps.Clone(settings)
@@ -65,7 +66,8 @@ func (s *Server) start() error {
 	if err != nil {
 		return err
 	}
-	s.stop, s.address = private.Stop, private.URL("postgres")
+	s.stop = private.Stop
+	s.address = private.URL("postgres")
 	return nil
 }
 

@@ -39,7 +39,10 @@ type BarGroup struct {
 // BarChart returns an SVG with up to three series. The longest bar of each group has the same
 // length.
 func BarChart(title string, series []string, groups []BarGroup) string {
-	const left, length = 300, 360
+	const (
+		left   = 300
+		length = 360
+	)
 	escape := template.HTMLEscapeString
 	var b strings.Builder
 	bar := func(series, x, y int, width float64, text string) {

@@ -133,9 +133,11 @@ func Number(unit string, v float64) string {
 	if strings.HasSuffix(unit, "-us") {
 		suffix = " µs"
 		if v >= 1e6 {
-			v, suffix = v/1e6, " s"
+			v = v / 1e6
+			suffix = " s"
 		} else if v >= 1e3 {
-			v, suffix = v/1e3, " ms"
+			v = v / 1e3
+			suffix = " ms"
 		}
 	}
 	digits := 2

@@ -41,7 +41,8 @@ func CheckJSONB(text []byte) error {
 	if !utf8.Valid(text) {
 		return errors.New("is not valid UTF-8")
 	}
-	depth, size := 0, len(text)
+	depth := 0
+	size := len(text)
 	for i := 0; i < len(text); {
 		switch c := text[i]; {
 		case c == '"':
@@ -129,11 +130,15 @@ func checkNumber(text []byte) (length, digits int, err error) {
 	}
 	// integer and fraction count mantissa digits; leading counts the zeros before the first other
 	// digit.
-	integer, fraction, leading, zero := 0, 0, 0, true
+	integer := 0
+	fraction := 0
+	leading := 0
+	zero := true
 	count := func(part *int) {
 		for ; i < len(text) && '0' <= text[i] && text[i] <= '9'; i++ {
 			*part++
-			if zero = zero && text[i] == '0'; zero {
+			zero = zero && text[i] == '0'
+			if zero {
 				leading++
 			}
 		}

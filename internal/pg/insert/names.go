@@ -25,7 +25,8 @@ func CheckExactJSON(text []byte) error {
 			last = text[i : i+n]
 			i += n - 1
 		case ':':
-			name, names := unquote(last), open[len(open)-1]
+			name := unquote(last)
+			names := open[len(open)-1]
 			if names[name] {
 				return fmt.Errorf("has the name %.100q twice in one object, at byte %d", name, i)
 			}

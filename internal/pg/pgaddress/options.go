@@ -79,7 +79,8 @@ var renamed = []struct {
 // passedOver reports whether an option can be left out. After a wrong separator, its value hides
 // another option: pool=5?sslmode=require.
 func passedOver(name, value string) bool {
-	if name = strings.ToLower(name); name == "gssencmode" {
+	name = strings.ToLower(name)
+	if name == "gssencmode" {
 		return value == "disable" || value == "allow" || value == "prefer"
 	}
 	return slices.Contains(tuning, name) && !strings.Contains(value, "=")

@@ -80,7 +80,8 @@ func limitVersions(c *pgconn.Config, from, to string) error {
 	}
 	for _, host := range append([]*pgconn.FallbackConfig{{TLSConfig: c.TLSConfig}}, c.Fallbacks...) {
 		if host.TLSConfig != nil {
-			host.TLSConfig.MinVersion, host.TLSConfig.MaxVersion = max(oldest, tls.VersionTLS12), newest
+			host.TLSConfig.MinVersion = max(oldest, tls.VersionTLS12)
+			host.TLSConfig.MaxVersion = newest
 		}
 	}
 	return nil

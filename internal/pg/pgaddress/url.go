@@ -24,11 +24,14 @@ func Translate(address string) (string, error) {
 	if parts == nil {
 		return address, nil
 	}
-	scheme, place, text := strings.ToLower(parts[1]), parts[2], parts[3]
+	scheme := strings.ToLower(parts[1])
+	place := parts[2]
+	text := parts[3]
 	jdbc := strings.HasPrefix(scheme, "jdbc:")
 	foreign := scheme != "postgres" && scheme != "postgresql"
 	if foreign { // these clients decode options as a form
-		scheme, text = "postgres", strings.NewReplacer("+", "%20", " ", "%20").Replace(text)
+		scheme = "postgres"
+		text = strings.NewReplacer("+", "%20", " ", "%20").Replace(text)
 	}
 	q := parseQuery(text)
 	if slashInPassword(place, q) {
@@ -139,7 +142,8 @@ func (q *query) joinHosts(foreign bool) {
 		if parts == nil {
 			return
 		}
-		hosts, ports = append(hosts, parts[1]), append(ports, parts[2])
+		hosts = append(hosts, parts[1])
+		ports = append(ports, parts[2])
 	}
 	if len(hosts) == 0 || !foreign && ports[len(ports)-1] == "" {
 		return

@@ -96,7 +96,8 @@ func misread(c *pgconn.Config) bool {
 // rereadPassword makes each connection look into the password file and the service file. pgx reads
 // them only when it parses the address.
 func rereadPassword(cfg *pgx.ConnConfig) {
-	address, first := cfg.ConnString(), cfg.Password
+	address := cfg.ConnString()
+	first := cfg.Password
 	cfg.AfterNetConnect = func(_ context.Context, own *pgconn.Config, conn net.Conn) (net.Conn, error) {
 		if now, err := pgconn.ParseConfig(address); err == nil && own.Password == first {
 			// pgx.ConnectConfig has made a copy for this connection.

@@ -27,7 +27,8 @@ func Alive(ctx context.Context, pool *pgxpool.Pool, conn *pgx.Conn) bool {
 	}
 	// The server answers Sync with ReadyForQuery, which WaitForNotification reads and skips.
 	sync, _ := (&pgproto3.Sync{}).Encode(nil) // never fails
-	waiting, sent := Waiting(conn), time.Now()
+	waiting := Waiting(conn)
+	sent := time.Now()
 	if _, err := conn.PgConn().Conn().Write(sync); err != nil {
 		return false
 	}

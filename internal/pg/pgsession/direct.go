@@ -83,10 +83,12 @@ type connector func(context.Context) (*pgx.Conn, error)
 // examine finds out whether a connection keeps its server session. It does if the server's process
 // is the one that was announced. Neon and all poolers announce another one, for cancel requests.
 func examine(ctx context.Context, conn *pgconn.PgConn, another connector) (s session, err error) {
-	if s.pid, err = backendPID(ctx, conn); err != nil {
+	s.pid, err = backendPID(ctx, conn)
+	if err != nil {
 		return s, err
 	}
-	switch s.proxied = uint32(s.pid) != conn.PID(); {
+	s.proxied = uint32(s.pid) != conn.PID()
+	switch {
 	case !s.proxied:
 	case another == nil:
 		s.doubt = errNotExamined

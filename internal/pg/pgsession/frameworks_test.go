@@ -92,7 +92,8 @@ func TestAddressesOfFrameworks(t *testing.T) {
 		config, err := pgsession.ParseAddress(fill.Replace(address))
 		if err == nil {
 			var conn *pgx.Conn
-			if conn, err = pgx.ConnectConfig(t.Context(), config.ConnConfig); err == nil {
+			conn, err = pgx.ConnectConfig(t.Context(), config.ConnConfig)
+			if err == nil {
 				err = conn.Close(t.Context())
 			}
 		}

@@ -143,7 +143,8 @@ func apply(ctx context.Context, conn *pgconn.PgConn, settings []setting) error {
 	for done := false; err == nil && !done; {
 		done, err = readResult(p)
 	}
-	if closeErr := p.Close(); err == nil {
+	closeErr := p.Close()
+	if err == nil {
 		err = closeErr
 	}
 	return err

@@ -82,7 +82,8 @@ func OfOwner(conn *pgx.Conn) eventsdb.DBTX {
 		batch.Queue("COMMIT")
 		results := conn.SendBatch(ctx, &batch)
 		end := func(err error) error {
-			if err = cmp.Or(err, results.Close()); !conn.IsClosed() && conn.PgConn().TxStatus() != 'I' {
+			err = cmp.Or(err, results.Close())
+			if !conn.IsClosed() && conn.PgConn().TxStatus() != 'I' {
 				err = cmp.Or(err, conn.PgConn().Exec(ctx, "ROLLBACK").Close())
 			}
 			return err

@@ -15,7 +15,8 @@ import (
 
 func TestPooledStatements(t *testing.T) {
 	t.Parallel()
-	ctx, db := t.Context(), pgtest.EmptyDatabase(t)
+	ctx := t.Context()
+	db := pgtest.EmptyDatabase(t)
 	config, err := pgx.ParseConfig(db.PgBouncer(t, "pool_mode = transaction").URL)
 	if err != nil {
 		t.Fatal(err)
@@ -25,7 +26,8 @@ func TestPooledStatements(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close(ctx)
-	pooled, direct := pgsession.OfOwner(conn), db.Connect(t)
+	pooled := pgsession.OfOwner(conn)
+	direct := db.Connect(t)
 	if _, err := pooled.Exec(ctx, "SELECT sqrt($1::int)", -1); err == nil || conn.PgConn().TxStatus() != 'I' {
 		t.Fatalf("a refused statement: %v, transaction status %c", err, conn.PgConn().TxStatus())
 	}

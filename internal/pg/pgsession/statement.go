@@ -76,7 +76,8 @@ func (r *framedRows) Scan(dest ...any) error {
 func (r *framedRows) Close() {
 	if r.end != nil {
 		r.Rows.Close()
-		r.err, r.end = r.end(r.Rows.Err()), nil
+		r.err = r.end(r.Rows.Err())
+		r.end = nil
 	}
 }
 

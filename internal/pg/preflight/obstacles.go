@@ -33,7 +33,8 @@ func Obstacles(ctx context.Context, q *eventsdb.Queries, workers bool) (list []O
 		return nil, fmt.Errorf("look at row-level security: %w", err)
 	}
 	for _, t := range tables {
-		role, verb := pgx.Identifier{t.Role}.Sanitize(), "can keep some"
+		role := pgx.Identifier{t.Role}.Sanitize()
+		verb := "can keep some"
 		if t.Closed {
 			verb = "keeps all"
 		}

@@ -50,7 +50,8 @@ func Check(ctx context.Context, db DB, needs Needs, log zerolog.Logger) (f Facts
 		}
 	}()
 	q := eventsdb.New(pgsession.Statements(db))
-	if f.Version, err = version(ctx, q); err != nil {
+	f.Version, err = version(ctx, q)
+	if err != nil {
 		return f, err
 	}
 	if f.Version == schema.Latest {
@@ -65,7 +66,8 @@ func Check(ctx context.Context, db DB, needs Needs, log zerolog.Logger) (f Facts
 	if err != nil {
 		return f, fmt.Errorf("read events.outbox_meta: %w", err)
 	}
-	if f.Namespace = facts.Namespace; f.Namespace == uuid.Nil {
+	f.Namespace = facts.Namespace
+	if f.Namespace == uuid.Nil {
 		return f, fmt.Errorf("%w: it has lost the namespace of the public ids; `outbox migrate up` says what to do", ErrNotMigrated)
 	}
 	ids, err := IDSequence(ctx, q)

@@ -41,7 +41,8 @@ func withApt(t *testing.T, major string) *machine {
 		mustRun(t, "install", "-D", "/dev/null", path)
 		m.write(path, text)
 	}
-	home, libraries := "usr/lib/postgresql/"+major, "usr/lib/any-linux-gnu"
+	home := "usr/lib/postgresql/" + major
+	libraries := "usr/lib/any-linux-gnu"
 	repository := filepath.Join(m.root, "repository")
 	put(filepath.Join(repository, "Packages"), "")
 	var index strings.Builder
@@ -64,7 +65,8 @@ func withApt(t *testing.T, major string) *machine {
 	} {
 		control := fmt.Sprintf("Package: %s\nVersion: 1\nArchitecture: all\nDepends: %s\n", p.name, p.depends)
 		p.files["DEBIAN/control"] = control
-		tree, deb := t.TempDir(), filepath.Join(repository, p.name+".deb")
+		tree := t.TempDir()
+		deb := filepath.Join(repository, p.name+".deb")
 		for path, text := range p.files {
 			put(filepath.Join(tree, path), text)
 		}
@@ -146,7 +148,8 @@ func TestDistribution(t *testing.T) {
 		t.Fatal(err)
 	}
 	h := thisHost(as, func(line string) { t.Log(line) })
-	h.onceFolder, h.zoneFolder = "/tmp", t.TempDir()
+	h.onceFolder = "/tmp"
+	h.zoneFolder = t.TempDir()
 	b, err := h.fromApt(t.Context(), 0)
 	if err != nil {
 		t.Fatal(err)

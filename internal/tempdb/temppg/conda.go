@@ -31,7 +31,8 @@ func (h *host) fromConda(ctx context.Context, major int) (binaries, error) {
 
 func (h *host) conda() (path string, err error) {
 	for _, name := range condaPrograms {
-		if path, err = h.lookPath(name); err == nil {
+		path, err = h.lookPath(name)
+		if err == nil {
 			return path, nil
 		}
 	}

@@ -82,7 +82,8 @@ func (h *host) cached(ctx context.Context, major int) binaries {
 // download puts binaries below a folder. Conda's programs know the folder that they were installed
 // in, so they cannot be moved. The server's user owns them, so that it can read them.
 func (h *host) download(ctx context.Context, from source, folder string, major int) (b binaries, err error) {
-	target, scratch := filepath.Join(folder, from.folder), filepath.Join(folder, "packages")
+	target := filepath.Join(folder, from.folder)
+	scratch := filepath.Join(folder, "packages")
 	// A killed download may have left them, and a complete one did not work.
 	if err := errors.Join(os.RemoveAll(target), os.RemoveAll(scratch)); err != nil {
 		return binaries{}, err
@@ -99,7 +100,8 @@ func (h *host) download(ctx context.Context, from source, folder string, major i
 	if err := h.account.own(target); err != nil {
 		return binaries{}, err
 	}
-	if b, err = h.inspect(ctx, filepath.Join(target, "bin"), major); err != nil {
+	b, err = h.inspect(ctx, filepath.Join(target, "bin"), major)
+	if err != nil {
 		return binaries{}, err
 	}
 	return b, os.WriteFile(filepath.Join(target, complete), nil, 0o644)

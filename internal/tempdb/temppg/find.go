@@ -239,7 +239,8 @@ const outputTail = 400
 // output runs a program and returns what it printed on standard output.
 func output(cmd *exec.Cmd) (string, error) {
 	var out, problems strings.Builder
-	cmd.Stdout, cmd.Stderr = &out, &problems
+	cmd.Stdout = &out
+	cmd.Stderr = &problems
 	cmd.Dir = cmp.Or(cmd.Dir, "/")
 	cmd.WaitDelay = time.Second
 	if err := cmd.Run(); err != nil {

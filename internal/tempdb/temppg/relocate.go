@@ -26,7 +26,8 @@ const (
 // root/bin has all programs, and they need no environment.
 func relocate(root string, major int) error {
 	home := fmt.Sprint("usr/lib/postgresql/", major)
-	bin, programs := filepath.Join(root, home, "bin"), filepath.Join(root, "programs")
+	bin := filepath.Join(root, home, "bin")
+	programs := filepath.Join(root, "programs")
 	entries, err := os.ReadDir(bin)
 	if err != nil {
 		return err

@@ -89,7 +89,8 @@ func waitGone(t *testing.T, pid int, folder string) {
 	t.Helper()
 	deadline := time.After(patience)
 	for {
-		noProcess, noFolder := !running(pid), !exists(folder)
+		noProcess := !running(pid)
+		noFolder := !exists(folder)
 		if noProcess && noFolder {
 			return
 		}
@@ -405,7 +406,8 @@ func TestDownloadForOneServerIsRemovedWithIt(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if bin.download, err = os.MkdirTemp("/tmp", "temppg-test-"); err != nil {
+	bin.download, err = os.MkdirTemp("/tmp", "temppg-test-")
+	if err != nil {
 		t.Fatal(err)
 	}
 	defer os.RemoveAll(bin.download)

@@ -95,7 +95,8 @@ func (s *Server) create(ctx context.Context, template string) (string, error) {
 	}
 	defer s.release(c)
 	name := fmt.Sprintf("%s_%d", s.prefix, s.count.Add(1))
-	if _, err = c.Exec(ctx, "CREATE DATABASE "+name+" TEMPLATE "+template+c.strategy); err == nil {
+	_, err = c.Exec(ctx, "CREATE DATABASE "+name+" TEMPLATE "+template+c.strategy)
+	if err == nil {
 		_, err = c.Exec(ctx, "COMMENT ON DATABASE "+name+" IS '"+mark+"'")
 	}
 	return name, err
@@ -138,7 +139,8 @@ func (s *Server) register() error {
 		return err
 	}
 	config.RuntimeParams["application_name"] = s.prefix
-	if s.alive, err = pgx.ConnectConfig(ctx, config); err != nil {
+	s.alive, err = pgx.ConnectConfig(ctx, config)
+	if err != nil {
 		return err
 	}
 	rows, _ := s.alive.Query(ctx, `SELECT d.datname FROM pg_database d

@@ -133,7 +133,8 @@ func (c *checker) answered(answer Answer) map[int]bool {
 
 // checkOutcomes demands that each event has arrived, or is a dead letter for a reason.
 func (c *checker) checkOutcomes() {
-	accepted, refused := c.answered(Accepted), c.answered(Refused)
+	accepted := c.answered(Accepted)
+	refused := c.answered(Refused)
 	for _, n := range c.Awaited(c.subscriber, Never) {
 		if accepted[n] {
 			c.report(Lost, n, "was replayed, and did not come again")

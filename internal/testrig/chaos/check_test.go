@@ -47,7 +47,8 @@ func told(words string) *History {
 			if c.Worker == "+" {
 				c = s.Calls[len(s.Calls)-1]
 			}
-			c.Event, c.Answer = int(word[1]-'0'), cmp.Or(map[string]Answer{"!": Failed, "x": Refused, "?": Unanswered}[word[2:]], Accepted)
+			c.Event = int(word[1] - '0')
+			c.Answer = cmp.Or(map[string]Answer{"!": Failed, "x": Refused, "?": Unanswered}[word[2:]], Accepted)
 			if word[2:] == "~" {
 				c.To += time.Second
 			}
@@ -61,12 +62,18 @@ func TestCheck(t *testing.T) {
 	type change func(*History, *Subscriber)
 	fate := func(f Fate) change { return func(h *History, _ *Subscriber) { h.Events[1].Fate = f } }
 	effects := func(events ...int) change {
-		return func(_ *History, s *Subscriber) { s.Transactional, s.Effects = true, events }
+		return func(_ *History, s *Subscriber) {
+			s.Transactional = true
+			s.Effects = events
+		}
 	}
 	dead := func(_ *History, s *Subscriber) { s.Dead = []int{1} }
 	archived := func(h *History, _ *Subscriber) { h.Events[1].Archived = Span{3, 2500 * time.Millisecond} }
 	unprotected := func(_ *History, s *Subscriber) { s.Unprotected = []Span{{2, 5}} }
-	narrowed := func(h *History, s *Subscriber) { h.Events[1].Type, s.Wants["B"] = "B", Span{0, 5} }
+	narrowed := func(h *History, s *Subscriber) {
+		h.Events[1].Type = "B"
+		s.Wants["B"] = Span{0, 5}
+	}
 	both := func(a, b change) change { return func(h *History, s *Subscriber) { a(h, s); b(h, s) } }
 
 	for _, c := range []struct {
@@ -159,7 +166,8 @@ func TestRunThatGoesOn(t *testing.T) {
 
 func TestStory(t *testing.T) {
 	h := told("a0 marked kill b1!")
-	h.Events[2].Aggregate, h.Events[3].Type = 1, "B"
+	h.Events[2].Aggregate = 1
+	h.Events[3].Type = "B"
 	const want = `s in aggregate 0:
     0.000   0.000  A0 (id 1) committed
 >   0.000   0.000  A1 (id 2) committed

@@ -28,7 +28,8 @@ var (
 
 // overtake lets a subscriber fail, and then pass one that is stalled.
 func overtake(s scene, aggregates, steps int) (w worker, fast, slow *subscriber, release func()) {
-	fast, slow = subscribe("fast", "*"), subscribe("slow", "*")
+	fast = subscribe("fast", "*")
+	slow = subscribe("slow", "*")
 	fast.fails(errFailed)
 	w = s.start(outbox.Config{}, fast, slow)
 	s.publish("A", aggregates, 1, 1)
@@ -99,7 +100,8 @@ func TestFrozenReplicaStopsNoOther(t *testing.T) {
 		// One replica freezes while it writes a failure, or just after that if it needs no COMMIT.
 		freezing := subscribe("flaky", "*")
 		freezing.answers(func(context.Context, *outbox.Event) error { cold.Store(true); return errFailed })
-		healthy, flaky := subscribe("healthy", "*"), subscribe("flaky", "*")
+		healthy := subscribe("healthy", "*")
+		flaky := subscribe("flaky", "*")
 		flaky.answers(func(_ context.Context, e *outbox.Event) error {
 			if e.Attempt == 1 {
 				return errFailed
@@ -135,7 +137,8 @@ func TestFrozenReplicaStopsNoOther(t *testing.T) {
 
 func TestCleanStopKeepsOrderAcrossTypes(t *testing.T) {
 	inGroups(t, func(s scene) {
-		fast, slow := subscribe("fast", "A"), subscribe("slow", "*")
+		fast := subscribe("fast", "A")
+		slow := subscribe("slow", "*")
 		release := s.stall(slow)
 		s.publish("B", 20, 1, 2)
 		s.publish("A", 20, 3, 3)
@@ -154,7 +157,8 @@ func TestSlowSubscriberDelaysNoOther(t *testing.T) {
 	t.Parallel()
 	t.Run("of other types", func(t *testing.T) {
 		inGroups(t, func(s scene) {
-			fast, slow := subscribe("fast", "A"), subscribe("slow", "B")
+			fast := subscribe("fast", "A")
+			slow := subscribe("slow", "B")
 			s.stall(slow)
 			s.start(outbox.Config{}, fast, slow)
 			s.publish("B", 4000, 1, 1)
@@ -165,7 +169,8 @@ func TestSlowSubscriberDelaysNoOther(t *testing.T) {
 	})
 	t.Run("after a pause", func(t *testing.T) {
 		inGroups(t, func(s scene) {
-			fast, slow := subscribe("fast", "*"), subscribe("slow", "*")
+			fast := subscribe("fast", "*")
+			slow := subscribe("slow", "*")
 			s.stall(slow)
 			s.startPaused(fast, slow)
 			s.publish("A", 10, 1, 600)
@@ -177,7 +182,8 @@ func TestSlowSubscriberDelaysNoOther(t *testing.T) {
 	})
 	t.Run("after an outage", func(t *testing.T) {
 		inGroups(t, func(s scene) {
-			fast, slow := subscribe("fast", "*"), subscribe("slow", "*")
+			fast := subscribe("fast", "*")
+			slow := subscribe("slow", "*")
 			s.stall(slow)
 			fast.fails(errAway)
 			s.start(outbox.Config{}, fast, slow)
@@ -194,7 +200,9 @@ func TestSlowSubscriberDelaysNoOther(t *testing.T) {
 
 func TestStrayProgramTakesNoEvents(t *testing.T) {
 	inGroups(t, func(s scene) {
-		a, b, debug := subscribe("a", "*"), subscribe("b", "*"), subscribe("debug", "*")
+		a := subscribe("a", "*")
+		b := subscribe("b", "*")
+		debug := subscribe("debug", "*")
 		right := s.start(outbox.Config{}, a, b)
 		s.publish("A", 20, 1, 1)
 		s.expect(a, 20, 1)
@@ -215,7 +223,8 @@ func TestStrayProgramTakesNoEvents(t *testing.T) {
 
 func TestRollbackKeepsEventsOfMissingSubscriber(t *testing.T) {
 	inGroups(t, func(s scene) {
-		a, b := subscribe("a", "*"), subscribe("b", "*")
+		a := subscribe("a", "*")
+		b := subscribe("b", "*")
 		w := s.startPaused(b, a)
 		s.publish("A", 1, 1, 1) // b is behind in one aggregate, and not in the other
 		s.expect(a, 1, 1)
@@ -236,7 +245,8 @@ func TestRollbackKeepsEventsOfMissingSubscriber(t *testing.T) {
 
 func TestNarrowerTypesDropNothing(t *testing.T) {
 	inGroups(t, func(s scene) {
-		a, b := subscribe("a", "A"), subscribe("b", "AB")
+		a := subscribe("a", "A")
+		b := subscribe("b", "AB")
 		w := s.startPaused(b, a)
 		s.publish("B", 10, 1, 1)
 		s.publish("A", 10, 2, 2)
@@ -260,7 +270,8 @@ func TestReplayForSubscriberThatIsBehind(t *testing.T) {
 	t.Parallel()
 	const aggregates = 20
 	begin := func(s scene) (w worker, a, b *subscriber) {
-		a, b = subscribe("a", "*"), subscribe("b", "*")
+		a = subscribe("a", "*")
+		b = subscribe("b", "*")
 		w = s.start(outbox.Config{}, a, b)
 		s.publish("A", aggregates, 1, 5)
 		s.expect(b, aggregates, upTo(5)...)
@@ -306,7 +317,8 @@ func TestReplayForSubscriberThatIsBehind(t *testing.T) {
 
 func TestNewSubscriberInheritsNoFailure(t *testing.T) {
 	inGroups(t, func(s scene) {
-		a, b := subscribe("a", "*"), subscribe("b", "*")
+		a := subscribe("a", "*")
+		b := subscribe("b", "*")
 		a.fails(errFailed)
 		w := s.start(outbox.Config{}, a)
 		s.publish("A", 10, 1, 2)
@@ -329,7 +341,8 @@ func TestNewSubscriberInheritsNoFailure(t *testing.T) {
 
 func TestCleanStopDuringFetchForPausedSubscriber(t *testing.T) {
 	inGroups(t, func(s scene) {
-		a, b := subscribe("a", "A"), subscribe("b", "B")
+		a := subscribe("a", "A")
+		b := subscribe("b", "B")
 		w := s.startPaused(a, b)
 		s.publish("B", 1, 1, 1)
 		s.expect(b, 1, 1)

@@ -133,7 +133,9 @@ func (r *run) noteMarks() (left int) {
 		for name, s := range r.history.Subscribers {
 			for i, c := range s.Calls {
 				if e := r.history.Events[c.Event]; c.Marked == Never && c.To != Never && e.Fate == Committed {
-					names, calls, ids = append(names, name), append(calls, i), append(ids, e.ID)
+					names = append(names, name)
+					calls = append(calls, i)
+					ids = append(ids, e.ID)
 				}
 			}
 		}

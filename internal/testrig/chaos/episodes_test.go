@@ -159,7 +159,8 @@ func replay(subscriber string) episode {
 		defer r.db.deleting.Unlock()
 		r.noteMarks()
 		r.whileUp(func() {
-			from, since := r.now(), time.Now().Add(-4*time.Second)
+			from := r.now()
+			since := time.Now().Add(-4 * time.Second)
 			r.despiteLocks(func() error {
 				_, err := admin.Replay(r.ctx, r.db.pool, subscriber, admin.ReplayOptions{Since: since})
 				return err
@@ -187,7 +188,8 @@ func detour(right, other program, meanwhile episode) episode {
 		return slices.DeleteFunc(a.subscribers(), func(name string) bool { return slices.Contains(b.subscribers(), name) })
 	}
 	return episode{fmt.Sprintf("deploy %s, %s, go back", other, meanwhile.text), func(r *run) {
-		from, missing := r.now(), only(right, other)
+		from := r.now()
+		missing := only(right, other)
 		r.deploy(other, 1)
 		r.sleep(while)
 		r.noteStuck(missing...)

@@ -44,7 +44,8 @@ func (r *run) scheduleAndCancel() {
 	r.sleep(r.upTo(300 * time.Millisecond))
 	types := r.publishedTypes()
 	eventType := string(types[r.roll(len(types))])
-	n, at := r.promise(eventType), time.Now().Add(r.upTo(1500*time.Millisecond))
+	n := r.promise(eventType)
+	at := time.Now().Add(r.upTo(1500 * time.Millisecond))
 	key := fmt.Sprint(n)
 	_ = pgx.BeginFunc(r.ctx, r.db.pool, func(tx pgx.Tx) error {
 		if _, err := tx.Exec(r.ctx, "INSERT INTO promised VALUES ($1, $2)", n, at); err != nil {
@@ -71,7 +72,9 @@ func (r *run) noteMoves() {
 	r.locked(func() {
 		for _, pair := range moved {
 			e := &r.history.Events[pair[0]]
-			e.ID, e.Fate, e.To = pair[1], Committed, min(e.To, r.now())
+			e.ID = pair[1]
+			e.Fate = Committed
+			e.To = min(e.To, r.now())
 		}
 	})
 }

@@ -221,7 +221,8 @@ func (r *run) deploy(p program, replicas int) {
 	r.endDroppedTypes(p)
 	g := r.groups[p.Group]
 	old := g.replicas
-	g.program, g.replicas = p, nil
+	g.program = p
+	g.replicas = nil
 	for range replicas {
 		g.replicas = append(g.replicas, r.start(p))
 	}

@@ -77,13 +77,15 @@ func (p *publication) addOf(types string, in aggregates, count int) *publication
 		for range count {
 			e := Event{Span: Span{p.now(), Never}, Aggregate: in.first + p.dice.IntN(in.count), Type: string(types[p.dice.IntN(len(types))]), Fate: Undecided}
 			n := len(p.history.Events)
-			p.history.Events, events = append(p.history.Events, e), append(events, n)
+			p.history.Events = append(p.history.Events, e)
+			events = append(events, n)
 			messages = append(messages, outbox.Message{AggregateType: "order", AggregateID: outbox.AggregateID("order", e.Aggregate), EventType: e.Type, Data: payload{n}})
 		}
 	})
 	p.events = append(p.events, events...)
 	var ids []int64
-	if ids, p.err = outbox.PublishBatch(p.ctx, p.tx, messages); p.err != nil {
+	ids, p.err = outbox.PublishBatch(p.ctx, p.tx, messages)
+	if p.err != nil {
 		return p
 	}
 	p.locked(func() {
@@ -105,7 +107,9 @@ func (p *publication) end(fate Fate) error {
 	defer p.db.committing.RUnlock()
 	sent := p.now()
 	if p.err != nil || fate == RolledBack {
-		_, fate = p.tx.Rollback(p.ctx), RolledBack // a lost session rolls back too
+		// a lost session rolls back too
+		_ = p.tx.Rollback(p.ctx)
+		fate = RolledBack
 	} else if p.err = p.tx.Commit(p.ctx); p.err != nil {
 		fate = Undecided
 	}

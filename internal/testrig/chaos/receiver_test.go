@@ -32,15 +32,18 @@ func (r *run) receive(w http.ResponseWriter, request *http.Request) {
 		}
 		events = append(events, p.N)
 	}
-	worker, name := request.PathValue("worker"), request.PathValue("subscriber")
+	worker := request.PathValue("worker")
+	name := request.PathValue("subscriber")
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.processes[worker].gone || len(events) == 0 {
 		return
 	}
 	r.lastCall, r.processes[worker].lastCall = r.now(), r.now()
-	to, s := r.receivers[name], r.history.Subscribers[name]
-	first, answers := len(s.Calls), make([]Answer, len(events))
+	to := r.receivers[name]
+	s := r.history.Subscribers[name]
+	first := len(s.Calls)
+	answers := make([]Answer, len(events))
 	var holds []chan struct{}
 	stopped := make(map[int]bool) // aggregates whose later events are not tried
 	for i, n := range events {
@@ -70,7 +73,8 @@ func (r *run) receive(w http.ResponseWriter, request *http.Request) {
 		return
 	}
 	for i, answer := range slices.DeleteFunc(slices.Clone(answers), func(a Answer) bool { return a == "" }) {
-		s.Calls[first+i].To, s.Calls[first+i].Answer = r.now(), answer
+		s.Calls[first+i].To = r.now()
+		s.Calls[first+i].Answer = answer
 	}
 	if to.Kind != webhook {
 		_ = json.NewEncoder(w).Encode(answers) // it fails if the worker is being killed
@@ -84,7 +88,8 @@ func (r *run) receive(w http.ResponseWriter, request *http.Request) {
 
 func (to *receiver) answer(seed uint64, event int, now time.Duration) Answer {
 	if second := now.Truncate(time.Second); second != to.second {
-		to.second, to.requests = second, 0
+		to.second = second
+		to.requests = 0
 	}
 	to.requests++
 	lot := int(crc32.ChecksumIEEE(fmt.Append(nil, seed, to.Name, event)) % 200)

@@ -77,7 +77,8 @@ func play(t *testing.T, s *schedule) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if r.log, err = os.Create(filepath.Join(folder, "run.log")); err != nil {
+	r.log, err = os.Create(filepath.Join(folder, "run.log"))
+	if err != nil {
 		t.Fatal(err)
 	}
 	defer r.log.Close()
@@ -189,7 +190,8 @@ func (r *run) judge(violations []Violation) {
 		r.note("%s\n%s", v, story)
 		if like := (Violation{Kind: v.Kind, Subscriber: v.Subscriber}); !shown[like] {
 			fmt.Fprintln(&text, v)
-			if shown[like] = true; len(shown) == 1 {
+			shown[like] = true
+			if len(shown) == 1 {
 				text.WriteString(story)
 			}
 		}
@@ -213,7 +215,8 @@ func (r *run) catchUp(subscribers ...string) {
 				break
 			}
 			if len(awaited) < fewest {
-				fewest, since = len(awaited), r.now()
+				fewest = len(awaited)
+				since = r.now()
 			}
 			if r.now()-since > patience {
 				status := r.status(name)
@@ -306,7 +309,8 @@ func (r *run) note(format string, args ...any) {
 }
 
 func (r *run) summary() string {
-	answers, faults := make(map[Answer]int), make(map[FaultKind]int)
+	answers := make(map[Answer]int)
+	faults := make(map[FaultKind]int)
 	for _, s := range r.history.Subscribers {
 		for _, c := range s.Calls {
 			answers[c.Answer]++

@@ -91,7 +91,8 @@ func (u *subscriber) handle(ctx context.Context, e *outbox.Event, data step) err
 func (u *subscriber) answers(answer func(context.Context, *outbox.Event) error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.answer, u.calls = answer, 0
+	u.answer = answer
+	u.calls = 0
 }
 
 func (u *subscriber) fails(err error) {

@@ -67,7 +67,8 @@ func newSchedule(seed uint64, long, unnamedOnly bool) *schedule {
 	}
 	last := replicated[len(replicated)-1]
 	// One group gets the deploys. The first replica of the other one runs from beginning to end.
-	changing, lasting := shop, last
+	changing := shop
+	lasting := last
 	if seed/3%2 == 1 {
 		changing, lasting = lasting, changing
 	}
@@ -101,7 +102,8 @@ func newSchedule(seed uint64, long, unnamedOnly bool) *schedule {
 				track{rest(time.Duration(s.dice.IntN(2000)) * time.Millisecond), crash})
 		},
 		func() act {
-			busy, late := []string{shop.subscribers()[0], last.subscribers()[0]}[:len(replicated)], s.dice.IntN(2) == 0
+			busy := []string{shop.subscribers()[0], last.subscribers()[0]}[:len(replicated)]
+			late := s.dice.IntN(2) == 0
 			return act{{{fmt.Sprintf("fail over during calls of %s, which return late: %t", busy, late), func(r *run) { r.failover(busy, late) }}}}
 		},
 	}
@@ -128,7 +130,8 @@ func newSchedule(seed uint64, long, unnamedOnly bool) *schedule {
 	}
 	if long && !unnamedOnly {
 		begin, end := hang("relay/broker")
-		s.programs, s.opening = append(s.programs, relay, search), append(s.opening, track{release(*relay, 1)})
+		s.programs = append(s.programs, relay, search)
+		s.opening = append(s.opening, track{release(*relay, 1)})
 		s.acts = slices.Concat([]act{{{begin}}}, s.acts, []act{{{end}}})
 	}
 	return s
@@ -198,7 +201,8 @@ func (a act) String() (text string) {
 	for _, t := range a {
 		lead := "\n  - "
 		for _, e := range t {
-			text, lead = text+lead+e.text, "\n    "
+			text = text + lead + e.text
+			lead = "\n    "
 		}
 	}
 	return text

@@ -12,7 +12,8 @@ import (
 // An arrow marks the lines of that event. Events that are far from it are left out.
 func (h *History) Story(subscriber string, event int) string {
 	const around = 8
-	s, aggregate := h.Subscribers[subscriber], h.Events[event].Aggregate
+	s := h.Subscribers[subscriber]
+	aggregate := h.Events[event].Aggregate
 	var events []int
 	for n, e := range h.Events {
 		if _, wanted := s.Wants[e.Type]; e.Aggregate == aggregate && wanted || n == event {

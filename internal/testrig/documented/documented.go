@@ -135,7 +135,8 @@ func write(t *testing.T, folder, pattern, text string) (name string) {
 	}
 	t.Cleanup(func() { _ = os.Remove(file.Name()) })
 	_, err = file.WriteString(text)
-	if closed := file.Close(); err == nil {
+	closed := file.Close()
+	if err == nil {
 		err = closed
 	}
 	if err != nil {

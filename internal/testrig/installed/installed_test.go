@@ -21,7 +21,9 @@ func TestMissing(t *testing.T) {
 	}
 	for ci, want := range map[string]string{"": "skipped", "true": "failed"} {
 		t.Setenv("CI", ci)
-		program, file, there := &ending{TB: t}, &ending{TB: t}, &ending{TB: t}
+		program := &ending{TB: t}
+		file := &ending{TB: t}
+		there := &ending{TB: t}
 		Program(program, "no-such-program")
 		File(file, "no-such-file")
 		if program.how != want || file.how != want {

@@ -114,7 +114,10 @@ func (p *Proxy) accept() {
 			return // closed
 		}
 		p.mu.Lock()
-		s, links, rate, delay := p.state, p.links, p.rate, p.delay
+		s := p.state
+		links := p.links
+		rate := p.rate
+		delay := p.delay
 		p.mu.Unlock()
 		if s == cut || s == closed {
 			_ = client.Close()
@@ -133,7 +136,8 @@ func (p *Proxy) serve(links context.Context, client net.Conn, rate int, delay ti
 		return
 	}
 	p.mu.Lock()
-	network, target := p.network, p.target
+	network := p.network
+	target := p.target
 	p.mu.Unlock()
 	server, err := (&net.Dialer{}).DialContext(ctx, network, target)
 	if err != nil {
@@ -150,7 +154,8 @@ func (p *Proxy) serve(links context.Context, client net.Conn, rate int, delay ti
 func (p *Proxy) pass(ctx context.Context) bool {
 	for {
 		p.mu.Lock()
-		s, changed := p.state, p.changed
+		s := p.state
+		changed := p.changed
 		p.mu.Unlock()
 		if s != black || ctx.Err() != nil {
 			return ctx.Err() == nil

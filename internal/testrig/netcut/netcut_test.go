@@ -116,7 +116,8 @@ func TestOpen(t *testing.T) {
 	t.Run("passes bytes both ways", func(t *testing.T) {
 		t.Parallel()
 		p := newProxy(t)
-		one, two := dial(t, p), dial(t, p)
+		one := dial(t, p)
+		two := dial(t, p)
 		send(t, one, "hello")
 		send(t, two, "world")
 		receives(t, two, "world")
@@ -134,7 +135,8 @@ func TestOpen(t *testing.T) {
 		t.Parallel()
 		p := newProxy(t)
 		p.Delay(20 * time.Millisecond)
-		conn, began := dial(t, p), time.Now()
+		conn := dial(t, p)
+		began := time.Now()
 		send(t, conn, "hello")
 		receives(t, conn, "hello")
 		if took := time.Since(began); took < 40*time.Millisecond {

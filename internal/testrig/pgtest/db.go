@@ -55,7 +55,8 @@ func (d *DB) Through(t testing.TB, p *netcut.Proxy) string {
 	q := u.Query()
 	q.Del("host")
 	q.Del("port")
-	u.Host, u.RawQuery = p.Addr(), q.Encode()
+	u.Host = p.Addr()
+	u.RawQuery = q.Encode()
 	return u.String()
 }
 

@@ -99,7 +99,10 @@ func Cluster(t testing.TB, opts ...func(*temppg.Options)) *temppg.Server {
 func Eventually(t testing.TB, condition func() error) {
 	t.Helper()
 	// The pauses grow, to leave the processor to what is waited for.
-	const shortest, longest = 5 * time.Millisecond, 25 * time.Millisecond
+	const (
+		shortest = 5 * time.Millisecond
+		longest  = 25 * time.Millisecond
+	)
 	for began := time.Now(); ; time.Sleep(min(shortest+time.Since(began)/20, longest)) {
 		err := condition()
 		if err == nil {

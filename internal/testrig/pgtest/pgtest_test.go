@@ -44,7 +44,8 @@ func TestDatabase(t *testing.T) {
 
 	t.Run("is migrated and nobody else's", func(t *testing.T) {
 		t.Parallel()
-		one, two := pgtest.Database(t), pgtest.Database(t)
+		one := pgtest.Database(t)
+		two := pgtest.Database(t)
 		run(t, one, insertEvent)
 		if n := ask[int](t, one.Pool, "SELECT count(*) FROM events.outbox"); n != 1 {
 			t.Errorf("%d events in the first", n)
@@ -64,7 +65,8 @@ func TestDatabase(t *testing.T) {
 			db := pgtest.EmptyDatabase(t)
 			name = db.Name
 			var err error
-			if left, err = pgx.Connect(t.Context(), db.URL); err != nil {
+			left, err = pgx.Connect(t.Context(), db.URL)
+			if err != nil {
 				t.Fatal(err)
 			}
 		})
@@ -92,7 +94,8 @@ func TestEmptyDatabase(t *testing.T) {
 func TestConnect(t *testing.T) {
 	t.Parallel()
 	db := pgtest.EmptyDatabase(t)
-	one, two := db.Connect(t), db.Connect(t)
+	one := db.Connect(t)
+	two := db.Connect(t)
 	if one.PgConn().PID() == two.PgConn().PID() {
 		t.Error("two connections share a session")
 	}

@@ -52,7 +52,10 @@ func (h *Horizon) Await(ctx context.Context, q *eventsdb.Queries, timeout time.D
 // holders.
 func (h *Horizon) record(reading eventsdb.PublishersRow, wait bool) {
 	if !reading.Server.Time.Equal(h.last.Server.Time) || reading.LastValue < h.last.LastValue {
-		h.id, h.waiting, wait = 0, nil, true // ids come again
+		// ids come again
+		h.id = 0
+		h.waiting = nil
+		wait = true
 	}
 	h.last = reading
 	h.id = max(h.id, min(reading.Anchor, reading.LastValue))

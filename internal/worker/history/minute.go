@@ -66,14 +66,16 @@ const OtherTypes = ""
 // call counts one call of a handler.
 func (m *Minute) call(eventType, subscriber string, took time.Duration, failed bool) {
 	if m.Calls == nil {
-		m.Calls, m.Took = make(map[string]map[string]Calls), make(map[string]Histogram)
+		m.Calls = make(map[string]map[string]Calls)
+		m.Took = make(map[string]Histogram)
 	}
 	of := m.Calls[eventType]
 	if of == nil {
 		if len(m.Calls) >= maxTypes {
 			eventType = OtherTypes
 		}
-		if of = m.Calls[eventType]; of == nil {
+		of = m.Calls[eventType]
+		if of == nil {
 			of = make(map[string]Calls)
 			m.Calls[eventType] = of
 		}
@@ -153,7 +155,8 @@ func (h Histogram) Quantile(q float64) time.Duration {
 	for _, b := range slices.Sorted(maps.Keys(h)) {
 		n := float64(h[b])
 		if left <= n && n > 0 {
-			from, to := lower(b), lower(b+1)
+			from := lower(b)
+			to := lower(b + 1)
 			return from + time.Duration(left/n*float64(to-from))
 		}
 		left -= n
@@ -169,6 +172,7 @@ func bucket(d time.Duration) int {
 
 // lower returns where a bucket begins.
 func lower(b int) time.Duration {
-	octave, quarter := b/4, b%4
+	octave := b / 4
+	quarter := b % 4
 	return time.Duration(4+quarter) * time.Microsecond << octave / 4
 }

@@ -17,7 +17,8 @@ func TestQuantile(t *testing.T) {
 		t.Errorf("of nothing: %s", got)
 	}
 	rapid.Check(t, func(t *rapid.T) {
-		h, n := make(Histogram), rapid.IntRange(1, 500).Draw(t, "n")
+		h := make(Histogram)
+		n := rapid.IntRange(1, 500).Draw(t, "n")
 		top := time.Duration(rapid.Int64Range(1000, int64(time.Hour)).Draw(t, "top"))
 		for i := range n {
 			h.Add(top * time.Duration(i+1) / time.Duration(n))
@@ -41,7 +42,8 @@ func TestMerge(t *testing.T) {
 		for range rapid.IntRange(0, 50).Draw(t, "calls") {
 			eventType := rapid.SampledFrom([]string{"Placed", "Paid"}).Draw(t, "type")
 			subscriber := rapid.SampledFrom([]string{"", "crm", "mail"}).Draw(t, "subscriber")
-			took, failed := time.Duration(rapid.IntRange(0, 1e9).Draw(t, "took")), rapid.Bool().Draw(t, "failed")
+			took := time.Duration(rapid.IntRange(0, 1e9).Draw(t, "took"))
+			failed := rapid.Bool().Draw(t, "failed")
 			whole.call(eventType, subscriber, took, failed)
 			parts[rapid.IntRange(0, 1).Draw(t, "worker")].call(eventType, subscriber, took, failed)
 		}

@@ -91,7 +91,8 @@ func (r *Recorder) Called(c dispatch.Call) {
 	if c.Result == dispatch.ResultInterrupted {
 		return
 	}
-	e, ended := c.Event, time.Now().Add(r.cfg.Ahead())
+	e := c.Event
+	ended := time.Now().Add(r.cfg.Ahead())
 	failed := c.Result != dispatch.ResultDelivered
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -170,13 +171,17 @@ func (r *Recorder) write(ctx context.Context, minute bool) {
 // writeMinute writes what has happened so far in this minute, and event types that are new.
 func (r *Recorder) writeMinute(ctx context.Context) error {
 	r.mu.Lock()
-	since, changed, fresh := r.now, r.changed, r.unwritten()
-	r.now, r.changed = Minute{}, false
+	since := r.now
+	changed := r.changed
+	fresh := r.unwritten()
+	r.now = Minute{}
+	r.changed = false
 	r.mu.Unlock()
 
 	now := time.Now().Add(r.cfg.Ahead())
 	if minute := now.Truncate(time.Minute); !minute.Equal(r.minute) {
-		r.minute, r.so = minute, Minute{}
+		r.minute = minute
+		r.so = Minute{}
 		for _, d := range r.cfg.Retries {
 			r.so.Retries = append(r.so.Retries, d.Seconds())
 		}
@@ -204,7 +209,8 @@ func (r *Recorder) writeMinute(ctx context.Context) error {
 		return fmt.Errorf("write down event types: %w", err)
 	}
 	if hour := now.Truncate(time.Hour); !hour.Equal(r.hour) {
-		r.hour, r.forgets = hour, true
+		r.hour = hour
+		r.forgets = true
 		r.forgetTypes() // those that are still used show that they are
 		return q.ForgetMinutes(ctx)
 	}
@@ -220,7 +226,8 @@ func (r *Recorder) writeAgain() {
 
 // away returns the receivers that are away, with their latest errors.
 func (r *Recorder) away() map[string]Away {
-	now, stored := r.cfg.Away(), make(map[string]Away)
+	now := r.cfg.Away()
+	stored := make(map[string]Away)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for subscriber, away := range now {

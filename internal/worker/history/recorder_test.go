@@ -45,7 +45,8 @@ func (o *outbox) has(sql string, want ...string) {
 	o.Helper()
 	var got []string
 	err := o.db.Pool.QueryRow(o.Context(), "SELECT ARRAY("+sql+")").Scan(&got)
-	if slices.Sort(got); err != nil || !slices.Equal(got, want) {
+	slices.Sort(got)
+	if err != nil || !slices.Equal(got, want) {
 		o.Errorf("%s: %q, want %q: %v", sql, got, want, err)
 	}
 }

@@ -32,7 +32,9 @@ func TestOf(t *testing.T) {
 
 func TestOneSubscriberGetsAllSlots(t *testing.T) {
 	only := new(Share).Join("only")
-	first, second, third := only.enqueue(2), only.enqueue(2), only.enqueue(2)
+	first := only.enqueue(2)
+	second := only.enqueue(2)
+	third := only.enqueue(2)
 	if !first.hasSlot() || !second.hasSlot() || third.hasSlot() {
 		t.Fatal("it did not get exactly two slots")
 	}
@@ -65,7 +67,8 @@ func TestOneSlotIsSharedByTime(t *testing.T) {
 	}
 	calls := make(map[*Subscriber]int)
 	for range 1010 {
-		holder, held := quick, 10*time.Millisecond
+		holder := quick
+		held := 10 * time.Millisecond
 		if slow.taken > 0 {
 			holder = slow
 			held = time.Second

@@ -37,7 +37,8 @@ func (p *Program) compare(s stored) (c changes) {
 			was = eventsdb.RosterSubscribersRow{Since: since, Missing: true}
 			c.added = append(c.added, sub)
 		}
-		patterns, same := sub.Patterns, was.Types != nil && slices.Equal(was.Types, sub.Types)
+		patterns := sub.Patterns
+		same := was.Types != nil && slices.Equal(was.Types, sub.Types)
 		dropped := periods.Uncovered(periods.Types(was.Patterns), sub.Types)
 		if was.Types != nil && len(dropped) > 0 { // it lacks their events until a walk has narrowed the patterns
 			patterns = periods.Union(patterns, periods.Patterns(dropped))

@@ -66,7 +66,8 @@ func (r *Registrar) addToNamedGroup(ctx context.Context, q *eventsdb.Queries, s 
 	var standby *periods.Period
 	for _, period := range r.periodsOf(s, sub) {
 		if period.HasEventsFor(sub.Types) && period.Since.Before(since.Time) {
-			since.Time, standby = period.Since, &period
+			since.Time = period.Since
+			standby = &period
 		}
 	}
 	err := q.AddSubscriber(ctx, eventsdb.AddSubscriberParams{Name: sub.Name, GroupName: r.Group, Types: sub.Types, Patterns: sub.Patterns, Since: since})

@@ -79,7 +79,8 @@ func (f *failures) nextRows(ctx context.Context, q *eventsdb.Queries, size int64
 func (f *failures) pass(ids []int64, lastAt pgtype.Timestamptz, size int64) {
 	f.done = int64(len(ids)) < size
 	if len(ids) > 0 {
-		f.at, f.id = lastAt, ids[len(ids)-1]
+		f.at = lastAt
+		f.id = ids[len(ids)-1]
 	}
 }
 

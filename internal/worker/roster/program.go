@@ -64,7 +64,8 @@ func (p *Program) Lone() bool { return p.Group == "" && len(p.Subscribers) <= 1 
 func wanted(list []Subscriber) (w eventsdb.ClaimOwedParams) {
 	for _, s := range list {
 		for _, pattern := range s.Patterns {
-			w.Wanting, w.WantedTypes = append(w.Wanting, s.Name), append(w.WantedTypes, pattern)
+			w.Wanting = append(w.Wanting, s.Name)
+			w.WantedTypes = append(w.WantedTypes, pattern)
 		}
 	}
 	return w

@@ -103,12 +103,14 @@ func (m *Mover) moveBatch(ctx context.Context) (eventsdb.MoveDueRow, error) {
 func (m *Mover) Run(ctx context.Context, active func() bool) {
 	failures := 0
 	for wait := time.Duration(0); pause.For(ctx, wait) == nil; {
-		if wait = pollInterval; !active() {
+		wait = pollInterval
+		if !active() {
 			continue
 		}
 		r, err := m.MoveDue(ctx)
 		if err != nil {
-			if failures++; failures == failuresToLog && ctx.Err() == nil {
+			failures++
+			if failures == failuresToLog && ctx.Err() == nil {
 				m.Log.Warn().Str("error", errtext.Line(err)).Msg("scheduled_stalled: scheduled events wait until they can be moved")
 			}
 			continue
@@ -116,6 +118,7 @@ func (m *Mover) Run(ctx context.Context, active func() bool) {
 		if failures >= failuresToLog {
 			m.Log.Info().Msg("scheduled_recovered")
 		}
-		wait, failures = r.pause, 0
+		wait = r.pause
+		failures = 0
 	}
 }

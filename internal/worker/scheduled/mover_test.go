@@ -132,7 +132,8 @@ func TestOpenCancelHoldsOnlyItsEvent(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	schedule(t, db, 1, 2, "now()")
-	tx, m := begin(t, db), &scheduled.Mover{DB: db.Pool}
+	tx := begin(t, db)
+	m := &scheduled.Mover{DB: db.Pool}
 	holds(t, tx, "events.cancel('1')")
 	if r := move(t, m, 1, 0); r.NextDue.IsZero() {
 		t.Error("the locked event is forgotten")
@@ -168,12 +169,14 @@ func TestCancelRacesWithDue(t *testing.T) {
 		if cancelled {
 			headStart -= 20 * time.Microsecond
 		} else {
-			headStart, late = headStart+20*time.Microsecond, append(late, n)
+			headStart = headStart + 20*time.Microsecond
+			late = append(late, n)
 		}
 	}
 	move(t, m, 0, 0)
 	holds(t, db.Pool, published+" = $1", late)
-	if t.Logf("%d of %d cancels came too late", len(late), races); len(late)%races == 0 {
+	t.Logf("%d of %d cancels came too late", len(late), races)
+	if len(late)%races == 0 {
 		t.Error("one side has won all races")
 	}
 }

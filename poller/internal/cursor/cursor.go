@@ -76,7 +76,8 @@ func (c *Cursor) Ended(xids []string) {
 	if c.reopened {
 		from = min(from, c.reopenedFrom)
 	}
-	c.reopened, c.reopenedFrom = true, from
+	c.reopened = true
+	c.reopenedFrom = from
 }
 
 // Late returns the late commits among the unpublished ids that a fetch found in the gaps. They come
@@ -116,7 +117,8 @@ func (c *Cursor) ageGaps() {
 	case open[0].First == c.oldestGap:
 		c.gapAge++
 	default:
-		c.oldestGap, c.gapAge = open[0].First, 1
+		c.oldestGap = open[0].First
+		c.gapAge = 1
 	}
 }
 
@@ -140,7 +142,8 @@ func (c *Cursor) Sure() int64 {
 
 // trim forgets the gaps that nobody can fill any more, and those above the position.
 func (c *Cursor) trim() {
-	if c.unseen.trim(c.Sure(), c.position); c.merges {
+	c.unseen.trim(c.Sure(), c.position)
+	if c.merges {
 		c.unseen.thin()
 	}
 }
@@ -170,7 +173,8 @@ func (c *Cursor) Above(lastValue int64) bool { return c.atEnd && lastValue < c.p
 // Rewind takes the cursor back, so that the next fetch reads everything after id again. The
 // sequence gives out no id below 1, so no late commit is expected there.
 func (c *Cursor) Rewind(id int64) {
-	c.position, c.ahead = min(c.position, id), unmarked{}
+	c.position = min(c.position, id)
+	c.ahead = unmarked{}
 	c.watermark.rewind(max(id, 0))
 	c.trim()
 }

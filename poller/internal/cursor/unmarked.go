@@ -60,13 +60,16 @@ func (c *Cursor) advance(ids []int64, exhausted bool) {
 		if s.First > c.position {
 			break
 		}
-		after, last := s.First-1, min(s.Last, c.position)
+		after := s.First - 1
+		last := min(s.Last, c.position)
 		n := 0
 		for n < len(ids) && ids[n] <= last {
 			n++
 		}
-		if c.unseen.passed(after, ids[:n]); n > 0 {
-			after, ids = ids[n-1], ids[n:]
+		c.unseen.passed(after, ids[:n])
+		if n > 0 {
+			after = ids[n-1]
+			ids = ids[n:]
 		}
 		if after < last {
 			c.unseen = append(c.unseen, Span{after + 1, last})

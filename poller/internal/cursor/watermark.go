@@ -79,7 +79,8 @@ func (w *watermark) read(cursor, lastValue int64, now []string) (setBack bool) {
 	w.note(now)
 	w.drawn = lastValue
 	if len(w.holders) == 0 { // resting: choose M
-		w.candidate, w.looks = min(cursor, w.drawn), 0
+		w.candidate = min(cursor, w.drawn)
+		w.looks = 0
 		if w.candidate <= w.low { // what the cursor has seen is not from the sequence
 			w.rest(w.low)
 			return false

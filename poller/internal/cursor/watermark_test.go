@@ -108,7 +108,8 @@ func TestGaps(t *testing.T) {
 			return list
 		})
 		var g gaps
-		cursor, unseen := int64(0), []int64{}
+		cursor := int64(0)
+		unseen := []int64{}
 		t.Repeat(map[string]func(*rapid.T){
 			"pass": func(t *rapid.T) {
 				list := ids.Draw(t, "new")

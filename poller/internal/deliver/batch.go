@@ -60,7 +60,8 @@ func (h *Runner) decodeRuns(runs []queue.Run) (events []*event.Event) {
 			e, err := r.Event(h.decode)
 			if err != nil {
 				runs[i] = run[:j]
-				if run.Keep(max(1, j)); j == 0 {
+				run.Keep(max(1, j))
+				if j == 0 {
 					h.pool.do(func() { h.deliverOne(r) })
 				}
 				break

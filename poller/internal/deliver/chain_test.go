@@ -33,7 +33,8 @@ func readyLanes() *queue.Set {
 func TestOneStartFillsAllSlots(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		queues, release := readyLanes(), make(chan struct{})
+		queues := readyLanes()
+		release := make(chan struct{})
 		var started atomic.Int32
 		h := New(Config{
 			Queues: func() *queue.Set { return queues }, Owns: func() bool { return true }, WakeLoop: func() {},

@@ -15,14 +15,16 @@ func TestHandlersNeedTheOwnership(t *testing.T) {
 	for _, owns := range []bool{true, false} {
 		ls := queue.New(queue.Limits{Concurrency: 1, LaneCap: 1}, func(queue.Outcome) {})
 		ls.OfferPage([]*queue.Row{{ID: 1, Payload: []byte("{}"), OccurredAt: pgtype.Timestamptz{Valid: true}, Origin: &queue.Origin{}}})
-		queues, handled := &queue.Set{}, false
+		queues := &queue.Set{}
+		handled := false
 		queues.Add(ls)
 		h := New(Config{
 			Queues: func() *queue.Set { return queues }, Owns: func() bool { return owns },
 			Deliver: func(context.Context, int, *event.Event, func(dispatch.Outcome)) { handled = true },
 		})
 		h.Start()
-		if h.Stop(); handled != owns {
+		h.Stop()
+		if handled != owns {
 			t.Errorf("owns: %t, handled: %t", owns, handled)
 		}
 	}

@@ -24,7 +24,8 @@ func TestGoroutinePool(t *testing.T) {
 			for range many {
 				c.call()
 			}
-			if synctest.Wait(); doing.Load() != many {
+			synctest.Wait()
+			if doing.Load() != many {
 				t.Errorf("%d at once", doing.Load())
 			}
 			close(release)
@@ -32,7 +33,8 @@ func TestGoroutinePool(t *testing.T) {
 			for range many {
 				c.call()
 			}
-			if c.end(); done.Load() != 2*many {
+			c.end()
+			if done.Load() != 2*many {
 				t.Errorf("done %d times, called %d times", done.Load(), 2*many)
 			}
 		})
@@ -46,16 +48,19 @@ func TestGoroutinePool(t *testing.T) {
 				c.call()
 			}
 			close(release)
-			if synctest.Wait(); c.waiting.Load() != maxWaiting {
+			synctest.Wait()
+			if c.waiting.Load() != maxWaiting {
 				t.Errorf("%d wait", c.waiting.Load())
 			}
 			c.call()
-			if synctest.Wait(); c.waiting.Load() != maxWaiting {
+			synctest.Wait()
+			if c.waiting.Load() != maxWaiting {
 				t.Errorf("after a call %d wait", c.waiting.Load())
 			}
 			c.end() // synctest fails the test if one remains
 			c.call()
-			if synctest.Wait(); c.waiting.Load() != 0 {
+			synctest.Wait()
+			if c.waiting.Load() != 0 {
 				t.Errorf("a call after the end was answered")
 			}
 		})
@@ -72,7 +77,8 @@ func TestGoroutinePool(t *testing.T) {
 				c.call()
 				synctest.Wait()
 			}
-			if c.end(); done.Load() != 3 || c.waiting.Load() != 0 {
+			c.end()
+			if done.Load() != 3 || c.waiting.Load() != 0 {
 				t.Errorf("done %d times, %d wait", done.Load(), c.waiting.Load())
 			}
 		})

@@ -28,7 +28,8 @@ func (s *Source) Due(ctx context.Context, subscriber string, r *schedule.Retries
 			}
 			d.Dead = f.Dead
 			if f.NextInUs != nil {
-				d.NextIn, d.Waits = time.Duration(*f.NextInUs)*time.Microsecond, true
+				d.NextIn = time.Duration(*f.NextInUs) * time.Microsecond
+				d.Waits = true
 			}
 		}
 		return err
@@ -68,7 +69,8 @@ func (s *Source) Walk(ctx context.Context, sub roster.Subscriber, after int64, r
 		at, err = s.on.Queries.Walk(ctx, eventsdb.WalkParams{
 			Subscriber: sub.Name, Patterns: sub.Patterns, Reason: roster.Unwanted, AfterID: after, PageSize: int64(rows),
 		})
-		if moved = err == nil; errors.Is(err, pgx.ErrNoRows) {
+		moved = err == nil
+		if errors.Is(err, pgx.ErrNoRows) {
 			return nil
 		}
 		return err
@@ -80,7 +82,8 @@ func (s *Source) Walk(ctx context.Context, sub roster.Subscriber, after int64, r
 func (s *Source) Recall(ctx context.Context, subscriber string, recalls []flow.Recall) error {
 	p := eventsdb.RecallOwedParams{Subscriber: subscriber}
 	for _, r := range recalls {
-		p.Ids, p.RetryCounts = append(p.Ids, r.ID), append(p.RetryCounts, r.Failures)
+		p.Ids = append(p.Ids, r.ID)
+		p.RetryCounts = append(p.RetryCounts, r.Failures)
 	}
 	return s.on.Change(ctx, "recall retries", func(ctx context.Context) error {
 		if err := s.on.Queries.RecallOwed(ctx, p); err != nil || s.Named {

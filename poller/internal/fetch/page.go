@@ -104,7 +104,8 @@ func (s *Source) HearsRetries() bool { return s.on.HearsRetries() }
 
 // fetchNew reads new rows alone, of which none can be blocked.
 func (s *Source) fetchNew(ctx context.Context, req Request, share, after int64) ([]*queue.Row, error) {
-	others, limit := int64(s.others), int64(req.Limit)
+	others := int64(s.others)
+	limit := int64(req.Limit)
 	if s.Named {
 		return s.rows(ctx, "fetch new", req, nil, eventsdb.FetchNewOfGroup, share, others, patternsOf(req.Readers), after, limit)
 	}
@@ -113,7 +114,8 @@ func (s *Source) fetchNew(ctx context.Context, req Request, share, after int64) 
 
 // fetchNewAndLate reads the rows of some ids in gaps, and then the new rows. None can be blocked.
 func (s *Source) fetchNewAndLate(ctx context.Context, req Request, share, after int64, lateIDs []int64) ([]*queue.Row, error) {
-	others, limit := int64(s.others), int64(req.Limit)
+	others := int64(s.others)
+	limit := int64(req.Limit)
 	if s.Named {
 		return s.rows(ctx, "fetch new and late", req, nil, eventsdb.FetchNewAndLateOfGroup, share, others, patternsOf(req.Readers), lateIDs, after, limit)
 	}
@@ -122,7 +124,9 @@ func (s *Source) fetchNewAndLate(ctx context.Context, req Request, share, after 
 
 // fetchTail is fetchNewAndLate for rows that may be blocked.
 func (s *Source) fetchTail(ctx context.Context, req Request, share, after int64, lateIDs []int64) ([]*queue.Row, error) {
-	readers, others, limit := int32(len(req.Readers)), int64(s.others), int64(req.Limit)
+	readers := int32(len(req.Readers))
+	others := int64(s.others)
+	limit := int64(req.Limit)
 	if s.Named {
 		return s.rows(ctx, "fetch the tail", req, nil, eventsdb.FetchTailOfGroup,
 			readers, share, patternsOf(req.Readers), others, req.Blockable, lateIDs, after, limit)
@@ -140,7 +144,8 @@ func (s *Source) fetchSpans(ctx context.Context, req Request, share int64, below
 
 func ends(spans []cursor.Span) (first, last []int64) {
 	for _, s := range spans {
-		first, last = append(first, s.First), append(last, s.Last)
+		first = append(first, s.First)
+		last = append(last, s.Last)
 	}
 	return first, last
 }

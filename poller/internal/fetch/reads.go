@@ -83,7 +83,9 @@ func (s *Source) Reload(ctx context.Context, sub roster.Subscriber, lanes []queu
 					RetryCount: f.RetryCount, State: queue.State(f.State), Owed: f.Owed, Marked: f.Marked,
 				}
 				r := &results[f.Lane-1]
-				r.Blocked, r.Rows, rows = f.Blocked, append(r.Rows, e), append(rows, e)
+				r.Blocked = f.Blocked
+				r.Rows = append(r.Rows, e)
+				rows = append(rows, e)
 			}
 			return err
 		})

@@ -41,12 +41,14 @@ func (sc *scanner) read(answer pgx.Rows, req Request, below *[]int64) ([]*queue.
 			return nil, err
 		}
 		if below != nil {
-			*below, below = sc.below, nil
+			*below = sc.below
+			below = nil
 			continue
 		}
 		sc.row.State = queue.State(sc.state)
 		sc.row.PublishedAt = queue.MomentOf(sc.publishedAt)
-		rows, bytes = append(rows, sc.row), bytes-len(sc.row.Payload)
+		rows = append(rows, sc.row)
+		bytes = bytes - len(sc.row.Payload)
 	}
 	list := make([]*queue.Row, len(rows))
 	for i := range rows {

@@ -19,7 +19,8 @@ const noPayloads = -1
 func (s *Source) read(ctx context.Context, share int64, maxBytes int, statement func(share int64) ([]*queue.Row, error)) ([]*queue.Row, error) {
 	rows, err := statement(share)
 	if s.on.Refused(err) && pgsession.Unsendable(err) {
-		if rows, err = statement(noPayloads); err == nil {
+		rows, err = statement(noPayloads)
+		if err == nil {
 			err = s.readPayloads(ctx, rows, maxBytes)
 		}
 	}
@@ -37,7 +38,8 @@ func (s *Source) readPayloads(ctx context.Context, rows []*queue.Row, maxBytes i
 		err := s.on.Ask(ctx, "read a payload", func(ctx context.Context) (err error) {
 			r.Payload, err = s.on.Queries.ReadPayload(ctx, r.ID)
 			if s.on.Refused(err) && pgsession.Unsendable(err) {
-				r.Payload, r.Unreadable = json.RawMessage("null"), err
+				r.Payload = json.RawMessage("null")
+				r.Unreadable = err
 				return nil
 			}
 			return err

@@ -13,9 +13,11 @@ const (
 	downAggregates = 3
 	// sureFailures is how many failures in a row open the breaker if no event can be their cause,
 	// and awayFailures how many if one can.
-	sureFailures, awayFailures = 3, 10
+	sureFailures = 3
+	awayFailures = 10
 
-	firstProbe, longestProbe = 250 * time.Millisecond, time.Second // between two probes
+	firstProbe   = 250 * time.Millisecond
+	longestProbe = time.Second // between two probes
 )
 
 // breaker is the circuit breaker of one receiver.

@@ -7,7 +7,8 @@ const (
 	goodRun = 32
 	// After a refusal that is not forgiven, the bypass stays closed for some paced successes. Their
 	// number doubles each time, so a limit for all events sees few additional calls.
-	firstClosure, longestClosure = 16, 1024
+	firstClosure   = 16
+	longestClosure = 1024
 )
 
 // bypass lets new events overtake the pace for as long as they pass.

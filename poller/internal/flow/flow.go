@@ -128,7 +128,8 @@ func (c *Control) MayBypass(e Event) bool { return c.bypass.admits(e) }
 // take turns: a new event, any untried one, a new event again, and the first retry.
 func (c *Control) Pick(waiting iter.Seq2[int, Event]) int {
 	retests := !c.breaker.open && c.throttle.retests(c.probes)
-	index, best := -1, Event{}
+	index := -1
+	best := Event{}
 	newest := c.newest
 	for i, e := range waiting {
 		newest = max(newest, e.ID)
@@ -136,7 +137,8 @@ func (c *Control) Pick(waiting iter.Seq2[int, Event]) int {
 			return i
 		}
 		if index < 0 || c.probesBefore(e, best) {
-			index, best = i, e
+			index = i
+			best = e
 		}
 	}
 	if c.probes%2 == 0 {

@@ -14,8 +14,10 @@ func TestAnyReceiver(t *testing.T) {
 	t.Parallel()
 	answers := rapid.SampledFrom([]dispatch.Outcome{ok, bad, blocked, notFound, noGateway, nobody, overloaded, tooMany(0), tooMany(3 * time.Second)})
 	rapid.Check(t, func(t *rapid.T) {
-		w, limit := newWorld(t), rapid.SampledFrom([]float64{0, 0.5, 20}).Draw(t, "rate")
-		w.Control, w.slots = New(limit), rapid.IntRange(1, 64).Draw(t, "slots")
+		w := newWorld(t)
+		limit := rapid.SampledFrom([]float64{0, 0.5, 20}).Draw(t, "rate")
+		w.Control = New(limit)
+		w.slots = rapid.IntRange(1, 64).Draw(t, "slots")
 		last := -time.Hour
 		for range rapid.IntRange(1, 20).Draw(t, "phases") {
 			list := rapid.SliceOfN(answers, 1, 3).Draw(t, "answers")
@@ -31,7 +33,8 @@ func TestAnyReceiver(t *testing.T) {
 			w.run(time.Duration(rapid.IntRange(1, 200).Draw(t, "time")) * 100 * time.Millisecond)
 		}
 		w.answer = func(Event) dispatch.Outcome { return ok }
-		if w.run(3 * time.Hour); len(w.delivered) != int(w.ids) || !w.Status().AwaySince.IsZero() {
+		w.run(3 * time.Hour)
+		if len(w.delivered) != int(w.ids) || !w.Status().AwaySince.IsZero() {
 			t.Fatalf("%d of %d delivered, %+v", len(w.delivered), w.ids, w.Status())
 		}
 	})
@@ -42,14 +45,17 @@ func TestOutageUsesNoAttempts(t *testing.T) {
 	for answer, most := range map[dispatch.Outcome]int{nobody: 140, noGateway: 140, overloaded: 140, notFound: 570} {
 		w := newWorld(t)
 		for range 5 {
-			w.requests, w.answer = 0, func(Event) dispatch.Outcome { return answer }
+			w.requests = 0
+			w.answer = func(Event) dispatch.Outcome { return answer }
 			w.publish(250, "A")
 			w.publish(250, "B")
-			if w.run(time.Minute); w.requests > most || w.Status().AwaySince.IsZero() {
+			w.run(time.Minute)
+			if w.requests > most || w.Status().AwaySince.IsZero() {
 				t.Fatalf("%+v: %d requests, %+v", answer, w.requests, w.Status())
 			}
 			w.answer = func(Event) dispatch.Outcome { return ok }
-			if w.run(2 * time.Second); len(w.delivered) != int(w.ids) || w.counted > 0 {
+			w.run(2 * time.Second)
+			if len(w.delivered) != int(w.ids) || w.counted > 0 {
 				t.Fatalf("%+v: %d of %d delivered, %d attempts", answer, len(w.delivered), w.ids, w.counted)
 			}
 		}
@@ -70,7 +76,8 @@ func TestGoodEventsPassBadOnes(t *testing.T) {
 			w.publish(500, "A")
 			for i := range 50 {
 				w.publish(1, eventType)
-				if w.run(3 * time.Second); len(w.delivered) != i+1 {
+				w.run(3 * time.Second)
+				if len(w.delivered) != i+1 {
 					t.Fatalf("%+v: event %d of type %s has not arrived", answer, i, eventType)
 				}
 			}
@@ -86,7 +93,8 @@ func TestFailuresOfTwoAggregatesAreNoOutage(t *testing.T) {
 	w := newWorld(t)
 	w.answer = func(Event) dispatch.Outcome { return noGateway }
 	w.publish(2, "A")
-	if w.run(20 * time.Hour); !w.Open() || w.counted != 40 {
+	w.run(20 * time.Hour)
+	if !w.Open() || w.counted != 40 {
 		t.Errorf("%d attempts, %+v", w.counted, w.Status())
 	}
 }
@@ -107,7 +115,8 @@ func TestFlappingKeepsTheLadder(t *testing.T) {
 			}
 			return ok
 		}
-		if w.run(3 * time.Second); len(w.delivered) != int(w.ids)-1 || w.stored[0].Failures != 1 || w.stored[0].at != w.ladder[1] {
+		w.run(3 * time.Second)
+		if len(w.delivered) != int(w.ids)-1 || w.stored[0].Failures != 1 || w.stored[0].at != w.ladder[1] {
 			t.Fatalf("%d of %d delivered; %+v", len(w.delivered), w.ids, w.stored)
 		}
 	}
@@ -115,7 +124,8 @@ func TestFlappingKeepsTheLadder(t *testing.T) {
 
 func TestParkedEventGetsNoErrorOfAnother(t *testing.T) {
 	t.Parallel()
-	w, refusal := newWorld(t), noGateway
+	w := newWorld(t)
+	refusal := noGateway
 	refusal.Error = "no mail to ann@shop.test"
 	w.answer = func(Event) dispatch.Outcome { return refusal }
 	w.publish(20, "Paid")

@@ -9,7 +9,10 @@ import (
 const (
 	// In calls a second. A receiver that refuses everything gets probePace. Only one that takes a
 	// call now and then can lower the pace further.
-	leastPace, probePace, firstPace, fastPace = 0.75, 1.0, 10.0, 100.0
+	leastPace = 0.75
+	probePace = 1.0
+	firstPace = 10.0
+	fastPace  = 100.0
 	// searchStep is how much each accepted call raises the pace during the search: sevenfold in a
 	// second.
 	searchStep = 2.0
@@ -18,7 +21,8 @@ const (
 	refusalWeight = 8
 	// pauseCut is the share of the pace that is left after a pause, and searchCut after a pause
 	// that ends the search.
-	pauseCut, searchCut = 0.9, 0.75
+	pauseCut  = 0.9
+	searchCut = 0.75
 	// regain is the time after a pause in which the pace grows by a tenth. Then it grows ever
 	// faster.
 	regain = 8 * time.Second

@@ -16,10 +16,12 @@ const (
 	longestWait = 32 * time.Second
 	// A refused event that passes is evidence for a limit for all events. It holds until there have
 	// been suspectsInRow suspects since, and for at least sharedFor.
-	suspectsInRow, sharedFor = 8, 3 * time.Second
+	suspectsInRow = 8
+	sharedFor     = 3 * time.Second
 	// With a limit per tenant, each success multiplies the pace by tenantGrowth, until it is open
 	// at openPace.
-	tenantGrowth, openPace = 4, 5000
+	tenantGrowth = 4
+	openPace     = 5000
 	// longRun is how many refusals in a row slow a fast subscriber with a limit per tenant.
 	// Refusals return sooner than successes, so it exceeds the calls that run at once.
 	longRun = 128

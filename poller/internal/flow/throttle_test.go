@@ -84,7 +84,10 @@ func TestFindsTheReceiversRate(t *testing.T) {
 // A few aggregates or many kinds must not make a limit for all events look like that of a tenant.
 func TestFindsTheRateOfAnyMix(t *testing.T) {
 	t.Parallel()
-	const perSecond, events = 50, 1000
+	const (
+		perSecond = 50
+		events    = 1000
+	)
 	for _, aggregates := range []int64{1, 2, 5, 30, events} {
 		for _, kinds := range []int{1, 3, 40} {
 			for status, refusal := range refusals {
@@ -114,7 +117,11 @@ func (w *world) checkRate(name string, perSecond int) {
 // nginx's limit_req refuses at once what exceeds the burst. Without nodelay it lets the burst wait.
 func TestNginx(t *testing.T) {
 	t.Parallel()
-	const interval, burst, events = time.Second / 50, 20, 600
+	const (
+		interval = time.Second / 50
+		burst    = 20
+		events   = 600
+	)
 	for _, nodelay := range []bool{true, false} {
 		for _, aggregates := range []int64{5, 30, events} {
 			w := newWorld(t)
@@ -282,7 +289,10 @@ func TestTenantWithAQuotaPausesNoOthers(t *testing.T) {
 // The tenant's refused events pass later, as they would under a limit for all events.
 func TestTenantWithALimitSlowsNoOthers(t *testing.T) {
 	t.Parallel()
-	const backlog, others = 300, 500
+	const (
+		backlog = 300
+		others  = 500
+	)
 	for status, refusal := range refusals {
 		for _, aggregates := range []int64{1, 5, backlog} {
 			for _, perSecond := range []int{1, 10} {

@@ -214,7 +214,8 @@ func (w *world) ready(yield func(int, Event) bool) {
 }
 
 func (w *world) end(c timed) {
-	e, o := c.Event, c.outcome
+	e := c.Event
+	o := c.outcome
 	now := noon.Add(w.now)
 	if o.Kind == dispatch.Delivered && !w.NeedsClock() {
 		now = time.Time{}

@@ -175,7 +175,8 @@ func (g *Gate) keep(ctx context.Context, conn *pgx.Conn) error {
 func (g *Gate) next() (open, closed, doubted bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	doubted, g.doubted = g.doubted, false
+	doubted = g.doubted
+	g.doubted = false
 	return g.open, g.holds, doubted
 }
 
@@ -192,7 +193,8 @@ func (g *Gate) close(queries *eventsdb.Queries) error {
 		case g.set(Closed):
 			g.wake()
 		}
-		if g.holds, err = queries.CloseGate(ctx); !g.holds {
+		g.holds, err = queries.CloseGate(ctx)
+		if !g.holds {
 			return err
 		}
 		g.set(Closed)

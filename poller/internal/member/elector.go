@@ -102,7 +102,8 @@ func (o *Elector) Acquire(ctx context.Context) *Ownership {
 		conn, err := o.Connect(ctx)
 		if err == nil {
 			var held *Ownership
-			if held, err = o.stand(ctx, conn); err == nil {
+			held, err = o.stand(ctx, conn)
+			if err == nil {
 				return held
 			}
 			session.Close(ctx, conn)
@@ -218,7 +219,8 @@ func (o *Elector) change(state string, err error) {
 // try returns the ownership if the session of conn gets the lock, and else nil.
 func (o *Elector) try(ctx context.Context, conn *pgx.Conn) (*Ownership, error) {
 	queries := eventsdb.New(pgsession.Pinned(conn))
-	result, err := eventsdb.TryOwnRow{}, error(nil)
+	result := eventsdb.TryOwnRow{}
+	err := error(nil)
 	if o.Setup != 0 {
 		result, err = o.tryShare(ctx, queries)
 	} else {

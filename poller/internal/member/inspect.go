@@ -58,7 +58,8 @@ func (o *Elector) inspect(ctx context.Context, conn *pgx.Conn) error {
 	last := holders[len(holders)-1]
 	o.compare(last.Application)
 	if other := last.Worker && last.Shares != (o.Setup != 0); other != o.otherMode {
-		if o.otherMode = other; other {
+		o.otherMode = other
+		if other {
 			o.Log.Warn().Msg("other_workers_differ: some work alone (--single) and some share; give all replicas the same")
 		}
 	}
@@ -73,7 +74,8 @@ func (o *Elector) inspect(ctx context.Context, conn *pgx.Conn) error {
 		if found.name == stalledOurs {
 			_, ending = session.AsLogin(ctx, conn, (*eventsdb.Queries).TerminateSession, holder.Pid)
 		}
-		if faults = append(faults, found); !slices.Contains(o.faults, found) {
+		faults = append(faults, found)
+		if !slices.Contains(o.faults, found) {
 			o.Log.Warn().Int32("pid", holder.Pid).Str("user", holder.UserName).Str("application", holder.Application).
 				Str("client", holder.Client).Float64("idle_s", holder.IdleS).Err(ending).Msg(found.name)
 		}

@@ -16,7 +16,10 @@ import (
 
 func TestFaultOf(t *testing.T) {
 	t.Parallel()
-	const long, short = 31, 29 // seconds
+	const (
+		long  = 31
+		short = 29
+	) // seconds
 	for _, tt := range []struct {
 		name   string
 		holder eventsdb.OwnerSessionsRow

@@ -7,7 +7,10 @@ import (
 
 func TestPrecedence(t *testing.T) {
 	t.Parallel()
-	const taken, free = true, false
+	const (
+		taken = true
+		free  = false
+	)
 	type round struct {
 		after time.Duration // the round before
 		taken bool

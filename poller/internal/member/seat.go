@@ -57,13 +57,15 @@ func (s *Seat) Members(ctx context.Context, keeper bool) (m Membership, err erro
 func (s *Seat) Take(ctx context.Context, of partition.Set, most int) (taken partition.Set, err error) {
 	err = s.lock(ctx, "take partitions", func(ctx context.Context) error {
 		if most == partition.Count {
-			if s.held.locks.whole, err = s.on.Queries.TryWhole(ctx, s.elector.keys.Partition); err != nil || s.held.locks.whole {
+			s.held.locks.whole, err = s.on.Queries.TryWhole(ctx, s.elector.keys.Partition)
+			if err != nil || s.held.locks.whole {
 				taken = partition.All
 				return err
 			}
 		}
 		if !s.held.locks.shares {
-			if s.held.locks.shares, err = s.on.Queries.ShareWhole(ctx, s.elector.keys.Partition); err != nil || !s.held.locks.shares {
+			s.held.locks.shares, err = s.on.Queries.ShareWhole(ctx, s.elector.keys.Partition)
+			if err != nil || !s.held.locks.shares {
 				return err
 			}
 		}
@@ -107,10 +109,12 @@ func (s *Seat) Give(ctx context.Context, of partition.Set) error {
 
 // divide locks partitions one by one instead of all by one lock. Nobody else can have any yet.
 func (s *Seat) divide(ctx context.Context, kept partition.Set) (err error) {
-	if _, err = s.takeEach(ctx, kept, partition.Count); err != nil {
+	_, err = s.takeEach(ctx, kept, partition.Count)
+	if err != nil {
 		return err
 	}
-	if s.held.locks.shares, err = s.on.Queries.ShareWhole(ctx, s.elector.keys.Partition); err != nil {
+	s.held.locks.shares, err = s.on.Queries.ShareWhole(ctx, s.elector.keys.Partition)
+	if err != nil {
 		return err
 	}
 	s.held.locks.whole = false
@@ -121,10 +125,12 @@ func (s *Seat) divide(ctx context.Context, kept partition.Set) (err error) {
 // unite has one lock instead of one for each partition, unless somebody else is about to take some.
 func (s *Seat) unite(ctx context.Context) error {
 	return s.lock(ctx, "take all partitions", func(ctx context.Context) (err error) {
-		if s.held.locks.whole, err = s.on.Queries.TryWhole(ctx, s.elector.keys.Partition); err != nil || !s.held.locks.whole {
+		s.held.locks.whole, err = s.on.Queries.TryWhole(ctx, s.elector.keys.Partition)
+		if err != nil || !s.held.locks.whole {
 			return err
 		}
-		if err = s.giveEach(ctx, partition.All); err != nil {
+		err = s.giveEach(ctx, partition.All)
+		if err != nil {
 			return err
 		}
 		s.held.locks.shares = false

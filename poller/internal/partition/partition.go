@@ -55,7 +55,9 @@ func SetOf(list []int32) (s Set) {
 // these values, so versions keep them.
 func Of(id uuid.UUID) int {
 	const start = uint32(0x9e3779b9) + 16 + 3923095
-	a, b, c := start, start, start
+	a := start
+	b := start
+	c := start
 	a += binary.LittleEndian.Uint32(id[0:])
 	b += binary.LittleEndian.Uint32(id[4:])
 	c += binary.LittleEndian.Uint32(id[8:])

@@ -11,12 +11,16 @@ import (
 func (ls *Lanes) Audit(running, unsettled []*Row) error {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	bytes, inFlight := 0, map[int64]struct{}{}
+	bytes := 0
+	inFlight := map[int64]struct{}{}
 	fly := func(r *Row) {
 		inFlight[r.ID] = struct{}{}
 		bytes += r.size()
 	}
-	retrying, joined, queued, queuedBytes := 0, 0, 0, 0
+	retrying := 0
+	joined := 0
+	queued := 0
+	queuedBytes := 0
 	for _, r := range running {
 		fly(r)
 		if l := ls.byKey[r.Aggregate]; l == nil || l.current != r {

@@ -18,7 +18,8 @@ func (b blocked) add(key Aggregate, id int64) {
 
 // take forgets an aggregate, and returns from where its lane has to read.
 func (b blocked) take(key Aggregate) (from int64, known bool) {
-	if from, known = b[key]; known {
+	from, known = b[key]
+	if known {
 		delete(b, key)
 	}
 	return from, known

@@ -274,7 +274,8 @@ func (ls *Lanes) discardOf(of partition.Set) {
 		}
 		queue := l.queue
 		ls.count(-1, queue...)
-		l.queue, l.more = nil, mark{}
+		l.queue = nil
+		l.more = mark{}
 		ls.reloads.set(&l.left, false)
 		for _, r := range queue {
 			ls.drop(r)
@@ -289,7 +290,8 @@ func (ls *Lanes) discardOf(of partition.Set) {
 func (ls *Lanes) Close() {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	ls.closed, ls.mine = true, 0
+	ls.closed = true
+	ls.mine = 0
 	ls.discardOf(partition.All)
 }
 
@@ -348,7 +350,8 @@ func (ls *Lanes) insert(l *lane, r *Row) {
 		at--
 	}
 	l.queue = slices.Insert(l.queue, at, r)
-	r.in, r.lane = ls, l
+	r.in = ls
+	r.lane = l
 	if r.Owed && ls.limits.HoldBack {
 		l.owed++
 	}

@@ -388,7 +388,9 @@ func TestLanes(t *testing.T) {
 		for n := range 5 {
 			b.Pass(testKey(n+1), int64(n+1)*100)
 		}
-		if first, rest := b.Reloadable(2), b.Reloadable(10); len(first) != 2 || len(rest) != 3 {
+		first := b.Reloadable(2)
+		rest := b.Reloadable(10)
+		if len(first) != 2 || len(rest) != 3 {
 			t.Errorf("%d and %d", len(first), len(rest))
 		}
 	})
@@ -419,7 +421,10 @@ func TestLanes(t *testing.T) {
 	})
 
 	run("an event is covered while it is in flight or left to its lane", func(t *testing.T) {
-		b := newLanesBench(t, func(l *Limits) { l.LaneCap, l.Rows = 1, 2 })
+		b := newLanesBench(t, func(l *Limits) {
+			l.LaneCap = 1
+			l.Rows = 2
+		})
 		covered := func(want bool, id int64) {
 			t.Helper()
 			if got := b.Covers(testKey(int(id/100)), id); got != want {
@@ -442,7 +447,10 @@ func TestLanes(t *testing.T) {
 	})
 
 	run("while a slot is idle what is queued makes room", func(t *testing.T) {
-		b := newLanesBench(t, func(l *Limits) { l.LaneCap, l.Rows = 8, 10 })
+		b := newLanesBench(t, func(l *Limits) {
+			l.LaneCap = 8
+			l.Rows = 10
+		})
 		b.offerAll(100, 101, 102, 103, 104, 105, 106, 107)
 		b.offerAll(200, 201)
 		if rows, _ := b.Room(); rows != 0 {
@@ -476,7 +484,11 @@ func TestLanes(t *testing.T) {
 		}
 	})
 	run("while all slots are busy what is queued stays", func(t *testing.T) {
-		b := newLanesBench(t, func(l *Limits) { l.LaneCap, l.Rows, l.Concurrency = 8, 8, 1 })
+		b := newLanesBench(t, func(l *Limits) {
+			l.LaneCap = 8
+			l.Rows = 8
+			l.Concurrency = 1
+		})
 		b.offerAll(100, 101, 102, 103, 104, 105, 106, 107)
 		b.starts(100)
 		if rows, _ := b.Room(); rows != 0 {
@@ -622,7 +634,10 @@ func TestLanesStarveNobody(t *testing.T) {
 		concurrency := rapid.SampledFrom([]int{1, 2, 3, 4, 8, 16}).Draw(t, "concurrency")
 		ls := New(Limits{Concurrency: concurrency, LaneCap: 1, Rows: 1000, Bytes: math.MaxInt, HoldBack: true, Now: time.Now}, ignore)
 		var running []*Row
-		id, freshRow, retryRow := int64(0), 0, 0 // picks in a row without the other
+		// picks in a row without the other
+		id := int64(0)
+		freshRow := 0
+		retryRow := 0
 		for range 100 {
 			for ls.fresh.len() < 2 || ls.retries.len() < 2 {
 				for _, s := range []State{Pending, Due} {
@@ -645,11 +660,13 @@ func TestLanesStarveNobody(t *testing.T) {
 			case r == nil:
 				continue
 			case r.State == Due:
-				freshRow, retryRow = 0, retryRow+1
+				freshRow = 0
+				retryRow = retryRow + 1
 			case half:
 				retryRow = 0
 			default:
-				freshRow, retryRow = freshRow+1, 0
+				freshRow = freshRow + 1
+				retryRow = 0
 			}
 			running = append(running, r)
 			if freshRow > 3 || retryRow > 3 {

@@ -60,7 +60,8 @@ type mark struct {
 
 func (m *mark) add(id, last int64) {
 	if m.there {
-		id, last = min(id, m.id), max(last, m.last)
+		id = min(id, m.id)
+		last = max(last, m.last)
 	}
 	*m = mark{id, last, true}
 }

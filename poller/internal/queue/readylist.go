@@ -24,7 +24,8 @@ func (q *readyList) remove(of partition.Set) {
 		}
 		return false
 	})
-	q.lanes, q.head = append([]*lane(nil), kept...), 0
+	q.lanes = append([]*lane(nil), kept...)
+	q.head = 0
 }
 
 // delete takes out a lane, if the list has it.
@@ -42,11 +43,13 @@ func (q *readyList) pop() *lane {
 	q.lanes[q.head] = nil
 	q.head++
 	if q.head == len(q.lanes) {
-		q.lanes, q.head = q.lanes[:0], 0
+		q.lanes = q.lanes[:0]
+		q.head = 0
 	} else if q.head > 1024 && q.head*2 > len(q.lanes) {
 		n := copy(q.lanes, q.lanes[q.head:])
 		clear(q.lanes[n:])
-		q.lanes, q.head = q.lanes[:n], 0
+		q.lanes = q.lanes[:n]
+		q.head = 0
 	}
 	return l
 }

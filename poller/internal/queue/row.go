@@ -109,7 +109,8 @@ func ForEach(rows []*Row, n int) [][]*Row {
 		}
 	}
 	for range n - 1 {
-		copies, list := make([]Row, len(rows)), make([]*Row, len(rows))
+		copies := make([]Row, len(rows))
+		list := make([]*Row, len(rows))
 		for i, r := range rows {
 			copies[i], list[i] = *r, &copies[i]
 		}

@@ -87,7 +87,8 @@ func TestDecode(t *testing.T) {
 
 func TestRowSize(t *testing.T) {
 	t.Parallel()
-	small, large := sampleRow(`1`), sampleRow(string(make([]byte, 1000)))
+	small := sampleRow(`1`)
+	large := sampleRow(string(make([]byte, 1000)))
 	if d := large.size() - small.size(); d != 999 || small.size() <= 1 {
 		t.Errorf("sizes %d and %d", small.size(), large.size())
 	}

@@ -38,7 +38,8 @@ func (ls *Lanes) join(first *Row, fits func(*Row) bool) *Row {
 				ls.arrange(l)
 				return nil
 			}
-			l.joined, l.call = true, first.lane.call
+			l.joined = true
+			l.call = first.lane.call
 			ls.start(l)
 			return r
 		}
@@ -49,7 +50,8 @@ func (ls *Lanes) join(first *Row, fits func(*Row) bool) *Row {
 
 // extend adds the events to a run of one that follow it and fit, up to most in all.
 func (ls *Lanes) extend(run Run, most int, fits func(*Row) bool) Run {
-	l, n := run[0].lane, 0
+	l := run[0].lane
+	n := 0
 	for n < len(l.queue) && n < most-1 && fits(l.queue[n]) && ls.flow.Join(ls.now()) {
 		n++
 	}
@@ -99,7 +101,8 @@ func (run Run) Keep(n int) {
 	if n >= len(run) {
 		return
 	}
-	ls, l := run[0].in, run[0].lane
+	ls := run[0].in
+	l := run[0].lane
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	if ls.mine.Has(l.partition) {

@@ -32,7 +32,8 @@ func (s *Set) Discard() { s.each((*Lanes).Discard) }
 
 // Next hands out an event, or nil. The subscribers take turns, which keeps quick ones together.
 func (s *Set) Next() *Row {
-	first, n := uint32(0), uint32(len(s.all))
+	first := uint32(0)
+	n := uint32(len(s.all))
 	if n > 1 {
 		first = s.turn.Add(1) % n
 	}
@@ -63,7 +64,8 @@ func (s *Set) Idle(of partition.Set) partition.Set {
 func (s *Set) Counts() (inFlight, running int) {
 	s.each(func(ls *Lanes) {
 		own, active := ls.Counts()
-		inFlight, running = max(inFlight, own), running+active
+		inFlight = max(inFlight, own)
+		running = running + active
 	})
 	return inFlight, running
 }

@@ -17,7 +17,8 @@ func (ls *Lanes) Startable() int {
 	if ls.stopped() {
 		return 0
 	}
-	fresh, retries := min(ls.fresh.len(), ls.slotsFor(&ls.fresh)), min(ls.retries.len(), ls.slotsFor(&ls.retries))
+	fresh := min(ls.fresh.len(), ls.slotsFor(&ls.fresh))
+	retries := min(ls.retries.len(), ls.slotsFor(&ls.retries))
 	if ls.flow.Open() {
 		return min(ls.limits.Concurrency-ls.running, fresh+retries)
 	}
@@ -84,7 +85,9 @@ func (ls *Lanes) Next() *Row {
 		r = ls.takeNewest()
 	}
 	if r != nil {
-		r.Paced, r.lane.call, r.lane.probes = !ls.flow.Open(), ls.flow.Start(permit, now), permit == flow.Probe
+		r.Paced = !ls.flow.Open()
+		r.lane.call = ls.flow.Start(permit, now)
+		r.lane.probes = permit == flow.Probe
 	}
 	return r
 }
@@ -196,11 +199,13 @@ func (ls *Lanes) choose(alsoRetries bool) *readyList {
 func (ls *Lanes) start(l *lane) {
 	r := l.queue[0]
 	l.queue[0] = nil
-	if l.queue = l.queue[1:]; len(l.queue) == 0 {
+	l.queue = l.queue[1:]
+	if len(l.queue) == 0 {
 		l.queue = l.single[:0]
 	}
 	ls.count(-1, r)
-	l.current, r.Suspect = r, ls.suspects.take(r) || r.Suspect
+	l.current = r
+	r.Suspect = ls.suspects.take(r) || r.Suspect
 	if l.joined {
 		ls.joined++
 	} else {
@@ -224,7 +229,9 @@ func (ls *Lanes) vacate(r *Row) *lane {
 	default:
 		ls.running--
 	}
-	l.current, l.joined, l.probes = nil, false, false
+	l.current = nil
+	l.joined = false
+	l.probes = false
 	return l
 }
 

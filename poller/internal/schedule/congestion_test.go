@@ -11,7 +11,10 @@ import (
 // server, which are in every round trip.
 func TestPauseFollowsCongestion(t *testing.T) {
 	t.Parallel()
-	const us, ms = time.Microsecond, time.Millisecond
+	const (
+		us = time.Microsecond
+		ms = time.Millisecond
+	)
 	shortest := DefaultPace.Look
 	for _, distance := range []time.Duration{20 * us, 100 * us, 2 * ms, 20 * ms} {
 		var c congestion

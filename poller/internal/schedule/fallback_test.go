@@ -7,7 +7,10 @@ import (
 
 func TestFallback(t *testing.T) {
 	t.Parallel()
-	const slow, fast = time.Second, 250 * time.Millisecond
+	const (
+		slow = time.Second
+		fast = 250 * time.Millisecond
+	)
 	fresh := func() *fallback { return &fallback{slow: slow, fast: fast} }
 	t.Run("the first poll is at once", func(t *testing.T) {
 		t.Parallel()

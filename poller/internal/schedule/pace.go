@@ -114,7 +114,8 @@ func (p *Pace) Announced(now time.Time, n int) {
 	p.Frequent = n > 1 || now.Sub(p.last) < frequent
 	p.last = now
 	if now.Sub(p.began) > p.limits.OpenWithin {
-		p.began, p.count = now, 0
+		p.began = now
+		p.count = 0
 	}
 	p.count += n
 	if p.count >= p.limits.OpenAt {
@@ -161,5 +162,8 @@ func (p *Pace) LookSoon(now time.Time) {
 
 // set begins a window.
 func (p *Pace) set(now time.Time, open bool) {
-	p.Open, p.began, p.count, p.contended = open, now, 0, 0
+	p.Open = open
+	p.began = now
+	p.count = 0
+	p.contended = 0
 }

@@ -71,7 +71,8 @@ func TestPace(t *testing.T) {
 				t.Errorf("%s apart they are taken for frequent: %t", apart, p.Frequent)
 			}
 		}
-		if p.Announced(now.Add(time.Hour), 2); !p.Frequent {
+		p.Announced(now.Add(time.Hour), 2)
+		if !p.Frequent {
 			t.Error("two at once are not taken for frequent")
 		}
 	})
@@ -122,7 +123,8 @@ func TestPace(t *testing.T) {
 		if last != l.LookAtMost {
 			t.Errorf("at last it looks every %s, want %s", last, l.LookAtMost)
 		}
-		if p.LookSoon(start); rest() != l.Look {
+		p.LookSoon(start)
+		if rest() != l.Look {
 			t.Errorf("after a change it looks in %s, want %s", rest(), l.Look)
 		}
 		p.Fetched(start, 0, 0)
@@ -134,7 +136,8 @@ func TestPace(t *testing.T) {
 	t.Run("whatever happens, a quiet second closes it", func(t *testing.T) {
 		t.Parallel()
 		rapid.Check(t, func(t *rapid.T) {
-			p, now := Pace{limits: l}, start
+			p := Pace{limits: l}
+			now := start
 			for range rapid.IntRange(0, 100).Draw(t, "steps") {
 				now = now.Add(time.Duration(rapid.IntRange(0, 50_000).Draw(t, "µs")) * time.Microsecond)
 				switch rapid.IntRange(0, 2).Draw(t, "what") {
@@ -159,7 +162,8 @@ func TestPace(t *testing.T) {
 
 func TestWhyToFetch(t *testing.T) {
 	t.Parallel()
-	look, poll := noon.Add(time.Millisecond), noon.Add(time.Second)
+	look := noon.Add(time.Millisecond)
+	poll := noon.Add(time.Second)
 	for name, tc := range map[string]struct {
 		open  bool
 		signs Signs

@@ -63,7 +63,8 @@ func (r *Retries) Due(now time.Time) bool { return !r.Next.IsZero() && !now.Befo
 func (r *Retries) Found(now time.Time, d DuePage, full bool) {
 	r.some = len(d.Rows) > 0 || d.Waits || d.Dead || r.AfterTime.InfinityModifier != pgtype.NegativeInfinity
 	if n := len(d.Rows); n > 0 {
-		r.AfterTime, r.AfterID = d.Rows[n-1].At, d.Rows[n-1].ID
+		r.AfterTime = d.Rows[n-1].At
+		r.AfterID = d.Rows[n-1].ID
 	}
 	switch {
 	case full:
@@ -83,7 +84,8 @@ func (r *Retries) Expect(when time.Time, at pgtype.Timestamptz) {
 		r.Next = when
 	}
 	if at.Valid && at.InfinityModifier == pgtype.Finite && r.AfterTime.InfinityModifier == pgtype.Finite && !at.Time.After(r.AfterTime.Time) {
-		r.AfterTime, r.AfterID = pgtype.Timestamptz{Time: at.Time.Add(-time.Microsecond), Valid: true}, 0
+		r.AfterTime = pgtype.Timestamptz{Time: at.Time.Add(-time.Microsecond), Valid: true}
+		r.AfterID = 0
 	}
 }
 

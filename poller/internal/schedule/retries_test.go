@@ -123,7 +123,8 @@ func TestRetries(t *testing.T) {
 	})
 	t.Run("a poll scans only if an event is due, and starts over only where that is cheap or overdue", func(t *testing.T) {
 		t.Parallel()
-		due, later := Stored{Any: true, Due: true}, noon.Add(time.Hour)
+		due := Stored{Any: true, Due: true}
+		later := noon.Add(time.Hour)
 		for name, tc := range map[string]struct {
 			next, started    time.Time
 			stored           Stored

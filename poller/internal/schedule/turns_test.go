@@ -25,7 +25,8 @@ func TestTurns(t *testing.T) {
 				t.Fatalf("of %v task %d is next", ready, chosen)
 			}
 			for i := range waited {
-				if waited[i]++; !ready[i] || Task(i) == chosen {
+				waited[i]++
+				if !ready[i] || Task(i) == chosen {
 					waited[i] = 0
 				}
 				if waited[i] >= Tasks {

@@ -25,7 +25,8 @@ type pinger struct {
 // StartPings calls wake whenever [Session.Ping] is due, until stop is called. [Silence] then counts
 // from the last answer. Call it before Watch.
 func (s *Session) StartPings(wake func()) (stop func() bool) {
-	s.pings, s.silence = &pinger{timer: time.AfterFunc(pingEvery, wake)}, Silence-pingEvery-leastTransit
+	s.pings = &pinger{timer: time.AfterFunc(pingEvery, wake)}
+	s.silence = Silence - pingEvery - leastTransit
 	return s.pings.timer.Stop
 }
 
@@ -36,7 +37,8 @@ func (s *Session) Ping(ctx context.Context) bool {
 	if p == nil {
 		return true
 	}
-	now, every := time.Since(started), min(max(pingEvery, pingShare*p.quickest), pingAtLeast)
+	now := time.Since(started)
+	every := min(max(pingEvery, pingShare*p.quickest), pingAtLeast)
 	if due := max(p.last, time.Duration(s.answered.Load())) + every; now < due {
 		p.timer.Reset(due - now)
 		return true
@@ -53,7 +55,8 @@ func (s *Session) Ping(ctx context.Context) bool {
 	}
 	p.last = time.Since(started)
 	took := p.last - now
-	if s.NoteRoundTrip(took); p.quickest == 0 || took < p.quickest {
+	s.NoteRoundTrip(took)
+	if p.quickest == 0 || took < p.quickest {
 		p.quickest = took
 	}
 	p.timer.Reset(every)

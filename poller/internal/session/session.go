@@ -189,7 +189,9 @@ func (s *Session) examine(ctx context.Context) {
 	if err == nil && unemployed(state) && pause.For(ctx, leastTransit+2*time.Since(began)+4*time.Duration(s.roundTrip.Load())) == nil {
 		state, err = s.state(ctx)
 	}
-	if elapsed, waited := time.Since(began), s.waiting(); waited > elapsed && ctx.Err() == nil { // nothing has arrived meanwhile
+	elapsed := time.Since(began)
+	waited := s.waiting()
+	if waited > elapsed && ctx.Err() == nil { // nothing has arrived meanwhile
 		ctx, cancel := context.WithTimeout(ctx, Silence)
 		defer cancel()
 		s.judge(ctx, waited, state, err)

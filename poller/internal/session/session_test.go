@@ -17,7 +17,8 @@ func TestLeaseEndsWithoutAnswers(t *testing.T) {
 func TestWaitsWhileTheServerWorks(t *testing.T) {
 	var late error
 	s := &Session{late: func(err error) { late = err }}
-	if s.judge(t.Context(), 24*time.Hour, "active", nil); late == nil || s.cause.Load() != nil {
+	s.judge(t.Context(), 24*time.Hour, "active", nil)
+	if late == nil || s.cause.Load() != nil {
 		t.Errorf("reported %v, given up: %t", late, s.cause.Load() != nil)
 	}
 }

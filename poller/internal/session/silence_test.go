@@ -37,8 +37,10 @@ func pinged(t *testing.T, bouncer bool) (s *Session, proxy *netcut.Proxy, ping f
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, due := New(conn, pid, db.Pool, func(error) {}), make(chan struct{}, 1)
-	stop, end := s.StartPings(func() { due <- struct{}{} }), s.Watch(context.Background())
+	s = New(conn, pid, db.Pool, func(error) {})
+	due := make(chan struct{}, 1)
+	stop := s.StartPings(func() { due <- struct{}{} })
+	end := s.Watch(context.Background())
 	t.Cleanup(func() { stop(); end(); proxy.Heal(); Close(t.Context(), conn) })
 	return s, proxy, func() bool { <-due; return s.Ping(t.Context()) }
 }

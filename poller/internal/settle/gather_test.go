@@ -21,8 +21,11 @@ func TestMarksPerSecond(t *testing.T) {
 		t.Run(fmt.Sprint(rate, " events a second"), func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				began, interval := time.Now(), time.Second/time.Duration(rate)
-				writes, written, longest := 0, 0, time.Duration(0)
+				began := time.Now()
+				interval := time.Second / time.Duration(rate)
+				writes := 0
+				written := 0
+				longest := time.Duration(0)
 				write := func(_ context.Context, batch []queue.Outcome) ([]queue.Settlement, error) {
 					writes++
 					written += len(batch)
@@ -30,7 +33,8 @@ func TestMarksPerSecond(t *testing.T) {
 					return nil, nil
 				}
 				s := New(write, func([]queue.Settlement) {}, Batch{Outcomes: 500, Bytes: 1 << 20}, zerolog.Nop())
-				drain, ended := make(chan struct{}), make(chan struct{})
+				drain := make(chan struct{})
+				ended := make(chan struct{})
 				go func() {
 					defer close(ended)
 					s.Run(t.Context(), drain)

@@ -32,7 +32,8 @@ const (
 func FindLost(ctx context.Context, q *eventsdb.Queries, rows []*queue.Row) (map[*queue.Row]Loss, error) {
 	var p eventsdb.DoubtfulEventsParams
 	for _, r := range rows {
-		p.Ids, p.OccurredAts = append(p.Ids, r.ID), append(p.OccurredAts, r.OccurredAt)
+		p.Ids = append(p.Ids, r.ID)
+		p.OccurredAts = append(p.OccurredAts, r.OccurredAt)
 		p.AggregateIds = append(p.AggregateIds, r.Aggregate.ID[:]...)
 		p.Servers = append(p.Servers, r.Origin.Server.UnixMicro())
 		p.WithPayloads = append(p.WithPayloads, !r.Unwanted && r.Unreadable == nil)
@@ -77,7 +78,8 @@ func identify(batch []queue.Outcome, lost map[*queue.Row]Loss) identities {
 		if !r.Origin.Server.Equal(is.server.Time) || twice && (last.Aggregate.ID != r.Aggregate.ID || sent(last.OccurredAt) != sent(r.OccurredAt)) {
 			is.server.Time = time.Time{}
 		}
-		if last = r; !twice {
+		last = r
+		if !twice {
 			is.ids = append(is.ids, r.ID)
 			is.marks = append(binary.BigEndian.AppendUint64(is.marks, uint64(sent(r.OccurredAt))), r.Aggregate.ID[:]...)
 		}
@@ -91,7 +93,8 @@ func (is identities) runs() (first, last []int64) {
 		if n := len(last); n > 0 && last[n-1]+1 == id {
 			last[n-1] = id
 		} else {
-			first, last = append(first, id), append(last, id)
+			first = append(first, id)
+			last = append(last, id)
 		}
 	}
 	return first, last

@@ -64,7 +64,8 @@ func (p *pending) take(batch []queue.Outcome, cost, bytes int) []queue.Outcome {
 	if p.cost > cost || p.bytes > bytes {
 		shares = max(1, p.waitingSubscribers())
 	}
-	costShare, byteShare := max(1, cost/shares), max(1, bytes/shares)
+	costShare := max(1, cost/shares)
+	byteShare := max(1, bytes/shares)
 	for i := 0; i < len(p.queues) && cost > 0 && bytes > 0; i++ {
 		q := &p.queues[p.next]
 		p.next = (p.next + 1) % len(p.queues)

@@ -34,7 +34,8 @@ func (st *Store) markPublished(ctx context.Context, batch []queue.Outcome) (all 
 	if !st.splits(batch) {
 		return st.markRecognised(ctx, st.queries(), batch)
 	}
-	first, second := batch[:len(batch)/2], batch[len(batch)/2:]
+	first := batch[:len(batch)/2]
+	second := batch[len(batch)/2:]
 	var firstAll bool
 	var firstErr error
 	firstEnded := make(chan struct{})
@@ -43,7 +44,8 @@ func (st *Store) markPublished(ctx context.Context, batch []queue.Outcome) (all 
 		firstAll, firstErr = st.markRecognised(ctx, st.queries(), first)
 	}()
 	err = pgsession.Within(ctx, st.Pool, pgsession.Single, func(tx pgx.Tx) (err error) {
-		if all, err = st.markRecognised(ctx, eventsdb.New(pgsession.Statements(tx)), second); err != nil {
+		all, err = st.markRecognised(ctx, eventsdb.New(pgsession.Statements(tx)), second)
+		if err != nil {
 			return err
 		}
 		select {
@@ -55,7 +57,8 @@ func (st *Store) markPublished(ctx context.Context, batch []queue.Outcome) (all 
 		}
 		return errFirstHalfOpen
 	})
-	switch <-firstEnded; {
+	<-firstEnded
+	switch {
 	case !firstAll:
 		return false, firstErr
 	case errors.Is(err, errFirstHalfOpen):

@@ -133,13 +133,15 @@ func (s *Settler) take() []queue.Outcome {
 	full := s.isFull()
 	cost := s.size.Of(min(s.pending.cost, writeCost))
 	batch := s.pending.take(s.spare, cost, fullBatches*s.full.Bytes)
-	s.spare, s.writing = nil, len(batch)
+	s.spare = nil
+	s.writing = len(batch)
 	if s.pending.outcomes > 0 { // the next write follows at once
 		pause.Signal(s.wake)
 		pause.Signal(s.urgent)
 	}
 	if len(batch) > 0 {
-		s.began, s.wait = time.Now(), nextWait(s.wait, batch, full)
+		s.began = time.Now()
+		s.wait = nextWait(s.wait, batch, full)
 	}
 	return batch
 }

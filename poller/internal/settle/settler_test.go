@@ -45,12 +45,14 @@ func (db rowsInMemory) settle(batch []queue.Outcome) []queue.Settlement {
 	}
 	for i, id := range w.Retries.Ids {
 		if r := db[id]; r.retryCount == w.Retries.RetryCounts[i] {
-			r.retryCount, r.state = w.Retries.NewCounts[i], queue.Waiting
+			r.retryCount = w.Retries.NewCounts[i]
+			r.state = queue.Waiting
 			w.Retried = append(w.Retried, eventsdb.MarkRetryBatchRow{ID: id, NextRetryAt: timestamp(1)})
 		}
 	}
 	for _, id := range w.Dead.Ids {
-		db[id].retryCount, db[id].state = deadCount, queue.Dead
+		db[id].retryCount = deadCount
+		db[id].state = queue.Dead
 	}
 	return w.Settlements(time.Now())
 }
@@ -127,7 +129,8 @@ func (b *settlerBench) writeBatch(ctx context.Context, batch []queue.Outcome) ([
 	}
 	fault := ""
 	if len(b.faults) > 0 {
-		fault, b.faults = b.faults[0], b.faults[1:]
+		fault = b.faults[0]
+		b.faults = b.faults[1:]
 	}
 	if fault == "away" {
 		return nil, errAway

@@ -56,7 +56,8 @@ const (
 	stampAgain = time.Second
 	// reviewEvery is the pause between two reviews. A group with a hook stamps for all groups, and
 	// finds their bits only by reviewing.
-	reviewEvery, reviewForAll = 5 * time.Second, 250 * time.Millisecond
+	reviewEvery  = 5 * time.Second
+	reviewForAll = 250 * time.Millisecond
 	// reviewRest limits the cost of reviews. It is the pause after a step that stamps nothing.
 	reviewRest = 50 * time.Millisecond
 	// reviewRows is how many dead letters one step of a review passes over.
@@ -89,9 +90,11 @@ func (s *Stamper) Review() {
 func (s *Stamper) Run(ctx context.Context, last <-chan struct{}) {
 	for ctx.Err() == nil {
 		s.yield(ctx, last)
-		began, pause := time.Now(), stampEvery
+		began := time.Now()
+		pause := stampEvery
 		err := errors.Join(s.visitBlocks(ctx), s.reviewUntil(ctx, began.Add(stampEvery)))
-		if s.report(ctx, err); err != nil {
+		s.report(ctx, err)
+		if err != nil {
 			pause = stampAgain
 		}
 		if !await(ctx, began.Add(pause), nil, last) || !await(ctx, s.reviewAt, s.wake, last) {
@@ -135,7 +138,8 @@ func (s *Stamper) visitBlocks(ctx context.Context) (failure error) {
 	s.mu.Unlock()
 	for i, b := range blocks {
 		if _, err := s.stampBlock(ctx, b); err != nil {
-			if failure = err; !refusesEvent(err) {
+			failure = err
+			if !refusesEvent(err) {
 				s.visit(blocks[i:]...)
 				break
 			}
@@ -153,7 +157,8 @@ func (s *Stamper) reviewUntil(ctx context.Context, end time.Time) error {
 			}
 			return nil
 		}
-		s.reviewAt, s.reviewFrom = time.Now(), math.MinInt64+1
+		s.reviewAt = time.Now()
+		s.reviewFrom = math.MinInt64 + 1
 	}
 	for began := time.Now(); s.reviewAt.Before(end) && began.Before(end); began = time.Now() {
 		block, err := s.nextBlock(ctx)
@@ -165,7 +170,8 @@ func (s *Stamper) reviewUntil(ctx context.Context, end time.Time) error {
 			return err
 		}
 		n, err := s.stampBlock(ctx, block)
-		if s.reviewFrom = (block + 1) << blockBits; s.reviewFrom == math.MinInt64 { // the last id
+		s.reviewFrom = (block + 1) << blockBits
+		if s.reviewFrom == math.MinInt64 { // the last id
 			s.endReview()
 			return err
 		}
@@ -180,7 +186,8 @@ func (s *Stamper) reviewUntil(ctx context.Context, end time.Time) error {
 }
 
 func (s *Stamper) endReview() {
-	s.reviewFrom, s.reviewAt = math.MinInt64, time.Now().Add(reviewEvery)
+	s.reviewFrom = math.MinInt64
+	s.reviewAt = time.Now().Add(reviewEvery)
 	if s.Group != "" && s.OnPublished != nil || s.asked.Load() {
 		s.reviewAt = time.Now().Add(reviewForAll)
 	}
@@ -233,7 +240,8 @@ func (s *Stamper) stampRange(ctx context.Context, from, to int64) (int, error) {
 		return 0, fmt.Errorf("event %d: %w", from, err)
 	}
 	middle := from + (to-from)/2
-	if n, err = s.stampRange(ctx, from, middle); err != nil && !refusesEvent(err) {
+	n, err = s.stampRange(ctx, from, middle)
+	if err != nil && !refusesEvent(err) {
 		return n, err
 	}
 	more, second := s.stampRange(ctx, middle+1, to)
@@ -243,7 +251,8 @@ func (s *Stamper) stampRange(ctx context.Context, from, to int64) (int, error) {
 func (s *Stamper) stamp(ctx context.Context, from, to int64) (n int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
 	defer cancel()
-	began, hooked := time.Now(), s.OnPublished != nil
+	began := time.Now()
+	hooked := s.OnPublished != nil
 	p := eventsdb.StampParams{
 		FromID: from, ToID: to, GroupName: s.Group, Hooked: hooked, Durable: s.Durable,
 		SkipLocked: hooked || began.Sub(s.lockedAt) < skipLockedFor, // another replica may freeze in its hook
@@ -251,7 +260,8 @@ func (s *Stamper) stamp(ctx context.Context, from, to int64) (n int, err error) 
 	var ids []int64
 	if hooked {
 		err = pgsession.Within(ctx, s.Pool, s.marking(ctx), func(tx pgx.Tx) (err error) {
-			if ids, err = eventsdb.New(pgsession.Statements(tx)).Stamp(ctx, p); err != nil {
+			ids, err = eventsdb.New(pgsession.Statements(tx)).Stamp(ctx, p)
+			if err != nil {
 				return err
 			}
 			return s.hook(ctx, tx, ids)

@@ -27,7 +27,8 @@ func TestStampsYieldToABacklog(t *testing.T) {
 			})
 			time.Sleep(stampEvery / 2)
 			began := time.Now()
-			if s.yield(t.Context(), nil); time.Since(began) != c.want {
+			s.yield(t.Context(), nil)
+			if time.Since(began) != c.want {
 				t.Errorf("%+v: yielded for %s", c, time.Since(began))
 			}
 		})

@@ -89,13 +89,15 @@ func (st *Store) Settle(ctx context.Context, batch []queue.Outcome) (done []queu
 	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
 	defer cancel()
 	if !st.locked {
-		if done, err = st.write(ctx, batch); errtext.SQLState(err) != lockNotAvailable {
+		done, err = st.write(ctx, batch)
+		if errtext.SQLState(err) != lockNotAvailable {
 			return done, err
 		}
 	}
 	p := eventsdb.LockedEventsParams{Lone: st.Lone}
 	for _, o := range batch {
-		p.Ids, p.Subscribers = append(p.Ids, o.Row.ID), append(p.Subscribers, st.Subscribers[o.Row.Subscriber])
+		p.Ids = append(p.Ids, o.Row.ID)
+		p.Subscribers = append(p.Subscribers, st.Subscribers[o.Row.Subscriber])
 	}
 	locked, err := st.queries().LockedEvents(ctx, p)
 	if err != nil {
@@ -108,7 +110,8 @@ func (st *Store) Settle(ctx context.Context, batch []queue.Outcome) (done []queu
 		return isLocked
 	})
 	if len(free) > 0 {
-		if done, err = st.write(ctx, free); err != nil {
+		done, err = st.write(ctx, free)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -162,11 +165,13 @@ func (st *Store) commit(ctx context.Context, batch []queue.Outcome, escape bool)
 		w.Settle.Durable = st.Durable || retried+dead > 0
 		return w
 	}
-	if how.elsewhere, err = st.others.of(ctx, st.queries(), st.Subscribers, batch); err != nil {
+	how.elsewhere, err = st.others.of(ctx, st.queries(), st.Subscribers, batch)
+	if err != nil {
 		return plan(nil), err
 	}
 	if st.Lone {
-		if err = st.commitColumns(ctx, batch, plan); !errors.Is(err, errSuperseded) {
+		err = st.commitColumns(ctx, batch, plan)
+		if !errors.Is(err, errSuperseded) {
 			return w, err
 		}
 		how.Columns = false // published_at would take the events from that program's subscribers
@@ -200,8 +205,10 @@ func (st *Store) commitBits(ctx context.Context, batch []queue.Outcome, plan pla
 // settleOwed writes owed rows and bits, if the database recognises the events.
 func settleOwed(ctx context.Context, q *eventsdb.Queries, w *Writes, events identities) (err error) {
 	w.Settle.FirstIds, w.Settle.LastIds = events.runs()
-	w.Settle.Identities, w.Settle.Server = events.marks, events.server
-	if w.Owed, err = q.Settle(ctx, w.Settle); len(w.Owed) > 0 && !w.Owed[0].Recognised {
+	w.Settle.Identities = events.marks
+	w.Settle.Server = events.server
+	w.Owed, err = q.Settle(ctx, w.Settle)
+	if len(w.Owed) > 0 && !w.Owed[0].Recognised {
 		return errUnrecognised
 	}
 	return err
@@ -246,7 +253,8 @@ func (st *Store) writeColumns(ctx context.Context, tx pgx.Tx, q *eventsdb.Querie
 		return err
 	}
 	if len(w.Retries.Ids) > 0 {
-		if w.Retried, err = q.MarkRetryBatch(ctx, w.Retries); err != nil {
+		w.Retried, err = q.MarkRetryBatch(ctx, w.Retries)
+		if err != nil {
 			return err
 		}
 	}

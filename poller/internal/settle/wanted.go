@@ -31,7 +31,8 @@ func (t *otherTypes) of(ctx context.Context, q *eventsdb.Queries, own []string, 
 			continue
 		}
 		if _, known := t.wanted[o.Row.EventType]; !known {
-			t.wanted[o.Row.EventType], unknown = false, append(unknown, o.Row.EventType)
+			t.wanted[o.Row.EventType] = false
+			unknown = append(unknown, o.Row.EventType)
 		}
 	}
 	if len(unknown) == 0 {

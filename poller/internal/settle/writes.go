@@ -97,7 +97,8 @@ func (w *Writes) toColumns(o queue.Outcome) {
 }
 
 func (w *Writes) toOwed(o queue.Outcome) {
-	name, old := w.rules.Subscribers[o.Row.Subscriber], int32(notOwed)
+	name := w.rules.Subscribers[o.Row.Subscriber]
+	old := int32(notOwed)
 	if o.Row.Owed {
 		old = o.Row.RetryCount
 	}
@@ -113,17 +114,22 @@ func (w *Writes) toOwed(o queue.Outcome) {
 
 func (w *Writes) owe(id int64, subscriber string, oldCount, newCount int32, delayUS int64, reason string) {
 	p := &w.Settle
-	p.OwedIds, p.Subscribers = append(p.OwedIds, id), append(p.Subscribers, subscriber)
-	p.OldCounts, p.NewCounts = append(p.OldCounts, oldCount), append(p.NewCounts, newCount)
-	p.DelaysUs, p.Errors = append(p.DelaysUs, delayUS), append(p.Errors, reason)
+	p.OwedIds = append(p.OwedIds, id)
+	p.Subscribers = append(p.Subscribers, subscriber)
+	p.OldCounts = append(p.OldCounts, oldCount)
+	p.NewCounts = append(p.NewCounts, newCount)
+	p.DelaysUs = append(p.DelaysUs, delayUS)
+	p.Errors = append(p.Errors, reason)
 }
 
 // toBits sets the bit of every outcome, block by block.
 func (w *Writes) toBits() {
 	type bitmap [1 << blockBits / 8]byte
-	p, bits := &w.Settle, make([]bitmap, len(w.rules.Subscribers))
+	p := &w.Settle
+	bits := make([]bitmap, len(w.rules.Subscribers))
 	for i, o := range w.batch {
-		block, place := o.Row.ID>>blockBits, o.Row.ID&blockMask
+		block := o.Row.ID >> blockBits
+		place := o.Row.ID & blockMask
 		if w.rules.Lost[o.Row] == 0 {
 			bits[o.Row.Subscriber][place/8] |= 0x80 >> (place % 8)
 		}
@@ -132,7 +138,8 @@ func (w *Writes) toBits() {
 		}
 		for s, name := range w.rules.Subscribers {
 			if bits[s] != (bitmap{}) {
-				p.MarkSubscribers, p.MarkBlocks = append(p.MarkSubscribers, name), append(p.MarkBlocks, block)
+				p.MarkSubscribers = append(p.MarkSubscribers, name)
+				p.MarkBlocks = append(p.MarkBlocks, block)
 				p.MarkBits = append(p.MarkBits, hex.EncodeToString(bits[s][:]))
 			}
 		}
@@ -181,7 +188,8 @@ func (w *Writes) Settlements(began time.Time) []queue.Settlement {
 		s := queue.Settlement{Outcome: o, Applied: true, Bit: !w.rules.Columns, Reissued: w.rules.Lost[o.Row] == Reissued}
 		switch {
 		case o.Result.Kind == dispatch.Retry:
-			s.RetryAt, s.DueAt = at[key{o.Row.ID, w.rules.Subscribers[o.Row.Subscriber]}], began.Add(delay(o))
+			s.RetryAt = at[key{o.Row.ID, w.rules.Subscribers[o.Row.Subscriber]}]
+			s.DueAt = began.Add(delay(o))
 			s.Applied = s.RetryAt.Valid
 		case o.Result.Kind == dispatch.Dead && (o.Row.Owed || s.Bit):
 			s.Applied = at[key{o.Row.ID, w.rules.Subscribers[o.Row.Subscriber]}].Valid

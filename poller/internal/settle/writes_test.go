@@ -73,7 +73,8 @@ func TestSortOutKeepsEveryOutcome(t *testing.T) {
 		if len(ids) != len(batch) || len(slices.Compact(ids)) != len(batch) {
 			t.Errorf("%d outcomes became %d", len(batch), len(ids))
 		}
-		r, d := m.Retries, m.Dead
+		r := m.Retries
+		d := m.Dead
 		if n := len(r.Ids); n != len(r.RetryCounts) || n != len(r.LastErrors) || n != len(r.DelaysUs) {
 			t.Errorf("retries %+v", r)
 		}

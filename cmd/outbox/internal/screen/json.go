@@ -19,13 +19,17 @@ var indentation = "\n" + strings.Repeat("  ", indentedLevels)
 // below 32 levels stay on one line. Characters that a terminal could obey become escapes of JSON.
 func WriteJSON(to io.Writer, text []byte) error {
 	w := bufio.NewWriter(to) // Flush returns the first error
-	depth, last := 0, byte(0)
+	depth := 0
+	last := byte(0)
 	for len(text) > 0 {
 		c := text[0]
-		if text = text[1:]; c <= ' ' {
+		text = text[1:]
+		if c <= ' ' {
 			continue
 		}
-		opened, closes, indented := last == '{' || last == '[', c == '}' || c == ']', depth <= indentedLevels
+		opened := last == '{' || last == '['
+		closes := c == '}' || c == ']'
+		indented := depth <= indentedLevels
 		if closes {
 			depth = max(0, depth-1)
 		}
@@ -33,7 +37,8 @@ func WriteJSON(to io.Writer, text []byte) error {
 			w.WriteString(indentation[:1+2*depth])
 		}
 		w.WriteByte(c)
-		switch last = c; c {
+		last = c
+		switch c {
 		case '{', '[':
 			depth++
 		case ':':

@@ -62,7 +62,8 @@ func (s Screen) draw(text string) string {
 	lines := strings.Split(strings.TrimSuffix(text, "\n"), "\n")
 	rest := "\n" + clearRest // on a line of its own: it would take the last character of a full one
 	if len(lines) >= s.Height {
-		lines, rest = lines[:s.Height], ""
+		lines = lines[:s.Height]
+		rest = ""
 	}
 	for i, line := range lines {
 		lines[i] = clip(line, s.Width)

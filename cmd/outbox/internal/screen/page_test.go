@@ -20,7 +20,8 @@ func TestRefresh(t *testing.T) {
 		var screen strings.Builder
 		n := 0
 		err := Refresh(ctx, &screen, 1, func() (string, Screen, error) {
-			if n++; n == len(frames) {
+			n++
+			if n == len(frames) {
 				stop() // a frame that comes after the end is not shown
 			}
 			return frames[n-1], place, nil
@@ -32,9 +33,11 @@ func TestRefresh(t *testing.T) {
 	t.Run("gives the terminal back after an error", func(t *testing.T) {
 		t.Parallel()
 		var screen strings.Builder
-		n, gone := 0, errors.New("gone")
+		n := 0
+		gone := errors.New("gone")
 		err := Refresh(t.Context(), &screen, 1, func() (string, Screen, error) {
-			if n++; n == len(frames) {
+			n++
+			if n == len(frames) {
 				return "", place, gone
 			}
 			return frames[n-1], place, nil

@@ -23,7 +23,8 @@ func Of(stream any, environment map[string]string) Screen {
 	}
 	width, height, err := term.GetSize(int(stream.(*os.File).Fd()))
 	if err != nil || width <= 0 || height <= 0 { // a serial line does not know its size
-		width, height = 80, 24
+		width = 80
+		height = 24
 	}
 	return Screen{Width: width, Height: height, Colour: environment["NO_COLOR"] == "" && environment["TERM"] != "dumb"}
 }

@@ -46,7 +46,8 @@ func (s Screen) Table(t Table) string {
 		rows[i] = slices.Clone(row)
 		for c := range row {
 			cell := &rows[i][c]
-			if cell.Text = words.Clean(cell.Text); cell.Text == "" && whole {
+			cell.Text = words.Clean(cell.Text)
+			if cell.Text == "" && whole {
 				cell.Text = "-"
 			}
 			widths[c] = max(widths[c], Width(cell.Text))
@@ -85,7 +86,8 @@ func (s Screen) row(columns []Column, widths []int, row []Cell) string {
 			text = directed(text)
 		}
 		if columns[c].Right {
-			blanks, padding = blanks+padding, 0
+			blanks = blanks + padding
+			padding = 0
 		}
 		if text != "" {
 			b.WriteString(strings.Repeat(" ", blanks) + s.Paint(cell.Tone, text))
