@@ -2,9 +2,45 @@ package errtext
 
 import "errors"
 
-// ReadOnlyTransaction is the SQLSTATE of a write on a standby, or where default_transaction_read_only
-// is on.
-const ReadOnlyTransaction = "25006"
+// The SQLSTATE codes that callers test for. The names follow the appendix "PostgreSQL Error Codes"
+// of the PostgreSQL manual.
+const (
+	ProtocolViolation            = "08P01"
+	FeatureNotSupported          = "0A000"
+	DivisionByZero               = "22012"
+	InvalidParameterValue        = "22023"
+	UntranslatableCharacter      = "22P05"
+	NotNullViolation             = "23502"
+	UniqueViolation              = "23505"
+	CheckViolation               = "23514"
+	ReadOnlyTransaction          = "25006"
+	InvalidStatementName         = "26000"
+	InvalidAuthorization         = "28000"
+	InvalidPassword              = "28P01"
+	InvalidCatalogName           = "3D000"
+	InvalidSchemaName            = "3F000"
+	SerializationFailure         = "40001"
+	DeadlockDetected             = "40P01"
+	InsufficientPrivilege        = "42501"
+	UndefinedColumn              = "42703"
+	UndefinedObject              = "42704"
+	DatatypeMismatch             = "42804"
+	WrongObjectType              = "42809"
+	UndefinedFunction            = "42883"
+	UndefinedTable               = "42P01"
+	UndefinedParameter           = "42P02"
+	DuplicatePreparedStatement   = "42P05"
+	DuplicateTable               = "42P07"
+	OutOfMemory                  = "53200"
+	TooManyConnections           = "53300"
+	ProgramLimitExceeded         = "54000"
+	StatementTooComplex          = "54001"
+	ObjectNotInPrerequisiteState = "55000"
+	ObjectInUse                  = "55006"
+	LockNotAvailable             = "55P03"
+	QueryCanceled                = "57014"
+	CannotConnectNow             = "57P03"
+)
 
 // SQLState returns the SQLSTATE of a server's error, of pgx and lib/pq alike; "" for any other error.
 // See the PostgreSQL manual, appendix "PostgreSQL Error Codes".
@@ -15,12 +51,3 @@ func SQLState(err error) string {
 	}
 	return ""
 }
-
-// LockNotAvailable is the SQLSTATE of a statement that has run into lock_timeout.
-const LockNotAvailable = "55P03"
-
-// TooManyConnections is the SQLSTATE of a login beyond the limit of the server, database or role.
-const TooManyConnections = "53300"
-
-// InsufficientPrivilege is the SQLSTATE of a statement that the role may not run.
-const InsufficientPrivilege = "42501"
