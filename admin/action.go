@@ -65,8 +65,8 @@ var ErrNoAction = errors.New("no such action")
 
 // Follow returns how far the events of an action are, or [ErrNoAction].
 func Follow(ctx context.Context, db DB, id uuid.UUID) (p Progress, err error) {
-	defer wrap(&err, "follow an action")
-	err = within(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error {
+	defer wrapError(&err, "follow an action")
+	err = inTransaction(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error {
 		r, err := q.ActionProgress(ctx, id)
 		if errors.Is(err, pgx.ErrNoRows) {
 			return ErrNoAction
@@ -80,7 +80,7 @@ func Follow(ctx context.Context, db DB, id uuid.UUID) (p Progress, err error) {
 		p.Failed = r.Failed
 		p.Gone = r.Gone
 		p.Left = r.Events - r.Published - r.Failed - r.Gone
-		p.FailedEvents, err = read(ctx, q, r.FailedIds, false)
+		p.FailedEvents, err = readEvents(ctx, q, r.FailedIds, false)
 		return err
 	})
 	return p, err
@@ -103,12 +103,12 @@ func (p Progress) Done() int64 { return p.Events - p.Left }
 // since then.
 func (d *Detail) Describe(a Action) string {
 	text := "by " + a.By
-	whose := slices.DeleteFunc(slices.Clone(a.Subscribers), func(name string) bool { return name == "" })
-	if len(whose) == 0 {
+	subscribers := slices.DeleteFunc(slices.Clone(a.Subscribers), func(name string) bool { return name == "" })
+	if len(subscribers) == 0 {
 		return text
 	}
-	text += ", for " + strings.Join(whose, " and ")
-	if (a.Verb == VerbRetry || a.Verb == VerbResend) && d.deliveredTo(whose) {
+	text += ", for " + strings.Join(subscribers, " and ")
+	if (a.Verb == VerbRetry || a.Verb == VerbResend) && d.deliveredTo(subscribers) {
 		text += ": delivered"
 	}
 	return text

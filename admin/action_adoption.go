@@ -32,7 +32,7 @@ func afterUnnamedForgotten(ctx context.Context, q *eventsdb.Queries, wasPoller b
 // not read that row, so each subscriber that has passed an adopted dead letter gets an owed row.
 // handOverFailures returns the events that the unnamed group will try, the parts that named groups
 // will try, and how many events nobody subscribes to.
-func handOverFailures(ctx context.Context, q *eventsdb.Queries, failed []int64) (whole []int64, parts []Part, unclaimed int, err error) {
+func handOverFailures(ctx context.Context, q *eventsdb.Queries, failed []int64) (forUnnamed []int64, forNamed []Part, unclaimed int, err error) {
 	released, err := q.ReleaseWithheld(ctx, failed)
 	if err != nil {
 		return nil, nil, 0, err
@@ -42,21 +42,21 @@ func handOverFailures(ctx context.Context, q *eventsdb.Queries, failed []int64) 
 		return failed, nil, 0, err
 	}
 	for _, r := range released {
-		parts = append(parts, Part{r.ID, r.Name})
+		forNamed = append(forNamed, Part{r.ID, r.Name})
 	}
 	n, err := q.EndRowFailures(ctx, failed)
-	return nil, parts, int(n), err
+	return nil, forNamed, int(n), err
 }
 
-// pollerProblem says that the service's own poller leaves events unpublished.
-func (o *Overview) pollerProblem(s *SubscriberStatus, f *facts) []Problem {
-	overdue := f.subscribers[s.Name].overdue
+// ownPollerProblems says that the service's own poller leaves events unpublished.
+func (o *Overview) ownPollerProblems(s *SubscriberStatus, f *statusFacts) []Problem {
+	overdue := f.subscribers[s.Name].longestDue
 	if overdue.age(o.At) <= slowAfter {
 		return nil
 	}
 	text := "Event " + strconv.FormatInt(overdue.id, 10) + " has waited " + words.Duration(overdue.age(o.At)) +
 		" for your own poller. While that is registered, no named group sets published_at, and the archive cannot delete new events."
-	return []Problem{f.problemOf(s, ProblemSlow, "is behind", text,
+	return []Problem{f.subscriberProblem(s, ProblemSlow, "is behind", text,
 		thenCheck("If the poller should run, start it"),
 		Remedy{"If it has stopped for good, and the group that replaces it has started", "outbox subscriber forget " + OwnPoller})}
 }
@@ -66,8 +66,8 @@ func (o *Overview) hasOwnPoller() bool {
 	return slices.ContainsFunc(o.Groups, func(g Group) bool { return g.OwnPoller })
 }
 
-// onlyPollerDelivers judges an adopted table on which no worker has run yet.
-func (o *Overview) onlyPollerDelivers() {
+// reportOwnPollerOnly judges an adopted table on which no worker has run yet.
+func (o *Overview) reportOwnPollerOnly() {
 	o.Verdict = Well
 	if len(o.Problems) > 0 {
 		o.Verdict = Warn

@@ -27,11 +27,11 @@ import (
 func TestShow(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	blocking := add(t, db, 1, isRetrying)
-	id := add(t, db, 1, isPending)
-	add(t, db, 1, isPublished)
-	add(t, db, 1, isDead)
-	add(t, db, 2, isPending)
+	blocking := addEvent(t, db, 1, isRetrying)
+	id := addEvent(t, db, 1, isPending)
+	addEvent(t, db, 1, isPublished)
+	addEvent(t, db, 1, isDead)
+	addEvent(t, db, 2, isPending)
 
 	d, err := admin.Show(t.Context(), db.Pool, id)
 	if err != nil {
@@ -60,36 +60,36 @@ func TestShow(t *testing.T) {
 	}
 }
 
-// states returns the state of every event, by id.
-func states(t *testing.T, db *pgtest.DB) map[int64]admin.State {
+// eventStates returns the state of every event, by id.
+func eventStates(t *testing.T, db *pgtest.DB) map[int64]admin.State {
 	t.Helper()
 	list, err := admin.List(t.Context(), db.Pool, admin.Filter{State: admin.All}, admin.Page{Limit: 10_000})
 	if err != nil {
 		t.Fatal(err)
 	}
-	of := make(map[int64]admin.State)
+	byID := make(map[int64]admin.State)
 	for _, e := range list.Events {
-		of[e.ID] = e.State
+		byID[e.ID] = e.State
 	}
-	return of
+	return byID
 }
 
-// losing is a session that loses the answer to each COMMIT.
-type losing struct{ *pgx.Conn }
+// lostCommitConn is a session that loses the answer to each COMMIT.
+type lostCommitConn struct{ *pgx.Conn }
 
-func (l losing) Begin(ctx context.Context) (pgx.Tx, error) {
+func (l lostCommitConn) Begin(ctx context.Context) (pgx.Tx, error) {
 	tx, err := l.Conn.Begin(ctx)
-	return losingTx{tx}, err
+	return lostCommitTx{tx}, err
 }
 
-type losingTx struct{ pgx.Tx }
+type lostCommitTx struct{ pgx.Tx }
 
-func (l losingTx) Commit(ctx context.Context) error {
+func (l lostCommitTx) Commit(ctx context.Context) error {
 	return errors.Join(l.Tx.Commit(ctx), io.ErrUnexpectedEOF)
 }
 
-// find returns what matches.
-func find(t *testing.T, db admin.DB, f admin.Filter) []admin.Part {
+// findParts returns what matches.
+func findParts(t *testing.T, db admin.DB, f admin.Filter) []admin.Part {
 	t.Helper()
 	parts, err := admin.Find(t.Context(), db, f)
 	if err != nil {
@@ -98,8 +98,8 @@ func find(t *testing.T, db admin.DB, f admin.Filter) []admin.Part {
 	return parts
 }
 
-// whole returns the parts of events that failed for all subscribers.
-func whole(ids ...int64) (parts []admin.Part) {
+// wholeEvents returns the parts of events that failed for all subscribers.
+func wholeEvents(ids ...int64) (parts []admin.Part) {
 	for _, id := range ids {
 		parts = append(parts, admin.Part{Event: id})
 	}
@@ -114,17 +114,17 @@ func TestRedrive(t *testing.T) {
 		db := pgtest.Database(t)
 		var ids []int64
 		for range 5 {
-			ids = append(ids, add(t, db, 1, isDead))
+			ids = append(ids, addEvent(t, db, 1, isDead))
 		}
-		add(t, db, 1, isPublished)
-		add(t, db, 1, isPublished)
-		add(t, db, 2, isDead) // not chosen
+		addEvent(t, db, 1, isPublished)
+		addEvent(t, db, 1, isPublished)
+		addEvent(t, db, 2, isDead) // not chosen
 		listening := db.Connect(t)
 		if _, err := listening.Exec(t.Context(), "LISTEN "+pgnames.RetryChannel); err != nil {
 			t.Fatal(err)
 		}
 
-		done, err := admin.Retry(t.Context(), db.Pool, whole(ids[3], ids[0], ids[3], ids[1], ids[2]), admin.Order{})
+		done, err := admin.Retry(t.Context(), db.Pool, wholeEvents(ids[3], ids[0], ids[3], ids[1], ids[2]), admin.Order{})
 		if err != nil || done.Parts != 4 {
 			t.Fatalf("%+v, %v", done, err)
 		}
@@ -134,7 +134,7 @@ func TestRedrive(t *testing.T) {
 		if _, err := listening.WaitForNotification(t.Context()); err != nil {
 			t.Errorf("nobody is woken: %v", err)
 		}
-		due := value[[]int64](t, db, "SELECT array_agg(id ORDER BY next_retry_at, id DESC) FROM events.outbox WHERE next_retry_at <= now() AND retry_count = 10")
+		due := queryValue[[]int64](t, db, "SELECT array_agg(id ORDER BY next_retry_at, id DESC) FROM events.outbox WHERE next_retry_at <= now() AND retry_count = 10")
 		if !slices.Equal(due, ids[:4]) {
 			t.Errorf("due are %v, want %v", due, ids[:4])
 		}
@@ -143,21 +143,21 @@ func TestRedrive(t *testing.T) {
 	t.Run("what is no dead letter is refused, and never changed", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		dead := add(t, db, 1, isDead)
-		pending := add(t, db, 2, isPending)
-		retrying := add(t, db, 3, isRetrying)
-		published := add(t, db, 4, isPublished)
-		before := states(t, db)
+		dead := addEvent(t, db, 1, isDead)
+		pending := addEvent(t, db, 2, isPending)
+		retrying := addEvent(t, db, 3, isRetrying)
+		published := addEvent(t, db, 4, isPublished)
+		before := eventStates(t, db)
 		_, err := admin.Choose(t.Context(), db.Pool, []int64{dead, pending, retrying, published, 4711}, admin.Dead, "")
 		wrong, ok := errors.AsType[*admin.StateError](err)
 		if !ok || !slices.Equal(wrong.Missing, []int64{4711}) ||
 			!maps.Equal(wrong.Other, map[int64]admin.State{pending: admin.Pending, retrying: admin.Retrying, published: admin.Published}) {
 			t.Errorf("%v", err)
 		}
-		if done, err := admin.Retry(t.Context(), db.Pool, whole(pending, published, 4711), admin.Order{}); err != nil || done.Parts != 0 {
+		if done, err := admin.Retry(t.Context(), db.Pool, wholeEvents(pending, published, 4711), admin.Order{}); err != nil || done.Parts != 0 {
 			t.Errorf("%+v, %v", done, err)
 		}
-		if after := states(t, db); !maps.Equal(before, after) {
+		if after := eventStates(t, db); !maps.Equal(before, after) {
 			t.Errorf("states were %v, are %v", before, after)
 		}
 	})
@@ -167,17 +167,17 @@ func TestRedrive(t *testing.T) {
 		db := pgtest.Database(t)
 		exec(t, db, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, retry_count, next_retry_at)
 			SELECT 'order', gen_random_uuid(), CASE WHEN i % 2 = 0 THEN 'Placed' ELSE 'Paid' END, '{}', 10, 'infinity' FROM generate_series(1, 2400) i`)
-		done, err := admin.Retry(t.Context(), db.Pool, find(t, db.Pool, admin.Filter{State: admin.Dead, EventType: "Paid"}), admin.Order{})
+		done, err := admin.Retry(t.Context(), db.Pool, findParts(t, db.Pool, admin.Filter{State: admin.Dead, EventType: "Paid"}), admin.Order{})
 		if err != nil || done.Parts != 1200 || len(done.Overtaken) != 0 {
 			t.Fatalf("%+v, %v", done, err)
 		}
-		if n := value[int](t, db, "SELECT count(*) FROM events.outbox WHERE event_type = 'Paid' AND next_retry_at <= now()"); n != 1200 {
+		if n := queryValue[int](t, db, "SELECT count(*) FROM events.outbox WHERE event_type = 'Paid' AND next_retry_at <= now()"); n != 1200 {
 			t.Errorf("%d are due", n)
 		}
-		if n := value[int](t, db, "SELECT count(DISTINCT next_retry_at) FROM events.outbox WHERE next_retry_at <= now()"); n != 1200 {
+		if n := queryValue[int](t, db, "SELECT count(DISTINCT next_retry_at) FROM events.outbox WHERE next_retry_at <= now()"); n != 1200 {
 			t.Errorf("they have %d different times, want one each", n)
 		}
-		if n := value[int](t, db, "SELECT count(*) FROM events.outbox WHERE event_type = 'Placed' AND next_retry_at = 'infinity'"); n != 1200 {
+		if n := queryValue[int](t, db, "SELECT count(*) FROM events.outbox WHERE event_type = 'Placed' AND next_retry_at = 'infinity'"); n != 1200 {
 			t.Errorf("%d others are dead, want them all", n)
 		}
 	})
@@ -185,13 +185,13 @@ func TestRedrive(t *testing.T) {
 	t.Run("those that an earlier event holds back are named", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		blocking := add(t, db, 1, isRetrying)
-		free := add(t, db, 2, isDead)
-		first := add(t, db, 1, isDead)
-		second := add(t, db, 1, isDead)
-		due := add(t, db, 3, "retry_count = 1, next_retry_at = now()") // and so soon out of the way
-		behind := add(t, db, 3, isDead)
-		done, err := admin.Retry(t.Context(), db.Pool, whole(free, first, second, behind), admin.Order{})
+		blocking := addEvent(t, db, 1, isRetrying)
+		free := addEvent(t, db, 2, isDead)
+		first := addEvent(t, db, 1, isDead)
+		second := addEvent(t, db, 1, isDead)
+		due := addEvent(t, db, 3, "retry_count = 1, next_retry_at = now()") // and so soon out of the way
+		behind := addEvent(t, db, 3, isDead)
+		done, err := admin.Retry(t.Context(), db.Pool, wholeEvents(free, first, second, behind), admin.Order{})
 		if want := map[int64]int64{first: blocking, second: blocking}; err != nil || !maps.Equal(done.Waiting, want) {
 			t.Errorf("%v (%v), want %v; %d is due", done.Waiting, err, want, due)
 		}
@@ -200,7 +200,7 @@ func TestRedrive(t *testing.T) {
 	t.Run("an event that somebody has locked is not waited for without end", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		dead := add(t, db, 1, isDead)
+		dead := addEvent(t, db, 1, isDead)
 		tx, err := db.Connect(t).Begin(t.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -208,7 +208,7 @@ func TestRedrive(t *testing.T) {
 		if _, err := tx.Exec(t.Context(), "SELECT FROM events.outbox WHERE id = $1 FOR UPDATE", dead); err != nil {
 			t.Fatal(err)
 		}
-		_, err = admin.Retry(t.Context(), db.Pool, whole(dead), admin.Order{})
+		_, err = admin.Retry(t.Context(), db.Pool, wholeEvents(dead), admin.Order{})
 		if pg, ok := errors.AsType[*pgconn.PgError](err); !ok || pg.Code != "55P03" {
 			t.Errorf("%v, want lock_not_available", err)
 		}
@@ -217,15 +217,15 @@ func TestRedrive(t *testing.T) {
 	t.Run("where the answer to COMMIT is lost, that is said", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		dead := add(t, db, 1, isDead)
-		if _, err := admin.Retry(t.Context(), losing{db.Connect(t)}, whole(dead), admin.Order{}); !errors.Is(err, admin.ErrCommitUnknown) {
+		dead := addEvent(t, db, 1, isDead)
+		if _, err := admin.Retry(t.Context(), lostCommitConn{db.Connect(t)}, wholeEvents(dead), admin.Order{}); !errors.Is(err, admin.ErrCommitUnknown) {
 			t.Errorf("%v, want that it is uncertain", err)
 		}
-		if got := states(t, db)[dead]; got != admin.Retrying {
+		if got := eventStates(t, db)[dead]; got != admin.Retrying {
 			t.Errorf("it is %s", got)
 		}
 		ctx, cancel := context.WithCancel(t.Context())
-		_, err := admin.Discard(ctx, db.Pool, whole(add(t, db, 2, isDead)), func(context.Context, pgx.Tx, []int64) error {
+		_, err := admin.Discard(ctx, db.Pool, wholeEvents(addEvent(t, db, 2, isDead)), func(context.Context, pgx.Tx, []int64) error {
 			cancel() // before it commits
 			return nil
 		}, admin.Order{})
@@ -234,7 +234,7 @@ func TestRedrive(t *testing.T) {
 		}
 		func() {
 			defer func() { _ = recover() }()
-			_, _ = admin.Discard(t.Context(), db.Pool, whole(add(t, db, 3, isDead)), func(context.Context, pgx.Tx, []int64) error { panic("a slip") }, admin.Order{})
+			_, _ = admin.Discard(t.Context(), db.Pool, wholeEvents(addEvent(t, db, 3, isDead)), func(context.Context, pgx.Tx, []int64) error { panic("a slip") }, admin.Order{})
 			t.Error("no panic")
 		}()
 		if n := db.Pool.Stat().AcquiredConns(); n != 0 {
@@ -245,14 +245,14 @@ func TestRedrive(t *testing.T) {
 	t.Run("what has died since they were found is left alone", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		younger := add(t, db, 1, isPending)
-		found := add(t, db, 2, isDead)
-		ids := find(t, db.Pool, admin.Filter{State: admin.Dead})
+		younger := addEvent(t, db, 1, isPending)
+		found := addEvent(t, db, 2, isDead)
+		ids := findParts(t, db.Pool, admin.Filter{State: admin.Dead})
 		exec(t, db, fmt.Sprintf("UPDATE events.outbox SET %s WHERE id = %d", isDead, younger))
 		if done, err := admin.Retry(t.Context(), db.Pool, ids, admin.Order{}); err != nil || done.Parts != 1 {
 			t.Errorf("%+v, %v", done, err)
 		}
-		if got := states(t, db); got[younger] != admin.Dead || got[found] != admin.Retrying {
+		if got := eventStates(t, db); got[younger] != admin.Dead || got[found] != admin.Retrying {
 			t.Errorf("%v", got)
 		}
 	})
@@ -260,18 +260,18 @@ func TestRedrive(t *testing.T) {
 	t.Run("within a transaction of the caller's it can be taken back", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		dead := add(t, db, 1, isDead)
+		dead := addEvent(t, db, 1, isDead)
 		tx, err := db.Pool.Begin(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
-		if done, err := admin.Retry(t.Context(), tx, find(t, tx, admin.Filter{}), admin.Order{}); err != nil || done.Parts != 1 {
+		if done, err := admin.Retry(t.Context(), tx, findParts(t, tx, admin.Filter{}), admin.Order{}); err != nil || done.Parts != 1 {
 			t.Errorf("%+v, %v", done, err)
 		}
 		if err := tx.Rollback(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if got := states(t, db)[dead]; got != admin.Dead {
+		if got := eventStates(t, db)[dead]; got != admin.Dead {
 			t.Errorf("it is %s", got)
 		}
 	})
@@ -304,12 +304,12 @@ func TestDiscard(t *testing.T) {
 		db := pgtest.Database(t)
 		exec(t, db, "ALTER TABLE events.outbox ADD COLUMN region TEXT DEFAULT 'eu'") // of the service
 		for range 30 {
-			add(t, db, 1, isDead)
+			addEvent(t, db, 1, isDead)
 		}
-		first := add(t, db, 2, isDead)
-		other := add(t, db, 3, isDead)
+		first := addEvent(t, db, 2, isDead)
+		other := addEvent(t, db, 3, isDead)
 		var plain bytes.Buffer
-		if n, err := admin.Discard(t.Context(), db.Pool, whole(first, first), admin.CopyLines(&plain), admin.Order{}); err != nil || n != 1 {
+		if n, err := admin.Discard(t.Context(), db.Pool, wholeEvents(first, first), admin.CopyLines(&plain), admin.Order{}); err != nil || n != 1 {
 			t.Fatalf("%d, %v", n, err)
 		}
 		lines := parse(t, plain.Bytes())
@@ -317,13 +317,13 @@ func TestDiscard(t *testing.T) {
 			t.Errorf("kept %s", plain.Bytes())
 		}
 		var rest bytes.Buffer
-		if n, err := admin.Discard(t.Context(), db.Pool, find(t, db.Pool, admin.Filter{}), admin.CopyLines(&rest), admin.Order{}); err != nil || n != 31 {
+		if n, err := admin.Discard(t.Context(), db.Pool, findParts(t, db.Pool, admin.Filter{}), admin.CopyLines(&rest), admin.Order{}); err != nil || n != 31 {
 			t.Fatalf("%d, %v", n, err)
 		}
 		if lines := parse(t, rest.Bytes()); len(lines) != 31 || lines[30].ID != other {
 			t.Errorf("%d lines are kept", len(lines))
 		}
-		if left := states(t, db); len(left) != 0 {
+		if left := eventStates(t, db); len(left) != 0 {
 			t.Errorf("left are %v", left)
 		}
 	})
@@ -332,17 +332,17 @@ func TestDiscard(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		for range 2 { // it is made once
-			id := add(t, db, 1, isDead)
-			row := value[string](t, db, "SELECT to_jsonb(o)::text FROM events.outbox o WHERE id = $1", id)
-			if n, err := admin.Discard(t.Context(), db.Pool, whole(id), admin.CopyTable(pgx.Identifier{"public", `odd "name"`}), admin.Order{}); err != nil || n != 1 {
+			id := addEvent(t, db, 1, isDead)
+			row := queryValue[string](t, db, "SELECT to_jsonb(o)::text FROM events.outbox o WHERE id = $1", id)
+			if n, err := admin.Discard(t.Context(), db.Pool, wholeEvents(id), admin.CopyTable(pgx.Identifier{"public", `odd "name"`}), admin.Order{}); err != nil || n != 1 {
 				t.Fatalf("%d, %v", n, err)
 			}
 			exec(t, db, `INSERT INTO events.outbox SELECT (jsonb_populate_record(NULL::events.outbox, event)).* FROM public."odd ""name""" WHERE id = $1`, id)
-			if again := value[string](t, db, "SELECT to_jsonb(o)::text FROM events.outbox o WHERE id = $1", id); again != row {
+			if again := queryValue[string](t, db, "SELECT to_jsonb(o)::text FROM events.outbox o WHERE id = $1", id); again != row {
 				t.Errorf("put back: %s, was %s", again, row)
 			}
 		}
-		if n := value[int](t, db, `SELECT count(*) FROM public."odd ""name""" WHERE kept_at <= now() AND kept_by = session_user`); n != 2 {
+		if n := queryValue[int](t, db, `SELECT count(*) FROM public."odd ""name""" WHERE kept_at <= now() AND kept_by = session_user`); n != 2 {
 			t.Errorf("%d rows, want 2", n)
 		}
 	})
@@ -350,7 +350,7 @@ func TestDiscard(t *testing.T) {
 	t.Run("a table that does not take them is no place", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		dead := add(t, db, 1, isDead)
+		dead := addEvent(t, db, 1, isDead)
 		exec(t, db, `CREATE TABLE dropping (id BIGINT, event JSONB);
 			CREATE FUNCTION drop_it() RETURNS TRIGGER LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';
 			CREATE TRIGGER t BEFORE INSERT ON dropping FOR EACH ROW EXECUTE FUNCTION drop_it();
@@ -367,12 +367,12 @@ func TestDiscard(t *testing.T) {
 			"public.counts":   "public", // PostgreSQL has its own words for each kind
 			"lost.events":     `schema "lost" does not exist`,
 		} {
-			_, err := admin.Discard(t.Context(), db.Pool, whole(dead), admin.CopyTable(strings.Split(table, ".")), admin.Order{})
+			_, err := admin.Discard(t.Context(), db.Pool, wholeEvents(dead), admin.CopyTable(strings.Split(table, ".")), admin.Order{})
 			if err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("%s: %v, want %s", table, err, want)
 			}
 		}
-		if got := states(t, db)[dead]; got != admin.Dead {
+		if got := eventStates(t, db)[dead]; got != admin.Dead {
 			t.Errorf("it is %s", got)
 		}
 	})
@@ -385,10 +385,10 @@ func TestDiscard(t *testing.T) {
 			t.Fatal(err)
 		}
 		var kept bytes.Buffer
-		if _, err := admin.Discard(t.Context(), conn, whole(add(t, db, 1, isDead)), admin.CopyLines(&kept), admin.Order{}); err != nil {
+		if _, err := admin.Discard(t.Context(), conn, wholeEvents(addEvent(t, db, 1, isDead)), admin.CopyLines(&kept), admin.Order{}); err != nil {
 			t.Fatal(err)
 		}
-		add(t, db, 1, isOld)
+		addEvent(t, db, 1, isOld)
 		if n, err := admin.Archive(t.Context(), conn, admin.ArchiveOptions{Copy: admin.CopyLines(&kept)}); err != nil || n.Events != 1 {
 			t.Fatal(n, err)
 		}
@@ -412,16 +412,16 @@ func TestDiscard(t *testing.T) {
 			t.Fatalf("%q, %q, %q, %q", create, copying, insert, insertNull)
 		}
 		db := pgtest.Database(t)
-		other := add(t, db, 1, isDead)
-		id := add(t, db, 1, isDead)
-		null := add(t, db, 1, isDead+", payload = 'null'")
+		other := addEvent(t, db, 1, isDead)
+		id := addEvent(t, db, 1, isDead)
+		null := addEvent(t, db, 1, isDead+", payload = 'null'")
 		exec(t, db, `UPDATE events.outbox SET payload = '{"odd": "\\u0001, \\\\ and \"quotes\" 1e400"}', last_error = E'a\nb\t\\.' WHERE id = $1`, id)
-		row := value[string](t, db, "SELECT to_jsonb(o)::text FROM events.outbox o WHERE id = $1", id)
+		row := queryValue[string](t, db, "SELECT to_jsonb(o)::text FROM events.outbox o WHERE id = $1", id)
 		var lines bytes.Buffer
 		before := strings.Replace(row, `"a\n`, `"before\n`, 1)
 		fmt.Fprintln(&lines, before) // kept before it was put back for the first time
-		rowOfNull := value[string](t, db, "SELECT to_jsonb(o)::text FROM events.outbox o WHERE id = $1", null)
-		if n, err := admin.Discard(t.Context(), db.Pool, whole(other, id, null), admin.CopyLines(&lines), admin.Order{}); err != nil || n != 3 || before == row {
+		rowOfNull := queryValue[string](t, db, "SELECT to_jsonb(o)::text FROM events.outbox o WHERE id = $1", null)
+		if n, err := admin.Discard(t.Context(), db.Pool, wholeEvents(other, id, null), admin.CopyLines(&lines), admin.Order{}); err != nil || n != 3 || before == row {
 			t.Fatalf("%d, %v", n, err)
 		}
 		err = db.Pool.AcquireFunc(t.Context(), func(conn *pgxpool.Conn) error {
@@ -442,7 +442,7 @@ func TestDiscard(t *testing.T) {
 			t.Fatal(err)
 		}
 		want := row + "\n" + rowOfNull
-		if again := value[string](t, db, `SELECT string_agg(to_jsonb(o)::text, E'\n' ORDER BY id) FROM events.outbox o`); again != want {
+		if again := queryValue[string](t, db, `SELECT string_agg(to_jsonb(o)::text, E'\n' ORDER BY id) FROM events.outbox o`); again != want {
 			t.Errorf("put back: %s, was %s", again, want)
 		}
 	})
@@ -451,17 +451,17 @@ func TestDiscard(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		for range 3 {
-			add(t, db, 1, isDead)
+			addEvent(t, db, 1, isDead)
 		}
 		full := errors.New("disk full")
 		keep := func(ctx context.Context, tx pgx.Tx, ids []int64) error { return full }
-		if n, err := admin.Discard(t.Context(), db.Pool, find(t, db.Pool, admin.Filter{}), keep, admin.Order{}); n != 0 || !errors.Is(err, full) {
+		if n, err := admin.Discard(t.Context(), db.Pool, findParts(t, db.Pool, admin.Filter{}), keep, admin.Order{}); n != 0 || !errors.Is(err, full) {
 			t.Errorf("%d, %v", n, err)
 		}
-		if _, err := admin.Discard(t.Context(), db.Pool, find(t, db.Pool, admin.Filter{}), nil, admin.Order{}); err == nil {
+		if _, err := admin.Discard(t.Context(), db.Pool, findParts(t, db.Pool, admin.Filter{}), nil, admin.Order{}); err == nil {
 			t.Error("nothing keeps them, and there is no error")
 		}
-		if left := states(t, db); len(left) != 3 {
+		if left := eventStates(t, db); len(left) != 3 {
 			t.Errorf("left are %v", left)
 		}
 	})
@@ -469,19 +469,19 @@ func TestDiscard(t *testing.T) {
 	t.Run("only dead letters are deleted", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		dead := add(t, db, 1, isDead)
+		dead := addEvent(t, db, 1, isDead)
 		for _, state := range []string{isPending, isRetrying, isPublished} {
-			add(t, db, 2, state)
+			addEvent(t, db, 2, state)
 		}
 		var kept bytes.Buffer
-		n, err := admin.Discard(t.Context(), db.Pool, find(t, db.Pool, admin.Filter{State: admin.All, NewerThan: time.Hour}), admin.CopyLines(&kept), admin.Order{})
+		n, err := admin.Discard(t.Context(), db.Pool, findParts(t, db.Pool, admin.Filter{State: admin.All, NewerThan: time.Hour}), admin.CopyLines(&kept), admin.Order{})
 		if err != nil || n != 1 {
 			t.Errorf("%d, %v", n, err)
 		}
-		if left := states(t, db); len(left) != 3 || left[dead] != "" {
+		if left := eventStates(t, db); len(left) != 3 || left[dead] != "" {
 			t.Errorf("left are %v", left)
 		}
-		if _, err := admin.Choose(t.Context(), db.Pool, slices.Collect(maps.Keys(states(t, db))), admin.Dead, ""); err == nil {
+		if _, err := admin.Choose(t.Context(), db.Pool, slices.Collect(maps.Keys(eventStates(t, db))), admin.Dead, ""); err == nil {
 			t.Error("others were chosen")
 		}
 	})

@@ -41,31 +41,31 @@ func copyEvents(ctx context.Context, tx pgx.Tx, save CopyFunc, ids []int64) erro
 // Discard works in batches, a transaction each. The result counts what was deleted, even if there
 // is an error.
 func Discard(ctx context.Context, db DB, parts []Part, save CopyFunc, o Order) (discarded int, err error) {
-	defer wrap(&err, "discard")
+	defer wrapError(&err, "discard")
 	if save == nil {
 		return 0, errors.New("no function copies the events")
 	}
 	action := uuid.New()
 	err = inBatches(parts, func(p eventsdb.RedriveOwedParams) error {
-		var gone []Part
-		err := within(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) (err error) {
-			gone, err = discard(ctx, db, tx, p, save)
-			if err != nil || len(gone) == 0 {
+		var deleted []Part
+		err := inTransaction(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) (err error) {
+			deleted, err = discardBatch(ctx, db, tx, p, save)
+			if err != nil || len(deleted) == 0 {
 				return err
 			}
-			return o.record(ctx, q, action, VerbDiscard, gone)
+			return o.record(ctx, q, action, VerbDiscard, deleted)
 		})
 		if err == nil {
-			discarded += len(gone)
+			discarded += len(deleted)
 		}
 		return err
 	})
 	return discarded, err
 }
 
-func discard(ctx context.Context, db DB, tx pgx.Tx, p eventsdb.RedriveOwedParams, save CopyFunc) (gone []Part, err error) {
+func discardBatch(ctx context.Context, db DB, tx pgx.Tx, p eventsdb.RedriveOwedParams, save CopyFunc) (deleted []Part, err error) {
 	q := queries(tx)
-	if err := q.TuneOperation(ctx, lockPatience.Milliseconds()); err != nil {
+	if err := q.TuneOperation(ctx, lockTimeout.Milliseconds()); err != nil {
 		return nil, err
 	}
 	dead, err := lockFailed(ctx, q, p, true)
@@ -78,26 +78,26 @@ func discard(ctx context.Context, db DB, tx pgx.Tx, p eventsdb.RedriveOwedParams
 	}
 	ids := slices.Clone(dead)
 	for _, id := range dead {
-		gone = append(gone, Part{Event: id})
+		deleted = append(deleted, Part{Event: id})
 	}
-	var of eventsdb.DiscardOwedParams
+	var params eventsdb.DiscardOwedParams
 	for _, o := range owed {
 		ids = append(ids, o.OutboxID)
-		gone = append(gone, Part{o.OutboxID, o.Subscriber})
-		of.Ids = append(of.Ids, o.OutboxID)
-		of.Subscribers = append(of.Subscribers, o.Subscriber)
+		deleted = append(deleted, Part{o.OutboxID, o.Subscriber})
+		params.Ids = append(params.Ids, o.OutboxID)
+		params.Subscribers = append(params.Subscribers, o.Subscriber)
 	}
 	if len(ids) == 0 {
 		return nil, nil
 	}
-	if err := copyEvents(ctx, tx, save, unique(ids)); err != nil {
+	if err := copyEvents(ctx, tx, save, sortedUnique(ids)); err != nil {
 		return nil, err
 	}
-	if err := limitIdling(ctx, db, q); err != nil {
+	if err := setIdleTimeout(ctx, db, q); err != nil {
 		return nil, err
 	}
-	if err := q.DiscardOwed(ctx, of); err != nil {
+	if err := q.DiscardOwed(ctx, params); err != nil {
 		return nil, err
 	}
-	return gone, q.DiscardBatch(ctx, dead)
+	return deleted, q.DiscardBatch(ctx, dead)
 }

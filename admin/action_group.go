@@ -27,8 +27,8 @@ var (
 // ForgetGroup removes a stopped group with its subscribers, as [Forget] does for one of them. The
 // empty name is that of the unnamed group.
 func ForgetGroup(ctx context.Context, db DB, group string) (err error) {
-	defer wrap(&err, "forget "+groupInWords(group))
-	return changeRoster(ctx, db, func(q *eventsdb.Queries, all registered) error {
+	defer wrapError(&err, "forget "+describeGroup(group))
+	return changeRoster(ctx, db, func(q *eventsdb.Queries, all groupList) error {
 		g, err := all.find(group)
 		if err != nil {
 			return err
@@ -38,7 +38,7 @@ func ForgetGroup(ctx context.Context, db DB, group string) (err error) {
 }
 
 func forgetGroup(ctx context.Context, q *eventsdb.Queries, g *eventsdb.GroupsToChangeRow) error {
-	if err := keepStopped(ctx, q, g); err != nil {
+	if err := lockStoppedGroup(ctx, q, g); err != nil {
 		return err
 	}
 	for _, name := range g.Subscribers {
@@ -50,7 +50,7 @@ func forgetGroup(ctx context.Context, q *eventsdb.Queries, g *eventsdb.GroupsToC
 	if err != nil {
 		return err
 	}
-	return withPeriods(ctx, q, func() error {
+	return ifSchemaHasPeriods(ctx, q, func() error {
 		err := q.ForgetPeriodsOfGroup(ctx, g.Name)
 		if err != nil || g.Name != "" {
 			return err
@@ -62,9 +62,9 @@ func forgetGroup(ctx context.Context, q *eventsdb.Queries, g *eventsdb.GroupsToC
 // periodsVersion is the first schema with periods and withheld dead letters.
 const periodsVersion = 20
 
-// withPeriods runs change unless the schema is older than periods. Renaming and forgetting must
+// ifSchemaHasPeriods runs change unless the schema is older than periods. Renaming and forgetting must
 // work there too, because `outbox migrate down` asks for them on the way to schema 15.
-func withPeriods(ctx context.Context, q *eventsdb.Queries, change func() error) error {
+func ifSchemaHasPeriods(ctx context.Context, q *eventsdb.Queries, change func() error) error {
 	version, err := q.SchemaVersion(ctx)
 	if err != nil || version < periodsVersion {
 		return err
@@ -76,11 +76,11 @@ func withPeriods(ctx context.Context, q *eventsdb.Queries, change func() error) 
 // pauses. Either name can be empty, for the unnamed group. RenameGroup returns the subscribers' new
 // names.
 func RenameGroup(ctx context.Context, db DB, group, newName string) (subscribers []string, err error) {
-	defer wrap(&err, "rename "+groupInWords(group))
+	defer wrapError(&err, "rename "+describeGroup(group))
 	if err := groups.CheckName(newName); err != nil {
 		return nil, err
 	}
-	err = changeRoster(ctx, db, func(q *eventsdb.Queries, all registered) error {
+	err = changeRoster(ctx, db, func(q *eventsdb.Queries, all groupList) error {
 		g, err := all.find(group)
 		if err != nil {
 			return err
@@ -88,18 +88,18 @@ func RenameGroup(ctx context.Context, db DB, group, newName string) (subscribers
 		if g.HasPoller {
 			return errOwnPoller
 		}
-		subscribers, err = all.namesIn(newName, g)
+		subscribers, err = all.renamedSubscribers(newName, g)
 		if err != nil {
 			return err
 		}
-		if err := keepStopped(ctx, q, g); err != nil {
+		if err := lockStoppedGroup(ctx, q, g); err != nil {
 			return err
 		}
 		if err := moveGroup(ctx, q, g, newName); err != nil {
 			return err
 		}
 		for i, name := range g.Subscribers {
-			if err := rename(ctx, q, name, subscribers[i]); err != nil {
+			if err := renameSubscriber(ctx, q, name, subscribers[i]); err != nil {
 				return err
 			}
 		}
@@ -113,7 +113,7 @@ func RenameGroup(ctx context.Context, db DB, group, newName string) (subscribers
 
 // moveGroup also converts the group's progress: only the unnamed group uses the events' columns.
 func moveGroup(ctx context.Context, q *eventsdb.Queries, g *eventsdb.GroupsToChangeRow, to string) error {
-	err := withPeriods(ctx, q, func() error { return movePeriods(ctx, q, g.Name, to) })
+	err := ifSchemaHasPeriods(ctx, q, func() error { return movePeriods(ctx, q, g.Name, to) })
 	if err != nil {
 		return err
 	}
@@ -132,7 +132,7 @@ func nameGroup(ctx context.Context, q *eventsdb.Queries, subscribers []string, n
 	if err != nil {
 		return err
 	}
-	return withPeriods(ctx, q, func() error {
+	return ifSchemaHasPeriods(ctx, q, func() error {
 		for _, subscriber := range subscribers {
 			// Without an unnamed group all of them count as adopted, so no time is needed.
 			all := eventsdb.PassDeadLettersParams{Subscriber: subscriber, Patterns: []string{"%"}}
@@ -145,8 +145,8 @@ func nameGroup(ctx context.Context, q *eventsdb.Queries, subscribers []string, n
 	})
 }
 
-// keepStopped returns [ErrGroupInUse], or keeps the group from starting during the transaction.
-func keepStopped(ctx context.Context, q *eventsdb.Queries, g *eventsdb.GroupsToChangeRow) error {
+// lockStoppedGroup returns [ErrGroupInUse], or keeps the group from starting during the transaction.
+func lockStoppedGroup(ctx context.Context, q *eventsdb.Queries, g *eventsdb.GroupsToChangeRow) error {
 	if g.Name != "" && g.Number == 0 {
 		return errors.New("events.outbox_group has lost the group: run `outbox migrate up`")
 	}
@@ -159,8 +159,8 @@ func keepStopped(ctx context.Context, q *eventsdb.Queries, g *eventsdb.GroupsToC
 
 // changeRoster changes which groups and subscribers there are, while no worker can register.
 // Foreign keys make a subscriber's bits and owed rows follow it.
-func changeRoster(ctx context.Context, db DB, change func(*eventsdb.Queries, registered) error) error {
-	return changeOwedIn(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) error {
+func changeRoster(ctx context.Context, db DB, change func(*eventsdb.Queries, groupList) error) error {
+	return changeDeliveriesTx(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) error {
 		if err := pgsession.CheckTriggers(ctx, tx); err != nil {
 			return err
 		}
@@ -175,18 +175,18 @@ func changeRoster(ctx context.Context, db DB, change func(*eventsdb.Queries, reg
 	})
 }
 
-// registered has all groups with their subscribers.
-type registered []eventsdb.GroupsToChangeRow
+// groupList has all groups with their subscribers.
+type groupList []eventsdb.GroupsToChangeRow
 
 // find returns a group, or [ErrNoGroup] with the names that exist.
-func (r registered) find(group string) (*eventsdb.GroupsToChangeRow, error) {
-	if len(r) == 0 {
+func (l groupList) find(group string) (*eventsdb.GroupsToChangeRow, error) {
+	if len(l) == 0 {
 		return nil, fmt.Errorf("%w: no worker has run yet", ErrNoGroup)
 	}
 	var known []string
-	for i, g := range r {
+	for i, g := range l {
 		if g.Name == group {
-			return &r[i], nil
+			return &l[i], nil
 		}
 		known = append(known, cmp.Or(g.Name, "''"))
 	}
@@ -194,37 +194,37 @@ func (r registered) find(group string) (*eventsdb.GroupsToChangeRow, error) {
 }
 
 // groupOf returns the group of a subscriber, or nil.
-func (r registered) groupOf(subscriber string) *eventsdb.GroupsToChangeRow {
-	for i, g := range r {
+func (l groupList) groupOf(subscriber string) *eventsdb.GroupsToChangeRow {
+	for i, g := range l {
 		if slices.Contains(g.Subscribers, subscriber) {
-			return &r[i]
+			return &l[i]
 		}
 	}
 	return nil
 }
 
-// namesIn returns the names of g's subscribers under a new name of g, if g can have that name.
-func (r registered) namesIn(newName string, g *eventsdb.GroupsToChangeRow) (names []string, err error) {
-	for _, other := range r {
+// renamedSubscribers returns the names of g's subscribers under a new name of g, if g can have that name.
+func (l groupList) renamedSubscribers(newName string, g *eventsdb.GroupsToChangeRow) (names []string, err error) {
+	for _, other := range l {
 		if other.Name == newName {
 			return nil, ErrGroupTaken
 		}
 		if newName == "" && other.Stamps && other.Name != g.Name {
-			return nil, fmt.Errorf("%s has an audit or OnPublished, which cannot work beside an unnamed group", groupInWords(other.Name))
+			return nil, fmt.Errorf("%s has an audit or OnPublished, which cannot work beside an unnamed group", describeGroup(other.Name))
 		}
 	}
 	for _, name := range g.Subscribers {
 		name = movedName(name, g.Name, newName)
-		if other := r.groupOf(name); other != nil {
-			return nil, takenBy(other, name)
+		if other := l.groupOf(name); other != nil {
+			return nil, nameTakenError(other, name)
 		}
 		names = append(names, name)
 	}
 	return names, nil
 }
 
-func takenBy(g *eventsdb.GroupsToChangeRow, subscriber string) error {
-	return fmt.Errorf("%s has a subscriber %q already", groupInWords(g.Name), subscriber)
+func nameTakenError(g *eventsdb.GroupsToChangeRow, subscriber string) error {
+	return fmt.Errorf("%s has a subscriber %q already", describeGroup(g.Name), subscriber)
 }
 
 // movedName returns the stored name that a subscriber has under a new name of its group.
@@ -240,7 +240,7 @@ func localName(group, stored string) string {
 	return strings.TrimPrefix(stored, group+"/")
 }
 
-func groupInWords(name string) string {
+func describeGroup(name string) string {
 	if name == "" {
 		return "the unnamed group"
 	}

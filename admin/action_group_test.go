@@ -12,8 +12,8 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// enrol registers subscribers of type Placed, as their workers would. A name can be "group/name".
-func enrol(t *testing.T, db *pgtest.DB, names ...string) {
+// registerSubscribers registers subscribers of type Placed, as their workers would. A name can be "group/name".
+func registerSubscribers(t *testing.T, db *pgtest.DB, names ...string) {
 	t.Helper()
 	exec(t, db, `INSERT INTO events.outbox_subscriber (name, group_name, types, patterns, since)
 		SELECT n, COALESCE(substring(n FROM '(.*)/'), ''), '{Placed}', '{Placed}', CASE WHEN n ~ '/' THEN '-infinity' ELSE 'infinity' END::timestamptz
@@ -21,44 +21,44 @@ func enrol(t *testing.T, db *pgtest.DB, names ...string) {
 	exec(t, db, eventsdb.RestoreGroups)
 }
 
-// handled sets a subscriber's bits.
-func handled(t *testing.T, db *pgtest.DB, subscriber string, ids ...int64) {
+// markHandled sets a subscriber's bits.
+func markHandled(t *testing.T, db *pgtest.DB, subscriber string, ids ...int64) {
 	t.Helper()
 	exec(t, db, `INSERT INTO events.outbox_mark AS m SELECT $1, 0, bit_or(set_bit(0::bit(1024), id, 1)) FROM unnest($2::int[]) id
 		ON CONFLICT (subscriber, block) DO UPDATE SET bits = m.bits | EXCLUDED.bits`, subscriber, ids)
 }
 
-// failedBy writes a failure as a worker does.
-func failedBy(t *testing.T, db *pgtest.DB, subscriber string, id int64, why string) {
+// addOwedFailure writes a failure as a worker does.
+func addOwedFailure(t *testing.T, db *pgtest.DB, subscriber string, id int64, owedState string) {
 	t.Helper()
-	handled(t, db, subscriber, id)
-	exec(t, db, "INSERT INTO events.outbox_owed SELECT id, $2, aggregate_type, aggregate_id, false, "+why+" FROM events.outbox WHERE id = $1", id, subscriber)
+	markHandled(t, db, subscriber, id)
+	exec(t, db, "INSERT INTO events.outbox_owed SELECT id, $2, aggregate_type, aggregate_id, false, "+owedState+" FROM events.outbox WHERE id = $1", id, subscriber)
 }
 
 func assertOwedRows(t *testing.T, db *pgtest.DB, want ...string) {
 	t.Helper()
-	got := value[[]string](t, db, `SELECT ARRAY(SELECT concat_ws(' ', outbox_id, subscriber, CASE WHEN onward THEN 'onward' END,
+	got := queryValue[[]string](t, db, `SELECT ARRAY(SELECT concat_ws(' ', outbox_id, subscriber, CASE WHEN onward THEN 'onward' END,
 		CASE WHEN next_retry_at = 'infinity' THEN 'dead' WHEN next_retry_at > now() THEN 'later' END) FROM events.outbox_owed ORDER BY outbox_id, subscriber)`)
 	if !slices.Equal(got, want) {
 		t.Errorf("owed are %q, want %q", got, want)
 	}
 }
 
-// withEvents returns a database with events 1, 2, … of one aggregate, in some states.
-func withEvents(t *testing.T, states ...string) *pgtest.DB {
+// databaseWithEvents returns a database with events 1, 2, … of one aggregate, in some states.
+func databaseWithEvents(t *testing.T, states ...string) *pgtest.DB {
 	t.Helper()
 	db := pgtest.Database(t)
 	for _, state := range states {
-		add(t, db, 1, state)
+		addEvent(t, db, 1, state)
 	}
 	return db
 }
 
 func TestRenameGroup(t *testing.T) {
 	t.Parallel()
-	db := withEvents(t, isPublished, isDead, isRetrying, isPending)
-	enrol(t, db, "crm", "mail", "search/index")
-	handled(t, db, "crm", 2, 3)
+	db := databaseWithEvents(t, isPublished, isDead, isRetrying, isPending)
+	registerSubscribers(t, db, "crm", "mail", "search/index")
+	markHandled(t, db, "crm", 2, 3)
 	rename := func(from, to string, want ...string) {
 		t.Helper()
 		if got, err := admin.RenameGroup(t.Context(), db.Pool, from, to); err != nil || !slices.Equal(got, want) {
@@ -67,7 +67,7 @@ func TestRenameGroup(t *testing.T) {
 	}
 	rename("", "billing", "billing/crm", "billing/mail")
 	assertOwedRows(t, db, "2 billing/mail dead", "3 billing/mail later")
-	if n := value[int](t, db, "SELECT count(next_retry_at) FROM events.outbox"); n != 0 {
+	if n := queryValue[int](t, db, "SELECT count(next_retry_at) FROM events.outbox"); n != 0 {
 		t.Errorf("%d events have kept the failure in their own row", n)
 	}
 	if _, err := admin.RenameGroup(t.Context(), db.Pool, "search", ""); err == nil || !strings.Contains(err.Error(), "audit") {
@@ -82,16 +82,16 @@ func TestRenameGroup(t *testing.T) {
 
 func TestChangesOfGroupsAreRefused(t *testing.T) {
 	t.Parallel()
-	db := withEvents(t, isPending)
+	db := databaseWithEvents(t, isPending)
 	ctx := t.Context()
-	enrol(t, db, "mail", "relay/kafka", "search/index", "search/paid")
+	registerSubscribers(t, db, "mail", "relay/kafka", "search/index", "search/paid")
 	exec(t, db, "INSERT INTO events.outbox_subscriber (name) VALUES ('find/index'), ('search/old')")
 	exec(t, db, "UPDATE events.outbox_subscriber SET patterns = '{Paid}' WHERE name = 'search/paid'")
 	if _, err := db.Connect(t).Exec(ctx, "SELECT pg_advisory_lock_shared($1, 0)", pgnames.KeysOf(1).Owner); err != nil {
 		t.Fatal(err)
 	}
 	const roster = "SELECT string_agg(s::text, ' ' ORDER BY name) FROM events.outbox_subscriber s"
-	before := value[string](t, db, roster)
+	before := queryValue[string](t, db, roster)
 	rename := func(from, to string) error {
 		_, err := admin.RenameGroup(ctx, db.Pool, from, to)
 		return err
@@ -111,24 +111,24 @@ func TestChangesOfGroupsAreRefused(t *testing.T) {
 			t.Errorf("%v, want %s", err, want)
 		}
 	}
-	if after := value[string](t, db, roster); after != before {
+	if after := queryValue[string](t, db, roster); after != before {
 		t.Errorf("%s has become %s", before, after)
 	}
 }
 
 func TestForgetInGroups(t *testing.T) {
 	t.Parallel()
-	db := withEvents(t, isPublished)
+	db := databaseWithEvents(t, isPublished)
 	ctx := t.Context()
 	for _, name := range []string{"mail/a", "relay/a", "search/a", "search/b"} {
-		enrol(t, db, name)
-		failedBy(t, db, name, 1, andIsDead)
+		registerSubscribers(t, db, name)
+		addOwedFailure(t, db, name, 1, owedDead)
 	}
 	if err := errors.Join(admin.ForgetGroup(ctx, db.Pool, "search"), admin.Forget(ctx, db.Pool, "relay/a"), admin.Rename(ctx, db.Pool, "mail/a", "mail/b")); err != nil {
 		t.Fatal(err)
 	}
 	assertOwedRows(t, db, "1 mail/b dead")
-	if got := value[string](t, db, "SELECT string_agg(name || ' ' || subscriber, ', ') FROM events.outbox_group, events.outbox_mark"); got != "mail mail/b" {
+	if got := queryValue[string](t, db, "SELECT string_agg(name || ' ' || subscriber, ', ') FROM events.outbox_group, events.outbox_mark"); got != "mail mail/b" {
 		t.Errorf("groups and bits: %s", got)
 	}
 }
@@ -137,9 +137,9 @@ func TestForgetInGroups(t *testing.T) {
 // erased event would stay.
 func TestChangesThatNeedTriggers(t *testing.T) {
 	t.Parallel()
-	db := withEvents(t, isPublished)
-	enrol(t, db, "search/index")
-	handled(t, db, "search/index", 1)
+	db := databaseWithEvents(t, isPublished)
+	registerSubscribers(t, db, "search/index")
+	markHandled(t, db, "search/index", 1)
 	db.SetDefaults(t, "session_replication_role = replica")
 	ctx := t.Context()
 	conn := db.Connect(t)

@@ -47,13 +47,13 @@ func Replay(ctx context.Context, db DB, subscriber string, o ReplayOptions) (don
 
 // ReplayWithProgress is like [Replay]. After each batch it calls progress, unless that is nil.
 func ReplayWithProgress(ctx context.Context, db DB, subscriber string, o ReplayOptions, progress func(done, all Replayed)) (done Replayed, err error) {
-	defer wrap(&err, "replay")
+	defer wrapError(&err, "replay")
 	q := queries(db)
-	if err := knownSubscriber(ctx, q, subscriber); err != nil {
+	if err := checkSubscriberExists(ctx, q, subscriber); err != nil {
 		return done, err
 	}
-	var first []eventsdb.FirstSinceRow
-	err = withSnapshot(ctx, db, func(q *eventsdb.Queries) error {
+	var starts []eventsdb.FirstSinceRow
+	err = withReadTx(ctx, db, func(q *eventsdb.Queries) error {
 		err := q.TuneLookups(ctx)
 		if err != nil {
 			return err
@@ -61,30 +61,30 @@ func ReplayWithProgress(ctx context.Context, db DB, subscriber string, o ReplayO
 		if err := o.checkLimit(ctx, q, subscriber); err != nil {
 			return err
 		}
-		first, err = q.FirstSince(ctx, eventsdb.FirstSinceParams{Since: pgtype.Timestamptz{Time: o.Since, Valid: true}, Subscriber: subscriber})
+		starts, err = q.FirstSince(ctx, eventsdb.FirstSinceParams{Since: pgtype.Timestamptz{Time: o.Since, Valid: true}, Subscriber: subscriber})
 		return err
 	})
 	if err != nil {
 		return done, err
 	}
-	all := Replayed{Aggregates: len(first)}
-	for _, f := range first {
-		all.Events += f.Events
+	all := Replayed{Aggregates: len(starts)}
+	for _, start := range starts {
+		all.Events += start.Events
 	}
 	if o.DryRun {
 		return all, nil
 	}
 	action := uuid.New()
-	for batch := range slices.Chunk(first, batchSize) {
+	for batch := range slices.Chunk(starts, batchSize) {
 		p := eventsdb.ReplayFromParams{Subscriber: subscriber}
 		var events int64
-		for _, f := range batch {
-			p.AggregateTypes = append(p.AggregateTypes, f.AggregateType)
-			p.AggregateIds = append(p.AggregateIds, f.AggregateID)
-			p.FromIds = append(p.FromIds, f.ID)
-			events += f.Events
+		for _, start := range batch {
+			p.AggregateTypes = append(p.AggregateTypes, start.AggregateType)
+			p.AggregateIds = append(p.AggregateIds, start.AggregateID)
+			p.FromIds = append(p.FromIds, start.ID)
+			events += start.Events
 		}
-		err := changeOwed(ctx, db, func(q *eventsdb.Queries) error {
+		err := changeDeliveries(ctx, db, func(q *eventsdb.Queries) error {
 			if err := q.ReplayFrom(ctx, p); err != nil {
 				return err
 			}

@@ -29,7 +29,7 @@ func FindHandled(ctx context.Context, db DB, f Filter) (ids []int64, err error) 
 	if err != nil {
 		return nil, err
 	}
-	for batch := range slices.Chunk(unique(eventsOf(unpublished)), batchSize) {
+	for batch := range slices.Chunk(sortedUnique(eventsOf(unpublished)), batchSize) {
 		receivers, err := queries(db).ReceiversOf(ctx, eventsdb.ReceiversOfParams{Ids: batch, Subscriber: subscriber})
 		if err != nil {
 			return nil, fmt.Errorf("find handled events: %w", err)
@@ -43,7 +43,7 @@ func FindHandled(ctx context.Context, db DB, f Filter) (ids []int64, err error) 
 	if err != nil {
 		return nil, err
 	}
-	return unique(append(ids, eventsOf(published)...)), nil
+	return sortedUnique(append(ids, eventsOf(published)...)), nil
 }
 
 func eventsOf(parts []Part) []int64 {
@@ -64,14 +64,14 @@ func eventsOf(parts []Part) []int64 {
 // Resend works in batches, a transaction each. The result says what was done, even if there is an
 // error.
 func Resend(ctx context.Context, db DB, ids []int64, subscriber string, o Order) (done Resent, err error) {
-	defer wrap(&err, "resend")
+	defer wrapError(&err, "resend")
 	q := queries(db)
 	if subscriber != "" {
-		if err := knownSubscriber(ctx, q, subscriber); err != nil {
+		if err := checkSubscriberExists(ctx, q, subscriber); err != nil {
 			return done, err
 		}
 	}
-	receivers, err := q.ReceiversOf(ctx, eventsdb.ReceiversOfParams{Ids: unique(ids), Subscriber: subscriber})
+	receivers, err := q.ReceiversOf(ctx, eventsdb.ReceiversOfParams{Ids: sortedUnique(ids), Subscriber: subscriber})
 	if err != nil || len(receivers) == 0 {
 		return done, err
 	}
@@ -80,7 +80,7 @@ func Resend(ctx context.Context, db DB, ids []int64, subscriber string, o Order)
 		parts[i] = Part{r.ID, r.Name}
 	}
 	done.Action = uuid.New()
-	done.Parts, err = o.change(ctx, db, done.Action, VerbResend, parts, func(q *eventsdb.Queries, p eventsdb.RedriveOwedParams) (sent []Part, err error) {
+	done.Parts, err = o.applyInBatches(ctx, db, done.Action, VerbResend, parts, func(q *eventsdb.Queries, p eventsdb.RedriveOwedParams) (sent []Part, err error) {
 		rows, err := q.ResendBatch(ctx, eventsdb.ResendBatchParams(p))
 		for _, r := range rows {
 			sent = append(sent, Part{r.OutboxID, r.Subscriber})
@@ -96,8 +96,8 @@ func Resend(ctx context.Context, db DB, ids []int64, subscriber string, o Order)
 //
 // This breaks the order: a dead letter that is retried comes after the events that passed it.
 func Pass(ctx context.Context, db DB, parts []Part, o Order) (passed int, err error) {
-	defer wrap(&err, "pass")
-	return o.change(ctx, db, uuid.New(), VerbPass, parts, func(q *eventsdb.Queries, p eventsdb.RedriveOwedParams) (passed []Part, err error) {
+	defer wrapError(&err, "pass")
+	return o.applyInBatches(ctx, db, uuid.New(), VerbPass, parts, func(q *eventsdb.Queries, p eventsdb.RedriveOwedParams) (passed []Part, err error) {
 		if err := q.AwaitOldWorkers(ctx, pgnames.OwedLock); err != nil {
 			return nil, err
 		}
@@ -105,7 +105,7 @@ func Pass(ctx context.Context, db DB, parts []Part, o Order) (passed int, err er
 		if err != nil {
 			return nil, err
 		}
-		whole, err := q.PassEvents(ctx, failed)
+		deadIDs, err := q.PassEvents(ctx, failed)
 		if err != nil {
 			return nil, err
 		}
@@ -113,7 +113,7 @@ func Pass(ctx context.Context, db DB, parts []Part, o Order) (passed int, err er
 			return nil, err
 		}
 		owed, err := q.PassOwed(ctx, eventsdb.PassOwedParams(p))
-		for _, id := range whole {
+		for _, id := range deadIDs {
 			passed = append(passed, Part{Event: id})
 		}
 		for _, o := range owed {
@@ -123,12 +123,12 @@ func Pass(ctx context.Context, db DB, parts []Part, o Order) (passed int, err er
 	})
 }
 
-// change changes what subscribers have yet to get, in batches. It writes down what was changed, and
+// applyInBatches changes what subscribers have yet to get, in batches. It writes down what was changed, and
 // counts that.
-func (o Order) change(ctx context.Context, db DB, action uuid.UUID, verb Verb, parts []Part, change func(*eventsdb.Queries, eventsdb.RedriveOwedParams) ([]Part, error)) (n int, err error) {
+func (o Order) applyInBatches(ctx context.Context, db DB, action uuid.UUID, verb Verb, parts []Part, change func(*eventsdb.Queries, eventsdb.RedriveOwedParams) ([]Part, error)) (n int, err error) {
 	err = inBatches(parts, func(p eventsdb.RedriveOwedParams) error {
 		var changed []Part
-		err := changeOwed(ctx, db, func(q *eventsdb.Queries) (err error) {
+		err := changeDeliveries(ctx, db, func(q *eventsdb.Queries) (err error) {
 			changed, err = change(q, p)
 			if err != nil || len(changed) == 0 {
 				return err

@@ -36,13 +36,13 @@ const LookAhead = 100
 // Retry works in batches, a transaction each. The result says what was done, even if there is an
 // error.
 func Retry(ctx context.Context, db DB, parts []Part, o Order) (done Retried, err error) {
-	defer wrap(&err, "retry")
+	defer wrapError(&err, "retry")
 	done = Retried{Overtaken: make(map[int64]int64), Waiting: make(map[int64]int64)}
 	done.Action = uuid.New()
 	err = inBatches(parts, func(p eventsdb.RedriveOwedParams) error {
-		var batch retried
-		err := changeOwed(ctx, db, func(q *eventsdb.Queries) (err error) {
-			batch, err = retry(ctx, q, p)
+		var batch retryResult
+		err := changeDeliveries(ctx, db, func(q *eventsdb.Queries) (err error) {
+			batch, err = retryBatch(ctx, q, p)
 			if err != nil || len(batch.parts) == 0 {
 				return err
 			}
@@ -56,8 +56,8 @@ func Retry(ctx context.Context, db DB, parts []Part, o Order) (done Retried, err
 	return done, err
 }
 
-// retried is what one transaction has done.
-type retried struct {
+// retryResult is what one transaction has done.
+type retryResult struct {
 	parts     []Part // without those that nobody subscribes to
 	count     int    // an event whose failure was in its own row counts once
 	unclaimed int    // of those events
@@ -66,7 +66,7 @@ type retried struct {
 	waiting   []eventsdb.HeldBackRow
 }
 
-func retry(ctx context.Context, q *eventsdb.Queries, p eventsdb.RedriveOwedParams) (r retried, err error) {
+func retryBatch(ctx context.Context, q *eventsdb.Queries, p eventsdb.RedriveOwedParams) (r retryResult, err error) {
 	failed, err := lockFailed(ctx, q, p, false)
 	if err != nil {
 		return r, err
@@ -113,7 +113,7 @@ func retry(ctx context.Context, q *eventsdb.Queries, p eventsdb.RedriveOwedParam
 	return r, err
 }
 
-func (r *Retried) add(batch retried) {
+func (r *Retried) add(batch retryResult) {
 	r.Parts += batch.count
 	r.Unclaimed += batch.unclaimed
 	for _, o := range batch.owed {
@@ -136,7 +136,7 @@ func (r *Retried) add(batch retried) {
 // lockFailed locks those of some events that failed for all their subscribers, or only the dead
 // ones, and returns their ids.
 func lockFailed(ctx context.Context, q *eventsdb.Queries, p eventsdb.RedriveOwedParams, onlyDead bool) (ids []int64, err error) {
-	rows, err := q.LockFailed(ctx, wholeEvents(p))
+	rows, err := q.LockFailed(ctx, wholeEventIDs(p))
 	for _, r := range rows {
 		if r.Dead || !onlyDead {
 			ids = append(ids, r.ID)
@@ -145,8 +145,8 @@ func lockFailed(ctx context.Context, q *eventsdb.Queries, p eventsdb.RedriveOwed
 	return ids, err
 }
 
-// wholeEvents returns the ids of the parts that are whole events.
-func wholeEvents(p eventsdb.RedriveOwedParams) (ids []int64) {
+// wholeEventIDs returns the ids of the parts that are whole events.
+func wholeEventIDs(p eventsdb.RedriveOwedParams) (ids []int64) {
 	for i, subscriber := range p.Subscribers {
 		if subscriber == "" {
 			ids = append(ids, p.Ids[i])

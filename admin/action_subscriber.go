@@ -38,11 +38,11 @@ func (e *UnknownSubscriberError) Error() string {
 // SubscribedTypes returns a subscriber's event types as its workers have registered them, such as
 // OrderPaid or Invoice*. It returns none if only workers before schema 16 have had the subscriber.
 func SubscribedTypes(ctx context.Context, db DB, subscriber string) (types []string, err error) {
-	defer wrap(&err, "read the subscribed types")
+	defer wrapError(&err, "read the subscribed types")
 	q := queries(db)
 	types, err = q.SubscribedTypes(ctx, subscriber)
 	if errors.Is(err, pgx.ErrNoRows) {
-		return nil, knownSubscriber(ctx, q, subscriber)
+		return nil, checkSubscriberExists(ctx, q, subscriber)
 	}
 	return types, err
 }
@@ -51,23 +51,23 @@ func SubscribedTypes(ctx context.Context, db DB, subscriber string) (types []str
 // go on. Handlers that are running finish. All replicas obey, also after a restart. Pause returns
 // since when the subscriber is paused.
 func Pause(ctx context.Context, db DB, subscriber string, o Order) (since time.Time, err error) {
-	defer wrap(&err, "pause")
+	defer wrapError(&err, "pause")
 	return setPaused(ctx, db, subscriber, true, o)
 }
 
 // Resume ends a pause. Everything that waits for the subscriber goes out at once, also what failed
 // and waits for its next attempt.
 func Resume(ctx context.Context, db DB, subscriber string, o Order) (err error) {
-	defer wrap(&err, "resume")
+	defer wrapError(&err, "resume")
 	_, err = setPaused(ctx, db, subscriber, false, o)
 	return err
 }
 
 func setPaused(ctx context.Context, db DB, subscriber string, paused bool, o Order) (since time.Time, err error) {
-	err = within(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error {
+	err = inTransaction(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error {
 		at, err := q.PauseSubscriber(ctx, eventsdb.PauseSubscriberParams{Name: subscriber, Paused: paused})
 		if errors.Is(err, pgx.ErrNoRows) {
-			return knownSubscriber(ctx, q, subscriber)
+			return checkSubscriberExists(ctx, q, subscriber)
 		}
 		if err != nil {
 			return err
@@ -93,9 +93,9 @@ var ErrSubscriberInUse = errors.New("a running worker has this subscriber: repla
 //
 // Forgetting [OwnPoller] retires the poller of an adopted table. Its dead letters stay.
 func Forget(ctx context.Context, db DB, subscriber string) (err error) {
-	defer wrap(&err, "forget")
-	return changeRoster(ctx, db, func(q *eventsdb.Queries, all registered) error {
-		if err := unused(ctx, q, subscriber); err != nil {
+	defer wrapError(&err, "forget")
+	return changeRoster(ctx, db, func(q *eventsdb.Queries, all groupList) error {
+		if err := checkExistsAndUnused(ctx, q, subscriber); err != nil {
 			return err
 		}
 		g := all.groupOf(subscriber)
@@ -106,7 +106,7 @@ func Forget(ctx context.Context, db DB, subscriber string) (err error) {
 		if err != nil {
 			return err
 		}
-		return withPeriods(ctx, q, func() error {
+		return ifSchemaHasPeriods(ctx, q, func() error {
 			err := q.ForgetPeriods(ctx, subscriber)
 			if err != nil || g.Name != "" {
 				return err
@@ -123,9 +123,9 @@ var ErrNameTaken = errors.New("a subscriber of the new name has yet to get event
 // worker may run with either name. The subscriber stays in its group, so in a named group both
 // names begin with "group/".
 func Rename(ctx context.Context, db DB, subscriber, newName string) (err error) {
-	defer wrap(&err, "rename")
-	return changeRoster(ctx, db, func(q *eventsdb.Queries, all registered) error {
-		if err := unused(ctx, q, subscriber); err != nil || subscriber == newName {
+	defer wrapError(&err, "rename")
+	return changeRoster(ctx, db, func(q *eventsdb.Queries, all groupList) error {
+		if err := checkExistsAndUnused(ctx, q, subscriber); err != nil || subscriber == newName {
 			return err
 		}
 		g := all.groupOf(subscriber)
@@ -142,57 +142,57 @@ func Rename(ctx context.Context, db DB, subscriber, newName string) (err error) 
 		switch other := all.groupOf(newName); other {
 		case nil:
 		case g:
-			if err := giveWay(ctx, q, newName, subscriber); err != nil {
+			if err := releaseName(ctx, q, newName, subscriber); err != nil {
 				return err
 			}
 		default:
-			return takenBy(other, newName)
+			return nameTakenError(other, newName)
 		}
-		err := withPeriods(ctx, q, func() error { return renamePeriods(ctx, q, g.Name, subscriber, newName) })
+		err := ifSchemaHasPeriods(ctx, q, func() error { return renamePeriods(ctx, q, g.Name, subscriber, newName) })
 		if err != nil {
 			return err
 		}
-		return rename(ctx, q, subscriber, newName)
+		return renameSubscriber(ctx, q, subscriber, newName)
 	})
 }
 
-// rename moves a subscriber's rows to a free name. The history of attempts follows only if the role
+// renameSubscriber moves a subscriber's rows to a free name. The history of attempts follows only if the role
 // may change it, so that a role with the grants of schema 15 can still rename.
-func rename(ctx context.Context, q *eventsdb.Queries, name, newName string) error {
+func renameSubscriber(ctx context.Context, q *eventsdb.Queries, name, newName string) error {
 	if err := q.RenameSubscriber(ctx, eventsdb.RenameSubscriberParams{Name: name, NewName: newName}); err != nil {
 		return err
 	}
-	if may, err := q.MayRenameAttempts(ctx); err != nil || !may {
+	if allowed, err := q.MayRenameAttempts(ctx); err != nil || !allowed {
 		return err
 	}
 	return q.RenameAttempts(ctx, eventsdb.RenameAttemptsParams{Name: name, NewName: newName})
 }
 
-// giveWay forgets a subscriber whose name another one takes, unless that would lose events.
-func giveWay(ctx context.Context, q *eventsdb.Queries, name, successor string) error {
-	lacks, err := q.LacksMore(ctx, eventsdb.LacksMoreParams{Name: name, Other: successor})
+// releaseName forgets a subscriber whose name another one takes, unless that would lose events.
+func releaseName(ctx context.Context, q *eventsdb.Queries, name, successor string) error {
+	wouldLoseEvents, err := q.LacksMore(ctx, eventsdb.LacksMoreParams{Name: name, Other: successor})
 	if err != nil {
 		return err
 	}
-	if lacks {
+	if wouldLoseEvents {
 		return ErrNameTaken
 	}
-	if err := notInUse(ctx, q, name); err != nil {
+	if err := checkNotInUse(ctx, q, name); err != nil {
 		return err
 	}
 	return q.ForgetSubscriber(ctx, name)
 }
 
-// unused returns an error for a subscriber that does not exist, or that a running worker has.
-func unused(ctx context.Context, q *eventsdb.Queries, name string) error {
-	if err := knownSubscriber(ctx, q, name); err != nil {
+// checkExistsAndUnused returns an error for a subscriber that does not exist, or that a running worker has.
+func checkExistsAndUnused(ctx context.Context, q *eventsdb.Queries, name string) error {
+	if err := checkSubscriberExists(ctx, q, name); err != nil {
 		return err
 	}
-	return notInUse(ctx, q, name)
+	return checkNotInUse(ctx, q, name)
 }
 
-// notInUse returns [ErrSubscriberInUse] if a running worker has the subscriber.
-func notInUse(ctx context.Context, q *eventsdb.Queries, name string) error {
+// checkNotInUse returns [ErrSubscriberInUse] if a running worker has the subscriber.
+func checkNotInUse(ctx context.Context, q *eventsdb.Queries, name string) error {
 	free, err := q.SubscriberFree(ctx, eventsdb.SubscriberFreeParams{LockKey: pgnames.SubscriberLock, Name: name})
 	if err == nil && !free {
 		err = ErrSubscriberInUse
@@ -200,8 +200,8 @@ func notInUse(ctx context.Context, q *eventsdb.Queries, name string) error {
 	return err
 }
 
-// knownSubscriber returns an [*UnknownSubscriberError] if no worker has had the subscriber.
-func knownSubscriber(ctx context.Context, q *eventsdb.Queries, name string) error {
+// checkSubscriberExists returns an [*UnknownSubscriberError] if no worker has had the subscriber.
+func checkSubscriberExists(ctx context.Context, q *eventsdb.Queries, name string) error {
 	rows, err := q.Subscribers(ctx)
 	if err != nil {
 		return err

@@ -20,8 +20,8 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// owedBy returns what subscribers lack, as "id subscriber" and whether it is due.
-func owedBy(t *testing.T, db *pgtest.DB) map[admin.Part]bool {
+// owedRows returns what subscribers lack, as "id subscriber" and whether it is due.
+func owedRows(t *testing.T, db *pgtest.DB) map[admin.Part]bool {
 	t.Helper()
 	rows, err := db.Pool.Query(t.Context(), "SELECT outbox_id, subscriber, next_retry_at <= now() FROM events.outbox_owed")
 	if err != nil {
@@ -43,13 +43,13 @@ func owedBy(t *testing.T, db *pgtest.DB) map[admin.Part]bool {
 func TestShowSaysWhichSubscribersLackAnEvent(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	first := add(t, db, 1, isPublished)
-	second := add(t, db, 1, isPublished)
-	third := add(t, db, 1, isPublished)
-	owe(t, db, first, "crm", andIsDead)
-	owe(t, db, first, "mail", andRetries)
-	owe(t, db, second, "audit", andWaits)
-	owe(t, db, add(t, db, 2, isPublished), "other", andRetries) // of another aggregate
+	first := addEvent(t, db, 1, isPublished)
+	second := addEvent(t, db, 1, isPublished)
+	third := addEvent(t, db, 1, isPublished)
+	addOwedRow(t, db, first, "crm", owedDead)
+	addOwedRow(t, db, first, "mail", owedRetrying)
+	addOwedRow(t, db, second, "audit", owedWaiting)
+	addOwedRow(t, db, addEvent(t, db, 2, isPublished), "other", owedRetrying) // of another aggregate
 
 	d, err := admin.Show(t.Context(), db.Pool, first)
 	if err != nil {
@@ -82,34 +82,34 @@ func TestRedriveForASubscriber(t *testing.T) {
 		db := pgtest.Database(t)
 		var ids []int64
 		for range 3 {
-			id := add(t, db, 1, isPublished)
-			owe(t, db, id, "mail", andIsDead)
-			owe(t, db, id, "crm", andIsDead)
+			id := addEvent(t, db, 1, isPublished)
+			addOwedRow(t, db, id, "mail", owedDead)
+			addOwedRow(t, db, id, "crm", owedDead)
 			ids = append(ids, id)
 		}
-		whole := add(t, db, 2, isDead)
+		failedForAll := addEvent(t, db, 2, isDead)
 		listening := db.Connect(t)
 		if _, err := listening.Exec(t.Context(), "LISTEN "+pgnames.RetryChannel); err != nil {
 			t.Fatal(err)
 		}
-		done, err := admin.Retry(t.Context(), db.Pool, find(t, db.Pool, admin.Filter{State: admin.Dead, Subscriber: "mail"}), admin.Order{})
+		done, err := admin.Retry(t.Context(), db.Pool, findParts(t, db.Pool, admin.Filter{State: admin.Dead, Subscriber: "mail"}), admin.Order{})
 		if err != nil || done.Parts != 3 || len(done.Overtaken) != 0 || len(done.Waiting) != 0 {
 			t.Errorf("%+v, %v", done, err)
 		}
 		if _, err := listening.WaitForNotification(t.Context()); err != nil {
 			t.Errorf("nobody is woken: %v", err)
 		}
-		due := value[[]int64](t, db, "SELECT array_agg(outbox_id ORDER BY next_retry_at, outbox_id DESC) FROM events.outbox_owed WHERE next_retry_at <= now() AND subscriber = 'mail' AND retry_count = 10")
+		due := queryValue[[]int64](t, db, "SELECT array_agg(outbox_id ORDER BY next_retry_at, outbox_id DESC) FROM events.outbox_owed WHERE next_retry_at <= now() AND subscriber = 'mail' AND retry_count = 10")
 		if !slices.Equal(due, ids) {
 			t.Errorf("due are %v, want %v", due, ids)
 		}
-		if n := value[int](t, db, "SELECT count(*) FROM events.outbox_owed WHERE next_retry_at = 'infinity' AND subscriber = 'crm'"); n != 3 {
+		if n := queryValue[int](t, db, "SELECT count(*) FROM events.outbox_owed WHERE next_retry_at = 'infinity' AND subscriber = 'crm'"); n != 3 {
 			t.Errorf("%d of crm are dead, want 3", n)
 		}
-		if done, err := admin.Retry(t.Context(), db.Pool, find(t, db.Pool, admin.Filter{State: admin.Dead}), admin.Order{}); err != nil || done.Parts != 4 {
+		if done, err := admin.Retry(t.Context(), db.Pool, findParts(t, db.Pool, admin.Filter{State: admin.Dead}), admin.Order{}); err != nil || done.Parts != 4 {
 			t.Errorf("all: %+v, %v", done, err)
 		}
-		if got := states(t, db)[whole]; got != admin.Retrying {
+		if got := eventStates(t, db)[failedForAll]; got != admin.Retrying {
 			t.Errorf("the event that all lack is %s", got)
 		}
 	})
@@ -117,20 +117,20 @@ func TestRedriveForASubscriber(t *testing.T) {
 	t.Run("what is in retry is due at once, and what only waits is left alone", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		whole := add(t, db, 1, isRetrying)
-		part := add(t, db, 2, isPublished)
-		waits := add(t, db, 3, isPublished)
-		owe(t, db, part, "mail", andRetries)
-		owe(t, db, waits, "mail", "0, NULL, now() + interval '1 hour'")
-		parts := append(find(t, db.Pool, admin.Filter{State: admin.Retrying}), admin.Part{Event: waits, Subscriber: "mail"})
+		failedForAll := addEvent(t, db, 1, isRetrying)
+		part := addEvent(t, db, 2, isPublished)
+		waits := addEvent(t, db, 3, isPublished)
+		addOwedRow(t, db, part, "mail", owedRetrying)
+		addOwedRow(t, db, waits, "mail", "0, NULL, now() + interval '1 hour'")
+		parts := append(findParts(t, db.Pool, admin.Filter{State: admin.Retrying}), admin.Part{Event: waits, Subscriber: "mail"})
 		if done, err := admin.Retry(t.Context(), db.Pool, parts, admin.Order{}); err != nil || done.Parts != 2 || len(done.Overtaken) != 0 {
 			t.Errorf("%+v, %v", done, err)
 		}
-		if !value[bool](t, db, "SELECT next_retry_at <= now() AND retry_count = 1 FROM events.outbox WHERE id = $1", whole) {
+		if !queryValue[bool](t, db, "SELECT next_retry_at <= now() AND retry_count = 1 FROM events.outbox WHERE id = $1", failedForAll) {
 			t.Error("the event that all lack is not due")
 		}
 		want := map[admin.Part]bool{{Event: part, Subscriber: "mail"}: true, {Event: waits, Subscriber: "mail"}: false}
-		if got := owedBy(t, db); !maps.Equal(got, want) {
+		if got := owedRows(t, db); !maps.Equal(got, want) {
 			t.Errorf("%v, want %v", got, want)
 		}
 	})
@@ -138,11 +138,11 @@ func TestRedriveForASubscriber(t *testing.T) {
 	t.Run("an earlier event that its subscriber lacks is named", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		earlier := add(t, db, 1, isPublished)
-		dead := add(t, db, 1, isPublished)
-		owe(t, db, earlier, "mail", andRetries)
-		owe(t, db, dead, "mail", andIsDead)
-		owe(t, db, dead, "crm", andIsDead)
+		earlier := addEvent(t, db, 1, isPublished)
+		dead := addEvent(t, db, 1, isPublished)
+		addOwedRow(t, db, earlier, "mail", owedRetrying)
+		addOwedRow(t, db, dead, "mail", owedDead)
+		addOwedRow(t, db, dead, "crm", owedDead)
 		done, err := admin.Retry(t.Context(), db.Pool, []admin.Part{{Event: dead, Subscriber: "crm"}}, admin.Order{})
 		if err != nil || len(done.Waiting) != 0 {
 			t.Errorf("crm: %+v, %v", done, err)
@@ -156,13 +156,13 @@ func TestRedriveForASubscriber(t *testing.T) {
 	t.Run("an event without a subscriber waits for one", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		id := add(t, db, 1, isPublished)
-		owe(t, db, id, "", andIsDead)
-		done, err := admin.Retry(t.Context(), db.Pool, find(t, db.Pool, admin.Filter{State: admin.Dead}), admin.Order{})
+		id := addEvent(t, db, 1, isPublished)
+		addOwedRow(t, db, id, "", owedDead)
+		done, err := admin.Retry(t.Context(), db.Pool, findParts(t, db.Pool, admin.Filter{State: admin.Dead}), admin.Order{})
 		if err != nil || done.Parts != 0 || done.Unclaimed != 1 {
 			t.Errorf("%+v, %v", done, err)
 		}
-		if got := states(t, db)[id]; got != admin.Dead {
+		if got := eventStates(t, db)[id]; got != admin.Dead {
 			t.Errorf("it is %s", got)
 		}
 	})
@@ -177,7 +177,7 @@ func TestAWorkerTakesWhatWasRedriven(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var mended atomic.Bool
+	var fixed atomic.Bool
 	var mail, crm atomic.Int64
 	subscribe := func(name string, handle outbox.HandlerFunc) {
 		if err := w.Subscribe("Placed", name, handle); err != nil {
@@ -189,7 +189,7 @@ func TestAWorkerTakesWhatWasRedriven(t *testing.T) {
 		return nil
 	})
 	subscribe("crm", func(context.Context, *outbox.Event) error {
-		if !mended.Load() {
+		if !fixed.Load() {
 			return outbox.Permanent(errors.New("no such customer"))
 		}
 		crm.Add(1)
@@ -204,21 +204,21 @@ func TestAWorkerTakesWhatWasRedriven(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	add(t, db, 1, isPending)
+	addEvent(t, db, 1, isPending)
 	var dead []admin.Part
 	pgtest.Eventually(t, func() error {
-		dead = find(t, db.Pool, admin.Filter{State: admin.Dead, Subscriber: "crm"})
+		dead = findParts(t, db.Pool, admin.Filter{State: admin.Dead, Subscriber: "crm"})
 		if len(dead) != 1 {
 			return fmt.Errorf("%v are dead", dead)
 		}
 		return nil
 	})
-	mended.Store(true)
+	fixed.Store(true)
 	if done, err := admin.Retry(t.Context(), db.Pool, dead, admin.Order{}); err != nil || done.Parts != 1 {
 		t.Fatalf("%+v, %v", done, err)
 	}
 	pgtest.Eventually(t, func() error {
-		if left := owedBy(t, db); len(left) > 0 || crm.Load() != 1 || mail.Load() != 1 {
+		if left := owedRows(t, db); len(left) > 0 || crm.Load() != 1 || mail.Load() != 1 {
 			return fmt.Errorf("crm has %d, mail %d; left are %v", crm.Load(), mail.Load(), left)
 		}
 		return nil
@@ -228,10 +228,10 @@ func TestAWorkerTakesWhatWasRedriven(t *testing.T) {
 func TestChoose(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	whole := add(t, db, 1, isDead)
-	part := add(t, db, 2, isPublished)
-	owe(t, db, part, "crm", andIsDead)
-	owe(t, db, part, "mail", andRetries)
+	deadForAll := addEvent(t, db, 1, isDead)
+	part := addEvent(t, db, 2, isPublished)
+	addOwedRow(t, db, part, "crm", owedDead)
+	addOwedRow(t, db, part, "mail", owedRetrying)
 	for _, c := range []struct {
 		state      admin.State
 		subscriber string
@@ -239,12 +239,12 @@ func TestChoose(t *testing.T) {
 		want       []admin.Part
 		wrong      string
 	}{
-		{state: admin.Dead, ids: []int64{part, whole, part}, want: []admin.Part{{Event: whole}, {Event: part, Subscriber: "crm"}}},
+		{state: admin.Dead, ids: []int64{part, deadForAll, part}, want: []admin.Part{{Event: deadForAll}, {Event: part, Subscriber: "crm"}}},
 		{state: admin.Retrying, ids: []int64{part}, want: []admin.Part{{Event: part, Subscriber: "mail"}}},
 		{state: admin.Dead, subscriber: "crm", ids: []int64{part}, want: []admin.Part{{Event: part, Subscriber: "crm"}}},
 		{state: admin.Dead, subscriber: "mail", ids: []int64{part}, wrong: `is not dead for subscriber "mail"`},
-		{state: admin.Dead, subscriber: "crm", ids: []int64{whole}, wrong: `is not dead for subscriber "crm"`},
-		{state: admin.Retrying, ids: []int64{whole, part}, wrong: "is dead, not retrying"},
+		{state: admin.Dead, subscriber: "crm", ids: []int64{deadForAll}, wrong: `is not dead for subscriber "crm"`},
+		{state: admin.Retrying, ids: []int64{deadForAll, part}, wrong: "is dead, not retrying"},
 	} {
 		got, err := admin.Choose(t.Context(), db.Pool, c.ids, c.state, c.subscriber)
 		_, refused := errors.AsType[*admin.StateError](err)
@@ -257,11 +257,11 @@ func TestChoose(t *testing.T) {
 func TestDiscardForASubscriber(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	part := add(t, db, 1, isPublished)
-	whole := add(t, db, 2, isDead)
-	owe(t, db, part, "crm", andIsDead)
-	owe(t, db, part, "mail", andIsDead)
-	owe(t, db, part, "audit", andRetries)
+	part := addEvent(t, db, 1, isPublished)
+	deadForAll := addEvent(t, db, 2, isDead)
+	addOwedRow(t, db, part, "crm", owedDead)
+	addOwedRow(t, db, part, "mail", owedDead)
+	addOwedRow(t, db, part, "audit", owedRetrying)
 	var kept bytes.Buffer
 	chosen := []admin.Part{{Event: part, Subscriber: "mail"}, {Event: part, Subscriber: "audit"}, {Event: part, Subscriber: "none"}, {Event: part}}
 	if n, err := admin.Discard(t.Context(), db.Pool, chosen, admin.CopyLines(&kept), admin.Order{}); err != nil || n != 1 {
@@ -278,7 +278,7 @@ func TestDiscardForASubscriber(t *testing.T) {
 		t.Errorf("kept %s: %v", kept.Bytes(), err)
 	}
 	want := map[admin.Part]bool{{Event: part, Subscriber: "crm"}: false, {Event: part, Subscriber: "audit"}: false}
-	if got := owedBy(t, db); !maps.Equal(got, want) {
+	if got := owedRows(t, db); !maps.Equal(got, want) {
 		t.Errorf("left are %v, want %v", got, want)
 	}
 
@@ -290,15 +290,15 @@ func TestDiscardForASubscriber(t *testing.T) {
 	insert := regexp.MustCompile("(?s)INSERT INTO events.outbox_owed\n.*?;").FindString(string(text))
 	exec(t, db, strings.NewReplacer("4711", fmt.Sprint(part), "analytics", "mail").Replace(insert))
 	want[admin.Part{Event: part, Subscriber: "mail"}] = false
-	if got := owedBy(t, db); !maps.Equal(got, want) {
+	if got := owedRows(t, db); !maps.Equal(got, want) {
 		t.Errorf("put back: %v, want %v", got, want)
 	}
 	kept.Reset()
-	if n, err := admin.Discard(t.Context(), db.Pool, find(t, db.Pool, admin.Filter{State: admin.Dead}), admin.CopyLines(&kept), admin.Order{}); err != nil || n != 3 {
+	if n, err := admin.Discard(t.Context(), db.Pool, findParts(t, db.Pool, admin.Filter{State: admin.Dead}), admin.CopyLines(&kept), admin.Order{}); err != nil || n != 3 {
 		t.Fatalf("%d, %v", n, err)
 	}
-	if got := states(t, db); !maps.Equal(got, map[int64]admin.State{part: admin.Retrying}) || bytes.Count(kept.Bytes(), []byte("\n")) != 2 {
-		t.Errorf("left are %v without %d; kept %s", got, whole, kept.Bytes())
+	if got := eventStates(t, db); !maps.Equal(got, map[int64]admin.State{part: admin.Retrying}) || bytes.Count(kept.Bytes(), []byte("\n")) != 2 {
+		t.Errorf("left are %v without %d; kept %s", got, deadForAll, kept.Bytes())
 	}
 }
 
@@ -306,7 +306,7 @@ func TestDiscardForASubscriber(t *testing.T) {
 func TestRedriveWhatWaitsForItsReceiver(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	owe(t, db, add(t, db, 1, isPublished), "mail", "0, 'busy', now() + interval '1 day'")
+	addOwedRow(t, db, addEvent(t, db, 1, isPublished), "mail", "0, 'busy', now() + interval '1 day'")
 	parts, err := admin.Find(t.Context(), db.Pool, admin.Filter{State: admin.Retrying, Subscriber: "mail"})
 	if err != nil || len(parts) != 1 {
 		t.Fatalf("found %v, %v", parts, err)

@@ -16,12 +16,12 @@ const ofOtherType = "event_type = 'Other'"
 
 func TestRetryWarnsOnlyOfEventsThatOvertook(t *testing.T) {
 	t.Parallel()
-	db := withEvents(t, isDead, isPublished, isPublished, ofOtherType, isPending)
-	enrol(t, db, "mail", "search/held", "search/ahead")
-	owe(t, db, 2, "mail", andWaits) // and so it lacks 3
-	failedBy(t, db, "search/held", 1, andRetries)
-	failedBy(t, db, "search/ahead", 1, andIsDead)
-	handled(t, db, "search/ahead", 2, 3, 4, 5)
+	db := databaseWithEvents(t, isDead, isPublished, isPublished, ofOtherType, isPending)
+	registerSubscribers(t, db, "mail", "search/held", "search/ahead")
+	addOwedRow(t, db, 2, "mail", owedWaiting) // and so it lacks 3
+	addOwedFailure(t, db, "search/held", 1, owedRetrying)
+	addOwedFailure(t, db, "search/ahead", 1, owedDead)
+	markHandled(t, db, "search/ahead", 2, 3, 4, 5)
 	for subscriber, want := range map[string]int64{"": 0, "search/held": 0, "search/ahead": 3} {
 		done, err := admin.Retry(t.Context(), db.Pool, []admin.Part{{Event: 1, Subscriber: subscriber}}, admin.Order{})
 		if err != nil || done.Parts != 1 || done.Overtaken[1] != want {
@@ -32,14 +32,14 @@ func TestRetryWarnsOnlyOfEventsThatOvertook(t *testing.T) {
 
 func TestPassMakesTheNextLackedEventDue(t *testing.T) {
 	t.Parallel()
-	db := withEvents(t, isPending, ofOtherType, isDead, isPending, isPending)
+	db := databaseWithEvents(t, isPending, ofOtherType, isDead, isPending, isPending)
 	var parts []admin.Part
 	for _, name := range []string{"mail", "search/index", "search/replayed"} {
-		enrol(t, db, name)
-		failedBy(t, db, name, 1, andRetries)
+		registerSubscribers(t, db, name)
+		addOwedFailure(t, db, name, 1, owedRetrying)
 		parts = append(parts, admin.Part{Event: 1, Subscriber: name})
 	}
-	handled(t, db, "search/replayed", 2, 3, 4, 5)
+	markHandled(t, db, "search/replayed", 2, 3, 4, 5)
 	exec(t, db, "UPDATE events.outbox_owed SET onward = true WHERE subscriber = 'search/replayed'")
 	if n, err := admin.Pass(t.Context(), db.Pool, parts, admin.Order{}); err != nil || n != 3 {
 		t.Fatal(n, err)
@@ -49,9 +49,9 @@ func TestPassMakesTheNextLackedEventDue(t *testing.T) {
 
 func TestReplayAndResendTakeWhatASubscriberHasHad(t *testing.T) {
 	t.Parallel()
-	db := withEvents(t, ofOtherType+", "+isPublished, isPublished, isPending, isPending)
-	enrol(t, db, "mail", "search/index")
-	handled(t, db, "search/index", 1, 3, 4)
+	db := databaseWithEvents(t, ofOtherType+", "+isPublished, isPublished, isPending, isPending)
+	registerSubscribers(t, db, "mail", "search/index")
+	markHandled(t, db, "search/index", 1, 3, 4)
 	var shown []admin.Replayed
 	done, err := admin.ReplayWithProgress(t.Context(), db.Pool, "search/index", admin.ReplayOptions{}, func(done, all admin.Replayed) { shown = append(shown, done, all) })
 	if want := (admin.Replayed{Events: 2, Aggregates: 1}); err != nil || done != want || !slices.Equal(shown, []admin.Replayed{want, want}) {
@@ -68,9 +68,9 @@ func TestReplayAndResendTakeWhatASubscriberHasHad(t *testing.T) {
 
 func TestDiscardAndArchiveKeepWhatAGroupLacks(t *testing.T) {
 	t.Parallel()
-	db := withEvents(t, isDead, isDead, isPublished, isPublished, ofOtherType+", "+isPublished)
-	enrol(t, db, "mail", "search/index")
-	handled(t, db, "search/index", 1, 3)
+	db := databaseWithEvents(t, isDead, isDead, isPublished, isPublished, ofOtherType+", "+isPublished)
+	registerSubscribers(t, db, "mail", "search/index")
+	markHandled(t, db, "search/index", 1, 3)
 	var copied []int64
 	keep := func(_ context.Context, _ pgx.Tx, ids []int64) error {
 		copied = append(copied, ids...)
@@ -82,7 +82,7 @@ func TestDiscardAndArchiveKeepWhatAGroupLacks(t *testing.T) {
 	if done, err := admin.Archive(t.Context(), db.Pool, admin.ArchiveOptions{Retention: time.Microsecond, Copy: keep}); err != nil || done.Events != 2 {
 		t.Fatal(done, err)
 	}
-	left := value[[]int64](t, db, "SELECT array_agg(id ORDER BY id) FROM events.outbox WHERE published_at IS NOT NULL")
+	left := queryValue[[]int64](t, db, "SELECT array_agg(id ORDER BY id) FROM events.outbox WHERE published_at IS NOT NULL")
 	if !slices.Equal(copied, []int64{1, 2, 3, 5}) || !slices.Equal(left, []int64{2, 4}) {
 		t.Errorf("copied %v, and left %v as published", copied, left)
 	}
@@ -90,8 +90,8 @@ func TestDiscardAndArchiveKeepWhatAGroupLacks(t *testing.T) {
 
 func TestReplayBesideAnArchive(t *testing.T) {
 	t.Parallel()
-	db := withEvents(t, "published_at = now() - interval '1 year'", isPublished)
-	enrol(t, db, "mail")
+	db := databaseWithEvents(t, "published_at = now() - interval '1 year'", isPublished)
+	registerSubscribers(t, db, "mail")
 	replayed := make(chan error, 1)
 	_, err := admin.Archive(t.Context(), db.Pool, admin.ArchiveOptions{Copy: func(ctx context.Context, tx pgx.Tx, _ []int64) error {
 		go func() {
@@ -114,15 +114,15 @@ func TestReplayBesideAnArchive(t *testing.T) {
 
 func TestFollowAWholeEventInTheUnnamedGroup(t *testing.T) {
 	t.Parallel()
-	db := withEvents(t, isDead, isDead, isDead)
-	enrol(t, db, "crm", "mail", "search/index")
+	db := databaseWithEvents(t, isDead, isDead, isDead)
+	registerSubscribers(t, db, "crm", "mail", "search/index")
 	done, err := admin.Retry(t.Context(), db.Pool, []admin.Part{{Event: 1}, {Event: 2}, {Event: 3}}, admin.Order{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	owe(t, db, 1, "mail", andIsDead)
-	owe(t, db, 2, "search/index", andIsDead)
-	failedBy(t, db, "search/index", 3, andIsDead)
+	addOwedRow(t, db, 1, "mail", owedDead)
+	addOwedRow(t, db, 2, "search/index", owedDead)
+	addOwedFailure(t, db, "search/index", 3, owedDead)
 	exec(t, db, "INSERT INTO events.outbox_attempt SELECT outbox_id, subscriber, now(), 1, last_error FROM events.outbox_owed")
 	if p, err := admin.Follow(t.Context(), db.Pool, done.Action); err != nil || p.Failed != 1 || p.Published != 1 || p.Left != 1 {
 		t.Errorf("%+v, %v", p, err)

@@ -26,11 +26,11 @@ const (
 	DefaultArchiveTimeout = 30 * time.Second
 )
 
-// youngRanges is how many batches in a row without an old event end an archive.
-const youngRanges = 10
+// maxRecentBatches is how many batches in a row without an old event end an archive.
+const maxRecentBatches = 10
 
-// longestRest is how long one transaction pauses. pg_repack and a pooler's pause wait for its end.
-const longestRest = time.Second
+// maxSleepPerTx is how long one transaction pauses. pg_repack and a pooler's pause wait for its end.
+const maxSleepPerTx = time.Second
 
 // ArchiveOptions says what to delete, and how gently. The zero value is a good choice.
 type ArchiveOptions struct {
@@ -115,93 +115,93 @@ var ErrArchiving = errors.New("another archive is at work")
 // Archive walks the events in the order of their ids. It stops after ten batches in a row whose
 // published events are all too young. Old events that must stay do not stop it.
 func Archive(ctx context.Context, db DB, o ArchiveOptions) (archived Archived, err error) {
-	defer wrap(&err, "archive")
+	defer wrapError(&err, "archive")
 	o, err = o.withDefaults()
 	if err != nil {
 		return archived, err
 	}
-	w := walk{after: math.MinInt64}
-	for !w.done {
-		n, err := w.step(ctx, db, o)
-		archived.Events += n.Events
-		archived.Withheld += n.Withheld
-		smaller := w.size.Note(err)
-		if smaller && ctx.Err() == nil {
+	scan := archiveScan{after: math.MinInt64}
+	for !scan.done {
+		batch, err := scan.step(ctx, db, o)
+		archived.Events += batch.Events
+		archived.Withheld += batch.Withheld
+		shrunk := scan.size.Note(err)
+		if shrunk && ctx.Err() == nil {
 			continue
 		}
 		if err != nil {
 			return archived, err
 		}
-		w.rests = n.Events > 0 && !o.DryRun
+		scan.needsPause = batch.Events > 0 && !o.DryRun
 	}
-	if w.young >= youngRanges {
-		archived.StoppedAt = &w.after
+	if scan.recentBatches >= maxRecentBatches {
+		archived.StoppedAt = &scan.after
 	}
 	return archived, nil
 }
 
-// walk is the position of an archive.
-type walk struct {
+// archiveScan is the position of an archive.
+type archiveScan struct {
 	after int64
 	size  pagesize.Limit
-	young int  // batches in a row that were too young
-	rests bool // it deleted something, so it pauses before the next batch
+	recentBatches int  // batches in a row that were too young
+	needsPause bool // it deleted something, so it pauses before the next batch
 	done  bool
 }
 
 // step archives the next range of ids in one transaction. It pauses first, inside of transactions,
 // so that it keeps the archive's lock. A long pause takes several transactions.
-func (w *walk) step(ctx context.Context, db DB, o ArchiveOptions) (n Archived, err error) {
+func (s *archiveScan) step(ctx context.Context, db DB, o ArchiveOptions) (result Archived, err error) {
 	var pauseLeft time.Duration
-	if w.rests {
+	if s.needsPause {
 		pauseLeft = o.Pause
 	}
-	for ; pauseLeft > longestRest; pauseLeft -= longestRest {
-		err := withArchiveLock(ctx, db, o, func(tx pgx.Tx, _ *eventsdb.Queries) error { return rest(ctx, db, tx, longestRest) })
+	for ; pauseLeft > maxSleepPerTx; pauseLeft -= maxSleepPerTx {
+		err := withArchiveLock(ctx, db, o, func(tx pgx.Tx, _ *eventsdb.Queries) error { return sleepInTx(ctx, db, tx, maxSleepPerTx) })
 		if err != nil {
 			return Archived{}, err
 		}
 	}
 	var found eventsdb.ArchiveRangeRow
-	size := w.size.Of(o.BatchSize)
+	size := s.size.Of(o.BatchSize)
 	err = withArchiveLock(ctx, db, o, func(tx pgx.Tx, q *eventsdb.Queries) error {
-		err := rest(ctx, db, tx, pauseLeft)
+		err := sleepInTx(ctx, db, tx, pauseLeft)
 		if err != nil {
 			return err
 		}
 		found, err = q.ArchiveRange(ctx, eventsdb.ArchiveRangeParams{
-			OnlyLook: o.DryRun, After: w.after, RetentionUs: o.Retention.Microseconds(), PageSize: int64(size),
+			OnlyLook: o.DryRun, After: s.after, RetentionUs: o.Retention.Microseconds(), PageSize: int64(size),
 		})
 		if err != nil || len(found.Expired) == 0 {
 			return err
 		}
-		n, err = archive(ctx, db, tx, found.Expired, o)
+		result, err = archiveBatch(ctx, db, tx, found.Expired, o)
 		return err
 	})
 	if err != nil {
 		return Archived{}, err
 	}
-	w.took(found, size)
-	return n, nil
+	s.advance(found, size)
+	return result, nil
 }
 
 // withArchiveLock runs do in a transaction that has the archive's lock, or returns [ErrArchiving].
-func withArchiveLock(ctx context.Context, db DB, o ArchiveOptions, do func(pgx.Tx, *eventsdb.Queries) error) error {
-	return within(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) error {
-		may, err := q.TryArchive(ctx, eventsdb.TryArchiveParams{OnlyLook: o.DryRun, TimeoutMs: o.Timeout.Milliseconds(), LockKey: pgnames.ArchiveLock})
+func withArchiveLock(ctx context.Context, db DB, o ArchiveOptions, fn func(pgx.Tx, *eventsdb.Queries) error) error {
+	return inTransaction(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) error {
+		acquired, err := q.TryArchive(ctx, eventsdb.TryArchiveParams{OnlyLook: o.DryRun, TimeoutMs: o.Timeout.Milliseconds(), LockKey: pgnames.ArchiveLock})
 		if err != nil {
 			return err
 		}
-		if !may {
+		if !acquired {
 			return ErrArchiving
 		}
-		return do(tx, q)
+		return fn(tx, q)
 	})
 }
 
-// rest pauses in a transaction. It first sends a statement without a snapshot, which releases the
+// sleepInTx pauses in a transaction. It first sends a statement without a snapshot, which releases the
 // snapshot of the query before it. That one would hold up VACUUM.
-func rest(ctx context.Context, db DB, tx pgx.Tx, d time.Duration) error {
+func sleepInTx(ctx context.Context, db DB, tx pgx.Tx, d time.Duration) error {
 	if d <= 0 {
 		return nil
 	}
@@ -215,44 +215,44 @@ func rest(ctx context.Context, db DB, tx pgx.Tx, d time.Duration) error {
 	return pause.For(ctx, d)
 }
 
-// archive copies and deletes events that are old enough and locked.
-func archive(ctx context.Context, db DB, tx pgx.Tx, ids []int64, o ArchiveOptions) (n Archived, err error) {
-	may := ids
+// archiveBatch copies and deletes events that are old enough and locked.
+func archiveBatch(ctx context.Context, db DB, tx pgx.Tx, ids []int64, o ArchiveOptions) (result Archived, err error) {
+	allowed := ids
 	if o.Allow != nil {
 		err = pgsession.Callback(ctx, tx, func() (err error) {
-			may, err = o.Allow(ctx, tx, ids)
+			allowed, err = o.Allow(ctx, tx, ids)
 			return err
 		})
 		if err != nil {
-			return n, fmt.Errorf("ask which events may be deleted: %w", err)
+			return result, fmt.Errorf("ask which events may be deleted: %w", err)
 		}
-		n.Withheld = int64(len(ids) - len(may))
+		result.Withheld = int64(len(ids) - len(allowed))
 	}
-	if len(may) == 0 || o.DryRun {
-		n.Events = int64(len(may))
-		return n, nil
+	if len(allowed) == 0 || o.DryRun {
+		result.Events = int64(len(allowed))
+		return result, nil
 	}
 	if o.Copy != nil {
-		if err := copyEvents(ctx, tx, o.Copy, may); err != nil {
-			return n, err
+		if err := copyEvents(ctx, tx, o.Copy, allowed); err != nil {
+			return result, err
 		}
 	}
 	q := queries(tx)
-	if err := limitIdling(ctx, db, q); err != nil {
-		return n, err
+	if err := setIdleTimeout(ctx, db, q); err != nil {
+		return result, err
 	}
-	n.Events, err = q.DeletePublished(ctx, may)
-	return n, err
+	result.Events, err = q.DeletePublished(ctx, allowed)
+	return result, err
 }
 
-// took updates the position with the range that was read.
-func (w *walk) took(r eventsdb.ArchiveRangeRow, size int) {
+// advance updates the position with the range that was read.
+func (s *archiveScan) advance(r eventsdb.ArchiveRangeRow, size int) {
 	switch {
 	case r.Old:
-		w.young = 0
+		s.recentBatches = 0
 	case r.Young: // a range of dead letters alone is neither old nor young
-		w.young++
+		s.recentBatches++
 	}
-	w.after = r.LastID
-	w.done = r.Scanned < int64(size) || w.young >= youngRanges
+	s.after = r.LastID
+	s.done = r.Scanned < int64(size) || s.recentBatches >= maxRecentBatches
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
-// linesAtOnce is how many events are in memory at a time.
-const linesAtOnce = 20
+// linesPerQuery is how many events are in memory at a time.
+const linesPerQuery = 20
 
 // CopyLines writes each event to w as a line of JSON, with every column of its row and its
 // deliveries. Times are in UTC. To write a file use [OpenFile], which survives a crash.
@@ -25,17 +25,17 @@ func CopyLines(w io.Writer) CopyFunc {
 func writeLines(ctx context.Context, w io.Writer, tx pgx.Tx, ids []int64) error {
 	q := queries(tx)
 	for len(ids) > 0 {
-		some := ids[:min(linesAtOnce, len(ids))]
-		ids = ids[len(some):]
-		lines, err := q.EventLines(ctx, some)
+		batch := ids[:min(linesPerQuery, len(ids))]
+		ids = ids[len(batch):]
+		lines, err := q.EventLines(ctx, batch)
 		if pgsession.Unsendable(err) {
-			return fmt.Errorf("the server cannot send one of the events %d to %d as text, so copy to a table: %w", some[0], some[len(some)-1], err)
+			return fmt.Errorf("the server cannot send one of the events %d to %d as text, so copy to a table: %w", batch[0], batch[len(batch)-1], err)
 		}
 		if err != nil {
 			return err
 		}
-		if len(lines) != len(some) {
-			return fmt.Errorf("%d of %d events can be read", len(lines), len(some))
+		if len(lines) != len(batch) {
+			return fmt.Errorf("%d of %d events can be read", len(lines), len(batch))
 		}
 		for _, line := range lines {
 			if _, err := w.Write(append(line, '\n')); err != nil {
@@ -56,11 +56,11 @@ var Discarded = pgx.Identifier{"events", "outbox_discarded"}
 func CopyTable(table pgx.Identifier) CopyFunc {
 	name := table.Sanitize()
 	return func(ctx context.Context, tx pgx.Tx, ids []int64) error {
-		var there bool
-		if err := tx.QueryRow(ctx, "SELECT to_regclass($1) IS NOT NULL", name).Scan(&there); err != nil {
+		var exists bool
+		if err := tx.QueryRow(ctx, "SELECT to_regclass($1) IS NOT NULL", name).Scan(&exists); err != nil {
 			return tableError(name, err)
 		}
-		if !there { // IF NOT EXISTS needs the right to create even if the table exists
+		if !exists { // IF NOT EXISTS needs the right to create even if the table exists
 			_, err := tx.Exec(ctx, "CREATE TABLE "+name+" (id BIGINT NOT NULL, event JSONB NOT NULL, "+
 				"kept_at TIMESTAMPTZ NOT NULL DEFAULT now(), kept_by TEXT NOT NULL DEFAULT session_user)")
 			if err == nil { // statistics would keep whole events after an erasure

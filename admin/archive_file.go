@@ -23,16 +23,16 @@ import (
 // it, PATH.torn.
 type File struct {
 	file   *os.File
-	zip    bool
-	made   bool
-	end    extent // where the last whole batch ended when the file was opened
+	compressed    bool
+	created   bool
+	end    intactEnd // where the last whole batch ended when the file was opened
 	torn   int64  // how many bytes followed
-	mended bool   // they are gone
+	repaired bool   // they are gone
 }
 
-// writeAtOnce is the size of one write. A batch of usual size is one write, so a killed process
+// writeBufferSize is the size of one write. A batch of usual size is one write, so a killed process
 // writes all of it or nothing.
-const writeAtOnce = 1 << 20
+const writeBufferSize = 1 << 20
 
 // OpenFile opens a file for copies of events, or makes it. It returns an error if the file holds
 // anything else, is damaged, or is in use by another process. It does not change a file that
@@ -42,12 +42,12 @@ func OpenFile(path string) (*File, error) {
 	if err == nil && !before.Mode().IsRegular() { // opening a pipe would block
 		return nil, errNotRegular
 	}
-	f := &File{zip: strings.HasSuffix(path, ".gz"), made: errors.Is(err, fs.ErrNotExist)}
+	f := &File{compressed: strings.HasSuffix(path, ".gz"), created: errors.Is(err, fs.ErrNotExist)}
 	f.file, err = os.OpenFile(path, os.O_RDWR|os.O_APPEND|os.O_CREATE, 0o600)
 	if err != nil {
-		return nil, cause(err)
+		return nil, withoutPath(err)
 	}
-	if err := f.begin(); err != nil {
+	if err := f.lockAndCheck(); err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
 	return f, nil
@@ -61,44 +61,44 @@ func CheckFile(path string) error {
 	case errors.Is(err, fs.ErrNotExist):
 		trial, err := os.CreateTemp(filepath.Dir(path), ".outbox-")
 		if err != nil {
-			return cause(err)
+			return withoutPath(err)
 		}
-		return cause(errors.Join(trial.Close(), os.Remove(trial.Name())))
+		return withoutPath(errors.Join(trial.Close(), os.Remove(trial.Name())))
 	case err != nil:
-		return cause(err)
+		return withoutPath(err)
 	case !info.Mode().IsRegular():
 		return errNotRegular
 	}
 	file, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
-		return cause(err)
+		return withoutPath(err)
 	}
-	f := &File{file: file, zip: strings.HasSuffix(path, ".gz")}
-	return errors.Join(f.look(), f.Close())
+	f := &File{file: file, compressed: strings.HasSuffix(path, ".gz")}
+	return errors.Join(f.findEnd(), f.Close())
 }
 
 var errNotRegular = errors.New("it is not a regular file")
 
-func (f *File) begin() error {
+func (f *File) lockAndCheck() error {
 	if err := lockFile(f.file); err != nil {
-		f.made = false // another process may have written to it
+		f.created = false // another process may have written to it
 		return err
 	}
-	if err := f.inPlace(); err != nil { // the process that had the lock has removed it
-		f.made = false
+	if err := f.checkNotMoved(); err != nil { // the process that had the lock has removed it
+		f.created = false
 		return err
 	}
-	if f.made {
+	if f.created {
 		syncDirectory(filepath.Dir(f.file.Name()))
 	}
-	return f.look()
+	return f.findEnd()
 }
 
-// inPlace returns an error if the file was moved or removed since it was opened.
-func (f *File) inPlace() error {
+// checkNotMoved returns an error if the file was moved or removed since it was opened.
+func (f *File) checkNotMoved() error {
 	opened, err := f.file.Stat()
 	if err != nil {
-		return cause(err)
+		return withoutPath(err)
 	}
 	if named, err := os.Stat(f.file.Name()); err != nil || !os.SameFile(named, opened) {
 		return errors.New("it was moved or removed meanwhile, try again")
@@ -106,18 +106,18 @@ func (f *File) inPlace() error {
 	return nil
 }
 
-// look finds the end of the last whole batch.
-func (f *File) look() error {
+// findEnd finds the end of the last whole batch.
+func (f *File) findEnd() error {
 	size, err := f.file.Seek(0, io.SeekEnd)
 	if err != nil {
-		return cause(err)
+		return withoutPath(err)
 	}
-	find := wholeLines
-	if f.zip {
-		find = wholeMembers
+	find := checkPlain
+	if f.compressed {
+		find = checkGzip
 	}
 	f.end, err = find(f.file, size)
-	f.torn = size - f.end.whole
+	f.torn = size - f.end.offset
 	return err
 }
 
@@ -125,30 +125,30 @@ func (f *File) look() error {
 // of that batch were not deleted.
 func (f *File) Torn() int64 { return f.torn }
 
-// mend moves a half-written batch to PATH.torn, so that the next batch follows a whole one.
-func (f *File) mend() error {
-	if f.mended {
+// repair moves a half-written batch to PATH.torn, so that the next batch follows a whole one.
+func (f *File) repair() error {
+	if f.repaired {
 		return nil
 	}
 	if f.torn > 0 {
-		aside, err := os.OpenFile(f.file.Name()+".torn", os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
+		tornFile, err := os.OpenFile(f.file.Name()+".torn", os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
 		if err != nil {
 			return err
 		}
-		_, err = io.Copy(aside, io.NewSectionReader(f.file, f.end.whole, f.torn))
-		if err := errors.Join(err, aside.Sync(), aside.Close()); err != nil {
+		_, err = io.Copy(tornFile, io.NewSectionReader(f.file, f.end.offset, f.torn))
+		if err := errors.Join(err, tornFile.Sync(), tornFile.Close()); err != nil {
 			return err
 		}
-		if err := f.file.Truncate(f.end.whole); err != nil {
-			return cause(err)
+		if err := f.file.Truncate(f.end.offset); err != nil {
+			return withoutPath(err)
 		}
 	}
-	if f.end.open {
+	if f.end.needsNewline {
 		if _, err := f.file.WriteString("\n"); err != nil {
-			return cause(err)
+			return withoutPath(err)
 		}
 	}
-	f.mended = true
+	f.repaired = true
 	return nil
 }
 
@@ -157,37 +157,37 @@ func (f *File) Copy(ctx context.Context, tx pgx.Tx, ids []int64) error {
 	if len(ids) == 0 {
 		return nil
 	}
-	if err := f.mend(); err != nil {
+	if err := f.repair(); err != nil {
 		return err
 	}
 	whole, err := f.file.Seek(0, io.SeekEnd)
 	if err != nil {
-		return cause(err)
+		return withoutPath(err)
 	}
 	err = f.append(ctx, tx, ids)
 	if err == nil {
-		err = errors.Join(f.file.Sync(), f.inPlace())
+		err = errors.Join(f.file.Sync(), f.checkNotMoved())
 	}
 	if err != nil {
-		return errors.Join(cause(err), cause(f.file.Truncate(whole)))
+		return errors.Join(withoutPath(err), withoutPath(f.file.Truncate(whole)))
 	}
 	return nil
 }
 
 func (f *File) append(ctx context.Context, tx pgx.Tx, ids []int64) error {
-	w := bufio.NewWriterSize(f.file, writeAtOnce)
-	if !f.zip {
+	w := bufio.NewWriterSize(f.file, writeBufferSize)
+	if !f.compressed {
 		return errors.Join(writeLines(ctx, w, tx, ids), w.Flush())
 	}
 	zip := gzip.NewWriter(w)
-	zip.Comment = ours
+	zip.Comment = gzipComment
 	if err := writeLines(ctx, zip, tx, ids); err != nil {
 		return err
 	}
 	if err := zip.Close(); err != nil {
 		return err
 	}
-	if _, err := w.Write(seal); err != nil {
+	if _, err := w.Write(batchTrailer); err != nil {
 		return err
 	}
 	return w.Flush()
@@ -196,14 +196,14 @@ func (f *File) append(ctx context.Context, tx pgx.Tx, ids []int64) error {
 // Close closes the file.
 func (f *File) Close() error {
 	var err error
-	if size, seekErr := f.file.Seek(0, io.SeekEnd); f.made && seekErr == nil && size == 0 && f.inPlace() == nil {
+	if size, seekErr := f.file.Seek(0, io.SeekEnd); f.created && seekErr == nil && size == 0 && f.checkNotMoved() == nil {
 		err = os.Remove(f.file.Name())
 	}
-	return cause(errors.Join(err, f.file.Close()))
+	return withoutPath(errors.Join(err, f.file.Close()))
 }
 
-// cause removes the path from an error of the file system: the caller knows it.
-func cause(err error) error {
+// withoutPath removes the path from an error of the file system: the caller knows it.
+func withoutPath(err error) error {
 	if path, ok := errors.AsType[*fs.PathError](err); ok {
 		return path.Err
 	}
@@ -218,7 +218,7 @@ func syncDirectory(path string) {
 	}
 }
 
-// errForeign refuses a file that holds something else.
-func errForeign(what string, at int64) error {
-	return fmt.Errorf("it exists already and %s at byte %d: give another file", what, at)
+// contentError refuses a file that holds something else.
+func contentError(problem string, offset int64) error {
+	return fmt.Errorf("it exists already and %s at byte %d: give another file", problem, offset)
 }

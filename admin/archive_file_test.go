@@ -21,8 +21,8 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// keepIn keeps dead letters in a file, which it closes.
-func keepIn(t *testing.T, db *pgtest.DB, path string, ids ...int64) error {
+// discardToFile keeps dead letters in a file, which it closes.
+func discardToFile(t *testing.T, db *pgtest.DB, path string, ids ...int64) error {
 	t.Helper()
 	file, err := admin.OpenFile(path)
 	if err != nil {
@@ -33,12 +33,12 @@ func keepIn(t *testing.T, db *pgtest.DB, path string, ids ...int64) error {
 			t.Error(err)
 		}
 	}()
-	_, err = admin.Discard(t.Context(), db.Pool, whole(ids...), file.Copy, admin.Order{})
+	_, err = admin.Discard(t.Context(), db.Pool, wholeEvents(ids...), file.Copy, admin.Order{})
 	return err
 }
 
-// keptIn returns the ids of the events in a file, all of which has to be readable.
-func keptIn(t *testing.T, path string) (ids []int64) {
+// idsInFile returns the ids of the events in a file, all of which has to be readable.
+func idsInFile(t *testing.T, path string) (ids []int64) {
 	t.Helper()
 	text, err := os.ReadFile(path)
 	if err != nil {
@@ -70,37 +70,37 @@ func TestFile(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			db := pgtest.Database(t)
-			add := func(n int) (ids []int64) {
+			addDead := func(n int) (ids []int64) {
 				for range n {
-					ids = append(ids, add(t, db, 1, isDead))
+					ids = append(ids, addEvent(t, db, 1, isDead))
 				}
 				return ids
 			}
 			path := filepath.Join(t.TempDir(), name)
 
-			first := add(3)
-			second := add(2)
-			if err := keepIn(t, db, path, first...); err != nil {
+			first := addDead(3)
+			second := addDead(2)
+			if err := discardToFile(t, db, path, first...); err != nil {
 				t.Fatal(err)
 			}
-			one, err := os.ReadFile(path)
+			oneBatch, err := os.ReadFile(path)
 			if err != nil {
 				t.Fatal(err)
 			}
-			if err := keepIn(t, db, path, second...); err != nil {
+			if err := discardToFile(t, db, path, second...); err != nil {
 				t.Fatal(err)
 			}
-			two, err := os.ReadFile(path)
+			twoBatches, err := os.ReadFile(path)
 			if err != nil {
 				t.Fatal(err)
 			}
-			if got := keptIn(t, path); !slices.Equal(got, append(first, second...)) {
+			if got := idsInFile(t, path); !slices.Equal(got, append(first, second...)) {
 				t.Fatalf("kept %v", got)
 			}
 
 			t.Run("wherever its end is missing, it is read and appended to", func(t *testing.T) {
-				for n := range two {
-					if err := os.WriteFile(path, two[:n], 0o600); err != nil {
+				for n := range twoBatches {
+					if err := os.WriteFile(path, twoBatches[:n], 0o600); err != nil {
 						t.Fatal(err)
 					}
 					file, err := admin.OpenFile(path)
@@ -110,41 +110,41 @@ func TestFile(t *testing.T) {
 					if err := file.Close(); err != nil {
 						t.Fatal(err)
 					}
-					if same, err := os.ReadFile(path); err != nil || !bytes.Equal(same, two[:n]) {
+					if same, err := os.ReadFile(path); err != nil || !bytes.Equal(same, twoBatches[:n]) {
 						t.Fatalf("opening the first %d bytes has changed them: %v", n, err)
 					}
-					if n%(len(two)/60) != 0 && n != len(one) { // what follows asks the database
+					if n%(len(twoBatches)/60) != 0 && n != len(oneBatch) { // what follows asks the database
 						continue
 					}
-					id := add(1)
-					if err := keepIn(t, db, path, id...); err != nil {
+					id := addDead(1)
+					if err := discardToFile(t, db, path, id...); err != nil {
 						t.Fatalf("the first %d bytes: %v", n, err)
 					}
-					got := keptIn(t, path)
-					if n >= len(one) && !slices.Equal(got[:len(first)], first) || got[len(got)-1] != id[0] {
+					got := idsInFile(t, path)
+					if n >= len(oneBatch) && !slices.Equal(got[:len(first)], first) || got[len(got)-1] != id[0] {
 						t.Fatalf("of the first %d bytes and %v, %v is left", n, id, got)
 					}
 					torn, err := os.ReadFile(path + ".torn")
-					if int64(len(torn)) != file.Torn() || !bytes.HasSuffix(two[:n], torn) || errors.Is(err, fs.ErrNotExist) != (file.Torn() == 0) {
+					if int64(len(torn)) != file.Torn() || !bytes.HasSuffix(twoBatches[:n], torn) || errors.Is(err, fs.ErrNotExist) != (file.Torn() == 0) {
 						t.Fatalf("of the first %d bytes %d are torn, and %d moved: %v", n, file.Torn(), len(torn), err)
 					}
 					if err := os.Remove(path + ".torn"); err != nil && !errors.Is(err, fs.ErrNotExist) {
 						t.Fatal(err)
 					}
 				}
-				if err := os.WriteFile(path, two, 0o600); err != nil {
+				if err := os.WriteFile(path, twoBatches, 0o600); err != nil {
 					t.Fatal(err)
 				}
 			})
 
 			t.Run("a batch that fails leaves nothing behind", func(t *testing.T) {
-				before := keptIn(t, path)
-				ids := add(60) // more than are in memory at a time
+				before := idsInFile(t, path)
+				ids := addDead(60) // more than are in memory at a time
 				file, err := admin.OpenFile(path)
 				if err != nil {
 					t.Fatal(err)
 				}
-				_, err = admin.Discard(t.Context(), db.Pool, whole(ids...), func(ctx context.Context, tx pgx.Tx, ids []int64) error {
+				_, err = admin.Discard(t.Context(), db.Pool, wholeEvents(ids...), func(ctx context.Context, tx pgx.Tx, ids []int64) error {
 					return file.Copy(ctx, tx, append(ids, 4711_4711))
 				}, admin.Order{})
 				if err == nil {
@@ -153,13 +153,13 @@ func TestFile(t *testing.T) {
 				if err := file.Close(); err != nil {
 					t.Fatal(err)
 				}
-				if after := keptIn(t, path); !slices.Equal(before, after) {
+				if after := idsInFile(t, path); !slices.Equal(before, after) {
 					t.Errorf("%v, was %v", after, before)
 				}
-				if err := keepIn(t, db, path, ids...); err != nil {
+				if err := discardToFile(t, db, path, ids...); err != nil {
 					t.Fatal(err)
 				}
-				if after := keptIn(t, path); len(after) != len(before)+60 {
+				if after := idsInFile(t, path); len(after) != len(before)+60 {
 					t.Errorf("%d, were %d", len(after), len(before))
 				}
 			})
@@ -194,11 +194,11 @@ func TestFile(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			id := add(t, db, 1, isDead)
+			id := addEvent(t, db, 1, isDead)
 			if err := take(path); err != nil {
 				t.Fatal(err)
 			}
-			if n, err := admin.Discard(t.Context(), db.Pool, whole(id), file.Copy, admin.Order{}); n != 0 || err == nil || !strings.Contains(err.Error(), "moved or removed") {
+			if n, err := admin.Discard(t.Context(), db.Pool, wholeEvents(id), file.Copy, admin.Order{}); n != 0 || err == nil || !strings.Contains(err.Error(), "moved or removed") {
 				t.Errorf("%s: %d, %v", name, n, err)
 			}
 			if err := file.Close(); err != nil {
@@ -220,12 +220,12 @@ func TestFile(t *testing.T) {
 
 	t.Run("one that has remained empty is removed, if it was made", func(t *testing.T) {
 		t.Parallel()
-		made := filepath.Join(t.TempDir(), "made.ndjson")
-		there := filepath.Join(t.TempDir(), "there.ndjson")
-		if err := os.WriteFile(there, nil, 0o600); err != nil {
+		created := filepath.Join(t.TempDir(), "made.ndjson")
+		existing := filepath.Join(t.TempDir(), "there.ndjson")
+		if err := os.WriteFile(existing, nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		for path, want := range map[string]bool{made: false, there: true} {
+		for path, want := range map[string]bool{created: false, existing: true} {
 			file, err := admin.OpenFile(path)
 			if err != nil {
 				t.Fatal(err)
@@ -304,11 +304,11 @@ func TestFile(t *testing.T) {
 			t.Fatal(err)
 		}
 		db := pgtest.Database(t)
-		id := add(t, db, 1, isDead)
-		if err := keepIn(t, db, path, id); err != nil {
+		id := addEvent(t, db, 1, isDead)
+		if err := discardToFile(t, db, path, id); err != nil {
 			t.Fatal(err)
 		}
-		if got := keptIn(t, path); !slices.Equal(got, []int64{1, id}) {
+		if got := idsInFile(t, path); !slices.Equal(got, []int64{1, id}) {
 			t.Errorf("%v", got)
 		}
 	})

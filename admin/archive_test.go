@@ -20,15 +20,15 @@ import (
 
 const (
 	isOld   = "published_at = now() - interval '31 days'"
-	isYoung = "published_at = now() - interval '29 days'"
+	isRecent = "published_at = now() - interval '29 days'"
 )
 
-// archiving adds four old events and starts an archive, which has deleted the first and pauses.
+// startPausedArchive adds four old events and starts an archive, which has deleted the first and pauses.
 // stop ends it.
-func archiving(t *testing.T, db *pgtest.DB) (stop func() (admin.Archived, error)) {
+func startPausedArchive(t *testing.T, db *pgtest.DB) (stop func() (admin.Archived, error)) {
 	t.Helper()
 	for i := range 4 {
-		add(t, db, byte(i), isOld)
+		addEvent(t, db, byte(i), isOld)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	var n admin.Archived
@@ -39,7 +39,7 @@ func archiving(t *testing.T, db *pgtest.DB) (stop func() (admin.Archived, error)
 		ended <- err
 	}()
 	pgtest.Eventually(t, func() error {
-		if left := value[int](t, db, "SELECT count(*) FROM events.outbox"); left != 3 {
+		if left := queryValue[int](t, db, "SELECT count(*) FROM events.outbox"); left != 3 {
 			return fmt.Errorf("%d events are left", left)
 		}
 		return nil
@@ -57,13 +57,13 @@ func TestArchive(t *testing.T) {
 	t.Run("exactly what was published before the retention is deleted, whatever lies between", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		states := []string{isOld, isYoung, isPending, isRetrying, isDead}
+		states := []string{isOld, isRecent, isPending, isRetrying, isDead}
 		rapid.Check(t, func(rt *rapid.T) {
 			exec(t, db, "TRUNCATE events.outbox CASCADE")
 			old := 0
 			// Fewer than ten ranges, so that the walk reads all of them.
 			for i, which := range rapid.SliceOfN(rapid.IntRange(0, len(states)-1), 1, 27).Draw(rt, "states") {
-				add(t, db, byte(i), states[which])
+				addEvent(t, db, byte(i), states[which])
 				if which == 0 {
 					old++
 				}
@@ -73,15 +73,15 @@ func TestArchive(t *testing.T) {
 			if n, err := admin.Archive(t.Context(), db.Pool, o); err != nil || n.Events != int64(old) {
 				rt.Fatalf("dry run: %v (%v), want %d", n, err, old)
 			}
-			before := value[int](t, db, "SELECT count(*) FROM events.outbox")
+			before := queryValue[int](t, db, "SELECT count(*) FROM events.outbox")
 			o.DryRun = false
 			if n, err := admin.Archive(t.Context(), db.Pool, o); err != nil || n.Events != int64(old) {
 				rt.Fatalf("archived %v (%v), want %d", n, err, old)
 			}
-			if left := value[int](t, db, "SELECT count(*) FROM events.outbox"); left != before-old {
+			if left := queryValue[int](t, db, "SELECT count(*) FROM events.outbox"); left != before-old {
 				rt.Fatalf("%d are left, want %d", left, before-old)
 			}
-			if n := value[int](t, db, "SELECT count(*) FROM events.outbox WHERE published_at < now() - interval '30 days'"); n != 0 {
+			if n := queryValue[int](t, db, "SELECT count(*) FROM events.outbox WHERE published_at < now() - interval '30 days'"); n != 0 {
 				rt.Fatalf("%d old ones are left", n)
 			}
 		})
@@ -112,7 +112,7 @@ func TestArchive(t *testing.T) {
 	t.Run("two never work at the same time", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		add(t, db, 1, isOld)
+		addEvent(t, db, 1, isOld)
 		tx, err := db.Connect(t).Begin(t.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -134,9 +134,9 @@ func TestArchive(t *testing.T) {
 	t.Run("it has the lock in its pauses, and a dry run needs none", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		stop := archiving(t, db)
+		stop := startPausedArchive(t, db)
 		pgtest.Eventually(t, func() error {
-			if !value[bool](t, db, `SELECT EXISTS (SELECT FROM pg_locks l JOIN pg_stat_activity a USING (pid)
+			if !queryValue[bool](t, db, `SELECT EXISTS (SELECT FROM pg_locks l JOIN pg_stat_activity a USING (pid)
 				WHERE l.locktype = 'advisory' AND l.classid::bigint = $1 AND a.backend_xmin IS NULL AND a.datname = current_database())`, int64(pgnames.ArchiveLock)) {
 				return errors.New("it has no lock, or a snapshot besides")
 			}
@@ -157,7 +157,7 @@ func TestArchive(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		for i := range 3 {
-			add(t, db, byte(i), isOld)
+			addEvent(t, db, byte(i), isOld)
 		}
 		conn := db.Connect(t)
 		if _, err := conn.Exec(t.Context(), "SET idle_in_transaction_session_timeout = 500"); err != nil {
@@ -171,8 +171,8 @@ func TestArchive(t *testing.T) {
 	t.Run("what somebody else has locked is left for the next time", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		locked := add(t, db, 1, isOld)
-		add(t, db, 2, isOld)
+		locked := addEvent(t, db, 1, isOld)
+		addEvent(t, db, 2, isOld)
 		tx, err := db.Connect(t).Begin(t.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -195,7 +195,7 @@ func TestArchive(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		for i := range 7 {
-			add(t, db, byte(i), isOld)
+			addEvent(t, db, byte(i), isOld)
 		}
 		var kept bytes.Buffer
 		lines := admin.CopyLines(&kept)
@@ -212,7 +212,7 @@ func TestArchive(t *testing.T) {
 		if n := strings.Count(kept.String(), "\n"); n != 3 {
 			t.Errorf("%d lines", n)
 		}
-		if n := value[int](t, db, "SELECT count(*) FROM events.outbox"); n != 4 {
+		if n := queryValue[int](t, db, "SELECT count(*) FROM events.outbox"); n != 4 {
 			t.Errorf("%d are left, want 4", n)
 		}
 	})
@@ -220,7 +220,7 @@ func TestArchive(t *testing.T) {
 	t.Run("it can be stopped between two batches", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		if n, err := archiving(t, db)(); n.Events != 1 || !errors.Is(err, context.Canceled) {
+		if n, err := startPausedArchive(t, db)(); n.Events != 1 || !errors.Is(err, context.Canceled) {
 			t.Errorf("archived %v, %v", n, err)
 		}
 	})
@@ -241,9 +241,9 @@ func TestArchiveGoesOnBehindEventsThatStay(t *testing.T) {
 	}{
 		"pending":               {published: "NULL"},
 		"dead":                  {published: "NULL", then: "UPDATE events.outbox SET " + isDead},
-		"owed":                  {published: longAgo, then: fmt.Sprintf(owed, false, andWaits, staying)},
-		"owed behind a retry":   {published: longAgo, then: fmt.Sprintf(owed, true, andRetries, 1)},
-		"dead for a subscriber": {published: longAgo, then: fmt.Sprintf(owed, false, andIsDead, staying)},
+		"owed":                  {published: longAgo, then: fmt.Sprintf(owed, false, owedWaiting, staying)},
+		"owed behind a retry":   {published: longAgo, then: fmt.Sprintf(owed, true, owedRetrying, 1)},
+		"dead for a subscriber": {published: longAgo, then: fmt.Sprintf(owed, false, owedDead, staying)},
 		"published late":        {published: "now()"},
 		"refused by Allow":      {published: longAgo, refused: staying},
 	} {
@@ -251,7 +251,7 @@ func TestArchiveGoesOnBehindEventsThatStay(t *testing.T) {
 			exec(t, db, "DELETE FROM events.outbox_owed; DELETE FROM events.outbox")
 			exec(t, db, fmt.Sprintf(`INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, occurred_at, published_at)
 				SELECT 'order', md5('one')::uuid, 'Placed', '{}', %s, %s FROM generate_series(1, %d); %s`, longAgo, c.published, staying, c.then))
-			last := add(t, db, 1, isOld)
+			last := addEvent(t, db, 1, isOld)
 			o := admin.ArchiveOptions{BatchSize: 2, Pause: -1}
 			if c.refused > 0 {
 				o.Allow = func(_ context.Context, _ pgx.Tx, ids []int64) ([]int64, error) {
@@ -263,7 +263,7 @@ func TestArchiveGoesOnBehindEventsThatStay(t *testing.T) {
 					t.Errorf("dry run %t: %+v (%v), want the last event", o.DryRun, n, err)
 				}
 			}
-			if n := value[int](t, db, "SELECT count(*) FROM events.outbox WHERE id < $1", last); n != staying {
+			if n := queryValue[int](t, db, "SELECT count(*) FROM events.outbox WHERE id < $1", last); n != staying {
 				t.Errorf("%d events stay, want %d", n, staying)
 			}
 		})

@@ -43,7 +43,7 @@ func (o Outcome) Failed() bool {
 // Unclaimed reports whether the event is a dead letter because nobody subscribes to its type.
 // [Retry] leaves such a dead letter alone.
 func (d *Detail) Unclaimed() bool {
-	return slices.ContainsFunc(d.LackedBy, func(l Lack) bool { return l.Subscriber == "" && !l.inRow })
+	return slices.ContainsFunc(d.LackedBy, func(l Lack) bool { return l.Subscriber == "" && !l.fromEventRow })
 }
 
 // deliveredTo reports whether all of some subscribers are known to have got the event.
@@ -57,7 +57,7 @@ func (d *Detail) deliveredTo(subscribers []string) bool {
 }
 
 // outcomes returns the outcome for each subscriber, by name.
-func (r *roster) outcomes(ctx context.Context, d *Detail, s *standing) ([]Outcome, error) {
+func (r *roster) outcomes(ctx context.Context, d *Detail, s *eventState) ([]Outcome, error) {
 	history, err := readSubscriptionHistory(ctx, r.q, d)
 	if err != nil {
 		return nil, err
@@ -70,15 +70,15 @@ func (r *roster) outcomes(ctx context.Context, d *Detail, s *standing) ([]Outcom
 	for _, row := range rows {
 		registered[row.Name] = row
 	}
-	deadInRow := slices.ContainsFunc(s.lacks, func(l Lack) bool { return l.inRow && l.State == Dead })
+	deadInRow := slices.ContainsFunc(s.outstanding, func(l Lack) bool { return l.fromEventRow && l.State == Dead })
 	var all []Outcome
-	for _, m := range r.where(func(m *member) bool { return m.Name != "" }) {
-		now := registered[m.Name]
+	for _, m := range r.membersWhere(func(m *member) bool { return m.Name != "" }) {
+		current := registered[m.Name]
 		o := Outcome{Subscriber: m.Name}
-		switch lacks := s.of(m.Name); {
-		case len(lacks) > 0:
-			o = d.outstanding(lacks[0])
-		case now.Withheld && now.Wanted && deadInRow:
+		switch outstanding := s.outstandingFor(m.Name); {
+		case len(outstanding) > 0:
+			o = d.outstanding(outstanding[0])
+		case current.Withheld && current.Wanted && deadInRow:
 			o.Answer = AnswerOutstanding
 			o.Outstanding = &Lack{Subscriber: m.Name, State: Waiting}
 			o.Reason = "it gets this adopted dead letter when an operator retries it"
@@ -86,12 +86,12 @@ func (r *roster) outcomes(ctx context.Context, d *Detail, s *standing) ([]Outcom
 			o.Answer = AnswerUnknown
 			o.Reason = "the running worker has not registered its subscribers"
 		default:
-			v := history.verdictFor(now)
+			v := history.verdictFor(current)
 			o.Answer = v.answer
 			o.Reason = v.reason
-			o.CanResend = slices.Contains(s.has, m.Name) && !m.OwnPoller && !history.skipsNow(m.Name)
+			o.CanResend = slices.Contains(s.doneBy, m.Name) && !m.OwnPoller && !history.skipsNow(m.Name)
 		}
-		if (o.Answer == AnswerOutstanding || o.Answer == AnswerDiscarded) && history.repeated(m.Name) {
+		if (o.Answer == AnswerOutstanding || o.Answer == AnswerDiscarded) && history.mayHaveRepeated(m.Name) {
 			o.Reason = strings.TrimPrefix(o.Reason+"; it may have been delivered before a resend or replay", "; ")
 		}
 		all = append(all, o)

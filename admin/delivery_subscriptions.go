@@ -27,7 +27,7 @@ type subscriptionHistory struct {
 type subscription struct {
 	eventsdb.SubscriptionsOfEventRow
 	matches bool    // one of the types matches the event, or the types are not known
-	onRead  verdict // what became of the event if the subscriber read it in this time
+	onRead  deliveryVerdict // what became of the event if the subscriber read it in this time
 }
 
 func readSubscriptionHistory(ctx context.Context, q *eventsdb.Queries, d *Detail) (*subscriptionHistory, error) {
@@ -74,42 +74,42 @@ func newSubscription(row eventsdb.SubscriptionsOfEventRow, eventType string, rec
 	case row.Types == nil:
 		s.onRead = unknownBecause("its program did not register its types")
 	case len(row.Types) == 0:
-		s.onRead = verdict{AnswerNotSubscribed, "it began after this event"}
+		s.onRead = deliveryVerdict{AnswerNotSubscribed, "it began after this event"}
 	case len(matching) == 0:
-		s.onRead = verdict{answer: AnswerNotSubscribed}
+		s.onRead = deliveryVerdict{answer: AnswerNotSubscribed}
 	case !received:
-		s.onRead = verdict{answer: AnswerDelivered}
+		s.onRead = deliveryVerdict{answer: AnswerDelivered}
 	case eventType == event.RefusedType && !slices.Contains(matching, eventType):
-		s.onRead = verdict{AnswerNotSubscribed, "a pattern does not match refused messages"}
+		s.onRead = deliveryVerdict{AnswerNotSubscribed, "a pattern does not match refused messages"}
 	case row.Received == nil:
 		s.onRead = unknownBecause("its release did not record whether it takes received events")
 	default:
-		var takes map[string]bool
-		if err := json.Unmarshal(row.Received, &takes); err != nil {
+		var acceptsReceived map[string]bool
+		if err := json.Unmarshal(row.Received, &acceptsReceived); err != nil {
 			return s, fmt.Errorf("read the subscriptions of %q: %w", row.Subscriber, err)
 		}
-		s.onRead = onReceived(eventType, matching, takes)
+		s.onRead = receivedVerdict(eventType, matching, acceptsReceived)
 	}
 	return s, nil
 }
 
-// onReceived follows package dispatch: a subscription that names the type wins over patterns.
-func onReceived(eventType string, matching []string, takes map[string]bool) verdict {
+// receivedVerdict follows package dispatch: a subscription that names the type wins over patterns.
+func receivedVerdict(eventType string, matching []string, acceptsReceived map[string]bool) deliveryVerdict {
 	if slices.Contains(matching, eventType) {
 		matching = []string{eventType}
 	}
-	first := takes[matching[0]]
+	first := acceptsReceived[matching[0]]
 	switch {
-	case slices.ContainsFunc(matching, func(pattern string) bool { return takes[pattern] != first }):
+	case slices.ContainsFunc(matching, func(pattern string) bool { return acceptsReceived[pattern] != first }):
 		return unknownBecause("its patterns differ in whether they take received events")
 	case first:
-		return verdict{answer: AnswerDelivered}
+		return deliveryVerdict{answer: AnswerDelivered}
 	}
-	return verdict{AnswerNotSubscribed, "it skips events that were received from elsewhere"}
+	return deliveryVerdict{AnswerNotSubscribed, "it skips events that were received from elsewhere"}
 }
 
-// of returns the subscriptions of a registered subscriber, the oldest first.
-func (h *subscriptionHistory) of(subscriber string) []subscription {
+// subscriptionsOf returns the subscriptions of a registered subscriber, the oldest first.
+func (h *subscriptionHistory) subscriptionsOf(subscriber string) []subscription {
 	return slices.DeleteFunc(slices.Clone(h.subscriptions), func(s subscription) bool {
 		return s.Subscriber != subscriber || s.ForgottenAt.Valid
 	})
@@ -117,8 +117,8 @@ func (h *subscriptionHistory) of(subscriber string) []subscription {
 
 // skipsNow reports whether a subscriber would skip the event if it read it now.
 func (h *subscriptionHistory) skipsNow(subscriber string) bool {
-	own := h.of(subscriber)
-	return len(own) > 0 && own[len(own)-1].onRead.answer == AnswerNotSubscribed
+	subscriptions := h.subscriptionsOf(subscriber)
+	return len(subscriptions) > 0 && subscriptions[len(subscriptions)-1].onRead.answer == AnswerNotSubscribed
 }
 
 // recordReplayEnd notes that a replay is complete, so that its events can count as delivered.

@@ -7,7 +7,7 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 )
 
-// verdict says whether a subscriber got an event that is not outstanding for it. No success is
+// deliveryVerdict says whether a subscriber got an event that is not outstanding for it. No success is
 // stored, so the verdict is derived from these rules:
 //
 //  1. The subscriber read the event under the last subscription at whose start it was unread. It
@@ -15,15 +15,15 @@ import (
 //  2. An owed row ends only with a success or a discard. So a skipped event was delivered after all
 //     if it was owed later: for a standby, by a claim, or by an operator's action.
 //  3. Where two courses are possible and their answers differ, the answer is unknown.
-type verdict struct {
+type deliveryVerdict struct {
 	answer Answer
 	reason string
 }
 
-func unknownBecause(reason string) verdict { return verdict{AnswerUnknown, reason} }
+func unknownBecause(reason string) deliveryVerdict { return deliveryVerdict{AnswerUnknown, reason} }
 
 // or returns the verdict if either v or other is true.
-func (v verdict) or(other verdict, doubt string) verdict {
+func (v deliveryVerdict) or(other deliveryVerdict, doubt string) deliveryVerdict {
 	if v.answer == other.answer || v.answer == AnswerUnknown {
 		return v
 	}
@@ -31,7 +31,7 @@ func (v verdict) or(other verdict, doubt string) verdict {
 }
 
 // then returns the verdict after the subscriber has read the event once more.
-func (v verdict) then(next verdict) verdict {
+func (v deliveryVerdict) then(next deliveryVerdict) deliveryVerdict {
 	switch {
 	case next.answer == AnswerNotSubscribed && v.answer == AnswerDelivered:
 		return unknownBecause("it stopped taking received events, perhaps before it had handled this one")
@@ -42,117 +42,117 @@ func (v verdict) then(next verdict) verdict {
 }
 
 const (
-	// mostActions is the limit of the query ActionsOn.
-	mostActions = 100
+	// maxActions is the limit of the query ActionsOn.
+	maxActions = 100
 	// deadRetryCount is the least retry_count of a dead letter.
 	deadRetryCount = 10
 )
 
-// inquiry derives the verdict for one subscriber.
-type inquiry struct {
+// verdictBuilder derives the verdict for one subscriber.
+type verdictBuilder struct {
 	*subscriptionHistory
 	subscriber eventsdb.SubscribersOfEventRow
-	own        []subscription
-	verdict    verdict
+	timeline        []subscription
+	verdict    deliveryVerdict
 }
 
-func (h *subscriptionHistory) verdictFor(subscriber eventsdb.SubscribersOfEventRow) verdict {
-	own := h.of(subscriber.Name)
+func (h *subscriptionHistory) verdictFor(subscriber eventsdb.SubscribersOfEventRow) deliveryVerdict {
+	timeline := h.subscriptionsOf(subscriber.Name)
 	switch {
 	case h.unavailable != "":
 		return unknownBecause(h.unavailable)
-	case len(own) == 0 || !slices.Equal(own[len(own)-1].Types, subscriber.Types):
+	case len(timeline) == 0 || !slices.Equal(timeline[len(timeline)-1].Types, subscriber.Types):
 		return unknownBecause("the history of its subscriptions is incomplete")
-	case len(h.event.Actions) >= mostActions:
+	case len(h.event.Actions) >= maxActions:
 		return unknownBecause("operators have changed this event too often to follow")
 	}
-	in := &inquiry{subscriptionHistory: h, subscriber: subscriber, own: own}
-	in.verdict = unknownBecause("the event is older than the history of subscriptions")
-	for i, s := range own {
-		in.followRead(s)
-		in.followOwed(s)
-		in.followDeletion(i)
-		in.followActions(i)
+	b := &verdictBuilder{subscriptionHistory: h, subscriber: subscriber, timeline: timeline}
+	b.verdict = unknownBecause("the event is older than the history of subscriptions")
+	for i, s := range timeline {
+		b.applyRead(s)
+		b.applyOwed(s)
+		b.applyDeletion(i)
+		b.applyActions(i)
 	}
-	if in.verdict.answer == AnswerNotSubscribed {
-		in.checkSkip()
+	if b.verdict.answer == AnswerNotSubscribed {
+		b.checkSkip()
 	}
-	return in.verdict
+	return b.verdict
 }
 
 // during reports whether a time falls into the subscription in.own[i].
-func (in *inquiry) during(i int, at time.Time) bool {
-	ended := i+1 < len(in.own) && !at.Before(in.own[i+1].RecordedAt.Time)
-	return !ended && !at.Before(in.own[i].RecordedAt.Time)
+func (b *verdictBuilder) during(i int, at time.Time) bool {
+	ended := i+1 < len(b.timeline) && !at.Before(b.timeline[i+1].RecordedAt.Time)
+	return !ended && !at.Before(b.timeline[i].RecordedAt.Time)
 }
 
-const reusedID = "the record is older than this event, and may mean another one with its id"
+const reasonReusedID = "the record is older than this event, and may mean another one with its id"
 
-// predates reports whether a record is older than the event. Either the event's id has come again
+// predatesEvent reports whether a record is older than the event. Either the event's id has come again
 // after a restore, or the publisher has chosen a time in the future.
-func (in *inquiry) predates(recorded time.Time) bool { return recorded.Before(in.event.OccurredAt) }
+func (b *verdictBuilder) predatesEvent(recorded time.Time) bool { return recorded.Before(b.event.OccurredAt) }
 
 // conclude sets the verdict by a record that names the event's id.
-func (in *inquiry) conclude(v verdict, recorded time.Time) {
-	if in.predates(recorded) {
-		v = in.verdict.or(v, reusedID)
+func (b *verdictBuilder) conclude(v deliveryVerdict, recorded time.Time) {
+	if b.predatesEvent(recorded) {
+		v = b.verdict.or(v, reasonReusedID)
 	}
-	in.verdict = v
+	b.verdict = v
 }
 
-// followRead applies rule 1.
-func (in *inquiry) followRead(s subscription) {
+// applyRead applies rule 1.
+func (b *verdictBuilder) applyRead(s subscription) {
 	switch {
 	case !s.Unpublished:
-	case s.Unread && in.subscriber.Withheld: // naming its group has set the bit, read or not
-		in.verdict = s.onRead.or(verdict{answer: AnswerNotSubscribed}, "the event was a dead letter when its group was named")
+	case s.Unread && b.subscriber.Withheld: // naming its group has set the bit, read or not
+		b.verdict = s.onRead.or(deliveryVerdict{answer: AnswerNotSubscribed}, "the event was a dead letter when its group was named")
 	case s.Unread:
-		in.verdict = s.onRead
+		b.verdict = s.onRead
 	case s.MaybeUnread:
-		in.verdict = in.verdict.or(s.onRead, "its types changed while its backlog was too large to record")
-	case in.predates(s.RecordedAt.Time):
-		in.verdict = in.verdict.or(s.onRead, reusedID)
+		b.verdict = b.verdict.or(s.onRead, "its types changed while its backlog was too large to record")
+	case b.predatesEvent(s.RecordedAt.Time):
+		b.verdict = b.verdict.or(s.onRead, reasonReusedID)
 	}
 }
 
-// followOwed applies rule 2 to the start of a subscription.
-func (in *inquiry) followOwed(s subscription) {
-	readAgain := in.verdict.then(s.onRead)
-	claimed := s.Unclaimed && !in.event.Unclaimed()
+// applyOwed applies rule 2 to the start of a subscription.
+func (b *verdictBuilder) applyOwed(s subscription) {
+	readAgain := b.verdict.then(s.onRead)
+	claimed := s.Unclaimed && !b.event.Unclaimed()
 	switch {
 	case !s.matches:
-	case s.Owed, claimed && !in.claimContested(s):
-		in.conclude(readAgain, s.RecordedAt.Time)
+	case s.Owed, claimed && !b.claimContested(s):
+		b.conclude(readAgain, s.RecordedAt.Time)
 	case claimed:
-		in.verdict = in.verdict.or(readAgain, "the event had no subscriber, and this one may have claimed it")
+		b.verdict = b.verdict.or(readAgain, "the event had no subscriber, and this one may have claimed it")
 	case s.MaybeOwed:
-		in.verdict = in.verdict.or(readAgain, "a deploy changed its types, and the new release may have got this event")
+		b.verdict = b.verdict.or(readAgain, "a deploy changed its types, and the new release may have got this event")
 	}
 }
 
 // claimContested reports whether something else can have taken nobody's dead letter: another
 // program's claim, or a discard.
-func (in *inquiry) claimContested(s subscription) bool {
-	return in.event.GivenUp("") || slices.ContainsFunc(in.subscriptions, func(other subscription) bool {
+func (b *verdictBuilder) claimContested(s subscription) bool {
+	return b.event.GivenUp("") || slices.ContainsFunc(b.subscriptions, func(other subscription) bool {
 		return other.Unclaimed && other.matches && !other.RegisteredAt.Time.Equal(s.RegisteredAt.Time)
 	})
 }
 
-// followDeletion looks for the deletion of a dead letter in the event's own row. While another
+// applyDeletion looks for the deletion of a dead letter in the event's own row. While another
 // group needs the event, that sets published_at, as a success of the unnamed group does.
-func (in *inquiry) followDeletion(i int) {
-	d := in.event
-	publishedHere := d.PublishedAt != nil && in.during(i, *d.PublishedAt) && in.own[i].GroupName == ""
-	if !publishedHere || d.RetryCount < deadRetryCount || in.verdict.answer != AnswerDelivered {
+func (b *verdictBuilder) applyDeletion(i int) {
+	d := b.event
+	publishedHere := d.PublishedAt != nil && b.during(i, *d.PublishedAt) && b.timeline[i].GroupName == ""
+	if !publishedHere || d.RetryCount < deadRetryCount || b.verdict.answer != AnswerDelivered {
 		return
 	}
-	namedSince := slices.ContainsFunc(in.own[i:], func(s subscription) bool { return s.GroupName != "" })
-	if in.subscriber.Marked && !namedSince {
+	namedSince := slices.ContainsFunc(b.timeline[i:], func(s subscription) bool { return s.GroupName != "" })
+	if b.subscriber.Marked && !namedSince {
 		return // the bit is its own outcome; in a group that was named since, a walk may have set it
 	}
 	var lastFailure time.Time
 	for _, f := range d.Failures {
-		if f.Subscriber == in.subscriber.Name || f.Subscriber == in.own[i].Name {
+		if f.Subscriber == b.subscriber.Name || f.Subscriber == b.timeline[i].Name {
 			lastFailure = f.At
 		}
 	}
@@ -162,74 +162,74 @@ func (in *inquiry) followDeletion(i int) {
 			continue
 		}
 		if a.Verb == VerbDiscard && !a.At.Before(*d.PublishedAt) {
-			in.verdict = verdict{AnswerDiscarded, "by " + a.By}
+			b.verdict = deliveryVerdict{AnswerDiscarded, "by " + a.By}
 			return
 		}
 		retried = a.Verb == VerbRetry && a.At.After(lastFailure)
 	}
 	if !retried {
-		in.verdict = unknownBecause("after its failures it either succeeded, or a DELETE gave it up")
+		b.verdict = unknownBecause("after its failures it either succeeded, or a DELETE gave it up")
 	}
 }
 
-// followActions applies rule 2 to what operators did during a subscription.
-func (in *inquiry) followActions(i int) {
-	s := in.own[i]
+// applyActions applies rule 2 to what operators did during a subscription.
+func (b *verdictBuilder) applyActions(i int) {
+	s := b.timeline[i]
 	var discardedAt time.Time
-	for _, a := range in.event.Actions {
+	for _, a := range b.event.Actions {
 		switch {
-		case !in.during(i, a.At):
-		case a.Verb == VerbDiscard && slices.Contains(a.Subscribers, "") && in.verdict.answer == AnswerDiscarded:
+		case !b.during(i, a.At):
+		case a.Verb == VerbDiscard && slices.Contains(a.Subscribers, "") && b.verdict.answer == AnswerDiscarded:
 			discardedAt = a.At
 		case !slices.Contains(a.Subscribers, s.Name):
 		case a.Verb == VerbDiscard:
 			discardedAt = a.At
-			in.conclude(verdict{AnswerDiscarded, "by " + a.By}, a.At)
+			b.conclude(deliveryVerdict{AnswerDiscarded, "by " + a.By}, a.At)
 		case s.matches:
-			in.conclude(in.verdict.then(s.onRead), a.At)
+			b.conclude(b.verdict.then(s.onRead), a.At)
 		}
 	}
-	for _, replay := range in.replays {
-		overlaps := in.during(i, replay.BeganAt.Time) || in.during(i, replay.EndedAt.Time)
+	for _, replay := range b.replays {
+		overlaps := b.during(i, replay.BeganAt.Time) || b.during(i, replay.EndedAt.Time)
 		if overlaps && s.matches && replay.Subscriber == s.Name && replay.EndedAt.Time.After(discardedAt) {
-			in.followReplay(i, replay, discardedAt)
+			b.applyReplay(i, replay, discardedAt)
 		}
 	}
 }
 
-func (in *inquiry) followReplay(i int, replay eventsdb.ReplaysReachingRow, discardedAt time.Time) {
-	readAgain := in.verdict.then(in.own[i].onRead)
-	included := replay.Since.Valid && !in.event.OccurredAt.Before(replay.Since.Time) && !in.subscriber.Withheld
-	undisturbed := in.during(i, replay.BeganAt.Time) && in.during(i, replay.EndedAt.Time) && replay.BeganAt.Time.After(discardedAt)
+func (b *verdictBuilder) applyReplay(i int, replay eventsdb.ReplaysReachingRow, discardedAt time.Time) {
+	readAgain := b.verdict.then(b.timeline[i].onRead)
+	included := replay.Since.Valid && !b.event.OccurredAt.Before(replay.Since.Time) && !b.subscriber.Withheld
+	undisturbed := b.during(i, replay.BeganAt.Time) && b.during(i, replay.EndedAt.Time) && replay.BeganAt.Time.After(discardedAt)
 	if included && undisturbed {
-		in.conclude(readAgain, replay.BeganAt.Time)
+		b.conclude(readAgain, replay.BeganAt.Time)
 		return
 	}
-	in.verdict = in.verdict.or(readAgain, "a replay may have included this event")
+	b.verdict = b.verdict.or(readAgain, "a replay may have included this event")
 }
 
 // checkSkip looks for signs that a subscriber of this name was called all the same.
-func (in *inquiry) checkSkip() {
-	predecessor := slices.ContainsFunc(in.subscriptions, func(s subscription) bool {
-		sameName := slices.ContainsFunc(in.own, func(own subscription) bool { // the group may have been renamed
+func (b *verdictBuilder) checkSkip() {
+	predecessor := slices.ContainsFunc(b.subscriptions, func(s subscription) bool {
+		sameName := slices.ContainsFunc(b.timeline, func(own subscription) bool { // the group may have been renamed
 			return localName(own.GroupName, own.Name) == localName(s.GroupName, s.Name) || own.Name == s.Subscriber
 		})
-		return sameName && s.matches && s.ForgottenAt.Valid && !in.predates(s.ForgottenAt.Time)
+		return sameName && s.matches && s.ForgottenAt.Valid && !b.predatesEvent(s.ForgottenAt.Time)
 	})
 	switch {
 	case predecessor:
-		in.verdict = unknownBecause("a forgotten subscriber of this name may have got it")
-	case slices.ContainsFunc(in.event.Failures, func(f Failure) bool { return f.Subscriber == in.subscriber.Name }):
-		in.verdict = unknownBecause("an attempt failed, and its subscriptions do not explain what followed")
-	case in.subscriber.Wanted && in.verdict.reason == "":
-		in.verdict.reason = "it subscribed to this type later"
+		b.verdict = unknownBecause("a forgotten subscriber of this name may have got it")
+	case slices.ContainsFunc(b.event.Failures, func(f Failure) bool { return f.Subscriber == b.subscriber.Name }):
+		b.verdict = unknownBecause("an attempt failed, and its subscriptions do not explain what followed")
+	case b.subscriber.Wanted && b.verdict.reason == "":
+		b.verdict.reason = "it subscribed to this type later"
 	}
 }
 
-// repeated reports whether an operator may have asked for the event once more for a subscriber.
-func (h *subscriptionHistory) repeated(subscriber string) bool {
+// mayHaveRepeated reports whether an operator may have asked for the event once more for a subscriber.
+func (h *subscriptionHistory) mayHaveRepeated(subscriber string) bool {
 	names := []string{subscriber}
-	for _, s := range h.of(subscriber) {
+	for _, s := range h.subscriptionsOf(subscriber) {
 		names = append(names, s.Name)
 	}
 	isOwn := func(name string) bool { return slices.Contains(names, name) }

@@ -86,7 +86,7 @@ func eventIDs(parts []Part) (ids []int64) {
 	for _, p := range parts {
 		ids = append(ids, p.Event)
 	}
-	return unique(ids)
+	return sortedUnique(ids)
 }
 
 // NotDeadError names events that are no dead letters. Nothing was changed.
@@ -106,21 +106,21 @@ func (e *NotDeadError) Error() string {
 //
 // Deprecated: Use [Choose] with [Dead].
 func CheckDead(ctx context.Context, db DB, ids []int64) error {
-	_, err := allDead(ctx, db, ids)
+	_, err := requireDeadParts(ctx, db, ids)
 	return err
 }
 
-// allDead returns the dead parts of events, or a [*NotDeadError] if an event has none.
-func allDead(ctx context.Context, db DB, ids []int64) ([]Part, error) {
+// requireDeadParts returns the dead parts of events, or a [*NotDeadError] if an event has none.
+func requireDeadParts(ctx context.Context, db DB, ids []int64) ([]Part, error) {
 	parts, err := Choose(ctx, db, ids, Dead, "")
-	if wrong, ok := errors.AsType[*StateError](err); ok {
-		return nil, &NotDeadError{wrong.Missing, wrong.Other}
+	if stateErr, ok := errors.AsType[*StateError](err); ok {
+		return nil, &NotDeadError{stateErr.Missing, stateErr.Other}
 	}
 	return parts, err
 }
 
-// anyDead returns the dead parts of events, and skips the events that have none.
-func anyDead(ctx context.Context, db DB, ids []int64) (parts []Part, err error) {
+// selectDeadParts returns the dead parts of events, and skips the events that have none.
+func selectDeadParts(ctx context.Context, db DB, ids []int64) (parts []Part, err error) {
 	events, err := Read(ctx, db, ids)
 	for _, e := range events {
 		if e.State == Dead {
@@ -144,7 +144,7 @@ type Redriven struct {
 //
 // Deprecated: Use [Choose] and [Retry].
 func Redrive(ctx context.Context, db DB, ids []int64) (Redriven, error) {
-	return redrive(ctx, db, ids, allDead)
+	return redrive(ctx, db, ids, requireDeadParts)
 }
 
 // RedriveAny is like [Redrive], but skips events that are no dead letters. It works in batches, a
@@ -153,8 +153,8 @@ func Redrive(ctx context.Context, db DB, ids []int64) (Redriven, error) {
 // Deprecated: Use [Find] and [Retry].
 func RedriveAny(ctx context.Context, db DB, ids []int64) (Redriven, error) {
 	done := Redriven{Overtaken: make(map[int64]int64), Waiting: make(map[int64]int64)}
-	for batch := range slices.Chunk(unique(ids), batchSize) {
-		more, err := redrive(ctx, db, batch, anyDead)
+	for batch := range slices.Chunk(sortedUnique(ids), batchSize) {
+		more, err := redrive(ctx, db, batch, selectDeadParts)
 		if err != nil {
 			return done, err
 		}
@@ -168,9 +168,9 @@ func RedriveAny(ctx context.Context, db DB, ids []int64) (Redriven, error) {
 // redrive retries the chosen parts in one transaction. It takes the locks of [Retry] before it
 // chooses, because Retry would also take an event that somebody else has just made due.
 func redrive(ctx context.Context, db DB, ids []int64, choose func(context.Context, DB, []int64) ([]Part, error)) (done Redriven, err error) {
-	defer wrap(&err, "redrive")
-	err = within(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) error {
-		if err := q.TuneOperation(ctx, lockPatience.Milliseconds()); err != nil {
+	defer wrapError(&err, "redrive")
+	err = inTransaction(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) error {
+		if err := q.TuneOperation(ctx, lockTimeout.Milliseconds()); err != nil {
 			return err
 		}
 		if _, err := q.LockFailed(ctx, ids); err != nil {
@@ -201,10 +201,10 @@ func DiscardAny(ctx context.Context, db DB, ids []int64, keep Keep) (discarded i
 	if keep == nil {
 		return Discard(ctx, db, nil, nil, Order{}) // refuses
 	}
-	for batch := range slices.Chunk(unique(ids), batchSize) {
+	for batch := range slices.Chunk(sortedUnique(ids), batchSize) {
 		var copied []int64 // Discard counts an event once for each subscriber
-		err := within(ctx, db, func(tx pgx.Tx, _ *eventsdb.Queries) error {
-			parts, err := anyDead(ctx, tx, batch)
+		err := inTransaction(ctx, db, func(tx pgx.Tx, _ *eventsdb.Queries) error {
+			parts, err := selectDeadParts(ctx, tx, batch)
 			if err != nil {
 				return err
 			}
@@ -217,7 +217,7 @@ func DiscardAny(ctx context.Context, db DB, ids []int64, keep Keep) (discarded i
 		if err != nil {
 			return discarded, err
 		}
-		discarded += len(unique(copied))
+		discarded += len(sortedUnique(copied))
 	}
 	return discarded, nil
 }

@@ -17,25 +17,25 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// everyState returns a database with these events: 1 is dead, and 2 has overtaken it. 3 is
+// databaseWithEveryState returns a database with these events: 1 is dead, and 2 has overtaken it. 3 is
 // retrying, and holds up 4. 5 is dead for two subscribers, and retrying for a third. 6 is dead, and
 // comes after 3.
-func everyState(t *testing.T) *pgtest.DB {
+func databaseWithEveryState(t *testing.T) *pgtest.DB {
 	t.Helper()
 	db := pgtest.Database(t)
-	add(t, db, 1, isDead)
-	add(t, db, 1, isPublished)
-	add(t, db, 2, isRetrying)
-	add(t, db, 2, isPending)
-	shared := add(t, db, 3, isPending)
-	owe(t, db, shared, "analytics", andIsDead)
-	owe(t, db, shared, "billing", andIsDead)
-	owe(t, db, shared, "mail", andRetries)
-	add(t, db, 2, isDead)
+	addEvent(t, db, 1, isDead)
+	addEvent(t, db, 1, isPublished)
+	addEvent(t, db, 2, isRetrying)
+	addEvent(t, db, 2, isPending)
+	shared := addEvent(t, db, 3, isPending)
+	addOwedRow(t, db, shared, "analytics", owedDead)
+	addOwedRow(t, db, shared, "billing", owedDead)
+	addOwedRow(t, db, shared, "mail", owedRetrying)
+	addEvent(t, db, 2, isDead)
 	return db
 }
 
-func wantIDs(t *testing.T, db *pgtest.DB, state admin.State, want ...int64) {
+func assertIDs(t *testing.T, db *pgtest.DB, state admin.State, want ...int64) {
 	t.Helper()
 	if got, err := admin.IDs(t.Context(), db.Pool, admin.Filter{State: state}); err != nil || !slices.Equal(got, want) {
 		t.Errorf("%s: %v, %v; want %v", state, got, err, want)
@@ -44,9 +44,9 @@ func wantIDs(t *testing.T, db *pgtest.DB, state admin.State, want ...int64) {
 
 func TestDeprecatedRedrive(t *testing.T) {
 	t.Parallel()
-	db := everyState(t)
+	db := databaseWithEveryState(t)
 	ctx := t.Context()
-	wantIDs(t, db, admin.Pending, 4)
+	assertIDs(t, db, admin.Pending, 4)
 	mixed := []int64{99, 1, 3, 5}
 	_, err := admin.Redrive(ctx, db.Pool, mixed)
 	for _, err := range []error{err, admin.CheckDead(ctx, db.Pool, mixed)} {
@@ -54,15 +54,15 @@ func TestDeprecatedRedrive(t *testing.T) {
 			t.Errorf("not all are dead: %v", err)
 		}
 	}
-	wantIDs(t, db, admin.Dead, 1, 5, 6)
+	assertIDs(t, db, admin.Dead, 1, 5, 6)
 	if done, err := admin.Redrive(ctx, db.Pool, []int64{6, 6}); err != nil || done.Events != 1 || done.Waiting[6] != 3 {
 		t.Errorf("Redrive: %+v, %v", done, err)
 	}
 	if done, err := admin.RedriveAny(ctx, db.Pool, mixed); err != nil || done.Events != 2 || done.Overtaken[1] != 1 {
 		t.Errorf("RedriveAny: %+v, %v", done, err)
 	}
-	wantIDs(t, db, admin.Dead)
-	later := value[string](t, db, `SELECT (SELECT id FROM events.outbox WHERE next_retry_at > now())
+	assertIDs(t, db, admin.Dead)
+	later := queryValue[string](t, db, `SELECT (SELECT id FROM events.outbox WHERE next_retry_at > now())
 		|| (SELECT ' ' || subscriber FROM events.outbox_owed WHERE next_retry_at > now())`)
 	if later != "3 mail" {
 		t.Errorf("retries that are not due: %s", later)
@@ -77,20 +77,20 @@ func TestDeprecatedRedriveInBatches(t *testing.T) {
 		SELECT 'order', gen_random_uuid(), 'Placed', '{}' FROM generate_series(1, 501)`)
 	exec(t, db, "UPDATE events.outbox SET "+isDead)
 	exec(t, db, "ALTER TABLE events.outbox ADD CHECK (id <> 501 OR next_retry_at = 'infinity')")
-	ids := value[[]int64](t, db, "SELECT array_agg(id ORDER BY id) FROM events.outbox")
+	ids := queryValue[[]int64](t, db, "SELECT array_agg(id ORDER BY id) FROM events.outbox")
 	if done, err := admin.Redrive(ctx, db.Pool, ids); err == nil || done.Events != 0 {
 		t.Errorf("Redrive does all or nothing: %d, %v", done.Events, err)
 	}
-	wantIDs(t, db, admin.Dead, ids...)
+	assertIDs(t, db, admin.Dead, ids...)
 	if done, err := admin.RedriveAny(ctx, db.Pool, ids); err == nil || done.Events != 500 {
 		t.Errorf("RedriveAny keeps its first batch: %d, %v", done.Events, err)
 	}
-	wantIDs(t, db, admin.Dead, 501)
+	assertIDs(t, db, admin.Dead, 501)
 }
 
 func TestDeprecatedDiscardAny(t *testing.T) {
 	t.Parallel()
-	db := everyState(t)
+	db := databaseWithEveryState(t)
 	ctx := t.Context()
 	for _, keep := range []admin.Keep{nil, func(context.Context, pgx.Tx, []int64) error { return errors.New("disk full") }} {
 		if n, err := admin.DiscardAny(ctx, db.Pool, []int64{1, 5}, keep); n != 0 || err == nil {
@@ -109,11 +109,11 @@ func TestDeprecatedDiscardAny(t *testing.T) {
 			t.Errorf("event %d: %d, %v", id, n, err)
 		}
 	}
-	wantIDs(t, db, admin.Dead)
-	wantIDs(t, db, admin.Retrying, 3, 5)
-	wantIDs(t, db, admin.All, 2, 3, 4, 5)
+	assertIDs(t, db, admin.Dead)
+	assertIDs(t, db, admin.Retrying, 3, 5)
+	assertIDs(t, db, admin.All, 2, 3, 4, 5)
 	text, _ := os.ReadFile(path)
-	inTable := value[int64](t, db, "SELECT id FROM public.kept")
+	inTable := queryValue[int64](t, db, "SELECT id FROM public.kept")
 	if !strings.Contains(string(text), `"id": 1,`) || !strings.Contains(lines.String(), `"id": 5,`) || inTable != 6 {
 		t.Errorf("the copies: %s, %s, %d", text, &lines, inTable)
 	}
@@ -123,7 +123,7 @@ func TestDeprecatedArchiveOptions(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	for range 2 {
-		add(t, db, 1, "published_at = now() - interval '31 days'")
+		addEvent(t, db, 1, "published_at = now() - interval '31 days'")
 	}
 	var lines bytes.Buffer
 	keep := admin.KeepLines(&lines)
@@ -137,12 +137,12 @@ func TestDeprecatedArchiveOptions(t *testing.T) {
 	if err != nil || done.Events != 1 || done.Withheld != 1 || !strings.Contains(lines.String(), `"id": 2,`) {
 		t.Errorf("%+v, %v; copied: %s", done, err, &lines)
 	}
-	wantIDs(t, db, admin.All, 1)
+	assertIDs(t, db, admin.All, 1)
 }
 
 func TestDeprecatedDeliveries(t *testing.T) {
 	t.Parallel()
-	db := everyState(t)
+	db := databaseWithEveryState(t)
 	exec(t, db, "INSERT INTO events.outbox_type VALUES ('Placed', '{order}', '{}', '{1}', '{analytics,billing,mail,shipping}')")
 	if _, err := admin.Discard(t.Context(), db.Pool, []admin.Part{{Event: 5, Subscriber: "billing"}}, admin.CopyTable(admin.Discarded), admin.Order{}); err != nil {
 		t.Fatal(err)

@@ -56,8 +56,8 @@ func (e Erasure) Rows() (n int64) {
 // dealt with all others.
 var ErrDataRemains = errors.New("data may remain")
 
-// erasePasses bounds the transactions of an erasure, in case new events keep coming and failing.
-const erasePasses = 5
+// maxErasePasses bounds the transactions of an erasure, in case new events keep coming and failing.
+const maxErasePasses = 5
 
 // Erase deletes all data of one aggregate, which is named TYPE/KEY or TYPE/ID, such as
 // "customer/42". That is its events, delivered or not, its scheduled events, the refused messages
@@ -71,13 +71,13 @@ const erasePasses = 5
 // reads all refused messages, and the audit and each table of copies in full. After an error, call
 // it again.
 func Erase(ctx context.Context, db DB, name string, o EraseOptions) (e Erasure, err error) {
-	defer wrap(&err, "erase")
-	if err := insert.CheckText(name); err != nil || meanings(name) == nil {
-		return e, fmt.Errorf("%q %w", name, cmp.Or(err, errNoAggregate))
+	defer wrapError(&err, "erase")
+	if err := insert.CheckText(name); err != nil || parseAggregateName(name) == nil {
+		return e, fmt.Errorf("%q %w", name, cmp.Or(err, errInvalidAggregate))
 	}
-	var found *traces
-	err = within(ctx, db, func(tx pgx.Tx, _ *eventsdb.Queries) (err error) {
-		found, err = findTraces(ctx, tx, meaningsToErase(name))
+	var found *eraseTarget
+	err = inTransaction(ctx, db, func(tx pgx.Tx, _ *eventsdb.Queries) (err error) {
+		found, err = findEraseTarget(ctx, tx, eraseCandidates(name))
 		return err
 	})
 	if err != nil {
@@ -90,26 +90,26 @@ func Erase(ctx context.Context, db DB, name string, o EraseOptions) (e Erasure, 
 	if err == nil {
 		err = e.dropStatistics(ctx, db, o.DryRun)
 	}
-	return e, cmp.Or(err, e.problems())
+	return e, cmp.Or(err, e.remainingDataError())
 }
 
 // eraseAll erases in one transaction, and repeats that if a deleted event blocked others. Workers
 // pass over an event that is committed behind a blocker during the transaction, and expect to come
 // back when the blocker is settled. The next pass erases such events too.
-func (t *traces) eraseAll(ctx context.Context, db DB, by string) (Erasure, error) {
+func (t *eraseTarget) eraseAll(ctx context.Context, db DB, by string) (Erasure, error) {
 	total := t.Erasure
 	action := uuid.New()
 	total.Tables = nil
 	for _, table := range t.Tables {
 		total.add(table.Name, 0, table.Problem)
 	}
-	for pass, again := 0, true; again && pass < erasePasses; pass++ {
+	for pass, again := 0, true; again && pass < maxErasePasses; pass++ {
 		var done Erasure
-		err := changeOwedIn(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) (err error) {
+		err := changeDeliveriesTx(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) (err error) {
 			if err := pgsession.CheckTriggers(ctx, tx); err != nil { // foreign keys delete the errors
 				return err
 			}
-			done, again, err = t.erase(ctx, tx)
+			done, again, err = t.erasePass(ctx, tx)
 			if err != nil || done.Rows() == 0 {
 				return err
 			}
@@ -126,17 +126,17 @@ func (t *traces) eraseAll(ctx context.Context, db DB, by string) (Erasure, error
 	return total, nil
 }
 
-// erase is one pass. It reports whether a deleted event may have blocked others.
+// erasePass is one pass. It reports whether a deleted event may have blocked others.
 //
 // Data flows from scheduled events to events, and from there to error texts and copies. Each source
 // is locked before the next place is cleared, so a writer has either finished or finds no event.
 // The events themselves go last, because their deletion locks bits that all workers need.
-func (t *traces) erase(ctx context.Context, tx pgx.Tx) (done Erasure, blocked bool, err error) {
+func (t *eraseTarget) erasePass(ctx context.Context, tx pgx.Tx) (done Erasure, blocked bool, err error) {
 	q := queries(tx)
 	if err := q.LockErasure(ctx, pgnames.EraseLock); err != nil {
 		return done, false, err
 	}
-	scheduled, err := q.EraseScheduled(ctx, eventsdb.EraseScheduledParams{AggregateType: t.kind, AggregateID: t.id})
+	scheduled, err := q.EraseScheduled(ctx, eventsdb.EraseScheduledParams{AggregateType: t.typ, AggregateID: t.id})
 	if err != nil {
 		return done, false, err
 	}
@@ -152,7 +152,7 @@ func (t *traces) erase(ctx context.Context, tx pgx.Tx) (done Erasure, blocked bo
 	if err != nil {
 		return done, false, err
 	}
-	if ids := unique(slices.Concat(t.ids, events)); len(ids) > 0 {
+	if ids := sortedUnique(slices.Concat(t.ids, events)); len(ids) > 0 {
 		if err := t.eraseCopies(ctx, tx, ids, &done); err != nil {
 			return done, false, err
 		}
@@ -165,8 +165,8 @@ func (t *traces) erase(ctx context.Context, tx pgx.Tx) (done Erasure, blocked bo
 }
 
 // lockEvents locks the events and their owed rows, and reports whether an event is in retry.
-func (t *traces) lockEvents(ctx context.Context, q *eventsdb.Queries) (ids []int64, inRetry bool, err error) {
-	rows, err := q.LockAggregate(ctx, eventsdb.LockAggregateParams{AggregateType: t.kind, AggregateID: t.id, Refused: t.refused.events})
+func (t *eraseTarget) lockEvents(ctx context.Context, q *eventsdb.Queries) (ids []int64, inRetry bool, err error) {
+	rows, err := q.LockAggregate(ctx, eventsdb.LockAggregateParams{AggregateType: t.typ, AggregateID: t.id, Refused: t.refused.eventIDs})
 	if err != nil {
 		return nil, false, err
 	}
@@ -178,7 +178,7 @@ func (t *traces) lockEvents(ctx context.Context, q *eventsdb.Queries) (ids []int
 }
 
 // clearTexts clears the texts that can quote the errors of some events.
-func (t *traces) clearTexts(ctx context.Context, q *eventsdb.Queries, ids []int64, done *Erasure) error {
+func (t *eraseTarget) clearTexts(ctx context.Context, q *eventsdb.Queries, ids []int64, done *Erasure) error {
 	actions, err := q.ActionsQuoting(ctx, ids)
 	if err != nil {
 		return err
@@ -202,7 +202,7 @@ func deleteEvents(ctx context.Context, q *eventsdb.Queries, ids []int64, done *E
 		return err
 	}
 	if n < int64(len(ids)) {
-		return fmt.Errorf("%s: %s", eventTable, keepsRows)
+		return fmt.Errorf("%s: %s", eventTable, problemRowsKept)
 	}
 	done.add(eventTable, n, "")
 	return q.SetErasing(ctx, "off") // the transaction may be the caller's
@@ -226,8 +226,8 @@ func (e *Erasure) add(table string, rows int64, problem string) {
 	e.Tables = append(e.Tables, ErasedTable{table, rows, problem})
 }
 
-// problems returns nil, or [ErrDataRemains] with the tables and the causes.
-func (e Erasure) problems() error {
+// remainingDataError returns nil, or [ErrDataRemains] with the tables and the causes.
+func (e Erasure) remainingDataError() error {
 	var problems []string
 	for _, t := range e.Tables {
 		if t.Problem != "" {

@@ -18,15 +18,15 @@ import (
 // statements.
 type copyTable struct {
 	name pgx.Identifier
-	copyForm
+	copyLayout
 }
 
-// copyForm has the expressions for the parts of an event, and a condition that all copies meet.
-type copyForm struct{ id, aggregateType, aggregateID, eventType, data, isCopy string }
+// copyLayout has the expressions for the parts of an event, and a condition that all copies meet.
+type copyLayout struct{ id, aggregateType, aggregateID, eventType, data, isCopy string }
 
-// copyForms has the forms that the query ErasableTables tells apart. A stranger's table can have
+// copyLayouts has the forms that the query ErasableTables tells apart. A stranger's table can have
 // the columns of [CopyTable] too, so a row must also look like a row of events.outbox.
-var copyForms = map[string]copyForm{
+var copyLayouts = map[string]copyLayout{
 	"audit": {
 		id: "outbox_id", aggregateType: "aggregate_type", aggregateID: "aggregate_id", eventType: "event_type",
 		data: "payload -> 'data'", isCopy: "true",
@@ -39,23 +39,23 @@ var copyForms = map[string]copyForm{
 }
 
 // ofAggregate is the condition for the aggregate $1/$2. PostgreSQL gives $2 the type of the id.
-func (f copyForm) ofAggregate() string {
-	return "(" + f.aggregateID + " = $2 AND " + f.aggregateType + " = $1::text)"
+func (l copyLayout) ofAggregate() string {
+	return "(" + l.aggregateID + " = $2 AND " + l.aggregateType + " = $1::text)"
 }
 
 // isRefused is the condition for a refused message.
-func (f copyForm) isRefused() string { return f.eventType + " = '" + event.RefusedType + "'" }
+func (l copyLayout) isRefused() string { return l.eventType + " = '" + event.RefusedType + "'" }
 
-const keepsRows = "a trigger or a policy keeps rows from being deleted"
+const problemRowsKept = "a trigger or a policy keeps rows from being deleted"
 
 func asCopyTable(t eventsdb.ErasableTablesRow) (c copyTable, hasCopies bool) {
-	form, hasCopies := copyForms[t.Form]
-	return copyTable{pgx.Identifier{t.Schema, t.Name}, form}, hasCopies
+	layout, hasCopies := copyLayouts[t.Form]
+	return copyTable{pgx.Identifier{t.Schema, t.Name}, layout}, hasCopies
 }
 
 // eraseCopies deletes the copies of some events. It lists the tables anew, because an archive may
 // have just made one.
-func (t *traces) eraseCopies(ctx context.Context, tx pgx.Tx, ids []int64, done *Erasure) error {
+func (t *eraseTarget) eraseCopies(ctx context.Context, tx pgx.Tx, ids []int64, done *Erasure) error {
 	tables, err := queries(tx).ErasableTables(ctx)
 	for _, table := range tables {
 		if c, hasCopies := asCopyTable(table); hasCopies {
@@ -69,33 +69,33 @@ func (t *traces) eraseCopies(ctx context.Context, tx pgx.Tx, ids []int64, done *
 
 func (c copyTable) String() string { return strings.Join(c.name, ".") }
 
-// from selects the copies of the aggregate $1/$2, and the refused messages that meet a condition.
-func (c copyTable) from(refused string) string {
-	return fmt.Sprintf(" FROM %s WHERE (%s OR %s AND %s) AND %s", c.name.Sanitize(), c.ofAggregate(), c.isRefused(), refused, c.isCopy)
+// fromClause selects the copies of the aggregate $1/$2, and the refused messages that meet a condition.
+func (c copyTable) fromClause(refusedCondition string) string {
+	return fmt.Sprintf(" FROM %s WHERE (%s OR %s AND %s) AND %s", c.name.Sanitize(), c.ofAggregate(), c.isRefused(), refusedCondition, c.isCopy)
 }
 
 // find adds the copies of an aggregate and of its refused messages to its traces. It reads the
 // table once.
-func (c copyTable) find(ctx context.Context, tx pgx.Tx, t *traces) error {
+func (c copyTable) find(ctx context.Context, tx pgx.Tx, t *eraseTarget) error {
 	// The data is NULL for an event of the aggregate itself.
 	sql := fmt.Sprintf("SELECT %s, COALESCE((%s)::text, ''), CASE WHEN %s THEN NULL ELSE COALESCE(%s, 'null') END",
 		c.id, c.aggregateID, c.ofAggregate(), c.data)
 	before := len(t.ids)
-	err := c.try(ctx, tx, &t.Erasure, func(db eventsdb.DBTX) error {
-		rows, err := db.Query(ctx, sql+c.from("true"), t.kind, t.id.String())
+	err := c.withSavepoint(ctx, tx, &t.Erasure, func(db eventsdb.DBTX) error {
+		rows, err := db.Query(ctx, sql+c.fromClause("true"), t.typ, t.id.String())
 		if err != nil {
 			return err
 		}
 		var id int64
-		var own string
+		var aggregateID string
 		var data []byte
-		_, err = pgx.ForEachRow(rows, []any{&id, &own, &data}, func() error {
+		_, err = pgx.ForEachRow(rows, []any{&id, &aggregateID, &data}, func() error {
 			switch {
 			case data == nil:
 				t.ids = append(t.ids, id)
-			case t.namedBy(data):
+			case t.isSubjectOf(data):
 				t.ids = append(t.ids, id)
-				t.refused.aggregates = append(t.refused.aggregates, own)
+				t.refused.aggregateIDs = append(t.refused.aggregateIDs, aggregateID)
 			}
 			return nil
 		})
@@ -107,28 +107,28 @@ func (c copyTable) find(ctx context.Context, tx pgx.Tx, t *traces) error {
 
 // erase deletes the copies of an aggregate and of its refused messages among some ids. A table
 // without any needs no DELETE privilege.
-func (c copyTable) erase(ctx context.Context, tx pgx.Tx, t *traces, ids []int64, done *Erasure) error {
-	from := c.from("("+c.aggregateID+")::text = ANY ($3::text[])") + " AND " + c.id + " = ANY ($4::bigint[])"
-	args := []any{t.kind, t.id.String(), t.refused.aggregates, ids}
-	return c.try(ctx, tx, done, func(db eventsdb.DBTX) error {
-		var there int64
-		if err := db.QueryRow(ctx, "SELECT count(*)"+from, args...).Scan(&there); err != nil || there == 0 {
+func (c copyTable) erase(ctx context.Context, tx pgx.Tx, t *eraseTarget, ids []int64, done *Erasure) error {
+	from := c.fromClause("("+c.aggregateID+")::text = ANY ($3::text[])") + " AND " + c.id + " = ANY ($4::bigint[])"
+	args := []any{t.typ, t.id.String(), t.refused.aggregateIDs, ids}
+	return c.withSavepoint(ctx, tx, done, func(db eventsdb.DBTX) error {
+		var count int64
+		if err := db.QueryRow(ctx, "SELECT count(*)"+from, args...).Scan(&count); err != nil || count == 0 {
 			return err
 		}
 		deleted, err := db.Exec(ctx, "DELETE"+from, args...)
 		done.add(c.String(), deleted.RowsAffected(), "")
-		if err == nil && deleted.RowsAffected() < there {
-			done.add(c.String(), 0, keepsRows)
+		if err == nil && deleted.RowsAffected() < count {
+			done.add(c.String(), 0, problemRowsKept)
 		}
 		return err
 	})
 }
 
-// try runs statements under a savepoint. A refusal becomes the table's problem, so that a protected
+// withSavepoint runs statements under a savepoint. A refusal becomes the table's problem, so that a protected
 // audit does not keep the data in all other tables.
-func (c copyTable) try(ctx context.Context, tx pgx.Tx, e *Erasure, do func(eventsdb.DBTX) error) error {
-	err := pgx.BeginFunc(ctx, tx, func(tx pgx.Tx) error { return do(pgsession.Statements(tx)) })
-	if pg, refused := errors.AsType[*pgconn.PgError](err); refused && pg.Code != deadlockDetected && ctx.Err() == nil {
+func (c copyTable) withSavepoint(ctx context.Context, tx pgx.Tx, e *Erasure, fn func(eventsdb.DBTX) error) error {
+	err := pgx.BeginFunc(ctx, tx, func(tx pgx.Tx) error { return fn(pgsession.Statements(tx)) })
+	if pg, rejected := errors.AsType[*pgconn.PgError](err); rejected && pg.Code != deadlockDetected && ctx.Err() == nil {
 		e.add(c.String(), 0, pg.Message)
 		return nil
 	}

@@ -22,26 +22,26 @@ const (
 
 const auditTable = "audit.events"
 
-// traces says where the database has data of an aggregate. Finding them is the slow part of an
+// eraseTarget says where the database has data of an aggregate. Finding them is the slow part of an
 // erasure, and locks no rows.
-type traces struct {
+type eraseTarget struct {
 	aggregate
 	Erasure         // the counts
 	ids     []int64 // of its events, also of those that have only copies left
-	refused refusals
+	refused refusedMessages
 }
 
 // aggregateIDs returns the id of the aggregate, and those of its refused messages.
-func (t *traces) aggregateIDs() []string {
-	return append([]string{t.id.String()}, t.refused.aggregates...)
+func (t *eraseTarget) aggregateIDs() []string {
+	return append([]string{t.id.String()}, t.refused.aggregateIDs...)
 }
 
-// meaningsToErase adds to [meanings] the UUID that a key spells in braces or without dashes.
+// eraseCandidates adds to [meanings] the UUID that a key spells in braces or without dashes.
 // `outbox publish` and PostgreSQL's type uuid read such a key as that UUID.
-func meaningsToErase(name string) []aggregate {
-	all := meanings(name)
-	kind := all[0].kind
-	key := name[len(all[0].kind)+1:]
+func eraseCandidates(name string) []aggregate {
+	all := parseAggregateName(name)
+	kind := all[0].typ
+	key := name[len(all[0].typ)+1:]
 	if uuid.Validate(key) == nil {
 		if a := (aggregate{kind, uuid.MustParse(key)}); a != all[0] {
 			all = append(all, a)
@@ -50,14 +50,14 @@ func meaningsToErase(name string) []aggregate {
 	return all
 }
 
-// findTraces returns the traces of the one meaning of a name that has any, or else of the first.
-func findTraces(ctx context.Context, tx pgx.Tx, meanings []aggregate) (found *traces, err error) {
+// findEraseTarget returns the traces of the one meaning of a name that has any, or else of the first.
+func findEraseTarget(ctx context.Context, tx pgx.Tx, candidates []aggregate) (found *eraseTarget, err error) {
 	tables, err := queries(tx).ErasableTables(ctx)
 	if err != nil {
 		return nil, err
 	}
-	for _, a := range meanings {
-		t := &traces{aggregate: a, Erasure: Erasure{AggregateType: a.kind, AggregateID: a.id}}
+	for _, a := range candidates {
+		t := &eraseTarget{aggregate: a, Erasure: Erasure{AggregateType: a.typ, AggregateID: a.id}}
 		switch err := t.find(ctx, tx, tables); {
 		case err != nil:
 			return nil, err
@@ -71,21 +71,21 @@ func findTraces(ctx context.Context, tx pgx.Tx, meanings []aggregate) (found *tr
 }
 
 // find follows the flow of the data, so that it misses no event that is moved meanwhile.
-func (t *traces) find(ctx context.Context, tx pgx.Tx, tables []eventsdb.ErasableTablesRow) error {
+func (t *eraseTarget) find(ctx context.Context, tx pgx.Tx, tables []eventsdb.ErasableTablesRow) error {
 	q := queries(tx)
-	of := eventsdb.EventsOfAggregateParams{AggregateType: t.kind, AggregateID: t.id}
-	scheduled, err := q.CountScheduledOfAggregate(ctx, eventsdb.CountScheduledOfAggregateParams(of))
+	params := eventsdb.EventsOfAggregateParams{AggregateType: t.typ, AggregateID: t.id}
+	scheduled, err := q.CountScheduledOfAggregate(ctx, eventsdb.CountScheduledOfAggregateParams(params))
 	if err != nil {
 		return err
 	}
-	t.ids, err = q.EventsOfAggregate(ctx, of)
+	t.ids, err = q.EventsOfAggregate(ctx, params)
 	if err != nil {
 		return err
 	}
 	if err := t.findRefused(ctx, tx); err != nil {
 		return err
 	}
-	t.ids = unique(append(t.ids, t.refused.events...))
+	t.ids = sortedUnique(append(t.ids, t.refused.eventIDs...))
 	t.add(eventTable, int64(len(t.ids)), "")
 	t.add(scheduledTable, scheduled, "")
 	if _, err := t.countFailures(ctx, q, t.ids); err != nil {
@@ -115,7 +115,7 @@ func (e *Erasure) countFailures(ctx context.Context, q *eventsdb.Queries, ids []
 }
 
 // countTexts counts the rows that [traces.clearTexts] would change.
-func (t *traces) countTexts(ctx context.Context, q *eventsdb.Queries) error {
+func (t *eraseTarget) countTexts(ctx context.Context, q *eventsdb.Queries) error {
 	if len(t.ids) == 0 {
 		return nil
 	}

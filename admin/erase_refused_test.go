@@ -14,8 +14,8 @@ import (
 	"github.com/outbox/outbox/sink/cloudevent"
 )
 
-// refuse has the inbox keep a refused message about a customer, and returns the id of that event.
-func refuse(t *testing.T, db *pgtest.DB, customer, place string) int64 {
+// addRefusedMessage has the inbox keep a refused message about a customer, and returns the id of that event.
+func addRefusedMessage(t *testing.T, db *pgtest.DB, customer, place string) int64 {
 	t.Helper()
 	m := &cloudevent.Message{Place: place, Body: []byte(`"` + customer + `@shop.test"`), Headers: []cloudevent.Header{
 		{Name: "ce_aggregatetype", Value: "customer"}, {Name: "ce_subject", Value: customer},
@@ -27,12 +27,12 @@ func refuse(t *testing.T, db *pgtest.DB, customer, place string) int64 {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return value[int64](t, db, "SELECT max(id) FROM events.outbox")
+	return queryValue[int64](t, db, "SELECT max(id) FROM events.outbox")
 }
 
 func TestEraseFindsRefusedMessages(t *testing.T) {
 	t.Parallel()
-	db := audited(t)
+	db := databaseWithAudit(t)
 	must := func(_ any, err error) {
 		t.Helper()
 		if err != nil {
@@ -40,12 +40,12 @@ func TestEraseFindsRefusedMessages(t *testing.T) {
 		}
 	}
 	for _, customer := range []string{"ann", "bob"} {
-		archived := refuse(t, db, customer, "first")
+		archived := addRefusedMessage(t, db, customer, "first")
 		exec(t, db, "UPDATE events.outbox SET published_at = now() - interval '1 year' WHERE id = $1", archived)
-		discarded := refuse(t, db, customer, "second")
+		discarded := addRefusedMessage(t, db, customer, "second")
 		exec(t, db, "UPDATE events.outbox SET "+isDead+" WHERE id = $1", discarded)
-		owed := refuse(t, db, customer, "third")
-		owe(t, db, owed, "mail", "2, 'no "+customer+"@shop.test', 'infinity'")
+		owed := addRefusedMessage(t, db, customer, "third")
+		addOwedRow(t, db, owed, "mail", "2, 'no "+customer+"@shop.test', 'infinity'")
 		exec(t, db, `INSERT INTO events.outbox_minute SELECT now(), gen_random_uuid(), jsonb_build_object('away', jsonb_build_object(
 			'mail', jsonb_build_object('since', now(), 'reason', $2 || '@shop.test', 'aggregate', aggregate_id))) FROM events.outbox WHERE id = $1`, owed, customer)
 		must(audit.Backfill(t.Context(), db.Pool, audit.BackfillOptions{Pause: -1}))
@@ -54,14 +54,14 @@ func TestEraseFindsRefusedMessages(t *testing.T) {
 	}
 	exec(t, db, `SELECT events.publish('other', 1, 'outbox.refused', '["bob@shop.test"]')`)
 
-	before := dumped(t, db)
+	before := dumpDatabase(t, db)
 	for _, dry := range []bool{true, false} {
 		e, err := admin.Erase(t.Context(), db.Pool, "customer/ann", admin.EraseOptions{DryRun: dry})
 		if err != nil || e.Rows() != int64(len(before("ann@"))) || e.Rows() < 7 {
 			t.Fatalf("dry run %t: %+v, %v; the dump had %q", dry, e, err, before("ann@"))
 		}
 	}
-	if after := dumped(t, db); len(after("ann@")) > 0 || !slices.Equal(before("bob@"), after("bob@")) {
+	if after := dumpDatabase(t, db); len(after("ann@")) > 0 || !slices.Equal(before("bob@"), after("bob@")) {
 		t.Errorf("the dump has %q", after("@shop"))
 	}
 }

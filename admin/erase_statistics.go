@@ -16,7 +16,7 @@ import (
 // that off: they can have another owner, or be newer. It drops the statistics where the role may,
 // and makes the others a problem of their table.
 func (e *Erasure) dropStatistics(ctx context.Context, db DB, dryRun bool) error {
-	tables, err := queries(db).TablesWithStatistics(ctx, e.ourTables())
+	tables, err := queries(db).TablesWithStatistics(ctx, e.outboxTables())
 	if err != nil || len(tables) == 0 {
 		return err
 	}
@@ -43,19 +43,19 @@ func (e *Erasure) dropOwnedStatistics(ctx context.Context, db DB, tables []event
 		if !table.Owned {
 			continue
 		}
-		err := within(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error { return q.DropStatistics(ctx, table.Quoted) })
-		if pg, refused := errors.AsType[*pgconn.PgError](err); refused && ctx.Err() == nil {
+		err := inTransaction(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error { return q.DropStatistics(ctx, table.Quoted) })
+		if pg, rejected := errors.AsType[*pgconn.PgError](err); rejected && ctx.Err() == nil {
 			e.add(table.Name, 0, "pg_stats has some of its values: "+pg.Message)
 		} else if err != nil {
 			return nil, err
 		}
 	}
-	return queries(db).TablesWithStatistics(ctx, e.ourTables())
+	return queries(db).TablesWithStatistics(ctx, e.outboxTables())
 }
 
-// ourTables leaves out the tables that may be a stranger's: they have the columns of [CopyTable],
+// outboxTables leaves out the tables that may be a stranger's: they have the columns of [CopyTable],
 // but no copy of the aggregate.
-func (e Erasure) ourTables() (names []string) {
+func (e Erasure) outboxTables() (names []string) {
 	for _, t := range e.Tables {
 		if t.Rows > 0 || strings.HasPrefix(t.Name, eventTable) || t.Name == auditTable {
 			names = append(names, t.Name)

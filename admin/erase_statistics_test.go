@@ -10,45 +10,45 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// inStatistics returns the tables of which pg_stats shows an e-mail address.
-func inStatistics(t *testing.T, db *pgtest.DB) string {
+// tablesWithEmailInStats returns the tables of which pg_stats shows an e-mail address.
+func tablesWithEmailInStats(t *testing.T, db *pgtest.DB) string {
 	t.Helper()
-	return value[string](t, db, `SELECT COALESCE(string_agg(DISTINCT tablename, ' ' ORDER BY tablename), '') FROM pg_stats
+	return queryValue[string](t, db, `SELECT COALESCE(string_agg(DISTINCT tablename, ' ' ORDER BY tablename), '') FROM pg_stats
 		WHERE schemaname <> 'pg_catalog' AND concat(histogram_bounds, most_common_vals) LIKE '%@shop.test%'`)
 }
 
 func TestEraseLeavesNothingInStatistics(t *testing.T) {
 	t.Parallel()
-	db := audited(t)
-	spread(t, db, "customer", "ann@shop.test")
-	spread(t, db, "customer", "bob@shop.test")
+	db := databaseWithAudit(t)
+	seedPersonalData(t, db, "customer", "ann@shop.test")
+	seedPersonalData(t, db, "customer", "bob@shop.test")
 	// Tables of copies that an earlier release has made, and a table that only looks like one.
-	role, as := db.AsWorker(t)
+	role, asWorker := db.AsWorker(t)
 	exec(t, db, fmt.Sprintf(`CREATE TABLE public.mine AS TABLE events.outbox_discarded;
 		CREATE TABLE public.theirs AS TABLE events.outbox_discarded;
 		CREATE TABLE public.strangers AS SELECT id, event -> 'payload' AS event FROM events.outbox_discarded;
 		GRANT USAGE ON SCHEMA audit, public TO %s; GRANT ALL ON ALL TABLES IN SCHEMA audit, public TO %[1]s;
 		ALTER TABLE public.mine OWNER TO %[1]s; ALTER TABLE public.strangers OWNER TO %[1]s`, role))
-	for _, table := range value[[]string](t, db, `SELECT array_agg(format('%I.%I', schemaname, tablename)) FROM pg_tables
+	for _, table := range queryValue[[]string](t, db, `SELECT array_agg(format('%I.%I', schemaname, tablename)) FROM pg_tables
 		WHERE schemaname IN ('events', 'audit', 'public')`) {
 		exec(t, db, "ANALYZE "+table)
 	}
 
-	const cure = "SELECT events.outbox_drop_statistics('public.theirs')"
+	const remedy = "SELECT events.outbox_drop_statistics('public.theirs')"
 	for _, tt := range []struct {
 		dryRun bool
 		left   string
 	}{{true, "mine strangers theirs"}, {false, "strangers theirs"}} {
-		_, err := admin.Erase(t.Context(), as.Connect(t), "customer/ann@shop.test", admin.EraseOptions{DryRun: tt.dryRun})
-		if !errors.Is(err, admin.ErrDataRemains) || !strings.Contains(err.Error(), cure) || strings.Count(err.Error(), "pg_stats") != 1 {
+		_, err := admin.Erase(t.Context(), asWorker.Connect(t), "customer/ann@shop.test", admin.EraseOptions{DryRun: tt.dryRun})
+		if !errors.Is(err, admin.ErrDataRemains) || !strings.Contains(err.Error(), remedy) || strings.Count(err.Error(), "pg_stats") != 1 {
 			t.Errorf("dry run %t: %v", tt.dryRun, err)
 		}
-		if got := inStatistics(t, db); got != tt.left {
+		if got := tablesWithEmailInStats(t, db); got != tt.left {
 			t.Errorf("dry run %t: pg_stats shows %s, want %s", tt.dryRun, got, tt.left)
 		}
 	}
-	exec(t, db, cure)
-	if _, err := admin.Erase(t.Context(), as.Connect(t), "customer/bob@shop.test", admin.EraseOptions{}); err != nil {
+	exec(t, db, remedy)
+	if _, err := admin.Erase(t.Context(), asWorker.Connect(t), "customer/bob@shop.test", admin.EraseOptions{}); err != nil {
 		t.Error(err)
 	}
 }

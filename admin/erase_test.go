@@ -21,10 +21,10 @@ import (
 
 func publishAbout(t *testing.T, db *pgtest.DB, aggregateType, key string) int64 {
 	t.Helper()
-	return value[int64](t, db, "SELECT events.publish($1::text, $2::text, 'Changed', to_jsonb($2::text))", aggregateType, key)
+	return queryValue[int64](t, db, "SELECT events.publish($1::text, $2::text, 'Changed', to_jsonb($2::text))", aggregateType, key)
 }
 
-func audited(t *testing.T) *pgtest.DB {
+func databaseWithAudit(t *testing.T) *pgtest.DB {
 	t.Helper()
 	db := pgtest.Database(t)
 	if _, err := audit.Create(t.Context(), db.Pool); err != nil {
@@ -33,8 +33,8 @@ func audited(t *testing.T) *pgtest.DB {
 	return db
 }
 
-// spread puts an address into every table that can hold one.
-func spread(t *testing.T, db *pgtest.DB, aggregateType, address string) {
+// seedPersonalData puts an address into every table that can hold one.
+func seedPersonalData(t *testing.T, db *pgtest.DB, aggregateType, address string) {
 	t.Helper()
 	must := func(_ any, err error) {
 		t.Helper()
@@ -49,7 +49,7 @@ func spread(t *testing.T, db *pgtest.DB, aggregateType, address string) {
 	pending := next()
 	exec(t, db, "UPDATE events.outbox SET published_at = now() - interval '1 year' WHERE id = $1", archived)
 	exec(t, db, "UPDATE events.outbox SET "+isDead+" WHERE id = $1", discarded)
-	owe(t, db, owed, "mail", "2, 'no "+address+"', now() + interval '1 hour'")
+	addOwedRow(t, db, owed, "mail", "2, 'no "+address+"', now() + interval '1 hour'")
 	must(audit.Backfill(t.Context(), db.Pool, audit.BackfillOptions{Pause: -1}))
 	must(admin.Archive(t.Context(), db.Pool, admin.ArchiveOptions{Pause: -1, Copy: admin.CopyTable(pgx.Identifier{"public", `Old "events"`})}))
 	must(admin.Discard(t.Context(), db.Pool, []admin.Part{{Event: discarded}}, admin.CopyTable(admin.Discarded), admin.Order{About: "error contains " + address}))
@@ -59,10 +59,10 @@ func spread(t *testing.T, db *pgtest.DB, aggregateType, address string) {
 		'mail', jsonb_build_object('since', now(), 'reason', $2::text, 'aggregate', aggregate_id))) FROM events.outbox WHERE id = $1`, pending, address)
 }
 
-const groupThatIsDown = "INSERT INTO events.outbox_subscriber (name, group_name, since) VALUES ('crm/sync', 'crm', '-infinity')"
+const insertStoppedGroup = "INSERT INTO events.outbox_subscriber (name, group_name, since) VALUES ('crm/sync', 'crm', '-infinity')"
 
-// dumped returns the lines of a pg_dump that contain a text.
-func dumped(t *testing.T, db *pgtest.DB) func(text string) []string {
+// dumpDatabase returns the lines of a pg_dump that contain a text.
+func dumpDatabase(t *testing.T, db *pgtest.DB) func(text string) []string {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "dump.sql")
 	db.Client(t, "pg_dump", "--data-only", "--file="+file)
@@ -77,14 +77,14 @@ func dumped(t *testing.T, db *pgtest.DB) func(text string) []string {
 
 func TestEraseLeavesNoTraceInADump(t *testing.T) {
 	t.Parallel()
-	db := audited(t)
-	spread(t, db, "customer", "ann@shop.test")
-	spread(t, db, "customer", "bob@shop.test")
-	exec(t, db, groupThatIsDown+`; SELECT events.publish('namesake', events.aggregate_id('customer', 'ann@shop.test'), 'Changed', '"bob@shop.test"');
+	db := databaseWithAudit(t)
+	seedPersonalData(t, db, "customer", "ann@shop.test")
+	seedPersonalData(t, db, "customer", "bob@shop.test")
+	exec(t, db, insertStoppedGroup+`; SELECT events.publish('namesake', events.aggregate_id('customer', 'ann@shop.test'), 'Changed', '"bob@shop.test"');
 		INSERT INTO events.outbox_minute VALUES (now(), gen_random_uuid(), '{"away": {"older release": {"reason": "ann@shop.test"}}}');
 		CREATE TABLE public.strangers AS SELECT 1::bigint AS id, jsonb_build_object('id', 1, 'by', 'bob@shop.test',
 			'aggregate_type', 'customer', 'aggregate_id', events.aggregate_id('customer', 'ann@shop.test')) AS event`)
-	before := dumped(t, db)
+	before := dumpDatabase(t, db)
 	want := map[string]int64{
 		"events.outbox": 2, "events.outbox_scheduled": 1, "events.outbox_owed": 1, "events.outbox_attempt": 1, "events.outbox_discarded": 1,
 		"audit.events": 2, `public.Old "events"`: 1, "public.strangers": 0, "events.outbox_action": 1, "events.outbox_minute": 2,
@@ -99,13 +99,13 @@ func TestEraseLeavesNoTraceInADump(t *testing.T) {
 			t.Fatalf("dry run %t: %v, %v; the dump had %q", dry, got, err, before("ann@"))
 		}
 	}
-	if after := dumped(t, db); len(after("ann@")) > 0 || !slices.Equal(before("bob@"), after("bob@")) {
+	if after := dumpDatabase(t, db); len(after("ann@")) > 0 || !slices.Equal(before("bob@"), after("bob@")) {
 		t.Errorf("the dump has %q", after("@shop"))
 	}
 	if e, err := admin.Erase(t.Context(), db.Pool, "customer/ann@shop.test", admin.EraseOptions{}); err != nil || e.Rows() != 0 {
 		t.Errorf("again: %+v, %v", e, err)
 	}
-	if !value[bool](t, db, `SELECT array_agg(operator || ' ' || about) = ARRAY['eve customer/' || events.aggregate_id('customer', 'ann@shop.test')]
+	if !queryValue[bool](t, db, `SELECT array_agg(operator || ' ' || about) = ARRAY['eve customer/' || events.aggregate_id('customer', 'ann@shop.test')]
 		FROM events.outbox_action WHERE verb = 'erase'`) {
 		t.Error("the record is wrong")
 	}
@@ -113,15 +113,15 @@ func TestEraseLeavesNoTraceInADump(t *testing.T) {
 
 func TestEraseNamesTheTablesThatKeepData(t *testing.T) {
 	t.Parallel()
-	db := audited(t)
-	spread(t, db, "customer", "ann")
-	role, as := db.AsWorker(t)
+	db := databaseWithAudit(t)
+	seedPersonalData(t, db, "customer", "ann")
+	role, asWorker := db.AsWorker(t)
 	exec(t, db, fmt.Sprintf(`GRANT USAGE ON SCHEMA audit, public TO %s; GRANT SELECT ON audit.events TO %[1]s;
 		CREATE TABLE public.ruled AS TABLE events.outbox_discarded; CREATE RULE stay AS ON DELETE TO public.ruled DO INSTEAD NOTHING;
 		CREATE TABLE public.hidden AS TABLE events.outbox_discarded; ALTER TABLE public.hidden ENABLE ROW LEVEL SECURITY;
 		ALTER TABLE events.outbox ENABLE ROW LEVEL SECURITY; CREATE POLICY whole ON events.outbox TO %[1]s USING (true);
 		GRANT ALL ON public.ruled, public.hidden TO %[1]s; CREATE TABLE public.strangers (id BIGINT, event JSONB)`, role))
-	e, err := admin.Erase(t.Context(), as.Connect(t), "customer/ann", admin.EraseOptions{})
+	e, err := admin.Erase(t.Context(), asWorker.Connect(t), "customer/ann", admin.EraseOptions{})
 	var kept []string
 	for _, table := range e.Tables {
 		if table.Problem != "" {
@@ -131,7 +131,7 @@ func TestEraseNamesTheTablesThatKeepData(t *testing.T) {
 	if !errors.Is(err, admin.ErrDataRemains) || !slices.Equal(kept, []string{"audit.events", `public.Old "events"`, "public.hidden", "public.ruled"}) {
 		t.Errorf("%q, %v", kept, err)
 	}
-	if value[bool](t, db, "SELECT EXISTS (SELECT FROM events.outbox UNION SELECT FROM events.outbox_discarded)") {
+	if queryValue[bool](t, db, "SELECT EXISTS (SELECT FROM events.outbox UNION SELECT FROM events.outbox_discarded)") {
 		t.Error("the other tables were not erased")
 	}
 }
@@ -145,7 +145,7 @@ func TestEraseWaitsForWriters(t *testing.T) {
 			return err
 		}
 	}
-	db := audited(t)
+	db := databaseWithAudit(t)
 	for name, write := range map[string]func(context.Context, pgx.Tx) error{
 		"a move of a due event":     sql("SELECT events.outbox_move_due()"),
 		"an event behind a blocker": sql("SELECT FROM events.outbox FOR UPDATE; SELECT events.publish('customer', 42, 'Blocked')"),
@@ -154,12 +154,12 @@ func TestEraseWaitsForWriters(t *testing.T) {
 			return err
 		},
 		"the first discard to a table": func(ctx context.Context, tx pgx.Tx) error {
-			dead := []admin.Part{{value[int64](t, db, "SELECT outbox_id FROM events.outbox_owed"), "mail"}}
+			dead := []admin.Part{{queryValue[int64](t, db, "SELECT outbox_id FROM events.outbox_owed"), "mail"}}
 			_, err := admin.Discard(ctx, tx, dead, admin.CopyTable(pgx.Identifier{"public", "fresh"}), admin.Order{})
 			return err
 		},
 	} {
-		owe(t, db, publishAbout(t, db, "customer", "42"), "mail", andIsDead)
+		addOwedRow(t, db, publishAbout(t, db, "customer", "42"), "mail", owedDead)
 		exec(t, db, "UPDATE events.outbox SET "+isRetrying+" WHERE id = $1", publishAbout(t, db, "customer", "42"))
 		exec(t, db, "SELECT events.schedule('k', now(), 'customer', 42, 'Reminded')")
 		erased := make(chan error, 1)
@@ -172,7 +172,7 @@ func TestEraseWaitsForWriters(t *testing.T) {
 				erased <- err
 			}()
 			pgtest.Eventually(t, func() error {
-				if len(erased) == 0 && !value[bool](t, db, "SELECT EXISTS (SELECT FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock')") {
+				if len(erased) == 0 && !queryValue[bool](t, db, "SELECT EXISTS (SELECT FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock')") {
 					return errors.New("the erasure does not wait")
 				}
 				return nil
@@ -202,7 +202,7 @@ func TestEraseNeedsOneAggregate(t *testing.T) {
 			t.Errorf("%q: %+v", name, e)
 		}
 	}
-	if e, err := admin.Erase(t.Context(), db.Pool, "a/b/d", admin.EraseOptions{}); err != nil || value[int](t, db, "SELECT count(*) FROM events.outbox") != 2 {
+	if e, err := admin.Erase(t.Context(), db.Pool, "a/b/d", admin.EraseOptions{}); err != nil || queryValue[int](t, db, "SELECT count(*) FROM events.outbox") != 2 {
 		t.Errorf("%+v, %v", e, err)
 	}
 }
@@ -223,7 +223,7 @@ func TestEraseFindsAUUIDWithoutDashes(t *testing.T) {
 	if _, err := admin.Erase(t.Context(), db.Pool, "customer/"+digits, admin.EraseOptions{}); err == nil || !strings.Contains(err.Error(), "customer/"+id) {
 		t.Errorf("the UUID and the key: %v", err)
 	}
-	if n := value[int](t, db, "SELECT count(*) FROM events.outbox"); n != 2 {
+	if n := queryValue[int](t, db, "SELECT count(*) FROM events.outbox"); n != 2 {
 		t.Errorf("%d events are left, want both", n)
 	}
 }
@@ -231,8 +231,8 @@ func TestEraseFindsAUUIDWithoutDashes(t *testing.T) {
 func TestSkippedDeleteWarnsOnce(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	exec(t, db, groupThatIsDown+"; SELECT events.publish('customer', n, 'Changed') FROM generate_series(1, 4) n")
-	dead := add(t, db, 1, isDead)
+	exec(t, db, insertStoppedGroup+"; SELECT events.publish('customer', n, 'Changed') FROM generate_series(1, 4) n")
+	dead := addEvent(t, db, 1, isDead)
 	warnings := 0
 	config := db.Pool.Config().ConnConfig
 	config.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) {

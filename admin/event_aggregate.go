@@ -12,32 +12,32 @@ import (
 )
 
 type aggregate struct {
-	kind string
+	typ string
 	id   uuid.UUID
 }
 
-func (a aggregate) String() string { return a.kind + "/" + a.id.String() }
+func (a aggregate) String() string { return a.typ + "/" + a.id.String() }
 
-var errNoAggregate = errors.New("is not TYPE/ID, such as customer/42")
+var errInvalidAggregate = errors.New("is not TYPE/ID, such as customer/42")
 
-// mostMeanings bounds the lookups for one name.
-const mostMeanings = 32
+// maxAggregateCandidates bounds the lookups for one name.
+const maxAggregateCandidates = 32
 
-// meanings returns the aggregates that TYPE/KEY can name, the longest type first. There can be
+// parseAggregateName returns the aggregates that TYPE/KEY can name, the longest type first. There can be
 // several, because both types and keys can contain slashes.
-func meanings(name string) (all []aggregate) {
-	for i := len(name) - 2; i > 0 && len(all) < mostMeanings; i-- {
+func parseAggregateName(name string) (candidates []aggregate) {
+	for i := len(name) - 2; i > 0 && len(candidates) < maxAggregateCandidates; i-- {
 		if name[i] == '/' {
-			all = append(all, aggregate{name[:i], event.AggregateID(name[:i], name[i+1:])})
+			candidates = append(candidates, aggregate{name[:i], event.AggregateID(name[:i], name[i+1:])})
 		}
 	}
-	return all
+	return candidates
 }
 
 // firstWithEvents returns the first of some aggregates that has events. Run it after TuneLookups.
-func firstWithEvents(ctx context.Context, q *eventsdb.Queries, among []aggregate) (a aggregate, found bool, err error) {
-	for _, a := range among {
-		found, err = q.HasAggregate(ctx, eventsdb.HasAggregateParams{AggregateType: a.kind, AggregateID: a.id})
+func firstWithEvents(ctx context.Context, q *eventsdb.Queries, candidates []aggregate) (a aggregate, found bool, err error) {
+	for _, a := range candidates {
+		found, err = q.HasAggregate(ctx, eventsdb.HasAggregateParams{AggregateType: a.typ, AggregateID: a.id})
 		if found || err != nil {
 			return a, found, err
 		}
@@ -45,14 +45,14 @@ func firstWithEvents(ctx context.Context, q *eventsdb.Queries, among []aggregate
 	return aggregate{}, false, nil
 }
 
-// hashedVersion is the version of the UUIDs that [event.AggregateID] makes from keys.
-const hashedVersion = 8
+// hashedUUIDVersion is the version of the UUIDs that [event.AggregateID] makes from keys.
+const hashedUUIDVersion = 8
 
-// addKeys fills in the own keys of the events' aggregates.
-func addKeys(ctx context.Context, q *eventsdb.Queries, events []Event) error {
+// addAggregateKeys fills in the own keys of the events' aggregates.
+func addAggregateKeys(ctx context.Context, q *eventsdb.Queries, events []Event) error {
 	var hashed []int64
 	for _, e := range events {
-		if e.AggregateID.Version() == hashedVersion {
+		if e.AggregateID.Version() == hashedUUIDVersion {
 			hashed = append(hashed, e.ID)
 		}
 	}

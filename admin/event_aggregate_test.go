@@ -39,7 +39,7 @@ func TestShownNamesFindTheirAggregate(t *testing.T) {
 			t.Errorf("locate %s: %+v, %v", name, p, err)
 		}
 	}
-	copied := value[int64](t, db, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
+	copied := queryValue[int64](t, db, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
 		SELECT 'order', events.aggregate_id('order', 18), 'Copied', payload FROM events.outbox WHERE id = 1 RETURNING id`)
 	if events, err := admin.Read(t.Context(), db.Pool, []int64{1, copied}); err != nil || events[0].AggregateKey != "17" || events[1].AggregateKey != "" {
 		t.Errorf("copied metadata: %+v, %v", events, err)

@@ -27,7 +27,7 @@ type Filter struct {
 	OlderThan     time.Duration // since OccurredAt; 0: any
 	NewerThan     time.Duration // since OccurredAt; 0: any
 
-	name string // from SetAggregate, unless type and id spell it
+	aggregateName string // from SetAggregate, unless type and id spell it
 }
 
 // Validate returns everything that is wrong with a filter.
@@ -62,38 +62,38 @@ func (f *Filter) SetAggregate(text string) error {
 	if !strings.Contains(text, "/") {
 		return nil
 	}
-	all := meanings(text)
-	if len(all) == 0 {
-		return errNoAggregate
+	candidates := parseAggregateName(text)
+	if len(candidates) == 0 {
+		return errInvalidAggregate
 	}
-	f.AggregateType = all[0].kind
-	f.AggregateID = uuid.NullUUID{UUID: all[0].id, Valid: true}
-	f.name = text
-	if len(all) == 1 && all[0].String() == text {
-		f.name = ""
+	f.AggregateType = candidates[0].typ
+	f.AggregateID = uuid.NullUUID{UUID: candidates[0].id, Valid: true}
+	f.aggregateName = text
+	if len(candidates) == 1 && candidates[0].String() == text {
+		f.aggregateName = ""
 	}
 	return nil
 }
 
-// meanings returns the aggregates that the text of SetAggregate can name. There are none if the
+// aggregateCandidates returns the aggregates that the text of SetAggregate can name. There are none if the
 // caller has changed the fields since.
-func (f Filter) meanings() []aggregate {
-	all := meanings(f.name)
-	if !f.AggregateID.Valid || !slices.Contains(all, aggregate{f.AggregateType, f.AggregateID.UUID}) {
+func (f Filter) aggregateCandidates() []aggregate {
+	candidates := parseAggregateName(f.aggregateName)
+	if !f.AggregateID.Valid || !slices.Contains(candidates, aggregate{f.AggregateType, f.AggregateID.UUID}) {
 		return nil
 	}
-	return all
+	return candidates
 }
 
-// resolved returns the filter for that meaning of its aggregate which has events.
-func (f Filter) resolved(ctx context.Context, q *eventsdb.Queries) (Filter, error) {
-	all := f.meanings()
-	if len(all) < 2 {
+// resolveAggregate returns the filter for that meaning of its aggregate which has events.
+func (f Filter) resolveAggregate(ctx context.Context, q *eventsdb.Queries) (Filter, error) {
+	candidates := f.aggregateCandidates()
+	if len(candidates) < 2 {
 		return f, nil
 	}
-	a, found, err := firstWithEvents(ctx, q, all)
+	a, found, err := firstWithEvents(ctx, q, candidates)
 	if found {
-		f.AggregateType = a.kind
+		f.AggregateType = a.typ
 		f.AggregateID.UUID = a.id
 	}
 	return f, err
@@ -102,8 +102,8 @@ func (f Filter) resolved(ctx context.Context, q *eventsdb.Queries) (Filter, erro
 // Aggregate returns the chosen aggregate as it was given: TYPE/KEY, TYPE/ID, TYPE, ID or "".
 func (f Filter) Aggregate() string {
 	switch {
-	case f.meanings() != nil:
-		return f.name
+	case f.aggregateCandidates() != nil:
+		return f.aggregateName
 	case !f.AggregateID.Valid:
 		return f.AggregateType
 	case f.AggregateType == "":
@@ -115,7 +115,7 @@ func (f Filter) Aggregate() string {
 // MatchesAggregate reports whether the filter lets the events of an aggregate pass.
 func (f Filter) MatchesAggregate(aggregateType string, id uuid.UUID) bool {
 	return (f.AggregateType == "" || f.AggregateType == aggregateType) && (!f.AggregateID.Valid || f.AggregateID.UUID == id) ||
-		slices.Contains(f.meanings(), aggregate{aggregateType, id})
+		slices.Contains(f.aggregateCandidates(), aggregate{aggregateType, id})
 }
 
 // String says which events the filter finds, such as "dead letters, of type InvoicePaid". The
@@ -152,15 +152,15 @@ func (f Filter) String() string {
 	return text
 }
 
-// looking returns the parameters of a look at some events.
-func (f Filter) looking(most int64) eventsdb.LookOldestParams {
+// scanParams returns the parameters of a look at some events.
+func (f Filter) scanParams(most int64) eventsdb.LookOldestParams {
 	state := f.State
 	if state == "" {
 		state = Unpublished
 	}
 	p := eventsdb.LookOldestParams{
 		State: string(state), AggregateID: f.AggregateID, Most: most,
-		OlderThanUs: microseconds(f.OlderThan), NewerThanUs: microseconds(f.NewerThan),
+		OlderThanUs: microsecondsOrNil(f.OlderThan), NewerThanUs: microsecondsOrNil(f.NewerThan),
 	}
 	p.AggregateType = textOrNil(f.AggregateType)
 	p.EventType = textOrNil(f.EventType)
@@ -175,7 +175,7 @@ func textOrNil(s string) *string {
 	return &s
 }
 
-func microseconds(d time.Duration) *int64 {
+func microsecondsOrNil(d time.Duration) *int64 {
 	if d == 0 {
 		return nil
 	}
@@ -201,7 +201,7 @@ func (p Page) validate() error {
 func (p Page) span() span {
 	s := span{math.MinInt64, math.MaxInt64, p.Newest}
 	if p.After != nil {
-		return s.past(*p.After)
+		return s.after(*p.After)
 	}
 	return s
 }
@@ -221,13 +221,13 @@ const LookAtMost = 50_000
 // List returns a page of the events that match a filter, in the order of their ids, without
 // payloads.
 func List(ctx context.Context, db DB, f Filter, p Page) (l Listing, err error) {
-	defer wrap(&err, "list events")
+	defer wrapError(&err, "list events")
 	if err := errors.Join(f.Validate(), p.validate()); err != nil {
 		return l, err
 	}
 	l.Events = []Event{}
 	err = withRoster(ctx, db, func(r *roster) (err error) {
-		l.Next, err = r.search(ctx, f, p, LookAtMost, func(e Event) { l.Events = append(l.Events, e) })
+		l.Next, err = r.scanPage(ctx, f, p, LookAtMost, func(e Event) { l.Events = append(l.Events, e) })
 		if err != nil {
 			return err
 		}
@@ -240,9 +240,9 @@ func List(ctx context.Context, db DB, f Filter, p Page) (l Listing, err error) {
 // checks the subscriber's name: a typo must not look like good news.
 func (r *roster) completePage(ctx context.Context, f Filter, p Page, events []Event) error {
 	if len(events) == 0 && p.After == nil && f.Subscriber != "" {
-		return knownSubscriber(ctx, r.q, f.Subscriber)
+		return checkSubscriberExists(ctx, r.q, f.Subscriber)
 	}
-	if err := addKeys(ctx, r.q, events); err != nil {
+	if err := addAggregateKeys(ctx, r.q, events); err != nil {
 		return err
 	}
 	return countAttempts(ctx, r.q, events)
@@ -250,15 +250,15 @@ func (r *roster) completePage(ctx context.Context, f Filter, p Page, events []Ev
 
 // Count returns how many events match a filter, up to most. It looks at no more events than [List];
 // whole is false if it stopped before the last one.
-func Count(ctx context.Context, db DB, f Filter, most int) (n int, whole bool, err error) {
-	defer wrap(&err, "count events")
+func Count(ctx context.Context, db DB, f Filter, most int) (n int, complete bool, err error) {
+	defer wrapError(&err, "count events")
 	if err := f.Validate(); err != nil {
 		return 0, false, err
 	}
 	err = withRoster(ctx, db, func(r *roster) error {
-		next, err := r.searchParts(ctx, f, Page{Limit: max(1, most)}, LookAtMost, func(Event) { n++ })
-		whole = next == nil
+		next, err := r.scanParts(ctx, f, Page{Limit: max(1, most)}, LookAtMost, func(Event) { n++ })
+		complete = next == nil
 		return err
 	})
-	return n, whole, err
+	return n, complete, err
 }

@@ -17,8 +17,8 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// fact is an event as the test made it.
-type fact struct {
+// modelEvent is an event as the test made it.
+type modelEvent struct {
 	id        int64
 	aggregate byte
 	eventType string
@@ -29,23 +29,23 @@ type fact struct {
 	onward    map[string]bool
 }
 
-// modelled are the subscribers of a [world]: two of the unnamed group, and one that wants only
+// modelSubscribers are the subscribers of a [world]: two of the unnamed group, and one that wants only
 // Paid.
-var modelled = []string{"crm", "mail", "ship/label"}
+var modelSubscribers = []string{"crm", "mail", "ship/label"}
 
-// world is an outbox in which every combination of columns, bits and owed rows can occur.
-type world []fact
+// model is an outbox in which every combination of columns, bits and owed rows can occur.
+type model []modelEvent
 
-func makeWorld(t *testing.T, db *pgtest.DB) (w world) {
+func seedModel(t *testing.T, db *pgtest.DB) (m model) {
 	t.Helper()
-	addSubscribers(t, db, modelled...)
+	addSubscribers(t, db, modelSubscribers...)
 	sql := "UPDATE events.outbox_subscriber SET patterns = '{Pai%}' WHERE group_name = 'ship';"
 	random := rand.New(rand.NewPCG(1, 2))
 	rows := map[admin.State]string{admin.Pending: "retry_count = 0", admin.Retrying: isRetrying, admin.Dead: isDead, admin.Published: isPublished}
-	owed := map[admin.State]string{admin.Waiting: andWaits, admin.Retrying: andRetries, admin.Dead: andIsDead}
+	owed := map[admin.State]string{admin.Waiting: owedWaiting, admin.Retrying: owedRetrying, admin.Dead: owedDead}
 	marked := make(map[string][]int64)
 	for i := range 600 {
-		e := fact{
+		e := modelEvent{
 			id: int64(1000 + i + i/7 + i/200*600_000), aggregate: byte(random.IntN(80)), eventType: []string{"Placed", "Paid"}[random.IntN(2)],
 			age: time.Duration(i%7)*time.Hour + time.Minute, row: []admin.State{admin.Pending, admin.Published}[random.IntN(2)],
 			marked: map[string]bool{}, owed: map[string]admin.State{}, onward: map[string]bool{},
@@ -57,7 +57,7 @@ func makeWorld(t *testing.T, db *pgtest.DB) (w world) {
 		sql += fmt.Sprintf(`INSERT INTO events.outbox (id, aggregate_type, aggregate_id, event_type, payload, occurred_at)
 				VALUES (%d, 'order', '%s', '%s', '{}', now() - interval '%.0f s'); UPDATE events.outbox SET %s WHERE id = %[1]d;`,
 			e.id, uuid.UUID{e.aggregate}, e.eventType, e.age.Seconds(), rows[e.row])
-		for _, name := range modelled {
+		for _, name := range modelSubscribers {
 			if failed && name != "ship/label" || random.IntN(2) == 0 {
 				continue
 			}
@@ -69,65 +69,65 @@ func makeWorld(t *testing.T, db *pgtest.DB) (w world) {
 				sql += fmt.Sprintf("INSERT INTO events.outbox_owed VALUES (%d, '%s', 'order', '%s', %t, %s);", e.id, name, uuid.UUID{e.aggregate}, e.onward[name], owed[e.owed[name]])
 			}
 		}
-		w = append(w, e)
+		m = append(m, e)
 	}
 	exec(t, db, sql)
 	for name, ids := range marked {
 		setBits(t, db, name, "id = ANY ($2)", ids)
 	}
-	return w
+	return m
 }
 
-// need is why a subscriber lacks an event.
-type need struct {
+// modelDelivery is why a subscriber lacks an event.
+type modelDelivery struct {
 	state admin.State
-	text  string
+	lastError  string
 	part  admin.Part
 }
 
-// need says in other words when a subscriber lacks an event. The name "" stands for the row itself.
-func (w world) need(e fact, name string) (n need, lacks bool) {
+// delivery says in other words when a subscriber lacks an event. The name "" stands for the row itself.
+func (m model) delivery(e modelEvent, name string) (d modelDelivery, outstanding bool) {
 	var first admin.State
 	var onward, rowFailed bool
-	for _, b := range w {
-		if b.aggregate == e.aggregate && b.id < e.id {
-			onward = onward || b.onward[name]
-			rowFailed = rowFailed || b.row == admin.Retrying
-			if b.owed[name] != admin.Dead {
-				first = cmp.Or(first, b.owed[name])
+	for _, earlier := range m {
+		if earlier.aggregate == e.aggregate && earlier.id < e.id {
+			onward = onward || earlier.onward[name]
+			rowFailed = rowFailed || earlier.row == admin.Retrying
+			if earlier.owed[name] != admin.Dead {
+				first = cmp.Or(first, earlier.owed[name])
 			}
 		}
 	}
 	named := name == "ship/label"
 	texts := map[admin.State]string{admin.Retrying: "timeout", admin.Dead: "connection refused"}
-	n = need{cmp.Or(e.owed[name], admin.Waiting), texts[e.owed[name]], admin.Part{Event: e.id, Subscriber: name}}
+	d = modelDelivery{cmp.Or(e.owed[name], admin.Waiting), texts[e.owed[name]], admin.Part{Event: e.id, Subscriber: name}}
 	switch unread := !e.marked[name] && (named || e.row != admin.Published); {
 	case e.owed[name] != "":
 	case named && e.eventType != "Paid", !unread && !onward:
-		return n, false
+		return d, false
 	case unread && !named && e.row != admin.Pending:
-		n = need{e.row, strings.Replace(texts[e.row], "timeout", "no route", 1), admin.Part{Event: e.id}}
+		d = modelDelivery{e.row, strings.Replace(texts[e.row], "timeout", "no route", 1), admin.Part{Event: e.id}}
 	case unread && !named && rowFailed:
-		n.state = admin.Held
+		d.state = admin.Held
 	}
-	if n.state == admin.Waiting && first == admin.Retrying {
-		n.state = admin.Held
+	if d.state == admin.Waiting && first == admin.Retrying {
+		d.state = admin.Held
 	}
-	return n, true
+	return d, true
 }
 
-// needs returns what one subscriber lacks of an event, or all of them, and the worst state of that.
-func (w world) needs(e fact, subscriber string) (all []need, worst admin.State) {
-	for _, name := range modelled {
-		if n, lacks := w.need(e, name); lacks && (subscriber == "" || subscriber == name) {
-			all = append(all, n)
+// deliveries returns what one subscriber lacks of an event, or all of them, and the worst state of that.
+func (m model) deliveries(e modelEvent, subscriber string) (all []modelDelivery, worst admin.State) {
+	for _, name := range modelSubscribers {
+		if d, outstanding := m.delivery(e, name); outstanding && (subscriber == "" || subscriber == name) {
+			all = append(all, d)
 		}
 	}
-	if n, lacks := w.need(e, ""); lacks && subscriber == "" && len(all) == 0 {
-		all = append(all, n)
+	if d, outstanding := m.delivery(e, ""); outstanding && subscriber == "" && len(all) == 0 {
+		all = append(all, d)
 	}
 	for _, state := range []admin.State{admin.Dead, admin.Retrying, admin.Held, admin.Waiting} {
-		if slices.ContainsFunc(all, func(n need) bool { return n.state == state }) {
+		if slices.ContainsFunc(all, func(d modelDelivery) bool { return d.state == state }) {
 			return all, state
 		}
 	}
@@ -135,21 +135,21 @@ func (w world) needs(e fact, subscriber string) (all []need, worst admin.State) 
 }
 
 // matching returns the events that a filter finds, and their parts.
-func (w world) matching(f admin.Filter) (ids []int64, parts []admin.Part) {
-	for _, e := range w {
+func (m model) matching(f admin.Filter) (ids []int64, parts []admin.Part) {
+	for _, e := range m {
 		if f.AggregateType == "none" || f.AggregateID.Valid && f.AggregateID.UUID != (uuid.UUID{e.aggregate}) || f.EventType != "" && f.EventType != e.eventType ||
 			e.age < f.OlderThan || f.NewerThan > 0 && e.age > f.NewerThan {
 			continue
 		}
-		needs, worst := w.needs(e, f.Subscriber)
+		deliveries, worst := m.deliveries(e, f.Subscriber)
 		found := f.ErrorContains == "" && f.Subscriber == "" && (f.State == admin.All || f.State == admin.Published && e.row == admin.Published)
-		for _, n := range needs {
-			is := map[admin.State]bool{"": true, admin.All: true, admin.Unpublished: true, n.state: true}
-			is[admin.Pending] = worst == admin.Waiting
-			is[admin.Held] = worst == admin.Held
-			if is[f.State] && strings.Contains(n.text, strings.ToLower(f.ErrorContains)) {
+		for _, d := range deliveries {
+			matchesState := map[admin.State]bool{"": true, admin.All: true, admin.Unpublished: true, d.state: true}
+			matchesState[admin.Pending] = worst == admin.Waiting
+			matchesState[admin.Held] = worst == admin.Held
+			if matchesState[f.State] && strings.Contains(d.lastError, strings.ToLower(f.ErrorContains)) {
 				found = true
-				parts = append(parts, n.part)
+				parts = append(parts, d.part)
 			}
 		}
 		if found {
@@ -163,15 +163,15 @@ func (w world) matching(f admin.Filter) (ids []int64, parts []admin.Part) {
 func TestOneTruth(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	w := makeWorld(t, db)
+	m := seedModel(t, db)
 	count := func(state admin.State, subscriber string) int64 {
-		ids, parts := w.matching(admin.Filter{State: state, Subscriber: subscriber})
+		ids, parts := m.matching(admin.Filter{State: state, Subscriber: subscriber})
 		if state == admin.Retrying || state == admin.Dead {
 			return int64(len(parts))
 		}
 		return int64(len(ids))
 	}
-	o := look(t, db)
+	o := readOverview(t, db)
 	for _, state := range []admin.State{admin.Pending, admin.Held, admin.Retrying, admin.Dead} {
 		if want := count(state, ""); want == 0 || o.Number(state) != (admin.Number{N: want}) {
 			t.Errorf("%s %s, want %d", o.Number(state), state, want)
@@ -198,21 +198,21 @@ func TestOneTruth(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ids, _ := w.matching(admin.Filter{State: admin.All})
+	ids, _ := m.matching(admin.Filter{State: admin.All})
 	events, err := admin.Read(t.Context(), db.Pool, ids)
-	if err != nil || len(events) != len(w) {
+	if err != nil || len(events) != len(m) {
 		t.Fatal(len(events), err)
 	}
 	waiting := 0
 	for i, e := range events {
-		if _, want := w.needs(w[i], ""); e.State != want && (e.State != admin.Pending || want != admin.Waiting) {
+		if _, want := m.deliveries(m[i], ""); e.State != want && (e.State != admin.Pending || want != admin.Waiting) {
 			t.Errorf("%+v, want %s", e, want)
 		}
 		if e.State == admin.Waiting {
 			waiting++
 		}
 	}
-	if n, whole, err := admin.Count(t.Context(), db.Pool, admin.Filter{State: admin.Waiting}, len(w)); n != waiting || !whole || err != nil {
+	if n, whole, err := admin.Count(t.Context(), db.Pool, admin.Filter{State: admin.Waiting}, len(m)); n != waiting || !whole || err != nil {
 		t.Errorf("%d waiting, want %d: %v", n, waiting, err)
 	}
 }
@@ -220,7 +220,7 @@ func TestOneTruth(t *testing.T) {
 func TestList(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	w := makeWorld(t, db)
+	m := seedModel(t, db)
 	rapid.Check(t, func(rt *rapid.T) {
 		f := admin.Filter{State: rapid.SampledFrom([]admin.State{"", admin.Pending, admin.Held, admin.Retrying, admin.Dead, admin.Published, admin.All, admin.Unpublished}).Draw(rt, "state")}
 		for range rapid.IntRange(0, 2).Draw(rt, "conditions") {
@@ -240,9 +240,9 @@ func TestList(t *testing.T) {
 			}
 		}
 		if f.State != admin.Published {
-			f.Subscriber = rapid.SampledFrom(append([]string{"", ""}, modelled...)).Draw(rt, "subscriber")
+			f.Subscriber = rapid.SampledFrom(append([]string{"", ""}, modelSubscribers...)).Draw(rt, "subscriber")
 		}
-		want, parts := w.matching(f)
+		want, parts := m.matching(f)
 		if f.State == admin.Retrying || f.State == admin.Dead {
 			if found, err := admin.Find(t.Context(), db.Pool, f); err != nil || !slices.Equal(found, parts) {
 				rt.Fatalf("%v: found %v, want %v", err, found, parts)

@@ -27,18 +27,18 @@ func Find(ctx context.Context, db DB, f Filter) ([]Part, error) {
 // FindOldest returns what matches a filter of the oldest events that do. most limits the
 // number of events, unless it is negative.
 func FindOldest(ctx context.Context, db DB, f Filter, most int) (parts []Part, err error) {
-	defer wrap(&err, "find events")
+	defer wrapError(&err, "find events")
 	if err := f.Validate(); err != nil {
 		return nil, err
 	}
 	if most < 0 {
 		most = math.MaxInt
 	}
-	return findInPages(ctx, db, f, most, findAtOnce)
+	return findInPages(ctx, db, f, most, findPageSize)
 }
 
-// findAtOnce is how many matching events one transaction finds.
-const findAtOnce = 15_000
+// findPageSize is how many matching events one transaction finds.
+const findPageSize = 15_000
 
 // findInPages reads each page in a snapshot of its own, so that a large result does not keep one
 // transaction open. It ends at the newest event of the first snapshot: publishers could outrun it.
@@ -53,12 +53,12 @@ func findInPages(ctx context.Context, db DB, f Filter, limit, pageSize int) (par
 	for ; limit > 0; limit -= pageSize {
 		page := Page{Limit: min(limit, pageSize), After: after}
 		err = withRoster(ctx, db, func(r *roster) (err error) {
-			f, err = f.resolved(ctx, r.q)
+			f, err = f.resolveAggregate(ctx, r.q)
 			if err != nil {
 				return err
 			}
-			f.name = "" // later pages keep this meaning
-			after, err = r.searchParts(ctx, f, page, math.MaxInt64, collect)
+			f.aggregateName = "" // later pages keep this meaning
+			after, err = r.scanParts(ctx, f, page, math.MaxInt64, collect)
 			if err != nil || after == nil || page.After != nil {
 				return err
 			}
@@ -73,11 +73,11 @@ func findInPages(ctx context.Context, db DB, f Filter, limit, pageSize int) (par
 	return parts, err
 }
 
-func partsOf(id int64, lacks []Lack) (parts []Part) {
-	if len(lacks) == 0 {
+func partsOf(id int64, deliveries []Lack) (parts []Part) {
+	if len(deliveries) == 0 {
 		return []Part{{Event: id}}
 	}
-	for _, l := range lacks {
+	for _, l := range deliveries {
 		if part := l.part(id); !slices.Contains(parts, part) {
 			parts = append(parts, part)
 		}
@@ -87,7 +87,7 @@ func partsOf(id int64, lacks []Lack) (parts []Part) {
 
 // part returns where a lack is stored: in the event's own row, or under the subscriber's name.
 func (l Lack) part(id int64) Part {
-	if l.inRow {
+	if l.fromEventRow {
 		return Part{Event: id}
 	}
 	return Part{id, l.Subscriber}
@@ -125,22 +125,22 @@ func (e *StateError) Error() string {
 // only its part. If one of the events has nothing in that state, the error is a [*StateError].
 // With a subscriber, [Published] means that the subscriber has the event.
 func Choose(ctx context.Context, db DB, ids []int64, state State, subscriber string) (parts []Part, err error) {
-	defer wrap(&err, "choose events")
-	wrong := &StateError{State: state, Subscriber: subscriber, Other: make(map[int64]State)}
-	there := make(map[int64]bool)
+	defer wrapError(&err, "choose events")
+	stateErr := &StateError{State: state, Subscriber: subscriber, Other: make(map[int64]State)}
+	exists := make(map[int64]bool)
 	err = withRoster(ctx, db, func(r *roster) error {
-		if r.alone(subscriber) {
-			wrong.Subscriber = ""
+		if r.isOnlySubscriber(subscriber) {
+			stateErr.Subscriber = ""
 		}
-		return r.each(ctx, ids, false, func(s *standing) {
-			there[s.ID] = true
-			if state == Published && wrong.Subscriber != "" && slices.Contains(s.has, subscriber) {
+		return r.forEachState(ctx, ids, false, func(s *eventState) {
+			exists[s.ID] = true
+			if state == Published && stateErr.Subscriber != "" && slices.Contains(s.doneBy, subscriber) {
 				parts = append(parts, Part{s.ID, subscriber})
 				return
 			}
-			matching := slices.DeleteFunc(s.of(subscriber), func(l Lack) bool { return l.State != state })
-			if len(matching) == 0 && (s.State != state || wrong.Subscriber != "") {
-				wrong.Other[s.ID] = s.State
+			matching := slices.DeleteFunc(s.outstandingFor(subscriber), func(l Lack) bool { return l.State != state })
+			if len(matching) == 0 && (s.State != state || stateErr.Subscriber != "") {
+				stateErr.Other[s.ID] = s.State
 				return
 			}
 			parts = append(parts, partsOf(s.ID, matching)...)
@@ -149,13 +149,13 @@ func Choose(ctx context.Context, db DB, ids []int64, state State, subscriber str
 	if err != nil {
 		return nil, err
 	}
-	for _, id := range unique(ids) {
-		if !there[id] {
-			wrong.Missing = append(wrong.Missing, id)
+	for _, id := range sortedUnique(ids) {
+		if !exists[id] {
+			stateErr.Missing = append(stateErr.Missing, id)
 		}
 	}
-	if len(wrong.Missing)+len(wrong.Other) > 0 {
-		return nil, wrong
+	if len(stateErr.Missing)+len(stateErr.Other) > 0 {
+		return nil, stateErr
 	}
 	return parts, nil
 }
@@ -180,8 +180,8 @@ func inBatches(parts []Part, act func(p eventsdb.RedriveOwedParams) error) error
 	return nil
 }
 
-// unique sorts ids and removes repeated ones.
-func unique(ids []int64) []int64 { return slices.Compact(slices.Sorted(slices.Values(ids))) }
+// sortedUnique sorts ids and removes repeated ones.
+func sortedUnique(ids []int64) []int64 { return slices.Compact(slices.Sorted(slices.Values(ids))) }
 
 func compareParts(a, b Part) int {
 	return cmp.Or(cmp.Compare(a.Event, b.Event), strings.Compare(a.Subscriber, b.Subscriber))

@@ -24,7 +24,7 @@ func (h beginHook) Begin(ctx context.Context) (pgx.Tx, error) {
 
 func TestFindTakesATransactionForEachPage(t *testing.T) {
 	t.Parallel()
-	db := withEvents(t, isDead, isPending, isDead, isDead, isPublished, isDead, isDead)
+	db := databaseWithEvents(t, isDead, isPending, isDead, isDead, isPublished, isDead, isDead)
 	dead := admin.Filter{State: admin.Dead}
 	oldest, err := admin.FindInPages(t.Context(), db.Pool, dead, 3, 2)
 	if want := []admin.Part{{Event: 1}, {Event: 3}, {Event: 4}}; err != nil || !slices.Equal(oldest, want) {
@@ -35,8 +35,8 @@ func TestFindTakesATransactionForEachPage(t *testing.T) {
 	growing := beginHook{db.Pool, func() {
 		transactions++
 		if transactions > 1 {
-			add(t, db, 1, isDead)
-			add(t, db, 1, isDead)
+			addEvent(t, db, 1, isDead)
+			addEvent(t, db, 1, isDead)
 		}
 	}}
 	all, err := admin.FindInPages(t.Context(), growing, dead, 100, 2)

@@ -18,11 +18,11 @@ import (
 )
 
 const (
-	// causeWithin is how far from an event its cause and its effects are looked for, in events.
+	// causationScanLimit is how far from an event its cause and its effects are looked for, in events.
 	// There is no index for them.
-	causeWithin = 10_000
-	// findWithin is how many of the newest events are searched for a public id.
-	findWithin = 100_000
+	causationScanLimit = 10_000
+	// publicIDScanLimit is how many of the newest events are searched for a public id.
+	publicIDScanLimit = 100_000
 )
 
 // Around is what belongs to an event.
@@ -38,25 +38,25 @@ type Around struct {
 // LookAround returns what belongs to an event: up to so many events of its aggregate before it and
 // after it, its cause and its effects.
 func LookAround(ctx context.Context, db DB, d *Detail, before, after int) (a Around, err error) {
-	defer wrap(&err, "look around an event")
+	defer wrapError(&err, "look around an event")
 	err = withRoster(ctx, db, func(r *roster) error {
 		q := r.q
 		ids, err := q.Neighbours(ctx, eventsdb.NeighboursParams{ID: d.ID, Before: int64(before), After: int64(after)})
 		if err != nil {
 			return err
 		}
-		effects, err := q.EffectsOf(ctx, eventsdb.EffectsOfParams{After: d.ID, Most: causeWithin, PublicID: d.PublicID.String()})
+		effects, err := q.EffectsOf(ctx, eventsdb.EffectsOfParams{After: d.ID, Most: causationScanLimit, PublicID: d.PublicID.String()})
 		if err != nil {
 			return err
 		}
 		cause := int64(0)
-		if id := causeOf(d.Payload); id != uuid.Nil {
-			cause, err = findPublic(ctx, q, id, d.ID, causeWithin)
+		if id := causationID(d.Payload); id != uuid.Nil {
+			cause, err = findByPublicID(ctx, q, id, d.ID, causationScanLimit)
 			if err != nil {
 				return err
 			}
 		}
-		all, err := r.read(ctx, slices.Concat(ids, effects, []int64{cause}), false)
+		all, err := r.readEvents(ctx, slices.Concat(ids, effects, []int64{cause}), false)
 		if err != nil {
 			return err
 		}
@@ -76,15 +76,15 @@ func LookAround(ctx context.Context, db DB, d *Detail, before, after int) (a Aro
 	return a, err
 }
 
-// causeOf returns metadata.causation_id, if it can be the id of an event.
-func causeOf(payload json.RawMessage) uuid.UUID {
+// causationID returns metadata.causation_id, if it can be the id of an event.
+func causationID(payload json.RawMessage) uuid.UUID {
 	envelope, _ := event.ParseEnvelope(payload)
 	id, _ := uuid.Parse(envelope.Metadata.CausationID)
 	return id
 }
 
-// findPublic returns the id of the event with a public id, among the newest below an id; 0: none.
-func findPublic(ctx context.Context, q *eventsdb.Queries, id uuid.UUID, below, most int64) (int64, error) {
+// findByPublicID returns the id of the event with a public id, among the newest below an id; 0: none.
+func findByPublicID(ctx context.Context, q *eventsdb.Queries, id uuid.UUID, below, most int64) (int64, error) {
 	facts, err := q.SchemaFacts(ctx)
 	if err != nil {
 		return 0, err
@@ -108,7 +108,7 @@ type Place struct {
 // Locate finds what an id means: that of an event, its public id among the newest 100,000 events,
 // or an aggregate, also as TYPE/ID or TYPE/KEY. It returns [ErrNotFound] if it means nothing.
 func Locate(ctx context.Context, db DB, text string) (p Place, err error) {
-	defer wrap(&err, "find an id")
+	defer wrapError(&err, "find an id")
 	text = strings.TrimSpace(text)
 	if insert.CheckText(text) != nil {
 		return p, ErrNotFound
@@ -120,7 +120,7 @@ func Locate(ctx context.Context, db DB, text string) (p Place, err error) {
 		}
 		return Place{Event: id}, err
 	}
-	err = within(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error {
+	err = inTransaction(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error {
 		if err := q.TuneLookups(ctx); err != nil {
 			return err
 		}
@@ -130,11 +130,11 @@ func Locate(ctx context.Context, db DB, text string) (p Place, err error) {
 		}
 		a, found, err := firstWithEvents(ctx, q, candidates)
 		if err != nil || found {
-			p = Place{AggregateType: a.kind, AggregateID: a.id}
+			p = Place{AggregateType: a.typ, AggregateID: a.id}
 			return err
 		}
-		if id, notID := uuid.Parse(text); notID == nil {
-			p.Event, err = findPublic(ctx, q, id, math.MaxInt64, findWithin)
+		if id, parseErr := uuid.Parse(text); parseErr == nil {
+			p.Event, err = findByPublicID(ctx, q, id, math.MaxInt64, publicIDScanLimit)
 		}
 		if err == nil && p.Event == 0 {
 			err = ErrNotFound
@@ -147,11 +147,11 @@ func Locate(ctx context.Context, db DB, text string) (p Place, err error) {
 // candidatesFor returns the aggregates that a search can mean. An id or a key without a type can
 // belong to any type that workers have seen.
 func candidatesFor(ctx context.Context, q *eventsdb.Queries, text string) ([]aggregate, error) {
-	all := meanings(text)
+	all := parseAggregateName(text)
 	var types []string
 	if len(all) > 0 {
-		types = []string{all[0].kind}
-		text = text[len(all[0].kind)+1:]
+		types = []string{all[0].typ}
+		text = text[len(all[0].typ)+1:]
 	} else {
 		known, err := q.EventTypes(ctx)
 		if err != nil {
@@ -174,21 +174,21 @@ func candidatesFor(ctx context.Context, q *eventsdb.Queries, text string) ([]agg
 // AddBehind adds to events which subscribers get them only after an earlier event of the aggregate:
 // [List] leaves out those that do not match its filter.
 func AddBehind(ctx context.Context, db DB, events []Event) (err error) {
-	defer wrap(&err, "look who is behind")
+	defer wrapError(&err, "look who is behind")
 	byID := make(map[int64]*Event)
 	for i := range events {
 		byID[events[i].ID] = &events[i]
 	}
 	current, err := Read(ctx, db, slices.Collect(maps.Keys(byID)))
-	for _, now := range current {
-		e := byID[now.ID]
-		for _, l := range now.LackedBy {
+	for _, fresh := range current {
+		e := byID[fresh.ID]
+		for _, l := range fresh.LackedBy {
 			if l.Behind != 0 && !slices.ContainsFunc(e.LackedBy, func(known Lack) bool { return known.Subscriber == l.Subscriber }) {
 				e.LackedBy = append(e.LackedBy, l)
 			}
 		}
 		if e.State == Published {
-			e.State = now.State
+			e.State = fresh.State
 		}
 	}
 	return err

@@ -94,8 +94,8 @@ type Lack struct {
 	// Held says that the event Behind has failed.
 	Held bool `json:"held,omitempty"`
 
-	inRow bool // the event's own row says all this
-	owed  bool // an owed row says it, of this event or an earlier one
+	fromEventRow bool // the event's own row says all this
+	fromOwedRow  bool // an owed row says it, of this event or an earlier one
 }
 
 // Standing returns the event's state for this subscriber: waiting, held, retrying or dead.
@@ -155,10 +155,10 @@ var ErrNotFound = errors.New("no such event")
 // Show returns all that the outbox knows of an event, or [ErrNotFound]. A payload that the server
 // cannot send is left out.
 func Show(ctx context.Context, db DB, id int64) (d *Detail, err error) {
-	defer wrap(&err, fmt.Sprintf("show event %d", id))
-	for _, payload := range []bool{true, false} {
+	defer wrapError(&err, fmt.Sprintf("show event %d", id))
+	for _, withPayload := range []bool{true, false} {
 		err = withRoster(ctx, db, func(r *roster) (err error) {
-			d, err = r.show(ctx, id, payload)
+			d, err = r.show(ctx, id, withPayload)
 			return err
 		})
 		if !pgsession.Unsendable(err) {
@@ -168,13 +168,13 @@ func Show(ctx context.Context, db DB, id int64) (d *Detail, err error) {
 	return d, err
 }
 
-func (r *roster) show(ctx context.Context, id int64, payload bool) (*Detail, error) {
+func (r *roster) show(ctx context.Context, id int64, withPayload bool) (*Detail, error) {
 	facts, err := r.q.SchemaFacts(ctx)
 	if err != nil {
 		return nil, err
 	}
-	var s *standing
-	if err := r.each(ctx, []int64{id}, payload, func(found *standing) { s = found }); err != nil {
+	var s *eventState
+	if err := r.forEachState(ctx, []int64{id}, withPayload, func(found *eventState) { s = found }); err != nil {
 		return nil, err
 	}
 	if s == nil {
@@ -189,16 +189,16 @@ func (r *roster) show(ctx context.Context, id int64, payload bool) (*Detail, err
 	if err := d.readHistory(ctx, r.q); err != nil {
 		return nil, err
 	}
-	d.Has = slices.DeleteFunc(slices.Clone(s.has), func(name string) bool { return d.GivenUp(name) })
-	for _, l := range s.lacks {
+	d.Has = slices.DeleteFunc(slices.Clone(s.doneBy), func(name string) bool { return d.GivenUp(name) })
+	for _, l := range s.outstanding {
 		if l.Subscriber != "" {
 			d.Lacks = append(d.Lacks, l.Subscriber)
 		}
 	}
-	for _, l := range s.kept {
+	for _, l := range s.keptFor {
 		d.KeptFor = append(d.KeptFor, l.Subscriber)
 	}
-	d.Stopped, err = r.stopped(ctx, s.lacks)
+	d.Stopped, err = r.stopReasons(ctx, s.outstanding)
 	if err != nil {
 		return nil, err
 	}
@@ -209,28 +209,28 @@ func (r *roster) show(ctx context.Context, id int64, payload bool) (*Detail, err
 	return d, d.readDeliveries(ctx, r.q)
 }
 
-// stopped says why the subscribers of some lacks get no events. Dead letters wait for no
+// stopReasons says why the subscribers of some lacks get no events. Dead letters wait for no
 // subscriber.
-func (r *roster) stopped(ctx context.Context, lacks []Lack) (map[string]string, error) {
+func (r *roster) stopReasons(ctx context.Context, deliveries []Lack) (map[string]string, error) {
 	server, err := r.q.SchemaThere(ctx)
 	if err != nil {
 		return nil, err
 	}
-	why := make(map[string]string)
-	for _, l := range lacks {
+	reasons := make(map[string]string)
+	for _, l := range deliveries {
 		if l.Subscriber == "" || l.State == Dead {
 			continue
 		}
 		switch m := r.member(l.Subscriber); {
 		case m.missing:
-			why[m.Name] = "is missing"
+			reasons[m.Name] = "is missing"
 		case m.PausedAt.Valid:
-			why[m.Name] = "is paused"
+			reasons[m.Name] = "is paused"
 		case !m.Served && !server.InRecovery: // a standby does not see the workers
-			why[m.Name] = "has no worker"
+			reasons[m.Name] = "has no worker"
 		}
 	}
-	return why, nil
+	return reasons, nil
 }
 
 // countLater counts the later events of the aggregate, and those that wait for the event.
@@ -246,10 +246,10 @@ func (r *roster) countLater(ctx context.Context, d *Detail) error {
 	}
 	d.LaterWaiting = 0
 	d.LaterAtLeast = len(later) > CountAtMost
-	return r.each(ctx, later, false, func(s *standing) {
+	return r.forEachState(ctx, later, false, func(s *eventState) {
 		held := false
 		for i, own := range d.LackedBy {
-			if s.ID != d.ID && own.NextRetryAt != nil && slices.ContainsFunc(s.lacks, func(l Lack) bool { return l.Subscriber == own.Subscriber && l.State != Dead }) {
+			if s.ID != d.ID && own.NextRetryAt != nil && slices.ContainsFunc(s.outstanding, func(l Lack) bool { return l.Subscriber == own.Subscriber && l.State != Dead }) {
 				d.LackedBy[i].LaterWaiting++
 				held = held || own.State == Retrying
 			}
@@ -308,7 +308,7 @@ func countAttempts(ctx context.Context, q *eventsdb.Queries, events []Event) err
 	}
 	for i := range events {
 		e := &events[i]
-		best := func(state State, retryCount int, subscriber string) (n int) {
+		attemptsOf := func(state State, retryCount int, subscriber string) (n int) {
 			for _, r := range rows {
 				if r.OutboxID == e.ID && (subscriber == "" || subscriber == r.Subscriber) {
 					n = max(n, int(r.Failed))
@@ -319,33 +319,33 @@ func countAttempts(ctx context.Context, q *eventsdb.Queries, events []Event) err
 			}
 			return n
 		}
-		e.Attempts = best(e.State, e.RetryCount, "")
+		e.Attempts = attemptsOf(e.State, e.RetryCount, "")
 		for j := range e.LackedBy {
 			l := &e.LackedBy[j]
-			l.Attempts = best(l.State, l.RetryCount, l.Subscriber)
+			l.Attempts = attemptsOf(l.State, l.RetryCount, l.Subscriber)
 		}
 	}
 	return nil
 }
 
-// read returns events in id order, and leaves out those that are gone. q is a transaction.
-func read(ctx context.Context, q *eventsdb.Queries, ids []int64, payloads bool) ([]Event, error) {
+// readEvents returns events in id order, and leaves out those that are gone. q is a transaction.
+func readEvents(ctx context.Context, q *eventsdb.Queries, ids []int64, withPayloads bool) ([]Event, error) {
 	r, err := readRoster(ctx, q)
 	if err != nil {
 		return nil, err
 	}
-	return r.read(ctx, ids, payloads)
+	return r.readEvents(ctx, ids, withPayloads)
 }
 
-func (r *roster) read(ctx context.Context, ids []int64, payloads bool) ([]Event, error) {
+func (r *roster) readEvents(ctx context.Context, ids []int64, withPayloads bool) ([]Event, error) {
 	events := make([]Event, 0, len(ids))
-	if err := r.each(ctx, ids, payloads, func(s *standing) { events = append(events, s.Event) }); err != nil {
+	if err := r.forEachState(ctx, ids, withPayloads, func(s *eventState) { events = append(events, s.Event) }); err != nil {
 		return events, err
 	}
-	return events, addKeys(ctx, r.q, events)
+	return events, addAggregateKeys(ctx, r.q, events)
 }
 
-func finite(t pgtype.Timestamptz) time.Time {
+func finiteOrZero(t pgtype.Timestamptz) time.Time {
 	if t.InfinityModifier != pgtype.Finite {
 		return time.Time{}
 	}
@@ -363,9 +363,9 @@ func finiteOrNil(t pgtype.Timestamptz) *time.Time {
 // Read returns the events with some ids, in the order of their ids, without payloads. It leaves out
 // those that are gone.
 func Read(ctx context.Context, db DB, ids []int64) (events []Event, err error) {
-	defer wrap(&err, "read events")
+	defer wrapError(&err, "read events")
 	err = withRoster(ctx, db, func(r *roster) (err error) {
-		events, err = r.read(ctx, ids, false)
+		events, err = r.readEvents(ctx, ids, false)
 		return err
 	})
 	return events, err

@@ -24,8 +24,8 @@ func TestArchiveInEveryForm(t *testing.T) {
 		if strings.HasPrefix(name, "UTF-16") {
 			refusal = "UTF-16"
 		}
-		end, err := wholeLines(strings.NewReader(form), int64(len(form)))
-		if refusal == "" && (err != nil || end.whole != int64(len(form))) || refusal != "" && (err == nil || !strings.Contains(err.Error(), refusal)) {
+		end, err := checkPlain(strings.NewReader(form), int64(len(form)))
+		if refusal == "" && (err != nil || end.offset != int64(len(form))) || refusal != "" && (err == nil || !strings.Contains(err.Error(), refusal)) {
 			t.Errorf("%s: %+v of %d bytes, %v", name, end, len(form), err)
 		}
 	}
@@ -33,14 +33,14 @@ func TestArchiveInEveryForm(t *testing.T) {
 
 func FuzzArchiveEnd(f *testing.F) {
 	f.Add([]byte("{\"id\": 1}\n{\"id\": 2, \"pay"))
-	f.Add(append(bytes.Clone(seal), seal[:12]...))
+	f.Add(append(bytes.Clone(batchTrailer), batchTrailer[:12]...))
 	f.Fuzz(func(t *testing.T, content []byte) {
 		file := bytes.NewReader(content)
-		if end, err := wholeLines(file, file.Size()); err == nil && bytes.ContainsRune(content[end.whole:], '\n') {
-			t.Errorf("a whole line after byte %d would be moved aside", end.whole)
+		if end, err := checkPlain(file, file.Size()); err == nil && bytes.ContainsRune(content[end.offset:], '\n') {
+			t.Errorf("a whole line after byte %d would be moved aside", end.offset)
 		}
-		if end, err := wholeMembers(file, file.Size()); err == nil {
-			if again, err := wholeMembers(bytes.NewReader(content[:end.whole]), end.whole); err != nil || again != end {
+		if end, err := checkGzip(file, file.Size()); err == nil {
+			if again, err := checkGzip(bytes.NewReader(content[:end.offset]), end.offset); err != nil || again != end {
 				t.Errorf("mended at %+v, and then %+v, %v", end, again, err)
 			}
 		}

@@ -19,10 +19,10 @@ const (
 	isPublished = "published_at = now()"
 )
 
-// add publishes an event of an aggregate and puts it into a state.
-func add(t *testing.T, db *pgtest.DB, aggregate byte, state string) (id int64) {
+// addEvent publishes an event of an aggregate and puts it into a state.
+func addEvent(t *testing.T, db *pgtest.DB, aggregate byte, state string) (id int64) {
 	t.Helper()
-	id = value[int64](t, db, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
+	id = queryValue[int64](t, db, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
 		VALUES ('order', $1, 'Placed', '{"version": 1, "data": {"n": 12345678901234567890}}') RETURNING id`, uuid.UUID{aggregate})
 	if state != isPending {
 		exec(t, db, fmt.Sprintf("UPDATE events.outbox SET %s WHERE id = %d", state, id))
@@ -32,17 +32,17 @@ func add(t *testing.T, db *pgtest.DB, aggregate byte, state string) (id int64) {
 
 // What one of several subscribers can lack of a published event, as columns of events.outbox_owed.
 const (
-	andWaits   = "0, NULL, now()"
-	andRetries = "2, 'Timeout', now() + interval '1 hour'"
-	andIsDead  = "10, 'Connection refused', 'infinity'"
+	owedWaiting   = "0, NULL, now()"
+	owedRetrying = "2, 'Timeout', now() + interval '1 hour'"
+	owedDead  = "10, 'Connection refused', 'infinity'"
 )
 
-// owe publishes an event, but for one subscriber.
-func owe(t *testing.T, db *pgtest.DB, id int64, subscriber, why string) {
+// addOwedRow publishes an event, but for one subscriber.
+func addOwedRow(t *testing.T, db *pgtest.DB, id int64, subscriber, owedState string) {
 	t.Helper()
 	exec(t, db, "UPDATE events.outbox SET published_at = now() WHERE id = $1", id)
 	exec(t, db, `INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, last_error, next_retry_at)
-		SELECT id, $2, aggregate_type, aggregate_id, $3, `+why+` FROM events.outbox WHERE id = $1`, id, subscriber, why != andIsDead)
+		SELECT id, $2, aggregate_type, aggregate_id, $3, `+owedState+` FROM events.outbox WHERE id = $1`, id, subscriber, owedState != owedDead)
 }
 
 func exec(t *testing.T, db *pgtest.DB, sql string, args ...any) {
@@ -52,7 +52,7 @@ func exec(t *testing.T, db *pgtest.DB, sql string, args ...any) {
 	}
 }
 
-func value[T any](t *testing.T, db *pgtest.DB, sql string, args ...any) (v T) {
+func queryValue[T any](t *testing.T, db *pgtest.DB, sql string, args ...any) (v T) {
 	t.Helper()
 	if err := db.Pool.QueryRow(t.Context(), sql, args...).Scan(&v); err != nil {
 		t.Fatalf("%s: %v", sql, err)

@@ -49,7 +49,7 @@ type Remedy struct {
 // HoldsNumber returns how many events wait because of the problem.
 func (p *Problem) HoldsNumber() Number { return Number{p.Holds, p.HoldsAtLeast} }
 
-func (p *Problem) hold(n Number) {
+func (p *Problem) setHolds(n Number) {
 	p.Holds = n.N
 	p.HoldsAtLeast = n.AtLeast
 	p.HoldsWhat = "events"
@@ -58,23 +58,23 @@ func (p *Problem) hold(n Number) {
 	}
 }
 
-func (p *Problem) laterEvents() string {
+func (p *Problem) laterEventsNoun() string {
 	if p.HoldsNumber() == (Number{N: 1}) {
 		return "later event"
 	}
 	return "later events"
 }
 
-// problemOf returns a problem that holds up all events of a subscriber.
-func (f *facts) problemOf(s *SubscriberStatus, kind ProblemKind, title, text string, remedies ...Remedy) Problem {
+// subscriberProblem returns a problem that holds up all events of a subscriber.
+func (f *statusFacts) subscriberProblem(s *SubscriberStatus, kind ProblemKind, title, text string, remedies ...Remedy) Problem {
 	p := Problem{Kind: kind, Subscriber: s.Name, Group: s.Group, Title: s.Name + " " + title, Text: text, Remedies: remedies, Filter: Filter{State: Unpublished}}
-	if !f.alone(s.Name) {
+	if !f.isOnlySubscriber(s.Name) {
 		p.Filter.Subscriber = s.Name
 	}
 	if kind == ProblemSlow {
 		p.Events = f.subscribers[s.Name].pending
 	}
-	p.hold(s.Lacks)
+	p.setHolds(s.Lacks)
 	return p
 }
 
@@ -113,13 +113,13 @@ const (
 	ProblemInvalidIndex ProblemKind = "invalid_index" // an interrupted REINDEX has left an index behind
 )
 
-// promptWithin is how long an event may wait while the summary says that none does.
-const promptWithin = 5 * time.Second
+// noticeableDelay is how long an event may wait while the summary says that none does.
+const noticeableDelay = 5 * time.Second
 
-// judge says how the outbox is, from what was counted.
-func (o *Overview) judge(f *facts) {
-	o.noteCauses(f)
-	o.Problems = slices.Concat(f.incidentProblems(), o.stoppages(f), o.absences(f), o.failures(f), o.pauses(f), o.overdue(), o.deadLetters(f))
+// diagnose says how the outbox is, from what was counted.
+func (o *Overview) diagnose(f *statusFacts) {
+	o.recordKnownCauses(f)
+	o.Problems = slices.Concat(f.incidentProblems(), o.stallProblems(f), o.unavailableProblems(f), o.failureProblems(f), o.pausedProblems(f), o.overdueProblems(), o.deadLetterProblems(f))
 	switch {
 	case o.Standby:
 		o.Verdict = Warn
@@ -130,10 +130,10 @@ func (o *Overview) judge(f *facts) {
 		o.Headline = "The database blocks delivery"
 		o.Summary = "Nothing is lost. Running workers go on by themselves once the cause is gone."
 	case o.hasOwnPoller() && !o.Grouped():
-		o.onlyPollerDelivers()
+		o.reportOwnPollerOnly()
 	case len(o.Workers.Owners) == 0 && !o.hasOwnPoller():
-		o.nobodyDelivers(f.total.lacks())
-	case len(f.hidden) > 0:
+		o.reportNoWorkers(f.total.backlog())
+	case len(f.rowSecurity) > 0:
 		o.Verdict = Warn
 		o.Headline = "Events may be hidden"
 	case len(o.Problems) > 0:
@@ -143,7 +143,7 @@ func (o *Overview) judge(f *facts) {
 		if slices.ContainsFunc(o.Problems, func(p Problem) bool { return p.Kind == ProblemDiffering || p.Kind == ProblemMissing && p.Group == "" }) {
 			o.Summary = "The subscribers of the workers that deliver lose nothing."
 		}
-		o.Summary += o.givenUp(f)
+		o.Summary += o.deadLetterForecast(f)
 	case f.ids.FirstID == 0 && f.ids.LastID == 0 && o.Rates.Published.Now() == 0:
 		o.Verdict = Well
 		o.Headline = "Ready for the first event"
@@ -152,21 +152,21 @@ func (o *Overview) judge(f *facts) {
 		o.Verdict = Well
 		o.Headline = "Healthy"
 		o.Summary = "Every event is delivered as it is committed."
-		if age := f.total.overdue.age(o.At); age > promptWithin {
+		if age := f.total.longestDue.age(o.At); age > noticeableDelay {
 			o.Summary = "The oldest event has waited " + words.Duration(age) + ". After a minute that counts as a problem."
 		}
 	}
-	o.noteDegraded()
+	o.reportDegraded()
 	if o.hasOwnPoller() && o.Grouped() {
 		o.Summary += " Your own poller sets published_at, until `outbox subscriber forget " + OwnPoller + "` retires it."
 	}
-	if len(f.hidden) > 0 {
+	if len(f.rowSecurity) > 0 {
 		o.Summary = strings.TrimSpace(fmt.Sprintf("%s Row-level security can keep rows of events.%s from role %s: `outbox doctor` says what to do.",
-			o.Summary, f.hidden[0].Name, f.hidden[0].Role))
+			o.Summary, f.rowSecurity[0].Name, f.rowSecurity[0].Role))
 	}
 }
 
-func (o *Overview) nobodyDelivers(waiting Number) {
+func (o *Overview) reportNoWorkers(waiting Number) {
 	o.Verdict = Bad
 	o.Headline = "Nobody delivers"
 	if b := o.Workers.BlockedBy; b != nil {

@@ -7,10 +7,10 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgnames"
 )
 
-// noteDegraded says why workers report that they are degraded, as far as the database shows it. The
+// reportDegraded says why workers report that they are degraded, as far as the database shows it. The
 // verdict stays: every event is delivered, and the cause can be deliberate.
-func (o *Overview) noteDegraded() {
-	cause := o.degradedBy()
+func (o *Overview) reportDegraded() {
+	cause := o.degradedReason()
 	switch {
 	case cause == "":
 	case o.Verdict == Well:
@@ -21,7 +21,7 @@ func (o *Overview) noteDegraded() {
 	}
 }
 
-func (o *Overview) degradedBy() string {
+func (o *Overview) degradedReason() string {
 	listens := slices.ContainsFunc(o.Workers.Owners, func(w Owner) bool { return !pgnames.Pooled(w.Application) })
 	switch {
 	case len(o.Workers.Owners) == 0:

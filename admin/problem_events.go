@@ -12,19 +12,19 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
-// uncounted reports whether the latest failure is known to have used up no attempt.
-func (l Lack) uncounted() bool {
+// lastAttemptWasFree reports whether the latest failure is known to have used up no attempt.
+func (l Lack) lastAttemptWasFree() bool {
 	return l.RetryCount == 0 || httpStatus.FindString(l.LastError) == "429"
 }
 
-// givenUp says when the first event is given up if nobody acts.
-func (o *Overview) givenUp(f *facts) string {
+// deadLetterForecast says when the first event is given up if nobody acts.
+func (o *Overview) deadLetterForecast(f *statusFacts) string {
 	var first time.Time
-	for _, l := range f.failing {
-		if s := o.statusOf(l.Subscriber); l.uncounted() || s != nil && !s.works() {
+	for _, l := range f.failures {
+		if s := o.statusOf(l.Subscriber); l.lastAttemptWasFree() || s != nil && !s.isActive() {
 			continue // which uses up no attempts
 		}
-		left := o.Rates.retriesOf(l.Subscriber)
+		left := o.Rates.retryTimeLeftOf(l.Subscriber)
 		if l.NextRetryAt == nil || len(left) == 0 {
 			continue
 		}
@@ -39,13 +39,13 @@ func (o *Overview) givenUp(f *facts) string {
 	return " If nobody acts, the first event is given up " + words.Moment(first, o.At) + "."
 }
 
-// absences are the subscribers whose circuit breaker is open.
-func (o *Overview) absences(f *facts) (problems []Problem) {
+// unavailableProblems are the subscribers whose circuit breaker is open.
+func (o *Overview) unavailableProblems(f *statusFacts) (problems []Problem) {
 	for _, s := range o.Subscribers {
 		if s.AwaySince == nil || s.PausedAt != nil {
 			continue
 		}
-		p := f.problemOf(&s, ProblemAway, "is unavailable",
+		p := f.subscriberProblem(&s, ProblemAway, "is unavailable",
 			"Its circuit breaker has been open since "+words.Clock(*s.AwaySince, o.At)+". Its events use up no attempts, and go out as soon as the receiver accepts one.")
 		p.Errors = []ErrorCount{{Text: oneLine(s.Reason)}}
 		problems = append(problems, p)
@@ -53,48 +53,48 @@ func (o *Overview) absences(f *facts) (problems []Problem) {
 	return problems
 }
 
-// kind is a kind of failure: the events of one subscriber whose errors are alike.
-type kind struct {
+// failureClass is a kind of failure: the events of one subscriber whose errors are alike.
+type failureClass struct {
 	subscriber   string // empty: the failures concern several subscribers, or none
 	errors       []ErrorCount
 	parts        map[Part]bool
 	events       int64
 	first        Part
-	next         time.Time
-	held, heldOf int64
-	counted      bool // some of the failures used up an attempt
+	nextRetry         time.Time
+	held, blockedAggregates int64
+	usedAttempt      bool // some of the failures used up an attempt
 }
 
 // add counts a failure, and the held events that wait for it.
-func (k *kind) add(part Part, l failing, held int64) {
-	k.parts[part] = true
-	k.events++
-	k.held += held
-	k.heldOf += min(1, held)
-	k.counted = k.counted || !l.uncounted()
-	if l.NextRetryAt != nil && (k.next.IsZero() || l.NextRetryAt.Before(k.next)) {
-		k.next = *l.NextRetryAt
+func (c *failureClass) add(part Part, failure failedDelivery, held int64) {
+	c.parts[part] = true
+	c.events++
+	c.held += held
+	c.blockedAggregates += min(1, held)
+	c.usedAttempt = c.usedAttempt || !failure.lastAttemptWasFree()
+	if failure.NextRetryAt != nil && (c.nextRetry.IsZero() || failure.NextRetryAt.Before(c.nextRetry)) {
+		c.nextRetry = *failure.NextRetryAt
 	}
 }
 
-// kinds sorts the failures into kinds, in the order of their first events.
-func (f *facts) kinds() (kinds []*kind) {
-	byPattern := make(map[bySubscriber[string]]*kind)
-	byText := make(map[bySubscriber[string]]*kind)
+// classifyFailures sorts the failures into kinds, in the order of their first events.
+func (f *statusFacts) classifyFailures() (kinds []*failureClass) {
+	byPattern := make(map[bySubscriber[string]]*failureClass)
+	byText := make(map[bySubscriber[string]]*failureClass)
 	times := make(map[bySubscriber[string]]int64)
-	for _, part := range slices.SortedFunc(maps.Keys(f.failing), compareParts) {
-		l := f.failing[part]
-		text := bySubscriber[string]{l.owner(), oneLine(l.LastError)}
+	for _, part := range slices.SortedFunc(maps.Keys(f.failures), compareParts) {
+		l := f.failures[part]
+		text := bySubscriber[string]{l.soleSubscriber(), oneLine(l.LastError)}
 		times[text]++
 		if byText[text] == nil {
-			pattern := bySubscriber[string]{l.owner(), alike(text.key)}
+			pattern := bySubscriber[string]{l.soleSubscriber(), errorPattern(text.key)}
 			if byPattern[pattern] == nil {
-				byPattern[pattern] = &kind{subscriber: l.owner(), first: part, parts: make(map[Part]bool)}
+				byPattern[pattern] = &failureClass{subscriber: l.soleSubscriber(), first: part, parts: make(map[Part]bool)}
 				kinds = append(kinds, byPattern[pattern])
 			}
 			byText[text] = byPattern[pattern]
 		}
-		byText[text].add(part, l, f.held[part])
+		byText[text].add(part, l, f.heldBehind[part])
 	}
 	for text, k := range byText {
 		k.errors = append(k.errors, ErrorCount{times[text], text.key})
@@ -105,72 +105,72 @@ func (f *facts) kinds() (kinds []*kind) {
 	return kinds
 }
 
-// inexactList ends the text of a problem whose events no filter separates from others.
-const inexactList = " No filter selects only these events, so list them and retry them by id."
+// inexactFilterHint ends the text of a problem whose events no filter separates from others.
+const inexactFilterHint = " No filter selects only these events, so list them and retry them by id."
 
-// mostKinds is how many kinds of failures are problems of their own.
-const mostKinds = 5
+// maxFailureProblems is how many kinds of failures are problems of their own.
+const maxFailureProblems = 5
 
-// failures are the events that fail and are tried again, by subscriber and kind of error.
-func (o *Overview) failures(f *facts) (problems []Problem) {
-	kinds := slices.DeleteFunc(f.kinds(), func(k *kind) bool {
-		s := o.statusOf(k.subscriber)
+// failureProblems are the events that fail and are tried again, by subscriber and kind of error.
+func (o *Overview) failureProblems(f *statusFacts) (problems []Problem) {
+	classes := slices.DeleteFunc(f.classifyFailures(), func(class *failureClass) bool {
+		s := o.statusOf(class.subscriber)
 		if s != nil && s.ownPoller { // it has its own schedule and its own alerts
 			return true
 		}
 		return s != nil && (s.Missing || s.AwaySince != nil || s.PausedAt != nil) // which says all
 	})
-	slices.SortStableFunc(kinds, func(a, b *kind) int { return cmp.Compare(b.events+b.held, a.events+a.held) })
-	for i, k := range kinds {
-		if i == mostKinds-1 && len(kinds) > mostKinds {
-			return append(problems, o.others(kinds[i:]))
+	slices.SortStableFunc(classes, func(a, b *failureClass) int { return cmp.Compare(b.events+b.held, a.events+a.held) })
+	for i, class := range classes {
+		if i == maxFailureProblems-1 && len(classes) > maxFailureProblems {
+			return append(problems, o.otherFailuresProblem(classes[i:]))
 		}
-		p := o.failure(k, f)
-		p.Uncounted = !k.counted
+		p := o.classProblem(class, f)
+		p.Uncounted = !class.usedAttempt
 		if p.Uncounted {
 			p.Text += " The latest attempts did not count."
 		}
 		if !p.Exact && p.Event == 0 {
-			p.Text += inexactList
+			p.Text += inexactFilterHint
 		}
 		problems = append(problems, p)
 	}
 	return problems
 }
 
-func (o *Overview) failure(k *kind, f *facts) Problem {
+func (o *Overview) classProblem(class *failureClass, f *statusFacts) Problem {
 	p := Problem{
-		Kind: ProblemFailing, Subscriber: k.subscriber, Events: k.events, Errors: k.errors[:min(3, len(k.errors))], Holds: k.held,
+		Kind: ProblemFailing, Subscriber: class.subscriber, Events: class.events, Errors: class.errors[:min(3, len(class.errors))], Holds: class.held,
 	}
-	p.Filter, p.Exact = f.filterFor(k)
-	s := o.statusOf(k.subscriber)
+	p.Filter, p.Exact = f.filterFor(class)
+	s := o.statusOf(class.subscriber)
 	who := "A handler"
-	events := Number{k.events, f.total.moreRetrying}
-	p.HoldsAtLeast = f.total.more
+	events := Number{class.events, f.total.retryingCapped}
+	p.HoldsAtLeast = f.total.capped
 	if s != nil {
 		who = s.Name
 		p.Subscriber = s.Name
 		p.Group = s.Group
 		events.AtLeast, p.HoldsAtLeast = s.failing.AtLeast, s.Lacks.AtLeast
 	}
-	e := f.failing[k.first]
-	if k.held > 0 || p.HoldsAtLeast {
-		p.HoldsWhat = p.laterEvents() + " of " + Number{k.heldOf, p.HoldsAtLeast && k.events > 1}.Of("aggregate")
-		if k.events == 1 {
-			p.HoldsWhat = p.laterEvents() + " of this aggregate"
+	e := f.failures[class.first]
+	if class.held > 0 || p.HoldsAtLeast {
+		p.HoldsWhat = p.laterEventsNoun() + " of " + Number{class.blockedAggregates, p.HoldsAtLeast && class.events > 1}.Of("aggregate")
+		if class.events == 1 {
+			p.HoldsWhat = p.laterEventsNoun() + " of this aggregate"
 		}
 	}
 	next := "The next attempt is due."
-	if in := k.next.Sub(o.At); in > 0 {
+	if in := class.nextRetry.Sub(o.At); in > 0 {
 		next = "The next attempt is in " + words.Duration(in) + "."
 	}
-	if k.events == 1 {
-		p.Event = k.first.Event
+	if class.events == 1 {
+		p.Event = class.first.Event
 		p.Title = who + " fails " + words.Events(1, "event")
-		if k.held > 0 && e.aggregateType != "" {
+		if class.held > 0 && e.aggregateType != "" {
 			p.Title = "One “" + e.aggregateType + "” aggregate is blocked"
-			if k.first.Subscriber != "" {
-				p.Title += " for " + k.subscriber
+			if class.first.Subscriber != "" {
+				p.Title += " for " + class.subscriber
 			}
 		}
 		p.Text = fmt.Sprintf("%s %d has failed. %s", e.eventType, p.Event, next)
@@ -180,7 +180,7 @@ func (o *Overview) failure(k *kind, f *facts) Problem {
 		return p
 	}
 	p.Title = who + " fails " + events.String() + " events"
-	if status := statusOf(k.errors); status != "" {
+	if status := commonHTTPStatus(class.errors); status != "" {
 		p.Title = who + " answers " + status
 	}
 	p.Text = events.String() + " events have failed, and are tried again by themselves. " + next
@@ -191,36 +191,36 @@ func (o *Overview) failure(k *kind, f *facts) Problem {
 	return p
 }
 
-// others sums up the kinds of failures that are rare.
-func (o *Overview) others(kinds []*kind) Problem {
-	p := Problem{Kind: ProblemFailing, Filter: Filter{State: Retrying}, HoldsAtLeast: o.stopped[Held]}
-	for _, k := range kinds {
-		p.Events = p.Events + k.events
-		p.Holds = p.Holds + k.held
-		p.Errors = append(p.Errors, k.errors...)
+// otherFailuresProblem sums up the kinds of failures that are rare.
+func (o *Overview) otherFailuresProblem(classes []*failureClass) Problem {
+	p := Problem{Kind: ProblemFailing, Filter: Filter{State: Retrying}, HoldsAtLeast: o.capped[Held]}
+	for _, class := range classes {
+		p.Events = p.Events + class.events
+		p.Holds = p.Holds + class.held
+		p.Errors = append(p.Errors, class.errors...)
 	}
 	slices.SortStableFunc(p.Errors, func(a, b ErrorCount) int { return cmp.Compare(b.Events, a.Events) })
 	p.Errors = p.Errors[:min(3, len(p.Errors))]
-	p.Title = Number{p.Events, o.stopped[Retrying]}.String() + " events fail for other reasons"
-	p.Text = "They are tried again by themselves." + inexactList
+	p.Title = Number{p.Events, o.capped[Retrying]}.String() + " events fail for other reasons"
+	p.Text = "They are tried again by themselves." + inexactFilterHint
 	if p.Holds > 0 || p.HoldsAtLeast {
-		p.HoldsWhat = p.laterEvents()
+		p.HoldsWhat = p.laterEventsNoun()
 	}
 	return p
 }
 
-// pauses are the subscribers that an operator has paused.
-func (o *Overview) pauses(f *facts) (problems []Problem) {
+// pausedProblems are the subscribers that an operator has paused.
+func (o *Overview) pausedProblems(f *statusFacts) (problems []Problem) {
 	for _, s := range o.Subscribers {
 		if s.PausedAt != nil {
-			problems = append(problems, f.problemOf(&s, ProblemPaused, "is paused", "Since "+words.Clock(*s.PausedAt, o.At)+". Its events wait, and use up no attempts."))
+			problems = append(problems, f.subscriberProblem(&s, ProblemPaused, "is paused", "Since "+words.Clock(*s.PausedAt, o.At)+". Its events wait, and use up no attempts."))
 		}
 	}
 	return problems
 }
 
-// deadLetters are the events that have failed for good.
-func (o *Overview) deadLetters(f *facts) []Problem {
+// deadLetterProblems are the events that have failed for good.
+func (o *Overview) deadLetterProblems(f *statusFacts) []Problem {
 	if o.Dead == 0 {
 		return nil
 	}
@@ -238,7 +238,7 @@ func (o *Overview) deadLetters(f *facts) []Problem {
 		if d.Subscriber != "" {
 			text = d.Subscriber + ": " + text
 		}
-		same := slices.IndexFunc(p.Errors, func(e ErrorCount) bool { return alike(e.Text) == alike(text) })
+		same := slices.IndexFunc(p.Errors, func(e ErrorCount) bool { return errorPattern(e.Text) == errorPattern(text) })
 		if same >= 0 {
 			p.Errors[same].Events += d.Events
 		} else {
@@ -251,24 +251,24 @@ func (o *Overview) deadLetters(f *facts) []Problem {
 }
 
 var (
-	// particular is what differs between errors of one kind: ids, numbers and quoted texts.
-	particular = regexp.MustCompile(`"[^"]*"|'[^']*'|[0-9a-fA-F]{8}(?:-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}|\b[0-9a-fA-F]*[0-9][0-9a-fA-F]*\b`)
+	// variableParts is what differs between errors of one kind: ids, numbers and quoted texts.
+	variableParts = regexp.MustCompile(`"[^"]*"|'[^']*'|[0-9a-fA-F]{8}(?:-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}|\b[0-9a-fA-F]*[0-9][0-9a-fA-F]*\b`)
 	httpStatus = regexp.MustCompile(`^[1-5][0-9]{2}\b`)
 )
 
-// alike returns what errors of one kind have in common. The status at the beginning counts.
-func alike(text string) string {
+// errorPattern returns what errors of one kind have in common. The status at the beginning counts.
+func errorPattern(text string) string {
 	text = oneLine(text)
 	status := httpStatus.FindString(text)
 	rest := strings.TrimPrefix(text, status)
 	if len(rest) > 100 {
 		rest = strings.ToValidUTF8(rest[:100], "")
 	}
-	return status + particular.ReplaceAllString(rest, "…")
+	return status + variableParts.ReplaceAllString(rest, "…")
 }
 
-// statusOf returns the HTTP status that all errors begin with, or "".
-func statusOf(errors []ErrorCount) string {
+// commonHTTPStatus returns the HTTP status that all errors begin with, or "".
+func commonHTTPStatus(errors []ErrorCount) string {
 	status := httpStatus.FindString(errors[0].Text)
 	for _, e := range errors {
 		if httpStatus.FindString(e.Text) != status {

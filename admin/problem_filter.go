@@ -11,17 +11,17 @@ import (
 
 // The lengths of an error's parts, in characters.
 const (
-	// searchedError is the part in which a filter is tested. Workers store no more, but the poller
+	// searchedErrorLen is the part in which a filter is tested. Workers store no more, but the poller
 	// of an adopted table may have.
-	searchedError = 2048
-	// shownError is the part that a problem shows.
-	shownError = 300
-	// shortPhrase is the part that a filter quotes, if that identifies the error.
-	shortPhrase = 40
+	searchedErrorLen = 2048
+	// shownErrorLen is the part that a problem shows.
+	shownErrorLen = 300
+	// shortPhraseLen is the part that a filter quotes, if that identifies the error.
+	shortPhraseLen = 40
 )
 
-// failing is an event in retry, with the delivery that says why.
-type failing struct {
+// failedDelivery is an event in retry, with the delivery that says why.
+type failedDelivery struct {
 	Lack
 	eventType, aggregateType string
 	// subscribers wait for the retry. A failure in the event's own row can have several, or none.
@@ -30,52 +30,52 @@ type failing struct {
 	truncated   bool   // the stored error is longer than lowerError
 }
 
-// noteFailure records that an event is in retry for a subscriber.
-func (f *facts) noteFailure(s *standing, l Lack) {
+// recordFailure records that an event is in retry for a subscriber.
+func (f *statusFacts) recordFailure(s *eventState, l Lack) {
 	part := l.part(s.ID)
-	failure, seen := f.failing[part]
+	failure, seen := f.failures[part]
 	if !seen {
-		searched := firstRunes(l.LastError, searchedError)
-		failure = failing{
+		searched := firstRunes(l.LastError, searchedErrorLen)
+		failure = failedDelivery{
 			Lack:          l,
 			eventType:     s.EventType,
 			aggregateType: s.AggregateType,
 			lowerError:    strings.ToLower(searched),
 			truncated:     len(searched) < len(l.LastError),
 		}
-		failure.LastError = firstRunes(searched, shownError)
+		failure.LastError = firstRunes(searched, shownErrorLen)
 	}
 	if l.Subscriber != "" {
 		failure.subscribers = append(failure.subscribers, l.Subscriber)
 	}
-	f.failing[part] = failure
+	f.failures[part] = failure
 }
 
-// owner returns the only subscriber that waits for the retry, or "".
-func (l failing) owner() string {
-	if len(l.subscribers) != 1 {
+// soleSubscriber returns the only subscriber that waits for the retry, or "".
+func (d failedDelivery) soleSubscriber() string {
+	if len(d.subscribers) != 1 {
 		return ""
 	}
-	return l.subscribers[0]
+	return d.subscribers[0]
 }
 
 // filterFor returns a filter that finds all failures of a kind. exact reports whether it finds no
 // other failure among those that were counted.
-func (f *facts) filterFor(k *kind) (filter Filter, exact bool) {
+func (f *statusFacts) filterFor(class *failureClass) (filter Filter, exact bool) {
 	base := Filter{State: Retrying}
-	if !f.alone(k.subscriber) || f.hasOtherOwner(k.subscriber) {
-		base.Subscriber = k.subscriber
+	if !f.isOnlySubscriber(class.subscriber) || f.hasFailureOfOthers(class.subscriber) {
+		base.Subscriber = class.subscriber
 	}
-	texts := f.sharedPhrases(k)
-	if !f.tallyOf(k).moreRetrying { // otherwise the uncounted events can have any error
+	texts := f.sharedPhrases(class)
+	if !f.countsOfClass(class).retryingCapped { // otherwise the uncounted events can have any error
 		texts = append(texts, "")
 	}
-	for _, eventType := range slices.Compact([]string{"", f.sharedType(k)}) {
+	for _, eventType := range slices.Compact([]string{"", f.sharedType(class)}) {
 		for _, text := range texts {
 			filter = base
 			filter.EventType = eventType
 			filter.ErrorContains = text
-			if !f.findsOthers(filter, k) {
+			if !f.matchesOtherClass(filter, class) {
 				return filter, true
 			}
 		}
@@ -86,33 +86,33 @@ func (f *facts) filterFor(k *kind) (filter Filter, exact bool) {
 	return base, false
 }
 
-// tallyOf returns the narrowest tally that counts all failures of a kind.
-func (f *facts) tallyOf(k *kind) *tally {
-	if k.subscriber == "" {
+// countsOfClass returns the narrowest tally that counts all failures of a kind.
+func (f *statusFacts) countsOfClass(class *failureClass) *eventCounts {
+	if class.subscriber == "" {
 		return &f.total
 	}
-	return f.subscribers[k.subscriber]
+	return f.subscribers[class.subscriber]
 }
 
-// hasOtherOwner reports whether some failure is not this subscriber's.
-func (f *facts) hasOtherOwner(subscriber string) bool {
-	for _, l := range f.failing {
-		if l.owner() != subscriber {
+// hasFailureOfOthers reports whether some failure is not this subscriber's.
+func (f *statusFacts) hasFailureOfOthers(subscriber string) bool {
+	for _, failure := range f.failures {
+		if failure.soleSubscriber() != subscriber {
 			return true
 		}
 	}
 	return false
 }
 
-// findsOthers reports whether a filter can find a failure that is not of a kind.
-func (f *facts) findsOthers(filter Filter, k *kind) bool {
+// matchesOtherClass reports whether a filter can find a failure that is not of a kind.
+func (f *statusFacts) matchesOtherClass(filter Filter, class *failureClass) bool {
 	text := strings.ToLower(filter.ErrorContains)
-	for part, l := range f.failing {
+	for part, failure := range f.failures {
 		switch {
-		case k.parts[part]:
-		case filter.Subscriber != "" && !slices.Contains(l.subscribers, filter.Subscriber):
-		case filter.EventType != "" && filter.EventType != l.eventType:
-		case l.truncated || strings.Contains(l.lowerError, text):
+		case class.parts[part]:
+		case filter.Subscriber != "" && !slices.Contains(failure.subscribers, filter.Subscriber):
+		case filter.EventType != "" && filter.EventType != failure.eventType:
+		case failure.truncated || strings.Contains(failure.lowerError, text):
 			return true
 		}
 	}
@@ -120,13 +120,13 @@ func (f *facts) findsOthers(filter Filter, k *kind) bool {
 }
 
 // sharedType returns the event type of all failures of a kind, or "".
-func (f *facts) sharedType(k *kind) string {
-	eventType := f.failing[k.first].eventType
+func (f *statusFacts) sharedType(class *failureClass) string {
+	eventType := f.failures[class.first].eventType
 	if strings.ContainsFunc(eventType, unprintable) {
 		return ""
 	}
-	for part := range k.parts {
-		if f.failing[part].eventType != eventType {
+	for part := range class.parts {
+		if f.failures[part].eventType != eventType {
 			return ""
 		}
 	}
@@ -134,10 +134,10 @@ func (f *facts) sharedType(k *kind) string {
 }
 
 // sharedPhrases returns texts that all errors of a kind contain, the best for a filter first.
-func (f *facts) sharedPhrases(k *kind) []string {
-	return slices.DeleteFunc(phrases(f.failing[k.first].LastError), func(phrase string) bool {
-		for part := range k.parts {
-			if !strings.Contains(f.failing[part].LastError, phrase) {
+func (f *statusFacts) sharedPhrases(class *failureClass) []string {
+	return slices.DeleteFunc(phrases(f.failures[class.first].LastError), func(phrase string) bool {
+		for part := range class.parts {
+			if !strings.Contains(f.failures[part].LastError, phrase) {
 				return true
 			}
 		}
@@ -148,13 +148,13 @@ func (f *facts) sharedPhrases(k *kind) []string {
 // phrases returns the pieces of an error between its ids, numbers and quoted texts, the longest
 // first. A long piece is preceded by its beginning. Each survives a terminal and a form unchanged.
 func phrases(lastError string) (all []string) {
-	const most = 8 // each is tested against every failure
+	const maxPieces = 8 // each is tested against every failure
 	text := errtext.Answer(lastError)
 	status := httpStatus.FindString(text)
-	text = status + particular.ReplaceAllString(text[len(status):], "\n")
+	text = status + variableParts.ReplaceAllString(text[len(status):], "\n")
 	pieces := strings.FieldsFunc(strings.ReplaceAll(text, "  ", "\n"), unprintable)
 	slices.SortStableFunc(pieces, func(a, b string) int { return len(b) - len(a) })
-	for _, piece := range pieces[:min(most, len(pieces))] {
+	for _, piece := range pieces[:min(maxPieces, len(pieces))] {
 		piece = strings.Trim(piece, " .,:;")
 		if piece != "" {
 			all = append(all, firstWords(piece), piece)
@@ -165,7 +165,7 @@ func phrases(lastError string) (all []string) {
 
 // firstWords shortens a phrase to shortPhrase, at a space if it has one.
 func firstWords(phrase string) string {
-	short := firstRunes(phrase, shortPhrase)
+	short := firstRunes(phrase, shortPhraseLen)
 	space := strings.LastIndexByte(short, ' ')
 	if short == phrase || space < 0 {
 		return short

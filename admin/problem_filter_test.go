@@ -14,12 +14,12 @@ import (
 // subscriber, the failure is in the event's own row.
 func addFailure(t *testing.T, db *pgtest.DB, subscriber, eventType, lastError, nextRetry string) admin.Part {
 	t.Helper()
-	id := value[int64](t, db, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
+	id := queryValue[int64](t, db, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
 		VALUES ('order', gen_random_uuid(), $1, '{}') RETURNING id`, eventType)
 	if subscriber == "" {
 		exec(t, db, "UPDATE events.outbox SET retry_count = 1, last_error = $2, next_retry_at = $3::text::timestamptz WHERE id = $1", id, lastError, nextRetry)
 	} else {
-		owe(t, db, id, subscriber, andIsDead)
+		addOwedRow(t, db, id, subscriber, owedDead)
 		exec(t, db, "UPDATE events.outbox_owed SET last_error = $2, next_retry_at = $3::text::timestamptz WHERE outbox_id = $1", id, lastError, nextRetry)
 	}
 	return admin.Part{Event: id, Subscriber: subscriber}
@@ -66,8 +66,8 @@ func TestProblemFilterFindsOnlyItsEvents(t *testing.T) {
 				if !tt.exact {
 					want = append(want, other)
 				}
-				p := look(t, db).Problems[0]
-				got := find(t, db.Pool, p.Filter)
+				p := readOverview(t, db).Problems[0]
+				got := findParts(t, db.Pool, p.Filter)
 				if p.Events != 2 || p.Exact != tt.exact || !slices.Equal(got, want) {
 					t.Errorf("%s: found %v, want %v, for %+v", tt.name, got, want, p)
 				}
@@ -82,7 +82,7 @@ func TestRareFailuresHaveNoExactFilter(t *testing.T) {
 	for _, text := range []string{"one", "two", "three", "four", "five", "six"} {
 		addFailure(t, db, "", "Paid", text, "tomorrow")
 	}
-	p := look(t, db).Problems[4]
+	p := readOverview(t, db).Problems[4]
 	if p.Title != "2 events fail for other reasons" || p.Exact {
 		t.Errorf("%+v", p)
 	}
@@ -105,10 +105,10 @@ func TestRowFailuresCountOnlyForTheirSubscribers(t *testing.T) {
 			setBits(t, db, "crm", "id <= 2")
 		}
 		listed := func(subscriber string, state admin.State) int64 {
-			return int64(len(find(t, db.Pool, admin.Filter{State: state, Subscriber: subscriber})))
+			return int64(len(findParts(t, db.Pool, admin.Filter{State: state, Subscriber: subscriber})))
 		}
 
-		o := look(t, db)
+		o := readOverview(t, db)
 		for _, s := range o.Subscribers {
 			retrying := listed(s.Name, admin.Retrying)
 			got := []int64{s.Dead, s.Failing, s.Lacks.N}

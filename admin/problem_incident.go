@@ -32,21 +32,21 @@ func incidentProblem(found *incident.Incident) Problem {
 	return p
 }
 
-// unlessLocked runs read in a snapshot. It waits out a short lock, and returns a lasting one as its
+// readUnlessLocked runs read in a snapshot. It waits out a short lock, and returns a lasting one as its
 // error. A transaction of the caller keeps its own lock timeout.
-func unlessLocked(ctx context.Context, db DB, read func(*eventsdb.Queries) error) error {
-	ours := pgsession.GetsSettings(db)
+func readUnlessLocked(ctx context.Context, db DB, read func(*eventsdb.Queries) error) error {
+	ownsTx := pgsession.GetsSettings(db)
 	for {
-		err := snapshot(ctx, db, func(tx pgx.Tx) error {
+		err := inSnapshot(ctx, db, func(tx pgx.Tx) error {
 			q := queries(tx)
-			if ours {
+			if ownsTx {
 				if err := q.LimitLockWaits(ctx, incident.LockedAfter.Milliseconds()); err != nil {
 					return err
 				}
 			}
 			return read(q)
 		})
-		if !ours || errtext.SQLState(err) != errtext.LockNotAvailable {
+		if !ownsTx || errtext.SQLState(err) != errtext.LockNotAvailable {
 			return err
 		}
 		lock, err := incident.FindLock(ctx, queries(db), incident.Workers{})
@@ -60,12 +60,12 @@ func unlessLocked(ctx context.Context, db DB, read func(*eventsdb.Queries) error
 }
 
 // findIncidents returns the states of the database that hinder the overview's workers.
-func (o *Overview) findIncidents(ctx context.Context, q *eventsdb.Queries, f *facts) ([]*incident.Incident, error) {
+func (o *Overview) findIncidents(ctx context.Context, q *eventsdb.Queries, f *statusFacts) ([]*incident.Incident, error) {
 	if o.Standby { // Their remedies belong on the primary.
 		return nil, nil
 	}
 	// With several subscribers a worker skips a locked event without an error, and stamps it later.
-	workers := incident.Workers{LockedEvent: f.unstamped.overdue.age(o.At) > promptWithin}
+	workers := incident.Workers{LockedEvent: f.unstamped.longestDue.age(o.At) > noticeableDelay}
 	for _, w := range o.Workers.Owners {
 		if !slices.Contains(workers.Roles, w.User) {
 			workers.Roles = append(workers.Roles, w.User)
@@ -77,14 +77,14 @@ func (o *Overview) findIncidents(ctx context.Context, q *eventsdb.Queries, f *fa
 }
 
 // incidentProblems are the problems of the database itself.
-func (f *facts) incidentProblems() (problems []Problem) {
+func (f *statusFacts) incidentProblems() (problems []Problem) {
 	for _, found := range f.incidents {
 		p := incidentProblem(found)
 		switch {
-		case found.StopsAll && f.total.lacked > 0:
-			p.hold(f.total.lacks())
+		case found.StopsAll && f.total.undelivered > 0:
+			p.setHolds(f.total.backlog())
 		case found.Kind == incident.InvalidIndex:
-			p.hold(Number{})
+			p.setHolds(Number{})
 		}
 		problems = append(problems, p)
 	}
@@ -93,13 +93,13 @@ func (f *facts) incidentProblems() (problems []Problem) {
 
 // writesBlocked reports whether a lock or a read-only default explains why events wait. Advice
 // about the symptoms, such as a restart, would then do harm.
-func (f *facts) writesBlocked() bool {
+func (f *statusFacts) writesBlocked() bool {
 	return slices.ContainsFunc(f.incidents, func(found *incident.Incident) bool {
 		return found.Kind == incident.Locked || found.Kind == incident.ReadOnly
 	})
 }
 
 // allStopped reports whether the database takes the marks of no worker.
-func (f *facts) allStopped() bool {
+func (f *statusFacts) allStopped() bool {
 	return slices.ContainsFunc(f.incidents, func(found *incident.Incident) bool { return found.StopsAll })
 }

@@ -11,15 +11,15 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgnames"
 )
 
-// stoppages are the problems in which no event has failed, and yet somebody gets none.
-func (o *Overview) stoppages(f *facts) (problems []Problem) {
+// stallProblems are the problems in which no event has failed, and yet somebody gets none.
+func (o *Overview) stallProblems(f *statusFacts) (problems []Problem) {
 	if o.Standby {
 		return nil
 	}
 	for i := range o.Groups {
 		g := &o.Groups[i]
 		if len(g.Owners) == 0 && o.Grouped() && !g.OwnPoller {
-			problems = append(problems, o.down(g))
+			problems = append(problems, o.downProblem(g))
 		}
 		problems = append(problems, o.faultProblems(g, f)...)
 		problems = append(problems, g.workerProblems(f)...)
@@ -28,73 +28,73 @@ func (o *Overview) stoppages(f *facts) (problems []Problem) {
 	for i := range o.Subscribers {
 		switch s := &o.Subscribers[i]; {
 		case s.ownPoller:
-			problems = append(problems, o.pollerProblem(s, f)...)
+			problems = append(problems, o.ownPollerProblems(s, f)...)
 		case s.Missing:
-			problems = append(problems, o.missing(s, f))
+			problems = append(problems, o.missingProblem(s, f))
 		case s.Started != nil:
-			problems = append(problems, f.problemOf(s, ProblemStarting, "is starting",
+			problems = append(problems, f.subscriberProblem(s, ProblemStarting, "is starting",
 				"Its worker has searched "+percent(*s.Started)+" of the table for its events. Delivery begins after that.", Remedy{"To follow it", "outbox status --watch"}))
 		case s.late != nil && !s.late.explained:
-			problems = append(problems, o.lateness(s, f))
+			problems = append(problems, o.lagProblem(s, f))
 		}
 	}
-	if age := f.unstamped.overdue.age(o.At); age > slowAfter && len(problems) == 0 && !f.writesBlocked() && len(o.Workers.Owners) > 0 {
+	if age := f.unstamped.longestDue.age(o.At); age > slowAfter && len(problems) == 0 && !f.writesBlocked() && len(o.Workers.Owners) > 0 {
 		problems = append(problems, Problem{
-			Kind: ProblemSlow, Events: f.unstamped.lacked, Title: f.unstamped.lacks().Of("event") + " not marked as published", Filter: Filter{State: Pending},
+			Kind: ProblemSlow, Events: f.unstamped.undelivered, Title: f.unstamped.backlog().Of("event") + " not marked as published", Filter: Filter{State: Pending},
 			Text: "No subscriber is waiting, but published_at is missing after " + words.Duration(age) + ". No worker reports a cause: see their logs, and “Cannot mark” in the runbook.",
 		})
 	}
 	return problems
 }
 
-// noteCauses marks the groups and the late events that wait because of the database, or because of
+// recordKnownCauses marks the groups and the late events that wait because of the database, or because of
 // a fault that their worker reports. Those get no advice of their own.
-func (o *Overview) noteCauses(f *facts) {
+func (o *Overview) recordKnownCauses(f *statusFacts) {
 	for i := range o.Groups {
-		o.Groups[i].blocked = f.allStopped()
-		o.Groups[i].unseen = o.Standby
+		o.Groups[i].writesBlocked = f.allStopped()
+		o.Groups[i].workersUnknown = o.Standby
 	}
-	closed := slices.ContainsFunc(f.hidden, func(table eventsdb.RowSecurityRow) bool { return table.Closed })
+	closed := slices.ContainsFunc(f.rowSecurity, func(table eventsdb.RowSecurityRow) bool { return table.Closed })
 	byDatabase := o.Standby || closed || f.writesBlocked()
 	for _, s := range o.Subscribers {
 		if late := s.late; late != nil {
-			late.explained = byDatabase || late.worker != nil && late.worker.halted()
+			late.explained = byDatabase || late.worker != nil && late.worker.isHalted()
 		}
 	}
 }
 
-// program names a worker with its subscribers, after the word "worker".
-func (g *Group) program(s Session) string {
+// describeWorker names a worker with its subscribers, after the word "worker".
+func (g *Group) describeWorker(s Session) string {
 	names := strings.Join(g.subscribersOf(s), ", ")
 	if addresses := pgnames.Destination(s.Application); addresses != "" && addresses != names {
 		names += " (" + addresses + ")" // Two programs may differ only in these.
 	}
-	return s.phrase() + " with " + names
+	return s.location() + " with " + names
 }
 
-func endSession(why string, pid int32) Remedy {
-	return Remedy{why, fmt.Sprintf("SELECT pg_terminate_backend(%d);", pid)}
+func terminateRemedy(when string, pid int32) Remedy {
+	return Remedy{when, fmt.Sprintf("SELECT pg_terminate_backend(%d);", pid)}
 }
 
-// restart is the remedy for a handler that hangs. The end of the session is not enough, because the
+// restartRemedy is the remedy for a handler that hangs. The end of the session is not enough, because the
 // worker connects again while the call goes on. The warning is for a server that takes no writes at
 // all, as with a full disk, since that takes no report of failing marks either.
-func restart(worker Session) Remedy {
-	const unless = "If its log says settle_failing, correct that cause. Otherwise restart that worker"
-	if !worker.reports() {
-		return endSession(unless+", or let another take over", worker.PID)
+func restartRemedy(worker Session) Remedy {
+	const advice = "If its log says settle_failing, correct that cause. Otherwise restart that worker"
+	if !worker.hasReport() {
+		return terminateRemedy(advice+", or let another take over", worker.PID)
 	}
 	return Remedy{
-		When:    unless + ". On its host, this stops the process",
+		When:    advice + ". On its host, this stops the process",
 		Command: fmt.Sprintf(`test "$(uname -n)" = %s && kill %d`, words.Shell(worker.Host), worker.ProcessID),
 	}
 }
 
-// down gives no command that starts a worker: another program would take the group's events.
-func (o *Overview) down(g *Group) Problem {
+// downProblem gives no command that starts a worker: another program would take the group's events.
+func (o *Overview) downProblem(g *Group) Problem {
 	p := Problem{
 		Kind: ProblemDown, Group: g.Name, Title: "Group " + g.Name + " is down",
-		Text:     "It has no worker. " + g.keeps(),
+		Text:     "It has no worker. " + g.retentionNote(),
 		Remedies: []Remedy{thenCheck("Start its program again"), {"If it is gone for good, give up its events", "outbox group forget " + cmp.Or(g.Name, "''")}},
 	}
 	if g.Name == "" {
@@ -103,13 +103,13 @@ func (o *Overview) down(g *Group) Problem {
 		p.Remedies[1].When = "If its program has moved to --group"
 	}
 	if len(g.StandingBy) > 0 { // Its program runs.
-		p.Remedies = []Remedy{thenCheck("The worker " + g.StandingBy[0].phrase() + " runs, and takes over as soon as it can")}
+		p.Remedies = []Remedy{thenCheck("The worker " + g.StandingBy[0].location() + " runs, and takes over as soon as it can")}
 	}
 	if b := g.BlockedBy; b != nil {
 		p.Text += fmt.Sprintf(" Session %d (%s) holds its lock, and is no worker.", b.PID, cmp.Or(b.Application, b.User))
-		p.Remedies = []Remedy{endSession("End that session", b.PID)}
+		p.Remedies = []Remedy{terminateRemedy("End that session", b.PID)}
 	}
-	p.hold(g.Lacks)
+	p.setHolds(g.Lacks)
 	if g.Lacks.N > 0 {
 		furthest := slices.MaxFunc(g.Subscribers, func(a, b SubscriberStatus) int { return cmp.Compare(a.Lacks.N, b.Lacks.N) })
 		p.Filter = Filter{State: Unpublished, Subscriber: furthest.Name}
@@ -117,45 +117,45 @@ func (o *Overview) down(g *Group) Problem {
 	return p
 }
 
-// keeps says what becomes of the events that a named group does not get.
-func (g *Group) keeps() string {
-	if g.awaited {
+// retentionNote says what becomes of the events that a named group does not get.
+func (g *Group) retentionNote() string {
+	if g.gatesPublishedAt {
 		return "Its events are kept. They get no published_at, and the archive cannot delete them."
 	}
 	return "Its events are kept, and the archive cannot delete them."
 }
 
-func (g *Group) workerProblems(f *facts) (problems []Problem) {
+func (g *Group) workerProblems(f *statusFacts) (problems []Problem) {
 	if len(g.Differing) > 0 {
 		problems = append(problems, Problem{
-			Kind: ProblemDiffering, Group: g.Name, Title: "Another program stands by in " + g.phrase(),
+			Kind: ProblemDiffering, Group: g.Name, Title: "Another program stands by in " + g.displayName(),
 			Text: fmt.Sprintf("The worker %s delivers. The worker %s stands by and gets no events, because the two are set up differently. During a deploy, this ends when the old replicas stop, and it then gets the events of the types that it adds.",
-				g.program(g.Owners[0].Session), g.program(g.Differing[0])),
+				g.describeWorker(g.Owners[0].Session), g.describeWorker(g.Differing[0])),
 			Remedies: []Remedy{thenCheck("Else stop the one that does not belong here, or give it a new group (--group, Config.Group)")},
 		})
 	}
 	for _, w := range g.Owners {
 		if w.Silent > SilentAfter {
 			problems = append(problems, Problem{
-				Kind: ProblemStuck, Group: g.Name, Title: "A worker of " + g.phrase() + " may hang",
-				Text:     fmt.Sprintf("The worker %s has been silent for %s. It has %d of %d partitions.", w.phrase(), words.Duration(w.Silent), w.Partitions, pgnames.Partitions),
-				Remedies: []Remedy{endSession("Restart that worker, or let another take over", w.PID)},
+				Kind: ProblemStuck, Group: g.Name, Title: "A worker of " + g.displayName() + " may hang",
+				Text:     fmt.Sprintf("The worker %s has been silent for %s. It has %d of %d partitions.", w.location(), words.Duration(w.Silent), w.Partitions, pgnames.Partitions),
+				Remedies: []Remedy{terminateRemedy("Restart that worker, or let another take over", w.PID)},
 			})
 		}
 	}
 	// A partition changes its worker only after its last mark.
-	if g.unserved() && !f.writesBlocked() && !slices.ContainsFunc(g.Owners, Owner.halted) {
+	if g.hasUnservedPartitions() && !f.writesBlocked() && !slices.ContainsFunc(g.Owners, Owner.isHalted) {
 		least := slices.MinFunc(g.Owners, func(a, b Owner) int { return a.Partitions - b.Partitions })
 		problems = append(problems, Problem{
-			Kind: ProblemStuck, Group: g.Name, Title: "No replica serves " + words.Events(int64(pgnames.Partitions-g.Partitions()), "partition") + " of " + g.phrase(),
-			Text:     fmt.Sprintf("Their events wait. The worker %s has only %d of %d.", least.phrase(), least.Partitions, pgnames.Partitions),
-			Remedies: []Remedy{endSession("If this lasts, restart that worker, or end its session", least.PID)},
+			Kind: ProblemStuck, Group: g.Name, Title: "No replica serves " + words.Events(int64(pgnames.Partitions-g.Partitions()), "partition") + " of " + g.displayName(),
+			Text:     fmt.Sprintf("Their events wait. The worker %s has only %d of %d.", least.location(), least.Partitions, pgnames.Partitions),
+			Remedies: []Remedy{terminateRemedy("If this lasts, restart that worker, or end its session", least.PID)},
 		})
 	}
 	return problems
 }
 
-func (o *Overview) missing(s *SubscriberStatus, f *facts) Problem {
+func (o *Overview) missingProblem(s *SubscriberStatus, f *statusFacts) Problem {
 	g := &o.Groups[slices.IndexFunc(o.Groups, func(g Group) bool { return g.Name == s.Group })]
 	text := "No worker has this subscriber"
 	if since := finiteOrNil(f.member(s.Name).MissingSince); since != nil {
@@ -164,28 +164,28 @@ func (o *Overview) missing(s *SubscriberStatus, f *facts) Problem {
 	if s.Group == "" {
 		text += ". If it returns, it gets the events that the archive has left."
 	} else {
-		text += ". " + g.keeps()
+		text += ". " + g.retentionNote()
 	}
 	if len(g.Differing) > 0 {
-		return f.problemOf(s, ProblemMissing, "is missing", text+" The program that stands by may have it.")
+		return f.subscriberProblem(s, ProblemMissing, "is missing", text+" The program that stands by may have it.")
 	}
-	return f.problemOf(s, ProblemMissing, "is missing", text,
+	return f.subscriberProblem(s, ProblemMissing, "is missing", text,
 		thenCheck("Start its program again, with this subscriber"),
 		Remedy{"If it is gone for good", "outbox subscriber forget " + words.Shell(s.Name)})
 }
 
-func (o *Overview) lateness(s *SubscriberStatus, f *facts) Problem {
+func (o *Overview) lagProblem(s *SubscriberStatus, f *statusFacts) Problem {
 	late := s.late
 	text := fmt.Sprintf("Event %d has waited for %s. ", late.id, words.Duration(late.age(o.At)))
 	if late.worker == nil {
-		return f.problemOf(s, ProblemSlow, "is behind", text+fmt.Sprintf("No replica serves its partition, %d.", late.partition))
+		return f.subscriberProblem(s, ProblemSlow, "is behind", text+fmt.Sprintf("No replica serves its partition, %d.", late.partition))
 	}
-	text += fmt.Sprintf("The worker %s has its partition, %d. ", late.worker.phrase(), late.partition)
-	if !late.worker.reports() {
+	text += fmt.Sprintf("The worker %s has its partition, %d. ", late.worker.location(), late.partition)
+	if !late.worker.hasReport() {
 		text += "That worker does not report its state, so failing marks or a full pool show only in its log and /readyz. "
 	}
 	if late.stuck {
-		return f.problemOf(s, ProblemStuck, "is stuck", text+"No call of the handler has ended in the last minute.", restart(late.worker.Session))
+		return f.subscriberProblem(s, ProblemStuck, "is stuck", text+"No call of the handler has ended in the last minute.", restartRemedy(late.worker.Session))
 	}
-	return f.problemOf(s, ProblemSlow, "is behind", text+"The handler may be slow: see “Backlog grows” in the runbook.")
+	return f.subscriberProblem(s, ProblemSlow, "is behind", text+"The handler may be slow: see “Backlog grows” in the runbook.")
 }

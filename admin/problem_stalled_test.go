@@ -36,16 +36,16 @@ func setBits(t *testing.T, db *pgtest.DB, subscriber, where string, args ...any)
 		ON CONFLICT (subscriber, block) DO UPDATE SET bits = m.bits | EXCLUDED.bits`, append([]any{subscriber}, args...)...)
 }
 
-// addMany publishes n events of 40 aggregates.
-func addMany(t *testing.T, db *pgtest.DB, n int, publishedAt string) {
+// addEvents publishes n events of 40 aggregates.
+func addEvents(t *testing.T, db *pgtest.DB, n int, publishedAt string) {
 	t.Helper()
 	exec(t, db, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, published_at)
 		SELECT 'order', lpad(to_hex(i % 40), 32, '0')::uuid, 'Placed', '{}', `+publishedAt+` FROM generate_series(1, $1) i`, n)
 }
 
-// idleWorker opens a session with the locks of a worker that does nothing. Without partitions it
+// fakeWorker opens a session with the locks of a worker that does nothing. Without partitions it
 // stands by.
-func idleWorker(t *testing.T, db *pgtest.DB, group int16, program, partitions int) {
+func fakeWorker(t *testing.T, db *pgtest.DB, group int16, program, partitions int) {
 	t.Helper()
 	keys := pgnames.KeysOf(group)
 	_, err := db.Connect(t).Exec(t.Context(), fmt.Sprintf(`SET application_name = 'outbox/owner (discard)';
@@ -90,17 +90,17 @@ func TestStoppages(t *testing.T) {
 			t.Parallel()
 			db := pgtest.Database(t)
 			addSubscribers(t, db, strings.Fields("bill/invoice "+tt.other)...)
-			addMany(t, db, 10, "NULL")
+			addEvents(t, db, 10, "NULL")
 			setBits(t, db, "bill/invoice", "true")
 			exec(t, db, tt.sql)
-			idleWorker(t, db, 1, 1, pgnames.Partitions-tt.partitions)
+			fakeWorker(t, db, 1, 1, pgnames.Partitions-tt.partitions)
 			if tt.standby != 0 {
-				idleWorker(t, db, 1, tt.standby, 0)
+				fakeWorker(t, db, 1, tt.standby, 0)
 			}
 			if tt.partitions > 0 {
-				until(t, "the replica had time to join", func() bool { return look(t, db).Verdict != admin.Well })
+				waitUntil(t, "the replica had time to join", func() bool { return readOverview(t, db).Verdict != admin.Well })
 			}
-			o := look(t, db)
+			o := readOverview(t, db)
 			if tt.kind == "" && o.Headline == "Healthy" {
 				return
 			}
@@ -122,16 +122,16 @@ func TestAwayHoldsUpAll(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	addSubscribers(t, db, "a", "b")
-	addMany(t, db, 300, "NULL")
+	addEvents(t, db, 300, "NULL")
 	setBits(t, db, "a", "true")
 	setBits(t, db, "b", "id <= 23")
 	exec(t, db, "INSERT INTO events.outbox_owed SELECT id, 'b', aggregate_type, aggregate_id, false, 0, 'refused' FROM events.outbox WHERE id <= 23")
 	away, _ := json.Marshal(history.Minute{Away: map[string]history.Away{"b": {Since: time.Now()}}})
 	other, _ := json.Marshal(history.Minute{Away: map[string]history.Away{"ship/label": {Since: time.Now()}}})
-	until(t, "b is away", func() bool { // the minute can end meanwhile
+	waitUntil(t, "b is away", func() bool { // the minute can end meanwhile
 		exec(t, db, `INSERT INTO events.outbox_minute VALUES (date_trunc('minute', now()) - interval '1 min', gen_random_uuid(), $1),
 			(date_trunc('minute', now()), gen_random_uuid(), $2)`, string(away), string(other))
-		p := look(t, db).Problems
+		p := readOverview(t, db).Problems
 		return len(p) == 1 && p[0].Kind == admin.ProblemAway && p[0].Holds == 300 && strings.HasPrefix(p[0].Text, "Its circuit breaker has been open")
 	})
 }
@@ -141,17 +141,17 @@ func TestFormerSubscriber(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	addSubscribers(t, db, "new", "old")
-	addMany(t, db, 5000, "now() - interval '1 h'")
+	addEvents(t, db, 5000, "now() - interval '1 h'")
 	exec(t, db, "UPDATE events.outbox_subscriber SET missing_since = now(), since = now() WHERE name = 'old'")
-	dead := add(t, db, 1, isDead)
-	published := add(t, db, 1, isPublished)
-	if got := find(t, db.Pool, admin.Filter{State: admin.Dead, Subscriber: "new"}); !slices.Equal(got, whole(dead)) {
+	dead := addEvent(t, db, 1, isDead)
+	published := addEvent(t, db, 1, isPublished)
+	if got := findParts(t, db.Pool, admin.Filter{State: admin.Dead, Subscriber: "new"}); !slices.Equal(got, wholeEvents(dead)) {
 		t.Errorf("dead letters: %v", got)
 	}
-	if got, err := admin.Choose(t.Context(), db.Pool, []int64{dead}, admin.Dead, "new"); !slices.Equal(got, whole(dead)) {
+	if got, err := admin.Choose(t.Context(), db.Pool, []int64{dead}, admin.Dead, "new"); !slices.Equal(got, wholeEvents(dead)) {
 		t.Errorf("chosen: %v, %v", got, err)
 	}
-	o := look(t, db)
+	o := readOverview(t, db)
 	if s := o.Groups[0].Subscribers; o.Number(admin.Pending).String() != "0" || s[0].Dead != 1 || s[1].Dead != 0 || !s[1].Missing || s[1].Lacks.String() != "2" {
 		t.Errorf("%d pending, %d and %d dead, the former lacks %s", o.Pending, s[0].Dead, s[1].Dead, s[1].Lacks)
 	}
@@ -167,9 +167,9 @@ func TestBesideALongBacklog(t *testing.T) {
 	db := pgtest.Database(t)
 	const events = 60_000
 	addSubscribers(t, db, "bill/invoice", "ship/label")
-	addMany(t, db, events, "NULL")
+	addEvents(t, db, events, "NULL")
 	setBits(t, db, "bill/invoice", "id <> 55040")
-	exec(t, db, "INSERT INTO events.outbox_owed SELECT id, 'bill/invoice', aggregate_type, aggregate_id, false, "+andRetries+" FROM events.outbox WHERE id = 55000")
+	exec(t, db, "INSERT INTO events.outbox_owed SELECT id, 'bill/invoice', aggregate_type, aggregate_id, false, "+owedRetrying+" FROM events.outbox WHERE id = 55000")
 	err := pgx.BeginFunc(t.Context(), db.Connect(t), func(tx pgx.Tx) error {
 		o, err := admin.Look(t.Context(), tx)
 		if err != nil {
@@ -206,8 +206,8 @@ func TestStuckSubscriber(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	addSubscribers(t, db, "bill/invoice")
-	add(t, db, 1, "occurred_at = now() - interval '5 min'")
-	idleWorker(t, db, 1, 1, pgnames.Partitions)
+	addEvent(t, db, 1, "occurred_at = now() - interval '5 min'")
+	fakeWorker(t, db, 1, 1, pgnames.Partitions)
 	conn := db.Connect(t)
 	if _, err := conn.Exec(t.Context(), "SET ROLE pg_read_all_data"); err != nil {
 		t.Fatal(err)

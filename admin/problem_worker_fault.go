@@ -26,7 +26,7 @@ const noRestart = "The worker keeps trying. Do not restart it: that repeats the 
 
 func thenCheck(action string) Remedy { return Remedy{action + ". Then check", "outbox status"} }
 
-var faultAdvices = map[presence.FaultKind]faultAdvice{
+var adviceByFault = map[presence.FaultKind]faultAdvice{
 	presence.Marks: {
 		kind:  ProblemMarks,
 		state: "cannot mark",
@@ -123,17 +123,17 @@ func (s Session) advice() faultAdvice {
 	if s.report.Fault.Kind == "" {
 		return faultAdvice{}
 	}
-	return cmp.Or(faultAdvices[s.report.Fault.Kind], unknownFault)
+	return cmp.Or(adviceByFault[s.report.Fault.Kind], unknownFault)
 }
 
-// halted reports whether the worker has a fault that makes events wait.
-func (s Session) halted() bool {
+// isHalted reports whether the worker has a fault that makes events wait.
+func (s Session) isHalted() bool {
 	kind := s.advice().kind
 	return kind == ProblemMarks || kind == ProblemWorker
 }
 
 // faultProblems are the faults that a group's workers report, one problem for each kind.
-func (o *Overview) faultProblems(g *Group, f *facts) (problems []Problem) {
+func (o *Overview) faultProblems(g *Group, f *statusFacts) (problems []Problem) {
 	var faulty []Session
 	for _, w := range g.Owners {
 		if w.Silent <= SilentAfter { // The report of a frozen worker is out of date.
@@ -153,7 +153,7 @@ func (o *Overview) faultProblems(g *Group, f *facts) (problems []Problem) {
 
 // explains reports whether a fault is intended, or only the symptom of an incident that has its own
 // problem.
-func (f *facts) explains(fault presence.Fault) bool {
+func (f *statusFacts) explains(fault presence.Fault) bool {
 	if fault.Kind == presence.Unannounced {
 		return f.twoPhase
 	}
@@ -172,22 +172,22 @@ func (o *Overview) faultProblem(g *Group, worker Session, others int) Problem {
 	advice := worker.advice()
 	subject := "A worker "
 	if g.Name != "" {
-		subject = "A worker of " + g.phrase() + " "
+		subject = "A worker of " + g.displayName() + " "
 	}
-	text := fmt.Sprintf("The worker %s reports: %s. %s", worker.phrase(), worker.Fault, advice.text)
+	text := fmt.Sprintf("The worker %s reports: %s. %s", worker.location(), worker.Fault, advice.text)
 	if others > 0 {
 		text += fmt.Sprintf(" %d of the other replicas report the same.", others)
 	}
 	p := Problem{Kind: advice.kind, Group: g.Name, Title: subject + advice.title, Text: text, Remedies: []Remedy{advice.fix}}
 	switch {
-	case !worker.halted():
-		p.hold(Number{})
+	case !worker.isHalted():
+		p.setHolds(Number{})
 	case len(g.Owners) == 1 && g.Owners[0].PID == worker.PID && g.Lacks.N > 0:
-		p.hold(g.Lacks)
+		p.setHolds(g.Lacks)
 	}
 	switch kind := worker.report.Fault.Kind; {
 	case worker.report.Fault.SQLState == errtext.ReadOnlyTransaction:
-		p.Remedies = []Remedy{renewSessions(worker)}
+		p.Remedies = []Remedy{reconnectRemedy(worker)}
 	case kind == presence.Audit:
 		p.Remedies = auditRemedies(worker, advice.fix)
 	case kind == presence.Unannounced && o.Notify == "off":
@@ -198,8 +198,8 @@ func (o *Overview) faultProblem(g *Group, worker Session, others int) Problem {
 	return p
 }
 
-// renewSessions is the remedy for sessions that began under a read-only default which has ended.
-func renewSessions(worker Session) Remedy {
+// reconnectRemedy is the remedy for sessions that began under a read-only default which has ended.
+func reconnectRemedy(worker Session) Remedy {
 	const reconnect = "A pooler keeps sessions that began read-only. Let it reconnect (PgBouncer: RECONNECT)"
 	if worker.User == "" {
 		return thenCheck(reconnect)

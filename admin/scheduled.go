@@ -66,8 +66,8 @@ type ScheduledFilter struct {
 
 // ListScheduled returns scheduled events, the earliest first.
 func ListScheduled(ctx context.Context, db DB, f ScheduledFilter) (events []ScheduledEvent, err error) {
-	defer wrap(&err, "list the scheduled events")
-	err = snapshot(ctx, db, func(tx pgx.Tx) error {
+	defer wrapError(&err, "list the scheduled events")
+	err = inSnapshot(ctx, db, func(tx pgx.Tx) error {
 		q := queries(tx)
 		server, err := q.ServerState(ctx)
 		if err != nil {
@@ -90,9 +90,9 @@ func ListScheduled(ctx context.Context, db DB, f ScheduledFilter) (events []Sche
 
 // CancelScheduled deletes scheduled events, and returns the keys of those that were still waiting.
 func CancelScheduled(ctx context.Context, db DB, keys ...string) (cancelled []string, err error) {
-	defer wrap(&err, "cancel scheduled events")
-	err = within(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error {
-		if err := q.TuneOperation(ctx, lockPatience.Milliseconds()); err != nil {
+	defer wrapError(&err, "cancel scheduled events")
+	err = inTransaction(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error {
+		if err := q.TuneOperation(ctx, lockTimeout.Milliseconds()); err != nil {
 			return err
 		}
 		cancelled, err = q.CancelScheduled(ctx, keys)
@@ -112,7 +112,7 @@ type Scheduled struct {
 	Overdue  Number    // see [ScheduledEvent]
 	FirstDue time.Time // zero: there is no event
 
-	refusal string // one of the errors
+	sampleError string // one of the errors
 }
 
 func overdueBefore(now time.Time) pgtype.Timestamptz {
@@ -120,7 +120,7 @@ func overdueBefore(now time.Time) pgtype.Timestamptz {
 }
 
 func countScheduled(ctx context.Context, q *eventsdb.Queries, now time.Time) (s Scheduled, err error) {
-	defer wrap(&err, "count the scheduled events")
+	defer wrapError(&err, "count the scheduled events")
 	s.Readable, err = q.ScheduledReadable(ctx)
 	if !s.Readable {
 		return s, err
@@ -136,15 +136,15 @@ func countScheduled(ctx context.Context, q *eventsdb.Queries, now time.Time) (s 
 	}
 	number := func(n int64) Number { return Number{min(n, bound), n >= bound} }
 	s.Events, s.Overdue = number(waiting.Events+refused.Events), number(waiting.Overdue+refused.Events)
-	first := dated{at: finite(waiting.FirstDueAt)}
-	first.keepEarlier(0, finite(refused.FirstDueAt))
+	first := eventTime{at: finiteOrZero(waiting.FirstDueAt)}
+	first.keepEarlier(0, finiteOrZero(refused.FirstDueAt))
 	s.FirstDue = first.at
-	s.refusal = refused.Error
+	s.sampleError = refused.Error
 	return s, nil
 }
 
-// overdue are the scheduled events that should have been published.
-func (o *Overview) overdue() []Problem {
+// overdueProblems are the scheduled events that should have been published.
+func (o *Overview) overdueProblems() []Problem {
 	s := o.Scheduled
 	if s.Overdue.N == 0 {
 		return nil
@@ -154,11 +154,11 @@ func (o *Overview) overdue() []Problem {
 		Text:     fmt.Sprintf("The first was due %s ago. ", words.Duration(o.At.Sub(s.FirstDue))),
 		Remedies: []Remedy{{"To see them", "outbox scheduled list --overdue"}},
 	}
-	p.hold(s.Overdue)
+	p.setHolds(s.Overdue)
 	switch {
-	case s.refusal != "":
+	case s.sampleError != "":
 		p.Text += "A constraint or a trigger of events.outbox refuses events. Workers try those again within five minutes."
-		p.Errors = []ErrorCount{{Text: oneLine(s.refusal)}}
+		p.Errors = []ErrorCount{{Text: oneLine(s.sampleError)}}
 	case len(o.Workers.Owners) == 0:
 		p.Text += "The next worker that runs publishes them."
 	default:

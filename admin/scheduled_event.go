@@ -23,8 +23,8 @@ var (
 // ShowScheduled returns the event that waits under a key, or [ErrNotScheduled]. It reads the
 // event's envelope only if withPayload is set.
 func ShowScheduled(ctx context.Context, db DB, key string, withPayload bool) (e ScheduledEvent, payload json.RawMessage, err error) {
-	defer wrap(&err, "show a scheduled event")
-	err = withSnapshot(ctx, db, func(q *eventsdb.Queries) error {
+	defer wrapError(&err, "show a scheduled event")
+	err = withReadTx(ctx, db, func(q *eventsdb.Queries) error {
 		now, err := beginScheduledLookup(ctx, q)
 		if err != nil {
 			return err
@@ -52,9 +52,9 @@ func ShowScheduled(ctx context.Context, db DB, key string, withPayload bool) (e 
 // The record of the action has o.By, the event's type and its due time. It has neither the key nor
 // the aggregate nor o.About: these can name a person, and [Erase] finds records only by event ids.
 func CancelScheduledEvent(ctx context.Context, db DB, key string, scheduledAt time.Time, o Order) (err error) {
-	defer wrap(&err, "cancel a scheduled event")
-	return within(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error {
-		if err := q.TuneOperation(ctx, lockPatience.Milliseconds()); err != nil {
+	defer wrapError(&err, "cancel a scheduled event")
+	return inTransaction(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error {
+		if err := q.TuneOperation(ctx, lockTimeout.Milliseconds()); err != nil {
 			return err
 		}
 		cancelled, err := q.CancelScheduledVersion(ctx, eventsdb.CancelScheduledVersionParams{

@@ -35,7 +35,7 @@ var ErrInvalidCursor = errors.New("invalid cursor")
 //
 // The event whose key equals f.KeyPrefix is always found. It comes first, in addition to f.Limit.
 func PageScheduled(ctx context.Context, db DB, f ScheduledFilter, cursor string) (page ScheduledPage, err error) {
-	defer wrap(&err, "list the scheduled events")
+	defer wrapError(&err, "list the scheduled events")
 	limit := cmp.Or(f.Limit, defaultScheduledLimit)
 	if limit < 0 {
 		return page, fmt.Errorf("the limit %d is negative", limit)
@@ -44,7 +44,7 @@ func PageScheduled(ctx context.Context, db DB, f ScheduledFilter, cursor string)
 	if err != nil {
 		return page, err
 	}
-	err = withSnapshot(ctx, db, func(q *eventsdb.Queries) error {
+	err = withReadTx(ctx, db, func(q *eventsdb.Queries) error {
 		now, err := beginScheduledLookup(ctx, q)
 		if err != nil {
 			return err
@@ -63,7 +63,7 @@ func PageScheduled(ctx context.Context, db DB, f ScheduledFilter, cursor string)
 			}
 			if row.AtLimit {
 				page.Next = scheduledCursor(row)
-				page.SearchedUntil = finite(row.NextAt)
+				page.SearchedUntil = finiteOrZero(row.NextAt)
 			}
 		}
 		if len(rows) > limit {

@@ -6,13 +6,13 @@ import (
 	"slices"
 )
 
-// searchParts is [roster.search] for a caller that only counts events, or takes their parts. An
+// scanParts is [roster.search] for a caller that only counts events, or takes their parts. An
 // event may have only its ID and LackedBy.
-func (r *roster) searchParts(ctx context.Context, f Filter, p Page, limit int64, visit func(Event)) (next *int64, err error) {
+func (r *roster) scanParts(ctx context.Context, f Filter, p Page, scanLimit int64, visit func(Event)) (next *int64, err error) {
 	if f.State == Dead || f.State == Retrying {
-		return r.searchWith(ctx, r.matchingFailures, f, p, limit, visit)
+		return r.scanPageWith(ctx, r.matchingFailures, f, p, scanLimit, visit)
 	}
-	return r.search(ctx, f, p, limit, visit)
+	return r.scanPage(ctx, f, p, scanLimit, visit)
 }
 
 // matchingFailures is a quicker [roster.matching] for the states Dead and Retrying. Unless an
@@ -33,9 +33,9 @@ func (r *roster) matchingFailures(ctx context.Context, f Filter, ids []int64) ([
 	}
 	for _, row := range owed {
 		_, rowFailed := slices.BinarySearch(failedRows, row.OutboxID)
-		l := lackOf(row)
-		ofOther := f.Subscriber != "" && f.Subscriber != l.Subscriber
-		if rowFailed || ofOther || l.State != f.State || !f.matchesError(l.LastError) {
+		l := owedDelivery(row)
+		otherSubscriber := f.Subscriber != "" && f.Subscriber != l.Subscriber
+		if rowFailed || otherSubscriber || l.State != f.State || !f.matchesError(l.LastError) {
 			continue
 		}
 		if len(found) == 0 || found[len(found)-1].ID != row.OutboxID {

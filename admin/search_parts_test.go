@@ -14,14 +14,14 @@ func TestFailuresAreFoundAsListed(t *testing.T) {
 	db := pgtest.Database(t)
 	exec(t, db, "INSERT INTO events.outbox_subscriber (name) VALUES ('mail'), ('Stock'), ('tax')")
 	var aggregate byte
-	for _, own := range []string{isPending, isRetrying, isDead, isPublished} {
-		add(t, db, aggregate, own)
-		for _, mail := range []string{andWaits, andRetries, andIsDead} {
+	for _, rowState := range []string{isPending, isRetrying, isDead, isPublished} {
+		addEvent(t, db, aggregate, rowState)
+		for _, mail := range []string{owedWaiting, owedRetrying, owedDead} {
 			aggregate++
-			id := add(t, db, aggregate, own)
-			for subscriber, why := range map[string]string{"mail": mail, "Stock": andIsDead} {
+			id := addEvent(t, db, aggregate, rowState)
+			for subscriber, owedState := range map[string]string{"mail": mail, "Stock": owedDead} {
 				exec(t, db, `INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, last_error, next_retry_at)
-					SELECT id, $2, aggregate_type, aggregate_id, false, `+why+` FROM events.outbox WHERE id = $1`, id, subscriber)
+					SELECT id, $2, aggregate_type, aggregate_id, false, `+owedState+` FROM events.outbox WHERE id = $1`, id, subscriber)
 			}
 		}
 	}

@@ -67,7 +67,7 @@ func Search(ctx context.Context, db DB, f Filter, q Query, p Page) (SearchResult
 }
 
 func searchWithin(ctx context.Context, db DB, f Filter, q Query, p Page, limits stepLimits) (_ SearchResult, err error) {
-	defer wrap(&err, "search events")
+	defer wrapError(&err, "search events")
 	if err := errors.Join(f.Validate(), q.Validate(), p.validate()); err != nil {
 		return SearchResult{}, err
 	}
@@ -109,15 +109,15 @@ func (s *searchStep) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	whole := s.page.span()
-	m := newMerger(sources, whole, math.MaxInt64)
+	pageSpan := s.page.span()
+	m := newMerger(sources, pageSpan, math.MaxInt64)
 	deadline := time.Now().Add(s.limits.timeout)
-	for size := int64(firstLook); !m.done(); size = min(2*size, maxSearchBatch) {
+	for size := int64(firstScanSize); !m.done(); size = min(2*size, maxSearchBatch) {
 		ids, err := m.next(ctx, min(size, s.limits.events-s.result.Searched))
 		if err != nil {
 			return err
 		}
-		ids = inOrder(whole, unique(ids))
+		ids = inScanOrder(pageSpan, sortedUnique(ids))
 		// A slow source or network must not leave a step without time for the payloads.
 		searched, err := s.searchBatch(ctx, ids, max(time.Until(deadline), s.limits.timeout/4))
 		if err != nil {
@@ -143,14 +143,14 @@ func (s *searchStep) full() bool { return len(s.result.Events) == s.page.Limit }
 
 // candidates returns the sources of the events to search. They get only the part of the filter that
 // an index serves: with the rest, a source could read any number of rows to find one.
-func (s *searchStep) candidates(ctx context.Context) ([]source, error) {
+func (s *searchStep) candidates(ctx context.Context) ([]idSource, error) {
 	r := s.roster
-	return r.perAggregateType(ctx, s.filter, func(ctx context.Context, f Filter) ([]source, error) {
+	return r.perAggregateType(ctx, s.filter, func(ctx context.Context, f Filter) ([]idSource, error) {
 		switch {
 		case f.AggregateID.Valid:
-			return []source{r.rows(Filter{AggregateType: f.AggregateType, AggregateID: f.AggregateID}, All)}, nil
+			return []idSource{r.rowSource(Filter{AggregateType: f.AggregateType, AggregateID: f.AggregateID}, All)}, nil
 		case f.State == Published, f.State == All && f.Subscriber == "":
-			return []source{r.rows(Filter{}, All)}, nil
+			return []idSource{r.rowSource(Filter{}, All)}, nil
 		}
 		return r.sources(ctx, Filter{State: f.State, Subscriber: f.Subscriber})
 	})
@@ -168,7 +168,7 @@ func (s *searchStep) searchBatch(ctx context.Context, ids []int64, timeout time.
 	if err != nil {
 		return 0, err
 	}
-	for _, e := range inOrder(s.page.span(), matches) {
+	for _, e := range inScanOrder(s.page.span(), matches) {
 		position := slices.Index(ids, e.ID)
 		if position < 0 { // The server's clock went back after the timeout. The next step finds it.
 			break
@@ -192,8 +192,8 @@ func (s *searchStep) testPayloads(ctx context.Context, ids []int64, timeout time
 		Published:     s.filter.State == Published,
 		EventType:     textOrNil(s.filter.EventType),
 		AggregateType: textOrNil(s.filter.AggregateType),
-		OlderThanUs:   microseconds(s.filter.OlderThan),
-		NewerThanUs:   microseconds(s.filter.NewerThan),
+		OlderThanUs:   microsecondsOrNil(s.filter.OlderThan),
+		NewerThanUs:   microsecondsOrNil(s.filter.NewerThan),
 		CorrelationID: textOrNil(s.query.CorrelationID),
 		Predicate:     textOrNil(predicate),
 		Variables:     variables,

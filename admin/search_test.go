@@ -17,7 +17,7 @@ func byData(conditions ...string) admin.Query { return admin.Query{Data: conditi
 
 func addPayload(t *testing.T, db *pgtest.DB, payload string) int64 {
 	t.Helper()
-	return value[int64](t, db, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, published_at)
+	return queryValue[int64](t, db, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, published_at)
 		VALUES ('order', gen_random_uuid(), 'Placed', $1::text::jsonb, now()) RETURNING id`, payload)
 }
 
@@ -117,10 +117,10 @@ func TestSearchAgreesWithList(t *testing.T) {
 	exec(t, db, "INSERT INTO events.outbox_subscriber (name) VALUES ('mail'), ('stock')")
 	for aggregate := range byte(4) {
 		for _, state := range []string{isPublished, isDead, isPending, isRetrying, isPending, isPublished + ", last_error = 'refused'"} {
-			add(t, db, aggregate, state)
+			addEvent(t, db, aggregate, state)
 		}
-		for _, why := range []string{andIsDead, andWaits, andRetries} {
-			owe(t, db, add(t, db, 10+aggregate, isPending), "mail", why)
+		for _, why := range []string{owedDead, owedWaiting, owedRetrying} {
+			addOwedRow(t, db, addEvent(t, db, 10+aggregate, isPending), "mail", why)
 		}
 	}
 	exec(t, db, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, occurred_at)

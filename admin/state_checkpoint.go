@@ -31,34 +31,34 @@ func (r *roster) readCheckpoints(ctx context.Context) error {
 	return nil
 }
 
-// searched returns the ids at which some subscriber of a cohort can have unread events, in the
+// checkpointRanges returns the ids at which some subscriber of a cohort can have unread events, in the
 // order of reading.
-func (r *roster) searched(c cohort, newest bool) []span {
+func (r *roster) checkpointRanges(scan markScan, descending bool) []span {
 	var all []span
-	for _, name := range c.names {
+	for _, name := range scan.subscribers {
 		m := r.member(name)
-		if m.checkpoint == nil || m.former() {
-			return []span{everywhere}
+		if m.checkpoint == nil || m.isFormer() {
+			return []span{allIDs}
 		}
 		all = append(all, m.checkpoint...)
 	}
 	slices.SortFunc(all, func(a, b span) int { return cmp.Compare(a.first, b.first) })
-	var joined []span
+	var merged []span
 	for _, s := range all {
-		last := len(joined) - 1
-		if last >= 0 && s.first <= joined[last].last {
-			joined[last].last = max(joined[last].last, s.last)
+		last := len(merged) - 1
+		if last >= 0 && s.first <= merged[last].last {
+			merged[last].last = max(merged[last].last, s.last)
 			continue
 		}
-		joined = append(joined, s)
+		merged = append(merged, s)
 	}
-	return inOrder(span{newest: newest}, joined)
+	return inScanOrder(span{descending: descending}, merged)
 }
 
-// within returns the parts of a span that are in some ranges.
-func (s span) within(ranges []span) (parts []span) {
+// intersect returns the parts of a span that are in some ranges.
+func (s span) intersect(ranges []span) (parts []span) {
 	for _, r := range ranges {
-		part := span{max(s.first, r.first), min(s.last, r.last), s.newest}
+		part := span{max(s.first, r.first), min(s.last, r.last), s.descending}
 		if !part.empty() {
 			parts = append(parts, part)
 		}

@@ -11,19 +11,19 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 )
 
-// standing is an event, with who has it and who lacks it. Every state that operators see comes from
+// eventState is an event, with who has it and who lacks it. Every state that operators see comes from
 // here. migrations/00016_groups.sql defines when a subscriber lacks an event.
-type standing struct {
+type eventState struct {
 	Event
-	// lacks is sorted by name. A lack without a name and with inRow stands for the event itself.
-	lacks []Lack
-	// kept has the former subscribers that get the event if they return. They do not affect its state.
-	kept []Lack
-	has  []string
-	// unread has the subscribers whose bit is not set yet, whether they want the event or not.
-	unread []string
-	// whole says that the event's own row tells how all subscribers stand.
-	whole bool
+	// outstanding is sorted by name. A lack without a name and with inRow stands for the event itself.
+	outstanding []Lack
+	// keptFor has the former subscribers that get the event if they return. They do not affect its state.
+	keptFor []Lack
+	doneBy  []string
+	// unmarkedBy has the subscribers whose bit is not set yet, whether they want the event or not.
+	unmarkedBy []string
+	// uniform says that the event's own row tells how all subscribers stand.
+	uniform bool
 }
 
 // bySubscriber is the key of a fact about one subscriber.
@@ -32,8 +32,8 @@ type bySubscriber[K comparable] struct {
 	key        K
 }
 
-// evidence is what the database says about some events.
-type evidence struct {
+// stateInputs is what the database says about some events.
+type stateInputs struct {
 	owed         map[Part]eventsdb.OwedOfRow
 	firstOwed    map[bySubscriber[aggregate]]eventsdb.FirstOwedInRow
 	firstInRetry map[aggregate]int64
@@ -47,38 +47,38 @@ const blockBits = 10
 // bitmap has the bits of a block of ids; nil: none is set.
 type bitmap []byte
 
-func (b bitmap) has(id int64) bool {
-	at := id & (1<<blockBits - 1)
-	return b != nil && b[at/8]&(0x80>>(at%8)) != 0
+func (b bitmap) isSet(id int64) bool {
+	offset := id & (1<<blockBits - 1)
+	return b != nil && b[offset/8]&(0x80>>(offset%8)) != 0
 }
 
-// readAtOnce is how many events are in memory while many are looked at.
-const readAtOnce = 2000
+// readBatchSize is how many events are in memory while many are looked at.
+const readBatchSize = 2000
 
-// each visits the events with some ids in rising order, and leaves out those that are gone.
-func (r *roster) each(ctx context.Context, ids []int64, payloads bool, visit func(*standing)) error {
-	for some := range slices.Chunk(unique(ids), readAtOnce) {
-		rows, err := r.q.EventsByID(ctx, eventsdb.EventsByIDParams{Ids: some, Payloads: payloads})
+// forEachState visits the events with some ids in rising order, and leaves out those that are gone.
+func (r *roster) forEachState(ctx context.Context, ids []int64, withPayloads bool, visit func(*eventState)) error {
+	for batch := range slices.Chunk(sortedUnique(ids), readBatchSize) {
+		rows, err := r.q.EventsByID(ctx, eventsdb.EventsByIDParams{Ids: batch, Payloads: withPayloads})
 		if err != nil {
 			return err
 		}
-		v, err := r.gather(ctx, some, rows)
+		inputs, err := r.readStateInputs(ctx, batch, rows)
 		if err != nil {
 			return err
 		}
 		for i := range rows {
-			visit(r.stand(&rows[i], v))
+			visit(r.deriveState(&rows[i], inputs))
 		}
 	}
 	return nil
 }
 
-func (r *roster) gather(ctx context.Context, ids []int64, rows []eventsdb.EventsByIDRow) (*evidence, error) {
-	v := &evidence{
+func (r *roster) readStateInputs(ctx context.Context, ids []int64, rows []eventsdb.EventsByIDRow) (*stateInputs, error) {
+	inputs := &stateInputs{
 		owed: make(map[Part]eventsdb.OwedOfRow), firstOwed: make(map[bySubscriber[aggregate]]eventsdb.FirstOwedInRow), firstInRetry: make(map[aggregate]int64),
 		marks: make(map[bySubscriber[int64]]bitmap), wanted: make(map[bySubscriber[string]]eventsdb.SubscribersOfTypesRow),
 	}
-	if err := r.gatherBlockers(ctx, rows, v); err != nil {
+	if err := r.readBlockers(ctx, rows, inputs); err != nil {
 		return nil, err
 	}
 	owed, err := r.q.OwedOf(ctx, ids)
@@ -86,7 +86,7 @@ func (r *roster) gather(ctx context.Context, ids []int64, rows []eventsdb.Events
 		return nil, err
 	}
 	for _, w := range owed {
-		v.owed[Part{w.OutboxID, w.Subscriber}] = w
+		inputs.owed[Part{w.OutboxID, w.Subscriber}] = w
 	}
 	types := make(map[string]bool)
 	blocks := make(map[int64]bool)
@@ -94,7 +94,7 @@ func (r *roster) gather(ctx context.Context, ids []int64, rows []eventsdb.Events
 		types[rows[i].EventType] = true
 		blocks[rows[i].ID>>blockBits] = true
 	}
-	for _, id := range v.firstInRetry {
+	for _, id := range inputs.firstInRetry {
 		blocks[id>>blockBits] = true
 	}
 	wanted, err := r.q.SubscribersOfTypes(ctx, slices.Collect(maps.Keys(types)))
@@ -102,119 +102,119 @@ func (r *roster) gather(ctx context.Context, ids []int64, rows []eventsdb.Events
 		return nil, err
 	}
 	for _, w := range wanted {
-		v.wanted[bySubscriber[string]{w.Name, w.EventType}] = w
+		inputs.wanted[bySubscriber[string]{w.Name, w.EventType}] = w
 	}
 	marks, err := r.q.MarksInBlocks(ctx, slices.Collect(maps.Keys(blocks)))
 	for _, m := range marks {
-		v.marks[bySubscriber[int64]{m.Name, m.Block}] = m.Bits.Bytes
+		inputs.marks[bySubscriber[int64]{m.Name, m.Block}] = m.Bits.Bytes
 	}
-	return v, err
+	return inputs, err
 }
 
-// gatherBlockers finds the events that come first in the aggregates of some events.
-func (r *roster) gatherBlockers(ctx context.Context, rows []eventsdb.EventsByIDRow, v *evidence) error {
-	var of eventsdb.FirstInRetryParams
+// readBlockers finds the events that come first in the aggregates of some events.
+func (r *roster) readBlockers(ctx context.Context, rows []eventsdb.EventsByIDRow, inputs *stateInputs) error {
+	var params eventsdb.FirstInRetryParams
 	seen := make(map[aggregate]bool, len(rows))
 	for i := range rows {
 		a := aggregate{rows[i].AggregateType, rows[i].AggregateID}
 		if !seen[a] {
 			seen[a] = true
-			of.AggregateTypes = append(of.AggregateTypes, a.kind)
-			of.AggregateIds = append(of.AggregateIds, a.id)
+			params.AggregateTypes = append(params.AggregateTypes, a.typ)
+			params.AggregateIds = append(params.AggregateIds, a.id)
 		}
 	}
-	for _, m := range r.where(func(m *member) bool { return m.Owed }) {
-		first, err := r.q.FirstOwedIn(ctx, eventsdb.FirstOwedInParams{Subscriber: m.Name, Onward: m.Onward, AggregateTypes: of.AggregateTypes, AggregateIds: of.AggregateIds})
+	for _, m := range r.membersWhere(func(m *member) bool { return m.Owed }) {
+		first, err := r.q.FirstOwedIn(ctx, eventsdb.FirstOwedInParams{Subscriber: m.Name, Onward: m.Onward, AggregateTypes: params.AggregateTypes, AggregateIds: params.AggregateIds})
 		if err != nil {
 			return err
 		}
 		for _, f := range first {
-			v.firstOwed[bySubscriber[aggregate]{m.Name, aggregate{f.AggregateType, f.AggregateID}}] = f
+			inputs.firstOwed[bySubscriber[aggregate]{m.Name, aggregate{f.AggregateType, f.AggregateID}}] = f
 		}
 	}
-	if !r.inRetry {
+	if !r.hasRowInRetry {
 		return nil
 	}
-	first, err := r.q.FirstInRetry(ctx, of)
+	first, err := r.q.FirstInRetry(ctx, params)
 	for _, f := range first {
-		v.firstInRetry[aggregate{f.AggregateType, f.AggregateID}] = f.ID
+		inputs.firstInRetry[aggregate{f.AggregateType, f.AggregateID}] = f.ID
 	}
 	return err
 }
 
-func (v *evidence) marked(m *member, id int64) bool {
-	return v.marks[bySubscriber[int64]{m.Name, id >> blockBits}].has(id)
+func (in *stateInputs) isMarked(m *member, id int64) bool {
+	return in.marks[bySubscriber[int64]{m.Name, id >> blockBits}].isSet(id)
 }
 
-// stand works out how an event stands.
-func (r *roster) stand(row *eventsdb.EventsByIDRow, v *evidence) *standing {
-	s := &standing{Event: Event{
+// deriveState works out how an event stands.
+func (r *roster) deriveState(row *eventsdb.EventsByIDRow, inputs *stateInputs) *eventState {
+	s := &eventState{Event: Event{
 		ID: row.ID, AggregateType: row.AggregateType, AggregateID: row.AggregateID, EventType: row.EventType, Payload: row.Payload,
-		OccurredAt: finite(row.OccurredAt), PublishedAt: finiteOrNil(row.PublishedAt), RetryCount: int(row.RetryCount),
+		OccurredAt: finiteOrZero(row.OccurredAt), PublishedAt: finiteOrNil(row.PublishedAt), RetryCount: int(row.RetryCount),
 	}}
 	if row.LastError != nil {
 		s.LastError = *row.LastError
 	}
-	own := s.ownLack(row.NextRetryAt, v)
+	fromRow := s.rowDelivery(row.NextRetryAt, inputs)
 	for _, m := range r.members {
-		s.add(m, row.PublishedAt, own, v)
+		s.addSubscriber(m, row.PublishedAt, fromRow, inputs)
 	}
-	if !row.PublishedAt.Valid && !r.named {
-		s.NextRetryAt = own.NextRetryAt
-		if len(s.lacks) == 0 || own.State != Waiting && !slices.ContainsFunc(s.lacks, func(l Lack) bool { return l.inRow }) {
-			s.lacks = slices.Insert(s.lacks, 0, own)
+	if !row.PublishedAt.Valid && !r.namedGroupOnly {
+		s.NextRetryAt = fromRow.NextRetryAt
+		if len(s.outstanding) == 0 || fromRow.State != Waiting && !slices.ContainsFunc(s.outstanding, func(l Lack) bool { return l.fromEventRow }) {
+			s.outstanding = slices.Insert(s.outstanding, 0, fromRow)
 		}
 	}
-	s.whole = !row.PublishedAt.Valid && !slices.ContainsFunc(s.lacks, func(l Lack) bool {
-		return l.owed || l.State != own.State || l.Behind != own.Behind || l.Subscriber != "" && len(s.has) > 0
+	s.uniform = !row.PublishedAt.Valid && !slices.ContainsFunc(s.outstanding, func(l Lack) bool {
+		return l.fromOwedRow || l.State != fromRow.State || l.Behind != fromRow.Behind || l.Subscriber != "" && len(s.doneBy) > 0
 	})
-	s.Event = s.with(s.lacks)
+	s.Event = s.eventFor(s.outstanding)
 	return s
 }
 
-// ownLack returns what the row of an unpublished event says.
-func (s *standing) ownLack(next pgtype.Timestamptz, v *evidence) Lack {
-	l := Lack{State: Waiting, RetryCount: s.RetryCount, LastError: s.LastError, inRow: true}
+// rowDelivery returns what the row of an unpublished event says.
+func (s *eventState) rowDelivery(nextRetryAt pgtype.Timestamptz, inputs *stateInputs) Lack {
+	l := Lack{State: Waiting, RetryCount: s.RetryCount, LastError: s.LastError, fromEventRow: true}
 	switch {
-	case next.InfinityModifier == pgtype.Infinity:
+	case nextRetryAt.InfinityModifier == pgtype.Infinity:
 		l.State = Dead
 		return l
-	case next.Valid:
+	case nextRetryAt.Valid:
 		l.State = Retrying
-		l.NextRetryAt = finiteOrNil(next)
+		l.NextRetryAt = finiteOrNil(nextRetryAt)
 	}
-	if first, is := v.firstInRetry[aggregate{s.AggregateType, s.AggregateID}]; is && first < s.ID {
+	if first, ok := inputs.firstInRetry[aggregate{s.AggregateType, s.AggregateID}]; ok && first < s.ID {
 		l.Behind = first
 		l.Held = true
 	}
 	return l
 }
 
-// add works out how the event stands for one subscriber.
-func (s *standing) add(m *member, publishedAt pgtype.Timestamptz, own Lack, v *evidence) {
-	interest, wants := v.wanted[bySubscriber[string]{m.Name, s.EventType}]
+// addSubscriber works out how the event stands for one subscriber.
+func (s *eventState) addSubscriber(m *member, publishedAt pgtype.Timestamptz, fromRow Lack, inputs *stateInputs) {
+	interest, wants := inputs.wanted[bySubscriber[string]{m.Name, s.EventType}]
 	wants = wants && !(publishedAt.Valid && interest.PassedOver)
-	unread := m.covers(publishedAt) && !v.marked(m, s.ID)
+	unread := m.needsMark(publishedAt) && !inputs.isMarked(m, s.ID)
 	if unread {
-		s.unread = append(s.unread, m.Name)
+		s.unmarkedBy = append(s.unmarkedBy, m.Name)
 	}
-	first, behind := v.firstOwed[bySubscriber[aggregate]{m.Name, aggregate{s.AggregateType, s.AggregateID}}]
+	first, behind := inputs.firstOwed[bySubscriber[aggregate]{m.Name, aggregate{s.AggregateType, s.AggregateID}}]
 	l := Lack{State: Waiting}
-	switch w, owed := v.owed[Part{s.ID, m.Name}]; {
+	switch w, owed := inputs.owed[Part{s.ID, m.Name}]; {
 	case owed:
-		l = lackOf(w)
-	case wants && unread && m.former():
-		s.kept = append(s.kept, Lack{Subscriber: m.Name, State: Waiting})
+		l = owedDelivery(w)
+	case wants && unread && m.isFormer():
+		s.keptFor = append(s.keptFor, Lack{Subscriber: m.Name, State: Waiting})
 		return
 	case wants && unread:
-		if m.obeysRow() && !publishedAt.Valid && (own.State != Waiting || own.Held && !v.marked(m, own.Behind)) {
-			l = own
+		if m.usesEventRow() && !publishedAt.Valid && (fromRow.State != Waiting || fromRow.Held && !inputs.isMarked(m, fromRow.Behind)) {
+			l = fromRow
 		}
 	case behind && first.LacksAfter < s.ID && (wants || !m.Registered && publishedAt.Valid):
-		l.owed = true
+		l.fromOwedRow = true
 	default:
-		if wants && !m.former() {
-			s.has = append(s.has, m.Name)
+		if wants && !m.isFormer() {
+			s.doneBy = append(s.doneBy, m.Name)
 		}
 		return
 	}
@@ -223,65 +223,65 @@ func (s *standing) add(m *member, publishedAt pgtype.Timestamptz, own Lack, v *e
 		l.Held = first.Failed
 	}
 	l.Subscriber = m.Name
-	s.lacks = append(s.lacks, l)
+	s.outstanding = append(s.outstanding, l)
 }
 
-func lackOf(r eventsdb.OwedOfRow) Lack {
-	l := Lack{Subscriber: r.Subscriber, State: Waiting, RetryCount: int(r.RetryCount), NextRetryAt: finiteOrNil(r.NextRetryAt), owed: true}
+func owedDelivery(row eventsdb.OwedOfRow) Lack {
+	l := Lack{Subscriber: row.Subscriber, State: Waiting, RetryCount: int(row.RetryCount), NextRetryAt: finiteOrNil(row.NextRetryAt), fromOwedRow: true}
 	switch {
-	case r.NextRetryAt.InfinityModifier == pgtype.Infinity:
+	case row.NextRetryAt.InfinityModifier == pgtype.Infinity:
 		l.State = Dead
-	case r.RetryCount > 0 || r.LastError != nil:
+	case row.RetryCount > 0 || row.LastError != nil:
 		l.State = Retrying
 	}
-	if r.LastError != nil {
-		l.LastError = *r.LastError
+	if row.LastError != nil {
+		l.LastError = *row.LastError
 	}
 	return l
 }
 
-// worsening has the states of a lack, the worst last.
-var worsening = []State{Waiting, Held, Retrying, Dead}
+// statesBySeverity has the states of a lack, the worst last.
+var statesBySeverity = []State{Waiting, Held, Retrying, Dead}
 
-func worse(a, b State) State {
-	if slices.Index(worsening, b) > slices.Index(worsening, a) {
+func worseState(a, b State) State {
+	if slices.Index(statesBySeverity, b) > slices.Index(statesBySeverity, a) {
 		return b
 	}
 	return a
 }
 
-// with returns the event as it stands for the subscribers of some lacks: in their worst state.
-func (s *standing) with(lacks []Lack) Event {
+// eventFor returns the event as it stands for the subscribers of some lacks: in their worst state.
+func (s *eventState) eventFor(deliveries []Lack) Event {
 	e := s.Event
 	e.State = Published
 	e.BlockedBy = 0
 	e.LackedBy = nil
-	for _, l := range lacks {
-		e.State = worse(e.State, l.Standing())
+	for _, l := range deliveries {
+		e.State = worseState(e.State, l.Standing())
 		if l.Held && e.BlockedBy == 0 {
 			e.BlockedBy = l.Behind
 		}
-		if !s.whole {
-			l.owed = false // so that callers can compare a Lack with one of their own
+		if !s.uniform {
+			l.fromOwedRow = false // so that callers can compare a Lack with one of their own
 			e.LackedBy = append(e.LackedBy, l)
 		}
 	}
-	if s.whole && e.State == Waiting {
+	if s.uniform && e.State == Waiting {
 		e.State = Pending
 	}
 	return e
 }
 
-// of returns the lack of one subscriber, or with "" all lacks that count for the event's state.
-func (s *standing) of(subscriber string) []Lack {
+// outstandingFor returns the lack of one subscriber, or with "" all lacks that count for the event's state.
+func (s *eventState) outstandingFor(subscriber string) []Lack {
 	if subscriber == "" {
-		return slices.Clone(s.lacks)
+		return slices.Clone(s.outstanding)
 	}
-	return slices.DeleteFunc(slices.Concat(s.lacks, s.kept), func(l Lack) bool { return l.Subscriber != subscriber })
+	return slices.DeleteFunc(slices.Concat(s.outstanding, s.keptFor), func(l Lack) bool { return l.Subscriber != subscriber })
 }
 
 // dueAt returns from when on a worker could have ended a lack; zero: it cannot.
-func (s *standing) dueAt(l Lack) time.Time {
+func (s *eventState) dueAt(l Lack) time.Time {
 	switch {
 	case l.State == Dead, l.Behind != 0:
 		return time.Time{}

@@ -32,204 +32,204 @@ func (n Number) Of(noun string) string {
 	return words.Events(n.N, noun)
 }
 
-// survey counts the events that subscribers lack. Each subscriber has a bound of its own, so one
+// backlogCounter counts the events that subscribers lack. Each subscriber has a bound of its own, so one
 // that is far behind hides nothing about the others.
-type survey struct {
+type backlogCounter struct {
 	*roster
-	at   time.Time
+	now   time.Time
 	most int64
 	seen map[int64]bool
 
-	total               tally
-	groups, subscribers map[string]*tally
+	total               eventCounts
+	groups, subscribers map[string]*eventCounts
 	// unstamped has the unpublished events that no subscriber lacks.
-	unstamped tally
+	unstamped eventCounts
 	// visit, if set, sees each event once.
-	visit func(*standing)
+	visit func(*eventState)
 }
 
-// tally counts events for some subscribers. An event is pending or held by its worst state among
+// eventCounts counts events for some subscribers. An event is pending or held by its worst state among
 // them. A failure counts for each subscriber that has it.
-type tally struct {
+type eventCounts struct {
 	pending, held, retrying, due, dead int64
-	lacked                             int64              // events in any state but dead
-	more, moreRetrying, moreDead       bool               // counting stopped
+	undelivered                             int64              // events in any state but dead
+	capped, retryingCapped, deadCapped       bool               // counting stopped
 	aggregates                         map[aggregate]bool // only of one subscriber
-	unpublished                        bool               // published_at waits for one of the events
+	blocksPublishedAt                        bool               // published_at waits for one of the events
 
-	oldest dated // by occurred_at
+	oldest eventTime // by occurred_at
 	// firstPending is the pending or held event with the lowest id that is not sent again.
-	firstPending dated
-	overdue      dated // by the time from which it could have been handled
-	nextRetry    dated
+	firstPending eventTime
+	longestDue      eventTime // by the time from which it could have been handled
+	nextRetry    eventTime
 }
 
-// dated is an event with a time; zero: none.
-type dated struct {
+// eventTime is an event with a time; zero: none.
+type eventTime struct {
 	id int64
 	at time.Time
 }
 
-func (d *dated) keepEarlier(id int64, at time.Time) {
-	if !at.IsZero() && (d.at.IsZero() || at.Before(d.at) || at.Equal(d.at) && id < d.id) {
-		*d = dated{id, at}
+func (e *eventTime) keepEarlier(id int64, at time.Time) {
+	if !at.IsZero() && (e.at.IsZero() || at.Before(e.at) || at.Equal(e.at) && id < e.id) {
+		*e = eventTime{id, at}
 	}
 }
 
-func (d dated) age(now time.Time) time.Duration {
-	if d.at.IsZero() {
+func (e eventTime) age(now time.Time) time.Duration {
+	if e.at.IsZero() {
 		return 0
 	}
-	return max(0, now.Sub(d.at))
+	return max(0, now.Sub(e.at))
 }
 
-func (d dated) timeOrNil() *time.Time {
-	if d.at.IsZero() {
+func (e eventTime) timeOrNil() *time.Time {
+	if e.at.IsZero() {
 		return nil
 	}
-	return &d.at
+	return &e.at
 }
 
-func (t *tally) add(s *standing, lacks []Lack, now time.Time) {
+func (c *eventCounts) add(s *eventState, deliveries []Lack, now time.Time) {
 	worst := Published
-	live := false
-	fresh := false
+	anyLive := false
+	anyNotOwed := false
 	rowCounted := false
-	for _, l := range lacks {
-		worst = worse(worst, l.Standing())
-		live = live || l.State != Dead
-		fresh = fresh || !l.owed
-		t.overdue.keepEarlier(s.ID, s.dueAt(l))
-		if l.State != Retrying || l.inRow && rowCounted {
+	for _, l := range deliveries {
+		worst = worseState(worst, l.Standing())
+		anyLive = anyLive || l.State != Dead
+		anyNotOwed = anyNotOwed || !l.fromOwedRow
+		c.longestDue.keepEarlier(s.ID, s.dueAt(l))
+		if l.State != Retrying || l.fromEventRow && rowCounted {
 			continue
 		}
-		t.retrying = t.retrying + 1
-		rowCounted = rowCounted || l.inRow
+		c.retrying = c.retrying + 1
+		rowCounted = rowCounted || l.fromEventRow
 		if l.NextRetryAt == nil || !l.NextRetryAt.After(now) {
-			t.due++
+			c.due++
 		}
 		if l.NextRetryAt != nil {
-			t.nextRetry.keepEarlier(s.ID, *l.NextRetryAt)
+			c.nextRetry.keepEarlier(s.ID, *l.NextRetryAt)
 		}
 	}
-	if !live {
+	if !anyLive {
 		return
 	}
-	t.lacked++
-	t.unpublished = t.unpublished || fresh && s.PublishedAt == nil
-	t.oldest.keepEarlier(s.ID, s.OccurredAt)
-	if t.aggregates != nil {
-		t.aggregates[aggregate{s.AggregateType, s.AggregateID}] = true
+	c.undelivered++
+	c.blocksPublishedAt = c.blocksPublishedAt || anyNotOwed && s.PublishedAt == nil
+	c.oldest.keepEarlier(s.ID, s.OccurredAt)
+	if c.aggregates != nil {
+		c.aggregates[aggregate{s.AggregateType, s.AggregateID}] = true
 	}
 	switch worst {
 	case Waiting:
-		t.pending++
+		c.pending++
 	case Held:
-		t.held++
+		c.held++
 	default:
 		return
 	}
-	if fresh && !s.OccurredAt.IsZero() && (t.firstPending.at.IsZero() || s.ID < t.firstPending.id) {
-		t.firstPending = dated{s.ID, s.OccurredAt}
+	if anyNotOwed && !s.OccurredAt.IsZero() && (c.firstPending.at.IsZero() || s.ID < c.firstPending.id) {
+		c.firstPending = eventTime{s.ID, s.OccurredAt}
 	}
 }
 
-func (t *tally) lacks() Number { return Number{t.lacked, t.more} }
+func (c *eventCounts) backlog() Number { return Number{c.undelivered, c.capped} }
 
-// survey counts up to so many events of each kind and subscriber, and one.
-func (r *roster) survey(ctx context.Context, now time.Time, most int64, visit func(*standing)) (*survey, error) {
-	v := &survey{roster: r, at: now, most: most, seen: make(map[int64]bool), groups: map[string]*tally{"": {}}, subscribers: make(map[string]*tally), visit: visit}
+// countEvents counts up to so many events of each kind and subscriber, and one.
+func (r *roster) countEvents(ctx context.Context, now time.Time, most int64, visit func(*eventState)) (*backlogCounter, error) {
+	c := &backlogCounter{roster: r, now: now, most: most, seen: make(map[int64]bool), groups: map[string]*eventCounts{"": {}}, subscribers: make(map[string]*eventCounts), visit: visit}
 	for _, m := range r.members {
-		v.groups[m.GroupName] = &tally{}
-		v.subscribers[m.Name] = &tally{aggregates: make(map[aggregate]bool)}
+		c.groups[m.GroupName] = &eventCounts{}
+		c.subscribers[m.Name] = &eventCounts{aggregates: make(map[aggregate]bool)}
 	}
-	for _, count := range []func(context.Context) error{v.countUnread, v.countOwed, v.countFailedRows, v.countUnpublished} {
+	for _, count := range []func(context.Context) error{c.countUnmarked, c.countOwed, c.countFailedRows, c.countUnpublished} {
 		if err := count(ctx); err != nil {
 			return nil, err
 		}
 	}
-	return v, nil
+	return c, nil
 }
 
-func (v *survey) add(s *standing) {
-	if v.seen[s.ID] {
+func (c *backlogCounter) add(s *eventState) {
+	if c.seen[s.ID] {
 		return
 	}
-	v.seen[s.ID] = true
-	v.total.add(s, s.lacks, v.at)
-	if len(s.lacks) == 1 && s.lacks[0].Subscriber == "" && s.lacks[0].State == Waiting {
-		v.unstamped.add(s, s.lacks, v.at)
+	c.seen[s.ID] = true
+	c.total.add(s, s.outstanding, c.now)
+	if len(s.outstanding) == 1 && s.outstanding[0].Subscriber == "" && s.outstanding[0].State == Waiting {
+		c.unstamped.add(s, s.outstanding, c.now)
 	}
 	byGroup := make(map[string][]Lack)
-	for i, l := range s.lacks {
-		if l.Subscriber == "" && l.inRow {
+	for i, l := range s.outstanding {
+		if l.Subscriber == "" && l.fromEventRow {
 			continue
 		}
-		v.subscribers[l.Subscriber].add(s, s.lacks[i:i+1], v.at)
-		if m := v.member(l.Subscriber); m.Registered {
+		c.subscribers[l.Subscriber].add(s, s.outstanding[i:i+1], c.now)
+		if m := c.member(l.Subscriber); m.Registered {
 			byGroup[m.GroupName] = append(byGroup[m.GroupName], l)
 		}
 	}
-	for group, lacks := range byGroup {
-		v.groups[group].add(s, lacks, v.at)
+	for group, deliveries := range byGroup {
+		c.groups[group].add(s, deliveries, c.now)
 	}
-	for i, l := range s.kept {
-		v.subscribers[l.Subscriber].add(s, s.kept[i:i+1], v.at)
+	for i, l := range s.keptFor {
+		c.subscribers[l.Subscriber].add(s, s.keptFor[i:i+1], c.now)
 	}
-	if v.visit != nil {
-		v.visit(s)
+	if c.visit != nil {
+		c.visit(s)
 	}
 }
 
-func (v *survey) addNew(ctx context.Context, ids []int64) error {
-	return v.each(ctx, slices.DeleteFunc(ids, func(id int64) bool { return v.seen[id] }), false, v.add)
+func (c *backlogCounter) addNew(ctx context.Context, ids []int64) error {
+	return c.forEachState(ctx, slices.DeleteFunc(ids, func(id int64) bool { return c.seen[id] }), false, c.add)
 }
 
-// tallies returns the tallies that a subscriber's events count for, its own first.
-func (v *survey) tallies(m *member) []*tally {
+// countsFor returns the tallies that a subscriber's events count for, its own first.
+func (c *backlogCounter) countsFor(m *member) []*eventCounts {
 	if !m.Registered {
-		return []*tally{v.subscribers[m.Name], &v.total}
+		return []*eventCounts{c.subscribers[m.Name], &c.total}
 	}
-	return []*tally{v.subscribers[m.Name], v.groups[m.GroupName], &v.total}
+	return []*eventCounts{c.subscribers[m.Name], c.groups[m.GroupName], &c.total}
 }
 
-func (v *survey) countUnread(ctx context.Context) error {
-	cohorts, err := v.cohorts(ctx, v.members)
+func (c *backlogCounter) countUnmarked(ctx context.Context) error {
+	scans, err := c.planMarkScans(ctx, c.members)
 	if err != nil {
 		return err
 	}
-	for _, c := range cohorts {
-		if err := v.countCohort(ctx, c); err != nil {
+	for _, scan := range scans {
+		if err := c.countScan(ctx, scan); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// countCohort goes through the unread events of a cohort. A subscriber leaves at its bound.
-func (v *survey) countCohort(ctx context.Context, c cohort) (err error) {
+// countScan goes through the unread events of a cohort. A subscriber leaves at its bound.
+func (c *backlogCounter) countScan(ctx context.Context, scan markScan) (err error) {
 	unread := map[string]int64{"": 0}
-	first := make(map[string]dated)
-	for rest, looked := everywhere, int64(0); !rest.empty() && len(c.names) > 0; {
+	first := make(map[string]eventTime)
+	for rest, looked := allIDs, int64(0); !rest.empty() && len(scan.subscribers) > 0; {
 		var ids []int64
-		ids, rest, err = v.unread(Filter{}, c)(ctx, rest, min(readAtOnce, v.most+1-slices.Max(slices.Collect(maps.Values(unread)))))
+		ids, rest, err = c.unmarkedSource(Filter{}, scan)(ctx, rest, min(readBatchSize, c.most+1-slices.Max(slices.Collect(maps.Values(unread)))))
 		if err != nil {
 			return err
 		}
 		found := len(ids)
-		if c.state == Unpublished && !slices.ContainsFunc(c.names, func(name string) bool { return !v.member(name).obeysRow() }) {
-			ids, err = v.withoutDead(ctx, ids)
+		if scan.state == Unpublished && !slices.ContainsFunc(scan.subscribers, func(name string) bool { return !c.member(name).usesEventRow() }) {
+			ids, err = c.withoutDead(ctx, ids)
 			if err != nil {
 				return err
 			}
 		}
 		now := make(map[string]int64)
-		err = v.each(ctx, ids, false, func(s *standing) {
-			v.add(s)
-			for _, name := range s.unread {
+		err = c.forEachState(ctx, ids, false, func(s *eventState) {
+			c.add(s)
+			for _, name := range s.unmarkedBy {
 				now[name]++
 				if first[name].at.IsZero() {
-					first[name] = dated{s.ID, s.OccurredAt}
+					first[name] = eventTime{s.ID, s.OccurredAt}
 				}
 			}
 		})
@@ -237,146 +237,146 @@ func (v *survey) countCohort(ctx context.Context, c cohort) (err error) {
 			return err
 		}
 		looked += int64(found)
-		c.names = slices.DeleteFunc(c.names, func(name string) bool {
-			m := v.member(name)
+		scan.subscribers = slices.DeleteFunc(scan.subscribers, func(name string) bool {
+			m := c.member(name)
 			unread[name] += now[name] + int64(found-len(ids))
-			astray := c.first != everywhere.first && looked > 2*v.most // among events from before its time
-			if unread[name] <= v.most && !astray {
+			astray := scan.firstID != allIDs.first && looked > 2*c.most // among events from before its time
+			if unread[name] <= c.most && !astray {
 				return false
 			}
 			delete(unread, name)
-			v.stop(m, first[name])
+			c.capSubscriber(m, first[name])
 			return true
 		})
 	}
 	return nil
 }
 
-// stop notes that a subscriber has more unread events than are counted. If it wants none of those
+// capSubscriber notes that a subscriber has more unread events than are counted. If it wants none of those
 // that were, the first of them shows how far behind it is.
-func (v *survey) stop(m *member, first dated) {
-	for i, t := range v.tallies(m) {
-		t.more = t.more || i == 0 || !m.former()
+func (c *backlogCounter) capSubscriber(m *member, first eventTime) {
+	for i, counts := range c.countsFor(m) {
+		counts.capped = counts.capped || i == 0 || !m.isFormer()
 	}
-	if t := v.subscribers[m.Name]; t.lacked == 0 {
-		t.overdue = first
+	if counts := c.subscribers[m.Name]; counts.undelivered == 0 {
+		counts.longestDue = first
 	}
 }
 
 // withoutDead leaves out the events whose own row is a dead letter. They can lie all over a large
 // table, and their index spares reading a page for each.
-func (v *survey) withoutDead(ctx context.Context, ids []int64) ([]int64, error) {
+func (c *backlogCounter) withoutDead(ctx context.Context, ids []int64) ([]int64, error) {
 	if len(ids) == 0 {
 		return nil, nil
 	}
-	dead, _, err := v.rows(Filter{}, Dead)(ctx, span{first: slices.Min(ids), last: slices.Max(ids)}, int64(len(ids)))
+	dead, _, err := c.rowSource(Filter{}, Dead)(ctx, span{first: slices.Min(ids), last: slices.Max(ids)}, int64(len(ids)))
 	slices.Sort(dead)
 	return slices.DeleteFunc(ids, func(id int64) bool {
-		_, is := slices.BinarySearch(dead, id)
-		return is
+		_, isDead := slices.BinarySearch(dead, id)
+		return isDead
 	}), err
 }
 
-func (v *survey) countOwed(ctx context.Context) error {
-	for _, m := range v.members {
-		dead, err := v.q.CountDeadOwed(ctx, eventsdb.CountDeadOwedParams{Subscriber: m.Name, Bound: v.most + 1})
+func (c *backlogCounter) countOwed(ctx context.Context) error {
+	for _, m := range c.members {
+		dead, err := c.q.CountDeadOwed(ctx, eventsdb.CountDeadOwedParams{Subscriber: m.Name, Bound: c.most + 1})
 		if err != nil {
 			return err
 		}
-		for _, t := range v.tallies(m) {
-			t.dead = t.dead + dead
-			t.moreDead = t.moreDead || dead > v.most
+		for _, counts := range c.countsFor(m) {
+			counts.dead = counts.dead + dead
+			counts.deadCapped = counts.deadCapped || dead > c.most
 		}
 		if !m.Owed {
 			continue
 		}
-		live, err := v.q.LiveOwed(ctx, eventsdb.LiveOwedParams{Subscriber: m.Name, Bound: v.most + 1})
+		live, err := c.q.LiveOwed(ctx, eventsdb.LiveOwedParams{Subscriber: m.Name, Bound: c.most + 1})
 		if err != nil {
 			return err
 		}
-		later, whole, err := v.followers(ctx, []*member{m}, false, v.most)
+		later, complete, err := c.idsFromOwed(ctx, []*member{m}, false, c.most)
 		if err != nil {
 			return err
 		}
-		if err := v.addNew(ctx, slices.Concat(live, later)); err != nil {
+		if err := c.addNew(ctx, slices.Concat(live, later)); err != nil {
 			return err
 		}
-		more := int64(len(live)) > v.most
-		for _, t := range v.tallies(m) {
-			t.more = t.more || more || !whole
-			t.moreRetrying = t.moreRetrying || more && v.subscribers[m.Name].retrying > 0
+		capped := int64(len(live)) > c.most
+		for _, counts := range c.countsFor(m) {
+			counts.capped = counts.capped || capped || !complete
+			counts.retryingCapped = counts.retryingCapped || capped && c.subscribers[m.Name].retrying > 0
 		}
 	}
 	return nil
 }
 
 // countFailedRows counts the failures in the events' own rows, which are the unnamed group's.
-func (v *survey) countFailedRows(ctx context.Context) error {
-	if v.named {
+func (c *backlogCounter) countFailedRows(ctx context.Context) error {
+	if c.namedGroupOnly {
 		return nil
 	}
-	dead, err := v.q.CountDeadRows(ctx, v.most+1)
+	dead, err := c.q.CountDeadRows(ctx, c.most+1)
 	if err != nil {
 		return err
 	}
-	retrying, err := v.q.RowsInRetry(ctx, v.most+1)
+	retrying, err := c.q.RowsInRetry(ctx, c.most+1)
 	if err != nil {
 		return err
 	}
-	v.total.dead += dead
-	v.groups[""].dead += dead
-	tallies := []*tally{&v.total, v.groups[""]}
-	for _, m := range v.where((*member).obeysRow) {
-		tallies = append(tallies, v.subscribers[m.Name])
+	c.total.dead += dead
+	c.groups[""].dead += dead
+	affected := []*eventCounts{&c.total, c.groups[""]}
+	for _, m := range c.membersWhere((*member).usesEventRow) {
+		affected = append(affected, c.subscribers[m.Name])
 	}
-	for _, t := range tallies {
-		t.moreDead = t.moreDead || dead > v.most
-		t.moreRetrying = t.moreRetrying || int64(len(retrying)) > v.most
+	for _, counts := range affected {
+		counts.deadCapped = counts.deadCapped || dead > c.most
+		counts.retryingCapped = counts.retryingCapped || int64(len(retrying)) > c.most
 	}
-	if err := v.attributeDeadRows(ctx, dead); err != nil {
+	if err := c.attributeDeadRows(ctx, dead); err != nil {
 		return err
 	}
-	return v.addNew(ctx, retrying)
+	return c.addNew(ctx, retrying)
 }
 
 // attributeDeadRows counts the dead letters in the events' own rows for the subscribers that have
 // not received them.
-func (v *survey) attributeDeadRows(ctx context.Context, deadRows int64) error {
+func (c *backlogCounter) attributeDeadRows(ctx context.Context, deadRows int64) error {
 	if deadRows == 0 {
 		return nil
 	}
 	params := eventsdb.CountDeadRowsBySubscriberParams{DeadRows: deadRows}
-	for _, m := range v.where((*member).obeysRow) {
+	for _, m := range c.membersWhere((*member).usesEventRow) {
 		params.Subscribers = append(params.Subscribers, m.Name)
 	}
-	counts, err := v.q.CountDeadRowsBySubscriber(ctx, params)
+	counts, err := c.q.CountDeadRowsBySubscriber(ctx, params)
 	for _, count := range counts {
-		v.subscribers[count.Name].dead += count.Dead
+		c.subscribers[count.Name].dead += count.Dead
 	}
 	return err
 }
 
 // countUnpublished adds the events that no subscriber lacks. If failed events fill the bound, it
 // also counts from the newest event back.
-func (v *survey) countUnpublished(ctx context.Context) error {
-	if v.named {
+func (c *backlogCounter) countUnpublished(ctx context.Context) error {
+	if c.namedGroupOnly {
 		return nil
 	}
-	for _, newest := range []bool{false, true} {
-		ids, rest, err := v.rows(Filter{}, Unpublished)(ctx, span{everywhere.first, everywhere.last, newest}, v.most+1)
+	for _, descending := range []bool{false, true} {
+		ids, rest, err := c.rowSource(Filter{}, Unpublished)(ctx, span{allIDs.first, allIDs.last, descending}, c.most+1)
 		if err != nil {
 			return err
 		}
-		ids, err = v.withoutDead(ctx, ids)
+		ids, err = c.withoutDead(ctx, ids)
 		if err != nil {
 			return err
 		}
-		if err := v.addNew(ctx, ids); err != nil || rest.empty() {
+		if err := c.addNew(ctx, ids); err != nil || rest.empty() {
 			return err
 		}
-		v.total.more = true
-		v.unstamped.more = true
-		if v.total.pending+v.total.held > v.most {
+		c.total.capped = true
+		c.unstamped.capped = true
+		if c.total.pending+c.total.held > c.most {
 			break
 		}
 	}

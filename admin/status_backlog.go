@@ -68,7 +68,7 @@ func CountGroupBacklog(ctx context.Context, tx pgx.Tx, group string) (Backlog, e
 }
 
 func countBacklog(ctx context.Context, tx pgx.Tx, group *string) (b Backlog, err error) {
-	defer wrap(&err, "count the backlog")
+	defer wrapError(&err, "count the backlog")
 	r, err := readRoster(ctx, queries(tx))
 	if err != nil {
 		return b, err
@@ -83,7 +83,7 @@ func countBacklog(ctx context.Context, tx pgx.Tx, group *string) (b Backlog, err
 	if err != nil {
 		return b, err
 	}
-	groups, _, err := r.groups(ctx)
+	groups, _, err := r.readGroups(ctx)
 	if err != nil {
 		return b, err
 	}
@@ -94,28 +94,28 @@ func countBacklog(ctx context.Context, tx pgx.Tx, group *string) (b Backlog, err
 		b.Groups = append(b.Groups, GroupPresence{g.Name, g.Partitions(), len(g.Differing)})
 	}
 	if group != nil {
-		r = r.ofGroup(*group)
+		r = r.forGroup(*group)
 	}
-	for _, m := range r.where((*member).former) {
+	for _, m := range r.membersWhere((*member).isFormer) {
 		m.Registered = false // only its owed rows count: nothing waits for the rest
 	}
-	v, err := r.survey(ctx, b.At, CountAtMost, nil)
+	counter, err := r.countEvents(ctx, b.At, CountAtMost, nil)
 	if err != nil {
 		return b, err
 	}
 	const bound = CountAtMost + 1
-	t := &v.total
+	t := &counter.total
 	b.Pending = min(t.pending+t.held, bound)
 	b.Retrying = min(t.retrying, bound)
 	b.Due = min(t.due, bound)
 	b.Dead = t.dead
-	b.PendingWhole = !t.more
+	b.PendingWhole = !t.capped
 	b.OldestPending = t.firstPending.id
 	b.OldestPendingAge = t.firstPending.age(b.At)
 	for _, m := range r.members {
-		if t := v.subscribers[m.Name]; t.lacked+t.dead > 0 || m.PausedAt.Valid || m.missing {
+		if t := counter.subscribers[m.Name]; t.undelivered+t.dead > 0 || m.PausedAt.Valid || m.missing {
 			b.Subscribers = append(b.Subscribers, SubscriberBacklog{
-				Subscriber: m.Name, PausedAt: finite(m.PausedAt), Missing: m.missing, Aggregates: min(int64(len(t.aggregates)), bound), Dead: t.dead,
+				Subscriber: m.Name, PausedAt: finiteOrZero(m.PausedAt), Missing: m.missing, Aggregates: min(int64(len(t.aggregates)), bound), Dead: t.dead,
 				Oldest: t.oldest.id, OldestAge: t.oldest.age(b.At),
 			})
 		}
@@ -123,4 +123,4 @@ func countBacklog(ctx context.Context, tx pgx.Tx, group *string) (b Backlog, err
 	return b, nil
 }
 
-func age(seconds float64) time.Duration { return time.Duration(max(0, seconds) * float64(time.Second)) }
+func secondsToAge(seconds float64) time.Duration { return time.Duration(max(0, seconds) * float64(time.Second)) }

@@ -26,12 +26,12 @@ func TestCountBacklog(t *testing.T) {
 	if err != nil || empty.Pending+empty.Retrying+empty.Due+empty.Dead != 0 || empty.OldestPending != 0 || !empty.PendingWhole {
 		t.Errorf("%+v, %v", empty, err)
 	}
-	add(t, db, 1, isPublished)
-	add(t, db, 1, isDead)
-	add(t, db, 2, isRetrying)
-	add(t, db, 3, "retry_count = 1, next_retry_at = now() - interval '1 hour'")
-	oldest := add(t, db, 4, "occurred_at = now() - interval '1 hour'")
-	add(t, db, 5, isPending)
+	addEvent(t, db, 1, isPublished)
+	addEvent(t, db, 1, isDead)
+	addEvent(t, db, 2, isRetrying)
+	addEvent(t, db, 3, "retry_count = 1, next_retry_at = now() - interval '1 hour'")
+	oldest := addEvent(t, db, 4, "occurred_at = now() - interval '1 hour'")
+	addEvent(t, db, 5, isPending)
 	b, err := countBacklog(t, db)
 	if err != nil {
 		t.Fatal(err)
@@ -47,14 +47,14 @@ func TestCountBacklog(t *testing.T) {
 func TestCountBacklogOfSubscribers(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	oldest := add(t, db, 1, "published_at = now(), occurred_at = now() - interval '1 hour'")
-	owe(t, db, oldest, "mail", andRetries)
-	owe(t, db, add(t, db, 1, isPublished), "mail", andWaits) // in the same aggregate
-	owe(t, db, add(t, db, 2, isPublished), "mail", andWaits)
-	dead := add(t, db, 3, isPublished)
-	owe(t, db, dead, "mail", andIsDead)
-	owe(t, db, dead, "crm", andIsDead)
-	owe(t, db, dead, "", andIsDead)
+	oldest := addEvent(t, db, 1, "published_at = now(), occurred_at = now() - interval '1 hour'")
+	addOwedRow(t, db, oldest, "mail", owedRetrying)
+	addOwedRow(t, db, addEvent(t, db, 1, isPublished), "mail", owedWaiting) // in the same aggregate
+	addOwedRow(t, db, addEvent(t, db, 2, isPublished), "mail", owedWaiting)
+	dead := addEvent(t, db, 3, isPublished)
+	addOwedRow(t, db, dead, "mail", owedDead)
+	addOwedRow(t, db, dead, "crm", owedDead)
+	addOwedRow(t, db, dead, "", owedDead)
 	b, err := countBacklog(t, db)
 	if err != nil || len(b.Subscribers) != 3 || b.Pending != 2 || b.Retrying != 1 || b.OldestPending != 0 || b.Dead != 3 {
 		t.Fatalf("%+v, %v", b, err)

@@ -24,8 +24,8 @@ type EventType struct {
 
 // Catalogue returns the event types by name, and the rates of the last hour.
 func Catalogue(ctx context.Context, db DB) (types []EventType, rates *Rates, err error) {
-	defer wrap(&err, "read the catalogue")
-	err = snapshot(ctx, db, func(tx pgx.Tx) error {
+	defer wrapError(&err, "read the catalogue")
+	err = inSnapshot(ctx, db, func(tx pgx.Tx) error {
 		q := queries(tx)
 		if _, err := q.TuneTransaction(ctx); err != nil {
 			return err
@@ -42,11 +42,11 @@ func Catalogue(ctx context.Context, db DB) (types []EventType, rates *Rates, err
 		if err != nil {
 			return err
 		}
-		left, err := unpublished(ctx, q)
+		unpublishedByType, err := countUnpublishedByType(ctx, q)
 		for _, r := range rows {
 			t := EventType{
 				Name: r.EventType, AggregateTypes: r.AggregateTypes, Publishers: r.Publishers, Subscribers: r.Subscribers,
-				SeenAt: r.SeenAt.Time.UTC(), Unpublished: left[r.EventType],
+				SeenAt: r.SeenAt.Time.UTC(), Unpublished: unpublishedByType[r.EventType],
 			}
 			for _, v := range r.Versions {
 				t.Versions = append(t.Versions, int(v))
@@ -61,11 +61,11 @@ func Catalogue(ctx context.Context, db DB) (types []EventType, rates *Rates, err
 	return types, rates, err
 }
 
-func unpublished(ctx context.Context, q *eventsdb.Queries) (map[string]int64, error) {
+func countUnpublishedByType(ctx context.Context, q *eventsdb.Queries) (map[string]int64, error) {
 	rows, err := q.UnpublishedTypes(ctx, ProblemsAtMost)
-	left := make(map[string]int64)
+	counts := make(map[string]int64)
 	for _, r := range rows {
-		left[r.EventType] = r.Events
+		counts[r.EventType] = r.Events
 	}
-	return left, err
+	return counts, err
 }

@@ -26,7 +26,7 @@ type ErrorClass struct {
 // FailuresByError classifies a subscriber's deliveries in a state, [Retrying] or [Dead]. The
 // largest class comes first. complete is false if there may be older failures than those read.
 func FailuresByError(ctx context.Context, db DB, subscriber string, state State) (classes []ErrorClass, complete bool, err error) {
-	defer wrap(&err, "classify failures")
+	defer wrapError(&err, "classify failures")
 	if subscriber == "" || state != Retrying && state != Dead {
 		return nil, false, fmt.Errorf("need a subscriber and the state retrying or dead, got %q and %q", subscriber, state)
 	}
@@ -36,7 +36,7 @@ func FailuresByError(ctx context.Context, db DB, subscriber string, state State)
 	}
 	c := errorClassifier{byText: make(map[string]int), byPattern: make(map[string]int)}
 	err = withRoster(ctx, db, func(r *roster) error {
-		next, err := r.search(ctx, f, Page{Limit: FailuresAtMost, Newest: true}, LookAtMost, c.add)
+		next, err := r.scanPage(ctx, f, Page{Limit: FailuresAtMost, Newest: true}, LookAtMost, c.add)
 		complete = next == nil
 		return err
 	})
@@ -79,7 +79,7 @@ func (c *errorClassifier) add(e Event) {
 
 // classOf returns the index of an error's class, which it adds if it is new.
 func (c *errorClassifier) classOf(text string) int {
-	pattern := alike(text)
+	pattern := errorPattern(text)
 	if _, seen := c.byPattern[pattern]; !seen {
 		sum := sha256.Sum256([]byte(pattern))
 		c.byPattern[pattern] = len(c.classes)

@@ -24,11 +24,11 @@ type Group struct {
 	// Awaited has the subscriptions that only standbys of the group have, or had.
 	Awaited []Awaited
 
-	awaited bool // an event stays unpublished until this group has read it
-	unread  bool // it lacks such an event
-	hook    bool // it has Audit or OnPublished
-	blocked bool // the database takes no marks
-	unseen  bool // the server is a standby, which shows no workers
+	gatesPublishedAt bool // an event stays unpublished until this group has read it
+	hasUnpublished  bool // it lacks such an event
+	hasHook    bool // it has Audit or OnPublished
+	writesBlocked bool // the database takes no marks
+	workersUnknown  bool // the server is a standby, which shows no workers
 }
 
 // Groups returns the groups by name. The unnamed one is among them if it has a subscriber or a
@@ -41,22 +41,22 @@ func Groups(ctx context.Context, db DB) ([]Group, error) {
 	return o.Groups, nil
 }
 
-// groups returns the groups with their workers, but without counts.
-func (r *roster) groups(ctx context.Context) ([]Group, Workers, error) {
+// readGroups returns the groups with their workers, but without counts.
+func (r *roster) readGroups(ctx context.Context) ([]Group, Workers, error) {
 	groups, all, err := findWorkers(ctx, r.q)
 	if err != nil {
 		return nil, all, err
 	}
-	unnamed := slices.ContainsFunc(r.members, func(m *member) bool { return m.Registered && m.GroupName == "" })
-	if !unnamed && len(groups[0].Owners) == 0 {
+	hasUnnamed := slices.ContainsFunc(r.members, func(m *member) bool { return m.Registered && m.GroupName == "" })
+	if !hasUnnamed && len(groups[0].Owners) == 0 {
 		groups = groups[1:]
 	}
-	hook := slices.ContainsFunc(groups, func(g Group) bool { return g.hook })
+	anyHook := slices.ContainsFunc(groups, func(g Group) bool { return g.hasHook })
 	for i := range groups {
 		g := &groups[i]
-		g.OwnPoller = g.Name == "" && len(g.Owners) == 0 && r.lone() == OwnPoller && r.member(OwnPoller).OwnPoller
-		g.awaited = g.Name == "" || !unnamed
-		g.Stamps = g.Name == "" || !unnamed && g.hook == hook
+		g.OwnPoller = g.Name == "" && len(g.Owners) == 0 && r.loneSubscriber() == OwnPoller && r.member(OwnPoller).OwnPoller
+		g.gatesPublishedAt = g.Name == "" || !hasUnnamed
+		g.Stamps = g.Name == "" || !hasUnnamed && g.hasHook == anyHook
 	}
 	return groups, all, nil
 }
@@ -72,8 +72,8 @@ func (g *GroupWorkers) Label() string {
 	return g.Name
 }
 
-// phrase returns the group's name for a sentence.
-func (g *GroupWorkers) phrase() string {
+// displayName returns the group's name for a sentence.
+func (g *GroupWorkers) displayName() string {
 	if g.Name == "" {
 		return "the unnamed group"
 	}
@@ -85,43 +85,43 @@ func (g *Group) State() (string, Verdict) {
 	switch {
 	case g.OwnPoller:
 		return "your own poller", Well
-	case g.unseen:
+	case g.workersUnknown:
 		return "unknown", Warn
 	case len(g.Owners) == 0:
 		return "down", Bad
-	case g.blocked:
+	case g.writesBlocked:
 		return "blocked", Bad
 	case slices.ContainsFunc(g.Owners, func(o Owner) bool { return o.Silent > SilentAfter }):
 		return "a worker is silent", Bad
-	case slices.ContainsFunc(g.Owners, Owner.halted):
+	case slices.ContainsFunc(g.Owners, Owner.isHalted):
 		return "a worker fails", Bad
 	case slices.ContainsFunc(g.Subscribers, func(s SubscriberStatus) bool { return s.Started != nil }):
 		return "starting", Warn
-	case g.unserved():
+	case g.hasUnservedPartitions():
 		return "partly served", Bad
 	case len(g.Differing) > 0:
 		return "programs differ", Warn
-	case slices.ContainsFunc(g.Subscribers, func(s SubscriberStatus) bool { return s.trouble() > 0 }):
+	case slices.ContainsFunc(g.Subscribers, func(s SubscriberStatus) bool { return s.severity() > 0 }):
 		return "has problems", Warn
 	}
 	return "ok", Well
 }
 
-// unserved reports whether partitions are without a worker, although no replica has just joined.
-func (g *Group) unserved() bool {
+// hasUnservedPartitions reports whether partitions are without a worker, although no replica has just joined.
+func (g *Group) hasUnservedPartitions() bool {
 	return len(g.Owners) > 0 && g.Partitions() < pgnames.Partitions &&
-		!slices.ContainsFunc(g.Owners, func(o Owner) bool { return o.newerThan(joinTime) }) &&
+		!slices.ContainsFunc(g.Owners, func(o Owner) bool { return o.connectedWithin(rebalanceGrace) }) &&
 		!slices.ContainsFunc(g.Subscribers, func(s SubscriberStatus) bool { return s.Started != nil })
 }
 
-// joinTime is how long replicas may take to divide the partitions anew.
-const joinTime = 3 * time.Second
+// rebalanceGrace is how long replicas may take to divide the partitions anew.
+const rebalanceGrace = 3 * time.Second
 
 // HoldsBack names what waits for the group: "published_at" and "archive", the latter, or nothing.
 // An event that failed or is sent again holds back only the archive.
 func (g *Group) HoldsBack() []string {
-	switch down := len(g.Owners) == 0 && !g.OwnPoller && !g.unseen; {
-	case g.awaited && (down || g.unread):
+	switch down := len(g.Owners) == 0 && !g.OwnPoller && !g.workersUnknown; {
+	case g.gatesPublishedAt && (down || g.hasUnpublished):
 		return []string{"published_at", "archive"}
 	case down, g.Lacks != Number{}, g.Dead.N > 0:
 		return []string{"archive"}

@@ -46,12 +46,12 @@ type Overview struct {
 	Groups      []Group
 	Scheduled   Scheduled
 
-	stopped map[State]bool
+	capped map[State]bool
 }
 
 // Number returns how many events are pending, held, retrying or dead.
 func (o *Overview) Number(state State) Number {
-	return Number{map[State]int64{Pending: o.Pending, Held: o.Held, Retrying: o.Retrying, Dead: o.Dead}[state], o.stopped[state]}
+	return Number{map[State]int64{Pending: o.Pending, Held: o.Held, Retrying: o.Retrying, Dead: o.Dead}[state], o.capped[state]}
 }
 
 // Grouped reports whether the outbox has a named group.
@@ -80,11 +80,11 @@ const (
 // If a table stays locked against reads for about two seconds, Look returns an error that names the
 // holder: see [ProblemOf].
 func Look(ctx context.Context, db DB) (o *Overview, err error) {
-	defer wrap(&err, "read the outbox's status")
-	var f *facts
-	err = unlessLocked(ctx, db, func(q *eventsdb.Queries) (err error) {
-		f = &facts{failing: make(map[Part]failing), held: make(map[Part]int64)}
-		o, err = look(ctx, q, f)
+	defer wrapError(&err, "read the outbox's status")
+	var f *statusFacts
+	err = readUnlessLocked(ctx, db, func(q *eventsdb.Queries) (err error) {
+		f = &statusFacts{failures: make(map[Part]failedDelivery), heldBehind: make(map[Part]int64)}
+		o, err = readOverview(ctx, q, f)
 		return err
 	})
 	if err != nil {
@@ -95,31 +95,31 @@ func Look(ctx context.Context, db DB) (o *Overview, err error) {
 	if err != nil {
 		return nil, err
 	}
-	o.judge(f)
+	o.diagnose(f)
 	return o, nil
 }
 
-// snapshot runs do in a transaction that sees one state of the database. A transaction of the
+// inSnapshot runs do in a transaction that sees one state of the database. A transaction of the
 // caller's stays as it is.
-func snapshot(ctx context.Context, db DB, do func(pgx.Tx) error) error {
-	return pgsession.Within(ctx, db, pgsession.Snapshot, do)
+func inSnapshot(ctx context.Context, db DB, fn func(pgx.Tx) error) error {
+	return pgsession.Within(ctx, db, pgsession.Snapshot, fn)
 }
 
-// facts are what the overview is made of.
-type facts struct {
-	*survey
-	failing map[Part]failing
-	held    map[Part]int64 // how many events wait for each failure
+// statusFacts are what the overview is made of.
+type statusFacts struct {
+	*backlogCounter
+	failures map[Part]failedDelivery
+	heldBehind    map[Part]int64 // how many events wait for each failure
 	dead    []eventsdb.DeadEventsRow
 	ids     eventsdb.EventIDRangeRow
 	types   []eventsdb.OutboxType
-	hidden  []eventsdb.RowSecurityRow // tables of which this role or a worker may not see all rows
+	rowSecurity  []eventsdb.RowSecurityRow // tables of which this role or a worker may not see all rows
 
 	incidents []*incident.Incident
 	twoPhase  bool // notifications are off, and the server allows two-phase commit, which needs that
 }
 
-func look(ctx context.Context, q *eventsdb.Queries, f *facts) (*Overview, error) {
+func readOverview(ctx context.Context, q *eventsdb.Queries, f *statusFacts) (*Overview, error) {
 	r, err := readRoster(ctx, q)
 	if err != nil {
 		return nil, err
@@ -129,7 +129,7 @@ func look(ctx context.Context, q *eventsdb.Queries, f *facts) (*Overview, error)
 		return nil, err
 	}
 	o := &Overview{At: server.Now.Time.UTC(), SchemaNeeded: schema.Latest}
-	there, err := q.SchemaThere(ctx)
+	database, err := q.SchemaThere(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -137,8 +137,8 @@ func look(ctx context.Context, q *eventsdb.Queries, f *facts) (*Overview, error)
 	if err != nil {
 		return nil, err
 	}
-	o.Database = there.Database
-	o.Standby = there.InRecovery
+	o.Database = database.Database
+	o.Standby = database.InRecovery
 	o.SchemaVersion = int(version)
 	o.Notify, err = q.NotifyMode(ctx)
 	if err != nil {
@@ -151,12 +151,12 @@ func look(ctx context.Context, q *eventsdb.Queries, f *facts) (*Overview, error)
 		}
 		f.twoPhase = settings.MaxPreparedTransactions > 0
 	}
-	o.Groups, o.Workers, err = r.groups(ctx)
+	o.Groups, o.Workers, err = r.readGroups(ctx)
 	if err != nil {
 		return nil, err
 	}
 	for i := range o.Groups {
-		o.Groups[i].Awaited, err = awaitedIn(ctx, q, o.Groups[i].Name)
+		o.Groups[i].Awaited, err = readAwaited(ctx, q, o.Groups[i].Name)
 		if err != nil {
 			return nil, err
 		}
@@ -169,35 +169,35 @@ func look(ctx context.Context, q *eventsdb.Queries, f *facts) (*Overview, error)
 	if err != nil {
 		return nil, err
 	}
-	f.survey, err = r.survey(ctx, o.At, ProblemsAtMost, f.noteFailures)
+	f.backlogCounter, err = r.countEvents(ctx, o.At, ProblemsAtMost, f.recordFailures)
 	if err != nil {
 		return nil, fmt.Errorf("count events: %w", err)
 	}
 	if err := f.read(ctx, q); err != nil {
 		return nil, err
 	}
-	o.count(f)
+	o.setCounts(f)
 	if err := o.addSubscribers(ctx, f); err != nil {
 		return nil, err
 	}
 	return o, nil
 }
 
-// noteFailures takes in for whom an event fails, and which failures hold it up.
-func (f *facts) noteFailures(s *standing) {
+// recordFailures takes in for whom an event fails, and which failures hold it up.
+func (f *statusFacts) recordFailures(s *eventState) {
 	var blockers []Part
-	for _, l := range s.lacks {
+	for _, l := range s.outstanding {
 		switch blocker := l.part(l.Behind); {
 		case l.State == Retrying:
-			f.noteFailure(s, l)
+			f.recordFailure(s, l)
 		case l.Held && !slices.Contains(blockers, blocker):
 			blockers = append(blockers, blocker)
-			f.held[blocker]++
+			f.heldBehind[blocker]++
 		}
 	}
 }
 
-func (f *facts) read(ctx context.Context, q *eventsdb.Queries) (err error) {
+func (f *statusFacts) read(ctx context.Context, q *eventsdb.Queries) (err error) {
 	f.dead, err = q.DeadEvents(ctx, ProblemsAtMost+1)
 	if err != nil {
 		return fmt.Errorf("read the dead letters: %w", err)
@@ -206,7 +206,7 @@ func (f *facts) read(ctx context.Context, q *eventsdb.Queries) (err error) {
 	if err != nil {
 		return fmt.Errorf("look for an event: %w", err)
 	}
-	f.hidden, err = q.RowSecurity(ctx, eventsdb.RowSecurityParams{Commands: []string{"r"}, Workers: true})
+	f.rowSecurity, err = q.RowSecurity(ctx, eventsdb.RowSecurityParams{Commands: []string{"r"}, Workers: true})
 	if err != nil {
 		return fmt.Errorf("look at row-level security: %w", err)
 	}
@@ -217,8 +217,8 @@ func (f *facts) read(ctx context.Context, q *eventsdb.Queries) (err error) {
 	return nil
 }
 
-// count fills in how many events subscribers lack, in all and by group.
-func (o *Overview) count(f *facts) {
+// setCounts fills in how many events subscribers lack, in all and by group.
+func (o *Overview) setCounts(f *statusFacts) {
 	t := &f.total
 	o.Pending = t.pending
 	o.Held = t.held
@@ -229,16 +229,16 @@ func (o *Overview) count(f *facts) {
 	o.Due = t.due
 	o.OldestPending = t.firstPending.id
 	o.OldestPendingAge = t.firstPending.age(o.At)
-	o.stopped = map[State]bool{Pending: t.more, Held: t.more && f.inRetry, Retrying: t.moreRetrying, Dead: t.moreDead}
+	o.capped = map[State]bool{Pending: t.capped, Held: t.capped && f.hasRowInRetry, Retrying: t.retryingCapped, Dead: t.deadCapped}
 	for _, of := range f.subscribers {
-		o.stopped[Held] = o.stopped[Held] || of.more && of.retrying > 0
+		o.capped[Held] = o.capped[Held] || of.capped && of.retrying > 0
 	}
 	for i := range o.Groups {
 		if g, t := &o.Groups[i], f.groups[o.Groups[i].Name]; t != nil {
-			g.Lacks = t.lacks()
+			g.Lacks = t.backlog()
 			g.OldestAt = t.oldest.timeOrNil()
-			g.Dead = Number{t.dead, t.moreDead}
-			g.unread = t.unpublished
+			g.Dead = Number{t.dead, t.deadCapped}
+			g.hasUnpublished = t.blocksPublishedAt
 		}
 	}
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// until waits for something that a worker does.
-func until(t *testing.T, what string, is func() bool) {
+// waitUntil waits for something that a worker does.
+func waitUntil(t *testing.T, what string, is func() bool) {
 	t.Helper()
 	for began := time.Now(); !is(); time.Sleep(20 * time.Millisecond) {
 		if time.Since(began) > 30*time.Second {
@@ -38,7 +38,7 @@ func publish(t *testing.T, db *pgtest.DB, eventType string, aggregate uuid.UUID)
 	return id
 }
 
-func look(t *testing.T, db *pgtest.DB) *admin.Overview {
+func readOverview(t *testing.T, db *pgtest.DB) *admin.Overview {
 	t.Helper()
 	o, err := admin.Look(t.Context(), db.Pool)
 	if err != nil {
@@ -47,8 +47,8 @@ func look(t *testing.T, db *pgtest.DB) *admin.Overview {
 	return o
 }
 
-// work runs a worker until the test ends.
-func work(t *testing.T, db *pgtest.DB, subscribers map[string]outbox.HandlerFunc) {
+// runWorker runs a worker until the test ends.
+func runWorker(t *testing.T, db *pgtest.DB, subscribers map[string]outbox.HandlerFunc) {
 	t.Helper()
 	w, err := outbox.NewWorker(outbox.Config{DatabaseURL: db.URL})
 	if err != nil {
@@ -66,8 +66,8 @@ func TestLook(t *testing.T) {
 	t.Run("nobody delivers", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		add(t, db, 1, isPending)
-		if o := look(t, db); o.Verdict != admin.Bad || o.Headline != "Nobody delivers" || !strings.Contains(o.Summary, "1 event is safe") || o.Pending != 1 {
+		addEvent(t, db, 1, isPending)
+		if o := readOverview(t, db); o.Verdict != admin.Bad || o.Headline != "Nobody delivers" || !strings.Contains(o.Summary, "1 event is safe") || o.Pending != 1 {
 			t.Errorf("%+v", o)
 		}
 	})
@@ -76,22 +76,22 @@ func TestLook(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		order := uuid.New()
-		work(t, db, map[string]outbox.HandlerFunc{"ledger": func(_ context.Context, e *outbox.Event) error {
+		runWorker(t, db, map[string]outbox.HandlerFunc{"ledger": func(_ context.Context, e *outbox.Event) error {
 			if e.Type == "Closed" {
 				return errors.New("period 2026-11 is closed")
 			}
 			return nil
 		}})
-		if o := look(t, db); o.Verdict != admin.Well || o.Headline != "Ready for the first event" {
+		if o := readOverview(t, db); o.Verdict != admin.Well || o.Headline != "Ready for the first event" {
 			t.Errorf("at the start: %s %s", o.Verdict, o.Headline)
 		}
 		failing := publish(t, db, "Closed", order)
-		until(t, "the event has failed", func() bool { return look(t, db).Retrying == 1 })
+		waitUntil(t, "the event has failed", func() bool { return readOverview(t, db).Retrying == 1 })
 		waiting := publish(t, db, "Paid", order)
 		publish(t, db, "Paid", uuid.New())
-		until(t, "the rates are written down", func() bool { return look(t, db).Rates.Published.Now() > 0 })
+		waitUntil(t, "the rates are written down", func() bool { return readOverview(t, db).Rates.Published.Now() > 0 })
 
-		o := look(t, db)
+		o := readOverview(t, db)
 		if o.Verdict != admin.Warn || len(o.Problems) != 1 || o.Held != 1 || o.Pending != 0 || !strings.Contains(o.Summary, "the first event is given up on ") {
 			t.Fatalf("%+v", o)
 		}
@@ -112,11 +112,11 @@ func TestLook(t *testing.T) {
 			t.Errorf("%+v, %v", d, err)
 		}
 
-		parts := find(t, db.Pool, admin.Filter{State: admin.Retrying})
+		parts := findParts(t, db.Pool, admin.Filter{State: admin.Retrying})
 		if n, err := admin.Pass(t.Context(), db.Pool, parts, admin.Order{By: "ana"}); err != nil || n != 1 {
 			t.Fatalf("%d, %v", n, err)
 		}
-		until(t, "the later event has passed", func() bool { return states(t, db)[waiting] == admin.Published })
+		waitUntil(t, "the later event has passed", func() bool { return eventStates(t, db)[waiting] == admin.Published })
 		d, err = admin.Show(t.Context(), db.Pool, failing)
 		if err != nil || d.State != admin.Dead || d.Attempts != 1 || len(d.Actions) != 1 || d.Actions[0].By != "ana" || d.Actions[0].Verb != admin.VerbPass {
 			t.Errorf("%+v, %v", d, err)
@@ -127,20 +127,20 @@ func TestLook(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		order := uuid.New()
-		work(t, db, map[string]outbox.HandlerFunc{
+		runWorker(t, db, map[string]outbox.HandlerFunc{
 			"crm": func(context.Context, *outbox.Event) error { return nil },
 			"mail": func(_ context.Context, e *outbox.Event) error {
 				return fmt.Errorf("500 no address d0f59256-74ae-55d1-912a-%012d", e.ID) // ids can begin alike
 			},
 		})
 		first := publish(t, db, "Placed", order)
-		until(t, "mail has failed", func() bool { return look(t, db).Retrying == 1 })
+		waitUntil(t, "mail has failed", func() bool { return readOverview(t, db).Retrying == 1 })
 		publish(t, db, "Paid", order)
 		publish(t, db, "Placed", uuid.New())
 		publish(t, db, "Placed", uuid.New())
-		until(t, "mail has failed all", func() bool { return look(t, db).Retrying == 3 })
-		until(t, "the rates are written down", func() bool { return look(t, db).Subscribers[0].FailsSince != nil })
-		o := look(t, db)
+		waitUntil(t, "mail has failed all", func() bool { return readOverview(t, db).Retrying == 3 })
+		waitUntil(t, "the rates are written down", func() bool { return readOverview(t, db).Subscribers[0].FailsSince != nil })
+		o := readOverview(t, db)
 		if len(o.Problems) != 1 || o.Problems[0].Title != "mail answers 500" || o.Problems[0].Events != 3 || o.Problems[0].Filter.ErrorContains != "500 no address" {
 			t.Fatalf("%+v", o.Problems)
 		}
@@ -149,8 +149,8 @@ func TestLook(t *testing.T) {
 		if n, err := admin.Pass(t.Context(), db.Pool, []admin.Part{{Event: first, Subscriber: "mail"}}, admin.Order{}); err != nil || n != 1 {
 			t.Fatalf("%d, %v", n, err)
 		}
-		until(t, "the second event has failed too", func() bool { return look(t, db).Retrying == 3 })
-		if o := look(t, db); o.Dead != 1 || len(o.Problems) != 2 || o.Problems[1].Title != "1 dead letter" || o.Problems[1].Event != first {
+		waitUntil(t, "the second event has failed too", func() bool { return readOverview(t, db).Retrying == 3 })
+		if o := readOverview(t, db); o.Dead != 1 || len(o.Problems) != 2 || o.Problems[1].Title != "1 dead letter" || o.Problems[1].Event != first {
 			t.Errorf("%+v", o.Problems)
 		}
 	})
@@ -166,9 +166,9 @@ func TestResend(t *testing.T) {
 			return nil
 		}
 	}
-	work(t, db, map[string]outbox.HandlerFunc{"crm": handle("crm"), "mail": handle("mail")})
+	runWorker(t, db, map[string]outbox.HandlerFunc{"crm": handle("crm"), "mail": handle("mail")})
 	id := publish(t, db, "Placed", uuid.New())
-	until(t, "the event is published", func() bool { return states(t, db)[id] == admin.Published && len(got) == 2 })
+	waitUntil(t, "the event is published", func() bool { return eventStates(t, db)[id] == admin.Published && len(got) == 2 })
 	<-got
 	<-got
 
@@ -179,7 +179,7 @@ func TestResend(t *testing.T) {
 	if name := <-got; name != "mail Placed" {
 		t.Error(name)
 	}
-	until(t, "the action is over", func() bool {
+	waitUntil(t, "the action is over", func() bool {
 		p, err := admin.Follow(t.Context(), db.Pool, done.Action)
 		if err != nil || p.By != "ana" || p.Events != 1 {
 			t.Fatalf("%+v, %v", p, err)
@@ -202,16 +202,16 @@ func TestHealthySaysOnlyWhatIsTrue(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	release := make(chan struct{})
-	work(t, db, map[string]outbox.HandlerFunc{"ledger": func(context.Context, *outbox.Event) error { <-release; return nil }})
+	runWorker(t, db, map[string]outbox.HandlerFunc{"ledger": func(context.Context, *outbox.Event) error { <-release; return nil }})
 	db.Exec(t, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, occurred_at)
 		VALUES ('order', gen_random_uuid(), 'Paid', '{"data": 1}', now() - interval '6 s')`)
-	if o := look(t, db); strings.Contains(o.Summary, "Every event is delivered") {
+	if o := readOverview(t, db); strings.Contains(o.Summary, "Every event is delivered") {
 		t.Errorf("while an event waits: %s", o.Summary)
 	}
 	close(release)
-	until(t, "the rates are written down", func() bool { return look(t, db).Rates.Published.Now() > 0 })
+	waitUntil(t, "the rates are written down", func() bool { return readOverview(t, db).Rates.Published.Now() > 0 })
 	db.Exec(t, "DELETE FROM events.outbox")
-	if o := look(t, db); o.Headline != "Healthy" {
+	if o := readOverview(t, db); o.Headline != "Healthy" {
 		t.Errorf("after an archive: %s", o.Headline)
 	}
 }

@@ -41,10 +41,10 @@ type Rates struct {
 	// LastAt is the last minute in which a worker did something; zero: not in the last hour.
 	LastAt time.Time
 
-	away        map[string]history.Away // in the last two minutes
+	openBreakers        map[string]history.Away // in the last two minutes
 	failsSince  map[string]time.Time    // since when all calls of a subscriber have failed; zero: some have not
-	retriesLeft []int64                 // see [history.Minute].Retries, summed up from the end, in µs
-	retriesBy   map[string][]int64      // the same by subscriber: groups can differ
+	retryTimeLeft []int64                 // see [history.Minute].Retries, summed up from the end, in µs
+	retryTimeLeftBySubscriber   map[string][]int64      // the same by subscriber: groups can differ
 }
 
 func readRates(ctx context.Context, q *eventsdb.Queries, now time.Time) (*Rates, error) {
@@ -55,8 +55,8 @@ func readRates(ctx context.Context, q *eventsdb.Queries, now time.Time) (*Rates,
 	}
 	var minutes [RateMinutes]history.Minute
 	r := &Rates{Since: since, Subscribers: make(map[string]*Calls), Types: make(map[string]*Calls), Took95: make(map[string]time.Duration), failsSince: make(map[string]time.Time)}
-	r.away = make(map[string]history.Away)
-	r.retriesBy = make(map[string][]int64)
+	r.openBreakers = make(map[string]history.Away)
+	r.retryTimeLeftBySubscriber = make(map[string][]int64)
 	for _, row := range rows {
 		i := int(row.Minute.Time.Sub(since) / time.Minute)
 		var m history.Minute
@@ -66,54 +66,54 @@ func readRates(ctx context.Context, q *eventsdb.Queries, now time.Time) (*Rates,
 		minutes[i].Merge(m)
 		r.LastAt = row.Minute.Time.UTC()
 		if len(m.Retries) > 0 {
-			r.retriesLeft = m.RetriesLeft()
+			r.retryTimeLeft = m.RetriesLeft()
 			for subscriber := range m.Took {
-				r.retriesBy[subscriber] = r.retriesLeft
+				r.retryTimeLeftBySubscriber[subscriber] = r.retryTimeLeft
 			}
 		}
 	}
 	for i := range minutes {
-		r.take(i, &minutes[i])
+		r.addMinute(i, &minutes[i])
 	}
 	for subscriber, c := range r.Subscribers {
 		r.failsSince[subscriber] = c.failsSince(since)
 	}
-	r.complete(now)
-	r.lately(minutes[:])
+	r.fillCurrentMinute(now)
+	r.addRecent(minutes[:])
 	return r, nil
 }
 
-// take takes in what all workers did in a minute.
-func (r *Rates) take(i int, m *history.Minute) {
+// addMinute takes in what all workers did in a minute.
+func (r *Rates) addMinute(i int, m *history.Minute) {
 	r.Published[i] = float64(m.Published)
 	r.Age50[i] = m.Age.Quantile(.5).Seconds()
 	r.Age99[i] = m.Age.Quantile(.99).Seconds()
-	for eventType, of := range m.Calls {
-		for subscriber, n := range of {
-			for _, to := range []*Calls{calls(r.Types, eventType), calls(r.Subscribers, subscriber)} {
-				to.All[i] += float64(n.All)
-				to.Failed[i] += float64(n.Failed)
+	for eventType, perSubscriber := range m.Calls {
+		for subscriber, n := range perSubscriber {
+			for _, total := range []*Calls{callsFor(r.Types, eventType), callsFor(r.Subscribers, subscriber)} {
+				total.All[i] += float64(n.All)
+				total.Failed[i] += float64(n.Failed)
 			}
 			r.Failed[i] += float64(n.Failed)
 		}
 	}
 }
 
-func calls(of map[string]*Calls, name string) *Calls {
-	if of[name] == nil {
-		of[name] = &Calls{}
+func callsFor(byName map[string]*Calls, name string) *Calls {
+	if byName[name] == nil {
+		byName[name] = &Calls{}
 	}
-	return of[name]
+	return byName[name]
 }
 
-// complete adds to the current minute what is missing of it, from the minute before. So it has the
+// fillCurrentMinute adds to the current minute what is missing of it, from the minute before. So it has the
 // last 60 seconds.
-func (r *Rates) complete(now time.Time) {
+func (r *Rates) fillCurrentMinute(now time.Time) {
 	const last = RateMinutes - 1
 	missing := 1 - now.Sub(now.Truncate(time.Minute)).Minutes()
 	all := []*Series{&r.Published, &r.Failed}
-	for _, of := range []map[string]*Calls{r.Types, r.Subscribers} {
-		for c := range maps.Values(of) {
+	for _, byName := range []map[string]*Calls{r.Types, r.Subscribers} {
+		for c := range maps.Values(byName) {
 			all = append(all, &c.All, &c.Failed)
 		}
 	}
@@ -127,30 +127,30 @@ func (r *Rates) complete(now time.Time) {
 	}
 }
 
-// lately takes in what only the last minutes say.
-func (r *Rates) lately(minutes []history.Minute) {
-	var lately history.Minute
+// addRecent takes in what only the last minutes say.
+func (r *Rates) addRecent(minutes []history.Minute) {
+	var recent history.Minute
 	for _, m := range minutes[len(minutes)-5:] {
-		lately.Merge(history.Minute{Took: m.Took})
+		recent.Merge(history.Minute{Took: m.Took})
 	}
-	for subscriber, took := range lately.Took {
+	for subscriber, took := range recent.Took {
 		r.Took95[subscriber] = took.Quantile(.95)
 	}
 	for _, m := range minutes[len(minutes)-2:] { // a minute says nothing about a group that has not written it yet
-		for _, of := range m.Calls {
-			for subscriber := range of {
-				delete(r.away, subscriber)
+		for _, perSubscriber := range m.Calls {
+			for subscriber := range perSubscriber {
+				delete(r.openBreakers, subscriber)
 			}
 		}
-		maps.Copy(r.away, m.Away)
+		maps.Copy(r.openBreakers, m.Away)
 	}
 }
 
-func (r *Rates) retriesOf(subscriber string) []int64 {
-	if left, known := r.retriesBy[subscriber]; known {
+func (r *Rates) retryTimeLeftOf(subscriber string) []int64 {
+	if left, known := r.retryTimeLeftBySubscriber[subscriber]; known {
 		return left
 	}
-	return r.retriesLeft
+	return r.retryTimeLeft
 }
 
 // failsSince returns since when all calls of a subscriber have failed, to the minute; zero: they
@@ -174,7 +174,7 @@ func (r *Rates) MaxAttempts() int { return r.MaxAttemptsOf("") }
 
 // MaxAttemptsOf is [Rates.MaxAttempts] for the workers of one subscriber.
 func (r *Rates) MaxAttemptsOf(subscriber string) int {
-	if left := r.retriesOf(subscriber); len(left) > 0 {
+	if left := r.retryTimeLeftOf(subscriber); len(left) > 0 {
 		return len(left) + 1
 	}
 	return 0

@@ -29,13 +29,13 @@ type Awaited struct {
 // events that waited. The events stay in the table, and a standby that still runs records its
 // subscriptions again. The empty name is that of the unnamed group.
 func ForgetStandby(ctx context.Context, db DB, group string) (ended []Awaited, err error) {
-	defer wrap(&err, "forget the standbys of "+groupInWords(group))
-	err = changeRoster(ctx, db, func(q *eventsdb.Queries, all registered) error {
+	defer wrapError(&err, "forget the standbys of "+describeGroup(group))
+	err = changeRoster(ctx, db, func(q *eventsdb.Queries, all groupList) error {
 		_, err := all.find(group)
 		if err != nil {
 			return err
 		}
-		ended, err = awaitedIn(ctx, q, group)
+		ended, err = readAwaited(ctx, q, group)
 		if err != nil {
 			return err
 		}
@@ -47,8 +47,8 @@ func ForgetStandby(ctx context.Context, db DB, group string) (ended []Awaited, e
 	return ended, nil
 }
 
-// awaitedIn returns what the standbys of a group have recorded, by subscriber.
-func awaitedIn(ctx context.Context, q *eventsdb.Queries, group string) ([]Awaited, error) {
+// readAwaited returns what the standbys of a group have recorded, by subscriber.
+func readAwaited(ctx context.Context, q *eventsdb.Queries, group string) ([]Awaited, error) {
 	bySubscriber, err := periods.Read(ctx, q, group)
 	if err != nil {
 		return nil, err
@@ -68,7 +68,7 @@ func awaitedIn(ctx context.Context, q *eventsdb.Queries, group string) ([]Awaite
 
 // So many pages of so many events are looked at for one subscriber.
 const (
-	awaitedPages    = 5
+	maxAwaitedPages    = 5
 	awaitedPageSize = 10_000
 )
 
@@ -76,7 +76,7 @@ const (
 // were skipped in it.
 func countAwaited(ctx context.Context, q *eventsdb.Queries, list []periods.Period) (Awaited, error) {
 	awaited := Awaited{Subscriber: list[0].Subscriber}
-	pagesLeft := awaitedPages
+	pagesLeft := maxAwaitedPages
 	for i, period := range list {
 		waiting := period.Waiting()
 		if len(waiting) == 0 {

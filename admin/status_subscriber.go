@@ -47,7 +47,7 @@ type SubscriberStatus struct {
 
 // lateEvent is the event that a running subscriber should have handled longest ago.
 type lateEvent struct {
-	dated
+	eventTime
 	partition int32
 	worker    *Owner // nil: the partition has none
 	stuck     bool   // no call of the subscriber ends
@@ -58,36 +58,36 @@ type lateEvent struct {
 const slowAfter = time.Minute
 
 // addSubscribers fills in how each subscriber is: first those that have a problem.
-func (o *Overview) addSubscribers(ctx context.Context, f *facts) (err error) {
+func (o *Overview) addSubscribers(ctx context.Context, f *statusFacts) (err error) {
 	for i := range o.Groups {
 		g := &o.Groups[i]
-		for _, m := range f.where(func(m *member) bool { return m.Registered && m.GroupName == g.Name }) {
-			s := o.describe(m, g, f)
-			if overdue := f.subscribers[m.Name].overdue; s.works() && overdue.age(o.At) > slowAfter {
+		for _, m := range f.membersWhere(func(m *member) bool { return m.Registered && m.GroupName == g.Name }) {
+			s := o.subscriberStatus(m, g, f)
+			if overdue := f.subscribers[m.Name].longestDue; s.isActive() && overdue.age(o.At) > slowAfter {
 				s.late, err = locateLate(ctx, f.q, g, overdue)
 				if err != nil {
 					return err
 				}
-				s.late.stuck = s.Calls.All.Now() == 0 && (s.late.worker == nil || !s.late.worker.newerThan(slowAfter))
+				s.late.stuck = s.Calls.All.Now() == 0 && (s.late.worker == nil || !s.late.worker.connectedWithin(slowAfter))
 			}
 			g.Subscribers = append(g.Subscribers, s)
 		}
 		o.Subscribers = append(o.Subscribers, g.Subscribers...)
 	}
-	slices.SortStableFunc(o.Subscribers, func(a, b SubscriberStatus) int { return b.trouble() - a.trouble() })
+	slices.SortStableFunc(o.Subscribers, func(a, b SubscriberStatus) int { return b.severity() - a.severity() })
 	return nil
 }
 
-func (o *Overview) describe(m *member, g *Group, f *facts) SubscriberStatus {
+func (o *Overview) subscriberStatus(m *member, g *Group, f *statusFacts) SubscriberStatus {
 	t := f.subscribers[m.Name]
 	s := SubscriberStatus{
 		Name: m.Name, Group: g.Name, PausedAt: finiteOrNil(m.PausedAt), Missing: m.missing, Took95: o.Rates.Took95[m.Name],
-		Failing: t.retrying, Dead: t.dead, Waiting: t.pending + t.held, Lacks: t.lacks(), BehindSince: t.oldest.timeOrNil(),
-		down: len(g.Owners) == 0 && !o.Standby, failing: Number{t.retrying, t.moreRetrying}, dead: Number{t.dead, t.moreDead},
+		Failing: t.retrying, Dead: t.dead, Waiting: t.pending + t.held, Lacks: t.backlog(), BehindSince: t.oldest.timeOrNil(),
+		down: len(g.Owners) == 0 && !o.Standby, failing: Number{t.retrying, t.retryingCapped}, dead: Number{t.dead, t.deadCapped},
 	}
 	s.ownPoller = g.OwnPoller && m.OwnPoller
-	if f.alone(m.Name) {
-		s.Waiting = t.lacked
+	if f.isOnlySubscriber(m.Name) {
+		s.Waiting = t.undelivered
 	}
 	if m.Walked != nil && !s.down && !s.Missing {
 		first := float64(f.ids.FirstID)
@@ -100,9 +100,9 @@ func (o *Overview) describe(m *member, g *Group, f *facts) SubscriberStatus {
 	if since := o.Rates.failsSince[m.Name]; !since.IsZero() {
 		s.FailsSince = &since
 	}
-	if away, is := o.Rates.away[m.Name]; is && !s.Missing {
-		s.AwaySince = new(away.Since.UTC())
-		s.Reason = cmp.Or(away.Reason, "the error was deleted with its event")
+	if breaker, open := o.Rates.openBreakers[m.Name]; open && !s.Missing {
+		s.AwaySince = new(breaker.Since.UTC())
+		s.Reason = cmp.Or(breaker.Reason, "the error was deleted with its event")
 	}
 	for _, t := range f.types {
 		if slices.Contains(t.Subscribers, m.Name) {
@@ -113,20 +113,20 @@ func (o *Overview) describe(m *member, g *Group, f *facts) SubscriberStatus {
 }
 
 // locateLate finds the worker that should have handled an event.
-func locateLate(ctx context.Context, q *eventsdb.Queries, g *Group, event dated) (late *lateEvent, err error) {
-	late = &lateEvent{dated: event}
+func locateLate(ctx context.Context, q *eventsdb.Queries, g *Group, event eventTime) (late *lateEvent, err error) {
+	late = &lateEvent{eventTime: event}
 	late.partition, err = q.PartitionOfEvent(ctx, event.id)
 	if err != nil {
 		return nil, fmt.Errorf("find the partition of event %d: %w", event.id, err)
 	}
-	if i := slices.IndexFunc(g.Owners, func(o Owner) bool { return o.holds&(1<<late.partition) != 0 }); i >= 0 {
+	if i := slices.IndexFunc(g.Owners, func(o Owner) bool { return o.partitionMask&(1<<late.partition) != 0 }); i >= 0 {
 		late.worker = &g.Owners[i]
 	}
 	return late, nil
 }
 
-// works reports whether the subscriber should be handling its events now.
-func (s *SubscriberStatus) works() bool {
+// isActive reports whether the subscriber should be handling its events now.
+func (s *SubscriberStatus) isActive() bool {
 	return !s.down && !s.Missing && s.PausedAt == nil && s.AwaySince == nil && s.Started == nil
 }
 
@@ -159,10 +159,10 @@ func (s *SubscriberStatus) State(now time.Time) (string, Verdict) {
 	return "ok", Well
 }
 
-func percent(part float64) string { return fmt.Sprintf("%d %%", int(100*part)) }
+func percent(fraction float64) string { return fmt.Sprintf("%d %%", int(100*fraction)) }
 
-// trouble is higher for a subscriber that needs more attention.
-func (s *SubscriberStatus) trouble() int {
+// severity is higher for a subscriber that needs more attention.
+func (s *SubscriberStatus) severity() int {
 	_, verdict := s.State(time.Time{})
 	return slices.Index([]Verdict{Well, Warn, Bad}, verdict)
 }

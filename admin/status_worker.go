@@ -45,8 +45,8 @@ type Owner struct {
 	// Group is empty for the unnamed group.
 	Group string `json:"group"`
 
-	holds     uint64        // a bit for each of its partitions
-	connected time.Duration // for so long; negative: not known
+	partitionMask     uint64        // a bit for each of its partitions
+	sessionAge time.Duration // for so long; negative: not known
 }
 
 // SilentAfter is how long an [Owner] that works can be silent. One that is silent for longer may
@@ -67,7 +67,7 @@ type Workers struct {
 
 // FindWorkers returns who delivers events, and who can take over.
 func FindWorkers(ctx context.Context, db DB) (w Workers, err error) {
-	defer wrap(&err, "look for workers")
+	defer wrapError(&err, "look for workers")
 	_, w, err = findWorkers(ctx, queries(db))
 	return w, err
 }
@@ -94,8 +94,8 @@ func findWorkers(ctx context.Context, q *eventsdb.Queries) (groups []Group, all 
 		}
 	}
 	for _, known := range append(named, eventsdb.OutboxGroup{}) { // the unnamed group takes the rest
-		g := Group{GroupWorkers: GroupWorkers{Name: known.Name, Owners: []Owner{}}, hook: known.Stamps}
-		rows = g.claim(rows, pgnames.KeysOf(known.Number), reports)
+		g := Group{GroupWorkers: GroupWorkers{Name: known.Name, Owners: []Owner{}}, hasHook: known.Stamps}
+		rows = g.addSessions(rows, pgnames.KeysOf(known.Number), reports)
 		g.addSessionless(reports)
 		all.StandingBy = append(all.StandingBy, g.StandingBy...)
 		all.Owners = append(all.Owners, g.Owners...)
@@ -128,23 +128,23 @@ func (g *GroupWorkers) Partitions() (n int) {
 	return min(n, pgnames.Partitions)
 }
 
-// claim takes in the group's sessions, and returns the others.
-func (g *GroupWorkers) claim(rows []eventsdb.WorkerSessionsRow, keys pgnames.Keys, reports []presence.Report) (others []eventsdb.WorkerSessionsRow) {
-	var owners, standbys []holder
+// addSessions takes in the group's sessions, and returns the others.
+func (g *GroupWorkers) addSessions(rows []eventsdb.WorkerSessionsRow, keys pgnames.Keys, reports []presence.Report) (others []eventsdb.WorkerSessionsRow) {
+	var owners, standbys []lockHolder
 	for _, row := range rows {
-		h := holderOf(row, keys)
-		worker := strings.HasPrefix(row.Application, pgnames.OwnerApplication)
-		if worker {
-			h.describe(reportOf(row.Pid, reports))
+		h := newLockHolder(row, keys)
+		isWorker := strings.HasPrefix(row.Application, pgnames.OwnerApplication)
+		if isWorker {
+			h.applyReport(reportOf(row.Pid, reports))
 		}
 		switch {
-		case h.owns && worker:
+		case h.isOwner && isWorker:
 			h.Group = g.Name
 			owners = append(owners, h)
 			g.Owners = append(g.Owners, h.Owner)
-		case h.owns:
+		case h.isOwner:
 			g.BlockedBy = &h.Session
-		case worker && (h.program != nil || g.Name == ""):
+		case isWorker && (h.program != nil || g.Name == ""):
 			standbys = append(standbys, h)
 		default:
 			others = append(others, row)
@@ -160,48 +160,48 @@ func (g *GroupWorkers) claim(rows []eventsdb.WorkerSessionsRow, keys pgnames.Key
 	return others
 }
 
-// holder is a session with its locks of one group.
-type holder struct {
+// lockHolder is a session with its locks of one group.
+type lockHolder struct {
 	Owner
-	owns    bool
+	isOwner    bool
 	program *int32 // a checksum; workers of schema 15 show none
 }
 
-func holderOf(row eventsdb.WorkerSessionsRow, keys pgnames.Keys) holder {
-	h := holder{Owner: Owner{
+func newLockHolder(row eventsdb.WorkerSessionsRow, keys pgnames.Keys) lockHolder {
+	h := lockHolder{Owner: Owner{
 		Session:     Session{PID: row.Pid, User: row.UserName, Application: redact.Addresses(row.Application), Client: row.Client},
-		Destination: pgnames.Destination(row.Application), Silent: age(row.IdleS), connected: time.Duration(row.AgeS * float64(time.Second)),
+		Destination: pgnames.Destination(row.Application), Silent: secondsToAge(row.IdleS), sessionAge: time.Duration(row.AgeS * float64(time.Second)),
 	}}
 	for i, key := range row.FirstKeys {
 		second := row.SecondKeys[i]
 		exclusive := row.Exclusive[i]
 		switch {
 		case key == keys.Owner && exclusive: // it works alone
-			h.owns = true
+			h.isOwner = true
 			h.Keeper = true
-			h.holds = math.MaxUint64
+			h.partitionMask = math.MaxUint64
 		case key == keys.Owner && second == 0:
-			h.owns = true
+			h.isOwner = true
 		case key == keys.Keeper:
 			h.Keeper = true
 		case key == keys.Program:
 			h.program = &second
 		case key == keys.Partition && exclusive && second == pgnames.Partitions:
-			h.holds = math.MaxUint64
+			h.partitionMask = math.MaxUint64
 		case key == keys.Partition && exclusive:
-			h.holds |= 1 << uint32(second)
+			h.partitionMask |= 1 << uint32(second)
 		}
 	}
-	h.Partitions = bits.OnesCount64(h.holds)
+	h.Partitions = bits.OnesCount64(h.partitionMask)
 	return h
 }
 
-func (h holder) sameProgram(other holder) bool {
+func (h lockHolder) sameProgram(other lockHolder) bool {
 	if h.program != nil && other.program != nil {
 		return *h.program == *other.program
 	}
 	return h.Destination == other.Destination
 }
 
-// newerThan reports whether the worker is known to have connected within some time.
-func (o Owner) newerThan(d time.Duration) bool { return o.connected >= 0 && o.connected < d }
+// connectedWithin reports whether the worker is known to have connected within some time.
+func (o Owner) connectedWithin(d time.Duration) bool { return o.sessionAge >= 0 && o.sessionAge < d }

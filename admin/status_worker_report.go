@@ -11,8 +11,8 @@ import (
 	"github.com/outbox/outbox/internal/worker/presence"
 )
 
-// describe adds a worker's own report to its session.
-func (s *Session) describe(report presence.Report) {
+// applyReport adds a worker's own report to its session.
+func (s *Session) applyReport(report presence.Report) {
 	s.report = report
 	s.Host = report.Host
 	s.ProcessID = report.ID
@@ -38,26 +38,26 @@ func (g *GroupWorkers) addSessionless(reports []presence.Report) {
 			continue
 		}
 		var s Session
-		s.describe(report)
+		s.applyReport(report)
 		g.StandingBy = append(g.StandingBy, s)
 		if report.Fault.Kind == presence.NoSession {
 			continue
 		}
 		g.Standbys++
-		differs := func(o Owner) bool { return o.reports() && o.report.Subscriptions != report.Subscriptions }
+		differs := func(o Owner) bool { return o.hasReport() && o.report.Subscriptions != report.Subscriptions }
 		if slices.ContainsFunc(g.Owners, differs) {
 			g.Differing = append(g.Differing, s)
 		}
 	}
 }
 
-func (s Session) reports() bool { return s.ProcessID != 0 }
+func (s Session) hasReport() bool { return s.ProcessID != 0 }
 
-// phrase says where to find a worker, after the word "worker": "on billing-7d4 (process 1, session
+// location says where to find a worker, after the word "worker": "on billing-7d4 (process 1, session
 // 4585)". A worker that does not report has only its session.
-func (s Session) phrase() string {
+func (s Session) location() string {
 	switch {
-	case !s.reports():
+	case !s.hasReport():
 		return fmt.Sprintf("of session %d", s.PID)
 	case s.PID == 0:
 		return fmt.Sprintf("on %s (process %d)", s.Host, s.ProcessID)
@@ -85,7 +85,7 @@ func (g *Group) Replicas() (replicas []Replica) {
 		case o.Silent > SilentAfter:
 			r.State = "silent for " + words.Duration(o.Silent)
 			r.Verdict = Bad
-		case g.blocked && r.Verdict != Bad:
+		case g.writesBlocked && r.Verdict != Bad:
 			r.State = "blocked"
 			r.Verdict = Bad
 		}
@@ -101,7 +101,7 @@ func (g *Group) Replicas() (replicas []Replica) {
 func (g *Group) replica(s Session, state string) Replica {
 	r := Replica{Session: s, Group: g.Name, Subscribers: g.subscribersOf(s), State: cmp.Or(s.advice().state, state), Verdict: Well}
 	switch {
-	case s.halted():
+	case s.isHalted():
 		r.Verdict = Bad
 	case s.Fault != "":
 		r.Verdict = Warn

@@ -16,53 +16,53 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
-// lockPatience is how long to wait for an event that somebody else has locked.
-const lockPatience = 5 * time.Second
+// lockTimeout is how long to wait for an event that somebody else has locked.
+const lockTimeout = 5 * time.Second
 
 // ErrCommitUnknown is wrapped by the error of a transaction that may have been committed or not.
 var ErrCommitUnknown = errors.New("the answer to COMMIT was lost: check whether the last batch was done")
 
-// closing is how long the end of a transaction may take after an interruption.
-const closing = 5 * time.Second
+// finishTimeout is how long the end of a transaction may take after an interruption.
+const finishTimeout = 5 * time.Second
 
-// within runs do in a transaction.
-func within(ctx context.Context, db DB, do func(tx pgx.Tx, q *eventsdb.Queries) error) error {
+// inTransaction runs do in a transaction.
+func inTransaction(ctx context.Context, db DB, fn func(tx pgx.Tx, q *eventsdb.Queries) error) error {
 	tx, err := pgsession.Begin(ctx, db, pgsession.Writing)
 	if err != nil {
 		return err
 	}
-	ending, cancel := outliving(ctx, closing)
+	finishCtx, cancel := withGracePeriod(ctx, finishTimeout)
 	defer cancel()
-	defer tx.Rollback(ending) //nolint:errcheck // the first error says more
-	if err := cmp.Or(do(tx, queries(tx)), ctx.Err()); err != nil {
+	defer tx.Rollback(finishCtx) //nolint:errcheck // the first error says more
+	if err := cmp.Or(fn(tx, queries(tx)), ctx.Err()); err != nil {
 		return err
 	}
-	err = tx.Commit(ending) // not ctx: an interrupted COMMIT may have worked or not
+	err = tx.Commit(finishCtx) // not ctx: an interrupted COMMIT may have worked or not
 	if _, refused := errors.AsType[*pgconn.PgError](err); err == nil || refused || errors.Is(err, pgx.ErrTxCommitRollback) || pgconn.SafeToRetry(err) {
 		return err
 	}
 	return fmt.Errorf("%w (%w)", ErrCommitUnknown, err)
 }
 
-// deadlockTries is how often a change is tried. Workers of schema 15 lock rows in any order.
-const deadlockTries = 3
+// maxDeadlockAttempts is how often a change is tried. Workers of schema 15 lock rows in any order.
+const maxDeadlockAttempts = 3
 
 const deadlockDetected = "40P01"
 
-// changeOwed changes what subscribers lack, in a transaction, and makes the workers look. It calls
+// changeDeliveries changes what subscribers lack, in a transaction, and makes the workers look. It calls
 // change again after a deadlock.
-func changeOwed(ctx context.Context, db DB, change func(q *eventsdb.Queries) error) error {
-	return changeOwedIn(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error { return change(q) })
+func changeDeliveries(ctx context.Context, db DB, change func(q *eventsdb.Queries) error) error {
+	return changeDeliveriesTx(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error { return change(q) })
 }
 
-// changeOwedIn is changeOwed for a change that needs the transaction.
-func changeOwedIn(ctx context.Context, db DB, change func(tx pgx.Tx, q *eventsdb.Queries) error) error {
-	for try := 1; ; try++ {
-		err := within(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) error {
-			if err := q.TuneOperation(ctx, lockPatience.Milliseconds()); err != nil {
+// changeDeliveriesTx is changeOwed for a change that needs the transaction.
+func changeDeliveriesTx(ctx context.Context, db DB, change func(tx pgx.Tx, q *eventsdb.Queries) error) error {
+	for attempt := 1; ; attempt++ {
+		err := inTransaction(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) error {
+			if err := q.TuneOperation(ctx, lockTimeout.Milliseconds()); err != nil {
 				return err
 			}
-			if err := limitIdling(ctx, db, q); err != nil {
+			if err := setIdleTimeout(ctx, db, q); err != nil {
 				return err
 			}
 			if err := change(tx, q); err != nil {
@@ -70,36 +70,36 @@ func changeOwedIn(ctx context.Context, db DB, change func(tx pgx.Tx, q *eventsdb
 			}
 			return q.Notify(ctx, eventsdb.NotifyParams{Channel: pgnames.RetryChannel})
 		})
-		if try == deadlockTries || errtext.SQLState(err) != deadlockDetected {
+		if attempt == maxDeadlockAttempts || errtext.SQLState(err) != deadlockDetected {
 			return err
 		}
 	}
 }
 
-// limitIdling keeps a frozen process from holding rows that workers need, if db is of a service's
+// setIdleTimeout keeps a frozen process from holding rows that workers need, if db is of a service's
 // own type whose transactions lack our settings. It leaves a transaction of the caller as it is.
-func limitIdling(ctx context.Context, db DB, q *eventsdb.Queries) error {
-	_, callers := db.(pgx.Tx)
-	if callers || pgsession.GetsSettings(db) {
+func setIdleTimeout(ctx context.Context, db DB, q *eventsdb.Queries) error {
+	_, isCallersTx := db.(pgx.Tx)
+	if isCallersTx || pgsession.GetsSettings(db) {
 		return nil
 	}
 	return q.LimitIdling(ctx)
 }
 
-// outliving returns a context that ends some time after ctx.
-func outliving(ctx context.Context, by time.Duration) (context.Context, context.CancelFunc) {
-	later, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	stop := context.AfterFunc(ctx, func() { time.AfterFunc(by, cancel) })
-	return later, func() {
+// withGracePeriod returns a context that ends some time after ctx.
+func withGracePeriod(ctx context.Context, grace time.Duration) (context.Context, context.CancelFunc) {
+	extended, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	stop := context.AfterFunc(ctx, func() { time.AfterFunc(grace, cancel) })
+	return extended, func() {
 		stop()
 		cancel()
 	}
 }
 
-// wrap says what failed, if something did.
-func wrap(err *error, what string) {
+// wrapError says what failed, if something did.
+func wrapError(err *error, operation string) {
 	if *err != nil {
-		*err = fmt.Errorf("%s: %w", what, *err)
+		*err = fmt.Errorf("%s: %w", operation, *err)
 	}
 }
 

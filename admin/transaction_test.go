@@ -28,7 +28,7 @@ func TestOnlyCallbacksMayIdle(t *testing.T) {
 	allow := func(ctx context.Context, tx pgx.Tx, ids []int64) ([]int64, error) { return ids, note(ctx, tx, ids) }
 	check := func(name string, want ...string) {
 		t.Helper()
-		got := value[[]string](t, db, "WITH gone AS (DELETE FROM limits RETURNING value) SELECT array_agg(value) FROM gone")
+		got := queryValue[[]string](t, db, "WITH gone AS (DELETE FROM limits RETURNING value) SELECT array_agg(value) FROM gone")
 		if !slices.Equal(got, want) {
 			t.Errorf("%s had the limits %q, want %q", name, got, want)
 		}
@@ -41,17 +41,17 @@ func TestOnlyCallbacksMayIdle(t *testing.T) {
 	}
 	options := admin.ArchiveOptions{Allow: allow, Copy: note}
 
-	add(t, db, 1, isOld)
+	addEvent(t, db, 1, isOld)
 	must(admin.Archive(t.Context(), db.Pool, options))
 	check("Archive", "0", "0", "8s")
 
-	must(admin.Discard(t.Context(), db.Pool, []admin.Part{{Event: add(t, db, 1, isDead)}}, note, admin.Order{}))
+	must(admin.Discard(t.Context(), db.Pool, []admin.Part{{Event: addEvent(t, db, 1, isDead)}}, note, admin.Order{}))
 	check("Discard", "0", "8s")
 
-	must(admin.DiscardAny(t.Context(), db.Pool, []int64{add(t, db, 1, isDead)}, note))
+	must(admin.DiscardAny(t.Context(), db.Pool, []int64{addEvent(t, db, 1, isDead)}, note))
 	check("DiscardAny", "0", "8s")
 
-	add(t, db, 1, isOld)
+	addEvent(t, db, 1, isOld)
 	err := pgx.BeginFunc(t.Context(), db.Pool, func(tx pgx.Tx) error {
 		must(tx.Exec(t.Context(), "SET LOCAL idle_in_transaction_session_timeout = '1h'"))
 		_, err := admin.Archive(t.Context(), tx, options)
@@ -66,7 +66,7 @@ func TestOnlyCallbacksMayIdle(t *testing.T) {
 func TestArchivePausesInShortTransactions(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	stop := archiving(t, db)
+	stop := startPausedArchive(t, db)
 	// Only a pause has neither a snapshot nor rows.
 	const pausing = `SELECT l.virtualtransaction FROM pg_locks l JOIN pg_stat_activity a USING (pid)
 		WHERE l.locktype = 'advisory' AND l.classid::bigint = $1 AND a.datname = current_database()
