@@ -13,57 +13,69 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 )
 
-// Verb says what an operator did.
+// Verb is the kind of an operator's [Action].
 type Verb string
 
-// What operators do.
+// The verbs, each with the function that records it.
 const (
-	VerbRetry   Verb = "retry"
-	VerbResend  Verb = "resend"
-	VerbPass    Verb = "pass"
-	VerbDiscard Verb = "discard"
-	VerbPause   Verb = "pause"
-	VerbResume  Verb = "resume"
-	VerbErase   Verb = "erase"
-	VerbReplay  Verb = "replay" // By this record, workers tell a replay from a repeat after a crash.
-	VerbCancel  Verb = "cancel" // of a scheduled event
+	VerbRetry   Verb = "retry"   // [Retry]
+	VerbResend  Verb = "resend"  // [Resend]
+	VerbPass    Verb = "pass"    // [Pass]
+	VerbDiscard Verb = "discard" // [Discard]
+	VerbPause   Verb = "pause"   // [Pause]
+	VerbResume  Verb = "resume"  // [Resume]
+	VerbErase   Verb = "erase"   // [Erase]
+	VerbReplay  Verb = "replay"  // [Replay]; lets workers tell a replay from a redelivery
+	VerbCancel  Verb = "cancel"  // [CancelScheduledEvent]
 )
 
-// Order is the audit record of an operator's action: who did it, and how the events were chosen.
+// Order is the caller's input to the audit record of an action: who asked for it, and how the
+// events were chosen. The zero value is valid.
 type Order struct {
-	// By is a person, such as ana@example.com. Defaults to the role of the database.
+	// By names the operator, such as "ana@example.com". Defaults to the database role.
 	By string
 	// About says how the events were chosen, such as "error contains 503".
 	About string
 }
 
-// Action is what an operator did.
+// Action is the audit record of an operator's action, as stored in events.outbox_action.
 type Action struct {
-	Verb  Verb      `json:"verb"`
-	By    string    `json:"by"`
-	At    time.Time `json:"at"`
-	About string    `json:"about"`
-	// Subscribers are those whose part of an event it was; an empty one stands for the whole event.
-	// Only from [Show].
+	// Verb is the kind of action.
+	Verb Verb `json:"verb"`
+	// By names the operator.
+	By string `json:"by"`
+	// At is when the action was taken.
+	At time.Time `json:"at"`
+	// About says how the events were chosen. See [Order].
+	About string `json:"about"`
+	// Subscribers names the subscribers whose delivery the action changed. An empty name stands for
+	// the whole event. Only [Show] sets this field.
 	Subscribers []string `json:"subscribers,omitempty"`
 }
 
-// Progress says how far the events of an [Action] are.
+// Progress reports what has happened to the deliveries of an [Action], such as a retry. [Follow]
+// returns it.
 type Progress struct {
 	Action
-	Events    int64 `json:"events"`
+	// Events counts the deliveries that the action changed. It is the sum of the next four fields.
+	Events int64 `json:"events"`
+	// Published counts the deliveries that have succeeded.
 	Published int64 `json:"published"`
-	Failed    int64 `json:"failed"` // again, since the action began
-	Gone      int64 `json:"gone"`   // deleted since then
-	Left      int64 `json:"left"`
-	// FailedEvents are the first of those that failed again.
+	// Failed counts the deliveries that have failed again since the action.
+	Failed int64 `json:"failed"`
+	// Gone counts the deliveries whose event has been deleted.
+	Gone int64 `json:"gone"`
+	// Left counts the deliveries that have no result yet.
+	Left int64 `json:"left"`
+	// FailedEvents holds up to five of the events that failed again.
 	FailedEvents []Event `json:"failed_events"`
 }
 
-// ErrNoAction is returned for an id that no action has.
+// ErrNoAction is returned by [Follow] if no action has the given id.
 var ErrNoAction = errors.New("no such action")
 
-// Follow returns how far the events of an action are, or [ErrNoAction].
+// Follow returns the current progress of an action, or [ErrNoAction]. id is the Action field of
+// [Retried] or [Resent]. Follow does not wait: poll it until [Progress].Left is 0.
 func Follow(ctx context.Context, db DB, id uuid.UUID) (p Progress, err error) {
 	defer wrapError(&err, "follow an action")
 	err = inTransaction(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error {
@@ -74,6 +86,7 @@ func Follow(ctx context.Context, db DB, id uuid.UUID) (p Progress, err error) {
 		if err != nil {
 			return err
 		}
+
 		p.Action = Action{Verb: Verb(r.Verb), By: r.Operator, At: r.BeganAt.Time.UTC(), About: r.About}
 		p.Events = r.Events
 		p.Published = r.Published
@@ -86,7 +99,8 @@ func Follow(ctx context.Context, db DB, id uuid.UUID) (p Progress, err error) {
 	return p, err
 }
 
-// record writes down what an operator has done, in the transaction that does it.
+// record writes the audit record of an action. q must be the transaction that makes the change, so
+// that both are committed together.
 func (o Order) record(ctx context.Context, q *eventsdb.Queries, action uuid.UUID, verb Verb, parts []Part) error {
 	p := eventsdb.RecordActionParams{ID: action, Verb: string(verb), Operator: strings.ToValidUTF8(o.By, "\uFFFD"), About: o.About, OutboxIds: []int64{}, Subscribers: []string{}}
 	for _, part := range parts {
@@ -96,11 +110,11 @@ func (o Order) record(ctx context.Context, q *eventsdb.Queries, action uuid.UUID
 	return q.RecordAction(ctx, p)
 }
 
-// Done counts the events that are not on their way any more.
+// Done returns how many deliveries have succeeded, failed again or been deleted.
 func (p Progress) Done() int64 { return p.Events - p.Left }
 
-// Describe says who did something to the event, for which subscribers, and whether they have got it
-// since then.
+// Describe summarises one of the event's actions: who took it, for which subscribers, and whether
+// they have received the event since. An example is "by ana, for mail: delivered".
 func (d *Detail) Describe(a Action) string {
 	text := "by " + a.By
 	subscribers := slices.DeleteFunc(slices.Clone(a.Subscribers), func(name string) bool { return name == "" })
@@ -114,9 +128,29 @@ func (d *Detail) Describe(a Action) string {
 	return text
 }
 
-// GivenUp reports whether an operator has discarded the event for one of some subscribers.
+// GivenUp reports whether an operator has discarded the event for any of the given subscribers.
 func (d *Detail) GivenUp(subscribers ...string) bool {
 	return slices.ContainsFunc(d.Actions, func(a Action) bool {
 		return a.Verb == VerbDiscard && slices.ContainsFunc(a.Subscribers, func(name string) bool { return slices.Contains(subscribers, name) })
 	})
+}
+
+// applyInBatches calls change for each batch of parts, in one transaction per batch. It writes an
+// audit record for the parts that change returns, and returns how many of them were committed.
+func (o Order) applyInBatches(ctx context.Context, db DB, action uuid.UUID, verb Verb, parts []Part, change func(*eventsdb.Queries, eventsdb.RedriveOwedParams) ([]Part, error)) (n int, err error) {
+	err = inBatches(parts, func(p eventsdb.RedriveOwedParams) error {
+		var changed []Part
+		err := changeDeliveries(ctx, db, func(q *eventsdb.Queries) (err error) {
+			changed, err = change(q, p)
+			if err != nil || len(changed) == 0 {
+				return err
+			}
+			return o.record(ctx, q, action, verb, changed)
+		})
+		if err == nil {
+			n += len(changed)
+		}
+		return err
+	})
+	return n, err
 }

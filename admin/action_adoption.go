@@ -11,16 +11,25 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
-// OwnPoller is the subscriber that stands for the poller of an adopted table. While it is
-// registered, no named group sets published_at. [Forget] retires it, and so does the start of a
-// worker without a group.
+// OwnPoller is the name of a placeholder subscriber. When Outbox adopts a service's existing outbox
+// table, this subscriber stands for the poller that the service already runs (see
+// docs/adopting.md).
+//
+// While it is registered, no named group sets published_at. [Forget] removes it, and so does
+// starting a worker without a group.
 const OwnPoller = groups.OwnPoller
 
-// errOwnPoller refuses a rename, after which named groups would wait for the poller for ever.
+// errOwnPoller rejects renaming [OwnPoller]. After a rename, named groups would wait for the poller
+// forever.
 var errOwnPoller = errors.New(OwnPoller + " stands for your own poller: stop that, and retire it with `outbox subscriber forget " + OwnPoller + "`")
 
-// afterUnnamedForgotten leaves the events of subscribers that the unnamed group has lost to the
-// named groups. It does nothing while the unnamed group has other subscribers.
+// afterUnnamedForgotten leaves the remaining events to the named groups, after a subscriber of the
+// unnamed (default) group was removed. It has no effect while the unnamed group has other
+// subscribers.
+//
+// If the subscriber was [OwnPoller], its pending events that no named group wants become dead
+// letters. Otherwise the failures stored in events.outbox are cleared, so that named groups can set
+// published_at.
 func afterUnnamedForgotten(ctx context.Context, q *eventsdb.Queries, wasPoller bool) error {
 	if wasPoller {
 		return q.KeepPollersEvents(ctx)
@@ -28,10 +37,13 @@ func afterUnnamedForgotten(ctx context.Context, q *eventsdb.Queries, wasPoller b
 	return q.ForgetRowFailures(ctx)
 }
 
-// handOverFailures retries events whose failure is in their own row, for the named groups. Those do
-// not read that row, so each subscriber that has passed an adopted dead letter gets an owed row.
-// handOverFailures returns the events that the unnamed group will try, the parts that named groups
-// will try, and how many events nobody subscribes to.
+// handOverFailures extends a retry to the named groups, for events whose failure is stored in
+// events.outbox. Named groups ignore the retry columns of that table. So each subscriber that
+// skipped an adopted dead letter gets a row in events.outbox_owed.
+//
+// It returns the events that the unnamed group will retry. If there are only named groups, it
+// instead returns the deliveries that they will attempt, and the number of events without a
+// subscriber.
 func handOverFailures(ctx context.Context, q *eventsdb.Queries, failed []int64) (forUnnamed []int64, forNamed []Part, unclaimed int, err error) {
 	released, err := q.ReleaseWithheld(ctx, failed)
 	if err != nil {
@@ -41,6 +53,7 @@ func handOverFailures(ctx context.Context, q *eventsdb.Queries, failed []int64) 
 	if err != nil || !onlyNamed {
 		return failed, nil, 0, err
 	}
+
 	for _, r := range released {
 		forNamed = append(forNamed, Part{r.ID, r.Name})
 	}
@@ -48,7 +61,8 @@ func handOverFailures(ctx context.Context, q *eventsdb.Queries, failed []int64) 
 	return nil, forNamed, int(n), err
 }
 
-// ownPollerProblems says that the service's own poller leaves events unpublished.
+// ownPollerProblems returns a problem if the service's own poller has left an event unpublished for
+// longer than slowAfter.
 func (o *Overview) ownPollerProblems(s *SubscriberStatus, f *statusFacts) []Problem {
 	overdue := f.subscribers[s.Name].longestDue
 	if overdue.age(o.At) <= slowAfter {
@@ -66,7 +80,8 @@ func (o *Overview) hasOwnPoller() bool {
 	return slices.ContainsFunc(o.Groups, func(g Group) bool { return g.OwnPoller })
 }
 
-// reportOwnPollerOnly judges an adopted table on which no worker has run yet.
+// reportOwnPollerOnly sets the verdict and its texts for an adopted table on which no worker has
+// run yet.
 func (o *Overview) reportOwnPollerOnly() {
 	o.Verdict = Well
 	if len(o.Problems) > 0 {

@@ -20,6 +20,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
@@ -74,7 +75,8 @@ func eventStates(t *testing.T, db *pgtest.DB) map[int64]admin.State {
 	return byID
 }
 
-// lostCommitConn is a session that loses the answer to each COMMIT.
+// lostCommitConn is a connection on which every COMMIT succeeds but returns a network error, as if
+// the response was lost.
 type lostCommitConn struct{ *pgx.Conn }
 
 func (l lostCommitConn) Begin(ctx context.Context) (pgx.Tx, error) {
@@ -88,7 +90,7 @@ func (l lostCommitTx) Commit(ctx context.Context) error {
 	return errors.Join(l.Tx.Commit(ctx), io.ErrUnexpectedEOF)
 }
 
-// findParts returns what matches.
+// findParts calls [admin.Find], and fails the test on an error.
 func findParts(t *testing.T, db admin.DB, f admin.Filter) []admin.Part {
 	t.Helper()
 	parts, err := admin.Find(t.Context(), db, f)
@@ -98,7 +100,7 @@ func findParts(t *testing.T, db admin.DB, f admin.Filter) []admin.Part {
 	return parts
 }
 
-// wholeEvents returns the parts of events that failed for all subscribers.
+// wholeEvents returns a part without a subscriber for each id.
 func wholeEvents(ids ...int64) (parts []admin.Part) {
 	for _, id := range ids {
 		parts = append(parts, admin.Part{Event: id})
@@ -118,7 +120,7 @@ func TestRedrive(t *testing.T) {
 		}
 		addEvent(t, db, 1, isPublished)
 		addEvent(t, db, 1, isPublished)
-		addEvent(t, db, 2, isDead) // not chosen
+		addEvent(t, db, 2, isDead) // This one is not retried.
 		listening := db.Connect(t)
 		if _, err := listening.Exec(t.Context(), "LISTEN "+pgnames.RetryChannel); err != nil {
 			t.Fatal(err)
@@ -189,7 +191,8 @@ func TestRedrive(t *testing.T) {
 		free := addEvent(t, db, 2, isDead)
 		first := addEvent(t, db, 1, isDead)
 		second := addEvent(t, db, 1, isDead)
-		due := addEvent(t, db, 3, "retry_count = 1, next_retry_at = now()") // and so soon out of the way
+		// An event whose retry is already due is not reported as a blocker.
+		due := addEvent(t, db, 3, "retry_count = 1, next_retry_at = now()")
 		behind := addEvent(t, db, 3, isDead)
 		done, err := admin.Retry(t.Context(), db.Pool, wholeEvents(free, first, second, behind), admin.Order{})
 		if want := map[int64]int64{first: blocking, second: blocking}; err != nil || !maps.Equal(done.Waiting, want) {
@@ -209,7 +212,7 @@ func TestRedrive(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, err = admin.Retry(t.Context(), db.Pool, wholeEvents(dead), admin.Order{})
-		if pg, ok := errors.AsType[*pgconn.PgError](err); !ok || pg.Code != "55P03" {
+		if pg, ok := errors.AsType[*pgconn.PgError](err); !ok || pg.Code != errtext.LockNotAvailable {
 			t.Errorf("%v, want lock_not_available", err)
 		}
 	})
@@ -226,7 +229,7 @@ func TestRedrive(t *testing.T) {
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		_, err := admin.Discard(ctx, db.Pool, wholeEvents(addEvent(t, db, 2, isDead)), func(context.Context, pgx.Tx, []int64) error {
-			cancel() // before it commits
+			cancel() // Cancel before the COMMIT.
 			return nil
 		}, admin.Order{})
 		if !errors.Is(err, context.Canceled) || errors.Is(err, admin.ErrCommitUnknown) {
@@ -280,7 +283,7 @@ func TestRedrive(t *testing.T) {
 func TestDiscard(t *testing.T) {
 	t.Parallel()
 
-	// line is a kept event.
+	// line is the copy of an event, as CopyLines writes it.
 	type line struct {
 		ID      int64           `json:"id"`
 		Payload json.RawMessage `json:"payload"`
@@ -302,7 +305,8 @@ func TestDiscard(t *testing.T) {
 	t.Run("events are kept whole before they are deleted", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		exec(t, db, "ALTER TABLE events.outbox ADD COLUMN region TEXT DEFAULT 'eu'") // of the service
+		// The copy must include columns that the service has added.
+		exec(t, db, "ALTER TABLE events.outbox ADD COLUMN region TEXT DEFAULT 'eu'")
 		for range 30 {
 			addEvent(t, db, 1, isDead)
 		}
@@ -331,7 +335,7 @@ func TestDiscard(t *testing.T) {
 	t.Run("a table keeps rows that can be put back", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		for range 2 { // it is made once
+		for range 2 { // The first round creates the table, and the second reuses it.
 			id := addEvent(t, db, 1, isDead)
 			row := queryValue[string](t, db, "SELECT to_jsonb(o)::text FROM events.outbox o WHERE id = $1", id)
 			if n, err := admin.Discard(t.Context(), db.Pool, wholeEvents(id), admin.CopyTable(pgx.Identifier{"public", `odd "name"`}), admin.Order{}); err != nil || n != 1 {
@@ -364,7 +368,7 @@ func TestDiscard(t *testing.T) {
 			"public.nothing":  "took 0 of 1 events: look at its triggers",
 			"public.other":    "is not a table of kept events, which has the columns id BIGINT and event JSONB",
 			"public.wrong":    "is not a table of kept events",
-			"public.counts":   "public", // PostgreSQL has its own words for each kind
+			"public.counts":   "public", // PostgreSQL's message depends on the kind of relation.
 			"lost.events":     `schema "lost" does not exist`,
 		} {
 			_, err := admin.Discard(t.Context(), db.Pool, wholeEvents(dead), admin.CopyTable(strings.Split(table, ".")), admin.Order{})
@@ -419,7 +423,8 @@ func TestDiscard(t *testing.T) {
 		row := queryValue[string](t, db, "SELECT to_jsonb(o)::text FROM events.outbox o WHERE id = $1", id)
 		var lines bytes.Buffer
 		before := strings.Replace(row, `"a\n`, `"before\n`, 1)
-		fmt.Fprintln(&lines, before) // kept before it was put back for the first time
+		// An older copy of the same event, which the restore must ignore.
+		fmt.Fprintln(&lines, before)
 		rowOfNull := queryValue[string](t, db, "SELECT to_jsonb(o)::text FROM events.outbox o WHERE id = $1", null)
 		if n, err := admin.Discard(t.Context(), db.Pool, wholeEvents(other, id, null), admin.CopyLines(&lines), admin.Order{}); err != nil || n != 3 || before == row {
 			t.Fatalf("%d, %v", n, err)

@@ -13,17 +13,19 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
-// CopyFunc copies events to a safe place before they are deleted. It is called in the transaction
-// tx that deletes them, where they are locked. If it returns an error, nothing is deleted.
+// CopyFunc saves events before [Discard] or [Archive] deletes them. [CopyTable], [CopyLines] and
+// [File.Copy] are ready-made implementations.
 //
-// What it writes with tx is committed together with the deletion. What it writes elsewhere must be
-// safe when it returns, and can be there twice, or without the deletion.
+// It runs inside the deleting transaction tx, while the events are locked. If it returns an error,
+// the batch is not deleted. Writes through tx are committed together with the deletion. Writes
+// elsewhere must be durable when it returns. They can be duplicated, or remain although the
+// deletion was rolled back.
 //
-// It may take as long as it needs: the transaction has no idle timeout meanwhile. But an open
-// transaction holds up VACUUM, pg_repack and a pooler's pause.
+// It may take as long as it needs, because the transaction's idle timeout is lifted meanwhile. But
+// an open transaction delays VACUUM, pg_repack and the pausing of a connection pooler.
 type CopyFunc func(ctx context.Context, tx pgx.Tx, ids []int64) error
 
-// copyEvents calls save, which may wait for a disk or a pipe.
+// copyEvents calls save with the idle timeout lifted, because save may block on a disk or a pipe.
 func copyEvents(ctx context.Context, tx pgx.Tx, save CopyFunc, ids []int64) error {
 	err := pgsession.Callback(ctx, tx, func() error { return save(ctx, tx, ids) })
 	if err != nil {
@@ -32,19 +34,21 @@ func copyEvents(ctx context.Context, tx pgx.Tx, save CopyFunc, ids []int64) erro
 	return nil
 }
 
-// Discard deletes dead letters after copying them. What is no dead letter any more is left alone.
-// [Find] and [Choose] find the parts.
+// Discard copies dead letters with save, and then deletes them. It skips parts that are no longer
+// dead letters. Use [Find] or [Choose] to get the parts. save must not be nil.
 //
-// A dead letter of one of several subscribers is that subscriber's part alone: the copy has the
-// whole event, and the event stays. An event also stays while a named group lacks it.
+// If a dead letter belongs to one of several subscribers, only that subscriber's delivery is
+// deleted. The whole event is copied, but it stays in the outbox. An event also stays while a named
+// group has yet to receive it.
 //
-// Discard works in batches, a transaction each. The result counts what was deleted, even if there
-// is an error.
+// Discard commits in batches. Even after an error, it returns the number of parts that were
+// deleted.
 func Discard(ctx context.Context, db DB, parts []Part, save CopyFunc, o Order) (discarded int, err error) {
 	defer wrapError(&err, "discard")
 	if save == nil {
 		return 0, errors.New("no function copies the events")
 	}
+
 	action := uuid.New()
 	err = inBatches(parts, func(p eventsdb.RedriveOwedParams) error {
 		var deleted []Part
@@ -63,11 +67,15 @@ func Discard(ctx context.Context, db DB, parts []Part, save CopyFunc, o Order) (
 	return discarded, err
 }
 
+// discardBatch locks, copies and deletes the dead letters in p, and returns their parts.
 func discardBatch(ctx context.Context, db DB, tx pgx.Tx, p eventsdb.RedriveOwedParams, save CopyFunc) (deleted []Part, err error) {
 	q := queries(tx)
 	if err := q.TuneOperation(ctx, lockTimeout.Milliseconds()); err != nil {
 		return nil, err
 	}
+
+	// A dead letter is stored in events.outbox, or for a single subscriber in events.outbox_owed.
+	// Lock the two tables in the same order as workers do.
 	dead, err := lockFailed(ctx, q, p, true)
 	if err != nil {
 		return nil, err
@@ -76,6 +84,7 @@ func discardBatch(ctx context.Context, db DB, tx pgx.Tx, p eventsdb.RedriveOwedP
 	if err != nil {
 		return nil, err
 	}
+
 	ids := slices.Clone(dead)
 	for _, id := range dead {
 		deleted = append(deleted, Part{Event: id})
@@ -90,6 +99,7 @@ func discardBatch(ctx context.Context, db DB, tx pgx.Tx, p eventsdb.RedriveOwedP
 	if len(ids) == 0 {
 		return nil, nil
 	}
+
 	if err := copyEvents(ctx, tx, save, sortedUnique(ids)); err != nil {
 		return nil, err
 	}

@@ -19,13 +19,16 @@ import (
 
 // Errors of [RenameGroup] and [ForgetGroup].
 var (
-	ErrNoGroup    = errors.New("there is no such group")
+	// ErrNoGroup means that no group has the given name.
+	ErrNoGroup = errors.New("there is no such group")
+	// ErrGroupInUse means that a worker of the group is still running.
 	ErrGroupInUse = errors.New("a worker of the group is running: stop all of them first")
+	// ErrGroupTaken means that another group already has the new name.
 	ErrGroupTaken = errors.New("a group of the new name exists: choose another name, or forget that group first")
 )
 
-// ForgetGroup removes a stopped group with its subscribers, as [Forget] does for one of them. The
-// empty name is that of the unnamed group.
+// ForgetGroup removes a group and all its subscribers, as [Forget] does for one subscriber. The
+// group's workers must be stopped. The empty name selects the unnamed (default) group.
 func ForgetGroup(ctx context.Context, db DB, group string) (err error) {
 	defer wrapError(&err, "forget "+describeGroup(group))
 	return changeRoster(ctx, db, func(q *eventsdb.Queries, all groupList) error {
@@ -59,11 +62,13 @@ func forgetGroup(ctx context.Context, q *eventsdb.Queries, g *eventsdb.GroupsToC
 	})
 }
 
-// periodsVersion is the first schema with periods and withheld dead letters.
+// periodsVersion is the first schema version that records the subscriptions of standbys (periods),
+// and the adopted dead letters that a subscriber has skipped.
 const periodsVersion = 20
 
-// ifSchemaHasPeriods runs change unless the schema is older than periods. Renaming and forgetting must
-// work there too, because `outbox migrate down` asks for them on the way to schema 15.
+// ifSchemaHasPeriods runs change unless the schema is older than periodsVersion. Renaming and
+// forgetting must work on older schemas too, because `outbox migrate down` asks the operator for
+// them on the way to version 15.
 func ifSchemaHasPeriods(ctx context.Context, q *eventsdb.Queries, change func() error) error {
 	version, err := q.SchemaVersion(ctx)
 	if err != nil || version < periodsVersion {
@@ -72,9 +77,9 @@ func ifSchemaHasPeriods(ctx context.Context, q *eventsdb.Queries, change func() 
 	return change()
 }
 
-// RenameGroup gives a stopped group another name. Its subscribers keep their progress, failures and
-// pauses. Either name can be empty, for the unnamed group. RenameGroup returns the subscribers' new
-// names.
+// RenameGroup renames a group, and returns the new names of its subscribers. They keep their
+// progress, failures and paused state. The group's workers must be stopped. Either name can be
+// empty, which means the unnamed group.
 func RenameGroup(ctx context.Context, db DB, group, newName string) (subscribers []string, err error) {
 	defer wrapError(&err, "rename "+describeGroup(group))
 	if err := groups.CheckName(newName); err != nil {
@@ -92,6 +97,7 @@ func RenameGroup(ctx context.Context, db DB, group, newName string) (subscribers
 		if err != nil {
 			return err
 		}
+
 		if err := lockStoppedGroup(ctx, q, g); err != nil {
 			return err
 		}
@@ -111,7 +117,9 @@ func RenameGroup(ctx context.Context, db DB, group, newName string) (subscribers
 	return subscribers, nil
 }
 
-// moveGroup also converts the group's progress: only the unnamed group uses the events' columns.
+// moveGroup renames g itself, but not its subscribers. A move to or from the unnamed group also
+// converts the stored progress, because only that group keeps its state in the columns of
+// events.outbox.
 func moveGroup(ctx context.Context, q *eventsdb.Queries, g *eventsdb.GroupsToChangeRow, to string) error {
 	err := ifSchemaHasPeriods(ctx, q, func() error { return movePeriods(ctx, q, g.Name, to) })
 	if err != nil {
@@ -126,7 +134,8 @@ func moveGroup(ctx context.Context, q *eventsdb.Queries, g *eventsdb.GroupsToCha
 	return q.RenameGroup(ctx, eventsdb.RenameGroupParams{Name: g.Name, NewName: to})
 }
 
-// nameGroup names the unnamed group. The dead letters that none of its subscribers wants stay dead.
+// nameGroup turns the unnamed group into a named one. Dead letters that none of its subscribers
+// wants stay dead.
 func nameGroup(ctx context.Context, q *eventsdb.Queries, subscribers []string, name string) error {
 	err := q.NameGroup(ctx, name)
 	if err != nil {
@@ -134,7 +143,8 @@ func nameGroup(ctx context.Context, q *eventsdb.Queries, subscribers []string, n
 	}
 	return ifSchemaHasPeriods(ctx, q, func() error {
 		for _, subscriber := range subscribers {
-			// Without an unnamed group all of them count as adopted, so no time is needed.
+			// With the unnamed group gone, every dead letter in events.outbox counts as adopted. So
+			// the subscriber skips all of them, and no cutoff time is needed.
 			all := eventsdb.PassDeadLettersParams{Subscriber: subscriber, Patterns: []string{"%"}}
 			err := registration.PassDeadLetters(ctx, q, all, func() int64 { return batchSize })
 			if err != nil {
@@ -145,7 +155,8 @@ func nameGroup(ctx context.Context, q *eventsdb.Queries, subscribers []string, n
 	})
 }
 
-// lockStoppedGroup returns [ErrGroupInUse], or keeps the group from starting during the transaction.
+// lockStoppedGroup keeps the workers of g from starting until the transaction ends. It returns
+// [ErrGroupInUse] if one is running.
 func lockStoppedGroup(ctx context.Context, q *eventsdb.Queries, g *eventsdb.GroupsToChangeRow) error {
 	if g.Name != "" && g.Number == 0 {
 		return errors.New("events.outbox_group has lost the group: run `outbox migrate up`")
@@ -157,10 +168,12 @@ func lockStoppedGroup(ctx context.Context, q *eventsdb.Queries, g *eventsdb.Grou
 	return err
 }
 
-// changeRoster changes which groups and subscribers there are, while no worker can register.
-// Foreign keys make a subscriber's bits and owed rows follow it.
+// changeRoster runs change in a transaction that holds the lock on the roster (the registered
+// groups and subscribers), so that no worker can register meanwhile.
 func changeRoster(ctx context.Context, db DB, change func(*eventsdb.Queries, groupList) error) error {
 	return changeDeliveriesTx(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) error {
+		// Foreign keys cascade a rename or a deletion to the subscriber's marks and owed rows. They
+		// need triggers to be enabled.
 		if err := pgsession.CheckTriggers(ctx, tx); err != nil {
 			return err
 		}
@@ -175,10 +188,10 @@ func changeRoster(ctx context.Context, db DB, change func(*eventsdb.Queries, gro
 	})
 }
 
-// groupList has all groups with their subscribers.
+// groupList holds all registered groups with their subscribers.
 type groupList []eventsdb.GroupsToChangeRow
 
-// find returns a group, or [ErrNoGroup] with the names that exist.
+// find returns the group with the given name, or an [ErrNoGroup] that lists the existing names.
 func (l groupList) find(group string) (*eventsdb.GroupsToChangeRow, error) {
 	if len(l) == 0 {
 		return nil, fmt.Errorf("%w: no worker has run yet", ErrNoGroup)
@@ -203,7 +216,8 @@ func (l groupList) groupOf(subscriber string) *eventsdb.GroupsToChangeRow {
 	return nil
 }
 
-// renamedSubscribers returns the names of g's subscribers under a new name of g, if g can have that name.
+// renamedSubscribers returns the names that the subscribers of g would have if g were called
+// newName. It returns an error if the rename would conflict with another group.
 func (l groupList) renamedSubscribers(newName string, g *eventsdb.GroupsToChangeRow) (names []string, err error) {
 	for _, other := range l {
 		if other.Name == newName {
@@ -213,6 +227,7 @@ func (l groupList) renamedSubscribers(newName string, g *eventsdb.GroupsToChange
 			return nil, fmt.Errorf("%s has an audit or OnPublished, which cannot work beside an unnamed group", describeGroup(other.Name))
 		}
 	}
+
 	for _, name := range g.Subscribers {
 		name = movedName(name, g.Name, newName)
 		if other := l.groupOf(name); other != nil {
@@ -227,12 +242,12 @@ func nameTakenError(g *eventsdb.GroupsToChangeRow, subscriber string) error {
 	return fmt.Errorf("%s has a subscriber %q already", describeGroup(g.Name), subscriber)
 }
 
-// movedName returns the stored name that a subscriber has under a new name of its group.
+// movedName returns the stored name of subscriber after group is renamed to newGroup.
 func movedName(subscriber, group, newGroup string) string {
 	return groups.Stored(newGroup, localName(group, subscriber))
 }
 
-// localName returns the name that a subscriber has in its program.
+// localName strips the "group/" prefix from a subscriber's stored name.
 func localName(group, stored string) string {
 	if group == "" {
 		return stored

@@ -12,7 +12,8 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// registerSubscribers registers subscribers of type Placed, as their workers would. A name can be "group/name".
+// registerSubscribers registers subscribers of the event type Placed, as their workers would. A
+// name of the form "group/name" also registers the group.
 func registerSubscribers(t *testing.T, db *pgtest.DB, names ...string) {
 	t.Helper()
 	exec(t, db, `INSERT INTO events.outbox_subscriber (name, group_name, types, patterns, since)
@@ -21,20 +22,24 @@ func registerSubscribers(t *testing.T, db *pgtest.DB, names ...string) {
 	exec(t, db, eventsdb.RestoreGroups)
 }
 
-// markHandled sets a subscriber's bits.
+// markHandled sets the subscriber's bits in events.outbox_mark. The ids must be below 1,024.
 func markHandled(t *testing.T, db *pgtest.DB, subscriber string, ids ...int64) {
 	t.Helper()
 	exec(t, db, `INSERT INTO events.outbox_mark AS m SELECT $1, 0, bit_or(set_bit(0::bit(1024), id, 1)) FROM unnest($2::int[]) id
 		ON CONFLICT (subscriber, block) DO UPDATE SET bits = m.bits | EXCLUDED.bits`, subscriber, ids)
 }
 
-// addOwedFailure writes a failure as a worker does.
+// addOwedFailure records a failed delivery as a worker does: with a mark, and a row in
+// events.outbox_owed. owedState is a constant such as owedDead.
 func addOwedFailure(t *testing.T, db *pgtest.DB, subscriber string, id int64, owedState string) {
 	t.Helper()
 	markHandled(t, db, subscriber, id)
 	exec(t, db, "INSERT INTO events.outbox_owed SELECT id, $2, aggregate_type, aggregate_id, false, "+owedState+" FROM events.outbox WHERE id = $1", id, subscriber)
 }
 
+// assertOwedRows checks the content of events.outbox_owed. A row is written as "ID SUBSCRIBER",
+// followed by "onward" if it covers the aggregate's later events, and by "dead" or "later" if it is
+// not due.
 func assertOwedRows(t *testing.T, db *pgtest.DB, want ...string) {
 	t.Helper()
 	got := queryValue[[]string](t, db, `SELECT ARRAY(SELECT concat_ws(' ', outbox_id, subscriber, CASE WHEN onward THEN 'onward' END,
@@ -44,7 +49,8 @@ func assertOwedRows(t *testing.T, db *pgtest.DB, want ...string) {
 	}
 }
 
-// databaseWithEvents returns a database with events 1, 2, … of one aggregate, in some states.
+// databaseWithEvents returns a database with one event for each of states. The events have the ids
+// 1, 2, … and belong to one aggregate.
 func databaseWithEvents(t *testing.T, states ...string) *pgtest.DB {
 	t.Helper()
 	db := pgtest.Database(t)
@@ -65,6 +71,7 @@ func TestRenameGroup(t *testing.T) {
 			t.Fatalf("%q to %q: %q, %v", from, to, got, err)
 		}
 	}
+
 	rename("", "billing", "billing/crm", "billing/mail")
 	assertOwedRows(t, db, "2 billing/mail dead", "3 billing/mail later")
 	if n := queryValue[int](t, db, "SELECT count(next_retry_at) FROM events.outbox"); n != 0 {
@@ -92,6 +99,7 @@ func TestChangesOfGroupsAreRefused(t *testing.T) {
 	}
 	const roster = "SELECT string_agg(s::text, ' ' ORDER BY name) FROM events.outbox_subscriber s"
 	before := queryValue[string](t, db, roster)
+
 	rename := func(from, to string) error {
 		_, err := admin.RenameGroup(ctx, db.Pool, from, to)
 		return err
@@ -111,6 +119,7 @@ func TestChangesOfGroupsAreRefused(t *testing.T) {
 			t.Errorf("%v, want %s", err, want)
 		}
 	}
+
 	if after := queryValue[string](t, db, roster); after != before {
 		t.Errorf("%s has become %s", before, after)
 	}
@@ -133,8 +142,8 @@ func TestForgetInGroups(t *testing.T) {
 	}
 }
 
-// Without triggers, the bits and owed rows would not follow their subscriber, and the errors of an
-// erased event would stay.
+// With triggers disabled, foreign keys do not cascade. A subscriber's marks and owed rows would be
+// orphaned, and the errors of an erased event would remain. So these actions must fail.
 func TestChangesThatNeedTriggers(t *testing.T) {
 	t.Parallel()
 	db := databaseWithEvents(t, isPublished)
@@ -149,6 +158,7 @@ func TestChangesThatNeedTriggers(t *testing.T) {
 			t.Errorf("error %v", err)
 		}
 	}
+
 	refused(admin.Rename(ctx, conn, "search/index", "search/words"))
 	_, err := admin.RenameGroup(ctx, conn, "search", "find")
 	refused(err)

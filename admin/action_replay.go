@@ -13,45 +13,53 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 )
 
-// ErrReplayTooLarge is returned for a replay above the Limit of its [ReplayOptions].
+// ErrReplayTooLarge is returned if a replay would exceed [ReplayOptions].Limit.
 var ErrReplayTooLarge = errors.New("more events than the limit")
 
-// ReplayOptions say what [Replay] sends again.
+// ReplayOptions configures [Replay].
 type ReplayOptions struct {
-	// Since is the time from which on events are sent again, by their occurred_at.
+	// Since selects the events that occurred at or after this time.
 	Since time.Time
-	// DryRun only counts the events.
+	// DryRun counts the events without sending them.
 	DryRun bool
-	// Limit bounds the cost, also of a dry run. If more events of the subscriber's types have
-	// occurred since then, nothing is sent and the error is [ErrReplayTooLarge]. Defaults to no limit.
+	// Limit bounds the cost of the replay, including a dry run. If more than Limit events of the
+	// subscriber's types have occurred since Since, Replay sends nothing and returns
+	// [ErrReplayTooLarge]. Defaults to no limit.
 	Limit int64
-	// By is the person for the record of the action. Defaults to the role of the database.
+	// By names the operator in the audit record. Defaults to the database role.
 	By string
 }
 
-// Replayed is what [Replay] did.
+// Replayed is the result of [Replay].
 type Replayed struct {
-	Events     int64 // of the types that the subscriber wants
+	// Events counts the replayed events. Only the subscriber's event types are included.
+	Events int64
+	// Aggregates counts the aggregates that those events belong to.
 	Aggregates int
 }
 
-// Replay sends past events to a subscriber once more, in order per aggregate. A new subscriber
-// gets the past in this way. Its dead letters stay dead letters. Events that are published
-// meanwhile can come before the others, and then come again.
+// Replay queues past events for delivery to subscriber, in order within each aggregate. Use it to
+// rebuild a projection, or to give a new subscriber the history.
 //
-// Replay works in batches, a transaction each. The result says what was done, even if there is an
-// error.
+// The subscriber's dead letters stay dead. An event that is published during the call can arrive
+// before the replayed ones, and is then delivered again after them.
+//
+// Replay commits in batches. Even after an error, the result counts the batches that were
+// committed.
 func Replay(ctx context.Context, db DB, subscriber string, o ReplayOptions) (done Replayed, err error) {
 	return ReplayWithProgress(ctx, db, subscriber, o, nil)
 }
 
-// ReplayWithProgress is like [Replay]. After each batch it calls progress, unless that is nil.
+// ReplayWithProgress is like [Replay], but calls progress after each batch with the counts so far
+// and the totals. progress may be nil.
 func ReplayWithProgress(ctx context.Context, db DB, subscriber string, o ReplayOptions, progress func(done, all Replayed)) (done Replayed, err error) {
 	defer wrapError(&err, "replay")
 	q := queries(db)
 	if err := checkSubscriberExists(ctx, q, subscriber); err != nil {
 		return done, err
 	}
+
+	// Find the first event to replay in each aggregate.
 	var starts []eventsdb.FirstSinceRow
 	err = withReadTx(ctx, db, func(q *eventsdb.Queries) error {
 		err := q.TuneLookups(ctx)
@@ -67,6 +75,7 @@ func ReplayWithProgress(ctx context.Context, db DB, subscriber string, o ReplayO
 	if err != nil {
 		return done, err
 	}
+
 	all := Replayed{Aggregates: len(starts)}
 	for _, start := range starts {
 		all.Events += start.Events
@@ -74,6 +83,8 @@ func ReplayWithProgress(ctx context.Context, db DB, subscriber string, o ReplayO
 	if o.DryRun {
 		return all, nil
 	}
+
+	// Write one row per aggregate. The worker expands it to the aggregate's later events.
 	action := uuid.New()
 	for batch := range slices.Chunk(starts, batchSize) {
 		p := eventsdb.ReplayFromParams{Subscriber: subscriber}
@@ -102,6 +113,7 @@ func ReplayWithProgress(ctx context.Context, db DB, subscriber string, o ReplayO
 	return done, recordReplayEnd(ctx, q, action, o.Since)
 }
 
+// checkLimit returns [ErrReplayTooLarge] if the replay would exceed o.Limit.
 func (o ReplayOptions) checkLimit(ctx context.Context, q *eventsdb.Queries, subscriber string) error {
 	if o.Limit <= 0 || o.Limit == math.MaxInt64 {
 		return nil

@@ -8,22 +8,25 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/pg/pgnames"
 )
 
-// Resent is what [Resend] did.
+// Resent is the result of [Resend].
 type Resent struct {
-	Action uuid.UUID // for [Follow]
-	Parts  int       // an event counts for each subscriber that gets it again
+	// Action is the id to pass to [Follow].
+	Action uuid.UUID
+	// Parts counts the queued deliveries: one for each event and subscriber.
+	Parts int
 }
 
-// FindHandled returns the ids of the events that match a filter and can be resent, in order. These
-// are the published events, and those that f.Subscriber has handled while another subscriber is
-// behind. If f.Subscriber is empty, any subscriber counts. f.State is ignored.
+// FindHandled returns the sorted ids of the events that match f and can be passed to [Resend].
+// These are the published events, and the unpublished ones that f.Subscriber has already handled.
+// If f.Subscriber is empty, any subscriber counts. f.State is ignored.
 func FindHandled(ctx context.Context, db DB, f Filter) (ids []int64, err error) {
 	subscriber := f.Subscriber
 	f.Subscriber = ""
-	// The unpublished events come first, so that one which is published meanwhile is not missed.
+
+	// Read the unpublished events first, so that an event that is published meanwhile is not
+	// missed.
 	f.State = Unpublished
 	unpublished, err := Find(ctx, db, f)
 	if err != nil {
@@ -38,6 +41,7 @@ func FindHandled(ctx context.Context, db DB, f Filter) (ids []int64, err error) 
 			ids = append(ids, r.ID)
 		}
 	}
+
 	f.State = Published
 	published, err := Find(ctx, db, f)
 	if err != nil {
@@ -54,15 +58,15 @@ func eventsOf(parts []Part) []int64 {
 	return ids
 }
 
-// Resend makes subscribers get events that they have handled once more: one of them, or, if the
-// name is empty, all that get the events' types. [FindHandled] finds such events by a filter.
+// Resend delivers events again that subscriber has already handled. If subscriber is empty, it
+// sends them to all subscribers of their types. It skips a subscriber that has yet to receive the
+// event, or does not subscribe to its type. Use [FindHandled] to get the ids for a filter.
 //
-// The public ids stay the same, so whoever deduplicates drops the repetition. The events come after
-// later ones of their aggregates. A subscriber that lacks an event, or does not want its type, is
-// left alone.
+// The events keep their public ids, so a receiver that deduplicates will drop them. They arrive out
+// of order, after later events of their aggregates.
 //
-// Resend works in batches, a transaction each. The result says what was done, even if there is an
-// error.
+// Resend commits in batches. Even after an error, the result counts the batches that were
+// committed.
 func Resend(ctx context.Context, db DB, ids []int64, subscriber string, o Order) (done Resent, err error) {
 	defer wrapError(&err, "resend")
 	q := queries(db)
@@ -71,6 +75,7 @@ func Resend(ctx context.Context, db DB, ids []int64, subscriber string, o Order)
 			return done, err
 		}
 	}
+
 	receivers, err := q.ReceiversOf(ctx, eventsdb.ReceiversOfParams{Ids: sortedUnique(ids), Subscriber: subscriber})
 	if err != nil || len(receivers) == 0 {
 		return done, err
@@ -79,66 +84,15 @@ func Resend(ctx context.Context, db DB, ids []int64, subscriber string, o Order)
 	for i, r := range receivers {
 		parts[i] = Part{r.ID, r.Name}
 	}
+
 	done.Action = uuid.New()
-	done.Parts, err = o.applyInBatches(ctx, db, done.Action, VerbResend, parts, func(q *eventsdb.Queries, p eventsdb.RedriveOwedParams) (sent []Part, err error) {
+	resend := func(q *eventsdb.Queries, p eventsdb.RedriveOwedParams) (sent []Part, err error) {
 		rows, err := q.ResendBatch(ctx, eventsdb.ResendBatchParams(p))
 		for _, r := range rows {
 			sent = append(sent, Part{r.OutboxID, r.Subscriber})
 		}
 		return sent, err
-	})
+	}
+	done.Parts, err = o.applyInBatches(ctx, db, done.Action, VerbResend, parts, resend)
 	return done, err
-}
-
-// Pass makes dead letters of events that fail, so that the later events of their aggregates need
-// not wait any longer. It leaves alone what is not in retry. [Find] and [Choose] find the parts.
-// Pass returns how many are dead letters now.
-//
-// This breaks the order: a dead letter that is retried comes after the events that passed it.
-func Pass(ctx context.Context, db DB, parts []Part, o Order) (passed int, err error) {
-	defer wrapError(&err, "pass")
-	return o.applyInBatches(ctx, db, uuid.New(), VerbPass, parts, func(q *eventsdb.Queries, p eventsdb.RedriveOwedParams) (passed []Part, err error) {
-		if err := q.AwaitOldWorkers(ctx, pgnames.OwedLock); err != nil {
-			return nil, err
-		}
-		failed, err := lockFailed(ctx, q, p, false)
-		if err != nil {
-			return nil, err
-		}
-		deadIDs, err := q.PassEvents(ctx, failed)
-		if err != nil {
-			return nil, err
-		}
-		if err := q.LockParts(ctx, eventsdb.LockPartsParams(p)); err != nil {
-			return nil, err
-		}
-		owed, err := q.PassOwed(ctx, eventsdb.PassOwedParams(p))
-		for _, id := range deadIDs {
-			passed = append(passed, Part{Event: id})
-		}
-		for _, o := range owed {
-			passed = append(passed, Part{o.OutboxID, o.Subscriber})
-		}
-		return passed, err
-	})
-}
-
-// applyInBatches changes what subscribers have yet to get, in batches. It writes down what was changed, and
-// counts that.
-func (o Order) applyInBatches(ctx context.Context, db DB, action uuid.UUID, verb Verb, parts []Part, change func(*eventsdb.Queries, eventsdb.RedriveOwedParams) ([]Part, error)) (n int, err error) {
-	err = inBatches(parts, func(p eventsdb.RedriveOwedParams) error {
-		var changed []Part
-		err := changeDeliveries(ctx, db, func(q *eventsdb.Queries) (err error) {
-			changed, err = change(q, p)
-			if err != nil || len(changed) == 0 {
-				return err
-			}
-			return o.record(ctx, q, action, verb, changed)
-		})
-		if err == nil {
-			n += len(changed)
-		}
-		return err
-	})
-	return n, err
 }

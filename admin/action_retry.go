@@ -8,37 +8,42 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 )
 
-// Retried is what [Retry] did.
+// Retried is the result of [Retry].
 type Retried struct {
-	Action uuid.UUID // for [Follow]
-	Parts  int       // how many will be tried again
-	// Unclaimed counts events whose type nobody subscribes to. They stay as they are. A worker that
-	// subscribes to the type delivers them when it becomes the owner.
+	// Action is the id to pass to [Follow].
+	Action uuid.UUID
+	// Parts counts the deliveries that will be attempted again.
+	Parts int
+	// Unclaimed counts the events that were not retried, because their type has no subscriber. A
+	// worker that subscribes to the type delivers them when it becomes active.
 	Unclaimed int
-	// Overtaken has the events whose aggregate went on without them. The value counts the later
-	// events that the subscriber has got, among the next [LookAhead].
+	// Overtaken holds the events that will arrive out of order. It maps an event's id to the number
+	// of later events of its aggregate that the subscriber has already received, among the next
+	// [LookAhead].
 	Overtaken map[int64]int64
-	// Waiting has the events that an earlier event of their aggregate blocks. The value is the id
-	// of that one.
+	// Waiting holds the events that are still blocked by an earlier event of their aggregate. It
+	// maps an event's id to the id of the blocking event.
 	Waiting map[int64]int64
 }
 
-// LookAhead is how many later events of an aggregate [Retried] looks at.
+// LookAhead is how many later events of an aggregate are examined for [Retried].Overtaken.
 const LookAhead = 100
 
-// Retry makes the worker try failed events again at once, in the order of their ids: dead letters,
-// and events that wait for their next attempt. It leaves alone what is neither any more. [Find] and
-// [Choose] find the parts.
+// Retry makes dead letters and retrying deliveries due immediately, in id order. It skips parts
+// that are in neither state. Use [Find] or [Choose] to get the parts. The workers deliver them
+// asynchronously, and [Follow] reports the progress.
 //
-// A dead letter gets one attempt, and is dead again if that fails; meanwhile it blocks later events
-// of its aggregate.
+// A dead letter gets one attempt, and is dead again if that fails. Meanwhile it blocks the later
+// events of its aggregate.
 //
-// Retry works in batches, a transaction each. The result says what was done, even if there is an
-// error.
+// Retry commits in batches. Even after an error, the result counts the batches that were committed.
 func Retry(ctx context.Context, db DB, parts []Part, o Order) (done Retried, err error) {
 	defer wrapError(&err, "retry")
-	done = Retried{Overtaken: make(map[int64]int64), Waiting: make(map[int64]int64)}
-	done.Action = uuid.New()
+	done = Retried{
+		Action:    uuid.New(),
+		Overtaken: make(map[int64]int64),
+		Waiting:   make(map[int64]int64),
+	}
 	err = inBatches(parts, func(p eventsdb.RedriveOwedParams) error {
 		var batch retryResult
 		err := changeDeliveries(ctx, db, func(q *eventsdb.Queries) (err error) {
@@ -56,17 +61,20 @@ func Retry(ctx context.Context, db DB, parts []Part, o Order) (done Retried, err
 	return done, err
 }
 
-// retryResult is what one transaction has done.
+// retryResult is the result of retrying one batch.
 type retryResult struct {
-	parts     []Part // without those that nobody subscribes to
-	count     int    // an event whose failure was in its own row counts once
-	unclaimed int    // of those events
+	parts     []Part // the retried deliveries, for the audit record
+	count     int    // like len(parts), but a failure in events.outbox counts only once
+	unclaimed int    // failures in events.outbox whose event type has no subscriber
 	owed      []eventsdb.RedriveOwedRow
 	overtaken []eventsdb.OvertakersRow
 	waiting   []eventsdb.HeldBackRow
 }
 
+// retryBatch makes the failed deliveries in p due. A failure is stored either in events.outbox, for
+// the whole event, or in events.outbox_owed, for one subscriber.
 func retryBatch(ctx context.Context, q *eventsdb.Queries, p eventsdb.RedriveOwedParams) (r retryResult, err error) {
+	// Lock events before owed rows, in the same order as workers do.
 	failed, err := lockFailed(ctx, q, p, false)
 	if err != nil {
 		return r, err
@@ -75,6 +83,7 @@ func retryBatch(ctx context.Context, q *eventsdb.Queries, p eventsdb.RedriveOwed
 	if err != nil {
 		return r, err
 	}
+
 	r.owed, err = q.RedriveOwed(ctx, p)
 	if err != nil {
 		return r, err
@@ -91,6 +100,8 @@ func retryBatch(ctx context.Context, q *eventsdb.Queries, p eventsdb.RedriveOwed
 	for _, id := range failed {
 		r.parts = append(r.parts, Part{Event: id})
 	}
+
+	// Find out which of the retried events are blocked, or will arrive out of order.
 	if err := q.TuneLookups(ctx); err != nil {
 		return r, err
 	}
@@ -113,6 +124,7 @@ func retryBatch(ctx context.Context, q *eventsdb.Queries, p eventsdb.RedriveOwed
 	return r, err
 }
 
+// add merges the result of a committed batch into r.
 func (r *Retried) add(batch retryResult) {
 	r.Parts += batch.count
 	r.Unclaimed += batch.unclaimed
@@ -133,8 +145,8 @@ func (r *Retried) add(batch retryResult) {
 	}
 }
 
-// lockFailed locks those of some events that failed for all their subscribers, or only the dead
-// ones, and returns their ids.
+// lockFailed locks the whole events in p that are retrying or dead according to events.outbox, and
+// returns their ids. If onlyDead is set, it returns only the dead ones.
 func lockFailed(ctx context.Context, q *eventsdb.Queries, p eventsdb.RedriveOwedParams, onlyDead bool) (ids []int64, err error) {
 	rows, err := q.LockFailed(ctx, wholeEventIDs(p))
 	for _, r := range rows {
@@ -145,7 +157,7 @@ func lockFailed(ctx context.Context, q *eventsdb.Queries, p eventsdb.RedriveOwed
 	return ids, err
 }
 
-// wholeEventIDs returns the ids of the parts that are whole events.
+// wholeEventIDs returns the ids of the parts in p that name no subscriber.
 func wholeEventIDs(p eventsdb.RedriveOwedParams) (ids []int64) {
 	for i, subscriber := range p.Subscribers {
 		if subscriber == "" {

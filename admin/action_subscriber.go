@@ -16,14 +16,14 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgnames"
 )
 
-// UnknownSubscriberError names a subscriber that no worker has had.
+// UnknownSubscriberError is returned for a subscriber name that is not registered.
 type UnknownSubscriberError struct {
-	Name  string
-	Known []string
+	Name  string   // the requested name
+	Known []string // the names of all registered subscribers
 }
 
-// Error also says which subscribers there are. If the name is an address, typed by mistake, Error
-// shows only its scheme: the rest can be secret.
+// Error returns a message that lists the known subscribers. If Name is a URL that was typed by
+// mistake, the message shows only its scheme, because the rest can contain secrets.
 func (e *UnknownSubscriberError) Error() string {
 	name := e.Name
 	if scheme, _, isAddress := strings.Cut(name, "://"); isAddress {
@@ -35,8 +35,9 @@ func (e *UnknownSubscriberError) Error() string {
 	return fmt.Sprintf("there is no subscriber %q; the known ones are %s", name, strings.Join(e.Known, ", "))
 }
 
-// SubscribedTypes returns a subscriber's event types as its workers have registered them, such as
-// OrderPaid or Invoice*. It returns none if only workers before schema 16 have had the subscriber.
+// SubscribedTypes returns the event types and patterns that are registered for subscriber, such as
+// "OrderPaid" or "Invoice*". It returns none if the subscriber has run only in workers that were
+// built before schema version 16.
 func SubscribedTypes(ctx context.Context, db DB, subscriber string) (types []string, err error) {
 	defer wrapError(&err, "read the subscribed types")
 	q := queries(db)
@@ -47,16 +48,19 @@ func SubscribedTypes(ctx context.Context, db DB, subscriber string) (types []str
 	return types, err
 }
 
-// Pause keeps events from a subscriber until [Resume]. Its events wait, and the other subscribers
-// go on. Handlers that are running finish. All replicas obey, also after a restart. Pause returns
-// since when the subscriber is paused.
+// Pause stops delivery to subscriber until [Resume] is called. Its events wait, running handlers
+// finish, and other subscribers are not affected. The pause applies to all replicas, and survives
+// restarts.
+//
+// Pause returns the time at which the pause began. Pausing a paused subscriber does not change that
+// time.
 func Pause(ctx context.Context, db DB, subscriber string, o Order) (since time.Time, err error) {
 	defer wrapError(&err, "pause")
 	return setPaused(ctx, db, subscriber, true, o)
 }
 
-// Resume ends a pause. Everything that waits for the subscriber goes out at once, also what failed
-// and waits for its next attempt.
+// Resume ends a [Pause]. All events that wait for the subscriber are delivered at once, including
+// failed events whose next attempt is not due yet.
 func Resume(ctx context.Context, db DB, subscriber string, o Order) (err error) {
 	defer wrapError(&err, "resume")
 	_, err = setPaused(ctx, db, subscriber, false, o)
@@ -73,11 +77,13 @@ func setPaused(ctx context.Context, db DB, subscriber string, paused bool, o Ord
 			return err
 		}
 		since = at.Time
+
 		verb := VerbResume
 		if paused {
 			verb = VerbPause
 		}
-		if err := (Order{By: o.By, About: subscriber}).record(ctx, q, uuid.New(), verb, nil); err != nil {
+		order := Order{By: o.By, About: subscriber}
+		if err := order.record(ctx, q, uuid.New(), verb, nil); err != nil {
 			return err
 		}
 		return q.Notify(ctx, eventsdb.NotifyParams{Channel: pgnames.RetryChannel})
@@ -85,13 +91,15 @@ func setPaused(ctx context.Context, db DB, subscriber string, paused bool, o Ord
 	return since, err
 }
 
-// ErrSubscriberInUse is returned for a subscriber that a running worker has.
+// ErrSubscriberInUse is returned by [Forget] and [Rename] if a running worker serves the
+// subscriber.
 var ErrSubscriberInUse = errors.New("a running worker has this subscriber: replace it by one without it, or stop it")
 
-// Forget removes a subscriber that no worker has any more. What it had yet to get, and its dead
-// letters, are no reason any more to keep the events. A group goes with its last subscriber.
+// Forget permanently removes a subscriber that no running worker serves. Its undelivered events and
+// dead letters no longer keep events from being archived. Removing the last subscriber of a group
+// also removes the group.
 //
-// Forgetting [OwnPoller] retires the poller of an adopted table. Its dead letters stay.
+// Forgetting [OwnPoller] retires the poller of an adopted table. The poller's dead letters stay.
 func Forget(ctx context.Context, db DB, subscriber string) (err error) {
 	defer wrapError(&err, "forget")
 	return changeRoster(ctx, db, func(q *eventsdb.Queries, all groupList) error {
@@ -102,6 +110,7 @@ func Forget(ctx context.Context, db DB, subscriber string) (err error) {
 		if g.Name != "" && len(g.Subscribers) == 1 {
 			return forgetGroup(ctx, q, g)
 		}
+
 		err := q.ForgetSubscriber(ctx, subscriber)
 		if err != nil {
 			return err
@@ -116,12 +125,13 @@ func Forget(ctx context.Context, db DB, subscriber string) (err error) {
 	})
 }
 
-// ErrNameTaken is returned by [Rename] if a subscriber of the new name has yet to get events.
+// ErrNameTaken is returned by [Rename] if the new name belongs to a subscriber that has undelivered
+// events.
 var ErrNameTaken = errors.New("a subscriber of the new name has yet to get events")
 
-// Rename gives a subscriber another name. It keeps its place, its dead letters and its pause. No
-// worker may run with either name. The subscriber stays in its group, so in a named group both
-// names begin with "group/".
+// Rename renames a subscriber, which keeps its progress, dead letters and paused state. No running
+// worker may serve either name. The subscriber stays in its group, so in a named group both names
+// must begin with "group/".
 func Rename(ctx context.Context, db DB, subscriber, newName string) (err error) {
 	defer wrapError(&err, "rename")
 	return changeRoster(ctx, db, func(q *eventsdb.Queries, all groupList) error {
@@ -132,6 +142,7 @@ func Rename(ctx context.Context, db DB, subscriber, newName string) (err error) 
 		if g.HasPoller && subscriber == OwnPoller {
 			return errOwnPoller
 		}
+
 		local := localName(g.Name, newName)
 		if err := dispatch.CheckName(local); err != nil {
 			return err
@@ -139,8 +150,10 @@ func Rename(ctx context.Context, db DB, subscriber, newName string) (err error) 
 		if groups.Stored(g.Name, local) != newName {
 			return fmt.Errorf("a subscriber stays in its group: the new name must begin with %q", g.Name+"/")
 		}
+
 		switch other := all.groupOf(newName); other {
 		case nil:
+			// The new name is free.
 		case g:
 			if err := releaseName(ctx, q, newName, subscriber); err != nil {
 				return err
@@ -148,6 +161,7 @@ func Rename(ctx context.Context, db DB, subscriber, newName string) (err error) 
 		default:
 			return nameTakenError(other, newName)
 		}
+
 		err := ifSchemaHasPeriods(ctx, q, func() error { return renamePeriods(ctx, q, g.Name, subscriber, newName) })
 		if err != nil {
 			return err
@@ -156,8 +170,9 @@ func Rename(ctx context.Context, db DB, subscriber, newName string) (err error) 
 	})
 }
 
-// renameSubscriber moves a subscriber's rows to a free name. The history of attempts follows only if the role
-// may change it, so that a role with the grants of schema 15 can still rename.
+// renameSubscriber moves a subscriber's rows to newName, which must be free. It updates the history
+// of attempts only if the role has the privilege, so that a role with the grants of schema version
+// 15 can still rename.
 func renameSubscriber(ctx context.Context, q *eventsdb.Queries, name, newName string) error {
 	if err := q.RenameSubscriber(ctx, eventsdb.RenameSubscriberParams{Name: name, NewName: newName}); err != nil {
 		return err
@@ -168,7 +183,8 @@ func renameSubscriber(ctx context.Context, q *eventsdb.Queries, name, newName st
 	return q.RenameAttempts(ctx, eventsdb.RenameAttemptsParams{Name: name, NewName: newName})
 }
 
-// releaseName forgets a subscriber whose name another one takes, unless that would lose events.
+// releaseName removes the subscriber called name, so that successor can take that name. It returns
+// [ErrNameTaken] if the removal would lose events.
 func releaseName(ctx context.Context, q *eventsdb.Queries, name, successor string) error {
 	wouldLoseEvents, err := q.LacksMore(ctx, eventsdb.LacksMoreParams{Name: name, Other: successor})
 	if err != nil {
@@ -183,7 +199,8 @@ func releaseName(ctx context.Context, q *eventsdb.Queries, name, successor strin
 	return q.ForgetSubscriber(ctx, name)
 }
 
-// checkExistsAndUnused returns an error for a subscriber that does not exist, or that a running worker has.
+// checkExistsAndUnused returns an error if the subscriber is unknown, or a running worker serves
+// it.
 func checkExistsAndUnused(ctx context.Context, q *eventsdb.Queries, name string) error {
 	if err := checkSubscriberExists(ctx, q, name); err != nil {
 		return err
@@ -191,7 +208,8 @@ func checkExistsAndUnused(ctx context.Context, q *eventsdb.Queries, name string)
 	return checkNotInUse(ctx, q, name)
 }
 
-// checkNotInUse returns [ErrSubscriberInUse] if a running worker has the subscriber.
+// checkNotInUse returns [ErrSubscriberInUse] if a running worker serves the subscriber. Otherwise
+// no worker can start serving it until the transaction ends.
 func checkNotInUse(ctx context.Context, q *eventsdb.Queries, name string) error {
 	free, err := q.SubscriberFree(ctx, eventsdb.SubscriberFreeParams{LockKey: pgnames.SubscriberLock, Name: name})
 	if err == nil && !free {
@@ -200,7 +218,7 @@ func checkNotInUse(ctx context.Context, q *eventsdb.Queries, name string) error 
 	return err
 }
 
-// checkSubscriberExists returns an [*UnknownSubscriberError] if no worker has had the subscriber.
+// checkSubscriberExists returns an [*UnknownSubscriberError] if name is not registered.
 func checkSubscriberExists(ctx context.Context, q *eventsdb.Queries, name string) error {
 	rows, err := q.Subscribers(ctx)
 	if err != nil {

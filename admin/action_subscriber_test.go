@@ -20,7 +20,7 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// owedRows returns what subscribers lack, as "id subscriber" and whether it is due.
+// owedRows returns the deliveries in events.outbox_owed, and whether each one is due.
 func owedRows(t *testing.T, db *pgtest.DB) map[admin.Part]bool {
 	t.Helper()
 	rows, err := db.Pool.Query(t.Context(), "SELECT outbox_id, subscriber, next_retry_at <= now() FROM events.outbox_owed")
@@ -49,7 +49,8 @@ func TestShowSaysWhichSubscribersLackAnEvent(t *testing.T) {
 	addOwedRow(t, db, first, "crm", owedDead)
 	addOwedRow(t, db, first, "mail", owedRetrying)
 	addOwedRow(t, db, second, "audit", owedWaiting)
-	addOwedRow(t, db, addEvent(t, db, 2, isPublished), "other", owedRetrying) // of another aggregate
+	// A failure in another aggregate must not show up.
+	addOwedRow(t, db, addEvent(t, db, 2, isPublished), "other", owedRetrying)
 
 	d, err := admin.Show(t.Context(), db.Pool, first)
 	if err != nil {
@@ -65,6 +66,7 @@ func TestShowSaysWhichSubscribersLackAnEvent(t *testing.T) {
 	if mail.Subscriber != "mail" || mail.State != admin.Retrying || mail.RetryCount != 2 || mail.NextRetryAt == nil || mail.LaterWaiting != 2 {
 		t.Errorf("%+v", mail)
 	}
+
 	d, err = admin.Show(t.Context(), db.Pool, third)
 	if err != nil {
 		t.Fatal(err)
@@ -92,6 +94,7 @@ func TestRedriveForASubscriber(t *testing.T) {
 		if _, err := listening.Exec(t.Context(), "LISTEN "+pgnames.RetryChannel); err != nil {
 			t.Fatal(err)
 		}
+
 		done, err := admin.Retry(t.Context(), db.Pool, findParts(t, db.Pool, admin.Filter{State: admin.Dead, Subscriber: "mail"}), admin.Order{})
 		if err != nil || done.Parts != 3 || len(done.Overtaken) != 0 || len(done.Waiting) != 0 {
 			t.Errorf("%+v, %v", done, err)
@@ -168,7 +171,7 @@ func TestRedriveForASubscriber(t *testing.T) {
 	})
 }
 
-// TestAWorkerTakesWhatWasRedriven has one of two subscribers give up. It alone gets the event
+// One of two subscribers fails permanently. After a retry, only that subscriber receives the event
 // again.
 func TestAWorkerTakesWhatWasRedriven(t *testing.T) {
 	t.Parallel()
@@ -177,6 +180,7 @@ func TestAWorkerTakesWhatWasRedriven(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var fixed atomic.Bool
 	var mail, crm atomic.Int64
 	subscribe := func(name string, handle outbox.HandlerFunc) {
@@ -195,6 +199,7 @@ func TestAWorkerTakesWhatWasRedriven(t *testing.T) {
 		crm.Add(1)
 		return nil
 	})
+
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- w.Run(ctx) }()
@@ -204,6 +209,7 @@ func TestAWorkerTakesWhatWasRedriven(t *testing.T) {
 			t.Error(err)
 		}
 	}()
+
 	addEvent(t, db, 1, isPending)
 	var dead []admin.Part
 	pgtest.Eventually(t, func() error {
@@ -213,6 +219,7 @@ func TestAWorkerTakesWhatWasRedriven(t *testing.T) {
 		}
 		return nil
 	})
+
 	fixed.Store(true)
 	if done, err := admin.Retry(t.Context(), db.Pool, dead, admin.Order{}); err != nil || done.Parts != 1 {
 		t.Fatalf("%+v, %v", done, err)
@@ -262,6 +269,7 @@ func TestDiscardForASubscriber(t *testing.T) {
 	addOwedRow(t, db, part, "crm", owedDead)
 	addOwedRow(t, db, part, "mail", owedDead)
 	addOwedRow(t, db, part, "audit", owedRetrying)
+
 	var kept bytes.Buffer
 	chosen := []admin.Part{{Event: part, Subscriber: "mail"}, {Event: part, Subscriber: "audit"}, {Event: part, Subscriber: "none"}, {Event: part}}
 	if n, err := admin.Discard(t.Context(), db.Pool, chosen, admin.CopyLines(&kept), admin.Order{}); err != nil || n != 1 {
@@ -282,7 +290,8 @@ func TestDiscardForASubscriber(t *testing.T) {
 		t.Errorf("left are %v, want %v", got, want)
 	}
 
-	text, err := os.ReadFile("../docs/operations.md") // says how to put it back
+	// Restore the dead letter with the SQL from the runbook.
+	text, err := os.ReadFile("../docs/operations.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -293,6 +302,7 @@ func TestDiscardForASubscriber(t *testing.T) {
 	if got := owedRows(t, db); !maps.Equal(got, want) {
 		t.Errorf("put back: %v, want %v", got, want)
 	}
+
 	kept.Reset()
 	if n, err := admin.Discard(t.Context(), db.Pool, findParts(t, db.Pool, admin.Filter{State: admin.Dead}), admin.CopyLines(&kept), admin.Order{}); err != nil || n != 3 {
 		t.Fatalf("%d, %v", n, err)
@@ -302,7 +312,8 @@ func TestDiscardForASubscriber(t *testing.T) {
 	}
 }
 
-// A receiver has asked for a delay. That attempt does not count, but a person can end the wait.
+// A receiver has asked for a delay, so retry_count is still 0. An operator must be able to end that
+// wait with a retry.
 func TestRedriveWhatWaitsForItsReceiver(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)

@@ -12,16 +12,19 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
+// ofOtherType gives an event a type that the subscribers of registerSubscribers do not want.
 const ofOtherType = "event_type = 'Other'"
 
+// Retried.Overtaken counts only the later events that the same subscriber has really received.
 func TestRetryWarnsOnlyOfEventsThatOvertook(t *testing.T) {
 	t.Parallel()
 	db := databaseWithEvents(t, isDead, isPublished, isPublished, ofOtherType, isPending)
 	registerSubscribers(t, db, "mail", "search/held", "search/ahead")
-	addOwedRow(t, db, 2, "mail", owedWaiting) // and so it lacks 3
+	addOwedRow(t, db, 2, "mail", owedWaiting) // This row also keeps event 3 outstanding for mail.
 	addOwedFailure(t, db, "search/held", 1, owedRetrying)
 	addOwedFailure(t, db, "search/ahead", 1, owedDead)
 	markHandled(t, db, "search/ahead", 2, 3, 4, 5)
+
 	for subscriber, want := range map[string]int64{"": 0, "search/held": 0, "search/ahead": 3} {
 		done, err := admin.Retry(t.Context(), db.Pool, []admin.Part{{Event: 1, Subscriber: subscriber}}, admin.Order{})
 		if err != nil || done.Parts != 1 || done.Overtaken[1] != want {
@@ -30,6 +33,8 @@ func TestRetryWarnsOnlyOfEventsThatOvertook(t *testing.T) {
 	}
 }
 
+// After a Pass, the next event that each subscriber has yet to receive is due, so that the worker
+// resumes the aggregate at once.
 func TestPassMakesTheNextLackedEventDue(t *testing.T) {
 	t.Parallel()
 	db := databaseWithEvents(t, isPending, ofOtherType, isDead, isPending, isPending)
@@ -41,17 +46,20 @@ func TestPassMakesTheNextLackedEventDue(t *testing.T) {
 	}
 	markHandled(t, db, "search/replayed", 2, 3, 4, 5)
 	exec(t, db, "UPDATE events.outbox_owed SET onward = true WHERE subscriber = 'search/replayed'")
+
 	if n, err := admin.Pass(t.Context(), db.Pool, parts, admin.Order{}); err != nil || n != 3 {
 		t.Fatal(n, err)
 	}
 	assertOwedRows(t, db, "1 mail dead", "1 search/index dead", "1 search/replayed dead", "3 search/index", "3 search/replayed onward", "4 mail")
 }
 
+// Replay and Resend skip events that the subscriber does not want or has not handled yet.
 func TestReplayAndResendTakeWhatASubscriberHasHad(t *testing.T) {
 	t.Parallel()
 	db := databaseWithEvents(t, ofOtherType+", "+isPublished, isPublished, isPending, isPending)
 	registerSubscribers(t, db, "mail", "search/index")
 	markHandled(t, db, "search/index", 1, 3, 4)
+
 	var shown []admin.Replayed
 	done, err := admin.ReplayWithProgress(t.Context(), db.Pool, "search/index", admin.ReplayOptions{}, func(done, all admin.Replayed) { shown = append(shown, done, all) })
 	if want := (admin.Replayed{Events: 2, Aggregates: 1}); err != nil || done != want || !slices.Equal(shown, []admin.Replayed{want, want}) {
@@ -66,6 +74,7 @@ func TestReplayAndResendTakeWhatASubscriberHasHad(t *testing.T) {
 	assertOwedRows(t, db, "2 mail", "3 search/index")
 }
 
+// Events 2 and 4 must stay in the table, because the group "search" has not received them.
 func TestDiscardAndArchiveKeepWhatAGroupLacks(t *testing.T) {
 	t.Parallel()
 	db := databaseWithEvents(t, isDead, isDead, isPublished, isPublished, ofOtherType+", "+isPublished)
@@ -76,6 +85,7 @@ func TestDiscardAndArchiveKeepWhatAGroupLacks(t *testing.T) {
 		copied = append(copied, ids...)
 		return nil
 	}
+
 	if n, err := admin.Discard(t.Context(), db.Pool, []admin.Part{{Event: 1}, {Event: 2}}, keep, admin.Order{}); err != nil || n != 2 {
 		t.Fatal(n, err)
 	}
@@ -88,6 +98,7 @@ func TestDiscardAndArchiveKeepWhatAGroupLacks(t *testing.T) {
 	}
 }
 
+// A replay waits for an event that an archive run is deleting, and then starts at the next event.
 func TestReplayBesideAnArchive(t *testing.T) {
 	t.Parallel()
 	db := databaseWithEvents(t, "published_at = now() - interval '1 year'", isPublished)
@@ -112,6 +123,8 @@ func TestReplayBesideAnArchive(t *testing.T) {
 	assertOwedRows(t, db, "2 mail onward")
 }
 
+// A part without a subscriber belongs to the unnamed group. Failures in a named group must not
+// affect its progress.
 func TestFollowAWholeEventInTheUnnamedGroup(t *testing.T) {
 	t.Parallel()
 	db := databaseWithEvents(t, isDead, isDead, isDead)
@@ -120,6 +133,7 @@ func TestFollowAWholeEventInTheUnnamedGroup(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	addOwedRow(t, db, 1, "mail", owedDead)
 	addOwedRow(t, db, 2, "search/index", owedDead)
 	addOwedFailure(t, db, "search/index", 3, owedDead)

@@ -26,21 +26,31 @@ const (
 	DefaultArchiveTimeout = 30 * time.Second
 )
 
-// maxRecentBatches is how many batches in a row without an old event end an archive.
+// maxRecentBatches is how many consecutive batches without an old event end an archive run.
 const maxRecentBatches = 10
 
-// maxSleepPerTx is how long one transaction pauses. pg_repack and a pooler's pause wait for its end.
+// maxSleepPerTx limits how long the archive sleeps within one transaction. pg_repack and a pausing
+// connection pooler have to wait for that transaction to end.
 const maxSleepPerTx = time.Second
 
-// ArchiveOptions says what to delete, and how gently. The zero value is a good choice.
+// ArchiveOptions configures which events [Archive] deletes, and how fast. The zero value uses the
+// defaults.
 type ArchiveOptions struct {
-	Retention time.Duration // how long published events are kept; 0: 30 days
-	BatchSize int           // rows per transaction; 0: 1,000
-	Pause     time.Duration // between two transactions; 0: 100 ms, negative: none
-	Timeout   time.Duration // for one statement, which is then tried with fewer rows; 0: 30 s
-	Copy      CopyFunc      // copies the events before they are deleted; nil: no copy
-	Allow     AllowFunc     // chooses which of them may be deleted; nil: all
-	DryRun    bool          // count, and delete nothing
+	// Retention is how long events are kept after they were published. Defaults to 30 days.
+	Retention time.Duration
+	// BatchSize is the number of rows per transaction. Defaults to 1,000.
+	BatchSize int
+	// Pause is the time to sleep between batches. Defaults to 100 ms. A negative value disables it.
+	Pause time.Duration
+	// Timeout limits each statement. After a timeout, the batch is retried with fewer rows.
+	// Defaults to 30 seconds.
+	Timeout time.Duration
+	// Copy saves the events before they are deleted. If it is nil, no copy is made.
+	Copy CopyFunc
+	// Allow chooses which expired events may be deleted. If it is nil, all of them may.
+	Allow AllowFunc
+	// DryRun counts the events without deleting them.
+	DryRun bool
 
 	// Deprecated: Use Copy.
 	Keep CopyFunc
@@ -48,28 +58,33 @@ type ArchiveOptions struct {
 	Only AllowFunc
 }
 
-// AllowFunc returns the events that may be deleted, out of those with the given ids. audit.Recorded
-// allows those that have a copy. It is called in the transaction tx that deletes them, where they
-// are locked. Like a [CopyFunc], it may take as long as it needs.
+// AllowFunc returns the subset of ids that [Archive] may delete. For example, audit.Recorded allows
+// only the events that have a copy in the audit table.
+//
+// It runs inside the deleting transaction tx, while the events are locked. Like a [CopyFunc], it
+// may take as long as it needs.
 type AllowFunc func(ctx context.Context, tx pgx.Tx, ids []int64) ([]int64, error)
 
-// Archived is what an archive did.
+// Archived is the result of [Archive].
 type Archived struct {
-	Events   int64 // deleted, or in a dry run, to be deleted
-	Withheld int64 // old enough, but not allowed by [ArchiveOptions].Allow
-	// StoppedAt is the id of the last event that was looked at, if the archive took all later ones
-	// for too young. Else it is nil.
+	// Events counts the deleted events, or in a dry run the events that would be deleted.
+	Events int64
+	// Withheld counts the expired events that [ArchiveOptions].Allow did not allow to be deleted.
+	Withheld int64
+	// StoppedAt is the id of the last examined event if the run stopped early, on the assumption
+	// that all later events are too recent. Otherwise it is nil.
 	StoppedAt *int64
 }
 
-// Log writes what an archive did as one line. err is the error that [Archive] returned.
+// Log writes the result as one log line. err is the error that [Archive] returned, and took is the
+// duration of the run.
 func (a Archived) Log(log zerolog.Logger, err error, took time.Duration) {
 	line := log.Info()
 	message := "archived"
 	switch {
 	case errors.Is(err, ErrArchiving):
 		message = "archive_skipped"
-	case errors.Is(err, context.Canceled): // by whoever wanted it so
+	case errors.Is(err, context.Canceled): // Cancellation is deliberate, so it is not a failure.
 		message = "archive_stopped"
 	case err != nil:
 		line = log.Error().Err(err)
@@ -78,6 +93,7 @@ func (a Archived) Log(log zerolog.Logger, err error, took time.Duration) {
 		line = log.Warn()
 		message = "archive_incomplete"
 	}
+
 	if a.Withheld > 0 {
 		line = line.Int64("withheld", a.Withheld)
 	}
@@ -98,33 +114,35 @@ func (o ArchiveOptions) withDefaults() (ArchiveOptions, error) {
 	return o.withDeprecated()
 }
 
-// ErrArchiving is returned while another archive of the same outbox runs.
+// ErrArchiving is returned by [Archive] while another archive run is active on the same outbox.
 var ErrArchiving = errors.New("another archive is at work")
 
-// Archive deletes published events that are older than the retention. It never deletes pending,
-// retrying or dead ones, nor an event that a named group lacks.
+// Archive deletes the events that were published longer ago than the retention. It never deletes
+// pending, retrying or dead events, nor events that a named group has yet to receive.
 //
-// It works in small transactions with pauses, and skips events that somebody else has locked. So it
-// can be stopped at any time, and the next archive continues. The result counts what was deleted,
-// even if there is an error.
+// It works in small transactions with pauses between them, and skips events that another session
+// has locked. It can be cancelled at any time, and the next run continues the work. Even after an
+// error, the result counts the events that were deleted.
 //
-// Only one archive runs at a time; others return [ErrArchiving]. Between two transactions the lock
-// is free for a moment. If a second archive takes it then, the first one stops with ErrArchiving. A
+// Only one run is active at a time, and others return [ErrArchiving]. The lock is free for a moment
+// between two transactions. If a second run takes it then, the first one stops with ErrArchiving. A
 // dry run needs no lock.
 //
-// Archive walks the events in the order of their ids. It stops after ten batches in a row whose
-// published events are all too young. Old events that must stay do not stop it.
+// Archive scans the events in id order. It stops after ten consecutive batches whose published
+// events are all too recent. Old events that must be kept do not stop it.
 func Archive(ctx context.Context, db DB, o ArchiveOptions) (archived Archived, err error) {
 	defer wrapError(&err, "archive")
 	o, err = o.withDefaults()
 	if err != nil {
 		return archived, err
 	}
+
 	scan := archiveScan{after: math.MinInt64}
 	for !scan.done {
 		batch, err := scan.step(ctx, db, o)
 		archived.Events += batch.Events
 		archived.Withheld += batch.Withheld
+		// After a statement timeout, try the same position again with a smaller batch.
 		shrunk := scan.size.Note(err)
 		if shrunk && ctx.Err() == nil {
 			continue
@@ -134,23 +152,26 @@ func Archive(ctx context.Context, db DB, o ArchiveOptions) (archived Archived, e
 		}
 		scan.needsPause = batch.Events > 0 && !o.DryRun
 	}
+
 	if scan.recentBatches >= maxRecentBatches {
 		archived.StoppedAt = &scan.after
 	}
 	return archived, nil
 }
 
-// archiveScan is the position of an archive.
+// archiveScan is the state of one [Archive] run. published_at has no index, but events are
+// published roughly in id order, so the run follows the primary key.
 type archiveScan struct {
-	after int64
-	size  pagesize.Limit
-	recentBatches int  // batches in a row that were too young
-	needsPause bool // it deleted something, so it pauses before the next batch
-	done  bool
+	after         int64          // the last id that was examined
+	size          pagesize.Limit // the batch size, which shrinks after timeouts
+	recentBatches int            // consecutive batches that were too recent to delete
+	needsPause    bool           // the previous batch deleted events
+	done          bool
 }
 
-// step archives the next range of ids in one transaction. It pauses first, inside of transactions,
-// so that it keeps the archive's lock. A long pause takes several transactions.
+// step archives the next batch in one transaction. It sleeps first if the previous batch deleted
+// events. The sleep happens inside transactions, because only those hold the archive lock. A long
+// sleep is split over several transactions.
 func (s *archiveScan) step(ctx context.Context, db DB, o ArchiveOptions) (result Archived, err error) {
 	var pauseLeft time.Duration
 	if s.needsPause {
@@ -162,6 +183,7 @@ func (s *archiveScan) step(ctx context.Context, db DB, o ArchiveOptions) (result
 			return Archived{}, err
 		}
 	}
+
 	var found eventsdb.ArchiveRangeRow
 	size := s.size.Of(o.BatchSize)
 	err = withArchiveLock(ctx, db, o, func(tx pgx.Tx, q *eventsdb.Queries) error {
@@ -185,7 +207,7 @@ func (s *archiveScan) step(ctx context.Context, db DB, o ArchiveOptions) (result
 	return result, nil
 }
 
-// withArchiveLock runs do in a transaction that has the archive's lock, or returns [ErrArchiving].
+// withArchiveLock runs fn in a transaction that holds the archive lock, or returns [ErrArchiving].
 func withArchiveLock(ctx context.Context, db DB, o ArchiveOptions, fn func(pgx.Tx, *eventsdb.Queries) error) error {
 	return inTransaction(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) error {
 		acquired, err := q.TryArchive(ctx, eventsdb.TryArchiveParams{OnlyLook: o.DryRun, TimeoutMs: o.Timeout.Milliseconds(), LockKey: pgnames.ArchiveLock})
@@ -199,14 +221,15 @@ func withArchiveLock(ctx context.Context, db DB, o ArchiveOptions, fn func(pgx.T
 	})
 }
 
-// sleepInTx pauses in a transaction. It first sends a statement without a snapshot, which releases the
-// snapshot of the query before it. That one would hold up VACUUM.
+// sleepInTx sleeps for d while tx stays open. It first sends a statement that needs no snapshot.
+// That releases the snapshot of the previous query, which would otherwise delay VACUUM.
 func sleepInTx(ctx context.Context, db DB, tx pgx.Tx, d time.Duration) error {
 	if d <= 0 {
 		return nil
 	}
 	statement := "SHOW transaction_isolation"
-	if !pgsession.GetsSettings(db) { // the service's own limit may be shorter than the pause
+	if !pgsession.GetsSettings(db) {
+		// The caller's own idle timeout applies to this transaction, and may be shorter than d.
 		statement = "SET LOCAL idle_in_transaction_session_timeout = 0"
 	}
 	if _, err := tx.Exec(ctx, statement); err != nil {
@@ -215,7 +238,8 @@ func sleepInTx(ctx context.Context, db DB, tx pgx.Tx, d time.Duration) error {
 	return pause.For(ctx, d)
 }
 
-// archiveBatch copies and deletes events that are old enough and locked.
+// archiveBatch copies and deletes the expired events with the given ids, as far as o.Allow permits.
+// The caller has locked them, except in a dry run.
 func archiveBatch(ctx context.Context, db DB, tx pgx.Tx, ids []int64, o ArchiveOptions) (result Archived, err error) {
 	allowed := ids
 	if o.Allow != nil {
@@ -232,6 +256,7 @@ func archiveBatch(ctx context.Context, db DB, tx pgx.Tx, ids []int64, o ArchiveO
 		result.Events = int64(len(allowed))
 		return result, nil
 	}
+
 	if o.Copy != nil {
 		if err := copyEvents(ctx, tx, o.Copy, allowed); err != nil {
 			return result, err
@@ -245,12 +270,13 @@ func archiveBatch(ctx context.Context, db DB, tx pgx.Tx, ids []int64, o ArchiveO
 	return result, err
 }
 
-// advance updates the position with the range that was read.
+// advance moves the scan past the batch r, for which size rows were requested.
 func (s *archiveScan) advance(r eventsdb.ArchiveRangeRow, size int) {
+	// A batch can be neither old nor recent, for example if it contains only dead letters.
 	switch {
 	case r.Old:
 		s.recentBatches = 0
-	case r.Young: // a range of dead letters alone is neither old nor young
+	case r.Young:
 		s.recentBatches++
 	}
 	s.after = r.LastID

@@ -5,28 +5,31 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
-// linesPerQuery is how many events are in memory at a time.
+// linesPerQuery limits how many events, with their payloads, are held in memory at a time.
 const linesPerQuery = 20
 
-// CopyLines writes each event to w as a line of JSON, with every column of its row and its
-// deliveries. Times are in UTC. To write a file use [OpenFile], which survives a crash.
+// CopyLines returns a [CopyFunc] that writes each event to w as one line of JSON. A line contains
+// every column of the event's row, and its rows in events.outbox_owed. Times are in UTC. To write
+// to a file, use [OpenFile], which is crash-safe.
 func CopyLines(w io.Writer) CopyFunc {
 	return func(ctx context.Context, tx pgx.Tx, ids []int64) error { return writeLines(ctx, w, tx, ids) }
 }
 
+// writeLines implements [CopyLines]. It fails if any event cannot be read, so that no event is
+// deleted without a copy.
 func writeLines(ctx context.Context, w io.Writer, tx pgx.Tx, ids []int64) error {
 	q := queries(tx)
-	for len(ids) > 0 {
-		batch := ids[:min(linesPerQuery, len(ids))]
-		ids = ids[len(batch):]
+	for batch := range slices.Chunk(ids, linesPerQuery) {
 		lines, err := q.EventLines(ctx, batch)
 		if pgsession.Unsendable(err) {
 			return fmt.Errorf("the server cannot send one of the events %d to %d as text, so copy to a table: %w", batch[0], batch[len(batch)-1], err)
@@ -46,30 +49,35 @@ func writeLines(ctx context.Context, w io.Writer, tx pgx.Tx, ids []int64) error 
 	return nil
 }
 
-// Discarded is the table for copies that is a part of the schema.
+// Discarded names the table that the schema provides for discarded events. Pass it to [CopyTable].
 var Discarded = pgx.Identifier{"events", "outbox_discarded"}
 
-// CopyTable copies events to a table of the same database, in the transaction that deletes them. If
-// the table does not exist, it is made with the columns id, event (JSON, as in [CopyLines]),
-// kept_at and kept_by. jsonb_populate_record(NULL::events.outbox, event) turns an event back into
-// its row.
+// CopyTable returns a [CopyFunc] that copies events to a table in the same database, atomically
+// with their deletion.
+//
+// If the table does not exist, it is created with the columns id, event (JSON, as in [CopyLines]),
+// kept_at and kept_by. jsonb_populate_record(NULL::events.outbox, event) turns a copy back into a
+// row.
 func CopyTable(table pgx.Identifier) CopyFunc {
 	name := table.Sanitize()
 	return func(ctx context.Context, tx pgx.Tx, ids []int64) error {
+		// CREATE TABLE IF NOT EXISTS would need the CREATE privilege even if the table exists.
 		var exists bool
 		if err := tx.QueryRow(ctx, "SELECT to_regclass($1) IS NOT NULL", name).Scan(&exists); err != nil {
 			return tableError(name, err)
 		}
-		if !exists { // IF NOT EXISTS needs the right to create even if the table exists
+		if !exists {
 			_, err := tx.Exec(ctx, "CREATE TABLE "+name+" (id BIGINT NOT NULL, event JSONB NOT NULL, "+
 				"kept_at TIMESTAMPTZ NOT NULL DEFAULT now(), kept_by TEXT NOT NULL DEFAULT session_user)")
-			if err == nil { // statistics would keep whole events after an erasure
+			if err == nil {
+				// Planner statistics would retain whole events, even after an erasure.
 				_, err = tx.Exec(ctx, "ALTER TABLE "+name+" ALTER event SET STATISTICS 0")
 			}
 			if err != nil {
 				return tableError(name, err)
 			}
 		}
+
 		inserted, err := tx.Exec(ctx, "INSERT INTO "+name+" (id, event) SELECT (l.line ->> 'id')::bigint, l.line FROM ("+eventsdb.EventLines+") l", ids)
 		if err != nil {
 			return tableError(name, err)
@@ -81,18 +89,19 @@ func CopyTable(table pgx.Identifier) CopyFunc {
 	}
 }
 
-// tableError says what is wrong with a table for copies, if the database does not say so itself.
+// tableError adds an explanation to a PostgreSQL error about the table of [CopyTable].
 func tableError(name string, err error) error {
 	pg, ok := errors.AsType[*pgconn.PgError](err)
 	if !ok {
 		return err
 	}
 	switch pg.Code {
-	case "3F000": // invalid_schema_name
+	case errtext.InvalidSchemaName:
 		return fmt.Errorf("table %s cannot be made: %w", name, err)
-	case "23505", "42P07": // unique_violation in the catalog, duplicate_table
+	case errtext.UniqueViolation, errtext.DuplicateTable:
+		// A concurrent CREATE TABLE can violate a unique index of the system catalog.
 		return fmt.Errorf("table %s is being made by somebody else, try again (%w)", name, err)
-	case "42703", "42804", "23502", "42809": // the columns differ, or it is no table
+	case errtext.UndefinedColumn, errtext.DatatypeMismatch, errtext.NotNullViolation, errtext.WrongObjectType:
 		return fmt.Errorf("%s is not a table of kept events, which has the columns id BIGINT and event JSONB, and defaults for all others (%w)", name, err)
 	}
 	return fmt.Errorf("table %s: %w", name, err)

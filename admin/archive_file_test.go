@@ -21,7 +21,7 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// discardToFile keeps dead letters in a file, which it closes.
+// discardToFile opens the file at path, discards the given dead letters into it, and closes it.
 func discardToFile(t *testing.T, db *pgtest.DB, path string, ids ...int64) error {
 	t.Helper()
 	file, err := admin.OpenFile(path)
@@ -37,7 +37,8 @@ func discardToFile(t *testing.T, db *pgtest.DB, path string, ids ...int64) error
 	return err
 }
 
-// idsInFile returns the ids of the events in a file, all of which has to be readable.
+// idsInFile returns the ids of the events in an archive file. It fails the test if any part of the
+// file is unreadable.
 func idsInFile(t *testing.T, path string) (ids []int64) {
 	t.Helper()
 	text, err := os.ReadFile(path)
@@ -113,7 +114,9 @@ func TestFile(t *testing.T) {
 					if same, err := os.ReadFile(path); err != nil || !bytes.Equal(same, twoBatches[:n]) {
 						t.Fatalf("opening the first %d bytes has changed them: %v", n, err)
 					}
-					if n%(len(twoBatches)/60) != 0 && n != len(oneBatch) { // what follows asks the database
+					// The remaining checks need the database, so run them for only a sample of the
+					// lengths.
+					if n%(len(twoBatches)/60) != 0 && n != len(oneBatch) {
 						continue
 					}
 					id := addDead(1)
@@ -139,7 +142,7 @@ func TestFile(t *testing.T) {
 
 			t.Run("a batch that fails leaves nothing behind", func(t *testing.T) {
 				before := idsInFile(t, path)
-				ids := addDead(60) // more than are in memory at a time
+				ids := addDead(60) // More events than one query reads.
 				file, err := admin.OpenFile(path)
 				if err != nil {
 					t.Fatal(err)
@@ -263,7 +266,7 @@ func TestFile(t *testing.T) {
 			"short.gz":            "x",
 			"text.gz":             zipped("dear diary"),
 			"empty.gz":            zipped(""),
-			"torn.gz":             long[:len(long)-3], // of another program
+			"torn.gz":             long[:len(long)-3], // truncated, and written by another program
 			"damaged.gz":          long[:20] + "\xff\xff\xff\xff" + long[24:],
 			"something behind.gz": long + "dear diary",
 		} {

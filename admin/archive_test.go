@@ -18,13 +18,14 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
+// Publication times on either side of the default retention of 30 days, for addEvent.
 const (
-	isOld   = "published_at = now() - interval '31 days'"
+	isOld    = "published_at = now() - interval '31 days'"
 	isRecent = "published_at = now() - interval '29 days'"
 )
 
-// startPausedArchive adds four old events and starts an archive, which has deleted the first and pauses.
-// stop ends it.
+// startPausedArchive adds four expired events and starts an archive run. It returns when the run
+// has deleted the first event and begins a long pause. stop cancels the run and returns its result.
 func startPausedArchive(t *testing.T, db *pgtest.DB) (stop func() (admin.Archived, error)) {
 	t.Helper()
 	for i := range 4 {
@@ -61,7 +62,7 @@ func TestArchive(t *testing.T) {
 		rapid.Check(t, func(rt *rapid.T) {
 			exec(t, db, "TRUNCATE events.outbox CASCADE")
 			old := 0
-			// Fewer than ten ranges, so that the walk reads all of them.
+			// Use fewer than ten batches, so that the scan cannot stop early.
 			for i, which := range rapid.SliceOfN(rapid.IntRange(0, len(states)-1), 1, 27).Draw(rt, "states") {
 				addEvent(t, db, byte(i), states[which])
 				if which == 0 {
@@ -97,12 +98,13 @@ func TestArchive(t *testing.T) {
 		series(200, "NULL, 'infinity'")
 		series(50, "now() - interval '31 days', NULL")
 		series(200, "now(), NULL")
-		series(1, "now() - interval '31 days', NULL") // out of order, further than ten ranges: for the next time
+		// This expired event follows more than ten recent batches, so the run does not reach it.
+		series(1, "now() - interval '31 days', NULL")
 		if n, err := admin.Archive(t.Context(), db.Pool, admin.ArchiveOptions{BatchSize: 10, Pause: -1}); err != nil || n.Events != 50 || n.StoppedAt == nil || *n.StoppedAt != 350 {
 			t.Errorf("archived %v (%v), want 50 up to 350", n, err)
 		}
 		exec(t, db, "TRUNCATE events.outbox CASCADE")
-		series(200, "'infinity', NULL") // no time at all
+		series(200, "'infinity', NULL") // An infinite published_at is neither old nor recent.
 		series(1, "now() - interval '31 days', NULL")
 		if n, err := admin.Archive(t.Context(), db.Pool, admin.ArchiveOptions{BatchSize: 10, Pause: -1}); err != nil || n.Events != 1 || n.StoppedAt != nil {
 			t.Errorf("archived %v (%v), want 1, of all", n, err)
@@ -226,6 +228,7 @@ func TestArchive(t *testing.T) {
 	})
 }
 
+// Old events that must be kept do not end the scan, even if they fill more than ten batches.
 func TestArchiveGoesOnBehindEventsThatStay(t *testing.T) {
 	t.Parallel()
 	const (

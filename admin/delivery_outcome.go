@@ -11,52 +11,62 @@ import (
 	"github.com/outbox/outbox/internal/worker/periods"
 )
 
-// Answer says whether a subscriber has got an event.
+// Answer says whether a subscriber has received an event.
 type Answer string
 
 // The answers of an [Outcome].
 const (
-	AnswerDelivered     Answer = "delivered"      // its handler or sink has accepted the event
-	AnswerNotSubscribed Answer = "not_subscribed" // it was not called, and is not waiting for the event
-	AnswerOutstanding   Answer = "outstanding"    // a delivery is waiting, held, retrying or dead
-	AnswerDiscarded     Answer = "discarded"      // an operator has discarded its dead letter
-	AnswerUnknown       Answer = "unknown"        // the database cannot tell
+	// AnswerDelivered means that the subscriber's handler or sink accepted the event.
+	AnswerDelivered Answer = "delivered"
+	// AnswerNotSubscribed means that the subscriber was not called, and does not wait for the
+	// event.
+	AnswerNotSubscribed Answer = "not_subscribed"
+	// AnswerOutstanding means that the delivery is waiting, held, retrying or dead.
+	AnswerOutstanding Answer = "outstanding"
+	// AnswerDiscarded means that an operator discarded the subscriber's dead letter.
+	AnswerDiscarded Answer = "discarded"
+	// AnswerUnknown means that the database does not have enough information to tell.
+	AnswerUnknown Answer = "unknown"
 )
 
-// Outcome is what became of an event for one subscriber.
+// Outcome answers the question "was this event delivered?" for one subscriber. [Show] returns the
+// outcomes in [Detail].Outcomes.
 type Outcome struct {
+	// Subscriber is the subscriber's name.
 	Subscriber string `json:"subscriber"`
-	Answer     Answer `json:"answer"`
-	// Reason explains the answer to a person. [AnswerUnknown] always has one.
+	// Answer says whether the subscriber has received the event.
+	Answer Answer `json:"answer"`
+	// Reason is a human-readable explanation. It is always set for [AnswerUnknown].
 	Reason string `json:"reason,omitempty"`
 	// Outstanding is the state of the delivery. It is nil unless the answer is [AnswerOutstanding].
 	Outstanding *Lack `json:"outstanding,omitempty"`
-	// CanResend says that [Resend] would send the event to this subscriber.
+	// CanResend is true if [Resend] would send the event to this subscriber.
 	CanResend bool `json:"can_resend,omitempty"`
 }
 
-// Failed reports whether the subscriber is retrying the event, or has it as a dead letter.
+// Failed reports whether the delivery is retrying or dead.
 func (o Outcome) Failed() bool {
 	return o.Outstanding != nil && (o.Outstanding.State == Retrying || o.Outstanding.State == Dead)
 }
 
-// Unclaimed reports whether the event is a dead letter because nobody subscribes to its type.
-// [Retry] leaves such a dead letter alone.
+// Unclaimed reports whether the event is a dead letter because its type has no subscriber. [Retry]
+// does not change such a dead letter.
 func (d *Detail) Unclaimed() bool {
 	return slices.ContainsFunc(d.LackedBy, func(l Lack) bool { return l.Subscriber == "" && !l.fromEventRow })
 }
 
-// deliveredTo reports whether all of some subscribers are known to have got the event.
+// deliveredTo reports whether all the given subscribers are known to have received the event.
 func (d *Detail) deliveredTo(subscribers []string) bool {
 	for _, name := range subscribers {
-		if !slices.ContainsFunc(d.Outcomes, func(o Outcome) bool { return o.Subscriber == name && o.Answer == AnswerDelivered }) {
+		delivered := func(o Outcome) bool { return o.Subscriber == name && o.Answer == AnswerDelivered }
+		if !slices.ContainsFunc(d.Outcomes, delivered) {
 			return false
 		}
 	}
 	return true
 }
 
-// outcomes returns the outcome for each subscriber, by name.
+// outcomes returns the event's outcome for each subscriber, sorted by name.
 func (r *roster) outcomes(ctx context.Context, d *Detail, s *eventState) ([]Outcome, error) {
 	history, err := readSubscriptionHistory(ctx, r.q, d)
 	if err != nil {
@@ -70,6 +80,7 @@ func (r *roster) outcomes(ctx context.Context, d *Detail, s *eventState) ([]Outc
 	for _, row := range rows {
 		registered[row.Name] = row
 	}
+
 	deadInRow := slices.ContainsFunc(s.outstanding, func(l Lack) bool { return l.fromEventRow && l.State == Dead })
 	var all []Outcome
 	for _, m := range r.membersWhere(func(m *member) bool { return m.Name != "" }) {
@@ -79,6 +90,8 @@ func (r *roster) outcomes(ctx context.Context, d *Detail, s *eventState) ([]Outc
 		case len(outstanding) > 0:
 			o = d.outstanding(outstanding[0])
 		case current.Withheld && current.Wanted && deadInRow:
+			// The event is a dead letter of an adopted table, which this subscriber skipped at its
+			// start.
 			o.Answer = AnswerOutstanding
 			o.Outstanding = &Lack{Subscriber: m.Name, State: Waiting}
 			o.Reason = "it gets this adopted dead letter when an operator retries it"
@@ -96,6 +109,7 @@ func (r *roster) outcomes(ctx context.Context, d *Detail, s *eventState) ([]Outc
 		}
 		all = append(all, o)
 	}
+
 	awaiting, err := r.standbysAwaiting(ctx, d.ID)
 	if err != nil {
 		return nil, err
@@ -103,7 +117,8 @@ func (r *roster) outcomes(ctx context.Context, d *Detail, s *eventState) ([]Outc
 	return withStandbys(all, awaiting), nil
 }
 
-// standbysAwaiting returns the subscribers that get an event when a standby takes over.
+// standbysAwaiting returns the subscribers that will receive the event when a standby replica takes
+// over. Such a standby subscribes to types that the active workers skip: see [Awaited].
 func (r *roster) standbysAwaiting(ctx context.Context, id int64) (subscribers []string, err error) {
 	groups := make(map[string]bool)
 	for _, m := range r.members {
@@ -127,8 +142,8 @@ func (r *roster) standbysAwaiting(ctx context.Context, id int64) (subscribers []
 	return subscribers, nil
 }
 
-// withStandbys corrects "not subscribed" for subscribers whose next release gets the event, and
-// adds those that only that release has.
+// withStandbys changes "not subscribed" to "outstanding" for the subscribers in awaiting. It also
+// adds those subscribers that exist only in the standby's release.
 func withStandbys(all []Outcome, awaiting []string) []Outcome {
 	for _, name := range awaiting {
 		waiting := Outcome{
@@ -149,18 +164,21 @@ func withStandbys(all []Outcome, awaiting []string) []Outcome {
 	return all
 }
 
-// outstanding returns the outcome for a subscriber that has yet to get the event.
+// outstanding returns the outcome for a subscriber that has yet to receive the event.
 func (d *Detail) outstanding(l Lack) Outcome {
+	// l has no attempt counts. Take them from d.LackedBy, or from d itself if the failure applies
+	// to the whole event.
 	i := slices.IndexFunc(d.LackedBy, func(counted Lack) bool { return counted.Subscriber == l.Subscriber })
 	switch {
 	case i >= 0:
 		l = d.LackedBy[i]
-	case l.State == Retrying: // in the event's own row
+	case l.State == Retrying:
 		l.Attempts = d.Attempts
 		l.LaterWaiting = d.LaterWaiting
 	case l.State == Dead:
 		l.Attempts = d.Attempts
 	}
+
 	o := Outcome{Subscriber: l.Subscriber, Answer: AnswerOutstanding, Outstanding: &l}
 	if why := d.Stopped[l.Subscriber]; why != "" {
 		o.Reason = l.Subscriber + " " + why

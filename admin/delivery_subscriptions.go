@@ -15,21 +15,28 @@ import (
 	"github.com/outbox/outbox/internal/lib/typepattern"
 )
 
-// subscriptionHistory is what events.outbox_subscription and the replays say about one event.
+// subscriptionHistory holds the past subscriptions and replays that affect one event. The database
+// does not record whether a subscriber handled an event or skipped it, so [deliveryVerdict] infers
+// that from this history.
 type subscriptionHistory struct {
 	event         *Detail
-	unavailable   string         // why the history cannot be read; empty: it can
-	subscriptions []subscription // by subscriber and time
+	unavailable   string         // why the history cannot be read, or ""
+	subscriptions []subscription // sorted by subscriber, then by time
 	replays       []eventsdb.ReplaysReachingRow
 }
 
-// subscription is a time in which a subscriber had the same name and types.
+// subscription is a row of events.outbox_subscription: a time span during which a subscriber's name
+// and event types did not change.
 type subscription struct {
 	eventsdb.SubscriptionsOfEventRow
-	matches bool    // one of the types matches the event, or the types are not known
-	onRead  deliveryVerdict // what became of the event if the subscriber read it in this time
+	// matches is true if one of the subscribed types matches the event, or the types are unknown.
+	matches bool
+	// onRead is the verdict if the subscriber read the event during this subscription.
+	onRead deliveryVerdict
 }
 
+// readSubscriptionHistory loads the history for d. A missing table or privilege is not an error: it
+// is reported in the field unavailable.
 func readSubscriptionHistory(ctx context.Context, q *eventsdb.Queries, d *Detail) (*subscriptionHistory, error) {
 	h := &subscriptionHistory{event: d}
 	access, err := q.SubscriptionsAccess(ctx)
@@ -43,28 +50,36 @@ func readSubscriptionHistory(ctx context.Context, q *eventsdb.Queries, d *Detail
 		h.unavailable = "this role may not read events.outbox_subscription"
 		return h, nil
 	}
+
 	rows, err := q.SubscriptionsOfEvent(ctx, d.ID)
 	if err != nil {
 		return nil, err
 	}
-	envelope, _ := event.ParseEnvelope(d.Payload) // other payloads were not received
+
+	// An event received from another service always has an envelope that names its source. So a
+	// parse error only means that the event is local.
+	envelope, _ := event.ParseEnvelope(d.Payload)
 	var previous subscription
 	for _, row := range rows {
 		s, err := newSubscription(row, d.EventType, envelope.Metadata.Source != "")
 		if err != nil {
 			return nil, err
 		}
-		// Replicas share the work even if they differ in whether they take received events.
+		// Replicas share the work even if only some of them accept received events. So a replica
+		// with the previous setting may have read the event.
 		if s.Shared && previous.Subscriber == s.Subscriber && previous.Received != nil && slices.Equal(previous.Types, s.Types) {
 			s.onRead = s.onRead.or(previous.onRead, "its replicas differed in whether they take received events")
 		}
 		h.subscriptions = append(h.subscriptions, s)
 		previous = s
 	}
+
 	h.replays, err = q.ReplaysReaching(ctx, d.ID)
 	return h, err
 }
 
+// newSubscription works out how the subscription in row treats an event of eventType. received is
+// true if the event came from another service, through the inbox.
 func newSubscription(row eventsdb.SubscriptionsOfEventRow, eventType string, received bool) (subscription, error) {
 	matching := slices.DeleteFunc(slices.Clone(row.Types), func(pattern string) bool {
 		return !typepattern.New(pattern).Matches(eventType)
@@ -93,7 +108,9 @@ func newSubscription(row eventsdb.SubscriptionsOfEventRow, eventType string, rec
 	return s, nil
 }
 
-// receivedVerdict follows package dispatch: a subscription that names the type wins over patterns.
+// receivedVerdict returns the verdict for an event from another service. acceptsReceived says for
+// each matching pattern whether it accepts such events. As in package dispatch, a subscription to
+// the exact type takes precedence over patterns.
 func receivedVerdict(eventType string, matching []string, acceptsReceived map[string]bool) deliveryVerdict {
 	if slices.Contains(matching, eventType) {
 		matching = []string{eventType}
@@ -108,7 +125,8 @@ func receivedVerdict(eventType string, matching []string, acceptsReceived map[st
 	return deliveryVerdict{AnswerNotSubscribed, "it skips events that were received from elsewhere"}
 }
 
-// subscriptionsOf returns the subscriptions of a registered subscriber, the oldest first.
+// subscriptionsOf returns the subscriptions of a registered subscriber, oldest first. It excludes
+// those of a removed subscriber that had the same name.
 func (h *subscriptionHistory) subscriptionsOf(subscriber string) []subscription {
 	return slices.DeleteFunc(slices.Clone(h.subscriptions), func(s subscription) bool {
 		return s.Subscriber != subscriber || s.ForgottenAt.Valid
@@ -121,7 +139,8 @@ func (h *subscriptionHistory) skipsNow(subscriber string) bool {
 	return len(subscriptions) > 0 && subscriptions[len(subscriptions)-1].onRead.answer == AnswerNotSubscribed
 }
 
-// recordReplayEnd notes that a replay is complete, so that its events can count as delivered.
+// recordReplayEnd records that a replay has queued all its events, so that they can later count as
+// delivered.
 func recordReplayEnd(ctx context.Context, q *eventsdb.Queries, action uuid.UUID, since time.Time) error {
 	access, err := q.SubscriptionsAccess(ctx)
 	if err != nil || !access.Present {

@@ -7,14 +7,15 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 )
 
-// deliveryVerdict says whether a subscriber got an event that is not outstanding for it. No success is
-// stored, so the verdict is derived from these rules:
+// deliveryVerdict says whether a subscriber received an event that is no longer outstanding for it.
+// Successful deliveries are not recorded, so the verdict is inferred by three rules:
 //
-//  1. The subscriber read the event under the last subscription at whose start it was unread. It
-//     handled the event if the types matched, and skipped it otherwise.
-//  2. An owed row ends only with a success or a discard. So a skipped event was delivered after all
-//     if it was owed later: for a standby, by a claim, or by an operator's action.
-//  3. Where two courses are possible and their answers differ, the answer is unknown.
+//  1. The subscriber read the event during the last subscription that began while the event was
+//     still unread. It handled the event if the types matched, and skipped it otherwise.
+//  2. A row in events.outbox_owed is removed only by a success or a discard. So a skipped event was
+//     delivered after all if it got such a row later. That happens when a standby takes over, when
+//     a subscriber claims an event that had none, and when an operator acts.
+//  3. If two histories are possible and their answers differ, the answer is unknown.
 type deliveryVerdict struct {
 	answer Answer
 	reason string
@@ -22,7 +23,8 @@ type deliveryVerdict struct {
 
 func unknownBecause(reason string) deliveryVerdict { return deliveryVerdict{AnswerUnknown, reason} }
 
-// or returns the verdict if either v or other is true.
+// or combines two verdicts of which either could be true (rule 3). If they disagree, the result is
+// unknown, with doubt as its reason.
 func (v deliveryVerdict) or(other deliveryVerdict, doubt string) deliveryVerdict {
 	if v.answer == other.answer || v.answer == AnswerUnknown {
 		return v
@@ -30,7 +32,7 @@ func (v deliveryVerdict) or(other deliveryVerdict, doubt string) deliveryVerdict
 	return unknownBecause(doubt)
 }
 
-// then returns the verdict after the subscriber has read the event once more.
+// then returns the verdict after the subscriber has read the event again, with the result next.
 func (v deliveryVerdict) then(next deliveryVerdict) deliveryVerdict {
 	switch {
 	case next.answer == AnswerNotSubscribed && v.answer == AnswerDelivered:
@@ -42,20 +44,21 @@ func (v deliveryVerdict) then(next deliveryVerdict) deliveryVerdict {
 }
 
 const (
-	// maxActions is the limit of the query ActionsOn.
+	// maxActions is the LIMIT of the query ActionsOn. A list of that length may be incomplete.
 	maxActions = 100
-	// deadRetryCount is the least retry_count of a dead letter.
+	// deadRetryCount is the lowest retry_count that a dead letter can have.
 	deadRetryCount = 10
 )
 
-// verdictBuilder derives the verdict for one subscriber.
+// verdictBuilder steps through one subscriber's history, and updates the verdict as it goes.
 type verdictBuilder struct {
 	*subscriptionHistory
 	subscriber eventsdb.SubscribersOfEventRow
-	timeline        []subscription
+	timeline   []subscription // the subscriber's subscriptions, oldest first
 	verdict    deliveryVerdict
 }
 
+// verdictFor infers whether subscriber received the event.
 func (h *subscriptionHistory) verdictFor(subscriber eventsdb.SubscribersOfEventRow) deliveryVerdict {
 	timeline := h.subscriptionsOf(subscriber.Name)
 	switch {
@@ -66,6 +69,7 @@ func (h *subscriptionHistory) verdictFor(subscriber eventsdb.SubscribersOfEventR
 	case len(h.event.Actions) >= maxActions:
 		return unknownBecause("operators have changed this event too often to follow")
 	}
+
 	b := &verdictBuilder{subscriptionHistory: h, subscriber: subscriber, timeline: timeline}
 	b.verdict = unknownBecause("the event is older than the history of subscriptions")
 	for i, s := range timeline {
@@ -80,7 +84,7 @@ func (h *subscriptionHistory) verdictFor(subscriber eventsdb.SubscribersOfEventR
 	return b.verdict
 }
 
-// during reports whether a time falls into the subscription in.own[i].
+// during reports whether at falls within the subscription b.timeline[i].
 func (b *verdictBuilder) during(i int, at time.Time) bool {
 	ended := i+1 < len(b.timeline) && !at.Before(b.timeline[i+1].RecordedAt.Time)
 	return !ended && !at.Before(b.timeline[i].RecordedAt.Time)
@@ -88,11 +92,14 @@ func (b *verdictBuilder) during(i int, at time.Time) bool {
 
 const reasonReusedID = "the record is older than this event, and may mean another one with its id"
 
-// predatesEvent reports whether a record is older than the event. Either the event's id has come again
-// after a restore, or the publisher has chosen a time in the future.
-func (b *verdictBuilder) predatesEvent(recorded time.Time) bool { return recorded.Before(b.event.OccurredAt) }
+// predatesEvent reports whether a record is older than the event. In that case, either the event's
+// id was reused after a restore, or the publisher chose an occurred_at in the future.
+func (b *verdictBuilder) predatesEvent(recorded time.Time) bool {
+	return recorded.Before(b.event.OccurredAt)
+}
 
-// conclude sets the verdict by a record that names the event's id.
+// conclude sets the verdict to v, based on a record that names the event's id. A record that
+// predates the event may refer to another event, so it only makes v a possibility.
 func (b *verdictBuilder) conclude(v deliveryVerdict, recorded time.Time) {
 	if b.predatesEvent(recorded) {
 		v = b.verdict.or(v, reasonReusedID)
@@ -100,11 +107,14 @@ func (b *verdictBuilder) conclude(v deliveryVerdict, recorded time.Time) {
 	b.verdict = v
 }
 
-// applyRead applies rule 1.
+// applyRead applies rule 1 of [deliveryVerdict] to s.
 func (b *verdictBuilder) applyRead(s subscription) {
 	switch {
 	case !s.Unpublished:
-	case s.Unread && b.subscriber.Withheld: // naming its group has set the bit, read or not
+		// The event was published too early for this subscription to read it.
+	case s.Unread && b.subscriber.Withheld:
+		// Naming the group marked the event as processed, whether or not the subscriber had read
+		// it.
 		b.verdict = s.onRead.or(deliveryVerdict{answer: AnswerNotSubscribed}, "the event was a dead letter when its group was named")
 	case s.Unread:
 		b.verdict = s.onRead
@@ -115,7 +125,7 @@ func (b *verdictBuilder) applyRead(s subscription) {
 	}
 }
 
-// applyOwed applies rule 2 to the start of a subscription.
+// applyOwed applies rule 2 of [deliveryVerdict] to the owed rows at the start of s.
 func (b *verdictBuilder) applyOwed(s subscription) {
 	readAgain := b.verdict.then(s.onRead)
 	claimed := s.Unclaimed && !b.event.Unclaimed()
@@ -130,16 +140,17 @@ func (b *verdictBuilder) applyOwed(s subscription) {
 	}
 }
 
-// claimContested reports whether something else can have taken nobody's dead letter: another
-// program's claim, or a discard.
+// claimContested reports whether something other than s may have removed the dead letter of an
+// event without a subscriber: a claim by another worker program, or a discard.
 func (b *verdictBuilder) claimContested(s subscription) bool {
 	return b.event.GivenUp("") || slices.ContainsFunc(b.subscriptions, func(other subscription) bool {
 		return other.Unclaimed && other.matches && !other.RegisteredAt.Time.Equal(s.RegisteredAt.Time)
 	})
 }
 
-// applyDeletion looks for the deletion of a dead letter in the event's own row. While another
-// group needs the event, that sets published_at, as a success of the unnamed group does.
+// applyDeletion checks whether an apparent success during b.timeline[i] was really a deleted dead
+// letter. While another group still needs the event, a DELETE on events.outbox sets published_at
+// instead, just as a success in the unnamed (default) group does.
 func (b *verdictBuilder) applyDeletion(i int) {
 	d := b.event
 	publishedHere := d.PublishedAt != nil && b.during(i, *d.PublishedAt) && b.timeline[i].GroupName == ""
@@ -148,14 +159,18 @@ func (b *verdictBuilder) applyDeletion(i int) {
 	}
 	namedSince := slices.ContainsFunc(b.timeline[i:], func(s subscription) bool { return s.GroupName != "" })
 	if b.subscriber.Marked && !namedSince {
-		return // the bit is its own outcome; in a group that was named since, a walk may have set it
+		// The subscriber's mark proves that it processed the event. That does not hold if its group
+		// was named later, because the backfill may have set the mark.
+		return
 	}
+
 	var lastFailure time.Time
 	for _, f := range d.Failures {
 		if f.Subscriber == b.subscriber.Name || f.Subscriber == b.timeline[i].Name {
 			lastFailure = f.At
 		}
 	}
+
 	retried := false
 	for _, a := range d.Actions {
 		if !slices.Contains(a.Subscribers, "") {
@@ -172,7 +187,8 @@ func (b *verdictBuilder) applyDeletion(i int) {
 	}
 }
 
-// applyActions applies rule 2 to what operators did during a subscription.
+// applyActions applies rule 2 of [deliveryVerdict] to the operators' actions and replays during
+// b.timeline[i].
 func (b *verdictBuilder) applyActions(i int) {
 	s := b.timeline[i]
 	var discardedAt time.Time
@@ -189,6 +205,7 @@ func (b *verdictBuilder) applyActions(i int) {
 			b.conclude(b.verdict.then(s.onRead), a.At)
 		}
 	}
+
 	for _, replay := range b.replays {
 		overlaps := b.during(i, replay.BeganAt.Time) || b.during(i, replay.EndedAt.Time)
 		if overlaps && s.matches && replay.Subscriber == s.Name && replay.EndedAt.Time.After(discardedAt) {
@@ -197,10 +214,14 @@ func (b *verdictBuilder) applyActions(i int) {
 	}
 }
 
+// applyReplay updates the verdict for a replay that overlaps b.timeline[i]. The result is certain
+// only if the replay covered the event, ran entirely within that subscription, and began after the
+// last discard.
 func (b *verdictBuilder) applyReplay(i int, replay eventsdb.ReplaysReachingRow, discardedAt time.Time) {
 	readAgain := b.verdict.then(b.timeline[i].onRead)
 	included := replay.Since.Valid && !b.event.OccurredAt.Before(replay.Since.Time) && !b.subscriber.Withheld
-	undisturbed := b.during(i, replay.BeganAt.Time) && b.during(i, replay.EndedAt.Time) && replay.BeganAt.Time.After(discardedAt)
+	withinSubscription := b.during(i, replay.BeganAt.Time) && b.during(i, replay.EndedAt.Time)
+	undisturbed := withinSubscription && replay.BeganAt.Time.After(discardedAt)
 	if included && undisturbed {
 		b.conclude(readAgain, replay.BeganAt.Time)
 		return
@@ -208,14 +229,17 @@ func (b *verdictBuilder) applyReplay(i int, replay eventsdb.ReplaysReachingRow, 
 	b.verdict = b.verdict.or(readAgain, "a replay may have included this event")
 }
 
-// checkSkip looks for signs that a subscriber of this name was called all the same.
+// checkSkip double-checks the verdict "not subscribed". It looks for signs that a subscriber of
+// this name was called anyway.
 func (b *verdictBuilder) checkSkip() {
 	predecessor := slices.ContainsFunc(b.subscriptions, func(s subscription) bool {
-		sameName := slices.ContainsFunc(b.timeline, func(own subscription) bool { // the group may have been renamed
+		// Compare the names without their group, because the group may have been renamed.
+		sameName := slices.ContainsFunc(b.timeline, func(own subscription) bool {
 			return localName(own.GroupName, own.Name) == localName(s.GroupName, s.Name) || own.Name == s.Subscriber
 		})
 		return sameName && s.matches && s.ForgottenAt.Valid && !b.predatesEvent(s.ForgottenAt.Time)
 	})
+
 	switch {
 	case predecessor:
 		b.verdict = unknownBecause("a forgotten subscriber of this name may have got it")
@@ -226,7 +250,7 @@ func (b *verdictBuilder) checkSkip() {
 	}
 }
 
-// mayHaveRepeated reports whether an operator may have asked for the event once more for a subscriber.
+// mayHaveRepeated reports whether an operator may have resent or replayed the event to subscriber.
 func (h *subscriptionHistory) mayHaveRepeated(subscriber string) bool {
 	names := []string{subscriber}
 	for _, s := range h.subscriptionsOf(subscriber) {

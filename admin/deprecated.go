@@ -24,8 +24,8 @@ type Keep = CopyFunc
 // Deprecated: Use [AllowFunc].
 type Only = AllowFunc
 
-// withDeprecated takes Keep as Copy, and Only as Allow. It refuses both names at once, because
-// ignoring either could delete an event that has no copy.
+// withDeprecated maps Keep to Copy, and Only to Allow. It rejects options that set both names,
+// because ignoring either one could delete an event that has no copy.
 func (o ArchiveOptions) withDeprecated() (ArchiveOptions, error) {
 	if o.Keep != nil && o.Copy != nil || o.Only != nil && o.Allow != nil {
 		return o, errors.New("set only one of Copy and Keep, and only one of Allow and Only")
@@ -54,17 +54,17 @@ func KeepTable(table pgx.Identifier) Keep { return CopyTable(table) }
 // Deprecated: Use [File.Copy].
 func (f *File) Keep(ctx context.Context, tx pgx.Tx, ids []int64) error { return f.Copy(ctx, tx, ids) }
 
-// ErrUncertain is wrapped by the error of a transaction that may have been committed or not.
+// ErrUncertain means that a transaction may or may not have been committed.
 //
 // Deprecated: Use [ErrCommitUnknown], which is the same error.
 var ErrUncertain = ErrCommitUnknown
 
-// Next is how many later events of an aggregate [Redriven] looks at.
+// Next is how many later events of an aggregate are examined for [Redriven].Overtaken.
 //
 // Deprecated: Use [LookAhead].
 const Next = LookAhead
 
-// IDs returns the ids of all events that match a filter, in rising order. [Pending] includes
+// IDs returns the ids of all events that match f, in ascending order. Here, [Pending] includes
 // [Held] events.
 //
 // Deprecated: Use [Find].
@@ -89,15 +89,16 @@ func eventIDs(parts []Part) (ids []int64) {
 	return sortedUnique(ids)
 }
 
-// NotDeadError names events that are no dead letters. Nothing was changed.
+// NotDeadError lists the events that are not dead letters. The call that returns it has changed
+// nothing.
 //
 // Deprecated: Use [Choose], which returns a [*StateError].
 type NotDeadError struct {
-	Missing []int64         // there is no such event
-	Other   map[int64]State // by id
+	Missing []int64         // ids that do not exist
+	Other   map[int64]State // the actual state of each other event, by id
 }
 
-// Error names up to five of the events.
+// Error describes up to five of the events.
 func (e *NotDeadError) Error() string {
 	return (&StateError{State: Dead, Missing: e.Missing, Other: e.Other}).Error()
 }
@@ -110,7 +111,8 @@ func CheckDead(ctx context.Context, db DB, ids []int64) error {
 	return err
 }
 
-// requireDeadParts returns the dead parts of events, or a [*NotDeadError] if an event has none.
+// requireDeadParts returns the dead letters of the given events, or a [*NotDeadError] if an event
+// has none.
 func requireDeadParts(ctx context.Context, db DB, ids []int64) ([]Part, error) {
 	parts, err := Choose(ctx, db, ids, Dead, "")
 	if stateErr, ok := errors.AsType[*StateError](err); ok {
@@ -119,12 +121,13 @@ func requireDeadParts(ctx context.Context, db DB, ids []int64) ([]Part, error) {
 	return parts, err
 }
 
-// selectDeadParts returns the dead parts of events, and skips the events that have none.
+// selectDeadParts returns the dead letters of the given events, and skips events that have none.
 func selectDeadParts(ctx context.Context, db DB, ids []int64) (parts []Part, err error) {
 	events, err := Read(ctx, db, ids)
 	for _, e := range events {
 		if e.State == Dead {
-			parts = append(parts, partsOf(e.ID, slices.DeleteFunc(e.LackedBy, func(l Lack) bool { return l.State != Dead }))...)
+			dead := slices.DeleteFunc(e.LackedBy, func(l Lack) bool { return l.State != Dead })
+			parts = append(parts, partsOf(e.ID, dead)...)
 		}
 	}
 	return parts, err
@@ -134,21 +137,21 @@ func selectDeadParts(ctx context.Context, db DB, ids []int64) (parts []Part, err
 //
 // Deprecated: Use [Retry], which returns a [Retried].
 type Redriven struct {
-	Events    int             // how many will be tried again
+	Events    int             // the number of events that will be retried
 	Overtaken map[int64]int64 // as in [Retried]
 	Waiting   map[int64]int64 // as in [Retried]
 }
 
-// Redrive makes the worker try dead letters again, for each subscriber that gave them up. If one
-// event is no dead letter, nothing is changed and the error is a [*NotDeadError].
+// Redrive retries the dead letters of the given events, for every subscriber that has one. If any
+// event is not a dead letter, it changes nothing and returns a [*NotDeadError].
 //
 // Deprecated: Use [Choose] and [Retry].
 func Redrive(ctx context.Context, db DB, ids []int64) (Redriven, error) {
 	return redrive(ctx, db, ids, requireDeadParts)
 }
 
-// RedriveAny is like [Redrive], but skips events that are no dead letters. It works in batches, a
-// transaction each. The result says what was done, even if there is an error.
+// RedriveAny is like [Redrive], but skips events that are not dead letters. It commits in batches.
+// Even after an error, the result counts the batches that were committed.
 //
 // Deprecated: Use [Find] and [Retry].
 func RedriveAny(ctx context.Context, db DB, ids []int64) (Redriven, error) {
@@ -165,8 +168,9 @@ func RedriveAny(ctx context.Context, db DB, ids []int64) (Redriven, error) {
 	return done, nil
 }
 
-// redrive retries the chosen parts in one transaction. It takes the locks of [Retry] before it
-// chooses, because Retry would also take an event that somebody else has just made due.
+// redrive retries the parts that choose returns, in one transaction. It takes the locks of [Retry]
+// before calling choose. Otherwise Retry would also accept an event that another session has just
+// retried.
 func redrive(ctx context.Context, db DB, ids []int64, choose func(context.Context, DB, []int64) ([]Part, error)) (done Redriven, err error) {
 	defer wrapError(&err, "redrive")
 	err = inTransaction(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) error {
@@ -179,6 +183,7 @@ func redrive(ctx context.Context, db DB, ids []int64, choose func(context.Contex
 		if err := q.LockParts(ctx, eventsdb.LockPartsParams{Ids: ids}); err != nil {
 			return err
 		}
+
 		parts, err := choose(ctx, tx, ids)
 		if err != nil {
 			return err
@@ -193,16 +198,18 @@ func redrive(ctx context.Context, db DB, ids []int64, choose func(context.Contex
 	return done, nil
 }
 
-// DiscardAny discards the dead letters among some events, as [Discard] does. It works in batches, a
-// transaction each. The result counts the discarded events, even if there is an error.
+// DiscardAny discards the dead letters among the given events, as [Discard] does. It commits in
+// batches. Even after an error, it returns the number of events that were discarded.
 //
 // Deprecated: Use [Find] and [Discard].
 func DiscardAny(ctx context.Context, db DB, ids []int64, keep Keep) (discarded int, err error) {
 	if keep == nil {
-		return Discard(ctx, db, nil, nil, Order{}) // refuses
+		// Let Discard return its error for a missing CopyFunc.
+		return Discard(ctx, db, nil, nil, Order{})
 	}
 	for batch := range slices.Chunk(sortedUnique(ids), batchSize) {
-		var copied []int64 // Discard counts an event once for each subscriber
+		// Count the copied events, because Discard counts an event once for each subscriber.
+		var copied []int64
 		err := inTransaction(ctx, db, func(tx pgx.Tx, _ *eventsdb.Queries) error {
 			parts, err := selectDeadParts(ctx, tx, batch)
 			if err != nil {
@@ -222,17 +229,21 @@ func DiscardAny(ctx context.Context, db DB, ids []int64, keep Keep) (discarded i
 	return discarded, nil
 }
 
-// Delivery is a subscriber that has finished with an event that failed in part. The database
-// records only who lacks an event, so every other subscriber of its type counts as delivered.
+// Delivery describes a subscriber that has finished with an event which failed for some
+// subscribers. The database records only outstanding deliveries, so every other subscriber of the
+// event's type counts as delivered.
 //
 // Deprecated: Use [Lack].
 type Delivery struct {
-	Subscriber string    `json:"subscriber"`
-	Dead       bool      `json:"dead"` // failed for good; else delivered
-	At         time.Time `json:"at"`   // when the event was published, or the last failure if later
+	// Subscriber is the subscriber's name.
+	Subscriber string `json:"subscriber"`
+	// Dead is true if the delivery failed permanently, and false if it succeeded.
+	Dead bool `json:"dead"`
+	// At is when the event was published, or the time of the last failure if that is later.
+	At time.Time `json:"at"`
 }
 
-// readDeliveries fills in Deliveries, after the event's history was read.
+// readDeliveries fills in d.Deliveries. It must run after [Detail.readHistory].
 func (d *Detail) readDeliveries(ctx context.Context, q *eventsdb.Queries) error {
 	if d.PublishedAt == nil || d.State != Dead && d.State != Retrying {
 		return nil
@@ -241,6 +252,7 @@ func (d *Detail) readDeliveries(ctx context.Context, q *eventsdb.Queries) error 
 	if err != nil {
 		return err
 	}
+
 	states := make(map[string]State)
 	if i := slices.IndexFunc(types, func(t eventsdb.OutboxType) bool { return t.EventType == d.EventType }); i >= 0 {
 		for _, name := range types[i].Subscribers {
@@ -251,11 +263,12 @@ func (d *Detail) readDeliveries(ctx context.Context, q *eventsdb.Queries) error 
 		}
 	}
 	for _, l := range d.LackedBy {
-		if l.Subscriber == "" { // the event had no subscriber
+		if l.Subscriber == "" { // The event had no subscriber.
 			return nil
 		}
 		states[l.Subscriber] = l.State
 	}
+
 	for name, state := range states {
 		if state != Published && state != Dead {
 			continue

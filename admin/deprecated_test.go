@@ -17,9 +17,12 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// databaseWithEveryState returns a database with these events: 1 is dead, and 2 has overtaken it. 3 is
-// retrying, and holds up 4. 5 is dead for two subscribers, and retrying for a third. 6 is dead, and
-// comes after 3.
+// databaseWithEveryState returns a database with these events:
+//
+//   - 1 is dead, and 2 was published after it in the same aggregate.
+//   - 3 is retrying, and blocks 4.
+//   - 5 is dead for two subscribers, and retrying for a third.
+//   - 6 is dead, and follows 3 in the same aggregate.
 func databaseWithEveryState(t *testing.T) *pgtest.DB {
 	t.Helper()
 	db := pgtest.Database(t)
@@ -55,6 +58,7 @@ func TestDeprecatedRedrive(t *testing.T) {
 		}
 	}
 	assertIDs(t, db, admin.Dead, 1, 5, 6)
+
 	if done, err := admin.Redrive(ctx, db.Pool, []int64{6, 6}); err != nil || done.Events != 1 || done.Waiting[6] != 3 {
 		t.Errorf("Redrive: %+v, %v", done, err)
 	}
@@ -62,6 +66,7 @@ func TestDeprecatedRedrive(t *testing.T) {
 		t.Errorf("RedriveAny: %+v, %v", done, err)
 	}
 	assertIDs(t, db, admin.Dead)
+
 	later := queryValue[string](t, db, `SELECT (SELECT id FROM events.outbox WHERE next_retry_at > now())
 		|| (SELECT ' ' || subscriber FROM events.outbox_owed WHERE next_retry_at > now())`)
 	if later != "3 mail" {
@@ -76,8 +81,10 @@ func TestDeprecatedRedriveInBatches(t *testing.T) {
 	exec(t, db, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
 		SELECT 'order', gen_random_uuid(), 'Placed', '{}' FROM generate_series(1, 501)`)
 	exec(t, db, "UPDATE events.outbox SET "+isDead)
+	// The constraint makes the second batch fail, which holds only event 501.
 	exec(t, db, "ALTER TABLE events.outbox ADD CHECK (id <> 501 OR next_retry_at = 'infinity')")
 	ids := queryValue[[]int64](t, db, "SELECT array_agg(id ORDER BY id) FROM events.outbox")
+
 	if done, err := admin.Redrive(ctx, db.Pool, ids); err == nil || done.Events != 0 {
 		t.Errorf("Redrive does all or nothing: %d, %v", done.Events, err)
 	}
@@ -97,6 +104,7 @@ func TestDeprecatedDiscardAny(t *testing.T) {
 			t.Errorf("without a copy: %d, %v", n, err)
 		}
 	}
+
 	path := filepath.Join(t.TempDir(), "dead.ndjson")
 	file, err := admin.OpenFile(path)
 	if err != nil {
@@ -109,6 +117,7 @@ func TestDeprecatedDiscardAny(t *testing.T) {
 			t.Errorf("event %d: %d, %v", id, n, err)
 		}
 	}
+
 	assertIDs(t, db, admin.Dead)
 	assertIDs(t, db, admin.Retrying, 3, 5)
 	assertIDs(t, db, admin.All, 2, 3, 4, 5)
@@ -133,6 +142,7 @@ func TestDeprecatedArchiveOptions(t *testing.T) {
 			t.Error("both names of an option were accepted")
 		}
 	}
+
 	done, err := admin.Archive(t.Context(), db.Pool, admin.ArchiveOptions{Keep: keep, Only: only})
 	if err != nil || done.Events != 1 || done.Withheld != 1 || !strings.Contains(lines.String(), `"id": 2,`) {
 		t.Errorf("%+v, %v; copied: %s", done, err, &lines)

@@ -1,11 +1,106 @@
-// Package admin is what operators do with an outbox: list its events, say whether it is healthy,
-// delete old events, and retry or discard dead letters. The commands outbox events, dead and
-// archive use it; a service can do the same.
+// Package admin inspects and operates an outbox. It lists events, checks health, retries or
+// discards failed deliveries, manages subscribers, and deletes old data. The outbox CLI and the web
+// console are built on it, and a service can call it for its own tools.
 //
-// A dead letter is an event that failed and is not retried any more. It stays until somebody
-// retries it, which gives it one more attempt, or discards it. Each of several subscribers has dead
-// letters of its own: the others have those events.
+// The package talks only to PostgreSQL, so it works from any process, with or without a running
+// worker. Its functions take a [DB]: a pgx pool, connection or transaction. The database role needs
+// the operator's privileges, which docs/roles.md lists.
 //
-// Every function takes a pool, a connection or a transaction. The role needs the privileges of the
-// operator (docs/roles.md).
+// Most actions take two steps. First select deliveries, and then act on them:
+//
+//	parts, err := admin.Find(ctx, pool, admin.Filter{State: admin.Dead, Subscriber: "mail"})
+//	if err != nil {
+//		return err
+//	}
+//	retried, err := admin.Retry(ctx, pool, parts, admin.Order{By: "ana@example.com"})
+//
+// # Terms
+//
+//   - An aggregate is the entity that an event is about, such as "order/17". Its events are
+//     delivered in order, so a retrying event blocks the later ones.
+//   - A subscriber is a named handler or sink. Each subscriber succeeds or fails on its own.
+//   - A delivery is one event for one subscriber. A [Part] identifies a delivery, and a [Lack]
+//     describes one that has not succeeded yet.
+//   - A dead letter is a delivery that has failed permanently. It blocks nothing, and stays until
+//     an operator retries or discards it.
+//   - A group is one worker program with its subscribers, which are named "group/name". A worker
+//     without a group name belongs to the unnamed (default) group.
+//   - The replicas of a group share the aggregates, which are hashed into 64 partitions. An [Owner]
+//     is a replica that delivers events. A standby waits to take over.
+//
+// # Read events
+//
+// Choose the function by what you have and what you need:
+//
+//   - [List] takes a [Filter], and returns one page of events. [Count] only counts them.
+//   - [Search] is like List, but also tests payloads against a [Query]. It is slower, and works in
+//     bounded steps.
+//   - [Read] takes event ids, and returns those events.
+//   - [Show] takes one event id, and returns all details: the payload, the failed attempts, and
+//     each subscriber's [Outcome]. [LookAround] adds the related events.
+//   - [Locate] takes an identifier of unknown kind, and returns the event or aggregate it names.
+//   - [Find] takes a Filter, and returns all matching deliveries, as input for an action.
+//   - [Choose] is like Find, but takes event ids. It fails if an event is in an unexpected [State].
+//   - [Look] returns no events, but the health of the whole outbox.
+//
+// Events that are scheduled for later are not in the outbox yet. Read them with [ListScheduled],
+// [PageScheduled] and [ShowScheduled]. Cancel them with [CancelScheduled] or
+// [CancelScheduledEvent].
+//
+// # Check health
+//
+// [Look] returns an [Overview]: a [Verdict], the backlog, the status of each subscriber, and each
+// [Problem] with its remedies. Counting stops at a limit, so a [Number] can be a lower bound.
+//
+// For narrower questions, [CountBacklog] returns the figures for metrics, [FindWorkers] lists the
+// connected workers, [FailuresByError] groups a subscriber's failures, and [Catalogue] lists the
+// event types.
+//
+// # Retry and discard
+//
+//   - [Retry] makes dead letters and retrying deliveries due immediately.
+//   - [Pass] turns retrying deliveries into dead letters, which unblocks their aggregates.
+//   - [Discard] copies dead letters to a safe place, and deletes them.
+//   - [Resend] delivers events again that were already handled. [FindHandled] selects them.
+//
+// Each of these takes an [Order], which names the operator in the audit record. Retry and Resend
+// only queue deliveries for the workers. [Follow] reports their progress.
+//
+// # Subscribers and groups
+//
+// [Pause] and [Resume] stop and restart delivery to one subscriber, and [Replay] sends it past
+// events. [Groups] and [SubscribedTypes] show what is registered.
+//
+// The database remembers subscribers and groups by name. When you rename or remove one in your
+// code, also call [Rename], [RenameGroup], [Forget] or [ForgetGroup]. After rolling back a release
+// that never took over, call [ForgetStandby].
+//
+// # Retention
+//
+// [Archive] deletes published events after a retention period. A [CopyFunc] can save them first: to
+// a table with [CopyTable], to a file with [OpenFile], or to any writer with [CopyLines]. [Erase]
+// deletes all data of one aggregate, including its copies in the database.
+//
+// # Source layout
+//
+// The prefix of a file's name says which job the file has:
+//
+//	event      the event types, filters, and the functions that read events
+//	search     the search in payloads
+//	state      deriving, matching and counting event states; no exported names
+//	delivery   inferring whether a subscriber received an event
+//	status     the data of an Overview: backlog, workers, subscribers and rates
+//	problem    turning that data into problems and remedies
+//	action     changing deliveries, subscribers and groups
+//	scheduled  events that are scheduled for later
+//	archive    deleting and copying old events
+//	erase      erasing one aggregate
+//
+// The state of an event is derived from three tables. Start reading at state_event.go.
+//
+//   - events.outbox holds the events. Its retry columns apply only to the unnamed group.
+//   - events.outbox_mark holds marks: one bit per subscriber and event. It is set once the
+//     subscriber has handled, skipped or failed the event.
+//   - events.outbox_owed holds owed rows: the retries, dead letters and replays of individual
+//     subscribers. An onward row is an owed row that also covers the aggregate's later events.
 package admin

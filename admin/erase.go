@@ -20,31 +20,34 @@ import (
 
 // EraseOptions are the options of [Erase].
 type EraseOptions struct {
-	// By is the person whom the record names. Defaults to the role of the database.
+	// By names the operator in the audit record. Defaults to the database role.
 	By string
 	// DryRun counts the rows and changes nothing.
 	DryRun bool
 }
 
-// Erasure says what [Erase] has removed, or would remove.
+// Erasure reports the data that [Erase] has removed, or would remove in a dry run.
 type Erasure struct {
+	// AggregateType and AggregateID identify the erased aggregate.
 	AggregateType string    `json:"aggregate_type"`
 	AggregateID   uuid.UUID `json:"aggregate_id"`
-	// Tables has every table that was searched.
+	// Tables has an entry for every table that was searched.
 	Tables []ErasedTable `json:"tables"`
 }
 
-// ErasedTable is one table's part of an [Erasure].
+// ErasedTable is the result of an [Erasure] for one table.
 type ErasedTable struct {
-	Name string `json:"name"` // with its schema
-	// Rows counts deleted rows. In events.outbox_action and events.outbox_minute the rows stay, and
-	// lose a text.
+	// Name is the schema-qualified name of the table.
+	Name string `json:"name"`
+	// Rows counts the deleted rows. In events.outbox_action and events.outbox_minute, it counts the
+	// rows in which a text was cleared.
 	Rows int64 `json:"rows"`
-	// Problem says why data may remain in the table, such as a missing privilege; empty: none does.
+	// Problem says why data may remain in the table, such as a missing privilege. It is empty if no
+	// data remains.
 	Problem string `json:"problem,omitempty"`
 }
 
-// Rows returns the sum over all tables.
+// Rows returns the number of affected rows in all tables.
 func (e Erasure) Rows() (n int64) {
 	for _, t := range e.Tables {
 		n += t.Rows
@@ -52,29 +55,34 @@ func (e Erasure) Rows() (n int64) {
 	return n
 }
 
-// ErrDataRemains is wrapped by the error of an [Erase] that could not reach some tables. It has
-// dealt with all others.
+// ErrDataRemains means that [Erase] could not clear some tables, but has processed all others.
+// [ErasedTable].Problem gives the reasons. Test for it with errors.Is.
 var ErrDataRemains = errors.New("data may remain")
 
-// maxErasePasses bounds the transactions of an erasure, in case new events keep coming and failing.
+// maxErasePasses limits the transactions of one erasure, in case new events keep arriving and
+// failing.
 const maxErasePasses = 5
 
-// Erase deletes all data of one aggregate, which is named TYPE/KEY or TYPE/ID, such as
-// "customer/42". That is its events, delivered or not, its scheduled events, the refused messages
-// that name it, their error texts, and their copies in audit.events and in the tables of
-// [CopyTable]. A row in events.outbox_action records who has erased which aggregate id.
+// Erase deletes all data of one aggregate, for example to honour a request to delete personal data.
+// name has the form TYPE/KEY or TYPE/ID, such as "customer/42".
 //
-// Workers drop the queued events within about a second, and handlers that have begun finish. Events
-// that are published after Erase has returned are delivered as usual.
+// It deletes the aggregate's events, delivered or not, its scheduled events, and the messages about
+// it that the inbox refused. It also deletes their error texts, and their copies in audit.events
+// and in the tables of [CopyTable]. A row in events.outbox_action records who erased which
+// aggregate id.
+//
+// Workers drop the queued events within about a second, but running handlers finish. Events that
+// are published after Erase has returned are delivered as usual.
 //
 // Erase does not reach files, backups, logs, brokers, receivers, or events of other aggregates. It
-// reads all refused messages, and the audit and each table of copies in full. After an error, call
-// it again.
+// can be slow, because it reads all refused messages, the whole audit table and every table of
+// copies. After an error, call it again.
 func Erase(ctx context.Context, db DB, name string, o EraseOptions) (e Erasure, err error) {
 	defer wrapError(&err, "erase")
 	if err := insert.CheckText(name); err != nil || parseAggregateName(name) == nil {
 		return e, fmt.Errorf("%q %w", name, cmp.Or(err, errInvalidAggregate))
 	}
+
 	var found *eraseTarget
 	err = inTransaction(ctx, db, func(tx pgx.Tx, _ *eventsdb.Queries) (err error) {
 		found, err = findEraseTarget(ctx, tx, eraseCandidates(name))
@@ -83,6 +91,7 @@ func Erase(ctx context.Context, db DB, name string, o EraseOptions) (e Erasure, 
 	if err != nil {
 		return e, err
 	}
+
 	e = found.Erasure
 	if !o.DryRun && e.Rows() > 0 {
 		e, err = found.eraseAll(ctx, db, o.By)
@@ -93,9 +102,12 @@ func Erase(ctx context.Context, db DB, name string, o EraseOptions) (e Erasure, 
 	return e, cmp.Or(err, e.remainingDataError())
 }
 
-// eraseAll erases in one transaction, and repeats that if a deleted event blocked others. Workers
-// pass over an event that is committed behind a blocker during the transaction, and expect to come
-// back when the blocker is settled. The next pass erases such events too.
+// eraseAll erases the target in one transaction, and repeats that as long as a deleted event may
+// have blocked others.
+//
+// A new event can be committed behind a blocking event during the transaction. Workers skip it, and
+// expect to return to it when the blocker's outcome is written, which now never happens. The next
+// pass erases such events too.
 func (t *eraseTarget) eraseAll(ctx context.Context, db DB, by string) (Erasure, error) {
 	total := t.Erasure
 	action := uuid.New()
@@ -103,10 +115,14 @@ func (t *eraseTarget) eraseAll(ctx context.Context, db DB, by string) (Erasure, 
 	for _, table := range t.Tables {
 		total.add(table.Name, 0, table.Problem)
 	}
-	for pass, again := 0, true; again && pass < maxErasePasses; pass++ {
+
+	again := true
+	for pass := 0; again && pass < maxErasePasses; pass++ {
 		var done Erasure
 		err := changeDeliveriesTx(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) (err error) {
-			if err := pgsession.CheckTriggers(ctx, tx); err != nil { // foreign keys delete the errors
+			// Foreign keys cascade the deletion to the error texts. They need triggers to be
+			// enabled.
+			if err := pgsession.CheckTriggers(ctx, tx); err != nil {
 				return err
 			}
 			done, again, err = t.erasePass(ctx, tx)
@@ -126,11 +142,13 @@ func (t *eraseTarget) eraseAll(ctx context.Context, db DB, by string) (Erasure, 
 	return total, nil
 }
 
-// erasePass is one pass. It reports whether a deleted event may have blocked others.
+// erasePass erases the target within tx. blocked reports whether a deleted event may have blocked
+// others.
 //
-// Data flows from scheduled events to events, and from there to error texts and copies. Each source
-// is locked before the next place is cleared, so a writer has either finished or finds no event.
-// The events themselves go last, because their deletion locks bits that all workers need.
+// The order of the steps matters. Data flows from scheduled events to events, and from there to
+// error texts and copies. Each source is locked before its destination is cleared, so a concurrent
+// writer has either finished or finds no event. The events themselves are deleted last, because
+// that locks rows of events.outbox_mark which all workers need.
 func (t *eraseTarget) erasePass(ctx context.Context, tx pgx.Tx) (done Erasure, blocked bool, err error) {
 	q := queries(tx)
 	if err := q.LockErasure(ctx, pgnames.EraseLock); err != nil {
@@ -141,7 +159,10 @@ func (t *eraseTarget) erasePass(ctx context.Context, tx pgx.Tx) (done Erasure, b
 		return done, false, err
 	}
 	done.add(scheduledTable, scheduled, "")
-	if err := q.AnnounceErasure(ctx); err != nil { // a walk, too, locks its subscriber before events
+
+	// Make the workers drop their queues. This locks subscribers before events, in the same order
+	// as a worker's backfill.
+	if err := q.AnnounceErasure(ctx); err != nil {
 		return done, false, err
 	}
 	events, blocked, err := t.lockEvents(ctx, q)
@@ -152,6 +173,7 @@ func (t *eraseTarget) erasePass(ctx context.Context, tx pgx.Tx) (done Erasure, b
 	if err != nil {
 		return done, false, err
 	}
+
 	if ids := sortedUnique(slices.Concat(t.ids, events)); len(ids) > 0 {
 		if err := t.eraseCopies(ctx, tx, ids, &done); err != nil {
 			return done, false, err
@@ -164,7 +186,8 @@ func (t *eraseTarget) erasePass(ctx context.Context, tx pgx.Tx) (done Erasure, b
 	return done, blocked || owed > 0, err
 }
 
-// lockEvents locks the events and their owed rows, and reports whether an event is in retry.
+// lockEvents locks the target's events and their rows in events.outbox_owed. inRetry reports
+// whether any of the events is retrying.
 func (t *eraseTarget) lockEvents(ctx context.Context, q *eventsdb.Queries) (ids []int64, inRetry bool, err error) {
 	rows, err := q.LockAggregate(ctx, eventsdb.LockAggregateParams{AggregateType: t.typ, AggregateID: t.id, Refused: t.refused.eventIDs})
 	if err != nil {
@@ -177,7 +200,8 @@ func (t *eraseTarget) lockEvents(ctx context.Context, q *eventsdb.Queries) (ids 
 	return ids, inRetry, q.LockParts(ctx, eventsdb.LockPartsParams{Ids: ids})
 }
 
-// clearTexts clears the texts that can quote the errors of some events.
+// clearTexts clears the texts in the operators' actions and the workers' statistics that may quote
+// an error of the given events.
 func (t *eraseTarget) clearTexts(ctx context.Context, q *eventsdb.Queries, ids []int64, done *Erasure) error {
 	actions, err := q.ActionsQuoting(ctx, ids)
 	if err != nil {
@@ -193,6 +217,8 @@ func (t *eraseTarget) clearTexts(ctx context.Context, q *eventsdb.Queries, ids [
 	return err
 }
 
+// deleteEvents deletes the given events. It tells the triggers of events.outbox, which normally
+// protect undelivered events, to allow that.
 func deleteEvents(ctx context.Context, q *eventsdb.Queries, ids []int64, done *Erasure) error {
 	if err := q.SetErasing(ctx, "on"); err != nil {
 		return err
@@ -205,7 +231,9 @@ func deleteEvents(ctx context.Context, q *eventsdb.Queries, ids []int64, done *E
 		return fmt.Errorf("%s: %s", eventTable, problemRowsKept)
 	}
 	done.add(eventTable, n, "")
-	return q.SetErasing(ctx, "off") // the transaction may be the caller's
+
+	// Restore the protection, because the caller's transaction may continue.
+	return q.SetErasing(ctx, "off")
 }
 
 func explainPrivilege(err error) error {
@@ -215,7 +243,8 @@ func explainPrivilege(err error) error {
 	return err
 }
 
-// add counts rows of a table, and keeps its first problem.
+// add adds rows to the entry for table, and creates the entry if needed. It keeps the first problem
+// that is not empty.
 func (e *Erasure) add(table string, rows int64, problem string) {
 	for i, t := range e.Tables {
 		if t.Name == table {
@@ -226,7 +255,8 @@ func (e *Erasure) add(table string, rows int64, problem string) {
 	e.Tables = append(e.Tables, ErasedTable{table, rows, problem})
 }
 
-// remainingDataError returns nil, or [ErrDataRemains] with the tables and the causes.
+// remainingDataError returns an [ErrDataRemains] that lists the tables with a problem, or nil if
+// there are none.
 func (e Erasure) remainingDataError() error {
 	var problems []string
 	for _, t := range e.Tables {

@@ -11,21 +11,27 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
-// copyTable is a table with copies of events. Users choose its name, so sqlc cannot write its
-// statements.
+// copyTable is a table in which [Erase] looks for copies of events: audit.events, or a table
+// written by [CopyTable]. Users choose the names of the latter, so the SQL is built at run time
+// instead of by sqlc.
 type copyTable struct {
 	name pgx.Identifier
 	copyLayout
 }
 
-// copyLayout has the expressions for the parts of an event, and a condition that all copies meet.
-type copyLayout struct{ id, aggregateType, aggregateID, eventType, data, isCopy string }
+// copyLayout holds the SQL expressions that extract an event's fields from a row of a [copyTable].
+type copyLayout struct {
+	id, aggregateType, aggregateID, eventType, data string
+	// isCopy is a condition that every real copy meets. An unrelated table can have the same
+	// columns as one of [CopyTable], and its rows must not be deleted.
+	isCopy string
+}
 
-// copyLayouts has the forms that the query ErasableTables tells apart. A stranger's table can have
-// the columns of [CopyTable] too, so a row must also look like a row of events.outbox.
+// copyLayouts is keyed by the column "form" of the query ErasableTables.
 var copyLayouts = map[string]copyLayout{
 	"audit": {
 		id: "outbox_id", aggregateType: "aggregate_type", aggregateID: "aggregate_id", eventType: "event_type",
@@ -38,12 +44,13 @@ var copyLayouts = map[string]copyLayout{
 	},
 }
 
-// ofAggregate is the condition for the aggregate $1/$2. PostgreSQL gives $2 the type of the id.
+// ofAggregate returns the SQL condition for the aggregate with type $1 and id $2. $2 has no cast,
+// so that PostgreSQL infers uuid or text from the layout.
 func (l copyLayout) ofAggregate() string {
 	return "(" + l.aggregateID + " = $2 AND " + l.aggregateType + " = $1::text)"
 }
 
-// isRefused is the condition for a refused message.
+// isRefused returns the SQL condition for a message that the inbox refused. See [refusedMessages].
 func (l copyLayout) isRefused() string { return l.eventType + " = '" + event.RefusedType + "'" }
 
 const problemRowsKept = "a trigger or a policy keeps rows from being deleted"
@@ -53,8 +60,8 @@ func asCopyTable(t eventsdb.ErasableTablesRow) (c copyTable, hasCopies bool) {
 	return copyTable{pgx.Identifier{t.Schema, t.Name}, layout}, hasCopies
 }
 
-// eraseCopies deletes the copies of some events. It lists the tables anew, because an archive may
-// have just made one.
+// eraseCopies deletes the copies of the given events from all tables. It lists the tables again,
+// because an archive run may have just created one.
 func (t *eraseTarget) eraseCopies(ctx context.Context, tx pgx.Tx, ids []int64, done *Erasure) error {
 	tables, err := queries(tx).ErasableTables(ctx)
 	for _, table := range tables {
@@ -69,15 +76,17 @@ func (t *eraseTarget) eraseCopies(ctx context.Context, tx pgx.Tx, ids []int64, d
 
 func (c copyTable) String() string { return strings.Join(c.name, ".") }
 
-// fromClause selects the copies of the aggregate $1/$2, and the refused messages that meet a condition.
+// fromClause returns FROM and WHERE clauses. They select the copies of the aggregate with type $1
+// and id $2, and the refused messages that meet refusedCondition.
 func (c copyTable) fromClause(refusedCondition string) string {
-	return fmt.Sprintf(" FROM %s WHERE (%s OR %s AND %s) AND %s", c.name.Sanitize(), c.ofAggregate(), c.isRefused(), refusedCondition, c.isCopy)
+	return fmt.Sprintf(" FROM %s WHERE (%s OR %s AND %s) AND %s",
+		c.name.Sanitize(), c.ofAggregate(), c.isRefused(), refusedCondition, c.isCopy)
 }
 
-// find adds the copies of an aggregate and of its refused messages to its traces. It reads the
-// table once.
+// find scans the table once, and adds the copies of the target's events and refused messages to t.
 func (c copyTable) find(ctx context.Context, tx pgx.Tx, t *eraseTarget) error {
-	// The data is NULL for an event of the aggregate itself.
+	// The third column is NULL for the aggregate's own events. For a refused message it holds the
+	// data, which shows whether the message is about the aggregate.
 	sql := fmt.Sprintf("SELECT %s, COALESCE((%s)::text, ''), CASE WHEN %s THEN NULL ELSE COALESCE(%s, 'null') END",
 		c.id, c.aggregateID, c.ofAggregate(), c.data)
 	before := len(t.ids)
@@ -105,8 +114,8 @@ func (c copyTable) find(ctx context.Context, tx pgx.Tx, t *eraseTarget) error {
 	return err
 }
 
-// erase deletes the copies of an aggregate and of its refused messages among some ids. A table
-// without any needs no DELETE privilege.
+// erase deletes the target's copies among ids. It counts them first, so that a table without any
+// needs no DELETE privilege.
 func (c copyTable) erase(ctx context.Context, tx pgx.Tx, t *eraseTarget, ids []int64, done *Erasure) error {
 	from := c.fromClause("("+c.aggregateID+")::text = ANY ($3::text[])") + " AND " + c.id + " = ANY ($4::bigint[])"
 	args := []any{t.typ, t.id.String(), t.refused.aggregateIDs, ids}
@@ -124,11 +133,13 @@ func (c copyTable) erase(ctx context.Context, tx pgx.Tx, t *eraseTarget, ids []i
 	})
 }
 
-// withSavepoint runs statements under a savepoint. A refusal becomes the table's problem, so that a protected
-// audit does not keep the data in all other tables.
+// withSavepoint runs fn in a savepoint. If the server rejects a statement, the error is recorded in
+// e as the table's problem. That way, one protected table does not prevent erasing the others. A
+// deadlock or a cancellation is returned as an error.
 func (c copyTable) withSavepoint(ctx context.Context, tx pgx.Tx, e *Erasure, fn func(eventsdb.DBTX) error) error {
 	err := pgx.BeginFunc(ctx, tx, func(tx pgx.Tx) error { return fn(pgsession.Statements(tx)) })
-	if pg, rejected := errors.AsType[*pgconn.PgError](err); rejected && pg.Code != deadlockDetected && ctx.Err() == nil {
+	pg, rejected := errors.AsType[*pgconn.PgError](err)
+	if rejected && pg.Code != errtext.DeadlockDetected && ctx.Err() == nil {
 		e.add(c.String(), 0, pg.Message)
 		return nil
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 )
 
-// The outbox's own tables in an [Erasure].
+// The names of the outbox's own tables, as they appear in an [Erasure].
 const (
 	eventTable     = "events.outbox"
 	scheduledTable = "events.outbox_scheduled"
@@ -22,35 +22,40 @@ const (
 
 const auditTable = "audit.events"
 
-// eraseTarget says where the database has data of an aggregate. Finding them is the slow part of an
-// erasure, and locks no rows.
+// eraseTarget is an aggregate to erase, and the places where the database holds its data. Finding
+// those places is the slow phase of [Erase], so it happens first, without locking any rows.
 type eraseTarget struct {
 	aggregate
-	Erasure         // the counts
-	ids     []int64 // of its events, also of those that have only copies left
+	// Erasure holds the number of rows found in each table.
+	Erasure
+	// ids lists the events found, including those of which only copies remain.
+	ids     []int64
 	refused refusedMessages
 }
 
-// aggregateIDs returns the id of the aggregate, and those of its refused messages.
+// aggregateIDs returns the target's aggregate id, and the aggregate ids of its refused messages.
 func (t *eraseTarget) aggregateIDs() []string {
 	return append([]string{t.id.String()}, t.refused.aggregateIDs...)
 }
 
-// eraseCandidates adds to [meanings] the UUID that a key spells in braces or without dashes.
-// `outbox publish` and PostgreSQL's type uuid read such a key as that UUID.
+// eraseCandidates returns the aggregates that name can refer to. It extends [parseAggregateName]
+// for a key that spells a UUID in braces or without hyphens, because `outbox publish` and
+// PostgreSQL's uuid type read such a key as that UUID.
 func eraseCandidates(name string) []aggregate {
 	all := parseAggregateName(name)
-	kind := all[0].typ
-	key := name[len(all[0].typ)+1:]
+	typ := all[0].typ
+	key := name[len(typ)+1:]
 	if uuid.Validate(key) == nil {
-		if a := (aggregate{kind, uuid.MustParse(key)}); a != all[0] {
+		a := aggregate{typ, uuid.MustParse(key)}
+		if a != all[0] {
 			all = append(all, a)
 		}
 	}
 	return all
 }
 
-// findEraseTarget returns the traces of the one meaning of a name that has any, or else of the first.
+// findEraseTarget returns the one candidate that has data in the database, or the first candidate
+// if none has. It returns an error if several have data, because the name is then ambiguous.
 func findEraseTarget(ctx context.Context, tx pgx.Tx, candidates []aggregate) (found *eraseTarget, err error) {
 	tables, err := queries(tx).ErasableTables(ctx)
 	if err != nil {
@@ -58,9 +63,10 @@ func findEraseTarget(ctx context.Context, tx pgx.Tx, candidates []aggregate) (fo
 	}
 	for _, a := range candidates {
 		t := &eraseTarget{aggregate: a, Erasure: Erasure{AggregateType: a.typ, AggregateID: a.id}}
-		switch err := t.find(ctx, tx, tables); {
-		case err != nil:
+		if err := t.find(ctx, tx, tables); err != nil {
 			return nil, err
+		}
+		switch {
 		case found != nil && found.Rows() > 0 && t.Rows() > 0:
 			return nil, fmt.Errorf("two aggregates have this name: choose %q or %q", found.aggregate, a)
 		case found == nil, t.Rows() > 0:
@@ -70,7 +76,8 @@ func findEraseTarget(ctx context.Context, tx pgx.Tx, candidates []aggregate) (fo
 	return found, nil
 }
 
-// find follows the flow of the data, so that it misses no event that is moved meanwhile.
+// find locates and counts the target's data. It reads scheduled events, then events, then copies.
+// Data moves in that order, so an event that is moved meanwhile is not missed.
 func (t *eraseTarget) find(ctx context.Context, tx pgx.Tx, tables []eventsdb.ErasableTablesRow) error {
 	q := queries(tx)
 	params := eventsdb.EventsOfAggregateParams{AggregateType: t.typ, AggregateID: t.id}
@@ -85,12 +92,14 @@ func (t *eraseTarget) find(ctx context.Context, tx pgx.Tx, tables []eventsdb.Era
 	if err := t.findRefused(ctx, tx); err != nil {
 		return err
 	}
+
 	t.ids = sortedUnique(append(t.ids, t.refused.eventIDs...))
 	t.add(eventTable, int64(len(t.ids)), "")
 	t.add(scheduledTable, scheduled, "")
 	if _, err := t.countFailures(ctx, q, t.ids); err != nil {
 		return err
 	}
+
 	for _, table := range tables {
 		if table.Hidden {
 			t.add(table.Schema+"."+table.Name, 0, "row-level security may hide rows from this role")
@@ -106,7 +115,8 @@ func (t *eraseTarget) find(ctx context.Context, tx pgx.Tx, tables []eventsdb.Era
 	return t.countTexts(ctx, q)
 }
 
-// countFailures adds the owed rows and the attempts of some events, and returns the former.
+// countFailures adds the events' rows in events.outbox_owed and events.outbox_attempt to e. It
+// returns the number of owed rows.
 func (e *Erasure) countFailures(ctx context.Context, q *eventsdb.Queries, ids []int64) (owed int64, err error) {
 	n, err := q.CountFailuresOf(ctx, ids)
 	e.add(owedTable, n.Owed, "")
@@ -114,7 +124,7 @@ func (e *Erasure) countFailures(ctx context.Context, q *eventsdb.Queries, ids []
 	return n.Owed, err
 }
 
-// countTexts counts the rows that [traces.clearTexts] would change.
+// countTexts counts the rows that [eraseTarget.clearTexts] would change.
 func (t *eraseTarget) countTexts(ctx context.Context, q *eventsdb.Queries) error {
 	if len(t.ids) == 0 {
 		return nil

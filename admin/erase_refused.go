@@ -13,19 +13,25 @@ import (
 	"github.com/outbox/outbox/sink/cloudevent"
 )
 
-// refusedMessages are the refused messages about an aggregate. The inbox stores each as an event in an
-// aggregate of its own, so only its data says what it is about.
+// refusedMessages identifies the incoming messages about an aggregate that the inbox refused. The
+// inbox stores each one as an event in a separate aggregate. So [Erase] has to inspect the event's
+// data to learn what the message is about.
 type refusedMessages struct {
-	eventIDs     []int64  // those in events.outbox
-	aggregateIDs []string // the ids of their own aggregates, also of those that have only copies left
+	// eventIDs lists the messages that are still in events.outbox.
+	eventIDs []int64
+	// aggregateIDs lists the aggregates under which the messages were stored, including messages of
+	// which only copies remain.
+	aggregateIDs []string
 }
 
-// findRefused reads all refused messages in events.outbox, and holds one at a time in memory.
+// findRefused adds the refused messages about the target to t.refused. It has to read all refused
+// messages in events.outbox, so it streams the rows instead of loading them at once.
 func (t *eraseTarget) findRefused(ctx context.Context, tx pgx.Tx) error {
 	rows, err := pgsession.Statements(tx).Query(ctx, eventsdb.RefusedMessages, event.RefusedType)
 	if err != nil {
 		return err
 	}
+
 	var id int64
 	var aggregateID uuid.UUID
 	var data []byte
@@ -42,7 +48,8 @@ func (t *eraseTarget) findRefused(ctx context.Context, tx pgx.Tx) error {
 // isSubjectOf reports whether data is a refused message about the aggregate.
 func (a aggregate) isSubjectOf(data []byte) bool {
 	var r event.Refused
-	if err := json.Unmarshal(data, &r); err != nil { // somebody else has used the event type
+	if err := json.Unmarshal(data, &r); err != nil {
+		// Another publisher has used the event type of refused messages for its own data.
 		return false
 	}
 	return cloudevent.RefusedIsAbout(r, a.typ, a.id)

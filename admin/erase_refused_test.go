@@ -14,7 +14,8 @@ import (
 	"github.com/outbox/outbox/sink/cloudevent"
 )
 
-// addRefusedMessage has the inbox keep a refused message about a customer, and returns the id of that event.
+// addRefusedMessage makes the inbox store a refused message about customer, and returns the id of
+// the resulting event.
 func addRefusedMessage(t *testing.T, db *pgtest.DB, customer, place string) int64 {
 	t.Helper()
 	m := &cloudevent.Message{Place: place, Body: []byte(`"` + customer + `@shop.test"`), Headers: []cloudevent.Header{
@@ -30,6 +31,8 @@ func addRefusedMessage(t *testing.T, db *pgtest.DB, customer, place string) int6
 	return queryValue[int64](t, db, "SELECT max(id) FROM events.outbox")
 }
 
+// A refused message is stored under a separate aggregate. Erase must still remove it, with its
+// copies and error texts, and must leave the messages about other customers alone.
 func TestEraseFindsRefusedMessages(t *testing.T) {
 	t.Parallel()
 	db := databaseWithAudit(t)
@@ -52,6 +55,7 @@ func TestEraseFindsRefusedMessages(t *testing.T) {
 		must(admin.Archive(t.Context(), db.Pool, admin.ArchiveOptions{Pause: -1, Copy: admin.CopyTable(pgx.Identifier{"public", "old"})}))
 		must(admin.Discard(t.Context(), db.Pool, []admin.Part{{Event: discarded}}, admin.CopyTable(admin.Discarded), admin.Order{About: customer + "@shop.test"}))
 	}
+	// This event uses the type of refused messages for unrelated data.
 	exec(t, db, `SELECT events.publish('other', 1, 'outbox.refused', '["bob@shop.test"]')`)
 
 	before := dumpDatabase(t, db)

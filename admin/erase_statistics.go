@@ -12,9 +12,12 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 )
 
-// dropStatistics deals with tables whose data is in pg_stats although the migrations have turned
-// that off: they can have another owner, or be newer. It drops the statistics where the role may,
-// and makes the others a problem of their table.
+// dropStatistics removes sampled values from PostgreSQL's planner statistics (pg_stats), where
+// erased data could survive. The migrations turn that sampling off, but they miss tables that have
+// another owner or were created later.
+//
+// It drops the statistics of the tables that the current role owns. For each other table, it
+// records a problem in e.
 func (e *Erasure) dropStatistics(ctx context.Context, db DB, dryRun bool) error {
 	tables, err := queries(db).TablesWithStatistics(ctx, e.outboxTables())
 	if err != nil || len(tables) == 0 {
@@ -26,6 +29,7 @@ func (e *Erasure) dropStatistics(ctx context.Context, db DB, dryRun bool) error 
 			return err
 		}
 	}
+
 	for _, table := range tables {
 		if dryRun && table.Owned {
 			continue
@@ -36,8 +40,9 @@ func (e *Erasure) dropStatistics(ctx context.Context, db DB, dryRun bool) error 
 	return nil
 }
 
-// dropOwnedStatistics returns the tables that still have statistics. Each table has a transaction
-// of its own, because the lock on it can block publishers.
+// dropOwnedStatistics drops the statistics of the tables that the role owns, and returns the tables
+// that still have statistics. It uses one transaction per table, because the table lock can block
+// publishers.
 func (e *Erasure) dropOwnedStatistics(ctx context.Context, db DB, tables []eventsdb.TablesWithStatisticsRow) ([]eventsdb.TablesWithStatisticsRow, error) {
 	for _, table := range tables {
 		if !table.Owned {
@@ -53,8 +58,8 @@ func (e *Erasure) dropOwnedStatistics(ctx context.Context, db DB, tables []event
 	return queries(db).TablesWithStatistics(ctx, e.outboxTables())
 }
 
-// outboxTables leaves out the tables that may be a stranger's: they have the columns of [CopyTable],
-// but no copy of the aggregate.
+// outboxTables returns the tables in e that are known to hold outbox data. It omits a table that
+// has the columns of [CopyTable] but no copy of the aggregate, because that table may be unrelated.
 func (e Erasure) outboxTables() (names []string) {
 	for _, t := range e.Tables {
 		if t.Rows > 0 || strings.HasPrefix(t.Name, eventTable) || t.Name == auditTable {

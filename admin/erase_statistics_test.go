@@ -10,19 +10,24 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// tablesWithEmailInStats returns the tables of which pg_stats shows an e-mail address.
+// tablesWithEmailInStats returns the tables for which pg_stats shows an e-mail address, separated
+// by spaces.
 func tablesWithEmailInStats(t *testing.T, db *pgtest.DB) string {
 	t.Helper()
 	return queryValue[string](t, db, `SELECT COALESCE(string_agg(DISTINCT tablename, ' ' ORDER BY tablename), '') FROM pg_stats
 		WHERE schemaname <> 'pg_catalog' AND concat(histogram_bounds, most_common_vals) LIKE '%@shop.test%'`)
 }
 
+// Erase drops the planner statistics of the tables that its role owns, and names the remedy for the
+// others.
 func TestEraseLeavesNothingInStatistics(t *testing.T) {
 	t.Parallel()
 	db := databaseWithAudit(t)
 	seedPersonalData(t, db, "customer", "ann@shop.test")
 	seedPersonalData(t, db, "customer", "bob@shop.test")
-	// Tables of copies that an earlier release has made, and a table that only looks like one.
+
+	// "mine" and "theirs" are tables of copies with statistics, as an earlier release created them.
+	// The role owns only "mine" of the two. "strangers" has similar columns, but is unrelated.
 	role, asWorker := db.AsWorker(t)
 	exec(t, db, fmt.Sprintf(`CREATE TABLE public.mine AS TABLE events.outbox_discarded;
 		CREATE TABLE public.theirs AS TABLE events.outbox_discarded;
@@ -47,6 +52,7 @@ func TestEraseLeavesNothingInStatistics(t *testing.T) {
 			t.Errorf("dry run %t: pg_stats shows %s, want %s", tt.dryRun, got, tt.left)
 		}
 	}
+
 	exec(t, db, remedy)
 	if _, err := admin.Erase(t.Context(), asWorker.Connect(t), "customer/bob@shop.test", admin.EraseOptions{}); err != nil {
 		t.Error(err)

@@ -19,6 +19,7 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
+// publishAbout publishes an event that has key both as its aggregate key and as its data.
 func publishAbout(t *testing.T, db *pgtest.DB, aggregateType, key string) int64 {
 	t.Helper()
 	return queryValue[int64](t, db, "SELECT events.publish($1::text, $2::text, 'Changed', to_jsonb($2::text))", aggregateType, key)
@@ -33,7 +34,7 @@ func databaseWithAudit(t *testing.T) *pgtest.DB {
 	return db
 }
 
-// seedPersonalData puts an address into every table that can hold one.
+// seedPersonalData puts an e-mail address into every table that can hold data of an aggregate.
 func seedPersonalData(t *testing.T, db *pgtest.DB, aggregateType, address string) {
 	t.Helper()
 	must := func(_ any, err error) {
@@ -50,6 +51,7 @@ func seedPersonalData(t *testing.T, db *pgtest.DB, aggregateType, address string
 	exec(t, db, "UPDATE events.outbox SET published_at = now() - interval '1 year' WHERE id = $1", archived)
 	exec(t, db, "UPDATE events.outbox SET "+isDead+" WHERE id = $1", discarded)
 	addOwedRow(t, db, owed, "mail", "2, 'no "+address+"', now() + interval '1 hour'")
+
 	must(audit.Backfill(t.Context(), db.Pool, audit.BackfillOptions{Pause: -1}))
 	must(admin.Archive(t.Context(), db.Pool, admin.ArchiveOptions{Pause: -1, Copy: admin.CopyTable(pgx.Identifier{"public", `Old "events"`})}))
 	must(admin.Discard(t.Context(), db.Pool, []admin.Part{{Event: discarded}}, admin.CopyTable(admin.Discarded), admin.Order{About: "error contains " + address}))
@@ -59,9 +61,11 @@ func seedPersonalData(t *testing.T, db *pgtest.DB, aggregateType, address string
 		'mail', jsonb_build_object('since', now(), 'reason', $2::text, 'aggregate', aggregate_id))) FROM events.outbox WHERE id = $1`, pending, address)
 }
 
+// insertStoppedGroup registers a named group without a worker. A plain DELETE then skips the events
+// that this group has not received.
 const insertStoppedGroup = "INSERT INTO events.outbox_subscriber (name, group_name, since) VALUES ('crm/sync', 'crm', '-infinity')"
 
-// dumpDatabase returns the lines of a pg_dump that contain a text.
+// dumpDatabase runs pg_dump, and returns a function that lists the dump's lines that contain text.
 func dumpDatabase(t *testing.T, db *pgtest.DB) func(text string) []string {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "dump.sql")
@@ -84,6 +88,7 @@ func TestEraseLeavesNoTraceInADump(t *testing.T) {
 		INSERT INTO events.outbox_minute VALUES (now(), gen_random_uuid(), '{"away": {"older release": {"reason": "ann@shop.test"}}}');
 		CREATE TABLE public.strangers AS SELECT 1::bigint AS id, jsonb_build_object('id', 1, 'by', 'bob@shop.test',
 			'aggregate_type', 'customer', 'aggregate_id', events.aggregate_id('customer', 'ann@shop.test')) AS event`)
+
 	before := dumpDatabase(t, db)
 	want := map[string]int64{
 		"events.outbox": 2, "events.outbox_scheduled": 1, "events.outbox_owed": 1, "events.outbox_attempt": 1, "events.outbox_discarded": 1,
@@ -99,6 +104,7 @@ func TestEraseLeavesNoTraceInADump(t *testing.T) {
 			t.Fatalf("dry run %t: %v, %v; the dump had %q", dry, got, err, before("ann@"))
 		}
 	}
+
 	if after := dumpDatabase(t, db); len(after("ann@")) > 0 || !slices.Equal(before("bob@"), after("bob@")) {
 		t.Errorf("the dump has %q", after("@shop"))
 	}
@@ -121,6 +127,7 @@ func TestEraseNamesTheTablesThatKeepData(t *testing.T) {
 		CREATE TABLE public.hidden AS TABLE events.outbox_discarded; ALTER TABLE public.hidden ENABLE ROW LEVEL SECURITY;
 		ALTER TABLE events.outbox ENABLE ROW LEVEL SECURITY; CREATE POLICY whole ON events.outbox TO %[1]s USING (true);
 		GRANT ALL ON public.ruled, public.hidden TO %[1]s; CREATE TABLE public.strangers (id BIGINT, event JSONB)`, role))
+
 	e, err := admin.Erase(t.Context(), asWorker.Connect(t), "customer/ann", admin.EraseOptions{})
 	var kept []string
 	for _, table := range e.Tables {
@@ -136,7 +143,8 @@ func TestEraseNamesTheTablesThatKeepData(t *testing.T) {
 	}
 }
 
-// Each writer commits while the erasure waits for it.
+// Each writer commits while Erase is waiting for its locks. Erase must also remove the data that
+// the writer has added.
 func TestEraseWaitsForWriters(t *testing.T) {
 	t.Parallel()
 	sql := func(statements string) func(context.Context, pgx.Tx) error {
@@ -162,6 +170,7 @@ func TestEraseWaitsForWriters(t *testing.T) {
 		addOwedRow(t, db, publishAbout(t, db, "customer", "42"), "mail", owedDead)
 		exec(t, db, "UPDATE events.outbox SET "+isRetrying+" WHERE id = $1", publishAbout(t, db, "customer", "42"))
 		exec(t, db, "SELECT events.schedule('k', now(), 'customer', 42, 'Reminded')")
+
 		erased := make(chan error, 1)
 		err := pgx.BeginFunc(t.Context(), db.Connect(t), func(tx pgx.Tx) error {
 			if err := write(t.Context(), tx); err != nil {
@@ -191,6 +200,7 @@ func TestEraseWaitsForWriters(t *testing.T) {
 	}
 }
 
+// Erase rejects malformed names, and the ambiguous "a/b/c", which matches two aggregates.
 func TestEraseNeedsOneAggregate(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
@@ -228,6 +238,8 @@ func TestEraseFindsAUUIDWithoutDashes(t *testing.T) {
 	}
 }
 
+// A plain DELETE skips undelivered events, and warns once per statement. Discard and Erase do not
+// warn.
 func TestSkippedDeleteWarnsOnce(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
@@ -249,10 +261,12 @@ func TestSkippedDeleteWarnsOnce(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if _, err := admin.Discard(t.Context(), tx, []admin.Part{{Event: dead}}, admin.CopyTable(admin.Discarded), admin.Order{}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := admin.Erase(t.Context(), tx, "customer/1", admin.EraseOptions{}); err != nil { // must not disarm the trigger
+	// Erase must not leave the protecting trigger disabled for the rest of the transaction.
+	if _, err := admin.Erase(t.Context(), tx, "customer/1", admin.EraseOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	for want := 1; want <= 2; want++ {

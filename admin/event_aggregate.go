@@ -11,20 +11,21 @@ import (
 	"github.com/outbox/outbox/event"
 )
 
+// aggregate identifies the entity that an event is about, such as one order.
 type aggregate struct {
 	typ string
-	id   uuid.UUID
+	id  uuid.UUID
 }
 
 func (a aggregate) String() string { return a.typ + "/" + a.id.String() }
 
 var errInvalidAggregate = errors.New("is not TYPE/ID, such as customer/42")
 
-// maxAggregateCandidates bounds the lookups for one name.
+// maxAggregateCandidates bounds the database lookups for one ambiguous aggregate name.
 const maxAggregateCandidates = 32
 
-// parseAggregateName returns the aggregates that TYPE/KEY can name, the longest type first. There can be
-// several, because both types and keys can contain slashes.
+// parseAggregateName returns the aggregates that a name of the form TYPE/KEY can refer to, longest
+// type first. The name can be ambiguous, because both types and keys may contain slashes.
 func parseAggregateName(name string) (candidates []aggregate) {
 	for i := len(name) - 2; i > 0 && len(candidates) < maxAggregateCandidates; i-- {
 		if name[i] == '/' {
@@ -34,7 +35,8 @@ func parseAggregateName(name string) (candidates []aggregate) {
 	return candidates
 }
 
-// firstWithEvents returns the first of some aggregates that has events. Run it after TuneLookups.
+// firstWithEvents returns the first candidate that has at least one event. The caller must have run
+// TuneLookups in q's transaction.
 func firstWithEvents(ctx context.Context, q *eventsdb.Queries, candidates []aggregate) (a aggregate, found bool, err error) {
 	for _, a := range candidates {
 		found, err = q.HasAggregate(ctx, eventsdb.HasAggregateParams{AggregateType: a.typ, AggregateID: a.id})
@@ -45,10 +47,11 @@ func firstWithEvents(ctx context.Context, q *eventsdb.Queries, candidates []aggr
 	return aggregate{}, false, nil
 }
 
-// hashedUUIDVersion is the version of the UUIDs that [event.AggregateID] makes from keys.
+// hashedUUIDVersion is the version of the UUIDs that [event.AggregateID] derives from keys.
 const hashedUUIDVersion = 8
 
-// addAggregateKeys fills in the own keys of the events' aggregates.
+// addAggregateKeys fills in the AggregateKey of each event. The key is stored in the payload, so it
+// is read only for aggregates whose id was derived from a key.
 func addAggregateKeys(ctx context.Context, q *eventsdb.Queries, events []Event) error {
 	var hashed []int64
 	for _, e := range events {
@@ -59,6 +62,7 @@ func addAggregateKeys(ctx context.Context, q *eventsdb.Queries, events []Event) 
 	if len(hashed) == 0 {
 		return nil
 	}
+
 	rows, err := q.AggregateKeys(ctx, hashed)
 	keys := make(map[aggregate]string)
 	for _, r := range rows {
@@ -72,7 +76,8 @@ func addAggregateKeys(ctx context.Context, q *eventsdb.Queries, events []Event) 
 	return err
 }
 
-// Aggregate returns the event's aggregate as [Filter.SetAggregate] takes it, such as "order/17".
+// Aggregate returns the name of the event's aggregate, such as "order/17", in the form that
+// [Filter.SetAggregate] accepts.
 func (e Event) Aggregate() string {
 	return e.AggregateType + "/" + cmp.Or(e.AggregateKey, e.AggregateID.String())
 }

@@ -11,6 +11,8 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
+// The aggregate name that an event displays must work as input, even if its type or key contains
+// slashes.
 func TestShownNamesFindTheirAggregate(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
@@ -39,6 +41,9 @@ func TestShownNamesFindTheirAggregate(t *testing.T) {
 			t.Errorf("locate %s: %+v, %v", name, p, err)
 		}
 	}
+
+	// A payload that was copied from another aggregate carries the wrong key, which must be
+	// ignored.
 	copied := queryValue[int64](t, db, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
 		SELECT 'order', events.aggregate_id('order', 18), 'Copied', payload FROM events.outbox WHERE id = 1 RETURNING id`)
 	if events, err := admin.Read(t.Context(), db.Pool, []int64{1, copied}); err != nil || events[0].AggregateKey != "17" || events[1].AggregateKey != "" {

@@ -16,21 +16,33 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
-// Filter selects the events that match every field that is set.
+// Filter selects events. An event must match every field that is set. The zero value selects all
+// events that have an outstanding delivery.
 type Filter struct {
-	State         State         // zero: [Unpublished]
-	AggregateType string        // empty: any
-	AggregateID   uuid.NullUUID // of AggregateType, or of any type
-	EventType     string        // empty: any
-	Subscriber    string        // only events undelivered to this subscriber; empty: any event
-	ErrorContains string        // a part of the last error, in upper or lower case; empty: any
-	OlderThan     time.Duration // since OccurredAt; 0: any
-	NewerThan     time.Duration // since OccurredAt; 0: any
+	// State is one of [States]. Defaults to [Unpublished].
+	State State
+	// AggregateType selects the events of one type of aggregate, such as "order".
+	AggregateType string
+	// AggregateID selects the events of one aggregate. Without AggregateType, it matches aggregates
+	// of any type. See also [Filter.SetAggregate].
+	AggregateID uuid.NullUUID
+	// EventType selects the events of one type, such as "OrderPaid".
+	EventType string
+	// Subscriber selects the events that this subscriber has not received.
+	Subscriber string
+	// ErrorContains selects the events whose last error contains this text, ignoring case.
+	ErrorContains string
+	// OlderThan selects the events that occurred more than this long ago.
+	OlderThan time.Duration
+	// NewerThan selects the events that occurred less than this long ago.
+	NewerThan time.Duration
 
-	aggregateName string // from SetAggregate, unless type and id spell it
+	// aggregateName is the text passed to SetAggregate. It is empty if AggregateType and
+	// AggregateID reproduce that text.
+	aggregateName string
 }
 
-// Validate returns everything that is wrong with a filter.
+// Validate returns an error that lists every invalid field of f, or nil.
 func (f Filter) Validate() error {
 	var errs []error
 	if f.State != "" && !slices.Contains(States, f.State) {
@@ -46,7 +58,10 @@ func (f Filter) Validate() error {
 		errs = append(errs, errors.New("the filter by subscriber shows undelivered events: choose another state than published"))
 	}
 	for _, text := range []struct{ name, value string }{
-		{"aggregate type", f.AggregateType}, {"event type", f.EventType}, {"text of the error", f.ErrorContains}, {"subscriber", f.Subscriber},
+		{"aggregate type", f.AggregateType},
+		{"event type", f.EventType},
+		{"text of the error", f.ErrorContains},
+		{"subscriber", f.Subscriber},
 	} {
 		if !isText(text.value) {
 			errs = append(errs, fmt.Errorf("the %s %q is not UTF-8", text.name, text.value))
@@ -55,8 +70,9 @@ func (f Filter) Validate() error {
 	return errors.Join(errs...)
 }
 
-// SetAggregate chooses one aggregate, or all of a type. text is TYPE/ID, where ID is a UUID or the
-// aggregate's own key, or TYPE.
+// SetAggregate sets AggregateType and AggregateID from text. TYPE/ID selects one aggregate, where
+// ID is a UUID or the publisher's key, as in "order/17". TYPE alone selects all aggregates of that
+// type.
 func (f *Filter) SetAggregate(text string) error {
 	f.AggregateType = text
 	if !strings.Contains(text, "/") {
@@ -66,6 +82,7 @@ func (f *Filter) SetAggregate(text string) error {
 	if len(candidates) == 0 {
 		return errInvalidAggregate
 	}
+
 	f.AggregateType = candidates[0].typ
 	f.AggregateID = uuid.NullUUID{UUID: candidates[0].id, Valid: true}
 	f.aggregateName = text
@@ -75,8 +92,8 @@ func (f *Filter) SetAggregate(text string) error {
 	return nil
 }
 
-// aggregateCandidates returns the aggregates that the text of SetAggregate can name. There are none if the
-// caller has changed the fields since.
+// aggregateCandidates returns the aggregates that the text passed to SetAggregate can refer to. It
+// returns nil if the caller has changed AggregateType or AggregateID since then.
 func (f Filter) aggregateCandidates() []aggregate {
 	candidates := parseAggregateName(f.aggregateName)
 	if !f.AggregateID.Valid || !slices.Contains(candidates, aggregate{f.AggregateType, f.AggregateID.UUID}) {
@@ -85,7 +102,7 @@ func (f Filter) aggregateCandidates() []aggregate {
 	return candidates
 }
 
-// resolveAggregate returns the filter for that meaning of its aggregate which has events.
+// resolveAggregate narrows an ambiguous aggregate name to the first candidate that has events.
 func (f Filter) resolveAggregate(ctx context.Context, q *eventsdb.Queries) (Filter, error) {
 	candidates := f.aggregateCandidates()
 	if len(candidates) < 2 {
@@ -99,7 +116,8 @@ func (f Filter) resolveAggregate(ctx context.Context, q *eventsdb.Queries) (Filt
 	return f, err
 }
 
-// Aggregate returns the chosen aggregate as it was given: TYPE/KEY, TYPE/ID, TYPE, ID or "".
+// Aggregate returns the selected aggregate in the form in which it was set: TYPE/KEY, TYPE/ID, TYPE
+// or ID. It returns "" if f does not filter by aggregate.
 func (f Filter) Aggregate() string {
 	switch {
 	case f.aggregateCandidates() != nil:
@@ -112,20 +130,23 @@ func (f Filter) Aggregate() string {
 	return aggregate{f.AggregateType, f.AggregateID.UUID}.String()
 }
 
-// MatchesAggregate reports whether the filter lets the events of an aggregate pass.
+// MatchesAggregate reports whether the given aggregate meets the aggregate conditions of f.
 func (f Filter) MatchesAggregate(aggregateType string, id uuid.UUID) bool {
-	return (f.AggregateType == "" || f.AggregateType == aggregateType) && (!f.AggregateID.Valid || f.AggregateID.UUID == id) ||
-		slices.Contains(f.aggregateCandidates(), aggregate{aggregateType, id})
+	typeMatches := f.AggregateType == "" || f.AggregateType == aggregateType
+	idMatches := !f.AggregateID.Valid || f.AggregateID.UUID == id
+	return typeMatches && idMatches || slices.Contains(f.aggregateCandidates(), aggregate{aggregateType, id})
 }
 
-// String says which events the filter finds, such as "dead letters, of type InvoicePaid". The
-// record of an action keeps this text, so it names an aggregate by its id and never by its key.
+// String describes the filter in words, such as "dead letters, of type InvoicePaid". The audit
+// record of an action stores this text. It therefore names an aggregate by its id, and never by its
+// key, which can be personal data.
 func (f Filter) String() string {
 	text := map[State]string{
 		Retrying: "events in retry", Dead: "dead letters", Published: "published events", Pending: "pending events",
 		Held: "events that are held up", Unpublished: "events that are not published", Waiting: "events that a subscriber waits for",
 	}[f.State]
 	text = cmp.Or(text, "events")
+
 	if f.EventType != "" {
 		text += ", of type " + f.EventType
 	}
@@ -152,20 +173,18 @@ func (f Filter) String() string {
 	return text
 }
 
-// scanParams returns the parameters of a look at some events.
-func (f Filter) scanParams(most int64) eventsdb.LookOldestParams {
-	state := f.State
-	if state == "" {
-		state = Unpublished
+// scanParams converts f to the parameters of a query that examines up to limit events.
+func (f Filter) scanParams(limit int64) eventsdb.LookOldestParams {
+	return eventsdb.LookOldestParams{
+		State:         string(cmp.Or(f.State, Unpublished)),
+		AggregateType: textOrNil(f.AggregateType),
+		AggregateID:   f.AggregateID,
+		EventType:     textOrNil(f.EventType),
+		ErrorContains: textOrNil(f.ErrorContains),
+		OlderThanUs:   microsecondsOrNil(f.OlderThan),
+		NewerThanUs:   microsecondsOrNil(f.NewerThan),
+		Most:          limit,
 	}
-	p := eventsdb.LookOldestParams{
-		State: string(state), AggregateID: f.AggregateID, Most: most,
-		OlderThanUs: microsecondsOrNil(f.OlderThan), NewerThanUs: microsecondsOrNil(f.NewerThan),
-	}
-	p.AggregateType = textOrNil(f.AggregateType)
-	p.EventType = textOrNil(f.EventType)
-	p.ErrorContains = textOrNil(f.ErrorContains)
-	return p
 }
 
 func textOrNil(s string) *string {
@@ -183,11 +202,14 @@ func microsecondsOrNil(d time.Duration) *int64 {
 	return &us
 }
 
-// Page selects a part of a list.
+// Page selects one page of the results of [List] or [Search].
 type Page struct {
-	Limit  int    // how many events; required
-	Newest bool   // the newest first, instead of the oldest
-	After  *int64 // [Listing].Next of the page before; nil: the first page
+	// Limit is the maximum number of events on the page. It must be at least 1.
+	Limit int
+	// Newest sorts by descending id. By default, the oldest event comes first.
+	Newest bool
+	// After is the [Listing].Next of the previous page, or nil for the first page.
+	After *int64
 }
 
 func (p Page) validate() error {
@@ -197,7 +219,7 @@ func (p Page) validate() error {
 	return nil
 }
 
-// span returns the ids that this page and the later ones can have.
+// span returns the range of ids that this page and all later pages cover.
 func (p Page) span() span {
 	s := span{math.MinInt64, math.MaxInt64, p.Newest}
 	if p.After != nil {
@@ -206,25 +228,27 @@ func (p Page) span() span {
 	return s
 }
 
-// Listing is a page of a list.
+// Listing is one page of events.
 type Listing struct {
+	// Events holds the matching events, without payloads.
 	Events []Event
-	// Next is [Page].After of the next page; nil: this is the last one. If few events match, a page
-	// can have fewer than its limit, or none, and there is still a next one: see [LookAtMost].
+	// Next is the [Page].After of the next page, or nil on the last page. If few events match, a
+	// page can be short or even empty although Next is set: see [LookAtMost].
 	Next *int64
 }
 
-// LookAtMost is how many events [List] looks at for one page, so that it answers at once however
-// large the table is.
+// LookAtMost limits how many events [List] examines for one page, so that it returns quickly
+// however large the table is.
 const LookAtMost = 50_000
 
-// List returns a page of the events that match a filter, in the order of their ids, without
-// payloads.
+// List returns one page of the events that match f, sorted by id and without payloads. To read all
+// matches, call it again with [Listing].Next until that is nil.
 func List(ctx context.Context, db DB, f Filter, p Page) (l Listing, err error) {
 	defer wrapError(&err, "list events")
 	if err := errors.Join(f.Validate(), p.validate()); err != nil {
 		return l, err
 	}
+
 	l.Events = []Event{}
 	err = withRoster(ctx, db, func(r *roster) (err error) {
 		l.Next, err = r.scanPage(ctx, f, p, LookAtMost, func(e Event) { l.Events = append(l.Events, e) })
@@ -236,8 +260,8 @@ func List(ctx context.Context, db DB, f Filter, p Page) (l Listing, err error) {
 	return l, err
 }
 
-// completePage adds keys and attempts to the events of a page. If the first page is empty, it
-// checks the subscriber's name: a typo must not look like good news.
+// completePage fills in the aggregate keys and attempt counts of events. If the first page is
+// empty, it checks that f.Subscriber exists, so that a typo does not look like an empty backlog.
 func (r *roster) completePage(ctx context.Context, f Filter, p Page, events []Event) error {
 	if len(events) == 0 && p.After == nil && f.Subscriber != "" {
 		return checkSubscriberExists(ctx, r.q, f.Subscriber)
@@ -248,15 +272,15 @@ func (r *roster) completePage(ctx context.Context, f Filter, p Page, events []Ev
 	return countAttempts(ctx, r.q, events)
 }
 
-// Count returns how many events match a filter, up to most. It looks at no more events than [List];
-// whole is false if it stopped before the last one.
-func Count(ctx context.Context, db DB, f Filter, most int) (n int, complete bool, err error) {
+// Count returns how many events match f, up to limit. It examines no more events than [List] does
+// for one page. complete is false if it stopped early, in which case n is a lower bound.
+func Count(ctx context.Context, db DB, f Filter, limit int) (n int, complete bool, err error) {
 	defer wrapError(&err, "count events")
 	if err := f.Validate(); err != nil {
 		return 0, false, err
 	}
 	err = withRoster(ctx, db, func(r *roster) error {
-		next, err := r.scanParts(ctx, f, Page{Limit: max(1, most)}, LookAtMost, func(Event) { n++ })
+		next, err := r.scanParts(ctx, f, Page{Limit: max(1, limit)}, LookAtMost, func(Event) { n++ })
 		complete = next == nil
 		return err
 	})

@@ -17,25 +17,28 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// modelEvent is an event as the test made it.
+// modelEvent is the model's record of an event that the test has inserted.
 type modelEvent struct {
 	id        int64
 	aggregate byte
 	eventType string
 	age       time.Duration
-	row       admin.State // by its own columns: pending, retrying, dead or published
-	marked    map[string]bool
-	owed      map[string]admin.State
-	onward    map[string]bool
+	row       admin.State            // the state in events.outbox
+	marked    map[string]bool        // the subscribers that have marked the event
+	owed      map[string]admin.State // the state in events.outbox_owed, by subscriber
+	onward    map[string]bool        // whether that owed row also covers later events
 }
 
-// modelSubscribers are the subscribers of a [world]: two of the unnamed group, and one that wants only
-// Paid.
+// modelSubscribers are two subscribers of the unnamed group, and one of a named group that wants
+// only the event type Paid.
 var modelSubscribers = []string{"crm", "mail", "ship/label"}
 
-// model is an outbox in which every combination of columns, bits and owed rows can occur.
+// model is a simple in-memory version of the rules for event states. The tests compare the
+// package's results with it.
 type model []modelEvent
 
+// seedModel fills db with random combinations of row states, marks and owed rows, and returns the
+// matching model.
 func seedModel(t *testing.T, db *pgtest.DB) (m model) {
 	t.Helper()
 	addSubscribers(t, db, modelSubscribers...)
@@ -44,6 +47,7 @@ func seedModel(t *testing.T, db *pgtest.DB) (m model) {
 	rows := map[admin.State]string{admin.Pending: "retry_count = 0", admin.Retrying: isRetrying, admin.Dead: isDead, admin.Published: isPublished}
 	owed := map[admin.State]string{admin.Waiting: owedWaiting, admin.Retrying: owedRetrying, admin.Dead: owedDead}
 	marked := make(map[string][]int64)
+
 	for i := range 600 {
 		e := modelEvent{
 			id: int64(1000 + i + i/7 + i/200*600_000), aggregate: byte(random.IntN(80)), eventType: []string{"Placed", "Paid"}[random.IntN(2)],
@@ -71,6 +75,7 @@ func seedModel(t *testing.T, db *pgtest.DB) (m model) {
 		}
 		m = append(m, e)
 	}
+
 	exec(t, db, sql)
 	for name, ids := range marked {
 		setBits(t, db, name, "id = ANY ($2)", ids)
@@ -78,14 +83,15 @@ func seedModel(t *testing.T, db *pgtest.DB) (m model) {
 	return m
 }
 
-// modelDelivery is why a subscriber lacks an event.
+// modelDelivery is an outstanding delivery, according to the model.
 type modelDelivery struct {
-	state admin.State
-	lastError  string
-	part  admin.Part
+	state     admin.State
+	lastError string
+	part      admin.Part
 }
 
-// delivery says in other words when a subscriber lacks an event. The name "" stands for the row itself.
+// delivery returns the expected delivery of e to the named subscriber, and whether it is
+// outstanding. The empty name stands for the event as a whole.
 func (m model) delivery(e modelEvent, name string) (d modelDelivery, outstanding bool) {
 	var first admin.State
 	var onward, rowFailed bool
@@ -98,6 +104,7 @@ func (m model) delivery(e modelEvent, name string) (d modelDelivery, outstanding
 			}
 		}
 	}
+
 	named := name == "ship/label"
 	texts := map[admin.State]string{admin.Retrying: "timeout", admin.Dead: "connection refused"}
 	d = modelDelivery{cmp.Or(e.owed[name], admin.Waiting), texts[e.owed[name]], admin.Part{Event: e.id, Subscriber: name}}
@@ -116,7 +123,8 @@ func (m model) delivery(e modelEvent, name string) (d modelDelivery, outstanding
 	return d, true
 }
 
-// deliveries returns what one subscriber lacks of an event, or all of them, and the worst state of that.
+// deliveries returns the outstanding deliveries of e to subscriber, and their worst state. The
+// empty name selects all subscribers.
 func (m model) deliveries(e modelEvent, subscriber string) (all []modelDelivery, worst admin.State) {
 	for _, name := range modelSubscribers {
 		if d, outstanding := m.delivery(e, name); outstanding && (subscriber == "" || subscriber == name) {
@@ -134,7 +142,7 @@ func (m model) deliveries(e modelEvent, subscriber string) (all []modelDelivery,
 	return nil, admin.Published
 }
 
-// matching returns the events that a filter finds, and their parts.
+// matching returns the events and parts that f is expected to select.
 func (m model) matching(f admin.Filter) (ids []int64, parts []admin.Part) {
 	for _, e := range m {
 		if f.AggregateType == "none" || f.AggregateID.Valid && f.AggregateID.UUID != (uuid.UUID{e.aggregate}) || f.EventType != "" && f.EventType != e.eventType ||
@@ -171,6 +179,7 @@ func TestOneTruth(t *testing.T) {
 		}
 		return int64(len(ids))
 	}
+
 	o := readOverview(t, db)
 	for _, state := range []admin.State{admin.Pending, admin.Held, admin.Retrying, admin.Dead} {
 		if want := count(state, ""); want == 0 || o.Number(state) != (admin.Number{N: want}) {
@@ -185,6 +194,7 @@ func TestOneTruth(t *testing.T) {
 			t.Errorf("%s: %v, want %v", s.Name, got, want)
 		}
 	}
+
 	if b, err := countBacklog(t, db); err != nil || b.Pending != o.Pending+o.Held || b.Retrying != o.Retrying || b.Dead != o.Dead {
 		t.Errorf("%+v, %v", b, err)
 	}
@@ -198,6 +208,7 @@ func TestOneTruth(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ids, _ := m.matching(admin.Filter{State: admin.All})
 	events, err := admin.Read(t.Context(), db.Pool, ids)
 	if err != nil || len(events) != len(m) {
@@ -242,12 +253,14 @@ func TestList(t *testing.T) {
 		if f.State != admin.Published {
 			f.Subscriber = rapid.SampledFrom(append([]string{"", ""}, modelSubscribers...)).Draw(rt, "subscriber")
 		}
+
 		want, parts := m.matching(f)
 		if f.State == admin.Retrying || f.State == admin.Dead {
 			if found, err := admin.Find(t.Context(), db.Pool, f); err != nil || !slices.Equal(found, parts) {
 				rt.Fatalf("%v: found %v, want %v", err, found, parts)
 			}
 		}
+
 		p := admin.Page{Limit: 1 + len(want)/rapid.IntRange(1, 3).Draw(rt, "pages"), Newest: rapid.Bool().Draw(rt, "newest")}
 		if p.Newest {
 			slices.Reverse(want)

@@ -12,36 +12,44 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 )
 
-// Part identifies one delivery: an event and a subscriber.
+// Part identifies one delivery: an event and a subscriber. [Retry], [Pass] and [Discard] act on
+// parts, because an event can fail for one subscriber and succeed for the others.
 type Part struct {
-	Event      int64
-	Subscriber string // empty: of all subscribers, or nobody subscribes to the event's type
+	// Event is the id of the event.
+	Event int64
+	// Subscriber is the name of the subscriber. It is empty if the part stands for the whole event,
+	// or if the event's type has no subscriber.
+	Subscriber string
 }
 
-// Find returns all that matches a filter, in the order of the ids, for [Retry], [Pass] and
-// [Discard]. It reads a large result in several transactions, and each event in one of them.
+// Find returns all deliveries that match f, sorted by event id. Pass them to [Retry], [Pass] or
+// [Discard].
+//
+// Find reads a large result in several transactions. All parts of one event come from the same
+// transaction.
 func Find(ctx context.Context, db DB, f Filter) ([]Part, error) {
 	return FindOldest(ctx, db, f, math.MaxInt)
 }
 
-// FindOldest returns what matches a filter of the oldest events that do. most limits the
-// number of events, unless it is negative.
-func FindOldest(ctx context.Context, db DB, f Filter, most int) (parts []Part, err error) {
+// FindOldest is like [Find], but stops after the oldest limit matching events. A negative limit
+// means no limit.
+func FindOldest(ctx context.Context, db DB, f Filter, limit int) (parts []Part, err error) {
 	defer wrapError(&err, "find events")
 	if err := f.Validate(); err != nil {
 		return nil, err
 	}
-	if most < 0 {
-		most = math.MaxInt
+	if limit < 0 {
+		limit = math.MaxInt
 	}
-	return findInPages(ctx, db, f, most, findPageSize)
+	return findInPages(ctx, db, f, limit, findPageSize)
 }
 
-// findPageSize is how many matching events one transaction finds.
+// findPageSize is how many matching events [Find] reads in one transaction.
 const findPageSize = 15_000
 
-// findInPages reads each page in a snapshot of its own, so that a large result does not keep one
-// transaction open. It ends at the newest event of the first snapshot: publishers could outrun it.
+// findInPages reads each page in its own transaction, so that a large result does not keep a
+// snapshot open for long. It stops at the newest event that the first transaction saw. Otherwise
+// busy publishers could keep it running forever.
 func findInPages(ctx context.Context, db DB, f Filter, limit, pageSize int) (parts []Part, err error) {
 	var after *int64
 	lastID := int64(math.MaxInt64)
@@ -50,6 +58,7 @@ func findInPages(ctx context.Context, db DB, f Filter, limit, pageSize int) (par
 			parts = append(parts, partsOf(e.ID, e.LackedBy)...)
 		}
 	}
+
 	for ; limit > 0; limit -= pageSize {
 		page := Page{Limit: min(limit, pageSize), After: after}
 		err = withRoster(ctx, db, func(r *roster) (err error) {
@@ -57,11 +66,14 @@ func findInPages(ctx context.Context, db DB, f Filter, limit, pageSize int) (par
 			if err != nil {
 				return err
 			}
-			f.aggregateName = "" // later pages keep this meaning
+			// Pin the resolved aggregate, so that later pages cannot resolve the name differently.
+			f.aggregateName = ""
 			after, err = r.scanParts(ctx, f, page, math.MaxInt64, collect)
 			if err != nil || after == nil || page.After != nil {
 				return err
 			}
+
+			// This is the first of several pages, so record where to stop.
 			ids, err := r.q.EventIDRange(ctx)
 			lastID = ids.LastID
 			return err
@@ -73,6 +85,8 @@ func findInPages(ctx context.Context, db DB, f Filter, limit, pageSize int) (par
 	return parts, err
 }
 
+// partsOf returns the distinct parts of an event's deliveries, or the whole event if deliveries is
+// empty.
 func partsOf(id int64, deliveries []Lack) (parts []Part) {
 	if len(deliveries) == 0 {
 		return []Part{{Event: id}}
@@ -85,7 +99,8 @@ func partsOf(id int64, deliveries []Lack) (parts []Part) {
 	return parts
 }
 
-// part returns where a lack is stored: in the event's own row, or under the subscriber's name.
+// part returns the Part that addresses l. A state that is stored in events.outbox belongs to the
+// whole event, so its Part has no subscriber.
 func (l Lack) part(id int64) Part {
 	if l.fromEventRow {
 		return Part{Event: id}
@@ -93,15 +108,15 @@ func (l Lack) part(id int64) Part {
 	return Part{id, l.Subscriber}
 }
 
-// StateError names events that are not in the state that [Choose] asked for.
+// StateError is returned by [Choose] if events do not exist, or are not in the requested state.
 type StateError struct {
-	State      State           // that was asked for
-	Subscriber string          // that was asked for
-	Missing    []int64         // there is no such event
-	Other      map[int64]State // by id
+	State      State           // the requested state
+	Subscriber string          // the requested subscriber, if any
+	Missing    []int64         // ids that do not exist
+	Other      map[int64]State // the actual state of each mismatched event, by id
 }
 
-// Error names up to five of the events.
+// Error describes up to five of the events.
 func (e *StateError) Error() string {
 	var problems []string
 	for _, id := range e.Missing {
@@ -114,16 +129,19 @@ func (e *StateError) Error() string {
 			problems = append(problems, fmt.Sprintf("event %d is %s, not %s", id, e.Other[id], e.State))
 		}
 	}
-	const most = 5
-	if more := len(problems) - most; more > 0 {
-		problems = append(problems[:most], fmt.Sprintf("and so are %d more", more))
+
+	const limit = 5
+	if more := len(problems) - limit; more > 0 {
+		problems = append(problems[:limit], fmt.Sprintf("and so are %d more", more))
 	}
 	return strings.Join(problems, "; ")
 }
 
-// Choose returns what is dead, or retrying, of events with the given ids; if a subscriber is named,
-// only its part. If one of the events has nothing in that state, the error is a [*StateError].
-// With a subscriber, [Published] means that the subscriber has the event.
+// Choose returns the deliveries of the given events that are in state, usually [Dead] or
+// [Retrying]. If subscriber is not empty, it returns only that subscriber's deliveries, and
+// [Published] means that the subscriber is done with the event.
+//
+// If any of the events has no matching delivery, Choose returns no parts and a [*StateError].
 func Choose(ctx context.Context, db DB, ids []int64, state State, subscriber string) (parts []Part, err error) {
 	defer wrapError(&err, "choose events")
 	stateErr := &StateError{State: state, Subscriber: subscriber, Other: make(map[int64]State)}
@@ -149,6 +167,7 @@ func Choose(ctx context.Context, db DB, ids []int64, state State, subscriber str
 	if err != nil {
 		return nil, err
 	}
+
 	for _, id := range sortedUnique(ids) {
 		if !exists[id] {
 			stateErr.Missing = append(stateErr.Missing, id)
@@ -160,11 +179,11 @@ func Choose(ctx context.Context, db DB, ids []int64, state State, subscriber str
 	return parts, nil
 }
 
-// batchSize is how many parts one transaction changes.
+// batchSize is how many parts an action changes in one transaction.
 const batchSize = 500
 
-// inBatches calls act with a batch of parts at a time, in the order of their ids. Two arrays name
-// them for PostgreSQL.
+// inBatches sorts and deduplicates parts, and calls act for each batch. A batch is passed as
+// parallel arrays of event ids and subscribers, which is the form that the queries take.
 func inBatches(parts []Part, act func(p eventsdb.RedriveOwedParams) error) error {
 	parts = slices.Compact(slices.SortedFunc(slices.Values(parts), compareParts))
 	for batch := range slices.Chunk(parts, batchSize) {
@@ -180,7 +199,7 @@ func inBatches(parts []Part, act func(p eventsdb.RedriveOwedParams) error) error
 	return nil
 }
 
-// sortedUnique sorts ids and removes repeated ones.
+// sortedUnique returns a sorted copy of ids without duplicates.
 func sortedUnique(ids []int64) []int64 { return slices.Compact(slices.Sorted(slices.Values(ids))) }
 
 func compareParts(a, b Part) int {

@@ -31,6 +31,7 @@ func TestFindTakesATransactionForEachPage(t *testing.T) {
 		t.Errorf("found %v (%v), want %v", oldest, err, want)
 	}
 
+	// Events that are added after the first page must not extend the search.
 	transactions := 0
 	growing := beginHook{db.Pool, func() {
 		transactions++

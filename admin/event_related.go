@@ -18,25 +18,27 @@ import (
 )
 
 const (
-	// causationScanLimit is how far from an event its cause and its effects are looked for, in events.
-	// There is no index for them.
+	// causationScanLimit is how many events before an event are searched for its cause, and how
+	// many after it for its effects. Causation ids have no index.
 	causationScanLimit = 10_000
-	// publicIDScanLimit is how many of the newest events are searched for a public id.
+	// publicIDScanLimit is how many of the newest events [Locate] searches for a public id.
 	publicIDScanLimit = 100_000
 )
 
-// Around is what belongs to an event.
+// Around holds the events that are related to one event. [LookAround] returns it.
 type Around struct {
-	// Order has the events of its aggregate before and after it, and the event itself, in order.
+	// Order holds the event and its neighbours in the same aggregate, sorted by id.
 	Order []Event
-	// Cause is the event that caused it; nil: none, or it is far away.
+	// Cause is the event named by this event's causation id. It is nil if there is no such event
+	// among the 10,000 preceding ones.
 	Cause *Event
-	// Effects are the events that it caused, if they are not far away.
+	// Effects holds the events that name this event as their cause. At most the 10,000 following
+	// events are searched.
 	Effects []Event
 }
 
-// LookAround returns what belongs to an event: up to so many events of its aggregate before it and
-// after it, its cause and its effects.
+// LookAround returns the events related to d: its neighbours in the aggregate, its cause and its
+// effects. before and after limit the number of earlier and later neighbours.
 func LookAround(ctx context.Context, db DB, d *Detail, before, after int) (a Around, err error) {
 	defer wrapError(&err, "look around an event")
 	err = withRoster(ctx, db, func(r *roster) error {
@@ -49,13 +51,14 @@ func LookAround(ctx context.Context, db DB, d *Detail, before, after int) (a Aro
 		if err != nil {
 			return err
 		}
-		cause := int64(0)
+		var cause int64
 		if id := causationID(d.Payload); id != uuid.Nil {
 			cause, err = findByPublicID(ctx, q, id, d.ID, causationScanLimit)
 			if err != nil {
 				return err
 			}
 		}
+
 		all, err := r.readEvents(ctx, slices.Concat(ids, effects, []int64{cause}), false)
 		if err != nil {
 			return err
@@ -76,20 +79,21 @@ func LookAround(ctx context.Context, db DB, d *Detail, before, after int) (a Aro
 	return a, err
 }
 
-// causationID returns metadata.causation_id, if it can be the id of an event.
+// causationID returns the payload's metadata.causation_id, or uuid.Nil if that is not a UUID.
 func causationID(payload json.RawMessage) uuid.UUID {
 	envelope, _ := event.ParseEnvelope(payload)
 	id, _ := uuid.Parse(envelope.Metadata.CausationID)
 	return id
 }
 
-// findByPublicID returns the id of the event with a public id, among the newest below an id; 0: none.
-func findByPublicID(ctx context.Context, q *eventsdb.Queries, id uuid.UUID, below, most int64) (int64, error) {
+// findByPublicID returns the row id of the event with the given public id, or 0. Public ids are not
+// stored, so it computes them for the newest limit events whose row id is less than below.
+func findByPublicID(ctx context.Context, q *eventsdb.Queries, id uuid.UUID, below, limit int64) (int64, error) {
 	facts, err := q.SchemaFacts(ctx)
 	if err != nil {
 		return 0, err
 	}
-	rows, err := q.TimesBelow(ctx, eventsdb.TimesBelowParams{Below: below, Most: most})
+	rows, err := q.TimesBelow(ctx, eventsdb.TimesBelowParams{Below: below, Most: limit})
 	for _, r := range rows {
 		if event.PublicID(facts.Namespace, r.ID, r.OccurredAt.Time) == id {
 			return r.ID, nil
@@ -98,15 +102,18 @@ func findByPublicID(ctx context.Context, q *eventsdb.Queries, id uuid.UUID, belo
 	return 0, err
 }
 
-// Place is where [Locate] leads.
+// Place is the result of [Locate]: either an event or an aggregate.
 type Place struct {
-	Event         int64 // 0: an aggregate
+	// Event is the id of the event, or 0 if the result is an aggregate.
+	Event int64
+	// AggregateType and AggregateID identify the aggregate. They are set only if Event is 0.
 	AggregateType string
 	AggregateID   uuid.UUID
 }
 
-// Locate finds what an id means: that of an event, its public id among the newest 100,000 events,
-// or an aggregate, also as TYPE/ID or TYPE/KEY. It returns [ErrNotFound] if it means nothing.
+// Locate resolves an identifier that a person has entered. text can be an event id, the public id
+// of one of the newest 100,000 events, or an aggregate's id or key, with or without the prefix
+// TYPE/. Locate returns [ErrNotFound] if nothing matches.
 func Locate(ctx context.Context, db DB, text string) (p Place, err error) {
 	defer wrapError(&err, "find an id")
 	text = strings.TrimSpace(text)
@@ -120,6 +127,7 @@ func Locate(ctx context.Context, db DB, text string) (p Place, err error) {
 		}
 		return Place{Event: id}, err
 	}
+
 	err = inTransaction(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error {
 		if err := q.TuneLookups(ctx); err != nil {
 			return err
@@ -144,8 +152,8 @@ func Locate(ctx context.Context, db DB, text string) (p Place, err error) {
 	return p, err
 }
 
-// candidatesFor returns the aggregates that a search can mean. An id or a key without a type can
-// belong to any type that workers have seen.
+// candidatesFor returns the aggregates that text can refer to. An id or key without a type is tried
+// with every aggregate type that workers have seen.
 func candidatesFor(ctx context.Context, q *eventsdb.Queries, text string) ([]aggregate, error) {
 	all := parseAggregateName(text)
 	var types []string
@@ -162,28 +170,33 @@ func candidatesFor(ctx context.Context, q *eventsdb.Queries, text string) ([]agg
 		}
 		slices.Sort(types)
 	}
+
 	for _, t := range slices.Compact(types) {
 		all = append(all, aggregate{t, event.AggregateID(t, text)})
-		if id, err := uuid.Parse(text); err == nil { // also without hyphens
+		// uuid.Parse also accepts other spellings of a UUID, such as one without hyphens.
+		if id, err := uuid.Parse(text); err == nil {
 			all = append(all, aggregate{t, id})
 		}
 	}
 	return slices.Compact(all), nil
 }
 
-// AddBehind adds to events which subscribers get them only after an earlier event of the aggregate:
-// [List] leaves out those that do not match its filter.
+// AddBehind extends the LackedBy of each event with the subscribers that must first receive an
+// earlier event of the aggregate. Use it on the result of [List], which omits the deliveries that
+// do not match its filter. It modifies events in place.
 func AddBehind(ctx context.Context, db DB, events []Event) (err error) {
 	defer wrapError(&err, "look who is behind")
 	byID := make(map[int64]*Event)
 	for i := range events {
 		byID[events[i].ID] = &events[i]
 	}
+
 	current, err := Read(ctx, db, slices.Collect(maps.Keys(byID)))
 	for _, fresh := range current {
 		e := byID[fresh.ID]
 		for _, l := range fresh.LackedBy {
-			if l.Behind != 0 && !slices.ContainsFunc(e.LackedBy, func(known Lack) bool { return known.Subscriber == l.Subscriber }) {
+			sameSubscriber := func(listed Lack) bool { return listed.Subscriber == l.Subscriber }
+			if l.Behind != 0 && !slices.ContainsFunc(e.LackedBy, sameSubscriber) {
 				e.LackedBy = append(e.LackedBy, l)
 			}
 		}

@@ -1,7 +1,17 @@
 package admin
 
-// FindInPages is [FindOldest] with a size of its pages.
+import (
+	"context"
+	"time"
+)
+
+// FindInPages is like [FindOldest], but lets tests choose the page size.
 var FindInPages = findInPages
 
 // Phrases returns the pieces of an error that a filter may quote.
 var Phrases = phrases
+
+// SearchWithin is like [Search], but lets tests choose the limits of a step.
+func SearchWithin(ctx context.Context, db DB, f Filter, q Query, p Page, events int64, timeout time.Duration) (SearchResult, error) {
+	return searchWithin(ctx, db, f, q, p, stepLimits{events, timeout})
+}

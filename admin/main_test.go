@@ -11,7 +11,7 @@ import (
 
 func TestMain(m *testing.M) { pgtest.Main(m) }
 
-// What a row can be, as an UPDATE sets it.
+// States for addEvent, written as SET clauses for events.outbox.
 const (
 	isPending   = ""
 	isRetrying  = "retry_count = 1, last_error = 'no route', next_retry_at = now() + interval '1 hour'"
@@ -19,7 +19,8 @@ const (
 	isPublished = "published_at = now()"
 )
 
-// addEvent publishes an event of an aggregate and puts it into a state.
+// addEvent inserts an event of the type Placed for the order with the given number, and returns its
+// id. state is a SET clause such as isDead.
 func addEvent(t *testing.T, db *pgtest.DB, aggregate byte, state string) (id int64) {
 	t.Helper()
 	id = queryValue[int64](t, db, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
@@ -30,14 +31,16 @@ func addEvent(t *testing.T, db *pgtest.DB, aggregate byte, state string) (id int
 	return id
 }
 
-// What one of several subscribers can lack of a published event, as columns of events.outbox_owed.
+// States for addOwedRow, written as the values of retry_count, last_error and next_retry_at in
+// events.outbox_owed.
 const (
-	owedWaiting   = "0, NULL, now()"
+	owedWaiting  = "0, NULL, now()"
 	owedRetrying = "2, 'Timeout', now() + interval '1 hour'"
-	owedDead  = "10, 'Connection refused', 'infinity'"
+	owedDead     = "10, 'Connection refused', 'infinity'"
 )
 
-// addOwedRow publishes an event, but for one subscriber.
+// addOwedRow marks an event as published, but leaves its delivery to subscriber outstanding. Unless
+// that delivery is dead, the row also covers the later events of the aggregate.
 func addOwedRow(t *testing.T, db *pgtest.DB, id int64, subscriber, owedState string) {
 	t.Helper()
 	exec(t, db, "UPDATE events.outbox SET published_at = now() WHERE id = $1", id)
@@ -52,6 +55,7 @@ func exec(t *testing.T, db *pgtest.DB, sql string, args ...any) {
 	}
 }
 
+// queryValue runs a query that returns a single value.
 func queryValue[T any](t *testing.T, db *pgtest.DB, sql string, args ...any) (v T) {
 	t.Helper()
 	if err := db.Pool.QueryRow(t.Context(), sql, args...).Scan(&v); err != nil {

@@ -10,45 +10,60 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
-// Problem is something that needs a person, or may soon.
+// Problem is a condition that needs an operator's attention, or soon may. [Look] returns the
+// problems in [Overview].Problems.
 type Problem struct {
-	Kind  ProblemKind
+	// Kind classifies the problem. Programs should test Kind rather than the texts.
+	Kind ProblemKind
+	// Title states the problem in a few words, such as "mail is paused".
 	Title string
-	Text  string
-	// Errors are the errors of the events, the most frequent first.
+	// Text explains the problem in full sentences.
+	Text string
+	// Errors lists the errors of the affected events, most frequent first.
 	Errors []ErrorCount
-	// Holds counts the events that wait for those with the problem, and HoldsWhat names them:
-	// "later events of 38 orders".
+	// Holds counts the events that the problem blocks. HoldsWhat is the phrase to print after that
+	// number, such as "later events of 38 aggregates".
 	Holds     int64
 	HoldsWhat string
 
-	Events     int64  // that have the problem
-	Event      int64  // the only one; 0: there are several
-	Subscriber string // whose problem it is; empty: not that of one
-	// Filter finds the events; zero: the problem is not about certain events.
+	// Events counts the events that have the problem themselves.
+	Events int64
+	// Event is the id of the affected event if there is only one, and otherwise 0.
+	Event int64
+	// Subscriber names the affected subscriber. It is empty unless the problem concerns exactly
+	// one.
+	Subscriber string
+	// Filter selects the affected events. It is zero if the problem is not about particular events.
 	Filter Filter
 
-	Group        string // whose problem it is, if that is a named group
-	HoldsAtLeast bool   // counting stopped
-	// Uncounted says that the latest failures used up no attempts, as after the HTTP status 429.
+	// Group names the affected group, if that is a named group.
+	Group string
+	// HoldsAtLeast is true if Holds is only a lower bound.
+	HoldsAtLeast bool
+	// Uncounted is true if the latest failures did not count towards the retry limit, as after the
+	// HTTP status 429.
 	Uncounted bool
-	// Remedies end a problem of workers or groups. Each is a way out by itself. The first loses no
-	// events.
+	// Remedies lists alternative ways to fix a problem of workers or groups. Each one is enough by
+	// itself. The first one never loses events.
 	Remedies []Remedy
-	// Exact says that Filter finds only the failures of this problem, so it is safe for a retry.
-	// It is set for [ProblemFailing], and judged by the first [ProblemsAtMost] failures.
+	// Exact is true if Filter selects only the failures of this problem, so that it is safe to use
+	// for a retry. It is set only for [ProblemFailing], and is based on the first [ProblemsAtMost]
+	// failures.
 	Exact bool
 }
 
-// Remedy is a command that ends a problem.
+// Remedy is one way to fix a [Problem].
 type Remedy struct {
-	When    string `json:"when"`    // words that lead up to the command
-	Command string `json:"command"` // for a shell, or SQL
+	// When introduces the command, such as "Restore the trigger".
+	When string `json:"when"`
+	// Command is a shell command or an SQL statement.
+	Command string `json:"command"`
 }
 
-// HoldsNumber returns how many events wait because of the problem.
+// HoldsNumber returns Holds and HoldsAtLeast as a [Number].
 func (p *Problem) HoldsNumber() Number { return Number{p.Holds, p.HoldsAtLeast} }
 
+// setHolds records that the problem blocks n events.
 func (p *Problem) setHolds(n Number) {
 	p.Holds = n.N
 	p.HoldsAtLeast = n.AtLeast
@@ -65,7 +80,8 @@ func (p *Problem) laterEventsNoun() string {
 	return "later events"
 }
 
-// subscriberProblem returns a problem that holds up all events of a subscriber.
+// subscriberProblem returns a problem that blocks all events of the subscriber s. It prefixes title
+// with the subscriber's name.
 func (f *statusFacts) subscriberProblem(s *SubscriberStatus, kind ProblemKind, title, text string, remedies ...Remedy) Problem {
 	p := Problem{Kind: kind, Subscriber: s.Name, Group: s.Group, Title: s.Name + " " + title, Text: text, Remedies: remedies, Filter: Filter{State: Unpublished}}
 	if !f.isOnlySubscriber(s.Name) {
@@ -78,34 +94,34 @@ func (f *statusFacts) subscriberProblem(s *SubscriberStatus, kind ProblemKind, t
 	return p
 }
 
-// ErrorCount is an error, and how many events have one like it.
+// ErrorCount is an error text and its frequency.
 type ErrorCount struct {
-	Events int64
-	Text   string
+	Events int64  // the number of events with this error or a similar one
+	Text   string // the error, on one line
 }
 
-// ProblemKind says what is wrong.
+// ProblemKind classifies a [Problem].
 type ProblemKind string
 
 // The kinds of problems.
 const (
-	ProblemAway    ProblemKind = "away"    // a receiver cannot be reached
-	ProblemFailing ProblemKind = "failing" // events fail, and are tried again
-	ProblemDead    ProblemKind = "dead"    // events have failed for good
+	ProblemAway    ProblemKind = "away"    // a subscriber's circuit breaker is open
+	ProblemFailing ProblemKind = "failing" // events have failed and are being retried
+	ProblemDead    ProblemKind = "dead"    // events have failed permanently
 	ProblemPaused  ProblemKind = "paused"  // an operator has paused a subscriber
-	ProblemSlow    ProblemKind = "slow"    // events wait for a long time, and none of them has failed
+	ProblemSlow    ProblemKind = "slow"    // events lag, although none of them has failed
 
 	ProblemDown      ProblemKind = "down"      // a group has no worker
-	ProblemDiffering ProblemKind = "differing" // another program stands by in a group, and gets no events
+	ProblemDiffering ProblemKind = "differing" // a standby is configured differently from its group
 	ProblemMissing   ProblemKind = "missing"   // a group runs without one of its subscribers
 	ProblemStuck     ProblemKind = "stuck"     // a worker, a partition or a subscriber makes no progress
-	ProblemStarting  ProblemKind = "starting"  // a worker searches the table for a subscriber's events
-	ProblemAwaited   ProblemKind = "awaited"   // events wait for a release that stood by, and is gone
-	ProblemOverdue   ProblemKind = "overdue"   // scheduled events are not published at their time
+	ProblemStarting  ProblemKind = "starting"  // a worker is scanning for a subscriber's events
+	ProblemAwaited   ProblemKind = "awaited"   // events wait for a standby that has disconnected
+	ProblemOverdue   ProblemKind = "overdue"   // scheduled events were not published on time
 
-	ProblemMarks    ProblemKind = "marks"    // a worker cannot mark events, and must not be restarted
-	ProblemWorker   ProblemKind = "worker"   // a worker reports another fault that makes events wait
-	ProblemDegraded ProblemKind = "degraded" // a worker reports a fault, and still delivers
+	ProblemMarks    ProblemKind = "marks"    // a worker cannot record deliveries; do not restart it
+	ProblemWorker   ProblemKind = "worker"   // a worker reports another fault that blocks events
+	ProblemDegraded ProblemKind = "degraded" // a worker reports a fault, but still delivers
 
 	ProblemLocked       ProblemKind = "locked"        // another session has locked a table or an event
 	ProblemReadOnly     ProblemKind = "read_only"     // the workers' new sessions cannot write
@@ -113,13 +129,22 @@ const (
 	ProblemInvalidIndex ProblemKind = "invalid_index" // an interrupted REINDEX has left an index behind
 )
 
-// noticeableDelay is how long an event may wait while the summary says that none does.
+// noticeableDelay is how long an event may be due before the summary mentions the delay.
 const noticeableDelay = 5 * time.Second
 
-// diagnose says how the outbox is, from what was counted.
+// diagnose derives the overview's problems, verdict, headline and summary from f.
 func (o *Overview) diagnose(f *statusFacts) {
 	o.recordKnownCauses(f)
-	o.Problems = slices.Concat(f.incidentProblems(), o.stallProblems(f), o.unavailableProblems(f), o.failureProblems(f), o.pausedProblems(f), o.overdueProblems(), o.deadLetterProblems(f))
+	o.Problems = slices.Concat(
+		f.incidentProblems(),
+		o.stallProblems(f),
+		o.unavailableProblems(f),
+		o.failureProblems(f),
+		o.pausedProblems(f),
+		o.overdueProblems(),
+		o.deadLetterProblems(f),
+	)
+
 	switch {
 	case o.Standby:
 		o.Verdict = Warn
@@ -140,7 +165,10 @@ func (o *Overview) diagnose(f *statusFacts) {
 		o.Verdict = Warn
 		o.Headline = "Delivering, with " + words.Events(int64(len(o.Problems)), "problem")
 		o.Summary = "Nothing is lost."
-		if slices.ContainsFunc(o.Problems, func(p Problem) bool { return p.Kind == ProblemDiffering || p.Kind == ProblemMissing && p.Group == "" }) {
+		mayMissEvents := func(p Problem) bool {
+			return p.Kind == ProblemDiffering || p.Kind == ProblemMissing && p.Group == ""
+		}
+		if slices.ContainsFunc(o.Problems, mayMissEvents) {
 			o.Summary = "The subscribers of the workers that deliver lose nothing."
 		}
 		o.Summary += o.deadLetterForecast(f)
@@ -156,6 +184,7 @@ func (o *Overview) diagnose(f *statusFacts) {
 			o.Summary = "The oldest event has waited " + words.Duration(age) + ". After a minute that counts as a problem."
 		}
 	}
+
 	o.reportDegraded()
 	if o.hasOwnPoller() && o.Grouped() {
 		o.Summary += " Your own poller sets published_at, until `outbox subscriber forget " + OwnPoller + "` retires it."
@@ -166,6 +195,7 @@ func (o *Overview) diagnose(f *statusFacts) {
 	}
 }
 
+// reportNoWorkers sets the verdict and its texts for an outbox that has no active worker.
 func (o *Overview) reportNoWorkers(waiting Number) {
 	o.Verdict = Bad
 	o.Headline = "Nobody delivers"
@@ -174,6 +204,7 @@ func (o *Overview) reportNoWorkers(waiting Number) {
 			b.PID, cmp.Or(b.Application, "no application"), b.User)
 		return
 	}
+
 	o.Summary = "No worker is connected. "
 	if at := o.Rates.LastAt; !at.IsZero() {
 		o.Summary = "No worker has delivered since " + at.Format("15:04") + ". "

@@ -7,8 +7,9 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgnames"
 )
 
-// reportDegraded says why workers report that they are degraded, as far as the database shows it. The
-// verdict stays: every event is delivered, and the cause can be deliberate.
+// reportDegraded adds to the summary why the workers are degraded, if the database shows a cause.
+// It does not change the verdict, because every event is still delivered and the cause can be
+// deliberate.
 func (o *Overview) reportDegraded() {
 	cause := o.degradedReason()
 	switch {
@@ -21,7 +22,10 @@ func (o *Overview) reportDegraded() {
 	}
 }
 
+// degradedReason describes the schema version or notification setting that degrades the active
+// workers. It returns "" if there is none.
 func (o *Overview) degradedReason() string {
+	// A worker behind a transaction pooler always polls, so it does not need notifications.
 	listens := slices.ContainsFunc(o.Workers.Owners, func(w Owner) bool { return !pgnames.Pooled(w.Application) })
 	switch {
 	case len(o.Workers.Owners) == 0:

@@ -12,23 +12,26 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
-// lastAttemptWasFree reports whether the latest failure is known to have used up no attempt.
+// lastAttemptWasFree reports whether the latest failure is known not to have counted towards the
+// retry limit.
 func (l Lack) lastAttemptWasFree() bool {
 	return l.RetryCount == 0 || httpStatus.FindString(l.LastError) == "429"
 }
 
-// deadLetterForecast says when the first event is given up if nobody acts.
+// deadLetterForecast returns a sentence that predicts when the first retrying event will become a
+// dead letter. It returns "" if there is no prediction.
 func (o *Overview) deadLetterForecast(f *statusFacts) string {
 	var first time.Time
 	for _, l := range f.failures {
 		if s := o.statusOf(l.Subscriber); l.lastAttemptWasFree() || s != nil && !s.isActive() {
-			continue // which uses up no attempts
+			continue // This delivery is not using up its attempts.
 		}
 		left := o.Rates.retryTimeLeftOf(l.Subscriber)
 		if l.NextRetryAt == nil || len(left) == 0 {
 			continue
 		}
-		at := l.NextRetryAt.Add(time.Duration(left[min(max(l.RetryCount, 1), len(left))-1]) * time.Microsecond)
+		failures := min(max(l.RetryCount, 1), len(left))
+		at := l.NextRetryAt.Add(time.Duration(left[failures-1]) * time.Microsecond)
 		if first.IsZero() || at.Before(first) {
 			first = at
 		}
@@ -39,7 +42,7 @@ func (o *Overview) deadLetterForecast(f *statusFacts) string {
 	return " If nobody acts, the first event is given up " + words.Moment(first, o.At) + "."
 }
 
-// unavailableProblems are the subscribers whose circuit breaker is open.
+// unavailableProblems returns a problem for each subscriber whose circuit breaker is open.
 func (o *Overview) unavailableProblems(f *statusFacts) (problems []Problem) {
 	for _, s := range o.Subscribers {
 		if s.AwaySince == nil || s.PausedAt != nil {
@@ -53,19 +56,21 @@ func (o *Overview) unavailableProblems(f *statusFacts) (problems []Problem) {
 	return problems
 }
 
-// failureClass is a kind of failure: the events of one subscriber whose errors are alike.
+// failureClass groups the retrying deliveries of one subscriber that have the same [errorPattern].
+// A class is reported as one [Problem], so that one cause does not produce thousands of problems.
 type failureClass struct {
-	subscriber   string // empty: the failures concern several subscribers, or none
-	errors       []ErrorCount
-	parts        map[Part]bool
-	events       int64
-	first        Part
-	nextRetry         time.Time
-	held, blockedAggregates int64
-	usedAttempt      bool // some of the failures used up an attempt
+	subscriber        string        // empty if the failures concern several subscribers, or none
+	errors            []ErrorCount  // the distinct error texts, most frequent first
+	parts             map[Part]bool // the failed deliveries
+	events            int64         // the number of failed deliveries
+	first             Part          // the delivery with the lowest event id
+	nextRetry         time.Time     // the earliest next attempt
+	held              int64         // the number of later events that the failures block
+	blockedAggregates int64         // the number of aggregates with such events
+	usedAttempt       bool          // at least one failure counted towards the retry limit
 }
 
-// add counts a failure, and the held events that wait for it.
+// add adds a failed delivery to the class. held is the number of events that it blocks.
 func (c *failureClass) add(part Part, failure failedDelivery, held int64) {
 	c.parts[part] = true
 	c.events++
@@ -77,50 +82,56 @@ func (c *failureClass) add(part Part, failure failedDelivery, held int64) {
 	}
 }
 
-// classifyFailures sorts the failures into kinds, in the order of their first events.
-func (f *statusFacts) classifyFailures() (kinds []*failureClass) {
+// classifyFailures groups the retrying deliveries into classes, sorted by their first event.
+func (f *statusFacts) classifyFailures() (classes []*failureClass) {
 	byPattern := make(map[bySubscriber[string]]*failureClass)
 	byText := make(map[bySubscriber[string]]*failureClass)
-	times := make(map[bySubscriber[string]]int64)
+	occurrences := make(map[bySubscriber[string]]int64)
 	for _, part := range slices.SortedFunc(maps.Keys(f.failures), compareParts) {
-		l := f.failures[part]
-		text := bySubscriber[string]{l.soleSubscriber(), oneLine(l.LastError)}
-		times[text]++
+		failure := f.failures[part]
+		subscriber := failure.soleSubscriber()
+		text := bySubscriber[string]{subscriber, oneLine(failure.LastError)}
+		occurrences[text]++
 		if byText[text] == nil {
-			pattern := bySubscriber[string]{l.soleSubscriber(), errorPattern(text.key)}
+			pattern := bySubscriber[string]{subscriber, errorPattern(text.key)}
 			if byPattern[pattern] == nil {
-				byPattern[pattern] = &failureClass{subscriber: l.soleSubscriber(), first: part, parts: make(map[Part]bool)}
-				kinds = append(kinds, byPattern[pattern])
+				byPattern[pattern] = &failureClass{subscriber: subscriber, first: part, parts: make(map[Part]bool)}
+				classes = append(classes, byPattern[pattern])
 			}
 			byText[text] = byPattern[pattern]
 		}
-		byText[text].add(part, l, f.heldBehind[part])
+		byText[text].add(part, failure, f.heldBehind[part])
 	}
-	for text, k := range byText {
-		k.errors = append(k.errors, ErrorCount{times[text], text.key})
+
+	for text, class := range byText {
+		class.errors = append(class.errors, ErrorCount{occurrences[text], text.key})
 	}
-	for _, k := range kinds {
-		slices.SortFunc(k.errors, func(a, b ErrorCount) int { return cmp.Or(cmp.Compare(b.Events, a.Events), cmp.Compare(a.Text, b.Text)) })
+	for _, class := range classes {
+		slices.SortFunc(class.errors, func(a, b ErrorCount) int { return cmp.Or(cmp.Compare(b.Events, a.Events), cmp.Compare(a.Text, b.Text)) })
 	}
-	return kinds
+	return classes
 }
 
-// inexactFilterHint ends the text of a problem whose events no filter separates from others.
+// inexactFilterHint is appended to a problem's text if no filter selects exactly its events.
 const inexactFilterHint = " No filter selects only these events, so list them and retry them by id."
 
-// maxFailureProblems is how many kinds of failures are problems of their own.
+// maxFailureProblems limits the number of [ProblemFailing] problems. If there are more classes, the
+// last problem combines the smallest ones.
 const maxFailureProblems = 5
 
-// failureProblems are the events that fail and are tried again, by subscriber and kind of error.
+// failureProblems returns a problem for each class of retrying deliveries, largest class first.
 func (o *Overview) failureProblems(f *statusFacts) (problems []Problem) {
 	classes := slices.DeleteFunc(f.classifyFailures(), func(class *failureClass) bool {
 		s := o.statusOf(class.subscriber)
-		if s != nil && s.ownPoller { // it has its own schedule and its own alerts
+		// The service's own poller has its own retry schedule and its own alerts.
+		if s != nil && s.ownPoller {
 			return true
 		}
-		return s != nil && (s.Missing || s.AwaySince != nil || s.PausedAt != nil) // which says all
+		// These subscribers already have a problem that covers their failures.
+		return s != nil && (s.Missing || s.AwaySince != nil || s.PausedAt != nil)
 	})
 	slices.SortStableFunc(classes, func(a, b *failureClass) int { return cmp.Compare(b.events+b.held, a.events+a.held) })
+
 	for i, class := range classes {
 		if i == maxFailureProblems-1 && len(classes) > maxFailureProblems {
 			return append(problems, o.otherFailuresProblem(classes[i:]))
@@ -138,6 +149,7 @@ func (o *Overview) failureProblems(f *statusFacts) (problems []Problem) {
 	return problems
 }
 
+// classProblem describes one class of failures.
 func (o *Overview) classProblem(class *failureClass, f *statusFacts) Problem {
 	p := Problem{
 		Kind: ProblemFailing, Subscriber: class.subscriber, Events: class.events, Errors: class.errors[:min(3, len(class.errors))], Holds: class.held,
@@ -151,15 +163,19 @@ func (o *Overview) classProblem(class *failureClass, f *statusFacts) Problem {
 		who = s.Name
 		p.Subscriber = s.Name
 		p.Group = s.Group
-		events.AtLeast, p.HoldsAtLeast = s.failing.AtLeast, s.Lacks.AtLeast
+		events.AtLeast = s.failing.AtLeast
+		p.HoldsAtLeast = s.Lacks.AtLeast
 	}
+
 	e := f.failures[class.first]
 	if class.held > 0 || p.HoldsAtLeast {
-		p.HoldsWhat = p.laterEventsNoun() + " of " + Number{class.blockedAggregates, p.HoldsAtLeast && class.events > 1}.Of("aggregate")
+		aggregates := Number{N: class.blockedAggregates, AtLeast: p.HoldsAtLeast && class.events > 1}
+		p.HoldsWhat = p.laterEventsNoun() + " of " + aggregates.Of("aggregate")
 		if class.events == 1 {
 			p.HoldsWhat = p.laterEventsNoun() + " of this aggregate"
 		}
 	}
+
 	next := "The next attempt is due."
 	if in := class.nextRetry.Sub(o.At); in > 0 {
 		next = "The next attempt is in " + words.Duration(in) + "."
@@ -179,6 +195,7 @@ func (o *Overview) classProblem(class *failureClass, f *statusFacts) Problem {
 		}
 		return p
 	}
+
 	p.Title = who + " fails " + events.String() + " events"
 	if status := commonHTTPStatus(class.errors); status != "" {
 		p.Title = who + " answers " + status
@@ -191,12 +208,12 @@ func (o *Overview) classProblem(class *failureClass, f *statusFacts) Problem {
 	return p
 }
 
-// otherFailuresProblem sums up the kinds of failures that are rare.
+// otherFailuresProblem combines several small classes into one problem.
 func (o *Overview) otherFailuresProblem(classes []*failureClass) Problem {
 	p := Problem{Kind: ProblemFailing, Filter: Filter{State: Retrying}, HoldsAtLeast: o.capped[Held]}
 	for _, class := range classes {
-		p.Events = p.Events + class.events
-		p.Holds = p.Holds + class.held
+		p.Events += class.events
+		p.Holds += class.held
 		p.Errors = append(p.Errors, class.errors...)
 	}
 	slices.SortStableFunc(p.Errors, func(a, b ErrorCount) int { return cmp.Compare(b.Events, a.Events) })
@@ -209,17 +226,18 @@ func (o *Overview) otherFailuresProblem(classes []*failureClass) Problem {
 	return p
 }
 
-// pausedProblems are the subscribers that an operator has paused.
+// pausedProblems returns a problem for each subscriber that an operator has paused.
 func (o *Overview) pausedProblems(f *statusFacts) (problems []Problem) {
 	for _, s := range o.Subscribers {
 		if s.PausedAt != nil {
-			problems = append(problems, f.subscriberProblem(&s, ProblemPaused, "is paused", "Since "+words.Clock(*s.PausedAt, o.At)+". Its events wait, and use up no attempts."))
+			text := "Since " + words.Clock(*s.PausedAt, o.At) + ". Its events wait, and use up no attempts."
+			problems = append(problems, f.subscriberProblem(&s, ProblemPaused, "is paused", text))
 		}
 	}
 	return problems
 }
 
-// deadLetterProblems are the events that have failed for good.
+// deadLetterProblems returns one problem for all dead letters, or nil if there are none.
 func (o *Overview) deadLetterProblems(f *statusFacts) []Problem {
 	if o.Dead == 0 {
 		return nil
@@ -233,6 +251,7 @@ func (o *Overview) deadLetterProblems(f *statusFacts) []Problem {
 		p.Text = "It is not tried again, and stays until somebody decides. Its subscriber goes on without it."
 		p.Event = f.dead[0].LastID
 	}
+
 	for _, d := range f.dead {
 		text := oneLine(d.Error)
 		if d.Subscriber != "" {
@@ -251,12 +270,14 @@ func (o *Overview) deadLetterProblems(f *statusFacts) []Problem {
 }
 
 var (
-	// variableParts is what differs between errors of one kind: ids, numbers and quoted texts.
+	// variableParts matches the parts that vary between errors with the same cause: quoted strings,
+	// UUIDs and numbers.
 	variableParts = regexp.MustCompile(`"[^"]*"|'[^']*'|[0-9a-fA-F]{8}(?:-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}|\b[0-9a-fA-F]*[0-9][0-9a-fA-F]*\b`)
-	httpStatus = regexp.MustCompile(`^[1-5][0-9]{2}\b`)
+	httpStatus    = regexp.MustCompile(`^[1-5][0-9]{2}\b`)
 )
 
-// errorPattern returns what errors of one kind have in common. The status at the beginning counts.
+// errorPattern returns a key that is equal for similar errors: the start of text, with its variable
+// parts masked. A leading HTTP status is kept, so that 500 and 503 stay distinct.
 func errorPattern(text string) string {
 	text = oneLine(text)
 	status := httpStatus.FindString(text)

@@ -9,28 +9,31 @@ import (
 	"github.com/outbox/outbox/internal/pg/errtext"
 )
 
-// The lengths of an error's parts, in characters.
+// Limits on the length of error texts, in characters.
 const (
-	// searchedErrorLen is the part in which a filter is tested. Workers store no more, but the poller
-	// of an adopted table may have.
+	// searchedErrorLen is how much of an error is searched when a filter is tested. Workers never
+	// store more, but a service's own poller may have done so before Outbox adopted its table.
 	searchedErrorLen = 2048
-	// shownErrorLen is the part that a problem shows.
+	// shownErrorLen is how much of an error a problem displays.
 	shownErrorLen = 300
-	// shortPhraseLen is the part that a filter quotes, if that identifies the error.
+	// shortPhraseLen is how much of a phrase a filter quotes, if that is enough to identify the
+	// error.
 	shortPhraseLen = 40
 )
 
-// failedDelivery is an event in retry, with the delivery that says why.
+// failedDelivery is a retrying delivery, with the data needed to test a [Filter] against it in
+// memory.
 type failedDelivery struct {
 	Lack
 	eventType, aggregateType string
-	// subscribers wait for the retry. A failure in the event's own row can have several, or none.
+	// subscribers names the subscribers that wait for the retry. A failure stored in events.outbox
+	// can concern several subscribers, or none.
 	subscribers []string
-	lowerError  string // LastError in lower case, up to searchedError
+	lowerError  string // the error in lower case, cut to searchedErrorLen
 	truncated   bool   // the stored error is longer than lowerError
 }
 
-// recordFailure records that an event is in retry for a subscriber.
+// recordFailure adds the retrying delivery l of the event s to f.failures.
 func (f *statusFacts) recordFailure(s *eventState, l Lack) {
 	part := l.part(s.ID)
 	failure, seen := f.failures[part]
@@ -51,7 +54,8 @@ func (f *statusFacts) recordFailure(s *eventState, l Lack) {
 	f.failures[part] = failure
 }
 
-// soleSubscriber returns the only subscriber that waits for the retry, or "".
+// soleSubscriber returns the subscriber that waits for the retry, or "" unless there is exactly
+// one.
 func (d failedDelivery) soleSubscriber() string {
 	if len(d.subscribers) != 1 {
 		return ""
@@ -59,17 +63,24 @@ func (d failedDelivery) soleSubscriber() string {
 	return d.subscribers[0]
 }
 
-// filterFor returns a filter that finds all failures of a kind. exact reports whether it finds no
-// other failure among those that were counted.
+// filterFor builds a filter that selects all failures of class. The CLI and the console offer it
+// for a retry, which must not touch unrelated events.
+//
+// It tries the phrases that the errors have in common, first alone and then with the event type.
+// exact reports whether the result matches none of the other failures that were counted.
 func (f *statusFacts) filterFor(class *failureClass) (filter Filter, exact bool) {
 	base := Filter{State: Retrying}
 	if !f.isOnlySubscriber(class.subscriber) || f.hasFailureOfOthers(class.subscriber) {
 		base.Subscriber = class.subscriber
 	}
+
 	texts := f.sharedPhrases(class)
-	if !f.countsOfClass(class).retryingCapped { // otherwise the uncounted events can have any error
+	// A filter without an error text is safe only if all failures were counted. Uncounted failures
+	// could have any error.
+	if !f.countsOfClass(class).retryingCapped {
 		texts = append(texts, "")
 	}
+
 	for _, eventType := range slices.Compact([]string{"", f.sharedType(class)}) {
 		for _, text := range texts {
 			filter = base
@@ -80,13 +91,14 @@ func (f *statusFacts) filterFor(class *failureClass) (filter Filter, exact bool)
 			}
 		}
 	}
+
 	if len(texts) > 0 {
 		base.ErrorContains = texts[0]
 	}
 	return base, false
 }
 
-// countsOfClass returns the narrowest tally that counts all failures of a kind.
+// countsOfClass returns the narrowest counts that include all failures of class.
 func (f *statusFacts) countsOfClass(class *failureClass) *eventCounts {
 	if class.subscriber == "" {
 		return &f.total
@@ -94,7 +106,7 @@ func (f *statusFacts) countsOfClass(class *failureClass) *eventCounts {
 	return f.subscribers[class.subscriber]
 }
 
-// hasFailureOfOthers reports whether some failure is not this subscriber's.
+// hasFailureOfOthers reports whether any failure does not belong to subscriber alone.
 func (f *statusFacts) hasFailureOfOthers(subscriber string) bool {
 	for _, failure := range f.failures {
 		if failure.soleSubscriber() != subscriber {
@@ -104,7 +116,8 @@ func (f *statusFacts) hasFailureOfOthers(subscriber string) bool {
 	return false
 }
 
-// matchesOtherClass reports whether a filter can find a failure that is not of a kind.
+// matchesOtherClass reports whether filter may match a failure outside class. A truncated error
+// counts as a match, because its missing part is unknown.
 func (f *statusFacts) matchesOtherClass(filter Filter, class *failureClass) bool {
 	text := strings.ToLower(filter.ErrorContains)
 	for part, failure := range f.failures {
@@ -119,7 +132,8 @@ func (f *statusFacts) matchesOtherClass(filter Filter, class *failureClass) bool
 	return false
 }
 
-// sharedType returns the event type of all failures of a kind, or "".
+// sharedType returns the event type that all failures of class have. It returns "" if the types
+// differ, or if the type is not printable.
 func (f *statusFacts) sharedType(class *failureClass) string {
 	eventType := f.failures[class.first].eventType
 	if strings.ContainsFunc(eventType, unprintable) {
@@ -133,7 +147,7 @@ func (f *statusFacts) sharedType(class *failureClass) string {
 	return eventType
 }
 
-// sharedPhrases returns texts that all errors of a kind contain, the best for a filter first.
+// sharedPhrases returns the phrases that occur in every error of class, in order of preference.
 func (f *statusFacts) sharedPhrases(class *failureClass) []string {
 	return slices.DeleteFunc(phrases(f.failures[class.first].LastError), func(phrase string) bool {
 		for part := range class.parts {
@@ -145,10 +159,11 @@ func (f *statusFacts) sharedPhrases(class *failureClass) []string {
 	})
 }
 
-// phrases returns the pieces of an error between its ids, numbers and quoted texts, the longest
-// first. A long piece is preceded by its beginning. Each survives a terminal and a form unchanged.
+// phrases returns candidates for [Filter].ErrorContains: the pieces of lastError between its ids,
+// numbers and quoted strings, longest first. Each long piece is preceded by a shortened version.
+// Every phrase can pass through a terminal or a web form unchanged.
 func phrases(lastError string) (all []string) {
-	const maxPieces = 8 // each is tested against every failure
+	const maxPieces = 8 // Each piece is tested against every failure.
 	text := errtext.Answer(lastError)
 	status := httpStatus.FindString(text)
 	text = status + variableParts.ReplaceAllString(text[len(status):], "\n")
@@ -163,7 +178,7 @@ func phrases(lastError string) (all []string) {
 	return slices.Compact(all)
 }
 
-// firstWords shortens a phrase to shortPhrase, at a space if it has one.
+// firstWords shortens phrase to at most shortPhraseLen characters, at a space if possible.
 func firstWords(phrase string) string {
 	short := firstRunes(phrase, shortPhraseLen)
 	space := strings.LastIndexByte(short, ' ')
@@ -173,7 +188,8 @@ func firstWords(phrase string) string {
 	return short[:space]
 }
 
-// firstRunes returns up to n characters of a text. The result does not keep the rest in memory.
+// firstRunes returns the first n characters of text. A shortened result is a copy, so that the long
+// original can be garbage collected.
 func firstRunes(text string, n int) string {
 	for offset := range text {
 		if n == 0 {

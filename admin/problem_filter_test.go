@@ -10,8 +10,8 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// addFailure adds an event of a new aggregate that has failed for a subscriber. Without a
-// subscriber, the failure is in the event's own row.
+// addFailure inserts an event of a new aggregate that has failed for subscriber. If subscriber is
+// empty, the failure is stored in events.outbox instead of events.outbox_owed.
 func addFailure(t *testing.T, db *pgtest.DB, subscriber, eventType, lastError, nextRetry string) admin.Part {
 	t.Helper()
 	id := queryValue[int64](t, db, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
@@ -25,6 +25,8 @@ func addFailure(t *testing.T, db *pgtest.DB, subscriber, eventType, lastError, n
 	return admin.Part{Event: id, Subscriber: subscriber}
 }
 
+// In each case, the errors first and second form one problem. Its filter must either exclude the
+// event with the error other, or be reported as inexact.
 func TestProblemFilterFindsOnlyItsEvents(t *testing.T) {
 	t.Parallel()
 	long := strings.Repeat("very ", 12)
@@ -88,7 +90,8 @@ func TestRareFailuresHaveNoExactFilter(t *testing.T) {
 	}
 }
 
-// Failures in an event's own row come from an adopted table, or from a time with one subscriber.
+// Failures in events.outbox come from an adopted table, or from a time with only one subscriber.
+// They must count only for the subscribers that want the event and have not handled it.
 func TestRowFailuresCountOnlyForTheirSubscribers(t *testing.T) {
 	t.Parallel()
 	for _, names := range [][]string{{"analytics"}, {"analytics", "crm", "mail", "ship/label"}} {
@@ -134,7 +137,8 @@ func TestRowFailuresCountOnlyForTheirSubscribers(t *testing.T) {
 	}
 }
 
-// A terminal cleans a printed command, and the console trims a parameter.
+// A phrase must stay the same when the CLI sanitises it for a terminal, and when the console trims
+// it as a parameter.
 func FuzzPhrases(f *testing.F) {
 	for _, seed := range []string{"", "503 it's down", "a\x00b\xff   c\u00a0d", strings.Repeat("주문 ", 40), "kafka: produce to a:1: full"} {
 		f.Add(seed)

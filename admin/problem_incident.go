@@ -14,8 +14,8 @@ import (
 	"github.com/outbox/outbox/internal/worker/presence"
 )
 
-// ProblemOf returns the problem of the database that has made [Look] fail, such as a locked table
-// with its holder. ok is false for any other error.
+// ProblemOf extracts the database problem that made [Look] fail, such as a locked table and the
+// session that locks it. ok is false for any other error.
 func ProblemOf(err error) (p Problem, ok bool) {
 	cause, ok := errors.AsType[*incident.Incident](err)
 	if !ok {
@@ -32,8 +32,11 @@ func incidentProblem(found *incident.Incident) Problem {
 	return p
 }
 
-// readUnlessLocked runs read in a snapshot. It waits out a short lock, and returns a lasting one as its
-// error. A transaction of the caller keeps its own lock timeout.
+// readUnlessLocked runs read in a snapshot with a lock timeout, so that a status check does not
+// hang on a locked table. After a timeout it looks for a lasting lock that blocks reads, and
+// returns that as an *incident.Incident. If there is none, it tries again.
+//
+// If db is the caller's transaction, it keeps its own lock timeout, and read runs only once.
 func readUnlessLocked(ctx context.Context, db DB, read func(*eventsdb.Queries) error) error {
 	ownsTx := pgsession.GetsSettings(db)
 	for {
@@ -49,6 +52,7 @@ func readUnlessLocked(ctx context.Context, db DB, read func(*eventsdb.Queries) e
 		if !ownsTx || errtext.SQLState(err) != errtext.LockNotAvailable {
 			return err
 		}
+
 		lock, err := incident.FindLock(ctx, queries(db), incident.Workers{})
 		if err != nil {
 			return err
@@ -59,12 +63,16 @@ func readUnlessLocked(ctx context.Context, db DB, read func(*eventsdb.Queries) e
 	}
 }
 
-// findIncidents returns the states of the database that hinder the overview's workers.
+// findIncidents returns the conditions of the database that hinder the workers, such as locks,
+// read-only defaults and exhausted connection limits.
 func (o *Overview) findIncidents(ctx context.Context, q *eventsdb.Queries, f *statusFacts) ([]*incident.Incident, error) {
-	if o.Standby { // Their remedies belong on the primary.
+	if o.Standby {
+		// Incidents must be diagnosed and fixed on the primary.
 		return nil, nil
 	}
-	// With several subscribers a worker skips a locked event without an error, and stamps it later.
+
+	// A worker with several subscribers skips a locked event without reporting an error, and sets
+	// its published_at later. So a delayed published_at also suggests a row lock.
 	workers := incident.Workers{LockedEvent: f.unstamped.longestDue.age(o.At) > noticeableDelay}
 	for _, w := range o.Workers.Owners {
 		if !slices.Contains(workers.Roles, w.User) {
@@ -76,7 +84,7 @@ func (o *Overview) findIncidents(ctx context.Context, q *eventsdb.Queries, f *st
 	return incident.Find(ctx, q, workers)
 }
 
-// incidentProblems are the problems of the database itself.
+// incidentProblems returns a problem for each incident of the database.
 func (f *statusFacts) incidentProblems() (problems []Problem) {
 	for _, found := range f.incidents {
 		p := incidentProblem(found)
@@ -99,7 +107,7 @@ func (f *statusFacts) writesBlocked() bool {
 	})
 }
 
-// allStopped reports whether the database takes the marks of no worker.
+// allStopped reports whether an incident keeps every worker from recording deliveries.
 func (f *statusFacts) allStopped() bool {
 	return slices.ContainsFunc(f.incidents, func(found *incident.Incident) bool { return found.StopsAll })
 }

@@ -11,7 +11,8 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgnames"
 )
 
-// stallProblems are the problems in which no event has failed, and yet somebody gets none.
+// stallProblems returns the problems that stop or delay delivery although no event has failed, such
+// as a group that is down, a hung worker or a missing subscriber.
 func (o *Overview) stallProblems(f *statusFacts) (problems []Problem) {
 	if o.Standby {
 		return nil
@@ -25,6 +26,7 @@ func (o *Overview) stallProblems(f *statusFacts) (problems []Problem) {
 		problems = append(problems, g.workerProblems(f)...)
 		problems = append(problems, o.awaitedProblems(g)...)
 	}
+
 	for i := range o.Subscribers {
 		switch s := &o.Subscribers[i]; {
 		case s.ownPoller:
@@ -32,13 +34,17 @@ func (o *Overview) stallProblems(f *statusFacts) (problems []Problem) {
 		case s.Missing:
 			problems = append(problems, o.missingProblem(s, f))
 		case s.Started != nil:
-			problems = append(problems, f.subscriberProblem(s, ProblemStarting, "is starting",
-				"Its worker has searched "+percent(*s.Started)+" of the table for its events. Delivery begins after that.", Remedy{"To follow it", "outbox status --watch"}))
+			text := "Its worker has searched " + percent(*s.Started) + " of the table for its events. Delivery begins after that."
+			watch := Remedy{"To follow it", "outbox status --watch"}
+			problems = append(problems, f.subscriberProblem(s, ProblemStarting, "is starting", text, watch))
 		case s.late != nil && !s.late.explained:
 			problems = append(problems, o.lagProblem(s, f))
 		}
 	}
-	if age := f.unstamped.longestDue.age(o.At); age > slowAfter && len(problems) == 0 && !f.writesBlocked() && len(o.Workers.Owners) > 0 {
+
+	// Report a delayed published_at only if nothing else explains it.
+	age := f.unstamped.longestDue.age(o.At)
+	if age > slowAfter && len(problems) == 0 && !f.writesBlocked() && len(o.Workers.Owners) > 0 {
 		problems = append(problems, Problem{
 			Kind: ProblemSlow, Events: f.unstamped.undelivered, Title: f.unstamped.backlog().Of("event") + " not marked as published", Filter: Filter{State: Pending},
 			Text: "No subscriber is waiting, but published_at is missing after " + words.Duration(age) + ". No worker reports a cause: see their logs, and “Cannot mark” in the runbook.",
@@ -47,13 +53,15 @@ func (o *Overview) stallProblems(f *statusFacts) (problems []Problem) {
 	return problems
 }
 
-// recordKnownCauses marks the groups and the late events that wait because of the database, or because of
-// a fault that their worker reports. Those get no advice of their own.
+// recordKnownCauses flags the groups and late events whose delay is explained by the database, or
+// by a fault that their worker reports. The operator then gets advice on the cause only, and not on
+// its symptoms.
 func (o *Overview) recordKnownCauses(f *statusFacts) {
 	for i := range o.Groups {
 		o.Groups[i].writesBlocked = f.allStopped()
 		o.Groups[i].workersUnknown = o.Standby
 	}
+
 	closed := slices.ContainsFunc(f.rowSecurity, func(table eventsdb.RowSecurityRow) bool { return table.Closed })
 	byDatabase := o.Standby || closed || f.writesBlocked()
 	for _, s := range o.Subscribers {
@@ -63,11 +71,12 @@ func (o *Overview) recordKnownCauses(f *statusFacts) {
 	}
 }
 
-// describeWorker names a worker with its subscribers, after the word "worker".
+// describeWorker returns a worker's location and subscribers. The text is meant to follow the word
+// "worker".
 func (g *Group) describeWorker(s Session) string {
 	names := strings.Join(g.subscribersOf(s), ", ")
 	if addresses := pgnames.Destination(s.Application); addresses != "" && addresses != names {
-		names += " (" + addresses + ")" // Two programs may differ only in these.
+		names += " (" + addresses + ")" // Two workers may differ only in their sinks' addresses.
 	}
 	return s.location() + " with " + names
 }
@@ -76,9 +85,11 @@ func terminateRemedy(when string, pid int32) Remedy {
 	return Remedy{when, fmt.Sprintf("SELECT pg_terminate_backend(%d);", pid)}
 }
 
-// restartRemedy is the remedy for a handler that hangs. The end of the session is not enough, because the
-// worker connects again while the call goes on. The warning is for a server that takes no writes at
-// all, as with a full disk, since that takes no report of failing marks either.
+// restartRemedy is the remedy for a hung handler. Terminating the session is not enough, because
+// the worker reconnects while the handler call continues.
+//
+// The advice points to the log first. A server that rejects all writes, as with a full disk, also
+// rejects the worker's fault report, so that the worker merely looks hung.
 func restartRemedy(worker Session) Remedy {
 	const advice = "If its log says settle_failing, correct that cause. Otherwise restart that worker"
 	if !worker.hasReport() {
@@ -90,7 +101,8 @@ func restartRemedy(worker Session) Remedy {
 	}
 }
 
-// downProblem gives no command that starts a worker: another program would take the group's events.
+// downProblem reports a group that has no active worker. It deliberately suggests no command that
+// starts one, because the wrong program would consume the group's events.
 func (o *Overview) downProblem(g *Group) Problem {
 	p := Problem{
 		Kind: ProblemDown, Group: g.Name, Title: "Group " + g.Name + " is down",
@@ -102,13 +114,15 @@ func (o *Overview) downProblem(g *Group) Problem {
 		p.Text = "It has no worker, and is still registered. Only it sets published_at, so no event is marked as published or archived."
 		p.Remedies[1].When = "If its program has moved to --group"
 	}
-	if len(g.StandingBy) > 0 { // Its program runs.
+	if len(g.StandingBy) > 0 {
+		// The group's program is already running.
 		p.Remedies = []Remedy{thenCheck("The worker " + g.StandingBy[0].location() + " runs, and takes over as soon as it can")}
 	}
 	if b := g.BlockedBy; b != nil {
 		p.Text += fmt.Sprintf(" Session %d (%s) holds its lock, and is no worker.", b.PID, cmp.Or(b.Application, b.User))
 		p.Remedies = []Remedy{terminateRemedy("End that session", b.PID)}
 	}
+
 	p.setHolds(g.Lacks)
 	if g.Lacks.N > 0 {
 		furthest := slices.MaxFunc(g.Subscribers, func(a, b SubscriberStatus) int { return cmp.Compare(a.Lacks.N, b.Lacks.N) })
@@ -117,7 +131,7 @@ func (o *Overview) downProblem(g *Group) Problem {
 	return p
 }
 
-// retentionNote says what becomes of the events that a named group does not get.
+// retentionNote explains what happens to the events that a named group is not receiving.
 func (g *Group) retentionNote() string {
 	if g.gatesPublishedAt {
 		return "Its events are kept. They get no published_at, and the archive cannot delete them."
@@ -125,6 +139,8 @@ func (g *Group) retentionNote() string {
 	return "Its events are kept, and the archive cannot delete them."
 }
 
+// workerProblems reports differently configured standbys, silent workers, and partitions without a
+// worker.
 func (g *Group) workerProblems(f *statusFacts) (problems []Problem) {
 	if len(g.Differing) > 0 {
 		problems = append(problems, Problem{
@@ -134,6 +150,7 @@ func (g *Group) workerProblems(f *statusFacts) (problems []Problem) {
 			Remedies: []Remedy{thenCheck("Else stop the one that does not belong here, or give it a new group (--group, Config.Group)")},
 		})
 	}
+
 	for _, w := range g.Owners {
 		if w.Silent > SilentAfter {
 			problems = append(problems, Problem{
@@ -143,7 +160,9 @@ func (g *Group) workerProblems(f *statusFacts) (problems []Problem) {
 			})
 		}
 	}
-	// A partition changes its worker only after its last mark.
+
+	// A worker hands over a partition only after recording all its deliveries. While writes fail,
+	// unserved partitions are therefore only a symptom.
 	if g.hasUnservedPartitions() && !f.writesBlocked() && !slices.ContainsFunc(g.Owners, Owner.isHalted) {
 		least := slices.MinFunc(g.Owners, func(a, b Owner) int { return a.Partitions - b.Partitions })
 		problems = append(problems, Problem{
@@ -155,6 +174,7 @@ func (g *Group) workerProblems(f *statusFacts) (problems []Problem) {
 	return problems
 }
 
+// missingProblem reports a registered subscriber that its group's workers no longer have.
 func (o *Overview) missingProblem(s *SubscriberStatus, f *statusFacts) Problem {
 	g := &o.Groups[slices.IndexFunc(o.Groups, func(g Group) bool { return g.Name == s.Group })]
 	text := "No worker has this subscriber"
@@ -166,6 +186,7 @@ func (o *Overview) missingProblem(s *SubscriberStatus, f *statusFacts) Problem {
 	} else {
 		text += ". " + g.retentionNote()
 	}
+
 	if len(g.Differing) > 0 {
 		return f.subscriberProblem(s, ProblemMissing, "is missing", text+" The program that stands by may have it.")
 	}
@@ -174,12 +195,14 @@ func (o *Overview) missingProblem(s *SubscriberStatus, f *statusFacts) Problem {
 		Remedy{"If it is gone for good", "outbox subscriber forget " + words.Shell(s.Name)})
 }
 
+// lagProblem reports a subscriber that is behind or stuck. s.late must not be nil.
 func (o *Overview) lagProblem(s *SubscriberStatus, f *statusFacts) Problem {
 	late := s.late
 	text := fmt.Sprintf("Event %d has waited for %s. ", late.id, words.Duration(late.age(o.At)))
 	if late.worker == nil {
 		return f.subscriberProblem(s, ProblemSlow, "is behind", text+fmt.Sprintf("No replica serves its partition, %d.", late.partition))
 	}
+
 	text += fmt.Sprintf("The worker %s has its partition, %d. ", late.worker.location(), late.partition)
 	if !late.worker.hasReport() {
 		text += "That worker does not report its state, so failing marks or a full pool show only in its log and /readyz. "

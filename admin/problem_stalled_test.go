@@ -16,7 +16,8 @@ import (
 	"github.com/outbox/outbox/internal/worker/history"
 )
 
-// addSubscribers registers subscribers of all types, and the groups in their names.
+// addSubscribers registers subscribers of all event types. A name of the form "group/name" also
+// registers the group.
 func addSubscribers(t *testing.T, db *pgtest.DB, names ...string) {
 	t.Helper()
 	for _, name := range names {
@@ -28,7 +29,8 @@ func addSubscribers(t *testing.T, db *pgtest.DB, names ...string) {
 	}
 }
 
-// setBits marks the events that meet a condition. Its parameters begin with $2.
+// setBits marks the events that meet the SQL condition where as handled by subscriber. The
+// condition's parameters start at $2.
 func setBits(t *testing.T, db *pgtest.DB, subscriber, where string, args ...any) {
 	t.Helper()
 	exec(t, db, `INSERT INTO events.outbox_mark AS m
@@ -36,15 +38,15 @@ func setBits(t *testing.T, db *pgtest.DB, subscriber, where string, args ...any)
 		ON CONFLICT (subscriber, block) DO UPDATE SET bits = m.bits | EXCLUDED.bits`, append([]any{subscriber}, args...)...)
 }
 
-// addEvents publishes n events of 40 aggregates.
+// addEvents inserts n events, spread over 40 aggregates. publishedAt is an SQL expression.
 func addEvents(t *testing.T, db *pgtest.DB, n int, publishedAt string) {
 	t.Helper()
 	exec(t, db, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, published_at)
 		SELECT 'order', lpad(to_hex(i % 40), 32, '0')::uuid, 'Placed', '{}', `+publishedAt+` FROM generate_series(1, $1) i`, n)
 }
 
-// fakeWorker opens a session with the locks of a worker that does nothing. Without partitions it
-// stands by.
+// fakeWorker opens a session that holds a worker's advisory locks, but delivers nothing. program is
+// the checksum of its configuration. With 0 partitions, it looks like a standby.
 func fakeWorker(t *testing.T, db *pgtest.DB, group int16, program, partitions int) {
 	t.Helper()
 	keys := pgnames.KeysOf(group)
@@ -56,14 +58,16 @@ func fakeWorker(t *testing.T, db *pgtest.DB, group int16, program, partitions in
 	}
 }
 
+// Each case starts with ten events, all of which bill/invoice has handled, and expects at most one
+// problem.
 func TestStoppages(t *testing.T) {
 	t.Parallel()
 	const old = "UPDATE events.outbox SET occurred_at = now() - interval '5 min';"
 	for name, tt := range map[string]struct {
-		other      string // a subscriber beside bill/invoice, which has all ten events
+		other      string // a second subscriber, which has handled nothing
 		sql        string
-		standby    int // its program; the owner's is 1
-		partitions int // that the owner lacks
+		standby    int // a standby's checksum, or 0 for no standby; the active worker has 1
+		partitions int // the number of partitions without a worker
 		kind       admin.ProblemKind
 		holds      int64
 		says       []string
@@ -100,6 +104,7 @@ func TestStoppages(t *testing.T) {
 			if tt.partitions > 0 {
 				waitUntil(t, "the replica had time to join", func() bool { return readOverview(t, db).Verdict != admin.Well })
 			}
+
 			o := readOverview(t, db)
 			if tt.kind == "" && o.Headline == "Healthy" {
 				return
@@ -116,8 +121,8 @@ func TestStoppages(t *testing.T) {
 	}
 }
 
-// A receiver that is away holds up all that it lacks, also the events that it was tried with.
-// Another group's later minute does not hide it.
+// An open circuit breaker blocks all undelivered events of its subscriber, including those that
+// were already attempted. Newer statistics from another group must not hide the problem.
 func TestAwayHoldsUpAll(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
@@ -128,7 +133,8 @@ func TestAwayHoldsUpAll(t *testing.T) {
 	exec(t, db, "INSERT INTO events.outbox_owed SELECT id, 'b', aggregate_type, aggregate_id, false, 0, 'refused' FROM events.outbox WHERE id <= 23")
 	away, _ := json.Marshal(history.Minute{Away: map[string]history.Away{"b": {Since: time.Now()}}})
 	other, _ := json.Marshal(history.Minute{Away: map[string]history.Away{"ship/label": {Since: time.Now()}}})
-	waitUntil(t, "b is away", func() bool { // the minute can end meanwhile
+	// Repeat the check, because the minute can change between the insert and the read.
+	waitUntil(t, "b is away", func() bool {
 		exec(t, db, `INSERT INTO events.outbox_minute VALUES (date_trunc('minute', now()) - interval '1 min', gen_random_uuid(), $1),
 			(date_trunc('minute', now()), gen_random_uuid(), $2)`, string(away), string(other))
 		p := readOverview(t, db).Problems
@@ -136,7 +142,8 @@ func TestAwayHoldsUpAll(t *testing.T) {
 	})
 }
 
-// A sink's former name changes nothing about the events, or about the sink that is left.
+// A subscriber that has left the unnamed group, such as the old name of a sink, affects neither the
+// states of events nor the remaining subscriber.
 func TestFormerSubscriber(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
@@ -145,12 +152,14 @@ func TestFormerSubscriber(t *testing.T) {
 	exec(t, db, "UPDATE events.outbox_subscriber SET missing_since = now(), since = now() WHERE name = 'old'")
 	dead := addEvent(t, db, 1, isDead)
 	published := addEvent(t, db, 1, isPublished)
+
 	if got := findParts(t, db.Pool, admin.Filter{State: admin.Dead, Subscriber: "new"}); !slices.Equal(got, wholeEvents(dead)) {
 		t.Errorf("dead letters: %v", got)
 	}
 	if got, err := admin.Choose(t.Context(), db.Pool, []int64{dead}, admin.Dead, "new"); !slices.Equal(got, wholeEvents(dead)) {
 		t.Errorf("chosen: %v, %v", got, err)
 	}
+
 	o := readOverview(t, db)
 	if s := o.Groups[0].Subscribers; o.Number(admin.Pending).String() != "0" || s[0].Dead != 1 || s[1].Dead != 0 || !s[1].Missing || s[1].Lacks.String() != "2" {
 		t.Errorf("%d pending, %d and %d dead, the former lacks %s", o.Pending, s[0].Dead, s[1].Dead, s[1].Lacks)
@@ -161,7 +170,8 @@ func TestFormerSubscriber(t *testing.T) {
 	}
 }
 
-// A group that is far behind costs a bounded number of rows, and hides nothing about another group.
+// If one group lags far behind, the status still reads a bounded number of rows, and still shows
+// the failures of another group.
 func TestBesideALongBacklog(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
@@ -170,6 +180,7 @@ func TestBesideALongBacklog(t *testing.T) {
 	addEvents(t, db, events, "NULL")
 	setBits(t, db, "bill/invoice", "id <> 55040")
 	exec(t, db, "INSERT INTO events.outbox_owed SELECT id, 'bill/invoice', aggregate_type, aggregate_id, false, "+owedRetrying+" FROM events.outbox WHERE id = 55000")
+
 	err := pgx.BeginFunc(t.Context(), db.Connect(t), func(tx pgx.Tx) error {
 		o, err := admin.Look(t.Context(), tx)
 		if err != nil {
@@ -193,6 +204,7 @@ func TestBesideALongBacklog(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if l, err := admin.List(t.Context(), db.Pool, admin.Filter{EventType: "none"}, admin.Page{Limit: 1}); err != nil || l.Next == nil || *l.Next != admin.LookAtMost {
 		t.Errorf("a search without a match: %+v, %v", l, err)
 	}
@@ -201,7 +213,8 @@ func TestBesideALongBacklog(t *testing.T) {
 	}
 }
 
-// A role that does not see when the worker connected gives it no time to begin.
+// A newly connected worker gets a grace period before it counts as stuck. A role that cannot see
+// the age of the worker's session reports it at once.
 func TestStuckSubscriber(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
@@ -212,6 +225,7 @@ func TestStuckSubscriber(t *testing.T) {
 	if _, err := conn.Exec(t.Context(), "SET ROLE pg_read_all_data"); err != nil {
 		t.Fatal(err)
 	}
+
 	o, err := admin.Look(t.Context(), conn)
 	if err != nil {
 		t.Fatal(err)

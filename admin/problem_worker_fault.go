@@ -13,17 +13,19 @@ import (
 	"github.com/outbox/outbox/internal/worker/presence"
 )
 
-// faultAdvice is what operators are told about one kind of a worker's fault.
+// faultAdvice holds the texts that explain one kind of worker fault to operators. Workers report
+// their current fault to the database (see package presence), and [Look] turns it into a [Problem].
 type faultAdvice struct {
 	kind  ProblemKind
-	state string // for the table of workers
-	title string // follows "A worker"
-	text  string
-	fix   Remedy
+	state string // a short label for the table of workers
+	title string // the problem's title, after the words "A worker"
+	text  string // the explanation
+	fix   Remedy // the default remedy
 }
 
 const noRestart = "The worker keeps trying. Do not restart it: that repeats the events that it could not mark."
 
+// thenCheck returns a remedy for a manual action. Its command only verifies the result.
 func thenCheck(action string) Remedy { return Remedy{action + ". Then check", "outbox status"} }
 
 var adviceByFault = map[presence.FaultKind]faultAdvice{
@@ -109,7 +111,7 @@ var adviceByFault = map[presence.FaultKind]faultAdvice{
 	},
 }
 
-// unknownFault is for a kind that a newer release reports.
+// unknownFault is the advice for a kind of fault that only a newer release knows.
 var unknownFault = faultAdvice{
 	kind:  ProblemWorker,
 	state: "has a fault",
@@ -126,13 +128,13 @@ func (s Session) advice() faultAdvice {
 	return cmp.Or(adviceByFault[s.report.Fault.Kind], unknownFault)
 }
 
-// isHalted reports whether the worker has a fault that makes events wait.
+// isHalted reports whether the worker has a fault that blocks delivery.
 func (s Session) isHalted() bool {
 	kind := s.advice().kind
 	return kind == ProblemMarks || kind == ProblemWorker
 }
 
-// faultProblems are the faults that a group's workers report, one problem for each kind.
+// faultProblems returns one problem for each kind of fault that the workers of g report.
 func (o *Overview) faultProblems(g *Group, f *statusFacts) (problems []Problem) {
 	var faulty []Session
 	for _, w := range g.Owners {
@@ -142,17 +144,19 @@ func (o *Overview) faultProblems(g *Group, f *statusFacts) (problems []Problem) 
 	}
 	faulty = append(faulty, g.StandingBy...)
 	faulty = slices.DeleteFunc(faulty, func(s Session) bool { return s.Fault == "" || f.explains(s.report.Fault) })
+
 	for len(faulty) > 0 {
 		first := faulty[0]
 		before := len(faulty)
 		faulty = slices.DeleteFunc(faulty, func(s Session) bool { return s.report.Fault.Kind == first.report.Fault.Kind })
-		problems = append(problems, o.faultProblem(g, first, before-len(faulty)-1))
+		others := before - len(faulty) - 1
+		problems = append(problems, o.faultProblem(g, first, others))
 	}
 	return problems
 }
 
-// explains reports whether a fault is intended, or only the symptom of an incident that has its own
-// problem.
+// explains reports whether fault needs no problem of its own: it is either deliberate, or the
+// symptom of a database incident that is already reported.
 func (f *statusFacts) explains(fault presence.Fault) bool {
 	if fault.Kind == presence.Unannounced {
 		return f.twoPhase
@@ -167,7 +171,8 @@ func (f *statusFacts) explains(fault presence.Fault) bool {
 	return false
 }
 
-// faultProblem describes the fault of a worker, which some others share.
+// faultProblem describes the fault of worker. others is the number of other replicas that report
+// the same kind of fault.
 func (o *Overview) faultProblem(g *Group, worker Session, others int) Problem {
 	advice := worker.advice()
 	subject := "A worker "
@@ -179,12 +184,14 @@ func (o *Overview) faultProblem(g *Group, worker Session, others int) Problem {
 		text += fmt.Sprintf(" %d of the other replicas report the same.", others)
 	}
 	p := Problem{Kind: advice.kind, Group: g.Name, Title: subject + advice.title, Text: text, Remedies: []Remedy{advice.fix}}
+
 	switch {
 	case !worker.isHalted():
 		p.setHolds(Number{})
 	case len(g.Owners) == 1 && g.Owners[0].PID == worker.PID && g.Lacks.N > 0:
 		p.setHolds(g.Lacks)
 	}
+
 	switch kind := worker.report.Fault.Kind; {
 	case worker.report.Fault.SQLState == errtext.ReadOnlyTransaction:
 		p.Remedies = []Remedy{reconnectRemedy(worker)}
@@ -198,7 +205,8 @@ func (o *Overview) faultProblem(g *Group, worker Session, others int) Problem {
 	return p
 }
 
-// reconnectRemedy is the remedy for sessions that began under a read-only default which has ended.
+// reconnectRemedy is the remedy for sessions that are still read-only, because they began under a
+// read-only default that has since been removed.
 func reconnectRemedy(worker Session) Remedy {
 	const reconnect = "A pooler keeps sessions that began read-only. Let it reconnect (PgBouncer: RECONNECT)"
 	if worker.User == "" {
@@ -211,12 +219,12 @@ func reconnectRemedy(worker Session) Remedy {
 	}
 }
 
-const undefinedTable = "42P01"
-
+// auditRemedies returns a specific remedy for a failing insert into audit.events, or general if the
+// cause is not recognised.
 func auditRemedies(worker Session, general Remedy) []Remedy {
 	fault := worker.report.Fault
 	switch {
-	case fault.SQLState == undefinedTable:
+	case fault.SQLState == errtext.UndefinedTable:
 		return []Remedy{{"If the table was renamed, rename it back. Otherwise create it, as the schema's owner", "outbox audit create"}}
 	case fault.SQLState == errtext.InsufficientPrivilege && worker.User != "":
 		role := pgx.Identifier{worker.User}.Sanitize()

@@ -15,27 +15,35 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
-// overdueAfter is how late a scheduled event is when it counts as overdue. Workers poll each
-// second.
+// overdueAfter is how late a scheduled event may be before it counts as overdue. Workers poll for
+// due events every second.
 const overdueAfter = 5 * time.Second
 
-// ScheduledEvent is an event that waits for its time.
+// ScheduledEvent is an event that waits in events.outbox_scheduled. A worker moves it to the outbox
+// when it is due.
 type ScheduledEvent struct {
-	Key           string    `json:"key"`
-	DueAt         time.Time `json:"due_at"`
-	ScheduledAt   time.Time `json:"scheduled_at"`
+	// Key is the unique name under which the event was scheduled.
+	Key string `json:"key"`
+	// DueAt is when the event is to be published.
+	DueAt time.Time `json:"due_at"`
+	// ScheduledAt is when the event was scheduled, or last rescheduled.
+	ScheduledAt time.Time `json:"scheduled_at"`
+	// AggregateType, AggregateID, AggregateKey and EventType are as in [Event].
 	AggregateType string    `json:"aggregate_type"`
 	AggregateID   uuid.UUID `json:"aggregate_id"`
-	AggregateKey  string    `json:"aggregate_key,omitempty"` // the publisher's own, if it gave one
+	AggregateKey  string    `json:"aggregate_key,omitempty"`
 	EventType     string    `json:"event_type"`
-	// Overdue says that the event is more than five seconds late, or was refused.
+	// Overdue is true if the event is more than five seconds late, or events.outbox has rejected
+	// it.
 	Overdue bool `json:"overdue"`
-	// LastError is why events.outbox refused the event, and RetryAt is the time of the next attempt.
-	LastError string     `json:"last_error"`
-	RetryAt   *time.Time `json:"retry_at"`
+	// LastError is the error with which events.outbox rejected the event, if it did.
+	LastError string `json:"last_error"`
+	// RetryAt is the time of the next attempt after a rejection, or nil.
+	RetryAt *time.Time `json:"retry_at"`
 }
 
-// Aggregate returns TYPE/KEY, or TYPE/ID if the publisher gave no key.
+// Aggregate returns the name of the event's aggregate: TYPE/KEY, or TYPE/ID if the publisher gave
+// no key.
 func (e ScheduledEvent) Aggregate() string {
 	return e.AggregateType + "/" + cmp.Or(e.AggregateKey, e.AggregateID.String())
 }
@@ -57,14 +65,18 @@ func scheduledEventOf(r eventsdb.ListScheduledRow, now time.Time) ScheduledEvent
 
 const defaultScheduledLimit = 100
 
-// ScheduledFilter chooses scheduled events. The zero value chooses the first 100.
+// ScheduledFilter selects scheduled events. The zero value selects the first 100.
 type ScheduledFilter struct {
+	// KeyPrefix selects the events whose key starts with this text.
 	KeyPrefix string
-	Overdue   bool // only those
-	Limit     int
+	// Overdue selects only the overdue events.
+	Overdue bool
+	// Limit is the maximum number of events to return. Defaults to 100.
+	Limit int
 }
 
-// ListScheduled returns scheduled events, the earliest first.
+// ListScheduled returns the scheduled events that match f, earliest first. To page through many
+// events, use [PageScheduled].
 func ListScheduled(ctx context.Context, db DB, f ScheduledFilter) (events []ScheduledEvent, err error) {
 	defer wrapError(&err, "list the scheduled events")
 	err = inSnapshot(ctx, db, func(tx pgx.Tx) error {
@@ -88,7 +100,8 @@ func ListScheduled(ctx context.Context, db DB, f ScheduledFilter) (events []Sche
 	return events, err
 }
 
-// CancelScheduled deletes scheduled events, and returns the keys of those that were still waiting.
+// CancelScheduled deletes the events that are scheduled under keys. It returns the keys of those
+// that were still waiting.
 func CancelScheduled(ctx context.Context, db DB, keys ...string) (cancelled []string, err error) {
 	defer wrapError(&err, "cancel scheduled events")
 	err = inTransaction(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error {
@@ -104,17 +117,22 @@ func CancelScheduled(ctx context.Context, db DB, keys ...string) (cancelled []st
 	return cancelled, nil
 }
 
-// Scheduled counts the events for later, of all groups. Counting stops above [ProblemsAtMost].
+// Scheduled counts the events that are scheduled for later. Counting stops above [ProblemsAtMost].
 type Scheduled struct {
-	// Readable is false if the role lacks SELECT on events.outbox_scheduled. Nothing is counted then.
+	// Readable is false if the role has no SELECT privilege on events.outbox_scheduled. The other
+	// fields are then zero.
 	Readable bool
-	Events   Number
-	Overdue  Number    // see [ScheduledEvent]
-	FirstDue time.Time // zero: there is no event
+	// Events counts all scheduled events.
+	Events Number
+	// Overdue counts the events that are overdue, as defined in [ScheduledEvent].
+	Overdue Number
+	// FirstDue is the earliest due time, or zero if no event is scheduled.
+	FirstDue time.Time
 
-	sampleError string // one of the errors
+	sampleError string // the error of one rejected event, or ""
 }
 
+// overdueBefore returns the cutoff time: events that were due before it are overdue.
 func overdueBefore(now time.Time) pgtype.Timestamptz {
 	return pgtype.Timestamptz{Time: now.Add(-overdueAfter), Valid: true}
 }
@@ -125,6 +143,7 @@ func countScheduled(ctx context.Context, q *eventsdb.Queries, now time.Time) (s 
 	if !s.Readable {
 		return s, err
 	}
+
 	const bound = ProblemsAtMost + 1
 	waiting, err := q.CountScheduled(ctx, eventsdb.CountScheduledParams{OverdueBefore: overdueBefore(now), Bound: bound})
 	if err != nil {
@@ -134,8 +153,10 @@ func countScheduled(ctx context.Context, q *eventsdb.Queries, now time.Time) (s 
 	if err != nil {
 		return s, err
 	}
+
 	number := func(n int64) Number { return Number{min(n, bound), n >= bound} }
-	s.Events, s.Overdue = number(waiting.Events+refused.Events), number(waiting.Overdue+refused.Events)
+	s.Events = number(waiting.Events + refused.Events)
+	s.Overdue = number(waiting.Overdue + refused.Events)
 	first := eventTime{at: finiteOrZero(waiting.FirstDueAt)}
 	first.keepEarlier(0, finiteOrZero(refused.FirstDueAt))
 	s.FirstDue = first.at
@@ -143,7 +164,7 @@ func countScheduled(ctx context.Context, q *eventsdb.Queries, now time.Time) (s 
 	return s, nil
 }
 
-// overdueProblems are the scheduled events that should have been published.
+// overdueProblems returns one problem for all overdue scheduled events, or nil if there are none.
 func (o *Overview) overdueProblems() []Problem {
 	s := o.Scheduled
 	if s.Overdue.N == 0 {

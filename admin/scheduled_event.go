@@ -14,14 +14,15 @@ import (
 )
 
 var (
-	// ErrNotScheduled is returned for a key under which no event waits.
+	// ErrNotScheduled is returned if no event is scheduled under the given key.
 	ErrNotScheduled = errors.New("no event is scheduled under this key")
-	// ErrRescheduled is returned by [CancelScheduledEvent] if another event has taken the key.
+	// ErrRescheduled is returned by [CancelScheduledEvent] if another event has replaced the one to
+	// cancel.
 	ErrRescheduled = errors.New("the event was rescheduled")
 )
 
-// ShowScheduled returns the event that waits under a key, or [ErrNotScheduled]. It reads the
-// event's envelope only if withPayload is set.
+// ShowScheduled returns the event that is scheduled under key, or [ErrNotScheduled]. It reads the
+// event's payload only if withPayload is set.
 func ShowScheduled(ctx context.Context, db DB, key string, withPayload bool) (e ScheduledEvent, payload json.RawMessage, err error) {
 	defer wrapError(&err, "show a scheduled event")
 	err = withReadTx(ctx, db, func(q *eventsdb.Queries) error {
@@ -45,12 +46,13 @@ func ShowScheduled(ctx context.Context, db DB, key string, withPayload bool) (e 
 	return e, payload, err
 }
 
-// CancelScheduledEvent deletes the event that an operator has seen, named by its Key and
-// ScheduledAt. It returns [ErrRescheduled] if that event was replaced since, and [ErrNotScheduled]
-// if it was published or cancelled.
+// CancelScheduledEvent deletes exactly the scheduled event that an operator has seen, identified by
+// its Key and ScheduledAt. It returns [ErrRescheduled] if that event has since been replaced, and
+// [ErrNotScheduled] if it was published or cancelled.
 //
-// The record of the action has o.By, the event's type and its due time. It has neither the key nor
-// the aggregate nor o.About: these can name a person, and [Erase] finds records only by event ids.
+// The audit record contains o.By, the event's type and its due time. It omits the key, the
+// aggregate and o.About. Those can identify a person, and [Erase] could not remove them, because it
+// finds audit records only by event id.
 func CancelScheduledEvent(ctx context.Context, db DB, key string, scheduledAt time.Time, o Order) (err error) {
 	defer wrapError(&err, "cancel a scheduled event")
 	return inTransaction(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error {
@@ -67,11 +69,13 @@ func CancelScheduledEvent(ctx context.Context, db DB, key string, scheduledAt ti
 		if err != nil {
 			return err
 		}
+
 		o.About = cancelled.EventType + ", due " + cancelled.DueAt.Time.UTC().Format(time.RFC3339)
 		return o.record(ctx, q, uuid.New(), VerbCancel, nil)
 	})
 }
 
+// whyNotCancelled returns the error for a cancellation that deleted no row.
 func whyNotCancelled(ctx context.Context, q *eventsdb.Queries, key string) error {
 	successors, err := q.ScheduledByKey(ctx, []string{key})
 	switch {

@@ -14,26 +14,30 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 )
 
-// maxScheduledRetry exceeds the longest delay that events.outbox_move_due gives a refused event.
+// maxScheduledRetry exceeds the longest backoff that the SQL function events.outbox_move_due gives
+// a rejected event. A scan for overdue events need not look further into the future.
 const maxScheduledRetry = 6 * time.Minute
 
 // ScheduledPage is a page of scheduled events.
 type ScheduledPage struct {
+	// Events holds the events that match the filter.
 	Events []ScheduledEvent
-	// Next is the cursor of the next page. It is empty on the last one.
+	// Next is the cursor of the next page. It is empty on the last page.
 	Next string
-	// SearchedUntil is how far the search went, if it stopped after [LookAtMost] events. The page
-	// may then be short or empty. Otherwise it is zero.
+	// SearchedUntil is zero unless the scan stopped after [LookAtMost] events. It is then the time
+	// in the schedule that the scan reached, and the page may be short or empty.
 	SearchedUntil time.Time
 }
 
 // ErrInvalidCursor is returned for a cursor that is not the Next of a [ScheduledPage].
 var ErrInvalidCursor = errors.New("invalid cursor")
 
-// PageScheduled returns scheduled events in the order in which workers will publish them. cursor is
-// empty for the first page. Unlike [ListScheduled], it reads a bounded number of events.
+// PageScheduled returns one page of scheduled events, in the order in which workers will publish
+// them. Pass an empty cursor for the first page. Unlike [ListScheduled], it reads a bounded number
+// of events.
 //
-// The event whose key equals f.KeyPrefix is always found. It comes first, in addition to f.Limit.
+// An event whose key equals f.KeyPrefix is found however far ahead it is scheduled. It comes first
+// on the first page, and does not count towards f.Limit.
 func PageScheduled(ctx context.Context, db DB, f ScheduledFilter, cursor string) (page ScheduledPage, err error) {
 	defer wrapError(&err, "list the scheduled events")
 	limit := cmp.Or(f.Limit, defaultScheduledLimit)
@@ -44,15 +48,18 @@ func PageScheduled(ctx context.Context, db DB, f ScheduledFilter, cursor string)
 	if err != nil {
 		return page, err
 	}
+
 	err = withReadTx(ctx, db, func(q *eventsdb.Queries) error {
 		now, err := beginScheduledLookup(ctx, q)
 		if err != nil {
 			return err
 		}
+		// The extra row shows whether there is a next page.
 		rows, err := q.ScanScheduled(ctx, f.scanParams(after, limit+1, now))
 		if err != nil {
 			return err
 		}
+
 		var keys []string
 		if cursor == "" {
 			keys = append(keys, f.KeyPrefix)
@@ -69,6 +76,7 @@ func PageScheduled(ctx context.Context, db DB, f ScheduledFilter, cursor string)
 		if len(rows) > limit {
 			page.Next = scheduledCursor(rows[limit-1])
 		}
+
 		events, err := readScheduled(ctx, q, keys, now)
 		page.Events = slices.DeleteFunc(events, func(e ScheduledEvent) bool { return f.Overdue && !e.Overdue })
 		return err
@@ -96,14 +104,14 @@ func (f ScheduledFilter) scanParams(after scheduledPosition, pageSize int, now t
 	return p
 }
 
-// scheduledPosition is a place in the order of scheduled events. It stays valid when its event is
-// published or cancelled.
+// scheduledPosition is the sort key of a scheduled event, for keyset pagination. It stays valid
+// after that event is published or cancelled.
 type scheduledPosition struct {
 	nextAt, dueAt, scheduledAt pgtype.Timestamptz
 	key                        string
 }
 
-// scheduledCursor writes the position of a row: three times and the key, with commas between them.
+// scheduledCursor encodes the position of row as three times and the key, separated by commas.
 func scheduledCursor(row eventsdb.ScanScheduledRow) string {
 	var fields []string
 	for _, at := range []pgtype.Timestamptz{row.NextAt, row.DueAt, row.ScheduledAt} {
@@ -112,12 +120,13 @@ func scheduledCursor(row eventsdb.ScanScheduledRow) string {
 	return strings.Join(append(fields, row.Key), ",")
 }
 
-// parseScheduledPosition reads a cursor. The empty one precedes all events.
+// parseScheduledPosition decodes a cursor. The empty cursor precedes all events.
 func parseScheduledPosition(cursor string) (scheduledPosition, error) {
 	if cursor == "" {
 		start := pgtype.Timestamptz{InfinityModifier: pgtype.NegativeInfinity, Valid: true}
 		return scheduledPosition{nextAt: start, dueAt: start, scheduledAt: start}, nil
 	}
+
 	fields := strings.SplitN(cursor, ",", 4)
 	if len(fields) != 4 {
 		return scheduledPosition{}, ErrInvalidCursor
@@ -133,7 +142,8 @@ func parseScheduledPosition(cursor string) (scheduledPosition, error) {
 	return position, nil
 }
 
-// beginScheduledLookup sets up the planner for q's transaction, and returns the database's time.
+// beginScheduledLookup tunes the planner for q's transaction, and returns the database's current
+// time.
 func beginScheduledLookup(ctx context.Context, q *eventsdb.Queries) (time.Time, error) {
 	if err := q.TuneLookups(ctx); err != nil {
 		return time.Time{}, err
@@ -142,7 +152,7 @@ func beginScheduledLookup(ctx context.Context, q *eventsdb.Queries) (time.Time, 
 	return server.Now.Time, err
 }
 
-// readScheduled returns the events that wait under some keys, in the order of the keys.
+// readScheduled returns the events that are scheduled under keys, in the same order.
 func readScheduled(ctx context.Context, q *eventsdb.Queries, keys []string, now time.Time) ([]ScheduledEvent, error) {
 	rows, err := q.ScheduledByKey(ctx, keys)
 	if err != nil {

@@ -10,6 +10,8 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 )
 
+// Arbitrary text either parses or returns ErrInvalidCursor, and every position survives a round
+// trip through its cursor.
 func FuzzScheduledCursor(f *testing.F) {
 	f.Add("remind/17,a", uint32(1_800_000_000))
 	f.Add(",,,", uint32(0))
@@ -17,6 +19,7 @@ func FuzzScheduledCursor(f *testing.F) {
 		if _, err := parseScheduledPosition(text); err != nil && !errors.Is(err, ErrInvalidCursor) {
 			t.Errorf("%q: %v", text, err)
 		}
+
 		at := func(microseconds int64) pgtype.Timestamptz {
 			return pgtype.Timestamptz{Time: time.Unix(int64(seconds), 1000*microseconds).UTC(), Valid: true}
 		}

@@ -9,13 +9,14 @@ import (
 	"unicode/utf8"
 )
 
-// Limits of [Query].Data. They keep paths and numbers within what PostgreSQL parses.
+// Limits of [Query].Data. They keep paths and numbers small enough for PostgreSQL to parse.
 const (
 	maxConditions     = 16
 	maxConditionBytes = 2048
 )
 
-// The errors never quote a condition: it is personal data, and a caller may log them.
+// These errors never quote the condition, because it can contain personal data and callers may log
+// them.
 var (
 	errNoCondition   = errors.New("a search in the data needs PATH=VALUE, such as order_id=17 or customer.id=17")
 	errEmptyValue    = errors.New(`the value after = is missing: write "" for an empty string`)
@@ -24,19 +25,21 @@ var (
 	errConditionText = errors.New("a search in the data must be UTF-8 text without NUL")
 )
 
+// quotedPattern matches a string in double quotes, with backslash escapes.
 const quotedPattern = `"(?:[^"\\]|\\.)*"`
 
 var (
-	// pathStep matches a field's name, quoted or plain, and the . or = behind it.
+	// pathStep matches a field name, quoted or plain, and the "." or "=" that follows it.
 	pathStep = regexp.MustCompile(`^\s*(` + quotedPattern + `|[^".=\s][^".=]*?)\s*([.=])`)
-	// scalar matches JSON that is no string. A longer exponent could overflow PostgreSQL's numeric.
+	// scalar matches a JSON boolean, null or number. The exponent has at most three digits, because
+	// a longer one could overflow PostgreSQL's numeric type.
 	scalar = regexp.MustCompile(`^(true|false|null|-?(0|[1-9]\d*)(\.\d+)?([eE][-+]?\d{1,3})?)$`)
 )
 
-// condition is one parsed element of [Query].Data.
+// condition is one parsed PATH=VALUE element of [Query].Data.
 type condition struct {
-	path   []string
-	values []string // as JSON; the field must equal one of them
+	path   []string // field names, outermost first
+	values []string // JSON values, one of which the field must equal
 }
 
 func parseCondition(text string) (condition, error) {
@@ -54,7 +57,7 @@ func parseCondition(text string) (condition, error) {
 	return condition{path, values}, err
 }
 
-// parsePath returns the names before the =, and the text after it.
+// parsePath splits a condition into the field names before the "=" and the text after it.
 func parsePath(text string) (path []string, rest string, err error) {
 	for {
 		step := pathStep.FindStringSubmatch(text)
@@ -81,8 +84,8 @@ func parsePath(text string) (path []string, rest string, err error) {
 	}
 }
 
-// parseValue returns the JSON values that a text stands for. A number stays text, so that it keeps
-// every digit.
+// parseValue returns the JSON values that text matches. For example, 17 without quotes matches both
+// the number and the string. Numbers are not converted, so that they keep every digit.
 func parseValue(text string) ([]string, error) {
 	switch {
 	case text == "":
@@ -114,12 +117,12 @@ func quoteJSON(text string) string {
 	return string(quoted)
 }
 
-// isText reports whether PostgreSQL takes a string as text.
+// isText reports whether s is valid as PostgreSQL text: UTF-8 without NUL bytes.
 func isText(s string) bool { return utf8.ValidString(s) && !strings.ContainsRune(s, 0) }
 
-// compileConditions returns an SQL/JSON path predicate that requires all conditions, and its
-// variables as a JSON object. The predicate is empty without conditions. Its mode is lax, the
-// default, in which an array stands for each of its elements.
+// compileConditions returns an SQL/JSON path predicate that requires all conditions to hold, and
+// the predicate's variables as a JSON object. The predicate is empty if there are no conditions. It
+// uses the default lax mode, in which an array matches if any of its elements does.
 func compileConditions(texts []string) (predicate, variables string, err error) {
 	if len(texts) > maxConditions {
 		return "", "", fmt.Errorf("a search takes at most %d values in the data", maxConditions)

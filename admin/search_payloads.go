@@ -12,24 +12,28 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 )
 
-// Query says what [Search] looks for in payloads. An event must match every field that is set.
+// Query holds the conditions that [Search] tests payloads against. An event must match every field
+// that is set.
 //
-// It is no part of a [Filter], because the record of an action keeps its filter, where [Erase] does
-// not reach. To act on the result of a search, pass the ids to [Choose].
+// Query is separate from [Filter] because searched values can be personal data: the audit record of
+// an action stores its filter, out of the reach of [Erase]. To act on the result of a search, pass
+// the ids to [Choose].
 type Query struct {
-	// CorrelationID is the whole metadata.correlation_id of an envelope.
+	// CorrelationID must equal the metadata.correlation_id of the event's envelope.
 	CorrelationID string
-	// Data has up to 16 conditions of the form PATH=VALUE, such as "customer.id=17". A path begins
-	// at the envelope's data, or at the payload if that is no envelope. An array matches if one of
-	// its elements does. 17 matches the number and the string, and "17" in quotes only the string.
-	// Put a name in quotes if it contains a dot.
+	// Data holds up to 16 conditions of the form PATH=VALUE, such as "customer.id=17".
+	//
+	// A path starts at the envelope's data, or at the root of a payload that is not an envelope.
+	// Quote a field name that contains a dot. An array matches if one of its elements does. The
+	// value 17 matches both the number and the string, while "17" in quotes matches only the
+	// string.
 	Data []string
 }
 
-// IsZero reports whether the query asks for nothing.
+// IsZero reports whether q has no conditions.
 func (q Query) IsZero() bool { return q.CorrelationID == "" && len(q.Data) == 0 }
 
-// Validate returns what is wrong with a query. The error does not quote it.
+// Validate returns an error if q is malformed. The error never quotes the searched values.
 func (q Query) Validate() error {
 	if !isText(q.CorrelationID) {
 		return errors.New("a correlation id must be UTF-8 text without NUL")
@@ -40,15 +44,16 @@ func (q Query) Validate() error {
 
 // SearchResult is the result of one step of a search.
 type SearchResult struct {
-	// Listing has the matches. Next is nil once no event is left to search.
+	// Listing holds the matches. Its Next is nil when no event is left to search.
 	Listing
 	// Searched counts the events that this step has searched, whether they match or not.
 	Searched int64
-	// Reached is when the last of them occurred; nil: there was none, or its time is infinite.
+	// Reached is when the last searched event occurred. It is nil if no event was searched, or if
+	// that time is infinite.
 	Reached *time.Time
 }
 
-// stepLimits end a step of a search, whichever is reached first.
+// stepLimits bounds one step of a search. The step ends at whichever limit it reaches first.
 type stepLimits struct {
 	events  int64
 	timeout time.Duration
@@ -57,20 +62,23 @@ type stepLimits struct {
 // maxSearchBatch is how many events a source reads between two checks of the limits.
 const maxSearchBatch = 4000
 
-// Search runs one step of a search for the events that match both a filter and a query. It returns
-// them without payloads. A filter without a state means [All] here.
+// Search runs one step of a search for the events that match both f and q, and returns them without
+// payloads. Here, f.State defaults to [All].
 //
-// No index has the payloads. So a step ends when the page is full, after about 100,000 events, or
-// after 300 ms and the payload that it is reading. Pass Next as [Page].After to continue.
+// Payloads are not indexed, so each step is bounded. It ends when the page is full, after about
+// 100,000 events, or after 300 ms plus the time to finish the current payload. To continue, pass
+// the result's Next as [Page].After.
 func Search(ctx context.Context, db DB, f Filter, q Query, p Page) (SearchResult, error) {
 	return searchWithin(ctx, db, f, q, p, stepLimits{events: 100_000, timeout: 300 * time.Millisecond})
 }
 
+// searchWithin is [Search] with explicit limits, which tests lower.
 func searchWithin(ctx context.Context, db DB, f Filter, q Query, p Page, limits stepLimits) (_ SearchResult, err error) {
 	defer wrapError(&err, "search events")
 	if err := errors.Join(f.Validate(), q.Validate(), p.validate()); err != nil {
 		return SearchResult{}, err
 	}
+
 	f.State = cmp.Or(f.State, All)
 	step := &searchStep{query: q, page: p, limits: limits}
 	step.result.Events = []Event{}
@@ -100,7 +108,7 @@ type searchStep struct {
 	limits stepLimits
 
 	result SearchResult
-	lastID int64 // of the last event that was searched
+	lastID int64 // the id of the last searched event
 }
 
 // run searches batches of events, until none is left or a limit is reached.
@@ -109,6 +117,7 @@ func (s *searchStep) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	pageSpan := s.page.span()
 	m := newMerger(sources, pageSpan, math.MaxInt64)
 	deadline := time.Now().Add(s.limits.timeout)
@@ -123,6 +132,7 @@ func (s *searchStep) run(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+
 		s.result.Searched += int64(searched)
 		if searched > 0 {
 			s.lastID = ids[searched-1]
@@ -141,8 +151,9 @@ func (s *searchStep) run(ctx context.Context) error {
 
 func (s *searchStep) full() bool { return len(s.result.Events) == s.page.Limit }
 
-// candidates returns the sources of the events to search. They get only the part of the filter that
-// an index serves: with the rest, a source could read any number of rows to find one.
+// candidates returns the sources of the events to search. The sources get only the conditions that
+// an index supports. With the other conditions, a source could read any number of rows to find one
+// match.
 func (s *searchStep) candidates(ctx context.Context) ([]idSource, error) {
 	r := s.roster
 	return r.perAggregateType(ctx, s.filter, func(ctx context.Context, f Filter) ([]idSource, error) {
@@ -156,8 +167,8 @@ func (s *searchStep) candidates(ctx context.Context) ([]idSource, error) {
 	})
 }
 
-// searchBatch adds the matches among some events to the result. It returns how many events it has
-// searched before the timeout passed or the page was full.
+// searchBatch adds the matches among ids to the result. It returns how many of the ids it searched
+// before the timeout expired or the page was full.
 func (s *searchStep) searchBatch(ctx context.Context, ids []int64, timeout time.Duration) (int, error) {
 	tested, err := s.testPayloads(ctx, ids, timeout)
 	if err != nil {
@@ -168,9 +179,12 @@ func (s *searchStep) searchBatch(ctx context.Context, ids []int64, timeout time.
 	if err != nil {
 		return 0, err
 	}
+
 	for _, e := range inScanOrder(s.page.span(), matches) {
 		position := slices.Index(ids, e.ID)
-		if position < 0 { // The server's clock went back after the timeout. The next step finds it.
+		if position < 0 {
+			// The server tested this event after the timeout, because its clock jumped back. The
+			// next step finds the event again.
 			break
 		}
 		s.result.Events = append(s.result.Events, e)
@@ -181,6 +195,7 @@ func (s *searchStep) searchBatch(ctx context.Context, ids []int64, timeout time.
 	return len(ids), nil
 }
 
+// testPayloads evaluates the query in the database for each of ids, until the timeout expires.
 func (s *searchStep) testPayloads(ctx context.Context, ids []int64, timeout time.Duration) (eventsdb.SearchPayloadsRow, error) {
 	predicate, variables, err := compileConditions(s.query.Data)
 	if err != nil {
@@ -200,6 +215,7 @@ func (s *searchStep) testPayloads(ctx context.Context, ids []int64, timeout time
 	})
 }
 
+// readReached fills in [SearchResult].Reached.
 func (s *searchStep) readReached(ctx context.Context) error {
 	if s.result.Searched == 0 {
 		return nil

@@ -21,7 +21,7 @@ func addPayload(t *testing.T, db *pgtest.DB, payload string) int64 {
 		VALUES ('order', gen_random_uuid(), 'Placed', $1::text::jsonb, now()) RETURNING id`, payload)
 }
 
-// searchToEnd returns the ids that all steps of a search find, in rising order.
+// searchToEnd runs all steps of a search, and returns the matching ids in ascending order.
 func searchToEnd(t *testing.T, db *pgtest.DB, f admin.Filter, q admin.Query) (ids []int64) {
 	t.Helper()
 	page := admin.Page{Limit: 3, Newest: true}
@@ -87,6 +87,7 @@ func TestSearchMatches(t *testing.T) {
 	}
 }
 
+// A condition can contain personal data, so a validation error must not repeat it.
 func TestSearchRefusesWithoutQuoting(t *testing.T) {
 	t.Parallel()
 	for condition, want := range map[string]string{
@@ -110,7 +111,7 @@ func TestSearchRefusesWithoutQuoting(t *testing.T) {
 	}
 }
 
-// A search with a filter finds those events of the filter's list whose data matches.
+// For any filter, Search returns exactly those events of List whose data matches the query.
 func TestSearchAgreesWithList(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
@@ -164,6 +165,7 @@ func TestSearchAgreesWithList(t *testing.T) {
 	}
 }
 
+// Whichever limit ends a step, the next step resumes without skipping or repeating an event.
 func TestSearchSteps(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
@@ -202,7 +204,8 @@ func TestSearchSteps(t *testing.T) {
 	}
 }
 
-// PostgreSQL takes every valid condition, and any name and value can be found in quotes.
+// PostgreSQL accepts every condition that passes Validate, and quoting makes any name and value
+// searchable.
 func FuzzSearchCondition(f *testing.F) {
 	f.Add("a.b", "-1.5e999")
 	f.Add(`a" || true || $."b`, `'); --\`)

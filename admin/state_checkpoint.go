@@ -7,11 +7,14 @@ import (
 	"slices"
 )
 
-// checkpointsVersion is the first schema with checkpoints.
+// checkpointsVersion is the first schema version that has checkpoints.
 const checkpointsVersion = 21
 
-// readCheckpoints gives the members their checkpoints. A search for unread events then leaves out
-// the history, where each id that was rolled back would cost a lookup.
+// readCheckpoints loads the checkpoint of each subscriber. A checkpoint lists the id ranges that
+// can still contain events which the subscriber has not processed.
+//
+// Scans for such events skip all other ids. Without checkpoints they would cover the whole history,
+// and each id of a rolled-back transaction would cost an index lookup.
 func (r *roster) readCheckpoints(ctx context.Context) error {
 	version, err := r.q.SchemaVersion(ctx)
 	if err != nil || version < checkpointsVersion {
@@ -21,6 +24,7 @@ func (r *roster) readCheckpoints(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("read the checkpoints: %w", err)
 	}
+
 	ranges := make(map[string][]span)
 	for _, row := range rows {
 		ranges[row.Name] = append(ranges[row.Name], span{first: row.FirstID, last: row.LastID})
@@ -31,8 +35,8 @@ func (r *roster) readCheckpoints(ctx context.Context) error {
 	return nil
 }
 
-// checkpointRanges returns the ids at which some subscriber of a cohort can have unread events, in the
-// order of reading.
+// checkpointRanges returns the union of the checkpoints of the scan's subscribers, in scan order.
+// It returns all ids if one of the subscribers has no usable checkpoint.
 func (r *roster) checkpointRanges(scan markScan, descending bool) []span {
 	var all []span
 	for _, name := range scan.subscribers {
@@ -42,6 +46,7 @@ func (r *roster) checkpointRanges(scan markScan, descending bool) []span {
 		}
 		all = append(all, m.checkpoint...)
 	}
+
 	slices.SortFunc(all, func(a, b span) int { return cmp.Compare(a.first, b.first) })
 	var merged []span
 	for _, s := range all {
@@ -55,7 +60,7 @@ func (r *roster) checkpointRanges(scan markScan, descending bool) []span {
 	return inScanOrder(span{descending: descending}, merged)
 }
 
-// intersect returns the parts of a span that are in some ranges.
+// intersect returns the parts of s that lie inside ranges.
 func (s span) intersect(ranges []span) (parts []span) {
 	for _, r := range ranges {
 		part := span{max(s.first, r.first), min(s.last, r.last), s.descending}

@@ -7,69 +7,61 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/db/eventsdb"
-	"github.com/outbox/outbox/internal/lib/words"
 )
 
-// Number is a count that may have stopped at a bound.
-type Number struct {
-	N       int64
-	AtLeast bool // there may be more
-}
-
-// String writes the number as every screen shows it: 1,284 or 10,000+.
-func (n Number) String() string {
-	if n.AtLeast {
-		return words.Count(min(n.N, ProblemsAtMost)) + "+"
-	}
-	return words.Count(n.N)
-}
-
-// Of writes the number with a noun: "1 event" or "10,000+ events".
-func (n Number) Of(noun string) string {
-	if n.AtLeast {
-		return n.String() + " " + words.Plural(noun)
-	}
-	return words.Events(n.N, noun)
-}
-
-// backlogCounter counts the events that subscribers lack. Each subscriber has a bound of its own, so one
-// that is far behind hides nothing about the others.
+// backlogCounter counts outstanding deliveries in total, per group and per subscriber, for [Look]
+// and [CountBacklog].
+//
+// Counting stops just above limit, so that it stays cheap on a large table. The limit applies to
+// each subscriber separately, so one that lags far behind does not hide the problems of the others.
 type backlogCounter struct {
 	*roster
 	now   time.Time
-	most int64
-	seen map[int64]bool
+	limit int64
+	seen  map[int64]bool // ids of the events that were already counted
 
 	total               eventCounts
 	groups, subscribers map[string]*eventCounts
-	// unstamped has the unpublished events that no subscriber lacks.
+	// unstamped counts the events that no subscriber waits for, but whose published_at is not set.
 	unstamped eventCounts
-	// visit, if set, sees each event once.
+	// visit, if not nil, is called once for each counted event.
 	visit func(*eventState)
 }
 
-// eventCounts counts events for some subscribers. An event is pending or held by its worst state among
-// them. A failure counts for each subscriber that has it.
+// eventCounts holds the counts for a set of subscribers. An event counts as pending or held
+// according to its worst state among them. A failure counts once for each subscriber that failed.
 type eventCounts struct {
-	pending, held, retrying, due, dead int64
-	undelivered                             int64              // events in any state but dead
-	capped, retryingCapped, deadCapped       bool               // counting stopped
-	aggregates                         map[aggregate]bool // only of one subscriber
-	blocksPublishedAt                        bool               // published_at waits for one of the events
+	pending, held, retrying, dead int64
+	// due counts the retrying deliveries whose next attempt is due.
+	due int64
+	// undelivered counts the events that have an outstanding delivery other than a dead letter.
+	undelivered int64
+	// These flags are set if counting stopped at the limit, which makes undelivered, retrying or
+	// dead a lower bound.
+	capped, retryingCapped, deadCapped bool
+	// aggregates is the set of aggregates with undelivered events. It is nil except in the counts
+	// of a single subscriber.
+	aggregates map[aggregate]bool
+	// blocksPublishedAt is true if an event stays unpublished until these subscribers process it.
+	blocksPublishedAt bool
 
-	oldest eventTime // by occurred_at
-	// firstPending is the pending or held event with the lowest id that is not sent again.
+	// oldest is the undelivered event with the earliest occurred_at.
+	oldest eventTime
+	// firstPending is the pending or held event with the lowest id, excluding resends and replays.
 	firstPending eventTime
-	longestDue      eventTime // by the time from which it could have been handled
-	nextRetry    eventTime
+	// longestDue is the event that has been ready for delivery the longest.
+	longestDue eventTime
+	// nextRetry is the event whose next retry comes first.
+	nextRetry eventTime
 }
 
-// eventTime is an event with a time; zero: none.
+// eventTime pairs an event id with a time. A zero time means that there is no such event.
 type eventTime struct {
 	id int64
 	at time.Time
 }
 
+// keepEarlier replaces e if at is earlier. The lower id wins a tie, and a zero at is ignored.
 func (e *eventTime) keepEarlier(id int64, at time.Time) {
 	if !at.IsZero() && (e.at.IsZero() || at.Before(e.at) || at.Equal(e.at) && id < e.id) {
 		*e = eventTime{id, at}
@@ -90,6 +82,7 @@ func (e eventTime) timeOrNil() *time.Time {
 	return &e.at
 }
 
+// add counts the given deliveries of one event. Dead letters are counted separately, in SQL.
 func (c *eventCounts) add(s *eventState, deliveries []Lack, now time.Time) {
 	worst := Published
 	anyLive := false
@@ -100,10 +93,11 @@ func (c *eventCounts) add(s *eventState, deliveries []Lack, now time.Time) {
 		anyLive = anyLive || l.State != Dead
 		anyNotOwed = anyNotOwed || !l.fromOwedRow
 		c.longestDue.keepEarlier(s.ID, s.dueAt(l))
+		// A failure stored in events.outbox counts once, however many subscribers share it.
 		if l.State != Retrying || l.fromEventRow && rowCounted {
 			continue
 		}
-		c.retrying = c.retrying + 1
+		c.retrying++
 		rowCounted = rowCounted || l.fromEventRow
 		if l.NextRetryAt == nil || !l.NextRetryAt.After(now) {
 			c.due++
@@ -115,6 +109,7 @@ func (c *eventCounts) add(s *eventState, deliveries []Lack, now time.Time) {
 	if !anyLive {
 		return
 	}
+
 	c.undelivered++
 	c.blocksPublishedAt = c.blocksPublishedAt || anyNotOwed && s.PublishedAt == nil
 	c.oldest.keepEarlier(s.ID, s.OccurredAt)
@@ -136,14 +131,17 @@ func (c *eventCounts) add(s *eventState, deliveries []Lack, now time.Time) {
 
 func (c *eventCounts) backlog() Number { return Number{c.undelivered, c.capped} }
 
-// countEvents counts up to so many events of each kind and subscriber, and one.
-func (r *roster) countEvents(ctx context.Context, now time.Time, most int64, visit func(*eventState)) (*backlogCounter, error) {
-	c := &backlogCounter{roster: r, now: now, most: most, seen: make(map[int64]bool), groups: map[string]*eventCounts{"": {}}, subscribers: make(map[string]*eventCounts), visit: visit}
+// countEvents counts up to limit+1 events for each subscriber and kind of delivery. The extra event
+// shows whether the limit was exceeded. visit may be nil.
+func (r *roster) countEvents(ctx context.Context, now time.Time, limit int64, visit func(*eventState)) (*backlogCounter, error) {
+	c := &backlogCounter{roster: r, now: now, limit: limit, seen: make(map[int64]bool), groups: map[string]*eventCounts{"": {}}, subscribers: make(map[string]*eventCounts), visit: visit}
 	for _, m := range r.members {
 		c.groups[m.GroupName] = &eventCounts{}
 		c.subscribers[m.Name] = &eventCounts{aggregates: make(map[aggregate]bool)}
 	}
-	for _, count := range []func(context.Context) error{c.countUnmarked, c.countOwed, c.countFailedRows, c.countUnpublished} {
+
+	steps := []func(context.Context) error{c.countUnmarked, c.countOwed, c.countFailedRows, c.countUnpublished}
+	for _, count := range steps {
 		if err := count(ctx); err != nil {
 			return nil, err
 		}
@@ -151,6 +149,8 @@ func (r *roster) countEvents(ctx context.Context, now time.Time, most int64, vis
 	return c, nil
 }
 
+// add counts an event in the total and for its subscribers and groups, unless it was already
+// counted.
 func (c *backlogCounter) add(s *eventState) {
 	if c.seen[s.ID] {
 		return
@@ -160,6 +160,7 @@ func (c *backlogCounter) add(s *eventState) {
 	if len(s.outstanding) == 1 && s.outstanding[0].Subscriber == "" && s.outstanding[0].State == Waiting {
 		c.unstamped.add(s, s.outstanding, c.now)
 	}
+
 	byGroup := make(map[string][]Lack)
 	for i, l := range s.outstanding {
 		if l.Subscriber == "" && l.fromEventRow {
@@ -176,16 +177,19 @@ func (c *backlogCounter) add(s *eventState) {
 	for i, l := range s.keptFor {
 		c.subscribers[l.Subscriber].add(s, s.keptFor[i:i+1], c.now)
 	}
+
 	if c.visit != nil {
 		c.visit(s)
 	}
 }
 
+// addNew reads and counts the events among ids that were not counted yet. It modifies ids.
 func (c *backlogCounter) addNew(ctx context.Context, ids []int64) error {
-	return c.forEachState(ctx, slices.DeleteFunc(ids, func(id int64) bool { return c.seen[id] }), false, c.add)
+	unseen := slices.DeleteFunc(ids, func(id int64) bool { return c.seen[id] })
+	return c.forEachState(ctx, unseen, false, c.add)
 }
 
-// countsFor returns the tallies that a subscriber's events count for, its own first.
+// countsFor returns all counts that m's events contribute to. m's own counts come first.
 func (c *backlogCounter) countsFor(m *member) []*eventCounts {
 	if !m.Registered {
 		return []*eventCounts{c.subscribers[m.Name], &c.total}
@@ -193,6 +197,7 @@ func (c *backlogCounter) countsFor(m *member) []*eventCounts {
 	return []*eventCounts{c.subscribers[m.Name], c.groups[m.GroupName], &c.total}
 }
 
+// countUnmarked counts the events that subscribers have not marked as processed yet.
 func (c *backlogCounter) countUnmarked(ctx context.Context) error {
 	scans, err := c.planMarkScans(ctx, c.members)
 	if err != nil {
@@ -206,56 +211,70 @@ func (c *backlogCounter) countUnmarked(ctx context.Context) error {
 	return nil
 }
 
-// countScan goes through the unread events of a cohort. A subscriber leaves at its bound.
+// countScan counts the events of one scan. A subscriber drops out of the scan when it exceeds the
+// limit.
 func (c *backlogCounter) countScan(ctx context.Context, scan markScan) (err error) {
-	unread := map[string]int64{"": 0}
-	first := make(map[string]eventTime)
-	for rest, looked := allIDs, int64(0); !rest.empty() && len(scan.subscribers) > 0; {
+	unmarked := map[string]int64{"": 0} // The placeholder keeps slices.Max from panicking.
+	firstUnmarked := make(map[string]eventTime)
+	ignoresEventRow := func(name string) bool { return !c.member(name).usesEventRow() }
+	var scanned int64
+
+	rest := allIDs
+	for !rest.empty() && len(scan.subscribers) > 0 {
+		highest := slices.Max(slices.Collect(maps.Values(unmarked)))
+		find := c.unmarkedSource(Filter{}, scan)
 		var ids []int64
-		ids, rest, err = c.unmarkedSource(Filter{}, scan)(ctx, rest, min(readBatchSize, c.most+1-slices.Max(slices.Collect(maps.Values(unread)))))
+		ids, rest, err = find(ctx, rest, min(readBatchSize, c.limit+1-highest))
 		if err != nil {
 			return err
 		}
 		found := len(ids)
-		if scan.state == Unpublished && !slices.ContainsFunc(scan.subscribers, func(name string) bool { return !c.member(name).usesEventRow() }) {
+		scanned += int64(found)
+		if scan.state == Unpublished && !slices.ContainsFunc(scan.subscribers, ignoresEventRow) {
 			ids, err = c.withoutDead(ctx, ids)
 			if err != nil {
 				return err
 			}
 		}
-		now := make(map[string]int64)
+		skippedDead := int64(found - len(ids))
+
+		inBatch := make(map[string]int64)
 		err = c.forEachState(ctx, ids, false, func(s *eventState) {
 			c.add(s)
 			for _, name := range s.unmarkedBy {
-				now[name]++
-				if first[name].at.IsZero() {
-					first[name] = eventTime{s.ID, s.OccurredAt}
+				inBatch[name]++
+				if firstUnmarked[name].at.IsZero() {
+					firstUnmarked[name] = eventTime{s.ID, s.OccurredAt}
 				}
 			}
 		})
 		if err != nil {
 			return err
 		}
-		looked += int64(found)
-		scan.subscribers = slices.DeleteFunc(scan.subscribers, func(name string) bool {
-			m := c.member(name)
-			unread[name] += now[name] + int64(found-len(ids))
-			astray := scan.firstID != allIDs.first && looked > 2*c.most // among events from before its time
-			if unread[name] <= c.most && !astray {
-				return false
+
+		// A scan that starts at an estimated id can meet any number of events that predate its
+		// subscriber. Those never count towards the limit, so bound the scan itself.
+		scannedTooMany := scan.firstID != allIDs.first && scanned > 2*c.limit
+		var remaining []string
+		for _, name := range scan.subscribers {
+			unmarked[name] += inBatch[name] + skippedDead
+			if unmarked[name] <= c.limit && !scannedTooMany {
+				remaining = append(remaining, name)
+				continue
 			}
-			delete(unread, name)
-			c.capSubscriber(m, first[name])
-			return true
-		})
+			delete(unmarked, name)
+			c.capSubscriber(c.member(name), firstUnmarked[name])
+		}
+		scan.subscribers = remaining
 	}
 	return nil
 }
 
-// capSubscriber notes that a subscriber has more unread events than are counted. If it wants none of those
-// that were, the first of them shows how far behind it is.
+// capSubscriber records that m has more unmarked events than were counted. If m subscribes to none
+// of the counted events, its first unmarked event still shows how far it lags.
 func (c *backlogCounter) capSubscriber(m *member, first eventTime) {
 	for i, counts := range c.countsFor(m) {
+		// A former subscriber affects only its own counts, which come first.
 		counts.capped = counts.capped || i == 0 || !m.isFormer()
 	}
 	if counts := c.subscribers[m.Name]; counts.undelivered == 0 {
@@ -263,13 +282,14 @@ func (c *backlogCounter) capSubscriber(m *member, first eventTime) {
 	}
 }
 
-// withoutDead leaves out the events whose own row is a dead letter. They can lie all over a large
-// table, and their index spares reading a page for each.
+// withoutDead removes the events that are dead letters according to events.outbox. They can be
+// scattered over a large table, and their index avoids reading one table page for each.
 func (c *backlogCounter) withoutDead(ctx context.Context, ids []int64) ([]int64, error) {
 	if len(ids) == 0 {
 		return nil, nil
 	}
-	dead, _, err := c.rowSource(Filter{}, Dead)(ctx, span{first: slices.Min(ids), last: slices.Max(ids)}, int64(len(ids)))
+	findDead := c.rowSource(Filter{}, Dead)
+	dead, _, err := findDead(ctx, span{first: slices.Min(ids), last: slices.Max(ids)}, int64(len(ids)))
 	slices.Sort(dead)
 	return slices.DeleteFunc(ids, func(id int64) bool {
 		_, isDead := slices.BinarySearch(dead, id)
@@ -277,31 +297,34 @@ func (c *backlogCounter) withoutDead(ctx context.Context, ids []int64) ([]int64,
 	}), err
 }
 
+// countOwed counts each subscriber's retries, dead letters and replays in events.outbox_owed.
 func (c *backlogCounter) countOwed(ctx context.Context) error {
 	for _, m := range c.members {
-		dead, err := c.q.CountDeadOwed(ctx, eventsdb.CountDeadOwedParams{Subscriber: m.Name, Bound: c.most + 1})
+		dead, err := c.q.CountDeadOwed(ctx, eventsdb.CountDeadOwedParams{Subscriber: m.Name, Bound: c.limit + 1})
 		if err != nil {
 			return err
 		}
 		for _, counts := range c.countsFor(m) {
-			counts.dead = counts.dead + dead
-			counts.deadCapped = counts.deadCapped || dead > c.most
+			counts.dead += dead
+			counts.deadCapped = counts.deadCapped || dead > c.limit
 		}
 		if !m.Owed {
 			continue
 		}
-		live, err := c.q.LiveOwed(ctx, eventsdb.LiveOwedParams{Subscriber: m.Name, Bound: c.most + 1})
+
+		live, err := c.q.LiveOwed(ctx, eventsdb.LiveOwedParams{Subscriber: m.Name, Bound: c.limit + 1})
 		if err != nil {
 			return err
 		}
-		later, complete, err := c.idsFromOwed(ctx, []*member{m}, false, c.most)
+		later, complete, err := c.idsFromOwed(ctx, []*member{m}, false, c.limit)
 		if err != nil {
 			return err
 		}
 		if err := c.addNew(ctx, slices.Concat(live, later)); err != nil {
 			return err
 		}
-		capped := int64(len(live)) > c.most
+
+		capped := int64(len(live)) > c.limit
 		for _, counts := range c.countsFor(m) {
 			counts.capped = counts.capped || capped || !complete
 			counts.retryingCapped = counts.retryingCapped || capped && c.subscribers[m.Name].retrying > 0
@@ -310,19 +333,21 @@ func (c *backlogCounter) countOwed(ctx context.Context) error {
 	return nil
 }
 
-// countFailedRows counts the failures in the events' own rows, which are the unnamed group's.
+// countFailedRows counts the failures stored in events.outbox. They belong to the unnamed (default)
+// group.
 func (c *backlogCounter) countFailedRows(ctx context.Context) error {
 	if c.namedGroupOnly {
 		return nil
 	}
-	dead, err := c.q.CountDeadRows(ctx, c.most+1)
+	dead, err := c.q.CountDeadRows(ctx, c.limit+1)
 	if err != nil {
 		return err
 	}
-	retrying, err := c.q.RowsInRetry(ctx, c.most+1)
+	retrying, err := c.q.RowsInRetry(ctx, c.limit+1)
 	if err != nil {
 		return err
 	}
+
 	c.total.dead += dead
 	c.groups[""].dead += dead
 	affected := []*eventCounts{&c.total, c.groups[""]}
@@ -330,17 +355,18 @@ func (c *backlogCounter) countFailedRows(ctx context.Context) error {
 		affected = append(affected, c.subscribers[m.Name])
 	}
 	for _, counts := range affected {
-		counts.deadCapped = counts.deadCapped || dead > c.most
-		counts.retryingCapped = counts.retryingCapped || int64(len(retrying)) > c.most
+		counts.deadCapped = counts.deadCapped || dead > c.limit
+		counts.retryingCapped = counts.retryingCapped || int64(len(retrying)) > c.limit
 	}
+
 	if err := c.attributeDeadRows(ctx, dead); err != nil {
 		return err
 	}
 	return c.addNew(ctx, retrying)
 }
 
-// attributeDeadRows counts the dead letters in the events' own rows for the subscribers that have
-// not received them.
+// attributeDeadRows adds the dead letters in events.outbox to the counts of the subscribers that
+// have not received them.
 func (c *backlogCounter) attributeDeadRows(ctx context.Context, deadRows int64) error {
 	if deadRows == 0 {
 		return nil
@@ -356,14 +382,15 @@ func (c *backlogCounter) attributeDeadRows(ctx context.Context, deadRows int64) 
 	return err
 }
 
-// countUnpublished adds the events that no subscriber lacks. If failed events fill the bound, it
-// also counts from the newest event back.
+// countUnpublished counts the remaining unpublished events, which no subscriber waits for. If
+// failed events use up the limit, it scans a second time, backwards from the newest event.
 func (c *backlogCounter) countUnpublished(ctx context.Context) error {
 	if c.namedGroupOnly {
 		return nil
 	}
+	findUnpublished := c.rowSource(Filter{}, Unpublished)
 	for _, descending := range []bool{false, true} {
-		ids, rest, err := c.rowSource(Filter{}, Unpublished)(ctx, span{allIDs.first, allIDs.last, descending}, c.most+1)
+		ids, rest, err := findUnpublished(ctx, span{allIDs.first, allIDs.last, descending}, c.limit+1)
 		if err != nil {
 			return err
 		}
@@ -376,7 +403,7 @@ func (c *backlogCounter) countUnpublished(ctx context.Context) error {
 		}
 		c.total.capped = true
 		c.unstamped.capped = true
-		if c.total.pending+c.total.held > c.most {
+		if c.total.pending+c.total.held > c.limit {
 			break
 		}
 	}

@@ -11,40 +11,60 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 )
 
-// eventState is an event, with who has it and who lacks it. Every state that operators see comes from
-// here. migrations/00016_groups.sql defines when a subscriber lacks an event.
+// eventState is an event together with its delivery state for each subscriber. No column stores
+// that state, so it is derived here for all lists, counts and status reports.
+//
+// A delivery to a subscriber is outstanding in three cases (see migrations/00016_groups.sql):
+//
+//   - The subscriber wants the event's type and has not marked the event. A mark is the
+//     subscriber's bit for the event in events.outbox_mark.
+//   - The delivery has an owed row: a retry, dead letter or replay in events.outbox_owed.
+//   - An earlier event of the aggregate has an onward row: an owed row that also covers all later
+//     events of the aggregate.
 type eventState struct {
 	Event
-	// outstanding is sorted by name. A lack without a name and with inRow stands for the event itself.
+	// outstanding holds the deliveries that have not succeeded yet, sorted by subscriber. An entry
+	// with fromEventRow and an empty Subscriber stands for the event as a whole.
 	outstanding []Lack
-	// keptFor has the former subscribers that get the event if they return. They do not affect its state.
+	// keptFor holds the deliveries to former subscribers, which receive the event if they return.
+	// They do not affect the event's state.
 	keptFor []Lack
-	doneBy  []string
-	// unmarkedBy has the subscribers whose bit is not set yet, whether they want the event or not.
+	// doneBy names the subscribers of the event's type that have no outstanding delivery.
+	doneBy []string
+	// unmarkedBy names the subscribers that have yet to mark the event, whether or not they want
+	// its type.
 	unmarkedBy []string
-	// uniform says that the event's own row tells how all subscribers stand.
+	// uniform is true if the row in events.outbox describes the state of all subscribers, so that
+	// Event.LackedBy can stay empty.
 	uniform bool
 }
 
-// bySubscriber is the key of a fact about one subscriber.
+// bySubscriber is a map key that pairs a subscriber's name with a second key.
 type bySubscriber[K comparable] struct {
 	subscriber string
 	key        K
 }
 
-// stateInputs is what the database says about some events.
+// stateInputs holds the database rows from which the states of a batch of events are derived.
 type stateInputs struct {
-	owed         map[Part]eventsdb.OwedOfRow
-	firstOwed    map[bySubscriber[aggregate]]eventsdb.FirstOwedInRow
+	// owed holds the owed rows of the events.
+	owed map[Part]eventsdb.OwedOfRow
+	// firstOwed holds each subscriber's earliest owed row in each aggregate, excluding dead
+	// letters.
+	firstOwed map[bySubscriber[aggregate]]eventsdb.FirstOwedInRow
+	// firstInRetry holds the id of each aggregate's earliest event that is retrying according to
+	// events.outbox.
 	firstInRetry map[aggregate]int64
-	marks        map[bySubscriber[int64]]bitmap                          // by block
-	wanted       map[bySubscriber[string]]eventsdb.SubscribersOfTypesRow // by event type
+	// marks is keyed by subscriber and block number (id >> blockBits).
+	marks map[bySubscriber[int64]]bitmap
+	// wanted has an entry for each subscriber and each event type that it subscribes to.
+	wanted map[bySubscriber[string]]eventsdb.SubscribersOfTypesRow
 }
 
-// blockBits is the binary logarithm of the number of ids in a row of events.outbox_mark.
+// blockBits is log2 of the block size. One row of events.outbox_mark covers a block of 1,024 ids.
 const blockBits = 10
 
-// bitmap has the bits of a block of ids; nil: none is set.
+// bitmap holds a subscriber's marks for one block of ids. A nil bitmap has no bit set.
 type bitmap []byte
 
 func (b bitmap) isSet(id int64) bool {
@@ -52,10 +72,11 @@ func (b bitmap) isSet(id int64) bool {
 	return b != nil && b[offset/8]&(0x80>>(offset%8)) != 0
 }
 
-// readBatchSize is how many events are in memory while many are looked at.
+// readBatchSize limits how many events are held in memory at a time.
 const readBatchSize = 2000
 
-// forEachState visits the events with some ids in rising order, and leaves out those that are gone.
+// forEachState calls visit with the state of each given event, in ascending id order. It skips ids
+// that do not exist.
 func (r *roster) forEachState(ctx context.Context, ids []int64, withPayloads bool, visit func(*eventState)) error {
 	for batch := range slices.Chunk(sortedUnique(ids), readBatchSize) {
 		rows, err := r.q.EventsByID(ctx, eventsdb.EventsByIDParams{Ids: batch, Payloads: withPayloads})
@@ -73,6 +94,7 @@ func (r *roster) forEachState(ctx context.Context, ids []int64, withPayloads boo
 	return nil
 }
 
+// readStateInputs loads everything that [roster.deriveState] needs for a batch of events.
 func (r *roster) readStateInputs(ctx context.Context, ids []int64, rows []eventsdb.EventsByIDRow) (*stateInputs, error) {
 	inputs := &stateInputs{
 		owed: make(map[Part]eventsdb.OwedOfRow), firstOwed: make(map[bySubscriber[aggregate]]eventsdb.FirstOwedInRow), firstInRetry: make(map[aggregate]int64),
@@ -81,6 +103,7 @@ func (r *roster) readStateInputs(ctx context.Context, ids []int64, rows []events
 	if err := r.readBlockers(ctx, rows, inputs); err != nil {
 		return nil, err
 	}
+
 	owed, err := r.q.OwedOf(ctx, ids)
 	if err != nil {
 		return nil, err
@@ -88,6 +111,7 @@ func (r *roster) readStateInputs(ctx context.Context, ids []int64, rows []events
 	for _, w := range owed {
 		inputs.owed[Part{w.OutboxID, w.Subscriber}] = w
 	}
+
 	types := make(map[string]bool)
 	blocks := make(map[int64]bool)
 	for i := range rows {
@@ -97,6 +121,7 @@ func (r *roster) readStateInputs(ctx context.Context, ids []int64, rows []events
 	for _, id := range inputs.firstInRetry {
 		blocks[id>>blockBits] = true
 	}
+
 	wanted, err := r.q.SubscribersOfTypes(ctx, slices.Collect(maps.Keys(types)))
 	if err != nil {
 		return nil, err
@@ -104,6 +129,7 @@ func (r *roster) readStateInputs(ctx context.Context, ids []int64, rows []events
 	for _, w := range wanted {
 		inputs.wanted[bySubscriber[string]{w.Name, w.EventType}] = w
 	}
+
 	marks, err := r.q.MarksInBlocks(ctx, slices.Collect(maps.Keys(blocks)))
 	for _, m := range marks {
 		inputs.marks[bySubscriber[int64]{m.Name, m.Block}] = m.Bits.Bytes
@@ -111,7 +137,8 @@ func (r *roster) readStateInputs(ctx context.Context, ids []int64, rows []events
 	return inputs, err
 }
 
-// readBlockers finds the events that come first in the aggregates of some events.
+// readBlockers loads the earliest owed row and the earliest retrying event of each aggregate in
+// rows. An aggregate's events are delivered in order, so these block the later ones.
 func (r *roster) readBlockers(ctx context.Context, rows []eventsdb.EventsByIDRow, inputs *stateInputs) error {
 	var params eventsdb.FirstInRetryParams
 	seen := make(map[aggregate]bool, len(rows))
@@ -123,6 +150,7 @@ func (r *roster) readBlockers(ctx context.Context, rows []eventsdb.EventsByIDRow
 			params.AggregateIds = append(params.AggregateIds, a.id)
 		}
 	}
+
 	for _, m := range r.membersWhere(func(m *member) bool { return m.Owed }) {
 		first, err := r.q.FirstOwedIn(ctx, eventsdb.FirstOwedInParams{Subscriber: m.Name, Onward: m.Onward, AggregateTypes: params.AggregateTypes, AggregateIds: params.AggregateIds})
 		if err != nil {
@@ -132,6 +160,7 @@ func (r *roster) readBlockers(ctx context.Context, rows []eventsdb.EventsByIDRow
 			inputs.firstOwed[bySubscriber[aggregate]{m.Name, aggregate{f.AggregateType, f.AggregateID}}] = f
 		}
 	}
+
 	if !r.hasRowInRetry {
 		return nil
 	}
@@ -146,7 +175,7 @@ func (in *stateInputs) isMarked(m *member, id int64) bool {
 	return in.marks[bySubscriber[int64]{m.Name, id >> blockBits}].isSet(id)
 }
 
-// deriveState works out how an event stands.
+// deriveState computes the state of the event in row.
 func (r *roster) deriveState(row *eventsdb.EventsByIDRow, inputs *stateInputs) *eventState {
 	s := &eventState{Event: Event{
 		ID: row.ID, AggregateType: row.AggregateType, AggregateID: row.AggregateID, EventType: row.EventType, Payload: row.Payload,
@@ -155,24 +184,33 @@ func (r *roster) deriveState(row *eventsdb.EventsByIDRow, inputs *stateInputs) *
 	if row.LastError != nil {
 		s.LastError = *row.LastError
 	}
+
 	fromRow := s.rowDelivery(row.NextRetryAt, inputs)
 	for _, m := range r.members {
 		s.addSubscriber(m, row.PublishedAt, fromRow, inputs)
 	}
+
+	// An unpublished event is outstanding as a whole if no subscriber accounts for its row. Named
+	// groups ignore the retry columns of that row.
 	if !row.PublishedAt.Valid && !r.namedGroupOnly {
 		s.NextRetryAt = fromRow.NextRetryAt
-		if len(s.outstanding) == 0 || fromRow.State != Waiting && !slices.ContainsFunc(s.outstanding, func(l Lack) bool { return l.fromEventRow }) {
+		rowListed := slices.ContainsFunc(s.outstanding, func(l Lack) bool { return l.fromEventRow })
+		if len(s.outstanding) == 0 || fromRow.State != Waiting && !rowListed {
 			s.outstanding = slices.Insert(s.outstanding, 0, fromRow)
 		}
 	}
-	s.uniform = !row.PublishedAt.Valid && !slices.ContainsFunc(s.outstanding, func(l Lack) bool {
-		return l.fromOwedRow || l.State != fromRow.State || l.Behind != fromRow.Behind || l.Subscriber != "" && len(s.doneBy) > 0
-	})
+
+	differsFromRow := func(l Lack) bool {
+		othersAreDone := l.Subscriber != "" && len(s.doneBy) > 0
+		return l.fromOwedRow || l.State != fromRow.State || l.Behind != fromRow.Behind || othersAreDone
+	}
+	s.uniform = !row.PublishedAt.Valid && !slices.ContainsFunc(s.outstanding, differsFromRow)
 	s.Event = s.eventFor(s.outstanding)
 	return s
 }
 
-// rowDelivery returns what the row of an unpublished event says.
+// rowDelivery returns the delivery state that the retry columns in events.outbox describe. The
+// result is meaningful only for an unpublished event.
 func (s *eventState) rowDelivery(nextRetryAt pgtype.Timestamptz, inputs *stateInputs) Lack {
 	l := Lack{State: Waiting, RetryCount: s.RetryCount, LastError: s.LastError, fromEventRow: true}
 	switch {
@@ -190,27 +228,37 @@ func (s *eventState) rowDelivery(nextRetryAt pgtype.Timestamptz, inputs *stateIn
 	return l
 }
 
-// addSubscriber works out how the event stands for one subscriber.
+// addSubscriber derives the event's state for m, and records it in s. fromRow is the result of
+// [eventState.rowDelivery].
 func (s *eventState) addSubscriber(m *member, publishedAt pgtype.Timestamptz, fromRow Lack, inputs *stateInputs) {
-	interest, wants := inputs.wanted[bySubscriber[string]{m.Name, s.EventType}]
-	wants = wants && !(publishedAt.Valid && interest.PassedOver)
-	unread := m.needsMark(publishedAt) && !inputs.isMarked(m, s.ID)
-	if unread {
+	subscribed, wants := inputs.wanted[bySubscriber[string]{m.Name, s.EventType}]
+	// Workers built for schema version 15 register no types, so their subscribers appear to want
+	// all of them. PassedOver means that such a worker delivered this type only to others.
+	if publishedAt.Valid && subscribed.PassedOver {
+		wants = false
+	}
+	unmarked := m.needsMark(publishedAt) && !inputs.isMarked(m, s.ID)
+	if unmarked {
 		s.unmarkedBy = append(s.unmarkedBy, m.Name)
 	}
-	first, behind := inputs.firstOwed[bySubscriber[aggregate]{m.Name, aggregate{s.AggregateType, s.AggregateID}}]
+
+	owedRow, isOwed := inputs.owed[Part{s.ID, m.Name}]
+	key := bySubscriber[aggregate]{m.Name, aggregate{s.AggregateType, s.AggregateID}}
+	first, aggregateIsOwed := inputs.firstOwed[key]
 	l := Lack{State: Waiting}
-	switch w, owed := inputs.owed[Part{s.ID, m.Name}]; {
-	case owed:
-		l = owedDelivery(w)
-	case wants && unread && m.isFormer():
+	switch {
+	case isOwed:
+		l = owedDelivery(owedRow)
+	case wants && unmarked && m.isFormer():
 		s.keptFor = append(s.keptFor, Lack{Subscriber: m.Name, State: Waiting})
 		return
-	case wants && unread:
-		if m.usesEventRow() && !publishedAt.Valid && (fromRow.State != Waiting || fromRow.Held && !inputs.isMarked(m, fromRow.Behind)) {
+	case wants && unmarked:
+		failedOrHeld := fromRow.State != Waiting || fromRow.Held && !inputs.isMarked(m, fromRow.Behind)
+		if m.usesEventRow() && !publishedAt.Valid && failedOrHeld {
 			l = fromRow
 		}
-	case behind && first.LacksAfter < s.ID && (wants || !m.Registered && publishedAt.Valid):
+	case aggregateIsOwed && first.LacksAfter < s.ID && (wants || !m.Registered && publishedAt.Valid):
+		// The onward row of an earlier event covers this one.
 		l.fromOwedRow = true
 	default:
 		if wants && !m.isFormer() {
@@ -218,7 +266,8 @@ func (s *eventState) addSubscriber(m *member, publishedAt pgtype.Timestamptz, fr
 		}
 		return
 	}
-	if behind && first.OutboxID < s.ID && l.State != Dead && !l.Held {
+
+	if aggregateIsOwed && first.OutboxID < s.ID && l.State != Dead && !l.Held {
 		l.Behind = first.OutboxID
 		l.Held = first.Failed
 	}
@@ -226,6 +275,8 @@ func (s *eventState) addSubscriber(m *member, publishedAt pgtype.Timestamptz, fr
 	s.outstanding = append(s.outstanding, l)
 }
 
+// owedDelivery converts a row of events.outbox_owed. A next_retry_at of infinity marks a dead
+// letter.
 func owedDelivery(row eventsdb.OwedOfRow) Lack {
 	l := Lack{Subscriber: row.Subscriber, State: Waiting, RetryCount: int(row.RetryCount), NextRetryAt: finiteOrNil(row.NextRetryAt), fromOwedRow: true}
 	switch {
@@ -240,7 +291,7 @@ func owedDelivery(row eventsdb.OwedOfRow) Lack {
 	return l
 }
 
-// statesBySeverity has the states of a lack, the worst last.
+// statesBySeverity orders the states of an outstanding delivery from best to worst.
 var statesBySeverity = []State{Waiting, Held, Retrying, Dead}
 
 func worseState(a, b State) State {
@@ -250,7 +301,8 @@ func worseState(a, b State) State {
 	return a
 }
 
-// eventFor returns the event as it stands for the subscribers of some lacks: in their worst state.
+// eventFor returns the public view of the event, restricted to deliveries. Its State is the worst
+// of their states, or [Published] if deliveries is empty.
 func (s *eventState) eventFor(deliveries []Lack) Event {
 	e := s.Event
 	e.State = Published
@@ -262,7 +314,8 @@ func (s *eventState) eventFor(deliveries []Lack) Event {
 			e.BlockedBy = l.Behind
 		}
 		if !s.uniform {
-			l.fromOwedRow = false // so that callers can compare a Lack with one of their own
+			// Clear the private flag, so that callers can compare the Lack with a literal.
+			l.fromOwedRow = false
 			e.LackedBy = append(e.LackedBy, l)
 		}
 	}
@@ -272,7 +325,8 @@ func (s *eventState) eventFor(deliveries []Lack) Event {
 	return e
 }
 
-// outstandingFor returns the lack of one subscriber, or with "" all lacks that count for the event's state.
+// outstandingFor returns a copy of the outstanding deliveries to subscriber. For an empty
+// subscriber, it returns all deliveries that count towards the event's state.
 func (s *eventState) outstandingFor(subscriber string) []Lack {
 	if subscriber == "" {
 		return slices.Clone(s.outstanding)
@@ -280,7 +334,8 @@ func (s *eventState) outstandingFor(subscriber string) []Lack {
 	return slices.DeleteFunc(slices.Concat(s.outstanding, s.keptFor), func(l Lack) bool { return l.Subscriber != subscriber })
 }
 
-// dueAt returns from when on a worker could have ended a lack; zero: it cannot.
+// dueAt returns the earliest time at which a worker could attempt the delivery l. It returns the
+// zero time if l is dead or waits behind an earlier event.
 func (s *eventState) dueAt(l Lack) time.Time {
 	switch {
 	case l.State == Dead, l.Behind != 0:

@@ -10,18 +10,24 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 )
 
-// firstScanSize is how many events the first step of a search looks at. Each further step doubles it.
+// firstScanSize is how many events the first step of a scan examines. Each further step doubles the
+// number, up to a cap.
 const firstScanSize = 250
 
-// scanPage visits a page of the events that match a filter, in the page's order. It looks at no more
-// than so many events of each source. next is as in [Listing].
+// scanPage calls visit for one page of the events that match f, in page order. It returns the value
+// for [Listing].Next.
+//
+// No index contains an event's state, so a scan has two stages. First, several sources (see
+// [idSource]) find candidate ids through indexes, each examining at most scanLimit events. Then the
+// state of each candidate is derived and tested against f.
 func (r *roster) scanPage(ctx context.Context, f Filter, p Page, scanLimit int64, visit func(Event)) (next *int64, err error) {
 	return r.scanPageWith(ctx, r.matching, f, p, scanLimit, visit)
 }
 
-// matcher returns those of some events that match a filter, in rising order.
+// matcher returns the events among ids that match f, in ascending id order.
 type matcher func(ctx context.Context, f Filter, ids []int64) ([]Event, error)
 
+// scanPageWith is like [roster.scanPage], but tests the candidates with match.
 func (r *roster) scanPageWith(ctx context.Context, match matcher, f Filter, p Page, scanLimit int64, visit func(Event)) (next *int64, err error) {
 	f, err = r.normalize(ctx, f)
 	if err != nil {
@@ -31,9 +37,11 @@ func (r *roster) scanPageWith(ctx context.Context, match matcher, f Filter, p Pa
 	if err != nil {
 		return nil, err
 	}
+
 	s := p.span()
 	m := newMerger(sources, s, scanLimit)
-	for step, left := int64(firstScanSize), p.Limit; !m.done(); step = min(2*step, 4*readBatchSize) {
+	left := p.Limit
+	for step := int64(firstScanSize); !m.done(); step = min(2*step, 4*readBatchSize) {
 		ids, err := m.next(ctx, step)
 		if err != nil {
 			return nil, err
@@ -47,14 +55,15 @@ func (r *roster) scanPageWith(ctx context.Context, match matcher, f Filter, p Pa
 				return next, nil
 			}
 			visit(e)
-			left = left - 1
+			left--
 			next = new(e.ID)
 		}
 	}
 	return m.position(), nil
 }
 
-// normalize returns a filter with its default state, and with one meaning of its aggregate.
+// normalize applies the default state to f, and resolves an ambiguous aggregate name. With the
+// state [All], naming the outbox's only subscriber selects every event.
 func (r *roster) normalize(ctx context.Context, f Filter) (Filter, error) {
 	f.State = cmp.Or(f.State, Unpublished)
 	if f.State == All && r.isOnlySubscriber(f.Subscriber) {
@@ -63,7 +72,7 @@ func (r *roster) normalize(ctx context.Context, f Filter) (Filter, error) {
 	return f.resolveAggregate(ctx, r.q)
 }
 
-// matching returns those of some events that pass [Filter.apply], in rising order.
+// matching is the default [matcher]. It derives the full state of each event.
 func (r *roster) matching(ctx context.Context, f Filter, ids []int64) (found []Event, err error) {
 	err = r.forEachState(ctx, ids, false, func(s *eventState) {
 		if e, matches := f.apply(s); matches {
@@ -73,8 +82,8 @@ func (r *roster) matching(ctx context.Context, f Filter, ids []int64) (found []E
 	return found, err
 }
 
-// perAggregateType returns the sources of a filter. No index begins with the aggregate's id, so an
-// id without a type gets sources for each type that has it.
+// perAggregateType returns sourcesOf(f). If f has an aggregate id but no aggregate type, it
+// combines the sources of each type that uses the id, because no index starts with aggregate_id.
 func (r *roster) perAggregateType(ctx context.Context, f Filter, sourcesOf func(context.Context, Filter) ([]idSource, error)) ([]idSource, error) {
 	if !f.AggregateID.Valid || f.AggregateType != "" {
 		return sourcesOf(ctx, f)
@@ -83,6 +92,7 @@ func (r *roster) perAggregateType(ctx context.Context, f Filter, sourcesOf func(
 	if err != nil {
 		return nil, err
 	}
+
 	var all []idSource
 	for _, aggregateType := range types {
 		f.AggregateType = aggregateType
@@ -95,26 +105,27 @@ func (r *roster) perAggregateType(ctx context.Context, f Filter, sourcesOf func(
 	return all, nil
 }
 
-// merger reads several sources in step.
+// merger scans the same span with several sources, which advance at different speeds. It releases
+// an id only after every source has passed it, so that a page never skips an event.
 type merger struct {
-	sources []idSource
-	remaining   []span  // by source
-	budgets    []int64 // how many more events each source may look at
-	unscanned    span    // that some source has yet to read
-	buffered   []int64 // found in rest
+	sources   []idSource
+	remaining []span  // per source, the span that it has yet to scan
+	budgets   []int64 // per source, how many more events it may examine
+	unscanned span    // the span that at least one source has yet to scan
+	buffered  []int64 // ids that faster sources have found inside unscanned
 }
 
-// newMerger returns a merger that reads a span, and at most limit events of each source.
+// newMerger returns a merger that scans s, and lets each source examine at most limit events.
 func newMerger(sources []idSource, s span, limit int64) *merger {
 	return &merger{
-		sources: sources,
-		remaining:   slices.Repeat([]span{s}, len(sources)),
-		budgets:    slices.Repeat([]int64{limit}, len(sources)),
-		unscanned:    s,
+		sources:   sources,
+		remaining: slices.Repeat([]span{s}, len(sources)),
+		budgets:   slices.Repeat([]int64{limit}, len(sources)),
+		unscanned: s,
 	}
 }
 
-// position returns the [Page].After at which reading continues; nil: all is read.
+// position returns the [Page].After value at which the scan resumes, or nil if it is complete.
 func (m *merger) position() *int64 {
 	switch {
 	case m.unscanned.empty():
@@ -125,7 +136,7 @@ func (m *merger) position() *int64 {
 	return new(m.unscanned.first - 1)
 }
 
-// done reports whether all is read, or a hindmost source may look no further.
+// done reports whether the scan is complete, or its slowest source has used up its budget.
 func (m *merger) done() bool {
 	for i, s := range m.remaining {
 		if m.budgets[i] == 0 && !s.empty() && !m.unscanned.startsBefore(s) {
@@ -135,14 +146,15 @@ func (m *merger) done() bool {
 	return m.unscanned.empty()
 }
 
-// next moves the hindmost sources on, and returns the ids that all sources have passed.
-func (m *merger) next(ctx context.Context, most int64) (ids []int64, err error) {
+// next advances the slowest sources by up to limit events each. It returns the ids that all sources
+// have now passed, unsorted and possibly with duplicates.
+func (m *merger) next(ctx context.Context, limit int64) (ids []int64, err error) {
 	slowest := noIDs
 	for i, find := range m.sources {
 		if s := m.remaining[i]; !s.empty() && !m.unscanned.startsBefore(s) {
-			most := min(most, m.budgets[i])
-			m.budgets[i] -= most
-			ids, m.remaining[i], err = find(ctx, s, most)
+			step := min(limit, m.budgets[i])
+			m.budgets[i] -= step
+			ids, m.remaining[i], err = find(ctx, s, step)
 			if err != nil {
 				return nil, err
 			}
@@ -152,16 +164,18 @@ func (m *merger) next(ctx context.Context, most int64) (ids []int64, err error) 
 			slowest = s
 		}
 	}
+
 	m.unscanned = slowest
 	if slowest.descending {
-		m.unscanned.first = math.MinInt64 // one source may end before the others
+		// The slowest source may have a lower bound that the others do not share.
+		m.unscanned.first = math.MinInt64
 	}
 	ids = slices.DeleteFunc(slices.Clone(m.buffered), m.unscanned.contains)
 	m.buffered = slices.DeleteFunc(m.buffered, func(id int64) bool { return !m.unscanned.contains(id) })
 	return ids, nil
 }
 
-// startsBefore reports whether reading begins earlier in one span than in another.
+// startsBefore reports whether s starts earlier than other, in scan order.
 func (s span) startsBefore(other span) bool {
 	return s.descending && s.last > other.last || !s.descending && s.first < other.first
 }
@@ -170,7 +184,8 @@ func (f Filter) matchesError(text string) bool {
 	return f.ErrorContains == "" || strings.Contains(strings.ToLower(text), strings.ToLower(f.ErrorContains))
 }
 
-// apply returns an event with the lacks that match. Sources have checked type, aggregate and age.
+// apply reports whether s matches the state, subscriber and error text of f. It returns the event
+// with only the matching deliveries. The sources have already checked type, aggregate and age.
 func (f Filter) apply(s *eventState) (e Event, matches bool) {
 	if f.State == Published {
 		return s.Event, f.matchesError(s.LastError)
@@ -178,10 +193,12 @@ func (f Filter) apply(s *eventState) (e Event, matches bool) {
 	if f.State == All && f.Subscriber == "" && f.matchesError(s.LastError) {
 		return s.Event, true
 	}
+
 	deliveries := s.outstandingFor(f.Subscriber)
 	state := f.State
 	switch worst := s.eventFor(deliveries).State; state {
-	case Pending, Waiting, Held: // an event is in only one of these lists
+	case Pending, Waiting, Held:
+		// These states match only if they are the event's worst state. Pending includes Waiting.
 		if worst != state && (state != Pending || worst != Waiting) {
 			return e, false
 		}
@@ -190,12 +207,13 @@ func (f Filter) apply(s *eventState) (e Event, matches bool) {
 		}
 	}
 	deliveries = slices.DeleteFunc(deliveries, func(l Lack) bool {
-		return !f.matchesError(l.LastError) || state != All && state != Unpublished && l.Standing() != state
+		stateMatches := state == All || state == Unpublished || l.Standing() == state
+		return !stateMatches || !f.matchesError(l.LastError)
 	})
 	return s.eventFor(deliveries), len(deliveries) > 0
 }
 
-// sources returns sources that together find all events that can match a filter.
+// sources returns the sources that together find every event that can match f.
 func (r *roster) sources(ctx context.Context, f Filter) ([]idSource, error) {
 	switch {
 	case f.State == Published:
@@ -209,16 +227,22 @@ func (r *roster) sources(ctx context.Context, f Filter) ([]idSource, error) {
 	case f.State == Retrying:
 		ids, err := r.q.RowsInRetry(ctx, ProblemsAtMost)
 		if len(ids) == ProblemsAtMost {
+			// Too many events are retrying to list their ids, so scan all unpublished events.
 			return []idSource{r.owedSource(f), r.rowSource(f, Unpublished)}, err
 		}
 		return []idSource{r.owedSource(f), r.listSource(f, ids)}, err
 	}
+
 	members := r.membersWhere(func(m *member) bool { return f.Subscriber == "" || m.Name == f.Subscriber })
-	if f.State == Held && !r.hasRowInRetry { // this spares a walk through the backlog of a group that is down
-		if ids, complete, err := r.idsFromOwed(ctx, members, true, ProblemsAtMost); err != nil || complete {
+	if f.State == Held && !r.hasRowInRetry {
+		// Only failed owed rows can block events here. Starting from those rows avoids scanning the
+		// whole backlog of a group that is down.
+		ids, complete, err := r.idsFromOwed(ctx, members, true, ProblemsAtMost)
+		if err != nil || complete {
 			return []idSource{r.listSource(f, ids)}, err
 		}
 	}
+
 	onward, err := r.onwardSource(ctx, f, members)
 	if err != nil {
 		return nil, err
@@ -234,6 +258,7 @@ func (r *roster) sources(ctx context.Context, f Filter) ([]idSource, error) {
 		}
 		sources = append(sources, r.rowSource(f, Dead), r.listSource(f, retrying))
 	}
+
 	scans, err := r.planMarkScans(ctx, members)
 	for _, scan := range scans {
 		sources = append(sources, r.unmarkedSource(f, scan))
@@ -241,13 +266,15 @@ func (r *roster) sources(ctx context.Context, f Filter) ([]idSource, error) {
 	return sources, err
 }
 
-// onwardSource finds the events that some subscribers lack because of an onward row. If those are many,
-// it finds all events from the first owed one on.
+// onwardSource returns a source of the events that the onward rows of members cover. An onward row
+// is a row of events.outbox_owed that also stands for all later events of its aggregate. If there
+// are too many such events to list, the source scans everything from the first owed event on.
 func (r *roster) onwardSource(ctx context.Context, f Filter, members []*member) (idSource, error) {
 	ids, complete, err := r.idsFromOwed(ctx, members, false, ProblemsAtMost)
 	if err != nil || complete {
 		return r.listSource(f, ids), err
 	}
+
 	for _, state := range []State{Waiting, Retrying} {
 		first, _, err := r.owedSource(Filter{State: state, Subscriber: f.Subscriber})(ctx, allIDs, 1)
 		if err != nil {
@@ -258,16 +285,17 @@ func (r *roster) onwardSource(ctx context.Context, f Filter, members []*member) 
 	return r.rowSource(f, All).startingAt(slices.Min(ids)), nil
 }
 
-// idsFromOwed returns the events from the failed or the onward rows of some subscribers on, in their
-// aggregates. whole is false if a subscriber has more than so many.
-func (r *roster) idsFromOwed(ctx context.Context, members []*member, fromFailed bool, most int64) (ids []int64, complete bool, err error) {
+// idsFromOwed returns the events that have an onward row for one of members, and the later events
+// of their aggregates. If fromFailed is set, it starts from failed owed rows instead. complete is
+// false if a subscriber has more than limit such events.
+func (r *roster) idsFromOwed(ctx context.Context, members []*member, fromFailed bool, limit int64) (ids []int64, complete bool, err error) {
 	for _, m := range members {
 		if !m.Owed || !fromFailed && !m.Onward {
 			continue
 		}
-		more, err := r.q.Followers(ctx, eventsdb.FollowersParams{Subscriber: m.Name, Failed: fromFailed, Most: most + 1})
+		more, err := r.q.Followers(ctx, eventsdb.FollowersParams{Subscriber: m.Name, Failed: fromFailed, Most: limit + 1})
 		ids = append(ids, more...)
-		if err != nil || int64(len(more)) > most {
+		if err != nil || int64(len(more)) > limit {
 			return ids, false, err
 		}
 	}

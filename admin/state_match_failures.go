@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// scanParts is [roster.search] for a caller that only counts events, or takes their parts. An
-// event may have only its ID and LackedBy.
+// scanParts is a faster [roster.scanPage] for [Count] and [Find], which only need to know which
+// deliveries match. The events passed to visit may have only ID and LackedBy set.
 func (r *roster) scanParts(ctx context.Context, f Filter, p Page, scanLimit int64, visit func(Event)) (next *int64, err error) {
 	if f.State == Dead || f.State == Retrying {
 		return r.scanPageWith(ctx, r.matchingFailures, f, p, scanLimit, visit)
@@ -15,9 +15,12 @@ func (r *roster) scanParts(ctx context.Context, f Filter, p Page, scanLimit int6
 	return r.scanPage(ctx, f, p, scanLimit, visit)
 }
 
-// matchingFailures is a quicker [roster.matching] for the states Dead and Retrying. Unless an
-// event's own row has failed, its owed rows have all its failures. So it needs neither the marks
-// nor the earlier events of the aggregate, which take most of the time.
+// matchingFailures is a [matcher] for the states [Dead] and [Retrying].
+//
+// A failure is stored either in events.outbox or, for a single subscriber, in events.outbox_owed.
+// Only events of the first kind need their full state derived. For the others, the owed rows are
+// enough. That skips the slowest queries, which read the subscribers' marks and the aggregate's
+// earlier events.
 func (r *roster) matchingFailures(ctx context.Context, f Filter, ids []int64) ([]Event, error) {
 	failedRows, err := r.q.FailedRowsAmong(ctx, ids)
 	if err != nil {
@@ -27,6 +30,7 @@ func (r *roster) matchingFailures(ctx context.Context, f Filter, ids []int64) ([
 	if err != nil {
 		return nil, err
 	}
+
 	owed, err := r.q.OwedOf(ctx, ids)
 	if err != nil {
 		return nil, err
@@ -38,14 +42,16 @@ func (r *roster) matchingFailures(ctx context.Context, f Filter, ids []int64) ([
 		if rowFailed || otherSubscriber || l.State != f.State || !f.matchesError(l.LastError) {
 			continue
 		}
+
 		if len(found) == 0 || found[len(found)-1].ID != row.OutboxID {
 			found = append(found, Event{ID: row.OutboxID})
 		}
 		e := &found[len(found)-1]
 		e.LackedBy = append(e.LackedBy, l)
-		// The database sorts names by its collation.
+		// Sort by bytes, as the full derivation does. The database sorts by its collation.
 		slices.SortFunc(e.LackedBy, func(a, b Lack) int { return cmp.Compare(a.Subscriber, b.Subscriber) })
 	}
+
 	slices.SortFunc(found, func(a, b Event) int { return cmp.Compare(a.ID, b.ID) })
 	return found, nil
 }

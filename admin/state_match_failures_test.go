@@ -8,11 +8,14 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// Count and Find take a shortcut for failures, and List and Choose do not.
+// Count and Find use a fast path for failed deliveries. Their results must agree with those of List
+// and Choose, which derive each event's full state.
 func TestFailuresAreFoundAsListed(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	exec(t, db, "INSERT INTO events.outbox_subscriber (name) VALUES ('mail'), ('Stock'), ('tax')")
+
+	// Combine every state in events.outbox with every state in events.outbox_owed.
 	var aggregate byte
 	for _, rowState := range []string{isPending, isRetrying, isDead, isPublished} {
 		addEvent(t, db, aggregate, rowState)
@@ -25,6 +28,7 @@ func TestFailuresAreFoundAsListed(t *testing.T) {
 			}
 		}
 	}
+
 	for _, f := range []admin.Filter{
 		{State: admin.Dead},
 		{State: admin.Dead, Subscriber: "mail"},
@@ -40,10 +44,12 @@ func TestFailuresAreFoundAsListed(t *testing.T) {
 		for _, e := range list.Events {
 			ids = append(ids, e.ID)
 		}
+
 		n, _, err := admin.Count(t.Context(), db.Pool, f, 100)
 		if err != nil || n != len(ids) {
 			t.Errorf("%s: counted %d, want %d: %v", f, n, len(ids), err)
 		}
+
 		want, err := admin.Choose(t.Context(), db.Pool, ids, f.State, f.Subscriber)
 		if err != nil {
 			t.Fatal(err)

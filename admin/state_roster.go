@@ -15,26 +15,31 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
-// roster has the subscribers of an outbox, and reads events on their behalf. It lives for one
-// transaction.
+// roster is the list of an outbox's subscribers, loaded at the start of a transaction. The state of
+// an event depends on its subscribers, so the code that reads and counts events is written as
+// methods of roster. A roster is valid only within its transaction.
 type roster struct {
 	q       *eventsdb.Queries
-	members []*member // by name
-	// hasRowInRetry says that the row of some event is in retry. Only the unnamed group obeys those.
+	members []*member // sorted by name
+	// hasRowInRetry is true if some event is retrying according to the retry columns of
+	// events.outbox. Only the unnamed (default) group uses those columns.
 	hasRowInRetry bool
-	// namedGroupOnly says that the roster is cut down to one named group.
+	// namedGroupOnly is true if the roster is restricted to one named group.
 	namedGroupOnly bool
 }
 
-// member is a registered subscriber, or a name that only owed rows have.
+// member is a subscriber in the roster. It is either registered, or its name appears only in
+// events.outbox_owed. There, the empty name owns the events that have no subscriber.
 type member struct {
 	eventsdb.KnownSubscribersRow
-	missing bool // its group runs without it, or did so last
-	// checkpoint has the ids at which it can have unread events, in rising order; nil: all.
+	// missing is true if the subscriber's group runs without it, or last ran without it.
+	missing bool
+	// checkpoint lists the id ranges that can contain events which the subscriber has not
+	// processed, in ascending order. If it is nil, any id can.
 	checkpoint []span
 }
 
-// withRoster reads the roster and runs do, both in the snapshot of [withSnapshot].
+// withRoster loads the roster and passes it to fn, inside the transaction of [withReadTx].
 func withRoster(ctx context.Context, db DB, fn func(*roster) error) error {
 	return withReadTx(ctx, db, func(q *eventsdb.Queries) error {
 		r, err := readRoster(ctx, q)
@@ -45,10 +50,14 @@ func withRoster(ctx context.Context, db DB, fn func(*roster) error) error {
 	})
 }
 
-// withReadTx runs do in one snapshot, so that an event that moves on meanwhile is in one state.
-// It ends with a rollback, which gives a caller's transaction its planner settings back.
+// withReadTx runs fn in a transaction for reading. On a pgx pool or connection, all statements
+// share one snapshot, so an event that changes meanwhile is seen in only one state.
+//
+// The transaction always ends with a rollback. If db is the caller's transaction, that restores its
+// planner settings.
 func withReadTx(ctx context.Context, db DB, fn func(*eventsdb.Queries) error) error {
-	kind := pgsession.Reading // a snapshot would bypass the Begin of a service's own type
+	// A custom DB gets no snapshot, because requesting one would bypass its Begin method.
+	kind := pgsession.Reading
 	switch db.(type) {
 	case *pgx.Conn, *pgxpool.Conn, *pgxpool.Pool:
 		kind = pgsession.Snapshot
@@ -58,12 +67,14 @@ func withReadTx(ctx context.Context, db DB, fn func(*eventsdb.Queries) error) er
 		return err
 	}
 	err = fn(queries(tx))
+
 	finishCtx, cancel := withGracePeriod(ctx, finishTimeout)
 	defer cancel()
 	return cmp.Or(err, tx.Rollback(finishCtx))
 }
 
-// readRoster also sets up the planner for the rest of q's transaction.
+// readRoster loads the subscribers. It also tunes the planner for index lookups, for the rest of
+// q's transaction.
 func readRoster(ctx context.Context, q *eventsdb.Queries) (*roster, error) {
 	if err := q.TuneLookups(ctx); err != nil {
 		return nil, err
@@ -76,13 +87,19 @@ func readRoster(ctx context.Context, q *eventsdb.Queries) (*roster, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the subscribers: %w", err)
 	}
-	groupRunning := make(map[string]bool) // by group: workers of schema 15 do not write missing_since
+
+	// Workers built for schema version 15 do not write missing_since. So a subscriber also counts
+	// as missing if no worker serves it while its group is running.
+	groupRunning := make(map[string]bool)
 	for _, row := range rows {
 		groupRunning[row.GroupName] = groupRunning[row.GroupName] || row.Served
 	}
+
 	r := &roster{q: q, hasRowInRetry: len(inRetry) > 0}
 	for _, row := range rows {
-		if row.Served && row.MissingSince.Valid && row.GroupName == "" { // back in such a worker, which sets no bits
+		if row.Served && row.MissingSince.Valid && row.GroupName == "" {
+			// The subscriber has returned in such an old worker, which sets no marks. Only
+			// unpublished events can be outstanding for it.
 			row.Since.InfinityModifier = pgtype.Infinity
 		}
 		r.members = append(r.members, &member{
@@ -93,23 +110,30 @@ func readRoster(ctx context.Context, q *eventsdb.Queries) (*roster, error) {
 	return r, nil
 }
 
-// member returns the member with a name, which must be there.
+// member returns the subscriber with the given name. It panics if there is none.
 func (r *roster) member(name string) *member {
 	return r.members[slices.IndexFunc(r.members, func(m *member) bool { return m.Name == name })]
 }
 
-// membersWhere returns the members that pass a test.
+// membersWhere returns a new slice of the members for which keep returns true.
 func (r *roster) membersWhere(keep func(*member) bool) []*member {
 	return slices.DeleteFunc(slices.Clone(r.members), func(m *member) bool { return !keep(m) })
 }
 
-// forGroup returns the roster as one group sees it. Events that nobody subscribes to concern all.
+// forGroup returns the roster restricted to one group. It keeps the member with the empty name,
+// because events without a subscriber concern every group.
 func (r *roster) forGroup(group string) *roster {
-	return &roster{r.q, r.membersWhere(func(m *member) bool { return m.GroupName == group || m.Name == "" }), r.hasRowInRetry && group == "", group != ""}
+	return &roster{
+		q:              r.q,
+		members:        r.membersWhere(func(m *member) bool { return m.GroupName == group || m.Name == "" }),
+		hasRowInRetry:  r.hasRowInRetry && group == "",
+		namedGroupOnly: group != "",
+	}
 }
 
-// loneSubscriber returns the unnamed group's only subscriber, whose failures are in the rows of the events.
-// It returns "" if that group has none or several. Missing subscribers do not count.
+// loneSubscriber returns the name of the unnamed group's only subscriber, whose failures are stored
+// directly in events.outbox. It returns "" if that group has no subscriber or several. Missing
+// subscribers do not count.
 func (r *roster) loneSubscriber() string {
 	if present := r.membersWhere((*member).usesEventRow); len(present) == 1 {
 		return present[0].Name
@@ -117,18 +141,22 @@ func (r *roster) loneSubscriber() string {
 	return ""
 }
 
-// isOnlySubscriber reports whether a subscriber is the lone one, and no named group is beside it.
+// isOnlySubscriber reports whether name is the lone subscriber and there is no named group.
 func (r *roster) isOnlySubscriber(name string) bool {
-	return name != "" && name == r.loneSubscriber() && !slices.ContainsFunc(r.members, func(m *member) bool { return m.GroupName != "" })
+	inNamedGroup := func(m *member) bool { return m.GroupName != "" }
+	return name != "" && name == r.loneSubscriber() && !slices.ContainsFunc(r.members, inNamedGroup)
 }
 
-// usesEventRow reports whether the retry columns of an event's own row hold for the subscriber.
+// usesEventRow reports whether the retry columns of events.outbox apply to the subscriber.
 func (m *member) usesEventRow() bool { return m.Registered && m.GroupName == "" && !m.missing }
 
-// isFormer reports whether the subscriber is missing from the unnamed group. Nothing waits for it.
+// isFormer reports whether the subscriber is missing from the unnamed group. Neither published_at
+// nor the archive waits for such a subscriber.
 func (m *member) isFormer() bool { return m.GroupName == "" && m.missing }
 
-// needsMark reports whether an event is recent enough for the subscriber's bit to count.
+// needsMark reports whether an event stays outstanding until the subscriber sets its bit in
+// events.outbox_mark. That applies to unpublished events, and to those published at or after
+// m.Since.
 func (m *member) needsMark(publishedAt pgtype.Timestamptz) bool {
 	switch {
 	case !m.Registered:

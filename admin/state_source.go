@@ -10,22 +10,22 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 )
 
-// span is a range of ids, both ends included, and the end from which it is read.
+// span is an inclusive range of event ids, and the direction in which it is scanned.
 type span struct {
 	first, last int64
-	descending      bool
+	descending  bool
 }
 
 var (
 	allIDs = span{first: math.MinInt64, last: math.MaxInt64}
-	noIDs    = span{first: 1}
+	noIDs  = span{first: 1}
 )
 
 func (s span) empty() bool { return s.first > s.last }
 
 func (s span) contains(id int64) bool { return s.first <= id && id <= s.last }
 
-// after returns the part of a span that is read after an id.
+// after returns the part of s that follows id in scan order.
 func (s span) after(id int64) span {
 	switch {
 	case s.descending && id > s.first:
@@ -38,7 +38,7 @@ func (s span) after(id int64) span {
 	return s
 }
 
-// inScanOrder puts rising values into the order in which a span is read.
+// inScanOrder returns ascending in the scan order of s. It may reverse the slice in place.
 func inScanOrder[T any](s span, ascending []T) []T {
 	if s.descending {
 		slices.Reverse(ascending)
@@ -46,16 +46,19 @@ func inScanOrder[T any](s span, ascending []T) []T {
 	return ascending
 }
 
-// idSource finds events that are worth a look, by an index. It looks at no more than so many events
-// of a span, and returns the rest of the span. Only [standing] says in which state they are.
-type idSource func(ctx context.Context, s span, most int64) (ids []int64, rest span, err error)
+// idSource finds candidate events for a list or a count, through an index. It examines at most
+// limit events in s, and returns the candidates' ids and the unscanned rest of s.
+//
+// A candidate need not be in the requested state. The caller checks that with [eventState].
+type idSource func(ctx context.Context, s span, limit int64) (ids []int64, rest span, err error)
 
-// scanRows reads spans that are given in the order of reading. The filter applies to the events' rows.
-func (r *roster) scanRows(ctx context.Context, f Filter, spans []span, most int64) (eventsdb.LookOldestRow, error) {
+// scanRows examines up to limit rows of events.outbox in spans, and returns the ids of those whose
+// columns match f. The spans must be in scan order.
+func (r *roster) scanRows(ctx context.Context, f Filter, spans []span, limit int64) (eventsdb.LookOldestRow, error) {
 	if len(spans) == 0 {
 		return eventsdb.LookOldestRow{}, nil
 	}
-	p := f.scanParams(most)
+	p := f.scanParams(limit)
 	for _, s := range spans {
 		p.FirstIds = append(p.FirstIds, s.first)
 		p.LastIds = append(p.LastIds, s.last)
@@ -67,86 +70,92 @@ func (r *roster) scanRows(ctx context.Context, f Filter, spans []span, most int6
 	return r.q.LookOldest(ctx, p)
 }
 
-// rowSource finds the events whose own row is in a state: all, published, unpublished or dead.
+// rowSource finds the events whose row in events.outbox matches f and has the given state: [All],
+// [Published], [Unpublished] or [Dead].
 func (r *roster) rowSource(f Filter, state State) idSource {
 	f.State = state
-	return func(ctx context.Context, s span, most int64) ([]int64, span, error) {
-		found, err := r.scanRows(ctx, f, []span{s}, most)
-		if found.Looked < most {
+	return func(ctx context.Context, s span, limit int64) ([]int64, span, error) {
+		found, err := r.scanRows(ctx, f, []span{s}, limit)
+		if found.Looked < limit {
 			return found.Ids, noIDs, err
 		}
 		return found.Ids, s.after(found.LastID), err
 	}
 }
 
-// listSource finds those of some events that match a filter in all but their state.
+// listSource finds the events among ids that match f, ignoring f.State.
 func (r *roster) listSource(f Filter, ids []int64) idSource {
 	f.State = All
 	ids = sortedUnique(ids)
-	return func(ctx context.Context, s span, most int64) ([]int64, span, error) {
-		next, rest := s.take(ids, most)
+	return func(ctx context.Context, s span, limit int64) ([]int64, span, error) {
+		next, rest := s.take(ids, limit)
 		var spans []span
 		for _, id := range next {
 			spans = append(spans, span{id, id, s.descending})
 		}
-		found, err := r.scanRows(ctx, f, spans, most)
+		found, err := r.scanRows(ctx, f, spans, limit)
 		return found.Ids, rest, err
 	}
 }
 
-// take returns the first of some rising ids that are read in a span, and the rest of the span.
-func (s span) take(ids []int64, most int64) ([]int64, span) {
+// take returns the first limit ids that lie in s, in scan order, and the rest of s. ids must be
+// sorted in ascending order.
+func (s span) take(ids []int64, limit int64) ([]int64, span) {
 	ids = inScanOrder(s, slices.DeleteFunc(slices.Clone(ids), func(id int64) bool { return !s.contains(id) }))
-	if int64(len(ids)) < most {
+	if int64(len(ids)) < limit {
 		return ids, noIDs
 	}
-	return ids[:most], s.after(ids[most-1])
+	return ids[:limit], s.after(ids[limit-1])
 }
 
-// owedSource finds the events with an owed row that matches a filter.
+// owedSource finds the events that have a matching row in events.outbox_owed, the table of each
+// subscriber's retries, dead letters and replays.
 func (r *roster) owedSource(f Filter) idSource {
 	if f.State == Pending || f.State == Held {
 		f.State = Waiting
 	}
-	return func(ctx context.Context, s span, most int64) (ids []int64, rest span, err error) {
-		common := f.scanParams(most)
+	return func(ctx context.Context, s span, limit int64) (ids []int64, rest span, err error) {
+		common := f.scanParams(limit)
 		p := eventsdb.MatchOwedOldestParams{
 			FirstID: s.first, UpTo: s.last, State: common.State, AggregateType: common.AggregateType, AggregateID: common.AggregateID, ErrorContains: common.ErrorContains,
-			EventType: common.EventType, OlderThanUs: common.OlderThanUs, NewerThanUs: common.NewerThanUs, PageSize: most, Subscriber: textOrNil(f.Subscriber),
+			EventType: common.EventType, OlderThanUs: common.OlderThanUs, NewerThanUs: common.NewerThanUs, PageSize: limit, Subscriber: textOrNil(f.Subscriber),
 		}
 		if s.descending {
 			ids, err = r.q.MatchOwedNewest(ctx, eventsdb.MatchOwedNewestParams(p))
 		} else {
 			ids, err = r.q.MatchOwedOldest(ctx, p)
 		}
-		ids, rest = s.take(sortedUnique(ids), most)
+		ids, rest = s.take(sortedUnique(ids), limit)
 		return ids, rest, err
 	}
 }
 
-// startingAt keeps a source from the ids below one.
+// startingAt returns a source that skips all ids below id.
 func (find idSource) startingAt(id int64) idSource {
-	return func(ctx context.Context, s span, most int64) ([]int64, span, error) {
+	return func(ctx context.Context, s span, limit int64) ([]int64, span, error) {
 		s.first = max(s.first, id)
-		return find(ctx, s, most)
+		return find(ctx, s, limit)
 	}
 }
 
-// markScan is some subscribers whose unread events are searched together. An id that was rolled back
-// has no bit, and so costs one index lookup for all of them.
+// markScan describes a scan for the events that some subscribers have not marked as processed in
+// events.outbox_mark.
+//
+// Subscribers share a scan because the id of a rolled-back transaction is never marked. Such an id
+// then costs one index lookup in total, instead of one for each subscriber.
 type markScan struct {
 	subscribers []string
-	state State // of the rows that they can lack: unpublished or all
-	firstID int64 // no lower id is searched
+	state       State // which rows to scan: Unpublished or All
+	firstID     int64 // the lowest id to scan
 }
 
-// planMarkScans returns searches that together find the unread events of some subscribers. They leave out
-// the failures in the events' own rows, which can lie outside of a checkpoint.
+// planMarkScans returns scans that together find the unmarked events of members. The scans can miss
+// failures that are stored in events.outbox, because those can lie outside a checkpoint.
 func (r *roster) planMarkScans(ctx context.Context, members []*member) (scans []markScan, err error) {
-	err = r.readCheckpoints(ctx)
-	if err != nil {
+	if err := r.readCheckpoints(ctx); err != nil {
 		return nil, err
 	}
+
 	unpublished := markScan{state: Unpublished, firstID: math.MinInt64}
 	anyState := markScan{state: All, firstID: math.MinInt64}
 	for _, m := range members {
@@ -155,6 +164,8 @@ func (r *roster) planMarkScans(ctx context.Context, members []*member) (scans []
 		case m.Since.InfinityModifier == pgtype.NegativeInfinity, m.GroupName != "" && m.checkpoint != nil:
 			anyState.subscribers = append(anyState.subscribers, m.Name)
 		case m.Since.InfinityModifier == pgtype.Finite:
+			// This subscriber needs the events published since m.Since, besides the unpublished
+			// ones.
 			first, err := r.firstIDPublishedSince(ctx, m.Since)
 			if err != nil {
 				return nil, err
@@ -165,17 +176,19 @@ func (r *roster) planMarkScans(ctx context.Context, members []*member) (scans []
 			unpublished.subscribers = append(unpublished.subscribers, m.Name)
 		}
 	}
-	return slices.DeleteFunc(append(scans, unpublished, anyState), func(c markScan) bool { return len(c.subscribers) == 0 }), nil
+	scans = append(scans, unpublished, anyState)
+	return slices.DeleteFunc(scans, func(scan markScan) bool { return len(scan.subscribers) == 0 }), nil
 }
 
-// firstIDPublishedSince returns an id a little below the events that were published since a time. No index has
-// published_at, so it bisects the ids. An old event that was published late can lie below the
-// result.
+// firstIDPublishedSince estimates the lowest id that was published at or after the given time, and
+// subtracts a safety margin. published_at has no index, so it runs a binary search over the ids. An
+// old event that was published late can lie below the result.
 func (r *roster) firstIDPublishedSince(ctx context.Context, at pgtype.Timestamptz) (int64, error) {
 	const margin = 1000
 	ids, err := r.q.EventIDRange(ctx)
 	low := ids.FirstID
 	high := ids.LastID
+	// Halving each id first avoids an overflow.
 	for err == nil && high/2-low/2 > margin/2 {
 		var before bool
 		middle := low/2 + high/2
@@ -189,15 +202,16 @@ func (r *roster) firstIDPublishedSince(ctx context.Context, at pgtype.Timestampt
 	return max(low, math.MinInt64+margin) - margin, err
 }
 
-// blocksPerQuery is how many blocks of bits one statement reads for each subscriber.
+// blocksPerQuery is how many rows of events.outbox_mark one statement reads per subscriber.
 const blocksPerQuery = 512
 
-// unmarkedSource finds the events without the bit of some subscriber of a cohort.
+// unmarkedSource finds the events that at least one of the scan's subscribers has not marked.
 func (r *roster) unmarkedSource(f Filter, scan markScan) idSource {
 	f.State = scan.state
-	return idSource(func(ctx context.Context, s span, most int64) (ids []int64, rest span, err error) {
+	return idSource(func(ctx context.Context, s span, limit int64) (ids []int64, rest span, err error) {
 		ranges := r.checkpointRanges(scan, s.descending)
 		for !s.empty() {
+			// Skip ahead to the next existing event, and load the marks from there on.
 			next, err := r.scanRows(ctx, Filter{State: scan.state}, s.intersect(ranges), 1)
 			if err != nil || next.Looked == 0 {
 				return ids, noIDs, err
@@ -211,14 +225,16 @@ func (r *roster) unmarkedSource(f Filter, scan markScan) idSource {
 			for _, m := range marks {
 				blocks[m.Block] = m.Bits.Bytes
 			}
+
+			// Read only the rows whose mark is missing.
 			var unmarked []span
 			for _, part := range window.intersect(ranges) {
 				unmarked = append(unmarked, part.unmarked(blocks)...)
 			}
-			found, err := r.scanRows(ctx, f, unmarked, most)
+			found, err := r.scanRows(ctx, f, unmarked, limit)
 			ids = append(ids, found.Ids...)
-			most = most - found.Looked
-			if err != nil || most == 0 {
+			limit -= found.Looked
+			if err != nil || limit == 0 {
 				return ids, s.after(found.LastID), err
 			}
 			s = s.after(end)
@@ -227,7 +243,8 @@ func (r *roster) unmarkedSource(f Filter, scan markScan) idSource {
 	}).startingAt(scan.firstID)
 }
 
-// window returns the next blocks of a span from an id on, and the id that is read last in them.
+// window returns the part of s that starts at id and whose marks one query can load. end is the
+// window's last id in scan order.
 func (s span) window(id int64) (window span, end int64) {
 	const width = blocksPerQuery << blockBits
 	if s.descending {
@@ -240,10 +257,11 @@ func (s span) window(id int64) (window span, end int64) {
 	return s, s.last
 }
 
-// unmarked returns the parts of a span whose bits are not set, in the order of reading.
+// unmarked returns the parts of s whose bits are not set in blocks, in scan order.
 func (s span) unmarked(blocks map[int64]bitmap) (parts []span) {
+	// add clips a range to s and appends it, merging it with an adjacent predecessor.
 	add := func(first, last int64) {
-		part := (span{max(first, s.first), min(last, s.last), s.descending})
+		part := span{max(first, s.first), min(last, s.last), s.descending}
 		n := len(parts)
 		switch {
 		case part.empty():
@@ -253,6 +271,7 @@ func (s span) unmarked(blocks map[int64]bitmap) (parts []span) {
 			parts = append(parts, part)
 		}
 	}
+
 	for block := s.first >> blockBits; block <= s.last>>blockBits; block++ {
 		base := block << blockBits
 		bits := blocks[block]

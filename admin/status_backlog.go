@@ -7,66 +7,82 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// Backlog is how many events subscribers lack, and why. Each count stops at [CountAtMost] + 1, so
-// that counting stays cheap.
+// Backlog counts the undelivered events of an outbox, for metrics. Each count stops at
+// [CountAtMost] + 1, so that counting stays cheap.
 type Backlog struct {
-	Pending  int64 // never failed: pending, waiting or held
-	Retrying int64 // failed, and will be tried again; once for each subscriber
-	Due      int64 // those of them whose time has come
-	// Dead counts dead letters. An event counts for each of several subscribers that gave it up.
+	// Pending counts the events that have never failed: those that are pending, waiting or held.
+	Pending int64
+	// Retrying counts the failed deliveries that will be attempted again. An event counts once for
+	// each subscriber that failed.
+	Retrying int64
+	// Due counts the retrying deliveries whose next attempt is due.
+	Due int64
+	// Dead counts the dead letters. An event counts once for each subscriber that failed
+	// permanently.
 	Dead int64
-	// PendingWhole is false if there were too many events to count, so that Pending is a lower
-	// bound.
+	// PendingWhole is true if Pending is exact, and false if it is only a lower bound.
 	PendingWhole bool
-	// OldestPending is the id of the oldest event that never failed, and OldestPendingAge its age.
-	// They are 0 if there is none, or if too many failed events come before it. Replays do not count.
+	// OldestPending is the id of the oldest event that has never failed, and OldestPendingAge is
+	// its age. Both are 0 if there is no such event, or if too many failed events precede it.
+	// Replayed events do not count.
 	OldestPending    int64
 	OldestPendingAge time.Duration
-	// NotifyQueue is how full the server's queue of notifications is, from 0 to 1. It fills while a
-	// session that listens does not read.
+	// NotifyQueue is the usage of PostgreSQL's notification queue, from 0 to 1. The queue fills up
+	// while a listening session does not read its notifications.
 	NotifyQueue float64
-	// Subscribers has the subscribers that lack events, are paused or are missing.
+	// Subscribers lists the subscribers that have undelivered events, are paused or are missing.
 	Subscribers []SubscriberBacklog
-	// Groups has the workers of every group, also if the events of only one were counted.
+	// Groups describes the workers of every group, even if only one group's events were counted.
 	Groups []GroupPresence
 	// At is when the events were counted, by the database's clock.
 	At time.Time
-	// Scheduled counts the events for later, which belong to no group yet.
+	// Scheduled counts the events that are scheduled for later. They belong to no group yet.
 	Scheduled Scheduled
 }
 
-// SubscriberBacklog is what a subscriber has yet to get. As in [Backlog], each count
-// looks at no more than [CountAtMost] + 1 events.
+// SubscriberBacklog describes the undelivered events of one subscriber. As in [Backlog], each count
+// covers at most [CountAtMost] + 1 events.
 type SubscriberBacklog struct {
-	Subscriber string    // empty: events that nobody subscribes to
-	PausedAt   time.Time // zero: it is not paused
-	Aggregates int64     // in which it has yet to get an event, dead letters aside
-	Dead       int64
-	// Oldest is the id of the oldest of those events, and OldestAge its age. They are 0 if there is
-	// none.
+	// Subscriber is the subscriber's name. The empty name stands for events without a subscriber.
+	Subscriber string
+	// PausedAt is when the subscriber was paused, or zero if it is not paused.
+	PausedAt time.Time
+	// Aggregates counts the aggregates that have undelivered events, excluding dead letters.
+	Aggregates int64
+	// Dead counts the subscriber's dead letters.
+	Dead int64
+	// Oldest is the id of the oldest undelivered event that is not a dead letter, and OldestAge is
+	// its age. Both are 0 if there is no such event.
 	Oldest    int64
 	OldestAge time.Duration
-	Missing   bool // its group runs without it
+	// Missing is true if the subscriber's group runs without it.
+	Missing bool
 }
 
-// GroupPresence says whether a group has its workers.
+// GroupPresence describes how completely workers serve a group.
 type GroupPresence struct {
-	Name       string // empty: the unnamed group
-	Partitions int    // how many of its 64 have a worker
-	Differing  int    // workers that stand by because they run another program
+	// Name is the group's name, or "" for the unnamed (default) group.
+	Name string
+	// Partitions is how many of the group's 64 partitions have a worker.
+	Partitions int
+	// Differing counts the workers that stand by because their configuration differs from that of
+	// the active workers.
+	Differing int
 }
 
-// CountBacklog counts the events of all groups. With a repeatable read transaction, an event that
-// changes meanwhile is counted once.
+// CountBacklog counts the undelivered events of all groups. Use a REPEATABLE READ transaction, so
+// that an event whose state changes meanwhile is counted exactly once.
 func CountBacklog(ctx context.Context, tx pgx.Tx) (b Backlog, err error) {
 	return countBacklog(ctx, tx, nil)
 }
 
-// CountGroupBacklog is [CountBacklog] for the subscribers of one group; "" is the unnamed one.
+// CountGroupBacklog is like [CountBacklog], but counts only for the subscribers of one group. The
+// empty name selects the unnamed group.
 func CountGroupBacklog(ctx context.Context, tx pgx.Tx, group string) (Backlog, error) {
 	return countBacklog(ctx, tx, &group)
 }
 
+// countBacklog counts for one group, or for all groups if group is nil.
 func countBacklog(ctx context.Context, tx pgx.Tx, group *string) (b Backlog, err error) {
 	defer wrapError(&err, "count the backlog")
 	r, err := readRoster(ctx, queries(tx))
@@ -83,44 +99,54 @@ func countBacklog(ctx context.Context, tx pgx.Tx, group *string) (b Backlog, err
 	if err != nil {
 		return b, err
 	}
+
 	groups, _, err := r.readGroups(ctx)
 	if err != nil {
 		return b, err
 	}
 	for _, g := range groups {
-		if g.OwnPoller { // it never has a worker, so it must not count as down
+		// The service's own poller never has a worker, so it must not be reported as down.
+		if g.OwnPoller {
 			continue
 		}
 		b.Groups = append(b.Groups, GroupPresence{g.Name, g.Partitions(), len(g.Differing)})
 	}
+
 	if group != nil {
 		r = r.forGroup(*group)
 	}
 	for _, m := range r.membersWhere((*member).isFormer) {
-		m.Registered = false // only its owed rows count: nothing waits for the rest
+		// Nothing waits for a subscriber that has left the unnamed group. Treating it as
+		// unregistered counts only its rows in events.outbox_owed.
+		m.Registered = false
 	}
 	counter, err := r.countEvents(ctx, b.At, CountAtMost, nil)
 	if err != nil {
 		return b, err
 	}
+
 	const bound = CountAtMost + 1
-	t := &counter.total
-	b.Pending = min(t.pending+t.held, bound)
-	b.Retrying = min(t.retrying, bound)
-	b.Due = min(t.due, bound)
-	b.Dead = t.dead
-	b.PendingWhole = !t.capped
-	b.OldestPending = t.firstPending.id
-	b.OldestPendingAge = t.firstPending.age(b.At)
+	total := &counter.total
+	b.Pending = min(total.pending+total.held, bound)
+	b.Retrying = min(total.retrying, bound)
+	b.Due = min(total.due, bound)
+	b.Dead = total.dead
+	b.PendingWhole = !total.capped
+	b.OldestPending = total.firstPending.id
+	b.OldestPendingAge = total.firstPending.age(b.At)
+
 	for _, m := range r.members {
-		if t := counter.subscribers[m.Name]; t.undelivered+t.dead > 0 || m.PausedAt.Valid || m.missing {
+		counts := counter.subscribers[m.Name]
+		if counts.undelivered+counts.dead > 0 || m.PausedAt.Valid || m.missing {
 			b.Subscribers = append(b.Subscribers, SubscriberBacklog{
-				Subscriber: m.Name, PausedAt: finiteOrZero(m.PausedAt), Missing: m.missing, Aggregates: min(int64(len(t.aggregates)), bound), Dead: t.dead,
-				Oldest: t.oldest.id, OldestAge: t.oldest.age(b.At),
+				Subscriber: m.Name, PausedAt: finiteOrZero(m.PausedAt), Missing: m.missing, Aggregates: min(int64(len(counts.aggregates)), bound), Dead: counts.dead,
+				Oldest: counts.oldest.id, OldestAge: counts.oldest.age(b.At),
 			})
 		}
 	}
 	return b, nil
 }
 
-func secondsToAge(seconds float64) time.Duration { return time.Duration(max(0, seconds) * float64(time.Second)) }
+func secondsToAge(seconds float64) time.Duration {
+	return time.Duration(max(0, seconds) * float64(time.Second))
+}

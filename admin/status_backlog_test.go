@@ -10,6 +10,7 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
+// countBacklog calls [admin.CountBacklog] in a new transaction.
 func countBacklog(t *testing.T, db *pgtest.DB) (b admin.Backlog, err error) {
 	t.Helper()
 	err = pgx.BeginFunc(t.Context(), db.Pool, func(tx pgx.Tx) error {
@@ -26,12 +27,14 @@ func TestCountBacklog(t *testing.T) {
 	if err != nil || empty.Pending+empty.Retrying+empty.Due+empty.Dead != 0 || empty.OldestPending != 0 || !empty.PendingWhole {
 		t.Errorf("%+v, %v", empty, err)
 	}
+
 	addEvent(t, db, 1, isPublished)
 	addEvent(t, db, 1, isDead)
 	addEvent(t, db, 2, isRetrying)
 	addEvent(t, db, 3, "retry_count = 1, next_retry_at = now() - interval '1 hour'")
 	oldest := addEvent(t, db, 4, "occurred_at = now() - interval '1 hour'")
 	addEvent(t, db, 5, isPending)
+
 	b, err := countBacklog(t, db)
 	if err != nil {
 		t.Fatal(err)
@@ -49,12 +52,14 @@ func TestCountBacklogOfSubscribers(t *testing.T) {
 	db := pgtest.Database(t)
 	oldest := addEvent(t, db, 1, "published_at = now(), occurred_at = now() - interval '1 hour'")
 	addOwedRow(t, db, oldest, "mail", owedRetrying)
-	addOwedRow(t, db, addEvent(t, db, 1, isPublished), "mail", owedWaiting) // in the same aggregate
+	// A second event in the same aggregate must not raise the number of aggregates.
+	addOwedRow(t, db, addEvent(t, db, 1, isPublished), "mail", owedWaiting)
 	addOwedRow(t, db, addEvent(t, db, 2, isPublished), "mail", owedWaiting)
 	dead := addEvent(t, db, 3, isPublished)
 	addOwedRow(t, db, dead, "mail", owedDead)
 	addOwedRow(t, db, dead, "crm", owedDead)
 	addOwedRow(t, db, dead, "", owedDead)
+
 	b, err := countBacklog(t, db)
 	if err != nil || len(b.Subscribers) != 3 || b.Pending != 2 || b.Retrying != 1 || b.OldestPending != 0 || b.Dead != 3 {
 		t.Fatalf("%+v, %v", b, err)

@@ -11,18 +11,26 @@ import (
 
 // EventType is a type of event that workers have seen in the last 30 days.
 type EventType struct {
-	Name           string    `json:"name"`
-	AggregateTypes []string  `json:"aggregate_types"`
-	Publishers     []string  `json:"publishers"`  // programs, if they say who they are
-	Versions       []int     `json:"versions"`    // of the data, the newest first
-	Subscribers    []string  `json:"subscribers"` // of all groups, such as billing/invoices
-	SeenAt         time.Time `json:"seen_at"`     // to the hour
-	// Unpublished counts its events that are not published, among the oldest 10,000 of all.
+	// Name is the event type, such as "OrderPaid".
+	Name string `json:"name"`
+	// AggregateTypes lists the types of the aggregates that had such events.
+	AggregateTypes []string `json:"aggregate_types"`
+	// Publishers lists the services that published such events, if they identified themselves.
+	Publishers []string `json:"publishers"`
+	// Versions lists the schema versions of the events' data, newest first.
+	Versions []int `json:"versions"`
+	// Subscribers lists the type's subscribers in all groups, such as "billing/invoices".
+	Subscribers []string `json:"subscribers"`
+	// SeenAt is when a worker last saw the type, to the hour.
+	SeenAt time.Time `json:"seen_at"`
+	// Unpublished counts the events of this type among the 10,000 oldest unpublished events.
 	Unpublished int64 `json:"unpublished"`
-	Calls       Calls `json:"-"`
+	// Calls counts the handler calls for this type in the last hour.
+	Calls Calls `json:"-"`
 }
 
-// Catalogue returns the event types by name, and the rates of the last hour.
+// Catalogue returns the event types that workers have seen, sorted by name, and the delivery rates
+// of the last hour.
 func Catalogue(ctx context.Context, db DB) (types []EventType, rates *Rates, err error) {
 	defer wrapError(&err, "read the catalogue")
 	err = inSnapshot(ctx, db, func(tx pgx.Tx) error {
@@ -38,6 +46,7 @@ func Catalogue(ctx context.Context, db DB) (types []EventType, rates *Rates, err
 		if err != nil {
 			return err
 		}
+
 		rows, err := q.CatalogueTypes(ctx)
 		if err != nil {
 			return err

@@ -9,22 +9,25 @@ import (
 	"slices"
 )
 
-// FailuresAtMost is how many failed deliveries [FailuresByError] reads.
+// FailuresAtMost is the maximum number of failed deliveries that [FailuresByError] reads.
 const FailuresAtMost = 5000
 
-// ErrorClass has the failed deliveries whose errors begin alike, apart from ids, numbers and quoted
-// texts. An HTTP status at the beginning tells classes apart.
+// ErrorClass groups the failed deliveries whose errors start with the same text, ignoring ids,
+// numbers and quoted strings. Errors that start with different HTTP statuses are in different
+// classes.
 type ErrorClass struct {
-	// ID is the same in every call, and does not contain the error's text.
+	// ID identifies the class. It is stable across calls, and does not contain the error's text.
 	ID string
 	// Example is the beginning of the newest event's error, on one line.
 	Example string
-	// Parts has one delivery for each event, the newest first.
+	// Parts holds one delivery for each event, newest first.
 	Parts []Part
 }
 
-// FailuresByError classifies a subscriber's deliveries in a state, [Retrying] or [Dead]. The
-// largest class comes first. complete is false if there may be older failures than those read.
+// FailuresByError groups a subscriber's failed deliveries by their error, largest class first.
+// state must be [Retrying] or [Dead].
+//
+// It reads only the newest [FailuresAtMost] failures. complete is false if there may be older ones.
 func FailuresByError(ctx context.Context, db DB, subscriber string, state State) (classes []ErrorClass, complete bool, err error) {
 	defer wrapError(&err, "classify failures")
 	if subscriber == "" || state != Retrying && state != Dead {
@@ -34,6 +37,7 @@ func FailuresByError(ctx context.Context, db DB, subscriber string, state State)
 	if err := f.Validate(); err != nil {
 		return nil, false, err
 	}
+
 	c := errorClassifier{byText: make(map[string]int), byPattern: make(map[string]int)}
 	err = withRoster(ctx, db, func(r *roster) error {
 		next, err := r.scanPage(ctx, f, Page{Limit: FailuresAtMost, Newest: true}, LookAtMost, c.add)
@@ -47,27 +51,31 @@ func FailuresByError(ctx context.Context, db DB, subscriber string, state State)
 	return c.classes, complete, nil
 }
 
-// Failures returns how many of the subscriber's deliveries are [Retrying], or [Dead]. Unlike the
-// fields Failing and Dead, it also says whether counting stopped.
+// Failures returns how many of the subscriber's deliveries are in state, which is [Retrying] or
+// [Dead]. Unlike the fields Failing and Dead, the result also says whether it is a lower bound.
 func (s *SubscriberStatus) Failures(state State) Number {
 	return map[State]Number{Retrying: s.failing, Dead: s.dead}[state]
 }
 
-// errorClassifier sorts failed deliveries into classes. Its maps hold indexes of classes.
+// errorClassifier groups failed deliveries into classes.
 type errorClassifier struct {
-	classes   []ErrorClass
+	classes []ErrorClass
+	// byPattern maps the result of errorPattern to an index in classes.
 	byPattern map[string]int
-	byText    map[string]int // spares the regular expressions for an error that repeats
+	// byText caches the index for each error text, so that a repeated error skips the regular
+	// expressions.
+	byText map[string]int
 }
 
-// add takes an event that a filter by subscriber has found, which has at most one entry in
-// LackedBy.
+// add classifies the failure of e. e must come from a filter by subscriber, so that LackedBy has at
+// most one entry.
 func (c *errorClassifier) add(e Event) {
 	text := e.LastError
 	if len(e.LackedBy) > 0 {
 		text = e.LackedBy[0].LastError
 	}
 	text = fmt.Sprintf("%.300s", text)
+
 	index, seen := c.byText[text]
 	if !seen {
 		index = c.classOf(text)
@@ -77,7 +85,7 @@ func (c *errorClassifier) add(e Event) {
 	class.Parts = append(class.Parts, partsOf(e.ID, e.LackedBy)...)
 }
 
-// classOf returns the index of an error's class, which it adds if it is new.
+// classOf returns the index of the class for an error text, and creates the class if needed.
 func (c *errorClassifier) classOf(text string) int {
 	pattern := errorPattern(text)
 	if _, seen := c.byPattern[pattern]; !seen {

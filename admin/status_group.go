@@ -8,31 +8,36 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgnames"
 )
 
-// Group says how one worker program is, with its replicas.
+// Group is the status of a group: one worker program with its replicas and subscribers. Each group
+// consumes the outbox independently of the others.
 type Group struct {
 	GroupWorkers
+	// Subscribers holds the status of each of the group's subscribers, sorted by name.
 	Subscribers []SubscriberStatus
-	// Lacks counts the events that some of its subscribers have yet to get, dead letters aside.
-	// OldestAt is when the oldest of them occurred; nil: there is none.
-	Lacks    Number
+	// Lacks counts the events that at least one of the subscribers has yet to receive, excluding
+	// dead letters.
+	Lacks Number
+	// OldestAt is when the oldest of those events occurred, or nil if there is none.
 	OldestAt *time.Time
-	Dead     Number
-	// Stamps says that the group sets published_at, alone or with others.
+	// Dead counts the dead letters of the group's subscribers.
+	Dead Number
+	// Stamps is true if the group sets published_at, alone or together with other groups.
 	Stamps bool
-	// OwnPoller says that the group is the poller of an adopted table, and has no worker of ours.
+	// OwnPoller is true if the group stands for the service's own poller, and so has no Outbox
+	// worker. See the constant [OwnPoller].
 	OwnPoller bool
-	// Awaited has the subscriptions that only standbys of the group have, or had.
+	// Awaited lists the subscriptions that only current or past standbys of the group have.
 	Awaited []Awaited
 
-	gatesPublishedAt bool // an event stays unpublished until this group has read it
-	hasUnpublished  bool // it lacks such an event
-	hasHook    bool // it has Audit or OnPublished
-	writesBlocked bool // the database takes no marks
-	workersUnknown  bool // the server is a standby, which shows no workers
+	gatesPublishedAt bool // events stay unpublished until this group has read them
+	hasUnpublished   bool // an unpublished event is waiting for this group
+	hasHook          bool // the group's workers use Audit or OnPublished
+	writesBlocked    bool // the database keeps all workers from recording deliveries
+	workersUnknown   bool // the server is a PostgreSQL standby, which cannot see workers
 }
 
-// Groups returns the groups by name. The unnamed one is among them if it has a subscriber or a
-// worker. Counts stop as in [Look].
+// Groups returns the status of each group, sorted by name. It includes the unnamed (default) group
+// if that has a subscriber or a worker. Counts are bounded as in [Look].
 func Groups(ctx context.Context, db DB) ([]Group, error) {
 	o, err := Look(ctx, db)
 	if err != nil {
@@ -41,7 +46,7 @@ func Groups(ctx context.Context, db DB) ([]Group, error) {
 	return o.Groups, nil
 }
 
-// readGroups returns the groups with their workers, but without counts.
+// readGroups returns the groups with their workers, but without event counts.
 func (r *roster) readGroups(ctx context.Context) ([]Group, Workers, error) {
 	groups, all, err := findWorkers(ctx, r.q)
 	if err != nil {
@@ -51,6 +56,9 @@ func (r *roster) readGroups(ctx context.Context) ([]Group, Workers, error) {
 	if !hasUnnamed && len(groups[0].Owners) == 0 {
 		groups = groups[1:]
 	}
+
+	// The unnamed group sets published_at if it has subscribers. Otherwise a group with a hook
+	// does, or all groups if none has a hook.
 	anyHook := slices.ContainsFunc(groups, func(g Group) bool { return g.hasHook })
 	for i := range groups {
 		g := &groups[i]
@@ -61,10 +69,10 @@ func (r *roster) readGroups(ctx context.Context) ([]Group, Workers, error) {
 	return groups, all, nil
 }
 
-// UnnamedLabel stands for the unnamed group in tables.
+// UnnamedLabel is shown in tables in place of the unnamed group's empty name.
 const UnnamedLabel = "(unnamed)"
 
-// Label returns the group's name for a table.
+// Label returns the group's name, or [UnnamedLabel] for the unnamed group.
 func (g *GroupWorkers) Label() string {
 	if g.Name == "" {
 		return UnnamedLabel
@@ -72,7 +80,7 @@ func (g *GroupWorkers) Label() string {
 	return g.Name
 }
 
-// displayName returns the group's name for a sentence.
+// displayName returns the group's name for use in a sentence.
 func (g *GroupWorkers) displayName() string {
 	if g.Name == "" {
 		return "the unnamed group"
@@ -80,7 +88,8 @@ func (g *GroupWorkers) displayName() string {
 	return "group " + g.Name
 }
 
-// State says in a few words how the group is, and how bad that is.
+// State returns a short description of the group's health, such as "ok" or "down", and its
+// severity.
 func (g *Group) State() (string, Verdict) {
 	switch {
 	case g.OwnPoller:
@@ -107,20 +116,22 @@ func (g *Group) State() (string, Verdict) {
 	return "ok", Well
 }
 
-// hasUnservedPartitions reports whether partitions are without a worker, although no replica has just joined.
+// hasUnservedPartitions reports whether a running group leaves partitions without a worker. It
+// ignores the expected gaps while replicas rebalance or a subscriber starts.
 func (g *Group) hasUnservedPartitions() bool {
 	return len(g.Owners) > 0 && g.Partitions() < pgnames.Partitions &&
 		!slices.ContainsFunc(g.Owners, func(o Owner) bool { return o.connectedWithin(rebalanceGrace) }) &&
 		!slices.ContainsFunc(g.Subscribers, func(s SubscriberStatus) bool { return s.Started != nil })
 }
 
-// rebalanceGrace is how long replicas may take to divide the partitions anew.
+// rebalanceGrace is how long replicas may take to rebalance the partitions after one has joined.
 const rebalanceGrace = 3 * time.Second
 
-// HoldsBack names what waits for the group: "published_at" and "archive", the latter, or nothing.
-// An event that failed or is sent again holds back only the archive.
+// HoldsBack returns the steps that are waiting for this group: "published_at" and "archive", only
+// "archive", or neither. A failed or resent event delays only the archive.
 func (g *Group) HoldsBack() []string {
-	switch down := len(g.Owners) == 0 && !g.OwnPoller && !g.workersUnknown; {
+	down := len(g.Owners) == 0 && !g.OwnPoller && !g.workersUnknown
+	switch {
 	case g.gatesPublishedAt && (down || g.hasUnpublished):
 		return []string{"published_at", "archive"}
 	case down, g.Lacks != Number{}, g.Dead.N > 0:

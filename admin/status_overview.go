@@ -15,43 +15,62 @@ import (
 	"github.com/outbox/outbox/internal/schema"
 )
 
-// Overview says whether an outbox is healthy, and if not, what to do. `outbox status` and the
-// console show it.
+// Overview reports whether an outbox is healthy, and what to do if it is not. [Look] returns it,
+// and `outbox status` and the console display it.
 type Overview struct {
-	At       time.Time // by the database's clock
+	// At is when the overview was taken, by the database's clock.
+	At time.Time
+	// Database is the name of the database.
 	Database string
-	Standby  bool // a standby of PostgreSQL, which does not see the workers
+	// Standby is true if the server is a PostgreSQL standby, which cannot see the workers.
+	Standby bool
 
-	SchemaVersion, SchemaNeeded int    // SchemaNeeded is that of this build
-	Notify                      string // the mode of `outbox migrate notify`, or "missing" without the trigger
+	// SchemaVersion is the database's schema version, and SchemaNeeded is the version that this
+	// build expects.
+	SchemaVersion, SchemaNeeded int
+	// Notify is the mode set by `outbox migrate notify`, or "missing" if the notification trigger
+	// does not exist.
+	Notify string
 
-	Verdict  Verdict
-	Headline string // one short sentence
-	Summary  string // what that means
+	// Verdict is the overall health of the outbox.
+	Verdict Verdict
+	// Headline states the verdict in a few words, such as "Healthy".
+	Headline string
+	// Summary explains the headline in full sentences.
+	Summary string
+	// Problems lists everything that needs an operator's attention.
 	Problems []Problem
 
-	// Pending and Held count events by their state. Retrying and Dead count an event for each
-	// subscriber that failed it. [Overview.Number] also says whether counting stopped.
+	// Pending and Held count the events in those states. Retrying and Dead count an event once for
+	// each subscriber that failed. [Overview.Number] also reports whether a count is a lower bound.
 	Pending, Held, Retrying, Dead int64
-	NextRetry                     *time.Time
-	// OldestAt is when the oldest event occurred that a subscriber lacks; nil: there is none.
+	// NextRetry is the time of the earliest scheduled retry, or nil if there is none.
+	NextRetry *time.Time
+	// OldestAt is when the oldest undelivered event occurred, excluding dead letters. It is nil if
+	// there is no such event.
 	OldestAt *time.Time
 	// Due, OldestPending and OldestPendingAge are as in [Backlog].
 	Due, OldestPending int64
 	OldestPendingAge   time.Duration
 
+	// Subscribers holds the status of all subscribers, least healthy first.
 	Subscribers []SubscriberStatus
-	Workers     Workers
-	Rates       *Rates
-	Groups      []Group
-	Scheduled   Scheduled
+	// Workers lists the connected workers of all groups.
+	Workers Workers
+	// Rates holds the throughput and latency of the last hour.
+	Rates *Rates
+	// Groups holds the status of each group, sorted by name.
+	Groups []Group
+	// Scheduled counts the events that are scheduled for later.
+	Scheduled Scheduled
 
-	capped map[State]bool
+	capped map[State]bool // the states whose count stopped at the limit
 }
 
-// Number returns how many events are pending, held, retrying or dead.
+// Number returns the count for state, which is [Pending], [Held], [Retrying] or [Dead].
 func (o *Overview) Number(state State) Number {
-	return Number{map[State]int64{Pending: o.Pending, Held: o.Held, Retrying: o.Retrying, Dead: o.Dead}[state], o.capped[state]}
+	counts := map[State]int64{Pending: o.Pending, Held: o.Held, Retrying: o.Retrying, Dead: o.Dead}
+	return Number{N: counts[state], AtLeast: o.capped[state]}
 }
 
 // Grouped reports whether the outbox has a named group.
@@ -59,26 +78,27 @@ func (o *Overview) Grouped() bool {
 	return slices.ContainsFunc(o.Groups, func(g Group) bool { return g.Name != "" })
 }
 
-// Unchecked names the troubles that an [Overview] cannot see.
+// Unchecked is a note for operators that lists the problems which an [Overview] cannot detect.
 const Unchecked = "Not checked here: the schema, privileges, bloat, old transactions and replication slots. The command outbox doctor checks those."
 
-// ProblemsAtMost is how many events of each state and subscriber [Look] looks at.
+// ProblemsAtMost limits how many events [Look] examines for each state and subscriber.
 const ProblemsAtMost = 10_000
 
-// Verdict says how an outbox is.
+// Verdict rates the health of an outbox, or of one of its groups, subscribers or workers.
 type Verdict string
 
-// The verdicts.
+// The verdicts, from best to worst.
 const (
-	Well Verdict = "well" // everything is delivered
-	Warn Verdict = "warn" // events are delivered, and something needs a look
-	Bad  Verdict = "bad"  // no event is delivered
+	Well Verdict = "well" // Events are delivered normally.
+	Warn Verdict = "warn" // Events are delivered, but something needs attention.
+	Bad  Verdict = "bad"  // No events are delivered.
 )
 
-// Look returns an overview. It reads a bounded number of events, however large the table is.
+// Look checks the health of the outbox. It reads a bounded number of events, however large the
+// table is.
 //
 // If a table stays locked against reads for about two seconds, Look returns an error that names the
-// holder: see [ProblemOf].
+// lock's holder. [ProblemOf] turns that error into a [Problem].
 func Look(ctx context.Context, db DB) (o *Overview, err error) {
 	defer wrapError(&err, "read the outbox's status")
 	var f *statusFacts
@@ -90,7 +110,9 @@ func Look(ctx context.Context, db DB) (o *Overview, err error) {
 	if err != nil {
 		return nil, err
 	}
-	// This follows the snapshot, whose own locks could be the ones that a migration waits for.
+
+	// Look for incidents only after the snapshot has ended. Otherwise its own locks could be the
+	// ones that a migration is waiting for.
 	f.incidents, err = o.findIncidents(ctx, queries(db), f)
 	if err != nil {
 		return nil, err
@@ -99,26 +121,38 @@ func Look(ctx context.Context, db DB) (o *Overview, err error) {
 	return o, nil
 }
 
-// inSnapshot runs do in a transaction that sees one state of the database. A transaction of the
-// caller's stays as it is.
+// inSnapshot runs fn in a transaction whose statements share one snapshot. If db is the caller's
+// transaction, it keeps its own isolation level.
 func inSnapshot(ctx context.Context, db DB, fn func(pgx.Tx) error) error {
 	return pgsession.Within(ctx, db, pgsession.Snapshot, fn)
 }
 
-// statusFacts are what the overview is made of.
+// statusFacts holds the raw data from which [Overview.diagnose] derives the problems.
 type statusFacts struct {
 	*backlogCounter
+	// failures holds the retrying deliveries that were counted.
 	failures map[Part]failedDelivery
-	heldBehind    map[Part]int64 // how many events wait for each failure
-	dead    []eventsdb.DeadEventsRow
-	ids     eventsdb.EventIDRangeRow
-	types   []eventsdb.OutboxType
-	rowSecurity  []eventsdb.RowSecurityRow // tables of which this role or a worker may not see all rows
+	// heldBehind counts the events that each failure blocks.
+	heldBehind map[Part]int64
+	// dead holds the newest dead letters, grouped by subscriber and error.
+	dead []eventsdb.DeadEventsRow
+	// ids holds the lowest and the highest event id.
+	ids eventsdb.EventIDRangeRow
+	// types lists the event types that workers have seen.
+	types []eventsdb.OutboxType
+	// rowSecurity lists the tables in which row-level security may hide rows from this role or from
+	// a worker.
+	rowSecurity []eventsdb.RowSecurityRow
 
+	// incidents lists the conditions of the database that hinder workers, such as locks.
 	incidents []*incident.Incident
-	twoPhase  bool // notifications are off, and the server allows two-phase commit, which needs that
+	// twoPhase is true if notifications are off and the server allows two-phase commit. A prepared
+	// transaction cannot notify, so the setting is probably deliberate.
+	twoPhase bool
 }
 
+// readOverview reads the overview's data and fills in f. It leaves the verdict and the problems to
+// [Overview.diagnose].
 func readOverview(ctx context.Context, q *eventsdb.Queries, f *statusFacts) (*Overview, error) {
 	r, err := readRoster(ctx, q)
 	if err != nil {
@@ -129,6 +163,7 @@ func readOverview(ctx context.Context, q *eventsdb.Queries, f *statusFacts) (*Ov
 		return nil, err
 	}
 	o := &Overview{At: server.Now.Time.UTC(), SchemaNeeded: schema.Latest}
+
 	database, err := q.SchemaThere(ctx)
 	if err != nil {
 		return nil, err
@@ -140,6 +175,7 @@ func readOverview(ctx context.Context, q *eventsdb.Queries, f *statusFacts) (*Ov
 	o.Database = database.Database
 	o.Standby = database.InRecovery
 	o.SchemaVersion = int(version)
+
 	o.Notify, err = q.NotifyMode(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("look at the trigger: %w", err)
@@ -151,6 +187,7 @@ func readOverview(ctx context.Context, q *eventsdb.Queries, f *statusFacts) (*Ov
 		}
 		f.twoPhase = settings.MaxPreparedTransactions > 0
 	}
+
 	o.Groups, o.Workers, err = r.readGroups(ctx)
 	if err != nil {
 		return nil, err
@@ -161,6 +198,7 @@ func readOverview(ctx context.Context, q *eventsdb.Queries, f *statusFacts) (*Ov
 			return nil, err
 		}
 	}
+
 	o.Rates, err = readRates(ctx, q, o.At)
 	if err != nil {
 		return nil, err
@@ -169,6 +207,7 @@ func readOverview(ctx context.Context, q *eventsdb.Queries, f *statusFacts) (*Ov
 	if err != nil {
 		return nil, err
 	}
+
 	f.backlogCounter, err = r.countEvents(ctx, o.At, ProblemsAtMost, f.recordFailures)
 	if err != nil {
 		return nil, fmt.Errorf("count events: %w", err)
@@ -183,7 +222,8 @@ func readOverview(ctx context.Context, q *eventsdb.Queries, f *statusFacts) (*Ov
 	return o, nil
 }
 
-// recordFailures takes in for whom an event fails, and which failures hold it up.
+// recordFailures records the event's retrying deliveries, and counts the event once for each
+// failure that blocks it.
 func (f *statusFacts) recordFailures(s *eventState) {
 	var blockers []Part
 	for _, l := range s.outstanding {
@@ -197,6 +237,7 @@ func (f *statusFacts) recordFailures(s *eventState) {
 	}
 }
 
+// read loads the facts that counting the backlog does not provide.
 func (f *statusFacts) read(ctx context.Context, q *eventsdb.Queries) (err error) {
 	f.dead, err = q.DeadEvents(ctx, ProblemsAtMost+1)
 	if err != nil {
@@ -217,7 +258,7 @@ func (f *statusFacts) read(ctx context.Context, q *eventsdb.Queries) (err error)
 	return nil
 }
 
-// setCounts fills in how many events subscribers lack, in all and by group.
+// setCounts copies the event counts from f to the overview and its groups.
 func (o *Overview) setCounts(f *statusFacts) {
 	t := &f.total
 	o.Pending = t.pending
@@ -229,12 +270,18 @@ func (o *Overview) setCounts(f *statusFacts) {
 	o.Due = t.due
 	o.OldestPending = t.firstPending.id
 	o.OldestPendingAge = t.firstPending.age(o.At)
+
 	o.capped = map[State]bool{Pending: t.capped, Held: t.capped && f.hasRowInRetry, Retrying: t.retryingCapped, Dead: t.deadCapped}
-	for _, of := range f.subscribers {
-		o.capped[Held] = o.capped[Held] || of.capped && of.retrying > 0
+	for _, counts := range f.subscribers {
+		// The uncounted events of a failing subscriber may be held.
+		if counts.capped && counts.retrying > 0 {
+			o.capped[Held] = true
+		}
 	}
+
 	for i := range o.Groups {
-		if g, t := &o.Groups[i], f.groups[o.Groups[i].Name]; t != nil {
+		g := &o.Groups[i]
+		if t := f.groups[g.Name]; t != nil {
 			g.Lacks = t.backlog()
 			g.OldestAt = t.oldest.timeOrNil()
 			g.Dead = Number{t.dead, t.deadCapped}
@@ -243,5 +290,5 @@ func (o *Overview) setCounts(f *statusFacts) {
 	}
 }
 
-// oneLine returns the first words of an error.
+// oneLine replaces each run of white space in text, including line breaks, with a single space.
 func oneLine(text string) string { return strings.Join(strings.Fields(text), " ") }

@@ -16,13 +16,15 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// waitUntil waits for something that a worker does.
-func waitUntil(t *testing.T, what string, is func() bool) {
+// waitUntil polls condition, and fails the test if it is still false after 30 seconds.
+func waitUntil(t *testing.T, description string, condition func() bool) {
 	t.Helper()
-	for began := time.Now(); !is(); time.Sleep(20 * time.Millisecond) {
+	began := time.Now()
+	for !condition() {
 		if time.Since(began) > 30*time.Second {
-			t.Fatalf("never: %s", what)
+			t.Fatalf("timed out waiting until %s", description)
 		}
+		time.Sleep(20 * time.Millisecond)
 	}
 }
 
@@ -130,7 +132,8 @@ func TestLook(t *testing.T) {
 		runWorker(t, db, map[string]outbox.HandlerFunc{
 			"crm": func(context.Context, *outbox.Event) error { return nil },
 			"mail": func(_ context.Context, e *outbox.Event) error {
-				return fmt.Errorf("500 no address d0f59256-74ae-55d1-912a-%012d", e.ID) // ids can begin alike
+				// The UUIDs share a prefix, which must not end up in the problem's filter.
+				return fmt.Errorf("500 no address d0f59256-74ae-55d1-912a-%012d", e.ID)
 			},
 		})
 		first := publish(t, db, "Placed", order)
@@ -145,7 +148,7 @@ func TestLook(t *testing.T) {
 			t.Fatalf("%+v", o.Problems)
 		}
 
-		// The second event of the order goes on without the first.
+		// Passing the first event unblocks the second event of the same order.
 		if n, err := admin.Pass(t.Context(), db.Pool, []admin.Part{{Event: first, Subscriber: "mail"}}, admin.Order{}); err != nil || n != 1 {
 			t.Fatalf("%d, %v", n, err)
 		}
@@ -198,6 +201,8 @@ func TestResend(t *testing.T) {
 	}
 }
 
+// The summary must not claim prompt delivery while an event is late. An outbox that the archive has
+// emptied must not look unused.
 func TestHealthySaysOnlyWhatIsTrue(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)

@@ -13,55 +13,69 @@ import (
 	"github.com/outbox/outbox/internal/worker/history"
 )
 
-// RateMinutes is how many minutes [Rates] have. The last one is the last 60 seconds.
+// RateMinutes is the number of minutes that [Rates] covers.
 const RateMinutes = 60
 
-// Series has a value for each minute of an hour.
+// Series holds one value for each minute of the last hour, oldest first. The final value covers the
+// last 60 seconds.
 type Series [RateMinutes]float64
 
-// Now returns the value of the last minute.
+// Now returns the value for the last 60 seconds.
 func (s *Series) Now() float64 { return s[RateMinutes-1] }
 
-// Calls counts calls of handlers by minute.
+// Calls counts handler calls per minute. All includes the calls that are counted in Failed.
 type Calls struct{ All, Failed Series }
 
-// Rates say what happened in the last hour, minute by minute. Workers write them down every 5 s.
+// Rates holds the throughput and latency of the last hour, per minute. Workers record these
+// statistics every 5 seconds.
 type Rates struct {
-	Since     time.Time // when the first minute begins
+	// Since is the start of the first minute of each Series.
+	Since time.Time
+	// Published counts the events that were published.
 	Published Series
-	Failed    Series // attempts
-	// Age50 and Age99 say how old events were when a handler first got them: half of them, and 99
-	// %. In seconds.
+	// Failed counts the failed delivery attempts.
+	Failed Series
+	// Age50 and Age99 are the median and the 99th percentile of an event's age at its first handler
+	// call, in seconds.
 	Age50, Age99 Series
-	// Subscribers and Types have the calls of handlers, by subscriber and by event type.
+	// Subscribers and Types count the handler calls by subscriber and by event type.
 	Subscribers map[string]*Calls
 	Types       map[string]*Calls
-	// Took95 says how long 95 % of the calls of each subscriber took, in the last five minutes.
+	// Took95 is the 95th percentile of each subscriber's handler duration in the last five minutes.
 	Took95 map[string]time.Duration
-	// LastAt is the last minute in which a worker did something; zero: not in the last hour.
+	// LastAt is the latest minute in which a worker was active, or zero if none was in the last
+	// hour.
 	LastAt time.Time
 
-	openBreakers        map[string]history.Away // in the last two minutes
-	failsSince  map[string]time.Time    // since when all calls of a subscriber have failed; zero: some have not
-	retryTimeLeft []int64                 // see [history.Minute].Retries, summed up from the end, in µs
-	retryTimeLeftBySubscriber   map[string][]int64      // the same by subscriber: groups can differ
+	// openBreakers holds the subscribers whose circuit breaker was open in the last two minutes.
+	openBreakers map[string]history.Away
+	// failsSince holds the result of [Calls.failsSince] for each subscriber.
+	failsSince map[string]time.Time
+	// retryTimeLeft is the most recently reported retry schedule. After n failures, element n-1 is
+	// the time from the next attempt to the final one, in microseconds.
+	retryTimeLeft []int64
+	// retryTimeLeftBySubscriber holds that schedule for each subscriber, since groups can differ.
+	retryTimeLeftBySubscriber map[string][]int64
 }
 
+// readRates merges the statistics that all workers have written to events.outbox_minute.
 func readRates(ctx context.Context, q *eventsdb.Queries, now time.Time) (*Rates, error) {
 	since := now.Truncate(time.Minute).Add(-(RateMinutes - 1) * time.Minute)
 	rows, err := q.Minutes(ctx, pgtype.Timestamptz{Time: since, Valid: true})
 	if err != nil {
 		return nil, fmt.Errorf("read the rates: %w", err)
 	}
+
 	var minutes [RateMinutes]history.Minute
-	r := &Rates{Since: since, Subscribers: make(map[string]*Calls), Types: make(map[string]*Calls), Took95: make(map[string]time.Duration), failsSince: make(map[string]time.Time)}
-	r.openBreakers = make(map[string]history.Away)
-	r.retryTimeLeftBySubscriber = make(map[string][]int64)
+	r := &Rates{
+		Since: since, Subscribers: make(map[string]*Calls), Types: make(map[string]*Calls), Took95: make(map[string]time.Duration), failsSince: make(map[string]time.Time),
+		openBreakers: make(map[string]history.Away), retryTimeLeftBySubscriber: make(map[string][]int64),
+	}
 	for _, row := range rows {
 		i := int(row.Minute.Time.Sub(since) / time.Minute)
 		var m history.Minute
 		if err := json.Unmarshal(row.Counts, &m); err != nil || i < 0 || i >= RateMinutes {
-			continue // of a worker of another version, or whose clock is wrong
+			continue // The row's worker runs another version, or its clock is wrong.
 		}
 		minutes[i].Merge(m)
 		r.LastAt = row.Minute.Time.UTC()
@@ -72,6 +86,7 @@ func readRates(ctx context.Context, q *eventsdb.Queries, now time.Time) (*Rates,
 			}
 		}
 	}
+
 	for i := range minutes {
 		r.addMinute(i, &minutes[i])
 	}
@@ -83,7 +98,7 @@ func readRates(ctx context.Context, q *eventsdb.Queries, now time.Time) (*Rates,
 	return r, nil
 }
 
-// addMinute takes in what all workers did in a minute.
+// addMinute stores the merged statistics m at index i of each series.
 func (r *Rates) addMinute(i int, m *history.Minute) {
 	r.Published[i] = float64(m.Published)
 	r.Age50[i] = m.Age.Quantile(.5).Seconds()
@@ -99,6 +114,7 @@ func (r *Rates) addMinute(i int, m *history.Minute) {
 	}
 }
 
+// callsFor returns byName[name], and creates the entry if needed.
 func callsFor(byName map[string]*Calls, name string) *Calls {
 	if byName[name] == nil {
 		byName[name] = &Calls{}
@@ -106,8 +122,9 @@ func callsFor(byName map[string]*Calls, name string) *Calls {
 	return byName[name]
 }
 
-// fillCurrentMinute adds to the current minute what is missing of it, from the minute before. So it has the
-// last 60 seconds.
+// fillCurrentMinute makes the incomplete current minute approximate the last 60 seconds, by adding
+// the missing fraction of the previous minute. An empty percentile takes the previous minute's
+// value.
 func (r *Rates) fillCurrentMinute(now time.Time) {
 	const last = RateMinutes - 1
 	missing := 1 - now.Sub(now.Truncate(time.Minute)).Minutes()
@@ -127,7 +144,7 @@ func (r *Rates) fillCurrentMinute(now time.Time) {
 	}
 }
 
-// addRecent takes in what only the last minutes say.
+// addRecent derives Took95 and openBreakers from the last few minutes.
 func (r *Rates) addRecent(minutes []history.Minute) {
 	var recent history.Minute
 	for _, m := range minutes[len(minutes)-5:] {
@@ -136,7 +153,10 @@ func (r *Rates) addRecent(minutes []history.Minute) {
 	for subscriber, took := range recent.Took {
 		r.Took95[subscriber] = took.Quantile(.95)
 	}
-	for _, m := range minutes[len(minutes)-2:] { // a minute says nothing about a group that has not written it yet
+
+	// A group may not have written the current minute yet. So a breaker counts as closed only if a
+	// later minute has calls of its subscriber, and no longer reports it as open.
+	for _, m := range minutes[len(minutes)-2:] {
 		for _, perSubscriber := range m.Calls {
 			for subscriber := range perSubscriber {
 				delete(r.openBreakers, subscriber)
@@ -146,6 +166,7 @@ func (r *Rates) addRecent(minutes []history.Minute) {
 	}
 }
 
+// retryTimeLeftOf returns the subscriber's retry schedule, or else the latest one of any worker.
 func (r *Rates) retryTimeLeftOf(subscriber string) []int64 {
 	if left, known := r.retryTimeLeftBySubscriber[subscriber]; known {
 		return left
@@ -153,8 +174,8 @@ func (r *Rates) retryTimeLeftOf(subscriber string) []int64 {
 	return r.retryTimeLeft
 }
 
-// failsSince returns since when all calls of a subscriber have failed, to the minute; zero: they
-// have not.
+// failsSince returns the minute since which every call has failed, or the zero time if the latest
+// active minute had a success. start is the time of the first minute of the series.
 func (c *Calls) failsSince(start time.Time) (since time.Time) {
 	for i := RateMinutes - 1; i >= 0; i-- {
 		switch {
@@ -168,11 +189,11 @@ func (c *Calls) failsSince(start time.Time) (since time.Time) {
 	return since
 }
 
-// MaxAttempts returns how many attempts an event has, as the workers were set up last; 0: not
-// known.
+// MaxAttempts returns how many attempts an event gets before it becomes a dead letter, according to
+// the configuration that workers reported last. It returns 0 if that is unknown.
 func (r *Rates) MaxAttempts() int { return r.MaxAttemptsOf("") }
 
-// MaxAttemptsOf is [Rates.MaxAttempts] for the workers of one subscriber.
+// MaxAttemptsOf is like [Rates.MaxAttempts], but for the workers of one subscriber.
 func (r *Rates) MaxAttemptsOf(subscriber string) int {
 	if left := r.retryTimeLeftOf(subscriber); len(left) > 0 {
 		return len(left) + 1

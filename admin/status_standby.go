@@ -14,20 +14,24 @@ import (
 	"github.com/outbox/outbox/internal/worker/periods"
 )
 
-// Awaited is a subscription that a standby has recorded, and that the workers of its group do not
-// serve. Its events are delivered when a replica with the subscription takes over. They hold up
+// Awaited is a subscription that a standby replica has recorded, but that the group's active
+// workers do not serve. It appears during a rolling deploy, when the new release subscribes to more
+// event types than the old one.
+//
+// Its events are delivered when a replica with the subscription takes over. Meanwhile they delay
 // neither published_at nor the archive.
 type Awaited struct {
-	Subscriber string
-	Types      []string
-	Since      time.Time // when a standby first recorded it
-	Events     Number    // that were committed since
+	Subscriber string    // the subscriber's name
+	Types      []string  // the event types that the active workers skip
+	Since      time.Time // when a standby first recorded the subscription
+	Events     Number    // the number of matching events committed since then
 }
 
-// ForgetStandby ends the subscriptions that standbys of a group have recorded, as after a canary
-// was rolled back, and returns them. A later replica with those subscriptions does not get the
-// events that waited. The events stay in the table, and a standby that still runs records its
-// subscriptions again. The empty name is that of the unnamed group.
+// ForgetStandby removes the subscriptions that the standbys of a group have recorded, and returns
+// them. Use it after rolling back a canary, for example. The empty name selects the unnamed group.
+//
+// The waiting events stay in the table, but a later replica with those subscriptions will not
+// receive them. A standby that is still running records its subscriptions again.
 func ForgetStandby(ctx context.Context, db DB, group string) (ended []Awaited, err error) {
 	defer wrapError(&err, "forget the standbys of "+describeGroup(group))
 	err = changeRoster(ctx, db, func(q *eventsdb.Queries, all groupList) error {
@@ -47,7 +51,8 @@ func ForgetStandby(ctx context.Context, db DB, group string) (ended []Awaited, e
 	return ended, nil
 }
 
-// readAwaited returns what the standbys of a group have recorded, by subscriber.
+// readAwaited returns the subscriptions that the standbys of group have recorded, sorted by
+// subscriber.
 func readAwaited(ctx context.Context, q *eventsdb.Queries, group string) ([]Awaited, error) {
 	bySubscriber, err := periods.Read(ctx, q, group)
 	if err != nil {
@@ -66,14 +71,15 @@ func readAwaited(ctx context.Context, q *eventsdb.Queries, group string) ([]Awai
 	return list, nil
 }
 
-// So many pages of so many events are looked at for one subscriber.
+// These limits bound how many events [countAwaited] examines for one subscriber.
 const (
-	maxAwaitedPages    = 5
+	maxAwaitedPages = 5
 	awaitedPageSize = 10_000
 )
 
-// countAwaited sums up the periods of one subscriber. A period that has ended counts only if events
-// were skipped in it.
+// countAwaited sums up the periods of one subscriber. A period is a time span in which the active
+// workers skip types that a standby subscribes to. A period that has ended counts only if events
+// were skipped during it.
 func countAwaited(ctx context.Context, q *eventsdb.Queries, list []periods.Period) (Awaited, error) {
 	awaited := Awaited{Subscriber: list[0].Subscriber}
 	pagesLeft := maxAwaitedPages
@@ -82,6 +88,7 @@ func countAwaited(ctx context.Context, q *eventsdb.Queries, list []periods.Perio
 		if len(waiting) == 0 {
 			continue
 		}
+
 		var events int64
 		search := periods.NewSearch()
 		for !search.Done && pagesLeft > 0 {
@@ -95,6 +102,7 @@ func countAwaited(ctx context.Context, q *eventsdb.Queries, list []periods.Perio
 		if events == 0 && i < len(list)-1 {
 			continue
 		}
+
 		awaited.Types = periods.Union(awaited.Types, waiting)
 		awaited.Since = cmp.Or(awaited.Since, period.Since.UTC())
 		awaited.Events.N += events
@@ -103,8 +111,8 @@ func countAwaited(ctx context.Context, q *eventsdb.Queries, list []periods.Perio
 	return awaited, nil
 }
 
-// renamePeriods gives a subscriber's periods to its new name. What a standby has recorded under
-// that name ends, because the subscriber has got those events under its old name.
+// renamePeriods moves a subscriber's periods to newName. It deletes the periods that a standby has
+// recorded under newName, because the subscriber received those events under its old name.
 func renamePeriods(ctx context.Context, q *eventsdb.Queries, group, subscriber, newName string) error {
 	err := q.ForgetPeriods(ctx, newName)
 	if err != nil {
@@ -113,7 +121,7 @@ func renamePeriods(ctx context.Context, q *eventsdb.Queries, group, subscriber, 
 	return q.MovePeriods(ctx, eventsdb.MovePeriodsParams{Subscriber: subscriber, NewName: newName, NewGroup: group})
 }
 
-// movePeriods gives the periods of a group's subscribers to a new name of the group.
+// movePeriods moves the periods of all subscribers of group to newGroup.
 func movePeriods(ctx context.Context, q *eventsdb.Queries, group, newGroup string) error {
 	bySubscriber, err := periods.Read(ctx, q, group)
 	if err != nil {
@@ -132,8 +140,8 @@ func movePeriods(ctx context.Context, q *eventsdb.Queries, group, newGroup strin
 	return nil
 }
 
-// awaitedProblems names the events that wait for a standby which is gone. While that standby is
-// there, the problem of differing programs says so.
+// awaitedProblems reports the events that wait for a standby which is no longer connected. While
+// the standby is connected, [ProblemDiffering] covers them instead.
 func (o *Overview) awaitedProblems(g *Group) []Problem {
 	if len(g.Differing) > 0 {
 		return nil

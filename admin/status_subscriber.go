@@ -11,64 +11,78 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
-// SubscriberStatus says how a subscriber is.
+// SubscriberStatus is the health and the backlog of one subscriber, as part of an [Overview].
 type SubscriberStatus struct {
-	Name      string
-	PausedAt  *time.Time // nil: it is not paused
-	AwaySince *time.Time // nil: its receiver is there
-	Reason    string     // the error that showed that it is away
-	// FailsSince is since when all its attempts have failed; nil: some succeed.
+	// Name is the subscriber's name. In a named group it has the form "group/name".
+	Name string
+	// PausedAt is when the subscriber was paused, or nil if it is not paused.
+	PausedAt *time.Time
+	// AwaySince is when the subscriber's circuit breaker opened, or nil if its receiver is
+	// available.
+	AwaySince *time.Time
+	// Reason is the error that opened the circuit breaker.
+	Reason string
+	// FailsSince is the time since which every attempt has failed, or nil if some succeed.
 	FailsSince *time.Time
-	Failing    int64 // events that failed and will be tried again
-	Dead       int64
-	// Waiting counts the events that it has yet to get without having failed.
-	// Of an only subscriber it counts all that is not published.
+	// Failing counts the events that have failed and will be retried.
+	Failing int64
+	// Dead counts the subscriber's dead letters.
+	Dead int64
+	// Waiting counts the undelivered events that have not failed. For the only subscriber of an
+	// outbox, it also includes the retrying events.
 	Waiting int64
-	// BehindSince is when the oldest event occurred that it has yet to get.
+	// BehindSince is when the oldest event counted in Lacks occurred, or nil if there is none.
 	BehindSince *time.Time
-	Calls       Calls
-	Took95      time.Duration
-	Types       []string // the event types that it gets, as workers saw them
+	// Calls counts the handler calls of the last hour.
+	Calls Calls
+	// Took95 is the 95th percentile of the handler's duration in the last five minutes.
+	Took95 time.Duration
+	// Types lists the event types that workers have seen for this subscriber.
+	Types []string
 
-	Group string // empty: the unnamed group
-	// Lacks counts all events that it has yet to get, dead letters aside.
+	// Group is the name of the subscriber's group, or "" for the unnamed (default) group.
+	Group string
+	// Lacks counts all events that the subscriber has yet to receive, excluding dead letters.
 	Lacks Number
-	// Missing says that its group runs without it, or did so last.
+	// Missing is true if the group runs without this subscriber, or last ran without it.
 	Missing bool
-	// Started is how far a worker has searched the table for its events, from 0 to 1. The search
-	// precedes its first event, also after a return or a change of types. nil: none is under way.
+	// Started is the progress of the subscriber's backfill, from 0 to 1, or nil if none is running.
+	// A backfill scans the table for the subscriber's events before delivery begins: at the first
+	// start, after an absence, or after a change of types.
 	Started *float64
 
-	ownPoller     bool
-	down          bool // its group has no worker
-	failing, dead Number
-	late          *lateEvent
+	ownPoller     bool       // the subscriber stands for the service's own poller
+	down          bool       // the subscriber's group has no worker
+	failing, dead Number     // Failing and Dead, with their lower-bound flags
+	late          *lateEvent // nil unless the subscriber lags by more than slowAfter
 }
 
-// lateEvent is the event that a running subscriber should have handled longest ago.
+// lateEvent is the event that has been due the longest for an active subscriber.
 type lateEvent struct {
 	eventTime
 	partition int32
-	worker    *Owner // nil: the partition has none
-	stuck     bool   // no call of the subscriber ends
-	explained bool   // a problem of the database or of the worker is the cause
+	worker    *Owner // the worker that holds the partition, or nil
+	stuck     bool   // no handler call has returned in the last minute
+	explained bool   // a database incident or a worker fault is the known cause
 }
 
-// slowAfter is how long an event may be due before it is a problem.
+// slowAfter is how long an event may be due before the lag is reported as a problem.
 const slowAfter = time.Minute
 
-// addSubscribers fills in how each subscriber is: first those that have a problem.
+// addSubscribers fills in the status of each subscriber, both in its group and in o.Subscribers.
 func (o *Overview) addSubscribers(ctx context.Context, f *statusFacts) (err error) {
 	for i := range o.Groups {
 		g := &o.Groups[i]
 		for _, m := range f.membersWhere(func(m *member) bool { return m.Registered && m.GroupName == g.Name }) {
 			s := o.subscriberStatus(m, g, f)
-			if overdue := f.subscribers[m.Name].longestDue; s.isActive() && overdue.age(o.At) > slowAfter {
+			overdue := f.subscribers[m.Name].longestDue
+			if s.isActive() && overdue.age(o.At) > slowAfter {
 				s.late, err = locateLate(ctx, f.q, g, overdue)
 				if err != nil {
 					return err
 				}
-				s.late.stuck = s.Calls.All.Now() == 0 && (s.late.worker == nil || !s.late.worker.connectedWithin(slowAfter))
+				justConnected := s.late.worker != nil && s.late.worker.connectedWithin(slowAfter)
+				s.late.stuck = s.Calls.All.Now() == 0 && !justConnected
 			}
 			g.Subscribers = append(g.Subscribers, s)
 		}
@@ -78,6 +92,7 @@ func (o *Overview) addSubscribers(ctx context.Context, f *statusFacts) (err erro
 	return nil
 }
 
+// subscriberStatus builds the status of m from the event counts and the rates.
 func (o *Overview) subscriberStatus(m *member, g *Group, f *statusFacts) SubscriberStatus {
 	t := f.subscribers[m.Name]
 	s := SubscriberStatus{
@@ -90,10 +105,13 @@ func (o *Overview) subscriberStatus(m *member, g *Group, f *statusFacts) Subscri
 		s.Waiting = t.undelivered
 	}
 	if m.Walked != nil && !s.down && !s.Missing {
+		// Walked is the id that the backfill has reached.
 		first := float64(f.ids.FirstID)
 		last := float64(f.ids.LastID)
-		s.Started = new(min(1, max(0, (float64(*m.Walked)-first+1)/(last-first+1))))
+		progress := (float64(*m.Walked) - first + 1) / (last - first + 1)
+		s.Started = new(min(1, max(0, progress)))
 	}
+
 	if c := o.Rates.Subscribers[m.Name]; c != nil {
 		s.Calls = *c
 	}
@@ -112,14 +130,15 @@ func (o *Overview) subscriberStatus(m *member, g *Group, f *statusFacts) Subscri
 	return s
 }
 
-// locateLate finds the worker that should have handled an event.
+// locateLate finds the partition of a late event, and the worker that holds that partition.
 func locateLate(ctx context.Context, q *eventsdb.Queries, g *Group, event eventTime) (late *lateEvent, err error) {
 	late = &lateEvent{eventTime: event}
 	late.partition, err = q.PartitionOfEvent(ctx, event.id)
 	if err != nil {
 		return nil, fmt.Errorf("find the partition of event %d: %w", event.id, err)
 	}
-	if i := slices.IndexFunc(g.Owners, func(o Owner) bool { return o.partitionMask&(1<<late.partition) != 0 }); i >= 0 {
+	holdsPartition := func(o Owner) bool { return o.partitionMask&(1<<late.partition) != 0 }
+	if i := slices.IndexFunc(g.Owners, holdsPartition); i >= 0 {
 		late.worker = &g.Owners[i]
 	}
 	return late, nil
@@ -130,7 +149,8 @@ func (s *SubscriberStatus) isActive() bool {
 	return !s.down && !s.Missing && s.PausedAt == nil && s.AwaySince == nil && s.Started == nil
 }
 
-// State says in a few words how the subscriber is, and how bad that is. now is [Overview].At.
+// State returns a short description of the subscriber's health, such as "ok" or "behind", and its
+// severity. Pass [Overview].At as now.
 func (s *SubscriberStatus) State(now time.Time) (string, Verdict) {
 	switch {
 	case s.ownPoller:
@@ -161,13 +181,13 @@ func (s *SubscriberStatus) State(now time.Time) (string, Verdict) {
 
 func percent(fraction float64) string { return fmt.Sprintf("%d %%", int(100*fraction)) }
 
-// severity is higher for a subscriber that needs more attention.
+// severity ranks the subscriber's verdict, from 0 for [Well] to 2 for [Bad].
 func (s *SubscriberStatus) severity() int {
 	_, verdict := s.State(time.Time{})
 	return slices.Index([]Verdict{Well, Warn, Bad}, verdict)
 }
 
-// statusOf returns the subscriber with a name, or nil.
+// statusOf returns the status of the named subscriber, or nil if there is none.
 func (o *Overview) statusOf(name string) *SubscriberStatus {
 	if i := slices.IndexFunc(o.Subscribers, func(s SubscriberStatus) bool { return s.Name == name }); i >= 0 {
 		return &o.Subscribers[i]

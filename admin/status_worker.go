@@ -16,63 +16,77 @@ import (
 	"github.com/outbox/outbox/internal/worker/presence"
 )
 
-// Session is a session of the database. Fields that the role cannot see are empty.
+// Session describes a PostgreSQL session, usually that of a worker. Fields that the current role
+// may not see are empty.
 type Session struct {
-	PID         int32  `json:"pid"` // of PostgreSQL's process; 0 for a worker without a session
-	User        string `json:"user"`
+	// PID is the id of the PostgreSQL backend process, or 0 for a worker without a session.
+	PID int32 `json:"pid"`
+	// User is the session's database role.
+	User string `json:"user"`
+	// Application is the session's application_name.
 	Application string `json:"application"`
-	Client      string `json:"client"` // empty over a Unix socket
+	// Client is the client's network address. It is empty for a Unix socket.
+	Client string `json:"client"`
 
-	// A worker reports the rest itself. It is empty for a worker from before schema 24.
-	Host      string `json:"host"` // on Kubernetes, the pod
-	ProcessID int    `json:"process_id"`
-	Program   string `json:"program"` // the name of the executable
-	Version   string `json:"version"` // of Outbox
-	Fault     string `json:"fault"`   // why it is degraded or cannot work; empty: it works
+	// The worker reports the remaining fields itself. They are empty for a worker that was built
+	// before schema version 24.
+
+	Host      string `json:"host"`       // the host name, or the pod on Kubernetes
+	ProcessID int    `json:"process_id"` // the worker's process id on Host
+	Program   string `json:"program"`    // the name of the executable
+	Version   string `json:"version"`    // the worker's version of Outbox
+	Fault     string `json:"fault"`      // why the worker is degraded or cannot work, or ""
 
 	report presence.Report
 }
 
-// Owner is the session of a worker that delivers events.
+// Owner is an active worker: its session holds its group's ownership lock, so it delivers events.
 type Owner struct {
 	Session
-	Destination string        `json:"destination"`
-	Silent      time.Duration `json:"silent_ns"` // since its last statement
-	// Partitions is how many of the 64 partitions of the aggregates are its own.
+	// Destination describes where the worker delivers to, as shown in its application_name.
+	Destination string `json:"destination"`
+	// Silent is the time since the session's last statement. See [SilentAfter].
+	Silent time.Duration `json:"silent_ns"`
+	// Partitions is how many of the group's 64 partitions this worker holds.
 	Partitions int `json:"partitions"`
-	// Keeper is true for the one that also does what one worker does for all.
+	// Keeper is true for the leader among the replicas, which runs shared tasks such as the
+	// archive.
 	Keeper bool `json:"keeper"`
-	// Group is empty for the unnamed group.
+	// Group is the name of the worker's group, or "" for the unnamed (default) group.
 	Group string `json:"group"`
 
-	partitionMask     uint64        // a bit for each of its partitions
-	sessionAge time.Duration // for so long; negative: not known
+	partitionMask uint64        // one bit for each partition that the worker holds
+	sessionAge    time.Duration // negative if unknown
 }
 
-// SilentAfter is how long an [Owner] that works can be silent. One that is silent for longer may
-// hang.
+// SilentAfter is the longest time that a healthy [Owner] goes without a statement. A worker that is
+// silent for longer may be hung.
 const SilentAfter = 12 * time.Second
 
-// Workers are the workers of all groups, as the server sees their sessions. A standby of PostgreSQL
-// does not see them.
+// Workers lists the workers of all groups, based on their database sessions. A PostgreSQL standby
+// cannot see those sessions.
 type Workers struct {
-	Owners []Owner `json:"owners"` // several if they share the work; by PID
-	// BlockedBy holds the owner's lock, and is no worker.
+	// Owners lists the active workers, sorted by PID.
+	Owners []Owner `json:"owners"`
+	// BlockedBy is a session that holds an ownership lock although it is not a worker, or nil.
 	BlockedBy *Session `json:"blocked_by"`
-	Standbys  int64    `json:"standbys"` // workers that wait for others to stop
-	Listeners int64    `json:"listeners"`
-	// StandingBy has the standbys, and the workers that cannot open their session.
+	// Standbys counts the workers that are waiting to take over.
+	Standbys int64 `json:"standbys"`
+	// Listeners counts the sessions on which workers listen for notifications.
+	Listeners int64 `json:"listeners"`
+	// StandingBy lists the standbys, and the workers that cannot open their session.
 	StandingBy []Session `json:"standing_by"`
 }
 
-// FindWorkers returns who delivers events, and who can take over.
+// FindWorkers returns the active workers and the standbys. Unlike [Look], it reads no events.
 func FindWorkers(ctx context.Context, db DB) (w Workers, err error) {
 	defer wrapError(&err, "look for workers")
 	_, w, err = findWorkers(ctx, queries(db))
 	return w, err
 }
 
-// findWorkers returns the workers by group and in all. The unnamed group always comes first.
+// findWorkers returns the workers both by group and combined. groups is sorted by name, and always
+// starts with the unnamed group.
 func findWorkers(ctx context.Context, q *eventsdb.Queries) (groups []Group, all Workers, err error) {
 	rows, err := q.WorkerSessions(ctx, pgnames.Application)
 	if err != nil {
@@ -86,6 +100,7 @@ func findWorkers(ctx context.Context, q *eventsdb.Queries) (groups []Group, all 
 	if err != nil {
 		return nil, all, err
 	}
+
 	all.Owners = []Owner{}
 	all.StandingBy = []Session{}
 	for _, row := range rows {
@@ -93,30 +108,38 @@ func findWorkers(ctx context.Context, q *eventsdb.Queries) (groups []Group, all 
 			all.Listeners++
 		}
 	}
-	for _, known := range append(named, eventsdb.OutboxGroup{}) { // the unnamed group takes the rest
+
+	// The unnamed group comes last, and takes the sessions that belong to no named group.
+	for _, known := range append(named, eventsdb.OutboxGroup{}) {
 		g := Group{GroupWorkers: GroupWorkers{Name: known.Name, Owners: []Owner{}}, hasHook: known.Stamps}
 		rows = g.addSessions(rows, pgnames.KeysOf(known.Number), reports)
 		g.addSessionless(reports)
 		all.StandingBy = append(all.StandingBy, g.StandingBy...)
 		all.Owners = append(all.Owners, g.Owners...)
-		all.Standbys = all.Standbys + g.Standbys
+		all.Standbys += g.Standbys
 		all.BlockedBy = cmp.Or(g.BlockedBy, all.BlockedBy)
 		groups = append(groups, g)
 	}
+
 	slices.SortFunc(all.Owners, func(a, b Owner) int { return cmp.Compare(a.PID, b.PID) })
 	slices.SortFunc(groups, func(a, b Group) int { return cmp.Compare(a.Name, b.Name) })
 	return groups, all, nil
 }
 
-// GroupWorkers are the workers of one group.
+// GroupWorkers lists the workers of one group.
 type GroupWorkers struct {
-	Name      string   // empty: the unnamed group
-	Owners    []Owner  // by PID
-	BlockedBy *Session // holds the group's lock, and is no worker
-	Standbys  int64
-	// Differing has the standbys that run another program than the owners. They get no events.
+	// Name is the group's name, or "" for the unnamed (default) group.
+	Name string
+	// Owners lists the active workers, sorted by PID.
+	Owners []Owner
+	// BlockedBy is a session that holds the group's lock although it is not a worker, or nil.
+	BlockedBy *Session
+	// Standbys counts the workers that are waiting to take over.
+	Standbys int64
+	// Differing lists the standbys whose configuration differs from that of the owners. They
+	// receive no events.
 	Differing []Session
-	// StandingBy has all standbys, and the workers that cannot open their session.
+	// StandingBy lists all standbys, and the workers that cannot open their session.
 	StandingBy []Session
 }
 
@@ -128,7 +151,8 @@ func (g *GroupWorkers) Partitions() (n int) {
 	return min(n, pgnames.Partitions)
 }
 
-// addSessions takes in the group's sessions, and returns the others.
+// addSessions adds the sessions that belong to g, judging by the advisory locks with g's keys. It
+// returns the remaining sessions.
 func (g *GroupWorkers) addSessions(rows []eventsdb.WorkerSessionsRow, keys pgnames.Keys, reports []presence.Report) (others []eventsdb.WorkerSessionsRow) {
 	var owners, standbys []lockHolder
 	for _, row := range rows {
@@ -150,6 +174,7 @@ func (g *GroupWorkers) addSessions(rows []eventsdb.WorkerSessionsRow, keys pgnam
 			others = append(others, row)
 		}
 	}
+
 	g.Standbys = int64(len(standbys))
 	for _, h := range standbys {
 		g.StandingBy = append(g.StandingBy, h.Session)
@@ -160,23 +185,28 @@ func (g *GroupWorkers) addSessions(rows []eventsdb.WorkerSessionsRow, keys pgnam
 	return others
 }
 
-// lockHolder is a session with its locks of one group.
+// lockHolder is a session, together with what its advisory locks say about its role in one group.
 type lockHolder struct {
 	Owner
-	isOwner    bool
-	program *int32 // a checksum; workers of schema 15 show none
+	isOwner bool
+	// program is a checksum of the worker's configuration. It is nil for a worker built for schema
+	// version 15.
+	program *int32
 }
 
+// newLockHolder decodes the advisory locks in row that have the given keys.
 func newLockHolder(row eventsdb.WorkerSessionsRow, keys pgnames.Keys) lockHolder {
 	h := lockHolder{Owner: Owner{
 		Session:     Session{PID: row.Pid, User: row.UserName, Application: redact.Addresses(row.Application), Client: row.Client},
 		Destination: pgnames.Destination(row.Application), Silent: secondsToAge(row.IdleS), sessionAge: time.Duration(row.AgeS * float64(time.Second)),
 	}}
+
 	for i, key := range row.FirstKeys {
 		second := row.SecondKeys[i]
 		exclusive := row.Exclusive[i]
 		switch {
-		case key == keys.Owner && exclusive: // it works alone
+		case key == keys.Owner && exclusive:
+			// The worker runs without replicas.
 			h.isOwner = true
 			h.Keeper = true
 			h.partitionMask = math.MaxUint64
@@ -187,6 +217,7 @@ func newLockHolder(row eventsdb.WorkerSessionsRow, keys pgnames.Keys) lockHolder
 		case key == keys.Program:
 			h.program = &second
 		case key == keys.Partition && exclusive && second == pgnames.Partitions:
+			// A worker that is currently alone takes one lock for all partitions.
 			h.partitionMask = math.MaxUint64
 		case key == keys.Partition && exclusive:
 			h.partitionMask |= 1 << uint32(second)
@@ -196,6 +227,8 @@ func newLockHolder(row eventsdb.WorkerSessionsRow, keys pgnames.Keys) lockHolder
 	return h
 }
 
+// sameProgram reports whether two workers have the same configuration. Without checksums, it
+// compares their destinations.
 func (h lockHolder) sameProgram(other lockHolder) bool {
 	if h.program != nil && other.program != nil {
 		return *h.program == *other.program
@@ -203,5 +236,5 @@ func (h lockHolder) sameProgram(other lockHolder) bool {
 	return h.Destination == other.Destination
 }
 
-// connectedWithin reports whether the worker is known to have connected within some time.
+// connectedWithin reports whether the worker is known to have connected less than d ago.
 func (o Owner) connectedWithin(d time.Duration) bool { return o.sessionAge >= 0 && o.sessionAge < d }

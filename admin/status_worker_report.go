@@ -11,7 +11,8 @@ import (
 	"github.com/outbox/outbox/internal/worker/presence"
 )
 
-// applyReport adds a worker's own report to its session.
+// applyReport copies a worker's status report into s. Workers write these reports to the database,
+// to share what PostgreSQL cannot know: their host, version and current fault.
 func (s *Session) applyReport(report presence.Report) {
 	s.report = report
 	s.Host = report.Host
@@ -21,7 +22,7 @@ func (s *Session) applyReport(report presence.Report) {
 	s.Fault = report.Fault.Reason
 }
 
-// reportOf returns the newest report of a session, or the zero value.
+// reportOf returns the newest report of the session with the given pid, or the zero value.
 func reportOf(pid int32, reports []presence.Report) presence.Report {
 	i := slices.IndexFunc(reports, func(r presence.Report) bool { return r.Session == pid })
 	if i < 0 {
@@ -30,8 +31,8 @@ func reportOf(pid int32, reports []presence.Report) presence.Report {
 	return reports[i]
 }
 
-// addSessionless adds the workers that only their reports show: pooled standbys, and workers that
-// cannot open their session.
+// addSessionless adds the workers that are known only from their reports: standbys behind a
+// transaction pooler, and workers that cannot open their session.
 func (g *GroupWorkers) addSessionless(reports []presence.Report) {
 	for _, report := range reports {
 		if report.Session != 0 || report.Group != g.Name {
@@ -53,8 +54,9 @@ func (g *GroupWorkers) addSessionless(reports []presence.Report) {
 
 func (s Session) hasReport() bool { return s.ProcessID != 0 }
 
-// location says where to find a worker, after the word "worker": "on billing-7d4 (process 1, session
-// 4585)". A worker that does not report has only its session.
+// location tells an operator where to find the worker, such as "on billing-7d4 (process 1, session
+// 4585)". The text is meant to follow the word "worker". Without a report, it names only the
+// session.
 func (s Session) location() string {
 	switch {
 	case !s.hasReport():
@@ -65,18 +67,22 @@ func (s Session) location() string {
 	return fmt.Sprintf("on %s (process %d, session %d)", s.Host, s.ProcessID, s.PID)
 }
 
-// Replica is a line of the table of workers, in `outbox status` and the console.
+// Replica is one row in the table of workers that `outbox status` and the console display.
 type Replica struct {
 	Session
-	Group      string // empty: the unnamed group
-	Partitions int    // out of 64; 0 on a standby
-	// Subscribers has the names of its subscribers or sinks, without the group.
+	// Group is the name of the worker's group, or "" for the unnamed (default) group.
+	Group string
+	// Partitions is how many of the 64 partitions the worker holds. It is 0 for a standby.
+	Partitions int
+	// Subscribers names the worker's subscribers or sinks, without the group prefix.
 	Subscribers []string
-	State       string // in a few words
-	Verdict     Verdict
+	// State describes the worker's health in a few words, such as "ok" or "standby".
+	State string
+	// Verdict is the severity of State.
+	Verdict Verdict
 }
 
-// Replicas returns the group's workers: first those that deliver, and then the standbys.
+// Replicas returns the group's active workers, followed by its standbys.
 func (g *Group) Replicas() (replicas []Replica) {
 	for _, o := range g.Owners {
 		r := g.replica(o.Session, "ok")
@@ -97,7 +103,7 @@ func (g *Group) Replicas() (replicas []Replica) {
 	return replicas
 }
 
-// replica describes a worker, whose state without a fault is given.
+// replica builds the row for a worker. state is used unless the worker reports a fault.
 func (g *Group) replica(s Session, state string) Replica {
 	r := Replica{Session: s, Group: g.Name, Subscribers: g.subscribersOf(s), State: cmp.Or(s.advice().state, state), Verdict: Well}
 	switch {
@@ -109,12 +115,14 @@ func (g *Group) replica(s Session, state string) Replica {
 	return r
 }
 
-// subscribersOf returns the names of a worker's subscribers. A standby of an earlier release that
-// differs shows only the addresses of its sinks.
+// subscribersOf returns the names of a worker's subscribers. Workers of older releases do not
+// report them, so the group's subscribers are used instead. If such a worker is configured
+// differently from its group, only the addresses of its sinks are known.
 func (g *Group) subscribersOf(worker Session) (names []string) {
 	if worker.report.Subscribers != "" {
 		return strings.Split(worker.report.Subscribers, "\n")
 	}
+
 	for _, s := range g.Subscribers {
 		if !s.Missing {
 			names = append(names, strings.TrimPrefix(s.Name, g.Name+"/"))

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,16 +15,27 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
-// lockTimeout is how long to wait for an event that somebody else has locked.
+// DB is the database handle that the functions of this package run on: a *pgxpool.Pool, a *pgx.Conn
+// or a pgx.Tx. With a pgx.Tx, changes take effect when the caller commits.
+type DB interface {
+	Exec(ctx context.Context, sql string, args ...any) (pgconn.CommandTag, error)
+	Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error)
+	QueryRow(ctx context.Context, sql string, args ...any) pgx.Row
+	Begin(ctx context.Context) (pgx.Tx, error)
+}
+
+// lockTimeout is how long an action waits for a lock that another session holds.
 const lockTimeout = 5 * time.Second
 
-// ErrCommitUnknown is wrapped by the error of a transaction that may have been committed or not.
+// ErrCommitUnknown means that the server's response to COMMIT was lost, so the transaction may or
+// may not have been committed. Test for it with errors.Is.
 var ErrCommitUnknown = errors.New("the answer to COMMIT was lost: check whether the last batch was done")
 
-// finishTimeout is how long the end of a transaction may take after an interruption.
+// finishTimeout is how long COMMIT or ROLLBACK may take after the caller's context is cancelled.
 const finishTimeout = 5 * time.Second
 
-// inTransaction runs do in a transaction.
+// inTransaction runs fn in a read-write transaction, and commits if fn succeeds. It returns
+// [ErrCommitUnknown] if the outcome of the COMMIT is unknown.
 func inTransaction(ctx context.Context, db DB, fn func(tx pgx.Tx, q *eventsdb.Queries) error) error {
 	tx, err := pgsession.Begin(ctx, db, pgsession.Writing)
 	if err != nil {
@@ -33,29 +43,35 @@ func inTransaction(ctx context.Context, db DB, fn func(tx pgx.Tx, q *eventsdb.Qu
 	}
 	finishCtx, cancel := withGracePeriod(ctx, finishTimeout)
 	defer cancel()
-	defer tx.Rollback(finishCtx) //nolint:errcheck // the first error says more
-	if err := cmp.Or(fn(tx, queries(tx)), ctx.Err()); err != nil {
+	defer tx.Rollback(finishCtx) //nolint:errcheck // the original error is the useful one
+
+	if err := fn(tx, queries(tx)); err != nil {
 		return err
 	}
-	err = tx.Commit(finishCtx) // not ctx: an interrupted COMMIT may have worked or not
-	if _, refused := errors.AsType[*pgconn.PgError](err); err == nil || refused || errors.Is(err, pgx.ErrTxCommitRollback) || pgconn.SafeToRetry(err) {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+
+	// Cancelling ctx must not interrupt the COMMIT, because that would leave its outcome unknown.
+	err = tx.Commit(finishCtx)
+	_, rejected := errors.AsType[*pgconn.PgError](err)
+	if err == nil || rejected || errors.Is(err, pgx.ErrTxCommitRollback) || pgconn.SafeToRetry(err) {
 		return err
 	}
 	return fmt.Errorf("%w (%w)", ErrCommitUnknown, err)
 }
 
-// maxDeadlockAttempts is how often a change is tried. Workers of schema 15 lock rows in any order.
+// maxDeadlockAttempts is how often a change is tried if it deadlocks. Deadlocks can happen because
+// workers built for schema version 15 lock rows in any order.
 const maxDeadlockAttempts = 3
 
-const deadlockDetected = "40P01"
-
-// changeDeliveries changes what subscribers lack, in a transaction, and makes the workers look. It calls
-// change again after a deadlock.
+// changeDeliveries runs change in a transaction, and notifies the workers so that they pick up the
+// changed deliveries at once. After a deadlock it calls change again, in a new transaction.
 func changeDeliveries(ctx context.Context, db DB, change func(q *eventsdb.Queries) error) error {
 	return changeDeliveriesTx(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error { return change(q) })
 }
 
-// changeDeliveriesTx is changeOwed for a change that needs the transaction.
+// changeDeliveriesTx is like [changeDeliveries], but also passes the transaction to change.
 func changeDeliveriesTx(ctx context.Context, db DB, change func(tx pgx.Tx, q *eventsdb.Queries) error) error {
 	for attempt := 1; ; attempt++ {
 		err := inTransaction(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) error {
@@ -70,14 +86,17 @@ func changeDeliveriesTx(ctx context.Context, db DB, change func(tx pgx.Tx, q *ev
 			}
 			return q.Notify(ctx, eventsdb.NotifyParams{Channel: pgnames.RetryChannel})
 		})
-		if attempt == maxDeadlockAttempts || errtext.SQLState(err) != deadlockDetected {
+		if attempt == maxDeadlockAttempts || errtext.SQLState(err) != errtext.DeadlockDetected {
 			return err
 		}
 	}
 }
 
-// setIdleTimeout keeps a frozen process from holding rows that workers need, if db is of a service's
-// own type whose transactions lack our settings. It leaves a transaction of the caller as it is.
+// setIdleTimeout makes the server terminate the transaction if this process freezes, so that its
+// row locks cannot block workers forever.
+//
+// Only a custom implementation of [DB] needs this. On a pgx pool or connection, pgsession.Begin has
+// already set the timeout, and a caller's transaction keeps its own settings.
 func setIdleTimeout(ctx context.Context, db DB, q *eventsdb.Queries) error {
 	_, isCallersTx := db.(pgx.Tx)
 	if isCallersTx || pgsession.GetsSettings(db) {
@@ -86,7 +105,7 @@ func setIdleTimeout(ctx context.Context, db DB, q *eventsdb.Queries) error {
 	return q.LimitIdling(ctx)
 }
 
-// withGracePeriod returns a context that ends some time after ctx.
+// withGracePeriod returns a context that stays alive for grace after ctx is done.
 func withGracePeriod(ctx context.Context, grace time.Duration) (context.Context, context.CancelFunc) {
 	extended, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() { time.AfterFunc(grace, cancel) })
@@ -96,12 +115,14 @@ func withGracePeriod(ctx context.Context, grace time.Duration) (context.Context,
 	}
 }
 
-// wrapError says what failed, if something did.
+// wrapError prefixes a non-nil *err with the name of the operation. It is meant to be deferred.
 func wrapError(err *error, operation string) {
 	if *err != nil {
 		*err = fmt.Errorf("%s: %w", operation, *err)
 	}
 }
 
-// queries plans each statement for its own parameters, as db/queries/events/admin_events.sql needs.
+// queries returns the generated queries on conn. PostgreSQL plans each statement for its actual
+// parameters, which the optional filters in db/queries/events/admin_events.sql need to use an
+// index.
 func queries(conn eventsdb.DBTX) *eventsdb.Queries { return eventsdb.New(pgsession.Statements(conn)) }

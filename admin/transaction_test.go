@@ -13,7 +13,8 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// The server must end the transaction of a frozen process, but not that of a slow callback.
+// The idle timeout lets the server terminate the transaction of a frozen process. It must be lifted
+// while a callback runs, and be back in force for the DELETE.
 func TestOnlyCallbacksMayIdle(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
@@ -21,6 +22,7 @@ func TestOnlyCallbacksMayIdle(t *testing.T) {
 		CREATE FUNCTION note_limit() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN
 			INSERT INTO public.limits VALUES (current_setting('idle_in_transaction_session_timeout')); RETURN NULL; END$$;
 		CREATE TRIGGER note_limit AFTER DELETE ON events.outbox FOR EACH ROW EXECUTE FUNCTION note_limit()`)
+
 	note := func(ctx context.Context, tx pgx.Tx, _ []int64) error {
 		_, err := tx.Exec(ctx, "INSERT INTO limits VALUES (current_setting('idle_in_transaction_session_timeout'))")
 		return err
@@ -63,11 +65,12 @@ func TestOnlyCallbacksMayIdle(t *testing.T) {
 	check("a transaction of the caller", "1h", "1h", "1h")
 }
 
+// A long pause is split over several transactions, so that it does not delay pg_repack or a pooler.
 func TestArchivePausesInShortTransactions(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	stop := startPausedArchive(t, db)
-	// Only a pause has neither a snapshot nor rows.
+	// A sleeping transaction holds the archive lock, but has no snapshot and has written nothing.
 	const pausing = `SELECT l.virtualtransaction FROM pg_locks l JOIN pg_stat_activity a USING (pid)
 		WHERE l.locktype = 'advisory' AND l.classid::bigint = $1 AND a.datname = current_database()
 		  AND a.backend_xmin IS NULL AND a.backend_xid IS NULL AND l.virtualtransaction <> $2`

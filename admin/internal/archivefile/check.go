@@ -1,4 +1,4 @@
-package admin
+package archivefile
 
 import (
 	"bufio"
@@ -13,24 +13,25 @@ import (
 	"github.com/outbox/outbox/internal/lib/input"
 )
 
-// intactEnd is where the last whole batch of a file ends, and whether the end of its last line is
-// missing.
+// intactEnd describes where the intact data of a file ends. Anything after it is a torn tail, left
+// by an interrupted write.
 type intactEnd struct {
-	offset int64
-	needsNewline  bool
+	offset       int64 // the length of the intact data, in bytes
+	needsNewline bool  // the last line is complete except for its newline
 }
 
 const (
-	// headBytes of a line show its encoding and the event's id.
+	// headBytes is how much of a line is read to recognise its encoding and the event's id.
 	headBytes = 4096
-	// maxParsedBytes bounds the memory for the check of one line. Events can be longer.
+	// maxParsedBytes bounds the memory for checking one line. Events can be longer than this.
 	maxParsedBytes = 32 << 20
 )
 
-// eventLineStart is the start of a line as [CopyLines] writes it.
+// eventLineStart matches the start of a line as admin.CopyLines writes it.
 var eventLineStart = regexp.MustCompile(`^\{"id": ?-?\d+,`)
 
-// checkPlain checks a file of lines: its first line and its end.
+// checkPlain validates an uncompressed file, and returns where its intact data ends. It reads only
+// the first line and the last.
 func checkPlain(file io.ReaderAt, size int64) (intactEnd, error) {
 	head, err := readPart(file, 0, min(size, headBytes))
 	switch {
@@ -43,6 +44,7 @@ func checkPlain(file io.ReaderAt, size int64) (intactEnd, error) {
 	case size <= headBytes && len(input.Trim(head)) == 0:
 		return intactEnd{offset: size}, nil
 	}
+
 	start, err := lastLineOffset(file, size)
 	if err != nil {
 		return intactEnd{}, err
@@ -53,8 +55,9 @@ func checkPlain(file io.ReaderAt, size int64) (intactEnd, error) {
 	return checkLastLine(file, start, size)
 }
 
-// checkLastLine checks the bytes after the last line break. Only the beginning of one event counts as
-// half-written.
+// checkLastLine checks the bytes from start, which follows the last newline, to the end of the
+// file. They count as a torn tail only if they look like the beginning of a single event. Other
+// content is rejected, so that unrelated data is never cut off.
 func checkLastLine(file io.ReaderAt, start, size int64) (intactEnd, error) {
 	tail, err := readPart(file, start, min(size-start, maxParsedBytes))
 	if err != nil {
@@ -80,21 +83,22 @@ func readPart(file io.ReaderAt, start, length int64) ([]byte, error) {
 	return part, withoutPath(err)
 }
 
-// startsWithEvent reports whether text begins with a copy of an event. It parses only a line that another
-// program has rewritten: a payload can be too large or too deep for that.
+// startsWithEvent reports whether text begins with the JSON of an event. A payload can be too large
+// or too deeply nested to parse. So the line is parsed only if it does not match eventLineStart, as
+// when another program has reformatted it.
 func startsWithEvent(text io.Reader) bool {
 	lines := bufio.NewReaderSize(io.LimitReader(text, maxParsedBytes), headBytes)
-	head, _ := lines.Peek(headBytes) // a text can be shorter
+	head, _ := lines.Peek(headBytes) // A shorter text is fine.
 	trimmed := input.Trim(head)
 	if eventLineStart.Match(trimmed) {
 		return true
 	}
-	_, _ = lines.Discard(bytes.Index(head, trimmed)) // the head is in the buffer
+	_, _ = lines.Discard(bytes.Index(head, trimmed)) // This cannot fail, because head is buffered.
 	var event struct{ ID *int64 }
 	return json.NewDecoder(lines).Decode(&event) == nil && event.ID != nil
 }
 
-// lastLineOffset returns the position after the last line break.
+// lastLineOffset returns the offset after the last newline, or 0 if there is none.
 func lastLineOffset(file io.ReaderAt, size int64) (int64, error) {
 	block := make([]byte, 64<<10)
 	for end := size; end > 0; {
@@ -111,28 +115,33 @@ func lastLineOffset(file io.ReaderAt, size int64) (int64, error) {
 	return 0, nil
 }
 
-// gzipComment marks the gzip members that hold events.
+// gzipComment is the header comment that identifies the gzip members written by this package. A
+// gzip file is a sequence of such independently compressed members.
 const gzipComment = "outbox"
 
-// batchTrailer ends each batch: an empty gzip member. A file that ends in it is whole, which is known
-// without unpacking the file.
+// batchTrailer is an empty gzip member that follows each batch. A file that ends with it is known
+// to be intact without decompressing it.
 var batchTrailer = func() []byte {
 	var b bytes.Buffer
 	zip := gzip.NewWriter(&b)
 	zip.Comment = gzipComment + ": whole"
-	_ = zip.Close() // to memory
+	_ = zip.Close() // Writing to memory cannot fail.
 	return b.Bytes()
 }()
 
-// checkGzip checks a gzip file: its end, and all of it if that is not a seal.
+// checkGzip validates a compressed file, and returns where its intact data ends. Unless the file
+// ends with batchTrailer, it decompresses every member.
 func checkGzip(file io.ReaderAt, size int64) (e intactEnd, err error) {
 	end := make([]byte, len(batchTrailer))
-	if _, err := file.ReadAt(end, max(0, size-int64(len(batchTrailer)))); err == nil && bytes.Equal(end, batchTrailer) || size == 0 {
+	_, err = file.ReadAt(end, max(0, size-int64(len(batchTrailer))))
+	if size == 0 || err == nil && bytes.Equal(end, batchTrailer) {
 		return intactEnd{offset: size}, nil
 	}
-	if _, err := file.ReadAt(end[:min(2, size)], 0); err != nil || !bytes.HasPrefix(gzipMagic, end[:min(2, size)]) {
+	head := end[:min(2, size)]
+	if _, err := file.ReadAt(head, 0); err != nil || !bytes.HasPrefix(gzipMagic, head) {
 		return e, contentError("is not compressed", 0)
 	}
+
 	counted := &countingReader{from: bufio.NewReader(io.NewSectionReader(file, 0, size))}
 	var zip gzip.Reader
 	for {
@@ -148,12 +157,15 @@ func checkGzip(file io.ReaderAt, size int64) (e intactEnd, err error) {
 		_, err = io.Copy(io.Discard, &zip)
 		if err != nil {
 			if !isOurs && errors.Is(err, io.ErrUnexpectedEOF) {
-				err = gzip.ErrChecksum // another program wrote it, so its end may matter
+				// Another program wrote this truncated member, and its data may matter. Report
+				// damage instead of treating it as a torn tail.
+				err = gzip.ErrChecksum
 			}
 			break
 		}
 		e.offset = counted.n
 	}
+
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return e, nil
 	}
@@ -163,8 +175,8 @@ func checkGzip(file io.ReaderAt, size int64) (e intactEnd, err error) {
 // gzipMagic begins every gzip member.
 var gzipMagic = []byte{0x1f, 0x8b}
 
-// countingReader counts the bytes that gzip reads. Because it has ReadByte, gzip reads no further than it
-// must.
+// countingReader counts the bytes that gzip consumes. It implements io.ByteReader, which keeps gzip
+// from reading ahead, so the count is the exact end of a member.
 type countingReader struct {
 	from *bufio.Reader
 	n    int64

@@ -1,4 +1,4 @@
-package admin
+package archivefile
 
 import (
 	"bytes"
@@ -8,7 +8,8 @@ import (
 	"github.com/outbox/outbox/internal/testrig/saved"
 )
 
-// No form counts as a half-written batch, which the next run would move aside.
+// An editor may save an archive with another encoding or other line endings. Each such form must be
+// accepted in full or rejected. None may count as a torn tail, which the next run would cut off.
 func TestArchiveInEveryForm(t *testing.T) {
 	t.Parallel()
 	const event = `{"id": 1, "payload": {}}`
@@ -20,17 +21,23 @@ func TestArchiveInEveryForm(t *testing.T) {
 	forms["deep"] = `{"id": 1, "payload": ` + strings.Repeat("[", 12000) + strings.Repeat("]", 12000) + "}\n"
 	forms["other JSON"] = `{"name": "shop"}`
 	for name, form := range forms {
-		refusal := map[string]string{"CR": "CR alone", "other JSON": "something else"}[name]
+		wantErr := map[string]string{"CR": "CR alone", "other JSON": "something else"}[name]
 		if strings.HasPrefix(name, "UTF-16") {
-			refusal = "UTF-16"
+			wantErr = "UTF-16"
 		}
 		end, err := checkPlain(strings.NewReader(form), int64(len(form)))
-		if refusal == "" && (err != nil || end.offset != int64(len(form))) || refusal != "" && (err == nil || !strings.Contains(err.Error(), refusal)) {
+		ok := err == nil && end.offset == int64(len(form))
+		if wantErr != "" {
+			ok = err != nil && strings.Contains(err.Error(), wantErr)
+		}
+		if !ok {
 			t.Errorf("%s: %+v of %d bytes, %v", name, end, len(form), err)
 		}
 	}
 }
 
+// A torn tail never contains a complete line, and a gzip file is intact once its torn tail is cut
+// off.
 func FuzzArchiveEnd(f *testing.F) {
 	f.Add([]byte("{\"id\": 1}\n{\"id\": 2, \"pay"))
 	f.Add(append(bytes.Clone(batchTrailer), batchTrailer[:12]...))

@@ -1,9 +1,14 @@
-package admin
+// Package archivefile appends batches of events to a file, and recovers from interrupted writes.
+// The events are deleted from the database afterwards, so the file may be their only copy.
+//
+// A file holds one JSON object per line, and is compressed with gzip if its name ends in .gz. A
+// process that is killed while writing can leave an incomplete batch at the end: a torn tail. The
+// next writer moves that tail to PATH.torn before it appends.
+package archivefile
 
 import (
 	"bufio"
 	"compress/gzip"
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -11,37 +16,31 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-
-	"github.com/jackc/pgx/v5"
 )
 
-// File writes copies of events to a file, in the format of [CopyLines], compressed if its name ends
-// in .gz.
-//
-// Each batch is on the disk before its events are deleted. If a write fails, the half-written batch
-// is cut off. If the process is killed, the next run moves the half-written batch to a file beside
-// it, PATH.torn.
+// File is an archive file that is open for appending. It is not safe for concurrent use.
 type File struct {
-	file   *os.File
-	compressed    bool
-	created   bool
-	end    intactEnd // where the last whole batch ended when the file was opened
-	torn   int64  // how many bytes followed
-	repaired bool   // they are gone
+	file       *os.File
+	compressed bool
+	created    bool      // Open created the file
+	end        intactEnd // where the intact data ended when the file was opened
+	torn       int64     // the length of the torn tail after end, in bytes
+	repaired   bool      // repair has succeeded
 }
 
-// writeBufferSize is the size of one write. A batch of usual size is one write, so a killed process
-// writes all of it or nothing.
+// writeBufferSize is large enough that a typical batch needs only one write call. A killed process
+// then writes either the whole batch or nothing.
 const writeBufferSize = 1 << 20
 
-// OpenFile opens a file for copies of events, or makes it. It returns an error if the file holds
-// anything else, is damaged, or is in use by another process. It does not change a file that
-// exists. Close removes a new file that has remained empty.
-func OpenFile(path string) (*File, error) {
+// Open opens or creates the file at path, and locks it. It returns an error if the file contains
+// anything but events, is damaged, or is locked by another process. It does not modify an existing
+// file.
+func Open(path string) (*File, error) {
 	before, err := os.Stat(path)
-	if err == nil && !before.Mode().IsRegular() { // opening a pipe would block
+	if err == nil && !before.Mode().IsRegular() { // Opening a named pipe would block.
 		return nil, errNotRegular
 	}
+
 	f := &File{compressed: strings.HasSuffix(path, ".gz"), created: errors.Is(err, fs.ErrNotExist)}
 	f.file, err = os.OpenFile(path, os.O_RDWR|os.O_APPEND|os.O_CREATE, 0o600)
 	if err != nil {
@@ -53,12 +52,13 @@ func OpenFile(path string) (*File, error) {
 	return f, nil
 }
 
-// CheckFile returns the error that [OpenFile] would return, except that the file may be in use. It
-// changes nothing.
-func CheckFile(path string) error {
+// Check returns the error that [Open] would return, but ignores another process's lock. It leaves
+// the file unchanged, and does not create it.
+func Check(path string) error {
 	info, err := os.Stat(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
+		// Test whether the directory is writable.
 		trial, err := os.CreateTemp(filepath.Dir(path), ".outbox-")
 		if err != nil {
 			return withoutPath(err)
@@ -69,6 +69,7 @@ func CheckFile(path string) error {
 	case !info.Mode().IsRegular():
 		return errNotRegular
 	}
+
 	file, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
 		return withoutPath(err)
@@ -79,12 +80,15 @@ func CheckFile(path string) error {
 
 var errNotRegular = errors.New("it is not a regular file")
 
+// lockAndCheck locks the newly opened file, and validates its content.
 func (f *File) lockAndCheck() error {
 	if err := lockFile(f.file); err != nil {
-		f.created = false // another process may have written to it
+		// Another process may be writing to the file, so Close must not remove it.
+		f.created = false
 		return err
 	}
-	if err := f.checkNotMoved(); err != nil { // the process that had the lock has removed it
+	// The previous holder of the lock may have removed the file.
+	if err := f.checkNotMoved(); err != nil {
 		f.created = false
 		return err
 	}
@@ -106,7 +110,7 @@ func (f *File) checkNotMoved() error {
 	return nil
 }
 
-// findEnd finds the end of the last whole batch.
+// findEnd validates the content, and sets f.end and f.torn.
 func (f *File) findEnd() error {
 	size, err := f.file.Seek(0, io.SeekEnd)
 	if err != nil {
@@ -121,11 +125,11 @@ func (f *File) findEnd() error {
 	return err
 }
 
-// Torn is how many bytes of a half-written batch the file ended in when it was opened. The events
-// of that batch were not deleted.
+// Torn returns the length in bytes of the torn tail that the file had when it was opened.
 func (f *File) Torn() int64 { return f.torn }
 
-// repair moves a half-written batch to PATH.torn, so that the next batch follows a whole one.
+// repair moves a torn tail to PATH.torn and adds a missing final newline, so that the next batch
+// follows intact data.
 func (f *File) repair() error {
 	if f.repaired {
 		return nil
@@ -152,36 +156,38 @@ func (f *File) repair() error {
 	return nil
 }
 
-// Copy is a [CopyFunc].
-func (f *File) Copy(ctx context.Context, tx pgx.Tx, ids []int64) error {
-	if len(ids) == 0 {
-		return nil
-	}
+// Append adds one batch, whose lines are produced by write, and syncs the file to disk. If that
+// fails, it truncates the file to the start of the batch.
+func (f *File) Append(write func(io.Writer) error) error {
 	if err := f.repair(); err != nil {
 		return err
 	}
-	whole, err := f.file.Seek(0, io.SeekEnd)
+	start, err := f.file.Seek(0, io.SeekEnd)
 	if err != nil {
 		return withoutPath(err)
 	}
-	err = f.append(ctx, tx, ids)
+
+	err = f.writeBatch(write)
 	if err == nil {
 		err = errors.Join(f.file.Sync(), f.checkNotMoved())
 	}
 	if err != nil {
-		return errors.Join(withoutPath(err), withoutPath(f.file.Truncate(whole)))
+		truncateErr := f.file.Truncate(start)
+		return errors.Join(withoutPath(err), withoutPath(truncateErr))
 	}
 	return nil
 }
 
-func (f *File) append(ctx context.Context, tx pgx.Tx, ids []int64) error {
+// writeBatch writes a batch as plain text, or as one gzip member followed by batchTrailer.
+func (f *File) writeBatch(write func(io.Writer) error) error {
 	w := bufio.NewWriterSize(f.file, writeBufferSize)
 	if !f.compressed {
-		return errors.Join(writeLines(ctx, w, tx, ids), w.Flush())
+		return errors.Join(write(w), w.Flush())
 	}
+
 	zip := gzip.NewWriter(w)
 	zip.Comment = gzipComment
-	if err := writeLines(ctx, zip, tx, ids); err != nil {
+	if err := write(zip); err != nil {
 		return err
 	}
 	if err := zip.Close(); err != nil {
@@ -193,16 +199,18 @@ func (f *File) append(ctx context.Context, tx pgx.Tx, ids []int64) error {
 	return w.Flush()
 }
 
-// Close closes the file.
+// Close closes the file and releases its lock. It removes the file if Open created it and it is
+// still empty.
 func (f *File) Close() error {
 	var err error
-	if size, seekErr := f.file.Seek(0, io.SeekEnd); f.created && seekErr == nil && size == 0 && f.checkNotMoved() == nil {
+	size, seekErr := f.file.Seek(0, io.SeekEnd)
+	if f.created && seekErr == nil && size == 0 && f.checkNotMoved() == nil {
 		err = os.Remove(f.file.Name())
 	}
 	return withoutPath(errors.Join(err, f.file.Close()))
 }
 
-// withoutPath removes the path from an error of the file system: the caller knows it.
+// withoutPath strips the path from a file system error, because the caller already knows it.
 func withoutPath(err error) error {
 	if path, ok := errors.AsType[*fs.PathError](err); ok {
 		return path.Err
@@ -210,7 +218,8 @@ func withoutPath(err error) error {
 	return err
 }
 
-// syncDirectory makes a new file survive a crash of the machine. Some systems cannot do that.
+// syncDirectory makes a new directory entry survive a machine crash. It ignores errors, because
+// some systems cannot sync a directory.
 func syncDirectory(path string) {
 	if dir, err := os.Open(path); err == nil {
 		_ = dir.Sync()
@@ -218,7 +227,7 @@ func syncDirectory(path string) {
 	}
 }
 
-// contentError refuses a file that holds something else.
+// contentError returns the error for a file that has unexpected content at offset.
 func contentError(problem string, offset int64) error {
 	return fmt.Errorf("it exists already and %s at byte %d: give another file", problem, offset)
 }

@@ -1,9 +1,9 @@
 //go:build !(darwin || dragonfly || freebsd || linux || netbsd || openbsd)
 
-package admin
+package archivefile
 
 import "os"
 
-// lockFile does nothing, because this system has no flock: two processes must not write to one
-// file.
+// lockFile does nothing, because this platform has no flock. The user must ensure that only one
+// process writes to a file.
 func lockFile(*os.File) error { return nil }

@@ -1,0 +1,168 @@
+package admin
+
+import (
+	"context"
+	"encoding/json"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5/pgtype"
+
+	"github.com/outbox/outbox/db/eventsdb"
+)
+
+// State is the delivery state of an event.
+//
+// While an event has outstanding deliveries, its state is the worst of their states, in the order
+// waiting, held, retrying, dead. That applies whether or not published_at is set.
+type State string
+
+// The states of an event. Unpublished and All are valid only in a [Filter].
+const (
+	// Pending means that the event awaits delivery and has never failed. In a Filter, it includes
+	// Waiting.
+	Pending State = "pending"
+	// Held means that the event has never failed, but is blocked by an earlier event of its
+	// aggregate that has (head-of-line blocking).
+	Held State = "held"
+	// Waiting means that the event is pending for only some of its subscribers.
+	Waiting State = "waiting"
+	// Retrying means that a delivery has failed, and will be attempted again at NextRetryAt.
+	Retrying State = "retrying"
+	// Dead means that a delivery has failed permanently. It is now a dead letter.
+	Dead State = "dead"
+	// Published means that no delivery is outstanding. In a Filter, it selects every event whose
+	// published_at is set, even if a subscriber has yet to receive it.
+	Published State = "published"
+
+	// Unpublished selects the events that are pending, held, waiting, retrying or dead.
+	Unpublished State = "unpublished"
+	// All selects events in any state.
+	All State = "all"
+)
+
+// States lists the valid values of [Filter].State.
+var States = []State{Unpublished, Pending, Held, Waiting, Retrying, Dead, Published, All}
+
+// Event is a row of events.outbox, together with its delivery state.
+type Event struct {
+	// ID is the row's primary key. Handlers and receivers also see a [Detail].PublicID.
+	ID int64 `json:"id"`
+	// State summarises the event's deliveries.
+	State State `json:"state"`
+	// AggregateType and AggregateID identify the entity that the event is about.
+	AggregateType string    `json:"aggregate_type"`
+	AggregateID   uuid.UUID `json:"aggregate_id"`
+	// AggregateKey is the publisher's own key for the aggregate, such as "17", if it gave one.
+	AggregateKey string `json:"aggregate_key,omitempty"`
+	// EventType says what happened, such as "OrderPaid".
+	EventType string `json:"event_type"`
+	// Payload is the JSON envelope with the event's data and metadata. Only [Show] sets it.
+	Payload json.RawMessage `json:"payload,omitempty"`
+	// OccurredAt is when the event occurred. It is zero if the column is infinite.
+	OccurredAt time.Time `json:"occurred_at"`
+	// PublishedAt is when the event was marked as published, or nil. See also [Detail.Delivered].
+	PublishedAt *time.Time `json:"published_at"`
+	// Attempts is the number of failed attempts. With several subscribers, it is the highest number
+	// among them. It is 0 for a dead letter whose attempts were not recorded.
+	Attempts int `json:"attempts"`
+	// RetryCount is the column retry_count. It is at least 10 for a dead letter, however many
+	// attempts were made.
+	RetryCount int `json:"retry_count"`
+	// LastError is the column last_error: the error of the latest failed attempt.
+	LastError string `json:"last_error"`
+	// NextRetryAt is the time of the next attempt. It is nil unless State is [Retrying].
+	NextRetryAt *time.Time `json:"next_retry_at"`
+	// BlockedBy is the id of the earlier event of the aggregate that blocks this one, or 0.
+	BlockedBy int64 `json:"blocked_by"`
+	// LackedBy lists the subscribers that have yet to receive the event, each with its own state
+	// and error. It is empty if the fields above apply to all subscribers. [List] includes only the
+	// entries that match its filter.
+	LackedBy []Lack `json:"lacked_by,omitempty"`
+	// Deliveries lists the subscribers that have finished with an event which failed for some
+	// subscribers. Only [Show] sets it.
+	//
+	// Deprecated: Use LackedBy.
+	Deliveries []Delivery `json:"deliveries,omitempty"`
+}
+
+// Lack is an outstanding delivery: it describes why one subscriber has not received an event yet.
+type Lack struct {
+	// Subscriber is the subscriber's name. It is empty if the event's type has no subscriber.
+	Subscriber string `json:"subscriber"`
+	// State is [Waiting], [Retrying] or [Dead]. See also [Lack.Standing].
+	State State `json:"state"`
+	// Attempts, RetryCount and LastError are as in [Event], but for this subscriber only.
+	Attempts   int    `json:"attempts"`
+	RetryCount int    `json:"retry_count"`
+	LastError  string `json:"last_error"`
+	// NextRetryAt is the time of the next attempt. It is nil if none is scheduled, as for a dead
+	// letter.
+	NextRetryAt *time.Time `json:"next_retry_at"`
+	// Behind is the id of an earlier event of the aggregate that the subscriber must receive first,
+	// or 0.
+	Behind int64 `json:"behind,omitempty"`
+	// LaterWaiting counts the later events of the aggregate that wait for this delivery, up to
+	// [CountAtMost]. Only [Show] sets it.
+	LaterWaiting int64 `json:"later_waiting,omitempty"`
+	// Held is true if the event named by Behind has failed.
+	Held bool `json:"held,omitempty"`
+
+	// fromEventRow is true if the state comes from the retry columns of events.outbox.
+	fromEventRow bool
+	// fromOwedRow is true if the state comes from a row of events.outbox_owed, for this event or an
+	// earlier one.
+	fromOwedRow bool
+}
+
+// Standing returns the event's state for this subscriber. Unlike the field State, it distinguishes
+// [Held] from [Waiting].
+func (l Lack) Standing() State {
+	if l.State == Waiting && l.Held {
+		return Held
+	}
+	return l.State
+}
+
+// Read returns the events with the given ids, sorted by id and without payloads. It skips ids that
+// do not exist.
+func Read(ctx context.Context, db DB, ids []int64) (events []Event, err error) {
+	defer wrapError(&err, "read events")
+	err = withRoster(ctx, db, func(r *roster) (err error) {
+		events, err = r.readEvents(ctx, ids, false)
+		return err
+	})
+	return events, err
+}
+
+// readEvents is [Read] for a caller that has already begun the transaction of q.
+func readEvents(ctx context.Context, q *eventsdb.Queries, ids []int64, withPayloads bool) ([]Event, error) {
+	r, err := readRoster(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	return r.readEvents(ctx, ids, withPayloads)
+}
+
+func (r *roster) readEvents(ctx context.Context, ids []int64, withPayloads bool) ([]Event, error) {
+	events := make([]Event, 0, len(ids))
+	if err := r.forEachState(ctx, ids, withPayloads, func(s *eventState) { events = append(events, s.Event) }); err != nil {
+		return events, err
+	}
+	return events, addAggregateKeys(ctx, r.q, events)
+}
+
+func finiteOrZero(t pgtype.Timestamptz) time.Time {
+	if t.InfinityModifier != pgtype.Finite {
+		return time.Time{}
+	}
+	return t.Time.UTC()
+}
+
+func finiteOrNil(t pgtype.Timestamptz) *time.Time {
+	if !t.Valid || t.InfinityModifier != pgtype.Finite {
+		return nil
+	}
+	at := t.Time.UTC()
+	return &at
+}

@@ -1,0 +1,58 @@
+package admin_test
+
+import (
+	"context"
+	"log"
+	"slices"
+	"testing"
+
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/outbox/outbox/internal/testrig/pgtest"
+)
+
+// exampleData is the state that a worker with one subscriber, "mail", has left behind:
+//
+//	1  order/17  OrderPlaced  published 40 days ago
+//	2  order/17  OrderPaid    dead letter
+//	3  order/18  OrderPlaced  pending
+const exampleData = `
+	INSERT INTO events.outbox_subscriber (name, types) VALUES ('mail', '{*}');
+	SELECT events.publish('order', 17, 'OrderPlaced', '{"customer": {"id": 42}}');
+	SELECT events.publish('order', 17, 'OrderPaid', '{"amount": 4200}');
+	SELECT events.publish('order', 18, 'OrderPlaced', '{"customer": {"id": 43}}');
+	UPDATE events.outbox
+	SET occurred_at = now() - interval '40 days', published_at = now() - interval '40 days'
+	WHERE id = 1;
+	UPDATE events.outbox
+	SET retry_count = 10, last_error = 'mailbox is full', next_retry_at = 'infinity'
+	WHERE id = 2`
+
+// exampleOutbox returns a pool on a temporary database that holds exampleData. In your own code,
+// use pgxpool.New instead.
+func exampleOutbox() (pool *pgxpool.Pool, cleanup func()) {
+	t := &exampleTB{}
+	db := pgtest.Database(t)
+	db.Exec(t, exampleData)
+	return db.Pool, t.runCleanups
+}
+
+// exampleTB implements the methods of testing.TB that pgtest calls, because examples have no
+// *testing.T.
+type exampleTB struct {
+	testing.TB
+	cleanups []func()
+}
+
+func (t *exampleTB) Helper()                           {}
+func (t *exampleTB) Context() context.Context          { return context.Background() }
+func (t *exampleTB) Cleanup(f func())                  { t.cleanups = append(t.cleanups, f) }
+func (t *exampleTB) Logf(format string, args ...any)   { log.Printf(format, args...) }
+func (t *exampleTB) Errorf(format string, args ...any) { log.Panicf(format, args...) }
+func (t *exampleTB) Fatalf(format string, args ...any) { log.Panicf(format, args...) }
+
+func (t *exampleTB) runCleanups() {
+	for _, cleanup := range slices.Backward(t.cleanups) {
+		cleanup()
+	}
+}
