@@ -102,7 +102,14 @@ func Follow(ctx context.Context, db DB, id uuid.UUID) (p Progress, err error) {
 // record writes the audit record of an action. q must be the transaction that makes the change, so
 // that both are committed together.
 func (o Order) record(ctx context.Context, q *eventsdb.Queries, action uuid.UUID, verb Verb, parts []Part) error {
-	p := eventsdb.RecordActionParams{ID: action, Verb: string(verb), Operator: strings.ToValidUTF8(o.By, "\uFFFD"), About: o.About, OutboxIds: []int64{}, Subscribers: []string{}}
+	p := eventsdb.RecordActionParams{
+		ID:          action,
+		Verb:        string(verb),
+		Operator:    strings.ToValidUTF8(o.By, "\uFFFD"),
+		About:       o.About,
+		OutboxIds:   []int64{},
+		Subscribers: []string{},
+	}
 	for _, part := range parts {
 		p.OutboxIds = append(p.OutboxIds, part.Event)
 		p.Subscribers = append(p.Subscribers, part.Subscriber)
@@ -131,13 +138,22 @@ func (d *Detail) Describe(a Action) string {
 // GivenUp reports whether an operator has discarded the event for any of the given subscribers.
 func (d *Detail) GivenUp(subscribers ...string) bool {
 	return slices.ContainsFunc(d.Actions, func(a Action) bool {
-		return a.Verb == VerbDiscard && slices.ContainsFunc(a.Subscribers, func(name string) bool { return slices.Contains(subscribers, name) })
+		return a.Verb == VerbDiscard && slices.ContainsFunc(a.Subscribers, func(name string) bool {
+			return slices.Contains(subscribers, name)
+		})
 	})
 }
 
 // applyInBatches calls change for each batch of parts, in one transaction per batch. It writes an
 // audit record for the parts that change returns, and returns how many of them were committed.
-func (o Order) applyInBatches(ctx context.Context, db DB, action uuid.UUID, verb Verb, parts []Part, change func(*eventsdb.Queries, eventsdb.RedriveOwedParams) ([]Part, error)) (n int, err error) {
+func (o Order) applyInBatches(
+	ctx context.Context,
+	db DB,
+	action uuid.UUID,
+	verb Verb,
+	parts []Part,
+	change func(*eventsdb.Queries, eventsdb.RedriveOwedParams) ([]Part, error),
+) (n int, err error) {
 	err = inBatches(parts, func(p eventsdb.RedriveOwedParams) error {
 		var changed []Part
 		err := changeDeliveries(ctx, db, func(q *eventsdb.Queries) (err error) {

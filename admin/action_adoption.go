@@ -21,7 +21,8 @@ const OwnPoller = groups.OwnPoller
 
 // errOwnPoller rejects renaming [OwnPoller]. After a rename, named groups would wait for the poller
 // forever.
-var errOwnPoller = errors.New(OwnPoller + " stands for your own poller: stop that, and retire it with `outbox subscriber forget " + OwnPoller + "`")
+var errOwnPoller = errors.New(OwnPoller + " stands for your own poller: stop that, " +
+	"and retire it with `outbox subscriber forget " + OwnPoller + "`")
 
 // afterUnnamedForgotten leaves the remaining events to the named groups, after a subscriber of the
 // unnamed (default) group was removed. It has no effect while the unnamed group has other
@@ -44,7 +45,9 @@ func afterUnnamedForgotten(ctx context.Context, q *eventsdb.Queries, wasPoller b
 // It returns the events that the unnamed group will retry. If there are only named groups, it
 // instead returns the deliveries that they will attempt, and the number of events without a
 // subscriber.
-func handOverFailures(ctx context.Context, q *eventsdb.Queries, failed []int64) (forUnnamed []int64, forNamed []Part, unclaimed int, err error) {
+func handOverFailures(
+	ctx context.Context, q *eventsdb.Queries, failed []int64,
+) (forUnnamed []int64, forNamed []Part, unclaimed int, err error) {
 	released, err := q.ReleaseWithheld(ctx, failed)
 	if err != nil {
 		return nil, nil, 0, err
@@ -69,10 +72,14 @@ func (o *Overview) ownPollerProblems(s *SubscriberStatus, f *statusFacts) []Prob
 		return nil
 	}
 	text := "Event " + strconv.FormatInt(overdue.id, 10) + " has waited " + words.Duration(overdue.age(o.At)) +
-		" for your own poller. While that is registered, no named group sets published_at, and the archive cannot delete new events."
+		" for your own poller. " +
+		"While that is registered, no named group sets published_at, and the archive cannot delete new events."
 	return []Problem{f.subscriberProblem(s, ProblemSlow, "is behind", text,
 		thenCheck("If the poller should run, start it"),
-		Remedy{"If it has stopped for good, and the group that replaces it has started", "outbox subscriber forget " + OwnPoller})}
+		Remedy{
+			When:    "If it has stopped permanently, and the group that replaces it has started",
+			Command: "outbox subscriber forget " + OwnPoller,
+		})}
 }
 
 // hasOwnPoller reports whether the poller of an adopted table is registered.
@@ -88,5 +95,6 @@ func (o *Overview) reportOwnPollerOnly() {
 		o.Verdict = Warn
 	}
 	o.Headline = "Adopted: your own poller delivers"
-	o.Summary = "No worker has run yet. A worker with --group NAME runs beside the poller, and takes no events from it. See docs/adopting.md."
+	o.Summary = "No worker has run yet. " +
+		"A worker with --group NAME runs beside the poller, and takes no events from it. See docs/adopting.md."
 }

@@ -38,8 +38,9 @@ func TestShow(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if d.State != admin.Held || d.BlockedBy != blocking || d.LaterWaiting != 0 || d.LaterPublished != 1 || len(d.LackedBy) != 0 {
-		t.Errorf("%+v", d)
+	if d.State != admin.Held || d.BlockedBy != blocking || d.LaterWaiting != 0 ||
+		d.LaterPublished != 1 || len(d.LackedBy) != 0 {
+		t.Errorf("unexpected detail: %+v", d)
 	}
 	if !strings.Contains(string(d.Payload), "12345678901234567890") {
 		t.Errorf("payload %s: a digit is lost", d.Payload)
@@ -48,8 +49,9 @@ func TestShow(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if d.State != admin.Retrying || d.BlockedBy != 0 || d.LaterWaiting != 1 || d.NextRetryAt == nil || d.LastError != "no route" || d.RetryCount != 1 {
-		t.Errorf("%+v", d)
+	if d.State != admin.Retrying || d.BlockedBy != 0 || d.LaterWaiting != 1 || d.NextRetryAt == nil ||
+		d.LastError != "no route" || d.RetryCount != 1 {
+		t.Errorf("unexpected detail: %+v", d)
 	}
 	if _, err := admin.Show(t.Context(), db.Pool, 4711); !errors.Is(err, admin.ErrNotFound) {
 		t.Errorf("an unknown id: %v", err)
@@ -111,7 +113,7 @@ func wholeEvents(ids ...int64) (parts []admin.Part) {
 func TestRedrive(t *testing.T) {
 	t.Parallel()
 
-	t.Run("dead letters are due, in the order of their ids, with their counts", func(t *testing.T) {
+	t.Run("makes dead letters due in id order and keeps their retry counts", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		var ids []int64
@@ -128,21 +130,21 @@ func TestRedrive(t *testing.T) {
 
 		done, err := admin.Retry(t.Context(), db.Pool, wholeEvents(ids[3], ids[0], ids[3], ids[1], ids[2]), admin.Order{})
 		if err != nil || done.Parts != 4 {
-			t.Fatalf("%+v, %v", done, err)
+			t.Fatalf("got %+v, error %v", done, err)
 		}
 		if want := map[int64]int64{ids[0]: 2, ids[1]: 2, ids[2]: 2, ids[3]: 2}; !maps.Equal(done.Overtaken, want) {
 			t.Errorf("overtaken %v, want %v", done.Overtaken, want)
 		}
 		if _, err := listening.WaitForNotification(t.Context()); err != nil {
-			t.Errorf("nobody is woken: %v", err)
+			t.Errorf("workers were not notified: %v", err)
 		}
 		due := queryValue[[]int64](t, db, "SELECT array_agg(id ORDER BY next_retry_at, id DESC) FROM events.outbox WHERE next_retry_at <= now() AND retry_count = 10")
 		if !slices.Equal(due, ids[:4]) {
-			t.Errorf("due are %v, want %v", due, ids[:4])
+			t.Errorf("due events are %v, want %v", due, ids[:4])
 		}
 	})
 
-	t.Run("what is no dead letter is refused, and never changed", func(t *testing.T) {
+	t.Run("rejects events that are not dead letters and leaves them unchanged", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		dead := addEvent(t, db, 1, isDead)
@@ -153,25 +155,30 @@ func TestRedrive(t *testing.T) {
 		_, err := admin.Choose(t.Context(), db.Pool, []int64{dead, pending, retrying, published, 4711}, admin.Dead, "")
 		wrong, ok := errors.AsType[*admin.StateError](err)
 		if !ok || !slices.Equal(wrong.Missing, []int64{4711}) ||
-			!maps.Equal(wrong.Other, map[int64]admin.State{pending: admin.Pending, retrying: admin.Retrying, published: admin.Published}) {
+			!maps.Equal(wrong.Other, map[int64]admin.State{
+				pending:   admin.Pending,
+				retrying:  admin.Retrying,
+				published: admin.Published,
+			}) {
 			t.Errorf("%v", err)
 		}
-		if done, err := admin.Retry(t.Context(), db.Pool, wholeEvents(pending, published, 4711), admin.Order{}); err != nil || done.Parts != 0 {
-			t.Errorf("%+v, %v", done, err)
+		done, err := admin.Retry(t.Context(), db.Pool, wholeEvents(pending, published, 4711), admin.Order{})
+		if err != nil || done.Parts != 0 {
+			t.Errorf("got %+v, error %v", done, err)
 		}
 		if after := eventStates(t, db); !maps.Equal(before, after) {
 			t.Errorf("states were %v, are %v", before, after)
 		}
 	})
 
-	t.Run("all that match are redriven, also in several batches", func(t *testing.T) {
+	t.Run("retries all matches across several batches", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		exec(t, db, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, retry_count, next_retry_at)
 			SELECT 'order', gen_random_uuid(), CASE WHEN i % 2 = 0 THEN 'Placed' ELSE 'Paid' END, '{}', 10, 'infinity' FROM generate_series(1, 2400) i`)
 		done, err := admin.Retry(t.Context(), db.Pool, findParts(t, db.Pool, admin.Filter{State: admin.Dead, EventType: "Paid"}), admin.Order{})
 		if err != nil || done.Parts != 1200 || len(done.Overtaken) != 0 {
-			t.Fatalf("%+v, %v", done, err)
+			t.Fatalf("got %+v, error %v", done, err)
 		}
 		if n := queryValue[int](t, db, "SELECT count(*) FROM events.outbox WHERE event_type = 'Paid' AND next_retry_at <= now()"); n != 1200 {
 			t.Errorf("%d are due", n)
@@ -184,7 +191,7 @@ func TestRedrive(t *testing.T) {
 		}
 	})
 
-	t.Run("those that an earlier event holds back are named", func(t *testing.T) {
+	t.Run("reports events that an earlier event blocks", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		blocking := addEvent(t, db, 1, isRetrying)
@@ -200,7 +207,7 @@ func TestRedrive(t *testing.T) {
 		}
 	})
 
-	t.Run("an event that somebody has locked is not waited for without end", func(t *testing.T) {
+	t.Run("times out on a locked event", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		dead := addEvent(t, db, 1, isDead)
@@ -217,35 +224,38 @@ func TestRedrive(t *testing.T) {
 		}
 	})
 
-	t.Run("where the answer to COMMIT is lost, that is said", func(t *testing.T) {
+	t.Run("reports a lost response to COMMIT", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		dead := addEvent(t, db, 1, isDead)
-		if _, err := admin.Retry(t.Context(), lostCommitConn{db.Connect(t)}, wholeEvents(dead), admin.Order{}); !errors.Is(err, admin.ErrCommitUnknown) {
-			t.Errorf("%v, want that it is uncertain", err)
+		_, err := admin.Retry(t.Context(), lostCommitConn{db.Connect(t)}, wholeEvents(dead), admin.Order{})
+		if !errors.Is(err, admin.ErrCommitUnknown) {
+			t.Errorf("%v, want ErrCommitUnknown", err)
 		}
 		if got := eventStates(t, db)[dead]; got != admin.Retrying {
-			t.Errorf("it is %s", got)
+			t.Errorf("the event's state is %s", got)
 		}
 		ctx, cancel := context.WithCancel(t.Context())
-		_, err := admin.Discard(ctx, db.Pool, wholeEvents(addEvent(t, db, 2, isDead)), func(context.Context, pgx.Tx, []int64) error {
+		_, err = admin.Discard(ctx, db.Pool, wholeEvents(addEvent(t, db, 2, isDead)), func(context.Context, pgx.Tx, []int64) error {
 			cancel() // Cancel before the COMMIT.
 			return nil
 		}, admin.Order{})
 		if !errors.Is(err, context.Canceled) || errors.Is(err, admin.ErrCommitUnknown) {
-			t.Errorf("%v, want that it was interrupted", err)
+			t.Errorf("%v, want only context.Canceled", err)
 		}
 		func() {
 			defer func() { _ = recover() }()
-			_, _ = admin.Discard(t.Context(), db.Pool, wholeEvents(addEvent(t, db, 3, isDead)), func(context.Context, pgx.Tx, []int64) error { panic("a slip") }, admin.Order{})
+			_, _ = admin.Discard(t.Context(), db.Pool, wholeEvents(addEvent(t, db, 3, isDead)), func(context.Context, pgx.Tx, []int64) error {
+				panic("bug in the CopyFunc")
+			}, admin.Order{})
 			t.Error("no panic")
 		}()
 		if n := db.Pool.Stat().AcquiredConns(); n != 0 {
-			t.Errorf("%d sessions are still out", n)
+			t.Errorf("%d connections were not released", n)
 		}
 	})
 
-	t.Run("what has died since they were found is left alone", func(t *testing.T) {
+	t.Run("skips events that became dead letters after Find", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		younger := addEvent(t, db, 1, isPending)
@@ -253,14 +263,14 @@ func TestRedrive(t *testing.T) {
 		ids := findParts(t, db.Pool, admin.Filter{State: admin.Dead})
 		exec(t, db, fmt.Sprintf("UPDATE events.outbox SET %s WHERE id = %d", isDead, younger))
 		if done, err := admin.Retry(t.Context(), db.Pool, ids, admin.Order{}); err != nil || done.Parts != 1 {
-			t.Errorf("%+v, %v", done, err)
+			t.Errorf("got %+v, error %v", done, err)
 		}
 		if got := eventStates(t, db); got[younger] != admin.Dead || got[found] != admin.Retrying {
 			t.Errorf("%v", got)
 		}
 	})
 
-	t.Run("within a transaction of the caller's it can be taken back", func(t *testing.T) {
+	t.Run("rolls back with the caller's transaction", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		dead := addEvent(t, db, 1, isDead)
@@ -268,14 +278,15 @@ func TestRedrive(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if done, err := admin.Retry(t.Context(), tx, findParts(t, tx, admin.Filter{}), admin.Order{}); err != nil || done.Parts != 1 {
-			t.Errorf("%+v, %v", done, err)
+		done, err := admin.Retry(t.Context(), tx, findParts(t, tx, admin.Filter{}), admin.Order{})
+		if err != nil || done.Parts != 1 {
+			t.Errorf("got %+v, error %v", done, err)
 		}
 		if err := tx.Rollback(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		if got := eventStates(t, db)[dead]; got != admin.Dead {
-			t.Errorf("it is %s", got)
+			t.Errorf("the event's state is %s", got)
 		}
 	})
 }
@@ -302,7 +313,7 @@ func TestDiscard(t *testing.T) {
 		return lines
 	}
 
-	t.Run("events are kept whole before they are deleted", func(t *testing.T) {
+	t.Run("copies whole events before deleting them", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		// The copy must include columns that the service has added.
@@ -313,37 +324,41 @@ func TestDiscard(t *testing.T) {
 		first := addEvent(t, db, 2, isDead)
 		other := addEvent(t, db, 3, isDead)
 		var plain bytes.Buffer
-		if n, err := admin.Discard(t.Context(), db.Pool, wholeEvents(first, first), admin.CopyLines(&plain), admin.Order{}); err != nil || n != 1 {
-			t.Fatalf("%d, %v", n, err)
+		n, err := admin.Discard(t.Context(), db.Pool, wholeEvents(first, first), admin.CopyLines(&plain), admin.Order{})
+		if err != nil || n != 1 {
+			t.Fatalf("got %d, error %v", n, err)
 		}
 		lines := parse(t, plain.Bytes())
-		if len(lines) != 1 || lines[0].ID != first || lines[0].Region != "eu" || lines[0].Owed == nil || !strings.Contains(string(lines[0].Payload), "12345678901234567890") {
+		if len(lines) != 1 || lines[0].ID != first || lines[0].Region != "eu" || lines[0].Owed == nil ||
+			!strings.Contains(string(lines[0].Payload), "12345678901234567890") {
 			t.Errorf("kept %s", plain.Bytes())
 		}
 		var rest bytes.Buffer
-		if n, err := admin.Discard(t.Context(), db.Pool, findParts(t, db.Pool, admin.Filter{}), admin.CopyLines(&rest), admin.Order{}); err != nil || n != 31 {
-			t.Fatalf("%d, %v", n, err)
+		n, err = admin.Discard(t.Context(), db.Pool, findParts(t, db.Pool, admin.Filter{}), admin.CopyLines(&rest), admin.Order{})
+		if err != nil || n != 31 {
+			t.Fatalf("got %d, error %v", n, err)
 		}
 		if lines := parse(t, rest.Bytes()); len(lines) != 31 || lines[30].ID != other {
 			t.Errorf("%d lines are kept", len(lines))
 		}
 		if left := eventStates(t, db); len(left) != 0 {
-			t.Errorf("left are %v", left)
+			t.Errorf("remaining: %v", left)
 		}
 	})
 
-	t.Run("a table keeps rows that can be put back", func(t *testing.T) {
+	t.Run("rows copied to a table can be restored", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		for range 2 { // The first round creates the table, and the second reuses it.
 			id := addEvent(t, db, 1, isDead)
 			row := queryValue[string](t, db, "SELECT to_jsonb(o)::text FROM events.outbox o WHERE id = $1", id)
-			if n, err := admin.Discard(t.Context(), db.Pool, wholeEvents(id), admin.CopyTable(pgx.Identifier{"public", `odd "name"`}), admin.Order{}); err != nil || n != 1 {
-				t.Fatalf("%d, %v", n, err)
+			n, err := admin.Discard(t.Context(), db.Pool, wholeEvents(id), admin.CopyTable(pgx.Identifier{"public", `odd "name"`}), admin.Order{})
+			if err != nil || n != 1 {
+				t.Fatalf("got %d, error %v", n, err)
 			}
 			exec(t, db, `INSERT INTO events.outbox SELECT (jsonb_populate_record(NULL::events.outbox, event)).* FROM public."odd ""name""" WHERE id = $1`, id)
 			if again := queryValue[string](t, db, "SELECT to_jsonb(o)::text FROM events.outbox o WHERE id = $1", id); again != row {
-				t.Errorf("put back: %s, was %s", again, row)
+				t.Errorf("restored: %s, was %s", again, row)
 			}
 		}
 		if n := queryValue[int](t, db, `SELECT count(*) FROM public."odd ""name""" WHERE kept_at <= now() AND kept_by = session_user`); n != 2 {
@@ -351,7 +366,7 @@ func TestDiscard(t *testing.T) {
 		}
 	})
 
-	t.Run("a table that does not take them is no place", func(t *testing.T) {
+	t.Run("fails if the table does not store the copies", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		dead := addEvent(t, db, 1, isDead)
@@ -377,11 +392,11 @@ func TestDiscard(t *testing.T) {
 			}
 		}
 		if got := eventStates(t, db)[dead]; got != admin.Dead {
-			t.Errorf("it is %s", got)
+			t.Errorf("the event's state is %s", got)
 		}
 	})
 
-	t.Run("times are kept in UTC, whatever the session's zone", func(t *testing.T) {
+	t.Run("copies times in UTC regardless of the session's time zone", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		conn := db.Connect(t)
@@ -389,11 +404,13 @@ func TestDiscard(t *testing.T) {
 			t.Fatal(err)
 		}
 		var kept bytes.Buffer
-		if _, err := admin.Discard(t.Context(), conn, wholeEvents(addEvent(t, db, 1, isDead)), admin.CopyLines(&kept), admin.Order{}); err != nil {
+		_, err := admin.Discard(t.Context(), conn, wholeEvents(addEvent(t, db, 1, isDead)), admin.CopyLines(&kept), admin.Order{})
+		if err != nil {
 			t.Fatal(err)
 		}
 		addEvent(t, db, 1, isOld)
-		if n, err := admin.Archive(t.Context(), conn, admin.ArchiveOptions{Copy: admin.CopyLines(&kept)}); err != nil || n.Events != 1 {
+		n, err := admin.Archive(t.Context(), conn, admin.ArchiveOptions{Copy: admin.CopyLines(&kept)})
+		if err != nil || n.Events != 1 {
 			t.Fatal(n, err)
 		}
 		if n := strings.Count(kept.String(), `+00:00"`); n != 3 || strings.Contains(kept.String(), "+05:30") {
@@ -401,7 +418,7 @@ func TestDiscard(t *testing.T) {
 		}
 	})
 
-	t.Run("a line puts an event back as docs/operations.md says", func(t *testing.T) {
+	t.Run("a copied line can be restored as docs/operations.md describes", func(t *testing.T) {
 		t.Parallel()
 		text, err := os.ReadFile("../docs/operations.md")
 		if err != nil {
@@ -426,8 +443,9 @@ func TestDiscard(t *testing.T) {
 		// An older copy of the same event, which the restore must ignore.
 		fmt.Fprintln(&lines, before)
 		rowOfNull := queryValue[string](t, db, "SELECT to_jsonb(o)::text FROM events.outbox o WHERE id = $1", null)
-		if n, err := admin.Discard(t.Context(), db.Pool, wholeEvents(other, id, null), admin.CopyLines(&lines), admin.Order{}); err != nil || n != 3 || before == row {
-			t.Fatalf("%d, %v", n, err)
+		n, err := admin.Discard(t.Context(), db.Pool, wholeEvents(other, id, null), admin.CopyLines(&lines), admin.Order{})
+		if err != nil || n != 3 || before == row {
+			t.Fatalf("got %d, error %v", n, err)
 		}
 		err = db.Pool.AcquireFunc(t.Context(), func(conn *pgxpool.Conn) error {
 			if _, err := conn.Exec(t.Context(), create); err != nil {
@@ -448,11 +466,11 @@ func TestDiscard(t *testing.T) {
 		}
 		want := row + "\n" + rowOfNull
 		if again := queryValue[string](t, db, `SELECT string_agg(to_jsonb(o)::text, E'\n' ORDER BY id) FROM events.outbox o`); again != want {
-			t.Errorf("put back: %s, was %s", again, want)
+			t.Errorf("restored: %s, was %s", again, want)
 		}
 	})
 
-	t.Run("what cannot be kept is not deleted", func(t *testing.T) {
+	t.Run("deletes nothing if the copy fails", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		for range 3 {
@@ -460,14 +478,16 @@ func TestDiscard(t *testing.T) {
 		}
 		full := errors.New("disk full")
 		keep := func(ctx context.Context, tx pgx.Tx, ids []int64) error { return full }
-		if n, err := admin.Discard(t.Context(), db.Pool, findParts(t, db.Pool, admin.Filter{}), keep, admin.Order{}); n != 0 || !errors.Is(err, full) {
-			t.Errorf("%d, %v", n, err)
+		n, err := admin.Discard(t.Context(), db.Pool, findParts(t, db.Pool, admin.Filter{}), keep, admin.Order{})
+		if n != 0 || !errors.Is(err, full) {
+			t.Errorf("got %d, error %v", n, err)
 		}
-		if _, err := admin.Discard(t.Context(), db.Pool, findParts(t, db.Pool, admin.Filter{}), nil, admin.Order{}); err == nil {
-			t.Error("nothing keeps them, and there is no error")
+		_, err = admin.Discard(t.Context(), db.Pool, findParts(t, db.Pool, admin.Filter{}), nil, admin.Order{})
+		if err == nil {
+			t.Error("Discard accepted a nil CopyFunc")
 		}
 		if left := eventStates(t, db); len(left) != 3 {
-			t.Errorf("left are %v", left)
+			t.Errorf("remaining: %v", left)
 		}
 	})
 
@@ -481,13 +501,14 @@ func TestDiscard(t *testing.T) {
 		var kept bytes.Buffer
 		n, err := admin.Discard(t.Context(), db.Pool, findParts(t, db.Pool, admin.Filter{State: admin.All, NewerThan: time.Hour}), admin.CopyLines(&kept), admin.Order{})
 		if err != nil || n != 1 {
-			t.Errorf("%d, %v", n, err)
+			t.Errorf("got %d, error %v", n, err)
 		}
 		if left := eventStates(t, db); len(left) != 3 || left[dead] != "" {
-			t.Errorf("left are %v", left)
+			t.Errorf("remaining: %v", left)
 		}
-		if _, err := admin.Choose(t.Context(), db.Pool, slices.Collect(maps.Keys(eventStates(t, db))), admin.Dead, ""); err == nil {
-			t.Error("others were chosen")
+		_, err = admin.Choose(t.Context(), db.Pool, slices.Collect(maps.Keys(eventStates(t, db))), admin.Dead, "")
+		if err == nil {
+			t.Error("Choose accepted events that are not dead")
 		}
 	})
 }

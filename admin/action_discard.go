@@ -46,7 +46,7 @@ func copyEvents(ctx context.Context, tx pgx.Tx, save CopyFunc, ids []int64) erro
 func Discard(ctx context.Context, db DB, parts []Part, save CopyFunc, o Order) (discarded int, err error) {
 	defer wrapError(&err, "discard")
 	if save == nil {
-		return 0, errors.New("no function copies the events")
+		return 0, errors.New("a CopyFunc is required")
 	}
 
 	action := uuid.New()
@@ -68,7 +68,9 @@ func Discard(ctx context.Context, db DB, parts []Part, save CopyFunc, o Order) (
 }
 
 // discardBatch locks, copies and deletes the dead letters in p, and returns their parts.
-func discardBatch(ctx context.Context, db DB, tx pgx.Tx, p eventsdb.RedriveOwedParams, save CopyFunc) (deleted []Part, err error) {
+func discardBatch(
+	ctx context.Context, db DB, tx pgx.Tx, p eventsdb.RedriveOwedParams, save CopyFunc,
+) (deleted []Part, err error) {
 	q := queries(tx)
 	if err := q.TuneOperation(ctx, lockTimeout.Milliseconds()); err != nil {
 		return nil, err

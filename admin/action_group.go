@@ -24,7 +24,7 @@ var (
 	// ErrGroupInUse means that a worker of the group is still running.
 	ErrGroupInUse = errors.New("a worker of the group is running: stop all of them first")
 	// ErrGroupTaken means that another group already has the new name.
-	ErrGroupTaken = errors.New("a group of the new name exists: choose another name, or forget that group first")
+	ErrGroupTaken = errors.New("a group with the new name exists: choose another name, or forget that group first")
 )
 
 // ForgetGroup removes a group and all its subscribers, as [Forget] does for one subscriber. The
@@ -224,7 +224,8 @@ func (l groupList) renamedSubscribers(newName string, g *eventsdb.GroupsToChange
 			return nil, ErrGroupTaken
 		}
 		if newName == "" && other.Stamps && other.Name != g.Name {
-			return nil, fmt.Errorf("%s has an audit or OnPublished, which cannot work beside an unnamed group", describeGroup(other.Name))
+			return nil, fmt.Errorf("%s has an audit or OnPublished, which cannot work beside an unnamed group",
+				describeGroup(other.Name))
 		}
 	}
 

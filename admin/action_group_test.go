@@ -45,7 +45,7 @@ func assertOwedRows(t *testing.T, db *pgtest.DB, want ...string) {
 	got := queryValue[[]string](t, db, `SELECT ARRAY(SELECT concat_ws(' ', outbox_id, subscriber, CASE WHEN onward THEN 'onward' END,
 		CASE WHEN next_retry_at = 'infinity' THEN 'dead' WHEN next_retry_at > now() THEN 'later' END) FROM events.outbox_owed ORDER BY outbox_id, subscriber)`)
 	if !slices.Equal(got, want) {
-		t.Errorf("owed are %q, want %q", got, want)
+		t.Errorf("owed rows are %q, want %q", got, want)
 	}
 }
 
@@ -77,7 +77,8 @@ func TestRenameGroup(t *testing.T) {
 	if n := queryValue[int](t, db, "SELECT count(next_retry_at) FROM events.outbox"); n != 0 {
 		t.Errorf("%d events have kept the failure in their own row", n)
 	}
-	if _, err := admin.RenameGroup(t.Context(), db.Pool, "search", ""); err == nil || !strings.Contains(err.Error(), "audit") {
+	_, err := admin.RenameGroup(t.Context(), db.Pool, "search", "")
+	if err == nil || !strings.Contains(err.Error(), "audit") {
 		t.Errorf("beside a group that may have an audit: %v", err)
 	}
 	rename("billing", "shop", "shop/crm", "shop/mail")
@@ -108,12 +109,12 @@ func TestChangesOfGroupsAreRefused(t *testing.T) {
 		`rename group "relay": a worker of the group is running`: rename("relay", "bridge"),
 		`forget group "relay": a worker of the group is running`: admin.ForgetGroup(ctx, db.Pool, "relay"),
 		"the known ones are '', relay, search":                   admin.ForgetGroup(ctx, db.Pool, "serch"),
-		"a group of the new name exists":                         rename("search", ""),
+		"a group with the new name exists":                       rename("search", ""),
 		"no name for a group":                                    rename("search", "Find"),
 		`has a subscriber "find/index"`:                          rename("search", "find"),
 		`has a subscriber "search/old"`:                          admin.Rename(ctx, db.Pool, "search/index", "search/old"),
 		`must begin with "search/"`:                              admin.Rename(ctx, db.Pool, "search/index", "relay/index"),
-		"has yet to get events":                                  admin.Rename(ctx, db.Pool, "search/paid", "search/index"),
+		"a subscriber of the new name has yet to get events":     admin.Rename(ctx, db.Pool, "search/paid", "search/index"),
 	} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want %s", err, want)

@@ -52,7 +52,9 @@ func Replay(ctx context.Context, db DB, subscriber string, o ReplayOptions) (don
 
 // ReplayWithProgress is like [Replay], but calls progress after each batch with the counts so far
 // and the totals. progress may be nil.
-func ReplayWithProgress(ctx context.Context, db DB, subscriber string, o ReplayOptions, progress func(done, all Replayed)) (done Replayed, err error) {
+func ReplayWithProgress(
+	ctx context.Context, db DB, subscriber string, o ReplayOptions, progress func(done, all Replayed),
+) (done Replayed, err error) {
 	defer wrapError(&err, "replay")
 	q := queries(db)
 	if err := checkSubscriberExists(ctx, q, subscriber); err != nil {
@@ -69,7 +71,10 @@ func ReplayWithProgress(ctx context.Context, db DB, subscriber string, o ReplayO
 		if err := o.checkLimit(ctx, q, subscriber); err != nil {
 			return err
 		}
-		starts, err = q.FirstSince(ctx, eventsdb.FirstSinceParams{Since: pgtype.Timestamptz{Time: o.Since, Valid: true}, Subscriber: subscriber})
+		starts, err = q.FirstSince(ctx, eventsdb.FirstSinceParams{
+			Since:      pgtype.Timestamptz{Time: o.Since, Valid: true},
+			Subscriber: subscriber,
+		})
 		return err
 	})
 	if err != nil {

@@ -93,7 +93,7 @@ func setPaused(ctx context.Context, db DB, subscriber string, paused bool, o Ord
 
 // ErrSubscriberInUse is returned by [Forget] and [Rename] if a running worker serves the
 // subscriber.
-var ErrSubscriberInUse = errors.New("a running worker has this subscriber: replace it by one without it, or stop it")
+var ErrSubscriberInUse = errors.New("a running worker has this subscriber: stop that worker, or deploy it without the subscriber")
 
 // Forget permanently removes a subscriber that no running worker serves. Its undelivered events and
 // dead letters no longer keep events from being archived. Removing the last subscriber of a group
@@ -162,7 +162,9 @@ func Rename(ctx context.Context, db DB, subscriber, newName string) (err error) 
 			return nameTakenError(other, newName)
 		}
 
-		err := ifSchemaHasPeriods(ctx, q, func() error { return renamePeriods(ctx, q, g.Name, subscriber, newName) })
+		err := ifSchemaHasPeriods(ctx, q, func() error {
+			return renamePeriods(ctx, q, g.Name, subscriber, newName)
+		})
 		if err != nil {
 			return err
 		}

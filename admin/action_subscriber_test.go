@@ -63,7 +63,8 @@ func TestShowSaysWhichSubscribersLackAnEvent(t *testing.T) {
 		t.Errorf("%+v", crm)
 	}
 	mail := d.LackedBy[1]
-	if mail.Subscriber != "mail" || mail.State != admin.Retrying || mail.RetryCount != 2 || mail.NextRetryAt == nil || mail.LaterWaiting != 2 {
+	if mail.Subscriber != "mail" || mail.State != admin.Retrying || mail.RetryCount != 2 ||
+		mail.NextRetryAt == nil || mail.LaterWaiting != 2 {
 		t.Errorf("%+v", mail)
 	}
 
@@ -72,14 +73,14 @@ func TestShowSaysWhichSubscribersLackAnEvent(t *testing.T) {
 		t.Fatal(err)
 	}
 	if d.State != admin.Held || len(d.LackedBy) != 2 || d.LackedBy[0].Behind != second || d.LackedBy[1].Behind != first {
-		t.Errorf("%+v", d)
+		t.Errorf("unexpected detail: %+v", d)
 	}
 }
 
 func TestRedriveForASubscriber(t *testing.T) {
 	t.Parallel()
 
-	t.Run("only what it lacks is due, in the order of the ids", func(t *testing.T) {
+	t.Run("makes only that subscriber's deliveries due, in id order", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		var ids []int64
@@ -97,27 +98,28 @@ func TestRedriveForASubscriber(t *testing.T) {
 
 		done, err := admin.Retry(t.Context(), db.Pool, findParts(t, db.Pool, admin.Filter{State: admin.Dead, Subscriber: "mail"}), admin.Order{})
 		if err != nil || done.Parts != 3 || len(done.Overtaken) != 0 || len(done.Waiting) != 0 {
-			t.Errorf("%+v, %v", done, err)
+			t.Errorf("got %+v, error %v", done, err)
 		}
 		if _, err := listening.WaitForNotification(t.Context()); err != nil {
-			t.Errorf("nobody is woken: %v", err)
+			t.Errorf("workers were not notified: %v", err)
 		}
 		due := queryValue[[]int64](t, db, "SELECT array_agg(outbox_id ORDER BY next_retry_at, outbox_id DESC) FROM events.outbox_owed WHERE next_retry_at <= now() AND subscriber = 'mail' AND retry_count = 10")
 		if !slices.Equal(due, ids) {
-			t.Errorf("due are %v, want %v", due, ids)
+			t.Errorf("due events are %v, want %v", due, ids)
 		}
 		if n := queryValue[int](t, db, "SELECT count(*) FROM events.outbox_owed WHERE next_retry_at = 'infinity' AND subscriber = 'crm'"); n != 3 {
 			t.Errorf("%d of crm are dead, want 3", n)
 		}
-		if done, err := admin.Retry(t.Context(), db.Pool, findParts(t, db.Pool, admin.Filter{State: admin.Dead}), admin.Order{}); err != nil || done.Parts != 4 {
+		done, err = admin.Retry(t.Context(), db.Pool, findParts(t, db.Pool, admin.Filter{State: admin.Dead}), admin.Order{})
+		if err != nil || done.Parts != 4 {
 			t.Errorf("all: %+v, %v", done, err)
 		}
 		if got := eventStates(t, db)[failedForAll]; got != admin.Retrying {
-			t.Errorf("the event that all lack is %s", got)
+			t.Errorf("the event that failed for all subscribers is %s", got)
 		}
 	})
 
-	t.Run("what is in retry is due at once, and what only waits is left alone", func(t *testing.T) {
+	t.Run("makes retrying deliveries due and skips those that have not failed", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		failedForAll := addEvent(t, db, 1, isRetrying)
@@ -126,11 +128,12 @@ func TestRedriveForASubscriber(t *testing.T) {
 		addOwedRow(t, db, part, "mail", owedRetrying)
 		addOwedRow(t, db, waits, "mail", "0, NULL, now() + interval '1 hour'")
 		parts := append(findParts(t, db.Pool, admin.Filter{State: admin.Retrying}), admin.Part{Event: waits, Subscriber: "mail"})
-		if done, err := admin.Retry(t.Context(), db.Pool, parts, admin.Order{}); err != nil || done.Parts != 2 || len(done.Overtaken) != 0 {
-			t.Errorf("%+v, %v", done, err)
+		done, err := admin.Retry(t.Context(), db.Pool, parts, admin.Order{})
+		if err != nil || done.Parts != 2 || len(done.Overtaken) != 0 {
+			t.Errorf("got %+v, error %v", done, err)
 		}
 		if !queryValue[bool](t, db, "SELECT next_retry_at <= now() AND retry_count = 1 FROM events.outbox WHERE id = $1", failedForAll) {
-			t.Error("the event that all lack is not due")
+			t.Error("the event that failed for all subscribers is not due")
 		}
 		want := map[admin.Part]bool{{Event: part, Subscriber: "mail"}: true, {Event: waits, Subscriber: "mail"}: false}
 		if got := owedRows(t, db); !maps.Equal(got, want) {
@@ -138,7 +141,7 @@ func TestRedriveForASubscriber(t *testing.T) {
 		}
 	})
 
-	t.Run("an earlier event that its subscriber lacks is named", func(t *testing.T) {
+	t.Run("reports an earlier event that blocks the same subscriber", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		earlier := addEvent(t, db, 1, isPublished)
@@ -156,17 +159,17 @@ func TestRedriveForASubscriber(t *testing.T) {
 		}
 	})
 
-	t.Run("an event without a subscriber waits for one", func(t *testing.T) {
+	t.Run("an event without a subscriber stays dead", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		id := addEvent(t, db, 1, isPublished)
 		addOwedRow(t, db, id, "", owedDead)
 		done, err := admin.Retry(t.Context(), db.Pool, findParts(t, db.Pool, admin.Filter{State: admin.Dead}), admin.Order{})
 		if err != nil || done.Parts != 0 || done.Unclaimed != 1 {
-			t.Errorf("%+v, %v", done, err)
+			t.Errorf("got %+v, error %v", done, err)
 		}
 		if got := eventStates(t, db)[id]; got != admin.Dead {
-			t.Errorf("it is %s", got)
+			t.Errorf("the event's state is %s", got)
 		}
 	})
 }
@@ -222,11 +225,11 @@ func TestAWorkerTakesWhatWasRedriven(t *testing.T) {
 
 	fixed.Store(true)
 	if done, err := admin.Retry(t.Context(), db.Pool, dead, admin.Order{}); err != nil || done.Parts != 1 {
-		t.Fatalf("%+v, %v", done, err)
+		t.Fatalf("got %+v, error %v", done, err)
 	}
 	pgtest.Eventually(t, func() error {
 		if left := owedRows(t, db); len(left) > 0 || crm.Load() != 1 || mail.Load() != 1 {
-			return fmt.Errorf("crm has %d, mail %d; left are %v", crm.Load(), mail.Load(), left)
+			return fmt.Errorf("crm has %d, mail %d; still owed: %v", crm.Load(), mail.Load(), left)
 		}
 		return nil
 	})
@@ -246,7 +249,11 @@ func TestChoose(t *testing.T) {
 		want       []admin.Part
 		wrong      string
 	}{
-		{state: admin.Dead, ids: []int64{part, deadForAll, part}, want: []admin.Part{{Event: deadForAll}, {Event: part, Subscriber: "crm"}}},
+		{
+			state: admin.Dead,
+			ids:   []int64{part, deadForAll, part},
+			want:  []admin.Part{{Event: deadForAll}, {Event: part, Subscriber: "crm"}},
+		},
 		{state: admin.Retrying, ids: []int64{part}, want: []admin.Part{{Event: part, Subscriber: "mail"}}},
 		{state: admin.Dead, subscriber: "crm", ids: []int64{part}, want: []admin.Part{{Event: part, Subscriber: "crm"}}},
 		{state: admin.Dead, subscriber: "mail", ids: []int64{part}, wrong: `is not dead for subscriber "mail"`},
@@ -273,7 +280,7 @@ func TestDiscardForASubscriber(t *testing.T) {
 	var kept bytes.Buffer
 	chosen := []admin.Part{{Event: part, Subscriber: "mail"}, {Event: part, Subscriber: "audit"}, {Event: part, Subscriber: "none"}, {Event: part}}
 	if n, err := admin.Discard(t.Context(), db.Pool, chosen, admin.CopyLines(&kept), admin.Order{}); err != nil || n != 1 {
-		t.Fatalf("%d, %v", n, err)
+		t.Fatalf("got %d, error %v", n, err)
 	}
 	var line struct {
 		ID   int64
@@ -282,12 +289,13 @@ func TestDiscardForASubscriber(t *testing.T) {
 			LastError  string `json:"last_error"`
 		}
 	}
-	if err := json.Unmarshal(kept.Bytes(), &line); err != nil || line.ID != part || len(line.Owed) != 3 || line.Owed[2].Subscriber != "mail" || line.Owed[2].LastError != "Connection refused" {
+	if err := json.Unmarshal(kept.Bytes(), &line); err != nil || line.ID != part ||
+		len(line.Owed) != 3 || line.Owed[2].Subscriber != "mail" || line.Owed[2].LastError != "Connection refused" {
 		t.Errorf("kept %s: %v", kept.Bytes(), err)
 	}
 	want := map[admin.Part]bool{{Event: part, Subscriber: "crm"}: false, {Event: part, Subscriber: "audit"}: false}
 	if got := owedRows(t, db); !maps.Equal(got, want) {
-		t.Errorf("left are %v, want %v", got, want)
+		t.Errorf("remaining: %v, want %v", got, want)
 	}
 
 	// Restore the dead letter with the SQL from the runbook.
@@ -300,15 +308,17 @@ func TestDiscardForASubscriber(t *testing.T) {
 	exec(t, db, strings.NewReplacer("4711", fmt.Sprint(part), "analytics", "mail").Replace(insert))
 	want[admin.Part{Event: part, Subscriber: "mail"}] = false
 	if got := owedRows(t, db); !maps.Equal(got, want) {
-		t.Errorf("put back: %v, want %v", got, want)
+		t.Errorf("restored: %v, want %v", got, want)
 	}
 
 	kept.Reset()
-	if n, err := admin.Discard(t.Context(), db.Pool, findParts(t, db.Pool, admin.Filter{State: admin.Dead}), admin.CopyLines(&kept), admin.Order{}); err != nil || n != 3 {
-		t.Fatalf("%d, %v", n, err)
+	n, err := admin.Discard(t.Context(), db.Pool, findParts(t, db.Pool, admin.Filter{State: admin.Dead}), admin.CopyLines(&kept), admin.Order{})
+	if err != nil || n != 3 {
+		t.Fatalf("got %d, error %v", n, err)
 	}
-	if got := eventStates(t, db); !maps.Equal(got, map[int64]admin.State{part: admin.Retrying}) || bytes.Count(kept.Bytes(), []byte("\n")) != 2 {
-		t.Errorf("left are %v without %d; kept %s", got, deadForAll, kept.Bytes())
+	if got := eventStates(t, db); !maps.Equal(got, map[int64]admin.State{part: admin.Retrying}) ||
+		bytes.Count(kept.Bytes(), []byte("\n")) != 2 {
+		t.Errorf("remaining: %v without %d; kept %s", got, deadForAll, kept.Bytes())
 	}
 }
 
@@ -323,6 +333,6 @@ func TestRedriveWhatWaitsForItsReceiver(t *testing.T) {
 		t.Fatalf("found %v, %v", parts, err)
 	}
 	if done, err := admin.Retry(t.Context(), db.Pool, parts, admin.Order{}); err != nil || done.Parts != 1 {
-		t.Errorf("%+v, %v", done, err)
+		t.Errorf("got %+v, error %v", done, err)
 	}
 }

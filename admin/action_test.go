@@ -61,8 +61,11 @@ func TestReplayAndResendTakeWhatASubscriberHasHad(t *testing.T) {
 	markHandled(t, db, "search/index", 1, 3, 4)
 
 	var shown []admin.Replayed
-	done, err := admin.ReplayWithProgress(t.Context(), db.Pool, "search/index", admin.ReplayOptions{}, func(done, all admin.Replayed) { shown = append(shown, done, all) })
-	if want := (admin.Replayed{Events: 2, Aggregates: 1}); err != nil || done != want || !slices.Equal(shown, []admin.Replayed{want, want}) {
+	done, err := admin.ReplayWithProgress(t.Context(), db.Pool, "search/index", admin.ReplayOptions{}, func(done, all admin.Replayed) {
+		shown = append(shown, done, all)
+	})
+	if want := (admin.Replayed{Events: 2, Aggregates: 1}); err != nil || done != want ||
+		!slices.Equal(shown, []admin.Replayed{want, want}) {
 		t.Errorf("%+v after %+v, %v", done, shown, err)
 	}
 	assertOwedRows(t, db, "3 search/index onward")
@@ -86,10 +89,12 @@ func TestDiscardAndArchiveKeepWhatAGroupLacks(t *testing.T) {
 		return nil
 	}
 
-	if n, err := admin.Discard(t.Context(), db.Pool, []admin.Part{{Event: 1}, {Event: 2}}, keep, admin.Order{}); err != nil || n != 2 {
+	n, err := admin.Discard(t.Context(), db.Pool, []admin.Part{{Event: 1}, {Event: 2}}, keep, admin.Order{})
+	if err != nil || n != 2 {
 		t.Fatal(n, err)
 	}
-	if done, err := admin.Archive(t.Context(), db.Pool, admin.ArchiveOptions{Retention: time.Microsecond, Copy: keep}); err != nil || done.Events != 2 {
+	done, err := admin.Archive(t.Context(), db.Pool, admin.ArchiveOptions{Retention: time.Microsecond, Copy: keep})
+	if err != nil || done.Events != 2 {
 		t.Fatal(done, err)
 	}
 	left := queryValue[[]int64](t, db, "SELECT array_agg(id ORDER BY id) FROM events.outbox WHERE published_at IS NOT NULL")
@@ -138,7 +143,8 @@ func TestFollowAWholeEventInTheUnnamedGroup(t *testing.T) {
 	addOwedRow(t, db, 2, "search/index", owedDead)
 	addOwedFailure(t, db, "search/index", 3, owedDead)
 	exec(t, db, "INSERT INTO events.outbox_attempt SELECT outbox_id, subscriber, now(), 1, last_error FROM events.outbox_owed")
-	if p, err := admin.Follow(t.Context(), db.Pool, done.Action); err != nil || p.Failed != 1 || p.Published != 1 || p.Left != 1 {
-		t.Errorf("%+v, %v", p, err)
+	p, err := admin.Follow(t.Context(), db.Pool, done.Action)
+	if err != nil || p.Failed != 1 || p.Published != 1 || p.Left != 1 {
+		t.Errorf("got %+v, error %v", p, err)
 	}
 }

@@ -105,7 +105,7 @@ func (a Archived) Log(log zerolog.Logger, err error, took time.Duration) {
 
 func (o ArchiveOptions) withDefaults() (ArchiveOptions, error) {
 	if o.Retention < 0 || o.BatchSize < 0 || o.Timeout < 0 {
-		return o, errors.New("a negative retention, batch size or timeout")
+		return o, errors.New("the retention, batch size and timeout must not be negative")
 	}
 	o.Retention = cmp.Or(o.Retention, DefaultRetention)
 	o.BatchSize = cmp.Or(o.BatchSize, DefaultArchiveBatch)
@@ -178,7 +178,9 @@ func (s *archiveScan) step(ctx context.Context, db DB, o ArchiveOptions) (result
 		pauseLeft = o.Pause
 	}
 	for ; pauseLeft > maxSleepPerTx; pauseLeft -= maxSleepPerTx {
-		err := withArchiveLock(ctx, db, o, func(tx pgx.Tx, _ *eventsdb.Queries) error { return sleepInTx(ctx, db, tx, maxSleepPerTx) })
+		err := withArchiveLock(ctx, db, o, func(tx pgx.Tx, _ *eventsdb.Queries) error {
+			return sleepInTx(ctx, db, tx, maxSleepPerTx)
+		})
 		if err != nil {
 			return Archived{}, err
 		}
@@ -192,7 +194,10 @@ func (s *archiveScan) step(ctx context.Context, db DB, o ArchiveOptions) (result
 			return err
 		}
 		found, err = q.ArchiveRange(ctx, eventsdb.ArchiveRangeParams{
-			OnlyLook: o.DryRun, After: s.after, RetentionUs: o.Retention.Microseconds(), PageSize: int64(size),
+			OnlyLook:    o.DryRun,
+			After:       s.after,
+			RetentionUs: o.Retention.Microseconds(),
+			PageSize:    int64(size),
 		})
 		if err != nil || len(found.Expired) == 0 {
 			return err
@@ -210,7 +215,11 @@ func (s *archiveScan) step(ctx context.Context, db DB, o ArchiveOptions) (result
 // withArchiveLock runs fn in a transaction that holds the archive lock, or returns [ErrArchiving].
 func withArchiveLock(ctx context.Context, db DB, o ArchiveOptions, fn func(pgx.Tx, *eventsdb.Queries) error) error {
 	return inTransaction(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) error {
-		acquired, err := q.TryArchive(ctx, eventsdb.TryArchiveParams{OnlyLook: o.DryRun, TimeoutMs: o.Timeout.Milliseconds(), LockKey: pgnames.ArchiveLock})
+		acquired, err := q.TryArchive(ctx, eventsdb.TryArchiveParams{
+			OnlyLook:  o.DryRun,
+			TimeoutMs: o.Timeout.Milliseconds(),
+			LockKey:   pgnames.ArchiveLock,
+		})
 		if err != nil {
 			return err
 		}

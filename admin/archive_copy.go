@@ -32,7 +32,8 @@ func writeLines(ctx context.Context, w io.Writer, tx pgx.Tx, ids []int64) error 
 	for batch := range slices.Chunk(ids, linesPerQuery) {
 		lines, err := q.EventLines(ctx, batch)
 		if pgsession.Unsendable(err) {
-			return fmt.Errorf("the server cannot send one of the events %d to %d as text, so copy to a table: %w", batch[0], batch[len(batch)-1], err)
+			return fmt.Errorf("the server cannot send one of the events %d to %d as text, so copy to a table: %w",
+				batch[0], batch[len(batch)-1], err)
 		}
 		if err != nil {
 			return err
@@ -78,7 +79,9 @@ func CopyTable(table pgx.Identifier) CopyFunc {
 			}
 		}
 
-		inserted, err := tx.Exec(ctx, "INSERT INTO "+name+" (id, event) SELECT (l.line ->> 'id')::bigint, l.line FROM ("+eventsdb.EventLines+") l", ids)
+		insert := "INSERT INTO " + name + " (id, event) " +
+			"SELECT (l.line ->> 'id')::bigint, l.line FROM (" + eventsdb.EventLines + ") l"
+		inserted, err := tx.Exec(ctx, insert, ids)
 		if err != nil {
 			return tableError(name, err)
 		}
@@ -97,12 +100,13 @@ func tableError(name string, err error) error {
 	}
 	switch pg.Code {
 	case errtext.InvalidSchemaName:
-		return fmt.Errorf("table %s cannot be made: %w", name, err)
+		return fmt.Errorf("table %s cannot be created: %w", name, err)
 	case errtext.UniqueViolation, errtext.DuplicateTable:
 		// A concurrent CREATE TABLE can violate a unique index of the system catalog.
-		return fmt.Errorf("table %s is being made by somebody else, try again (%w)", name, err)
+		return fmt.Errorf("table %s is being created by another session, try again (%w)", name, err)
 	case errtext.UndefinedColumn, errtext.DatatypeMismatch, errtext.NotNullViolation, errtext.WrongObjectType:
-		return fmt.Errorf("%s is not a table of kept events, which has the columns id BIGINT and event JSONB, and defaults for all others (%w)", name, err)
+		return fmt.Errorf("%s is not a table of kept events, "+
+			"which has the columns id BIGINT and event JSONB, and defaults for all others (%w)", name, err)
 	}
 	return fmt.Errorf("table %s: %w", name, err)
 }

@@ -99,7 +99,7 @@ func TestFile(t *testing.T) {
 				t.Fatalf("kept %v", got)
 			}
 
-			t.Run("wherever its end is missing, it is read and appended to", func(t *testing.T) {
+			t.Run("recovers from truncation at any byte", func(t *testing.T) {
 				for n := range twoBatches {
 					if err := os.WriteFile(path, twoBatches[:n], 0o600); err != nil {
 						t.Fatal(err)
@@ -128,7 +128,8 @@ func TestFile(t *testing.T) {
 						t.Fatalf("of the first %d bytes and %v, %v is left", n, id, got)
 					}
 					torn, err := os.ReadFile(path + ".torn")
-					if int64(len(torn)) != file.Torn() || !bytes.HasSuffix(twoBatches[:n], torn) || errors.Is(err, fs.ErrNotExist) != (file.Torn() == 0) {
+					if int64(len(torn)) != file.Torn() || !bytes.HasSuffix(twoBatches[:n], torn) ||
+						errors.Is(err, fs.ErrNotExist) != (file.Torn() == 0) {
 						t.Fatalf("of the first %d bytes %d are torn, and %d moved: %v", n, file.Torn(), len(torn), err)
 					}
 					if err := os.Remove(path + ".torn"); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -167,15 +168,16 @@ func TestFile(t *testing.T) {
 				}
 			})
 
-			t.Run("one at a time", func(t *testing.T) {
+			t.Run("allows only one writer", func(t *testing.T) {
 				file, err := admin.OpenFile(path)
 				if err != nil {
 					t.Fatal(err)
 				}
 				if err := admin.CheckFile(path); err != nil {
-					t.Errorf("it cannot be looked at meanwhile: %v", err)
+					t.Errorf("CheckFile on an open file: %v", err)
 				}
-				if other, err := admin.OpenFile(path); err == nil || !strings.Contains(err.Error(), "somebody else keeps events in it") {
+				other, err := admin.OpenFile(path)
+				if err == nil || !strings.Contains(err.Error(), "another process is writing events to it") {
 					t.Errorf("%v, %v", other, err)
 				}
 				if err := file.Close(); err != nil {
@@ -185,7 +187,7 @@ func TestFile(t *testing.T) {
 		})
 	}
 
-	t.Run("what is moved or removed meanwhile gets no more", func(t *testing.T) {
+	t.Run("fails if the open file is moved or removed", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		for name, take := range map[string]func(path string) error{
@@ -201,7 +203,8 @@ func TestFile(t *testing.T) {
 			if err := take(path); err != nil {
 				t.Fatal(err)
 			}
-			if n, err := admin.Discard(t.Context(), db.Pool, wholeEvents(id), file.Copy, admin.Order{}); n != 0 || err == nil || !strings.Contains(err.Error(), "moved or removed") {
+			n, err := admin.Discard(t.Context(), db.Pool, wholeEvents(id), file.Copy, admin.Order{})
+			if n != 0 || err == nil || !strings.Contains(err.Error(), "moved or removed") {
 				t.Errorf("%s: %d, %v", name, n, err)
 			}
 			if err := file.Close(); err != nil {
@@ -210,7 +213,7 @@ func TestFile(t *testing.T) {
 		}
 	})
 
-	t.Run("a look at one that is not there leaves nothing", func(t *testing.T) {
+	t.Run("CheckFile does not create a missing file", func(t *testing.T) {
 		t.Parallel()
 		directory := t.TempDir()
 		if err := admin.CheckFile(filepath.Join(directory, "new.ndjson")); err != nil {
@@ -221,7 +224,7 @@ func TestFile(t *testing.T) {
 		}
 	})
 
-	t.Run("one that has remained empty is removed, if it was made", func(t *testing.T) {
+	t.Run("Close removes an empty file only if OpenFile created it", func(t *testing.T) {
 		t.Parallel()
 		created := filepath.Join(t.TempDir(), "made.ndjson")
 		existing := filepath.Join(t.TempDir(), "there.ndjson")
@@ -242,7 +245,7 @@ func TestFile(t *testing.T) {
 		}
 	})
 
-	t.Run("what holds something else is refused, and left as it is", func(t *testing.T) {
+	t.Run("rejects a file with other content and leaves it unchanged", func(t *testing.T) {
 		t.Parallel()
 		zipped := func(text string) string {
 			var b bytes.Buffer
@@ -294,7 +297,7 @@ func TestFile(t *testing.T) {
 		}
 	})
 
-	t.Run("events that were compressed by hand are added to", func(t *testing.T) {
+	t.Run("appends to a file that another program compressed", func(t *testing.T) {
 		t.Parallel()
 		path := filepath.Join(t.TempDir(), "kept.gz")
 		var b bytes.Buffer

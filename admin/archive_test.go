@@ -55,7 +55,7 @@ func startPausedArchive(t *testing.T, db *pgtest.DB) (stop func() (admin.Archive
 func TestArchive(t *testing.T) {
 	t.Parallel()
 
-	t.Run("exactly what was published before the retention is deleted, whatever lies between", func(t *testing.T) {
+	t.Run("deletes exactly the expired events among any mix of states", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		states := []string{isOld, isRecent, isPending, isRetrying, isDead}
@@ -88,7 +88,7 @@ func TestArchive(t *testing.T) {
 		})
 	})
 
-	t.Run("dead letters where it begins do not end it, and young events do", func(t *testing.T) {
+	t.Run("scans past dead letters and stops at recent events", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		series := func(n int, state string) {
@@ -100,18 +100,20 @@ func TestArchive(t *testing.T) {
 		series(200, "now(), NULL")
 		// This expired event follows more than ten recent batches, so the run does not reach it.
 		series(1, "now() - interval '31 days', NULL")
-		if n, err := admin.Archive(t.Context(), db.Pool, admin.ArchiveOptions{BatchSize: 10, Pause: -1}); err != nil || n.Events != 50 || n.StoppedAt == nil || *n.StoppedAt != 350 {
+		n, err := admin.Archive(t.Context(), db.Pool, admin.ArchiveOptions{BatchSize: 10, Pause: -1})
+		if err != nil || n.Events != 50 || n.StoppedAt == nil || *n.StoppedAt != 350 {
 			t.Errorf("archived %v (%v), want 50 up to 350", n, err)
 		}
 		exec(t, db, "TRUNCATE events.outbox CASCADE")
 		series(200, "'infinity', NULL") // An infinite published_at is neither old nor recent.
 		series(1, "now() - interval '31 days', NULL")
-		if n, err := admin.Archive(t.Context(), db.Pool, admin.ArchiveOptions{BatchSize: 10, Pause: -1}); err != nil || n.Events != 1 || n.StoppedAt != nil {
-			t.Errorf("archived %v (%v), want 1, of all", n, err)
+		n, err = admin.Archive(t.Context(), db.Pool, admin.ArchiveOptions{BatchSize: 10, Pause: -1})
+		if err != nil || n.Events != 1 || n.StoppedAt != nil {
+			t.Errorf("archived %v (%v), want 1 without an early stop", n, err)
 		}
 	})
 
-	t.Run("two never work at the same time", func(t *testing.T) {
+	t.Run("only one run is active at a time", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		addEvent(t, db, 1, isOld)
@@ -122,29 +124,31 @@ func TestArchive(t *testing.T) {
 		if _, err := tx.Exec(t.Context(), "SELECT pg_advisory_xact_lock($1, 'events.outbox'::regclass::oid::int)", pgnames.ArchiveLock); err != nil {
 			t.Fatal(err)
 		}
-		if n, err := admin.Archive(t.Context(), db.Pool, admin.ArchiveOptions{}); n.Events != 0 || !errors.Is(err, admin.ErrArchiving) {
+		n, err := admin.Archive(t.Context(), db.Pool, admin.ArchiveOptions{})
+		if n.Events != 0 || !errors.Is(err, admin.ErrArchiving) {
 			t.Errorf("archived %v (%v)", n, err)
 		}
 		if err := tx.Rollback(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		if n, err := admin.Archive(t.Context(), db.Pool, admin.ArchiveOptions{}); n.Events != 1 || err != nil {
-			t.Errorf("after that %v (%v)", n, err)
+			t.Errorf("after the lock was released: archived %v (%v)", n, err)
 		}
 	})
 
-	t.Run("it has the lock in its pauses, and a dry run needs none", func(t *testing.T) {
+	t.Run("holds the lock while pausing, and a dry run needs no lock", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		stop := startPausedArchive(t, db)
 		pgtest.Eventually(t, func() error {
 			if !queryValue[bool](t, db, `SELECT EXISTS (SELECT FROM pg_locks l JOIN pg_stat_activity a USING (pid)
 				WHERE l.locktype = 'advisory' AND l.classid::bigint = $1 AND a.backend_xmin IS NULL AND a.datname = current_database())`, int64(pgnames.ArchiveLock)) {
-				return errors.New("it has no lock, or a snapshot besides")
+				return errors.New("the archive does not hold its lock, or still holds a snapshot")
 			}
 			return nil
 		})
-		if n, err := admin.Archive(t.Context(), db.Pool, admin.ArchiveOptions{BatchSize: 1}); n.Events != 0 || !errors.Is(err, admin.ErrArchiving) {
+		n, err := admin.Archive(t.Context(), db.Pool, admin.ArchiveOptions{BatchSize: 1})
+		if n.Events != 0 || !errors.Is(err, admin.ErrArchiving) {
 			t.Errorf("archived %v (%v)", n, err)
 		}
 		if n, err := admin.Archive(t.Context(), db.Pool, admin.ArchiveOptions{DryRun: true}); n.Events != 3 || err != nil {
@@ -155,7 +159,7 @@ func TestArchive(t *testing.T) {
 		}
 	})
 
-	t.Run("its pauses are longer than the server lets transactions idle", func(t *testing.T) {
+	t.Run("survives pauses longer than the server's idle timeout", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		for i := range 3 {
@@ -165,12 +169,13 @@ func TestArchive(t *testing.T) {
 		if _, err := conn.Exec(t.Context(), "SET idle_in_transaction_session_timeout = 500"); err != nil {
 			t.Fatal(err)
 		}
-		if n, err := admin.Archive(t.Context(), conn, admin.ArchiveOptions{BatchSize: 1, Pause: 1500 * time.Millisecond}); err != nil || n.Events != 3 {
+		n, err := admin.Archive(t.Context(), conn, admin.ArchiveOptions{BatchSize: 1, Pause: 1500 * time.Millisecond})
+		if err != nil || n.Events != 3 {
 			t.Errorf("archived %v (%v)", n, err)
 		}
 	})
 
-	t.Run("what somebody else has locked is left for the next time", func(t *testing.T) {
+	t.Run("leaves locked events for the next run", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		locked := addEvent(t, db, 1, isOld)
@@ -189,11 +194,11 @@ func TestArchive(t *testing.T) {
 			t.Fatal(err)
 		}
 		if n, err := admin.Archive(t.Context(), db.Pool, admin.ArchiveOptions{}); n.Events != 1 || err != nil {
-			t.Errorf("after that %v (%v)", n, err)
+			t.Errorf("after the lock was released: archived %v (%v)", n, err)
 		}
 	})
 
-	t.Run("events are kept first, and stay where that fails", func(t *testing.T) {
+	t.Run("copies events first, and keeps them if the copy fails", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		for i := range 7 {
@@ -208,7 +213,8 @@ func TestArchive(t *testing.T) {
 			}
 			return lines(ctx, tx, ids)
 		}
-		if n, err := admin.Archive(t.Context(), db.Pool, admin.ArchiveOptions{BatchSize: 3, Pause: -1, Copy: keep}); n.Events != 3 || !errors.Is(err, full) {
+		n, err := admin.Archive(t.Context(), db.Pool, admin.ArchiveOptions{BatchSize: 3, Pause: -1, Copy: keep})
+		if n.Events != 3 || !errors.Is(err, full) {
 			t.Errorf("archived %v (%v), want 3", n, err)
 		}
 		if n := strings.Count(kept.String(), "\n"); n != 3 {
@@ -219,7 +225,7 @@ func TestArchive(t *testing.T) {
 		}
 	})
 
-	t.Run("it can be stopped between two batches", func(t *testing.T) {
+	t.Run("can be cancelled between two batches", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		if n, err := startPausedArchive(t, db)(); n.Events != 1 || !errors.Is(err, context.Canceled) {
@@ -262,7 +268,8 @@ func TestArchiveGoesOnBehindEventsThatStay(t *testing.T) {
 				}
 			}
 			for _, o.DryRun = range []bool{true, false} {
-				if n, err := admin.Archive(t.Context(), db.Pool, o); err != nil || n != (admin.Archived{Events: 1, Withheld: c.refused}) {
+				n, err := admin.Archive(t.Context(), db.Pool, o)
+				if err != nil || n != (admin.Archived{Events: 1, Withheld: c.refused}) {
 					t.Errorf("dry run %t: %+v (%v), want the last event", o.DryRun, n, err)
 				}
 			}

@@ -67,7 +67,8 @@ func readSubscriptionHistory(ctx context.Context, q *eventsdb.Queries, d *Detail
 		}
 		// Replicas share the work even if only some of them accept received events. So a replica
 		// with the previous setting may have read the event.
-		if s.Shared && previous.Subscriber == s.Subscriber && previous.Received != nil && slices.Equal(previous.Types, s.Types) {
+		sameTypes := previous.Subscriber == s.Subscriber && slices.Equal(previous.Types, s.Types)
+		if s.Shared && sameTypes && previous.Received != nil {
 			s.onRead = s.onRead.or(previous.onRead, "its replicas differed in whether they take received events")
 		}
 		h.subscriptions = append(h.subscriptions, s)
@@ -146,5 +147,8 @@ func recordReplayEnd(ctx context.Context, q *eventsdb.Queries, action uuid.UUID,
 	if err != nil || !access.Present {
 		return err
 	}
-	return q.RecordReplayEnd(ctx, eventsdb.RecordReplayEndParams{Action: action, Since: pgtype.Timestamptz{Time: since, Valid: true}})
+	return q.RecordReplayEnd(ctx, eventsdb.RecordReplayEndParams{
+		Action: action,
+		Since:  pgtype.Timestamptz{Time: since, Valid: true},
+	})
 }

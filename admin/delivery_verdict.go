@@ -115,7 +115,8 @@ func (b *verdictBuilder) applyRead(s subscription) {
 	case s.Unread && b.subscriber.Withheld:
 		// Naming the group marked the event as processed, whether or not the subscriber had read
 		// it.
-		b.verdict = s.onRead.or(deliveryVerdict{answer: AnswerNotSubscribed}, "the event was a dead letter when its group was named")
+		skipped := deliveryVerdict{answer: AnswerNotSubscribed}
+		b.verdict = s.onRead.or(skipped, "the event was a dead letter when its group was named")
 	case s.Unread:
 		b.verdict = s.onRead
 	case s.MaybeUnread:
@@ -136,7 +137,7 @@ func (b *verdictBuilder) applyOwed(s subscription) {
 	case claimed:
 		b.verdict = b.verdict.or(readAgain, "the event had no subscriber, and this one may have claimed it")
 	case s.MaybeOwed:
-		b.verdict = b.verdict.or(readAgain, "a deploy changed its types, and the new release may have got this event")
+		b.verdict = b.verdict.or(readAgain, "a deploy changed its types, and the new release may have received this event")
 	}
 }
 
@@ -242,7 +243,7 @@ func (b *verdictBuilder) checkSkip() {
 
 	switch {
 	case predecessor:
-		b.verdict = unknownBecause("a forgotten subscriber of this name may have got it")
+		b.verdict = unknownBecause("a forgotten subscriber of this name may have received it")
 	case slices.ContainsFunc(b.event.Failures, func(f Failure) bool { return f.Subscriber == b.subscriber.Name }):
 		b.verdict = unknownBecause("an attempt failed, and its subscriptions do not explain what followed")
 	case b.subscriber.Wanted && b.verdict.reason == "":

@@ -171,7 +171,9 @@ func RedriveAny(ctx context.Context, db DB, ids []int64) (Redriven, error) {
 // redrive retries the parts that choose returns, in one transaction. It takes the locks of [Retry]
 // before calling choose. Otherwise Retry would also accept an event that another session has just
 // retried.
-func redrive(ctx context.Context, db DB, ids []int64, choose func(context.Context, DB, []int64) ([]Part, error)) (done Redriven, err error) {
+func redrive(
+	ctx context.Context, db DB, ids []int64, choose func(context.Context, DB, []int64) ([]Part, error),
+) (done Redriven, err error) {
 	defer wrapError(&err, "redrive")
 	err = inTransaction(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) error {
 		if err := q.TuneOperation(ctx, lockTimeout.Milliseconds()); err != nil {

@@ -53,7 +53,8 @@ func TestDeprecatedRedrive(t *testing.T) {
 	mixed := []int64{99, 1, 3, 5}
 	_, err := admin.Redrive(ctx, db.Pool, mixed)
 	for _, err := range []error{err, admin.CheckDead(ctx, db.Pool, mixed)} {
-		if wrong, ok := errors.AsType[*admin.NotDeadError](err); !ok || wrong.Error() != "event 99 does not exist; event 3 is retrying, not dead" {
+		if wrong, ok := errors.AsType[*admin.NotDeadError](err); !ok ||
+			wrong.Error() != "event 99 does not exist; event 3 is retrying, not dead" {
 			t.Errorf("not all are dead: %v", err)
 		}
 	}
@@ -154,7 +155,8 @@ func TestDeprecatedDeliveries(t *testing.T) {
 	t.Parallel()
 	db := databaseWithEveryState(t)
 	exec(t, db, "INSERT INTO events.outbox_type VALUES ('Placed', '{order}', '{}', '{1}', '{analytics,billing,mail,shipping}')")
-	if _, err := admin.Discard(t.Context(), db.Pool, []admin.Part{{Event: 5, Subscriber: "billing"}}, admin.CopyTable(admin.Discarded), admin.Order{}); err != nil {
+	_, err := admin.Discard(t.Context(), db.Pool, []admin.Part{{Event: 5, Subscriber: "billing"}}, admin.CopyTable(admin.Discarded), admin.Order{})
+	if err != nil {
 		t.Fatal(err)
 	}
 	for id, want := range map[int64][]string{1: nil, 2: nil, 5: {"analytics dead=true", "billing dead=true", "shipping dead=false"}} {

@@ -189,7 +189,11 @@ func (t *eraseTarget) erasePass(ctx context.Context, tx pgx.Tx) (done Erasure, b
 // lockEvents locks the target's events and their rows in events.outbox_owed. inRetry reports
 // whether any of the events is retrying.
 func (t *eraseTarget) lockEvents(ctx context.Context, q *eventsdb.Queries) (ids []int64, inRetry bool, err error) {
-	rows, err := q.LockAggregate(ctx, eventsdb.LockAggregateParams{AggregateType: t.typ, AggregateID: t.id, Refused: t.refused.eventIDs})
+	rows, err := q.LockAggregate(ctx, eventsdb.LockAggregateParams{
+		AggregateType: t.typ,
+		AggregateID:   t.id,
+		Refused:       t.refused.eventIDs,
+	})
 	if err != nil {
 		return nil, false, err
 	}

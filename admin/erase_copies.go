@@ -34,13 +34,20 @@ type copyLayout struct {
 // copyLayouts is keyed by the column "form" of the query ErasableTables.
 var copyLayouts = map[string]copyLayout{
 	"audit": {
-		id: "outbox_id", aggregateType: "aggregate_type", aggregateID: "aggregate_id", eventType: "event_type",
-		data: "payload -> 'data'", isCopy: "true",
+		id:            "outbox_id",
+		aggregateType: "aggregate_type",
+		aggregateID:   "aggregate_id",
+		eventType:     "event_type",
+		data:          "payload -> 'data'",
+		isCopy:        "true",
 	},
 	"copies": {
-		id: "id", aggregateType: "event ->> 'aggregate_type'", aggregateID: "event ->> 'aggregate_id'", eventType: "event ->> 'event_type'",
-		data:   "event #> '{payload,data}'",
-		isCopy: "event ->> 'id' = id::text AND event ?& '{payload, published_at, retry_count, next_retry_at}'",
+		id:            "id",
+		aggregateType: "event ->> 'aggregate_type'",
+		aggregateID:   "event ->> 'aggregate_id'",
+		eventType:     "event ->> 'event_type'",
+		data:          "event #> '{payload,data}'",
+		isCopy:        "event ->> 'id' = id::text AND event ?& '{payload, published_at, retry_count, next_retry_at}'",
 	},
 }
 

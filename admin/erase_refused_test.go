@@ -18,9 +18,13 @@ import (
 // the resulting event.
 func addRefusedMessage(t *testing.T, db *pgtest.DB, customer, place string) int64 {
 	t.Helper()
-	m := &cloudevent.Message{Place: place, Body: []byte(`"` + customer + `@shop.test"`), Headers: []cloudevent.Header{
-		{Name: "ce_aggregatetype", Value: "customer"}, {Name: "ce_subject", Value: customer},
-	}}
+	m := &cloudevent.Message{
+		Place: place,
+		Body:  []byte(`"` + customer + `@shop.test"`),
+		Headers: []cloudevent.Header{
+			{Name: "ce_aggregatetype", Value: "customer"}, {Name: "ce_subject", Value: customer},
+		},
+	}
 	err := pgx.BeginFunc(t.Context(), db.Pool, func(tx pgx.Tx) error {
 		_, err := inbox.Receive(t.Context(), tx, m.Refused(errors.New("no id")))
 		return err
@@ -52,7 +56,10 @@ func TestEraseFindsRefusedMessages(t *testing.T) {
 		exec(t, db, `INSERT INTO events.outbox_minute SELECT now(), gen_random_uuid(), jsonb_build_object('away', jsonb_build_object(
 			'mail', jsonb_build_object('since', now(), 'reason', $2 || '@shop.test', 'aggregate', aggregate_id))) FROM events.outbox WHERE id = $1`, owed, customer)
 		must(audit.Backfill(t.Context(), db.Pool, audit.BackfillOptions{Pause: -1}))
-		must(admin.Archive(t.Context(), db.Pool, admin.ArchiveOptions{Pause: -1, Copy: admin.CopyTable(pgx.Identifier{"public", "old"})}))
+		must(admin.Archive(t.Context(), db.Pool, admin.ArchiveOptions{
+			Pause: -1,
+			Copy:  admin.CopyTable(pgx.Identifier{"public", "old"}),
+		}))
 		must(admin.Discard(t.Context(), db.Pool, []admin.Part{{Event: discarded}}, admin.CopyTable(admin.Discarded), admin.Order{About: customer + "@shop.test"}))
 	}
 	// This event uses the type of refused messages for unrelated data.

@@ -35,7 +35,8 @@ func (e *Erasure) dropStatistics(ctx context.Context, db DB, dryRun bool) error 
 			continue
 		}
 		literal := strings.ReplaceAll(table.Quoted, "'", "''")
-		e.add(table.Name, 0, fmt.Sprintf("pg_stats has some of its values: as its owner, run SELECT events.outbox_drop_statistics('%s')", literal))
+		e.add(table.Name, 0, fmt.Sprintf("pg_stats has some of its values: "+
+			"as its owner, run SELECT events.outbox_drop_statistics('%s')", literal))
 	}
 	return nil
 }
@@ -43,12 +44,16 @@ func (e *Erasure) dropStatistics(ctx context.Context, db DB, dryRun bool) error 
 // dropOwnedStatistics drops the statistics of the tables that the role owns, and returns the tables
 // that still have statistics. It uses one transaction per table, because the table lock can block
 // publishers.
-func (e *Erasure) dropOwnedStatistics(ctx context.Context, db DB, tables []eventsdb.TablesWithStatisticsRow) ([]eventsdb.TablesWithStatisticsRow, error) {
+func (e *Erasure) dropOwnedStatistics(
+	ctx context.Context, db DB, tables []eventsdb.TablesWithStatisticsRow,
+) ([]eventsdb.TablesWithStatisticsRow, error) {
 	for _, table := range tables {
 		if !table.Owned {
 			continue
 		}
-		err := inTransaction(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error { return q.DropStatistics(ctx, table.Quoted) })
+		err := inTransaction(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error {
+			return q.DropStatistics(ctx, table.Quoted)
+		})
 		if pg, rejected := errors.AsType[*pgconn.PgError](err); rejected && ctx.Err() == nil {
 			e.add(table.Name, 0, "pg_stats has some of its values: "+pg.Message)
 		} else if err != nil {

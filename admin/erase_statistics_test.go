@@ -45,7 +45,8 @@ func TestEraseLeavesNothingInStatistics(t *testing.T) {
 		left   string
 	}{{true, "mine strangers theirs"}, {false, "strangers theirs"}} {
 		_, err := admin.Erase(t.Context(), asWorker.Connect(t), "customer/ann@shop.test", admin.EraseOptions{DryRun: tt.dryRun})
-		if !errors.Is(err, admin.ErrDataRemains) || !strings.Contains(err.Error(), remedy) || strings.Count(err.Error(), "pg_stats") != 1 {
+		if !errors.Is(err, admin.ErrDataRemains) || !strings.Contains(err.Error(), remedy) ||
+			strings.Count(err.Error(), "pg_stats") != 1 {
 			t.Errorf("dry run %t: %v", tt.dryRun, err)
 		}
 		if got := tablesWithEmailInStats(t, db); got != tt.left {

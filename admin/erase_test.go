@@ -53,7 +53,10 @@ func seedPersonalData(t *testing.T, db *pgtest.DB, aggregateType, address string
 	addOwedRow(t, db, owed, "mail", "2, 'no "+address+"', now() + interval '1 hour'")
 
 	must(audit.Backfill(t.Context(), db.Pool, audit.BackfillOptions{Pause: -1}))
-	must(admin.Archive(t.Context(), db.Pool, admin.ArchiveOptions{Pause: -1, Copy: admin.CopyTable(pgx.Identifier{"public", `Old "events"`})}))
+	must(admin.Archive(t.Context(), db.Pool, admin.ArchiveOptions{
+		Pause: -1,
+		Copy:  admin.CopyTable(pgx.Identifier{"public", `Old "events"`}),
+	}))
 	must(admin.Discard(t.Context(), db.Pool, []admin.Part{{Event: discarded}}, admin.CopyTable(admin.Discarded), admin.Order{About: "error contains " + address}))
 	exec(t, db, "INSERT INTO events.outbox_attempt VALUES ($1, 'mail', now(), 1, $2)", owed, address)
 	exec(t, db, "SELECT events.schedule($1::text || $2::text, now() + interval '1 day', $1::text, $2::text, 'Reminded')", aggregateType, address)
@@ -75,7 +78,9 @@ func dumpDatabase(t *testing.T, db *pgtest.DB) func(text string) []string {
 		t.Fatal(err)
 	}
 	return func(text string) []string {
-		return slices.DeleteFunc(slices.Sorted(strings.Lines(string(dump))), func(line string) bool { return !strings.Contains(line, text) })
+		return slices.DeleteFunc(slices.Sorted(strings.Lines(string(dump))), func(line string) bool {
+			return !strings.Contains(line, text)
+		})
 	}
 }
 
@@ -91,8 +96,16 @@ func TestEraseLeavesNoTraceInADump(t *testing.T) {
 
 	before := dumpDatabase(t, db)
 	want := map[string]int64{
-		"events.outbox": 2, "events.outbox_scheduled": 1, "events.outbox_owed": 1, "events.outbox_attempt": 1, "events.outbox_discarded": 1,
-		"audit.events": 2, `public.Old "events"`: 1, "public.strangers": 0, "events.outbox_action": 1, "events.outbox_minute": 2,
+		"events.outbox":           2,
+		"events.outbox_scheduled": 1,
+		"events.outbox_owed":      1,
+		"events.outbox_attempt":   1,
+		"events.outbox_discarded": 1,
+		"audit.events":            2,
+		`public.Old "events"`:     1,
+		"public.strangers":        0,
+		"events.outbox_action":    1,
+		"events.outbox_minute":    2,
 	}
 	for _, dry := range []bool{true, false} {
 		e, err := admin.Erase(t.Context(), db.Pool, "customer/ann@shop.test", admin.EraseOptions{By: "eve", DryRun: dry})
@@ -108,10 +121,12 @@ func TestEraseLeavesNoTraceInADump(t *testing.T) {
 	if after := dumpDatabase(t, db); len(after("ann@")) > 0 || !slices.Equal(before("bob@"), after("bob@")) {
 		t.Errorf("the dump has %q", after("@shop"))
 	}
-	if e, err := admin.Erase(t.Context(), db.Pool, "customer/ann@shop.test", admin.EraseOptions{}); err != nil || e.Rows() != 0 {
+	e, err := admin.Erase(t.Context(), db.Pool, "customer/ann@shop.test", admin.EraseOptions{})
+	if err != nil || e.Rows() != 0 {
 		t.Errorf("again: %+v, %v", e, err)
 	}
-	if !queryValue[bool](t, db, `SELECT array_agg(operator || ' ' || about) = ARRAY['eve customer/' || events.aggregate_id('customer', 'ann@shop.test')]
+	if !queryValue[bool](t, db, `SELECT array_agg(operator || ' ' || about) = ARRAY['eve customer/' ||
+ events.aggregate_id('customer', 'ann@shop.test')]
 		FROM events.outbox_action WHERE verb = 'erase'`) {
 		t.Error("the record is wrong")
 	}
@@ -135,7 +150,8 @@ func TestEraseNamesTheTablesThatKeepData(t *testing.T) {
 			kept = append(kept, table.Name)
 		}
 	}
-	if !errors.Is(err, admin.ErrDataRemains) || !slices.Equal(kept, []string{"audit.events", `public.Old "events"`, "public.hidden", "public.ruled"}) {
+	if !errors.Is(err, admin.ErrDataRemains) ||
+		!slices.Equal(kept, []string{"audit.events", `public.Old "events"`, "public.hidden", "public.ruled"}) {
 		t.Errorf("%q, %v", kept, err)
 	}
 	if queryValue[bool](t, db, "SELECT EXISTS (SELECT FROM events.outbox UNION SELECT FROM events.outbox_discarded)") {
@@ -194,7 +210,8 @@ func TestEraseWaitsForWriters(t *testing.T) {
 		if err := <-erased; err != nil {
 			t.Fatal(name, err)
 		}
-		if left, err := admin.Erase(t.Context(), db.Pool, "customer/42", admin.EraseOptions{}); err != nil || left.Rows() > 0 {
+		left, err := admin.Erase(t.Context(), db.Pool, "customer/42", admin.EraseOptions{})
+		if err != nil || left.Rows() > 0 {
 			t.Errorf("%s left %+v, %v", name, left, err)
 		}
 	}
@@ -212,8 +229,9 @@ func TestEraseNeedsOneAggregate(t *testing.T) {
 			t.Errorf("%q: %+v", name, e)
 		}
 	}
-	if e, err := admin.Erase(t.Context(), db.Pool, "a/b/d", admin.EraseOptions{}); err != nil || queryValue[int](t, db, "SELECT count(*) FROM events.outbox") != 2 {
-		t.Errorf("%+v, %v", e, err)
+	e, err := admin.Erase(t.Context(), db.Pool, "a/b/d", admin.EraseOptions{})
+	if err != nil || queryValue[int](t, db, "SELECT count(*) FROM events.outbox") != 2 {
+		t.Errorf("got %+v, error %v", e, err)
 	}
 }
 
@@ -226,11 +244,13 @@ func TestEraseFindsAUUIDWithoutDashes(t *testing.T) {
 		digits = "018f6b1e7c5d7e2a8a3b4c5d6e7f8091"
 	)
 	publishAbout(t, db, "customer", id)
-	if e, err := admin.Erase(t.Context(), db.Pool, "customer/"+digits, admin.EraseOptions{DryRun: true}); err != nil || e.Rows() != 1 {
+	e, err := admin.Erase(t.Context(), db.Pool, "customer/"+digits, admin.EraseOptions{DryRun: true})
+	if err != nil || e.Rows() != 1 {
 		t.Errorf("the UUID alone: %+v, %v", e, err)
 	}
 	publishAbout(t, db, "customer", digits)
-	if _, err := admin.Erase(t.Context(), db.Pool, "customer/"+digits, admin.EraseOptions{}); err == nil || !strings.Contains(err.Error(), "customer/"+id) {
+	_, err = admin.Erase(t.Context(), db.Pool, "customer/"+digits, admin.EraseOptions{})
+	if err == nil || !strings.Contains(err.Error(), "customer/"+id) {
 		t.Errorf("the UUID and the key: %v", err)
 	}
 	if n := queryValue[int](t, db, "SELECT count(*) FROM events.outbox"); n != 2 {
@@ -262,7 +282,8 @@ func TestSkippedDeleteWarnsOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	if _, err := admin.Discard(t.Context(), tx, []admin.Part{{Event: dead}}, admin.CopyTable(admin.Discarded), admin.Order{}); err != nil {
+	_, err = admin.Discard(t.Context(), tx, []admin.Part{{Event: dead}}, admin.CopyTable(admin.Discarded), admin.Order{})
+	if err != nil {
 		t.Fatal(err)
 	}
 	// Erase must not leave the protecting trigger disabled for the rest of the transaction.
@@ -270,7 +291,8 @@ func TestSkippedDeleteWarnsOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	for want := 1; want <= 2; want++ {
-		if deleted, err := tx.Exec(t.Context(), "DELETE FROM events.outbox"); err != nil || deleted.RowsAffected() != 0 || warnings != want {
+		if deleted, err := tx.Exec(t.Context(), "DELETE FROM events.outbox"); err != nil ||
+			deleted.RowsAffected() != 0 || warnings != want {
 			t.Errorf("%s, %v, %d warnings, want %d", deleted, err, warnings, want)
 		}
 	}

@@ -31,13 +31,15 @@ func TestShownNamesFindTheirAggregate(t *testing.T) {
 		if err := f.SetAggregate(name); err != nil {
 			t.Fatal(name, err)
 		}
-		if l, err := admin.List(t.Context(), db.Pool, f, admin.Page{Limit: 9}); err != nil || len(l.Events) != 1 || l.Events[0].Aggregate() != name {
+		l, err := admin.List(t.Context(), db.Pool, f, admin.Page{Limit: 9})
+		if err != nil || len(l.Events) != 1 || l.Events[0].Aggregate() != name {
 			t.Errorf("list %s: %+v, %v", name, l, err)
 		}
 		if d, err := admin.Show(t.Context(), db.Pool, id); err != nil || d.Aggregate() != name {
 			t.Errorf("show %s: %+v, %v", name, d, err)
 		}
-		if p, err := admin.Locate(t.Context(), db.Pool, name); err != nil || p != (admin.Place{AggregateType: a[0], AggregateID: event.AggregateID(a[0], a[1])}) {
+		p, err := admin.Locate(t.Context(), db.Pool, name)
+		if err != nil || p != (admin.Place{AggregateType: a[0], AggregateID: event.AggregateID(a[0], a[1])}) {
 			t.Errorf("locate %s: %+v, %v", name, p, err)
 		}
 	}
@@ -46,7 +48,8 @@ func TestShownNamesFindTheirAggregate(t *testing.T) {
 	// ignored.
 	copied := queryValue[int64](t, db, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
 		SELECT 'order', events.aggregate_id('order', 18), 'Copied', payload FROM events.outbox WHERE id = 1 RETURNING id`)
-	if events, err := admin.Read(t.Context(), db.Pool, []int64{1, copied}); err != nil || events[0].AggregateKey != "17" || events[1].AggregateKey != "" {
+	events, err := admin.Read(t.Context(), db.Pool, []int64{1, copied})
+	if err != nil || events[0].AggregateKey != "17" || events[1].AggregateKey != "" {
 		t.Errorf("copied metadata: %+v, %v", events, err)
 	}
 }
@@ -61,8 +64,9 @@ func FuzzSetAggregate(f *testing.F) {
 		if aggregateType == "" || key == "" || strings.Count(key, "/") > 31 {
 			return
 		}
-		if err != nil || filter.Aggregate() != name || !filter.MatchesAggregate(aggregateType, event.AggregateID(aggregateType, key)) {
-			t.Errorf("%+v, %v", filter, err)
+		if err != nil || filter.Aggregate() != name ||
+			!filter.MatchesAggregate(aggregateType, event.AggregateID(aggregateType, key)) {
+			t.Errorf("got %+v, error %v", filter, err)
 		}
 	})
 }

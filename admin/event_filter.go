@@ -55,7 +55,7 @@ func (f Filter) Validate() error {
 		errs = append(errs, fmt.Errorf("nothing is both older than %s and newer than %s", f.OlderThan, f.NewerThan))
 	}
 	if f.Subscriber != "" && f.State == Published {
-		errs = append(errs, errors.New("the filter by subscriber shows undelivered events: choose another state than published"))
+		errs = append(errs, errors.New("the filter by subscriber shows undelivered events: choose a state other than published"))
 	}
 	for _, text := range []struct{ name, value string }{
 		{"aggregate type", f.AggregateType},
@@ -142,8 +142,13 @@ func (f Filter) MatchesAggregate(aggregateType string, id uuid.UUID) bool {
 // key, which can be personal data.
 func (f Filter) String() string {
 	text := map[State]string{
-		Retrying: "events in retry", Dead: "dead letters", Published: "published events", Pending: "pending events",
-		Held: "events that are held up", Unpublished: "events that are not published", Waiting: "events that a subscriber waits for",
+		Retrying:    "events in retry",
+		Dead:        "dead letters",
+		Published:   "published events",
+		Pending:     "pending events",
+		Held:        "events that are held up",
+		Unpublished: "events that are not published",
+		Waiting:     "events that a subscriber waits for",
 	}[f.State]
 	text = cmp.Or(text, "events")
 
@@ -214,7 +219,7 @@ type Page struct {
 
 func (p Page) validate() error {
 	if p.Limit < 1 {
-		return fmt.Errorf("a page of %d events", p.Limit)
+		return fmt.Errorf("the page limit must be at least 1, got %d", p.Limit)
 	}
 	return nil
 }

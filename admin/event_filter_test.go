@@ -44,15 +44,25 @@ func seedModel(t *testing.T, db *pgtest.DB) (m model) {
 	addSubscribers(t, db, modelSubscribers...)
 	sql := "UPDATE events.outbox_subscriber SET patterns = '{Pai%}' WHERE group_name = 'ship';"
 	random := rand.New(rand.NewPCG(1, 2))
-	rows := map[admin.State]string{admin.Pending: "retry_count = 0", admin.Retrying: isRetrying, admin.Dead: isDead, admin.Published: isPublished}
+	rows := map[admin.State]string{
+		admin.Pending:   "retry_count = 0",
+		admin.Retrying:  isRetrying,
+		admin.Dead:      isDead,
+		admin.Published: isPublished,
+	}
 	owed := map[admin.State]string{admin.Waiting: owedWaiting, admin.Retrying: owedRetrying, admin.Dead: owedDead}
 	marked := make(map[string][]int64)
 
 	for i := range 600 {
 		e := modelEvent{
-			id: int64(1000 + i + i/7 + i/200*600_000), aggregate: byte(random.IntN(80)), eventType: []string{"Placed", "Paid"}[random.IntN(2)],
-			age: time.Duration(i%7)*time.Hour + time.Minute, row: []admin.State{admin.Pending, admin.Published}[random.IntN(2)],
-			marked: map[string]bool{}, owed: map[string]admin.State{}, onward: map[string]bool{},
+			id:        int64(1000 + i + i/7 + i/200*600_000),
+			aggregate: byte(random.IntN(80)),
+			eventType: []string{"Placed", "Paid"}[random.IntN(2)],
+			age:       time.Duration(i%7)*time.Hour + time.Minute,
+			row:       []admin.State{admin.Pending, admin.Published}[random.IntN(2)],
+			marked:    map[string]bool{},
+			owed:      map[string]admin.State{},
+			onward:    map[string]bool{},
 		}
 		failed := random.IntN(12) == 0
 		if failed {
@@ -145,7 +155,8 @@ func (m model) deliveries(e modelEvent, subscriber string) (all []modelDelivery,
 // matching returns the events and parts that f is expected to select.
 func (m model) matching(f admin.Filter) (ids []int64, parts []admin.Part) {
 	for _, e := range m {
-		if f.AggregateType == "none" || f.AggregateID.Valid && f.AggregateID.UUID != (uuid.UUID{e.aggregate}) || f.EventType != "" && f.EventType != e.eventType ||
+		if f.AggregateType == "none" ||
+			f.AggregateID.Valid && f.AggregateID.UUID != (uuid.UUID{e.aggregate}) || f.EventType != "" && f.EventType != e.eventType ||
 			e.age < f.OlderThan || f.NewerThan > 0 && e.age > f.NewerThan {
 			continue
 		}
@@ -195,12 +206,14 @@ func TestOneTruth(t *testing.T) {
 		}
 	}
 
-	if b, err := countBacklog(t, db); err != nil || b.Pending != o.Pending+o.Held || b.Retrying != o.Retrying || b.Dead != o.Dead {
-		t.Errorf("%+v, %v", b, err)
+	if b, err := countBacklog(t, db); err != nil || b.Pending != o.Pending+o.Held ||
+		b.Retrying != o.Retrying || b.Dead != o.Dead {
+		t.Errorf("got %+v, error %v", b, err)
 	}
 	err := pgx.BeginFunc(t.Context(), db.Pool, func(tx pgx.Tx) error {
 		b, err := admin.CountGroupBacklog(t.Context(), tx, "ship")
-		if s := o.Groups[1].Subscribers[0]; b.Pending != s.Waiting || b.Retrying != s.Failing || b.Dead != s.Dead || len(b.Subscribers) != 1 || len(b.Groups) != 2 {
+		if s := o.Groups[1].Subscribers[0]; b.Pending != s.Waiting || b.Retrying != s.Failing ||
+			b.Dead != s.Dead || len(b.Subscribers) != 1 || len(b.Groups) != 2 {
 			t.Errorf("of one group: %+v", b)
 		}
 		return err
@@ -223,7 +236,8 @@ func TestOneTruth(t *testing.T) {
 			waiting++
 		}
 	}
-	if n, whole, err := admin.Count(t.Context(), db.Pool, admin.Filter{State: admin.Waiting}, len(m)); n != waiting || !whole || err != nil {
+	n, whole, err := admin.Count(t.Context(), db.Pool, admin.Filter{State: admin.Waiting}, len(m))
+	if n != waiting || !whole || err != nil {
 		t.Errorf("%d waiting, want %d: %v", n, waiting, err)
 	}
 }
@@ -310,19 +324,22 @@ func TestList(t *testing.T) {
 		}
 	})
 
-	t.Run("a filter that means nothing is an error", func(t *testing.T) {
+	t.Run("rejects invalid filters and pages", func(t *testing.T) {
 		t.Parallel()
 		for name, try := range map[string]func() error{
 			"state": func() error {
 				_, err := admin.List(t.Context(), db.Pool, admin.Filter{State: "lost"}, admin.Page{Limit: 1})
 				return err
 			},
-			"age":           func() error { return admin.Filter{OlderThan: -1}.Validate() },
-			"nobody's":      func() error { return admin.Filter{State: admin.Published, Subscriber: "mail"}.Validate() },
-			"no time":       func() error { return admin.Filter{OlderThan: 2, NewerThan: 2}.Validate() },
-			"another code":  func() error { return admin.Filter{EventType: "\xff"}.Validate() },
-			"ids of no age": func() error { _, err := admin.Find(t.Context(), db.Pool, admin.Filter{NewerThan: -1}); return err },
-			"page":          func() error { _, err := admin.List(t.Context(), db.Pool, admin.Filter{}, admin.Page{}); return err },
+			"age":                         func() error { return admin.Filter{OlderThan: -1}.Validate() },
+			"published with a subscriber": func() error { return admin.Filter{State: admin.Published, Subscriber: "mail"}.Validate() },
+			"empty time range":            func() error { return admin.Filter{OlderThan: 2, NewerThan: 2}.Validate() },
+			"invalid UTF-8":               func() error { return admin.Filter{EventType: "\xff"}.Validate() },
+			"negative age in Find":        func() error { _, err := admin.Find(t.Context(), db.Pool, admin.Filter{NewerThan: -1}); return err },
+			"page": func() error {
+				_, err := admin.List(t.Context(), db.Pool, admin.Filter{}, admin.Page{})
+				return err
+			},
 		} {
 			if try() == nil {
 				t.Errorf("%s: no error", name)

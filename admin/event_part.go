@@ -130,9 +130,9 @@ func (e *StateError) Error() string {
 		}
 	}
 
-	const limit = 5
-	if more := len(problems) - limit; more > 0 {
-		problems = append(problems[:limit], fmt.Sprintf("and so are %d more", more))
+	const maxListed = 5
+	if more := len(problems) - maxListed; more > 0 {
+		problems = append(problems[:maxListed], fmt.Sprintf("and so are %d more", more))
 	}
 	return strings.Join(problems, "; ")
 }
@@ -156,7 +156,9 @@ func Choose(ctx context.Context, db DB, ids []int64, state State, subscriber str
 				parts = append(parts, Part{s.ID, subscriber})
 				return
 			}
-			matching := slices.DeleteFunc(s.outstandingFor(subscriber), func(l Lack) bool { return l.State != state })
+			matching := slices.DeleteFunc(s.outstandingFor(subscriber), func(l Lack) bool {
+				return l.State != state
+			})
 			if len(matching) == 0 && (s.State != state || stateErr.Subscriber != "") {
 				stateErr.Other[s.ID] = s.State
 				return

@@ -40,14 +40,18 @@ type Around struct {
 // LookAround returns the events related to d: its neighbours in the aggregate, its cause and its
 // effects. before and after limit the number of earlier and later neighbours.
 func LookAround(ctx context.Context, db DB, d *Detail, before, after int) (a Around, err error) {
-	defer wrapError(&err, "look around an event")
+	defer wrapError(&err, "read related events")
 	err = withRoster(ctx, db, func(r *roster) error {
 		q := r.q
 		ids, err := q.Neighbours(ctx, eventsdb.NeighboursParams{ID: d.ID, Before: int64(before), After: int64(after)})
 		if err != nil {
 			return err
 		}
-		effects, err := q.EffectsOf(ctx, eventsdb.EffectsOfParams{After: d.ID, Most: causationScanLimit, PublicID: d.PublicID.String()})
+		effects, err := q.EffectsOf(ctx, eventsdb.EffectsOfParams{
+			After:    d.ID,
+			Most:     causationScanLimit,
+			PublicID: d.PublicID.String(),
+		})
 		if err != nil {
 			return err
 		}
@@ -185,7 +189,7 @@ func candidatesFor(ctx context.Context, q *eventsdb.Queries, text string) ([]agg
 // earlier event of the aggregate. Use it on the result of [List], which omits the deliveries that
 // do not match its filter. It modifies events in place.
 func AddBehind(ctx context.Context, db DB, events []Event) (err error) {
-	defer wrapError(&err, "look who is behind")
+	defer wrapError(&err, "find blocked subscribers")
 	byID := make(map[int64]*Event)
 	for i := range events {
 		byID[events[i].ID] = &events[i]

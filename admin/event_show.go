@@ -200,7 +200,13 @@ func (d *Detail) readHistory(ctx context.Context, q *eventsdb.Queries) error {
 	lastPanic := make(map[string]int) // subscriber to index in failed
 	for i, f := range failed {
 		took := time.Duration(f.TookUs) * time.Microsecond
-		d.Failures = append(d.Failures, Failure{Subscriber: f.Subscriber, At: f.EndedAt.Time.UTC(), Took: took, Error: f.Error, Free: f.Free})
+		d.Failures = append(d.Failures, Failure{
+			Subscriber: f.Subscriber,
+			At:         f.EndedAt.Time.UTC(),
+			Took:       took,
+			Error:      f.Error,
+			Free:       f.Free,
+		})
 		if f.Stack != "" {
 			lastPanic[f.Subscriber] = i
 		}
@@ -214,7 +220,13 @@ func (d *Detail) readHistory(ctx context.Context, q *eventsdb.Queries) error {
 		return err
 	}
 	for _, a := range actions {
-		d.Actions = append(d.Actions, Action{Verb: Verb(a.Verb), By: a.Operator, At: a.DoneAt.Time.UTC(), About: a.About, Subscribers: a.Subscribers})
+		d.Actions = append(d.Actions, Action{
+			Verb:        Verb(a.Verb),
+			By:          a.Operator,
+			At:          a.DoneAt.Time.UTC(),
+			About:       a.About,
+			Subscribers: a.Subscribers,
+		})
 	}
 
 	one := []Event{d.Event}

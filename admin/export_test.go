@@ -12,6 +12,8 @@ var FindInPages = findInPages
 var Phrases = phrases
 
 // SearchWithin is like [Search], but lets tests choose the limits of a step.
-func SearchWithin(ctx context.Context, db DB, f Filter, q Query, p Page, events int64, timeout time.Duration) (SearchResult, error) {
+func SearchWithin(
+	ctx context.Context, db DB, f Filter, q Query, p Page, events int64, timeout time.Duration,
+) (SearchResult, error) {
 	return searchWithin(ctx, db, f, q, p, stepLimits{events, timeout})
 }

@@ -83,7 +83,15 @@ func (p *Problem) laterEventsNoun() string {
 // subscriberProblem returns a problem that blocks all events of the subscriber s. It prefixes title
 // with the subscriber's name.
 func (f *statusFacts) subscriberProblem(s *SubscriberStatus, kind ProblemKind, title, text string, remedies ...Remedy) Problem {
-	p := Problem{Kind: kind, Subscriber: s.Name, Group: s.Group, Title: s.Name + " " + title, Text: text, Remedies: remedies, Filter: Filter{State: Unpublished}}
+	p := Problem{
+		Kind:       kind,
+		Subscriber: s.Name,
+		Group:      s.Group,
+		Title:      s.Name + " " + title,
+		Text:       text,
+		Remedies:   remedies,
+		Filter:     Filter{State: Unpublished},
+	}
 	if !f.isOnlySubscriber(s.Name) {
 		p.Filter.Subscriber = s.Name
 	}
@@ -112,10 +120,10 @@ const (
 	ProblemSlow    ProblemKind = "slow"    // events lag, although none of them has failed
 
 	ProblemDown      ProblemKind = "down"      // a group has no worker
-	ProblemDiffering ProblemKind = "differing" // a standby is configured differently from its group
+	ProblemDiffering ProblemKind = "differing" // a standby is configured differently
 	ProblemMissing   ProblemKind = "missing"   // a group runs without one of its subscribers
-	ProblemStuck     ProblemKind = "stuck"     // a worker, a partition or a subscriber makes no progress
-	ProblemStarting  ProblemKind = "starting"  // a worker is scanning for a subscriber's events
+	ProblemStuck     ProblemKind = "stuck"     // a worker, partition or subscriber is stalled
+	ProblemStarting  ProblemKind = "starting"  // a subscriber's backfill is running
 	ProblemAwaited   ProblemKind = "awaited"   // events wait for a standby that has disconnected
 	ProblemOverdue   ProblemKind = "overdue"   // scheduled events were not published on time
 
@@ -123,10 +131,10 @@ const (
 	ProblemWorker   ProblemKind = "worker"   // a worker reports another fault that blocks events
 	ProblemDegraded ProblemKind = "degraded" // a worker reports a fault, but still delivers
 
-	ProblemLocked       ProblemKind = "locked"        // another session has locked a table or an event
+	ProblemLocked       ProblemKind = "locked"        // a session locks a table or an event
 	ProblemReadOnly     ProblemKind = "read_only"     // the workers' new sessions cannot write
 	ProblemConnections  ProblemKind = "connections"   // a connection limit is reached
-	ProblemInvalidIndex ProblemKind = "invalid_index" // an interrupted REINDEX has left an index behind
+	ProblemInvalidIndex ProblemKind = "invalid_index" // a failed REINDEX left an index behind
 )
 
 // noticeableDelay is how long an event may be due before the summary mentions the delay.
@@ -149,11 +157,12 @@ func (o *Overview) diagnose(f *statusFacts) {
 	case o.Standby:
 		o.Verdict = Warn
 		o.Headline = "This server is a standby"
-		o.Summary = "It does not see the workers. Ask the primary. To an address with several hosts, add target_session_attrs=read-write."
+		o.Summary = "It does not see the workers. Ask the primary. " +
+			"To an address with several hosts, add target_session_attrs=read-write."
 	case f.allStopped():
 		o.Verdict = Bad
 		o.Headline = "The database blocks delivery"
-		o.Summary = "Nothing is lost. Running workers go on by themselves once the cause is gone."
+		o.Summary = "Nothing is lost. Running workers resume automatically once the cause is gone."
 	case o.hasOwnPoller() && !o.Grouped():
 		o.reportOwnPollerOnly()
 	case len(o.Workers.Owners) == 0 && !o.hasOwnPoller():
@@ -181,7 +190,8 @@ func (o *Overview) diagnose(f *statusFacts) {
 		o.Headline = "Healthy"
 		o.Summary = "Every event is delivered as it is committed."
 		if age := f.total.longestDue.age(o.At); age > noticeableDelay {
-			o.Summary = "The oldest event has waited " + words.Duration(age) + ". After a minute that counts as a problem."
+			o.Summary = "The oldest event has waited " + words.Duration(age) + ". " +
+				"After a minute that counts as a problem."
 		}
 	}
 
@@ -200,7 +210,8 @@ func (o *Overview) reportNoWorkers(waiting Number) {
 	o.Verdict = Bad
 	o.Headline = "Nobody delivers"
 	if b := o.Workers.BlockedBy; b != nil {
-		o.Summary = fmt.Sprintf("The lock of the workers is held by session %d (%s, user %s), which is no worker. End that session: SELECT pg_terminate_backend(%[1]d);",
+		o.Summary = fmt.Sprintf("The lock of the workers is held by session %d (%s, user %s), which is not a worker. "+
+			"Terminate that session: SELECT pg_terminate_backend(%[1]d);",
 			b.PID, cmp.Or(b.Application, "no application"), b.User)
 		return
 	}

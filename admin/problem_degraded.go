@@ -31,11 +31,13 @@ func (o *Overview) degradedReason() string {
 	case len(o.Workers.Owners) == 0:
 		return ""
 	case o.SchemaVersion > o.SchemaNeeded:
-		return fmt.Sprintf("The schema has version %d, and this build knows %d: use a newer outbox.", o.SchemaVersion, o.SchemaNeeded)
+		return fmt.Sprintf("The schema has version %d, and this build knows %d: use a newer outbox.",
+			o.SchemaVersion, o.SchemaNeeded)
 	case o.Notify == "missing":
 		return "The trigger that notifies workers is missing, so they poll. `outbox migrate up` repairs it."
 	case o.Notify == "off" && listens:
-		return "Publishers do not notify, so workers poll. Unless you use two-phase commit, run `outbox migrate notify gated`."
+		return "Publishers do not notify, so workers poll. " +
+			"Unless you use two-phase commit, run `outbox migrate notify gated`."
 	}
 	return ""
 }

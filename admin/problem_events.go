@@ -49,7 +49,8 @@ func (o *Overview) unavailableProblems(f *statusFacts) (problems []Problem) {
 			continue
 		}
 		p := f.subscriberProblem(&s, ProblemAway, "is unavailable",
-			"Its circuit breaker has been open since "+words.Clock(*s.AwaySince, o.At)+". Its events use up no attempts, and go out as soon as the receiver accepts one.")
+			"Its circuit breaker has been open since "+words.Clock(*s.AwaySince, o.At)+". "+
+				"Its events use up no attempts, and go out as soon as the receiver accepts one.")
 		p.Errors = []ErrorCount{{Text: oneLine(s.Reason)}}
 		problems = append(problems, p)
 	}
@@ -107,7 +108,9 @@ func (f *statusFacts) classifyFailures() (classes []*failureClass) {
 		class.errors = append(class.errors, ErrorCount{occurrences[text], text.key})
 	}
 	for _, class := range classes {
-		slices.SortFunc(class.errors, func(a, b ErrorCount) int { return cmp.Or(cmp.Compare(b.Events, a.Events), cmp.Compare(a.Text, b.Text)) })
+		slices.SortFunc(class.errors, func(a, b ErrorCount) int {
+			return cmp.Or(cmp.Compare(b.Events, a.Events), cmp.Compare(a.Text, b.Text))
+		})
 	}
 	return classes
 }
@@ -130,7 +133,9 @@ func (o *Overview) failureProblems(f *statusFacts) (problems []Problem) {
 		// These subscribers already have a problem that covers their failures.
 		return s != nil && (s.Missing || s.AwaySince != nil || s.PausedAt != nil)
 	})
-	slices.SortStableFunc(classes, func(a, b *failureClass) int { return cmp.Compare(b.events+b.held, a.events+a.held) })
+	slices.SortStableFunc(classes, func(a, b *failureClass) int {
+		return cmp.Compare(b.events+b.held, a.events+a.held)
+	})
 
 	for i, class := range classes {
 		if i == maxFailureProblems-1 && len(classes) > maxFailureProblems {
@@ -152,7 +157,11 @@ func (o *Overview) failureProblems(f *statusFacts) (problems []Problem) {
 // classProblem describes one class of failures.
 func (o *Overview) classProblem(class *failureClass, f *statusFacts) Problem {
 	p := Problem{
-		Kind: ProblemFailing, Subscriber: class.subscriber, Events: class.events, Errors: class.errors[:min(3, len(class.errors))], Holds: class.held,
+		Kind:       ProblemFailing,
+		Subscriber: class.subscriber,
+		Events:     class.events,
+		Errors:     class.errors[:min(3, len(class.errors))],
+		Holds:      class.held,
 	}
 	p.Filter, p.Exact = f.filterFor(class)
 	s := o.statusOf(class.subscriber)
@@ -200,10 +209,10 @@ func (o *Overview) classProblem(class *failureClass, f *statusFacts) Problem {
 	if status := commonHTTPStatus(class.errors); status != "" {
 		p.Title = who + " answers " + status
 	}
-	p.Text = events.String() + " events have failed, and are tried again by themselves. " + next
+	p.Text = events.String() + " events have failed, and are retried automatically. " + next
 	if s != nil && s.FailsSince != nil {
 		p.Text = "All its attempts have failed since " + s.FailsSince.Format("15:04") + ". " + events.String() +
-			" events are tried again by themselves."
+			" events are retried automatically."
 	}
 	return p
 }
@@ -219,7 +228,7 @@ func (o *Overview) otherFailuresProblem(classes []*failureClass) Problem {
 	slices.SortStableFunc(p.Errors, func(a, b ErrorCount) int { return cmp.Compare(b.Events, a.Events) })
 	p.Errors = p.Errors[:min(3, len(p.Errors))]
 	p.Title = Number{p.Events, o.capped[Retrying]}.String() + " events fail for other reasons"
-	p.Text = "They are tried again by themselves." + inexactFilterHint
+	p.Text = "They are retried automatically." + inexactFilterHint
 	if p.Holds > 0 || p.HoldsAtLeast {
 		p.HoldsWhat = p.laterEventsNoun()
 	}
@@ -243,12 +252,17 @@ func (o *Overview) deadLetterProblems(f *statusFacts) []Problem {
 		return nil
 	}
 	p := Problem{
-		Kind: ProblemDead, Events: o.Dead, Title: o.Number(Dead).String() + " dead letters", Filter: Filter{State: Dead},
-		Text: "They are not tried again, and stay until somebody decides. Their subscribers go on without them.",
+		Kind:   ProblemDead,
+		Events: o.Dead,
+		Title:  o.Number(Dead).String() + " dead letters",
+		Filter: Filter{State: Dead},
+		Text: "They are not tried again, and stay until an operator retries or discards them. " +
+			"Their subscribers continue without them.",
 	}
 	if o.Dead == 1 {
 		p.Title = "1 dead letter"
-		p.Text = "It is not tried again, and stays until somebody decides. Its subscriber goes on without it."
+		p.Text = "It is not tried again, and stays until an operator retries or discards it. " +
+			"Its subscriber continues without it."
 		p.Event = f.dead[0].LastID
 	}
 
@@ -257,7 +271,9 @@ func (o *Overview) deadLetterProblems(f *statusFacts) []Problem {
 		if d.Subscriber != "" {
 			text = d.Subscriber + ": " + text
 		}
-		same := slices.IndexFunc(p.Errors, func(e ErrorCount) bool { return errorPattern(e.Text) == errorPattern(text) })
+		same := slices.IndexFunc(p.Errors, func(e ErrorCount) bool {
+			return errorPattern(e.Text) == errorPattern(text)
+		})
 		if same >= 0 {
 			p.Errors[same].Events += d.Events
 		} else {

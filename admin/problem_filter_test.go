@@ -86,7 +86,7 @@ func TestRareFailuresHaveNoExactFilter(t *testing.T) {
 	}
 	p := readOverview(t, db).Problems[4]
 	if p.Title != "2 events fail for other reasons" || p.Exact {
-		t.Errorf("%+v", p)
+		t.Errorf("unexpected problem: %+v", p)
 	}
 }
 
@@ -127,7 +127,7 @@ func TestRowFailuresCountOnlyForTheirSubscribers(t *testing.T) {
 		}
 		backlog, err := countBacklog(t, db)
 		if err != nil || backlog.Dead != 3 || len(backlog.Subscribers) != len(names) {
-			t.Fatalf("%+v, %v", backlog, err)
+			t.Fatalf("got %+v, error %v", backlog, err)
 		}
 		for _, s := range backlog.Subscribers {
 			if want := listed(s.Subscriber, admin.Dead); s.Dead != want {

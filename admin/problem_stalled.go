@@ -34,7 +34,8 @@ func (o *Overview) stallProblems(f *statusFacts) (problems []Problem) {
 		case s.Missing:
 			problems = append(problems, o.missingProblem(s, f))
 		case s.Started != nil:
-			text := "Its worker has searched " + percent(*s.Started) + " of the table for its events. Delivery begins after that."
+			text := "Its worker has searched " + percent(*s.Started) + " of the table for its events. " +
+				"Delivery begins after that."
 			watch := Remedy{"To follow it", "outbox status --watch"}
 			problems = append(problems, f.subscriberProblem(s, ProblemStarting, "is starting", text, watch))
 		case s.late != nil && !s.late.explained:
@@ -46,8 +47,12 @@ func (o *Overview) stallProblems(f *statusFacts) (problems []Problem) {
 	age := f.unstamped.longestDue.age(o.At)
 	if age > slowAfter && len(problems) == 0 && !f.writesBlocked() && len(o.Workers.Owners) > 0 {
 		problems = append(problems, Problem{
-			Kind: ProblemSlow, Events: f.unstamped.undelivered, Title: f.unstamped.backlog().Of("event") + " not marked as published", Filter: Filter{State: Pending},
-			Text: "No subscriber is waiting, but published_at is missing after " + words.Duration(age) + ". No worker reports a cause: see their logs, and “Cannot mark” in the runbook.",
+			Kind:   ProblemSlow,
+			Events: f.unstamped.undelivered,
+			Title:  f.unstamped.backlog().Of("event") + " not marked as published",
+			Filter: Filter{State: Pending},
+			Text: "No subscriber is waiting, but published_at is missing after " + words.Duration(age) + ". " +
+				"No worker reports a cause: see their logs, and “Cannot mark” in the runbook.",
 		})
 	}
 	return problems
@@ -105,13 +110,19 @@ func restartRemedy(worker Session) Remedy {
 // starts one, because the wrong program would consume the group's events.
 func (o *Overview) downProblem(g *Group) Problem {
 	p := Problem{
-		Kind: ProblemDown, Group: g.Name, Title: "Group " + g.Name + " is down",
-		Text:     "It has no worker. " + g.retentionNote(),
-		Remedies: []Remedy{thenCheck("Start its program again"), {"If it is gone for good, give up its events", "outbox group forget " + cmp.Or(g.Name, "''")}},
+		Kind:  ProblemDown,
+		Group: g.Name,
+		Title: "Group " + g.Name + " is down",
+		Text:  "It has no worker. " + g.retentionNote(),
+		Remedies: []Remedy{
+			thenCheck("Start its program again"),
+			{"If it is permanently gone, give up its events", "outbox group forget " + cmp.Or(g.Name, "''")},
+		},
 	}
 	if g.Name == "" {
 		p.Title = "The unnamed group is down"
-		p.Text = "It has no worker, and is still registered. Only it sets published_at, so no event is marked as published or archived."
+		p.Text = "It has no worker, and is still registered. " +
+			"Only it sets published_at, so no event is marked as published or archived."
 		p.Remedies[1].When = "If its program has moved to --group"
 	}
 	if len(g.StandingBy) > 0 {
@@ -119,13 +130,15 @@ func (o *Overview) downProblem(g *Group) Problem {
 		p.Remedies = []Remedy{thenCheck("The worker " + g.StandingBy[0].location() + " runs, and takes over as soon as it can")}
 	}
 	if b := g.BlockedBy; b != nil {
-		p.Text += fmt.Sprintf(" Session %d (%s) holds its lock, and is no worker.", b.PID, cmp.Or(b.Application, b.User))
+		p.Text += fmt.Sprintf(" Session %d (%s) holds its lock, but is not a worker.", b.PID, cmp.Or(b.Application, b.User))
 		p.Remedies = []Remedy{terminateRemedy("End that session", b.PID)}
 	}
 
 	p.setHolds(g.Lacks)
 	if g.Lacks.N > 0 {
-		furthest := slices.MaxFunc(g.Subscribers, func(a, b SubscriberStatus) int { return cmp.Compare(a.Lacks.N, b.Lacks.N) })
+		furthest := slices.MaxFunc(g.Subscribers, func(a, b SubscriberStatus) int {
+			return cmp.Compare(a.Lacks.N, b.Lacks.N)
+		})
 		p.Filter = Filter{State: Unpublished, Subscriber: furthest.Name}
 	}
 	return p
@@ -144,18 +157,25 @@ func (g *Group) retentionNote() string {
 func (g *Group) workerProblems(f *statusFacts) (problems []Problem) {
 	if len(g.Differing) > 0 {
 		problems = append(problems, Problem{
-			Kind: ProblemDiffering, Group: g.Name, Title: "Another program stands by in " + g.displayName(),
-			Text: fmt.Sprintf("The worker %s delivers. The worker %s stands by and gets no events, because the two are set up differently. During a deploy, this ends when the old replicas stop, and it then gets the events of the types that it adds.",
+			Kind:  ProblemDiffering,
+			Group: g.Name,
+			Title: "Another program stands by in " + g.displayName(),
+			Text: fmt.Sprintf("The worker %s delivers. "+
+				"The worker %s stands by and gets no events, because the two are set up differently. "+
+				"During a deploy, this ends when the old replicas stop, and it then gets the events of the types that it adds.",
 				g.describeWorker(g.Owners[0].Session), g.describeWorker(g.Differing[0])),
-			Remedies: []Remedy{thenCheck("Else stop the one that does not belong here, or give it a new group (--group, Config.Group)")},
+			Remedies: []Remedy{thenCheck("Otherwise stop the worker that does not belong here, or give it a new group (--group, Config.Group)")},
 		})
 	}
 
 	for _, w := range g.Owners {
 		if w.Silent > SilentAfter {
 			problems = append(problems, Problem{
-				Kind: ProblemStuck, Group: g.Name, Title: "A worker of " + g.displayName() + " may hang",
-				Text:     fmt.Sprintf("The worker %s has been silent for %s. It has %d of %d partitions.", w.location(), words.Duration(w.Silent), w.Partitions, pgnames.Partitions),
+				Kind:  ProblemStuck,
+				Group: g.Name,
+				Title: "A worker of " + g.displayName() + " may hang",
+				Text: fmt.Sprintf("The worker %s has been silent for %s. It has %d of %d partitions.",
+					w.location(), words.Duration(w.Silent), w.Partitions, pgnames.Partitions),
 				Remedies: []Remedy{terminateRemedy("Restart that worker, or let another take over", w.PID)},
 			})
 		}
@@ -166,8 +186,11 @@ func (g *Group) workerProblems(f *statusFacts) (problems []Problem) {
 	if g.hasUnservedPartitions() && !f.writesBlocked() && !slices.ContainsFunc(g.Owners, Owner.isHalted) {
 		least := slices.MinFunc(g.Owners, func(a, b Owner) int { return a.Partitions - b.Partitions })
 		problems = append(problems, Problem{
-			Kind: ProblemStuck, Group: g.Name, Title: "No replica serves " + words.Events(int64(pgnames.Partitions-g.Partitions()), "partition") + " of " + g.displayName(),
-			Text:     fmt.Sprintf("Their events wait. The worker %s has only %d of %d.", least.location(), least.Partitions, pgnames.Partitions),
+			Kind:  ProblemStuck,
+			Group: g.Name,
+			Title: "No replica serves " + words.Events(int64(pgnames.Partitions-g.Partitions()), "partition") + " of " + g.displayName(),
+			Text: fmt.Sprintf("Their events wait. The worker %s has only %d of %d.",
+				least.location(), least.Partitions, pgnames.Partitions),
 			Remedies: []Remedy{terminateRemedy("If this lasts, restart that worker, or end its session", least.PID)},
 		})
 	}
@@ -192,7 +215,7 @@ func (o *Overview) missingProblem(s *SubscriberStatus, f *statusFacts) Problem {
 	}
 	return f.subscriberProblem(s, ProblemMissing, "is missing", text,
 		thenCheck("Start its program again, with this subscriber"),
-		Remedy{"If it is gone for good", "outbox subscriber forget " + words.Shell(s.Name)})
+		Remedy{"If it is permanently gone", "outbox subscriber forget " + words.Shell(s.Name)})
 }
 
 // lagProblem reports a subscriber that is behind or stuck. s.late must not be nil.
@@ -200,7 +223,8 @@ func (o *Overview) lagProblem(s *SubscriberStatus, f *statusFacts) Problem {
 	late := s.late
 	text := fmt.Sprintf("Event %d has waited for %s. ", late.id, words.Duration(late.age(o.At)))
 	if late.worker == nil {
-		return f.subscriberProblem(s, ProblemSlow, "is behind", text+fmt.Sprintf("No replica serves its partition, %d.", late.partition))
+		text += fmt.Sprintf("No replica serves its partition, %d.", late.partition)
+		return f.subscriberProblem(s, ProblemSlow, "is behind", text)
 	}
 
 	text += fmt.Sprintf("The worker %s has its partition, %d. ", late.worker.location(), late.partition)
@@ -208,7 +232,9 @@ func (o *Overview) lagProblem(s *SubscriberStatus, f *statusFacts) Problem {
 		text += "That worker does not report its state, so failing marks or a full pool show only in its log and /readyz. "
 	}
 	if late.stuck {
-		return f.subscriberProblem(s, ProblemStuck, "is stuck", text+"No call of the handler has ended in the last minute.", restartRemedy(late.worker.Session))
+		text += "No call of the handler has ended in the last minute."
+		return f.subscriberProblem(s, ProblemStuck, "is stuck", text, restartRemedy(late.worker.Session))
 	}
-	return f.subscriberProblem(s, ProblemSlow, "is behind", text+"The handler may be slow: see “Backlog grows” in the runbook.")
+	text += "The handler may be slow: see “Backlog grows” in the runbook."
+	return f.subscriberProblem(s, ProblemSlow, "is behind", text)
 }

@@ -72,23 +72,53 @@ func TestStoppages(t *testing.T) {
 		holds      int64
 		says       []string
 	}{
-		"all is well":                {standby: 1},
-		"an event is on its way":     {other: "bill/mail"},
-		"a group is down":            {other: "ship/label", kind: admin.ProblemDown, holds: 10, says: []string{"no published_at", "archive", "Start its program again", "outbox group forget ship"}},
-		"the unnamed group was left": {other: "invoice", kind: admin.ProblemDown, holds: 10, says: []string{"moved to --group", "outbox group forget ''"}},
-		"a program differs":          {standby: 2, kind: admin.ProblemDiffering, says: []string{"group bill", "a new group"}},
+		"all is well":            {standby: 1},
+		"an event is on its way": {other: "bill/mail"},
+		"a group is down": {
+			other: "ship/label",
+			kind:  admin.ProblemDown,
+			holds: 10,
+			says:  []string{"no published_at", "archive", "Start its program again", "outbox group forget ship"},
+		},
+		"the unnamed group was left": {
+			other: "invoice",
+			kind:  admin.ProblemDown,
+			holds: 10,
+			says:  []string{"moved to --group", "outbox group forget ''"},
+		},
+		"a program differs": {standby: 2, kind: admin.ProblemDiffering, says: []string{"group bill", "a new group"}},
 		"a subscriber is missing": {
-			other: "bill/mail", sql: "UPDATE events.outbox_subscriber SET missing_since = now() WHERE name = 'bill/mail'",
-			kind: admin.ProblemMissing, holds: 10, says: []string{"outbox subscriber forget bill/mail", "Start its program again"},
+			other: "bill/mail",
+			sql:   "UPDATE events.outbox_subscriber SET missing_since = now() WHERE name = 'bill/mail'",
+			kind:  admin.ProblemMissing,
+			holds: 10,
+			says:  []string{"outbox subscriber forget bill/mail", "Start its program again"},
 		},
 		"a first start": {
-			other: "bill/mail", sql: old + "UPDATE events.outbox_subscriber SET since = now(), walked = 4 WHERE name = 'bill/mail'",
-			kind: admin.ProblemStarting, holds: 10, says: []string{"40 %"},
+			other: "bill/mail",
+			sql:   old + "UPDATE events.outbox_subscriber SET since = now(), walked = 4 WHERE name = 'bill/mail'",
+			kind:  admin.ProblemStarting,
+			holds: 10,
+			says:  []string{"40 %"},
 		},
-		"published events do not arrive": {other: "bill/mail", sql: old + "UPDATE events.outbox SET published_at = now()", kind: admin.ProblemSlow, holds: 10, says: []string{"bill/mail", "Event 1 has waited for 5 min"}},
-		"old events were just replayed":  {sql: old + "INSERT INTO events.outbox_owed SELECT id, 'bill/invoice', aggregate_type, aggregate_id, true FROM events.outbox"},
-		"nobody sets published_at":       {sql: old, kind: admin.ProblemSlow, says: []string{"10 events not marked as published"}},
-		"partitions have no replica":     {partitions: 27, kind: admin.ProblemStuck, says: []string{"No replica serves 27 partitions of group bill", "pg_terminate_backend"}},
+		"published events do not arrive": {
+			other: "bill/mail",
+			sql:   old + "UPDATE events.outbox SET published_at = now()",
+			kind:  admin.ProblemSlow,
+			holds: 10,
+			says:  []string{"bill/mail", "Event 1 has waited for 5 min"},
+		},
+		"old events were just replayed": {sql: old + "INSERT INTO events.outbox_owed SELECT id, 'bill/invoice', aggregate_type, aggregate_id, true FROM events.outbox"},
+		"nobody sets published_at": {
+			sql:  old,
+			kind: admin.ProblemSlow,
+			says: []string{"10 events not marked as published"},
+		},
+		"partitions have no replica": {
+			partitions: 27,
+			kind:       admin.ProblemStuck,
+			says:       []string{"No replica serves 27 partitions of group bill", "pg_terminate_backend"},
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -109,7 +139,8 @@ func TestStoppages(t *testing.T) {
 			if tt.kind == "" && o.Headline == "Healthy" {
 				return
 			}
-			if o.Verdict != admin.Warn || len(o.Problems) != 1 || o.Problems[0].Kind != tt.kind || o.Problems[0].Holds != tt.holds {
+			if o.Verdict != admin.Warn || len(o.Problems) != 1 || o.Problems[0].Kind != tt.kind ||
+				o.Problems[0].Holds != tt.holds {
 				t.Fatalf("%s: %+v", o.Headline, o.Problems)
 			}
 			for _, want := range tt.says {
@@ -134,7 +165,7 @@ func TestAwayHoldsUpAll(t *testing.T) {
 	away, _ := json.Marshal(history.Minute{Away: map[string]history.Away{"b": {Since: time.Now()}}})
 	other, _ := json.Marshal(history.Minute{Away: map[string]history.Away{"ship/label": {Since: time.Now()}}})
 	// Repeat the check, because the minute can change between the insert and the read.
-	waitUntil(t, "b is away", func() bool {
+	waitUntil(t, "b is reported as unavailable", func() bool {
 		exec(t, db, `INSERT INTO events.outbox_minute VALUES (date_trunc('minute', now()) - interval '1 min', gen_random_uuid(), $1),
 			(date_trunc('minute', now()), gen_random_uuid(), $2)`, string(away), string(other))
 		p := readOverview(t, db).Problems
@@ -156,17 +187,19 @@ func TestFormerSubscriber(t *testing.T) {
 	if got := findParts(t, db.Pool, admin.Filter{State: admin.Dead, Subscriber: "new"}); !slices.Equal(got, wholeEvents(dead)) {
 		t.Errorf("dead letters: %v", got)
 	}
-	if got, err := admin.Choose(t.Context(), db.Pool, []int64{dead}, admin.Dead, "new"); !slices.Equal(got, wholeEvents(dead)) {
+	got, err := admin.Choose(t.Context(), db.Pool, []int64{dead}, admin.Dead, "new")
+	if !slices.Equal(got, wholeEvents(dead)) {
 		t.Errorf("chosen: %v, %v", got, err)
 	}
 
 	o := readOverview(t, db)
-	if s := o.Groups[0].Subscribers; o.Number(admin.Pending).String() != "0" || s[0].Dead != 1 || s[1].Dead != 0 || !s[1].Missing || s[1].Lacks.String() != "2" {
-		t.Errorf("%d pending, %d and %d dead, the former lacks %s", o.Pending, s[0].Dead, s[1].Dead, s[1].Lacks)
+	if s := o.Groups[0].Subscribers; o.Number(admin.Pending).String() != "0" || s[0].Dead != 1 ||
+		s[1].Dead != 0 || !s[1].Missing || s[1].Lacks.String() != "2" {
+		t.Errorf("%d pending, %d and %d dead, the former subscriber has %s undelivered", o.Pending, s[0].Dead, s[1].Dead, s[1].Lacks)
 	}
 	d, err := admin.Show(t.Context(), db.Pool, published)
 	if err != nil || d.State != admin.Published || fmt.Sprint(d.Has, d.Lacks, d.KeptFor) != "[new] [] [old]" {
-		t.Errorf("%+v, %v", d, err)
+		t.Errorf("got %+v, error %v", d, err)
 	}
 }
 
@@ -205,10 +238,12 @@ func TestBesideALongBacklog(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	if l, err := admin.List(t.Context(), db.Pool, admin.Filter{EventType: "none"}, admin.Page{Limit: 1}); err != nil || l.Next == nil || *l.Next != admin.LookAtMost {
+	l, err := admin.List(t.Context(), db.Pool, admin.Filter{EventType: "none"}, admin.Page{Limit: 1})
+	if err != nil || l.Next == nil || *l.Next != admin.LookAtMost {
 		t.Errorf("a search without a match: %+v, %v", l, err)
 	}
-	if groups, err := admin.Groups(t.Context(), db.Pool); err != nil || len(groups) != 2 || groups[1].Name != "ship" || !groups[1].Stamps {
+	groups, err := admin.Groups(t.Context(), db.Pool)
+	if err != nil || len(groups) != 2 || groups[1].Name != "ship" || !groups[1].Stamps {
 		t.Errorf("%d groups, %v", len(groups), err)
 	}
 }
@@ -232,6 +267,6 @@ func TestStuckSubscriber(t *testing.T) {
 	}
 	want := fmt.Sprintf("SELECT pg_terminate_backend(%d);", o.Workers.Owners[0].PID)
 	if p := o.Problems; len(p) != 1 || p[0].Title != "bill/invoice is stuck" || p[0].Remedies[0].Command != want {
-		t.Errorf("%+v", p)
+		t.Errorf("unexpected problem: %+v", p)
 	}
 }

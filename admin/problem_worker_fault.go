@@ -34,7 +34,8 @@ var adviceByFault = map[presence.FaultKind]faultAdvice{
 		state: "cannot mark",
 		title: "cannot mark events",
 		text:  "The database refuses its marks. " + noRestart,
-		fix:   Remedy{"Correct the cause. To check the worker's privileges, connect as its role and run", "outbox doctor"},
+		fix: Remedy{"Correct the cause. " +
+			"To check the worker's privileges, connect as its role and run", "outbox doctor"},
 	},
 	presence.Audit: {
 		kind:  ProblemMarks,
@@ -57,7 +58,8 @@ var adviceByFault = map[presence.FaultKind]faultAdvice{
 		text:  "PostgreSQL does not show which transaction holds this row lock. " + noRestart,
 		fix: Remedy{
 			"Find the holder among the open transactions that have written, oldest first",
-			"SELECT pid, usename, application_name, xact_start FROM pg_stat_activity WHERE datname = current_database() AND backend_xid IS NOT NULL ORDER BY xact_start;",
+			"SELECT pid, usename, application_name, xact_start FROM pg_stat_activity " +
+				"WHERE datname = current_database() AND backend_xid IS NOT NULL ORDER BY xact_start;",
 		},
 	},
 	presence.Fetches: {
@@ -65,14 +67,16 @@ var adviceByFault = map[presence.FaultKind]faultAdvice{
 		state: "cannot fetch",
 		title: "cannot fetch events",
 		text:  "Its events wait. The worker keeps trying, so a restart does not help.",
-		fix:   Remedy{"Correct the cause. To check the worker's privileges, connect as its role and run", "outbox doctor"},
+		fix: Remedy{"Correct the cause. " +
+			"To check the worker's privileges, connect as its role and run", "outbox doctor"},
 	},
 	presence.PoolFull: {
 		kind:  ProblemWorker,
 		state: "pool is full",
 		title: "waits, because its connection pool is full",
-		text:  "The database answers, but marks and handlers wait for a connection of that process. They use no attempts.",
-		fix:   thenCheck("Free the connections that the service holds, or enlarge its pool"),
+		text: "The database answers, but marks and handlers wait for a connection of that process. " +
+			"They use no attempts.",
+		fix: thenCheck("Free the connections that the service holds, or enlarge its pool"),
 	},
 	presence.NoSession: {
 		kind:  ProblemWorker,
@@ -148,7 +152,9 @@ func (o *Overview) faultProblems(g *Group, f *statusFacts) (problems []Problem) 
 	for len(faulty) > 0 {
 		first := faulty[0]
 		before := len(faulty)
-		faulty = slices.DeleteFunc(faulty, func(s Session) bool { return s.report.Fault.Kind == first.report.Fault.Kind })
+		faulty = slices.DeleteFunc(faulty, func(s Session) bool {
+			return s.report.Fault.Kind == first.report.Fault.Kind
+		})
 		others := before - len(faulty) - 1
 		problems = append(problems, o.faultProblem(g, first, others))
 	}
@@ -183,7 +189,13 @@ func (o *Overview) faultProblem(g *Group, worker Session, others int) Problem {
 	if others > 0 {
 		text += fmt.Sprintf(" %d of the other replicas report the same.", others)
 	}
-	p := Problem{Kind: advice.kind, Group: g.Name, Title: subject + advice.title, Text: text, Remedies: []Remedy{advice.fix}}
+	p := Problem{
+		Kind:     advice.kind,
+		Group:    g.Name,
+		Title:    subject + advice.title,
+		Text:     text,
+		Remedies: []Remedy{advice.fix},
+	}
 
 	switch {
 	case !worker.isHalted():
@@ -225,10 +237,14 @@ func auditRemedies(worker Session, general Remedy) []Remedy {
 	fault := worker.report.Fault
 	switch {
 	case fault.SQLState == errtext.UndefinedTable:
-		return []Remedy{{"If the table was renamed, rename it back. Otherwise create it, as the schema's owner", "outbox audit create"}}
+		return []Remedy{{
+			When:    "If the table was renamed, rename it back. Otherwise create it, as the schema's owner",
+			Command: "outbox audit create",
+		}}
 	case fault.SQLState == errtext.InsufficientPrivilege && worker.User != "":
 		role := pgx.Identifier{worker.User}.Sanitize()
-		return []Remedy{{"As the owner of the audit, run", fmt.Sprintf("GRANT USAGE ON SCHEMA audit TO %s; GRANT INSERT ON audit.events TO %[1]s;", role)}}
+		grant := fmt.Sprintf("GRANT USAGE ON SCHEMA audit TO %s; GRANT INSERT ON audit.events TO %[1]s;", role)
+		return []Remedy{{"As the owner of the audit, run", grant}}
 	case fault.Check != "":
 		drop := "ALTER TABLE audit.events DROP CONSTRAINT " + pgx.Identifier{fault.Check}.Sanitize() + ";"
 		return []Remedy{{"Correct that constraint. If it is a mistake, drop it", drop}}

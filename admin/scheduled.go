@@ -86,7 +86,11 @@ func ListScheduled(ctx context.Context, db DB, f ScheduledFilter) (events []Sche
 			return err
 		}
 		before := overdueBefore(server.Now.Time)
-		p := eventsdb.ListScheduledParams{Prefix: f.KeyPrefix, Bound: int64(cmp.Or(f.Limit, defaultScheduledLimit)), DueBefore: before}
+		p := eventsdb.ListScheduledParams{
+			Prefix:    f.KeyPrefix,
+			Bound:     int64(cmp.Or(f.Limit, defaultScheduledLimit)),
+			DueBefore: before,
+		}
 		if !f.Overdue {
 			p.DueBefore.InfinityModifier = pgtype.Infinity
 		}
@@ -171,19 +175,23 @@ func (o *Overview) overdueProblems() []Problem {
 		return nil
 	}
 	p := Problem{
-		Kind: ProblemOverdue, Events: s.Overdue.N, Title: s.Overdue.Of("scheduled event") + " overdue",
+		Kind:     ProblemOverdue,
+		Events:   s.Overdue.N,
+		Title:    s.Overdue.Of("scheduled event") + " overdue",
 		Text:     fmt.Sprintf("The first was due %s ago. ", words.Duration(o.At.Sub(s.FirstDue))),
 		Remedies: []Remedy{{"To see them", "outbox scheduled list --overdue"}},
 	}
 	p.setHolds(s.Overdue)
 	switch {
 	case s.sampleError != "":
-		p.Text += "A constraint or a trigger of events.outbox refuses events. Workers try those again within five minutes."
+		p.Text += "A constraint or a trigger of events.outbox refuses events. " +
+			"Workers try those again within five minutes."
 		p.Errors = []ErrorCount{{Text: oneLine(s.sampleError)}}
 	case len(o.Workers.Owners) == 0:
 		p.Text += "The next worker that runs publishes them."
 	default:
-		p.Text += "Workers from before schema 17 publish none. Newer ones log scheduled_stalled if they cannot, and skip events that an open transaction has cancelled."
+		p.Text += "Workers from before schema 17 publish none. " +
+			"Newer ones log scheduled_stalled if they cannot, and skip events that an open transaction has cancelled."
 	}
 	return []Problem{p}
 }

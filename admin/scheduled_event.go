@@ -23,7 +23,9 @@ var (
 
 // ShowScheduled returns the event that is scheduled under key, or [ErrNotScheduled]. It reads the
 // event's payload only if withPayload is set.
-func ShowScheduled(ctx context.Context, db DB, key string, withPayload bool) (e ScheduledEvent, payload json.RawMessage, err error) {
+func ShowScheduled(
+	ctx context.Context, db DB, key string, withPayload bool,
+) (e ScheduledEvent, payload json.RawMessage, err error) {
 	defer wrapError(&err, "show a scheduled event")
 	err = withReadTx(ctx, db, func(q *eventsdb.Queries) error {
 		now, err := beginScheduledLookup(ctx, q)

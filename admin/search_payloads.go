@@ -159,7 +159,10 @@ func (s *searchStep) candidates(ctx context.Context) ([]idSource, error) {
 	return r.perAggregateType(ctx, s.filter, func(ctx context.Context, f Filter) ([]idSource, error) {
 		switch {
 		case f.AggregateID.Valid:
-			return []idSource{r.rowSource(Filter{AggregateType: f.AggregateType, AggregateID: f.AggregateID}, All)}, nil
+			return []idSource{r.rowSource(Filter{
+				AggregateType: f.AggregateType,
+				AggregateID:   f.AggregateID,
+			}, All)}, nil
 		case f.State == Published, f.State == All && f.Subscriber == "":
 			return []idSource{r.rowSource(Filter{}, All)}, nil
 		}

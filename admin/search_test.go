@@ -190,7 +190,8 @@ func TestSearchSteps(t *testing.T) {
 		for i, want := range tt.want {
 			found, err := admin.SearchWithin(t.Context(), db.Pool, admin.Filter{}, byData("n=0"), page, tt.events, tt.timeout)
 			reached -= want
-			if err != nil || found.Searched != want || found.Reached.Unix() != reached || (found.Next == nil) != (reached == 1) {
+			if err != nil || found.Searched != want || found.Reached.Unix() != reached ||
+				(found.Next == nil) != (reached == 1) {
 				t.Fatalf("limit %s, step %d: %+v, %v", tt.limit, i, found, err)
 			}
 			for _, e := range found.Events {

@@ -134,7 +134,15 @@ func (c *eventCounts) backlog() Number { return Number{c.undelivered, c.capped} 
 // countEvents counts up to limit+1 events for each subscriber and kind of delivery. The extra event
 // shows whether the limit was exceeded. visit may be nil.
 func (r *roster) countEvents(ctx context.Context, now time.Time, limit int64, visit func(*eventState)) (*backlogCounter, error) {
-	c := &backlogCounter{roster: r, now: now, limit: limit, seen: make(map[int64]bool), groups: map[string]*eventCounts{"": {}}, subscribers: make(map[string]*eventCounts), visit: visit}
+	c := &backlogCounter{
+		roster:      r,
+		now:         now,
+		limit:       limit,
+		seen:        make(map[int64]bool),
+		groups:      map[string]*eventCounts{"": {}},
+		subscribers: make(map[string]*eventCounts),
+		visit:       visit,
+	}
 	for _, m := range r.members {
 		c.groups[m.GroupName] = &eventCounts{}
 		c.subscribers[m.Name] = &eventCounts{aggregates: make(map[aggregate]bool)}

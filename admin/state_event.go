@@ -97,8 +97,11 @@ func (r *roster) forEachState(ctx context.Context, ids []int64, withPayloads boo
 // readStateInputs loads everything that [roster.deriveState] needs for a batch of events.
 func (r *roster) readStateInputs(ctx context.Context, ids []int64, rows []eventsdb.EventsByIDRow) (*stateInputs, error) {
 	inputs := &stateInputs{
-		owed: make(map[Part]eventsdb.OwedOfRow), firstOwed: make(map[bySubscriber[aggregate]]eventsdb.FirstOwedInRow), firstInRetry: make(map[aggregate]int64),
-		marks: make(map[bySubscriber[int64]]bitmap), wanted: make(map[bySubscriber[string]]eventsdb.SubscribersOfTypesRow),
+		owed:         make(map[Part]eventsdb.OwedOfRow),
+		firstOwed:    make(map[bySubscriber[aggregate]]eventsdb.FirstOwedInRow),
+		firstInRetry: make(map[aggregate]int64),
+		marks:        make(map[bySubscriber[int64]]bitmap),
+		wanted:       make(map[bySubscriber[string]]eventsdb.SubscribersOfTypesRow),
 	}
 	if err := r.readBlockers(ctx, rows, inputs); err != nil {
 		return nil, err
@@ -152,7 +155,12 @@ func (r *roster) readBlockers(ctx context.Context, rows []eventsdb.EventsByIDRow
 	}
 
 	for _, m := range r.membersWhere(func(m *member) bool { return m.Owed }) {
-		first, err := r.q.FirstOwedIn(ctx, eventsdb.FirstOwedInParams{Subscriber: m.Name, Onward: m.Onward, AggregateTypes: params.AggregateTypes, AggregateIds: params.AggregateIds})
+		first, err := r.q.FirstOwedIn(ctx, eventsdb.FirstOwedInParams{
+			Subscriber:     m.Name,
+			Onward:         m.Onward,
+			AggregateTypes: params.AggregateTypes,
+			AggregateIds:   params.AggregateIds,
+		})
 		if err != nil {
 			return err
 		}
@@ -178,8 +186,14 @@ func (in *stateInputs) isMarked(m *member, id int64) bool {
 // deriveState computes the state of the event in row.
 func (r *roster) deriveState(row *eventsdb.EventsByIDRow, inputs *stateInputs) *eventState {
 	s := &eventState{Event: Event{
-		ID: row.ID, AggregateType: row.AggregateType, AggregateID: row.AggregateID, EventType: row.EventType, Payload: row.Payload,
-		OccurredAt: finiteOrZero(row.OccurredAt), PublishedAt: finiteOrNil(row.PublishedAt), RetryCount: int(row.RetryCount),
+		ID:            row.ID,
+		AggregateType: row.AggregateType,
+		AggregateID:   row.AggregateID,
+		EventType:     row.EventType,
+		Payload:       row.Payload,
+		OccurredAt:    finiteOrZero(row.OccurredAt),
+		PublishedAt:   finiteOrNil(row.PublishedAt),
+		RetryCount:    int(row.RetryCount),
 	}}
 	if row.LastError != nil {
 		s.LastError = *row.LastError
@@ -278,7 +292,13 @@ func (s *eventState) addSubscriber(m *member, publishedAt pgtype.Timestamptz, fr
 // owedDelivery converts a row of events.outbox_owed. A next_retry_at of infinity marks a dead
 // letter.
 func owedDelivery(row eventsdb.OwedOfRow) Lack {
-	l := Lack{Subscriber: row.Subscriber, State: Waiting, RetryCount: int(row.RetryCount), NextRetryAt: finiteOrNil(row.NextRetryAt), fromOwedRow: true}
+	l := Lack{
+		Subscriber:  row.Subscriber,
+		State:       Waiting,
+		RetryCount:  int(row.RetryCount),
+		NextRetryAt: finiteOrNil(row.NextRetryAt),
+		fromOwedRow: true,
+	}
 	switch {
 	case row.NextRetryAt.InfinityModifier == pgtype.Infinity:
 		l.State = Dead
@@ -331,7 +351,9 @@ func (s *eventState) outstandingFor(subscriber string) []Lack {
 	if subscriber == "" {
 		return slices.Clone(s.outstanding)
 	}
-	return slices.DeleteFunc(slices.Concat(s.outstanding, s.keptFor), func(l Lack) bool { return l.Subscriber != subscriber })
+	return slices.DeleteFunc(slices.Concat(s.outstanding, s.keptFor), func(l Lack) bool {
+		return l.Subscriber != subscriber
+	})
 }
 
 // dueAt returns the earliest time at which a worker could attempt the delivery l. It returns the

@@ -28,7 +28,9 @@ func (r *roster) scanPage(ctx context.Context, f Filter, p Page, scanLimit int64
 type matcher func(ctx context.Context, f Filter, ids []int64) ([]Event, error)
 
 // scanPageWith is like [roster.scanPage], but tests the candidates with match.
-func (r *roster) scanPageWith(ctx context.Context, match matcher, f Filter, p Page, scanLimit int64, visit func(Event)) (next *int64, err error) {
+func (r *roster) scanPageWith(
+	ctx context.Context, match matcher, f Filter, p Page, scanLimit int64, visit func(Event),
+) (next *int64, err error) {
 	f, err = r.normalize(ctx, f)
 	if err != nil {
 		return nil, err
@@ -84,7 +86,9 @@ func (r *roster) matching(ctx context.Context, f Filter, ids []int64) (found []E
 
 // perAggregateType returns sourcesOf(f). If f has an aggregate id but no aggregate type, it
 // combines the sources of each type that uses the id, because no index starts with aggregate_id.
-func (r *roster) perAggregateType(ctx context.Context, f Filter, sourcesOf func(context.Context, Filter) ([]idSource, error)) ([]idSource, error) {
+func (r *roster) perAggregateType(
+	ctx context.Context, f Filter, sourcesOf func(context.Context, Filter) ([]idSource, error),
+) ([]idSource, error) {
 	if !f.AggregateID.Valid || f.AggregateType != "" {
 		return sourcesOf(ctx, f)
 	}
@@ -288,12 +292,18 @@ func (r *roster) onwardSource(ctx context.Context, f Filter, members []*member) 
 // idsFromOwed returns the events that have an onward row for one of members, and the later events
 // of their aggregates. If fromFailed is set, it starts from failed owed rows instead. complete is
 // false if a subscriber has more than limit such events.
-func (r *roster) idsFromOwed(ctx context.Context, members []*member, fromFailed bool, limit int64) (ids []int64, complete bool, err error) {
+func (r *roster) idsFromOwed(
+	ctx context.Context, members []*member, fromFailed bool, limit int64,
+) (ids []int64, complete bool, err error) {
 	for _, m := range members {
 		if !m.Owed || !fromFailed && !m.Onward {
 			continue
 		}
-		more, err := r.q.Followers(ctx, eventsdb.FollowersParams{Subscriber: m.Name, Failed: fromFailed, Most: limit + 1})
+		more, err := r.q.Followers(ctx, eventsdb.FollowersParams{
+			Subscriber: m.Name,
+			Failed:     fromFailed,
+			Most:       limit + 1,
+		})
 		ids = append(ids, more...)
 		if err != nil || int64(len(more)) > limit {
 			return ids, false, err

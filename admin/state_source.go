@@ -117,8 +117,17 @@ func (r *roster) owedSource(f Filter) idSource {
 	return func(ctx context.Context, s span, limit int64) (ids []int64, rest span, err error) {
 		common := f.scanParams(limit)
 		p := eventsdb.MatchOwedOldestParams{
-			FirstID: s.first, UpTo: s.last, State: common.State, AggregateType: common.AggregateType, AggregateID: common.AggregateID, ErrorContains: common.ErrorContains,
-			EventType: common.EventType, OlderThanUs: common.OlderThanUs, NewerThanUs: common.NewerThanUs, PageSize: limit, Subscriber: textOrNil(f.Subscriber),
+			FirstID:       s.first,
+			UpTo:          s.last,
+			State:         common.State,
+			AggregateType: common.AggregateType,
+			AggregateID:   common.AggregateID,
+			ErrorContains: common.ErrorContains,
+			EventType:     common.EventType,
+			OlderThanUs:   common.OlderThanUs,
+			NewerThanUs:   common.NewerThanUs,
+			PageSize:      limit,
+			Subscriber:    textOrNil(f.Subscriber),
 		}
 		if s.descending {
 			ids, err = r.q.MatchOwedNewest(ctx, eventsdb.MatchOwedNewestParams(p))
@@ -217,7 +226,11 @@ func (r *roster) unmarkedSource(f Filter, scan markScan) idSource {
 				return ids, noIDs, err
 			}
 			window, end := s.window(next.LastID)
-			marks, err := r.q.CommonMarks(ctx, eventsdb.CommonMarksParams{Subscribers: scan.subscribers, FirstBlock: window.first >> blockBits, LastBlock: window.last >> blockBits})
+			marks, err := r.q.CommonMarks(ctx, eventsdb.CommonMarksParams{
+				Subscribers: scan.subscribers,
+				FirstBlock:  window.first >> blockBits,
+				LastBlock:   window.last >> blockBits,
+			})
 			if err != nil {
 				return nil, noIDs, err
 			}

@@ -139,8 +139,13 @@ func countBacklog(ctx context.Context, tx pgx.Tx, group *string) (b Backlog, err
 		counts := counter.subscribers[m.Name]
 		if counts.undelivered+counts.dead > 0 || m.PausedAt.Valid || m.missing {
 			b.Subscribers = append(b.Subscribers, SubscriberBacklog{
-				Subscriber: m.Name, PausedAt: finiteOrZero(m.PausedAt), Missing: m.missing, Aggregates: min(int64(len(counts.aggregates)), bound), Dead: counts.dead,
-				Oldest: counts.oldest.id, OldestAge: counts.oldest.age(b.At),
+				Subscriber: m.Name,
+				PausedAt:   finiteOrZero(m.PausedAt),
+				Missing:    m.missing,
+				Aggregates: min(int64(len(counts.aggregates)), bound),
+				Dead:       counts.dead,
+				Oldest:     counts.oldest.id,
+				OldestAge:  counts.oldest.age(b.At),
 			})
 		}
 	}

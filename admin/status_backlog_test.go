@@ -24,8 +24,9 @@ func TestCountBacklog(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	empty, err := countBacklog(t, db)
-	if err != nil || empty.Pending+empty.Retrying+empty.Due+empty.Dead != 0 || empty.OldestPending != 0 || !empty.PendingWhole {
-		t.Errorf("%+v, %v", empty, err)
+	if err != nil || empty.Pending+empty.Retrying+empty.Due+empty.Dead != 0 ||
+		empty.OldestPending != 0 || !empty.PendingWhole {
+		t.Errorf("got %+v, error %v", empty, err)
 	}
 
 	addEvent(t, db, 1, isPublished)
@@ -39,11 +40,12 @@ func TestCountBacklog(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if b.Pending != 2 || b.Retrying != 2 || b.Due != 1 || b.Dead != 1 || b.OldestPending != oldest || b.OldestPendingAge < time.Hour || !b.PendingWhole {
-		t.Errorf("%+v", b)
+	if b.Pending != 2 || b.Retrying != 2 || b.Due != 1 || b.Dead != 1 || b.OldestPending != oldest ||
+		b.OldestPendingAge < time.Hour || !b.PendingWhole {
+		t.Errorf("unexpected backlog: %+v", b)
 	}
 	if b.NotifyQueue < 0 || b.NotifyQueue > 1 || b.At.IsZero() {
-		t.Errorf("%+v", b)
+		t.Errorf("unexpected backlog: %+v", b)
 	}
 }
 
@@ -62,14 +64,15 @@ func TestCountBacklogOfSubscribers(t *testing.T) {
 
 	b, err := countBacklog(t, db)
 	if err != nil || len(b.Subscribers) != 3 || b.Pending != 2 || b.Retrying != 1 || b.OldestPending != 0 || b.Dead != 3 {
-		t.Fatalf("%+v, %v", b, err)
+		t.Fatalf("got %+v, error %v", b, err)
 	}
 	for i, want := range []admin.SubscriberBacklog{{Dead: 1}, {Subscriber: "crm", Dead: 1}} {
 		if b.Subscribers[i] != want {
 			t.Errorf("%+v, want %+v", b.Subscribers[i], want)
 		}
 	}
-	if mail := b.Subscribers[2]; mail.Subscriber != "mail" || mail.Aggregates != 2 || mail.Dead != 1 || mail.Oldest != oldest || mail.OldestAge < time.Hour {
+	if mail := b.Subscribers[2]; mail.Subscriber != "mail" || mail.Aggregates != 2 || mail.Dead != 1 ||
+		mail.Oldest != oldest || mail.OldestAge < time.Hour {
 		t.Errorf("%+v", mail)
 	}
 }

@@ -54,8 +54,12 @@ func Catalogue(ctx context.Context, db DB) (types []EventType, rates *Rates, err
 		unpublishedByType, err := countUnpublishedByType(ctx, q)
 		for _, r := range rows {
 			t := EventType{
-				Name: r.EventType, AggregateTypes: r.AggregateTypes, Publishers: r.Publishers, Subscribers: r.Subscribers,
-				SeenAt: r.SeenAt.Time.UTC(), Unpublished: unpublishedByType[r.EventType],
+				Name:           r.EventType,
+				AggregateTypes: r.AggregateTypes,
+				Publishers:     r.Publishers,
+				Subscribers:    r.Subscribers,
+				SeenAt:         r.SeenAt.Time.UTC(),
+				Unpublished:    unpublishedByType[r.EventType],
 			}
 			for _, v := range r.Versions {
 				t.Versions = append(t.Versions, int(v))

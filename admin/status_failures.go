@@ -28,7 +28,9 @@ type ErrorClass struct {
 // state must be [Retrying] or [Dead].
 //
 // It reads only the newest [FailuresAtMost] failures. complete is false if there may be older ones.
-func FailuresByError(ctx context.Context, db DB, subscriber string, state State) (classes []ErrorClass, complete bool, err error) {
+func FailuresByError(
+	ctx context.Context, db DB, subscriber string, state State,
+) (classes []ErrorClass, complete bool, err error) {
 	defer wrapError(&err, "classify failures")
 	if subscriber == "" || state != Retrying && state != Dead {
 		return nil, false, fmt.Errorf("need a subscriber and the state retrying or dead, got %q and %q", subscriber, state)

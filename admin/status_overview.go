@@ -79,7 +79,8 @@ func (o *Overview) Grouped() bool {
 }
 
 // Unchecked is a note for operators that lists the problems which an [Overview] cannot detect.
-const Unchecked = "Not checked here: the schema, privileges, bloat, old transactions and replication slots. The command outbox doctor checks those."
+const Unchecked = "Not checked here: the schema, privileges, bloat, old transactions and replication slots. " +
+	"The command outbox doctor checks those."
 
 // ProblemsAtMost limits how many events [Look] examines for each state and subscriber.
 const ProblemsAtMost = 10_000
@@ -178,7 +179,7 @@ func readOverview(ctx context.Context, q *eventsdb.Queries, f *statusFacts) (*Ov
 
 	o.Notify, err = q.NotifyMode(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("look at the trigger: %w", err)
+		return nil, fmt.Errorf("read the notification mode: %w", err)
 	}
 	if o.Notify == "off" {
 		settings, err := q.SchemaFacts(ctx)
@@ -245,11 +246,11 @@ func (f *statusFacts) read(ctx context.Context, q *eventsdb.Queries) (err error)
 	}
 	f.ids, err = q.EventIDRange(ctx)
 	if err != nil {
-		return fmt.Errorf("look for an event: %w", err)
+		return fmt.Errorf("read the range of event ids: %w", err)
 	}
 	f.rowSecurity, err = q.RowSecurity(ctx, eventsdb.RowSecurityParams{Commands: []string{"r"}, Workers: true})
 	if err != nil {
-		return fmt.Errorf("look at row-level security: %w", err)
+		return fmt.Errorf("check row-level security: %w", err)
 	}
 	f.types, err = q.EventTypes(ctx)
 	if err != nil {
@@ -271,7 +272,12 @@ func (o *Overview) setCounts(f *statusFacts) {
 	o.OldestPending = t.firstPending.id
 	o.OldestPendingAge = t.firstPending.age(o.At)
 
-	o.capped = map[State]bool{Pending: t.capped, Held: t.capped && f.hasRowInRetry, Retrying: t.retryingCapped, Dead: t.deadCapped}
+	o.capped = map[State]bool{
+		Pending:  t.capped,
+		Held:     t.capped && f.hasRowInRetry,
+		Retrying: t.retryingCapped,
+		Dead:     t.deadCapped,
+	}
 	for _, counts := range f.subscribers {
 		// The uncounted events of a failing subscriber may be held.
 		if counts.capped && counts.retrying > 0 {

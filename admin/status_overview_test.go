@@ -31,7 +31,12 @@ func waitUntil(t *testing.T, description string, condition func() bool) {
 func publish(t *testing.T, db *pgtest.DB, eventType string, aggregate uuid.UUID) (id int64) {
 	t.Helper()
 	err := pgx.BeginFunc(t.Context(), db.Pool, func(tx pgx.Tx) (err error) {
-		id, err = outbox.Publish(t.Context(), tx, outbox.Message{AggregateType: "order", AggregateID: aggregate, EventType: eventType, Data: 1})
+		id, err = outbox.Publish(t.Context(), tx, outbox.Message{
+			AggregateType: "order",
+			AggregateID:   aggregate,
+			EventType:     eventType,
+			Data:          1,
+		})
 		return err
 	})
 	if err != nil {
@@ -69,8 +74,9 @@ func TestLook(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		addEvent(t, db, 1, isPending)
-		if o := readOverview(t, db); o.Verdict != admin.Bad || o.Headline != "Nobody delivers" || !strings.Contains(o.Summary, "1 event is safe") || o.Pending != 1 {
-			t.Errorf("%+v", o)
+		if o := readOverview(t, db); o.Verdict != admin.Bad || o.Headline != "Nobody delivers" ||
+			!strings.Contains(o.Summary, "1 event is safe") || o.Pending != 1 {
+			t.Errorf("unexpected overview: %+v", o)
 		}
 	})
 
@@ -91,37 +97,41 @@ func TestLook(t *testing.T) {
 		waitUntil(t, "the event has failed", func() bool { return readOverview(t, db).Retrying == 1 })
 		waiting := publish(t, db, "Paid", order)
 		publish(t, db, "Paid", uuid.New())
-		waitUntil(t, "the rates are written down", func() bool { return readOverview(t, db).Rates.Published.Now() > 0 })
+		waitUntil(t, "the rates are recorded", func() bool { return readOverview(t, db).Rates.Published.Now() > 0 })
 
 		o := readOverview(t, db)
-		if o.Verdict != admin.Warn || len(o.Problems) != 1 || o.Held != 1 || o.Pending != 0 || !strings.Contains(o.Summary, "the first event is given up on ") {
-			t.Fatalf("%+v", o)
+		if o.Verdict != admin.Warn || len(o.Problems) != 1 || o.Held != 1 || o.Pending != 0 ||
+			!strings.Contains(o.Summary, "the first event is given up on ") {
+			t.Fatalf("unexpected overview: %+v", o)
 		}
 		p := o.Problems[0]
-		if p.Title != "One “order” aggregate is blocked" || p.Event != failing || p.Holds != 1 || p.HoldsWhat != "later event of this aggregate" ||
+		if p.Title != "One “order” aggregate is blocked" || p.Event != failing || p.Holds != 1 ||
+			p.HoldsWhat != "later event of this aggregate" ||
 			!strings.HasPrefix(p.Text, "Closed 1 has failed once. The next attempt is in ") || p.Errors[0].Text != "period 2026-11 is closed" {
-			t.Errorf("%+v", p)
+			t.Errorf("unexpected problem: %+v", p)
 		}
 		if s := o.Subscribers[0]; s.Name != "ledger" || s.Failing != 1 || s.Calls.Failed.Now() == 0 || len(s.Types) != 2 {
 			t.Errorf("%+v", s)
 		}
 		held, err := admin.List(t.Context(), db.Pool, admin.Filter{State: admin.Held}, admin.Page{Limit: 10})
 		if err != nil || len(held.Events) != 1 || held.Events[0].ID != waiting || held.Events[0].BlockedBy != failing {
-			t.Errorf("%+v, %v", held, err)
+			t.Errorf("got %+v, error %v", held, err)
 		}
 		d, err := admin.Show(t.Context(), db.Pool, failing)
-		if err != nil || d.Attempts != 1 || len(d.Failures) != 1 || d.Failures[0].Subscriber != "ledger" || d.Failures[0].Error != "period 2026-11 is closed" {
-			t.Errorf("%+v, %v", d, err)
+		if err != nil || d.Attempts != 1 || len(d.Failures) != 1 ||
+			d.Failures[0].Subscriber != "ledger" || d.Failures[0].Error != "period 2026-11 is closed" {
+			t.Errorf("got %+v, error %v", d, err)
 		}
 
 		parts := findParts(t, db.Pool, admin.Filter{State: admin.Retrying})
 		if n, err := admin.Pass(t.Context(), db.Pool, parts, admin.Order{By: "ana"}); err != nil || n != 1 {
-			t.Fatalf("%d, %v", n, err)
+			t.Fatalf("got %d, error %v", n, err)
 		}
 		waitUntil(t, "the later event has passed", func() bool { return eventStates(t, db)[waiting] == admin.Published })
 		d, err = admin.Show(t.Context(), db.Pool, failing)
-		if err != nil || d.State != admin.Dead || d.Attempts != 1 || len(d.Actions) != 1 || d.Actions[0].By != "ana" || d.Actions[0].Verb != admin.VerbPass {
-			t.Errorf("%+v, %v", d, err)
+		if err != nil || d.State != admin.Dead || d.Attempts != 1 || len(d.Actions) != 1 ||
+			d.Actions[0].By != "ana" || d.Actions[0].Verb != admin.VerbPass {
+			t.Errorf("got %+v, error %v", d, err)
 		}
 	})
 
@@ -142,18 +152,21 @@ func TestLook(t *testing.T) {
 		publish(t, db, "Placed", uuid.New())
 		publish(t, db, "Placed", uuid.New())
 		waitUntil(t, "mail has failed all", func() bool { return readOverview(t, db).Retrying == 3 })
-		waitUntil(t, "the rates are written down", func() bool { return readOverview(t, db).Subscribers[0].FailsSince != nil })
+		waitUntil(t, "the rates are recorded", func() bool { return readOverview(t, db).Subscribers[0].FailsSince != nil })
 		o := readOverview(t, db)
-		if len(o.Problems) != 1 || o.Problems[0].Title != "mail answers 500" || o.Problems[0].Events != 3 || o.Problems[0].Filter.ErrorContains != "500 no address" {
+		if len(o.Problems) != 1 || o.Problems[0].Title != "mail answers 500" ||
+			o.Problems[0].Events != 3 || o.Problems[0].Filter.ErrorContains != "500 no address" {
 			t.Fatalf("%+v", o.Problems)
 		}
 
 		// Passing the first event unblocks the second event of the same order.
-		if n, err := admin.Pass(t.Context(), db.Pool, []admin.Part{{Event: first, Subscriber: "mail"}}, admin.Order{}); err != nil || n != 1 {
-			t.Fatalf("%d, %v", n, err)
+		n, err := admin.Pass(t.Context(), db.Pool, []admin.Part{{Event: first, Subscriber: "mail"}}, admin.Order{})
+		if err != nil || n != 1 {
+			t.Fatalf("got %d, error %v", n, err)
 		}
 		waitUntil(t, "the second event has failed too", func() bool { return readOverview(t, db).Retrying == 3 })
-		if o := readOverview(t, db); o.Dead != 1 || len(o.Problems) != 2 || o.Problems[1].Title != "1 dead letter" || o.Problems[1].Event != first {
+		if o := readOverview(t, db); o.Dead != 1 || len(o.Problems) != 2 ||
+			o.Problems[1].Title != "1 dead letter" || o.Problems[1].Event != first {
 			t.Errorf("%+v", o.Problems)
 		}
 	})
@@ -177,7 +190,7 @@ func TestResend(t *testing.T) {
 
 	done, err := admin.Resend(t.Context(), db.Pool, []int64{id, 4711}, "mail", admin.Order{By: "ana"})
 	if err != nil || done.Parts != 1 {
-		t.Fatalf("%+v, %v", done, err)
+		t.Fatalf("got %+v, error %v", done, err)
 	}
 	if name := <-got; name != "mail Placed" {
 		t.Error(name)
@@ -185,7 +198,7 @@ func TestResend(t *testing.T) {
 	waitUntil(t, "the action is over", func() bool {
 		p, err := admin.Follow(t.Context(), db.Pool, done.Action)
 		if err != nil || p.By != "ana" || p.Events != 1 {
-			t.Fatalf("%+v, %v", p, err)
+			t.Fatalf("got %+v, error %v", p, err)
 		}
 		return p.Published == 1
 	})
@@ -194,7 +207,7 @@ func TestResend(t *testing.T) {
 		t.Errorf("to all: %+v, %v", done, err)
 	}
 	if _, err := admin.Resend(t.Context(), db.Pool, []int64{id}, "none", admin.Order{}); err == nil {
-		t.Error("to nobody: no error")
+		t.Error("Resend accepted an unknown subscriber")
 	}
 	if _, err := admin.Follow(t.Context(), db.Pool, uuid.New()); !errors.Is(err, admin.ErrNoAction) {
 		t.Error(err)
@@ -207,14 +220,17 @@ func TestHealthySaysOnlyWhatIsTrue(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	release := make(chan struct{})
-	runWorker(t, db, map[string]outbox.HandlerFunc{"ledger": func(context.Context, *outbox.Event) error { <-release; return nil }})
+	runWorker(t, db, map[string]outbox.HandlerFunc{"ledger": func(context.Context, *outbox.Event) error {
+		<-release
+		return nil
+	}})
 	db.Exec(t, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, occurred_at)
 		VALUES ('order', gen_random_uuid(), 'Paid', '{"data": 1}', now() - interval '6 s')`)
 	if o := readOverview(t, db); strings.Contains(o.Summary, "Every event is delivered") {
 		t.Errorf("while an event waits: %s", o.Summary)
 	}
 	close(release)
-	waitUntil(t, "the rates are written down", func() bool { return readOverview(t, db).Rates.Published.Now() > 0 })
+	waitUntil(t, "the rates are recorded", func() bool { return readOverview(t, db).Rates.Published.Now() > 0 })
 	db.Exec(t, "DELETE FROM events.outbox")
 	if o := readOverview(t, db); o.Headline != "Healthy" {
 		t.Errorf("after an archive: %s", o.Headline)

@@ -68,8 +68,13 @@ func readRates(ctx context.Context, q *eventsdb.Queries, now time.Time) (*Rates,
 
 	var minutes [RateMinutes]history.Minute
 	r := &Rates{
-		Since: since, Subscribers: make(map[string]*Calls), Types: make(map[string]*Calls), Took95: make(map[string]time.Duration), failsSince: make(map[string]time.Time),
-		openBreakers: make(map[string]history.Away), retryTimeLeftBySubscriber: make(map[string][]int64),
+		Since:                     since,
+		Subscribers:               make(map[string]*Calls),
+		Types:                     make(map[string]*Calls),
+		Took95:                    make(map[string]time.Duration),
+		failsSince:                make(map[string]time.Time),
+		openBreakers:              make(map[string]history.Away),
+		retryTimeLeftBySubscriber: make(map[string][]int64),
 	}
 	for _, row := range rows {
 		i := int(row.Minute.Time.Sub(since) / time.Minute)

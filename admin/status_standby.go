@@ -132,7 +132,11 @@ func movePeriods(ctx context.Context, q *eventsdb.Queries, group, newGroup strin
 		return err
 	}
 	for name := range bySubscriber {
-		err = q.MovePeriods(ctx, eventsdb.MovePeriodsParams{Subscriber: name, NewName: movedName(name, group, newGroup), NewGroup: newGroup})
+		err = q.MovePeriods(ctx, eventsdb.MovePeriodsParams{
+			Subscriber: name,
+			NewName:    movedName(name, group, newGroup),
+			NewGroup:   newGroup,
+		})
 		if err != nil {
 			return err
 		}
@@ -161,11 +165,12 @@ func (o *Overview) awaitedProblems(g *Group) []Problem {
 			Subscriber: awaited.Subscriber,
 			Events:     awaited.Events.N,
 			Title:      title,
-			Text: fmt.Sprintf("A replica stood by at %s that subscribes it to %s, and no such replica has taken over. The events hold up neither published_at nor the archive.",
+			Text: fmt.Sprintf("A replica stood by at %s that subscribes it to %s, and no such replica has taken over. "+
+				"The events hold up neither published_at nor the archive.",
 				words.Clock(awaited.Since, o.At), strings.Join(awaited.Types, ", ")),
 			Remedies: []Remedy{
 				thenCheck("Deploy that release, which then gets the events"),
-				{"If it was rolled back for good", "outbox group forget-standby " + cmp.Or(g.Name, "''")},
+				{"If it was rolled back permanently", "outbox group forget-standby " + cmp.Or(g.Name, "''")},
 			},
 		})
 	}

@@ -96,9 +96,19 @@ func (o *Overview) addSubscribers(ctx context.Context, f *statusFacts) (err erro
 func (o *Overview) subscriberStatus(m *member, g *Group, f *statusFacts) SubscriberStatus {
 	t := f.subscribers[m.Name]
 	s := SubscriberStatus{
-		Name: m.Name, Group: g.Name, PausedAt: finiteOrNil(m.PausedAt), Missing: m.missing, Took95: o.Rates.Took95[m.Name],
-		Failing: t.retrying, Dead: t.dead, Waiting: t.pending + t.held, Lacks: t.backlog(), BehindSince: t.oldest.timeOrNil(),
-		down: len(g.Owners) == 0 && !o.Standby, failing: Number{t.retrying, t.retryingCapped}, dead: Number{t.dead, t.deadCapped},
+		Name:        m.Name,
+		Group:       g.Name,
+		PausedAt:    finiteOrNil(m.PausedAt),
+		Missing:     m.missing,
+		Took95:      o.Rates.Took95[m.Name],
+		Failing:     t.retrying,
+		Dead:        t.dead,
+		Waiting:     t.pending + t.held,
+		Lacks:       t.backlog(),
+		BehindSince: t.oldest.timeOrNil(),
+		down:        len(g.Owners) == 0 && !o.Standby,
+		failing:     Number{t.retrying, t.retryingCapped},
+		dead:        Number{t.dead, t.deadCapped},
 	}
 	s.ownPoller = g.OwnPoller && m.OwnPoller
 	if f.isOnlySubscriber(m.Name) {

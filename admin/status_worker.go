@@ -153,7 +153,9 @@ func (g *GroupWorkers) Partitions() (n int) {
 
 // addSessions adds the sessions that belong to g, judging by the advisory locks with g's keys. It
 // returns the remaining sessions.
-func (g *GroupWorkers) addSessions(rows []eventsdb.WorkerSessionsRow, keys pgnames.Keys, reports []presence.Report) (others []eventsdb.WorkerSessionsRow) {
+func (g *GroupWorkers) addSessions(
+	rows []eventsdb.WorkerSessionsRow, keys pgnames.Keys, reports []presence.Report,
+) (others []eventsdb.WorkerSessionsRow) {
 	var owners, standbys []lockHolder
 	for _, row := range rows {
 		h := newLockHolder(row, keys)
@@ -197,8 +199,15 @@ type lockHolder struct {
 // newLockHolder decodes the advisory locks in row that have the given keys.
 func newLockHolder(row eventsdb.WorkerSessionsRow, keys pgnames.Keys) lockHolder {
 	h := lockHolder{Owner: Owner{
-		Session:     Session{PID: row.Pid, User: row.UserName, Application: redact.Addresses(row.Application), Client: row.Client},
-		Destination: pgnames.Destination(row.Application), Silent: secondsToAge(row.IdleS), sessionAge: time.Duration(row.AgeS * float64(time.Second)),
+		Session: Session{
+			PID:         row.Pid,
+			User:        row.UserName,
+			Application: redact.Addresses(row.Application),
+			Client:      row.Client,
+		},
+		Destination: pgnames.Destination(row.Application),
+		Silent:      secondsToAge(row.IdleS),
+		sessionAge:  time.Duration(row.AgeS * float64(time.Second)),
 	}}
 
 	for i, key := range row.FirstKeys {

@@ -105,7 +105,13 @@ func (g *Group) Replicas() (replicas []Replica) {
 
 // replica builds the row for a worker. state is used unless the worker reports a fault.
 func (g *Group) replica(s Session, state string) Replica {
-	r := Replica{Session: s, Group: g.Name, Subscribers: g.subscribersOf(s), State: cmp.Or(s.advice().state, state), Verdict: Well}
+	r := Replica{
+		Session:     s,
+		Group:       g.Name,
+		Subscribers: g.subscribersOf(s),
+		State:       cmp.Or(s.advice().state, state),
+		Verdict:     Well,
+	}
 	switch {
 	case s.isHalted():
 		r.Verdict = Bad

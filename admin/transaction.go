@@ -29,7 +29,7 @@ const lockTimeout = 5 * time.Second
 
 // ErrCommitUnknown means that the server's response to COMMIT was lost, so the transaction may or
 // may not have been committed. Test for it with errors.Is.
-var ErrCommitUnknown = errors.New("the answer to COMMIT was lost: check whether the last batch was done")
+var ErrCommitUnknown = errors.New("the response to COMMIT was lost: check whether the last batch was committed")
 
 // finishTimeout is how long COMMIT or ROLLBACK may take after the caller's context is cancelled.
 const finishTimeout = 5 * time.Second

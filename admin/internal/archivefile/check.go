@@ -50,7 +50,7 @@ func checkPlain(file io.ReaderAt, size int64) (intactEnd, error) {
 		return intactEnd{}, err
 	}
 	if (start > 0 || size > maxParsedBytes) && !startsWithEvent(io.NewSectionReader(file, 0, size)) {
-		return intactEnd{}, contentError("holds something else than events", 0)
+		return intactEnd{}, contentError("contains something other than events", 0)
 	}
 	return checkLastLine(file, start, size)
 }
@@ -72,7 +72,7 @@ func checkLastLine(file io.ReaderAt, start, size int64) (intactEnd, error) {
 	case complete && bytes.ContainsRune(rest, '\r'):
 		return intactEnd{}, contentError("has lines that end in CR alone", start)
 	case complete, !bytes.HasPrefix([]byte(`{"`), tail[:min(2, len(tail))]):
-		return intactEnd{}, contentError("holds something else than events", start)
+		return intactEnd{}, contentError("contains something other than events", start)
 	}
 	return intactEnd{offset: start}, nil
 }
@@ -152,7 +152,7 @@ func checkGzip(file io.ReaderAt, size int64) (e intactEnd, err error) {
 		zip.Multistream(false)
 		isOurs := strings.HasPrefix(zip.Comment, gzipComment)
 		if e.offset == 0 && !isOurs && !startsWithEvent(&zip) {
-			return e, contentError("holds something else than events", 0)
+			return e, contentError("contains something other than events", 0)
 		}
 		_, err = io.Copy(io.Discard, &zip)
 		if err != nil {

@@ -14,14 +14,14 @@ func TestArchiveInEveryForm(t *testing.T) {
 	t.Parallel()
 	const event = `{"id": 1, "payload": {}}`
 	forms := saved.Forms(event + "\n" + event + "\n")
-	forms["only a mark"] = "\ufeff"
+	forms["only a byte order mark"] = "\ufeff"
 	forms["only a blank line"] = "\r\n"
-	forms["one open line"] = "\ufeff" + event
+	forms["one line without a newline"] = "\ufeff" + event
 	forms["sorted names"] = `{"attempts": 0, "id": 1}` + "\n"
 	forms["deep"] = `{"id": 1, "payload": ` + strings.Repeat("[", 12000) + strings.Repeat("]", 12000) + "}\n"
 	forms["other JSON"] = `{"name": "shop"}`
 	for name, form := range forms {
-		wantErr := map[string]string{"CR": "CR alone", "other JSON": "something else"}[name]
+		wantErr := map[string]string{"CR": "CR alone", "other JSON": "something other"}[name]
 		if strings.HasPrefix(name, "UTF-16") {
 			wantErr = "UTF-16"
 		}
@@ -48,7 +48,7 @@ func FuzzArchiveEnd(f *testing.F) {
 		}
 		if end, err := checkGzip(file, file.Size()); err == nil {
 			if again, err := checkGzip(bytes.NewReader(content[:end.offset]), end.offset); err != nil || again != end {
-				t.Errorf("mended at %+v, and then %+v, %v", end, again, err)
+				t.Errorf("repaired at %+v, and then %+v, %v", end, again, err)
 			}
 		}
 	})

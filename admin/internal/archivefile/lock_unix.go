@@ -14,7 +14,7 @@ import (
 func lockFile(file *os.File) error {
 	err := unix.Flock(int(file.Fd()), unix.LOCK_EX|unix.LOCK_NB)
 	if errors.Is(err, unix.EWOULDBLOCK) {
-		return errors.New("somebody else keeps events in it at the moment: try again")
+		return errors.New("another process is writing events to it: try again")
 	}
 	return err
 }
