@@ -152,9 +152,9 @@ func (o Order) applyInBatches(
 	action uuid.UUID,
 	verb Verb,
 	parts []Part,
-	change func(*eventsdb.Queries, eventsdb.RedriveOwedParams) ([]Part, error),
+	change func(*eventsdb.Queries, partBatch) ([]Part, error),
 ) (n int, err error) {
-	err = inBatches(parts, func(p eventsdb.RedriveOwedParams) error {
+	err = inBatches(parts, func(p partBatch) error {
 		var changed []Part
 		err := changeDeliveries(ctx, db, func(q *eventsdb.Queries) (err error) {
 			changed, err = change(q, p)

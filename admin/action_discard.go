@@ -50,7 +50,7 @@ func Discard(ctx context.Context, db DB, parts []Part, save CopyFunc, o Order) (
 	}
 
 	action := uuid.New()
-	err = inBatches(parts, func(p eventsdb.RedriveOwedParams) error {
+	err = inBatches(parts, func(p partBatch) error {
 		var deleted []Part
 		err := inTransaction(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) (err error) {
 			deleted, err = discardBatch(ctx, db, tx, p, save)
@@ -69,7 +69,7 @@ func Discard(ctx context.Context, db DB, parts []Part, save CopyFunc, o Order) (
 
 // discardBatch locks, copies and deletes the dead letters in p, and returns their parts.
 func discardBatch(
-	ctx context.Context, db DB, tx pgx.Tx, p eventsdb.RedriveOwedParams, save CopyFunc,
+	ctx context.Context, db DB, tx pgx.Tx, p partBatch, save CopyFunc,
 ) (deleted []Part, err error) {
 	q := queries(tx)
 	if err := q.TuneOperation(ctx, lockTimeout.Milliseconds()); err != nil {

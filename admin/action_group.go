@@ -40,6 +40,7 @@ func ForgetGroup(ctx context.Context, db DB, group string) (err error) {
 	})
 }
 
+// forgetGroup deletes g, its subscribers, and the subscriptions that its standbys have recorded.
 func forgetGroup(ctx context.Context, q *eventsdb.Queries, g *eventsdb.GroupsToChangeRow) error {
 	if err := lockStoppedGroup(ctx, q, g); err != nil {
 		return err

@@ -7,58 +7,8 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/admin"
-	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/pg/pgnames"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
-
-// registerSubscribers registers subscribers of the event type Placed, as their workers would. A
-// name of the form "group/name" also registers the group.
-func registerSubscribers(t *testing.T, db *pgtest.DB, names ...string) {
-	t.Helper()
-	exec(t, db, `INSERT INTO events.outbox_subscriber (name, group_name, types, patterns, since)
-		SELECT n, COALESCE(substring(n FROM '(.*)/'), ''), '{Placed}', '{Placed}', CASE WHEN n ~ '/' THEN '-infinity' ELSE 'infinity' END::timestamptz
-		FROM unnest($1::text[]) n`, names)
-	exec(t, db, eventsdb.RestoreGroups)
-}
-
-// markHandled sets the subscriber's bits in events.outbox_mark. The ids must be below 1,024.
-func markHandled(t *testing.T, db *pgtest.DB, subscriber string, ids ...int64) {
-	t.Helper()
-	exec(t, db, `INSERT INTO events.outbox_mark AS m SELECT $1, 0, bit_or(set_bit(0::bit(1024), id, 1)) FROM unnest($2::int[]) id
-		ON CONFLICT (subscriber, block) DO UPDATE SET bits = m.bits | EXCLUDED.bits`, subscriber, ids)
-}
-
-// addOwedFailure records a failed delivery as a worker does: with a mark, and a row in
-// events.outbox_owed. owedState is a constant such as owedDead.
-func addOwedFailure(t *testing.T, db *pgtest.DB, subscriber string, id int64, owedState string) {
-	t.Helper()
-	markHandled(t, db, subscriber, id)
-	exec(t, db, "INSERT INTO events.outbox_owed SELECT id, $2, aggregate_type, aggregate_id, false, "+owedState+" FROM events.outbox WHERE id = $1", id, subscriber)
-}
-
-// assertOwedRows checks the content of events.outbox_owed. A row is written as "ID SUBSCRIBER",
-// followed by "onward" if it covers the aggregate's later events, and by "dead" or "later" if it is
-// not due.
-func assertOwedRows(t *testing.T, db *pgtest.DB, want ...string) {
-	t.Helper()
-	got := queryValue[[]string](t, db, `SELECT ARRAY(SELECT concat_ws(' ', outbox_id, subscriber, CASE WHEN onward THEN 'onward' END,
-		CASE WHEN next_retry_at = 'infinity' THEN 'dead' WHEN next_retry_at > now() THEN 'later' END) FROM events.outbox_owed ORDER BY outbox_id, subscriber)`)
-	if !slices.Equal(got, want) {
-		t.Errorf("owed rows are %q, want %q", got, want)
-	}
-}
-
-// databaseWithEvents returns a database with one event for each of states. The events have the ids
-// 1, 2, … and belong to one aggregate.
-func databaseWithEvents(t *testing.T, states ...string) *pgtest.DB {
-	t.Helper()
-	db := pgtest.Database(t)
-	for _, state := range states {
-		addEvent(t, db, 1, state)
-	}
-	return db
-}
 
 func TestRenameGroup(t *testing.T) {
 	t.Parallel()

@@ -17,7 +17,7 @@ import (
 // overtook it.
 func Pass(ctx context.Context, db DB, parts []Part, o Order) (passed int, err error) {
 	defer wrapError(&err, "pass")
-	pass := func(q *eventsdb.Queries, p eventsdb.RedriveOwedParams) (passed []Part, err error) {
+	pass := func(q *eventsdb.Queries, p partBatch) (passed []Part, err error) {
 		if err := q.AwaitOldWorkers(ctx, pgnames.OwedLock); err != nil {
 			return nil, err
 		}

@@ -86,7 +86,7 @@ func Resend(ctx context.Context, db DB, ids []int64, subscriber string, o Order)
 	}
 
 	done.Action = uuid.New()
-	resend := func(q *eventsdb.Queries, p eventsdb.RedriveOwedParams) (sent []Part, err error) {
+	resend := func(q *eventsdb.Queries, p partBatch) (sent []Part, err error) {
 		rows, err := q.ResendBatch(ctx, eventsdb.ResendBatchParams(p))
 		for _, r := range rows {
 			sent = append(sent, Part{r.OutboxID, r.Subscriber})

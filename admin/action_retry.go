@@ -44,7 +44,7 @@ func Retry(ctx context.Context, db DB, parts []Part, o Order) (done Retried, err
 		Overtaken: make(map[int64]int64),
 		Waiting:   make(map[int64]int64),
 	}
-	err = inBatches(parts, func(p eventsdb.RedriveOwedParams) error {
+	err = inBatches(parts, func(p partBatch) error {
 		var batch retryResult
 		err := changeDeliveries(ctx, db, func(q *eventsdb.Queries) (err error) {
 			batch, err = retryBatch(ctx, q, p)
@@ -73,7 +73,7 @@ type retryResult struct {
 
 // retryBatch makes the failed deliveries in p due. A failure is stored either in events.outbox, for
 // the whole event, or in events.outbox_owed, for one subscriber.
-func retryBatch(ctx context.Context, q *eventsdb.Queries, p eventsdb.RedriveOwedParams) (r retryResult, err error) {
+func retryBatch(ctx context.Context, q *eventsdb.Queries, p partBatch) (r retryResult, err error) {
 	// Lock events before owed rows, in the same order as workers do.
 	failed, err := lockFailed(ctx, q, p, false)
 	if err != nil {
@@ -147,7 +147,7 @@ func (r *Retried) add(batch retryResult) {
 
 // lockFailed locks the whole events in p that are retrying or dead according to events.outbox, and
 // returns their ids. If onlyDead is set, it returns only the dead ones.
-func lockFailed(ctx context.Context, q *eventsdb.Queries, p eventsdb.RedriveOwedParams, onlyDead bool) (ids []int64, err error) {
+func lockFailed(ctx context.Context, q *eventsdb.Queries, p partBatch, onlyDead bool) (ids []int64, err error) {
 	rows, err := q.LockFailed(ctx, wholeEventIDs(p))
 	for _, r := range rows {
 		if r.Dead || !onlyDead {
@@ -158,7 +158,7 @@ func lockFailed(ctx context.Context, q *eventsdb.Queries, p eventsdb.RedriveOwed
 }
 
 // wholeEventIDs returns the ids of the parts in p that name no subscriber.
-func wholeEventIDs(p eventsdb.RedriveOwedParams) (ids []int64) {
+func wholeEventIDs(p partBatch) (ids []int64) {
 	for i, subscriber := range p.Subscribers {
 		if subscriber == "" {
 			ids = append(ids, p.Ids[i])

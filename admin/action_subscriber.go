@@ -67,6 +67,7 @@ func Resume(ctx context.Context, db DB, subscriber string, o Order) (err error) 
 	return err
 }
 
+// setPaused stores the paused state, records the action, and notifies the workers.
 func setPaused(ctx context.Context, db DB, subscriber string, paused bool, o Order) (since time.Time, err error) {
 	err = inTransaction(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error {
 		at, err := q.PauseSubscriber(ctx, eventsdb.PauseSubscriberParams{Name: subscriber, Paused: paused})

@@ -100,7 +100,8 @@
 //
 //   - events.outbox holds the events. Its retry columns apply only to the unnamed group.
 //   - events.outbox_mark holds marks: one bit per subscriber and event. It is set once the
-//     subscriber has handled, skipped or failed the event.
+//     subscriber has handled, skipped or failed the event. The only subscriber of the unnamed
+//     group uses the columns of events.outbox instead.
 //   - events.outbox_owed holds owed rows: the retries, dead letters and replays of individual
 //     subscribers. An onward row is an owed row that also covers the aggregate's later events.
 package admin

@@ -240,6 +240,7 @@ func deleteEvents(ctx context.Context, q *eventsdb.Queries, ids []int64, done *E
 	return q.SetErasing(ctx, "off")
 }
 
+// explainPrivilege adds a pointer to the required grants to a permission error.
 func explainPrivilege(err error) error {
 	if errtext.SQLState(err) == errtext.InsufficientPrivilege {
 		return fmt.Errorf("the role needs the grants under \"Erasing\" in docs/roles.md: %w", err)

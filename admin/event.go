@@ -152,6 +152,7 @@ func (r *roster) readEvents(ctx context.Context, ids []int64, withPayloads bool)
 	return events, addAggregateKeys(ctx, r.q, events)
 }
 
+// finiteOrZero returns t in UTC, or the zero time if t is NULL or infinite.
 func finiteOrZero(t pgtype.Timestamptz) time.Time {
 	if t.InfinityModifier != pgtype.Finite {
 		return time.Time{}
@@ -159,6 +160,7 @@ func finiteOrZero(t pgtype.Timestamptz) time.Time {
 	return t.Time.UTC()
 }
 
+// finiteOrNil returns t in UTC, or nil if t is NULL or infinite.
 func finiteOrNil(t pgtype.Timestamptz) *time.Time {
 	if !t.Valid || t.InfinityModifier != pgtype.Finite {
 		return nil

@@ -184,12 +184,15 @@ func Choose(ctx context.Context, db DB, ids []int64, state State, subscriber str
 // batchSize is how many parts an action changes in one transaction.
 const batchSize = 500
 
-// inBatches sorts and deduplicates parts, and calls act for each batch. A batch is passed as
-// parallel arrays of event ids and subscribers, which is the form that the queries take.
-func inBatches(parts []Part, act func(p eventsdb.RedriveOwedParams) error) error {
+// partBatch holds parts as parallel arrays of event ids and subscribers. It converts to the
+// parameter type of every query that takes parts.
+type partBatch = eventsdb.RedriveOwedParams
+
+// inBatches sorts and deduplicates parts, and calls act for each batch.
+func inBatches(parts []Part, act func(p partBatch) error) error {
 	parts = slices.Compact(slices.SortedFunc(slices.Values(parts), compareParts))
 	for batch := range slices.Chunk(parts, batchSize) {
-		var p eventsdb.RedriveOwedParams
+		var p partBatch
 		for _, part := range batch {
 			p.Ids = append(p.Ids, part.Event)
 			p.Subscribers = append(p.Subscribers, part.Subscriber)

@@ -2,13 +2,16 @@ package admin_test
 
 import (
 	"context"
+	"errors"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 // beginHook is a pool that calls a function before each transaction.
@@ -44,5 +47,38 @@ func TestFindTakesATransactionForEachPage(t *testing.T) {
 	want := []admin.Part{{Event: 1}, {Event: 3}, {Event: 4}, {Event: 6}, {Event: 7}}
 	if err != nil || !slices.Equal(all, want) || transactions != 3 {
 		t.Errorf("found %v in %d transactions (%v), want %v in 3", all, transactions, err, want)
+	}
+}
+
+func TestChoose(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	deadForAll := addEvent(t, db, 1, isDead)
+	part := addEvent(t, db, 2, isPublished)
+	addOwedRow(t, db, part, "crm", owedDead)
+	addOwedRow(t, db, part, "mail", owedRetrying)
+	for _, c := range []struct {
+		state      admin.State
+		subscriber string
+		ids        []int64
+		want       []admin.Part
+		wrong      string
+	}{
+		{
+			state: admin.Dead,
+			ids:   []int64{part, deadForAll, part},
+			want:  []admin.Part{{Event: deadForAll}, {Event: part, Subscriber: "crm"}},
+		},
+		{state: admin.Retrying, ids: []int64{part}, want: []admin.Part{{Event: part, Subscriber: "mail"}}},
+		{state: admin.Dead, subscriber: "crm", ids: []int64{part}, want: []admin.Part{{Event: part, Subscriber: "crm"}}},
+		{state: admin.Dead, subscriber: "mail", ids: []int64{part}, wrong: `is not dead for subscriber "mail"`},
+		{state: admin.Dead, subscriber: "crm", ids: []int64{deadForAll}, wrong: `is not dead for subscriber "crm"`},
+		{state: admin.Retrying, ids: []int64{deadForAll, part}, wrong: "is dead, not retrying"},
+	} {
+		got, err := admin.Choose(t.Context(), db.Pool, c.ids, c.state, c.subscriber)
+		_, refused := errors.AsType[*admin.StateError](err)
+		if !slices.Equal(got, c.want) || refused != (c.wrong != "") || refused && !strings.Contains(err.Error(), c.wrong) {
+			t.Errorf("%+v: %v, %v", c, got, err)
+		}
 	}
 }

@@ -88,6 +88,7 @@ func Show(ctx context.Context, db DB, id int64) (d *Detail, err error) {
 	return d, err
 }
 
+// show implements [Show] within the roster's transaction.
 func (r *roster) show(ctx context.Context, id int64, withPayload bool) (*Detail, error) {
 	facts, err := r.q.SchemaFacts(ctx)
 	if err != nil {

@@ -122,6 +122,9 @@ const inexactFilterHint = " No filter selects only these events, so list them an
 // last problem combines the smallest ones.
 const maxFailureProblems = 5
 
+// maxShownErrors limits the length of [Problem].Errors.
+const maxShownErrors = 3
+
 // failureProblems returns a problem for each class of retrying deliveries, largest class first.
 func (o *Overview) failureProblems(f *statusFacts) (problems []Problem) {
 	classes := slices.DeleteFunc(f.classifyFailures(), func(class *failureClass) bool {
@@ -160,7 +163,7 @@ func (o *Overview) classProblem(class *failureClass, f *statusFacts) Problem {
 		Kind:       ProblemFailing,
 		Subscriber: class.subscriber,
 		Events:     class.events,
-		Errors:     class.errors[:min(3, len(class.errors))],
+		Errors:     class.errors[:min(maxShownErrors, len(class.errors))],
 		Holds:      class.held,
 	}
 	p.Filter, p.Exact = f.filterFor(class)
@@ -226,7 +229,7 @@ func (o *Overview) otherFailuresProblem(classes []*failureClass) Problem {
 		p.Errors = append(p.Errors, class.errors...)
 	}
 	slices.SortStableFunc(p.Errors, func(a, b ErrorCount) int { return cmp.Compare(b.Events, a.Events) })
-	p.Errors = p.Errors[:min(3, len(p.Errors))]
+	p.Errors = p.Errors[:min(maxShownErrors, len(p.Errors))]
 	p.Title = Number{p.Events, o.capped[Retrying]}.String() + " events fail for other reasons"
 	p.Text = "They are retried automatically." + inexactFilterHint
 	if p.Holds > 0 || p.HoldsAtLeast {
@@ -281,7 +284,7 @@ func (o *Overview) deadLetterProblems(f *statusFacts) []Problem {
 		}
 	}
 	slices.SortStableFunc(p.Errors, func(a, b ErrorCount) int { return cmp.Compare(b.Events, a.Events) })
-	p.Errors = p.Errors[:min(3, len(p.Errors))]
+	p.Errors = p.Errors[:min(maxShownErrors, len(p.Errors))]
 	return []Problem{p}
 }
 

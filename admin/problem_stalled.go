@@ -67,8 +67,8 @@ func (o *Overview) recordKnownCauses(f *statusFacts) {
 		o.Groups[i].workersUnknown = o.Standby
 	}
 
-	closed := slices.ContainsFunc(f.rowSecurity, func(table eventsdb.RowSecurityRow) bool { return table.Closed })
-	byDatabase := o.Standby || closed || f.writesBlocked()
+	hidesAllRows := func(table eventsdb.RowSecurityRow) bool { return table.Closed }
+	byDatabase := o.Standby || slices.ContainsFunc(f.rowSecurity, hidesAllRows) || f.writesBlocked()
 	for _, s := range o.Subscribers {
 		if late := s.late; late != nil {
 			late.explained = byDatabase || late.worker != nil && late.worker.isHalted()
@@ -164,7 +164,9 @@ func (g *Group) workerProblems(f *statusFacts) (problems []Problem) {
 				"The worker %s stands by and gets no events, because the two are set up differently. "+
 				"During a deploy, this ends when the old replicas stop, and it then gets the events of the types that it adds.",
 				g.describeWorker(g.Owners[0].Session), g.describeWorker(g.Differing[0])),
-			Remedies: []Remedy{thenCheck("Otherwise stop the worker that does not belong here, or give it a new group (--group, Config.Group)")},
+			Remedies: []Remedy{
+				thenCheck("Otherwise stop the worker that does not belong here, or give it a new group (--group, Config.Group)"),
+			},
 		})
 	}
 
@@ -184,11 +186,12 @@ func (g *Group) workerProblems(f *statusFacts) (problems []Problem) {
 	// A worker hands over a partition only after recording all its deliveries. While writes fail,
 	// unserved partitions are therefore only a symptom.
 	if g.hasUnservedPartitions() && !f.writesBlocked() && !slices.ContainsFunc(g.Owners, Owner.isHalted) {
+		unserved := words.Events(int64(pgnames.Partitions-g.Partitions()), "partition")
 		least := slices.MinFunc(g.Owners, func(a, b Owner) int { return a.Partitions - b.Partitions })
 		problems = append(problems, Problem{
 			Kind:  ProblemStuck,
 			Group: g.Name,
-			Title: "No replica serves " + words.Events(int64(pgnames.Partitions-g.Partitions()), "partition") + " of " + g.displayName(),
+			Title: "No replica serves " + unserved + " of " + g.displayName(),
 			Text: fmt.Sprintf("Their events wait. The worker %s has only %d of %d.",
 				least.location(), least.Partitions, pgnames.Partitions),
 			Remedies: []Remedy{terminateRemedy("If this lasts, restart that worker, or end its session", least.PID)},

@@ -16,28 +16,6 @@ import (
 	"github.com/outbox/outbox/internal/worker/history"
 )
 
-// addSubscribers registers subscribers of all event types. A name of the form "group/name" also
-// registers the group.
-func addSubscribers(t *testing.T, db *pgtest.DB, names ...string) {
-	t.Helper()
-	for _, name := range names {
-		exec(t, db, "INSERT INTO events.outbox_subscriber (name, types) VALUES ($1, '{*}')", name)
-		if group, _, named := strings.Cut(name, "/"); named {
-			exec(t, db, "INSERT INTO events.outbox_group SELECT $1, count(*) + 1 FROM events.outbox_group ON CONFLICT DO NOTHING", group)
-			exec(t, db, "UPDATE events.outbox_subscriber SET group_name = $2, since = '-infinity' WHERE name = $1", name, group)
-		}
-	}
-}
-
-// setBits marks the events that meet the SQL condition where as handled by subscriber. The
-// condition's parameters start at $2.
-func setBits(t *testing.T, db *pgtest.DB, subscriber, where string, args ...any) {
-	t.Helper()
-	exec(t, db, `INSERT INTO events.outbox_mark AS m
-		SELECT $1, id >> 10, bit_or(set_bit(0::bit(1024), (id & 1023)::int, 1)) FROM events.outbox WHERE `+where+` GROUP BY 2
-		ON CONFLICT (subscriber, block) DO UPDATE SET bits = m.bits | EXCLUDED.bits`, append([]any{subscriber}, args...)...)
-}
-
 // addEvents inserts n events, spread over 40 aggregates. publishedAt is an SQL expression.
 func addEvents(t *testing.T, db *pgtest.DB, n int, publishedAt string) {
 	t.Helper()

@@ -28,6 +28,8 @@ const noRestart = "The worker keeps trying. Do not restart it: that repeats the 
 // thenCheck returns a remedy for a manual action. Its command only verifies the result.
 func thenCheck(action string) Remedy { return Remedy{action + ". Then check", "outbox status"} }
 
+// adviceByFault holds the advice for each known kind of fault. To "mark" an event means to record
+// in the database that it was delivered.
 var adviceByFault = map[presence.FaultKind]faultAdvice{
 	presence.Marks: {
 		kind:  ProblemMarks,

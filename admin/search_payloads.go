@@ -127,7 +127,7 @@ func (s *searchStep) run(ctx context.Context) error {
 			return err
 		}
 		ids = inScanOrder(pageSpan, sortedUnique(ids))
-		// A slow source or network must not leave a step without time for the payloads.
+		// Allow at least a quarter of the timeout, even if a slow source or network has used it up.
 		searched, err := s.searchBatch(ctx, ids, max(time.Until(deadline), s.limits.timeout/4))
 		if err != nil {
 			return err

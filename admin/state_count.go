@@ -133,7 +133,9 @@ func (c *eventCounts) backlog() Number { return Number{c.undelivered, c.capped} 
 
 // countEvents counts up to limit+1 events for each subscriber and kind of delivery. The extra event
 // shows whether the limit was exceeded. visit may be nil.
-func (r *roster) countEvents(ctx context.Context, now time.Time, limit int64, visit func(*eventState)) (*backlogCounter, error) {
+func (r *roster) countEvents(
+	ctx context.Context, now time.Time, limit int64, visit func(*eventState),
+) (*backlogCounter, error) {
 	c := &backlogCounter{
 		roster:      r,
 		now:         now,

@@ -74,6 +74,7 @@ func Catalogue(ctx context.Context, db DB) (types []EventType, rates *Rates, err
 	return types, rates, err
 }
 
+// countUnpublishedByType counts the oldest [ProblemsAtMost] unpublished events by event type.
 func countUnpublishedByType(ctx context.Context, q *eventsdb.Queries) (map[string]int64, error) {
 	rows, err := q.UnpublishedTypes(ctx, ProblemsAtMost)
 	counts := make(map[string]int64)

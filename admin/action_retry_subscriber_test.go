@@ -1,16 +1,11 @@
 package admin_test
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
-	"os"
-	"regexp"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"testing"
 
@@ -19,63 +14,6 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
-
-// owedRows returns the deliveries in events.outbox_owed, and whether each one is due.
-func owedRows(t *testing.T, db *pgtest.DB) map[admin.Part]bool {
-	t.Helper()
-	rows, err := db.Pool.Query(t.Context(), "SELECT outbox_id, subscriber, next_retry_at <= now() FROM events.outbox_owed")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer rows.Close()
-	list := make(map[admin.Part]bool)
-	for rows.Next() {
-		var p admin.Part
-		var due bool
-		if err := rows.Scan(&p.Event, &p.Subscriber, &due); err != nil {
-			t.Fatal(err)
-		}
-		list[p] = due
-	}
-	return list
-}
-
-func TestShowSaysWhichSubscribersLackAnEvent(t *testing.T) {
-	t.Parallel()
-	db := pgtest.Database(t)
-	first := addEvent(t, db, 1, isPublished)
-	second := addEvent(t, db, 1, isPublished)
-	third := addEvent(t, db, 1, isPublished)
-	addOwedRow(t, db, first, "crm", owedDead)
-	addOwedRow(t, db, first, "mail", owedRetrying)
-	addOwedRow(t, db, second, "audit", owedWaiting)
-	// A failure in another aggregate must not show up.
-	addOwedRow(t, db, addEvent(t, db, 2, isPublished), "other", owedRetrying)
-
-	d, err := admin.Show(t.Context(), db.Pool, first)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if d.State != admin.Dead || len(d.LackedBy) != 2 {
-		t.Fatalf("%+v", d)
-	}
-	if crm := d.LackedBy[0]; crm != (admin.Lack{Subscriber: "crm", State: admin.Dead, RetryCount: 10, LastError: "Connection refused"}) {
-		t.Errorf("%+v", crm)
-	}
-	mail := d.LackedBy[1]
-	if mail.Subscriber != "mail" || mail.State != admin.Retrying || mail.RetryCount != 2 ||
-		mail.NextRetryAt == nil || mail.LaterWaiting != 2 {
-		t.Errorf("%+v", mail)
-	}
-
-	d, err = admin.Show(t.Context(), db.Pool, third)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if d.State != admin.Held || len(d.LackedBy) != 2 || d.LackedBy[0].Behind != second || d.LackedBy[1].Behind != first {
-		t.Errorf("unexpected detail: %+v", d)
-	}
-}
 
 func TestRedriveForASubscriber(t *testing.T) {
 	t.Parallel()
@@ -233,93 +171,6 @@ func TestAWorkerTakesWhatWasRedriven(t *testing.T) {
 		}
 		return nil
 	})
-}
-
-func TestChoose(t *testing.T) {
-	t.Parallel()
-	db := pgtest.Database(t)
-	deadForAll := addEvent(t, db, 1, isDead)
-	part := addEvent(t, db, 2, isPublished)
-	addOwedRow(t, db, part, "crm", owedDead)
-	addOwedRow(t, db, part, "mail", owedRetrying)
-	for _, c := range []struct {
-		state      admin.State
-		subscriber string
-		ids        []int64
-		want       []admin.Part
-		wrong      string
-	}{
-		{
-			state: admin.Dead,
-			ids:   []int64{part, deadForAll, part},
-			want:  []admin.Part{{Event: deadForAll}, {Event: part, Subscriber: "crm"}},
-		},
-		{state: admin.Retrying, ids: []int64{part}, want: []admin.Part{{Event: part, Subscriber: "mail"}}},
-		{state: admin.Dead, subscriber: "crm", ids: []int64{part}, want: []admin.Part{{Event: part, Subscriber: "crm"}}},
-		{state: admin.Dead, subscriber: "mail", ids: []int64{part}, wrong: `is not dead for subscriber "mail"`},
-		{state: admin.Dead, subscriber: "crm", ids: []int64{deadForAll}, wrong: `is not dead for subscriber "crm"`},
-		{state: admin.Retrying, ids: []int64{deadForAll, part}, wrong: "is dead, not retrying"},
-	} {
-		got, err := admin.Choose(t.Context(), db.Pool, c.ids, c.state, c.subscriber)
-		_, refused := errors.AsType[*admin.StateError](err)
-		if !slices.Equal(got, c.want) || refused != (c.wrong != "") || refused && !strings.Contains(err.Error(), c.wrong) {
-			t.Errorf("%+v: %v, %v", c, got, err)
-		}
-	}
-}
-
-func TestDiscardForASubscriber(t *testing.T) {
-	t.Parallel()
-	db := pgtest.Database(t)
-	part := addEvent(t, db, 1, isPublished)
-	deadForAll := addEvent(t, db, 2, isDead)
-	addOwedRow(t, db, part, "crm", owedDead)
-	addOwedRow(t, db, part, "mail", owedDead)
-	addOwedRow(t, db, part, "audit", owedRetrying)
-
-	var kept bytes.Buffer
-	chosen := []admin.Part{{Event: part, Subscriber: "mail"}, {Event: part, Subscriber: "audit"}, {Event: part, Subscriber: "none"}, {Event: part}}
-	if n, err := admin.Discard(t.Context(), db.Pool, chosen, admin.CopyLines(&kept), admin.Order{}); err != nil || n != 1 {
-		t.Fatalf("got %d, error %v", n, err)
-	}
-	var line struct {
-		ID   int64
-		Owed []struct {
-			Subscriber string
-			LastError  string `json:"last_error"`
-		}
-	}
-	if err := json.Unmarshal(kept.Bytes(), &line); err != nil || line.ID != part ||
-		len(line.Owed) != 3 || line.Owed[2].Subscriber != "mail" || line.Owed[2].LastError != "Connection refused" {
-		t.Errorf("kept %s: %v", kept.Bytes(), err)
-	}
-	want := map[admin.Part]bool{{Event: part, Subscriber: "crm"}: false, {Event: part, Subscriber: "audit"}: false}
-	if got := owedRows(t, db); !maps.Equal(got, want) {
-		t.Errorf("remaining: %v, want %v", got, want)
-	}
-
-	// Restore the dead letter with the SQL from the runbook.
-	text, err := os.ReadFile("../docs/operations.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	exec(t, db, "CREATE TABLE kept AS SELECT id, $1::jsonb AS event, now() AS kept_at FROM events.outbox WHERE id = "+fmt.Sprint(part), kept.String())
-	insert := regexp.MustCompile("(?s)INSERT INTO events.outbox_owed\n.*?;").FindString(string(text))
-	exec(t, db, strings.NewReplacer("4711", fmt.Sprint(part), "analytics", "mail").Replace(insert))
-	want[admin.Part{Event: part, Subscriber: "mail"}] = false
-	if got := owedRows(t, db); !maps.Equal(got, want) {
-		t.Errorf("restored: %v, want %v", got, want)
-	}
-
-	kept.Reset()
-	n, err := admin.Discard(t.Context(), db.Pool, findParts(t, db.Pool, admin.Filter{State: admin.Dead}), admin.CopyLines(&kept), admin.Order{})
-	if err != nil || n != 3 {
-		t.Fatalf("got %d, error %v", n, err)
-	}
-	if got := eventStates(t, db); !maps.Equal(got, map[int64]admin.State{part: admin.Retrying}) ||
-		bytes.Count(kept.Bytes(), []byte("\n")) != 2 {
-		t.Errorf("remaining: %v without %d; kept %s", got, deadForAll, kept.Bytes())
-	}
 }
 
 // A receiver has asked for a delay, so retry_count is still 0. An operator must be able to end that

@@ -1,0 +1,298 @@
+package admin_test
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
+)
+
+func TestDiscard(t *testing.T) {
+	t.Parallel()
+
+	// line is the copy of an event, as CopyLines writes it.
+	type line struct {
+		ID      int64           `json:"id"`
+		Payload json.RawMessage `json:"payload"`
+		Region  string          `json:"region"`
+		Owed    []struct{ Subscriber string }
+	}
+	parse := func(t *testing.T, text []byte) (lines []line) {
+		t.Helper()
+		for l := range bytes.Lines(text) {
+			var one line
+			if err := json.Unmarshal(l, &one); err != nil {
+				t.Fatalf("%s: %v", l, err)
+			}
+			lines = append(lines, one)
+		}
+		return lines
+	}
+
+	t.Run("copies whole events before deleting them", func(t *testing.T) {
+		t.Parallel()
+		db := pgtest.Database(t)
+		// The copy must include columns that the service has added.
+		exec(t, db, "ALTER TABLE events.outbox ADD COLUMN region TEXT DEFAULT 'eu'")
+		for range 30 {
+			addEvent(t, db, 1, isDead)
+		}
+		first := addEvent(t, db, 2, isDead)
+		other := addEvent(t, db, 3, isDead)
+		var plain bytes.Buffer
+		n, err := admin.Discard(t.Context(), db.Pool, wholeEvents(first, first), admin.CopyLines(&plain), admin.Order{})
+		if err != nil || n != 1 {
+			t.Fatalf("got %d, error %v", n, err)
+		}
+		lines := parse(t, plain.Bytes())
+		if len(lines) != 1 || lines[0].ID != first || lines[0].Region != "eu" || lines[0].Owed == nil ||
+			!strings.Contains(string(lines[0].Payload), "12345678901234567890") {
+			t.Errorf("kept %s", plain.Bytes())
+		}
+		var rest bytes.Buffer
+		n, err = admin.Discard(t.Context(), db.Pool, findParts(t, db.Pool, admin.Filter{}), admin.CopyLines(&rest), admin.Order{})
+		if err != nil || n != 31 {
+			t.Fatalf("got %d, error %v", n, err)
+		}
+		if lines := parse(t, rest.Bytes()); len(lines) != 31 || lines[30].ID != other {
+			t.Errorf("%d lines are kept", len(lines))
+		}
+		if left := eventStates(t, db); len(left) != 0 {
+			t.Errorf("remaining: %v", left)
+		}
+	})
+
+	t.Run("rows copied to a table can be restored", func(t *testing.T) {
+		t.Parallel()
+		db := pgtest.Database(t)
+		for range 2 { // The first round creates the table, and the second reuses it.
+			id := addEvent(t, db, 1, isDead)
+			row := queryValue[string](t, db, "SELECT to_jsonb(o)::text FROM events.outbox o WHERE id = $1", id)
+			n, err := admin.Discard(t.Context(), db.Pool, wholeEvents(id), admin.CopyTable(pgx.Identifier{"public", `odd "name"`}), admin.Order{})
+			if err != nil || n != 1 {
+				t.Fatalf("got %d, error %v", n, err)
+			}
+			exec(t, db, `INSERT INTO events.outbox SELECT (jsonb_populate_record(NULL::events.outbox, event)).* FROM public."odd ""name""" WHERE id = $1`, id)
+			if again := queryValue[string](t, db, "SELECT to_jsonb(o)::text FROM events.outbox o WHERE id = $1", id); again != row {
+				t.Errorf("restored: %s, was %s", again, row)
+			}
+		}
+		if n := queryValue[int](t, db, `SELECT count(*) FROM public."odd ""name""" WHERE kept_at <= now() AND kept_by = session_user`); n != 2 {
+			t.Errorf("%d rows, want 2", n)
+		}
+	})
+
+	t.Run("fails if the table does not store the copies", func(t *testing.T) {
+		t.Parallel()
+		db := pgtest.Database(t)
+		dead := addEvent(t, db, 1, isDead)
+		exec(t, db, `CREATE TABLE dropping (id BIGINT, event JSONB);
+			CREATE FUNCTION drop_it() RETURNS TRIGGER LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';
+			CREATE TRIGGER t BEFORE INSERT ON dropping FOR EACH ROW EXECUTE FUNCTION drop_it();
+			CREATE TABLE nothing (id BIGINT, event JSONB);
+			CREATE RULE r AS ON INSERT TO nothing DO INSTEAD NOTHING;
+			CREATE TABLE other (id BIGINT);
+			CREATE TABLE wrong (id BIGINT, event INTEGER);
+			CREATE SEQUENCE counts`)
+		for table, want := range map[string]string{
+			"public.dropping": "took 0 of 1 events: look at its triggers",
+			"public.nothing":  "took 0 of 1 events: look at its triggers",
+			"public.other":    "is not a table of kept events, which has the columns id BIGINT and event JSONB",
+			"public.wrong":    "is not a table of kept events",
+			"public.counts":   "public", // PostgreSQL's message depends on the kind of relation.
+			"lost.events":     `schema "lost" does not exist`,
+		} {
+			_, err := admin.Discard(t.Context(), db.Pool, wholeEvents(dead), admin.CopyTable(strings.Split(table, ".")), admin.Order{})
+			if err == nil || !strings.Contains(err.Error(), want) {
+				t.Errorf("%s: %v, want %s", table, err, want)
+			}
+		}
+		if got := eventStates(t, db)[dead]; got != admin.Dead {
+			t.Errorf("the event's state is %s", got)
+		}
+	})
+
+	t.Run("copies times in UTC regardless of the session's time zone", func(t *testing.T) {
+		t.Parallel()
+		db := pgtest.Database(t)
+		conn := db.Connect(t)
+		if _, err := conn.Exec(t.Context(), "SET TimeZone = 'Asia/Kolkata'"); err != nil {
+			t.Fatal(err)
+		}
+		var kept bytes.Buffer
+		_, err := admin.Discard(t.Context(), conn, wholeEvents(addEvent(t, db, 1, isDead)), admin.CopyLines(&kept), admin.Order{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		addEvent(t, db, 1, isOld)
+		n, err := admin.Archive(t.Context(), conn, admin.ArchiveOptions{Copy: admin.CopyLines(&kept)})
+		if err != nil || n.Events != 1 {
+			t.Fatal(n, err)
+		}
+		if n := strings.Count(kept.String(), `+00:00"`); n != 3 || strings.Contains(kept.String(), "+05:30") {
+			t.Errorf("kept %s", kept.String())
+		}
+	})
+
+	t.Run("a copied line can be restored as docs/operations.md describes", func(t *testing.T) {
+		t.Parallel()
+		text, err := os.ReadFile("../docs/operations.md")
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, section, _ := strings.Cut(string(text), "\n## Putting an event back\n")
+		create := regexp.MustCompile(`(?m)^CREATE TEMP TABLE.*;$`).FindString(section)
+		copying := regexp.MustCompile(`(?m)^\\(copy kept \(event\)) FROM PROGRAM '.*' (WITH .*)$`).FindStringSubmatch(section)
+		insert := regexp.MustCompile("(?s)```sql\n(INSERT.*?)```").FindStringSubmatch(section)
+		insertNull := regexp.MustCompile("(?s)```sql\n(BEGIN;.*?COMMIT;\n)```").FindStringSubmatch(section)
+		if create == "" || copying == nil || insert == nil || insertNull == nil {
+			t.Fatalf("%q, %q, %q, %q", create, copying, insert, insertNull)
+		}
+		db := pgtest.Database(t)
+		other := addEvent(t, db, 1, isDead)
+		id := addEvent(t, db, 1, isDead)
+		null := addEvent(t, db, 1, isDead+", payload = 'null'")
+		exec(t, db, `UPDATE events.outbox SET payload = '{"odd": "\\u0001, \\\\ and \"quotes\" 1e400"}', last_error = E'a\nb\t\\.' WHERE id = $1`, id)
+		row := queryValue[string](t, db, "SELECT to_jsonb(o)::text FROM events.outbox o WHERE id = $1", id)
+		var lines bytes.Buffer
+		before := strings.Replace(row, `"a\n`, `"before\n`, 1)
+		// An older copy of the same event, which the restore must ignore.
+		fmt.Fprintln(&lines, before)
+		rowOfNull := queryValue[string](t, db, "SELECT to_jsonb(o)::text FROM events.outbox o WHERE id = $1", null)
+		n, err := admin.Discard(t.Context(), db.Pool, wholeEvents(other, id, null), admin.CopyLines(&lines), admin.Order{})
+		if err != nil || n != 3 || before == row {
+			t.Fatalf("got %d, error %v", n, err)
+		}
+		err = db.Pool.AcquireFunc(t.Context(), func(conn *pgxpool.Conn) error {
+			if _, err := conn.Exec(t.Context(), create); err != nil {
+				return err
+			}
+			if _, err := conn.Conn().PgConn().CopyFrom(t.Context(), &lines, copying[1]+" FROM STDIN "+copying[2]); err != nil {
+				return err
+			}
+			for _, q := range []string{strings.ReplaceAll(insert[1], "4711", fmt.Sprint(id)), strings.ReplaceAll(insertNull[1], "4711", fmt.Sprint(null))} {
+				if _, err := conn.Conn().PgConn().Exec(t.Context(), q).ReadAll(); err != nil {
+					return fmt.Errorf("%s: %w", q, err)
+				}
+			}
+			return nil
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		want := row + "\n" + rowOfNull
+		if again := queryValue[string](t, db, `SELECT string_agg(to_jsonb(o)::text, E'\n' ORDER BY id) FROM events.outbox o`); again != want {
+			t.Errorf("restored: %s, was %s", again, want)
+		}
+	})
+
+	t.Run("deletes nothing if the copy fails", func(t *testing.T) {
+		t.Parallel()
+		db := pgtest.Database(t)
+		for range 3 {
+			addEvent(t, db, 1, isDead)
+		}
+		full := errors.New("disk full")
+		keep := func(ctx context.Context, tx pgx.Tx, ids []int64) error { return full }
+		n, err := admin.Discard(t.Context(), db.Pool, findParts(t, db.Pool, admin.Filter{}), keep, admin.Order{})
+		if n != 0 || !errors.Is(err, full) {
+			t.Errorf("got %d, error %v", n, err)
+		}
+		_, err = admin.Discard(t.Context(), db.Pool, findParts(t, db.Pool, admin.Filter{}), nil, admin.Order{})
+		if err == nil {
+			t.Error("Discard accepted a nil CopyFunc")
+		}
+		if left := eventStates(t, db); len(left) != 3 {
+			t.Errorf("remaining: %v", left)
+		}
+	})
+
+	t.Run("only dead letters are deleted", func(t *testing.T) {
+		t.Parallel()
+		db := pgtest.Database(t)
+		dead := addEvent(t, db, 1, isDead)
+		for _, state := range []string{isPending, isRetrying, isPublished} {
+			addEvent(t, db, 2, state)
+		}
+		var kept bytes.Buffer
+		n, err := admin.Discard(t.Context(), db.Pool, findParts(t, db.Pool, admin.Filter{State: admin.All, NewerThan: time.Hour}), admin.CopyLines(&kept), admin.Order{})
+		if err != nil || n != 1 {
+			t.Errorf("got %d, error %v", n, err)
+		}
+		if left := eventStates(t, db); len(left) != 3 || left[dead] != "" {
+			t.Errorf("remaining: %v", left)
+		}
+		_, err = admin.Choose(t.Context(), db.Pool, slices.Collect(maps.Keys(eventStates(t, db))), admin.Dead, "")
+		if err == nil {
+			t.Error("Choose accepted events that are not dead")
+		}
+	})
+}
+
+func TestDiscardForASubscriber(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	part := addEvent(t, db, 1, isPublished)
+	deadForAll := addEvent(t, db, 2, isDead)
+	addOwedRow(t, db, part, "crm", owedDead)
+	addOwedRow(t, db, part, "mail", owedDead)
+	addOwedRow(t, db, part, "audit", owedRetrying)
+
+	var kept bytes.Buffer
+	chosen := []admin.Part{{Event: part, Subscriber: "mail"}, {Event: part, Subscriber: "audit"}, {Event: part, Subscriber: "none"}, {Event: part}}
+	if n, err := admin.Discard(t.Context(), db.Pool, chosen, admin.CopyLines(&kept), admin.Order{}); err != nil || n != 1 {
+		t.Fatalf("got %d, error %v", n, err)
+	}
+	var line struct {
+		ID   int64
+		Owed []struct {
+			Subscriber string
+			LastError  string `json:"last_error"`
+		}
+	}
+	if err := json.Unmarshal(kept.Bytes(), &line); err != nil || line.ID != part ||
+		len(line.Owed) != 3 || line.Owed[2].Subscriber != "mail" || line.Owed[2].LastError != "Connection refused" {
+		t.Errorf("kept %s: %v", kept.Bytes(), err)
+	}
+	want := map[admin.Part]bool{{Event: part, Subscriber: "crm"}: false, {Event: part, Subscriber: "audit"}: false}
+	if got := owedRows(t, db); !maps.Equal(got, want) {
+		t.Errorf("remaining: %v, want %v", got, want)
+	}
+
+	// Restore the dead letter with the SQL from the runbook.
+	text, err := os.ReadFile("../docs/operations.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	exec(t, db, "CREATE TABLE kept AS SELECT id, $1::jsonb AS event, now() AS kept_at FROM events.outbox WHERE id = "+fmt.Sprint(part), kept.String())
+	insert := regexp.MustCompile("(?s)INSERT INTO events.outbox_owed\n.*?;").FindString(string(text))
+	exec(t, db, strings.NewReplacer("4711", fmt.Sprint(part), "analytics", "mail").Replace(insert))
+	want[admin.Part{Event: part, Subscriber: "mail"}] = false
+	if got := owedRows(t, db); !maps.Equal(got, want) {
+		t.Errorf("restored: %v, want %v", got, want)
+	}
+
+	kept.Reset()
+	n, err := admin.Discard(t.Context(), db.Pool, findParts(t, db.Pool, admin.Filter{State: admin.Dead}), admin.CopyLines(&kept), admin.Order{})
+	if err != nil || n != 3 {
+		t.Fatalf("got %d, error %v", n, err)
+	}
+	if got := eventStates(t, db); !maps.Equal(got, map[int64]admin.State{part: admin.Retrying}) ||
+		bytes.Count(kept.Bytes(), []byte("\n")) != 2 {
+		t.Errorf("remaining: %v without %d; kept %s", got, deadForAll, kept.Bytes())
+	}
+}

@@ -1,0 +1,215 @@
+package admin_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/pg/errtext"
+	"github.com/outbox/outbox/internal/pg/pgnames"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
+)
+
+// lostCommitConn is a connection on which every COMMIT succeeds but returns a network error, as if
+// the response was lost.
+type lostCommitConn struct{ *pgx.Conn }
+
+func (l lostCommitConn) Begin(ctx context.Context) (pgx.Tx, error) {
+	tx, err := l.Conn.Begin(ctx)
+	return lostCommitTx{tx}, err
+}
+
+type lostCommitTx struct{ pgx.Tx }
+
+func (l lostCommitTx) Commit(ctx context.Context) error {
+	return errors.Join(l.Tx.Commit(ctx), io.ErrUnexpectedEOF)
+}
+
+func TestRedrive(t *testing.T) {
+	t.Parallel()
+
+	t.Run("makes dead letters due in id order and keeps their retry counts", func(t *testing.T) {
+		t.Parallel()
+		db := pgtest.Database(t)
+		var ids []int64
+		for range 5 {
+			ids = append(ids, addEvent(t, db, 1, isDead))
+		}
+		addEvent(t, db, 1, isPublished)
+		addEvent(t, db, 1, isPublished)
+		addEvent(t, db, 2, isDead) // This one is not retried.
+		listening := db.Connect(t)
+		if _, err := listening.Exec(t.Context(), "LISTEN "+pgnames.RetryChannel); err != nil {
+			t.Fatal(err)
+		}
+
+		done, err := admin.Retry(t.Context(), db.Pool, wholeEvents(ids[3], ids[0], ids[3], ids[1], ids[2]), admin.Order{})
+		if err != nil || done.Parts != 4 {
+			t.Fatalf("got %+v, error %v", done, err)
+		}
+		if want := map[int64]int64{ids[0]: 2, ids[1]: 2, ids[2]: 2, ids[3]: 2}; !maps.Equal(done.Overtaken, want) {
+			t.Errorf("overtaken %v, want %v", done.Overtaken, want)
+		}
+		if _, err := listening.WaitForNotification(t.Context()); err != nil {
+			t.Errorf("workers were not notified: %v", err)
+		}
+		due := queryValue[[]int64](t, db, "SELECT array_agg(id ORDER BY next_retry_at, id DESC) FROM events.outbox WHERE next_retry_at <= now() AND retry_count = 10")
+		if !slices.Equal(due, ids[:4]) {
+			t.Errorf("due events are %v, want %v", due, ids[:4])
+		}
+	})
+
+	t.Run("rejects events that are not dead letters and leaves them unchanged", func(t *testing.T) {
+		t.Parallel()
+		db := pgtest.Database(t)
+		dead := addEvent(t, db, 1, isDead)
+		pending := addEvent(t, db, 2, isPending)
+		retrying := addEvent(t, db, 3, isRetrying)
+		published := addEvent(t, db, 4, isPublished)
+		before := eventStates(t, db)
+		_, err := admin.Choose(t.Context(), db.Pool, []int64{dead, pending, retrying, published, 4711}, admin.Dead, "")
+		wrong, ok := errors.AsType[*admin.StateError](err)
+		if !ok || !slices.Equal(wrong.Missing, []int64{4711}) ||
+			!maps.Equal(wrong.Other, map[int64]admin.State{
+				pending:   admin.Pending,
+				retrying:  admin.Retrying,
+				published: admin.Published,
+			}) {
+			t.Errorf("%v", err)
+		}
+		done, err := admin.Retry(t.Context(), db.Pool, wholeEvents(pending, published, 4711), admin.Order{})
+		if err != nil || done.Parts != 0 {
+			t.Errorf("got %+v, error %v", done, err)
+		}
+		if after := eventStates(t, db); !maps.Equal(before, after) {
+			t.Errorf("states were %v, are %v", before, after)
+		}
+	})
+
+	t.Run("retries all matches across several batches", func(t *testing.T) {
+		t.Parallel()
+		db := pgtest.Database(t)
+		exec(t, db, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, retry_count, next_retry_at)
+			SELECT 'order', gen_random_uuid(), CASE WHEN i % 2 = 0 THEN 'Placed' ELSE 'Paid' END, '{}', 10, 'infinity' FROM generate_series(1, 2400) i`)
+		done, err := admin.Retry(t.Context(), db.Pool, findParts(t, db.Pool, admin.Filter{State: admin.Dead, EventType: "Paid"}), admin.Order{})
+		if err != nil || done.Parts != 1200 || len(done.Overtaken) != 0 {
+			t.Fatalf("got %+v, error %v", done, err)
+		}
+		if n := queryValue[int](t, db, "SELECT count(*) FROM events.outbox WHERE event_type = 'Paid' AND next_retry_at <= now()"); n != 1200 {
+			t.Errorf("%d are due", n)
+		}
+		if n := queryValue[int](t, db, "SELECT count(DISTINCT next_retry_at) FROM events.outbox WHERE next_retry_at <= now()"); n != 1200 {
+			t.Errorf("they have %d different times, want one each", n)
+		}
+		if n := queryValue[int](t, db, "SELECT count(*) FROM events.outbox WHERE event_type = 'Placed' AND next_retry_at = 'infinity'"); n != 1200 {
+			t.Errorf("%d others are dead, want them all", n)
+		}
+	})
+
+	t.Run("reports events that an earlier event blocks", func(t *testing.T) {
+		t.Parallel()
+		db := pgtest.Database(t)
+		blocking := addEvent(t, db, 1, isRetrying)
+		free := addEvent(t, db, 2, isDead)
+		first := addEvent(t, db, 1, isDead)
+		second := addEvent(t, db, 1, isDead)
+		// An event whose retry is already due is not reported as a blocker.
+		due := addEvent(t, db, 3, "retry_count = 1, next_retry_at = now()")
+		behind := addEvent(t, db, 3, isDead)
+		done, err := admin.Retry(t.Context(), db.Pool, wholeEvents(free, first, second, behind), admin.Order{})
+		if want := map[int64]int64{first: blocking, second: blocking}; err != nil || !maps.Equal(done.Waiting, want) {
+			t.Errorf("%v (%v), want %v; %d is due", done.Waiting, err, want, due)
+		}
+	})
+
+	t.Run("times out on a locked event", func(t *testing.T) {
+		t.Parallel()
+		db := pgtest.Database(t)
+		dead := addEvent(t, db, 1, isDead)
+		tx, err := db.Connect(t).Begin(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := tx.Exec(t.Context(), "SELECT FROM events.outbox WHERE id = $1 FOR UPDATE", dead); err != nil {
+			t.Fatal(err)
+		}
+		_, err = admin.Retry(t.Context(), db.Pool, wholeEvents(dead), admin.Order{})
+		if pg, ok := errors.AsType[*pgconn.PgError](err); !ok || pg.Code != errtext.LockNotAvailable {
+			t.Errorf("%v, want lock_not_available", err)
+		}
+	})
+
+	t.Run("reports a lost response to COMMIT", func(t *testing.T) {
+		t.Parallel()
+		db := pgtest.Database(t)
+		dead := addEvent(t, db, 1, isDead)
+		_, err := admin.Retry(t.Context(), lostCommitConn{db.Connect(t)}, wholeEvents(dead), admin.Order{})
+		if !errors.Is(err, admin.ErrCommitUnknown) {
+			t.Errorf("%v, want ErrCommitUnknown", err)
+		}
+		if got := eventStates(t, db)[dead]; got != admin.Retrying {
+			t.Errorf("the event's state is %s", got)
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		_, err = admin.Discard(ctx, db.Pool, wholeEvents(addEvent(t, db, 2, isDead)), func(context.Context, pgx.Tx, []int64) error {
+			cancel() // Cancel before the COMMIT.
+			return nil
+		}, admin.Order{})
+		if !errors.Is(err, context.Canceled) || errors.Is(err, admin.ErrCommitUnknown) {
+			t.Errorf("%v, want only context.Canceled", err)
+		}
+		func() {
+			defer func() { _ = recover() }()
+			_, _ = admin.Discard(t.Context(), db.Pool, wholeEvents(addEvent(t, db, 3, isDead)), func(context.Context, pgx.Tx, []int64) error {
+				panic("bug in the CopyFunc")
+			}, admin.Order{})
+			t.Error("no panic")
+		}()
+		if n := db.Pool.Stat().AcquiredConns(); n != 0 {
+			t.Errorf("%d connections were not released", n)
+		}
+	})
+
+	t.Run("skips events that became dead letters after Find", func(t *testing.T) {
+		t.Parallel()
+		db := pgtest.Database(t)
+		younger := addEvent(t, db, 1, isPending)
+		found := addEvent(t, db, 2, isDead)
+		ids := findParts(t, db.Pool, admin.Filter{State: admin.Dead})
+		exec(t, db, fmt.Sprintf("UPDATE events.outbox SET %s WHERE id = %d", isDead, younger))
+		if done, err := admin.Retry(t.Context(), db.Pool, ids, admin.Order{}); err != nil || done.Parts != 1 {
+			t.Errorf("got %+v, error %v", done, err)
+		}
+		if got := eventStates(t, db); got[younger] != admin.Dead || got[found] != admin.Retrying {
+			t.Errorf("%v", got)
+		}
+	})
+
+	t.Run("rolls back with the caller's transaction", func(t *testing.T) {
+		t.Parallel()
+		db := pgtest.Database(t)
+		dead := addEvent(t, db, 1, isDead)
+		tx, err := db.Pool.Begin(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		done, err := admin.Retry(t.Context(), tx, findParts(t, tx, admin.Filter{}), admin.Order{})
+		if err != nil || done.Parts != 1 {
+			t.Errorf("got %+v, error %v", done, err)
+		}
+		if err := tx.Rollback(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if got := eventStates(t, db)[dead]; got != admin.Dead {
+			t.Errorf("the event's state is %s", got)
+		}
+	})
+}
