@@ -28,6 +28,8 @@ type subscriptionHistory struct {
 // subscription is a row of events.outbox_subscription: a time span during which a subscriber's name
 // and event types did not change.
 type subscription struct {
+	// The flags of this row, such as Unread and Owed, describe the event at the moment when the
+	// subscription began.
 	eventsdb.SubscriptionsOfEventRow
 	// matches is true if one of the subscribed types matches the event, or the types are unknown.
 	matches bool

@@ -31,6 +31,9 @@ type roster struct {
 // member is a subscriber in the roster. It is either registered, or its name appears only in
 // events.outbox_owed. There, the empty name owns the events that have no subscriber.
 type member struct {
+	// In this row, Served means that a running worker serves the subscriber. Owed means that it has
+	// rows in events.outbox_owed other than dead letters, and Onward that one of them also covers
+	// the later events of its aggregate.
 	eventsdb.KnownSubscribersRow
 	// missing is true if the subscriber's group runs without it, or last ran without it.
 	missing bool
