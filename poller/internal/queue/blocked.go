@@ -1,23 +1,27 @@
 package queue
 
-// blocked remembers from which id on the database holds back the events of each aggregate.
+// blockedFrom tracks head-of-line blocking. It maps an aggregate to the id from which its events
+// wait in the database behind a failed event.
 //
-// The lanes reload those events when they settle the event that blocks them. But somebody else can
-// end that event: a former owner whose handler returns late, or an operator. The next event of the
-// aggregate then looks free, and only this record keeps it from overtaking.
-type blocked map[Aggregate]int64
+// Normally a lane reloads those events when it settles the failed event. But an operator, or the
+// late handler of another worker, can also finish the failed event. The aggregate's next new event
+// is then not reported as blocked, and only this map keeps it from overtaking the waiting ones.
+type blockedFrom map[Aggregate]int64
 
-// maxBlocked bounds the record to about 6 MB. For further aggregates the sweep finds such events.
+// maxBlocked limits the map to about 6 MB. The waiting events of further aggregates are left to the
+// sweep, the fetch loop's background scan for missed events.
 const maxBlocked = 100_000
 
-func (b blocked) add(key Aggregate, id int64) {
-	if from, known := b[key]; known && id < from || !known && len(b) < maxBlocked {
+// add records that the aggregate is blocked from id on. The lowest id wins.
+func (b blockedFrom) add(key Aggregate, id int64) {
+	from, known := b[key]
+	if (known && id < from) || (!known && len(b) < maxBlocked) {
 		b[key] = id
 	}
 }
 
-// take forgets an aggregate, and returns from where its lane has to read.
-func (b blocked) take(key Aggregate) (from int64, known bool) {
+// take removes the aggregate's entry, and returns the id from which its lane must reload.
+func (b blockedFrom) take(key Aggregate) (from int64, known bool) {
 	from, known = b[key]
 	if known {
 		delete(b, key)

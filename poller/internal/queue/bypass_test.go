@@ -10,8 +10,9 @@ import (
 	"github.com/outbox/outbox/dispatch"
 )
 
-// The clock stands still, so only the bypass can start events. It takes the newest aggregate first,
-// keeps the order of each, and leaves the refused aggregate to the pace.
+// Once the clock stops, events can start only by bypassing the adaptive rate limit. The bypass
+// serves the newest aggregate first and keeps each aggregate in order. The aggregate that the
+// receiver has throttled must still wait for the rate limit.
 func TestBypassKeepsTheOrderOfEachAggregate(t *testing.T) {
 	t.Parallel()
 	now := time.Unix(1, 0)
@@ -31,7 +32,7 @@ func TestBypassKeepsTheOrderOfEachAggregate(t *testing.T) {
 		ls.End(Outcome{Row: ls.Next(), Result: result})
 	}
 	if ls.Startable() != 0 || ls.StartAt().IsZero() {
-		t.Fatal("the refused aggregate does not wait for the pace")
+		t.Fatal("the throttled aggregate does not wait for the rate limit")
 	}
 
 	offer(2, 3, 2, 3, 1)

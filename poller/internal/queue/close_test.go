@@ -2,8 +2,8 @@ package queue
 
 import "testing"
 
-// A statement can return after a shutdown has stopped the settler. An outcome from its rows would
-// never be written, and the worker would end with an error.
+// A fetch can return after a shutdown has stopped the settler. Outcomes for its rows would never be
+// written, and the worker would exit with an error.
 func TestClosedLanesIgnoreLateRows(t *testing.T) {
 	t.Parallel()
 	arrivals := map[string]func(*Lanes, []*Row){
@@ -13,7 +13,7 @@ func TestClosedLanesIgnoreLateRows(t *testing.T) {
 	for name, arrive := range arrivals {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			ls := newLanesBench(t).Lanes
+			ls := newLanesFixture(t).Lanes
 			ls.toSettler = func(o Outcome) { t.Errorf("event %d went to the settler", o.Row.ID) }
 			unwanted := testRow(101, Pending)
 			unwanted.Unwanted = true

@@ -1,7 +1,8 @@
 package queue
 
-// NoteErasures takes in the database's count of erasures. The count does not say which aggregate is
-// gone. So after a change no event in memory starts before it has been read again.
+// NoteErasures keeps events that an operator has erased from being delivered out of memory. count
+// is the database's erasure counter. It does not identify the erased aggregate, so after any change
+// every event must be reloaded before it can start.
 func (ls *Lanes) NoteErasures(count int64) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
@@ -10,7 +11,8 @@ func (ls *Lanes) NoteErasures(count int64) {
 	}
 	ls.erasures = count
 	ls.unload()
-	for _, r := range ls.inFlight { // a handler can give them back untried
+	// Events that are being handled can still return to their queues: see [Lanes.putBack].
+	for _, r := range ls.inFlight {
 		r.stale = true
 	}
 }

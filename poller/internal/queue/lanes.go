@@ -14,109 +14,133 @@ import (
 	"github.com/outbox/outbox/poller/internal/partition"
 )
 
-// Lanes holds what one subscriber has fetched and not yet settled, one FIFO per aggregate, and
-// decides which event a free handler slot takes next. It knows no SQL.
+// Lanes holds one subscriber's events in one FIFO queue, or lane, per aggregate. It lets aggregates
+// be handled concurrently, while the events of each are handled one at a time and in id order.
 //
-// A lane's events are handled strictly in id order, one at a time. What it leaves out it remembers
-// as a range of ids, more: from the lowest of its aggregate that was passed over. Everything there
-// is in the database and nowhere else, and is reloaded once the queue has run empty. A lane moves
-// through these states:
+// When a lane cannot queue an event, it defers it: the event stays in the database, and the lane
+// remembers only a range of ids. The lane reloads that range once its queue is empty.
 //
-//	idle     nothing queued, nothing running, nothing passed over: the lane is forgotten
-//	ready    events are queued and none is being handled
-//	running  its head is being handled; the rest waits
-//	held     its head failed, or was a retry, and what became of it is not yet committed: nothing
-//	         starts, everything offered is passed over. Only after the commit can the loop tell
-//	         whether the database still blocks what follows.
+// A lane is in one of these states:
 //
-// The database also blocks what follows an owed event. So while a lane has owed events in flight,
-// it takes nothing more, and reloads when they are settled.
+//	idle     No event is queued, running or deferred. The lane is deleted.
+//	ready    Events are queued, and none is being handled.
+//	running  One event is being handled, and the others wait.
+//	held     The last event failed or was a retry, and its outcome is not committed yet. No event
+//	         starts, and new events are deferred. Only after the commit can the fetch loop know
+//	         whether they are still blocked.
 //
-// In flight are the events that are queued, being handled, or handled and not yet settled. The
-// fetch loop applies settlements between its statements only, so no statement that began before a
-// settlement committed can bring the event back as new.
+// An owed event (one with a row in events.outbox_owed) also blocks its successors. So a lane defers
+// new events while it has owed events in flight, and reloads when their outcomes are committed.
 //
-// Exported methods take mu, and the others run under it.
+// An event is in flight from the time it is queued until it is settled, that is, until its outcome
+// is committed. The fetch loop applies settlements only between two statements.
+// So a statement whose snapshot predates a settlement cannot bring the event back as new.
+//
+// Lanes is safe for concurrent use. Exported methods lock mu. Unexported methods require mu to be
+// held, unless their comment says otherwise.
 type Lanes struct {
 	limits    Limits
 	toSettler func(Outcome)
 
 	mu sync.Mutex
-	flight
-	mine        partition.Set // whose events are handled here
+	inFlightSet
+	partitions  partition.Set // partitions whose events this worker handles
 	byKey       map[Aggregate]*lane
-	queued      int // events in the lanes' queues
+	queued      int // total length of the lanes' queues
 	queuedBytes int
-	fresh       readyList // lanes whose head never failed
-	retries     readyList // lanes whose head is a retry
-	running     int       // handler slots in use
-	retrying    int       // of them, those that have a retry
-	joined      int       // events in the batch of another event's handler
-	unsettled   int       // see [Limits.Unsettled]
-	turn        int       // picks that both lists wanted
-	reloads     reloads
-	blocked     blocked
-	suspects    suspects
-	flow        flow.Control
-	recalls     []flow.Recall // whose events are in flight
-	erasures    int64         // see NoteErasures
-	paused      bool
-	closed      bool
+	fresh       readyList // ready lanes whose head has never failed
+	retries     readyList // ready lanes whose head is a retry
+
+	running   int // handler slots in use
+	retrying  int // handler slots in use by retries
+	joined    int // running lanes that share another lane's batch and slot
+	unsettled int // outcomes that count against [Limits.Unsettled]
+	turn      int // number of picks for which both ready lists were eligible
+
+	reloads  reloadSet
+	blocked  blockedFrom
+	suspects suspects
+	flow     flow.Control
+	recalls  []flow.Recall // recalls that wait for their events to be settled
+	erasures int64         // last count passed to [Lanes.NoteErasures]
+	paused   bool
+	closed   bool
 }
 
-// Limits bounds what lanes holds and runs.
+// Limits bounds the memory and the concurrency of one subscriber.
 type Limits struct {
-	Concurrency int     // handlers at once
-	Batches     int     // handlers with new events at once, if each takes a batch; 0: one event each
-	LaneCap     int     // events that each lane may queue, however little room is left
-	Rows        int     // events in flight
-	Bytes       int     // their size
-	Rate        float64 // events a second; 0: any number
-	Now         func() time.Time
-	HoldBack    bool // a failed event holds back its aggregate (Ordering: PerAggregate)
-	// Unsettled is how many outcomes that write a row may wait for the settler. No handler starts
-	// beyond that, so that a stop can write them all in time. 0: any number.
+	// Concurrency is the number of handler slots. Each slot runs one handler call at a time.
+	Concurrency int
+	// Batches limits the concurrent calls with new events, if the handler takes batches. It
+	// is 0 if the handler takes single events.
+	Batches int
+	// LaneCap is the number of events that a lane may always queue, however full the memory is.
+	LaneCap int
+	// Rows is the maximum number of events in flight.
+	Rows int
+	// Bytes is the maximum total size of the events in flight.
+	Bytes int
+	// Rate is the rate limit in events per second. Zero means no limit.
+	Rate float64
+	// Now returns the current time.
+	Now func() time.Time
+	// HoldBack makes a failed event block the later events of its aggregate (head-of-line
+	// blocking). It is set for the ordering PerAggregate.
+	HoldBack bool
+	// Unsettled applies backpressure from the settler. No handler starts while this many expensive
+	// outcomes (see [Outcome.WritesRow]) are unsettled, so that a shutdown can write them all in
+	// time. Zero means no limit.
 	Unsettled int
 }
 
-// PerLane returns how many events each of some lanes may queue: together half of the room that is
-// left, so that a busy aggregate is read far, and others still find room.
+// PerLane returns the queue limit for each of the given number of lanes. Together they get half of
+// the remaining capacity. So a busy aggregate is read in large pieces without crowding out others.
 func (l Limits) PerLane(inFlight, lanes int) int {
 	return max(l.LaneCap, (l.Rows-inFlight)/2/max(1, lanes))
 }
 
+// lane is the FIFO queue of one aggregate. See [Lanes] for its states.
 type lane struct {
-	left
-	queue   []*Row // waiting, in id order
-	current *Row   // being handled
-	held    *Row   // handled, and holds the lane until the loop knows that its outcome is committed
-	ready   bool   // on a ready list
-	single  [1]*Row
-	call    flow.Call // that has current
-	probes  bool      // current is a probe
-	joined  bool      // current is in the batch of another lane, and takes no slot
-	owed    int       // its owed events in flight, if they block the rest
+	reloadState
+	queue   []*Row    // waiting events, in id order
+	current *Row      // event that is being handled, or nil
+	held    *Row      // handled event whose settlement the lane waits for, or nil
+	ready   bool      // whether the lane is on a ready list
+	inline  [1]*Row   // initial backing array of queue, which saves an allocation
+	call    flow.Call // handler call that delivers current
+	isProbe bool      // whether that call is a probe of flow control
+	joined  bool      // whether current shares another lane's batch and slot
+	owed    int       // owed events in flight; always 0 without head-of-line blocking
 }
 
-// New returns empty lanes. They call toSettler under their lock, with each outcome.
-func New(l Limits, toSettler func(Outcome)) *Lanes {
+// New returns empty lanes. toSettler receives each outcome, and is called with the lock held.
+func New(limits Limits, toSettler func(Outcome)) *Lanes {
 	return &Lanes{
-		limits: l, byKey: make(map[Aggregate]*lane), flight: flight{inFlight: make(map[int64]*Row)}, reloads: make(reloads),
-		blocked: make(blocked), suspects: make(suspects), toSettler: toSettler, mine: partition.All, flow: flow.New(l.Rate),
+		limits:      limits,
+		toSettler:   toSettler,
+		inFlightSet: inFlightSet{inFlight: make(map[int64]*Row)},
+		partitions:  partition.All,
+		byKey:       make(map[Aggregate]*lane),
+		reloads:     make(reloadSet),
+		blocked:     make(blockedFrom),
+		suspects:    make(suspects),
+		flow:        flow.New(limits.Rate),
 	}
 }
 
-// Limits returns the limits that the lanes were made with.
+// Limits returns the limits that were passed to [New].
 func (ls *Lanes) Limits() Limits { return ls.limits }
 
-// OfferPage takes the rows of a fetch, up to the first whose payload did not fit the page. It
-// returns how many that were, and how many of them it had not known. Retries have a query of their
-// own, and blocked events are reloaded when their blocker is settled.
+// OfferPage queues the rows of a fetch. It stops at the first row whose payload is needed but did
+// not fit into the page. It returns how many rows it consumed, and how many of those were new.
+//
+// Retries are ignored, because a separate query finds them. Blocked events are reloaded when the
+// event that blocks them is settled.
 func (ls *Lanes) OfferPage(rows []*Row) (taken, fresh int) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	for i, r := range rows {
-		if r.State != Pending || ls.flies(r.ID) || ls.closed {
+		if r.State != Pending || ls.isInFlight(r.ID) || ls.closed {
 			continue
 		}
 		if r.skipped() {
@@ -128,41 +152,46 @@ func (ls *Lanes) OfferPage(rows []*Row) (taken, fresh int) {
 			ls.blocked.add(r.Aggregate, r.ID)
 			continue
 		}
-		l := ls.lane(r.Aggregate)
-		if from, was := ls.blocked.take(r.Aggregate); was {
-			l.more.add(from, math.MaxInt64)
+
+		l := ls.laneFor(r.Aggregate)
+		from, wasBlocked := ls.blocked.take(r.Aggregate)
+		if wasBlocked {
+			l.deferred.add(from, math.MaxInt64)
 		}
 		switch {
 		case l.covers(r.ID):
-			ls.passOver(l, r.ID)
+			ls.deferEvent(l, r.ID)
 		case r.Payload == nil:
-			ls.arrange(l)
+			ls.reconcile(l)
 			return i, fresh
 		default:
 			fresh++
-			ls.put(l, r)
+			ls.queueOrDefer(l, r)
 		}
 	}
 	return len(rows), fresh
 }
 
-// covers reports whether the lane will reload an event, or the database will block it.
-func (l *lane) covers(id int64) bool { return l.held != nil || l.owed > 0 || l.more.has(id) }
+// covers reports whether the event is already accounted for: it is either blocked, or within the
+// range that the lane will reload.
+func (l *lane) covers(id int64) bool {
+	return l.held != nil || l.owed > 0 || l.deferred.contains(id)
+}
 
-// Flying returns the events in flight.
+// Flying returns the events that are fetched but not yet settled.
 func (ls *Lanes) Flying() []*Row {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	return slices.Collect(maps.Values(ls.inFlight))
 }
 
-// Oldest returns when the oldest event in flight occurred, or the zero time. Events that have
-// failed for this subscriber alone do not count, nor do replays.
+// Oldest returns the earliest occurred_at among the events in flight, or the zero time. It ignores
+// owed events, which are this subscriber's own retries and replays.
 func (ls *Lanes) Oldest() (oldest time.Time) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	for _, r := range ls.inFlight {
-		at := r.OccurredAt.Time // zero if it is infinite
+		at := r.OccurredAt.Time // zero for an infinite timestamp
 		if !r.Owed && !at.IsZero() && (oldest.IsZero() || at.Before(oldest)) {
 			oldest = at
 		}
@@ -170,7 +199,7 @@ func (ls *Lanes) Oldest() (oldest time.Time) {
 	return oldest
 }
 
-// Busy returns the ids of the aggregates that have events in flight for a handler.
+// Busy returns the aggregate id of each event in flight, except for skipped events.
 func (ls *Lanes) Busy() (ids []uuid.UUID) {
 	for _, r := range ls.Flying() {
 		if !r.skipped() {
@@ -180,103 +209,115 @@ func (ls *Lanes) Busy() (ids []uuid.UUID) {
 	return ids
 }
 
-// Covers reports whether an event that could be handled now is known: in flight, or left to its
-// lane.
+// Covers reports whether the lanes already account for a deliverable event: it is in flight, or its
+// lane will reload it.
 func (ls *Lanes) Covers(key Aggregate, id int64) bool {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	if ls.flies(id) {
+	if ls.isInFlight(id) {
 		return true
 	}
-	l, there := ls.byKey[key]
-	return there && l.covers(id)
+	l, ok := ls.byKey[key]
+	return ok && l.covers(id)
 }
 
-// Room returns how many rows and bytes may be fetched. While a handler slot is idle and no lane is
-// ready, what is queued behind other events must not stop fetching: the longest lanes give up their
-// tails. Each lane in a batch counts as a busy slot, or a quick batch handler would have most
-// events read twice.
+// Room returns how many more rows and bytes may be fetched. This is the backpressure on the fetch
+// loop.
+//
+// If a slot is free and no lane is ready, a few long queues must not prevent the fetch of other
+// aggregates. The longest lanes then defer their tails to free memory. Each lane in a batch counts
+// as a busy slot here. Otherwise a fast batch handler would cause most events to be read twice.
 func (ls *Lanes) Room() (rows, bytes int) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	if ls.running+ls.joined < ls.limits.Concurrency && ls.fresh.empty() && ls.retries.empty() {
+	hasFreeSlot := ls.running+ls.joined < ls.limits.Concurrency
+	if hasFreeSlot && ls.fresh.empty() && ls.retries.empty() {
 		for ls.queued > ls.limits.Rows/2 || ls.queuedBytes > ls.limits.Bytes/2 {
-			ls.dropLongestTail()
+			ls.deferLongestTail()
 		}
 	}
 	return ls.limits.Rows - len(ls.inFlight), ls.limits.Bytes - ls.bytes
 }
 
-// Spare returns how many more events the present lanes can queue before they pass some over, if
-// the events spread evenly. It follows from [Limits.PerLane].
+// Spare estimates how many more events the existing lanes can queue before they start to defer. It
+// assumes that events spread evenly over the lanes, and is derived from [Limits.PerLane].
 func (ls *Lanes) Spare() int {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	n := max(1, len(ls.byKey))
-	if ls.queued <= 2*n { // most events begin a lane
+	if ls.queued <= 2*n { // queues are short, so most events open a new lane
 		return ls.limits.Rows
 	}
 	return ls.limits.Rows*n/(n+1) - ls.queued
 }
 
-// Hungry reports whether handler slots are about to have nothing to do.
+// Hungry reports whether the handlers are about to run out of work.
 func (ls *Lanes) Hungry() bool {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	return ls.fresh.len()+ls.retries.len() < ls.limits.Concurrency
 }
 
-// Settled ends the flight of its own events whose outcome is committed. Only the fetch loop calls
-// it, between statements.
+// Settled removes events from memory after their outcomes were committed. It ignores the
+// settlements of other subscribers. Only the fetch loop may call it, and only between two
+// statements.
 func (ls *Lanes) Settled(settlements []Settlement) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	for i := range settlements {
-		if s := &settlements[i]; s.Row.in == ls {
+		if s := &settlements[i]; s.Row.lanes == ls {
 			ls.settle(s)
 		}
 	}
 }
 
-// Discard drops everything that is not being handled or waiting to be settled: another worker may
-// own it now.
+// Discard drops all queued and deferred events, because another worker may own them now. Events
+// that are being handled or wait to be settled stay in flight.
 func (ls *Lanes) Discard() {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	ls.discardOf(partition.All)
+	ls.discardPartitions(partition.All)
 }
 
-// Share sets whose events are handled here, and drops what is queued of others.
-func (ls *Lanes) Share(mine partition.Set) {
+// Share sets the partitions that this worker handles, and drops the queued events of the partitions
+// that it has lost.
+func (ls *Lanes) Share(partitions partition.Set) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	if ls.closed {
 		return
 	}
-	lost := ls.mine.Without(mine)
-	ls.mine = mine
-	ls.discardOf(lost)
+	lost := ls.partitions.Without(partitions)
+	ls.partitions = partitions
+	ls.discardPartitions(lost)
 }
 
-func (ls *Lanes) discardOf(of partition.Set) {
-	if of == 0 {
+// discardPartitions drops the queued and deferred events of the given partitions.
+func (ls *Lanes) discardPartitions(partitions partition.Set) {
+	if partitions == 0 {
 		return
 	}
-	for _, r := range ls.inFlight { // the next reader looks for due events from the start
-		r.again = r.again && !of.Has(partition.Of(r.Aggregate.ID))
+	// No reload is needed: the partition's next holder scans for due events from the start.
+	for _, r := range ls.inFlight {
+		if r.reloadAfterSettle && partitions.Has(partition.Of(r.Aggregate.ID)) {
+			r.reloadAfterSettle = false
+		}
 	}
-	maps.DeleteFunc(ls.blocked, func(key Aggregate, _ int64) bool { return of.Has(partition.Of(key.ID)) })
-	ls.fresh.remove(of)
-	ls.retries.remove(of)
+	maps.DeleteFunc(ls.blocked, func(key Aggregate, _ int64) bool {
+		return partitions.Has(partition.Of(key.ID))
+	})
+	ls.fresh.removePartitions(partitions)
+	ls.retries.removePartitions(partitions)
+
 	for key, l := range ls.byKey {
-		if !of.Has(l.partition) {
+		if !partitions.Has(l.partition) {
 			continue
 		}
 		queue := l.queue
-		ls.count(-1, queue...)
+		ls.countQueued(-1, queue...)
 		l.queue = nil
-		l.more = mark{}
-		ls.reloads.set(&l.left, false)
+		l.deferred = idRange{}
+		ls.reloads.set(&l.reloadState, false)
 		for _, r := range queue {
 			ls.drop(r)
 		}
@@ -286,159 +327,173 @@ func (ls *Lanes) discardOf(of partition.Set) {
 	}
 }
 
-// Close drops what is queued, and takes nothing any more.
+// Close drops the queued events. Rows that arrive afterwards are ignored.
 func (ls *Lanes) Close() {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	ls.closed = true
-	ls.mine = 0
-	ls.discardOf(partition.All)
+	ls.partitions = 0
+	ls.discardPartitions(partition.All)
 }
 
-// Idle returns those of the partitions that have nothing in flight.
-func (ls *Lanes) Idle(of partition.Set) partition.Set {
+// Idle returns the subset of partitions that have no event in flight.
+func (ls *Lanes) Idle(partitions partition.Set) partition.Set {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	return ls.flight.idle(of)
+	return ls.inFlightSet.idle(partitions)
 }
 
-// Counts returns the number of events in flight and of running handlers.
+// Counts returns the number of events in flight, and the number of lanes that are being handled.
 func (ls *Lanes) Counts() (inFlight, running int) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	return len(ls.inFlight), ls.running + ls.joined
 }
 
-// count takes in that events have joined the queues (1), or left them (-1).
-func (ls *Lanes) count(sign int, rows ...*Row) {
+// countQueued updates the totals after rows were queued (sign 1) or dequeued (sign -1).
+func (ls *Lanes) countQueued(sign int, rows ...*Row) {
 	ls.queued += sign * len(rows)
 	for _, r := range rows {
 		ls.queuedBytes += sign * r.size()
 	}
 }
 
-func (ls *Lanes) lane(key Aggregate) *lane {
-	l, there := ls.byKey[key]
-	if !there {
-		l = &lane{left: newLeft(key)}
-		l.queue = l.single[:0] // most lanes never hold more
+// laneFor returns the aggregate's lane, and creates it if necessary.
+func (ls *Lanes) laneFor(key Aggregate) *lane {
+	l, ok := ls.byKey[key]
+	if !ok {
+		l = &lane{reloadState: newReloadState(key)}
+		l.queue = l.inline[:0] // most lanes never queue more than one event
 		ls.byKey[key] = l
 	}
 	return l
 }
 
-// put queues a row that is not in flight, or passes it over.
-func (ls *Lanes) put(l *lane, r *Row) {
-	most := ls.limits.PerLane(ls.queued-len(l.queue), 1)
-	full := len(l.queue) >= most
-	last := len(l.queue) == 0 || l.queue[len(l.queue)-1].ID < r.ID
-	if l.held != nil || l.more.before(r.ID) || full && last {
-		ls.passOver(l, r.ID)
+// queueOrDefer queues a row that is not in flight yet. It defers the row instead if the lane is
+// held or has deferred an earlier event. A full lane keeps the lowest ids and defers the rest.
+func (ls *Lanes) queueOrDefer(l *lane, r *Row) {
+	limit := ls.limits.PerLane(ls.queued-len(l.queue), 1)
+	full := len(l.queue) >= limit
+	sortsLast := len(l.queue) == 0 || l.queue[len(l.queue)-1].ID < r.ID
+	if l.held != nil || l.deferred.startsAtOrBefore(r.ID) || (full && sortsLast) {
+		ls.deferEvent(l, r.ID)
 		return
 	}
 	ls.insert(l, r)
 	if full {
-		ls.dropFrom(l, most)
-		ls.arrange(l)
+		ls.deferTail(l, limit)
+		ls.reconcile(l)
 	}
 }
 
-// insert queues a row. A late commit goes before what was drawn after it.
+// insert queues a row in id order. An event that committed late goes before those with higher ids.
 func (ls *Lanes) insert(l *lane, r *Row) {
 	at := len(l.queue)
 	for at > 0 && l.queue[at-1].ID > r.ID {
 		at--
 	}
 	l.queue = slices.Insert(l.queue, at, r)
-	r.in = ls
+	r.lanes = ls
 	r.lane = l
 	if r.Owed && ls.limits.HoldBack {
 		l.owed++
 	}
-	ls.count(1, r)
-	ls.begin(r)
-	ls.arrange(l)
+	ls.countQueued(1, r)
+	ls.addInFlight(r)
+	ls.reconcile(l)
 }
 
-// upTo returns up to where events may have been passed over with one. Those that it held back leave
-// no trace.
-func (l Limits) upTo(id int64) int64 {
+// deferredUpTo returns the end of the range to reload when the event id is deferred. With
+// head-of-line blocking the range is unbounded, because the ids that the event has blocked are
+// unknown.
+func (l Limits) deferredUpTo(id int64) int64 {
 	if l.HoldBack {
 		return math.MaxInt64
 	}
 	return id
 }
 
-// drop forgets a row that no handler has had. It shows by having no lane.
+// drop removes a row from memory without an outcome, and detaches it from its lane.
 func (ls *Lanes) drop(r *Row) {
 	ls.forget(r)
 	r.lane = nil
 }
 
+// forget removes a row from the in-flight set and from the counters that include it.
 func (ls *Lanes) forget(r *Row) {
-	if !ls.flight.end(r) {
+	wasInFlight := ls.removeInFlight(r)
+	if !wasInFlight {
 		return
 	}
 	if r.Owed && ls.limits.HoldBack {
 		r.lane.owed--
 	}
-	if r.costly {
+	if r.countsAsUnsettled {
 		ls.unsettled--
 	}
 }
 
-// skip sends a row straight to the settler.
+// skip passes a row to the settler as delivered, without calling a handler.
 func (ls *Lanes) skip(r *Row) {
-	r.in = ls
-	ls.begin(r)
+	r.lanes = ls
+	ls.addInFlight(r)
 	ls.toSettler(Outcome{Row: r, Result: Delivered})
 }
 
+// settle applies one committed outcome.
 func (ls *Lanes) settle(s *Settlement) {
 	r := s.Row
 	ls.forget(r)
-	if l := r.lane; l != nil && (l.held == r || r.Owed && ls.limits.HoldBack) {
+	if l := r.lane; l != nil && (l.held == r || (r.Owed && ls.limits.HoldBack)) {
 		ls.release(l, s)
 	}
-	// If it was not applied, somebody else settled it, or an earlier try whose answer was lost did.
-	// The database knows what it is now.
-	if !s.Applied && !r.skipped() || r.again {
-		ls.passOver(ls.lane(r.Aggregate), r.ID)
+	// A write has no effect if another worker settled the event, or if an earlier write succeeded
+	// but its response was lost. Only the database knows the event's state then, so reload it.
+	stateUnknown := !s.Applied && !r.skipped()
+	if stateUnknown || r.reloadAfterSettle {
+		ls.deferEvent(ls.laneFor(r.Aggregate), r.ID)
 	}
 }
 
-// release lets a lane go on whose later events waited for a settlement.
+// release resumes a lane that was waiting for the settlement s.
 func (ls *Lanes) release(l *lane, s *Settlement) {
 	if l.held == s.Row {
 		l.held = nil
 	}
 	switch {
 	case s.Result.Kind != dispatch.Retry:
-		l.more.addAfter(s.Row.ID, math.MaxInt64) // the events that it has blocked
-	case !l.more.before(s.Row.ID):
-		l.more = mark{} // from here on the database blocks what follows
+		// The event is finished. Reload the events that it was blocking.
+		l.deferred.addAfter(s.Row.ID, math.MaxInt64)
+	case !l.deferred.startsAtOrBefore(s.Row.ID):
+		// The committed retry blocks all deferred events, so a reload would be useless.
+		l.deferred = idRange{}
 		ls.blocked.add(l.key, s.Row.ID)
 	}
-	ls.arrange(l)
+	ls.reconcile(l)
 }
 
-// arrange puts a lane where its state says: on a ready list, among the reloads, or out of memory.
-func (ls *Lanes) arrange(l *lane) {
-	if !ls.mine.Has(l.partition) {
-		l.more = mark{} // whoever has the partition reads it from the start
+// reconcile must be called after a lane has changed. Depending on the new state, it puts the lane
+// on a ready list, requests or cancels a reload, or deletes the lane.
+func (ls *Lanes) reconcile(l *lane) {
+	if !ls.partitions.Has(l.partition) {
+		l.deferred = idRange{} // the partition's next holder reads it from the start
 	}
+
 	free := l.current == nil && l.held == nil
 	if free && len(l.queue) > 0 && !l.ready {
 		l.ready = true
 		ls.listFor(l.queue[0]).push(l)
 	}
-	ls.reloads.set(&l.left, l.more.there && l.held == nil && l.owed == 0 && (len(l.queue) == 0 || l.more.id < l.queue[0].ID))
-	if free && len(l.queue) == 0 && !l.more.there && l.owed == 0 {
+
+	nextIsDeferred := l.deferred.nonEmpty && (len(l.queue) == 0 || l.deferred.first < l.queue[0].ID)
+	ls.reloads.set(&l.reloadState, nextIsDeferred && l.held == nil && l.owed == 0)
+
+	if free && len(l.queue) == 0 && !l.deferred.nonEmpty && l.owed == 0 {
 		delete(ls.byKey, l.key)
 	}
 }
 
-// listFor returns the ready list of a lane with that head.
+// listFor returns the ready list for a lane whose first event is head.
 func (ls *Lanes) listFor(head *Row) *readyList {
 	if head.State == Due {
 		return &ls.retries

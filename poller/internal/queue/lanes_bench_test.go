@@ -10,8 +10,8 @@ import (
 	"github.com/outbox/outbox/dispatch"
 )
 
-// BenchmarkLanes measures what one event costs in the lanes, from its offer to its settlement,
-// where a page of 100 comes at a time.
+// BenchmarkLanes measures the cost of one event from being queued to being settled. Events arrive
+// in pages of 100.
 func BenchmarkLanes(b *testing.B) {
 	const page = 100
 	for _, aggregates := range []int{1, 100, 100_000} {
@@ -34,7 +34,7 @@ func BenchmarkLanes(b *testing.B) {
 					ls.offer(&rows[i])
 				}
 				for r := ls.Next(); r != nil; r = ls.Next() {
-					ls.takeBack(r, false)
+					ls.finish(r, false)
 				}
 				ls.Settled(settlements)
 			}

@@ -17,34 +17,34 @@ import (
 	"github.com/outbox/outbox/dispatch"
 )
 
-// lanesBench is lanes with short ways to say what happens. Events are named by their ids; those of
-// one hundred belong to one aggregate.
-type lanesBench struct {
+// lanesFixture wraps Lanes with helpers that refer to events by id. An event's aggregate is its id
+// divided by 100, so the events 100 to 199 share a lane.
+type lanesFixture struct {
 	*Lanes
 	t     *testing.T
 	taken map[int64]*Row
 }
 
-func newLanesBench(t *testing.T, adjust ...func(*Limits)) *lanesBench {
+func newLanesFixture(t *testing.T, adjust ...func(*Limits)) *lanesFixture {
 	l := Limits{Concurrency: 4, LaneCap: 3, Rows: 6, Bytes: math.MaxInt, HoldBack: true, Now: time.Now}
 	for _, a := range adjust {
 		a(&l)
 	}
-	return &lanesBench{Lanes: New(l, ignore), t: t, taken: map[int64]*Row{}}
+	return &lanesFixture{Lanes: New(l, ignore), t: t, taken: map[int64]*Row{}}
 }
 
 func testRow(id int64, s State) *Row {
 	return &Row{ID: id, Aggregate: testKey(int(id / 100)), Payload: []byte("1"), State: s}
 }
 
-func (b *lanesBench) offerAll(ids ...int64) {
+func (b *lanesFixture) offerAll(ids ...int64) {
 	for _, id := range ids {
 		b.offer(testRow(id, Pending))
 	}
 }
 
-// starts starts everything that can be started and checks that it is this.
-func (b *lanesBench) starts(want ...int64) {
+// expectStarts starts every event that can start, and checks that their ids equal want.
+func (b *lanesFixture) expectStarts(want ...int64) {
 	b.t.Helper()
 	var got []int64
 	for r := b.Next(); r != nil; r = b.Next() {
@@ -56,16 +56,16 @@ func (b *lanesBench) starts(want ...int64) {
 	}
 }
 
-func (b *lanesBench) end(id int64, kind dispatch.Kind) {
-	b.takeBack(b.taken[id], kind == dispatch.Retry)
+func (b *lanesFixture) end(id int64, kind dispatch.Kind) {
+	b.finish(b.taken[id], kind == dispatch.Retry)
 }
 
-func (b *lanesBench) settleAs(id int64, kind dispatch.Kind, applied bool) {
+func (b *lanesFixture) settleAs(id int64, kind dispatch.Kind, applied bool) {
 	b.Settled([]Settlement{{Outcome: Outcome{Row: b.taken[id], Result: &dispatch.Outcome{Kind: kind}}, Applied: applied}})
 }
 
-// wantsReload checks that the lanes want to be reloaded from these ids, and has the requests.
-func (b *lanesBench) wantsReload(want ...int64) (requests []Reload) {
+// expectReloads takes and returns all reload requests, and checks that their first ids equal want.
+func (b *lanesFixture) expectReloads(want ...int64) (requests []Reload) {
 	b.t.Helper()
 	if n := b.WaitingReloads(); n != len(want) {
 		b.t.Fatalf("%d reloads wait, want %v", n, want)
@@ -80,7 +80,7 @@ func (b *lanesBench) wantsReload(want ...int64) (requests []Reload) {
 	return requests
 }
 
-func (b *lanesBench) isEmpty() {
+func (b *lanesFixture) expectEmpty() {
 	b.t.Helper()
 	checkLanes(b.t, b.Lanes, nil, nil)
 	if inFlight, running := b.Counts(); inFlight+running+len(b.byKey)+b.WaitingReloads() != 0 {
@@ -97,197 +97,197 @@ func TestLanes(t *testing.T) {
 		})
 	}
 	run("events of an aggregate start one at a time, by id", func(t *testing.T) {
-		b := newLanesBench(t)
+		b := newLanesFixture(t)
 		b.offerAll(100, 101, 102)
 		for id := int64(100); id <= 102; id++ {
-			b.starts(id)
+			b.expectStarts(id)
 			b.end(id, dispatch.Delivered)
 			b.settleAs(id, dispatch.Delivered, true)
 		}
-		b.isEmpty()
+		b.expectEmpty()
 	})
 	run("aggregates run side by side up to the concurrency", func(t *testing.T) {
-		b := newLanesBench(t)
+		b := newLanesFixture(t)
 		b.offerAll(100, 200, 300, 400, 500, 600)
 		if n := b.Startable(); n != 4 {
 			t.Errorf("%d can be started", n)
 		}
-		b.starts(100, 200, 300, 400)
+		b.expectStarts(100, 200, 300, 400)
 		b.end(200, dispatch.Delivered)
-		b.starts(500)
+		b.expectStarts(500)
 	})
 	run("ready lanes take turns", func(t *testing.T) {
-		b := newLanesBench(t, func(l *Limits) { l.Concurrency = 1 })
+		b := newLanesFixture(t, func(l *Limits) { l.Concurrency = 1 })
 		b.offerAll(100, 101, 102, 200, 201)
 		var order []int64
 		for range 5 {
 			r := b.Next()
 			order = append(order, r.ID)
-			b.takeBack(r, false)
+			b.finish(r, false)
 		}
 		if !slices.Equal(order, []int64{100, 200, 101, 201, 102}) {
 			t.Errorf("order %v", order)
 		}
 	})
-	run("a late commit goes before what was drawn after it", func(t *testing.T) {
-		b := newLanesBench(t)
+	run("a late commit goes before events with higher ids", func(t *testing.T) {
+		b := newLanesFixture(t)
 		b.offerAll(100, 103)
-		b.starts(100)
+		b.expectStarts(100)
 		b.offerAll(102, 101)
 		b.end(100, dispatch.Delivered)
-		b.starts(101)
+		b.expectStarts(101)
 	})
-	run("what is in flight is offered in vain", func(t *testing.T) {
-		b := newLanesBench(t)
+	run("an event in flight is not queued twice", func(t *testing.T) {
+		b := newLanesFixture(t)
 		b.offerAll(100, 101)
-		b.starts(100)
+		b.expectStarts(100)
 		b.offerAll(100, 101)
 		b.end(100, dispatch.Delivered)
 		b.offerAll(100)
-		b.starts(101)
+		b.expectStarts(101)
 		b.end(101, dispatch.Delivered)
-		b.starts()
+		b.expectStarts()
 		b.settleAs(100, dispatch.Delivered, true)
 		b.settleAs(101, dispatch.Delivered, true)
-		b.isEmpty()
+		b.expectEmpty()
 	})
-	run("what a lane cannot hold is reloaded from the first on when it has run empty", func(t *testing.T) {
-		b := newLanesBench(t)
+	run("a full lane defers events, and reloads them when it is empty", func(t *testing.T) {
+		b := newLanesFixture(t)
 		b.offerAll(100, 101, 102, 103, 104)
-		b.wantsReload()
+		b.expectReloads()
 		for id := int64(100); id <= 101; id++ {
-			b.starts(id)
+			b.expectStarts(id)
 			b.end(id, dispatch.Delivered)
 		}
-		b.offerAll(105) // there is room again, and it would overtake
-		b.wantsReload()
-		b.starts(102)
-		b.wantsReload(103)
+		b.offerAll(105) // fits into the lane, but must not overtake 103 and 104
+		b.expectReloads()
+		b.expectStarts(102)
+		b.expectReloads(103)
 	})
 	run("a late commit takes the place of the last in a full lane", func(t *testing.T) {
-		b := newLanesBench(t)
+		b := newLanesFixture(t)
 		b.offerAll(101, 102, 103, 100)
-		b.starts(100)
+		b.expectStarts(100)
 		b.end(100, dispatch.Delivered)
-		b.starts(101)
+		b.expectStarts(101)
 		b.end(101, dispatch.Delivered)
-		b.starts(102)
-		b.wantsReload(103)
+		b.expectStarts(102)
+		b.expectReloads(103)
 	})
-	run("a handler that ends says whether there is something to reload", func(t *testing.T) {
-		b := newLanesBench(t)
+	run("finishing an event reports whether its lane needs a reload", func(t *testing.T) {
+		b := newLanesFixture(t)
 		b.offerAll(100, 101, 102, 103)
 		for range 2 {
-			if r := b.Next(); b.takeBack(r, false) {
+			if r := b.Next(); b.finish(r, false) {
 				t.Errorf("%d is not the last of the queue", r.ID)
 			}
 		}
-		if !b.takeBack(b.Next(), false) {
-			t.Error("the last of the queue says nothing of the rest")
+		if !b.finish(b.Next(), false) {
+			t.Error("the last queued event does not request a reload")
 		}
 	})
-	run("while a reload is under way new events are passed over only if need be", func(t *testing.T) {
-		b := newLanesBench(t)
+	run("after a complete reload new events are queued again", func(t *testing.T) {
+		b := newLanesFixture(t)
 		b.offerAll(100, 101, 102, 103)
 		for range 3 {
-			b.takeBack(b.Next(), false)
+			b.finish(b.Next(), false)
 		}
-		request := b.wantsReload(103)[0]
+		request := b.expectReloads(103)[0]
 		b.Reloaded(request, []*Row{testRow(103, Pending)}, 4, false)
 		b.offerAll(103, 104)
-		b.starts(103)
+		b.expectStarts(103)
 		b.end(103, dispatch.Delivered)
-		b.starts(104)
+		b.expectStarts(104)
 	})
 
 	run("a failed event holds its lane until its failure is committed, and then the database does", func(t *testing.T) {
-		b := newLanesBench(t)
+		b := newLanesFixture(t)
 		b.offerAll(100, 101)
-		b.starts(100)
+		b.expectStarts(100)
 		b.end(100, dispatch.Retry)
 		b.offerAll(102)
-		b.starts()
-		b.wantsReload()
+		b.expectStarts()
+		b.expectReloads()
 		if !b.Covers(testKey(1), 101) || !b.Covers(testKey(1), 107) {
-			t.Error("what follows is not covered")
+			t.Error("the later events are not covered")
 		}
 		b.settleAs(100, dispatch.Retry, true)
-		b.wantsReload()
-		b.isEmpty()
+		b.expectReloads()
+		b.expectEmpty()
 	})
 	run("a late commit before a failed event is reloaded", func(t *testing.T) {
-		b := newLanesBench(t)
+		b := newLanesFixture(t)
 		b.offerAll(105, 106)
-		b.starts(105)
+		b.expectStarts(105)
 		b.end(105, dispatch.Retry)
 		b.offerAll(101)
 		b.settleAs(105, dispatch.Retry, true)
-		b.wantsReload(101)
+		b.expectReloads(101)
 	})
-	run("a failure that somebody else settled is looked at again", func(t *testing.T) {
-		b := newLanesBench(t)
+	run("a failure that another worker settled is reloaded", func(t *testing.T) {
+		b := newLanesFixture(t)
 		b.offerAll(100, 101)
-		b.starts(100)
+		b.expectStarts(100)
 		b.end(100, dispatch.Retry)
 		b.settleAs(100, dispatch.Retry, false)
-		b.wantsReload(100)
+		b.expectReloads(100)
 	})
-	run("a lane that is held during its reload passes over what comes", func(t *testing.T) {
-		b := newLanesBench(t)
+	run("a lane that is held during its reload defers the reloaded events", func(t *testing.T) {
+		b := newLanesFixture(t)
 		b.offerAll(100)
-		b.starts(100)
+		b.expectStarts(100)
 		b.Pass(testKey(1), 101)
-		request := b.wantsReload(101)[0]
+		request := b.expectReloads(101)[0]
 		b.end(100, dispatch.Retry)
 		b.Reloaded(request, []*Row{testRow(101, Pending), testRow(102, Pending)}, 4, false)
-		b.starts()
-		b.wantsReload()
+		b.expectStarts()
+		b.expectReloads()
 		b.settleAs(100, dispatch.Retry, true)
-		b.wantsReload()
-		b.isEmpty()
+		b.expectReloads()
+		b.expectEmpty()
 	})
-	run("a dead event holds back nothing", func(t *testing.T) {
-		b := newLanesBench(t)
+	run("a dead letter blocks no event", func(t *testing.T) {
+		b := newLanesFixture(t)
 		b.offerAll(100, 101)
-		b.starts(100)
+		b.expectStarts(100)
 		b.end(100, dispatch.Dead)
-		b.starts(101)
+		b.expectStarts(101)
 	})
-	run("an outcome that became a retry when it was written holds back nothing that is in memory", func(t *testing.T) {
-		b := newLanesBench(t)
+	run("an outcome that became a retry when it was written blocks no queued event", func(t *testing.T) {
+		b := newLanesFixture(t)
 		b.offerAll(100, 101)
-		b.starts(100)
+		b.expectStarts(100)
 		b.end(100, dispatch.Delivered)
 		b.settleAs(100, dispatch.Retry, true)
-		b.starts(101)
+		b.expectStarts(101)
 	})
-	run("where failures do not hold back", func(t *testing.T) {
-		b := newLanesBench(t, func(l *Limits) { l.HoldBack = false })
+	run("without head-of-line blocking later events overtake a failure", func(t *testing.T) {
+		b := newLanesFixture(t, func(l *Limits) { l.HoldBack = false })
 		b.offerAll(100, 101, 102)
-		b.starts(100)
+		b.expectStarts(100)
 		b.end(100, dispatch.Retry)
-		b.starts(101)
+		b.expectStarts(101)
 		b.settleAs(100, dispatch.Retry, true)
 		b.Pass(testKey(1), 100)
 		b.end(101, dispatch.Delivered)
-		request := b.wantsReload(100)[0]
+		request := b.expectReloads(100)[0]
 		b.Reloaded(request, []*Row{testRow(100, Due), testRow(103, Waiting), testRow(104, Pending)}, 4, false)
-		b.starts(100)
+		b.expectStarts(100)
 		b.end(100, dispatch.Delivered)
-		b.starts(102)
+		b.expectStarts(102)
 		b.end(102, dispatch.Delivered)
-		b.starts(104)
+		b.expectStarts(104)
 	})
 
-	run("and then a retry is reloaded alone, however much follows it", func(t *testing.T) {
+	run("without head-of-line blocking a retry needs only one reload", func(t *testing.T) {
 		for name, rows := range map[string][]*Row{
 			"many published events": {testRow(100, Due), testRow(150, Further)},
 			"many dead letters":     {testRow(100, Due), testRow(101, Dead), testRow(102, Dead)},
 		} {
-			b := newLanesBench(t, func(l *Limits) { l.HoldBack = false })
+			b := newLanesFixture(t, func(l *Limits) { l.HoldBack = false })
 			b.Pass(testKey(1), 100)
-			b.Reloaded(b.wantsReload(100)[0], rows, len(rows), false)
-			b.starts(100)
+			b.Reloaded(b.expectReloads(100)[0], rows, len(rows), false)
+			b.expectStarts(100)
 			if n := b.WaitingReloads(); n > 0 {
 				t.Errorf("%s: %d reloads", name, n)
 			}
@@ -295,50 +295,50 @@ func TestLanes(t *testing.T) {
 	})
 
 	for _, kind := range []dispatch.Kind{dispatch.Delivered, dispatch.Dead} {
-		run(fmt.Sprintf("a retry that is %s holds its lane until that is committed, and what it blocked is reloaded", kind), func(t *testing.T) {
-			b := newLanesBench(t)
+		run(fmt.Sprintf("a retry that is %s holds its lane until that is committed, and then the blocked events are reloaded", kind), func(t *testing.T) {
+			b := newLanesFixture(t)
 			b.Pass(testKey(1), 100)
-			b.Reloaded(b.wantsReload(100)[0], []*Row{testRow(100, Due), testRow(101, Pending)}, 4, false)
-			b.starts(100)
+			b.Reloaded(b.expectReloads(100)[0], []*Row{testRow(100, Due), testRow(101, Pending)}, 4, false)
+			b.expectStarts(100)
 			b.end(100, kind)
-			// A fetch between the commit and its settlement sees 102 as free, and 101 had been
-			// passed over as blocked.
+			// A fetch that runs after the commit, but before the settlement is applied, sees 102 as
+			// unblocked. 102 must still wait for 101, which was blocked earlier.
 			b.offerAll(102)
-			b.starts()
+			b.expectStarts()
 			if !b.Covers(testKey(1), 101) {
-				t.Error("101 would be rescued")
+				t.Error("101 is not covered")
 			}
 			b.settleAs(100, kind, true)
-			b.wantsReload(101)
+			b.expectReloads(101)
 		})
 	}
 	run("a retry that fails again leaves the rest to the database", func(t *testing.T) {
-		b := newLanesBench(t)
+		b := newLanesFixture(t)
 		b.Pass(testKey(1), 100)
-		b.Reloaded(b.wantsReload(100)[0], []*Row{testRow(100, Due)}, 4, false)
-		b.starts(100)
+		b.Reloaded(b.expectReloads(100)[0], []*Row{testRow(100, Due)}, 4, false)
+		b.expectStarts(100)
 		b.end(100, dispatch.Retry)
 		b.settleAs(100, dispatch.Retry, true)
-		b.isEmpty()
+		b.expectEmpty()
 	})
-	run("an event that is passed and in flight is reloaded once it is settled", func(t *testing.T) {
-		b := newLanesBench(t)
+	run("an event that is deferred while in flight is reloaded once it is settled", func(t *testing.T) {
+		b := newLanesFixture(t)
 		b.offerAll(100)
 		b.Pass(testKey(1), 100)
-		b.starts(100)
+		b.expectStarts(100)
 		b.end(100, dispatch.Delivered)
-		b.wantsReload()
+		b.expectReloads()
 		b.settleAs(100, dispatch.Delivered, true)
-		b.wantsReload(100)
+		b.expectReloads(100)
 	})
-	run("a redriven event comes before what is queued", func(t *testing.T) {
-		b := newLanesBench(t)
+	run("a redriven event goes before the queued events", func(t *testing.T) {
+		b := newLanesFixture(t)
 		b.offerAll(102, 103)
-		b.starts(102)
+		b.expectStarts(102)
 		b.Pass(testKey(1), 100)
-		b.Reloaded(b.wantsReload(100)[0], []*Row{testRow(100, Due), testRow(103, Pending)}, 4, false)
+		b.Reloaded(b.expectReloads(100)[0], []*Row{testRow(100, Due), testRow(103, Pending)}, 4, false)
 		b.end(102, dispatch.Delivered)
-		b.starts(100)
+		b.expectStarts(100)
 	})
 
 	run("a reload", func(t *testing.T) {
@@ -349,42 +349,42 @@ func TestLanes(t *testing.T) {
 			starts  []int64 // one after another
 			reload  []int64
 		}{
-			"of nothing leaves nothing":                    {},
-			"is vain behind an event in retry":             {rows: []*Row{testRow(100, Pending)}, blocked: true},
-			"skips dead letters":                           {rows: []*Row{testRow(100, Dead), testRow(101, Pending)}, starts: []int64{101}},
-			"ends before a retry that waits":               {rows: []*Row{testRow(100, Pending), testRow(101, Waiting), testRow(102, Pending)}, starts: []int64{100}},
-			"ends with a retry that is due":                {rows: []*Row{testRow(100, Pending), testRow(101, Due), testRow(102, Pending)}, starts: []int64{100, 101}},
-			"goes on where a payload is missing":           {rows: []*Row{testRow(100, Pending), {ID: 101, Aggregate: testKey(1)}, testRow(102, Pending)}, starts: []int64{100}, reload: []int64{101}},
-			"goes on where the database says":              {rows: []*Row{testRow(100, Pending), testRow(150, Further)}, starts: []int64{100}, reload: []int64{150}},
-			"goes on behind a full answer":                 {rows: []*Row{testRow(100, Pending), testRow(101, Pending)}, limit: 2, starts: []int64{100, 101}, reload: []int64{102}},
-			"goes on behind a full answer of dead letters": {rows: []*Row{testRow(100, Dead), testRow(101, Dead)}, limit: 2, reload: []int64{102}},
+			"without rows deletes the lane":             {},
+			"is ignored if the aggregate is blocked":    {rows: []*Row{testRow(100, Pending)}, blocked: true},
+			"skips dead letters":                        {rows: []*Row{testRow(100, Dead), testRow(101, Pending)}, starts: []int64{101}},
+			"ends before a retry that waits":            {rows: []*Row{testRow(100, Pending), testRow(101, Waiting), testRow(102, Pending)}, starts: []int64{100}},
+			"ends with a retry that is due":             {rows: []*Row{testRow(100, Pending), testRow(101, Due), testRow(102, Pending)}, starts: []int64{100, 101}},
+			"resumes where a payload is missing":        {rows: []*Row{testRow(100, Pending), {ID: 101, Aggregate: testKey(1)}, testRow(102, Pending)}, starts: []int64{100}, reload: []int64{101}},
+			"resumes at a placeholder":                  {rows: []*Row{testRow(100, Pending), testRow(150, Further)}, starts: []int64{100}, reload: []int64{150}},
+			"resumes after a full page":                 {rows: []*Row{testRow(100, Pending), testRow(101, Pending)}, limit: 2, starts: []int64{100, 101}, reload: []int64{102}},
+			"resumes after a full page of dead letters": {rows: []*Row{testRow(100, Dead), testRow(101, Dead)}, limit: 2, reload: []int64{102}},
 		} {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
-				b := newLanesBench(t)
+				b := newLanesFixture(t)
 				b.Pass(testKey(1), 100)
 				limit := tc.limit
 				if limit == 0 {
 					limit = 4
 				}
-				b.Reloaded(b.wantsReload(100)[0], tc.rows, limit, tc.blocked)
+				b.Reloaded(b.expectReloads(100)[0], tc.rows, limit, tc.blocked)
 				for _, id := range tc.starts {
-					b.starts(id)
+					b.expectStarts(id)
 					b.end(id, dispatch.Delivered)
 					b.settleAs(id, dispatch.Delivered, true)
 				}
-				b.starts()
+				b.expectStarts()
 				if len(tc.starts) == 2 && tc.rows[1].State == Due {
-					tc.reload = []int64{102} // what it blocked
+					tc.reload = []int64{102} // the event that the retry was blocking
 				}
-				if len(b.wantsReload(tc.reload...)) == 0 {
-					b.isEmpty()
+				if len(b.expectReloads(tc.reload...)) == 0 {
+					b.expectEmpty()
 				}
 			})
 		}
 	})
 	run("no more lanes are reloaded than asked for", func(t *testing.T) {
-		b := newLanesBench(t)
+		b := newLanesFixture(t)
 		for n := range 5 {
 			b.Pass(testKey(n+1), int64(n+1)*100)
 		}
@@ -395,33 +395,33 @@ func TestLanes(t *testing.T) {
 		}
 	})
 
-	run("an event of which the attempt does not count is the first of its lane again", func(t *testing.T) {
-		b := newLanesBench(t)
+	run("a throttled event returns to the head of its lane", func(t *testing.T) {
+		b := newLanesFixture(t)
 		now := time.Now()
 		b.limits.Now = func() time.Time { return now }
 		b.offerAll(100, 101)
 		for range 2 {
-			b.starts(100)
+			b.expectStarts(100)
 			b.End(Outcome{Row: b.taken[100], Result: &dispatch.Outcome{Kind: dispatch.Retry, Free: true, Scope: dispatch.ScopeRate}})
-			b.starts()
+			b.expectStarts()
 			now = b.StartAt()
 		}
 	})
 
 	run("resuming a subscriber ends the pause that its receiver has asked for", func(t *testing.T) {
-		b := newLanesBench(t)
+		b := newLanesFixture(t)
 		b.offerAll(100)
-		b.starts(100)
+		b.expectStarts(100)
 		b.End(Outcome{Row: b.taken[100], Result: &dispatch.Outcome{Kind: dispatch.Retry, Free: true, Scope: dispatch.ScopeRate, Pause: time.Hour}})
 		b.offerAll(200)
-		b.starts()
+		b.expectStarts()
 		b.Pause(true)
 		b.Pause(false)
-		b.starts(200)
+		b.expectStarts(200)
 	})
 
-	run("an event is covered while it is in flight or left to its lane", func(t *testing.T) {
-		b := newLanesBench(t, func(l *Limits) {
+	run("an event is covered while it is in flight or deferred", func(t *testing.T) {
+		b := newLanesFixture(t, func(l *Limits) {
 			l.LaneCap = 1
 			l.Rows = 2
 		})
@@ -438,7 +438,7 @@ func TestLanes(t *testing.T) {
 		covered(true, 102)
 		covered(true, 103)
 		covered(false, 200)
-		b.starts(100)
+		b.expectStarts(100)
 		covered(true, 100)
 		b.end(100, dispatch.Delivered)
 		covered(true, 100)
@@ -446,135 +446,136 @@ func TestLanes(t *testing.T) {
 		covered(false, 100)
 	})
 
-	run("while a slot is idle what is queued makes room", func(t *testing.T) {
-		b := newLanesBench(t, func(l *Limits) {
+	run("while a slot is idle the longest lane frees capacity", func(t *testing.T) {
+		b := newLanesFixture(t, func(l *Limits) {
 			l.LaneCap = 8
 			l.Rows = 10
 		})
 		b.offerAll(100, 101, 102, 103, 104, 105, 106, 107)
 		b.offerAll(200, 201)
 		if rows, _ := b.Room(); rows != 0 {
-			t.Errorf("room for %d before anything runs", rows)
+			t.Errorf("capacity for %d before anything runs", rows)
 		}
-		b.starts(100, 200)
+		b.expectStarts(100, 200)
 		rows, _ := b.Room()
 		if rows < 4 {
-			t.Errorf("room for %d", rows)
+			t.Errorf("capacity for %d", rows)
 		}
 		checkLanes(t, b.Lanes, []*Row{b.taken[100], b.taken[200]}, nil)
 		b.end(200, dispatch.Delivered)
-		b.starts(201) // the longest gave up its tail, and this is not the longest
+		b.expectStarts(201) // only the longest lane has deferred its tail
 		for id := int64(100); ; id++ {
 			b.end(id, dispatch.Delivered)
 			if b.WaitingReloads() > 0 {
-				b.wantsReload(id + 1)
+				b.expectReloads(id + 1)
 				break
 			}
-			b.starts(id + 1)
+			b.expectStarts(id + 1)
 		}
 	})
-	run("what is being handled does not keep others from being queued", func(t *testing.T) {
-		b := newLanesBench(t, func(l *Limits) { l.Bytes = 10_000 })
+	run("a large running event does not evict queued events", func(t *testing.T) {
+		b := newLanesFixture(t, func(l *Limits) { l.Bytes = 10_000 })
 		b.offer(&Row{ID: 100, Aggregate: testKey(1), Payload: make([]byte, 9000)})
 		b.offerAll(101)
-		b.starts(100)
+		b.expectStarts(100)
 		b.Room()
-		if b.WaitingReloads() != 0 { // it would be read again and again
-			t.Error("it gave up what was queued")
+		if b.WaitingReloads() != 0 { // 101 would be dropped and reloaded in a loop
+			t.Error("the queued event was deferred")
 		}
 	})
-	run("while all slots are busy what is queued stays", func(t *testing.T) {
-		b := newLanesBench(t, func(l *Limits) {
+	run("while all slots are busy queued events stay in memory", func(t *testing.T) {
+		b := newLanesFixture(t, func(l *Limits) {
 			l.LaneCap = 8
 			l.Rows = 8
 			l.Concurrency = 1
 		})
 		b.offerAll(100, 101, 102, 103, 104, 105, 106, 107)
-		b.starts(100)
+		b.expectStarts(100)
 		if rows, _ := b.Room(); rows != 0 {
-			t.Errorf("room for %d", rows)
+			t.Errorf("capacity for %d", rows)
 		}
 	})
-	run("what waits to be settled does not make room", func(t *testing.T) {
-		b := newLanesBench(t, func(l *Limits) { l.Rows = 2 })
+	run("events use capacity until they are settled", func(t *testing.T) {
+		b := newLanesFixture(t, func(l *Limits) { l.Rows = 2 })
 		b.offerAll(100, 200)
-		b.starts(100, 200)
+		b.expectStarts(100, 200)
 		b.end(100, dispatch.Delivered)
 		b.end(200, dispatch.Delivered)
 		if rows, _ := b.Room(); rows != 0 {
-			t.Errorf("room for %d", rows)
+			t.Errorf("capacity for %d", rows)
 		}
 		b.settleAs(100, dispatch.Delivered, true)
 		if rows, _ := b.Room(); rows != 1 {
-			t.Errorf("room for %d", rows)
+			t.Errorf("capacity for %d", rows)
 		}
 	})
 	run("bytes count from the offer to the settlement", func(t *testing.T) {
-		b := newLanesBench(t, func(l *Limits) { l.Bytes = 10_000 })
+		b := newLanesFixture(t, func(l *Limits) { l.Bytes = 10_000 })
 		size := testRow(100, Pending).size()
 		left := func(want int) {
 			t.Helper()
 			if _, bytes := b.Room(); bytes != want {
-				t.Errorf("room for %d bytes, want %d", bytes, want)
+				t.Errorf("capacity for %d bytes, want %d", bytes, want)
 			}
 		}
 		b.offerAll(100, 101)
 		left(10_000 - 2*size)
-		b.starts(100)
+		b.expectStarts(100)
 		b.end(100, dispatch.Delivered)
 		left(10_000 - 2*size)
 		b.settleAs(100, dispatch.Delivered, true)
 		left(10_000 - size)
 	})
-	run("it is hungry while fewer lanes are ready than there are slots", func(t *testing.T) {
-		b := newLanesBench(t)
+	run("more work is needed while fewer lanes are ready than there are slots", func(t *testing.T) {
+		b := newLanesFixture(t)
 		for n := range int64(4) {
 			if !b.Hungry() {
-				t.Errorf("not hungry with %d", n)
+				t.Errorf("needs no work with %d ready lanes", n)
 			}
 			b.offerAll((n + 1) * 100)
 		}
 		if b.Hungry() {
-			t.Error("hungry with 4")
+			t.Error("needs work with 4 ready lanes")
 		}
 	})
 
-	run("when ownership is lost only what handlers have stays", func(t *testing.T) {
-		b := newLanesBench(t)
+	run("when ownership is lost only started events stay in flight", func(t *testing.T) {
+		b := newLanesFixture(t)
 		b.offerAll(100, 101, 200, 201, 300, 301, 400, 401)
 		b.Pass(testKey(5), 500)
-		b.starts(100, 200, 300, 400)
+		b.expectStarts(100, 200, 300, 400)
 		b.end(200, dispatch.Retry)
 		b.end(300, dispatch.Delivered)
 		b.Discard()
-		b.starts()
-		b.wantsReload()
+		b.expectStarts()
+		b.expectReloads()
 		checkLanes(t, b.Lanes, []*Row{b.taken[100], b.taken[400]}, []*Row{b.taken[200], b.taken[300]})
 
-		// Owner again: what is in flight is not taken twice, and what follows keeps its place.
+		// The worker regains ownership. Events in flight are not queued twice, and their successors
+		// stay in order.
 		b.offerAll(100, 101, 200, 201, 300, 301, 400, 401)
-		b.starts(301)
+		b.expectStarts(301)
 		b.end(100, dispatch.Delivered)
-		b.starts(101)
+		b.expectStarts(101)
 		b.end(400, dispatch.Retry)
 		b.settleAs(200, dispatch.Retry, true)
-		b.starts()
+		b.expectStarts()
 	})
-	run("what shutdown cut off is in flight no more", func(t *testing.T) {
+	run("an event that a shutdown interrupted is no longer in flight", func(t *testing.T) {
 		for _, s := range []State{Pending, Due} {
-			b := newLanesBench(t)
+			b := newLanesFixture(t)
 			b.offer(testRow(100, s))
-			b.starts(100)
+			b.expectStarts(100)
 			b.end(100, dispatch.Untouched)
 			b.abandon(b.taken[100])
-			b.isEmpty()
+			b.expectEmpty()
 		}
 	})
 }
 
 func TestLanesShareSlots(t *testing.T) {
 	t.Parallel()
-	many := func(b *lanesBench, s State, from, n int64) {
+	offerMany := func(b *lanesFixture, s State, from, n int64) {
 		for i := range n {
 			b.offer(testRow((from+i)*100, s))
 		}
@@ -582,8 +583,8 @@ func TestLanesShareSlots(t *testing.T) {
 	t.Run("retries have at most half the slots", func(t *testing.T) {
 		t.Parallel()
 		for concurrency, want := range map[int]int{1: 1, 2: 1, 3: 1, 8: 4} {
-			b := newLanesBench(t, func(l *Limits) { l.Concurrency = concurrency })
-			many(b, Due, 1, 20)
+			b := newLanesFixture(t, func(l *Limits) { l.Concurrency = concurrency })
+			offerMany(b, Due, 1, 20)
 			if n := b.Startable(); n != want {
 				t.Errorf("%d of %d can be started", n, concurrency)
 			}
@@ -596,48 +597,46 @@ func TestLanesShareSlots(t *testing.T) {
 			}
 		}
 	})
-	t.Run("new events can have all", func(t *testing.T) {
+	t.Run("new events can use all slots", func(t *testing.T) {
 		t.Parallel()
-		b := newLanesBench(t, func(l *Limits) { l.Concurrency = 8 })
-		many(b, Pending, 1, 20)
+		b := newLanesFixture(t, func(l *Limits) { l.Concurrency = 8 })
+		offerMany(b, Pending, 1, 20)
 		for range 8 {
 			if b.Next() == nil {
 				t.Fatal("a slot stays idle")
 			}
 		}
 	})
-	t.Run("a retry that comes before the head of a ready lane counts as one", func(t *testing.T) {
+	t.Run("a retry that comes before the head of a ready lane counts as a retry", func(t *testing.T) {
 		t.Parallel()
-		b := newLanesBench(t, func(l *Limits) { l.Concurrency = 2 })
+		b := newLanesFixture(t, func(l *Limits) { l.Concurrency = 2 })
 		b.offerAll(105, 205)
 		b.offer(testRow(101, Due))
 		b.offer(testRow(201, Due))
-		b.starts(101)
+		b.expectStarts(101)
 		checkLanes(t, b.Lanes, []*Row{b.taken[101]}, nil)
 	})
-	t.Run("an event that comes before the retry of a ready lane does not", func(t *testing.T) {
+	t.Run("an event that comes before the retry of a ready lane counts as new", func(t *testing.T) {
 		t.Parallel()
-		b := newLanesBench(t, func(l *Limits) { l.Concurrency = 2 })
+		b := newLanesFixture(t, func(l *Limits) { l.Concurrency = 2 })
 		b.offer(testRow(105, Due))
 		b.offer(testRow(205, Due))
 		b.offerAll(101, 201)
-		b.starts(101, 201)
+		b.expectStarts(101, 201)
 	})
 }
 
-// TestLanesStarveNobody keeps new events and retries waiting, and ends handlers as a schedule of
-// the test's choice has it: among any four picks while both wait there are one of each, if the
-// retries have not their half already.
+// TestLanesStarveNobody keeps both new events and retries waiting, and finishes handlers in random
+// order. Any four consecutive picks must include both kinds, unless retries already use their half
+// of the slots.
 func TestLanesStarveNobody(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		concurrency := rapid.SampledFrom([]int{1, 2, 3, 4, 8, 16}).Draw(t, "concurrency")
 		ls := New(Limits{Concurrency: concurrency, LaneCap: 1, Rows: 1000, Bytes: math.MaxInt, HoldBack: true, Now: time.Now}, ignore)
 		var running []*Row
-		// picks in a row without the other
-		id := int64(0)
-		freshRow := 0
-		retryRow := 0
+		var id int64
+		var freshStreak, retryStreak int // consecutive picks of each kind
 		for range 100 {
 			for ls.fresh.len() < 2 || ls.retries.len() < 2 {
 				for _, s := range []State{Pending, Due} {
@@ -648,11 +647,11 @@ func TestLanesStarveNobody(t *testing.T) {
 			for range rapid.IntRange(0, 2).Draw(t, "ends") {
 				if len(running) > 0 {
 					i := rapid.IntRange(0, len(running)-1).Draw(t, "which")
-					ls.takeBack(running[i], false)
+					ls.finish(running[i], false)
 					running = slices.Delete(running, i, i+1)
 				}
 			}
-			half := ls.retrying == max(1, concurrency/2)
+			retriesAtLimit := ls.retrying == max(1, concurrency/2)
 			r := ls.Next()
 			switch {
 			case r == nil && len(running) < concurrency:
@@ -660,17 +659,17 @@ func TestLanesStarveNobody(t *testing.T) {
 			case r == nil:
 				continue
 			case r.State == Due:
-				freshRow = 0
-				retryRow = retryRow + 1
-			case half:
-				retryRow = 0
+				freshStreak = 0
+				retryStreak++
+			case retriesAtLimit:
+				retryStreak = 0
 			default:
-				freshRow = freshRow + 1
-				retryRow = 0
+				freshStreak++
+				retryStreak = 0
 			}
 			running = append(running, r)
-			if freshRow > 3 || retryRow > 3 {
-				t.Fatalf("%d new events or %d retries in a row", freshRow, retryRow)
+			if freshStreak > 3 || retryStreak > 3 {
+				t.Fatalf("%d new events or %d retries in a row", freshStreak, retryStreak)
 			}
 		}
 	})
@@ -701,7 +700,7 @@ func TestReadyList(t *testing.T) {
 			}
 			for i, l := range q.lanes[:cap(q.lanes)] {
 				if (i < q.head || i >= len(q.lanes)) && l != nil {
-					t.Fatal("it still refers to a lane that has been taken")
+					t.Fatal("the list still refers to a popped lane")
 				}
 			}
 		}
@@ -715,8 +714,9 @@ func checkLanes(t *testing.T, ls *Lanes, running, unsettled []*Row) {
 	}
 }
 
-// Handlers of one lane follow one another on several goroutines. The settler gets their outcomes in
-// the lane's order all the same: else a crash could leave a hole behind what is published.
+// Consecutive events of a lane are handled on different goroutines, but the settler must receive
+// their outcomes in order. Otherwise a crash could leave an event unmarked while a later one is
+// marked as published.
 func TestSettlerGetsALaneInOrder(t *testing.T) {
 	t.Parallel()
 	const events = 5000
@@ -749,7 +749,7 @@ func TestSettlerGetsALaneInOrder(t *testing.T) {
 	}
 }
 
-// offer takes one row: a pending one as from a fetch, another as from a reload.
+// offer queues one row. A pending row takes the path of a fetch, and any other that of a reload.
 func (ls *Lanes) offer(r *Row) {
 	if r.Payload == nil {
 		r.Payload = []byte{}
@@ -757,7 +757,7 @@ func (ls *Lanes) offer(r *Row) {
 	if r.State == Pending {
 		ls.OfferPage([]*Row{r})
 	} else {
-		ls.put(ls.lane(r.Aggregate), r)
+		ls.queueOrDefer(ls.laneFor(r.Aggregate), r)
 	}
 }
 

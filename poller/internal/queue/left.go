@@ -2,92 +2,56 @@ package queue
 
 import "github.com/outbox/outbox/poller/internal/partition"
 
-// flight has the events that are fetched and not yet settled.
-type flight struct {
-	inFlight map[int64]*Row
-	bytes    int                    // their size
-	parts    [partition.Count]int32 // how many, by partition
+// reloadState tracks the deferred events of a lane, the queue of one aggregate. A lane defers the
+// events that it cannot queue: it leaves them in the database, and reloads them later.
+type reloadState struct {
+	key         Aggregate
+	partition   int
+	deferred    idRange
+	needsReload bool // whether the lane is in the [reloadSet]
 }
 
-func (f *flight) flies(id int64) bool {
-	_, flies := f.inFlight[id]
-	return flies
+func newReloadState(key Aggregate) reloadState {
+	return reloadState{key: key, partition: partition.Of(key.ID)}
 }
 
-func (f *flight) begin(r *Row) {
-	f.inFlight[r.ID] = r
-	f.bytes += r.size()
-	f.parts[partition.Of(r.Aggregate.ID)]++
+// idRange is an inclusive range of event ids. The zero value is empty. Emptiness needs its own
+// flag, because a publisher can choose any int64 as an id.
+type idRange struct {
+	first, last int64
+	nonEmpty    bool
 }
 
-// end forgets a row, and reports whether it was in flight.
-func (f *flight) end(r *Row) bool {
-	flew := f.flies(r.ID)
-	if flew {
-		delete(f.inFlight, r.ID)
-		f.bytes -= r.size()
-		f.parts[partition.Of(r.Aggregate.ID)]--
+// add extends the range to include the ids from first to last.
+func (r *idRange) add(first, last int64) {
+	if r.nonEmpty {
+		first = min(first, r.first)
+		last = max(last, r.last)
 	}
-	return flew
+	*r = idRange{first: first, last: last, nonEmpty: true}
 }
 
-// idle returns those of the partitions that have nothing in flight.
-func (f *flight) idle(of partition.Set) (idle partition.Set) {
-	for n, flying := range f.parts {
-		if flying == 0 && of.Has(n) {
-			idle |= 1 << n
-		}
-	}
-	return idle
-}
-
-// left is what the memory of an aggregate has left in the database.
-type left struct {
-	key       Aggregate
-	partition int
-	more      mark
-	reload    bool // among the reloads
-}
-
-func newLeft(key Aggregate) left { return left{key: key, partition: partition.Of(key.ID)} }
-
-// mark is the range in which events were passed over, if any were. Not two numbers alone, since
-// somebody may have chosen any as an id.
-type mark struct {
-	id, last int64
-	there    bool
-}
-
-func (m *mark) add(id, last int64) {
-	if m.there {
-		id = min(id, m.id)
-		last = max(last, m.last)
-	}
-	*m = mark{id, last, true}
-}
-
-// addAfter adds what follows an id, up to another.
-func (m *mark) addAfter(id, last int64) {
+// addAfter extends the range to include the ids after id, up to and including last.
+func (r *idRange) addAfter(id, last int64) {
 	if id < last {
-		m.add(id+1, last)
+		r.add(id+1, last)
 	}
 }
 
-// before reports whether something was passed over that comes before an event with the id, or is
-// it.
-func (m mark) before(id int64) bool { return m.there && m.id <= id }
+// startsAtOrBefore reports whether the range includes id or any lower id.
+func (r idRange) startsAtOrBefore(id int64) bool { return r.nonEmpty && r.first <= id }
 
-// has reports whether an event with the id is left to the database.
-func (m mark) has(id int64) bool { return m.before(id) && id <= m.last }
+func (r idRange) contains(id int64) bool { return r.startsAtOrBefore(id) && id <= r.last }
 
-// reloads are the aggregates that are to read what they have left.
-type reloads map[*left]struct{}
+// reloadSet holds the lanes that are ready to reload their deferred events.
+type reloadSet map[*reloadState]struct{}
 
-func (rs reloads) set(l *left, reload bool) {
-	if reload == l.reload {
+// set adds a lane to the set or removes it, according to reload.
+func (rs reloadSet) set(l *reloadState, reload bool) {
+	if reload == l.needsReload {
 		return
 	}
-	l.reload = reload
+	l.needsReload = reload
 	if reload {
 		rs[l] = struct{}{}
 	} else {
@@ -95,21 +59,22 @@ func (rs reloads) set(l *left, reload bool) {
 	}
 }
 
-// take returns up to n requests. What is passed over from now on is not part of them.
-func (rs reloads) take(n int) (list []Reload) {
+// take removes up to n lanes from the set and returns their requests. It clears their deferred
+// ranges, so events that are deferred later need a new request.
+func (rs reloadSet) take(n int) (list []Reload) {
 	for l := range rs {
 		if len(list) >= n {
 			break
 		}
-		list = append(list, Reload{Key: l.key, From: l.more.id, to: l.more.last})
-		l.more = mark{}
+		list = append(list, Reload{Key: l.key, From: l.deferred.first, to: l.deferred.last})
+		l.deferred = idRange{}
 		rs.set(l, false)
 	}
 	return list
 }
 
-// Reload is a request for the lowest events of an aggregate in a range of ids. The answer may have
-// some from behind it.
+// Reload requests an aggregate's first events in a range of ids. The result may include events
+// beyond the end of the range.
 type Reload struct {
 	Key      Aggregate
 	From, to int64

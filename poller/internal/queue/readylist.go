@@ -6,19 +6,20 @@ import (
 	"github.com/outbox/outbox/poller/internal/partition"
 )
 
-// readyList is a FIFO of lanes.
+// readyList is a FIFO queue of the lanes that wait for a handler. A lane holds the events of one
+// aggregate, and is ready when its first event could start.
 type readyList struct {
 	lanes []*lane
-	head  int
+	head  int // index of the first entry that has not been popped
 }
 
 func (q *readyList) empty() bool { return q.len() == 0 }
 func (q *readyList) len() int    { return len(q.lanes) - q.head }
 
-// remove takes out the lanes of some partitions.
-func (q *readyList) remove(of partition.Set) {
+// removePartitions removes the lanes of the given partitions, and clears their ready flags.
+func (q *readyList) removePartitions(partitions partition.Set) {
 	kept := slices.DeleteFunc(q.lanes[q.head:], func(l *lane) bool {
-		if of.Has(l.partition) {
+		if partitions.Has(l.partition) {
 			l.ready = false
 			return true
 		}
@@ -28,7 +29,7 @@ func (q *readyList) remove(of partition.Set) {
 	q.head = 0
 }
 
-// delete takes out a lane, if the list has it.
+// delete removes l if it is in the list.
 func (q *readyList) delete(l *lane) {
 	if i := slices.Index(q.lanes[q.head:], l); i >= 0 {
 		copy(q.lanes[q.head+1:], q.lanes[q.head:q.head+i])
@@ -38,6 +39,7 @@ func (q *readyList) delete(l *lane) {
 
 func (q *readyList) push(l *lane) { q.lanes = append(q.lanes, l) }
 
+// pop removes and returns the first lane. The list must not be empty.
 func (q *readyList) pop() *lane {
 	l := q.lanes[q.head]
 	q.lanes[q.head] = nil
@@ -46,6 +48,7 @@ func (q *readyList) pop() *lane {
 		q.lanes = q.lanes[:0]
 		q.head = 0
 	} else if q.head > 1024 && q.head*2 > len(q.lanes) {
+		// Compact the slice, which would otherwise grow for as long as the list is never empty.
 		n := copy(q.lanes, q.lanes[q.head:])
 		clear(q.lanes[n:])
 		q.lanes = q.lanes[:n]

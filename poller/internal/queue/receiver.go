@@ -7,7 +7,8 @@ import (
 	"github.com/outbox/outbox/poller/internal/flow"
 )
 
-// How lanes carry out the decisions of package flow.
+// This file applies the decisions of package flow (circuit breaker and rate limits) to the lanes.
+// The receiver is the system that a subscriber's handler calls, such as a webhook or a broker.
 
 // Receiver returns the state of the subscriber's receiver.
 func (ls *Lanes) Receiver() flow.Status {
@@ -16,71 +17,86 @@ func (ls *Lanes) Receiver() flow.Status {
 	return ls.flow.Status()
 }
 
-// StartAt returns when a handler may start that has to wait now; zero: none waits for a time.
+// StartAt returns the time at which flow control will allow the next waiting event to start. It
+// returns the zero time if no timer is needed.
 func (ls *Lanes) StartAt() (at time.Time) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	if !ls.stopped() && ls.fresh.len()+ls.retries.len() > 0 {
-		_, at = ls.flow.Permit(ls.now())
+		_, at = ls.flow.Permit(ls.nowIfNeeded())
 	}
 	return at
 }
 
-// Recalls hands out the events to make due. A recall waits while its event is in flight, since
-// the attempt may not be committed yet.
+// Recalls removes and returns the events whose retries must be made due early: see [flow.Recall]. A
+// recall is withheld while its event is in flight, because the failure may not be committed yet.
 func (ls *Lanes) Recalls() (ready []flow.Recall) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	ls.recalls = slices.DeleteFunc(append(ls.recalls, ls.flow.Recalls()...), func(r flow.Recall) bool {
-		if !ls.flies(r.ID) {
+	ls.recalls = append(ls.recalls, ls.flow.Recalls()...)
+	withheld := ls.recalls[:0]
+	for _, r := range ls.recalls {
+		if ls.isInFlight(r.ID) {
+			withheld = append(withheld, r)
+		} else {
 			ready = append(ready, r)
 		}
-		return !ls.flies(r.ID)
-	})
+	}
+	ls.recalls = withheld
 	return ready
 }
 
-// WantsRetries reports whether due retries are to be read. They stay in the database while the
-// probes have enough to choose from: else parked events would come back at once.
+// WantsRetries reports whether the fetch loop should load due retries. While memory is kept free
+// for new events, retries are loaded only if none is left for a probe. Otherwise the events that
+// [Lanes.park] has evicted would return at once.
 func (ls *Lanes) WantsRetries() bool {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	return !ls.flow.Doubtful() || ls.retries.empty() && len(ls.reloads) == 0
+	return !ls.flow.MayBePartialOutage() || (ls.retries.empty() && len(ls.reloads) == 0)
 }
 
-// now reads the clock if the time can decide whether a call starts.
-func (ls *Lanes) now() (now time.Time) {
+// nowIfNeeded returns the current time if flow control needs it, and the zero time otherwise. That
+// saves reading the clock on the hot path.
+func (ls *Lanes) nowIfNeeded() (now time.Time) {
 	if ls.flow.NeedsClock() {
 		now = ls.limits.Now()
 	}
 	return now
 }
 
-func (r *Row) facts() flow.Event {
+func (r *Row) flowEvent() flow.Event {
 	return flow.Event{
-		ID: r.ID, Aggregate: r.Aggregate.ID, Kind: flow.Kind{AggregateType: r.Aggregate.Type, Type: r.EventType},
-		Failures: r.RetryCount, Retry: r.State == Due,
+		ID:        r.ID,
+		Aggregate: r.Aggregate.ID,
+		Kind:      flow.Kind{AggregateType: r.Aggregate.Type, Type: r.EventType},
+		Failures:  r.RetryCount,
+		Retry:     r.State == Due,
 	}
 }
 
-// ready returns the lanes of both ready lists.
-func (ls *Lanes) ready() []*lane {
+// readyLanes returns the lanes of both ready lists in a new slice.
+func (ls *Lanes) readyLanes() []*lane {
 	return slices.Concat(ls.fresh.lanes[ls.fresh.head:], ls.retries.lanes[ls.retries.head:])
 }
 
-// unlist takes a lane off its ready list.
+// unlist removes a lane from its ready list.
 func (ls *Lanes) unlist(l *lane) {
 	l.ready = false
 	ls.fresh.delete(l)
 	ls.retries.delete(l)
 }
 
-// takeProbe starts the event that flow picks among those that would get a slot.
+// takeProbe starts the event that flow control chooses to test the receiver with. The candidates
+// are the heads of the ready lanes for which a slot is free. It returns nil if there is none.
 func (ls *Lanes) takeProbe() *Row {
-	lanes := ls.ready()
+	lanes := ls.readyLanes()
 	i := ls.flow.Pick(func(yield func(int, flow.Event) bool) {
 		for i, l := range lanes {
-			if head := l.queue[0]; ls.slotsFor(ls.listFor(head)) > 0 && !yield(i, head.facts()) {
+			head := l.queue[0]
+			if ls.slotsFor(ls.listFor(head)) <= 0 {
+				continue
+			}
+			if !yield(i, head.flowEvent()) {
 				return
 			}
 		}
@@ -93,25 +109,26 @@ func (ls *Lanes) takeProbe() *Row {
 	return lanes[i].current
 }
 
-// bypassDepth is how many of the newest ready lanes are searched for one that may bypass the pace.
+// bypassDepth is the maximum number of lanes that [Lanes.newestToBypass] examines.
 const bypassDepth = 256
 
-// newestToBypass returns the index in the list fresh of the last lane whose head may bypass the
-// pace, or -1. Batches are exempt: the pace limits their calls, and not the events in them.
+// newestToBypass returns the index in ls.fresh.lanes of the newest lane whose head may bypass the
+// adaptive rate limit, or -1. Batch handlers never bypass it, because it limits only their calls
+// and not the number of events in a call.
 func (ls *Lanes) newestToBypass() int {
 	if ls.limits.Batches > 0 || ls.slotsFor(&ls.fresh) <= 0 {
 		return -1
 	}
 	lanes := ls.fresh.lanes
 	for i := len(lanes) - 1; i >= max(ls.fresh.head, len(lanes)-bypassDepth); i-- {
-		if ls.flow.MayBypass(lanes[i].queue[0].facts()) {
+		if ls.flow.MayBypass(lanes[i].queue[0].flowEvent()) {
 			return i
 		}
 	}
 	return -1
 }
 
-// takeNewest starts the event of [Lanes.newestToBypass].
+// takeNewest starts the event that [Lanes.newestToBypass] selects. It returns nil if there is none.
 func (ls *Lanes) takeNewest() *Row {
 	i := ls.newestToBypass()
 	if i < 0 {
@@ -124,21 +141,25 @@ func (ls *Lanes) takeNewest() *Row {
 	return l.current
 }
 
-// park makes room for new events if the queues fill most of the memory. The heads of lanes become
-// retries without a call. Batches are exempt: retries come one by one, and would be slow to drain.
+// park frees memory for new events while the receiver fails the queued ones. Once the queues fill
+// three quarters of the memory, it stores the heads of ready lanes as retries, without calling the
+// handler, until one quarter is left.
+//
+// The events of batch handlers are never parked. Retries are delivered one by one, so they would be
+// slow to drain.
 func (ls *Lanes) park(now time.Time) {
-	above := func(quarters int) bool {
+	exceedsQuarters := func(quarters int) bool {
 		return ls.queued > ls.limits.Rows/4*quarters || ls.queuedBytes > ls.limits.Bytes/4*quarters
 	}
-	if !ls.flow.Doubtful() || ls.limits.Batches > 0 || !above(3) {
+	if !ls.flow.MayBePartialOutage() || ls.limits.Batches > 0 || !exceedsQuarters(3) {
 		return
 	}
-	for _, l := range ls.ready() {
-		if !above(1) || ls.stopped() {
+	for _, l := range ls.readyLanes() {
+		if !exceedsQuarters(1) || ls.stopped() {
 			return
 		}
 		head := l.queue[0]
-		if result := ls.flow.Park(head.facts(), now); result != nil {
+		if result := ls.flow.Park(head.flowEvent(), now); result != nil {
 			ls.unlist(l)
 			ls.start(l)
 			ls.record(Outcome{Row: head, Result: result})

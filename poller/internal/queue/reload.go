@@ -2,28 +2,31 @@ package queue
 
 import "github.com/outbox/outbox/poller/internal/partition"
 
-// How lanes leave events in the database, and get them back.
+// This file defers and reloads events. A lane, the queue of one aggregate, defers an event by
+// leaving it in the database and remembering only a range of ids. The fetch loop reloads that range
+// when the lane needs it.
 
-// Pass remembers that an event was left in the database, so that its lane reloads it in its turn.
-// An event in flight is reloaded once it is settled: somebody may have asked for it again.
+// Pass records that an event waits in the database, so that its lane reloads it in id order. If the
+// event is in flight, it is reloaded after it is settled, because another delivery may have been
+// requested in the meantime.
 func (ls *Lanes) Pass(key Aggregate, id int64) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	if r := ls.inFlight[id]; r != nil {
-		r.again = true
+		r.reloadAfterSettle = true
 		return
 	}
-	ls.passOver(ls.lane(key), id)
+	ls.deferEvent(ls.laneFor(key), id)
 }
 
-// PassRange is pass for all events of an aggregate between two ids.
+// PassRange makes the aggregate's lane reload its events with ids from first to last, inclusive.
 func (ls *Lanes) PassRange(key Aggregate, first, last int64) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	ls.passOverAfter(ls.lane(key), first-1, last)
+	ls.deferAfter(ls.laneFor(key), first-1, last)
 }
 
-// Unload leaves all queued events to the database, from where their lanes reload them.
+// Unload drops all queued events from memory. Their lanes reload them from the database.
 func (ls *Lanes) Unload() {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
@@ -31,114 +34,117 @@ func (ls *Lanes) Unload() {
 }
 
 func (ls *Lanes) unload() {
-	ls.fresh.remove(partition.All)
-	ls.retries.remove(partition.All)
+	ls.fresh.removePartitions(partition.All)
+	ls.retries.removePartitions(partition.All)
 	for _, l := range ls.byKey {
-		ls.dropFrom(l, 0)
-		ls.arrange(l)
+		ls.deferTail(l, 0)
+		ls.reconcile(l)
 	}
 }
 
-// WaitingReloads returns how many lanes want to be reloaded.
+// WaitingReloads returns the number of lanes that wait for a reload.
 func (ls *Lanes) WaitingReloads() int {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	return len(ls.reloads)
 }
 
-// Reloadable returns up to n lanes that have run empty and have left events in the database.
+// Reloadable removes and returns the reload requests of up to n lanes.
 func (ls *Lanes) Reloadable(n int) []Reload {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	list := ls.reloads.take(n)
 	for i := range list {
-		if from, was := ls.blocked.take(list[i].Key); was {
+		from, wasBlocked := ls.blocked.take(list[i].Key)
+		if wasBlocked {
 			list[i].From = min(list[i].From, from)
 		}
 	}
 	return list
 }
 
-// Reloaded takes in the rows of one reload, in id order, of at most limit; blocked says that an
-// event before them holds the aggregate back.
+// Reloaded applies the result of the request req. rows is in id order, and limit is the row limit
+// of the query. blocked is true if an event before the requested range blocks the aggregate.
 func (ls *Lanes) Reloaded(req Reload, rows []*Row, limit int, blocked bool) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	l := ls.lane(req.Key)
-	defer ls.arrange(l)
+	l := ls.laneFor(req.Key)
+	defer ls.reconcile(l)
 	if ls.closed {
 		return
 	}
 	if blocked && ls.limits.HoldBack {
 		ls.blocked.add(req.Key, req.From)
-		return // settling the event that blocks reloads what follows it
+		return // the lane reloads again when the blocking event is settled
 	}
+
 	for _, r := range rows {
 		switch {
 		case r.State == Further:
-			ls.passOverAfter(l, r.ID-1, req.to)
+			ls.deferAfter(l, r.ID-1, req.to)
 			return
-		case ls.flies(r.ID) && ls.limits.HoldBack && (r.State == Due || r.State == Waiting):
-			ls.inFlight[r.ID].again = true // the rows may end here, so the lane reloads once it is settled
+		case ls.isInFlight(r.ID) && ls.limits.HoldBack && (r.State == Due || r.State == Waiting):
+			// The result may end at this retry, so reload again once the retry is settled.
+			ls.inFlight[r.ID].reloadAfterSettle = true
 			return
-		case ls.flies(r.ID) || r.State == Dead:
+		case ls.isInFlight(r.ID) || r.State == Dead:
 			continue
 		case r.skipped():
 			ls.skip(r)
 			continue
 		case r.State == Waiting && ls.limits.HoldBack:
 			ls.blocked.add(req.Key, r.ID)
-			return // it blocks the rest
+			return // the retry blocks the remaining rows
 		case r.State == Waiting:
 			continue
-		case r.Payload == nil:
-			ls.passOverAfter(l, r.ID-1, req.to)
+		case r.Payload == nil: // the query reached its byte limit
+			ls.deferAfter(l, r.ID-1, req.to)
 			return
 		}
-		ls.put(l, r)
+		ls.queueOrDefer(l, r)
 		if r.State == Due && ls.limits.HoldBack {
-			return // it blocks the rest until it is settled
+			return // the retry blocks the remaining rows until it is settled
 		}
 	}
-	if len(rows) == limit {
-		ls.passOverAfter(l, rows[len(rows)-1].ID, req.to)
+	if len(rows) == limit { // the range may contain more events
+		ls.deferAfter(l, rows[len(rows)-1].ID, req.to)
 	}
 }
 
-func (ls *Lanes) passOver(l *lane, id int64) {
-	l.more.add(id, ls.limits.upTo(id))
-	ls.arrange(l)
+func (ls *Lanes) deferEvent(l *lane, id int64) {
+	l.deferred.add(id, ls.limits.deferredUpTo(id))
+	ls.reconcile(l)
 }
 
-// passOverAfter passes over what follows an id, up to another.
-func (ls *Lanes) passOverAfter(l *lane, id, last int64) {
-	l.more.addAfter(id, last)
-	ls.arrange(l)
+// deferAfter defers the lane's events after id, up to and including last.
+func (ls *Lanes) deferAfter(l *lane, id, last int64) {
+	l.deferred.addAfter(id, last)
+	ls.reconcile(l)
 }
 
-// dropFrom gives up the queue from index i on: it is passed over.
-func (ls *Lanes) dropFrom(l *lane, i int) {
+// deferTail drops l.queue[i:] from memory and defers those events.
+func (ls *Lanes) deferTail(l *lane, i int) {
 	if i >= len(l.queue) {
 		return
 	}
-	l.more.add(l.queue[i].ID, ls.limits.upTo(l.queue[len(l.queue)-1].ID))
+	l.deferred.add(l.queue[i].ID, ls.limits.deferredUpTo(l.queue[len(l.queue)-1].ID))
 	dropped := l.queue[i:]
 	l.queue = l.queue[:i]
-	ls.count(-1, dropped...)
+	ls.countQueued(-1, dropped...)
 	for _, r := range dropped {
 		ls.drop(r)
 	}
 	clear(dropped)
 }
 
-// dropLongestTail halves the longest queue.
-func (ls *Lanes) dropLongestTail() {
+// deferLongestTail defers the second half of the longest queue.
+func (ls *Lanes) deferLongestTail() {
 	var longest *lane
 	for _, l := range ls.byKey {
 		if longest == nil || len(l.queue) > len(longest.queue) {
 			longest = l
 		}
 	}
-	ls.dropFrom(longest, len(longest.queue)/2)
-	ls.arrange(longest)
+	ls.deferTail(longest, len(longest.queue)/2)
+	ls.reconcile(longest)
 }

@@ -17,69 +17,100 @@ import (
 	"github.com/outbox/outbox/event"
 )
 
-// Aggregate is the unit of ordering.
+// Aggregate identifies the entity that an event is about. Events are ordered per aggregate.
 type Aggregate struct {
 	Type string
 	ID   uuid.UUID
 }
 
-// State is what a row's next_retry_at says, by the database's clock at the moment it was read.
+// State is the delivery state of a row. It is derived from next_retry_at, by the database's clock
+// at the time of the fetch.
 type State int32
 
 const (
-	Pending State = iota // never failed
-	Due                  // failed, and its time has come
-	Waiting              // failed, and its time has not come
-	Dead                 // a dead letter
-	Further              // no event: a reload has looked at many marked ones, and goes on at this id
-	Others               // of a partition that another worker has, or from before the subscriber's time
+	// Pending means that the event has never failed.
+	Pending State = iota
+	// Due means that the event has failed and its retry is due.
+	Due
+	// Waiting means that the event has failed and its retry is not due yet.
+	Waiting
+	// Dead means that the event is a dead letter.
+	Dead
+	// Further denotes a placeholder instead of an event. A reload has reached its limit of already
+	// handled rows, and the next reload resumes at the placeholder's id.
+	Further
+	// Others means that the event is not handled here. Either another worker holds its partition,
+	// or it was published before the subscription began.
+	Others
 )
 
-// Row is one event as it was read: not yet decoded, so that one bad row fails alone.
+// Row is an event as it was fetched. It is decoded only just before delivery, so that a malformed
+// row does not fail its whole page.
 type Row struct {
-	ID          int64
-	Aggregate   Aggregate
-	EventType   string
-	Payload     json.RawMessage // nil where the row cannot be handled now, or did not fit the page
-	OccurredAt  pgtype.Timestamptz
-	RetryCount  int32
-	State       State
-	PublishedAt Moment   // [Never] unless a named group has read it
-	BlockedFor  []string // subscribers for which an earlier event of the aggregate is in retry or owed
-	MarkedFor   []string // of a late commit: subscribers that have its bit
-	Origin      *Origin
-	Unreadable  error // why the server cannot send the payload
+	ID        int64
+	Aggregate Aggregate
+	EventType string
+	// Payload is nil if the event cannot be handled now, or exceeded the page's byte limit.
+	Payload    json.RawMessage
+	OccurredAt pgtype.Timestamptz
+	RetryCount int32
+	State      State
+	// PublishedAt is [Never] unless the row was fetched for a named group.
+	PublishedAt Moment
+	// BlockedFor lists the subscribers for which an earlier event of the aggregate awaits a retry
+	// or is owed.
+	BlockedFor []string
+	// MarkedFor lists the subscribers whose bit is already set in events.outbox_mark. It is filled
+	// only for late commits: events that became visible after events with higher ids.
+	MarkedFor []string
+	Origin    *Origin
+	// Unreadable is the server's error if it could not send the payload.
+	Unreadable error
 
-	// The rest is about one subscriber: each has a row of its own.
-	Subscriber int  // its index
-	Blocked    bool // it is in blockedFor
-	Owed       bool // state and retryCount are those of its row in events.outbox_owed
-	Marked     bool // it has the bit, or published_at says so; only an owed event can be
-	Unwanted   bool // it does not want the type
-	Unclaimed  bool // nor does another subscriber of this worker
-	Suspect    bool // it may have made a batch fail, and is handled alone
-	Paced      bool // its call was not free to start, so the next one may need a timer: see [Lanes.StartAt]
+	// The remaining fields are specific to one subscriber. Each subscriber gets a copy of the row.
 
-	decoded *decoded // if several subscribers got the event from one fetch
-	in      *Lanes   // that it was offered to
-	lane    *lane    // that it was put into
-	stale   bool     // it was read before an erasure
-	costly  bool     // its outcome counts against [Limits.Unsettled]
-	again   bool     // it became due while in flight, and is read once more
+	// Subscriber is the subscriber's index within the worker.
+	Subscriber int
+	// Blocked is true if BlockedFor contains the subscriber.
+	Blocked bool
+	// Owed is true if the subscriber has a row for the event in events.outbox_owed. State and
+	// RetryCount then come from that row.
+	Owed bool
+	// Marked is true if the subscriber's bit or published_at is already set. It implies Owed.
+	Marked bool
+	// Unwanted is true if the subscriber does not subscribe to the event type.
+	Unwanted bool
+	// Unclaimed is true if none of this worker's subscribers subscribes to the event type.
+	Unclaimed bool
+	// Suspect is true if the event may have caused a batch to fail. It is then delivered alone.
+	Suspect bool
+	// Paced is true if flow control was limiting calls when this event started. The next call may
+	// then need a timer: see [Lanes.StartAt].
+	Paced bool
+
+	decoded *decoded // cache shared by all copies of the row; nil if there are no copies
+	lanes   *Lanes   // the subscriber's lanes, once they have accepted the row
+	lane    *lane    // nil if the row was skipped or dropped
+	// stale is true if the row was fetched before an erasure: see [Lanes.NoteErasures].
+	stale bool
+	// countsAsUnsettled is true if the row's outcome counts against [Limits.Unsettled].
+	countsAsUnsettled bool
+	// reloadAfterSettle is true if the event became due again while it was in flight.
+	reloadAfterSettle bool
 }
 
-// Moment is a time of the database in few bytes: its distance from the end of time, in
-// microseconds.
+// Moment is a compact database timestamp. It counts microseconds backwards from the largest
+// possible time, so that the zero value means "never".
 type Moment uint64
 
 const (
-	// Never is the moment of NULL and of infinity.
+	// Never represents NULL and infinity.
 	Never Moment = 0
-	// Always is the moment of -infinity.
+	// Always represents -infinity.
 	Always Moment = math.MaxUint64
 )
 
-// MomentOf converts a time.
+// MomentOf converts a PostgreSQL timestamp to a Moment.
 func MomentOf(at pgtype.Timestamptz) Moment {
 	switch {
 	case !at.Valid || at.InfinityModifier == pgtype.Infinity:
@@ -93,37 +124,41 @@ func MomentOf(at pgtype.Timestamptz) Moment {
 // Before reports whether m is earlier than other.
 func (m Moment) Before(other Moment) bool { return m > other }
 
-// Origin says where rows were read. Many share one.
+// Origin describes the server from which rows were fetched. Many rows share one Origin.
 type Origin struct {
-	Server   time.Time       // when the server was started: a standby has another time
-	Handling context.Context // of their handlers
+	// Server is the server's start time. It distinguishes a promoted standby from the old primary.
+	Server time.Time
+	// Handling is the context for the handlers of these rows.
+	Handling context.Context
 }
 
-// ForEach returns the rows for each of n subscribers. The first one gets the originals.
+// ForEach returns one list of rows for each of n subscribers. The first list is rows itself, and
+// the others are copies. All copies of a row share the decoded event.
 func ForEach(rows []*Row, n int) [][]*Row {
 	lists := append(make([][]*Row, 0, n), rows)
 	if n > 1 {
-		once := make([]decoded, len(rows))
+		caches := make([]decoded, len(rows))
 		for i, r := range rows {
-			r.decoded = &once[i]
+			r.decoded = &caches[i]
 		}
 	}
 	for range n - 1 {
 		copies := make([]Row, len(rows))
 		list := make([]*Row, len(rows))
 		for i, r := range rows {
-			copies[i], list[i] = *r, &copies[i]
+			copies[i] = *r
+			list[i] = &copies[i]
 		}
 		lists = append(lists, list)
 	}
 	return lists
 }
 
-// Queue returns the lanes that have the row.
-func (r *Row) Queue() *Lanes { return r.in }
+// Queue returns the lanes that accepted the row.
+func (r *Row) Queue() *Lanes { return r.lanes }
 
-// skipped reports whether the row needs only its mark: no handler gets it, and nothing waits for
-// it.
+// skipped reports whether the event only has to be marked as done. Such an event reaches no handler
+// and blocks no other event.
 func (r *Row) skipped() bool { return r.Unwanted && r.State == Pending && !r.Owed }
 
 // Event returns the result of decode, which runs once for all subscribers that share the row.
@@ -135,26 +170,27 @@ func (r *Row) Event(decode func(*Row) (*event.Event, error)) (*event.Event, erro
 	return r.decoded.event, r.decoded.err
 }
 
-// size is what the row counts for in the bound on bytes in flight.
+// size returns the number of bytes that the row counts against [Limits.Bytes].
 func (r *Row) size() int { return len(r.Payload) + RowOverhead }
 
-// RowOverhead is about what a row without payload takes in memory, in bytes.
+// RowOverhead is the approximate size in bytes of a row without its payload.
 const RowOverhead = 300
 
-// errNotATime explains a row whose occurred_at no handler could be given.
-var errNotATime = errors.New("occurred_at is not a time between the years 0 and 9999")
+// errInvalidTime is returned for an occurred_at that cannot be represented in JSON.
+var errInvalidTime = errors.New("occurred_at is not a time between the years 0 and 9999")
 
-// Decode makes the event that handlers see. An error means that no attempt can ever succeed.
+// Decode builds the event that handlers receive. Its errors are permanent, so a retry cannot help.
 // A payload that is not an envelope is delivered whole, with version 0.
 func (r *Row) Decode(namespace uuid.UUID) (e *event.Event, isEnvelope bool, err error) {
 	at := r.OccurredAt.Time.UTC()
-	if !r.OccurredAt.Valid || r.OccurredAt.InfinityModifier != pgtype.Finite || at.Year() < 0 || at.Year() > 9999 {
-		return nil, false, fmt.Errorf("event %d cannot be decoded: %w", r.ID, errNotATime)
+	isFinite := r.OccurredAt.Valid && r.OccurredAt.InfinityModifier == pgtype.Finite
+	if !isFinite || at.Year() < 0 || at.Year() > 9999 {
+		return nil, false, fmt.Errorf("event %d cannot be decoded: %w", r.ID, errInvalidTime)
 	}
 	if err := r.Unreadable; err != nil {
 		return nil, false, fmt.Errorf("the payload of event %d cannot be fetched: %w", r.ID, err)
 	}
-	if !utf8.Valid(r.Payload) { // SQL_ASCII stores any bytes
+	if !utf8.Valid(r.Payload) { // a SQL_ASCII database accepts arbitrary bytes
 		return nil, false, fmt.Errorf("the payload of event %d is not UTF-8", r.ID)
 	}
 	envelope, err := event.ParseEnvelope(r.Payload)
@@ -176,44 +212,47 @@ func (r *Row) Decode(namespace uuid.UUID) (e *event.Event, isEnvelope bool, err 
 	}, isEnvelope, nil
 }
 
-// decoded is an event that is decoded once for all its subscribers.
+// decoded caches the result of decoding an event, for all of its subscribers.
 type decoded struct {
 	once  sync.Once
 	event *event.Event
 	err   error
 }
 
-// Outcome is what is to be settled for a row.
+// Outcome pairs a row with the result that the settler must write for it.
 type Outcome struct {
 	Row    *Row
 	Result *dispatch.Outcome
 }
 
-// HoldsLane reports whether the lane may be held until the outcome is committed: see [Lanes.End].
+// HoldsLane reports whether the aggregate's later events may have to wait until this outcome is
+// committed. See the state "held" at [Lanes].
 func (o Outcome) HoldsLane() bool {
 	return o.Result.Kind != dispatch.Delivered || o.Row.State == Due || o.Row.Owed
 }
 
 // WritesRow reports whether the outcome changes an owed row, a receipt or the retry columns. That
-// costs the server far more than a mark.
+// costs the server far more than marking a plain success.
 func (o Outcome) WritesRow() bool { return o.HoldsLane() || o.Result.Receipt }
 
-// Delivered is the result of most.
+// Delivered is the result of a plain success. It is shared to avoid an allocation per event, and
+// must not be modified.
 var Delivered = &dispatch.Outcome{Kind: dispatch.Delivered}
 
 // Settlement is an outcome that has been committed.
 type Settlement struct {
 	Outcome
-	// Applied is false where the row was not as it was fetched: somebody else settled it.
+	// Applied is false if the write had no effect because the row has changed since the fetch, for
+	// example because another worker settled it.
 	Applied bool
-	// Reissued says that another event has the id now. Nothing was written.
+	// Reissued is true if the id now belongs to a different event. Nothing was written.
 	Reissued bool
 	// RetryAt is the committed next_retry_at of a retry.
 	RetryAt pgtype.Timestamptz
-	// DueAt is about the same moment by this process's clock.
+	// DueAt approximates RetryAt on this process's clock.
 	DueAt time.Time
-	// Bit says that the subscriber's bit is set now.
+	// Bit is true if the write has set the subscriber's bit in events.outbox_mark.
 	Bit bool
-	// Orphaned says that the event has become a dead letter, since nobody wants it.
+	// Orphaned is true if the event became a dead letter because its type has no subscriber.
 	Orphaned bool
 }

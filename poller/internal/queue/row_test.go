@@ -52,7 +52,7 @@ func TestDecode(t *testing.T) {
 			}
 		}
 	})
-	t.Run("a time that JSON cannot say", func(t *testing.T) {
+	t.Run("a time that JSON cannot represent", func(t *testing.T) {
 		t.Parallel()
 		year := func(y int) pgtype.Timestamptz {
 			return pgtype.Timestamptz{Time: time.Date(y, 1, 1, 0, 0, 0, 0, time.UTC), Valid: true}
@@ -68,13 +68,13 @@ func TestDecode(t *testing.T) {
 			"0":         {year(0), true},
 			"9999":      {year(9999), true},
 			"10000":     {year(10000), false},
-			// Year 10000 only in UTC, which is what is delivered.
+			// Events are delivered in UTC, where this time falls into the year 10000.
 			"10000 UTC": {pgtype.Timestamptz{Time: time.Date(9999, 12, 31, 23, 0, 0, 0, time.FixedZone("", -2*3600)), Valid: true}, false},
 		} {
 			r := sampleRow(`{"version": 1, "data": 1}`)
 			r.OccurredAt = tc.at
 			e, _, err := r.Decode(testNamespace)
-			if (err == nil) != tc.ok || (err != nil && !errors.Is(err, errNotATime)) {
+			if (err == nil) != tc.ok || (err != nil && !errors.Is(err, errInvalidTime)) {
 				t.Errorf("%s: %v", name, err)
 				continue
 			}
@@ -107,7 +107,7 @@ func FuzzDecode(f *testing.F) {
 		r.RetryCount = retryCount
 		e, isEnvelope, err := r.Decode(testNamespace)
 		if err != nil {
-			if !errors.Is(err, errNotATime) {
+			if !errors.Is(err, errInvalidTime) {
 				t.Error(err)
 			}
 			return

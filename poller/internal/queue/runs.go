@@ -2,110 +2,132 @@ package queue
 
 import "github.com/outbox/outbox/dispatch"
 
-// Run is some consecutive events of one lane that a handler has taken. A batch has one handler
-// slot, and a run from each of several lanes.
+// Run is a sequence of consecutive events from one lane, the queue of one aggregate. A batch
+// consists of one run from each of several lanes, and occupies a single handler slot.
 type Run []*Row
 
-// Gather makes a batch of an event that [Lanes.Next] has handed out, and of others that fit. Each
-// lane gives at most the same number, so that a busy one holds up no other.
-func (ls *Lanes) Gather(first *Row, most int, takes func(*Row) bool) []Run {
+// Gather builds a batch of up to limit events. It starts with first, which [Lanes.Next] has
+// returned, and adds ready events for which accepts returns true. Each lane gets an equal share of
+// the limit, so that a busy aggregate does not delay the others.
+func (ls *Lanes) Gather(first *Row, limit int, accepts func(*Row) bool) []Run {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	fits := func(r *Row) bool { return takes(r) && !ls.suspects.has(r) }
+	fits := func(r *Row) bool { return accepts(r) && !ls.suspects.contains(r) }
 	heads := []*Row{first}
-	for len(heads) < most {
+	for len(heads) < limit {
 		r := ls.join(first, fits)
 		if r == nil {
 			break
 		}
 		heads = append(heads, r)
 	}
+
+	perLane := limit / len(heads)
 	runs := make([]Run, len(heads))
 	for i := range heads {
-		runs[i] = ls.extend(heads[i:i+1:i+1], most/len(heads), fits)
+		// The capacity of 1 keeps extend from overwriting the next head.
+		runs[i] = ls.extend(heads[i:i+1:i+1], perLane, fits)
 	}
 	return runs
 }
 
-// join hands out the head of a ready lane for a handler that is at work on first already, if it
-// fits. It takes no slot.
+// join starts the head of the next ready lane as part of first's batch, without using a slot. It
+// returns nil if no lane is ready, the head does not fit, or flow control rejects it.
 func (ls *Lanes) join(first *Row, fits func(*Row) bool) *Row {
 	for !ls.stopped() && !ls.fresh.empty() {
 		l := ls.fresh.pop()
 		l.ready = false
-		if r := l.queue[0]; ls.listFor(r) == &ls.fresh {
-			if !fits(r) || !ls.flow.Join(ls.now()) {
-				ls.arrange(l)
-				return nil
-			}
-			l.joined = true
-			l.call = first.lane.call
-			ls.start(l)
-			return r
+		r := l.queue[0]
+		if ls.listFor(r) != &ls.fresh { // a retry has become the head since the lane was listed
+			ls.reconcile(l)
+			continue
 		}
-		ls.arrange(l)
+		if !fits(r) {
+			ls.reconcile(l)
+			return nil
+		}
+		allowed := ls.flow.TryJoin(ls.nowIfNeeded())
+		if !allowed {
+			ls.reconcile(l)
+			return nil
+		}
+
+		l.joined = true
+		l.call = first.lane.call
+		ls.start(l)
+		return r
 	}
 	return nil
 }
 
-// extend adds the events to a run of one that follow it and fit, up to most in all.
-func (ls *Lanes) extend(run Run, most int, fits func(*Row) bool) Run {
+// extend grows a run of one event to at most limit events from the same lane. It stops at the first
+// event that does not fit or that flow control rejects.
+func (ls *Lanes) extend(run Run, limit int, fits func(*Row) bool) Run {
 	l := run[0].lane
 	n := 0
-	for n < len(l.queue) && n < most-1 && fits(l.queue[n]) && ls.flow.Join(ls.now()) {
+	for n < len(l.queue) && n < limit-1 && fits(l.queue[n]) {
+		allowed := ls.flow.TryJoin(ls.nowIfNeeded())
+		if !allowed {
+			break
+		}
 		n++
 	}
 	run = append(run, l.queue[:n]...)
-	ls.count(-1, l.queue[:n]...)
+	ls.countQueued(-1, l.queue[:n]...)
 	clear(l.queue[:n])
 	l.queue = l.queue[n:]
-	ls.arrange(l)
+	ls.reconcile(l)
 	return run
 }
 
-// End takes in the outcomes of a run, like [Lanes.End]. The events after the first failure were not
-// tried, and go back to the lane.
-func (run Run) End(outcomes []dispatch.Outcome) (reload bool) { return run.EndAndReport(outcomes, nil) }
+// End records the outcomes of a run, like [Lanes.End]. The events after the first failure count as
+// not attempted, and return to the lane.
+func (run Run) End(outcomes []dispatch.Outcome) (wakeLoop bool) {
+	return run.EndAndReport(outcomes, nil)
+}
 
-// EndAndReport is [Run.End] with the report of [Lanes.EndAndReport], for the first failure.
-func (run Run) EndAndReport(outcomes []dispatch.Outcome, report func(stored dispatch.Outcome)) (reload bool) {
+// EndAndReport is like [Run.End], and calls report for the first failure: see [Lanes.EndAndReport].
+func (run Run) EndAndReport(outcomes []dispatch.Outcome, report func(stored dispatch.Outcome)) (wakeLoop bool) {
 	for i, r := range run {
 		if i == len(run)-1 || outcomes[i].Kind != dispatch.Delivered {
 			if outcomes[i].OfBatch {
-				r.in.suspect(run[i:])
+				r.lanes.addSuspects(run[i:])
 			}
 			run.Keep(i + 1)
-			return r.in.EndAndReport(Outcome{Row: r, Result: &outcomes[i]}, report)
+			return r.lanes.EndAndReport(Outcome{Row: r, Result: &outcomes[i]}, report)
 		}
-		r.in.endEarly(r)
+		r.lanes.endWithinRun(r)
 	}
 	return false
 }
 
-func (ls *Lanes) suspect(run Run) {
+// addSuspects records that run was part of a batch that failed as a whole. It locks ls.mu.
+func (ls *Lanes) addSuspects(run Run) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	ls.suspects.add(run)
 }
 
-// endEarly gives a success to the settler, and leaves the lane to the rest of the run.
-func (ls *Lanes) endEarly(r *Row) {
+// endWithinRun passes the success of an event that is not the last of its run to the settler. The
+// lane keeps running. It locks ls.mu.
+func (ls *Lanes) endWithinRun(r *Row) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	ls.flow.Ended(r.lane.call, r.facts(), Delivered, ls.now())
+	ls.flow.Ended(r.lane.call, r.flowEvent(), Delivered, ls.nowIfNeeded())
 	ls.submit(Outcome{Row: r, Result: Delivered})
 }
 
-// Keep returns all but the first n events to the head of their lane; n is at least 1.
+// Keep keeps the first n events of the run, and returns the others to the front of their lane. They
+// are dropped instead if the worker has lost their partition. n must be at least 1.
 func (run Run) Keep(n int) {
 	if n >= len(run) {
 		return
 	}
-	ls := run[0].in
+	ls := run[0].lanes
 	l := run[0].lane
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	if ls.mine.Has(l.partition) {
+	if ls.partitions.Has(l.partition) {
 		ls.putBack(l, run[n:]...)
 		return
 	}

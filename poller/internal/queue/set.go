@@ -6,20 +6,20 @@ import (
 	"github.com/outbox/outbox/poller/internal/partition"
 )
 
-// Set has the lanes of all subscribers of a worker.
+// Set combines the [Lanes] of all subscribers of a worker.
 type Set struct {
 	all  []*Lanes
-	turn atomic.Uint32 // whose event a free goroutine takes next
+	turn atomic.Uint32 // round-robin counter for [Set.Next]
 }
 
 // Add adds the lanes of a subscriber. Call it before the set is used.
 func (s *Set) Add(ls *Lanes) { s.all = append(s.all, ls) }
 
-// Close drops the queued events, and takes no more.
+// Close drops the queued events. Rows that arrive afterwards are ignored.
 func (s *Set) Close() { s.each((*Lanes).Close) }
 
-// Share sets whose events are handled here.
-func (s *Set) Share(mine partition.Set) { s.each(func(ls *Lanes) { ls.Share(mine) }) }
+// Share sets the partitions that this worker handles.
+func (s *Set) Share(partitions partition.Set) { s.each(func(ls *Lanes) { ls.Share(partitions) }) }
 
 func (s *Set) each(do func(*Lanes)) {
 	for _, ls := range s.all {
@@ -27,10 +27,12 @@ func (s *Set) each(do func(*Lanes)) {
 	}
 }
 
-// Discard drops everything that no handler has had: another worker may own it now.
+// Discard drops all events that have not reached a handler, because another worker may own them
+// now.
 func (s *Set) Discard() { s.each((*Lanes).Discard) }
 
-// Next hands out an event, or nil. The subscribers take turns, which keeps quick ones together.
+// Next returns the next event to handle, or nil. It serves the subscribers round-robin, so that
+// fast subscribers advance together and can keep sharing fetches.
 func (s *Set) Next() *Row {
 	first := uint32(0)
 	n := uint32(len(s.all))
@@ -51,26 +53,27 @@ func (s *Set) Startable() (n int) {
 	return n
 }
 
-// Settled ends the flight of events whose outcomes are committed.
+// Settled removes events from memory after their outcomes were committed.
 func (s *Set) Settled(list []Settlement) { s.each(func(ls *Lanes) { ls.Settled(list) }) }
 
-// Idle returns those of the partitions that have nothing in flight.
-func (s *Set) Idle(of partition.Set) partition.Set {
-	s.each(func(ls *Lanes) { of = ls.Idle(of) })
-	return of
+// Idle returns the subset of partitions in which no subscriber has an event in flight.
+func (s *Set) Idle(partitions partition.Set) partition.Set {
+	s.each(func(ls *Lanes) { partitions = ls.Idle(partitions) })
+	return partitions
 }
 
-// Counts returns the most events that a subscriber has in flight, and how many handlers run.
+// Counts returns the largest number of events that any one subscriber has in flight, and the total
+// number of lanes that are being handled.
 func (s *Set) Counts() (inFlight, running int) {
 	s.each(func(ls *Lanes) {
-		own, active := ls.Counts()
-		inFlight = max(inFlight, own)
-		running = running + active
+		events, lanes := ls.Counts()
+		inFlight = max(inFlight, events)
+		running += lanes
 	})
 	return inFlight, running
 }
 
-// Flying returns the events in flight.
+// Flying returns the events of all subscribers that are fetched but not yet settled.
 func (s *Set) Flying() (rows []*Row) {
 	s.each(func(ls *Lanes) { rows = append(rows, ls.Flying()...) })
 	return rows

@@ -8,7 +8,8 @@ import (
 	"github.com/outbox/outbox/poller/internal/flow"
 )
 
-// How handlers take events and give them back.
+// This file assigns events to handler slots and records their outcomes. A slot is the right to run
+// one handler call. The head of a lane is the first queued event of an aggregate.
 
 // Startable returns how many handlers could be started now.
 func (ls *Lanes) Startable() int {
@@ -19,10 +20,13 @@ func (ls *Lanes) Startable() int {
 	}
 	fresh := min(ls.fresh.len(), ls.slotsFor(&ls.fresh))
 	retries := min(ls.retries.len(), ls.slotsFor(&ls.retries))
-	if ls.flow.Open() {
+	if ls.flow.Unrestricted() {
 		return min(ls.limits.Concurrency-ls.running, fresh+retries)
 	}
-	switch permit, _ := ls.flow.Permit(ls.now()); permit { // a permit is for one call
+
+	// Flow control is limiting calls, and permits only one at a time.
+	permit, _ := ls.flow.Permit(ls.nowIfNeeded())
+	switch permit {
 	case flow.None:
 		return 0
 	case flow.Untried:
@@ -37,21 +41,22 @@ func (ls *Lanes) Startable() int {
 	}
 }
 
-// stopped reports whether no handler may start, whatever the state of the receiver.
+// stopped reports whether a pause or backpressure from the settler keeps handlers from starting.
 func (ls *Lanes) stopped() bool {
-	return ls.paused || ls.limits.Unsettled > 0 && ls.unsettled >= ls.limits.Unsettled
+	return ls.paused || (ls.limits.Unsettled > 0 && ls.unsettled >= ls.limits.Unsettled)
 }
 
-// submit gives the outcome of a handler to the settler.
+// submit passes an outcome to the settler, and counts it against [Limits.Unsettled] if it is
+// expensive to write.
 func (ls *Lanes) submit(o Outcome) {
 	if o.WritesRow() {
-		o.Row.costly = true
+		o.Row.countsAsUnsettled = true
 		ls.unsettled++
 	}
 	ls.toSettler(o)
 }
 
-// slotsFor returns how many more handlers may serve a ready list.
+// slotsFor returns how many of the free slots the lanes on list may use.
 func (ls *Lanes) slotsFor(list *readyList) int {
 	free := ls.limits.Concurrency - ls.running
 	switch {
@@ -64,16 +69,19 @@ func (ls *Lanes) slotsFor(list *readyList) int {
 	}
 }
 
-// Next hands out the head of a ready lane for handling, or nil. Retries take at most half the
-// slots. Where new events wait too, they are every second pick while they have less than a quarter
-// of the slots, and every fourth from then on, so that neither starves the other.
+// Next starts the head of a ready lane and returns it, or returns nil if no event may start. The
+// caller must pass the event's outcome to [Lanes.End].
+//
+// Retries and new events cannot starve each other. Retries use at most half of the slots. When both
+// are waiting, retries get every second pick while they use less than a quarter of the slots, and
+// every fourth pick otherwise.
 func (ls *Lanes) Next() *Row {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	if ls.stopped() {
 		return nil
 	}
-	now := ls.now()
+	now := ls.nowIfNeeded()
 	permit, _ := ls.flow.Permit(now)
 	var r *Row
 	switch permit {
@@ -85,14 +93,15 @@ func (ls *Lanes) Next() *Row {
 		r = ls.takeNewest()
 	}
 	if r != nil {
-		r.Paced = !ls.flow.Open()
+		r.Paced = !ls.flow.Unrestricted()
 		r.lane.call = ls.flow.Start(permit, now)
-		r.lane.probes = permit == flow.Probe
+		r.lane.isProbe = permit == flow.Probe
 	}
 	return r
 }
 
-// Pause lets nothing start until the subscriber is resumed.
+// Pause pauses or resumes the subscriber. No handler starts during a pause. Resuming also resets
+// the adaptive rate limit.
 func (ls *Lanes) Pause(paused bool) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
@@ -102,73 +111,80 @@ func (ls *Lanes) Pause(paused bool) {
 	ls.paused = paused
 }
 
-// End takes back a row whose handling has ended, and gives its outcome to the settler. It does both
-// at once, so that the settler gets the outcomes of a lane in their order. It returns whether the
-// fetch loop has something new to do.
-func (ls *Lanes) End(o Outcome) (reload bool) { return ls.EndAndReport(o, nil) }
+// End frees the slot of a handled row and passes its outcome to the settler. Both happen under one
+// lock, so the settler receives a lane's outcomes in order. End reports whether the caller must
+// wake the fetch loop.
+func (ls *Lanes) End(o Outcome) (wakeLoop bool) { return ls.EndAndReport(o, nil) }
 
-// EndAndReport is [Lanes.End]. Before the settler gets a failure, report learns what is stored for
-// it. An event that goes back to its queue is reported as a retry without a delay. report may be
-// nil.
-func (ls *Lanes) EndAndReport(o Outcome, report func(stored dispatch.Outcome)) (reload bool) {
+// EndAndReport is like [Lanes.End]. For a failure it first calls report with the outcome that will
+// be stored, which flow control may have changed. An event that returns to its queue is reported as
+// a retry without a delay. report may be nil.
+func (ls *Lanes) EndAndReport(o Outcome, report func(stored dispatch.Outcome)) (wakeLoop bool) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	l := o.Row.lane
-	wasOpen := ls.flow.Open()
-	now := ls.now()
+	wasUnrestricted := ls.flow.Unrestricted()
+	now := ls.nowIfNeeded()
 	result := o.Result
 	failed := result.Kind != dispatch.Delivered
-	if wasOpen && failed {
-		now = ls.limits.Now()
+	if wasUnrestricted && failed {
+		now = ls.limits.Now() // flow control always needs the time of a failure
 	}
-	if l.probes {
+	if l.isProbe {
 		defer ls.park(now)
 	}
-	o.Result = ls.flow.Ended(l.call, o.Row.facts(), result, now)
+
+	o.Result = ls.flow.Ended(l.call, o.Row.flowEvent(), result, now)
 	if failed && report != nil {
 		stored := o.Result
 		if stored == nil {
 			stored = flow.Requeued(result)
 		}
-		ls.mu.Unlock() // a log can block. The lane still counts as running
+		// Logging can block, so release the lock. The lane stays in the running state meanwhile.
+		ls.mu.Unlock()
 		report(*stored)
 		ls.mu.Lock()
 	}
 	if o.Result != nil {
-		return ls.record(o) || !wasOpen || !ls.flow.Open()
+		needsReload := ls.record(o)
+		return needsReload || !wasUnrestricted || !ls.flow.Unrestricted()
 	}
-	ls.vacate(o.Row)
-	if ls.mine.Has(l.partition) {
+
+	// There is no outcome to store. The event is requeued as if it had not been attempted.
+	ls.freeSlot(o.Row)
+	if ls.partitions.Has(l.partition) {
 		ls.putBack(l, o.Row)
-	} else { // another worker will have it
+	} else { // the partition is moving to another worker
 		ls.drop(o.Row)
-		ls.arrange(l)
+		ls.reconcile(l)
 	}
 	return true
 }
 
-// record frees a row's slot, and gives its outcome to the settler.
+// record frees a row's slot and passes its outcome to the settler, unless a shutdown interrupted
+// the handler. It reports whether the lane needs a reload.
 func (ls *Lanes) record(o Outcome) (reload bool) {
 	if o.Result.Kind != dispatch.Untouched {
 		ls.submit(o)
-		return ls.takeBack(o.Row, o.Result.Kind == dispatch.Retry)
+		return ls.finish(o.Row, o.Result.Kind == dispatch.Retry)
 	}
-	ls.takeBack(o.Row, false)
+	ls.finish(o.Row, false)
 	ls.abandon(o.Row)
 	return false
 }
 
+// take starts the head of the next ready lane and returns it, or returns nil if none can start.
 func (ls *Lanes) take(alsoRetries bool) *Row {
 	for {
-		list := ls.choose(alsoRetries)
+		list := ls.chooseList(alsoRetries)
 		if list == nil {
 			return nil
 		}
 		l := list.pop()
 		l.ready = false
 		r := l.queue[0]
-		if list != ls.listFor(r) { // its head is another one than when it was put there
-			ls.arrange(l)
+		if list != ls.listFor(r) { // the head has changed since the lane was listed
+			ls.reconcile(l)
 			continue
 		}
 		ls.start(l)
@@ -176,8 +192,9 @@ func (ls *Lanes) take(alsoRetries bool) *Row {
 	}
 }
 
-// choose returns the list that the next free slot serves, nil if none can be.
-func (ls *Lanes) choose(alsoRetries bool) *readyList {
+// chooseList returns the ready list to serve next, or nil if neither can be served. [Lanes.Next]
+// describes the policy.
+func (ls *Lanes) chooseList(alsoRetries bool) *readyList {
 	retryMayRun := alsoRetries && !ls.retries.empty() && ls.slotsFor(&ls.retries) > 0
 	freshMayRun := !ls.fresh.empty() && ls.slotsFor(&ls.fresh) > 0
 	switch {
@@ -189,23 +206,26 @@ func (ls *Lanes) choose(alsoRetries bool) *readyList {
 		return &ls.retries
 	}
 	ls.turn++
-	if few := ls.retrying < ls.limits.Concurrency/4; ls.turn%4 == 0 || (few && ls.turn%2 == 0) {
+	fewRetries := ls.retrying < ls.limits.Concurrency/4
+	if ls.turn%4 == 0 || (fewRetries && ls.turn%2 == 0) {
 		return &ls.retries
 	}
 	return &ls.fresh
 }
 
-// start takes the head of a lane out of its queue, to be handled.
+// start dequeues the head of a lane and makes it the lane's current event.
 func (ls *Lanes) start(l *lane) {
 	r := l.queue[0]
 	l.queue[0] = nil
 	l.queue = l.queue[1:]
 	if len(l.queue) == 0 {
-		l.queue = l.single[:0]
+		l.queue = l.inline[:0]
 	}
-	ls.count(-1, r)
+	ls.countQueued(-1, r)
+
 	l.current = r
-	r.Suspect = ls.suspects.take(r) || r.Suspect
+	isSuspect := ls.suspects.take(r)
+	r.Suspect = r.Suspect || isSuspect
 	if l.joined {
 		ls.joined++
 	} else {
@@ -214,11 +234,11 @@ func (ls *Lanes) start(l *lane) {
 			ls.retrying++
 		}
 	}
-	ls.arrange(l)
+	ls.reconcile(l)
 }
 
-// vacate frees the handler slot of a row's lane, and returns the lane.
-func (ls *Lanes) vacate(r *Row) *lane {
+// freeSlot frees the handler slot of a row's lane, and returns the lane.
+func (ls *Lanes) freeSlot(r *Row) *lane {
 	l := r.lane
 	switch {
 	case l.joined:
@@ -231,36 +251,39 @@ func (ls *Lanes) vacate(r *Row) *lane {
 	}
 	l.current = nil
 	l.joined = false
-	l.probes = false
+	l.isProbe = false
 	return l
 }
 
-func (ls *Lanes) takeBack(r *Row, failed bool) (reload bool) {
-	l := ls.vacate(r)
+// finish frees a row's slot, and reports whether its lane needs a reload. With head-of-line
+// blocking, a failed or retried row holds its lane until the row is settled.
+func (ls *Lanes) finish(r *Row, failed bool) (reload bool) {
+	l := ls.freeSlot(r)
 	if ls.limits.HoldBack && (failed || r.State == Due) {
 		l.held = r
-		ls.dropFrom(l, 0)
+		ls.deferTail(l, 0)
 	}
-	ls.arrange(l)
-	return l.reload
+	ls.reconcile(l)
+	return l.needsReload
 }
 
-// putBack queues rows again that were handed out. An earlier event may have come meanwhile.
+// putBack requeues rows that had been started. It sorts the queue, because an event with a lower id
+// may have arrived in the meantime. Rows from before an erasure are reloaded instead.
 func (ls *Lanes) putBack(l *lane, rows ...*Row) {
 	l.queue = slices.Insert(l.queue, 0, rows...)
 	slices.SortFunc(l.queue, func(a, b *Row) int { return cmp.Compare(a.ID, b.ID) })
-	ls.count(1, rows...)
+	ls.countQueued(1, rows...)
 	if rows[0].stale {
-		ls.dropFrom(l, 0)
+		ls.deferTail(l, 0)
 	}
-	ls.arrange(l)
+	ls.reconcile(l)
 }
 
-// abandon ends the flight of a row that will not be settled: shutdown cut its handler off.
+// abandon forgets a row that will never be settled, because a shutdown interrupted its handler.
 func (ls *Lanes) abandon(r *Row) {
 	ls.forget(r)
 	if r.lane.held == r {
 		r.lane.held = nil
 	}
-	ls.arrange(r.lane)
+	ls.reconcile(r.lane)
 }

@@ -1,13 +1,14 @@
 package queue
 
-// suspects are the events that were in a batch which failed as a whole. Any of them may be the
-// cause, so each is handled alone. Otherwise the cause would spoil the next batch too, and every
-// earlier event of its aggregate would wait for a retry.
+// suspects tracks the events of batches that failed as a whole. Any of them may be the cause, so
+// each is delivered alone. Otherwise the bad event would fail the next batch too, and every earlier
+// event of its aggregate would have to wait for a retry.
 //
-// The value is an aggregate's last such id. It outlives the lane, which the retry empties.
+// It maps an aggregate to its highest suspect id. The id is not stored in the aggregate's lane,
+// because the lane is deleted while the retry waits.
 type suspects map[Aggregate]int64
 
-// maxSuspects bounds the aggregates. To forget one costs it another retry.
+// maxSuspects limits the size of the map. Forgetting an aggregate only costs it another retry.
 const maxSuspects = 10_000
 
 func (s suspects) add(run Run) {
@@ -17,16 +18,17 @@ func (s suspects) add(run Run) {
 	s[run[0].Aggregate] = run[len(run)-1].ID
 }
 
-func (s suspects) has(r *Row) bool {
-	last, there := s[r.Aggregate]
-	return there && r.ID <= last
+func (s suspects) contains(r *Row) bool {
+	last, ok := s[r.Aggregate]
+	return ok && r.ID <= last
 }
 
-// take is has for a row that a handler gets. It forgets the aggregate after its last suspect.
+// take reports whether r, which is about to be handled, is a suspect. It removes the aggregate's
+// entry once the last suspect is reached.
 func (s suspects) take(r *Row) bool {
-	last, there := s[r.Aggregate]
-	if there && r.ID >= last {
+	last, ok := s[r.Aggregate]
+	if ok && r.ID >= last {
 		delete(s, r.Aggregate)
 	}
-	return there && r.ID <= last
+	return ok && r.ID <= last
 }
