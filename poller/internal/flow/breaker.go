@@ -7,61 +7,64 @@ import (
 	"github.com/outbox/outbox/dispatch"
 )
 
-const (
-	// downAggregates is how many aggregates must fail, with no other answer in between, before the
-	// receiver gets the blame.
-	downAggregates = 3
-	// sureFailures is how many failures in a row open the breaker if no event can be their cause,
-	// and awayFailures how many if one can.
-	sureFailures = 3
-	awayFailures = 10
-
-	firstProbe   = 250 * time.Millisecond
-	longestProbe = time.Second // between two probes
-)
-
-// breaker is the circuit breaker of one receiver.
+// breaker is the circuit breaker for one receiver, the system that a handler calls. It stops
+// the calls during an outage, so that events do not use up their attempts.
 //
-//	closed  Calls pass. Failures with no other answer in between form a streak. The failures of
-//	        suspects (see [history]) are left out.
-//	open    The receiver is away. One probe at a time finds out whether it is back. If it rejects
-//	        events one by one (dispatch.PerhapsBlocked), each new event is tried too.
+//	closed  Calls are allowed. Consecutive failures form a streak, and a long streak opens the
+//	        breaker. Events that keep failing while others succeed are ignored: see [history].
+//	open    The receiver is unavailable. One probe at a time tests whether it has recovered. If it
+//	        rejects individual events (dispatch.PerhapsBlocked), each new event is also tried once.
 type breaker struct {
-	streak     int
-	aggregates [][16]byte // of the streak, up to downAggregates
-	counted    []failure  // the latest attempt of each event that has counted during the streak
-	changed    Call       // the latest call that started before the breaker opened or closed
-	returns    int        // how often it has closed
+	streak     int              // number of consecutive failures
+	aggregates [][16]byte       // distinct aggregates in the streak, at most downAggregates
+	counted    []countedAttempt // each event's latest counted attempt in the streak
+	staleUpTo  Call             // last call that started before the breaker opened or closed
+	recoveries int              // number of times that the breaker has closed
 
-	open    bool
-	since   time.Time
-	reason  string
-	until   time.Time // when the receiver expects to be back, by its latest failure
-	sure    bool      // no event can have caused the latest failure
-	rejects bool      // the latest failure was a rejection
-	pause   time.Duration
-	probeAt time.Time
-	probe   Call // under way; 0: none
+	open       bool
+	openedAt   time.Time
+	reason     string        // error text of the latest failure
+	until      time.Time     // recovery time that the latest failure announced
+	certain    bool          // whether only the receiver can have caused that failure
+	rejecting  bool          // whether that failure rejected an individual event
+	probeDelay time.Duration // current backoff between probes
+	probeAt    time.Time     // earliest start of the next probe
+	probe      Call          // running probe, or 0
 }
 
-// Recall names an event that waits on the retry ladder through the receiver's fault. The event is
-// to be made due if it still waits with so many failures. Its attempt stays: retry_count never
-// falls.
+const (
+	// downAggregates is the number of distinct aggregates that must fail in one streak before the
+	// receiver is considered down.
+	downAggregates = 3
+	// certainStreak is the number of consecutive failures that opens the breaker if only the
+	// receiver can have caused them.
+	certainStreak = 3
+	// ambiguousStreak is the same threshold for failures that an event can also cause.
+	ambiguousStreak = 10
+
+	// The delay between probes doubles from minProbeDelay to maxProbeDelay.
+	minProbeDelay = 250 * time.Millisecond
+	maxProbeDelay = time.Second
+)
+
+// Recall asks for an event's retry to be made due now, because its failure turned out to be
+// part of an outage. It applies only if the event's retry_count still equals Failures. The
+// attempt is not refunded, because retry_count never decreases.
 type Recall struct {
 	ID       int64
 	Failures int32
 }
 
-// failure is an attempt that counted before the outage was known.
-type failure struct {
+// countedAttempt is an attempt that was charged to an event before an outage was detected.
+type countedAttempt struct {
 	Recall
-	dueAt time.Time // by the retry ladder
+	dueAt time.Time // time of the next attempt according to the retry policy
 }
 
-// down reports whether the receiver gets the blame for failures that an event could cause too.
+// down reports whether ambiguous failures are attributed to the receiver instead of their events.
 func (b *breaker) down() bool { return b.open || len(b.aggregates) == downAggregates }
 
-// permit returns which call may start while the breaker is open.
+// permit implements [Control.Permit] for an open breaker.
 func (b *breaker) permit(now time.Time) (p Permit, later time.Time) {
 	if b.probe == 0 {
 		if !now.Before(b.probeAt) {
@@ -69,23 +72,24 @@ func (b *breaker) permit(now time.Time) (p Permit, later time.Time) {
 		}
 		later = b.probeAt
 	}
-	if b.rejects {
+	if b.rejecting {
 		return Untried, later
 	}
 	return None, later
 }
 
-// answered records an outcome which shows that the receiver was there. It reports whether that
-// closes the breaker.
-func (b *breaker) answered(call, latest Call) (closed bool) {
+// recordResponse records that the receiver responded to call, and reports whether that closed the
+// breaker. A call that started before the breaker opened cannot close it. latest is the most
+// recently started call.
+func (b *breaker) recordResponse(call, latest Call) (closed bool) {
 	b.endStreak()
-	if !b.open || call <= b.changed {
+	if !b.open || call <= b.staleUpTo {
 		return false
 	}
 	b.open = false
 	b.probe = 0
-	b.changed = latest
-	b.returns++
+	b.staleUpTo = latest
+	b.recoveries++
 	return true
 }
 
@@ -95,54 +99,56 @@ func (b *breaker) endStreak() {
 	b.counted = nil
 }
 
-// failed records a failure that the receiver may have caused. If that opens the breaker, it returns
-// the attempts that have counted during the streak.
-func (b *breaker) failed(call, latest Call, e Event, o *dispatch.Outcome, now time.Time) (counted []failure) {
+// recordFailure records a failure that the receiver may have caused. If the failure opens the
+// breaker, it returns the attempts that were counted during the streak.
+func (b *breaker) recordFailure(call, latest Call, e Event, o *dispatch.Outcome, now time.Time) (counted []countedAttempt) {
 	switch {
 	case !b.open:
-		if !b.extendStreak(e, o) {
+		shouldOpen := b.extendStreak(e, o)
+		if !shouldOpen {
 			return nil
 		}
 		counted = b.counted
 		b.endStreak()
 		b.open = true
-		b.since = now
-		b.changed = latest
-		b.scheduleProbe(firstProbe, now)
+		b.openedAt = now
+		b.staleUpTo = latest
+		b.scheduleProbe(minProbeDelay, now)
 	case call == b.probe:
-		b.scheduleProbe(min(2*b.pause, longestProbe), now)
+		b.scheduleProbe(min(2*b.probeDelay, maxProbeDelay), now)
 	}
 	b.reason = o.Error
 	b.until = now.Add(o.Pause)
-	b.sure = o.Surely
-	b.rejects = o.Scope == dispatch.ScopeDestination
+	b.certain = o.Surely
+	b.rejecting = o.Scope == dispatch.ScopeDestination
 	return counted
 }
 
-func (b *breaker) scheduleProbe(pause time.Duration, now time.Time) {
+func (b *breaker) scheduleProbe(delay time.Duration, now time.Time) {
 	b.probe = 0
-	b.pause = pause
-	b.probeAt = now.Add(pause)
+	b.probeDelay = delay
+	b.probeAt = now.Add(delay)
 }
 
-// extendStreak reports whether the streak is long enough to open the breaker. One or two aggregates
-// whose attempts count never open it, so that their events end as dead letters.
-func (b *breaker) extendStreak(e Event, o *dispatch.Outcome) (complete bool) {
+// extendStreak adds a failure to the streak, and reports whether the breaker should open. Counted
+// failures of only one or two aggregates never open it, so that bad events can become dead letters.
+func (b *breaker) extendStreak(e Event, o *dispatch.Outcome) (shouldOpen bool) {
 	b.streak++
 	if !b.down() && !slices.Contains(b.aggregates, e.Aggregate) {
 		b.aggregates = append(b.aggregates, e.Aggregate)
 	}
 	if o.Surely {
-		return b.streak >= sureFailures
+		return b.streak >= certainStreak
 	}
-	return b.streak >= awayFailures && (o.Free || b.down())
+	return b.streak >= ambiguousStreak && (o.Free || b.down())
 }
 
-// noteCounted remembers an attempt that has counted, in case the streak turns out to be an outage.
-func (b *breaker) noteCounted(e Event, dueAt time.Time) {
-	b.counted = slices.DeleteFunc(b.counted, func(f failure) bool { return f.ID == e.ID })
-	if len(b.counted) == awayFailures { // only events without order can be so many
+// recordCounted remembers a counted attempt, in case the streak turns out to be an outage.
+func (b *breaker) recordCounted(e Event, dueAt time.Time) {
+	b.counted = slices.DeleteFunc(b.counted, func(f countedAttempt) bool { return f.ID == e.ID })
+	if len(b.counted) == ambiguousStreak { // reachable only without per-aggregate ordering
 		b.counted = b.counted[1:]
 	}
-	b.counted = append(b.counted, failure{Recall{e.ID, e.Failures + 1}, dueAt})
+	recall := Recall{ID: e.ID, Failures: e.Failures + 1}
+	b.counted = append(b.counted, countedAttempt{Recall: recall, dueAt: dueAt})
 }

@@ -1,36 +1,40 @@
 package flow
 
-const (
-	// passesPerCall is how many events must pass the bypass for one more call at once.
-	passesPerCall = 4
-	// goodRun is how many events must pass the bypass for its next refusal to be forgiven.
-	goodRun = 32
-	// After a refusal that is not forgiven, the bypass stays closed for some paced successes. Their
-	// number doubles each time, so a limit for all events sees few additional calls.
-	firstClosure   = 16
-	longestClosure = 1024
-)
-
-// bypass lets new events overtake the pace for as long as they pass.
+// bypass lets new events skip the adaptive rate limit for as long as the receiver accepts them.
+// A refusal is a response that asks for fewer calls, such as HTTP 429.
 //
-// A tenant with a limit of its own and a backlog looks like a limit for all events: its refused
-// events pass later. The pace then settles at the tenant's rate. Only an experiment shows that
-// other events need no pace. So the newest events of aggregates that were never refused are sent
-// without one. The first refusal marks where the backlog begins, and older events are left to the
-// pace.
+// A backlog of one rate-limited tenant looks like a limit on all events, because its refused events
+// succeed later. The whole subscriber then slows to that tenant's rate. Only an experiment can show
+// that other events need no limit. So the newest events of aggregates that were never refused are
+// sent without waiting. A refusal among them shows where the backlog ends, and older events remain
+// subject to the rate limit.
 type bypass struct {
-	refused map[[16]byte]struct{} // aggregates
-	horizon int64                 // the highest id that was refused in the bypass; 0: none
-	running map[Call]struct{}
-	passes  int // since the latest refusal
-	closure int // the paced successes of the latest closure
-	closed  int // how many of them are still to come
+	refused      map[[16]byte]struct{} // aggregates that the receiver has refused
+	horizon      int64                 // highest id refused in a bypassing call, or 0
+	running      map[Call]struct{}     // bypassing calls in progress
+	accepted     int                   // bypassing calls accepted since horizon last moved
+	cooldown     int                   // length of the latest cooldown
+	cooldownLeft int                   // remainder of that cooldown
 }
 
-// hasRoom reports whether a call may start.
-func (b *bypass) hasRoom() bool { return b.closed == 0 && len(b.running) <= b.passes/passesPerCall }
+const (
+	// acceptedPerSlot is the number of accepted calls that raises the bypass's concurrency by one.
+	acceptedPerSlot = 4
+	// forgiveAfter is the number of accepted calls after which a refusal causes no cooldown.
+	forgiveAfter = 32
+	// Any other refusal, except the first, suspends the bypass for a cooldown. The cooldown is
+	// measured in accepted rate-limited calls. It doubles each time, so that a receiver with a
+	// limit on all events sees few extra calls.
+	minCooldown = 16
+	maxCooldown = 1024
+)
 
-// admits reports whether an event may take the bypass.
+// hasCapacity reports whether another bypassing call may start.
+func (b *bypass) hasCapacity() bool {
+	return b.cooldownLeft == 0 && len(b.running) <= b.accepted/acceptedPerSlot
+}
+
+// admits reports whether e may bypass the rate limit.
 func (b *bypass) admits(e Event) bool {
 	if e.Retry || e.ID <= b.horizon {
 		return false
@@ -46,7 +50,7 @@ func (b *bypass) start(call Call) {
 	b.running[call] = struct{}{}
 }
 
-// end reports whether a call has taken the bypass.
+// end records that call has ended, and reports whether it had bypassed the rate limit.
 func (b *bypass) end(call Call) (bypassed bool) {
 	if len(b.running) == 0 {
 		return false
@@ -56,28 +60,29 @@ func (b *bypass) end(call Call) (bypassed bool) {
 	return bypassed
 }
 
-// answered records an answer that is no refusal.
-func (b *bypass) answered(bypassed bool) {
+// recordAccepted records a response that did not ask for fewer calls.
+func (b *bypass) recordAccepted(bypassed bool) {
 	if bypassed {
-		b.passes++
+		b.accepted++
 	} else {
-		b.closed = max(b.closed-1, 0)
+		b.cooldownLeft = max(b.cooldownLeft-1, 0)
 	}
 }
 
-// noteRefusal records a refusal.
-func (b *bypass) noteRefusal(e Event, bypassed bool) {
-	if b.refused == nil || len(b.refused) >= remembered {
+// recordRefusal excludes e's aggregate from the bypass. If the refused call was a bypassing one, it
+// also excludes all older events, and may start a cooldown.
+func (b *bypass) recordRefusal(e Event, bypassed bool) {
+	if b.refused == nil || len(b.refused) >= maxTracked {
 		b.refused = make(map[[16]byte]struct{})
 	}
 	b.refused[e.Aggregate] = struct{}{}
 	if !bypassed || e.ID <= b.horizon {
 		return
 	}
-	if b.horizon > 0 && b.passes < goodRun && b.closed == 0 {
-		b.closure = min(max(2*b.closure, firstClosure), longestClosure)
-		b.closed = b.closure
+	if b.horizon > 0 && b.accepted < forgiveAfter && b.cooldownLeft == 0 {
+		b.cooldown = min(max(2*b.cooldown, minCooldown), maxCooldown)
+		b.cooldownLeft = b.cooldown
 	}
 	b.horizon = e.ID
-	b.passes = 0
+	b.accepted = 0
 }

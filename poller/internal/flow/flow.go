@@ -1,23 +1,35 @@
-// Package flow decides when a subscriber may call its receiver, and what a failure costs. It has no
-// clock and no I/O.
+// Package flow is a subscriber's flow control. It combines a circuit breaker (breaker.go) with an
+// adaptive rate limit (pace.go, throttle.go) to decide when a handler may be called. It also
+// decides whether a failure uses up one of the event's attempts. It has no clock and does no I/O.
 //
-// These five rules say whether an attempt counts. docs/handlers.md has them for users, and
+// The package uses these terms:
+//
+//   - The receiver is the system that the handler calls, such as a webhook or a broker.
+//   - A refusal is a response that asks for fewer calls, such as HTTP 429 or 503.
+//   - The pace is the current value of the adaptive rate limit, in calls per second.
+//   - A pause is a period without calls that the receiver has requested, as with Retry-After.
+//   - A shared limit applies to all events. A per-tenant limit applies only to some aggregates.
+//   - A suspect is an event that keeps failing while others succeed (history.go).
+//   - A probe is a call whose event is chosen to test the receiver.
+//   - An attempt counts if it raises the event's retry_count. Otherwise the retry is free.
+//
+// Five rules decide whether an attempt counts. docs/handlers.md explains them to users, and
 // rules_test.go checks them.
 //
-//	the failure is                   the attempt counts     who waits
-//	1 the event's own                yes                    its aggregate
-//	2 a request to come back later   no                     its aggregate
-//	3 a request for fewer calls      no                     all, or a suspect alone (throttle.go)
-//	4 the receiver's                 no                     all (breaker.go)
-//	5 the event's or the receiver's  if the event has failed before, unless the receiver is down
-//
-// A suspect is an event that keeps failing while others pass (history.go).
+//  1. The event caused the failure. The attempt counts, and only the event's aggregate waits.
+//  2. The receiver asked to retry the event later. The retry is free, and only the aggregate waits.
+//  3. The receiver asked for fewer calls. The retry is free. All events slow down, unless the event
+//     is a suspect, in which case only its aggregate waits.
+//  4. The receiver caused the failure. The retry is free, and all events wait.
+//  5. Either may have caused the failure. The attempt counts if the event has failed before and the
+//     receiver is not down.
 //
 // Invariants:
 //
-//  1. No call starts during a pause of the subscriber, or beyond the configured rate.
-//  2. After an attempt that counts, no other of that event counts until its whole delay is over.
-//  3. While no call is under way, a call may start or has a time at which it may.
+//  1. No call starts during a pause, or in excess of the configured rate.
+//  2. After a counted attempt, no further attempt of that event counts until the full retry delay
+//     has elapsed.
+//  3. If no call is running, either a call may start now or there is a known time at which one may.
 package flow
 
 import (
@@ -30,48 +42,53 @@ import (
 	"github.com/outbox/outbox/dispatch"
 )
 
-// Event has the facts about an event that decisions need.
+// Event holds the properties of an event that flow control depends on.
 type Event struct {
 	ID        int64
 	Aggregate [16]byte
 	Kind      Kind
-	Failures  int32 // attempts that have counted
-	Retry     bool  // a failure of it is recorded, whether that counted or not
+	Failures  int32 // number of counted attempts so far
+	Retry     bool  // whether a failure is stored for the event, counted or not
 }
 
-// Kind is what receivers route by. So a destination that fails shows as a kind that fails.
+// Kind holds the attributes by which receivers route events. If one destination behind a receiver
+// is broken, the events of one kind fail.
 type Kind struct{ AggregateType, Type string }
 
-// Call numbers the calls of a subscriber, from 1. The events of a batch have the same.
+// Call is the sequence number of a handler call, starting at 1. The events of a batch share one.
 type Call uint64
 
-// Permit says which call may start.
+// Permit specifies which events may start a call.
 type Permit int
 
 // The permits of [Control.Permit].
 const (
-	None    Permit = iota
-	Any            // that of any event
-	Probe          // that of the event which [Control.Pick] chooses
-	Untried        // that of an event which is no retry
-	Newest         // that of the newest event which [Control.MayBypass] admits
+	None    Permit = iota // no event
+	Any                   // any event
+	Probe                 // the event that [Control.Pick] chooses
+	Untried               // any event that is not a retry
+	Newest                // the newest event that [Control.MayBypass] accepts
 )
 
-// Control decides for one subscriber. The zero value has no configured rate. It is not safe for
-// concurrent use.
+// Control is the flow control of one subscriber. For each call, ask [Control.Permit], and then call
+// [Control.Start] and [Control.Ended].
+//
+// The zero value has no configured rate limit. Control is not safe for concurrent use.
 type Control struct {
-	limit    *rate.Limiter // of events, as configured; nil: none
+	limit    *rate.Limiter // configured limit in events per second, or nil
 	history  history
 	throttle throttle
 	bypass   bypass
 	breaker  breaker
-	calls    Call // the latest
-	probes   int
-	newest   int64 // the highest id that a probe for a new event has seen; 0: calls flow freely
+	lastCall Call // most recently started call
+	probes   int  // number of probes started
+	// newestID is the highest id that was waiting when a probe last preferred a new event. It is 0
+	// while calls are unrestricted.
+	newestID int64
 	recalls  []Recall
 }
 
-// New returns a control that lets so many events a second pass at most; 0: any number.
+// New returns a Control that allows at most perSecond events per second. Zero means no limit.
 func New(perSecond float64) Control {
 	if perSecond <= 0 {
 		return Control{}
@@ -79,75 +96,82 @@ func New(perSecond float64) Control {
 	return Control{limit: rate.NewLimiter(rate.Limit(perSecond), burst(perSecond))}
 }
 
-// Open reports whether every call may start at any time.
-func (c *Control) Open() bool { return c.limit == nil && c.throttle.open() && !c.breaker.open }
+// Unrestricted reports whether any call may start at any time: no rate limit is in effect, and the
+// circuit breaker is closed.
+func (c *Control) Unrestricted() bool {
+	return c.limit == nil && c.throttle.unlimited() && !c.breaker.open
+}
 
-// NeedsClock reports whether Permit, Start, Join and the Ended of a success use their time. If not,
-// the caller can pass the zero time, and save reading the clock.
-func (c *Control) NeedsClock() bool { return !c.Open() || c.throttle.perTenant }
+// NeedsClock reports whether the methods of Control currently use their now parameter. If not, the
+// caller may pass the zero time and avoid reading the clock. [Control.Ended] always needs the time
+// of a failure.
+func (c *Control) NeedsClock() bool { return !c.Unrestricted() || c.throttle.perTenant }
 
-// Permit returns which call may start now. If waiting permits more, later says until when.
+// Permit returns which events may start a call now. If waiting would allow more, later is the time
+// to ask again. Otherwise later is zero.
 func (c *Control) Permit(now time.Time) (p Permit, later time.Time) {
-	if c.Open() {
+	if c.Unrestricted() {
 		return Any, later
 	}
-	limited := untilToken(c.limit, now)
-	wait := max(limited, c.throttle.wait(now))
+	configuredWait := untilToken(c.limit, now)
+	wait := max(configuredWait, c.throttle.wait(now))
 	switch {
-	case wait > 0 && c.bypasses():
-		// The bypass keeps the configured rate and the receiver's pauses.
-		ownWait := max(limited, c.throttle.until.Sub(now))
-		if ownWait > 0 {
-			return None, now.Add(ownWait)
+	case wait > 0 && c.bypassAvailable():
+		// A bypassing call still obeys the configured rate and the receiver's pauses.
+		bypassWait := max(configuredWait, c.throttle.pausedUntil.Sub(now))
+		if bypassWait > 0 {
+			return None, now.Add(bypassWait)
 		}
 		return Newest, now.Add(wait)
 	case wait > 0:
 		return None, now.Add(wait)
 	case c.breaker.open:
 		return c.breaker.permit(now)
-	case c.throttle.picks():
+	case c.throttle.needsProbe():
 		return Probe, later
 	default:
 		return Any, later
 	}
 }
 
-// bypasses reports whether a call may take the bypass.
-func (c *Control) bypasses() bool {
-	return c.throttle.allowsBypass() && !c.breaker.open && c.bypass.hasRoom()
+// bypassAvailable reports whether a call may bypass the adaptive rate limit now.
+func (c *Control) bypassAvailable() bool {
+	return c.throttle.allowsBypass() && !c.breaker.open && c.bypass.hasCapacity()
 }
 
-// MayBypass reports whether an event may start by the permit [Newest].
+// MayBypass reports whether e may start under the permit [Newest].
 func (c *Control) MayBypass(e Event) bool { return c.bypass.admits(e) }
 
-// Pick chooses the event of a probe, and returns its index, or -1 if there is none. waiting has the
-// events in the order in which they began to wait.
+// Pick chooses the event for a probe and returns its index, or -1 if there is no candidate. waiting
+// yields the candidates in the order in which they began to wait.
 //
-// A refused event goes first if its next answer can show whom the receiver throttles. Otherwise the
-// probe is to pass, so the kind that failed longest ago goes first. Within that kind, the probes
-// take turns: a new event, any untried one, a new event again, and the first retry.
+// A refused event comes first if retesting it can show whether the receiver's limit is shared or
+// per tenant. Otherwise the probe should succeed, so Pick prefers the kind whose last failure is
+// the oldest. Within that kind, probes cycle through four choices: a newly arrived event, a random
+// untried event, a newly arrived event again, and the first retry.
 func (c *Control) Pick(waiting iter.Seq2[int, Event]) int {
-	retests := !c.breaker.open && c.throttle.retests(c.probes)
+	wantsRetest := !c.breaker.open && c.throttle.shouldRetest(c.probes)
 	index := -1
 	best := Event{}
-	newest := c.newest
+	newest := c.newestID
 	for i, e := range waiting {
 		newest = max(newest, e.ID)
-		if retests && c.history.awaitsRetest(e.ID) {
+		if wantsRetest && c.history.awaitsRetest(e.ID) {
 			return i
 		}
-		if index < 0 || c.probesBefore(e, best) {
+		if index < 0 || c.isBetterProbe(e, best) {
 			index = i
 			best = e
 		}
 	}
 	if c.probes%2 == 0 {
-		c.newest = newest
+		c.newestID = newest
 	}
 	return index
 }
 
-func (c *Control) probesBefore(a, b Event) bool {
+// isBetterProbe reports whether a is a better candidate than b for the next probe.
+func (c *Control) isBetterProbe(a, b Event) bool {
 	var failedA, failedB Call
 	if a.Kind != b.Kind {
 		failedA = c.history.kinds[a.Kind].latest
@@ -157,119 +181,142 @@ func (c *Control) probesBefore(a, b Event) bool {
 	case failedA != failedB:
 		return failedA < failedB
 	case a.Retry != b.Retry:
-		return a.Retry == (c.probes%4 == 3)
+		wantsRetry := c.probes%4 == 3
+		return a.Retry == wantsRetry
 	default:
 		return c.rank(a) > c.rank(b)
 	}
 }
 
-// rank orders events for the next probe. The choice looks random, because a fixed place in the
-// queue can always hold a bad event.
+// rank scores a candidate for the next probe, and the highest score wins. The score is partly
+// pseudo-random, because any fixed position in the queue could hold a bad event every time.
 func (c *Control) rank(e Event) int64 {
-	if !e.Retry && c.history.events[e.ID] != nil { // it has gone back to its queue
+	if !e.Retry && c.history.events[e.ID] != nil { // the event failed and was requeued
 		return math.MinInt64
 	}
+	// Hash the id together with the number of the probe.
 	mixed := (uint64(e.ID) + uint64(c.probes)<<32) * 0x9e3779b97f4a7c15
 	mixed = (mixed ^ mixed>>32) * 0x9e3779b97f4a7c15
-	chance := int64(mixed >> 40)
+	random := int64(mixed >> 40)
 	wantsNew := c.probes%2 == 0
 	switch {
-	case wantsNew && c.newest > 0 && e.ID > c.newest: // any that has come since, before all others
-		return math.MaxInt64 - chance
+	case wantsNew && c.newestID > 0 && e.ID > c.newestID: // new arrivals outrank all other events
+		return math.MaxInt64 - random
 	case wantsNew:
 		return e.ID
 	case e.Retry:
-		return 0 // the first one stays the best
+		return 0 // all retries tie, so the first one wins
 	default:
-		return chance
+		return random
 	}
 }
 
-// Start records that a permitted call starts.
+// Start records that a call starts under the permit p, and returns the call's number.
 func (c *Control) Start(p Permit, now time.Time) Call {
-	c.calls++
-	if c.Open() {
-		c.newest = 0
+	c.lastCall++
+	if c.Unrestricted() {
+		c.newestID = 0
 	}
 	takeToken(c.limit, now)
 	if p == Newest {
-		c.bypass.start(c.calls)
-		return c.calls
+		c.bypass.start(c.lastCall)
+		return c.lastCall
 	}
 	takeToken(c.throttle.limiter, now)
 	if p == Probe {
 		c.probes++
 		c.throttle.retest = false
 		if c.breaker.open {
-			c.breaker.probe = c.calls
+			c.breaker.probe = c.lastCall
 		}
 	}
-	return c.calls
+	return c.lastCall
 }
 
-// Join reports whether one more event may join a call that is starting, and counts it if so.
-func (c *Control) Join(now time.Time) bool { return !c.breaker.open && takeToken(c.limit, now) }
+// TryJoin reports whether one more event may join a batch that is starting. If so, it charges the
+// event to the configured rate limit.
+func (c *Control) TryJoin(now time.Time) bool {
+	if c.breaker.open {
+		return false
+	}
+	return takeToken(c.limit, now)
+}
 
-// Recalls returns the recalls that have arisen since it was last called.
+// Recalls returns the pending recalls and clears them.
 func (c *Control) Recalls() []Recall {
 	recalls := c.recalls
 	c.recalls = nil
 	return recalls
 }
 
-// Doubtful reports whether the receiver counts as away, but might take events that it has not seen.
-// Then memory must keep room for new events.
-func (c *Control) Doubtful() bool { return c.breaker.open && !c.breaker.sure || c.throttle.doubtful() }
-
-// parked is the error of a parked event. The outage's own error can quote the data of another
-// aggregate, whose erasure would not find that copy.
-const parked = "not tried: the receiver is away"
-
-// Park returns the outcome with which a waiting event may leave a full memory without a call, or
-// nil if the event has to stay.
-func (c *Control) Park(e Event, now time.Time) *dispatch.Outcome {
-	_, failed := c.history.kinds[e.Kind]
-	if !c.Doubtful() || !failed || c.breaker.open && c.breaker.rejects && !e.Retry {
-		return nil
-	}
-	return freeRetry(&dispatch.Outcome{Error: parked}, longestProbe, now)
+// MayBePartialOutage reports whether the receiver appears unavailable, but might accept events that
+// have not been tried. The queue must then keep memory free for new events.
+func (c *Control) MayBePartialOutage() bool {
+	return (c.breaker.open && !c.breaker.certain) || c.throttle.mayBePartialOutage()
 }
 
-// Resume forgets that the receiver has asked for a pause or for fewer calls: an operator says so.
+// parkedError is the error that is stored for a parked event. The receiver's real error is not
+// used, because it can quote another aggregate's data. Erasing that aggregate would miss the copy.
+const parkedError = "not tried: the receiver is away"
+
+// Park returns a free retry with which a full queue can evict e without calling the handler. It
+// returns nil if the event must stay in memory.
+func (c *Control) Park(e Event, now time.Time) *dispatch.Outcome {
+	_, kindIsFailing := c.history.kinds[e.Kind]
+	awaitsFirstTry := c.breaker.open && c.breaker.rejecting && !e.Retry
+	if !c.MayBePartialOutage() || !kindIsFailing || awaitsFirstTry {
+		return nil
+	}
+	return freeRetry(&dispatch.Outcome{Error: parkedError}, maxProbeDelay, now)
+}
+
+// Resume resets the adaptive rate limit and ends any pause that the receiver has requested. It is
+// called when an operator resumes the subscriber.
 func (c *Control) Resume() { c.throttle = throttle{} }
 
 // Status is the state of a receiver, for operators.
 type Status struct {
-	AwaySince time.Time // since when it takes nothing; zero: it takes events
-	Until     time.Time // if it is away, the end of the pause that it has asked for
-	Throttled bool      // it has asked for fewer calls lately
-	Reason    string    // its latest error, if it is away or throttled
-	Returns   int       // how often it has come back from an outage
+	// AwaySince is the time since which the receiver has accepted no event. It is zero while the
+	// receiver is available.
+	AwaySince time.Time
+	// Until is the end of the pause that an unavailable receiver has requested.
+	Until time.Time
+	// Throttled is true while the adaptive rate limit is in effect.
+	Throttled bool
+	// Reason is the latest error of a receiver that is unavailable or throttling.
+	Reason string
+	// Returns counts the outages from which the receiver has recovered.
+	Returns int
 }
 
 // Status returns the state of the receiver.
 func (c *Control) Status() Status {
-	s := Status{Throttled: !c.throttle.open(), Reason: c.throttle.reason, Returns: c.breaker.returns}
+	s := Status{Throttled: !c.throttle.unlimited(), Reason: c.throttle.reason, Returns: c.breaker.recoveries}
 	switch {
 	case c.breaker.open:
-		s.AwaySince = c.breaker.since
+		s.AwaySince = c.breaker.openedAt
 		s.Until = c.breaker.until
 		s.Reason = c.breaker.reason
-	case !c.throttle.closedSince.IsZero():
-		s.AwaySince = c.throttle.closedSince
-		s.Until = c.throttle.until
+	case !c.throttle.unavailableSince.IsZero():
+		s.AwaySince = c.throttle.unavailableSince
+		s.Until = c.throttle.pausedUntil
 	}
 	return s
 }
 
-// burst is the allowance of 10 ms, since a timer cannot wake the caller for each of many calls.
+// burst returns a token bucket size worth 10 ms of calls. At high rates, a timer cannot wake the
+// caller for every single call.
 func burst(perSecond float64) int { return int(min(math.Ceil(perSecond/100), math.MaxInt32)) }
 
+// untilToken returns the time until l has a token. A nil limiter always has one.
 func untilToken(l *rate.Limiter, now time.Time) time.Duration {
 	if l == nil {
 		return 0
 	}
-	return time.Duration(math.Ceil(max(0, 1-l.TokensAt(now)) / float64(l.Limit()) * float64(time.Second)))
+	missing := max(0, 1-l.TokensAt(now))
+	seconds := missing / float64(l.Limit())
+	return time.Duration(math.Ceil(seconds * float64(time.Second)))
 }
 
+// takeToken consumes a token if l has one, and reports whether the call is allowed.
 func takeToken(l *rate.Limiter, now time.Time) bool { return l == nil || l.AllowN(now, 1) }

@@ -2,47 +2,52 @@ package flow
 
 import "time"
 
-// flaps is how many outages an event may fail in before the event becomes a suspect. A receiver
-// that goes down again right after one success looks like a bad event, but does so rarely.
-const flaps = 2
-
-// history answers the question behind every decision of this package: does an event keep failing
-// while others pass? Such an event is a suspect. Its failures say nothing about the receiver, so
-// they neither open the circuit breaker nor slow the subscriber.
+// history distinguishes bad events from a bad receiver. An event that keeps failing while others
+// succeed is a suspect. Its failures are no evidence about the receiver, so they neither open the
+// circuit breaker nor slow the subscriber.
 //
-// The history has only the failures that the receiver may have caused, and lives in memory.
+// The history records only failures that the receiver may have caused. It is not persisted.
 type history struct {
-	passed     Call // the latest call in which the receiver took an event
-	events     map[int64]*record
-	kinds      map[Kind]failingKind
-	overflowed bool // events has been cleared for lack of room
+	lastSuccess Call // latest call that delivered an event
+	events      map[int64]*record
+	kinds       map[Kind]failingKind
+	overflowed  bool // whether events was ever cleared because it reached maxTracked
 }
 
-// record has the failures of one event. It ends when the event is delivered or dead.
+// maxFlaps is the number of recoveries after which an event that still fails becomes a suspect. A
+// receiver that goes down again right after one success makes a good event look bad, but that
+// rarely happens twice.
+const maxFlaps = 2
+
+// record summarises the failures of one event. It is deleted when the event is delivered or dead.
 type record struct {
-	failures int  // since the latest outage
-	call     Call // of the latest failure
-	returns  int  // how many outages had ended by then
-	outages  int  // that have ended between two of its failures
-	suspect  bool
-	// inherited says that the event had failed before its first failure in this record.
+	failures   int  // number of failures since the receiver last recovered
+	call       Call // latest failed call
+	recoveries int  // the breaker's count of recoveries at that failure
+	flaps      int  // times that the event failed again after a recovery
+	suspect    bool
+	// inherited is true if the event was already a retry when this record was created.
 	inherited bool
 
-	refused bool // a failure asked for fewer calls
-	waits   int  // how often it has waited alone after such a refusal
+	refused bool // whether any of the failures asked for fewer calls
+	waits   int  // number of refusals for which only the event's aggregate was delayed
 
-	cost float64 // by how many calls a second its refusals have lowered the pace
+	// paceLost is the amount by which the event's refusals have lowered the adaptive rate limit, in
+	// calls per second.
+	paceLost float64
 
-	// notBefore is the end of the retry delay from which the event was recalled.
+	// notBefore is the original due time of a retry that was made due early: see [Recall]. No
+	// attempt counts before it.
 	notBefore time.Time
 }
 
-// failingKind has the first and the latest failed call since the last success of a kind.
+// failingKind holds the first and the latest failed call of a kind since that kind last succeeded.
 type failingKind struct{ first, latest Call }
 
-// delivered records a success, and returns the event's record, or nil if it has not failed.
-func (h *history) delivered(call Call, e Event) *record {
-	h.passed = max(h.passed, call)
+// recordSuccess records a delivery. It removes and returns the event's record, which is nil if the
+// event had not failed.
+func (h *history) recordSuccess(call Call, e Event) *record {
+	h.lastSuccess = max(h.lastSuccess, call)
 	if len(h.events)+len(h.kinds) == 0 {
 		return nil
 	}
@@ -52,77 +57,85 @@ func (h *history) delivered(call Call, e Event) *record {
 	return r
 }
 
-// failed records a failure, and returns the event's record. returns is the number of outages that
-// have ended. mayFlap says that this failure is typical of a receiver that restarts.
-func (h *history) failed(call Call, e Event, returns int, mayFlap bool) *record {
-	r := h.recordOf(e, returns)
+// recordFailure records a failure and returns the event's record. recoveries is the number of
+// outages that have ended. mayFlap is true if the failure is typical of a restarting receiver.
+func (h *history) recordFailure(call Call, e Event, recoveries int, mayFlap bool) *record {
+	r := h.recordOf(e, recoveries)
 	if h.overtaken(r) {
-		if mayFlap && r.returns != returns {
-			r.outages++
-			r.suspect = r.suspect || r.outages >= flaps
+		if mayFlap && r.recoveries != recoveries {
+			r.flaps++
+			r.suspect = r.suspect || r.flaps >= maxFlaps
 		} else {
 			r.suspect = true
 		}
 	}
-	if r.returns != returns {
+	if r.recoveries != recoveries {
 		r.failures = 0
 	}
 	r.failures++
 	r.call = call
-	r.returns = returns
+	r.recoveries = recoveries
 
 	kind, failing := h.kinds[e.Kind]
 	if !failing {
-		kind.first = max(call, h.passed) // calls end in any order
+		kind.first = max(call, h.lastSuccess) // calls can finish out of order
 	}
 	kind.latest = call
-	if h.kinds == nil || len(h.kinds) >= remembered {
+	if h.kinds == nil || len(h.kinds) >= maxTracked {
 		h.kinds = make(map[Kind]failingKind)
 	}
 	h.kinds[e.Kind] = kind
 	return r
 }
 
-func (h *history) recordOf(e Event, returns int) *record {
+// recordOf returns the event's record, and creates it if necessary.
+func (h *history) recordOf(e Event, recoveries int) *record {
 	if r, known := h.events[e.ID]; known {
 		return r
 	}
-	if h.events == nil || len(h.events) >= remembered {
+	if h.events == nil || len(h.events) >= maxTracked {
 		h.overflowed = h.events != nil
 		h.events = make(map[int64]*record)
 	}
-	r := &record{returns: returns, inherited: e.Retry}
-	if h.overflowed && e.Retry { // else each of very many bad events would always fail "first"
+	r := &record{recoveries: recoveries, inherited: e.Retry}
+	// The event's record may have been evicted. With more than maxTracked bad events, every failure
+	// would then look like a first one, and no attempt would ever count.
+	if h.overflowed && e.Retry {
 		r.failures = 1
 	}
 	h.events[e.ID] = r
 	return r
 }
 
-// inherit makes an event a suspect that failed under an earlier worker, or for another reason, if
-// the receiver has taken events. Each drain is a new worker, and would else never find a bad event.
-// After an outage, a retry may have been parked without a call.
-func (h *history) inherit(r *record, mayFlap bool) {
-	if r.inherited && h.passed > 0 && (r.returns == 0 || !mayFlap) {
+// suspectIfInherited makes an event a suspect if the receiver has accepted other events, and the
+// event had already failed under an earlier worker or for another reason. Without this, short-lived
+// workers such as drains would never identify a bad event.
+//
+// A mayFlap failure after an outage is exempt, because [Control.Park] may have turned the event
+// into a retry without any call.
+func (h *history) suspectIfInherited(r *record, mayFlap bool) {
+	if r.inherited && h.lastSuccess > 0 && (r.recoveries == 0 || !mayFlap) {
 		r.suspect = true
 	}
 }
 
-// overtaken reports whether the receiver has taken an event that was sent after r's latest failure.
-func (h *history) overtaken(r *record) bool { return r != nil && r.call > 0 && h.passed > r.call }
+// overtaken reports whether a call that started after r's latest failed call has succeeded.
+func (h *history) overtaken(r *record) bool {
+	return r != nil && r.call > 0 && h.lastSuccess > r.call
+}
 
-// awaitsRetest reports whether another refusal would make a refused event a suspect.
+// awaitsRetest reports whether the event was refused, and another refusal would make it a suspect.
 func (h *history) awaitsRetest(id int64) bool {
 	r := h.events[id]
-	return h.overtaken(r) && r.refused && r.waits < sureWaits
+	return h.overtaken(r) && r.refused && r.waits < conclusiveWaits
 }
 
-// suspectKind reports whether a kind has only failed since before another kind was taken.
-// Receivers route by kind, so a single destination is the likely cause.
-func (h *history) suspectKind(k Kind) bool {
+// isSuspectKind reports whether events of kind k have only failed while another kind succeeded.
+// Receivers route by kind, so the likely cause is a single destination and not the whole receiver.
+func (h *history) isSuspectKind(k Kind) bool {
 	kind, failing := h.kinds[k]
-	return failing && h.passed > kind.first
+	return failing && h.lastSuccess > kind.first
 }
 
-// remembered bounds each map of the history. To forget costs only some more calls.
-const remembered = 1 << 15
+// maxTracked limits the size of each map. A full map is cleared, which only costs some extra calls.
+const maxTracked = 1 << 15

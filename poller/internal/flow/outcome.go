@@ -6,32 +6,38 @@ import (
 	"github.com/outbox/outbox/dispatch"
 )
 
+// This file decides how each outcome affects the event and its receiver, the system that the
+// handler calls. A failed attempt either counts towards the event's limit, or gets a free retry.
+// A suspect is an event that keeps failing while others succeed.
+
 const (
-	// shortOutage is the longest outage that may have been a rate limit. After a longer one the
-	// pace is dropped.
+	// shortOutage is the longest outage that may really have been rate limiting. After a longer
+	// one, the adaptive rate limit is lifted.
 	shortOutage = 3 * time.Second
-	// firstCalls is how many calls a worker needs to meet the retries that it has inherited.
-	firstCalls = 128
+	// startupCalls is the number of calls within which a new worker is expected to reach the
+	// retries that an earlier worker has left.
+	startupCalls = 128
 )
 
-// Ended records the outcome of an event, and returns the outcome to store. nil means that the event
-// goes back to its queue, as if it had not been tried. o is not changed.
+// Ended records the outcome of a call for e, applies the five rules of the package comment, and
+// returns the outcome to store. It returns nil if the event should be requeued as if it had not
+// been attempted. It does not modify o.
 func (c *Control) Ended(call Call, e Event, o *dispatch.Outcome, now time.Time) *dispatch.Outcome {
 	var stored *dispatch.Outcome
 	bypassed := c.bypass.end(call)
 	refusal := isRefusal(o)
 	switch {
-	case o.Kind == dispatch.Untouched || o.Passed || o.Kind == dispatch.Dead && o.Surely:
-		stored = o // the receiver had no say
+	case o.Kind == dispatch.Untouched, o.Passed, o.Kind == dispatch.Dead && o.Surely:
+		stored = o // the outcome did not depend on the receiver
 		if c.breaker.probe == call {
 			c.breaker.probe = 0
 		}
 	case refusal && bypassed:
-		stored = c.refusedInBypass(call, e, o, now)
+		stored = c.onBypassRefusal(call, e, o, now)
 	case refusal || o.Unavailable:
-		stored = c.failed(call, e, o, now)
+		stored = c.onFailure(call, e, o, now)
 	default:
-		stored = c.answered(call, e, o, bypassed, now)
+		stored = c.onResponse(call, e, o, bypassed, now)
 	}
 	if stored != nil && stored.Kind == dispatch.Dead {
 		delete(c.history.events, e.ID)
@@ -42,87 +48,98 @@ func (c *Control) Ended(call Call, e Event, o *dispatch.Outcome, now time.Time) 
 // isRefusal reports whether an outcome asks for fewer calls.
 func isRefusal(o *dispatch.Outcome) bool { return o.Overloaded || o.Scope == dispatch.ScopeRate }
 
-// answered handles a success, or a failure that is the event's own or that of its destination.
-func (c *Control) answered(call Call, e Event, o *dispatch.Outcome, bypassed bool, now time.Time) *dispatch.Outcome {
-	c.receiverAnswered(call, now)
-	c.bypass.answered(bypassed)
+// onResponse handles an outcome that shows a working receiver: a success, or a failure that is
+// specific to the event or its destination.
+func (c *Control) onResponse(call Call, e Event, o *dispatch.Outcome, bypassed bool, now time.Time) *dispatch.Outcome {
+	c.markAvailable(call, now)
+	c.bypass.recordAccepted(bypassed)
 	wasRefused := false
 	if o.Kind == dispatch.Delivered {
-		r := c.history.delivered(call, e)
+		r := c.history.recordSuccess(call, e)
 		wasRefused = r != nil && r.refused
 	}
 	if !bypassed {
-		c.throttle.passed(call, e, wasRefused, now)
+		c.throttle.recordAccepted(call, e, wasRefused, now)
 	}
 	if o.Kind != dispatch.Retry || o.Free {
 		return o
 	}
-	return c.count(e, o, now)
+	return c.countAttempt(e, o, now)
 }
 
-func (c *Control) receiverAnswered(call Call, now time.Time) {
-	closed := c.breaker.answered(call, c.calls)
-	if closed && now.Sub(c.breaker.since) > shortOutage {
-		c.throttle.afterOutage(c.calls, now)
+// markAvailable informs the circuit breaker that the receiver has responded.
+func (c *Control) markAvailable(call Call, now time.Time) {
+	closed := c.breaker.recordResponse(call, c.lastCall)
+	if closed && now.Sub(c.breaker.openedAt) > shortOutage {
+		c.throttle.afterOutage(c.lastCall, now)
 	}
 }
 
-// failed handles a failure that the receiver may have caused.
-func (c *Control) failed(call Call, e Event, o *dispatch.Outcome, now time.Time) *dispatch.Outcome {
+// onFailure handles a failure that the receiver may have caused.
+func (c *Control) onFailure(call Call, e Event, o *dispatch.Outcome, now time.Time) *dispatch.Outcome {
 	switch {
-	case !o.Unavailable:
-		c.receiverAnswered(call, now)
-	case !c.breaker.open && call <= c.breaker.changed && o.Pause == 0:
-		return nil // it belongs to an outage that is over
+	case !o.Unavailable: // the receiver is only throttling
+		c.markAvailable(call, now)
+	case !c.breaker.open && call <= c.breaker.staleUpTo && o.Pause == 0:
+		return nil // a late result from an outage that has ended
 	case o.Surely:
 		c.blameReceiver(call, e, o, now)
-		return c.inOutage(call, o, now)
+		return c.outageOutcome(call, o, now)
 	}
+
+	// A restarting receiver typically causes ambiguous failures, such as timeouts or HTTP 502.
 	mayFlap := o.Scope == dispatch.ScopeReceiver && !o.Free
-	r := c.history.failed(call, e, c.breaker.returns, mayFlap)
+	r := c.history.recordFailure(call, e, c.breaker.recoveries, mayFlap)
 	refusal := isRefusal(o)
 	if !refusal {
-		c.history.inherit(r, mayFlap)
+		c.history.suspectIfInherited(r, mayFlap)
 	}
-	suspect := r.suspect || c.history.suspectKind(e.Kind)
+	suspect := r.suspect || c.history.isSuspectKind(e.Kind)
+
 	switch {
-	case o.Unavailable && c.breaker.open && call > c.breaker.changed:
+	case o.Unavailable && c.breaker.open && call > c.breaker.staleUpTo:
 		c.blameReceiver(call, e, o, now)
-		return c.inOutage(call, o, now)
+		return c.outageOutcome(call, o, now)
 	case refusal:
-		return c.refused(call, e, r, o, suspect, now)
+		return c.onRefusal(call, e, r, o, suspect, now)
 	default:
-		return c.unclear(call, e, r, o, suspect, now)
+		return c.onAmbiguousFailure(call, e, r, o, suspect, now)
 	}
 }
 
-// refused handles a request for fewer calls. The attempt never counts.
-func (c *Control) refused(call Call, e Event, r *record, o *dispatch.Outcome, suspect bool, now time.Time) *dispatch.Outcome {
+// onRefusal handles a request for fewer calls. The attempt never counts.
+func (c *Control) onRefusal(call Call, e Event, r *record, o *dispatch.Outcome, suspect bool, now time.Time) *dispatch.Outcome {
 	r.refused = true
-	if c.throttle.open() {
-		c.bypass = bypass{} // it knows only of an earlier limit
+	if c.throttle.unlimited() {
+		c.bypass = bypass{} // discard the state from an earlier period of throttling
 	}
-	c.bypass.noteRefusal(e, false)
-	if c.throttle.alone(call, c.calls, e, r, o, suspect, now) {
-		return waitAlone(r, o, now)
+	c.bypass.recordRefusal(e, false)
+	aggregateOnly := c.throttle.attributeRefusal(call, c.lastCall, e, r, o, suspect, now)
+	if aggregateOnly {
+		return delayAggregate(r, o, now)
 	}
-	// An earlier worker may have known this event as a suspect. A drain that paused for it would
-	// never reach the other events. They ask for the pause themselves if it concerns them.
-	inherited := r.inherited && r.failures == 1 && call <= firstCalls && c.throttle.open()
+
+	// An earlier worker may have identified this event as a suspect. A short-lived worker that
+	// paused for it would never reach the other events. If the pause applies to them too, the
+	// receiver will request it again.
+	inherited := r.inherited && r.failures == 1 && call <= startupCalls && c.throttle.unlimited()
 	if inherited && subscriberPause(o) > 0 {
 		return freeRetry(o, o.Pause, now)
 	}
-	stored := c.throttle.refused(call, c.calls, e, r, o, now)
+
+	stored := c.throttle.recordSharedRefusal(call, c.lastCall, e, r, o, now)
 	if o.Unavailable {
 		c.blameReceiver(call, e, o, now)
 	}
 	return stored
 }
 
-// refusedInBypass handles a refusal that says nothing about the pace. Its pause holds all the same.
-func (c *Control) refusedInBypass(call Call, e Event, o *dispatch.Outcome, now time.Time) *dispatch.Outcome {
-	c.history.failed(call, e, c.breaker.returns, false).refused = true
-	c.bypass.noteRefusal(e, true)
+// onBypassRefusal handles the refusal of a call that bypassed the adaptive rate limit. It does not
+// lower the limit, but it honours a requested pause.
+func (c *Control) onBypassRefusal(call Call, e Event, o *dispatch.Outcome, now time.Time) *dispatch.Outcome {
+	r := c.history.recordFailure(call, e, c.breaker.recoveries, false)
+	r.refused = true
+	c.bypass.recordRefusal(e, true)
 	c.throttle.pause(subscriberPause(o), now)
 	if o.Pause > 0 {
 		return freeRetry(o, o.Pause, now)
@@ -130,54 +147,58 @@ func (c *Control) refusedInBypass(call Call, e Event, o *dispatch.Outcome, now t
 	return nil
 }
 
-// unclear handles a failure that either the event or the receiver has caused. The attempt counts if
-// the event has failed before, unless the receiver is down.
-func (c *Control) unclear(call Call, e Event, r *record, o *dispatch.Outcome, suspect bool, now time.Time) *dispatch.Outcome {
+// onAmbiguousFailure handles a failure that either the event or the receiver may have caused. The
+// attempt counts if the event has failed before, unless the receiver is down.
+func (c *Control) onAmbiguousFailure(call Call, e Event, r *record, o *dispatch.Outcome, suspect bool, now time.Time) *dispatch.Outcome {
 	if !suspect {
 		c.blameReceiver(call, e, o, now)
 	}
 	switch {
 	case o.Free || c.breaker.open:
-		return c.inOutage(call, o, now)
-	case r.failures == 1 && !r.suspect || c.breaker.down():
-		delay := longestProbe
+		return c.outageOutcome(call, o, now)
+	case r.failures == 1 && !r.suspect, c.breaker.down():
+		delay := maxProbeDelay
 		if o.Kind == dispatch.Retry {
 			delay = min(delay, o.Delay)
 		}
 		return freeRetry(o, delay, now)
 	}
-	stored := c.count(e, o, now)
+	stored := c.countAttempt(e, o, now)
 	if !suspect && !stored.Free && stored.Kind == dispatch.Retry {
-		c.breaker.noteCounted(e, now.Add(stored.Delay))
+		c.breaker.recordCounted(e, now.Add(stored.Delay))
 	}
 	return stored
 }
 
-// blameReceiver gives a failure to the circuit breaker. If the breaker opens, the events whose
-// attempts counted before the outage was known are recalled.
+// blameReceiver reports a failure to the circuit breaker. If the breaker opens, each event that was
+// charged an attempt before the outage was detected gets a [Recall].
 func (c *Control) blameReceiver(call Call, e Event, o *dispatch.Outcome, now time.Time) {
-	for _, f := range c.breaker.failed(call, c.calls, e, o, now) {
-		c.recalls = append(c.recalls, f.Recall)
-		c.history.recordOf(Event{ID: f.ID}, c.breaker.returns).notBefore = f.dueAt
+	counted := c.breaker.recordFailure(call, c.lastCall, e, o, now)
+	for _, attempt := range counted {
+		c.recalls = append(c.recalls, attempt.Recall)
+		r := c.history.recordOf(Event{ID: attempt.ID}, c.breaker.recoveries)
+		r.notBefore = attempt.dueAt
 	}
 }
 
-// inOutage returns the outcome to store for a failure whose attempt does not count.
-func (c *Control) inOutage(call Call, o *dispatch.Outcome, now time.Time) *dispatch.Outcome {
+// outageOutcome returns the outcome to store for a failure that is attributed to the receiver, or
+// nil to requeue the event. The attempt does not count.
+func (c *Control) outageOutcome(call Call, o *dispatch.Outcome, now time.Time) *dispatch.Outcome {
 	b := &c.breaker
 	switch {
 	case !b.open || o.Pause > 0:
 		return o
-	case b.rejects || !b.sure && call > b.changed: // this makes room for an event that may fare better
-		return freeRetry(o, longestProbe, now)
+	case b.rejecting, !b.certain && call > b.staleUpTo:
+		// Storing the retry frees memory for another event, which may succeed.
+		return freeRetry(o, maxProbeDelay, now)
 	default:
 		return nil
 	}
 }
 
-// count lets an attempt count. A recalled event that fails early goes back to its place on the
-// retry ladder instead.
-func (c *Control) count(e Event, o *dispatch.Outcome, now time.Time) *dispatch.Outcome {
+// countAttempt returns o, so that the attempt counts. The exception is a recalled event that fails
+// before its original due time: it gets a free retry at that time.
+func (c *Control) countAttempt(e Event, o *dispatch.Outcome, now time.Time) *dispatch.Outcome {
 	r := c.history.events[e.ID]
 	if r != nil && r.notBefore.After(now) {
 		return freeRetry(o, r.notBefore.Sub(now), now)
@@ -185,7 +206,7 @@ func (c *Control) count(e Event, o *dispatch.Outcome, now time.Time) *dispatch.O
 	return o
 }
 
-// freeRetry returns o as an attempt that does not count.
+// freeRetry returns a copy of o that is retried after delay and does not use up an attempt.
 func freeRetry(o *dispatch.Outcome, delay time.Duration, now time.Time) *dispatch.Outcome {
 	retry := *o
 	retry.Kind = dispatch.Retry
@@ -195,13 +216,13 @@ func freeRetry(o *dispatch.Outcome, delay time.Duration, now time.Time) *dispatc
 	return &retry
 }
 
-// Requeued describes, for the log, a failure after which the event goes back to its queue.
+// Requeued returns the outcome to log for a failure after which the event was requeued.
 func Requeued(o *dispatch.Outcome) *dispatch.Outcome { return freeRetry(o, 0, o.Ended) }
 
-// RetrySoon reports whether a stored outcome postpones the decision about an event for a short
-// time. A drain waits for such a retry.
+// RetrySoon reports whether a stored outcome is a short, free retry after a refusal or an ambiguous
+// failure. A drain, which exits when no work is left, waits for such retries.
 func RetrySoon(o *dispatch.Outcome) bool {
 	refused := o.Scope == dispatch.ScopeRate
-	unclear := o.Unavailable && !o.Surely && o.Pause == 0
-	return o.Free && o.Delay < closedAfter && (refused || unclear)
+	ambiguous := o.Unavailable && !o.Surely && o.Pause == 0
+	return o.Free && o.Delay < unavailableAfter && (refused || ambiguous)
 }

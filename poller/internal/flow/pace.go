@@ -6,117 +6,128 @@ import (
 	"golang.org/x/time/rate"
 )
 
+// pace is an adaptive rate limit that converges on the rate that a receiver accepts. It reacts to
+// refusals: responses that ask for fewer calls, such as HTTP 429. A refusal may also request a
+// pause, as with Retry-After. The zero value is unlimited.
+//
+//	unlimited  No call was refused recently.
+//	searching  The pace starts low and rises quickly, until a refusal follows an accepted call.
+//	following  Each accepted call raises the pace a little, and each refusal lowers it. Pauses
+//	           are expensive, so the pace rises more slowly if the receiver requests them.
+type pace struct {
+	limiter     *rate.Limiter // nil while unlimited
+	searching   bool
+	converged   bool      // whether a search has completed
+	recovering  bool      // whether an outage has ended and no call was refused since
+	wantsPauses bool      // whether the latest refusal requested a pause
+	pausedUntil time.Time // end of that pause; without one, the time of the refusal
+	reason      string    // error text of the latest refusal
+
+	// staleUpTo is the last call that started under an earlier pace. The results of calls up to it
+	// do not adjust the current pace.
+	staleUpTo Call
+	// lastAccepted and lastRefused ensure that the events of a batch count as one call.
+	lastAccepted, lastRefused Call
+
+	accepted         int       // calls accepted since the latest refusal
+	refusals         int       // number of consecutive refusals
+	refusedSince     time.Time // start of those refusals
+	unavailableSince time.Time // refusedSince once they span unavailableAfter; zero before
+}
+
 const (
-	// In calls a second. A receiver that refuses everything gets probePace. Only one that takes a
-	// call now and then can lower the pace further.
-	leastPace = 0.75
-	probePace = 1.0
-	firstPace = 10.0
-	fastPace  = 100.0
-	// searchStep is how much each accepted call raises the pace during the search: sevenfold in a
-	// second.
+	// These rates are in calls per second. A receiver that refuses every call is still called at
+	// probePace. The pace falls to minPace only if the receiver accepts an occasional call.
+	minPace     = 0.75
+	probePace   = 1.0
+	initialPace = 10.0
+	fastPace    = 100.0
+
+	// searchStep is the most that an accepted call adds to the pace during the search. It compounds
+	// to about sevenfold growth per second.
 	searchStep = 2.0
-	// refusalWeight is how many accepted calls make up for one refusal without a pause. So about
-	// one call in nine is refused, and the receiver is never idle.
+	// refusalWeight is the number of accepted calls that offset one refusal without a pause. In the
+	// steady state about one call in nine is refused, so the receiver is never idle.
 	refusalWeight = 8
-	// pauseCut is the share of the pace that is left after a pause, and searchCut after a pause
-	// that ends the search.
+	// A refusal with a pause multiplies the pace by pauseCut, or by searchCut if it ends the
+	// search.
 	pauseCut  = 0.9
 	searchCut = 0.75
-	// regain is the time after a pause in which the pace grows by a tenth. Then it grows ever
-	// faster.
-	regain = 8 * time.Second
-	// calm is the time without a refusal after which calls are no longer spaced out.
-	calm = time.Minute
-	// closedAfter is how long a receiver may take nothing before operators see it as away.
-	closedAfter = 10 * time.Second
-	// stuckAfter is how long a receiver must refuse every call before the search starts over.
+
+	// regainTime is the time in which the pace grows by a tenth after a pause. Growth accelerates
+	// from there.
+	regainTime = 8 * time.Second
+	// liftAfter is the time without a refusal after which the limit is lifted.
+	liftAfter = time.Minute
+	// unavailableAfter is how long a receiver may accept no call before it is reported as
+	// unavailable.
+	unavailableAfter = 10 * time.Second
+	// stuckAfter is how long a receiver must refuse every call before the search restarts.
 	stuckAfter = 2 * time.Second
 )
 
-// pace is an adaptive rate limit: it finds the rate that a receiver takes. The zero value is open.
-//
-//	open       No call was refused lately. Calls are not spaced out.
-//	searching  The pace starts low and rises quickly, until a refusal follows an accepted call.
-//	following  Each accepted call raises the pace a little, and each refusal lowers it. A refusal
-//	           with a pause costs much time, so the pace then rises only slowly.
-type pace struct {
-	limiter    *rate.Limiter // of calls; nil: open
-	searching  bool
-	found      bool      // a search has ended
-	recovering bool      // no call has been refused since an outage
-	pauses     bool      // the latest refusal asked for a pause
-	until      time.Time // the end of that pause, or the time of that refusal
-	reason     string
+func (p *pace) unlimited() bool { return p.limiter == nil }
 
-	outdated                Call // calls up to this one say nothing about the present pace
-	lastPassed, lastRefused Call // a batch counts once
-
-	accepted     int // calls since the latest refusal
-	refusals     int // in a row
-	refusedSince time.Time
-	closedSince  time.Time // refusedSince, once that has lasted for closedAfter
-}
-
-func (p *pace) open() bool { return p.limiter == nil }
-
-// perSecond returns the pace, which must not be open.
+// perSecond returns the current limit. It must not be called while the pace is unlimited.
 func (p *pace) perSecond() float64 { return float64(p.limiter.Limit()) }
 
 // wait returns the time until the next call may start.
 func (p *pace) wait(now time.Time) time.Duration {
-	if p.open() {
+	if p.unlimited() {
 		return 0
 	}
-	return max(p.until.Sub(now), untilToken(p.limiter, now))
+	return max(p.pausedUntil.Sub(now), untilToken(p.limiter, now))
 }
 
-// search starts over at the first pace. latest is the latest call that has started.
-func (p *pace) search(latest Call, now time.Time) {
-	p.limiter = rate.NewLimiter(firstPace, 1)
+// startSearch restarts the search at initialPace. latest is the most recently started call.
+func (p *pace) startSearch(latest Call, now time.Time) {
+	p.limiter = rate.NewLimiter(initialPace, 1)
 	takeToken(p.limiter, now)
 	p.searching = true
-	p.outdated = latest
-	if p.until.Before(now) {
-		p.until = now
+	p.staleUpTo = latest
+	if p.pausedUntil.Before(now) {
+		p.pausedUntil = now
 	}
 }
 
-// passed records an answer that is no refusal. It reports whether the answer says something about
-// the present pace, which may be open afterwards.
-func (p *pace) passed(call Call, now time.Time) (relevant bool) {
-	if p.open() || call <= p.outdated || call == p.lastPassed {
+// recordAccepted raises the pace, or lifts the limit, after a call that was not refused. It returns
+// false if it ignored the call, because there is no limit or the call is stale or already counted.
+func (p *pace) recordAccepted(call Call, now time.Time) (relevant bool) {
+	if p.unlimited() || call <= p.staleUpTo || call == p.lastAccepted {
 		return false
 	}
-	p.lastPassed = call
+	p.lastAccepted = call
 	p.refusals = 0
-	p.closedSince = time.Time{}
+	p.unavailableSince = time.Time{}
 	p.accepted++
+
 	current := p.perSecond()
-	quiet := now.Sub(p.until)
+	sinceRefusal := now.Sub(p.pausedUntil)
 	switch {
-	case quiet > calm:
+	case sinceRefusal > liftAfter:
 		*p = pace{}
 	case current > fastPace && p.limiter.TokensAt(now) >= float64(p.limiter.Burst()):
-		// The pace is not used up. If it rose further, many refusals would be needed to lower it.
+		// The limit is not the bottleneck. If it rose further, lowering it would take many
+		// refusals.
 	case p.searching:
 		p.set(current+min(searchStep, current/4), now)
-	case p.pauses:
-		x := float64(quiet) / float64(regain)
-		p.set(current+min(0.3*x*x/regain.Seconds(), step(current)), now)
+	case p.wantsPauses:
+		x := float64(sinceRefusal) / float64(regainTime)
+		p.set(current+min(0.3*x*x/regainTime.Seconds(), step(current)), now)
 	default:
 		p.set(current+step(current), now)
 	}
 	return true
 }
 
-// refused records a refusal that concerns all events. pause is how long no call may start.
-func (p *pace) refused(call, latest Call, reason string, pause time.Duration, now time.Time) {
+// recordRefusal starts or lowers the limit after a refusal that applies to all events. No call may
+// start for the duration pause.
+func (p *pace) recordRefusal(call, latest Call, reason string, pause time.Duration, now time.Time) {
 	p.recovering = false
 	p.reason = reason
-	p.pauses = pause > 0
-	if p.open() {
-		p.search(latest, now)
+	p.wantsPauses = pause > 0
+	if p.unlimited() {
+		p.startSearch(latest, now)
 		p.refusals = 1
 		p.refusedSince = now
 	} else {
@@ -125,51 +136,56 @@ func (p *pace) refused(call, latest Call, reason string, pause time.Duration, no
 	p.pause(pause, now)
 }
 
-// pause lets no call start for a time.
+// pause prevents calls from starting for d. It never shortens a pause that is in effect.
 func (p *pace) pause(d time.Duration, now time.Time) {
 	end := now.Add(d)
-	if end.After(p.until) {
-		p.until = end
+	if end.After(p.pausedUntil) {
+		p.pausedUntil = end
 	}
 	if p.refusals == 0 {
 		p.refusedSince = now
 	}
-	if p.until.Sub(p.refusedSince) >= closedAfter {
-		p.closedSince = p.refusedSince
+	if p.pausedUntil.Sub(p.refusedSince) >= unavailableAfter {
+		p.unavailableSince = p.refusedSince
 	}
 }
 
-// lower slows the pace after a refusal.
+// lower reduces the pace after a refusal.
 func (p *pace) lower(call, latest Call, pause time.Duration, now time.Time) {
-	if call <= p.outdated || call == p.lastRefused {
+	if call <= p.staleUpTo || call == p.lastRefused {
 		return
 	}
 	p.lastRefused = call
 	if pause > 0 {
-		p.outdated = latest
+		p.staleUpTo = latest
 	}
 	if p.refusals == 0 {
 		p.refusedSince = now
 	}
+
 	next := p.perSecond()
-	found := p.searching && p.refusals == 0
+	endsSearch := p.searching && p.refusals == 0
 	switch {
 	case pause == 0:
 		next -= refusalWeight * step(next)
-	case p.refusals > 0: // a call that followed a pause says nothing about the pace
-	case found:
+	case p.refusals > 0: // a refusal right after a pause was not caused by the pace
+	case endsSearch:
 		next *= searchCut
 	default:
 		next *= pauseCut
 	}
-	// A quota has let only the accepted calls pass in about the time of a pause.
+	// If the receiver has a quota per time window, the pause approximates the window, and the
+	// accepted calls approximate the quota.
 	if pause > 0 && !p.searching && p.accepted > 0 {
-		next = min(next, max(next*searchCut/pauseCut, pauseCut*float64(p.accepted)/pause.Seconds()))
+		quotaPace := pauseCut * float64(p.accepted) / pause.Seconds()
+		deepestCut := next * searchCut / pauseCut
+		next = min(next, max(deepestCut, quotaPace))
 	}
-	// A quota that has run out says nothing about the pace after it.
+
+	// An exhausted quota does not reveal the rate after its renewal, so search again.
 	stuck := next < probePace && p.stuck(now)
-	p.searching = p.searching && !found || stuck
-	p.found = p.found || found
+	p.searching = (p.searching && !endsSearch) || stuck
+	p.converged = p.converged || endsSearch
 	if p.refusals > 0 {
 		next = max(next, min(p.perSecond(), probePace))
 	}
@@ -178,16 +194,17 @@ func (p *pace) lower(call, latest Call, pause time.Duration, now time.Time) {
 	p.set(next, now)
 }
 
-// stuck reports whether the receiver has refused every call for a while.
+// stuck reports whether the receiver has refused every call for longer than stuckAfter.
 func (p *pace) stuck(now time.Time) bool {
 	return p.refusals > 0 && now.Sub(p.refusedSince) > stuckAfter
 }
 
-// step is how much an accepted call raises the pace: by 3 %, and by a third in a second at most.
+// step returns the amount that an accepted call adds to the pace. It is 3%, capped so that the pace
+// grows by at most about a third per second.
 func step(perSecond float64) float64 { return min(0.03*perSecond, 0.3) }
 
 func (p *pace) set(perSecond float64, now time.Time) {
-	perSecond = max(perSecond, leastPace)
+	perSecond = max(perSecond, minPace)
 	p.limiter.SetLimitAt(now, rate.Limit(perSecond))
 	p.limiter.SetBurstAt(now, burst(perSecond))
 }

@@ -10,42 +10,44 @@ import (
 	"github.com/outbox/outbox/dispatch"
 )
 
-// fate is what a working receiver does with an event.
-type fate int
+// eventClass determines how a working receiver responds to an event. The rule numbers refer to the
+// package comment.
+type eventClass int
 
 const (
-	healthy   fate = iota
-	invalid        // rule 1
-	postponed      // rule 2
-	throttled      // rule 3: its tenant is over a limit
-	missing        // rule 5: 404
-	crashing       // rule 5: 502
+	healthy   eventClass = iota
+	invalid              // rule 1
+	postponed            // rule 2
+	throttled            // rule 3: its tenant is over a limit
+	missing              // rule 5: 404
+	crashing             // rule 5: 502
 )
 
-// scene is a receiver with tenants, a rate limiter, outages and bad events, all at once.
-type scene struct {
-	*world
-	random *rand.Rand
-	fates  map[int64]fate
+// scenario simulates a receiver that combines throttled tenants, a shared rate limit, outages and
+// bad events.
+type scenario struct {
+	*simulation
+	random  *rand.Rand
+	classes map[int64]eventClass
 
 	tenantRefusal, sharedRefusal dispatch.Outcome
-	takes                        limiter           // nil: no limit for all events
-	outage                       *dispatch.Outcome // the answer to everything; nil: none
+	accepts                      limiter           // shared rate limit, or nil
+	outage                       *dispatch.Outcome // response during an outage, or nil
 
-	// The rest is what a user can read from the log.
+	// The rules are checked against these fields, which a user could derive from the log.
 	everFailed   map[int64]bool
-	failedBefore map[int64]bool    // since the latest outage
-	failing      map[[16]byte]bool // the aggregates that have failed since the last other answer
-	wasAway      bool              // before the latest outcome
+	failedBefore map[int64]bool    // events that have failed since the latest outage
+	failing      map[[16]byte]bool // aggregates in the current streak of failures
+	wasOpen      bool              // breaker state before the latest outcome
 	attempts     map[int64]int
 }
 
-func newScene(t *rapid.T) *scene {
+func newScenario(t *rapid.T) *scenario {
 	refusal := rapid.SampledFrom([]dispatch.Outcome{tooMany(0), tooMany(time.Second), tooMany(5 * time.Second), overloaded})
-	s := &scene{
-		world:         newWorld(t),
+	s := &scenario{
+		simulation:    newSimulation(t),
 		random:        rand.New(rand.NewPCG(rapid.Uint64().Draw(t, "seed"), 0)),
-		fates:         make(map[int64]fate),
+		classes:       make(map[int64]eventClass),
 		tenantRefusal: refusal.Draw(t, "tenant's refusal"),
 		sharedRefusal: refusal.Draw(t, "shared refusal"),
 		failedBefore:  make(map[int64]bool),
@@ -59,28 +61,29 @@ func newScene(t *rapid.T) *scene {
 	perSecond := rapid.SampledFrom([]int{0, 0, 20, 200}).Draw(t, "limit")
 	if perSecond > 0 {
 		name := rapid.SampledFrom([]string{"bucket", "small bucket", "fixed window", "sliding window"}).Draw(t, "limiter")
-		s.takes = limiters(perSecond)[name]
+		s.accepts = limiters(perSecond)[name]
 	}
-	s.answer = s.receive
+	s.respond = s.receive
 	s.ended = s.checkRules
 	return s
 }
 
-func (s *scene) receive(e Event) dispatch.Outcome {
+func (s *scenario) receive(e Event) dispatch.Outcome {
 	if s.outage != nil {
 		return *s.outage
 	}
-	if s.takes != nil && !s.takes(s.now) {
+	if s.accepts != nil && !s.accepts(s.now) {
 		return s.sharedRefusal
 	}
 	answers := [...]dispatch.Outcome{
-		healthy: ok, invalid: bad, postponed: blocked, throttled: s.tenantRefusal, missing: notFound, crashing: noGateway,
+		healthy: ok, invalid: bad, postponed: blocked, throttled: s.tenantRefusal, missing: notFound, crashing: badGateway,
 	}
-	return answers[s.fates[e.ID]]
+	return answers[s.classes[e.ID]]
 }
 
-// publishMixed adds n events. A share of them is not healthy, each in an aggregate of its own.
-func (s *scene) publishMixed(n int, share float64) {
+// publishMixed publishes n events, of which the fraction share is unhealthy. Each unhealthy event
+// gets its own aggregate.
+func (s *scenario) publishMixed(n int, share float64) {
 	for range n {
 		eventType := []string{"A", "B", "C"}[s.random.IntN(3)]
 		if s.random.Float64() >= share {
@@ -88,19 +91,19 @@ func (s *scene) publishMixed(n int, share float64) {
 			continue
 		}
 		s.publish(1, eventType)
-		s.fates[s.ids] = invalid + fate(s.random.IntN(int(crashing)))
+		s.classes[s.lastID] = invalid + eventClass(s.random.IntN(int(crashing)))
 	}
 }
 
 // checkRules compares the stored outcome of each call with the five rules.
-func (s *scene) checkRules(e Event, o dispatch.Outcome, stored *dispatch.Outcome) {
+func (s *scenario) checkRules(e Event, o dispatch.Outcome, stored *dispatch.Outcome) {
 	counts := stored != nil && stored.Kind != dispatch.Delivered && !stored.Free
-	early := s.now < s.ladder[e.ID] // the event was recalled after an outage
-	away := s.wasAway || s.breaker.open
-	if s.wasAway && !s.breaker.open {
+	early := s.now < s.notBefore[e.ID] // the event was recalled after an outage
+	inOutage := s.wasOpen || s.breaker.open
+	if s.wasOpen && !s.breaker.open {
 		clear(s.failedBefore)
 	}
-	s.wasAway = s.breaker.open
+	s.wasOpen = s.breaker.open
 	if o.Unavailable {
 		s.failing[e.Aggregate] = true
 	} else {
@@ -117,8 +120,8 @@ func (s *scene) checkRules(e Event, o dispatch.Outcome, stored *dispatch.Outcome
 		mustNot = true
 	default:
 		// With three failing aggregates the receiver is down, unless suspects are among them.
-		must = s.failedBefore[e.ID] && len(s.failing) < downAggregates && !away && !early && stored != nil
-		mustNot = !s.everFailed[e.ID] && !e.Retry || away || early
+		must = s.failedBefore[e.ID] && len(s.failing) < downAggregates && !inOutage && !early && stored != nil
+		mustNot = !s.everFailed[e.ID] && !e.Retry || inOutage || early
 	}
 	if must && !counts || mustNot && counts {
 		s.t.Fatalf("at %s, %+v of %+v is stored as %+v", s.now, o, e, stored)
@@ -132,12 +135,12 @@ func (s *scene) checkRules(e Event, o dispatch.Outcome, stored *dispatch.Outcome
 	}
 }
 
-// waiting returns how many healthy events have not arrived, unless an attempt has put their
-// aggregate on the retry ladder.
-func (s *scene) waiting() int {
-	n := int(s.ids) - len(s.fates) - len(s.delivered)
+// waiting returns the number of undelivered healthy events. It excludes aggregates that wait for a
+// retry after a counted attempt.
+func (s *scenario) waiting() int {
+	n := int(s.lastID) - len(s.classes) - len(s.delivered)
 	for _, e := range s.stored {
-		if s.fates[e.ID] == healthy && e.Failures > 0 {
+		if s.classes[e.ID] == healthy && e.Failures > 0 {
 			n -= 1 + len(s.behind[e.Aggregate])
 		}
 	}
@@ -145,22 +148,22 @@ func (s *scene) waiting() int {
 }
 
 // healthyAttempts returns the attempts that healthy events have used.
-func (s *scene) healthyAttempts() (n int) {
+func (s *scenario) healthyAttempts() (n int) {
 	for id, attempts := range s.attempts {
-		if s.fates[id] == healthy {
+		if s.classes[id] == healthy {
 			n += attempts
 		}
 	}
 	return n
 }
 
-// The five rules hold for each call, whatever is mixed. Healthy events all arrive beside the
-// others, and bad events use attempts.
+// The five rules hold for every call in any mix of failures. All healthy events are delivered, and
+// bad events use up attempts.
 func TestRules(t *testing.T) {
 	t.Parallel()
-	outages := rapid.SampledFrom([]*dispatch.Outcome{nil, nil, &nobody, &overloaded, &noGateway, &notFound})
+	outages := rapid.SampledFrom([]*dispatch.Outcome{nil, nil, &unreachable, &overloaded, &badGateway, &notFound})
 	rapid.Check(t, func(t *rapid.T) {
-		s := newScene(t)
+		s := newScenario(t)
 		share := rapid.SampledFrom([]float64{0, 0.02, 0.2}).Draw(t, "share of bad events")
 		unclearOutages := 0
 		for range rapid.IntRange(1, 5).Draw(t, "phases") {
@@ -180,8 +183,8 @@ func TestRules(t *testing.T) {
 			s.publishMixed(1, 0)
 			s.runUntil(5*time.Second, never)
 		}
-		// A shared limit beside a tenant with many aggregates can keep the pace at its floor for
-		// long.
+		// A shared limit combined with a throttled tenant of many aggregates can keep the adaptive
+		// rate limit at its minimum for a long time.
 		for minutes := 0; minutes < 45 && s.waiting() > 0; minutes++ {
 			s.publishMixed(1, 0)
 			s.runUntil(time.Minute, never)
@@ -189,10 +192,10 @@ func TestRules(t *testing.T) {
 		if s.waiting() > 0 {
 			t.Fatalf("%d healthy events have not arrived, %+v", s.waiting(), s.Status())
 		}
-		for id, f := range s.fates {
+		for id, f := range s.classes {
 			want := f == invalid || f == missing || f == crashing
 			if want && s.attempts[id] == 0 {
-				t.Fatalf("event %d with fate %d has used no attempt, %+v", id, f, s.Status())
+				t.Fatalf("event %d of class %d has used no attempt, %+v", id, f, s.Status())
 			}
 		}
 	})
@@ -200,21 +203,21 @@ func TestRules(t *testing.T) {
 
 func never() bool { return false }
 
-// Under cron, each run is a new worker that finds the outage anew.
+// Under cron, each run is a new worker that has to detect the outage again.
 func TestRestartsInAnOutageUseNoAttempts(t *testing.T) {
 	t.Parallel()
-	for _, answer := range []dispatch.Outcome{nobody, overloaded, noGateway, notFound} {
+	for _, answer := range []dispatch.Outcome{unreachable, overloaded, badGateway, notFound} {
 		for _, events := range []int{downAggregates, 9, 20, 100} {
 			for _, slots := range []int{1, 64} {
-				w := newWorld(t)
+				w := newSimulation(t)
 				w.slots = slots
-				w.answer = func(Event) dispatch.Outcome { return answer }
+				w.respond = func(Event) dispatch.Outcome { return answer }
 				w.publish(events, "A")
 				for range 20 {
 					w.run(3 * time.Second)
 					w.restart()
 				}
-				w.answer = func(Event) dispatch.Outcome { return ok }
+				w.respond = func(Event) dispatch.Outcome { return ok }
 				w.run(2 * time.Second)
 				if w.counted > 0 || len(w.delivered) != events {
 					t.Errorf("%+v, %d slots: %d attempts, %d of %d delivered", answer, slots, w.counted, len(w.delivered), events)
@@ -224,13 +227,14 @@ func TestRestartsInAnOutageUseNoAttempts(t *testing.T) {
 	}
 }
 
-// Under cron, the events that pass can be the first of each run.
+// Under cron, all successes of a run can come before its failures. Bad events must still be
+// identified.
 func TestRestartsCountTheAttemptsOfBadEvents(t *testing.T) {
 	t.Parallel()
-	for _, answer := range []dispatch.Outcome{noGateway, notFound} {
+	for _, answer := range []dispatch.Outcome{badGateway, notFound} {
 		for _, badEvents := range []int{5, 100} {
-			w := newWorld(t)
-			w.answer = func(e Event) dispatch.Outcome {
+			w := newSimulation(t)
+			w.respond = func(e Event) dispatch.Outcome {
 				if e.ID <= int64(badEvents) {
 					return answer
 				}
@@ -249,17 +253,17 @@ func TestRestartsCountTheAttemptsOfBadEvents(t *testing.T) {
 	}
 }
 
-// A receiver that takes one event and goes down again has not shown that the others are bad.
+// A receiver that accepts one event and crashes again does not prove that the other events are bad.
 func TestCrashLoopUsesNoAttempts(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
+	w := newSimulation(t)
 	up := false
-	w.answer = func(Event) dispatch.Outcome {
+	w.respond = func(Event) dispatch.Outcome {
 		if up {
 			up = false
 			return ok
 		}
-		return noGateway
+		return badGateway
 	}
 	w.publish(20, "A")
 	w.run(time.Minute)
@@ -270,7 +274,7 @@ func TestCrashLoopUsesNoAttempts(t *testing.T) {
 	}
 }
 
-// More bad events than the history has room for must use their attempts too.
+// Attempts must count even if there are more bad events than the history can track.
 func TestForgottenFailuresCount(t *testing.T) {
 	t.Parallel()
 	var c Control
@@ -278,7 +282,7 @@ func TestForgottenFailuresCount(t *testing.T) {
 		c.Ended(c.Start(Any, noon), Event{}, &ok, noon)
 		return !c.Ended(c.Start(Any, noon), e, &notFound, noon).Free
 	}
-	for id := range int64(remembered + 1) {
+	for id := range int64(maxTracked + 1) {
 		if fail(Event{ID: 1 + id}) {
 			t.Fatalf("the first failure of event %d counts", 1+id)
 		}

@@ -6,249 +6,276 @@ import (
 	"github.com/outbox/outbox/dispatch"
 )
 
-const (
-	// quickRepeats is how often a refused event goes back to its queue before the refusal is
-	// recorded.
-	quickRepeats = 4
-	// sureWaits is how often a suspect waits alone before its refusals can no longer be chance.
-	sureWaits = 3
-	// longestWait is the longest that a suspect waits alone, unless the receiver asks for more.
-	longestWait = 32 * time.Second
-	// A refused event that passes is evidence for a limit for all events. It holds until there have
-	// been suspectsInRow suspects since, and for at least sharedFor.
-	suspectsInRow = 8
-	sharedFor     = 3 * time.Second
-	// With a limit per tenant, each success multiplies the pace by tenantGrowth, until it is open
-	// at openPace.
-	tenantGrowth = 4
-	openPace     = 5000
-	// longRun is how many refusals in a row slow a fast subscriber with a limit per tenant.
-	// Refusals return sooner than successes, so it exceeds the calls that run at once.
-	longRun = 128
-)
-
-// throttle decides whom a refusal concerns: one tenant, whose aggregate waits alone, or all events,
-// which slows the [pace] and pauses the subscriber.
+// throttle keeps one rate-limited tenant from slowing all others. It classifies each refusal, a
+// response such as HTTP 429. If the receiver's limit is shared by all events, the refusal lowers
+// the adaptive rate limit ([pace]). If the limit is per tenant, only the event's aggregate is
+// delayed.
 //
-// Once another event has passed, a refused event is retested. Under a limit for all events it then
-// passes too. Under a limit per tenant it is refused again, and is a suspect. While only the latter
-// happens, the pace rises steeply, and the first refusal of any other event is attributed to its
-// tenant too. So a tenant with many aggregates does not cost a pause for each.
+// To distinguish the two, a refused event is retested after another event has succeeded. Under a
+// shared limit the retest succeeds too. Under a per-tenant limit it is refused again, which makes
+// the event a suspect. As long as retests only fail, the pace rises steeply, and even an event's
+// first refusal is attributed to its tenant. So a tenant with many aggregates does not pause the
+// subscriber once for each of them.
 type throttle struct {
 	pace
 
-	perTenant  bool      // the receiver is known to refuse some events while it takes the others
-	doubts     int       // how many suspects are needed for that, beyond the first
-	sharedAt   time.Time // of the latest evidence for a limit for all events
-	paceBefore float64   // calls a second when perTenant was set; 0: open
-	run        int       // refusals in a row that were attributed to tenants
+	perTenant      bool      // whether the receiver's limit is believed to be per tenant
+	suspectsToSkip int       // suspects to disregard before perTenant is set
+	sharedAt       time.Time // time of the latest evidence of a shared limit
+	paceBefore     float64   // pace when perTenant was set; 0 if it was unlimited
+	tenantStreak   int       // consecutive refusals that were attributed to tenants
 
-	afterPass bool // the latest answer was no refusal
-	mayRun    bool // an event has passed since the latest long run
-	retest    bool // the next call is to repeat a refused event
+	justAccepted  bool // whether the latest call was accepted
+	streakAllowed bool // whether a call was accepted since the latest long streak
+	retest        bool // whether the next call should repeat a refused event
 
-	lastPaused   [16]byte // the aggregate that was last refused with a pause
-	othersPassed bool     // since then
+	lastPaused     [16]byte // aggregate of the latest refusal that paused the subscriber
+	othersAccepted bool     // whether another aggregate was accepted since that refusal
 }
 
-// allowsBypass reports whether the pace has found a limit that may still be only a tenant's. If the
-// receiver pauses, a failed experiment costs much time, so it is made only at a low pace.
+const (
+	// maxRequeues is the number of times that a refused event is requeued in memory before a retry
+	// is written to the database.
+	maxRequeues = 4
+	// conclusiveWaits is the number of individual delays after which an event's refusals can no
+	// longer be coincidence.
+	conclusiveWaits = 3
+	// maxAggregateDelay caps the backoff of a single aggregate, unless the receiver asks for more.
+	maxAggregateDelay = 32 * time.Second
+
+	// A refused event that later succeeds is evidence of a shared limit. Overruling that evidence
+	// takes suspectsToOverrule suspects, and is not possible before sharedEvidenceTTL has elapsed.
+	suspectsToOverrule = 8
+	sharedEvidenceTTL  = 3 * time.Second
+
+	// Under a per-tenant limit, each success multiplies the pace by tenantGrowth. The rate limit is
+	// lifted when it reaches liftPace calls per second.
+	tenantGrowth = 4
+	liftPace     = 5000
+	// longStreak is the number of consecutive refusals that slows a fast subscriber even under a
+	// per-tenant limit. It exceeds the number of concurrent calls, because refusals return sooner
+	// than successes.
+	longStreak = 128
+)
+
+// allowsBypass reports whether the pace has converged on a limit that may still be only one
+// tenant's: see [bypass]. If the receiver requests pauses, a failed bypass is expensive, so it is
+// allowed only at a low pace.
 func (t *throttle) allowsBypass() bool {
-	return t.found && !t.perTenant && (!t.pauses || t.perSecond() < fastPace/2)
+	return t.converged && !t.perTenant && (!t.wantsPauses || t.perSecond() < fastPace/2)
 }
 
-// doubtful reports whether only a tenant's events are waiting, or the receiver refuses everything.
-func (t *throttle) doubtful() bool { return t.perTenant && t.refusals >= awayFailures }
-
-// retests reports whether a probe is to repeat a refused event. While a limit per tenant may be a
-// mistake, every second probe does so.
-func (t *throttle) retests(probe int) bool {
-	return t.retest || t.perTenant && !t.doubtful() && probe%2 == 1
+// mayBePartialOutage reports whether all recent calls were refused despite a per-tenant limit.
+// Either only that tenant's events are queued, or the receiver now refuses every event.
+func (t *throttle) mayBePartialOutage() bool {
+	return t.perTenant && t.refusals >= ambiguousStreak
 }
 
-// picks reports whether the next call is to be chosen, and not simply the next in the queue.
-func (t *throttle) picks() bool {
-	return !t.open() && (t.retest || t.refusals > 1 || !t.afterPass && (t.pauses || t.perTenant))
+// shouldRetest reports whether the probe with the given number should repeat a refused event. Every
+// second probe does so while perTenant could be a wrong conclusion.
+func (t *throttle) shouldRetest(probe int) bool {
+	return t.retest || (t.perTenant && !t.mayBePartialOutage() && probe%2 == 1)
 }
 
-// passed records an answer that is no refusal. wasRefused says that the event has been refused.
-func (t *throttle) passed(call Call, e Event, wasRefused bool, now time.Time) {
-	single := t.run > 2 && !t.stuck(now) // a shared limit lets single calls pass between refusals
-	t.mayRun = true
-	t.afterPass = true
-	t.run = 0
-	t.othersPassed = t.othersPassed || e.Aggregate != t.lastPaused
-	if wasRefused {
-		t.limitIsShared(now)
+// needsProbe reports whether [Control.Pick], instead of the queue order, decides the next event.
+func (t *throttle) needsProbe() bool {
+	if t.unlimited() {
+		return false
 	}
-	relevant := t.pace.passed(call, now)
+	return t.retest || t.refusals > 1 || (!t.justAccepted && (t.wantsPauses || t.perTenant))
+}
+
+// recordAccepted records a call that was not refused. wasRefused is true if the call delivered an
+// event that had been refused before.
+func (t *throttle) recordAccepted(call Call, e Event, wasRefused bool, now time.Time) {
+	// A shared limit also lets isolated calls through, so such a call must not multiply the pace.
+	isolated := t.tenantStreak > 2 && !t.stuck(now)
+	t.streakAllowed = true
+	t.justAccepted = true
+	t.tenantStreak = 0
+	t.othersAccepted = t.othersAccepted || e.Aggregate != t.lastPaused
+	if wasRefused {
+		t.recordSharedLimit(now)
+	}
+
+	relevant := t.pace.recordAccepted(call, now)
 	switch {
 	case relevant && t.recovering:
-		t.openUp(now)
-	case !relevant || t.open() || t.perTenant && single:
+		t.liftLimit(now)
+	case !relevant, t.unlimited(), t.perTenant && isolated:
+		// The pace needs no further adjustment.
 	case t.perTenant:
-		t.set(max(tenantGrowth*t.perSecond(), firstPace), now)
-		if t.perSecond() >= openPace {
-			t.openUp(now)
+		t.set(max(tenantGrowth*t.perSecond(), initialPace), now)
+		if t.perSecond() >= liftPace {
+			t.liftLimit(now)
 		}
 	case t.accepted == 1 && now.Sub(t.sharedAt) >= time.Second:
-		// The retest skips a turn, so that a limit for all events has room for it.
+		// Delay the retest by one token, so that a shared limit has the capacity to accept it.
 		t.retest = true
 		t.limiter.ReserveN(now, 1)
 	}
 }
 
-// afterOutage ends the pacing after one more call. That call is a retest, which shows whether
-// the outage was a tenant's backlog.
+// afterOutage arranges for the rate limit to be lifted after one more call. That call is a retest,
+// which shows whether the apparent outage was one tenant's backlog.
 func (t *throttle) afterOutage(latest Call, now time.Time) {
-	if t.open() || t.until.After(now) {
+	if t.unlimited() || t.pausedUntil.After(now) {
 		return
 	}
 	t.pace = pace{reason: t.reason, recovering: true}
-	t.search(latest, now)
-	t.doubts = 0
+	t.startSearch(latest, now)
+	t.suspectsToSkip = 0
 	t.retest = true
 }
 
-// openUp ends the pacing, unless a pause lasts.
-func (t *throttle) openUp(now time.Time) {
-	if !t.until.After(now) {
+// liftLimit removes the adaptive rate limit, unless a pause is still in effect.
+func (t *throttle) liftLimit(now time.Time) {
+	if !t.pausedUntil.After(now) {
 		t.pace = pace{}
 	}
 }
 
-// limitIsShared records evidence for a limit for all events, and takes back the steep rise of the
-// pace.
-func (t *throttle) limitIsShared(now time.Time) {
-	if t.perTenant && !t.open() && t.paceBefore > 0 {
+// recordSharedLimit records evidence of a shared limit. It undoes the steep rise of the pace that
+// assumed a per-tenant limit.
+func (t *throttle) recordSharedLimit(now time.Time) {
+	if t.perTenant && !t.unlimited() && t.paceBefore > 0 {
 		t.set(min(t.perSecond(), t.paceBefore), now)
 	}
 	t.perTenant = false
-	t.doubts = suspectsInRow - 1
+	t.suspectsToSkip = suspectsToOverrule - 1
 	if !now.IsZero() { // see [Control.NeedsClock]
 		t.sharedAt = now
 	}
 }
 
-// charge lets slow lower the pace, and notes the difference in the record of the refused event.
-func (t *throttle) charge(r *record, slow func()) {
-	if t.open() {
-		slow()
+// charge calls lowerPace, and adds the resulting drop in the pace to the refused event's record.
+func (t *throttle) charge(r *record, lowerPace func()) {
+	if t.unlimited() {
+		lowerPace()
 		return
 	}
 	before := t.perSecond()
-	slow()
-	r.cost += before - t.perSecond()
+	lowerPace()
+	r.paceLost += before - t.perSecond()
 }
 
-// refusedAgain records the refusal of an event that has waited alone. At first that can be chance,
-// so it lowers the pace. Once it cannot, the pace gets back all that the event has cost.
-func (t *throttle) refusedAgain(call, latest Call, r *record, o *dispatch.Outcome, now time.Time) {
+// recordRepeatedRefusal records the refusal of an event that was already delayed individually. The
+// first few can be coincidence, so they lower the pace. After conclusiveWaits the event is clearly
+// the cause, and the pace regains everything that it lost to the event.
+func (t *throttle) recordRepeatedRefusal(call, latest Call, r *record, o *dispatch.Outcome, now time.Time) {
 	switch {
 	case t.perTenant:
-	case r.waits < sureWaits:
-		t.charge(r, func() { t.pace.refused(call, latest, o.Error, 0, now) })
-	case !t.open():
-		t.set(t.perSecond()+r.cost, now)
-		r.cost = 0
+		// The refusal is expected, and does not affect the pace.
+	case r.waits < conclusiveWaits:
+		t.charge(r, func() { t.pace.recordRefusal(call, latest, o.Error, 0, now) })
+	case !t.unlimited():
+		t.set(t.perSecond()+r.paceLost, now)
+		r.paceLost = 0
 	}
 }
 
-// alone records a refusal, and reports whether it concerns only the event's aggregate. suspect says
-// that the event, or its kind, keeps failing while others pass.
-func (t *throttle) alone(call, latest Call, e Event, r *record, o *dispatch.Outcome, suspect bool, now time.Time) bool {
+// attributeRefusal records a refusal, and reports whether it applies only to the event's aggregate.
+// suspect is true if the event, or its kind, keeps failing while others succeed.
+func (t *throttle) attributeRefusal(call, latest Call, e Event, r *record, o *dispatch.Outcome, suspect bool, now time.Time) bool {
 	if r.waits > 0 {
-		t.refusedAgain(call, latest, r, o, now)
+		t.recordRepeatedRefusal(call, latest, r, o, now)
 		return true
 	}
-	// A limit for all events refuses whole runs of events, and suspects among them.
-	singledOut := suspect && t.afterPass
-	t.afterPass = false
+	// A shared limit refuses many calls in a row, including those of suspects. So the refusal of a
+	// suspect is evidence only if the previous call was accepted.
+	singledOut := suspect && t.justAccepted
+	t.justAccepted = false
 	switch {
 	case t.perTenant:
 		if !singledOut {
-			t.extendRun(call, latest, o, now)
+			t.extendTenantStreak(call, latest, o, now)
 		}
 		return true
 	case singledOut:
 		t.addSuspect(call, latest, r, o, now)
 		return true
-	default: // a tenant's quota lets each event pass after the pause, and refuses a later one
-		return subscriberPause(o) > 0 && e.Aggregate == t.lastPaused && t.othersPassed
+	default:
+		// A tenant with a quota produces no suspect: its refused event succeeds after the pause. It
+		// is recognised when the same aggregate is refused again while others were accepted.
+		return subscriberPause(o) > 0 && e.Aggregate == t.lastPaused && t.othersAccepted
 	}
 }
 
-// addSuspect records that a retest has failed. That can be chance, so it lowers the pace too.
+// addSuspect records a failed retest. That can be coincidence, so it also lowers the pace.
 func (t *throttle) addSuspect(call, latest Call, r *record, o *dispatch.Outcome, now time.Time) {
 	t.paceBefore = 0
-	if !t.open() {
+	if !t.unlimited() {
 		t.charge(r, func() { t.lower(call, latest, subscriberPause(o), now) })
 		t.paceBefore = t.perSecond()
 	}
-	t.perTenant = t.doubts == 0 && now.Sub(t.sharedAt) >= sharedFor
-	t.doubts = max(t.doubts-1, 0)
+	t.perTenant = t.suspectsToSkip == 0 && now.Sub(t.sharedAt) >= sharedEvidenceTTL
+	t.suspectsToSkip = max(t.suspectsToSkip-1, 0)
 	if t.perTenant && t.recovering {
-		t.openUp(now)
+		t.liftLimit(now)
 	}
 }
 
-// extendRun records a refusal that is attributed to a tenant without evidence of its own. Many in a
-// row are a tenant's backlog, or a receiver that now refuses everything. So each success pays for
-// one long run at full speed, which takes that many events out of the way. Slow probes follow.
-func (t *throttle) extendRun(call, latest Call, o *dispatch.Outcome, now time.Time) {
-	if call <= t.outdated {
+// extendTenantStreak records a refusal that is attributed to a tenant without a retest. A long
+// streak of them means either a tenant's backlog or a receiver that now refuses every event. So
+// each success allows one long streak at full speed, which moves that many events out of the way.
+// After the streak, only slow probes are sent.
+func (t *throttle) extendTenantStreak(call, latest Call, o *dispatch.Outcome, now time.Time) {
+	if call <= t.staleUpTo {
 		return
 	}
-	t.run++
-	fast := t.open() || t.perSecond() > fastPace
+	t.tenantStreak++
+	fast := t.unlimited() || t.perSecond() > fastPace
 	switch {
-	case fast && t.run < longRun:
+	case fast && t.tenantStreak < longStreak:
 		return
 	case fast:
-		t.mayRun = false
+		t.streakAllowed = false
 		t.pace = pace{}
-	case t.mayRun && t.stuck(now): // a shared limit would have let a call pass by now
-		t.openUp(now)
+	case t.streakAllowed && t.stuck(now): // a shared limit would have accepted a call by now
+		t.liftLimit(now)
 		return
 	}
-	t.pace.refused(call, latest, o.Error, 0, now)
+	t.pace.recordRefusal(call, latest, o.Error, 0, now)
 }
 
-// waitAlone returns the outcome of a refusal that concerns only the event's aggregate.
-func waitAlone(r *record, o *dispatch.Outcome, now time.Time) *dispatch.Outcome {
-	delay := min(firstProbe<<min(r.waits, 16), longestWait)
+// delayAggregate returns a free retry with exponential backoff, for a refusal that applies only to
+// the event's aggregate.
+func delayAggregate(r *record, o *dispatch.Outcome, now time.Time) *dispatch.Outcome {
+	delay := min(minProbeDelay<<min(r.waits, 16), maxAggregateDelay)
 	r.waits++
 	return freeRetry(o, max(delay, o.Pause), now)
 }
 
-// refused records a refusal that concerns all events, and returns the outcome to record.
-func (t *throttle) refused(call, latest Call, e Event, r *record, o *dispatch.Outcome, now time.Time) *dispatch.Outcome {
-	if t.open() {
-		t.doubts = 0 // passes of long ago say nothing about this limit
+// recordSharedRefusal records a refusal that applies to all events. It returns the outcome to
+// store, or nil to requeue the event.
+func (t *throttle) recordSharedRefusal(call, latest Call, e Event, r *record, o *dispatch.Outcome, now time.Time) *dispatch.Outcome {
+	if t.unlimited() {
+		t.suspectsToSkip = 0 // evidence from an earlier period of throttling is obsolete
 	}
 	pause := subscriberPause(o)
-	// A longer run of an overloaded receiver's refusals is left to the circuit breaker. A slower
-	// pace would delay both the discovery of an outage and the recovery from it.
-	outage := o.Overloaded && t.refusals >= sureFailures && t.perSecond() <= firstPace/2
+	// A receiver that keeps reporting overload is left to the circuit breaker. A lower pace would
+	// delay both the detection of an outage and the recovery from it.
+	outage := o.Overloaded && t.refusals >= certainStreak && t.perSecond() <= initialPace/2
 	if !outage {
-		t.charge(r, func() { t.pace.refused(call, latest, o.Error, pause, now) })
+		t.charge(r, func() { t.pace.recordRefusal(call, latest, o.Error, pause, now) })
 	}
 	if pause > 0 {
 		t.lastPaused = e.Aggregate
-		t.othersPassed = false
+		t.othersAccepted = false
 	}
+
 	switch {
 	case o.Pause > 0:
 		return freeRetry(o, o.Pause, now)
-	case r.failures <= quickRepeats:
+	case r.failures <= maxRequeues:
 		return nil
 	default:
-		return freeRetry(o, longestProbe, now)
+		return freeRetry(o, maxProbeDelay, now)
 	}
 }
 
-// subscriberPause returns how long a refusal asks the whole subscriber to wait. The delay of an
-// overloaded receiver is for one event.
+// subscriberPause returns how long a refusal asks the whole subscriber to wait. It is 0 for an
+// overloaded receiver, whose requested delay applies only to the one event.
 func subscriberPause(o *dispatch.Outcome) time.Duration {
 	if o.Scope != dispatch.ScopeRate {
 		return 0

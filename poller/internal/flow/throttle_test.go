@@ -11,7 +11,7 @@ import (
 	"github.com/outbox/outbox/dispatch"
 )
 
-// limiter reports whether a receiver takes a call at a time.
+// limiter is a receiver's rate limiter. It reports whether a call at the time now is accepted.
 type limiter func(now time.Duration) bool
 
 func bucket(perSecond, size int) limiter {
@@ -38,7 +38,7 @@ func slidingWindow(perSecond int) limiter {
 	}
 }
 
-// limiters returns the usual ways to take n calls a second.
+// limiters returns common rate limiting algorithms, each set to n calls per second.
 func limiters(n int) map[string]limiter {
 	return map[string]limiter{
 		"bucket":         bucket(n, n),
@@ -49,12 +49,12 @@ func limiters(n int) map[string]limiter {
 	}
 }
 
-// refusals are the ways to ask for fewer calls.
+// refusals are the responses with which a receiver asks for fewer calls.
 var refusals = map[string]dispatch.Outcome{"429": tooMany(0), "429 for 1 s": tooMany(time.Second), "503": overloaded}
 
-// limit lets the receiver refuse the calls that a limiter does not take.
-func (w *world) limit(takes limiter, refusal dispatch.Outcome) {
-	w.answer = func(Event) dispatch.Outcome {
+// limit makes the receiver respond with refusal to every call that the limiter rejects.
+func (w *simulation) limit(takes limiter, refusal dispatch.Outcome) {
+	w.respond = func(Event) dispatch.Outcome {
 		if takes(w.now) {
 			return ok
 		}
@@ -68,7 +68,7 @@ func TestFindsTheReceiversRate(t *testing.T) {
 		for status, refusal := range refusals {
 			for latency, slots := range map[time.Duration]int{time.Millisecond: 1, 5 * time.Millisecond: 64, 100 * time.Millisecond: 64} {
 				for name, takes := range limiters(perSecond) {
-					w := newWorld(t)
+					w := newSimulation(t)
 					w.latency = latency
 					w.slots = slots
 					w.limit(takes, refusal)
@@ -81,7 +81,8 @@ func TestFindsTheReceiversRate(t *testing.T) {
 	}
 }
 
-// A few aggregates or many kinds must not make a limit for all events look like that of a tenant.
+// A limit on all events must not be mistaken for a per-tenant limit, even with few aggregates or
+// many event types.
 func TestFindsTheRateOfAnyMix(t *testing.T) {
 	t.Parallel()
 	const (
@@ -92,7 +93,7 @@ func TestFindsTheRateOfAnyMix(t *testing.T) {
 		for _, kinds := range []int{1, 3, 40} {
 			for status, refusal := range refusals {
 				for name, takes := range limiters(perSecond) {
-					w := newWorld(t)
+					w := newSimulation(t)
 					w.limit(takes, refusal)
 					random := rand.New(rand.NewPCG(1, 2))
 					for i := range int64(events) {
@@ -106,15 +107,18 @@ func TestFindsTheRateOfAnyMix(t *testing.T) {
 	}
 }
 
-func (w *world) checkRate(name string, perSecond int) {
-	requests := float64(w.requests) / float64(w.ids)
-	took := w.now.Seconds() * float64(perSecond) / float64(w.ids)
+// checkRate checks that the subscriber stayed close to the receiver's limit of perSecond, with few
+// wasted requests and no counted attempts.
+func (w *simulation) checkRate(name string, perSecond int) {
+	requests := float64(w.requests) / float64(w.lastID)
+	took := w.now.Seconds() * float64(perSecond) / float64(w.lastID)
 	if requests > 1.3 || took > 1.5 || w.counted > 0 {
 		w.t.Errorf("%s: %.2f requests per event, %.2f × the least time, %d attempts", name, requests, took, w.counted)
 	}
 }
 
-// nginx's limit_req refuses at once what exceeds the burst. Without nodelay it lets the burst wait.
+// nginx's limit_req immediately rejects requests beyond the burst. Without nodelay, it delays the
+// requests within the burst.
 func TestNginx(t *testing.T) {
 	t.Parallel()
 	const (
@@ -124,11 +128,11 @@ func TestNginx(t *testing.T) {
 	)
 	for _, nodelay := range []bool{true, false} {
 		for _, aggregates := range []int64{5, 30, events} {
-			w := newWorld(t)
+			w := newSimulation(t)
 			w.latency = time.Millisecond
 			var freeAt, wait time.Duration
 			w.delay = func() time.Duration { return wait }
-			w.answer = func(Event) dispatch.Outcome {
+			w.respond = func(Event) dispatch.Outcome {
 				wait = 0
 				freeAt = max(freeAt, w.now)
 				if freeAt-w.now > burst*interval {
@@ -152,41 +156,41 @@ func TestNginx(t *testing.T) {
 func TestThrottlingEnds(t *testing.T) {
 	t.Parallel()
 	for _, pause := range []time.Duration{0, time.Second, 2 * time.Minute} {
-		w := newWorld(t)
-		w.answer = func(Event) dispatch.Outcome { return tooMany(pause) }
+		w := newSimulation(t)
+		w.respond = func(Event) dispatch.Outcome { return tooMany(pause) }
 		w.publish(5000, "A")
 		w.run(2 * time.Minute)
 		if w.Status().AwaySince.IsZero() || w.requests > 200 {
 			t.Errorf("pause %s: %d requests, %+v", pause, w.requests, w.Status())
 		}
-		w.answer = func(Event) dispatch.Outcome { return ok }
+		w.respond = func(Event) dispatch.Outcome { return ok }
 		w.run(15 * time.Second)
 		if len(w.delivered) < 4990 {
 			t.Errorf("pause %s: %d delivered", pause, len(w.delivered))
 		}
-		w.now += calm
+		w.now += liftAfter
 		w.publish(1, "A")
 		w.run(time.Second)
-		if !w.Open() {
+		if !w.Unrestricted() {
 			t.Errorf("pause %s: %+v", pause, w.Status())
 		}
 	}
 }
 
-// tenantLayouts publish the events of a throttled tenant beside n others. Each calls tenant for an
-// aggregate of the tenant, and other for another event.
-var tenantLayouts = map[string]func(w *world, n int, tenant func(aggregate int64), other func()){
-	"one event, long before": func(w *world, n int, tenant func(int64), other func()) {
+// tenantLayouts are ways to mix a throttled tenant's events with n other events. Each layout calls
+// tenant to publish an event of that tenant, and other to publish an unthrottled event.
+var tenantLayouts = map[string]func(w *simulation, n int, tenant func(aggregate int64), other func()){
+	"one event, long before": func(w *simulation, n int, tenant func(int64), other func()) {
 		tenant(1)
 		w.run(100 * time.Second)
 		repeat(n, other)
 	},
-	"one event, just before": func(w *world, n int, tenant func(int64), other func()) {
+	"one event, just before": func(w *simulation, n int, tenant func(int64), other func()) {
 		tenant(1)
 		w.run(10 * time.Millisecond)
 		repeat(n, other)
 	},
-	"one aggregate": func(_ *world, n int, tenant func(int64), other func()) {
+	"one aggregate": func(_ *simulation, n int, tenant func(int64), other func()) {
 		for range n {
 			tenant(1)
 			other()
@@ -194,7 +198,7 @@ var tenantLayouts = map[string]func(w *world, n int, tenant func(aggregate int64
 	},
 	"a tenth of the aggregates": shuffled(0.1),
 	"half of the aggregates":    shuffled(0.5),
-	"a backlog ahead": func(_ *world, n int, tenant func(int64), other func()) {
+	"a backlog ahead": func(_ *simulation, n int, tenant func(int64), other func()) {
 		for i := range int64(300) {
 			tenant(1 + i)
 		}
@@ -202,12 +206,12 @@ var tenantLayouts = map[string]func(w *world, n int, tenant func(aggregate int64
 	},
 }
 
-func shuffled(share float64) func(*world, int, func(int64), func()) {
-	return func(w *world, n int, tenant func(int64), other func()) {
+func shuffled(share float64) func(*simulation, int, func(int64), func()) {
+	return func(w *simulation, n int, tenant func(int64), other func()) {
 		random := rand.New(rand.NewPCG(3, 4))
 		for n > 0 {
 			if random.Float64() < share {
-				tenant(1 + w.ids)
+				tenant(1 + w.lastID)
 				continue
 			}
 			other()
@@ -228,10 +232,10 @@ func TestThrottledTenantStopsNoOthers(t *testing.T) {
 	for layout, publish := range tenantLayouts {
 		for _, refusal := range []dispatch.Outcome{tooMany(time.Second), tooMany(5 * time.Second), tooMany(30 * time.Second), tooMany(0), overloaded} {
 			for _, latency := range []time.Duration{5 * time.Millisecond, 100 * time.Millisecond} {
-				w := newWorld(t)
+				w := newSimulation(t)
 				w.latency = latency
 				throttled := make(map[int64]bool)
-				w.answer = func(e Event) dispatch.Outcome {
+				w.respond = func(e Event) dispatch.Outcome {
 					if throttled[e.ID] {
 						return refusal
 					}
@@ -243,14 +247,16 @@ func TestThrottledTenantStopsNoOthers(t *testing.T) {
 				w.runUntil(time.Hour, func() bool { return len(w.delivered) == others })
 
 				pause := refusal.Pause
-				if pause == 0 { // the time of a probe, and of its retest
-					pause = 3 * longestProbe
+				if pause == 0 { // allow time for a probe and its retest
+					pause = 3 * maxProbeDelay
 				}
 				took := w.now - began
 				// The first call of each of the tenant's aggregates takes a slot like any other.
 				unthrottled := time.Duration(others+len(w.behind)) * latency / time.Duration(w.slots)
 				most := 2*unthrottled + 2*pause
-				if len(w.behind) > longRun { // a run of refusals slows the pace, which takes round trips to rise
+				// A long streak of refusals lowers the rate limit, which needs several round trips
+				// to recover.
+				if len(w.behind) > longStreak {
 					most += 5 * latency
 				}
 				if took > most || w.counted > 0 {
@@ -261,13 +267,13 @@ func TestThrottledTenantStopsNoOthers(t *testing.T) {
 	}
 }
 
-// The tenant's events pass after each pause, until its quota is used up again.
+// The tenant's events are accepted after each pause, until its quota is used up again.
 func TestTenantWithAQuotaPausesNoOthers(t *testing.T) {
 	t.Parallel()
 	const pause = 5 * time.Second
-	w := newWorld(t)
+	w := newSimulation(t)
 	quota := fixedWindow(10, pause)
-	w.answer = func(e Event) dispatch.Outcome {
+	w.respond = func(e Event) dispatch.Outcome {
 		if e.ID <= 1000 && !quota(w.now) {
 			return tooMany(pause)
 		}
@@ -278,7 +284,7 @@ func TestTenantWithAQuotaPausesNoOthers(t *testing.T) {
 	}
 	for range 200 {
 		began := w.now
-		id := w.publishFor(-w.ids, "A")
+		id := w.publishFor(-w.lastID, "A")
 		w.run(500 * time.Millisecond)
 		if _, arrived := w.delivered[id]; !arrived && began > 3*pause {
 			t.Fatalf("the event of %s waits", began)
@@ -286,7 +292,7 @@ func TestTenantWithAQuotaPausesNoOthers(t *testing.T) {
 	}
 }
 
-// The tenant's refused events pass later, as they would under a limit for all events.
+// The tenant's refused events succeed later, so its limit looks like a limit on all events.
 func TestTenantWithALimitSlowsNoOthers(t *testing.T) {
 	t.Parallel()
 	const (
@@ -296,10 +302,10 @@ func TestTenantWithALimitSlowsNoOthers(t *testing.T) {
 	for status, refusal := range refusals {
 		for _, aggregates := range []int64{1, 5, backlog} {
 			for _, perSecond := range []int{1, 10} {
-				w := newWorld(t)
+				w := newSimulation(t)
 				takes := bucket(perSecond, perSecond)
 				taken := 0
-				w.answer = func(e Event) dispatch.Outcome {
+				w.respond = func(e Event) dispatch.Outcome {
 					if e.ID > backlog {
 						taken++
 					} else if !takes(w.now) {
@@ -321,13 +327,14 @@ func TestTenantWithALimitSlowsNoOthers(t *testing.T) {
 	}
 }
 
-// New events take the bypass all the time. That must not cost a limit for all events many calls.
+// A steady stream of new events keeps trying to bypass the rate limit. That must not waste many
+// calls if the receiver's limit applies to all events.
 func TestFindsTheRateOfArrivingEvents(t *testing.T) {
 	t.Parallel()
 	const perSecond = 20
 	for status, refusal := range refusals {
 		for name, takes := range limiters(perSecond) {
-			w := newWorld(t)
+			w := newSimulation(t)
 			w.limit(takes, refusal)
 			for range 1000 {
 				w.publish(1, "A")
@@ -339,13 +346,13 @@ func TestFindsTheRateOfArrivingEvents(t *testing.T) {
 	}
 }
 
-// A receiver that has throttled one tenant can come to refuse everything. It then gets a probe each
-// second.
+// A receiver that has throttled one tenant may later refuse every event. It must then get only one
+// probe per second.
 func TestClosureAfterATenant(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
+	w := newSimulation(t)
 	closed := false
-	w.answer = func(e Event) dispatch.Outcome {
+	w.respond = func(e Event) dispatch.Outcome {
 		if closed || e.ID == 1 {
 			return tooMany(time.Minute)
 		}
@@ -357,17 +364,18 @@ func TestClosureAfterATenant(t *testing.T) {
 	w.requests = 0
 	w.publish(5000, "A")
 	w.run(50 * time.Second)
-	if w.requests > longRun+w.slots+60 || w.Status().AwaySince.IsZero() {
+	if w.requests > longStreak+w.slots+60 || w.Status().AwaySince.IsZero() {
 		t.Errorf("%d requests, %+v", w.requests, w.Status())
 	}
 }
 
-// Each drain is a new worker, and ends at a long pause.
+// Each drain is a new worker, and exits at a long pause. A throttled retry from the previous drain
+// must not pause it before it has delivered the other events.
 func TestInheritedRetryPausesNoOthers(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
+	w := newSimulation(t)
 	w.slots = 1
-	w.answer = func(e Event) dispatch.Outcome {
+	w.respond = func(e Event) dispatch.Outcome {
 		if e.ID == 1 {
 			return tooMany(time.Minute)
 		}
@@ -382,13 +390,14 @@ func TestInheritedRetryPausesNoOthers(t *testing.T) {
 	}
 }
 
-// Neither the oldest nor the newest event is one of the others.
+// Probes must find the deliverable events even if both the oldest and the newest queued event
+// belong to the failing tenant.
 func TestProbesFindOthersAmongATenantsEvents(t *testing.T) {
 	t.Parallel()
-	for _, refusal := range []dispatch.Outcome{tooMany(0), overloaded, noGateway} {
-		w := newWorld(t)
+	for _, refusal := range []dispatch.Outcome{tooMany(0), overloaded, badGateway} {
+		w := newSimulation(t)
 		others := make(map[int64]bool)
-		w.answer = func(e Event) dispatch.Outcome {
+		w.respond = func(e Event) dispatch.Outcome {
 			if others[e.ID] {
 				return ok
 			}
@@ -397,7 +406,7 @@ func TestProbesFindOthersAmongATenantsEvents(t *testing.T) {
 		w.publish(200, "A")
 		w.run(30 * time.Second)
 		for range 120 {
-			others[w.publishFor(w.ids, "A")] = true
+			others[w.publishFor(w.lastID, "A")] = true
 			w.publish(1, "A")
 			w.run(250 * time.Millisecond)
 		}
@@ -405,8 +414,8 @@ func TestProbesFindOthersAmongATenantsEvents(t *testing.T) {
 			t.Errorf("%+v: %d of %d live events have arrived", refusal, len(w.delivered), len(others))
 		}
 
-		w = newWorld(t)
-		w.answer = func(e Event) dispatch.Outcome {
+		w = newSimulation(t)
+		w.respond = func(e Event) dispatch.Outcome {
 			if e.ID > 100 && e.ID <= 120 {
 				return ok
 			}

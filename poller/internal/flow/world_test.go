@@ -10,15 +10,15 @@ import (
 	"github.com/outbox/outbox/dispatch"
 )
 
-// The outcomes that the dispatcher makes of a receiver's answers.
+// These are the outcomes that the dispatcher produces for typical responses of a receiver.
 var (
-	ok         = dispatch.Outcome{Kind: dispatch.Delivered}
-	bad        = dispatch.Outcome{Kind: dispatch.Retry, Delay: time.Hour}
-	blocked    = dispatch.Outcome{Kind: dispatch.Retry, Delay: 5 * time.Second, Free: true, Scope: dispatch.ScopeDestination}
-	notFound   = dispatch.Outcome{Kind: dispatch.Retry, Delay: time.Hour, Scope: dispatch.ScopeDestination, Unavailable: true}
-	noGateway  = dispatch.Outcome{Kind: dispatch.Retry, Delay: time.Hour, Scope: dispatch.ScopeReceiver, Unavailable: true}
-	overloaded = dispatch.Outcome{Kind: dispatch.Retry, Delay: time.Second, Free: true, Scope: dispatch.ScopeReceiver, Unavailable: true, Overloaded: true}
-	nobody     = dispatch.Outcome{Kind: dispatch.Retry, Delay: time.Second, Free: true, Scope: dispatch.ScopeReceiver, Unavailable: true, Surely: true}
+	ok          = dispatch.Outcome{Kind: dispatch.Delivered}
+	bad         = dispatch.Outcome{Kind: dispatch.Retry, Delay: time.Hour}
+	blocked     = dispatch.Outcome{Kind: dispatch.Retry, Delay: 5 * time.Second, Free: true, Scope: dispatch.ScopeDestination}
+	notFound    = dispatch.Outcome{Kind: dispatch.Retry, Delay: time.Hour, Scope: dispatch.ScopeDestination, Unavailable: true}
+	badGateway  = dispatch.Outcome{Kind: dispatch.Retry, Delay: time.Hour, Scope: dispatch.ScopeReceiver, Unavailable: true}
+	overloaded  = dispatch.Outcome{Kind: dispatch.Retry, Delay: time.Second, Free: true, Scope: dispatch.ScopeReceiver, Unavailable: true, Overloaded: true}
+	unreachable = dispatch.Outcome{Kind: dispatch.Retry, Delay: time.Second, Free: true, Scope: dispatch.ScopeReceiver, Unavailable: true, Surely: true}
 )
 
 func tooMany(pause time.Duration) dispatch.Outcome {
@@ -27,56 +27,60 @@ func tooMany(pause time.Duration) dispatch.Outcome {
 
 var noon = time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC)
 
-// world is a queue and a receiver around a [Control], in simulated time. Like the real queue, it
-// keeps the order of each aggregate, and lets retries take turns with other events. It checks the
-// invariants of the package at each call.
-type world struct {
+// simulation runs a [Control] between a fake queue and a fake receiver, in simulated time. Like the
+// real queue, it keeps each aggregate in order and alternates between retries and new events. It
+// checks the package's invariants at each call.
+type simulation struct {
 	Control
 	t       rapid.TB
 	slots   int
 	latency time.Duration
-	answer  func(Event) dispatch.Outcome
-	delay   func() time.Duration // of the latest answer, beyond the latency; nil: none
+	respond func(Event) dispatch.Outcome
+	delay   func() time.Duration // optional extra latency of the latest response
 	ended   func(e Event, o dispatch.Outcome, stored *dispatch.Outcome)
 
 	now, pausedUntil time.Duration
-	fresh, retries   []Event              // ready
-	behind           map[[16]byte][]Event // of each aggregate that has an event under way
-	running, stored  []timed              // by their times
+	fresh, retries   []Event              // events that are ready to start
+	behind           map[[16]byte][]Event // events behind each aggregate's first one
+	running, stored  []timedEvent         // calls and stored retries, sorted by time
 	turn             int
-	ids              int64
+	lastID           int64
 	requests         int
-	counted          int                     // attempts
-	ladder           map[int64]time.Duration // when the next attempt of an event may count
+	counted          int                     // number of counted attempts
+	notBefore        map[int64]time.Duration // earliest next counted attempt, by event id
 	delivered        map[int64]time.Duration
 }
 
-// timed is a call with its end, or a stored retry with the time at which it is due.
-type timed struct {
+// timedEvent is either a running call with its end time, or a stored retry with its due time.
+type timedEvent struct {
 	Event
 	at      time.Duration
 	call    Call
 	outcome dispatch.Outcome
 }
 
-func newWorld(t rapid.TB) *world {
-	return &world{
-		t: t, slots: 64, latency: 5 * time.Millisecond, behind: make(map[[16]byte][]Event),
-		ladder: make(map[int64]time.Duration), delivered: make(map[int64]time.Duration),
+func newSimulation(t rapid.TB) *simulation {
+	return &simulation{
+		t:         t,
+		slots:     64,
+		latency:   5 * time.Millisecond,
+		behind:    make(map[[16]byte][]Event),
+		notBefore: make(map[int64]time.Duration),
+		delivered: make(map[int64]time.Duration),
 	}
 }
 
-// publish adds n events, each of an aggregate of its own.
-func (w *world) publish(n int, eventType string) {
+// publish adds n events, each in its own aggregate.
+func (w *simulation) publish(n int, eventType string) {
 	for range n {
-		w.publishFor(-w.ids-1, eventType)
+		w.publishFor(-w.lastID-1, eventType)
 	}
 }
 
 // publishFor adds an event of an aggregate, and returns the event's id.
-func (w *world) publishFor(aggregate int64, eventType string) int64 {
-	w.ids++
-	e := Event{ID: w.ids, Kind: Kind{Type: eventType}}
+func (w *simulation) publishFor(aggregate int64, eventType string) int64 {
+	w.lastID++
+	e := Event{ID: w.lastID, Kind: Kind{Type: eventType}}
 	binary.BigEndian.PutUint64(e.Aggregate[:], uint64(aggregate))
 	waiting, busy := w.behind[e.Aggregate]
 	if busy {
@@ -88,7 +92,7 @@ func (w *world) publishFor(aggregate int64, eventType string) int64 {
 	return e.ID
 }
 
-func (w *world) enqueue(e Event) {
+func (w *simulation) enqueue(e Event) {
 	if e.Retry {
 		w.retries = append(w.retries, e)
 	} else {
@@ -96,8 +100,8 @@ func (w *world) enqueue(e Event) {
 	}
 }
 
-// restart replaces the worker, and with it everything that is only in memory.
-func (w *world) restart() {
+// restart simulates a new worker, which loses all in-memory state.
+func (w *simulation) restart() {
 	for _, c := range w.running {
 		w.enqueue(c.Event)
 	}
@@ -106,12 +110,12 @@ func (w *world) restart() {
 	w.Control = Control{}
 }
 
-// run goes on for a time, or until all is delivered.
-func (w *world) run(d time.Duration) {
-	w.runUntil(d, func() bool { return len(w.delivered) == int(w.ids) })
+// run advances the simulation by d, or until all events are delivered.
+func (w *simulation) run(d time.Duration) {
+	w.runUntil(d, func() bool { return len(w.delivered) == int(w.lastID) })
 }
 
-func (w *world) runUntil(d time.Duration, done func() bool) {
+func (w *simulation) runUntil(d time.Duration, done func() bool) {
 	end := w.now + d
 	for w.now < end {
 		for len(w.running) > 0 && w.running[0].at <= w.now {
@@ -133,7 +137,7 @@ func (w *world) runUntil(d time.Duration, done func() bool) {
 		} else if len(w.fresh)+len(w.retries) > 0 && len(w.running) == 0 {
 			w.t.Fatalf("events wait, and nothing will start them")
 		}
-		for _, list := range [][]timed{w.running, w.stored} {
+		for _, list := range [][]timedEvent{w.running, w.stored} {
 			if len(list) > 0 {
 				next = min(next, list[0].at)
 			}
@@ -142,7 +146,8 @@ func (w *world) runUntil(d time.Duration, done func() bool) {
 	}
 }
 
-func (w *world) start() (later time.Time) {
+// start starts every permitted call. It returns the time at which more may start, if that is known.
+func (w *simulation) start() (later time.Time) {
 	for len(w.fresh)+len(w.retries) > 0 && len(w.running) < w.slots {
 		p, later := w.Permit(noon.Add(w.now))
 		e, found := w.take(p)
@@ -153,7 +158,9 @@ func (w *world) start() (later time.Time) {
 			w.t.Fatalf("a call at %s, in a pause until %s", w.now, w.pausedUntil)
 		}
 		w.requests++
-		c := timed{e, w.now + w.latency, w.Start(p, noon.Add(w.now)), w.answer(e)}
+		call := w.Start(p, noon.Add(w.now))
+		outcome := w.respond(e)
+		c := timedEvent{Event: e, at: w.now + w.latency, call: call, outcome: outcome}
 		if w.delay != nil {
 			c.at += w.delay()
 		}
@@ -162,8 +169,8 @@ func (w *world) start() (later time.Time) {
 	return later
 }
 
-// take removes the event that a permit lets start.
-func (w *world) take(p Permit) (e Event, found bool) {
+// take dequeues the event that may start under the permit p.
+func (w *simulation) take(p Permit) (e Event, found bool) {
 	i := -1
 	switch p {
 	case Any:
@@ -197,8 +204,8 @@ func (w *world) take(p Permit) (e Event, found bool) {
 	return e, true
 }
 
-// ready yields the events that can start. Like the real queue, it has room for only so many.
-func (w *world) ready(yield func(int, Event) bool) {
+// ready yields the events that can start. Like the real queue, it holds a limited number in memory.
+func (w *simulation) ready(yield func(int, Event) bool) {
 	const memory = 2000
 	for i, e := range w.fresh {
 		inMemory := i < memory || i >= len(w.fresh)-w.slots
@@ -213,7 +220,7 @@ func (w *world) ready(yield func(int, Event) bool) {
 	}
 }
 
-func (w *world) end(c timed) {
+func (w *simulation) end(c timedEvent) {
 	e := c.Event
 	o := c.outcome
 	now := noon.Add(w.now)
@@ -224,7 +231,7 @@ func (w *world) end(c timed) {
 	if c.outcome != o {
 		w.t.Fatalf("%+v was changed to %+v", o, c.outcome)
 	}
-	w.pausedUntil = max(w.pausedUntil, w.throttle.until.Sub(noon))
+	w.pausedUntil = max(w.pausedUntil, w.throttle.pausedUntil.Sub(noon))
 	if w.ended != nil {
 		w.ended(e, o, stored)
 	}
@@ -241,7 +248,7 @@ func (w *world) end(c timed) {
 	}
 }
 
-func (w *world) deliver(e Event) {
+func (w *simulation) deliver(e Event) {
 	w.delivered[e.ID] = w.now
 	waiting := w.behind[e.Aggregate]
 	if len(waiting) == 0 {
@@ -252,36 +259,36 @@ func (w *world) deliver(e Event) {
 	w.enqueue(waiting[0])
 }
 
-func (w *world) store(e Event, o dispatch.Outcome, stored *dispatch.Outcome) {
+func (w *simulation) store(e Event, o dispatch.Outcome, stored *dispatch.Outcome) {
 	if stored.Delay < o.Pause {
 		w.t.Fatalf("%+v is retried after %s", o, stored.Delay)
 	}
 	e.Retry = true
 	if !stored.Free {
-		if w.now < w.ladder[e.ID] {
-			w.t.Fatalf("an attempt of %+v counts at %s, before %s", e, w.now, w.ladder[e.ID])
+		if w.now < w.notBefore[e.ID] {
+			w.t.Fatalf("an attempt of %+v counts at %s, before %s", e, w.now, w.notBefore[e.ID])
 		}
-		w.ladder[e.ID] = w.now + stored.Delay
+		w.notBefore[e.ID] = w.now + stored.Delay
 		e.Failures++
 		w.counted++
 	}
-	w.stored = insert(w.stored, timed{Event: e, at: w.now + stored.Delay, outcome: o})
+	w.stored = insert(w.stored, timedEvent{Event: e, at: w.now + stored.Delay, outcome: o})
 }
 
-func (w *world) recall(r Recall) {
-	i := slices.IndexFunc(w.stored, func(s timed) bool { return r == Recall{s.ID, s.Failures} })
+func (w *simulation) recall(r Recall) {
+	i := slices.IndexFunc(w.stored, func(s timedEvent) bool { return r == Recall{s.ID, s.Failures} })
 	if i < 0 {
 		return
 	}
 	s := w.stored[i]
-	if !s.outcome.Unavailable && w.ladder[s.ID] == s.at && w.history.events[s.ID].notBefore != noon.Add(s.at) {
+	if !s.outcome.Unavailable && w.notBefore[s.ID] == s.at && w.history.events[s.ID].notBefore != noon.Add(s.at) {
 		w.t.Fatalf("the event's own failure is recalled: %+v", s)
 	}
 	w.stored = slices.Delete(w.stored, i, i+1)
 	w.enqueue(s.Event)
 }
 
-func insert(list []timed, t timed) []timed {
+func insert(list []timedEvent, t timedEvent) []timedEvent {
 	i := len(list)
 	for i > 0 && list[i-1].at > t.at {
 		i--
