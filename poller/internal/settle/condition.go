@@ -2,24 +2,26 @@ package settle
 
 import "sync/atomic"
 
-// Condition is whether something works, as of the last try, and if not, why. The zero value works.
+// Condition tracks the health of a recurring operation by keeping its latest error. The zero value
+// is healthy. It is safe for concurrent use.
 type Condition struct {
-	fault atomic.Pointer[error]
+	lastErr atomic.Pointer[error]
 }
 
-// Note records how a try has ended, and reports whether that is a change.
+// Note records the result of an attempt. It reports whether the operation has just begun to fail or
+// has just recovered.
 func (c *Condition) Note(err error) (changed bool) {
-	var fault *error
+	var current *error
 	if err != nil {
-		fault = new(err)
+		current = new(err)
 	}
-	before := c.fault.Swap(fault)
-	return (before == nil) != (fault == nil)
+	previous := c.lastErr.Swap(current)
+	return (previous == nil) != (current == nil)
 }
 
-// Err returns the error of the last try, or nil.
+// Err returns the error of the latest attempt, or nil.
 func (c *Condition) Err() error {
-	if fault := c.fault.Load(); fault != nil {
+	if fault := c.lastErr.Load(); fault != nil {
 		return *fault
 	}
 	return nil

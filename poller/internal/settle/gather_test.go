@@ -12,8 +12,8 @@ import (
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
-// Under a steady load the number of writes does not grow with the rate, and no outcome waits longer
-// than the manual says.
+// Under a steady load, batching keeps the number of writes independent of the event rate. No
+// outcome waits longer than the documented 80 ms.
 func TestMarksPerSecond(t *testing.T) {
 	t.Parallel()
 	const seconds = 5
@@ -56,8 +56,8 @@ func TestMarksPerSecond(t *testing.T) {
 func TestEndOfABacklogWaitsBriefly(t *testing.T) {
 	t.Parallel()
 	several := []queue.Outcome{{Row: &queue.Row{ID: 1}}, {Row: &queue.Row{ID: 2}}}
-	wait := nextWait(gatherMost, several, true)
-	if wait != gatherLeast {
+	wait := nextLinger(maxLinger, several, true)
+	if wait != minLinger {
 		t.Errorf("after a full batch the settler waits for %s", wait)
 	}
 }

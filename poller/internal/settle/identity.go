@@ -15,20 +15,21 @@ import (
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
-// An id does not name an event for good. A promoted standby gives the ids of the transactions that
-// it lacks again, and so does a sequence that is restarted. So nothing is written about an event
-// before its row is recognised: by its time and aggregate, and, on another server than the one that
-// it was read from, by all that it has.
+// An id does not identify an event permanently. A promoted standby reuses the ids of transactions
+// that it never received, and a restarted sequence reuses ids too. So an outcome is written only if
+// the row is recognised as the event that was fetched. The check compares a fingerprint:
+// occurred_at and aggregate_id. If the server has changed since the fetch, it also compares the
+// types and the payload.
 
-// Loss says what has become of an event that the database does not have any more.
+// Loss describes how a fetched event has disappeared from the database. Zero means that it has not.
 type Loss int8
 
 const (
-	Deleted  Loss = iota + 1 // no row has its id
-	Reissued                 // another event has
+	Deleted  Loss = iota + 1 // no row has the id
+	Reissued                 // a different event has the id
 )
 
-// FindLost returns those of some events that the database does not have any more.
+// FindLost returns the rows whose events no longer exist in the database.
 func FindLost(ctx context.Context, q *eventsdb.Queries, rows []*queue.Row) (map[*queue.Row]Loss, error) {
 	var p eventsdb.DoubtfulEventsParams
 	for _, r := range rows {
@@ -42,54 +43,70 @@ func FindLost(ctx context.Context, q *eventsdb.Queries, rows []*queue.Row) (map[
 	if err != nil {
 		return nil, fmt.Errorf("recognise events: %w", err)
 	}
+
 	lost := make(map[*queue.Row]Loss)
 	for _, d := range doubtful {
 		r := rows[d.Position-1]
-		switch digest := sha256.Sum256(r.Payload); {
+		digest := sha256.Sum256(r.Payload)
+		sameTypes := d.EventType == r.EventType && d.AggregateType == r.Aggregate.Type
+		samePayload := d.Digest == nil || bytes.Equal(d.Digest, digest[:])
+		switch {
 		case !d.There:
 			lost[r] = Deleted
-		case !d.Alike, d.EventType != r.EventType, d.AggregateType != r.Aggregate.Type, d.Digest != nil && !bytes.Equal(d.Digest, digest[:]):
+		case !d.Alike || !sameTypes || !samePayload:
 			lost[r] = Reissued
 		}
 	}
 	return lost, nil
 }
 
-// identities is how a statement recognises the events of a batch that is in id order: see the query
-// MarkRecognised.
+// identities holds the parameters with which a statement recognises the events of a batch: see the
+// query MarkRecognised.
 type identities struct {
-	ids    []int64
-	marks  []byte
-	server pgtype.Timestamptz // the zero time if the rows disagree: then none is recognised
+	ids          []int64 // ascending, without duplicates
+	fingerprints []byte  // fingerprintSize bytes for each id
+	// server is the start time of the server that the rows came from. If the rows contradict each
+	// other, it is the zero time, so that the statement recognises none of them.
+	server pgtype.Timestamptz
 }
 
+// identify returns the identities of the events in batch, except for the lost ones. batch must be
+// non-empty and in id order.
 func identify(batch []queue.Outcome, lost map[*queue.Row]Loss) identities {
-	is := identities{
-		ids: make([]int64, 0, len(batch)), marks: make([]byte, 0, markBytes*len(batch)),
-		server: pgtype.Timestamptz{Time: batch[0].Row.Origin.Server, Valid: true},
+	events := identities{
+		ids:          make([]int64, 0, len(batch)),
+		fingerprints: make([]byte, 0, fingerprintSize*len(batch)),
+		server:       pgtype.Timestamptz{Time: batch[0].Row.Origin.Server, Valid: true},
 	}
-	var last *queue.Row
+	var previous *queue.Row
 	for _, o := range batch {
 		r := o.Row
 		if lost[r] != 0 {
 			continue
 		}
-		twice := last != nil && last.ID == r.ID // for several subscribers
-		if !r.Origin.Server.Equal(is.server.Time) || twice && (last.Aggregate.ID != r.Aggregate.ID || sent(last.OccurredAt) != sent(r.OccurredAt)) {
-			is.server.Time = time.Time{}
+		// An event appears once for each of its subscribers.
+		duplicate := previous != nil && previous.ID == r.ID
+		if !r.Origin.Server.Equal(events.server.Time) || (duplicate && !sameFingerprint(previous, r)) {
+			events.server.Time = time.Time{}
 		}
-		last = r
-		if !twice {
-			is.ids = append(is.ids, r.ID)
-			is.marks = append(binary.BigEndian.AppendUint64(is.marks, uint64(sent(r.OccurredAt))), r.Aggregate.ID[:]...)
+		previous = r
+		if !duplicate {
+			events.ids = append(events.ids, r.ID)
+			events.fingerprints = binary.BigEndian.AppendUint64(events.fingerprints, uint64(wireTime(r.OccurredAt)))
+			events.fingerprints = append(events.fingerprints, r.Aggregate.ID[:]...)
 		}
 	}
-	return is
+	return events
 }
 
-// runs returns the ids as runs of consecutive ones: the server reads a run with one lookup.
-func (is identities) runs() (first, last []int64) {
-	for _, id := range is.ids {
+func sameFingerprint(a, b *queue.Row) bool {
+	return a.Aggregate.ID == b.Aggregate.ID && wireTime(a.OccurredAt) == wireTime(b.OccurredAt)
+}
+
+// ranges groups the ids into ranges of consecutive ids, from first[i] to last[i]. The server reads
+// each range with one index lookup.
+func (events identities) ranges() (first, last []int64) {
+	for _, id := range events.ids {
 		if n := len(last); n > 0 && last[n-1]+1 == id {
 			last[n-1] = id
 		} else {
@@ -101,28 +118,35 @@ func (is identities) runs() (first, last []int64) {
 }
 
 const (
-	markBytes = 24
-	// denseFrom is the size of a batch from which a range pays for its dearer plan.
-	denseFrom = 64
+	// fingerprintSize is 8 bytes of occurred_at plus 16 bytes of aggregate_id.
+	fingerprintSize = 24
+	// minDenseBatch is the batch size from which a range scan is worth its more expensive plan.
+	minDenseBatch = 64
 )
 
-// byOffset returns a mark for each id from the first to the last, or nil if the batch is small or
-// has less than half of those ids. The other ids get a time beyond PostgreSQL's last year.
-func (is identities) byOffset() []byte {
-	n := len(is.ids)
-	if n < denseFrom || uint64(is.ids[n-1]-is.ids[0]) >= uint64(2*n) {
+// denseFingerprints returns a fingerprint for every id from the first to the last, so that the
+// server can find one by its offset. It returns nil if the batch is small, or contains fewer than
+// half of those ids.
+func (events identities) denseFingerprints() []byte {
+	n := len(events.ids)
+	if n < minDenseBatch || uint64(events.ids[n-1]-events.ids[0]) >= uint64(2*n) {
 		return nil
 	}
-	none := binary.BigEndian.AppendUint64(make([]byte, 0, markBytes), math.MaxInt64-1)[:markBytes]
-	marks := bytes.Repeat(none, int(is.ids[n-1]-is.ids[0])+1)
-	for i, id := range is.ids {
-		copy(marks[(id-is.ids[0])*markBytes:], is.marks[i*markBytes:][:markBytes])
+
+	// Ids that are not in the batch get a time beyond PostgreSQL's range, which matches no row.
+	filler := make([]byte, fingerprintSize)
+	binary.BigEndian.PutUint64(filler, math.MaxInt64-1)
+	dense := bytes.Repeat(filler, int(events.ids[n-1]-events.ids[0])+1)
+	for i, id := range events.ids {
+		offset := (id - events.ids[0]) * fingerprintSize
+		copy(dense[offset:], events.fingerprints[i*fingerprintSize:][:fingerprintSize])
 	}
-	return marks
+	return dense
 }
 
-// sent returns the number that timestamptz_send makes of a time. NULL counts as -infinity.
-func sent(at pgtype.Timestamptz) int64 {
+// wireTime returns a timestamp in PostgreSQL's binary form, as timestamptz_send does. It treats
+// NULL as -infinity.
+func wireTime(at pgtype.Timestamptz) int64 {
 	switch {
 	case at.InfinityModifier == pgtype.Infinity:
 		return math.MaxInt64
@@ -132,5 +156,5 @@ func sent(at pgtype.Timestamptz) int64 {
 	return at.Time.UnixMicro() - postgresEpoch
 }
 
-// postgresEpoch is the year 2000 in microseconds since 1970: timestamptz_send counts from there.
+// postgresEpoch is 2000-01-01, the origin of PostgreSQL's timestamps, in Unix microseconds.
 const postgresEpoch = 946_684_800_000_000

@@ -7,31 +7,33 @@ import (
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
-// pending has the outcomes that wait for a write, in one queue per subscriber. It is pure.
+// pending holds the outcomes that wait to be written, in one FIFO queue per subscriber. It is not
+// safe for concurrent use.
 //
-// A write takes the front of each queue. So the outcomes of an aggregate are committed in their
-// order, and a subscriber that fails thousands of events delays no other one's marks.
+// Each batch takes a fair share from the front of the queues. So the outcomes of an aggregate are
+// committed in order, and a subscriber with thousands of failures does not delay the others.
 type pending struct {
-	queues   []outcomes // by subscriber
-	next     int        // the queue that the next write begins with
-	outcomes int
-	cost     int
-	bytes    int // of their payloads
+	queues   []outcomeQueue // indexed by subscriber
+	next     int            // index of the queue that the next batch starts with
+	outcomes int            // total number of outcomes
+	cost     int            // total cost of writing them: see costOf
+	bytes    int            // total size of their events' payloads
 }
 
-// outcomes is the queue of one subscriber.
-type outcomes struct {
+// outcomeQueue holds the pending outcomes of one subscriber.
+type outcomeQueue struct {
 	list []queue.Outcome
-	// stuck counts the outcomes at the front that the database has refused or found locked. They do
-	// not count against the size of a write, or they could keep the others from their turn.
+	// stuck is the number of outcomes at the front of list that the database has rejected or found
+	// locked. They do not count against the size of a batch, because they could otherwise fill
+	// every batch and block the outcomes behind them.
 	stuck int
 }
 
 const (
-	// rowCost is the cost of an outcome that writes a row of its own. A plain success costs 1.
+	// rowCost is the relative cost of an outcome that writes its own row. A plain success costs 1.
 	rowCost = 32
-	// writeCost bounds one write to a thousand such rows, which take the server about 0.1 s.
-	writeCost = 1000 * rowCost
+	// maxWriteCost limits a batch to a thousand such rows, which the server writes in about 0.1 s.
+	maxWriteCost = 1000 * rowCost
 )
 
 func costOf(o queue.Outcome) int {
@@ -43,22 +45,23 @@ func costOf(o queue.Outcome) int {
 
 func (p *pending) add(o queue.Outcome) {
 	for len(p.queues) <= o.Row.Subscriber {
-		p.queues = append(p.queues, outcomes{})
+		p.queues = append(p.queues, outcomeQueue{})
 	}
 	q := &p.queues[o.Row.Subscriber]
 	q.list = append(q.list, o)
 	p.count(o, 1)
 }
 
-// count records that an outcome has joined the queues (1), or left them (-1).
+// count updates the totals after an outcome was added (sign 1) or removed (sign -1).
 func (p *pending) count(o queue.Outcome, sign int) {
 	p.outcomes += sign
 	p.cost += sign * costOf(o)
 	p.bytes += sign * len(o.Row.Payload)
 }
 
-// take appends the outcomes of one write to batch, and sorts them by id. If not all outcomes fit
-// into a cost and a number of bytes, the subscribers get equal shares. It takes at least one.
+// take moves the outcomes for one write to batch, and returns it sorted by id. cost and bytes are
+// the budget of the write. If the pending outcomes exceed it, each subscriber gets an equal share.
+// At least one outcome is taken, even if it exceeds the budget.
 func (p *pending) take(batch []queue.Outcome, cost, bytes int) []queue.Outcome {
 	shares := 1
 	if p.cost > cost || p.bytes > bytes {
@@ -69,7 +72,7 @@ func (p *pending) take(batch []queue.Outcome, cost, bytes int) []queue.Outcome {
 	for i := 0; i < len(p.queues) && cost > 0 && bytes > 0; i++ {
 		q := &p.queues[p.next]
 		p.next = (p.next + 1) % len(p.queues)
-		n, spentCost, spentBytes := q.fitting(costShare, byteShare)
+		n, spentCost, spentBytes := q.prefixFor(costShare, byteShare)
 		cost -= spentCost
 		bytes -= spentBytes
 		for _, o := range q.list[:n] {
@@ -92,16 +95,20 @@ func (p *pending) waitingSubscribers() (n int) {
 	return n
 }
 
-// fitting returns how many outcomes from the front use up a share, and their cost and bytes.
-func (q *outcomes) fitting(costShare, byteShare int) (n, cost, bytes int) {
-	for n = q.stuck; n < len(q.list) && cost < costShare && bytes <= byteShare; n++ {
+// prefixFor returns the number of leading outcomes that use up the given shares, and their cost and
+// size. The last of them may exceed a share.
+func (q *outcomeQueue) prefixFor(costShare, byteShare int) (n, cost, bytes int) {
+	n = q.stuck
+	for n < len(q.list) && cost < costShare && bytes <= byteShare {
 		cost += costOf(q.list[n])
 		bytes += len(q.list[n].Row.Payload)
+		n++
 	}
 	return n, cost, bytes
 }
 
-// putBack returns outcomes that were not written to the front of their queues.
+// putBack returns unwritten outcomes to the front of their queues. stuck is true if they failed
+// because their rows were rejected or locked.
 func (p *pending) putBack(rest []queue.Outcome, stuck bool) {
 	bySubscriber := make(map[int][]queue.Outcome)
 	for _, o := range rest {

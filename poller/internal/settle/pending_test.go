@@ -19,8 +19,8 @@ func outcome(subscriber int, id int64, result *dispatch.Outcome) queue.Outcome {
 	return queue.Outcome{Row: &queue.Row{ID: id, Subscriber: subscriber}, Result: result}
 }
 
-// Writes of any size succeed or fail. Each subscriber's outcomes are committed once, in their
-// order.
+// Each subscriber's outcomes are committed exactly once and in order, whatever the batch sizes are
+// and whichever writes fail.
 func TestPendingKeepsOrder(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -72,7 +72,7 @@ func TestFailuresOfOthersDelayNoMark(t *testing.T) {
 	for id := range int64(500) {
 		p.add(outcome(failing, id, queue.Delivered))
 	}
-	batch := p.take(nil, writeCost, 1<<20)
+	batch := p.take(nil, maxWriteCost, 1<<20)
 	failures := len(slices.DeleteFunc(slices.Clone(batch), func(o queue.Outcome) bool { return o.Result != failed }))
 	if successes := len(batch) - failures; successes != 500 || failures > 1000 {
 		t.Errorf("the first write has %d successes and %d failures", successes, failures)
@@ -98,7 +98,7 @@ func TestWriteIsBoundedByBytes(t *testing.T) {
 	for id := range int64(100) {
 		p.add(queue.Outcome{Row: &queue.Row{ID: id, Payload: make([]byte, 1000)}, Result: queue.Delivered})
 	}
-	batch := p.take(nil, writeCost, 9500)
+	batch := p.take(nil, maxWriteCost, 9500)
 	if len(batch) != 10 {
 		t.Errorf("a write of 9,500 bytes has %d events of 1,000", len(batch))
 	}

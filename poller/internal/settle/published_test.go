@@ -13,13 +13,14 @@ import (
 
 func TestMain(m *testing.M) { pgtest.Main(m) }
 
-// largeBatch publishes events of one aggregate, and returns their successes.
+// largeBatch inserts just enough events for a batch to be split, all in one aggregate. It returns a
+// successful outcome for each.
 func largeBatch(t *testing.T, db *pgtest.DB) []queue.Outcome {
 	t.Helper()
 	rows, _ := db.Pool.Query(t.Context(), `
 		INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
 		SELECT 'order', $2, 'Placed', '{}' FROM generate_series(1, $1)
-		RETURNING id, aggregate_id, occurred_at, pg_postmaster_start_time()`, splitFrom, uuid.New())
+		RETURNING id, aggregate_id, occurred_at, pg_postmaster_start_time()`, minSplitBatch, uuid.New())
 	batch, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (queue.Outcome, error) {
 		r := &queue.Row{Origin: &queue.Origin{}}
 		return queue.Outcome{Row: r, Result: queue.Delivered}, row.Scan(&r.ID, &r.Aggregate.ID, &r.OccurredAt, &r.Origin.Server)
@@ -34,19 +35,19 @@ func TestMarkInHalves(t *testing.T) {
 	t.Parallel()
 	const onMark = `CREATE FUNCTION hinder() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN %s; RETURN NEW; END$$;
 		CREATE TRIGGER hinder BEFORE UPDATE ON events.outbox FOR EACH ROW WHEN (OLD.id = %d) EXECUTE FUNCTION hinder()`
-	const half = splitFrom / 2
+	const half = minSplitBatch / 2
 	for name, c := range map[string]struct {
 		prepare      string
 		all, fails   bool
 		marked       int
 		transactions int
 	}{
-		"both halves":                {"SELECT", true, false, splitFrom, 2},
-		"the first half is slow":     {fmt.Sprintf(onMark, "PERFORM pg_sleep(0.5)", 1), true, false, splitFrom, 2},
-		"the first half fails":       {fmt.Sprintf(onMark, "RAISE 'no'", half), false, true, 0, 0},
-		"the second half fails":      {fmt.Sprintf(onMark, "RAISE 'no'", splitFrom), false, true, half, 1},
-		"the first has another row":  {"UPDATE events.outbox SET occurred_at = 'epoch' WHERE id = 1", false, false, half - 1, 1},
-		"the second has another row": {fmt.Sprint("UPDATE events.outbox SET occurred_at = 'epoch' WHERE id = ", splitFrom), false, false, splitFrom - 1, 2},
+		"both halves":                     {"SELECT", true, false, minSplitBatch, 2},
+		"the first half is slow":          {fmt.Sprintf(onMark, "PERFORM pg_sleep(0.5)", 1), true, false, minSplitBatch, 2},
+		"the first half fails":            {fmt.Sprintf(onMark, "RAISE 'no'", half), false, true, 0, 0},
+		"the second half fails":           {fmt.Sprintf(onMark, "RAISE 'no'", minSplitBatch), false, true, half, 1},
+		"the first half has a reused id":  {"UPDATE events.outbox SET occurred_at = 'epoch' WHERE id = 1", false, false, half - 1, 1},
+		"the second half has a reused id": {fmt.Sprint("UPDATE events.outbox SET occurred_at = 'epoch' WHERE id = ", minSplitBatch), false, false, minSplitBatch - 1, 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

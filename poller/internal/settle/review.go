@@ -2,15 +2,16 @@ package settle
 
 import (
 	"context"
-	"math"
 	"time"
 )
 
-// ReviewAll stamps all events that are complete, without resting. Call it after [Stamper.Run].
+// ReviewAll scans all unpublished events without sleeping, and sets published_at on those that
+// every subscriber has finished with. Call it only after [Stamper.Run] has returned.
 func (s *Stamper) ReviewAll(ctx context.Context) error {
-	for s.reviewFrom = math.MinInt64 + 1; s.reviewFrom != math.MinInt64; {
+	s.reviewFrom = reviewStart
+	for s.reviewFrom != noReview {
 		s.reviewAt = time.Now()
-		if err := s.reviewUntil(ctx, s.reviewAt.Add(stampEvery)); err != nil {
+		if err := s.reviewUntil(ctx, s.reviewAt.Add(stampInterval)); err != nil {
 			return err
 		}
 	}

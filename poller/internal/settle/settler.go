@@ -17,56 +17,72 @@ import (
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
-// Settler writes outcomes. It batches by itself: while one write is under way outcomes pile up, and
-// the next write takes as many as fit. Where they come one after another it also waits for more,
-// because a write of its own costs an event more than all else that the worker does for it. If the
-// database is unavailable it keeps the outcomes and tries again. After a timeout it writes fewer.
+// Settler commits the outcomes of handler calls in batches. Batching matters because a separate
+// write would cost more than all of the worker's other work for an event.
 //
-// It makes one write at a time. So the outcomes of an aggregate are committed in their order.
+// Outcomes accumulate while a write is running, and the next write takes as many as fit. Under a
+// steady load the settler also lingers between writes to collect more. If the database is
+// unavailable, it keeps the outcomes and retries. After a timeout it writes smaller batches.
+//
+// Only one write runs at a time, so the outcomes of an aggregate are committed in order.
 type Settler struct {
 	write   func(context.Context, []queue.Outcome) ([]queue.Settlement, error)
 	settled func([]queue.Settlement)
 	log     zerolog.Logger
-	full    Batch
-	size    pagesize.Limit // of a write, by its cost
+	flushAt Batch
+	size    pagesize.Limit // limits the cost of a write after timeouts
 	Condition
 
-	mu      sync.Mutex
-	pending pending
-	spare   []queue.Outcome // the last batch's, to be used again
-	writing int             // outcomes in the write that is under way
-	wake    chan struct{}
-	urgent  chan struct{} // something waits for what is pending
-	began   time.Time     // the last write
-	wait    time.Duration // from then until the next one, unless that is urgent
+	mu          sync.Mutex
+	pending     pending
+	spare       []queue.Outcome // buffer of the previous batch, kept for reuse
+	writing     int             // number of outcomes in the running write
+	wake        chan struct{}   // signals that outcomes are pending
+	urgent      chan struct{}   // signals that they must be written without lingering
+	lastWriteAt time.Time       // start of the latest write
+	linger      time.Duration   // minimum time from lastWriteAt to the next non-urgent write
 }
 
-// Batch is the size from which a batch is written at once: its events take up room that the next
-// fetch needs.
+// Batch gives the thresholds at which pending outcomes are written immediately. Their events stay
+// in memory until then, and use capacity that the next fetch needs.
 type Batch struct{ Outcomes, Bytes int }
 
-// The time between the beginnings of two writes, unless outcomes are urgent. The first write after
-// a pause begins at once. A crash repeats the deliveries of this time.
+// minLinger and maxLinger bound the time between the starts of two non-urgent writes. The first
+// write after an idle period starts immediately. If the worker crashes, the events that it handled
+// within this time are delivered again.
 const (
-	gatherLeast = 10 * time.Millisecond
-	gatherMost  = 80 * time.Millisecond
+	minLinger = 10 * time.Millisecond
+	maxLinger = 80 * time.Millisecond
 )
 
-// fullBatches bounds the payloads of one write, which an audit copies, to so many full batches.
-const fullBatches = 8
+// maxBytesFactor limits the total payload size of one write to this multiple of [Batch.Bytes]. The
+// size matters because the audit hook copies the payloads.
+const maxBytesFactor = 8
 
-// maxSpare is how many outcomes a batch may hold that is kept to be used again.
+// maxSpare is the largest capacity of a batch buffer that is kept for reuse.
 const maxSpare = 4096
 
-// offenderDelay is when an event is tried again whose outcome the database refused.
-const offenderDelay = time.Minute
+// rejectedRetryDelay is the retry delay for an event whose outcome the database has rejected.
+const rejectedRetryDelay = time.Minute
 
-// New returns a settler that gives each batch to write, and what is committed to settled.
-func New(write func(context.Context, []queue.Outcome) ([]queue.Settlement, error), settled func([]queue.Settlement), full Batch, log zerolog.Logger) *Settler {
-	return &Settler{write: write, settled: settled, full: full, log: log, wake: make(chan struct{}, 1), urgent: make(chan struct{}, 1)}
+// New returns a settler that commits each batch with write, and then passes the results to settled.
+func New(
+	write func(context.Context, []queue.Outcome) ([]queue.Settlement, error),
+	settled func([]queue.Settlement),
+	flushAt Batch,
+	log zerolog.Logger,
+) *Settler {
+	return &Settler{
+		write:   write,
+		settled: settled,
+		flushAt: flushAt,
+		log:     log,
+		wake:    make(chan struct{}, 1),
+		urgent:  make(chan struct{}, 1),
+	}
 }
 
-// Add queues an outcome.
+// Add queues an outcome without waiting for the write. It is safe for concurrent use.
 func (s *Settler) Add(o queue.Outcome) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -78,17 +94,18 @@ func (s *Settler) Add(o queue.Outcome) {
 }
 
 func (s *Settler) isFull() bool {
-	return s.pending.outcomes >= s.full.Outcomes || s.pending.bytes >= s.full.Bytes
+	return s.pending.outcomes >= s.flushAt.Outcomes || s.pending.bytes >= s.flushAt.Bytes
 }
 
-// Left returns how many outcomes are not written yet.
+// Left returns the number of outcomes that are not committed yet.
 func (s *Settler) Left() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.pending.outcomes + s.writing
 }
 
-// Run writes until ctx ends; drain, once closed, lets it return as soon as nothing is left.
+// Run writes batches until ctx is done. Once drain is closed, it returns as soon as all outcomes
+// are written.
 func (s *Settler) Run(ctx context.Context, drain <-chan struct{}) {
 	for {
 		select {
@@ -108,9 +125,9 @@ func (s *Settler) Run(ctx context.Context, drain <-chan struct{}) {
 	}
 }
 
-// gather waits for more outcomes if the last write began only just before.
+// gather lets outcomes accumulate until the linger time has elapsed or a write becomes urgent.
 func (s *Settler) gather(ctx context.Context, drain <-chan struct{}) {
-	timer := time.NewTimer(time.Until(s.began.Add(s.wait)))
+	timer := time.NewTimer(time.Until(s.lastWriteAt.Add(s.linger)))
 	defer timer.Stop()
 	select {
 	case <-timer.C:
@@ -120,47 +137,53 @@ func (s *Settler) gather(ctx context.Context, drain <-chan struct{}) {
 	}
 }
 
-// take returns the outcomes of the next write, in id order.
+// take removes and returns the next batch, in id order.
 func (s *Settler) take() []queue.Outcome {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, told := range []chan struct{}{s.wake, s.urgent} { // of what is taken now
+
+	// Clear the signals, which refer to the outcomes that are about to be taken.
+	for _, signal := range []chan struct{}{s.wake, s.urgent} {
 		select {
-		case <-told:
+		case <-signal:
 		default:
 		}
 	}
+
 	full := s.isFull()
-	cost := s.size.Of(min(s.pending.cost, writeCost))
-	batch := s.pending.take(s.spare, cost, fullBatches*s.full.Bytes)
+	cost := s.size.Of(min(s.pending.cost, maxWriteCost))
+	batch := s.pending.take(s.spare, cost, maxBytesFactor*s.flushAt.Bytes)
 	s.spare = nil
 	s.writing = len(batch)
-	if s.pending.outcomes > 0 { // the next write follows at once
+
+	if s.pending.outcomes > 0 { // write the remainder without lingering
 		pause.Signal(s.wake)
 		pause.Signal(s.urgent)
 	}
 	if len(batch) > 0 {
-		s.began = time.Now()
-		s.wait = nextWait(s.wait, batch, full)
+		s.lastWriteAt = time.Now()
+		s.linger = nextLinger(s.linger, batch, full)
 	}
 	return batch
 }
 
-// nextWait doubles the wait for as long as that gathers several events. A single event does not
-// wait long, since its publisher may be waiting for it. Nor does the end of a backlog.
-func nextWait(last time.Duration, batch []queue.Outcome, full bool) time.Duration {
+// nextLinger doubles the linger time for as long as lingering collects several events. It resets
+// the time after a single event, because its publisher may be waiting for it. It also does so after
+// a full batch, so that the end of a backlog is written promptly.
+func nextLinger(last time.Duration, batch []queue.Outcome, full bool) time.Duration {
 	single := batch[0].Row.ID == batch[len(batch)-1].Row.ID
 	if single || full {
-		return gatherLeast
+		return minLinger
 	}
-	return min(max(gatherLeast, 2*last), gatherMost)
+	return min(max(minLinger, 2*last), maxLinger)
 }
 
-// keep ends the write of a batch, of which rest has to be written later because of err.
-func (s *Settler) keep(batch, rest []queue.Outcome, err error) {
+// finishWrite requeues the outcomes in rest, which err kept from being written, and recycles the
+// buffer of batch.
+func (s *Settler) finishWrite(batch, rest []queue.Outcome, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.pending.putBack(rest, takesOthers(err))
+	s.pending.putBack(rest, isRowSpecific(err))
 	s.writing = 0
 	if cap(batch) <= maxSpare {
 		clear(batch)
@@ -168,15 +191,19 @@ func (s *Settler) keep(batch, rest []queue.Outcome, err error) {
 	}
 }
 
-// settle writes a batch, however long the database is away, and what has come by then. What it
-// could not write before ctx ended stays pending.
+// settle writes a batch, and retries with backoff until a write succeeds completely. Each retry
+// includes outcomes that have arrived in the meantime. If ctx is done first, the unwritten outcomes
+// stay pending.
 func (s *Settler) settle(ctx context.Context, batch []queue.Outcome) {
-	pause := backoff.NewExponentialBackOff(backoff.WithInitialInterval(50*time.Millisecond),
-		backoff.WithMaxInterval(3*time.Second), backoff.WithMaxElapsedTime(0))
+	delays := backoff.NewExponentialBackOff(
+		backoff.WithInitialInterval(50*time.Millisecond),
+		backoff.WithMaxInterval(3*time.Second),
+		backoff.WithMaxElapsedTime(0),
+	)
 	for {
 		done, rest, err := s.attempt(ctx, batch)
 		s.size.Note(err)
-		s.keep(batch, rest, err)
+		s.finishWrite(batch, rest, err)
 		if len(done) > 0 {
 			s.settled(done)
 		}
@@ -184,54 +211,59 @@ func (s *Settler) settle(ctx context.Context, batch []queue.Outcome) {
 		if len(rest) == 0 {
 			return
 		}
+
+		// If only particular rows failed, new outcomes need not wait for the backoff.
 		var more <-chan struct{}
-		if takesOthers(err) {
+		if isRowSpecific(err) {
 			more = s.wake
 		}
 		select {
 		case <-ctx.Done():
 			return
 		case <-more:
-		case <-time.After(pause.NextBackOff()):
+		case <-time.After(delays.NextBackOff()):
 		}
 		batch = s.take()
 	}
 }
 
-// takesOthers reports whether the database is there and takes other outcomes than those that failed
-// with err.
-func takesOthers(err error) bool { return isDataFault(err) || errors.Is(err, errLocked) }
+// isRowSpecific reports whether err concerns only particular rows, so that the database can still
+// accept other outcomes.
+func isRowSpecific(err error) bool { return isDataFault(err) || errors.Is(err, errLocked) }
 
-// attempt writes a batch. An event that somebody has locked waits. Where the database refuses the
-// batch for what is in it, the batch is halved until the offender is alone. That becomes a retry
-// with the database's error, or waits if the hook is what the database refuses. It returns what was
-// settled, and what has to wait with the error that says why.
+// attempt tries to write a batch. It returns the settlements, the outcomes that must be written
+// later, and the error that prevented their write.
+//
+// The outcomes of locked events are left for later. If the database rejects the batch's data, the
+// batch is bisected to isolate the offending outcome. That outcome is replaced by a retry, unless
+// the error came from the OnPublished hook, in which case it is left for later too.
 func (s *Settler) attempt(ctx context.Context, batch []queue.Outcome) (done []queue.Settlement, rest []queue.Outcome, err error) {
 	done, err = s.write(ctx, batch)
 	switch {
 	case err == nil:
 		return done, nil, nil
 	case errors.Is(err, errLocked):
-		return done, without(batch, done), err
+		return done, unsettled(batch, done), err
 	case !isDataFault(err), len(batch) == 1 && isHookError(err):
 		return nil, batch, err
 	case len(batch) == 1:
-		return s.refused(ctx, batch[0], err)
+		return s.writeAsRetry(ctx, batch[0], err)
 	}
+
 	half := len(batch) / 2
 	done, rest, err = s.attempt(ctx, batch[:half])
-	if err != nil && !takesOthers(err) { // the database went away: the other half need not try
+	if err != nil && !isRowSpecific(err) { // the second half would fail in the same way
 		return done, append(rest, batch[half:]...), err
 	}
-	done2, rest2, err2 := s.attempt(ctx, batch[half:])
-	if err == nil || (err2 != nil && !takesOthers(err2)) {
-		err = err2 // that the database is away counts more than that it refuses something
+	secondDone, secondRest, secondErr := s.attempt(ctx, batch[half:])
+	if err == nil || (secondErr != nil && !isRowSpecific(secondErr)) {
+		err = secondErr // an outage takes precedence over a rejected row
 	}
-	return append(done, done2...), append(rest, rest2...), err
+	return append(done, secondDone...), append(rest, secondRest...), err
 }
 
-// without returns the outcomes of a batch that are not settled.
-func without(batch []queue.Outcome, done []queue.Settlement) []queue.Outcome {
+// unsettled returns the outcomes in batch that have no settlement in done.
+func unsettled(batch []queue.Outcome, done []queue.Settlement) []queue.Outcome {
 	settled := make(map[*queue.Row]bool, len(done))
 	for i := range done {
 		settled[done[i].Row] = true
@@ -239,12 +271,13 @@ func without(batch []queue.Outcome, done []queue.Settlement) []queue.Outcome {
 	return slices.DeleteFunc(slices.Clone(batch), func(o queue.Outcome) bool { return settled[o.Row] })
 }
 
-// refused turns an outcome that the database does not take into a retry with the database's error.
-func (s *Settler) refused(ctx context.Context, o queue.Outcome, cause error) ([]queue.Settlement, []queue.Outcome, error) {
+// writeAsRetry replaces an outcome that the database has rejected by a retry, and stores cause as
+// its error. Its results are those of [Settler.attempt].
+func (s *Settler) writeAsRetry(ctx context.Context, o queue.Outcome, cause error) ([]queue.Settlement, []queue.Outcome, error) {
 	retry := queue.Outcome{Row: o.Row, Result: &dispatch.Outcome{
 		Kind:  dispatch.Retry,
 		Error: dispatch.CleanError("outcome " + o.Result.Kind.String() + " could not be written: " + cause.Error()),
-		Delay: offenderDelay,
+		Delay: rejectedRetryDelay,
 	}}
 	done, err := s.write(ctx, []queue.Outcome{retry})
 	if err != nil {
@@ -255,13 +288,15 @@ func (s *Settler) refused(ctx context.Context, o queue.Outcome, cause error) ([]
 	return done, nil, nil
 }
 
-// report logs when settling starts to fail and when it works again: once per change.
+// report records the result of a write. It logs only when writes begin to fail or recover.
 func (s *Settler) report(err error, waiting int) {
-	switch {
-	case !s.Note(err):
-	case err != nil:
+	changed := s.Note(err)
+	if !changed {
+		return
+	}
+	if err != nil {
 		s.log.Warn().Err(err).Int("waiting", waiting).Msg("settle_failing")
-	default:
+	} else {
 		s.log.Info().Msg("settle_recovered")
 	}
 }

@@ -24,21 +24,22 @@ import (
 )
 
 var (
-	errAway    = errors.New("connection refused")
-	errRefused = fmt.Errorf("settle: %w", &pgconn.PgError{Code: "22021", Message: "invalid byte sequence"})
+	errUnavailable = errors.New("connection refused")
+	errRejected    = fmt.Errorf("settle: %w", &pgconn.PgError{Code: "22021", Message: "invalid byte sequence"})
 )
 
-// columns is what a lone subscriber writes about an event.
+// columns holds the columns of events.outbox that an outcome changes.
 type columns struct {
 	published  bool
 	retryCount int32
 	state      queue.State
 }
 
-// rowsInMemory has the guards of the statements that write those columns.
-type rowsInMemory map[int64]*columns
+// fakeTable is an in-memory events.outbox. Like the real statement, it applies a retry only if
+// retry_count is unchanged.
+type fakeTable map[int64]*columns
 
-func (db rowsInMemory) settle(batch []queue.Outcome) []queue.Settlement {
+func (db fakeTable) settle(batch []queue.Outcome) []queue.Settlement {
 	w := SortOut(batch, Rules{Subscribers: []string{"only"}, Columns: true})
 	for _, id := range w.Published {
 		db[id].published = true
@@ -57,11 +58,11 @@ func (db rowsInMemory) settle(batch []queue.Outcome) []queue.Settlement {
 	return w.Settlements(time.Now())
 }
 
-// settlerBench is a settler whose database is in memory, in the time of a synctest bubble.
-type settlerBench struct {
+// settlerFixture runs a Settler against a fakeTable. Use it inside a synctest bubble.
+type settlerFixture struct {
 	*Settler
 	t        rapid.TB
-	db       rowsInMemory
+	db       fakeTable
 	log      bytes.Buffer
 	added    map[int64]queue.Outcome
 	results  map[int64]queue.Settlement
@@ -69,27 +70,35 @@ type settlerBench struct {
 	drain    chan struct{}
 	finished chan struct{}
 
-	delay    time.Duration  // of a write
-	faults   []string       // of the next writes: "", away, unknown
-	poison   map[int64]bool // outcomes that the database refuses; it takes a retry instead
-	stubborn map[int64]bool // events of which the database takes nothing
-	unhooked atomic.Int64   // the event that the hook does not let be published
-	writes   int
+	delay time.Duration // duration of each write
+	// faults scripts the next writes: "" succeeds, "unavailable" fails, and "response lost" commits
+	// but returns an error.
+	faults       []string
+	poison       map[int64]bool // events for which only the substitute retry is accepted
+	unwritable   map[int64]bool // events for which every write is rejected
+	hookFailsFor atomic.Int64   // id of the event for which the hook fails
+	writes       int
 }
 
-func newSettlerBench(t rapid.TB, events int) *settlerBench {
-	b := &settlerBench{
-		t: t, db: rowsInMemory{}, added: map[int64]queue.Outcome{}, results: map[int64]queue.Settlement{},
-		drain: make(chan struct{}), finished: make(chan struct{}), poison: map[int64]bool{}, stubborn: map[int64]bool{},
+func newSettlerFixture(t rapid.TB, events int) *settlerFixture {
+	b := &settlerFixture{
+		t:          t,
+		db:         fakeTable{},
+		added:      map[int64]queue.Outcome{},
+		results:    map[int64]queue.Settlement{},
+		drain:      make(chan struct{}),
+		finished:   make(chan struct{}),
+		poison:     map[int64]bool{},
+		unwritable: map[int64]bool{},
 	}
 	for id := range int64(events) {
 		b.db[id+1] = &columns{}
 	}
-	b.Settler = New(b.writeBatch, b.take, fullBatch, zerolog.New(&b.log))
+	b.Settler = New(b.writeBatch, b.onSettled, fullBatch, zerolog.New(&b.log))
 	return b
 }
 
-func (b *settlerBench) start() {
+func (b *settlerFixture) start() {
 	ctx, stop := context.WithCancel(context.Background())
 	b.stop = stop
 	go func() {
@@ -98,26 +107,26 @@ func (b *settlerBench) start() {
 	}()
 }
 
-// end ends the settler's context and waits for it.
-func (b *settlerBench) end() {
+// cancelAndWait cancels the settler's context, and waits for Run to return.
+func (b *settlerFixture) cancelAndWait() {
 	b.stop()
 	<-b.finished
 }
 
-// complete lets the settler write all it has.
-func (b *settlerBench) complete() {
+// drainAndWait lets the settler write all pending outcomes, and waits for Run to return.
+func (b *settlerFixture) drainAndWait() {
 	close(b.drain)
 	<-b.finished
 	b.stop()
 }
 
-func (b *settlerBench) handle(id int64, kind dispatch.Kind) {
+func (b *settlerFixture) handle(id int64, kind dispatch.Kind) {
 	o := queue.Outcome{Row: &queue.Row{ID: id, State: b.db[id].state}, Result: &dispatch.Outcome{Kind: kind, Delay: time.Hour}}
 	b.added[id] = o
 	b.Add(o)
 }
 
-func (b *settlerBench) writeBatch(ctx context.Context, batch []queue.Outcome) ([]queue.Settlement, error) {
+func (b *settlerFixture) writeBatch(ctx context.Context, batch []queue.Outcome) ([]queue.Settlement, error) {
 	b.writes++
 	if !slices.IsSortedFunc(batch, func(x, y queue.Outcome) int { return int(x.Row.ID - y.Row.ID) }) {
 		b.t.Errorf("a write is not in id order: %v", ids(batch))
@@ -132,27 +141,27 @@ func (b *settlerBench) writeBatch(ctx context.Context, batch []queue.Outcome) ([
 		fault = b.faults[0]
 		b.faults = b.faults[1:]
 	}
-	if fault == "away" {
-		return nil, errAway
+	if fault == "unavailable" {
+		return nil, errUnavailable
 	}
 	for _, o := range batch {
-		if b.stubborn[o.Row.ID] || (b.poison[o.Row.ID] && !strings.Contains(o.Result.Error, "could not be written")) {
-			return nil, errRefused
+		if b.unwritable[o.Row.ID] || (b.poison[o.Row.ID] && !strings.Contains(o.Result.Error, "could not be written")) {
+			return nil, errRejected
 		}
 	}
 	for _, o := range batch {
-		if b.unhooked.Load() == o.Row.ID && o.Result.Kind == dispatch.Delivered {
-			return nil, &hookError{errRefused}
+		if b.hookFailsFor.Load() == o.Row.ID && o.Result.Kind == dispatch.Delivered {
+			return nil, &hookError{errRejected}
 		}
 	}
 	written := b.db.settle(batch)
-	if fault == "unknown" {
-		return nil, errAway
+	if fault == "response lost" {
+		return nil, errUnavailable
 	}
 	return written, nil
 }
 
-func (b *settlerBench) take(list []queue.Settlement) {
+func (b *settlerFixture) onSettled(list []queue.Settlement) {
 	for _, s := range list {
 		if _, twice := b.results[s.Row.ID]; twice {
 			b.t.Errorf("event %d is settled twice", s.Row.ID)
@@ -161,8 +170,10 @@ func (b *settlerBench) take(list []queue.Settlement) {
 	}
 }
 
-// left returns the outcomes that a settler has not written when it has ended.
-func (b *settlerBench) left() []queue.Outcome { return b.pending.take(nil, math.MaxInt, math.MaxInt) }
+// takeUnwritten returns the outcomes that are still pending after the settler has stopped.
+func (b *settlerFixture) takeUnwritten() []queue.Outcome {
+	return b.pending.take(nil, math.MaxInt, math.MaxInt)
+}
 
 func ids(batch []queue.Outcome) (list []int64) {
 	for _, o := range batch {
@@ -171,12 +182,12 @@ func ids(batch []queue.Outcome) (list []int64) {
 	return list
 }
 
-// checkResults compares what was reported as settled with what was handled and with the database.
-func (b *settlerBench) checkResults() {
+// checkResults compares the reported settlements with the added outcomes and with the table.
+func (b *settlerFixture) checkResults() {
 	for id, s := range b.results {
 		want := b.added[id].Result
 		if b.poison[id] {
-			if s.Result.Kind != dispatch.Retry || s.Result.Delay != offenderDelay || !strings.Contains(s.Result.Error, "invalid byte sequence") {
+			if s.Result.Kind != dispatch.Retry || s.Result.Delay != rejectedRetryDelay || !strings.Contains(s.Result.Error, "invalid byte sequence") {
 				b.t.Errorf("event %d, which was refused, is settled as %+v", id, s.Result)
 			}
 		} else if s.Result.Kind != want.Kind || s.Result.Delay != want.Delay {
@@ -188,29 +199,30 @@ func (b *settlerBench) checkResults() {
 			b.t.Errorf("event %d is settled as %s, the row is %+v", id, s.Result.Kind, r)
 		}
 	}
-	for id := range b.stubborn {
+	for id := range b.unwritable {
 		if r := b.db[id]; r.published || r.retryCount != 0 {
 			b.t.Errorf("event %d cannot have been written: %+v", id, r)
 		}
 	}
 }
 
-// TestSettlerSettlesEveryOutcomeOnce adds outcomes at random times to a settler whose database is
-// away, loses answers, and refuses some of them, and ends it before or after it is through.
+// TestSettlerSettlesEveryOutcomeOnce adds outcomes at random times, while the database has outages,
+// loses responses and rejects some rows. The settler is either cancelled early or allowed to
+// finish.
 func TestSettlerSettlesEveryOutcomeOnce(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		rapid.SyncTest(t, func(t *rapid.T) {
 			const events = 12
-			b := newSettlerBench(t, events)
+			b := newSettlerFixture(t, events)
 			b.delay = time.Duration(rapid.IntRange(0, 19).Draw(t, "ms")) * time.Millisecond
 			for range rapid.IntRange(0, 9).Draw(t, "faults") {
-				b.faults = append(b.faults, []string{"", "away", "unknown", "unknown"}[rapid.IntRange(0, 3).Draw(t, "fault")])
+				b.faults = append(b.faults, []string{"", "unavailable", "response lost", "response lost"}[rapid.IntRange(0, 3).Draw(t, "fault")])
 			}
 			for id := int64(1); id <= events; id++ {
 				b.poison[id] = rapid.IntRange(0, 3).Draw(t, "poison") == 3
 				if rapid.IntRange(0, 15).Draw(t, "stubborn") == 15 {
-					b.stubborn[id] = true
+					b.unwritable[id] = true
 				}
 			}
 			b.start()
@@ -221,16 +233,16 @@ func TestSettlerSettlesEveryOutcomeOnce(t *testing.T) {
 			}
 			switch {
 			case rapid.Bool().Draw(t, "end early"):
-				b.end()
-			case len(b.stubborn) > 0:
-				time.Sleep(time.Minute) // longer than all faults and pauses
+				b.cancelAndWait()
+			case len(b.unwritable) > 0:
+				time.Sleep(time.Minute) // outlasts all faults and their backoff
 				synctest.Wait()
-				b.end()
-				if len(b.results) != events-len(b.stubborn) {
-					t.Errorf("%d of %d events are settled, %d of them cannot be", len(b.results), events, len(b.stubborn))
+				b.cancelAndWait()
+				if len(b.results) != events-len(b.unwritable) {
+					t.Errorf("%d of %d events are settled, %d of them cannot be", len(b.results), events, len(b.unwritable))
 				}
 			default:
-				b.complete()
+				b.drainAndWait()
 				if len(b.results) != events {
 					t.Errorf("%d of %d events are settled", len(b.results), events)
 				}
@@ -239,7 +251,7 @@ func TestSettlerSettlesEveryOutcomeOnce(t *testing.T) {
 			if b.Left() != events-len(b.results) {
 				t.Errorf("%d are left of %d, %d are settled", b.Left(), events, len(b.results))
 			}
-			for _, o := range b.left() {
+			for _, o := range b.takeUnwritten() {
 				if _, settled := b.results[o.Row.ID]; settled || o.Result.Kind != b.added[o.Row.ID].Result.Kind {
 					t.Errorf("left is %+v, added was %+v, settled: %t", o.Result, b.added[o.Row.ID].Result, settled)
 				}
@@ -250,15 +262,15 @@ func TestSettlerSettlesEveryOutcomeOnce(t *testing.T) {
 
 func TestSettler(t *testing.T) {
 	t.Parallel()
-	run := func(name string, test func(*testing.T, *settlerBench)) {
+	run := func(name string, test func(*testing.T, *settlerFixture)) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				test(t, newSettlerBench(t, 100))
+				test(t, newSettlerFixture(t, 100))
 			})
 		})
 	}
-	run("the first outcome is written at once, and what comes meanwhile in one write", func(t *testing.T, b *settlerBench) {
+	run("the first outcome is written at once, and later ones in a single batch", func(t *testing.T, b *settlerFixture) {
 		b.delay = time.Second
 		b.start()
 		for id := int64(100); id > 0; id-- {
@@ -272,33 +284,36 @@ func TestSettler(t *testing.T) {
 		if b.writes != 2 || len(b.results) != 100 {
 			t.Errorf("%d writes, %d events settled", b.writes, len(b.results))
 		}
-		b.complete()
+		b.drainAndWait()
 	})
-	run("an event that waits for the one before it is written after the shortest wait", func(t *testing.T, b *settlerBench) {
+	run("events that arrive one by one linger for the minimum time", func(t *testing.T, b *settlerFixture) {
 		b.start()
 		for id := range int64(10) {
 			b.handle(id+1, dispatch.Delivered)
-			time.Sleep(gatherLeast)
+			time.Sleep(minLinger)
 			synctest.Wait()
 			if b.Left() != 0 {
 				t.Errorf("event %d waits longer", id+1)
 			}
 		}
-		b.complete()
+		b.drainAndWait()
 	})
-	for name, add := range map[string]func(b *settlerBench){
-		"a failure":       func(b *settlerBench) { b.handle(2, dispatch.Retry) },
-		"that of a retry": func(b *settlerBench) { b.db[2].state = queue.Due; b.handle(2, dispatch.Delivered) },
-		"the last of a large batch": func(b *settlerBench) {
+	for name, add := range map[string]func(b *settlerFixture){
+		"a failure": func(b *settlerFixture) { b.handle(2, dispatch.Retry) },
+		"the success of a retry": func(b *settlerFixture) {
+			b.db[2].state = queue.Due
+			b.handle(2, dispatch.Delivered)
+		},
+		"the last of a large batch": func(b *settlerFixture) {
 			for id := range int64(fullBatch.Outcomes) {
 				b.handle(id+2, dispatch.Delivered)
 			}
 		},
-		"of a large event": func(b *settlerBench) {
+		"for a large event": func(b *settlerFixture) {
 			b.Add(queue.Outcome{Row: &queue.Row{ID: 2, Payload: make([]byte, fullBatch.Bytes)}, Result: queue.Delivered})
 		},
 	} {
-		run("an outcome does not wait if it is "+name, func(t *testing.T, b *settlerBench) {
+		run("an outcome does not wait if it is "+name, func(t *testing.T, b *settlerFixture) {
 			b.start()
 			b.handle(1, dispatch.Delivered)
 			synctest.Wait()
@@ -308,10 +323,10 @@ func TestSettler(t *testing.T) {
 			if b.Left() != 0 || time.Since(began) != 0 {
 				t.Errorf("%d are left after %s", b.Left(), time.Since(began))
 			}
-			b.complete()
+			b.drainAndWait()
 		})
 	}
-	run("what is being written is not settled yet", func(t *testing.T, b *settlerBench) {
+	run("an outcome counts as unsettled during its write", func(t *testing.T, b *settlerFixture) {
 		b.delay = time.Second
 		b.start()
 		b.handle(1, dispatch.Delivered)
@@ -319,26 +334,26 @@ func TestSettler(t *testing.T) {
 		if b.Left() != 1 {
 			t.Errorf("left %d", b.Left())
 		}
-		b.complete()
+		b.drainAndWait()
 		if b.Left() != 0 {
 			t.Errorf("left %d in the end", b.Left())
 		}
 	})
-	run("an outage is logged once, and its end", func(t *testing.T, b *settlerBench) {
-		b.faults = slices.Repeat([]string{"away"}, 5)
+	run("an outage and its recovery are each logged once", func(t *testing.T, b *settlerFixture) {
+		b.faults = slices.Repeat([]string{"unavailable"}, 5)
 		b.start()
 		b.handle(1, dispatch.Delivered)
 		time.Sleep(time.Minute)
 		synctest.Wait()
 		b.handle(2, dispatch.Delivered)
-		b.complete()
+		b.drainAndWait()
 		log := b.log.String()
 		if strings.Count(log, "settle_failing") != 1 || strings.Count(log, "settle_recovered") != 1 {
 			t.Error(log)
 		}
 	})
-	run("what comes during an outage is counted as left and written with the rest after it", func(t *testing.T, b *settlerBench) {
-		b.faults = slices.Repeat([]string{"away"}, 6)
+	run("outcomes accumulate during an outage, and are written together afterwards", func(t *testing.T, b *settlerFixture) {
+		b.faults = slices.Repeat([]string{"unavailable"}, 6)
 		b.start()
 		b.handle(2, dispatch.Delivered)
 		time.Sleep(100 * time.Millisecond)
@@ -352,9 +367,9 @@ func TestSettler(t *testing.T) {
 		if b.writes != 7 || len(b.results) != 2 {
 			t.Errorf("%d writes, %d events settled", b.writes, len(b.results))
 		}
-		b.complete()
+		b.drainAndWait()
 	})
-	run("the offender alone becomes a retry", func(t *testing.T, b *settlerBench) {
+	run("only the rejected outcome becomes a retry", func(t *testing.T, b *settlerFixture) {
 		b.delay = time.Second
 		b.poison[42] = true
 		b.start()
@@ -363,7 +378,7 @@ func TestSettler(t *testing.T) {
 		for id := int64(2); id <= 100; id++ {
 			b.handle(id, dispatch.Delivered)
 		}
-		b.complete()
+		b.drainAndWait()
 		b.checkResults()
 		if len(b.results) != 100 || b.writes > 20 {
 			t.Errorf("%d events settled with %d writes", len(b.results), b.writes)
@@ -372,8 +387,8 @@ func TestSettler(t *testing.T) {
 			t.Errorf("logged %d times", n)
 		}
 	})
-	run("an event of which the database takes nothing holds up no other, and is logged once", func(t *testing.T, b *settlerBench) {
-		b.stubborn[1] = true
+	run("an unwritable event delays no other, and is logged once", func(t *testing.T, b *settlerFixture) {
+		b.unwritable[1] = true
 		b.start()
 		b.handle(1, dispatch.Dead)
 		time.Sleep(10 * time.Second)
@@ -382,7 +397,7 @@ func TestSettler(t *testing.T) {
 		if _, settled := b.results[2]; !settled {
 			t.Error("event 2 is not settled")
 		}
-		b.end()
+		b.cancelAndWait()
 		if log := b.log.String(); strings.Count(log, "\n") != 1 || !strings.Contains(log, "settle_failing") || !strings.Contains(log, "event 1:") {
 			t.Error(log)
 		}
@@ -390,8 +405,8 @@ func TestSettler(t *testing.T) {
 			t.Errorf("left %d", b.Left())
 		}
 	})
-	run("an event that the hook refuses waits as it is, and holds up no other", func(t *testing.T, b *settlerBench) {
-		b.unhooked.Store(7)
+	run("an outcome that the hook rejects stays pending, and delays no other", func(t *testing.T, b *settlerFixture) {
+		b.hookFailsFor.Store(7)
 		b.delay = time.Second
 		b.start()
 		for id := range int64(10) {
@@ -402,16 +417,19 @@ func TestSettler(t *testing.T) {
 		if r := b.db[7]; len(b.results) != 9 || r.published || r.retryCount != 0 || b.Left() != 1 || !strings.Contains(b.Failure(), "invalid byte sequence") {
 			t.Errorf("%d are settled, %d left, event 7 is %+v, failing: %s", len(b.results), b.Left(), r, b.Failure())
 		}
-		b.unhooked.Store(0)
-		b.complete()
+		b.hookFailsFor.Store(0)
+		b.drainAndWait()
 		b.checkResults()
 		if len(b.results) != 10 || b.Failure() != "" {
 			t.Errorf("%d are settled, failing: %s", len(b.results), b.Failure())
 		}
 	})
-	run("a hook that fails for all is asked once for all of them", func(t *testing.T, b *settlerBench) {
+	run("a batch is not bisected if the hook fails for every event", func(t *testing.T, b *settlerFixture) {
 		missing := &hookError{&pgconn.PgError{Code: "42P01", Message: "no such table"}}
-		b.write = func(context.Context, []queue.Outcome) ([]queue.Settlement, error) { b.writes++; return nil, missing }
+		b.write = func(context.Context, []queue.Outcome) ([]queue.Settlement, error) {
+			b.writes++
+			return nil, missing
+		}
 		for id := range int64(10) {
 			b.handle(id+1, dispatch.Delivered)
 		}
@@ -420,29 +438,29 @@ func TestSettler(t *testing.T) {
 		if !strings.Contains(b.Failure(), "the audit or OnPublished failed") {
 			t.Errorf("the failure does not name the hook: %s", b.Failure())
 		}
-		b.end()
+		b.cancelAndWait()
 		if b.writes != 1 || b.Left() != 10 {
 			t.Errorf("%d writes, %d left", b.writes, b.Left())
 		}
 	})
-	run("what could not be written when it ends is left, as it was", func(t *testing.T, b *settlerBench) {
-		b.faults = slices.Repeat([]string{"away"}, 1000)
+	run("unwritten outcomes stay pending after cancellation", func(t *testing.T, b *settlerFixture) {
+		b.faults = slices.Repeat([]string{"unavailable"}, 1000)
 		b.start()
 		for id := range int64(5) {
 			b.handle(id+1, dispatch.Dead)
 		}
 		time.Sleep(time.Second)
 		synctest.Wait()
-		b.end()
-		left := ids(b.left())
+		b.cancelAndWait()
+		left := ids(b.takeUnwritten())
 		slices.Sort(left)
 		if !slices.Equal(left, []int64{1, 2, 3, 4, 5}) || len(b.results) != 0 {
 			t.Errorf("left %v, settled %v", left, slices.Collect(maps.Keys(b.results)))
 		}
 	})
-	run("it ends at once where there is nothing to write", func(_ *testing.T, b *settlerBench) {
+	run("a drain returns immediately if nothing is pending", func(_ *testing.T, b *settlerFixture) {
 		b.start()
-		b.complete()
+		b.drainAndWait()
 	})
 }
 

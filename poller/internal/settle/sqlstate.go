@@ -8,27 +8,33 @@ import (
 )
 
 const (
-	cachedPlanChanged = "0A000" // "cached plan must not change result type": once again succeeds
-	lockNotAvailable  = "55P03" // lock_timeout
+	// cachedPlanChanged is the SQLSTATE of "cached plan must not change result type". Repeating the
+	// statement succeeds.
+	cachedPlanChanged = errtext.FeatureNotSupported
+	// raiseException is the default SQLSTATE of RAISE in PL/pgSQL.
+	raiseException = "P0001"
 )
 
-// hookError is an error of [Target.OnPublished]. It is no fault of the event, which must not be
-// tried again for it.
+// hookError wraps an error from [Target.OnPublished]. The handler has succeeded, so the error must
+// not cause the event to be delivered again.
 type hookError struct{ err error }
 
 func (e *hookError) Error() string { return "the audit or OnPublished failed: " + e.err.Error() }
 func (e *hookError) Unwrap() error { return e.err }
 
-// isDataFault reports whether an error lies in the rows of a statement, so that the same rows will
-// fail again: data exceptions (22), integrity (23), access or definition (42), RAISE in a trigger
-// (P0001). Everything else can pass: outages, deadlocks, timeouts. Where it is a hook's, a table or
-// a privilege (42) that is missing is missing for all rows.
+// isDataFault reports whether err was caused by the rows of a statement, so that the same rows
+// would fail again. That covers data exceptions (SQLSTATE class 22), integrity violations (23),
+// access rule violations (42), and RAISE in a trigger. All other errors, such as outages, deadlocks
+// and timeouts, are treated as transient.
+//
+// Class 42 from the hook is not a data fault, because a missing table or privilege affects all
+// rows.
 func isDataFault(err error) bool {
 	code := errtext.SQLState(err)
 	if strings.HasPrefix(code, "42") {
 		return !isHookError(err)
 	}
-	return strings.HasPrefix(code, "22") || strings.HasPrefix(code, "23") || code == "P0001"
+	return strings.HasPrefix(code, "22") || strings.HasPrefix(code, "23") || code == raiseException
 }
 
 func isHookError(err error) bool {

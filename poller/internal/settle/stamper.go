@@ -22,56 +22,76 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
-// Stamper sets published_at on events whose subscribers all have their bits. It works after the
-// bits are committed: within their transactions, two last finishers would each miss the other. No
-// delivery waits for it.
+// Stamper stamps events: it sets published_at once every subscriber has set its bit in
+// events.outbox_mark. It runs after the bits are committed, because two subscribers that finish
+// concurrently would not see each other's bits within their transactions. Delivery never waits for
+// it.
 //
-// It visits the blocks in which this worker has set bits. Now and then it also reviews all
-// unpublished events, for those that were locked, or whose worker was killed.
+// The stamper works on blocks of 1,024 ids, and normally visits only the blocks in which this
+// worker has set bits. It also runs a periodic review: a scan of all unpublished events, which
+// catches those that were locked or whose worker was killed.
 type Stamper struct {
 	Target
-	keeper func() bool // whether this worker reviews for its group
-	log    zerolog.Logger
+	isKeeper func() bool // reports whether this worker runs its group's periodic reviews
+	log      zerolog.Logger
 	Condition
 
-	mu     sync.Mutex
-	blocks map[int64]struct{}
-	wake   chan struct{}
-	asked  atomic.Bool // for a review
+	mu              sync.Mutex
+	blocks          map[int64]struct{} // blocks with new bits; guarded by mu
+	wake            chan struct{}
+	reviewRequested atomic.Bool
 
 	stampSize, reviewSize pagesize.Limit
 
-	lockedAt   time.Time // when a locked event last made a stamp fail
-	reviewAt   time.Time // the next step of the review
-	reviewFrom int64     // the id that it has come to
+	lockedAt   time.Time // last time that a stamp failed on a locked event
+	reviewAt   time.Time // time of the next review, or of the running review's next step
+	reviewFrom int64     // id at which the running review resumes, or noReview
 }
 
 const (
-	// stampEvery is the least time between two visits of the same block.
-	stampEvery = 100 * time.Millisecond
-	// backlogBlocks new blocks within stampEvery show a backlog: over 20,000 events a second.
+	// stampInterval is the minimum time between two visits to the same block.
+	stampInterval = 100 * time.Millisecond
+	// backlogBlocks is the number of new blocks per stampInterval that indicates a backlog. It
+	// corresponds to more than 20,000 events per second.
 	backlogBlocks = 3
-	yieldAtMost   = 2 * time.Second
-	// stampAgain is the pause after a failure.
-	stampAgain = time.Second
-	// reviewEvery is the pause between two reviews. A group with a hook stamps for all groups, and
-	// finds their bits only by reviewing.
-	reviewEvery  = 5 * time.Second
-	reviewForAll = 250 * time.Millisecond
-	// reviewRest limits the cost of reviews. It is the pause after a step that stamps nothing.
-	reviewRest = 50 * time.Millisecond
-	// reviewRows is how many dead letters one step of a review passes over.
+	// maxYield limits how long a backlog can postpone stamping.
+	maxYield = 2 * time.Second
+	// stampRetryDelay replaces stampInterval after a failure.
+	stampRetryDelay = time.Second
+	// reviewInterval is the time between two reviews.
+	reviewInterval = 5 * time.Second
+	// shortReviewInterval applies to a named group with an OnPublished hook. That group stamps on
+	// behalf of all groups, and discovers their bits only through reviews.
+	shortReviewInterval = 250 * time.Millisecond
+	// reviewIdleDelay limits the cost of reviews. It is added after each step that stamps nothing.
+	reviewIdleDelay = 50 * time.Millisecond
+	// reviewRows is the maximum number of dead letters that one step of a review skips.
 	reviewRows = 10_000
-	// skipLockedFor is how long stamps lock each event first after they met a locked one.
+	// skipLockedFor is how long stamps use SKIP LOCKED after one has failed on a locked event.
 	skipLockedFor = time.Minute
 )
 
-func NewStamper(t Target, keeper func() bool, log zerolog.Logger) *Stamper {
-	return &Stamper{Target: t, keeper: keeper, log: log, blocks: make(map[int64]struct{}), wake: make(chan struct{}, 1), reviewFrom: math.MinInt64}
+// Special values of Stamper.reviewFrom.
+const (
+	noReview    = math.MinInt64     // no review is running
+	reviewStart = math.MinInt64 + 1 // the position at which a review starts
+)
+
+// NewStamper returns a stamper that writes to t. isKeeper reports whether this worker is the leader
+// among its group's replicas.
+func NewStamper(t Target, isKeeper func() bool, log zerolog.Logger) *Stamper {
+	return &Stamper{
+		Target:     t,
+		isKeeper:   isKeeper,
+		log:        log,
+		blocks:     make(map[int64]struct{}),
+		wake:       make(chan struct{}, 1),
+		reviewFrom: noReview,
+	}
 }
 
-// visit takes in blocks in which bits were committed.
-func (s *Stamper) visit(blocks ...int64) {
+// enqueue schedules blocks for stamping, after bits were committed in them.
+func (s *Stamper) enqueue(blocks ...int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, b := range blocks {
@@ -80,58 +100,81 @@ func (s *Stamper) visit(blocks ...int64) {
 	}
 }
 
-// Review asks for a review soon. It never blocks.
+// Review requests an early scan of all unpublished events. It never blocks.
 func (s *Stamper) Review() {
-	s.asked.Store(true)
+	s.reviewRequested.Store(true)
 	pause.Signal(s.wake)
 }
 
-// Run stamps until ctx ends. Once last is closed, it visits the blocks that are left and returns.
-func (s *Stamper) Run(ctx context.Context, last <-chan struct{}) {
+// Run stamps events until ctx is done. Once drain is closed, it stamps the queued blocks and
+// returns.
+func (s *Stamper) Run(ctx context.Context, drain <-chan struct{}) {
 	for ctx.Err() == nil {
-		s.yield(ctx, last)
+		s.yieldToBacklog(ctx, drain)
 		began := time.Now()
-		pause := stampEvery
-		err := errors.Join(s.visitBlocks(ctx), s.reviewUntil(ctx, began.Add(stampEvery)))
+		stampErr := s.stampQueued(ctx)
+		reviewErr := s.reviewUntil(ctx, began.Add(stampInterval))
+		err := errors.Join(stampErr, reviewErr)
 		s.report(ctx, err)
+
+		// Sleep for the minimum interval, and then until there is more work.
+		interval := stampInterval
 		if err != nil {
-			pause = stampAgain
+			interval = stampRetryDelay
 		}
-		if !await(ctx, began.Add(pause), nil, last) || !await(ctx, s.reviewAt, s.wake, last) {
-			s.report(ctx, s.visitBlocks(ctx))
+		running := sleepUntil(ctx, began.Add(interval), nil, drain)
+		if running {
+			running = sleepUntil(ctx, s.reviewAt, s.wake, drain)
+		}
+		if !running {
+			err = s.stampQueued(ctx)
+			s.report(ctx, err)
 			return
 		}
 	}
 }
 
-// yield leaves the server to a named group that works off a backlog, for yieldAtMost. The group's
-// progress is durable without stamps, and those cost the server more than reading and marking.
-func (s *Stamper) yield(ctx context.Context, last <-chan struct{}) {
-	for end, before := time.Now().Add(yieldAtMost), 0; s.Group != "" && time.Now().Before(end); {
+// yieldToBacklog postpones stamping, for up to maxYield, while a named group works through a
+// backlog. The group's progress is durable without stamps, and they cost the server more than
+// fetching and marking do.
+func (s *Stamper) yieldToBacklog(ctx context.Context, drain <-chan struct{}) {
+	if s.Group == "" {
+		return
+	}
+	deadline := time.Now().Add(maxYield)
+	before := 0
+	for time.Now().Before(deadline) {
 		s.mu.Lock()
 		blocks := len(s.blocks)
 		s.mu.Unlock()
-		if blocks-before < backlogBlocks || !await(ctx, time.Now().Add(stampEvery), nil, last) {
+		if blocks-before < backlogBlocks {
+			return
+		}
+		running := sleepUntil(ctx, time.Now().Add(stampInterval), nil, drain)
+		if !running {
 			return
 		}
 		before = blocks
 	}
 }
 
-// await waits for a time or a wake. It reports false if the stamper is to end.
-func await(ctx context.Context, until time.Time, wake, last <-chan struct{}) bool {
+// sleepUntil sleeps until the given time or a signal on wake. It returns false if the stamper must
+// stop, because drain is closed or ctx is done.
+func sleepUntil(ctx context.Context, until time.Time, wake, drain <-chan struct{}) bool {
 	select {
 	case <-time.After(time.Until(until)):
 		return true
 	case <-wake:
 		return true
-	case <-last:
+	case <-drain:
 	case <-ctx.Done():
 	}
 	return false
 }
 
-func (s *Stamper) visitBlocks(ctx context.Context) (failure error) {
+// stampQueued stamps the queued blocks, and returns the last error. It continues past rejected
+// events. After any other error it requeues the remaining blocks.
+func (s *Stamper) stampQueued(ctx context.Context) (failure error) {
 	s.mu.Lock()
 	blocks := slices.Sorted(maps.Keys(s.blocks))
 	clear(s.blocks)
@@ -139,8 +182,8 @@ func (s *Stamper) visitBlocks(ctx context.Context) (failure error) {
 	for i, b := range blocks {
 		if _, err := s.stampBlock(ctx, b); err != nil {
 			failure = err
-			if !refusesEvent(err) {
-				s.visit(blocks[i:]...)
+			if !isEventRejected(err) {
+				s.enqueue(blocks[i:]...)
 				break
 			}
 		}
@@ -148,19 +191,21 @@ func (s *Stamper) visitBlocks(ctx context.Context) (failure error) {
 	return failure
 }
 
-// reviewUntil takes the review on, block by block.
-func (s *Stamper) reviewUntil(ctx context.Context, end time.Time) error {
-	if s.reviewFrom == math.MinInt64 { // between two reviews
-		if !s.asked.Swap(false) && (time.Now().Before(s.reviewAt) || !s.keeper()) {
+// reviewUntil starts a review if one is due, and advances it block by block until the deadline.
+func (s *Stamper) reviewUntil(ctx context.Context, deadline time.Time) error {
+	if s.reviewFrom == noReview {
+		requested := s.reviewRequested.Swap(false)
+		if !requested && (time.Now().Before(s.reviewAt) || !s.isKeeper()) {
 			if time.Now().After(s.reviewAt) {
-				s.endReview()
+				s.endReview() // another replica runs this review, so only schedule the next one
 			}
 			return nil
 		}
 		s.reviewAt = time.Now()
-		s.reviewFrom = math.MinInt64 + 1
+		s.reviewFrom = reviewStart
 	}
-	for began := time.Now(); s.reviewAt.Before(end) && began.Before(end); began = time.Now() {
+
+	for began := time.Now(); s.reviewAt.Before(deadline) && began.Before(deadline); began = time.Now() {
 		block, err := s.nextBlock(ctx)
 		if errors.Is(err, pgx.ErrNoRows) {
 			s.endReview()
@@ -171,7 +216,7 @@ func (s *Stamper) reviewUntil(ctx context.Context, end time.Time) error {
 		}
 		n, err := s.stampBlock(ctx, block)
 		s.reviewFrom = (block + 1) << blockBits
-		if s.reviewFrom == math.MinInt64 { // the last id
+		if s.reviewFrom == math.MinInt64 { // overflow: this block holds the highest possible id
 			s.endReview()
 			return err
 		}
@@ -179,34 +224,41 @@ func (s *Stamper) reviewUntil(ctx context.Context, end time.Time) error {
 			return err
 		}
 		if n == 0 {
-			s.reviewAt = began.Add(max(0, s.reviewAt.Sub(began)) + reviewRest)
+			s.reviewAt = began.Add(max(0, s.reviewAt.Sub(began)) + reviewIdleDelay)
 		}
 	}
 	return nil
 }
 
+// endReview ends the running review, if any, and schedules the next one.
 func (s *Stamper) endReview() {
-	s.reviewFrom = math.MinInt64
-	s.reviewAt = time.Now().Add(reviewEvery)
-	if s.Group != "" && s.OnPublished != nil || s.asked.Load() {
-		s.reviewAt = time.Now().Add(reviewForAll)
+	s.reviewFrom = noReview
+	s.reviewAt = time.Now().Add(reviewInterval)
+	stampsForAllGroups := s.Group != "" && s.OnPublished != nil
+	if stampsForAllGroups || s.reviewRequested.Load() {
+		s.reviewAt = time.Now().Add(shortReviewInterval)
 	}
 }
 
+// nextBlock returns the next block that the review must visit, or pgx.ErrNoRows at the end.
 func (s *Stamper) nextBlock(ctx context.Context) (int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
 	defer cancel()
 	block, err := s.queries().NextToStamp(ctx, eventsdb.NextToStampParams{
-		FromID: s.reviewFrom, GroupName: s.Group, Hooked: s.OnPublished != nil, PageSize: int64(s.reviewSize.Of(reviewRows)),
+		FromID:    s.reviewFrom,
+		GroupName: s.Group,
+		Hooked:    s.OnPublished != nil,
+		PageSize:  int64(s.reviewSize.Of(reviewRows)),
 	})
 	s.reviewSize.Note(err)
 	return block, err
 }
 
-// stampBlock stamps a block, and remembers it if that fails. After a timeout it stamps in parts.
+// stampBlock stamps one block, and requeues it on failure. After a timeout, blocks are stamped in
+// several smaller statements.
 func (s *Stamper) stampBlock(ctx context.Context, block int64) (stamped int, failure error) {
 	const blockSize = 1 << blockBits
-	for offset := 0; offset < blockSize && (failure == nil || refusesEvent(failure)); {
+	for offset := 0; offset < blockSize && (failure == nil || isEventRejected(failure)); {
 		size := min(s.stampSize.Of(blockSize), blockSize-offset)
 		from := block<<blockBits + int64(offset)
 		n, err := s.stampRange(ctx, from, from+int64(size-1))
@@ -216,76 +268,92 @@ func (s *Stamper) stampBlock(ctx context.Context, block int64) (stamped int, fai
 		failure = cmp.Or(err, failure)
 	}
 	if failure != nil {
-		s.visit(block)
+		s.enqueue(block)
 	}
 	return stamped, failure
 }
 
-// refusesEvent reports whether single events are the cause of err.
-func refusesEvent(err error) bool {
+// isEventRejected reports whether err was caused by individual events.
+func isEventRejected(err error) bool {
 	return isDataFault(err) && errtext.SQLState(err) != errtext.InsufficientPrivilege
 }
 
-// stampRange halves a range that the database refuses, until the offenders are alone.
+// stampRange stamps the ids in [from, to]. If the database rejects the range, it is bisected so
+// that only the offending events stay unstamped.
 func (s *Stamper) stampRange(ctx context.Context, from, to int64) (int, error) {
 	n, err := s.stamp(ctx, from, to)
-	if errtext.SQLState(err) == lockNotAvailable && !isHookError(err) {
-		s.lockedAt = time.Now()
+	if errtext.SQLState(err) == errtext.LockNotAvailable && !isHookError(err) {
+		s.lockedAt = time.Now() // makes the next attempt skip locked events
 		n, err = s.stamp(ctx, from, to)
 	}
 	switch {
-	case !refusesEvent(err):
+	case !isEventRejected(err):
 		return n, err
 	case from == to:
 		return 0, fmt.Errorf("event %d: %w", from, err)
 	}
+
 	middle := from + (to-from)/2
 	n, err = s.stampRange(ctx, from, middle)
-	if err != nil && !refusesEvent(err) {
+	if err != nil && !isEventRejected(err) {
 		return n, err
 	}
-	more, second := s.stampRange(ctx, middle+1, to)
-	return n + more, cmp.Or(second, err)
+	more, secondErr := s.stampRange(ctx, middle+1, to)
+	return n + more, cmp.Or(secondErr, err)
 }
 
+// stamp stamps the ids in [from, to] in one transaction, which includes the OnPublished hook. It
+// returns the number of stamped events.
 func (s *Stamper) stamp(ctx context.Context, from, to int64) (n int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
 	defer cancel()
 	began := time.Now()
 	hooked := s.OnPublished != nil
 	p := eventsdb.StampParams{
-		FromID: from, ToID: to, GroupName: s.Group, Hooked: hooked, Durable: s.Durable,
-		SkipLocked: hooked || began.Sub(s.lockedAt) < skipLockedFor, // another replica may freeze in its hook
+		FromID:    from,
+		ToID:      to,
+		GroupName: s.Group,
+		Hooked:    hooked,
+		Durable:   s.Durable,
+		// With a hook, never wait for a lock: the replica that holds it may hang in its hook.
+		SkipLocked: hooked || began.Sub(s.lockedAt) < skipLockedFor,
 	}
+
 	var ids []int64
 	if hooked {
-		err = pgsession.Within(ctx, s.Pool, s.marking(ctx), func(tx pgx.Tx) (err error) {
+		err = pgsession.Within(ctx, s.Pool, s.transactionKind(ctx), func(tx pgx.Tx) (err error) {
 			ids, err = eventsdb.New(pgsession.Statements(tx)).Stamp(ctx, p)
 			if err != nil {
 				return err
 			}
-			return s.hook(ctx, tx, ids)
+			return s.runHook(ctx, tx, ids)
 		})
 	} else {
 		ids, err = s.queries().Stamp(ctx, p)
 	}
+
 	if len(ids) > 0 {
 		s.Observe(Written{Published: len(ids), Took: time.Since(began), Err: err})
 	}
 	if err != nil {
-		s.noteFailover(err)
+		s.resetPoolIfReadOnly(err)
 		return 0, fmt.Errorf("set published_at: %w", err)
 	}
 	return len(ids), nil
 }
 
-// report logs when stamps begin to fail and when they work again.
+// report records the result of a round. It logs only when stamps begin to fail or recover.
 func (s *Stamper) report(ctx context.Context, err error) {
-	switch {
-	case ctx.Err() != nil || !s.Note(err):
-	case err != nil:
+	if ctx.Err() != nil {
+		return
+	}
+	changed := s.Note(err)
+	if !changed {
+		return
+	}
+	if err != nil {
 		s.log.Warn().Err(err).Msg("settle_failing")
-	default:
+	} else {
 		s.log.Info().Msg("settle_recovered")
 	}
 }

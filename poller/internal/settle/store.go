@@ -16,18 +16,25 @@ import (
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
-// Target says where and how outcomes and stamps are written.
+// Target configures where and how the [Store] and the [Stamper] write.
 type Target struct {
-	Pool        *pgxpool.Pool
-	Group       string
-	Subscribers []string                                                // their stored names
-	Lone        bool                                                    // outcomes go to the columns of events.outbox
-	Durable     bool                                                    // successes wait for the disk
-	OnPublished func(ctx context.Context, tx pgx.Tx, ids []int64) error // may be nil
-	Observe     func(Written)
+	Pool *pgxpool.Pool
+	// Group is the name of the subscribers' group. It is empty for the default group.
+	Group string
+	// Subscribers holds the subscribers' names as stored in the database, by subscriber index.
+	Subscribers []string
+	// Lone is true for the only subscriber of the default group. Its outcomes go to the columns of
+	// events.outbox, instead of to bits in events.outbox_mark.
+	Lone bool
+	// Durable makes the commit of successes wait for fsync. Failures always wait for it.
+	Durable bool
+	// OnPublished is an optional hook that runs in the transaction that sets published_at.
+	OnPublished func(ctx context.Context, tx pgx.Tx, ids []int64) error
+	// Observe receives the statistics of each write.
+	Observe func(Written)
 }
 
-// Written describes one write. After an Err all of it is written again.
+// Written holds the statistics of one write. If Err is set, the whole write will be repeated.
 type Written struct {
 	Published, Retried, Dead int
 	Took                     time.Duration
@@ -36,16 +43,17 @@ type Written struct {
 
 func (t *Target) queries() *eventsdb.Queries { return eventsdb.New(pgsession.Statements(t.Pool)) }
 
-// marking returns the kind of a transaction that marks events.
-func (t *Target) marking(ctx context.Context) pgsession.Kind {
+// transactionKind returns the kind of transaction in which to mark events. A transaction with an
+// application's hook gets a longer idle timeout.
+func (t *Target) transactionKind(ctx context.Context) pgsession.Kind {
 	if t.OnPublished == nil || pgsession.HasOwnCallbacks(ctx) {
 		return pgsession.Marking
 	}
 	return pgsession.MarkingWithHook
 }
 
-// hook runs what joins the transaction that marks events as published.
-func (t *Target) hook(ctx context.Context, tx pgx.Tx, ids []int64) error {
+// runHook calls OnPublished, if it is set and there are ids. It wraps an error in a [hookError].
+func (t *Target) runHook(ctx context.Context, tx pgx.Tx, ids []int64) error {
 	if t.OnPublished == nil || len(ids) == 0 {
 		return nil
 	}
@@ -55,45 +63,50 @@ func (t *Target) hook(ctx context.Context, tx pgx.Tx, ids []int64) error {
 	return nil
 }
 
-// noteFailover closes the pool's connections if err says that they lead to a standby now.
-func (t *Target) noteFailover(err error) {
+// resetPoolIfReadOnly closes the pool's connections if err shows that their server has become a
+// standby, as after a failover.
+func (t *Target) resetPoolIfReadOnly(err error) {
 	if errtext.SQLState(err) == errtext.ReadOnlyTransaction {
 		t.Pool.Reset()
 	}
 }
 
-// Store writes outcomes through the pool.
+// Store writes batches of outcomes through the connection pool. It is not safe for concurrent use.
 type Store struct {
 	Target
-	stamper *Stamper
-	others  otherTypes
-	locked  bool // somebody had locked events when it last wrote
+	stamper         *Stamper
+	wantedElsewhere wantedElsewhere
+	sawLocks        bool // whether the previous batch contained locked events
 
-	wholeUntil time.Time // see markPublished
+	// noSplitUntil is the time until which [Store.markPublished] uses only one connection.
+	noSplitUntil time.Time
 }
 
-// NewStore returns a store that tells a stamper where it has set bits.
+// NewStore returns a store that writes to t, and notifies s whenever it has set bits.
 func NewStore(t Target, s *Stamper) *Store { return &Store{Target: t, stamper: s} }
 
-// settleTimeout bounds one write. It is long: a disk that flushes slowly is no reason to settle
-// twice.
+// settleTimeout limits one write. It is generous, because a slow fsync is no reason to repeat the
+// write.
 const settleTimeout = 30 * time.Second
 
-// errLocked is returned for outcomes of events that somebody else has locked. The others are
-// written.
+// errLocked reports that another transaction has locked some events of a batch. The outcomes of the
+// other events were written.
 var errLocked = pgsession.ErrEventLocked
 
-// Settle writes a batch of outcomes, in id order. An open transaction that has changed an event, or
-// locked it, keeps the outcome of that event waiting, and no other.
+// Settle writes a batch of outcomes, which must be in id order. If another transaction has locked
+// some of the events, Settle writes the other outcomes and returns their settlements together with
+// errLocked. So a lock delays only the outcome of the locked event.
 func (st *Store) Settle(ctx context.Context, batch []queue.Outcome) (done []queue.Settlement, err error) {
 	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
 	defer cancel()
-	if !st.locked {
+	if !st.sawLocks {
 		done, err = st.write(ctx, batch)
-		if errtext.SQLState(err) != lockNotAvailable {
+		if errtext.SQLState(err) != errtext.LockNotAvailable {
 			return done, err
 		}
 	}
+
+	// This write or the previous one hit a lock. Find the locked events, and leave them out.
 	p := eventsdb.LockedEventsParams{Lone: st.Lone}
 	for _, o := range batch {
 		p.Ids = append(p.Ids, o.Row.ID)
@@ -103,19 +116,20 @@ func (st *Store) Settle(ctx context.Context, batch []queue.Outcome) (done []queu
 	if err != nil {
 		return nil, fmt.Errorf("look for locked events: %w", err)
 	}
-	st.locked = len(locked) > 0
+	st.sawLocks = len(locked) > 0
 	slices.Sort(locked)
-	free := slices.DeleteFunc(slices.Clone(batch), func(o queue.Outcome) bool {
+	unlocked := slices.DeleteFunc(slices.Clone(batch), func(o queue.Outcome) bool {
 		_, isLocked := slices.BinarySearch(locked, o.Row.ID)
 		return isLocked
 	})
-	if len(free) > 0 {
-		done, err = st.write(ctx, free)
+	if len(unlocked) > 0 {
+		done, err = st.write(ctx, unlocked)
 		if err != nil {
 			return nil, err
 		}
 	}
-	if st.locked {
+
+	if st.sawLocks {
 		which := fmt.Sprintf("event %d", locked[0])
 		if others := len(locked) - 1; others > 0 {
 			which += fmt.Sprintf(" and %d more", others)
@@ -125,23 +139,32 @@ func (st *Store) Settle(ctx context.Context, batch []queue.Outcome) (done []queu
 	return done, nil
 }
 
-// write writes a batch. After an error all of it can be written again.
+// write commits a batch and reports it to the observer and the stamper. After an error it is safe
+// to write the whole batch again.
 func (st *Store) write(ctx context.Context, batch []queue.Outcome) ([]queue.Settlement, error) {
 	began := time.Now()
 	w, err := st.commit(ctx, batch, false)
-	if escape := pgsession.Untranslatable(err); escape || errtext.SQLState(err) == cachedPlanChanged {
+	escape := pgsession.Untranslatable(err)
+	if escape || errtext.SQLState(err) == cachedPlanChanged {
 		w, err = st.commit(ctx, batch, escape)
 	}
 	if err != nil {
-		st.noteFailover(err)
+		st.resetPoolIfReadOnly(err)
 		err = fmt.Errorf("settle %d events (at most %s): %w", len(batch), settleTimeout, err)
 	}
-	retried, dead := w.count()
-	st.Observe(Written{Published: len(w.Published), Retried: retried, Dead: dead, Took: time.Since(began), Err: err})
+
+	retried, dead := w.countFailures()
+	st.Observe(Written{
+		Published: len(w.Published),
+		Retried:   retried,
+		Dead:      dead,
+		Took:      time.Since(began),
+		Err:       err,
+	})
 	if err != nil {
 		return nil, err
 	}
-	st.stamper.visit(w.Settle.MarkBlocks...)
+	st.stamper.enqueue(w.Settle.MarkBlocks...)
 	return w.Settlements(began), nil
 }
 
@@ -150,22 +173,25 @@ var (
 	errUnrecognised = errors.New("an event has just been deleted or replaced")
 )
 
-// commit writes the outcomes of those events that the database still has. escape is for a database
-// whose encoding lacks a character of an error.
+// commit writes the outcomes of the events that still exist. It returns the planned writes, even on
+// error. If escape is true, error texts are escaped, because the database's encoding cannot
+// represent one of their characters.
 func (st *Store) commit(ctx context.Context, batch []queue.Outcome, escape bool) (w *Writes, err error) {
-	how := Rules{Subscribers: st.Subscribers, Columns: st.Lone}
+	rules := Rules{Subscribers: st.Subscribers, Columns: st.Lone}
+	// plan also sets the result w, so that commit returns the last plan that was tried.
 	plan := func(lost map[*queue.Row]Loss) *Writes {
-		how.Lost = lost
-		w = SortOut(batch, how)
+		rules.Lost = lost
+		w = SortOut(batch, rules)
 		if escape {
 			pgsession.Escape(w.Retries.LastErrors, w.Dead.LastErrors, w.Settle.Errors)
 		}
-		// Failures are always durable: they are few, and an attempt that counts must not be forgotten.
-		retried, dead := w.count()
+		// Failures always wait for fsync. They are rare, and a counted attempt must not be lost.
+		retried, dead := w.countFailures()
 		w.Settle.Durable = st.Durable || retried+dead > 0
 		return w
 	}
-	how.elsewhere, err = st.others.of(ctx, st.queries(), st.Subscribers, batch)
+
+	rules.wantedElsewhere, err = st.wantedElsewhere.lookup(ctx, st.queries(), st.Subscribers, batch)
 	if err != nil {
 		return plan(nil), err
 	}
@@ -174,22 +200,27 @@ func (st *Store) commit(ctx context.Context, batch []queue.Outcome, escape bool)
 		if !errors.Is(err, errSuperseded) {
 			return w, err
 		}
-		how.Columns = false // published_at would take the events from that program's subscribers
+		// Another service has taken over the default group. Setting published_at would hide the
+		// events from its subscribers, so fall back to bits.
+		rules.Columns = false
 	}
 	err = st.commitBits(ctx, batch, plan)
 	return w, err
 }
 
-// planner returns the writes of a batch, without those for lost events.
+// planner plans the writes for a batch, and omits the events in lost.
 type planner func(lost map[*queue.Row]Loss) *Writes
 
-// commitBits writes a batch in one statement.
+// commitBits writes a batch as bits and owed rows. That takes one statement, unless the database
+// does not recognise an event (see identity.go). It then retries without the lost events.
 func (st *Store) commitBits(ctx context.Context, batch []queue.Outcome, plan planner) error {
 	q := st.queries()
-	if err := settleOwed(ctx, q, plan(nil), identify(batch, nil)); !errors.Is(err, errUnrecognised) {
+	if err := writeBitsAndOwed(ctx, q, plan(nil), identify(batch, nil)); !errors.Is(err, errUnrecognised) {
 		return err
 	}
-	server, err := q.ServerStarted(ctx) // first: the write fails if the server changes from here on
+
+	// Identify the server before the lookup, so that the write fails if a failover follows.
+	server, err := q.ServerStarted(ctx)
 	if err != nil {
 		return err
 	}
@@ -199,13 +230,14 @@ func (st *Store) commitBits(ctx context.Context, batch []queue.Outcome, plan pla
 	}
 	events := identify(batch, lost)
 	events.server = server
-	return settleOwed(ctx, q, plan(lost), events)
+	return writeBitsAndOwed(ctx, q, plan(lost), events)
 }
 
-// settleOwed writes owed rows and bits, if the database recognises the events.
-func settleOwed(ctx context.Context, q *eventsdb.Queries, w *Writes, events identities) (err error) {
-	w.Settle.FirstIds, w.Settle.LastIds = events.runs()
-	w.Settle.Identities = events.marks
+// writeBitsAndOwed writes to events.outbox_mark and events.outbox_owed. It returns errUnrecognised
+// if any row no longer matches its identity in events.
+func writeBitsAndOwed(ctx context.Context, q *eventsdb.Queries, w *Writes, events identities) (err error) {
+	w.Settle.FirstIds, w.Settle.LastIds = events.ranges()
+	w.Settle.Identities = events.fingerprints
 	w.Settle.Server = events.server
 	w.Owed, err = q.Settle(ctx, w.Settle)
 	if len(w.Owed) > 0 && !w.Owed[0].Recognised {
@@ -214,14 +246,19 @@ func settleOwed(ctx context.Context, q *eventsdb.Queries, w *Writes, events iden
 	return err
 }
 
-// commitColumns writes a lone subscriber's batch: without a lookup if it has only successes.
+// commitColumns writes a lone subscriber's batch to the columns of events.outbox.
 func (st *Store) commitColumns(ctx context.Context, batch []queue.Outcome, plan planner) error {
-	if w := plan(nil); len(w.Published) == len(batch) && st.OnPublished == nil && len(w.Settle.OwedIds) == 0 {
-		if all, err := st.markPublished(ctx, batch); all || err != nil {
+	// Fast path: plain successes need no separate lookup of lost events.
+	w := plan(nil)
+	onlySuccesses := len(w.Published) == len(batch) && len(w.Settle.OwedIds) == 0
+	if onlySuccesses && st.OnPublished == nil {
+		allMarked, err := st.markPublished(ctx, batch)
+		if allMarked || err != nil {
 			return err
 		}
 	}
-	return pgsession.Within(ctx, st.Pool, st.marking(ctx), func(tx pgx.Tx) error {
+
+	return pgsession.Within(ctx, st.Pool, st.transactionKind(ctx), func(tx pgx.Tx) error {
 		q := eventsdb.New(pgsession.Statements(tx))
 		lost, err := FindLost(ctx, q, rowsOf(batch))
 		if err != nil {
@@ -239,8 +276,10 @@ func (st *Store) commitColumns(ctx context.Context, batch []queue.Outcome, plan 
 }
 
 func (st *Store) writeColumns(ctx context.Context, tx pgx.Tx, q *eventsdb.Queries, w *Writes) (err error) {
-	if len(w.Settle.OwedIds) > 0 { // first: only an unpublished event becomes nobody's dead letter
-		if err := settleOwed(ctx, q, w, identities{}); err != nil {
+	// Owed rows must be written first. An event without a subscriber becomes a dead letter only
+	// while it is still unpublished.
+	if len(w.Settle.OwedIds) > 0 {
+		if err := writeBitsAndOwed(ctx, q, w, identities{}); err != nil {
 			return err
 		}
 	}
@@ -249,7 +288,7 @@ func (st *Store) writeColumns(ctx context.Context, tx pgx.Tx, q *eventsdb.Querie
 			return err
 		}
 	}
-	if err := st.hook(ctx, tx, w.Published); err != nil {
+	if err := st.runHook(ctx, tx, w.Published); err != nil {
 		return err
 	}
 	if len(w.Retries.Ids) > 0 {

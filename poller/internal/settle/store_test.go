@@ -13,13 +13,13 @@ func TestOnlyAServicesHookMayIdleForLonger(t *testing.T) {
 	t.Parallel()
 	plain := Target{}
 	hooked := Target{OnPublished: func(context.Context, pgx.Tx, []int64) error { return nil }}
-	if plain.marking(t.Context()) != pgsession.Marking {
-		t.Error("a write without a hook has the long limit")
+	if plain.transactionKind(t.Context()) != pgsession.Marking {
+		t.Error("a write without a hook has the long idle timeout")
 	}
-	if hooked.marking(pgsession.WithOwnCallbacks(t.Context())) != pgsession.Marking {
-		t.Error("our own hook has the long limit")
+	if hooked.transactionKind(pgsession.WithOwnCallbacks(t.Context())) != pgsession.Marking {
+		t.Error("a built-in hook has the long idle timeout")
 	}
-	if hooked.marking(t.Context()) != pgsession.MarkingWithHook {
-		t.Error("a service's hook has the short limit")
+	if hooked.transactionKind(t.Context()) != pgsession.MarkingWithHook {
+		t.Error("a service's hook has the short idle timeout")
 	}
 }

@@ -11,41 +11,46 @@ import (
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
-// otherTypes remembers which event types other programs want. Their events then cost this program
-// only a mark. For the rest, the database decides event by event whether nobody wants it.
-type otherTypes struct {
-	wanted map[string]bool
-	until  time.Time
+// wantedElsewhere caches whether other services subscribe to the event types that this worker does
+// not handle. If they do, the worker only marks such events as done. Otherwise the database checks
+// each event, and makes it a dead letter if it has no subscriber at all.
+type wantedElsewhere struct {
+	wanted    map[string]bool
+	expiresAt time.Time
 }
 
-const otherTypesLife = time.Second
+const wantedElsewhereTTL = time.Second
 
-// of returns the answer for each type in a batch that none of the own subscribers wants.
-func (t *otherTypes) of(ctx context.Context, q *eventsdb.Queries, own []string, batch []queue.Outcome) (map[string]bool, error) {
-	if now := time.Now(); now.After(t.until) {
-		*t = otherTypes{make(map[string]bool), now.Add(otherTypesLife)}
+// lookup returns a map from event type to whether another service subscribes to it. The map covers
+// every type in batch that has no subscriber in this worker. subscribers names this worker's own.
+func (c *wantedElsewhere) lookup(ctx context.Context, q *eventsdb.Queries, subscribers []string, batch []queue.Outcome) (map[string]bool, error) {
+	if now := time.Now(); now.After(c.expiresAt) {
+		c.wanted = make(map[string]bool)
+		c.expiresAt = now.Add(wantedElsewhereTTL)
 	}
+
 	var unknown []string
 	for _, o := range batch {
 		if !o.Row.Unclaimed {
 			continue
 		}
-		if _, known := t.wanted[o.Row.EventType]; !known {
-			t.wanted[o.Row.EventType] = false
+		if _, known := c.wanted[o.Row.EventType]; !known {
+			c.wanted[o.Row.EventType] = false
 			unknown = append(unknown, o.Row.EventType)
 		}
 	}
 	if len(unknown) == 0 {
-		return t.wanted, nil
+		return c.wanted, nil
 	}
-	wanted, err := q.WantedElsewhere(ctx, eventsdb.WantedElsewhereParams{EventTypes: unknown, Own: own})
+
+	wanted, err := q.WantedElsewhere(ctx, eventsdb.WantedElsewhereParams{EventTypes: unknown, Own: subscribers})
 	for _, name := range unknown {
-		t.wanted[name] = slices.Contains(wanted, name)
+		c.wanted[name] = slices.Contains(wanted, name)
 	}
-	return t.wanted, err
+	return c.wanted, err
 }
 
-// noSubscriber is the error of a dead letter that nobody wants.
+// noSubscriber returns the error text for a dead letter whose type has no subscriber.
 func noSubscriber(eventType string) string {
 	return dispatch.CleanError(fmt.Sprintf("no subscriber for event type %.200q in this worker", eventType))
 }

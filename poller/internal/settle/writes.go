@@ -12,22 +12,28 @@ import (
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
-// Rules says how outcomes are written.
+// Rules determines how outcomes are translated into writes.
 type Rules struct {
-	Subscribers []string            // their stored names
-	Columns     bool                // to events.outbox, for a lone subscriber; else as bits
-	elsewhere   map[string]bool     // event types that other programs want
-	Lost        map[*queue.Row]Loss // nothing is written about these
+	// Subscribers holds the subscribers' names as stored in the database, by subscriber index.
+	Subscribers []string
+	// Columns writes outcomes to the columns of events.outbox, which suits only a single
+	// subscriber. Otherwise each outcome sets a bit in events.outbox_mark, and a failure also
+	// writes an owed row to events.outbox_owed.
+	Columns bool
+	// wantedElsewhere holds the event types that other services subscribe to.
+	wantedElsewhere map[string]bool
+	// Lost holds the events that no longer exist. Nothing is written for them.
+	Lost map[*queue.Row]Loss
 }
 
-// Writes is a batch of outcomes, as the arrays that the queries take. It is pure.
+// Writes is a batch of outcomes, converted to the array parameters of the queries. It does no I/O.
 type Writes struct {
 	Published []int64
 	Retries   eventsdb.MarkRetryBatchParams
 	Dead      eventsdb.MarkDeadBatchParams
 	Settle    eventsdb.SettleParams
 
-	// The database's answers.
+	// The caller stores the queries' results here before it calls [Writes.Settlements].
 	Retried []eventsdb.MarkRetryBatchRow
 	Owed    []eventsdb.SettleRow
 
@@ -35,60 +41,69 @@ type Writes struct {
 	batch []queue.Outcome
 }
 
-// Values of events.outbox_settle that are no delays and no counts.
+// Sentinel arguments of the SQL function events.outbox_settle.
 const (
-	delayOfDead    = -1
-	DelayOfSuccess = -2
-	notOwed        = -1
+	delayOfDead    = -1 // as a delay: the event is a dead letter
+	DelayOfSuccess = -2 // as a delay: the event was delivered
+	notOwed        = -1 // as the old retry count: the event had no owed row
 )
 
 const (
-	// deadCount is the least retry_count of a dead letter, by which the specification finds it.
+	// deadCount is the minimum retry_count of a dead letter. The outbox specification identifies
+	// dead letters by this count.
 	deadCount = 10
 	// maxDelay caps a retry delay before SQL sees it, so that now() + delay cannot overflow.
 	maxDelay = 10 * 365 * 24 * time.Hour
-	// blockBits is how many low bits of an id are its place in a row of events.outbox_mark.
+	// blockBits is the number of low bits of an id that give its position within a block. A block
+	// is the range of ids that one row of events.outbox_mark covers.
 	blockBits = 10
 	blockMask = 1<<blockBits - 1
 )
 
-// SortOut plans the writes of a batch, which is in id order.
-func SortOut(batch []queue.Outcome, how Rules) *Writes {
-	w := &Writes{rules: how, batch: batch}
-	var unclaimed *queue.Row // the last one: all subscribers pass such an event
+// SortOut converts a batch, which must be in id order, into query parameters.
+func SortOut(batch []queue.Outcome, rules Rules) *Writes {
+	w := &Writes{rules: rules, batch: batch}
+	var lastOrphan *queue.Row
 	for _, o := range batch {
 		r := o.Row
-		if how.Lost[r] != 0 {
+		if rules.Lost[r] != 0 {
 			continue
 		}
 		success := o.Result.Kind == dispatch.Delivered
-		if r.Unclaimed && success && !how.elsewhere[r.EventType] && (unclaimed == nil || unclaimed.ID != r.ID) {
-			unclaimed = r
-			w.owe(r.ID, "", notOwed, deadCount, delayOfDead, noSubscriber(r.EventType))
+
+		// An event without any subscriber becomes a dead letter. Each subscriber reports the event
+		// as skipped, but it must be written only once.
+		isOrphan := r.Unclaimed && success && !rules.wantedElsewhere[r.EventType]
+		if isOrphan && (lastOrphan == nil || lastOrphan.ID != r.ID) {
+			lastOrphan = r
+			w.appendOwedRow(r.ID, "", notOwed, deadCount, delayOfDead, noSubscriber(r.EventType))
 		}
-		if r.Owed || o.Result.Receipt || !success && !how.Columns {
-			w.toOwed(o)
+
+		if r.Owed || o.Result.Receipt || (!success && !rules.Columns) {
+			w.addOwed(o)
 		}
-		if how.Columns && !r.Marked {
-			w.toColumns(o)
+		if rules.Columns && !r.Marked {
+			w.addColumns(o)
 		}
 	}
-	if !how.Columns {
-		w.toBits()
+	if !rules.Columns {
+		w.addBits()
 	}
 	return w
 }
 
-func (w *Writes) toColumns(o queue.Outcome) {
-	switch r := o.Row; {
+// addColumns adds the update of the event's row in events.outbox.
+func (w *Writes) addColumns(o queue.Outcome) {
+	r := o.Row
+	switch {
 	case o.Result.Kind == dispatch.Delivered || r.Owed:
 		w.Published = append(w.Published, r.ID)
 	case o.Result.Kind == dispatch.Retry:
 		w.Retries.Ids = append(w.Retries.Ids, r.ID)
 		w.Retries.RetryCounts = append(w.Retries.RetryCounts, r.RetryCount)
-		w.Retries.NewCounts = append(w.Retries.NewCounts, failures(o))
+		w.Retries.NewCounts = append(w.Retries.NewCounts, newRetryCount(o))
 		w.Retries.LastErrors = append(w.Retries.LastErrors, o.Result.Error)
-		w.Retries.DelaysUs = append(w.Retries.DelaysUs, delay(o).Microseconds())
+		w.Retries.DelaysUs = append(w.Retries.DelaysUs, retryDelay(o).Microseconds())
 	default:
 		w.Dead.Ids = append(w.Dead.Ids, r.ID)
 		w.Dead.RetryCounts = append(w.Dead.RetryCounts, r.RetryCount)
@@ -96,7 +111,8 @@ func (w *Writes) toColumns(o queue.Outcome) {
 	}
 }
 
-func (w *Writes) toOwed(o queue.Outcome) {
+// addOwed adds the change to the subscriber's row in events.outbox_owed.
+func (w *Writes) addOwed(o queue.Outcome) {
 	name := w.rules.Subscribers[o.Row.Subscriber]
 	old := int32(notOwed)
 	if o.Row.Owed {
@@ -104,15 +120,15 @@ func (w *Writes) toOwed(o queue.Outcome) {
 	}
 	switch o.Result.Kind {
 	case dispatch.Delivered:
-		w.owe(o.Row.ID, name, old, 0, DelayOfSuccess, "")
+		w.appendOwedRow(o.Row.ID, name, old, 0, DelayOfSuccess, "")
 	case dispatch.Retry:
-		w.owe(o.Row.ID, name, old, failures(o), delay(o).Microseconds(), o.Result.Error)
+		w.appendOwedRow(o.Row.ID, name, old, newRetryCount(o), retryDelay(o).Microseconds(), o.Result.Error)
 	default:
-		w.owe(o.Row.ID, name, old, max(failures(o), deadCount), delayOfDead, o.Result.Error)
+		w.appendOwedRow(o.Row.ID, name, old, max(newRetryCount(o), deadCount), delayOfDead, o.Result.Error)
 	}
 }
 
-func (w *Writes) owe(id int64, subscriber string, oldCount, newCount int32, delayUS int64, reason string) {
+func (w *Writes) appendOwedRow(id int64, subscriber string, oldCount, newCount int32, delayUS int64, reason string) {
 	p := &w.Settle
 	p.OwedIds = append(p.OwedIds, id)
 	p.Subscribers = append(p.Subscribers, subscriber)
@@ -122,20 +138,22 @@ func (w *Writes) owe(id int64, subscriber string, oldCount, newCount int32, dela
 	p.Errors = append(p.Errors, reason)
 }
 
-// toBits sets the bit of every outcome, block by block.
-func (w *Writes) toBits() {
+// addBits adds one bitmap per subscriber and block, with a bit set for each outcome.
+func (w *Writes) addBits() {
 	type bitmap [1 << blockBits / 8]byte
 	p := &w.Settle
 	bits := make([]bitmap, len(w.rules.Subscribers))
 	for i, o := range w.batch {
 		block := o.Row.ID >> blockBits
-		place := o.Row.ID & blockMask
+		position := o.Row.ID & blockMask
 		if w.rules.Lost[o.Row] == 0 {
-			bits[o.Row.Subscriber][place/8] |= 0x80 >> (place % 8)
+			bits[o.Row.Subscriber][position/8] |= 0x80 >> (position % 8)
 		}
 		if i+1 < len(w.batch) && w.batch[i+1].Row.ID>>blockBits == block {
 			continue
 		}
+
+		// This was the block's last outcome, so flush its bitmaps.
 		for s, name := range w.rules.Subscribers {
 			if bits[s] != (bitmap{}) {
 				p.MarkSubscribers = append(p.MarkSubscribers, name)
@@ -147,18 +165,20 @@ func (w *Writes) toBits() {
 	}
 }
 
-// failures is the retry_count of a row after a failed attempt. At the end of its type it stays.
-func failures(o queue.Outcome) int32 {
+// newRetryCount returns a row's retry_count after a failure. It saturates at the maximum of int32.
+func newRetryCount(o queue.Outcome) int32 {
 	if o.Result.Free || o.Row.RetryCount == math.MaxInt32 {
 		return o.Row.RetryCount
 	}
 	return o.Row.RetryCount + 1
 }
 
-func delay(o queue.Outcome) time.Duration { return min(max(o.Result.Delay, 0), maxDelay) }
+func retryDelay(o queue.Outcome) time.Duration {
+	return min(max(o.Result.Delay, 0), maxDelay)
+}
 
-// count returns how many outcomes are retries, and how many dead letters.
-func (w *Writes) count() (retried, dead int) {
+// countFailures returns the number of retries and of dead letters among the writes.
+func (w *Writes) countFailures() (retried, dead int) {
 	for _, us := range w.Settle.DelaysUs {
 		switch {
 		case us >= 0:
@@ -170,32 +190,40 @@ func (w *Writes) count() (retried, dead int) {
 	return retried + len(w.Retries.Ids), dead + len(w.Dead.Ids)
 }
 
-// Settlements reports the batch as committed by a transaction that began then.
+// Settlements returns one settlement for each outcome of the committed batch. began is the time at
+// which the transaction started.
 func (w *Writes) Settlements(began time.Time) []queue.Settlement {
 	type key struct {
 		id         int64
 		subscriber string
 	}
-	at := make(map[key]pgtype.Timestamptz, len(w.Retried)+len(w.Owed))
+	// A failure was applied only if the queries have returned a row for it.
+	dueAt := make(map[key]pgtype.Timestamptz, len(w.Retried)+len(w.Owed))
 	for _, r := range w.Retried {
-		at[key{r.ID, w.rules.Subscribers[0]}] = r.NextRetryAt
+		dueAt[key{r.ID, w.rules.Subscribers[0]}] = r.NextRetryAt
 	}
 	for _, r := range w.Owed {
-		at[key{r.ID, r.Subscriber}] = r.DueAt
+		dueAt[key{r.ID, r.Subscriber}] = r.DueAt
 	}
+
 	list := make([]queue.Settlement, len(w.batch))
 	for i, o := range w.batch {
-		s := queue.Settlement{Outcome: o, Applied: true, Bit: !w.rules.Columns, Reissued: w.rules.Lost[o.Row] == Reissued}
+		s := queue.Settlement{
+			Outcome:  o,
+			Applied:  true,
+			Bit:      !w.rules.Columns,
+			Reissued: w.rules.Lost[o.Row] == Reissued,
+		}
 		switch {
 		case o.Result.Kind == dispatch.Retry:
-			s.RetryAt = at[key{o.Row.ID, w.rules.Subscribers[o.Row.Subscriber]}]
-			s.DueAt = began.Add(delay(o))
+			s.RetryAt = dueAt[key{o.Row.ID, w.rules.Subscribers[o.Row.Subscriber]}]
+			s.DueAt = began.Add(retryDelay(o))
 			s.Applied = s.RetryAt.Valid
 		case o.Result.Kind == dispatch.Dead && (o.Row.Owed || s.Bit):
-			s.Applied = at[key{o.Row.ID, w.rules.Subscribers[o.Row.Subscriber]}].Valid
+			s.Applied = dueAt[key{o.Row.ID, w.rules.Subscribers[o.Row.Subscriber]}].Valid
 		case o.Row.Unclaimed:
-			s.Orphaned = at[key{id: o.Row.ID}].Valid
-			delete(at, key{id: o.Row.ID})
+			s.Orphaned = dueAt[key{id: o.Row.ID}].Valid
+			delete(dueAt, key{id: o.Row.ID}) // report the event for only one subscriber
 		}
 		list[i] = s
 	}

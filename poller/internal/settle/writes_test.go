@@ -16,16 +16,16 @@ import (
 
 func TestSortOut(t *testing.T) {
 	t.Parallel()
-	is := func(id int64, retryCount int32, o *dispatch.Outcome) queue.Outcome {
+	newOutcome := func(id int64, retryCount int32, o *dispatch.Outcome) queue.Outcome {
 		return queue.Outcome{Row: &queue.Row{ID: id, RetryCount: retryCount}, Result: o}
 	}
 	t.Run("each kind goes to its statement", func(t *testing.T) {
 		t.Parallel()
 		m := SortOut([]queue.Outcome{
-			is(1, 0, &dispatch.Outcome{Kind: dispatch.Delivered}),
-			is(2, 3, &dispatch.Outcome{Kind: dispatch.Retry, Error: "no", Delay: time.Minute}),
-			is(3, 9, &dispatch.Outcome{Kind: dispatch.Dead, Error: "never"}),
-			is(4, 1, &dispatch.Outcome{Kind: dispatch.Delivered}),
+			newOutcome(1, 0, &dispatch.Outcome{Kind: dispatch.Delivered}),
+			newOutcome(2, 3, &dispatch.Outcome{Kind: dispatch.Retry, Error: "no", Delay: time.Minute}),
+			newOutcome(3, 9, &dispatch.Outcome{Kind: dispatch.Dead, Error: "never"}),
+			newOutcome(4, 1, &dispatch.Outcome{Kind: dispatch.Delivered}),
 		}, Rules{Subscribers: []string{"only"}, Columns: true})
 		if !slices.Equal(m.Published, []int64{1, 4}) {
 			t.Errorf("published %v", m.Published)
@@ -38,12 +38,12 @@ func TestSortOut(t *testing.T) {
 			t.Errorf("dead %+v", d)
 		}
 	})
-	t.Run("delays are brought into what now() can be added to", func(t *testing.T) {
+	t.Run("delays are clamped so that now() + delay is valid", func(t *testing.T) {
 		t.Parallel()
 		for delay, want := range map[time.Duration]int64{
 			-time.Second: 0, 0: 0, time.Microsecond: 1, maxDelay: maxDelay.Microseconds(), math.MaxInt64: maxDelay.Microseconds(),
 		} {
-			m := SortOut([]queue.Outcome{is(1, 0, &dispatch.Outcome{Kind: dispatch.Retry, Delay: delay})}, Rules{Subscribers: []string{"only"}, Columns: true})
+			m := SortOut([]queue.Outcome{newOutcome(1, 0, &dispatch.Outcome{Kind: dispatch.Retry, Delay: delay})}, Rules{Subscribers: []string{"only"}, Columns: true})
 			if got := m.Retries.DelaysUs[0]; got != want {
 				t.Errorf("%s becomes %d µs, want %d", delay, got, want)
 			}
@@ -51,8 +51,8 @@ func TestSortOut(t *testing.T) {
 	})
 }
 
-// TestSortOutKeepsEveryOutcome checks that nothing is lost or doubled on the way through the
-// statements, and that the arrays of a statement are equally long.
+// TestSortOutKeepsEveryOutcome checks that each outcome appears in exactly one statement, and that
+// the array parameters of a statement have equal lengths.
 func TestSortOutKeepsEveryOutcome(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -82,7 +82,7 @@ func TestSortOutKeepsEveryOutcome(t *testing.T) {
 			t.Errorf("dead %+v", d)
 		}
 
-		// What the retry statement returns says which retries were applied.
+		// A retry counts as applied only if the statement returns its row.
 		var returned []eventsdb.MarkRetryBatchRow
 		applied := map[int64]bool{}
 		for _, id := range r.Ids {
