@@ -8,29 +8,37 @@ import (
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
-// batchSize is how many events a handler gets at once at most.
+// batchSize is the maximum number of events in one handler call.
 const batchSize = 500
 
-// batches reports whether a row is handled together with others. A row that has failed before comes
-// alone, and so does one whose batch has.
-func (h *Runner) batches(r *queue.Row) bool {
-	return r.State == queue.Pending && !r.Suspect && h.cfg.TakesBatches != nil && !r.Unwanted && h.cfg.TakesBatches(r.Subscriber, r.EventType)
+// isBatchable reports whether r may be delivered in a batch. Retries, and events from a batch that
+// failed as a whole, are delivered alone.
+func (h *Runner) isBatchable(r *queue.Row) bool {
+	if r.State != queue.Pending || r.Suspect || r.Unwanted {
+		return false
+	}
+	return h.cfg.TakesBatches != nil && h.cfg.TakesBatches(r.Subscriber, r.EventType)
 }
 
-// deliverBatch lets a subscriber handle an event together with others that are ready. The next
-// batch gathers while this one is under way.
+// deliverBatch delivers first together with other events that are ready. It does not wait for the
+// batch to fill, because the next batch accumulates while this one is being handled.
+//
+// A batch consists of runs. A run is a sequence of consecutive events of one aggregate.
 func (h *Runner) deliverBatch(first *queue.Row) {
-	from := first.Origin // a batch has one context
-	runs := first.Queue().Gather(first, batchSize, func(r *queue.Row) bool { return r.Origin == from && h.batches(r) })
-	h.Start() // for the events that do not fit
+	origin := first.Origin // provides the call's context, so all events must share it
+	runs := first.Queue().Gather(first, batchSize, func(r *queue.Row) bool {
+		return r.Origin == origin && h.isBatchable(r)
+	})
+	h.Start() // another goroutine takes the events that did not fit
 	if first.Paced {
 		h.cfg.WakeLoop()
 	}
+
 	events := h.decodeRuns(runs)
 	if len(events) == 0 {
 		return
 	}
-	h.cfg.DeliverBatch(from.Handling, first.Subscriber, events, func(outcomes []dispatch.Outcome) {
+	h.cfg.DeliverBatch(origin.Handling, first.Subscriber, events, func(outcomes []dispatch.Outcome) {
 		for _, run := range runs {
 			h.finishRun(run, events[:len(run)], outcomes[:len(run)])
 			events = events[len(run):]
@@ -39,21 +47,21 @@ func (h *Runner) deliverBatch(first *queue.Row) {
 	})
 }
 
-// finishRun hands the outcomes of a run over to the settler.
+// finishRun returns the outcomes of a run to the queue, which passes them on to be committed.
 func (h *Runner) finishRun(run queue.Run, events []*event.Event, outcomes []dispatch.Outcome) {
 	var report func(dispatch.Outcome)
 	failed := slices.IndexFunc(outcomes, func(o dispatch.Outcome) bool { return o.Kind != dispatch.Delivered })
 	if failed >= 0 {
 		report = h.reporter(run[failed], events[failed])
 	}
-	reload := run.EndAndReport(outcomes, report)
-	if reload {
+	wakeLoop := run.EndAndReport(outcomes, report)
+	if wakeLoop {
 		h.cfg.WakeLoop()
 	}
 }
 
-// decodeRuns returns the events of a batch. It cuts each run before an event that cannot be
-// decoded, which is handled alone.
+// decodeRuns returns the decoded events of a batch. It truncates each run, in place, before its
+// first undecodable event. That event is processed alone, and becomes a dead letter.
 func (h *Runner) decodeRuns(runs []queue.Run) (events []*event.Event) {
 	for i, run := range runs {
 		for j, r := range run {
@@ -62,7 +70,7 @@ func (h *Runner) decodeRuns(runs []queue.Run) (events []*event.Event) {
 				runs[i] = run[:j]
 				run.Keep(max(1, j))
 				if j == 0 {
-					h.pool.do(func() { h.deliverOne(r) })
+					h.pool.spawn(func() { h.deliverOne(r) })
 				}
 				break
 			}

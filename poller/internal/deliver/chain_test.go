@@ -16,7 +16,7 @@ import (
 
 const slots = 64
 
-// readyLanes returns twice as many ready lanes as there are slots.
+// readyLanes returns a queue with one event for each of 2*slots aggregates.
 func readyLanes() *queue.Set {
 	ls := queue.New(queue.Limits{Concurrency: slots, LaneCap: 1}, func(queue.Outcome) {})
 	for n := range 2 * slots {
@@ -63,7 +63,7 @@ func TestStartCallsOneGoroutine(t *testing.T) {
 		queues := readyLanes()
 		var called atomic.Int32
 		h := New(Config{Queues: func() *queue.Set { return queues }})
-		h.pool = newGoroutinePool(func() { called.Add(1) }) // it never gets to look for an event
+		h.pool = newGoroutinePool(func() { called.Add(1) }) // this job never polls the queue
 		h.Start()
 		h.Start()
 		h.Stop()

@@ -13,8 +13,9 @@ import (
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
-// Config connects a runner. The first six fields are those of poller.Config.
+// Config holds the dependencies of a [Runner].
 type Config struct {
+	// These fields are documented at poller.Config.
 	Deliver      func(ctx context.Context, subscriber int, e *event.Event, done func(dispatch.Outcome))
 	TakesBatches func(subscriber int, eventType string) bool
 	DeliverBatch func(ctx context.Context, subscriber int, events []*event.Event, done func([]dispatch.Outcome))
@@ -22,9 +23,12 @@ type Config struct {
 	Unclaimed    func(e *event.Event)
 	Namespace    uuid.UUID
 
-	Queues   func() *queue.Set
-	Owns     func() bool // false while another worker may own the outbox: no handler starts then
-	WakeLoop func()      // the fetch loop has something new to do
+	// Queues returns the current queues of all subscribers.
+	Queues func() *queue.Set
+	// Owns returns false while another worker may own the outbox. No handler starts then.
+	Owns func() bool
+	// WakeLoop notifies the fetch loop that it has new work.
+	WakeLoop func()
 	Log      zerolog.Logger
 }
 
@@ -32,41 +36,42 @@ type Config struct {
 type Runner struct {
 	cfg          Config
 	pool         *goroutinePool
-	coming       atomic.Bool // a goroutine has been called, and has not looked for an event yet
-	misspelt     misspelt
+	wakePending  atomic.Bool // whether a woken goroutine has yet to poll the queues
+	warner       envelopeWarner
 	notEnvelopes atomic.Int64
 }
 
-// New returns a runner without goroutines.
+// New returns a runner. It starts goroutines only when [Runner.Start] is called.
 func New(cfg Config) *Runner {
 	h := &Runner{cfg: cfg}
-	h.pool = newGoroutinePool(h.handle)
+	h.pool = newGoroutinePool(h.work)
 	return h
 }
 
-// Stop starts no more goroutines, and returns when all have ended. Call it once.
-func (h *Runner) Stop() { h.pool.end() }
+// Stop prevents new goroutines from starting, and waits for the running ones. Call it only once.
+func (h *Runner) Stop() { h.pool.stop() }
 
-// NotEnvelopes counts the events whose payload was not an envelope.
+// NotEnvelopes returns the number of decoded events whose payload was not an envelope.
 func (h *Runner) NotEnvelopes() int64 { return h.notEnvelopes.Load() }
 
-// Start starts as many handlers as there are lanes ready and slots free. It calls one goroutine,
-// and each that gets an event calls the next. So slow handlers fill all slots, and quick ones share
-// a few goroutines.
+// Start starts handlers for the events that are ready, up to the concurrency limit. It wakes only
+// one goroutine, and each goroutine that gets an event wakes the next. So slow handlers reach the
+// full concurrency, while fast ones share a few goroutines.
 func (h *Runner) Start() {
-	if h.coming.Load() || h.cfg.Queues().Startable() == 0 {
+	if h.wakePending.Load() || h.cfg.Queues().Startable() == 0 {
 		return
 	}
-	first := h.coming.CompareAndSwap(false, true)
+	first := h.wakePending.CompareAndSwap(false, true)
 	if first {
-		h.pool.call()
+		h.pool.start()
 	}
 }
 
-// handle takes one event after another until there is none for it. A handler may end this goroutine
-// (runtime.Goexit): the loop calls for another when that event's outcome is settled.
-func (h *Runner) handle() {
-	h.coming.Store(false) // before the first look, which then sees whatever a Start has left to it
+// work delivers events until none can start. If a handler ends this goroutine with runtime.Goexit,
+// the fetch loop starts another one when that event's outcome is committed.
+func (h *Runner) work() {
+	// Clear the flag before polling. A Start that saw it set relies on this poll to find its event.
+	h.wakePending.Store(false)
 	for h.cfg.Owns() {
 		r := h.cfg.Queues().Next()
 		if r == nil {
@@ -76,20 +81,23 @@ func (h *Runner) handle() {
 	}
 }
 
-// deliver lets a subscriber handle an event, perhaps together with others.
+// deliver delivers r, in a batch if possible, and wakes the next goroutine.
 func (h *Runner) deliver(r *queue.Row) {
-	if h.batches(r) {
+	if h.isBatchable(r) {
 		h.deliverBatch(r)
 		return
 	}
 	h.Start()
-	if r.Paced { // the loop sets a timer if the next call could not start
+	if r.Paced { // the fetch loop sets a timer if flow control delays the next call
 		h.cfg.WakeLoop()
 	}
 	h.deliverOne(r)
 }
 
+// deliverOne delivers a single event. An unwanted or undecodable event gets its outcome without a
+// handler call.
 func (h *Runner) deliverOne(r *queue.Row) {
+	// A retry or replay cannot be delivered if the subscriber no longer subscribes to its type.
 	if r.Unwanted && r.Owed {
 		h.cfg.Log.Error().Int64("event_id", r.ID).Str("event_type", r.EventType).Str("error", roster.Unwanted).Msg("event_dead")
 		h.finish(r, &dispatch.Outcome{Kind: dispatch.Dead, Error: roster.Unwanted, Passed: true})
@@ -99,20 +107,22 @@ func (h *Runner) deliverOne(r *queue.Row) {
 		h.finish(r, &dispatch.Outcome{Kind: dispatch.Delivered, Passed: true})
 		return
 	}
+
 	e, err := r.Event(h.decode)
 	if err != nil {
 		h.cfg.Log.Error().Int64("event_id", r.ID).Str("event_type", r.EventType).Err(err).Msg("event_dead")
 		h.finish(r, &dispatch.Outcome{Kind: dispatch.Dead, Error: dispatch.CleanError(err.Error()), Passed: true})
 		return
 	}
+
 	h.cfg.Deliver(r.Origin.Handling, r.Subscriber, e, func(o dispatch.Outcome) {
 		if o.Kind == dispatch.Delivered && !o.Receipt {
-			h.finish(r, queue.Delivered) // costs no allocation
+			h.finish(r, queue.Delivered) // the shared result avoids an allocation
 			return
 		}
-		result := o
-		reload := r.Queue().EndAndReport(queue.Outcome{Row: r, Result: &result}, h.reporter(r, e))
-		if reload {
+		result := o // copied here, so that o does not escape to the heap on the path above
+		wakeLoop := r.Queue().EndAndReport(queue.Outcome{Row: r, Result: &result}, h.reporter(r, e))
+		if wakeLoop {
 			h.cfg.WakeLoop()
 		}
 	})
@@ -126,26 +136,27 @@ func (h *Runner) reporter(r *queue.Row, e *event.Event) func(dispatch.Outcome) {
 	return func(stored dispatch.Outcome) { h.cfg.Report(r.Subscriber, e, stored) }
 }
 
-// decode makes the event that handlers see.
+// decode builds the event that handlers receive, and counts payloads that are not envelopes.
 func (h *Runner) decode(r *queue.Row) (e *event.Event, err error) {
 	e, isEnvelope, err := r.Decode(h.cfg.Namespace)
 	if err == nil && !isEnvelope && !r.Unwanted {
 		h.notEnvelopes.Add(1)
-		h.misspelt.look(r, h.cfg.Log)
+		h.warner.check(r, h.cfg.Log)
 	}
 	return e, err
 }
 
-// ReportUnclaimed tells the worker of an event that nobody subscribes to.
+// ReportUnclaimed passes an event that has no subscriber to [Config.Unclaimed].
 func (h *Runner) ReportUnclaimed(r *queue.Row) {
 	if e, err := r.Event(h.decode); err == nil {
 		h.cfg.Unclaimed(e)
 	}
 }
 
-// finish hands the outcome over to the settler and the lane on to its next event.
+// finish returns an outcome to the queue, which passes it on to be committed.
 func (h *Runner) finish(r *queue.Row, result *dispatch.Outcome) {
-	if r.Queue().End(queue.Outcome{Row: r, Result: result}) {
+	wakeLoop := r.Queue().End(queue.Outcome{Row: r, Result: result})
+	if wakeLoop {
 		h.cfg.WakeLoop()
 	}
 }

@@ -9,31 +9,31 @@ import (
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
-// misspelt warns of payloads that were probably meant as envelopes, once for each event type.
-// Publishers that use SQL learn of the mistake nowhere else.
-type misspelt struct {
+// envelopeWarner warns about payloads that look like misspelt envelopes, once per event type. A
+// publisher that inserts events with plain SQL has no other way to learn of the mistake.
+type envelopeWarner struct {
 	mu    sync.Mutex
-	types map[string]struct{} // that it has warned of
+	types map[string]struct{} // event types that were already reported
 }
 
-// misspeltTypes limits the warnings: a publisher may make up an event type for each event.
-const misspeltTypes = 100
+// maxWarnedTypes limits the warnings, because a publisher could use a new type for every event.
+const maxWarnedTypes = 100
 
-// look looks at a payload that is not an envelope.
-func (m *misspelt) look(r *queue.Row, log zerolog.Logger) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if _, warned := m.types[r.EventType]; warned || len(m.types) == misspeltTypes {
+// check logs a warning if r's payload, which is not a valid envelope, resembles one.
+func (w *envelopeWarner) check(r *queue.Row, log zerolog.Logger) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if _, warned := w.types[r.EventType]; warned || len(w.types) == maxWarnedTypes {
 		return
 	}
 	problem := event.Misspelt(r.Payload)
 	if problem == "" {
 		return
 	}
-	if m.types == nil {
-		m.types = make(map[string]struct{})
+	if w.types == nil {
+		w.types = make(map[string]struct{})
 	}
-	m.types[r.EventType] = struct{}{}
+	w.types[r.EventType] = struct{}{}
 	log.Warn().Int64("event_id", r.ID).Str("event_type", r.EventType).Str("problem", problem).
 		Msg("envelope_misspelt: the payload is delivered whole")
 }

@@ -5,75 +5,79 @@ import (
 	"sync/atomic"
 )
 
-// goroutinePool does a job on as many goroutines at once as it is called. Some of those that are
-// done wait for the next call: a goroutine begins with a small stack, and to grow it costs an event
-// that finds an idle worker, on cold caches, as much as its lane, its decoding and its context
-// together.
+// goroutinePool runs a fixed job concurrently, once for each call of start, and keeps a few idle
+// goroutines for reuse. That lowers latency, because a new goroutine has to grow its stack. On an
+// idle worker with cold caches, growing it costs as much as queueing an event, decoding it and
+// creating its context together.
 type goroutinePool struct {
-	job     func()
-	members sync.WaitGroup
-	calls   chan struct{} // taken by one that waits
-	waiting atomic.Int32
-	over    chan struct{}
+	job        func()
+	goroutines sync.WaitGroup
+	wake       chan struct{} // unbuffered; idle goroutines receive from it
+	idle       atomic.Int32
+	done       chan struct{} // closed by stop
 
-	mu    sync.Mutex // held to call: none comes after the end
-	ended bool
+	mu      sync.Mutex // ensures that start adds no goroutine after stop
+	stopped bool
 }
 
-// maxWaiting is how many wait. More are needed at once only where events come fast, and goroutines
-// find no rest.
-const maxWaiting = 8
+// maxIdle is the maximum number of idle goroutines. More are needed only under heavy load, and then
+// goroutines rarely become idle.
+const maxIdle = 8
 
 func newGoroutinePool(job func()) *goroutinePool {
-	return &goroutinePool{job: job, calls: make(chan struct{}), over: make(chan struct{})}
+	return &goroutinePool{job: job, wake: make(chan struct{}), done: make(chan struct{})}
 }
 
-// call starts the job once more. It does not block. After the end it does nothing.
-func (c *goroutinePool) call() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.ended {
+// start runs the job on an idle or a new goroutine. It never blocks, and does nothing after stop.
+func (p *goroutinePool) start() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.stopped {
 		return
 	}
 	select {
-	case c.calls <- struct{}{}:
+	case p.wake <- struct{}{}:
 	default:
-		c.members.Go(c.member)
+		p.goroutines.Go(p.loop)
 	}
 }
 
-// do runs something else on a goroutine that end waits for. The caller is a member.
-func (c *goroutinePool) do(job func()) { c.members.Go(job) }
+// spawn runs another job on a new goroutine, which stop also waits for. Only a goroutine of the
+// pool may call it.
+func (p *goroutinePool) spawn(job func()) { p.goroutines.Go(job) }
 
-// member works until it is not needed. The job may end its goroutine (runtime.Goexit).
-func (c *goroutinePool) member() {
+// loop is the body of each pooled goroutine. The job may end it with runtime.Goexit.
+func (p *goroutinePool) loop() {
 	for {
-		c.job()
-		if !c.wait() {
+		p.job()
+		woken := p.wait()
+		if !woken {
 			return
 		}
 	}
 }
 
-// wait reports whether another call came.
-func (c *goroutinePool) wait() bool {
-	defer c.waiting.Add(-1)
-	if c.waiting.Add(1) > maxWaiting {
+// wait idles until start wakes this goroutine. It returns false if the goroutine should exit,
+// because enough others are idle or the pool has stopped.
+func (p *goroutinePool) wait() bool {
+	idle := p.idle.Add(1)
+	defer p.idle.Add(-1)
+	if idle > maxIdle {
 		return false
 	}
 	select {
-	case <-c.calls:
+	case <-p.wake:
 		return true
-	case <-c.over:
+	case <-p.done:
 		return false
 	}
 }
 
-// end lets those that wait go, and returns when all are gone. It is called once.
-func (c *goroutinePool) end() {
-	c.mu.Lock()
-	c.ended = true
-	c.mu.Unlock()
-	close(c.over)
-	c.members.Wait()
+// stop releases the idle goroutines, and waits for all goroutines to exit. Call it only once.
+func (p *goroutinePool) stop() {
+	p.mu.Lock()
+	p.stopped = true
+	p.mu.Unlock()
+	close(p.done)
+	p.goroutines.Wait()
 }

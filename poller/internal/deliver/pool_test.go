@@ -10,19 +10,19 @@ import (
 func TestGoroutinePool(t *testing.T) {
 	t.Parallel()
 
-	t.Run("does the job as often as it is called, and at once", func(t *testing.T) {
+	t.Run("runs the job concurrently, once for each start", func(t *testing.T) {
 		t.Parallel()
 		synctest.Test(t, func(t *testing.T) {
 			release := make(chan struct{})
 			var doing, done atomic.Int32
-			c := newGoroutinePool(func() {
+			pool := newGoroutinePool(func() {
 				doing.Add(1)
 				<-release
 				done.Add(1)
 			})
-			const many = 3 * maxWaiting
+			const many = 3 * maxIdle
 			for range many {
-				c.call()
+				pool.start()
 			}
 			synctest.Wait()
 			if doing.Load() != many {
@@ -31,37 +31,37 @@ func TestGoroutinePool(t *testing.T) {
 			close(release)
 			synctest.Wait()
 			for range many {
-				c.call()
+				pool.start()
 			}
-			c.end()
+			pool.stop()
 			if done.Load() != 2*many {
 				t.Errorf("done %d times, called %d times", done.Load(), 2*many)
 			}
 		})
 	})
-	t.Run("some wait for the next call, and go in the end", func(t *testing.T) {
+	t.Run("keeps some idle goroutines until it is stopped", func(t *testing.T) {
 		t.Parallel()
 		synctest.Test(t, func(t *testing.T) {
 			release := make(chan struct{})
-			c := newGoroutinePool(func() { <-release })
-			for range 2 * maxWaiting {
-				c.call()
+			pool := newGoroutinePool(func() { <-release })
+			for range 2 * maxIdle {
+				pool.start()
 			}
 			close(release)
 			synctest.Wait()
-			if c.waiting.Load() != maxWaiting {
-				t.Errorf("%d wait", c.waiting.Load())
+			if pool.idle.Load() != maxIdle {
+				t.Errorf("%d goroutines are idle", pool.idle.Load())
 			}
-			c.call()
+			pool.start()
 			synctest.Wait()
-			if c.waiting.Load() != maxWaiting {
-				t.Errorf("after a call %d wait", c.waiting.Load())
+			if pool.idle.Load() != maxIdle {
+				t.Errorf("after a call %d goroutines are idle", pool.idle.Load())
 			}
-			c.end() // synctest fails the test if one remains
-			c.call()
+			pool.stop() // synctest fails the test if a goroutine leaks
+			pool.start()
 			synctest.Wait()
-			if c.waiting.Load() != 0 {
-				t.Errorf("a call after the end was answered")
+			if pool.idle.Load() != 0 {
+				t.Errorf("a goroutine was started after stop")
 			}
 		})
 	})
@@ -69,17 +69,17 @@ func TestGoroutinePool(t *testing.T) {
 		t.Parallel()
 		synctest.Test(t, func(t *testing.T) {
 			var done atomic.Int32
-			c := newGoroutinePool(func() {
+			pool := newGoroutinePool(func() {
 				done.Add(1)
 				runtime.Goexit()
 			})
 			for range 3 {
-				c.call()
+				pool.start()
 				synctest.Wait()
 			}
-			c.end()
-			if done.Load() != 3 || c.waiting.Load() != 0 {
-				t.Errorf("done %d times, %d wait", done.Load(), c.waiting.Load())
+			pool.stop()
+			if done.Load() != 3 || pool.idle.Load() != 0 {
+				t.Errorf("done %d times, %d goroutines are idle", done.Load(), pool.idle.Load())
 			}
 		})
 	})
