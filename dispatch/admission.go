@@ -2,8 +2,8 @@ package dispatch
 
 import "context"
 
-// Admission makes the calls of a handler wait for a scarce resource, such as a connection. The wait
-// comes before the handler's timeout starts, and uses no attempt. Batches are not admitted.
+// Admission makes handler calls wait for a scarce resource, such as a connection. The wait happens
+// before the handler's timeout starts, and uses up no attempt. It does not apply to batches.
 type Admission interface {
 	// Admit waits until a call may start. It returns the context for the call, and a function that
 	// the dispatcher calls when the call has ended. After an error the handler is not called, and
@@ -11,8 +11,8 @@ type Admission interface {
 	Admit(ctx context.Context) (admitted context.Context, release func(), err error)
 }
 
-// WithAdmission makes each call of a subscription wait for an [Admission]. Package outbox sets it
-// for the handlers that take a connection of a pool.
+// WithAdmission makes each call of a subscription wait for a. Package outbox uses it for handlers
+// that need a connection from a pool.
 func WithAdmission(a Admission) SubscribeOption {
 	return func(s *subscription) { s.admission = a }
 }

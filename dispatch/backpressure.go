@@ -7,121 +7,121 @@ import (
 	"github.com/rs/zerolog"
 )
 
-// BackPressured is a [Handler] that waits for its receiver for as long as that takes, such as one
-// that writes to a pipe. A receiver that pauses slows the worker down. It is no failure, so it must
-// use up no attempt.
+// BackPressured is a [Handler] that blocks for as long as its receiver needs, such as a handler
+// that writes to a pipe. A slow receiver then applies backpressure to the worker. That is not a
+// failure, and uses up no attempt.
 //
-// If BackPressure returns true when the handler is subscribed, its calls have no timeout, unless
-// [WithTimeout] sets one. Their context ends at shutdown only. A receiver that takes nothing for
-// five seconds is logged (receiver_stalled, later receiver_resumed) and shows in
+// If BackPressure returns true when the handler is subscribed, its calls have no timeout unless
+// [WithTimeout] sets one. Their context is cancelled only at shutdown. A receiver that accepts no
+// event for five seconds is logged (receiver_stalled, and later receiver_resumed) and listed by
 // [Dispatcher.Stalled].
 type BackPressured interface {
 	Handler
 	BackPressure() bool
 }
 
-// stalledAfter is how long a receiver may take nothing, while calls wait for it, before it counts
-// as stalled.
+// stalledAfter is how long calls may wait without progress before their receiver counts as stalled.
 const stalledAfter = 5 * time.Second
 
-// Stalled is a subscriber whose receiver takes nothing: see [BackPressured].
+// Stalled describes a subscriber whose receiver has stopped accepting events: see [BackPressured].
 type Stalled struct {
 	Subscriber string
-	Since      time.Time // when it last took an event, or was first offered one
+	Since      time.Time // time of the last progress, or the start of the first waiting call
 }
 
-// Stalled returns the subscribers that wait for a receiver that has stopped.
+// Stalled returns the subscribers whose receivers are stalled.
 func (d *Dispatcher) Stalled() []Stalled {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	var list []Stalled
 	for _, s := range d.subs {
-		if s.receiver == nil || s.caller != s {
+		if s.stallMonitor == nil || s.primary != s {
 			continue
 		}
-		if since := s.receiver.stalledSince(); !since.IsZero() {
+		if since := s.stallMonitor.stalledSince(); !since.IsZero() {
 			list = append(list, Stalled{s.name, since})
 		}
 	}
 	return list
 }
 
-// receiver watches what a [BackPressured] handler hands events to. It is stalled while calls are
-// under way of which none has ended for stalledAfter.
-type receiver struct {
-	log zerolog.Logger // with the subscriber's name
+// stallMonitor detects that the receiver of a [BackPressured] handler has stalled: calls are
+// running, but none has finished for stalledAfter.
+type stallMonitor struct {
+	log zerolog.Logger // includes the subscriber's name
 
-	mu       sync.Mutex
-	calls    int         // under way
-	progress time.Time   // when a call last ended by itself, or began while there was no other
-	timer    *time.Timer // calls look; nil before the first call
-	watching bool        // the timer runs
-	stalled  time.Time   // since when; zero: it takes events
+	mu        sync.Mutex
+	calls     int         // number of running calls
+	progress  time.Time   // last time that a call completed, or began with none running
+	timer     *time.Timer // calls check; nil before the first handler call
+	armed     bool        // whether timer is running
+	stalledAt time.Time   // start of the current stall, or zero
 }
 
-func (r *receiver) stalledSince() time.Time {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.stalled
+func (m *stallMonitor) stalledSince() time.Time {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.stalledAt
 }
 
-// begin is called before a call of the handler.
-func (r *receiver) begin() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.calls == 0 {
-		r.progress = time.Now()
+// begin records the start of a handler call.
+func (m *stallMonitor) begin() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.calls == 0 {
+		m.progress = time.Now()
 	}
-	r.calls++
-	r.watch(stalledAfter)
+	m.calls++
+	m.arm(stalledAfter)
 }
 
-// end is called after a call of the handler. An interrupted one says nothing about the receiver.
-func (r *receiver) end(interrupted bool) {
-	r.mu.Lock()
-	r.calls--
-	stalled := r.stalled
+// end records the end of a handler call. A call that a shutdown interrupted is not progress.
+func (m *stallMonitor) end(interrupted bool) {
+	m.mu.Lock()
+	m.calls--
+	stalled := m.stalledAt
 	if !interrupted {
-		r.progress = time.Now()
+		m.progress = time.Now()
 	}
-	if !interrupted || r.calls == 0 { // nobody waits any more
-		r.stalled = time.Time{}
+	if !interrupted || m.calls == 0 {
+		m.stalledAt = time.Time{}
 	}
-	r.watch(stalledAfter)
-	r.mu.Unlock()
-	// Never with the lock: the log can be the very pipe that is full.
+	m.arm(stalledAfter)
+	m.mu.Unlock()
+
+	// Log without the lock, because the log may go to the same pipe that is full.
 	if !interrupted && !stalled.IsZero() {
-		r.log.Info().Int64("stalled_for_ms", time.Since(stalled).Milliseconds()).Msg("receiver_resumed")
+		m.log.Info().Int64("stalled_for_ms", time.Since(stalled).Milliseconds()).Msg("receiver_resumed")
 	}
 }
 
-// watch starts the timer, which runs while calls are under way and the receiver is not known to be
-// stalled. To reset it for each call would cost more.
-func (r *receiver) watch(d time.Duration) {
+// arm starts the timer if calls are running and no stall is known. It leaves a running timer alone,
+// because resetting it for each call would cost more. The caller must hold mu.
+func (m *stallMonitor) arm(d time.Duration) {
 	switch {
-	case r.watching || r.calls == 0 || !r.stalled.IsZero():
+	case m.armed || m.calls == 0 || !m.stalledAt.IsZero():
 		return
-	case r.timer == nil:
-		r.timer = time.AfterFunc(d, r.look)
+	case m.timer == nil:
+		m.timer = time.AfterFunc(d, m.check)
 	default:
-		r.timer.Reset(d)
+		m.timer.Reset(d)
 	}
-	r.watching = true
+	m.armed = true
 }
 
-// look tells whether the receiver has stalled since the timer was started.
-func (r *receiver) look() {
-	r.mu.Lock()
-	r.watching = false
-	idle := time.Since(r.progress)
-	stalled := r.calls > 0 && idle >= stalledAfter
+// check runs when the timer fires. It either reports a stall or rearms the timer.
+func (m *stallMonitor) check() {
+	m.mu.Lock()
+	m.armed = false
+	idle := time.Since(m.progress)
+	stalled := m.calls > 0 && idle >= stalledAfter
 	if stalled {
-		r.stalled = r.progress
+		m.stalledAt = m.progress
 	} else {
-		r.watch(stalledAfter - idle)
+		m.arm(stalledAfter - idle)
 	}
-	r.mu.Unlock()
+	m.mu.Unlock()
 	if stalled {
-		r.log.Warn().Msg("receiver_stalled")
+		m.log.Warn().Msg("receiver_stalled")
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/outbox/outbox/event"
 )
 
-// pipe is a handler whose receiver takes one event at a time, whenever it likes.
+// pipe is a handler whose calls block until the test sends to the channel.
 type pipe chan struct{}
 
 func (p pipe) BackPressure() bool { return true }
@@ -26,7 +26,7 @@ func (p pipe) Handle(ctx context.Context, _ *event.Event) error {
 
 func TestBackPressure(t *testing.T) {
 	t.Parallel()
-	// offer dispatches n events at once and returns where their outcomes arrive.
+	// offer dispatches n events concurrently, and returns a channel of their outcomes.
 	offer := func(ctx context.Context, d *dispatch.Dispatcher, n int) <-chan dispatch.Outcome {
 		outcomes := make(chan dispatch.Outcome, n)
 		for range n {
@@ -34,21 +34,21 @@ func TestBackPressure(t *testing.T) {
 		}
 		return outcomes
 	}
-	subscribed := func(t *testing.T, opts ...dispatch.SubscribeOption) (*dispatch.Dispatcher, pipe, *logBook) {
+	subscribed := func(t *testing.T, opts ...dispatch.SubscribeOption) (*dispatch.Dispatcher, pipe, *logBuffer) {
 		t.Helper()
 		p := make(pipe)
-		book := &logBook{}
-		d := newDispatcher(t, dispatch.Config{Retry: oneMinute(), Log: book.logger()})
+		logs := &logBuffer{}
+		d := newDispatcher(t, dispatch.Config{Retry: oneMinute(), Log: logs.logger()})
 		if err := d.Subscribe(eventType, "printer", p, opts...); err != nil {
 			t.Fatal(err)
 		}
-		return d, p, book
+		return d, p, logs
 	}
 
-	t.Run("is waited for without an end, and told once", func(t *testing.T) {
+	t.Run("has no timeout, and a stall is logged once", func(t *testing.T) {
 		t.Parallel()
 		synctest.Test(t, func(t *testing.T) {
-			d, p, book := subscribed(t)
+			d, p, logs := subscribed(t)
 			began := time.Now()
 			outcomes := offer(t.Context(), d, 3)
 			time.Sleep(4 * time.Second)
@@ -61,8 +61,8 @@ func TestBackPressure(t *testing.T) {
 			if s := d.Stalled(); len(s) != 1 || s[0] != (dispatch.Stalled{Subscriber: "printer", Since: began}) {
 				t.Errorf("after an hour: %v", s)
 			}
-			if lines := book.lines(t, "receiver_stalled"); len(lines) != 1 || lines[0]["subscriber"] != "printer" || len(book.lines(t, "receiver_resumed")) != 0 {
-				t.Errorf("log: %s", book)
+			if lines := logs.lines(t, "receiver_stalled"); len(lines) != 1 || lines[0]["subscriber"] != "printer" || len(logs.lines(t, "receiver_resumed")) != 0 {
+				t.Errorf("log: %s", logs)
 			}
 			for range 3 {
 				p <- struct{}{}
@@ -73,22 +73,22 @@ func TestBackPressure(t *testing.T) {
 					t.Errorf("while it reads: %v", s)
 				}
 			}
-			time.Sleep(time.Hour) // with nothing to take
+			time.Sleep(time.Hour) // an idle receiver is not stalled
 			synctest.Wait()
 			if s := d.Stalled(); len(s) != 0 {
-				t.Errorf("at rest: %v", s)
+				t.Errorf("while idle: %v", s)
 			}
-			if lines := book.lines(t, "receiver_resumed"); len(lines) != 1 || lines[0]["stalled_for_ms"] != 3604000.0 ||
-				len(book.lines(t, "receiver_stalled")) != 1 || len(book.lines(t, "handler_exceeds_its_timeout")) != 0 {
-				t.Errorf("log: %s", book)
+			if lines := logs.lines(t, "receiver_resumed"); len(lines) != 1 || lines[0]["stalled_for_ms"] != 3604000.0 ||
+				len(logs.lines(t, "receiver_stalled")) != 1 || len(logs.lines(t, "handler_exceeds_its_timeout")) != 0 {
+				t.Errorf("log: %s", logs)
 			}
 		})
 	})
 
-	t.Run("of a slow receiver is no stall", func(t *testing.T) {
+	t.Run("a slow receiver is not stalled", func(t *testing.T) {
 		t.Parallel()
 		synctest.Test(t, func(t *testing.T) {
-			d, p, book := subscribed(t)
+			d, p, logs := subscribed(t)
 			outcomes := offer(t.Context(), d, 100)
 			for range 100 {
 				time.Sleep(4900 * time.Millisecond)
@@ -97,24 +97,24 @@ func TestBackPressure(t *testing.T) {
 					t.Errorf("%+v", out)
 				}
 			}
-			if book.String() != "" {
-				t.Errorf("log: %s", book)
+			if logs.String() != "" {
+				t.Errorf("log: %s", logs)
 			}
 		})
 	})
 
-	t.Run("that comes again is told again", func(t *testing.T) {
+	t.Run("each new stall is logged", func(t *testing.T) {
 		t.Parallel()
 		synctest.Test(t, func(t *testing.T) {
-			d, p, book := subscribed(t)
+			d, p, logs := subscribed(t)
 			outcomes := offer(t.Context(), d, 3)
 			for range 3 {
 				time.Sleep(time.Minute)
 				p <- struct{}{}
 				<-outcomes
 			}
-			if len(book.lines(t, "receiver_stalled")) != 3 || len(book.lines(t, "receiver_resumed")) != 3 {
-				t.Errorf("log: %s", book)
+			if len(logs.lines(t, "receiver_stalled")) != 3 || len(logs.lines(t, "receiver_resumed")) != 3 {
+				t.Errorf("log: %s", logs)
 			}
 		})
 	})
@@ -122,7 +122,7 @@ func TestBackPressure(t *testing.T) {
 	t.Run("leaves events untouched at shutdown", func(t *testing.T) {
 		t.Parallel()
 		synctest.Test(t, func(t *testing.T) {
-			d, _, book := subscribed(t)
+			d, _, logs := subscribed(t)
 			ctx, shutdown := context.WithCancel(t.Context())
 			outcomes := offer(ctx, d, 2)
 			time.Sleep(time.Minute)
@@ -132,21 +132,21 @@ func TestBackPressure(t *testing.T) {
 					t.Errorf("%+v", out)
 				}
 			}
-			if len(book.lines(t, "receiver_resumed")) != 0 || len(d.Stalled()) != 0 {
-				t.Errorf("%v, log: %s", d.Stalled(), book)
+			if len(logs.lines(t, "receiver_resumed")) != 0 || len(d.Stalled()) != 0 {
+				t.Errorf("%v, log: %s", d.Stalled(), logs)
 			}
 		})
 	})
 
-	t.Run("gives way to a timeout that the subscription asks for", func(t *testing.T) {
+	t.Run("WithTimeout overrides it", func(t *testing.T) {
 		t.Parallel()
 		synctest.Test(t, func(t *testing.T) {
-			d, _, book := subscribed(t, dispatch.WithTimeout(time.Minute))
+			d, _, logs := subscribed(t, dispatch.WithTimeout(time.Minute))
 			if out := d.Dispatch(t.Context(), 0, newEvent()); out.Kind != dispatch.Retry || out.Error != "timed out after 1m0s: context deadline exceeded" {
 				t.Errorf("%+v", out)
 			}
-			if len(book.lines(t, "receiver_stalled")) != 0 || len(d.Stalled()) != 0 {
-				t.Errorf("log: %s", book)
+			if len(logs.lines(t, "receiver_stalled")) != 0 || len(d.Stalled()) != 0 {
+				t.Errorf("log: %s", logs)
 			}
 		})
 	})

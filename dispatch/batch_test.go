@@ -24,11 +24,11 @@ func (f batchFunc) HandleBatch(ctx context.Context, events []*event.Event) error
 	return f(ctx, events)
 }
 
-type patientBatches struct{ batchFunc }
+type backPressuredBatches struct{ batchFunc }
 
-func (patientBatches) BackPressure() bool { return true }
+func (backPressuredBatches) BackPressure() bool { return true }
 
-// deliverBatch delivers an event of each type, each of another aggregate.
+// deliverBatch delivers one event of each type, each in its own aggregate.
 func deliverBatch(ctx context.Context, d *dispatch.Dispatcher, types ...string) (outcomes []dispatch.Outcome) {
 	events := make([]*event.Event, len(types))
 	for i := range events {
@@ -96,8 +96,8 @@ func TestBatchesFollowTheRulesOfCalls(t *testing.T) {
 	}{
 		"timeout":                 {after(time.Minute), dispatch.Retry, "timed out after 30s: ", "handler_exceeds_its_timeout"},
 		"timeout before shutdown": {after(2 * time.Hour), dispatch.Retry, "timed out after 30s: ", "event_failed"},
-		"back pressure":           {patientBatches{after(time.Minute)}, dispatch.Delivered, "", "receiver_stalled"},
-		"shutdown":                {patientBatches{after(2 * time.Hour)}, dispatch.Untouched, "", "event_interrupted"},
+		"back pressure":           {backPressuredBatches{after(time.Minute)}, dispatch.Delivered, "", "receiver_stalled"},
+		"shutdown":                {backPressuredBatches{after(2 * time.Hour)}, dispatch.Untouched, "", "event_interrupted"},
 		"panic":                   {batchFunc(func(context.Context, []*event.Event) error { panic("oh") }), dispatch.Retry, "panic: oh", "handler_panicked"},
 		"goexit":                  {batchFunc(func(context.Context, []*event.Event) error { runtime.Goexit(); return nil }), dispatch.Retry, "handler ended", "event_failed"},
 		"panic of the error": {
@@ -107,7 +107,7 @@ func TestBatchesFollowTheRulesOfCalls(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				var log logBook
+				var log logBuffer
 				d := newDispatcher(t, dispatch.Config{Log: log.logger()})
 				if err := d.Subscribe("A", "s", c.handler); err != nil {
 					t.Fatal(err)

@@ -7,25 +7,26 @@ import (
 	"github.com/outbox/outbox/event"
 )
 
-// Completion is the part of a [Transactional] handler's context that its transaction needs.
+// Completion is carried in the context of a [Transactional] handler. It tracks whether the handler
+// has recorded its success.
 type Completion struct {
 	Subscriber string
-	Done       bool // the transaction says that the subscriber has the event
+	Done       bool // whether the handler's transaction has recorded the delivery
 }
 
 type completionKey struct{}
 
-// CompletionOf returns the completion of the handler that ctx comes from; nil: it is not
+// CompletionOf returns the Completion in a handler's context, or nil if the handler is not
 // [Transactional].
 func CompletionOf(ctx context.Context) *Completion {
 	c, _ := ctx.Value(completionKey{}).(*Completion)
 	return c
 }
 
-// Transactional says that the handler records its success in its own transaction.
+// Transactional declares that the handler records its success in its own transaction.
 func Transactional() SubscribeOption { return func(s *subscription) { s.transactional = true } }
 
-// SelfCompleting is a [Handler] that is [Transactional] by itself.
+// SelfCompleting is a [Handler] that is [Transactional] without needing that option.
 type SelfCompleting interface {
 	Handler
 	Transactional()
@@ -33,13 +34,14 @@ type SelfCompleting interface {
 
 var errNotCompleted = errors.New("the handler returned nil without Complete in its transaction")
 
-// completing gives a handler its [Completion].
-type completing struct {
+// completingHandler adds a [Completion] to the context, and fails a call that returns nil without
+// completing it.
+type completingHandler struct {
 	Handler
 	subscriber string
 }
 
-func (h completing) Handle(ctx context.Context, e *event.Event) error {
+func (h completingHandler) Handle(ctx context.Context, e *event.Event) error {
 	c := &Completion{Subscriber: h.subscriber}
 	err := h.Handler.Handle(context.WithValue(ctx, completionKey{}, c), e)
 	if err == nil && !c.Done {

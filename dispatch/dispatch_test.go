@@ -44,15 +44,15 @@ func TestWhatAHandlerReturnsDecides(t *testing.T) {
 		{name: "backoff.Permanent is dead", h: failWith(fmt.Errorf("send: %w", backoff.Permanent(errBoom))), kind: dispatch.Dead, err: "send: boom"},
 		{name: "RetryAfter sets the delay", h: failWith(dispatch.RetryAfter(7*time.Second, errBoom)), kind: dispatch.Retry, delay: 7 * time.Second, err: "boom"},
 		{name: "a wrapped RetryAfter sets the delay", h: failWith(fmt.Errorf("send: %w", dispatch.RetryAfter(7*time.Second, errBoom))), kind: dispatch.Retry, delay: 7 * time.Second, err: "send: boom"},
-		{name: "a negative RetryAfter asks for nothing", h: failWith(dispatch.RetryAfter(-time.Hour, errBoom)), kind: dispatch.Retry, delay: time.Minute, err: "boom"},
-		{name: "nor does one of zero", h: failWith(dispatch.RetryAfter(0, errBoom)), kind: dispatch.Retry, delay: time.Minute, err: "boom"},
+		{name: "a negative RetryAfter has no effect", h: failWith(dispatch.RetryAfter(-time.Hour, errBoom)), kind: dispatch.Retry, delay: time.Minute, err: "boom"},
+		{name: "a zero RetryAfter has no effect", h: failWith(dispatch.RetryAfter(0, errBoom)), kind: dispatch.Retry, delay: time.Minute, err: "boom"},
 		{name: "RetryAfter is capped at ten years", h: failWith(dispatch.RetryAfter(1<<63-1, errBoom)), kind: dispatch.Retry, delay: 10 * 365 * 24 * time.Hour, err: "boom"},
 		{name: "Unavailable is tried again after a second", h: failWith(fmt.Errorf("send: %w", dispatch.Unavailable(errBoom))), kind: dispatch.Retry, delay: time.Second, err: "send: boom"},
-		{name: "unless it asks for more", h: failWith(dispatch.RetryAfter(time.Minute, dispatch.Unavailable(errBoom))), kind: dispatch.Retry, delay: time.Minute, err: "boom"},
+		{name: "RetryAfter overrides the delay of Unavailable", h: failWith(dispatch.RetryAfter(time.Minute, dispatch.Unavailable(errBoom))), kind: dispatch.Retry, delay: time.Minute, err: "boom"},
 		{name: "PerhapsUnavailable follows the ladder", h: failWith(dispatch.PerhapsUnavailable(errBoom)), kind: dispatch.Retry, delay: time.Minute, err: "boom"},
 		{name: "Permanent outweighs RetryAfter", h: failWith(dispatch.RetryAfter(time.Second, dispatch.Permanent(errBoom))), kind: dispatch.Dead, err: "boom"},
-		{name: "Permanent of nothing publishes", h: failWith(dispatch.Permanent(nil)), kind: dispatch.Delivered},
-		{name: "RetryAfter of nothing publishes", h: failWith(dispatch.RetryAfter(time.Second, nil)), kind: dispatch.Delivered},
+		{name: "Permanent of nil publishes", h: failWith(dispatch.Permanent(nil)), kind: dispatch.Delivered},
+		{name: "RetryAfter of nil publishes", h: failWith(dispatch.RetryAfter(time.Second, nil)), kind: dispatch.Delivered},
 		{name: "an error text that PostgreSQL refuses is cleaned", h: failWith(errors.New("a\x00b\xffc")), kind: dispatch.Retry, delay: time.Minute, err: "ab\uFFFDc"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
@@ -100,8 +100,8 @@ func TestAttempts(t *testing.T) {
 		{"the ninth failure retries", 0, 8, errBoom, dispatch.Retry},
 		{"the tenth failure is dead", 0, 9, errBoom, dispatch.Dead},
 		{"RetryAfter uses up no attempt", 0, 9, dispatch.RetryAfter(time.Second, errBoom), dispatch.Retry},
-		{"nor does Unavailable", 0, 9, dispatch.Unavailable(errBoom), dispatch.Retry},
-		{"PerhapsUnavailable does", 0, 10, dispatch.PerhapsUnavailable(errBoom), dispatch.Dead},
+		{"Unavailable uses up no attempt", 0, 9, dispatch.Unavailable(errBoom), dispatch.Retry},
+		{"PerhapsUnavailable uses up an attempt", 0, 10, dispatch.PerhapsUnavailable(errBoom), dispatch.Dead},
 		{"a redriven event that fails is dead again", 0, 14, errBoom, dispatch.Dead},
 		{"a redriven event that succeeds is published", 0, 14, nil, dispatch.Delivered},
 		{"the only failure is dead with one attempt", 1, 0, errBoom, dispatch.Dead},
@@ -119,7 +119,8 @@ func TestAttempts(t *testing.T) {
 	}
 }
 
-// A handler that refuses everything is perhaps at fault itself. One event dies, which shows that.
+// A handler that rejects every event may itself be broken. Only the first event becomes a dead
+// letter, which makes the problem visible.
 func TestPermanentIsBelievedOnce(t *testing.T) {
 	t.Parallel()
 	d := newDispatcher(t, dispatch.Config{})
@@ -195,17 +196,17 @@ func TestAudience(t *testing.T) {
 
 func TestUnclaimed(t *testing.T) {
 	t.Parallel()
-	book := &logBook{}
+	logs := &logBuffer{}
 	var calls []dispatch.Call
-	d := newDispatcher(t, dispatch.Config{Log: book.logger(), Called: func(c dispatch.Call) { calls = append(calls, c) }})
+	d := newDispatcher(t, dispatch.Config{Log: logs.logger(), Called: func(c dispatch.Call) { calls = append(calls, c) }})
 	for range 2 {
 		d.Unclaimed(newEvent())
 	}
 	if len(calls) != 2 || calls[0].Result != dispatch.ResultNoHandler {
 		t.Errorf("calls %+v", calls)
 	}
-	if lines := book.lines(t, "no_subscriber"); len(lines) != 1 || lines[0]["event_type"] != eventType {
-		t.Errorf("log: %s", book)
+	if lines := logs.lines(t, "no_subscriber"); len(lines) != 1 || lines[0]["event_type"] != eventType {
+		t.Errorf("log: %s", logs)
 	}
 }
 
@@ -252,17 +253,17 @@ func TestConcurrentEventsKeepTheirResultsApart(t *testing.T) {
 func TestLog(t *testing.T) {
 	t.Parallel()
 
-	run := func(t *testing.T, retryCount int, h dispatch.HandlerFunc) (*logBook, *event.Event) {
+	run := func(t *testing.T, retryCount int, h dispatch.HandlerFunc) (*logBuffer, *event.Event) {
 		t.Helper()
-		book := &logBook{}
-		d := newDispatcher(t, dispatch.Config{Retry: oneMinute(), Log: book.logger()})
+		logs := &logBuffer{}
+		d := newDispatcher(t, dispatch.Config{Retry: oneMinute(), Log: logs.logger()})
 		subscribe(t, d, "a", h)
 		e := attempt(retryCount + 1)
 		d.Dispatch(t.Context(), 0, e)
-		if strings.Contains(book.String(), "payload") {
-			t.Errorf("the payload is in the log: %s", book)
+		if strings.Contains(logs.String(), "payload") {
+			t.Errorf("the payload is in the log: %s", logs)
 		}
-		return book, e
+		return logs, e
 	}
 	fields := func(t *testing.T, line map[string]any, want map[string]any) {
 		t.Helper()
@@ -275,18 +276,18 @@ func TestLog(t *testing.T) {
 
 	t.Run("a success is silent", func(t *testing.T) {
 		t.Parallel()
-		book, _ := run(t, 0, succeed)
-		if book.String() != "" {
-			t.Errorf("log: %s", book)
+		logs, _ := run(t, 0, succeed)
+		if logs.String() != "" {
+			t.Errorf("log: %s", logs)
 		}
 	})
 
 	t.Run("a failed attempt is one warning with the facts", func(t *testing.T) {
 		t.Parallel()
-		book, e := run(t, 2, failWith(errBoom))
-		lines := book.lines(t, "event_failed")
-		if len(lines) != 1 || strings.Count(book.String(), "\n") != 1 {
-			t.Fatalf("log: %s", book)
+		logs, e := run(t, 2, failWith(errBoom))
+		lines := logs.lines(t, "event_failed")
+		if len(lines) != 1 || strings.Count(logs.String(), "\n") != 1 {
+			t.Fatalf("log: %s", logs)
 		}
 		fields(t, lines[0], map[string]any{
 			"level": "warn", "event_id": 42, "public_id": e.PublicID, "event_type": eventType,
@@ -297,18 +298,18 @@ func TestLog(t *testing.T) {
 
 	t.Run("a dead event is one error", func(t *testing.T) {
 		t.Parallel()
-		book, _ := run(t, 9, failWith(errBoom))
-		lines := book.lines(t, "event_dead")
-		if len(lines) != 1 || strings.Count(book.String(), "\n") != 1 {
-			t.Fatalf("log: %s", book)
+		logs, _ := run(t, 9, failWith(errBoom))
+		lines := logs.lines(t, "event_dead")
+		if len(lines) != 1 || strings.Count(logs.String(), "\n") != 1 {
+			t.Fatalf("log: %s", logs)
 		}
 		fields(t, lines[0], map[string]any{"level": "error", "attempt": 10, "error": "boom"})
 	})
 
 	t.Run("attempts that do not count are one line for each error", func(t *testing.T) {
 		t.Parallel()
-		book := &logBook{}
-		d := newDispatcher(t, dispatch.Config{Log: book.logger()})
+		logs := &logBuffer{}
+		d := newDispatcher(t, dispatch.Config{Log: logs.logger()})
 		subscribe(t, d, "a", func(_ context.Context, e *event.Event) error {
 			return dispatch.RetryAfter(time.Second, fmt.Errorf("no topic for %s", e.AggregateType))
 		})
@@ -318,7 +319,7 @@ func TestLog(t *testing.T) {
 			d.Dispatch(t.Context(), 0, e)
 		}
 		var lines []string
-		for _, line := range book.lines(t, "event_failed") {
+		for _, line := range logs.lines(t, "event_failed") {
 			lines = append(lines, fmt.Sprint(line["level"], " ", line["error"]))
 		}
 		if want := []string{"warn no topic for order", "warn no topic for customer"}; !slices.Equal(lines[:min(2, len(lines))], want) || slices.Contains(lines[2:], want[0]) {
@@ -326,12 +327,12 @@ func TestLog(t *testing.T) {
 		}
 	})
 
-	t.Run("a panic's stack is there once", func(t *testing.T) {
+	t.Run("a panic's stack is logged once", func(t *testing.T) {
 		t.Parallel()
-		book, _ := run(t, 0, panicsDeepInside)
-		lines := book.lines(t, "handler_panicked")
-		if len(lines) != 1 || len(book.lines(t, "event_failed")) != 1 || strings.Count(book.String(), "panicsDeepInside") != 1 {
-			t.Fatalf("log: %s", book)
+		logs, _ := run(t, 0, panicsDeepInside)
+		lines := logs.lines(t, "handler_panicked")
+		if len(lines) != 1 || len(logs.lines(t, "event_failed")) != 1 || strings.Count(logs.String(), "panicsDeepInside") != 1 {
+			t.Fatalf("log: %s", logs)
 		}
 		fields(t, lines[0], map[string]any{"level": "error", "event_id": 42, "subscriber": "a", "error": "panic: deep"})
 		if _, err := json.Marshal(lines[0]["stack"]); err != nil || !strings.Contains(fmt.Sprint(lines[0]["stack"]), "panicsDeepInside") {
@@ -342,7 +343,7 @@ func TestLog(t *testing.T) {
 
 func panicsDeepInside(context.Context, *event.Event) error { panic("deep") }
 
-// The log leaves out a long series of free failures, but no attempt that counts.
+// A long series of uncounted failures is not logged in full, but every counted attempt is.
 func TestReportLogsWhatIsStored(t *testing.T) {
 	t.Parallel()
 	var log strings.Builder

@@ -10,57 +10,58 @@ import (
 )
 
 const (
-	// DefaultMaxAttempts is the specification's: an event with retry_count ≥ 10 is a dead letter.
+	// DefaultMaxAttempts follows the outbox specification, in which an event with retry_count ≥ 10
+	// is a dead letter.
 	DefaultMaxAttempts = 10
 	// DefaultTimeout is how long a handler may take.
 	DefaultTimeout = 30 * time.Second
 )
 
-// Config configures a [Dispatcher]. The zero value takes every default.
+// Config configures a [Dispatcher]. The zero value is valid and selects the defaults.
 type Config struct {
 	// Retry decides when a failed event is tried again. Defaults to [DefaultRetry].
 	Retry RetryPolicy
-	// MaxAttempts is the number of attempts after which a failing event is dead: with 10,
-	// the tenth failure is. Attempts count for each subscriber.
-	// Defaults to [DefaultMaxAttempts].
+	// MaxAttempts is the number of failed attempts after which an event becomes a dead letter.
+	// Attempts are counted per subscriber. Defaults to [DefaultMaxAttempts].
 	MaxAttempts int
 	// Timeout is how long one handler call may take before its context is cancelled.
 	// [WithTimeout] overrides it for one subscriber. Defaults to [DefaultTimeout].
 	Timeout time.Duration
-	// Called is told of each handler call that has ended, on the call's goroutine. nil: nobody is.
+	// Called is invoked after each handler call, on the goroutine that delivers the event.
+	// Optional.
 	Called func(Call)
-	// Failed is told of each failed attempt when it is logged, except for those that never count,
-	// such as [RetryAfter]. Optional.
+	// Failed is invoked for each failed attempt when it is logged. It is not invoked for failures
+	// that never count, such as [RetryAfter]. Optional.
 	Failed func(Failure)
-	// CallerReports leaves the log line of a failed attempt to the caller, who may still decide
-	// that the attempt does not count, and then calls [Dispatcher.Report].
+	// CallerReports makes the caller responsible for logging failed attempts, with
+	// [Dispatcher.Report]. That lets the caller decide first whether an attempt counts.
 	CallerReports bool
-	// HandledElsewhere reports whether another group handles received events of a type. They are
-	// then no dead letters of this group. Optional.
+	// HandledElsewhere reports whether another group handles events of this type that were received
+	// from other services. If so, they do not become dead letters in this group. Optional.
 	HandledElsewhere func(eventType string) bool
-	// Log takes a line for each failed attempt, dead event, panic and overdue handler.
-	// Payloads are never logged. The zero value logs nothing.
+	// Log receives a line for each failed attempt, dead letter, panic and overdue handler. Payloads
+	// are never logged. The zero value logs nothing.
 	Log zerolog.Logger
 }
 
-// Dispatcher delivers events to subscribers. Register everything with [Dispatcher.Subscribe]
-// and [Dispatcher.Use] first; from the first [Dispatcher.Deliver] on the registration is
-// fixed. Deliver is safe for concurrent use.
+// Dispatcher delivers events to subscribers. Call [Dispatcher.Subscribe] and [Dispatcher.Use]
+// first, because the first [Dispatcher.Deliver] freezes the registration. Deliver is safe for
+// concurrent use.
 type Dispatcher struct {
 	registry
-	retry       RetryPolicy
-	maxAttempts int
-	timeout     time.Duration
-	called      func(Call)        // [Config.Called]
-	failed      func(Failure)     // [Config.Failed]
-	elsewhere   func(string) bool // [Config.HandledElsewhere]
-	reports     bool              // the opposite of [Config.CallerReports]
-	log         zerolog.Logger
-	calls       sync.Pool // of *call
-	twice       twiceEncoded
+	retry            RetryPolicy
+	maxAttempts      int
+	timeout          time.Duration
+	onCall           func(Call)        // [Config.Called]
+	onFailure        func(Failure)     // [Config.Failed]
+	handledElsewhere func(string) bool // [Config.HandledElsewhere]
+	logsFailures     bool              // the opposite of [Config.CallerReports]
+	log              zerolog.Logger
+	calls            sync.Pool // reusable *call values
+	doubleEncoding   doubleEncodingWarner
 }
 
-// New returns a dispatcher without subscribers, or everything that is wrong with cfg.
+// New returns a dispatcher without subscribers. If cfg is invalid, the error lists every problem.
 func New(cfg Config) (*Dispatcher, error) {
 	var errs []error
 	if cfg.MaxAttempts < 0 {
@@ -75,9 +76,17 @@ func New(cfg Config) (*Dispatcher, error) {
 	if len(errs) > 0 {
 		return nil, fmt.Errorf("dispatch config: %w", errors.Join(errs...))
 	}
-	d := &Dispatcher{retry: cfg.Retry, maxAttempts: cfg.MaxAttempts, timeout: cfg.Timeout, called: cfg.Called, elsewhere: cfg.HandledElsewhere, log: cfg.Log}
-	d.failed = cfg.Failed
-	d.reports = !cfg.CallerReports
+
+	d := &Dispatcher{
+		retry:            cfg.Retry,
+		maxAttempts:      cfg.MaxAttempts,
+		timeout:          cfg.Timeout,
+		onCall:           cfg.Called,
+		onFailure:        cfg.Failed,
+		handledElsewhere: cfg.HandledElsewhere,
+		logsFailures:     !cfg.CallerReports,
+		log:              cfg.Log,
+	}
 	if d.retry == nil {
 		d.retry = DefaultRetry()
 	}

@@ -1,25 +1,28 @@
-// Package dispatch is a part of the worker and not meant to be imported: package outbox has its
-// handlers, middleware and retry policies. It lets one subscriber handle one event, and decides
-// what the result means: delivered, retry, dead or untouched.
+// Package dispatch calls a subscriber's handler for an event, and turns the result into an
+// [Outcome]: delivered, retry, dead or untouched. It is part of the worker and is not meant to be
+// imported. Package outbox exports its handlers, middleware and retry policies.
 //
-// The way of an event through this package, a file a step:
+// An event passes through these files:
 //
-//	registry.go   who gets events of a type, with middleware applied
-//	dispatch.go   Deliver: call the handler → decide the outcome → log a failure
-//	call.go       the handler call: its timeout, its panics, what its error means
-//	retry.go      when the next attempt is due, or that there is none
+//	registry.go   finds the subscribers of the event's type, and applies middleware
+//	dispatch.go   calls the handler, decides the outcome and logs a failure
+//	call.go       applies the timeout, recovers a panic and classifies the error
+//	retry.go      computes the delay until the next attempt, if there is one
 //
-// A handler that waits for its receiver has no timeout: backpressure.go.
+// The handler's result determines the outcome:
 //
-// The handler's result decides ([Permanent], [RetryAfter], [RetryPolicy]):
+//	nil                      delivered
+//	an error                 retry, after a delay that the RetryPolicy chooses
+//	a panic                  the same as an error; the stack is logged once
+//	a timeout                the context is cancelled, and a later error counts as a timeout
+//	Permanent(err)           dead letter; backoff.Permanent has the same effect
+//	RetryAfter(d, err)       retry after d; the attempt does not count
+//	an error at shutdown     untouched; nothing is recorded
 //
-//	nil                       delivered
-//	an error                  retry, after a delay that the RetryPolicy chooses
-//	a panic                   the same; the stack goes to the log once
-//	no return within Timeout  its context is cancelled; an error returned then counts as a timeout
-//	Permanent(err)            dead: no further attempt (also backoff.Permanent)
-//	RetryAfter(d, err)        retry after d; the attempt does not count
-//	an error after ctx (the one given to Deliver) was cancelled: nothing is recorded
+// The receiver is the system that a handler calls, such as a webhook or a broker. Error wrappers
+// such as [Unavailable] and [Throttled] attribute a failure to it. The poller's circuit breaker and
+// adaptive rate limit act on them. A [BackPressured] handler waits for its receiver without a
+// timeout.
 //
-// The package knows no SQL. Of earlier events it only knows whether a handler refuses them all.
+// The package runs no SQL.
 package dispatch

@@ -8,13 +8,15 @@ import (
 	"github.com/cenkalti/backoff/v4"
 )
 
-// Permanent marks err as one that no retry can cure: the event becomes a dead letter at once.
+// Permanent marks err as an error that no retry can fix. The event becomes a dead letter
+// immediately.
 //
-// A handler that refuses one event after another is believed only once: perhaps the fault is its
-// own. The next events are retried, until it has taken another event.
+// If a handler returns Permanent for several events in a row, the handler itself may be broken. So
+// only the first event becomes a dead letter immediately. The following ones are retried as usual,
+// until the handler succeeds again.
 //
-// backoff.Permanent of github.com/cenkalti/backoff/v4 means the same. The mark is found through
-// wrapping and errors.Join, and it outweighs [RetryAfter]. Permanent(nil) is nil.
+// backoff.Permanent from github.com/cenkalti/backoff/v4 has the same effect. Both are detected
+// through wrapping and errors.Join, and take precedence over [RetryAfter]. Permanent(nil) is nil.
 func Permanent(err error) error {
 	if err == nil {
 		return nil
@@ -22,21 +24,23 @@ func Permanent(err error) error {
 	return &permanentError{err: err}
 }
 
-// Undeliverable is [Permanent] for an error that does not depend on the receiver: the message is
-// larger than it can be, or has no valid address. Each such event becomes a dead letter at once.
+// Undeliverable is like [Permanent], for an error that does not depend on the receiver, such as an
+// oversized message or an invalid address. Every such event becomes a dead letter immediately.
 func Undeliverable(err error) error {
 	if err == nil {
 		return nil
 	}
-	return &permanentError{err: err, sure: true}
+	return &permanentError{err: err, certain: true}
 }
 
-// RetryAfter asks for the next attempt after d instead of the retry policy's delay. Only this event
-// waits: [Throttled] makes the whole subscriber wait. The attempt does not count: the event never
-// dies of it. A d that is not positive asks for nothing. The delay is at least a second, and at
-// most ten years. If more than 1,000 events a second ask for it, it gets longer.
+// RetryAfter schedules the next attempt after d instead of the retry policy's delay. The attempt
+// does not count, so it never makes the event a dead letter. Other aggregates are not delayed. Use
+// [Throttled] to make the whole subscriber wait.
 //
-// RetryAfter(d, nil) is nil, as wrapping no error always is: it reports success.
+// The delay is at least one second and at most ten years. It is extended if more than 1,000 events
+// per second request a retry. If d is not positive, RetryAfter has no effect.
+//
+// RetryAfter(d, nil) is nil, which reports success.
 func RetryAfter(d time.Duration, err error) error {
 	if err == nil {
 		return nil
@@ -44,22 +48,25 @@ func RetryAfter(d time.Duration, err error) error {
 	return &retryAfterError{err: err, after: d}
 }
 
-// Unavailable says that the receiver is the cause of err, and not the event: nobody answers, or it
-// refuses everything. The attempt does not count, and the next one comes after a second. After
-// three such errors in a row all events wait for the receiver, and one at a time finds out whether
-// it is back. Unavailable(nil) is nil.
+// Unavailable marks err as caused by the receiver and not by the event: the receiver is
+// unreachable, or rejects every call. The attempt does not count, and the event is retried after
+// one second.
+//
+// Three such errors in a row open the subscriber's circuit breaker. All events then wait, and one
+// probe at a time tests whether the receiver has recovered. Unavailable(nil) is nil.
 func Unavailable(err error) error {
 	if err == nil {
 		return nil
 	}
-	return &scopedError{err: err, scope: ScopeReceiver, sure: true}
+	return &scopedError{err: err, scope: ScopeReceiver, certain: true}
 }
 
-// PerhapsUnavailable is [Unavailable] for an error that one event can cause too, such as a timeout.
-// The event's first such failure does not count, and the event is tried again within a second.
-// Later failures count, unless the receiver is down: events of three aggregates have failed, and
-// none has passed since. An error of a network connection (*net.OpError) is treated like this
-// without a mark.
+// PerhapsUnavailable is like [Unavailable], for an error that a single event can also cause, such
+// as a timeout. An event's first such failure does not count, and is retried within a second. Later
+// failures count unless the receiver is down, which means that events of three aggregates have
+// failed without a success in between.
+//
+// A network error (*net.OpError) is treated this way even if it is not wrapped.
 func PerhapsUnavailable(err error) error {
 	if err == nil {
 		return nil
@@ -67,9 +74,10 @@ func PerhapsUnavailable(err error) error {
 	return &scopedError{err: err, scope: ScopeReceiver}
 }
 
-// Overloaded says that the receiver takes nothing at the moment, as with the HTTP status 503. The
-// attempt does not count. Among successes the error slows the subscriber, like [Throttled] without
-// a pause. After ten in a row all events wait for the receiver. Overloaded(nil) is nil.
+// Overloaded reports that the receiver temporarily cannot accept calls, as with HTTP 503. The
+// attempt does not count. Occasional errors of this kind slow the subscriber, like [Throttled]
+// without a pause. Ten in a row open the circuit breaker, so that all events wait. Overloaded(nil)
+// is nil.
 func Overloaded(err error) error {
 	if err == nil {
 		return nil
@@ -77,23 +85,22 @@ func Overloaded(err error) error {
 	return &scopedError{err: err, scope: ScopeReceiver, overloaded: true}
 }
 
-// blockedPause is the time between two attempts with an event whose destination is blocked.
-const blockedPause = 5 * time.Second
+// blockedDelay is the default retry delay after a [Blocked] error.
+const blockedDelay = 5 * time.Second
 
-// Blocked says that the receiver is there, but the event's destination takes nothing now: a topic
-// is missing or forbidden, or a queue is full. The event is tried again after 5 s, or when a
-// [RetryAfter] says, and the attempt does not count. Events for other destinations go on.
-// Blocked(nil) is nil.
+// Blocked reports that the receiver is available, but the event's destination is not. For example,
+// a topic is missing or forbidden, or a queue is full. The attempt does not count. The event is
+// retried after 5 s, unless [RetryAfter] sets another delay. Events for other destinations
+// continue. Blocked(nil) is nil.
 func Blocked(err error) error {
 	if err == nil {
 		return nil
 	}
-	return &scopedError{err: err, scope: ScopeDestination, sure: true}
+	return &scopedError{err: err, scope: ScopeDestination, certain: true}
 }
 
-// PerhapsBlocked is [PerhapsUnavailable] for a quick rejection that often concerns only some
-// events, such as the HTTP status 404. While the receiver counts as away, each new event is still
-// tried once.
+// PerhapsBlocked is like [PerhapsUnavailable], for a quick rejection that often affects only some
+// events, such as HTTP 404. Even while the circuit breaker is open, each new event is tried once.
 func PerhapsBlocked(err error) error {
 	if err == nil {
 		return nil
@@ -101,12 +108,13 @@ func PerhapsBlocked(err error) error {
 	return &scopedError{err: err, scope: ScopeDestination}
 }
 
-// Throttled says that the receiver wants fewer calls, as with the HTTP status 429. The subscriber
-// slows down to the rate that the receiver takes, and the attempt does not count. If pause is
-// positive, the subscriber starts no call for that long.
+// Throttled reports that the receiver wants fewer calls, as with HTTP 429. An adaptive rate limit
+// slows the subscriber to the rate that the receiver accepts. The attempt does not count. If pause
+// is positive, the subscriber starts no call for that long.
 //
-// If an event is refused again while others pass, the limit is taken for that of one tenant. Then
-// only the event's aggregate waits, with a growing delay. Throttled(pause, nil) is nil.
+// If an event is throttled again while others succeed, the receiver's limit is assumed to be per
+// tenant. Then only the event's aggregate waits, with exponential backoff. Throttled(pause, nil) is
+// nil.
 func Throttled(pause time.Duration, err error) error {
 	if err == nil {
 		return nil
@@ -114,9 +122,9 @@ func Throttled(pause time.Duration, err error) error {
 	return &scopedError{err: RetryAfter(pause, err), scope: ScopeRate}
 }
 
-// Impatient returns an error for a test that waits for nothing. The attempt counts, and the next
-// one comes when the retry policy says, whatever delay err asks for. A permanent error makes a dead
-// letter at once, whatever the handler has refused before.
+// Impatient removes any requested delay from err, for tests that should not wait. The attempt
+// counts, and only the retry policy schedules the next one. A permanent error always makes the
+// event a dead letter, even if the handler has returned such errors before.
 func Impatient(err error) error {
 	if err == nil {
 		return nil
@@ -128,33 +136,39 @@ func Impatient(err error) error {
 	return plain
 }
 
-// Scope says which events a failure concerns. Only those wait.
+// Scope specifies which events a failure affects. Only those events are delayed.
 type Scope int
 
 // The scopes of a failure.
 const (
-	ScopeEvent       Scope = iota // this event: a plain error, [Permanent], [RetryAfter]
-	ScopeDestination              // the events for one topic or queue: [Blocked], [PerhapsBlocked]
-	ScopeRate                     // the calls beyond some rate: [Throttled]
-	ScopeReceiver                 // all events: [Unavailable], [PerhapsUnavailable], [Overloaded]
+	// ScopeEvent covers only the failed event. It is the scope of plain errors, [Permanent] and
+	// [RetryAfter].
+	ScopeEvent Scope = iota
+	// ScopeDestination covers the events for one topic or queue: see [Blocked] and
+	// [PerhapsBlocked].
+	ScopeDestination
+	// ScopeRate covers the calls that exceed the receiver's rate limit: see [Throttled].
+	ScopeRate
+	// ScopeReceiver covers all events: see [Unavailable], [PerhapsUnavailable] and [Overloaded].
+	ScopeReceiver
 )
 
-// ScopeOf returns the scope of a handler's error. The outermost mark decides, and [Permanent]
-// outweighs all others.
-func ScopeOf(err error) Scope { return failure(err).scope }
+// ScopeOf returns the scope of a handler's error. The outermost wrapper decides, except that
+// [Permanent] takes precedence over all others.
+func ScopeOf(err error) Scope { return classifyError(err).scope }
 
 type scopedError struct {
 	err        error
 	scope      Scope
-	sure       bool // the event cannot be the cause
+	certain    bool // the event cannot be the cause
 	overloaded bool // fewer calls may help
 }
 
 func (e *scopedError) Error() string { return e.err.Error() }
 func (e *scopedError) Unwrap() error { return e.err }
 
-// scopeMark returns the mark of an error that is not permanent.
-func scopeMark(err error) scopedError {
+// findScope returns the outermost scopedError in err, or a default if there is none.
+func findScope(err error) scopedError {
 	if e, ok := errors.AsType[*scopedError](err); ok {
 		return *e
 	}
@@ -165,8 +179,8 @@ func scopeMark(err error) scopedError {
 }
 
 type permanentError struct {
-	err  error
-	sure bool
+	err     error
+	certain bool
 }
 
 func (e *permanentError) Error() string { return e.err.Error() }
@@ -180,16 +194,16 @@ type retryAfterError struct {
 func (e *retryAfterError) Error() string { return e.err.Error() }
 func (e *retryAfterError) Unwrap() error { return e.err }
 
-// isPermanent reports whether err is permanent, and whether it is whoever the receiver is.
-func isPermanent(err error) (permanent, sure bool) {
+// isPermanent reports whether err is permanent. certain is true for an [Undeliverable] error.
+func isPermanent(err error) (permanent, certain bool) {
 	if e, ok := errors.AsType[*permanentError](err); ok {
-		return true, e.sure
+		return true, e.certain
 	}
 	_, ok := errors.AsType[*backoff.PermanentError](err)
 	return ok, false
 }
 
-// retryAfter returns the delay that err asks for, nil where it does not.
+// retryAfter returns the delay that err requests, or nil if it requests none.
 func retryAfter(err error) *time.Duration {
 	if e, ok := errors.AsType[*retryAfterError](err); ok && e.after > 0 {
 		return &e.after

@@ -30,7 +30,7 @@ func TestScopesOfFailure(t *testing.T) {
 		"overloaded":          {dispatch.Overloaded(no), dispatch.ScopeReceiver, time.Second, 0},
 		"throttled":           {dispatch.Throttled(-1, no), dispatch.ScopeRate, time.Second, 0},
 		"throttled for long":  {dispatch.Throttled(time.Hour, no), dispatch.ScopeRate, time.Hour, time.Hour},
-		"away":                {dispatch.Unavailable(no), dispatch.ScopeReceiver, time.Second, 0},
+		"unavailable":         {dispatch.Unavailable(no), dispatch.ScopeReceiver, time.Second, 0},
 		"network":             {&net.OpError{Op: "read", Err: no}, dispatch.ScopeReceiver, 0, 0},
 	} {
 		d, err := dispatch.New(dispatch.Config{})
@@ -46,6 +46,6 @@ func TestScopesOfFailure(t *testing.T) {
 		}
 	}
 	if err := errors.Join(dispatch.Blocked(nil), dispatch.Overloaded(nil), dispatch.Throttled(time.Second, nil)); err != nil {
-		t.Errorf("a mark made an error of nil: %v", err)
+		t.Errorf("a wrapper turned nil into an error: %v", err)
 	}
 }

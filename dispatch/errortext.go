@@ -5,12 +5,12 @@ import (
 	"unicode/utf8"
 )
 
-// MaxErrorBytes is the most that events.outbox.last_error keeps of an error.
+// MaxErrorBytes is the maximum length of an error text in events.outbox.last_error.
 const MaxErrorBytes = 2048
 
-// CleanError makes s storable as events.outbox.last_error: valid UTF-8 (each invalid byte
-// becomes U+FFFD), without NUL, at most [MaxErrorBytes] bytes, cut between runes. PostgreSQL
-// refuses the first two in a text value (22021), and then recording the failure would fail.
+// CleanError makes s safe to store in events.outbox.last_error. It replaces each invalid UTF-8 byte
+// with U+FFFD and removes NUL bytes, because PostgreSQL rejects both (SQLSTATE 22021). It also
+// truncates s to [MaxErrorBytes], at a rune boundary.
 func CleanError(s string) string {
 	if len(s) <= MaxErrorBytes && utf8.ValidString(s) && strings.IndexByte(s, 0) < 0 {
 		return s

@@ -25,7 +25,7 @@ func Example() {
 	err = errors.Join(
 		d.Subscribe("PaymentSucceeded", "receipt", dispatch.Typed(
 			func(_ context.Context, _ *event.Event, p payment) error {
-				fmt.Println("receipt over", p.Amount)
+				fmt.Println("receipt for", p.Amount)
 				return nil
 			})),
 		d.Subscribe(dispatch.AnyType, "audit", dispatch.HandlerFunc(
@@ -43,7 +43,7 @@ func Example() {
 		fmt.Printf("%s: %s %s %q\n", d.Subscribers()[subscriber], out.Kind, out.Delay, out.Error)
 	}
 	// Output:
-	// receipt over 990
+	// receipt for 990
 	// receipt: delivered 0s ""
 	// audit: retry 1m0s "audit is down for maintenance"
 }

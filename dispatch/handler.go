@@ -9,36 +9,38 @@ import (
 // Handler consumes one event. An event is delivered at least once, so Handle must be
 // idempotent; deduplicate on [event.Event.PublicID] where it matters.
 //
-// The context is cancelled at the subscriber's timeout and at shutdown, and it carries the
-// event ([event.FromContext]). The worker never abandons a handler that ignores its context:
-// see [Dispatcher.Deliver]. All subscribers of an event get the same *Event, at the same
-// time: read it, do not change it.
+// The context is cancelled at the subscriber's timeout and at shutdown, and it carries the event
+// ([event.FromContext]). The worker never abandons a handler that ignores its context: see
+// [Dispatcher.Deliver]. All subscribers share the same *Event concurrently, so a handler must not
+// modify it.
 type Handler interface {
 	Handle(ctx context.Context, e *event.Event) error
 }
 
-// HandlerFunc lets a function be a [Handler].
+// HandlerFunc adapts a function to the [Handler] interface.
 type HandlerFunc func(ctx context.Context, e *event.Event) error
 
 // Handle calls f.
 func (f HandlerFunc) Handle(ctx context.Context, e *event.Event) error { return f(ctx, e) }
 
-// Middleware wraps every subscriber's handler: logging, tracing, metrics. It runs inside the
-// subscriber's timeout and panic recovery. It is called once for each subscriber, when the
-// first event is dispatched, and not for each event. [SubscriberOf] tells it whose handler next is.
-// It sees batches only if it returns a [BatchWrapper].
+// Middleware wraps every subscriber's handler, for example to add logging, tracing or metrics. The
+// handler that it returns runs inside the subscriber's timeout and panic recovery.
+//
+// The function itself is called once per subscription, when the first event is dispatched. Use
+// [SubscriberOf] to get the subscriber's name. Middleware sees batches only if it returns a
+// [BatchWrapper].
 type Middleware func(next Handler) Handler
 
-// SubscriberOf returns the name of the subscriber whose handler a [Middleware] has been given, ""
-// for any other handler.
+// SubscriberOf returns the subscriber's name for a handler that was passed to a [Middleware]. It
+// returns "" for any other handler.
 func SubscriberOf(next Handler) string {
-	n, _ := next.(named)
+	n, _ := next.(namedHandler)
 	return n.subscriber
 }
 
-// named is a handler as middleware gets it. The name comes with the handler and not with the
-// context, since that would cost an allocation for each call.
-type named struct {
+// namedHandler carries the subscriber's name to middleware. Passing the name in the context would
+// cost an allocation per call.
+type namedHandler struct {
 	Handler
 	subscriber string
 }

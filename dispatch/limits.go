@@ -7,46 +7,49 @@ import (
 	"time"
 )
 
-// Limits bound the calls of one subscriber in one worker. The caller of [Dispatcher.Deliver] keeps
-// them, so waiting is outside the handler's timeout.
+// Limits holds one subscriber's concurrency and rate limits within a worker. The caller of
+// [Dispatcher.Deliver] enforces them, so waiting does not count towards the handler's timeout.
 type Limits struct {
-	Concurrency int     // calls at once; 0: as the worker says
-	Rate        float64 // events a second; 0: no limit
+	Concurrency int     // maximum concurrent calls; 0 selects the worker's setting
+	Rate        float64 // maximum events per second; 0 means no limit
 }
 
-// WithConcurrency sets how many events a subscriber handles at once, in place of the worker's
-// concurrency. It holds for all subscriptions of that name together.
+// WithConcurrency sets how many events a subscriber handles concurrently, and overrides the
+// worker's setting. All subscriptions with the same name share the limit.
 func WithConcurrency(n int) SubscribeOption {
 	return func(s *subscription) {
 		s.limits.Concurrency = n
 		if n <= 0 {
-			s.wrong = errors.Join(s.wrong, fmt.Errorf("concurrency must be positive, not %d", n))
+			s.optionErr = errors.Join(s.optionErr, fmt.Errorf("concurrency must be positive, not %d", n))
 		}
 	}
 }
 
-// WithRate lets a subscriber get at most so many events in a period, evenly spaced. Retries count,
-// and so does each event of a batch. It holds for all subscriptions of that name together, in each
-// replica by itself.
+// WithRate sets a subscriber's rate limit in each replica. WithRate(20, time.Second) allows 20
+// evenly spaced events per second. Retries count towards the limit, and so does each event of a
+// batch. All subscriptions with the same name share the limit.
 func WithRate(events int, per time.Duration) SubscribeOption {
 	return func(s *subscription) {
 		s.limits.Rate = float64(events) / per.Seconds()
 		if events <= 0 || per <= 0 {
-			s.wrong = errors.Join(s.wrong, fmt.Errorf("rate must be positive, not %d in %s", events, per))
+			s.optionErr = errors.Join(s.optionErr, fmt.Errorf("rate must be positive, not %d in %s", events, per))
 		}
 	}
 }
 
-// or fills the limits that l leaves open.
-func (l Limits) or(o Limits) Limits {
-	return Limits{cmp.Or(l.Concurrency, o.Concurrency), cmp.Or(l.Rate, o.Rate)}
+// withFallback returns l with its unset fields taken from fallback.
+func (l Limits) withFallback(fallback Limits) Limits {
+	return Limits{
+		Concurrency: cmp.Or(l.Concurrency, fallback.Concurrency),
+		Rate:        cmp.Or(l.Rate, fallback.Rate),
+	}
 }
 
 // Limits returns the limits of each subscriber, in the order of [Dispatcher.Subscribers].
 func (r *registry) Limits() []Limits {
 	limits := make([]Limits, len(r.Subscribers()))
 	for _, s := range r.subs {
-		limits[s.index] = limits[s.index].or(s.limits)
+		limits[s.index] = limits[s.index].withFallback(s.limits)
 	}
 	return limits
 }

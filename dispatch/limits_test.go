@@ -16,10 +16,10 @@ func TestLimitsBelongToTheSubscriber(t *testing.T) {
 	subscribe(t, d, "slow", h, dispatch.WithRate(30, time.Minute))
 	subscribe(t, d, "quick", h)
 	for want, option := range map[string]dispatch.SubscribeOption{
-		"another rate or concurrency": dispatch.WithRate(1, time.Second),
-		"not 0 in 1s":                 dispatch.WithRate(0, time.Second),
-		"not 1 in 0s":                 dispatch.WithRate(1, 0),
-		"must be positive, not 0":     dispatch.WithConcurrency(0),
+		"a different rate or concurrency": dispatch.WithRate(1, time.Second),
+		"not 0 in 1s":                     dispatch.WithRate(0, time.Second),
+		"not 1 in 0s":                     dispatch.WithRate(1, 0),
+		"must be positive, not 0":         dispatch.WithConcurrency(0),
 	} {
 		if err := d.Subscribe("Other", "slow", h, option); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want %q", err, want)

@@ -27,7 +27,7 @@ func newEvent() *event.Event {
 	}
 }
 
-// attempt is an event that has failed before.
+// attempt returns an event on its nth attempt.
 func attempt(n int) *event.Event {
 	e := newEvent()
 	e.Attempt = n
@@ -65,28 +65,28 @@ type policyFunc func(attempt int) (time.Duration, bool)
 
 func (f policyFunc) Delay(attempt int) (time.Duration, bool) { return f(attempt) }
 
-// logBook collects log lines.
-type logBook struct {
+// logBuffer collects log lines. It is safe for concurrent use.
+type logBuffer struct {
 	mu  sync.Mutex
 	buf bytes.Buffer
 }
 
-func (b *logBook) Write(p []byte) (int, error) {
+func (b *logBuffer) Write(p []byte) (int, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.buf.Write(p)
 }
 
-func (b *logBook) logger() zerolog.Logger { return zerolog.New(b) }
+func (b *logBuffer) logger() zerolog.Logger { return zerolog.New(b) }
 
-func (b *logBook) String() string {
+func (b *logBuffer) String() string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.buf.String()
 }
 
 // lines returns the lines whose event name is msg.
-func (b *logBook) lines(t testing.TB, msg string) []map[string]any {
+func (b *logBuffer) lines(t testing.TB, msg string) []map[string]any {
 	t.Helper()
 	var found []map[string]any
 	dec := json.NewDecoder(bytes.NewReader([]byte(b.String())))

@@ -6,43 +6,42 @@ import (
 	"github.com/outbox/outbox/event"
 )
 
-// Result is what one handler call came to.
+// Result classifies a finished handler call for observers, such as metrics.
 type Result string
 
 // The results of a [Call].
 const (
-	ResultDelivered   Result = "delivered"   // nil was returned
-	ResultFailed      Result = "failed"      // it is tried again, if the event is
-	ResultPermanent   Result = "permanent"   // it is not
-	ResultInterrupted Result = "interrupted" // by a shutdown: it does not count
-	ResultNoHandler   Result = "no_handler"  // nobody subscribes to the event type; Subscriber is empty
+	ResultDelivered   Result = "delivered"   // the handler returned nil
+	ResultFailed      Result = "failed"      // the handler failed, and a retry may help
+	ResultPermanent   Result = "permanent"   // the handler returned a permanent error
+	ResultInterrupted Result = "interrupted" // the call was cut short and does not count
+	ResultNoHandler   Result = "no_handler"  // the type has no subscriber; Subscriber is empty
 )
 
-// Call is one handler call that has ended.
+// Call describes a finished handler call.
 type Call struct {
 	Event      *event.Event
 	Subscriber string
 	Result     Result
 	Took       time.Duration
-	// Error is why it failed, as [CleanError] returns it; empty: it did not.
+	// Error is the error text, sanitised by [CleanError]. It is empty after a success.
 	Error string
-	// Free says that the attempt does not count: see [RetryAfter].
+	// Free is true if the attempt does not count: see [RetryAfter].
 	Free bool
 }
 
-// Failure is a failed attempt, for an event's history.
+// Failure describes a failed attempt, for the event's history.
 type Failure struct {
 	Event      *event.Event
-	Subscriber string // empty: nobody subscribes to the event's type
+	Subscriber string // empty if the event's type has no subscriber
 	Took       time.Duration
-	Error      string // as [CleanError] returns it
-	// Stack is that of a panic: valid UTF-8, and at most [MaxStackBytes] long.
+	Error      string // sanitised by [CleanError]
+	// Stack is the stack trace of a panic. It is valid UTF-8, and at most [MaxStackBytes] long.
 	Stack string
-	// Free says that the caller of [Dispatcher.Report] did not count the attempt.
+	// Free is true if the caller of [Dispatcher.Report] did not count the attempt.
 	Free bool
 }
 
-// result is the verdict's name for observers.
 func (v verdict) result() Result {
 	switch v {
 	case delivered:

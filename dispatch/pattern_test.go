@@ -29,7 +29,7 @@ func FuzzTypePatterns(f *testing.F) {
 			parts[i] = regexp.QuoteMeta(parts[i])
 		}
 		want := regexp.MustCompile(`(?s)^` + strings.Join(parts, ".*") + `$`).MatchString(eventType)
-		for range 2 { // the second answer is remembered
+		for range 2 { // the second lookup uses the cache
 			if got := len(d.Audience(eventType)) == 1; got != want {
 				t.Fatalf("%q matches %q: %t", pattern, eventType, got)
 			}
@@ -59,7 +59,7 @@ func TestOverlappingPatternsNeedOneHandler(t *testing.T) {
 	if !slices.Equal(d.Types()[0], types) || len(d.Audience("OrderPaid")) != 1 {
 		t.Errorf("types %q, audience %v", d.Types(), d.Audience("OrderPaid"))
 	}
-	for i := range 5000 { // more than are remembered
+	for i := range 5000 { // more types than the cache holds
 		if got := d.Audience("Order" + strconv.Itoa(i) + "Paid"); len(got) != 1 {
 			t.Fatalf("audience %v", got)
 		}

@@ -9,57 +9,69 @@ import (
 	"github.com/outbox/outbox/event"
 )
 
-// passes reports whether an event passes a subscriber by. Only received events do.
-func (s *subscription) passes(e *event.Event) bool {
-	return e.Metadata.Source != "" && (s.ownOnly || e.Type == event.RefusedType && !s.pattern.Literal())
+// A received event is one that the inbox has stored on behalf of another service. It has a
+// Metadata.Source. If the inbox rejects a message, it stores an event of [event.RefusedType].
+
+// skips reports whether the subscription ignores e although its type matches. Only received events
+// are ever skipped. A rejected message is skipped unless the subscription names its type exactly.
+func (s *subscription) skips(e *event.Event) bool {
+	if e.Metadata.Source == "" {
+		return false
+	}
+	return s.skipsReceived || (e.Type == event.RefusedType && !s.pattern.Literal())
 }
 
-// Received says for each of [Dispatcher.Types] whether the subscriber gets received events: see
-// [WithReceived].
+// Received returns one map per subscriber. For each entry of [Dispatcher.Types], the map reports
+// whether that subscription gets events from other services: see [WithReceived].
 func (r *registry) Received() []map[string]bool {
 	received := make([]map[string]bool, len(r.Subscribers()))
 	for i := range received {
 		received[i] = make(map[string]bool)
 	}
 	for _, s := range r.subs {
-		received[s.index][s.eventType] = !s.ownOnly
+		received[s.index][s.eventType] = !s.skipsReceived
 	}
 	return received
 }
 
-// pass returns the outcome of an event that passes a subscriber by: as if it had been delivered, or
-// a dead letter if nobody else gets the event. The log says once that there are such events.
-func (d *Dispatcher) pass(s *subscription, e *event.Event) Outcome {
-	if e.Type != event.RefusedType && !s.told.Load() && !s.told.Swap(true) {
-		describe(d.log.Info(), e).Str("subscriber", s.name).Str("source", e.Metadata.Source).
-			Msg("received_events_are_not_sent_on: name their types to send them")
+// skip returns the outcome for an event that s skips. The event counts as delivered, unless it
+// would be lost unnoticed, in which case it becomes a dead letter. The first skip is logged.
+func (d *Dispatcher) skip(s *subscription, e *event.Event) Outcome {
+	if e.Type != event.RefusedType && !s.skipLogged.Load() {
+		alreadyLogged := s.skipLogged.Swap(true)
+		if !alreadyLogged {
+			withEventFields(d.log.Info(), e).Str("subscriber", s.name).Str("source", e.Metadata.Source).
+				Msg("received_events_are_not_sent_on: name their types to send them")
+		}
 	}
-	text := CleanError(d.stranded(e))
-	if text == "" || d.elsewhere != nil && d.elsewhere(e.Type) {
+
+	text := CleanError(d.unhandledReason(e))
+	if text == "" || (d.handledElsewhere != nil && d.handledElsewhere(e.Type)) {
 		return Outcome{Kind: Delivered, Passed: true}
 	}
-	if d.called != nil {
-		d.called(Call{Event: e, Subscriber: s.name, Result: ResultPermanent, Error: text})
+	if d.onCall != nil {
+		d.onCall(Call{Event: e, Subscriber: s.name, Result: ResultPermanent, Error: text})
 	}
-	if d.failed != nil {
-		d.failed(Failure{Event: e, Subscriber: s.name, Error: text})
+	if d.onFailure != nil {
+		d.onFailure(Failure{Event: e, Subscriber: s.name, Error: text})
 	}
 	return Outcome{Kind: Dead, Passed: true, Error: text, Ended: time.Now()}
 }
 
-// stranded returns the error of a received event that nobody gets, unless somebody wanted it so.
-// For any other event it returns "".
-func (r *registry) stranded(e *event.Event) string {
+// unhandledReason returns the error text for a received event that every subscription skips. It
+// returns "" if a subscription handles the event, or has declined an ordinary event explicitly with
+// [WithReceived].
+func (r *registry) unhandledReason(e *event.Event) string {
 	subscriptions := r.audience(e.Type).subscriptions
 	if e.Type == event.RefusedType {
-		if slices.ContainsFunc(subscriptions, func(s *subscription) bool { return !s.passes(e) }) {
+		if slices.ContainsFunc(subscriptions, func(s *subscription) bool { return !s.skips(e) }) {
 			return ""
 		}
 		var refused event.Refused
-		_ = json.Unmarshal(e.Data, &refused) // other data makes a dead letter without a reason
+		_ = json.Unmarshal(e.Data, &refused) // malformed data only leaves the reason empty
 		return "the inbox has refused a message: " + refused.Reason
 	}
-	if slices.ContainsFunc(subscriptions, func(s *subscription) bool { return !s.unasked }) {
+	if slices.ContainsFunc(subscriptions, func(s *subscription) bool { return !s.skipsByDefault }) {
 		return ""
 	}
 	return fmt.Sprintf("received from %s, and nobody handles %s: a sink for every type sends no received events; name the type, or * for all",

@@ -11,7 +11,7 @@ import (
 	"github.com/outbox/outbox/event"
 )
 
-// broker is a sink. It refuses events of version 2.
+// broker is a fake sink that fails events of version 2.
 type broker struct{ got []int64 }
 
 func (b *broker) Subscriber() string { return "broker" }
@@ -50,9 +50,9 @@ func TestReceivedEventsAreNotSentOn(t *testing.T) {
 		eventType string
 		options   []dispatch.SubscribeOption
 		handler   func(*broker) dispatch.Handler
-		own       bool // it gets only events that were published here
-		also      bool // another subscriber handles received ones
-		dead      bool // they are dead letters
+		own       bool // the subscriber gets only locally published events
+		also      bool // another subscriber handles the received events
+		dead      bool // the received events become dead letters
 	}{
 		"by a sink for every type":            {eventType: dispatch.AnyType, own: true, also: true},
 		"and are dead letters without others": {eventType: dispatch.AnyType, own: true, dead: true},
@@ -65,7 +65,7 @@ func TestReceivedEventsAreNotSentOn(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			var log logBook
+			var log logBuffer
 			sink := &broker{}
 			d := newDispatcher(t, dispatch.Config{Log: log.logger()})
 			var h dispatch.Handler = sink
@@ -110,7 +110,7 @@ func TestReceivedEventsAreNotSentOn(t *testing.T) {
 				t.Errorf("the log says %v", lines)
 			}
 			if tt.handler != nil {
-				return // it takes no batches
+				return // this handler does not support batches
 			}
 			sink.got = nil
 			d.DeliverBatch(t.Context(), 0, events, func(outcomes []dispatch.Outcome) {
@@ -118,7 +118,7 @@ func TestReceivedEventsAreNotSentOn(t *testing.T) {
 				for _, o := range outcomes {
 					kinds = append(kinds, o.Kind)
 				}
-				// Event 5 comes after one of its aggregate that has failed.
+				// Event 5 is not attempted, because event 4 of the same aggregate has failed.
 				const ok = dispatch.Delivered
 				if want := []dispatch.Kind{passedBy, ok, passedBy, dispatch.Retry, dispatch.Untouched, ok}; !slices.Equal(kinds, want) {
 					t.Errorf("in a batch: %v, want %v", kinds, want)
@@ -131,7 +131,8 @@ func TestReceivedEventsAreNotSentOn(t *testing.T) {
 	}
 }
 
-// No subscriber of every type gets a refused message. It is a dead letter unless one names its type.
+// A message that the inbox has rejected never matches AnyType. It becomes a dead letter unless a
+// subscriber names its type.
 func TestRefusedMessages(t *testing.T) {
 	t.Parallel()
 	e := &event.Event{Type: event.RefusedType, Data: []byte(`{"reason": "no id"}`), Metadata: event.Metadata{Source: "inbox"}}

@@ -29,22 +29,22 @@ func TestSubscribeRefuses(t *testing.T) {
 	t.Parallel()
 	ok := dispatch.HandlerFunc(succeed)
 	for _, tc := range []struct {
-		name             string
-		eventType, sub   string
-		handler          dispatch.Handler
-		opts             []dispatch.SubscribeOption
-		everyOneMentions []string
+		name           string
+		eventType, sub string
+		handler        dispatch.Handler
+		opts           []dispatch.SubscribeOption
+		wantInError    []string
 	}{
-		{name: "an empty event type", sub: "a", handler: ok, everyOneMentions: []string{"event type is empty"}},
-		{name: "an empty subscriber", eventType: "T", handler: ok, everyOneMentions: []string{"subscriber is empty"}},
-		{name: "a nil handler", eventType: "T", sub: "a", everyOneMentions: []string{"handler is nil"}},
-		{name: "a nil function", eventType: "T", sub: "a", handler: dispatch.HandlerFunc(nil), everyOneMentions: []string{"handler is nil"}},
-		{name: "a typed handler of a nil function", eventType: "T", sub: "a", handler: dispatch.Typed[int](nil), everyOneMentions: []string{"handler is nil"}},
-		{name: "a name of 201 bytes", eventType: "T", sub: strings.Repeat("x", 201), handler: ok, everyOneMentions: []string{"201 bytes"}},
-		{name: "a name that is not UTF-8", eventType: "T", sub: "a\xff", handler: ok, everyOneMentions: []string{"UTF-8"}},
-		{name: "a name with NUL", eventType: "T", sub: "a\x00", handler: ok, everyOneMentions: []string{"NUL"}},
-		{name: "a timeout of zero", eventType: "T", sub: "a", handler: ok, opts: []dispatch.SubscribeOption{dispatch.WithTimeout(0)}, everyOneMentions: []string{"timeout"}},
-		{name: "everything at once", everyOneMentions: []string{"event type", "subscriber", "handler"}},
+		{name: "an empty event type", sub: "a", handler: ok, wantInError: []string{"event type is empty"}},
+		{name: "an empty subscriber", eventType: "T", handler: ok, wantInError: []string{"subscriber is empty"}},
+		{name: "a nil handler", eventType: "T", sub: "a", wantInError: []string{"handler is nil"}},
+		{name: "a nil function", eventType: "T", sub: "a", handler: dispatch.HandlerFunc(nil), wantInError: []string{"handler is nil"}},
+		{name: "a typed handler of a nil function", eventType: "T", sub: "a", handler: dispatch.Typed[int](nil), wantInError: []string{"handler is nil"}},
+		{name: "a name of 201 bytes", eventType: "T", sub: strings.Repeat("x", 201), handler: ok, wantInError: []string{"201 bytes"}},
+		{name: "a name that is not UTF-8", eventType: "T", sub: "a\xff", handler: ok, wantInError: []string{"UTF-8"}},
+		{name: "a name with NUL", eventType: "T", sub: "a\x00", handler: ok, wantInError: []string{"NUL"}},
+		{name: "a timeout of zero", eventType: "T", sub: "a", handler: ok, opts: []dispatch.SubscribeOption{dispatch.WithTimeout(0)}, wantInError: []string{"timeout"}},
+		{name: "everything at once", wantInError: []string{"event type", "subscriber", "handler"}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
@@ -52,7 +52,7 @@ func TestSubscribeRefuses(t *testing.T) {
 			if err == nil {
 				t.Fatal("accepted")
 			}
-			for _, want := range tc.everyOneMentions {
+			for _, want := range tc.wantInError {
 				if !strings.Contains(err.Error(), want) {
 					t.Errorf("%q does not mention %q", err, want)
 				}
@@ -177,7 +177,7 @@ func TestMiddleware(t *testing.T) {
 			t.Errorf("got %v, want %v", seen, want)
 		}
 		if got := dispatch.SubscriberOf(dispatch.HandlerFunc(succeed)); got != "" {
-			t.Errorf("a handler of nobody is that of %q", got)
+			t.Errorf("an unregistered handler has the subscriber %q", got)
 		}
 	})
 
@@ -215,8 +215,8 @@ func TestMiddleware(t *testing.T) {
 
 func TestRegistrationEndsWithTheFirstEvent(t *testing.T) {
 	t.Parallel()
-	book := &logBook{}
-	d := newDispatcher(t, dispatch.Config{Log: book.logger()})
+	logs := &logBuffer{}
+	d := newDispatcher(t, dispatch.Config{Log: logs.logger()})
 	subscribe(t, d, "a", succeed)
 	d.Dispatch(t.Context(), 0, newEvent())
 
@@ -224,7 +224,7 @@ func TestRegistrationEndsWithTheFirstEvent(t *testing.T) {
 		t.Error("a late Subscribe was accepted")
 	}
 	d.Use(func(dispatch.Handler) dispatch.Handler { return dispatch.HandlerFunc(failWith(errBoom)) })
-	if n := len(book.lines(t, "middleware_ignored_after_first_event")); n != 1 {
+	if n := len(logs.lines(t, "middleware_ignored_after_first_event")); n != 1 {
 		t.Errorf("a late Use was logged %d times", n)
 	}
 	if out := d.Dispatch(t.Context(), 0, newEvent()); out.Kind != dispatch.Delivered {

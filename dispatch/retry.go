@@ -13,44 +13,43 @@ import (
 // maxDelay bounds every delay, so that now() + delay is always a valid timestamp.
 const maxDelay = 10 * 365 * 24 * time.Hour
 
-// leastFree is the least delay after an attempt that does not count: nothing else ends such
-// attempts.
-const leastFree = time.Second
+// minFreeDelay is the minimum delay of a free retry: one that does not count as an attempt. Free
+// retries can repeat forever, so they must not become a busy loop.
+const minFreeDelay = time.Second
 
-// freeRate is how many attempts that do not count come back in a second, in the long run. Without
-// it a missing topic with 20,000 waiting aggregates would keep a processor busy.
-const freeRate = 1000
+// maxFreeRate is the maximum sustained number of free retries per second. Without it, a missing
+// topic with 20,000 waiting aggregates would saturate a CPU core.
+const maxFreeRate = 1000
 
-// spread delays attempts that would come back faster than at freeRate. The zero value is ready.
-type spread struct {
+// retrySpreader delays free retries so that they do not exceed maxFreeRate. The zero value is ready
+// to use.
+type retrySpreader struct {
 	mu   sync.Mutex
-	next time.Time // when all of them would have come back at that rate
+	next time.Time // next unreserved time slot
 }
 
-// delay returns how much later than asked an attempt is due.
-func (s *spread) delay(now time.Time) time.Duration {
+// reserve reserves a time slot for one retry, and returns the amount to add to its delay.
+func (s *retrySpreader) reserve(now time.Time) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.next.Before(now) {
 		s.next = now
 	}
 	d := s.next.Sub(now)
-	s.next = s.next.Add(time.Second / freeRate)
+	s.next = s.next.Add(time.Second / maxFreeRate)
 	return d
 }
 
-// RetryPolicy decides how long a failed event waits. It is called for many events at once,
-// so it must be safe for concurrent use.
+// RetryPolicy decides how long a failed event waits. It must be safe for concurrent use.
 type RetryPolicy interface {
-	// Delay returns the time between the failed attempt (1 for the first delivery) and
-	// the next one. ok = false means that there is no next one: the event is dead, however
-	// many attempts Config.MaxAttempts would leave.
+	// Delay returns the time between the failed attempt (1 for the first delivery) and the next
+	// one. If ok is false, the event becomes a dead letter, regardless of [Config.MaxAttempts].
 	Delay(attempt int) (d time.Duration, ok bool)
 }
 
-// DefaultRetry is the ladder of the specification (MarkRetry: 1 min, 5 min, 15 min, 1 h, …)
-// continued with 3 h, 6 h, 12 h, 24 h, 24 h, each plus up to 10 % jitter.
-// With the default of ten attempts the last failure comes about three days after the first.
+// DefaultRetry returns the default [Ladder]. It starts with the delays of the outbox specification
+// (1 min, 5 min, 15 min, 1 h), and continues with 3 h, 6 h, 12 h, 24 h and 24 h. With the default
+// of ten attempts, the last failure comes about three days after the first.
 func DefaultRetry() RetryPolicy {
 	return Ladder(
 		time.Minute, 5*time.Minute, 15*time.Minute, time.Hour,
@@ -58,10 +57,12 @@ func DefaultRetry() RetryPolicy {
 	)
 }
 
-// Ladder waits steps[0] after the first failure, steps[1] after the second, and so on, plus
-// up to 10 % jitter, which keeps the events of one outage from coming back in one burst.
-// Past the end the last step repeats: Config.MaxAttempts decides when an event is dead, not
-// the number of steps. Without steps nothing is ever retried. A negative step is 0.
+// Ladder returns a policy that waits steps[0] after the first failure, steps[1] after the second,
+// and so on. It adds up to 10% jitter, so that events that failed together are not retried in one
+// burst.
+//
+// The last step repeats until [Config.MaxAttempts] is reached. Without steps, events are never
+// retried. A negative step counts as 0.
 func Ladder(steps ...time.Duration) RetryPolicy {
 	return ladder{steps: steps, jitter: rand.Float64}
 }
@@ -75,7 +76,8 @@ func (l ladder) Delay(attempt int) (time.Duration, bool) {
 	if len(l.steps) == 0 {
 		return 0, false
 	}
-	step := clampDelay(l.steps[min(max(attempt, 1), len(l.steps))-1])
+	index := min(max(attempt, 1), len(l.steps)) - 1
+	step := clampDelay(l.steps[index])
 	return step + time.Duration(float64(step)*0.1*l.jitter()), true
 }
 
@@ -83,10 +85,10 @@ func (l ladder) Delay(attempt int) (time.Duration, bool) {
 // attempts, so attempt n costs n steps.
 const maxBackOffSteps = 1000
 
-// BackOff makes a policy of github.com/cenkalti/backoff/v4. A failed event may wait for
-// days and be retried by another process, so no BackOff lives as long as its event: each call
-// takes a new one from newBackOff and asks it for attempt delays (at most 1,000), of which the
-// last counts. Stop, or any negative delay, ends the retries.
+// BackOff adapts a backoff from github.com/cenkalti/backoff/v4 to a [RetryPolicy]. A failed event
+// may wait for days and be retried by another process, so no backoff state is kept. For attempt n,
+// the policy calls newBackOff, advances the result n times (at most 1,000), and uses the last
+// delay. backoff.Stop, or any negative delay, ends the retries.
 //
 // Therefore:
 //   - Set MaxElapsedTime to 0 (backoff.WithMaxElapsedTime(0)) and leave the limit to
@@ -110,11 +112,11 @@ func (p backOff) Delay(attempt int) (d time.Duration, ok bool) {
 	return d, true
 }
 
-// Delays returns how long an event waits after the first failed attempt, the second, and so on, up
-// to the last attempt.
+// Delays returns the retry schedule: the delay after the first failed attempt, after the second,
+// and so on. It returns at most 100 entries.
 func (d *Dispatcher) Delays() (delays []time.Duration) {
-	const most = 100
-	for attempt := 1; attempt <= most; attempt++ {
+	const maxEntries = 100
+	for attempt := 1; attempt <= maxEntries; attempt++ {
 		delay, again := d.nextDelay(attempt)
 		if !again {
 			break
@@ -124,7 +126,7 @@ func (d *Dispatcher) Delays() (delays []time.Duration) {
 	return delays
 }
 
-// nextDelay decides when the event's next attempt is due, or that there is none (ok = false).
+// nextDelay returns the delay after the given failed attempt. ok is false if no attempt follows.
 func (d *Dispatcher) nextDelay(attempt int) (delay time.Duration, ok bool) {
 	if attempt >= d.maxAttempts {
 		return 0, false
@@ -133,12 +135,16 @@ func (d *Dispatcher) nextDelay(attempt int) (delay time.Duration, ok bool) {
 	return clampDelay(delay), ok
 }
 
-// policyDelay asks the policy. A policy is code of the user's: its panic must not take the
-// worker down or lose the event, so the default ladder stands in for it.
+// policyDelay calls the retry policy, and falls back to [DefaultRetry] if it panics. The policy is
+// user code, which must not crash the worker or lose the event.
 func (d *Dispatcher) policyDelay(attempt int) (delay time.Duration, ok bool) {
 	defer func() {
 		if r := recover(); r != nil {
-			d.log.Error().Int("attempt", attempt).Str("error", CleanError(fmt.Sprintf("panic: %v", r))).Bytes("stack", debug.Stack()).Msg("retry_policy_panicked")
+			d.log.Error().
+				Int("attempt", attempt).
+				Str("error", CleanError(fmt.Sprintf("panic: %v", r))).
+				Bytes("stack", debug.Stack()).
+				Msg("retry_policy_panicked")
 			delay, ok = DefaultRetry().Delay(attempt)
 		}
 	}()

@@ -75,7 +75,7 @@ func limited(retries uint64) func() backoff.BackOff {
 func TestThePolicyDecides(t *testing.T) {
 	t.Parallel()
 
-	outcome := func(t *testing.T, p dispatch.RetryPolicy, log *logBook) dispatch.Outcome {
+	outcome := func(t *testing.T, p dispatch.RetryPolicy, log *logBuffer) dispatch.Outcome {
 		t.Helper()
 		d := newDispatcher(t, dispatch.Config{Retry: p, Log: log.logger()})
 		subscribe(t, d, "a", failWith(errBoom))
@@ -84,7 +84,7 @@ func TestThePolicyDecides(t *testing.T) {
 
 	t.Run("it is asked with the number of the failed attempt", func(t *testing.T) {
 		t.Parallel()
-		out := outcome(t, policyFunc(func(attempt int) (time.Duration, bool) { return time.Duration(attempt) * time.Hour, true }), &logBook{})
+		out := outcome(t, policyFunc(func(attempt int) (time.Duration, bool) { return time.Duration(attempt) * time.Hour, true }), &logBuffer{})
 		if out.Kind != dispatch.Retry || out.Delay != 5*time.Hour {
 			t.Fatalf("%+v", out)
 		}
@@ -92,7 +92,7 @@ func TestThePolicyDecides(t *testing.T) {
 
 	t.Run("when it gives up the event is dead", func(t *testing.T) {
 		t.Parallel()
-		if out := outcome(t, dispatch.Ladder(), &logBook{}); out.Kind != dispatch.Dead {
+		if out := outcome(t, dispatch.Ladder(), &logBuffer{}); out.Kind != dispatch.Dead {
 			t.Fatalf("%+v", out)
 		}
 	})
@@ -100,7 +100,7 @@ func TestThePolicyDecides(t *testing.T) {
 	t.Run("its delays are kept between nothing and ten years", func(t *testing.T) {
 		t.Parallel()
 		for _, tc := range []struct{ says, want time.Duration }{{-1, 0}, {1<<63 - 1, 10 * 365 * 24 * time.Hour}} {
-			out := outcome(t, policyFunc(func(int) (time.Duration, bool) { return tc.says, true }), &logBook{})
+			out := outcome(t, policyFunc(func(int) (time.Duration, bool) { return tc.says, true }), &logBuffer{})
 			if out.Kind != dispatch.Retry || out.Delay != tc.want {
 				t.Fatalf("%+v", out)
 			}
@@ -109,13 +109,13 @@ func TestThePolicyDecides(t *testing.T) {
 
 	t.Run("when it panics the default ladder stands in", func(t *testing.T) {
 		t.Parallel()
-		book := &logBook{}
-		out := outcome(t, dispatch.BackOff(func() backoff.BackOff { return nil }), book)
+		logs := &logBuffer{}
+		out := outcome(t, dispatch.BackOff(func() backoff.BackOff { return nil }), logs)
 		if out.Kind != dispatch.Retry || out.Delay < 3*time.Hour || out.Delay > 3*time.Hour+18*time.Minute {
 			t.Fatalf("%+v", out)
 		}
-		if len(book.lines(t, "retry_policy_panicked")) != 1 {
-			t.Errorf("log: %s", book)
+		if len(logs.lines(t, "retry_policy_panicked")) != 1 {
+			t.Errorf("log: %s", logs)
 		}
 	})
 }

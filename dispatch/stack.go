@@ -4,11 +4,11 @@ import (
 	"strings"
 )
 
-// MaxStackBytes is the most that a [Failure] has of the stack of a panic.
+// MaxStackBytes is the maximum length of [Failure.Stack].
 const MaxStackBytes = 8 << 10
 
-// cleanStack makes the result of debug.Stack storable. It leaves out the frames that recovered the
-// panic, and cuts the outermost frames of a long stack.
+// cleanStack makes the output of debug.Stack safe to store. It removes the frames that recovered
+// the panic, and truncates a long stack by dropping its outermost frames.
 func cleanStack(stack string) string {
 	if start := strings.Index(stack, "\npanic("); start >= 0 {
 		stack = stack[start+1:]

@@ -12,15 +12,15 @@ import (
 	"github.com/outbox/outbox/event"
 )
 
-// The tests of this file run on synctest's clock: nothing is waited for in real time.
+// The tests in this file use synctest's fake clock, so they never wait in real time.
 
 func untilCancelled(ctx context.Context, _ *event.Event) error {
 	<-ctx.Done()
 	return ctx.Err()
 }
 
-// deafFor ignores its context for d and then returns err.
-func deafFor(d time.Duration, err error) dispatch.HandlerFunc {
+// ignoreContextFor returns a handler that sleeps for d, even if it is cancelled, and returns err.
+func ignoreContextFor(d time.Duration, err error) dispatch.HandlerFunc {
 	return func(context.Context, *event.Event) error {
 		time.Sleep(d)
 		return err
@@ -33,8 +33,8 @@ func TestTimeout(t *testing.T) {
 	t.Run("is a failure that says so", func(t *testing.T) {
 		t.Parallel()
 		synctest.Test(t, func(t *testing.T) {
-			book := &logBook{}
-			d := newDispatcher(t, dispatch.Config{Retry: oneMinute(), Timeout: 5 * time.Second, Log: book.logger()})
+			logs := &logBuffer{}
+			d := newDispatcher(t, dispatch.Config{Retry: oneMinute(), Timeout: 5 * time.Second, Log: logs.logger()})
 			subscribe(t, d, "a", untilCancelled)
 			began := time.Now()
 			out := d.Dispatch(t.Context(), 0, newEvent())
@@ -44,7 +44,7 @@ func TestTimeout(t *testing.T) {
 			if out.Kind != dispatch.Retry || out.Error != "timed out after 5s: context deadline exceeded" {
 				t.Errorf("%+v", out)
 			}
-			if n := len(book.lines(t, "handler_exceeds_its_timeout")); n != 0 {
+			if n := len(logs.lines(t, "handler_exceeds_its_timeout")); n != 0 {
 				t.Errorf("a handler that obeys was warned about %d times", n)
 			}
 		})
@@ -65,7 +65,7 @@ func TestTimeout(t *testing.T) {
 		t.Parallel()
 		synctest.Test(t, func(t *testing.T) {
 			d := newDispatcher(t, dispatch.Config{Timeout: time.Second})
-			subscribe(t, d, "short", deafFor(2*time.Second, errBoom))
+			subscribe(t, d, "short", ignoreContextFor(2*time.Second, errBoom))
 			subscribe(t, d, "long", func(ctx context.Context, _ *event.Event) error {
 				select {
 				case <-time.After(3 * time.Second):
@@ -87,7 +87,7 @@ func TestTimeout(t *testing.T) {
 		t.Parallel()
 		synctest.Test(t, func(t *testing.T) {
 			d := newDispatcher(t, dispatch.Config{Timeout: time.Second})
-			subscribe(t, d, "a", deafFor(2*time.Second, dispatch.Permanent(errBoom)))
+			subscribe(t, d, "a", ignoreContextFor(2*time.Second, dispatch.Permanent(errBoom)))
 			if out := d.Dispatch(t.Context(), 0, newEvent()); out.Kind != dispatch.Dead {
 				t.Errorf("%+v", out)
 			}
@@ -108,9 +108,9 @@ func TestAHandlerThatIgnoresItsTimeout(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				book := &logBook{}
-				d := newDispatcher(t, dispatch.Config{Timeout: time.Second, Log: book.logger()})
-				subscribe(t, d, "deaf", deafFor(time.Hour, tc.returns))
+				logs := &logBuffer{}
+				d := newDispatcher(t, dispatch.Config{Timeout: time.Second, Log: logs.logger()})
+				subscribe(t, d, "deaf", ignoreContextFor(time.Hour, tc.returns))
 				began := time.Now()
 				out := d.Dispatch(t.Context(), 0, newEvent())
 				if took := time.Since(began); took != time.Hour {
@@ -119,9 +119,9 @@ func TestAHandlerThatIgnoresItsTimeout(t *testing.T) {
 				if out.Kind != tc.kind {
 					t.Errorf("%+v", out)
 				}
-				lines := book.lines(t, "handler_exceeds_its_timeout")
+				lines := logs.lines(t, "handler_exceeds_its_timeout")
 				if len(lines) != 1 || lines[0]["subscriber"] != "deaf" || lines[0]["timeout"] != "1s" || lines[0]["event_id"] != 42.0 {
-					t.Errorf("log: %s", book)
+					t.Errorf("log: %s", logs)
 				}
 			})
 		})
@@ -130,15 +130,15 @@ func TestAHandlerThatIgnoresItsTimeout(t *testing.T) {
 	t.Run("is warned about while it still runs", func(t *testing.T) {
 		t.Parallel()
 		synctest.Test(t, func(t *testing.T) {
-			book := &logBook{}
-			d := newDispatcher(t, dispatch.Config{Timeout: time.Second, Log: book.logger()})
+			logs := &logBuffer{}
+			d := newDispatcher(t, dispatch.Config{Timeout: time.Second, Log: logs.logger()})
 			release := make(chan struct{})
 			subscribe(t, d, "stuck", func(context.Context, *event.Event) error { <-release; return nil })
 			go d.Dispatch(t.Context(), 0, newEvent())
 			time.Sleep(time.Minute)
 			synctest.Wait()
-			if len(book.lines(t, "handler_exceeds_its_timeout")) != 1 {
-				t.Errorf("log: %s", book)
+			if len(logs.lines(t, "handler_exceeds_its_timeout")) != 1 {
+				t.Errorf("log: %s", logs)
 			}
 			close(release)
 		})
@@ -147,8 +147,8 @@ func TestAHandlerThatIgnoresItsTimeout(t *testing.T) {
 	t.Run("does not disturb the events that follow", func(t *testing.T) {
 		t.Parallel()
 		synctest.Test(t, func(t *testing.T) {
-			book := &logBook{}
-			d := newDispatcher(t, dispatch.Config{Timeout: time.Second, Log: book.logger()})
+			logs := &logBuffer{}
+			d := newDispatcher(t, dispatch.Config{Timeout: time.Second, Log: logs.logger()})
 			subscribe(t, d, "a", func(_ context.Context, e *event.Event) error {
 				if e.ID%2 == 1 {
 					time.Sleep(time.Minute)
@@ -162,7 +162,7 @@ func TestAHandlerThatIgnoresItsTimeout(t *testing.T) {
 					t.Fatalf("event %d: %+v", id, out)
 				}
 			}
-			lines := book.lines(t, "handler_exceeds_its_timeout")
+			lines := logs.lines(t, "handler_exceeds_its_timeout")
 			if len(lines) != 10 {
 				t.Fatalf("%d warnings", len(lines))
 			}
@@ -182,22 +182,22 @@ func TestShutdown(t *testing.T) {
 	for _, tc := range []struct {
 		name    string
 		handler dispatch.HandlerFunc
-		timeout time.Duration // 0: a minute
+		timeout time.Duration // 0 selects the default
 		kind    dispatch.Kind
 	}{
 		{name: "a handler cut off leaves the event untouched", handler: untilCancelled, kind: dispatch.Untouched},
-		{name: "an error that hides the cancellation does so too", handler: deafFor(11*time.Second, errBoom), kind: dispatch.Untouched},
-		{name: "a permanent error after the cancellation does so too", handler: deafFor(11*time.Second, dispatch.Permanent(errBoom)), kind: dispatch.Untouched},
+		{name: "an error that hides the cancellation does so too", handler: ignoreContextFor(11*time.Second, errBoom), kind: dispatch.Untouched},
+		{name: "a permanent error after the cancellation does so too", handler: ignoreContextFor(11*time.Second, dispatch.Permanent(errBoom)), kind: dispatch.Untouched},
 		{name: "a panic after the cancellation does so too", handler: func(ctx context.Context, _ *event.Event) error { <-ctx.Done(); panic("x") }, kind: dispatch.Untouched},
-		{name: "a handler that succeeds all the same publishes", handler: deafFor(11*time.Second, nil), kind: dispatch.Delivered},
-		{name: "an error before the cancellation counts", handler: deafFor(9*time.Second, errBoom), kind: dispatch.Retry},
-		{name: "an own timeout before the cancellation counts", handler: deafFor(11*time.Second, errBoom), timeout: 5 * time.Second, kind: dispatch.Retry},
+		{name: "a handler that succeeds all the same publishes", handler: ignoreContextFor(11*time.Second, nil), kind: dispatch.Delivered},
+		{name: "an error before the cancellation counts", handler: ignoreContextFor(9*time.Second, errBoom), kind: dispatch.Retry},
+		{name: "an own timeout before the cancellation counts", handler: ignoreContextFor(11*time.Second, errBoom), timeout: 5 * time.Second, kind: dispatch.Retry},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				book := &logBook{}
-				d := newDispatcher(t, dispatch.Config{Timeout: time.Minute, Log: book.logger()})
+				logs := &logBuffer{}
+				d := newDispatcher(t, dispatch.Config{Timeout: time.Minute, Log: logs.logger()})
 				var opts []dispatch.SubscribeOption
 				if tc.timeout > 0 {
 					opts = append(opts, dispatch.WithTimeout(tc.timeout))
@@ -210,8 +210,8 @@ func TestShutdown(t *testing.T) {
 					t.Fatalf("%+v", out)
 				}
 				if out.Kind == dispatch.Untouched {
-					if len(book.lines(t, "event_interrupted")) != 1 || len(book.lines(t, "event_failed")) != 0 {
-						t.Errorf("log: %s", book)
+					if len(logs.lines(t, "event_interrupted")) != 1 || len(logs.lines(t, "event_failed")) != 0 {
+						t.Errorf("log: %s", logs)
 					}
 				}
 			})

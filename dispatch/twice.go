@@ -9,43 +9,47 @@ import (
 	"github.com/outbox/outbox/event"
 )
 
-// Limits of [twiceEncoded]. A publisher may make up a type for each event, or send texts that only
-// look like JSON.
+// These limits bound the cost of [doubleEncodingWarner]. A publisher could use a new type for every
+// event, or send strings that only look like JSON.
 const (
-	twiceTypes = 100
-	twiceLooks = 100 // for each type
+	maxCheckedTypes  = 100
+	maxChecksPerType = 100
 )
 
-// twiceEncoded warns of data that was encoded as JSON twice, once for each event type. That happens
-// when a publisher gives JSON text to a driver that encodes its arguments itself.
-type twiceEncoded struct {
-	mu    sync.Mutex
-	looks map[string]int // by event type
+// doubleEncodingWarner warns, once per event type, about data that was encoded as JSON twice. That
+// happens when a publisher passes JSON text to a driver that encodes its arguments itself.
+type doubleEncodingWarner struct {
+	mu     sync.Mutex
+	checks map[string]int // number of checks so far, by event type
 }
 
-func (t *twiceEncoded) look(e *event.Event, log *zerolog.Logger) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if n := t.looks[e.Type]; n == twiceLooks || n == 0 && len(t.looks) == twiceTypes {
+func (w *doubleEncodingWarner) check(e *event.Event, log *zerolog.Logger) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if n := w.checks[e.Type]; n == maxChecksPerType || (n == 0 && len(w.checks) == maxCheckedTypes) {
 		return
 	}
-	if t.looks == nil {
-		t.looks = make(map[string]int)
+	if w.checks == nil {
+		w.checks = make(map[string]int)
 	}
-	t.looks[e.Type]++
+	w.checks[e.Type]++
 	if encodedTwice(e.Data) {
-		t.looks[e.Type] = twiceLooks
-		describe(log.Warn(), e).Msg("data_encoded_twice: subscribers get a string; publish the object instead of its JSON text")
+		w.checks[e.Type] = maxChecksPerType // never check this type again
+		withEventFields(log.Warn(), e).Msg("data_encoded_twice: subscribers get a string; publish the object instead of its JSON text")
 	}
 }
 
-// mayBeEncodedTwice is the test that every event pays for.
+// mayBeEncodedTwice is a pre-check that is cheap enough to run for every event.
 func mayBeEncodedTwice(data []byte) bool {
 	return len(data) > 1 && data[0] == '"' && (data[1] == '{' || data[1] == '[')
 }
 
 // encodedTwice reports whether data is a string that holds a JSON object or array.
 func encodedTwice(data []byte) bool {
+	if !mayBeEncodedTwice(data) {
+		return false
+	}
 	var text string
-	return mayBeEncodedTwice(data) && json.Unmarshal(data, &text) == nil && json.Valid([]byte(text))
+	err := json.Unmarshal(data, &text)
+	return err == nil && json.Valid([]byte(text))
 }

@@ -15,7 +15,7 @@ func TestDataEncodedTwice(t *testing.T) {
 	for data, warnings := range map[string]int{
 		`"{\"secret\": 1}"`: 2, `"[1]\n"`: 2, `{"a": "{}"}`: 0, `"[note] text"`: 0, `"{name}"`: 0, `"42"`: 0, `""`: 0,
 	} {
-		var log logBook
+		var log logBuffer
 		d := newDispatcher(t, dispatch.Config{Log: log.logger()})
 		if err := d.Subscribe("*", "mail", dispatch.HandlerFunc(succeed)); err != nil {
 			t.Fatal(err)

@@ -14,31 +14,30 @@ import (
 	"github.com/outbox/outbox/event"
 )
 
-// ErrDecode is wrapped by the error of a [Typed] handler whose event does not decode.
+// ErrDecode is wrapped by the error that a [Typed] handler returns if it cannot decode an event.
 var ErrDecode = errors.New("event data does not decode")
 
-// Typed returns a handler that decodes the event's data as JSON into a T before it calls fn.
-// Fields that T does not have are ignored, so a producer may add some.
+// Typed returns a handler that decodes the event's JSON data into a T, and then calls fn. Unknown
+// fields are ignored, so a publisher can add fields.
 //
-// If T is a struct, data that has none of its fields does not decode either: fn would see an
-// empty T, and send a mail to "". A misspelt envelope has such data, and so has an event of
-// another type. If all fields of T are marked omitempty or omitzero, an event may lack all of them.
+// If T is a struct, data that contains none of its fields is an error, so that fn never acts on an
+// accidentally empty T. Such data usually comes from a misspelt envelope or an event of another
+// type. If every field of T is tagged omitempty or omitzero, the data may omit all of them.
 //
-// Data that does not decode is an ordinary error wrapping [ErrDecode], not a permanent one:
-// during a rolling deploy an old worker meets new events, and the next attempt is made by a
-// new one. A permanent error would turn those events into dead letters, and let the later
-// events of their aggregates overtake them. The price is that an event that never decodes
-// holds back its aggregate until its attempts are used up. A middleware that returns
-// Permanent(err) where errors.Is(err, ErrDecode) chooses the other way.
+// A decoding error wraps [ErrDecode] and is retried. During a rolling deploy an old worker can get
+// new events, and a new worker then makes the next attempt. A permanent error would turn those
+// events into dead letters, and let later events of their aggregates overtake them. The trade-off
+// is head-of-line blocking: an event that never decodes blocks its aggregate until its attempts are
+// used up. To avoid that, add middleware that wraps ErrDecode in [Permanent].
 //
-// Subscribe refuses the handler if nothing decodes into T, such as a struct without exported
-// fields.
+// Subscribe rejects the handler if no JSON can be decoded into T, for example if T is a struct
+// without exported fields.
 func Typed[T any](fn func(ctx context.Context, e *event.Event, data T) error) Handler {
 	if fn == nil {
-		return HandlerFunc(nil) // so that Subscribe refuses it
+		return HandlerFunc(nil) // Subscribe rejects a nil handler
 	}
-	if problem := undecodable(reflect.TypeFor[T]()); problem != nil {
-		return invalid{problem}
+	if problem := checkDecodable(reflect.TypeFor[T]()); problem != nil {
+		return invalidHandler{problem}
 	}
 	fields := fieldsOf(reflect.TypeFor[T]())
 	return HandlerFunc(func(ctx context.Context, e *event.Event) error {
@@ -56,26 +55,22 @@ func Typed[T any](fn func(ctx context.Context, e *event.Event, data T) error) Ha
 	})
 }
 
-// invalid is a handler that [Dispatcher.Subscribe] refuses with its error.
-type invalid struct{ error }
+// invalidHandler carries an error from [Typed] to [Dispatcher.Subscribe], which returns it.
+type invalidHandler struct{ error }
 
 // Handle returns the error.
-func (i invalid) Handle(context.Context, *event.Event) error { return i.error }
+func (i invalidHandler) Handle(context.Context, *event.Event) error { return i.error }
 
-// undecodable says why encoding/json can put nothing into a T, if it cannot.
-func undecodable(t reflect.Type) error {
-	for ; ; t = t.Elem() {
-		if decodesItself(t) {
-			return nil
-		}
-		if t.Kind() != reflect.Pointer {
-			break
-		}
+// checkDecodable returns an error if encoding/json cannot store any data in a value of type t.
+func checkDecodable(t reflect.Type) error {
+	t, hasUnmarshaler := dereference(t)
+	if hasUnmarshaler {
+		return nil
 	}
 	switch t.Kind() {
 	case reflect.Struct:
 		if t.NumField() > 0 && len(fieldsOf(t).names) == 0 {
-			return fmt.Errorf("no field of %s is exported, so that encoding/json leaves it empty", t)
+			return fmt.Errorf("no field of %s is exported, so encoding/json would leave it empty", t)
 		}
 	case reflect.Interface:
 		if t.NumMethod() > 0 {
@@ -87,36 +82,42 @@ func undecodable(t reflect.Type) error {
 	return nil
 }
 
+// dereference follows pointer types to the type that receives the data. It stops early at a type
+// that has its own unmarshaler.
+func dereference(t reflect.Type) (target reflect.Type, hasUnmarshaler bool) {
+	for !decodesItself(t) {
+		if t.Kind() != reflect.Pointer {
+			return t, false
+		}
+		t = t.Elem()
+	}
+	return t, true
+}
+
 func decodesItself(t reflect.Type) bool {
 	pointer := reflect.PointerTo(t)
-	return pointer.Implements(reflect.TypeFor[json.Unmarshaler]()) || pointer.Implements(reflect.TypeFor[encoding.TextUnmarshaler]())
+	return pointer.Implements(reflect.TypeFor[json.Unmarshaler]()) ||
+		pointer.Implements(reflect.TypeFor[encoding.TextUnmarshaler]())
 }
 
-// fields are the names that encoding/json looks for in an object that becomes a struct.
+// fields holds the JSON keys that encoding/json maps to the fields of a struct.
 type fields struct {
 	names    []string
-	required bool // at least one of them is always written
+	required bool // whether marshalling the struct always writes at least one key
 }
 
-// fieldsOf returns the fields of a struct, also behind pointers. Other types have none, nor has a
-// type that decodes itself.
+// fieldsOf returns the JSON keys of a struct, or of a pointer to one. The result is empty for other
+// types, and for types that have their own unmarshaler.
 func fieldsOf(t reflect.Type) (f fields) {
-	for ; ; t = t.Elem() {
-		if decodesItself(t) {
-			return f
-		}
-		if t.Kind() != reflect.Pointer {
-			break
-		}
-	}
-	if t.Kind() == reflect.Struct {
+	t, hasUnmarshaler := dereference(t)
+	if !hasUnmarshaler && t.Kind() == reflect.Struct {
 		f.add(t, false, map[reflect.Type]bool{})
 	}
 	return f
 }
 
-// add adds the fields of t by the rules of encoding/json. The fields of an embedded pointer are
-// missing where it is nil.
+// add adds the fields of the struct t, following the rules of encoding/json. optional is true
+// inside an embedded pointer, whose fields are omitted when it is nil.
 func (f *fields) add(t reflect.Type, optional bool, seen map[reflect.Type]bool) {
 	if seen[t] {
 		return
@@ -134,7 +135,8 @@ func (f *fields) add(t reflect.Type, optional bool, seen map[reflect.Type]bool) 
 		if pointer {
 			inner = inner.Elem()
 		}
-		// An unexported type counts too: its fields may be exported.
+		// An embedded struct counts even if its type is unexported, because its fields may be
+		// exported.
 		embedded := field.Anonymous && inner.Kind() == reflect.Struct
 		if embedded && name == "" {
 			f.add(inner, optional || pointer, seen)
@@ -154,22 +156,23 @@ func (f *fields) add(t reflect.Type, optional bool, seen map[reflect.Type]bool) 
 	}
 }
 
-// check returns an error if e's data has none of the fields. The data was decoded into what target
-// points to. Only if that is still empty does check read the data again.
+// check returns an error if e's data contains none of the fields. target points to the decoded
+// value. The data is parsed a second time only if that value is zero.
 func (f fields) check(target reflect.Value, e *event.Event) error {
 	if len(f.names) == 0 {
 		return nil
 	}
 	for target.Kind() == reflect.Pointer {
 		if target.IsNil() {
-			return nil // null, which fn can tell from an empty struct
+			return nil // the data is null, which the handler can distinguish from an empty struct
 		}
 		target = target.Elem()
 	}
 	if !target.IsZero() {
 		return nil
 	}
-	var members map[string]json.RawMessage // nil for null
+
+	var members map[string]json.RawMessage // stays nil if the data is null
 	if err := json.Unmarshal(e.Data, &members); err != nil {
 		return err
 	}
@@ -182,32 +185,33 @@ func (f fields) check(target reflect.Value, e *event.Event) error {
 		return nil
 	}
 	if len(members) == 0 {
-		return fmt.Errorf("none of the expected fields (%s) is there", nameList(f.names))
+		return fmt.Errorf("none of the expected fields (%s) is present", nameList(f.names))
 	}
-	err := fmt.Errorf("none of the expected fields (%s) is there, only %s", nameList(f.names), nameList(slices.Sorted(maps.Keys(members))))
-	if slip := event.Misspelt(e.Data); slip != "" && e.Version == 0 {
-		return fmt.Errorf("%w: a misspelt envelope? %s", err, slip)
+	err := fmt.Errorf("none of the expected fields (%s) is present, only %s", nameList(f.names), nameList(slices.Sorted(maps.Keys(members))))
+	if hint := event.Misspelt(e.Data); hint != "" && e.Version == 0 {
+		return fmt.Errorf("%w: a misspelt envelope? %s", err, hint)
 	}
 	return err
 }
 
-// nameList lists names for an error. A foreign payload can have any number of them, of any length.
+// nameList formats names for an error message. It limits their number and length, because they can
+// come from an arbitrary payload.
 func nameList(names []string) string {
 	const (
-		most    = 10
-		longest = 40
+		maxNames = 10
+		maxRunes = 40
 	)
 	var text strings.Builder
 	for i, name := range names {
-		if i == most {
-			fmt.Fprintf(&text, " and %d more", len(names)-most)
+		if i == maxNames {
+			fmt.Fprintf(&text, " and %d more", len(names)-maxNames)
 			break
 		}
 		if i > 0 {
 			text.WriteString(", ")
 		}
-		if runes := []rune(name); len(runes) > longest {
-			name = string(runes[:longest]) + "…"
+		if runes := []rune(name); len(runes) > maxRunes {
+			name = string(runes[:maxRunes]) + "…"
 		}
 		text.WriteString(name)
 	}

@@ -27,10 +27,10 @@ func TestTyped(t *testing.T) {
 	}{
 		{"decodes the data", `{"amount":9007199254740993,"note":"x"}`, payment{9007199254740993, "x"}, true},
 		{"ignores fields that it does not know", `{"amount":1,"new":{"a":[1]}}`, payment{Amount: 1}, true},
-		{"refuses another type", `{"amount":"one"}`, payment{}, false},
-		{"refuses a number that does not fit", `{"amount":1e400}`, payment{}, false},
-		{"refuses what is not JSON", `{`, payment{}, false},
-		{"refuses no data", ``, payment{}, false},
+		{"rejects another type", `{"amount":"one"}`, payment{}, false},
+		{"rejects a number that does not fit", `{"amount":1e400}`, payment{}, false},
+		{"rejects invalid JSON", `{`, payment{}, false},
+		{"rejects no data", ``, payment{}, false},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
@@ -77,7 +77,7 @@ type (
 		Amount   int64  `json:"amount"`
 		Currency string `json:"currency,omitempty"`
 	}
-	mayLack struct {
+	allOptional struct {
 		Note  string    `json:"note,omitempty"`
 		Since time.Time `json:"since,omitzero"`
 	}
@@ -106,21 +106,21 @@ type custom struct{ Amount int }
 
 func (c *custom) UnmarshalJSON([]byte) error { return nil }
 
-// takes tells whether a handler of a T gets data. Version 0 is that of a payload without an
-// envelope.
-func takes[T any](t *testing.T, data string, version int) (taken bool, err error) {
+// accepts reports whether a Typed handler for T is called for data. Version 0 stands for a payload
+// without an envelope.
+func accepts[T any](t *testing.T, data string, version int) (accepted bool, err error) {
 	t.Helper()
 	e := newEvent()
 	e.Data = json.RawMessage(data)
 	e.Version = version
 	err = dispatch.Typed(func(context.Context, *event.Event, T) error {
-		taken = true
+		accepted = true
 		return nil
 	}).Handle(t.Context(), e)
-	if taken != (err == nil) || !taken && !errors.Is(err, dispatch.ErrDecode) {
-		t.Errorf("called: %t, error: %v", taken, err)
+	if accepted != (err == nil) || !accepted && !errors.Is(err, dispatch.ErrDecode) {
+		t.Errorf("called: %t, error: %v", accepted, err)
 	}
-	return taken, err
+	return accepted, err
 }
 
 func TestTypedRefusesDataWithoutItsFields(t *testing.T) {
@@ -132,79 +132,79 @@ func TestTypedRefusesDataWithoutItsFields(t *testing.T) {
 	)
 	for _, tt := range []struct {
 		name, data string
-		takes      func(t *testing.T, data string, version int) (bool, error)
+		accepts    func(t *testing.T, data string, version int) (bool, error)
 		want       string
 	}{
-		{"a misspelt envelope", `{"version": 1, "dtaa": {"amount": 1}}`, takes[amounts], never},
-		{"another event", `{"name": "x"}`, takes[amounts], never},
-		{"an empty object", `{}`, takes[amounts], never},
-		{"null", `null`, takes[amounts], never},
-		{"one of its fields", `{"currency": "EUR"}`, takes[amounts], always},
-		{"fields with zero values", `{"amount": 0, "x": 1}`, takes[amounts], always},
-		{"a field that is null", `{"amount": null}`, takes[amounts], always},
-		{"a field in another case", `{"AMOUNT": 0}`, takes[amounts], always},
+		{"a misspelt envelope", `{"version": 1, "dtaa": {"amount": 1}}`, accepts[amounts], never},
+		{"another event", `{"name": "x"}`, accepts[amounts], never},
+		{"an empty object", `{}`, accepts[amounts], never},
+		{"null", `null`, accepts[amounts], never},
+		{"one of its fields", `{"currency": "EUR"}`, accepts[amounts], always},
+		{"fields with zero values", `{"amount": 0, "x": 1}`, accepts[amounts], always},
+		{"a field that is null", `{"amount": null}`, accepts[amounts], always},
+		{"a field in another case", `{"AMOUNT": 0}`, accepts[amounts], always},
 
-		{"nothing, where all may be missing", `{}`, takes[mayLack], always},
-		{"null, where all may be missing", `null`, takes[mayLack], always},
-		{"fields of a newer producer, where all may be missing", `{"phone": "1"}`, takes[mayLack], envelope},
-		{"anything, for a struct without fields", `{"name": "x"}`, takes[struct{}], always},
+		{"nothing, where all may be missing", `{}`, accepts[allOptional], always},
+		{"null, where all may be missing", `null`, accepts[allOptional], always},
+		{"fields of a newer producer, where all may be missing", `{"phone": "1"}`, accepts[allOptional], envelope},
+		{"anything, for a struct without fields", `{"name": "x"}`, accepts[struct{}], always},
 
-		{"a pointer: another event", `{"name": "x"}`, takes[*amounts], never},
-		{"a pointer: a zero", `{"amount": 0}`, takes[**amounts], always},
-		{"a pointer: null", `null`, takes[*amounts], always},
+		{"a pointer: another event", `{"name": "x"}`, accepts[*amounts], never},
+		{"a pointer: a zero", `{"amount": 0}`, accepts[**amounts], always},
+		{"a pointer: null", `null`, accepts[*amounts], always},
 
-		{"an embedded field", `{"amount": 0}`, takes[struct{ amounts }], always},
-		{"no embedded field", `{"amounts": 0}`, takes[struct{ amounts }], never},
-		{"an embedded pointer: null fields", `{}`, takes[struct{ *inners }], always},
-		{"an embedded struct with a name", `{"a": {}}`, takes[struct {
+		{"an embedded field", `{"amount": 0}`, accepts[struct{ amounts }], always},
+		{"no embedded field", `{"amounts": 0}`, accepts[struct{ amounts }], never},
+		{"an embedded pointer: null fields", `{}`, accepts[struct{ *inners }], always},
+		{"an embedded struct with a name", `{"a": {}}`, accepts[struct {
 			amounts `json:"a"`
 		}], always},
-		{"a field of an embedded struct with a name", `{"amount": 0}`, takes[struct {
+		{"a field of an embedded struct with a name", `{"amount": 0}`, accepts[struct {
 			amounts `json:"a"`
 		}], never},
-		{"an embedded type that is no struct", `{"Inners": 0}`, takes[struct {
+		{"an embedded type that is not a struct", `{"Inners": 0}`, accepts[struct {
 			upper
 			Inners int
 		}], always},
-		{"a struct that embeds itself", `{"next": 0}`, takes[Chain], always},
-		{"a struct that embeds itself: another event", `{"name": 0}`, takes[Chain], never},
-		{"a hidden field", `{"Hidden": "", "-": ""}`, takes[hides], never},
-		{"a field whose tag has no name", `{"Shown": ""}`, takes[hides], always},
-		{"an inner object is not looked into", `{"inner": {"name": "x"}}`, takes[inners], always},
+		{"a struct that embeds itself", `{"next": 0}`, accepts[Chain], always},
+		{"a struct that embeds itself: another event", `{"name": 0}`, accepts[Chain], never},
+		{"a hidden field", `{"Hidden": "", "-": ""}`, accepts[hides], never},
+		{"a field whose tag has no name", `{"Shown": ""}`, accepts[hides], always},
+		{"an inner object is not checked", `{"inner": {"name": "x"}}`, accepts[inners], always},
 
-		{"a map", `{"name": "x"}`, takes[map[string]string], always},
-		{"a slice", `[]`, takes[[]amounts], always},
-		{"any", `{}`, takes[any], always},
-		{"text", `{}`, takes[json.RawMessage], always},
-		{"a number", `0`, takes[int], always},
-		{"a type that decodes itself", `{"name": "x"}`, takes[custom], always},
-		{"a type that decodes a string", `""`, takes[texts], always},
-		{"a type that embeds one that decodes itself", `"0001-01-01T00:00:00Z"`, takes[struct{ time.Time }], always},
+		{"a map", `{"name": "x"}`, accepts[map[string]string], always},
+		{"a slice", `[]`, accepts[[]amounts], always},
+		{"any", `{}`, accepts[any], always},
+		{"text", `{}`, accepts[json.RawMessage], always},
+		{"a number", `0`, accepts[int], always},
+		{"a type that decodes itself", `{"name": "x"}`, accepts[custom], always},
+		{"a type that decodes a string", `""`, accepts[texts], always},
+		{"a type that embeds one that decodes itself", `"0001-01-01T00:00:00Z"`, accepts[struct{ time.Time }], always},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			for version, want := range []bool{tt.want == always, tt.want != never} {
-				if taken, err := tt.takes(t, tt.data, version); taken != want {
-					t.Errorf("version %d: taken: %t (%v), want %t", version, taken, err, want)
+				if accepted, err := tt.accepts(t, tt.data, version); accepted != want {
+					t.Errorf("version %d: accepted: %t (%v), want %t", version, accepted, err, want)
 				}
 			}
 		})
 	}
 
-	t.Run("and says what was there and what was expected, without values", func(t *testing.T) {
+	t.Run("the error lists the expected and the actual keys, without values", func(t *testing.T) {
 		t.Parallel()
-		_, err := takes[amounts](t, `{"version": 1, "dtaa": {"amount": 4711}}`, 0)
-		want := "event data does not decode into dispatch_test.amounts (version 0): none of the expected fields (amount, currency) is there, only dtaa, version: " +
+		_, err := accepts[amounts](t, `{"version": 1, "dtaa": {"amount": 4711}}`, 0)
+		want := "event data does not decode into dispatch_test.amounts (version 0): none of the expected fields (amount, currency) is present, only dtaa, version: " +
 			`a misspelt envelope? "dtaa" instead of "data"`
 		if err.Error() != want {
 			t.Errorf("%v\nwant %s", err, want)
 		}
-		_, err = takes[amounts](t, `{}`, 1)
-		if want := "(version 1): none of the expected fields (amount, currency) is there"; !strings.HasSuffix(err.Error(), want) {
+		_, err = accepts[amounts](t, `{}`, 1)
+		if want := "(version 1): none of the expected fields (amount, currency) is present"; !strings.HasSuffix(err.Error(), want) {
 			t.Errorf("%v", err)
 		}
 	})
-	t.Run("and does not repeat a foreign payload's many or long names", func(t *testing.T) {
+	t.Run("the error truncates many or long keys", func(t *testing.T) {
 		t.Parallel()
 		many := map[string]int{strings.Repeat("é", 1000): 0}
 		for i := range 1000 {
@@ -214,14 +214,14 @@ func TestTypedRefusesDataWithoutItsFields(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := takes[amounts](t, string(data), 0); len(err.Error()) > 400 || !strings.HasSuffix(err.Error(), " and 991 more") {
+		if _, err := accepts[amounts](t, string(data), 0); len(err.Error()) > 400 || !strings.HasSuffix(err.Error(), " and 991 more") {
 			t.Errorf("%v", err)
 		}
 	})
 }
 
-// written fails the test unless a handler of a T takes what encoding/json writes of an empty one.
-func written[T any](t *testing.T) {
+// checkRoundTrip checks that a Typed handler for T accepts the JSON encoding of a zero T.
+func checkRoundTrip[T any](t *testing.T) {
 	t.Helper()
 	var empty T
 	data, err := json.Marshal(empty)
@@ -229,7 +229,7 @@ func written[T any](t *testing.T) {
 		t.Fatal(err)
 	}
 	for version := range 2 {
-		if taken, err := takes[T](t, string(data), version); !taken {
+		if accepted, err := accepts[T](t, string(data), version); !accepted {
 			t.Errorf("%T, version %d: %v", empty, version, err)
 		}
 	}
@@ -237,42 +237,41 @@ func written[T any](t *testing.T) {
 
 func TestTypedTakesWhatItsTypeIsWrittenAs(t *testing.T) {
 	t.Parallel()
-	written[amounts](t)
-	written[*amounts](t)
-	written[mayLack](t)
-	written[Chain](t)
-	written[hides](t)
-	written[inners](t)
-	written[time.Time](t)
-	written[struct{}](t)
-	written[struct{ amounts }](t)
-	written[struct{ *inners }](t)
-	written[struct{ A, B *int }](t)
-	written[struct {
-		*mayLack
+	checkRoundTrip[amounts](t)
+	checkRoundTrip[*amounts](t)
+	checkRoundTrip[allOptional](t)
+	checkRoundTrip[Chain](t)
+	checkRoundTrip[hides](t)
+	checkRoundTrip[inners](t)
+	checkRoundTrip[time.Time](t)
+	checkRoundTrip[struct{}](t)
+	checkRoundTrip[struct{ amounts }](t)
+	checkRoundTrip[struct{ *inners }](t)
+	checkRoundTrip[struct{ A, B *int }](t)
+	checkRoundTrip[struct {
+		*allOptional
 		N int `json:"n,string"`
 	}](t)
 }
 
-// TestTypedRefusesTypes has Subscribe refuse what encoding/json leaves empty, or cannot decode
-// into.
+// Subscribe rejects types that encoding/json cannot decode into, or would always leave empty.
 func TestTypedRefusesTypes(t *testing.T) {
 	t.Parallel()
 	type hidden struct{ amount int }
 	type itself struct{ time.Time }
 	for name, tt := range map[string]struct {
 		handler dispatch.Handler
-		want    string // of the error; empty: it is fine
+		want    string // substring of the error; empty if the type is valid
 	}{
-		"an embedded hidden string":   {typed[struct{ upper }](), "no field of struct { dispatch_test.upper } is exported"},
-		"no exported field":           {typed[hidden](), "no field of dispatch_test.hidden is exported"},
-		"a pointer to such a struct":  {typed[*hidden](), "no field of dispatch_test.hidden is exported"},
-		"a channel":                   {typed[chan int](), "cannot decode into chan int"},
-		"an interface with methods":   {typed[error](), "cannot decode into the interface error"},
-		"an empty struct":             {typed[struct{}](), ""},
-		"a type that decodes itself":  {typed[itself](), ""},
-		"any":                         {typed[any](), ""},
-		"a struct with a field of it": {typed[struct{ Amount int }](), ""},
+		"an embedded hidden string":  {typed[struct{ upper }](), "no field of struct { dispatch_test.upper } is exported"},
+		"no exported field":          {typed[hidden](), "no field of dispatch_test.hidden is exported"},
+		"a pointer to such a struct": {typed[*hidden](), "no field of dispatch_test.hidden is exported"},
+		"a channel":                  {typed[chan int](), "cannot decode into chan int"},
+		"an interface with methods":  {typed[error](), "cannot decode into the interface error"},
+		"an empty struct":            {typed[struct{}](), ""},
+		"a type that decodes itself": {typed[itself](), ""},
+		"any":                        {typed[any](), ""},
+		"a struct with a field":      {typed[struct{ Amount int }](), ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
