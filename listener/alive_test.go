@@ -32,13 +32,13 @@ func (n *checks) through(pool *pgxpool.Pool) func(*Config) {
 
 func TestAlive(t *testing.T) {
 	t.Parallel()
-	patient := func(c *Config) { c.ProbeTimeout = patience }
+	longTimeout := func(c *Config) { c.ProbeTimeout = testTimeout }
 
 	t.Run("replaces routine probes, and notifications still arrive", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.EmptyDatabase(t)
 		n := &checks{}
-		b := start(t, db.Pool, db.URL, n.through(db.Pool), patient)
+		b := start(t, db.Pool, db.URL, n.through(db.Pool), longTimeout)
 		b.nextHealthy()
 		b.wake()
 		b.eventually("four checks", func() bool { return n.alive.Load()+n.probes.Load() > 4 })
@@ -54,7 +54,7 @@ func TestAlive(t *testing.T) {
 		db := pgtest.EmptyDatabase(t)
 		n := &checks{}
 		suspected := make(chan struct{})
-		b := start(t, db.Pool, db.URL, n.through(db.Pool), patient, func(c *Config) {
+		b := start(t, db.Pool, db.URL, n.through(db.Pool), longTimeout, func(c *Config) {
 			c.Alive = func(context.Context, *pgx.Conn) bool { n.alive.Add(1); <-suspected; return true }
 		})
 		b.eventually("a check", func() bool { return n.alive.Load() > 0 })
@@ -70,7 +70,7 @@ func TestAlive(t *testing.T) {
 		t.Parallel()
 		db := pgtest.EmptyDatabase(t)
 		n := &checks{}
-		b := start(t, db.Pool, db.URL, n.through(pgtest.EmptyDatabase(t).Pool), patient)
+		b := start(t, db.Pool, db.URL, n.through(pgtest.EmptyDatabase(t).Pool), longTimeout)
 		b.eventually("three probes", func() bool { return n.probes.Load() >= 3 })
 	})
 

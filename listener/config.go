@@ -18,51 +18,55 @@ const (
 	DefaultProbeTimeout   = time.Second
 )
 
-// maxChannelBytes is the longest channel name that PostgreSQL keeps whole (NAMEDATALEN - 1). LISTEN
-// cuts a longer one without an error.
+// maxChannelBytes is PostgreSQL's limit for a channel name (NAMEDATALEN - 1). LISTEN silently
+// truncates longer names.
 const maxChannelBytes = 63
 
-// Config says what a [Listener] listens to and how it checks that it hears.
+// Config configures the channels of a [Listener] and its health check. The check sends a test
+// notification (a probe), and waits for it to arrive (the echo).
 type Config struct {
-	// Connect opens a new session for the listener, directly on the primary server. Do not take it
-	// from a pool with Acquire: its slot would never return. The listener closes it. Required.
+	// Connect opens a new connection, directly to the primary server. The listener closes it. Do
+	// not acquire it from a pool, because it would never be released. Required.
 	Connect func(ctx context.Context) (*pgx.Conn, error)
 
-	// ConnectTimeout limits one call of Connect, and then the answer to LISTEN. Defaults to 10 s.
+	// ConnectTimeout limits each call of Connect, and separately the wait for LISTEN to complete.
+	// Defaults to 10 s.
 	ConnectTimeout time.Duration
 
-	// Handlers has the function to call for each notification of a channel, and after every LISTEN.
-	// Calls come one at a time, and must not block. A panic is recovered and logged. Channel names
-	// have at most 63 bytes and are case-sensitive. At least one is required.
+	// Handlers maps each channel to a function, which is called for each notification and after
+	// every LISTEN. The calls are sequential and must not block. A panic is recovered and logged.
+	// Channel names are case-sensitive and at most 63 bytes long. At least one entry is required.
 	Handlers map[string]func()
 
-	// ProbeChannel is the channel of the probe; not one of Handlers. Several listeners can share
-	// it. Required.
+	// ProbeChannel is the channel for probes. It must not be a key of Handlers. Several listeners
+	// can share it. Required.
 	ProbeChannel string
 
-	// SendProbe sends payload to ProbeChannel with pg_notify, through the connection pool: the
-	// probe must travel as real notifications do. It must return when its context ends. Required.
+	// SendProbe sends payload to ProbeChannel with pg_notify. It must use the connection pool, so
+	// that probes take the same path as real notifications. It must return when ctx is done.
+	// Required.
 	SendProbe func(ctx context.Context, payload string) error
 
-	// ProbeInterval is the time from an echo to the next probe. A dead connection is noticed within
-	// this time. A probe costs the server a NOTIFY, so use seconds. Defaults to 15 s.
+	// ProbeInterval is the time from an echo to the next probe, and so determines how quickly a
+	// dead connection is detected. Each probe costs a NOTIFY, so use at least a few seconds.
+	// Defaults to 15 s.
 	ProbeInterval time.Duration
 
-	// ProbeTimeout is how long to wait for the echo of a probe. Then the listener is degraded and
-	// connects again. Defaults to 1 s.
+	// ProbeTimeout is how long to wait for the echo of a probe. After that, the listener becomes
+	// degraded and reconnects. Defaults to 1 s.
 	ProbeTimeout time.Duration
 
-	// Alive may replace the routine probes of a healthy listener, since each NOTIFY writes WAL. It
-	// has ProbeTimeout to report that the session still works, which counts as an echo. Otherwise
-	// the probe is sent. Alive must not read from conn. Optional.
+	// Alive is a cheaper check that replaces the routine probes of a healthy listener, because each
+	// NOTIFY writes WAL. Its context expires after ProbeTimeout. A result of true counts as an
+	// echo, and after false a real probe is sent. Alive must not read from conn. Optional.
 	Alive func(ctx context.Context, conn *pgx.Conn) bool
 
 	// OnChange is called for every change between healthy and degraded, and when the listener is
 	// healthy for the first time. It must not block. Optional.
 	OnChange func(State)
 
-	// Log gets one line for every change between healthy and degraded, and one for each fault in
-	// between that only a person can repair.
+	// Log receives one line for every change between healthy and degraded. During an outage, it
+	// also receives one for each new fault that needs an operator.
 	Log zerolog.Logger
 }
 

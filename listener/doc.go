@@ -1,14 +1,16 @@
-// Package listener is a part of the worker and not meant to be imported: use package outbox. It
-// calls a function for each notification of PostgreSQL, and knows whether notifications arrive.
+// Package listener calls a function for each PostgreSQL notification, and verifies that
+// notifications still arrive. It is part of the worker and is not meant to be imported: use package
+// outbox.
 //
-// It keeps one session that LISTENs, with [github.com/jackc/pgxlisten]. It also calls the functions
-// after every LISTEN, because notifications that were sent before it are lost. The functions carry
-// no data: they say "there may be work".
+// It maintains one LISTEN session with [github.com/jackc/pgxlisten]. The functions receive no data,
+// and only signal that there may be work. They are also called after every LISTEN, because earlier
+// notifications are lost.
 //
-// A session can LISTEN and hear nothing, without an error: behind a transaction pooler, on a
-// connection that a load balancer has forgotten, or if the server's process hangs. So the listener
-// sends itself a probe through the connection pool and waits for the echo. While an echo is missing
-// it is not [State.Healthy], and the worker polls fast instead.
+// A session can stop receiving notifications without any error. That happens behind a transaction
+// pooler, when a load balancer drops the connection, or when the server process hangs. So the
+// listener sends itself a notification, the probe, through the connection pool. The probe's arrival
+// is the echo. If the echo is overdue, the listener is not [State.Healthy], and the worker polls
+// frequently instead.
 //
-// The package knows channels, not events, and never opens a transaction.
+// The package deals with channels and not with events, and never opens a transaction.
 package listener

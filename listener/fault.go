@@ -7,20 +7,23 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/outbox/outbox/internal/pg/errtext"
 )
 
-// fault is a reason to be degraded.
+// fault describes why the listener is degraded.
 type fault struct {
 	reason string
-	// lasting identifies a cause that only a person can remove. It is "" for one that may pass.
-	lasting string
+	// persistent identifies a cause that needs an operator, so that it is logged once per outage.
+	// It is empty for a transient fault.
+	persistent string
 }
 
-// directAddress is the advice if a pooler or a standby can be the cause.
-const directAddress = "use --listen-url with a direct address of the primary"
+// directAddressAdvice is appended to faults that a pooler or a standby can cause.
+const directAddressAdvice = "use --listen-url with a direct address of the primary"
 
-// sessionFault explains the error that ended a session, or that kept one from being opened. It
-// decides by SQLSTATE (PostgreSQL manual, appendix A).
+// sessionFault classifies an error that ended a session or prevented a connection. It decides by
+// SQLSTATE (PostgreSQL manual, appendix A).
 func sessionFault(err error) fault {
 	reason := oneLine(err)
 	var pgErr *pgconn.PgError
@@ -28,42 +31,42 @@ func sessionFault(err error) fault {
 		return fault{reason: reason}
 	}
 	switch {
-	case pgErr.Code == "25006": // read_only_sql_transaction: LISTEN during recovery
-		return fault{reason: reason + ": the server is a standby; " + directAddress, lasting: pgErr.Code}
-	case pgErr.Code == "0A000", // feature_not_supported: a pooler or a server without LISTEN
-		pgErr.Code == "08P01": // protocol_violation: a pooler that refuses a startup parameter
-		return fault{reason: reason + ": " + directAddress, lasting: pgErr.Code}
+	case pgErr.Code == errtext.ReadOnlyTransaction: // LISTEN during recovery
+		return fault{reason: reason + ": the server is a standby; " + directAddressAdvice, persistent: pgErr.Code}
+	case pgErr.Code == errtext.FeatureNotSupported, // a pooler or a server without LISTEN
+		pgErr.Code == errtext.ProtocolViolation: // a pooler that rejects a startup parameter
+		return fault{reason: reason + ": " + directAddressAdvice, persistent: pgErr.Code}
 	case strings.HasPrefix(pgErr.Code, "28"), // invalid authorization: password, role, pg_hba.conf
-		pgErr.Code == "3D000", // no such database
-		pgErr.Code == "42501": // insufficient privilege
-		return fault{reason: reason, lasting: pgErr.Code}
+		pgErr.Code == errtext.InvalidCatalogName, // no such database
+		pgErr.Code == errtext.InsufficientPrivilege:
+		return fault{reason: reason, persistent: pgErr.Code}
 	default:
 		return fault{reason: reason}
 	}
 }
 
-// neverHeard is the fault of a session that has never heard a probe.
-func neverHeard(timeout time.Duration) fault {
+// neverEchoedFault describes a probe timeout on a session that has never received a probe.
+func neverEchoedFault(timeout time.Duration) fault {
 	return fault{
 		reason: fmt.Sprintf("a notification sent through the pool did not arrive within %v: "+
 			"the listener may be connected to a transaction-mode pooler or to another server or database than the pool; %s",
-			timeout, directAddress),
-		lasting: "never heard",
+			timeout, directAddressAdvice),
+		persistent: "never echoed",
 	}
 }
 
-// silent is the fault of a session that has heard probes before.
-func silent(timeout time.Duration) fault {
+// wentSilentFault describes a probe timeout on a session that has received earlier probes.
+func wentSilentFault(timeout time.Duration) fault {
 	return fault{reason: fmt.Sprintf("the connection went silent: a notification sent through the pool did not arrive within %v", timeout)}
 }
 
-// unanswered is the fault of a session on which LISTEN got no answer.
-func unanswered(timeout time.Duration) fault {
+// listenTimeoutFault describes a LISTEN that did not complete in time.
+func listenTimeoutFault(timeout time.Duration) fault {
 	return fault{reason: fmt.Sprintf("LISTEN was not answered within %v", timeout)}
 }
 
-// unsent is the fault of a probe that could not be sent. It says nothing about the session.
-func unsent(err error) fault {
+// sendFault describes a probe that could not be sent. The listening session may still work.
+func sendFault(err error) fault {
 	return fault{reason: "probe could not be sent: " + oneLine(err)}
 }
 

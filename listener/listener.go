@@ -21,40 +21,43 @@ import (
 )
 
 const (
-	// firstDelay and maxDelay limit the pause before a reconnect, which is random within ± 50 %:
-	// 50–150 ms at first, 1–3 s in the end. So the listeners of one database do not reconnect all
-	// at once.
+	// firstDelay and maxDelay bound the backoff before a reconnect. With ±50% jitter it grows from
+	// 50–150 ms to 1–3 s. The jitter keeps listeners from all reconnecting at once.
 	firstDelay = 100 * time.Millisecond
 	maxDelay   = 2 * time.Second
 
-	// pgxlistenDelay is pgxlisten's own pause. The pause that matters is in connect, but pgxlisten
-	// takes 0 for one minute, and does not pause at all if it is negative.
+	// pgxlistenDelay makes pgxlisten's own reconnect delay negligible, because connect applies the
+	// real backoff. It is positive because pgxlisten treats 0 as one minute, and does not sleep at
+	// all for a negative value.
 	pgxlistenDelay = time.Millisecond
 
-	// sendTimeout limits sending one probe. It is longer than the wait for the echo: a pool that is
-	// busy for a moment is no fault.
+	// sendTimeout limits the sending of one probe. It is longer than the default wait for the echo,
+	// because a briefly exhausted pool is not a fault.
 	sendTimeout = 5 * time.Second
 )
 
-// Listener keeps a LISTEN session and calls the handlers of its channels. Make one with [New] and
-// start it with [Listener.Run]. The other methods can be called at any time, from any goroutine.
+// Listener maintains a LISTEN session and calls the handlers of its channels. It checks the session
+// by sending itself a notification (a probe) and waiting for it to arrive (the echo).
+//
+// Create a Listener with [New] and start it with [Listener.Run]. The other methods are safe to call
+// at any time, from any goroutine.
 type Listener struct {
 	cfg     Config
-	id      string        // marks this listener's probes
-	running atomic.Bool   // Run has been called
-	kick    chan struct{} // wakes watch after a change of the machine
+	id      string        // random prefix that identifies this listener's probes
+	running atomic.Bool   // whether Run has been called
+	wake    chan struct{} // wakes watch after the state machine has changed
 
 	mu      sync.Mutex
 	machine machine
-	conn    *pgx.Conn // the newest session
+	conn    *pgx.Conn // current session, or nil
 
-	// Used only by the goroutine of pgxlisten.
-	pause    *backoff.ExponentialBackOff
-	tried    bool // Connect has been called before
-	unlisted int  // channels of this session on which LISTEN has not been answered yet
+	// Only pgxlisten's goroutine uses these fields.
+	backoff        *backoff.ExponentialBackOff
+	attempted      bool // whether Connect has been called before
+	pendingListens int  // number of channels whose LISTEN has not completed yet
 }
 
-// New returns a listener, or everything that is wrong with cfg. It does not connect.
+// New returns a listener without connecting. If cfg is invalid, the error lists every problem.
 func New(cfg Config) (*Listener, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, fmt.Errorf("listener config: %w", err)
@@ -63,12 +66,12 @@ func New(cfg Config) (*Listener, error) {
 	return &Listener{
 		cfg:  cfg,
 		id:   rand.Text(),
-		kick: make(chan struct{}, 1),
+		wake: make(chan struct{}, 1),
 		machine: machine{
 			timing: timing{listen: cfg.ConnectTimeout, interval: cfg.ProbeInterval, echo: cfg.ProbeTimeout},
 			reason: "starting",
 		},
-		pause: backoff.NewExponentialBackOff(
+		backoff: backoff.NewExponentialBackOff(
 			backoff.WithInitialInterval(firstDelay),
 			backoff.WithMaxInterval(maxDelay),
 			backoff.WithMultiplier(2),
@@ -78,17 +81,19 @@ func New(cfg Config) (*Listener, error) {
 	}, nil
 }
 
-// Run listens until ctx ends, and then returns nil. An unreachable server or a wrong password does
-// not end it: [Listener.State] and the log tell. Run can be called once.
+// Run listens until ctx is done, and then returns nil. It keeps retrying after errors such as an
+// unreachable server or a wrong password, and reports them through [Listener.State] and the log.
+// Run can be called only once.
 func (l *Listener) Run(ctx context.Context) error {
-	if !l.running.CompareAndSwap(false, true) {
+	isFirstCall := l.running.CompareAndSwap(false, true)
+	if !isFirstCall {
 		return errors.New("listener: Run was called before")
 	}
 	watchCtx, stop := context.WithCancel(ctx)
 	var watching sync.WaitGroup
 	watching.Go(func() { l.watch(watchCtx) })
 
-	err := l.sessions().Listen(ctx)
+	err := l.newPgxListener().Listen(ctx)
 
 	stop()
 	watching.Wait()
@@ -99,7 +104,7 @@ func (l *Listener) Run(ctx context.Context) error {
 	return fmt.Errorf("listen: %w", err)
 }
 
-// State returns what the listener knows about itself. It is cheap.
+// State returns a snapshot of the listener's health. It is cheap to call.
 func (l *Listener) State() State {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -109,32 +114,34 @@ func (l *Listener) State() State {
 // Healthy reports whether notifications are known to arrive: see [State].
 func (l *Listener) Healthy() bool { return l.State().Healthy }
 
-// Suspect tells the listener that work was found which no notification announced. It sends a probe
-// at once, and is not healthy until the echo comes. Nothing is logged unless the echo stays away,
-// because a poll can be faster than a notification.
+// Suspect reports that a poll has found work for which no notification arrived. The listener sends
+// a probe immediately, and is not healthy until the echo arrives. It logs only if the probe fails,
+// because a poll can simply be faster than a notification.
 func (l *Listener) Suspect(reason string) {
 	l.update(func(m *machine, now time.Time) { m.suspect(reason, now) })
 }
 
-// watch reports changes, sends probes, and closes sessions that do not answer.
+// watch carries out the state machine's decisions. It reports changes, sends probes, and closes
+// unresponsive sessions.
 func (l *Listener) watch(ctx context.Context) {
 	var sending sync.WaitGroup
 	defer sending.Wait()
-	abandon := func() {}
-	defer func() { abandon() }()
+	cancelSend := func() {}
+	defer func() { cancelSend() }()
 
 	for {
 		next := l.tick()
 		for _, c := range next.changes {
-			l.tell(c)
+			l.report(c)
 		}
 		switch next.action {
 		case sendProbe:
-			abandon() // the probe of an earlier session, if its sending still hangs
+			cancelSend() // an earlier session's probe may still be stuck in SendProbe
 			sendCtx, cancel := context.WithTimeout(ctx, sendTimeout)
-			abandon = cancel
+			cancelSend = cancel
 			sending.Go(func() {
-				if !l.spareProbe(sendCtx, next.seq, next.conn) {
+				alive := l.checkAlive(sendCtx, next.seq, next.conn)
+				if !alive {
 					l.sendProbe(sendCtx, next.seq)
 				}
 			})
@@ -150,39 +157,40 @@ func (l *Listener) watch(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-l.kick:
+		case <-l.wake:
 		case <-due:
 		}
 	}
 }
 
-// todo is what the machine wants done, and when to ask it again.
-type todo struct {
+// step is the result of one tick of the state machine. It is a copy, so that watch can act on it
+// without holding the lock.
+type step struct {
 	action  action
-	seq     uint64    // of the probe to send
-	conn    *pgx.Conn // to check or to close
+	seq     uint64    // sequence number of the probe to send
+	conn    *pgx.Conn // session to check or close
 	changes []change
-	due     time.Time
+	due     time.Time // time of the next tick, or zero
 }
 
-func (l *Listener) tick() todo {
+func (l *Listener) tick() step {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	m := &l.machine
-	// tick comes first, because it changes the rest.
-	act := m.tick(time.Now())
-	return todo{action: act, seq: m.seq, conn: l.conn, changes: m.takeChanges(), due: m.due}
+	act := m.tick(time.Now()) // updates the fields that are read below
+	changes := m.takeChanges()
+	return step{action: act, seq: m.seq, conn: l.conn, changes: changes, due: m.due}
 }
 
-// update changes the machine and wakes watch.
+// update applies f to the state machine under the lock, and wakes watch.
 func (l *Listener) update(f func(m *machine, now time.Time)) {
 	l.mu.Lock()
 	f(&l.machine, time.Now())
 	l.mu.Unlock()
-	pause.Signal(l.kick)
+	pause.Signal(l.wake)
 }
 
-func (l *Listener) tell(c change) {
+func (l *Listener) report(c change) {
 	if c.state.Degraded {
 		l.cfg.Log.Warn().Str("reason", c.state.Reason).Int64("reconnects", c.state.Reconnects).Msg("listener degraded")
 	} else {
@@ -193,42 +201,46 @@ func (l *Listener) tell(c change) {
 	}
 }
 
-// spareProbe reports whether Config.Alive has made a probe unnecessary. Alive can only keep trust:
-// a start, a fault and a suspicion need a real echo.
-func (l *Listener) spareProbe(ctx context.Context, seq uint64, conn *pgx.Conn) (spared bool) {
+// checkAlive tries [Config.Alive] instead of a probe, and reports whether that was sufficient.
+// Alive can only keep a healthy listener healthy. Becoming healthy always takes a real echo.
+func (l *Listener) checkAlive(ctx context.Context, seq uint64, conn *pgx.Conn) (alive bool) {
 	if l.cfg.Alive == nil || !l.Healthy() {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, l.cfg.ProbeTimeout)
 	defer cancel()
 	if l.cfg.Alive(ctx, conn) {
-		l.update(func(m *machine, now time.Time) { spared = m.trust == trusted && m.echo(seq, now) })
+		l.update(func(m *machine, now time.Time) {
+			if m.trust == trusted {
+				alive = m.echo(seq, now)
+			}
+		})
 	}
-	return spared
+	return alive
 }
 
 func (l *Listener) sendProbe(ctx context.Context, seq uint64) {
 	err := l.cfg.SendProbe(ctx, l.id+":"+strconv.FormatUint(seq, 10))
 	l.update(func(m *machine, now time.Time) {
 		if err != nil {
-			m.unsent(seq, unsent(err), now)
+			m.sendFailed(seq, sendFault(err), now)
 		} else {
 			m.sent(seq, now)
 		}
 	})
 }
 
-// disconnect makes the session's pending read fail, so that pgxlisten reconnects. It sets a
-// deadline and does not close the socket: pgx answers a closed socket with a cancel request, on
-// which a dead peer would hold it for 15 s.
+// disconnect makes the session's pending read fail, so that pgxlisten reconnects. It sets a past
+// deadline instead of closing the socket. pgx reacts to a closed socket by sending a cancel
+// request, which would block for 15 s if the peer is dead.
 func disconnect(conn *pgx.Conn) {
 	// An error means that the socket is closed already.
 	_ = conn.PgConn().Conn().SetDeadline(time.Unix(1, 0))
 }
 
-// sessions returns the pgxlisten listener whose callbacks drive the machine. One goroutine makes
-// all the calls below.
-func (l *Listener) sessions() *pgxlisten.Listener {
+// newPgxListener returns the pgxlisten listener whose callbacks drive the state machine. All of
+// those callbacks, which follow below, run on one goroutine.
+func (l *Listener) newPgxListener() *pgxlisten.Listener {
 	s := &pgxlisten.Listener{Connect: l.connect, LogError: l.sessionError, ReconnectDelay: pgxlistenDelay}
 	for channel, wake := range l.cfg.Handlers {
 		s.Handle(channel, &wakeHandler{listener: l, channel: channel, wake: wake})
@@ -237,24 +249,24 @@ func (l *Listener) sessions() *pgxlisten.Listener {
 	return s
 }
 
-// connect opens the next session, after a pause if it is not the first. The pause grows until a
-// session hears a probe.
+// connect opens a session. Every attempt but the first waits for a backoff, which grows until a
+// session receives an echo.
 func (l *Listener) connect(ctx context.Context) (*pgx.Conn, error) {
-	if l.tried {
+	if l.attempted {
 		select {
 		case <-ctx.Done():
 			return nil, ctx.Err()
-		case <-time.After(l.pause.NextBackOff()):
+		case <-time.After(l.backoff.NextBackOff()):
 		}
 	}
-	l.tried = true
+	l.attempted = true
 	connectCtx, cancel := context.WithTimeout(ctx, l.cfg.ConnectTimeout)
 	defer cancel()
 	conn, err := l.cfg.Connect(connectCtx)
 	if err != nil {
 		return nil, err
 	}
-	l.unlisted = len(l.cfg.Handlers) + 1
+	l.pendingListens = len(l.cfg.Handlers) + 1 // plus the probe channel
 	l.update(func(m *machine, now time.Time) {
 		l.conn = conn
 		m.connected(now)
@@ -262,8 +274,8 @@ func (l *Listener) connect(ctx context.Context) (*pgx.Conn, error) {
 	return conn, nil
 }
 
-// sessionError takes the errors that pgxlisten reports. Each ends the session, except a
-// notification for an unknown channel, which a pooler can deliver.
+// sessionError handles an error from pgxlisten. Every error ends the session, except for a
+// notification on an unknown channel, which a pooler can deliver.
 func (l *Listener) sessionError(ctx context.Context, err error) {
 	if ctx.Err() != nil { // shutting down
 		return
@@ -277,10 +289,10 @@ func (l *Listener) sessionError(ctx context.Context, err error) {
 	})
 }
 
-// channelListened counts the channels of a new session that listen.
+// channelListened records a completed LISTEN, and notifies the state machine after the last one.
 func (l *Listener) channelListened() {
-	l.unlisted--
-	if l.unlisted == 0 {
+	l.pendingListens--
+	if l.pendingListens == 0 {
 		l.update((*machine).listened)
 	}
 }
@@ -328,11 +340,12 @@ func (h *probeHandler) HandleNotification(_ context.Context, n *pgconn.Notificat
 	}
 	seq, err := strconv.ParseUint(digits, 10, 64)
 	if err != nil {
-		return nil // forged: not this listener's spelling
+		return nil // this listener never sends such a payload
 	}
 	l.update(func(m *machine, now time.Time) {
-		if m.echo(seq, now) {
-			l.pause.Reset()
+		accepted := m.echo(seq, now)
+		if accepted {
+			l.backoff.Reset()
 		}
 	})
 	return nil

@@ -25,18 +25,18 @@ const (
 	workChannel  = "work"
 	probeChannel = "probe"
 
-	// patience is how long a test waits for what must happen.
-	patience = 30 * time.Second
+	// testTimeout is how long a test waits for an expected result.
+	testTimeout = 30 * time.Second
 	// never is an interval that does not end within a test.
 	never = time.Hour
 )
 
-// bundle is a running listener with everything that it tells.
+// bundle is a running listener together with its captured wake-ups, state changes and log.
 type bundle struct {
 	*Listener
 	t       *testing.T
 	pool    *pgxpool.Pool
-	wakes   chan struct{} // of workChannel; holds one, as in the poller
+	wakes   chan struct{} // wake-ups of workChannel; capacity 1, as in the poller
 	changes chan State
 	log     *logBuffer
 	stop    func() error // ends Run and returns its error
@@ -81,7 +81,7 @@ func start(t *testing.T, pool *pgxpool.Pool, url string, adjust ...func(*Config)
 		select {
 		case err := <-ended:
 			return err
-		case <-time.After(patience):
+		case <-time.After(testTimeout):
 			return errors.New("Run does not return")
 		}
 	})
@@ -103,7 +103,7 @@ func connectTo(t *testing.T, url string) func(context.Context) (*pgx.Conn, error
 	return func(ctx context.Context) (*pgx.Conn, error) { return pgx.ConnectConfig(ctx, cfg) }
 }
 
-// next returns the next change, which must be one to healthy or to degraded.
+// next waits for the next state change, and checks that its Degraded field equals degraded.
 func (b *bundle) next(degraded bool) State {
 	b.t.Helper()
 	select {
@@ -112,7 +112,7 @@ func (b *bundle) next(degraded bool) State {
 			b.t.Fatalf("changed to %+v, want degraded: %v", s, degraded)
 		}
 		return s
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		b.t.Fatalf("no change to degraded: %v; state %+v\nlog:\n%s", degraded, b.State(), b.log)
 		return State{}
 	}
@@ -121,10 +121,10 @@ func (b *bundle) next(degraded bool) State {
 func (b *bundle) nextHealthy() State  { b.t.Helper(); return b.next(false) }
 func (b *bundle) nextDegraded() State { b.t.Helper(); return b.next(true) }
 
-// eventually waits for a condition that announces itself in no other way.
+// eventually polls cond until it is true. Use it only if there is no signal to wait for.
 func (b *bundle) eventually(what string, cond func() bool) {
 	b.t.Helper()
-	deadline := time.After(patience)
+	deadline := time.After(testTimeout)
 	for !cond() {
 		select {
 		case <-deadline:
@@ -144,7 +144,7 @@ func (b *bundle) notify(channel string) {
 	b.exec("SELECT pg_notify($1, '')", channel)
 }
 
-// kill ends the listener's server process.
+// kill terminates the listener's server process.
 func (b *bundle) kill() {
 	b.t.Helper()
 	var killed int
@@ -167,7 +167,7 @@ func receive[T any](t *testing.T, from <-chan T, what string) T {
 	select {
 	case v := <-from:
 		return v
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		t.Fatalf("no %s", what)
 		panic("unreachable")
 	}
@@ -221,7 +221,7 @@ func TestNotificationsWake(t *testing.T) {
 		b.eventually("the other channel's handler is called", func() bool { return others.Load() == before+1 })
 	})
 
-	t.Run("a notification for nobody harms nothing", func(t *testing.T) {
+	t.Run("a notification on an unknown channel is ignored", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.EmptyDatabase(t)
 		// LISTEN to a channel that has no handler, as a pooler's server session may.
@@ -283,14 +283,14 @@ func TestRun(t *testing.T) {
 		t.Errorf("after Run: %+v", s)
 	}
 	if got := b.log.count("\n"); got != 1 {
-		t.Errorf("%d log lines for a quiet life, want one:\n%s", got, b.log)
+		t.Errorf("%d log lines for a run without faults, want one:\n%s", got, b.log)
 	}
 }
 
 func TestLostSession(t *testing.T) {
 	t.Parallel()
 
-	t.Run("what is sent while it is away is looked for when it is back", func(t *testing.T) {
+	t.Run("a reconnect wakes the handler, to make up for lost notifications", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.EmptyDatabase(t)
 		permits := make(chan struct{}, 1)
@@ -305,7 +305,7 @@ func TestLostSession(t *testing.T) {
 					return nil, ctx.Err()
 				}
 			}
-			c.ConnectTimeout = patience
+			c.ConnectTimeout = testTimeout
 		})
 		b.nextHealthy()
 		b.wake()
@@ -314,7 +314,7 @@ func TestLostSession(t *testing.T) {
 		if s := b.nextDegraded(); s.Connected || !strings.Contains(s.Reason, "57P01") {
 			t.Errorf("state %+v", s)
 		}
-		b.notify(workChannel) // nobody listens
+		b.notify(workChannel) // lost, because no session is listening
 		permits <- struct{}{}
 		b.wake()
 		if s := b.nextHealthy(); s.Reconnects != 1 {
@@ -388,7 +388,7 @@ func TestSilentPeer(t *testing.T) {
 		b.wake()
 		b.nextHealthy()
 		if got := b.log.count("listener degraded"); got != 1 {
-			t.Errorf("told %d times:\n%s", got, b.log)
+			t.Errorf("logged %d times:\n%s", got, b.log)
 		}
 	})
 
@@ -428,7 +428,7 @@ func TestSilentPeer(t *testing.T) {
 func TestSuspicion(t *testing.T) {
 	t.Parallel()
 
-	t.Run("an echo clears it, and nobody is told", func(t *testing.T) {
+	t.Run("an echo clears it, and no change is reported", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.EmptyDatabase(t)
 		probes := make(chan struct{})
@@ -457,7 +457,7 @@ func TestSuspicion(t *testing.T) {
 			t.Fatal(err)
 		}
 		if len(b.changes) != 0 || b.log.count("\n") != 1 {
-			t.Errorf("%d changes told, log:\n%s", len(b.changes), b.log)
+			t.Errorf("%d changes reported, log:\n%s", len(b.changes), b.log)
 		}
 	})
 
@@ -485,37 +485,37 @@ func TestProbe(t *testing.T) {
 	t.Run("a probe that cannot be sent degrades and leaves the connection alone", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.EmptyDatabase(t)
-		var away atomic.Bool
+		var unavailable atomic.Bool
 		b := start(t, db.Pool, db.URL, func(c *Config) {
 			send := c.SendProbe
 			c.SendProbe = func(ctx context.Context, payload string) error {
-				if away.Load() {
-					return errors.New("pool away")
+				if unavailable.Load() {
+					return errors.New("pool unavailable")
 				}
 				return send(ctx, payload)
 			}
 		})
 		b.nextHealthy()
-		away.Store(true)
-		if s := b.nextDegraded(); !s.Connected || s.Reason != "probe could not be sent: pool away" {
+		unavailable.Store(true)
+		if s := b.nextDegraded(); !s.Connected || s.Reason != "probe could not be sent: pool unavailable" {
 			t.Errorf("state %+v", s)
 		}
-		away.Store(false)
+		unavailable.Store(false)
 		if s := b.nextHealthy(); s.Reconnects != 0 {
 			t.Errorf("state %+v", s)
 		}
 	})
 
-	t.Run("a session that hears no probe is degraded and says what to do", func(t *testing.T) {
+	t.Run("a session that receives no probe is degraded and says what to do", func(t *testing.T) {
 		t.Parallel()
-		// Another database is as deaf as a transaction-mode pooler, and as friendly.
+		// As with a transaction pooler, LISTEN on another database succeeds but receives nothing.
 		db := pgtest.EmptyDatabase(t)
 		other := pgtest.EmptyDatabase(t)
 		b := start(t, db.Pool, other.URL, func(c *Config) { c.ProbeTimeout = 100 * time.Millisecond })
 		if s := b.nextDegraded(); !strings.Contains(s.Reason, "--listen-url") {
 			t.Errorf("state %+v", s)
 		}
-		b.eventually("it goes on trying", func() bool { return b.State().Reconnects >= 2 })
+		b.eventually("it keeps reconnecting", func() bool { return b.State().Reconnects >= 2 })
 		if got := b.log.count("\n"); got != 1 {
 			t.Errorf("%d log lines:\n%s", got, b.log)
 		}
@@ -540,7 +540,7 @@ func TestProbe(t *testing.T) {
 func TestConnectThatCannotSucceed(t *testing.T) {
 	t.Parallel()
 
-	t.Run("a missing database is told once, tried on, and stops promptly", func(t *testing.T) {
+	t.Run("a missing database is logged once and retried, and Run stops promptly", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.EmptyDatabase(t)
 		attempts := make(chan struct{}, 1000)
@@ -590,12 +590,12 @@ func TestConnectThatCannotSucceed(t *testing.T) {
 			s := b.State()
 			return s.Degraded && strings.Contains(s.Reason, "25006") && strings.Contains(s.Reason, "--listen-url")
 		})
-		b.eventually("and told, since it lasts", func() bool { return b.log.count("25006") == 1 })
-		pool.Reset() // what the failover broke
+		b.eventually("the persistent fault is logged", func() bool { return b.log.count("25006") == 1 })
+		pool.Reset() // drop the connections that the restart has broken
 		b.exec("SELECT pg_promote()")
 		b.nextHealthy()
 		if got := b.log.count("listener degraded"); got != 2 {
-			t.Errorf("told %d times:\n%s", got, b.log)
+			t.Errorf("logged %d times:\n%s", got, b.log)
 		}
 	})
 }

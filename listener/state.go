@@ -5,78 +5,80 @@ import (
 	"time"
 )
 
-// State is what a [Listener] knows about itself.
+// State is a snapshot of a [Listener]'s health.
 type State struct {
 	// Connected is true while a session listens on every channel.
 	Connected bool
-	// Healthy is true while notifications are known to arrive. While it is false, poll fast.
+	// Healthy is true while notifications are known to arrive. While it is false, the caller should
+	// poll frequently.
 	Healthy bool
-	// Degraded is true while the listener is known not to work, or cannot be checked. A listener
-	// that starts, has stopped or is under suspicion is neither healthy nor degraded.
+	// Degraded is true while the listener is known not to work, or cannot be checked. A listener is
+	// neither healthy nor degraded while it starts, after it has stopped, and while it verifies a
+	// call of [Listener.Suspect].
 	Degraded bool
-	// Reason says in one line why the listener is not healthy.
+	// Reason explains in one line why the listener is not healthy.
 	Reason string
-	// LastEcho is when a probe last came back, or Config.Alive replaced one; zero before that.
+	// LastEcho is the time of the last successful probe or [Config.Alive] check, or zero.
 	LastEcho time.Time
-	// Reconnects counts how often the listener has listened again after it had lost its session.
+	// Reconnects is the number of times that the listener has resumed after losing its session.
 	Reconnects int64
 }
 
-// machine is the state of a listener, without its connection and its clock. It has two parts: the
-// phase says what it waits for, and the trust says what it reports.
+// machine is the listener's state machine. It has no connection and no clock. It decides when to
+// send a test notification (a probe), and judges the session by whether that arrives (the echo).
 //
-// The phases. Each waits for one point in time at most, and at most one probe is under way.
+// The phase describes what the listener is waiting for. Each phase has at most one deadline, and at
+// most one probe is outstanding.
 //
-//   - down: there is no session. A lost session leads here from every phase. Nothing is due,
-//     because reconnecting may take any time.
-//   - opening: there is a session, and LISTEN is not answered on every channel yet. If no answer
-//     comes in time, the session is closed.
-//   - ready: the session listens, and no probe is under way. The next probe is due at once after
-//     LISTEN or a suspicion, an interval after an echo, and soon after a probe that could not be
-//     sent.
-//   - sending: a probe is being sent. Nothing is due, because a slow pool must not count against
-//     the listener. The echo can come before sending has returned.
-//   - awaiting: the probe is committed. If no echo comes in time, the session is closed.
-//   - closing: the session was given up. Nothing is due, because its end will be reported.
+//   - down: There is no session. Losing the session leads here from any phase. There is no
+//     deadline, because reconnecting can take arbitrarily long.
+//   - opening: The session is connected, but LISTEN has not completed for every channel. On
+//     timeout, the session is closed.
+//   - ready: The session is listening, and no probe is outstanding. The next probe is due
+//     immediately after LISTEN or a suspicion, one interval after an echo, and shortly after a
+//     failure to send.
+//   - sending: A probe is being sent. There is no deadline, because a slow pool must not count
+//     against the session. The echo can arrive before the send returns.
+//   - awaiting: The probe is committed. On timeout, the session is closed.
+//   - closing: The session is being closed. There is no deadline, because pgxlisten will report
+//     its end.
 //
-// Only the echo of the newest probe counts. A suspicion does not replace a probe that is under way:
-// else repeated suspicions would move the deadline for ever.
+// Only the echo of the latest probe counts. A suspicion does not replace an outstanding probe,
+// because repeated suspicions could then postpone the deadline forever.
 //
-// The trust.
+// The trust level determines the health that the listener reports.
 //
-//   - unproven: nothing is known yet.
-//   - trusted: the echo of the newest probe has come. Only an echo leads here.
-//   - suspected: work was found that no notification announced. Nothing is logged, because a poll
-//     can be faster than a notification. An echo ends it; a missing one makes the listener
-//     degraded.
-//   - degraded: there is a fault, such as a lost session, a missing echo, no answer to LISTEN, or a
-//     probe that could not be sent. Only an echo ends it, because a reconnect proves nothing.
+//   - unproven: No probe has completed yet.
+//   - trusted: The last completed probe was echoed. Only an echo leads here.
+//   - suspected: A poll has found work for which no notification arrived. This is not logged,
+//     because a poll can be faster than a notification. A probe decides the next level.
+//   - degraded: There is a fault, such as a lost session, a missing echo, a LISTEN timeout or a
+//     failure to send. Only an echo ends it, because a reconnect proves nothing.
 //
-// These changes are reported, once each: the first trust, every entry into degraded, and every
-// return from it to trusted. A new fault that only a person can repair is reported during an outage
-// too.
+// The machine reports the first echo, each change to degraded, and each recovery. During an outage,
+// it also reports each new fault that needs an operator.
 type machine struct {
 	timing timing
 
 	phase    phase
-	due      time.Time // zero: nothing is due
-	seq      uint64    // of the newest probe
-	heard    bool      // this session has heard an echo
-	listens  int64     // sessions that have listened
+	due      time.Time // deadline of the phase, or zero
+	seq      uint64    // sequence number of the latest probe
+	echoed   bool      // whether the current session has received an echo
+	listens  int64     // number of sessions that have completed LISTEN
 	lastEcho time.Time
 
 	trust     trust
 	reason    string
 	downSince time.Time
-	told      []string // the lasting faults reported in this outage
+	reported  []string // persistent faults already reported in this outage
 	changes   []change
 }
 
-// timing has the durations of [Config] that the machine needs.
+// timing holds the durations from [Config] that the machine needs.
 type timing struct {
-	listen   time.Duration // from the connection to the answer to LISTEN
-	interval time.Duration // from an echo to the next probe
-	echo     time.Duration // from the probe to its echo, and from an unsent probe to the next
+	listen   time.Duration // timeout for LISTEN on a new session
+	interval time.Duration // delay between an echo and the next probe
+	echo     time.Duration // timeout for an echo, and retry delay after a failure to send
 }
 
 type phase int
@@ -99,7 +101,7 @@ const (
 	degraded
 )
 
-// action is what the machine wants done.
+// action is the I/O that the machine asks the listener to perform.
 type action int
 
 const (
@@ -108,12 +110,12 @@ const (
 	closeSession
 )
 
-// change is something to report.
+// change is a change of health that must be reported.
 type change struct {
 	state State
-	// repeated marks a further fault in an outage that was reported already.
+	// repeated is true for an additional fault during an outage that was already reported.
 	repeated bool
-	// downFor is how long the outage lasted that ends with this change.
+	// downFor is the duration of the outage, if this change ends one.
 	downFor time.Duration
 }
 
@@ -128,21 +130,21 @@ func (m *machine) state() State {
 	}
 }
 
-// takeChanges returns what to report, oldest first, and forgets it.
+// takeChanges returns the unreported changes, oldest first, and clears them.
 func (m *machine) takeChanges() []change {
 	taken := m.changes
 	m.changes = nil
 	return taken
 }
 
-// connected: there is a new session.
+// connected records that a new session was opened.
 func (m *machine) connected(now time.Time) {
 	m.phase = opening
 	m.due = now.Add(m.timing.listen)
-	m.heard = false
+	m.echoed = false
 }
 
-// listened: LISTEN has been answered for every channel.
+// listened records that LISTEN has completed for every channel.
 func (m *machine) listened(now time.Time) {
 	if m.phase != opening {
 		return
@@ -152,7 +154,8 @@ func (m *machine) listened(now time.Time) {
 	m.listens++
 }
 
-// tick does what is due. For sendProbe, seq is the probe's number.
+// tick advances the machine if its deadline has passed, and returns the action to perform. For
+// sendProbe, m.seq is the probe's sequence number.
 func (m *machine) tick(now time.Time) action {
 	if m.due.IsZero() || now.Before(m.due) {
 		return nothing
@@ -160,17 +163,17 @@ func (m *machine) tick(now time.Time) action {
 	m.due = time.Time{}
 	switch m.phase {
 	case opening:
-		return m.giveUp(unanswered(m.timing.listen), now)
+		return m.giveUp(listenTimeoutFault(m.timing.listen), now)
 	case awaiting:
-		if m.heard {
-			return m.giveUp(silent(m.timing.echo), now)
+		if m.echoed {
+			return m.giveUp(wentSilentFault(m.timing.echo), now)
 		}
-		return m.giveUp(neverHeard(m.timing.echo), now)
+		return m.giveUp(neverEchoedFault(m.timing.echo), now)
 	case ready:
 		m.phase = sending
 		m.seq++
 		return sendProbe
-	default: // nothing is ever due in the others
+	default: // the other phases have no deadline
 		return nothing
 	}
 }
@@ -181,7 +184,7 @@ func (m *machine) giveUp(f fault, now time.Time) action {
 	return closeSession
 }
 
-// sent: probe seq has been committed.
+// sent records that the probe seq was committed.
 func (m *machine) sent(seq uint64, now time.Time) {
 	if m.phase == sending && m.seq == seq {
 		m.phase = awaiting
@@ -189,8 +192,9 @@ func (m *machine) sent(seq uint64, now time.Time) {
 	}
 }
 
-// unsent: probe seq could not be sent. The session may be fine, so it stays.
-func (m *machine) unsent(seq uint64, f fault, now time.Time) {
+// sendFailed records that the probe seq could not be sent. The session is kept, because it may
+// still work.
+func (m *machine) sendFailed(seq uint64, f fault, now time.Time) {
 	if m.phase == sending && m.seq == seq {
 		m.phase = ready
 		m.due = now.Add(m.timing.echo)
@@ -198,31 +202,32 @@ func (m *machine) unsent(seq uint64, f fault, now time.Time) {
 	}
 }
 
-// echo: probe seq came back. It reports whether that was the newest one.
+// echo records that the probe seq has arrived. It returns false if that probe is not outstanding.
 func (m *machine) echo(seq uint64, now time.Time) bool {
-	if m.phase != sending && m.phase != awaiting || m.seq != seq {
+	outstanding := m.phase == sending || m.phase == awaiting
+	if !outstanding || m.seq != seq {
 		return false
 	}
 	m.phase = ready
 	m.due = now.Add(m.timing.interval)
-	m.heard = true
+	m.echoed = true
 	m.lastEcho = now
 
 	before := m.trust
 	m.trust = trusted
 	m.reason = ""
-	m.told = nil
+	m.reported = nil
 	switch before {
 	case unproven:
 		m.changes = append(m.changes, change{state: m.state()})
 	case degraded:
 		m.changes = append(m.changes, change{state: m.state(), downFor: now.Sub(m.downSince)})
-	case trusted, suspected: // nothing was reported
+	case trusted, suspected: // no outage was reported, so there is no recovery to report
 	}
 	return true
 }
 
-// suspect: work was found that no notification announced.
+// suspect records that a poll has found work for which no notification arrived.
 func (m *machine) suspect(reason string, now time.Time) {
 	if m.trust != trusted {
 		return
@@ -234,17 +239,17 @@ func (m *machine) suspect(reason string, now time.Time) {
 	}
 }
 
-// lost: the session ended, or could not be opened.
+// lost records that the session has ended or could not be opened.
 func (m *machine) lost(f fault, now time.Time) {
-	given := m.phase == closing // this listener closed it, so f is no news
+	expected := m.phase == closing // giveUp has already recorded the real cause
 	m.phase = down
 	m.due = time.Time{}
-	if !given {
+	if !expected {
 		m.degrade(f, now)
 	}
 }
 
-// stopped: the listener was told to stop.
+// stopped records that the listener has shut down.
 func (m *machine) stopped() {
 	m.phase = down
 	m.due = time.Time{}
@@ -252,19 +257,21 @@ func (m *machine) stopped() {
 	m.reason = "stopped"
 }
 
+// degrade records a fault. It reports a change if the fault starts an outage, or is a persistent
+// fault that is new in this outage.
 func (m *machine) degrade(f fault, now time.Time) {
 	before := m.trust
 	m.trust = degraded
 	m.reason = f.reason
-	news := f.lasting != "" && !slices.Contains(m.told, f.lasting)
-	if news {
-		m.told = append(m.told, f.lasting)
+	isNew := f.persistent != "" && !slices.Contains(m.reported, f.persistent)
+	if isNew {
+		m.reported = append(m.reported, f.persistent)
 	}
 	switch {
 	case before != degraded:
 		m.downSince = now
 		m.changes = append(m.changes, change{state: m.state()})
-	case news:
+	case isNew:
 		m.changes = append(m.changes, change{state: m.state(), repeated: true})
 	}
 }

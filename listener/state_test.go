@@ -11,7 +11,7 @@ import (
 
 var testTiming = timing{listen: 10 * time.Second, interval: 15 * time.Second, echo: time.Second}
 
-// script drives a machine along a clock that only moves when told to.
+// script drives a machine with a fake clock.
 type script struct {
 	t   *testing.T
 	m   machine
@@ -25,8 +25,8 @@ func newScript(t *testing.T) *script {
 func (s *script) connect() *script { s.m.connected(s.now); return s }
 func (s *script) listen() *script  { s.m.listened(s.now); return s }
 func (s *script) sent() *script    { s.m.sent(s.m.seq, s.now); return s }
-func (s *script) unsent() *script {
-	s.m.unsent(s.m.seq, unsent(errors.New("pool away")), s.now)
+func (s *script) sendFailed() *script {
+	s.m.sendFailed(s.m.seq, sendFault(errors.New("pool unavailable")), s.now)
 	return s
 }
 func (s *script) lose() *script            { s.m.lost(fault{reason: "reset"}, s.now); return s }
@@ -50,13 +50,13 @@ func (s *script) tick(want action) *script {
 	return s
 }
 
-// healthy goes the normal way from the start to the first echo.
+// healthy runs a normal start, up to the first echo.
 func (s *script) healthy() *script {
 	s.t.Helper()
 	return s.connect().listen().tick(sendProbe).sent().echo()
 }
 
-func (s *script) told() []change { return s.m.takeChanges() }
+func (s *script) reported() []change { return s.m.takeChanges() }
 
 func (s *script) want(connected, healthy, degraded bool, reason string) {
 	s.t.Helper()
@@ -67,14 +67,14 @@ func (s *script) want(connected, healthy, degraded bool, reason string) {
 	}
 }
 
-func (s *script) wantTold(want ...bool) {
+func (s *script) wantReported(want ...bool) {
 	s.t.Helper()
 	var got []bool
-	for _, c := range s.told() {
+	for _, c := range s.reported() {
 		got = append(got, c.state.Degraded)
 	}
 	if !slices.Equal(got, want) {
-		s.t.Fatalf("told (degraded?): %v, want %v", got, want)
+		s.t.Fatalf("reported (degraded?): %v, want %v", got, want)
 	}
 }
 
@@ -84,22 +84,22 @@ func TestMachine(t *testing.T) {
 		good = false
 		bad  = true
 	)
-	noEcho := silent(testTiming.echo).reason
-	neverEcho := neverHeard(testTiming.echo).reason
+	noEcho := wentSilentFault(testTiming.echo).reason
+	neverEcho := neverEchoedFault(testTiming.echo).reason
 
 	for name, run := range map[string]func(s *script){
-		"starts neither healthy nor degraded, and tells nothing": func(s *script) {
+		"starts neither healthy nor degraded, and reports nothing": func(s *script) {
 			s.want(false, false, false, "starting")
 			s.connect().want(false, false, false, "starting")
 			s.listen().want(true, false, false, "starting")
-			s.wantTold()
+			s.wantReported()
 		},
 		"probes at once after LISTEN and not before": func(s *script) {
 			s.tick(nothing).connect().tick(nothing).listen().tick(sendProbe)
 		},
-		"is healthy with the first echo and tells it": func(s *script) {
+		"is healthy with the first echo and reports it": func(s *script) {
 			s.healthy().want(true, true, false, "")
-			s.wantTold(good)
+			s.wantReported(good)
 			if got := s.m.state(); got.LastEcho != s.now || got.Reconnects != 0 {
 				s.t.Fatalf("state %+v", got)
 			}
@@ -119,25 +119,25 @@ func TestMachine(t *testing.T) {
 			s.after(time.Minute).tick(nothing).sent().tick(nothing)
 			s.after(testTiming.echo).tick(closeSession)
 		},
-		"gives a session up that heard probes and hears no more": func(s *script) {
-			s.healthy().wantTold(good)
+		"closes a session that stops receiving probes": func(s *script) {
+			s.healthy().wantReported(good)
 			s.after(testTiming.interval).tick(sendProbe).sent().after(testTiming.echo).tick(closeSession)
 			s.want(false, false, true, noEcho)
-			s.wantTold(bad)
+			s.wantReported(bad)
 		},
-		"advises a direct address if a session never heard a probe": func(s *script) {
+		"advises a direct address if a session never received a probe": func(s *script) {
 			s.connect().listen().tick(sendProbe).sent().after(testTiming.echo).tick(closeSession)
 			s.want(false, false, true, neverEcho)
-			s.wantTold(bad)
+			s.wantReported(bad)
 		},
-		"gives a session up whose LISTEN is not answered": func(s *script) {
+		"closes a session whose LISTEN is not answered": func(s *script) {
 			s.connect().after(testTiming.listen - 1).tick(nothing).after(1).tick(closeSession)
-			s.want(false, false, true, unanswered(testTiming.listen).reason)
+			s.want(false, false, true, listenTimeoutFault(testTiming.listen).reason)
 		},
 		"keeps the reason when the closed session is reported lost": func(s *script) {
 			s.healthy().after(testTiming.interval).tick(sendProbe).sent().after(testTiming.echo).tick(closeSession)
 			s.lose().want(false, false, true, noEcho)
-			s.wantTold(good, bad)
+			s.wantReported(good, bad)
 		},
 		"has nothing due while reconnecting, however long it takes": func(s *script) {
 			s.healthy().after(testTiming.interval).tick(sendProbe).sent().lose().after(time.Hour).tick(nothing)
@@ -146,37 +146,37 @@ func TestMachine(t *testing.T) {
 			s.healthy().lose().want(false, false, true, "reset")
 			s.connect().listen().want(true, false, true, "reset")
 			s.tick(sendProbe).sent().echo().want(true, true, false, "")
-			s.wantTold(good, bad, good)
+			s.wantReported(good, bad, good)
 			if got := s.m.state().Reconnects; got != 1 {
 				s.t.Fatalf("reconnects: %d", got)
 			}
 		},
-		"tells an outage once, and how long it was": func(s *script) {
-			s.healthy().told()
+		"reports an outage once, and how long it was": func(s *script) {
+			s.healthy().reported()
 			s.lose().after(time.Second).lose().after(time.Second).lose().after(time.Second)
 			s.connect().listen().tick(sendProbe).sent().echo()
-			told := s.told()
-			if len(told) != 2 || told[0].downFor != 0 || told[1].downFor != 3*time.Second {
-				s.t.Fatalf("told %+v", told)
+			changes := s.reported()
+			if len(changes) != 2 || changes[0].downFor != 0 || changes[1].downFor != 3*time.Second {
+				s.t.Fatalf("reported %+v", changes)
 			}
 		},
-		"tells a lasting fault once more during an outage, and only once": func(s *script) {
-			s.healthy().told()
-			password := fault{reason: "wrong password", lasting: "28P01"}
+		"reports a persistent fault once more during an outage, and only once": func(s *script) {
+			s.healthy().reported()
+			password := fault{reason: "wrong password", persistent: "28P01"}
 			s.lose()
 			for range 3 {
 				s.m.lost(password, s.now)
 				s.m.lost(fault{reason: "refused"}, s.now)
 			}
-			told := s.told()
-			if len(told) != 2 || told[0].repeated || !told[1].repeated || told[1].state.Reason != "wrong password" {
-				s.t.Fatalf("told %+v", told)
+			changes := s.reported()
+			if len(changes) != 2 || changes[0].repeated || !changes[1].repeated || changes[1].state.Reason != "wrong password" {
+				s.t.Fatalf("reported %+v", changes)
 			}
-			s.connect().listen().tick(sendProbe).sent().echo().told()
-			s.lose().told()
+			s.connect().listen().tick(sendProbe).sent().echo().reported()
+			s.lose().reported()
 			s.m.lost(password, s.now)
-			if told := s.told(); len(told) != 1 {
-				s.t.Fatalf("in the next outage: told %+v", told)
+			if changes := s.reported(); len(changes) != 1 {
+				s.t.Fatalf("in the next outage: reported %+v", changes)
 			}
 		},
 		"ignores the echo of a probe of an earlier session": func(s *script) {
@@ -196,24 +196,24 @@ func TestMachine(t *testing.T) {
 			old := s.m.seq
 			s.lose().connect().listen().tick(sendProbe)
 			s.m.sent(old, s.now)
-			s.m.unsent(old, unsent(errors.New("late")), s.now)
+			s.m.sendFailed(old, sendFault(errors.New("late")), s.now)
 			s.after(time.Hour).tick(nothing).want(true, false, true, "reset")
 		},
 		"is degraded if a probe cannot be sent, keeps the session and tries again soon": func(s *script) {
-			s.healthy().after(testTiming.interval).tick(sendProbe).unsent()
-			s.want(true, false, true, "probe could not be sent: pool away")
+			s.healthy().after(testTiming.interval).tick(sendProbe).sendFailed()
+			s.want(true, false, true, "probe could not be sent: pool unavailable")
 			s.after(testTiming.echo-1).tick(nothing).after(1).tick(sendProbe).sent().echo().want(true, true, false, "")
-			s.wantTold(good, bad, good)
+			s.wantReported(good, bad, good)
 		},
 		"a suspicion is quiet and probes at once": func(s *script) {
 			s.healthy().after(time.Second).suspect("a poll was first").want(true, false, false, "a poll was first")
 			s.tick(sendProbe).sent().echo().want(true, true, false, "")
-			s.wantTold(good)
+			s.wantReported(good)
 		},
 		"a suspicion without an echo is an outage": func(s *script) {
 			s.healthy().suspect("a poll was first").tick(sendProbe).sent().after(testTiming.echo).tick(closeSession)
 			s.want(false, false, true, noEcho)
-			s.wantTold(good, bad)
+			s.wantReported(good, bad)
 		},
 		"further suspicions do not put off the deadline": func(s *script) {
 			s.healthy().suspect("first").tick(sendProbe).sent()
@@ -232,10 +232,10 @@ func TestMachine(t *testing.T) {
 			s.healthy().lose().suspect("a poll was first").want(false, false, true, "reset")
 		},
 		"is quiet when stopped": func(s *script) {
-			s.healthy().told()
+			s.healthy().reported()
 			s.m.stopped()
 			s.want(false, false, false, "stopped")
-			s.after(time.Hour).tick(nothing).wantTold()
+			s.after(time.Hour).tick(nothing).wantReported()
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -245,9 +245,8 @@ func TestMachine(t *testing.T) {
 	}
 }
 
-// TestMachineKeepsItsPromises runs the machine through random histories beside a model that
-// remembers only what was promised: which probe is out, whether there is a session, whether
-// anything bad happened since the last echo.
+// TestMachineKeepsItsPromises compares the machine with a simple model over random histories. The
+// model tracks the session, the outstanding probe, and whether a fault has followed the last echo.
 func TestMachineKeepsItsPromises(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -255,22 +254,23 @@ func TestMachineKeepsItsPromises(t *testing.T) {
 			m   = machine{timing: testTiming}
 			now = time.Unix(1_000_000, 0)
 
-			session   bool      // pgxlisten has one
-			listening bool      // and LISTEN was answered
-			closed    bool      // and the machine has given it up
-			opened    time.Time // when it was opened
-			out       uint64    // the probe that is out; 0: none
-			pending   bool      // sending it has not returned
-			sentAt    time.Time // when it had been sent
-			healthy   bool      // an echo came and nothing bad since
-			told      bool      // the last change told: healthy
-			anyTold   bool      // there was one
-			listens   int64     // sessions that listened
-			issued    = map[uint64]bool{}
+			session         bool      // a session is open
+			listening       bool      // its LISTEN has completed
+			closed          bool      // the machine has asked to close it
+			opened          time.Time // start of the session
+			out             uint64    // outstanding probe, or 0
+			pending         bool      // that probe is still being sent
+			sentAt          time.Time // time at which the send returned
+			healthy         bool      // no fault or suspicion has followed the last echo
+			reportedHealthy bool      // the last reported change was to healthy
+			anyReported     bool      // at least one change was reported
+			listens         int64     // number of sessions that completed LISTEN
+			issued          = map[uint64]bool{}
 
-			heard     bool // this session has heard an echo
-			neverTold bool // that a session never heard one, in this outage: the only lasting fault here
-			repeats   bool // it may be told once more now
+			// A session without any echo is the only persistent fault in this model.
+			echoed        bool // the session has received an echo
+			faultReported bool // the fault was already reported in this outage
+			mayRepeat     bool // the fault may be reported now
 		)
 		bad := func() {
 			healthy = false
@@ -302,10 +302,10 @@ func TestMachineKeepsItsPromises(t *testing.T) {
 					overdueListen := session && !listening && !now.Before(opened.Add(testTiming.listen))
 					overdueEcho := out != 0 && !pending && !now.Before(sentAt.Add(testTiming.echo))
 					if closed || !overdueListen && !overdueEcho {
-						t.Fatal("a session was closed that owed nothing")
+						t.Fatal("a session was closed before any deadline")
 					}
-					repeats = overdueEcho && !heard && !neverTold
-					neverTold = neverTold || repeats
+					mayRepeat = overdueEcho && !echoed && !faultReported
+					faultReported = faultReported || mayRepeat
 					closed = true
 					bad()
 				case nothing:
@@ -324,7 +324,7 @@ func TestMachineKeepsItsPromises(t *testing.T) {
 				m.connected(now)
 				session = true
 				opened = now
-				heard = false
+				echoed = false
 			},
 			"listen": func(t *rapid.T) {
 				if !session || listening {
@@ -353,7 +353,7 @@ func TestMachineKeepsItsPromises(t *testing.T) {
 			},
 			"unsent": func(t *rapid.T) {
 				seq := drawProbe(t)
-				m.unsent(seq, fault{reason: "unsent"}, now)
+				m.sendFailed(seq, fault{reason: "unsent"}, now)
 				if pending && seq == out {
 					bad()
 				}
@@ -368,8 +368,8 @@ func TestMachineKeepsItsPromises(t *testing.T) {
 					out = 0
 					pending = false
 					healthy = true
-					heard = true
-					neverTold = false
+					echoed = true
+					faultReported = false
 				}
 			},
 			"suspect": func(*rapid.T) {
@@ -396,20 +396,20 @@ func TestMachineKeepsItsPromises(t *testing.T) {
 				}
 				for _, c := range m.takeChanges() {
 					if c.repeated {
-						if !repeats {
-							t.Fatal("a passing fault was told again")
+						if !mayRepeat {
+							t.Fatal("a transient fault was reported again")
 						}
-						repeats = false
+						mayRepeat = false
 						continue
 					}
-					if now := !c.state.Degraded; anyTold && now == told {
-						t.Fatalf("told twice that healthy is %v", now)
+					if now := !c.state.Degraded; anyReported && now == reportedHealthy {
+						t.Fatalf("reported twice that healthy is %v", now)
 					}
-					told = !c.state.Degraded
-					anyTold = true
+					reportedHealthy = !c.state.Degraded
+					anyReported = true
 				}
-				if state.Degraded && (!anyTold || told) || state.Healthy && (!anyTold || !told) {
-					t.Fatalf("%+v was not told", state)
+				if state.Degraded && (!anyReported || reportedHealthy) || state.Healthy && (!anyReported || !reportedHealthy) {
+					t.Fatalf("%+v was not reported", state)
 				}
 				if state.Connected && out == 0 && m.due.IsZero() {
 					t.Fatal("no probe is out and none is due: a silent connection would go unnoticed")
