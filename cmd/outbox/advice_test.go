@@ -59,7 +59,7 @@ func TestAdviceOnALateAndPausedSubscriber(t *testing.T) {
 	advises(t, db, "events show 1", "mail: unknown", "!has it", "!paused")
 	advises(t, db, "events show 2", "mail is paused")
 	pgtest.Eventually(t, func() error { // a check can time out if the machine is busy
-		if o := advises(t, db, "doctor", "mail is paused", "outbox status"); o.code != exitClean || o.stderr != "" {
+		if o := advises(t, db, "doctor", "mail is paused", "outbox status"); o.code != ExitOK || o.stderr != "" {
 			return fmt.Errorf("exit code %d: %s%s", o.code, o.stdout, o.stderr)
 		}
 		return nil
@@ -92,8 +92,8 @@ func TestAdviceAfterARename(t *testing.T) {
 		advises(t, db, "dead show 1", "dead, 2 attempts failed")
 	}
 	for line, code := range map[string]int{
-		"dead retry --dry-run": exitClean, "dead retry --yes": exitClean, "events resend --dry-run": exitClean,
-		"dead list": exitFailure, "dead retry 1 --yes": exitFailure,
+		"dead retry --dry-run": ExitOK, "dead retry --yes": ExitOK, "events resend --dry-run": ExitOK,
+		"dead list": ExitFailure, "dead retry 1 --yes": ExitFailure,
 	} {
 		if o := advises(t, db, line+" --subscriber post", "the known ones are app/post"); o.code != code {
 			t.Errorf("%s: exit code %d", line, o.code)

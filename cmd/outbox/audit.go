@@ -10,7 +10,7 @@ import (
 	"github.com/outbox/outbox/audit"
 )
 
-func newAuditCommand(a *app) *cobra.Command {
+func NewAuditCommand(app *App) *cobra.Command {
 	create := &cobra.Command{
 		Use:     "create",
 		Short:   "Create the table audit.events, if it is missing",
@@ -21,10 +21,10 @@ func newAuditCommand(a *app) *cobra.Command {
 		Use:     "sql",
 		Short:   "Print the SQL of audit.events, for another migration tool",
 		Example: "  outbox audit sql > db/migrations/0043_audit.sql",
-		Args:    noArguments,
-		RunE:    func(*cobra.Command, []string) error { return a.printf("%s", audit.SQL()) },
+		Args:    NoArguments,
+		RunE:    func(*cobra.Command, []string) error { return app.Printf("%s", audit.SQL()) },
 	}
-	return group(&cobra.Command{
+	return ParentCommand(&cobra.Command{
 		Use:   "audit",
 		Short: "Keep a copy of every published event forever",
 		Long: `Keep a copy of every published event forever, in the table audit.events of the same database. A worker with --audit
@@ -33,19 +33,19 @@ writes the copy in the transaction that marks the event as published.`,
   outbox run --audit --sink …          copy from now on
   outbox audit backfill                copy the events that were published before
   outbox archive --require-audit       delete old events that have a copy`,
-	}, onOutbox(a, create, func(ctx context.Context, conn *pgx.Conn) error {
+	}, OutboxCommand(app, create, func(ctx context.Context, conn *pgx.Conn) error {
 		made, err := audit.Create(ctx, conn)
 		switch {
 		case err != nil:
 			return err
 		case made:
-			return a.printf("created audit.events\n")
+			return app.Printf("created audit.events\n")
 		}
-		return a.printf("audit.events exists already\n")
-	}), newAuditBackfillCommand(a), sql)
+		return app.Printf("audit.events exists already\n")
+	}), newAuditBackfillCommand(app), sql)
 }
 
-func newAuditBackfillCommand(a *app) *cobra.Command {
+func newAuditBackfillCommand(app *App) *cobra.Command {
 	var dryRun bool
 	cmd := &cobra.Command{
 		Use:   "backfill",
@@ -57,8 +57,8 @@ It copies 1,000 events at a time and pauses in between. You can stop it at any t
   outbox audit backfill`,
 	}
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only say how many events it would copy")
-	onlyAsFlags(cmd.Flags(), "dry-run")
-	return onOutbox(a, cmd, func(ctx context.Context, conn *pgx.Conn) error {
+	MarkFlagOnly(cmd.Flags(), "dry-run")
+	return OutboxCommand(app, cmd, func(ctx context.Context, conn *pgx.Conn) error {
 		if err := audit.Check(ctx, conn, !dryRun, true); err != nil {
 			return err
 		}
@@ -70,6 +70,6 @@ It copies 1,000 events at a time and pauses in between. You can stop it at any t
 		if err != nil && n == 0 {
 			return err
 		}
-		return errors.Join(err, a.printf("%s %s\n", did, counted(n, "event")))
+		return errors.Join(err, app.Printf("%s %s\n", did, Count(n, "event")))
 	})
 }

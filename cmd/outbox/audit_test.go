@@ -20,11 +20,11 @@ func TestAudit(t *testing.T) {
 	}
 
 	for _, command := range []string{"audit backfill", "audit backfill --dry-run", "archive --require-audit", "run --sink discard --audit"} {
-		outboxOn(t, db, strings.Fields(command)...).fails(t, exitFailure, "there is no table audit.events: run `outbox audit create`")
+		outboxOn(t, db, strings.Fields(command)...).fails(t, ExitFailure, "there is no table audit.events: run `outbox audit create`")
 	}
 	says("created audit.events\n", "audit", "create")
 	says("audit.events exists already\n", "audit", "create")
-	outboxOn(t, db, "archive", "--require-audit").fails(t, exitFailure, "did not delete 2 events without a copy in audit.events: run `outbox audit backfill`")
+	outboxOn(t, db, "archive", "--require-audit").fails(t, ExitFailure, "did not delete 2 events without a copy in audit.events: run `outbox audit backfill`")
 	says("would copy 2 events\n", "audit", "backfill", "--dry-run")
 	says("copied 2 events\n", "audit", "backfill")
 	says("copied 0 events\n", "audit", "backfill")

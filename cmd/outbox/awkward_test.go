@@ -100,7 +100,7 @@ func (t *tour) run(line, want string) {
 		db = t.direct
 	}
 	t.ran = append(t.ran, line)
-	if o := outboxOn(t.T, db, arguments(line)...); o.code != exitClean || !strings.Contains(o.stdout, want) {
+	if o := outboxOn(t.T, db, arguments(line)...); o.code != ExitOK || !strings.Contains(o.stdout, want) {
 		t.Fatalf("outbox %s: want %q: %+v", line, want, o)
 	}
 }
@@ -233,7 +233,7 @@ func (t *tour) live() {
 	t.run("doctor --listen-url "+t.direct.URL, "a worker delivers")
 	for _, r := range []*running{worker, tail, receiver, console} {
 		r.stop()
-		if code := r.ends(t.T); code != exitClean || regexp.MustCompile(`_failing|_lost|_damaged|settle_refused`).MatchString(r.stderr.String()) {
+		if code := r.ends(t.T); code != ExitOK || regexp.MustCompile(`_failing|_lost|_damaged|settle_refused`).MatchString(r.stderr.String()) {
 			t.Errorf("exit code %d: %s", code, r.stderr)
 		}
 	}
@@ -252,15 +252,15 @@ func (t *tour) live() {
 	t.run("group forget-standby billing", "no events wait")
 	t.run("group forget billing", "removed")
 	t.ran = append(t.ran, "reset-copy") // the test's own sessions are signs of production
-	outboxOn(t.T, t.db, "reset-copy", "--database-url", t.db.URL).fails(t.T, exitFailure, "may be production")
+	outboxOn(t.T, t.db, "reset-copy", "--database-url", t.db.URL).fails(t.T, ExitFailure, "may be production")
 	t.run("migrate down --all --yes", "")
-	t.leavesOutNothing(newRootCommand(&app{}))
+	t.leavesOutNothing(newRootCommand(&App{}))
 }
 
 // leavesOutNothing fails for a command with a database that was not run. bench and demo make
 // databases of their own.
 func (t *tour) leavesOutNothing(cmd *cobra.Command) {
-	name := commandName(cmd)
+	name := CommandName(cmd)
 	if cmd.Flags().Lookup("database-url") != nil && cmd.IsAvailableCommand() && name != "bench" && name != "demo" &&
 		!slices.ContainsFunc(t.ran, func(line string) bool { return strings.HasPrefix(line, name) }) {
 		t.Errorf("outbox %s was not run", name)

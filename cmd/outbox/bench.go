@@ -29,14 +29,14 @@ const (
 
 // benchFlags are the flags of `outbox bench`.
 type benchFlags struct {
-	database databaseFlags
-	budget   duration
+	database DatabaseFlags
+	budget   Duration
 	html     string
-	output   *choice
+	output   *Choice
 }
 
-func newBenchCommand(a *app) *cobra.Command {
-	f := &benchFlags{budget: duration(benchBudget)}
+func NewBenchCommand(app *App) *cobra.Command {
+	f := &benchFlags{budget: Duration(benchBudget)}
 	cmd := &cobra.Command{
 		Use:   "bench",
 		Short: "Measure the outbox on your own server, beside what PostgreSQL itself can do",
@@ -51,79 +51,79 @@ of the server will notice the load. The address must not be that of a transactio
 		Example: `  outbox bench --database-url postgres://me:secret@db.example.com/postgres
   outbox bench --html report.html          the same with charts
   outbox bench -o json | jq '.results[] | {name, ratio: .figures[0].ratio}'`,
-		Args: noArguments,
+		Args: NoArguments,
 	}
-	f.database.add(cmd)
+	f.database.Add(cmd)
 	flags := cmd.Flags()
 	flags.Var(&f.budget, "for", "about how long to measure; setting up comes on top")
 	flags.StringVar(&f.html, "html", "", "also write a page with charts to this `file`")
-	f.output = choiceFlag(cmd, "output", "o", "text", "how to print it", "text", "json")
-	onlyAsFlags(flags, "for", "html")
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return a.runBench(cmd, f) }
+	f.output = AddChoice(cmd, "output", "o", "text", "how to print it", "text", "json")
+	MarkFlagOnly(flags, "for", "html")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return runBench(app, cmd, f) }
 	return cmd
 }
 
-func (a *app) runBench(cmd *cobra.Command, f *benchFlags) error {
-	addr, addrErr := a.address(cmd, &f.database)
+func runBench(app *App, cmd *cobra.Command, f *benchFlags) error {
+	target, addrErr := Resolve(app, cmd, &f.database)
 	var budgetErr error
 	if time.Duration(f.budget) < benchLeast {
-		budgetErr = usageErrorf("--for %s is less than %s", &f.budget, benchLeast)
+		budgetErr = UsageErrorf("--for %s is less than %s", &f.budget, benchLeast)
 	}
 	page, pageErr := newPage(cmd, f.html)
 	defer page.discard()
 	if err := errors.Join(addrErr, budgetErr, pageErr); err != nil {
 		return err
 	}
-	r, err := a.measure(cmd.Context(), addr, time.Duration(f.budget))
+	r, err := measureServer(cmd.Context(), app, target, time.Duration(f.budget))
 	if ctxErr := cmd.Context().Err(); err != nil && ctxErr != nil {
 		return ctxErr // the interrupt caused err
 	}
 	if err != nil {
-		return explainTemporary(err, addr, "bench")
+		return explainTemporary(err, target, "bench")
 	}
 	r.Command = "outbox bench --for " + f.budget.String()
-	return errors.Join(page.write(r), outputError(writeBench(a.stdout, r, f.output.value)))
+	return errors.Join(page.write(r), OutputError(WriteBenchReport(app.Stdout, r, f.output.Value)))
 }
 
-func (a *app) measure(ctx context.Context, addr *address, budget time.Duration) (r report.Report, err error) {
-	config := addr.config.Copy()
-	config.ConnConfig = addr.connConfig("bench")
+func measureServer(ctx context.Context, app *App, target *Target, budget time.Duration) (r report.Report, err error) {
+	config := target.Config.Copy()
+	config.ConnConfig = target.ConnConfig("bench")
 	server := measure.NewServer(config)
 	if err := server.CheckPrivileges(ctx); err != nil {
 		return r, err
 	}
-	r.Environment, err = server.Environment(ctx, buildVersion())
+	r.Environment, err = server.Environment(ctx, Version())
 	if err != nil {
 		return r, err
 	}
 	progress := func(string, float64) {}
-	if screen.IsTerminal(a.stderr) {
+	if screen.IsTerminal(app.Stderr) {
 		const clearLine = "\r\x1b[K"
-		progress = func(name string, done float64) { fmt.Fprintf(a.stderr, "%s%3.0f %%  %s", clearLine, 100*done, name) }
-		defer fmt.Fprint(a.stderr, clearLine)
+		progress = func(name string, done float64) { fmt.Fprintf(app.Stderr, "%s%3.0f %%  %s", clearLine, 100*done, name) }
+		defer fmt.Fprint(app.Stderr, clearLine)
 	}
 	r.Results, err = measure.RunQuick(ctx, server, budget, progress)
 	return r, err
 }
 
-func writeBench(w io.Writer, r report.Report, output string) error {
+func WriteBenchReport(w io.Writer, r report.Report, output string) error {
 	if output == "json" {
-		return writeJSON(w, r)
+		return WriteJSON(w, r)
 	}
 	return r.WriteText(w)
 }
 
 // explainTemporary explains the errors of commands that work in temporary databases.
-func explainTemporary(err error, addr *address, command string) error {
-	user := addr.config.ConnConfig.User
+func explainTemporary(err error, target *Target, command string) error {
+	user := target.Config.ConnConfig.User
 	switch {
 	case errors.Is(err, measure.ErrCreateDB):
-		return explain(err, "user %q may not create databases, and %s works in temporary ones: ALTER ROLE %s CREATEDB, or use another user in %s",
-			user, command, pgx.Identifier{user}.Sanitize(), addr.source)
+		return Explainf(err, "user %q may not create databases, and %s works in temporary ones: ALTER ROLE %s CREATEDB, or use another user in %s",
+			user, command, pgx.Identifier{user}.Sanitize(), target.Source)
 	case errors.Is(err, outbox.ErrPooled), errtext.LostStatement(err):
-		return explain(err, "%s leads through a pooler: use the server's direct address in %s", addr.server(), addr.source)
+		return Explainf(err, "%s leads through a pooler: use the server's direct address in %s", target.Server(), target.Source)
 	}
-	return addr.explain(explainPrivilege(err, user))
+	return target.Explain(ExplainPrivilege(err, user))
 }
 
 // page is the file of --html. It appears when it is complete. A nil page does nothing.
@@ -138,14 +138,14 @@ func newPage(cmd *cobra.Command, path string) (*page, error) {
 		return nil, nil
 	}
 	if path == "" {
-		return nil, usageErrorf("--html is empty")
+		return nil, UsageErrorf("--html is empty")
 	}
 	if info, err := os.Stat(path); err == nil && info.IsDir() {
-		return nil, usageErrorf("--html: %s is a folder", path)
+		return nil, UsageErrorf("--html: %s is a folder", path)
 	}
 	folder := filepath.Dir(path)
 	if info, err := os.Stat(folder); err != nil || !info.IsDir() {
-		return nil, usageErrorf("--html: there is no folder %s", folder)
+		return nil, UsageErrorf("--html: there is no folder %s", folder)
 	}
 	file, err := os.CreateTemp(folder, ".outbox-bench-*.html")
 	if err != nil {

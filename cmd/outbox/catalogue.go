@@ -17,8 +17,8 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
-func newCatalogueCommand(a *app) *cobra.Command {
-	var db databaseFlags
+func NewCatalogueCommand(app *App) *cobra.Command {
+	var db DatabaseFlags
 	var check bool
 	cmd := &cobra.Command{
 		Use:   "catalogue [FILE …]",
@@ -36,20 +36,20 @@ old definitions would not understand the new events, or if the check cannot tell
   git show origin/main:events.json | outbox catalogue --check - events.json`,
 		Args: cobra.ArbitraryArgs,
 	}
-	output := choiceFlag(cmd, "output", "o", "markdown", "the output format", "markdown", "asyncapi")
+	output := AddChoice(cmd, "output", "o", "markdown", "the output format", "markdown", "asyncapi")
 	cmd.Flags().BoolVar(&check, "check", false, "compare two files, the old one first")
-	onlyAsFlags(cmd.Flags(), "check")
-	db.add(cmd)
+	MarkFlagOnly(cmd.Flags(), "check")
+	db.Add(cmd)
 	cmd.RunE = func(cmd *cobra.Command, files []string) error {
 		if check && len(files) != 2 {
-			return usageErrorf("--check needs two files: the old one, and the new one")
+			return UsageErrorf("--check needs two files: the old one, and the new one")
 		}
-		documents, err := a.readDocuments(files)
+		documents, err := readDocuments(app, files)
 		if check && err == nil {
-			return a.showChanges(catalogue.Check(documents[0], documents[1]))
+			return showChanges(app, catalogue.Check(documents[0], documents[1]))
 		}
-		addr, addressErr := a.address(cmd, &db)
-		if len(files) == 0 || !errors.Is(addressErr, errNoDatabase) {
+		target, addressErr := Resolve(app, cmd, &db)
+		if len(files) == 0 || !errors.Is(addressErr, ErrNoURL) {
 			err = errors.Join(err, addressErr)
 		}
 		if err != nil {
@@ -57,30 +57,30 @@ old definitions would not understand the new events, or if the check cannot tell
 		}
 		all := catalogue.Merge(documents...)
 		if len(files) == 0 {
-			all, _ = catalogue.New(addr.database()) // without definitions nothing can be wrong
+			all, _ = catalogue.New(target.Database()) // without definitions nothing can be wrong
 		}
-		if addr != nil {
-			if err := a.addSeen(cmd.Context(), addr, all); err != nil {
+		if target != nil {
+			if err := addSeen(cmd.Context(), app, target, all); err != nil {
 				return err
 			}
 		}
-		if output.value == "asyncapi" {
-			return outputError(screen.WriteJSON(a.stdout, all.JSON()))
+		if output.Value == "asyncapi" {
+			return OutputError(screen.WriteJSON(app.Stdout, all.JSON()))
 		}
-		return a.printf("%s", all.Markdown())
+		return app.Printf("%s", all.Markdown())
 	}
 	return cmd
 }
 
 // readDocuments reads files, or returns everything that is wrong with them.
-func (a *app) readDocuments(files []string) (documents []*catalogue.Document, err error) {
+func readDocuments(app *App, files []string) (documents []*catalogue.Document, err error) {
 	for _, name := range files {
 		read := func() ([]byte, error) { return input.ReadFile(name, catalogue.MaxBytes) }
 		if name == "-" {
-			read = func() ([]byte, error) { return input.Read(a.stdin, catalogue.MaxBytes) }
+			read = func() ([]byte, error) { return input.Read(app.Stdin, catalogue.MaxBytes) }
 		}
 		text, problem := read()
-		problem = withoutPath(problem)
+		problem = WithoutPath(problem)
 		if problem == nil && len(input.Trim(text)) == 0 {
 			problem = errors.New("it is empty")
 		}
@@ -89,7 +89,7 @@ func (a *app) readDocuments(files []string) (documents []*catalogue.Document, er
 			d, problem = catalogue.Parse(text)
 		}
 		if problem != nil {
-			err = errors.Join(err, usageErrorf("%s: %w", quoteFile(name), problem))
+			err = errors.Join(err, UsageErrorf("%s: %w", quoteFile(name), problem))
 		}
 		documents = append(documents, d)
 	}
@@ -101,23 +101,23 @@ func quoteFile(name string) string {
 	if _, err := os.Stat(name); err == nil {
 		return strconv.Quote(name)
 	}
-	return quoteValue(name)
+	return Quote(name)
 }
 
-func (a *app) addSeen(ctx context.Context, addr *address, to *catalogue.Document) error {
-	return addr.withOutbox(ctx, queryTimeout, func(ctx context.Context, conn *pgx.Conn) error {
+func addSeen(ctx context.Context, app *App, target *Target, to *catalogue.Document) error {
+	return target.WithOutbox(ctx, QueryTimeout, func(ctx context.Context, conn *pgx.Conn) error {
 		types, _, err := admin.Catalogue(ctx, conn)
 		if err == nil && len(types) == 0 {
-			a.warn("no worker of database "+addr.database()+" has seen an event in the last 30 days", nil)
+			app.Warn("no worker of database "+target.Database()+" has seen an event in the last 30 days", nil)
 		}
 		to.AddSeen(types)
 		return err
 	})
 }
 
-func (a *app) showChanges(c catalogue.Changes) error {
+func showChanges(app *App, c catalogue.Changes) error {
 	var text strings.Builder
-	place := a.screen()
+	place := app.Screen()
 	for _, change := range c.Breaks {
 		text.WriteString(place.Paint(screen.Bad, "breaks") + "  " + words.Clean(change) + "\n")
 	}
@@ -130,12 +130,12 @@ func (a *app) showChanges(c catalogue.Changes) error {
 	if text.Len() == 0 {
 		text.WriteString("no subscriber breaks\n")
 	}
-	err := a.printf("%s", &text)
+	err := app.Printf("%s", &text)
 	if n := len(c.Breaks); n > 0 && err == nil {
-		err = errors.New(counted(n, "change") + " would break subscribers")
+		err = errors.New(Count(n, "change") + " would break subscribers")
 	}
 	if n := len(c.Unknown); n > 0 && err == nil {
-		err = errors.New("subscribers may break: the check cannot judge " + counted(n, "place"))
+		err = errors.New("subscribers may break: the check cannot judge " + Count(n, "place"))
 	}
 	return err
 }

@@ -26,39 +26,39 @@ import (
 	"github.com/outbox/outbox/migrations"
 )
 
-// check is one check of `outbox doctor`. look adds the problems that it finds. If there are none,
+// Check is one check of `outbox doctor`. look adds the problems that it finds. If there are none,
 // its text says what is fine.
-type check struct {
-	name       string
-	look       func(*examination, context.Context) (fine string, err error)
+type Check struct {
+	Name       string
+	Run        func(*Examination, context.Context) (fine string, err error)
 	besideLock bool // It reads no table of the outbox, so it works while one is locked.
 }
 
-// checks are in the order in which somebody would look.
-var checks = []check{
-	{name: "workers", look: (*examination).workers},
-	{name: "server", look: (*examination).incidents, besideLock: true},
-	{name: "notifications", look: (*examination).notifications},
-	{name: "schema", look: (*examination).schema},
-	{name: "privileges", look: (*examination).privileges},
-	{name: "order", look: (*examination).sequence},
-	{name: "transactions", look: (*examination).transactions, besideLock: true},
-	{name: "replication", look: (*examination).slots, besideLock: true},
-	{name: "indexes", look: (*examination).indexes},
-	{name: "clock", look: (*examination).clock, besideLock: true},
-	{name: "start", look: (*examination).start},
+// Checks are in the order in which somebody would look.
+var Checks = []Check{
+	{Name: "workers", Run: (*Examination).workers},
+	{Name: "server", Run: (*Examination).incidents, besideLock: true},
+	{Name: "notifications", Run: (*Examination).notifications},
+	{Name: "schema", Run: (*Examination).schema},
+	{Name: "privileges", Run: (*Examination).privileges},
+	{Name: "order", Run: (*Examination).sequence},
+	{Name: "transactions", Run: (*Examination).transactions, besideLock: true},
+	{Name: "replication", Run: (*Examination).slots, besideLock: true},
+	{Name: "indexes", Run: (*Examination).indexes},
+	{Name: "clock", Run: (*Examination).clock, besideLock: true},
+	{Name: "start", Run: (*Examination).start},
 }
 
-// limits say from when on something is a problem.
-type limits struct {
-	idle, active time.Duration // that a transaction is open, while it is idle or at work
-	wal          int64         // bytes that an unused replication slot keeps
-	index        int64         // bytes of an index that is worth a look
-	entry        float64       // bytes of an index for each of its entries
-	clock        time.Duration
+// Limits say from when on something is a problem.
+type Limits struct {
+	IdleTransaction, ActiveTransaction time.Duration // that a transaction is open, while it is idle or at work
+	SlotBytes                          int64         // bytes that an unused replication slot keeps
+	IndexBytes                         int64         // bytes of an index that is worth a look
+	IndexBytesPerEntry                 float64       // bytes of an index for each of its entries
+	ClockSkew                          time.Duration
 }
 
-var usualLimits = limits{idle: 5 * time.Minute, active: time.Hour, wal: 1 << 30, index: 64 << 20, entry: 1000, clock: 10 * time.Second}
+var DefaultLimits = Limits{IdleTransaction: 5 * time.Minute, ActiveTransaction: time.Hour, SlotBytes: 1 << 30, IndexBytes: 64 << 20, IndexBytesPerEntry: 1000, ClockSkew: 10 * time.Second}
 
 // terminate is the SQL that ends a session.
 func terminate(pid int32) string { return fmt.Sprintf("SELECT pg_terminate_backend(%d);", pid) }
@@ -66,11 +66,11 @@ func terminate(pid int32) string { return fmt.Sprintf("SELECT pg_terminate_backe
 func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
 
 // workers reports the problems of `outbox status` that are about workers and groups.
-func (e *examination) workers(ctx context.Context) (string, error) {
+func (e *Examination) workers(ctx context.Context) (string, error) {
 	if version, err := e.q.SchemaVersion(ctx); err != nil || version < migrations.Latest { // the check of the schema says so
 		return "", err
 	}
-	o, err := admin.Look(ctx, e.conn)
+	o, err := admin.Look(ctx, e.Conn)
 	if errors.As(err, &e.lock) { // It has come meanwhile.
 		return "", nil
 	}
@@ -82,13 +82,13 @@ func (e *examination) workers(ctx context.Context) (string, error) {
 	case o.Grouped(): // each group that is down is a problem
 	case len(o.Groups) == 1 && o.Groups[0].OwnPoller: // it delivers
 	case b != nil:
-		e.add("workers", problem, terminate(b.PID), "nobody delivers: session %d (%s) holds the workers' lock, and is not a worker", b.PID, cmp.Or(b.Application, b.User))
+		e.add("workers", ResultProblem, terminate(b.PID), "nobody delivers: session %d (%s) holds the workers' lock, and is not a worker", b.PID, cmp.Or(b.Application, b.User))
 	case len(o.Workers.Owners) == 0 && len(o.Workers.StandingBy) > 0:
-		e.add("workers", problem, "", "nobody delivers: a worker runs, but has not taken over")
+		e.add("workers", ResultProblem, "", "nobody delivers: a worker runs, but has not taken over")
 	case len(o.Workers.Owners) == 0 && len(o.Subscribers) > 0: // another program would take their events
-		e.add("workers", problem, "start the worker's program again", "nobody delivers: no worker is connected")
+		e.add("workers", ResultProblem, "start the worker's program again", "nobody delivers: no worker is connected")
 	case len(o.Workers.Owners) == 0:
-		e.add("workers", problem, "outbox run --sink URL     or start the service that has the worker", "nobody delivers: no worker is connected")
+		e.add("workers", ResultProblem, "outbox run --sink URL     or start the service that has the worker", "nobody delivers: no worker is connected")
 	}
 	for _, p := range o.Problems {
 		if len(p.Remedies) == 0 || p.Kind == admin.ProblemStarting || p.Kind == admin.ProblemAwaited || p.Kind == admin.ProblemDegraded {
@@ -112,7 +112,7 @@ func (e *examination) workers(ctx context.Context) (string, error) {
 
 // incidents reports the states of the database that hinder workers, unless they have come with the
 // status. They need neither privileges nor a current schema.
-func (e *examination) incidents(ctx context.Context) (text string, err error) {
+func (e *Examination) incidents(ctx context.Context) (text string, err error) {
 	var found []*incident.Incident
 	switch {
 	case e.lock != nil:
@@ -131,8 +131,8 @@ const echoPatience = 5 * time.Second
 
 var errNoEcho = fmt.Errorf("no notification came within %s", echoPatience)
 
-func (e *examination) notifications(ctx context.Context) (string, error) {
-	w, _ := admin.FindWorkers(ctx, e.conn) // the check of the workers reports the error
+func (e *Examination) notifications(ctx context.Context) (string, error) {
+	w, _ := admin.FindWorkers(ctx, e.Conn) // the check of the workers reports the error
 	listens := slices.ContainsFunc(w.Owners, func(o admin.Owner) bool { return !pgnames.Pooled(o.Application) })
 	if (e.pooled || len(w.Owners) > 0 && !listens) && e.direct == e.main {
 		return "the workers have --pooled: they poll, and need no notifications", nil
@@ -141,16 +141,16 @@ func (e *examination) notifications(ctx context.Context) (string, error) {
 	_, connecting := errors.AsType[*pgconn.ConnectError](err)
 	switch {
 	case errors.Is(err, pgsession.ErrPooled):
-		e.add("notifications", problem, "outbox doctor --listen-url URL     the server's own address; or --pooled, if the workers have that",
-			"%s is a pooler: it passes no notifications", e.direct.server())
+		e.add("notifications", ResultProblem, "outbox doctor --listen-url URL     the server's own address; or --pooled, if the workers have that",
+			"%s is a pooler: it passes no notifications", e.direct.Server())
 	case errors.Is(err, pgsession.ErrOtherDatabase) && e.direct == e.main:
-		e.add("notifications", problem, "", "%s: %s", e.main.source, pgsession.ErrSeveralDatabases)
+		e.add("notifications", ResultProblem, "", "%s: %s", e.main.Source, pgsession.ErrSeveralDatabases)
 	case errors.Is(err, pgsession.ErrOtherDatabase):
-		e.add("notifications", problem, "", "%s and %s lead to different databases: correct one of them", e.main.source, e.direct.source)
+		e.add("notifications", ResultProblem, "", "%s and %s lead to different databases: correct one of them", e.main.Source, e.direct.Source)
 	case errors.Is(err, errNoEcho):
-		e.add("notifications", problem, "", "%s: what is between here and %s?", err, e.direct.server())
+		e.add("notifications", ResultProblem, "", "%s: what is between here and %s?", err, e.direct.Server())
 	case connecting, errors.Is(err, pgsession.ErrNoSession):
-		e.add("notifications", problem, "", "%s", oneLine(ctx, e.direct.explain(err)))
+		e.add("notifications", ResultProblem, "", "%s", ErrorLine(ctx, e.direct.Explain(err)))
 	case err != nil:
 		return "", err
 	}
@@ -163,18 +163,18 @@ func (e *examination) notifications(ctx context.Context) (string, error) {
 	}
 	facts, err := e.q.SchemaFacts(ctx)
 	if mode == "off" && facts.MaxPreparedTransactions == 0 { // else it is for two-phase commit
-		e.add("notifications", problem, "outbox migrate notify gated", "publishers do not notify, so workers have to poll")
+		e.add("notifications", ResultProblem, "outbox migrate notify gated", "publishers do not notify, so workers have to poll")
 	}
-	return fmt.Sprintf("notifications arrive, within %s; their mode is %s", short(took), mode), err
+	return fmt.Sprintf("notifications arrive, within %s; their mode is %s", Short(took), mode), err
 }
 
 // echo sends a notification through the main address, and waits for it at the direct one.
-func (e *examination) echo(ctx context.Context) (took time.Duration, err error) {
-	listener, err := e.direct.connectDirect(ctx, e.conn, "doctor")
+func (e *Examination) echo(ctx context.Context) (took time.Duration, err error) {
+	listener, err := e.direct.ConnectDirect(ctx, e.Conn, "doctor")
 	if err != nil {
 		return 0, err
 	}
-	defer closeConn(ctx, listener)
+	defer CloseConn(ctx, listener)
 	if _, err := listener.Exec(ctx, "LISTEN "+pgnames.DoctorChannel); err != nil {
 		return 0, err
 	}
@@ -196,20 +196,20 @@ func (e *examination) echo(ctx context.Context) (took time.Duration, err error) 
 	}
 }
 
-func (e *examination) schema(ctx context.Context) (string, error) {
+func (e *Examination) schema(ctx context.Context) (string, error) {
 	version, err := e.q.SchemaVersion(ctx)
 	if err != nil {
 		return "", err
 	}
 	switch {
 	case version < migrations.Latest:
-		e.add("schema", problem, "outbox migrate up", "the schema has version %d, and this program needs %d", version, migrations.Latest)
+		e.add("schema", ResultProblem, "outbox migrate up", "the schema has version %d, and this program needs %d", version, migrations.Latest)
 		return "", nil
 	case version > migrations.Latest:
-		e.add("schema", problem, "", "the schema has version %d, and this program knows %d: use a newer one", version, migrations.Latest)
+		e.add("schema", ResultProblem, "", "the schema has version %d, and this program knows %d: use a newer one", version, migrations.Latest)
 		return "", nil
 	}
-	config := e.direct.connConfig("doctor")
+	config := e.direct.ConnConfig("doctor")
 	config.DefaultQueryExecMode = pgx.QueryExecModeExec // a pooler may be in between
 	differences, err := migrations.Check(ctx, config)
 	var names []string
@@ -217,12 +217,12 @@ func (e *examination) schema(ctx context.Context) (string, error) {
 		names = append(names, d.String())
 	}
 	if len(names) > 0 {
-		e.add("schema", problem, "outbox migrate up", "%s", some(names))
+		e.add("schema", ResultProblem, "outbox migrate up", "%s", some(names))
 	}
 	return fmt.Sprintf("the schema is complete, with version %d", version), err
 }
 
-func (e *examination) privileges(ctx context.Context) (string, error) {
+func (e *Examination) privileges(ctx context.Context) (string, error) {
 	sequence, err := preflight.IDSequence(ctx, e.q)
 	if err != nil {
 		return "", err
@@ -231,7 +231,7 @@ func (e *examination) privileges(ctx context.Context) (string, error) {
 	if err != nil || len(missing) == 0 {
 		return fmt.Sprintf("role %s may do all that a worker does", e.server.Role), err
 	}
-	w, _ := admin.FindWorkers(ctx, e.conn) // the role may lack this too
+	w, _ := admin.FindWorkers(ctx, e.Conn) // the role may lack this too
 	if slices.ContainsFunc(w.Owners, func(o admin.Owner) bool { return o.User != e.server.Role }) {
 		return fmt.Sprintf("role %s is not that of the workers, which checked theirs at the start", e.server.Role), nil
 	}
@@ -240,26 +240,26 @@ func (e *examination) privileges(ctx context.Context) (string, error) {
 		return "", err
 	}
 	if e.seesStatus && len(w.Owners) == 0 && !isWorker {
-		e.add("privileges", unknown, "", "role %s is not set up for a worker: to check the workers' privileges (docs/roles.md), connect as their role", e.server.Role)
+		e.add("privileges", ResultUnknown, "", "role %s is not set up for a worker: to check the workers' privileges (docs/roles.md), connect as their role", e.server.Role)
 		return "", nil
 	}
-	e.add("privileges", problem, strings.Join(missing, "; ")+";", "role %s lacks %s that a worker needs", e.server.Role, counted(len(missing), "privilege"))
+	e.add("privileges", ResultProblem, strings.Join(missing, "; ")+";", "role %s lacks %s that a worker needs", e.server.Role, Count(len(missing), "privilege"))
 	return "", nil
 }
 
-func (e *examination) sequence(ctx context.Context) (string, error) {
+func (e *Examination) sequence(ctx context.Context) (string, error) {
 	s, err := preflight.IDSequence(ctx, e.q)
 	if s.Cache > 1 {
-		e.add("order", problem, fmt.Sprintf("ALTER SEQUENCE %s CACHE 1;", s.Name), "sessions draw %d ids at once, so events can change places", s.Cache)
+		e.add("order", ResultProblem, fmt.Sprintf("ALTER SEQUENCE %s CACHE 1;", s.Name), "sessions draw %d ids at once, so events can change places", s.Cache)
 	}
 	if s.Drawn && !s.Readable {
-		e.add("order", unknown, "", "role %s cannot read %s: to check for ids above the sequence, connect as a worker's role", e.server.Role, s.Name)
+		e.add("order", ResultUnknown, "", "role %s cannot read %s: to check for ids above the sequence, connect as a worker's role", e.server.Role, s.Name)
 	}
 	return "ids are drawn one by one, so events keep their order", err
 }
 
-func (e *examination) transactions(ctx context.Context) (string, error) {
-	open, err := e.q.OpenTransactions(ctx, eventsdb.OpenTransactionsParams{IdleS: e.limits.idle.Seconds(), ActiveS: e.limits.active.Seconds()})
+func (e *Examination) transactions(ctx context.Context) (string, error) {
+	open, err := e.q.OpenTransactions(ctx, eventsdb.OpenTransactionsParams{IdleS: e.limits.IdleTransaction.Seconds(), ActiveS: e.limits.ActiveTransaction.Seconds()})
 	if err != nil {
 		return "", err
 	}
@@ -268,37 +268,37 @@ func (e *examination) transactions(ctx context.Context) (string, error) {
 		if t.Idle {
 			what = "has left a transaction open for"
 		}
-		e.add("transactions", problem, terminate(t.Pid), "session %d (%s) %s %s, which holds up VACUUM",
-			t.Pid, cmp.Or(screen.Cut(t.Application, 20, true), t.UserName), what, short(seconds(t.OpenS)))
+		e.add("transactions", ResultProblem, terminate(t.Pid), "session %d (%s) %s %s, which holds up VACUUM",
+			t.Pid, cmp.Or(screen.Cut(t.Application, 20, true), t.UserName), what, Short(seconds(t.OpenS)))
 	}
-	prepared, err := e.q.PreparedTransactions(ctx, e.limits.idle.Seconds())
+	prepared, err := e.q.PreparedTransactions(ctx, e.limits.IdleTransaction.Seconds())
 	for _, t := range prepared {
-		e.add("transactions", problem, fmt.Sprintf("ROLLBACK PREPARED %s;     or commit it", words.SQLLiteral(t.Gid)),
-			"a transaction of %s was prepared %s ago, and holds up VACUUM", t.Owner, short(seconds(t.OpenS)))
+		e.add("transactions", ResultProblem, fmt.Sprintf("ROLLBACK PREPARED %s;     or commit it", words.SQLLiteral(t.Gid)),
+			"a transaction of %s was prepared %s ago, and holds up VACUUM", t.Owner, Short(seconds(t.OpenS)))
 	}
 	if len(open)+len(prepared) == 0 && !e.server.SeesAll {
-		e.add("transactions", unknown, fmt.Sprintf("GRANT pg_read_all_stats TO %s;", pgx.Identifier{e.server.Role}.Sanitize()),
+		e.add("transactions", ResultUnknown, fmt.Sprintf("GRANT pg_read_all_stats TO %s;", pgx.Identifier{e.server.Role}.Sanitize()),
 			"role %s does not see how long the transactions of others are open", e.server.Role)
 	}
 	return "no transaction is old enough to hold up VACUUM", err
 }
 
-func (e *examination) slots(ctx context.Context) (string, error) {
+func (e *Examination) slots(ctx context.Context) (string, error) {
 	slots, err := e.q.IdleSlots(ctx)
 	for _, s := range slots {
-		if s.Bytes >= e.limits.wal || s.Rows {
-			e.add("replication", problem, fmt.Sprintf("SELECT pg_drop_replication_slot(%s);", words.SQLLiteral(s.Name)),
+		if s.Bytes >= e.limits.SlotBytes || s.Rows {
+			e.add("replication", ResultProblem, fmt.Sprintf("SELECT pg_drop_replication_slot(%s);", words.SQLLiteral(s.Name)),
 				"nobody reads replication slot %s, which keeps %s of log. Start its consumer again, or if that is gone for good:", s.Name, bytesOf(s.Bytes))
 		}
 	}
 	return "no replication slot was forgotten", err
 }
 
-func (e *examination) indexes(ctx context.Context) (string, error) {
+func (e *Examination) indexes(ctx context.Context) (string, error) {
 	indexes, err := e.q.IndexSizes(ctx)
 	for _, i := range indexes {
-		if i.Bytes >= e.limits.index && i.Entries >= 0 && float64(i.Bytes) >= e.limits.entry*i.Entries {
-			e.add("indexes", problem, fmt.Sprintf("REINDEX INDEX CONCURRENTLY events.%s;", pgx.Identifier{i.Name}.Sanitize()),
+		if i.Bytes >= e.limits.IndexBytes && i.Entries >= 0 && float64(i.Bytes) >= e.limits.IndexBytesPerEntry*i.Entries {
+			e.add("indexes", ResultProblem, fmt.Sprintf("REINDEX INDEX CONCURRENTLY events.%s;", pgx.Identifier{i.Name}.Sanitize()),
 				"index %s has %s for %.0f entries", i.Name, bytesOf(i.Bytes), i.Entries)
 		}
 	}
@@ -316,7 +316,7 @@ func bytesOf(n int64) string {
 	return fmt.Sprintf("%.3g %s", value, units[unit])
 }
 
-func (e *examination) clock(ctx context.Context) (string, error) {
+func (e *Examination) clock(ctx context.Context) (string, error) {
 	began := time.Now()
 	now, err := e.q.ServerTime(ctx)
 	behind := now.Time.Sub(began.Add(time.Since(began) / 2))
@@ -324,22 +324,22 @@ func (e *examination) clock(ctx context.Context) (string, error) {
 	if behind < 0 {
 		side = "ahead of"
 	}
-	if err == nil && behind.Abs() >= e.limits.clock {
-		e.add("clock", problem, "timedatectl set-ntp true", "this machine's clock is %s %s the database's: signatures may be refused", short(behind.Abs()), side)
+	if err == nil && behind.Abs() >= e.limits.ClockSkew {
+		e.add("clock", ResultProblem, "timedatectl set-ntp true", "this machine's clock is %s %s the database's: signatures may be refused", Short(behind.Abs()), side)
 	}
 	return "this machine's clock agrees with the database's", err
 }
 
 // start makes the checks of a worker that starts. It does not repeat what other checks have said.
-func (e *examination) start(ctx context.Context) (string, error) {
-	_, err := preflight.Check(ctx, e.conn, preflight.Needs{}, zerolog.Nop())
-	said := slices.ContainsFunc(e.Findings, func(f finding) bool { return f.Check == "schema" && f.Result == problem })
+func (e *Examination) start(ctx context.Context) (string, error) {
+	_, err := preflight.Check(ctx, e.Conn, preflight.Needs{}, zerolog.Nop())
+	said := slices.ContainsFunc(e.Findings, func(f Finding) bool { return f.Check == "schema" && f.Result == ResultProblem })
 	switch {
 	case err == nil:
 		return "the schema and the role pass the checks of a worker that starts", nil
 	case errors.Is(err, audit.ErrPrivileges), said && errors.Is(err, preflight.ErrNotMigrated):
 	default:
-		e.add("start", problem, "", "no worker starts: %s", oneLine(ctx, e.main.explain(err)))
+		e.add("start", ResultProblem, "", "no worker starts: %s", ErrorLine(ctx, e.main.Explain(err)))
 	}
 	return "", nil
 }

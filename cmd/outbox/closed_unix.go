@@ -8,12 +8,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// isClosed tells whether stream cannot be written to, or was closed when the program started.
+// IsClosed tells whether stream cannot be written to, or was closed when the program started.
 //
 // Go's runtime opens /dev/null for reading and writing in the place of a closed standard stream, so
 // writes seem to succeed. The >/dev/null of a shell is for writing only. Some programs (daemon(3),
 // Node.js, Python) open it for both on purpose, which looks the same.
-func isClosed(stream any) bool {
+func IsClosed(stream any) bool {
 	file, ok := stream.(*os.File)
 	if !ok {
 		return false
@@ -33,8 +33,8 @@ func isClosed(stream any) bool {
 	return false
 }
 
-// hungUp tells whether the reader of a pipe has gone away. It does not have to write.
-func hungUp(stream any) bool {
+// IsReaderGone tells whether the reader of a pipe has gone away. It does not have to write.
+func IsReaderGone(stream any) bool {
 	file, ok := stream.(*os.File)
 	if !ok {
 		return false

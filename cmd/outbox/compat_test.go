@@ -39,8 +39,8 @@ func TestCompatibility(t *testing.T) {
 	for _, name := range variables {
 		found.add("variable", name)
 	}
-	a := &app{fromEnvironment: make(map[string]bool)}
-	found.addCommand(a, newRootCommand(a), append(variables, captures(`(?m) variable (\w+)$`, string(baseline))...))
+	app := &App{}
+	found.addCommand(app, newRootCommand(app), append(variables, captures(`(?m) variable (\w+)$`, string(baseline))...))
 
 	// A handler cannot list its routes. To find new ones, try each literal that could be a path.
 	paths := captures(`(?m)^route .* /(\S*)$`, string(baseline))
@@ -106,11 +106,11 @@ func sourceLiterals(t *testing.T) string {
 }
 
 // addCommand adds a command and those below it. It tries which flag each of the variables sets.
-func (in inventory) addCommand(a *app, cmd *cobra.Command, variables []string) {
+func (in inventory) addCommand(app *App, cmd *cobra.Command, variables []string) {
 	cmd.InitDefaultHelpCmd()
 	cmd.InitDefaultVersionFlag()
 	for _, child := range cmd.Commands() {
-		in.addCommand(a, child, variables)
+		in.addCommand(app, child, variables)
 	}
 	command := cmd.CommandPath()
 	in.add("command", command)
@@ -131,18 +131,18 @@ func (in inventory) addCommand(a *app, cmd *cobra.Command, variables []string) {
 		if f.Shorthand != "" {
 			in.add(flag, "shorthand", "-"+f.Shorthand)
 		}
-		if c, ok := f.Value.(*choice); ok {
-			for _, option := range c.options {
+		if c, ok := f.Value.(*Choice); ok {
+			for _, option := range c.Options {
 				in.add(flag, "takes", option)
 			}
 		}
-		variables = append(variables, variableOf(f.Name))
+		variables = append(variables, VariableName(f.Name))
 		f.Value = watchedValue{f.Value, func(variable string) { in.add(flag, "variable", variable) }}
 	})
 	for _, name := range variables {
 		cmd.Flags().VisitAll(func(f *pflag.Flag) { f.Changed = false })
-		a.environment = map[string]string{name: name}
-		if a.readEnvironment(cmd) == nil && cmd.PreRunE != nil {
+		app.Env = map[string]string{name: name}
+		if app.ReadEnvironment(cmd) == nil && cmd.PreRunE != nil {
 			_ = cmd.PreRunE(cmd, nil) // can read further variables; a refused one sets no flag
 		}
 	}

@@ -23,26 +23,26 @@ const (
 	mostIDs = 200
 )
 
-// lookup finds words in the database for a shell to complete.
-type lookup func(ctx context.Context, tx pgx.Tx) ([]cobra.Completion, error)
+// Lookup finds words in the database for a shell to complete.
+type Lookup func(ctx context.Context, tx pgx.Tx) ([]cobra.Completion, error)
 
 // complete returns a function that completes a word from the database. If that is slow, or does not
 // answer, there are no words and no error: an error would be written into the command line.
-func (a *app) complete(find lookup) cobra.CompletionFunc {
+func Arguments(app *App, find Lookup) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, begun string) (found []cobra.Completion, _ cobra.ShellCompDirective) {
 		const directive = cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveKeepOrder
-		_ = a.readEnvironment(cmd) // cobra does not, while it completes
-		addr, err := a.address(cmd, &databaseFlags{url: cmd.Flag("database-url").Value.String()})
+		_ = app.ReadEnvironment(cmd) // cobra does not, while it completes
+		target, err := Resolve(app, cmd, &DatabaseFlags{URL: cmd.Flag("database-url").Value.String()})
 		if err != nil {
 			return nil, directive
 		}
 		ctx, cancel := context.WithTimeout(cmd.Context(), completionPatience)
 		defer cancel()
-		conn, err := addr.connect(ctx)
+		conn, err := target.Connect(ctx)
 		if err != nil {
 			return nil, directive
 		}
-		defer closeConn(ctx, conn)
+		defer CloseConn(ctx, conn)
 		err = pgsession.Within(ctx, conn, pgsession.Reading, func(tx pgx.Tx) (err error) {
 			found, err = find(ctx, tx)
 			return err
@@ -57,25 +57,25 @@ func (a *app) complete(find lookup) cobra.CompletionFunc {
 	}
 }
 
-// completeFirst completes only the first argument. A second one is a new name.
-func (a *app) completeFirst(find lookup) cobra.CompletionFunc {
+// FirstArgument completes only the first argument. A second one is a new name.
+func FirstArgument(app *App, find Lookup) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, begun string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		if len(args) > 0 {
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
-		return a.complete(find)(cmd, args, begun)
+		return Arguments(app, find)(cmd, args, begun)
 	}
 }
 
-// completeFlag has a shell complete the value of a flag.
-func (a *app) completeFlag(cmd *cobra.Command, name string, find lookup) {
-	if err := cmd.RegisterFlagCompletionFunc(name, a.complete(find)); err != nil {
+// Flag has a shell complete the value of a flag.
+func Flag(app *App, cmd *cobra.Command, name string, find Lookup) {
+	if err := cmd.RegisterFlagCompletionFunc(name, Arguments(app, find)); err != nil {
 		panic(err) // there is no such flag, or it was registered twice
 	}
 }
 
-// failedIDs finds the newest events in some states, with what they are.
-func failedIDs(states ...admin.State) lookup {
+// EventIDs finds the newest events in some states, with what they are.
+func EventIDs(states ...admin.State) Lookup {
 	return func(ctx context.Context, tx pgx.Tx) (found []cobra.Completion, err error) {
 		now, err := eventsdb.New(tx).ServerTime(ctx)
 		for _, state := range states {
@@ -85,7 +85,7 @@ func failedIDs(states ...admin.State) lookup {
 			var list admin.Listing
 			list, err = admin.List(ctx, tx, admin.Filter{State: state}, admin.Page{Limit: mostIDs, Newest: true})
 			for _, e := range list.Events {
-				what := fmt.Sprintf("%s, %s, %s", words.Clean(e.EventType), e.State, ago(now.Time, &e.OccurredAt))
+				what := fmt.Sprintf("%s, %s, %s", words.Clean(e.EventType), e.State, Ago(now.Time, &e.OccurredAt))
 				found = append(found, cobra.CompletionWithDesc(fmt.Sprint(e.ID), what))
 			}
 		}
@@ -93,7 +93,7 @@ func failedIDs(states ...admin.State) lookup {
 	}
 }
 
-func eventTypes(ctx context.Context, tx pgx.Tx) (found []cobra.Completion, err error) {
+func EventTypes(ctx context.Context, tx pgx.Tx) (found []cobra.Completion, err error) {
 	types, err := eventsdb.New(tx).EventTypes(ctx)
 	for _, t := range types {
 		found = append(found, t.EventType)
@@ -101,7 +101,7 @@ func eventTypes(ctx context.Context, tx pgx.Tx) (found []cobra.Completion, err e
 	return found, err
 }
 
-func aggregateTypes(ctx context.Context, tx pgx.Tx) (found []cobra.Completion, err error) {
+func AggregateTypes(ctx context.Context, tx pgx.Tx) (found []cobra.Completion, err error) {
 	types, err := eventsdb.New(tx).EventTypes(ctx)
 	for _, t := range types {
 		found = append(found, t.AggregateTypes...)
@@ -110,19 +110,19 @@ func aggregateTypes(ctx context.Context, tx pgx.Tx) (found []cobra.Completion, e
 	return slices.Compact(found), err
 }
 
-func subscriberNames(ctx context.Context, tx pgx.Tx) (found []cobra.Completion, err error) {
+func Subscribers(ctx context.Context, tx pgx.Tx) (found []cobra.Completion, err error) {
 	all, err := eventsdb.New(tx).Subscribers(ctx)
 	for _, s := range all {
 		what := ""
 		if s.PausedAt.Valid {
-			what = "paused since " + stamp(&s.PausedAt.Time)
+			what = "paused since " + DateTime(&s.PausedAt.Time)
 		}
 		found = append(found, cobra.CompletionWithDesc(s.Name, what))
 	}
 	return found, err
 }
 
-func namedGroups(ctx context.Context, tx pgx.Tx) (found []cobra.Completion, err error) {
+func Groups(ctx context.Context, tx pgx.Tx) (found []cobra.Completion, err error) {
 	all, err := eventsdb.New(tx).GroupsToChange(ctx)
 	for _, g := range all {
 		if g.Name != "" {

@@ -72,13 +72,13 @@ func configurationTable(t *testing.T) string {
 		name := config.Field(i).Name
 		fields[strings.ToLower(name)] = name
 	}
-	newRunCommand(&app{}).Flags().VisitAll(func(f *pflag.Flag) {
+	NewRunCommand(&App{}).Flags().VisitAll(func(f *pflag.Flag) {
 		name := strings.ReplaceAll(f.Name, "-", "")
 		_, meaning := pflag.UnquoteUsage(f)
 		if !slices.Contains([]string{"", "false", "[]"}, f.DefValue) {
 			meaning += " (default " + code(f.DefValue) + ")"
 		}
-		if _, only := f.Annotations[flagOnly]; only {
+		if _, only := f.Annotations[FlagOnlyAnnotation]; only {
 			meaning += " (no variable)"
 		}
 		row("--"+f.Name, fields[name], meaning)

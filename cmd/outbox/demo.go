@@ -14,7 +14,7 @@ import (
 	"github.com/outbox/outbox/internal/demo"
 )
 
-func newDemoCommand(a *app) *cobra.Command {
+func NewDemoCommand(app *App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "demo",
 		Short: "See it work, in a temporary database",
@@ -34,74 +34,74 @@ The demo starts a temporary PostgreSQL, and removes it at the end. The broker ru
   outbox demo --services 2                           from one service to another, and nothing is lost
   outbox demo --via nats                             through NATS JetStream
   outbox demo --database-url postgres://localhost    in a temporary database on that server`,
-		Args: noArguments,
+		Args: NoArguments,
 	}
-	length := duration(10 * time.Second)
+	length := Duration(10 * time.Second)
 	var databaseURL string
 	flags := cmd.Flags()
 	flags.Var(&length, "for", "how long to publish events")
-	via := choiceFlag(cmd, "via", "", "", "a broker between the worker and a consumer", "nats")
+	via := AddChoice(cmd, "via", "", "", "a broker between the worker and a consumer", "nats")
 	flags.StringVar(&databaseURL, "database-url", "", "the `URL` of a server to use instead; the user needs CREATEDB")
 	withConsole := flags.Bool("console", false, "serve the operators' page, and go on for an hour unless --for says otherwise")
-	services := number(1)
+	services := PositiveInt(1)
 	flags.Var(&services, "services", "how many services there are: 1, or 2 that send each other events")
-	onlyAsFlags(flags, "for", "database-url", "via", "console", "services") // OUTBOX_DATABASE_URL is meant for real work
+	MarkFlagOnly(flags, "for", "database-url", "via", "console", "services") // OUTBOX_DATABASE_URL is meant for real work
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		switch {
 		case demo.IsBank():
-			return demo.ServeBank(cmd.Context(), a.stdin)
-		case services > 2, services == 2 && (via.value != "" || *withConsole):
-			return usageErrorf("--services is 1 or 2, and 2 goes with neither --via nor --console")
+			return demo.ServeBank(cmd.Context(), app.Stdin)
+		case services > 2, services == 2 && (via.Value != "" || *withConsole):
+			return UsageErrorf("--services is 1 or 2, and 2 goes with neither --via nor --console")
 		}
 		var opened func(*pgxpool.Pool) error
 		if *withConsole {
 			if !flags.Changed("for") {
-				length = duration(time.Hour)
+				length = Duration(time.Hour)
 			}
-			opened = func(pool *pgxpool.Pool) error { return a.showDemo(cmd.Context(), pool) }
+			opened = func(pool *pgxpool.Pool) error { return showDemo(cmd.Context(), app, pool) }
 		}
 		run := func(server *pgxpool.Config) error {
 			if services == 2 {
-				return demo.RunBanks(cmd.Context(), a.stdout, time.Duration(length), 0, server)
+				return demo.RunBanks(cmd.Context(), app.Stdout, time.Duration(length), 0, server)
 			}
-			return a.runDemo(cmd.Context(), time.Duration(length), server, via.value, opened)
+			return runDemo(cmd.Context(), app, time.Duration(length), server, via.Value, opened)
 		}
 		if databaseURL == "" {
 			return run(nil)
 		}
-		addr, err := parseAddress(databaseURL, "--database-url")
+		target, err := Parse(databaseURL, "--database-url")
 		if err != nil {
 			return err
 		}
-		return explainTemporary(run(addr.config), addr, "demo")
+		return explainTemporary(run(target.Config), target, "demo")
 	}
-	return cmd
+	return withRateFlag(cmd)
 }
 
-func (a *app) runDemo(ctx context.Context, length time.Duration, server *pgxpool.Config, via string, opened func(*pgxpool.Pool) error) error {
+func runDemo(ctx context.Context, app *App, length time.Duration, server *pgxpool.Config, via string, opened func(*pgxpool.Pool) error) error {
 	if via == "" {
-		return demo.Run(ctx, a.stdout, length, server, nil, opened)
+		return demo.Run(ctx, app.Stdout, length, server, nil, opened)
 	}
-	if err := a.printf("Starting a broker in this process, a nats-server with JetStream ...\n"); err != nil {
+	if err := app.Printf("Starting a broker in this process, a nats-server with JetStream ...\n"); err != nil {
 		return err
 	}
 	broker, err := startNATS(ctx)
 	if err != nil {
 		return err
 	}
-	return errors.Join(demo.Run(ctx, a.stdout, length, server, broker, opened), broker.close())
+	return errors.Join(demo.Run(ctx, app.Stdout, length, server, broker, opened), broker.close())
 }
 
 // showDemo serves the console of the demo until ctx ends.
-func (a *app) showDemo(ctx context.Context, pool *pgxpool.Pool) error {
-	c, err := console.New(console.Config{DB: pool, Actions: true, Label: "demo", Version: buildVersion()})
+func showDemo(ctx context.Context, app *App, pool *pgxpool.Pool) error {
+	c, err := console.New(console.Config{DB: pool, Actions: true, Label: "demo", Version: Version()})
 	if err != nil {
 		return err
 	}
-	bound, stop, err := serve(ctx, consoleAddress, guard(c, nil, true, zerolog.Nop()), zerolog.Nop())
+	bound, stop, err := Start(ctx, DefaultConsoleAddress, Guard(c, nil, true, zerolog.Nop()), zerolog.Nop())
 	if err != nil {
 		return fmt.Errorf("--console: %w", err)
 	}
 	context.AfterFunc(ctx, stop)
-	return a.printf("The operators' page is at http://%s/\n", bound)
+	return app.Printf("The operators' page is at http://%s/\n", bound)
 }

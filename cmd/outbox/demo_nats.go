@@ -35,7 +35,7 @@ func startNATS(ctx context.Context) (*natsDemo, error) {
 		return nil, errors.Join(err, b.close())
 	}
 	address := fmt.Sprintf("nats://127.0.0.1:%d?create=true", b.port)
-	b.Sink, err = sink.Parse(address, sink.Options{Source: "/outbox/demo", Schemes: schemes})
+	b.Sink, err = sink.Parse(address, sink.Options{Source: "/outbox/demo", Schemes: BrokerSchemes})
 	if err == nil {
 		err = b.Sink.(sink.Checker).Check(ctx) // creates the stream
 	}

@@ -23,7 +23,7 @@ func TestDemoViaNATS(t *testing.T) {
 	stderr := begin(t, cmd)
 	stdout.waitFor(t, contains("The broker stops."))
 	send(t, cmd, syscall.SIGINT)
-	if code := exitCode(t, cmd); code != exitClean || stderr.String() != "" {
+	if code := exitCode(t, cmd); code != ExitOK || stderr.String() != "" {
 		t.Errorf("exit code %d: %s", code, stderr)
 	}
 

@@ -6,8 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/spf13/cobra"
-
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -22,29 +20,18 @@ func TestDeprecatedList(t *testing.T) {
 	}
 }
 
-func TestDeprecatedLaneCap(t *testing.T) {
-	t.Parallel()
-	cmd := &cobra.Command{Use: "run"}
-	f := addRunFlags(cmd)
-	//lint:ignore SA1019 the flag is deprecated with its field
-	if err := cmd.ParseFlags([]string{"--lane-cap=17"}); err != nil || f.config.LaneCap != 17 {
-		t.Errorf("%+v, %v", f.config, err)
-	}
-	execute(t, "", []string{"OUTBOX_LANE_CAP=0"}, "run").fails(t, exitUsage, "OUTBOX_LANE_CAP")
-}
-
 func TestDeprecatedRate(t *testing.T) {
 	t.Parallel()
 	for _, rate := range []string{"0", "-1", "1001", "NaN", "fast"} {
-		execute(t, "", nil, "demo", "--rate", rate).fails(t, exitUsage, "--rate", "at most 1000")
+		execute(t, "", nil, "demo", "--rate", rate).fails(t, ExitUsage, "--rate", "at most 1000")
 	}
-	execute(t, "", nil, "demo", "--rate", "5", "--services", "2").fails(t, exitUsage, "one service")
+	execute(t, "", nil, "demo", "--rate", "5", "--services", "2").fails(t, ExitUsage, "one service")
 
 	db := pgtest.Database(t)
 	r := start(t, db, strings.NewReader(""), "demo", "--rate", "1000", "--for", "1m", "--database-url", db.URL)
 	r.stdout.waitFor(t, lines(200)) // without --rate, the whole minute has 150 events
 	r.stop()
-	if r.ends(t) != exitClean {
+	if r.ends(t) != ExitOK {
 		t.Error(r.stderr)
 	}
 }
@@ -52,7 +39,7 @@ func TestDeprecatedRate(t *testing.T) {
 func TestDeprecatedStatus(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	read := func() (s deprecatedStatus) {
+	read := func() (s DeprecatedJSON) {
 		t.Helper()
 		if err := json.Unmarshal([]byte(outboxOn(t, db, "status", "-o", "json").succeeds(t).stdout), &s); err != nil {
 			t.Fatal(err)
@@ -78,4 +65,9 @@ func TestDeprecatedStatus(t *testing.T) {
 	if s := read(); !slices.Equal(s.AtLeast, []string{"pending"}) {
 		t.Errorf("with a backlog: %+v", s)
 	}
+}
+
+func TestDeprecatedLaneCapVariable(t *testing.T) {
+	t.Parallel()
+	execute(t, "", []string{"OUTBOX_LANE_CAP=0"}, "run").fails(t, ExitUsage, "OUTBOX_LANE_CAP")
 }

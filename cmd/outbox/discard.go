@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"strings"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/spf13/cobra"
@@ -11,8 +10,8 @@ import (
 	"github.com/outbox/outbox/admin"
 )
 
-func newDiscardCommand(a *app) *cobra.Command {
-	to := copyFlag{app: a, place: "table:" + strings.Join(admin.Discarded, "."), table: admin.Discarded}
+func newDiscardCommand(app *App) *cobra.Command {
+	to := NewCopyFlag(app, admin.Discarded)
 	cmd := &cobra.Command{
 		Use:   "discard [ID …]",
 		Short: "Delete dead letters, and keep a copy",
@@ -31,18 +30,18 @@ deleted.`,
   outbox events discard --type InvoicePaid --older-than 30d --to table:ops.discarded_events
   gunzip -c discarded.ndjson.gz | jq -r .event_type | sort | uniq -c`,
 	}
-	to.add(cmd)
-	return changing(a, cmd, &selection{states: []admin.State{admin.Dead}}, change{
-		verb: "discard", try: to.try,
+	to.Add(cmd)
+	return changing(app, cmd, &selection{states: []admin.State{admin.Dead}}, change{
+		verb: "discard", try: to.Check,
 		do: func(ctx context.Context, conn *pgx.Conn, s *selection) (done changed, err error) {
-			defer func() { err = errors.Join(err, to.close()) }()
-			n, err := admin.Discard(ctx, conn, s.parts, to.copy, s.order())
-			if to.place != "-" && (n > 0 || err == nil) {
+			defer func() { err = errors.Join(err, to.Close()) }()
+			n, err := admin.Discard(ctx, conn, s.parts, to.Copy, s.order())
+			if to.Destination != "-" && (n > 0 || err == nil) {
 				copied := ""
 				if n > 0 {
-					copied = "; the copy is in " + to.place
+					copied = "; the copy is in " + to.Destination
 				}
-				err = errors.Join(err, a.printf("discarded %s%s%s\n", counted(n, "dead letter"), s.left(n, err), copied))
+				err = errors.Join(err, app.Printf("discarded %s%s%s\n", Count(n, "dead letter"), s.left(n, err), copied))
 			}
 			return changed{events: n}, err
 		},

@@ -1,9 +1,11 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"net/url"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -13,18 +15,18 @@ import (
 )
 
 // examined returns what `outbox doctor` found, without what is fine.
-func examined(t *testing.T, o outcome) (wrong []finding) {
+func examined(t *testing.T, o outcome) (wrong []Finding) {
 	t.Helper()
-	var e examination
+	var e Examination
 	if err := json.Unmarshal([]byte(o.stdout), &e); err != nil {
 		t.Fatalf("%v: %+v", err, o)
 	}
 	for _, f := range e.Findings {
-		if f.Result != fine {
+		if f.Result != ResultOK {
 			wrong = append(wrong, f)
 		}
 	}
-	if bad := e.count(problem) > 0; bad != (o.code == exitFailure) || !bad && o.code != exitClean || bad != (o.stderr != "") {
+	if bad := e.Count(ResultProblem) > 0; bad != (o.code == ExitFailure) || !bad && o.code != ExitOK || bad != (o.stderr != "") {
 		t.Errorf("exit code %d, %q after %+v", o.code, o.stderr, wrong)
 	}
 	return wrong
@@ -44,7 +46,7 @@ func TestDoctor(t *testing.T) {
 				t.Errorf("%s", line)
 			}
 		}
-		if n := strings.Count(text, "\n"); n != len(checks)+1 {
+		if n := strings.Count(text, "\n"); n != len(Checks)+1 {
 			t.Errorf("%d lines:\n%s", n, text)
 		}
 		if wrong := examined(t, outboxOn(t, db, "doctor", "-o", "json")); len(wrong) > 0 {
@@ -72,7 +74,7 @@ func TestDoctor(t *testing.T) {
 				execSQL(t, db, tt.sql)
 				found := false
 				for _, f := range examined(t, outboxOn(t, db, "doctor", "-o", "json")) {
-					found = found || f.Result == problem && strings.Contains(f.Text, tt.want) && strings.Contains(f.Do, tt.do)
+					found = found || f.Result == ResultProblem && strings.Contains(f.Text, tt.want) && strings.Contains(f.Do, tt.do)
 				}
 				o := outboxOn(t, db, "doctor")
 				if !found || !strings.HasPrefix(o.stdout, "✗ ") || !strings.Contains(o.stdout, tt.want) || !strings.Contains(o.stdout, "    "+tt.do) {
@@ -159,13 +161,13 @@ func TestDoctorLimits(t *testing.T) {
 	}
 	insert(t, db, 10)
 	execSQL(t, db, "ANALYZE events.outbox")
-	addr, err := parseAddress(db.URL, "DATABASE_URL")
+	target, err := Parse(db.URL, "DATABASE_URL")
 	if err != nil {
 		t.Fatal(err)
 	}
-	e := &examination{main: addr, direct: addr, limits: limits{active: time.Hour, wal: 1 << 30, clock: time.Minute}}
-	e.run(t.Context())
-	text := e.text(screen.Screen{Width: 80})
+	e := NewExamination(target, Limits{ActiveTransaction: time.Hour, SlotBytes: 1 << 30, ClockSkew: time.Minute})
+	e.Run(t.Context(), Checks)
+	text := e.Text(screen.Screen{Width: 80})
 	for _, want := range []string{
 		fmt.Sprintf("✗ session %d (billing job) has left a transaction open for ", conn.PgConn().PID()), fmt.Sprintf("\n    SELECT pg_terminate_backend(%d);\n", conn.PgConn().PID()),
 		"✗ index outbox_pkey has 16 KiB for 10 entries\n    REINDEX INDEX CONCURRENTLY events.\"outbox_pkey\";\n",
@@ -178,5 +180,26 @@ func TestDoctorLimits(t *testing.T) {
 		if f.Check == "indexes" {
 			execSQL(t, db, f.Do)
 		}
+	}
+}
+
+// A timeout closes the connection. The checks after it must not fail for that.
+func TestDoctorGoesOnAfterALostConnection(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	target, err := Parse(db.URL, "DATABASE_URL")
+	if err != nil {
+		t.Fatal(err)
+	}
+	e := NewExamination(target, DefaultLimits)
+	terminate := Check{Name: "first", Run: func(e *Examination, ctx context.Context) (string, error) {
+		_, err := e.Conn.Exec(ctx, "SELECT pg_terminate_backend(pg_backend_pid())")
+		return "", err
+	}}
+	order := Checks[slices.IndexFunc(Checks, func(c Check) bool { return c.Name == "order" })]
+	e.Run(t.Context(), []Check{terminate, order})
+	findings := e.Findings[1:] // The first finding says that the database answers.
+	if len(findings) != 2 || findings[0].Result != ResultUnknown || findings[1].Result != ResultOK {
+		t.Errorf("%+v", e.Findings)
 	}
 }

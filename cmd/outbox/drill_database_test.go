@@ -122,7 +122,7 @@ func leakConnections(t *testing.T, url string, n int) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(func() { closeConn(t.Context(), conn) })
+		t.Cleanup(func() { CloseConn(t.Context(), conn) })
 	}
 }
 
@@ -184,7 +184,7 @@ func TestDrillInvalidIndex(t *testing.T) {
 			advises(t, d.db, "status", "!invalid", "!locked") // A build that is under way is no incident.
 			d.db.Exec(t, "SELECT pg_cancel_backend($1)", pid)
 			building.Wait()
-			closeConn(t.Context(), report)
+			CloseConn(t.Context(), report)
 			v := d.observe(says{all: []string{tt.index}})
 
 			d.follow(d.remedies(v, admin.ProblemInvalidIndex)[0].Command)

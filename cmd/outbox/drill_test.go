@@ -131,9 +131,9 @@ type views struct {
 		Verdict  admin.Verdict
 		Headline string
 		Summary  string
-		Problems []problemJSON
+		Problems []ProblemJSON
 	}
-	findings []finding
+	findings []Finding
 	ready    struct {
 		Status, Reason, Unchecked string
 		Degraded                  bool
@@ -191,10 +191,10 @@ func (d *drill) read() (*views, error) {
 		}
 	})
 	reading.Go(func() {
-		var e examination
+		var e Examination
 		errs[1] = json.Unmarshal([]byte(outboxOn(d.t, as, "doctor", "-o", "json").stdout), &e)
 		v.findings = e.Findings
-		v.doctor = singleSpaced(e.text(screen.Screen{}))
+		v.doctor = singleSpaced(e.Text(screen.Screen{}))
 	})
 	reading.Go(func() { v.console, errs[2] = d.page("/") })
 	reading.Go(func() { errs[3] = d.readProbe(v) })
@@ -288,7 +288,7 @@ func (v *views) agree() error {
 			same = append(same, p.Do)
 		}
 		for _, f := range v.findings {
-			if f.Result == problem && strings.HasPrefix(f.Text, p.Title+".") && f.Do != p.Do {
+			if f.Result == ResultProblem && strings.HasPrefix(f.Text, p.Title+".") && f.Do != p.Do {
 				errs = append(errs, fmt.Errorf("status advises %q, and doctor %q", p.Do, f.Do))
 			}
 		}
@@ -314,7 +314,7 @@ func (v *views) agree() error {
 // remedies returns what status prints for its only problem of a kind.
 func (d *drill) remedies(v *views, kind admin.ProblemKind) []admin.Remedy {
 	d.t.Helper()
-	found := slices.DeleteFunc(slices.Clone(v.report.Problems), func(p problemJSON) bool { return p.Kind != kind })
+	found := slices.DeleteFunc(slices.Clone(v.report.Problems), func(p ProblemJSON) bool { return p.Kind != kind })
 	if len(found) != 1 {
 		d.t.Fatalf("%d problems of the kind %s: %s", len(found), kind, v.status)
 	}
@@ -324,7 +324,7 @@ func (d *drill) remedies(v *views, kind admin.ProblemKind) []admin.Remedy {
 // doctorsRemedy returns what doctor prints for its first problem of a check.
 func (d *drill) doctorsRemedy(v *views, check string) string {
 	d.t.Helper()
-	i := slices.IndexFunc(v.findings, func(f finding) bool { return f.Check == check && f.Result == problem })
+	i := slices.IndexFunc(v.findings, func(f Finding) bool { return f.Check == check && f.Result == ResultProblem })
 	if i < 0 {
 		d.t.Fatalf("no problem of the check %s: %s", check, v.doctor)
 	}
@@ -352,7 +352,7 @@ func (d *drill) ended(gone ...string) {
 		}
 		switch all := v.String(); {
 		case v.report.Verdict == "" || v.report.Verdict == admin.Bad,
-			slices.ContainsFunc(v.report.Problems, func(p problemJSON) bool { return p.Kind != admin.ProblemDead }),
+			slices.ContainsFunc(v.report.Problems, func(p ProblemJSON) bool { return p.Kind != admin.ProblemDead }),
 			d.probe != "" && (v.ready.Status != "ready" || v.ready.Degraded),
 			slices.ContainsFunc(gone, func(text string) bool { return strings.Contains(all, text) }):
 			return fmt.Errorf("the incident goes on:\n%s", v)

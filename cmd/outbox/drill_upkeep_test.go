@@ -86,15 +86,15 @@ func TestDrillDamagedSchema(t *testing.T) {
 
 // problemsAbove returns the problems of one check of doctor. A test cannot afford the age or the
 // size that the usual limits ask for.
-func (d *drill) problemsAbove(low limits, check string) []finding {
+func (d *drill) problemsAbove(low Limits, check string) []Finding {
 	d.t.Helper()
-	addr, err := parseAddress(d.url, "DATABASE_URL")
+	target, err := Parse(d.url, "DATABASE_URL")
 	if err != nil {
 		d.t.Fatal(err)
 	}
-	e := &examination{main: addr, direct: addr, limits: low}
-	e.run(d.t.Context())
-	return slices.DeleteFunc(e.Findings, func(f finding) bool { return f.Check != check || f.Result != problem })
+	e := NewExamination(target, low)
+	e.Run(d.t.Context(), Checks)
+	return slices.DeleteFunc(e.Findings, func(f Finding) bool { return f.Check != check || f.Result != ResultProblem })
 }
 
 // An old snapshot and a forgotten slot hold up VACUUM, and the indexes stay large after it. Slots
@@ -111,9 +111,9 @@ func TestDrillTableTooLarge(t *testing.T) {
 		SELECT i, 'order', gen_random_uuid(), 'Old', '{}' FROM generate_series(1, 4000) i; DELETE FROM events.outbox`)
 	d.startWorker(d.db)
 	d.addBystanders()
-	low := usualLimits
-	low.idle = 0
-	low.index = 80 << 10
+	low := DefaultLimits
+	low.IdleTransaction = 0
+	low.IndexBytes = 80 << 10
 	v := d.observe(says{doctor: []string{"nobody reads replication slot forgotten", "gone for good", "!spare"}})
 
 	d.follow(d.doctorsRemedy(v, "replication"))

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"sync"
 	"syscall"
 	"time"
 
@@ -17,14 +16,14 @@ import (
 
 // dryRun checks the last steps of a worker's start. It says what a run would do, and what it could
 // not check.
-func (a *app) dryRun(ctx context.Context, f *runFlags, addr *address, worker *outbox.Worker, sinks []namedSink, traced bool) error {
+func dryRun(ctx context.Context, app *App, f *runFlags, target *Target, worker *outbox.Worker, opened []Named, traced bool) error {
 	gaps, err := checkAdminAddress(ctx, f.adminAddr)
 	if err != nil {
 		return err
 	}
 	err = worker.DryRun(ctx)
 	if err != nil {
-		return f.explain(err, addr)
+		return f.explain(err, target)
 	}
 	if traced {
 		gaps = append(gaps, "whether the collector takes traces")
@@ -32,8 +31,8 @@ func (a *app) dryRun(ctx context.Context, f *runFlags, addr *address, worker *ou
 	if f.once {
 		gaps = append(gaps, "whether another worker of the group will be at work, which --once does not wait for")
 	}
-	sinksErr := a.reportSinks(ctx, addr, sinks)
-	return errors.Join(sinksErr, a.printGaps("", gaps))
+	sinksErr := reportSinks(ctx, app, target, opened)
+	return errors.Join(sinksErr, printGaps(app, "", gaps))
 }
 
 // wsaAddrInUse is EADDRINUSE on Windows.
@@ -56,39 +55,11 @@ func checkAdminAddress(ctx context.Context, address string) (gaps []string, err 
 	return nil, nil
 }
 
-// checkSinks connects to brokers. It returns an error for each that would not take events now.
-func checkSinks(ctx context.Context, sinks []namedSink, patience time.Duration) map[string]error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	answers := make([]error, len(sinks))
-	var group sync.WaitGroup
-	for i, s := range sinks {
-		if broker, ok := s.Sink.(sink.Checker); ok {
-			group.Go(func() { answers[i] = broker.Check(ctx) })
-		}
-	}
-	group.Wait()
-	failed := make(map[string]error)
-	for i, err := range answers {
-		if err != nil {
-			failed[sinks[i].subscriber] = err
-		}
-	}
-	return failed
-}
-
-// warnOfSinks logs which brokers are not ready. The worker starts all the same: their events wait.
-func warnOfSinks(ctx context.Context, sinks []namedSink, log zerolog.Logger) {
-	for name, err := range checkSinks(ctx, sinks, 2*time.Second) {
-		log.Warn().Str("subscriber", name).Err(err).Msg("sink_not_ready")
-	}
-}
-
 // reportSinks connects to the brokers, and prints the state of each sink.
-func (a *app) reportSinks(ctx context.Context, addr *address, sinks []namedSink) error {
-	failed := checkSinks(ctx, sinks, 10*time.Second)
+func reportSinks(ctx context.Context, app *App, target *Target, opened []Named) error {
+	failed := CheckSinks(ctx, opened, 10*time.Second)
 	var errs []error
-	for _, s := range sinks {
+	for _, s := range opened {
 		state := "ready"
 		var gaps []string
 		switch to := s.Sink.(type) {
@@ -98,20 +69,20 @@ func (a *app) reportSinks(ctx context.Context, addr *address, sinks []namedSink)
 		case sink.PartialChecker:
 			gaps = to.Unchecked()
 		}
-		if err := failed[s.subscriber]; err != nil {
+		if err := failed[s.Name]; err != nil {
 			state = "not ready"
-			errs = append(errs, fmt.Errorf("%s: %w", s.subscriber, err))
+			errs = append(errs, fmt.Errorf("%s: %w", s.Name, err))
 		}
-		errs = append(errs, a.printf("would deliver the events of database %s to %s (%s)\n", addr.database(), describeSinks([]namedSink{s}), state))
-		errs = append(errs, a.printGaps("  ", gaps))
+		errs = append(errs, app.Printf("would deliver the events of database %s to %s (%s)\n", target.Database(), Describe([]Named{s}), state))
+		errs = append(errs, printGaps(app, "  ", gaps))
 	}
 	return errors.Join(errs...)
 }
 
 // printGaps prints a line for each condition that the dry run did not verify.
-func (a *app) printGaps(indent string, gaps []string) error {
+func printGaps(app *App, indent string, gaps []string) error {
 	for _, gap := range gaps {
-		err := a.printf("%snot checked: %s\n", indent, gap)
+		err := app.Printf("%snot checked: %s\n", indent, gap)
 		if err != nil {
 			return err
 		}

@@ -23,7 +23,7 @@ func TestDryRunFailsAsTheWorkerDoes(t *testing.T) {
 			args := slices.Concat([]string{"run", "--sink", "discard"}, more)
 			worker := outboxOn(t, db, args...)
 			dry := outboxOn(t, db, append(args, "--dry-run")...)
-			if worker.code == exitClean || dry != worker {
+			if worker.code == ExitOK || dry != worker {
 				t.Errorf("the worker ends with %+v, and the dry run with %+v", worker, dry)
 			}
 		})

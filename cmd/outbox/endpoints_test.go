@@ -84,7 +84,7 @@ func TestEndpoints(t *testing.T) {
 			t.Errorf("%d", code)
 		}
 		owner.stop()
-		if code := owner.ends(t); code != exitClean {
+		if code := owner.ends(t); code != ExitOK {
 			t.Errorf("exit code %d: %s", code, owner.stderr)
 		}
 	})
@@ -130,17 +130,6 @@ func TestEndpoints(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer taken.Close()
-		outboxOn(t, db, "run", "--sink", "discard", "--admin-addr", taken.Addr().String()).fails(t, exitFailure, "--admin-addr: listen tcp "+taken.Addr().String(), "address already in use")
+		outboxOn(t, db, "run", "--sink", "discard", "--admin-addr", taken.Addr().String()).fails(t, ExitFailure, "--admin-addr: listen tcp "+taken.Addr().String(), "address already in use")
 	})
-}
-
-func TestAdminAddress(t *testing.T) {
-	t.Parallel()
-	for given, want := range map[string]string{
-		"": "", ":9090": "127.0.0.1:9090", "0.0.0.0:9090": "0.0.0.0:9090", "[::]:80": "[::]:80", "localhost:http": "localhost:http", "db:0": "db:0",
-	} {
-		if got, err := parseAdminAddress(given); err != nil || got != want {
-			t.Errorf("%q is %q (%v), want %q", given, got, err, want)
-		}
-	}
 }

@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"errors"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -11,61 +12,64 @@ import (
 	"github.com/outbox/outbox/internal/lib/values"
 )
 
-// flagOnly marks a flag that no variable can set.
-const flagOnly = "outbox_flag_only"
+// FlagOnlyAnnotation marks a flag that no variable can set.
+const FlagOnlyAnnotation = "outbox_flag_only"
 
-// onlyAsFlags marks flags for a single call, such as --yes. A variable that was left behind must
+// MarkFlagOnly marks flags for a single call, such as --yes. A variable that was left behind must
 // not confirm a deletion.
-func onlyAsFlags(flags *pflag.FlagSet, names ...string) {
+func MarkFlagOnly(flags *pflag.FlagSet, names ...string) {
 	for _, name := range names {
-		if err := flags.SetAnnotation(name, flagOnly, nil); err != nil {
+		if err := flags.SetAnnotation(name, FlagOnlyAnnotation, nil); err != nil {
 			panic(err) // there is no such flag
 		}
 	}
 }
 
-// variableOf returns the variable that sets a flag.
-func variableOf(flag string) string {
+// VariableName returns the variable that sets a flag.
+func VariableName(flag string) string {
 	return "OUTBOX_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
-// readEnvironment sets flags that the command line leaves open. An empty variable counts as none.
-func (a *app) readEnvironment(cmd *cobra.Command) error {
+// ReadEnvironment sets flags that the command line leaves open. An empty variable counts as none.
+func (a *App) ReadEnvironment(cmd *cobra.Command) error {
 	var errs []error
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		variable := variableOf(f.Name)
-		value := a.environment[variable]
+		variable := VariableName(f.Name)
+		value := a.Env[variable]
 		if f.Changed || value == "" || f.Name == "help" {
 			return
 		}
-		if _, excluded := f.Annotations[flagOnly]; excluded {
+		if _, excluded := f.Annotations[FlagOnlyAnnotation]; excluded {
 			// To ignore a filter would take more events than somebody meant.
-			errs = append(errs, usageErrorf("%s is set, but --%s works only as a flag: unset the variable", variable, f.Name))
+			errs = append(errs, UsageErrorf("%s is set, but --%s works only as a flag: unset the variable", variable, f.Name))
 		} else if err := cmd.Flags().Set(f.Name, bareValue(f.Name, value)); err != nil {
-			errs = append(errs, usageErrorf("%s: %w", variable, valueError(err)))
+			errs = append(errs, UsageErrorf("%s: %w", variable, FlagValueError(err)))
 		} else {
-			a.fromEnvironment[f.Name] = true
+			a.fromEnvironment = append(a.fromEnvironment, f.Name)
 		}
 	})
 	return errors.Join(errs...)
 }
 
-// readWorkerVariable sets a flag that the command line leaves open from the variable of workerFlag,
+// ReadWorkerVariable sets a flag that the command line leaves open from the variable of workerFlag,
 // its counterpart in `outbox run`. A worker and a cron job often share one environment.
-func (a *app) readWorkerVariable(flags *pflag.FlagSet, flag, workerFlag string) error {
-	variable := variableOf(workerFlag)
-	if value := a.environment[variable]; value != "" && !flags.Changed(flag) {
+func (a *App) ReadWorkerVariable(flags *pflag.FlagSet, flag, workerFlag string) error {
+	variable := VariableName(workerFlag)
+	if value := a.Env[variable]; value != "" && !flags.Changed(flag) {
 		if err := flags.Set(flag, value); err != nil {
-			return usageErrorf("%s: %w", variable, valueError(err))
+			return UsageErrorf("%s: %w", variable, FlagValueError(err))
 		}
 	}
 	return nil
 }
 
-// spelled names a flag as the user gave it: --flag or its variable.
-func (a *app) spelled(flag string) string {
-	if a.fromEnvironment[flag] {
-		return variableOf(flag)
+// SetByVariable reports whether the flag got its value from its environment variable.
+func (a *App) SetByVariable(flag string) bool { return slices.Contains(a.fromEnvironment, flag) }
+
+// FlagSource names a flag as the user gave it: --flag or its variable.
+func (a *App) FlagSource(flag string) string {
+	if a.SetByVariable(flag) {
+		return VariableName(flag)
 	}
 	return "--" + flag
 }

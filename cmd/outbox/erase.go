@@ -21,12 +21,12 @@ your own tables, or events of other aggregates.`
 
 // eraser is one call of `outbox erase`.
 type eraser struct {
-	*app
+	app         *App
 	aggregate   string
 	dryRun, yes bool
 }
 
-func newEraseCommand(a *app) *cobra.Command {
+func NewEraseCommand(app *App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "erase --aggregate TYPE/ID",
 		Short: "Delete all data of one aggregate, such as a customer",
@@ -38,20 +38,20 @@ first. It keeps no copy. It records who has erased which aggregate id. Running w
 		Example: `  outbox erase --aggregate customer/42 --dry-run
   outbox erase --aggregate customer/42`,
 	}
-	e := &eraser{app: a}
+	e := &eraser{app: app}
 	flags := cmd.Flags()
 	flags.Func("aggregate", "the aggregate, as `TYPE/ID`, with its own key or its UUID", e.choose)
 	flags.BoolVar(&e.dryRun, "dry-run", false, "count the rows, and change nothing")
 	flags.BoolVarP(&e.yes, "yes", "y", false, "do not ask")
-	onlyAsFlags(flags, "aggregate", "dry-run", "yes")
-	a.completeFlag(cmd, "aggregate", aggregateTypes)
+	MarkFlagOnly(flags, "aggregate", "dry-run", "yes")
+	Flag(app, cmd, "aggregate", AggregateTypes)
 	check := func(*cobra.Command, []string) error {
 		if e.aggregate == "" {
-			return usageErrorf("name one aggregate, such as --aggregate customer/42")
+			return UsageErrorf("name one aggregate, such as --aggregate customer/42")
 		}
 		return nil
 	}
-	return onDatabase(a, cmd, check, func(ctx context.Context, addr *address) error { return addr.withOutbox(ctx, 0, e.run) })
+	return OnDatabase(app, cmd, check, func(ctx context.Context, target *Target) error { return target.WithOutbox(ctx, 0, e.run) })
 }
 
 func (e *eraser) choose(name string) error {
@@ -61,7 +61,7 @@ func (e *eraser) choose(name string) error {
 	e.aggregate = name
 	var f admin.Filter
 	if f.SetAggregate(name) != nil || !f.AggregateID.Valid {
-		return fmt.Errorf("%s is not TYPE/ID, such as customer/42", quoteValue(name))
+		return fmt.Errorf("%s is not TYPE/ID, such as customer/42", Quote(name))
 	}
 	return nil
 }
@@ -75,14 +75,14 @@ func (e *eraser) run(ctx context.Context, conn *pgx.Conn) error {
 			return err
 		}
 	}
-	done, err := admin.Erase(ctx, conn, e.aggregate, admin.EraseOptions{By: operator()})
+	done, err := admin.Erase(ctx, conn, e.aggregate, admin.EraseOptions{By: Operator()})
 	switch {
 	case err != nil && done.Rows() == 0:
-		return nothingChanged(ctx, err)
+		return NothingChanged(ctx, err)
 	case e.yes:
 		return errors.Join(err, e.report("erased", done))
 	}
-	return errors.Join(err, e.printf("%s\n", e.summary("erased", done)))
+	return errors.Join(err, e.app.Printf("%s\n", e.summary("erased", done)))
 }
 
 // checkSpelling refuses a name that has no data and has white space or quotes around a part. The
@@ -99,23 +99,23 @@ func (e *eraser) checkSpelling(ctx context.Context, conn *pgx.Conn) error {
 	if found, err := admin.Erase(ctx, conn, e.aggregate, admin.EraseOptions{DryRun: true}); err != nil || found.Rows() > 0 {
 		return nil // the erasure itself reports an error
 	}
-	return usageErrorf("found no data of %s, which has white space or quotes: did you mean %s?", quoteValue(e.aggregate), quoteValue(tidy))
+	return UsageErrorf("found no data of %s, which has white space or quotes: did you mean %s?", Quote(e.aggregate), Quote(tidy))
 }
 
 // preview shows the counts, and reports whether a person wants to go on.
 func (e *eraser) preview(ctx context.Context, conn *pgx.Conn) (sure bool, err error) {
 	found, err := admin.Erase(ctx, conn, e.aggregate, admin.EraseOptions{DryRun: true})
 	if err != nil && !errors.Is(err, admin.ErrDataRemains) {
-		return false, nothingChanged(ctx, err)
+		return false, NothingChanged(ctx, err)
 	}
 	if unwritten := e.report("found", found); unwritten != nil || e.dryRun || found.Rows() == 0 {
 		return false, errors.Join(err, unwritten)
 	}
-	if !screen.IsTerminal(e.stdin) {
+	if !screen.IsTerminal(e.app.Stdin) {
 		return false, errors.New("confirm with --yes: nothing was changed")
 	}
-	if sure, err := e.ask(ctx, "Erase these rows for good, undelivered events too?"); !sure {
-		return false, errors.Join(err, e.printf("nothing was changed\n"))
+	if sure, err := e.app.Confirm(ctx, "Erase these rows for good, undelivered events too?"); !sure {
+		return false, errors.Join(err, e.app.Printf("nothing was changed\n"))
 	}
 	return true, nil
 }
@@ -125,12 +125,12 @@ func (e *eraser) report(verb string, of admin.Erasure) error {
 	for _, t := range of.Tables {
 		table.Rows = append(table.Rows, []screen.Cell{{Text: t.Name}, {Text: fmt.Sprint(t.Rows)}, {Text: t.Problem, Tone: screen.Bad}})
 	}
-	return e.printf("%s\n%s\n%s\n", e.screen().Table(table), e.summary(verb, of), beyondErase)
+	return e.app.Printf("%s\n%s\n%s\n", e.app.Screen().Table(table), e.summary(verb, of), beyondErase)
 }
 
 func (e *eraser) summary(verb string, of admin.Erasure) string {
 	if of.Rows() == 0 {
-		return "found no data of " + quoteValue(e.aggregate)
+		return "found no data of " + Quote(e.aggregate)
 	}
-	return fmt.Sprintf("%s %s of %s", verb, counted(of.Rows(), "row"), words.Clean(e.aggregate))
+	return fmt.Sprintf("%s %s of %s", verb, Count(of.Rows(), "row"), words.Clean(e.aggregate))
 }

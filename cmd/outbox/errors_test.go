@@ -16,7 +16,7 @@ import (
 
 func TestPreparedStatementsThroughAPooler(t *testing.T) {
 	t.Parallel()
-	addr, err := parseAddress("postgres://ali:sesame@cave:6432/db", "DATABASE_URL")
+	target, err := Parse("postgres://ali:sesame@cave:6432/db", "DATABASE_URL")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -24,7 +24,7 @@ func TestPreparedStatementsThroughAPooler(t *testing.T) {
 		cause := fmt.Errorf("read the schema: %w", &pgconn.PgError{Code: code, Message: `prepared statement "stmtcache_1"`})
 		t.Run("are explained ("+code+")", func(t *testing.T) {
 			t.Parallel()
-			err := addr.explain(cause)
+			err := target.Explain(cause)
 			for _, want := range []string{"cave:6432", "transaction pooler", "default_query_exec_mode=exec", "DATABASE_URL", code} {
 				if !strings.Contains(err.Error(), want) {
 					t.Errorf("%v does not say %s", err, want)
@@ -43,7 +43,7 @@ func TestPreparedStatementsThroughAPooler(t *testing.T) {
 	}
 	t.Run("other errors stay what they were", func(t *testing.T) {
 		t.Parallel()
-		if err := addr.explain(migrations.ErrForeignTool); err != migrations.ErrForeignTool {
+		if err := target.Explain(migrations.ErrForeignTool); err != migrations.ErrForeignTool {
 			t.Errorf("%v", err)
 		}
 	})
@@ -53,7 +53,7 @@ func TestPreparedStatementsThroughAPooler(t *testing.T) {
 func logged(t *testing.T, err error) string {
 	t.Helper()
 	var line strings.Builder
-	log := newLogger(&line, "info", "json")
+	log := NewLogger(&line, "info", "json")
 	log.Warn().Err(err).Msg("settle_failing")
 	var fields struct{ Error string }
 	if err := json.Unmarshal([]byte(line.String()), &fields); err != nil {
@@ -88,7 +88,7 @@ func TestServerWithoutTLS(t *testing.T) {
 	t.Run("that fails another way is reported for that", func(t *testing.T) {
 		t.Parallel()
 		o := execute(t, "", []string{"DATABASE_URL=postgres://ali:sesame@" + server + "/cave?sslmode=prefer"}, "status")
-		o.fails(t, exitFailure, "cannot reach PostgreSQL at "+server)
+		o.fails(t, ExitFailure, "cannot reach PostgreSQL at "+server)
 		if strings.Contains(o.stderr, noise) {
 			t.Errorf("%s", o.stderr)
 		}
@@ -112,12 +112,12 @@ func TestServerWithoutTLS(t *testing.T) {
 		if text := logged(t, connect(t, "require")); !strings.Contains(text, noise) {
 			t.Errorf("%q", text)
 		}
-		execute(t, "", []string{"DATABASE_URL=postgres://ali:sesame@" + server + "/cave?sslmode=require"}, "status").fails(t, exitFailure, noise)
+		execute(t, "", []string{"DATABASE_URL=postgres://ali:sesame@" + server + "/cave?sslmode=require"}, "status").fails(t, ExitFailure, noise)
 	})
 	t.Run("no error is logged as none", func(t *testing.T) {
 		t.Parallel()
 		var line strings.Builder
-		log := newLogger(&line, "info", "json")
+		log := NewLogger(&line, "info", "json")
 		log.Info().Err(nil).Msg("owner")
 		if strings.Contains(line.String(), "error") || !strings.Contains(line.String(), `"owner"`) {
 			t.Errorf("%s", line.String())

@@ -8,8 +8,8 @@ import (
 	"github.com/outbox/outbox/admin"
 )
 
-func newEventsCommand(a *app) *cobra.Command {
-	return group(&cobra.Command{
+func NewEventsCommand(app *App) *cobra.Command {
+	return ParentCommand(&cobra.Command{
 		Use:        "events",
 		SuggestFor: []string{"show", "retry", "discard", "resend", "pass"},
 		Short:      "List and show events, and decide what happens with them",
@@ -23,12 +23,12 @@ filters, say how many events that are, and ask.`,
   outbox events pass 4711                                 give it up, so that later events of its aggregate go on
   outbox events resend 4711 --subscriber receipts         send a published event once more
   outbox events discard 4711                              delete a dead letter, and keep a copy`,
-	}, newListCommand(a, ""), newShowCommand(a), newRetryCommand(a, ""), newDiscardCommand(a), newResendCommand(a), newPassCommand(a))
+	}, newListCommand(app, ""), newShowCommand(app), newRetryCommand(app, ""), newDiscardCommand(app), newResendCommand(app), newPassCommand(app))
 }
 
-// newDeadCommand is a shortcut: the same commands, for dead letters alone.
-func newDeadCommand(a *app) *cobra.Command {
-	return group(&cobra.Command{
+// NewDeadCommand is a shortcut: the same commands, for dead letters alone.
+func NewDeadCommand(app *App) *cobra.Command {
+	return ParentCommand(&cobra.Command{
 		Use:   "dead",
 		Short: "List, retry and discard dead letters",
 		Long: `A dead letter is an event that failed ten times, or that its receiver refused for good. Nobody tries it again until you
@@ -41,7 +41,7 @@ Each of several subscribers has dead letters of its own: the others have the eve
   outbox dead retry --type InvoicePaid                try all of a type again
   outbox dead retry --subscriber analytics            try again what analytics has failed
   outbox dead discard 4711                            delete it, and keep a copy`,
-	}, newListCommand(a, admin.Dead), newShowCommand(a), newRetryCommand(a, admin.Dead), newDiscardCommand(a))
+	}, newListCommand(app, admin.Dead), newShowCommand(app), newRetryCommand(app, admin.Dead), newDiscardCommand(app))
 }
 
 // parseIDs reads the ids of events from a command line.
@@ -49,9 +49,9 @@ func parseIDs(args []string) ([]int64, error) {
 	var ids []int64
 	var errs []error
 	for _, arg := range args {
-		id, err := parseID(arg)
+		id, err := ParseEventID(arg)
 		if err != nil {
-			errs = append(errs, &usageError{err})
+			errs = append(errs, UsageError(err))
 		}
 		ids = append(ids, id)
 	}

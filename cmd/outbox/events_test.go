@@ -54,7 +54,7 @@ func TestListCommand(t *testing.T) {
 	})
 	t.Run("JSON has whole errors, and where the next page begins", func(t *testing.T) {
 		t.Parallel()
-		var page eventPage
+		var page Page
 		o := outboxOn(t, db, "dead", "list", "--newest", "--limit", "1", "-o", "json").succeeds(t)
 		if err := json.Unmarshal([]byte(o.stdout), &page); err != nil {
 			t.Fatal(err)
@@ -80,7 +80,7 @@ func TestListCommand(t *testing.T) {
 			"--limit 0":                    "is not a whole number",
 			"--type= --aggregate invoice/": "--type: it is empty; --aggregate: ",
 		} {
-			outboxOn(t, db, append([]string{"events", "list"}, strings.Fields(line)...)...).fails(t, exitUsage, want)
+			outboxOn(t, db, append([]string{"events", "list"}, strings.Fields(line)...)...).fails(t, ExitUsage, want)
 		}
 	})
 }
@@ -114,9 +114,9 @@ func TestShow(t *testing.T) {
 	if err := json.Unmarshal([]byte(o.stdout), &detail); err != nil || detail.LaterWaiting != 2 || !strings.Contains(o.stdout, "12345678901234567890") {
 		t.Errorf("%v: %s", err, o.stdout)
 	}
-	outboxOn(t, db, "events", "show", "4711").fails(t, exitFailure, "event 4711 does not exist")
-	outboxOn(t, db, "events", "show", "x").fails(t, exitUsage, "is not the id of an event")
-	outboxOn(t, db, "events", "show").fails(t, exitUsage, "give the id of one event")
+	outboxOn(t, db, "events", "show", "4711").fails(t, ExitFailure, "event 4711 does not exist")
+	outboxOn(t, db, "events", "show", "x").fails(t, ExitUsage, "is not the id of an event")
+	outboxOn(t, db, "events", "show").fails(t, ExitUsage, "give the id of one event")
 }
 
 // lackedBy publishes an event, but for one subscriber.
@@ -165,7 +165,7 @@ func TestEventsThatASubscriberLacks(t *testing.T) {
 	}
 
 	first := fmt.Sprint(ids[0])
-	outboxOn(t, db, "dead", "retry", first, "--subscriber", "none", "--yes").fails(t, exitFailure, `there is no subscriber "none"; the known ones are`, "nothing was changed")
+	outboxOn(t, db, "dead", "retry", first, "--subscriber", "none", "--yes").fails(t, ExitFailure, `there is no subscriber "none"; the known ones are`, "nothing was changed")
 	if o := outboxOn(t, db, "dead", "retry", first, "--subscriber", "mail", "--yes").succeeds(t); !strings.HasPrefix(o.stdout, "retrying 1 event\n") {
 		t.Errorf("%s", o.stdout)
 	}
@@ -197,9 +197,9 @@ func TestRetry(t *testing.T) {
 	dead := fmt.Sprint(ids[3])
 	pending := fmt.Sprint(ids[5])
 
-	retry("--yes").fails(t, exitUsage, "which ones? give ids, filters such as --type, or --all")
-	retry(waits, pending, "4711", "--yes").fails(t, exitFailure, "event 4711 does not exist; event "+pending+" is pending, not retrying or dead: nothing was changed")
-	retry(waits, dead, "--state", "dead", "--yes").fails(t, exitFailure, "event "+waits+" is retrying, not dead: nothing was changed")
+	retry("--yes").fails(t, ExitUsage, "which ones? give ids, filters such as --type, or --all")
+	retry(waits, pending, "4711", "--yes").fails(t, ExitFailure, "event 4711 does not exist; event "+pending+" is pending, not retrying or dead: nothing was changed")
+	retry(waits, dead, "--state", "dead", "--yes").fails(t, ExitFailure, "event "+waits+" is retrying, not dead: nothing was changed")
 	for args, want := range map[string]string{
 		"--all": "5 events (3 retrying, 2 dead)", "--all --state retrying": "3 failed events", "--type InvoicePaid --state dead": "2 dead letters",
 		"--error-contains BOOM": "2 dead letters", "--subscriber crm": "1 failed event", waits + " " + dead: "2 events (1 retrying, 1 dead)", "--type none": "0 events",
@@ -295,9 +295,9 @@ func TestDeadRetry(t *testing.T) {
 			"--all --yes --newer-than 1h --older-than 1h":   "nothing is both older than 1h and newer than 1h",
 			"--all --yes --type \xff":                       "is not UTF-8",
 		} {
-			code := exitUsage
+			code := ExitUsage
 			if strings.Contains(want, "event ") && strings.Contains(want, "changed") || strings.Contains(want, "is pending") {
-				code = exitFailure
+				code = ExitFailure
 			}
 			outboxOn(t, db, append([]string{"dead", "retry"}, strings.Fields(line)...)...).fails(t, code, want)
 		}
@@ -311,9 +311,9 @@ func TestDeadRetry(t *testing.T) {
 		die(t, db, "boom", insert(t, db, 1)...)
 		for _, variable := range []string{"OUTBOX_YES=true", "OUTBOX_TYPE=InvoicePaid", "OUTBOX_OLDER_THAN=1h"} {
 			name, _, _ := strings.Cut(variable, "=")
-			execute(t, "", []string{"DATABASE_URL=" + db.URL, variable}, "dead", "retry", "--all").fails(t, exitUsage, name+" is set, but --", "works only as a flag")
+			execute(t, "", []string{"DATABASE_URL=" + db.URL, variable}, "dead", "retry", "--all").fails(t, ExitUsage, name+" is set, but --", "works only as a flag")
 		}
-		execute(t, "", []string{"DATABASE_URL=" + db.URL, "OUTBOX_ALL=true"}, "dead", "retry").fails(t, exitUsage, "OUTBOX_ALL is set")
+		execute(t, "", []string{"DATABASE_URL=" + db.URL, "OUTBOX_ALL=true"}, "dead", "retry").fails(t, ExitUsage, "OUTBOX_ALL is set")
 		execute(t, "", []string{"DATABASE_URL=" + db.URL, "OUTBOX_TYPE=Lost"}, "dead", "list", "--type", "InvoicePaid").succeeds(t)
 	})
 }
@@ -325,9 +325,9 @@ func TestDeadDiscard(t *testing.T) {
 	die(t, db, "boom", ids...)
 	path := filepath.Join(t.TempDir(), "discarded.ndjson")
 
-	outboxOn(t, db, "dead", "discard", fmt.Sprint(ids[0]), "--yes", "--to", "table:lost").fails(t, exitUsage, "is not table:SCHEMA.TABLE")
-	outboxOn(t, db, "dead", "discard", fmt.Sprint(ids[0]), "--yes", "--to", filepath.Join(path, "nowhere.ndjson")).fails(t, exitFailure, "nowhere.ndjson: ", "nothing was changed")
-	outboxOn(t, db, "dead", "discard", fmt.Sprint(ids[0]), "--yes", "--to", "table:lost.events").fails(t, exitFailure, `schema "lost" does not exist`, "nothing was changed")
+	outboxOn(t, db, "dead", "discard", fmt.Sprint(ids[0]), "--yes", "--to", "table:lost").fails(t, ExitUsage, "is not table:SCHEMA.TABLE")
+	outboxOn(t, db, "dead", "discard", fmt.Sprint(ids[0]), "--yes", "--to", filepath.Join(path, "nowhere.ndjson")).fails(t, ExitFailure, "nowhere.ndjson: ", "nothing was changed")
+	outboxOn(t, db, "dead", "discard", fmt.Sprint(ids[0]), "--yes", "--to", "table:lost.events").fails(t, ExitFailure, `schema "lost" does not exist`, "nothing was changed")
 	directory := filepath.Join(t.TempDir(), "directory.ndjson")
 	if err := os.Mkdir(directory, 0o700); err != nil {
 		t.Fatal(err)
@@ -345,7 +345,7 @@ func TestDeadDiscard(t *testing.T) {
 			}
 		}
 		for _, confirm := range []string{"--yes", "--dry-run"} {
-			if o := outboxOn(t, db, "dead", "discard", "--all", confirm, "--to", to); o.code == exitClean || strings.Count(o.stderr, "\n") != 1 || !strings.Contains(o.stderr, name) {
+			if o := outboxOn(t, db, "dead", "discard", "--all", confirm, "--to", to); o.code == ExitOK || strings.Count(o.stderr, "\n") != 1 || !strings.Contains(o.stderr, name) {
 				t.Errorf("%s to %s: %+v", confirm, to, o)
 			}
 		}
@@ -383,20 +383,6 @@ func TestDeadDiscard(t *testing.T) {
 	}
 	if n := query[int](t, db, "SELECT count(*) FROM events.outbox"); n != 0 {
 		t.Errorf("%d events are left", n)
-	}
-}
-
-func TestAsk(t *testing.T) {
-	t.Parallel()
-	for answer, want := range map[string]bool{"y\n": true, "YES\n": true, " yes \n": true, "n\n": false, "\n": false, "": false, "yesterday\n": false} {
-		var question strings.Builder
-		a := &app{stdin: strings.NewReader(answer), stderr: &question}
-		if got, err := a.ask(t.Context(), "Retry 3 dead letters?"); err != nil || got != want {
-			t.Errorf("%q: %v, %v", answer, got, err)
-		}
-		if question.String() != "Retry 3 dead letters? [y/N] " {
-			t.Errorf("asked %q", question.String())
-		}
 	}
 }
 

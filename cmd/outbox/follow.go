@@ -141,7 +141,7 @@ func (e *followed) changes(row admin.Event, now time.Time, patience time.Duratio
 func sightsOf(row admin.Event) (sights []sight) {
 	for _, l := range row.LackedBy {
 		if l.State != admin.Waiting {
-			s := sight{row: row, subscriber: whoseName(l.Subscriber)}
+			s := sight{row: row, subscriber: SubscriberLabel(l.Subscriber)}
 			s.row.State = l.State
 			s.row.RetryCount = l.RetryCount
 			s.row.LastError = l.LastError
@@ -163,7 +163,7 @@ func (s sight) whose() string {
 	var names []string
 	for _, l := range s.row.LackedBy {
 		if l.Standing() == s.row.State {
-			names = append(names, whoseName(l.Subscriber))
+			names = append(names, SubscriberLabel(l.Subscriber))
 		}
 	}
 	return strings.Join(names, ", ")

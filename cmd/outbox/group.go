@@ -14,8 +14,8 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
-func newGroupCommand(a *app) *cobra.Command {
-	return group(&cobra.Command{
+func NewGroupCommand(app *App) *cobra.Command {
+	return ParentCommand(&cobra.Command{
 		Use:   "group",
 		Short: "List the worker programs of the outbox, rename one, or remove it",
 		Long: `List the groups of the outbox, rename one, or remove it. A group is one worker program with its replicas. A program
@@ -23,11 +23,11 @@ without --group is the unnamed group, which is written ''.`,
 		Example: `  outbox group list
   outbox group rename '' billing
   outbox group forget search`,
-	}, newGroupListCommand(a), newGroupRenameCommand(a), newGroupForgetCommand(a), newForgetStandbyCommand(a))
+	}, NewGroupListCommand(app), newGroupRenameCommand(app), newGroupForgetCommand(app), newForgetStandbyCommand(app))
 }
 
-func newGroupRenameCommand(a *app) *cobra.Command {
-	return onGroups(a, &cobra.Command{
+func newGroupRenameCommand(app *App) *cobra.Command {
+	return onGroups(app, &cobra.Command{
 		Use:   "rename GROUP NEW-NAME",
 		Short: "Give a group another name, or a name to the unnamed group",
 		Long: `Give a group another name. Its subscribers go on where they were, with their retries, dead letters and pauses. Stop the
@@ -43,13 +43,13 @@ group's workers before, and start them with the new --group afterwards. The unna
 		if names[1] == "" {
 			how = "without --group"
 		}
-		return a.printf("the subscribers are now %s\nstart their workers %s\n", words.Clean(strings.Join(subscribers, ", ")), how)
+		return app.Printf("the subscribers are now %s\nstart their workers %s\n", words.Clean(strings.Join(subscribers, ", ")), how)
 	})
 }
 
-func newGroupForgetCommand(a *app) *cobra.Command {
+func newGroupForgetCommand(app *App) *cobra.Command {
 	var yes bool
-	cmd := onGroups(a, &cobra.Command{
+	cmd := onGroups(app, &cobra.Command{
 		Use:   "forget GROUP",
 		Short: "Remove a group that has stopped for good",
 		Long: `Remove a group that has stopped for good, with its subscribers, all that they have yet to get, and their dead letters. The
@@ -57,14 +57,14 @@ events themselves stay, and the archive can delete them again. The unnamed group
 		Example: `  outbox group forget search`,
 	}, func(ctx context.Context, conn *pgx.Conn, names []string) error {
 		who := "group " + cmp.Or(names[0], "''")
-		all, err := queries(conn).GroupsToChange(ctx)
+		all, err := Queries(conn).GroupsToChange(ctx)
 		if err != nil {
 			return err
 		}
 		for _, g := range all {
 			onlyPoller := g.HasPoller && len(g.Subscribers) == 1 // retiring it gives up no event
 			if g.Name == names[0] && !yes && !onlyPoller {
-				if sure, err := a.confirmLoss(ctx, conn, who, eventsdb.LossOfParams{Names: g.Subscribers, WholeGroup: true}); !sure {
+				if sure, err := confirmLoss(ctx, app, conn, who, eventsdb.LossOfParams{Names: g.Subscribers, WholeGroup: true}); !sure {
 					return err
 				}
 			}
@@ -72,15 +72,15 @@ events themselves stay, and the archive can delete them again. The unnamed group
 		if err := admin.ForgetGroup(ctx, conn, names[0]); err != nil {
 			return err
 		}
-		return a.printf("removed %s\n", who)
+		return app.Printf("removed %s\n", who)
 	})
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
-	onlyAsFlags(cmd.Flags(), "yes")
+	MarkFlagOnly(cmd.Flags(), "yes")
 	return cmd
 }
 
-func newForgetStandbyCommand(a *app) *cobra.Command {
-	return onGroups(a, &cobra.Command{
+func newForgetStandbyCommand(app *App) *cobra.Command {
+	return onGroups(app, &cobra.Command{
 		Use:   "forget-standby GROUP",
 		Short: "Stop keeping events for a release that was rolled back",
 		Long: `Stop keeping events for a release that was rolled back. A replica that stands by records the types and subscribers that
@@ -94,11 +94,11 @@ can keep running. The unnamed group is written ''.`,
 			return err
 		}
 		if len(ended) == 0 {
-			return a.printf("no events wait for a standby of group %s\n", cmp.Or(names[0], "''"))
+			return app.Printf("no events wait for a standby of group %s\n", cmp.Or(names[0], "''"))
 		}
 		for _, awaited := range ended {
 			subscription := words.Clean(awaited.Subscriber + " to " + strings.Join(awaited.Types, ", "))
-			err = a.printf("forgot the subscription of %s, with %s\n", subscription, awaited.Events.Of("event"))
+			err = app.Printf("forgot the subscription of %s, with %s\n", subscription, awaited.Events.Of("event"))
 			if err != nil {
 				return err
 			}
@@ -108,26 +108,26 @@ can keep running. The unnamed group is written ''.`,
 }
 
 // onGroups makes cmd take as many names of groups as its usage shows.
-func onGroups(a *app, cmd *cobra.Command, do func(ctx context.Context, conn *pgx.Conn, names []string) error) *cobra.Command {
+func onGroups(app *App, cmd *cobra.Command, do func(ctx context.Context, conn *pgx.Conn, names []string) error) *cobra.Command {
 	cmd.Args = cobra.ArbitraryArgs
-	cmd.ValidArgsFunction = a.completeFirst(namedGroups)
+	cmd.ValidArgsFunction = FirstArgument(app, Groups)
 	var names []string
 	check := func(cmd *cobra.Command, args []string) error {
 		if wanted := strings.Fields(cmd.Use)[1:]; len(args) != len(wanted) {
-			return usageErrorf("give %s, with '' for the unnamed group: see `%s --help`", strings.Join(wanted, " and "), cmd.CommandPath())
+			return UsageErrorf("give %s, with '' for the unnamed group: see `%s --help`", strings.Join(wanted, " and "), cmd.CommandPath())
 		}
 		for _, name := range args {
-			if secretLike.MatchString(name) {
-				return usageErrorf("an address is no name for a group: use --database-url")
+			if MayBeSecret(name) {
+				return UsageErrorf("an address is no name for a group: use --database-url")
 			}
 			if err := groups.CheckName(name); err != nil {
-				return &usageError{err}
+				return UsageError(err)
 			}
 		}
 		names = args
 		return nil
 	}
-	return onDatabase(a, cmd, check, func(ctx context.Context, addr *address) error {
-		return addr.withOutbox(ctx, 0, func(ctx context.Context, conn *pgx.Conn) error { return do(ctx, conn, names) })
+	return OnDatabase(app, cmd, check, func(ctx context.Context, target *Target) error {
+		return target.WithOutbox(ctx, 0, func(ctx context.Context, conn *pgx.Conn) error { return do(ctx, conn, names) })
 	})
 }

@@ -14,15 +14,15 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
-func newGroupListCommand(a *app) *cobra.Command {
-	return reporting(a, &cobra.Command{
+func NewGroupListCommand(app *App) *cobra.Command {
+	return Reporting(app, &cobra.Command{
 		Use:   "list",
 		Short: "List the groups: their workers, and their lag",
 		Long: `List the groups. LAG counts the events that a group has yet to get, and OLDEST is the age of the oldest. HOLDS BACK says what
 waits for the group. A count with a + has stopped at its bound.`,
 		Example: `  outbox group list
   outbox group list -o json | jq -r '.groups[].name'`,
-	}, view{wide: true, watch: true, namesLock: true, read: func(ctx context.Context, conn *pgx.Conn) (shown, error) {
+	}, Options{Wide: true, Watch: true, ReportsLocks: true, Read: func(ctx context.Context, conn *pgx.Conn) (Report, error) {
 		o, err := admin.Look(ctx, conn)
 		return groupList{o}, err
 	}})
@@ -31,14 +31,14 @@ waits for the group. A count with a + has stopped at its bound.`,
 // groupList is what `outbox group list` shows.
 type groupList struct{ *admin.Overview }
 
-func (l groupList) text(place screen.Screen) string {
+func (l groupList) Text(place screen.Screen) string {
 	if len(l.Groups) == 0 && place.Width > 0 {
 		return "no groups: no worker has run yet\n"
 	}
 	return place.Table(groupTable(l.Overview))
 }
 
-func (l groupList) note() string {
+func (l groupList) Footnote() string {
 	if l.Standby {
 		return "this server is a standby, and does not see the workers: ask the primary"
 	}
@@ -47,7 +47,7 @@ func (l groupList) note() string {
 
 // MarshalJSON leaves out everything but the groups.
 func (l groupList) MarshalJSON() ([]byte, error) {
-	return json.Marshal(map[string][]groupJSON{"groups": groupsJSON(l.Overview)})
+	return json.Marshal(map[string][]GroupJSON{"groups": groupsJSON(l.Overview)})
 }
 
 func groupTable(o *admin.Overview) screen.Table {
@@ -64,7 +64,7 @@ func groupTable(o *admin.Overview) screen.Table {
 		state, verdict := g.State()
 		oldest := ""
 		if g.OldestAt != nil {
-			oldest = short(max(0, o.At.Sub(*g.OldestAt)))
+			oldest = Short(max(0, o.At.Sub(*g.OldestAt)))
 		}
 		t.Rows = append(t.Rows, []screen.Cell{
 			{Text: g.Label()},
@@ -79,8 +79,8 @@ func groupTable(o *admin.Overview) screen.Table {
 	return t
 }
 
-// groupJSON is a group for programs.
-type groupJSON struct {
+// GroupJSON is a group for programs.
+type GroupJSON struct {
 	Name         string     `json:"name"`
 	State        string     `json:"state"`
 	Workers      int        `json:"workers"`
@@ -96,10 +96,10 @@ type groupJSON struct {
 	HoldsBack    []string   `json:"holds_back"`
 }
 
-func groupsJSON(o *admin.Overview) []groupJSON {
-	all := []groupJSON{}
+func groupsJSON(o *admin.Overview) []GroupJSON {
+	all := []GroupJSON{}
 	for _, g := range o.Groups {
-		j := groupJSON{
+		j := GroupJSON{
 			Name: g.Name, Workers: len(g.Owners), Standbys: g.Standbys, Partitions: g.Partitions(), Subscribers: []string{},
 			Lacks: g.Lacks.N, LacksAtLeast: g.Lacks.AtLeast, OldestAt: g.OldestAt, Dead: g.Dead.N, DeadAtLeast: g.Dead.AtLeast, Stamps: g.Stamps, HoldsBack: g.HoldsBack(),
 		}

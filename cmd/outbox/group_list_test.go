@@ -33,7 +33,7 @@ func TestGroupList(t *testing.T) {
 			}
 		}
 	}
-	var list struct{ Groups []groupJSON }
+	var list struct{ Groups []GroupJSON }
 	text := outboxOn(t, db, "group", "list", "-o", "json").succeeds(t).stdout
 	if err := json.Unmarshal([]byte(text), &list); err != nil || len(list.Groups) != 1 || !list.Groups[0].LacksAtLeast || list.Groups[0].State != "down" {
 		t.Errorf("%s: %v", text, err)

@@ -13,14 +13,20 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 )
 
-// helpWidth is how wide help is at most: longer lines are hard to read.
-const helpWidth = 100
+// MaxWidth is how wide help is at most: longer lines are hard to read.
+const MaxWidth = 100
 
-// narrowest is the least width of a column of text.
-const narrowest = 20
+// Install replaces cobra's help layout and its help command.
+func Install(app *App, root *cobra.Command) {
+	root.SetHelpCommand(newHelpCommand())
+	root.SetHelpFunc(func(cmd *cobra.Command, _ []string) {
+		width := min(cmp.Or(app.Screen().Width, MaxWidth), MaxWidth)
+		fmt.Fprint(cmd.OutOrStdout(), Text(cmd, width))
+	})
+}
 
-// helpText returns the help of a command. Examples come first, because most people copy one.
-func helpText(cmd *cobra.Command, width int) string {
+// Text returns the help of a command. Examples come first, because most people copy one.
+func Text(cmd *cobra.Command, width int) string {
 	var b strings.Builder
 	section := func(title, text string) {
 		text = strings.TrimRight(text, "\n")
@@ -29,7 +35,7 @@ func helpText(cmd *cobra.Command, width int) string {
 		}
 	}
 	if cmd.HasExample() {
-		b.WriteString(examples(cmd.Example, width))
+		b.WriteString(FormatExamples(cmd.Example, width))
 	}
 	section("", reflow(cmp.Or(cmd.Long, cmd.Short), width))
 	if cmd.HasAvailableSubCommands() {
@@ -58,8 +64,8 @@ func helpText(cmd *cobra.Command, width int) string {
 	return strings.TrimLeft(b.String(), "\n")
 }
 
-// examples fits commands and their remarks to a width. A command can still be copied.
-func examples(text string, width int) string {
+// FormatExamples fits commands and their remarks to a width. A command can still be copied.
+func FormatExamples(text string, width int) string {
 	var b strings.Builder
 	for line := range strings.SplitSeq(text, "\n") {
 		switch parts := remarked.FindStringSubmatch(line); {
@@ -67,10 +73,10 @@ func examples(text string, width int) string {
 			b.WriteString(line + "\n")
 		case parts == nil:
 			b.WriteString(continued(line, width))
-		case len(parts[1])+narrowest <= width:
-			b.WriteString(hang(parts[1], parts[2], width))
+		case len(parts[1])+MinTextWidth <= width:
+			b.WriteString(HangingIndent(parts[1], parts[2], width))
 		default:
-			b.WriteString(continued(parts[1], width) + hang("        ", parts[2], width))
+			b.WriteString(continued(parts[1], width) + HangingIndent("        ", parts[2], width))
 		}
 	}
 	return b.String()
@@ -124,7 +130,7 @@ func flagList(flags []*pflag.Flag, width int) string {
 			b.WriteString(name + "\n")
 			name = ""
 		}
-		b.WriteString(hang(fmt.Sprintf("%-*s", column, name), texts[i], width))
+		b.WriteString(HangingIndent(fmt.Sprintf("%-*s", column, name), texts[i], width))
 	}
 	return b.String()
 }
@@ -138,7 +144,7 @@ func commandList(cmd *cobra.Command, group string, width int) string {
 	}
 	for _, child := range cmd.Commands() {
 		if child.IsAvailableCommand() && child.GroupID == group && child.Name() != "help" {
-			b.WriteString(hang(fmt.Sprintf("  %-*s  ", longest, child.Name()), child.Short, width))
+			b.WriteString(HangingIndent(fmt.Sprintf("  %-*s  ", longest, child.Name()), child.Short, width))
 		}
 	}
 	return b.String()
@@ -154,7 +160,7 @@ func reflow(text string, width int) string {
 	rest := ""
 	flush := func() {
 		if begin+rest != "" {
-			b.WriteString(hang(begin, rest, width))
+			b.WriteString(HangingIndent(begin, rest, width))
 		}
 		begin = ""
 		rest = ""
@@ -181,14 +187,18 @@ func reflow(text string, width int) string {
 	return b.String()
 }
 
-// hang returns text behind its beginning, and further lines below it.
-func hang(begin, text string, width int) string {
-	var b strings.Builder
-	for i, line := range screen.Wrap(text, max(width-len(begin), narrowest)) {
-		if i > 0 {
-			begin = strings.Repeat(" ", len(begin))
-		}
-		b.WriteString(begin + line + "\n")
+// newHelpCommand replaces cobra's own, which succeeds for a command that does not exist.
+func newHelpCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   "help [command]",
+		Short: "Help about any command",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			topic, rest, err := cmd.Root().Find(args)
+			if err != nil || len(rest) > 0 {
+				return UnknownCommandError(topic, args)
+			}
+			topic.InitDefaultHelpFlag()
+			return topic.Help()
+		},
 	}
-	return b.String()
 }

@@ -16,7 +16,7 @@ func TestCommandsShowAndTakeOwnKeys(t *testing.T) {
 			t.Errorf("%s: %s", line, o.stdout)
 		}
 	}
-	outboxOn(t, db, "events", "show", "invoice/2026/17").fails(t, exitUsage, "--aggregate invoice/2026/17")
+	outboxOn(t, db, "events", "show", "invoice/2026/17").fails(t, ExitUsage, "--aggregate invoice/2026/17")
 	shownLines(t, onTerminal(t, db, 160, "events", "list"), 160)
 }
 
@@ -49,7 +49,7 @@ func TestPublishTellsKeysFromUUIDs(t *testing.T) {
 			outboxOn(t, db, "publish", "--aggregate-type", "order", "--aggregate-id", tt.given, "--type", "Paid", "--data", "{}"),
 			execute(t, line+line, []string{"DATABASE_URL=" + db.URL}, "publish"),
 		} {
-			if o.code != exitClean || strings.Count(o.stderr, "is read as the UUID "+invoice) != tt.warnings {
+			if o.code != ExitOK || strings.Count(o.stderr, "is read as the UUID "+invoice) != tt.warnings {
 				t.Errorf("%s: %+v", tt.given, o)
 			}
 		}

@@ -11,6 +11,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/internal/testrig/saved"
 )
 
@@ -111,7 +114,7 @@ func TestBatches(t *testing.T) {
 	t.Parallel()
 	read := func(t *testing.T, r io.Reader) (sizes []int, last *batch, err error) {
 		t.Helper()
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 		defer cancel()
 		b := newBatches(ctx, r, unheard)
 		for {
@@ -203,6 +206,36 @@ func TestBatchesOfASlowFileAreFull(t *testing.T) {
 		b, err := newBatches(t.Context(), slowFile{strings.NewReader(eventLines(3))}, unheard).next(t.Context())
 		if err != nil || len(b.messages) != 3 {
 			t.Errorf("%+v, %v", b, err)
+		}
+	})
+}
+
+func TestLinePublisherErrors(t *testing.T) {
+	t.Parallel()
+	t.Run("one event is not several", func(t *testing.T) {
+		t.Parallel()
+		p := &linePublisher{published: 1, next: 2}
+		if err := p.stopped(t.Context(), io.ErrUnexpectedEOF); !strings.HasSuffix(err.Error(), "; published 1 event before that: go on from line 2") {
+			t.Errorf("%v", err)
+		}
+	})
+	t.Run("a batch whose commit is unknown is said to be", func(t *testing.T) {
+		t.Parallel()
+		p := &linePublisher{publish: func(context.Context, []outbox.Message) ([]int64, error) {
+			return nil, fmt.Errorf("publish batch: %w", io.ErrUnexpectedEOF)
+		}}
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		err := p.run(ctx, newBatches(ctx, strings.NewReader("\n"+eventLines(3)), unheard))
+		if err == nil || !strings.HasPrefix(err.Error(), "the server did not confirm lines 2 to 4: check whether they were published before you repeat them: ") {
+			t.Errorf("%v", err)
+		}
+	})
+	t.Run("one that the server refused is not", func(t *testing.T) {
+		t.Parallel()
+		b := &batch{numbers: []int{2, 3, 4}}
+		if err := b.failed(&pgconn.PgError{Code: "57014"}); !strings.HasPrefix(err.Error(), "lines 2 to 4: ") {
+			t.Errorf("%v", err)
 		}
 	})
 }

@@ -16,71 +16,8 @@ import (
 	"github.com/outbox/outbox/internal/pg/errtext"
 )
 
-// originFlags adds the filters by what an event is about.
-func originFlags(a *app, cmd *cobra.Command, f *admin.Filter) {
-	flags := cmd.Flags()
-	textFlag(cmd, &f.EventType, "type", "only events of this `TYPE`")
-	flags.Func("aggregate", "only this aggregate, `TYPE/ID`, or all of a TYPE", func(s string) error {
-		if err := f.SetAggregate(s); err != nil {
-			return fmt.Errorf("%s %w", quoteValue(s), err)
-		}
-		return notEmpty(s)
-	})
-	onlyAsFlags(flags, "aggregate", "type")
-	a.completeFlag(cmd, "type", eventTypes)
-	a.completeFlag(cmd, "aggregate", aggregateTypes)
-}
-
-// filterFlags adds all filters.
-func filterFlags(a *app, cmd *cobra.Command, f *admin.Filter) {
-	originFlags(a, cmd, f)
-	flags := cmd.Flags()
-	textFlag(cmd, &f.ErrorContains, "error-contains", "only if the last error contains this `TEXT`, in any case")
-	textFlag(cmd, &f.Subscriber, "subscriber", "only events that the subscriber `NAME` has not received")
-	flags.Var((*duration)(&f.NewerThan), "newer-than", "only events newer than this: 2h, 30d")
-	flags.Var((*duration)(&f.OlderThan), "older-than", "only events older than this")
-	onlyAsFlags(flags, "subscriber", "error-contains", "older-than", "newer-than")
-	a.completeFlag(cmd, "subscriber", subscriberNames)
-}
-
-// textFlag adds a flag that refuses an empty text: as a filter, it would match everything.
-func textFlag(cmd *cobra.Command, text *string, name, usage string) {
-	cmd.Flags().Func(name, usage, func(s string) error {
-		*text = s
-		return notEmpty(s)
-	})
-}
-
-func notEmpty(s string) error {
-	if s == "" {
-		return errors.New("it is empty")
-	}
-	return nil
-}
-
-func checkFilter(f admin.Filter) error {
-	if f.NewerThan > 0 && f.OlderThan >= f.NewerThan {
-		return usageErrorf("nothing is both older than %s and newer than %s", (*duration)(&f.OlderThan), (*duration)(&f.NewerThan))
-	}
-	if err := f.Validate(); err != nil {
-		return &usageError{err}
-	}
-	return nil
-}
-
-// stateFlag adds --state with some of the states.
-func stateFlag(cmd *cobra.Command, standard admin.State, usage string, states ...admin.State) *choice {
-	var words []string
-	for _, s := range states {
-		words = append(words, string(s))
-	}
-	state := choiceFlag(cmd, "state", "", string(standard), usage, words...)
-	onlyAsFlags(cmd.Flags(), "state")
-	return state
-}
-
 // newListCommand lists the events in one state, or in that which --state names.
-func newListCommand(a *app, state admin.State) *cobra.Command {
+func newListCommand(app *App, state admin.State) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "list",
 		Short: "List dead letters",
@@ -89,7 +26,7 @@ func newListCommand(a *app, state admin.State) *cobra.Command {
   outbox dead list --data customer.id=17
   outbox dead list -o json | jq -r '.events[].id'`,
 	}
-	chosen := &choice{value: string(state)}
+	chosen := &Choice{Value: string(state)}
 	if state == "" {
 		cmd.Short = "List events: what waits, what failed, what was published"
 		cmd.Example = `  outbox events list                                       what is not published yet
@@ -99,7 +36,7 @@ func newListCommand(a *app, state admin.State) *cobra.Command {
   outbox events list --data order_id=17                    also published events
   outbox events list --correlation-id req-8f3a
   outbox events list --state dead -o json | jq -r '.events[].id'`
-		chosen = stateFlag(cmd, admin.Unpublished, "only events in this state; a search defaults to all", admin.States...)
+		chosen = AddStateFlag(cmd, admin.Unpublished, "only events in this state; a search defaults to all", admin.States...)
 	}
 	cmd.Long = `The oldest event comes first. If its subscribers stand differently, an event has a line for each that has not received it.
 
@@ -109,31 +46,31 @@ far it went, and prints the command that continues.
 On a terminal the lines fit its width. In a pipe, and with -o wide, they have everything. Times are in UTC.`
 	var filter admin.Filter
 	page := admin.Page{Limit: 50}
-	filterFlags(a, cmd, &filter)
+	filterFlags(app, cmd, &filter)
 	var search admin.Query
 	searchFlags(cmd, &search)
 	flags := cmd.Flags()
 	flags.BoolVar(&page.Newest, "newest", false, "list the newest event first")
-	flags.Var((*number)(&page.Limit), "limit", "how many events a page has")
+	flags.Var((*PositiveInt)(&page.Limit), "limit", "how many events a page has")
 	flags.Func("after", "the next page: go on after the event with this `ID`", func(s string) error {
-		id, err := parseID(s)
+		id, err := ParseEventID(s)
 		page.After = &id
 		return err
 	})
-	onlyAsFlags(flags, "limit", "newest", "after")
-	return reporting(a, cmd, view{
-		wide: true, watch: true,
-		check: func(*cobra.Command, []string) error {
-			filter.State = admin.State(chosen.value)
+	MarkFlagOnly(flags, "limit", "newest", "after")
+	return Reporting(app, cmd, Options{
+		Wide: true, Watch: true,
+		Check: func(*cobra.Command, []string) error {
+			filter.State = admin.State(chosen.Value)
 			if search.IsZero() {
-				return checkFilter(filter)
+				return CheckFilter(filter)
 			}
 			if state == "" && !flags.Changed("state") {
 				filter.State = admin.All
 			}
-			return errors.Join(checkFilter(filter), checkSearch(cmd, search, page))
+			return errors.Join(CheckFilter(filter), checkSearch(cmd, search, page))
 		},
-		read: func(ctx context.Context, conn *pgx.Conn) (shown, error) {
+		Read: func(ctx context.Context, conn *pgx.Conn) (Report, error) {
 			if search.IsZero() {
 				return readPage(ctx, conn, filter, page)
 			}
@@ -142,8 +79,8 @@ On a terminal the lines fit its width. In a pipe, and with -o wide, they have ev
 	})
 }
 
-// eventPage is a page of a list.
-type eventPage struct {
+// Page is a page of a list.
+type Page struct {
 	Events []admin.Event   `json:"events"`
 	Next   *int64          `json:"next_after"` // the --after of the next page; null on the last page
 	Search *searchProgress `json:"search,omitempty"`
@@ -153,17 +90,17 @@ type eventPage struct {
 	now      time.Time   // by the database's clock
 }
 
-func readPage(ctx context.Context, conn *pgx.Conn, filter admin.Filter, page admin.Page) (*eventPage, error) {
-	now, err := queries(conn).ServerTime(ctx)
+func readPage(ctx context.Context, conn *pgx.Conn, filter admin.Filter, page admin.Page) (*Page, error) {
+	now, err := Queries(conn).ServerTime(ctx)
 	if err != nil {
 		return nil, err
 	}
 	list, err := admin.List(ctx, conn, filter, page)
 	filtered := filter != admin.Filter{State: filter.State}
-	return &eventPage{Events: list.Events, Next: list.Next, state: filter.State, filtered: filtered, now: now.Time}, err
+	return &Page{Events: list.Events, Next: list.Next, state: filter.State, filtered: filtered, now: now.Time}, err
 }
 
-func (p *eventPage) note() string {
+func (p *Page) Footnote() string {
 	switch {
 	case p.Search != nil:
 		return p.Search.note(p.Next)
@@ -175,7 +112,7 @@ func (p *eventPage) note() string {
 	return fmt.Sprintf("there are more: --after %d", *p.Next)
 }
 
-func (p *eventPage) text(place screen.Screen) string {
+func (p *Page) Text(place screen.Screen) string {
 	switch {
 	case len(p.Events) > 0 || place.Width == 0:
 	case p.Next != nil && p.Search != nil:
@@ -200,10 +137,10 @@ func (p *eventPage) text(place screen.Screen) string {
 		{Title: "AGGREGATE", Spare: 4},
 		{Title: "ERROR", Least: 27},
 	}}
-	when := ago
-	next := until
+	when := Ago
+	next := Until
 	if place.Width == 0 {
-		when = func(_ time.Time, t *time.Time) string { return exactly(t) }
+		when = func(_ time.Time, t *time.Time) string { return RFC3339(t) }
 		next = when
 	}
 	for _, e := range p.Events {
@@ -218,11 +155,11 @@ func (p *eventPage) text(place screen.Screen) string {
 			}
 			subscriber := ""
 			if len(e.LackedBy) > 0 {
-				subscriber = whoseName(l.Subscriber)
+				subscriber = SubscriberLabel(l.Subscriber)
 			}
 			table.Rows = append(table.Rows, []screen.Cell{
 				{Text: fmt.Sprint(e.ID)},
-				{Text: string(l.Standing()), Tone: toneOf(l.State)},
+				{Text: string(l.Standing()), Tone: StateTone(l.State)},
 				{Text: e.EventType},
 				{Text: subscriber},
 				{Text: when(p.now, &e.OccurredAt)},
@@ -236,8 +173,8 @@ func (p *eventPage) text(place screen.Screen) string {
 	return place.Table(table)
 }
 
-// toneOf returns the colour of a state.
-func toneOf(state admin.State) screen.Tone {
+// StateTone returns the colour of a state.
+func StateTone(state admin.State) screen.Tone {
 	switch state {
 	case admin.Dead:
 		return screen.Bad
@@ -273,8 +210,8 @@ func aggregate(place screen.Screen, e admin.Event) string {
 	return name + "/" + cmp.Or(key, e.AggregateID.String())
 }
 
-// whoseName returns a subscriber's name for people. Events that nobody subscribes to have none.
-func whoseName(name string) string {
+// SubscriberLabel returns a subscriber's name for people. Events that nobody subscribes to have none.
+func SubscriberLabel(name string) string {
 	if name == "" {
 		return "(nobody)"
 	}

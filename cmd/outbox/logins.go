@@ -53,7 +53,7 @@ type visitor struct {
 // that has logged in gets a cookie with a limit of its own, so nobody else can lock it out. The
 // cookie does not replace the password.
 type logins struct {
-	people people
+	people Passwords
 	log    zerolog.Logger
 	seed   maphash.Seed
 
@@ -63,7 +63,7 @@ type logins struct {
 	browsers  map[string]*visitor // by the person's name
 }
 
-func newLogins(people people, log zerolog.Logger) *logins {
+func newLogins(people Passwords, log zerolog.Logger) *logins {
 	l := &logins{people: people, log: log, seed: maphash.MakeSeed(), browsers: make(map[string]*visitor)}
 	for name, password := range people {
 		if password.doubt != "" {

@@ -19,12 +19,12 @@ func TestWrongPasswordsAreLimited(t *testing.T) {
 		right = "correct horse"
 		proxy = "192.0.2.1:1"
 	)
-	people, err := readPeople(passwordFile(t, "ana:"+right))
+	people, err := ReadPasswords(passwordFile(t, "ana:"+right))
 	if err != nil {
 		t.Fatal(err)
 	}
 	synctest.Test(t, func(t *testing.T) {
-		h := guard(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}), people, false, zerolog.Nop())
+		h := Guard(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}), people, false, zerolog.Nop())
 		ask := func(from, password string, cookies []*http.Cookie) *httptest.ResponseRecorder {
 			r := httptest.NewRequest("GET", "/", nil)
 			w := httptest.NewRecorder()

@@ -24,12 +24,16 @@ import (
 	"github.com/outbox/outbox/sink/redis"
 )
 
+// version is set by release builds: -ldflags "-X main.version=v1.2.3".
+var version string
+
 func main() {
 	redis.Quiet()
+	ReleaseVersion = version
 	presence.ReleaseVersion = version
 	colorable.EnableColorsStdout(nil) // Windows shows them only if a program asks
 	ctx := interruptible(context.Background(), os.Stderr)
-	os.Exit(run(ctx, os.Args[1:], os.Environ(), os.Stdin, os.Stdout, os.Stderr))
+	os.Exit(runCommandLine(ctx, os.Args[1:], os.Environ(), os.Stdin, os.Stdout, os.Stderr))
 }
 
 // sameSignal is how long further signals count as the first. timeout(1) and some supervisors signal
@@ -51,7 +55,7 @@ func interruptible(ctx context.Context, stderr io.Writer) context.Context {
 	}
 	go heed(signals, cancel, func() {
 		fmt.Fprintln(stderr, "outbox: a second signal stopped it at once; events that were being handled are delivered again")
-		os.Exit(exitFailure)
+		os.Exit(ExitFailure)
 	})
 	return ctx
 }

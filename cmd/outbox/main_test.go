@@ -29,7 +29,6 @@ func TestMain(m *testing.M) {
 		main()
 		return
 	}
-	batchPatience = 2 * time.Second
 	pgtest.Main(m)
 }
 
@@ -50,14 +49,14 @@ func execute(t *testing.T, stdin string, environ []string, args ...string) outco
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	var stdout, stderr bytes.Buffer
-	code := run(ctx, args, environ, strings.NewReader(stdin), &stdout, &stderr)
+	code := runCommandLine(ctx, args, environ, strings.NewReader(stdin), &stdout, &stderr)
 	return outcome{code, stdout.String(), stderr.String()}
 }
 
 // succeeds fails the test unless the exit code is 0 and standard error is empty.
 func (o outcome) succeeds(t *testing.T) outcome {
 	t.Helper()
-	if o.code != exitClean || o.stderr != "" {
+	if o.code != ExitOK || o.stderr != "" {
 		t.Fatalf("exit code %d, stderr: %s", o.code, o.stderr)
 	}
 	return o
@@ -150,7 +149,7 @@ func start(t *testing.T, db *pgtest.DB, stdin io.Reader, args ...string) *runnin
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		r.code <- run(ctx, args, []string{"DATABASE_URL=" + db.URL, "OUTBOX_CONNECT_TIMEOUT=2m"}, stdin, r.stdout, r.stderr)
+		r.code <- runCommandLine(ctx, args, []string{"DATABASE_URL=" + db.URL, "OUTBOX_CONNECT_TIMEOUT=2m"}, stdin, r.stdout, r.stderr)
 	}()
 	t.Cleanup(func() {
 		cancel()

@@ -43,7 +43,7 @@ func TestDocumentedFlags(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	root := newRootCommand(&app{stdout: io.Discard})
+	root := newRootCommand(&App{Stdout: io.Discard})
 	found := 0
 	for _, page := range append(pages, "README.md", "CONTRIBUTING.md") {
 		for _, line := range printedCommand.FindAllStringSubmatch(manualPage(t, strings.TrimPrefix(page, "../../")), -1) {

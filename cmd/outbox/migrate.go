@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,12 +12,11 @@ import (
 
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/internal/pg/errtext"
-	"github.com/outbox/outbox/internal/pg/preflight"
 	"github.com/outbox/outbox/migrations"
 )
 
-func newMigrateCommand(a *app) *cobra.Command {
-	return group(&cobra.Command{
+func NewMigrateCommand(app *App) *cobra.Command {
+	return ParentCommand(&cobra.Command{
 		Use:   "migrate",
 		Short: "Create, update and show the schema",
 		Long:  "Create, update and show the schema. The address may be that of a transaction pooler.",
@@ -26,11 +24,11 @@ func newMigrateCommand(a *app) *cobra.Command {
   outbox migrate status        which migrations are applied
   outbox migrate notify        when publishers send NOTIFY, and how to change it
   outbox migrate sql           the SQL, for another migration tool`,
-	}, newMigrateUpCommand(a), newMigrateDownCommand(a), newMigrateStatusCommand(a), newMigrateNotifyCommand(a), newMigrateSQLCommand(a))
+	}, newMigrateUpCommand(app), newMigrateDownCommand(app), newMigrateStatusCommand(app), newMigrateNotifyCommand(app), newMigrateSQLCommand(app))
 }
 
-func newMigrateUpCommand(a *app) *cobra.Command {
-	return onDatabase(a, &cobra.Command{
+func newMigrateUpCommand(app *App) *cobra.Command {
+	return OnDatabase(app, &cobra.Command{
 		Use:   "up",
 		Short: "Create the schema, update it, or repair it",
 		Long: `Apply the migrations that are missing, and repair triggers, indexes, constraints and the like. Publishers and workers
@@ -43,8 +41,8 @@ A schema that another migration tool made is repaired, but only that tool update
 program stays as it is, with a warning.`,
 		Example: `  outbox migrate up
   outbox migrate up --database-url postgres://owner:secret@db.example.com/billing`,
-	}, nil, func(ctx context.Context, addr *address) error {
-		config := addr.connConfig(addr.session)
+	}, nil, func(ctx context.Context, target *Target) error {
+		config := target.ConnConfig(target.SessionName)
 		_, err := migrations.Status(ctx, config)
 		foreign := errors.Is(err, migrations.ErrForeignTool)
 		newer := errors.Is(err, migrations.ErrNewer)
@@ -53,30 +51,30 @@ program stays as it is, with a warning.`,
 		}
 		changes := 0
 		var printing error
-		err = migrations.Up(withMigrationWarnings(ctx, a), config, func(change string) {
+		err = migrations.Up(withMigrationWarnings(ctx, app), config, func(change string) {
 			changes++
-			printing = errors.Join(printing, a.printf("%s\n", change))
+			printing = errors.Join(printing, app.Printf("%s\n", change))
 		})
 		switch {
 		case err != nil:
 			return err
 		case newer:
-			return a.printf("nothing to do: the schema is newer than version %d\n", migrations.Latest)
+			return app.Printf("nothing to do: the schema is newer than version %d\n", migrations.Latest)
 		case foreign:
-			return a.printf("up to date: version %d, applied by another migration tool\n", migrations.Latest)
+			return app.Printf("up to date: version %d, applied by another migration tool\n", migrations.Latest)
 		case changes == 0:
-			return a.printf("up to date: version %d\n", migrations.Latest)
+			return app.Printf("up to date: version %d\n", migrations.Latest)
 		}
 		return printing
 	})
 }
 
 // withMigrationWarnings sends the warnings of package migrations to standard error.
-func withMigrationWarnings(ctx context.Context, a *app) context.Context {
-	return migrations.WithWarnings(ctx, func(warning string) { a.warn(warning, nil) })
+func withMigrationWarnings(ctx context.Context, app *App) context.Context {
+	return migrations.WithWarnings(ctx, func(warning string) { app.Warn(warning, nil) })
 }
 
-func newMigrateDownCommand(a *app) *cobra.Command {
+func newMigrateDownCommand(app *App) *cobra.Command {
 	var all, yes bool
 	cmd := &cobra.Command{
 		Use:   "down",
@@ -91,21 +89,21 @@ groups or missing subscribers, and version 17 while events are scheduled. Stop t
 	}
 	cmd.Flags().BoolVar(&all, "all", false, "take back all migrations")
 	cmd.Flags().BoolVar(&yes, "yes", false, "confirm that events are lost")
-	onlyAsFlags(cmd.Flags(), "all", "yes")
+	MarkFlagOnly(cmd.Flags(), "all", "yes")
 	check := func(*cobra.Command, []string) error {
 		if all && !yes {
-			return usageErrorf("migrate down --all drops events.outbox and every event in it is lost: add --yes to confirm")
+			return UsageErrorf("migrate down --all drops events.outbox and every event in it is lost: add --yes to confirm")
 		}
 		return nil
 	}
-	return onDatabase(a, cmd, check, func(ctx context.Context, addr *address) error {
-		ctx = withMigrationWarnings(ctx, a)
-		config := addr.connConfig(addr.session)
+	return OnDatabase(app, cmd, check, func(ctx context.Context, target *Target) error {
+		ctx = withMigrationWarnings(ctx, app)
+		config := target.ConnConfig(target.SessionName)
 		if all {
 			if err := migrations.DownAll(ctx, config); err != nil {
 				return err
 			}
-			return a.printf("took back everything\n")
+			return app.Printf("took back everything\n")
 		}
 		if !yes {
 			steps, err := migrations.Status(ctx, config)
@@ -113,10 +111,10 @@ groups or missing subscribers, and version 17 while events are scheduled. Stop t
 				return err
 			}
 			if !steps[0].AppliedAt.IsZero() && steps[1].AppliedAt.IsZero() { // the one that created the table is the newest
-				return usageErrorf("migrate down would take back %s, which drops events.outbox, and every event in it is lost: add --yes to confirm", steps[0].Name)
+				return UsageErrorf("migrate down would take back %s, which drops events.outbox, and every event in it is lost: add --yes to confirm", steps[0].Name)
 			}
-			if steps[groupsVersion-1].AppliedAt.IsZero() {
-				if err := refuseToLoseOwed(ctx, addr); err != nil {
+			if steps[GroupsVersion-1].AppliedAt.IsZero() {
+				if err := refuseToLoseOwed(ctx, target); err != nil {
 					return err
 				}
 			}
@@ -125,22 +123,22 @@ groups or missing subscribers, and version 17 while events are scheduled. Stop t
 		if err != nil {
 			return err
 		}
-		return a.printf("took back %s\n", name)
+		return app.Printf("took back %s\n", name)
 	})
 }
 
-// groupsVersion is the migration whose Down keeps owed rows and pauses, and has its own guard.
-const groupsVersion = 16
+// GroupsVersion is the migration whose Down keeps owed rows and pauses, and has its own guard.
+const GroupsVersion = 16
 
 // refuseToLoseOwed returns an error while published events wait for some subscriber, or one is
 // paused: the table that says so can be the next to go.
-func refuseToLoseOwed(ctx context.Context, addr *address) error {
-	conn, err := addr.connect(ctx)
+func refuseToLoseOwed(ctx context.Context, target *Target) error {
+	conn, err := target.Connect(ctx)
 	if err != nil {
 		return err
 	}
 	defer conn.Close(ctx)
-	states, err := queries(conn).SubscriberStates(ctx)
+	states, err := Queries(conn).SubscriberStates(ctx)
 	if errtext.SQLState(err) == "42P01" { // undefined_table: an older schema
 		return nil
 	}
@@ -149,42 +147,42 @@ func refuseToLoseOwed(ctx context.Context, addr *address) error {
 	}
 	for _, s := range states {
 		if s.Owed || s.Paused {
-			return usageErrorf("migrate down would forget that subscriber %s is paused or has yet to get events: add --yes to confirm", s.Name)
+			return UsageErrorf("migrate down would forget that subscriber %s is paused or has yet to get events: add --yes to confirm", s.Name)
 		}
 	}
 	return nil
 }
 
-func newMigrateStatusCommand(a *app) *cobra.Command {
-	return onDatabase(a, &cobra.Command{
+func newMigrateStatusCommand(app *App) *cobra.Command {
+	return OnDatabase(app, &cobra.Command{
 		Use:     "status",
 		Short:   "Show which migrations are applied, and which parts of the schema are missing",
 		Example: "  outbox migrate status",
-	}, nil, func(ctx context.Context, addr *address) error {
-		config := addr.connConfig(addr.session)
+	}, nil, func(ctx context.Context, target *Target) error {
+		config := target.ConnConfig(target.SessionName)
 		steps, err := migrations.Status(ctx, config)
 		newer := errors.Is(err, migrations.ErrNewer)
 		foreign := errors.Is(err, migrations.ErrForeignTool)
 		if err != nil && !newer && !foreign {
-			return explainPrivilege(err, config.User)
+			return ExplainPrivilege(err, config.User)
 		}
 		if foreign {
-			err = a.printf("%s\n", oneLine(ctx, err))
+			err = app.Printf("%s\n", ErrorLine(ctx, err))
 		} else {
-			err = errors.Join(err, a.printf("%s", stepsText(a.screen(), steps)))
+			err = errors.Join(err, app.Printf("%s", stepsText(app.Screen(), steps)))
 		}
 		if err != nil {
 			return err
 		}
 		differences, err := migrations.Check(ctx, config)
 		if err != nil || len(differences) == 0 {
-			return explainPrivilege(err, config.User)
+			return ExplainPrivilege(err, config.User)
 		}
 		var text strings.Builder
 		for _, d := range differences {
 			fmt.Fprintf(&text, "  %s\n", d)
 		}
-		return a.printf("\ndamaged (`outbox migrate up` repairs it, or says how):\n%s", &text)
+		return app.Printf("\ndamaged (`outbox migrate up` repairs it, or says how):\n%s", &text)
 	})
 }
 
@@ -200,7 +198,7 @@ func stepsText(place screen.Screen, steps []migrations.Step) string {
 	return place.Table(table)
 }
 
-func newMigrateNotifyCommand(a *app) *cobra.Command {
+func newMigrateNotifyCommand(app *App) *cobra.Command {
 	var mode migrations.NotifyMode
 	var modes []cobra.Completion
 	for _, m := range migrations.NotifyModes {
@@ -224,12 +222,12 @@ func newMigrateNotifyCommand(a *app) *cobra.Command {
 			mode = migrations.NotifyMode(args[0])
 		}
 		if len(args) > 1 || mode != "" && !slices.Contains(migrations.NotifyModes, mode) {
-			return usageErrorf("migrate notify takes one of gated, always and off: see `%s --help`", cmd.CommandPath())
+			return UsageErrorf("migrate notify takes one of gated, always and off: see `%s --help`", cmd.CommandPath())
 		}
 		return nil
 	}
-	return onDatabase(a, cmd, check, func(ctx context.Context, addr *address) error {
-		config := addr.connConfig(addr.session)
+	return OnDatabase(app, cmd, check, func(ctx context.Context, target *Target) error {
+		config := target.ConnConfig(target.SessionName)
 		if mode != "" {
 			if err := migrations.SetNotify(ctx, config, mode); err != nil {
 				return err
@@ -237,17 +235,8 @@ func newMigrateNotifyCommand(a *app) *cobra.Command {
 		}
 		now, err := migrations.Notify(ctx, config)
 		if err != nil {
-			return explainPrivilege(err, config.User)
+			return ExplainPrivilege(err, config.User)
 		}
-		return a.printf("%s\n", now)
+		return app.Printf("%s\n", now)
 	})
-}
-
-// explainOldSchema names the cause if a command needs an object of a migration that is missing.
-func explainOldSchema(err error, version int32) error {
-	switch errtext.SQLState(err) {
-	case "42703", "42P01", "42883": // undefined_column, undefined_table, undefined_function
-		return cmp.Or(preflight.CheckVersion(version), err)
-	}
-	return err
 }

@@ -10,10 +10,10 @@ import (
 	"github.com/outbox/outbox/migrations"
 )
 
-func newMigrateSQLCommand(a *app) *cobra.Command {
-	var from count
-	to := number(migrations.Latest)
-	var format *choice
+func newMigrateSQLCommand(app *App) *cobra.Command {
+	var from NonNegativeInt
+	to := PositiveInt(migrations.Latest)
+	var format *Choice
 	var dir string
 	cmd := &cobra.Command{
 		Use:   "sql",
@@ -33,38 +33,38 @@ The first lines of each file say if it cannot run in a transaction.`,
   outbox migrate sql --format goose > db/migrations/00042_outbox.sql
   outbox migrate sql --from 15 --dir db/migrations                      after an upgrade of outbox
   outbox migrate sql --format psql | psql -v ON_ERROR_STOP=1 billing`,
-		Args: noArguments,
+		Args: NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if dir != "" {
-				return writeMigrationFiles(a, dir, migrations.Format(format.value), int(from), int(to))
+				return writeMigrationFiles(app, dir, migrations.Format(format.Value), int(from), int(to))
 			}
 			if cmd.Flags().Changed("dir") {
-				return usageErrorf("--dir is empty")
+				return UsageErrorf("--dir is empty")
 			}
-			script, err := migrations.Script(migrations.Format(format.value), int(from), int(to))
+			script, err := migrations.Script(migrations.Format(format.Value), int(from), int(to))
 			if err != nil {
-				return &usageError{err}
+				return UsageError(err)
 			}
-			return a.printf("%s", script)
+			return app.Printf("%s", script)
 		},
 	}
 	cmd.Flags().Var(&from, "from", "the `VERSION` that the database has; without it, the script creates the whole schema")
 	cmd.Flags().Var(&to, "to", "the `VERSION` to end at")
-	format = choiceFlag(cmd, "format", "", string(migrations.FormatPlain), "the form that your tool runs; plain is for golang-migrate, Rails and Django",
+	format = AddChoice(cmd, "format", "", string(migrations.FormatPlain), "the form that your tool runs; plain is for golang-migrate, Rails and Django",
 		string(migrations.FormatPlain), string(migrations.FormatPSQL), string(migrations.FormatGoose))
 	cmd.Flags().StringVar(&dir, "dir", "", "write a file per step into this `FOLDER` of migrations, and print the names")
-	onlyAsFlags(cmd.Flags(), "from", "to", "format", "dir")
+	MarkFlagOnly(cmd.Flags(), "from", "to", "format", "dir")
 	return cmd
 }
 
 // writeMigrationFiles writes a file per step, and lists the files.
-func writeMigrationFiles(a *app, dir string, format migrations.Format, from, to int) error {
+func writeMigrationFiles(app *App, dir string, format migrations.Format, from, to int) error {
 	files, err := migrations.WriteFiles(dir, format, from, to)
 	if _, ofFileSystem := errors.AsType[*fs.PathError](err); ofFileSystem {
-		return explain(err, "--dir: %s", err)
+		return Explainf(err, "--dir: %s", err)
 	}
 	if err != nil {
-		return &usageError{err}
+		return UsageError(err)
 	}
 	var list strings.Builder
 	for _, file := range files {
@@ -74,5 +74,5 @@ func writeMigrationFiles(a *app, dir string, format migrations.Format, from, to 
 		}
 		list.WriteString("\n")
 	}
-	return a.printf("%s", &list)
+	return app.Printf("%s", &list)
 }

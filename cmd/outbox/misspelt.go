@@ -21,21 +21,21 @@ var otherVariable = regexp.MustCompile(`^OUTBOX_((PG|TEST|BENCH|DEMO)_|UPDATE$)|
 
 // reportUnknownVariables warns of each variable that is nearly one of a flag. Other unknown names
 // may belong to the service, so only a log mentions them. Values are never shown.
-func (a *app) reportUnknownVariables(cmd *cobra.Command) {
+func (a *App) reportUnknownVariables(cmd *cobra.Command) {
 	if cmd.Name() == cobra.ShellCompRequestCmd {
 		return
 	}
 	var known, settable []string
-	visitFlags(cmd.Root(), func(f *pflag.Flag) {
-		known = append(known, variableOf(f.Name))
-		if _, excluded := f.Annotations[flagOnly]; !excluded && f.Name != "help" {
-			settable = append(settable, variableOf(f.Name))
+	VisitFlags(cmd.Root(), func(f *pflag.Flag) {
+		known = append(known, VariableName(f.Name))
+		if _, excluded := f.Annotations[FlagOnlyAnnotation]; !excluded && f.Name != "help" {
+			settable = append(settable, VariableName(f.Name))
 		}
 	})
 	log, logs := a.logOf(cmd)
-	for _, name := range slices.Sorted(maps.Keys(a.environment)) {
+	for _, name := range slices.Sorted(maps.Keys(a.Env)) {
 		upper := strings.ToUpper(name)
-		value := a.environment[name]
+		value := a.Env[name]
 		if !strings.HasPrefix(upper, "OUTBOX_") || value == "" || slices.Contains(known, name) ||
 			otherVariable.MatchString(name) || strings.HasSuffix(name, "_PORT") && strings.HasPrefix(value, "tcp://") {
 			continue
@@ -46,18 +46,18 @@ func (a *app) reportUnknownVariables(cmd *cobra.Command) {
 		case logs:
 			log.Warn().Str("variable", name).Str("did_you_mean", meant).Msg("variable_ignored")
 		default:
-			fmt.Fprintf(a.stderr, "outbox: %s is ignored: did you mean %s?\n", words.Clean(name), meant)
+			fmt.Fprintf(a.Stderr, "outbox: %s is ignored: did you mean %s?\n", words.Clean(name), meant)
 		}
 	}
 }
 
 // logOf returns the log of a command whose standard error is one.
-func (a *app) logOf(cmd *cobra.Command) (log zerolog.Logger, logs bool) {
-	switch commandName(cmd) {
+func (a *App) logOf(cmd *cobra.Command) (log zerolog.Logger, logs bool) {
+	switch CommandName(cmd) {
 	case "run":
-		return newLogger(a.stderr, cmd.Flag("log-level").Value.String(), cmd.Flag("log-format").Value.String()), true
+		return NewLogger(a.Stderr, cmd.Flag("log-level").Value.String(), cmd.Flag("log-format").Value.String()), true
 	case "receive", "console":
-		return newLogger(a.stderr, "info", "auto"), true
+		return NewLogger(a.Stderr, "info", "auto"), true
 	}
 	return zerolog.Nop(), false
 }

@@ -15,7 +15,7 @@ import (
 func drainOnce(ctx context.Context, worker *outbox.Worker, log zerolog.Logger) error {
 	result, err := worker.Drain(ctx)
 	if errors.Is(err, outbox.ErrBusy) {
-		return &exitError{exitBusy, outbox.ErrBusy}
+		return WithExitCode(ExitBusy, outbox.ErrBusy)
 	}
 	if err != nil && result.Delivered+result.Failed == 0 {
 		return err

@@ -13,10 +13,10 @@ func TestRunOnce(t *testing.T) {
 	insert(t, db, 3)
 	db.Exec(t, "SELECT events.schedule('k', '2100-01-01 12:00:30Z', 'order', '1', 'Due', '{}')")
 	o := outboxOn(t, db, "run", "--once", "--sink", "stdout")
-	if o.code != exitClean || strings.Count(o.stdout, "\n") != 3 || !strings.Contains(o.stderr, `"delivered":3,"failed":0,"next_due":"2100-01-01T12:00:`) {
+	if o.code != ExitOK || strings.Count(o.stdout, "\n") != 3 || !strings.Contains(o.stderr, `"delivered":3,"failed":0,"next_due":"2100-01-01T12:00:`) {
 		t.Errorf("%+v", o)
 	}
-	outboxOn(t, db, "run", "--once", "--sink", "stdout", "--archive-at", "04:00").fails(t, exitUsage, "outbox archive")
+	outboxOn(t, db, "run", "--once", "--sink", "stdout", "--archive-at", "04:00").fails(t, ExitUsage, "outbox archive")
 	startWorker(t, db, "--sink", "stdout")
-	outboxOn(t, db, "run", "--once", "--sink", "stdout", "--log-level", "error").fails(t, exitBusy, "another worker")
+	outboxOn(t, db, "run", "--once", "--sink", "stdout", "--log-level", "error").fails(t, ExitBusy, "another worker")
 }

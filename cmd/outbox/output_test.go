@@ -24,12 +24,12 @@ func TestOutputThatCannotBeWritten(t *testing.T) {
 		t.Run("is a failure of: "+line, func(t *testing.T) {
 			t.Parallel()
 			var stderr strings.Builder
-			code := run(t.Context(), strings.Fields(line), []string{"DATABASE_URL=" + db.URL}, strings.NewReader(""), brokenWriter{}, &stderr)
+			code := runCommandLine(t.Context(), strings.Fields(line), []string{"DATABASE_URL=" + db.URL}, strings.NewReader(""), brokenWriter{}, &stderr)
 			want := "outbox: write to standard output: broken\n"
 			if strings.HasPrefix(line, "__complete") {
 				want = "Completion ended with directive: ShellCompDirectiveNoFileComp\n" + want
 			}
-			if code != exitFailure || stderr.String() != want {
+			if code != ExitFailure || stderr.String() != want {
 				t.Errorf("exit code %d: %q", code, stderr.String())
 			}
 		})
@@ -51,7 +51,7 @@ func TestReaderThatHasSeenEnough(t *testing.T) {
 	leave := func(t *testing.T, stdin string, args ...string) (code int, stderr string) {
 		t.Helper()
 		var text strings.Builder
-		code = run(t.Context(), args, []string{"DATABASE_URL=" + db.URL}, strings.NewReader(stdin), leftWriter{}, &text)
+		code = runCommandLine(t.Context(), args, []string{"DATABASE_URL=" + db.URL}, strings.NewReader(stdin), leftWriter{}, &text)
 		return code, text.String()
 	}
 	for _, line := range []string{
@@ -62,7 +62,7 @@ func TestReaderThatHasSeenEnough(t *testing.T) {
 	} {
 		t.Run("is no fault of: "+line, func(t *testing.T) {
 			t.Parallel()
-			if code, stderr := leave(t, "", strings.Fields(line)...); code != exitReaderLeft || stderr != "" {
+			if code, stderr := leave(t, "", strings.Fields(line)...); code != ExitBrokenPipe || stderr != "" {
 				t.Errorf("exit code %d: %q", code, stderr)
 			}
 		})
@@ -70,7 +70,7 @@ func TestReaderThatHasSeenEnough(t *testing.T) {
 	t.Run("does not keep events from being published", func(t *testing.T) {
 		t.Parallel()
 		lines := strings.ReplaceAll(eventLines(1001), "InvoicePaid", "Unread")
-		if code, stderr := leave(t, lines, "publish"); code != exitReaderLeft || stderr != "" {
+		if code, stderr := leave(t, lines, "publish"); code != ExitBrokenPipe || stderr != "" {
 			t.Errorf("exit code %d: %q", code, stderr)
 		}
 		if n := query[int](t, db, eventCount+" WHERE event_type = 'Unread'"); n != 1001 {
@@ -82,8 +82,8 @@ func TestReaderThatHasSeenEnough(t *testing.T) {
 		db := pgtest.Database(t)
 		die(t, db, "boom", insert(t, db, 2)...)
 		var stderr strings.Builder
-		code := run(t.Context(), strings.Fields("dead discard --all --yes --to -"), []string{"DATABASE_URL=" + db.URL}, strings.NewReader(""), leftWriter{}, &stderr)
-		if code != exitFailure || !strings.Contains(stderr.String(), "broken pipe") || !strings.Contains(stderr.String(), "nothing was changed") {
+		code := runCommandLine(t.Context(), strings.Fields("dead discard --all --yes --to -"), []string{"DATABASE_URL=" + db.URL}, strings.NewReader(""), leftWriter{}, &stderr)
+		if code != ExitFailure || !strings.Contains(stderr.String(), "broken pipe") || !strings.Contains(stderr.String(), "nothing was changed") {
 			t.Errorf("exit code %d: %s", code, stderr.String())
 		}
 		if n := query[int](t, db, eventCount); n != 2 {
@@ -116,7 +116,7 @@ func TestClosedOutput(t *testing.T) {
 			cmd := redirected(t, []string{nowhere}, redirection, "run", "--sink", "stdout")
 			stderr := begin(t, cmd)
 			code := exitCode(t, cmd)
-			outcome{code: code, stderr: stderr.String()}.fails(t, exitUsage, "standard output is closed", "--sink discard")
+			outcome{code: code, stderr: stderr.String()}.fails(t, ExitUsage, "standard output is closed", "--sink discard")
 		})
 	}
 	for _, args := range [][]string{{"--sink", "stdout"}, {"--sink", "discard"}} {
@@ -130,7 +130,7 @@ func TestClosedOutput(t *testing.T) {
 			stderr.waitFor(t, contains(`"ready"`))
 			eventually(t, db, 1, published)
 			send(t, cmd, syscall.SIGTERM)
-			if code := exitCode(t, cmd); code != exitClean {
+			if code := exitCode(t, cmd); code != ExitOK {
 				t.Errorf("exit code %d: %s", code, stderr)
 			}
 		})
@@ -148,19 +148,8 @@ func TestClosedOutput(t *testing.T) {
 		}
 		defer reader.Close()
 		defer writer.Close()
-		if isClosed(file) || isClosed(writer) || isClosed(&strings.Builder{}) {
+		if IsClosed(file) || IsClosed(writer) || IsClosed(&strings.Builder{}) {
 			t.Error("one of them counts as closed")
 		}
 	})
-}
-
-func TestWarnKeepsNames(t *testing.T) {
-	t.Parallel()
-	var text strings.Builder
-	a := &app{stderr: &text}
-	a.warn("no worker of database st_db", nil)
-	a.warn("traces_incomplete", nil)
-	if got := text.String(); got != "outbox: no worker of database st_db\noutbox: traces incomplete\n" {
-		t.Error(got)
-	}
 }

@@ -26,7 +26,7 @@ func (d eventDetail) payload(place screen.Screen) string {
 		return text.String()
 	}
 	shown := strings.SplitAfterN(text.String(), "\n", mostPayload+2)[:mostPayload+1]
-	return fmt.Sprintf("%s… %s more: -o json\n", strings.Join(shown, ""), counted(more, "line"))
+	return fmt.Sprintf("%s… %s more: -o json\n", strings.Join(shown, ""), Count(more, "line"))
 }
 
 // MarshalJSON leaves out everything but the event. It adds the payload afterwards, because

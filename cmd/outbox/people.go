@@ -15,8 +15,8 @@ import (
 	"github.com/outbox/outbox/internal/lib/redact"
 )
 
-// people are those who may see the console: their passwords by name. A token has no name.
-type people map[string]consolePassword
+// Passwords are those who may see the console: their passwords by name. A token has no name.
+type Passwords map[string]consolePassword
 
 type consolePassword struct {
 	hash  [sha256.Size]byte
@@ -24,8 +24,8 @@ type consolePassword struct {
 	doubt string // why the line may not mean what its writer thinks
 }
 
-// readPeople reads a password file. Without one there is nobody.
-func readPeople(file string) (list people, err error) {
+// ReadPasswords reads a password file. Without one there is nobody.
+func ReadPasswords(file string) (list Passwords, err error) {
 	if file == "" {
 		return nil, nil
 	}
@@ -34,7 +34,7 @@ func readPeople(file string) (list people, err error) {
 		list, err = parsePeople(text)
 	}
 	if err != nil {
-		return nil, usageErrorf("--console-password-file: %w", redact.FileError(err))
+		return nil, UsageErrorf("--console-password-file: %w", redact.FileError(err))
 	}
 	return list, nil
 }
@@ -42,8 +42,8 @@ func readPeople(file string) (list people, err error) {
 // hashed matches the hashes of htpasswd and crypt.
 var hashed = regexp.MustCompile(`^(\$(apr1|2[abxy]|[156y]|argon2(i|d|id))\$|\{S?SHA\}).{20}`)
 
-func parsePeople(text []byte) (people, error) {
-	list := make(people)
+func parsePeople(text []byte) (Passwords, error) {
+	list := make(Passwords)
 	n := 0
 	for line := range bytes.Lines(text) {
 		n++
@@ -85,7 +85,7 @@ func parsePeople(text []byte) (people, error) {
 
 // allow reports whether a request has a password or the token. The time that it takes says nothing
 // about them. Whoever gives the token has no name: the one that the browser asks for is forgotten.
-func (p people) allow(r *http.Request) bool {
+func (p Passwords) allow(r *http.Request) bool {
 	name, password, _ := r.BasicAuth()
 	if token, ok := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer "); ok {
 		name = ""

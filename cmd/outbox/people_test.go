@@ -11,7 +11,7 @@ import (
 	"github.com/outbox/outbox/internal/testrig/saved"
 )
 
-func (p people) admits(name, password string) bool {
+func (p Passwords) admits(name, password string) bool {
 	r := &http.Request{Header: http.Header{}}
 	r.SetBasicAuth(name, password)
 	return p.allow(r)
@@ -20,7 +20,7 @@ func (p people) admits(name, password string) bool {
 func TestPeopleInEveryForm(t *testing.T) {
 	t.Parallel()
 	for name, form := range saved.Forms("# operators\nana : correct horse\nzoë:battery:staple\n") {
-		p, err := readPeople(saved.File(t, form))
+		p, err := ReadPasswords(saved.File(t, form))
 		if len(p) != 2 || !p.admits("ana", "correct horse") || !p.admits("ana", " correct horse") || !p.admits("zoë", "battery:staple") {
 			t.Errorf("%s: %d people, %v", name, len(p), err)
 		}

@@ -24,8 +24,8 @@ import (
 type sinkSettings struct {
 	given       []string // names of flags
 	types       []string
-	rate        perTime
-	concurrency number
+	rate        Rate
+	concurrency PositiveInt
 	omitKey     bool
 	webhook     sink.WebhookConfig
 }
@@ -81,7 +81,7 @@ var sinkFlags = []sinkFlag{
 		name: "sink-secret-file", noun: "file", example: "receipts=/run/secrets/receipts", webhook: true, secret: true, between: betweenNames,
 		usage: "a `file` with a webhook's own secrets: receipts=/run/secrets/receipts",
 		set: func(s *sinkSettings, value string) error {
-			return addSecretFile(&s.webhook.SecretFiles, &s.webhook.Secrets, value)
+			return AddSecretFile(&s.webhook.SecretFiles, &s.webhook.Secrets, value)
 		},
 	},
 	{
@@ -98,9 +98,9 @@ var sinkFlags = []sinkFlag{
 		name: "sink-format", noun: "format", example: "receipts=structured", webhook: true,
 		usage: "a webhook's own `format` in place of --webhook-format: receipts=structured. A broker has ?format= in its address",
 		set: func(s *sinkSettings, value string) error {
-			format := choice{options: message.Formats}
+			format := Choice{Options: message.Formats}
 			err := format.Set(value)
-			s.webhook.Structured = format.value == "structured"
+			s.webhook.Structured = format.Value == "structured"
 			return err
 		},
 	},
@@ -112,7 +112,7 @@ func (s *sinkSettings) addTypes(list string) error {
 		case t == "":
 			return errors.New("an event type is empty: put one comma between types")
 		case strings.ContainsFunc(t, unicode.IsSpace):
-			return fmt.Errorf("%s has a space: put a comma between types, or * for a space in a type", quoteValue(t))
+			return fmt.Errorf("%s has a space: put a comma between types, or * for a space in a type", Quote(t))
 		}
 		s.types = append(s.types, t)
 	}
@@ -122,7 +122,7 @@ func (s *sinkSettings) addTypes(list string) error {
 func (s *sinkSettings) setAggregateKey(value string) error {
 	send, err := values.Bool(value)
 	if err != nil {
-		return fmt.Errorf("%s is not true or false", quoteValue(value))
+		return fmt.Errorf("%s is not true or false", Quote(value))
 	}
 	s.omitKey = !send
 	return nil
@@ -147,7 +147,7 @@ func (f sinkFlag) quote(text, instead string) string {
 	if f.secret {
 		return instead
 	}
-	return quoteValue(text)
+	return Quote(text)
 }
 
 // perSink has the settings of sinks by their names.
@@ -178,10 +178,10 @@ func (p perSink) set(f sinkFlag, text string) error {
 }
 
 // check refuses settings that no sink would use.
-func (p perSink) check(sinks []namedSink, refuse func(flag, format string, args ...any)) {
+func (p perSink) check(sinks []Named, refuse func(flag, format string, args ...any)) {
 	var names []string
 	for _, s := range sinks {
-		names = append(names, s.subscriber)
+		names = append(names, s.Name)
 	}
 	for _, name := range slices.Sorted(maps.Keys(p)) {
 		for _, t := range p[name].types {
@@ -237,7 +237,7 @@ func (s sinkSettings) over(c sink.WebhookConfig) sink.WebhookConfig {
 }
 
 // subscribe subscribes a sink to its types. timeout is that of --handler-timeout.
-func (s sinkSettings) subscribe(worker *outbox.Worker, to namedSink, timeout time.Duration) error {
+func (s sinkSettings) subscribe(worker *outbox.Worker, to Named, timeout time.Duration) error {
 	var options []outbox.SubscribeOption
 	if s.types != nil { // also received events, if it is "*"
 		options = append(options, outbox.WithReceived(true))
@@ -247,7 +247,7 @@ func (s sinkSettings) subscribe(worker *outbox.Worker, to namedSink, timeout tim
 		options = append(options, outbox.WithTimeout(timeout+time.Second))
 	}
 	if s.has("sink-rate") {
-		options = append(options, outbox.WithRate(int(s.rate.events), time.Duration(s.rate.per)))
+		options = append(options, outbox.WithRate(int(s.rate.Events), time.Duration(s.rate.Per)))
 	}
 	if s.has("sink-concurrency") {
 		options = append(options, outbox.WithConcurrency(int(s.concurrency)))
@@ -257,8 +257,8 @@ func (s sinkSettings) subscribe(worker *outbox.Worker, to namedSink, timeout tim
 		handler = sink.WithoutAggregateKey(handler)
 	}
 	for _, t := range s.patterns() {
-		if err := worker.Subscribe(t, to.subscriber, handler, options...); err != nil {
-			return &usageError{err}
+		if err := worker.Subscribe(t, to.Name, handler, options...); err != nil {
+			return UsageError(err)
 		}
 	}
 	return nil

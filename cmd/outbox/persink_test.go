@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/outbox/outbox/internal/lib/signature"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
@@ -93,31 +92,11 @@ func TestWrongSettingsPerSink(t *testing.T) {
 		"--sink-token-file=a=sesame":       "no such file",
 	} {
 		o := execute(t, "", nil, "run", "--database-url", "postgres://127.0.0.1:1/d", "--sink", "a=http://127.0.0.1:1 discard", flag)
-		o.fails(t, exitUsage, want)
+		o.fails(t, ExitUsage, want)
 		if strings.Contains(o.stderr, "sesame") {
 			t.Errorf("%s shows the secret: %s", flag, o.stderr)
 		}
 	}
-}
-
-func FuzzRate(f *testing.F) {
-	known := map[string]time.Duration{
-		"20/s": time.Second, "20/min": time.Minute, "20/10s": 10 * time.Second, "20/d": 24 * time.Hour, "20/hour": time.Hour,
-		"0/s": 0, "20/": 0, "/s": 0, "20/0s": 0, "20/-1s": 0, "0.5/s": 0,
-	}
-	for text := range known {
-		f.Add(text)
-	}
-	f.Fuzz(func(t *testing.T, text string) {
-		var r perTime
-		err := r.Set(text)
-		if err == nil && (r.events <= 0 || r.per <= 0) {
-			t.Errorf("%q is %+v", text, r)
-		}
-		if want, ok := known[text]; ok && ((err == nil) != (want > 0) || err == nil && r != perTime{20, duration(want)}) {
-			t.Errorf("%q is %+v, %v", text, r, err)
-		}
-	})
 }
 
 func TestAggregateKeyPerSink(t *testing.T) {
@@ -137,12 +116,19 @@ func TestAggregateKeyPerSink(t *testing.T) {
 		args = append(args, "--sink", name+"="+server.URL+"/"+name)
 	}
 	o := outboxOn(t, db, args...)
-	if o.code != exitClean || !strings.Contains(o.stdout, "OrderPaid") || strings.Contains(o.stdout, "ord_9s6XK") {
+	if o.code != ExitOK || !strings.Contains(o.stdout, "OrderPaid") || strings.Contains(o.stdout, "ord_9s6XK") {
 		t.Errorf("%+v", o)
 	}
 	if got := slices.Sorted(strings.FieldsSeq(seen.String())); !slices.Equal(got, []string{"/a", "/b"}) {
 		t.Errorf("%s got the key, want /a and /b", got)
 	}
-	outboxOn(t, db, "run", "--sink", "stdout", "--sink-aggregate-key", "stdout=hashed").fails(t, exitUsage, `"hashed" is not true or false`)
-	outboxOn(t, db, "run", "--sink", "stdout", "--sink-aggregate-key", "other=false").fails(t, exitUsage, `there is no sink "other"`)
+	outboxOn(t, db, "run", "--sink", "stdout", "--sink-aggregate-key", "stdout=hashed").fails(t, ExitUsage, `"hashed" is not true or false`)
+	outboxOn(t, db, "run", "--sink", "stdout", "--sink-aggregate-key", "other=false").fails(t, ExitUsage, `there is no sink "other"`)
+}
+
+func TestWrongListsForEachSink(t *testing.T) {
+	t.Parallel()
+	for types, want := range map[string]string{"a=A B": "put a comma", "a=A,b=B": "put a space"} {
+		execute(t, "", nil, "run", "--sink", "a=discard,b=discard", "--sink-types", types).fails(t, ExitUsage, want)
+	}
 }

@@ -1,18 +1,12 @@
 package main
 
 import (
-	"bufio"
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
-	"io"
-	"math"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/spf13/cobra"
@@ -21,11 +15,10 @@ import (
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/internal/lib/input"
-	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
-func newPublishCommand(a *app) *cobra.Command {
+func NewPublishCommand(app *App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "publish",
 		Short: "Publish one event, or many from standard input",
@@ -42,43 +35,43 @@ If TRACEPARENT is set, the events belong to that trace.`,
   tail -n +501 events.ndjson | outbox publish          go on from line 501`,
 	}
 	var message *outbox.Message // nil: read standard input
-	var how exporting
-	describe := messageFlags(cmd, a.warnOnce())
-	a.completeFlag(cmd, "type", eventTypes)
-	a.completeFlag(cmd, "aggregate-type", aggregateTypes)
+	var how Config
+	describe := messageFlags(cmd, warnOnce(app))
+	Flag(app, cmd, "type", EventTypes)
+	Flag(app, cmd, "aggregate-type", AggregateTypes)
 	check := func(cmd *cobra.Command, _ []string) (err error) {
 		var tracesErr error
 		message, err = describe()
-		how, tracesErr = a.tracesWanted()
-		if err == nil && message == nil && screen.IsTerminal(a.stdin) {
-			err = usageErrorf("nothing to publish: describe an event with flags, or send lines to standard input (see `outbox publish --help`)")
+		how, tracesErr = ReadConfig(app)
+		if err == nil && message == nil && screen.IsTerminal(app.Stdin) {
+			err = UsageErrorf("nothing to publish: describe an event with flags, or send lines to standard input (see `outbox publish --help`)")
 		}
 		return errors.Join(err, tracesErr)
 	}
-	return onDatabase(a, cmd, check, func(ctx context.Context, addr *address) error {
-		spans, err := openTraces(ctx, how, a.warn)
+	return OnDatabase(app, cmd, check, func(ctx context.Context, target *Target) error {
+		spans, err := OpenTraces(ctx, how, app.Warn)
 		if err != nil {
 			return err
 		}
-		defer spans.close()
-		conn, err := addr.connect(ctx)
+		defer spans.Close()
+		conn, err := target.Connect(ctx)
 		if err != nil {
 			return err
 		}
-		defer closeConn(ctx, conn)
-		ctx = spans.publishing(ctx, a.environment)
+		defer CloseConn(ctx, conn)
+		ctx = spans.PublishContext(ctx, app.Env)
 		if message == nil {
-			return a.publishLines(ctx, conn)
+			return publishLines(ctx, app, conn)
 		}
 		// Not interrupted: nobody would know whether it was committed.
 		id, err := publishOne(context.WithoutCancel(ctx), conn, *message)
 		if invalid, ok := errors.AsType[*outbox.InvalidMessageError](err); ok {
-			return usageErrorf("%s", problems(invalid.Fields, invalid.Fields[0].Index, messageFlag))
+			return UsageErrorf("%s", problems(invalid.Fields, invalid.Fields[0].Index, messageFlag))
 		}
 		if err != nil {
 			return err
 		}
-		return a.printf("%d\n", id)
+		return app.Printf("%d\n", id)
 	})
 }
 
@@ -92,9 +85,9 @@ func publishOne(ctx context.Context, conn *pgx.Conn, message outbox.Message) (id
 }
 
 // warnOnce returns a function that prints only its first warning: each line of a file can have one.
-func (a *app) warnOnce() func(text string) {
+func warnOnce(app *App) func(text string) {
 	var once sync.Once
-	return func(text string) { once.Do(func() { a.warn(text, nil) }) }
+	return func(text string) { once.Do(func() { app.Warn(text, nil) }) }
 }
 
 // messageFlag returns the flag for a field of a message.
@@ -107,7 +100,7 @@ func messageFlag(field string) string {
 func messageFlags(cmd *cobra.Command, warn func(string)) func() (*outbox.Message, error) {
 	var d description
 	var data string
-	version := number(1)
+	version := PositiveInt(1)
 	flags := cmd.Flags()
 	flags.StringVar(&d.AggregateType, "aggregate-type", "", "what the event is about, such as invoice")
 	flags.StringVar(&d.AggregateID, "aggregate-id", "", "which one: its own `KEY`, or a UUID")
@@ -123,7 +116,7 @@ func messageFlags(cmd *cobra.Command, warn func(string)) func() (*outbox.Message
 		return pflag.NormalizedName(name)
 	})
 	names := []string{"aggregate-type", "aggregate-id", "type", "data", "version", "correlation-id", "causation-id"}
-	onlyAsFlags(flags, names...)
+	MarkFlagOnly(flags, names...)
 	return func() (*outbox.Message, error) {
 		if !slices.ContainsFunc(names, flags.Changed) {
 			return nil, nil
@@ -136,104 +129,8 @@ func messageFlags(cmd *cobra.Command, warn func(string)) func() (*outbox.Message
 		}
 		message, wrong := d.message(warn)
 		if len(wrong) > 0 {
-			return nil, usageErrorf("%s", problems(wrong, 0, messageFlag))
+			return nil, UsageErrorf("%s", problems(wrong, 0, messageFlag))
 		}
 		return &message, nil
 	}
-}
-
-// publishLines publishes the events on standard input.
-func (a *app) publishLines(ctx context.Context, conn *pgx.Conn) error {
-	p := &linePublisher{
-		publish: func(ctx context.Context, messages []outbox.Message) (ids []int64, err error) {
-			err = pgsession.Within(ctx, conn, pgsession.Writing, func(tx pgx.Tx) (err error) {
-				ids, err = outbox.PublishBatch(ctx, tx, messages)
-				return err
-			})
-			return ids, err
-		},
-		out:  bufio.NewWriter(a.stdout),
-		next: 1,
-	}
-	if screen.IsTerminal(a.stderr) {
-		p.progress = &progress{w: a.stderr, began: time.Now()}
-	}
-	err := p.run(ctx, newBatches(ctx, a.stdin, a.warnOnce()))
-	p.progress.show(p.published, time.Now(), "\n")
-	if err == nil && p.published == 0 {
-		a.warn("nothing was published: standard input had no events", nil)
-	}
-	return err
-}
-
-// linePublisher publishes batches in order, and remembers how far it has come.
-type linePublisher struct {
-	publish   func(context.Context, []outbox.Message) ([]int64, error)
-	out       *bufio.Writer
-	progress  *progress // nil: none
-	published int
-	next      int   // the first line that is not published
-	unread    error // nobody reads the ids any more
-}
-
-func (p *linePublisher) run(ctx context.Context, b batches) error {
-	for {
-		batch, err := b.next(ctx)
-		if err != nil {
-			return p.stopped(ctx, err)
-		}
-		if len(batch.messages) == 0 {
-			return p.unread
-		}
-		// Not interrupted: nobody would know whether the batch was committed.
-		ids, err := p.publish(context.WithoutCancel(ctx), batch.messages)
-		if err != nil {
-			return p.stopped(ctx, batch.failed(err))
-		}
-		p.published += len(ids)
-		p.next = batch.last() + 1
-		if err := p.print(ids); readerLeft(err) {
-			p.unread = err // the other events are published all the same
-		} else if err != nil {
-			return p.stopped(ctx, err)
-		}
-		p.progress.show(p.published, time.Now(), "")
-	}
-}
-
-func (p *linePublisher) print(ids []int64) error {
-	for _, id := range ids {
-		_, _ = p.out.Write(strconv.AppendInt(p.out.AvailableBuffer(), id, 10)) // Flush returns the error
-		_ = p.out.WriteByte('\n')
-	}
-	return outputError(p.out.Flush())
-}
-
-// stopped adds to an error how to go on.
-func (p *linePublisher) stopped(ctx context.Context, err error) error {
-	if errors.Is(err, ctx.Err()) {
-		err = errors.New("interrupted")
-	}
-	if p.published == 0 {
-		return fmt.Errorf("%w; nothing was published", err)
-	}
-	return fmt.Errorf("%w; published %s before that: go on from line %d", err, counted(p.published, "event"), p.next)
-}
-
-// progress is a line on a terminal that counts published events. A nil one shows nothing.
-type progress struct {
-	w            io.Writer
-	began, shown time.Time
-}
-
-// show rewrites the line in place, at most ten times a second. It always does so if it has an end.
-func (p *progress) show(published int, now time.Time, end string) {
-	const every = 100 * time.Millisecond
-	if p == nil || end == "" && now.Sub(p.shown) < every {
-		return
-	}
-	p.shown = now
-	elapsed := now.Sub(p.began)
-	rate := float64(published) / max(elapsed.Seconds(), 1e-3)
-	fmt.Fprintf(p.w, "\rpublished %s in %s (%s a second)\x1b[K%s", counted(published, "event"), elapsed.Round(every), words.Count(int64(math.Round(rate))), end)
 }

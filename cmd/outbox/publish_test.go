@@ -1,16 +1,11 @@
 package main
 
 import (
-	"context"
 	"errors"
-	"fmt"
 	"io"
 	"strings"
 	"testing"
 
-	"github.com/jackc/pgx/v5/pgconn"
-
-	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -59,7 +54,7 @@ func TestPublishOne(t *testing.T) {
 	} {
 		t.Run("refuses "+name, func(t *testing.T) {
 			t.Parallel()
-			outboxOn(t, db, append(event, tt.args...)...).fails(t, exitUsage, tt.want)
+			outboxOn(t, db, append(event, tt.args...)...).fails(t, ExitUsage, tt.want)
 		})
 	}
 	t.Run("takes what looks like an envelope where it is meant so, or is none", func(t *testing.T) {
@@ -120,7 +115,7 @@ func TestPublishLines(t *testing.T) {
 				db := pgtest.Database(t)
 				stdin := eventLines(1150) + tt.bad + eventLine(1152)
 				o := publish(t, db, stdin)
-				if o.code != exitFailure || len(strings.Fields(o.stdout)) != 1000 {
+				if o.code != ExitFailure || len(strings.Fields(o.stdout)) != 1000 {
 					t.Errorf("exit code %d, %d ids", o.code, len(strings.Fields(o.stdout)))
 				}
 				want := "; published 1,000 events before that: go on from line 1001\n"
@@ -136,7 +131,7 @@ func TestPublishLines(t *testing.T) {
 	t.Run("nothing is published of a bad first batch", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		publish(t, db, eventLines(2)+`{"n":1}`+"\n").fails(t, exitFailure, `line 3: unknown field "n"; nothing was published`)
+		publish(t, db, eventLines(2)+`{"n":1}`+"\n").fails(t, ExitFailure, `line 3: unknown field "n"; nothing was published`)
 		if n := query[int](t, db, eventCount); n != 0 {
 			t.Errorf("%d events", n)
 		}
@@ -144,29 +139,22 @@ func TestPublishLines(t *testing.T) {
 	t.Run("a line without data is named", func(t *testing.T) {
 		t.Parallel()
 		line := strings.Replace(eventLine(2), `,"data":{"n":2}`, "", 1)
-		publish(t, pgtest.Database(t), eventLine(1)+line).fails(t, exitFailure, "line 2: data is missing")
+		publish(t, pgtest.Database(t), eventLine(1)+line).fails(t, ExitFailure, "line 2: data is missing")
 	})
 	t.Run("a line whose data is a whole envelope is named, unless it has a version", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		line := strings.Replace(eventLine(2), `{"n":2}`, `{"version":1,"data":{"n":2}}`, 1)
-		publish(t, db, eventLine(1)+line).fails(t, exitFailure,
+		publish(t, db, eventLine(1)+line).fails(t, ExitFailure,
 			`line 2: data is a whole envelope: give only what is in its "data", or add a version if you mean it; nothing was published`)
 		publish(t, db, strings.Replace(line, `"data":`, `"version":1,"data":`, 1)).succeeds(t)
-	})
-	t.Run("one event is not several", func(t *testing.T) {
-		t.Parallel()
-		p := &linePublisher{published: 1, next: 2}
-		if err := p.stopped(t.Context(), io.ErrUnexpectedEOF); !strings.HasSuffix(err.Error(), "; published 1 event before that: go on from line 2") {
-			t.Errorf("%v", err)
-		}
 	})
 	t.Run("an error of the database names the lines", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		execSQL(t, db, "ALTER TABLE events.outbox ADD CHECK (payload -> 'data' ->> 'n' <> '502')")
 		o := publish(t, db, eventLines(600))
-		if o.code != exitFailure || !strings.Contains(o.stderr, "lines 501 to 600: ") || !strings.Contains(o.stderr, "; published 500 events before that: go on from line 501\n") {
+		if o.code != ExitFailure || !strings.Contains(o.stderr, "lines 501 to 600: ") || !strings.Contains(o.stderr, "; published 500 events before that: go on from line 501\n") {
 			t.Errorf("%d: %s", o.code, o.stderr)
 		}
 	})
@@ -175,7 +163,7 @@ func TestPublishLines(t *testing.T) {
 		db := pgtest.Database(t)
 		for _, stdin := range []string{"", "\n", "\ufeff"} {
 			o := publish(t, db, stdin)
-			if o != (outcome{exitClean, "", "outbox: nothing was published: standard input had no events\n"}) {
+			if o != (outcome{ExitOK, "", "outbox: nothing was published: standard input had no events\n"}) {
 				t.Errorf("%q: %+v", stdin, o)
 			}
 		}
@@ -191,38 +179,19 @@ func TestPublishLines(t *testing.T) {
 		}
 		r.stdout.waitFor(t, lines(2))
 		r.stop()
-		if code := r.ends(t); code != exitFailure {
+		if code := r.ends(t); code != ExitFailure {
 			t.Errorf("exit code %d", code)
 		}
 		if text := r.stderr.String(); text != "outbox: interrupted; published 2 events before that: go on from line 3\n" {
 			t.Errorf("%q", text)
 		}
 	})
-	t.Run("a batch whose commit is unknown is said to be", func(t *testing.T) {
-		t.Parallel()
-		p := &linePublisher{publish: func(context.Context, []outbox.Message) ([]int64, error) {
-			return nil, fmt.Errorf("publish batch: %w", io.ErrUnexpectedEOF)
-		}}
-		ctx, cancel := context.WithCancel(t.Context())
-		defer cancel()
-		err := p.run(ctx, newBatches(ctx, strings.NewReader("\n"+eventLines(3)), unheard))
-		if err == nil || !strings.HasPrefix(err.Error(), "the server did not confirm lines 2 to 4: check whether they were published before you repeat them: ") {
-			t.Errorf("%v", err)
-		}
-	})
-	t.Run("one that the server refused is not", func(t *testing.T) {
-		t.Parallel()
-		b := &batch{numbers: []int{2, 3, 4}}
-		if err := b.failed(&pgconn.PgError{Code: "57014"}); !strings.HasPrefix(err.Error(), "lines 2 to 4: ") {
-			t.Errorf("%v", err)
-		}
-	})
 	t.Run("ends where its ids cannot be printed", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		var stderr strings.Builder
-		code := run(t.Context(), []string{"publish"}, []string{"DATABASE_URL=" + db.URL}, strings.NewReader(eventLines(501)), brokenWriter{}, &stderr)
-		if code != exitFailure || stderr.String() != "outbox: write to standard output: broken; published 500 events before that: go on from line 501\n" {
+		code := runCommandLine(t.Context(), []string{"publish"}, []string{"DATABASE_URL=" + db.URL}, strings.NewReader(eventLines(501)), brokenWriter{}, &stderr)
+		if code != ExitFailure || stderr.String() != "outbox: write to standard output: broken; published 500 events before that: go on from line 501\n" {
 			t.Errorf("%d: %s", code, stderr.String())
 		}
 	})

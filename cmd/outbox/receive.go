@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -15,7 +14,6 @@ import (
 
 	"github.com/outbox/outbox/inbox"
 	"github.com/outbox/outbox/internal/pg/pgnames"
-	"github.com/outbox/outbox/internal/pg/pgsession"
 	"github.com/outbox/outbox/sink"
 )
 
@@ -31,10 +29,10 @@ type receiveFlags struct {
 	listen      string
 	from        string
 	secretFiles []string
-	maxBody     size
+	maxBody     ByteSize
 }
 
-func newReceiveCommand(a *app) *cobra.Command {
+func NewReceiveCommand(app *App) *cobra.Command {
 	f := receiveFlags{maxBody: inbox.DefaultMaxBytes}
 	cmd := &cobra.Command{
 		Use:   "receive --listen [HOST]:PORT | --from URL",
@@ -52,7 +50,7 @@ Without a secret, anybody who can reach the address can send events. So it must 
 	}
 	flags := cmd.Flags()
 	flags.Func("listen", "take events over HTTP at this `host:port`. Without a host, only this machine can reach it", func(s string) (err error) {
-		f.listen, err = parseAdminAddress(s)
+		f.listen, err = ParseAddress(s)
 		return err
 	})
 	flags.StringVar(&f.from, "from", "", "take events from the broker at this `URL`")
@@ -62,49 +60,49 @@ Without a secret, anybody who can reach the address can send events. So it must 
 
 	var cfg inbox.Config
 	check := func(*cobra.Command, []string) (err error) {
-		cfg, err = f.secrets(a)
-		return errors.Join(err, f.check(a))
+		cfg, err = f.secrets(app)
+		return errors.Join(err, f.check(app))
 	}
-	return onDatabase(a, cmd, check, func(ctx context.Context, addr *address) error { return f.receive(ctx, a, addr, cfg) })
+	return OnDatabase(app, cmd, check, func(ctx context.Context, target *Target) error { return f.receive(ctx, app, target, cfg) })
 }
 
-func (f *receiveFlags) check(a *app) error {
+func (f *receiveFlags) check(app *App) error {
 	switch {
 	case f.listen == "" && f.from == "":
-		return usageErrorf("receive needs --listen, such as :8080, or --from with the address of a broker")
+		return UsageErrorf("receive needs --listen, such as :8080, or --from with the address of a broker")
 	case f.listen == "" && len(f.secretFiles) > 0:
-		return usageErrorf("%s is only for --listen", a.spelled("secret-file"))
-	case f.listen != "" && len(f.secretFiles) == 0 && !isLoopback(f.listen):
-		return usageErrorf("others can reach %s: give --secret-file, or an address of this machine such as :8080", f.listen)
+		return UsageErrorf("%s is only for --listen", app.FlagSource("secret-file"))
+	case f.listen != "" && len(f.secretFiles) == 0 && !IsLoopback(f.listen):
+		return UsageErrorf("others can reach %s: give --secret-file, or an address of this machine such as :8080", f.listen)
 	}
 	return nil
 }
 
 // secrets returns a configuration with the secrets.
-func (f *receiveFlags) secrets(a *app) (cfg inbox.Config, err error) {
+func (f *receiveFlags) secrets(app *App) (cfg inbox.Config, err error) {
 	for _, name := range f.secretFiles {
-		if err := addSecretFile(&cfg.SecretFiles, &cfg.Secrets, name); err != nil {
-			return cfg, usageErrorf("%s: %w", a.spelled("secret-file"), err)
+		if err := AddSecretFile(&cfg.SecretFiles, &cfg.Secrets, name); err != nil {
+			return cfg, UsageErrorf("%s: %w", app.FlagSource("secret-file"), err)
 		}
 	}
 	return cfg, nil
 }
 
 // receive receives until ctx ends.
-func (f *receiveFlags) receive(ctx context.Context, a *app, addr *address, cfg inbox.Config) error {
-	log := newLogger(a.stderr, "info", "auto")
+func (f *receiveFlags) receive(ctx context.Context, app *App, target *Target, cfg inbox.Config) error {
+	log := NewLogger(app.Stderr, "info", "auto")
 	var source sink.Source
 	if f.from != "" {
 		var err error
-		source, err = sink.ParseSource(f.from, sink.SourceOptions{Database: addr.database(), Log: log, Schemes: schemes})
+		source, err = sink.ParseSource(f.from, sink.SourceOptions{Database: target.Database(), Log: log, Schemes: BrokerSchemes})
 		if err != nil {
-			return usageErrorf("%s: %w", a.spelled("from"), err)
+			return UsageErrorf("%s: %w", app.FlagSource("from"), err)
 		}
 	}
-	if err := addr.withOutbox(ctx, queryTimeout, canReceive); err != nil {
+	if err := target.WithOutbox(ctx, QueryTimeout, canReceive); err != nil {
 		return err
 	}
-	pool, err := addr.receiverPool(ctx)
+	pool, err := receiverPool(ctx, target)
 	if err != nil {
 		return err
 	}
@@ -114,7 +112,7 @@ func (f *receiveFlags) receive(ctx context.Context, a *app, addr *address, cfg i
 	cfg.Log = log
 	in, err := inbox.New(cfg)
 	if err != nil {
-		return &usageError{err}
+		return UsageError(err)
 	}
 	if f.listen != "" {
 		stop, err := f.serve(ctx, in, pool, len(f.secretFiles) > 0, log)
@@ -139,7 +137,7 @@ func (f *receiveFlags) serve(ctx context.Context, in http.Handler, pool *pgxpool
 	})
 	mux.HandleFunc("GET /livez", func(http.ResponseWriter, *http.Request) {})
 	mux.Handle("GET /readyz", &databaseProbe{pool: pool})
-	bound, stop, err := serve(ctx, f.listen, mux, log)
+	bound, stop, err := Start(ctx, f.listen, mux, log)
 	if err != nil {
 		return nil, fmt.Errorf("--listen: %w", err)
 	}
@@ -147,53 +145,9 @@ func (f *receiveFlags) serve(ctx context.Context, in http.Handler, pool *pgxpool
 	return stop, nil
 }
 
-// databaseProbe answers whether the database takes events. It asks at most once a second: anybody
-// can send requests, and events need the same few connections.
-type databaseProbe struct {
-	pool *pgxpool.Pool
-
-	mu  sync.Mutex
-	at  time.Time
-	err error
-}
-
-func (p *databaseProbe) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
-	if err := p.check(); err != nil {
-		http.Error(w, err.Error(), http.StatusServiceUnavailable)
-	}
-}
-
-func (p *databaseProbe) check() error {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if time.Since(p.at) >= time.Second {
-		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
-		defer cancel()
-		p.err = p.ask(ctx)
-		p.at = time.Now()
-	}
-	return p.err
-}
-
-func (p *databaseProbe) ask(ctx context.Context) error {
-	var readOnly, may bool
-	err := pgsession.Statements(p.pool).QueryRow(ctx, `SELECT current_setting('transaction_read_only')::boolean,
-		has_any_column_privilege('events.outbox', 'INSERT') AND has_any_column_privilege('events.outbox_received', 'INSERT')`).Scan(&readOnly, &may)
-	switch {
-	case err != nil: // which may name the server, and others can read this
-		return errors.New("the database does not answer")
-	case readOnly:
-		p.pool.Reset() // a new connection may lead to the primary
-		return errors.New("the database is read-only")
-	case !may:
-		return errors.New("the role may not insert events: see docs/roles.md")
-	}
-	return nil
-}
-
 // canReceive returns an error if the schema is from before there was an inbox.
 func canReceive(ctx context.Context, conn *pgx.Conn) error {
-	_, version, err := readSchema(ctx, queries(conn))
+	_, version, err := ReadSchema(ctx, Queries(conn))
 	if err == nil && version < receivedSchema {
 		err = fmt.Errorf("the outbox schema has version %d, and receiving needs %d: run `outbox migrate up`", version, receivedSchema)
 	}
@@ -201,8 +155,8 @@ func canReceive(ctx context.Context, conn *pgx.Conn) error {
 }
 
 // receiverPool returns a small pool: the inbox stores many events at once.
-func (addr *address) receiverPool(ctx context.Context) (*pgxpool.Pool, error) {
-	config := addr.config.Copy()
+func receiverPool(ctx context.Context, target *Target) (*pgxpool.Pool, error) {
+	config := target.Config.Copy()
 	config.MaxConns = 2
 	config.MinConns = 0
 	config.MinIdleConns = 0

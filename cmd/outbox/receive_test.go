@@ -67,7 +67,7 @@ func TestReceiveCommand(t *testing.T) {
 		return err
 	})
 	receiver.stop()
-	if code := receiver.ends(t); code != exitClean {
+	if code := receiver.ends(t); code != ExitOK {
 		t.Errorf("exit code %d: %s", code, receiver.stderr)
 	}
 }
@@ -110,13 +110,13 @@ func TestReceiverReadiness(t *testing.T) {
 func TestReceiveRefuses(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	outboxOn(t, db, "receive").fails(t, exitUsage, "needs --listen")
-	outboxOn(t, db, "receive", "--listen", "0.0.0.0:0").fails(t, exitUsage, "give --secret-file")
-	outboxOn(t, db, "receive", "--listen", ":0", "--secret-file", "/dev/null").fails(t, exitUsage, "holds no secret")
-	outboxOn(t, db, "receive", "--from", "ftp://localhost").fails(t, exitUsage, "unknown source")
-	outboxOn(t, db, "receive", "--from", "nats://localhost", "--secret-file", "/dev/null").fails(t, exitUsage, "is only for --listen")
+	outboxOn(t, db, "receive").fails(t, ExitUsage, "needs --listen")
+	outboxOn(t, db, "receive", "--listen", "0.0.0.0:0").fails(t, ExitUsage, "give --secret-file")
+	outboxOn(t, db, "receive", "--listen", ":0", "--secret-file", "/dev/null").fails(t, ExitUsage, "holds no secret")
+	outboxOn(t, db, "receive", "--from", "ftp://localhost").fails(t, ExitUsage, "unknown source")
+	outboxOn(t, db, "receive", "--from", "nats://localhost", "--secret-file", "/dev/null").fails(t, ExitUsage, "is only for --listen")
 	if _, err := db.Pool.Exec(t.Context(), "CREATE OR REPLACE FUNCTION events.outbox_schema_version() RETURNS INTEGER LANGUAGE sql AS 'SELECT 14'"); err != nil {
 		t.Fatal(err)
 	}
-	outboxOn(t, db, "receive", "--listen", ":0").fails(t, exitFailure, "run `outbox migrate up`")
+	outboxOn(t, db, "receive", "--listen", ":0").fails(t, ExitFailure, "run `outbox migrate up`")
 }

@@ -25,13 +25,13 @@ func TestGroupRenameAndForget(t *testing.T) {
 	db := pgtest.Database(t)
 	do := func(line string) outcome { return outboxOn(t, db, arguments(line)...) }
 	do("migrate up").succeeds(t)
-	do("group forget billing").fails(t, exitFailure, "no worker has run yet")
-	do("group rename billing").fails(t, exitUsage, "give GROUP and NEW-NAME")
-	do("group rename '' Billing").fails(t, exitUsage, `"Billing" is no name for a group`)
+	do("group forget billing").fails(t, ExitFailure, "no worker has run yet")
+	do("group rename billing").fails(t, ExitUsage, "give GROUP and NEW-NAME")
+	do("group rename '' Billing").fails(t, ExitUsage, `"Billing" is no name for a group`)
 	worker := startWorker(t, db, "--sink", "out=stdout")
 	insert(t, db, 1)
 	worker.stdout.waitFor(t, lines(1))
-	do("group rename '' billing").fails(t, exitFailure, "a worker of the group is running")
+	do("group rename '' billing").fails(t, ExitFailure, "a worker of the group is running")
 	worker.stop()
 	worker.ends(t)
 
@@ -39,14 +39,14 @@ func TestGroupRenameAndForget(t *testing.T) {
 	if o := do("group rename '' billing").succeeds(t); o.stdout != "the subscribers are now billing/out\nstart their workers with --group billing\n" {
 		t.Error(o.stdout)
 	}
-	for range migrations.Latest - groupsVersion {
+	for range migrations.Latest - GroupsVersion {
 		do("migrate down").succeeds(t)
 	}
-	do("migrate down").fails(t, exitFailure, "would lose the progress of these groups: billing")
-	do("group forget billing").fails(t, exitFailure, "group billing has yet to get 2 events", "--yes")
-	do("subscriber forget billing/out").fails(t, exitFailure, "billing/out has yet to get 2 events", "--yes")
+	do("migrate down").fails(t, ExitFailure, "would lose the progress of these groups: billing")
+	do("group forget billing").fails(t, ExitFailure, "group billing has yet to get 2 events", "--yes")
+	do("subscriber forget billing/out").fails(t, ExitFailure, "billing/out has yet to get 2 events", "--yes")
 	do("group forget billing --yes").succeeds(t)
-	for range migrations.Latest - groupsVersion {
+	for range migrations.Latest - GroupsVersion {
 		do("migrate down").succeeds(t)
 	}
 	do("migrate down").succeeds(t)
@@ -60,7 +60,7 @@ func TestForgottenGroupsHoldNothingBack(t *testing.T) {
 		INSERT INTO events.outbox_subscriber (name, group_name, since) VALUES ('old', '', 'infinity'), ('gone/a', 'gone', '-infinity');
 		UPDATE events.outbox SET retry_count = 10, next_retry_at = 'infinity' WHERE id = 1`)
 	startWorker(t, db, "--group", "search", "--sink", "stdout").stdout.waitFor(t, lines(2))
-	outboxOn(t, db, "group", "forget", "").fails(t, exitFailure, "2 events, and has 1 dead letter")
+	outboxOn(t, db, "group", "forget", "").fails(t, ExitFailure, "2 events, and has 1 dead letter")
 	for _, name := range []string{"", "gone"} {
 		outboxOn(t, db, "group", "forget", name, "--yes").succeeds(t)
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 )
 
-func newResendCommand(a *app) *cobra.Command {
+func newResendCommand(app *App) *cobra.Command {
 	s := &selection{states: []admin.State{admin.Published}}
 	cmd := &cobra.Command{
 		Use:   "resend [ID …]",
@@ -28,7 +28,7 @@ To send the past in order, use ` + "`outbox subscriber replay`.",
 		Example: `  outbox events resend 4711 --subscriber receipts
   outbox events resend --type InvoicePaid --newer-than 2h --wait`,
 	}
-	changing(a, cmd, s, change{
+	changing(app, cmd, s, change{
 		verb: "resend", waits: true,
 		do: func(ctx context.Context, conn *pgx.Conn, s *selection) (changed, error) {
 			done, err := admin.Resend(ctx, conn, s.events(), s.filter.Subscriber, s.order())
@@ -37,9 +37,9 @@ To send the past in order, use ` + "`outbox subscriber replay`.",
 			case err != nil:
 				return changed{}, err
 			default:
-				return changed{}, a.printf("no subscriber gets these events, or they are on their way already: nothing to do\n")
+				return changed{}, app.Printf("no subscriber gets these events, or they are on their way already: nothing to do\n")
 			}
-			return changed{done.Parts, done.Action}, errors.Join(err, a.printf("sending %s again\n", counted(done.Parts, "event")))
+			return changed{done.Parts, done.Action}, errors.Join(err, app.Printf("sending %s again\n", Count(done.Parts, "event")))
 		},
 	})
 	cmd.Flag("subscriber").Usage = "send the events only to the subscriber `NAME`"
@@ -73,7 +73,7 @@ func checkHandled(ctx context.Context, conn *pgx.Conn, subscriber string, ids []
 	if !ok {
 		return err
 	}
-	receivers, err := queries(conn).ReceiversOf(ctx, eventsdb.ReceiversOfParams{Ids: ids, Subscriber: subscriber})
+	receivers, err := Queries(conn).ReceiversOf(ctx, eventsdb.ReceiversOfParams{Ids: ids, Subscriber: subscriber})
 	if err != nil {
 		return fmt.Errorf("find handled events: %w", err)
 	}
@@ -84,28 +84,4 @@ func checkHandled(ctx context.Context, conn *pgx.Conn, subscriber string, ids []
 		return wrong
 	}
 	return nil
-}
-
-func newPassCommand(a *app) *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "pass [ID …]",
-		Short: "Give up failing events, so that later ones of their aggregates pass",
-		Long: `Make dead letters of events that fail, so that the later events of their aggregates need not wait for them any longer.
-
-` + "`outbox events retry`" + ` sends a dead letter later, after the events that passed it. If order matters to the receiver, fix the
-cause instead.`,
-		Example: `  outbox events show 4711                what fails, and how many events wait for it
-  outbox events pass 4711`,
-	}
-	stateFlag(cmd, "", "only events in this state; no others can be given up", admin.Retrying)
-	return changing(a, cmd, &selection{states: []admin.State{admin.Retrying}}, change{
-		verb: "give up",
-		do: func(ctx context.Context, conn *pgx.Conn, s *selection) (changed, error) {
-			n, err := admin.Pass(ctx, conn, s.parts, s.order())
-			if n == 0 && err != nil {
-				return changed{}, err
-			}
-			return changed{events: n}, errors.Join(err, a.printf("gave up %s%s; later events of the same aggregates go on\n", counted(n, "event"), s.left(n, err)))
-		},
-	})
 }

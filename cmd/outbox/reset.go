@@ -22,7 +22,7 @@ const (
 	betweenLooks     = 100 * time.Millisecond
 )
 
-func newResetCopyCommand(a *app) *cobra.Command {
+func NewResetCopyCommand(app *App) *cobra.Command {
 	var confirmed string
 	cmd := &cobra.Command{
 		Use:   "reset-copy --database-url URL --confirm DATABASE",
@@ -37,31 +37,31 @@ refuses while a worker or a publisher is connected. Without --confirm it only sa
   outbox reset-copy --database-url postgres://staging-db/billing --confirm billing`,
 	}
 	cmd.Flags().StringVar(&confirmed, "confirm", "", "the name of the `DATABASE`, to confirm that it is a copy")
-	onlyAsFlags(cmd.Flags(), "confirm")
+	MarkFlagOnly(cmd.Flags(), "confirm")
 	check := func(cmd *cobra.Command, _ []string) error {
 		if !cmd.Flags().Changed("database-url") {
-			return usageErrorf("name the copy with --database-url: a variable may still lead to production")
+			return UsageErrorf("name the copy with --database-url: a variable may still lead to production")
 		}
 		return nil
 	}
-	onDatabase(a, cmd, check, func(ctx context.Context, addr *address) error {
-		return addr.withOutbox(ctx, 0, func(ctx context.Context, conn *pgx.Conn) error {
-			database, err := unusedDatabase(ctx, queries(conn))
+	OnDatabase(app, cmd, check, func(ctx context.Context, target *Target) error {
+		return target.WithOutbox(ctx, 0, func(ctx context.Context, conn *pgx.Conn) error {
+			name, err := unusedDatabase(ctx, Queries(conn))
 			if err != nil {
-				return nothingChanged(ctx, err)
+				return NothingChanged(ctx, err)
 			}
-			place := fmt.Sprintf("database %q at %s", database, errtext.Server(&conn.Config().Config))
-			if confirmed != database {
-				return usageErrorf("this would delete all events of %s: if that is the copy, give its name with --confirm; nothing was changed", place)
+			place := fmt.Sprintf("database %q at %s", name, errtext.Server(&conn.Config().Config))
+			if confirmed != name {
+				return UsageErrorf("this would delete all events of %s: if that is the copy, give its name with --confirm; nothing was changed", place)
 			}
 			if err := resetCopy(ctx, conn); err != nil {
 				return err
 			}
-			return a.printf("deleted all events, groups and subscribers of %s\ncheck that the sinks of its workers do not lead to production\n", place)
+			return app.Printf("deleted all events, groups and subscribers of %s\ncheck that the sinks of its workers do not lead to production\n", place)
 		})
 	})
 	cmd.Flag("database-url").Usage = "the `URL` of the copy"
-	onlyAsFlags(cmd.Flags(), "database-url")
+	MarkFlagOnly(cmd.Flags(), "database-url")
 	return cmd
 }
 
@@ -78,7 +78,7 @@ func unusedDatabase(ctx context.Context, q *eventsdb.Queries) (string, error) {
 			return signs.Database, nil
 		case look == looksForSessions:
 			return "", fmt.Errorf("database %q may be production: it has %s that can publish or deliver events, such as %s",
-				signs.Database, counted(len(signs.Sessions), "other session"), signs.Sessions[0])
+				signs.Database, Count(len(signs.Sessions), "other session"), signs.Sessions[0])
 		}
 		if err := pause.For(ctx, betweenLooks); err != nil {
 			return "", err
@@ -90,7 +90,7 @@ func unusedDatabase(ctx context.Context, q *eventsdb.Queries) (string, error) {
 func resetCopy(ctx context.Context, conn *pgx.Conn) error {
 	err := pgsession.Within(ctx, conn, pgsession.Writing, func(tx pgx.Tx) error {
 		q := eventsdb.New(tx)
-		if err := q.TuneOperation(ctx, queryTimeout.Milliseconds()); err != nil {
+		if err := q.TuneOperation(ctx, QueryTimeout.Milliseconds()); err != nil {
 			return err
 		}
 		if err := q.EmptyOutbox(ctx); err != nil {

@@ -15,7 +15,7 @@ import (
 )
 
 // newRetryCommand tries failed events again: those in one state, or in that which --state names.
-func newRetryCommand(a *app, state admin.State) *cobra.Command {
+func newRetryCommand(app *App, state admin.State) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "retry [ID …]",
 		Short: "Try dead letters again",
@@ -39,27 +39,33 @@ If one of the given ids has not failed, nothing is changed.`
   outbox events retry --subscriber analytics --state retrying
   outbox events retry --all --yes`
 		s.states = []admin.State{admin.Retrying, admin.Dead}
-		chosen := stateFlag(cmd, "", "only events in this state", s.states...)
+		chosen := AddStateFlag(cmd, "", "only events in this state", s.states...)
 		cmd.PreRun = func(*cobra.Command, []string) {
-			if chosen.value != "" {
-				s.states = []admin.State{admin.State(chosen.value)}
+			if chosen.Value != "" {
+				s.states = []admin.State{admin.State(chosen.Value)}
 			}
 		}
 	}
-	return changing(a, cmd, s, change{verb: "retry", waits: true, do: a.retry})
+	return changing(app, cmd, s, change{
+		verb:  "retry",
+		waits: true,
+		do: func(ctx context.Context, conn *pgx.Conn, s *selection) (changed, error) {
+			return retry(ctx, app, conn, s)
+		},
+	})
 }
 
-func (a *app) retry(ctx context.Context, conn *pgx.Conn, s *selection) (changed, error) {
+func retry(ctx context.Context, app *App, conn *pgx.Conn, s *selection) (changed, error) {
 	done, err := admin.Retry(ctx, conn, s.parts, s.order())
 	if done.Parts == 0 && err != nil {
 		return changed{}, err
 	}
-	text := fmt.Sprintf("retrying %s%s\n", counted(done.Parts, "event"), s.left(done.Parts+done.Unclaimed, err)) + consequences(done)
+	text := fmt.Sprintf("retrying %s%s\n", Count(done.Parts, "event"), s.left(done.Parts+done.Unclaimed, err)) + consequences(done)
 	workers, workersErr := admin.FindWorkers(ctx, conn)
 	if workersErr == nil && len(workers.Owners) == 0 && done.Parts > 0 {
 		text += "no worker is connected: they wait for one\n"
 	}
-	return changed{done.Parts, done.Action}, errors.Join(err, a.printf("%s", text), workersErr)
+	return changed{done.Parts, done.Action}, errors.Join(err, app.Printf("%s", text), workersErr)
 }
 
 // consequences says which events come late, and which have to wait.
@@ -80,13 +86,13 @@ func consequences(done admin.Retried) string {
 		if n == admin.LookAhead {
 			more = " or more"
 		}
-		fmt.Fprintf(&b, "event %d comes after %s%s of its aggregate\n", id, counted(n, "later event"), more)
+		fmt.Fprintf(&b, "event %d comes after %s%s of its aggregate\n", id, Count(n, "later event"), more)
 	})
 	some(done.Waiting, func(id, earlier int64) {
 		fmt.Fprintf(&b, "event %d waits for event %d of its aggregate, which is retrying: `outbox events retry %[2]d`\n", id, earlier)
 	})
 	if done.Unclaimed > 0 {
-		fmt.Fprintf(&b, "no worker subscribes to the type of %s: the next owner that does will deliver them\n", counted(done.Unclaimed, "event"))
+		fmt.Fprintf(&b, "no worker subscribes to the type of %s: the next owner that does will deliver them\n", Count(done.Unclaimed, "event"))
 	}
 	return b.String()
 }

@@ -163,7 +163,7 @@ func (r *rollout) worker(b build, flags string, sinks ...string) deployed {
 	w.stop = func() {
 		send(r.T, cmd, syscall.SIGTERM)
 		code := exitCode(r.T, cmd)
-		if code != exitClean && !r.isFalseAlarm(b, log.String()) {
+		if code != ExitOK && !r.isFalseAlarm(b, log.String()) {
 			r.Errorf("worker %s: exit code %d", w.number, code)
 		}
 	}

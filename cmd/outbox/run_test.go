@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	standardwebhooks "github.com/standard-webhooks/standard-webhooks/libraries/go"
@@ -45,7 +44,7 @@ func TestRunToStdout(t *testing.T) {
 		}
 		eventually(t, db, 1, published)
 		r.stop()
-		if code := r.ends(t); code != exitClean {
+		if code := r.ends(t); code != ExitOK {
 			t.Errorf("exit code %d", code)
 		}
 		if n := strings.Count(r.stdout.String(), "\n"); n != 1 {
@@ -56,7 +55,7 @@ func TestRunToStdout(t *testing.T) {
 		t.Parallel()
 		r := startWorker(t, pgtest.Database(t), "--sink", "stdout", "--source", "urn:example:billing")
 		r.stop()
-		if code := r.ends(t); code != exitClean || r.stdout.String() != "" {
+		if code := r.ends(t); code != ExitOK || r.stdout.String() != "" {
 			t.Errorf("exit code %d, stdout %q", code, r.stdout)
 		}
 		last := ""
@@ -85,7 +84,7 @@ func TestRunToStdout(t *testing.T) {
 		quiet := start(t, pgtest.Database(t), strings.NewReader(""), "run", "--sink", "stdout", "--log-level", "error")
 		insertFor(t, quiet)
 		quiet.stop()
-		if code := quiet.ends(t); code != exitClean || quiet.stderr.String() != "" {
+		if code := quiet.ends(t); code != ExitOK || quiet.stderr.String() != "" {
 			t.Errorf("exit code %d, stderr %s", code, quiet.stderr)
 		}
 	})
@@ -94,48 +93,14 @@ func TestRunToStdout(t *testing.T) {
 		db := pgtest.Database(t)
 		insert(t, db, 3)
 		var stderr strings.Builder
-		code := run(t.Context(), []string{"run", "--sink", "stdout", "--log-level", "error", "--shutdown-grace", "100ms"},
+		code := runCommandLine(t.Context(), []string{"run", "--sink", "stdout", "--log-level", "error", "--shutdown-grace", "100ms"},
 			[]string{"DATABASE_URL=" + db.URL}, strings.NewReader(""), brokenWriter{}, &stderr)
 		want := "outbox: standard output is gone; events that were not printed stay for the next run: write to stdout: broken\n"
-		if code != exitFailure || stderr.String() != want {
+		if code != ExitFailure || stderr.String() != want {
 			t.Errorf("%d: %s", code, stderr.String())
 		}
 		if n := query[int](t, db, "SELECT count(*) FROM events.outbox WHERE published_at IS NULL AND retry_count = 0 AND next_retry_at IS NULL"); n != 3 {
 			t.Errorf("%d events are untouched", n)
-		}
-	})
-}
-
-func TestWaitUntilSettled(t *testing.T) {
-	t.Parallel()
-	took := func(t *testing.T, ended <-chan error, unsettled func() int) (d time.Duration) {
-		t.Helper()
-		synctest.Test(t, func(*testing.T) {
-			began := time.Now() // by the bubble's clock, which stands still while anything runs
-			waitUntilSettled(ended, unsettled)
-			d = time.Since(began)
-		})
-		return d
-	}
-	t.Run("is over as soon as nothing is unsettled", func(t *testing.T) {
-		t.Parallel()
-		left := 3
-		if d := took(t, nil, func() int { left--; return left }); d != 2*settledInterval {
-			t.Errorf("took %s", d)
-		}
-	})
-	t.Run("does not last for ever where the database is gone", func(t *testing.T) {
-		t.Parallel()
-		if d := took(t, nil, func() int { return 1 }); d != brokenPatience {
-			t.Errorf("took %s", d)
-		}
-	})
-	t.Run("is over with the worker", func(t *testing.T) {
-		t.Parallel()
-		ended := make(chan error)
-		close(ended)
-		if d := took(t, ended, func() int { return 1 }); d != 0 {
-			t.Errorf("took %s", d)
 		}
 	})
 }
@@ -181,7 +146,7 @@ func TestRunToWebhook(t *testing.T) {
 		insert(t, db, 1)
 		select {
 		case got := <-verified:
-			if !strings.HasPrefix(got, "application/json") || !strings.HasSuffix(got, "outbox/"+buildVersion()) {
+			if !strings.HasPrefix(got, "application/json") || !strings.HasSuffix(got, "outbox/"+Version()) {
 				t.Error(got)
 			}
 		case <-time.After(patience):
@@ -189,7 +154,7 @@ func TestRunToWebhook(t *testing.T) {
 		}
 		eventually(t, db, 1, published)
 		r.stop()
-		if code := r.ends(t); code != exitClean {
+		if code := r.ends(t); code != ExitOK {
 			t.Errorf("exit code %d", code)
 		}
 		if text := r.stderr.String(); !strings.Contains(text, `"signed":true`) || strings.Contains(text, "whsec_") {
@@ -220,7 +185,7 @@ func TestRunToWebhook(t *testing.T) {
 			}
 		}
 		r.stop()
-		if code := r.ends(t); code != exitClean || strings.Contains(r.stderr.String(), "sesame") {
+		if code := r.ends(t); code != ExitOK || strings.Contains(r.stderr.String(), "sesame") {
 			t.Errorf("exit code %d, %s", code, r.stderr)
 		}
 	})
@@ -303,7 +268,7 @@ func TestRunToDiscard(t *testing.T) {
 	r := startWorker(t, db, "--sink", "discard", "--listen-url", db.URL)
 	eventually(t, db, 500, published)
 	r.stop()
-	if code := r.ends(t); code != exitClean || r.stdout.String() != "" {
+	if code := r.ends(t); code != ExitOK || r.stdout.String() != "" {
 		t.Errorf("exit code %d, stdout %q", code, r.stdout)
 	}
 }
@@ -313,7 +278,7 @@ func TestRunInterruptedWhileConnecting(t *testing.T) {
 	t.Parallel()
 	r := start(t, pgtest.Database(t), strings.NewReader(""), "run", "--sink", "discard")
 	r.stop()
-	if code := r.ends(t); code != exitClean {
+	if code := r.ends(t); code != ExitOK {
 		t.Errorf("exit code %d: %s", code, r.stderr)
 	}
 }

@@ -19,16 +19,16 @@ import (
 // mostScheduled bounds the memory of a list.
 const mostScheduled = 1_000_000
 
-func newScheduledCommand(a *app) *cobra.Command {
-	return group(&cobra.Command{
+func NewScheduledCommand(app *App) *cobra.Command {
+	return ParentCommand(&cobra.Command{
 		Use:   "scheduled",
 		Short: "List the events for later, or cancel them",
 		Example: `  outbox scheduled list
   outbox scheduled cancel remind/17`,
-	}, newScheduledListCommand(a), newScheduledCancelCommand(a))
+	}, newScheduledListCommand(app), newScheduledCancelCommand(app))
 }
 
-func newScheduledListCommand(a *app) *cobra.Command {
+func newScheduledListCommand(app *App) *cobra.Command {
 	filter := admin.ScheduledFilter{Limit: 100}
 	cmd := &cobra.Command{
 		Use:   "list",
@@ -39,18 +39,18 @@ func newScheduledListCommand(a *app) *cobra.Command {
 	flags := cmd.Flags()
 	flags.BoolVar(&filter.Overdue, "overdue", false, "only events that should have been published")
 	flags.StringVar(&filter.KeyPrefix, "key-prefix", "", "only events whose key begins with `TEXT`")
-	flags.Var((*number)(&filter.Limit), "limit", "how many events to list")
-	onlyAsFlags(flags, "overdue", "key-prefix", "limit")
+	flags.Var((*PositiveInt)(&filter.Limit), "limit", "how many events to list")
+	MarkFlagOnly(flags, "overdue", "key-prefix", "limit")
 	check := func(*cobra.Command, []string) error {
 		if filter.Limit < 1 || filter.Limit > mostScheduled {
-			return usageErrorf("--limit: %d is not between 1 and %d", filter.Limit, mostScheduled)
+			return UsageErrorf("--limit: %d is not between 1 and %d", filter.Limit, mostScheduled)
 		}
 		if err := storable.CheckText(filter.KeyPrefix); err != nil {
-			return usageErrorf("--key-prefix %v", err)
+			return UsageErrorf("--key-prefix %v", err)
 		}
 		return nil
 	}
-	return reporting(a, cmd, view{check: check, wide: true, watch: true, read: func(ctx context.Context, conn *pgx.Conn) (shown, error) {
+	return Reporting(app, cmd, Options{Check: check, Wide: true, Watch: true, Read: func(ctx context.Context, conn *pgx.Conn) (Report, error) {
 		oneMore := filter
 		oneMore.Limit++
 		events, err := admin.ListScheduled(ctx, conn, oneMore)
@@ -64,7 +64,7 @@ type scheduledList struct {
 	More   bool                   `json:"more"`
 }
 
-func (l scheduledList) text(place screen.Screen) string {
+func (l scheduledList) Text(place screen.Screen) string {
 	if len(l.Events) == 0 && place.Width > 0 {
 		return "no events\n"
 	}
@@ -82,41 +82,41 @@ func (l scheduledList) text(place screen.Screen) string {
 			state = screen.Cell{Text: "overdue", Tone: screen.Bad}
 		}
 		t.Rows = append(t.Rows, []screen.Cell{
-			{Text: e.Key}, {Text: exactly(&e.DueAt)}, state, {Text: e.EventType}, {Text: e.AggregateType + "/" + cmp.Or(e.AggregateKey, e.AggregateID.String())}, {Text: e.LastError},
+			{Text: e.Key}, {Text: RFC3339(&e.DueAt)}, state, {Text: e.EventType}, {Text: e.AggregateType + "/" + cmp.Or(e.AggregateKey, e.AggregateID.String())}, {Text: e.LastError},
 		})
 	}
 	return place.Table(t)
 }
 
-func (l scheduledList) note() string {
+func (l scheduledList) Footnote() string {
 	if l.More {
 		return "there are more: raise --limit, or give --key-prefix"
 	}
 	return ""
 }
 
-func newScheduledCancelCommand(a *app) *cobra.Command {
+func newScheduledCancelCommand(app *App) *cobra.Command {
 	var keys []string
 	check := func(_ *cobra.Command, args []string) error {
 		keys = args
 		if len(keys) == 0 {
-			return usageErrorf("give the KEY of an event: `outbox scheduled list` shows them")
+			return UsageErrorf("give the KEY of an event: `outbox scheduled list` shows them")
 		}
 		for _, key := range keys {
 			if err := storable.CheckType(key); err != nil {
-				return usageErrorf("key %.40q %v", key, err)
+				return UsageErrorf("key %.40q %v", key, err)
 			}
 		}
 		return nil
 	}
-	return onDatabase(a, &cobra.Command{
+	return OnDatabase(app, &cobra.Command{
 		Use:     "cancel KEY...",
 		Short:   "Delete scheduled events, so that they are never published",
 		Long:    "Delete scheduled events, so that they are never published. If a key has no event, the command cancels the others and fails.",
 		Example: "  outbox scheduled cancel remind/17",
 		Args:    cobra.ArbitraryArgs,
-	}, check, func(ctx context.Context, addr *address) error {
-		return addr.withOutbox(ctx, 0, func(ctx context.Context, conn *pgx.Conn) error {
+	}, check, func(ctx context.Context, target *Target) error {
+		return target.WithOutbox(ctx, 0, func(ctx context.Context, conn *pgx.Conn) error {
 			cancelled, err := admin.CancelScheduled(ctx, conn, keys...)
 			if err != nil {
 				return err
@@ -126,7 +126,7 @@ func newScheduledCancelCommand(a *app) *cobra.Command {
 			if len(keys) > 0 {
 				return fmt.Errorf("%s; unknown, or published already: %s", done, words.Clean(strings.Join(keys, ", ")))
 			}
-			return a.printf("%s\n", done)
+			return app.Printf("%s\n", done)
 		})
 	})
 }

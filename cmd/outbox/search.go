@@ -16,20 +16,20 @@ import (
 // searchFlags adds the flags that make a search of a list. Commands that change events do not have
 // them, and take the ids that a search has shown.
 func searchFlags(cmd *cobra.Command, q *admin.Query) {
-	textFlag(cmd, &q.CorrelationID, "correlation-id", "search for events with this correlation `ID`")
+	AddTextFlag(cmd, &q.CorrelationID, "correlation-id", "search for events with this correlation `ID`")
 	cmd.Flags().Func("data", "search the data for `PATH=VALUE`, such as customer.id=17; repeat it to require several", func(s string) error {
 		q.Data = append(q.Data, s)
 		return admin.Query{Data: []string{s}}.Validate()
 	})
-	onlyAsFlags(cmd.Flags(), "correlation-id", "data")
+	MarkFlagOnly(cmd.Flags(), "correlation-id", "data")
 }
 
 func checkSearch(cmd *cobra.Command, q admin.Query, page admin.Page) error {
 	if cmd.Flags().Changed("newest") && !page.Newest {
-		return usageErrorf("a search begins at the newest event: leave out --newest=false")
+		return UsageErrorf("a search begins at the newest event: leave out --newest=false")
 	}
 	if err := q.Validate(); err != nil {
-		return &usageError{err}
+		return UsageError(err)
 	}
 	return nil
 }
@@ -41,8 +41,8 @@ type searchProgress struct {
 	NextCommand string     `json:"next_command,omitempty"`
 }
 
-func readSearch(ctx context.Context, conn *pgx.Conn, cmd *cobra.Command, f admin.Filter, q admin.Query, page admin.Page) (*eventPage, error) {
-	now, err := queries(conn).ServerTime(ctx)
+func readSearch(ctx context.Context, conn *pgx.Conn, cmd *cobra.Command, f admin.Filter, q admin.Query, page admin.Page) (*Page, error) {
+	now, err := Queries(conn).ServerTime(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -55,7 +55,7 @@ func readSearch(ctx context.Context, conn *pgx.Conn, cmd *cobra.Command, f admin
 	if found.Next != nil {
 		progress.NextCommand = nextSearchCommand(cmd, f, q, *found.Next)
 	}
-	return &eventPage{Events: found.Events, Next: found.Next, Search: progress, state: f.State, filtered: true, now: now.Time}, nil
+	return &Page{Events: found.Events, Next: found.Next, Search: progress, state: f.State, filtered: true, now: now.Time}, nil
 }
 
 // nextSearchCommand returns the command for the next step. It leaves out the database's address,
@@ -86,7 +86,7 @@ func nextSearchCommand(cmd *cobra.Command, f admin.Filter, q admin.Query, after 
 
 // note says how far the search went, and how to continue it after the event next.
 func (s *searchProgress) note(next *int64) string {
-	text := "searched " + counted(s.Searched, "event")
+	text := "searched " + Count(s.Searched, "event")
 	if s.BackTo != nil {
 		text += ", back to " + s.BackTo.Format(time.DateTime) + " UTC"
 	}

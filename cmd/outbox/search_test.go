@@ -25,7 +25,7 @@ func TestListSearches(t *testing.T) {
 	follow := func(args ...string) (ids []int64) {
 		args = append(args, "--limit", "1", "-o", "json")
 		for {
-			var page eventPage
+			var page Page
 			if err := json.Unmarshal([]byte(outboxOn(t, db, args...).succeeds(t).stdout), &page); err != nil {
 				t.Fatal(err)
 			}
@@ -56,15 +56,7 @@ func TestListSearches(t *testing.T) {
 	advises(t, db, "events list --data odd=0 --limit 1", "searched 2 events, back to 1970-01-01 00:00:06 UTC", "--limit 1 --after 6")
 	advises(t, db, "events list --data odd=2", "searched 7 events", "the search is complete")
 	advises(t, db, "events list -o json", "next_after", "!search")
-	outboxOn(t, db, "events", "list", "--data", "17").fails(t, exitUsage, "--data", "PATH=VALUE")
-	outboxOn(t, db, "events", "list", "--data", "a=1", "--newest=false").fails(t, exitUsage, "newest event")
-	outboxOn(t, db, "dead", "retry", "--all", "--yes", "--data", "odd=0").fails(t, exitUsage, "--data")
-}
-
-func TestSearchNotePrintsNoControlCharacters(t *testing.T) {
-	t.Parallel()
-	progress := searchProgress{NextCommand: "outbox events list --data 'a=\x1b[2J' --after 7"}
-	if note := progress.note(new(int64(7))); strings.Contains(note, "\x1b") || !strings.HasSuffix(note, "--after 7") {
-		t.Errorf("%q", note)
-	}
+	outboxOn(t, db, "events", "list", "--data", "17").fails(t, ExitUsage, "--data", "PATH=VALUE")
+	outboxOn(t, db, "events", "list", "--data", "a=1", "--newest=false").fails(t, ExitUsage, "newest event")
+	outboxOn(t, db, "dead", "retry", "--all", "--yes", "--data", "odd=0").fails(t, ExitUsage, "--data")
 }

@@ -56,7 +56,7 @@ func TestWrongAddressShowsNoSecret(t *testing.T) {
 			args[i] = strings.NewReplacer("$", hush, "HOST", host).Replace(args[i])
 		}
 		o := execute(t, "", []string{nowhere}, args...)
-		if o.code != exitUsage || !strings.Contains(o.stderr, want) || strings.Contains(o.stderr, hush) || strings.Contains(o.stderr, "horse") {
+		if o.code != ExitUsage || !strings.Contains(o.stderr, want) || strings.Contains(o.stderr, hush) || strings.Contains(o.stderr, "horse") {
 			t.Errorf("%q: want %q and no secret: %+v", args, want, o)
 		}
 	}

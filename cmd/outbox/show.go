@@ -18,35 +18,35 @@ import (
 	"github.com/outbox/outbox/internal/pg/errtext"
 )
 
-func newShowCommand(a *app) *cobra.Command {
+func newShowCommand(app *App) *cobra.Command {
 	var id int64
 	var public string // the id that receivers see, if that was given
-	return reporting(a, &cobra.Command{
+	return Reporting(app, &cobra.Command{
 		Use:   "show ID",
 		Short: "Show one event: what happened to it, what waits for it, and its payload",
 		Example: `  outbox events show 4711
   outbox events show 6df6b489-3483-567c-94d3-86e8c2cc6166   the id that receivers see
   outbox events show 4711 -o json | jq .payload.data`,
 		Args:              cobra.ArbitraryArgs,
-		ValidArgsFunction: a.complete(failedIDs(admin.Retrying, admin.Dead)),
-	}, view{
-		check: func(cmd *cobra.Command, args []string) error {
+		ValidArgsFunction: Arguments(app, EventIDs(admin.Retrying, admin.Dead)),
+	}, Options{
+		Check: func(cmd *cobra.Command, args []string) error {
 			if len(args) != 1 {
-				return usageErrorf("give the id of one event: see `%s --help`", cmd.CommandPath())
+				return UsageErrorf("give the id of one event: see `%s --help`", cmd.CommandPath())
 			}
 			if _, err := uuid.Parse(args[0]); err == nil {
 				public = args[0]
 				return nil
 			}
-			if strings.Contains(args[0], "/") && !secretLike.MatchString(args[0]) {
-				return usageErrorf("that is an aggregate: `outbox events list --state all --aggregate %s`", words.Shell(args[0]))
+			if strings.Contains(args[0], "/") && !MayBeSecret(args[0]) {
+				return UsageErrorf("that is an aggregate: `outbox events list --state all --aggregate %s`", words.Shell(args[0]))
 			}
 			ids, err := parseIDs(args)
 			id = ids[0]
 			return err
 		},
-		read: func(ctx context.Context, conn *pgx.Conn) (shown, error) {
-			now, err := queries(conn).ServerTime(ctx)
+		Read: func(ctx context.Context, conn *pgx.Conn) (Report, error) {
+			now, err := Queries(conn).ServerTime(ctx)
 			if err != nil {
 				return nil, err
 			}
@@ -54,7 +54,7 @@ func newShowCommand(a *app) *cobra.Command {
 				place, err := admin.Locate(ctx, conn, public)
 				switch {
 				case errors.Is(err, admin.ErrNotFound):
-					return nil, explain(err, "none of the newest 100,000 events has the public id %s", public)
+					return nil, Explainf(err, "none of the newest 100,000 events has the public id %s", public)
 				case err != nil:
 					return nil, err
 				case place.Event == 0:
@@ -64,7 +64,7 @@ func newShowCommand(a *app) *cobra.Command {
 			}
 			detail, err := admin.Show(ctx, conn, id)
 			if errors.Is(err, admin.ErrNotFound) {
-				err = explain(err, "event %d does not exist", id)
+				err = Explainf(err, "event %d does not exist", id)
 			}
 			return eventDetail{detail, now.Time}, err
 		},
@@ -77,7 +77,7 @@ type eventDetail struct {
 	now time.Time // by the database's clock
 }
 
-func (d eventDetail) text(place screen.Screen) string {
+func (d eventDetail) Text(place screen.Screen) string {
 	return place.Facts(d.facts(place)) + "\n" + place.Facts(d.history()) + d.stacks() + d.payload(place)
 }
 
@@ -102,7 +102,7 @@ func (d eventDetail) history() (facts []screen.Fact) {
 		who := ""
 		what := errtext.Answer(f.Error)
 		if len(d.LackedBy) > 0 || len(d.Outcomes) > 1 {
-			who = " of " + whoseName(f.Subscriber)
+			who = " of " + SubscriberLabel(f.Subscriber)
 		}
 		if last == f.Subscriber+what {
 			what = "the same error"
@@ -110,22 +110,22 @@ func (d eventDetail) history() (facts []screen.Fact) {
 			last = f.Subscriber + what
 		}
 		if f.Free {
-			all = append(all, happened{f.At, fmt.Sprintf("a call%s failed, after %s, and used no attempt: %s", who, short(f.Took), what), screen.Bad})
+			all = append(all, happened{f.At, fmt.Sprintf("a call%s failed, after %s, and used no attempt: %s", who, Short(f.Took), what), screen.Bad})
 			continue
 		}
 		times[f.Subscriber]++
-		all = append(all, happened{f.At, fmt.Sprintf("attempt %d%s failed, after %s: %s", times[f.Subscriber], who, short(f.Took), what), screen.Bad})
+		all = append(all, happened{f.At, fmt.Sprintf("attempt %d%s failed, after %s: %s", times[f.Subscriber], who, Short(f.Took), what), screen.Bad})
 	}
 	for _, a := range d.Actions {
 		all = append(all, happened{a.At, string(a.Verb) + " " + d.Describe(a), screen.Plain})
 	}
 	if d.Delivered() != nil {
-		all = append(all, happened{*d.PublishedAt, "published, after " + short(d.PublishedAt.Sub(d.OccurredAt)), screen.Well})
+		all = append(all, happened{*d.PublishedAt, "published, after " + Short(d.PublishedAt.Sub(d.OccurredAt)), screen.Well})
 	}
 	slices.SortStableFunc(all, func(a, b happened) int { return a.at.Compare(b.at) })
 	if more := len(all) - mostHistory; more > 0 {
 		all = all[more:]
-		facts = append(facts, screen.Fact{Name: "…", Text: counted(more, "line") + " more: -o json"})
+		facts = append(facts, screen.Fact{Name: "…", Text: Count(more, "line") + " more: -o json"})
 	}
 	for _, h := range all {
 		if !h.at.IsZero() { // the time of an event can be infinite
@@ -148,7 +148,7 @@ func (d eventDetail) facts(place screen.Screen) (facts []screen.Fact) {
 	add("event", fmt.Sprintf("%d, %s", d.ID, name), screen.Bold)
 	if len(d.LackedBy) == 0 {
 		own := admin.Lack{State: d.State, Attempts: d.Attempts, NextRetryAt: d.NextRetryAt}
-		add("state", d.standing(own), toneOf(d.State))
+		add("state", d.standing(own), StateTone(d.State))
 		add("error", errtext.Answer(d.LastError), screen.Plain)
 	}
 	facts = append(facts, d.subscribers()...)
@@ -184,10 +184,10 @@ func (d eventDetail) standing(l admin.Lack) string {
 		return text + fmt.Sprintf(" for event %d of its aggregate", l.Behind)
 	}
 	if l.Attempts > 0 && l.State != admin.Published {
-		text += ", " + counted(l.Attempts, "attempt") + " failed"
+		text += ", " + Count(l.Attempts, "attempt") + " failed"
 	}
 	if l.State == admin.Retrying && l.NextRetryAt != nil {
-		text += ", the next is " + until(d.now, l.NextRetryAt)
+		text += ", the next is " + Until(d.now, l.NextRetryAt)
 	}
 	return text
 }
@@ -202,5 +202,5 @@ func atMost(n int64, noun string) string {
 	if n >= admin.CountAtMost {
 		return fmt.Sprintf("%d+ %ss", admin.CountAtMost, noun)
 	}
-	return counted(n, noun)
+	return Count(n, noun)
 }

@@ -15,7 +15,7 @@ import (
 func (d eventDetail) subscribers() (facts []screen.Fact) {
 	for _, l := range d.LackedBy {
 		if l.Subscriber == "" {
-			facts = append(facts, screen.Fact{Name: "subscriber", Text: whoseName("") + ": " + d.standing(l), Tone: toneOf(l.State)})
+			facts = append(facts, screen.Fact{Name: "subscriber", Text: SubscriberLabel("") + ": " + d.standing(l), Tone: StateTone(l.State)})
 			facts = append(facts, d.failure(l)...)
 		}
 	}
@@ -25,14 +25,14 @@ func (d eventDetail) subscribers() (facts []screen.Fact) {
 		switch o.Answer {
 		case admin.AnswerOutstanding:
 			answer = d.standing(*o.Outstanding)
-			tone = toneOf(o.Outstanding.State)
+			tone = StateTone(o.Outstanding.State)
 		case admin.AnswerDelivered:
 			tone = screen.Well
 		}
 		if o.Reason != "" {
 			answer += " (" + words.Clean(o.Reason) + ")"
 		}
-		facts = append(facts, screen.Fact{Name: "subscriber", Text: whoseName(o.Subscriber) + ": " + answer, Tone: tone})
+		facts = append(facts, screen.Fact{Name: "subscriber", Text: SubscriberLabel(o.Subscriber) + ": " + answer, Tone: tone})
 		if o.Outstanding != nil && len(d.LackedBy) > 0 { // else the event's own state has the failure
 			facts = append(facts, d.failure(*o.Outstanding)...)
 		}
@@ -46,7 +46,7 @@ func (d eventDetail) failure(l admin.Lack) (facts []screen.Fact) {
 		facts = append(facts, screen.Fact{Name: "error", Text: errtext.Answer(l.LastError)})
 	}
 	if l.LaterWaiting > 0 {
-		facts = append(facts, screen.Fact{Name: "holds up", Text: d.later(l.LaterWaiting) + " of its aggregate for " + whoseName(l.Subscriber)})
+		facts = append(facts, screen.Fact{Name: "holds up", Text: d.later(l.LaterWaiting) + " of its aggregate for " + SubscriberLabel(l.Subscriber)})
 	}
 	return append(facts, d.cures(l)...)
 }
@@ -85,7 +85,7 @@ func (d eventDetail) stacks() string {
 		if f.Stack == "" {
 			continue
 		}
-		fmt.Fprintf(&b, "\nstack of the panic of %s at %s\n", whoseName(f.Subscriber), words.Clock(f.At, d.now))
+		fmt.Fprintf(&b, "\nstack of the panic of %s at %s\n", SubscriberLabel(f.Subscriber), words.Clock(f.At, d.now))
 		for line := range strings.SplitSeq(f.Stack, "\n") {
 			indent := "  "
 			if strings.HasPrefix(line, "\t") {

@@ -47,10 +47,10 @@ func TestSeveralSinks(t *testing.T) {
 			for _, s := range sinks {
 				args = append(args, "--sink", s)
 			}
-			execute(t, "", nil, args...).fails(t, exitUsage, want)
+			execute(t, "", nil, args...).fails(t, ExitUsage, want)
 		}
 		environ := []string{"OUTBOX_SINK=receipts=https://a/ receipts=stdout", "DATABASE_URL=postgres://h/d"}
-		execute(t, "", environ, "run").fails(t, exitUsage, "OUTBOX_SINK: two sinks are called receipts")
+		execute(t, "", environ, "run").fails(t, ExitUsage, "OUTBOX_SINK: two sinks are called receipts")
 	})
 }
 
@@ -161,8 +161,8 @@ func TestSinkTypes(t *testing.T) {
 	some.waitFor(t, 10)
 	eventually(t, db, 40, published)
 	some.waitFor(t, 10)
-	execute(t, "", nil, "run", "--database-url", "postgres://h/d", "--sink", "stdout", "--sink-types", "none=A").fails(t, exitUsage, `there is no sink "none"`)
-	execute(t, "", nil, "run", "--database-url", "postgres://h/d", "--sink", "stdout", "--sink-types", "A").fails(t, exitUsage, `is not the name of a sink and its types`)
+	execute(t, "", nil, "run", "--database-url", "postgres://h/d", "--sink", "stdout", "--sink-types", "none=A").fails(t, ExitUsage, `there is no sink "none"`)
+	execute(t, "", nil, "run", "--database-url", "postgres://h/d", "--sink", "stdout", "--sink-types", "A").fails(t, ExitUsage, `is not the name of a sink and its types`)
 }
 
 // What no sink wants is no success: a wrong type would go unnoticed.
@@ -180,7 +180,7 @@ func TestDryRun(t *testing.T) {
 	db := pgtest.Database(t)
 	const away = "redis://127.0.0.1:1/0"
 	o := outboxOn(t, db, "run", "--sink", "stdout", "--sink", "events="+away, "--dry-run")
-	if o.code != exitFailure || !strings.Contains(o.stderr, "outbox: events: connect to "+away) {
+	if o.code != ExitFailure || !strings.Contains(o.stderr, "outbox: events: connect to "+away) {
 		t.Errorf("exit code %d, %q", o.code, o.stderr)
 	}
 	for _, want := range []string{" to stdout (ready)\n", " to events=" + away + " (not ready)\n"} {
@@ -247,28 +247,11 @@ func TestReplicasWhenKilled(t *testing.T) {
 	}
 }
 
-func TestWithoutPasswords(t *testing.T) {
-	t.Parallel()
-	for _, tt := range []struct {
-		a, b []string
-		same bool
-	}{
-		{[]string{"redis://me:old@h/0?stream=a"}, []string{"redis://me:new@h/0?stream=a"}, true},
-		{[]string{"redis://h/0?stream=a"}, []string{"redis://h/0?stream=b"}, false},
-		{[]string{"x=https://h/1", "y=stdout"}, []string{"y=stdout", "x=https://h/1"}, true},
-		{[]string{"x=https://h/?t=1"}, []string{"x=https://h/?t=2"}, false},
-	} {
-		if a, b := withoutPasswords(tt.a), withoutPasswords(tt.b); (a == b) != tt.same || strings.Contains(a, "old") {
-			t.Errorf("%s and %s", a, b)
-		}
-	}
-}
-
 func TestDryRunKnowsOtherGroups(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	outboxOn(t, db, "audit", "create").succeeds(t)
 	startWorker(t, db, "--sink", "discard", "--group", "books", "--audit")
 	eventually(t, db, 1, "SELECT count(*) FROM events.outbox_group WHERE stamps")
-	outboxOn(t, db, "run", "--sink", "discard", "--dry-run").fails(t, exitFailure, "group books audits events")
+	outboxOn(t, db, "run", "--sink", "discard", "--dry-run").fails(t, ExitFailure, "group books audits events")
 }

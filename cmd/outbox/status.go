@@ -3,11 +3,9 @@ package main
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/spf13/cobra"
@@ -19,7 +17,7 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgnames"
 )
 
-func newStatusCommand(a *app) *cobra.Command {
+func NewStatusCommand(app *App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Is it healthy, and if not, what to do?",
@@ -37,12 +35,12 @@ process on its HOST, and SESSION is PostgreSQL's. If a table is locked against r
   outbox status --watch
   outbox status -o json | jq .pending`,
 	}
-	return reporting(a, cmd, view{watch: true, namesLock: true, read: func(ctx context.Context, conn *pgx.Conn) (shown, error) {
+	return Reporting(app, cmd, Options{Watch: true, ReportsLocks: true, Read: func(ctx context.Context, conn *pgx.Conn) (Report, error) {
 		o, err := admin.Look(ctx, conn)
 		if lock, locked := admin.ProblemOf(err); locked {
 			return newLockedStatus(lock), nil
 		}
-		s := &status{Overview: o, server: errtext.Server(&conn.Config().Config)}
+		s := &statusReport{Overview: o, server: errtext.Server(&conn.Config().Config)}
 		if err == nil && cmd.Flag("output").Value.String() == "json" {
 			err = s.deprecated.read(ctx, conn, o)
 		}
@@ -50,23 +48,23 @@ process on its HOST, and SESSION is PostgreSQL's. If a table is locked against r
 	}})
 }
 
-// status is what `outbox status` shows.
-type status struct {
+// statusReport is what `outbox status` shows.
+type statusReport struct {
 	*admin.Overview
 	server     string
-	deprecated deprecatedStatus
+	deprecated DeprecatedJSON
 }
 
 var verdictTones = map[admin.Verdict]screen.Tone{admin.Well: screen.Well, admin.Warn: screen.Waits, admin.Bad: screen.Bad}
 
-func (s *status) text(place screen.Screen) string {
+func (s *statusReport) Text(place screen.Screen) string {
 	var b strings.Builder
 	b.WriteString(s.verdictText(place))
 	paragraph := func(indent int, text string) { b.WriteString(wrapParagraph(place, indent, text)) }
 	b.WriteString("\n" + place.Table(s.counts()))
 	if of := s.Scheduled; of.Events.N > 0 {
 		b.WriteString("\n")
-		paragraph(0, of.Events.Of("event")+" scheduled; the first is due "+until(s.At, &of.FirstDue)+".")
+		paragraph(0, of.Events.Of("event")+" scheduled; the first is due "+Until(s.At, &of.FirstDue)+".")
 	}
 	if s.Grouped() {
 		b.WriteString("\n" + place.Table(groupTable(s.Overview)))
@@ -84,7 +82,7 @@ func (s *status) text(place screen.Screen) string {
 }
 
 // verdictText has the headline, and the problems with their remedies.
-func (s *status) verdictText(place screen.Screen) string {
+func (s *statusReport) verdictText(place screen.Screen) string {
 	var b strings.Builder
 	b.WriteString(place.Paint(verdictTones[s.Verdict], s.Headline) + "\n")
 	width := cmp.Or(place.Width, 1<<20)
@@ -122,17 +120,17 @@ func wrapParagraph(place screen.Screen, indent int, text string) string {
 	if place.Width > 0 {
 		text = screen.Cut(text, most, true)
 	}
-	return hang(strings.Repeat(" ", indent), text, cmp.Or(place.Width, 1<<20))
+	return HangingIndent(strings.Repeat(" ", indent), text, cmp.Or(place.Width, 1<<20))
 }
 
-func (s *status) counts() screen.Table {
+func (s *statusReport) counts() screen.Table {
 	next := ""
 	oldest := ""
 	if s.NextRetry != nil {
-		next = until(s.At, s.NextRetry)
+		next = Until(s.At, s.NextRetry)
 	}
 	if s.OldestAt != nil {
-		oldest = short(max(0, s.At.Sub(*s.OldestAt)))
+		oldest = Short(max(0, s.At.Sub(*s.OldestAt)))
 	}
 	return screen.Table{
 		Columns: []screen.Column{{Title: "PENDING"}, {Title: "HELD"}, {Title: "RETRYING"}, {Title: "NEXT"}, {Title: "DEAD"}, {Title: "OLDEST"}, {Title: "PUBLISHED/MIN"}},
@@ -154,7 +152,7 @@ func countCell(n admin.Number, tone screen.Tone) screen.Cell {
 	return screen.Cell{Text: n.String(), Tone: tone}
 }
 
-func (s *status) subscribers() screen.Table {
+func (s *statusReport) subscribers() screen.Table {
 	t := screen.Table{Columns: []screen.Column{
 		{Title: "SUBSCRIBER", Least: 12, Middle: true}, {Title: "STATE"}, {Title: "LAG", Right: true}, {Title: "CALLS/MIN", Right: true, Spare: 1}, {Title: "FAILED/MIN", Right: true, Spare: 2}, {Title: "P95", Right: true, Spare: 3},
 	}}
@@ -162,7 +160,7 @@ func (s *status) subscribers() screen.Table {
 		state, verdict := of.State(s.At)
 		took := ""
 		if of.Took95 > 0 {
-			took = short(of.Took95)
+			took = Short(of.Took95)
 		}
 		t.Rows = append(t.Rows, []screen.Cell{
 			{Text: of.Name}, {Text: state, Tone: verdictTones[verdict]}, {Text: of.Lacks.String()}, {Text: words.Count(int64(of.Calls.All.Now()))}, {Text: words.Count(int64(of.Calls.Failed.Now()))}, {Text: took},
@@ -172,7 +170,7 @@ func (s *status) subscribers() screen.Table {
 }
 
 // place says which database this is, and how it is set up.
-func (s *status) place() string {
+func (s *statusReport) place() string {
 	parts := []string{s.Database + " at " + s.server, "notifications " + s.Notify}
 	switch {
 	case s.SchemaVersion < s.SchemaNeeded:
@@ -192,75 +190,4 @@ func (s *status) place() string {
 		parts = append(parts, words.Events(s.Workers.Standbys, "worker")+" standing by")
 	}
 	return strings.Join(parts, "; ")
-}
-
-// problemJSON is a problem for programs.
-type problemJSON struct {
-	Kind         admin.ProblemKind `json:"kind"`
-	Title        string            `json:"title"`
-	Text         string            `json:"text"`
-	Group        string            `json:"group"`
-	Subscriber   string            `json:"subscriber"`
-	Events       int64             `json:"events"`
-	Holds        int64             `json:"holds"`
-	HoldsAtLeast bool              `json:"holds_at_least"`
-	Do           string            `json:"do"`
-	Remedies     []admin.Remedy    `json:"remedies"`
-}
-
-func (s *status) problemsJSON() []problemJSON {
-	problems := []problemJSON{}
-	for _, p := range s.Problems {
-		remedies := s.remedies(p)
-		problems = append(problems, problemJSON{
-			Kind: p.Kind, Title: p.Title, Text: p.Text, Group: p.Group, Subscriber: p.Subscriber,
-			Events: p.Events, Holds: p.Holds, HoldsAtLeast: p.HoldsAtLeast,
-			Do: remedies[0].Command, Remedies: remedies,
-		})
-	}
-	return problems
-}
-
-// MarshalJSON writes what programs ask for.
-func (s *status) MarshalJSON() ([]byte, error) {
-	type object map[string]any
-	subscribers := []object{}
-	for _, of := range s.Subscribers {
-		state, _ := of.State(s.At)
-		state = strings.Replace(state, "unavailable since", "away since", 1) // Scripts match this text.
-		subscribers = append(subscribers, object{
-			"group": of.Group, "state": state, "lacks": of.Lacks.N, "lacks_at_least": of.Lacks.AtLeast, "missing": of.Missing, "started": of.Started,
-			"name": of.Name, "paused_at": of.PausedAt, "away_since": of.AwaySince, "failing": of.Failing, "dead": of.Dead, "waiting": of.Waiting, "behind_since": of.BehindSince,
-			"calls_a_minute": of.Calls.All.Now(), "failed_a_minute": of.Calls.Failed.Now(), "p95_ms": float64(of.Took95) / float64(time.Millisecond),
-		})
-	}
-	return json.Marshal(struct {
-		Verdict       admin.Verdict `json:"verdict"`
-		Headline      string        `json:"headline"`
-		Summary       string        `json:"summary"`
-		Problems      []problemJSON `json:"problems"`
-		Pending       int64         `json:"pending"`
-		Held          int64         `json:"held"`
-		Retrying      int64         `json:"retrying"`
-		Dead          int64         `json:"dead"`
-		OldestAt      *time.Time    `json:"oldest_at"`
-		NextRetryAt   *time.Time    `json:"next_retry_at"`
-		Published     float64       `json:"published_a_minute"`
-		Subscribers   []object      `json:"subscribers"`
-		Groups        []groupJSON   `json:"groups"`
-		Workers       admin.Workers `json:"workers"`
-		Server        string        `json:"server"`
-		Database      string        `json:"database"`
-		Standby       bool          `json:"standby"`
-		SchemaVersion int           `json:"schema_version"`
-		SchemaNeeded  int           `json:"schema_needed"`
-		Notify        string        `json:"notify"`
-		Scheduled     int64         `json:"scheduled"`
-		Overdue       int64         `json:"scheduled_overdue"`
-		deprecatedStatus
-	}{
-		s.Verdict, s.Headline, s.Summary, s.problemsJSON(), s.Pending, s.Held, s.Retrying, s.Dead, s.OldestAt, s.NextRetry, s.Rates.Published.Now(),
-		subscribers, groupsJSON(s.Overview), s.Workers, s.server, s.Database, s.Standby, s.SchemaVersion, s.SchemaNeeded, s.Notify,
-		s.Scheduled.Events.N, s.Scheduled.Overdue.N, s.deprecated,
-	})
 }

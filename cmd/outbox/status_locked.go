@@ -11,10 +11,10 @@ import (
 
 // lockedStatus is all that `outbox status` can say while a table is locked against reads. It has no
 // counts, since zeros would pass for an empty outbox.
-type lockedStatus struct{ status status }
+type lockedStatus struct{ status statusReport }
 
 func newLockedStatus(lock admin.Problem) *lockedStatus {
-	return &lockedStatus{status{Overview: &admin.Overview{
+	return &lockedStatus{statusReport{Overview: &admin.Overview{
 		Verdict:  admin.Bad,
 		Headline: incident.LockedHeadline,
 		Summary:  incident.LockedSummary,
@@ -22,9 +22,9 @@ func newLockedStatus(lock admin.Problem) *lockedStatus {
 	}}}
 }
 
-func (l *lockedStatus) text(place screen.Screen) string { return l.status.verdictText(place) }
+func (l *lockedStatus) Text(place screen.Screen) string { return l.status.verdictText(place) }
 
-func (l *lockedStatus) failure() error {
+func (l *lockedStatus) ReadError() error {
 	return errors.New("events cannot be counted: " + l.status.Problems[0].Title)
 }
 
@@ -34,6 +34,6 @@ func (l *lockedStatus) MarshalJSON() ([]byte, error) {
 		Verdict  admin.Verdict `json:"verdict"`
 		Headline string        `json:"headline"`
 		Summary  string        `json:"summary"`
-		Problems []problemJSON `json:"problems"`
+		Problems []ProblemJSON `json:"problems"`
 	}{l.status.Verdict, l.status.Headline, l.status.Summary, l.status.problemsJSON()})
 }

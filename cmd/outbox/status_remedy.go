@@ -8,7 +8,7 @@ import (
 )
 
 // remedies returns the ways out of a problem, at least one.
-func (s *status) remedies(p admin.Problem) []admin.Remedy {
+func (s *statusReport) remedies(p admin.Problem) []admin.Remedy {
 	if len(p.Remedies) > 0 {
 		return p.Remedies
 	}
@@ -21,7 +21,7 @@ func eventsRemedy(p admin.Problem) admin.Remedy {
 	failing := p.Kind == admin.ProblemFailing
 	switch {
 	case p.Kind == admin.ProblemPaused:
-		return admin.Remedy{Command: resumeLine(p.Subscriber)}
+		return admin.Remedy{Command: ResumeCommandLine(p.Subscriber)}
 	case p.Event != 0 && (failing || p.Kind == admin.ProblemDead):
 		return admin.Remedy{Command: fmt.Sprintf("outbox events show %d", p.Event)}
 	case p.Kind == admin.ProblemDead:
@@ -32,8 +32,8 @@ func eventsRemedy(p admin.Problem) admin.Remedy {
 	return admin.Remedy{Command: "outbox events list" + filterLine(p.Filter)}
 }
 
-// resumeLine returns the command that ends a subscriber's pause.
-func resumeLine(subscriber string) string {
+// ResumeCommandLine returns the command that ends a subscriber's pause.
+func ResumeCommandLine(subscriber string) string {
 	return "outbox resume " + words.ShellArgument(subscriber)
 }
 

@@ -11,7 +11,7 @@ import (
 )
 
 // workers is the table of workers. A narrow terminal keeps the columns that find the process.
-func (s *status) workers() screen.Table {
+func (s *statusReport) workers() screen.Table {
 	t := screen.Table{Columns: []screen.Column{
 		{Title: "WORKER HOST", Least: 12, Middle: true},
 		{Title: "PID"},

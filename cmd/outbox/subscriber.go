@@ -16,8 +16,8 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
-func newPauseCommand(a *app) *cobra.Command {
-	return onSubscriber(a, &cobra.Command{
+func NewPauseCommand(app *App) *cobra.Command {
+	return onSubscriber(app, &cobra.Command{
 		Use:   "pause SUBSCRIBER",
 		Short: "Keep events from a subscriber until it is resumed",
 		Long: `Keep events from a subscriber, such as a sink, until ` + "`outbox resume`" + `. Its events wait and lose no attempt. Other
@@ -25,44 +25,44 @@ subscribers go on. All replicas obey, also after a restart.`,
 		Example: `  outbox pause analytics
   outbox status                 which subscribers are paused`,
 	}, func(ctx context.Context, conn *pgx.Conn, name, _ string) error {
-		since, err := admin.Pause(ctx, conn, name, admin.Order{By: operator()})
+		since, err := admin.Pause(ctx, conn, name, admin.Order{By: Operator()})
 		if err != nil {
 			return err
 		}
-		return a.printf("%s has been paused since %s. To end the pause: `%s`\n", words.Clean(name), stamp(&since), resumeLine(name))
+		return app.Printf("%s has been paused since %s. To end the pause: `%s`\n", words.Clean(name), DateTime(&since), ResumeCommandLine(name))
 	})
 }
 
-func newResumeCommand(a *app) *cobra.Command {
-	return onSubscriber(a, &cobra.Command{
+func NewResumeCommand(app *App) *cobra.Command {
+	return onSubscriber(app, &cobra.Command{
 		Use:   "resume SUBSCRIBER",
 		Short: "Send events to a paused subscriber again",
 		Long: `Send events to a paused subscriber again. Everything that waits for it goes out at once, also what failed and waits for
 its next attempt.`,
 		Example: `  outbox resume analytics`,
 	}, func(ctx context.Context, conn *pgx.Conn, name, _ string) error {
-		if err := admin.Resume(ctx, conn, name, admin.Order{By: operator()}); err != nil {
+		if err := admin.Resume(ctx, conn, name, admin.Order{By: Operator()}); err != nil {
 			return err
 		}
-		return a.printf("%s gets events again\n", words.Clean(name))
+		return app.Printf("%s gets events again\n", words.Clean(name))
 	})
 }
 
-func newSubscriberCommand(a *app) *cobra.Command {
-	return group(&cobra.Command{
+func NewSubscriberCommand(app *App) *cobra.Command {
+	return ParentCommand(&cobra.Command{
 		Use:   "subscriber",
 		Short: "Replay events to a subscriber, rename it, or remove it",
 		Long:  `Replay events to a subscriber, such as a sink, rename it, or remove it. ` + "`outbox status`" + ` shows which ones are behind.`,
 		Example: `  outbox subscriber replay analytics --since 7d
   outbox subscriber rename analytics reports
   outbox subscriber forget analytics`,
-	}, newReplayCommand(a), newRenameCommand(a), newForgetCommand(a))
+	}, newReplayCommand(app), newRenameCommand(app), newForgetCommand(app))
 }
 
-func newReplayCommand(a *app) *cobra.Command {
-	var since moment
+func newReplayCommand(app *App) *cobra.Command {
+	var since PastTime
 	var dryRun bool
-	cmd := onSubscriber(a, &cobra.Command{
+	cmd := onSubscriber(app, &cobra.Command{
 		Use:   "replay SUBSCRIBER --since TIME",
 		Short: "Send published events to a subscriber once more",
 		Long: `Send published events to a subscriber once more, in order per aggregate. So a new subscriber gets the past. Other
@@ -74,7 +74,7 @@ Events that are published meanwhile can come before the others, and then come ag
   outbox subscriber replay analytics --since 7d
   outbox subscriber replay analytics --since 2026-12-01`,
 	}, func(ctx context.Context, conn *pgx.Conn, name, _ string) error {
-		done, err := a.replay(ctx, conn, name, admin.ReplayOptions{Since: since.Time, DryRun: dryRun, By: operator()})
+		done, err := replay(ctx, app, conn, name, admin.ReplayOptions{Since: since.Time, DryRun: dryRun, By: Operator()})
 		if err != nil && done.Events == 0 {
 			return err
 		}
@@ -82,35 +82,35 @@ Events that are published meanwhile can come before the others, and then come ag
 		if dryRun {
 			verb = "would get"
 		}
-		return errors.Join(err, a.printf("%s %s %s of %s again\n", name, verb, counted(done.Events, "event"), counted(done.Aggregates, "aggregate")))
+		return errors.Join(err, app.Printf("%s %s %s of %s again\n", name, verb, Count(done.Events, "event"), Count(done.Aggregates, "aggregate")))
 	})
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		if since.IsZero() {
-			return usageErrorf("say from when on: --since 7d, or --since 2026-12-01")
+			return UsageErrorf("say from when on: --since 7d, or --since 2026-12-01")
 		}
 		return nil
 	}
 	cmd.Flags().Var(&since, "since", "from when on: so long ago (12h, 7d), or a date or time (2026-12-01, 2026-12-01T08:00:00Z)")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only say how many events there are")
-	onlyAsFlags(cmd.Flags(), "since", "dry-run")
+	MarkFlagOnly(cmd.Flags(), "since", "dry-run")
 	return cmd
 }
 
 // replay shows on a terminal how far [admin.Replay] is.
-func (a *app) replay(ctx context.Context, conn *pgx.Conn, name string, o admin.ReplayOptions) (admin.Replayed, error) {
-	if !screen.IsTerminal(a.stderr) {
+func replay(ctx context.Context, app *App, conn *pgx.Conn, name string, o admin.ReplayOptions) (admin.Replayed, error) {
+	if !screen.IsTerminal(app.Stderr) {
 		return admin.Replay(ctx, conn, name, o)
 	}
 	const clearLine = "\r\x1b[K"
-	fmt.Fprint(a.stderr, "looking for the events")
-	defer fmt.Fprint(a.stderr, clearLine)
+	fmt.Fprint(app.Stderr, "looking for the events")
+	defer fmt.Fprint(app.Stderr, clearLine)
 	return admin.ReplayWithProgress(ctx, conn, name, o, func(done, all admin.Replayed) {
-		fmt.Fprintf(a.stderr, "%squeued %d %% of %s", clearLine, 100*done.Events/all.Events, counted(all.Events, "event"))
+		fmt.Fprintf(app.Stderr, "%squeued %d %% of %s", clearLine, 100*done.Events/all.Events, Count(all.Events, "event"))
 	})
 }
 
-func newRenameCommand(a *app) *cobra.Command {
-	return onSubscriber(a, &cobra.Command{
+func newRenameCommand(app *App) *cobra.Command {
+	return onSubscriber(app, &cobra.Command{
 		Use:   "rename SUBSCRIBER NEW-NAME",
 		Short: "Give a subscriber another name",
 		Long: `Give a subscriber another name. It goes on where it was, with its dead letters. Stop the workers of its group before, and
@@ -121,13 +121,13 @@ start them with the new name afterwards. If they have run with the new name alre
 		if err := admin.Rename(ctx, conn, name, newName); err != nil {
 			return err
 		}
-		return a.printf("%s is now %s\n", name, newName)
+		return app.Printf("%s is now %s\n", name, newName)
 	})
 }
 
-func newForgetCommand(a *app) *cobra.Command {
+func newForgetCommand(app *App) *cobra.Command {
 	var yes bool
-	cmd := onSubscriber(a, &cobra.Command{
+	cmd := onSubscriber(app, &cobra.Command{
 		Use:   "forget SUBSCRIBER",
 		Short: "Remove a subscriber that no worker has any more",
 		Long: `Remove a subscriber that no worker has any more, with all that it has yet to get, and its dead letters. The events
@@ -138,58 +138,58 @@ that replaces it has started. Named groups then set published_at. The poller's d
 		Example: `  outbox subscriber forget analytics
   outbox subscriber forget own-poller`,
 	}, func(ctx context.Context, conn *pgx.Conn, name, _ string) error {
-		all, err := queries(conn).GroupsToChange(ctx)
+		all, err := Queries(conn).GroupsToChange(ctx)
 		if err != nil {
 			return err
 		}
 		if name == admin.OwnPoller && slices.ContainsFunc(all, func(g eventsdb.GroupsToChangeRow) bool { return g.HasPoller }) {
-			return a.retirePoller(ctx, conn)
+			return retirePoller(ctx, app, conn)
 		}
 		if !yes {
-			if sure, err := a.confirmLoss(ctx, conn, name, eventsdb.LossOfParams{Names: []string{name}}); !sure {
+			if sure, err := confirmLoss(ctx, app, conn, name, eventsdb.LossOfParams{Names: []string{name}}); !sure {
 				return err
 			}
 		}
 		if err := admin.Forget(ctx, conn, name); err != nil {
 			return err
 		}
-		return a.printf("removed %s\n", name)
+		return app.Printf("removed %s\n", name)
 	})
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
-	onlyAsFlags(cmd.Flags(), "yes")
+	MarkFlagOnly(cmd.Flags(), "yes")
 	return cmd
 }
 
 // retirePoller asks no question, because the poller's events and dead letters are kept.
-func (a *app) retirePoller(ctx context.Context, conn *pgx.Conn) error {
+func retirePoller(ctx context.Context, app *App, conn *pgx.Conn) error {
 	err := admin.Forget(ctx, conn, admin.OwnPoller)
 	if err != nil {
 		return err
 	}
-	return a.printf("retired your own poller: workers set published_at from now on, so do not start the poller again\n")
+	return app.Printf("retired your own poller: workers set published_at from now on, so do not start the poller again\n")
 }
 
 // confirmLoss reports whether subscribers may be removed: they lack nothing, or a person agrees.
-func (a *app) confirmLoss(ctx context.Context, conn *pgx.Conn, who string, of eventsdb.LossOfParams) (bool, error) {
-	lost, err := queries(conn).LossOf(ctx, of)
+func confirmLoss(ctx context.Context, app *App, conn *pgx.Conn, who string, of eventsdb.LossOfParams) (bool, error) {
+	lost, err := Queries(conn).LossOf(ctx, of)
 	if err != nil || lost.Events+lost.Dead == 0 {
 		return err == nil, err
 	}
-	loss := fmt.Sprintf("%s has yet to get %s, and has %s", who, counted(lost.Events, "event"), counted(lost.Dead, "dead letter"))
-	if !screen.IsTerminal(a.stdin) {
+	loss := fmt.Sprintf("%s has yet to get %s, and has %s", who, Count(lost.Events, "event"), Count(lost.Dead, "dead letter"))
+	if !screen.IsTerminal(app.Stdin) {
 		return false, fmt.Errorf("%s: confirm with --yes that it never gets them; nothing was changed", loss)
 	}
-	if sure, err := a.ask(ctx, loss+". Remove it all the same?"); !sure {
-		return false, errors.Join(err, a.printf("nothing was changed\n"))
+	if sure, err := app.Confirm(ctx, loss+". Remove it all the same?"); !sure {
+		return false, errors.Join(err, app.Printf("nothing was changed\n"))
 	}
 	return true, nil
 }
 
 // onSubscriber makes cmd do something to one subscriber. Its usage says whether it takes a second
 // name.
-func onSubscriber(a *app, cmd *cobra.Command, do func(ctx context.Context, conn *pgx.Conn, name, second string) error) *cobra.Command {
+func onSubscriber(app *App, cmd *cobra.Command, do func(ctx context.Context, conn *pgx.Conn, name, second string) error) *cobra.Command {
 	cmd.Args = cobra.ArbitraryArgs
-	cmd.ValidArgsFunction = a.completeFirst(subscriberNames)
+	cmd.ValidArgsFunction = FirstArgument(app, Subscribers)
 	names := []string{"", ""}
 	wanted := "give the name of one subscriber"
 	if strings.Contains(cmd.Use, "NEW-NAME") {
@@ -197,14 +197,14 @@ func onSubscriber(a *app, cmd *cobra.Command, do func(ctx context.Context, conn 
 	}
 	check := func(cmd *cobra.Command, args []string) error {
 		if len(args) != 1+strings.Count(cmd.Use, "NEW-NAME") || slices.Contains(args, "") {
-			return usageErrorf("%s: see `%s --help`", wanted, cmd.CommandPath())
+			return UsageErrorf("%s: see `%s --help`", wanted, cmd.CommandPath())
 		}
 		copy(names, args)
 		return nil
 	}
-	return onDatabase(a, cmd, check, func(ctx context.Context, addr *address) error {
-		return addr.withOutbox(ctx, 0, func(ctx context.Context, conn *pgx.Conn) error {
-			return addr.explain(explainPrivilege(do(ctx, conn, names[0], names[1]), conn.Config().User))
+	return OnDatabase(app, cmd, check, func(ctx context.Context, target *Target) error {
+		return target.WithOutbox(ctx, 0, func(ctx context.Context, conn *pgx.Conn) error {
+			return target.Explain(ExplainPrivilege(do(ctx, conn, names[0], names[1]), conn.Config().User))
 		})
 	})
 }

@@ -42,7 +42,7 @@ func startOnTerminal(t *testing.T, db *pgtest.DB, width int, variables []string,
 	}()
 	environ := append([]string{"DATABASE_URL=" + db.URL, "TERM=xterm-256color"}, variables...)
 	go func() {
-		code := run(ctx, args, environ, theirs, theirs, theirs)
+		code := runCommandLine(ctx, args, environ, theirs, theirs, theirs)
 		_ = theirs.Close()
 		<-read
 		r.code <- code
@@ -59,7 +59,7 @@ func startOnTerminal(t *testing.T, db *pgtest.DB, width int, variables []string,
 func onTerminal(t *testing.T, db *pgtest.DB, width int, args ...string) string {
 	t.Helper()
 	term := startOnTerminal(t, db, width, []string{"NO_COLOR=1"}, args...)
-	if code := term.ends(t); code != exitClean {
+	if code := term.ends(t); code != ExitOK {
 		t.Fatalf("exit code %d: %s", code, term.stdout)
 	}
 	return strings.ReplaceAll(term.stdout.String(), "\r\n", "\n")
@@ -164,7 +164,7 @@ func TestAskingOnATerminal(t *testing.T) {
 		if _, err := io.WriteString(term.keyboard, tt.answer+"\n"); err != nil {
 			t.Fatal(err)
 		}
-		if code := term.ends(t); code != exitClean {
+		if code := term.ends(t); code != ExitOK {
 			t.Errorf("exit code %d", code)
 		}
 		_, answer, _ := strings.Cut(strings.ReplaceAll(term.stdout.String(), "\r\n", "\n"), "[y/N] "+tt.answer+"\n")
@@ -186,7 +186,7 @@ func TestWatch(t *testing.T) {
 	execSQL(t, db, "UPDATE events.outbox SET event_type = 'Changed'")
 	term.stdout.waitFor(t, contains("Changed"))
 	term.stop()
-	if code := term.ends(t); code != exitClean {
+	if code := term.ends(t); code != ExitOK {
 		t.Errorf("exit code %d", code)
 	}
 	_, left, _ := strings.Cut(term.stdout.String(), "\x1b[?1049l")

@@ -5,24 +5,24 @@ import (
 	"time"
 )
 
-// stamp returns a time in UTC, or "" if there is none.
-func stamp(t *time.Time) string {
+// DateTime returns a time in UTC, or "" if there is none.
+func DateTime(t *time.Time) string {
 	if t == nil || t.IsZero() {
 		return ""
 	}
 	return t.UTC().Format("2006-01-02 15:04:05")
 }
 
-// exactly returns a time in one word, for lists that awk reads.
-func exactly(t *time.Time) string {
+// RFC3339 returns a time in one word, for lists that awk reads.
+func RFC3339(t *time.Time) string {
 	if t == nil || t.IsZero() {
 		return ""
 	}
 	return t.UTC().Format(time.RFC3339)
 }
 
-// short returns a duration as one number and its unit.
-func short(d time.Duration) string {
+// Short returns a duration as one number and its unit.
+func Short(d time.Duration) string {
 	const day = 24 * time.Hour
 	switch {
 	case d < 10*time.Millisecond:
@@ -41,24 +41,24 @@ func short(d time.Duration) string {
 	return fmt.Sprintf("%dd", d/day)
 }
 
-// ago says how long ago a time was, or "" if there is none.
-func ago(now time.Time, t *time.Time) string {
+// Ago says how long ago a time was, or "" if there is none.
+func Ago(now time.Time, t *time.Time) string {
 	if t == nil || t.IsZero() {
 		return ""
 	}
 	if since := now.Sub(*t); since >= time.Second {
-		return short(since.Truncate(time.Second)) + " ago"
+		return Short(since.Truncate(time.Second)) + " ago"
 	}
 	return "now"
 }
 
-// until says in how long a time comes, or "" if there is none.
-func until(now time.Time, t *time.Time) string {
+// Until says in how long a time comes, or "" if there is none.
+func Until(now time.Time, t *time.Time) string {
 	if t == nil || t.IsZero() {
 		return ""
 	}
 	if left := t.Sub(now); left >= time.Second {
-		return "in " + short(left.Truncate(time.Second))
+		return "in " + Short(left.Truncate(time.Second))
 	}
 	return "now"
 }

@@ -29,20 +29,20 @@ import (
 	"github.com/outbox/outbox/tracing"
 )
 
-// flushPatience is how long the program waits at its end for the collector to take the last spans.
-const flushPatience = 3 * time.Second
+// FlushTimeout is how long the program waits at its end for the collector to take the last spans.
+const FlushTimeout = 3 * time.Second
 
-// exporting is how traces leave the program.
-type exporting struct {
+// Config is how traces leave the program.
+type Config struct {
 	protocol string // http/protobuf, http/json or grpc; "": there are no traces
 	local    bool   // no address is given, so it is this machine, without TLS. The SDK would use TLS
 }
 
-// tracesWanted reads the OTEL_* variables that switch on traces, and checks those that the SDK
+// ReadConfig reads the OTEL_* variables that switch on traces, and checks those that the SDK
 // ignores if they are wrong. The SDK reads the rest from the environment of the process.
 // https://opentelemetry.io/docs/specs/otel/configuration/sdk-environment-variables/
-func (a *app) tracesWanted() (exporting, error) {
-	env := func(name string) string { return strings.TrimSpace(a.environment[name]) }
+func ReadConfig(app *App) (Config, error) {
+	env := func(name string) string { return strings.TrimSpace(app.Env[name]) }
 	// The variable for traces wins over the one for all signals.
 	otlp := func(suffix string) (name, value string) {
 		name = "OTEL_EXPORTER_OTLP_TRACES_" + suffix
@@ -54,7 +54,7 @@ func (a *app) tracesWanted() (exporting, error) {
 	var errs []error
 	check := func(name, value, shape, what string) {
 		if value != "" && !regexp.MustCompile("^(?:"+shape+")$").MatchString(value) {
-			errs = append(errs, usageErrorf("%s: %s is not %s", name, quoteValue(value), what))
+			errs = append(errs, UsageErrorf("%s: %s is not %s", name, Quote(value), what))
 		}
 	}
 	disabled := strings.ToLower(env("OTEL_SDK_DISABLED"))
@@ -63,13 +63,13 @@ func (a *app) tracesWanted() (exporting, error) {
 	check("OTEL_TRACES_EXPORTER", exporter, "otlp|none", "one of otlp, none")
 	endpointName, endpoint := otlp("ENDPOINT")
 	if errs != nil || disabled == "true" || exporter == "none" || exporter == "" && endpoint == "" {
-		return exporting{}, errors.Join(errs...)
+		return Config{}, errors.Join(errs...)
 	}
 	if u, err := url.Parse(endpoint); endpoint != "" && (err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "") {
 		// The text does not show the address, which can contain a password.
-		errs = append(errs, usageErrorf("%s is not an address that begins with http:// or https://", endpointName))
+		errs = append(errs, UsageErrorf("%s is not an address that begins with http:// or https://", endpointName))
 	} else if err := redact.CheckAddress(endpoint); err != nil {
-		errs = append(errs, usageErrorf("%s: %w", endpointName, err))
+		errs = append(errs, UsageErrorf("%s: %w", endpointName, err))
 	}
 	protocolName, protocol := otlp("PROTOCOL")
 	check(protocolName, protocol, "http/protobuf|http/json|grpc", "one of http/protobuf, http/json, grpc")
@@ -83,18 +83,18 @@ func (a *app) tracesWanted() (exporting, error) {
 	for _, name := range []string{"OTEL_BSP_MAX_QUEUE_SIZE", "OTEL_BSP_MAX_EXPORT_BATCH_SIZE"} {
 		check(name, env(name), `[1-9]\d{0,5}`, "a whole number from 1 to 999999") // the SDK allocates memory for that many
 	}
-	return exporting{protocol: cmp.Or(protocol, "http/protobuf"), local: endpoint == ""}, errors.Join(errs...)
+	return Config{protocol: cmp.Or(protocol, "http/protobuf"), local: endpoint == ""}, errors.Join(errs...)
 }
 
-// traces exports the program's spans. A nil one drops them.
-type traces struct {
+// Traces exports the program's spans. A nil one drops them.
+type Traces struct {
 	provider *sdktrace.TracerProvider
 	report   func(change string, err error)
 }
 
-// openTraces does not connect yet. It calls report once when exporting begins to fail, and once
+// OpenTraces does not connect yet. It calls report once when exporting begins to fail, and once
 // when it works again. Without a collector, only spans are lost.
-func openTraces(ctx context.Context, how exporting, tell func(change string, err error)) (*traces, error) {
+func OpenTraces(ctx context.Context, how Config, tell func(change string, err error)) (*Traces, error) {
 	if how.protocol == "" {
 		return nil, nil
 	}
@@ -105,16 +105,16 @@ func openTraces(ctx context.Context, how exporting, tell func(change string, err
 	otel.SetLogger(logr.New(complaints))
 	exporter, exporterErr := how.exporter(ctx)
 	attributes, resourceErr := resource.New(ctx,
-		resource.WithAttributes(semconv.ServiceName("outbox"), semconv.ServiceVersion(buildVersion())),
+		resource.WithAttributes(semconv.ServiceName("outbox"), semconv.ServiceVersion(Version())),
 		resource.WithTelemetrySDK(), resource.WithHost(), resource.WithFromEnv())
 	if err := errors.Join(exporterErr, resourceErr); err != nil {
-		return nil, usageErrorf("OTEL_* variables: %w", secrets.HideError(err))
+		return nil, UsageErrorf("OTEL_* variables: %w", secrets.HideError(err))
 	}
-	t := &traces{report: report, provider: sdktrace.NewTracerProvider(sdktrace.WithResource(attributes),
+	t := &Traces{report: report, provider: sdktrace.NewTracerProvider(sdktrace.WithResource(attributes),
 		sdktrace.WithBatcher(&watchedExporter{SpanExporter: exporter, report: report}))}
 	if err := complaints.passOn(report); err != nil {
-		t.close()
-		return nil, usageErrorf("OTEL_* variables: %w", secrets.HideError(err))
+		t.Close()
+		return nil, UsageErrorf("OTEL_* variables: %w", secrets.HideError(err))
 	}
 	return t, nil
 }
@@ -135,7 +135,7 @@ func collectorSecrets() (secrets redact.Secrets) {
 	return secrets
 }
 
-func (how exporting) exporter(ctx context.Context) (*otlptrace.Exporter, error) {
+func (how Config) exporter(ctx context.Context) (*otlptrace.Exporter, error) {
 	switch {
 	case how.protocol == "grpc" && how.local:
 		return otlptracegrpc.New(ctx, otlptracegrpc.WithInsecure())
@@ -158,18 +158,18 @@ func sameServer(r *http.Request) (*url.URL, error) {
 	return http.ProxyFromEnvironment(r)
 }
 
-// middleware traces deliveries.
-func (t *traces) middleware() outbox.Middleware {
+// Middleware traces deliveries.
+func (t *Traces) Middleware() outbox.Middleware {
 	if t == nil {
 		return nil
 	}
 	return tracing.Middleware(tracing.WithTracerProvider(t.provider))
 }
 
-// publishing returns a context that traces published events, within the trace of TRACEPARENT and
+// PublishContext returns a context that traces published events, within the trace of TRACEPARENT and
 // TRACESTATE. Build tools, for example, set these for the programs that they run.
 // https://opentelemetry.io/docs/specs/otel/context/env-carriers/
-func (t *traces) publishing(ctx context.Context, environment map[string]string) context.Context {
+func (t *Traces) PublishContext(ctx context.Context, environment map[string]string) context.Context {
 	if caller := spans.Parse(environment["TRACEPARENT"], environment["TRACESTATE"]); caller.IsValid() {
 		ctx = trace.ContextWithRemoteSpanContext(ctx, caller)
 	}
@@ -179,12 +179,12 @@ func (t *traces) publishing(ctx context.Context, environment map[string]string) 
 	return tracing.ContextWithTracerProvider(ctx, t.provider)
 }
 
-// close sends the last spans. It gives up after flushPatience.
-func (t *traces) close() {
+// Close sends the last spans. It gives up after flushPatience.
+func (t *Traces) Close() {
 	if t == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), flushPatience)
+	ctx, cancel := context.WithTimeout(context.Background(), FlushTimeout)
 	defer cancel()
 	if err := t.provider.Shutdown(ctx); err != nil {
 		t.report("last_traces_not_exported", err)

@@ -139,7 +139,7 @@ func stopped(t *testing.T, cmd *exec.Cmd, stderr *output) time.Duration {
 	t.Helper()
 	began := time.Now()
 	send(t, cmd, syscall.SIGTERM)
-	if code := exitCode(t, cmd); code != exitClean {
+	if code := exitCode(t, cmd); code != ExitOK {
 		t.Errorf("exit code %d: %s", code, stderr)
 	}
 	return time.Since(began)
@@ -273,7 +273,7 @@ func TestCollectorThatIsAway(t *testing.T) {
 			cmd, log := tracedRun(t, db, "discard", "OTEL_EXPORTER_OTLP_ENDPOINT="+address, "OTEL_BSP_SCHEDULE_DELAY=10")
 			insert(t, db, 10)
 			eventually(t, db, 10, published)
-			if took := stopped(t, cmd, log); took > flushPatience+10*time.Second {
+			if took := stopped(t, cmd, log); took > FlushTimeout+10*time.Second {
 				t.Errorf("%s: ended after %s", address, took)
 			}
 			if !strings.Contains(log.String(), "traces_not_exported") {
@@ -367,36 +367,15 @@ func TestWrongTracesVariables(t *testing.T) {
 					t.Fatal(err)
 				}
 				code := exitCode(t, cmd)
-				outcome{code, stdout.String(), stderr.String()}.fails(t, exitUsage, tt.want)
+				outcome{code, stdout.String(), stderr.String()}.fails(t, ExitUsage, tt.want)
 			}
 		})
 	}
 	t.Run("are reported with all that is wrong", func(t *testing.T) {
 		t.Parallel()
 		execute(t, "", []string{nowhere, on, "OTEL_EXPORTER_OTLP_PROTOCOL=tcp", "OTEL_BSP_EXPORT_TIMEOUT=x"}, "run").
-			fails(t, exitUsage, "run needs --sink", "OTEL_EXPORTER_OTLP_PROTOCOL", "OTEL_BSP_EXPORT_TIMEOUT")
+			fails(t, ExitUsage, "run needs --sink", "OTEL_EXPORTER_OTLP_PROTOCOL", "OTEL_BSP_EXPORT_TIMEOUT")
 	})
-}
-
-func TestHowTracesAreWanted(t *testing.T) {
-	t.Parallel()
-	for variables, want := range map[string]exporting{
-		"": {},
-		"OTEL_SERVICE_NAME=billing OTEL_TRACES_SAMPLER=always_on": {},
-		// The specification wants no TLS if there is no address. The SDK would use TLS.
-		"OTEL_TRACES_EXPORTER=otlp":                                                                       {"http/protobuf", true},
-		"OTEL_TRACES_EXPORTER=otlp OTEL_EXPORTER_OTLP_PROTOCOL=grpc":                                      {"grpc", true},
-		"OTEL_EXPORTER_OTLP_ENDPOINT=https://h":                                                           {"http/protobuf", false},
-		"OTEL_EXPORTER_OTLP_ENDPOINT=https://h OTEL_EXPORTER_OTLP_PROTOCOL=http/json":                     {"http/json", false},
-		"OTEL_EXPORTER_OTLP_TRACES_ENDPOINT=http://h/x OTEL_SDK_DISABLED=false":                           {"http/protobuf", false},
-		"OTEL_EXPORTER_OTLP_ENDPOINT=nonsense OTEL_EXPORTER_OTLP_TRACES_ENDPOINT=http://h":                {"http/protobuf", false},
-		"OTEL_TRACES_EXPORTER=otlp OTEL_EXPORTER_OTLP_PROTOCOL=x OTEL_EXPORTER_OTLP_TRACES_PROTOCOL=grpc": {"grpc", true},
-	} {
-		a := &app{environment: parseEnvironment(strings.Fields(variables))}
-		if how, err := a.tracesWanted(); how != want || err != nil {
-			t.Errorf("%s: %+v, %v", variables, how, err)
-		}
-	}
 }
 
 func TestTracesStayWithTheirCollector(t *testing.T) {

@@ -147,7 +147,7 @@ func TestWrongCommandLine(t *testing.T) {
 			for i := range args {
 				args[i] = strings.ReplaceAll(args[i], "␣", " ")
 			}
-			execute(t, "", append([]string{nowhere}, tt.environ...), args...).fails(t, exitUsage, tt.want)
+			execute(t, "", append([]string{nowhere}, tt.environ...), args...).fails(t, ExitUsage, tt.want)
 		})
 	}
 }
@@ -189,7 +189,7 @@ func TestSeveralMistakes(t *testing.T) {
 	} {
 		t.Run("are reported at once: "+tt.name, func(t *testing.T) {
 			t.Parallel()
-			execute(t, "", append([]string{nowhere}, tt.environ...), strings.Split(tt.line, " ")...).fails(t, exitUsage, tt.want...)
+			execute(t, "", append([]string{nowhere}, tt.environ...), strings.Split(tt.line, " ")...).fails(t, ExitUsage, tt.want...)
 		})
 	}
 }
@@ -211,7 +211,7 @@ func TestHelp(t *testing.T) {
 				t.Errorf("%s has no example, or no description", cmd.CommandPath())
 			}
 			o := execute(t, "", nil, append(strings.Fields(cmd.CommandPath())[1:], "--help")...).succeeds(t)
-			if !strings.HasPrefix(o.stdout, examples(cmd.Example, helpWidth)) {
+			if !strings.HasPrefix(o.stdout, FormatExamples(cmd.Example, MaxWidth)) {
 				t.Errorf("the help of %s does not begin with its examples", cmd.CommandPath())
 			}
 		})
@@ -223,7 +223,7 @@ func TestHelp(t *testing.T) {
 			height = 52
 		)
 		everyCommand(t, func(cmd *cobra.Command) {
-			text := helpText(cmd, width)
+			text := Text(cmd, width)
 			joined := func(s string) string { return strings.Join(strings.Fields(strings.ReplaceAll(s, "\\\n", "")), " ") }
 			if !strings.HasPrefix(joined(text), joined(cmd.Example)) {
 				t.Errorf("the words of the examples have changed: %s", text)
@@ -271,7 +271,7 @@ func TestHelp(t *testing.T) {
 				for _, value := range []string{"postgres://ali:sesame@cave/db", "user=ali password=sesame", "whsec_sesame"} {
 					err := cmd.Flags().Set(f.Name, value)
 					if err != nil {
-						err = valueError(errors.Unwrap(err))
+						err = FlagValueError(errors.Unwrap(err))
 					}
 					if err != nil && strings.Contains(err.Error(), "sesame") {
 						t.Errorf("%s --%s: %v", cmd.CommandPath(), f.Name, err)
@@ -290,7 +290,7 @@ func TestHelp(t *testing.T) {
 	t.Run("completion knows the words of a flag", func(t *testing.T) {
 		t.Parallel()
 		o := execute(t, "", nil, "__complete", "run", "--log-level", "")
-		if o.code != exitClean || !strings.Contains(o.stdout, "\nwarn\n") {
+		if o.code != ExitOK || !strings.Contains(o.stdout, "\nwarn\n") {
 			t.Errorf("exit code %d, %q", o.code, o.stdout)
 		}
 		if o := execute(t, "", nil, "completion", "bash").succeeds(t); !strings.Contains(o.stdout, "__start_outbox") {
@@ -311,137 +311,39 @@ func everyCommand(t *testing.T, do func(*cobra.Command)) {
 			walk(child)
 		}
 	}
-	walk(newRootCommand(&app{}))
+	walk(newRootCommand(&App{}))
 }
 
 func TestVersion(t *testing.T) {
 	t.Parallel()
 	o := execute(t, "", nil, "version").succeeds(t)
-	if !strings.HasPrefix(o.stdout, "outbox "+buildVersion()+"\ngo     go1.") || !strings.Contains(o.stdout, fmt.Sprintf("\nschema %d\n", migrations.Latest)) {
+	if !strings.HasPrefix(o.stdout, "outbox "+Version()+"\ngo     go1.") || !strings.Contains(o.stdout, fmt.Sprintf("\nschema %d\n", migrations.Latest)) {
 		t.Errorf("%q", o.stdout)
 	}
-	if o := execute(t, "", nil, "--version").succeeds(t); o.stdout != "outbox "+buildVersion()+"\n" {
+	if o := execute(t, "", nil, "--version").succeeds(t); o.stdout != "outbox "+Version()+"\n" {
 		t.Errorf("%q", o.stdout)
 	}
-}
-
-func TestRunFlags(t *testing.T) {
-	t.Parallel()
-
-	t.Run("have the defaults of the design", func(t *testing.T) {
-		t.Parallel()
-		cmd := newRunCommand(&app{})
-		for name, want := range map[string]string{
-			"batch-size": "50", "max-batch-size": "1000", "max-batch-bytes": "4MiB", "concurrency": "64", "durable-marks": "false", "admin-addr": "", "audit": "false", "archive-at": "", "archive-zone": "", "retention": "30d",
-			"handler-timeout": "30s", "shutdown-grace": "30s", "max-attempts": "10", "poll-interval": "1s",
-			"degraded-poll-interval": "250ms", "connect-timeout": "10s", "ordering": "per-aggregate", "log-level": "info",
-		} {
-			if f := cmd.Flags().Lookup(name); f == nil || f.DefValue != want {
-				t.Errorf("--%s: %+v, want %s", name, f, want)
-			}
-		}
-	})
-	t.Run("reach the worker, and so do their variables", func(t *testing.T) {
-		t.Parallel()
-		values := map[string]string{
-			"batch-size": "51", "max-batch-size": "1001", "max-batch-bytes": "5MiB", "concurrency": "65", "durable-marks": "true", "audit": "true", "archive-at": "04:05", "archive-zone": "Asia/Seoul", "retention": "49h",
-			"handler-timeout": "31s", "shutdown-grace": "32s", "max-attempts": "11", "poll-interval": "2s",
-			"degraded-poll-interval": "251ms", "connect-timeout": "11s", "ordering": "none", "listen-url": "postgres://direct/db",
-			"database-url": "postgres://main/db",
-		}
-		byFlags := []string{}
-		byVariables := map[string]string{}
-		for name, value := range values {
-			byFlags = append(byFlags, "--"+name+"="+value)
-			byVariables[variableOf(name)] = value
-		}
-		for _, given := range []struct {
-			args        []string
-			environment map[string]string
-		}{{byFlags, nil}, {nil, byVariables}} {
-			a := &app{environment: given.environment, fromEnvironment: map[string]bool{}}
-			cmd := &cobra.Command{Use: "run"}
-			f := addRunFlags(cmd)
-			if err := cmd.ParseFlags(given.args); err != nil {
-				t.Fatal(err)
-			}
-			if err := a.readEnvironment(cmd); err != nil {
-				t.Fatal(err)
-			}
-			addr, err := a.address(cmd, &f.database)
-			if err != nil {
-				t.Fatal(err)
-			}
-			c, err := a.workerConfig(cmd, f, addr)
-			if err != nil {
-				t.Fatal(err)
-			}
-			got := []any{
-				c.BatchSize, c.MaxBatchSize, c.MaxBatchBytes, c.Concurrency, c.HandlerTimeout.String(), c.ShutdownGrace.String(),
-				c.MaxAttempts, c.PollInterval.String(), c.DegradedPollInterval.String(), c.ConnectTimeout.String(), int(c.Ordering), c.ListenURL, c.DatabaseURL, c.DurableMarks, c.Audit, c.ArchiveAt, c.ArchiveZone, c.Retention.String(),
-			}
-			want := []any{
-				51, 1001, 5 << 20, 65, "31s", "32s", 11, "2s", "251ms", "11s", 1, "postgres://direct/db", "postgres://main/db", true, true, "04:05", "Asia/Seoul", "49h0m0s",
-			}
-			for i := range want {
-				if got[i] != want[i] {
-					t.Errorf("value %d is %v, want %v", i, got[i], want[i])
-				}
-			}
-		}
-	})
-	t.Run("that were left open give way to those that were set", func(t *testing.T) {
-		t.Parallel()
-		for line, want := range map[string][4]string{
-			"--batch-size 2000":                        {"2000", "2000", "1s", "250ms"},
-			"--max-batch-size 20":                      {"20", "20", "1s", "250ms"},
-			"--poll-interval 100ms":                    {"50", "1000", "100ms", "100ms"},
-			"--batch-size 7 --max-batch-size 7":        {"7", "7", "1s", "250ms"},
-			"--log-level= --ordering= --log-format=":   {"50", "1000", "1s", "250ms"},
-			"--max-batch-size 60 --poll-interval 300s": {"50", "60", "5m0s", "250ms"},
-		} {
-			a := &app{environment: map[string]string{"PGHOST": "h"}, fromEnvironment: map[string]bool{}}
-			cmd := &cobra.Command{Use: "run"}
-			f := addRunFlags(cmd)
-			if err := cmd.ParseFlags(strings.Fields(line)); err != nil {
-				t.Fatal(err)
-			}
-			addr, err := a.address(cmd, &f.database)
-			if err != nil {
-				t.Fatal(err)
-			}
-			c, err := a.workerConfig(cmd, f, addr)
-			if err != nil {
-				t.Fatal(err)
-			}
-			got := [4]string{fmt.Sprint(c.BatchSize), fmt.Sprint(c.MaxBatchSize), c.PollInterval.String(), c.DegradedPollInterval.String()}
-			if got != want || f.logLevel.value != "info" || f.ordering.value != "per-aggregate" || f.logFormat.value != "auto" {
-				t.Errorf("%s: %v, want %v", line, got, want)
-			}
-		}
-	})
 }
 
 func TestEnvironment(t *testing.T) {
 	t.Parallel()
-	read := func(t *testing.T, environment map[string]string, args ...string) (*pflag.FlagSet, *app) {
+	read := func(t *testing.T, environment map[string]string, args ...string) (*pflag.FlagSet, *App) {
 		t.Helper()
-		a := &app{environment: environment, fromEnvironment: map[string]bool{}}
-		cmd := &cobra.Command{Use: "run"}
-		addRunFlags(cmd)
+		app := &App{Env: environment}
+		cmd := NewRunCommand(app)
 		if err := cmd.ParseFlags(args); err != nil {
 			t.Fatal(err)
 		}
-		if err := a.readEnvironment(cmd); err != nil {
+		if err := app.ReadEnvironment(cmd); err != nil {
 			t.Fatal(err)
 		}
-		return cmd.Flags(), a
+		return cmd.Flags(), app
 	}
 	t.Run("a flag wins over its variable", func(t *testing.T) {
 		t.Parallel()
 		flags, a := read(t, map[string]string{"OUTBOX_CONCURRENCY": "5"}, "--concurrency", "6")
-		if got := flags.Lookup("concurrency").Value.String(); got != "6" || a.spelled("concurrency") != "--concurrency" {
-			t.Errorf("%s by %s", got, a.spelled("concurrency"))
+		if got := flags.Lookup("concurrency").Value.String(); got != "6" || a.FlagSource("concurrency") != "--concurrency" {
+			t.Errorf("%s by %s", got, a.FlagSource("concurrency"))
 		}
 	})
 	t.Run("an empty variable is none", func(t *testing.T) {
@@ -458,8 +360,8 @@ func TestEnvironment(t *testing.T) {
 		actFlags := []string{"all", "dry-run", "yes"}
 		everyCommand(t, func(cmd *cobra.Command) {
 			cmd.Flags().VisitAll(func(f *pflag.Flag) {
-				if _, found := f.Annotations[flagOnly]; found {
-					excluded = append(excluded, commandName(cmd)+" --"+f.Name)
+				if _, found := f.Annotations[FlagOnlyAnnotation]; found {
+					excluded = append(excluded, CommandName(cmd)+" --"+f.Name)
 				}
 			})
 		})
@@ -487,66 +389,4 @@ func TestEnvironment(t *testing.T) {
 			t.Errorf("%q\nwant %q", excluded, want)
 		}
 	})
-}
-
-func TestAddressPrecedence(t *testing.T) {
-	t.Parallel()
-	all := map[string]string{
-		"OUTBOX_DATABASE_URL": "postgres://outbox/db", "DATABASE_URL": "postgres://plain/db", "PGHOST": "pg",
-	}
-	without := func(names ...string) map[string]string {
-		left := map[string]string{}
-		for name, value := range all {
-			left[name] = value
-		}
-		for _, name := range names {
-			delete(left, name)
-		}
-		return left
-	}
-	for _, tt := range []struct {
-		name, source, url string
-		environment       map[string]string
-		args              []string
-	}{
-		{"flag", "--database-url", "postgres://flag/db", all, []string{"--database-url", "postgres://flag/db"}},
-		{"OUTBOX_DATABASE_URL", "OUTBOX_DATABASE_URL", "postgres://outbox/db", all, nil},
-		{"DATABASE_URL", "DATABASE_URL", "postgres://plain/db", without("OUTBOX_DATABASE_URL"), nil},
-		{"PG*", "the PG* variables", "postgres://", without("OUTBOX_DATABASE_URL", "DATABASE_URL"), nil},
-	} {
-		t.Run(tt.name, func(t *testing.T) {
-			t.Parallel()
-			a := &app{environment: tt.environment, fromEnvironment: map[string]bool{}}
-			cmd := &cobra.Command{Use: "x"}
-			var db databaseFlags
-			db.add(cmd)
-			if err := cmd.ParseFlags(tt.args); err != nil {
-				t.Fatal(err)
-			}
-			if err := a.readEnvironment(cmd); err != nil {
-				t.Fatal(err)
-			}
-			addr, err := a.address(cmd, &db)
-			if err != nil {
-				t.Fatal(err)
-			}
-			if addr.source != tt.source || addr.url != tt.url {
-				t.Errorf("%s by %s", addr.url, addr.source)
-			}
-		})
-	}
-}
-
-func TestSize(t *testing.T) {
-	t.Parallel()
-	for text, want := range map[string]size{"1": 1, "1536": 1536, "2KiB": 2048, "4 MiB": 4 << 20, "1GiB": 1 << 30} {
-		var z size
-		if err := z.Set(text); err != nil || z != want {
-			t.Errorf("%q is %d, %v", text, z, err)
-		}
-		var again size
-		if err := again.Set(z.String()); err != nil || again != z {
-			t.Errorf("%d is printed as %s, which is %d, %v", z, &z, again, err)
-		}
-	}
 }

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"fmt"
 	"runtime"
 	"runtime/debug"
@@ -11,16 +10,6 @@ import (
 
 	"github.com/outbox/outbox/migrations"
 )
-
-// version is set by release builds: -ldflags "-X main.version=v1.2.3".
-var version string
-
-// buildVersion returns the version. Without one it returns what the go command knows: a tag or a
-// commit, or "devel".
-func buildVersion() string {
-	info, _ := debug.ReadBuildInfo()
-	return cmp.Or(version, strings.Trim(info.Main.Version, "()"), "devel")
-}
 
 // otherVersions returns a line for each of our modules whose version is not the program's.
 // `go install` of an unreleased commit takes the other modules at their latest version.
@@ -36,16 +25,16 @@ func otherVersions(info *debug.BuildInfo) string {
 	return lines.String()
 }
 
-func newVersionCommand(a *app) *cobra.Command {
+func newVersionCommand(app *App) *cobra.Command {
 	return &cobra.Command{
 		Use:     "version",
 		Short:   "Print the version of the program, and of the schema that it needs",
 		Example: "  outbox version",
-		Args:    noArguments,
+		Args:    NoArguments,
 		RunE: func(*cobra.Command, []string) error {
 			info, _ := debug.ReadBuildInfo()
-			return a.printf("outbox %s\ngo     %s %s/%s\nschema %d\n%s",
-				buildVersion(), runtime.Version(), runtime.GOOS, runtime.GOARCH, migrations.Latest, otherVersions(info))
+			return app.Printf("outbox %s\ngo     %s %s/%s\nschema %d\n%s",
+				Version(), runtime.Version(), runtime.GOOS, runtime.GOARCH, migrations.Latest, otherVersions(info))
 		},
 	}
 }

@@ -20,14 +20,14 @@ import (
 // waitFlags let a command wait until the events that it sends have an outcome.
 type waitFlags struct {
 	wait    bool
-	timeout duration
+	timeout Duration
 }
 
 func (f *waitFlags) add(cmd *cobra.Command) {
-	f.timeout = duration(time.Minute)
+	f.timeout = Duration(time.Minute)
 	cmd.Flags().BoolVar(&f.wait, "wait", false, "wait until they are published or have failed again, and say how many")
 	cmd.Flags().Var(&f.timeout, "timeout", "how long --wait waits")
-	onlyAsFlags(cmd.Flags(), "wait", "timeout")
+	MarkFlagOnly(cmd.Flags(), "wait", "timeout")
 }
 
 // waitPause is between two looks at the events that a command waits for.
@@ -35,9 +35,9 @@ const waitPause = 250 * time.Millisecond
 
 // follow waits until the events of an action have an outcome, or for so long. It returns an error
 // unless all were published.
-func (a *app) follow(ctx context.Context, conn *pgx.Conn, action uuid.UUID, limit time.Duration) error {
+func waitForOutcome(ctx context.Context, app *App, conn *pgx.Conn, action uuid.UUID, limit time.Duration) error {
 	const clearLine = "\r\x1b[K"
-	place := screen.Of(a.stderr, a.environment)
+	place := screen.Of(app.Stderr, app.Env)
 	deadline := time.After(limit)
 	for {
 		p, err := admin.Follow(ctx, conn, action)
@@ -47,12 +47,12 @@ func (a *app) follow(ctx context.Context, conn *pgx.Conn, action uuid.UUID, limi
 		late := false
 		if p.Left > 0 {
 			if place.Width > 0 {
-				fmt.Fprint(a.stderr, clearLine, screen.Cut(ending(p), place.Width-1, false))
+				fmt.Fprint(app.Stderr, clearLine, screen.Cut(ending(p), place.Width-1, false))
 			}
 			select {
 			case <-ctx.Done():
 				if place.Width > 0 {
-					fmt.Fprintln(a.stderr)
+					fmt.Fprintln(app.Stderr)
 				}
 				return ctx.Err()
 			case <-deadline:
@@ -60,20 +60,20 @@ func (a *app) follow(ctx context.Context, conn *pgx.Conn, action uuid.UUID, limi
 			case <-time.After(waitPause):
 			}
 			if place.Width > 0 {
-				fmt.Fprint(a.stderr, clearLine)
+				fmt.Fprint(app.Stderr, clearLine)
 			}
 			if !late {
 				continue
 			}
 		}
-		if err := a.printf("%s\n%s", ending(p), failuresOf(p)); err != nil {
+		if err := app.Printf("%s\n%s", ending(p), failuresOf(p)); err != nil {
 			return err
 		}
 		switch {
 		case p.Failed > 0:
 			return errors.New(words.Events(p.Failed, "event") + " failed again")
 		case late:
-			return &exitError{exitWaiting, fmt.Errorf("%s still wait after %s", words.Events(p.Left, "event"), (*duration)(&limit))}
+			return WithExitCode(ExitWaitTimeout, fmt.Errorf("%s still wait after %s", words.Events(p.Left, "event"), (*Duration)(&limit)))
 		}
 		return nil
 	}
@@ -100,7 +100,7 @@ func failuresOf(p admin.Progress) string {
 		text := e.LastError
 		for _, l := range e.LackedBy {
 			if l.LastError != "" {
-				text = whoseName(l.Subscriber) + ": " + errtext.Answer(l.LastError)
+				text = SubscriberLabel(l.Subscriber) + ": " + errtext.Answer(l.LastError)
 			}
 		}
 		fmt.Fprintf(&b, "  %d %s: %s\n", e.ID, words.Clean(e.EventType), words.Clean(errtext.Answer(text)))

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"net/http"
 	"strconv"
 	"strings"
@@ -25,7 +24,7 @@ func parseStatuses(s string) ([]int, error) {
 	for _, part := range values.List(s) {
 		status, err := strconv.Atoi(part)
 		if err != nil {
-			return nil, fmt.Errorf("%s is not a list of HTTP statuses, such as 410,422, or none", quoteValue(s))
+			return nil, fmt.Errorf("%s is not a list of HTTP statuses, such as 410,422, or none", Quote(s))
 		}
 		errs = append(errs, sink.CheckPermanent(status))
 		list = append(list, status)
@@ -50,7 +49,7 @@ func addHeaders(c *sink.WebhookConfig, text string) error {
 		if inFile {
 			content, err := secretfile.Read(file)
 			if err != nil {
-				return fmt.Errorf("the file after the @: %w", withoutPath(err))
+				return fmt.Errorf("the file after the @: %w", WithoutPath(err))
 			}
 			value = content
 		}
@@ -66,9 +65,9 @@ func addHeaders(c *sink.WebhookConfig, text string) error {
 	return nil
 }
 
-// addSecretFile adds the name of a file to files, or the content of a pipe to secrets. A pipe gives
+// AddSecretFile adds the name of a file to files, or the content of a pipe to secrets. A pipe gives
 // its content only once.
-func addSecretFile(files, secrets *[]string, name string) error {
+func AddSecretFile(files, secrets *[]string, name string) error {
 	switch content, err := secretfile.Read(name); {
 	case err != nil:
 		return redact.FileError(err)
@@ -89,14 +88,5 @@ func setTokenFile(c *sink.WebhookConfig, name string) error {
 	if !secretfile.Regular(name) {
 		c.Token = func(context.Context) (string, error) { return token, nil }
 	}
-	return withoutPath(err)
-}
-
-// withoutPath returns why a file cannot be read. Its name is left out: somebody may have given the
-// secret itself by mistake.
-func withoutPath(err error) error {
-	if failed, ok := errors.AsType[*fs.PathError](err); ok {
-		return failed.Err
-	}
-	return err
+	return WithoutPath(err)
 }

@@ -1,0 +1,16 @@
+package main
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/poller"
+)
+
+// addLaneCapFlag adds `run --lane-cap`.
+func addLaneCapFlag(cmd *cobra.Command, c *outbox.Config) {
+	//lint:ignore SA1019 the flag is deprecated with its field
+	value := (*PositiveInt)(&c.LaneCap)
+	*value = poller.DefaultLaneCap
+	cmd.Flags().Var(value, "lane-cap", "deprecated: how many events of one aggregate may wait in memory when room is short")
+}
