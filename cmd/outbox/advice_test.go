@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -59,7 +60,7 @@ func TestAdviceOnALateAndPausedSubscriber(t *testing.T) {
 	advises(t, db, "events show 1", "mail: unknown", "!has it", "!paused")
 	advises(t, db, "events show 2", "mail is paused")
 	pgtest.Eventually(t, func() error { // a check can time out if the machine is busy
-		if o := advises(t, db, "doctor", "mail is paused", "outbox status"); o.code != ExitOK || o.stderr != "" {
+		if o := advises(t, db, "doctor", "mail is paused", "outbox status"); o.code != cli.ExitOK || o.stderr != "" {
 			return fmt.Errorf("exit code %d: %s%s", o.code, o.stdout, o.stderr)
 		}
 		return nil
@@ -92,8 +93,8 @@ func TestAdviceAfterARename(t *testing.T) {
 		advises(t, db, "dead show 1", "dead, 2 attempts failed")
 	}
 	for line, code := range map[string]int{
-		"dead retry --dry-run": ExitOK, "dead retry --yes": ExitOK, "events resend --dry-run": ExitOK,
-		"dead list": ExitFailure, "dead retry 1 --yes": ExitFailure,
+		"dead retry --dry-run": cli.ExitOK, "dead retry --yes": cli.ExitOK, "events resend --dry-run": cli.ExitOK,
+		"dead list": cli.ExitFailure, "dead retry 1 --yes": cli.ExitFailure,
 	} {
 		if o := advises(t, db, line+" --subscriber post", "the known ones are app/post"); o.code != code {
 			t.Errorf("%s: exit code %d", line, o.code)

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
@@ -34,8 +35,8 @@ func TestArchiveCommand(t *testing.T) {
 		t.Error("a dry run made the file")
 	}
 	left(6)
-	outboxOn(t, db, "archive", "--to", filepath.Join(path, "nowhere.ndjson")).fails(t, ExitFailure, "nowhere.ndjson: ", "nothing was changed")
-	outboxOn(t, db, "archive", "--older-than", "30").fails(t, ExitUsage, "is not a duration")
+	outboxOn(t, db, "archive", "--to", filepath.Join(path, "nowhere.ndjson")).fails(t, cli.ExitFailure, "nowhere.ndjson: ", "nothing was changed")
+	outboxOn(t, db, "archive", "--older-than", "30").fails(t, cli.ExitUsage, "is not a duration")
 	left(6)
 
 	busy := db.Connect(t)
@@ -57,7 +58,7 @@ func TestArchiveCommand(t *testing.T) {
 	if o := outboxOn(t, db, "archive").succeeds(t); o.stdout != "another archive is at work: nothing to do\n" {
 		t.Errorf("%q", o.stdout)
 	}
-	if o := outboxOn(t, db, "archive", "--to", "-"); o != (outcome{ExitOK, "", "outbox: another archive is at work: nothing to do\n"}) {
+	if o := outboxOn(t, db, "archive", "--to", "-"); o != (outcome{cli.ExitOK, "", "outbox: another archive is at work: nothing to do\n"}) {
 		t.Errorf("to standard output: %+v", o)
 	}
 	left(6)
@@ -104,13 +105,13 @@ func TestArchiveObeysTheWorkersVariables(t *testing.T) {
 		}
 	}
 	const warning = "outbox: OUTBOX_RETENTION shortens the retention from 30 days to 7 days; --older-than overrides it\n"
-	if o := with("OUTBOX_RETENTION=7d", "archive --dry-run"); o.code != ExitOK || o.stderr != warning {
+	if o := with("OUTBOX_RETENTION=7d", "archive --dry-run"); o.code != cli.ExitOK || o.stderr != warning {
 		t.Errorf("a shorter retention: exit code %d, stderr %q", o.code, o.stderr)
 	}
 	with("OUTBOX_RETENTION=7d", "archive --dry-run --older-than 7d").succeeds(t)
-	with("OUTBOX_RETENTION=6M", "archive").fails(t, ExitUsage, `OUTBOX_RETENTION: "6M" may count months`)
-	with("OUTBOX_AUDIT=maybe", "archive").fails(t, ExitUsage, `OUTBOX_AUDIT: "maybe" is not true or false`)
-	with("OUTBOX_AUDIT=true", "archive").fails(t, ExitFailure, "did not delete 1 event without a copy")
+	with("OUTBOX_RETENTION=6M", "archive").fails(t, cli.ExitUsage, `OUTBOX_RETENTION: "6M" may count months`)
+	with("OUTBOX_AUDIT=maybe", "archive").fails(t, cli.ExitUsage, `OUTBOX_AUDIT: "maybe" is not true or false`)
+	with("OUTBOX_AUDIT=true", "archive").fails(t, cli.ExitFailure, "did not delete 1 event without a copy")
 	if n := query[int](t, db, "SELECT count(*) FROM events.outbox"); n != 1 {
 		t.Error("the event is deleted")
 	}

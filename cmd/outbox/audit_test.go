@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -20,11 +21,11 @@ func TestAudit(t *testing.T) {
 	}
 
 	for _, command := range []string{"audit backfill", "audit backfill --dry-run", "archive --require-audit", "run --sink discard --audit"} {
-		outboxOn(t, db, strings.Fields(command)...).fails(t, ExitFailure, "there is no table audit.events: run `outbox audit create`")
+		outboxOn(t, db, strings.Fields(command)...).fails(t, cli.ExitFailure, "there is no table audit.events: run `outbox audit create`")
 	}
 	says("created audit.events\n", "audit", "create")
 	says("audit.events exists already\n", "audit", "create")
-	outboxOn(t, db, "archive", "--require-audit").fails(t, ExitFailure, "did not delete 2 events without a copy in audit.events: run `outbox audit backfill`")
+	outboxOn(t, db, "archive", "--require-audit").fails(t, cli.ExitFailure, "did not delete 2 events without a copy in audit.events: run `outbox audit backfill`")
 	says("would copy 2 events\n", "audit", "backfill", "--dry-run")
 	says("copied 2 events\n", "audit", "backfill")
 	says("copied 0 events\n", "audit", "backfill")

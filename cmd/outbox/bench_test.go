@@ -14,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/cmd/outbox/internal/demo"
 	"github.com/outbox/outbox/internal/measure"
 	"github.com/outbox/outbox/internal/measure/report"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
@@ -68,7 +70,7 @@ func TestBench(t *testing.T) {
 		t.Parallel()
 		r := report.Report{Results: []measure.Result{{Name: "Idle", Figures: []measure.Figure{{Unit: "queries/s", Value: 2}}}}}
 		var text, json strings.Builder
-		if err := errors.Join(WriteBenchReport(&text, r, "text"), WriteBenchReport(&json, r, "json")); err != nil {
+		if err := errors.Join(demo.WriteBenchReport(&text, r, "text"), demo.WriteBenchReport(&json, r, "json")); err != nil {
 			t.Fatal(err)
 		}
 		if !strings.Contains(text.String(), "A WORKER WITH NOTHING TO DO") || !strings.Contains(json.String(), `"unit": "queries/s"`) {
@@ -92,7 +94,7 @@ func TestBenchInterrupted(t *testing.T) {
 			stderr := begin(t, cmd)
 			eventually(t, db, true, reached, measure.DatabasePrefix)
 			send(t, cmd, syscall.SIGINT)
-			if code := exitCode(t, cmd); code != ExitFailure || stderr.String() != "outbox: interrupted\n" || stdout.Len() > 0 {
+			if code := exitCode(t, cmd); code != cli.ExitFailure || stderr.String() != "outbox: interrupted\n" || stdout.Len() > 0 {
 				t.Errorf("exit code %d, stderr %q, stdout %q", code, stderr, &stdout)
 			}
 			noneLeft(t, db)
@@ -111,7 +113,7 @@ func TestBenchThatCannot(t *testing.T) {
 		t.Cleanup(func() { execSQLDetached(t, db, "DROP ROLE "+role) })
 		for _, command := range []string{"bench", "demo"} {
 			execute(t, "", nil, command, "--database-url", withParameter(t, db.URL, "role", role)).
-				fails(t, ExitFailure, "may not create databases, and "+command+" works in temporary ones: ALTER ROLE", "CREATEDB")
+				fails(t, cli.ExitFailure, "may not create databases, and "+command+" works in temporary ones: ALTER ROLE", "CREATEDB")
 		}
 	})
 	t.Run("a page that cannot be written, and too little time", func(t *testing.T) {
@@ -123,7 +125,7 @@ func TestBenchThatCannot(t *testing.T) {
 			"--for 10ms":                      "--for 10ms is less than 1s",
 			"--for soon":                      `--for: "soon" is not a duration`,
 		} {
-			execute(t, "", []string{nowhere}, append([]string{"bench"}, strings.Fields(args)...)...).fails(t, ExitUsage, want)
+			execute(t, "", []string{nowhere}, append([]string{"bench"}, strings.Fields(args)...)...).fails(t, cli.ExitUsage, want)
 		}
 	})
 	t.Run("a folder that takes no files", func(t *testing.T) {
@@ -132,12 +134,12 @@ func TestBenchThatCannot(t *testing.T) {
 			t.Skip("there is no /proc")
 		}
 		execute(t, "", []string{nowhere}, "bench", "--html", "/proc/report.html").
-			fails(t, ExitFailure, "--html: cannot write to folder /proc: no such file or directory")
+			fails(t, cli.ExitFailure, "--html: cannot write to folder /proc: no such file or directory")
 	})
 	t.Run("a server that is not there", func(t *testing.T) {
 		t.Parallel()
 		folder := t.TempDir()
-		execute(t, "", []string{nowhere}, "bench", "--html", filepath.Join(folder, "report.html")).fails(t, ExitFailure, "cannot reach PostgreSQL at 127.0.0.1:1")
+		execute(t, "", []string{nowhere}, "bench", "--html", filepath.Join(folder, "report.html")).fails(t, cli.ExitFailure, "cannot reach PostgreSQL at 127.0.0.1:1")
 		if files, err := os.ReadDir(folder); err != nil || len(files) > 0 {
 			t.Errorf("files are left over: %v, %v", files, err)
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/catalogue"
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/internal/testrig/saved"
 )
@@ -47,7 +48,7 @@ func TestCatalogue(t *testing.T) {
 	t.Run("with what the database has seen", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		if o := outboxOn(t, db, "catalogue"); o.code != ExitOK || !strings.Contains(o.stdout, "There are none.") || !strings.Contains(o.stderr, "no worker of database") {
+		if o := outboxOn(t, db, "catalogue"); o.code != cli.ExitOK || !strings.Contains(o.stdout, "There are none.") || !strings.Contains(o.stderr, "no worker of database") {
 			t.Errorf("an empty one: %+v", o)
 		}
 		execSQL(t, db, `INSERT INTO events.outbox_type (event_type, aggregate_types, publishers, versions, subscribers)
@@ -75,29 +76,29 @@ func TestCatalogue(t *testing.T) {
 			t.Fatal(err)
 		}
 		o := execute(t, string(old), nil, "catalogue", "--check", "-", other)
-		if o.code != ExitFailure || o.stdout != "breaks  InvoicePaid, version 1: Amount was integer, and is string\n" || o.stderr != "outbox: 1 change would break subscribers\n" {
+		if o.code != cli.ExitFailure || o.stdout != "breaks  InvoicePaid, version 1: Amount was integer, and is string\n" || o.stderr != "outbox: 1 change would break subscribers\n" {
 			t.Errorf("%+v", o)
 		}
 	})
 	t.Run("check fails where it cannot tell", func(t *testing.T) {
 		t.Parallel()
 		file := saved.File(t, `{"asyncapi": "3.0.0", "channels": {"order": {"$ref": "order.json"}}}`)
-		if o := execute(t, "", nil, "catalogue", "--check", file, file); o.code != ExitFailure || !strings.HasPrefix(o.stdout, "unknown in the old file, #/channels/order: $ref") {
+		if o := execute(t, "", nil, "catalogue", "--check", file, file); o.code != cli.ExitFailure || !strings.HasPrefix(o.stdout, "unknown in the old file, #/channels/order: $ref") {
 			t.Errorf("%+v", o)
 		}
 	})
 	t.Run("refuses an endless file", func(t *testing.T) {
 		t.Parallel()
-		execute(t, "", nil, "catalogue", "/dev/zero").fails(t, ExitUsage, "limit of 16 MiB")
+		execute(t, "", nil, "catalogue", "/dev/zero").fails(t, cli.ExitUsage, "limit of 16 MiB")
 	})
 	t.Run("mistakes have another exit code than breaks", func(t *testing.T) {
 		t.Parallel()
 		empty := saved.File(t, "")
-		execute(t, "", nil, "catalogue", empty).fails(t, ExitUsage, empty)
-		execute(t, "", nil, "catalogue").fails(t, ExitUsage, "no database given")
-		execute(t, "", nil, "catalogue", "--check", paid1).fails(t, ExitUsage, "--check needs two files")
-		execute(t, "", nil, "catalogue", "--check", "-", paid1).fails(t, ExitUsage, `"-": it is empty`)
-		execute(t, "{}", nil, "catalogue", "-", "/nonexistent", "postgres://ali:sesame@cave/db").fails(t, ExitUsage, `"-": not a catalogue`, `"/nonexistent": no such file`, "(not shown): ")
-		execute(t, "", []string{"DATABASE_URL=ali:sesame@cave"}, "catalogue", paid1).fails(t, ExitUsage, "DATABASE_URL: not a database address")
+		execute(t, "", nil, "catalogue", empty).fails(t, cli.ExitUsage, empty)
+		execute(t, "", nil, "catalogue").fails(t, cli.ExitUsage, "no database given")
+		execute(t, "", nil, "catalogue", "--check", paid1).fails(t, cli.ExitUsage, "--check needs two files")
+		execute(t, "", nil, "catalogue", "--check", "-", paid1).fails(t, cli.ExitUsage, `"-": it is empty`)
+		execute(t, "{}", nil, "catalogue", "-", "/nonexistent", "postgres://ali:sesame@cave/db").fails(t, cli.ExitUsage, `"-": not a catalogue`, `"/nonexistent": no such file`, "(not shown): ")
+		execute(t, "", []string{"DATABASE_URL=ali:sesame@cave"}, "catalogue", paid1).fails(t, cli.ExitUsage, "DATABASE_URL: not a database address")
 	})
 }

@@ -19,6 +19,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/cmd/outbox/internal/flagtype"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/metrics"
 	"github.com/outbox/outbox/migrations"
@@ -39,7 +41,7 @@ func TestCompatibility(t *testing.T) {
 	for _, name := range variables {
 		found.add("variable", name)
 	}
-	app := &App{}
+	app := &cli.App{}
 	found.addCommand(app, newRootCommand(app), append(variables, captures(`(?m) variable (\w+)$`, string(baseline))...))
 
 	// A handler cannot list its routes. To find new ones, try each literal that could be a path.
@@ -106,7 +108,7 @@ func sourceLiterals(t *testing.T) string {
 }
 
 // addCommand adds a command and those below it. It tries which flag each of the variables sets.
-func (in inventory) addCommand(app *App, cmd *cobra.Command, variables []string) {
+func (in inventory) addCommand(app *cli.App, cmd *cobra.Command, variables []string) {
 	cmd.InitDefaultHelpCmd()
 	cmd.InitDefaultVersionFlag()
 	for _, child := range cmd.Commands() {
@@ -131,12 +133,12 @@ func (in inventory) addCommand(app *App, cmd *cobra.Command, variables []string)
 		if f.Shorthand != "" {
 			in.add(flag, "shorthand", "-"+f.Shorthand)
 		}
-		if c, ok := f.Value.(*Choice); ok {
+		if c, ok := f.Value.(*flagtype.Choice); ok {
 			for _, option := range c.Options {
 				in.add(flag, "takes", option)
 			}
 		}
-		variables = append(variables, VariableName(f.Name))
+		variables = append(variables, cli.VariableName(f.Name))
 		f.Value = watchedValue{f.Value, func(variable string) { in.add(flag, "variable", variable) }}
 	})
 	for _, name := range variables {

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -13,7 +14,7 @@ func completions(t *testing.T, variables []string, line string) []string {
 	t.Helper()
 	o := execute(t, "", variables, append([]string{"__complete"}, strings.Split(line, " ")...)...)
 	end := strings.LastIndex(o.stdout, ":")
-	if directive := strings.TrimSpace(o.stdout[end:]); o.code != ExitOK || directive != ":4" && directive != ":36" { // no names of files
+	if directive := strings.TrimSpace(o.stdout[end:]); o.code != cli.ExitOK || directive != ":4" && directive != ":36" { // no names of files
 		t.Errorf("%s: exit code %d, %q", line, o.code, o.stdout)
 	}
 	if strings.Count(o.stderr, "\n") > 1 { // cobra has a line of its own

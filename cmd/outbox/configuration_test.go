@@ -12,6 +12,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/cmd/outbox/internal/run"
 )
 
 var update = flag.Bool("update", false, "write the generated files of the tests that run")
@@ -72,13 +74,13 @@ func configurationTable(t *testing.T) string {
 		name := config.Field(i).Name
 		fields[strings.ToLower(name)] = name
 	}
-	NewRunCommand(&App{}).Flags().VisitAll(func(f *pflag.Flag) {
+	run.NewRunCommand(&cli.App{}).Flags().VisitAll(func(f *pflag.Flag) {
 		name := strings.ReplaceAll(f.Name, "-", "")
 		_, meaning := pflag.UnquoteUsage(f)
 		if !slices.Contains([]string{"", "false", "[]"}, f.DefValue) {
 			meaning += " (default " + code(f.DefValue) + ")"
 		}
-		if _, only := f.Annotations[FlagOnlyAnnotation]; only {
+		if _, only := f.Annotations[cli.FlagOnlyAnnotation]; only {
 			meaning += " (no variable)"
 		}
 		row("--"+f.Name, fields[name], meaning)

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -23,10 +24,10 @@ func passwordFile(t *testing.T, content string) string {
 func TestConsoleCommand(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	outboxOn(t, db, "console", "--addr", "0.0.0.0:0").fails(t, ExitUsage, "give --console-password-file")
-	outboxOn(t, db, "console", "--console-password-file", passwordFile(t, "ana:short")).fails(t, ExitUsage, "fewer than 8 characters")
-	outboxOn(t, db, "console", "--console-password-file", passwordFile(t, "\n")).fails(t, ExitUsage, "NAME:PASSWORD")
-	outboxOn(t, db, "run", "--sink", "discard", "--console-password-file", "/nowhere").fails(t, ExitUsage, "no such file")
+	outboxOn(t, db, "console", "--addr", "0.0.0.0:0").fails(t, cli.ExitUsage, "give --console-password-file")
+	outboxOn(t, db, "console", "--console-password-file", passwordFile(t, "ana:short")).fails(t, cli.ExitUsage, "fewer than 8 characters")
+	outboxOn(t, db, "console", "--console-password-file", passwordFile(t, "\n")).fails(t, cli.ExitUsage, "NAME:PASSWORD")
+	outboxOn(t, db, "run", "--sink", "discard", "--console-password-file", "/nowhere").fails(t, cli.ExitUsage, "no such file")
 
 	r := start(t, db, strings.NewReader(""), "console", "--addr", "127.0.0.1:0", "--console-label", "staging")
 	text := r.stdout.waitFor(t, contains("the console is at http://"))
@@ -45,7 +46,7 @@ func TestConsoleCommand(t *testing.T) {
 		t.Errorf("%d %v", response.StatusCode, response.Header)
 	}
 	r.stop()
-	if code := r.ends(t); code != ExitOK {
+	if code := r.ends(t); code != cli.ExitOK {
 		t.Errorf("exit code %d: %s", code, r.stderr)
 	}
 }

@@ -11,6 +11,8 @@ import (
 
 	"github.com/jackc/pgx/v5/pgproto3"
 
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/cmd/outbox/internal/database"
 	"github.com/outbox/outbox/internal/tempdb/freeport"
 	"github.com/outbox/outbox/internal/tempdb/temppg"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
@@ -34,7 +36,7 @@ func TestServerThatRefuses(t *testing.T) {
 			t.Parallel()
 			server := refusingServer(t, code)
 			for _, line := range append(needing, "migrate up", "migrate down", "migrate status") {
-				execute(t, "", []string{"DATABASE_URL=" + server}, strings.Fields(line)...).fails(t, ExitFailure, want)
+				execute(t, "", []string{"DATABASE_URL=" + server}, strings.Fields(line)...).fails(t, cli.ExitFailure, want)
 			}
 		})
 	}
@@ -91,7 +93,7 @@ func TestServerThatDoesNotAnswer(t *testing.T) {
 	for _, line := range append(needing, "migrate up") {
 		t.Run(line, func(t *testing.T) { // the kernel accepts connections that nobody reads
 			o := execute(t, "", []string{"DATABASE_URL=" + address}, append(strings.Fields(line), "--connect-timeout", "200ms")...)
-			o.fails(t, ExitFailure, listener.Addr().String(), "DATABASE_URL")
+			o.fails(t, cli.ExitFailure, listener.Addr().String(), "DATABASE_URL")
 		})
 	}
 }
@@ -113,14 +115,14 @@ func TestServerThatIsNotThere(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			for _, line := range append(needing, "migrate up", "migrate status") {
-				execute(t, "", []string{"DATABASE_URL=" + tt.address}, strings.Fields(line)...).fails(t, ExitFailure, tt.want)
+				execute(t, "", []string{"DATABASE_URL=" + tt.address}, strings.Fields(line)...).fails(t, cli.ExitFailure, tt.want)
 			}
 		})
 	}
 	t.Run("the listen address is named where it is the one", func(t *testing.T) {
 		t.Parallel()
 		outboxOn(t, pgtest.Database(t), "run", "--sink", "discard", "--listen-url", "postgres://ali:sesame@"+closed+"/cave").
-			fails(t, ExitFailure, "at "+closed, "is the address in --listen-url right?")
+			fails(t, cli.ExitFailure, "at "+closed, "is the address in --listen-url right?")
 	})
 }
 
@@ -132,29 +134,29 @@ func TestDatabaseThatWillNotDo(t *testing.T) {
 		address := withDatabase(t, pgtest.EmptyDatabase(t).URL, "atlantis")
 		for _, line := range append(needing, "migrate up", "migrate status") {
 			execute(t, "", []string{"OUTBOX_DATABASE_URL=" + address}, strings.Fields(line)...).
-				fails(t, ExitFailure, `database "atlantis" does not exist at `, "create it (createdb), or correct OUTBOX_DATABASE_URL")
+				fails(t, cli.ExitFailure, `database "atlantis" does not exist at `, "create it (createdb), or correct OUTBOX_DATABASE_URL")
 		}
 	})
 	t.Run("not migrated", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.EmptyDatabase(t)
 		for _, line := range needing {
-			outboxOn(t, db, strings.Fields(line)...).fails(t, ExitFailure, "`outbox migrate up`")
+			outboxOn(t, db, strings.Fields(line)...).fails(t, cli.ExitFailure, "`outbox migrate up`")
 		}
-		outboxOn(t, db, "migrate", "down").fails(t, ExitFailure, "nothing to take back")
+		outboxOn(t, db, "migrate", "down").fails(t, cli.ExitFailure, "nothing to take back")
 	})
 	t.Run("newer", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		execSQL(t, db, "CREATE OR REPLACE FUNCTION events.outbox_schema_version() RETURNS INTEGER LANGUAGE sql AS 'SELECT 99'")
-		outboxOn(t, db, "migrate", "down").fails(t, ExitFailure, "99", "newer")
-		if o := outboxOn(t, db, "migrate", "up"); o.code != ExitOK || !strings.Contains(o.stderr, "99") {
+		outboxOn(t, db, "migrate", "down").fails(t, cli.ExitFailure, "99", "newer")
+		if o := outboxOn(t, db, "migrate", "up"); o.code != cli.ExitOK || !strings.Contains(o.stderr, "99") {
 			t.Errorf("migrate up: exit code %d, with the warning %q", o.code, o.stderr)
 		}
 		if o := outboxOn(t, db, "status").succeeds(t); !strings.Contains(o.stdout, fmt.Sprintf("schema 99, and this build knows %d: use a newer outbox", migrations.Latest)) {
 			t.Errorf("status: %s", o.stdout)
 		}
-		if o := outboxOn(t, db, "migrate", "status"); o.code != ExitFailure || !strings.Contains(o.stderr, "use a newer outbox") {
+		if o := outboxOn(t, db, "migrate", "status"); o.code != cli.ExitFailure || !strings.Contains(o.stderr, "use a newer outbox") {
 			t.Errorf("migrate status: %+v", o)
 		}
 	})
@@ -162,12 +164,12 @@ func TestDatabaseThatWillNotDo(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		outboxOn(t, db, "migrate", "down").succeeds(t)
-		outboxOn(t, db, "run", "--sink", "discard").fails(t, ExitFailure, fmt.Sprintf("version %d", migrations.Latest-1), "`outbox migrate up`")
-		for range migrations.Latest - MinSchemaVersion {
+		outboxOn(t, db, "run", "--sink", "discard").fails(t, cli.ExitFailure, fmt.Sprintf("version %d", migrations.Latest-1), "`outbox migrate up`")
+		for range migrations.Latest - database.MinSchemaVersion {
 			outboxOn(t, db, "migrate", "down").succeeds(t)
 		}
 		for _, line := range []string{"status", "events list", "dead retry --all --yes"} {
-			outboxOn(t, db, strings.Fields(line)...).fails(t, ExitFailure, fmt.Sprintf("has version %d of the schema, this needs %d: run `outbox migrate up`", MinSchemaVersion-1, MinSchemaVersion))
+			outboxOn(t, db, strings.Fields(line)...).fails(t, cli.ExitFailure, fmt.Sprintf("has version %d of the schema, this needs %d: run `outbox migrate up`", database.MinSchemaVersion-1, database.MinSchemaVersion))
 		}
 	})
 	t.Run("without privileges", func(t *testing.T) {
@@ -178,22 +180,22 @@ func TestDatabaseThatWillNotDo(t *testing.T) {
 		t.Cleanup(func() { execSQLDetached(t, db, "DROP OWNED BY "+role+"; DROP ROLE "+role) })
 		as := withParameter(t, db.URL, "role", role)
 		for _, line := range append(needing, "migrate status", "migrate notify", "migrate notify off") {
-			execute(t, "", []string{"DATABASE_URL=" + as}, strings.Fields(line)...).fails(t, ExitFailure, "privilege")
+			execute(t, "", []string{"DATABASE_URL=" + as}, strings.Fields(line)...).fails(t, cli.ExitFailure, "privilege")
 		}
-		execute(t, "", []string{"DATABASE_URL=" + as}, "migrate", "notify").fails(t, ExitFailure, "lacks a privilege", "docs/roles.md")
+		execute(t, "", []string{"DATABASE_URL=" + as}, "migrate", "notify").fails(t, cli.ExitFailure, "lacks a privilege", "docs/roles.md")
 		// It may see the schema, but not change it.
 		execSQL(t, db, "GRANT USAGE ON SCHEMA events TO "+role)
 		execute(t, "", []string{"DATABASE_URL=" + as}, "migrate", "notify", "off").
-			fails(t, ExitFailure, "the role lacks a privilege: migrate as the owner of schema events")
+			fails(t, cli.ExitFailure, "the role lacks a privilege: migrate as the owner of schema events")
 		// It may not create the schema.
 		execute(t, "", []string{"DATABASE_URL=" + withParameter(t, pgtest.EmptyDatabase(t).URL, "role", role)}, "migrate", "up").
-			fails(t, ExitFailure, "privilege")
+			fails(t, cli.ExitFailure, "privilege")
 	})
 	t.Run("read-only", func(t *testing.T) {
 		t.Parallel()
 		as := withParameter(t, pgtest.Database(t).URL, "default_transaction_read_only", "on")
 		execute(t, "", []string{"DATABASE_URL=" + as}, strings.Fields(needing[2])...).
-			fails(t, ExitFailure, "is a standby or read-only: connect to the primary", "target_session_attrs=read-write")
+			fails(t, cli.ExitFailure, "is a standby or read-only: connect to the primary", "target_session_attrs=read-write")
 	})
 	t.Run("pool settings in the address are no obstacle", func(t *testing.T) {
 		t.Parallel()
@@ -220,15 +222,15 @@ func TestStandby(t *testing.T) {
 	}
 	environ := []string{"DATABASE_URL=" + address}
 
-	execute(t, "", environ, "run", "--sink", "discard").fails(t, ExitFailure, "the server is a standby", "connect to the primary")
-	execute(t, "", environ, strings.Fields(needing[2])...).fails(t, ExitFailure, "is a standby or read-only: connect to the primary")
-	execute(t, "", environ, "migrate", "down").fails(t, ExitFailure, "is a standby or read-only: connect to the primary")
+	execute(t, "", environ, "run", "--sink", "discard").fails(t, cli.ExitFailure, "the server is a standby", "connect to the primary")
+	execute(t, "", environ, strings.Fields(needing[2])...).fails(t, cli.ExitFailure, "is a standby or read-only: connect to the primary")
+	execute(t, "", environ, "migrate", "down").fails(t, cli.ExitFailure, "is a standby or read-only: connect to the primary")
 	if o := execute(t, "", environ, "status").succeeds(t); !strings.Contains(o.stdout, "This server is a standby\nIt does not see the workers. Ask the primary.") {
 		t.Errorf("status: %s", o.stdout)
 	}
 	for _, attributes := range []string{"read-write", "primary"} {
 		as := withParameter(t, address, "target_session_attrs", attributes)
-		execute(t, "", []string{"DATABASE_URL=" + as}, "status").fails(t, ExitFailure, "no primary among", "only standbys")
+		execute(t, "", []string{"DATABASE_URL=" + as}, "status").fails(t, cli.ExitFailure, "no primary among", "only standbys")
 	}
 }
 

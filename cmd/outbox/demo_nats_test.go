@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -23,7 +24,7 @@ func TestDemoViaNATS(t *testing.T) {
 	stderr := begin(t, cmd)
 	stdout.waitFor(t, contains("The broker stops."))
 	send(t, cmd, syscall.SIGINT)
-	if code := exitCode(t, cmd); code != ExitOK || stderr.String() != "" {
+	if code := exitCode(t, cmd); code != cli.ExitOK || stderr.String() != "" {
 		t.Errorf("exit code %d: %s", code, stderr)
 	}
 

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/cmd/outbox/internal/status"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -23,15 +25,15 @@ func TestDeprecatedList(t *testing.T) {
 func TestDeprecatedRate(t *testing.T) {
 	t.Parallel()
 	for _, rate := range []string{"0", "-1", "1001", "NaN", "fast"} {
-		execute(t, "", nil, "demo", "--rate", rate).fails(t, ExitUsage, "--rate", "at most 1000")
+		execute(t, "", nil, "demo", "--rate", rate).fails(t, cli.ExitUsage, "--rate", "at most 1000")
 	}
-	execute(t, "", nil, "demo", "--rate", "5", "--services", "2").fails(t, ExitUsage, "one service")
+	execute(t, "", nil, "demo", "--rate", "5", "--services", "2").fails(t, cli.ExitUsage, "one service")
 
 	db := pgtest.Database(t)
 	r := start(t, db, strings.NewReader(""), "demo", "--rate", "1000", "--for", "1m", "--database-url", db.URL)
 	r.stdout.waitFor(t, lines(200)) // without --rate, the whole minute has 150 events
 	r.stop()
-	if r.ends(t) != ExitOK {
+	if r.ends(t) != cli.ExitOK {
 		t.Error(r.stderr)
 	}
 }
@@ -39,7 +41,7 @@ func TestDeprecatedRate(t *testing.T) {
 func TestDeprecatedStatus(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	read := func() (s DeprecatedJSON) {
+	read := func() (s status.DeprecatedJSON) {
 		t.Helper()
 		if err := json.Unmarshal([]byte(outboxOn(t, db, "status", "-o", "json").succeeds(t).stdout), &s); err != nil {
 			t.Fatal(err)
@@ -69,5 +71,5 @@ func TestDeprecatedStatus(t *testing.T) {
 
 func TestDeprecatedLaneCapVariable(t *testing.T) {
 	t.Parallel()
-	execute(t, "", []string{"OUTBOX_LANE_CAP=0"}, "run").fails(t, ExitUsage, "OUTBOX_LANE_CAP")
+	execute(t, "", []string{"OUTBOX_LANE_CAP=0"}, "run").fails(t, cli.ExitUsage, "OUTBOX_LANE_CAP")
 }

@@ -10,23 +10,26 @@ import (
 	"testing"
 	"time"
 
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/cmd/outbox/internal/database"
+	"github.com/outbox/outbox/cmd/outbox/internal/doctor"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 // examined returns what `outbox doctor` found, without what is fine.
-func examined(t *testing.T, o outcome) (wrong []Finding) {
+func examined(t *testing.T, o outcome) (wrong []doctor.Finding) {
 	t.Helper()
-	var e Examination
+	var e doctor.Examination
 	if err := json.Unmarshal([]byte(o.stdout), &e); err != nil {
 		t.Fatalf("%v: %+v", err, o)
 	}
 	for _, f := range e.Findings {
-		if f.Result != ResultOK {
+		if f.Result != doctor.ResultOK {
 			wrong = append(wrong, f)
 		}
 	}
-	if bad := e.Count(ResultProblem) > 0; bad != (o.code == ExitFailure) || !bad && o.code != ExitOK || bad != (o.stderr != "") {
+	if bad := e.Count(doctor.ResultProblem) > 0; bad != (o.code == cli.ExitFailure) || !bad && o.code != cli.ExitOK || bad != (o.stderr != "") {
 		t.Errorf("exit code %d, %q after %+v", o.code, o.stderr, wrong)
 	}
 	return wrong
@@ -46,7 +49,7 @@ func TestDoctor(t *testing.T) {
 				t.Errorf("%s", line)
 			}
 		}
-		if n := strings.Count(text, "\n"); n != len(Checks)+1 {
+		if n := strings.Count(text, "\n"); n != len(doctor.Checks)+1 {
 			t.Errorf("%d lines:\n%s", n, text)
 		}
 		if wrong := examined(t, outboxOn(t, db, "doctor", "-o", "json")); len(wrong) > 0 {
@@ -74,7 +77,7 @@ func TestDoctor(t *testing.T) {
 				execSQL(t, db, tt.sql)
 				found := false
 				for _, f := range examined(t, outboxOn(t, db, "doctor", "-o", "json")) {
-					found = found || f.Result == ResultProblem && strings.Contains(f.Text, tt.want) && strings.Contains(f.Do, tt.do)
+					found = found || f.Result == doctor.ResultProblem && strings.Contains(f.Text, tt.want) && strings.Contains(f.Do, tt.do)
 				}
 				o := outboxOn(t, db, "doctor")
 				if !found || !strings.HasPrefix(o.stdout, "✗ ") || !strings.Contains(o.stdout, tt.want) || !strings.Contains(o.stdout, "    "+tt.do) {
@@ -161,12 +164,12 @@ func TestDoctorLimits(t *testing.T) {
 	}
 	insert(t, db, 10)
 	execSQL(t, db, "ANALYZE events.outbox")
-	target, err := Parse(db.URL, "DATABASE_URL")
+	target, err := database.Parse(db.URL, "DATABASE_URL")
 	if err != nil {
 		t.Fatal(err)
 	}
-	e := NewExamination(target, Limits{ActiveTransaction: time.Hour, SlotBytes: 1 << 30, ClockSkew: time.Minute})
-	e.Run(t.Context(), Checks)
+	e := doctor.NewExamination(target, doctor.Limits{ActiveTransaction: time.Hour, SlotBytes: 1 << 30, ClockSkew: time.Minute})
+	e.Run(t.Context(), doctor.Checks)
 	text := e.Text(screen.Screen{Width: 80})
 	for _, want := range []string{
 		fmt.Sprintf("✗ session %d (billing job) has left a transaction open for ", conn.PgConn().PID()), fmt.Sprintf("\n    SELECT pg_terminate_backend(%d);\n", conn.PgConn().PID()),
@@ -187,19 +190,19 @@ func TestDoctorLimits(t *testing.T) {
 func TestDoctorGoesOnAfterALostConnection(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	target, err := Parse(db.URL, "DATABASE_URL")
+	target, err := database.Parse(db.URL, "DATABASE_URL")
 	if err != nil {
 		t.Fatal(err)
 	}
-	e := NewExamination(target, DefaultLimits)
-	terminate := Check{Name: "first", Run: func(e *Examination, ctx context.Context) (string, error) {
+	e := doctor.NewExamination(target, doctor.DefaultLimits)
+	terminate := doctor.Check{Name: "first", Run: func(e *doctor.Examination, ctx context.Context) (string, error) {
 		_, err := e.Conn.Exec(ctx, "SELECT pg_terminate_backend(pg_backend_pid())")
 		return "", err
 	}}
-	order := Checks[slices.IndexFunc(Checks, func(c Check) bool { return c.Name == "order" })]
-	e.Run(t.Context(), []Check{terminate, order})
+	order := doctor.Checks[slices.IndexFunc(doctor.Checks, func(c doctor.Check) bool { return c.Name == "order" })]
+	e.Run(t.Context(), []doctor.Check{terminate, order})
 	findings := e.Findings[1:] // The first finding says that the database answers.
-	if len(findings) != 2 || findings[0].Result != ResultUnknown || findings[1].Result != ResultOK {
+	if len(findings) != 2 || findings[0].Result != doctor.ResultUnknown || findings[1].Result != doctor.ResultOK {
 		t.Errorf("%+v", e.Findings)
 	}
 }

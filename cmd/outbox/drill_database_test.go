@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/cmd/outbox/internal/database"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/tempdb/temppg"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
@@ -122,7 +123,7 @@ func leakConnections(t *testing.T, url string, n int) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(func() { CloseConn(t.Context(), conn) })
+		t.Cleanup(func() { database.CloseConn(t.Context(), conn) })
 	}
 }
 
@@ -184,7 +185,7 @@ func TestDrillInvalidIndex(t *testing.T) {
 			advises(t, d.db, "status", "!invalid", "!locked") // A build that is under way is no incident.
 			d.db.Exec(t, "SELECT pg_cancel_backend($1)", pid)
 			building.Wait()
-			CloseConn(t.Context(), report)
+			database.CloseConn(t.Context(), report)
 			v := d.observe(says{all: []string{tt.index}})
 
 			d.follow(d.remedies(v, admin.ProblemInvalidIndex)[0].Command)

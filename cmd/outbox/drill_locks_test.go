@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/tempdb/temppg"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
@@ -129,7 +130,7 @@ func TestLockIsNamedEverywhere(t *testing.T) {
 	for _, line := range []string{"status", "status -o json", "group list", "doctor"} {
 		asking.Go(func() {
 			o := advises(t, viewer, line, cause, "!PENDING", `!"pending"`)
-			if o.code != ExitFailure {
+			if o.code != cli.ExitFailure {
 				t.Errorf("%s: exit code %d", line, o.code)
 			}
 		})
@@ -140,7 +141,7 @@ func TestLockIsNamedEverywhere(t *testing.T) {
 	if _, err := holder.Exec(t.Context(), "ROLLBACK"); err != nil {
 		t.Fatal(err)
 	}
-	if code := list.ends(t); code != ExitOK || !strings.Contains(list.stdout.String(), "4711") {
+	if code := list.ends(t); code != cli.ExitOK || !strings.Contains(list.stdout.String(), "4711") {
 		t.Errorf("exit code %d: %s%s", code, list.stdout, list.stderr)
 	}
 }

@@ -19,7 +19,9 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/cmd/outbox/internal/doctor"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
+	"github.com/outbox/outbox/cmd/outbox/internal/status"
 	"github.com/outbox/outbox/console"
 	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/internal/lib/words"
@@ -131,9 +133,9 @@ type views struct {
 		Verdict  admin.Verdict
 		Headline string
 		Summary  string
-		Problems []ProblemJSON
+		Problems []status.ProblemJSON
 	}
-	findings []Finding
+	findings []doctor.Finding
 	ready    struct {
 		Status, Reason, Unchecked string
 		Degraded                  bool
@@ -191,7 +193,7 @@ func (d *drill) read() (*views, error) {
 		}
 	})
 	reading.Go(func() {
-		var e Examination
+		var e doctor.Examination
 		errs[1] = json.Unmarshal([]byte(outboxOn(d.t, as, "doctor", "-o", "json").stdout), &e)
 		v.findings = e.Findings
 		v.doctor = singleSpaced(e.Text(screen.Screen{}))
@@ -288,7 +290,7 @@ func (v *views) agree() error {
 			same = append(same, p.Do)
 		}
 		for _, f := range v.findings {
-			if f.Result == ResultProblem && strings.HasPrefix(f.Text, p.Title+".") && f.Do != p.Do {
+			if f.Result == doctor.ResultProblem && strings.HasPrefix(f.Text, p.Title+".") && f.Do != p.Do {
 				errs = append(errs, fmt.Errorf("status advises %q, and doctor %q", p.Do, f.Do))
 			}
 		}
@@ -314,7 +316,7 @@ func (v *views) agree() error {
 // remedies returns what status prints for its only problem of a kind.
 func (d *drill) remedies(v *views, kind admin.ProblemKind) []admin.Remedy {
 	d.t.Helper()
-	found := slices.DeleteFunc(slices.Clone(v.report.Problems), func(p ProblemJSON) bool { return p.Kind != kind })
+	found := slices.DeleteFunc(slices.Clone(v.report.Problems), func(p status.ProblemJSON) bool { return p.Kind != kind })
 	if len(found) != 1 {
 		d.t.Fatalf("%d problems of the kind %s: %s", len(found), kind, v.status)
 	}
@@ -324,7 +326,7 @@ func (d *drill) remedies(v *views, kind admin.ProblemKind) []admin.Remedy {
 // doctorsRemedy returns what doctor prints for its first problem of a check.
 func (d *drill) doctorsRemedy(v *views, check string) string {
 	d.t.Helper()
-	i := slices.IndexFunc(v.findings, func(f Finding) bool { return f.Check == check && f.Result == ResultProblem })
+	i := slices.IndexFunc(v.findings, func(f doctor.Finding) bool { return f.Check == check && f.Result == doctor.ResultProblem })
 	if i < 0 {
 		d.t.Fatalf("no problem of the check %s: %s", check, v.doctor)
 	}
@@ -352,7 +354,7 @@ func (d *drill) ended(gone ...string) {
 		}
 		switch all := v.String(); {
 		case v.report.Verdict == "" || v.report.Verdict == admin.Bad,
-			slices.ContainsFunc(v.report.Problems, func(p ProblemJSON) bool { return p.Kind != admin.ProblemDead }),
+			slices.ContainsFunc(v.report.Problems, func(p status.ProblemJSON) bool { return p.Kind != admin.ProblemDead }),
 			d.probe != "" && (v.ready.Status != "ready" || v.ready.Degraded),
 			slices.ContainsFunc(gone, func(text string) bool { return strings.Contains(all, text) }):
 			return fmt.Errorf("the incident goes on:\n%s", v)

@@ -10,6 +10,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/outbox/outbox/cmd/outbox/internal/database"
+	"github.com/outbox/outbox/cmd/outbox/internal/doctor"
 	"github.com/outbox/outbox/internal/tempdb/temppg"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/migrations"
@@ -86,15 +88,15 @@ func TestDrillDamagedSchema(t *testing.T) {
 
 // problemsAbove returns the problems of one check of doctor. A test cannot afford the age or the
 // size that the usual limits ask for.
-func (d *drill) problemsAbove(low Limits, check string) []Finding {
+func (d *drill) problemsAbove(low doctor.Limits, check string) []doctor.Finding {
 	d.t.Helper()
-	target, err := Parse(d.url, "DATABASE_URL")
+	target, err := database.Parse(d.url, "DATABASE_URL")
 	if err != nil {
 		d.t.Fatal(err)
 	}
-	e := NewExamination(target, low)
-	e.Run(d.t.Context(), Checks)
-	return slices.DeleteFunc(e.Findings, func(f Finding) bool { return f.Check != check || f.Result != ResultProblem })
+	e := doctor.NewExamination(target, low)
+	e.Run(d.t.Context(), doctor.Checks)
+	return slices.DeleteFunc(e.Findings, func(f doctor.Finding) bool { return f.Check != check || f.Result != doctor.ResultProblem })
 }
 
 // An old snapshot and a forgotten slot hold up VACUUM, and the indexes stay large after it. Slots
@@ -111,7 +113,7 @@ func TestDrillTableTooLarge(t *testing.T) {
 		SELECT i, 'order', gen_random_uuid(), 'Old', '{}' FROM generate_series(1, 4000) i; DELETE FROM events.outbox`)
 	d.startWorker(d.db)
 	d.addBystanders()
-	low := DefaultLimits
+	low := doctor.DefaultLimits
 	low.IdleTransaction = 0
 	low.IndexBytes = 80 << 10
 	v := d.observe(says{doctor: []string{"nobody reads replication slot forgotten", "gone for good", "!spare"}})

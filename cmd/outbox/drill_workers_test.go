@@ -20,6 +20,8 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/cmd/outbox/internal/database"
 	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
@@ -73,8 +75,8 @@ func TestOperatorsFindAWorker(t *testing.T) {
 	session := workers.Owners[0].PID
 	eventually(t, d.db, true, "SELECT starts_with(application_name, 'outbox/owner') FROM pg_stat_activity WHERE pid = $1", session)
 	d.observe(says{
-		status:  []string{fmt.Sprintf("%s %d %s %d node 64/64 ok", host, owner.Process.Pid, Version(), session), "mail 0/64 standby"},
-		console: []string{host + " ok node", fmt.Sprintf("pid %d %s %d 64 of 64", owner.Process.Pid, Version(), session)},
+		status:  []string{fmt.Sprintf("%s %d %s %d node 64/64 ok", host, owner.Process.Pid, cli.Version(), session), "mail 0/64 standby"},
+		console: []string{host + " ok node", fmt.Sprintf("pid %d %s %d 64 of 64", owner.Process.Pid, cli.Version(), session)},
 		doctor:  []string{fmt.Sprintf("on %s (process %d, session %d)", host, owner.Process.Pid, session)},
 	})
 
@@ -123,7 +125,7 @@ func TestDrillFullPool(t *testing.T) {
 	cause := []string{fmt.Sprint("is locked by session ", holder.PgConn().PID()), "!pool_max_conns"}
 	d.observe(says{all: cause, ready: cause})
 	mountedSays(cause...)
-	CloseConn(t.Context(), holder)
+	database.CloseConn(t.Context(), holder)
 
 	for _, conn := range held {
 		conn.Release()

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -23,7 +24,7 @@ func TestDryRunFailsAsTheWorkerDoes(t *testing.T) {
 			args := slices.Concat([]string{"run", "--sink", "discard"}, more)
 			worker := outboxOn(t, db, args...)
 			dry := outboxOn(t, db, append(args, "--dry-run")...)
-			if worker.code == ExitOK || dry != worker {
+			if worker.code == cli.ExitOK || dry != worker {
 				t.Errorf("the worker ends with %+v, and the dry run with %+v", worker, dry)
 			}
 		})

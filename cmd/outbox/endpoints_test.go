@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -84,7 +85,7 @@ func TestEndpoints(t *testing.T) {
 			t.Errorf("%d", code)
 		}
 		owner.stop()
-		if code := owner.ends(t); code != ExitOK {
+		if code := owner.ends(t); code != cli.ExitOK {
 			t.Errorf("exit code %d: %s", code, owner.stderr)
 		}
 	})
@@ -130,6 +131,6 @@ func TestEndpoints(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer taken.Close()
-		outboxOn(t, db, "run", "--sink", "discard", "--admin-addr", taken.Addr().String()).fails(t, ExitFailure, "--admin-addr: listen tcp "+taken.Addr().String(), "address already in use")
+		outboxOn(t, db, "run", "--sink", "discard", "--admin-addr", taken.Addr().String()).fails(t, cli.ExitFailure, "--admin-addr: listen tcp "+taken.Addr().String(), "address already in use")
 	})
 }

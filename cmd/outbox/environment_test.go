@@ -4,12 +4,13 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 func TestValuesAsPeopleTypeThem(t *testing.T) {
 	t.Parallel()
-	app := &App{Env: map[string]string{}}
+	app := &cli.App{Env: map[string]string{}}
 	cmd, _, _ := newRootCommand(app).Find([]string{"run"})
 	cases := []struct{ flag, typed, want string }{
 		{"max-batch-bytes", "8MB", "8MiB"},
@@ -23,7 +24,7 @@ func TestValuesAsPeopleTypeThem(t *testing.T) {
 		{"source", "'a'", "'a'"},
 	}
 	for _, c := range cases {
-		app.Env[VariableName(c.flag)] = c.typed
+		app.Env[cli.VariableName(c.flag)] = c.typed
 	}
 	if err := app.ReadEnvironment(cmd); err != nil {
 		t.Fatal(err)
@@ -42,7 +43,7 @@ func TestMisspeltVariables(t *testing.T) {
 		"OUTBOX_LOGLEVEL": "LOG_LEVEL", "OUTBOX_RETENTION_DAYS": "RETENTION", "OUTBOX_WEBHOOK_SECRETS": "WEBHOOK_SECRET",
 	} {
 		o := execute(t, "", []string{typed + "=sesame"}, "version")
-		if want := "outbox: " + typed + " is ignored: did you mean OUTBOX_" + meant + "?\n"; o.code != ExitOK || o.stderr != want {
+		if want := "outbox: " + typed + " is ignored: did you mean OUTBOX_" + meant + "?\n"; o.code != cli.ExitOK || o.stderr != want {
 			t.Errorf("%+v, want %s", o, want)
 		}
 	}
@@ -60,7 +61,7 @@ func TestTypesWithAnotherSeparatorWarn(t *testing.T) {
 	db := pgtest.Database(t)
 	for types, warns := range map[string]bool{"a=A;B": true, "a=A|B": true, "a=A,B": false} {
 		o := outboxOn(t, db, "run", "--dry-run", "--sink", "a=discard", "--sink-types", types)
-		if o.code != ExitOK || strings.Contains(o.stderr, "type_looks_like_a_list") != warns {
+		if o.code != cli.ExitOK || strings.Contains(o.stderr, "type_looks_like_a_list") != warns {
 			t.Errorf("%s: %+v", types, o)
 		}
 	}

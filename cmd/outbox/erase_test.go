@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -25,10 +26,10 @@ func TestErase(t *testing.T) {
 			t.Errorf("%q: %s", args, o.stdout)
 		}
 	}
-	outboxOn(t, db, "erase", "--yes").fails(t, ExitUsage, "name one aggregate")
-	outboxOn(t, db, "erase", "--yes", "--aggregate", "customer").fails(t, ExitUsage, "TYPE/ID")
-	outboxOn(t, db, "erase", "--yes", "--aggregate", "customer/1", "--aggregate", "customer/2").fails(t, ExitUsage, "twice")
-	if o := outboxOn(t, db, "erase", "--aggregate", "customer/1"); o.code != ExitFailure || !strings.Contains(o.stderr, "--yes") {
+	outboxOn(t, db, "erase", "--yes").fails(t, cli.ExitUsage, "name one aggregate")
+	outboxOn(t, db, "erase", "--yes", "--aggregate", "customer").fails(t, cli.ExitUsage, "TYPE/ID")
+	outboxOn(t, db, "erase", "--yes", "--aggregate", "customer/1", "--aggregate", "customer/2").fails(t, cli.ExitUsage, "twice")
+	if o := outboxOn(t, db, "erase", "--aggregate", "customer/1"); o.code != cli.ExitFailure || !strings.Contains(o.stderr, "--yes") {
 		t.Errorf("without a terminal: %+v", o)
 	}
 	prints(`events.outbox\s+2.*found 2 rows.*archive files`, "customer/1", "--dry-run", "--yes")
@@ -38,7 +39,7 @@ func TestErase(t *testing.T) {
 	for i, answer := range []string{"\n", "y\n"} {
 		term := startOnTerminal(t, db, 80, nil, "erase", "--aggregate", "customer/2")
 		term.stdout.waitFor(t, contains("[y/N]"))
-		if _, err := io.WriteString(term.keyboard, answer); err != nil || term.ends(t) != ExitOK {
+		if _, err := io.WriteString(term.keyboard, answer); err != nil || term.ends(t) != cli.ExitOK {
 			t.Fatal(err, term.stdout)
 		}
 		left(2 - i)
@@ -52,7 +53,7 @@ func TestEraseFailsForAnUntidyName(t *testing.T) {
 	execSQL(t, db, "SELECT events.publish('customer', k, 'Changed') FROM unnest(ARRAY['42', '43 ']) k")
 	for _, name := range []string{"customer/42\r", "customer/\ufeff42", " customer / 42", `"customer/42"`, `customer/"42"`} {
 		for _, flag := range []string{"--yes", "--dry-run"} {
-			outboxOn(t, db, "erase", flag, "--aggregate", name).fails(t, ExitUsage, `did you mean "customer/42"`)
+			outboxOn(t, db, "erase", flag, "--aggregate", name).fails(t, cli.ExitUsage, `did you mean "customer/42"`)
 		}
 	}
 	outboxOn(t, db, "erase", "--yes", "--aggregate", "customer/43 ").succeeds(t)

@@ -11,12 +11,14 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/cmd/outbox/internal/database"
 	"github.com/outbox/outbox/migrations"
 )
 
 func TestPreparedStatementsThroughAPooler(t *testing.T) {
 	t.Parallel()
-	target, err := Parse("postgres://ali:sesame@cave:6432/db", "DATABASE_URL")
+	target, err := database.Parse("postgres://ali:sesame@cave:6432/db", "DATABASE_URL")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -53,7 +55,7 @@ func TestPreparedStatementsThroughAPooler(t *testing.T) {
 func logged(t *testing.T, err error) string {
 	t.Helper()
 	var line strings.Builder
-	log := NewLogger(&line, "info", "json")
+	log := cli.NewLogger(&line, "info", "json")
 	log.Warn().Err(err).Msg("settle_failing")
 	var fields struct{ Error string }
 	if err := json.Unmarshal([]byte(line.String()), &fields); err != nil {
@@ -88,7 +90,7 @@ func TestServerWithoutTLS(t *testing.T) {
 	t.Run("that fails another way is reported for that", func(t *testing.T) {
 		t.Parallel()
 		o := execute(t, "", []string{"DATABASE_URL=postgres://ali:sesame@" + server + "/cave?sslmode=prefer"}, "status")
-		o.fails(t, ExitFailure, "cannot reach PostgreSQL at "+server)
+		o.fails(t, cli.ExitFailure, "cannot reach PostgreSQL at "+server)
 		if strings.Contains(o.stderr, noise) {
 			t.Errorf("%s", o.stderr)
 		}
@@ -112,12 +114,12 @@ func TestServerWithoutTLS(t *testing.T) {
 		if text := logged(t, connect(t, "require")); !strings.Contains(text, noise) {
 			t.Errorf("%q", text)
 		}
-		execute(t, "", []string{"DATABASE_URL=postgres://ali:sesame@" + server + "/cave?sslmode=require"}, "status").fails(t, ExitFailure, noise)
+		execute(t, "", []string{"DATABASE_URL=postgres://ali:sesame@" + server + "/cave?sslmode=require"}, "status").fails(t, cli.ExitFailure, noise)
 	})
 	t.Run("no error is logged as none", func(t *testing.T) {
 		t.Parallel()
 		var line strings.Builder
-		log := NewLogger(&line, "info", "json")
+		log := cli.NewLogger(&line, "info", "json")
 		log.Info().Err(nil).Msg("owner")
 		if strings.Contains(line.String(), "error") || !strings.Contains(line.String(), `"owner"`) {
 			t.Errorf("%s", line.String())

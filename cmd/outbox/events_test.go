@@ -12,6 +12,8 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/cmd/outbox/internal/events"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -54,7 +56,7 @@ func TestListCommand(t *testing.T) {
 	})
 	t.Run("JSON has whole errors, and where the next page begins", func(t *testing.T) {
 		t.Parallel()
-		var page Page
+		var page events.Page
 		o := outboxOn(t, db, "dead", "list", "--newest", "--limit", "1", "-o", "json").succeeds(t)
 		if err := json.Unmarshal([]byte(o.stdout), &page); err != nil {
 			t.Fatal(err)
@@ -80,7 +82,7 @@ func TestListCommand(t *testing.T) {
 			"--limit 0":                    "is not a whole number",
 			"--type= --aggregate invoice/": "--type: it is empty; --aggregate: ",
 		} {
-			outboxOn(t, db, append([]string{"events", "list"}, strings.Fields(line)...)...).fails(t, ExitUsage, want)
+			outboxOn(t, db, append([]string{"events", "list"}, strings.Fields(line)...)...).fails(t, cli.ExitUsage, want)
 		}
 	})
 }
@@ -114,9 +116,9 @@ func TestShow(t *testing.T) {
 	if err := json.Unmarshal([]byte(o.stdout), &detail); err != nil || detail.LaterWaiting != 2 || !strings.Contains(o.stdout, "12345678901234567890") {
 		t.Errorf("%v: %s", err, o.stdout)
 	}
-	outboxOn(t, db, "events", "show", "4711").fails(t, ExitFailure, "event 4711 does not exist")
-	outboxOn(t, db, "events", "show", "x").fails(t, ExitUsage, "is not the id of an event")
-	outboxOn(t, db, "events", "show").fails(t, ExitUsage, "give the id of one event")
+	outboxOn(t, db, "events", "show", "4711").fails(t, cli.ExitFailure, "event 4711 does not exist")
+	outboxOn(t, db, "events", "show", "x").fails(t, cli.ExitUsage, "is not the id of an event")
+	outboxOn(t, db, "events", "show").fails(t, cli.ExitUsage, "give the id of one event")
 }
 
 // lackedBy publishes an event, but for one subscriber.
@@ -165,7 +167,7 @@ func TestEventsThatASubscriberLacks(t *testing.T) {
 	}
 
 	first := fmt.Sprint(ids[0])
-	outboxOn(t, db, "dead", "retry", first, "--subscriber", "none", "--yes").fails(t, ExitFailure, `there is no subscriber "none"; the known ones are`, "nothing was changed")
+	outboxOn(t, db, "dead", "retry", first, "--subscriber", "none", "--yes").fails(t, cli.ExitFailure, `there is no subscriber "none"; the known ones are`, "nothing was changed")
 	if o := outboxOn(t, db, "dead", "retry", first, "--subscriber", "mail", "--yes").succeeds(t); !strings.HasPrefix(o.stdout, "retrying 1 event\n") {
 		t.Errorf("%s", o.stdout)
 	}
@@ -197,9 +199,9 @@ func TestRetry(t *testing.T) {
 	dead := fmt.Sprint(ids[3])
 	pending := fmt.Sprint(ids[5])
 
-	retry("--yes").fails(t, ExitUsage, "which ones? give ids, filters such as --type, or --all")
-	retry(waits, pending, "4711", "--yes").fails(t, ExitFailure, "event 4711 does not exist; event "+pending+" is pending, not retrying or dead: nothing was changed")
-	retry(waits, dead, "--state", "dead", "--yes").fails(t, ExitFailure, "event "+waits+" is retrying, not dead: nothing was changed")
+	retry("--yes").fails(t, cli.ExitUsage, "which ones? give ids, filters such as --type, or --all")
+	retry(waits, pending, "4711", "--yes").fails(t, cli.ExitFailure, "event 4711 does not exist; event "+pending+" is pending, not retrying or dead: nothing was changed")
+	retry(waits, dead, "--state", "dead", "--yes").fails(t, cli.ExitFailure, "event "+waits+" is retrying, not dead: nothing was changed")
 	for args, want := range map[string]string{
 		"--all": "5 events (3 retrying, 2 dead)", "--all --state retrying": "3 failed events", "--type InvoicePaid --state dead": "2 dead letters",
 		"--error-contains BOOM": "2 dead letters", "--subscriber crm": "1 failed event", waits + " " + dead: "2 events (1 retrying, 1 dead)", "--type none": "0 events",
@@ -295,9 +297,9 @@ func TestDeadRetry(t *testing.T) {
 			"--all --yes --newer-than 1h --older-than 1h":   "nothing is both older than 1h and newer than 1h",
 			"--all --yes --type \xff":                       "is not UTF-8",
 		} {
-			code := ExitUsage
+			code := cli.ExitUsage
 			if strings.Contains(want, "event ") && strings.Contains(want, "changed") || strings.Contains(want, "is pending") {
-				code = ExitFailure
+				code = cli.ExitFailure
 			}
 			outboxOn(t, db, append([]string{"dead", "retry"}, strings.Fields(line)...)...).fails(t, code, want)
 		}
@@ -311,9 +313,9 @@ func TestDeadRetry(t *testing.T) {
 		die(t, db, "boom", insert(t, db, 1)...)
 		for _, variable := range []string{"OUTBOX_YES=true", "OUTBOX_TYPE=InvoicePaid", "OUTBOX_OLDER_THAN=1h"} {
 			name, _, _ := strings.Cut(variable, "=")
-			execute(t, "", []string{"DATABASE_URL=" + db.URL, variable}, "dead", "retry", "--all").fails(t, ExitUsage, name+" is set, but --", "works only as a flag")
+			execute(t, "", []string{"DATABASE_URL=" + db.URL, variable}, "dead", "retry", "--all").fails(t, cli.ExitUsage, name+" is set, but --", "works only as a flag")
 		}
-		execute(t, "", []string{"DATABASE_URL=" + db.URL, "OUTBOX_ALL=true"}, "dead", "retry").fails(t, ExitUsage, "OUTBOX_ALL is set")
+		execute(t, "", []string{"DATABASE_URL=" + db.URL, "OUTBOX_ALL=true"}, "dead", "retry").fails(t, cli.ExitUsage, "OUTBOX_ALL is set")
 		execute(t, "", []string{"DATABASE_URL=" + db.URL, "OUTBOX_TYPE=Lost"}, "dead", "list", "--type", "InvoicePaid").succeeds(t)
 	})
 }
@@ -325,9 +327,9 @@ func TestDeadDiscard(t *testing.T) {
 	die(t, db, "boom", ids...)
 	path := filepath.Join(t.TempDir(), "discarded.ndjson")
 
-	outboxOn(t, db, "dead", "discard", fmt.Sprint(ids[0]), "--yes", "--to", "table:lost").fails(t, ExitUsage, "is not table:SCHEMA.TABLE")
-	outboxOn(t, db, "dead", "discard", fmt.Sprint(ids[0]), "--yes", "--to", filepath.Join(path, "nowhere.ndjson")).fails(t, ExitFailure, "nowhere.ndjson: ", "nothing was changed")
-	outboxOn(t, db, "dead", "discard", fmt.Sprint(ids[0]), "--yes", "--to", "table:lost.events").fails(t, ExitFailure, `schema "lost" does not exist`, "nothing was changed")
+	outboxOn(t, db, "dead", "discard", fmt.Sprint(ids[0]), "--yes", "--to", "table:lost").fails(t, cli.ExitUsage, "is not table:SCHEMA.TABLE")
+	outboxOn(t, db, "dead", "discard", fmt.Sprint(ids[0]), "--yes", "--to", filepath.Join(path, "nowhere.ndjson")).fails(t, cli.ExitFailure, "nowhere.ndjson: ", "nothing was changed")
+	outboxOn(t, db, "dead", "discard", fmt.Sprint(ids[0]), "--yes", "--to", "table:lost.events").fails(t, cli.ExitFailure, `schema "lost" does not exist`, "nothing was changed")
 	directory := filepath.Join(t.TempDir(), "directory.ndjson")
 	if err := os.Mkdir(directory, 0o700); err != nil {
 		t.Fatal(err)
@@ -345,7 +347,7 @@ func TestDeadDiscard(t *testing.T) {
 			}
 		}
 		for _, confirm := range []string{"--yes", "--dry-run"} {
-			if o := outboxOn(t, db, "dead", "discard", "--all", confirm, "--to", to); o.code == ExitOK || strings.Count(o.stderr, "\n") != 1 || !strings.Contains(o.stderr, name) {
+			if o := outboxOn(t, db, "dead", "discard", "--all", confirm, "--to", to); o.code == cli.ExitOK || strings.Count(o.stderr, "\n") != 1 || !strings.Contains(o.stderr, name) {
 				t.Errorf("%s to %s: %+v", confirm, to, o)
 			}
 		}

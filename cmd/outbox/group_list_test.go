@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/outbox/outbox/cmd/outbox/internal/status"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -33,7 +34,7 @@ func TestGroupList(t *testing.T) {
 			}
 		}
 	}
-	var list struct{ Groups []GroupJSON }
+	var list struct{ Groups []status.GroupJSON }
 	text := outboxOn(t, db, "group", "list", "-o", "json").succeeds(t).stdout
 	if err := json.Unmarshal([]byte(text), &list); err != nil || len(list.Groups) != 1 || !list.Groups[0].LacksAtLeast || list.Groups[0].State != "down" {
 		t.Errorf("%s: %v", text, err)

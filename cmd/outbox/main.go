@@ -20,6 +20,7 @@ import (
 
 	"github.com/mattn/go-colorable"
 
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/worker/presence"
 	"github.com/outbox/outbox/sink/redis"
 )
@@ -29,7 +30,7 @@ var version string
 
 func main() {
 	redis.Quiet()
-	ReleaseVersion = version
+	cli.ReleaseVersion = version
 	presence.ReleaseVersion = version
 	colorable.EnableColorsStdout(nil) // Windows shows them only if a program asks
 	ctx := interruptible(context.Background(), os.Stderr)
@@ -55,7 +56,7 @@ func interruptible(ctx context.Context, stderr io.Writer) context.Context {
 	}
 	go heed(signals, cancel, func() {
 		fmt.Fprintln(stderr, "outbox: a second signal stopped it at once; events that were being handled are delivered again")
-		os.Exit(ExitFailure)
+		os.Exit(cli.ExitFailure)
 	})
 	return ctx
 }

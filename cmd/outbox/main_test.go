@@ -14,6 +14,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -56,7 +57,7 @@ func execute(t *testing.T, stdin string, environ []string, args ...string) outco
 // succeeds fails the test unless the exit code is 0 and standard error is empty.
 func (o outcome) succeeds(t *testing.T) outcome {
 	t.Helper()
-	if o.code != ExitOK || o.stderr != "" {
+	if o.code != cli.ExitOK || o.stderr != "" {
 		t.Fatalf("exit code %d, stderr: %s", o.code, o.stderr)
 	}
 	return o

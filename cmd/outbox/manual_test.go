@@ -16,6 +16,7 @@ import (
 
 	"github.com/creack/pty"
 
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/testrig/installed"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
@@ -43,7 +44,7 @@ func TestDocumentedFlags(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	root := newRootCommand(&App{Stdout: io.Discard})
+	root := newRootCommand(&cli.App{Stdout: io.Discard})
 	found := 0
 	for _, page := range append(pages, "README.md", "CONTRIBUTING.md") {
 		for _, line := range printedCommand.FindAllStringSubmatch(manualPage(t, strings.TrimPrefix(page, "../../")), -1) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/migrations"
 )
@@ -51,7 +52,7 @@ func TestMigrate(t *testing.T) {
 				t.Errorf("%s", o.stdout)
 			}
 		}
-		outboxOn(t, db, "migrate", "down").fails(t, ExitUsage, "every event in it is lost: add --yes to confirm")
+		outboxOn(t, db, "migrate", "down").fails(t, cli.ExitUsage, "every event in it is lost: add --yes to confirm")
 		if n := query[int](t, db, "SELECT count(*) FROM events.outbox"); n != 1 {
 			t.Fatalf("%d events", n)
 		}
@@ -64,7 +65,7 @@ func TestMigrate(t *testing.T) {
 		t.Parallel()
 		db := pgtest.EmptyDatabase(t)
 		outboxOn(t, db, "migrate", "up").succeeds(t)
-		outboxOn(t, db, "migrate", "down", "--all").fails(t, ExitUsage, "add --yes to confirm")
+		outboxOn(t, db, "migrate", "down", "--all").fails(t, cli.ExitUsage, "add --yes to confirm")
 		if o := outboxOn(t, db, "migrate", "down", "--all", "--yes").succeeds(t); o.stdout != "took back everything\n" {
 			t.Errorf("%s", o.stdout)
 		}
@@ -84,7 +85,7 @@ func TestMigrate(t *testing.T) {
 		if o := outboxOn(t, db, "migrate", "status").succeeds(t); !strings.HasPrefix(o.stdout, fmt.Sprintf("schema version %d: the outbox schema was applied by another migration tool", migrations.Latest)) {
 			t.Errorf("status: %s", o.stdout)
 		}
-		outboxOn(t, db, "migrate", "down").fails(t, ExitFailure, "applied by another migration tool")
+		outboxOn(t, db, "migrate", "down").fails(t, cli.ExitFailure, "applied by another migration tool")
 		execSQL(t, db, "DROP INDEX events.outbox_dead_idx")
 		if o := outboxOn(t, db, "migrate", "up").succeeds(t); !strings.HasPrefix(o.stdout, "repaired index outbox_dead_idx") {
 			t.Errorf("up, damaged: %s", o.stdout)
@@ -96,7 +97,7 @@ func TestMigrate(t *testing.T) {
 		if !strings.Contains(o.stdout, "\n-- +goose Up\n") {
 			t.Errorf("%.300s", o.stdout)
 		}
-		execute(t, "", nil, "migrate", "sql", "--format", "flyway").fails(t, ExitUsage, "is not one of plain, psql, goose")
+		execute(t, "", nil, "migrate", "sql", "--format", "flyway").fails(t, cli.ExitUsage, "is not one of plain, psql, goose")
 	})
 	t.Run("sql --dir lists its files, and says which cannot run in a transaction", func(t *testing.T) {
 		t.Parallel()
@@ -111,16 +112,16 @@ func TestMigrate(t *testing.T) {
 		if got := strings.ReplaceAll(o.stdout, dir+string(filepath.Separator), ""); got != want {
 			t.Errorf("%s", got)
 		}
-		execute(t, "", nil, line...).fails(t, ExitUsage, "the folder is up to date")
-		execute(t, "", nil, "migrate", "sql", "--dir", "").fails(t, ExitUsage, "--dir is empty")
-		execute(t, "", nil, "migrate", "sql", "--dir", "main.go").fails(t, ExitFailure, "--dir", "not a directory")
+		execute(t, "", nil, line...).fails(t, cli.ExitUsage, "the folder is up to date")
+		execute(t, "", nil, "migrate", "sql", "--dir", "").fails(t, cli.ExitUsage, "--dir is empty")
+		execute(t, "", nil, "migrate", "sql", "--dir", "main.go").fails(t, cli.ExitFailure, "--dir", "not a directory")
 	})
 	t.Run("up accepts a newer schema, with a warning", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		execSQL(t, db, "CREATE OR REPLACE FUNCTION events.outbox_schema_version() RETURNS INTEGER LANGUAGE sql AS 'SELECT 99'")
 		o := outboxOn(t, db, "migrate", "up")
-		if o.code != ExitOK || !strings.HasPrefix(o.stderr, "outbox: the outbox schema is newer than this build: it has version 99") {
+		if o.code != cli.ExitOK || !strings.HasPrefix(o.stderr, "outbox: the outbox schema is newer than this build: it has version 99") {
 			t.Errorf("%+v", o)
 		}
 	})
@@ -135,12 +136,12 @@ func TestMigrate(t *testing.T) {
 		for _, line := range []string{"status", "doctor", "events list", "run --once --sink stdout"} {
 			o := outboxOn(t, db, arguments(line)...)
 			text := strings.Join(strings.Fields(o.stdout+o.stderr), " ")
-			if o.code == ExitOK || !strings.Contains(text, "can be adopted") || !strings.Contains(text, "outbox migrate up") {
+			if o.code == cli.ExitOK || !strings.Contains(text, "can be adopted") || !strings.Contains(text, "outbox migrate up") {
 				t.Errorf("%s: %+v", line, o)
 			}
 		}
 		o := outboxOn(t, db, "migrate", "up")
-		if o.code != ExitOK || !strings.Contains(o.stdout, "adopted events.outbox with 0 events") || !strings.Contains(o.stderr, "poller") {
+		if o.code != cli.ExitOK || !strings.Contains(o.stdout, "adopted events.outbox with 0 events") || !strings.Contains(o.stderr, "poller") {
 			t.Errorf("%+v", o)
 		}
 	})
@@ -153,7 +154,7 @@ func TestMigrate(t *testing.T) {
 			t.Errorf("status: %s", o.stdout)
 		}
 		for _, line := range [][]string{{"migrate", "notify"}, {"migrate", "notify", "gated"}} {
-			outboxOn(t, db, line...).fails(t, ExitFailure, "trigger outbox_notify of events.outbox is missing: run `outbox migrate up`")
+			outboxOn(t, db, line...).fails(t, cli.ExitFailure, "trigger outbox_notify of events.outbox is missing: run `outbox migrate up`")
 		}
 		o = outboxOn(t, db, "migrate", "up").succeeds(t)
 		if o.stdout != "repaired trigger outbox_notify of events.outbox, which was missing\nrepaired index outbox_dead_idx of events.outbox, which was missing\n" {
@@ -170,13 +171,13 @@ func TestMigrate(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		execSQL(t, db, "ALTER TABLE events.outbox RENAME TO outbox_old")
-		outboxOn(t, db, "migrate", "up").fails(t, ExitFailure, "table events.outbox is missing: rename it back or restore it")
+		outboxOn(t, db, "migrate", "up").fails(t, cli.ExitFailure, "table events.outbox is missing: rename it back or restore it")
 	})
 	t.Run("sql prints the step from the version that a database has", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.EmptyDatabase(t)
 		runScript(t, db, execute(t, "", nil, "migrate", "sql", "--to", "8").succeeds(t).stdout)
-		outboxOn(t, db, "migrate", "up").fails(t, ExitFailure, "schema version 8", "`outbox migrate sql --from 8` prints the step")
+		outboxOn(t, db, "migrate", "up").fails(t, cli.ExitFailure, "schema version 8", "`outbox migrate sql --from 8` prints the step")
 		runScript(t, db, execute(t, "", nil, "migrate", "sql", "--from", "8").succeeds(t).stdout)
 		outboxOn(t, db, "migrate", "up").succeeds(t)
 	})
@@ -184,7 +185,7 @@ func TestMigrate(t *testing.T) {
 		t.Parallel()
 		db := pgtest.EmptyDatabase(t)
 		execSQL(t, db, "CREATE SCHEMA events; CREATE TABLE events.outbox (id int)")
-		outboxOn(t, db, "migrate", "up").fails(t, ExitFailure, "differs from the specification", "column payload is missing")
+		outboxOn(t, db, "migrate", "up").fails(t, cli.ExitFailure, "differs from the specification", "column payload is missing")
 	})
 }
 
@@ -215,7 +216,7 @@ func TestMigrateDownForgetsNoSubscriber(t *testing.T) {
 	for range migrations.Latest - 15 { // schema 15 has pauses too
 		outboxOn(t, db, "migrate", "down").succeeds(t)
 	}
-	outboxOn(t, db, "migrate", "down").fails(t, ExitUsage, "migrate down would forget that subscriber mail is paused")
+	outboxOn(t, db, "migrate", "down").fails(t, cli.ExitUsage, "migrate down would forget that subscriber mail is paused")
 	outboxOn(t, db, "migrate", "down", "--yes").succeeds(t)
 }
 
@@ -228,7 +229,7 @@ func TestMigrateDownStopsIfItCannotLook(t *testing.T) {
 		outboxOn(t, db, "migrate", "down").succeeds(t)
 	}
 	db.Exec(t, "REVOKE SELECT ON events.outbox_owed FROM "+role)
-	outboxOn(t, db, "migrate", "down").fails(t, ExitFailure, "outbox_owed")
+	outboxOn(t, db, "migrate", "down").fails(t, cli.ExitFailure, "outbox_owed")
 }
 
 func TestCommandsBeforeTheMigration(t *testing.T) {
@@ -240,7 +241,7 @@ func TestCommandsBeforeTheMigration(t *testing.T) {
 	outboxOn(t, db, "publish", "--type", "Paid", "--aggregate-type", "order", "--aggregate-id", uuid.NewString(), "--data", "1").succeeds(t)
 	for _, line := range []string{"status", "events list", "archive", "dead retry --all --yes", "subscriber forget mail", "group forget mail"} {
 		o := outboxOn(t, db, arguments(line)...)
-		if text := o.stdout + o.stderr; o.code != ExitFailure || !strings.Contains(text, "outbox migrate up") || strings.Contains(text, "SQLSTATE") {
+		if text := o.stdout + o.stderr; o.code != cli.ExitFailure || !strings.Contains(text, "outbox migrate up") || strings.Contains(text, "SQLSTATE") {
 			t.Errorf("%s: %+v", line, o)
 		}
 	}

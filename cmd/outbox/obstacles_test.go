@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/cmd/outbox/internal/doctor"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -13,7 +15,9 @@ import (
 func cure(t *testing.T, db *pgtest.DB, words string) string {
 	t.Helper()
 	wrong := examined(t, outboxOn(t, db, "doctor", "-o", "json"))
-	i := slices.IndexFunc(wrong, func(f Finding) bool { return f.Result == ResultProblem && strings.Contains(f.Text, words) })
+	i := slices.IndexFunc(wrong, func(f doctor.Finding) bool {
+		return f.Result == doctor.ResultProblem && strings.Contains(f.Text, words)
+	})
 	if i < 0 {
 		t.Fatalf("doctor does not say %q: %+v", words, wrong)
 	}
@@ -27,13 +31,13 @@ func TestRowSecurity(t *testing.T) {
 	for _, table := range []string{"events.outbox", "events.outbox_meta", "events.outbox_owed"} {
 		db.Exec(t, "ALTER TABLE "+table+" ENABLE ROW LEVEL SECURITY")
 		cause := "row-level security keeps all rows of " + table + " "
-		outboxOn(t, db, "run", "--sink", "discard").fails(t, ExitFailure, cause)
-		outboxOn(t, db, "run", "--sink", "discard", "--dry-run").fails(t, ExitFailure, cause)
+		outboxOn(t, db, "run", "--sink", "discard").fails(t, cli.ExitFailure, cause)
+		outboxOn(t, db, "run", "--sink", "discard", "--dry-run").fails(t, cli.ExitFailure, cause)
 		if o := outboxOn(t, db, "status"); !strings.Contains(o.stdout, "Row-level") {
 			t.Errorf("status: %+v", o)
 		}
 		db.Exec(t, "CREATE POLICY tenant ON "+table+" USING (current_setting('app.tenant', true) IS NULL)")
-		if o := outboxOn(t, db, "run", "--sink", "discard", "--dry-run"); o.code != ExitOK || !strings.Contains(o.stderr, "row_security") {
+		if o := outboxOn(t, db, "run", "--sink", "discard", "--dry-run"); o.code != cli.ExitOK || !strings.Contains(o.stderr, "row_security") {
 			t.Errorf("with a policy for some rows: %+v", o)
 		}
 		db.Exec(t, cure(t, db, "row-level security can keep some rows of "+table+" "))
@@ -66,8 +70,8 @@ func TestSettingsOfAnotherRole(t *testing.T) {
 	for name, value := range map[string]string{"track_activities": "off", "default_transaction_read_only": "on"} {
 		db.Exec(t, "ALTER ROLE "+role+" SET "+name+" = "+value)
 		wrong := examined(t, outboxOn(t, db, "doctor", "-o", "json"))
-		i := slices.IndexFunc(wrong, func(f Finding) bool { return strings.Contains(f.Text, name) })
-		if i < 0 || wrong[i].Result != ResultUnknown || wrong[i].Do != "" {
+		i := slices.IndexFunc(wrong, func(f doctor.Finding) bool { return strings.Contains(f.Text, name) })
+		if i < 0 || wrong[i].Result != doctor.ResultUnknown || wrong[i].Do != "" {
 			t.Errorf("%s: %+v", name, wrong)
 		}
 	}
@@ -98,7 +102,7 @@ func TestCommandsBehindAPoolerHaveOurSettings(t *testing.T) {
 		CREATE FUNCTION public.current_database() RETURNS name RETURN 'other'`)
 	db.SetDefaults(t, "search_path = public, pg_catalog")
 	pooled := db.At(db.PgBouncer(t, "pool_mode = session").URL)
-	outboxOn(t, pooled, "group", "forget", "search").fails(t, ExitFailure, "has yet to get 1 event")
+	outboxOn(t, pooled, "group", "forget", "search").fails(t, cli.ExitFailure, "has yet to get 1 event")
 	if o := execute(t, "", nil, "reset-copy", "--database-url", pooled.URL); !strings.Contains(o.stderr, db.Name) {
 		t.Errorf("reset-copy: %+v", o)
 	}
@@ -108,7 +112,7 @@ func TestDryRunBehindAPooler(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	pooled := db.At(db.Pooled(t))
-	outboxOn(t, pooled, "run", "--sink", "discard", "--dry-run").fails(t, ExitFailure, "transaction mode", "--listen-url", "--pooled")
+	outboxOn(t, pooled, "run", "--sink", "discard", "--dry-run").fails(t, cli.ExitFailure, "transaction mode", "--listen-url", "--pooled")
 	outboxOn(t, pooled, "run", "--sink", "discard", "--dry-run", "--listen-url", db.LikeNeon(t)).succeeds(t)
 }
 
@@ -125,16 +129,16 @@ func TestCommandsOnAnUnsendablePayload(t *testing.T) {
 	tour.run("dead show 1", "cannot send the payload")
 	tour.run("tail --follow=false", "Odd")
 	tour.run("tail --follow=false -o json", "fine")
-	outboxOn(t, db, "dead", "discard", "1", "--yes", "--to", "-").fails(t, ExitFailure, "copy to a table")
+	outboxOn(t, db, "dead", "discard", "1", "--yes", "--to", "-").fails(t, cli.ExitFailure, "copy to a table")
 	tour.run("dead discard 1 --yes", "")
 	tour.until("SELECT count(*) = 1 FROM events.outbox_discarded")
 }
 
 func TestAddressesShowNoSecret(t *testing.T) {
 	t.Parallel()
-	execute(t, "", []string{`DATABASE_URL="postgres://app:sesame@127.0.0.1:1/billing?sslmode=disable"`}, "status").fails(t, ExitFailure, "127.0.0.1:1")
+	execute(t, "", []string{`DATABASE_URL="postgres://app:sesame@127.0.0.1:1/billing?sslmode=disable"`}, "status").fails(t, cli.ExitFailure, "127.0.0.1:1")
 	for _, stray := range []string{"hooks.example.com/sesame", "localhost:8080/sesame", "app:sesame"} {
-		execute(t, "", []string{nowhere}, "run", stray).fails(t, ExitUsage, "not shown")
+		execute(t, "", []string{nowhere}, "run", stray).fails(t, cli.ExitUsage, "not shown")
 	}
 }
 
@@ -169,5 +173,5 @@ func TestDryRunWithASmallPool(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	small := db.At(db.PgBouncer(t, "pool_mode = session", "default_pool_size = 3").URL)
-	outboxOn(t, small, "run", "--sink", "discard", "--dry-run").fails(t, ExitFailure, "pool too small")
+	outboxOn(t, small, "run", "--sink", "discard", "--dry-run").fails(t, cli.ExitFailure, "pool too small")
 }

@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/testrig/installed"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
@@ -29,7 +30,7 @@ func TestOutputThatCannotBeWritten(t *testing.T) {
 			if strings.HasPrefix(line, "__complete") {
 				want = "Completion ended with directive: ShellCompDirectiveNoFileComp\n" + want
 			}
-			if code != ExitFailure || stderr.String() != want {
+			if code != cli.ExitFailure || stderr.String() != want {
 				t.Errorf("exit code %d: %q", code, stderr.String())
 			}
 		})
@@ -62,7 +63,7 @@ func TestReaderThatHasSeenEnough(t *testing.T) {
 	} {
 		t.Run("is no fault of: "+line, func(t *testing.T) {
 			t.Parallel()
-			if code, stderr := leave(t, "", strings.Fields(line)...); code != ExitBrokenPipe || stderr != "" {
+			if code, stderr := leave(t, "", strings.Fields(line)...); code != cli.ExitBrokenPipe || stderr != "" {
 				t.Errorf("exit code %d: %q", code, stderr)
 			}
 		})
@@ -70,7 +71,7 @@ func TestReaderThatHasSeenEnough(t *testing.T) {
 	t.Run("does not keep events from being published", func(t *testing.T) {
 		t.Parallel()
 		lines := strings.ReplaceAll(eventLines(1001), "InvoicePaid", "Unread")
-		if code, stderr := leave(t, lines, "publish"); code != ExitBrokenPipe || stderr != "" {
+		if code, stderr := leave(t, lines, "publish"); code != cli.ExitBrokenPipe || stderr != "" {
 			t.Errorf("exit code %d: %q", code, stderr)
 		}
 		if n := query[int](t, db, eventCount+" WHERE event_type = 'Unread'"); n != 1001 {
@@ -83,7 +84,7 @@ func TestReaderThatHasSeenEnough(t *testing.T) {
 		die(t, db, "boom", insert(t, db, 2)...)
 		var stderr strings.Builder
 		code := runCommandLine(t.Context(), strings.Fields("dead discard --all --yes --to -"), []string{"DATABASE_URL=" + db.URL}, strings.NewReader(""), leftWriter{}, &stderr)
-		if code != ExitFailure || !strings.Contains(stderr.String(), "broken pipe") || !strings.Contains(stderr.String(), "nothing was changed") {
+		if code != cli.ExitFailure || !strings.Contains(stderr.String(), "broken pipe") || !strings.Contains(stderr.String(), "nothing was changed") {
 			t.Errorf("exit code %d: %s", code, stderr.String())
 		}
 		if n := query[int](t, db, eventCount); n != 2 {
@@ -116,7 +117,7 @@ func TestClosedOutput(t *testing.T) {
 			cmd := redirected(t, []string{nowhere}, redirection, "run", "--sink", "stdout")
 			stderr := begin(t, cmd)
 			code := exitCode(t, cmd)
-			outcome{code: code, stderr: stderr.String()}.fails(t, ExitUsage, "standard output is closed", "--sink discard")
+			outcome{code: code, stderr: stderr.String()}.fails(t, cli.ExitUsage, "standard output is closed", "--sink discard")
 		})
 	}
 	for _, args := range [][]string{{"--sink", "stdout"}, {"--sink", "discard"}} {
@@ -130,7 +131,7 @@ func TestClosedOutput(t *testing.T) {
 			stderr.waitFor(t, contains(`"ready"`))
 			eventually(t, db, 1, published)
 			send(t, cmd, syscall.SIGTERM)
-			if code := exitCode(t, cmd); code != ExitOK {
+			if code := exitCode(t, cmd); code != cli.ExitOK {
 				t.Errorf("exit code %d: %s", code, stderr)
 			}
 		})
@@ -148,7 +149,7 @@ func TestClosedOutput(t *testing.T) {
 		}
 		defer reader.Close()
 		defer writer.Close()
-		if IsClosed(file) || IsClosed(writer) || IsClosed(&strings.Builder{}) {
+		if cli.IsClosed(file) || cli.IsClosed(writer) || cli.IsClosed(&strings.Builder{}) {
 			t.Error("one of them counts as closed")
 		}
 	})

@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
@@ -198,14 +199,14 @@ func checkNothingIsHeldUp(t *testing.T, db *pgtest.DB) {
 func TestPooledRefusesAPoolOfOne(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	outboxOn(t, db, "run", "--pooled", "--sink", "discard", "--listen-url", db.URL).fails(t, ExitUsage, "--pooled", "--listen-url")
+	outboxOn(t, db, "run", "--pooled", "--sink", "discard", "--listen-url", db.URL).fails(t, cli.ExitUsage, "--pooled", "--listen-url")
 	var runs []*running // side by side, since each waits for seconds
 	for _, more := range []string{"--dry-run", "--log-level=error"} {
 		pooler := db.At(db.PgBouncer(t, "pool_mode = transaction", "default_pool_size = 1").URL)
 		runs = append(runs, start(t, pooler, nil, "run", "--pooled", "--sink", "discard", "--group", fmt.Sprint("g", len(runs)), more))
 	}
 	for _, r := range runs {
-		if code := r.ends(t); code != ExitFailure || !strings.Contains(r.stderr.String(), "enlarge the pooler's pool") {
+		if code := r.ends(t); code != cli.ExitFailure || !strings.Contains(r.stderr.String(), "enlarge the pooler's pool") {
 			t.Errorf("exit code %d: %s", code, r.stderr)
 		}
 	}

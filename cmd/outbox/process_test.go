@@ -20,6 +20,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -87,7 +88,7 @@ func TestSignals(t *testing.T) {
 			insert(t, db, 3)
 			stdout.waitFor(t, lines(3))
 			send(t, cmd, signal)
-			if code := exitCode(t, cmd); code != ExitOK {
+			if code := exitCode(t, cmd); code != cli.ExitOK {
 				t.Errorf("exit code %d: %s", code, stderr)
 			}
 			if n := query[int](t, db, published); n != 3 {
@@ -122,7 +123,7 @@ func TestSignals(t *testing.T) {
 		code := exitCode(t, cmd)
 		close(over)
 		<-impatience
-		if code != ExitFailure {
+		if code != cli.ExitFailure {
 			t.Errorf("exit code %d", code)
 		}
 		if text := stderr.String(); !strings.HasSuffix(text, "outbox: a second signal stopped it at once; events that were being handled are delivered again\n") {
@@ -141,7 +142,7 @@ func TestSignals(t *testing.T) {
 		insert(t, db, 1)
 		<-asked
 		send(t, cmd, syscall.SIGTERM)
-		if code := exitCode(t, cmd); code != ExitOK {
+		if code := exitCode(t, cmd); code != cli.ExitOK {
 			t.Errorf("exit code %d: %s", code, stderr)
 		}
 		if n := query[int](t, db, "SELECT count(*) FROM events.outbox WHERE published_at IS NULL AND retry_count = 0"); n != 1 {
@@ -169,7 +170,7 @@ func TestCutLine(t *testing.T) {
 		insert(t, db, 1)
 		eventually(t, db, 0, "SELECT count(*)::int FROM events.outbox WHERE published_at IS NULL")
 		send(t, cmd, syscall.SIGTERM)
-		if code := exitCode(t, cmd); code != ExitOK {
+		if code := exitCode(t, cmd); code != cli.ExitOK {
 			t.Errorf("exit code %d", code)
 		}
 		_ = file.Close()
@@ -204,7 +205,7 @@ func TestReaderThatGoesAway(t *testing.T) {
 			t.Fatal(err)
 		}
 		insert(t, db, 5)
-		if code := exitCode(t, cmd); code != ExitFailure {
+		if code := exitCode(t, cmd); code != cli.ExitFailure {
 			t.Errorf("exit code %d", code)
 		}
 		if text := stderr.String(); !strings.Contains(text, "outbox: standard output is gone; events that were not printed stay for the next run: ") ||
@@ -275,7 +276,7 @@ func TestReaderThatPauses(t *testing.T) {
 		eventually(t, db, events, published)
 		stderr.waitFor(t, contains(`"receiver_resumed"`))
 		send(t, cmd, syscall.SIGTERM)
-		if code := exitCode(t, cmd); code != ExitOK {
+		if code := exitCode(t, cmd); code != cli.ExitOK {
 			t.Errorf("exit code %d: %s", code, stderr)
 		}
 		if rest, err := io.ReadAll(lines); err != nil || len(rest) > 0 {
@@ -290,7 +291,7 @@ func TestReaderThatPauses(t *testing.T) {
 		db := pgtest.Database(t)
 		cmd, stdout, stderr := stalled(t, db, "--shutdown-grace", "50ms")
 		send(t, cmd, syscall.SIGTERM)
-		if code := exitCode(t, cmd); code != ExitOK {
+		if code := exitCode(t, cmd); code != cli.ExitOK {
 			t.Errorf("exit code %d: %s", code, stderr)
 		}
 		printed, err := io.ReadAll(stdout)
@@ -332,7 +333,7 @@ func TestPGVariables(t *testing.T) {
 			t.Errorf("%s", line)
 		}
 		send(t, cmd, syscall.SIGTERM)
-		if code := exitCode(t, cmd); code != ExitOK {
+		if code := exitCode(t, cmd); code != cli.ExitOK {
 			t.Errorf("exit code %d", code)
 		}
 	})
@@ -342,7 +343,7 @@ func TestPGVariables(t *testing.T) {
 		var stderr bytes.Buffer
 		cmd.Stdout = io.Discard
 		cmd.Stderr = &stderr
-		if err := cmd.Run(); cmd.ProcessState.ExitCode() != ExitFailure {
+		if err := cmd.Run(); cmd.ProcessState.ExitCode() != cli.ExitFailure {
 			t.Errorf("%v", err)
 		}
 		if !strings.Contains(stderr.String(), `database "atlantis" does not exist`) || !strings.Contains(stderr.String(), "correct the PG* variables") {

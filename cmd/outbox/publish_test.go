@@ -2,10 +2,12 @@ package main
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"strings"
 	"testing"
 
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -54,7 +56,7 @@ func TestPublishOne(t *testing.T) {
 	} {
 		t.Run("refuses "+name, func(t *testing.T) {
 			t.Parallel()
-			outboxOn(t, db, append(event, tt.args...)...).fails(t, ExitUsage, tt.want)
+			outboxOn(t, db, append(event, tt.args...)...).fails(t, cli.ExitUsage, tt.want)
 		})
 	}
 	t.Run("takes what looks like an envelope where it is meant so, or is none", func(t *testing.T) {
@@ -115,7 +117,7 @@ func TestPublishLines(t *testing.T) {
 				db := pgtest.Database(t)
 				stdin := eventLines(1150) + tt.bad + eventLine(1152)
 				o := publish(t, db, stdin)
-				if o.code != ExitFailure || len(strings.Fields(o.stdout)) != 1000 {
+				if o.code != cli.ExitFailure || len(strings.Fields(o.stdout)) != 1000 {
 					t.Errorf("exit code %d, %d ids", o.code, len(strings.Fields(o.stdout)))
 				}
 				want := "; published 1,000 events before that: go on from line 1001\n"
@@ -131,7 +133,7 @@ func TestPublishLines(t *testing.T) {
 	t.Run("nothing is published of a bad first batch", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		publish(t, db, eventLines(2)+`{"n":1}`+"\n").fails(t, ExitFailure, `line 3: unknown field "n"; nothing was published`)
+		publish(t, db, eventLines(2)+`{"n":1}`+"\n").fails(t, cli.ExitFailure, `line 3: unknown field "n"; nothing was published`)
 		if n := query[int](t, db, eventCount); n != 0 {
 			t.Errorf("%d events", n)
 		}
@@ -139,13 +141,13 @@ func TestPublishLines(t *testing.T) {
 	t.Run("a line without data is named", func(t *testing.T) {
 		t.Parallel()
 		line := strings.Replace(eventLine(2), `,"data":{"n":2}`, "", 1)
-		publish(t, pgtest.Database(t), eventLine(1)+line).fails(t, ExitFailure, "line 2: data is missing")
+		publish(t, pgtest.Database(t), eventLine(1)+line).fails(t, cli.ExitFailure, "line 2: data is missing")
 	})
 	t.Run("a line whose data is a whole envelope is named, unless it has a version", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		line := strings.Replace(eventLine(2), `{"n":2}`, `{"version":1,"data":{"n":2}}`, 1)
-		publish(t, db, eventLine(1)+line).fails(t, ExitFailure,
+		publish(t, db, eventLine(1)+line).fails(t, cli.ExitFailure,
 			`line 2: data is a whole envelope: give only what is in its "data", or add a version if you mean it; nothing was published`)
 		publish(t, db, strings.Replace(line, `"data":`, `"version":1,"data":`, 1)).succeeds(t)
 	})
@@ -154,7 +156,7 @@ func TestPublishLines(t *testing.T) {
 		db := pgtest.Database(t)
 		execSQL(t, db, "ALTER TABLE events.outbox ADD CHECK (payload -> 'data' ->> 'n' <> '502')")
 		o := publish(t, db, eventLines(600))
-		if o.code != ExitFailure || !strings.Contains(o.stderr, "lines 501 to 600: ") || !strings.Contains(o.stderr, "; published 500 events before that: go on from line 501\n") {
+		if o.code != cli.ExitFailure || !strings.Contains(o.stderr, "lines 501 to 600: ") || !strings.Contains(o.stderr, "; published 500 events before that: go on from line 501\n") {
 			t.Errorf("%d: %s", o.code, o.stderr)
 		}
 	})
@@ -163,7 +165,7 @@ func TestPublishLines(t *testing.T) {
 		db := pgtest.Database(t)
 		for _, stdin := range []string{"", "\n", "\ufeff"} {
 			o := publish(t, db, stdin)
-			if o != (outcome{ExitOK, "", "outbox: nothing was published: standard input had no events\n"}) {
+			if o != (outcome{cli.ExitOK, "", "outbox: nothing was published: standard input had no events\n"}) {
 				t.Errorf("%q: %+v", stdin, o)
 			}
 		}
@@ -179,7 +181,7 @@ func TestPublishLines(t *testing.T) {
 		}
 		r.stdout.waitFor(t, lines(2))
 		r.stop()
-		if code := r.ends(t); code != ExitFailure {
+		if code := r.ends(t); code != cli.ExitFailure {
 			t.Errorf("exit code %d", code)
 		}
 		if text := r.stderr.String(); text != "outbox: interrupted; published 2 events before that: go on from line 3\n" {
@@ -191,7 +193,7 @@ func TestPublishLines(t *testing.T) {
 		db := pgtest.Database(t)
 		var stderr strings.Builder
 		code := runCommandLine(t.Context(), []string{"publish"}, []string{"DATABASE_URL=" + db.URL}, strings.NewReader(eventLines(501)), brokenWriter{}, &stderr)
-		if code != ExitFailure || stderr.String() != "outbox: write to standard output: broken; published 500 events before that: go on from line 501\n" {
+		if code != cli.ExitFailure || stderr.String() != "outbox: write to standard output: broken; published 500 events before that: go on from line 501\n" {
 			t.Errorf("%d: %s", code, stderr.String())
 		}
 	})
@@ -200,3 +202,18 @@ func TestPublishLines(t *testing.T) {
 type brokenWriter struct{}
 
 func (brokenWriter) Write([]byte) (int, error) { return 0, errors.New("broken") }
+
+var errBroken = errors.New("broken")
+
+func eventLine(n int) string {
+	return fmt.Sprintf(`{"aggregate_type":"invoice","aggregate_id":"018f6b1e-7c5d-7e2a-8a3b-4c5d6e7f8091","type":"InvoicePaid","data":{"n":%d}}`+"\n", n)
+}
+
+// eventLines returns lines 1 to n.
+func eventLines(n int) string {
+	var text strings.Builder
+	for i := range n {
+		text.WriteString(eventLine(i + 1))
+	}
+	return text.String()
+}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -67,7 +68,7 @@ func TestReceiveCommand(t *testing.T) {
 		return err
 	})
 	receiver.stop()
-	if code := receiver.ends(t); code != ExitOK {
+	if code := receiver.ends(t); code != cli.ExitOK {
 		t.Errorf("exit code %d: %s", code, receiver.stderr)
 	}
 }
@@ -110,13 +111,13 @@ func TestReceiverReadiness(t *testing.T) {
 func TestReceiveRefuses(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	outboxOn(t, db, "receive").fails(t, ExitUsage, "needs --listen")
-	outboxOn(t, db, "receive", "--listen", "0.0.0.0:0").fails(t, ExitUsage, "give --secret-file")
-	outboxOn(t, db, "receive", "--listen", ":0", "--secret-file", "/dev/null").fails(t, ExitUsage, "holds no secret")
-	outboxOn(t, db, "receive", "--from", "ftp://localhost").fails(t, ExitUsage, "unknown source")
-	outboxOn(t, db, "receive", "--from", "nats://localhost", "--secret-file", "/dev/null").fails(t, ExitUsage, "is only for --listen")
+	outboxOn(t, db, "receive").fails(t, cli.ExitUsage, "needs --listen")
+	outboxOn(t, db, "receive", "--listen", "0.0.0.0:0").fails(t, cli.ExitUsage, "give --secret-file")
+	outboxOn(t, db, "receive", "--listen", ":0", "--secret-file", "/dev/null").fails(t, cli.ExitUsage, "holds no secret")
+	outboxOn(t, db, "receive", "--from", "ftp://localhost").fails(t, cli.ExitUsage, "unknown source")
+	outboxOn(t, db, "receive", "--from", "nats://localhost", "--secret-file", "/dev/null").fails(t, cli.ExitUsage, "is only for --listen")
 	if _, err := db.Pool.Exec(t.Context(), "CREATE OR REPLACE FUNCTION events.outbox_schema_version() RETURNS INTEGER LANGUAGE sql AS 'SELECT 14'"); err != nil {
 		t.Fatal(err)
 	}
-	outboxOn(t, db, "receive", "--listen", ":0").fails(t, ExitFailure, "run `outbox migrate up`")
+	outboxOn(t, db, "receive", "--listen", ":0").fails(t, cli.ExitFailure, "run `outbox migrate up`")
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -38,12 +39,12 @@ func TestResetCopy(t *testing.T) {
 	}
 
 	for _, variable := range []string{"DATABASE_URL=", "OUTBOX_DATABASE_URL="} {
-		execute(t, "", []string{variable + db.URL}, "reset-copy", "--confirm", db.Name).fails(t, ExitUsage, "--database-url", "variable")
+		execute(t, "", []string{variable + db.URL}, "reset-copy", "--confirm", db.Name).fails(t, cli.ExitUsage, "--database-url", "variable")
 	}
-	reset(db.Name).fails(t, ExitFailure, "may be production", "nothing was changed")
-	alone("").fails(t, ExitUsage, db.Name, "--confirm")
-	alone("staging").fails(t, ExitUsage, "nothing was changed")
-	alone(db.Name).fails(t, ExitFailure, `"notes"`, "nothing was changed")
+	reset(db.Name).fails(t, cli.ExitFailure, "may be production", "nothing was changed")
+	alone("").fails(t, cli.ExitUsage, db.Name, "--confirm")
+	alone("staging").fails(t, cli.ExitUsage, "nothing was changed")
+	alone(db.Name).fails(t, cli.ExitFailure, `"notes"`, "nothing was changed")
 	if n := query[int](t, db, "SELECT count(*) FROM events.outbox"); n != 4 {
 		t.Fatalf("%d events are left after the refusals", n)
 	}

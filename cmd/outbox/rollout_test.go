@@ -18,6 +18,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
@@ -163,7 +164,7 @@ func (r *rollout) worker(b build, flags string, sinks ...string) deployed {
 	w.stop = func() {
 		send(r.T, cmd, syscall.SIGTERM)
 		code := exitCode(r.T, cmd)
-		if code != ExitOK && !r.isFalseAlarm(b, log.String()) {
+		if code != cli.ExitOK && !r.isFalseAlarm(b, log.String()) {
 			r.Errorf("worker %s: exit code %d", w.number, code)
 		}
 	}

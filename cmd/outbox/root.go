@@ -6,18 +6,36 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/outbox/outbox/cmd/outbox/internal/catalogue"
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/cmd/outbox/internal/demo"
+	"github.com/outbox/outbox/cmd/outbox/internal/doctor"
+	"github.com/outbox/outbox/cmd/outbox/internal/events"
+	"github.com/outbox/outbox/cmd/outbox/internal/flagtype"
+	"github.com/outbox/outbox/cmd/outbox/internal/help"
+	"github.com/outbox/outbox/cmd/outbox/internal/httpserve"
+	"github.com/outbox/outbox/cmd/outbox/internal/migrate"
+	"github.com/outbox/outbox/cmd/outbox/internal/publish"
+	"github.com/outbox/outbox/cmd/outbox/internal/receive"
+	"github.com/outbox/outbox/cmd/outbox/internal/retention"
+	"github.com/outbox/outbox/cmd/outbox/internal/run"
+	"github.com/outbox/outbox/cmd/outbox/internal/scheduled"
+	"github.com/outbox/outbox/cmd/outbox/internal/sinks"
+	"github.com/outbox/outbox/cmd/outbox/internal/status"
+	"github.com/outbox/outbox/cmd/outbox/internal/subscriber"
+	"github.com/outbox/outbox/cmd/outbox/internal/tail"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
 // runCommandLine runs one command line and returns the exit code. pgx and OpenTelemetry do not see environ:
 // they read PG* and OTEL_* from the process.
 func runCommandLine(ctx context.Context, args, environ []string, stdin io.Reader, stdout, stderr io.Writer) int {
-	app := NewApp(args, environ, stdin, stdout, stderr)
+	app := cli.NewApp(args, environ, stdin, stdout, stderr)
 	return app.Execute(pgsession.WithOwnCallbacks(ctx), newRootCommand(app))
 }
 
 // newRootCommand returns the whole program. A new command is a function here and a file of its own.
-func newRootCommand(app *App) *cobra.Command {
+func newRootCommand(app *cli.App) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "outbox",
 		Short: "A transactional outbox for PostgreSQL",
@@ -31,51 +49,51 @@ aggregate.`,
   outbox run --sink https://example.com/events       or post them
   outbox status                 what waits, what failed, who works
   outbox doctor                 what is wrong, and what to do`,
-		Version: Version(),
+		Version: cli.Version(),
 	}
 	app.Attach(root)
 	root.SetVersionTemplate("outbox {{.Version}}\n")
-	Install(app, root)
+	help.Install(app, root)
 
 	under(root, "Is it healthy, and what happened?",
-		NewStatusCommand(app),
-		NewTailCommand(app),
-		NewEventsCommand(app),
-		NewDeadCommand(app),
-		NewDoctorCommand(app),
-		NewConsoleCommand(app),
-		NewCatalogueCommand(app),
+		status.NewStatusCommand(app),
+		tail.NewTailCommand(app),
+		events.NewEventsCommand(app),
+		events.NewDeadCommand(app),
+		doctor.NewDoctorCommand(app),
+		httpserve.NewConsoleCommand(app),
+		catalogue.NewCatalogueCommand(app),
 	)
 	under(root, "Deliver, receive and publish:",
-		NewRunCommand(app),
-		NewReceiveCommand(app),
-		NewSinksCommand(app),
-		NewPublishCommand(app),
-		NewDemoCommand(app),
-		NewBenchCommand(app),
+		run.NewRunCommand(app),
+		receive.NewReceiveCommand(app),
+		sinks.NewSinksCommand(app),
+		publish.NewPublishCommand(app),
+		demo.NewDemoCommand(app),
+		demo.NewBenchCommand(app),
 	)
 	under(root, "Operate:",
-		NewPauseCommand(app),
-		NewResumeCommand(app),
-		NewSubscriberCommand(app),
-		NewGroupCommand(app),
-		NewScheduledCommand(app),
-		NewArchiveCommand(app),
-		NewEraseCommand(app),
-		NewAuditCommand(app),
+		subscriber.NewPauseCommand(app),
+		subscriber.NewResumeCommand(app),
+		subscriber.NewSubscriberCommand(app),
+		subscriber.NewGroupCommand(app),
+		scheduled.NewScheduledCommand(app),
+		retention.NewArchiveCommand(app),
+		retention.NewEraseCommand(app),
+		retention.NewAuditCommand(app),
 	)
 	under(root, "Set up:",
-		NewMigrateCommand(app),
-		NewResetCopyCommand(app),
+		migrate.NewMigrateCommand(app),
+		retention.NewResetCopyCommand(app),
 		newVersionCommand(app),
 	)
-	root.AddCommand(NewDeprecatedListCommand(app))
+	root.AddCommand(events.NewDeprecatedListCommand(app))
 	root.SetCompletionCommandGroupID("Set up:")
 	root.InitDefaultCompletionCmd()
 	if completion, _, err := root.Find([]string{"completion"}); err == nil {
-		ParentCommand(completion) // cobra itself accepts any shell there
+		cli.ParentCommand(completion) // cobra itself accepts any shell there
 	}
-	AcceptBoolWords(root)
+	flagtype.AcceptBoolWords(root)
 	return root
 }
 

@@ -14,6 +14,7 @@ import (
 
 	standardwebhooks "github.com/standard-webhooks/standard-webhooks/libraries/go"
 
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -44,7 +45,7 @@ func TestRunToStdout(t *testing.T) {
 		}
 		eventually(t, db, 1, published)
 		r.stop()
-		if code := r.ends(t); code != ExitOK {
+		if code := r.ends(t); code != cli.ExitOK {
 			t.Errorf("exit code %d", code)
 		}
 		if n := strings.Count(r.stdout.String(), "\n"); n != 1 {
@@ -55,7 +56,7 @@ func TestRunToStdout(t *testing.T) {
 		t.Parallel()
 		r := startWorker(t, pgtest.Database(t), "--sink", "stdout", "--source", "urn:example:billing")
 		r.stop()
-		if code := r.ends(t); code != ExitOK || r.stdout.String() != "" {
+		if code := r.ends(t); code != cli.ExitOK || r.stdout.String() != "" {
 			t.Errorf("exit code %d, stdout %q", code, r.stdout)
 		}
 		last := ""
@@ -84,7 +85,7 @@ func TestRunToStdout(t *testing.T) {
 		quiet := start(t, pgtest.Database(t), strings.NewReader(""), "run", "--sink", "stdout", "--log-level", "error")
 		insertFor(t, quiet)
 		quiet.stop()
-		if code := quiet.ends(t); code != ExitOK || quiet.stderr.String() != "" {
+		if code := quiet.ends(t); code != cli.ExitOK || quiet.stderr.String() != "" {
 			t.Errorf("exit code %d, stderr %s", code, quiet.stderr)
 		}
 	})
@@ -96,7 +97,7 @@ func TestRunToStdout(t *testing.T) {
 		code := runCommandLine(t.Context(), []string{"run", "--sink", "stdout", "--log-level", "error", "--shutdown-grace", "100ms"},
 			[]string{"DATABASE_URL=" + db.URL}, strings.NewReader(""), brokenWriter{}, &stderr)
 		want := "outbox: standard output is gone; events that were not printed stay for the next run: write to stdout: broken\n"
-		if code != ExitFailure || stderr.String() != want {
+		if code != cli.ExitFailure || stderr.String() != want {
 			t.Errorf("%d: %s", code, stderr.String())
 		}
 		if n := query[int](t, db, "SELECT count(*) FROM events.outbox WHERE published_at IS NULL AND retry_count = 0 AND next_retry_at IS NULL"); n != 3 {
@@ -146,7 +147,7 @@ func TestRunToWebhook(t *testing.T) {
 		insert(t, db, 1)
 		select {
 		case got := <-verified:
-			if !strings.HasPrefix(got, "application/json") || !strings.HasSuffix(got, "outbox/"+Version()) {
+			if !strings.HasPrefix(got, "application/json") || !strings.HasSuffix(got, "outbox/"+cli.Version()) {
 				t.Error(got)
 			}
 		case <-time.After(patience):
@@ -154,7 +155,7 @@ func TestRunToWebhook(t *testing.T) {
 		}
 		eventually(t, db, 1, published)
 		r.stop()
-		if code := r.ends(t); code != ExitOK {
+		if code := r.ends(t); code != cli.ExitOK {
 			t.Errorf("exit code %d", code)
 		}
 		if text := r.stderr.String(); !strings.Contains(text, `"signed":true`) || strings.Contains(text, "whsec_") {
@@ -185,7 +186,7 @@ func TestRunToWebhook(t *testing.T) {
 			}
 		}
 		r.stop()
-		if code := r.ends(t); code != ExitOK || strings.Contains(r.stderr.String(), "sesame") {
+		if code := r.ends(t); code != cli.ExitOK || strings.Contains(r.stderr.String(), "sesame") {
 			t.Errorf("exit code %d, %s", code, r.stderr)
 		}
 	})
@@ -268,7 +269,7 @@ func TestRunToDiscard(t *testing.T) {
 	r := startWorker(t, db, "--sink", "discard", "--listen-url", db.URL)
 	eventually(t, db, 500, published)
 	r.stop()
-	if code := r.ends(t); code != ExitOK || r.stdout.String() != "" {
+	if code := r.ends(t); code != cli.ExitOK || r.stdout.String() != "" {
 		t.Errorf("exit code %d, stdout %q", code, r.stdout)
 	}
 }
@@ -278,7 +279,7 @@ func TestRunInterruptedWhileConnecting(t *testing.T) {
 	t.Parallel()
 	r := start(t, pgtest.Database(t), strings.NewReader(""), "run", "--sink", "discard")
 	r.stop()
-	if code := r.ends(t); code != ExitOK {
+	if code := r.ends(t); code != cli.ExitOK {
 		t.Errorf("exit code %d: %s", code, r.stderr)
 	}
 }

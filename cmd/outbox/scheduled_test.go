@@ -3,6 +3,7 @@ package main
 import (
 	"testing"
 
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -24,12 +25,12 @@ func TestScheduled(t *testing.T) {
 	advises(t, db, "status -o json", `"scheduled": 2,`, `"scheduled_overdue": 1,`)
 	advises(t, db, "scheduled list --overdue", `"picky"`, "!remind")
 
-	advises(t, db, "scheduled cancel odd late").fails(t, ExitFailure, "cancelled 1 event; unknown, or published already: late")
+	advises(t, db, "scheduled cancel odd late").fails(t, cli.ExitFailure, "cancelled 1 event; unknown, or published already: late")
 	advises(t, db, "status", "Healthy", "1 event scheduled")
 	advises(t, db, "scheduled cancel remind/17 remind/17", "cancelled 1 event").succeeds(t)
-	advises(t, db, "scheduled cancel").fails(t, ExitUsage, "KEY")
-	advises(t, db, "scheduled cancel ''").fails(t, ExitUsage, "is empty")
-	advises(t, db, "scheduled list --limit 0").fails(t, ExitUsage, "--limit")
+	advises(t, db, "scheduled cancel").fails(t, cli.ExitUsage, "KEY")
+	advises(t, db, "scheduled cancel ''").fails(t, cli.ExitUsage, "is empty")
+	advises(t, db, "scheduled list --limit 0").fails(t, cli.ExitUsage, "--limit")
 }
 
 // A script from before schema 17 grants nothing on the table.

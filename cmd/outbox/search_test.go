@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/cmd/outbox/internal/events"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -25,7 +27,7 @@ func TestListSearches(t *testing.T) {
 	follow := func(args ...string) (ids []int64) {
 		args = append(args, "--limit", "1", "-o", "json")
 		for {
-			var page Page
+			var page events.Page
 			if err := json.Unmarshal([]byte(outboxOn(t, db, args...).succeeds(t).stdout), &page); err != nil {
 				t.Fatal(err)
 			}
@@ -56,7 +58,7 @@ func TestListSearches(t *testing.T) {
 	advises(t, db, "events list --data odd=0 --limit 1", "searched 2 events, back to 1970-01-01 00:00:06 UTC", "--limit 1 --after 6")
 	advises(t, db, "events list --data odd=2", "searched 7 events", "the search is complete")
 	advises(t, db, "events list -o json", "next_after", "!search")
-	outboxOn(t, db, "events", "list", "--data", "17").fails(t, ExitUsage, "--data", "PATH=VALUE")
-	outboxOn(t, db, "events", "list", "--data", "a=1", "--newest=false").fails(t, ExitUsage, "newest event")
-	outboxOn(t, db, "dead", "retry", "--all", "--yes", "--data", "odd=0").fails(t, ExitUsage, "--data")
+	outboxOn(t, db, "events", "list", "--data", "17").fails(t, cli.ExitUsage, "--data", "PATH=VALUE")
+	outboxOn(t, db, "events", "list", "--data", "a=1", "--newest=false").fails(t, cli.ExitUsage, "newest event")
+	outboxOn(t, db, "dead", "retry", "--all", "--yes", "--data", "odd=0").fails(t, cli.ExitUsage, "--data")
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -56,7 +57,7 @@ func TestWrongAddressShowsNoSecret(t *testing.T) {
 			args[i] = strings.NewReplacer("$", hush, "HOST", host).Replace(args[i])
 		}
 		o := execute(t, "", []string{nowhere}, args...)
-		if o.code != ExitUsage || !strings.Contains(o.stderr, want) || strings.Contains(o.stderr, hush) || strings.Contains(o.stderr, "horse") {
+		if o.code != cli.ExitUsage || !strings.Contains(o.stderr, want) || strings.Contains(o.stderr, hush) || strings.Contains(o.stderr, "horse") {
 			t.Errorf("%q: want %q and no secret: %+v", args, want, o)
 		}
 	}

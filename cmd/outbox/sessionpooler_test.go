@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -38,7 +39,7 @@ func TestAddressOfSeveralDatabases(t *testing.T) {
 		}
 	}))
 	const want = "two connections to the same address have reached different databases"
-	outboxOn(t, balancer, "run", "--sink", "discard").fails(t, ExitFailure, want)
+	outboxOn(t, balancer, "run", "--sink", "discard").fails(t, cli.ExitFailure, want)
 	wrong := outboxOn(t, db.At(balancer.URL+"&application_name=shop"), "doctor", "-o", "json")
 	if !strings.Contains(wrong.stdout, "DATABASE_URL: "+want) {
 		t.Errorf("the doctor says %+v", wrong)

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -47,10 +48,10 @@ func TestSeveralSinks(t *testing.T) {
 			for _, s := range sinks {
 				args = append(args, "--sink", s)
 			}
-			execute(t, "", nil, args...).fails(t, ExitUsage, want)
+			execute(t, "", nil, args...).fails(t, cli.ExitUsage, want)
 		}
 		environ := []string{"OUTBOX_SINK=receipts=https://a/ receipts=stdout", "DATABASE_URL=postgres://h/d"}
-		execute(t, "", environ, "run").fails(t, ExitUsage, "OUTBOX_SINK: two sinks are called receipts")
+		execute(t, "", environ, "run").fails(t, cli.ExitUsage, "OUTBOX_SINK: two sinks are called receipts")
 	})
 }
 
@@ -161,8 +162,8 @@ func TestSinkTypes(t *testing.T) {
 	some.waitFor(t, 10)
 	eventually(t, db, 40, published)
 	some.waitFor(t, 10)
-	execute(t, "", nil, "run", "--database-url", "postgres://h/d", "--sink", "stdout", "--sink-types", "none=A").fails(t, ExitUsage, `there is no sink "none"`)
-	execute(t, "", nil, "run", "--database-url", "postgres://h/d", "--sink", "stdout", "--sink-types", "A").fails(t, ExitUsage, `is not the name of a sink and its types`)
+	execute(t, "", nil, "run", "--database-url", "postgres://h/d", "--sink", "stdout", "--sink-types", "none=A").fails(t, cli.ExitUsage, `there is no sink "none"`)
+	execute(t, "", nil, "run", "--database-url", "postgres://h/d", "--sink", "stdout", "--sink-types", "A").fails(t, cli.ExitUsage, `is not the name of a sink and its types`)
 }
 
 // What no sink wants is no success: a wrong type would go unnoticed.
@@ -180,7 +181,7 @@ func TestDryRun(t *testing.T) {
 	db := pgtest.Database(t)
 	const away = "redis://127.0.0.1:1/0"
 	o := outboxOn(t, db, "run", "--sink", "stdout", "--sink", "events="+away, "--dry-run")
-	if o.code != ExitFailure || !strings.Contains(o.stderr, "outbox: events: connect to "+away) {
+	if o.code != cli.ExitFailure || !strings.Contains(o.stderr, "outbox: events: connect to "+away) {
 		t.Errorf("exit code %d, %q", o.code, o.stderr)
 	}
 	for _, want := range []string{" to stdout (ready)\n", " to events=" + away + " (not ready)\n"} {
@@ -253,5 +254,5 @@ func TestDryRunKnowsOtherGroups(t *testing.T) {
 	outboxOn(t, db, "audit", "create").succeeds(t)
 	startWorker(t, db, "--sink", "discard", "--group", "books", "--audit")
 	eventually(t, db, 1, "SELECT count(*) FROM events.outbox_group WHERE stamps")
-	outboxOn(t, db, "run", "--sink", "discard", "--dry-run").fails(t, ExitFailure, "group books audits events")
+	outboxOn(t, db, "run", "--sink", "discard", "--dry-run").fails(t, cli.ExitFailure, "group books audits events")
 }

@@ -4,13 +4,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 func TestForgetStandby(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	outboxOn(t, db, "group", "forget-standby", "shop").fails(t, ExitFailure, "there is no such group")
+	outboxOn(t, db, "group", "forget-standby", "shop").fails(t, cli.ExitFailure, "there is no such group")
 	execSQL(t, db, `INSERT INTO events.outbox_group VALUES ('shop', 1);
 		INSERT INTO events.outbox_subscriber (name, group_name, types, patterns, since) VALUES ('shop/mail', 'shop', '{Placed}', '{Placed}', '-infinity');
 		INSERT INTO events.outbox_period VALUES ('shop/mail', 1, 'shop', now(), '{Placed}', '{Paid}', '{[2,)}', '-infinity');
@@ -44,8 +45,8 @@ func TestRetireOwnPoller(t *testing.T) {
 	if !strings.Contains(status, "own-poller is behind") || !strings.Contains(status, "    outbox subscriber forget own-poller\n") {
 		t.Errorf("%s", status)
 	}
-	outboxOn(t, db, "group", "rename", "", "billing").fails(t, ExitFailure, "stands for your own poller")
-	outboxOn(t, db, "subscriber", "rename", "own-poller", "mail").fails(t, ExitFailure, "stands for your own poller")
+	outboxOn(t, db, "group", "rename", "", "billing").fails(t, cli.ExitFailure, "stands for your own poller")
+	outboxOn(t, db, "subscriber", "rename", "own-poller", "mail").fails(t, cli.ExitFailure, "stands for your own poller")
 
 	outboxOn(t, db, "subscriber", "forget", "own-poller").succeeds(t)
 	states := query[string](t, db, "SELECT string_agg(COALESCE(next_retry_at::text, 'pending'), ' ' ORDER BY id) FROM events.outbox WHERE published_at IS NULL")

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -62,7 +63,7 @@ func TestPassTakesTheFlagsOfRetry(t *testing.T) {
 	insert(t, db, 3)
 	execSQL(t, db, "UPDATE events.outbox SET retry_count = 1, next_retry_at = now() + interval '1 h' WHERE id < 3")
 	advises(t, db, "events pass --state retrying --dry-run", "would give up 2 failed events").succeeds(t)
-	outboxOn(t, db, "events", "pass", "--state", "dead", "--yes").fails(t, ExitUsage, "retrying")
+	outboxOn(t, db, "events", "pass", "--state", "dead", "--yes").fails(t, cli.ExitUsage, "retrying")
 }
 
 // A worker without a group would take the events of the table's own poller.

@@ -4,16 +4,17 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 func TestPauseAndResume(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	outboxOn(t, db, "pause", "analytics").fails(t, ExitFailure, `there is no subscriber "analytics": no worker has run yet`)
+	outboxOn(t, db, "pause", "analytics").fails(t, cli.ExitFailure, `there is no subscriber "analytics": no worker has run yet`)
 	execSQL(t, db, "INSERT INTO events.outbox_subscriber (name) VALUES ('analytics'), ('receipts')")
-	outboxOn(t, db, "pause", "analysis").fails(t, ExitFailure, `there is no subscriber "analysis"; the known ones are analytics, receipts`)
-	outboxOn(t, db, "pause").fails(t, ExitUsage, "give the name of one subscriber")
+	outboxOn(t, db, "pause", "analysis").fails(t, cli.ExitFailure, `there is no subscriber "analysis"; the known ones are analytics, receipts`)
+	outboxOn(t, db, "pause").fails(t, cli.ExitUsage, "give the name of one subscriber")
 
 	if o := outboxOn(t, db, "pause", "analytics").succeeds(t); !strings.HasPrefix(o.stdout, "analytics has been paused since 20") {
 		t.Errorf("%s", o.stdout)
@@ -45,24 +46,24 @@ func TestSubscriberCommands(t *testing.T) {
 		t.Helper()
 		outboxOn(t, db, append([]string{"subscriber"}, args...)...).fails(t, code, want)
 	}
-	fails(ExitUsage, "needs one of the commands forget, rename, replay")
-	fails(ExitUsage, "say from when on", "replay", "analytics")
-	fails(ExitUsage, `"yesterday" is neither a time`, "replay", "analytics", "--since", "yesterday")
-	fails(ExitFailure, `there is no subscriber "analysis"; the known ones are analytics, receipts`, "replay", "analysis", "--since", "2d")
+	fails(cli.ExitUsage, "needs one of the commands forget, rename, replay")
+	fails(cli.ExitUsage, "say from when on", "replay", "analytics")
+	fails(cli.ExitUsage, `"yesterday" is neither a time`, "replay", "analytics", "--since", "yesterday")
+	fails(cli.ExitFailure, `there is no subscriber "analysis"; the known ones are analytics, receipts`, "replay", "analysis", "--since", "2d")
 	run("analytics would get 3 events of 2 aggregates again", "replay", "analytics", "--since", "60h", "--dry-run")
 	run("analytics gets 3 events of 2 aggregates again", "replay", "analytics", "--since", "60h")
 	run("analytics gets 10 events of 2 aggregates again", "replay", "analytics", "--since", "2001-02-03") // once more does no harm
 	if o := outboxOn(t, db, "status").succeeds(t); !strings.Contains(o.stdout, "no worker   10") {
 		t.Errorf("%s", o.stdout)
 	}
-	fails(ExitUsage, "give the name of a subscriber, and the new one", "rename", "analytics")
-	fails(ExitFailure, "a subscriber of the new name has yet to get events", "rename", "receipts", "analytics")
+	fails(cli.ExitUsage, "give the name of a subscriber, and the new one", "rename", "analytics")
+	fails(cli.ExitFailure, "a subscriber of the new name has yet to get events", "rename", "receipts", "analytics")
 	run("analytics is now reports", "rename", "analytics", "reports")
-	fails(ExitFailure, "reports has yet to get 10 events, and has 0 dead letters: confirm with --yes", "forget", "reports")
+	fails(cli.ExitFailure, "reports has yet to get 10 events, and has 0 dead letters: confirm with --yes", "forget", "reports")
 	run("removed reports", "forget", "reports", "--yes")
 	run("removed receipts", "forget", "receipts")
 	execSQL(t, db, "INSERT INTO events.outbox_subscriber (name) VALUES ('receipts')")
-	fails(ExitFailure, `there is no subscriber "reports"; the known ones are receipts`, "forget", "reports")
+	fails(cli.ExitFailure, `there is no subscriber "reports"; the known ones are receipts`, "forget", "reports")
 }
 
 // Of three events, mail has handled the first two. The paused subscriber has none.
@@ -79,7 +80,7 @@ func TestResendBesidePausedSubscriber(t *testing.T) {
 			if o := outboxOn(t, db, "events", "resend", "--all", "--subscriber", "other", "--yes").succeeds(t); !strings.Contains(o.stdout, "nothing to do") {
 				t.Errorf("for the subscriber that has no event: %q", o.stdout)
 			}
-			outboxOn(t, db, "events", "resend", "1", "3", "--yes").fails(t, ExitFailure, "event 3 is", "not published")
+			outboxOn(t, db, "events", "resend", "1", "3", "--yes").fails(t, cli.ExitFailure, "event 3 is", "not published")
 
 			outboxOn(t, db, strings.Fields("events resend --yes "+choice)...).succeeds(t)
 			owed := query[string](t, db, "SELECT coalesce(string_agg(subscriber || outbox_id, ' ' ORDER BY outbox_id), '') FROM events.outbox_owed")
@@ -97,7 +98,7 @@ func TestResendWhileAnotherGroupIsDown(t *testing.T) {
 	execSQL(t, db, `INSERT INTO events.outbox_group VALUES ('up', 1), ('down', 2);
 		INSERT INTO events.outbox_subscriber (name, group_name, since) SELECT name || '/a', name, '-infinity' FROM events.outbox_group;
 		INSERT INTO events.outbox_mark VALUES ('up/a', 0, B'01'::bit(1024))`)
-	outboxOn(t, db, "events", "resend", "1", "--subscriber", "down/a", "--yes").fails(t, ExitFailure, "not published")
+	outboxOn(t, db, "events", "resend", "1", "--subscriber", "down/a", "--yes").fails(t, cli.ExitFailure, "not published")
 	if o := outboxOn(t, db, "events", "resend", "1", "--subscriber", "up/a", "--yes").succeeds(t); o.stdout != "sending 1 event again\n" {
 		t.Error(o.stdout)
 	}

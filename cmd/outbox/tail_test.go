@@ -16,6 +16,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -79,7 +80,7 @@ func TestTail(t *testing.T) {
 			t.Errorf("%q", text)
 		}
 		r.stop()
-		if code := r.ends(t); code != ExitOK || r.stderr.String() != "" {
+		if code := r.ends(t); code != cli.ExitOK || r.stderr.String() != "" {
 			t.Errorf("exit code %d: %s", code, r.stderr)
 		}
 	})
@@ -186,9 +187,9 @@ func TestTail(t *testing.T) {
 			"--state lost":          `"lost" is not one of pending`,
 			"--failed --state dead": "give either --failed or --state",
 		} {
-			execute(t, "", []string{nowhere}, append([]string{"tail"}, strings.Fields(line)...)...).fails(t, ExitUsage, want)
+			execute(t, "", []string{nowhere}, append([]string{"tail"}, strings.Fields(line)...)...).fails(t, cli.ExitUsage, want)
 		}
-		outboxOn(t, pgtest.EmptyDatabase(t), "tail").fails(t, ExitFailure, "run `outbox migrate up`")
+		outboxOn(t, pgtest.EmptyDatabase(t), "tail").fails(t, cli.ExitFailure, "run `outbox migrate up`")
 	})
 }
 
@@ -305,7 +306,7 @@ func TestTailWithoutAReader(t *testing.T) {
 		if err := stdout.Close(); err != nil {
 			t.Fatal(err)
 		}
-		if code := end(nil); code != ExitBrokenPipe || stderr.String() != "" {
+		if code := end(nil); code != cli.ExitBrokenPipe || stderr.String() != "" {
 			t.Errorf("exit code %d: %s", code, stderr)
 		}
 	})
@@ -316,7 +317,7 @@ func TestTailWithoutAReader(t *testing.T) {
 		const idle = `SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND application_name = 'outbox/tail'
 			AND state = 'idle' AND query LIKE '%name: ShownEvents%' AND backend_xmin IS NULL`
 		eventually(t, db, 1, idle)
-		if code := end(syscall.SIGINT); code != ExitOK || stderr.String() != "" {
+		if code := end(syscall.SIGINT); code != cli.ExitOK || stderr.String() != "" {
 			t.Errorf("exit code %d: %s", code, stderr)
 		}
 	})

@@ -11,6 +11,7 @@ import (
 
 	"github.com/creack/pty"
 
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
@@ -59,7 +60,7 @@ func startOnTerminal(t *testing.T, db *pgtest.DB, width int, variables []string,
 func onTerminal(t *testing.T, db *pgtest.DB, width int, args ...string) string {
 	t.Helper()
 	term := startOnTerminal(t, db, width, []string{"NO_COLOR=1"}, args...)
-	if code := term.ends(t); code != ExitOK {
+	if code := term.ends(t); code != cli.ExitOK {
 		t.Fatalf("exit code %d: %s", code, term.stdout)
 	}
 	return strings.ReplaceAll(term.stdout.String(), "\r\n", "\n")
@@ -164,7 +165,7 @@ func TestAskingOnATerminal(t *testing.T) {
 		if _, err := io.WriteString(term.keyboard, tt.answer+"\n"); err != nil {
 			t.Fatal(err)
 		}
-		if code := term.ends(t); code != ExitOK {
+		if code := term.ends(t); code != cli.ExitOK {
 			t.Errorf("exit code %d", code)
 		}
 		_, answer, _ := strings.Cut(strings.ReplaceAll(term.stdout.String(), "\r\n", "\n"), "[y/N] "+tt.answer+"\n")
@@ -186,7 +187,7 @@ func TestWatch(t *testing.T) {
 	execSQL(t, db, "UPDATE events.outbox SET event_type = 'Changed'")
 	term.stdout.waitFor(t, contains("Changed"))
 	term.stop()
-	if code := term.ends(t); code != ExitOK {
+	if code := term.ends(t); code != cli.ExitOK {
 		t.Errorf("exit code %d", code)
 	}
 	_, left, _ := strings.Cut(term.stdout.String(), "\x1b[?1049l")

@@ -24,6 +24,8 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/cmd/outbox/internal/telemetry"
 	"github.com/outbox/outbox/internal/tempdb/freeport"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
@@ -139,7 +141,7 @@ func stopped(t *testing.T, cmd *exec.Cmd, stderr *output) time.Duration {
 	t.Helper()
 	began := time.Now()
 	send(t, cmd, syscall.SIGTERM)
-	if code := exitCode(t, cmd); code != ExitOK {
+	if code := exitCode(t, cmd); code != cli.ExitOK {
 		t.Errorf("exit code %d: %s", code, stderr)
 	}
 	return time.Since(began)
@@ -273,7 +275,7 @@ func TestCollectorThatIsAway(t *testing.T) {
 			cmd, log := tracedRun(t, db, "discard", "OTEL_EXPORTER_OTLP_ENDPOINT="+address, "OTEL_BSP_SCHEDULE_DELAY=10")
 			insert(t, db, 10)
 			eventually(t, db, 10, published)
-			if took := stopped(t, cmd, log); took > FlushTimeout+10*time.Second {
+			if took := stopped(t, cmd, log); took > telemetry.FlushTimeout+10*time.Second {
 				t.Errorf("%s: ended after %s", address, took)
 			}
 			if !strings.Contains(log.String(), "traces_not_exported") {
@@ -367,14 +369,14 @@ func TestWrongTracesVariables(t *testing.T) {
 					t.Fatal(err)
 				}
 				code := exitCode(t, cmd)
-				outcome{code, stdout.String(), stderr.String()}.fails(t, ExitUsage, tt.want)
+				outcome{code, stdout.String(), stderr.String()}.fails(t, cli.ExitUsage, tt.want)
 			}
 		})
 	}
 	t.Run("are reported with all that is wrong", func(t *testing.T) {
 		t.Parallel()
 		execute(t, "", []string{nowhere, on, "OTEL_EXPORTER_OTLP_PROTOCOL=tcp", "OTEL_BSP_EXPORT_TIMEOUT=x"}, "run").
-			fails(t, ExitUsage, "run needs --sink", "OTEL_EXPORTER_OTLP_PROTOCOL", "OTEL_BSP_EXPORT_TIMEOUT")
+			fails(t, cli.ExitUsage, "run needs --sink", "OTEL_EXPORTER_OTLP_PROTOCOL", "OTEL_BSP_EXPORT_TIMEOUT")
 	})
 }
 

@@ -13,6 +13,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/cmd/outbox/internal/help"
+	"github.com/outbox/outbox/cmd/outbox/internal/run"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/migrations"
 )
@@ -147,7 +150,7 @@ func TestWrongCommandLine(t *testing.T) {
 			for i := range args {
 				args[i] = strings.ReplaceAll(args[i], "␣", " ")
 			}
-			execute(t, "", append([]string{nowhere}, tt.environ...), args...).fails(t, ExitUsage, tt.want)
+			execute(t, "", append([]string{nowhere}, tt.environ...), args...).fails(t, cli.ExitUsage, tt.want)
 		})
 	}
 }
@@ -189,7 +192,7 @@ func TestSeveralMistakes(t *testing.T) {
 	} {
 		t.Run("are reported at once: "+tt.name, func(t *testing.T) {
 			t.Parallel()
-			execute(t, "", append([]string{nowhere}, tt.environ...), strings.Split(tt.line, " ")...).fails(t, ExitUsage, tt.want...)
+			execute(t, "", append([]string{nowhere}, tt.environ...), strings.Split(tt.line, " ")...).fails(t, cli.ExitUsage, tt.want...)
 		})
 	}
 }
@@ -211,7 +214,7 @@ func TestHelp(t *testing.T) {
 				t.Errorf("%s has no example, or no description", cmd.CommandPath())
 			}
 			o := execute(t, "", nil, append(strings.Fields(cmd.CommandPath())[1:], "--help")...).succeeds(t)
-			if !strings.HasPrefix(o.stdout, FormatExamples(cmd.Example, MaxWidth)) {
+			if !strings.HasPrefix(o.stdout, help.FormatExamples(cmd.Example, help.MaxWidth)) {
 				t.Errorf("the help of %s does not begin with its examples", cmd.CommandPath())
 			}
 		})
@@ -223,7 +226,7 @@ func TestHelp(t *testing.T) {
 			height = 52
 		)
 		everyCommand(t, func(cmd *cobra.Command) {
-			text := Text(cmd, width)
+			text := help.Text(cmd, width)
 			joined := func(s string) string { return strings.Join(strings.Fields(strings.ReplaceAll(s, "\\\n", "")), " ") }
 			if !strings.HasPrefix(joined(text), joined(cmd.Example)) {
 				t.Errorf("the words of the examples have changed: %s", text)
@@ -271,7 +274,7 @@ func TestHelp(t *testing.T) {
 				for _, value := range []string{"postgres://ali:sesame@cave/db", "user=ali password=sesame", "whsec_sesame"} {
 					err := cmd.Flags().Set(f.Name, value)
 					if err != nil {
-						err = FlagValueError(errors.Unwrap(err))
+						err = cli.FlagValueError(errors.Unwrap(err))
 					}
 					if err != nil && strings.Contains(err.Error(), "sesame") {
 						t.Errorf("%s --%s: %v", cmd.CommandPath(), f.Name, err)
@@ -290,7 +293,7 @@ func TestHelp(t *testing.T) {
 	t.Run("completion knows the words of a flag", func(t *testing.T) {
 		t.Parallel()
 		o := execute(t, "", nil, "__complete", "run", "--log-level", "")
-		if o.code != ExitOK || !strings.Contains(o.stdout, "\nwarn\n") {
+		if o.code != cli.ExitOK || !strings.Contains(o.stdout, "\nwarn\n") {
 			t.Errorf("exit code %d, %q", o.code, o.stdout)
 		}
 		if o := execute(t, "", nil, "completion", "bash").succeeds(t); !strings.Contains(o.stdout, "__start_outbox") {
@@ -311,26 +314,26 @@ func everyCommand(t *testing.T, do func(*cobra.Command)) {
 			walk(child)
 		}
 	}
-	walk(newRootCommand(&App{}))
+	walk(newRootCommand(&cli.App{}))
 }
 
 func TestVersion(t *testing.T) {
 	t.Parallel()
 	o := execute(t, "", nil, "version").succeeds(t)
-	if !strings.HasPrefix(o.stdout, "outbox "+Version()+"\ngo     go1.") || !strings.Contains(o.stdout, fmt.Sprintf("\nschema %d\n", migrations.Latest)) {
+	if !strings.HasPrefix(o.stdout, "outbox "+cli.Version()+"\ngo     go1.") || !strings.Contains(o.stdout, fmt.Sprintf("\nschema %d\n", migrations.Latest)) {
 		t.Errorf("%q", o.stdout)
 	}
-	if o := execute(t, "", nil, "--version").succeeds(t); o.stdout != "outbox "+Version()+"\n" {
+	if o := execute(t, "", nil, "--version").succeeds(t); o.stdout != "outbox "+cli.Version()+"\n" {
 		t.Errorf("%q", o.stdout)
 	}
 }
 
 func TestEnvironment(t *testing.T) {
 	t.Parallel()
-	read := func(t *testing.T, environment map[string]string, args ...string) (*pflag.FlagSet, *App) {
+	read := func(t *testing.T, environment map[string]string, args ...string) (*pflag.FlagSet, *cli.App) {
 		t.Helper()
-		app := &App{Env: environment}
-		cmd := NewRunCommand(app)
+		app := &cli.App{Env: environment}
+		cmd := run.NewRunCommand(app)
 		if err := cmd.ParseFlags(args); err != nil {
 			t.Fatal(err)
 		}
@@ -360,8 +363,8 @@ func TestEnvironment(t *testing.T) {
 		actFlags := []string{"all", "dry-run", "yes"}
 		everyCommand(t, func(cmd *cobra.Command) {
 			cmd.Flags().VisitAll(func(f *pflag.Flag) {
-				if _, found := f.Annotations[FlagOnlyAnnotation]; found {
-					excluded = append(excluded, CommandName(cmd)+" --"+f.Name)
+				if _, found := f.Annotations[cli.FlagOnlyAnnotation]; found {
+					excluded = append(excluded, cli.CommandName(cmd)+" --"+f.Name)
 				}
 			})
 		})

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/migrations"
 )
 
@@ -25,16 +26,16 @@ func otherVersions(info *debug.BuildInfo) string {
 	return lines.String()
 }
 
-func newVersionCommand(app *App) *cobra.Command {
+func newVersionCommand(app *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:     "version",
 		Short:   "Print the version of the program, and of the schema that it needs",
 		Example: "  outbox version",
-		Args:    NoArguments,
+		Args:    cli.NoArguments,
 		RunE: func(*cobra.Command, []string) error {
 			info, _ := debug.ReadBuildInfo()
 			return app.Printf("outbox %s\ngo     %s %s/%s\nschema %d\n%s",
-				Version(), runtime.Version(), runtime.GOOS, runtime.GOARCH, migrations.Latest, otherVersions(info))
+				cli.Version(), runtime.Version(), runtime.GOOS, runtime.GOARCH, migrations.Latest, otherVersions(info))
 		},
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -41,7 +42,7 @@ func TestWaitForTheOutcome(t *testing.T) {
 		return outboxOn(t, db, append([]string{"events", "retry", "--all", "--yes", "--wait"}, args...)...)
 	}
 	const noWorker = "retrying 2 events\nno worker is connected: they wait for one\n"
-	if o := retry("--timeout", "1ms"); o.code != ExitWaitTimeout || o.stdout != noWorker+"0 of 2 published, 2 still waiting\n" || o.stderr != "outbox: 2 events still wait after 1ms\n" {
+	if o := retry("--timeout", "1ms"); o.code != cli.ExitWaitTimeout || o.stdout != noWorker+"0 of 2 published, 2 still waiting\n" || o.stderr != "outbox: 2 events still wait after 1ms\n" {
 		t.Errorf("%+v", o)
 	}
 
@@ -49,7 +50,7 @@ func TestWaitForTheOutcome(t *testing.T) {
 	startWorker(t, db, "--sink", r.URL)
 	eventually(t, db, 2, "SELECT count(*) FROM events.outbox WHERE next_retry_at = 'infinity'")
 	o := retry()
-	if o.code != ExitFailure || !strings.Contains(o.stdout, "\n0 of 2 published, 2 failed again\n  1 InvoicePaid: 422 amount must be positive\n") || o.stderr != "outbox: 2 events failed again\n" {
+	if o.code != cli.ExitFailure || !strings.Contains(o.stdout, "\n0 of 2 published, 2 failed again\n  1 InvoicePaid: 422 amount must be positive\n") || o.stderr != "outbox: 2 events failed again\n" {
 		t.Errorf("%+v", o)
 	}
 	r.status.Store(http.StatusOK)
@@ -78,9 +79,9 @@ func TestResend(t *testing.T) {
 	if n := r.got.Load(); n != 3 {
 		t.Errorf("the receiver got %d events, want 3", n)
 	}
-	outboxOn(t, db, "events", "resend", first, "--subscriber", "none", "--yes").fails(t, ExitFailure, `there is no subscriber "none"; the known ones are analytics, receipts: nothing was changed`)
-	outboxOn(t, db, "events", "resend", "4711", "--yes").fails(t, ExitFailure, "event 4711 does not exist: nothing was changed")
-	outboxOn(t, db, "events", "resend", "--yes").fails(t, ExitUsage, "which ones?")
+	outboxOn(t, db, "events", "resend", first, "--subscriber", "none", "--yes").fails(t, cli.ExitFailure, `there is no subscriber "none"; the known ones are analytics, receipts: nothing was changed`)
+	outboxOn(t, db, "events", "resend", "4711", "--yes").fails(t, cli.ExitFailure, "event 4711 does not exist: nothing was changed")
+	outboxOn(t, db, "events", "resend", "--yes").fails(t, cli.ExitUsage, "which ones?")
 }
 
 func TestPass(t *testing.T) {
@@ -96,7 +97,7 @@ func TestPass(t *testing.T) {
 	if text := outboxOn(t, db, "events", "list", "--state", "held").succeeds(t).stdout; strings.Count(text, fmt.Sprintf("  waits for event %d\n", ids[0])) != 2 {
 		t.Errorf("%s", text)
 	}
-	outboxOn(t, db, "events", "pass", fmt.Sprint(ids[1]), "--yes").fails(t, ExitFailure, "is held, not retrying: nothing was changed")
+	outboxOn(t, db, "events", "pass", fmt.Sprint(ids[1]), "--yes").fails(t, cli.ExitFailure, "is held, not retrying: nothing was changed")
 	if o := outboxOn(t, db, "events", "pass", fmt.Sprint(ids[0]), "--yes").succeeds(t); o.stdout != "gave up 1 event; later events of the same aggregates go on\n" {
 		t.Errorf("%s", o.stdout)
 	}

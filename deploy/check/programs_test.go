@@ -212,7 +212,7 @@ func TestKubernetes(t *testing.T) {
 	if got := worker.Template.Metadata.Annotations["prometheus.io/port"]; got != port {
 		t.Errorf("Prometheus asks port %s of %s", got, port)
 	}
-	endpoints, err := os.ReadFile("../../cmd/outbox/endpoints.go")
+	endpoints, err := os.ReadFile("../../cmd/outbox/internal/run/endpoints.go")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,0 +1,144 @@
+package catalogue
+
+import (
+	"context"
+	"errors"
+	"os"
+	"strconv"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/spf13/cobra"
+
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/catalogue"
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/cmd/outbox/internal/database"
+	"github.com/outbox/outbox/cmd/outbox/internal/flagtype"
+	"github.com/outbox/outbox/cmd/outbox/internal/screen"
+	"github.com/outbox/outbox/internal/lib/input"
+	"github.com/outbox/outbox/internal/lib/words"
+)
+
+func NewCatalogueCommand(app *cli.App) *cobra.Command {
+	var db database.DatabaseFlags
+	var check bool
+	cmd := &cobra.Command{
+		Use:   "catalogue [FILE …]",
+		Short: "List the events of services, and find changes that break subscribers",
+		Long: `Write a page about the events of services: what they are about, their data, who publishes them and who gets them.
+
+What services define comes from files that their tests keep (see docs/catalogue.md). Publishers and subscribers come from the
+database, if there is an address: those of the last 30 days. "-" is standard input.
+
+--check compares a file before and after a change, and looks at no database. The exit code is 1 if a subscriber that has the
+old definitions would not understand the new events, or if the check cannot tell.`,
+		Example: `  outbox catalogue events.json > EVENTS.md
+  outbox catalogue                                     what the database has seen
+  outbox catalogue shop/events.json billing/events.json -o asyncapi
+  git show origin/main:events.json | outbox catalogue --check - events.json`,
+		Args: cobra.ArbitraryArgs,
+	}
+	output := flagtype.AddChoice(cmd, "output", "o", "markdown", "the output format", "markdown", "asyncapi")
+	cmd.Flags().BoolVar(&check, "check", false, "compare two files, the old one first")
+	cli.MarkFlagOnly(cmd.Flags(), "check")
+	db.Add(cmd)
+	cmd.RunE = func(cmd *cobra.Command, files []string) error {
+		if check && len(files) != 2 {
+			return cli.UsageErrorf("--check needs two files: the old one, and the new one")
+		}
+		documents, err := readDocuments(app, files)
+		if check && err == nil {
+			return showChanges(app, catalogue.Check(documents[0], documents[1]))
+		}
+		target, addressErr := database.Resolve(app, cmd, &db)
+		if len(files) == 0 || !errors.Is(addressErr, database.ErrNoURL) {
+			err = errors.Join(err, addressErr)
+		}
+		if err != nil {
+			return err
+		}
+		all := catalogue.Merge(documents...)
+		if len(files) == 0 {
+			all, _ = catalogue.New(target.Database()) // without definitions nothing can be wrong
+		}
+		if target != nil {
+			if err := addSeen(cmd.Context(), app, target, all); err != nil {
+				return err
+			}
+		}
+		if output.Value == "asyncapi" {
+			return cli.OutputError(screen.WriteJSON(app.Stdout, all.JSON()))
+		}
+		return app.Printf("%s", all.Markdown())
+	}
+	return cmd
+}
+
+// readDocuments reads files, or returns everything that is wrong with them.
+func readDocuments(app *cli.App, files []string) (documents []*catalogue.Document, err error) {
+	for _, name := range files {
+		read := func() ([]byte, error) { return input.ReadFile(name, catalogue.MaxBytes) }
+		if name == "-" {
+			read = func() ([]byte, error) { return input.Read(app.Stdin, catalogue.MaxBytes) }
+		}
+		text, problem := read()
+		problem = cli.WithoutPath(problem)
+		if problem == nil && len(input.Trim(text)) == 0 {
+			problem = errors.New("it is empty")
+		}
+		var d *catalogue.Document
+		if problem == nil {
+			d, problem = catalogue.Parse(text)
+		}
+		if problem != nil {
+			err = errors.Join(err, cli.UsageErrorf("%s: %w", quoteFile(name), problem))
+		}
+		documents = append(documents, d)
+	}
+	return documents, err
+}
+
+// quoteFile shows the name of a file that exists. Any other name may be an address by mistake.
+func quoteFile(name string) string {
+	if _, err := os.Stat(name); err == nil {
+		return strconv.Quote(name)
+	}
+	return cli.Quote(name)
+}
+
+func addSeen(ctx context.Context, app *cli.App, target *database.Target, to *catalogue.Document) error {
+	return target.WithOutbox(ctx, database.QueryTimeout, func(ctx context.Context, conn *pgx.Conn) error {
+		types, _, err := admin.Catalogue(ctx, conn)
+		if err == nil && len(types) == 0 {
+			app.Warn("no worker of database "+target.Database()+" has seen an event in the last 30 days", nil)
+		}
+		to.AddSeen(types)
+		return err
+	})
+}
+
+func showChanges(app *cli.App, c catalogue.Changes) error {
+	var text strings.Builder
+	place := app.Screen()
+	for _, change := range c.Breaks {
+		text.WriteString(place.Paint(screen.Bad, "breaks") + "  " + words.Clean(change) + "\n")
+	}
+	for _, change := range c.Unknown {
+		text.WriteString(place.Paint(screen.Bad, "unknown") + " " + words.Clean(change) + "\n")
+	}
+	for _, change := range c.Notes {
+		text.WriteString(place.Paint(screen.Waits, "note") + "    " + words.Clean(change) + "\n")
+	}
+	if text.Len() == 0 {
+		text.WriteString("no subscriber breaks\n")
+	}
+	err := app.Printf("%s", &text)
+	if n := len(c.Breaks); n > 0 && err == nil {
+		err = errors.New(screen.Count(n, "change") + " would break subscribers")
+	}
+	if n := len(c.Unknown); n > 0 && err == nil {
+		err = errors.New("subscribers may break: the check cannot judge " + screen.Count(n, "place"))
+	}
+	return err
+}

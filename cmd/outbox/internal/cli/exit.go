@@ -1,0 +1,82 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/pg/errtext"
+)
+
+// Exit codes.
+const (
+	ExitOK          = 0
+	ExitFailure     = 1
+	ExitUsage       = 2
+	ExitWaitTimeout = 3   // --wait has ended before the events did
+	ExitBusy        = 75  // EX_TEMPFAIL: --once has met another worker
+	ExitBrokenPipe  = 141 // 128 + SIGPIPE
+)
+
+// usageError is a wrong command line or environment.
+type usageError struct{ err error }
+
+func (e *usageError) Error() string { return e.err.Error() }
+
+func (e *usageError) Unwrap() error { return e.err }
+
+func UsageErrorf(format string, args ...any) error {
+	return &usageError{fmt.Errorf(format, args...)}
+}
+
+// UsageError marks err, which must not be nil, as a mistake in the command line or environment.
+func UsageError(err error) error { return &usageError{err} }
+
+// exitError is an error with an exit code of its own.
+type exitError struct {
+	code int
+	err  error
+}
+
+func (e *exitError) Error() string { return e.err.Error() }
+
+func (e *exitError) Unwrap() error { return e.err }
+
+// WithExitCode makes the process exit with code if a command returns the error.
+func WithExitCode(code int, err error) error { return &exitError{code, err} }
+
+// exit reports err, the end of cmd, in one line and returns the exit code.
+func (a *App) exit(ctx context.Context, cmd *cobra.Command, err error) int {
+	if err == nil {
+		return ExitOK
+	}
+	if IsBrokenPipe(err) {
+		return ExitBrokenPipe
+	}
+	code := ExitFailure
+	if _, usage := errors.AsType[*usageError](err); usage || !a.started {
+		code = ExitUsage
+	}
+	if e, ok := errors.AsType[*exitError](err); ok {
+		code = e.code
+	}
+	if !a.started {
+		if unknown := UnknownCommandError(cmd, a.args); unknown != nil {
+			err = unknown
+		}
+	}
+	fmt.Fprintf(a.Stderr, "outbox: %s\n", ErrorLine(ctx, err))
+	return code
+}
+
+// ErrorLine returns the text of err in one line, without the program's name.
+func ErrorLine(ctx context.Context, err error) string {
+	if ctx.Err() != nil && errors.Is(err, context.Canceled) && !errors.Is(err, admin.ErrCommitUnknown) {
+		return "interrupted"
+	}
+	return strings.TrimPrefix(errtext.OneLine(err.Error()), "outbox: ")
+}

@@ -1,0 +1,60 @@
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"regexp"
+	"strconv"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+)
+
+// flagErrors reports every wrong flag of cmd. pflag stops at the first one.
+func (a *App) flagErrors(cmd *cobra.Command, err error) error {
+	if _, value := errors.AsType[*pflag.InvalidValueError](err); !value {
+		return flagError(cmd, err)
+	}
+	_, args, _ := cmd.Root().Find(a.args)
+	var errs []error
+	last := cmd.Flags().ParseAll(args, func(f *pflag.Flag, value string) error {
+		if err := f.Value.Set(value); err != nil {
+			errs = append(errs, UsageErrorf("--%s: %w", f.Name, FlagValueError(err)))
+		}
+		return nil
+	})
+	if last != nil { // such as a flag that does not exist
+		errs = append(errs, flagError(cmd, last))
+	}
+	return cmp.Or(errors.Join(errs...), flagError(cmd, err))
+}
+
+// afterFlagName matches a value that is stuck to the name of its flag, as in "--sink URL" in quotes.
+var afterFlagName = regexp.MustCompile(`(?s)([^\pL\pN_-]).+`)
+
+// flagError replaces the text of pflag's errors: it quotes arguments, which can contain a password.
+func flagError(cmd *cobra.Command, err error) error {
+	see := ": see `" + cmd.CommandPath() + " --help`"
+	if e, ok := errors.AsType[*pflag.NotExistError](err); ok {
+		if e.GetSpecifiedShortnames() != "" {
+			return UsageErrorf("unknown flag -%s (long flags begin with two dashes)%s", e.GetSpecifiedName(), see)
+		}
+		return UsageErrorf("unknown flag --%s%s", afterFlagName.ReplaceAllString(e.GetSpecifiedName(), "$1…"), see)
+	}
+	if e, ok := errors.AsType[*pflag.ValueRequiredError](err); ok {
+		return UsageErrorf("--%s needs a value%s", e.GetFlag().Name, see)
+	}
+	return UsageErrorf("a flag is malformed%s", see)
+}
+
+// FlagValueError returns what the value of a flag says about a text that it refuses.
+func FlagValueError(err error) error {
+	if e, ok := errors.AsType[*strconv.NumError](err); ok { // --help, which cobra adds late
+		return fmt.Errorf("%s is not true or false", Quote(e.Num))
+	}
+	if e, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
+		return e.Unwrap()
+	}
+	return err
+}

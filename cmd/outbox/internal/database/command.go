@@ -1,0 +1,53 @@
+package database
+
+import (
+	"context"
+	"errors"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/spf13/cobra"
+
+	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/cmd/outbox/internal/flagtype"
+)
+
+// OnDatabase makes cmd work on a database. check looks at the arguments and flags first, so that
+// the user sees every mistake at once. A nil check is for commands without arguments.
+func OnDatabase(app *cli.App, cmd *cobra.Command, check cobra.PositionalArgs, do func(context.Context, *Target) error) *cobra.Command {
+	var db DatabaseFlags
+	db.Add(cmd)
+	if cmd.Args == nil {
+		cmd.Args = cli.NoArguments
+	}
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		target, err := Resolve(app, cmd, &db)
+		if check != nil {
+			err = errors.Join(err, check(cmd, args))
+		}
+		if err != nil {
+			return err
+		}
+		return target.Explain(do(cmd.Context(), target))
+	}
+	return cmd
+}
+
+// OutboxCommand makes cmd change an outbox, however long that takes. It has no arguments.
+func OutboxCommand(app *cli.App, cmd *cobra.Command, do func(context.Context, *pgx.Conn) error) *cobra.Command {
+	return OnDatabase(app, cmd, nil, func(ctx context.Context, target *Target) error { return target.WithOutbox(ctx, 0, do) })
+}
+
+// DatabaseFlags are the flags of every command that needs the database.
+type DatabaseFlags struct {
+	URL            string
+	connectTimeout flagtype.Duration
+}
+
+func (d *DatabaseFlags) Add(cmd *cobra.Command) {
+	d.connectTimeout = flagtype.Duration(outbox.DefaultConnectTimeout)
+	cmd.Flags().SortFlags = false
+	cmd.Flags().StringVar(&d.URL, "database-url", "", "the database's `URL`, postgres://user:password@host/name, or host=… dbname=…. "+
+		"Without it: DATABASE_URL, or PGHOST, PGDATABASE and so on")
+	cmd.Flags().Var(&d.connectTimeout, "connect-timeout", "how long connecting may take")
+}

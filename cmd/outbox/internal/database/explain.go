@@ -1,0 +1,114 @@
+package database
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/internal/pg/errtext"
+	"github.com/outbox/outbox/internal/pg/incident"
+	"github.com/outbox/outbox/internal/pg/pgsession"
+	"github.com/outbox/outbox/internal/pg/preflight"
+)
+
+// explained is an error with a new text, which says what to do.
+type explained struct {
+	text string
+	err  error
+}
+
+func (e *explained) Error() string { return e.text }
+
+func (e *explained) Unwrap() error { return e.err }
+
+func Explainf(err error, format string, args ...any) error {
+	return &explained{fmt.Sprintf(format, args...), err}
+}
+
+const pooled = `{server} seems to be a transaction pooler, which loses prepared statements ({message}, SQLSTATE {code}): ` +
+	`give the direct address in {source}, or add ` + errtext.WithoutStatements + ` to it`
+
+// Advice on errors of the server by SQLSTATE, while connecting and afterwards.
+// https://www.postgresql.org/docs/current/errcodes-appendix.html
+var (
+	connectAdvice = map[string]string{
+		"28P01": `wrong password for user "{user}" at {server}: correct it in {source}, PGPASSWORD or ~/.pgpass`,
+		"28000": `{server} does not let user "{user}" in ({message}): correct the user in {source}, or the server's pg_hba.conf`,
+		"3D000": `database "{database}" does not exist at {server}: create it (createdb), or correct {source}`,
+		"42704": `{server} does not know an option ({message}): correct it in {source}, or leave it out`,
+		"42501": `user "{user}" may not connect to database "{database}" at {server}: GRANT CONNECT ON DATABASE "{database}" TO "{user}"`,
+		"53300": `{server} has no connection left ({message}): ` + incident.NoConnectionAdvice,
+		"57P03": `{server} does not take connections now ({message}): try again`,
+	}
+	queryAdvice = map[string]string{
+		"25006": `{server} is a standby or read-only: connect to the primary (with several hosts in {source}, add target_session_attrs=read-write)`,
+		"55P03": `another session has locked events.outbox, or one of its events: "Locked table" in docs/operations.md finds it`,
+		"42P05": pooled,
+		"26000": pooled,
+	}
+)
+
+// Explain says what to do about an error of the database, unless the error already does.
+func (target *Target) Explain(err error) error {
+	if _, done := errors.AsType[*explained](err); done || err == nil || errors.Is(err, context.Canceled) {
+		return err
+	}
+	config := &target.Config.ConnConfig.Config
+	connect, connecting := errors.AsType[*pgconn.ConnectError](err)
+	causes := ""
+	advice := queryAdvice
+	if connecting {
+		config = connect.Config
+		causes = errtext.Causes(connect)
+		advice = connectAdvice
+	}
+	pg, answered := errors.AsType[*pgconn.PgError](err)
+	if !answered {
+		pg = &pgconn.PgError{}
+	}
+	text := advice[pg.Code]
+	switch {
+	case text != "":
+	case errors.Is(err, ErrSessionTimeout):
+		text = fmt.Sprintf("{server}: %s within %s; %s, or raise --connect-timeout", ErrSessionTimeout, target.SessionTimeout, incident.FullPoolerAdvice)
+	case errors.Is(err, pgsession.ErrNoSession):
+		text = "{server}: " + pgsession.ErrNoSession.Error()
+	case connecting && answered:
+		text = `{server} refuses the connection: {message} (SQLSTATE {code}); check {source}`
+	case errors.Is(err, pgconn.ErrReadOnlyConnection), errors.Is(err, pgconn.ErrStandbyConnection):
+		text = `no primary among {server}, only standbys: check target_session_attrs and the hosts in {source}`
+	case connecting:
+		text = `cannot reach PostgreSQL at {server} ({causes}): is it running, and is the address in {source} right?`
+	case errors.Is(err, context.DeadlineExceeded):
+		text = `{server} did not answer within {patience}: does something hold a lock on events.outbox? Else check {source}, or raise --connect-timeout`
+	default:
+		return err
+	}
+	return Explainf(err, "%s", strings.NewReplacer("{server}", errtext.Server(config), "{user}", config.User,
+		"{database}", cmp.Or(config.Database, config.User), "{source}", target.Source, "{patience}", target.Config.ConnConfig.ConnectTimeout.String(),
+		"{message}", pg.Message, "{code}", pg.Code, "{causes}", causes).Replace(text))
+}
+
+// ExplainPrivilege says what to do about a missing privilege, unless the error already does.
+func ExplainPrivilege(err error, user string) error {
+	pg, ok := errors.AsType[*pgconn.PgError](err)
+	_, connecting := errors.AsType[*pgconn.ConnectError](err)
+	if !ok || pg.Code != "42501" || connecting || errors.Is(err, outbox.ErrPrivileges) { // insufficient_privilege
+		return err
+	}
+	return Explainf(err, `user %q lacks a privilege (%s): see docs/roles.md for what each role needs`, user, pg.Message)
+}
+
+// explainOldSchema names the cause if a command needs an object of a migration that is missing.
+func explainOldSchema(err error, version int32) error {
+	switch errtext.SQLState(err) {
+	case "42703", "42P01", "42883": // undefined_column, undefined_table, undefined_function
+		return cmp.Or(preflight.CheckVersion(version), err)
+	}
+	return err
+}

@@ -1,0 +1,183 @@
+package demo
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/spf13/cobra"
+
+	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/cmd/outbox/internal/database"
+	"github.com/outbox/outbox/cmd/outbox/internal/flagtype"
+	"github.com/outbox/outbox/cmd/outbox/internal/screen"
+	"github.com/outbox/outbox/internal/measure"
+	"github.com/outbox/outbox/internal/measure/report"
+	"github.com/outbox/outbox/internal/pg/errtext"
+)
+
+const (
+	// benchBudget is the default of --for.
+	benchBudget = 18 * time.Second
+	// benchLeast is the shortest time with useful results.
+	benchLeast = time.Second
+)
+
+// benchFlags are the flags of `outbox bench`.
+type benchFlags struct {
+	database database.DatabaseFlags
+	budget   flagtype.Duration
+	html     string
+	output   *flagtype.Choice
+}
+
+func NewBenchCommand(app *cli.App) *cobra.Command {
+	f := &benchFlags{budget: flagtype.Duration(benchBudget)}
+	cmd := &cobra.Command{
+		Use:   "bench",
+		Short: "Measure the outbox on your own server, beside what PostgreSQL itself can do",
+		Long: `Measure the outbox on your own server: the time from commit to handler, how fast a backlog is
+worked off, what publishers pay, and what an idle worker costs. Each figure but the last stands
+beside its floor: a bare program with the same effect, measured in the same run. Absolute figures
+depend on the machine. The ratio is what the outbox costs.
+
+It takes about a minute, most of it for setting up. It works in temporary databases
+(outbox_bench_...), and drops them again, also after Ctrl-C. So the role needs CREATEDB. Other users
+of the server will notice the load. The address must not be that of a transaction pooler.`,
+		Example: `  outbox bench --database-url postgres://me:secret@db.example.com/postgres
+  outbox bench --html report.html          the same with charts
+  outbox bench -o json | jq '.results[] | {name, ratio: .figures[0].ratio}'`,
+		Args: cli.NoArguments,
+	}
+	f.database.Add(cmd)
+	flags := cmd.Flags()
+	flags.Var(&f.budget, "for", "about how long to measure; setting up comes on top")
+	flags.StringVar(&f.html, "html", "", "also write a page with charts to this `file`")
+	f.output = flagtype.AddChoice(cmd, "output", "o", "text", "how to print it", "text", "json")
+	cli.MarkFlagOnly(flags, "for", "html")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return runBench(app, cmd, f) }
+	return cmd
+}
+
+func runBench(app *cli.App, cmd *cobra.Command, f *benchFlags) error {
+	target, addrErr := database.Resolve(app, cmd, &f.database)
+	var budgetErr error
+	if time.Duration(f.budget) < benchLeast {
+		budgetErr = cli.UsageErrorf("--for %s is less than %s", &f.budget, benchLeast)
+	}
+	page, pageErr := newPage(cmd, f.html)
+	defer page.discard()
+	if err := errors.Join(addrErr, budgetErr, pageErr); err != nil {
+		return err
+	}
+	r, err := measureServer(cmd.Context(), app, target, time.Duration(f.budget))
+	if ctxErr := cmd.Context().Err(); err != nil && ctxErr != nil {
+		return ctxErr // the interrupt caused err
+	}
+	if err != nil {
+		return explainTemporary(err, target, "bench")
+	}
+	r.Command = "outbox bench --for " + f.budget.String()
+	return errors.Join(page.write(r), cli.OutputError(WriteBenchReport(app.Stdout, r, f.output.Value)))
+}
+
+func measureServer(ctx context.Context, app *cli.App, target *database.Target, budget time.Duration) (r report.Report, err error) {
+	config := target.Config.Copy()
+	config.ConnConfig = target.ConnConfig("bench")
+	server := measure.NewServer(config)
+	if err := server.CheckPrivileges(ctx); err != nil {
+		return r, err
+	}
+	r.Environment, err = server.Environment(ctx, cli.Version())
+	if err != nil {
+		return r, err
+	}
+	progress := func(string, float64) {}
+	if screen.IsTerminal(app.Stderr) {
+		const clearLine = "\r\x1b[K"
+		progress = func(name string, done float64) { fmt.Fprintf(app.Stderr, "%s%3.0f %%  %s", clearLine, 100*done, name) }
+		defer fmt.Fprint(app.Stderr, clearLine)
+	}
+	r.Results, err = measure.RunQuick(ctx, server, budget, progress)
+	return r, err
+}
+
+func WriteBenchReport(w io.Writer, r report.Report, output string) error {
+	if output == "json" {
+		return cli.WriteJSON(w, r)
+	}
+	return r.WriteText(w)
+}
+
+// explainTemporary explains the errors of commands that work in temporary databases.
+func explainTemporary(err error, target *database.Target, command string) error {
+	user := target.Config.ConnConfig.User
+	switch {
+	case errors.Is(err, measure.ErrCreateDB):
+		return database.Explainf(err, "user %q may not create databases, and %s works in temporary ones: ALTER ROLE %s CREATEDB, or use another user in %s",
+			user, command, pgx.Identifier{user}.Sanitize(), target.Source)
+	case errors.Is(err, outbox.ErrPooled), errtext.LostStatement(err):
+		return database.Explainf(err, "%s leads through a pooler: use the server's direct address in %s", target.Server(), target.Source)
+	}
+	return target.Explain(database.ExplainPrivilege(err, user))
+}
+
+// page is the file of --html. It appears when it is complete. A nil page does nothing.
+type page struct {
+	path string
+	file *os.File // a temporary file in the same folder
+}
+
+// newPage creates the temporary file, and so finds a wrong path before the measurement.
+func newPage(cmd *cobra.Command, path string) (*page, error) {
+	if !cmd.Flags().Changed("html") {
+		return nil, nil
+	}
+	if path == "" {
+		return nil, cli.UsageErrorf("--html is empty")
+	}
+	if info, err := os.Stat(path); err == nil && info.IsDir() {
+		return nil, cli.UsageErrorf("--html: %s is a folder", path)
+	}
+	folder := filepath.Dir(path)
+	if info, err := os.Stat(folder); err != nil || !info.IsDir() {
+		return nil, cli.UsageErrorf("--html: there is no folder %s", folder)
+	}
+	file, err := os.CreateTemp(folder, ".outbox-bench-*.html")
+	if err != nil {
+		if of, ok := errors.AsType[*fs.PathError](err); ok {
+			err = of.Err // without the name of the temporary file
+		}
+		return nil, fmt.Errorf("--html: cannot write to folder %s: %w", folder, err)
+	}
+	return &page{path, file}, nil
+}
+
+func (p *page) write(r report.Report) error {
+	if p == nil {
+		return nil
+	}
+	err := errors.Join(r.WriteHTML(p.file), p.file.Chmod(0o644), p.file.Close())
+	if err == nil {
+		err = os.Rename(p.file.Name(), p.path)
+	}
+	if err != nil {
+		return fmt.Errorf("--html: %w", err)
+	}
+	return nil
+}
+
+// discard removes the temporary file after an error.
+func (p *page) discard() {
+	if p != nil {
+		_ = p.file.Close()           // write has closed it, unless there was an error
+		_ = os.Remove(p.file.Name()) // write has renamed it, unless there was an error
+	}
+}

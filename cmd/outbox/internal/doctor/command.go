@@ -1,0 +1,60 @@
+package doctor
+
+import (
+	"context"
+	"errors"
+
+	"github.com/spf13/cobra"
+
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/cmd/outbox/internal/database"
+	"github.com/outbox/outbox/cmd/outbox/internal/flagtype"
+	"github.com/outbox/outbox/cmd/outbox/internal/screen"
+)
+
+func NewDoctorCommand(app *cli.App) *cobra.Command {
+	var listenURL string
+	var pooled bool
+	cmd := &cobra.Command{
+		Use:   "doctor",
+		Short: "Check the database and the workers, and say what to do",
+		Long: `Check the database and the workers. Each problem comes with the command or the SQL that ends it. The exit code is 1 if there
+is one.
+
+It changes nothing. It sends one notification, on a channel of its own.`,
+		Example: `  outbox doctor
+  outbox doctor --database-url postgres://app@pgbouncer:6432/billing --listen-url postgres://app@db:5432/billing
+  outbox doctor -o json | jq -r '.findings[] | select(.result == "problem").do'`,
+	}
+	cmd.Flags().BoolVar(&pooled, "pooled", false, "check for workers with --pooled, which need no notifications")
+	cmd.Flags().StringVar(&listenURL, "listen-url", "", "the direct `URL` of the workers, if theirs is not --database-url")
+	output := flagtype.AddOutput(cmd, "text", "json")
+	var direct *database.Target
+	check := func(*cobra.Command, []string) (err error) {
+		if listenURL != "" {
+			direct, err = database.Parse(listenURL, app.FlagSource("listen-url"))
+		}
+		return err
+	}
+	return database.OnDatabase(app, cmd, check, func(ctx context.Context, target *database.Target) error {
+		if direct == nil {
+			direct = target
+		}
+		ctx, cancel := context.WithTimeout(ctx, database.QueryTimeout)
+		defer cancel()
+		e := NewExamination(target, DefaultLimits)
+		e.direct = direct
+		e.pooled = pooled
+		e.Run(ctx, Checks)
+		var err error
+		if output.Value == "json" {
+			err = cli.OutputError(cli.WriteJSON(app.Stdout, e))
+		} else {
+			err = app.Printf("%s", e.Text(app.Screen()))
+		}
+		if n := e.Count(ResultProblem); n > 0 && err == nil {
+			err = errors.New(screen.Count(n, "problem"))
+		}
+		return err
+	})
+}

@@ -1,0 +1,254 @@
+package doctor
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/cmd/outbox/internal/database"
+	"github.com/outbox/outbox/cmd/outbox/internal/screen"
+	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/pg/errtext"
+	"github.com/outbox/outbox/internal/pg/incident"
+	"github.com/outbox/outbox/internal/pg/preflight"
+)
+
+// Examination is what `outbox doctor` finds.
+type Examination struct {
+	Findings []Finding `json:"findings"`
+	// Conn is the connection that checks use. It is open only during Run.
+	Conn *pgx.Conn `json:"-"`
+
+	main, direct *database.Target // the same, unless workers have --listen-url
+	pooled       bool             // the workers have --pooled
+	limits       Limits
+	q            *eventsdb.Queries
+	server       eventsdb.DoctorServerRow
+	elsewhere    []string           // the titles of the problems that only `outbox status` explains
+	seesStatus   bool               // the role can read all that `outbox status` shows
+	lock         *incident.Incident // keeps a table from being read; nil: none
+	obstacles    []preflight.Obstacle
+}
+
+// NewExamination prepares an examination of the database at target.
+func NewExamination(target *database.Target, limits Limits) *Examination {
+	return &Examination{main: target, direct: target, limits: limits}
+}
+
+// Finding is what a check says.
+type Finding struct {
+	Check  string `json:"check"`
+	Result Result `json:"result"`
+	Text   string `json:"text"`
+	Do     string `json:"do,omitempty"` // a command or SQL
+}
+
+// Result is how a check ended.
+type Result string
+
+const (
+	ResultOK      Result = "ok"
+	ResultProblem Result = "problem"
+	ResultUnknown Result = "unknown" // it could not look
+	ResultNote    Result = "note"    // `outbox status` has more; the exit code ignores it
+)
+
+func (e *Examination) add(check string, r Result, do, format string, args ...any) {
+	e.Findings = append(e.Findings, Finding{check, r, errtext.OneLine(fmt.Sprintf(format, args...)), do})
+}
+
+func (e *Examination) Count(r Result) (n int) {
+	for _, f := range e.Findings {
+		if f.Result == r {
+			n++
+		}
+	}
+	return n
+}
+
+// Run makes all checks, or only the first if there is no outbox to look at.
+func (e *Examination) Run(ctx context.Context, checks []Check) {
+	conn, err := e.main.Connect(ctx)
+	if errors.Is(err, database.ErrSessionTimeout) && e.direct != e.main {
+		e.lock, _ = e.direct.FindLock(ctx) // The first error is reported below.
+	}
+	if e.lock != nil {
+		e.addIncident(e.lock)
+	}
+	if err != nil {
+		e.add("database", ResultProblem, "", "%s", cli.ErrorLine(ctx, e.main.Explain(err)))
+		return
+	}
+	e.use(conn)
+	defer func() { database.CloseConn(ctx, e.Conn) }()
+	e.server, err = e.q.DoctorServer(ctx)
+	if err != nil {
+		e.add("database", ResultProblem, "", "%s", cli.ErrorLine(ctx, e.main.Explain(err)))
+		return
+	}
+	there, _, err := database.ReadSchema(ctx, e.q)
+	if there.InRecovery {
+		e.add("database", ResultProblem, "", "%s is a standby: give the address of the primary (with several hosts, add target_session_attrs=read-write)", e.main.Server())
+		return
+	}
+	server, _, _ := strings.Cut(e.server.Version, " ")
+	e.add("database", ResultOK, "", "%s answers: PostgreSQL %s", e.main.Server(), server)
+	if err != nil {
+		what, _, _ := strings.Cut(cli.ErrorLine(ctx, err), ": run `")
+		do := "outbox migrate up"
+		if privilege := database.ExplainPrivilege(err, e.server.Role); strings.Contains(privilege.Error(), "docs/roles.md") {
+			what = cli.ErrorLine(ctx, privilege)
+			do = ""
+		}
+		e.add("schema", ResultProblem, do, "%s", what)
+		return
+	}
+	e.lock, _ = incident.FindLock(ctx, e.q, incident.Workers{}) // The check of the server reports an error.
+	if e.lock != nil && !e.lock.BlocksReads {
+		e.lock = nil
+	}
+	if e.lock == nil {
+		e.obstacles, _ = preflight.Obstacles(ctx, e.q, true) // The last check reports an error.
+	}
+	var skipped []string
+	for _, c := range checks {
+		if e.lock != nil && !c.besideLock {
+			skipped = append(skipped, c.Name)
+			continue
+		}
+		e.runCheck(ctx, c)
+	}
+	if len(skipped) > 0 {
+		e.add("server", ResultUnknown, "", "not checked until the lock ends: %s", strings.Join(skipped, ", "))
+	}
+	if len(e.elsewhere) > 0 {
+		e.add("events", ResultNote, "", "see `outbox status`: %s", some(e.elsewhere))
+	}
+}
+
+func (e *Examination) use(conn *pgx.Conn) {
+	e.Conn = conn
+	e.q = database.Queries(conn)
+}
+
+// checkTimeout limits one check, so that a slow one leaves time for the others.
+const checkTimeout = 12 * time.Second
+
+func (e *Examination) runCheck(ctx context.Context, c Check) {
+	checking, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	var text string
+	err := e.reconnect(checking)
+	if err == nil {
+		text, err = c.Run(e, checking)
+	}
+	for _, o := range e.obstacles {
+		if o.Check == c.Name {
+			e.addObstacle(checking, o)
+		}
+	}
+	switch {
+	case err != nil && errors.Is(checking.Err(), context.DeadlineExceeded):
+		e.add(c.Name, ResultUnknown, "", "%s: the check has timed out", c.Name)
+	case err != nil:
+		e.add(c.Name, ResultUnknown, "", "%s: %s", c.Name, cli.ErrorLine(ctx, e.main.Explain(database.ExplainPrivilege(err, e.server.Role))))
+	case text != "" && !e.hasFinding(c.Name):
+		e.add(c.Name, ResultOK, "", "%s", text)
+	}
+}
+
+// reconnect replaces a connection that an earlier check's timeout has closed.
+func (e *Examination) reconnect(ctx context.Context) error {
+	if !e.Conn.IsClosed() {
+		return nil
+	}
+	conn, err := e.main.Connect(ctx)
+	if err != nil {
+		return err
+	}
+	e.use(conn)
+	return nil
+}
+
+func (e *Examination) hasFinding(check string) bool {
+	return slices.ContainsFunc(e.Findings, func(f Finding) bool { return f.Check == check })
+}
+
+func (e *Examination) addIncident(found *incident.Incident) {
+	p, _ := admin.ProblemOf(found) // Every incident has a problem.
+	e.addProblem(p)
+}
+
+// addProblem reports a problem in the words of `outbox status`.
+func (e *Examination) addProblem(p admin.Problem) {
+	check := "workers"
+	switch p.Kind {
+	case admin.ProblemLocked, admin.ProblemConnections:
+		check = "server"
+	case admin.ProblemReadOnly:
+		check = "privileges"
+		e.obstacles = slices.DeleteFunc(e.obstacles, func(o preflight.Obstacle) bool { return o.Name == "read_only" })
+	case admin.ProblemInvalidIndex:
+		check = "indexes"
+	}
+	e.add(check, ResultProblem, p.Remedies[0].Command, "%s. %s %s:", p.Title, p.Text, p.Remedies[0].When)
+	for _, other := range p.Remedies[1:] {
+		e.add(check, ResultNote, other.Command, "%s. %s:", p.Title, other.When)
+	}
+}
+
+// addObstacle reports what hinders a worker. The settings of an operator's or a viewer's role need
+// not be those of the workers, and changing them helps no worker.
+func (e *Examination) addObstacle(ctx context.Context, o preflight.Obstacle) {
+	if o.Name == "read_only" || o.Name == "activity_hidden" {
+		if isWorker, err := e.q.IsWorkerRole(ctx); err == nil && !isWorker {
+			e.add(o.Check, ResultUnknown, "", "if the workers have the settings of role %s, %s: to check that, connect as their role", e.server.Role, o.Text)
+			return
+		}
+	}
+	e.add(o.Check, ResultProblem, o.Do, "%s", o.Text)
+}
+
+// Text has the problems first, and below each what to do.
+func (e *Examination) Text(place screen.Screen) string {
+	var b strings.Builder
+	for _, kind := range []struct {
+		result Result
+		mark   string
+		tone   screen.Tone
+	}{{ResultProblem, "✗", screen.Bad}, {ResultNote, "!", screen.Waits}, {ResultUnknown, "?", screen.Waits}, {ResultOK, "✓", screen.Well}} {
+		for _, f := range e.Findings {
+			if f.Result != kind.result {
+				continue
+			}
+			begin := place.Paint(kind.tone, kind.mark) + " "
+			for _, line := range screen.Wrap(words.Clean(f.Text), max(place.Width-2, 0)) {
+				b.WriteString(begin + line + "\n")
+				begin = "  "
+			}
+			if f.Do != "" {
+				b.WriteString("    " + place.Paint(screen.Bold, words.Clean(f.Do)) + "\n")
+			}
+		}
+		if kind.result != ResultOK && e.Count(kind.result) > 0 && e.Count(ResultOK) > 0 {
+			b.WriteString("\n")
+		}
+	}
+	return b.String()
+}
+
+// some returns the first of some texts, and how many more there are.
+func some(texts []string) string {
+	if more := len(texts) - 1; more > 0 {
+		return fmt.Sprintf("%s, and %d more", texts[0], more)
+	}
+	return strings.Join(texts, "")
+}

@@ -1,0 +1,52 @@
+package events
+
+import (
+	"context"
+	"errors"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/spf13/cobra"
+
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/cmd/outbox/internal/retention"
+	"github.com/outbox/outbox/cmd/outbox/internal/screen"
+)
+
+func newDiscardCommand(app *cli.App) *cobra.Command {
+	to := retention.NewCopyFlag(app, admin.Discarded)
+	cmd := &cobra.Command{
+		Use:   "discard [ID …]",
+		Short: "Delete dead letters, and keep a copy",
+		Long: `Copy dead letters to the table events.outbox_discarded, and delete them. If other subscribers have the event, it stays, and
+only the one that failed it never gets it. --to names another place for the copies:
+
+  FILE.ndjson      a file: one line of JSON per event, added at the end
+  FILE.ndjson.gz   the same, compressed
+  -                standard output
+  table:S.T        table T in schema S of the same database, which is created if it is missing
+
+If one of the given ids is no dead letter, nothing is changed. After an error, the file can contain events that were not
+deleted.`,
+		Example: `  outbox events discard 4711
+  outbox events discard 4711 4712 --to discarded.ndjson
+  outbox events discard --type InvoicePaid --older-than 30d --to table:ops.discarded_events
+  gunzip -c discarded.ndjson.gz | jq -r .event_type | sort | uniq -c`,
+	}
+	to.Add(cmd)
+	return changing(app, cmd, &selection{states: []admin.State{admin.Dead}}, change{
+		verb: "discard", try: to.Check,
+		do: func(ctx context.Context, conn *pgx.Conn, s *selection) (done changed, err error) {
+			defer func() { err = errors.Join(err, to.Close()) }()
+			n, err := admin.Discard(ctx, conn, s.parts, to.Copy, s.order())
+			if to.Destination != "-" && (n > 0 || err == nil) {
+				copied := ""
+				if n > 0 {
+					copied = "; the copy is in " + to.Destination
+				}
+				err = errors.Join(err, app.Printf("discarded %s%s%s\n", screen.Count(n, "dead letter"), s.left(n, err), copied))
+			}
+			return changed{events: n}, err
+		},
+	})
+}

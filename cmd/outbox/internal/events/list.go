@@ -1,0 +1,223 @@
+package events
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/spf13/cobra"
+
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/cmd/outbox/internal/database"
+	"github.com/outbox/outbox/cmd/outbox/internal/flagtype"
+	"github.com/outbox/outbox/cmd/outbox/internal/screen"
+	"github.com/outbox/outbox/cmd/outbox/internal/view"
+	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/pg/errtext"
+)
+
+// newListCommand lists the events in one state, or in that which --state names.
+func newListCommand(app *cli.App, state admin.State) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "list",
+		Short: "List dead letters",
+		Example: `  outbox dead list
+  outbox dead list --type InvoicePaid --error-contains timeout --newer-than 24h
+  outbox dead list --data customer.id=17
+  outbox dead list -o json | jq -r '.events[].id'`,
+	}
+	chosen := &flagtype.Choice{Value: string(state)}
+	if state == "" {
+		cmd.Short = "List events: what waits, what failed, what was published"
+		cmd.Example = `  outbox events list                                       what is not published yet
+  outbox events list --state retrying --type InvoicePaid
+  outbox events list --state published --newest --limit 10
+  outbox events list --subscriber analytics                undelivered to analytics
+  outbox events list --data order_id=17                    also published events
+  outbox events list --correlation-id req-8f3a
+  outbox events list --state dead -o json | jq -r '.events[].id'`
+		chosen = AddStateFlag(cmd, admin.Unpublished, "only events in this state; a search defaults to all", admin.States...)
+	}
+	cmd.Long = `The oldest event comes first. If its subscribers stand differently, an event has a line for each that has not received it.
+
+--data and --correlation-id search the payloads, from the newest event back. Each call searches for a fraction of a second, says how
+far it went, and prints the command that continues.
+
+On a terminal the lines fit its width. In a pipe, and with -o wide, they have everything. Times are in UTC.`
+	var filter admin.Filter
+	page := admin.Page{Limit: 50}
+	filterFlags(app, cmd, &filter)
+	var search admin.Query
+	searchFlags(cmd, &search)
+	flags := cmd.Flags()
+	flags.BoolVar(&page.Newest, "newest", false, "list the newest event first")
+	flags.Var((*flagtype.PositiveInt)(&page.Limit), "limit", "how many events a page has")
+	flags.Func("after", "the next page: go on after the event with this `ID`", func(s string) error {
+		id, err := flagtype.ParseEventID(s)
+		page.After = &id
+		return err
+	})
+	cli.MarkFlagOnly(flags, "limit", "newest", "after")
+	return view.Reporting(app, cmd, view.Options{
+		Wide: true, Watch: true,
+		Check: func(*cobra.Command, []string) error {
+			filter.State = admin.State(chosen.Value)
+			if search.IsZero() {
+				return CheckFilter(filter)
+			}
+			if state == "" && !flags.Changed("state") {
+				filter.State = admin.All
+			}
+			return errors.Join(CheckFilter(filter), checkSearch(cmd, search, page))
+		},
+		Read: func(ctx context.Context, conn *pgx.Conn) (view.Report, error) {
+			if search.IsZero() {
+				return readPage(ctx, conn, filter, page)
+			}
+			return readSearch(ctx, conn, cmd, filter, search, page)
+		},
+	})
+}
+
+// Page is a page of a list.
+type Page struct {
+	Events []admin.Event   `json:"events"`
+	Next   *int64          `json:"next_after"` // the --after of the next page; null on the last page
+	Search *searchProgress `json:"search,omitempty"`
+
+	state    admin.State // that was asked for
+	filtered bool        // more was asked for than a state
+	now      time.Time   // by the database's clock
+}
+
+func readPage(ctx context.Context, conn *pgx.Conn, filter admin.Filter, page admin.Page) (*Page, error) {
+	now, err := database.Queries(conn).ServerTime(ctx)
+	if err != nil {
+		return nil, err
+	}
+	list, err := admin.List(ctx, conn, filter, page)
+	filtered := filter != admin.Filter{State: filter.State}
+	return &Page{Events: list.Events, Next: list.Next, state: filter.State, filtered: filtered, now: now.Time}, err
+}
+
+func (p *Page) Footnote() string {
+	switch {
+	case p.Search != nil:
+		return p.Search.note(p.Next)
+	case p.Next == nil:
+		return ""
+	case len(p.Events) == 0:
+		return fmt.Sprintf("none of %d events match; to look at the next ones: --after %d", admin.LookAtMost, *p.Next)
+	}
+	return fmt.Sprintf("there are more: --after %d", *p.Next)
+}
+
+func (p *Page) Text(place screen.Screen) string {
+	switch {
+	case len(p.Events) > 0 || place.Width == 0:
+	case p.Next != nil && p.Search != nil:
+		return "no events match in this step\n"
+	case p.Next != nil:
+		return ""
+	case p.filtered:
+		return "no events match\n"
+	case p.state == admin.Unpublished:
+		return "no events: nothing waits, and nothing failed\n"
+	default:
+		return "no events\n"
+	}
+	table := screen.Table{Columns: []screen.Column{
+		{Title: "ID"},
+		{Title: "STATE"},
+		{Title: "TYPE", Least: 16, Middle: true},
+		{Title: "SUBSCRIBER", Least: 10, Middle: true},
+		{Title: "WHEN", Spare: 2},
+		{Title: "NEXT", Spare: 1},
+		{Title: "ATTEMPTS", Right: true, Spare: 3},
+		{Title: "AGGREGATE", Spare: 4},
+		{Title: "ERROR", Least: 27},
+	}}
+	when := screen.Ago
+	next := screen.Until
+	if place.Width == 0 {
+		when = func(_ time.Time, t *time.Time) string { return screen.RFC3339(t) }
+		next = when
+	}
+	for _, e := range p.Events {
+		lacks := e.LackedBy
+		if len(lacks) == 0 {
+			lacks = []admin.Lack{{State: e.State, Attempts: e.Attempts, NextRetryAt: e.NextRetryAt, LastError: e.LastError, Behind: e.BlockedBy}}
+		}
+		for _, l := range lacks {
+			if l.State != admin.Retrying && l.Behind != 0 {
+				l.LastError = fmt.Sprintf("waits for event %d", l.Behind)
+				l.NextRetryAt = nil
+			}
+			subscriber := ""
+			if len(e.LackedBy) > 0 {
+				subscriber = SubscriberLabel(l.Subscriber)
+			}
+			table.Rows = append(table.Rows, []screen.Cell{
+				{Text: fmt.Sprint(e.ID)},
+				{Text: string(l.Standing()), Tone: StateTone(l.State)},
+				{Text: e.EventType},
+				{Text: subscriber},
+				{Text: when(p.now, &e.OccurredAt)},
+				{Text: next(p.now, l.NextRetryAt)},
+				{Text: attempts(l.Attempts)},
+				{Text: aggregate(place, e)},
+				{Text: errtext.Answer(l.LastError)},
+			})
+		}
+	}
+	return place.Table(table)
+}
+
+// StateTone returns the colour of a state.
+func StateTone(state admin.State) screen.Tone {
+	switch state {
+	case admin.Dead:
+		return screen.Bad
+	case admin.Retrying, admin.Held, admin.Waiting:
+		return screen.Waits
+	case admin.Published:
+		return screen.Well
+	}
+	return screen.Plain
+}
+
+// attempts returns how many attempts failed, or "" if there are none, or nobody knows.
+func attempts(n int) string {
+	if n == 0 {
+		return ""
+	}
+	return fmt.Sprint(n)
+}
+
+// aggregate returns the type of an event's aggregate, and its own key or its id. On a terminal a
+// long type or key is cut, and the id never.
+func aggregate(place screen.Screen, e admin.Event) string {
+	name := words.Clean(e.AggregateType)
+	key := words.Clean(e.AggregateKey)
+	if place.Width > 0 {
+		const (
+			longestType = 24
+			longestKey  = 48
+		)
+		name = screen.Cut(name, longestType, true)
+		key = screen.Cut(key, longestKey, true)
+	}
+	return name + "/" + cmp.Or(key, e.AggregateID.String())
+}
+
+// SubscriberLabel returns a subscriber's name for people. Events that nobody subscribes to have none.
+func SubscriberLabel(name string) string {
+	if name == "" {
+		return "(nobody)"
+	}
+	return words.Clean(name)
+}

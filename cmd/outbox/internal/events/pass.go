@@ -1,0 +1,37 @@
+package events
+
+import (
+	"context"
+	"errors"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/spf13/cobra"
+
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/cmd/outbox/internal/screen"
+)
+
+func newPassCommand(app *cli.App) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "pass [ID …]",
+		Short: "Give up failing events, so that later ones of their aggregates pass",
+		Long: `Make dead letters of events that fail, so that the later events of their aggregates need not wait for them any longer.
+
+` + "`outbox events retry`" + ` sends a dead letter later, after the events that passed it. If order matters to the receiver, fix the
+cause instead.`,
+		Example: `  outbox events show 4711                what fails, and how many events wait for it
+  outbox events pass 4711`,
+	}
+	AddStateFlag(cmd, "", "only events in this state; no others can be given up", admin.Retrying)
+	return changing(app, cmd, &selection{states: []admin.State{admin.Retrying}}, change{
+		verb: "give up",
+		do: func(ctx context.Context, conn *pgx.Conn, s *selection) (changed, error) {
+			n, err := admin.Pass(ctx, conn, s.parts, s.order())
+			if n == 0 && err != nil {
+				return changed{}, err
+			}
+			return changed{events: n}, errors.Join(err, app.Printf("gave up %s%s; later events of the same aggregates go on\n", screen.Count(n, "event"), s.left(n, err)))
+		},
+	})
+}

@@ -1,0 +1,90 @@
+package events
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/spf13/cobra"
+
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/cmd/outbox/internal/database"
+	"github.com/outbox/outbox/cmd/outbox/internal/screen"
+	"github.com/outbox/outbox/db/eventsdb"
+)
+
+func newResendCommand(app *cli.App) *cobra.Command {
+	s := &selection{states: []admin.State{admin.Published}}
+	cmd := &cobra.Command{
+		Use:   "resend [ID …]",
+		Short: "Send published events once more",
+		Long: `Send published events once more, to all their subscribers, or to the one that --subscriber names. The public ids stay the
+same, so a receiver that deduplicates drops them. They come after later events of their aggregates.
+
+It also finds events that are not published yet because another subscriber is behind. They go only to the subscribers that
+have handled them.
+
+To send the past in order, use ` + "`outbox subscriber replay`.",
+		Example: `  outbox events resend 4711 --subscriber receipts
+  outbox events resend --type InvoicePaid --newer-than 2h --wait`,
+	}
+	changing(app, cmd, s, change{
+		verb: "resend", waits: true,
+		do: func(ctx context.Context, conn *pgx.Conn, s *selection) (changed, error) {
+			done, err := admin.Resend(ctx, conn, s.events(), s.filter.Subscriber, s.order())
+			switch {
+			case done.Parts > 0:
+			case err != nil:
+				return changed{}, err
+			default:
+				return changed{}, app.Printf("no subscriber gets these events, or they are on their way already: nothing to do\n")
+			}
+			return changed{done.Parts, done.Action}, errors.Join(err, app.Printf("sending %s again\n", screen.Count(done.Parts, "event")))
+		},
+	})
+	cmd.Flag("subscriber").Usage = "send the events only to the subscriber `NAME`"
+	return cmd
+}
+
+// findHandled returns the events to resend: those with the given ids, or else those that match a
+// filter. An event need not be published, because another subscriber may still lack it.
+func findHandled(ctx context.Context, conn *pgx.Conn, filter admin.Filter, ids []int64) ([]admin.Part, error) {
+	var err error
+	if len(ids) == 0 {
+		ids, err = admin.FindHandled(ctx, conn, filter)
+	} else {
+		err = checkHandled(ctx, conn, filter.Subscriber, ids)
+	}
+	if err != nil {
+		return nil, err
+	}
+	var parts []admin.Part
+	for _, id := range slices.Compact(slices.Sorted(slices.Values(ids))) {
+		parts = append(parts, admin.Part{Event: id})
+	}
+	return parts, nil
+}
+
+// checkHandled returns an [*admin.StateError] for the events that are neither published nor handled
+// by the subscriber. If subscriber is empty, any subscriber counts.
+func checkHandled(ctx context.Context, conn *pgx.Conn, subscriber string, ids []int64) error {
+	_, err := admin.Choose(ctx, conn, ids, admin.Published, "")
+	wrong, ok := errors.AsType[*admin.StateError](err)
+	if !ok {
+		return err
+	}
+	receivers, err := database.Queries(conn).ReceiversOf(ctx, eventsdb.ReceiversOfParams{Ids: ids, Subscriber: subscriber})
+	if err != nil {
+		return fmt.Errorf("find handled events: %w", err)
+	}
+	for _, r := range receivers {
+		delete(wrong.Other, r.ID)
+	}
+	if len(wrong.Other)+len(wrong.Missing) > 0 {
+		return wrong
+	}
+	return nil
+}

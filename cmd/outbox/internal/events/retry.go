@@ -1,0 +1,100 @@
+package events
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/spf13/cobra"
+
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/cmd/outbox/internal/screen"
+)
+
+// newRetryCommand tries failed events again: those in one state, or in that which --state names.
+func newRetryCommand(app *cli.App, state admin.State) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "retry [ID …]",
+		Short: "Try dead letters again",
+		Long: `Try dead letters again now. Each gets one attempt: if that fails, it is dead again. Until then, later events of its
+aggregate wait.
+
+If one of the given ids is not a dead letter, nothing is changed.`,
+		Example: `  outbox dead retry 4711 4712
+  outbox dead retry --type InvoicePaid --error-contains timeout --dry-run
+  outbox dead retry --all --yes`,
+	}
+	s := &selection{states: []admin.State{state}}
+	if state == "" {
+		cmd.Short = "Retry failed events now, including dead letters"
+		cmd.Long = `Try failed events again now, when their receiver works again: dead letters, and events that wait for their next attempt.
+Each uses up one attempt. A dead letter has only that one. Until it ends, later events of its aggregate wait.
+
+If one of the given ids has not failed, nothing is changed.`
+		cmd.Example = `  outbox events retry 4711 4712
+  outbox events retry --type InvoicePaid --error-contains timeout
+  outbox events retry --subscriber analytics --state retrying
+  outbox events retry --all --yes`
+		s.states = []admin.State{admin.Retrying, admin.Dead}
+		chosen := AddStateFlag(cmd, "", "only events in this state", s.states...)
+		cmd.PreRun = func(*cobra.Command, []string) {
+			if chosen.Value != "" {
+				s.states = []admin.State{admin.State(chosen.Value)}
+			}
+		}
+	}
+	return changing(app, cmd, s, change{
+		verb:  "retry",
+		waits: true,
+		do: func(ctx context.Context, conn *pgx.Conn, s *selection) (changed, error) {
+			return retry(ctx, app, conn, s)
+		},
+	})
+}
+
+func retry(ctx context.Context, app *cli.App, conn *pgx.Conn, s *selection) (changed, error) {
+	done, err := admin.Retry(ctx, conn, s.parts, s.order())
+	if done.Parts == 0 && err != nil {
+		return changed{}, err
+	}
+	text := fmt.Sprintf("retrying %s%s\n", screen.Count(done.Parts, "event"), s.left(done.Parts+done.Unclaimed, err)) + consequences(done)
+	workers, workersErr := admin.FindWorkers(ctx, conn)
+	if workersErr == nil && len(workers.Owners) == 0 && done.Parts > 0 {
+		text += "no worker is connected: they wait for one\n"
+	}
+	return changed{done.Parts, done.Action}, errors.Join(err, app.Printf("%s", text), workersErr)
+}
+
+// consequences says which events come late, and which have to wait.
+func consequences(done admin.Retried) string {
+	var b strings.Builder
+	some := func(events map[int64]int64, line func(id, n int64)) {
+		const most = 10
+		ids := slices.Sorted(maps.Keys(events))
+		for _, id := range ids[:min(most, len(ids))] {
+			line(id, events[id])
+		}
+		if len(ids) > most {
+			fmt.Fprintf(&b, "the same is true of %d more\n", len(ids)-most)
+		}
+	}
+	some(done.Overtaken, func(id, n int64) {
+		more := ""
+		if n == admin.LookAhead {
+			more = " or more"
+		}
+		fmt.Fprintf(&b, "event %d comes after %s%s of its aggregate\n", id, screen.Count(n, "later event"), more)
+	})
+	some(done.Waiting, func(id, earlier int64) {
+		fmt.Fprintf(&b, "event %d waits for event %d of its aggregate, which is retrying: `outbox events retry %[2]d`\n", id, earlier)
+	})
+	if done.Unclaimed > 0 {
+		fmt.Fprintf(&b, "no worker subscribes to the type of %s: the next owner that does will deliver them\n", screen.Count(done.Unclaimed, "event"))
+	}
+	return b.String()
+}

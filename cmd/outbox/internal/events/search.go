@@ -1,0 +1,103 @@
+package events
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/spf13/cobra"
+
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/cmd/outbox/internal/database"
+	"github.com/outbox/outbox/cmd/outbox/internal/screen"
+	"github.com/outbox/outbox/internal/lib/words"
+)
+
+// searchFlags adds the flags that make a search of a list. Commands that change events do not have
+// them, and take the ids that a search has shown.
+func searchFlags(cmd *cobra.Command, q *admin.Query) {
+	AddTextFlag(cmd, &q.CorrelationID, "correlation-id", "search for events with this correlation `ID`")
+	cmd.Flags().Func("data", "search the data for `PATH=VALUE`, such as customer.id=17; repeat it to require several", func(s string) error {
+		q.Data = append(q.Data, s)
+		return admin.Query{Data: []string{s}}.Validate()
+	})
+	cli.MarkFlagOnly(cmd.Flags(), "correlation-id", "data")
+}
+
+func checkSearch(cmd *cobra.Command, q admin.Query, page admin.Page) error {
+	if cmd.Flags().Changed("newest") && !page.Newest {
+		return cli.UsageErrorf("a search begins at the newest event: leave out --newest=false")
+	}
+	if err := q.Validate(); err != nil {
+		return cli.UsageError(err)
+	}
+	return nil
+}
+
+// searchProgress says how far one step of a search went.
+type searchProgress struct {
+	Searched    int64      `json:"searched"`
+	BackTo      *time.Time `json:"back_to"`
+	NextCommand string     `json:"next_command,omitempty"`
+}
+
+func readSearch(ctx context.Context, conn *pgx.Conn, cmd *cobra.Command, f admin.Filter, q admin.Query, page admin.Page) (*Page, error) {
+	now, err := database.Queries(conn).ServerTime(ctx)
+	if err != nil {
+		return nil, err
+	}
+	page.Newest = true
+	found, err := admin.Search(ctx, conn, f, q, page)
+	if err != nil {
+		return nil, err
+	}
+	progress := &searchProgress{Searched: found.Searched, BackTo: found.Reached}
+	if found.Next != nil {
+		progress.NextCommand = nextSearchCommand(cmd, f, q, *found.Next)
+	}
+	return &Page{Events: found.Events, Next: found.Next, Search: progress, state: f.State, filtered: true, now: now.Time}, nil
+}
+
+// nextSearchCommand returns the command for the next step. It leaves out the database's address,
+// which can contain a password.
+func nextSearchCommand(cmd *cobra.Command, f admin.Filter, q admin.Query, after int64) string {
+	line := []string{cmd.CommandPath()}
+	add := func(flag, value string) {
+		if value != "" {
+			line = append(line, "--"+flag, words.Shell(value))
+		}
+	}
+	for _, condition := range q.Data {
+		add("data", condition)
+	}
+	add("correlation-id", q.CorrelationID)
+	add("type", f.EventType)
+	add("aggregate", f.Aggregate())
+	add("subscriber", f.Subscriber)
+	add("error-contains", f.ErrorContains)
+	for _, flag := range []string{"state", "older-than", "newer-than", "limit", "output"} {
+		if cmd.Flags().Changed(flag) {
+			add(flag, cmd.Flag(flag).Value.String())
+		}
+	}
+	add("after", fmt.Sprint(after))
+	return strings.Join(line, " ")
+}
+
+// note says how far the search went, and how to continue it after the event next.
+func (s *searchProgress) note(next *int64) string {
+	text := "searched " + screen.Count(s.Searched, "event")
+	if s.BackTo != nil {
+		text += ", back to " + s.BackTo.Format(time.DateTime) + " UTC"
+	}
+	switch {
+	case next == nil:
+		return text + "; the search is complete"
+	case words.Clean(s.NextCommand) != s.NextCommand: // A terminal would act on control characters.
+		return fmt.Sprintf("%s; to search further back, add --after %d", text, *next)
+	}
+	return text + "; to search further back:\n  " + s.NextCommand
+}

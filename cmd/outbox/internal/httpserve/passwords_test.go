@@ -1,0 +1,73 @@
+package httpserve
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/rs/zerolog"
+
+	"github.com/outbox/outbox/internal/testrig/saved"
+)
+
+func (p Passwords) admits(name, password string) bool {
+	r := &http.Request{Header: http.Header{}}
+	r.SetBasicAuth(name, password)
+	return p.allow(r)
+}
+
+func TestPeopleInEveryForm(t *testing.T) {
+	t.Parallel()
+	for name, form := range saved.Forms("# operators\nana : correct horse\nzoë:battery:staple\n") {
+		p, err := ReadPasswords(saved.File(t, form))
+		if len(p) != 2 || !p.admits("ana", "correct horse") || !p.admits("ana", " correct horse") || !p.admits("zoë", "battery:staple") {
+			t.Errorf("%s: %d people, %v", name, len(p), err)
+		}
+	}
+}
+
+func TestPeopleInDoubt(t *testing.T) {
+	t.Parallel()
+	for text, want := range map[string]string{
+		"ana:$apr1$sesame12$0123456789012345678901": "line 1 has a hash",
+		"ana:sesame12\nana:sesame13":                `"line":2,"message":"console_password_doubtful: it replaces line 1`,
+		"ana:sesame12\xe9":                          "not UTF-8",
+		"ana:  sesame":                              "fewer than 8",
+		"ana=sesame12":                              "no colon",
+		`ana:"sesame12"`:                            "quotes",
+	} {
+		var log strings.Builder
+		p, err := parsePeople([]byte(text))
+		newLogins(p, zerolog.New(&log))
+		if said := fmt.Sprint(err, &log); !strings.Contains(said, want) || strings.Contains(said, "sesame") {
+			t.Errorf("%q: got %s, want %s", text, said, want)
+		}
+	}
+}
+
+func FuzzPeople(f *testing.F) {
+	f.Add([]byte("# a\nana: correct horse\n0123456789"))
+	f.Fuzz(func(t *testing.T, text []byte) {
+		p, err := parsePeople(text)
+		if err == nil && len(p) == 0 {
+			t.Error("the console would have no password")
+		}
+		for name := range p {
+			if p.admits(name, "") {
+				t.Errorf("%q needs no password", name)
+			}
+		}
+	})
+}
+
+func passwordFile(t *testing.T, content string) string {
+	t.Helper()
+	file := filepath.Join(t.TempDir(), "operators")
+	if err := os.WriteFile(file, []byte(content), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return file
+}

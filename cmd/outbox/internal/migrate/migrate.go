@@ -1,0 +1,244 @@
+package migrate
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/cmd/outbox/internal/database"
+	"github.com/outbox/outbox/cmd/outbox/internal/screen"
+	"github.com/outbox/outbox/internal/pg/errtext"
+	"github.com/outbox/outbox/migrations"
+)
+
+func NewMigrateCommand(app *cli.App) *cobra.Command {
+	return cli.ParentCommand(&cobra.Command{
+		Use:   "migrate",
+		Short: "Create, update and show the schema",
+		Long:  "Create, update and show the schema. The address may be that of a transaction pooler.",
+		Example: `  outbox migrate up            create the schema, or update it
+  outbox migrate status        which migrations are applied
+  outbox migrate notify        when publishers send NOTIFY, and how to change it
+  outbox migrate sql           the SQL, for another migration tool`,
+	}, newMigrateUpCommand(app), newMigrateDownCommand(app), newMigrateStatusCommand(app), newMigrateNotifyCommand(app), newMigrateSQLCommand(app))
+}
+
+func newMigrateUpCommand(app *cli.App) *cobra.Command {
+	return database.OnDatabase(app, &cobra.Command{
+		Use:   "up",
+		Short: "Create the schema, update it, or repair it",
+		Long: `Apply the migrations that are missing, and repair triggers, indexes, constraints and the like. Publishers and workers
+can go on meanwhile. Several processes can run this at once.
+
+If a table events.outbox exists that this program did not create, it is adopted if it has the specified columns. If not,
+the command lists the differences and changes nothing. After an adoption, it says what it found and what comes next.
+
+A schema that another migration tool made is repaired, but only that tool updates it. A schema that is newer than this
+program stays as it is, with a warning.`,
+		Example: `  outbox migrate up
+  outbox migrate up --database-url postgres://owner:secret@db.example.com/billing`,
+	}, nil, func(ctx context.Context, target *database.Target) error {
+		config := target.ConnConfig(target.SessionName)
+		_, err := migrations.Status(ctx, config)
+		foreign := errors.Is(err, migrations.ErrForeignTool)
+		newer := errors.Is(err, migrations.ErrNewer)
+		if err != nil && !foreign && !newer {
+			return err
+		}
+		changes := 0
+		var printing error
+		err = migrations.Up(withMigrationWarnings(ctx, app), config, func(change string) {
+			changes++
+			printing = errors.Join(printing, app.Printf("%s\n", change))
+		})
+		switch {
+		case err != nil:
+			return err
+		case newer:
+			return app.Printf("nothing to do: the schema is newer than version %d\n", migrations.Latest)
+		case foreign:
+			return app.Printf("up to date: version %d, applied by another migration tool\n", migrations.Latest)
+		case changes == 0:
+			return app.Printf("up to date: version %d\n", migrations.Latest)
+		}
+		return printing
+	})
+}
+
+// withMigrationWarnings sends the warnings of package migrations to standard error.
+func withMigrationWarnings(ctx context.Context, app *cli.App) context.Context {
+	return migrations.WithWarnings(ctx, func(warning string) { app.Warn(warning, nil) })
+}
+
+func newMigrateDownCommand(app *cli.App) *cobra.Command {
+	var all, yes bool
+	cmd := &cobra.Command{
+		Use:   "down",
+		Short: "Take back the newest migration, or all",
+		Long: `Take back the newest migration, or all with --all. An adopted table stays.
+
+The oldest migration created events.outbox. Taking it back deletes every event, so you have to confirm it with --yes.
+Below version 16, so you do while a subscriber is paused or has yet to get events. Version 16 stays while there are named
+groups or missing subscribers, and version 17 while events are scheduled. Stop the workers first.`,
+		Example: `  outbox migrate down                take back the newest migration
+  outbox migrate down --all --yes    delete the outbox and all events`,
+	}
+	cmd.Flags().BoolVar(&all, "all", false, "take back all migrations")
+	cmd.Flags().BoolVar(&yes, "yes", false, "confirm that events are lost")
+	cli.MarkFlagOnly(cmd.Flags(), "all", "yes")
+	check := func(*cobra.Command, []string) error {
+		if all && !yes {
+			return cli.UsageErrorf("migrate down --all drops events.outbox and every event in it is lost: add --yes to confirm")
+		}
+		return nil
+	}
+	return database.OnDatabase(app, cmd, check, func(ctx context.Context, target *database.Target) error {
+		ctx = withMigrationWarnings(ctx, app)
+		config := target.ConnConfig(target.SessionName)
+		if all {
+			if err := migrations.DownAll(ctx, config); err != nil {
+				return err
+			}
+			return app.Printf("took back everything\n")
+		}
+		if !yes {
+			steps, err := migrations.Status(ctx, config)
+			if err != nil {
+				return err
+			}
+			if !steps[0].AppliedAt.IsZero() && steps[1].AppliedAt.IsZero() { // the one that created the table is the newest
+				return cli.UsageErrorf("migrate down would take back %s, which drops events.outbox, and every event in it is lost: add --yes to confirm", steps[0].Name)
+			}
+			if steps[GroupsVersion-1].AppliedAt.IsZero() {
+				if err := refuseToLoseOwed(ctx, target); err != nil {
+					return err
+				}
+			}
+		}
+		name, err := migrations.Down(ctx, config)
+		if err != nil {
+			return err
+		}
+		return app.Printf("took back %s\n", name)
+	})
+}
+
+// GroupsVersion is the migration whose Down keeps owed rows and pauses, and has its own guard.
+const GroupsVersion = 16
+
+// refuseToLoseOwed returns an error while published events wait for some subscriber, or one is
+// paused: the table that says so can be the next to go.
+func refuseToLoseOwed(ctx context.Context, target *database.Target) error {
+	conn, err := target.Connect(ctx)
+	if err != nil {
+		return err
+	}
+	defer conn.Close(ctx)
+	states, err := database.Queries(conn).SubscriberStates(ctx)
+	if errtext.SQLState(err) == "42P01" { // undefined_table: an older schema
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("look for subscribers that have yet to get events: %w", err)
+	}
+	for _, s := range states {
+		if s.Owed || s.Paused {
+			return cli.UsageErrorf("migrate down would forget that subscriber %s is paused or has yet to get events: add --yes to confirm", s.Name)
+		}
+	}
+	return nil
+}
+
+func newMigrateStatusCommand(app *cli.App) *cobra.Command {
+	return database.OnDatabase(app, &cobra.Command{
+		Use:     "status",
+		Short:   "Show which migrations are applied, and which parts of the schema are missing",
+		Example: "  outbox migrate status",
+	}, nil, func(ctx context.Context, target *database.Target) error {
+		config := target.ConnConfig(target.SessionName)
+		steps, err := migrations.Status(ctx, config)
+		newer := errors.Is(err, migrations.ErrNewer)
+		foreign := errors.Is(err, migrations.ErrForeignTool)
+		if err != nil && !newer && !foreign {
+			return database.ExplainPrivilege(err, config.User)
+		}
+		if foreign {
+			err = app.Printf("%s\n", cli.ErrorLine(ctx, err))
+		} else {
+			err = errors.Join(err, app.Printf("%s", stepsText(app.Screen(), steps)))
+		}
+		if err != nil {
+			return err
+		}
+		differences, err := migrations.Check(ctx, config)
+		if err != nil || len(differences) == 0 {
+			return database.ExplainPrivilege(err, config.User)
+		}
+		var text strings.Builder
+		for _, d := range differences {
+			fmt.Fprintf(&text, "  %s\n", d)
+		}
+		return app.Printf("\ndamaged (`outbox migrate up` repairs it, or says how):\n%s", &text)
+	})
+}
+
+func stepsText(place screen.Screen, steps []migrations.Step) string {
+	table := screen.Table{Columns: []screen.Column{{Title: "VERSION"}, {Title: "NAME"}, {Title: "APPLIED"}}}
+	for _, step := range steps {
+		applied := "pending"
+		if !step.AppliedAt.IsZero() {
+			applied = step.AppliedAt.UTC().Format(time.RFC3339)
+		}
+		table.Rows = append(table.Rows, []screen.Cell{{Text: fmt.Sprint(step.Version)}, {Text: step.Name}, {Text: applied}})
+	}
+	return place.Table(table)
+}
+
+func newMigrateNotifyCommand(app *cli.App) *cobra.Command {
+	var mode migrations.NotifyMode
+	var modes []cobra.Completion
+	for _, m := range migrations.NotifyModes {
+		modes = append(modes, string(m))
+	}
+	cmd := &cobra.Command{
+		Use:   "notify [gated|always|off]",
+		Short: "Show or change when publishers send NOTIFY",
+		Long: `Show or change when publishers send NOTIFY. A change takes effect at once, without a lock or a restart.
+
+  gated    only while the worker sleeps (the default)
+  always   in every transaction, for other programs that LISTEN on events_outbox_wake; this slows down busy publishers
+  off      never: the worker polls. For two-phase commit, because PREPARE TRANSACTION refuses NOTIFY`,
+		Example: `  outbox migrate notify
+  outbox migrate notify off`,
+		Args:              cobra.ArbitraryArgs,
+		ValidArgsFunction: cobra.FixedCompletions(modes, cobra.ShellCompDirectiveNoFileComp),
+	}
+	check := func(cmd *cobra.Command, args []string) error {
+		if len(args) > 0 {
+			mode = migrations.NotifyMode(args[0])
+		}
+		if len(args) > 1 || mode != "" && !slices.Contains(migrations.NotifyModes, mode) {
+			return cli.UsageErrorf("migrate notify takes one of gated, always and off: see `%s --help`", cmd.CommandPath())
+		}
+		return nil
+	}
+	return database.OnDatabase(app, cmd, check, func(ctx context.Context, target *database.Target) error {
+		config := target.ConnConfig(target.SessionName)
+		if mode != "" {
+			if err := migrations.SetNotify(ctx, config, mode); err != nil {
+				return err
+			}
+		}
+		now, err := migrations.Notify(ctx, config)
+		if err != nil {
+			return database.ExplainPrivilege(err, config.User)
+		}
+		return app.Printf("%s\n", now)
+	})
+}

@@ -1,0 +1,141 @@
+package publish
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/cmd/outbox/internal/complete"
+	"github.com/outbox/outbox/cmd/outbox/internal/database"
+	"github.com/outbox/outbox/cmd/outbox/internal/flagtype"
+	"github.com/outbox/outbox/cmd/outbox/internal/screen"
+	"github.com/outbox/outbox/cmd/outbox/internal/telemetry"
+	"github.com/outbox/outbox/internal/lib/input"
+	"github.com/outbox/outbox/internal/pg/pgsession"
+)
+
+func NewPublishCommand(app *cli.App) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "publish",
+		Short: "Publish one event, or many from standard input",
+		Long: `Publish one event that flags describe, or many from standard input. It prints the id of each event.
+
+Standard input has one JSON object per line, with the fields aggregate_type, aggregate_id, type and data. The fields
+version, correlation_id and causation_id are optional. Each transaction publishes up to 500 lines. If a line is wrong,
+the message says which one, and from which line to go on.
+
+If TRACEPARENT is set, the events belong to that trace.`,
+		Example: `  outbox publish --aggregate-type invoice --aggregate-id 018f6b1e-7c5d-7e2a-8a3b-4c5d6e7f8091 \
+                 --type InvoicePaid --data '{"amount": 4200}'
+  outbox publish < events.ndjson
+  tail -n +501 events.ndjson | outbox publish          go on from line 501`,
+	}
+	var message *outbox.Message // nil: read standard input
+	var how telemetry.Config
+	describe := messageFlags(cmd, warnOnce(app))
+	complete.Flag(app, cmd, "type", complete.EventTypes)
+	complete.Flag(app, cmd, "aggregate-type", complete.AggregateTypes)
+	check := func(cmd *cobra.Command, _ []string) (err error) {
+		var tracesErr error
+		message, err = describe()
+		how, tracesErr = telemetry.ReadConfig(app)
+		if err == nil && message == nil && screen.IsTerminal(app.Stdin) {
+			err = cli.UsageErrorf("nothing to publish: describe an event with flags, or send lines to standard input (see `outbox publish --help`)")
+		}
+		return errors.Join(err, tracesErr)
+	}
+	return database.OnDatabase(app, cmd, check, func(ctx context.Context, target *database.Target) error {
+		spans, err := telemetry.OpenTraces(ctx, how, app.Warn)
+		if err != nil {
+			return err
+		}
+		defer spans.Close()
+		conn, err := target.Connect(ctx)
+		if err != nil {
+			return err
+		}
+		defer database.CloseConn(ctx, conn)
+		ctx = spans.PublishContext(ctx, app.Env)
+		if message == nil {
+			return publishLines(ctx, app, conn)
+		}
+		// Not interrupted: nobody would know whether it was committed.
+		id, err := publishOne(context.WithoutCancel(ctx), conn, *message)
+		if invalid, ok := errors.AsType[*outbox.InvalidMessageError](err); ok {
+			return cli.UsageErrorf("%s", problems(invalid.Fields, invalid.Fields[0].Index, messageFlag))
+		}
+		if err != nil {
+			return err
+		}
+		return app.Printf("%d\n", id)
+	})
+}
+
+// publishOne uses a transaction, because behind a pooler only a transaction has our settings.
+func publishOne(ctx context.Context, conn *pgx.Conn, message outbox.Message) (id int64, err error) {
+	err = pgsession.Within(ctx, conn, pgsession.Writing, func(tx pgx.Tx) (err error) {
+		id, err = outbox.Publish(ctx, tx, message)
+		return err
+	})
+	return id, err
+}
+
+// warnOnce returns a function that prints only its first warning: each line of a file can have one.
+func warnOnce(app *cli.App) func(text string) {
+	var once sync.Once
+	return func(text string) { once.Do(func() { app.Warn(text, nil) }) }
+}
+
+// messageFlag returns the flag for a field of a message.
+func messageFlag(field string) string {
+	return "--" + strings.ReplaceAll(strings.TrimPrefix(field, "event_"), "_", "-")
+}
+
+// messageFlags adds the flags that describe an event. The function that it returns reads them: nil
+// if there are none.
+func messageFlags(cmd *cobra.Command, warn func(string)) func() (*outbox.Message, error) {
+	var d description
+	var data string
+	version := flagtype.PositiveInt(1)
+	flags := cmd.Flags()
+	flags.StringVar(&d.AggregateType, "aggregate-type", "", "what the event is about, such as invoice")
+	flags.StringVar(&d.AggregateID, "aggregate-id", "", "which one: its own `KEY`, or a UUID")
+	flags.StringVar(&d.EventType, "type", "", "what happened, such as InvoicePaid; --event-type is the same")
+	flags.StringVar(&data, "data", "", "the data of the event, as `JSON`")
+	flags.Var(&version, "version", "the version of the data's format")
+	flags.StringVar(&d.CorrelationID, "correlation-id", "", "the request or workflow that the event belongs to")
+	flags.StringVar(&d.CausationID, "causation-id", "", "the public id of the event that caused this one")
+	flags.SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
+		if name == "event-type" {
+			name = "type"
+		}
+		return pflag.NormalizedName(name)
+	})
+	names := []string{"aggregate-type", "aggregate-id", "type", "data", "version", "correlation-id", "causation-id"}
+	cli.MarkFlagOnly(flags, names...)
+	return func() (*outbox.Message, error) {
+		if !slices.ContainsFunc(names, flags.Changed) {
+			return nil, nil
+		}
+		if flags.Changed("version") {
+			d.Version = (*int)(&version)
+		}
+		if flags.Changed("data") {
+			d.Data = append(json.RawMessage{}, input.Trim([]byte(data))...) // not nil
+		}
+		message, wrong := d.message(warn)
+		if len(wrong) > 0 {
+			return nil, cli.UsageErrorf("%s", problems(wrong, 0, messageFlag))
+		}
+		return &message, nil
+	}
+}

@@ -1,0 +1,172 @@
+package receive
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/rs/zerolog"
+	"github.com/spf13/cobra"
+
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/cmd/outbox/internal/database"
+	"github.com/outbox/outbox/cmd/outbox/internal/flagtype"
+	"github.com/outbox/outbox/cmd/outbox/internal/httpserve"
+	"github.com/outbox/outbox/cmd/outbox/internal/sinks"
+	"github.com/outbox/outbox/inbox"
+	"github.com/outbox/outbox/internal/pg/pgnames"
+	"github.com/outbox/outbox/sink"
+)
+
+const (
+	// receivedSchema is the first version of the schema that remembers received events.
+	receivedSchema = 15
+	// bodyTimeout bounds the reading of a request with events.
+	bodyTimeout = 30 * time.Second
+)
+
+// receiveFlags are the flags of `outbox receive`.
+type receiveFlags struct {
+	listen      string
+	from        string
+	secretFiles []string
+	maxBody     flagtype.ByteSize
+}
+
+func NewReceiveCommand(app *cli.App) *cobra.Command {
+	f := receiveFlags{maxBody: inbox.DefaultMaxBytes}
+	cmd := &cobra.Command{
+		Use:   "receive --listen [HOST]:PORT | --from URL",
+		Short: "Store the events of other services in this database",
+		Long: `Store the events of other services in events.outbox of this database, each once. There a worker handles them, with order,
+retries and dead letters. ` + "`outbox run`" + ` sends such events on only if you ask for them: --sink app=URL --sink-types 'app=*'.
+
+--listen takes what ` + "`outbox run --sink http://…`" + ` of another service sends. --from reads from a broker what such a
+service has sent there: give the address of its sink. A message that cannot be stored as an event becomes a dead letter.
+
+Without a secret, anybody who can reach the address can send events. So it must be one of this machine.`,
+		Example: `  outbox receive --listen 0.0.0.0:8080 --secret-file /run/secrets/webhook
+  outbox receive --listen :8080                       for this machine only
+  outbox receive --from 'nats://localhost:4222?group=billing'`,
+	}
+	flags := cmd.Flags()
+	flags.Func("listen", "take events over HTTP at this `host:port`. Without a host, only this machine can reach it", func(s string) (err error) {
+		f.listen, err = httpserve.ParseAddress(s)
+		return err
+	})
+	flags.StringVar(&f.from, "from", "", "take events from the broker at this `URL`")
+	flags.StringArrayVar(&f.secretFiles, "secret-file", nil, "a `file` with the secrets (whsec_…) with which senders sign, separated by white space. "+
+		"Required if others than this machine can reach the address")
+	flags.Var(&f.maxBody, "max-body", "the largest body of a request. A larger one becomes a dead letter at the sender")
+
+	var cfg inbox.Config
+	check := func(*cobra.Command, []string) (err error) {
+		cfg, err = f.secrets(app)
+		return errors.Join(err, f.check(app))
+	}
+	return database.OnDatabase(app, cmd, check, func(ctx context.Context, target *database.Target) error { return f.receive(ctx, app, target, cfg) })
+}
+
+func (f *receiveFlags) check(app *cli.App) error {
+	switch {
+	case f.listen == "" && f.from == "":
+		return cli.UsageErrorf("receive needs --listen, such as :8080, or --from with the address of a broker")
+	case f.listen == "" && len(f.secretFiles) > 0:
+		return cli.UsageErrorf("%s is only for --listen", app.FlagSource("secret-file"))
+	case f.listen != "" && len(f.secretFiles) == 0 && !httpserve.IsLoopback(f.listen):
+		return cli.UsageErrorf("others can reach %s: give --secret-file, or an address of this machine such as :8080", f.listen)
+	}
+	return nil
+}
+
+// secrets returns a configuration with the secrets.
+func (f *receiveFlags) secrets(app *cli.App) (cfg inbox.Config, err error) {
+	for _, name := range f.secretFiles {
+		if err := sinks.AddSecretFile(&cfg.SecretFiles, &cfg.Secrets, name); err != nil {
+			return cfg, cli.UsageErrorf("%s: %w", app.FlagSource("secret-file"), err)
+		}
+	}
+	return cfg, nil
+}
+
+// receive receives until ctx ends.
+func (f *receiveFlags) receive(ctx context.Context, app *cli.App, target *database.Target, cfg inbox.Config) error {
+	log := cli.NewLogger(app.Stderr, "info", "auto")
+	var source sink.Source
+	if f.from != "" {
+		var err error
+		source, err = sink.ParseSource(f.from, sink.SourceOptions{Database: target.Database(), Log: log, Schemes: sinks.BrokerSchemes})
+		if err != nil {
+			return cli.UsageErrorf("%s: %w", app.FlagSource("from"), err)
+		}
+	}
+	if err := target.WithOutbox(ctx, database.QueryTimeout, canReceive); err != nil {
+		return err
+	}
+	pool, err := receiverPool(ctx, target)
+	if err != nil {
+		return err
+	}
+	defer pool.Close()
+	cfg.DB = pool
+	cfg.MaxBytes = int64(f.maxBody)
+	cfg.Log = log
+	in, err := inbox.New(cfg)
+	if err != nil {
+		return cli.UsageError(err)
+	}
+	if f.listen != "" {
+		stop, err := f.serve(ctx, in, pool, len(f.secretFiles) > 0, log)
+		if err != nil {
+			return err
+		}
+		defer stop()
+	}
+	if source != nil {
+		log.Info().Stringer("from", source).Msg("receiving")
+		return in.Consume(ctx, source)
+	}
+	<-ctx.Done()
+	return nil
+}
+
+func (f *receiveFlags) serve(ctx context.Context, in http.Handler, pool *pgxpool.Pool, signed bool, log zerolog.Logger) (stop func(), err error) {
+	mux := http.NewServeMux()
+	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
+		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(bodyTimeout)) // the server's is for small requests
+		in.ServeHTTP(w, r)
+	})
+	mux.HandleFunc("GET /livez", func(http.ResponseWriter, *http.Request) {})
+	mux.Handle("GET /readyz", &databaseProbe{pool: pool})
+	bound, stop, err := httpserve.Start(ctx, f.listen, mux, log)
+	if err != nil {
+		return nil, fmt.Errorf("--listen: %w", err)
+	}
+	log.Info().Stringer("address", bound).Bool("signed", signed).Msg("receiving")
+	return stop, nil
+}
+
+// canReceive returns an error if the schema is from before there was an inbox.
+func canReceive(ctx context.Context, conn *pgx.Conn) error {
+	_, version, err := database.ReadSchema(ctx, database.Queries(conn))
+	if err == nil && version < receivedSchema {
+		err = fmt.Errorf("the outbox schema has version %d, and receiving needs %d: run `outbox migrate up`", version, receivedSchema)
+	}
+	return err
+}
+
+// receiverPool returns a small pool: the inbox stores many events at once.
+func receiverPool(ctx context.Context, target *database.Target) (*pgxpool.Pool, error) {
+	config := target.Config.Copy()
+	config.MaxConns = 2
+	config.MinConns = 0
+	config.MinIdleConns = 0
+	if config.ConnConfig.RuntimeParams["application_name"] == "" {
+		config.ConnConfig.RuntimeParams["application_name"] = pgnames.Application + "receive"
+	}
+	return pgxpool.NewWithConfig(ctx, config)
+}

@@ -1,0 +1,107 @@
+package retention
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/spf13/cobra"
+
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/audit"
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/cmd/outbox/internal/database"
+	"github.com/outbox/outbox/cmd/outbox/internal/flagtype"
+	"github.com/outbox/outbox/cmd/outbox/internal/screen"
+	"github.com/outbox/outbox/internal/lib/words"
+)
+
+func NewArchiveCommand(app *cli.App) *cobra.Command {
+	to := CopyFlag{app: app}
+	var requireAudit bool
+	o := admin.ArchiveOptions{Retention: admin.DefaultRetention}
+	cmd := &cobra.Command{
+		Use:   "archive",
+		Short: "Delete events that were published long ago",
+		Long: `Delete events that were published long ago. It never deletes pending, retrying or dead events.
+
+It deletes 1,000 events at a time and pauses in between, so the database has time for others. You can stop it at any
+time. Only one archive runs at a time; a second one does nothing and succeeds.
+
+It begins with the lowest id, and stops after about 10,000 events in a row that are too young.
+
+With --require-audit, it keeps events that have no copy in audit.events, and fails if there are any.
+
+It obeys two variables of the worker: OUTBOX_RETENTION sets --older-than, and OUTBOX_AUDIT sets --require-audit. A flag wins.`,
+		Example: `  outbox archive --dry-run
+  outbox archive --older-than 90d
+  outbox archive --to /var/backups/outbox.ndjson.gz    copy the events there first
+  0 4 * * *  outbox archive                            in a crontab that sets OUTBOX_DATABASE_URL`,
+	}
+	flags := cmd.Flags()
+	flags.Var((*flagtype.Duration)(&o.Retention), "older-than", "how long ago an event must have been published")
+	to.Add(cmd)
+	flags.BoolVar(&o.DryRun, "dry-run", false, "only say how many events it would delete")
+	flags.BoolVar(&requireAudit, "require-audit", false, "delete only events that have a copy in audit.events (outbox audit)")
+	cli.MarkFlagOnly(flags, "older-than", "dry-run", "require-audit")
+	cmd.PreRunE = func(*cobra.Command, []string) error {
+		byFlag := flags.Changed("older-than")
+		err := errors.Join(app.ReadWorkerVariable(flags, "older-than", "retention"), app.ReadWorkerVariable(flags, "require-audit", "audit"))
+		if err == nil && !byFlag && o.Retention < admin.DefaultRetention { // The variable may be meant only for a worker.
+			app.Warn(fmt.Sprintf("%s shortens the retention from %s to %s; --older-than overrides it",
+				cli.VariableName("retention"), words.Duration(admin.DefaultRetention), words.Duration(o.Retention)), nil)
+		}
+		return err
+	}
+	return database.OutboxCommand(app, cmd, func(ctx context.Context, conn *pgx.Conn) (err error) {
+		if requireAudit {
+			if err := audit.Check(ctx, conn, false, true); err != nil {
+				return err
+			}
+			o.Allow = audit.Recorded
+		}
+		if o.DryRun {
+			if err := to.Check(ctx, conn); err != nil {
+				return err
+			}
+		} else if to.Destination != "" {
+			o.Copy = to.Copy
+			defer func() { err = errors.Join(err, to.Close()) }()
+		}
+		done, err := admin.Archive(ctx, conn, o)
+		return reportArchive(ctx, app, done, o.DryRun, to.Destination, err)
+	})
+}
+
+// reportArchive says what an archive did. err is its error: what was done before it stays done.
+func reportArchive(ctx context.Context, app *cli.App, done admin.Archived, dryRun bool, to string, err error) error {
+	text := "deleted " + screen.Count(done.Events, "event")
+	if dryRun {
+		text = "would delete " + screen.Count(done.Events, "event")
+	}
+	busy := errors.Is(err, admin.ErrArchiving)
+	switch {
+	case busy && done.Events == 0:
+		text = "another archive is at work: nothing to do"
+		err = nil
+	case busy:
+		text = text + "; another archive goes on"
+		err = nil
+	case done.StoppedAt != nil:
+		text += fmt.Sprintf("; stopped at event %d, because the ones before it are too young", *done.StoppedAt)
+	case done.Events == 0:
+		err = cli.NothingChanged(ctx, err)
+	}
+	if done.Withheld > 0 { // an error, so that a cron job tells somebody
+		err = errors.Join(err, fmt.Errorf("did not delete %s without a copy in audit.events: run `outbox audit backfill`", screen.Count(done.Withheld, "event")))
+	}
+	switch {
+	case to == "-" && busy: // standard output is for the events
+		app.Warn(text, nil)
+		return err
+	case to == "-" || done.Events == 0 && err != nil:
+		return err
+	}
+	return errors.Join(err, app.Printf("%s\n", text))
+}

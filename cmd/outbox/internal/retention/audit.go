@@ -1,0 +1,78 @@
+package retention
+
+import (
+	"context"
+	"errors"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/spf13/cobra"
+
+	"github.com/outbox/outbox/audit"
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/cmd/outbox/internal/database"
+	"github.com/outbox/outbox/cmd/outbox/internal/screen"
+)
+
+func NewAuditCommand(app *cli.App) *cobra.Command {
+	create := &cobra.Command{
+		Use:     "create",
+		Short:   "Create the table audit.events, if it is missing",
+		Long:    "Create the table audit.events, if it is missing. docs/roles.md says which privileges a worker needs on it.",
+		Example: "  outbox audit create",
+	}
+	sql := &cobra.Command{
+		Use:     "sql",
+		Short:   "Print the SQL of audit.events, for another migration tool",
+		Example: "  outbox audit sql > db/migrations/0043_audit.sql",
+		Args:    cli.NoArguments,
+		RunE:    func(*cobra.Command, []string) error { return app.Printf("%s", audit.SQL()) },
+	}
+	return cli.ParentCommand(&cobra.Command{
+		Use:   "audit",
+		Short: "Keep a copy of every published event forever",
+		Long: `Keep a copy of every published event forever, in the table audit.events of the same database. A worker with --audit
+writes the copy in the transaction that marks the event as published.`,
+		Example: `  outbox audit create                  create the table, once
+  outbox run --audit --sink …          copy from now on
+  outbox audit backfill                copy the events that were published before
+  outbox archive --require-audit       delete old events that have a copy`,
+	}, database.OutboxCommand(app, create, func(ctx context.Context, conn *pgx.Conn) error {
+		made, err := audit.Create(ctx, conn)
+		switch {
+		case err != nil:
+			return err
+		case made:
+			return app.Printf("created audit.events\n")
+		}
+		return app.Printf("audit.events exists already\n")
+	}), newAuditBackfillCommand(app), sql)
+}
+
+func newAuditBackfillCommand(app *cli.App) *cobra.Command {
+	var dryRun bool
+	cmd := &cobra.Command{
+		Use:   "backfill",
+		Short: "Copy events that were published before you began to audit",
+		Long: `Copy published events that have no copy in audit.events. Start workers with --audit first, so that none is left out.
+
+It copies 1,000 events at a time and pauses in between. You can stop it at any time, and run it again.`,
+		Example: `  outbox audit backfill --dry-run
+  outbox audit backfill`,
+	}
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only say how many events it would copy")
+	cli.MarkFlagOnly(cmd.Flags(), "dry-run")
+	return database.OutboxCommand(app, cmd, func(ctx context.Context, conn *pgx.Conn) error {
+		if err := audit.Check(ctx, conn, !dryRun, true); err != nil {
+			return err
+		}
+		n, err := audit.Backfill(ctx, conn, audit.BackfillOptions{DryRun: dryRun})
+		did := "copied"
+		if dryRun {
+			did = "would copy"
+		}
+		if err != nil && n == 0 {
+			return err
+		}
+		return errors.Join(err, app.Printf("%s %s\n", did, screen.Count(n, "event")))
+	})
+}

@@ -1,0 +1,139 @@
+package retention
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/spf13/cobra"
+
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/cmd/outbox/internal/complete"
+	"github.com/outbox/outbox/cmd/outbox/internal/database"
+	"github.com/outbox/outbox/cmd/outbox/internal/screen"
+	"github.com/outbox/outbox/internal/lib/input"
+	"github.com/outbox/outbox/internal/lib/values"
+	"github.com/outbox/outbox/internal/lib/words"
+)
+
+const beyondErase = `Erase does not reach archive files, backups, logs, brokers, receivers,
+your own tables, or events of other aggregates.`
+
+// eraser is one call of `outbox erase`.
+type eraser struct {
+	app         *cli.App
+	aggregate   string
+	dryRun, yes bool
+}
+
+func NewEraseCommand(app *cli.App) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "erase --aggregate TYPE/ID",
+		Short: "Delete all data of one aggregate, such as a customer",
+		Long: `Delete all data of one aggregate: its events, delivered or not, its scheduled events, the refused messages that name it,
+their error texts, and their copies in the audit and in archive tables. The command shows the rows of each table and asks
+first. It keeps no copy. It records who has erased which aggregate id. Running workers drop the events that they have queued.
+
+` + beyondErase,
+		Example: `  outbox erase --aggregate customer/42 --dry-run
+  outbox erase --aggregate customer/42`,
+	}
+	e := &eraser{app: app}
+	flags := cmd.Flags()
+	flags.Func("aggregate", "the aggregate, as `TYPE/ID`, with its own key or its UUID", e.choose)
+	flags.BoolVar(&e.dryRun, "dry-run", false, "count the rows, and change nothing")
+	flags.BoolVarP(&e.yes, "yes", "y", false, "do not ask")
+	cli.MarkFlagOnly(flags, "aggregate", "dry-run", "yes")
+	complete.Flag(app, cmd, "aggregate", complete.AggregateTypes)
+	check := func(*cobra.Command, []string) error {
+		if e.aggregate == "" {
+			return cli.UsageErrorf("name one aggregate, such as --aggregate customer/42")
+		}
+		return nil
+	}
+	return database.OnDatabase(app, cmd, check, func(ctx context.Context, target *database.Target) error { return target.WithOutbox(ctx, 0, e.run) })
+}
+
+func (e *eraser) choose(name string) error {
+	if e.aggregate != "" && e.aggregate != name {
+		return errors.New("it is given twice: erase one aggregate at a time")
+	}
+	e.aggregate = name
+	var f admin.Filter
+	if f.SetAggregate(name) != nil || !f.AggregateID.Valid {
+		return fmt.Errorf("%s is not TYPE/ID, such as customer/42", cli.Quote(name))
+	}
+	return nil
+}
+
+func (e *eraser) run(ctx context.Context, conn *pgx.Conn) error {
+	if err := e.checkSpelling(ctx, conn); err != nil {
+		return err
+	}
+	if e.dryRun || !e.yes {
+		if sure, err := e.preview(ctx, conn); !sure {
+			return err
+		}
+	}
+	done, err := admin.Erase(ctx, conn, e.aggregate, admin.EraseOptions{By: cli.Operator()})
+	switch {
+	case err != nil && done.Rows() == 0:
+		return cli.NothingChanged(ctx, err)
+	case e.yes:
+		return errors.Join(err, e.report("erased", done))
+	}
+	return errors.Join(err, e.app.Printf("%s\n", e.summary("erased", done)))
+}
+
+// checkSpelling refuses a name that has no data and has white space or quotes around a part. The
+// command does not tidy the name itself: "42 " and "42" can be two customers.
+func (e *eraser) checkSpelling(ctx context.Context, conn *pgx.Conn) error {
+	parts := strings.Split(values.Bare(e.aggregate), "/")
+	for i, part := range parts {
+		parts[i] = values.Bare(string(input.Trim([]byte(part))))
+	}
+	tidy := strings.Join(parts, "/")
+	if tidy == e.aggregate {
+		return nil
+	}
+	if found, err := admin.Erase(ctx, conn, e.aggregate, admin.EraseOptions{DryRun: true}); err != nil || found.Rows() > 0 {
+		return nil // the erasure itself reports an error
+	}
+	return cli.UsageErrorf("found no data of %s, which has white space or quotes: did you mean %s?", cli.Quote(e.aggregate), cli.Quote(tidy))
+}
+
+// preview shows the counts, and reports whether a person wants to go on.
+func (e *eraser) preview(ctx context.Context, conn *pgx.Conn) (sure bool, err error) {
+	found, err := admin.Erase(ctx, conn, e.aggregate, admin.EraseOptions{DryRun: true})
+	if err != nil && !errors.Is(err, admin.ErrDataRemains) {
+		return false, cli.NothingChanged(ctx, err)
+	}
+	if unwritten := e.report("found", found); unwritten != nil || e.dryRun || found.Rows() == 0 {
+		return false, errors.Join(err, unwritten)
+	}
+	if !screen.IsTerminal(e.app.Stdin) {
+		return false, errors.New("confirm with --yes: nothing was changed")
+	}
+	if sure, err := e.app.Confirm(ctx, "Erase these rows for good, undelivered events too?"); !sure {
+		return false, errors.Join(err, e.app.Printf("nothing was changed\n"))
+	}
+	return true, nil
+}
+
+func (e *eraser) report(verb string, of admin.Erasure) error {
+	table := screen.Table{Columns: []screen.Column{{Title: "TABLE", Least: 24, Middle: true}, {Title: "ROWS", Right: true}, {Title: "PROBLEM", Least: 16}}}
+	for _, t := range of.Tables {
+		table.Rows = append(table.Rows, []screen.Cell{{Text: t.Name}, {Text: fmt.Sprint(t.Rows)}, {Text: t.Problem, Tone: screen.Bad}})
+	}
+	return e.app.Printf("%s\n%s\n%s\n", e.app.Screen().Table(table), e.summary(verb, of), beyondErase)
+}
+
+func (e *eraser) summary(verb string, of admin.Erasure) string {
+	if of.Rows() == 0 {
+		return "found no data of " + cli.Quote(e.aggregate)
+	}
+	return fmt.Sprintf("%s %s of %s", verb, screen.Count(of.Rows(), "row"), words.Clean(e.aggregate))
+}

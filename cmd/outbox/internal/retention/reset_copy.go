@@ -1,0 +1,111 @@
+package retention
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/spf13/cobra"
+
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/cmd/outbox/internal/database"
+	"github.com/outbox/outbox/cmd/outbox/internal/screen"
+	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/pause"
+	"github.com/outbox/outbox/internal/pg/errtext"
+	"github.com/outbox/outbox/internal/pg/pgsession"
+)
+
+// A session that has just been closed stays in pg_stat_activity for a moment.
+const (
+	looksForSessions = 5
+	betweenLooks     = 100 * time.Millisecond
+)
+
+func NewResetCopyCommand(app *cli.App) *cobra.Command {
+	var confirmed string
+	cmd := &cobra.Command{
+		Use:   "reset-copy --database-url URL --confirm DATABASE",
+		Short: "Make a copy of production safe for tests, by deleting its events",
+		Long: `Make a copy of production safe for tests. The command deletes all events, groups and subscribers of the copy, so that no
+worker, replay or retry can send an event of production. New events get public ids of their own. Scheduled events go too.
+The audit and the copies of discarded events stay. Run it as the owner of schema events.
+
+On production it would lose events. So it takes no address from a variable, and needs the database's name once more. It
+refuses while a worker or a publisher is connected. Without --confirm it only says where it would work.`,
+		Example: `  outbox reset-copy --database-url postgres://staging-db/billing
+  outbox reset-copy --database-url postgres://staging-db/billing --confirm billing`,
+	}
+	cmd.Flags().StringVar(&confirmed, "confirm", "", "the name of the `DATABASE`, to confirm that it is a copy")
+	cli.MarkFlagOnly(cmd.Flags(), "confirm")
+	check := func(cmd *cobra.Command, _ []string) error {
+		if !cmd.Flags().Changed("database-url") {
+			return cli.UsageErrorf("name the copy with --database-url: a variable may still lead to production")
+		}
+		return nil
+	}
+	database.OnDatabase(app, cmd, check, func(ctx context.Context, target *database.Target) error {
+		return target.WithOutbox(ctx, 0, func(ctx context.Context, conn *pgx.Conn) error {
+			name, err := unusedDatabase(ctx, database.Queries(conn))
+			if err != nil {
+				return cli.NothingChanged(ctx, err)
+			}
+			place := fmt.Sprintf("database %q at %s", name, errtext.Server(&conn.Config().Config))
+			if confirmed != name {
+				return cli.UsageErrorf("this would delete all events of %s: if that is the copy, give its name with --confirm; nothing was changed", place)
+			}
+			if err := resetCopy(ctx, conn); err != nil {
+				return err
+			}
+			return app.Printf("deleted all events, groups and subscribers of %s\ncheck that the sinks of its workers do not lead to production\n", place)
+		})
+	})
+	cmd.Flag("database-url").Usage = "the `URL` of the copy"
+	cli.MarkFlagOnly(cmd.Flags(), "database-url")
+	return cmd
+}
+
+// unusedDatabase returns the name of the database, or an error if it looks like production.
+func unusedDatabase(ctx context.Context, q *eventsdb.Queries) (string, error) {
+	for look := 1; ; look++ {
+		signs, err := q.SignsOfUse(ctx)
+		switch {
+		case err != nil:
+			return "", err
+		case signs.Subscribed:
+			return "", errors.New("logical replication still brings events into this database, so drop its subscription first")
+		case len(signs.Sessions) == 0:
+			return signs.Database, nil
+		case look == looksForSessions:
+			return "", fmt.Errorf("database %q may be production: it has %s that can publish or deliver events, such as %s",
+				signs.Database, screen.Count(len(signs.Sessions), "other session"), signs.Sessions[0])
+		}
+		if err := pause.For(ctx, betweenLooks); err != nil {
+			return "", err
+		}
+	}
+}
+
+// resetCopy deletes the events. Marking them would not do: --since and replays send published ones.
+func resetCopy(ctx context.Context, conn *pgx.Conn) error {
+	err := pgsession.Within(ctx, conn, pgsession.Writing, func(tx pgx.Tx) error {
+		q := eventsdb.New(tx)
+		if err := q.TuneOperation(ctx, database.QueryTimeout.Milliseconds()); err != nil {
+			return err
+		}
+		if err := q.EmptyOutbox(ctx); err != nil {
+			return err
+		}
+		if err := q.EmptyRoster(ctx); err != nil {
+			return err
+		}
+		return q.ChangeNamespace(ctx)
+	})
+	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && pg.Code == "0A000" { // feature_not_supported: a foreign key
+		return fmt.Errorf("%s Drop that foreign key in the copy first; nothing was changed", pg.Detail)
+	}
+	return err
+}

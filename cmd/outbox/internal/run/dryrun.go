@@ -1,0 +1,94 @@
+package run
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"syscall"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/cmd/outbox/internal/database"
+	"github.com/outbox/outbox/cmd/outbox/internal/sinks"
+	"github.com/outbox/outbox/sink"
+)
+
+// dryRun checks the last steps of a worker's start. It says what a run would do, and what it could
+// not check.
+func dryRun(ctx context.Context, app *cli.App, f *runFlags, target *database.Target, worker *outbox.Worker, opened []sinks.Named, traced bool) error {
+	gaps, err := checkAdminAddress(ctx, f.adminAddr)
+	if err != nil {
+		return err
+	}
+	err = worker.DryRun(ctx)
+	if err != nil {
+		return f.explain(err, target)
+	}
+	if traced {
+		gaps = append(gaps, "whether the collector takes traces")
+	}
+	if f.once {
+		gaps = append(gaps, "whether another worker of the group will be at work, which --once does not wait for")
+	}
+	sinksErr := reportSinks(ctx, app, target, opened)
+	return errors.Join(sinksErr, printGaps(app, "", gaps))
+}
+
+// wsaAddrInUse is EADDRINUSE on Windows.
+const wsaAddrInUse = syscall.Errno(10048)
+
+// checkAdminAddress listens at --admin-addr for a moment. An address that is in use is a gap and no
+// error, because a dry run may be made beside the worker that has it.
+func checkAdminAddress(ctx context.Context, address string) (gaps []string, err error) {
+	if address == "" {
+		return nil, nil
+	}
+	stop, err := serveEndpoints(ctx, address, http.NotFoundHandler(), zerolog.Nop())
+	switch {
+	case errors.Is(err, syscall.EADDRINUSE), errors.Is(err, wsaAddrInUse):
+		return []string{fmt.Sprintf("whether --admin-addr %s will be free: it is in use now, perhaps by a running worker", address)}, nil
+	case err != nil:
+		return nil, err
+	}
+	stop()
+	return nil, nil
+}
+
+// reportSinks connects to the brokers, and prints the state of each sink.
+func reportSinks(ctx context.Context, app *cli.App, target *database.Target, opened []sinks.Named) error {
+	failed := sinks.CheckSinks(ctx, opened, 10*time.Second)
+	var errs []error
+	for _, s := range opened {
+		state := "ready"
+		var gaps []string
+		switch to := s.Sink.(type) {
+		case *sink.Webhook:
+			state = "not checked"
+			gaps = []string{"whether the receiver answers and accepts the requests, because a dry run sends none"}
+		case sink.PartialChecker:
+			gaps = to.Unchecked()
+		}
+		if err := failed[s.Name]; err != nil {
+			state = "not ready"
+			errs = append(errs, fmt.Errorf("%s: %w", s.Name, err))
+		}
+		errs = append(errs, app.Printf("would deliver the events of database %s to %s (%s)\n", target.Database(), sinks.Describe([]sinks.Named{s}), state))
+		errs = append(errs, printGaps(app, "  ", gaps))
+	}
+	return errors.Join(errs...)
+}
+
+// printGaps prints a line for each condition that the dry run did not verify.
+func printGaps(app *cli.App, indent string, gaps []string) error {
+	for _, gap := range gaps {
+		err := app.Printf("%snot checked: %s\n", indent, gap)
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,144 @@
+package run
+
+import (
+	"context"
+	"errors"
+	"net/http"
+
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/spf13/cobra"
+
+	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/cmd/outbox/internal/database"
+	"github.com/outbox/outbox/cmd/outbox/internal/httpserve"
+	"github.com/outbox/outbox/cmd/outbox/internal/sinks"
+	"github.com/outbox/outbox/cmd/outbox/internal/telemetry"
+	"github.com/outbox/outbox/metrics"
+)
+
+func NewRunCommand(app *cli.App) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "run --sink [NAME=]stdout|discard|URL …",
+		Short: "Deliver events as they are committed",
+		Long: `Deliver events as they are committed: at least once, and in order per aggregate. The sink says where to:
+
+  stdout     print each event as a line of JSON (CloudEvents 1.0), and wait if the reader pauses
+  URL        post it to an http or https address. 2xx means delivered. 410, 413 and 422 mean that the receiver refuses the
+             event for good, which makes it a dead letter. 429 slows the sink down. Every other answer is retried
+  BROKER     give it to a broker: kafka://, nats://, amqp:// or redis://. ` + "`outbox sinks`" + ` lists their options
+  discard    do nothing, for measurements
+
+With several sinks, each makes its own progress: one that is away delays no other.
+
+You can run several replicas: they share the work, and each runs --concurrency handlers. All need the same sinks. A
+program with other sinks needs a --group of its own. To look at events without taking them, use ` + "`outbox tail`" + `.
+
+SIGINT, SIGTERM or SIGHUP stops the worker after the deliveries in progress. A second signal stops it at once.
+
+OTEL_EXPORTER_OTLP_ENDPOINT and the other variables of OpenTelemetry switch on traces.`,
+		Example: `  outbox run --sink stdout
+  outbox run --sink https://example.com/events --webhook-secret-file /run/secrets/webhook
+  outbox run --sink receipts=https://example.com/events --sink analytics=https://example.org/in
+  outbox run --sink stdout --database-url postgres://app@pgbouncer:6432/billing --listen-url postgres://app@db:5432/billing
+  outbox run --once --sink https://example.com/events
+  outbox run --group relay --sink kafka://broker:9092
+  OUTBOX_SINK=stdout OUTBOX_LOG_LEVEL=debug outbox run`,
+		Args: cli.NoArguments,
+	}
+	f := addRunFlags(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return runWorker(app, cmd, f) }
+	return cmd
+}
+
+func runWorker(app *cli.App, cmd *cobra.Command, f *runFlags) error {
+	target, addrErr := database.Resolve(app, cmd, &f.database)
+	config, configErr := workerConfig(app, cmd, f, target)
+	groupErr := f.setGroup(&config)
+	opened, sinkErr := sinks.OpenSinks(app, cmd, &f.sinks, f.sinkSettings(config, target))
+	how, tracesErr := telemetry.ReadConfig(app)
+	people, peopleErr := httpserve.ReadPasswords(f.console.PasswordFile)
+	if err := errors.Join(addrErr, configErr, groupErr, sinkErr, tracesErr, peopleErr); err != nil {
+		return err
+	}
+	defer sinks.CloseSinks(opened)
+	f.sinks.LogWarnings(config.Log)
+	var measured *metrics.Metrics
+	if f.adminAddr != "" {
+		measured = metrics.New()
+		config.Observer = measured.Observer()
+	}
+	worker, err := outbox.NewWorker(config)
+	if err != nil {
+		return cli.UsageError(err)
+	}
+	if err := f.sinks.Subscribe(worker, opened, config.HandlerTimeout); err != nil {
+		return err
+	}
+	stdout := sinks.FindStdout(opened)
+	if stdout != nil {
+		if err := endCutLine(app.Stdout); err != nil {
+			return err
+		}
+	}
+	spans, err := telemetry.OpenTraces(cmd.Context(), how, func(change string, err error) {
+		line := config.Log.Info()
+		if err != nil {
+			line = config.Log.Warn().Err(err)
+		}
+		line.Msg(change)
+	})
+	if err != nil {
+		return err
+	}
+	worker.Use(spans.Middleware())
+	var endpoints http.Handler
+	if f.adminAddr != "" {
+		console, closePool, err := httpserve.OpenConsole(cmd.Context(), target, &f.console, people, f.adminAddr, config.Log)
+		if err != nil {
+			return err
+		}
+		defer closePool()
+		endpoints = handleEndpoints(worker, measured, console)
+	}
+
+	// A dry run shares all steps above. Each step below needs its counterpart in dryRun.
+	if f.dryRun {
+		defer spans.Close()
+		return dryRun(cmd.Context(), app, f, target, worker, opened, spans != nil)
+	}
+	sinks.LogNotReady(cmd.Context(), opened, config.Log)
+	if endpoints != nil {
+		stopServing, err := serveEndpoints(cmd.Context(), f.adminAddr, endpoints, config.Log)
+		if err != nil {
+			return err
+		}
+		defer stopServing()
+	}
+	deliver := worker.Run
+	if f.once {
+		deliver = func(ctx context.Context) error { return drainOnce(ctx, worker, config.Log) }
+	}
+	err = work(cmd.Context(), worker, deliver, stdout, func() {
+		config.Log.Info().Str("version", cli.Version()).Str("sink", sinks.Describe(opened)).Bool("signed", sinks.AllSigned(opened)).
+			Str("server", target.Server()).Str("database", target.Database()).Bool("traces", spans != nil).Msg("ready")
+	})
+	spans.Close()
+	if err != nil {
+		return f.explain(err, target)
+	}
+	config.Log.Info().Msg("stopped")
+	return nil
+}
+
+// explain explains an error of the worker by the address that it is about.
+func (f *runFlags) explain(err error, target *database.Target) error {
+	main := target.Config.ConnConfig
+	connect, ok := errors.AsType[*pgconn.ConnectError](err)
+	if ok && f.listen != nil {
+		if c := connect.Config; c.Host != main.Host || c.Port != main.Port || c.User != main.User || c.Database != main.Database {
+			return f.listen.Explain(err)
+		}
+	}
+	return target.Explain(database.ExplainPrivilege(err, main.User))
+}

@@ -1,0 +1,136 @@
+package scheduled
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/spf13/cobra"
+
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/cmd/outbox/internal/database"
+	"github.com/outbox/outbox/cmd/outbox/internal/flagtype"
+	"github.com/outbox/outbox/cmd/outbox/internal/screen"
+	"github.com/outbox/outbox/cmd/outbox/internal/view"
+	"github.com/outbox/outbox/internal/lib/words"
+	storable "github.com/outbox/outbox/internal/pg/insert"
+)
+
+// mostScheduled bounds the memory of a list.
+const mostScheduled = 1_000_000
+
+func NewScheduledCommand(app *cli.App) *cobra.Command {
+	return cli.ParentCommand(&cobra.Command{
+		Use:   "scheduled",
+		Short: "List the events for later, or cancel them",
+		Example: `  outbox scheduled list
+  outbox scheduled cancel remind/17`,
+	}, newScheduledListCommand(app), newScheduledCancelCommand(app))
+}
+
+func newScheduledListCommand(app *cli.App) *cobra.Command {
+	filter := admin.ScheduledFilter{Limit: 100}
+	cmd := &cobra.Command{
+		Use:   "list",
+		Short: "List the scheduled events, the earliest first",
+		Example: `  outbox scheduled list --overdue
+  outbox scheduled list --key-prefix remind/ -o json`,
+	}
+	flags := cmd.Flags()
+	flags.BoolVar(&filter.Overdue, "overdue", false, "only events that should have been published")
+	flags.StringVar(&filter.KeyPrefix, "key-prefix", "", "only events whose key begins with `TEXT`")
+	flags.Var((*flagtype.PositiveInt)(&filter.Limit), "limit", "how many events to list")
+	cli.MarkFlagOnly(flags, "overdue", "key-prefix", "limit")
+	check := func(*cobra.Command, []string) error {
+		if filter.Limit < 1 || filter.Limit > mostScheduled {
+			return cli.UsageErrorf("--limit: %d is not between 1 and %d", filter.Limit, mostScheduled)
+		}
+		if err := storable.CheckText(filter.KeyPrefix); err != nil {
+			return cli.UsageErrorf("--key-prefix %v", err)
+		}
+		return nil
+	}
+	return view.Reporting(app, cmd, view.Options{Check: check, Wide: true, Watch: true, Read: func(ctx context.Context, conn *pgx.Conn) (view.Report, error) {
+		oneMore := filter
+		oneMore.Limit++
+		events, err := admin.ListScheduled(ctx, conn, oneMore)
+		return scheduledList{events[:min(len(events), filter.Limit)], len(events) > filter.Limit}, err
+	}})
+}
+
+// scheduledList is what `outbox scheduled list` shows.
+type scheduledList struct {
+	Events []admin.ScheduledEvent `json:"events"`
+	More   bool                   `json:"more"`
+}
+
+func (l scheduledList) Text(place screen.Screen) string {
+	if len(l.Events) == 0 && place.Width > 0 {
+		return "no events\n"
+	}
+	t := screen.Table{Columns: []screen.Column{
+		{Title: "KEY", Least: 16, Middle: true},
+		{Title: "DUE"},
+		{Title: "STATE"},
+		{Title: "TYPE", Least: 12, Middle: true, Spare: 1},
+		{Title: "AGGREGATE", Least: 12, Spare: 2},
+		{Title: "ERROR", Least: 12},
+	}}
+	for _, e := range l.Events {
+		state := screen.Cell{Text: "waiting"}
+		if e.Overdue {
+			state = screen.Cell{Text: "overdue", Tone: screen.Bad}
+		}
+		t.Rows = append(t.Rows, []screen.Cell{
+			{Text: e.Key}, {Text: screen.RFC3339(&e.DueAt)}, state, {Text: e.EventType}, {Text: e.AggregateType + "/" + cmp.Or(e.AggregateKey, e.AggregateID.String())}, {Text: e.LastError},
+		})
+	}
+	return place.Table(t)
+}
+
+func (l scheduledList) Footnote() string {
+	if l.More {
+		return "there are more: raise --limit, or give --key-prefix"
+	}
+	return ""
+}
+
+func newScheduledCancelCommand(app *cli.App) *cobra.Command {
+	var keys []string
+	check := func(_ *cobra.Command, args []string) error {
+		keys = args
+		if len(keys) == 0 {
+			return cli.UsageErrorf("give the KEY of an event: `outbox scheduled list` shows them")
+		}
+		for _, key := range keys {
+			if err := storable.CheckType(key); err != nil {
+				return cli.UsageErrorf("key %.40q %v", key, err)
+			}
+		}
+		return nil
+	}
+	return database.OnDatabase(app, &cobra.Command{
+		Use:     "cancel KEY...",
+		Short:   "Delete scheduled events, so that they are never published",
+		Long:    "Delete scheduled events, so that they are never published. If a key has no event, the command cancels the others and fails.",
+		Example: "  outbox scheduled cancel remind/17",
+		Args:    cobra.ArbitraryArgs,
+	}, check, func(ctx context.Context, target *database.Target) error {
+		return target.WithOutbox(ctx, 0, func(ctx context.Context, conn *pgx.Conn) error {
+			cancelled, err := admin.CancelScheduled(ctx, conn, keys...)
+			if err != nil {
+				return err
+			}
+			done := "cancelled " + words.Events(int64(len(cancelled)), "event")
+			keys = slices.DeleteFunc(keys, func(key string) bool { return slices.Contains(cancelled, key) })
+			if len(keys) > 0 {
+				return fmt.Errorf("%s; unknown, or published already: %s", done, words.Clean(strings.Join(keys, ", ")))
+			}
+			return app.Printf("%s\n", done)
+		})
+	})
+}

@@ -1,0 +1,39 @@
+package sinks
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/outbox/outbox/sink"
+)
+
+// CheckSinks connects to brokers. It returns an error for each that would not take events now.
+func CheckSinks(ctx context.Context, sinks []Named, patience time.Duration) map[string]error {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	answers := make([]error, len(sinks))
+	var group sync.WaitGroup
+	for i, s := range sinks {
+		if broker, ok := s.Sink.(sink.Checker); ok {
+			group.Go(func() { answers[i] = broker.Check(ctx) })
+		}
+	}
+	group.Wait()
+	failed := make(map[string]error)
+	for i, err := range answers {
+		if err != nil {
+			failed[sinks[i].Name] = err
+		}
+	}
+	return failed
+}
+
+// LogNotReady logs which brokers are not ready. The worker starts all the same: their events wait.
+func LogNotReady(ctx context.Context, sinks []Named, log zerolog.Logger) {
+	for name, err := range CheckSinks(ctx, sinks, 2*time.Second) {
+		log.Warn().Str("subscriber", name).Err(err).Msg("sink_not_ready")
+	}
+}

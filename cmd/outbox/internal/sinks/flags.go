@@ -1,0 +1,91 @@
+package sinks
+
+import (
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/rs/zerolog"
+	"github.com/spf13/cobra"
+
+	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/cmd/outbox/internal/flagtype"
+	"github.com/outbox/outbox/sink"
+	"github.com/outbox/outbox/sink/message"
+)
+
+// SinkFlagValues holds the flags of `outbox run` that configure sinks.
+type SinkFlagValues struct {
+	sinks       []string // the values of --sink
+	own         perSink
+	source      string
+	webhook     sink.WebhookConfig // the settings common to all webhooks
+	format      *flagtype.Choice   // --webhook-format
+	secretFiles []string
+}
+
+// AddSinkFlags adds --sink and the per-sink flags, such as --sink-types.
+func (f *SinkFlagValues) AddSinkFlags(cmd *cobra.Command) {
+	f.own = make(perSink)
+	flags := cmd.Flags()
+	flags.Func("sink", "where events go: stdout, discard, or the `URL` of a receiver or broker; required. "+
+		"Repeat it for several, with a name for each: receipts=https://…", func(s string) error {
+		f.sinks = append(f.sinks, splitSinks(s)...)
+		return nil
+	})
+	f.own.add(cmd)
+}
+
+// AddMessageFlags adds --source and the flags common to all webhooks.
+func (f *SinkFlagValues) AddMessageFlags(cmd *cobra.Command) {
+	flags := cmd.Flags()
+	flags.StringVar(&f.source, "source", "", "the CloudEvents source of every event, a `URI` or path (default /outbox/<database>)")
+	flags.Func("webhook-header", "an additional `header`, such as 'X-Api-Key: …'. 'X-Api-Key: @FILE' takes the value from a file. Repeat it for several", func(s string) error {
+		return addHeaders(&f.webhook, s)
+	})
+	flags.Func("webhook-token-file", "a `file` with a bearer token. It is read for each request, so a new token works at once", func(name string) error {
+		return setTokenFile(&f.webhook, name)
+	})
+	f.format = flagtype.AddChoice(cmd, "webhook-format", "", message.Format.Default, message.Format.Help, message.Formats...)
+	flags.StringArrayVar(&f.webhook.Secrets, "webhook-secret", nil, "sign requests with this `secret` (whsec_…). Repeat it while receivers change theirs. "+
+		"Other users of the machine can see flags: a variable or a file is safer")
+	flags.StringArrayVar(&f.secretFiles, "webhook-secret-file", nil, "a `file` with such secrets, separated by white space. It is read for each request")
+	flags.Func("webhook-permanent", "HTTP `statuses` that make a dead letter at once, such as 400,410,422, or none (default 410,413,422)", func(s string) (err error) {
+		f.webhook.Permanent, err = parseStatuses(s)
+		return err
+	})
+}
+
+// LogWarnings logs flag values that are valid but probably not intended.
+func (f *SinkFlagValues) LogWarnings(log zerolog.Logger) { f.own.warn(log) }
+
+// Subscribe subscribes each sink to its event types. timeout is --handler-timeout.
+func (f *SinkFlagValues) Subscribe(worker *outbox.Worker, sinks []Named, timeout time.Duration) error {
+	for _, s := range sinks {
+		if err := f.own[s.Name].subscribe(worker, s, timeout); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Fingerprint returns the value for [outbox.Config.Setup], so that only replicas with the same
+// sinks share the work.
+func (f *SinkFlagValues) Fingerprint() string { return withoutPasswords(f.sinks) }
+
+// withoutPasswords returns the addresses of sinks with their options, since those can name a topic.
+// A password may change while replicas are replaced.
+func withoutPasswords(sinks []string) string {
+	var list []string
+	for _, spec := range sinks {
+		name, address := splitSink(spec)
+		if u, err := url.Parse(address); err == nil {
+			u.User = nil
+			address = u.String()
+		}
+		list = append(list, name+"="+address)
+	}
+	slices.Sort(list)
+	return strings.Join(list, " ")
+}

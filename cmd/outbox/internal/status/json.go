@@ -1,0 +1,80 @@
+package status
+
+import (
+	"encoding/json"
+	"strings"
+	"time"
+
+	"github.com/outbox/outbox/admin"
+)
+
+// ProblemJSON is a problem for programs.
+type ProblemJSON struct {
+	Kind         admin.ProblemKind `json:"kind"`
+	Title        string            `json:"title"`
+	Text         string            `json:"text"`
+	Group        string            `json:"group"`
+	Subscriber   string            `json:"subscriber"`
+	Events       int64             `json:"events"`
+	Holds        int64             `json:"holds"`
+	HoldsAtLeast bool              `json:"holds_at_least"`
+	Do           string            `json:"do"`
+	Remedies     []admin.Remedy    `json:"remedies"`
+}
+
+func (s *statusReport) problemsJSON() []ProblemJSON {
+	problems := []ProblemJSON{}
+	for _, p := range s.Problems {
+		remedies := s.remedies(p)
+		problems = append(problems, ProblemJSON{
+			Kind: p.Kind, Title: p.Title, Text: p.Text, Group: p.Group, Subscriber: p.Subscriber,
+			Events: p.Events, Holds: p.Holds, HoldsAtLeast: p.HoldsAtLeast,
+			Do: remedies[0].Command, Remedies: remedies,
+		})
+	}
+	return problems
+}
+
+// MarshalJSON writes what programs ask for.
+func (s *statusReport) MarshalJSON() ([]byte, error) {
+	type object map[string]any
+	subscribers := []object{}
+	for _, of := range s.Subscribers {
+		state, _ := of.State(s.At)
+		state = strings.Replace(state, "unavailable since", "away since", 1) // Scripts match this text.
+		subscribers = append(subscribers, object{
+			"group": of.Group, "state": state, "lacks": of.Lacks.N, "lacks_at_least": of.Lacks.AtLeast, "missing": of.Missing, "started": of.Started,
+			"name": of.Name, "paused_at": of.PausedAt, "away_since": of.AwaySince, "failing": of.Failing, "dead": of.Dead, "waiting": of.Waiting, "behind_since": of.BehindSince,
+			"calls_a_minute": of.Calls.All.Now(), "failed_a_minute": of.Calls.Failed.Now(), "p95_ms": float64(of.Took95) / float64(time.Millisecond),
+		})
+	}
+	return json.Marshal(struct {
+		Verdict       admin.Verdict `json:"verdict"`
+		Headline      string        `json:"headline"`
+		Summary       string        `json:"summary"`
+		Problems      []ProblemJSON `json:"problems"`
+		Pending       int64         `json:"pending"`
+		Held          int64         `json:"held"`
+		Retrying      int64         `json:"retrying"`
+		Dead          int64         `json:"dead"`
+		OldestAt      *time.Time    `json:"oldest_at"`
+		NextRetryAt   *time.Time    `json:"next_retry_at"`
+		Published     float64       `json:"published_a_minute"`
+		Subscribers   []object      `json:"subscribers"`
+		Groups        []GroupJSON   `json:"groups"`
+		Workers       admin.Workers `json:"workers"`
+		Server        string        `json:"server"`
+		Database      string        `json:"database"`
+		Standby       bool          `json:"standby"`
+		SchemaVersion int           `json:"schema_version"`
+		SchemaNeeded  int           `json:"schema_needed"`
+		Notify        string        `json:"notify"`
+		Scheduled     int64         `json:"scheduled"`
+		Overdue       int64         `json:"scheduled_overdue"`
+		DeprecatedJSON
+	}{
+		s.Verdict, s.Headline, s.Summary, s.problemsJSON(), s.Pending, s.Held, s.Retrying, s.Dead, s.OldestAt, s.NextRetry, s.Rates.Published.Now(),
+		subscribers, groupsJSON(s.Overview), s.Workers, s.server, s.Database, s.Standby, s.SchemaVersion, s.SchemaNeeded, s.Notify,
+		s.Scheduled.Events.N, s.Scheduled.Overdue.N, s.deprecated,
+	})
+}

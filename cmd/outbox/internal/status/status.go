@@ -1,0 +1,195 @@
+package status
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/spf13/cobra"
+
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/cmd/outbox/internal/screen"
+	"github.com/outbox/outbox/cmd/outbox/internal/view"
+	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/pg/errtext"
+	"github.com/outbox/outbox/internal/pg/pgnames"
+)
+
+func NewStatusCommand(app *cli.App) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "status",
+		Short: "Is it healthy, and if not, what to do?",
+		Long: `Say whether the outbox is healthy. Problems come first, each with what it holds up and the command that helps. Then follow
+the undelivered events, the groups, the subscribers, and the workers.
+
+  pending   on its way
+  held      waits for an earlier event of its aggregate, which failed
+  retrying  failed, and will be tried again
+  dead      failed for good, and stays until somebody acts
+
+LAG counts the events that a subscriber or group has yet to get. A count with a + has stopped at its bound. PID is the worker's
+process on its HOST, and SESSION is PostgreSQL's. If a table is locked against reads, the command names the holder and exits with 1.`,
+		Example: `  outbox status
+  outbox status --watch
+  outbox status -o json | jq .pending`,
+	}
+	return view.Reporting(app, cmd, view.Options{Watch: true, ReportsLocks: true, Read: func(ctx context.Context, conn *pgx.Conn) (view.Report, error) {
+		o, err := admin.Look(ctx, conn)
+		if lock, locked := admin.ProblemOf(err); locked {
+			return newLockedStatus(lock), nil
+		}
+		s := &statusReport{Overview: o, server: errtext.Server(&conn.Config().Config)}
+		if err == nil && cmd.Flag("output").Value.String() == "json" {
+			err = s.deprecated.read(ctx, conn, o)
+		}
+		return s, err
+	}})
+}
+
+// statusReport is what `outbox status` shows.
+type statusReport struct {
+	*admin.Overview
+	server     string
+	deprecated DeprecatedJSON
+}
+
+var verdictTones = map[admin.Verdict]screen.Tone{admin.Well: screen.Well, admin.Warn: screen.Waits, admin.Bad: screen.Bad}
+
+func (s *statusReport) Text(place screen.Screen) string {
+	var b strings.Builder
+	b.WriteString(s.verdictText(place))
+	paragraph := func(indent int, text string) { b.WriteString(wrapParagraph(place, indent, text)) }
+	b.WriteString("\n" + place.Table(s.counts()))
+	if of := s.Scheduled; of.Events.N > 0 {
+		b.WriteString("\n")
+		paragraph(0, of.Events.Of("event")+" scheduled; the first is due "+screen.Until(s.At, &of.FirstDue)+".")
+	}
+	if s.Grouped() {
+		b.WriteString("\n" + place.Table(groupTable(s.Overview)))
+	}
+	if len(s.Subscribers) > 0 {
+		b.WriteString("\n" + place.Table(s.subscribers()))
+	}
+	if len(s.Workers.Owners)+len(s.Workers.StandingBy) > 0 {
+		b.WriteString("\n" + place.Table(s.workers()))
+	}
+	b.WriteString("\n")
+	paragraph(0, s.place())
+	paragraph(0, admin.Unchecked)
+	return b.String()
+}
+
+// verdictText has the headline, and the problems with their remedies.
+func (s *statusReport) verdictText(place screen.Screen) string {
+	var b strings.Builder
+	b.WriteString(place.Paint(verdictTones[s.Verdict], s.Headline) + "\n")
+	width := cmp.Or(place.Width, 1<<20)
+	paragraph := func(indent int, text string) { b.WriteString(wrapParagraph(place, indent, text)) }
+	paragraph(0, s.Summary)
+	if s.Verdict == admin.Bad && s.Workers.BlockedBy == nil && len(s.Groups) == 0 && s.Headline == "Nobody delivers" { // no program has run yet
+		b.WriteString("    " + place.Paint(screen.Bold, "outbox run --sink URL") + "\n")
+	}
+	for _, p := range s.Problems {
+		b.WriteString("\n" + place.Paint(screen.Bold, screen.Cut(words.Clean(p.Title), width, true)) + "\n")
+		paragraph(2, p.Text)
+		for _, e := range p.Errors {
+			times := ""
+			if len(p.Errors) > 1 {
+				times = words.Count(e.Events) + " × "
+			}
+			b.WriteString(screen.Cut("  "+times+words.Clean(errtext.Answer(e.Text)), width, false) + "\n")
+		}
+		if p.Holds > 0 || p.HoldsAtLeast {
+			paragraph(2, "Holds up "+p.HoldsNumber().String()+" "+p.HoldsWhat+".")
+		}
+		for _, r := range s.remedies(p) {
+			if r.When != "" {
+				paragraph(2, r.When+":")
+			}
+			b.WriteString("    " + place.Paint(screen.Bold, words.Clean(r.Command)) + "\n")
+		}
+	}
+	return b.String()
+}
+
+func wrapParagraph(place screen.Screen, indent int, text string) string {
+	const most = 600 // columns; the name of an event can have 2,000 characters
+	text = words.Clean(text)
+	if place.Width > 0 {
+		text = screen.Cut(text, most, true)
+	}
+	return screen.HangingIndent(strings.Repeat(" ", indent), text, cmp.Or(place.Width, 1<<20))
+}
+
+func (s *statusReport) counts() screen.Table {
+	next := ""
+	oldest := ""
+	if s.NextRetry != nil {
+		next = screen.Until(s.At, s.NextRetry)
+	}
+	if s.OldestAt != nil {
+		oldest = screen.Short(max(0, s.At.Sub(*s.OldestAt)))
+	}
+	return screen.Table{
+		Columns: []screen.Column{{Title: "PENDING"}, {Title: "HELD"}, {Title: "RETRYING"}, {Title: "NEXT"}, {Title: "DEAD"}, {Title: "OLDEST"}, {Title: "PUBLISHED/MIN"}},
+		Rows: [][]screen.Cell{{
+			countCell(s.Number(admin.Pending), screen.Plain), countCell(s.Number(admin.Held), screen.Waits), countCell(s.Number(admin.Retrying), screen.Waits),
+			{Text: next},
+			countCell(s.Number(admin.Dead), screen.Bad),
+			{Text: oldest},
+			{Text: words.Count(int64(s.Rates.Published.Now()))},
+		}},
+	}
+}
+
+// countCell is a count, in a tone unless it is zero.
+func countCell(n admin.Number, tone screen.Tone) screen.Cell {
+	if n.N == 0 {
+		tone = screen.Plain
+	}
+	return screen.Cell{Text: n.String(), Tone: tone}
+}
+
+func (s *statusReport) subscribers() screen.Table {
+	t := screen.Table{Columns: []screen.Column{
+		{Title: "SUBSCRIBER", Least: 12, Middle: true}, {Title: "STATE"}, {Title: "LAG", Right: true}, {Title: "CALLS/MIN", Right: true, Spare: 1}, {Title: "FAILED/MIN", Right: true, Spare: 2}, {Title: "P95", Right: true, Spare: 3},
+	}}
+	for _, of := range s.Subscribers {
+		state, verdict := of.State(s.At)
+		took := ""
+		if of.Took95 > 0 {
+			took = screen.Short(of.Took95)
+		}
+		t.Rows = append(t.Rows, []screen.Cell{
+			{Text: of.Name}, {Text: state, Tone: verdictTones[verdict]}, {Text: of.Lacks.String()}, {Text: words.Count(int64(of.Calls.All.Now()))}, {Text: words.Count(int64(of.Calls.Failed.Now()))}, {Text: took},
+		})
+	}
+	return t
+}
+
+// place says which database this is, and how it is set up.
+func (s *statusReport) place() string {
+	parts := []string{s.Database + " at " + s.server, "notifications " + s.Notify}
+	switch {
+	case s.SchemaVersion < s.SchemaNeeded:
+		parts = append(parts, fmt.Sprintf("schema %d, and this build needs %d: run `outbox migrate up`", s.SchemaVersion, s.SchemaNeeded))
+	case s.SchemaVersion > s.SchemaNeeded:
+		parts = append(parts, fmt.Sprintf("schema %d, and this build knows %d: use a newer outbox", s.SchemaVersion, s.SchemaNeeded))
+	default:
+		parts = append(parts, fmt.Sprintf("schema %d", s.SchemaVersion))
+	}
+	if !s.Scheduled.Readable && s.SchemaVersion >= s.SchemaNeeded {
+		parts = append(parts, "cannot read events.outbox_scheduled")
+	}
+	if slices.ContainsFunc(s.Workers.Owners, func(o admin.Owner) bool { return pgnames.Pooled(o.Application) }) {
+		parts = append(parts, "pooled workers poll")
+	}
+	if s.Workers.Standbys > 0 {
+		parts = append(parts, words.Events(s.Workers.Standbys, "worker")+" standing by")
+	}
+	return strings.Join(parts, "; ")
+}

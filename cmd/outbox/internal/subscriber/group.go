@@ -1,0 +1,137 @@
+package subscriber
+
+import (
+	"cmp"
+	"context"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/spf13/cobra"
+
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/cmd/outbox/internal/complete"
+	"github.com/outbox/outbox/cmd/outbox/internal/database"
+	"github.com/outbox/outbox/cmd/outbox/internal/status"
+	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/internal/lib/words"
+)
+
+func NewGroupCommand(app *cli.App) *cobra.Command {
+	return cli.ParentCommand(&cobra.Command{
+		Use:   "group",
+		Short: "List the worker programs of the outbox, rename one, or remove it",
+		Long: `List the groups of the outbox, rename one, or remove it. A group is one worker program with its replicas. A program
+without --group is the unnamed group, which is written ''.`,
+		Example: `  outbox group list
+  outbox group rename '' billing
+  outbox group forget search`,
+	}, status.NewGroupListCommand(app), newGroupRenameCommand(app), newGroupForgetCommand(app), newForgetStandbyCommand(app))
+}
+
+func newGroupRenameCommand(app *cli.App) *cobra.Command {
+	return onGroups(app, &cobra.Command{
+		Use:   "rename GROUP NEW-NAME",
+		Short: "Give a group another name, or a name to the unnamed group",
+		Long: `Give a group another name. Its subscribers go on where they were, with their retries, dead letters and pauses. Stop the
+group's workers before, and start them with the new --group afterwards. The unnamed group is written ''.`,
+		Example: `  outbox group rename '' billing
+  outbox group rename billing invoices`,
+	}, func(ctx context.Context, conn *pgx.Conn, names []string) error {
+		subscribers, err := admin.RenameGroup(ctx, conn, names[0], names[1])
+		if err != nil {
+			return err
+		}
+		how := "with --group " + names[1]
+		if names[1] == "" {
+			how = "without --group"
+		}
+		return app.Printf("the subscribers are now %s\nstart their workers %s\n", words.Clean(strings.Join(subscribers, ", ")), how)
+	})
+}
+
+func newGroupForgetCommand(app *cli.App) *cobra.Command {
+	var yes bool
+	cmd := onGroups(app, &cobra.Command{
+		Use:   "forget GROUP",
+		Short: "Remove a group that has stopped for good",
+		Long: `Remove a group that has stopped for good, with its subscribers, all that they have yet to get, and their dead letters. The
+events themselves stay, and the archive can delete them again. The unnamed group is written ''.`,
+		Example: `  outbox group forget search`,
+	}, func(ctx context.Context, conn *pgx.Conn, names []string) error {
+		who := "group " + cmp.Or(names[0], "''")
+		all, err := database.Queries(conn).GroupsToChange(ctx)
+		if err != nil {
+			return err
+		}
+		for _, g := range all {
+			onlyPoller := g.HasPoller && len(g.Subscribers) == 1 // retiring it gives up no event
+			if g.Name == names[0] && !yes && !onlyPoller {
+				if sure, err := confirmLoss(ctx, app, conn, who, eventsdb.LossOfParams{Names: g.Subscribers, WholeGroup: true}); !sure {
+					return err
+				}
+			}
+		}
+		if err := admin.ForgetGroup(ctx, conn, names[0]); err != nil {
+			return err
+		}
+		return app.Printf("removed %s\n", who)
+	})
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
+	cli.MarkFlagOnly(cmd.Flags(), "yes")
+	return cmd
+}
+
+func newForgetStandbyCommand(app *cli.App) *cobra.Command {
+	return onGroups(app, &cobra.Command{
+		Use:   "forget-standby GROUP",
+		Short: "Stop keeping events for a release that was rolled back",
+		Long: `Stop keeping events for a release that was rolled back. A replica that stands by records the types and subscribers that
+it adds, and their events wait until such a replica takes over. After this command, a later release with those
+subscriptions does not get the earlier events. They stay in the table, for ` + "`outbox subscriber replay`" + `. The group's workers
+can keep running. The unnamed group is written ''.`,
+		Example: `  outbox group forget-standby billing`,
+	}, func(ctx context.Context, conn *pgx.Conn, names []string) error {
+		ended, err := admin.ForgetStandby(ctx, conn, names[0])
+		if err != nil {
+			return err
+		}
+		if len(ended) == 0 {
+			return app.Printf("no events wait for a standby of group %s\n", cmp.Or(names[0], "''"))
+		}
+		for _, awaited := range ended {
+			subscription := words.Clean(awaited.Subscriber + " to " + strings.Join(awaited.Types, ", "))
+			err = app.Printf("forgot the subscription of %s, with %s\n", subscription, awaited.Events.Of("event"))
+			if err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// onGroups makes cmd take as many names of groups as its usage shows.
+func onGroups(app *cli.App, cmd *cobra.Command, do func(ctx context.Context, conn *pgx.Conn, names []string) error) *cobra.Command {
+	cmd.Args = cobra.ArbitraryArgs
+	cmd.ValidArgsFunction = complete.FirstArgument(app, complete.Groups)
+	var names []string
+	check := func(cmd *cobra.Command, args []string) error {
+		if wanted := strings.Fields(cmd.Use)[1:]; len(args) != len(wanted) {
+			return cli.UsageErrorf("give %s, with '' for the unnamed group: see `%s --help`", strings.Join(wanted, " and "), cmd.CommandPath())
+		}
+		for _, name := range args {
+			if cli.MayBeSecret(name) {
+				return cli.UsageErrorf("an address is no name for a group: use --database-url")
+			}
+			if err := groups.CheckName(name); err != nil {
+				return cli.UsageError(err)
+			}
+		}
+		names = args
+		return nil
+	}
+	return database.OnDatabase(app, cmd, check, func(ctx context.Context, target *database.Target) error {
+		return target.WithOutbox(ctx, 0, func(ctx context.Context, conn *pgx.Conn) error { return do(ctx, conn, names) })
+	})
+}

@@ -1,0 +1,215 @@
+package subscriber
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/spf13/cobra"
+
+	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/cmd/outbox/internal/complete"
+	"github.com/outbox/outbox/cmd/outbox/internal/database"
+	"github.com/outbox/outbox/cmd/outbox/internal/flagtype"
+	"github.com/outbox/outbox/cmd/outbox/internal/screen"
+	"github.com/outbox/outbox/cmd/outbox/internal/status"
+	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/lib/words"
+)
+
+func NewPauseCommand(app *cli.App) *cobra.Command {
+	return onSubscriber(app, &cobra.Command{
+		Use:   "pause SUBSCRIBER",
+		Short: "Keep events from a subscriber until it is resumed",
+		Long: `Keep events from a subscriber, such as a sink, until ` + "`outbox resume`" + `. Its events wait and lose no attempt. Other
+subscribers go on. All replicas obey, also after a restart.`,
+		Example: `  outbox pause analytics
+  outbox status                 which subscribers are paused`,
+	}, func(ctx context.Context, conn *pgx.Conn, name, _ string) error {
+		since, err := admin.Pause(ctx, conn, name, admin.Order{By: cli.Operator()})
+		if err != nil {
+			return err
+		}
+		return app.Printf("%s has been paused since %s. To end the pause: `%s`\n", words.Clean(name), screen.DateTime(&since), status.ResumeCommandLine(name))
+	})
+}
+
+func NewResumeCommand(app *cli.App) *cobra.Command {
+	return onSubscriber(app, &cobra.Command{
+		Use:   "resume SUBSCRIBER",
+		Short: "Send events to a paused subscriber again",
+		Long: `Send events to a paused subscriber again. Everything that waits for it goes out at once, also what failed and waits for
+its next attempt.`,
+		Example: `  outbox resume analytics`,
+	}, func(ctx context.Context, conn *pgx.Conn, name, _ string) error {
+		if err := admin.Resume(ctx, conn, name, admin.Order{By: cli.Operator()}); err != nil {
+			return err
+		}
+		return app.Printf("%s gets events again\n", words.Clean(name))
+	})
+}
+
+func NewSubscriberCommand(app *cli.App) *cobra.Command {
+	return cli.ParentCommand(&cobra.Command{
+		Use:   "subscriber",
+		Short: "Replay events to a subscriber, rename it, or remove it",
+		Long:  `Replay events to a subscriber, such as a sink, rename it, or remove it. ` + "`outbox status`" + ` shows which ones are behind.`,
+		Example: `  outbox subscriber replay analytics --since 7d
+  outbox subscriber rename analytics reports
+  outbox subscriber forget analytics`,
+	}, newReplayCommand(app), newRenameCommand(app), newForgetCommand(app))
+}
+
+func newReplayCommand(app *cli.App) *cobra.Command {
+	var since flagtype.PastTime
+	var dryRun bool
+	cmd := onSubscriber(app, &cobra.Command{
+		Use:   "replay SUBSCRIBER --since TIME",
+		Short: "Send published events to a subscriber once more",
+		Long: `Send published events to a subscriber once more, in order per aggregate. So a new subscriber gets the past. Other
+subscribers go on. Dead letters stay as they are. Archived events are gone. A handler does its work again, also one
+with ` + "`outbox.TypedTx`" + `.
+
+Events that are published meanwhile can come before the others, and then come again.`,
+		Example: `  outbox subscriber replay analytics --since 7d --dry-run
+  outbox subscriber replay analytics --since 7d
+  outbox subscriber replay analytics --since 2026-12-01`,
+	}, func(ctx context.Context, conn *pgx.Conn, name, _ string) error {
+		done, err := replay(ctx, app, conn, name, admin.ReplayOptions{Since: since.Time, DryRun: dryRun, By: cli.Operator()})
+		if err != nil && done.Events == 0 {
+			return err
+		}
+		verb := "gets"
+		if dryRun {
+			verb = "would get"
+		}
+		return errors.Join(err, app.Printf("%s %s %s of %s again\n", name, verb, screen.Count(done.Events, "event"), screen.Count(done.Aggregates, "aggregate")))
+	})
+	cmd.PreRunE = func(*cobra.Command, []string) error {
+		if since.IsZero() {
+			return cli.UsageErrorf("say from when on: --since 7d, or --since 2026-12-01")
+		}
+		return nil
+	}
+	cmd.Flags().Var(&since, "since", "from when on: so long ago (12h, 7d), or a date or time (2026-12-01, 2026-12-01T08:00:00Z)")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only say how many events there are")
+	cli.MarkFlagOnly(cmd.Flags(), "since", "dry-run")
+	return cmd
+}
+
+// replay shows on a terminal how far [admin.Replay] is.
+func replay(ctx context.Context, app *cli.App, conn *pgx.Conn, name string, o admin.ReplayOptions) (admin.Replayed, error) {
+	if !screen.IsTerminal(app.Stderr) {
+		return admin.Replay(ctx, conn, name, o)
+	}
+	const clearLine = "\r\x1b[K"
+	fmt.Fprint(app.Stderr, "looking for the events")
+	defer fmt.Fprint(app.Stderr, clearLine)
+	return admin.ReplayWithProgress(ctx, conn, name, o, func(done, all admin.Replayed) {
+		fmt.Fprintf(app.Stderr, "%squeued %d %% of %s", clearLine, 100*done.Events/all.Events, screen.Count(all.Events, "event"))
+	})
+}
+
+func newRenameCommand(app *cli.App) *cobra.Command {
+	return onSubscriber(app, &cobra.Command{
+		Use:   "rename SUBSCRIBER NEW-NAME",
+		Short: "Give a subscriber another name",
+		Long: `Give a subscriber another name. It goes on where it was, with its dead letters. Stop the workers of its group before, and
+start them with the new name afterwards. If they have run with the new name already, the events since then come again.`,
+		Example: `  outbox subscriber rename analytics reports
+  outbox subscriber rename mail/receipts mail/invoices`,
+	}, func(ctx context.Context, conn *pgx.Conn, name, newName string) error {
+		if err := admin.Rename(ctx, conn, name, newName); err != nil {
+			return err
+		}
+		return app.Printf("%s is now %s\n", name, newName)
+	})
+}
+
+func newForgetCommand(app *cli.App) *cobra.Command {
+	var yes bool
+	cmd := onSubscriber(app, &cobra.Command{
+		Use:   "forget SUBSCRIBER",
+		Short: "Remove a subscriber that no worker has any more",
+		Long: `Remove a subscriber that no worker has any more, with all that it has yet to get, and its dead letters. The events
+themselves stay, and the archive can delete them again.
+
+The subscriber own-poller stands for the poller of an adopted table. Forget it after that poller has stopped and the group
+that replaces it has started. Named groups then set published_at. The poller's dead letters stay.`,
+		Example: `  outbox subscriber forget analytics
+  outbox subscriber forget own-poller`,
+	}, func(ctx context.Context, conn *pgx.Conn, name, _ string) error {
+		all, err := database.Queries(conn).GroupsToChange(ctx)
+		if err != nil {
+			return err
+		}
+		if name == admin.OwnPoller && slices.ContainsFunc(all, func(g eventsdb.GroupsToChangeRow) bool { return g.HasPoller }) {
+			return retirePoller(ctx, app, conn)
+		}
+		if !yes {
+			if sure, err := confirmLoss(ctx, app, conn, name, eventsdb.LossOfParams{Names: []string{name}}); !sure {
+				return err
+			}
+		}
+		if err := admin.Forget(ctx, conn, name); err != nil {
+			return err
+		}
+		return app.Printf("removed %s\n", name)
+	})
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
+	cli.MarkFlagOnly(cmd.Flags(), "yes")
+	return cmd
+}
+
+// retirePoller asks no question, because the poller's events and dead letters are kept.
+func retirePoller(ctx context.Context, app *cli.App, conn *pgx.Conn) error {
+	err := admin.Forget(ctx, conn, admin.OwnPoller)
+	if err != nil {
+		return err
+	}
+	return app.Printf("retired your own poller: workers set published_at from now on, so do not start the poller again\n")
+}
+
+// confirmLoss reports whether subscribers may be removed: they lack nothing, or a person agrees.
+func confirmLoss(ctx context.Context, app *cli.App, conn *pgx.Conn, who string, of eventsdb.LossOfParams) (bool, error) {
+	lost, err := database.Queries(conn).LossOf(ctx, of)
+	if err != nil || lost.Events+lost.Dead == 0 {
+		return err == nil, err
+	}
+	loss := fmt.Sprintf("%s has yet to get %s, and has %s", who, screen.Count(lost.Events, "event"), screen.Count(lost.Dead, "dead letter"))
+	if !screen.IsTerminal(app.Stdin) {
+		return false, fmt.Errorf("%s: confirm with --yes that it never gets them; nothing was changed", loss)
+	}
+	if sure, err := app.Confirm(ctx, loss+". Remove it all the same?"); !sure {
+		return false, errors.Join(err, app.Printf("nothing was changed\n"))
+	}
+	return true, nil
+}
+
+// onSubscriber makes cmd do something to one subscriber. Its usage says whether it takes a second
+// name.
+func onSubscriber(app *cli.App, cmd *cobra.Command, do func(ctx context.Context, conn *pgx.Conn, name, second string) error) *cobra.Command {
+	cmd.Args = cobra.ArbitraryArgs
+	cmd.ValidArgsFunction = complete.FirstArgument(app, complete.Subscribers)
+	names := []string{"", ""}
+	wanted := "give the name of one subscriber"
+	if strings.Contains(cmd.Use, "NEW-NAME") {
+		wanted = "give the name of a subscriber, and the new one"
+	}
+	check := func(cmd *cobra.Command, args []string) error {
+		if len(args) != 1+strings.Count(cmd.Use, "NEW-NAME") || slices.Contains(args, "") {
+			return cli.UsageErrorf("%s: see `%s --help`", wanted, cmd.CommandPath())
+		}
+		copy(names, args)
+		return nil
+	}
+	return database.OnDatabase(app, cmd, check, func(ctx context.Context, target *database.Target) error {
+		return target.WithOutbox(ctx, 0, func(ctx context.Context, conn *pgx.Conn) error {
+			return target.Explain(database.ExplainPrivilege(do(ctx, conn, names[0], names[1]), conn.Config().User))
+		})
+	})
+}

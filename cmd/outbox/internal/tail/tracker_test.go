@@ -1,0 +1,97 @@
+package tail
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/outbox/outbox/admin"
+)
+
+func TestFollowing(t *testing.T) {
+	t.Parallel()
+	start := time.Date(2026, 12, 17, 3, 14, 0, 0, time.UTC)
+	row := func(state admin.State, failures int, text string) admin.Event {
+		return admin.Event{ID: 1, State: state, OccurredAt: start, RetryCount: failures, LastError: text}
+	}
+	lacks := func(state admin.State, failures int, text string) admin.Event {
+		return admin.Event{ID: 1, State: state, PublishedAt: &start, LackedBy: []admin.Lack{{Subscriber: "crm", State: state, RetryCount: failures, LastError: text}}}
+	}
+	type look struct {
+		after time.Duration
+		rows  []admin.Event
+		want  string // the new lines; those of an event that was shown before begin with +
+	}
+	for name, tt := range map[string]struct {
+		old   bool
+		looks []look
+	}{
+		"one line if the outcome comes soon": {false, []look{
+			{0, []admin.Event{row(admin.Pending, 0, "")}, ""},
+			{tailInterval, []admin.Event{row(admin.Published, 0, "")}, "published"},
+		}},
+		"two if it comes later": {false, []look{
+			{0, []admin.Event{row(admin.Pending, 0, "")}, ""},
+			{outcomePatience, []admin.Event{row(admin.Pending, 0, "")}, "pending"},
+			{time.Minute, []admin.Event{row(admin.Pending, 0, "")}, ""},
+			{time.Hour, []admin.Event{row(admin.Published, 0, "")}, "+published"},
+		}},
+		"one for each failure": {false, []look{
+			{0, []admin.Event{row(admin.Retrying, 1, "503")}, "retrying 503"},
+			{time.Second, []admin.Event{row(admin.Retrying, 1, "503")}, ""},
+			{time.Minute, []admin.Event{row(admin.Retrying, 2, "503")}, "+retrying 503"},
+			{time.Hour, []admin.Event{row(admin.Dead, 10, "422")}, "+dead 422"},
+		}},
+		"one for a subscriber that fails, and one when it has the event": {false, []look{
+			{0, []admin.Event{lacks(admin.Waiting, 0, "")}, ""},
+			{outcomePatience, []admin.Event{lacks(admin.Waiting, 0, "")}, "crm waiting"},
+			{time.Second, []admin.Event{lacks(admin.Retrying, 1, "503")}, "+crm retrying 503"},
+			{time.Minute, []admin.Event{row(admin.Published, 0, "")}, "+published after 1m0s"},
+		}},
+		"of an old event only what changes": {true, []look{
+			{0, []admin.Event{row(admin.Retrying, 3, "503")}, ""},
+			{time.Second, []admin.Event{row(admin.Retrying, 4, "503")}, "+retrying 503"},
+		}},
+		"none of an event that is gone": {false, []look{{0, nil, ""}}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := make(following)
+			f.add([]int64{1}, tt.old, start)
+			for i, l := range tt.looks {
+				var lines []string
+				for _, s := range f.see([]int64{1}, l.rows, start.Add(l.after), outcomePatience, func(sight) bool { return true }) {
+					line := strings.TrimSpace(fmt.Sprintf("%s %s %s", s.whose(), s.row.State, s.row.LastError))
+					if s.row.State == admin.Published && s.row.PublishedAt != nil {
+						line += fmt.Sprint(" after ", s.row.PublishedAt.Sub(start))
+					}
+					if !s.at.IsZero() {
+						line = "+" + line
+					}
+					lines = append(lines, line)
+				}
+				if got := strings.Join(lines, "; "); got != l.want {
+					t.Errorf("look %d: %q, want %q", i, got, l.want)
+				}
+			}
+			if last := tt.looks[len(tt.looks)-1].rows; (last == nil || last[0].State == admin.Published) && len(f) > 0 {
+				t.Error("it is still followed")
+			}
+		})
+	}
+	t.Run("forgets the oldest that were shown", func(t *testing.T) {
+		t.Parallel()
+		f := make(following)
+		for id := range int64(mostFollowed + 10) {
+			f.add([]int64{id}, false, start)
+			f[id].said[""] = "pending"
+		}
+		f[0].said = nil // not shown yet
+		f.forget()
+		if ids := f.due(start); len(ids) != mostFollowed || !slices.Equal(ids[:2], []int64{0, 11}) {
+			t.Errorf("%d, from %v", len(ids), ids[:2])
+		}
+	})
+}

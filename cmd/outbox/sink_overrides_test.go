@@ -1,0 +1,135 @@
+package main
+
+import (
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/internal/lib/signature"
+	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/sink/cloudevent"
+)
+
+func TestSettingsPerSink(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	write := func(name, text string) string {
+		name = filepath.Join(dir, "the "+name)
+		if err := os.WriteFile(name, []byte("\ufeff"+text+"\r\n"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return name
+	}
+	seen := newOutput()
+	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		facts := slices.Concat([]string{r.URL.Path}, r.Header["Content-Type"], r.Header["Authorization"], r.Header["X-Common"], r.Header["X-Own"])
+		for _, secret := range []string{"whsec_comm", "whsec_own1", "whsec_own2"} {
+			if keys, _ := signature.Parse([]string{secret}); keys.Verify(r.Header, body) == nil {
+				facts = append(facts, secret)
+			}
+		}
+		_, _ = io.WriteString(seen, strings.Join(facts, " ")+"\n")
+	}))
+	defer server.Close()
+	db := pgtest.Database(t)
+	r := startWorker(t, db, "--sink", "own="+server.URL+"/own", "--sink", "plain="+server.URL+"/plain", "--sink", server.URL+"/bare",
+		"--webhook-secret", "whsec_comm", "--webhook-header", "X-Common: c", "--webhook-token-file", write("common token", "ct"),
+		"--sink-secret-file", "own="+write("secret", "whsec_own1"), "--sink-secret", "webhook=none",
+		"--sink-token-file", "own="+write("token", "t1")+" webhook=none",
+		"--sink-header", "own=X-Own: @"+write("key", "k1")+"\nwebhook=none",
+		"--sink-format", "webhook=structured", "--sink-types", "own=Inv*,*Paid")
+	requests := 0
+	expect := func(own string) {
+		t.Helper()
+		insert(t, db, 1)
+		requests += 3
+		got := slices.Sorted(slices.Values(strings.Split(seen.waitFor(t, lines(requests)), "\n")[requests-3 : requests]))
+		want := []string{"/bare " + cloudevent.ContentType, "/own application/json " + own, "/plain application/json Bearer ct c whsec_comm"}
+		if !slices.Equal(got, want) {
+			t.Fatalf("got  %q\nwant %q", got, want)
+		}
+	}
+	expect("Bearer t1 k1 whsec_own1")
+
+	write("secret", "whsec_own2")
+	write("token", "t2")
+	key := write("key", "k2")
+	expect("Bearer t2 k2 whsec_own2")
+
+	write("secret", "")
+	if err := os.Remove(key); err != nil {
+		t.Fatal(err)
+	}
+	expect("Bearer t2 k2 whsec_own2")
+	expect("Bearer t2 k2 whsec_own2")
+	if n := strings.Count(r.stderr.String(), "secret_file_unusable"); n != 2 {
+		t.Errorf("%d warnings of two files: %s", n, r.stderr)
+	}
+}
+
+func TestWrongSettingsPerSink(t *testing.T) {
+	t.Parallel()
+	for flag, want := range map[string]string{
+		"--sink-rate=a=20":                 `"20" is not a rate`,
+		"--sink-rate=20/s":                 "is not the name of a sink and its rate",
+		"--sink-rate=b=20/s":               `there is no sink "b", only a, discard`,
+		"--sink-concurrency=a=0":           "is not a whole number",
+		"--sink-types=a=A,":                "an event type is empty",
+		"--sink-format=a=xml":              "is not one of binary, structured",
+		"--sink-format=discard=binary":     "is only for an http:// or https:// sink",
+		"--sink-secret=":                   "is not the name of a sink and its secret",
+		"--sink-secret=whsec_sesame":       "is not the name of a sink and its secret",
+		"--sink-secret=whsec_sesame==":     "there is no sink of that name",
+		"--sink-secret=a=sesame":           `must be "whsec_"`,
+		"--sink-header=X-Key: sesame":      "is not the name of a sink and its header",
+		"--sink-header=a=X: 1 b=X: sesame": "there is no sink of that name",
+		"--sink-token-file=a=sesame":       "no such file",
+	} {
+		o := execute(t, "", nil, "run", "--database-url", "postgres://127.0.0.1:1/d", "--sink", "a=http://127.0.0.1:1 discard", flag)
+		o.fails(t, cli.ExitUsage, want)
+		if strings.Contains(o.stderr, "sesame") {
+			t.Errorf("%s shows the secret: %s", flag, o.stderr)
+		}
+	}
+}
+
+func TestAggregateKeyPerSink(t *testing.T) {
+	t.Parallel()
+	seen := newOutput()
+	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		if r.Header.Get("Ce-Aggregatekey") == "ord_9s6XK" || strings.Contains(string(body), `"aggregatekey":"ord_9s6XK"`) {
+			_, _ = io.WriteString(seen, r.URL.Path+"\n")
+		}
+	}))
+	defer server.Close()
+	db := pgtest.Database(t)
+	execSQL(t, db, "SELECT events.publish('order', 'ord_9s6XK', 'OrderPaid')")
+	args := []string{"run", "--once", "--sink", "stdout", "--sink-format", "b=structured d=structured", "--sink-aggregate-key", "b=true c=false d=false stdout=false"}
+	for _, name := range []string{"a", "b", "c", "d"} {
+		args = append(args, "--sink", name+"="+server.URL+"/"+name)
+	}
+	o := outboxOn(t, db, args...)
+	if o.code != cli.ExitOK || !strings.Contains(o.stdout, "OrderPaid") || strings.Contains(o.stdout, "ord_9s6XK") {
+		t.Errorf("%+v", o)
+	}
+	if got := slices.Sorted(strings.FieldsSeq(seen.String())); !slices.Equal(got, []string{"/a", "/b"}) {
+		t.Errorf("%s got the key, want /a and /b", got)
+	}
+	outboxOn(t, db, "run", "--sink", "stdout", "--sink-aggregate-key", "stdout=hashed").fails(t, cli.ExitUsage, `"hashed" is not true or false`)
+	outboxOn(t, db, "run", "--sink", "stdout", "--sink-aggregate-key", "other=false").fails(t, cli.ExitUsage, `there is no sink "other"`)
+}
+
+func TestWrongListsForEachSink(t *testing.T) {
+	t.Parallel()
+	for types, want := range map[string]string{"a=A B": "put a comma", "a=A,b=B": "put a space"} {
+		execute(t, "", nil, "run", "--sink", "a=discard,b=discard", "--sink-types", types).fails(t, cli.ExitUsage, want)
+	}
+}
