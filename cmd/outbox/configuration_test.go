@@ -74,7 +74,7 @@ func configurationTable(t *testing.T) string {
 		name := config.Field(i).Name
 		fields[strings.ToLower(name)] = name
 	}
-	run.NewRunCommand(&cli.App{}).Flags().VisitAll(func(f *pflag.Flag) {
+	run.NewCommand(&cli.App{}).Flags().VisitAll(func(f *pflag.Flag) {
 		name := strings.ReplaceAll(f.Name, "-", "")
 		_, meaning := pflag.UnquoteUsage(f)
 		if !slices.Contains([]string{"", "false", "[]"}, f.DefValue) {

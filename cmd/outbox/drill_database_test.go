@@ -123,7 +123,7 @@ func leakConnections(t *testing.T, url string, n int) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(func() { database.CloseConn(t.Context(), conn) })
+		t.Cleanup(func() { database.Close(t.Context(), conn) })
 	}
 }
 
@@ -185,7 +185,7 @@ func TestDrillInvalidIndex(t *testing.T) {
 			advises(t, d.db, "status", "!invalid", "!locked") // A build that is under way is no incident.
 			d.db.Exec(t, "SELECT pg_cancel_backend($1)", pid)
 			building.Wait()
-			database.CloseConn(t.Context(), report)
+			database.Close(t.Context(), report)
 			v := d.observe(says{all: []string{tt.index}})
 
 			d.follow(d.remedies(v, admin.ProblemInvalidIndex)[0].Command)

@@ -125,7 +125,7 @@ func TestDrillFullPool(t *testing.T) {
 	cause := []string{fmt.Sprint("is locked by session ", holder.PgConn().PID()), "!pool_max_conns"}
 	d.observe(says{all: cause, ready: cause})
 	mountedSays(cause...)
-	database.CloseConn(t.Context(), holder)
+	database.Close(t.Context(), holder)
 
 	for _, conn := range held {
 		conn.Release()

@@ -333,7 +333,7 @@ func TestEnvironment(t *testing.T) {
 	read := func(t *testing.T, environment map[string]string, args ...string) (*pflag.FlagSet, *cli.App) {
 		t.Helper()
 		app := &cli.App{Env: environment}
-		cmd := run.NewRunCommand(app)
+		cmd := run.NewCommand(app)
 		if err := cmd.ParseFlags(args); err != nil {
 			t.Fatal(err)
 		}

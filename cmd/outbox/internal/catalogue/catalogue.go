@@ -20,8 +20,8 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
-func NewCatalogueCommand(app *cli.App) *cobra.Command {
-	var db database.DatabaseFlags
+func NewCommand(app *cli.App) *cobra.Command {
+	var db database.Flags
 	var check bool
 	cmd := &cobra.Command{
 		Use:   "catalogue [FILE …]",

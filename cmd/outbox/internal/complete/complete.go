@@ -35,7 +35,7 @@ func Arguments(app *cli.App, find Lookup) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, begun string) (found []cobra.Completion, _ cobra.ShellCompDirective) {
 		const directive = cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveKeepOrder
 		_ = app.ReadEnvironment(cmd) // cobra does not, while it completes
-		target, err := database.Resolve(app, cmd, &database.DatabaseFlags{URL: cmd.Flag("database-url").Value.String()})
+		target, err := database.Resolve(app, cmd, &database.Flags{URL: cmd.Flag("database-url").Value.String()})
 		if err != nil {
 			return nil, directive
 		}
@@ -45,7 +45,7 @@ func Arguments(app *cli.App, find Lookup) cobra.CompletionFunc {
 		if err != nil {
 			return nil, directive
 		}
-		defer database.CloseConn(ctx, conn)
+		defer database.Close(ctx, conn)
 		err = pgsession.Within(ctx, conn, pgsession.Reading, func(tx pgx.Tx) (err error) {
 			found, err = find(ctx, tx)
 			return err

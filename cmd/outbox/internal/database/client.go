@@ -64,7 +64,7 @@ func (l *Client) Do(ctx context.Context, limit time.Duration, do func(context.Co
 
 func (l *Client) Close(ctx context.Context) {
 	if l.conn != nil {
-		CloseConn(ctx, l.conn)
+		Close(ctx, l.conn)
 	}
 }
 
@@ -77,7 +77,7 @@ func (target *Target) FindLock(ctx context.Context) (*incident.Incident, error) 
 	if err != nil {
 		return nil, err
 	}
-	defer CloseConn(ctx, conn)
+	defer Close(ctx, conn)
 	return incident.FindLock(ctx, Queries(conn), incident.Workers{})
 }
 

@@ -12,10 +12,10 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/flagtype"
 )
 
-// OnDatabase makes cmd work on a database. check looks at the arguments and flags first, so that
+// Command makes cmd work on a database. check looks at the arguments and flags first, so that
 // the user sees every mistake at once. A nil check is for commands without arguments.
-func OnDatabase(app *cli.App, cmd *cobra.Command, check cobra.PositionalArgs, do func(context.Context, *Target) error) *cobra.Command {
-	var db DatabaseFlags
+func Command(app *cli.App, cmd *cobra.Command, check cobra.PositionalArgs, do func(context.Context, *Target) error) *cobra.Command {
+	var db Flags
 	db.Add(cmd)
 	if cmd.Args == nil {
 		cmd.Args = cli.NoArguments
@@ -35,16 +35,16 @@ func OnDatabase(app *cli.App, cmd *cobra.Command, check cobra.PositionalArgs, do
 
 // OutboxCommand makes cmd change an outbox, however long that takes. It has no arguments.
 func OutboxCommand(app *cli.App, cmd *cobra.Command, do func(context.Context, *pgx.Conn) error) *cobra.Command {
-	return OnDatabase(app, cmd, nil, func(ctx context.Context, target *Target) error { return target.WithOutbox(ctx, 0, do) })
+	return Command(app, cmd, nil, func(ctx context.Context, target *Target) error { return target.WithOutbox(ctx, 0, do) })
 }
 
-// DatabaseFlags are the flags of every command that needs the database.
-type DatabaseFlags struct {
+// Flags are the flags of every command that needs the database.
+type Flags struct {
 	URL            string
 	connectTimeout flagtype.Duration
 }
 
-func (d *DatabaseFlags) Add(cmd *cobra.Command) {
+func (d *Flags) Add(cmd *cobra.Command) {
 	d.connectTimeout = flagtype.Duration(outbox.DefaultConnectTimeout)
 	cmd.Flags().SortFlags = false
 	cmd.Flags().StringVar(&d.URL, "database-url", "", "the database's `URL`, postgres://user:password@host/name, or host=… dbname=…. "+

@@ -44,7 +44,7 @@ type Target struct {
 var ErrNoURL = cli.UsageErrorf("no database given: set --database-url, DATABASE_URL, or PGHOST, PGDATABASE and so on")
 
 // address finds the database: by the flag, OUTBOX_DATABASE_URL, DATABASE_URL or PG*, in this order.
-func Resolve(app *cli.App, cmd *cobra.Command, flags *DatabaseFlags) (*Target, error) {
+func Resolve(app *cli.App, cmd *cobra.Command, flags *Flags) (*Target, error) {
 	url := flags.URL
 	source := app.FlagSource("database-url")
 	env := app.Env
@@ -130,7 +130,7 @@ func (target *Target) ConnectDirect(ctx context.Context, main *pgx.Conn, role st
 		return nil, err
 	}
 	if err := pgsession.CheckDirect(ctx, main, conn); err != nil {
-		CloseConn(ctx, conn)
+		Close(ctx, conn)
 		return nil, err
 	}
 	return conn, nil
@@ -139,7 +139,7 @@ func (target *Target) ConnectDirect(ctx context.Context, main *pgx.Conn, role st
 // Queries runs statements with our settings, which a connection through a pooler lacks.
 func Queries(conn *pgx.Conn) *eventsdb.Queries { return eventsdb.New(pgsession.Statements(conn)) }
 
-func CloseConn(ctx context.Context, conn *pgx.Conn) {
+func Close(ctx context.Context, conn *pgx.Conn) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*time.Second)
 	defer cancel()
 	_ = conn.Close(ctx) // the work is done

@@ -37,7 +37,7 @@ func TestAddressPrecedence(t *testing.T) {
 			t.Parallel()
 			app := &cli.App{Env: tt.environment}
 			cmd := &cobra.Command{Use: "x"}
-			var db DatabaseFlags
+			var db Flags
 			db.Add(cmd)
 			if err := cmd.ParseFlags(tt.args); err != nil {
 				t.Fatal(err)

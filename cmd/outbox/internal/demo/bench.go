@@ -32,7 +32,7 @@ const (
 
 // benchFlags are the flags of `outbox bench`.
 type benchFlags struct {
-	database database.DatabaseFlags
+	database database.Flags
 	budget   flagtype.Duration
 	html     string
 	output   *flagtype.Choice

@@ -18,7 +18,7 @@ import (
 	"github.com/outbox/outbox/internal/demo"
 )
 
-func NewDemoCommand(app *cli.App) *cobra.Command {
+func NewCommand(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "demo",
 		Short: "See it work, in a temporary database",

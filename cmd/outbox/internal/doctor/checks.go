@@ -176,7 +176,7 @@ func (e *Examination) echo(ctx context.Context) (took time.Duration, err error) 
 	if err != nil {
 		return 0, err
 	}
-	defer database.CloseConn(ctx, listener)
+	defer database.Close(ctx, listener)
 	if _, err := listener.Exec(ctx, "LISTEN "+pgnames.DoctorChannel); err != nil {
 		return 0, err
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 )
 
-func NewDoctorCommand(app *cli.App) *cobra.Command {
+func NewCommand(app *cli.App) *cobra.Command {
 	var listenURL string
 	var pooled bool
 	cmd := &cobra.Command{
@@ -36,7 +36,7 @@ It changes nothing. It sends one notification, on a channel of its own.`,
 		}
 		return err
 	}
-	return database.OnDatabase(app, cmd, check, func(ctx context.Context, target *database.Target) error {
+	return database.Command(app, cmd, check, func(ctx context.Context, target *database.Target) error {
 		if direct == nil {
 			direct = target
 		}

@@ -88,7 +88,7 @@ func (e *Examination) Run(ctx context.Context, checks []Check) {
 		return
 	}
 	e.use(conn)
-	defer func() { database.CloseConn(ctx, e.Conn) }()
+	defer func() { database.Close(ctx, e.Conn) }()
 	e.server, err = e.q.DoctorServer(ctx)
 	if err != nil {
 		e.add("database", ResultProblem, "", "%s", cli.ErrorLine(ctx, e.main.Explain(err)))

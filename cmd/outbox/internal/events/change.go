@@ -88,7 +88,7 @@ func changing(app *cli.App, cmd *cobra.Command, s *selection, c change) *cobra.C
 		}
 		return c.do(ctx, conn, s)
 	}
-	return database.OnDatabase(app, cmd, check, func(ctx context.Context, target *database.Target) error {
+	return database.Command(app, cmd, check, func(ctx context.Context, target *database.Target) error {
 		return target.WithOutbox(ctx, 0, func(ctx context.Context, conn *pgx.Conn) error {
 			done, err := change(ctx, conn)
 			switch {

@@ -10,7 +10,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/flagtype"
 )
 
-func NewEventsCommand(app *cli.App) *cobra.Command {
+func NewCommand(app *cli.App) *cobra.Command {
 	return cli.ParentCommand(&cobra.Command{
 		Use:        "events",
 		SuggestFor: []string{"show", "retry", "discard", "resend", "pass"},

@@ -62,7 +62,7 @@ On a terminal the lines fit its width. In a pipe, and with -o wide, they have ev
 		return err
 	})
 	cli.MarkFlagOnly(flags, "limit", "newest", "after")
-	return view.Reporting(app, cmd, view.Options{
+	return view.Command(app, cmd, view.Options{
 		Wide: true, Watch: true,
 		Check: func(*cobra.Command, []string) error {
 			filter.State = admin.State(chosen.Value)

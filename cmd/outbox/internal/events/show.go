@@ -25,7 +25,7 @@ import (
 func newShowCommand(app *cli.App) *cobra.Command {
 	var id int64
 	var public string // the id that receivers see, if that was given
-	return view.Reporting(app, &cobra.Command{
+	return view.Command(app, &cobra.Command{
 		Use:   "show ID",
 		Short: "Show one event: what happened to it, what waits for it, and its payload",
 		Example: `  outbox events show 4711

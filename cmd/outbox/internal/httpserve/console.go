@@ -66,7 +66,7 @@ It only shows, unless you add --console-actions. Without a password file, only t
 		}
 		return err
 	}
-	return database.OnDatabase(app, cmd, check, func(ctx context.Context, target *database.Target) error {
+	return database.Command(app, cmd, check, func(ctx context.Context, target *database.Target) error {
 		err := target.WithOutbox(ctx, database.QueryTimeout, func(context.Context, *pgx.Conn) error { return nil })
 		if err != nil {
 			return err

@@ -17,7 +17,7 @@ import (
 	"github.com/outbox/outbox/migrations"
 )
 
-func NewMigrateCommand(app *cli.App) *cobra.Command {
+func NewCommand(app *cli.App) *cobra.Command {
 	return cli.ParentCommand(&cobra.Command{
 		Use:   "migrate",
 		Short: "Create, update and show the schema",
@@ -30,7 +30,7 @@ func NewMigrateCommand(app *cli.App) *cobra.Command {
 }
 
 func newMigrateUpCommand(app *cli.App) *cobra.Command {
-	return database.OnDatabase(app, &cobra.Command{
+	return database.Command(app, &cobra.Command{
 		Use:   "up",
 		Short: "Create the schema, update it, or repair it",
 		Long: `Apply the migrations that are missing, and repair triggers, indexes, constraints and the like. Publishers and workers
@@ -98,7 +98,7 @@ groups or missing subscribers, and version 17 while events are scheduled. Stop t
 		}
 		return nil
 	}
-	return database.OnDatabase(app, cmd, check, func(ctx context.Context, target *database.Target) error {
+	return database.Command(app, cmd, check, func(ctx context.Context, target *database.Target) error {
 		ctx = withMigrationWarnings(ctx, app)
 		config := target.ConnConfig(target.SessionName)
 		if all {
@@ -156,7 +156,7 @@ func refuseToLoseOwed(ctx context.Context, target *database.Target) error {
 }
 
 func newMigrateStatusCommand(app *cli.App) *cobra.Command {
-	return database.OnDatabase(app, &cobra.Command{
+	return database.Command(app, &cobra.Command{
 		Use:     "status",
 		Short:   "Show which migrations are applied, and which parts of the schema are missing",
 		Example: "  outbox migrate status",
@@ -228,7 +228,7 @@ func newMigrateNotifyCommand(app *cli.App) *cobra.Command {
 		}
 		return nil
 	}
-	return database.OnDatabase(app, cmd, check, func(ctx context.Context, target *database.Target) error {
+	return database.Command(app, cmd, check, func(ctx context.Context, target *database.Target) error {
 		config := target.ConnConfig(target.SessionName)
 		if mode != "" {
 			if err := migrations.SetNotify(ctx, config, mode); err != nil {

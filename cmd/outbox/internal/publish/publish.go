@@ -23,7 +23,7 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
-func NewPublishCommand(app *cli.App) *cobra.Command {
+func NewCommand(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "publish",
 		Short: "Publish one event, or many from standard input",
@@ -53,8 +53,8 @@ If TRACEPARENT is set, the events belong to that trace.`,
 		}
 		return errors.Join(err, tracesErr)
 	}
-	return database.OnDatabase(app, cmd, check, func(ctx context.Context, target *database.Target) error {
-		spans, err := telemetry.OpenTraces(ctx, how, app.Warn)
+	return database.Command(app, cmd, check, func(ctx context.Context, target *database.Target) error {
+		spans, err := telemetry.Open(ctx, how, app.Warn)
 		if err != nil {
 			return err
 		}
@@ -63,7 +63,7 @@ If TRACEPARENT is set, the events belong to that trace.`,
 		if err != nil {
 			return err
 		}
-		defer database.CloseConn(ctx, conn)
+		defer database.Close(ctx, conn)
 		ctx = spans.PublishContext(ctx, app.Env)
 		if message == nil {
 			return publishLines(ctx, app, conn)

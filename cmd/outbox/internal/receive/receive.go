@@ -37,7 +37,7 @@ type receiveFlags struct {
 	maxBody     flagtype.ByteSize
 }
 
-func NewReceiveCommand(app *cli.App) *cobra.Command {
+func NewCommand(app *cli.App) *cobra.Command {
 	f := receiveFlags{maxBody: inbox.DefaultMaxBytes}
 	cmd := &cobra.Command{
 		Use:   "receive --listen [HOST]:PORT | --from URL",
@@ -68,7 +68,7 @@ Without a secret, anybody who can reach the address can send events. So it must 
 		cfg, err = f.secrets(app)
 		return errors.Join(err, f.check(app))
 	}
-	return database.OnDatabase(app, cmd, check, func(ctx context.Context, target *database.Target) error { return f.receive(ctx, app, target, cfg) })
+	return database.Command(app, cmd, check, func(ctx context.Context, target *database.Target) error { return f.receive(ctx, app, target, cfg) })
 }
 
 func (f *receiveFlags) check(app *cli.App) error {

@@ -54,7 +54,7 @@ first. It keeps no copy. It records who has erased which aggregate id. Running w
 		}
 		return nil
 	}
-	return database.OnDatabase(app, cmd, check, func(ctx context.Context, target *database.Target) error { return target.WithOutbox(ctx, 0, e.run) })
+	return database.Command(app, cmd, check, func(ctx context.Context, target *database.Target) error { return target.WithOutbox(ctx, 0, e.run) })
 }
 
 func (e *eraser) choose(name string) error {

@@ -47,7 +47,7 @@ refuses while a worker or a publisher is connected. Without --confirm it only sa
 		}
 		return nil
 	}
-	database.OnDatabase(app, cmd, check, func(ctx context.Context, target *database.Target) error {
+	database.Command(app, cmd, check, func(ctx context.Context, target *database.Target) error {
 		return target.WithOutbox(ctx, 0, func(ctx context.Context, conn *pgx.Conn) error {
 			name, err := unusedDatabase(ctx, database.Queries(conn))
 			if err != nil {

@@ -60,7 +60,7 @@ func checkAdminAddress(ctx context.Context, address string) (gaps []string, err 
 
 // reportSinks connects to the brokers, and prints the state of each sink.
 func reportSinks(ctx context.Context, app *cli.App, target *database.Target, opened []sinks.Named) error {
-	failed := sinks.CheckSinks(ctx, opened, 10*time.Second)
+	failed := sinks.Check(ctx, opened, 10*time.Second)
 	var errs []error
 	for _, s := range opened {
 		state := "ready"

@@ -20,10 +20,10 @@ import (
 
 // runFlags are the flags of `outbox run`.
 type runFlags struct {
-	database  database.DatabaseFlags
+	database  database.Flags
 	config    outbox.Config
 	listen    *database.Target // of --listen-url; nil: the main address
-	sinks     sinks.SinkFlagValues
+	sinks     sinks.Flags
 	dryRun    bool
 	once      bool
 	since     flagtype.PastTime

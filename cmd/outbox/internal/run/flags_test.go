@@ -16,7 +16,7 @@ func TestRunFlags(t *testing.T) {
 
 	t.Run("have the defaults of the design", func(t *testing.T) {
 		t.Parallel()
-		cmd := NewRunCommand(&cli.App{})
+		cmd := NewCommand(&cli.App{})
 		for name, want := range map[string]string{
 			"batch-size": "50", "max-batch-size": "1000", "max-batch-bytes": "4MiB", "concurrency": "64", "durable-marks": "false", "admin-addr": "", "audit": "false", "archive-at": "", "archive-zone": "", "retention": "30d",
 			"handler-timeout": "30s", "shutdown-grace": "30s", "max-attempts": "10", "poll-interval": "1s",

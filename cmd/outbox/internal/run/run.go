@@ -17,7 +17,7 @@ import (
 	"github.com/outbox/outbox/metrics"
 )
 
-func NewRunCommand(app *cli.App) *cobra.Command {
+func NewCommand(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "run --sink [NAME=]stdout|discard|URL …",
 		Short: "Deliver events as they are committed",
@@ -55,13 +55,13 @@ func runWorker(app *cli.App, cmd *cobra.Command, f *runFlags) error {
 	target, addrErr := database.Resolve(app, cmd, &f.database)
 	config, configErr := workerConfig(app, cmd, f, target)
 	groupErr := f.setGroup(&config)
-	opened, sinkErr := sinks.OpenSinks(app, cmd, &f.sinks, f.sinkSettings(config, target))
+	opened, sinkErr := sinks.Open(app, cmd, &f.sinks, f.sinkSettings(config, target))
 	how, tracesErr := telemetry.ReadConfig(app)
 	people, peopleErr := httpserve.ReadPasswords(f.console.PasswordFile)
 	if err := errors.Join(addrErr, configErr, groupErr, sinkErr, tracesErr, peopleErr); err != nil {
 		return err
 	}
-	defer sinks.CloseSinks(opened)
+	defer sinks.Close(opened)
 	f.sinks.LogWarnings(config.Log)
 	var measured *metrics.Metrics
 	if f.adminAddr != "" {
@@ -81,7 +81,7 @@ func runWorker(app *cli.App, cmd *cobra.Command, f *runFlags) error {
 			return err
 		}
 	}
-	spans, err := telemetry.OpenTraces(cmd.Context(), how, func(change string, err error) {
+	spans, err := telemetry.Open(cmd.Context(), how, func(change string, err error) {
 		line := config.Log.Info()
 		if err != nil {
 			line = config.Log.Warn().Err(err)

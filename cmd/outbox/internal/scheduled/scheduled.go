@@ -23,7 +23,7 @@ import (
 // mostScheduled bounds the memory of a list.
 const mostScheduled = 1_000_000
 
-func NewScheduledCommand(app *cli.App) *cobra.Command {
+func NewCommand(app *cli.App) *cobra.Command {
 	return cli.ParentCommand(&cobra.Command{
 		Use:   "scheduled",
 		Short: "List the events for later, or cancel them",
@@ -54,7 +54,7 @@ func newScheduledListCommand(app *cli.App) *cobra.Command {
 		}
 		return nil
 	}
-	return view.Reporting(app, cmd, view.Options{Check: check, Wide: true, Watch: true, Read: func(ctx context.Context, conn *pgx.Conn) (view.Report, error) {
+	return view.Command(app, cmd, view.Options{Check: check, Wide: true, Watch: true, Read: func(ctx context.Context, conn *pgx.Conn) (view.Report, error) {
 		oneMore := filter
 		oneMore.Limit++
 		events, err := admin.ListScheduled(ctx, conn, oneMore)
@@ -113,7 +113,7 @@ func newScheduledCancelCommand(app *cli.App) *cobra.Command {
 		}
 		return nil
 	}
-	return database.OnDatabase(app, &cobra.Command{
+	return database.Command(app, &cobra.Command{
 		Use:     "cancel KEY...",
 		Short:   "Delete scheduled events, so that they are never published",
 		Long:    "Delete scheduled events, so that they are never published. If a key has no event, the command cancels the others and fails.",

@@ -10,8 +10,8 @@ import (
 	"github.com/outbox/outbox/sink"
 )
 
-// CheckSinks connects to brokers. It returns an error for each that would not take events now.
-func CheckSinks(ctx context.Context, sinks []Named, patience time.Duration) map[string]error {
+// Check connects to brokers. It returns an error for each that would not take events now.
+func Check(ctx context.Context, sinks []Named, patience time.Duration) map[string]error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	answers := make([]error, len(sinks))
@@ -33,7 +33,7 @@ func CheckSinks(ctx context.Context, sinks []Named, patience time.Duration) map[
 
 // LogNotReady logs which brokers are not ready. The worker starts all the same: their events wait.
 func LogNotReady(ctx context.Context, sinks []Named, log zerolog.Logger) {
-	for name, err := range CheckSinks(ctx, sinks, 2*time.Second) {
+	for name, err := range Check(ctx, sinks, 2*time.Second) {
 		log.Warn().Str("subscriber", name).Err(err).Msg("sink_not_ready")
 	}
 }

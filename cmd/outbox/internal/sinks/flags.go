@@ -15,8 +15,8 @@ import (
 	"github.com/outbox/outbox/sink/message"
 )
 
-// SinkFlagValues holds the flags of `outbox run` that configure sinks.
-type SinkFlagValues struct {
+// Flags holds the flags of `outbox run` that configure sinks.
+type Flags struct {
 	sinks       []string // the values of --sink
 	own         perSink
 	source      string
@@ -26,7 +26,7 @@ type SinkFlagValues struct {
 }
 
 // AddSinkFlags adds --sink and the per-sink flags, such as --sink-types.
-func (f *SinkFlagValues) AddSinkFlags(cmd *cobra.Command) {
+func (f *Flags) AddSinkFlags(cmd *cobra.Command) {
 	f.own = make(perSink)
 	flags := cmd.Flags()
 	flags.Func("sink", "where events go: stdout, discard, or the `URL` of a receiver or broker; required. "+
@@ -38,7 +38,7 @@ func (f *SinkFlagValues) AddSinkFlags(cmd *cobra.Command) {
 }
 
 // AddMessageFlags adds --source and the flags common to all webhooks.
-func (f *SinkFlagValues) AddMessageFlags(cmd *cobra.Command) {
+func (f *Flags) AddMessageFlags(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.StringVar(&f.source, "source", "", "the CloudEvents source of every event, a `URI` or path (default /outbox/<database>)")
 	flags.Func("webhook-header", "an additional `header`, such as 'X-Api-Key: …'. 'X-Api-Key: @FILE' takes the value from a file. Repeat it for several", func(s string) error {
@@ -58,10 +58,10 @@ func (f *SinkFlagValues) AddMessageFlags(cmd *cobra.Command) {
 }
 
 // LogWarnings logs flag values that are valid but probably not intended.
-func (f *SinkFlagValues) LogWarnings(log zerolog.Logger) { f.own.warn(log) }
+func (f *Flags) LogWarnings(log zerolog.Logger) { f.own.warn(log) }
 
 // Subscribe subscribes each sink to its event types. timeout is --handler-timeout.
-func (f *SinkFlagValues) Subscribe(worker *outbox.Worker, sinks []Named, timeout time.Duration) error {
+func (f *Flags) Subscribe(worker *outbox.Worker, sinks []Named, timeout time.Duration) error {
 	for _, s := range sinks {
 		if err := f.own[s.Name].subscribe(worker, s, timeout); err != nil {
 			return err
@@ -72,7 +72,7 @@ func (f *SinkFlagValues) Subscribe(worker *outbox.Worker, sinks []Named, timeout
 
 // Fingerprint returns the value for [outbox.Config.Setup], so that only replicas with the same
 // sinks share the work.
-func (f *SinkFlagValues) Fingerprint() string { return withoutPasswords(f.sinks) }
+func (f *Flags) Fingerprint() string { return withoutPasswords(f.sinks) }
 
 // withoutPasswords returns the addresses of sinks with their options, since those can name a topic.
 // A password may change while replicas are replaced.

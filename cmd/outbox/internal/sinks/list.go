@@ -9,7 +9,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 )
 
-func NewSinksCommand(app *cli.App) *cobra.Command {
+func NewCommand(app *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "sinks",
 		Short: "List where `outbox run` can deliver, with all options",

@@ -38,9 +38,9 @@ type WorkerSettings struct {
 	Concurrency    int
 }
 
-// OpenSinks returns the sinks, or everything that is wrong with them and their flags. addr is nil
+// Open returns the sinks, or everything that is wrong with them and their flags. addr is nil
 // if the address is wrong.
-func OpenSinks(app *cli.App, cmd *cobra.Command, f *SinkFlagValues, worker WorkerSettings) ([]Named, error) {
+func Open(app *cli.App, cmd *cobra.Command, f *Flags, worker WorkerSettings) ([]Named, error) {
 	options, err := sinkOptions(app, f, worker)
 	if len(f.sinks) == 0 {
 		return nil, errors.Join(err, cli.UsageErrorf("run needs --sink: stdout, discard, an http:// or https:// address to post to, or that of a broker: see `outbox sinks`"))
@@ -111,7 +111,7 @@ func OpenSinks(app *cli.App, cmd *cobra.Command, f *SinkFlagValues, worker Worke
 }
 
 // sinkOptions returns what all sinks have in common.
-func sinkOptions(app *cli.App, f *SinkFlagValues, worker WorkerSettings) (sink.Options, error) {
+func sinkOptions(app *cli.App, f *Flags, worker WorkerSettings) (sink.Options, error) {
 	var errs []error
 	refuse := func(flag, format string, args ...any) {
 		errs = append(errs, cli.UsageErrorf("%s"+format, append([]any{app.FlagSource(flag)}, args...)...))
@@ -185,8 +185,8 @@ func FindStdout(sinks []Named) *sink.Stdout {
 	return nil
 }
 
-// CloseSinks gives back their connections.
-func CloseSinks(sinks []Named) {
+// Close gives back their connections.
+func Close(sinks []Named) {
 	for _, s := range sinks {
 		switch s := s.Sink.(type) {
 		case *sink.Webhook:

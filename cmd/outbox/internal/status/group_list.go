@@ -17,7 +17,7 @@ import (
 )
 
 func NewGroupListCommand(app *cli.App) *cobra.Command {
-	return view.Reporting(app, &cobra.Command{
+	return view.Command(app, &cobra.Command{
 		Use:   "list",
 		Short: "List the groups: their workers, and their lag",
 		Long: `List the groups. LAG counts the events that a group has yet to get, and OLDEST is the age of the oldest. HOLDS BACK says what

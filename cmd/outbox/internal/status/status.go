@@ -19,7 +19,7 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgnames"
 )
 
-func NewStatusCommand(app *cli.App) *cobra.Command {
+func NewCommand(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Is it healthy, and if not, what to do?",
@@ -37,7 +37,7 @@ process on its HOST, and SESSION is PostgreSQL's. If a table is locked against r
   outbox status --watch
   outbox status -o json | jq .pending`,
 	}
-	return view.Reporting(app, cmd, view.Options{Watch: true, ReportsLocks: true, Read: func(ctx context.Context, conn *pgx.Conn) (view.Report, error) {
+	return view.Command(app, cmd, view.Options{Watch: true, ReportsLocks: true, Read: func(ctx context.Context, conn *pgx.Conn) (view.Report, error) {
 		o, err := admin.Look(ctx, conn)
 		if lock, locked := admin.ProblemOf(err); locked {
 			return newLockedStatus(lock), nil

@@ -131,7 +131,7 @@ func onGroups(app *cli.App, cmd *cobra.Command, do func(ctx context.Context, con
 		names = args
 		return nil
 	}
-	return database.OnDatabase(app, cmd, check, func(ctx context.Context, target *database.Target) error {
+	return database.Command(app, cmd, check, func(ctx context.Context, target *database.Target) error {
 		return target.WithOutbox(ctx, 0, func(ctx context.Context, conn *pgx.Conn) error { return do(ctx, conn, names) })
 	})
 }

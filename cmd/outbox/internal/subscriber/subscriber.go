@@ -53,7 +53,7 @@ its next attempt.`,
 	})
 }
 
-func NewSubscriberCommand(app *cli.App) *cobra.Command {
+func NewCommand(app *cli.App) *cobra.Command {
 	return cli.ParentCommand(&cobra.Command{
 		Use:   "subscriber",
 		Short: "Replay events to a subscriber, rename it, or remove it",
@@ -207,7 +207,7 @@ func onSubscriber(app *cli.App, cmd *cobra.Command, do func(ctx context.Context,
 		copy(names, args)
 		return nil
 	}
-	return database.OnDatabase(app, cmd, check, func(ctx context.Context, target *database.Target) error {
+	return database.Command(app, cmd, check, func(ctx context.Context, target *database.Target) error {
 		return target.WithOutbox(ctx, 0, func(ctx context.Context, conn *pgx.Conn) error {
 			return target.Explain(database.ExplainPrivilege(do(ctx, conn, names[0], names[1]), conn.Config().User))
 		})

@@ -42,7 +42,7 @@ const (
 	tailGrace = 250 * time.Millisecond
 )
 
-func NewTailCommand(app *cli.App) *cobra.Command {
+func NewCommand(app *cli.App) *cobra.Command {
 	t := &tail{app: app, follows: make(following)}
 	newest := flagtype.NonNegativeInt(10)
 	follow := true
@@ -81,7 +81,7 @@ what it missed. -o json prints events as sinks deliver them (CloudEvents 1.0), o
 		}
 		return events.CheckFilter(t.filter)
 	}
-	return database.OnDatabase(app, cmd, check, func(ctx context.Context, target *database.Target) error {
+	return database.Command(app, cmd, check, func(ctx context.Context, target *database.Target) error {
 		t.addr = target
 		t.format = (&tailLines{screen: app.Screen}).format
 		t.patience = outcomePatience
@@ -180,7 +180,7 @@ func (t *tail) run(ctx context.Context, follow bool) error {
 
 func (t *tail) disconnect(ctx context.Context) {
 	if t.conn != nil {
-		database.CloseConn(ctx, t.conn)
+		database.Close(ctx, t.conn)
 		t.conn = nil
 	}
 }

@@ -93,9 +93,9 @@ type Traces struct {
 	report   func(change string, err error)
 }
 
-// OpenTraces does not connect yet. It calls report once when exporting begins to fail, and once
+// Open does not connect yet. It calls report once when exporting begins to fail, and once
 // when it works again. Without a collector, only spans are lost.
-func OpenTraces(ctx context.Context, how Config, tell func(change string, err error)) (*Traces, error) {
+func Open(ctx context.Context, how Config, tell func(change string, err error)) (*Traces, error) {
 	if how.protocol == "" {
 		return nil, nil
 	}

@@ -34,8 +34,8 @@ type Options struct {
 	ReportsLocks bool
 }
 
-// Reporting makes cmd show a report on the outbox.
-func Reporting(app *cli.App, cmd *cobra.Command, v Options) *cobra.Command {
+// Command makes cmd show a report on the outbox.
+func Command(app *cli.App, cmd *cobra.Command, v Options) *cobra.Command {
 	formats := []string{"text", "json"}
 	watches := false
 	if v.Wide {
@@ -58,7 +58,7 @@ func Reporting(app *cli.App, cmd *cobra.Command, v Options) *cobra.Command {
 		}
 		return err
 	}
-	return database.OnDatabase(app, cmd, check, func(ctx context.Context, target *database.Target) error {
+	return database.Command(app, cmd, check, func(ctx context.Context, target *database.Target) error {
 		target.SessionTimeout = cmp.Or(target.SessionTimeout, max(database.QueryTimeout, target.Config.ConnConfig.ConnectTimeout))
 		l := &database.Client{Target: target}
 		if !watches && !v.ReportsLocks {

@@ -1,0 +1,2 @@
+// Package help lays out the output of --help for the width of the terminal.
+package help

@@ -1,0 +1,2 @@
+// Package migrate implements `outbox migrate`, the command line for package migrations.
+package migrate

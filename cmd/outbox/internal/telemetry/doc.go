@@ -1,0 +1,2 @@
+// Package telemetry exports OpenTelemetry traces, as configured by the OTEL_* variables.
+package telemetry
