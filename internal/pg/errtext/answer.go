@@ -2,10 +2,11 @@ package errtext
 
 import "regexp"
 
-// broker is how the errors of brokers begin: with what was tried, and the address. The name of a
-// subscriber can come before it.
-var broker = regexp.MustCompile(`^(\S+: )??(?:produce|publish|add|connect) to \S+: `)
+// brokerPrefix matches the start of a broker sink's error: an optional subscriber name, the failed
+// operation, and the broker's address.
+var brokerPrefix = regexp.MustCompile(`^(\S+: )??(?:produce|publish|add|connect) to \S+: `)
 
-// Answer returns the last error of an event without the address of the broker, so that it begins
-// with what went wrong. Lists have little room, and the address is the same in every line.
-func Answer(lastError string) string { return broker.ReplaceAllString(lastError, "$1") }
+// Answer removes the operation and the broker's address from an event's last error,
+// so that the text begins with the cause. Lists are narrow, and the address is the same on every
+// line.
+func Answer(lastError string) string { return brokerPrefix.ReplaceAllString(lastError, "$1") }

@@ -1,5 +1,5 @@
-// Package errtext puts errors of the database on one line that people can read, for logs, probes
-// and the command line.
+// Package errtext classifies database errors by SQLSTATE, and formats them as one readable line for
+// logs, health probes and the CLI.
 package errtext
 
 import (
@@ -15,8 +15,8 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// Line returns the text of an error on one line. For a failed connection it names the server and
-// the cause. For a lost prepared statement it adds the setting that helps.
+// Line formats err as one line. It shortens a connection error to the server and the cause. If a
+// prepared statement was lost, it adds the connection option that avoids the problem.
 func Line(err error) string {
 	text := err.Error()
 	for _, connect := range connectErrors(err) {
@@ -24,7 +24,7 @@ func Line(err error) string {
 		text = strings.ReplaceAll(text, connect.Error(), short)
 	}
 	if LostStatement(err) {
-		text += ": behind a transaction pooler, add " + WithoutStatements + " to the database's address"
+		text += ": behind a transaction pooler, add " + WithoutStatements + " to the connection URL"
 	}
 	return OneLine(text)
 }
@@ -41,8 +41,8 @@ func OneLine(text string) string {
 	})
 }
 
-// connectErrors returns every failed connection in err. There can be two: the owner's session tries
-// a second address.
+// connectErrors returns all connection errors that err wraps. There can be two, because a worker
+// falls back from the direct connection URL to the main one.
 func connectErrors(err error) []*pgconn.ConnectError {
 	switch e := err.(type) {
 	case *pgconn.ConnectError:
@@ -59,7 +59,7 @@ func connectErrors(err error) []*pgconn.ConnectError {
 	return nil
 }
 
-// Server returns the host and port of an address, or of several.
+// Server returns the servers of c as a comma-separated list of host:port pairs or socket paths.
 func Server(c *pgconn.Config) string {
 	var names []string
 	for _, f := range append([]*pgconn.FallbackConfig{{Host: c.Host, Port: c.Port}}, c.Fallbacks...) {
@@ -67,39 +67,41 @@ func Server(c *pgconn.Config) string {
 		if network, path := pgconn.NetworkAddress(f.Host, f.Port); network == "unix" {
 			name = path
 		}
-		if len(names) == 0 || names[len(names)-1] != name { // with and without TLS
+		// pgx can list a host twice in a row: with and without TLS.
+		if len(names) == 0 || names[len(names)-1] != name {
 			names = append(names, name)
 		}
 	}
 	return strings.Join(names, ", ")
 }
 
-// WithoutStatements is the setting of an address that keeps pgx from preparing statements.
+// WithoutStatements is the connection option that stops pgx from using prepared statements.
 const WithoutStatements = "default_query_exec_mode=exec"
 
-// LostStatement tells whether a prepared statement was missing, or there already. That happens
-// behind a transaction pooler, which switches the server's connections.
+// LostStatement reports whether err says that a prepared statement is missing or already exists.
+// Both happen behind a transaction pooler, which moves a client between server sessions.
 func LostStatement(err error) bool {
 	pg, ok := errors.AsType[*pgconn.PgError](err)
-	return ok && (pg.Code == "42P05" || pg.Code == "26000") // duplicate_prepared_statement, invalid_sql_statement_name
+	return ok && (pg.Code == DuplicatePreparedStatement || pg.Code == InvalidStatementName)
 }
 
 // refusedTLS is the text of pgx's error for a server without TLS. The error has no type of its own.
 const refusedTLS = "server refused TLS connection"
 
-// Causes says why there is no connection. It leaves out that the server has no TLS if pgx also
-// tried without TLS.
+// Causes lists the reasons why a connection failed. It omits the server's refusal of TLS if pgx
+// also tried without TLS.
 func Causes(err *pgconn.ConnectError) string {
 	list := reasons(err.Unwrap())
-	plain := err.Config.TLSConfig == nil ||
+	triedWithoutTLS := err.Config.TLSConfig == nil ||
 		slices.ContainsFunc(err.Config.Fallbacks, func(f *pgconn.FallbackConfig) bool { return f.TLSConfig == nil })
-	if plain && len(list) > 1 {
+	if triedWithoutTLS && len(list) > 1 {
 		list = slices.DeleteFunc(list, func(reason string) bool { return strings.Contains(reason, refusedTLS) })
 	}
 	return strings.Join(list, "; ")
 }
 
-// reasons returns what went wrong at each address, without repetitions and the address itself.
+// reasons returns the cause of each failed connection attempt, without the server's address.
+// Consecutive duplicates are removed.
 func reasons(err error) (list []string) {
 	if joined, ok := err.(interface{ Unwrap() []error }); ok {
 		for _, e := range joined.Unwrap() {
@@ -117,7 +119,7 @@ func reasons(err error) (list []string) {
 		return []string{op.Err.Error()}
 	}
 	if inner := errors.Unwrap(err); inner != nil {
-		err = inner // without the address
+		err = inner // The outer error only adds the address.
 	}
 	return []string{err.Error()}
 }

@@ -42,8 +42,7 @@ const (
 	CannotConnectNow             = "57P03"
 )
 
-// SQLState returns the SQLSTATE of a server's error, of pgx and lib/pq alike; "" for any other error.
-// See the PostgreSQL manual, appendix "PostgreSQL Error Codes".
+// SQLState returns the SQLSTATE of a server error from pgx or lib/pq, or "" for any other error.
 func SQLState(err error) string {
 	var state interface{ SQLState() string }
 	if errors.As(err, &state) {

@@ -13,13 +13,16 @@ import (
 	"github.com/outbox/outbox/internal/lib/redact"
 )
 
-// NoConnectionAdvice is for a tool that the server has refused because of a connection limit.
+// NoConnectionAdvice is the advice to print when a connection limit keeps the caller itself from
+// connecting.
 const NoConnectionAdvice = "end some, or raise its max_connections or the CONNECTION LIMIT. " +
-	"To see which program has them, run `outbox doctor` as a superuser, who may still connect"
+	"To see which program holds them, run `outbox doctor` as a superuser, who may still connect"
 
 // spareConnections is how many connections a remedy frees: enough for a worker and an operator.
 const spareConnections = 15
 
+// findConnectionLimit returns an incident if the server, the database or a role has reached its
+// connection limit, and nil otherwise.
 func findConnectionLimit(ctx context.Context, q *eventsdb.Queries, _ Workers) (*Incident, error) {
 	limits, err := q.ReachedConnectionLimits(ctx)
 	if err != nil {
@@ -33,12 +36,12 @@ func findConnectionLimit(ctx context.Context, q *eventsdb.Queries, _ Workers) (*
 	found := &Incident{
 		Kind:  Connections,
 		Title: "The server has no connection left",
-		Text: fmt.Sprintf("%d of %d connections are in use, %d of them by %s (user %s). Open sessions go on, but a worker or publisher that needs another one has to wait.",
+		Text: fmt.Sprintf("%d of %d connections are in use, %d of them by %s (user %s). Open sessions keep working, but a worker or publisher that needs another one has to wait.",
 			limit.Used, limit.Allowed, limit.Connections, program, limit.UserName),
 	}
 	if limit.Scope != "server" {
 		name := pgx.Identifier{limit.Name}.Sanitize()
-		raised := (limit.Used + spareConnections + 9) / 10 * 10 // a round number
+		raised := (limit.Used + spareConnections + 9) / 10 * 10 // rounded up to a multiple of 10
 		found.Title = "The " + limit.Scope + " " + name + " has no connection left"
 		found.Remedies = append(found.Remedies, Remedy{
 			When:    "Raise the limit",

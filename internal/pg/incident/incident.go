@@ -1,8 +1,8 @@
-// Package incident finds states of the database that hinder workers: a lock, a read-only default, a
-// connection limit and invalid indexes. `outbox status`, `outbox doctor`, /readyz and the console
-// all take their words and remedies from here, so they cannot disagree.
+// Package incident detects database conditions that hinder workers: a long-held lock, a read-only
+// default, an exhausted connection limit, and invalid indexes. `outbox status`, `outbox doctor`,
+// /readyz and the console all take their descriptions and remedies from here, so they agree.
 //
-// The queries need no privilege, and answer while the outbox's tables are locked.
+// The queries need no privileges, and work even while the outbox's tables are locked.
 package incident
 
 import (
@@ -13,7 +13,7 @@ import (
 	"github.com/outbox/outbox/internal/schema"
 )
 
-// Kind says what is wrong. The values are those of admin.ProblemKind.
+// Kind classifies an incident. Its values match those of admin.ProblemKind.
 type Kind string
 
 // The kinds of incidents.
@@ -24,21 +24,22 @@ const (
 	InvalidIndex Kind = "invalid_index"
 )
 
-// Incident is one thing that is wrong with the database. It is also the error of an operation that
-// it prevents.
+// Incident describes one problem with the database and how to resolve it. It implements error, so
+// that an operation that the problem prevents can return it.
 type Incident struct {
 	Kind  Kind
 	Title string // a sentence without its full stop
 	Text  string
-	// Remedies has at least one way to end the incident. The first has the fewest side effects.
+	// Remedies lists at least one way to resolve the incident. The first has the fewest side
+	// effects.
 	Remedies []Remedy
-	// StopsAll says that no worker can mark events.
+	// StopsAll is true if no worker can mark events.
 	StopsAll bool
-	// BlocksReads says that a lock makes queries of a table in schema events wait.
+	// BlocksReads is true if a lock blocks even the reads of a table in schema events.
 	BlocksReads bool
 }
 
-// Remedy is a command, with the words that lead up to it.
+// Remedy is one way to resolve an incident. When is the text that introduces Command.
 type Remedy struct{ When, Command string }
 
 // Error returns the incident and its first remedy on one line.
@@ -47,14 +48,18 @@ func (i *Incident) Error() string {
 	return i.Title + ". " + i.Text + " " + first.When + ": " + first.Command
 }
 
-// Workers says which incidents matter to the workers that are connected.
+// Workers describes the connected workers, which determines the incidents that are relevant.
 type Workers struct {
-	Roles       []string // with which they log in
-	Audit       bool     // one of them writes audit.events
-	LockedEvent bool     // a row lock may keep one of them from marking an event
+	// Roles lists the workers' login roles.
+	Roles []string
+	// Audit is true if a worker writes to audit.events.
+	Audit bool
+	// LockedEvent is true if a row lock may be keeping a worker from marking an event.
+	LockedEvent bool
 }
 
-// Find returns all incidents, the most severe first. It takes a second if there is a lock.
+// Find returns all current incidents, the most severe first. If it sees a lock, it takes
+// [LockedAfter] to confirm that the lock persists.
 func Find(ctx context.Context, q *eventsdb.Queries, workers Workers) ([]*Incident, error) {
 	var found []*Incident
 	for _, find := range []func(context.Context, *eventsdb.Queries, Workers) (*Incident, error){
@@ -72,11 +77,11 @@ func Find(ctx context.Context, q *eventsdb.Queries, workers Workers) ([]*Inciden
 }
 
 var tableNames = sync.OnceValue(func() []string {
-	expected, _ := schema.Expected() // It is embedded, and a test checks it.
+	expected, _ := schema.Expected() // The list is embedded, and a test checks that it parses.
 	return expected.Tables()
 })
 
-// tables returns the tables that workers and commands use, with their schemas.
+// tables returns the schema-qualified names of the tables that workers and commands use.
 func (w Workers) tables() []string {
 	tables := []string{"events.outbox_migrations"}
 	for _, name := range tableNames() {

@@ -8,6 +8,7 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 )
 
+// findInvalidIndexes returns one incident for all invalid indexes, or nil if there are none.
 func findInvalidIndexes(ctx context.Context, q *eventsdb.Queries, workers Workers) (*Incident, error) {
 	indexes, err := q.InvalidIndexes(ctx, workers.tables())
 	if err != nil {
@@ -19,12 +20,13 @@ func findInvalidIndexes(ctx context.Context, q *eventsdb.Queries, workers Worker
 	role := "the table's owner"
 	var statements []string
 	for _, index := range indexes {
-		verb := "REINDEX" // It is the only copy.
+		// Rebuild the index, unless it is only a leftover copy of another one.
+		verb := "REINDEX"
 		if index.Leftover {
 			verb = "DROP"
 		}
 		if index.Toast {
-			role = "a superuser" // Nobody else may use the schema pg_toast.
+			role = "a superuser" // Only superusers may use schema pg_toast.
 		}
 		statements = append(statements, verb+" INDEX CONCURRENTLY "+index.Name+";")
 	}

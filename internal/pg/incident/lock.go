@@ -17,30 +17,32 @@ import (
 )
 
 const (
-	// LockedAfter is how long a lock must last to be an incident. Migrations take shorter ones.
+	// LockedAfter is how long a lock must persist to count as an incident. Migrations hold their
+	// locks for less time.
 	LockedAfter = time.Second
-	// lockPoll is how often a lock is checked during that time.
-	lockPoll = 100 * time.Millisecond
+	// lockPollInterval is how often a lock is checked until LockedAfter has passed.
+	lockPollInterval = 100 * time.Millisecond
 )
 
-// The headline and summary of a status that a lock has prevented.
+// These texts replace the headline and summary of a status report that a table lock has blocked.
 const (
 	LockedHeadline = "A table is locked"
-	LockedSummary  = "Events and workers cannot be shown until the lock ends. Do not restart the workers: they go on by themselves."
+	LockedSummary  = "Events and workers cannot be shown until the lock ends. Do not restart the workers: they resume by themselves."
 )
 
-// FullPoolerAdvice is for a tool whose statements get no answer, so that it cannot check for locks.
+// FullPoolerAdvice is the advice to print when the caller's statements get no response, so that it
+// cannot even check for locks.
 const FullPoolerAdvice = "behind a pooler, statements that wait for a locked table can fill the pool: " +
 	"to see the cause, run `outbox status` with the server's direct address"
 
-// FindLock returns the lock that hinders the workers most, or nil. It returns at once if there is
-// none, and else watches the lock for [LockedAfter].
+// FindLock returns an incident for the lock that hinders the workers most. If there is no lock, it
+// returns nil immediately. Otherwise it checks that the lock persists for [LockedAfter].
 func FindLock(ctx context.Context, q *eventsdb.Queries, workers Workers) (*Incident, error) {
 	found, err := findTableLock(ctx, q, workers)
 	if err == nil && found == nil && workers.LockedEvent {
 		found, err = findEventLock(ctx, q)
 	}
-	if errors.Is(err, pgx.ErrNoRows) { // The holder has just ended.
+	if errors.Is(err, pgx.ErrNoRows) { // The holder's session or transaction has just ended.
 		return nil, nil
 	}
 	if err != nil {
@@ -49,10 +51,10 @@ func FindLock(ctx context.Context, q *eventsdb.Queries, workers Workers) (*Incid
 	return found, nil
 }
 
-// Watch accompanies an operation that may wait for a lock. While the operation lasts, Watch calls
-// find every [LockedAfter], and calls found with the first lock that blocks reads. stop ends the
-// watch, and returns that lock or nil.
-func Watch(ctx context.Context, find func(context.Context) (*Incident, error), found func(*Incident)) (stop func() *Incident) {
+// Watch monitors locks in the background while the caller runs an operation that may block. It
+// calls find every [LockedAfter], and passes the first lock that blocks reads to onFound. The stop
+// function ends the monitoring, and returns that lock or nil.
+func Watch(ctx context.Context, find func(context.Context) (*Incident, error), onFound func(*Incident)) (stop func() *Incident) {
 	ctx, cancel := context.WithCancel(ctx)
 	result := make(chan *Incident, 1)
 	go func() {
@@ -61,29 +63,30 @@ func Watch(ctx context.Context, find func(context.Context) (*Incident, error), f
 			lock, _ := find(ctx) // The operation itself reports an outage.
 			if lock != nil && lock.BlocksReads {
 				result <- lock
-				found(lock)
+				onFound(lock)
 				return
 			}
 		}
 	}()
 	return func() (lock *Incident) {
 		cancel()
-		for lock = range result { // This waits for the goroutine's end.
+		for lock = range result { // Draining the channel waits for the goroutine to exit.
 		}
 		return lock
 	}
 }
 
-// lasting returns the rows that read keeps returning for [LockedAfter]. pg_locks does not say since
-// when a lock is held, and only privileged roles see the age of a transaction.
-func lasting[Row comparable](ctx context.Context, read func(context.Context) ([]Row, error)) ([]Row, error) {
+// persistentRows polls read for [LockedAfter], and returns the rows that were in every result.
+// Polling is needed because pg_locks does not show how long a lock has been held, and only
+// privileged roles can see a transaction's age.
+func persistentRows[Row comparable](ctx context.Context, read func(context.Context) ([]Row, error)) ([]Row, error) {
 	rows, err := read(ctx)
 	if err != nil {
 		return nil, err
 	}
 	until := time.Now().Add(LockedAfter)
 	for len(rows) > 0 && time.Now().Before(until) {
-		if err := pause.For(ctx, lockPoll); err != nil {
+		if err := pause.For(ctx, lockPollInterval); err != nil {
 			return nil, err
 		}
 		current, err := read(ctx)
@@ -95,8 +98,10 @@ func lasting[Row comparable](ctx context.Context, read func(context.Context) ([]
 	return rows, nil
 }
 
+// findTableLock returns an incident for a persistent lock or lock request on one of the workers'
+// tables, or nil.
 func findTableLock(ctx context.Context, q *eventsdb.Queries, workers Workers) (*Incident, error) {
-	locks, err := lasting(ctx, func(ctx context.Context) ([]eventsdb.TableLocksRow, error) {
+	locks, err := persistentRows(ctx, func(ctx context.Context) ([]eventsdb.TableLocksRow, error) {
 		return q.TableLocks(ctx, workers.tables())
 	})
 	if err != nil || len(locks) == 0 {
@@ -109,7 +114,7 @@ func findTableLock(ctx context.Context, q *eventsdb.Queries, workers Workers) (*
 		effect = "Reads and writes of the table wait, and no event is lost."
 	}
 
-	if lock.Pid == 0 {
+	if lock.Pid == 0 { // A prepared transaction has no session.
 		name, err := q.PreparedTransactionOf(ctx, lock.Transaction)
 		if err != nil {
 			return nil, err
@@ -126,13 +131,14 @@ func findTableLock(ctx context.Context, q *eventsdb.Queries, workers Workers) (*
 	}
 	found.Title = fmt.Sprintf("%s is locked by session %d", lock.TableName, lock.Pid)
 	if lock.Granted {
-		found.Text = "The holder is " + describe(lock.Pid, holder) + ". " + effect
-		found.Remedies = []Remedy{endSession(lock.Pid)}
+		found.Text = "The holder is " + describeSession(lock.Pid, holder) + ". " + effect
+		found.Remedies = []Remedy{terminateRemedy(lock.Pid)}
 		return found, nil
 	}
 
-	// Later statements queue behind a request, so cancelling the request frees them all.
-	found.Text = "Statements queue behind " + describe(lock.Pid, holder) + ", which has requested the lock"
+	// The lock is not granted yet. Later statements queue behind the request, so cancelling it
+	// unblocks them all.
+	found.Text = "Statements queue behind " + describeSession(lock.Pid, holder) + ", which has requested the lock"
 	found.Remedies = []Remedy{{"Cancel the request, and repeat its statement later", fmt.Sprintf("SELECT pg_cancel_backend(%d);", lock.Pid)}}
 	if len(holder.WaitsFor) > 0 && holder.WaitsFor[0] != 0 {
 		pid := holder.WaitsFor[0]
@@ -140,15 +146,16 @@ func findTableLock(ctx context.Context, q *eventsdb.Queries, workers Workers) (*
 		if err != nil {
 			return nil, err
 		}
-		found.Text += " and waits for " + describe(pid, blocker)
-		found.Remedies = append(found.Remedies, Remedy{"Or end the session that it waits for", endSession(pid).Command})
+		found.Text += " and waits for " + describeSession(pid, blocker)
+		found.Remedies = append(found.Remedies, Remedy{"Or end the session that it waits for", terminateRemedy(pid).Command})
 	}
 	found.Text += ". " + effect
 	return found, nil
 }
 
+// findEventLock returns an incident for a persistent row lock on an event, or nil.
 func findEventLock(ctx context.Context, q *eventsdb.Queries) (*Incident, error) {
-	locks, err := lasting(ctx, q.EventLockHolders)
+	locks, err := persistentRows(ctx, q.EventLockHolders)
 	if err != nil || len(locks) == 0 {
 		return nil, err
 	}
@@ -160,21 +167,21 @@ func findEventLock(ctx context.Context, q *eventsdb.Queries) (*Incident, error) 
 	return &Incident{
 		Kind:     Locked,
 		Title:    fmt.Sprintf("Event %d is locked by session %d", lock.EventID, lock.Pid),
-		Text:     "The holder is " + describe(lock.Pid, holder) + ". The event cannot be marked as published, and other events go on.",
-		Remedies: []Remedy{endSession(lock.Pid)},
+		Text:     "The holder is " + describeSession(lock.Pid, holder) + ". The event cannot be marked as published, but other events are not affected.",
+		Remedies: []Remedy{terminateRemedy(lock.Pid)},
 	}, nil
 }
 
-func endSession(pid int32) Remedy {
+func terminateRemedy(pid int32) Remedy {
 	return Remedy{
 		When:    "Let it finish. If it was left open, end the session, which rolls its transaction back",
 		Command: fmt.Sprintf("SELECT pg_terminate_backend(%d);", pid),
 	}
 }
 
-// describe names a session with all that the role can see of it. It leaves out the statement, which
-// can contain users' data.
-func describe(pid int32, s eventsdb.DescribeSessionRow) string {
+// describeSession formats the details of a session that the current role can see. It omits the
+// session's statement, which can contain user data.
+func describeSession(pid int32, s eventsdb.DescribeSessionRow) string {
 	var facts []string
 	add := func(label, value string) {
 		if value != "" {

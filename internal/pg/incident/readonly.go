@@ -9,8 +9,9 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 )
 
-// FindReadOnly returns the setting that makes the workers' new sessions read-only, or nil. The
-// settings of the caller's own role do not count: a viewer is often read-only on purpose.
+// FindReadOnly returns an incident if a setting makes the workers' new sessions read-only, and nil
+// otherwise. It ignores the settings of the caller's own role, because a monitoring role is often
+// read-only on purpose.
 func FindReadOnly(ctx context.Context, q *eventsdb.Queries, workers Workers) (*Incident, error) {
 	roles := workers.Roles
 	if len(roles) == 0 {
@@ -54,8 +55,8 @@ func FindReadOnly(ctx context.Context, q *eventsdb.Queries, workers Workers) (*I
 	}, nil
 }
 
-// AllowWrites returns the SQL that makes the sessions of an object writable, such as "ROLE app".
-// The SQL also works in a session that is read-only itself.
+// AllowWrites returns the SQL that turns off default_transaction_read_only for object, such as
+// "ROLE app". The SQL also works in a session that is itself read-only.
 func AllowWrites(object string) string {
 	return "BEGIN READ WRITE; ALTER " + object + " SET default_transaction_read_only = off; COMMIT;"
 }

@@ -1,5 +1,7 @@
-// Package insert has what every insert into events.outbox needs: checks of what PostgreSQL can
-// store, and parameters that every driver sends alike.
+// Package insert contains the code that all inserts into events.outbox share. It validates that
+// PostgreSQL can store a value, and encodes parameters so that they work with every driver.
+//
+// Validation errors have no subject ("is empty"), so that the caller can prefix the field's name.
 package insert
 
 import (
@@ -16,8 +18,8 @@ import (
 	"github.com/outbox/outbox/internal/pg/errtext"
 )
 
-// maxTypeBytes is the longest aggregate type and event type. Both are indexed, and a row of a btree
-// index holds at most 2,704 bytes (PostgreSQL manual, "B-Tree Indexes").
+// maxTypeBytes is the maximum length of an aggregate type or event type. Both are indexed, and a
+// B-tree index row holds at most 2,704 bytes (PostgreSQL manual, "B-Tree Indexes").
 const maxTypeBytes = 2048
 
 // Query runs a statement that returns one row, with any driver.
@@ -26,7 +28,7 @@ type Query func(ctx context.Context, sql string, args ...any) Row
 // Row is the row that a [Query] returns.
 type Row interface{ Scan(dest ...any) error }
 
-// OnPGX runs statements by pgx.
+// OnPGX adapts a pgx pool, connection or transaction to a [Query].
 func OnPGX(db interface {
 	QueryRow(ctx context.Context, sql string, args ...any) pgx.Row
 },
@@ -34,7 +36,7 @@ func OnPGX(db interface {
 	return func(ctx context.Context, sql string, args ...any) Row { return db.QueryRow(ctx, sql, args...) }
 }
 
-// OnSQL runs statements by database/sql.
+// OnSQL adapts a database/sql pool, connection or transaction to a [Query].
 func OnSQL(db interface {
 	QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row
 },
@@ -42,7 +44,7 @@ func OnSQL(db interface {
 	return func(ctx context.Context, sql string, args ...any) Row { return db.QueryRowContext(ctx, sql, args...) }
 }
 
-// CheckType reports why a text cannot be an aggregate type or an event type.
+// CheckType returns an error if s is not a valid aggregate type or event type.
 func CheckType(s string) error {
 	if s == "" {
 		return errors.New("is empty")
@@ -53,7 +55,7 @@ func CheckType(s string) error {
 	return CheckText(s)
 }
 
-// CheckText reports what PostgreSQL cannot store as text.
+// CheckText returns an error if PostgreSQL cannot store s in a text column.
 func CheckText(s string) error {
 	if strings.IndexByte(s, 0) >= 0 {
 		return errors.New("contains NUL")
@@ -73,34 +75,35 @@ func Timestamp(t time.Time) (*string, error) {
 	if year := t.Year(); year < 1 || year > 9999 {
 		return nil, fmt.Errorf("is in the year %d, outside 1 to 9999", year)
 	}
-	// The format cuts off nanoseconds, which the database would round.
+	// The format truncates to microseconds. The database would round instead.
 	text := t.Format("2006-01-02T15:04:05.000000Z")
 	return &text, nil
 }
 
-// Explain wraps an error of the database, and says what to do if the set-up is incomplete.
-func Explain(what, needs string, err error) error {
+// Explain wraps a database error with the name of the operation, and adds advice for common setup
+// mistakes. privileges names the privileges that the operation needs.
+func Explain(operation, privileges string, err error) error {
 	switch errtext.SQLState(err) {
-	case "42P01", "3F000": // undefined_table, invalid_schema_name
-		return fmt.Errorf("%s: the outbox is not in this database (run `outbox migrate up`): %w", what, err)
-	case "42501": // insufficient_privilege
-		return fmt.Errorf("%s: the role lacks a privilege (it needs %s): %w", what, needs, err)
+	case errtext.UndefinedTable, errtext.InvalidSchemaName:
+		return fmt.Errorf("%s: the outbox is not in this database (run `outbox migrate up`): %w", operation, err)
+	case errtext.InsufficientPrivilege:
+		return fmt.Errorf("%s: the role lacks a privilege (it needs %s): %w", operation, privileges, err)
 	}
 	if argumentsDropped(err) {
-		return fmt.Errorf("%s: the arguments did not reach the driver (with bun, pass tx.Tx or db.DB): %w", what, err)
+		return fmt.Errorf("%s: the arguments did not reach the driver (with bun, pass tx.Tx or db.DB): %w", operation, err)
 	}
-	return fmt.Errorf("%s: %w", what, err)
+	return fmt.Errorf("%s: %w", operation, err)
 }
 
-// argumentsDropped reports whether a statement was sent without its arguments. bun does that: it
-// knows only ? as a placeholder. pgx notices it before the server does, in an error without a type.
+// argumentsDropped reports whether a statement was sent without its arguments. The bun ORM drops
+// them, because it recognises only ? as a placeholder. pgx detects this on the client, with an
+// error that only its text identifies.
 func argumentsDropped(err error) bool {
-	const undefinedParameter = "42P02"
-	return errtext.SQLState(err) == undefinedParameter || strings.HasSuffix(err.Error(), " arguments, got 0")
+	return errtext.SQLState(err) == errtext.UndefinedParameter || strings.HasSuffix(err.Error(), " arguments, got 0")
 }
 
-// Array builds the text form of a PostgreSQL text[]. database/sql has no arrays, and pgx and lib/pq
-// have different ones.
+// Array builds a PostgreSQL text[] literal. A literal works with every driver, whereas database/sql
+// has no array type, and pgx and lib/pq each have their own.
 type Array struct{ text strings.Builder }
 
 var arrayQuoter = strings.NewReplacer(`"`, `\"`, `\`, `\\`)
@@ -121,9 +124,9 @@ func (a *Array) Add(element *string) {
 	a.text.WriteByte('"')
 }
 
-// String returns the array. It needs at least one element.
+// String returns the literal. The array must have at least one element.
 func (a *Array) String() string { return a.text.String() + "}" }
 
-// Multibyte reports whether text has a character of several bytes. ASCII is the same in every
-// encoding of a database, so only such a text needs a conversion.
+// Multibyte reports whether text contains a multibyte character. Only such text needs converting,
+// because ASCII is the same in every database encoding.
 func Multibyte(text string) bool { return utf8.RuneCountInString(text) != len(text) }

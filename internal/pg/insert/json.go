@@ -14,20 +14,20 @@ import (
 const (
 	maxIntegerDigits  = 131072
 	maxFractionDigits = 16383
-	// maxExponent is the exponent that numeric refuses even for zero: INT_MAX / 2 in the source of
-	// PostgreSQL 15, one more from 16 on.
+	// maxExponent is the smallest exponent that numeric rejects even with a zero mantissa. It is
+	// INT_MAX / 2 in PostgreSQL 15, and one more from version 16 on.
 	maxExponent = math.MaxInt32 / 2
-	// maxDepth is far below what jsonb can nest (13,000 levels with the default max_stack_depth)
-	// and what encoding/json reads (10,000).
+	// maxDepth is the maximum nesting depth. It is far below the limits of jsonb (13,000 levels
+	// with the default max_stack_depth) and of encoding/json (10,000).
 	maxDepth = 1000
-	// maxTextBytes is the largest value that jsonb stores. It limits the size as text too, because
-	// 1e131071 comes back with 131,072 digits: PostgreSQL would store a row of over 1 GB as text,
-	// but nobody could read it.
+	// maxTextBytes is the maximum size of a jsonb value. It is applied to the text form too,
+	// because numbers expand: 1e131071 is read back as 131,072 digits. PostgreSQL would accept a
+	// value whose text form exceeds 1 GB, but could never return it.
 	maxTextBytes = 1<<28 - 1
 )
 
-// CheckJSON reports why a text is not one JSON value, why jsonb would refuse it, or why nobody
-// could read it back.
+// CheckJSON returns an error if text is not a single JSON value, if jsonb would reject it, or if it
+// could not be read back.
 func CheckJSON(text []byte) error {
 	if !json.Valid(text) {
 		var value json.RawMessage
@@ -36,7 +36,7 @@ func CheckJSON(text []byte) error {
 	return CheckJSONB(text)
 }
 
-// CheckJSONB is [CheckJSON] for a text that is valid JSON.
+// CheckJSONB is like [CheckJSON], but the caller guarantees that text is valid JSON.
 func CheckJSONB(text []byte) error {
 	if !utf8.Valid(text) {
 		return errors.New("is not valid UTF-8")
@@ -114,7 +114,7 @@ func checkString(text []byte) (length int, err error) {
 
 // codeUnit returns the value of the four hexadecimal digits at the start of text.
 func codeUnit(text []byte) uint64 {
-	unit, _ := strconv.ParseUint(string(text[:4]), 16, 16) // valid JSON has four
+	unit, _ := strconv.ParseUint(string(text[:4]), 16, 16) // This cannot fail in valid JSON.
 	return unit
 }
 
@@ -122,24 +122,22 @@ func isHighSurrogate(unit uint64) bool { return 0xD800 <= unit && unit <= 0xDBFF
 func isLowSurrogate(unit uint64) bool  { return 0xDC00 <= unit && unit <= 0xDFFF }
 
 // checkNumber checks the number at the start of text as PostgreSQL's numeric_in does. It returns
-// the number's length, and the most digits that PostgreSQL can print for it.
+// the number's length in text, and the maximum number of digits that PostgreSQL prints for it.
 func checkNumber(text []byte) (length, digits int, err error) {
 	i := 0
 	if text[i] == '-' {
 		i++
 	}
-	// integer and fraction count mantissa digits; leading counts the zeros before the first other
-	// digit.
-	integer := 0
-	fraction := 0
-	leading := 0
-	zero := true
+
+	// Count the digits of the mantissa.
+	var integer, fraction, leadingZeros int
+	allZeros := true
 	count := func(part *int) {
 		for ; i < len(text) && '0' <= text[i] && text[i] <= '9'; i++ {
 			*part++
-			zero = zero && text[i] == '0'
-			if zero {
-				leading++
+			allZeros = allZeros && text[i] == '0'
+			if allZeros {
+				leadingZeros++
 			}
 		}
 	}
@@ -148,20 +146,24 @@ func checkNumber(text []byte) (length, digits int, err error) {
 		i++
 		count(&fraction)
 	}
+
 	exponent := 0
 	if i < len(text) && (text[i] == 'e' || text[i] == 'E') {
-		start := i + 1
-		for i = start; i < len(text) && (text[i] == '+' || text[i] == '-' || '0' <= text[i] && text[i] <= '9'); i++ {
+		i++
+		start := i
+		for i < len(text) && (text[i] == '+' || text[i] == '-' || '0' <= text[i] && text[i] <= '9') {
+			i++
 		}
 		exponent, err = strconv.Atoi(string(text[start:i]))
 		if err != nil || exponent >= maxExponent || exponent <= -maxExponent {
 			return 0, 0, errOverflow
 		}
 	}
+
 	scale := max(0, fraction-exponent) // digits after the decimal point
-	before := 1                        // digits before it
-	if !zero {
-		before = max(1, integer+exponent-leading)
+	before := 1                        // digits before the decimal point
+	if !allZeros {
+		before = max(1, integer+exponent-leadingZeros)
 	}
 	if scale > maxFractionDigits || before > maxIntegerDigits {
 		return 0, 0, errOverflow

@@ -19,14 +19,14 @@ import (
 
 func TestMain(m *testing.M) { pgtest.Main(m) }
 
-// The table is checked against PostgreSQL too, except where we refuse more than it does.
+// Each case is also checked against PostgreSQL, except where CheckJSONB is deliberately stricter.
 func TestCheckJSONB(t *testing.T) {
 	t.Parallel()
 	nested := func(levels int) string { return strings.Repeat("[", levels) + strings.Repeat("]", levels) }
 	tests := map[string]struct {
 		text     string
-		want     string // part of the error; "": accepted
-		stricter bool   // PostgreSQL accepts it
+		want     string // a substring of the error, or "" if the text is valid
+		stricter bool   // true if PostgreSQL accepts the text anyway
 	}{
 		"scalars":                         {text: `[null, true, false, 0, -1, "", {}, []]`},
 		"an escaped backslash before u":   {text: `"\\u0000 \\\\u0000 \\ud800"`},
@@ -90,8 +90,8 @@ func TestCheckJSONB(t *testing.T) {
 	}
 }
 
-// Whatever is accepted is stored, as PostgreSQL itself would write it; whatever is rejected,
-// PostgreSQL refuses.
+// An accepted payload is stored as PostgreSQL itself would store it. A rejected payload is one that
+// PostgreSQL rejects too.
 func TestPublishAcceptsWhatJSONBHolds(t *testing.T) {
 	t.Parallel()
 	pool := pgtest.Database(t).Pool
@@ -139,7 +139,7 @@ func FuzzCheckJSONB(f *testing.F) {
 	})
 }
 
-// jsonText generates JSON, half of it with something that jsonb does not hold.
+// jsonText generates JSON texts, about half of which jsonb cannot store.
 func jsonText(depth int) *rapid.Generator[string] {
 	unit := rapid.SampledFrom([]string{
 		"a", "é", "😀", " ", "/", "{", "1", `\\`, `\"`, `\n`, `\/`, `\u00e9`, `\u2028`, `\ud83d\ude00`, `\\u0000`, `\\\\ud800`, `\uFFFE`,

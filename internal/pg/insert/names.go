@@ -6,13 +6,13 @@ import (
 	"fmt"
 )
 
-// CheckExactJSON is [CheckJSON], and also refuses an object that has a name twice. jsonb would
+// CheckExactJSON is like [CheckJSON], but also rejects an object with a duplicate key. jsonb would
 // silently keep only the last value.
 func CheckExactJSON(text []byte) error {
 	if err := CheckJSON(text); err != nil {
 		return err
 	}
-	var open []map[string]bool // the names of each object that has not ended
+	var open []map[string]bool // the keys seen in each enclosing object
 	var last []byte            // the last string, with its quotes
 	for i := 0; i < len(text); i++ {
 		switch text[i] {
@@ -21,7 +21,7 @@ func CheckExactJSON(text []byte) error {
 		case '}':
 			open = open[:len(open)-1]
 		case '"':
-			n, _ := checkString(text[i:]) // CheckJSON has accepted it
+			n, _ := checkString(text[i:]) // CheckJSON has validated the string.
 			last = text[i : i+n]
 			i += n - 1
 		case ':':

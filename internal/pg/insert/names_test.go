@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// FuzzCheckExactJSON compares with encoding/json, whose maps lose tokens if a name is repeated.
+// The oracle is a round trip through encoding/json, which loses tokens if a key is repeated.
 func FuzzCheckExactJSON(f *testing.F) {
 	for _, seed := range []string{`{"a":1,"\u0061":2}`, `{"a":{"a":":"},"b":[{"a":"}"},{"a":"\""}]}`, `{"":{},"":1}`, `}`} {
 		f.Add([]byte(seed))
@@ -27,7 +27,8 @@ func FuzzCheckExactJSON(f *testing.F) {
 		var value any
 		_ = decoder(text).Decode(&value)
 		again, _ := json.Marshal(value)
-		if err, want := CheckExactJSON(text), CheckJSON(text) == nil && tokens(text) == tokens(again); (err == nil) != want {
+		wantValid := CheckJSON(text) == nil && tokens(text) == tokens(again)
+		if err := CheckExactJSON(text); (err == nil) != wantValid {
 			t.Errorf("%s: %v", text, err)
 		}
 	})

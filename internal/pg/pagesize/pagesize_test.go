@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/outbox/outbox/internal/pg/errtext"
 )
 
 func TestOnlyTimeoutsShrinkAPage(t *testing.T) {
@@ -14,8 +16,8 @@ func TestOnlyTimeoutsShrinkAPage(t *testing.T) {
 	for err, want := range map[error]int{
 		nil:                              1000,
 		errors.New("connection refused"): 1000,
-		&pgconn.PgError{Code: "55P03"}:   1000,
-		&pgconn.PgError{Code: "57014"}:   250,
+		&pgconn.PgError{Code: errtext.LockNotAvailable}:   1000,
+		&pgconn.PgError{Code: errtext.QueryCanceled}:      250,
 		fmt.Errorf("write: %w", context.DeadlineExceeded): 250,
 	} {
 		var limit Limit
@@ -28,8 +30,8 @@ func TestOnlyTimeoutsShrinkAPage(t *testing.T) {
 	}
 }
 
-// A server that manages 30 rows in time gets most pages through. When it has recovered, the pages
-// return to their full size.
+// Most pages must succeed on a server that times out above 30 rows. Once the server recovers, the
+// pages must return to their full size.
 func TestPagesFollowTheServer(t *testing.T) {
 	t.Parallel()
 	var limit Limit

@@ -12,9 +12,9 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// tuning has the options that concern only another client's pool, caches, logs or own tables. None
-// is a setting that a session of PostgreSQL can have.
-var tuning = strings.Fields(strings.ToLower(strings.Join([]string{
+// ignoredOptions lists the options that only configure another client's pool, caches, logs or own
+// tables. None of them is a PostgreSQL session setting.
+var ignoredOptions = strings.Fields(strings.ToLower(strings.Join([]string{
 	// Prisma: quaint/src/connector/postgres/url.rs
 	`schema pgbouncer connection_limit pool_timeout socket_timeout statement_cache_size
 	max_connection_lifetime max_idle_connection_lifetime`,
@@ -37,28 +37,30 @@ var tuning = strings.Fields(strings.ToLower(strings.Join([]string{
 	preparedStatementCacheQueries preparedStatementCacheSizeMiB prepareThreshold protocolVersion
 	queryTimeout quoteReturningIdentifiers readOnlyMode receiveBufferSize reWriteBatchedInserts
 	sendBufferSize socketTimeout sslResponseTimeout stringtype tcpKeepAlive tcpNoDelay unknownLength`,
-	// Options for MySQL that many URLs for JDBC carry. Its driver for PostgreSQL ignores them too.
+	// MySQL options that many JDBC URLs carry. The PostgreSQL JDBC driver ignores them too.
 	`useUnicode characterEncoding serverTimezone autoReconnect`,
-	// Prisma through node-postgres, and the addresses that Supabase gives to Vercel
+	// Prisma through node-postgres, and the URLs that Supabase gives to Vercel
 	`uselibpqcompat supa`,
 	// libpq: PQconndefaults
 	`keepalives keepalives_idle keepalives_interval keepalives_count fallback_application_name
 	load_balance_hosts sslcompression gsslib gssdelegation`,
 }, " ")))
 
-// protections has the options that ask for security which pgx does not have.
-var protections = strings.Fields(strings.ToLower(`gssencmode requirepeer sslcrl sslcrldir
+// unsupportedSecurityOptions lists the options that request a security feature that pgx does not
+// implement.
+var unsupportedSecurityOptions = strings.Fields(strings.ToLower(`gssencmode requirepeer sslcrl sslcrldir
 	scram_client_key scram_server_key oauth_issuer oauth_client_id oauth_client_secret oauth_scope
 	sslidentity sslhostnameverifier sslfactoryarg sslpasswordcallback socketFactory
 	authenticationPluginClassName scramMaxIterations`))
 
-// unprepared says, in the words of other clients, that a pooler loses prepared statements.
-var unprepared = []string{
+// noPrepareOptions lists the options with which other clients turn off prepared statements for a
+// pooler.
+var noPrepareOptions = []string{
 	"pgbouncer=true", "prepared_statements=false", "preparethreshold=0", "statement_cache_size=0", "prepared_statement_cache_size=0",
 }
 
-// renamed has the options that libpq or the server know by another name.
-var renamed = []struct {
+// optionAliases maps other clients' options to the names and values that libpq or the server use.
+var optionAliases = []struct {
 	from, to string
 	values   map[string]string
 }{
@@ -76,46 +78,51 @@ var renamed = []struct {
 	}},
 }
 
-// passedOver reports whether an option can be left out. After a wrong separator, its value hides
-// another option: pool=5?sslmode=require.
-func passedOver(name, value string) bool {
+// canIgnore reports whether an option can safely be dropped. A value that contains "=" is kept,
+// because a mistyped separator may hide another option in it, as in pool=5?sslmode=require.
+func canIgnore(name, value string) bool {
 	name = strings.ToLower(name)
 	if name == "gssencmode" {
 		return value == "disable" || value == "allow" || value == "prefer"
 	}
-	return slices.Contains(tuning, name) && !strings.Contains(value, "=")
+	return slices.Contains(ignoredOptions, name) && !strings.Contains(value, "=")
 }
 
-// Apply obeys, removes or refuses the options that pgx has taken for settings of the server. They
-// can also come from host=… dbname=…, or from a service file.
+// Apply handles the client options that pgx did not recognise and would send to the server as
+// settings. It implements, drops or rejects each of them. Unlike [Translate], it also covers
+// keyword/value connection strings and service files.
 func Apply(c *pgconn.Config) error {
 	take := func(name string) string {
 		defer delete(c.RuntimeParams, name)
 		return c.RuntimeParams[name]
 	}
 	errs := []error{
-		limitVersions(c, take("ssl_min_protocol_version"), take("ssl_max_protocol_version")),
-		resolveTo(c, take("hostaddr")),
+		limitTLSVersions(c, take("ssl_min_protocol_version"), take("ssl_max_protocol_version")),
+		applyHostAddr(c, take("hostaddr")),
 	}
-	maps.DeleteFunc(c.RuntimeParams, passedOver)
+	maps.DeleteFunc(c.RuntimeParams, canIgnore)
 	for _, name := range slices.Sorted(maps.Keys(c.RuntimeParams)) {
-		if slices.Contains(protections, strings.ToLower(name)) && take(name) != "" {
-			errs = append(errs, fmt.Errorf("the option %s asks for security that this client lacks: "+
-				"give it an address of its own, with sslmode=verify-full, sslrootcert, sslcert or sslkey", name))
+		if !slices.Contains(unsupportedSecurityOptions, strings.ToLower(name)) {
+			continue
+		}
+		if value := take(name); value != "" {
+			errs = append(errs, fmt.Errorf("the option %s asks for security that this client does not support: "+
+				"give it a separate connection URL, with sslmode=verify-full, sslrootcert, sslcert or sslkey", name))
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// resolveTo obeys libpq's hostaddr. The name of the host still counts for its certificate.
-func resolveTo(c *pgconn.Config, ip string) error {
+// applyHostAddr implements libpq's hostaddr option. The server's certificate is still verified
+// against the host name.
+func applyHostAddr(c *pgconn.Config, ip string) error {
 	if ip == "" {
 		return nil
 	}
 	network, _ := pgconn.NetworkAddress(c.Host, c.Port)
 	several := slices.ContainsFunc(c.Fallbacks, func(f *pgconn.FallbackConfig) bool { return f.Host != c.Host })
 	if net.ParseIP(ip) == nil || network != "tcp" || several {
-		return errors.New("the option hostaddr takes one IP address, beside one name in host: else put the addresses into host")
+		return errors.New("the option hostaddr takes one IP address and needs exactly one name in host: otherwise put the addresses into host")
 	}
 	c.LookupFunc = func(context.Context, string) ([]string, error) { return []string{ip}, nil }
 	return nil

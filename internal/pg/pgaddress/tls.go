@@ -15,8 +15,8 @@ var sslModes = []string{"", "disable", "allow", "prefer", "require", "verify-ca"
 
 const javaFactory = "org.postgresql.ssl."
 
-// demands are the options of other clients, with the sslmode that each value asks for at least.
-var demands = []struct {
+// tlsOptions maps each value of other clients' TLS options to the minimum sslmode that it requires.
+var tlsOptions = []struct {
 	name  string
 	modes map[string]string
 }{
@@ -34,7 +34,7 @@ var demands = []struct {
 // translateTLS sets sslmode to the strictest mode that an option asks for.
 func (q *query) translateTLS(jdbc bool) error {
 	if q.get("sslaccept") != "" && q.get("sslcert") != "" && q.get("sslkey")+q.get("sslrootcert") == "" {
-		q.add("sslrootcert", q.take("sslcert")) // Prisma's name for it
+		q.add("sslrootcert", q.take("sslcert")) // Prisma calls the root certificate sslcert.
 	}
 	mode := strings.ToLower(q.get("sslmode"))
 	switch {
@@ -43,24 +43,25 @@ func (q *query) translateTLS(jdbc bool) error {
 	case mode == "" && jdbc && strings.EqualFold(q.get("ssl"), "true") && q.get("sslfactory") != javaFactory+"NonValidatingFactory":
 		mode = "verify-full" // libpq does not verify for ssl=true, but JDBC does
 	}
-	asked := false
-	for _, d := range demands {
-		if d.name == "ssl" && q.get("ssl") == "true" && !jdbc {
-			continue // pgx knows it
+
+	modeRequested := false
+	for _, option := range tlsOptions {
+		if option.name == "ssl" && q.get("ssl") == "true" && !jdbc {
+			continue // pgx handles ssl=true itself.
 		}
-		for _, value := range q.all(d.name) {
-			least, known := d.modes[strings.ToLower(value)]
+		for _, value := range q.all(option.name) {
+			minimum, known := option.modes[strings.ToLower(value)]
 			if !known {
-				return fmt.Errorf("this value of the option %s is not supported: use sslmode and sslrootcert", d.name)
+				return fmt.Errorf("this value of the option %s is not supported: use sslmode and sslrootcert", option.name)
 			}
-			if now := slices.Index(sslModes, mode); now >= 0 && now < slices.Index(sslModes, least) {
-				mode = least
+			if rank := slices.Index(sslModes, mode); rank >= 0 && rank < slices.Index(sslModes, minimum) {
+				mode = minimum
 			}
-			asked = asked || least != ""
+			modeRequested = modeRequested || minimum != ""
 		}
-		q.take(d.name)
+		q.take(option.name)
 	}
-	if asked || mode != strings.ToLower(q.get("sslmode")) || jdbc && mode != "" {
+	if modeRequested || mode != strings.ToLower(q.get("sslmode")) || jdbc && mode != "" {
 		q.take("sslmode")
 		q.add("sslmode", mode)
 	}
@@ -71,8 +72,9 @@ var tlsVersions = map[string]uint16{
 	"": 0, "tlsv1": tls.VersionTLS10, "tlsv1.1": tls.VersionTLS11, "tlsv1.2": tls.VersionTLS12, "tlsv1.3": tls.VersionTLS13,
 }
 
-// limitVersions obeys libpq's bounds of the version of TLS, but never goes below 1.2.
-func limitVersions(c *pgconn.Config, from, to string) error {
+// limitTLSVersions implements libpq's ssl_min_protocol_version and ssl_max_protocol_version, but
+// never allows a version below TLS 1.2.
+func limitTLSVersions(c *pgconn.Config, from, to string) error {
 	oldest, knownFrom := tlsVersions[strings.ToLower(from)]
 	newest, knownTo := tlsVersions[strings.ToLower(to)]
 	if !knownFrom || !knownTo {

@@ -1,8 +1,8 @@
-// Package pgaddress lets pgx read the database addresses of other clients: Prisma, Rails, Doctrine,
-// SQLAlchemy, JDBC and libpq. [Translate] comes before pgx parses an address, and [Apply] after.
+// Package pgaddress lets pgx accept the connection URLs of other clients: Prisma, Rails, Doctrine,
+// SQLAlchemy, JDBC and libpq. Call [Translate] before pgx parses a URL, and [Apply] afterwards.
 //
-// An option that asks for security is obeyed or refused. Unknown options go to the server, which
-// refuses those that are not its settings. No error quotes a value.
+// A security option is either implemented or rejected. Unknown options are sent to the server,
+// which rejects any that is not a setting. Errors never quote an option's value.
 package pgaddress
 
 import (
@@ -14,74 +14,79 @@ import (
 	"strings"
 )
 
-// urlShape has the scheme, the part up to the options, and the options. As in libpq, a password can
-// contain a question mark.
+// urlShape captures the scheme, the authority and path, and the query string. As in libpq, a
+// password may contain a question mark.
 var urlShape = regexp.MustCompile(`(?is)^((?:jdbc:)?postgres(?:ql)?(?:\+\w+)?|postgis|(?:pdo[-_])?pgsql)://((?:[^@/]*@)?[^?]*)(?:\?(.*))?$`)
 
-// Translate returns a URL as pgx reads it, and any other text as it is.
+// Translate rewrites a connection URL into the form that pgx understands. It returns any other
+// connection string unchanged.
 func Translate(address string) (string, error) {
 	parts := urlShape.FindStringSubmatch(address)
 	if parts == nil {
 		return address, nil
 	}
 	scheme := strings.ToLower(parts[1])
-	place := parts[2]
-	text := parts[3]
+	location := parts[2]
+	rawQuery := parts[3]
 	jdbc := strings.HasPrefix(scheme, "jdbc:")
 	foreign := scheme != "postgres" && scheme != "postgresql"
-	if foreign { // these clients decode options as a form
+	if foreign { // These clients use form encoding, in which + is a space.
 		scheme = "postgres"
-		text = strings.NewReplacer("+", "%20", " ", "%20").Replace(text)
+		rawQuery = strings.NewReplacer("+", "%20", " ", "%20").Replace(rawQuery)
 	}
-	q := parseQuery(text)
-	if slashInPassword(place, q) {
-		// pgx would take the rest of the password for the database's name, and errors would show
+	q := parseQuery(rawQuery)
+	if slashInPassword(location, q) {
+		// pgx would parse the rest of the password as the database name, and errors would reveal
 		// it.
 		return "", errors.New("the URL has an @ after a slash: in a password, write / as %2F; in a database's name, write @ as %40")
 	}
-	if err := errors.Join(q.rename(), q.translateTLS(jdbc)); err != nil {
+	if err := errors.Join(q.resolveAliases(), q.translateTLS(jdbc)); err != nil {
 		return "", err
 	}
 	q.joinHosts(foreign)
-	if slices.ContainsFunc(q, func(pair string) bool { return slices.Contains(unprepared, strings.ToLower(pair)) }) {
-		q = slices.Insert(q, 0, "default_query_exec_mode=exec") // the user's own comes later, and wins
+	if slices.ContainsFunc(q, func(pair string) bool { return slices.Contains(noPrepareOptions, strings.ToLower(pair)) }) {
+		// Insert at the front, so that the user's own setting of this option wins.
+		q = slices.Insert(q, 0, "default_query_exec_mode=exec")
 	}
 	q = slices.DeleteFunc(q, func(pair string) bool {
 		name, value, _ := strings.Cut(pair, "=")
-		return passedOver(name, value)
+		return canIgnore(name, value)
 	})
 	if len(q) > 0 {
-		place += "?" + strings.Join(q, "&")
+		location += "?" + strings.Join(q, "&")
 	}
-	return scheme + "://" + place, nil
+	return scheme + "://" + location, nil
 }
 
-// slashInPassword reports whether an @ after the first slash probably ends a password, and is not a
-// part of the database's name. place is the URL between the scheme and the options.
-func slashInPassword(place string, options query) bool {
-	authority, path, _ := strings.Cut(place, "/")
+// slashInPassword reports whether an @ after the first slash probably ends a password, rather than
+// being part of the database name. location is the URL's authority and path.
+func slashInPassword(location string, options query) bool {
+	authority, path, _ := strings.Cut(location, "/")
 	_, afterAt, hasAt := strings.Cut(path, "@")
 	switch {
 	case !hasAt:
 		return false
 	case strings.ContainsAny(afterAt, ":/"): // A port or a database follows, so this is a host.
 		return true
-	case strings.Contains(authority, "@"), options.get("user") != "": // The user is named elsewhere.
+	case strings.Contains(authority, "@"), options.get("user") != "": // The user is already named.
 		return false
 	}
 	return strings.Contains(authority, ":") // host:5432/a@b could also be user:password@host.
 }
 
-// query has the pairs name=value of a URL, still encoded and in their order: the last one counts.
+// query holds the name=value pairs of a URL, still encoded and in their original order. If a name
+// is repeated, the last value wins.
 type query []string
 
 func parseQuery(text string) (q query) {
 	for pair := range strings.SplitSeq(text, "&") {
-		switch name, value, _ := strings.Cut(pair, "="); {
+		name, value, _ := strings.Cut(pair, "=")
+		switch {
 		case pair == "":
 		case pair == "ssl" || pair == "ssl=":
 			q.add("ssl", "true")
-		case value != "" && (name == "options" || name == "password"): // only libpq wants = encoded
+		case value != "" && (name == "options" || name == "password"):
+			// libpq requires "=" in a value to be encoded, but other clients do not.
 			q.add(name, strings.ReplaceAll(value, "=", "%3D"))
 		default:
 			q = append(q, pair)
@@ -115,9 +120,9 @@ func (q *query) take(name string) string {
 	return value
 }
 
-// rename gives options their names in libpq.
-func (q *query) rename() error {
-	for _, r := range renamed {
+// resolveAliases replaces the options in optionAliases by their libpq equivalents.
+func (q *query) resolveAliases() error {
+	for _, r := range optionAliases {
 		value := q.take(r.from)
 		if value == "" {
 			continue
@@ -133,8 +138,8 @@ func (q *query) rename() error {
 
 var hostAndPort = regexp.MustCompile(`^([\w.-]+)(?:(?::|%3A)(\d+))?$`)
 
-// joinHosts translates SQLAlchemy's host=a:5432&host=b. For libpq the last host counts, so a
-// URL that libpq can use stays as it is.
+// joinHosts translates SQLAlchemy's host=a:5432&host=b into comma-separated host and port lists.
+// libpq would use only the last host, so a URL that is valid for libpq is left unchanged.
 func (q *query) joinHosts(foreign bool) {
 	var hosts, ports []string
 	for _, host := range q.all("host") {

@@ -39,7 +39,7 @@ func TestTranslate(t *testing.T) {
 	}
 }
 
-// A URL that pgx understands whole keeps its meaning.
+// Translate must not change the meaning of a URL that pgx already fully understands.
 func FuzzTranslate(f *testing.F) {
 	for _, options := range []string{"ssl=true&sslmode=disable", "sslmode=verify-full&ssl=true", "host=a&host=b&password=a+b&", "pool=5"} {
 		f.Add(options)
@@ -49,7 +49,8 @@ func FuzzTranslate(f *testing.F) {
 			c.TLSConfig != nil, c.TLSConfig != nil && c.TLSConfig.InsecureSkipVerify)
 	}
 	f.Fuzz(func(t *testing.T, options string) {
-		address := "postgres://app@db.test/billing?" + strings.ReplaceAll(options, "/", "") // no files
+		// Remove slashes, so that no option names a file path.
+		address := "postgres://app@db.test/billing?" + strings.ReplaceAll(options, "/", "")
 		translated, refused := pgaddress.Translate(address)
 		want, err := pgconn.ParseConfig(address)
 		if err != nil || len(want.RuntimeParams) > 0 || strings.Contains(want.Host, ":") {

@@ -1,5 +1,8 @@
-// Package pgnames has the names by which sessions find one another in a database: channels, lock
-// keys, and application names. The migrations use some of them.
+// Package pgnames defines the names through which database sessions coordinate: notification
+// channels, advisory lock keys and application names. The migrations use some of the same values.
+//
+// An owner is a worker whose session holds its group's ownership lock. The keeper is the leader
+// among a group's replicas. The gate is the lock that tells publishers whether they must notify.
 package pgnames
 
 import (
@@ -11,79 +14,92 @@ import (
 	"github.com/outbox/outbox/internal/lib/redact"
 )
 
+// The LISTEN/NOTIFY channels.
 const (
 	// WakeChannel is notified by the insert trigger (migration 00007_notify.sql).
 	WakeChannel = "events_outbox_wake"
-	// ReleaseChannel is notified by an owner that gives up the outbox.
+	// ReleaseChannel is notified by an owner that releases its ownership.
 	ReleaseChannel = "events_outbox_release"
-	// RelayChannel is notified by the keeper of the gate while publishers may be silent.
+	// RelayChannel is notified by the keeper, to wake the other replicas while the gate lets
+	// publishers skip their own NOTIFY.
 	RelayChannel = "events_outbox_relay"
-	// RetryChannel is notified by package admin, and by a trigger when a dead letter becomes a
-	// retry.
+	// RetryChannel is notified by package admin, and by a trigger when a dead letter is retried.
 	RetryChannel = "events_outbox_retry"
-	// ProbeChannel carries the probes of the listeners.
+	// ProbeChannel carries the test notifications that listeners send to themselves.
 	ProbeChannel = "events_outbox_probe"
-	// DoctorChannel carries the probe of `outbox doctor`.
+	// DoctorChannel carries the test notification of `outbox doctor`.
 	DoctorChannel = "events_outbox_doctor"
+)
 
-	// OwnerLock is the first key of the owner's advisory lock, "outb" in ASCII; the second is 0.
-	OwnerLock int32 = 0x6f757462
-	// SetupLock is the first key of the advisory lock that says how a worker that shares the outbox
-	// is set up, "setu" in ASCII; the second is a checksum of that.
-	SetupLock int32 = 0x73657475
-	// MemberLock is the first key of the advisory lock of all workers that want a part of the
-	// outbox, "memb" in ASCII; the second is 0.
-	MemberLock int32 = 0x6d656d62
-	// KeeperLock is the first key of the advisory lock of the one that keeps the gate, "keep" in
-	// ASCII; the second is 0.
-	KeeperLock int32 = 0x6b656570
-	// PartitionLock is the first key of the advisory locks of the partitions, "part" in ASCII; the
-	// second is the partition.
-	PartitionLock int32 = 0x70617274
-	// ProgramLock is the first key of the advisory lock that each worker shares, also while it
-	// stands by, "prog" in ASCII. The second is a checksum of its program.
-	ProgramLock int32 = 0x70726f67
-	// RosterLock is the first key of the advisory lock of a transaction that changes which groups
-	// and subscribers there are, "rost" in ASCII; the second is 0.
-	RosterLock int32 = 0x726f7374
-	// Partitions is how many parts the aggregates are divided into.
-	Partitions = 64
-	// GateLock is the first key of the advisory lock that a sleeping owner holds and publishers
-	// try, "gate" in ASCII; the second is the OID of events.outbox (migration 00009_gate.sql).
-	GateLock int32 = 0x67617465
-	// ArchiveLock is the first key of the advisory lock of an archive, "arch" in ASCII; the second
-	// is the OID of events.outbox.
-	ArchiveLock int32 = 0x61726368
-	// EraseLock is the first key of the advisory lock of an erasure, "eras" in ASCII; the second is 0.
-	EraseLock int32 = 0x65726173
-	// OwedLock is the first key of the advisory lock under which a worker of schema 15 writes
-	// events.outbox_owed, "owed" in ASCII; the second is 0.
-	OwedLock int32 = 0x6f776564
-	// SubscriberLock is the first key of the advisory locks that an owner shares, one for each of
-	// its subscribers, "subs" in ASCII; the second is the hashtext of the name.
-	SubscriberLock int32 = 0x73756273
-	// MigrationLock is the advisory lock of whoever migrates, "outbox" in ASCII.
-	MigrationLock int64 = 0x6f7574626f78
+// The first keys of the two-key advisory locks. Each spells a word in ASCII. The second key is 0
+// unless stated otherwise.
+const (
+	// OwnerLock is the ownership lock.
+	OwnerLock int32 = 0x6f757462 // "outb"
+	// SetupLock advertises the configuration of a worker that shares the outbox with replicas. The
+	// second key is a checksum of the configuration.
+	SetupLock int32 = 0x73657475 // "setu"
+	// MemberLock is shared by all workers that want partitions.
+	MemberLock int32 = 0x6d656d62 // "memb"
+	// KeeperLock is held by the keeper.
+	KeeperLock int32 = 0x6b656570 // "keep"
+	// PartitionLock grants a partition to a worker. The second key is the partition.
+	PartitionLock int32 = 0x70617274 // "part"
+	// ProgramLock is held in shared mode by every worker, including standbys. The second key is a
+	// checksum that identifies the worker's program.
+	ProgramLock int32 = 0x70726f67 // "prog"
+	// RosterLock is held by a transaction that changes the registered groups or subscribers.
+	RosterLock int32 = 0x726f7374 // "rost"
+	// GateLock is the gate. A sleeping owner holds it, and publishers try to take it. The second
+	// key is the OID of events.outbox (migration 00009_gate.sql).
+	GateLock int32 = 0x67617465 // "gate"
+	// ArchiveLock is held while events are archived. The second key is the OID of events.outbox.
+	ArchiveLock int32 = 0x61726368 // "arch"
+	// EraseLock is held during an erasure.
+	EraseLock int32 = 0x65726173 // "eras"
+	// OwedLock is held by a worker of schema version 15 while it writes events.outbox_owed.
+	OwedLock int32 = 0x6f776564 // "owed"
+	// SubscriberLock is held in shared mode by an owner, once for each of its subscribers. The
+	// second key is the hashtext of the subscriber's name.
+	SubscriberLock int32 = 0x73756273 // "subs"
+)
 
-	// AuditLock is the advisory lock of whoever creates audit.events, "audit" in ASCII.
-	AuditLock int64 = 0x6175646974
+// The keys of the single-key advisory locks.
+const (
+	// MigrationLock is held while migrations run.
+	MigrationLock int64 = 0x6f7574626f78 // "outbox"
+	// AuditLock is held while audit.events is created.
+	AuditLock int64 = 0x6175646974 // "audit"
+)
 
-	// Application begins the application_name of every session of a worker.
+// Partitions is the number of partitions that aggregates are hashed into.
+const Partitions = 64
+
+// The prefixes of application_name.
+const (
+	// Application identifies any session of a worker.
 	Application = "outbox/"
-	// OwnerApplication begins that of an owner's session.
+	// OwnerApplication identifies an owner's session.
 	OwnerApplication = Application + "owner"
-	// ListenerApplication begins that of a listener's session.
+	// ListenerApplication identifies a listener's session.
 	ListenerApplication = Application + "listener"
 )
 
-// Keys are the first keys of one group's locks.
+// Keys holds the first keys of one group's advisory locks.
 type Keys struct{ Owner, Setup, Member, Keeper, Partition, Program int32 }
 
-// KeysOf returns the keys of the group with a number of events.outbox_group, or 0 for the unnamed
-// group.
+// KeysOf returns a group's lock keys. number is the group's number in events.outbox_group, or 0 for
+// the unnamed (default) group.
 func KeysOf(number int16) Keys {
 	n := int32(number)
-	return Keys{OwnerLock + n, SetupLock + n, MemberLock + n, KeeperLock + n, PartitionLock + n, ProgramLock + n}
+	return Keys{
+		Owner:     OwnerLock + n,
+		Setup:     SetupLock + n,
+		Member:    MemberLock + n,
+		Keeper:    KeeperLock + n,
+		Partition: PartitionLock + n,
+		Program:   ProgramLock + n,
+	}
 }
 
 // OfGroup returns a group's own [ReleaseChannel] or [RelayChannel].
@@ -94,39 +110,42 @@ func OfGroup(channel, group string) string {
 	return channel + "_" + group
 }
 
-// maxDestination is how many bytes of a destination fit into an application_name, which has at most
-// 63.
+// maxDestination is the number of bytes available for the destination in an application_name, which
+// PostgreSQL limits to 63 bytes.
 const maxDestination = 40
 
-// OwnerRole returns the part of an owner's application_name that says where its worker delivers. A
-// destination is cut if it is long, or at its first secret. It then gets a checksum, so that two of
-// them stay different.
+// OwnerRole returns the part of an owner's application_name that shows where the worker delivers
+// events. The destination is truncated if it is too long, or at its first secret. A truncated
+// destination gets a checksum, so that different destinations remain distinguishable.
 func OwnerRole(destination string) string {
 	return "owner (" + shorten(destination, "") + ")"
 }
 
-// pooledMark ends the application_name of a pooled owner. The query OpenTransactions knows it too.
-const pooledMark = " +pooled"
+// pooledSuffix ends the application_name of an owner behind a transaction pooler. The
+// OpenTransactions query depends on this text too.
+const pooledSuffix = " +pooled"
 
 // PooledApplication returns the application_name of a pooled owner's transaction.
 func PooledApplication(destination string) string {
-	return Application + OwnerRole(destination) + pooledMark
+	return Application + OwnerRole(destination) + pooledSuffix
 }
 
 // Pooled reports whether an owner's application_name comes from [PooledApplication].
-func Pooled(application string) bool { return strings.HasSuffix(application, ")"+pooledMark) }
+func Pooled(application string) bool { return strings.HasSuffix(application, ")"+pooledSuffix) }
 
-// checksum ends a destination that was cut.
-var checksum = regexp.MustCompile(`~[0-9a-f]{8}$`)
+// checksumSuffix matches the checksum at the end of a truncated destination.
+var checksumSuffix = regexp.MustCompile(`~[0-9a-f]{8}$`)
 
-// shorten fits a destination into an application_name. sum is its checksum if it was cut before.
+// shorten redacts and truncates a destination to fit into an application_name. sum is the checksum
+// from an earlier truncation, or "".
 func shorten(destination, sum string) string {
 	shown := redact.Addresses(destination)
 	if shown != destination {
 		shown = strings.SplitAfter(shown, redact.Mark)[0]
 	}
 	text := strings.Map(func(r rune) rune {
-		if r < ' ' || r > '~' || r == '(' || r == ')' { // the server replaces what is not ASCII
+		// The server would replace non-ASCII characters, and parentheses delimit the destination.
+		if r < ' ' || r > '~' || r == '(' || r == ')' {
 			return '?'
 		}
 		return r
@@ -137,14 +156,14 @@ func shorten(destination, sum string) string {
 	return text[:min(len(text), maxDestination-len(sum))] + sum
 }
 
-// Destination returns where the worker of an owner's session delivers, as [OwnerRole] wrote it, or
-// "". Workers of earlier releases write the path of a webhook too, which is left out here.
+// Destination extracts the destination that [OwnerRole] put into an application_name, or returns
+// "". It redacts the result, because workers of earlier releases include a webhook's path.
 func Destination(application string) string {
 	rest, found := strings.CutPrefix(application, OwnerApplication+" (")
 	if !found {
 		return ""
 	}
 	destination, _, _ := strings.Cut(rest, ")")
-	sum := checksum.FindString(destination)
+	sum := checksumSuffix.FindString(destination)
 	return shorten(strings.TrimSuffix(destination, sum), sum)
 }

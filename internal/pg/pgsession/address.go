@@ -17,43 +17,46 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgaddress"
 )
 
-var errShape = errors.New("not a database address, which is postgres://user:password@host:5432/database, " +
+var errMalformedAddress = errors.New("not a database address, which is postgres://user:password@host:5432/database, " +
 	"with special characters percent-encoded, or host=… port=… user=… password=… dbname=…")
 
-// ParseAddress reads the address of a database, also in the quotes of an env file or as a framework
-// writes it. No error shows a value of the address. Connections get our settings, and read the
-// password file anew.
+// ParseAddress parses a connection URL or a keyword/value connection string. It also accepts the
+// quotes of an env file, and the URL dialects of other frameworks. Errors never quote a value from
+// address. Each new connection gets the required settings and rereads the password file.
 func ParseAddress(address string) (*pgxpool.Config, error) {
 	bare, err := pgaddress.Translate(values.Bare(address))
 	if err != nil {
 		return nil, err
 	}
 	if bare == "" && address != "" { // pgx would connect to the default server
-		return nil, errShape
+		return nil, errMalformedAddress
 	}
 	if err := checkFileSizes(bare); err != nil {
 		return nil, err
 	}
+
 	config, err := pgxpool.ParseConfig(bare)
 	if err != nil {
-		return nil, &addressError{err, oddFiles(bare, "servicefile", "sslrootcert", "sslcert", "sslkey")}
+		return nil, &addressError{err, describeMisencodedFiles(bare, "servicefile", "sslrootcert", "sslcert", "sslkey")}
 	}
-	if misread(&config.ConnConfig.Config) {
-		return nil, errShape
+	if hasMisplacedSecret(&config.ConnConfig.Config) {
+		return nil, errMalformedAddress
 	}
 	if err := pgaddress.Apply(&config.ConnConfig.Config); err != nil {
 		return nil, err
 	}
+
 	config.ConnConfig.Password = passwordOf(bare, &config.ConnConfig.Config)
 	rereadPassword(config.ConnConfig)
-	setUp(config.ConnConfig, nil)
+	installSettings(config.ConnConfig, nil)
 	return config, nil
 }
 
-// addressError is an error of pgx without the parts of the address that it quotes.
+// addressError wraps a parse error from pgx, and hides the parts of the connection string that the
+// error quotes.
 type addressError struct {
 	err   error
-	files string // see oddFiles
+	files string // the result of describeMisencodedFiles
 }
 
 func (e *addressError) Unwrap() error { return e.err }
@@ -61,9 +64,9 @@ func (e *addressError) Unwrap() error { return e.err }
 func (e *addressError) Error() string {
 	_, problem, found := strings.Cut(strings.ReplaceAll(e.err.Error(), "\n", " "), "`: ")
 	if !found || strings.ContainsAny(problem, "`=@") || strings.HasPrefix(problem, "failed to parse as") {
-		return errShape.Error()
+		return errMalformedAddress.Error()
 	}
-	switch { // pgx has no types for these
+	switch { // pgx has no error types for these cases.
 	case strings.Contains(problem, `"sslkey" are required`):
 		problem += ": if sslcert is the server's certificate, as in Prisma, call it sslrootcert"
 	case e.files != "":
@@ -76,32 +79,33 @@ func (e *addressError) Error() string {
 
 var (
 	settingName = regexp.MustCompile(`^[\pL_][\pL\pN_.$-]*$`)
-	// carried finds a URL or a password inside of another value, as in "host=db;password=…".
-	carried = regexp.MustCompile(`(?i)://|(password|pwd)\s*=`)
+	// embeddedSecret matches a URL or password inside another value, as in "host=db;password=…".
+	embeddedSecret = regexp.MustCompile(`(?i)://|(password|pwd)\s*=`)
 )
 
-// misread reports whether pgx has taken what may be a password for something else. pgx would send
-// that to a name server or to the default server, and errors would show it.
-func misread(c *pgconn.Config) bool {
+// hasMisplacedSecret reports whether pgx may have parsed a password as part of another field. pgx
+// would send that field to a DNS server or to the default database server, and errors would reveal
+// it.
+func hasMisplacedSecret(c *pgconn.Config) bool {
 	for name, value := range c.RuntimeParams {
-		if !settingName.MatchString(name) || carried.MatchString(name+"="+value) && !strings.Contains(name, ".") {
+		if !settingName.MatchString(name) || embeddedSecret.MatchString(name+"="+value) && !strings.Contains(name, ".") {
 			return true
 		}
 	}
 	server := errtext.Server(c)
 	return strings.Contains(server, "@") && !strings.HasPrefix(server, "/") ||
-		carried.MatchString(server+" "+c.User+" "+c.Database)
+		embeddedSecret.MatchString(server+" "+c.User+" "+c.Database)
 }
 
-// rereadPassword makes each connection look into the password file and the service file. pgx reads
-// them only when it parses the address.
+// rereadPassword makes each new connection reread the password file and the service file. On its
+// own, pgx reads them only when it parses the connection string.
 func rereadPassword(cfg *pgx.ConnConfig) {
 	address := cfg.ConnString()
-	first := cfg.Password
-	cfg.AfterNetConnect = func(_ context.Context, own *pgconn.Config, conn net.Conn) (net.Conn, error) {
-		if now, err := pgconn.ParseConfig(address); err == nil && own.Password == first {
-			// pgx.ConnectConfig has made a copy for this connection.
-			own.Password = cmp.Or(passwordOf(address, now), first)
+	initial := cfg.Password
+	cfg.AfterNetConnect = func(_ context.Context, connConfig *pgconn.Config, conn net.Conn) (net.Conn, error) {
+		if reparsed, err := pgconn.ParseConfig(address); err == nil && connConfig.Password == initial {
+			// This write is safe, because pgx.ConnectConfig copies the config for each connection.
+			connConfig.Password = cmp.Or(passwordOf(address, reparsed), initial)
 		}
 		return conn, nil
 	}

@@ -62,13 +62,14 @@ func TestDatabaseNameWithAt(t *testing.T) {
 	}
 }
 
-// Whatever stands around a URL, its password is used as a password or not at all.
+// Whatever text surrounds a URL, its password must never end up in another field.
 func FuzzParseAddress(f *testing.F) {
 	for _, around := range []string{"", `"`, "x=", "host='", " ", "?"} {
 		f.Add(around, around)
 	}
 	f.Fuzz(func(t *testing.T, before, after string) {
-		if strings.Contains(before+after, "sesame") || strings.ContainsAny(before, "./") { // files, and settings of services
+		// A "/" could name a file, and a "." a service's custom setting, which may have any value.
+		if strings.Contains(before+after, "sesame") || strings.ContainsAny(before, "./") {
 			return
 		}
 		config, err := pgsession.ParseAddress(before + plain + after)

@@ -13,16 +13,17 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgnames"
 )
 
-// Alive reports whether a listening session answers before ctx ends, and is on the pool's server.
-// It writes no WAL. Behind a pooler, which has process ids of its own, it reports false.
+// Alive reports whether a listening connection responds before ctx ends, and is connected to the
+// same server as pool. The check writes no WAL. It always reports false behind a pooler, because a
+// pooler announces its own process ids.
 //
-// conn must have been made with [Config]. Another goroutine must wait for its notifications, and
-// may run no more statements on it.
+// conn must have been made with [Config]. Another goroutine must be waiting for notifications on
+// conn, and must run no further statements on it.
 func Alive(ctx context.Context, pool *pgxpool.Pool, conn *pgx.Conn) bool {
-	here, err := eventsdb.New(Statements(pool)).SessionHere(ctx, eventsdb.SessionHereParams{
+	visible, err := eventsdb.New(Statements(pool)).SessionHere(ctx, eventsdb.SessionHereParams{
 		Pid: int32(conn.PgConn().PID()), ApplicationPrefix: pgnames.Application,
 	})
-	if err != nil || !here {
+	if err != nil || !visible {
 		return false
 	}
 	// The server answers Sync with ReadyForQuery, which WaitForNotification reads and skips.
@@ -33,7 +34,8 @@ func Alive(ctx context.Context, pool *pgxpool.Pool, conn *pgx.Conn) bool {
 		return false
 	}
 	for pause.For(ctx, 5*time.Millisecond) == nil {
-		if elapsed := time.Since(sent); waiting() < elapsed { // a read has returned since
+		// If the current read began after the Sync was sent, the server has sent something since.
+		if elapsed := time.Since(sent); waiting() < elapsed {
 			return true
 		}
 	}

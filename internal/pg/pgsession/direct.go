@@ -15,14 +15,17 @@ import (
 )
 
 var (
-	// ErrOtherDatabase: the direct address leads to another database than the main one.
+	// ErrOtherDatabase means that the direct and the main connection URL lead to different
+	// databases.
 	ErrOtherDatabase = errors.New("the direct address (ListenURL, --listen-url) and the main one lead to different databases: correct one of them")
-	// ErrSeveralDatabases is [ErrOtherDatabase] where there is only one address.
+	// ErrSeveralDatabases is the variant of [ErrOtherDatabase] for a worker with only one
+	// connection URL.
 	ErrSeveralDatabases error = severalDatabases{}
-	// ErrPooled: a transaction pooler is behind the address of the long-lived sessions.
+	// ErrPooled means that the URL for long-lived sessions leads through a transaction pooler.
 	ErrPooled = errors.New("the address leads through a pooler in transaction mode, where the worker's lock does not work: " +
 		"give a direct address, or that of a session pooler, as ListenURL (--listen-url); if there is none, set Pooled (--pooled)")
-	// ErrNoSession: a pooler lets a connection in, and has no free server session for it.
+	// ErrNoSession means that a pooler accepted a connection, but has no free server session for
+	// it.
 	ErrNoSession = errors.New("the login worked, but no session answered: is the pooler's pool too small? A worker needs up to ten sessions")
 
 	errNotExamined = errors.New("the connection was not set up as a long-lived session")
@@ -36,32 +39,38 @@ func (severalDatabases) Error() string {
 
 func (severalDatabases) Unwrap() error { return ErrOtherDatabase }
 
-// CheckDirect returns an error if a long-lived session leads to another database than main: a
-// worker would fetch events there and mark them here. It also returns an error if the connection
-// does not keep its server session, which has the worker's locks. conn must come from [Config].
+// CheckDirect verifies that conn can serve as a worker's long-lived session. conn must keep its
+// server session, because that session holds the worker's locks. It must also reach the same
+// database as main, or the worker would fetch events from one database and mark them in another.
+// conn must have been made with [Config].
 func CheckDirect(ctx context.Context, main eventsdb.DBTX, conn *pgx.Conn) error {
 	s := sessionOf(conn.PgConn())
-	if s.doubt != nil {
-		return s.doubt
+	if s.affinityErr != nil {
+		return s.affinityErr
 	}
-	here, err := eventsdb.New(Statements(main)).SessionHere(ctx, eventsdb.SessionHereParams{Pid: s.pid, ApplicationPrefix: pgnames.Application})
+	visible, err := eventsdb.New(Statements(main)).SessionHere(ctx, eventsdb.SessionHereParams{Pid: s.pid, ApplicationPrefix: pgnames.Application})
 	if err != nil {
-		return fmt.Errorf("look for the direct session through the pool: %w", err)
+		return fmt.Errorf("find the direct session through the pool: %w", err)
 	}
-	if here {
+	if visible {
 		return nil
 	}
-	if _, err := backendPID(ctx, conn.PgConn()); err != nil { // it has ended, so the pool could not see it
+	// The pool also cannot see a session that has just ended. Report that error instead.
+	if _, err := backendPID(ctx, conn.PgConn()); err != nil {
 		return err
 	}
 	return ErrOtherDatabase
 }
 
-// session is what a connection knows of its server session.
+// session describes a connection's server session. It is stored in the connection's CustomData.
 type session struct {
-	pid     int32 // of the server's process
-	proxied bool  // something in between has announced a process id of its own
-	doubt   error // why the connection may not keep the session; nil: it does, and has our settings
+	// pid is the process id of the server backend.
+	pid int32
+	// proxied is true if a proxy announced a different process id when the connection was opened.
+	proxied bool
+	// affinityErr explains why the connection might not keep this session. If it is nil, the
+	// connection keeps the session, and the session has the required settings.
+	affinityErr error
 }
 
 const sessionKey = "outbox/session"
@@ -70,19 +79,20 @@ func sessionOf(conn *pgconn.PgConn) session {
 	if s, known := conn.CustomData()[sessionKey].(session); known {
 		return s
 	}
-	return session{doubt: errNotExamined}
+	return session{affinityErr: errNotExamined}
 }
 
-// ServerPID returns the server's process of a connection from [Config], also behind a proxy that
-// announces another one. It returns 0 for any other connection.
+// ServerPID returns the backend process id of a connection made with [Config], even behind a proxy
+// that announces a different one. It returns 0 for any other connection.
 func ServerPID(conn *pgx.Conn) int32 { return sessionOf(conn.PgConn()).pid }
 
-// connector opens another connection to the same address.
+// connector opens another connection with the same connection URL.
 type connector func(context.Context) (*pgx.Conn, error)
 
-// examine finds out whether a connection keeps its server session. It does if the server's process
-// is the one that was announced. Neon and all poolers announce another one, for cancel requests.
-func examine(ctx context.Context, conn *pgconn.PgConn, another connector) (s session, err error) {
+// examineSession determines whether conn keeps its server session. That is certain if the backend's
+// process id equals the one announced at startup. Neon and all poolers announce their own, to route
+// cancel requests, so they need a further test with a second connection.
+func examineSession(ctx context.Context, conn *pgconn.PgConn, connect connector) (s session, err error) {
 	s.pid, err = backendPID(ctx, conn)
 	if err != nil {
 		return s, err
@@ -90,46 +100,50 @@ func examine(ctx context.Context, conn *pgconn.PgConn, another connector) (s ses
 	s.proxied = uint32(s.pid) != conn.PID()
 	switch {
 	case !s.proxied:
-	case another == nil:
-		s.doubt = errNotExamined
+	case connect == nil:
+		s.affinityErr = errNotExamined
 	default:
-		s.doubt = compete(ctx, conn, s.pid, another)
+		s.affinityErr = checkAffinity(ctx, conn, s.pid, connect)
 	}
 	return s, nil
 }
 
 const (
-	// rounds is how often two connections take turns. A pooler that picks one of two sessions at
-	// random passes once in 2^18 times, and [Pinned] stops that connection soon.
-	rounds = 6
-	// rivalPatience is how long the second connection may wait for a server session.
-	rivalPatience = 5 * time.Second
+	// affinityRounds is the number of rounds in checkAffinity. A pooler that picks one of two
+	// sessions at random passes with probability 2^-18, and [Pinned] soon detects that case.
+	affinityRounds = 6
+	// secondSessionTimeout is how long the second connection may wait for a server session.
+	secondSessionTimeout = 5 * time.Second
 )
 
-// compete lets two connections take turns. It returns [ErrPooled] unless each has a server session
-// of its own all the time. A pooler that hands out the session used last gives both the same one,
-// also when it is idle. A pooler that rotates its sessions changes them between two statements.
-func compete(ctx context.Context, conn *pgconn.PgConn, pid int32, another connector) error {
-	waiting, cancel := context.WithTimeout(ctx, rivalPatience)
+// checkAffinity detects a transaction pooler by alternating statements between conn and a second
+// connection. It returns [ErrPooled] unless each connection keeps its own server session
+// throughout. A pooler that reuses the most recent session gives both the same one, even without
+// other load. A pooler that rotates its sessions changes them between statements.
+func checkAffinity(ctx context.Context, conn *pgconn.PgConn, pid int32, connect connector) error {
+	waitCtx, cancel := context.WithTimeout(ctx, secondSessionTimeout)
 	defer cancel()
-	rival, err := another(waiting)
+	second, err := connect(waitCtx)
 	if err != nil {
 		return fmt.Errorf("open a second connection, which shows whether a pooler keeps sessions: %w", err)
 	}
-	defer rival.Close(ctx)
-	rivalPID, err := backendPID(waiting, rival.PgConn())
+	defer second.Close(ctx)
+	secondPID, err := backendPID(waitCtx, second.PgConn())
 	if err != nil {
 		return err
 	}
-	if rivalPID == pid {
+	if secondPID == pid {
 		return ErrPooled
 	}
-	had := map[*pgconn.PgConn]int32{conn: pid, rival.PgConn(): rivalPID}
-	for range rounds {
-		for _, c := range []*pgconn.PgConn{conn, conn, rival.PgConn()} {
-			if now, err := backendPID(ctx, c); err != nil {
+
+	initialPIDs := map[*pgconn.PgConn]int32{conn: pid, second.PgConn(): secondPID}
+	for range affinityRounds {
+		for _, c := range []*pgconn.PgConn{conn, conn, second.PgConn()} {
+			currentPID, err := backendPID(ctx, c)
+			if err != nil {
 				return err
-			} else if now != had[c] {
+			}
+			if currentPID != initialPIDs[c] {
 				return ErrPooled
 			}
 		}
@@ -137,14 +151,14 @@ func compete(ctx context.Context, conn *pgconn.PgConn, pid int32, another connec
 	return nil
 }
 
-// backendPID asks a connection for the server's process, in one transaction and one round trip.
+// backendPID queries the backend's process id, in one transaction and one round trip.
 func backendPID(ctx context.Context, conn *pgconn.PgConn) (int32, error) {
 	result := conn.ExecParams(ctx, eventsdb.BackendPID, nil, nil, nil, nil).Read()
 	if result.Err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return 0, ErrNoSession
 	}
 	if result.Err != nil {
-		return 0, fmt.Errorf("ask for the server's process: %w", result.Err)
+		return 0, fmt.Errorf("query the backend process id: %w", result.Err)
 	}
 	pid, err := strconv.ParseInt(string(result.Rows[0][0]), 10, 32)
 	return int32(pid), err

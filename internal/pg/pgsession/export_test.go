@@ -1,13 +1,14 @@
 package pgsession
 
-// The tests are in a package of their own, because their databases are migrated through this one.
+// The tests are in an external package to avoid an import cycle: migrating their databases uses
+// this package.
 var (
-	Apply           = apply
+	Apply           = applySettings
 	ApplicationName = applicationName
-	WatchPeer       = watchPeer
+	DetectDeadPeer  = detectDeadPeer
 )
 
 type Setting = setting
 
-// CheckFileSize judges a file that pgx would read.
+// CheckFileSize exports checkFileSize for the tests.
 var CheckFileSize = checkFileSize

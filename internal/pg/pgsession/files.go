@@ -20,7 +20,8 @@ import (
 	"github.com/outbox/outbox/internal/lib/input"
 )
 
-// defaultFiles are the files that pgx opens itself, by option, below the home directory.
+// defaultFiles maps each option that makes pgx read a file to its default path, relative to the
+// home directory.
 var defaultFiles = map[string]string{
 	"passfile": ".pgpass", "servicefile": ".pg_service.conf",
 	"sslrootcert": ".postgresql/root.crt", "sslcert": ".postgresql/postgresql.crt", "sslkey": ".postgresql/postgresql.key",
@@ -31,8 +32,9 @@ var (
 	keywordOption = regexp.MustCompile(`(\w+)\s*=\s*('(?:\\.|[^'])*'|\S*)`)
 )
 
-// pathOf returns the path that an option names, which pgx does not tell.
-func pathOf(address, option string) (name string) {
+// optionPath returns the path of the file that pgx reads for option. pgx does not expose it, so
+// this repeats the lookup: the connection string, then the environment, then the default.
+func optionPath(address, option string) (name string) {
 	name = os.Getenv("PG" + strings.ToUpper(option))
 	if home, err := os.UserHomeDir(); err == nil {
 		name = cmp.Or(name, filepath.Join(home, defaultFiles[option]))
@@ -51,9 +53,10 @@ func pathOf(address, option string) (name string) {
 	return name
 }
 
-// fileOf returns the path of an option, or "" unless it is a regular file: pgx has emptied a pipe.
-func fileOf(address, option string) string {
-	name := pathOf(address, option)
+// regularFilePath is like optionPath, but returns "" unless the path is a regular file. A pipe
+// cannot be read again after pgx has drained it.
+func regularFilePath(address, option string) string {
+	name := optionPath(address, option)
 	info, err := os.Stat(name)
 	if err != nil || !info.Mode().IsRegular() {
 		return ""
@@ -61,13 +64,13 @@ func fileOf(address, option string) string {
 	return name
 }
 
-// checkFileSizes refuses a file beyond the limit, before pgx reads all of it.
+// checkFileSizes rejects oversized files before pgx reads them into memory.
 func checkFileSizes(address string) error {
 	for _, option := range slices.Sorted(maps.Keys(defaultFiles)) {
-		name := pathOf(address, option)
+		name := optionPath(address, option)
 		info, err := os.Stat(name)
 		if err != nil {
-			continue // pgx reports a file that it needs
+			continue // pgx reports the error if it needs the file.
 		}
 		if err := checkFileSize(info); err != nil {
 			return fmt.Errorf("%s %q %w", option, name, err)
@@ -76,7 +79,8 @@ func checkFileSizes(address string) error {
 	return nil
 }
 
-// checkFileSize also refuses a device, which can be endless. The null device turns a file off.
+// checkFileSize rejects an oversized file, and also a device, which can be endless. It allows the
+// null device, which users give to disable a file.
 func checkFileSize(info os.FileInfo) error {
 	if info.Mode().IsRegular() && info.Size() > input.MaxSetting {
 		return fmt.Errorf("is larger than the limit of %d MiB", input.MaxSetting>>20)
@@ -91,14 +95,14 @@ func checkFileSize(info os.FileInfo) error {
 	return errors.New("is a device, not a file")
 }
 
-// passwordOf returns the password that pgx has found, or else that of a password file in a form
-// which pgx does not read.
+// passwordOf returns the password that pgx found. If there is none, it searches the password file
+// itself, because the file may have an encoding that pgx cannot read.
 func passwordOf(address string, c *pgconn.Config) string {
 	if c.Password != "" {
 		return c.Password
 	}
-	name := fileOf(address, "passfile")
-	text, _ := input.ReadSetting(name) // the server may need no password
+	name := regularFilePath(address, "passfile")
+	text, _ := input.ReadSetting(name) // The file is optional: the server may need no password.
 	file, err := pgpassfile.ParsePassfile(bytes.NewReader(text))
 	if err != nil {
 		return ""
@@ -110,24 +114,26 @@ func passwordOf(address string, c *pgconn.Config) string {
 	return file.FindPassword(host, strconv.Itoa(int(c.Port)), c.Database, c.User)
 }
 
-// oddFiles names the files of some options that pgx cannot read for their form.
-func oddFiles(address string, options ...string) (said string) {
+// describeMisencodedFiles returns a suffix for an error message. It names each file of the given
+// options whose encoding or layout pgx cannot read.
+func describeMisencodedFiles(address string, options ...string) (description string) {
 	for _, option := range options {
-		name := fileOf(address, option)
-		var form string
-		switch text, _ := os.ReadFile(name); { // pgx reports a file that it cannot open
+		name := regularFilePath(address, option)
+		text, _ := os.ReadFile(name) // pgx reports a file that it cannot open.
+		var problem string
+		switch {
 		case input.IsUTF16(text):
-			form = "is UTF-16: save it as UTF-8"
+			problem = "is UTF-16: save it as UTF-8"
 		case bytes.HasPrefix(text, []byte("\ufeff")):
-			form = "has a byte order mark: save it without one"
+			problem = "has a byte order mark: save it without one"
 		case bytes.Count(text, []byte("\r")) > bytes.Count(text, []byte("\r\n")):
-			form = "has lines that end in CR: save it with LF"
+			problem = "has lines that end in CR: save it with LF"
 		case bytes.Contains(text, []byte(" -----")):
-			form = "has indented lines: remove the spaces"
+			problem = "has indented lines: remove the spaces"
 		default:
 			continue
 		}
-		said += fmt.Sprintf("; %s %q %s", option, name, form)
+		description += fmt.Sprintf("; %s %q %s", option, name, problem)
 	}
-	return said
+	return description
 }

@@ -59,7 +59,7 @@ func TestFilesOfPgxWorkOrAreNamed(t *testing.T) {
 	}
 }
 
-// pgx would read such a file whole, at each connection.
+// Without the limit, pgx would read a huge file into memory for every connection.
 func TestFilesOfPgxHaveALimit(t *testing.T) {
 	t.Parallel()
 	large := saved.File(t, strings.Repeat("\n", input.MaxSetting+1))
@@ -71,7 +71,8 @@ func TestFilesOfPgxHaveALimit(t *testing.T) {
 	}
 }
 
-// The device is made up: without the check, an endless one would exhaust the memory.
+// The test uses a fake device, because a real endless one would exhaust the memory if the check
+// broke.
 func TestFilesOfPgxAreNoDevices(t *testing.T) {
 	t.Parallel()
 	device, err := fstest.MapFS{"zero": {Mode: os.ModeDevice | os.ModeCharDevice}}.Stat("zero")

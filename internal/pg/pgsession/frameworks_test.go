@@ -49,7 +49,8 @@ func tlsServer(t *testing.T) (port, certificate string) {
 	}
 	certificate = filepath.Join(server.DataDir(), "server.crt")
 	for _, sql := range []string{
-		"SELECT lo_from_bytea(1, '" + string(both) + "')", "SELECT lo_export(1, 'server.crt')", // the server must own its key
+		// The server must own its key file, so let it write the file.
+		"SELECT lo_from_bytea(1, '" + string(both) + "')", "SELECT lo_export(1, 'server.crt')",
 		"ALTER SYSTEM SET ssl = on", "ALTER SYSTEM SET ssl_key_file = 'server.crt'", "ALTER SYSTEM SET ssl_max_protocol_version = 'TLSv1.2'",
 	} {
 		if _, err := conn.Exec(t.Context(), sql); err != nil {

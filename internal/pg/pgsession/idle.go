@@ -6,42 +6,43 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// idleLimit is how long a transaction may wait for its next statement. The server then ends it,
-// because the transaction of a frozen process would hold up VACUUM, pg_repack and a pooler's pause.
-// It must be longer than the five seconds in which a pooled worker may start handlers without an
-// answer.
-const idleLimit = "8s"
+// idleTimeout is how long a transaction may be idle before the server terminates its session.
+// Without it, the transaction of a frozen process would block VACUUM, pg_repack and a pooler's
+// PAUSE. It must exceed the five seconds for which a pooled worker keeps starting handlers after
+// the server's last response.
+const idleTimeout = "8s"
 
 const (
-	limitIdling = "SET LOCAL idle_in_transaction_session_timeout = '" + idleLimit + "'"
-	// liftLimit returns a row if the transaction had our limit. A caller's limit stays.
-	liftLimit = `SELECT pg_catalog.set_config('idle_in_transaction_session_timeout', '0', true)
-		WHERE pg_catalog.current_setting('idle_in_transaction_session_timeout') = '` + idleLimit + "'"
+	setIdleTimeout = "SET LOCAL idle_in_transaction_session_timeout = '" + idleTimeout + "'"
+	// disableIdleTimeout turns the timeout off and returns a row, but only if the timeout equals
+	// idleTimeout. A timeout that the caller chose stays in effect.
+	disableIdleTimeout = `SELECT pg_catalog.set_config('idle_in_transaction_session_timeout', '0', true)
+		WHERE pg_catalog.current_setting('idle_in_transaction_session_timeout') = '` + idleTimeout + "'"
 )
 
-// Callback runs call without [idleLimit], because a service's function may wait for anything. After
-// an error the caller must roll tx back.
+// Callback runs call with [idleTimeout] disabled on tx, because a service's callback may block for
+// any length of time. After an error the caller must roll tx back.
 func Callback(ctx context.Context, tx pgx.Tx, call func() error) error {
 	if HasOwnCallbacks(ctx) {
 		return call()
 	}
-	lifted, err := tx.Exec(ctx, liftLimit)
+	disabled, err := tx.Exec(ctx, disableIdleTimeout)
 	if err != nil {
 		return err
 	}
 	err = call()
-	if err != nil || lifted.RowsAffected() == 0 {
+	if err != nil || disabled.RowsAffected() == 0 {
 		return err
 	}
-	_, err = tx.Exec(ctx, limitIdling)
+	_, err = tx.Exec(ctx, setIdleTimeout)
 	return err
 }
 
 type ownCallbacksKey struct{}
 
-// WithOwnCallbacks says that all callbacks under ctx are ours: they only run statements, or wait
-// within [KeepAlive]. So their transactions keep [idleLimit]. No code of a service may get ctx and
-// pass it back to us.
+// WithOwnCallbacks returns a context under which [Callback] keeps [idleTimeout] in effect. Use it
+// if all callbacks belong to Outbox, and either only run statements or block inside [KeepAlive].
+// The context must not reach service code that could pass it back to Outbox.
 func WithOwnCallbacks(ctx context.Context) context.Context {
 	return context.WithValue(ctx, ownCallbacksKey{}, true)
 }

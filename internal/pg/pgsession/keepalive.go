@@ -12,43 +12,45 @@ import (
 	"github.com/outbox/outbox/internal/lib/pause"
 )
 
-// keepAliveInterval is far below [idleLimit], so that a busy machine does not miss it.
-const keepAliveInterval = 250 * time.Millisecond
+// pingInterval is far below [idleTimeout], so that pings arrive in time even on a busy machine.
+const pingInterval = 250 * time.Millisecond
 
-// KeepAlive runs work, which may wait for a disk or a pipe, and pings tx between its statements. So
-// [idleLimit] ends the transaction only if the whole process freezes. work may call only Exec,
-// Query and QueryRow of the transaction that it gets.
+// KeepAlive runs work, which may block on a disk or a pipe, and pings tx between work's statements.
+// As a result, [idleTimeout] expires only if the whole process freezes. work may call only Exec,
+// Query and QueryRow on the transaction that it receives.
 func KeepAlive(ctx context.Context, tx pgx.Tx, work func(pgx.Tx) error) error {
 	shared := &sharedTx{Tx: tx}
-	working, stop := context.WithCancel(ctx)
+	workCtx, stop := context.WithCancel(ctx)
 	defer stop()
-	pinged := make(chan error, 1)
+	pingErr := make(chan error, 1)
 	go func() {
 		var err error
-		for err == nil && pause.For(working, keepAliveInterval) == nil {
-			err = shared.ping(ctx) // not working: a cancelled ping closes the connection
+		for err == nil && pause.For(workCtx, pingInterval) == nil {
+			// Use ctx rather than workCtx, because cancelling a ping closes the connection.
+			err = shared.ping(ctx)
 		}
-		pinged <- err
+		pingErr <- err
 	}()
 	err := work(shared)
 	stop()
-	return cmp.Or(<-pinged, err) // the ping has the server's reason, and work only a closed connection
+	// A failed ping has the server's error, whereas work only sees a closed connection.
+	return cmp.Or(<-pingErr, err)
 }
 
-// sharedTx lets statements and pings take turns on a transaction.
+// sharedTx serialises the statements and pings on a transaction.
 type sharedTx struct {
 	pgx.Tx
 	mu sync.Mutex // held from the start of a statement until its rows are closed
 }
 
-// ping does nothing while a statement runs.
+// ping pings the server, unless a statement is running.
 func (s *sharedTx) ping(ctx context.Context) error {
 	if !s.mu.TryLock() {
 		return nil
 	}
 	defer s.mu.Unlock()
 	if s.Conn().IsClosed() {
-		return nil // the statement that has found that out has the reason
+		return nil // The statement that lost the connection reports the cause.
 	}
 	return s.Conn().Ping(ctx)
 }
@@ -56,18 +58,18 @@ func (s *sharedTx) ping(ctx context.Context) error {
 func (s *sharedTx) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error) {
 	s.mu.Lock()
 	rows, err := s.Tx.Query(ctx, sql, args...)
-	return endWith(rows, err, func(err error) error {
+	return withCleanup(rows, err, func(err error) error {
 		s.mu.Unlock()
 		return err
 	})
 }
 
 func (s *sharedTx) Exec(ctx context.Context, sql string, args ...any) (pgconn.CommandTag, error) {
-	return framed(s.query).Exec(ctx, sql, args...)
+	return queryFunc(s.query).Exec(ctx, sql, args...)
 }
 
 func (s *sharedTx) QueryRow(ctx context.Context, sql string, args ...any) pgx.Row {
-	return framed(s.query).QueryRow(ctx, sql, args...)
+	return queryFunc(s.query).QueryRow(ctx, sql, args...)
 }
 
 func (s *sharedTx) query(ctx context.Context, sql string, args []any) (pgx.Rows, error) {

@@ -13,7 +13,7 @@ import (
 func TestKeepAlive(t *testing.T) {
 	t.Parallel()
 	db := pgtest.EmptyDatabase(t)
-	// keepAlive runs work, and gives it the id of its server process.
+	// keepAlive runs work under KeepAlive, and passes it the backend's pid.
 	keepAlive := func(t *testing.T, work func(tx pgx.Tx, pid uint32) error) error {
 		conn := db.Connect(t)
 		return pgsession.Within(t.Context(), conn, pgsession.Writing, func(tx pgx.Tx) error {

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -14,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 )
 
@@ -26,56 +26,59 @@ const (
 	userTimeout       = 10 * time.Second
 )
 
-// watchful are the additional settings of long-lived sessions, if the server has them: PostgreSQL
-// manual, "Server Configuration".
-var watchful = []setting{
-	// The server notices a client that is gone while a statement runs (PostgreSQL 14, Linux).
+// livenessSettings are the additional settings of long-lived sessions. Those that the server does
+// not support are skipped. See the PostgreSQL manual, "Server Configuration".
+var livenessSettings = []setting{
+	// Detect a lost client while a statement runs (PostgreSQL 14 or later, on Linux).
 	{"client_connection_check_interval", "1s"},
-	// The server notices a client that is gone while the session is idle, and releases its locks.
-	// Without effect on a Unix socket.
+	// Detect a lost client while the session is idle, so that its locks are released. These have no
+	// effect on a Unix socket.
 	{"tcp_keepalives_idle", seconds(keepaliveIdle)},
 	{"tcp_keepalives_interval", seconds(keepaliveInterval)},
 	{"tcp_keepalives_count", strconv.Itoa(keepaliveCount)},
 	{"tcp_user_timeout", strconv.FormatInt(userTimeout.Milliseconds(), 10)},
-	// Other workers see whether this one hangs. Only some roles may set it.
+	// Let other workers see whether this worker hangs. Only privileged roles may set this.
 	{"track_activities", "on"},
 }
 
 type setting struct{ Name, Value string }
 
-// Config is [Whole] for one long-lived session of a worker, for one connection at a time. Both ends
-// notice within seconds if the other one is gone. The session's application_name is
-// "outbox/<role>", followed by that of base.
+// Config extends [Dedicated] for a worker's long-lived session. Client and server each detect
+// within seconds that the other is gone. The session's application_name is "outbox/<role>",
+// followed by the name in base. Use the result for only one connection at a time.
 //
-// The settings are made after connecting, because a pooler refuses unknown startup parameters, and
-// may change the name. Hooks of base are kept.
+// The settings are applied after connecting, because a pooler rejects unknown startup parameters
+// and may change application_name. The hooks of base still run.
 func Config(base *pgx.ConnConfig, role string) *pgx.ConnConfig {
 	cfg := Whole(base)
 	name := applicationName(role, cfg.RuntimeParams["application_name"])
 	cfg.RuntimeParams["application_name"] = name
 
 	if DropsNotifications(cfg) {
-		cfg.OnNotification = noteRetry
+		cfg.OnNotification = recordRetryNotice
 	}
 
-	// Not DialFunc, because base may have its own, such as a cloud provider's connector.
+	// Leave DialFunc alone, because base may have its own, such as a cloud provider's connector.
 	wrap := cfg.AfterNetConnect
 	cfg.AfterNetConnect = func(ctx context.Context, c *pgconn.Config, conn net.Conn) (net.Conn, error) {
-		watchPeer(conn)
+		detectDeadPeer(conn)
 		if wrap != nil {
 			return wrap(ctx, c, conn)
 		}
 		return conn, nil
 	}
 
-	keep := watchReads(cfg)
-	before := cfg.AfterConnect
+	attachReader := watchReads(cfg)
+	previousHook := cfg.AfterConnect
 	cfg.AfterConnect = func(ctx context.Context, conn *pgconn.PgConn) error {
-		keep(conn)
-		if err := before(ctx, conn); err != nil || sessionOf(conn).doubt != nil {
+		attachReader(conn)
+		if err := previousHook(ctx, conn); err != nil {
 			return err
 		}
-		if err := apply(ctx, conn, watchful); err != nil {
+		if sessionOf(conn).affinityErr != nil {
+			return nil // Another client of a pooler could inherit the settings.
+		}
+		if err := applySettings(ctx, conn, livenessSettings); err != nil {
 			return fmt.Errorf("set up session: %w", err)
 		}
 		return restoreName(ctx, conn, name)
@@ -83,9 +86,9 @@ func Config(base *pgx.ConnConfig, role string) *pgx.ConnConfig {
 	return cfg
 }
 
-// restoreName sets application_name unless it begins with name. Workers and commands find sessions
-// by that beginning, and Supabase's pooler puts its own name in front. A pooler's addition at the
-// end stays, such as the client's host.
+// restoreName resets application_name unless it begins with name. Workers and commands find
+// sessions by that prefix, but Supabase's pooler prepends its own name. A suffix that a pooler has
+// added, such as the client's host, is kept.
 func restoreName(ctx context.Context, conn *pgconn.PgConn, name string) error {
 	const sql = `SELECT pg_catalog.set_config('application_name', $1, false)
 		WHERE NOT pg_catalog.starts_with(pg_catalog.current_setting('application_name'), $1)`
@@ -96,16 +99,16 @@ func restoreName(ctx context.Context, conn *pgconn.PgConn, name string) error {
 	return nil
 }
 
-// DropsNotifications reports whether [Config] has made cfg for an owner. On other connections pgx
-// keeps each notification until somebody waits for it.
+// DropsNotifications reports whether [Config] made cfg for an owner's connection, which discards
+// notifications. On other connections, pgx buffers them until WaitForNotification is called.
 func DropsNotifications(cfg *pgx.ConnConfig) bool {
 	return strings.HasPrefix(cfg.RuntimeParams["application_name"], pgnames.OwnerApplication)
 }
 
 const retryNoticeKey = "outbox/retried"
 
-// noteRetry drops a notification, but remembers that there was one of a retry.
-func noteRetry(conn *pgconn.PgConn, n *pgconn.Notification) {
+// recordRetryNotice discards a notification, but sets a flag if it announced a retry.
+func recordRetryNotice(conn *pgconn.PgConn, n *pgconn.Notification) {
 	if n.Channel == pgnames.RetryChannel {
 		conn.CustomData()[retryNoticeKey] = true
 	}
@@ -120,7 +123,7 @@ func TakeRetryNotice(conn *pgx.Conn) bool {
 	return noticed
 }
 
-// applicationName puts our part first, because the server cuts the name at 63 bytes.
+// applicationName puts the Outbox prefix first, because the server truncates the name to 63 bytes.
 func applicationName(role, given string) string {
 	name := "outbox/" + role
 	if given == "" || given == name || strings.HasPrefix(given, "outbox/") {
@@ -129,10 +132,10 @@ func applicationName(role, given string) string {
 	return name + " " + given
 }
 
-// apply makes the settings in one round trip, each in a transaction of its own, so that one can
-// fail alone.
-func apply(ctx context.Context, conn *pgconn.PgConn, settings []setting) error {
-	// current_setting skips what the server does not have, without an error in its log.
+// applySettings applies settings in one round trip. Each has its own transaction, so that one
+// failure does not undo the others.
+func applySettings(ctx context.Context, conn *pgconn.PgConn, settings []setting) error {
+	// The WHERE clause skips unknown settings without causing an error in the server's log.
 	const sql = `SELECT pg_catalog.set_config($1, $2, false) WHERE pg_catalog.current_setting($1, true) <> $2`
 	p := conn.StartPipeline(ctx)
 	for _, s := range settings {
@@ -150,30 +153,31 @@ func apply(ctx context.Context, conn *pgconn.PgConn, settings []setting) error {
 	return err
 }
 
-// readResult reads the next result of p; done means that there was none left.
+// readResult consumes the next result of p. done is true if no result was left.
 func readResult(p *pgconn.Pipeline) (done bool, err error) {
 	result, err := p.GetResults()
 	if rows, ok := result.(*pgconn.ResultReader); ok {
 		_, err = rows.Close()
 	}
-	if dispensable(err) {
+	if isUnsupportedSetting(err) {
 		return false, nil
 	}
 	return result == nil, err
 }
 
-// dispensable reports whether a session can do without the setting that failed with err.
-func dispensable(err error) bool {
+// isUnsupportedSetting reports whether err means that the server's platform does not support a
+// setting, or that a managed server forbids it. The session works without such a setting.
+func isUnsupportedSetting(err error) bool {
 	var pgErr *pgconn.PgError
-	return errors.As(err, &pgErr) && slices.Contains([]string{
-		"22023", // invalid_parameter_value: not on the server's platform
-		"42501", // insufficient_privilege: a managed server's restriction
-	}, pgErr.Code)
+	if !errors.As(err, &pgErr) {
+		return false
+	}
+	return pgErr.Code == errtext.InvalidParameterValue || pgErr.Code == errtext.InsufficientPrivilege
 }
 
-// watchPeer makes the kernel notice a dead peer of a TCP connection. A system that refuses goes
-// without.
-func watchPeer(conn net.Conn) {
+// detectDeadPeer enables keepalives and the user timeout on a TCP connection. It ignores errors,
+// because not every system supports these options.
+func detectDeadPeer(conn net.Conn) {
 	if t, ok := conn.(*tls.Conn); ok {
 		conn = t.NetConn()
 	}

@@ -11,33 +11,32 @@ import (
 	"github.com/outbox/outbox/internal/pg/errtext"
 )
 
-// ErrSessionChanged: a connection has got another server session, which does not have its locks.
-var ErrSessionChanged = errors.New("the connection has got another server session: was a pooler switched to transaction mode?")
+// ErrSessionChanged means that a pooler moved a connection to another server session, which does
+// not hold the connection's locks.
+var ErrSessionChanged = errors.New("the connection was moved to another server session: was a pooler switched to transaction mode?")
 
-// divisionByZero is the SQLSTATE by which the query RequireSession refuses.
-const divisionByZero = "22012"
-
-// Pinned runs statements only in the server session that conn had when [Config] examined it. In any
-// other they fail with [ErrSessionChanged]. The check travels with the statement, in one
-// transaction, and a connection without a proxy goes without it.
+// Pinned wraps conn so that statements run only in the server session that conn had when it was
+// opened with [Config]. In any other session they fail with [ErrSessionChanged]. The check shares
+// the statement's round trip and transaction. A connection without a proxy needs no check.
 func Pinned(conn *pgx.Conn) eventsdb.DBTX {
 	s := sessionOf(conn.PgConn())
 	if !s.proxied {
 		return conn
 	}
-	return framed(func(ctx context.Context, sql string, args []any) (pgx.Rows, error) {
+	return queryFunc(func(ctx context.Context, sql string, args []any) (pgx.Rows, error) {
 		var batch pgx.Batch
 		batch.Queue(eventsdb.RequireSession, s.pid)
 		batch.Queue(sql, args...)
 		results := conn.SendBatch(ctx, &batch)
-		end := func(err error) error { return cmp.Or(err, results.Close()) }
+		cleanup := func(err error) error { return cmp.Or(err, results.Close()) }
 		if _, err := results.Exec(); err != nil {
-			if errtext.SQLState(err) == divisionByZero || errtext.LostStatement(err) {
+			// RequireSession signals the wrong session by dividing by zero.
+			if errtext.SQLState(err) == errtext.DivisionByZero || errtext.LostStatement(err) {
 				err = ErrSessionChanged
 			}
-			return nil, end(err)
+			return nil, cleanup(err)
 		}
 		rows, err := results.Query()
-		return endWith(rows, err, end)
+		return withCleanup(rows, err, cleanup)
 	})
 }

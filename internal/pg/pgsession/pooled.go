@@ -15,10 +15,11 @@ import (
 )
 
 var (
-	// Holding is a transaction that keeps an advisory lock behind a pooler. The server ends it if
-	// the process freezes.
+	// Holding is a transaction that stays open to hold an advisory lock behind a pooler. Its idle
+	// timeout releases the lock if the process freezes.
 	Holding = Writing + "; SET LOCAL idle_in_transaction_session_timeout = '30s'"
-	// Owning is Holding for the locks of a pooled worker, with the shorter [idleLimit].
+	// Owning is like Holding, but holds a pooled worker's locks and keeps the shorter
+	// [idleTimeout].
 	Owning = Writing
 )
 
@@ -26,25 +27,26 @@ var (
 // giving the session back to a pooler.
 var NextHolding = strings.Replace(string(Holding), "BEGIN ISOLATION LEVEL READ COMMITTED", "COMMIT AND CHAIN", 1)
 
-// QueueNextOwning adds statements to a batch that commit an [Owning] transaction and begin the next
-// one. The session is never outside of a transaction, even if one of them fails. So a pooler cannot
-// give it to another client.
+// QueueNextOwning queues the statements that commit an [Owning] transaction and begin the next one.
+// The session stays inside a transaction even if a statement fails, so a pooler cannot give it to
+// another client.
 func QueueNextOwning(batch *pgx.Batch) {
 	batch.Queue("COMMIT AND CHAIN")
 	batch.Queue("SET LOCAL statement_timeout = 0")
 	batch.Queue(transactionSettings)
-	batch.Queue(limitIdling)
+	batch.Queue(setIdleTimeout)
 }
 
-// ErrSmallPool says that the transaction of a pooled worker has taken the pooler's last session.
+// ErrSmallPool means that a pooled worker's open transaction occupies the pooler's last session.
 var ErrSmallPool = errors.New("the pooler has no second session free: each group with Pooled (--pooled) keeps one, and needs more to work; enlarge the pooler's pool")
 
 var errOtherServer = errors.New("the pooler has sent a statement to another server than the one with the worker's lock")
 
 const pooledKey = "outbox/pooled"
 
-// ConnectPooled opens a connection of a pooled worker. It leaves nothing in the sessions of a
-// transaction pooler. Those keep their last application_name, so the name is not an owner's.
+// ConnectPooled opens a connection for a pooled worker. The connection leaves no state in a
+// transaction pooler's sessions, except that they keep their last application_name. For that reason
+// it does not use an owner's name.
 func ConnectPooled(ctx context.Context, base *pgx.ConnConfig) (*pgx.Conn, error) {
 	cfg := Config(base, "pooled")
 	cfg.DefaultQueryExecMode = pgx.QueryExecModeCacheDescribe
@@ -59,53 +61,58 @@ func ConnectPooled(ctx context.Context, base *pgx.ConnConfig) (*pgx.Conn, error)
 // IsPooled reports whether conn comes from [ConnectPooled].
 func IsPooled(conn *pgx.Conn) bool { return conn.PgConn().CustomData()[pooledKey] != nil }
 
-// KeepToServer makes the statements of a pooled connection fail on any server that was started at
-// another time. NULL allows all.
+// KeepToServer makes the statements of a pooled connection fail on any server whose start time
+// differs from started. A NULL value allows every server.
 func KeepToServer(conn *pgx.Conn, started pgtype.Timestamptz) {
 	conn.PgConn().CustomData()[pooledKey] = started
 }
 
-// OfOwner runs the statements of an owner: as [Pinned], or on a pooled connection each in a
-// transaction with the owner's settings. That transaction is sent whole, so a worker that freezes
-// leaves none open.
+// OfOwner wraps conn to run an owner's statements. For an ordinary connection it returns
+// [Pinned]. On a pooled connection, each statement gets its own transaction with the owner's
+// settings. The whole transaction is sent as one batch, so a frozen worker cannot leave it open.
 func OfOwner(conn *pgx.Conn) eventsdb.DBTX {
 	if !IsPooled(conn) {
 		return Pinned(conn)
 	}
-	return framed(func(ctx context.Context, sql string, args []any) (pgx.Rows, error) {
+	return queryFunc(func(ctx context.Context, sql string, args []any) (pgx.Rows, error) {
 		var batch pgx.Batch
 		batch.Queue("BEGIN ISOLATION LEVEL READ COMMITTED")
 		batch.Queue(transactionSettings)
 		batch.Queue(eventsdb.TunePooled, conn.PgConn().CustomData()[pooledKey])
-		before := batch.Len()
+		setupStatements := batch.Len()
 		batch.Queue(sql, args...)
 		batch.Queue("COMMIT")
+
 		results := conn.SendBatch(ctx, &batch)
-		end := func(err error) error {
+		cleanup := func(err error) error {
 			err = cmp.Or(err, results.Close())
 			if !conn.IsClosed() && conn.PgConn().TxStatus() != 'I' {
 				err = cmp.Or(err, conn.PgConn().Exec(ctx, "ROLLBACK").Close())
 			}
 			return err
 		}
-		for range before {
-			if _, err := results.Exec(); errtext.SQLState(err) == divisionByZero {
-				return nil, end(errOtherServer)
-			} else if err != nil {
-				return nil, end(err)
+		for range setupStatements {
+			_, err := results.Exec()
+			// TunePooled signals the wrong server by dividing by zero.
+			if errtext.SQLState(err) == errtext.DivisionByZero {
+				return nil, cleanup(errOtherServer)
+			}
+			if err != nil {
+				return nil, cleanup(err)
 			}
 		}
 		rows, err := results.Query()
-		return endWith(rows, err, end)
+		return withCleanup(rows, err, cleanup)
 	})
 }
 
-// roomPatience is how long a pooler may take to find a second session.
-const roomPatience = 5 * time.Second
+// poolerCapacityTimeout is how long a pooler may take to provide a second session.
+const poolerCapacityTimeout = 5 * time.Second
 
-// CheckRoom returns [ErrSmallPool] unless conn gets a session, while another connection keeps one.
+// CheckRoom returns [ErrSmallPool] if the pooler has no session for conn. Call it while
+// the worker's other connection occupies a session.
 func CheckRoom(ctx context.Context, conn *pgx.Conn) error {
-	ctx, cancel := context.WithTimeout(ctx, roomPatience)
+	ctx, cancel := context.WithTimeout(ctx, poolerCapacityTimeout)
 	defer cancel()
 	_, err := backendPID(ctx, conn.PgConn())
 	if errors.Is(err, ErrNoSession) {

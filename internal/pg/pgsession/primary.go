@@ -12,16 +12,16 @@ import (
 	"github.com/outbox/outbox/internal/pg/errtext"
 )
 
-// ErrStandby says that a connection leads to a server in recovery.
+// ErrStandby means that a connection leads to a server in recovery.
 var ErrStandby = errors.New("the server is a standby (in recovery)")
 
-// renewTimeout limits the connection with which [Renew] tests a pool's address.
+// renewTimeout limits the test connection of [Renew].
 const renewTimeout = 3 * time.Second
 
 // serverMode says whether a session can write.
 type serverMode struct {
 	standby  bool
-	readOnly bool // It is a standby, or default_transaction_read_only is on.
+	readOnly bool // true on a standby, or if default_transaction_read_only is on
 }
 
 func modeOf(ctx context.Context, on eventsdb.DBTX) (serverMode, error) {
@@ -40,7 +40,7 @@ func CheckPrimary(ctx context.Context, conn *pgx.Conn) error {
 	return err
 }
 
-// FollowPrimary tests one connection of a pool, and calls [Renew] if that one is read-only. It
+// FollowPrimary tests one connection of pool, and calls [Renew] if the connection is read-only. It
 // returns [ErrStandby] if the pool remains on a standby.
 func FollowPrimary(ctx context.Context, pool *pgxpool.Pool) error {
 	mode, err := modeOf(ctx, pool)
@@ -54,16 +54,15 @@ func FollowPrimary(ctx context.Context, pool *pgxpool.Pool) error {
 	return nil
 }
 
-// Renew closes the connections of a pool if a new connection to its address can write, and reports
-// whether it did. Call it when one of them has turned out to be read-only.
+// Renew resets pool if a new connection to the same URL is writable, and reports whether it did.
+// Call it when one of the pool's connections turns out to be read-only.
 //
-// A pool keeps a connection for an hour, also one that it opened while its address led to a standby
-// for a moment. The pool may be a service's, so Renew leaves it alone while new connections would
-// be no better.
+// A pool keeps a connection for an hour, even one that it opened while the URL briefly led to a
+// standby. The pool may belong to a service, so Renew resets it only if that helps.
 func Renew(ctx context.Context, pool *pgxpool.Pool) bool {
 	ctx, cancel := context.WithTimeout(ctx, renewTimeout)
 	defer cancel()
-	conn, err := connectBeside(ctx, pool)
+	conn, err := connectOutsidePool(ctx, pool)
 	if err != nil {
 		return false
 	}
@@ -83,9 +82,9 @@ func renewIfReadOnly(ctx context.Context, pool *pgxpool.Pool, err error) {
 	}
 }
 
-// connectBeside opens a connection to a pool's address that does not belong to the pool.
-func connectBeside(ctx context.Context, pool *pgxpool.Pool) (*pgx.Conn, error) {
-	config := pool.Config() // It is a copy.
+// connectOutsidePool opens a standalone connection with the pool's configuration.
+func connectOutsidePool(ctx context.Context, pool *pgxpool.Pool) (*pgx.Conn, error) {
+	config := pool.Config() // Config returns a copy, so the hook may modify it.
 	if config.BeforeConnect != nil {
 		if err := config.BeforeConnect(ctx, config.ConnConfig); err != nil {
 			return nil, err

@@ -8,18 +8,20 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// makeSettings makes the settings that all our statements rely on, and returns a row for each that
-// was different. It passes over those that the server does not have. The verb says whether they end
-// with the transaction. It is no sqlc query, because it travels with BEGIN and without parameters.
+// requiredSettings is the format of a statement that applies the settings on which all queries of
+// Outbox rely. It returns a row for each setting that it changed, and skips those that the server
+// does not know. The %t verb is the is_local argument of set_config. This is not a sqlc query,
+// because it is sent together with BEGIN and without parameters.
 //
-//   - SQL_ASCII stores any bytes. A server that checked them would refuse whole pages of events.
-//   - The callers' contexts limit the time. Limits that were chosen for web requests would keep a
-//     backlog from draining, or an index from being built.
-//   - A search path that does not name pg_catalog looks there first, and no schema can have a name
-//     such as pg_none. The other schemas stay, for the triggers and hooks of users.
-//   - Our plans need index scans and nested loops. Some also need a sort or a sequential scan of
-//     the catalog. If those are off, such a plan costs so much that JIT would take seconds.
-const makeSettings = `SELECT pg_catalog.set_config(name, value, %t) FROM (VALUES
+//   - Encoding: a SQL_ASCII database stores arbitrary bytes. If the server validated them as UTF-8,
+//     whole pages of events would fail.
+//   - Timeouts: the callers' contexts limit the time instead. Timeouts that were chosen for web
+//     requests would keep a backlog from draining, or an index from being built.
+//   - Search path: pg_catalog is searched first unless the path names it. So it is replaced by
+//     pg_none, which no schema can be called. Other schemas stay, for users' triggers and hooks.
+//   - Planner: the queries need index scans and nested loops. Some also need a sort or a sequential
+//     scan of the catalog. Disabling those inflates a plan's cost, and JIT would then take seconds.
+const requiredSettings = `SELECT pg_catalog.set_config(name, value, %t) FROM (VALUES
 	('client_encoding', CASE pg_catalog.current_setting('server_encoding') WHEN 'SQL_ASCII' THEN 'SQL_ASCII' ELSE 'UTF8' END),
 	('default_transaction_isolation', 'read committed'),
 	('statement_timeout', '0'),
@@ -40,22 +42,25 @@ const makeSettings = `SELECT pg_catalog.set_config(name, value, %t) FROM (VALUES
 ) AS ours (name, value) WHERE pg_catalog.current_setting(name, true) <> value`
 
 var (
-	sessionSettings     = fmt.Sprintf(makeSettings, false)
-	transactionSettings = fmt.Sprintf(makeSettings, true)
+	sessionSettings     = fmt.Sprintf(requiredSettings, false)
+	transactionSettings = fmt.Sprintf(requiredSettings, true)
 )
 
-// Whole returns a copy of base whose connections have our settings for all their life, also behind
-// a proxy or a session pooler. Behind a transaction pooler they work without.
+// Whole returns a copy of base whose connections have the required settings for their entire
+// lifetime, even behind a proxy or a session pooler. Behind a transaction pooler the connections
+// still work, but do not get the settings.
 func Whole(base *pgx.ConnConfig) *pgx.ConnConfig {
 	cfg := base.Copy()
-	setUp(cfg, func(ctx context.Context) (*pgx.Conn, error) { return pgx.ConnectConfig(ctx, base) })
+	installSettings(cfg, func(ctx context.Context) (*pgx.Conn, error) { return pgx.ConnectConfig(ctx, base) })
 	return cfg
 }
 
-// setUp gives the connections of cfg our settings if they keep their server session: the next
-// client of a transaction pooler would inherit them. Behind a proxy, finding that out takes another
-// connection. If another is nil, such connections get only what poolers keep for each client.
-func setUp(cfg *pgx.ConnConfig, another connector) {
+// installSettings makes each connection of cfg apply the required settings, provided that it keeps
+// its server session. Otherwise a transaction pooler's next client would inherit them.
+//
+// Behind a proxy, that test needs a second connection from connect. If connect is nil, a proxied
+// connection gets only the startup parameters that poolers track for each client.
+func installSettings(cfg *pgx.ConnConfig, connect connector) {
 	if cfg.RuntimeParams == nil {
 		cfg.RuntimeParams = make(map[string]string)
 	}
@@ -63,24 +68,26 @@ func setUp(cfg *pgx.ConnConfig, another connector) {
 	delete(cfg.RuntimeParams, "datestyle")
 	cfg.RuntimeParams["DateStyle"] = "ISO"
 	if cfg.DefaultQueryExecMode == pgx.QueryExecModeSimpleProtocol {
-		cfg.DefaultQueryExecMode = pgx.QueryExecModeExec // the same, but its quoting needs no setting
+		// This mode also avoids prepared statements, but no setting affects its quoting.
+		cfg.DefaultQueryExecMode = pgx.QueryExecModeExec
 	}
+
 	settings := "SET statement_timeout = 0; " + sessionSettings
 	if _, chosen := cfg.RuntimeParams["search_path"]; chosen {
 		settings += " AND name <> 'search_path'"
 	}
-	before := cfg.AfterConnect
+	previousHook := cfg.AfterConnect
 	cfg.AfterConnect = func(ctx context.Context, conn *pgconn.PgConn) error {
-		if before != nil {
-			if err := before(ctx, conn); err != nil {
+		if previousHook != nil {
+			if err := previousHook(ctx, conn); err != nil {
 				return err
 			}
 		}
-		if sessionOf(conn).doubt == nil {
-			return nil // the hook before was this one
+		if sessionOf(conn).affinityErr == nil {
+			return nil // An earlier instance of this hook has already applied the settings.
 		}
-		s, err := examine(ctx, conn, another)
-		if err == nil && s.doubt == nil {
+		s, err := examineSession(ctx, conn, connect)
+		if err == nil && s.affinityErr == nil {
 			err = conn.Exec(ctx, settings).Close()
 		}
 		if err != nil {

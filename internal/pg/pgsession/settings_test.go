@@ -48,13 +48,14 @@ func TestSharedSessions(t *testing.T) {
 		}
 		defer pool.Close()
 		statements := pgsession.Statements(pool)
-		if _, err := statements.Exec(t.Context(), "SELECT 1 / $1", 0); errtext.SQLState(err) != "22012" {
+		if _, err := statements.Exec(t.Context(), "SELECT 1 / $1", 0); errtext.SQLState(err) != errtext.DivisionByZero {
 			t.Errorf("error %v", err)
 		}
 		if err := statements.QueryRow(t.Context(), "SELECT WHERE false").Scan(); !errors.Is(err, pgx.ErrNoRows) {
 			t.Errorf("error %v", err)
 		}
-		hasSettings(t, statements, strings.Replace(ours, "0 0 0", "0 0 5s", 1)) // against a frozen process
+		// The statement's transaction has an idle timeout, in case the process freezes.
+		hasSettings(t, statements, strings.Replace(ours, "0 0 0", "0 0 5s", 1))
 		for kind, want := range map[pgsession.Kind]string{
 			pgsession.Writing: strings.Replace(ours, "0 0 0", "0 0 8s", 1),
 			pgsession.Handler: strings.Replace(theirs, "serializable", "read committed", 1),
@@ -98,7 +99,7 @@ func TestIdlePoolersNeverPass(t *testing.T) {
 			if mode == "statement" {
 				break
 			}
-			var open []pgx.Tx // they make the pooler open one more session
+			var open []pgx.Tx // Open transactions force the pooler to add a session.
 			for range sessions + 1 {
 				tx, err := connect(t, parse(t, address)).Begin(t.Context())
 				if err != nil {
@@ -119,12 +120,13 @@ func TestPinned(t *testing.T) {
 	t.Parallel()
 	db := pgtest.EmptyDatabase(t)
 	db.Exec(t, "CREATE SEQUENCE ran")
-	for _, mode := range []string{"cache_statement", "exec"} { // exec: as if the pooler kept prepared statements
+	// Mode exec behaves like a pooler that keeps prepared statements.
+	for _, mode := range []string{"cache_statement", "exec"} {
 		pooler := db.PgBouncer(t, "pool_mode = session")
 		pinned := pgsession.Pinned(connect(t, pgsession.Config(parse(t, pooler.URL+"&default_query_exec_mode="+mode), "owner")))
 		pooler.Tell(t, "SET pool_mode = 'transaction'")
 		pooler.Tell(t, "RECONNECT")
-		_, _ = pinned.Exec(t.Context(), "SELECT") // after which the pooler takes the session away
+		_, _ = pinned.Exec(t.Context(), "SELECT") // The pooler then reclaims the session.
 		if _, err := pinned.Exec(t.Context(), "SELECT nextval('ran')"); !errors.Is(err, pgsession.ErrSessionChanged) {
 			t.Errorf("%s: error %v", mode, err)
 		}
@@ -135,7 +137,7 @@ func TestPinned(t *testing.T) {
 	}
 }
 
-// A plan that needs a disabled kind of node costs so much that the server compiles the query.
+// A disabled plan node inflates a query's cost so much that the server would JIT-compile it.
 func TestPlannerDefaults(t *testing.T) {
 	t.Parallel()
 	const show = `SELECT concat_ws(' ', current_setting('enable_indexscan'), current_setting('enable_nestloop'), current_setting('jit'))`

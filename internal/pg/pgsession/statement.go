@@ -7,15 +7,16 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// framed is an eventsdb.DBTX that does something before and after each statement. The function
-// starts the statement. Its rows are [framedRows] if something is left to do.
-type framed func(ctx context.Context, sql string, args []any) (pgx.Rows, error)
+// queryFunc adapts a function to eventsdb.DBTX, so that one function can wrap Query, Exec and
+// QueryRow alike. The function starts the statement, and uses [withCleanup] if it has work to do
+// after the statement.
+type queryFunc func(ctx context.Context, sql string, args []any) (pgx.Rows, error)
 
-func (f framed) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error) {
+func (f queryFunc) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error) {
 	return f(ctx, sql, args)
 }
 
-func (f framed) Exec(ctx context.Context, sql string, args ...any) (pgconn.CommandTag, error) {
+func (f queryFunc) Exec(ctx context.Context, sql string, args ...any) (pgconn.CommandTag, error) {
 	rows, err := f(ctx, sql, args)
 	if err != nil {
 		return pgconn.CommandTag{}, err
@@ -24,11 +25,12 @@ func (f framed) Exec(ctx context.Context, sql string, args ...any) (pgconn.Comma
 	return rows.CommandTag(), rows.Err()
 }
 
-func (f framed) QueryRow(ctx context.Context, sql string, args ...any) pgx.Row {
+func (f queryFunc) QueryRow(ctx context.Context, sql string, args ...any) pgx.Row {
 	rows, err := f(ctx, sql, args)
 	return firstRow{rows, err}
 }
 
+// firstRow implements pgx.Row on top of the result of a query.
 type firstRow struct {
 	rows pgx.Rows
 	err  error
@@ -42,22 +44,24 @@ func (r firstRow) Scan(dest ...any) error {
 	return err
 }
 
-// endWith returns the result of a query, and calls end once with the statement's error when the
-// statement is over. The result of end becomes the error.
-func endWith(rows pgx.Rows, err error, end func(error) error) (pgx.Rows, error) {
+// withCleanup wraps the result of a query so that cleanup runs exactly once, when the statement has
+// failed or its rows are closed. cleanup receives the statement's error, and returns the error to
+// report.
+func withCleanup(rows pgx.Rows, err error, cleanup func(error) error) (pgx.Rows, error) {
 	if err != nil {
-		return nil, end(err)
+		return nil, cleanup(err)
 	}
-	return &framedRows{Rows: rows, end: end}, nil
+	return &cleanupRows{Rows: rows, cleanup: cleanup}, nil
 }
 
-type framedRows struct {
+// cleanupRows is the pgx.Rows that [withCleanup] returns.
+type cleanupRows struct {
 	pgx.Rows
-	end func(error) error
-	err error
+	cleanup func(error) error
+	err     error
 }
 
-func (r *framedRows) Next() bool {
+func (r *cleanupRows) Next() bool {
 	more := r.Rows.Next()
 	if !more {
 		r.Close()
@@ -65,7 +69,7 @@ func (r *framedRows) Next() bool {
 	return more
 }
 
-func (r *framedRows) Scan(dest ...any) error {
+func (r *cleanupRows) Scan(dest ...any) error {
 	err := r.Rows.Scan(dest...)
 	if err != nil {
 		r.Close() // as pgx does
@@ -73,12 +77,12 @@ func (r *framedRows) Scan(dest ...any) error {
 	return err
 }
 
-func (r *framedRows) Close() {
-	if r.end != nil {
+func (r *cleanupRows) Close() {
+	if r.cleanup != nil {
 		r.Rows.Close()
-		r.err = r.end(r.Rows.Err())
-		r.end = nil
+		r.err = r.cleanup(r.Rows.Err())
+		r.cleanup = nil
 	}
 }
 
-func (r *framedRows) Err() error { return r.err }
+func (r *cleanupRows) Err() error { return r.err }

@@ -1,7 +1,6 @@
 package pgsession
 
 import (
-	"slices"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -9,10 +8,12 @@ import (
 	"github.com/outbox/outbox/internal/pg/errtext"
 )
 
-// Untranslatable reports whether the database's encoding lacks a character of a statement.
-func Untranslatable(err error) bool { return errtext.SQLState(err) == "22P05" }
+// Untranslatable reports whether err means that the database's encoding cannot represent a
+// character in a statement.
+func Untranslatable(err error) bool { return errtext.SQLState(err) == errtext.UntranslatableCharacter }
 
-// Escaped returns a text for people so that every encoding can store it: € becomes \u20ac.
+// Escaped escapes the non-ASCII characters of human-readable text, so that every database encoding
+// can store it. For example, € becomes \u20ac.
 func Escaped(text string) string {
 	var b strings.Builder
 	for _, r := range text {
@@ -25,7 +26,7 @@ func Escaped(text string) string {
 	return b.String()
 }
 
-// Escape replaces each text of some lists by [Escaped].
+// Escape applies [Escaped] to every element of lists, in place.
 func Escape(lists ...[]string) {
 	for _, texts := range lists {
 		for i, text := range texts {
@@ -34,10 +35,12 @@ func Escape(lists ...[]string) {
 	}
 }
 
-// Unsendable reports whether one value can cause an error of a query: it has no form in UTF-8
-// (class 22), its text is over 1 GB or nested too deeply (54), it does not fit the server's memory
-// (53200), or it is damaged on disk (XX).
+// Unsendable reports whether a query's error could be caused by a single value that the server
+// cannot send.
 func Unsendable(err error) bool {
 	code := errtext.SQLState(err)
-	return slices.ContainsFunc([]string{"22", "54", "53200", "XX"}, func(class string) bool { return strings.HasPrefix(code, class) })
+	return strings.HasPrefix(code, "22") || // The value cannot be converted to UTF-8.
+		strings.HasPrefix(code, "54") || // Its text exceeds 1 GB, or is nested too deeply.
+		code == errtext.OutOfMemory || // It does not fit into the server's memory.
+		strings.HasPrefix(code, "XX") // It is corrupt on disk.
 }

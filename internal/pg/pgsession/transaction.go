@@ -25,61 +25,64 @@ type txBeginner interface {
 	BeginTx(context.Context, pgx.TxOptions) (pgx.Tx, error)
 }
 
-// GetsSettings reports whether [Begin] gives a transaction on db the settings of its [Kind]. If
-// not, db may be a transaction of the caller.
+// GetsSettings reports whether [Begin] applies the settings of a [Kind] on db. If not, db may be
+// the caller's own transaction.
 func GetsSettings(db Beginner) bool {
-	_, begins := db.(txBeginner)
-	return begins
+	_, hasBeginTx := db.(txBeginner)
+	return hasBeginTx
 }
 
-// Kind is a kind of transaction, as the SQL that begins it.
+// Kind is a kind of transaction, represented by the SQL that begins it.
 type Kind string
 
-// The kinds of transactions. All but Handler have our settings, and a limit on idling: [idleLimit],
-// unless they set another.
+// The kinds of transactions. All except Handler apply the required settings and an idle timeout,
+// which defaults to [idleTimeout].
 var (
-	// Writing lets each statement see what was committed while the one before waited for a lock.
+	// Writing uses READ COMMITTED, so that a statement sees the changes that were committed while
+	// the previous statement waited for a lock.
 	Writing = kind("READ COMMITTED")
-	// ReadWrite is Writing, also in a session whose default is read-only.
+	// ReadWrite is like Writing, but overrides a session's read-only default.
 	ReadWrite = kind("READ COMMITTED READ WRITE")
-	// Reading is Writing without the right to write.
+	// Reading is like Writing, but read-only.
 	Reading = kind("READ COMMITTED READ ONLY")
-	// Snapshot is Reading that sees one state of the database.
+	// Snapshot is like Reading, but all statements see the same snapshot.
 	Snapshot = kind("REPEATABLE READ READ ONLY")
-	// AsLogin is Writing as the role that has logged in. After SET ROLE, a session does not see
-	// what the other sessions of its login do, and may not end them.
+	// AsLogin is like Writing, but runs as the login role. After SET ROLE, a session can neither
+	// inspect nor terminate the other sessions of its login role.
 	AsLogin = Writing + "; SET LOCAL ROLE NONE"
-	// Marking is Writing for outcomes. It waits only briefly for an event that somebody has locked.
+	// Marking writes the outcomes of deliveries. It waits only briefly for a locked event.
 	Marking = Writing + "; SET LOCAL lock_timeout = '1s'"
-	// MarkingWithHook is Marking that a service's hook joins. The hook may wait for other systems,
-	// for as long as a write of outcomes may take.
+	// MarkingWithHook is like Marking, but a service's hook runs in the transaction. The hook may
+	// wait for other systems, so the idle timeout is as long as the timeout of the whole write.
 	MarkingWithHook = Marking + "; SET LOCAL idle_in_transaction_session_timeout = '30s'"
-	// Registering is Writing under the roster's lock, which other workers need to start. The server
-	// ends it soon if the worker freezes.
+	// Registering is for changes to the roster (the registered groups and subscribers). Other
+	// workers need the roster's lock to start, so the idle timeout is short in case this worker
+	// freezes.
 	Registering = Writing + "; SET LOCAL lock_timeout = '10s'; SET LOCAL idle_in_transaction_session_timeout = '5s'"
-	// Single is Writing around one statement. A process that freezes before its COMMIT must not keep
-	// the statement's locks.
+	// Single wraps one statement. Its short idle timeout releases the statement's locks if the
+	// process freezes before the COMMIT.
 	Single = Writing + "; SET LOCAL idle_in_transaction_session_timeout = '5s'"
-	// Handler is for the statements of a service, which keep the service's settings.
+	// Handler is for a service's own statements, which keep the service's settings.
 	Handler = Kind("BEGIN ISOLATION LEVEL READ COMMITTED")
 )
 
-// ErrEventLocked says that a [Marking] transaction has left out events that another one has locked.
+// ErrEventLocked means that a [Marking] transaction skipped events that another transaction has
+// locked.
 var ErrEventLocked = errors.New("locked by another session")
 
 func kind(mode string) Kind {
-	return Kind("BEGIN ISOLATION LEVEL " + mode + "; SET LOCAL statement_timeout = 0; " + transactionSettings + "; " + limitIdling)
+	return Kind("BEGIN ISOLATION LEVEL " + mode + "; SET LOCAL statement_timeout = 0; " + transactionSettings + "; " + setIdleTimeout)
 }
 
-// Begin begins a transaction, in one round trip. Within a transaction of the caller it makes a
-// savepoint, and leaves the caller's settings as they are.
+// Begin starts a transaction of kind k, in one round trip on a pgx pool or connection. Inside the
+// caller's transaction it creates a savepoint, and leaves the caller's settings unchanged.
 func Begin(ctx context.Context, on Beginner, k Kind) (pgx.Tx, error) {
-	outermost, begins := on.(txBeginner)
-	if begins && (k == Snapshot || !wrapper(on)) {
+	outermost, hasBeginTx := on.(txBeginner)
+	if hasBeginTx && (k == Snapshot || !isCustomType(on)) {
 		return outermost.BeginTx(ctx, pgx.TxOptions{BeginQuery: string(k)})
 	}
 	tx, err := on.Begin(ctx)
-	if err != nil || !begins && k != Handler {
+	if err != nil || !hasBeginTx && k != Handler {
 		return tx, err
 	}
 	if _, err := tx.Exec(ctx, strings.Replace(string(k), "BEGIN", "SET TRANSACTION", 1)); err != nil {
@@ -88,9 +91,9 @@ func Begin(ctx context.Context, on Beginner, k Kind) (pgx.Tx, error) {
 	return tx, nil
 }
 
-// wrapper reports whether on is of a service's own type. Its Begin may do more, such as choosing a
-// tenant.
-func wrapper(on Beginner) bool {
+// isCustomType reports whether on is a service's own wrapper rather than a pgx pool or connection.
+// A wrapper's Begin method may do extra work, such as selecting a tenant.
+func isCustomType(on Beginner) bool {
 	switch on.(type) {
 	case *pgx.Conn, *pgxpool.Conn, *pgxpool.Pool:
 		return false
@@ -98,8 +101,8 @@ func wrapper(on Beginner) bool {
 	return true
 }
 
-// Within runs do in a transaction of [Begin], and commits it if do returns nil. If a read-only
-// server refuses a transaction of a pool, it calls [Renew].
+// Within runs do in a transaction started by [Begin], and commits if do returns nil. If on is a
+// pool and the session turns out to be read-only, Within calls [Renew].
 func Within(ctx context.Context, on Beginner, k Kind, do func(pgx.Tx) error) error {
 	err := transact(ctx, on, k, do)
 	if pool, ok := on.(*pgxpool.Pool); ok {
@@ -113,29 +116,34 @@ func transact(ctx context.Context, on Beginner, k Kind, do func(pgx.Tx) error) e
 	if err != nil {
 		return err
 	}
-	defer func() { _ = tx.Rollback(ctx) }() // pgx.BeginFunc would return this error instead of the cause
+	// pgx.BeginFunc is not used, because it would return a rollback error instead of the cause.
+	defer func() { _ = tx.Rollback(ctx) }()
 	if err := do(tx); err != nil {
 		return err
 	}
 	return tx.Commit(ctx)
 }
 
-// Statements runs single statements with our settings, on a pool or a connection. A statement gets
-// a transaction of [Begin] only if its session has other settings. In a transaction, statements run
-// as they are. All go through [db.FreshPlans], so they work in each of pgx's modes and behind any
-// pooler. If a read-only server refuses a statement of a pool, they call [Renew].
+// Statements wraps a pool or connection so that each statement runs with the required settings. A
+// statement gets its own transaction only if the session's settings differ. Inside a transaction,
+// the settings are left unchanged.
+//
+// All statements go through [db.FreshPlans], so they work in every pgx query mode and behind any
+// pooler. If a pool's session turns out to be read-only, the wrapper calls [Renew].
 func Statements(on eventsdb.DBTX) eventsdb.DBTX {
 	switch on := on.(type) {
 	case *pgx.Conn:
-		return framed(func(ctx context.Context, sql string, args []any) (pgx.Rows, error) { return query(ctx, on, sql, args) })
+		return queryFunc(func(ctx context.Context, sql string, args []any) (pgx.Rows, error) {
+			return queryWithSettings(ctx, on, sql, args)
+		})
 	case *pgxpool.Pool:
-		return framed(func(ctx context.Context, sql string, args []any) (pgx.Rows, error) {
+		return queryFunc(func(ctx context.Context, sql string, args []any) (pgx.Rows, error) {
 			conn, err := on.Acquire(ctx)
 			if err != nil {
 				return nil, err
 			}
-			rows, err := query(ctx, conn.Conn(), sql, args)
-			return endWith(rows, err, func(err error) error {
+			rows, err := queryWithSettings(ctx, conn.Conn(), sql, args)
+			return withCleanup(rows, err, func(err error) error {
 				conn.Release()
 				renewIfReadOnly(ctx, on, err)
 				return err
@@ -146,12 +154,12 @@ func Statements(on eventsdb.DBTX) eventsdb.DBTX {
 	}
 }
 
-func query(ctx context.Context, conn *pgx.Conn, sql string, args []any) (pgx.Rows, error) {
-	differs, err := needsTransaction(ctx, conn)
+func queryWithSettings(ctx context.Context, conn *pgx.Conn, sql string, args []any) (pgx.Rows, error) {
+	needsTx, err := needsTransaction(ctx, conn)
 	if err != nil {
 		return nil, err
 	}
-	if !differs {
+	if !needsTx {
 		return db.FreshPlans(conn).Query(ctx, sql, args...)
 	}
 	tx, err := Begin(ctx, conn, Single)
@@ -159,7 +167,7 @@ func query(ctx context.Context, conn *pgx.Conn, sql string, args []any) (pgx.Row
 		return nil, err
 	}
 	rows, err := db.FreshPlans(tx).Query(ctx, sql, args...)
-	return endWith(rows, err, func(err error) error {
+	return withCleanup(rows, err, func(err error) error {
 		if err != nil {
 			return cmp.Or(err, tx.Rollback(ctx))
 		}
@@ -167,34 +175,39 @@ func query(ctx context.Context, conn *pgx.Conn, sql string, args []any) (pgx.Row
 	})
 }
 
-// comparison is what a connection remembers of its settings.
-type comparison struct {
-	differs bool
-	until   time.Time
+// settingsCheck caches the result of needsTransaction in a connection's CustomData.
+type settingsCheck struct {
+	needsTx   bool
+	expiresAt time.Time
 }
 
 const (
-	comparisonKey = "outbox/settings"
-	// comparisonLife is how long it holds: a pooler's sessions come and go, and get new defaults.
-	comparisonLife = time.Minute
+	settingsCheckKey = "outbox/settings"
+	// settingsCheckTTL is how long the result is cached. It must expire, because a pooler replaces
+	// its sessions, and new ones can have different defaults.
+	settingsCheckTTL = time.Minute
 )
 
-// needsTransaction reports whether a connection is outside of a transaction, and lacks our
-// settings. One without a cache of descriptions needs a transaction too: a statement then takes two
-// round trips, between which a pooler could change the session.
+// needsTransaction reports whether the next statement must be wrapped in a transaction, because the
+// connection is not in one and does not have the required settings. A connection without a
+// description cache needs a transaction too: its statements take two round trips, and a pooler
+// could switch sessions between them.
 func needsTransaction(ctx context.Context, client *pgx.Conn) (bool, error) {
 	conn := client.PgConn()
-	if sessionOf(conn).doubt == nil || conn.TxStatus() != 'I' {
+	if sessionOf(conn).affinityErr == nil || conn.TxStatus() != 'I' {
 		return false, nil
 	}
-	c, _ := conn.CustomData()[comparisonKey].(comparison)
-	if now := time.Now(); now.After(c.until) {
+	c, _ := conn.CustomData()[settingsCheckKey].(settingsCheck)
+	if now := time.Now(); now.After(c.expiresAt) {
 		result := conn.ExecParams(ctx, transactionSettings, nil, nil, nil, nil).Read()
 		if result.Err != nil {
-			return false, fmt.Errorf("look at the session's settings: %w", result.Err)
+			return false, fmt.Errorf("read the session's settings: %w", result.Err)
 		}
-		c = comparison{differs: len(result.Rows) > 0 || client.Config().DescriptionCacheCapacity <= 0, until: now.Add(comparisonLife)}
-		conn.CustomData()[comparisonKey] = c
+		c = settingsCheck{
+			needsTx:   len(result.Rows) > 0 || client.Config().DescriptionCacheCapacity <= 0,
+			expiresAt: now.Add(settingsCheckTTL),
+		}
+		conn.CustomData()[settingsCheckKey] = c
 	}
-	return c.differs, nil
+	return c.needsTx, nil
 }

@@ -8,11 +8,12 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 )
 
-// ErrTriggersOff: the session acts as a replica, as tools that move a database can leave it.
+// ErrTriggersOff means that session_replication_role is set to replica. Tools that copy a database
+// can leave that setting behind.
 var ErrTriggersOff = errors.New("session_replication_role is replica, so the outbox's triggers and foreign keys do nothing")
 
-// CheckTriggers returns [ErrTriggersOff] if triggers do not fire in the session. Few roles may
-// change that setting, so it is not among ours.
+// CheckTriggers returns [ErrTriggersOff] if triggers do not fire in the session. The required
+// settings cannot correct this, because only privileged roles may change session_replication_role.
 func CheckTriggers(ctx context.Context, on eventsdb.DBTX) error {
 	var role string
 	if err := Statements(on).QueryRow(ctx, "SHOW session_replication_role").Scan(&role); err != nil {

@@ -29,7 +29,7 @@ func TestWatchPeer(t *testing.T) {
 			}
 			defer conn.Close()
 
-			pgsession.WatchPeer(wrap(conn))
+			pgsession.DetectDeadPeer(wrap(conn))
 
 			for _, o := range []struct {
 				name          string
@@ -54,7 +54,7 @@ func TestWatchPeer(t *testing.T) {
 		a, b := net.Pipe()
 		defer a.Close()
 		defer b.Close()
-		pgsession.WatchPeer(a) // must not panic
+		pgsession.DetectDeadPeer(a) // must not panic
 	})
 }
 

@@ -10,29 +10,29 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 )
 
-// epoch makes times that do not change with the wall clock.
+// epoch is the origin of monotonic timestamps, which changes to the wall clock do not affect.
 var epoch = time.Now()
 
-// reader knows since when it has been waiting for the server's next bytes.
-type reader struct {
+// timedReader records when its pending Read began.
+type timedReader struct {
 	io.Reader
-	since atomic.Int64 // nanoseconds since epoch; 0: nobody waits
+	since atomic.Int64 // nanoseconds since epoch, or 0 if no Read is pending
 }
 
-func (r *reader) Read(p []byte) (int, error) {
+func (r *timedReader) Read(p []byte) (int, error) {
 	r.since.Store(int64(time.Since(epoch)))
 	defer r.since.Store(0)
 	return r.Reader.Read(p)
 }
 
-// readerKey is where a connection keeps its reader.
+// readerKey is the key of the timedReader in a connection's CustomData.
 const readerKey = "outbox/reader"
 
-// Waiting returns a function that tells how long the session has been waiting for the server's next
-// bytes. It is 0 while no answer is due, and while one is being read, however long that is. It can
-// be called from any goroutine. conn must have been made with [Config].
+// Waiting returns a function that reports how long conn has been waiting for the server's next
+// bytes, or 0 if no read is pending. A long response does not count as waiting while its bytes keep
+// arriving. Any goroutine may call the function. conn must have been made with [Config].
 func Waiting(conn *pgx.Conn) func() time.Duration {
-	r := conn.PgConn().CustomData()[readerKey].(*reader)
+	r := conn.PgConn().CustomData()[readerKey].(*timedReader)
 	return func() time.Duration {
 		if since := r.since.Load(); since != 0 {
 			return time.Since(epoch) - time.Duration(since)
@@ -41,13 +41,14 @@ func Waiting(conn *pgx.Conn) func() time.Duration {
 	}
 }
 
-// watchReads makes a connection remember its reader. It wraps the reader of the frontend, because
-// hooks of others may need the type of the socket.
-func watchReads(cfg *pgx.ConnConfig) (keep func(conn *pgconn.PgConn)) {
-	var newest atomic.Pointer[reader]
+// watchReads makes the connections of cfg read through a timedReader. Call attach after connecting,
+// to store the reader on the connection. The socket itself is not wrapped, because other hooks may
+// depend on its concrete type.
+func watchReads(cfg *pgx.ConnConfig) (attach func(conn *pgconn.PgConn)) {
+	var newest atomic.Pointer[timedReader]
 	build := cfg.BuildFrontend
 	cfg.BuildFrontend = func(from io.Reader, to io.Writer) *pgproto3.Frontend {
-		r := &reader{Reader: from}
+		r := &timedReader{Reader: from}
 		newest.Store(r)
 		return build(r, to)
 	}

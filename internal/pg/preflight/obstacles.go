@@ -13,24 +13,25 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
-// Obstacle is something about the server or the role that hinders a worker without an error.
+// Obstacle is a property of the server or the role that silently hinders a worker.
 type Obstacle struct {
-	Name  string // in the log
-	Check string // of `outbox doctor`
-	Text  string
-	Do    string // SQL
-	Stops bool   // a worker cannot deliver at all
+	Name  string // the name of the log event
+	Check string // the `outbox doctor` check that reports the obstacle
+	Text  string // the description
+	Do    string // the SQL that resolves or diagnoses the obstacle
+	Stops bool   // true if a worker cannot deliver at all
 }
 
-// fullQueue is from when on the queue of notifications is an obstacle. PostgreSQL warns from there.
-const fullQueue = 0.5
+// notifyQueueThreshold is the fill ratio at which the notification queue becomes an obstacle.
+// PostgreSQL starts to warn at the same level.
+const notifyQueueThreshold = 0.5
 
-// Obstacles returns what hinders a worker with the role of q. With workers, it also looks at
-// row-level security for the roles of the workers that are connected.
-func Obstacles(ctx context.Context, q *eventsdb.Queries, workers bool) (list []Obstacle, err error) {
-	tables, err := q.RowSecurity(ctx, eventsdb.RowSecurityParams{Commands: []string{"r", "a", "w", "d"}, Workers: workers})
+// Obstacles returns the obstacles for a worker that uses the same role as q. If includeWorkers is
+// true, it also checks row-level security for the roles of the connected workers.
+func Obstacles(ctx context.Context, q *eventsdb.Queries, includeWorkers bool) (list []Obstacle, err error) {
+	tables, err := q.RowSecurity(ctx, eventsdb.RowSecurityParams{Commands: []string{"r", "a", "w", "d"}, Workers: includeWorkers})
 	if err != nil {
-		return nil, fmt.Errorf("look at row-level security: %w", err)
+		return nil, fmt.Errorf("check row-level security: %w", err)
 	}
 	for _, t := range tables {
 		role := pgx.Identifier{t.Role}.Sanitize()
@@ -39,45 +40,56 @@ func Obstacles(ctx context.Context, q *eventsdb.Queries, workers bool) (list []O
 			verb = "keeps all"
 		}
 		list = append(list, Obstacle{
-			Name: "row_security", Check: "privileges", Stops: t.Closed,
-			Text: fmt.Sprintf("row-level security %s rows of events.%s from role %s", verb, t.Name, role),
-			Do:   fmt.Sprintf("CREATE POLICY %[2]s ON events.%[1]s TO %[2]s USING (true);", t.Name, role),
+			Name:  "row_security",
+			Check: "privileges",
+			Stops: t.Closed,
+			Text:  fmt.Sprintf("row-level security %s rows of events.%s from role %s", verb, t.Name, role),
+			Do:    fmt.Sprintf("CREATE POLICY %[2]s ON events.%[1]s TO %[2]s USING (true);", t.Name, role),
 		})
 	}
+
 	s, err := q.Obstacles(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("look at the server's settings: %w", err)
+		return nil, fmt.Errorf("read the server's settings: %w", err)
 	}
 	login := pgx.Identifier{s.Login}.Sanitize()
 	if s.ReadOnly {
 		list = append(list, Obstacle{
-			Name: "read_only", Check: "privileges", Text: "default_transaction_read_only is on, so a worker cannot mark events as published",
-			Do: incident.AllowWrites("ROLE " + login),
+			Name:  "read_only",
+			Check: "privileges",
+			Text:  "default_transaction_read_only is on, so a worker cannot mark events as published",
+			Do:    incident.AllowWrites("ROLE " + login),
 		})
 	}
 	if !s.Tracked {
 		list = append(list, Obstacle{
-			Name: "activity_hidden", Check: "workers", Text: "track_activities is off, so nobody sees a worker that hangs, and its events wait",
-			Do: fmt.Sprintf("ALTER ROLE %s SET track_activities = on;", login),
+			Name:  "activity_hidden",
+			Check: "workers",
+			Text:  "track_activities is off, so a hung worker goes undetected, and its events wait",
+			Do:    fmt.Sprintf("ALTER ROLE %s SET track_activities = on;", login),
 		})
 	}
 	if s.TriggersOff {
 		list = append(list, Obstacle{
-			Name: "triggers_off", Check: "schema", Text: pgsession.ErrTriggersOff.Error(),
-			Do: fmt.Sprintf("ALTER DATABASE %s SET session_replication_role = origin;", pgx.Identifier{s.Database}.Sanitize()),
+			Name:  "triggers_off",
+			Check: "schema",
+			Text:  pgsession.ErrTriggersOff.Error(),
+			Do:    fmt.Sprintf("ALTER DATABASE %s SET session_replication_role = origin;", pgx.Identifier{s.Database}.Sanitize()),
 		})
 	}
-	if s.NotifyQueue >= fullQueue {
+	if s.NotifyQueue >= notifyQueueThreshold {
 		list = append(list, Obstacle{
-			Name: "notify_queue_full", Check: "notifications",
-			Text: fmt.Sprintf("the queue of notifications is %.0f%% full: a session listens, and does not read", 100*s.NotifyQueue),
-			Do:   "SELECT pid, application_name FROM pg_stat_activity WHERE state LIKE 'idle in%' ORDER BY xact_start;",
+			Name:  "notify_queue_full",
+			Check: "notifications",
+			Text:  fmt.Sprintf("the queue of notifications is %.0f%% full: a session listens, and does not read", 100*s.NotifyQueue),
+			Do:    "SELECT pid, application_name FROM pg_stat_activity WHERE state LIKE 'idle in%' ORDER BY xact_start;",
 		})
 	}
 	return list, nil
 }
 
-// CheckObstacles returns the first obstacle that stops a worker, and logs the others.
+// CheckObstacles returns an error for the first obstacle that prevents delivery, and logs the
+// obstacles before it as warnings.
 func CheckObstacles(ctx context.Context, q *eventsdb.Queries, log zerolog.Logger) error {
 	list, err := Obstacles(ctx, q, false)
 	for _, o := range list {

@@ -1,5 +1,5 @@
-// Package preflight checks that a worker can work on a database. A worker that starts and `outbox
-// doctor` both ask here.
+// Package preflight checks that a database is ready for a worker. A starting worker and `outbox
+// doctor` share these checks.
 package preflight
 
 import (
@@ -19,7 +19,7 @@ import (
 	"github.com/outbox/outbox/internal/schema"
 )
 
-// Errors that the root package documents.
+// The root package re-exports and documents these errors.
 var (
 	ErrNotMigrated = errors.New("the outbox schema is not up to date")
 	ErrStandby     = pgsession.ErrStandby
@@ -31,18 +31,18 @@ type DB interface {
 	BeginTx(ctx context.Context, options pgx.TxOptions) (pgx.Tx, error)
 }
 
-// Needs says what a worker does besides delivering.
+// Needs lists the optional features of a worker that require further privileges.
 type Needs struct{ Audit, Archive bool }
 
-// Facts is what a worker has to know of the database.
+// Facts holds the properties of the database that a worker reads at startup.
 type Facts struct {
-	Version   int32     // of the schema
-	Namespace uuid.UUID // of the public ids
-	Sequence  string    // of events.outbox.id
+	Version   int32     // the schema version
+	Namespace uuid.UUID // the namespace from which public event ids are derived
+	Sequence  string    // the name of the sequence of events.outbox.id
 }
 
-// Check returns an error that says what to do if a worker cannot work on the database. It logs what
-// weakens a guarantee.
+// Check returns an error, with advice, if a worker cannot run on the database. It logs a warning
+// for each setting that weakens a guarantee.
 func Check(ctx context.Context, db DB, needs Needs, log zerolog.Logger) (f Facts, err error) {
 	defer func() {
 		if errtext.SQLState(err) == errtext.InsufficientPrivilege {
@@ -50,7 +50,7 @@ func Check(ctx context.Context, db DB, needs Needs, log zerolog.Logger) (f Facts
 		}
 	}()
 	q := eventsdb.New(pgsession.Statements(db))
-	f.Version, err = version(ctx, q)
+	f.Version, err = readVersion(ctx, q)
 	if err != nil {
 		return f, err
 	}
@@ -59,7 +59,9 @@ func Check(ctx context.Context, db DB, needs Needs, log zerolog.Logger) (f Facts
 			return f, err
 		}
 	}
-	if err := CheckObstacles(ctx, q, log); err != nil { // first: row security can hide the namespace
+
+	// Check obstacles first, because row-level security can hide the namespace.
+	if err := CheckObstacles(ctx, q, log); err != nil {
 		return f, err
 	}
 	facts, err := q.SchemaFacts(ctx)
@@ -70,6 +72,7 @@ func Check(ctx context.Context, db DB, needs Needs, log zerolog.Logger) (f Facts
 	if f.Namespace == uuid.Nil {
 		return f, fmt.Errorf("%w: it has lost the namespace of the public ids; `outbox migrate up` says what to do", ErrNotMigrated)
 	}
+
 	ids, err := IDSequence(ctx, q)
 	if err != nil {
 		return f, err
@@ -80,7 +83,7 @@ func Check(ctx context.Context, db DB, needs Needs, log zerolog.Logger) (f Facts
 		return f, err
 	}
 	if len(grants) > 0 {
-		return f, fmt.Errorf("%w: as the owner of the schema, run %s (docs/roles.md has the least of them)", audit.ErrPrivileges, strings.Join(grants, "; "))
+		return f, fmt.Errorf("%w: as the owner of the schema, run %s (docs/roles.md lists the minimum privileges)", audit.ErrPrivileges, strings.Join(grants, "; "))
 	}
 	if err := checkMarks(ctx, q, ids.Name); err != nil {
 		return f, err
@@ -90,19 +93,20 @@ func Check(ctx context.Context, db DB, needs Needs, log zerolog.Logger) (f Facts
 			return f, err
 		}
 	}
-	return f, warn(ctx, q, facts, ids, log)
+	return f, warnAboutSettings(ctx, q, facts, ids, log)
 }
 
-// version returns the version of the schema, if a worker can work with it on this server.
-func version(ctx context.Context, q *eventsdb.Queries) (int32, error) {
-	there, err := q.SchemaThere(ctx)
+// readVersion returns the schema version. It returns an error if the server is a standby, or if the
+// schema is missing or too old.
+func readVersion(ctx context.Context, q *eventsdb.Queries) (int32, error) {
+	state, err := q.SchemaThere(ctx)
 	switch {
 	case err != nil:
 		return 0, fmt.Errorf("reach the database: %w", err)
-	case there.InRecovery:
+	case state.InRecovery:
 		return 0, fmt.Errorf("%w: connect to the primary (with several hosts, add target_session_attrs=read-write)", ErrStandby)
-	case !there.Versioned:
-		return 0, fmt.Errorf("%w: %w", ErrNotMigrated, Unmigrated(there))
+	case !state.Versioned:
+		return 0, fmt.Errorf("%w: %w", ErrNotMigrated, Unmigrated(state))
 	}
 	version, err := q.SchemaVersion(ctx)
 	if err != nil {
@@ -111,12 +115,13 @@ func version(ctx context.Context, q *eventsdb.Queries) (int32, error) {
 	return version, CheckVersion(version)
 }
 
-// Unmigrated says what to do about a database without the schema. Workers and commands both say it.
-func Unmigrated(there eventsdb.SchemaThereRow) error {
-	if there.TableThere {
-		return fmt.Errorf("database %q has a table events.outbox that can be adopted with its rows: run `outbox migrate up` to adopt it, and see docs/adopting.md", there.Database)
+// Unmigrated returns the error that workers and commands report for a database that was never
+// migrated.
+func Unmigrated(state eventsdb.SchemaThereRow) error {
+	if state.TableThere {
+		return fmt.Errorf("database %q has a table events.outbox that can be adopted with its rows: run `outbox migrate up` to adopt it, and see docs/adopting.md", state.Database)
 	}
-	return fmt.Errorf("database %q has no outbox: run `outbox migrate up`", there.Database)
+	return fmt.Errorf("database %q has no outbox: run `outbox migrate up`", state.Database)
 }
 
 // CheckVersion returns an error if the schema is too old for a worker of this build.
@@ -127,20 +132,21 @@ func CheckVersion(version int32) error {
 	return nil
 }
 
-// IDSequence returns the sequence of events.outbox.id. A missing one has the name that a repair
-// gives it.
+// IDSequence returns the sequence of events.outbox.id. If the sequence is missing, the result has
+// the name under which a repair would create it.
 func IDSequence(ctx context.Context, q *eventsdb.Queries) (eventsdb.IDSequenceRow, error) {
 	ids, err := q.IDSequence(ctx)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return eventsdb.IDSequenceRow{Name: schema.IDSequence}, nil
 	}
 	if err != nil {
-		return ids, fmt.Errorf("look for the id sequence: %w", err)
+		return ids, fmt.Errorf("find the id sequence: %w", err)
 	}
 	return ids, nil
 }
 
-// MissingGrants returns a GRANT statement for each privilege of a worker that the role lacks.
+// MissingGrants returns a GRANT statement for each privilege that a worker needs and the current
+// role does not have.
 func MissingGrants(ctx context.Context, q *eventsdb.Queries, sequence string, needs Needs) ([]string, error) {
 	missing, err := q.MissingPrivileges(ctx, eventsdb.MissingPrivilegesParams{Sequence: sequence, Archives: needs.Archive})
 	if err != nil {
@@ -163,16 +169,16 @@ func checkObjects(ctx context.Context, db DB, log zerolog.Logger) error {
 	if err != nil {
 		return err
 	}
-	var stops, others []string
+	var fatal, others []string
 	for _, d := range differences {
 		if d.StopsWorkers() {
-			stops = append(stops, d.String())
+			fatal = append(fatal, d.String())
 		} else {
 			others = append(others, d.String())
 		}
 	}
-	if len(stops) > 0 {
-		return fmt.Errorf("%w: %s; run `outbox migrate up`, which repairs it or says how", ErrNotMigrated, strings.Join(stops, ", "))
+	if len(fatal) > 0 {
+		return fmt.Errorf("%w: %s; run `outbox migrate up`, which repairs it or says how", ErrNotMigrated, strings.Join(fatal, ", "))
 	}
 	if len(others) > 0 {
 		log.Warn().Strs("differences", others).Msg("schema_damaged: run `outbox migrate up`, which repairs it or says how")
@@ -180,7 +186,8 @@ func checkObjects(ctx context.Context, db DB, log zerolog.Logger) error {
 	return nil
 }
 
-// checkMarks returns an error if the bits of lost events could make new events count as delivered.
+// checkMarks returns an error if marks (the subscribers' bits in events.outbox_mark) may have
+// outlived their events. New events that reuse those ids would count as delivered.
 func checkMarks(ctx context.Context, q *eventsdb.Queries, sequence string) error {
 	faults, err := q.MarkFaults(ctx, sequence)
 	if err != nil {
@@ -192,15 +199,15 @@ func checkMarks(ctx context.Context, q *eventsdb.Queries, sequence string) error
 	return nil
 }
 
-// warn logs settings that weaken a guarantee.
-func warn(ctx context.Context, q *eventsdb.Queries, facts eventsdb.SchemaFactsRow, ids eventsdb.IDSequenceRow, log zerolog.Logger) error {
+// warnAboutSettings logs the settings that weaken a guarantee.
+func warnAboutSettings(ctx context.Context, q *eventsdb.Queries, facts eventsdb.SchemaFactsRow, ids eventsdb.IDSequenceRow, log zerolog.Logger) error {
 	if ids.Cache > 1 {
 		log.Warn().Int64("cache", ids.Cache).
-			Msg("sequence_cache: ids are drawn ahead of their transaction, so order within an aggregate is not guaranteed; ALTER SEQUENCE … CACHE 1")
+			Msg("sequence_cache: ids are allocated ahead of their transaction, so order within an aggregate is not guaranteed; ALTER SEQUENCE … CACHE 1")
 	}
 	mode, err := q.NotifyMode(ctx)
 	if err != nil {
-		return fmt.Errorf("look at the trigger: %w", err)
+		return fmt.Errorf("read the notify mode: %w", err)
 	}
 	switch {
 	case mode == "off", mode == schema.Missing:
