@@ -14,36 +14,39 @@ import (
 )
 
 const (
-	// sliceRows is how many events one statement reads, in about 5 ms.
+	// sliceRows is the number of events that one statement scans, which takes about 5 ms.
 	sliceRows = 20_000
-	// statementTimeout ends the wait on a silent connection.
+	// statementTimeout limits the wait on an unresponsive connection.
 	statementTimeout = 30 * time.Second
-	// publishersTimeout is how long a round waits for the transactions that are publishing.
+	// publishersTimeout is how long a round waits for open publishing transactions to end.
 	publishersTimeout = 100 * time.Millisecond
 )
 
-// Advancer removes the ids without unmarked events from checkpoints. It needs Horizon.Sequence.
+// Advancer shrinks checkpoints, by removing the ids at which no unmarked event remains. Set
+// Horizon.Sequence before using it.
 type Advancer struct {
 	Horizon Horizon
 
 	size pagesize.Limit
-	// resume says for each subscriber where the next round goes on below the anchor.
-	resume map[string]int64
+	// resumeAfter holds, for each subscriber, the id after which the next round resumes its scan
+	// below the anchor.
+	resumeAfter map[string]int64
 }
 
-// Round advances the checkpoints of some subscribers to the horizon. It reports false if open
-// transactions have kept the horizon back.
-func (a *Advancer) Round(ctx context.Context, q *eventsdb.Queries, subscribers []string) (current bool, err error) {
-	limited, cancel := context.WithTimeout(ctx, statementTimeout)
+// Round advances the checkpoints of the given subscribers up to the horizon. upToDate is false if
+// open transactions kept the horizon from reaching the sequence's current value.
+func (a *Advancer) Round(ctx context.Context, q *eventsdb.Queries, subscribers []string) (upToDate bool, err error) {
+	timeoutCtx, cancel := context.WithTimeout(ctx, statementTimeout)
 	defer cancel()
-	current, err = a.Horizon.Await(limited, q, publishersTimeout)
+	upToDate, err = a.Horizon.Await(timeoutCtx, q, publishersTimeout)
 	if err != nil {
 		return false, err
 	}
-	anchors, err := q.Anchors(limited, subscribers)
+	anchors, err := q.Anchors(timeoutCtx, subscribers)
 	if err != nil {
 		return false, fmt.Errorf("read the checkpoints: %w", err)
 	}
+
 	for _, name := range subscribers {
 		anchor := eventsdb.AnchorsRow{Name: name, AnchorID: BeforeAll}
 		i := slices.IndexFunc(anchors, func(row eventsdb.AnchorsRow) bool { return row.Name == name })
@@ -55,16 +58,16 @@ func (a *Advancer) Round(ctx context.Context, q *eventsdb.Queries, subscribers [
 			return false, fmt.Errorf("advance the checkpoint of %s: %w", name, err)
 		}
 	}
-	return current, nil
+	return upToDate, nil
 }
 
-// advance reads the events above the anchor, and then those below it that were in flight, blocked
-// or in a backlog. Each of the two passes ends with a slice that removes nothing, and goes on in
-// the next round. So a backlog costs two slices in each round, however long it is.
+// advance shrinks one checkpoint in two passes. Each pass stops at the first slice that removes
+// nothing, and resumes in the next round. So a backlog of any length costs two slices per round.
 func (a *Advancer) advance(ctx context.Context, q *eventsdb.Queries, anchor eventsdb.AnchorsRow) error {
+	// First pass: scan the new events above the anchor.
 	p := eventsdb.AdvanceCheckpointParams{Subscriber: anchor.Name, FromID: anchor.AnchorID + 1, ToID: a.Horizon.ID()}
 	for p.FromID <= p.ToID {
-		slice, err := a.slice(ctx, q, p)
+		slice, err := a.advanceSlice(ctx, q, p)
 		if err != nil {
 			return err
 		}
@@ -73,18 +76,20 @@ func (a *Advancer) advance(ctx context.Context, q *eventsdb.Queries, anchor even
 		}
 		p.FromID = slice.Reached + 1
 	}
+
+	// Second pass: rescan the events below the anchor that were in flight, blocked or in a backlog.
 	if !anchor.OpenBelow {
 		return nil
 	}
-	after, resumes := a.resume[anchor.Name]
+	after, resumes := a.resumeAfter[anchor.Name]
 	if !resumes {
 		after = BeforeAll
 	}
-	delete(a.resume, anchor.Name)
+	delete(a.resumeAfter, anchor.Name)
 	p.ToID = min(p.ToID, anchor.AnchorID)
 	for {
 		p.FromID = after + 1
-		slice, err := a.slice(ctx, q, p)
+		slice, err := a.advanceSlice(ctx, q, p)
 		if err != nil || slice.Ended {
 			return err
 		}
@@ -93,14 +98,14 @@ func (a *Advancer) advance(ctx context.Context, q *eventsdb.Queries, anchor even
 			break
 		}
 	}
-	if a.resume == nil {
-		a.resume = make(map[string]int64)
+	if a.resumeAfter == nil {
+		a.resumeAfter = make(map[string]int64)
 	}
-	a.resume[anchor.Name] = after
+	a.resumeAfter[anchor.Name] = after
 	return nil
 }
 
-func (a *Advancer) slice(ctx context.Context, q *eventsdb.Queries, p eventsdb.AdvanceCheckpointParams) (eventsdb.AdvanceCheckpointRow, error) {
+func (a *Advancer) advanceSlice(ctx context.Context, q *eventsdb.Queries, p eventsdb.AdvanceCheckpointParams) (eventsdb.AdvanceCheckpointRow, error) {
 	ctx, cancel := context.WithTimeout(ctx, statementTimeout)
 	defer cancel()
 	p.Most = int32(a.size.Of(sliceRows))
@@ -109,7 +114,8 @@ func (a *Advancer) slice(ctx context.Context, q *eventsdb.Queries, p eventsdb.Ad
 	return slice, err
 }
 
-// advance runs one slice. On another server than the horizon's, it ends at once.
+// advance scans one slice. If the statement reaches a different server from the one that the
+// horizon was read on, the result has Ended set.
 func (h *Horizon) advance(ctx context.Context, q *eventsdb.Queries, p eventsdb.AdvanceCheckpointParams) (eventsdb.AdvanceCheckpointRow, error) {
 	p.Server = h.last.Server
 	slice, err := q.AdvanceCheckpoint(ctx, p)
@@ -119,9 +125,10 @@ func (h *Horizon) advance(ctx context.Context, q *eventsdb.Queries, p eventsdb.A
 	return slice, err
 }
 
-// Begin gives a new subscriber of a named group a checkpoint of the unpublished events and of all
-// that follow the horizon. It reads only the unpublished events, in slices of pageSize rows. The
-// caller must then make sure that the subscriber is owed no event which is published already.
+// Begin creates the checkpoint for a new subscriber of a named group. The checkpoint covers the
+// unpublished events and all ids above the horizon. Begin reads only unpublished events, in slices
+// of pageSize rows. So the caller must ensure afterwards that the subscriber needs no event that is
+// already published.
 func Begin(ctx context.Context, q *eventsdb.Queries, h *Horizon, subscriber string, pageSize func() int64) error {
 	p := eventsdb.AdvanceCheckpointParams{Subscriber: subscriber, FromID: BeforeAll + 1, ToID: h.ID(), OnlyUnpublished: true}
 	for h.ID() > 0 {

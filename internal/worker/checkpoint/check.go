@@ -10,17 +10,17 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 )
 
-// Check compares the checkpoints of some subscribers with the table and the sequence, before a
-// worker reads by them. If ids have come again, it forgets the checkpoints of all groups, and
-// reports that. It reads two pages for each subscriber.
+// Check validates the checkpoints of the given subscribers against the table and the sequence,
+// before a worker relies on them. If ids have been reused, as after a restore, it discards the
+// checkpoints of all groups and reports true.
 //
-// One of those pages is the sweep's next slice. So the sweep gets through the table even if each
-// run of a worker is short.
-func Check(ctx context.Context, q *eventsdb.Queries, sequence string, subscribers []string, pageSize func() int64) (forgotten bool, err error) {
+// Check reads two pages per subscriber. One of them is the sweep's next slice, so the sweep
+// eventually covers the table even if workers only ever run briefly.
+func Check(ctx context.Context, q *eventsdb.Queries, sequence string, subscribers []string, pageSize func() int64) (discarded bool, err error) {
 	var moved eventsdb.SaveSweepParams
 	for _, name := range subscribers {
 		result, err := q.CheckCheckpoint(ctx, eventsdb.CheckCheckpointParams{Subscriber: name, Sequence: sequence, Most: int32(pageSize())})
-		if errors.Is(err, pgx.ErrNoRows) { // it is not registered yet
+		if errors.Is(err, pgx.ErrNoRows) { // The subscriber is not registered yet.
 			continue
 		}
 		if err != nil {

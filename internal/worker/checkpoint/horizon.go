@@ -10,61 +10,61 @@ import (
 	"github.com/outbox/outbox/internal/lib/pause"
 )
 
-// Horizon finds an id up to which no event can be committed any more. It follows the rule of the
-// fetch loop's watermark: once the transactions that held the sequence's lock at a reading have
-// ended, the horizon is the sequence's value at that reading.
+// Horizon tracks the id up to which no more events can be committed. It uses the same rule as the
+// fetch loop's watermark. A transaction that allocates an id holds a lock on the sequence until it
+// ends. So each reading samples the sequence's value and the lock's holders. Once those holders
+// have all ended, that value becomes the horizon.
 type Horizon struct {
-	Sequence string // the qualified name
+	Sequence string // the schema-qualified name of the id sequence
 
 	id      int64
-	last    eventsdb.PublishersRow   // the newest reading
-	waiting []eventsdb.PublishersRow // readings with holders that are still open, the oldest first
+	last    eventsdb.PublishersRow   // the most recent reading
+	pending []eventsdb.PublishersRow // readings whose holders have not all ended, oldest first
 }
 
 // ID returns the horizon, or 0 if none is known.
 func (h *Horizon) ID() int64 { return h.id }
 
-// publishersPoll is the pause between two readings.
-const publishersPoll = 10 * time.Millisecond
+// pollInterval is the time between two readings of the sequence.
+const pollInterval = 10 * time.Millisecond
 
-// Await waits for the transactions that are publishing now, for at most timeout. It reports whether
-// they have all ended. If not, a later call can still move the horizon up to this moment.
-func (h *Horizon) Await(ctx context.Context, q *eventsdb.Queries, timeout time.Duration) (current bool, err error) {
+// Await waits up to timeout for the currently open publishing transactions, and reports whether
+// they have all ended. If not, a later call can still advance the horizon to the current value.
+func (h *Horizon) Await(ctx context.Context, q *eventsdb.Queries, timeout time.Duration) (upToDate bool, err error) {
 	deadline := time.Now().Add(timeout)
-	h.waiting = h.waiting[:min(1, len(h.waiting))]
+	h.pending = h.pending[:min(1, len(h.pending))]
 	for first := true; ; first = false {
 		reading, err := q.Publishers(ctx, h.Sequence)
 		if err != nil {
 			return false, fmt.Errorf("read the id sequence: %w", err)
 		}
 		h.record(reading, first)
-		if len(h.waiting) == 0 || time.Now().After(deadline) {
-			return len(h.waiting) == 0, nil
+		if len(h.pending) == 0 || time.Now().After(deadline) {
+			return len(h.pending) == 0, nil
 		}
-		err = pause.For(ctx, publishersPoll)
-		if err != nil {
+		if err := pause.For(ctx, pollInterval); err != nil {
 			return false, err
 		}
 	}
 }
 
-// record moves the horizon by a reading. With wait, it also begins to wait for that reading's
-// holders.
+// record advances the horizon past each pending reading whose holders no longer appear in reading.
+// If wait is true, reading itself becomes pending too.
 func (h *Horizon) record(reading eventsdb.PublishersRow, wait bool) {
 	if !reading.Server.Time.Equal(h.last.Server.Time) || reading.LastValue < h.last.LastValue {
-		// ids come again
+		// The server has changed or the sequence was reset, so ids may be reused. Start over.
 		h.id = 0
-		h.waiting = nil
+		h.pending = nil
 		wait = true
 	}
 	h.last = reading
 	h.id = max(h.id, min(reading.Anchor, reading.LastValue))
 	if wait {
-		h.waiting = append(h.waiting, reading)
+		h.pending = append(h.pending, reading)
 	}
 	isOpen := func(holder string) bool { return slices.Contains(reading.Holders, holder) }
-	for len(h.waiting) > 0 && !slices.ContainsFunc(h.waiting[0].Holders, isOpen) {
-		h.id = max(h.id, h.waiting[0].LastValue)
-		h.waiting = h.waiting[1:]
+	for len(h.pending) > 0 && !slices.ContainsFunc(h.pending[0].Holders, isOpen) {
+		h.id = max(h.id, h.pending[0].LastValue)
+		h.pending = h.pending[1:]
 	}
 }

@@ -13,13 +13,13 @@ import (
 )
 
 const (
-	// interval is the least time between two rounds. After a crash, the next start reads the ids of
-	// this time again.
+	// interval is the minimum time between two rounds. After a crash, the next worker rereads the
+	// ids since the last round.
 	interval = 5 * time.Second
-	// firstRound is how long the first round waits. A worker that starts has more urgent work.
-	firstRound = time.Second
-	// lastRound is how long the checkpoints may delay a stop.
-	lastRound = 2 * time.Second
+	// startDelay postpones the first round, because a starting worker has more urgent work.
+	startDelay = time.Second
+	// shutdownTimeout is how long the final round may delay a shutdown.
+	shutdownTimeout = 2 * time.Second
 )
 
 // Writer advances the checkpoints of a worker's subscribers in the background, after the worker has
@@ -33,10 +33,10 @@ type Writer struct {
 	failing     bool
 
 	mu    sync.Mutex
-	swept map[string]int64 // not saved yet
+	swept map[string]int64 // the unsaved sweep positions, by subscriber
 }
 
-// NewWriter returns a writer for the subscribers with some stored names.
+// NewWriter returns a writer for subscribers, which are the names as the database stores them.
 func NewWriter(q *eventsdb.Queries, sequence string, subscribers []string, log zerolog.Logger) *Writer {
 	return &Writer{
 		q:           q,
@@ -48,43 +48,47 @@ func NewWriter(q *eventsdb.Queries, sequence string, subscribers []string, log z
 	}
 }
 
-// Wake asks for a round. It never blocks.
+// Wake requests a round of checkpoint updates. It never blocks.
 func (w *Writer) Wake() { pause.Signal(w.wake) }
 
-// Swept records after which id a subscriber's sweep goes on. The next round stores it.
+// Swept records the id after which a subscriber's sweep resumes. The next round saves it.
 func (w *Writer) Swept(subscriber string, id int64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.swept[subscriber] = id
 }
 
-// Run writes checkpoints until stopping ends, and then once more.
+// Run writes checkpoints until the stopping context ends, and then writes any pending changes.
 func (w *Writer) Run(stopping context.Context) {
+	// Statements use ctx, which ends shutdownTimeout after stopping does.
 	ctx, cancel := context.WithCancel(context.WithoutCancel(stopping))
 	defer cancel()
 	deadline := time.AfterFunc(math.MaxInt64, cancel)
 	defer deadline.Stop()
-	defer context.AfterFunc(stopping, func() { deadline.Reset(lastRound) })()
-	_ = pause.For(stopping, firstRound) // the loop's condition notices the end
+	unregister := context.AfterFunc(stopping, func() { deadline.Reset(shutdownTimeout) })
+	defer unregister()
+
+	_ = pause.For(stopping, startDelay) // The loop condition handles cancellation.
 	for stopping.Err() == nil {
 		select {
 		case <-w.wake:
-			w.report(ctx, w.round(ctx))
+			w.logResult(ctx, w.round(ctx))
 			_ = pause.For(stopping, interval)
 		case <-stopping.Done():
 		}
 	}
+
 	select {
 	case <-w.wake:
-		w.report(ctx, w.round(ctx))
+		w.logResult(ctx, w.round(ctx))
 	default:
-		w.report(ctx, w.saveSweep(ctx))
+		w.logResult(ctx, w.saveSweep(ctx))
 	}
 }
 
 func (w *Writer) round(ctx context.Context) error {
-	current, err := w.advancer.Round(ctx, w.q, w.subscribers)
-	if !current {
+	upToDate, err := w.advancer.Round(ctx, w.q, w.subscribers)
+	if !upToDate {
 		w.Wake()
 	}
 	if err != nil {
@@ -111,8 +115,8 @@ func (w *Writer) saveSweep(ctx context.Context) error {
 	return w.q.SaveSweep(ctx, p)
 }
 
-// report logs when rounds begin to fail, and when they work again.
-func (w *Writer) report(ctx context.Context, err error) {
+// logResult logs only the transitions between failing and working.
+func (w *Writer) logResult(ctx context.Context, err error) {
 	failing := err != nil
 	if ctx.Err() != nil || failing == w.failing {
 		return

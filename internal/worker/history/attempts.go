@@ -14,9 +14,10 @@ import (
 )
 
 const (
-	// maxAttempts is how many attempts the memory keeps for the next write.
+	// maxAttempts is the maximum number of attempts that are queued in memory.
 	maxAttempts = 10_000
-	// maxStackBytes bounds the stacks of those attempts. Further attempts are kept without one.
+	// maxStackBytes limits the total size of the queued stack traces. Beyond it, attempts are
+	// queued without their stack trace.
 	maxStackBytes = 2 << 20
 )
 
@@ -27,7 +28,7 @@ type attempt struct {
 	took                time.Duration
 	subscriber          string
 	errorText, stack    string
-	free                bool
+	free                bool // true if the attempt does not count against the retry limit
 }
 
 // Failed queues a failed attempt for the next write.
@@ -63,11 +64,12 @@ func (r *Recorder) writeAttempts(ctx context.Context) error {
 	r.dropped = 0
 	r.mu.Unlock()
 	if dropped > 0 {
-		r.cfg.Log.Warn().Int("attempts", dropped).Msg("history_incomplete: too many attempts failed at once to write down each")
+		r.cfg.Log.Warn().Int("attempts", dropped).Msg("history_incomplete: too many attempts failed at once to record them all")
 	}
 	if len(batch) == 0 {
 		return nil
 	}
+
 	columns := columnsOf(batch)
 	err := eventsdb.New(r.cfg.DB).RecordAttempts(ctx, columns)
 	if pgsession.Untranslatable(err) {
@@ -75,9 +77,11 @@ func (r *Recorder) writeAttempts(ctx context.Context) error {
 		err = eventsdb.New(r.cfg.DB).RecordAttempts(ctx, columns)
 	}
 	r.attemptsSize.Note(err)
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	// A full queue gives up the batch, so that a row which the server refuses cannot block it.
+	// If the queue is full, drop even a failed batch. Otherwise one row that the server rejects
+	// would block the queue forever.
 	if err == nil || len(r.attempts) >= maxAttempts {
 		for _, a := range batch {
 			r.stackBytes -= len(a.stack)
@@ -85,7 +89,7 @@ func (r *Recorder) writeAttempts(ctx context.Context) error {
 		r.attempts = slices.Delete(r.attempts, 0, len(batch))
 	}
 	if err != nil {
-		return fmt.Errorf("write down failed attempts: %w", err)
+		return fmt.Errorf("record failed attempts: %w", err)
 	}
 	return nil
 }

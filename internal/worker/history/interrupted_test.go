@@ -10,7 +10,7 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// A worker's stop can interrupt a periodic write. The last write must make up for it.
+// A shutdown can interrupt a periodic write. The final write must then repeat it.
 func TestInterruptedWriteIsRepeated(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)

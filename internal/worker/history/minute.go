@@ -1,8 +1,8 @@
-// Package history writes down what operators ask about and the events themselves do not say: failed
-// attempts, what happened in each minute, and which event types there are.
+// Package history records information for operators that the events themselves do not contain:
+// failed attempts, per-minute statistics, and the event types in use.
 //
-// Each worker has a [Recorder]. The rows are for people: if the database is away for long, or an
-// outage fills the memory, some are missing, and no delivery waits for them.
+// Each worker has a [Recorder]. Recording is best effort and never delays a delivery. Rows are lost
+// if the database is unavailable for long, or if a flood of failures fills the queue.
 package history
 
 import (
@@ -14,25 +14,26 @@ import (
 	"github.com/google/uuid"
 )
 
-// Minute is what workers did in one minute. The zero value is a minute in which nothing happened.
+// Minute holds the workers' statistics for one minute. The zero value is a minute without activity.
 type Minute struct {
 	Published int64 `json:"published,omitempty"`
-	// Age has how old events were when a handler first got them.
+	// Age is the distribution of the events' ages at the start of their first attempt.
 	Age Histogram `json:"age,omitempty"`
-	// Took has how long calls of handlers took, by subscriber.
+	// Took is the distribution of handler durations, by subscriber.
 	Took map[string]Histogram `json:"took,omitempty"`
-	// Calls counts the calls of handlers by event type and subscriber. The subscriber is empty if
-	// nobody subscribes to the type.
+	// Calls counts handler calls by event type and then by subscriber. The subscriber's name is
+	// empty for a type without subscribers.
 	Calls map[string]map[string]Calls `json:"calls,omitempty"`
-	// Away has the subscribers whose receivers were away at the end.
+	// Away lists the subscribers whose receivers were unavailable (circuit breaker open) at the
+	// minute's last write.
 	Away map[string]Away `json:"away,omitempty"`
-	// Retries has the delays after the first failed attempt, the second, and so on, in seconds.
-	// After the last one an event is given up.
+	// Retries is the retry schedule: the delay in seconds after the first failed attempt, the
+	// second, and so on. An event that fails after the last delay becomes a dead letter.
 	Retries []float64 `json:"retries,omitempty"`
 }
 
-// RetriesLeft returns how long the attempts after the next one take, by the number of failures so
-// far, from 1 on. In microseconds.
+// RetriesLeft returns the time from an event's next attempt to its last one, in microseconds.
+// Element i applies to an event that has failed i+1 times.
 func (m *Minute) RetriesLeft() []int64 {
 	left := make([]int64, len(m.Retries))
 	for i := len(left) - 2; i >= 0; i-- {
@@ -41,51 +42,53 @@ func (m *Minute) RetriesLeft() []int64 {
 	return left
 }
 
-// Calls counts calls of handlers.
+// Calls counts handler calls.
 type Calls struct {
 	All    int64 `json:"all"`
 	Failed int64 `json:"failed,omitempty"`
 }
 
-// Away says since when a receiver is away, and its latest error.
+// Away describes an unavailable receiver: when the outage began, and the latest error.
 type Away struct {
 	Since  time.Time `json:"since"`
 	Reason string    `json:"reason"`
-	// Event and Aggregate say whose error that is, so that an erasure finds it.
+	// Event and Aggregate identify the event that caused the error. Reason can quote that event's
+	// data, so an erasure must be able to find it.
 	Event     int64     `json:"event,omitempty"`
 	Aggregate uuid.UUID `json:"aggregate,omitzero"`
 }
 
-// maxTypes is how many event types a minute tells apart. The others count as [OtherTypes]: a
-// publisher that invents types must not fill the memory.
+// maxTypes is the number of event types that a minute counts separately. The rest count as
+// [OtherTypes], so that a publisher that keeps inventing types cannot exhaust the memory.
 const maxTypes = 500
 
-// OtherTypes stands for the event types beyond those that a minute tells apart.
+// OtherTypes is the key in [Minute.Calls] for all event types beyond the limit.
 const OtherTypes = ""
 
-// call counts one call of a handler.
-func (m *Minute) call(eventType, subscriber string, took time.Duration, failed bool) {
+// addCall counts one handler call.
+func (m *Minute) addCall(eventType, subscriber string, took time.Duration, failed bool) {
 	if m.Calls == nil {
 		m.Calls = make(map[string]map[string]Calls)
 		m.Took = make(map[string]Histogram)
 	}
-	of := m.Calls[eventType]
-	if of == nil {
+	bySubscriber := m.Calls[eventType]
+	if bySubscriber == nil {
 		if len(m.Calls) >= maxTypes {
 			eventType = OtherTypes
 		}
-		of = m.Calls[eventType]
-		if of == nil {
-			of = make(map[string]Calls)
-			m.Calls[eventType] = of
+		bySubscriber = m.Calls[eventType]
+		if bySubscriber == nil {
+			bySubscriber = make(map[string]Calls)
+			m.Calls[eventType] = bySubscriber
 		}
 	}
-	n := of[subscriber]
+
+	n := bySubscriber[subscriber]
 	n.All++
 	if failed {
 		n.Failed++
 	}
-	of[subscriber] = n
+	bySubscriber[subscriber] = n
 	if subscriber == "" {
 		return
 	}
@@ -95,7 +98,7 @@ func (m *Minute) call(eventType, subscriber string, took time.Duration, failed b
 	m.Took[subscriber].Add(took)
 }
 
-// Merge adds what another worker did.
+// Merge adds the statistics of other to m. For an unavailable receiver it keeps the earlier outage.
 func (m *Minute) Merge(other Minute) {
 	m.Published += other.Published
 	m.Age = m.Age.Merge(other.Age)
@@ -105,14 +108,14 @@ func (m *Minute) Merge(other Minute) {
 		}
 		m.Took[subscriber] = m.Took[subscriber].Merge(took)
 	}
-	for eventType, of := range other.Calls {
+	for eventType, bySubscriber := range other.Calls {
 		if m.Calls == nil {
 			m.Calls = make(map[string]map[string]Calls)
 		}
 		if m.Calls[eventType] == nil {
 			m.Calls[eventType] = make(map[string]Calls)
 		}
-		for subscriber, n := range of {
+		for subscriber, n := range bySubscriber {
 			sum := m.Calls[eventType][subscriber]
 			m.Calls[eventType][subscriber] = Calls{sum.All + n.All, sum.Failed + n.Failed}
 		}
@@ -121,19 +124,20 @@ func (m *Minute) Merge(other Minute) {
 		if m.Away == nil {
 			m.Away = make(map[string]Away)
 		}
-		if first, there := m.Away[subscriber]; !there || away.Since.Before(first.Since) {
+		if first, exists := m.Away[subscriber]; !exists || away.Since.Before(first.Since) {
 			m.Away[subscriber] = away
 		}
 	}
 }
 
-// Histogram counts durations. Its keys are buckets, four for each doubling, from 1 µs on.
+// Histogram counts durations in logarithmic buckets. The keys are bucket numbers, starting at 1 µs
+// with four buckets per doubling.
 type Histogram map[int]int64
 
 // Add counts a duration.
 func (h Histogram) Add(d time.Duration) { h[bucket(d)]++ }
 
-// Merge returns the sum of two histograms, in h if there is one.
+// Merge returns the sum of h and other. It modifies h, unless h is nil.
 func (h Histogram) Merge(other Histogram) Histogram {
 	if h == nil && other != nil {
 		return maps.Clone(other)
@@ -144,8 +148,8 @@ func (h Histogram) Merge(other Histogram) Histogram {
 	return h
 }
 
-// Quantile returns the duration below which a part of all lies, such as 0.99, to about a tenth. It
-// is 0 for an empty histogram.
+// Quantile estimates the q-quantile, such as 0.99, to within about 10%. It returns 0 for an empty
+// histogram.
 func (h Histogram) Quantile(q float64) time.Duration {
 	var all int64
 	for _, n := range h {
@@ -155,8 +159,8 @@ func (h Histogram) Quantile(q float64) time.Duration {
 	for _, b := range slices.Sorted(maps.Keys(h)) {
 		n := float64(h[b])
 		if left <= n && n > 0 {
-			from := lower(b)
-			to := lower(b + 1)
+			from := lowerBound(b)
+			to := lowerBound(b + 1)
 			return from + time.Duration(left/n*float64(to-from))
 		}
 		left -= n
@@ -164,14 +168,16 @@ func (h Histogram) Quantile(q float64) time.Duration {
 	return 0
 }
 
+// bucket returns the bucket of d. The highest set bit selects the doubling, and the next two bits
+// select the quarter within it.
 func bucket(d time.Duration) int {
 	us := uint64(max(1, d.Microseconds()))
 	octave := bits.Len64(us) - 1
 	return 4*octave + int(us<<2>>octave)&3
 }
 
-// lower returns where a bucket begins.
-func lower(b int) time.Duration {
+// lowerBound returns the shortest duration in bucket b.
+func lowerBound(b int) time.Duration {
 	octave := b / 4
 	quarter := b % 4
 	return time.Duration(4+quarter) * time.Microsecond << octave / 4

@@ -10,7 +10,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestQuantile compares quantiles with those of all values.
+// TestQuantile compares the histogram's estimates with the exact quantiles.
 func TestQuantile(t *testing.T) {
 	t.Parallel()
 	if got := (Histogram{}).Quantile(.5); got != 0 {
@@ -33,7 +33,7 @@ func TestQuantile(t *testing.T) {
 	})
 }
 
-// TestMerge counts the same calls by one worker and by two.
+// Merging two workers' minutes must give the same result as counting all calls in one.
 func TestMerge(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -44,8 +44,8 @@ func TestMerge(t *testing.T) {
 			subscriber := rapid.SampledFrom([]string{"", "crm", "mail"}).Draw(t, "subscriber")
 			took := time.Duration(rapid.IntRange(0, 1e9).Draw(t, "took"))
 			failed := rapid.Bool().Draw(t, "failed")
-			whole.call(eventType, subscriber, took, failed)
-			parts[rapid.IntRange(0, 1).Draw(t, "worker")].call(eventType, subscriber, took, failed)
+			whole.addCall(eventType, subscriber, took, failed)
+			parts[rapid.IntRange(0, 1).Draw(t, "worker")].addCall(eventType, subscriber, took, failed)
 		}
 		var sum Minute
 		for _, p := range parts {
@@ -60,7 +60,7 @@ func TestMerge(t *testing.T) {
 			sum.Merge(read)
 		}
 		if len(whole.Took) == 0 {
-			whole.Took = sum.Took // empty or nil
+			whole.Took = sum.Took // An empty map and nil are equivalent.
 		}
 		if !reflect.DeepEqual(sum, whole) {
 			t.Fatalf("%+v, want %+v", sum, whole)
@@ -72,7 +72,7 @@ func TestManyTypes(t *testing.T) {
 	t.Parallel()
 	var m Minute
 	for i := range 2 * maxTypes {
-		m.call(string(rune('a'+i)), "crm", 0, false)
+		m.addCall(string(rune('a'+i)), "crm", 0, false)
 	}
 	if len(m.Calls) != maxTypes+1 || m.Calls[OtherTypes]["crm"].All != maxTypes {
 		t.Errorf("%d types, %+v others", len(m.Calls), m.Calls[OtherTypes])

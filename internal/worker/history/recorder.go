@@ -22,71 +22,79 @@ import (
 )
 
 const (
-	// interval is how often attempts are written, and every how many intervals the minute is.
-	interval    = time.Second
-	minuteEvery = 5
+	// interval is how often failed attempts are written.
+	interval = time.Second
+	// statsEvery is the number of intervals between two writes of the minute's statistics.
+	statsEvery = 5
 	// writeTimeout bounds one write.
 	writeTimeout = 5 * time.Second
-	// forgetAtOnce is how many received events are forgotten in an interval.
-	forgetAtOnce = 10_000
-	// maxSeen is how many different uses of event types the memory keeps.
+	// pruneBatchSize is the maximum number of rows that pruneReceived deletes per interval.
+	pruneBatchSize = 10_000
+	// maxSeen is the maximum number of distinct typeUsage values that are kept in memory.
 	maxSeen = 2000
 )
 
-// Config says what a [Recorder] needs to know. All of it is required, except for Group and Log.
+// Config configures a [Recorder]. All fields except Group and Log are required.
 type Config struct {
 	DB eventsdb.DBTX
-	// Group is that of the worker. Subscribers come with local names, and are written with stored
-	// ones.
+	// Group is the worker's group. The recorder receives subscriber names without the group prefix,
+	// and stores them with it.
 	Group string
-	// Ahead is how far the database's clock is ahead of this machine's.
+	// Ahead returns how far the database's clock is ahead of this machine's.
 	Ahead func() time.Duration
-	// Away returns the subscribers whose receivers are away, and since when.
+	// Away returns the subscribers whose receivers are unavailable, and since when.
 	Away func() map[string]Away
 	// Retries are the delays between the attempts.
 	Retries []time.Duration
-	// Audience returns the subscribers that get events of a type.
+	// Audience returns the subscribers that receive events of the given type.
 	Audience func(eventType string) []string
 	Log      zerolog.Logger
 }
 
-// Recorder writes down what one worker does. Make one with [New].
+// Recorder collects one worker's history in memory, and writes it in the background. Create one
+// with [New].
 type Recorder struct {
 	cfg    Config
 	worker uuid.UUID
 
-	attemptsSize, forgetSize pagesize.Limit
+	attemptsSize, pruneSize pagesize.Limit
 
-	mu         sync.Mutex
-	now        Minute // what was counted since the last take
-	changed    bool
-	attempts   []attempt
-	stackBytes int // of attempts
-	dropped    int
-	failures   map[string]Away   // the latest of each subscriber, without Since
-	seen       map[use]bool      // false: to be written
-	stored     map[string]string // by local name, so that a call allocates none
+	mu          sync.Mutex
+	pending     Minute // the statistics that writeMinute has not collected yet
+	changed     bool   // true if writeMinute has something to write
+	attempts    []attempt
+	stackBytes  int                // the total size of the stack traces in attempts
+	dropped     int                // the number of attempts lost to a full queue
+	failures    map[string]Away    // each subscriber's latest failure, with Since unset
+	seen        map[typeUsage]bool // true once the usage has been written
+	storedNames map[string]string  // a cache that saves Called an allocation
 
-	// Only Run uses the rest.
-	minute  time.Time
-	so      Minute // of the minute that is being written
-	hour    time.Time
-	forgets bool // there may be received events to forget
-	failing bool
+	// The remaining fields belong to the goroutine of Run.
+	minute       time.Time // the start of the current minute
+	totals       Minute    // the statistics of the current minute so far
+	hour         time.Time // the hour of the last cleanup
+	needsPruning bool      // true if pruneReceived may have more rows to delete
+	failing      bool
 }
 
-// use is how an event type is used.
-type use struct {
+// typeUsage is a combination of attributes with which an event type has been seen.
+type typeUsage struct {
 	eventType, aggregateType, publisher string
 	version                             int
 }
 
 // New returns a recorder. Nothing is written before [Recorder.Run].
 func New(cfg Config) *Recorder {
-	return &Recorder{cfg: cfg, worker: uuid.New(), seen: make(map[use]bool), stored: make(map[string]string), failures: make(map[string]Away)}
+	return &Recorder{
+		cfg:         cfg,
+		worker:      uuid.New(),
+		seen:        make(map[typeUsage]bool),
+		storedNames: make(map[string]string),
+		failures:    make(map[string]Away),
+	}
 }
 
-// Called takes in a call of a handler. It is on the worker's hot path.
+// Called records a handler call. It is on the worker's hot path.
 func (r *Recorder) Called(c dispatch.Call) {
 	if c.Result == dispatch.ResultInterrupted {
 		return
@@ -94,18 +102,19 @@ func (r *Recorder) Called(c dispatch.Call) {
 	e := c.Event
 	ended := time.Now().Add(r.cfg.Ahead())
 	failed := c.Result != dispatch.ResultDelivered
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.changed = true
 	c.Subscriber = r.storedName(c.Subscriber)
-	r.now.call(e.Type, c.Subscriber, c.Took, failed)
+	r.pending.addCall(e.Type, c.Subscriber, c.Took, failed)
 	if e.Attempt <= 1 && c.Subscriber != "" {
-		if r.now.Age == nil {
-			r.now.Age = make(Histogram)
+		if r.pending.Age == nil {
+			r.pending.Age = make(Histogram)
 		}
-		r.now.Age.Add(ended.Add(-c.Took).Sub(e.OccurredAt))
+		r.pending.Age.Add(ended.Add(-c.Took).Sub(e.OccurredAt))
 	}
-	u := use{e.Type, e.AggregateType, cmp.Or(e.Metadata.Publisher, e.Metadata.Source), e.Version}
+	u := typeUsage{e.Type, e.AggregateType, cmp.Or(e.Metadata.Publisher, e.Metadata.Source), e.Version}
 	if _, known := r.seen[u]; !known && len(r.seen) < maxSeen {
 		r.seen[u] = false
 	}
@@ -114,24 +123,25 @@ func (r *Recorder) Called(c dispatch.Call) {
 	}
 }
 
+// storedName returns the subscriber's name with its group prefix. The caller must hold r.mu.
 func (r *Recorder) storedName(subscriber string) string {
-	name, known := r.stored[subscriber]
+	name, known := r.storedNames[subscriber]
 	if !known {
 		name = groups.Stored(r.cfg.Group, subscriber)
-		r.stored[subscriber] = name
+		r.storedNames[subscriber] = name
 	}
 	return name
 }
 
-// Published takes in how many events were marked as published.
+// Published records that n events were marked as published.
 func (r *Recorder) Published(n int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.now.Published += int64(n)
+	r.pending.Published += int64(n)
 	r.changed = r.changed || n > 0
 }
 
-// Run writes until ctx ends, and then what is left.
+// Run writes the history periodically until ctx ends, and then flushes it once more.
 func (r *Recorder) Run(ctx context.Context) {
 	tick := time.NewTicker(interval)
 	defer tick.Stop()
@@ -141,96 +151,104 @@ func (r *Recorder) Run(ctx context.Context) {
 			r.write(context.WithoutCancel(ctx), true)
 			return
 		case <-tick.C:
-			r.write(ctx, n%minuteEvery == 0)
+			r.write(ctx, n%statsEvery == 0)
 		}
 	}
 }
 
-// write writes what is new. An idle worker writes nothing.
-func (r *Recorder) write(ctx context.Context, minute bool) {
+// write writes the queued attempts, and the minute's statistics if includeStats is true. An idle
+// worker writes nothing.
+func (r *Recorder) write(ctx context.Context, includeStats bool) {
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
 	err := r.writeAttempts(ctx)
-	if err == nil && minute {
+	if err == nil && includeStats {
 		err = r.writeMinute(ctx)
 	}
-	if err == nil && r.forgets {
-		err = r.forgetReceived(ctx)
+	if err == nil && r.needsPruning {
+		err = r.pruneReceived(ctx)
+	}
+
+	cancelled := ctx.Err() != nil && !errors.Is(ctx.Err(), context.DeadlineExceeded)
+	if cancelled {
+		return
 	}
 	switch {
-	case ctx.Err() != nil && !errors.Is(ctx.Err(), context.DeadlineExceeded), (err != nil) == r.failing:
-	case err != nil:
-		r.cfg.Log.Warn().Err(err).Msg("history_failing: failed attempts and rates are not written down; events are delivered as before")
+	case err != nil && !r.failing:
+		r.cfg.Log.Warn().Err(err).Msg("history_failing: failed attempts and rates are not recorded; events are delivered as before")
 		r.failing = true
-	default:
+	case err == nil && r.failing:
 		r.cfg.Log.Info().Msg("history_recovered")
 		r.failing = false
 	}
 }
 
-// writeMinute writes what has happened so far in this minute, and event types that are new.
+// writeMinute writes the current minute's statistics and any new event types. Once an hour it also
+// starts the cleanup of old history.
 func (r *Recorder) writeMinute(ctx context.Context) error {
 	r.mu.Lock()
-	since := r.now
+	pending := r.pending
 	changed := r.changed
 	fresh := r.unwritten()
-	r.now = Minute{}
+	r.pending = Minute{}
 	r.changed = false
 	r.mu.Unlock()
 
 	now := time.Now().Add(r.cfg.Ahead())
 	if minute := now.Truncate(time.Minute); !minute.Equal(r.minute) {
 		r.minute = minute
-		r.so = Minute{}
+		r.totals = Minute{}
 		for _, d := range r.cfg.Retries {
-			r.so.Retries = append(r.so.Retries, d.Seconds())
+			r.totals.Retries = append(r.totals.Retries, d.Seconds())
 		}
 	}
 	if !changed {
 		return nil
 	}
-	r.so.Merge(since)
-	r.so.Away = r.away()
+
+	r.totals.Merge(pending)
+	r.totals.Away = r.unavailableReceivers()
 	q := eventsdb.New(r.cfg.DB)
 	err := r.writeCounts(ctx, q)
 	if pgsession.Untranslatable(err) {
-		for name, away := range r.so.Away {
+		for name, away := range r.totals.Away {
 			away.Reason = pgsession.Escaped(away.Reason)
-			r.so.Away[name] = away
+			r.totals.Away[name] = away
 		}
 		err = r.writeCounts(ctx, q)
 	}
 	if err != nil {
-		r.writeAgain()
-		return fmt.Errorf("write down the minute: %w", err)
+		r.markChanged()
+		return fmt.Errorf("record the minute's statistics: %w", err)
 	}
 	if err := r.writeTypes(ctx, q, fresh); err != nil {
-		r.writeAgain()
-		return fmt.Errorf("write down event types: %w", err)
+		r.markChanged()
+		return fmt.Errorf("record event types: %w", err)
 	}
+
 	if hour := now.Truncate(time.Hour); !hour.Equal(r.hour) {
 		r.hour = hour
-		r.forgets = true
-		r.forgetTypes() // those that are still used show that they are
+		r.needsPruning = true
+		r.resetSeenTypes() // Types that are still in use are written again, so they do not expire.
 		return q.ForgetMinutes(ctx)
 	}
 	return nil
 }
 
-// writeAgain makes the next write repeat one that has failed, also if nothing happens until then.
-func (r *Recorder) writeAgain() {
+// markChanged makes the next writeMinute repeat a failed write, even without new activity.
+func (r *Recorder) markChanged() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.changed = true
 }
 
-// away returns the receivers that are away, with their latest errors.
-func (r *Recorder) away() map[string]Away {
-	now := r.cfg.Away()
+// unavailableReceivers returns the current outages with their latest errors, by stored name.
+func (r *Recorder) unavailableReceivers() map[string]Away {
+	outages := r.cfg.Away()
 	stored := make(map[string]Away)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for subscriber, away := range now {
+	for subscriber, away := range outages {
 		name := r.storedName(subscriber)
 		latest := r.failures[name]
 		latest.Since = away.Since
@@ -240,21 +258,22 @@ func (r *Recorder) away() map[string]Away {
 }
 
 func (r *Recorder) writeCounts(ctx context.Context, q *eventsdb.Queries) error {
-	counts, err := json.Marshal(r.so)
+	counts, err := json.Marshal(r.totals)
 	if err != nil {
 		return err
 	}
 	return q.RecordMinute(ctx, eventsdb.RecordMinuteParams{Minute: pgtype.Timestamptz{Time: r.minute, Valid: true}, Worker: r.worker, Counts: counts})
 }
 
-// forgetReceived forgets some of the events that were received long ago. The next call goes on.
-func (r *Recorder) forgetReceived(ctx context.Context) error {
-	size := r.forgetSize.Of(forgetAtOnce)
+// pruneReceived deletes one batch of expired rows from events.outbox_received, which the inbox uses
+// to detect duplicates.
+func (r *Recorder) pruneReceived(ctx context.Context) error {
+	size := r.pruneSize.Of(pruneBatchSize)
 	n, err := eventsdb.New(r.cfg.DB).ForgetReceived(ctx, int32(size))
-	smaller := r.forgetSize.Note(err)
-	r.forgets = smaller || n >= int64(size)
+	smaller := r.pruneSize.Note(err)
+	r.needsPruning = smaller || n >= int64(size)
 	if err != nil {
-		return fmt.Errorf("forget received events: %w", err)
+		return fmt.Errorf("prune received events: %w", err)
 	}
 	return nil
 }
@@ -269,8 +288,8 @@ type seenType struct {
 	Subscribers    []string `json:"subscribers"`
 }
 
-// unwritten returns the uses of event types that are not written yet.
-func (r *Recorder) unwritten() (fresh []use) {
+// unwritten returns the type usages that have not been written yet. The caller must hold r.mu.
+func (r *Recorder) unwritten() (fresh []typeUsage) {
 	for u, written := range r.seen {
 		if !written {
 			fresh = append(fresh, u)
@@ -279,7 +298,7 @@ func (r *Recorder) unwritten() (fresh []use) {
 	return fresh
 }
 
-func (r *Recorder) writeTypes(ctx context.Context, q *eventsdb.Queries, fresh []use) error {
+func (r *Recorder) writeTypes(ctx context.Context, q *eventsdb.Queries, fresh []typeUsage) error {
 	if len(fresh) == 0 {
 		return nil
 	}
@@ -298,14 +317,18 @@ func (r *Recorder) writeTypes(ctx context.Context, q *eventsdb.Queries, fresh []
 	return nil
 }
 
-func (r *Recorder) typesOf(uses []use) (list []*seenType) {
+func (r *Recorder) typesOf(uses []typeUsage) (list []*seenType) {
 	types := make(map[string]*seenType)
 	for _, u := range uses {
 		t := types[u.eventType]
 		if t == nil {
 			t = &seenType{
-				EventType: u.eventType, AggregateTypes: []string{}, Publishers: []string{}, Versions: []int{},
-				Subscribers: []string{}, Group: r.cfg.Group,
+				EventType:      u.eventType,
+				AggregateTypes: []string{},
+				Publishers:     []string{},
+				Versions:       []int{},
+				Subscribers:    []string{},
+				Group:          r.cfg.Group,
 			}
 			for _, subscriber := range r.cfg.Audience(u.eventType) {
 				t.Subscribers = append(t.Subscribers, groups.Stored(r.cfg.Group, subscriber))
@@ -317,12 +340,12 @@ func (r *Recorder) typesOf(uses []use) (list []*seenType) {
 		if u.publisher != "" {
 			t.Publishers = append(t.Publishers, u.publisher)
 		}
-		t.Versions = append(t.Versions, min(u.version, math.MaxInt32)) // the column has 32 bits
+		t.Versions = append(t.Versions, min(u.version, math.MaxInt32)) // The column is 32-bit.
 	}
 	return list
 }
 
-func (r *Recorder) forgetTypes() {
+func (r *Recorder) resetSeenTypes() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	clear(r.seen)

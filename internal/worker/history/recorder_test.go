@@ -19,29 +19,29 @@ import (
 
 func TestMain(m *testing.M) { pgtest.Main(m) }
 
-// outbox is a database with one unpublished event.
-type outbox struct {
+// fixture is a database with one unpublished event.
+type fixture struct {
 	*testing.T
 	db    *pgtest.DB
 	event event.Event
 }
 
-func newOutbox(t *testing.T) *outbox {
-	o := &outbox{t, pgtest.Database(t), event.Event{ID: 1, Type: "OrderPlaced", AggregateType: "order", Version: 1, OccurredAt: time.Unix(1, 0)}}
+func newFixture(t *testing.T) *fixture {
+	o := &fixture{t, pgtest.Database(t), event.Event{ID: 1, Type: "OrderPlaced", AggregateType: "order", Version: 1, OccurredAt: time.Unix(1, 0)}}
 	o.exec(`INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, occurred_at)
 		VALUES ('order', gen_random_uuid(), 'OrderPlaced', '1', to_timestamp(1))`)
 	return o
 }
 
-func (o *outbox) exec(sql string) {
+func (o *fixture) exec(sql string) {
 	o.Helper()
 	if _, err := o.db.Pool.Exec(o.Context(), sql); err != nil {
 		o.Fatal(err)
 	}
 }
 
-// has compares the rows of a query for one text, in sorted order.
-func (o *outbox) has(sql string, want ...string) {
+// assertRows compares the sorted rows of a single-column query with want.
+func (o *fixture) assertRows(sql string, want ...string) {
 	o.Helper()
 	var got []string
 	err := o.db.Pool.QueryRow(o.Context(), "SELECT ARRAY("+sql+")").Scan(&got)
@@ -51,8 +51,8 @@ func (o *outbox) has(sql string, want ...string) {
 	}
 }
 
-// record writes down that the only subscriber of a group has failed.
-func (o *outbox) record(group, subscriber string) {
+// record records a failed call of a group's only subscriber.
+func (o *fixture) record(group, subscriber string) {
 	r := history.New(history.Config{
 		DB: o.db.Pool, Group: group, Ahead: func() time.Duration { return 0 },
 		Away:     func() map[string]history.Away { return map[string]history.Away{subscriber: {}} },
@@ -67,7 +67,7 @@ func (o *outbox) record(group, subscriber string) {
 
 func TestGroupsAreKeptApart(t *testing.T) {
 	t.Parallel()
-	o := newOutbox(t)
+	o := newFixture(t)
 	o.exec(`INSERT INTO events.outbox_subscriber (name, group_name) VALUES ('a/mail', 'a'), ('b/mail', 'b'), ('a/slash', '')`)
 	o.record("", "a/slash")
 	o.record("a", "mail")
@@ -80,26 +80,26 @@ func TestGroupsAreKeptApart(t *testing.T) {
 		"SELECT jsonb_object_keys(counts -> 'took') FROM events.outbox_minute",
 		"SELECT jsonb_object_keys(counts -> 'away') FROM events.outbox_minute",
 	} {
-		o.has(sql, "a/mail", "a/slash", "b/mail")
+		o.assertRows(sql, "a/mail", "a/slash", "b/mail")
 	}
 
 	o.exec("DELETE FROM events.outbox_subscriber WHERE group_name = 'b'")
 	o.record("a", "post")
-	o.has(audience, "a/post", "a/slash")
+	o.assertRows(audience, "a/post", "a/slash")
 }
 
-// The version can be any number that a foreign event has as its eventversion.
+// An event from another service can have any number as its eventversion.
 func TestHugeVersion(t *testing.T) {
 	t.Parallel()
-	o := newOutbox(t)
+	o := newFixture(t)
 	o.event.Version = math.MaxInt
 	o.record("", "mail")
-	o.has("SELECT event_type FROM events.outbox_type", "OrderPlaced")
+	o.assertRows("SELECT event_type FROM events.outbox_type", "OrderPlaced")
 }
 
 func TestCatalogueGoesByRegisteredTypes(t *testing.T) {
 	t.Parallel()
-	o := newOutbox(t)
+	o := newFixture(t)
 	o.record("", "old")
 	o.exec(`UPDATE events.outbox_type SET subscribers = '{old,forgotten,narrowed,gone}';
 		INSERT INTO events.outbox_subscriber (name, group_name, types, patterns, missing_since) VALUES
@@ -115,10 +115,10 @@ func TestCatalogueGoesByRegisteredTypes(t *testing.T) {
 	}
 }
 
-// Another subscriber can be behind, so that a replayed event is published late.
+// If another subscriber lags, a replayed event can be marked as published after the replay.
 func TestReplayOfAnUnpublishedEvent(t *testing.T) {
 	t.Parallel()
-	o := newOutbox(t)
+	o := newFixture(t)
 	for _, step := range []string{
 		"INSERT INTO events.outbox_action (verb, operator, about, outbox_ids, subscribers) VALUES ('replay', 'me', 'a/mail', '{}', '{}')",
 		"SELECT events.publish('order', 1, 'Later')",
@@ -132,33 +132,33 @@ func TestReplayOfAnUnpublishedEvent(t *testing.T) {
 	}
 }
 
-// A worker remembers the error of an outage for longer than its event may exist.
+// A worker can still hold an outage's error in memory after the event has been erased.
 func TestErrorsOfErasedEventsAreNotWritten(t *testing.T) {
 	t.Parallel()
-	o := newOutbox(t)
+	o := newFixture(t)
 	o.event.AggregateID = event.AggregateID("order", "17")
 	o.exec("UPDATE events.outbox SET aggregate_id = events.aggregate_id('order', 17)")
 	const texts = "SELECT COALESCE(counts #>> '{away,mail,reason}', '-') FROM events.outbox_minute UNION ALL SELECT error FROM events.outbox_attempt"
 	o.record("", "mail")
-	o.has(texts, "no", "no")
+	o.assertRows(texts, "no", "no")
 	if _, err := admin.Erase(t.Context(), o.db.Pool, "order/17", admin.EraseOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	o.record("", "mail")
-	o.has(texts, "-", "-")
+	o.assertRows(texts, "-", "-")
 }
 
 func TestStacksInMemoryAreBounded(t *testing.T) {
 	t.Parallel()
-	o := newOutbox(t)
+	o := newFixture(t)
 	r := history.New(history.Config{DB: o.db.Pool, Ahead: func() time.Duration { return 0 }})
 	ended, end := context.WithCancel(o.Context())
 	end()
-	for _, want := range []string{"300 256", "600 512"} { // a write frees the room
+	for _, want := range []string{"300 256", "600 512"} { // Each write frees the stacks' budget.
 		for i := range 300 {
 			r.Failed(dispatch.Failure{Event: &o.event, Subscriber: strconv.Itoa(i), Stack: strings.Repeat("x", dispatch.MaxStackBytes)})
 		}
 		r.Run(ended)
-		o.has("SELECT count(*) || ' ' || count(stack) FROM events.outbox_attempt", want)
+		o.assertRows("SELECT count(*) || ' ' || count(stack) FROM events.outbox_attempt", want)
 	}
 }

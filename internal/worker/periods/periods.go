@@ -1,5 +1,9 @@
-// Package periods reads the periods in which a subscriber's workers skip events that a standby
-// subscribes to. Migration 00020 defines them, and package roster writes them.
+// Package periods finds the events that were skipped while a standby was waiting for them.
+//
+// During a deployment, a worker of the new release stands by until the old workers stop. It may
+// subscribe to additional event types, whose events the old workers skip. A period records that
+// stretch of time for one subscriber, so that the new release can deliver the skipped events when
+// it takes over. Migration 00020 defines periods, and package roster writes them.
 package periods
 
 import (
@@ -12,16 +16,16 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 )
 
-// Period is a row of events.outbox_period, without its ids.
+// Period is a row of events.outbox_period, without the event ids that it covers.
 type Period struct {
 	Subscriber string
 	Number     int32
 	Since      time.Time
-	Served     []string // the types whose events the subscriber got, or is owed
-	Awaited    []string // the types that standbys asked for
+	Served     []string // the types whose events were delivered, or are queued for delivery
+	Awaited    []string // the types that standbys subscribe to
 }
 
-// Read returns the periods of a group's subscribers by name, the oldest of each first.
+// Read returns a group's periods by subscriber name, oldest first.
 func Read(ctx context.Context, q *eventsdb.Queries, group string) (map[string][]Period, error) {
 	rows, err := q.PeriodsOfGroup(ctx, group)
 	if err != nil {
@@ -35,10 +39,10 @@ func Read(ctx context.Context, q *eventsdb.Queries, group string) (map[string][]
 	return bySubscriber, nil
 }
 
-// Waiting returns the awaited types whose events the period's workers skipped.
+// Waiting returns the awaited types that are not served, so that their events were skipped.
 func (p Period) Waiting() []string { return Uncovered(p.Awaited, p.Served) }
 
-// HasEventsFor reports whether events of the period can wait for a subscriber with these types.
+// HasEventsFor reports whether the period can contain skipped events that match types.
 func (p Period) HasEventsFor(types []string) bool {
 	return overlap(p.Waiting(), Uncovered(types, p.Served))
 }
@@ -48,23 +52,24 @@ func (p Period) Save(ctx context.Context, q *eventsdb.Queries) error {
 	return q.SetPeriodTypes(ctx, eventsdb.SetPeriodTypesParams{Subscriber: p.Subscriber, Number: p.Number, Served: p.Served, Awaited: p.Awaited})
 }
 
-// Skipped reports whether an event waits for a standby of the period.
+// Skipped reports whether the event with the given id was skipped in the period, and is waiting for
+// a standby.
 func (p Period) Skipped(ctx context.Context, q *eventsdb.Queries, id int64) (bool, error) {
 	search := Search{after: id - 1}
 	ids, err := search.Next(ctx, q, p, p.Waiting(), 1)
 	return slices.Contains(ids, id), err
 }
 
-// Search goes through the table for the skipped events of one period, in id order.
+// Search scans the table for the skipped events of one period, in id order.
 type Search struct {
 	after int64
-	Done  bool // it has reached the end of the table
+	Done  bool // true once the search has reached the end of the table
 }
 
 // NewSearch returns a search that begins at the period's first event.
 func NewSearch() *Search { return &Search{after: math.MinInt64} }
 
-// Next looks at the next page of events, and returns the skipped ones that have one of the types.
+// Next scans the next page of events, and returns the ids of the skipped ones that match types.
 func (s *Search) Next(ctx context.Context, q *eventsdb.Queries, p Period, types []string, pageSize int64) ([]int64, error) {
 	page, err := q.SkippedEvents(ctx, eventsdb.SkippedEventsParams{
 		Subscriber: p.Subscriber,
@@ -76,7 +81,7 @@ func (s *Search) Next(ctx context.Context, q *eventsdb.Queries, p Period, types 
 		Served:     Patterns(p.Served),
 	})
 	if err != nil {
-		return nil, fmt.Errorf("look for the events that were skipped for %s: %w", p.Subscriber, err)
+		return nil, fmt.Errorf("find the events that were skipped for %s: %w", p.Subscriber, err)
 	}
 	s.after = page.LastID
 	s.Done = page.Scanned < pageSize

@@ -7,29 +7,30 @@ import (
 	"github.com/outbox/outbox/internal/lib/typepattern"
 )
 
-var like = strings.NewReplacer(`\`, `\\`, `%`, `\%`, `_`, `\_`, `*`, `%`)
+var toLike = strings.NewReplacer(`\`, `\\`, `%`, `\%`, `_`, `\_`, `*`, `%`)
 
-// Patterns returns the types of subscriptions as patterns for LIKE ANY.
+// Patterns converts subscription types, in which "*" is a wildcard, to SQL LIKE patterns.
 func Patterns(types []string) []string {
 	patterns := make([]string, len(types))
 	for i, eventType := range types {
-		patterns[i] = like.Replace(eventType)
+		patterns[i] = toLike.Replace(eventType)
 	}
 	return patterns
 }
 
-var unlike = strings.NewReplacer(`\\`, `\`, `\%`, `%`, `\_`, `_`, `%`, `*`)
+var fromLike = strings.NewReplacer(`\\`, `\`, `\%`, `%`, `\_`, `_`, `%`, `*`)
 
 // Types is the inverse of [Patterns].
 func Types(patterns []string) []string {
 	types := make([]string, len(patterns))
 	for i, pattern := range patterns {
-		types[i] = unlike.Replace(pattern)
+		types[i] = fromLike.Replace(pattern)
 	}
 	return types
 }
 
-// Uncovered returns those of types that can match an event which no type of served matches.
+// Uncovered returns the elements of types that can match an event that no element of served
+// matches.
 func Uncovered(types, served []string) []string {
 	uncovered := []string{}
 	for _, eventType := range types {
@@ -42,7 +43,7 @@ func Uncovered(types, served []string) []string {
 	return uncovered
 }
 
-// overlap reports whether an event can match a type of both lists.
+// overlap reports whether some event type matches an element of both lists.
 func overlap(these, those []string) bool {
 	for _, a := range these {
 		for _, b := range those {
@@ -54,7 +55,8 @@ func overlap(these, those []string) bool {
 	return false
 }
 
-// Union returns the types of both lists, sorted. The result is never nil, which SQL takes for NULL.
+// Union returns the sorted, distinct types of both lists. The result is never nil, because a nil
+// slice would be sent as SQL NULL.
 func Union(these, those []string) []string {
 	all := append([]string{}, these...)
 	all = append(all, those...)

@@ -1,6 +1,6 @@
-// Package poolshare divides a connection pool between handlers and everybody else. Handlers get at
-// most half of the connections, whatever subscribers and workers they belong to. The other half
-// stays for the service and the worker, and for handlers that take a second connection.
+// Package poolshare keeps handlers from exhausting a connection pool. The handlers of all
+// subscribers and workers together get at most half of the connections. The other half remains for
+// the service, for the worker, and for handlers that take a second connection.
 package poolshare
 
 import (
@@ -17,8 +17,8 @@ func Slots(poolSize int) int { return max(1, poolSize/2) }
 // shares maps a weak pointer to a pool to its *Share.
 var shares sync.Map
 
-// Of returns the share of a pool, which is the same throughout the process. It does not keep the
-// pool from being collected.
+// Of returns the process-wide [Share] of pool. It does not keep the pool from being garbage
+// collected.
 func Of[P any](pool *P) *Share {
 	key := weak.Make(pool)
 	share, known := shares.LoadOrStore(key, &Share{})
@@ -40,17 +40,18 @@ type Share struct {
 	slots       int
 	taken       int
 	subscribers map[string]*Subscriber
-	waiting     []*waiter // The oldest comes first.
-	// clock is the highest usage that a subscriber had when it got a slot. Nobody's usage counts as
-	// less when it asks, so a subscriber cannot save up time while it is idle.
-	clock time.Duration
+	waiting     []*waiter // in order of arrival
+	// virtualTime is the highest usage that any subscriber had when it was granted a slot. Each
+	// request raises the subscriber's usage to at least this value, so that an idle subscriber
+	// cannot build up credit.
+	virtualTime time.Duration
 }
 
-// Subscriber is one party to a [Share].
+// Subscriber is one subscriber's handle on a [Share].
 type Subscriber struct {
 	share *Share
 	taken int
-	usage time.Duration // It is the sum of the times for which it has held slots.
+	usage time.Duration // the total time for which the subscriber has held slots
 }
 
 type waiter struct {
@@ -58,7 +59,7 @@ type waiter struct {
 	granted    chan struct{}
 }
 
-// Join returns the party with a name, and adds it if it is new.
+// Join returns the subscriber with the given name, and adds it if it is new.
 func (s *Share) Join(name string) *Subscriber {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -71,8 +72,8 @@ func (s *Share) Join(name string) *Subscriber {
 	return s.subscribers[name]
 }
 
-// Take waits for one of the given number of slots, and reports false if cancel is closed first.
-// The caller passes the number each time, because a *sql.DB can be resized.
+// Take waits for a free slot, and reports false if cancel is closed first. slots is the current
+// capacity, which the caller passes each time because a *sql.DB can be resized.
 func (sub *Subscriber) Take(slots int, cancel <-chan struct{}) bool {
 	w := sub.enqueue(slots)
 	select {
@@ -80,7 +81,8 @@ func (sub *Subscriber) Take(slots int, cancel <-chan struct{}) bool {
 		return true
 	case <-cancel:
 	}
-	if !sub.share.withdraw(w) { // The slot was granted at the same moment.
+	withdrawn := sub.share.withdraw(w)
+	if !withdrawn { // The slot was granted at the same moment.
 		sub.Release(0)
 	}
 	return false
@@ -102,7 +104,7 @@ func (sub *Subscriber) enqueue(slots int) *waiter {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	w := &waiter{subscriber: sub, granted: make(chan struct{})}
-	sub.usage = max(sub.usage, s.clock)
+	sub.usage = max(sub.usage, s.virtualTime)
 	s.slots = slots
 	s.waiting = append(s.waiting, w)
 	s.grant()
@@ -121,7 +123,7 @@ func (s *Share) withdraw(w *waiter) bool {
 	return true
 }
 
-// grant hands out free slots by the rules of [Share].
+// grant hands out free slots by the rules of [Share]. The caller must hold s.mu.
 func (s *Share) grant() {
 	for s.taken < s.slots && len(s.waiting) > 0 {
 		next := 0
@@ -136,7 +138,7 @@ func (s *Share) grant() {
 			return
 		}
 		s.waiting = slices.Delete(s.waiting, next, next+1)
-		s.clock = max(s.clock, w.subscriber.usage)
+		s.virtualTime = max(s.virtualTime, w.subscriber.usage)
 		s.taken++
 		w.subscriber.taken++
 		close(w.granted)

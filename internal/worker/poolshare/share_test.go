@@ -56,7 +56,7 @@ func TestLastSlotStaysForOthers(t *testing.T) {
 	}
 }
 
-// With one slot, a quick subscriber gets as much time as a slow one, and so many more calls.
+// With one slot, a fast subscriber gets as much time as a slow one, and therefore far more calls.
 func TestOneSlotIsSharedByTime(t *testing.T) {
 	var share Share
 	slow := share.Join("slow")

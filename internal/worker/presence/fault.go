@@ -11,35 +11,37 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
-// FaultKind says which part of a worker fails.
+// FaultKind identifies the part of a worker that is failing.
 type FaultKind string
 
 // The kinds of faults.
 const (
-	Marks       FaultKind = "marks"        // the database refuses outcomes
-	Audit       FaultKind = "audit"        // marks fail, because audit.events refuses the copy
-	Hook        FaultKind = "hook"         // marks fail, because OnPublished returns an error
-	LockedEvent FaultKind = "locked_event" // a mark waits for a row lock
-	Fetches     FaultKind = "fetches"
-	PoolFull    FaultKind = "pool_full"
-	NoSession   FaultKind = "no_session"
-	Stalled     FaultKind = "stalled"     // the reader of a pipe takes nothing
-	Unannounced FaultKind = "unannounced" // publishers do not notify
-	Polling     FaultKind = "polling"     // notifications do not arrive
-	Clock       FaultKind = "clock"
+	Marks       FaultKind = "marks"        // Writing the outcomes of deliveries fails.
+	Audit       FaultKind = "audit"        // Marking fails because audit.events rejects the copy.
+	Hook        FaultKind = "hook"         // Marking fails because OnPublished returns an error.
+	LockedEvent FaultKind = "locked_event" // Marking waits for a row lock.
+	Fetches     FaultKind = "fetches"      // Fetching events fails.
+	PoolFull    FaultKind = "pool_full"    // The connection pool has no free connection.
+	NoSession   FaultKind = "no_session"   // The worker has no session for its locks.
+	Stalled     FaultKind = "stalled"      // The reader of a pipe has stopped reading.
+	Unannounced FaultKind = "unannounced"  // Publishers send no notifications.
+	Polling     FaultKind = "polling"      // Notifications do not arrive.
+	Clock       FaultKind = "clock"        // The worker's clock differs from the database's.
 )
 
-// Fault is the most severe thing that is wrong with a worker. The zero value means that it works.
+// Fault is a worker's most severe current problem. The zero value means that the worker is healthy.
 type Fault struct {
 	Kind FaultKind `json:"kind"`
-	// Reason is one line. It quotes no event, because an erasure does not reach the reports.
+	// Reason is a one-line description. It must not quote event data, because erasures do not cover
+	// the reports.
 	Reason   string `json:"reason"`
 	SQLState string `json:"sqlstate,omitzero"`
-	// Check is the CHECK constraint of audit.events that refuses a row.
+	// Check is the name of the CHECK constraint on audit.events that rejected a row, if any.
 	Check string `json:"check,omitzero"`
 }
 
-// StepError is the error of a step that joins the transaction of the marks: [Audit] or [Hook].
+// StepError is the error of an additional step in the transaction that marks events. Step is
+// [Audit] or [Hook].
 type StepError struct {
 	Step FaultKind
 	Err  error
@@ -48,12 +50,11 @@ type StepError struct {
 func (e *StepError) Error() string { return e.Err.Error() }
 func (e *StepError) Unwrap() error { return e.Err }
 
-const (
-	checkViolation = "23514"
-	seeLog         = "the error can quote an event, so only the worker's log and /readyz show it"
-)
+// redactedReason replaces an error message that could contain event data.
+const redactedReason = "the error can quote an event, so only the worker's log and /readyz show it"
 
-// FaultOf describes an error of a worker. It refines [Marks] if the error says more.
+// FaultOf converts a worker's error to a fault of the given kind. It uses [Audit], [Hook] or
+// [LockedEvent] instead if err shows that more specific cause.
 func FaultOf(kind FaultKind, err error) Fault {
 	fault := Fault{Kind: kind, Reason: errtext.Line(err)}
 	if step, ok := errors.AsType[*StepError](err); ok {
@@ -63,22 +64,23 @@ func FaultOf(kind FaultKind, err error) Fault {
 		fault.Kind = LockedEvent
 	}
 	if fault.Kind == Hook {
-		fault.Reason = seeLog
+		fault.Reason = redactedReason
 	}
-	answer, ok := errors.AsType[*pgconn.PgError](err)
+	pgErr, ok := errors.AsType[*pgconn.PgError](err)
 	if !ok {
 		return fault
 	}
-	// PostgreSQL puts values into an error's detail. Only the messages of data exceptions (class
-	// 22) and of RAISE contain values too.
-	message := errtext.OneLine(answer.Message)
-	if strings.HasPrefix(answer.Code, "22") || strings.HasPrefix(answer.Code, "P0") || answer.Routine == "exec_stmt_raise" {
-		message = seeLog
+
+	// PostgreSQL normally puts row values only in an error's detail, which is omitted here. But the
+	// messages of data exceptions (class 22) and of RAISE can contain values too.
+	message := errtext.OneLine(pgErr.Message)
+	if strings.HasPrefix(pgErr.Code, "22") || strings.HasPrefix(pgErr.Code, "P0") || pgErr.Routine == "exec_stmt_raise" {
+		message = redactedReason
 	}
-	fault.SQLState = answer.Code
-	fault.Reason = fmt.Sprintf("%s (SQLSTATE %s)", message, answer.Code)
-	if answer.Code == checkViolation && answer.SchemaName == "audit" && answer.TableName == "events" {
-		fault.Check = answer.ConstraintName
+	fault.SQLState = pgErr.Code
+	fault.Reason = fmt.Sprintf("%s (SQLSTATE %s)", message, pgErr.Code)
+	if pgErr.Code == errtext.CheckViolation && pgErr.SchemaName == "audit" && pgErr.TableName == "events" {
+		fault.Check = pgErr.ConstraintName
 	}
 	return fault
 }

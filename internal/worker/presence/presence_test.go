@@ -26,7 +26,7 @@ func assertReports(t *testing.T, db *pgtest.DB, want ...Report) {
 	}
 }
 
-// rowVersions changes with each write of a report.
+// rowVersions returns values that change whenever a report is written.
 func rowVersions(t *testing.T, db *pgtest.DB) (versions []string) {
 	t.Helper()
 	err := db.Pool.QueryRow(t.Context(), "SELECT array_agg(xmin::text) FROM events.outbox_replica").Scan(&versions)
@@ -76,7 +76,7 @@ func TestReportsOfWorkersThatAreGone(t *testing.T) {
 	if len(before) != 1 {
 		t.Errorf("%d rows are left", len(before))
 	}
-	r.triedAt = r.triedAt.Add(-renewal)
+	r.triedAt = r.triedAt.Add(-renewInterval)
 	r.Update(t.Context(), standby)
 	if slices.Equal(rowVersions(t, db), before) {
 		t.Error("the report was not renewed")

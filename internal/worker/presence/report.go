@@ -1,7 +1,7 @@
-// Package presence lets workers tell operators where they run, and why they cannot work. Each
-// worker keeps one row of events.outbox_replica, which it writes only when something changes.
+// Package presence lets workers report to operators where they run and what is wrong with them.
+// Each worker maintains one row of events.outbox_replica, which it writes when something changes.
 //
-// A report only informs. Advisory locks alone decide who delivers.
+// Reports are purely informational. Only advisory locks decide which worker delivers.
 package presence
 
 import (
@@ -17,37 +17,38 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 )
 
-// Report is what a worker says about itself. Other releases read the JSON, so only add to it.
+// Report is a worker's description of itself. Other releases read its JSON, so fields may be added
+// but not changed or removed.
 type Report struct {
 	Process
-	// Session is the server's pid for the session with the worker's locks. It is 0 on a pooled
-	// standby, and while the worker cannot connect.
+	// Session is the backend pid of the session that holds the worker's locks. It is 0 for a
+	// standby behind a transaction pooler, and while the worker cannot connect.
 	Session int32  `json:"-"`
 	Group   string `json:"group"`
 	Pooled  bool   `json:"pooled,omitzero"`
 	Audit   bool   `json:"audit,omitzero"`
-	// Subscribers has a line for each subscriber's name.
+	// Subscribers lists the subscribers' names, one per line.
 	Subscribers string `json:"subscribers"`
 	// Subscriptions is a checksum of the subscribers and their types.
 	Subscriptions uint32 `json:"subscriptions"`
 	Fault         Fault  `json:"fault,omitzero"`
 }
 
-// Process says where a worker runs.
+// Process identifies the process in which a worker runs.
 type Process struct {
-	Host    string `json:"host"` // on Kubernetes, the pod
+	Host    string `json:"host"` // the host name, or the pod name on Kubernetes
 	ID      int    `json:"process_id"`
 	Program string `json:"program"` // the name of the executable
-	Version string `json:"version"` // of Outbox
+	Version string `json:"version"` // the version of Outbox
 }
 
-// ReleaseVersion is set by the main function of a release build, which the go command knows no
-// version of.
+// ReleaseVersion is set by the main function of a release build, whose build information contains
+// no version.
 var ReleaseVersion string
 
 const modulePath = "github.com/outbox/outbox"
 
-// ThisProcess describes the running process. Facts that the system does not give stay empty.
+// ThisProcess describes the running process. Fields that cannot be determined are left empty.
 func ThisProcess() Process {
 	p := Process{ID: os.Getpid(), Version: ReleaseVersion}
 	p.Host, _ = os.Hostname()
@@ -61,8 +62,8 @@ func ThisProcess() Process {
 	return p
 }
 
-// versionIn returns the version of Outbox in a build: that of the program `outbox`, or that of the
-// module which a service requires.
+// versionIn returns the version of Outbox in a build. That is the main module's version for the
+// CLI, and the dependency's version for a service.
 func versionIn(info *debug.BuildInfo) string {
 	module := &debug.Module{}
 	for _, dependency := range info.Deps {
@@ -94,7 +95,7 @@ func Read(ctx context.Context, q *eventsdb.Queries) ([]Report, error) {
 	for _, row := range rows {
 		report := Report{Session: row.SessionPid}
 		if err := json.Unmarshal(row.Report, &report); err != nil {
-			continue // Its worker shows as one that does not report.
+			continue // The worker then appears as one without a report.
 		}
 		reports = append(reports, report)
 	}

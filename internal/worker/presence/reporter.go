@@ -19,14 +19,15 @@ import (
 const (
 	// Interval is how often a worker calls [Reporter.Update].
 	Interval = time.Second
-	// lifetime is how long a report counts that no session vouches for, and renewal how often such
-	// a report is written again.
-	lifetime = 30 * time.Second
-	renewal  = 10 * time.Second
-	// retryPause follows a write that has failed.
-	retryPause = 3 * time.Second
-	// writeTimeout limits a write, and withdrawTimeout the one that delays a shutdown.
-	writeTimeout    = 3 * time.Second
+	// reportTTL is how long a report stays valid if no session proves that its worker is alive.
+	reportTTL = 30 * time.Second
+	// renewInterval is how often such a report is rewritten.
+	renewInterval = 10 * time.Second
+	// retryDelay is the wait after a failed write.
+	retryDelay = 3 * time.Second
+	// writeTimeout limits one write.
+	writeTimeout = 3 * time.Second
+	// withdrawTimeout limits the deletion of the report, which delays a shutdown.
 	withdrawTimeout = time.Second
 )
 
@@ -36,10 +37,10 @@ type Reporter struct {
 	log    zerolog.Logger
 	worker uuid.UUID
 
-	written   Report
-	triedAt   time.Time // the last write, successful or not
-	failing   bool
-	wasFaulty bool // at the last update
+	written   Report    // the report of the last write, successful or not
+	triedAt   time.Time // the time of that write
+	failing   bool      // true if that write failed
+	wasFaulty bool      // true if the previous Update had a fault
 }
 
 // NewReporter returns a reporter that has written nothing yet.
@@ -47,21 +48,22 @@ func NewReporter(pool *pgxpool.Pool, log zerolog.Logger) *Reporter {
 	return &Reporter{pool: pool, log: log, worker: uuid.New()}
 }
 
-// expires reports whether the report needs renewals. A pooler's session outlives its clients, so it
-// does not show that a worker runs.
+// expires reports whether the report must be renewed periodically. A pooler's session outlives its
+// clients, so it does not prove that the worker is alive.
 func (r Report) expires() bool { return r.Pooled || r.Session == 0 }
 
-// Update writes the report if it has changed, or is about to expire. A fault counts from its second
-// update on, so that a single failed statement alarms nobody.
+// Update writes the report if it has changed or is about to expire. It includes a fault only if the
+// previous update also had one, so that a single failed statement raises no alarm.
 func (r *Reporter) Update(ctx context.Context, report Report) {
 	faulty := report.Fault != Fault{}
 	if !r.wasFaulty {
 		report.Fault = Fault{}
 	}
 	r.wasFaulty = faulty
-	if !r.due(report) {
+	if !r.needsWrite(report) {
 		return
 	}
+
 	err := r.write(ctx, report)
 	if ctx.Err() != nil {
 		return
@@ -77,19 +79,19 @@ func (r *Reporter) Update(ctx context.Context, report Report) {
 	r.failing = err != nil
 }
 
-func (r *Reporter) due(report Report) bool {
+func (r *Reporter) needsWrite(report Report) bool {
 	age := time.Since(r.triedAt)
 	if r.failing {
-		return age >= retryPause
+		return age >= retryDelay
 	}
-	return report != r.written || report.expires() && age >= renewal
+	return report != r.written || report.expires() && age >= renewInterval
 }
 
 func (r *Reporter) write(ctx context.Context, report Report) error {
-	// The database's encoding may lack other characters than ASCII.
+	// The database's encoding may not support non-ASCII characters.
 	report.Host = pgsession.Escaped(report.Host)
 	report.Program = pgsession.Escaped(report.Program)
-	if report.Fault.SQLState == "" { // Otherwise the server has written the reason.
+	if report.Fault.SQLState == "" { // The server's own messages need no escaping.
 		report.Fault.Reason = pgsession.Escaped(report.Fault.Reason)
 	}
 	text, err := json.Marshal(report)
@@ -98,13 +100,14 @@ func (r *Reporter) write(ctx context.Context, report Report) error {
 	}
 	params := eventsdb.WriteReportParams{Worker: r.worker, SessionPid: report.Session, Report: string(text)}
 	if report.expires() {
-		params.LifetimeS = lifetime.Seconds()
+		params.LifetimeS = reportTTL.Seconds()
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
 	return pgsession.EvenIfFull(ctx, r.pool, func(conn *pgx.Conn) error {
 		err := eventsdb.New(pgsession.Statements(conn)).WriteReport(ctx, params)
-		if errtext.SQLState(err) == errtext.ReadOnlyTransaction && leftReadOnly(ctx, conn) {
+		if errtext.SQLState(err) == errtext.ReadOnlyTransaction && isStaleReadOnly(ctx, conn) {
 			return pgsession.Within(ctx, conn, pgsession.ReadWrite, func(tx pgx.Tx) error {
 				return eventsdb.New(pgsession.Statements(tx)).WriteReport(ctx, params)
 			})
@@ -113,21 +116,24 @@ func (r *Reporter) write(ctx context.Context, report Report) error {
 	})
 }
 
-// leftReadOnly reports whether a read-only session has outlived the setting that made it so, as a
-// pooler's sessions do. Operators cannot see that, so the report overrides the session's default.
-// It never overrides a setting that is still in force.
-func leftReadOnly(ctx context.Context, conn *pgx.Conn) bool {
+// isStaleReadOnly reports whether the setting that made a session read-only has since been removed.
+// A pooler's sessions can outlive the setting in this way. Operators cannot see that state, so the
+// reporter overrides the session's default to report it. It never overrides a setting that is still
+// in effect.
+func isStaleReadOnly(ctx context.Context, conn *pgx.Conn) bool {
 	self := incident.Workers{Roles: []string{conn.Config().User}}
 	setting, err := incident.FindReadOnly(ctx, eventsdb.New(pgsession.Statements(conn)), self)
 	return err == nil && setting == nil
 }
 
-// Withdraw deletes a report that would outlive its worker. ctx may have ended.
+// Withdraw deletes the report at shutdown, unless the report ends with the worker's session anyway.
+// It works even if ctx is already cancelled.
 func (r *Reporter) Withdraw(ctx context.Context) {
 	if r.triedAt.IsZero() || !r.written.expires() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), withdrawTimeout)
 	defer cancel()
-	_ = eventsdb.New(pgsession.Statements(r.pool)).DeleteReport(ctx, r.worker) // Otherwise it expires.
+	// If the deletion fails, the report expires on its own.
+	_ = eventsdb.New(pgsession.Statements(r.pool)).DeleteReport(ctx, r.worker)
 }

@@ -8,8 +8,9 @@ import (
 	"github.com/outbox/outbox/internal/worker/periods"
 )
 
-// behind returns the subscribers for which skipped events can wait.
-func (r *Registrar) behind(s stored) []Subscriber {
+// withSkippedEvents returns the subscribers whose events may have been skipped by earlier workers
+// while a standby was waiting for them. See package periods.
+func (r *Registrar) withSkippedEvents(s snapshot) []Subscriber {
 	var behind []Subscriber
 	for _, sub := range r.Subscribers {
 		if slices.ContainsFunc(r.periodsOf(s, sub), func(p periods.Period) bool { return p.HasEventsFor(sub.Types) }) {
@@ -19,12 +20,12 @@ func (r *Registrar) behind(s stored) []Subscriber {
 	return behind
 }
 
-// oweSkipped turns one page of skipped events into owed rows, which also block the later events of
-// their aggregates. It reports whether it has done anything.
+// oweSkipped queues one page of skipped events for delivery, as owed rows. Those rows also block
+// the later events of their aggregates. It reports whether there was a page left to process.
 //
-// Events that the old workers have not marked yet become owed too, because their last marks can
-// still be on the way.
-func (r *Registrar) oweSkipped(ctx context.Context, q *eventsdb.Queries, s stored, progress *progress) (bool, error) {
+// Events that the old workers have not marked yet are queued too, because those workers' last
+// writes may still be in progress.
+func (r *Registrar) oweSkipped(ctx context.Context, q *eventsdb.Queries, s snapshot, progress *progress) (bool, error) {
 	for _, sub := range r.Subscribers {
 		for _, period := range r.periodsOf(s, sub) {
 			if !period.HasEventsFor(sub.Types) {
@@ -50,16 +51,15 @@ func (r *Registrar) oweSkipped(ctx context.Context, q *eventsdb.Queries, s store
 	return false, nil
 }
 
-// servePeriods records that no event of a subscriber's types waits in its periods any more. The
-// periods stay only while they have events for a standby with other types.
-func (r *Registrar) servePeriods(ctx context.Context, q *eventsdb.Queries, s stored, sub Subscriber) error {
+// markPeriodsServed records that sub's periods contain no more skipped events of its types. It
+// deletes the periods, unless a standby with other types still needs them.
+func (r *Registrar) markPeriodsServed(ctx context.Context, q *eventsdb.Queries, s snapshot, sub Subscriber) error {
 	needed := false
 	for _, period := range r.periodsOf(s, sub) {
 		period.Served = periods.Union(period.Served, sub.Types)
 		period.Awaited = period.Waiting()
 		needed = needed || len(period.Awaited) > 0
-		err := period.Save(ctx, q)
-		if err != nil {
+		if err := period.Save(ctx, q); err != nil {
 			return err
 		}
 	}

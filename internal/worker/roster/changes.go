@@ -11,60 +11,77 @@ import (
 	"github.com/outbox/outbox/internal/worker/periods"
 )
 
-// changes is how a program differs from the stored roster.
+// changes is the difference between a worker's program and the roster in the database.
 type changes struct {
-	added   []Subscriber // that are not registered yet
-	save    []eventsdb.SaveSubscriberParams
-	retyped []Subscriber // known ones with other types
-	missing []string     // that were not missing before
-	heirs   []Subscriber // get the failures in the columns of events, since a subscriber joins them
-	stamps  bool         // the group has got a hook, or lost it
+	// added lists the subscribers that are not registered yet.
+	added []Subscriber
+	// save lists the subscriber rows that must be written.
+	save []eventsdb.SaveSubscriberParams
+	// retyped lists the registered subscribers whose event types have changed.
+	retyped []Subscriber
+	// missing lists the registered subscribers that the program has newly left out.
+	missing []string
+	// heirs is set when a subscriber joins the unnamed group. Failures in the columns of
+	// events.outbox name no subscriber, so they become owed rows of these earlier subscribers.
+	heirs []Subscriber
+	// hookChanged is true if the group has gained or lost a hook. See [Program.Hooked].
+	hookChanged bool
 }
 
-func (c changes) none() bool { return len(c.save)+len(c.missing) == 0 && !c.stamps }
+func (c changes) isEmpty() bool { return len(c.save)+len(c.missing) == 0 && !c.hookChanged }
 
-// compare is pure.
-func (p *Program) compare(s stored) (c changes) {
-	c.stamps = p.Group != "" && s.group(p.Group).Stamps != p.Hooked
+// compare returns the changes that make the roster s match p. It has no side effects.
+func (p *Program) compare(s snapshot) (c changes) {
+	c.hookChanged = p.Group != "" && s.group(p.Group).Stamps != p.Hooked
 	since := pgtype.Timestamptz{Time: p.Since, Valid: true}
 	if p.Group == "" {
-		since = never
+		since = infinity
 	}
+
 	var staying, leaving []Subscriber
 	for i, sub := range p.Subscribers {
-		was, registered := s.subscriber(sub.Name)
+		row, registered := s.subscriber(sub.Name)
 		if !registered {
-			was = eventsdb.RosterSubscribersRow{Since: since, Missing: true}
+			row = eventsdb.RosterSubscribersRow{Since: since, Missing: true}
 			c.added = append(c.added, sub)
 		}
 		patterns := sub.Patterns
-		same := was.Types != nil && slices.Equal(was.Types, sub.Types)
-		dropped := periods.Uncovered(periods.Types(was.Patterns), sub.Types)
-		if was.Types != nil && len(dropped) > 0 { // it lacks their events until a walk has narrowed the patterns
+		sameTypes := row.Types != nil && slices.Equal(row.Types, sub.Types)
+		dropped := periods.Uncovered(periods.Types(row.Patterns), sub.Types)
+		if row.Types != nil && len(dropped) > 0 {
+			// Keep the patterns of dropped types. Their events count as undelivered until the fetch
+			// loop's scan has dealt with them and narrowed the patterns.
 			patterns = periods.Union(patterns, periods.Patterns(dropped))
 		}
-		walks := was.Walking || p.needsWholeWalk(was)
-		received, sameReceived := p.received(i, was.Received)
-		if was.Missing || !same || !sameReceived || walks != was.Walking {
+		needsScan := row.Walking || p.needsFullScan(row)
+		received, sameReceived := p.receivedColumn(i, row.Received)
+		if row.Missing || !sameTypes || !sameReceived || needsScan != row.Walking {
 			c.save = append(c.save, eventsdb.SaveSubscriberParams{
-				Name: sub.Name, GroupName: p.Group, Types: sub.Types, Patterns: patterns, Since: since, Walks: walks, Received: received,
+				Name:      sub.Name,
+				GroupName: p.Group,
+				Types:     sub.Types,
+				Patterns:  patterns,
+				Since:     since,
+				Walks:     needsScan,
+				Received:  received,
 			})
 		}
-		if was.Types != nil && !same {
+		if row.Types != nil && !sameTypes {
 			c.retyped = append(c.retyped, sub)
 		}
-		if !was.Missing {
+		if !row.Missing {
 			staying = append(staying, Subscriber{Name: sub.Name, Patterns: patterns})
 		}
 	}
+
 	names := p.Names()
-	for _, was := range s.subscribers {
-		if was.GroupName != p.Group || was.Missing || slices.Contains(names, was.Name) {
+	for _, row := range s.subscribers {
+		if row.GroupName != p.Group || row.Missing || slices.Contains(names, row.Name) {
 			continue
 		}
-		c.missing = append(c.missing, was.Name)
-		if was.Types != nil { // else it may have been gone for long
-			leaving = append(leaving, Subscriber{Name: was.Name, Patterns: was.Patterns})
+		c.missing = append(c.missing, row.Name)
+		if row.Types != nil { // A subscriber without recorded types may be long gone.
+			leaving = append(leaving, Subscriber{Name: row.Name, Patterns: row.Patterns})
 		}
 	}
 	if p.Group == "" && !p.Lone() && len(staying) < len(p.Subscribers) {
@@ -73,20 +90,21 @@ func (p *Program) compare(s stored) (c changes) {
 	return c
 }
 
-// received returns the column of that name for a subscriber, and whether it is stored already.
-func (p *Program) received(subscriber int, stored []byte) (column []byte, same bool) {
+// receivedColumn returns the value of the "received" column for the subscriber at the given index,
+// and reports whether it equals stored.
+func (p *Program) receivedColumn(subscriber int, stored []byte) (column []byte, same bool) {
 	if subscriber >= len(p.Received) {
 		return nil, stored == nil
 	}
-	column, _ = json.Marshal(p.Received[subscriber]) // cannot fail for this type
-	var was map[string]bool
-	err := json.Unmarshal(stored, &was)
-	return column, err == nil && maps.Equal(was, p.Received[subscriber])
+	column, _ = json.Marshal(p.Received[subscriber]) // A map of booleans always marshals.
+	var previous map[string]bool
+	err := json.Unmarshal(stored, &previous)
+	return column, err == nil && maps.Equal(previous, p.Received[subscriber])
 }
 
-// needsWholeWalk reports whether a subscriber is owed the events that were published since a time,
-// and only a walk through all events can find them: see migration 00016.
-func (p *Program) needsWholeWalk(row eventsdb.RosterSubscribersRow) bool {
+// needsFullScan reports whether the subscriber must receive the events published after row.Since,
+// and only a scan of the whole table can find them. Migration 00016 calls that scan a walk.
+func (p *Program) needsFullScan(row eventsdb.RosterSubscribersRow) bool {
 	if p.Group == "" {
 		return row.Since.InfinityModifier != pgtype.Infinity
 	}

@@ -10,16 +10,18 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 )
 
-// newestUnclaimed is how many of nobody's dead letters each start looks at.
-const newestUnclaimed = 100
+// unclaimedSampleSize is how many of the newest unclaimed events each registration checks.
+const unclaimedSampleSize = 100
 
-// claim gives the events that had no subscriber to those that want them now.
+// claim assigns unclaimed events to the subscribers that now want them. An unclaimed event became a
+// dead letter because its type had no subscriber.
 //
-// Those events can be millions, so it reads them only after a subscriber's types have changed. Any
-// other start reads the newest ones: a worker may have written them without knowing of the change.
-func (r *Registrar) claim(ctx context.Context, conn *pgx.Conn, q *eventsdb.Queries, changed bool) error {
-	subscriptions := wanted(r.Subscribers)
-	needed := changed
+// There can be millions of them, so claim normally scans them only if typesChanged is true.
+// Otherwise it first samples the newest ones, which a worker may have written before it learned of
+// an earlier change.
+func (r *Registrar) claim(ctx context.Context, conn *pgx.Conn, q *eventsdb.Queries, typesChanged bool) error {
+	subscriptions := flattenPatterns(r.Subscribers)
+	needed := typesChanged
 	if !needed {
 		err := r.repeat(ctx, func(ctx context.Context) (more bool, err error) {
 			needed, err = newestAreWanted(ctx, q, subscriptions.WantedTypes)
@@ -29,13 +31,14 @@ func (r *Registrar) claim(ctx context.Context, conn *pgx.Conn, q *eventsdb.Queri
 			return err
 		}
 	}
+
 	position := allFailures()
 	return r.repeat(ctx, func(ctx context.Context) (more bool, err error) {
 		ids, err := position.nextOwed(ctx, q, "", r.beginPage())
 		if err != nil {
-			return false, fmt.Errorf("look for events without a subscriber: %w", err)
+			return false, fmt.Errorf("find events without a subscriber: %w", err)
 		}
-		subscriptions.Ids, err = ofTypes(ctx, q, ids, subscriptions.WantedTypes)
+		subscriptions.Ids, err = filterByType(ctx, q, ids, subscriptions.WantedTypes)
 		if err != nil {
 			return false, err
 		}
@@ -47,8 +50,8 @@ func (r *Registrar) claim(ctx context.Context, conn *pgx.Conn, q *eventsdb.Queri
 	})
 }
 
-// mustClaim reports whether a subscriber of the program has yet to claim events of its types.
-func (r *Registrar) mustClaim(s stored) bool {
+// mustClaim reports whether any of the program's subscribers has not yet finished claiming events.
+func (r *Registrar) mustClaim(s snapshot) bool {
 	return slices.ContainsFunc(r.Subscribers, func(sub Subscriber) bool {
 		row, _ := s.subscriber(sub.Name)
 		return row.Claims
@@ -56,16 +59,16 @@ func (r *Registrar) mustClaim(s stored) bool {
 }
 
 func newestAreWanted(ctx context.Context, q *eventsdb.Queries, patterns []string) (bool, error) {
-	ids, err := q.NewestUnclaimed(ctx, newestUnclaimed)
+	ids, err := q.NewestUnclaimed(ctx, unclaimedSampleSize)
 	if err != nil {
-		return false, fmt.Errorf("look for events without a subscriber: %w", err)
+		return false, fmt.Errorf("find events without a subscriber: %w", err)
 	}
-	ids, err = ofTypes(ctx, q, ids, patterns)
+	ids, err = filterByType(ctx, q, ids, patterns)
 	return len(ids) > 0, err
 }
 
-// ofTypes returns those of some events that match patterns.
-func ofTypes(ctx context.Context, q *eventsdb.Queries, ids []int64, patterns []string) ([]int64, error) {
+// filterByType returns the ids of those events whose type matches one of patterns.
+func filterByType(ctx context.Context, q *eventsdb.Queries, ids []int64, patterns []string) ([]int64, error) {
 	if len(ids) == 0 {
 		return nil, nil
 	}
@@ -76,14 +79,15 @@ func ofTypes(ctx context.Context, q *eventsdb.Queries, ids []int64, patterns []s
 	return ids, nil
 }
 
-// claimPage holds the roster's lock, so that two replicas do not lock the same rows in different
-// orders. Each replica goes through all pages, so none delivers while the other still claims.
+// claimPage claims one page of events. It holds the roster lock, so that two replicas cannot lock
+// the same rows in different orders. Every replica goes through all pages, so none starts
+// delivering while events are still being claimed.
 func (r *Registrar) claimPage(ctx context.Context, conn *pgx.Conn, page eventsdb.ClaimOwedParams) error {
 	if len(page.Ids) == 0 {
 		return nil
 	}
 	var claimed int64
-	err := underLock(ctx, conn, func(q *eventsdb.Queries) (err error) {
+	err := withRosterLock(ctx, conn, func(q *eventsdb.Queries) (err error) {
 		claimed, err = q.ClaimOwed(ctx, page)
 		return err
 	})

@@ -13,16 +13,17 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
-// convertDeliveries takes over the events that workers of schema 10 delivered in part. Those
-// workers wrote to events.outbox_delivery who has an event; events.outbox_owed says who lacks it.
+// convertDeliveries converts the events that workers of schema version 10 delivered to only some
+// subscribers. Those workers recorded the successful deliveries in events.outbox_delivery, whereas
+// events.outbox_owed records the outstanding ones.
 //
-// No migration can do this. Only a worker knows the subscribers, and old workers write deliveries
-// until they give up the ownership. The rows stay until their events are deleted.
+// A migration cannot do this: only a worker knows the subscribers, and old workers keep writing
+// deliveries until they release the ownership. The old rows remain until their events are deleted.
 func (r *Registrar) convertDeliveries(ctx context.Context, owner *eventsdb.Queries) error {
 	if r.Group != "" {
 		return nil
 	}
-	wanted := wanted(r.Subscribers)
+	wanted := flattenPatterns(r.Subscribers)
 	after := int64(math.MinInt64)
 	return r.repeat(ctx, func(ctx context.Context) (more bool, err error) {
 		ids, err := nextDeliveries(ctx, owner, after, r.beginPage())
@@ -34,7 +35,8 @@ func (r *Registrar) convertDeliveries(ctx context.Context, owner *eventsdb.Queri
 	})
 }
 
-// nextDeliveries asks on the owner's session, which standbys end if it is idle for long.
+// nextDeliveries returns the next page of event ids to convert. It deliberately uses the owner's
+// session, because standbys terminate that session if it stays idle for long.
 func nextDeliveries(ctx context.Context, owner *eventsdb.Queries, after, pageSize int64) ([]int64, error) {
 	table, err := owner.DeliveryTable(ctx)
 	if err != nil || !table.Used {

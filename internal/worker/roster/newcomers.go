@@ -11,11 +11,10 @@ import (
 	"github.com/outbox/outbox/internal/worker/periods"
 )
 
-// addSubscribers writes down the new subscribers of a program, and where each of them begins.
-func (r *Registrar) addSubscribers(ctx context.Context, q *eventsdb.Queries, s stored, c changes, progress *progress) error {
+// addSubscribers registers the program's new subscribers and their starting positions.
+func (r *Registrar) addSubscribers(ctx context.Context, q *eventsdb.Queries, s snapshot, c changes, progress *progress) error {
 	if s.hasOwnPoller() {
-		err := r.endPollersAttempts(ctx, q)
-		if err != nil {
+		if err := r.endPollersAttempts(ctx, q); err != nil {
 			return err
 		}
 	}
@@ -33,6 +32,8 @@ func (r *Registrar) addSubscribers(ctx context.Context, q *eventsdb.Queries, s s
 	return nil
 }
 
+// endPollersAttempts turns the events that the service's own poller has given up on into dead
+// letters. It applies only to an adopted table.
 func (r *Registrar) endPollersAttempts(ctx context.Context, q *eventsdb.Queries) error {
 	p := eventsdb.EndPollersAttemptsParams{AfterID: math.MinInt64}
 	for {
@@ -45,23 +46,23 @@ func (r *Registrar) endPollersAttempts(ctx context.Context, q *eventsdb.Queries)
 	}
 }
 
-// addToUnnamedGroup adds a subscriber that begins with the unpublished events. It obeys the dead
-// letters in their columns. Those that move to the heirs would look pending, so it passes them.
+// addToUnnamedGroup adds a subscriber that starts with the unpublished events, except for the dead
+// letters in the columns of events.outbox. The dead letters that are about to become owed rows of
+// heirs would then look pending, so they are marked as done for the new subscriber.
 func (r *Registrar) addToUnnamedGroup(ctx context.Context, q *eventsdb.Queries, sub Subscriber, heirs []Subscriber) error {
-	err := q.AddSubscriber(ctx, eventsdb.AddSubscriberParams{Name: sub.Name, Types: sub.Types, Patterns: sub.Patterns, Since: never})
+	err := q.AddSubscriber(ctx, eventsdb.AddSubscriberParams{Name: sub.Name, Types: sub.Types, Patterns: sub.Patterns, Since: infinity})
 	if err != nil || len(heirs) == 0 {
 		return err
 	}
-	return PassDeadLetters(ctx, q, eventsdb.PassDeadLettersParams{Subscriber: sub.Name, Patterns: wanted(heirs).WantedTypes, Before: never}, r.beginPage)
+	return PassDeadLetters(ctx, q, eventsdb.PassDeadLettersParams{Subscriber: sub.Name, Patterns: flattenPatterns(heirs).WantedTypes, Before: infinity}, r.beginPage)
 }
 
-// addToNamedGroup adds a subscriber that begins with the events that were unpublished at a time:
-// now, the one that the program asks for, or the start of the first standby that had the
-// subscriber.
+// addToNamedGroup adds a subscriber that starts with the events that were unpublished at its start
+// time. That time is now or [Program.Since], unless a standby announced the subscriber earlier.
 //
-// No index has published_at, so only a walk finds the events of any time in the past. For now and
-// for a standby's start they are known, and become the subscriber's checkpoint.
-func (r *Registrar) addToNamedGroup(ctx context.Context, q *eventsdb.Queries, s stored, sub Subscriber, beginsNow bool) error {
+// published_at has no index, so an arbitrary start time in the past needs a full table scan. For
+// now and for a standby's start, the events are known and become the subscriber's checkpoint.
+func (r *Registrar) addToNamedGroup(ctx context.Context, q *eventsdb.Queries, s snapshot, sub Subscriber, beginsNow bool) error {
 	since := pgtype.Timestamptz{Time: r.Since, Valid: true}
 	var standby *periods.Period
 	for _, period := range r.periodsOf(s, sub) {
@@ -70,7 +71,14 @@ func (r *Registrar) addToNamedGroup(ctx context.Context, q *eventsdb.Queries, s 
 			standby = &period
 		}
 	}
-	err := q.AddSubscriber(ctx, eventsdb.AddSubscriberParams{Name: sub.Name, GroupName: r.Group, Types: sub.Types, Patterns: sub.Patterns, Since: since})
+
+	err := q.AddSubscriber(ctx, eventsdb.AddSubscriberParams{
+		Name:      sub.Name,
+		GroupName: r.Group,
+		Types:     sub.Types,
+		Patterns:  sub.Patterns,
+		Since:     since,
+	})
 	if err != nil {
 		return err
 	}
@@ -84,11 +92,11 @@ func (r *Registrar) addToNamedGroup(ctx context.Context, q *eventsdb.Queries, s 
 			return err
 		}
 	}
-	return r.servePeriods(ctx, q, s, sub)
+	return r.markPeriodsServed(ctx, q, s, sub)
 }
 
-// beginCheckpoint gives a new subscriber the events that are unpublished now, or that were at the
-// start of a standby's period, unless that is nil.
+// beginCheckpoint creates a new subscriber's checkpoint. It covers the events that were unpublished
+// when the standby's period began or, if standby is nil, those that are unpublished now.
 func (r *Registrar) beginCheckpoint(ctx context.Context, q *eventsdb.Queries, sub Subscriber, standby *periods.Period) error {
 	err := checkpoint.Begin(ctx, q, &r.advancer.Horizon, sub.Name, r.beginPage)
 	if err != nil {

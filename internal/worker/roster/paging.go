@@ -19,64 +19,65 @@ const (
 	pageRows = 5000
 )
 
-// repeat runs a step for as long as it has more to do. A step that times out ends the session. The
-// next registration then has smaller pages.
+// repeat calls step until it fails or reports that there is no more to do. A timeout closes the
+// session, and makes the next registration use smaller pages.
 func (r *Registrar) repeat(ctx context.Context, step func(context.Context) (more bool, err error)) error {
 	for {
-		limited, cancel := context.WithCancelCause(ctx)
+		stepCtx, cancel := context.WithCancelCause(ctx)
 		r.deadline = time.AfterFunc(stepTimeout, func() { cancel(context.DeadlineExceeded) })
-		more, err := step(limited)
+		more, err := step(stepCtx)
 		r.deadline.Stop()
-		if err != nil && errors.Is(context.Cause(limited), context.DeadlineExceeded) {
+		if err != nil && errors.Is(context.Cause(stepCtx), context.DeadlineExceeded) {
 			err = fmt.Errorf("%w: %w", context.DeadlineExceeded, err)
 		}
 		cancel(nil)
-		r.size.Note(err)
+		r.pageSize.Note(err)
 		if !more || err != nil {
 			return err
 		}
 	}
 }
 
-// beginPage renews the timeout of a step of [Registrar.repeat], and returns the page's size.
+// beginPage restarts the timeout of the current [Registrar.repeat] step, and returns the page size.
 func (r *Registrar) beginPage() int64 {
 	r.deadline.Reset(stepTimeout)
-	return int64(r.size.Of(pageRows))
+	return int64(r.pageSize.Of(pageRows))
 }
 
-// failures is a position among owed rows, or among the failures in the columns of events. Both are
-// in the order of next_retry_at and id.
-type failures struct {
+// failureCursor pages through failed events in the order of (next_retry_at, id). It reads either a
+// subscriber's owed rows, or the failures in the columns of events.outbox.
+type failureCursor struct {
 	at   pgtype.Timestamptz
 	id   int64
 	done bool
 }
 
-// allFailures returns the position before the first failure.
-func allFailures() *failures {
-	return &failures{at: pgtype.Timestamptz{InfinityModifier: pgtype.NegativeInfinity, Valid: true}, id: math.MinInt64}
+// allFailures returns a cursor positioned before the first failure.
+func allFailures() *failureCursor {
+	return &failureCursor{at: pgtype.Timestamptz{InfinityModifier: pgtype.NegativeInfinity, Valid: true}, id: math.MinInt64}
 }
 
-// deadLetters returns the position before the first dead letter.
-func deadLetters() *failures { return &failures{at: never, id: math.MinInt64} }
+// deadLetters returns a cursor positioned before the first dead letter. Dead letters sort last,
+// because their next_retry_at is infinity.
+func deadLetters() *failureCursor { return &failureCursor{at: infinity, id: math.MinInt64} }
 
-var never = pgtype.Timestamptz{InfinityModifier: pgtype.Infinity, Valid: true}
+var infinity = pgtype.Timestamptz{InfinityModifier: pgtype.Infinity, Valid: true}
 
-// nextOwed returns the events of the next page of a subscriber's owed rows.
-func (f *failures) nextOwed(ctx context.Context, q *eventsdb.Queries, subscriber string, size int64) ([]int64, error) {
+// nextOwed returns the event ids in the next page of a subscriber's owed rows.
+func (f *failureCursor) nextOwed(ctx context.Context, q *eventsdb.Queries, subscriber string, size int64) ([]int64, error) {
 	page, err := q.NextOwed(ctx, eventsdb.NextOwedParams{Subscriber: subscriber, AfterTime: f.at, AfterID: f.id, PageSize: size})
-	f.pass(page.Ids, page.LastAt, size)
+	f.advance(page.Ids, page.LastAt, size)
 	return page.Ids, err
 }
 
-// nextRows returns the next page of events that have a failure in their columns.
-func (f *failures) nextRows(ctx context.Context, q *eventsdb.Queries, size int64) ([]int64, error) {
+// nextRows returns the ids in the next page of failures in the columns of events.outbox.
+func (f *failureCursor) nextRows(ctx context.Context, q *eventsdb.Queries, size int64) ([]int64, error) {
 	page, err := q.NextFailedRows(ctx, eventsdb.NextFailedRowsParams{AfterTime: f.at, AfterID: f.id, PageSize: size})
-	f.pass(page.Ids, page.LastAt, size)
+	f.advance(page.Ids, page.LastAt, size)
 	return page.Ids, err
 }
 
-func (f *failures) pass(ids []int64, lastAt pgtype.Timestamptz, size int64) {
+func (f *failureCursor) advance(ids []int64, lastAt pgtype.Timestamptz, size int64) {
 	f.done = int64(len(ids)) < size
 	if len(ids) > 0 {
 		f.at = lastAt
@@ -84,7 +85,8 @@ func (f *failures) pass(ids []int64, lastAt pgtype.Timestamptz, size int64) {
 	}
 }
 
-// PassDeadLetters runs the query of that name for all dead letters, in pages of pageSize rows.
+// PassDeadLetters makes a new subscriber skip existing dead letters. It runs the PassDeadLetters
+// query over all of them, in pages of pageSize rows.
 func PassDeadLetters(ctx context.Context, q *eventsdb.Queries, p eventsdb.PassDeadLettersParams, pageSize func() int64) error {
 	for position := deadLetters(); !position.done; {
 		var err error

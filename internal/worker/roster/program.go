@@ -1,5 +1,17 @@
-// Package roster writes down which groups and subscribers there are. Each worker does so when it
-// takes over, and before it reads an event. A standby records the subscriptions that it would add.
+// Package roster maintains the roster: the groups and subscribers that are registered in the
+// database. A worker registers its subscribers each time it takes ownership, before it reads any
+// event. A standby, which is waiting for ownership, only records the subscriptions that it would
+// add.
+//
+// The package uses these terms:
+//
+//   - A program is the configuration that the replicas of one group share. See [Program].
+//   - The unnamed group is the default group, whose name is empty.
+//   - An owed row, in events.outbox_owed, is a retry, dead letter or replay of one subscriber.
+//   - A lone subscriber is the only subscriber of the unnamed group. Its failures are stored in the
+//     columns of events.outbox instead of in owed rows.
+//   - A missing subscriber is registered, but its group has since started without it.
+//   - A period is a time during which workers skipped events that a standby subscribes to.
 package roster
 
 import (
@@ -14,28 +26,32 @@ import (
 	"github.com/outbox/outbox/internal/worker/periods"
 )
 
-// Program is what the replicas of a group have in common.
+// Program is the configuration that all replicas of a group share.
 type Program struct {
-	Group       string
-	Since       time.Time // of new subscribers in a named group; zero: the first registration
-	Hooked      bool      // something joins the transaction that sets published_at
+	Group string
+	// Since is the start time for new subscribers of a named group. Zero means the time of the
+	// first registration.
+	Since time.Time
+	// Hooked is true if the audit or OnPublished runs in the transaction that sets published_at.
+	Hooked      bool
 	Subscribers []Subscriber
-	// Received says for each of Subscribers, by type, whether it gets received events; nil: not known.
+	// Received has one map per element of Subscribers. It states, by event type, whether the
+	// subscriber gets the events that an inbox received from other services. Nil means unknown.
 	Received []map[string]bool
 }
 
 // Subscriber is one subscriber of a program.
 type Subscriber struct {
-	Name     string   // as stored
-	Types    []string // sorted
-	Patterns []string // the types, for LIKE ANY
+	Name     string   // the name in the database, including the group prefix
+	Types    []string // the subscribed event types, sorted
+	Patterns []string // the same types as SQL LIKE patterns
 }
 
-// Unwanted is the error of a dead letter whose type its subscriber has dropped. Stored rows are
-// found by this text.
+// Unwanted is the error text of a dead letter whose subscriber has stopped subscribing to its type.
+// Do not change it: queries find existing rows by this text.
 const Unwanted = "the subscriber lacked this event when it stopped subscribing to the type; the event comes when it subscribes again"
 
-// Subscribers describes the subscribers of a group, each with its event types.
+// Subscribers builds a group's list of subscribers. types[i] holds the event types of names[i].
 func Subscribers(group string, names []string, types [][]string) []Subscriber {
 	list := make([]Subscriber, len(names))
 	for i, name := range names {
@@ -56,12 +72,12 @@ func (p *Program) Names() []string {
 	return names
 }
 
-// Lone reports whether outcomes go to the columns of events.outbox, as the specification says.
-// Every other program sets bits.
+// Lone reports whether the program is the unnamed group with at most one subscriber. Such a program
+// writes outcomes to the columns of events.outbox. All others set bits in events.outbox_mark.
 func (p *Program) Lone() bool { return p.Group == "" && len(p.Subscribers) <= 1 }
 
-// wanted lists each pattern with its subscriber.
-func wanted(list []Subscriber) (w eventsdb.ClaimOwedParams) {
+// flattenPatterns returns every (subscriber, pattern) pair, as two parallel arrays for a query.
+func flattenPatterns(list []Subscriber) (w eventsdb.ClaimOwedParams) {
 	for _, s := range list {
 		for _, pattern := range s.Patterns {
 			w.Wanting = append(w.Wanting, s.Name)
@@ -71,14 +87,14 @@ func wanted(list []Subscriber) (w eventsdb.ClaimOwedParams) {
 	return w
 }
 
-// stored is the roster that the database has.
-type stored struct {
+// snapshot is the roster as it was read from the database.
+type snapshot struct {
 	groups      []eventsdb.OutboxGroup
 	subscribers []eventsdb.RosterSubscribersRow
-	periods     map[string][]periods.Period // of the subscribers of one group
+	periods     map[string][]periods.Period // one group's periods, by subscriber
 }
 
-func read(ctx context.Context, q *eventsdb.Queries, group string) (s stored, err error) {
+func readSnapshot(ctx context.Context, q *eventsdb.Queries, group string) (s snapshot, err error) {
 	s.groups, err = q.RosterGroups(ctx)
 	if err != nil {
 		return s, fmt.Errorf("read the groups: %w", err)
@@ -91,8 +107,8 @@ func read(ctx context.Context, q *eventsdb.Queries, group string) (s stored, err
 	return s, err
 }
 
-// subscriber returns the registered subscriber with a name.
-func (s stored) subscriber(name string) (eventsdb.RosterSubscribersRow, bool) {
+// subscriber returns the registered subscriber with the given name.
+func (s snapshot) subscriber(name string) (eventsdb.RosterSubscribersRow, bool) {
 	for _, row := range s.subscribers {
 		if row.Name == name {
 			return row, true
@@ -101,30 +117,32 @@ func (s stored) subscriber(name string) (eventsdb.RosterSubscribersRow, bool) {
 	return eventsdb.RosterSubscribersRow{}, false
 }
 
-// hasOwnPoller reports whether the poller of an adopted table is registered.
-func (s stored) hasOwnPoller() bool {
+// hasOwnPoller reports whether the roster contains the placeholder for the service's own poller,
+// which delivered the events before Outbox adopted the table.
+func (s snapshot) hasOwnPoller() bool {
 	row, found := s.subscriber(groups.OwnPoller)
 	return found && row.Types == nil
 }
 
-// group returns the zero value for a group that is not there, and for the unnamed one.
-func (s stored) group(name string) (g eventsdb.OutboxGroup) {
+// group returns the named group's row. It returns the zero value for an unknown group, and for the
+// unnamed group.
+func (s snapshot) group(name string) (g eventsdb.OutboxGroup) {
 	if i := slices.IndexFunc(s.groups, func(g eventsdb.OutboxGroup) bool { return g.Name == name }); i >= 0 {
 		g = s.groups[i]
 	}
 	return g
 }
 
-// Check returns an error if the program cannot work beside the registered ones.
+// Check returns an error if the program conflicts with the registered groups or subscribers.
 func (p *Program) Check(ctx context.Context, q *eventsdb.Queries) error {
-	s, err := read(ctx, q, p.Group)
+	s, err := readSnapshot(ctx, q, p.Group)
 	if err != nil {
 		return err
 	}
 	return p.conflict(s)
 }
 
-func (p *Program) conflict(s stored) error {
+func (p *Program) conflict(s snapshot) error {
 	if p.Group != "" && len(p.Subscribers) == 0 {
 		return fmt.Errorf("group %s has no subscriber", p.Group)
 	}
@@ -137,33 +155,41 @@ func (p *Program) conflict(s stored) error {
 			return fmt.Errorf("group %s audits events or has OnPublished, and only one group can: start one of the two without", g.Name)
 		}
 	}
+
 	names := p.Names()
-	for _, o := range s.subscribers {
+	for _, other := range s.subscribers {
 		switch {
-		case o.GroupName == p.Group:
-		case slices.Contains(names, o.Name):
-			return fmt.Errorf("another group has a subscriber %q: choose another name, or use `outbox subscriber rename`", o.Name)
-		case o.Name == groups.OwnPoller && s.hasOwnPoller(): // a group with a hook must be able to replace it
-		case o.GroupName == "" && p.Hooked:
+		case other.GroupName == p.Group:
+		case slices.Contains(names, other.Name):
+			return fmt.Errorf("another group has a subscriber %q: choose another name, or use `outbox subscriber rename`", other.Name)
+		case other.Name == groups.OwnPoller && s.hasOwnPoller():
+		// This is no conflict, because a group with a hook must be able to replace that poller.
+		case other.GroupName == "" && p.Hooked:
 			return errors.New("the unnamed group marks events as published, so only it can audit them or have OnPublished: name it with `outbox group rename '' NAME`")
 		}
 	}
 	return nil
 }
 
-// Number returns the number of a group, and adds a group that is new.
+// Number returns the number of a group, and registers the group if it is new. The unnamed group has
+// number 0.
 func Number(ctx context.Context, q *eventsdb.Queries, group string) (int16, error) {
-	for group != "" {
+	if group == "" {
+		return 0, nil
+	}
+	// AddGroup does nothing if another worker has just taken the name or the number, so repeat
+	// until the group appears.
+	for {
 		list, err := q.RosterGroups(ctx)
-		if n := (stored{groups: list}).group(group).Number; n != 0 {
+		s := snapshot{groups: list}
+		if n := s.group(group).Number; n != 0 {
 			return n, nil
 		}
 		if err == nil {
 			err = q.AddGroup(ctx, group)
 		}
 		if err != nil {
-			return 0, fmt.Errorf("write down group %s: %w", group, err)
+			return 0, fmt.Errorf("register group %s: %w", group, err)
 		}
 	}
-	return 0, nil
 }

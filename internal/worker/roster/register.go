@@ -18,37 +18,48 @@ import (
 	"github.com/outbox/outbox/internal/worker/periods"
 )
 
-// Registrar registers one worker's program, each time that the worker takes over.
+// Registrar updates the roster to match one worker's program, each time the worker takes ownership.
+// A change can affect many events, so it proceeds in small steps with their own timeouts.
 type Registrar struct {
 	Program
-	// Pool and OnPublished are for events that the registration marks as published.
+	// Pool and OnPublished are used if the registration itself marks events as published.
 	Pool        pgsession.Beginner
 	OnPublished func(ctx context.Context, tx pgx.Tx, ids []int64) error
 	Sequence    string // the qualified name of the sequence of events.outbox.id
 	Log         zerolog.Logger
 
-	warned   []string           // subscribers that the log has named
+	warned   []string           // the subscribers that a warning has been logged for
 	earlier  map[periodKey]bool // the periods that began before this worker started
 	advancer checkpoint.Advancer
-	size     pagesize.Limit // of the pages of a registration
-	deadline *time.Timer    // of the current step
+	pageSize pagesize.Limit
+	deadline *time.Timer // the timeout of the current step
 }
 
-// progress is how far one registration has come. It is not stored: after a failure, an old release
-// may have changed more.
+// progress is the state of one registration. It is deliberately not persisted: after a failure, a
+// worker of an old release may have changed more events, so the next attempt must start over.
 type progress struct {
-	searches  map[periodKey]*periods.Search
-	owed      map[string]int64     // skipped events, by subscriber
-	inherited *failures            // in the columns of events
-	retyped   map[string]*failures // owed rows, by subscriber
-	beginsNow bool                 // a new subscriber gets nothing that is published already
-	prepared  bool                 // see [Registrar.prepareCheckpoints]
-	roster    stored               // after the last step
+	// searches holds the position of the scan for skipped events in each period.
+	searches map[periodKey]*periods.Search
+	// owed counts the skipped events that have been queued, by subscriber.
+	owed map[string]int64
+	// inherited is the position of assignFailures.
+	inherited *failureCursor
+	// retyped holds the position of applyNewTypes, by subscriber.
+	retyped map[string]*failureCursor
+	// beginsNow is true if new subscribers receive no event that is already published.
+	beginsNow bool
+	// prepared is true once prepareCheckpoints has been called.
+	prepared bool
+	// roster is the roster after the last step.
+	roster snapshot
 }
 
-// Register writes down the subscribers. It gives them the events that were skipped while a standby
-// waited for them, and those that had no subscriber. conn holds the owner's lock of the group with
-// that number. After an error the worker must not read.
+// Register records the program's subscribers in the database. It also queues two kinds of earlier
+// events for them: those that were skipped while a standby waited, and those that had no
+// subscriber.
+//
+// conn must hold the ownership lock of the group with the given number. If Register fails, the
+// worker must not read events.
 func (r *Registrar) Register(ctx context.Context, conn *pgx.Conn, number int16) error {
 	q := eventsdb.New(pgsession.OfOwner(conn))
 	r.advancer.Horizon.Sequence = r.Sequence
@@ -56,29 +67,31 @@ func (r *Registrar) Register(ctx context.Context, conn *pgx.Conn, number int16) 
 		searches:  make(map[periodKey]*periods.Search),
 		owed:      make(map[string]int64),
 		inherited: allFailures(),
-		retyped:   make(map[string]*failures),
+		retyped:   make(map[string]*failureCursor),
 		beginsNow: r.Since.IsZero(),
 	}
+
 	err := r.repeat(ctx, func(ctx context.Context) (bool, error) { return false, r.checkCheckpoints(ctx, q) })
 	if err != nil {
 		return err
 	}
-	err = r.repeat(ctx, func(step context.Context) (bool, error) { return r.save(step, conn, q, number, progress) })
+	err = r.repeat(ctx, func(step context.Context) (bool, error) { return r.reconcile(step, conn, q, number, progress) })
 	if err != nil {
-		return fmt.Errorf("write down the subscribers: %w", err)
+		return fmt.Errorf("register the subscribers: %w", err)
 	}
 	for _, sub := range r.Subscribers {
 		if n := progress.owed[sub.Name]; n > 0 {
 			r.Log.Info().Str("subscriber", sub.Name).Int64("events", n).Msg("skipped_events_queued: they came while a replica with this subscription stood by")
 		}
 	}
+
 	err = r.convertDeliveries(ctx, q)
 	if err != nil && ctx.Err() == nil {
 		r.Log.Warn().Err(err).Msg("deliveries_not_converted: events that failed in part under schema 10 can go to all subscribers again")
 	}
 	err = r.repeat(ctx, func(ctx context.Context) (bool, error) { return r.forgetStaleReceipts(ctx, q) })
 	if err != nil && ctx.Err() == nil {
-		r.Log.Warn().Err(err).Msg("take_over_failed") // the next owner tries again
+		r.Log.Warn().Err(err).Msg("take_over_failed") // The next owner tries again.
 	}
 	return r.claim(ctx, conn, q, r.mustClaim(progress.roster))
 }
@@ -86,17 +99,17 @@ func (r *Registrar) Register(ctx context.Context, conn *pgx.Conn, number int16) 
 func (r *Registrar) checkCheckpoints(ctx context.Context, q *eventsdb.Queries) error {
 	forgotten, err := checkpoint.Check(ctx, q, r.Sequence, r.Names(), r.beginPage)
 	if forgotten && err == nil {
-		r.Log.Warn().Msg("checkpoints_forgotten: old ids have been given again, as after a restore; each group reads the table once")
+		r.Log.Warn().Msg("checkpoints_forgotten: old ids have been reused, as after a restore; each group reads the table once")
 	}
 	return err
 }
 
-// prepareCheckpoints comes before a change of the roster, outside of its lock. The checkpoint of a
-// new subscriber needs the horizon. And a change of types begins a period, which lists the unmarked
-// ids of the checkpoint in one statement, so those must be few.
+// prepareCheckpoints does the checkpoint work that a roster change needs, before the roster lock is
+// taken. A change of types begins a period, which lists the checkpoint's unmarked ids in a single
+// statement, so the checkpoint must be small. A new subscriber's checkpoint needs the horizon.
 func (r *Registrar) prepareCheckpoints(ctx context.Context, q *eventsdb.Queries, c changes) error {
 	if len(c.retyped) > 0 {
-		r.deadline.Stop() // each statement of a round has its own
+		r.deadline.Stop() // Each statement of a round has its own timeout.
 		defer r.deadline.Reset(stepTimeout)
 		_, err := r.advancer.Round(ctx, q, (&Program{Subscribers: c.retyped}).Names())
 		return err
@@ -108,48 +121,52 @@ func (r *Registrar) prepareCheckpoints(ctx context.Context, q *eventsdb.Queries,
 	return nil
 }
 
-// underLock runs a transaction that holds the roster's lock.
-func underLock(ctx context.Context, conn *pgx.Conn, do func(*eventsdb.Queries) error) error {
+// withRosterLock runs do in a transaction that holds the roster lock.
+func withRosterLock(ctx context.Context, conn *pgx.Conn, do func(*eventsdb.Queries) error) error {
 	return pgsession.Within(ctx, conn, pgsession.Registering, func(tx pgx.Tx) error {
 		q := eventsdb.New(tx)
-		err := q.HoldRoster(ctx, pgnames.RosterLock)
-		if err != nil {
+		if err := q.HoldRoster(ctx, pgnames.RosterLock); err != nil {
 			return err
 		}
 		return do(q)
 	})
 }
 
-// save takes the roster one step towards the program. A replica of a known program locks nothing.
-func (r *Registrar) save(ctx context.Context, conn *pgx.Conn, q *eventsdb.Queries, number int16, progress *progress) (more bool, err error) {
-	if !pgsession.IsPooled(conn) { // else the transaction with the ownership has these locks
+// reconcile performs one step of updating the roster, and reports whether more steps are needed. It
+// does not take the roster lock if the roster already matches the program.
+func (r *Registrar) reconcile(ctx context.Context, conn *pgx.Conn, q *eventsdb.Queries, number int16, progress *progress) (more bool, err error) {
+	// A pooled worker already holds these locks, in the transaction that holds its ownership.
+	if !pgsession.IsPooled(conn) {
 		if err := q.HoldSubscribers(ctx, eventsdb.HoldSubscribersParams{LockKey: pgnames.SubscriberLock, Names: r.Names()}); err != nil {
 			return false, err
 		}
 	}
-	if r.Since.IsZero() { // kept for later: a failover can lose the registration
+	// Keep the time of the first registration, because a failover can lose that registration.
+	if r.Since.IsZero() {
 		now, err := q.RosterTime(ctx)
 		if err != nil {
 			return false, err
 		}
 		r.Since = now.Time
 	}
-	s, err := r.readFitting(ctx, q, number)
+
+	s, err := r.readAndCheck(ctx, q, number)
 	if err != nil {
 		return false, err
 	}
-	r.noteEarlierPeriods(s)
+	r.rememberEarlierPeriods(s)
 	c := r.compare(s)
-	if c.none() && len(r.behind(s)) == 0 {
+	if c.isEmpty() && len(r.withSkippedEvents(s)) == 0 {
 		progress.roster = s
-		return false, r.warn(ctx, q, s)
+		return false, r.warnAboutLeftovers(ctx, q, s)
 	}
+
 	if !progress.prepared {
 		progress.prepared = true
 		return true, r.prepareCheckpoints(ctx, q, c)
 	}
-	return true, underLock(ctx, conn, func(q *eventsdb.Queries) error {
-		s, err := r.readFitting(ctx, q, number)
+	return true, withRosterLock(ctx, conn, func(q *eventsdb.Queries) error {
+		s, err := r.readAndCheck(ctx, q, number)
 		if err != nil {
 			return err
 		}
@@ -157,9 +174,10 @@ func (r *Registrar) save(ctx context.Context, conn *pgx.Conn, q *eventsdb.Querie
 	})
 }
 
-// readFitting reads the roster, if the program fits into it.
-func (r *Registrar) readFitting(ctx context.Context, q *eventsdb.Queries, number int16) (stored, error) {
-	s, err := read(ctx, q, r.Group)
+// readAndCheck reads the roster. It returns an error if the program conflicts with the roster, or
+// if the group no longer has the given number.
+func (r *Registrar) readAndCheck(ctx context.Context, q *eventsdb.Queries, number int16) (snapshot, error) {
+	s, err := readSnapshot(ctx, q, r.Group)
 	if err != nil {
 		return s, err
 	}
@@ -169,8 +187,9 @@ func (r *Registrar) readFitting(ctx context.Context, q *eventsdb.Queries, number
 	return s, r.conflict(s)
 }
 
-// apply changes one slice of events, or the roster once no event is left to change.
-func (r *Registrar) apply(ctx context.Context, q *eventsdb.Queries, s stored, progress *progress) error {
+// apply performs the next pending change, under the roster lock. It adds new subscribers first, and
+// then updates one page of events per call. Once no events are left, it saves the subscribers.
+func (r *Registrar) apply(ctx context.Context, q *eventsdb.Queries, s snapshot, progress *progress) error {
 	c := r.compare(s)
 	if len(c.added) > 0 {
 		return r.addSubscribers(ctx, q, s, c, progress)
@@ -183,46 +202,49 @@ func (r *Registrar) apply(ctx context.Context, q *eventsdb.Queries, s stored, pr
 			progress.retyped[sub.Name] = allFailures()
 		}
 		if position := progress.retyped[sub.Name]; !position.done {
-			return r.followTypes(ctx, q, sub, position)
+			return r.applyNewTypes(ctx, q, sub, position)
 		}
 	}
 	owed, err := r.oweSkipped(ctx, q, s, progress)
 	if owed || err != nil {
 		return err
 	}
-	for _, sub := range slices.Concat(c.retyped, r.behind(s)) {
-		err := r.servePeriods(ctx, q, s, sub)
-		if err != nil {
+
+	for _, sub := range slices.Concat(c.retyped, r.withSkippedEvents(s)) {
+		if err := r.markPeriodsServed(ctx, q, s, sub); err != nil {
 			return err
 		}
 	}
 	for _, row := range c.save {
-		err := q.SaveSubscriber(ctx, row)
-		if err != nil {
+		if err := q.SaveSubscriber(ctx, row); err != nil {
 			return err
 		}
 	}
 	if s.hasOwnPoller() && slices.Contains(c.missing, groups.OwnPoller) {
 		r.Log.Warn().Msg("own_poller_retired: this worker has no group, so it sets published_at; your own poller must be stopped")
 	}
-	if err := q.SetMissing(ctx, c.missing); err != nil || !c.stamps {
+	if err := q.SetMissing(ctx, c.missing); err != nil {
 		return err
+	}
+	if !c.hookChanged {
+		return nil
 	}
 	return q.SetGroupStamps(ctx, eventsdb.SetGroupStampsParams{Name: r.Group, Stamps: r.Hooked})
 }
 
-// assignFailures gives the next page of failures in the columns of events to the heirs.
-func (r *Registrar) assignFailures(ctx context.Context, q *eventsdb.Queries, heirs []Subscriber, position *failures) error {
+// assignFailures converts the next page of failures in the columns of events.outbox into owed rows
+// of heirs.
+func (r *Registrar) assignFailures(ctx context.Context, q *eventsdb.Queries, heirs []Subscriber, position *failureCursor) error {
 	ids, err := position.nextRows(ctx, q, r.beginPage())
 	if err != nil || len(ids) == 0 {
 		return err
 	}
-	w := wanted(heirs)
+	w := flattenPatterns(heirs)
 	return q.AssignFailures(ctx, eventsdb.AssignFailuresParams{Ids: ids, Wanting: w.Wanting, WantedTypes: w.WantedTypes})
 }
 
-// followTypes adapts the next page of a subscriber's owed rows to its new types.
-func (r *Registrar) followTypes(ctx context.Context, q *eventsdb.Queries, sub Subscriber, position *failures) error {
+// applyNewTypes adapts the next page of a subscriber's owed rows to its new types.
+func (r *Registrar) applyNewTypes(ctx context.Context, q *eventsdb.Queries, sub Subscriber, position *failureCursor) error {
 	ids, err := position.nextOwed(ctx, q, sub.Name, r.beginPage())
 	if err != nil || len(ids) == 0 {
 		return err
@@ -230,34 +252,36 @@ func (r *Registrar) followTypes(ctx context.Context, q *eventsdb.Queries, sub Su
 	return q.FollowTypes(ctx, eventsdb.FollowTypesParams{Subscriber: sub.Name, Ids: ids, Patterns: sub.Patterns, Reason: Unwanted})
 }
 
-// warn names subscribers that this program has left behind, each once.
-func (r *Registrar) warn(ctx context.Context, q *eventsdb.Queries, s stored) error {
-	for _, o := range s.subscribers {
+// warnAboutLeftovers logs one warning for each registered subscriber that this program appears to
+// have dropped or replaced.
+func (r *Registrar) warnAboutLeftovers(ctx context.Context, q *eventsdb.Queries, s snapshot) error {
+	for _, other := range s.subscribers {
 		var text string
 		switch {
-		case o.Name == groups.OwnPoller && s.hasOwnPoller() && r.Hooked:
+		case other.Name == groups.OwnPoller && s.hasOwnPoller() && r.Hooked:
 			text = "own_poller_publishes: the audit and OnPublished see only the events that are still unpublished when `outbox subscriber forget own-poller` retires your poller"
-		case o.GroupName == r.Group && o.Missing:
-			text = "subscriber_missing: this program does not have it, and its events wait; if it is gone for good, run `outbox subscriber forget`"
-		case o.GroupName == "" && r.Group != "" && slices.Contains(r.Names(), groups.Stored(r.Group, o.Name)):
-			stopped, err := q.SubscriberFree(ctx, eventsdb.SubscriberFreeParams{LockKey: pgnames.SubscriberLock, Name: o.Name})
+		case other.GroupName == r.Group && other.Missing:
+			text = "subscriber_missing: this program does not have it, and its events wait; if it was removed permanently, run `outbox subscriber forget`"
+		case other.GroupName == "" && r.Group != "" && slices.Contains(r.Names(), groups.Stored(r.Group, other.Name)):
+			stopped, err := q.SubscriberFree(ctx, eventsdb.SubscriberFreeParams{LockKey: pgnames.SubscriberLock, Name: other.Name})
 			if err != nil {
 				return err
 			}
-			if !stopped { // another program has a subscriber of the same name
+			if !stopped { // Another running program has a subscriber of the same name.
 				continue
 			}
 			text = "unnamed_group_remains: events stay unpublished while it does not run; if that was this program, see \"Naming a running program\" in docs/groups.md"
 		}
-		if text != "" && !slices.Contains(r.warned, o.Name) {
-			r.warned = append(r.warned, o.Name)
-			r.Log.Warn().Str("subscriber", o.Name).Msg(text)
+		if text != "" && !slices.Contains(r.warned, other.Name) {
+			r.warned = append(r.warned, other.Name)
+			r.Log.Warn().Str("subscriber", other.Name).Msg(text)
 		}
 	}
 	return nil
 }
 
-// forgetStaleReceipts deletes a page of the receipts of events that are gone.
+// forgetStaleReceipts deletes one page of receipts whose events no longer exist. A stale receipt
+// would make a handler skip a new event that reuses the id.
 func (r *Registrar) forgetStaleReceipts(ctx context.Context, q *eventsdb.Queries) (more bool, err error) {
 	size := r.beginPage()
 	deleted, err := q.ForgetStaleReceipts(ctx, size)

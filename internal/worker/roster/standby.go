@@ -15,14 +15,14 @@ import (
 	"github.com/outbox/outbox/internal/worker/periods"
 )
 
-// StandBy records the subscriptions that the workers of the group do not serve. Whoever takes over
-// with those subscriptions delivers the events that were skipped from now on. A standby calls
-// StandBy before it reports ready, and again from time to time, because the workers can change.
+// StandBy records those of the program's subscriptions that the group's active workers do not
+// serve. A worker that later takes over with these subscriptions delivers the events that are
+// skipped from now on. A standby calls StandBy before it reports ready, and then periodically,
+// because the active workers can change.
 func (r *Registrar) StandBy(ctx context.Context, conn *pgx.Conn) error {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
-	err := r.recordSubscriptions(ctx, conn)
-	if err != nil {
+	if err := r.recordSubscriptions(ctx, conn); err != nil {
 		return fmt.Errorf("record the subscriptions of this standby: %w", err)
 	}
 	return nil
@@ -30,30 +30,32 @@ func (r *Registrar) StandBy(ctx context.Context, conn *pgx.Conn) error {
 
 func (r *Registrar) recordSubscriptions(ctx context.Context, conn *pgx.Conn) error {
 	q := eventsdb.New(pgsession.OfOwner(conn))
-	s, err := read(ctx, q, r.Group)
+	s, err := readSnapshot(ctx, q, r.Group)
 	if err != nil {
 		return err
 	}
-	r.noteEarlierPeriods(s)
-	wanted := r.requests(s)
+	r.rememberEarlierPeriods(s)
+	wanted := r.planPeriods(s)
 	if len(wanted.extend)+len(wanted.begin) == 0 {
 		return nil
 	}
+
 	from, err := r.firstOpenID(ctx, q)
 	if err != nil {
 		return err
 	}
-	err = underLock(ctx, conn, func(q *eventsdb.Queries) error {
-		s, err := read(ctx, q, r.Group)
+	err = withRosterLock(ctx, conn, func(q *eventsdb.Queries) error {
+		s, err := readSnapshot(ctx, q, r.Group)
 		if err != nil {
 			return err
 		}
-		wanted = r.requests(s)
-		return r.writeRequests(ctx, q, wanted, from)
+		wanted = r.planPeriods(s)
+		return r.writePeriods(ctx, q, wanted, from)
 	})
 	if err != nil {
 		return err
 	}
+
 	for _, period := range slices.Concat(wanted.extend, wanted.begin) {
 		r.Log.Info().Str("subscriber", period.Subscriber).Strs("types", period.Waiting()).
 			Msg("subscriptions_recorded: their events wait until a replica with these subscriptions takes over")
@@ -61,19 +63,20 @@ func (r *Registrar) recordSubscriptions(ctx context.Context, conn *pgx.Conn) err
 	return nil
 }
 
-// requests is what a standby has yet to record.
-type requests struct {
-	extend []periods.Period // stored periods, with more awaited types
-	begin  []periods.Period
+// periodChanges lists the periods that a standby still has to write.
+type periodChanges struct {
+	extend []periods.Period // existing periods with additional awaited types
+	begin  []periods.Period // new periods
 }
 
-// requests compares the program with the stored roster. It has no effects.
-func (r *Registrar) requests(s stored) requests {
-	var wanted requests
-	if r.conflict(s) != nil { // this program cannot take over
+// planPeriods returns the periods that the program needs beyond those in s. It has no side effects.
+func (r *Registrar) planPeriods(s snapshot) periodChanges {
+	var wanted periodChanges
+	if r.conflict(s) != nil { // This program can never take over.
 		return wanted
 	}
-	if r.Group == "" && len(s.subscribers) == 0 { // a worker of schema 10 registers nothing, so no subscriber is known to be new
+	// Workers of schema version 10 register nothing, so no subscriber is known to be new.
+	if r.Group == "" && len(s.subscribers) == 0 {
 		return wanted
 	}
 	for _, sub := range r.Subscribers {
@@ -84,9 +87,10 @@ func (r *Registrar) requests(s stored) requests {
 			}
 			last = period
 		}
+
 		served := []string{}
 		registered, found := s.subscriber(sub.Name)
-		if found && registered.Types == nil { // a worker of schema 15 does not register its types
+		if found && registered.Types == nil { // Workers of schema version 15 record no types.
 			continue
 		}
 		if found {
@@ -96,16 +100,19 @@ func (r *Registrar) requests(s stored) requests {
 		if len(periods.Uncovered(skipped, last.Awaited)) == 0 {
 			continue
 		}
-		next := periods.Period{Subscriber: sub.Name, Number: last.Number + 1, Served: served, Awaited: periods.Union(last.Waiting(), skipped)}
-		wanted.begin = append(wanted.begin, next)
+		wanted.begin = append(wanted.begin, periods.Period{
+			Subscriber: sub.Name,
+			Number:     last.Number + 1,
+			Served:     served,
+			Awaited:    periods.Union(last.Waiting(), skipped),
+		})
 	}
 	return wanted
 }
 
-func (r *Registrar) writeRequests(ctx context.Context, q *eventsdb.Queries, wanted requests, from int64) error {
+func (r *Registrar) writePeriods(ctx context.Context, q *eventsdb.Queries, wanted periodChanges, from int64) error {
 	for _, period := range wanted.extend {
-		err := period.Save(ctx, q)
-		if err != nil {
+		if err := period.Save(ctx, q); err != nil {
 			return err
 		}
 	}
@@ -126,19 +133,20 @@ func (r *Registrar) writeRequests(ctx context.Context, q *eventsdb.Queries, want
 	return nil
 }
 
-// periodKey identifies a period. Numbers are given again after a subscriber's periods have ended.
+// periodKey identifies a period. It includes the start time, because numbers are reused after a
+// subscriber's periods have been deleted.
 type periodKey struct {
 	subscriber string
 	number     int32
-	since      int64 // in microseconds
+	since      int64 // Unix time in microseconds
 }
 
 func keyOf(p periods.Period) periodKey {
 	return periodKey{p.Subscriber, p.Number, p.Since.UnixMicro()}
 }
 
-// noteEarlierPeriods remembers the periods that exist at this worker's first look at the roster.
-func (r *Registrar) noteEarlierPeriods(s stored) {
+// rememberEarlierPeriods records which periods exist when this worker first reads the roster.
+func (r *Registrar) rememberEarlierPeriods(s snapshot) {
 	if r.earlier != nil {
 		return
 	}
@@ -150,9 +158,10 @@ func (r *Registrar) noteEarlierPeriods(s stored) {
 	}
 }
 
-// periodsOf returns a subscriber's periods. Those that began while this worker ran also await its
-// types: an old release may have taken over, and dropped a type, while this worker reconnected.
-func (r *Registrar) periodsOf(s stored, sub Subscriber) []periods.Period {
+// periodsOf returns sub's periods, and adds sub's types to the awaited types of each period that
+// began after this worker started. While this worker was reconnecting, an old release may have
+// taken over and dropped one of those types.
+func (r *Registrar) periodsOf(s snapshot, sub Subscriber) []periods.Period {
 	list := slices.Clone(s.periods[sub.Name])
 	for i, period := range list {
 		skipped := periods.Uncovered(sub.Types, period.Served)
@@ -164,11 +173,11 @@ func (r *Registrar) periodsOf(s stored, sub Subscriber) []periods.Period {
 	return list
 }
 
-// publishersTimeout is how long a worker waits for the transactions that are publishing.
+// publishersTimeout is how long a worker waits for open publishing transactions to end.
 const publishersTimeout = time.Second
 
-// firstOpenID returns an id below which no event can be committed any more. It waits briefly for
-// the transactions that have drawn ids. If one of them stays open, that id is from an earlier time.
+// firstOpenID returns an id below which no more events can be committed. It waits briefly for the
+// transactions that have allocated ids. If one stays open, the result is an older, lower id.
 func (r *Registrar) firstOpenID(ctx context.Context, q *eventsdb.Queries) (int64, error) {
 	horizon := checkpoint.Horizon{Sequence: r.Sequence}
 	_, err := horizon.Await(ctx, q, publishersTimeout)

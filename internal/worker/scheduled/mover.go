@@ -1,6 +1,6 @@
-// Package scheduled moves events for later into the outbox when they are due. Each batch is one
-// statement, so any number of movers can work side by side, also behind a transaction pooler. Only
-// the database's clock decides what is due.
+// Package scheduled moves scheduled events into events.outbox when they are due. Each batch is one
+// statement, so any number of movers can run concurrently, even behind a transaction pooler. Only
+// the database's clock decides when an event is due.
 package scheduled
 
 import (
@@ -19,16 +19,19 @@ import (
 )
 
 const (
-	// pollInterval is how soon a mover learns of a new event. Scheduling sends no NOTIFY. After a
-	// whole second, pgxpool would ping the connection first, which is another transaction.
+	// pollInterval is how often a mover polls, since scheduling an event sends no NOTIFY. It is
+	// just under a second, because pgxpool pings a connection that has been idle for longer, and
+	// the ping would cost another transaction.
 	pollInterval = 980 * time.Millisecond
-	// leastPause lets events that are due in quick succession share a transaction.
-	leastPause = 10 * time.Millisecond
-	// batchSize is the most that events.outbox_move_due moves at once.
+	// minSleep is the shortest wait between polls. It lets events that are due in quick succession
+	// share a transaction.
+	minSleep = 10 * time.Millisecond
+	// batchSize is the maximum number of events that one call of events.outbox_move_due moves.
 	batchSize = 1000
-	// batchTimeout ends the wait on a silent connection.
+	// batchTimeout limits the wait on an unresponsive connection.
 	batchTimeout = 30 * time.Second
-	// failuresToLog leaves out a single failure, such as that of a stale connection of the pool.
+	// failuresToLog is the number of consecutive failures that triggers a warning. A single failure
+	// may just be a stale pool connection.
 	failuresToLog = 2
 )
 
@@ -45,22 +48,24 @@ type Mover struct {
 // Result is the outcome of [Mover.MoveDue].
 type Result struct {
 	Moved int
-	// Refused counts the events that events.outbox did not let in. They are tried again later.
+	// Refused counts the events that events.outbox rejected. They are retried later.
 	Refused int
-	// NextDue is when there is more to move, by the database's clock; zero: nothing is scheduled.
-	// It is now if a transaction has locked a due event, to cancel or replace it.
+	// NextDue is when the next event is due by the database's clock, or zero if none is scheduled.
+	// It is the current time if a transaction has locked a due event to cancel or replace it.
 	NextDue time.Time
 
-	pause time.Duration // until the next look
+	sleep time.Duration // the time until the next poll
 }
 
-// MoveDue moves all events that are due, and waits for those that another mover has in hand.
+// MoveDue moves all events that are due, and waits for those that another mover is moving.
 func (m *Mover) MoveDue(ctx context.Context) (Result, error) {
-	r := Result{pause: pollInterval}
+	r := Result{sleep: pollInterval}
 	for {
 		batch, err := m.moveBatch(ctx)
 		smaller := m.size.Note(err)
-		if smaller && ctx.Err() == nil && errtext.SQLState(err) != "" { // without an answer, the server may be gone
+		// Retry with a smaller batch only if the server reported the timeout. Without a response,
+		// the server may be down.
+		if smaller && ctx.Err() == nil && errtext.SQLState(err) != "" {
 			continue
 		}
 		if err != nil {
@@ -71,9 +76,10 @@ func (m *Mover) MoveDue(ctx context.Context) (Result, error) {
 		if batch.More && batch.Moved+batch.Refused > 0 {
 			continue
 		}
+
 		if batch.NextAt.Valid {
 			r.NextDue = batch.NextAt.Time.UTC()
-			r.pause = min(max(r.NextDue.Sub(batch.Now.Time), leastPause), pollInterval)
+			r.sleep = min(max(r.NextDue.Sub(batch.Now.Time), minSleep), pollInterval)
 		}
 		if batch.More {
 			r.NextDue = batch.Now.Time.UTC()
@@ -92,14 +98,17 @@ func (m *Mover) moveBatch(ctx context.Context) (eventsdb.MoveDueRow, error) {
 	if batch.Moved > 0 && m.Wake != nil {
 		m.Wake()
 	}
-	const refused = "scheduled_refused: events.outbox refuses scheduled events; `outbox scheduled list --overdue` says why"
-	if batch.Refused > 0 && !m.refusals.Lately(refused, time.Now()) {
-		m.Log.Error().Int32("events", batch.Refused).Msg(refused)
+	const refused = "scheduled_refused: events.outbox rejects scheduled events; `outbox scheduled list --overdue` says why"
+	if batch.Refused > 0 {
+		repeated := m.refusals.Lately(refused, time.Now())
+		if !repeated {
+			m.Log.Error().Int32("events", batch.Refused).Msg(refused)
+		}
 	}
 	return batch, nil
 }
 
-// Run moves events at their times until ctx ends. It asks the database only while active is true.
+// Run moves events as they become due, until ctx ends. It polls only while active returns true.
 func (m *Mover) Run(ctx context.Context, active func() bool) {
 	failures := 0
 	for wait := time.Duration(0); pause.For(ctx, wait) == nil; {
@@ -118,7 +127,7 @@ func (m *Mover) Run(ctx context.Context, active func() bool) {
 		if failures >= failuresToLog {
 			m.Log.Info().Msg("scheduled_recovered")
 		}
-		wait = r.pause
+		wait = r.sleep
 		failures = 0
 	}
 }

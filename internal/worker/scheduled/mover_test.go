@@ -21,14 +21,15 @@ import (
 
 func TestMain(m *testing.M) { pgtest.Main(m) }
 
-// schedule schedules events whose keys and data are the numbers n, at a time in SQL.
+// schedule schedules one event for each number from first to last, with that number as its key and
+// data. at is an SQL expression for the due time.
 func schedule(t *testing.T, db *pgtest.DB, first, last int, at string) {
 	t.Helper()
 	db.Exec(t, "SELECT events.schedule(n::text, "+at+", 'order', 1, 'Due', to_jsonb(n)) FROM generate_series($1::int, $2) n", first, last)
 }
 
-// holds fails unless a condition in SQL is true.
-func holds(t *testing.T, db outbox.Querier, condition string, args ...any) {
+// assertSQL fails the test unless the SQL condition is true.
+func assertSQL(t *testing.T, db outbox.Querier, condition string, args ...any) {
 	t.Helper()
 	var is bool
 	if err := db.QueryRow(t.Context(), "SELECT "+condition, args...).Scan(&is); err != nil || !is {
@@ -74,7 +75,7 @@ func TestMoversBehindPoolerKeepOrder(t *testing.T) {
 			if r, err := (&scheduled.Mover{DB: pool}).MoveDue(t.Context()); err != nil || r.NextDue.Year() != 2999 {
 				t.Errorf("%+v, %v", r, err)
 			}
-			holds(t, db.Pool, published+" = ARRAY(SELECT generate_series(1, 2500))")
+			assertSQL(t, db.Pool, published+" = ARRAY(SELECT generate_series(1, 2500))")
 		})
 	}
 	movers.Wait()
@@ -91,10 +92,10 @@ func TestIdleMoverWritesNothingAndReadsLittle(t *testing.T) {
 	}
 	schedule(t, db, 1, 500, "now() + interval '1 hour'")
 	move(t, m, 0, 0)
-	holds(t, tx, "pg_current_xact_id_if_assigned() IS NULL")
+	assertSQL(t, tx, "pg_current_xact_id_if_assigned() IS NULL")
 	schedule(t, db, 0, 0, "now() - interval '1 hour'")
 	move(t, m, 1, 0)
-	holds(t, tx, "sum(pg_stat_get_xact_tuples_returned(oid)) < 20 FROM pg_class WHERE relname LIKE 'outbox_scheduled%'")
+	assertSQL(t, tx, "sum(pg_stat_get_xact_tuples_returned(oid)) < 20 FROM pg_class WHERE relname LIKE 'outbox_scheduled%'")
 }
 
 func TestRefusedEventStopsNoOther(t *testing.T) {
@@ -116,8 +117,8 @@ func TestRefusedEventStopsNoOther(t *testing.T) {
 			var log bytes.Buffer
 			m := &scheduled.Mover{DB: db.Pool, Log: zerolog.New(&log)}
 			r := move(t, m, 119, 1)
-			holds(t, db.Pool, published+" = array_remove(ARRAY(SELECT generate_series(1, 120)), 70)")
-			holds(t, db.Pool, "last_error ~ $1 AND retry_at = $2 FROM events.outbox_scheduled", says, r.NextDue)
+			assertSQL(t, db.Pool, published+" = array_remove(ARRAY(SELECT generate_series(1, 120)), 70)")
+			assertSQL(t, db.Pool, "last_error ~ $1 AND retry_at = $2 FROM events.outbox_scheduled", says, r.NextDue)
 			if !strings.Contains(log.String(), "scheduled_refused") {
 				t.Errorf("the log has %q", &log)
 			}
@@ -134,7 +135,7 @@ func TestOpenCancelHoldsOnlyItsEvent(t *testing.T) {
 	schedule(t, db, 1, 2, "now()")
 	tx := begin(t, db)
 	m := &scheduled.Mover{DB: db.Pool}
-	holds(t, tx, "events.cancel('1')")
+	assertSQL(t, tx, "events.cancel('1')")
 	if r := move(t, m, 1, 0); r.NextDue.IsZero() {
 		t.Error("the locked event is forgotten")
 	}
@@ -142,7 +143,7 @@ func TestOpenCancelHoldsOnlyItsEvent(t *testing.T) {
 		t.Fatal(err)
 	}
 	move(t, m, 1, 0)
-	holds(t, db.Pool, "NOT events.cancel('1')")
+	assertSQL(t, db.Pool, "NOT events.cancel('1')")
 }
 
 func TestCancelRacesWithDue(t *testing.T) {
@@ -174,7 +175,7 @@ func TestCancelRacesWithDue(t *testing.T) {
 		}
 	}
 	move(t, m, 0, 0)
-	holds(t, db.Pool, published+" = $1", late)
+	assertSQL(t, db.Pool, published+" = $1", late)
 	t.Logf("%d of %d cancels came too late", len(late), races)
 	if len(late)%races == 0 {
 		t.Error("one side has won all races")
@@ -213,5 +214,5 @@ func TestRunOutlastsTableSwap(t *testing.T) {
 	logs("scheduled_stalled")
 	db.Exec(t, "CREATE TABLE events.outbox (LIKE events.old INCLUDING ALL)")
 	logs("scheduled_recovered")
-	holds(t, db.Pool, published+" = '{2}'")
+	assertSQL(t, db.Pool, published+" = '{2}'")
 }
