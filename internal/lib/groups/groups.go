@@ -1,5 +1,5 @@
-// Package groups has the names of groups and of their subscribers. A group is one worker program
-// with its replicas. The unnamed group has the empty name.
+// Package groups validates group names and builds qualified subscriber names. A group is one
+// service's worker together with its replicas. The unnamed (default) group has the empty name.
 package groups
 
 import (
@@ -10,23 +10,25 @@ import (
 	"strings"
 )
 
-// OwnPoller is the subscriber of the unnamed group that stands for the poller of an adopted table.
+// OwnPoller is the name of a placeholder subscriber in the unnamed group. It represents the poller
+// that a service already ran before Outbox adopted its table.
 const OwnPoller = "own-poller"
 
 var validName = regexp.MustCompile(`^[a-z0-9][a-z0-9_-]{0,39}$`)
 
-// CheckName returns an error for a name that no group can have.
+// CheckName returns an error if group is not a valid group name.
 func CheckName(group string) error {
 	if group == "" || validName.MatchString(group) {
 		return nil
 	}
-	if strings.ContainsAny(group, ":@=") { // it may have a password
+	if strings.ContainsAny(group, ":@=") { // Do not quote it: it may be a URL with a password.
 		return errors.New("an address is no name for a group")
 	}
 	return fmt.Errorf("%.60q is no name for a group: use up to 40 of a-z, 0-9, _ and -, and begin with a letter or digit", group)
 }
 
-// Stored returns the name by which the database and operators know a subscriber of a group.
+// Stored returns a subscriber's name as the database stores it and operators see it. In a named
+// group that is "group/subscriber".
 func Stored(group, subscriber string) string {
 	if group == "" || subscriber == "" {
 		return subscriber
@@ -36,12 +38,12 @@ func Stored(group, subscriber string) string {
 
 type key struct{}
 
-// With returns the context for the handlers of a group.
+// With returns a context that carries the group's name to its handlers.
 func With(ctx context.Context, group string) context.Context {
 	return context.WithValue(ctx, key{}, group)
 }
 
-// From returns the group of the handler that ctx comes from.
+// From returns the group name that [With] stored in ctx, or "".
 func From(ctx context.Context) string {
 	group, _ := ctx.Value(key{}).(string)
 	return group

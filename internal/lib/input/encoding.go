@@ -11,31 +11,32 @@ import (
 	"unicode/utf8"
 )
 
-// encoding is the encoding that the first bytes of a text show.
+// encoding is the text encoding detected from the first bytes of an input.
 type encoding struct {
-	mark  int              // the length of the byte order mark
-	utf16 binary.ByteOrder // nil: the bytes stay as they are
+	bomLen int              // the length of the byte order mark
+	utf16  binary.ByteOrder // nil unless the text is UTF-16
 }
 
-// startBytes is how many bytes encodingOf needs.
-const startBytes = 4
+// sniffLen is the number of bytes that detectEncoding needs.
+const sniffLen = 4
 
-func encodingOf(start []byte) (encoding, error) {
-	has := func(prefix string) bool { return bytes.HasPrefix(start, []byte(prefix)) }
-	// Without a mark, the zero bytes of two ASCII characters show UTF-16 (RFC 4627, section 3).
+func detectEncoding(start []byte) (encoding, error) {
+	hasPrefix := func(prefix string) bool { return bytes.HasPrefix(start, []byte(prefix)) }
+	// Without a byte order mark, two ASCII characters reveal UTF-16 by their alternating zero bytes
+	// (RFC 4627, section 3).
 	zeros := func(at, other int) bool {
-		return len(start) >= startBytes && start[at]|start[at+2] == 0 && start[other] != 0 && start[other+2] != 0
+		return len(start) >= sniffLen && start[at]|start[at+2] == 0 && start[other] != 0 && start[other+2] != 0
 	}
 	switch {
-	case has("\xef\xbb\xbf"):
-		return encoding{mark: 3}, nil
-	case has("\xff\xfe\x00\x00"), has("\x00\x00\xfe\xff"):
+	case hasPrefix("\xef\xbb\xbf"):
+		return encoding{bomLen: 3}, nil
+	case hasPrefix("\xff\xfe\x00\x00"), hasPrefix("\x00\x00\xfe\xff"):
 		return encoding{}, errors.New("the text is UTF-32: save it as UTF-8")
-	case has("\x1f\x8b\x08"):
+	case hasPrefix("\x1f\x8b\x08"):
 		return encoding{}, errors.New("the text is compressed with gzip: unpack it first")
-	case has("\xff\xfe"):
+	case hasPrefix("\xff\xfe"):
 		return encoding{2, binary.LittleEndian}, nil
-	case has("\xfe\xff"):
+	case hasPrefix("\xfe\xff"):
 		return encoding{2, binary.BigEndian}, nil
 	case zeros(1, 0):
 		return encoding{0, binary.LittleEndian}, nil
@@ -45,49 +46,49 @@ func encodingOf(start []byte) (encoding, error) {
 	return encoding{}, nil
 }
 
-// IsUTF16 reports whether [Decode] converts a text with this start.
+// IsUTF16 reports whether [Decode] treats a text that begins with start as UTF-16.
 func IsUTF16(start []byte) bool {
-	e, _ := encodingOf(start)
+	e, _ := detectEncoding(start)
 	return e.utf16 != nil
 }
 
 // Decode drops a byte order mark, and converts UTF-16 to UTF-8. It does not copy other text.
 func Decode(text []byte) ([]byte, error) {
-	e, err := encodingOf(text)
+	e, err := detectEncoding(text)
 	if err != nil {
 		return nil, err
 	}
-	text = text[e.mark:]
+	text = text[e.bomLen:]
 	if e.utf16 == nil {
 		return text, nil
 	}
-	text, err = io.ReadAll(&utf16Reader{from: bufio.NewReader(bytes.NewReader(text)), order: e.utf16})
+	text, err = io.ReadAll(&utf16Reader{src: bufio.NewReader(bytes.NewReader(text)), order: e.utf16})
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", place(text, len(text)), err)
+		return nil, fmt.Errorf("%s: %w", position(text, len(text)), err)
 	}
 	return text, nil
 }
 
-// decoding is [Decode] for a stream.
-func decoding(r io.Reader) (*bufio.Reader, error) {
+// newDecodingReader is the streaming form of [Decode].
+func newDecodingReader(r io.Reader) (*bufio.Reader, error) {
 	const buffer = 64 << 10
-	from := bufio.NewReaderSize(r, buffer)
-	start, err := from.Peek(startBytes)
+	src := bufio.NewReaderSize(r, buffer)
+	start, err := src.Peek(sniffLen)
 	if err != nil && err != io.EOF {
 		return nil, err
 	}
-	e, err := encodingOf(start)
-	_, _ = from.Discard(e.mark) // the mark is in the buffer
+	e, err := detectEncoding(start)
+	_, _ = src.Discard(e.bomLen) // This cannot fail, because the bytes are buffered.
 	if e.utf16 != nil {
-		from = bufio.NewReaderSize(&utf16Reader{from: from, order: e.utf16}, buffer)
+		src = bufio.NewReaderSize(&utf16Reader{src: src, order: e.utf16}, buffer)
 	}
-	return from, err
+	return src, err
 }
 
-// utf16Reader converts UTF-16 to UTF-8. The decoder of golang.org/x/text cannot report a broken
-// character: it writes U+FFFD.
+// utf16Reader converts UTF-16 to UTF-8, and returns an error for invalid input. The decoder in
+// golang.org/x/text would silently substitute U+FFFD.
 type utf16Reader struct {
-	from  *bufio.Reader
+	src   *bufio.Reader
 	order binary.ByteOrder
 	ready bytes.Buffer
 	err   error
@@ -95,11 +96,11 @@ type utf16Reader struct {
 
 var errHalfCharacter = errors.New("the text is UTF-16 and has half of a character")
 
-// Read waits for one character at most, so a line from a pipe is passed on at once.
+// Read blocks for at most one character, so that a line from a pipe is passed on immediately.
 func (u *utf16Reader) Read(p []byte) (int, error) {
-	for u.err == nil && u.ready.Len() < len(p) && (u.ready.Len() == 0 || u.from.Buffered() >= 4) {
+	for u.err == nil && u.ready.Len() < len(p) && (u.ready.Len() == 0 || u.src.Buffered() >= 4) {
 		var r rune
-		r, u.err = u.character()
+		r, u.err = u.readRune()
 		if u.err == nil {
 			u.ready.WriteRune(r)
 		}
@@ -110,12 +111,12 @@ func (u *utf16Reader) Read(p []byte) (int, error) {
 	return u.ready.Read(p)
 }
 
-func (u *utf16Reader) character() (rune, error) {
-	first, err := u.unit()
+func (u *utf16Reader) readRune() (rune, error) {
+	first, err := u.readCodeUnit()
 	if !utf16.IsSurrogate(first) {
 		return first, err
 	}
-	second, err := u.unit()
+	second, err := u.readCodeUnit()
 	if err != nil && err != io.EOF {
 		return 0, err
 	}
@@ -125,8 +126,8 @@ func (u *utf16Reader) character() (rune, error) {
 	return 0, errHalfCharacter
 }
 
-func (u *utf16Reader) unit() (rune, error) {
-	pair, err := u.from.Peek(2)
+func (u *utf16Reader) readCodeUnit() (rune, error) {
+	pair, err := u.src.Peek(2)
 	if len(pair) == 1 && err == io.EOF {
 		err = errHalfCharacter
 	}
@@ -134,11 +135,11 @@ func (u *utf16Reader) unit() (rune, error) {
 		return 0, err
 	}
 	unit := rune(u.order.Uint16(pair))
-	_, err = u.from.Discard(2)
+	_, err = u.src.Discard(2)
 	return unit, err
 }
 
-// CheckUTF8 returns an error with the place of the first byte that is not UTF-8.
+// CheckUTF8 returns an error with the position of the first byte that is not valid UTF-8.
 func CheckUTF8(text []byte) error {
 	if utf8.Valid(text) {
 		return nil
@@ -146,14 +147,14 @@ func CheckUTF8(text []byte) error {
 	for at := 0; ; {
 		r, n := utf8.DecodeRune(text[at:])
 		if r == utf8.RuneError && n == 1 {
-			return fmt.Errorf("the text is not valid UTF-8 %s: save it as UTF-8", place(text, at))
+			return fmt.Errorf("the text is not valid UTF-8 %s: save it as UTF-8", position(text, at))
 		}
 		at += n
 	}
 }
 
-// place says where text[at] is: by line and column, or by byte in a text of one line.
-func place(text []byte, at int) string {
+// position describes the offset at by line and column, or by byte number if text is a single line.
+func position(text []byte, at int) string {
 	if bytes.IndexByte(bytes.TrimRight(text, "\n"), '\n') < 0 {
 		return fmt.Sprintf("at byte %d", at+1)
 	}

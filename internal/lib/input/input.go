@@ -1,8 +1,9 @@
-// Package input reads files and bodies in the forms in which editors, shells and Windows save them.
+// Package input reads text from files and request bodies, in the encodings that editors, shells and
+// Windows produce.
 //
-// The package drops byte order marks, converts UTF-16, knows every line end, and limits the size.
-// It never replaces a byte that is not UTF-8: [CheckUTF8] finds one. Files can be secret, so only
-// the errors about JSON quote a character.
+// It drops byte order marks, converts UTF-16, accepts LF, CRLF and CR line endings, and limits the
+// size. It never replaces invalid UTF-8; use [CheckUTF8] to detect that. Files can hold secrets, so
+// errors quote no content, except that JSON errors quote one character.
 package input
 
 import (
@@ -13,11 +14,11 @@ import (
 	"unicode"
 )
 
-// MaxSetting is the limit, in bytes, of a file with secrets, passwords or certificates. A system's
-// bundle of certificates has about 200 kB.
+// MaxSetting is the maximum size in bytes of a file with secrets, passwords or certificates. For
+// comparison, a system's CA bundle is about 200 kB.
 const MaxSetting = 4 << 20
 
-// ReadFile is [Read] for a file. Only an *fs.PathError has the file's name.
+// ReadFile applies [Read] to a file. Only an error of type *fs.PathError includes the file's name.
 func ReadFile(name string, limit int) ([]byte, error) {
 	f, err := os.Open(name)
 	if err != nil {
@@ -27,15 +28,15 @@ func ReadFile(name string, limit int) ([]byte, error) {
 	return Read(f, limit)
 }
 
-// Read returns the text of r as [Decode] does, with "\n" for each line end. It refuses more than
-// limit bytes.
+// Read reads r, applies [Decode], and normalises line endings to "\n". It returns an error if r has
+// more than limit bytes.
 func Read(r io.Reader, limit int) ([]byte, error) {
 	text, err := io.ReadAll(io.LimitReader(r, int64(limit)+1))
 	if err != nil {
 		return nil, err
 	}
 	if len(text) > limit {
-		return nil, fmt.Errorf("the file is larger than the limit of %s", size(limit))
+		return nil, fmt.Errorf("the file is larger than the limit of %s", formatSize(limit))
 	}
 	text, err = Decode(text)
 	if bytes.IndexByte(text, '\r') < 0 {
@@ -45,8 +46,8 @@ func Read(r io.Reader, limit int) ([]byte, error) {
 	return bytes.ReplaceAll(text, []byte("\r"), []byte("\n")), nil
 }
 
-// ReadSetting returns a file with secrets, passwords or certificates, without blank lines and
-// without white space around each line.
+// ReadSetting reads a file with secrets, passwords or certificates. It trims each line and drops
+// blank lines.
 func ReadSetting(name string) ([]byte, error) {
 	text, err := ReadFile(name, MaxSetting)
 	tidy := make([]byte, 0, len(text)+1)
@@ -59,13 +60,13 @@ func ReadSetting(name string) ([]byte, error) {
 	return Trim(tidy), err
 }
 
-// Trim removes white space around a text. That includes the byte order marks of joined files, and
-// the zero-width spaces of text from a web page.
+// Trim removes leading and trailing white space. It also removes the byte order marks left by
+// concatenating files, and the zero-width spaces of text copied from a web page.
 func Trim(text []byte) []byte {
 	return bytes.TrimFunc(text, func(r rune) bool { return unicode.IsSpace(r) || r == '\ufeff' || r == '\u200b' })
 }
 
-func size(n int) string {
+func formatSize(n int) string {
 	if n >= 1<<20 {
 		return fmt.Sprintf("%d MiB", n>>20)
 	}

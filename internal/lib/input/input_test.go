@@ -33,7 +33,7 @@ func TestEveryFormGivesTheSameText(t *testing.T) {
 	}
 }
 
-// numbered returns all that JSONLines finds.
+// numbered formats the lines and errors that JSONLines yields as one string.
 func numbered(r io.Reader) (all string) {
 	for line, err := range JSONLines(r, 20) {
 		if err != nil {
@@ -111,12 +111,12 @@ func FuzzInput(f *testing.F) {
 		if err := CheckJSON(text); (err == nil) != (json.Valid(text) && utf8.Valid(text)) {
 			t.Errorf("CheckJSON = %v", err)
 		}
-		e, _ := encodingOf(text)
+		e, _ := detectEncoding(text)
 		decoded, err := Decode(text)
 		if order, ok := e.utf16.(binary.AppendByteOrder); ok {
 			decoded = []byte(saved.UTF16(string(decoded), order))
 		}
-		if err == nil && !bytes.Equal(decoded, text[e.mark:]) {
+		if err == nil && !bytes.Equal(decoded, text[e.bomLen:]) {
 			t.Errorf("Decode has changed the text to %q", decoded)
 		}
 	})

@@ -6,10 +6,10 @@ import (
 	"fmt"
 )
 
-// MaxDepth is how deep encoding/json reads.
+// MaxDepth is the maximum nesting depth that encoding/json accepts.
 const MaxDepth = 10_000
 
-// CheckJSON says why and where a text is not JSON in UTF-8.
+// CheckJSON returns an error with the reason and position if text is not valid UTF-8 JSON.
 func CheckJSON(text []byte) error {
 	if err := CheckUTF8(text); err != nil || json.Valid(text) {
 		return err
@@ -23,28 +23,28 @@ func CheckJSON(text []byte) error {
 	if err := CheckDepth(text[:min(at+2, len(text))], MaxDepth); err != nil {
 		return err
 	}
-	return fmt.Errorf("%s: %w", place(text, at), err)
+	return fmt.Errorf("%s: %w", position(text, at), err)
 }
 
-// CheckDepth refuses JSON with more than limit objects and arrays inside each other.
+// CheckDepth returns an error if objects and arrays are nested more than limit levels deep.
 func CheckDepth(text []byte, limit int) error {
 	var value nesting
 	for at, c := range text {
-		value.take(c)
+		value.feed(c)
 		if value.depth > limit {
-			return fmt.Errorf("%s: the JSON is nested deeper than the limit of %d levels", place(text, at), limit)
+			return fmt.Errorf("%s: the JSON is nested deeper than the limit of %d levels", position(text, at), limit)
 		}
 	}
 	return nil
 }
 
-// nesting follows the brackets of JSON, byte by byte.
+// nesting tracks the nesting depth of JSON text byte by byte, and ignores brackets in strings.
 type nesting struct {
 	depth           int
 	quoted, escaped bool
 }
 
-func (n *nesting) take(c byte) {
+func (n *nesting) feed(c byte) {
 	switch {
 	case n.escaped:
 		n.escaped = false

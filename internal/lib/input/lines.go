@@ -8,85 +8,92 @@ import (
 	"iter"
 )
 
-// Line is a line that is not blank, without white space around it.
+// Line is a non-blank line, with surrounding white space removed.
 type Line struct {
-	Number int // from 1; blank lines count
+	Number int // the 1-based line number, counting blank lines
 	Text   []byte
 }
 
-// JSONLines returns the lines of a stream that has a JSON value in each. A line has at most limit
-// bytes. An error names its line, and ends the sequence.
+// JSONLines iterates over the lines of a JSON Lines stream. A line may have at most limit bytes. An
+// error includes the line number, and ends the iteration.
 func JSONLines(r io.Reader, limit int) iter.Seq2[Line, error] {
 	return func(yield func(Line, error) bool) {
-		from, err := decoding(r)
+		src, err := newDecodingReader(r)
 		if err != nil {
 			yield(Line{}, err)
 			return
 		}
-		lines := lineReader{from: from, limit: limit}
+		lines := lineReader{src: src, limit: limit}
 		for err == nil {
 			var text []byte
 			text, err = lines.next()
 			if err != nil && err != io.EOF {
 				yield(Line{}, fmt.Errorf("line %d: %w", lines.number, err))
-			} else if text = Trim(text); len(text) > 0 && !yield(Line{lines.number, text}, nil) {
+				return
+			}
+			text = Trim(text)
+			if len(text) == 0 {
+				continue
+			}
+			if !yield(Line{Number: lines.number, Text: text}, nil) {
 				return
 			}
 		}
 	}
 }
 
-// lineReader cuts a stream at each LF, and at each CR outside of a JSON value. A script that wraps
-// the lines of a Windows file leaves a CR inside the value.
+// lineReader splits a stream at each LF, and at each CR outside a JSON object or array. A CR inside
+// one does not end the line, because a script that wraps each line of a Windows file leaves it
+// there.
 type lineReader struct {
-	from    *bufio.Reader
+	src     *bufio.Reader
 	limit   int
-	number  int // of the last line
-	afterCR bool
+	number  int  // the number of the most recent line
+	afterCR bool // true if that line ended with CR
 }
 
-// next returns the last line with io.EOF.
+// next returns the next line. It returns the final line together with io.EOF.
 func (l *lineReader) next() ([]byte, error) {
 	l.number++
-	if err := l.finishEnd(); err != nil {
+	if err := l.skipLineEnding(); err != nil {
 		return nil, err
 	}
-	var parts [][]byte // one growing slice would take several times the limit
+	var parts [][]byte // One growing slice would allocate several times the limit.
 	var value nesting
 	for length := 0; ; {
-		if _, err := l.from.Peek(1); err == io.EOF {
+		if _, err := l.src.Peek(1); err == io.EOF {
 			return bytes.Join(parts, nil), err
 		} else if err != nil {
 			return nil, err
 		}
-		part, _ := l.from.Peek(l.from.Buffered())
+		part, _ := l.src.Peek(l.src.Buffered())
 		end := lineEnd(part, &value)
 		length += end
 		if length > l.limit {
-			return nil, fmt.Errorf("is longer than the limit of %s", size(l.limit))
+			return nil, fmt.Errorf("is longer than the limit of %s", formatSize(l.limit))
 		}
 		if end < len(part) {
 			l.afterCR = part[end] == '\r'
 			line := bytes.Join(append(parts, part[:end]), nil)
-			_, err := l.from.Discard(end + 1)
+			_, err := l.src.Discard(end + 1)
 			return line, err
 		}
 		parts = append(parts, bytes.Clone(part))
-		_, _ = l.from.Discard(end) // the part is in the buffer
+		_, _ = l.src.Discard(end) // This cannot fail, because the bytes are buffered.
 	}
 }
 
-// finishEnd reads the rest of a line end that began with CR. Any number of CRs before an LF are one
-// line end, so the numbers are those of `tail -n`.
-func (l *lineReader) finishEnd() error {
+// skipLineEnding consumes the rest of a line ending that began with CR. Any number of CRs before an
+// LF count as one line ending, so that line numbers match those of `tail -n`.
+func (l *lineReader) skipLineEnding() error {
 	for blank := 0; l.afterCR; blank++ {
-		c, err := l.from.ReadByte()
+		c, err := l.src.ReadByte()
 		if err != nil || c == '\n' {
 			return err
 		}
 		if c != '\r' {
 			l.number += blank
-			return l.from.UnreadByte()
+			return l.src.UnreadByte()
 		}
 	}
 	return nil
@@ -98,7 +105,7 @@ func lineEnd(part []byte, value *nesting) int {
 		if c == '\n' || c == '\r' && value.depth <= 0 {
 			return i
 		}
-		value.take(c)
+		value.feed(c)
 	}
 	return len(part)
 }

@@ -5,8 +5,9 @@ import (
 	"time"
 )
 
-// Exactly is more exact than time.Sleep, which waits in whole milliseconds if the process is idle.
+// Exactly sleeps for d more precisely than time.Sleep, which rounds to whole milliseconds if the
+// process is idle.
 func Exactly(d time.Duration) {
 	span := syscall.NsecToTimespec(int64(d))
-	_ = syscall.Nanosleep(&span, nil) // an early end is early by a moment
+	_ = syscall.Nanosleep(&span, nil) // An interrupted sleep only ends slightly early.
 }

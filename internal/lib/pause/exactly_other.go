@@ -4,5 +4,5 @@ package pause
 
 import "time"
 
-// Exactly is time.Sleep.
+// Exactly sleeps for d. Only the Linux version is more precise than time.Sleep.
 func Exactly(d time.Duration) { time.Sleep(d) }

@@ -1,4 +1,4 @@
-// Package pause waits between two steps of work that can be stopped.
+// Package pause provides sleeps and wake-up signals for background loops.
 package pause
 
 import (
@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// For waits for d, or until ctx ends, which is an error.
+// For sleeps for d. If ctx ends first, it returns the context's error.
 func For(ctx context.Context, d time.Duration) error {
 	select {
 	case <-ctx.Done():
@@ -16,7 +16,8 @@ func For(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// Signal wakes whoever waits on c, now or later, if c has room for one value. It never blocks.
+// Signal sends a wake-up on c without blocking. c should have a buffer of one, so that the signal
+// also reaches a receiver that is not waiting yet.
 func Signal(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:

@@ -1,5 +1,5 @@
-// Package redact keeps the secrets of addresses out of logs and errors. Every part of an HTTP
-// address but scheme and host can be one: many services put a token into the path.
+// Package redact keeps the secrets in URLs out of logs and errors. It treats every part of an HTTP
+// URL except the scheme and host as secret, because many services put a token in the path.
 package redact
 
 import (
@@ -10,13 +10,13 @@ import (
 	"strings"
 )
 
-// Mark stands in place of a secret. It is ASCII, as an application_name must be.
+// Mark replaces a secret. It is ASCII, so that it is valid in an application_name.
 const Mark = "..."
 
-// URL returns the scheme and host of an address. [Mark] follows if there is a path.
+// URL returns the scheme and host of u, followed by [Mark] if u has a path.
 func URL(u *url.URL) string {
 	switch {
-	case u.Host == "" || doubtfulHost(u):
+	case u.Host == "" || hostMayBeSecret(u):
 		return u.Scheme + "://" + Mark
 	case u.Path == "" || u.Path == "/":
 		return u.Scheme + "://" + u.Host + u.Path
@@ -24,14 +24,14 @@ func URL(u *url.URL) string {
 	return u.Scheme + "://" + u.Host + "/" + Mark
 }
 
-// doubtfulHost reports whether the host may be a user and the beginning of a password, as in
-// https://ann:12/34@example.com.
-func doubtfulHost(u *url.URL) bool { return strings.Contains(u.EscapedPath(), "@") }
+// hostMayBeSecret reports whether the parsed host may really be a user name and the start of a
+// password, as in https://ann:12/34@example.com.
+func hostMayBeSecret(u *url.URL) bool { return strings.Contains(u.EscapedPath(), "@") }
 
-// httpAddress leaves out the punctuation after an address.
+// httpAddress matches an HTTP or HTTPS URL, without trailing punctuation.
 var httpAddress = regexp.MustCompile(`(?i)https?://[^\s"]*[^\s",:;)]`)
 
-// Addresses applies [URL] to each http or https address in a text.
+// Addresses applies [URL] to each HTTP or HTTPS URL in text.
 func Addresses(text string) string {
 	return httpAddress.ReplaceAllStringFunc(text, func(address string) string {
 		u, err := url.Parse(address)
@@ -44,10 +44,11 @@ func Addresses(text string) string {
 }
 
 var (
-	// secondAddress matches a list of addresses, but not an address that has one as its argument.
+	// secondAddress matches the text before a second "://" in a list of URLs. It does not match if
+	// the second URL is only a parameter of the first.
 	secondAddress = regexp.MustCompile(`[,;]([\pL\pN._-]+=)?[A-Za-z]+$`)
-	// cutPassword matches a password that ends the host early, by "/", "?" or "#".
-	cutPassword = regexp.MustCompile(`^[^/?#]*(:/.*|#.*|\?[^=]*)@`)
+	// unescapedPassword matches a password whose "/", "?" or "#" ends the URL's authority early.
+	unescapedPassword = regexp.MustCompile(`^[^/?#]*(:/.*|#.*|\?[^=]*)@`)
 )
 
 // CheckAddress returns an error for mistakes that net/url accepts, and that would send a secret to
@@ -57,7 +58,7 @@ func CheckAddress(address string) error {
 	if first, _, more := strings.Cut(rest, "://"); more && secondAddress.MatchString(first) {
 		return errors.New("two addresses are joined by a comma or semicolon: give each by itself")
 	}
-	if cutPassword.MatchString(rest) {
+	if unescapedPassword.MatchString(rest) {
 		return errors.New("the address has an @ after its host: percent-encode special characters in user and password")
 	}
 	return nil
@@ -66,8 +67,8 @@ func CheckAddress(address string) error {
 // plainPath matches a name such as /run/secrets/kafka.
 var plainPath = regexp.MustCompile(`^\.{0,2}/[a-z0-9/._-]*$`)
 
-// FileError returns why a file cannot be read. It leaves out a name that does not look like a path:
-// somebody may have given the secret itself.
+// FileError removes the file name from err unless the name looks like a path. The user may have
+// given the secret itself instead of the name of its file.
 func FileError(err error) error {
 	if failed, ok := errors.AsType[*fs.PathError](err); ok && !plainPath.MatchString(failed.Path) {
 		return failed.Err

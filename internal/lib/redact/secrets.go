@@ -8,41 +8,42 @@ import (
 	"strings"
 )
 
-// Secrets are texts to take out of the words of a server or a library. A page for 404, for example,
-// often repeats the path.
+// Secrets is a list of strings to remove from the messages of a server or library. For example, a
+// 404 page often repeats the request's path.
 type Secrets []string
 
-// shortest is the length of the shortest secret. Shorter texts occur by chance.
-const shortest = 4
+// minSecretLen is the minimum length of a secret. Shorter strings would match by chance.
+const minSecretLen = 4
 
 var (
-	// piece is a part of a secret that no escaping for URLs, JSON or HTML changes.
-	piece = regexp.MustCompile(`[\w-]+`)
-	// word is a piece such as "events", which a message needs for itself.
-	word = regexp.MustCompile(`^[A-Za-z][a-z]{0,7}$`)
+	// fragment matches a part of a secret that URL, JSON and HTML escaping all leave unchanged.
+	fragment = regexp.MustCompile(`[\w-]+`)
+	// ordinaryWord matches a fragment such as "events", which is too common in messages to hide.
+	ordinaryWord = regexp.MustCompile(`^[A-Za-z][a-z]{0,7}$`)
 )
 
-// Of returns the secrets of an address.
+// Of returns the parts of u that may be secret.
 func Of(u *url.URL) Secrets {
 	password, _ := u.User.Password()
 	s := Secrets{}.With(u.User.Username(), password, u.Path, u.EscapedPath(), u.RawQuery, u.Fragment)
 	for _, values := range u.Query() {
 		s = s.With(values...)
 	}
-	if doubtfulHost(u) {
+	if hostMayBeSecret(u) {
 		s = s.With(u.Host, u.Hostname())
 	}
 	return s
 }
 
-// With returns s with further secrets, and with their pieces. It does not change s.
+// With returns a copy of s that also contains secrets and their fragments.
 func (s Secrets) With(secrets ...string) Secrets {
 	all := slices.Concat(s, secrets)
 	for _, secret := range secrets {
-		all = append(all, slices.DeleteFunc(piece.FindAllString(secret, -1), word.MatchString)...)
+		all = append(all, slices.DeleteFunc(fragment.FindAllString(secret, -1), ordinaryWord.MatchString)...)
 	}
-	all = slices.DeleteFunc(all, func(secret string) bool { return len(secret) < shortest })
-	slices.SortFunc(all, func(a, b string) int { return cmp.Compare(len(b), len(a)) }) // the whole before its pieces
+	all = slices.DeleteFunc(all, func(secret string) bool { return len(secret) < minSecretLen })
+	// Sort the longest first, so that Hide replaces a whole secret before its fragments.
+	slices.SortFunc(all, func(a, b string) int { return cmp.Compare(len(b), len(a)) })
 	return all
 }
 
@@ -54,7 +55,7 @@ func (s Secrets) Hide(text string) string {
 	return text
 }
 
-// HideError returns err with a text that has no secrets, of s or of any HTTP address.
+// HideError wraps err so that its message hides both s and the secret parts of any HTTP URL.
 func (s Secrets) HideError(err error) error {
 	if err == nil {
 		return nil

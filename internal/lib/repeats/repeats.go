@@ -1,4 +1,4 @@
-// Package repeats keeps a log from filling up with the same lines.
+// Package repeats suppresses repeated log messages.
 package repeats
 
 import (
@@ -7,28 +7,29 @@ import (
 )
 
 const (
-	// again is how long a log leaves out what it has had.
-	again = time.Minute
-	// most bounds what is remembered, since a text can name an event.
-	most = 100
+	// window is how long a message is suppressed after it was logged.
+	window = time.Minute
+	// maxEntries limits the memory use, because messages that name an event are all different.
+	maxEntries = 100
 )
 
-// Log remembers what a log has had. Its zero value is ready, and safe for concurrent use.
+// Log remembers recently logged messages. The zero value is ready, and safe for concurrent use.
 type Log struct {
-	mu sync.Mutex
-	at map[string]time.Time // by text
+	mu       sync.Mutex
+	loggedAt map[string]time.Time
 }
 
-// Lately reports whether the log has had the text lately. If not, it has now.
+// Lately reports whether text was logged within the last minute. If not, it records text as logged
+// at now, and the caller should log it.
 func (l *Log) Lately(text string, now time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if at, had := l.at[text]; had && now.Sub(at) < again {
+	if at, found := l.loggedAt[text]; found && now.Sub(at) < window {
 		return true
 	}
-	if l.at == nil || len(l.at) >= most {
-		l.at = make(map[string]time.Time)
+	if l.loggedAt == nil || len(l.loggedAt) >= maxEntries {
+		l.loggedAt = make(map[string]time.Time)
 	}
-	l.at[text] = now
+	l.loggedAt[text] = now
 	return false
 }

@@ -9,13 +9,13 @@ import (
 	"github.com/outbox/outbox/internal/lib/signature"
 )
 
-// Keys are the secrets that sign webhooks: fixed ones, and those of files.
+// Keys combines fixed webhook signing secrets with secrets that are reloaded from files.
 type Keys struct {
 	fixed signature.Keys
 	files []*File[signature.Keys]
 }
 
-// OpenKeys returns the keys, or everything that is wrong with the secrets and the files.
+// OpenKeys parses secrets and opens files. The error joins all problems that it finds.
 func OpenKeys(secrets, files []string, log zerolog.Logger) (k Keys, err error) {
 	k.fixed, err = signature.Parse(secrets)
 	for _, name := range files {
@@ -26,7 +26,8 @@ func OpenKeys(secrets, files []string, log zerolog.Logger) (k Keys, err error) {
 	return k, err
 }
 
-// parseKeys refuses an empty file: a sink would not sign, and an inbox would take every request.
+// parseKeys rejects an empty file. Without keys, a sink would stop signing and an inbox would
+// accept every request.
 func parseKeys(text string) (signature.Keys, error) {
 	if text == "" {
 		return nil, errors.New("the file holds no secret")
@@ -34,7 +35,7 @@ func parseKeys(text string) (signature.Keys, error) {
 	return signature.Parse([]string{text})
 }
 
-// Now returns the keys that are valid now.
+// Now rereads the files, and returns all current keys.
 func (k Keys) Now() signature.Keys {
 	keys := slices.Clip(k.fixed)
 	for _, file := range k.files {

@@ -1,4 +1,4 @@
-// Package secretfile reads files that hold a secret, and follows their changes.
+// Package secretfile reads secrets from files, and picks up changes without a restart.
 package secretfile
 
 import (
@@ -17,13 +17,13 @@ func Read(name string) (string, error) {
 	return string(text), err
 }
 
-// Regular reports whether a file can be read more than once, unlike a pipe.
+// Regular reports whether name is a regular file. Unlike a pipe, it can be read more than once.
 func Regular(name string) bool {
 	info, err := os.Stat(name)
 	return err == nil && info.Mode().IsRegular()
 }
 
-// File is the value in a file that can change. It is safe for concurrent use.
+// File holds the parsed content of a file that may change. It is safe for concurrent use.
 type File[T any] struct {
 	name    string
 	regular bool
@@ -31,8 +31,8 @@ type File[T any] struct {
 	log     zerolog.Logger
 
 	mu     sync.Mutex
-	value  T // the last valid one
-	broken bool
+	value  T    // the last valid value
+	broken bool // true if the last read failed
 }
 
 // Open reads a file for the first time. The errors of parse must not quote the text.
@@ -41,8 +41,9 @@ func Open[T any](name string, parse func(text string) (T, error), log zerolog.Lo
 	return f, f.read()
 }
 
-// Value reads the file again: its time of change is too coarse to show each change. While the file
-// is missing or invalid, the last valid value stays, and the log says so once.
+// Value returns the current value. It rereads a regular file on every call, because modification
+// times are too coarse to show every change. While the file is missing or invalid, Value returns
+// the last valid value, and logs one warning.
 func (f *File[T]) Value() T {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -1,4 +1,4 @@
-// Package signature signs and verifies HTTP requests by Standard Webhooks
+// Package signature signs and verifies HTTP requests according to Standard Webhooks
 // (https://www.standardwebhooks.com).
 package signature
 
@@ -17,11 +17,11 @@ const secretPrefix = "whsec_"
 
 var errSecret = errors.New(`a webhook secret must be "whsec_" followed by the key in base64 (standard alphabet, with padding)`)
 
-// Keys are the secrets that a sender and a receiver share. Several let them change one after the
-// other.
+// Keys are the secrets that a sender and a receiver share. Having several allows key rotation, in
+// which one side changes before the other.
 type Keys []*standardwebhooks.Webhook
 
-// Parse reads secrets. One string can hold several, separated by white space.
+// Parse decodes secrets. Each string may hold several, separated by white space.
 func Parse(secrets []string) (Keys, error) {
 	var k Keys
 	for _, secret := range strings.Fields(strings.Join(secrets, " ")) {
@@ -38,8 +38,8 @@ func Parse(secrets []string) (Keys, error) {
 	return k, nil
 }
 
-// Sign sets the headers of a request, with a signature by each key. Without keys it does nothing.
-// The time is that of the attempt, because receivers refuse old ones.
+// Sign sets the signature headers, with one signature per key. Without keys it does nothing. at
+// must be the time of this attempt, because receivers reject old timestamps.
 func (k Keys) Sign(header http.Header, id string, at time.Time, body []byte) error {
 	if len(k) == 0 {
 		return nil

@@ -1,4 +1,4 @@
-// Package spans has what the spans of publishing and of delivering share.
+// Package spans contains the OpenTelemetry code that publishing and delivery share.
 package spans
 
 import (
@@ -17,10 +17,10 @@ import (
 // Scope is the instrumentation scope of all spans.
 const Scope = "github.com/outbox/outbox"
 
-// System is messaging.system. The conventions allow a name of one's own.
+// System is the messaging.system attribute. The semantic conventions allow a custom value.
 var System = semconv.MessagingSystemKey.String("outbox")
 
-// Attributes that the conventions have no name for.
+// These attributes have no equivalent in the semantic conventions.
 const (
 	EventID       = attribute.Key("outbox.event_id") // the row's id
 	AggregateType = attribute.Key("outbox.aggregate_type")
@@ -46,12 +46,12 @@ type batchKey struct{}
 // WithBatch returns a context whose span covers a whole batch.
 func WithBatch(ctx context.Context) context.Context { return context.WithValue(ctx, batchKey{}, true) }
 
-// InBatch reports whether the context's span covers a whole batch. Such a span is no single
-// message's parent.
+// InBatch reports whether the context's span covers a whole batch. Such a span must not become the
+// parent of an individual message.
 func InBatch(ctx context.Context) bool { return ctx.Value(batchKey{}) != nil }
 
-// Tracer returns the tracer for work done with ctx. It comes from the provider that [WithProvider]
-// set, else from the one that made the context's span, else from the global one.
+// Tracer returns the tracer for work done with ctx. It prefers the provider that [WithProvider]
+// set, then the provider of the context's span, and then the global provider.
 func Tracer(ctx context.Context) trace.Tracer {
 	if provider, ok := ctx.Value(providerKey{}).(trace.TracerProvider); ok {
 		return NewTracer(provider)
@@ -63,8 +63,8 @@ func Tracer(ctx context.Context) trace.Tracer {
 	return NewTracer(otel.GetTracerProvider())
 }
 
-// Fail marks a span as failed. The text is cleaned, because an exporter would refuse a whole batch
-// for invalid UTF-8.
+// Fail marks span as failed. It sanitises text, because invalid UTF-8 would make an exporter reject
+// a whole batch of spans.
 func Fail(span trace.Span, errorType, text string) {
 	if !span.IsRecording() {
 		return
@@ -82,7 +82,9 @@ func Parse(traceParent, traceState string) trace.SpanContext {
 	if traceParent == "" {
 		return trace.SpanContext{}
 	}
-	return trace.SpanContextFromContext(propagation.TraceContext{}.Extract(context.Background(), propagation.MapCarrier{"traceparent": traceParent, "tracestate": traceState}))
+	carrier := propagation.MapCarrier{"traceparent": traceParent, "tracestate": traceState}
+	ctx := propagation.TraceContext{}.Extract(context.Background(), carrier)
+	return trace.SpanContextFromContext(ctx)
 }
 
 // Format is the inverse of [Parse]. An invalid span context gives two empty strings.

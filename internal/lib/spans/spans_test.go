@@ -77,8 +77,7 @@ func TestFormat(t *testing.T) {
 	})
 }
 
-// TestParseNeverPanics has whatever a foreign producer may have stored as a traceparent, mostly
-// near to a right one.
+// Another publisher can store any text as a traceparent. Most generated inputs are almost valid.
 func TestParseNeverPanics(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {

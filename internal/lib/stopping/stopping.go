@@ -1,20 +1,22 @@
-// Package stopping tells a handler that its worker has been asked to stop. The handler's own
-// context lasts until the grace is over.
+// Package stopping lets a handler detect that its worker has begun to shut down. The handler's own
+// context does not show that, because it stays alive until the grace period ends.
 package stopping
 
 import "context"
 
 type key struct{}
 
-// With returns the context of a worker's run. Contexts with its values know when it ends.
+// With stores run in itself as the shutdown signal. Derived contexts can then observe its end, even
+// if they are detached from its cancellation.
 func With(run context.Context) context.Context { return When(run, run) }
 
-// When returns a context whose worker begins to stop when signal ends.
+// When returns a copy of ctx in which the end of signal marks the start of the shutdown.
 func When(ctx, signal context.Context) context.Context {
 	return context.WithValue(ctx, key{}, signal)
 }
 
-// From returns a channel that is closed when the worker begins to stop; nil: there is no worker.
+// From returns a channel that is closed when the shutdown begins, or nil if ctx does not come from
+// a worker.
 func From(ctx context.Context) <-chan struct{} {
 	signal, ok := ctx.Value(key{}).(context.Context)
 	if !ok {
@@ -31,11 +33,11 @@ func Context(ctx context.Context) (context.Context, context.CancelFunc) {
 		return child, cancel
 	}
 	if signal.Err() != nil {
-		cancel() // AfterFunc would do it a moment later.
+		cancel() // AfterFunc would cancel too, but asynchronously.
 	}
-	forget := context.AfterFunc(signal, cancel)
+	unregister := context.AfterFunc(signal, cancel)
 	return child, func() {
-		forget()
+		unregister()
 		cancel()
 	}
 }

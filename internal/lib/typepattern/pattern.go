@@ -1,4 +1,4 @@
-// Package typepattern matches event types against the types of subscriptions.
+// Package typepattern matches event types against the wildcard patterns of subscriptions.
 package typepattern
 
 import "strings"
@@ -10,10 +10,10 @@ type Pattern []string
 // New returns the pattern of a subscription's event type.
 func New(eventType string) Pattern { return strings.Split(eventType, "*") }
 
-// Literal reports whether the pattern names one type.
+// Literal reports whether the pattern has no wildcard.
 func (p Pattern) Literal() bool { return len(p) == 1 }
 
-// Matches reports whether an event of the type belongs to the subscription.
+// Matches reports whether eventType matches the pattern.
 func (p Pattern) Matches(eventType string) bool {
 	rest, found := strings.CutPrefix(eventType, p[0])
 	if !found || p.Literal() {
@@ -28,8 +28,8 @@ func (p Pattern) Matches(eventType string) bool {
 	return strings.HasSuffix(rest, p[len(p)-1])
 }
 
-// Covers reports whether p matches every type that q matches. It matches q as plain text, in which
-// only a "*" of p can take a "*".
+// Covers reports whether p matches every type that q matches. Treating q as plain text is enough,
+// because only a wildcard in p can match a "*" in q.
 func (p Pattern) Covers(q Pattern) bool { return p.Matches(strings.Join(q, "*")) }
 
 // Overlaps reports whether some type matches both patterns.
@@ -40,7 +40,8 @@ func (p Pattern) Overlaps(q Pattern) bool {
 	case q.Literal():
 		return p.Matches(q[0])
 	}
-	// The stars of each can take the inner parts of the other, so only the ends must agree.
+	// Each pattern's wildcards can absorb the other's middle parts, so only the prefixes and
+	// suffixes must be compatible.
 	pEnd := p[len(p)-1]
 	qEnd := q[len(q)-1]
 	return (strings.HasPrefix(p[0], q[0]) || strings.HasPrefix(q[0], p[0])) &&

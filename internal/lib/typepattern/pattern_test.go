@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// texts returns all strings of an alphabet up to a length.
+// texts returns all strings of at most length characters from alphabet.
 func texts(alphabet string, length int) []string {
 	all := []string{""}
 	for i := 0; len(all[i]) < length; i++ {

@@ -18,9 +18,9 @@ var (
 
 // unit is a multiple of a unit of [time.ParseDuration].
 type unit struct {
-	times time.Duration
-	base  string
-	names []string
+	factor time.Duration
+	base   string
+	names  []string
 }
 
 var units = []unit{
@@ -35,12 +35,14 @@ var units = []unit{
 	{365 * 24, "h", []string{"y", "yr", "year", "years"}},
 }
 
-// Duration reads a time greater than zero: 250ms, 1h30m, 30D, 2 weeks, 1y. A day has 24 hours, and
-// a year 365 days. M counts minutes only after hours: a retention of 6M must not be six minutes.
+// Duration parses a positive duration, such as 250ms, 1h30m, 30D, 2 weeks or 1y. A day is 24 hours,
+// and a year is 365 days. An upper-case M means minutes only directly after hours, so that a
+// retention of 6M is never mistaken for six minutes.
 func Duration(text string) (time.Duration, error) {
 	var sum time.Duration
 	afterHours := false
-	for text = Bare(text); text != ""; {
+	text = Bare(text)
+	for text != "" {
 		term := durationTerm.FindStringSubmatch(text)
 		if term == nil {
 			return 0, errDuration
@@ -54,10 +56,10 @@ func Duration(text string) (time.Duration, error) {
 			return 0, errDuration
 		}
 		part, err := time.ParseDuration(term[1] + units[i].base)
-		if err != nil || part > (math.MaxInt64-sum)/units[i].times {
+		if err != nil || part > (math.MaxInt64-sum)/units[i].factor {
 			return 0, errDuration
 		}
-		sum += part * units[i].times
+		sum += part * units[i].factor
 		text = text[len(term[0]):]
 		afterHours = name[0] == 'h'
 	}

@@ -12,8 +12,8 @@ var (
 	sizeUnits = map[string]float64{"": 1, "k": 1 << 10, "m": 1 << 20, "g": 1 << 30}
 )
 
-// Size reads a number of bytes, above zero and below 2 GiB. All units count in 1,024, as in
-// postgresql.conf: 4MiB, 4Mi, 4MB and 4m are the same.
+// Size parses a positive number of bytes below 2 GiB. All units are powers of 1,024, as in
+// postgresql.conf, so 4MiB, 4Mi, 4MB and 4m are equal.
 func Size(text string) (int, error) {
 	if parts := sizeShape.FindStringSubmatch(Word(text)); parts != nil {
 		n, err := strconv.ParseFloat(parts[1]+parts[2], 64)

@@ -1,4 +1,4 @@
-// Package values reads sizes, durations, times, booleans and lists as people type them.
+// Package values parses sizes, durations, times, booleans and lists as people type them.
 //
 // Errors never quote the text, which may be a misplaced secret. They continue a sentence that the
 // caller begins with the text or its name: "is not true or false".
@@ -10,8 +10,8 @@ import (
 	"strings"
 )
 
-// Bare removes a byte order mark, and the white space and the pair of quotes around a text. Env
-// files leave those.
+// Bare strips a byte order mark, surrounding white space and one pair of enclosing quotes from
+// text. Values from env files often contain these.
 func Bare(text string) string {
 	text = strings.TrimSpace(strings.TrimPrefix(text, "\ufeff"))
 	if n := len(text); n >= 2 && (text[0] == '"' || text[0] == '\'') && strings.IndexByte(text[1:], text[0]) == n-2 {
@@ -20,10 +20,10 @@ func Bare(text string) string {
 	return text
 }
 
-// Word is [Bare] in lower case.
+// Word returns the result of [Bare] in lower case.
 func Word(text string) string { return strings.ToLower(Bare(text)) }
 
-// Bool reads true, yes, on, 1 and their opposites, in any case.
+// Bool parses true, yes, on, 1 and their opposites, ignoring case.
 func Bool(text string) (bool, error) {
 	switch Word(text) {
 	case "true", "t", "yes", "y", "on", "1":
@@ -34,12 +34,12 @@ func Bool(text string) (bool, error) {
 	return false, errors.New("is not true or false")
 }
 
-// bracketed is a list as JSON and YAML write it.
+// bracketed matches a list in square brackets, as in JSON and YAML.
 var bracketed = regexp.MustCompile(`^\[([^][]*)\]$`)
 
-// List returns the items between commas. The list may be in brackets, and the list and each item in
-// quotes. Empty items stay, so that the caller can refuse them: an unset variable of a shell leaves
-// one.
+// List splits a comma-separated list. The list may be in brackets, and both the list and its items
+// may be quoted. Empty items are kept so that the caller can reject them, because they can come
+// from an unset shell variable.
 func List(text string) []string {
 	items := strings.Split(bracketed.ReplaceAllString(Bare(text), "$1"), ",")
 	for i, item := range items {

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// reads checks each text as it is, and as env files leave it. Texts are separated by "|".
-func reads[T comparable](t *testing.T, parse func(string) (T, error), want T, texts string) {
+// assertParses checks each of the "|"-separated texts, both plain and as an env file would pass it.
+func assertParses[T comparable](t *testing.T, parse func(string) (T, error), want T, texts string) {
 	t.Helper()
 	for text := range strings.SplitSeq(texts, "|") {
 		for _, form := range []string{text, `"` + text + `"`, "\ufeff '" + text + "'\r\n"} {
@@ -21,7 +21,7 @@ func reads[T comparable](t *testing.T, parse func(string) (T, error), want T, te
 	}
 }
 
-func refuses[T any](t *testing.T, parse func(string) (T, error), cause, texts string) {
+func assertRejects[T any](t *testing.T, parse func(string) (T, error), cause, texts string) {
 	t.Helper()
 	for text := range strings.SplitSeq(texts, "|") {
 		if got, err := parse(text); err == nil || !strings.Contains(err.Error(), cause) {
@@ -31,24 +31,24 @@ func refuses[T any](t *testing.T, parse func(string) (T, error), cause, texts st
 }
 
 func TestBool(t *testing.T) {
-	reads(t, Bool, true, "true|TRUE|T|1|yes|Y|On")
-	reads(t, Bool, false, "false|False|f|0|NO|n|off")
-	refuses(t, Bool, "true or false", `|2|maybe|"yes`)
+	assertParses(t, Bool, true, "true|TRUE|T|1|yes|Y|On")
+	assertParses(t, Bool, false, "false|False|f|0|NO|n|off")
+	assertRejects(t, Bool, "true or false", `|2|maybe|"yes`)
 }
 
 func TestSize(t *testing.T) {
-	reads(t, Size, 4<<20, "4MiB|4 MiB|4MB|4Mi|4m|4096 kB|4194304|4194304B")
-	reads(t, Size, 3<<29, "1.5G")
-	refuses(t, Size, "not a size", "|0|-1|MB|1.5|1,5MB|2GiB|4Mbit|1e3|17179869185GiB")
+	assertParses(t, Size, 4<<20, "4MiB|4 MiB|4MB|4Mi|4m|4096 kB|4194304|4194304B")
+	assertParses(t, Size, 3<<29, "1.5G")
+	assertRejects(t, Size, "not a size", "|0|-1|MB|1.5|1,5MB|2GiB|4Mbit|1e3|17179869185GiB")
 }
 
 func TestDuration(t *testing.T) {
 	const day = 24 * time.Hour
-	reads(t, Duration, 30*day, "30d|30D|30 days|720H|4w2d|4 weeks 2 days")
-	reads(t, Duration, 365*day, "1y|1 Year")
-	reads(t, Duration, 90*time.Minute, "1h30m|1H30M|30m1h|1.5h|90 min|.0625d")
-	refuses(t, Duration, "months", "6M|1y6M|1mo|3 mons|1 month")
-	refuses(t, Duration, "not a duration", "|0s|30|1h30|-1d|1,5h|1 000s|293y|292y1y|1x")
+	assertParses(t, Duration, 30*day, "30d|30D|30 days|720H|4w2d|4 weeks 2 days")
+	assertParses(t, Duration, 365*day, "1y|1 Year")
+	assertParses(t, Duration, 90*time.Minute, "1h30m|1H30M|30m1h|1.5h|90 min|.0625d")
+	assertRejects(t, Duration, "months", "6M|1y6M|1mo|3 mons|1 month")
+	assertRejects(t, Duration, "not a duration", "|0s|30|1h30|-1d|1,5h|1 000s|293y|292y1y|1x")
 }
 
 func TestPast(t *testing.T) {
@@ -56,13 +56,13 @@ func TestPast(t *testing.T) {
 		at, err := Past(text, time.Date(2026, 12, 1, 10, 0, 0, 0, time.UTC))
 		return at.UTC().Format(time.RFC3339Nano), err
 	}
-	reads(t, past, "2026-12-01T08:00:00Z", "2h|2 hours ago|2026-12-01T08:00:00Z|2026-12-01 08:00:00+00|2026-12-01 13:30:00+05:30|"+
+	assertParses(t, past, "2026-12-01T08:00:00Z", "2h|2 hours ago|2026-12-01T08:00:00Z|2026-12-01 08:00:00+00|2026-12-01 13:30:00+05:30|"+
 		"2026-12-01 03:00:00-05|2026-12-01 8:00|2026-12-01T08:00:00|2026-12-01 08:00:00 UTC|2026-12-01 09:00:00 +0100 CET")
-	reads(t, past, "2026-12-01T08:00:00.123456Z", "2026-12-01 09:00:00.123456+01")
-	reads(t, past, "2026-12-01T00:00:00Z", "2026-12-01")
-	refuses(t, past, "offset", "2026-12-01 08:00:00 CST|2026-12-01 08:00 PM")
-	refuses(t, past, "months", "1M")
-	refuses(t, past, "neither", "|01/12/2026|2026-02-30|2026-12-01 25:00|1796112000")
+	assertParses(t, past, "2026-12-01T08:00:00.123456Z", "2026-12-01 09:00:00.123456+01")
+	assertParses(t, past, "2026-12-01T00:00:00Z", "2026-12-01")
+	assertRejects(t, past, "offset", "2026-12-01 08:00:00 CST|2026-12-01 08:00 PM")
+	assertRejects(t, past, "months", "1M")
+	assertRejects(t, past, "neither", "|01/12/2026|2026-02-30|2026-12-01 25:00|1796112000")
 }
 
 func TestTimeOfDay(t *testing.T) {
@@ -70,8 +70,8 @@ func TestTimeOfDay(t *testing.T) {
 		hour, minute, err := TimeOfDay(text)
 		return 60*hour + minute, err
 	}
-	reads(t, minutes, 270, "04:30|4:30|04:30:00")
-	refuses(t, minutes, "time of the day", "|4|24:00|04:30:10|4:30pm")
+	assertParses(t, minutes, 270, "04:30|4:30|04:30:00")
+	assertRejects(t, minutes, "time of day", "|4|24:00|04:30:10|4:30pm")
 }
 
 func FuzzBool(f *testing.F) {
@@ -105,7 +105,7 @@ func FuzzSize(f *testing.F) {
 	f.Add("1.5 MiB")
 	f.Fuzz(func(t *testing.T, text string) {
 		if n, err := Size(text); err == nil {
-			reads(t, Size, n, strconv.Itoa(n))
+			assertParses(t, Size, n, strconv.Itoa(n))
 		}
 	})
 }

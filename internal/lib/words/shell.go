@@ -6,13 +6,13 @@ import (
 	"strings"
 )
 
-var plain = regexp.MustCompile(`^[A-Za-z0-9_./:@%+-]+$`)
+var shellSafe = regexp.MustCompile(`^[A-Za-z0-9_./:@%+-]+$`)
 
-// Shell quotes a word for a shell, if it needs that. The result is printable, so [Clean] does not
-// turn it into another word.
+// Shell quotes word for a shell, if necessary. The result contains only printable characters, so
+// [Clean] leaves it unchanged.
 func Shell(word string) string {
 	switch {
-	case plain.MatchString(word):
+	case shellSafe.MatchString(word):
 		return word
 	case Clean(word) != word:
 		return shellEscaped(word)
@@ -28,8 +28,8 @@ func ShellArgument(text string) string {
 	return Shell(text)
 }
 
-// shellEscaped writes a word in the $'…' quotes of bash, zsh and POSIX.1-2024. It escapes single
-// quotes too, so that an older shell still reads one word.
+// shellEscaped quotes word with the $'…' syntax of bash, zsh and POSIX.1-2024. It writes single
+// quotes in octal too, so that an older shell still parses the result as one word.
 func shellEscaped(word string) string {
 	var b strings.Builder
 	for _, c := range []byte(word) {

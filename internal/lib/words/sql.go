@@ -2,5 +2,5 @@ package words
 
 import "strings"
 
-// SQLLiteral quotes a text as a string constant of SQL.
+// SQLLiteral quotes text as an SQL string literal.
 func SQLLiteral(text string) string { return "'" + strings.ReplaceAll(text, "'", "''") + "'" }

@@ -1,4 +1,4 @@
-// Package words writes numbers, times and names for people, in one way on every screen.
+// Package words formats numbers, times and names for people, so that all output looks the same.
 package words
 
 import (
@@ -9,7 +9,7 @@ import (
 	"unicode"
 )
 
-// Count writes a number with separators: 1,284. Ids never have any.
+// Count formats n with thousands separators, as in 1,284. Do not use it for ids.
 func Count(n int64) string {
 	s := strconv.FormatInt(n, 10)
 	first := len(strings.TrimPrefix(s, "-")) % 3
@@ -26,7 +26,7 @@ func Count(n int64) string {
 	return b.String()
 }
 
-// AtMost writes a count that stopped at a bound: 10,000+.
+// AtMost is like [Count], but formats any n above bound as the bound with a plus sign: 10,000+.
 func AtMost(n, bound int64) string {
 	if n > bound {
 		return Count(bound) + "+"
@@ -34,7 +34,7 @@ func AtMost(n, bound int64) string {
 	return Count(n)
 }
 
-// Events writes a number of things, "1 event" or "1,284 events".
+// Events formats n with the singular or plural of noun, as in "1 event" or "1,284 events".
 func Events(n int64, noun string) string {
 	if n == 1 {
 		return "1 " + noun
@@ -42,7 +42,7 @@ func Events(n int64, noun string) string {
 	return Count(n) + " " + Plural(noun)
 }
 
-// Times writes how often something happened: once, twice, 3 times.
+// Times formats n as "once", "twice", "3 times" and so on.
 func Times(n int) string {
 	switch n {
 	case 1:
@@ -66,8 +66,7 @@ func Plural(noun string) string {
 	return noun + "s"
 }
 
-// Duration writes how long something takes, with the digits that people read: 0.8 ms, 41 min, 3
-// days.
+// Duration formats d rounded to a single unit, as in "0.8 ms", "41 min" or "3 days".
 func Duration(d time.Duration) string {
 	switch {
 	case d < 0:
@@ -75,11 +74,11 @@ func Duration(d time.Duration) string {
 	case d > 0 && d < 50*time.Microsecond:
 		return "< 0.1 ms"
 	case d < 10*time.Millisecond:
-		return trim(float64(d)/float64(time.Millisecond), "ms")
+		return formatDecimal(float64(d)/float64(time.Millisecond), "ms")
 	case d < time.Second:
 		return fmt.Sprintf("%d ms", d.Milliseconds())
 	case d < 10*time.Second:
-		return trim(d.Seconds(), "s")
+		return formatDecimal(d.Seconds(), "s")
 	case d < 100*time.Second:
 		return fmt.Sprintf("%.0f s", d.Seconds())
 	case d < 100*time.Minute:
@@ -90,12 +89,11 @@ func Duration(d time.Duration) string {
 	return fmt.Sprintf("%.0f days", d.Hours()/24)
 }
 
-func trim(value float64, unit string) string {
+func formatDecimal(value float64, unit string) string {
 	return strings.TrimSuffix(fmt.Sprintf("%.1f", value), ".0") + " " + unit
 }
 
-// Clock writes a time of the past as logs have it, in UTC, and with its date if that is another
-// day.
+// Clock formats a past time in UTC, to match the logs. It includes the date unless that is today.
 func Clock(at, now time.Time) string {
 	at = at.UTC()
 	now = now.UTC()
@@ -108,8 +106,8 @@ func Clock(at, now time.Time) string {
 	return at.Format("15:04:05")
 }
 
-// Moment writes a time to the minute within a sentence: "at 00:56", "on Sunday at 00:56", "on 24
-// December".
+// Moment formats a time in UTC for use in a sentence, as in "at 00:56", "on Sunday at 00:56" or "on
+// 24 December".
 func Moment(at, now time.Time) string {
 	at = at.UTC()
 	now = now.UTC()
@@ -125,8 +123,8 @@ func Moment(at, now time.Time) string {
 	return "on " + at.Format("2 January")
 }
 
-// Clean replaces characters that could move the cursor, change colours or reverse the direction of
-// a line.
+// Clean replaces unprintable characters by spaces. On a terminal they could move the cursor, change
+// colours or reverse the direction of the text.
 func Clean(text string) string {
 	return strings.Map(func(r rune) rune {
 		if !unicode.IsPrint(r) {
