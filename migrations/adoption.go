@@ -10,23 +10,24 @@ import (
 )
 
 const (
-	// adoptionVersion is the migration that adopts a table.
+	// adoptionVersion is the migration that adopts (takes over) an existing events.outbox table.
 	adoptionVersion = 1
 	// deadLettersVersion is the migration that changes rows of an adopted table.
 	deadLettersVersion = 2
-	// firstReleasedVersion is the oldest schema that a release has left in a database. An adopted
-	// table with an older one is in the middle of its adoption.
+	// firstReleasedVersion is the oldest schema version of any release. An adopted table at a lower
+	// version means that the adoption is not finished.
 	firstReleasedVersion = 15
 )
 
-// migrate applies the migrations after version from. If they adopt a table, it reports what they
-// found and changed, and what comes next.
+// migrate applies the migrations after version from. If they adopt an existing table, it reports
+// the table's contents, the rows that were changed, and the operator's next steps.
 func migrate(ctx context.Context, db *sql.DB, from, tries int, report reporter) error {
 	if from < adoptionVersion {
 		if err := apply(ctx, db, adoptionVersion, tries, report.done); err != nil {
 			return err
 		}
 	}
+
 	adopting, err := isAdopting(ctx, db, from)
 	if err != nil {
 		return err
@@ -61,12 +62,14 @@ func isAdopting(ctx context.Context, db *sql.DB, from int) (bool, error) {
 	return adopted, nil
 }
 
-// countExhausted counts the rows that 00002_dead_letters.sql changes, by outbox_unpublished_idx.
+// countExhausted counts the rows that 00002_dead_letters.sql changes. It uses
+// outbox_unpublished_idx.
 const countExhausted = `SELECT count(*) FROM events.outbox
 	WHERE published_at IS NULL AND retry_count >= 10 AND next_retry_at IS DISTINCT FROM 'infinity'`
 
-// convertDeadLetters applies the migration that changes rows. It reports the change at once,
-// because a later migration can fail, and the next run could not count the rows again.
+// convertDeadLetters applies the migration that turns events without attempts left into dead
+// letters. It reports their number immediately, because a later migration can fail, and the next
+// run could no longer count them.
 func convertDeadLetters(ctx context.Context, db *sql.DB, tries int, report reporter) error {
 	var exhausted int64
 	if err := db.QueryRowContext(ctx, countExhausted).Scan(&exhausted); err != nil {
@@ -82,7 +85,7 @@ func convertDeadLetters(ctx context.Context, db *sql.DB, tries int, report repor
 	return nil
 }
 
-// countAdopted reads the whole table once. It takes no lock that publishers wait for.
+// countAdopted counts the events by state. It scans the whole table, but does not block publishers.
 const countAdopted = `SELECT count(*), count(published_at),
 	       count(*) FILTER (WHERE published_at IS NULL AND next_retry_at IS NULL),
 	       count(*) FILTER (WHERE published_at IS NULL AND next_retry_at < 'infinity'),
@@ -90,27 +93,28 @@ const countAdopted = `SELECT count(*), count(published_at),
 	       EXISTS (SELECT FROM events.outbox_subscriber WHERE name = $1)
 	FROM events.outbox`
 
-// reportAdoption says what the adopted table holds, and how to go on.
-func reportAdoption(ctx context.Context, db *sql.DB, say func(string)) error {
+// reportAdoption reports the contents of the adopted table, and the operator's next steps.
+func reportAdoption(ctx context.Context, db *sql.DB, report func(string)) error {
 	var total, published, pending, retrying, dead int64
 	var hasPoller bool
 	err := db.QueryRowContext(ctx, countAdopted, groups.OwnPoller).Scan(&total, &published, &pending, &retrying, &dead, &hasPoller)
 	if err != nil {
 		return err
 	}
-	say(fmt.Sprintf("adopted events.outbox with %s: %s published, %s pending, %s in retry, %s",
+
+	report(fmt.Sprintf("adopted events.outbox with %s: %s published, %s pending, %s in retry, %s",
 		words.Events(total, "event"), words.Count(published), words.Count(pending), words.Count(retrying), words.Events(dead, "dead letter")))
 	if dead > 0 {
-		say("its dead letters stay dead for every group until you decide: see `outbox dead list`")
+		report("its dead letters stay dead for every group until you decide: see `outbox dead list`")
 	}
 	if hasPoller {
-		say("your own poller keeps setting published_at: no named group sets it while subscriber " + groups.OwnPoller + " exists")
-		say("next: run a pilot beside the poller with `outbox run --group NAME`; a worker without a group takes over from the poller")
-		say("to cut over: stop your poller, start the group that replaces it, then run `outbox subscriber forget " + groups.OwnPoller + "`")
+		report("your own poller keeps setting published_at: no named group sets it while subscriber " + groups.OwnPoller + " exists")
+		report("next: run a pilot beside the poller with `outbox run --group NAME`; a worker without a group takes over from the poller")
+		report("to cut over: stop your poller, start the group that replaces it, then run `outbox subscriber forget " + groups.OwnPoller + "`")
 	} else {
 		warn(ctx, "no poller of your own is registered for events.outbox: if one reads the table, it will lose events to a named group, "+
 			"which sets published_at; stop it before you start a worker, or register it as docs/adopting.md says")
 	}
-	say("docs/adopting.md has each step, and the way back")
+	report("docs/adopting.md has each step, and the way back")
 	return nil
 }

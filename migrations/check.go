@@ -13,15 +13,15 @@ import (
 	"github.com/outbox/outbox/internal/schema"
 )
 
-// Check returns how a database differs from what the migrations make, and changes nothing. It
-// returns nothing for a schema of another version than [Latest]. The role needs SELECT on
-// events.outbox and events.outbox_meta.
+// Check returns the differences between a database and the schema that the migrations create. It
+// changes nothing, and returns no differences unless the schema is at version [Latest]. The role
+// needs SELECT on events.outbox and events.outbox_meta.
 func Check(ctx context.Context, config *pgx.ConnConfig) (differences []schema.Difference, err error) {
 	_, differences, err = examine(ctx, config)
 	return differences, err
 }
 
-// examine returns the version of the schema, and its differences if that is [Latest].
+// examine returns the schema version and, if the version is [Latest], the differences.
 func examine(ctx context.Context, config *pgx.ConnConfig) (version int, differences []schema.Difference, err error) {
 	version, differences, err = examineRecord(ctx, config)
 	if err != nil || version != Latest {
@@ -32,100 +32,120 @@ func examine(ctx context.Context, config *pgx.ConnConfig) (version int, differen
 		return version, nil, fmt.Errorf("connect: %w", err)
 	}
 	defer func() { err = errors.Join(err, conn.Close(context.WithoutCancel(ctx))) }()
-	others, err := check(ctx, conn)
+	others, err := findDifferences(ctx, conn)
 	return version, append(differences, others...), err
 }
 
-// examineRecord returns the version of the schema, and a difference if goose's record is
+// examineRecord returns the schema version, and a difference if goose's version table is
 // incomplete.
 func examineRecord(ctx context.Context, config *pgx.ConnConfig) (int, []schema.Difference, error) {
 	db := openDB(config)
 	defer db.Close()
-	version, foreign, err := inspect(ctx, db)
-	if version > 0 && errtext.SQLState(err) == notPrivileged { // as for the role of a worker
+	version, foreign, err := readVersion(ctx, db)
+	// A worker's role may read the schema version, but not goose's table.
+	if version > 0 && errtext.SQLState(err) == errtext.InsufficientPrivilege {
 		return version, nil, nil
 	}
 	if err != nil || version != Latest || foreign {
 		return version, nil, err
 	}
-	whole, err := recordIsWhole(ctx, db, version)
-	if err != nil || whole {
+	complete, err := isRecordComplete(ctx, db, version)
+	if err != nil || complete {
 		return version, nil, err
 	}
 	return version, []schema.Difference{incompleteRecord}, nil
 }
 
-func check(ctx context.Context, conn *pgx.Conn) ([]schema.Difference, error) {
+// findDifferences checks first the schema's objects, and then the consistency of the rows.
+func findDifferences(ctx context.Context, conn *pgx.Conn) ([]schema.Difference, error) {
 	differences, err := schema.Differences(ctx, conn)
-	if err != nil || slices.ContainsFunc(differences, func(d schema.Difference) bool {
-		return d.Want.Kind == schema.KindTable || d.Want.Kind == schema.KindColumn
-	}) {
-		return differences, err // the rows come later
+	if err != nil {
+		return differences, err
 	}
-	rows, err := lookAtRows(ctx, conn)
+	isTableOrColumn := func(d schema.Difference) bool {
+		return d.Want.Kind == schema.KindTable || d.Want.Kind == schema.KindColumn
+	}
+	if slices.ContainsFunc(differences, isTableOrColumn) {
+		return differences, nil // The rows can be checked only after these are repaired.
+	}
+
+	ids, err := checkIDs(ctx, conn)
 	if err != nil {
 		return nil, err
 	}
-	progress, err := lookAtProgress(ctx, eventsdb.New(conn))
-	return slices.Concat(rows, differences, progress), err // a repair of objects can bring events back
+	progress, err := checkProgress(ctx, eventsdb.New(conn))
+	// The subscribers' progress is repaired last, because repairing objects can restore events.
+	return slices.Concat(ids, differences, progress), err
 }
 
-// lookAtProgress finds rows about subscribers that do not fit the other tables, if the role may
-// read them.
-func lookAtProgress(ctx context.Context, q *eventsdb.Queries) (differences []schema.Difference, err error) {
+// checkProgress finds subscriber state that is inconsistent with the other tables. It finds nothing
+// if the role may not read that state.
+func checkProgress(ctx context.Context, q *eventsdb.Queries) (differences []schema.Difference, err error) {
 	var faults eventsdb.RowFaultsRow
-	may, err := q.MayLookAtRows(ctx)
-	if may {
+	mayRead, err := q.MayLookAtRows(ctx)
+	if mayRead {
 		faults, err = q.RowFaults(ctx)
 	}
 	var rewound bool
-	if may && err == nil {
-		rewound, err = marksRewound(ctx, q)
+	if mayRead && err == nil {
+		rewound, err = hasMarksAboveSequence(ctx, q)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("look at the rows of subscribers: %w", err)
+		return nil, fmt.Errorf("check the rows of subscribers: %w", err)
+	}
+
+	add := func(kind, relation, state string) {
+		want := schema.Object{Kind: kind, Relation: relation}
+		differences = append(differences, schema.Difference{Want: want, State: state})
 	}
 	if faults.StaleReceipts {
-		differences = append(differences, schema.Difference{Want: schema.Object{Kind: schema.KindReceipt, Relation: "outbox_receipt"}, State: "left from an event that is gone"})
+		add(schema.KindReceipt, "outbox_receipt", "left from an event that is gone")
 	}
 	if rewound {
-		differences = append(differences, schema.Difference{Want: schema.Object{Kind: schema.KindMark, Relation: "outbox_mark"}, State: "left from an event that is gone"})
+		add(schema.KindMark, "outbox_mark", "left from an event that is gone")
 	}
 	if faults.LostGroups {
-		differences = append(differences, schema.Difference{Want: schema.Object{Kind: schema.KindGroups, Relation: "outbox_group"}, State: schema.Missing})
+		add(schema.KindGroups, "outbox_group", schema.Missing)
 	}
 	if faults.LostSubscribers {
-		differences = append(differences, schema.Difference{Want: schema.Object{Kind: schema.KindSubscribers, Relation: "outbox_subscriber"}, State: schema.Missing})
+		add(schema.KindSubscribers, "outbox_subscriber", schema.Missing)
 	}
 	return differences, nil
 }
 
 const (
-	// highestID is the highest id that can come from a sequence. Ids from 2^53 on were chosen by
-	// somebody.
+	// highestID selects the highest id that came from the sequence. Ids of 2^53 and above are
+	// assumed to have been set explicitly.
 	highestID = "SELECT COALESCE(max(id), 0) FROM events.outbox WHERE id < 9007199254740992"
-	// lastValue is the last id that a sequence has given out, or the one before the first.
+	// lastValue is the SQL expression for the last id that a sequence allocated. For an unused
+	// sequence it is the id before the first.
 	lastValue = "CASE WHEN is_called THEN last_value ELSE last_value - 1 END"
 )
 
-// lookAtRows finds a missing namespace, and a sequence that is behind the events and would repeat
-// their ids.
-func lookAtRows(ctx context.Context, conn *pgx.Conn) (differences []schema.Difference, err error) {
-	var namespace bool
-	if err := conn.QueryRow(ctx, "SELECT EXISTS (SELECT FROM events.outbox_meta)").Scan(&namespace); err != nil {
-		return nil, fmt.Errorf("look for the namespace: %w", err)
+// checkIDs detects a missing namespace for the public ids, and a sequence that is behind the
+// existing events and would reuse their ids.
+func checkIDs(ctx context.Context, conn *pgx.Conn) (differences []schema.Difference, err error) {
+	var hasNamespace bool
+	if err := conn.QueryRow(ctx, "SELECT EXISTS (SELECT FROM events.outbox_meta)").Scan(&hasNamespace); err != nil {
+		return nil, fmt.Errorf("read the namespace: %w", err)
 	}
-	if !namespace {
-		differences = append(differences, schema.Difference{Want: schema.Object{Kind: schema.KindNamespace, Relation: "outbox_meta"}, State: schema.Missing})
+	if !hasNamespace {
+		differences = append(differences, schema.Difference{
+			Want:  schema.Object{Kind: schema.KindNamespace, Relation: "outbox_meta"},
+			State: schema.Missing,
+		})
 	}
+
 	sequence, err := eventsdb.New(conn).IDSequence(ctx)
 	if errors.Is(err, pgx.ErrNoRows) || err == nil && !(sequence.Drawn && sequence.Readable) {
 		return differences, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("look for the sequence: %w", err)
+		return nil, fmt.Errorf("find the sequence: %w", err)
 	}
-	var highest, last int64 // in this order, because events can be inserted meanwhile
+
+	// Read the table first. Otherwise a concurrent insert would make the sequence seem behind.
+	var highest, last int64
 	err = conn.QueryRow(ctx, highestID).Scan(&highest)
 	if err == nil {
 		err = conn.QueryRow(ctx, "SELECT "+lastValue+" FROM "+sequence.Name).Scan(&last)

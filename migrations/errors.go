@@ -6,53 +6,49 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/schema"
 )
 
-// ErrForeignTool is returned for a schema that another migration tool made from [Script] or
-// [WriteFiles]. Only that tool may change its version. [Up] repairs it if it is at [Latest].
+// ErrForeignTool is returned for a schema that another migration tool created from the output of
+// [Script] or [WriteFiles]. Only that tool may change the version, but [Up] still repairs such a
+// schema if it is at [Latest].
 var ErrForeignTool = errors.New("the outbox schema was applied by another migration tool; change it with that tool (`outbox migrate sql` prints the SQL)")
 
 // ErrNewer is returned by [Down], [DownAll] and [Status] for a schema with migrations that this
 // build does not know. [Apply] and [Up] accept such a schema, with a warning.
 var ErrNewer = schema.ErrNewer
 
-// ErrNotMigrated is returned by [Down] and [DownAll] if there is nothing to take back.
+// ErrNotMigrated is returned by [Down] and [DownAll] if there is nothing to roll back.
 var ErrNotMigrated = errors.New("there is no outbox schema: nothing to take back")
 
-// ErrDifferentTable is wrapped by the error for a table events.outbox that is not the
-// specification's.
+// ErrDifferentTable means that an existing events.outbox table cannot be adopted, because its
+// definition differs from the specified one. The error that wraps it names the differences.
 var ErrDifferentTable = errors.New("events.outbox differs from the specification")
 
-// differentTableError has the text of migration 00001_outbox.sql, without the additions of goose
-// and the driver.
+// differentTableError shows the message that 00001_outbox.sql raises, without the text that goose
+// and the driver add.
 type differentTableError struct{ pg *pgconn.PgError }
 
 func (e *differentTableError) Error() string   { return e.pg.Message + " (" + e.pg.Hint + ")" }
 func (e *differentTableError) Unwrap() []error { return []error{ErrDifferentTable, e.pg} }
 
+// The SQLSTATEs that the migrations raise themselves.
 const (
-	lockNotAvailable  = "55P03"
-	deadlockDetected  = "40P01"
-	notPrivileged     = "42501"
-	queryCanceled     = "57014"
-	duplicateTable    = "42P07" // or index, or sequence
-	undefinedTable    = "42P01"
-	undefinedFunction = "42883"
-	undefinedSchema   = "3F000"
-	undefinedObject   = "42704" // a trigger, among others
-	refusedByDown     = "55006" // object_in_use
-	refusedByAdoption = "55000" // object_not_in_prerequisite_state
+	// refusedByDown means that rolling back a migration would lose data.
+	refusedByDown = errtext.ObjectInUse
+	// refusedByAdoption means that the existing events.outbox table cannot be adopted.
+	refusedByAdoption = errtext.ObjectNotInPrerequisiteState
 )
 
-// isLocked reports whether a statement gave up because other sessions hold locks.
+// isLocked reports whether err is a lock timeout or a deadlock.
 func isLocked(err error) bool {
 	var pg *pgconn.PgError
-	return errors.As(err, &pg) && (pg.Code == lockNotAvailable || pg.Code == deadlockDetected)
+	return errors.As(err, &pg) && (pg.Code == errtext.LockNotAvailable || pg.Code == errtext.DeadlockDetected)
 }
 
-// describe adds what to do to the errors that an operator can meet.
-func describe(err error) error {
+// withAdvice adds advice to the database errors that an operator is likely to meet.
+func withAdvice(err error) error {
 	var pg *pgconn.PgError
 	if !errors.As(err, &pg) {
 		return err
@@ -60,13 +56,13 @@ func describe(err error) error {
 	switch {
 	case isLocked(err):
 		return fmt.Errorf("events.outbox stayed locked by other sessions; migrate again when long transactions have ended (what was applied stays): %w", err)
-	case pg.Code == queryCanceled:
+	case pg.Code == errtext.QueryCanceled:
 		return fmt.Errorf("a statement was cancelled; behind a transaction pooler, the role's statement_timeout limits an index build, so raise it or use the direct address (what was applied stays): %w", err)
-	case pg.Code == notPrivileged && pg.Hint != "": // ours: it says what to do
+	case pg.Code == errtext.InsufficientPrivilege && pg.Hint != "": // A migration raised it.
 		return fmt.Errorf("%s (%s): %w", pg.Message, pg.Hint, err)
-	case pg.Code == notPrivileged:
+	case pg.Code == errtext.InsufficientPrivilege:
 		return fmt.Errorf("the role lacks a privilege: migrate as the owner of schema events, or as a role that may create the schema: %w", err)
-	case pg.Code == undefinedTable, pg.Code == undefinedFunction, pg.Code == undefinedObject:
+	case pg.Code == errtext.UndefinedTable, pg.Code == errtext.UndefinedFunction, pg.Code == errtext.UndefinedObject:
 		return fmt.Errorf("part of the outbox schema is missing: run `outbox migrate up` of the version that made it, which repairs it or says how: %w", err)
 	case pg.Code == refusedByDown && pg.Hint != "":
 		return fmt.Errorf("%s; %s", pg.Message, pg.Hint)

@@ -15,7 +15,7 @@ func UpOnce(ctx context.Context, config *pgx.ConnConfig) error {
 
 // UpOnly is [Up] without the repairs, which need objects.json.
 func UpOnly(ctx context.Context, config *pgx.ConnConfig) error {
-	return session(ctx, config, func(ctx context.Context, db *sql.DB) error {
+	return withLockedDB(ctx, config, func(ctx context.Context, db *sql.DB) error {
 		if err := createSchema(ctx, db); err != nil {
 			return err
 		}

@@ -5,16 +5,17 @@ import (
 	"strings"
 )
 
-// part is one migration of another tool: a step, or a piece of a step that has to run alone.
+// part is one migration as exported for another tool. It contains a whole step, or a single
+// statement of a step whose statements must commit separately.
 type part struct {
-	version       int    // of the schema, after the step
+	version       int    // the schema version after the step
 	title         string // the file's name between its number and its extension
 	transactional bool
-	contents      []content
+	files         []partFile
 }
 
-// content is one file of a part.
-type content struct{ extension, text string }
+// partFile is one file of a part.
+type partFile struct{ extension, text string }
 
 const (
 	gooseExtension = ".sql"
@@ -22,7 +23,7 @@ const (
 	downExtension  = ".down.sql"
 )
 
-// partsOf returns the migrations that a tool needs for the steps.
+// partsOf converts steps to the migrations of the given format.
 func partsOf(format Format, steps []source) ([]part, error) {
 	var parts []part
 	for _, step := range steps {
@@ -50,7 +51,7 @@ func goosePart(step source) part {
 		version:       step.version,
 		title:         partTitle(step),
 		transactional: step.transactional,
-		contents:      []content{{gooseExtension, heading([]source{step}) + "\n" + text}},
+		files:         []partFile{{gooseExtension, heading([]source{step}) + "\n" + text}},
 	}
 }
 
@@ -61,19 +62,19 @@ func downHeading(step source) string {
 }
 
 func plainPart(step source) part {
-	up := heading([]source{step}) + runInTransaction + precondition(step) + "\n" + plain(step.up)
-	down := downHeading(step) + runInTransaction + plain(step.down)
+	up := heading([]source{step}) + runInTransaction + precondition(step) + "\n" + plainSQL(step.up)
+	down := downHeading(step) + runInTransaction + plainSQL(step.down)
 	return part{
 		version:       step.version,
 		title:         partTitle(step),
 		transactional: true,
-		contents:      []content{{upExtension, up}, {downExtension, down}},
+		files:         []partFile{{upExtension, up}, {downExtension, down}},
 	}
 }
 
-// statementParts gives each statement of a step its own file, so that each commits alone.
-// PostgreSQL refuses CONCURRENTLY in a query of several statements. The statements of the Down part
-// must undo those of the Up part one by one, in the same order.
+// statementParts puts each statement of a step into its own file, so that each commits separately.
+// PostgreSQL rejects CONCURRENTLY in a multi-statement query. The step's Down statements must undo
+// its Up statements one by one, in the same order.
 func statementParts(step source) ([]part, error) {
 	ups := withoutCleanups(splitStatements(step.up))
 	downs := withoutCleanups(splitStatements(step.down))
@@ -91,14 +92,15 @@ func statementParts(step source) ([]part, error) {
 			version:       step.version,
 			title:         fmt.Sprintf("%s_%d", partTitle(step), i+1),
 			transactional: s.index() == "",
-			contents:      []content{{upExtension, up + string(s)}, {downExtension, down}},
+			files:         []partFile{{upExtension, up + string(s)}, {downExtension, down}},
 		})
 	}
 	return parts, nil
 }
 
-// withoutCleanups removes each DROP INDEX that only precedes the build of the same index. In a file
-// of its own it would not run again after a failed build, so [instructions] names it instead.
+// withoutCleanups removes each DROP INDEX that directly precedes the build of the same index. Its
+// purpose is to clean up after a failed build, but a tool would not rerun it from a separate file.
+// [instructions] tells the user to run it instead.
 func withoutCleanups(statements []statement) []statement {
 	var kept []statement
 	for i, s := range statements {
@@ -110,7 +112,7 @@ func withoutCleanups(statements []statement) []statement {
 	return kept
 }
 
-// instructions returns the comment that says how to run a file with one statement.
+// instructions returns the SQL comment that explains how to run a file that contains only s.
 func instructions(s statement) string {
 	const alone = "-- It cannot run in a transaction.\n"
 	switch {

@@ -16,23 +16,23 @@ import (
 
 // File is a file that [WriteFiles] has written.
 type File struct {
-	// Path begins with the folder.
+	// Path is the file's path, including the folder.
 	Path string
 	// Transactional is false if the file builds or drops an index concurrently. The migration tool
 	// must not wrap such a file in a transaction.
 	Transactional bool
 }
 
-// WriteFiles writes the migrations after version from, up to version to, into the folder of another
-// migration tool. It creates the folder if necessary. The files build indexes concurrently, so they
-// can adopt or upgrade a large table while publishers go on.
+// WriteFiles writes the migrations after version from, up to and including version to, into another
+// migration tool's folder. It creates the folder if necessary. The files build indexes
+// concurrently, so they can adopt or upgrade a large table while publishers keep running.
 //
-// [FormatGoose] writes one file per step. The other formats write pairs of .up.sql and .down.sql as
-// golang-migrate reads them. Each of those can be sent as one query.
+// [FormatGoose] writes one file per step. The other formats write the .up.sql and .down.sql pairs
+// that golang-migrate reads. Each of those files can be sent as one query.
 //
-// The names continue the numbering of the folder, by sequence or by timestamp. WriteFiles never
-// overwrites a file, and leaves no file behind if it fails. It refuses a folder that has one of the
-// steps already, or the files of another format.
+// The file names continue the folder's numbering, whether it is sequential or by timestamp.
+// WriteFiles never overwrites a file, and leaves no file behind if it fails. It returns an error if
+// the folder already contains one of the steps, or files of another format.
 func WriteFiles(dir string, format Format, from, to int) ([]File, error) {
 	if err := format.validate(); err != nil {
 		return nil, err
@@ -45,27 +45,29 @@ func WriteFiles(dir string, format Format, from, to int) ([]File, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	existing, err := readFolder(dir)
 	if err != nil {
 		return nil, err
 	}
-	if err := refuseOtherFormat(existing, format); err != nil {
+	if err := checkSameFormat(existing, format); err != nil {
 		return nil, err
 	}
-	if err := refuseRepeats(existing, parts); err != nil {
+	if err := checkNotExported(existing, parts); err != nil {
 		return nil, err
 	}
+
 	if err := os.MkdirAll(dir, 0o777); err != nil {
 		return nil, err
 	}
 	return writeParts(dir, parts, nextNumbers(existing, len(parts), time.Now()))
 }
 
-// numberedFile is a migration that a folder has already.
+// numberedFile is an existing migration file in the target folder.
 type numberedFile struct {
 	path   string
 	number int64
-	width  int // of the number, with its leading zeros
+	width  int // the number of digits, including leading zeros
 }
 
 var numberedName = regexp.MustCompile(`^(\d+)_.*\.(?:sql|go)$`)
@@ -86,7 +88,7 @@ func readFolder(dir string) ([]numberedFile, error) {
 			continue
 		}
 		path := filepath.Join(dir, entry.Name())
-		number, err := strconv.ParseInt(found[1], 10, 63) // leaves room for the next numbers
+		number, err := strconv.ParseInt(found[1], 10, 63) // The next numbers must not overflow.
 		if err != nil {
 			return nil, fmt.Errorf("the number of %s is too large to continue", path)
 		}
@@ -95,9 +97,9 @@ func readFolder(dir string) ([]numberedFile, error) {
 	return existing, nil
 }
 
-// refuseOtherFormat keeps a folder readable for its tool: goose fails on golang-migrate's files,
-// and golang-migrate silently ignores those of goose.
-func refuseOtherFormat(existing []numberedFile, format Format) error {
+// checkSameFormat returns an error if the folder contains files of another format. Goose fails on
+// golang-migrate's files, and golang-migrate silently ignores those of goose.
+func checkSameFormat(existing []numberedFile, format Format) error {
 	for _, file := range existing {
 		text, err := os.ReadFile(file.path)
 		if err != nil {
@@ -114,11 +116,12 @@ func refuseOtherFormat(existing []numberedFile, format Format) error {
 	return nil
 }
 
-// refuseRepeats names the newest step that the folder has already.
-func refuseRepeats(existing []numberedFile, parts []part) error {
+// checkNotExported returns an error if the folder already contains one of parts. The error names
+// the newest of them.
+func checkNotExported(existing []numberedFile, parts []part) error {
 	for _, p := range slices.Backward(parts) {
 		for _, file := range existing {
-			if !strings.HasSuffix(file.path, "_"+p.title+p.contents[0].extension) {
+			if !strings.HasSuffix(file.path, "_"+p.title+p.files[0].extension) {
 				continue
 			}
 			if p.version == parts[len(parts)-1].version {
@@ -130,11 +133,13 @@ func refuseRepeats(existing []numberedFile, parts []part) error {
 	return nil
 }
 
-// timestampLayout is how goose, golang-migrate and Rails number by time, in UTC.
+// timestampLayout is the format of the UTC timestamps in the file names of goose, golang-migrate
+// and Rails.
 const timestampLayout = "20060102150405"
 
-// nextNumbers returns count numbers that follow those of a folder. Timestamps end at now if there
-// is room, so that the team's next migration comes after them.
+// nextNumbers returns count numbers that follow those of the existing files. If possible,
+// timestamps end at now rather than in the future, so that the user's next migration sorts after
+// them.
 func nextNumbers(existing []numberedFile, count int, now time.Time) []string {
 	highest := numberedFile{width: 5}
 	for _, file := range existing {
@@ -144,12 +149,13 @@ func nextNumbers(existing []numberedFile, count int, now time.Time) []string {
 	}
 	numbers := make([]string, count)
 	newest, err := time.Parse(timestampLayout, strconv.FormatInt(highest.number, 10))
-	if err != nil {
+	if err != nil { // The folder is numbered sequentially.
 		for i := range numbers {
 			numbers[i] = fmt.Sprintf("%0*d", highest.width, highest.number+int64(i)+1)
 		}
 		return numbers
 	}
+
 	start := now.UTC().Add(-time.Duration(count) * time.Second)
 	if start.Before(newest) {
 		start = newest
@@ -164,11 +170,11 @@ func nextNumbers(existing []numberedFile, count int, now time.Time) []string {
 func writeParts(dir string, parts []part, numbers []string) ([]File, error) {
 	var written []File
 	for i, p := range parts {
-		for _, c := range p.contents {
+		for _, c := range p.files {
 			path := filepath.Join(dir, numbers[i]+"_"+p.title+c.extension)
 			if err := writeNewFile(path, c.text); err != nil {
 				for _, file := range written {
-					_ = os.Remove(file.Path) // the first error says what is wrong with the folder
+					_ = os.Remove(file.Path) // The write error is the one to report.
 				}
 				return nil, err
 			}
@@ -186,7 +192,7 @@ func writeNewFile(path, text string) error {
 	_, err = file.WriteString(text)
 	err = errors.Join(err, file.Close())
 	if err != nil {
-		_ = os.Remove(path) // half a migration is worse than none
+		_ = os.Remove(path) // A tool must not run a truncated migration.
 	}
 	return err
 }

@@ -15,38 +15,40 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
-// The migration lock is an advisory lock of an open transaction, on a connection of its own. A
-// transaction keeps its server session behind any pooler, and its lock ends with it. Older releases
-// take the same key as a session lock, and the two kinds exclude each other.
+// The migration lock lets only one process migrate at a time. It is a transaction-level advisory
+// lock, held on a separate connection. That works behind any pooler, because a transaction keeps
+// its server session, and the lock ends with the transaction. Older releases take the same key as a
+// session-level lock, and the two kinds exclude each other.
 //
-// pg_repack waits for every open transaction, and CREATE INDEX CONCURRENTLY for every one that it
-// sees with an older snapshot. Either can hold up the work in turn, and the server cannot see that
-// deadlock. So:
+// An open transaction carries a risk. pg_repack waits for all open transactions, and CREATE INDEX
+// CONCURRENTLY waits for those with an older snapshot. The migration may in turn wait for either of
+// them, and the server cannot detect that deadlock. Three rules prevent it:
 //  1. Each heartbeat moves the lock to a new transaction.
-//  2. That is READ COMMITTED, and takes the lock by the simple protocol. The extended protocol
-//     would leave a portal open, with its snapshot.
-//  3. A process that waits for the lock polls, and ends its transaction after each try.
+//  2. The transaction is READ COMMITTED, and takes the lock through the simple protocol. The
+//     extended protocol would leave a portal open, and with it a snapshot.
+//  3. A waiting process polls for the lock, and ends its transaction after each attempt.
 
 const (
-	// pollInterval is the time between two tries to take the lock. A jitter can double it.
+	// pollInterval is the time between attempts to take the lock. Jitter adds up to 100%.
 	pollInterval = 50 * time.Millisecond
-	// holderInterval is how often a waiting process asks who has the lock.
+	// holderInterval is how often a waiting process checks which session holds the lock.
 	holderInterval = time.Second
-	// lockWaitTimeout limits the wait. The other process may be building an index on a large table.
+	// lockWaitTimeout limits the wait for the lock. It is long, because the holder may be building
+	// an index on a large table.
 	lockWaitTimeout = 5 * time.Minute
-	// heartbeatInterval is how long each transaction of the lock lasts. It is within the idle
-	// timeouts of the server and the pooler.
+	// heartbeatInterval is how often the lock moves to a new transaction. It is shorter than the
+	// idle timeouts of the server and the pooler.
 	heartbeatInterval = 250 * time.Millisecond
-	// heartbeatTimeout is shorter than the 30 seconds after which the server ends the transaction
-	// of a frozen process: see [pgsession.Holding].
+	// heartbeatTimeout limits one heartbeat. It is shorter than the 30-second idle timeout of
+	// [pgsession.Holding].
 	heartbeatTimeout = 20 * time.Second
-	// unlockTimeout limits giving the lock back.
+	// unlockTimeout limits the release of the lock.
 	unlockTimeout = 5 * time.Second
 )
 
 var errLockLost = errors.New("the migration lock was lost, so the migration stopped; migrate again (what was applied stays)")
 
-// withLock calls work while it has the migration lock. It cancels work if the lock is lost.
+// withLock calls work while holding the migration lock. It cancels work if the lock is lost.
 func withLock(ctx context.Context, config *pgx.ConnConfig, work func(context.Context) error) error {
 	conn, err := pgx.ConnectConfig(ctx, config)
 	if err != nil {
@@ -57,22 +59,22 @@ func withLock(ctx context.Context, config *pgx.ConnConfig, work func(context.Con
 		return err
 	}
 
-	working, stop := context.WithCancelCause(ctx)
+	workCtx, stop := context.WithCancelCause(ctx)
 	var heartbeat sync.WaitGroup
 	defer heartbeat.Wait()
 	defer stop(nil)
-	heartbeat.Go(func() { stop(keepLock(working, conn)) })
+	heartbeat.Go(func() { stop(keepLock(workCtx, conn)) })
 
-	err = work(working)
-	cause := context.Cause(working)
+	err = work(workCtx)
+	cause := context.Cause(workCtx)
 	if err != nil && errors.Is(cause, errLockLost) {
 		return cause
 	}
 	return err
 }
 
-// waitForLock leaves conn in a transaction that has the lock. It warns of each session that it has
-// to wait for.
+// waitForLock leaves conn in a transaction that holds the lock. It issues a warning for each holder
+// that it has to wait for.
 func waitForLock(ctx context.Context, conn *pgx.Conn) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, lockWaitTimeout, errors.New("it took longer than "+lockWaitTimeout.String()))
 	defer cancel()
@@ -94,7 +96,7 @@ func waitForLock(ctx context.Context, conn *pgx.Conn) error {
 				warn(ctx, "waiting for another process that migrates: "+holder)
 			}
 		}
-		_ = pause.For(ctx, pollInterval+rand.N(pollInterval)) // the loop ends with ctx
+		_ = pause.For(ctx, pollInterval+rand.N(pollInterval)) // The loop condition checks ctx.
 	}
 	if holder == "" {
 		return fmt.Errorf("wait for another process that migrates: %w", context.Cause(ctx))
@@ -123,47 +125,48 @@ const holderQuery = `SELECT l.pid, concat_ws(', ', 'user ' || a.usename, 'applic
 	WHERE l.locktype = 'advisory' AND l.granted AND a.datname = current_database()
 	  AND l.objsubid = 1 AND ((l.classid::bigint << 32) | l.objid::bigint) = $1`
 
-// lockHolder returns a clause that names the session with the lock, or "" if it finds none.
+// lockHolder describes the session that holds the lock, or returns "" if it finds none.
 func lockHolder(ctx context.Context, conn *pgx.Conn) string {
 	var pid int32
 	var details string
 	if err := conn.QueryRow(ctx, holderQuery, pgnames.MigrationLock).Scan(&pid, &details); err != nil {
-		return "" // the wait goes on without a name
+		return "" // The description is optional.
 	}
 	return fmt.Sprintf("session %d (%s) has the migration lock; if no migration is running, end it: SELECT pg_terminate_backend(%[1]d)", pid, details)
 }
 
-// renewal moves the lock to a new transaction. A lock of the session bridges the commit, so no
-// other process can get in between. It is one message, so the session does not keep that lock if
-// the process freezes or dies.
-var renewal = fmt.Sprintf(`SELECT pg_catalog.pg_advisory_lock(%[1]d); %[2]s;
+// renewLockSQL moves the lock to a new transaction. A session-level lock bridges the commit, so
+// that no other process can take over in between. All statements are sent in one message, so the
+// session-level lock is released even if this process freezes or dies.
+var renewLockSQL = fmt.Sprintf(`SELECT pg_catalog.pg_advisory_lock(%[1]d); %[2]s;
 	SELECT pg_catalog.pg_advisory_xact_lock(%[1]d); SELECT pg_catalog.pg_advisory_unlock(%[1]d)`,
 	pgnames.MigrationLock, pgsession.NextHolding)
 
 // keepLock sends heartbeats until ctx ends. It returns [errLockLost] if one fails.
 func keepLock(ctx context.Context, conn *pgx.Conn) error {
 	for pause.For(ctx, heartbeatInterval) == nil {
-		// A cancelled renewal would close the connection, and the lock would outlive the call by a
-		// moment.
-		renewing, cancel := context.WithTimeout(context.WithoutCancel(ctx), heartbeatTimeout)
-		err := conn.PgConn().Exec(renewing, renewal).Close()
+		// Do not cancel a renewal. That would close the connection, and the server would release
+		// the lock only shortly after withLock has returned.
+		renewCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), heartbeatTimeout)
+		err := conn.PgConn().Exec(renewCtx, renewLockSQL).Close()
 		cancel()
 		if err != nil {
-			return fmt.Errorf("%w: %s", errLockLost, err.Error()) // not wrapped: it must not pass for an error of the work
+			// Do not wrap err, or callers would mistake it for an error of the migration itself.
+			return fmt.Errorf("%w: %s", errLockLost, err.Error())
 		}
 	}
 	return nil
 }
 
-// unlock ends the transaction, and closes the connection. If the ROLLBACK fails, the server or the
-// pooler ends the transaction with the connection.
+// unlock releases the lock and closes the connection. If the ROLLBACK fails, closing the connection
+// still ends the transaction.
 func unlock(ctx context.Context, conn *pgx.Conn) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), unlockTimeout)
 	defer cancel()
 	switch conn.PgConn().TxStatus() {
-	case 'T':
+	case 'T': // The transaction is open.
 		_ = conn.PgConn().Exec(ctx, "ROLLBACK").Close()
-	case 'E': // a renewal may have failed halfway, and left the lock of the session
+	case 'E': // The transaction has failed. A partial renewal may have left the session-level lock.
 		_ = conn.PgConn().Exec(ctx, "ROLLBACK; SELECT pg_catalog.pg_advisory_unlock_all()").Close()
 	}
 	_ = conn.Close(ctx)

@@ -9,37 +9,38 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/outbox/outbox/db/eventsdb"
+	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/schema"
 )
 
-// NotifyMode says when publishers send a NOTIFY: see 00009_gate.sql.
+// NotifyMode determines when publishers send a NOTIFY. See 00009_gate.sql.
 type NotifyMode string
 
 const (
-	// NotifyGated: while a worker sleeps. The default.
+	// NotifyGated notifies only while a worker is asleep. It is the default.
 	NotifyGated NotifyMode = "gated"
-	// NotifyAlways: in every transaction, for other programs that listen. Concurrent publishers
-	// become slower.
+	// NotifyAlways notifies in every publishing transaction, for other programs that listen. It
+	// slows down concurrent publishers.
 	NotifyAlways NotifyMode = "always"
-	// NotifyOff: never, so workers poll. It allows two-phase commit: PREPARE TRANSACTION refuses
-	// NOTIFY.
+	// NotifyOff never notifies, so workers poll. Use it with two-phase commit, because PREPARE
+	// TRANSACTION fails after a NOTIFY.
 	NotifyOff NotifyMode = "off"
 )
 
-// NotifyModes are all modes.
+// NotifyModes lists all valid modes.
 var NotifyModes = []NotifyMode{NotifyGated, NotifyAlways, NotifyOff}
 
-// NotifyVersion is the first schema version that has modes.
+// NotifyVersion is the first schema version that supports a [NotifyMode].
 const NotifyVersion = 9
 
-// ErrNoModes is returned if there is no schema, or one that is too old to have modes.
+// ErrNoModes is returned if the schema is missing, or older than [NotifyVersion].
 var ErrNoModes = errors.New("all or part of the outbox schema is missing, or it is older than version 9: run `outbox migrate up`")
 
 // ErrNoTrigger is returned if the trigger that sends the NOTIFY is missing.
 var ErrNoTrigger = errors.New("publishers do not notify, because trigger outbox_notify of events.outbox is missing: run `outbox migrate up`, which repairs it")
 
-// SetNotify changes the mode of a database. It waits for nothing, and new transactions obey it at
-// once. Only the owner of the schema may call it.
+// SetNotify changes a database's notify mode. It does not wait for open transactions, and new ones
+// use the mode immediately. Only the owner of the schema may call it.
 func SetNotify(ctx context.Context, config *pgx.ConnConfig, mode NotifyMode) error {
 	return withQueries(ctx, config, func(q *eventsdb.Queries) error {
 		if err := q.SetNotify(ctx, string(mode)); err != nil {
@@ -50,7 +51,7 @@ func SetNotify(ctx context.Context, config *pgx.ConnConfig, mode NotifyMode) err
 	})
 }
 
-// Notify returns the mode of a database, or [ErrNoTrigger].
+// Notify returns a database's notify mode, or [ErrNoTrigger].
 func Notify(ctx context.Context, config *pgx.ConnConfig) (mode NotifyMode, err error) {
 	err = withQueries(ctx, config, func(q *eventsdb.Queries) error {
 		mode, err = notifyMode(ctx, q)
@@ -67,16 +68,17 @@ func notifyMode(ctx context.Context, q *eventsdb.Queries) (NotifyMode, error) {
 	return NotifyMode(mode), err
 }
 
-// withQueries calls ask on a database, and returns [ErrNoModes] if its schema has no modes.
-func withQueries(ctx context.Context, config *pgx.ConnConfig, ask func(*eventsdb.Queries) error) (err error) {
+// withQueries calls do on a new connection. It returns [ErrNoModes] if the schema or its functions
+// are missing.
+func withQueries(ctx context.Context, config *pgx.ConnConfig, do func(*eventsdb.Queries) error) (err error) {
 	conn, err := pgx.ConnectConfig(ctx, workConfig(config))
 	if err != nil {
 		return fmt.Errorf("connect: %w", err)
 	}
 	defer func() { err = errors.Join(err, conn.Close(context.WithoutCancel(ctx))) }()
-	err = ask(eventsdb.New(conn))
-	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && (pg.Code == undefinedFunction || pg.Code == undefinedSchema) {
+	err = do(eventsdb.New(conn))
+	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && (pg.Code == errtext.UndefinedFunction || pg.Code == errtext.InvalidSchemaName) {
 		return ErrNoModes
 	}
-	return describe(err)
+	return withAdvice(err)
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgnames"
 )
 
-// copyBack copies the events that subscribers have yet to get. Its verbs are the former table and
-// its columns.
+// copyBack copies the published events that some subscriber has not received from the former table
+// into events.outbox. The format arguments are the former table and its columns.
 const copyBack = `INSERT INTO events.outbox (%[2]s) OVERRIDING SYSTEM VALUE
 	SELECT %[2]s FROM %[1]s e
 	WHERE e.published_at IS NOT NULL AND NOT EXISTS (SELECT FROM events.outbox o WHERE o.id = e.id)
@@ -27,9 +27,9 @@ const copyBack = `INSERT INTO events.outbox (%[2]s) OVERRIDING SYSTEM VALUE
 	               LEFT JOIN events.outbox_mark m ON m.subscriber = s.name AND m.block = l.id >> 10
 	               WHERE COALESCE(get_bit(m.bits, (l.id & 1023)::int), 0) = 0)`
 
-// rescueOwed brings back the events that a swap left in the former table although a subscriber has
-// yet to get them. They are published, so they look finished to the person who swaps.
-func (r *repairer) rescueOwed(ctx context.Context) error {
+// restoreUndelivered copies back the undelivered events that a table swap left in the former table.
+// Their published_at is set, so they looked finished to the administrator who replaced the table.
+func (r *repairer) restoreUndelivered(ctx context.Context) error {
 	former, err := eventsdb.New(r.conn).FormerTable(ctx)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return nil
@@ -49,27 +49,29 @@ func (r *repairer) rescueOwed(ctx context.Context) error {
 	return err
 }
 
-// forgetOrphans deletes the rows of a table that refer to events that are gone.
-func (r *repairer) forgetOrphans(ctx context.Context, table string) error {
+// repairOrphans resolves the rows of table that would violate its foreign key. Usually it deletes
+// the rows whose events no longer exist.
+func (r *repairer) repairOrphans(ctx context.Context, table string) error {
 	switch table {
 	case "outbox_delivery":
 		return r.run(ctx, eventsdb.ForgetOrphanedDeliveries)
 	case "outbox_attempt":
 		return r.run(ctx, eventsdb.ForgetOrphanedAttempts)
 	case "outbox_owed":
-		if err := r.forgetOrphanedMarks(ctx); err != nil {
+		if err := r.deleteOrphanedMarks(ctx); err != nil {
 			return err
 		}
-		return r.forgetOwed(ctx)
-	case "outbox_mark": // refers to subscribers
+		return r.deleteOrphanedOwed(ctx)
+	case "outbox_mark": // Its foreign key references subscribers rather than events.
 		return r.run(ctx, eventsdb.RestoreSubscribers)
 	}
 	return nil
 }
 
-// forgetOwed takes subscribers past events that are gone, and says so. A subscriber that stood at
-// such an event still gets the later events of the aggregate.
-func (r *repairer) forgetOwed(ctx context.Context) error {
+// deleteOrphanedOwed deletes the owed rows (retries, dead letters and replays) whose events no
+// longer exist, and reports the loss. A subscriber that was blocked by such an event still receives
+// the aggregate's later events.
+func (r *repairer) deleteOrphanedOwed(ctx context.Context) error {
 	var lost []eventsdb.ForgetOrphanedOwedRow
 	err := r.transact(ctx, func(tx pgx.Tx) (err error) {
 		q := eventsdb.New(tx)

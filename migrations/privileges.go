@@ -11,14 +11,14 @@ import (
 	"github.com/outbox/outbox/internal/schema"
 )
 
-// defineFunction creates or replaces a function. PostgreSQL lets PUBLIC execute a new function, so
-// a SECURITY DEFINER function loses that privilege in the same transaction.
+// defineFunction creates or replaces a function. PostgreSQL lets PUBLIC execute every new function,
+// so for a SECURITY DEFINER function it revokes that privilege in the same transaction.
 func (r *repairer) defineFunction(ctx context.Context, function schema.Object) error {
 	return r.restrictAfter(ctx, function.Definition, function.Name)
 }
 
-// restrictFunction revokes EXECUTE on a SECURITY DEFINER function from PUBLIC. A dump that was
-// restored without privileges leaves every function open.
+// restrictFunction revokes EXECUTE on a SECURITY DEFINER function from PUBLIC. Restoring a dump
+// without its privileges lets PUBLIC execute every function.
 func (r *repairer) restrictFunction(ctx context.Context, privilege schema.Object) error {
 	return r.restrictAfter(ctx, "", privilege.Name)
 }
@@ -28,10 +28,10 @@ func (r *repairer) restrictFunction(ctx context.Context, privilege schema.Object
 func (r *repairer) restrictAfter(ctx context.Context, statement, signature string) error {
 	var revoked bool
 	err := r.transact(ctx, func(tx pgx.Tx) error {
-		_, err := tx.Exec(ctx, statement)
-		if err != nil {
+		if _, err := tx.Exec(ctx, statement); err != nil {
 			return err
 		}
+		var err error
 		revoked, err = revokeFromPublic(ctx, tx, signature)
 		return err
 	})
@@ -46,8 +46,8 @@ func (r *repairer) restrictAfter(ctx context.Context, statement, signature strin
 }
 
 // revokeFromPublic revokes EXECUTE from PUBLIC if the function is SECURITY DEFINER, and reports
-// whether PUBLIC had it. Running workers may depend on PUBLIC's privilege. So their roles get a
-// grant of their own, except on trigger functions, which fire without it.
+// whether PUBLIC had the privilege. Running workers may depend on it, so their roles get an
+// explicit grant. Trigger functions need no grant, because triggers fire without it.
 func revokeFromPublic(ctx context.Context, tx pgx.Tx, signature string) (bool, error) {
 	queries := eventsdb.New(tx)
 	name, _, _ := strings.Cut(signature, "(")
@@ -58,6 +58,7 @@ func revokeFromPublic(ctx context.Context, tx pgx.Tx, signature string) (bool, e
 	if !access.OpenDefiner {
 		return false, nil
 	}
+
 	_, err = tx.Exec(ctx, "REVOKE EXECUTE ON FUNCTION events."+signature+" FROM PUBLIC")
 	if err != nil {
 		return false, err
@@ -65,6 +66,7 @@ func revokeFromPublic(ctx context.Context, tx pgx.Tx, signature string) (bool, e
 	if access.IsTrigger {
 		return true, nil
 	}
+
 	workers, err := queries.WorkerRoles(ctx)
 	if err != nil {
 		return false, fmt.Errorf("list the roles of workers: %w", err)

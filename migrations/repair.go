@@ -13,6 +13,7 @@ import (
 
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 	"github.com/outbox/outbox/internal/schema"
 )
@@ -20,7 +21,7 @@ import (
 // ErrDamaged is returned if a part of the schema is missing or changed, and [Up] cannot repair it.
 var ErrDamaged = errors.New("the outbox schema is damaged")
 
-// damagedError says in one line what a person has to do.
+// damagedError lists, on one line, the problems that an operator must fix manually.
 type damagedError struct{ problems []error }
 
 func (e *damagedError) Error() string {
@@ -33,61 +34,71 @@ func (e *damagedError) Error() string {
 
 func (e *damagedError) Unwrap() []error { return append([]error{ErrDamaged}, e.problems...) }
 
-// repairer restores objects of the schema. It loses no event, does not rewrite the table, and
-// blocks publishers only for a moment: it builds indexes concurrently and validates constraints
-// without a lock.
+// repairer restores missing or changed schema objects. Typical causes are a partial restore, or a
+// table swap, in which an administrator replaces events.outbox with a copy.
+//
+// A repair loses no event, never rewrites the table, and blocks publishers only briefly. It builds
+// indexes concurrently, and validates constraints without blocking writes.
 type repairer struct {
 	conn  *pgx.Conn
-	tries int // of a statement while the table is locked
-	done  func(string)
+	tries int          // the maximum number of attempts while the table is locked
+	done  func(string) // receives progress messages
 }
 
-// repair restores what it can, and calls done with a line for each object. [ErrDamaged] names the
-// rest.
+// repair fixes every difference that it can, and calls done with a line for each. It returns
+// [ErrDamaged] with the remaining ones.
+//
+// It works in rounds, because one repair can reveal further differences. For example, a table is
+// recreated without its constraints.
 func repair(ctx context.Context, config *pgx.ConnConfig, tries int, done func(string)) (err error) {
 	conn, err := pgx.ConnectConfig(ctx, workConfig(config))
 	if err != nil {
 		return fmt.Errorf("connect: %w", err)
 	}
 	defer func() { err = errors.Join(err, conn.Close(context.WithoutCancel(ctx))) }()
-	r := &repairer{conn, tries, done}
-	left := map[string]error{} // why a difference is still there
+
+	r := &repairer{conn: conn, tries: tries, done: done}
+	// attempted maps each difference that has been tried to the error to report if it persists.
+	attempted := map[string]error{}
 	historyBroken := false
 	for {
-		differences, err := check(ctx, conn)
+		differences, err := findDifferences(ctx, conn)
 		if err != nil {
-			return describe(err)
+			return withAdvice(err)
 		}
+
 		var problems []error
 		for _, d := range differences {
-			why, tried := left[d.String()]
+			reason, tried := attempted[d.String()]
 			if tried {
-				problems = append(problems, fmt.Errorf("%s: %w", d, why))
+				problems = append(problems, fmt.Errorf("%s: %w", d, reason))
 				continue
 			}
-			err := leaveToPerson(r.repair(ctx, d))
-			if _, ok := errors.AsType[byHand](err); err != nil && !ok {
-				return describe(fmt.Errorf("repair %s, which is %s: %w", d.Name(), d.State, err))
+			err := asManualRepair(r.repair(ctx, d))
+			if _, ok := errors.AsType[manualRepairError](err); err != nil && !ok {
+				return withAdvice(fmt.Errorf("repair %s, which is %s: %w", d.Name(), d.State, err))
 			}
 			if err == nil {
-				done(repaired(d))
+				done(repairedMessage(d))
 				historyBroken = historyBroken || breaksHistory(d)
-				err = byHand("it was repaired, and came back")
+				err = manualRepairError("it was repaired, but the difference reappeared")
 			}
-			left[d.String()] = err
-			if d.Want.Kind == schema.KindTable { // its primary key comes before the foreign keys of others
+			attempted[d.String()] = err
+			if d.Want.Kind == schema.KindTable {
+				// Start a new round, to add its primary key before other tables' foreign keys.
 				break
 			}
 		}
-		if historyBroken && len(problems) == len(differences) { // nothing more can be repaired
+
+		if historyBroken && len(problems) == len(differences) { // Nothing more can be repaired.
 			err := r.restartHistory(ctx)
 			if err != nil && len(problems) == 0 {
-				return describe(fmt.Errorf("restart the history of subscriptions: %w", err))
+				return withAdvice(fmt.Errorf("restart the history of subscriptions: %w", err))
 			}
 		}
-		switch { // a repair can show new differences: a table comes back without its constraints
-		case len(differences) == 0 && len(left) > 0:
-			return r.lookAtGrants(ctx)
+		switch {
+		case len(differences) == 0 && len(attempted) > 0:
+			return r.reportLostGrants(ctx)
 		case len(differences) == 0:
 			return nil
 		case len(problems) == len(differences):
@@ -96,18 +107,20 @@ func repair(ctx context.Context, config *pgx.ConnConfig, tries int, done func(st
 	}
 }
 
-func repaired(d schema.Difference) string { return "repaired " + d.Name() + ", which was " + d.State }
+func repairedMessage(d schema.Difference) string {
+	return "repaired " + d.Name() + ", which was " + d.State
+}
 
-// lookAtGrants names the roles that lost their privileges with the old table. To grant them is the
-// owner's decision.
-func (r *repairer) lookAtGrants(ctx context.Context) error {
+// reportLostGrants reports the roles that lost their privileges when events.outbox was replaced. It
+// does not grant them again, because that is the schema owner's decision.
+func (r *repairer) reportLostGrants(ctx context.Context) error {
 	var roles string
 	err := r.conn.QueryRow(ctx, `SELECT COALESCE(string_agg(DISTINCT a.grantee::regrole::text, ', '), '')
 		FROM pg_catalog.pg_class c, aclexplode(c.relacl) a
 		WHERE c.oid IN ('events.outbox_delivery'::regclass, 'events.outbox_owed'::regclass, to_regclass('`+schema.IDSequence+`')) AND a.grantee <> 0
 		  AND NOT has_any_column_privilege(a.grantee, 'events.outbox', 'SELECT, INSERT')`).Scan(&roles)
 	if err != nil {
-		return fmt.Errorf("look at the grants: %w", err)
+		return fmt.Errorf("check the grants: %w", err)
 	}
 	if roles != "" {
 		r.done("not repaired: the grants on events.outbox, which are gone for " + roles + "; see docs/roles.md")
@@ -115,19 +128,20 @@ func (r *repairer) lookAtGrants(ctx context.Context) error {
 	return nil
 }
 
-// byHand says what a person has to do about an object, or why PostgreSQL refused the repair.
-type byHand string
+// manualRepairError means that an operator must repair an object. Its text gives instructions, or
+// the reason why PostgreSQL rejected the repair.
+type manualRepairError string
 
-func (e byHand) Error() string { return string(e) }
+func (e manualRepairError) Error() string { return string(e) }
 
-// leaveToPerson turns an error that concerns one object into [byHand], so that the others are still
-// repaired.
-func leaveToPerson(err error) error {
+// asManualRepair converts a server error that affects only one object to a [manualRepairError], so
+// that the other objects are still repaired.
+func asManualRepair(err error) error {
 	pg, ok := errors.AsType[*pgconn.PgError](err)
-	if !ok || pg.SeverityUnlocalized != "ERROR" || isLocked(err) || pg.Code == notPrivileged {
+	if !ok || pg.SeverityUnlocalized != "ERROR" || isLocked(err) || pg.Code == errtext.InsufficientPrivilege {
 		return err
 	}
-	return byHand(strings.TrimSpace(pg.Message + " " + pg.Detail))
+	return manualRepairError(strings.TrimSpace(pg.Message + " " + pg.Detail))
 }
 
 // repair restores one object.
@@ -139,9 +153,10 @@ func (r *repairer) repair(ctx context.Context, d schema.Difference) error {
 	case schema.KindTable:
 		return r.createTable(ctx, d)
 	case schema.KindLogging:
-		return byHand("ALTER TABLE events." + want.Relation + " SET LOGGED, which writes it anew while publishers wait")
-	case schema.KindIdentity: // which the readers of the publication depend on
-		return byHand("take the table out of its publication, or ALTER TABLE events." + want.Relation + " REPLICA IDENTITY DEFAULT")
+		return manualRepairError("ALTER TABLE events." + want.Relation + " SET LOGGED, which rewrites the table while publishers wait")
+	case schema.KindIdentity:
+		// The publication's consumers depend on this setting, so the operator must decide.
+		return manualRepairError("take the table out of its publication, or ALTER TABLE events." + want.Relation + " REPLICA IDENTITY DEFAULT")
 	case schema.KindNamespace:
 		return r.beginNamespace(ctx)
 	case schema.KindReceipt:
@@ -157,7 +172,8 @@ func (r *repairer) repair(ctx context.Context, d schema.Difference) error {
 		return r.repairMarks(ctx)
 	case schema.KindSequence:
 		return r.repairSequence(ctx)
-	case schema.KindNotNull: // a valid check spares it a scan of the table under lock
+	case schema.KindNotNull:
+		// A validated CHECK lets SET NOT NULL skip its table scan under an exclusive lock.
 		check := quoted("outbox_" + want.Name + "_required")
 		return r.run(ctx,
 			alter+"DROP CONSTRAINT IF EXISTS "+check+", ADD CONSTRAINT "+check+" CHECK ("+name+" IS NOT NULL) NOT VALID",
@@ -165,7 +181,8 @@ func (r *repairer) repair(ctx context.Context, d schema.Difference) error {
 			alter+"ALTER "+name+" SET NOT NULL; "+alter+"DROP CONSTRAINT "+check)
 	case schema.KindDefault:
 		return r.run(ctx, alter+"ALTER "+name+" SET DEFAULT "+want.Definition)
-	case schema.KindStatistics: // ANALYZE may have gathered users' data meanwhile
+	case schema.KindStatistics:
+		// ANALYZE may already have copied user data into the statistics, so drop those first.
 		return r.run(ctx, "SELECT events.outbox_drop_statistics('events."+want.Relation+"'); "+
 			alter+"ALTER "+name+" SET STATISTICS "+want.Definition)
 	case schema.KindAutovacuum:
@@ -174,13 +191,15 @@ func (r *repairer) repair(ctx context.Context, d schema.Difference) error {
 		return r.createFunction(ctx, want)
 	case schema.KindExecute:
 		return r.restrictFunction(ctx, want)
-	case schema.KindTrigger: // which enables it too
+	case schema.KindTrigger:
+		// Recreating a trigger also enables it.
 		if strings.Contains(want.Definition, "outbox_clear_marks()") {
 			if err := r.repairMarks(ctx); err != nil {
 				return err
 			}
 		}
-		if strings.HasPrefix(want.Definition, "CREATE CONSTRAINT ") { // such a trigger cannot be replaced
+		if strings.HasPrefix(want.Definition, "CREATE CONSTRAINT ") {
+			// Constraint triggers do not support OR REPLACE.
 			return r.run(ctx, "DROP TRIGGER IF EXISTS "+name+" ON events."+quoted(want.Relation)+"; "+want.Definition)
 		}
 		return r.run(ctx, strings.Replace(want.Definition, "CREATE ", "CREATE OR REPLACE ", 1))
@@ -204,18 +223,22 @@ func (r *repairer) repair(ctx context.Context, d schema.Difference) error {
 		_, err := r.createIndex(ctx, want.Relation, want.Name, want.Definition)
 		return err
 	}
-	return byHand("change it back, then migrate again")
+	return manualRepairError("change it back, then migrate again")
 }
 
-// lockTable comes before other locks, as in a worker, because the two could deadlock otherwise.
+// lockTable locks events.outbox. Run it before locking other tables: workers use that order too, so
+// the two cannot deadlock.
 const lockTable = "LOCK TABLE events.outbox IN SHARE ROW EXCLUSIVE MODE;"
 
-// createForeignKey runs the statements that add and validate a table's reference to its events.
+// createForeignKey restores a foreign key of table. It runs the add statement, resolves the rows
+// that violate the key, and then runs the validate statement.
 func (r *repairer) createForeignKey(ctx context.Context, table, add, validate string) error {
-	if err := r.rescueOwed(ctx); err != nil { // before any table forgets them
+	// Restore events first, or the rows that refer to them would be deleted as orphans.
+	if err := r.restoreUndelivered(ctx); err != nil {
 		return err
 	}
-	if table == "outbox_owed" { // its key is the only sign that events.outbox was replaced
+	// This table's foreign key is the only evidence that events.outbox was replaced.
+	if table == "outbox_owed" {
 		if err := r.repairMarks(ctx); err != nil {
 			return err
 		}
@@ -223,7 +246,7 @@ func (r *repairer) createForeignKey(ctx context.Context, table, add, validate st
 	if err := r.run(ctx, lockTable+add); err != nil {
 		return err
 	}
-	if err := r.forgetOrphans(ctx, table); err != nil {
+	if err := r.repairOrphans(ctx, table); err != nil {
 		return err
 	}
 	return r.run(ctx, validate)
@@ -234,7 +257,7 @@ func (r *repairer) beginNamespace(ctx context.Context) error {
 	err := r.transact(ctx, func(tx pgx.Tx) error {
 		made, err := eventsdb.New(tx).BeginNamespace(ctx)
 		if err == nil && made == 0 {
-			return byHand("restore events.outbox_meta from a backup; without one, give all events other public ids: " +
+			return manualRepairError("restore events.outbox_meta from a backup; without one, give all events other public ids: " +
 				"INSERT INTO events.outbox_meta (adopted) VALUES (true), and restart the workers")
 		}
 		return err
@@ -246,10 +269,11 @@ func (r *repairer) beginNamespace(ctx context.Context) error {
 	return err
 }
 
-// createTable makes a table with its columns. The next rounds add the rest.
+// createTable recreates a missing table with only its columns. Later rounds of the repair add its
+// constraints, indexes and triggers.
 func (r *repairer) createTable(ctx context.Context, d schema.Difference) error {
 	if d.State != schema.Missing || d.Want.Name == "outbox" {
-		return byHand("rename it back or restore it, then migrate again")
+		return manualRepairError("rename it back or restore it, then migrate again")
 	}
 	expected, err := schema.Expected()
 	if err != nil {
@@ -262,10 +286,13 @@ func (r *repairer) createTable(ctx context.Context, d schema.Difference) error {
 		}
 		text := quoted(column.Name) + " " + column.Definition
 		for _, o := range expected.Objects {
-			switch of := o.Relation == column.Relation && o.Name == column.Name; {
-			case of && o.Kind == schema.KindNotNull:
+			if o.Relation != column.Relation || o.Name != column.Name {
+				continue
+			}
+			switch o.Kind {
+			case schema.KindNotNull:
 				text += " NOT NULL"
-			case of && o.Kind == schema.KindDefault:
+			case schema.KindDefault:
 				text += " DEFAULT " + o.Definition
 			}
 		}
@@ -274,33 +301,38 @@ func (r *repairer) createTable(ctx context.Context, d schema.Difference) error {
 	return r.run(ctx, "CREATE TABLE events."+quoted(d.Want.Name)+" ("+strings.Join(columns, ", ")+")")
 }
 
-// createFunction makes a function. Functions that depend on the mode of NOTIFY are made for the
-// default, and then set to the mode of the others.
+// createFunction restores a function. The expected definitions are those of the default NOTIFY
+// mode, so after restoring a notify function it reapplies the database's current mode.
 func (r *repairer) createFunction(ctx context.Context, want schema.Object) error {
-	if err := r.defineFunction(ctx, want); err != nil || !strings.HasPrefix(want.Name, "outbox_notify") {
+	if err := r.defineFunction(ctx, want); err != nil {
 		return err
 	}
-	var whole bool
+	if !strings.HasPrefix(want.Name, "outbox_notify") {
+		return nil
+	}
+	var allExist bool
 	err := r.conn.QueryRow(ctx, `SELECT to_regprocedure('events.outbox_notify()') IS NOT NULL AND to_regprocedure('events.outbox_notify_mode()') IS NOT NULL
-		AND to_regprocedure('events.outbox_set_notify(text)') IS NOT NULL`).Scan(&whole)
-	if err != nil || !whole {
+		AND to_regprocedure('events.outbox_set_notify(text)') IS NOT NULL`).Scan(&allExist)
+	if err != nil || !allExist {
 		return err
 	}
 	return r.run(ctx, "SELECT events.outbox_set_notify(events.outbox_notify_mode())")
 }
 
-// repairSequence gives events.outbox.id a sequence that it owns and that is not behind the events.
+// repairSequence ensures that events.outbox.id uses and owns a sequence, and that the sequence is
+// not behind the existing ids.
 func (r *repairer) repairSequence(ctx context.Context) error {
 	sequence, err := eventsdb.New(r.conn).IDSequence(ctx)
 	if err != nil && !errors.Is(err, pgx.ErrNoRows) {
-		return fmt.Errorf("look for the sequence: %w", err)
+		return fmt.Errorf("find the sequence: %w", err)
 	}
-	// Before the lock: without a primary key it reads the whole table.
+	// Read the highest id before locking, because without a primary key it scans the whole table.
 	var highest int64
 	if err := r.conn.QueryRow(ctx, highestID).Scan(&highest); err != nil {
-		return fmt.Errorf("look for the highest id: %w", err)
+		return fmt.Errorf("read the highest id: %w", err)
 	}
-	steps := lockTable // no event is inserted meanwhile
+
+	steps := lockTable // The lock blocks concurrent inserts.
 	name := sequence.Name
 	if name == "" {
 		name = schema.IDSequence
@@ -315,15 +347,18 @@ func (r *repairer) repairSequence(ctx context.Context) error {
 		steps += "ALTER SEQUENCE " + name + " OWNED BY events.outbox.id;"
 	}
 	steps += fmt.Sprintf("SELECT setval(%s, %d) FROM %s WHERE %s < %[2]d;", literal, highest, name, lastValue)
-	return r.run(ctx, steps+eventsdb.ForgetCheckpoints) // new events may have got old ids meanwhile
+	// Discard the checkpoints, because new events may already have reused old ids.
+	return r.run(ctx, steps+eventsdb.ForgetCheckpoints)
 }
 
-// createIndex builds an index concurrently and returns its name. The name gets a number if an index
-// of an old table has it.
+// createIndex builds an index concurrently, and returns its name. If name is taken, as by an index
+// of a former table, it appends a number.
 func (r *repairer) createIndex(ctx context.Context, relation, name, definition string) (string, error) {
-	if left, err := r.leftIndex(ctx, relation, definition); left != "" || err != nil {
-		return left, err
+	existing, err := r.cleanUpIndexes(ctx, relation, definition)
+	if existing != "" || err != nil {
+		return existing, err
 	}
+
 	create := "CREATE INDEX CONCURRENTLY "
 	using := definition
 	if rest, unique := strings.CutPrefix(definition, "UNIQUE "); unique {
@@ -331,31 +366,33 @@ func (r *repairer) createIndex(ctx context.Context, relation, name, definition s
 		using = rest
 	}
 	for n := 0; ; n++ {
-		free := name
+		candidate := name
 		if n > 0 {
-			free += strconv.Itoa(n)
+			candidate += strconv.Itoa(n)
 		}
-		_, err := r.conn.Exec(ctx, create+quoted(free)+" ON events."+quoted(relation)+" USING "+using)
-		if pg, ok := errors.AsType[*pgconn.PgError](err); ok && pg.Code == duplicateTable {
+		_, err := r.conn.Exec(ctx, create+quoted(candidate)+" ON events."+quoted(relation)+" USING "+using)
+		if pg, ok := errors.AsType[*pgconn.PgError](err); ok && pg.Code == errtext.DuplicateTable {
 			continue
 		}
 		if err != nil && !r.conn.IsClosed() {
-			_, err2 := r.leftIndex(ctx, relation, definition) // an invalid index can refuse events
-			err = errors.Join(err, err2)
+			// A failed build leaves an invalid index, which can still reject inserts.
+			_, cleanupErr := r.cleanUpIndexes(ctx, relation, definition)
+			err = errors.Join(err, cleanupErr)
 		}
-		return free, err
+		return candidate, err
 	}
 }
 
-// leftIndex looks for the indexes of an interrupted attempt. It returns a valid one, and drops
-// invalid ones.
-func (r *repairer) leftIndex(ctx context.Context, relation, definition string) (valid string, err error) {
+// cleanUpIndexes handles the indexes with this definition that an interrupted repair left behind.
+// It drops the invalid ones, and returns the name of a valid one or "".
+func (r *repairer) cleanUpIndexes(ctx context.Context, relation, definition string) (valid string, err error) {
 	actual, _, err := schema.Read(ctx, r.conn, []string{relation})
 	if err != nil {
 		return "", err
 	}
 	for _, o := range actual {
-		switch equal := o.Kind == schema.KindIndex && o.Relation == relation && o.Definition == definition; {
+		equal := o.Kind == schema.KindIndex && o.Relation == relation && o.Definition == definition
+		switch {
 		case equal && o.Valid:
 			valid = o.Name
 		case equal:
@@ -367,7 +404,7 @@ func (r *repairer) leftIndex(ctx context.Context, relation, definition string) (
 	return valid, nil
 }
 
-// run runs each of its arguments, which can be several statements, in a transaction.
+// run executes each argument in its own transaction. An argument may contain several statements.
 func (r *repairer) run(ctx context.Context, transactions ...string) error {
 	for _, statements := range transactions {
 		err := r.transact(ctx, func(tx pgx.Tx) error {
@@ -381,8 +418,8 @@ func (r *repairer) run(ctx context.Context, transactions ...string) error {
 	return nil
 }
 
-// transact calls do in a transaction, and again while the table is locked. A statement fails if a
-// policy could hide rows from it: the repair would take those for gone.
+// transact calls do in a transaction, and retries while the table is locked. With row_security off,
+// a statement fails if a policy would hide rows. Otherwise the repair would treat them as deleted.
 func (r *repairer) transact(ctx context.Context, do func(pgx.Tx) error) error {
 	for try := 1; ; try++ {
 		err := pgsession.Within(ctx, r.conn, pgsession.Writing, func(tx pgx.Tx) error {
@@ -394,7 +431,7 @@ func (r *repairer) transact(ctx context.Context, do func(pgx.Tx) error) error {
 		if try == r.tries || !isLocked(err) {
 			return err
 		}
-		letOthersPass(ctx)
+		waitBeforeRetry(ctx)
 	}
 }
 

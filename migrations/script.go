@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// Format says which tool runs the SQL of [Script] and [WriteFiles].
+// Format selects the tool for which [Script] and [WriteFiles] generate SQL.
 type Format string
 
 const (
@@ -15,7 +15,7 @@ const (
 	// Django. psql runs it too.
 	FormatPlain Format = "plain"
 	// FormatPSQL is for tools that send one statement at a time, such as psql. The script builds
-	// indexes concurrently, so it can adopt a large table while publishers go on.
+	// indexes concurrently, so it can adopt a large table while publishers keep running.
 	FormatPSQL Format = "psql"
 	// FormatGoose is for goose. It builds indexes concurrently too.
 	FormatGoose Format = "goose"
@@ -31,12 +31,13 @@ func (f Format) validate() error {
 // SQL returns the [Script] in [FormatPlain]: SQL(0, [Latest]) is the whole schema.
 func SQL(from, to int) (string, error) { return Script(FormatPlain, from, to) }
 
-// Script returns the migrations after version from, up to version to, as one file for another
-// migration tool. Its first lines say if it cannot run in a transaction.
+// Script returns the migrations after version from, up to and including version to, as one file for
+// another migration tool. If the file cannot run in a transaction, its first lines say so.
 //
-// From version 0, [FormatPlain] runs as one query or in one transaction, where no index can be
-// built concurrently. On an existing table, publishers wait for the builds: about a second for
-// 256 MB. It refuses a larger table, and changes nothing. Use another format or [WriteFiles] there.
+// A [FormatPlain] script from version 0 runs as one query or in one transaction, so it cannot build
+// indexes concurrently. On an existing table, the builds block publishers for about a second per
+// 256 MB. If the table is larger than that, the script fails without changing anything. In that
+// case use another format, or [WriteFiles].
 func Script(format Format, from, to int) (string, error) {
 	if err := format.validate(); err != nil {
 		return "", err
@@ -56,7 +57,7 @@ func Script(format Format, from, to int) (string, error) {
 
 const stopAtFirstError = "-- Stop at the first error: psql -v ON_ERROR_STOP=1 -f FILE\n\n"
 
-// psqlScript returns the steps as they are, for a tool that sends one statement at a time.
+// psqlScript concatenates the steps, for a tool that sends one statement at a time.
 func psqlScript(steps []source) string {
 	var script strings.Builder
 	script.WriteString(heading(steps))
@@ -69,13 +70,13 @@ func psqlScript(steps []source) string {
 	}
 	script.WriteString(stopAtFirstError + precondition(steps[0]))
 	for _, step := range steps {
-		script.WriteString("\n-- " + step.name + "\n" + plain(step.up))
+		script.WriteString("\n-- " + step.name + "\n" + plainSQL(step.up))
 	}
 	return script.String()
 }
 
-// oneQueryScript returns the steps from version 0 without CONCURRENTLY, which PostgreSQL refuses in
-// a query of several statements.
+// oneQueryScript returns the steps from version 0 without CONCURRENTLY, which PostgreSQL rejects in
+// a multi-statement query.
 func oneQueryScript(steps []source) string {
 	var script strings.Builder
 	script.WriteString(heading(steps) + "-- It can run as one query, and in a transaction.\n" + stopAtFirstError)
@@ -88,16 +89,17 @@ func oneQueryScript(steps []source) string {
 		if step.concurrent() {
 			up = withoutConcurrently(up)
 		}
-		script.WriteString("\n-- " + step.name + "\n" + plain(up))
+		script.WriteString("\n-- " + step.name + "\n" + plainSQL(up))
 	}
 	return script.String()
 }
 
-// withoutConcurrently rewrites a part so that it can run in a transaction. Each index build checks
-// the table's size again, because psql goes on after an error unless ON_ERROR_STOP is set.
-func withoutConcurrently(part string) string {
+// withoutConcurrently rewrites a step's Up section so that it can run in a transaction. Each index
+// build rechecks the table's size, because psql continues after an error unless ON_ERROR_STOP is
+// set.
+func withoutConcurrently(section string) string {
 	rewritten := []string{"SET LOCAL lock_timeout = '1s';\n"}
-	for _, s := range splitStatements(part) {
+	for _, s := range splitStatements(section) {
 		text := strings.Replace(string(s), "INDEX CONCURRENTLY", "INDEX", 1)
 		if s.buildsIndex() {
 			text = unlessLarge(text)
@@ -141,8 +143,8 @@ func heading(steps []source) string {
 
 const createEventsSchema = "CREATE SCHEMA IF NOT EXISTS events;\n"
 
-// precondition returns the statement that comes before a step. It creates the schema for the first
-// step, and refuses a database of another version for the others.
+// precondition returns the statement to run before step. For the first step it creates the schema.
+// For later steps it fails unless the database is at the preceding version.
 func precondition(step source) string {
 	if step.version == 1 {
 		return createEventsSchema
@@ -159,10 +161,10 @@ $$;
 
 var setLocal = regexp.MustCompile(`(?m)^SET LOCAL lock_timeout`)
 
-// plain turns a part of a goose file into plain SQL. SET LOCAL needs a transaction, so it becomes
-// SET, with a RESET at the end.
-func plain(part string) string {
-	text := withoutAnnotations(part)
+// plainSQL converts the Up or Down section of a goose file to plain SQL. SET LOCAL needs a
+// transaction, so it becomes SET, with a RESET at the end.
+func plainSQL(section string) string {
+	text := withoutAnnotations(section)
 	if !setLocal.MatchString(text) {
 		return text
 	}

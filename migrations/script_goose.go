@@ -7,9 +7,9 @@ import (
 	"strings"
 )
 
-// gooseScript returns the steps as one goose file. Concurrent index builds keep it out of a
-// transaction, and goose records only whole files. So each step is a statement that commits alone
-// and is skipped if the schema has it already: after a failure, goose can run the file again.
+// gooseScript returns the steps as one goose file. The file cannot run in a transaction because of
+// its concurrent index builds, and goose records only whole files. So that goose can rerun it after
+// a failure, each step commits separately and is skipped if it is already applied.
 func gooseScript(steps []source) string {
 	first := steps[0]
 	last := steps[len(steps)-1]
@@ -35,8 +35,8 @@ func gooseScript(steps []source) string {
 	return script.String()
 }
 
-// requireVersionBetween returns a statement that refuses a schema outside the versions of a file.
-// The file's index statements would not fit it.
+// requireVersionBetween returns a statement that fails if the schema version is outside the file's
+// range. The file's index statements run unconditionally, and would not suit such a schema.
 func requireVersionBetween(from, to int) string {
 	return fmt.Sprintf(`DO $$
 DECLARE
@@ -53,18 +53,18 @@ $$;
 `, from, to)
 }
 
-// enclose makes goose send SQL as one query, although it has semicolons.
+// enclose adds the annotations that make goose send sql as one query, despite its semicolons.
 func enclose(sql string) string { return gooseBegin + sql + gooseEnd }
 
-// resumable returns a part of a step that takes effect only on a schema of the given version. A
-// concurrent index statement cannot be conditional, but the steps are written so that it can
-// repeat.
-func resumable(step source, part string, version int) string {
+// resumable wraps a step's Up or Down section so that it runs only if the schema is at the given
+// version. Concurrent index statements cannot be conditional, but the steps are written so that
+// repeating them is safe.
+func resumable(step source, section string, version int) string {
 	text := "\n-- " + step.name + "\n"
 	if step.transactional {
-		return text + atVersion(version, withoutAnnotations(part))
+		return text + atVersion(version, withoutAnnotations(section))
 	}
-	for _, s := range splitStatements(part) {
+	for _, s := range splitStatements(section) {
 		if s.index() != "" {
 			text += string(s)
 		} else {
@@ -74,8 +74,8 @@ func resumable(step source, part string, version int) string {
 	return text
 }
 
-// atVersion returns a goose statement that runs SQL if the schema has a version. Like [Up], it lets
-// publishers pass and tries again while the table is locked.
+// atVersion returns a goose statement that runs sql only if the schema is at the given version.
+// Like [Up], it waits and retries while the table is locked.
 func atVersion(version int, sql string) string {
 	skip := fmt.Sprintf("events.outbox_schema_version() <> %d", version)
 	if version == 0 {
@@ -100,13 +100,13 @@ BEGIN
     END LOOP;
 END
 $outbox_step$;
-`, skip, lockTries, sql, lockPause.Seconds()))
+`, skip, lockTries, sql, lockRetryDelay.Seconds()))
 }
 
 var createFunction = regexp.MustCompile(`^CREATE (?:OR REPLACE )?FUNCTION events\.`)
 
-// declarations repeats the table and the functions that a service's own queries use, because sqlc
-// does not read DO blocks. The database rolls them back.
+// declarations repeats the definitions of the table and functions that a service's own queries use,
+// because sqlc does not read DO blocks. They run in a transaction that is rolled back.
 func declarations(steps []source) string {
 	var list []string
 	for _, step := range steps {

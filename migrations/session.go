@@ -15,15 +15,15 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
-// secondSessionTimeout is how long a pooler may take to find a session beside that of the lock.
+// secondSessionTimeout is how long a pooler may take to provide a session besides the lock's.
 const secondSessionTimeout = 5 * time.Second
 
 var errSmallPool = errors.New("the pooler has no second session free: a migration needs one for its lock and one for its work; " +
 	"enlarge the pooler's pool, or use the direct address")
 
-// session runs work while no other process migrates this database. Goose's own lock would not cover
-// the making of the schema, and would stay behind in a pooler's session.
-func session(ctx context.Context, config *pgx.ConnConfig, work func(context.Context, *sql.DB) error) error {
+// withLockedDB opens the database, and runs work under the migration lock. Goose's own lock is not
+// used, because it would not cover CREATE SCHEMA, and could be left behind in a pooler's session.
+func withLockedDB(ctx context.Context, config *pgx.ConnConfig, work func(context.Context, *sql.DB) error) error {
 	config = withoutPreparedStatements(config)
 	config.RuntimeParams["application_name"] = pgnames.Application + "migrate"
 	db := openDB(config)
@@ -54,8 +54,8 @@ func requireSecondSession(ctx context.Context, db *sql.DB) error {
 	return fmt.Errorf("connect: %w", err)
 }
 
-// withoutPreparedStatements returns a copy of config whose connections name no statement on the
-// server, because a transaction pooler would lose it.
+// withoutPreparedStatements returns a copy of config that uses no named prepared statements,
+// because a transaction pooler would lose them.
 func withoutPreparedStatements(config *pgx.ConnConfig) *pgx.ConnConfig {
 	config = config.Copy()
 	config.DefaultQueryExecMode = pgx.QueryExecModeCacheDescribe
@@ -66,19 +66,20 @@ func withoutPreparedStatements(config *pgx.ConnConfig) *pgx.ConnConfig {
 	return config
 }
 
-// workConfig returns the settings of every connection that reads or changes the schema. It works at
-// a direct address and through a pooler.
+// workConfig returns the configuration for connections that read or change the schema. It works
+// both directly and through a pooler.
 func workConfig(config *pgx.ConnConfig) *pgx.ConnConfig {
 	return pgsession.Whole(withoutPreparedStatements(config))
 }
 
-// openDB returns a database for goose.
+// openDB returns a database/sql handle, which goose requires.
 func openDB(config *pgx.ConnConfig) *sql.DB {
 	return sql.OpenDB(connector{stdlib.GetConnector(*workConfig(config))})
 }
 
-// connector makes connections whose transactions have our settings, such as no statement_timeout.
-// Behind a transaction pooler the session cannot have them: its next client would inherit them.
+// connector opens connections that apply the settings of package pgsession, such as no
+// statement_timeout, to each transaction. Behind a transaction pooler they cannot be applied to the
+// session, because its next client would inherit them.
 type connector struct{ driver.Connector }
 
 func (c connector) Connect(ctx context.Context) (driver.Conn, error) {

@@ -8,13 +8,13 @@ import (
 	"strings"
 )
 
-// source is one embedded goose file, taken apart so that it can be written for other tools.
+// source is an embedded goose file, parsed so that it can be exported for other tools.
 type source struct {
 	version       int
-	name          string // of the file, such as 00004_retry_aggregate_idx.sql
+	name          string // the file name, such as 00004_retry_aggregate_idx.sql
 	text          string // the whole file
-	up, down      string // its two parts, with their annotations
-	transactional bool   // false if each statement commits alone
+	up, down      string // the Up and Down sections, including their goose annotations
+	transactional bool   // false if each statement commits separately
 }
 
 const (
@@ -30,7 +30,7 @@ func readSources(from, to int) ([]source, error) {
 	if from < 0 || to > Latest || from >= to {
 		return nil, fmt.Errorf("there is no step from version %d to %d: this build knows versions up to %d", from, to, Latest)
 	}
-	steps, err := sources()
+	steps, err := embeddedSteps()
 	if err != nil {
 		return nil, err
 	}
@@ -40,7 +40,8 @@ func readSources(from, to int) ([]source, error) {
 		if err != nil {
 			return nil, err
 		}
-		text := strings.ReplaceAll(string(content), "\r\n", "\n") // Git can convert a checkout
+		// Git may have converted the line endings on checkout.
+		text := strings.ReplaceAll(string(content), "\r\n", "\n")
 		up, down, _ := strings.Cut(text, gooseDown)
 		list = append(list, source{
 			version:       int(step.Version),
@@ -61,7 +62,7 @@ func (s source) title() string {
 }
 
 // concurrent reports whether the step builds or drops an index concurrently, which PostgreSQL
-// refuses in a transaction.
+// does not allow in a transaction.
 func (s source) concurrent() bool {
 	return slices.ContainsFunc(splitStatements(s.up), func(s statement) bool { return s.index() != "" })
 }
@@ -69,13 +70,13 @@ func (s source) concurrent() bool {
 // statement is one SQL statement with its semicolon, and without the comments before it.
 type statement string
 
-// splitStatements cuts a part of a goose file where goose does: after a line that ends with a
+// splitStatements splits a section of a goose file as goose does: after each line that ends with a
 // semicolon, except between StatementBegin and StatementEnd.
-func splitStatements(part string) []statement {
+func splitStatements(section string) []statement {
 	var list []statement
 	var pending strings.Builder
 	enclosed := false
-	for line := range strings.Lines(part) {
+	for line := range strings.Lines(section) {
 		trimmed := strings.TrimSpace(line)
 		complete := false
 		switch {
@@ -85,6 +86,7 @@ func splitStatements(part string) []statement {
 			enclosed = false
 			complete = true
 		case pending.Len() == 0 && (trimmed == "" || strings.HasPrefix(trimmed, "--")):
+		// Skip the blank lines and comments between statements.
 		default:
 			pending.WriteString(line)
 			code, _, _ := strings.Cut(trimmed, " --")
@@ -116,7 +118,7 @@ func (s statement) buildsIndex() bool {
 
 var annotation = regexp.MustCompile(`(?m)^-- \+goose .*\n`)
 
-// withoutAnnotations returns a part of a goose file as SQL for one transaction.
-func withoutAnnotations(part string) string {
-	return strings.TrimSpace(annotation.ReplaceAllString(part, "")) + "\n"
+// withoutAnnotations removes the "-- +goose" lines from a section of a goose file.
+func withoutAnnotations(section string) string {
+	return strings.TrimSpace(annotation.ReplaceAllString(section, "")) + "\n"
 }

@@ -9,8 +9,9 @@ import (
 	"github.com/outbox/outbox/internal/schema"
 )
 
-// breaksHistory reports whether the history of subscriptions can give wrong answers after a damage:
-// it has missed changes, or a table is lost that its answers rest on.
+// breaksHistory reports whether d makes the subscription history unreliable. Package admin uses
+// that history (events.outbox_subscription) to tell whether an event was delivered or skipped. It
+// is unreliable if its trigger missed changes, or if a table that those answers depend on was lost.
 func breaksHistory(d schema.Difference) bool {
 	switch d.Want.Kind {
 	case schema.KindTrigger:
@@ -21,7 +22,7 @@ func breaksHistory(d schema.Difference) bool {
 	return false
 }
 
-// restartHistory begins the history of subscriptions anew. Earlier deliveries become unknown.
+// restartHistory resets the subscription history. Earlier deliveries are then reported as unknown.
 func (r *repairer) restartHistory(ctx context.Context) error {
 	return r.run(ctx, "LOCK TABLE events.outbox_subscriber IN SHARE MODE;"+eventsdb.ForgetSubscriptions+";"+eventsdb.BeginSubscriptions)
 }

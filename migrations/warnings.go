@@ -9,7 +9,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// logPrefix tells a service's log where a line comes from.
+// logPrefix identifies this package's messages in a service's log.
 const logPrefix = "outbox migrate: "
 
 type warningsKey struct{}
@@ -17,8 +17,8 @@ type warningsKey struct{}
 // WithWarnings returns a context in which [Apply], [Up], [Down] and [DownAll] call report with each
 // warning, as one line. Without it, they log warnings with the default logger of log/slog.
 //
-// They warn if they wait for another process, if the schema is newer than this build, if a poller
-// of your own could lose events after an adoption, and if pg_stats keeps users' data.
+// They warn when they wait for another process, when the schema is newer than this build, when your
+// own poller could lose events after an adoption, and when user data remains in pg_stats.
 func WithWarnings(ctx context.Context, report func(warning string)) context.Context {
 	return context.WithValue(ctx, warningsKey{}, report)
 }
@@ -35,8 +35,8 @@ func warn(ctx context.Context, warning string) {
 // statisticsRemain is the SQLSTATE of the warnings of events.outbox_drop_statistics.
 const statisticsRemain = "01OB1"
 
-// withServerWarnings returns a copy of config that reports the warnings of our migrations, each
-// once: a migration can run again while a table is locked.
+// withServerWarnings returns a copy of config that reports the warnings that the migrations raise
+// on the server. It reports each only once, because a migration is retried while a table is locked.
 func withServerWarnings(ctx context.Context, config *pgx.ConnConfig) *pgx.ConnConfig {
 	config = config.Copy()
 	next := config.OnNotice
@@ -48,8 +48,8 @@ func withServerWarnings(ctx context.Context, config *pgx.ConnConfig) *pgx.ConnCo
 		if notice.Code != statisticsRemain {
 			return
 		}
-		_, again := reported.LoadOrStore(notice.Message, true)
-		if !again {
+		_, seen := reported.LoadOrStore(notice.Message, true)
+		if !seen {
 			warn(ctx, notice.Message+"; "+notice.Hint)
 		}
 	}

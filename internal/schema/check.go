@@ -10,9 +10,9 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
-// Differences compares the objects in a database of version [Latest] with what the migrations make.
-// It needs no privilege. Additional objects, other names of indexes and constraints, and other
-// values for autovacuum are no differences.
+// Differences compares a database at version [Latest] with the objects that the migrations create.
+// It needs no privileges. It ignores additional objects, renamed indexes and constraints, and
+// customised autovacuum values.
 func Differences(ctx context.Context, db pgsession.Beginner) (differences []Difference, err error) {
 	expected, err := Expected()
 	if err != nil {
@@ -25,51 +25,59 @@ func Differences(ctx context.Context, db pgsession.Beginner) (differences []Diff
 	return compare(expected, actual, sequence), nil
 }
 
-// compare returns the differences in the order of [kinds].
+// compare returns the differences between expected and actual, sorted by [repairOrder].
 func compare(expected List, actual []Object, sequence eventsdb.IDSequenceRow) (differences []Difference) {
 	for _, want := range expected.Objects {
-		d := lookAt(want, expected.Modes, actual)
-		if last := len(differences) - 1; d != nil && last >= 0 && want.Kind == KindAutovacuum && differences[last].Name() == d.Name() {
+		d := compareObject(want, expected.Modes, actual)
+		if d == nil {
+			continue
+		}
+		last := len(differences) - 1
+		if last >= 0 && want.Kind == KindAutovacuum && differences[last].Name() == d.Name() {
+			// Merge a table's autovacuum settings into one difference.
 			differences[last].Want.Definition += ", " + want.Definition
-		} else if d != nil {
+		} else {
 			differences = append(differences, *d)
 		}
 	}
-	if d := lookAtSequence(sequence, actual); d != nil {
+	if d := compareSequence(sequence, actual); d != nil {
 		differences = append(differences, *d)
 	}
 	slices.SortStableFunc(differences, func(a, b Difference) int {
-		return cmp.Compare(slices.Index(kinds, a.Want.Kind), slices.Index(kinds, b.Want.Kind))
+		return cmp.Compare(slices.Index(repairOrder, a.Want.Kind), slices.Index(repairOrder, b.Want.Kind))
 	})
-	return leaveNotifyOff(differences)
+	return allowDisabledNotify(differences)
 }
 
-// lookAt returns how an object differs, or nil.
-func lookAt(want Object, modes, actual []Object) *Difference {
-	if want.Kind != KindTable && want.Relation != "" && !has(actual, KindLogging, want.Relation, want.Relation) {
-		return nil // the missing table is a difference already
+// compareObject returns how want differs from its counterpart in actual, or nil. modes lists the
+// alternative function definitions that are also accepted.
+func compareObject(want Object, modes, actual []Object) *Difference {
+	if want.Kind != KindTable && want.Relation != "" && !containsObject(actual, KindLogging, want.Relation, want.Relation) {
+		return nil // The missing table is already reported.
 	}
-	if want.Kind == KindExecute && !has(actual, KindExecute, "", want.Name) {
-		return nil // the function is missing or is not SECURITY DEFINER, which is a difference already
+	if want.Kind == KindExecute && !containsObject(actual, KindExecute, "", want.Name) {
+		return nil // The function is already reported as missing, or as not SECURITY DEFINER.
 	}
 	if strings.HasPrefix(want.Definition, "nextval(") {
-		return nil // see lookAtSequence
+		return nil // compareSequence checks this default.
 	}
+
 	d := Difference{Want: want, State: Missing}
 	for i, a := range actual {
 		if a.Kind != want.Kind || a.Relation != want.Relation {
 			continue
 		}
 		var equal bool
-		switch named := a.Name == want.Name; want.Kind {
-		case KindIndex, KindPrimaryKey, KindCheck, KindForeignKey: // by any name
+		sameName := a.Name == want.Name
+		switch want.Kind {
+		case KindIndex, KindPrimaryKey, KindCheck, KindForeignKey: // Any name is accepted.
 			equal = a.Definition == want.Definition
-		case KindAutovacuum, KindStatistics: // with any value
-			equal = named
+		case KindAutovacuum, KindStatistics: // Any value is accepted.
+			equal = sameName
 		case KindFunction:
-			equal = named && (sameWords(a, want) || slices.ContainsFunc(modes, func(m Object) bool { return sameWords(a, m) }))
+			equal = sameName && (sameDefinition(a, want) || slices.ContainsFunc(modes, func(m Object) bool { return sameDefinition(a, m) }))
 		default:
-			equal = named && a.Definition == want.Definition
+			equal = sameName && a.Definition == want.Definition
 		}
 		switch {
 		case equal && a.Valid:
@@ -91,21 +99,25 @@ func lookAt(want Object, modes, actual []Object) *Difference {
 	return &d
 }
 
-func has(objects []Object, kind, relation, name string) bool {
+func containsObject(objects []Object, kind, relation, name string) bool {
 	return slices.ContainsFunc(objects, func(o Object) bool { return o.Kind == kind && o.Relation == relation && o.Name == name })
 }
 
-// sameWords compares functions without white space, which some migration tools change.
-func sameWords(a, b Object) bool {
+// sameDefinition compares two functions and ignores white space, which some migration tools change.
+func sameDefinition(a, b Object) bool {
 	return slices.Equal(strings.Fields(a.Definition), strings.Fields(b.Definition))
 }
 
-// lookAtSequence returns how the sequence of events.outbox.id differs, or nil. It can have any
-// name, and column id can have a default that uses no sequence.
-func lookAtSequence(s eventsdb.IDSequenceRow, actual []Object) *Difference {
+// compareSequence returns how the sequence of events.outbox.id differs, or nil. The sequence may
+// have any name.
+func compareSequence(s eventsdb.IDSequenceRow, actual []Object) *Difference {
 	d := Difference{Want: Object{Kind: KindSequence, Relation: "outbox", Name: cmp.Or(s.Name, IDSequence)}}
 	switch {
-	case !has(actual, KindColumn, "outbox", "id"), !s.Drawn && has(actual, KindDefault, "outbox", "id"), s.Drawn && s.Owned:
+	case !containsObject(actual, KindColumn, "outbox", "id"):
+		return nil // The missing column or table is already reported.
+	case !s.Drawn && containsObject(actual, KindDefault, "outbox", "id"):
+		return nil // A custom default that uses no sequence is allowed.
+	case s.Drawn && s.Owned:
 		return nil
 	case s.Name == "":
 		d.State = Missing
@@ -117,13 +129,13 @@ func lookAtSequence(s eventsdb.IDSequenceRow, actual []Object) *Difference {
 	return &d
 }
 
-// leaveNotifyOff removes the difference that the trigger of NOTIFY is disabled, because somebody
-// wants polling. If other triggers are disabled too, it was an accident, such as an interrupted
-// pg_restore --disable-triggers.
-func leaveNotifyOff(differences []Difference) []Difference {
-	off := func(d Difference) bool { return d.Want.Kind == KindTrigger && d.State == Disabled }
-	first := slices.IndexFunc(differences, off)
-	if first < 0 || differences[first].Want.Name != "outbox_notify" || slices.ContainsFunc(differences[first+1:], off) {
+// allowDisabledNotify removes the difference for a disabled outbox_notify trigger, because an
+// operator may have chosen polling on purpose. If other triggers are disabled too, it assumes an
+// accident, such as an interrupted pg_restore --disable-triggers, and keeps the difference.
+func allowDisabledNotify(differences []Difference) []Difference {
+	isDisabledTrigger := func(d Difference) bool { return d.Want.Kind == KindTrigger && d.State == Disabled }
+	first := slices.IndexFunc(differences, isDisabledTrigger)
+	if first < 0 || differences[first].Want.Name != "outbox_notify" || slices.ContainsFunc(differences[first+1:], isDisabledTrigger) {
 		return differences
 	}
 	return slices.Delete(differences, first, first+1)

@@ -1,6 +1,6 @@
-// Package schema knows what the schema of the outbox consists of, and how a database differs from
-// that. Package migrations makes the schema; this one is apart so that a worker does not link the
-// migration tool.
+// Package schema lists the objects of the outbox schema, and detects how a database differs from
+// that list. It is separate from package migrations, which creates the schema, so that a worker
+// does not have to link the migration tool.
 package schema
 
 import (
@@ -22,7 +22,7 @@ const IDSequence = "events.outbox_id_seq"
 // ErrNewer is returned for a schema with migrations that this build does not know.
 var ErrNewer = errors.New("the outbox schema is newer than this build")
 
-// RefuseNewer returns [ErrNewer] for a version above [Latest], with what to do.
+// RefuseNewer returns an error that wraps [ErrNewer] if version is above [Latest].
 func RefuseNewer(version int) error {
 	if version <= Latest {
 		return nil
@@ -35,14 +35,15 @@ func RefuseNewer(version int) error {
 //go:embed objects.json
 var objectsFile []byte
 
-// Object is one object of the schema: see the query SchemaObjects.
+// Object is one element of the schema, such as a table, a column or an index. See the SchemaObjects
+// query.
 type Object = eventsdb.SchemaObjectsRow
 
 // List is the content of objects.json.
 type List struct {
 	Version int      // the newest migration
-	Objects []Object // what is there after it
-	Modes   []Object // what other modes of NOTIFY put in place of some of them
+	Objects []Object // the objects that exist at that version
+	Modes   []Object // the alternative definitions that other NOTIFY modes install
 }
 
 // Tables returns the names of the tables.
@@ -55,7 +56,7 @@ func (l List) Tables() (names []string) {
 	return names
 }
 
-// Expected returns the objects that the migrations make.
+// Expected returns the objects that the migrations create.
 func Expected() (list List, err error) {
 	if err := json.Unmarshal(objectsFile, &list); err != nil {
 		return list, fmt.Errorf("objects.json: %w", err)
@@ -92,30 +93,33 @@ const (
 	KindRecord      = "record of migrations"
 )
 
-// kinds is the order of repairs: first what others need, last what takes long.
-var kinds = []string{
+// repairOrder is the order in which objects are repaired: dependencies first, slow repairs last.
+var repairOrder = []string{
 	KindTable, KindLogging, KindIdentity, KindColumn, KindNamespace, KindSequence, KindNotNull, KindDefault, KindFunction, KindExecute,
 	KindTrigger, KindAutovacuum, KindStatistics, KindPrimaryKey, KindCheck, KindForeignKey, KindIndex,
 }
 
-// The states of an object that differs. Else the state is what stands in its place.
+// The common values of [Difference.State].
 const (
 	Missing   = "missing"
-	Disabled  = "disabled" // or, a constraint, not validated
+	Disabled  = "disabled" // also used for a constraint that is not validated
 	Invalid   = "invalid"
 	Different = "different"
 )
 
-// Difference is an object of the schema that a database lacks, or has in another form.
+// Difference describes an expected object that is missing from a database, or has been changed.
 type Difference struct {
-	Want  Object
-	Found *Object // what has its definition or its name; nil: nothing
-	State string  // [Missing], [Disabled], [Invalid], [Different], or what stands in its place
+	Want Object
+	// Found is the existing object with the same definition or name, or nil.
+	Found *Object
+	// State is [Missing], [Disabled], [Invalid], [Different], or a description of the actual state.
+	State string
 }
 
 // String returns a clause such as "trigger outbox_notify of events.outbox is missing".
 func (d Difference) String() string { return d.Name() + " is " + d.State }
 
+// Name identifies the object for a message, as in "trigger outbox_notify of events.outbox".
 func (d Difference) Name() string {
 	switch d.Want.Kind {
 	case KindSequence:
@@ -128,8 +132,8 @@ func (d Difference) Name() string {
 	return d.Want.Kind + " " + d.Want.Name + " of events." + d.Want.Relation
 }
 
-// StopsWorkers reports whether no worker can work without the object. Any other difference only
-// delays events or weakens a rule.
+// StopsWorkers reports whether the difference keeps workers from running. Other differences only
+// delay events or weaken a guarantee.
 func (d Difference) StopsWorkers() bool {
 	if d.State != Missing {
 		return false
@@ -138,7 +142,7 @@ func (d Difference) StopsWorkers() bool {
 	case KindTable, KindColumn:
 		return true
 	case KindIdentity:
-		return d.Want.Name == "outbox" // no event can be marked
+		return d.Want.Name == "outbox" // PostgreSQL rejects the updates that mark events.
 	case KindFunction:
 		return !strings.Contains(d.Want.Definition, "RETURNS trigger")
 	}

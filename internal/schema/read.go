@@ -13,14 +13,14 @@ import (
 )
 
 const (
-	// PostgreSQL describes an object by the current catalog, not by the statement's snapshot. If
-	// somebody drops a part of the object meanwhile, the error is "cache lookup failed".
+	// PostgreSQL describes an object from the current catalog rather than the statement's snapshot.
+	// A concurrent DROP then causes "cache lookup failed" with this SQLSTATE, and Read tries again.
 	internalError = "XX000"
 	readTries     = 3
 )
 
-// Read returns the functions of the outbox, and the objects of some tables in schema events. It
-// also returns the sequence of events.outbox.id, which is empty if there is none.
+// Read returns the outbox's functions, and the objects of the given tables in schema events. It
+// also returns the sequence of events.outbox.id, or the zero value if there is none.
 func Read(ctx context.Context, on pgsession.Beginner, tables []string) (actual []Object, sequence eventsdb.IDSequenceRow, err error) {
 	read := func(tx pgx.Tx) (err error) {
 		q := eventsdb.New(pgsession.Statements(tx))
@@ -44,7 +44,7 @@ func Read(ctx context.Context, on pgsession.Beginner, tables []string) (actual [
 		}
 	}
 	if err != nil {
-		return nil, sequence, fmt.Errorf("look at the objects of the schema: %w", err)
+		return nil, sequence, fmt.Errorf("read the objects of the schema: %w", err)
 	}
 	return actual, sequence, nil
 }
