@@ -17,29 +17,33 @@ import (
 	"github.com/outbox/outbox/poller"
 )
 
-// reserveTimeout limits one wait for a connection. The wait begins again while the pool is
-// exhausted. Otherwise the database is silent, and the handler's call reports that.
+// reserveTimeout limits one wait for a connection. After a timeout, the wait restarts if the pool
+// is exhausted. Otherwise the database is not responding, and the handler call reports the error.
 const reserveTimeout = 30 * time.Second
 
 var errNoConnection = errors.New("no connection was free in the handlers' half of the pool")
 
-// connectionUser is a handler of ours that takes a connection for each call.
+// connectionUser is a built-in handler that holds a database connection during each call: the
+// result of [TypedTx] or [TypedSQLTx].
 type connectionUser interface{ database() txDatabase }
 
-// admission is the [dispatch.Admission] of a [connectionUser]. A call waits for a slot in the
-// handlers' share of the pool, and then for the connection itself.
+// admission keeps transactional handlers from exhausting a pool that the service and the worker
+// also need. It implements [dispatch.Admission] for one [connectionUser].
+//
+// Handlers may use half of a pool, which package poolshare divides into slots. Before its timeout
+// starts, a call waits for a slot and then for the connection itself.
 type admission struct {
 	subscriber  string
 	group       string
 	handler     connectionUser
-	servicePool *pgxpool.Pool // It is [Config.Pool], or nil.
+	servicePool *pgxpool.Pool // [Config.Pool], or nil
 }
 
-// lease is what an admitted call finds in its context.
+// lease carries the reserved connection to an admitted handler call, through the call's context.
 type lease struct {
 	handler     connectionUser
 	servicePool *pgxpool.Pool
-	reserved    atomic.Pointer[reservation] // It is nil once the handler has taken the connection.
+	reserved    atomic.Pointer[reservation] // nil once the handler has taken the connection
 }
 
 type leaseKey struct{}
@@ -53,7 +57,8 @@ func leaseOf(ctx context.Context, handler connectionUser) *lease {
 	return l
 }
 
-// take returns the reserved connection, and none if middleware calls the handler a second time.
+// take hands over the reserved connection. Later calls return the zero reservation, for example
+// when middleware calls the handler twice.
 func (l *lease) take() reservation {
 	if reserved := l.reserved.Swap(nil); reserved != nil {
 		return *reserved
@@ -61,8 +66,7 @@ func (l *lease) take() reservation {
 	return reservation{}
 }
 
-// withAdmission returns the options of a subscription, with an admission if the handler takes a
-// connection.
+// withAdmission returns opts, extended by an admission if h is a [connectionUser].
 func (w *Worker) withAdmission(subscriber string, h Handler, opts []SubscribeOption) []SubscribeOption {
 	user, ok := h.(connectionUser)
 	if !ok {
@@ -81,60 +85,66 @@ func (w *Worker) allAdmissions() []*admission {
 	return slices.Clone(w.admissions)
 }
 
-// pool is asked for each call, because the service can limit a *sql.DB at any time.
+// pool returns the pool that the handler's connections count against, or nil if none is known. The
+// result is not cached, because the service can call SetMaxOpenConns on a *sql.DB at any time.
 func (a *admission) pool() boundedPool { return a.handler.database().pool(a.servicePool) }
 
+// join registers the subscriber in the handlers' share of pool.
 func (a *admission) join(pool boundedPool) *poolshare.Subscriber {
 	return pool.share().Join(groups.Stored(a.group, a.subscriber))
 }
 
 // Admit implements [dispatch.Admission].
 func (a *admission) Admit(ctx context.Context) (context.Context, func(), error) {
-	waiting, cancel := stopping.Context(ctx)
+	waitCtx, cancel := stopping.Context(ctx)
 	defer cancel()
-	l, release, err := a.wait(waiting)
+	l, release, err := a.acquire(waitCtx)
 	if err != nil {
 		return nil, nil, err
 	}
 	return context.WithValue(ctx, leaseKey{}, l), release, nil
 }
 
-// lateWait divides a handler's remaining time: [admitLate] waits for a tenth of it.
-const lateWait = 10
+// lateWaitDivisor limits the wait of [admitLate] to a tenth of the handler's remaining time.
+const lateWaitDivisor = 10
 
-// admitLate admits a handler that the service has wrapped in its own, so that the worker has not
-// recognised it. The timeout runs already, so the call waits only briefly.
+// admitLate admits a call from inside the handler. That is needed when the service wraps the
+// handler in its own, so that Subscribe cannot recognise a [connectionUser]. The handler's timeout
+// is already running, so the wait is short.
 func admitLate(ctx context.Context, handler connectionUser) (*lease, func(), error) {
 	a := &admission{group: groups.From(ctx), handler: handler}
 	if completion := dispatch.CompletionOf(ctx); completion != nil {
 		a.subscriber = completion.Subscriber
 	}
-	waiting, cancel := stopping.Context(ctx)
+	waitCtx, cancel := stopping.Context(ctx)
 	defer cancel()
 	if deadline, ok := ctx.Deadline(); ok {
-		waiting, cancel = context.WithTimeout(waiting, time.Until(deadline)/lateWait)
+		waitCtx, cancel = context.WithTimeout(waitCtx, time.Until(deadline)/lateWaitDivisor)
 		defer cancel()
 	}
-	return a.wait(waiting)
+	return a.acquire(waitCtx)
 }
 
-// wait returns a lease and the function that ends it. It fails only if ctx ends.
-func (a *admission) wait(ctx context.Context) (*lease, func(), error) {
+// acquire waits for a slot and a connection. It returns a lease and a function that releases both.
+// It fails only if ctx is done.
+func (a *admission) acquire(ctx context.Context) (*lease, func(), error) {
 	l := &lease{handler: a.handler, servicePool: a.servicePool}
 	pool := a.pool()
 	if pool == nil {
 		return l, func() {}, nil
 	}
-	party := a.join(pool)
-	if !party.Take(poolshare.Slots(pool.size()), ctx.Done()) {
+
+	slots := a.join(pool)
+	if !slots.Take(poolshare.Slots(pool.size()), ctx.Done()) {
 		return nil, nil, errNoConnection
 	}
 	reserved := a.reserve(ctx, pool)
 	l.reserved.Store(&reserved)
+
 	began := time.Now()
 	release := func() {
 		l.take().release()
-		party.Release(time.Since(began))
+		slots.Release(time.Since(began))
 	}
 	if ctx.Err() != nil {
 		release()
@@ -144,12 +154,12 @@ func (a *admission) wait(ctx context.Context) (*lease, func(), error) {
 }
 
 // reserve waits for a connection for as long as the pool is exhausted. After any other failure it
-// returns none: the handler then tries by itself, and reports the error.
+// returns the zero reservation. The handler then tries to connect by itself, and reports the error.
 func (a *admission) reserve(ctx context.Context, pool boundedPool) reservation {
 	for {
-		trying, cancel := context.WithTimeout(ctx, reserveTimeout)
-		reserved, err := a.handler.database().reserve(trying)
-		timedOut := trying.Err() != nil
+		attemptCtx, cancel := context.WithTimeout(ctx, reserveTimeout)
+		reserved, err := a.handler.database().reserve(attemptCtx)
+		timedOut := attemptCtx.Err() != nil
 		cancel()
 		if err == nil && pool.size() == 1 {
 			reserved.release() // Middleware may need the only connection before the handler runs.
@@ -164,18 +174,18 @@ func (a *admission) reserve(ctx context.Context, pool boundedPool) reservation {
 	}
 }
 
-// sharePools enters the subscribers in the shares of their pools, and returns the limits of all
-// subscribers.
+// sharePools registers each subscriber in the pools that its handlers use, and returns the limits
+// of all subscribers.
 //
-// A call that waits for admission can no longer be paused, or pass to another replica. So a
-// subscriber whose handlers all wait for slots starts only one call more than there are slots. That
-// call keeps the subscriber's place in the queue.
+// A call that is waiting for admission can no longer be paused or handed over to another replica.
+// So if all handlers of a subscriber need a slot, its concurrency is lowered to the number of slots
+// plus one. The extra call keeps the subscriber's place in the queue for slots.
 func (w *Worker) sharePools() []dispatch.Limits {
 	limits := w.dispatcher.Limits()
 	types := w.dispatcher.Types()
 	for i, subscriber := range w.dispatcher.Subscribers() {
 		slots := 0
-		bounded := 0
+		boundedHandlers := 0
 		for _, a := range w.allAdmissions() {
 			pool := a.pool()
 			if a.subscriber != subscriber || pool == nil {
@@ -183,15 +193,16 @@ func (w *Worker) sharePools() []dispatch.Limits {
 			}
 			a.join(pool)
 			slots = max(slots, poolshare.Slots(pool.size()))
-			bounded++
+			boundedHandlers++
 		}
-		wanted := cmp.Or(limits[i].Concurrency, w.cfg.Concurrency, poller.DefaultConcurrency)
-		if bounded == 0 || wanted <= slots {
+
+		concurrency := cmp.Or(limits[i].Concurrency, w.cfg.Concurrency, poller.DefaultConcurrency)
+		if boundedHandlers == 0 || concurrency <= slots {
 			continue
 		}
 		w.cfg.Log.Info().Str("subscriber", subscriber).Int("connections", slots).
 			Msg("pool_shared: transactional handlers use at most half of their pool; enlarge it to run more at once")
-		if bounded == len(types[i]) {
+		if boundedHandlers == len(types[i]) {
 			limits[i].Concurrency = slots + 1
 		}
 	}

@@ -12,16 +12,16 @@ import (
 	"github.com/outbox/outbox/internal/pg/insert"
 )
 
-// Key is what a service calls an aggregate by: a text or a whole number.
+// Key is the constraint for a service's own aggregate keys: strings and integers.
 type Key interface {
 	~string | ~int | ~int16 | ~int32 | ~int64 | ~uint | ~uint16 | ~uint32 | ~uint64
 }
 
-// AggregateID returns the id of an aggregate whose own key is no UUID, such as 42 or "cus_9s6XK".
-// It is the same in every service, and in SQL: events.aggregate_id('customer', 42). A text that is
-// a UUID stays that UUID.
+// AggregateID derives an aggregate's UUID from a key such as 42 or "cus_9s6XK". The result is the
+// same in every service, and in SQL: events.aggregate_id('customer', 42). If key is a UUID in text
+// form, AggregateID returns that UUID.
 //
-// The id does not show the key. To keep the key visible, publish with [Message].AggregateKey.
+// The id is a hash. To let handlers and operators see the key, publish with [Message.AggregateKey].
 func AggregateID[K Key](aggregateType string, key K) uuid.UUID {
 	return event.AggregateID(aggregateType, keyText(reflect.ValueOf(key)))
 }
@@ -40,8 +40,8 @@ func keyText(key reflect.Value) string {
 func (m Message) aggregate() (id uuid.UUID, key string, err error) {
 	id = m.AggregateID
 	switch {
-	case m.wrongKey != nil:
-		return id, "", m.wrongKey
+	case m.keyErr != nil:
+		return id, "", m.keyErr
 	case m.AggregateKey != "":
 		if err := insert.CheckText(m.AggregateKey); err != nil {
 			return id, "", fmt.Errorf("its key %w", err)
@@ -49,9 +49,10 @@ func (m Message) aggregate() (id uuid.UUID, key string, err error) {
 		id = event.AggregateID(m.AggregateType, m.AggregateKey)
 		key = m.AggregateKey
 		if m.AggregateID != uuid.Nil && m.AggregateID != id {
-			return id, "", errors.New("is not made from AggregateKey: set only one of the two")
+			return id, "", errors.New("does not match AggregateKey: set only one of the two")
 		}
-	case insert.CheckText(m.definedKey) == nil: // a definition takes any bytes as a key
+	case insert.CheckText(m.definedKey) == nil:
+		// Definition.Message accepts any bytes as a key, but only valid text can be stored.
 		key = m.definedKey
 	}
 	if id == uuid.Nil {
@@ -60,17 +61,19 @@ func (m Message) aggregate() (id uuid.UUID, key string, err error) {
 	return id, event.OwnKey(m.AggregateType, id, key), nil
 }
 
-// about returns the message for an aggregate that is named by its UUID or its own key.
-func (m Message) about(aggregate any) Message {
+// withAggregate returns m with its aggregate set from a UUID, a string or an integer. Any other
+// type makes the message invalid.
+func (m Message) withAggregate(aggregate any) Message {
 	v := reflect.ValueOf(aggregate)
-	switch id, isID := aggregate.(uuid.UUID); {
+	id, isID := aggregate.(uuid.UUID)
+	switch {
 	case isID:
 		m.AggregateID = id
 	case v.CanInt(), v.CanUint(), v.Kind() == reflect.String:
 		m.definedKey = keyText(v)
 		m.AggregateID = event.AggregateID(m.AggregateType, m.definedKey)
 	default:
-		m.wrongKey = fmt.Errorf("is a %T: name the aggregate by a UUID, a text or a whole number", aggregate)
+		m.keyErr = fmt.Errorf("is a %T: name the aggregate by a UUID, a text or a whole number", aggregate)
 	}
 	return m
 }

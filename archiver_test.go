@@ -134,11 +134,11 @@ func TestWorkerArchives(t *testing.T) {
 	exec(`INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, published_at)
 		SELECT 'order', gen_random_uuid(), 'Placed', '{}', now() - i * interval '1 day' FROM generate_series(1, 40) i`)
 	w, _ := runWorker(t, Config{DatabaseURL: db.URL, ArchiveAt: "04:00", Retention: 10 * 24 * time.Hour}, nil)
-	at, err := w.cfg.daily()
+	at, err := w.cfg.archiveTime()
 	if err != nil {
 		t.Fatal(err)
 	}
-	a := w.archiver(*at, &database{pool: db.Pool}, w.poller.Load())
+	a := w.newArchiver(*at, &database{pool: db.Pool}, w.poller.Load())
 	if !a.owner() {
 		t.Error("it is not the owner")
 	}

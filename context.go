@@ -8,24 +8,26 @@ import (
 	"github.com/outbox/outbox/event"
 )
 
-// WithCorrelationID returns a context whose published events carry this correlation id: the
-// workflow or request that they belong to. Handlers pass it on by themselves. "" removes it.
+// WithCorrelationID returns a context that sets the correlation id of the events published with it.
+// The id identifies the workflow or request that the events belong to. A handler's context inherits
+// it from the event being handled. An empty id removes it.
 func WithCorrelationID(ctx context.Context, id string) context.Context {
 	return event.WithCorrelationID(ctx, id)
 }
 
-// CorrelationID returns the correlation id of events published with ctx: that of
-// [WithCorrelationID], else that of the event being handled, else "".
+// CorrelationID returns the correlation id for events published with ctx. It is the id set by
+// [WithCorrelationID], or else the correlation id of the event being handled, or else "".
 func CorrelationID(ctx context.Context) string { return event.CorrelationID(ctx) }
 
-// WithCausationID returns a context whose published events name id as their cause. A handler needs
-// it only if the cause is not the event that it handles. The nil UUID removes it.
+// WithCausationID returns a context that records id as the cause of the events published with it. A
+// handler needs it only if the cause is not the event being handled. The nil UUID removes the
+// cause.
 func WithCausationID(ctx context.Context, id uuid.UUID) context.Context {
 	return event.WithCausationID(ctx, id)
 }
 
-// CausationID returns the causation id of events published with ctx: that of [WithCausationID],
-// else the public id of the event being handled, else "".
+// CausationID returns the causation id for events published with ctx. It is the id set by
+// [WithCausationID], or else the public id of the event being handled, or else "".
 func CausationID(ctx context.Context) string { return event.CausationID(ctx) }
 
 // EventFromContext returns the event being handled, if ctx comes from a handler.

@@ -22,137 +22,156 @@ import (
 	"github.com/outbox/outbox/internal/worker/roster"
 )
 
-// Errors of a database that a worker cannot start on. Each comes wrapped in a line that says what
-// to do.
+// These errors describe a database that is not ready for a worker. They are wrapped in a message
+// that explains the fix, so test for them with errors.Is.
 var (
-	// ErrNotMigrated: the schema is missing, too old for this build, or too damaged.
+	// ErrNotMigrated means that the schema is missing, too old for this build, or too damaged.
 	ErrNotMigrated = preflight.ErrNotMigrated
-	// ErrNewerSchema: the schema is newer than this build. A worker and migrations.Apply go on;
-	// only migrations.Down, DownAll and Status return it.
+	// ErrNewerSchema means that the schema is newer than this build. Workers and migrations.Apply
+	// accept a newer schema; only migrations.Down, DownAll and Status return this error.
 	ErrNewerSchema = schema.ErrNewer
-	// ErrStandby: the server is in recovery.
+	// ErrStandby means that the PostgreSQL server is in recovery, and so is not the primary.
 	ErrStandby = preflight.ErrStandby
-	// ErrPrivileges: the role lacks privileges.
+	// ErrPrivileges means that the database role is missing required privileges.
 	ErrPrivileges = audit.ErrPrivileges
 )
 
-// database is how a worker reaches the database: by a pool, and by sessions that stay open.
+// database gives a worker its connections, and tracks their health.
+//
+// Short statements use the pool. Three long-lived sessions bypass it: the listener runs LISTEN, the
+// owner's session holds the group's lock and fetches events, and the gate holds the lock that makes
+// publishers send NOTIFY. These sessions use the direct URL, because a transaction pooler would
+// break them.
 type database struct {
-	pool    *pgxpool.Pool
-	ownPool bool
-	main    *pgx.ConnConfig // the address of the pool
-	direct  *pgx.ConnConfig // the address for LISTEN and advisory locks
-	split   bool            // the two are different
-	pooled  bool            // there is no direct address: see [Config.Pooled]
-	// prepare is the pool's BeforeConnect, by which services give each connection a new password.
-	prepare  func(context.Context, *pgx.ConnConfig) error
-	monitors poolMonitors
-	facts    preflight.Facts
-	timeout  time.Duration
-	silentAt atomic.Pointer[time.Time] // when the owner's session last went silent
-	// ownerErr is why the last attempt to open the owner's session failed. It is nil after a
-	// success.
+	pool         *pgxpool.Pool
+	ownsPool     bool            // whether the worker opened the pool, and must close it
+	main         *pgx.ConnConfig // the pool's connection settings
+	direct       *pgx.ConnConfig // the settings for LISTEN and advisory locks
+	hasListenURL bool            // whether direct differs from main
+	pooled       bool            // [Config.Pooled]: no direct connection is possible
+	// beforeConnect is the pool's BeforeConnect hook, which services use to rotate passwords.
+	beforeConnect  func(context.Context, *pgx.ConnConfig) error
+	monitors       poolMonitors
+	facts          preflight.Facts
+	connectTimeout time.Duration
+
+	// ownerUnresponsiveAt is when the owner's session last stopped responding.
+	ownerUnresponsiveAt atomic.Pointer[time.Time]
+	// ownerErr is the error of the last attempt to open the owner's session, or nil.
 	ownerErr atomic.Pointer[error]
-	// ownerPID is the server's process of that session, or 0 after a failure.
+	// ownerPID is the backend process id of the owner's session, or 0 if it failed to open.
 	ownerPID atomic.Int32
-	// incident is the lock or the read-only default that the last diagnosis has found.
+
+	// incident is the blocking lock or read-only setting that the last diagnosis found, or nil.
 	incident atomic.Pointer[incident.Incident]
-	// poolSilent is set when a statement on the pool times out, and until no incident is found.
-	poolSilent atomic.Bool
-	// diagnoses takes requests for a diagnosis, each a channel to close afterwards. unwatched is
-	// closed once nobody answers them.
-	diagnoses chan chan struct{}
-	unwatched chan struct{}
+	// poolUnresponsive is set when a statement on the pool times out. It is cleared when a diagnosis
+	// finishes in time and finds no incident.
+	poolUnresponsive atomic.Bool
+	// diagnosisRequests carries requests to [Worker.watchIncidents]. Each request is a channel that is
+	// closed when the diagnosis is done.
+	diagnosisRequests chan chan struct{}
+	// watcherDone is closed when [Worker.watchIncidents] has returned.
+	watcherDone chan struct{}
 }
 
-// connect opens the pool. It checks that a worker can work on the database, and that the direct
-// address leads to the same one.
+// connect opens the pool and runs the start-up checks of the schema, the privileges and the
+// subscribers. It also verifies that the direct URL and the pool reach the same database.
 func (w *Worker) connect(ctx context.Context) (db *database, err error) {
-	db = &database{pool: w.cfg.Pool, pooled: w.cfg.Pooled, timeout: w.cfg.ConnectTimeout}
-	db.diagnoses = make(chan chan struct{})
-	db.unwatched = make(chan struct{})
+	db = &database{
+		pool:              w.cfg.Pool,
+		pooled:            w.cfg.Pooled,
+		connectTimeout:    w.cfg.ConnectTimeout,
+		diagnosisRequests: make(chan chan struct{}),
+		watcherDone:       make(chan struct{}),
+	}
 	defer func() {
 		if err != nil {
 			db.close()
 		}
 	}()
+
 	if db.pool == nil {
-		db.ownPool = true
+		db.ownsPool = true
 		db.pool, err = openPool(ctx, w.cfg)
 		if err != nil {
 			return db, err
 		}
 	}
-	pool := db.pool.Config()
-	db.main = pool.ConnConfig
-	db.prepare = pool.BeforeConnect
+	poolConfig := db.pool.Config()
+	db.main = poolConfig.ConnConfig
+	db.beforeConnect = poolConfig.BeforeConnect
 	db.direct = db.main
 	if w.cfg.ListenURL != "" {
-		db.direct, err = parseAddress(w.cfg.ListenURL)
+		db.direct, err = parseConnString(w.cfg.ListenURL)
 		if err != nil {
 			return db, fmt.Errorf("ListenURL: %w", err)
 		}
-		db.split = true
+		db.hasListenURL = true
 	}
 
 	db.monitors = w.newPoolMonitors(db.pool)
 
-	checking, cancel := context.WithTimeout(ctx, w.cfg.ConnectTimeout)
+	checkCtx, cancel := context.WithTimeout(ctx, w.cfg.ConnectTimeout)
 	defer cancel()
-	if !db.ownPool {
-		if err := db.checkPool(checking); err != nil && !errors.Is(err, ErrStandby) {
-			return db, err // The next check says what to do about a standby.
+	if !db.ownsPool {
+		// ErrStandby is left to preflight.Check, whose message explains the fix.
+		if err := db.checkPool(checkCtx); err != nil && !errors.Is(err, ErrStandby) {
+			return db, err
 		}
 	}
 	needs := preflight.Needs{Audit: w.cfg.Audit, Archive: w.cfg.ArchiveAt != ""}
-	db.facts, err = preflight.Check(checking, db.pool, needs, w.cfg.Log)
+	db.facts, err = preflight.Check(checkCtx, db.pool, needs, w.cfg.Log)
 	if err != nil {
 		return db, err
 	}
 	program := roster.Program{
-		Group: w.cfg.Group, Hooked: w.cfg.onPublished() != nil,
+		Group:       w.cfg.Group,
+		Hooked:      w.cfg.onPublished() != nil,
 		Subscribers: roster.Subscribers(w.cfg.Group, w.dispatcher.Subscribers(), w.dispatcher.Types()),
 	}
-	if err := program.Check(checking, eventsdb.New(pgsession.Statements(db.pool))); err != nil {
+	if err := program.Check(checkCtx, eventsdb.New(pgsession.Statements(db.pool))); err != nil {
 		return db, err
 	}
-	w.noteSchema(db.facts.Version)
+	w.recordSchemaVersion(db.facts.Version)
+
 	if db.pooled {
 		return db, nil
 	}
-	conn, err := db.connectListener(checking)
+	conn, err := db.connectListener(checkCtx)
 	if err != nil {
 		return db, fmt.Errorf("connect to the direct address: %w", err)
 	}
-	return db, errors.Join(db.checkDirect(checking, conn), conn.Close(checking))
+	err = db.checkDirect(checkCtx, conn)
+	return db, errors.Join(err, conn.Close(checkCtx))
 }
 
-// checkPool returns an error unless the pool has a connection to the primary before ctx ends. If
-// all connections are in use, the error says so and does not blame the database.
+// checkPool returns an error unless the pool provides a connection to the primary before ctx is
+// done. If all connections are in use, it reports a full pool rather than an unreachable database.
 func (db *database) checkPool(ctx context.Context) error {
-	monitor := db.monitors.ofWorker()
-	full := monitor.err()
-	if full == nil {
-		full = monitor.update(ctx)
+	monitor := db.monitors.workerPool()
+	fullErr := monitor.err()
+	if fullErr == nil {
+		fullErr = monitor.update(ctx)
 	}
 	err := pgsession.FollowPrimary(ctx, db.pool)
 	switch {
 	case err == nil:
 		return nil
-	case full != nil && errors.Is(err, context.DeadlineExceeded):
-		return full
+	case fullErr != nil && errors.Is(err, context.DeadlineExceeded):
+		return fullErr
 	}
 	return fmt.Errorf("reach the database: %w", err)
 }
 
-// ErrOtherDatabase: the direct address leads to another database than the main one.
+// ErrOtherDatabase means that [Config.ListenURL] and the pool connect to different databases.
 var ErrOtherDatabase = pgsession.ErrOtherDatabase
 
-// ErrPooled: a transaction pooler is behind the address of the long-lived sessions.
+// ErrPooled means that the worker's long-lived sessions would pass through a transaction pooler.
+// Set [Config.ListenURL] or [Config.Pooled].
 var ErrPooled = pgsession.ErrPooled
 
-// openPool opens the pool of a worker that was given a URL. Writing outcomes takes one connection
-// at a time, and the probe another.
+// openPool opens a pool for [Config.DatabaseURL]. A small pool is enough: writing outcomes uses one
+// connection at a time, and the probe another.
 func openPool(ctx context.Context, cfg Config) (*pgxpool.Pool, error) {
 	config, err := pgsession.ParseAddress(cfg.DatabaseURL)
 	if err != nil {
@@ -167,8 +186,9 @@ func openPool(ctx context.Context, cfg Config) (*pgxpool.Pool, error) {
 	if config.ConnConfig.RuntimeParams["application_name"] == "" {
 		config.ConnConfig.RuntimeParams["application_name"] = pgnames.Application + "pool"
 	}
-	if mode := &config.ConnConfig.DefaultQueryExecMode; cfg.Pooled && *mode == pgx.QueryExecModeCacheStatement {
-		*mode = pgx.QueryExecModeDescribeExec // for the transactions of handlers and hooks: a pooler loses prepared statements
+	if cfg.Pooled && config.ConnConfig.DefaultQueryExecMode == pgx.QueryExecModeCacheStatement {
+		// A pooler loses prepared statements, which would break handlers' and hooks' transactions.
+		config.ConnConfig.DefaultQueryExecMode = pgx.QueryExecModeDescribeExec
 	}
 	pool, err := pgxpool.NewWithConfig(ctx, config)
 	if err != nil {
@@ -177,10 +197,10 @@ func openPool(ctx context.Context, cfg Config) (*pgxpool.Pool, error) {
 	return pool, nil
 }
 
-// parseAddress reads an address for a single connection. It accepts settings of a pool, such as
-// pool_max_conns, and keeps them from the server.
-func parseAddress(address string) (*pgx.ConnConfig, error) {
-	config, err := pgsession.ParseAddress(address)
+// parseConnString parses the connection string of a single connection. It accepts pool settings
+// such as pool_max_conns, and strips them so that they are not sent to the server.
+func parseConnString(connString string) (*pgx.ConnConfig, error) {
+	config, err := pgsession.ParseAddress(connString)
 	if err != nil {
 		return nil, err
 	}
@@ -188,39 +208,41 @@ func parseAddress(address string) (*pgx.ConnConfig, error) {
 }
 
 func (db *database) close() {
-	if db.ownPool && db.pool != nil {
+	if db.ownsPool && db.pool != nil {
 		db.pool.Close()
 	}
 }
 
-// connectListener opens the session that listens.
+// connectListener opens the session that runs LISTEN.
 func (db *database) connectListener(ctx context.Context) (*pgx.Conn, error) {
-	return db.dial(ctx, db.direct, "listener", db.timeout)
+	return db.dial(ctx, db.direct, "listener", db.connectTimeout)
 }
 
-// dial opens a session that stays open. A host has so long to let it in. The session prepares its
-// statements even if the pool must not, because it is not shared.
-func (db *database) dial(ctx context.Context, address *pgx.ConnConfig, role string, patience time.Duration) (*pgx.Conn, error) {
-	config := address.Copy()
-	if address == db.main && db.prepare != nil {
-		if err := db.prepare(ctx, config); err != nil {
+// dial opens a long-lived session. hostTimeout limits the connection attempt to each host. A direct
+// session caches prepared statements even if the pool does not, because no other client shares its
+// server connection.
+func (db *database) dial(ctx context.Context, target *pgx.ConnConfig, role string, hostTimeout time.Duration) (*pgx.Conn, error) {
+	config := target.Copy()
+	if target == db.main && db.beforeConnect != nil {
+		if err := db.beforeConnect(ctx, config); err != nil {
 			return nil, fmt.Errorf("the pool's BeforeConnect: %w", err)
 		}
 	}
-	config.ConnectTimeout = min(cmp.Or(config.ConnectTimeout, patience), patience)
+	config.ConnectTimeout = min(cmp.Or(config.ConnectTimeout, hostTimeout), hostTimeout)
 	if db.pooled {
 		return pgsession.ConnectPooled(ctx, config)
 	}
 	config.DefaultQueryExecMode = pgx.QueryExecModeCacheStatement
-	config.StatementCacheCapacity = max(config.StatementCacheCapacity, preparedStatements)
+	config.StatementCacheCapacity = max(config.StatementCacheCapacity, statementCacheSize)
 	return pgx.ConnectConfig(ctx, pgsession.Config(config, role))
 }
 
-// preparedStatements is more than a session has. Addresses of poolers often switch the cache off.
-const preparedStatements = 128
+// statementCacheSize exceeds the number of statements that a session prepares. It overrides the
+// connection string, because strings written for poolers often disable the cache.
+const statementCacheSize = 128
 
-// connectOwner is [database.connectAs] for the owner's session. It remembers a failure, because a
-// worker without that session can neither deliver nor take over.
+// connectOwner is [database.connectAs] for the owner's session. It records failures for the health
+// checks, because a worker without that session can neither deliver events nor take over.
 func (db *database) connectOwner(role string) func(context.Context) (*pgx.Conn, error) {
 	connect := db.connectAs(role)
 	return func(ctx context.Context) (*pgx.Conn, error) {
@@ -237,7 +259,7 @@ func (db *database) connectOwner(role string) func(context.Context) (*pgx.Conn, 
 	}
 }
 
-// checkOwnerSession returns an error while the session with the worker's lock cannot be opened.
+// checkOwnerSession returns an error if the last attempt to open the owner's session failed.
 func (db *database) checkOwnerSession() error {
 	if err := db.ownerErr.Load(); err != nil {
 		return fmt.Errorf("the worker cannot open its session, so events wait: %w", *err)
@@ -245,53 +267,59 @@ func (db *database) checkOwnerSession() error {
 	return nil
 }
 
-// connectAs returns a function that opens a session for the owner or the gate. If the direct
-// address is slow to answer, it tries the main one, unless a transaction pooler is behind that.
-// Just after a silence the main address comes first: the pool has answered there.
+// connectAs returns a function that opens a session for the owner or the gate. If the direct URL
+// fails or is slow, the function falls back to the main URL, unless that passes through a
+// transaction pooler.
 func (db *database) connectAs(role string) func(context.Context) (*pgx.Conn, error) {
 	return func(ctx context.Context) (*pgx.Conn, error) {
-		if !db.split {
-			return db.open(ctx, db.main, role, db.timeout)
+		if !db.hasListenURL {
+			return db.open(ctx, db.main, role, db.connectTimeout)
 		}
-		if at := db.silentAt.Load(); at != nil && time.Since(*at) < directPatience {
-			if conn, err := db.open(ctx, db.main, role, directPatience); err == nil {
+
+		// If the owner's session has just stopped responding, try the main URL first: the pool was
+		// still able to reach the server there.
+		if at := db.ownerUnresponsiveAt.Load(); at != nil && time.Since(*at) < fallbackTimeout {
+			if conn, err := db.open(ctx, db.main, role, fallbackTimeout); err == nil {
 				return conn, nil
 			}
 		}
-		conn, direct := db.open(ctx, db.direct, role, directPatience)
-		if direct == nil || ctx.Err() != nil {
-			return conn, direct
+
+		conn, directErr := db.open(ctx, db.direct, role, fallbackTimeout)
+		if directErr == nil || ctx.Err() != nil {
+			return conn, directErr
 		}
-		conn, main := db.open(ctx, db.main, role, db.timeout)
-		if errors.Is(main, ErrPooled) && errors.Is(direct, context.DeadlineExceeded) { // it may just be far away
-			conn, direct = db.open(ctx, db.direct, role, db.timeout)
+		conn, mainErr := db.open(ctx, db.main, role, db.connectTimeout)
+		if errors.Is(mainErr, ErrPooled) && errors.Is(directErr, context.DeadlineExceeded) {
+			// There is no fallback, and the direct URL may only be slow. Allow the full timeout.
+			conn, directErr = db.open(ctx, db.direct, role, db.connectTimeout)
 		}
 		if conn == nil {
-			return nil, errors.Join(direct, main)
+			return nil, errors.Join(directErr, mainErr)
 		}
 		return conn, nil
 	}
 }
 
-// directPatience is how long the direct address may take if the main one can replace it.
-const directPatience = time.Second
+// fallbackTimeout limits a connection attempt when the other URL is available as a fallback.
+const fallbackTimeout = time.Second
 
-func (db *database) open(ctx context.Context, address *pgx.ConnConfig, role string, patience time.Duration) (*pgx.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, db.timeout)
+// open dials a long-lived session and verifies it with [database.checkSession].
+func (db *database) open(ctx context.Context, target *pgx.ConnConfig, role string, hostTimeout time.Duration) (*pgx.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, db.connectTimeout)
 	defer cancel()
-	conn, err := db.dial(ctx, address, role, patience)
+	conn, err := db.dial(ctx, target, role, hostTimeout)
 	if err != nil {
 		return nil, err
 	}
 	if err := db.checkSession(ctx, conn); err != nil {
-		_ = conn.Close(ctx) // the first error says why
+		_ = conn.Close(ctx) // The failed check is the error to report.
 		return nil, err
 	}
 	return conn, nil
 }
 
-// checkSession returns an error unless a new session leads to the primary, and to the pool's
-// database. Advisory locks on a standby would exclude nobody.
+// checkSession returns an error unless conn is connected to the primary, and to the same database
+// as the pool. Advisory locks on a standby server would not exclude other workers.
 func (db *database) checkSession(ctx context.Context, conn *pgx.Conn) error {
 	if err := pgsession.CheckPrimary(ctx, conn); err != nil {
 		return err
@@ -303,17 +331,18 @@ func (db *database) checkSession(ctx context.Context, conn *pgx.Conn) error {
 	if !errors.Is(err, ErrOtherDatabase) {
 		return err
 	}
-	// The pool may have connected while its address led to a standby.
+	// The pool may have connected while its URL still pointed to a standby server.
 	if err := pgsession.FollowPrimary(ctx, db.pool); err != nil {
 		return err
 	}
 	return db.checkDirect(ctx, conn)
 }
 
-// checkDirect is [pgsession.CheckDirect], with an error that fits the number of addresses.
+// checkDirect wraps [pgsession.CheckDirect]. Without a ListenURL, a mismatch means that a single
+// URL reaches several databases, and the error says so.
 func (db *database) checkDirect(ctx context.Context, conn *pgx.Conn) error {
 	err := pgsession.CheckDirect(ctx, db.pool, conn)
-	if errors.Is(err, ErrOtherDatabase) && !db.split {
+	if errors.Is(err, ErrOtherDatabase) && !db.hasListenURL {
 		return pgsession.ErrSeveralDatabases
 	}
 	return err

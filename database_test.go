@@ -30,7 +30,7 @@ func TestConnectRefusesAPooler(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			db := &database{main: main, direct: direct, split: true, timeout: 10 * time.Second}
+			db := &database{main: main, direct: direct, hasListenURL: true, connectTimeout: 10 * time.Second}
 			conn, err := db.connectAs("owner")(t.Context())
 			if !errors.Is(err, ErrPooled) {
 				t.Errorf("connection %v, error %v, want ErrPooled", conn, err)
@@ -42,7 +42,7 @@ func TestConnectRefusesAPooler(t *testing.T) {
 func TestMainAddressComesFirstAfterASilence(t *testing.T) {
 	t.Parallel()
 	pool := pgtest.EmptyDatabase(t).Pool
-	db := &database{pool: pool, main: pool.Config().ConnConfig, direct: pool.Config().ConnConfig, split: true, timeout: time.Minute}
+	db := &database{pool: pool, main: pool.Config().ConnConfig, direct: pool.Config().ConnConfig, hasListenURL: true, connectTimeout: time.Minute}
 	var dialed []string
 	for name, config := range map[string]*pgx.ConnConfig{"main": db.main, "direct": db.direct} {
 		config.DialFunc = func(context.Context, string, string) (net.Conn, error) {
@@ -52,7 +52,7 @@ func TestMainAddressComesFirstAfterASilence(t *testing.T) {
 	}
 	for first, ago := range map[string]time.Duration{"main": -time.Hour, "direct": time.Hour} {
 		dialed = nil
-		db.silentAt.Store(new(time.Now().Add(-ago)))
+		db.ownerUnresponsiveAt.Store(new(time.Now().Add(-ago)))
 		if _, err := db.connectAs("owner")(t.Context()); err == nil || dialed[0] != first || !slices.Contains(dialed, "direct") {
 			t.Errorf("dialed %v (%v), want %s first", dialed, err, first)
 		}

@@ -14,33 +14,39 @@ import (
 	"github.com/outbox/outbox/internal/pg/insert"
 )
 
-// Definition binds the name of an event type to its aggregate and to the Go type of its data. Make
-// one with [Define], and use it to publish and to subscribe:
+// Definition binds the name of an event type to its aggregate type and to the Go type of its data,
+// so that the compiler checks publishers and handlers. Create one with [Define], and use it to
+// publish and to subscribe:
 //
 //	var OrderPlaced = outbox.Define[Order]("OrderPlaced", "order")
 //
 //	_, err := outbox.Publish(ctx, tx, OrderPlaced.Message(order.ID, order))
-//	err := OrderPlaced.Subscribe(worker, "receipts", func(ctx context.Context, e *outbox.Event, o Order) error { … })
+//	err = OrderPlaced.Subscribe(worker, "receipts", sendReceipt)
 type Definition[T any] struct {
 	eventType, aggregateType string
 	lifts                    []Lift
 }
 
-// Define defines an event type. Its data is of version 1, or of the version that the last of the
-// lifts makes. It panics if a name is empty, or if the lifts do not lead from one version to the
-// next, and in the end to T.
+// Define defines an event type whose data is a T. Without lifts, the data has version 1. With lifts
+// (see [LiftFrom]), it has the version that the last lift produces.
+//
+// Define panics if a name is empty or invalid, or if the lifts do not form a chain of consecutive
+// versions that ends in T.
 func Define[T any](eventType, aggregateType string, lifts ...Lift) *Definition[T] {
-	err := errors.Join(named("event type", insert.CheckType(eventType)), named("aggregate type", insert.CheckType(aggregateType)))
+	err := errors.Join(
+		prefixError("event type", insert.CheckType(eventType)),
+		prefixError("aggregate type", insert.CheckType(aggregateType)),
+	)
 	for i, l := range lifts {
 		next := reflect.TypeFor[T]()
 		if i+1 < len(lifts) {
-			next = lifts[i+1].old
+			next = lifts[i+1].from
 		}
 		if l.version != lifts[0].version+i || l.version < 1 {
 			err = errors.Join(err, fmt.Errorf("lift %d is from version %d: give them in order, without gaps", i+1, l.version))
 		}
-		if l.new != next {
-			err = errors.Join(err, fmt.Errorf("the lift from version %d makes a %s, but version %d is a %s", l.version, l.new, l.version+1, next))
+		if l.to != next {
+			err = errors.Join(err, fmt.Errorf("the lift from version %d makes a %s, but version %d is a %s", l.version, l.to, l.version+1, next))
 		}
 	}
 	if err != nil {
@@ -49,29 +55,33 @@ func Define[T any](eventType, aggregateType string, lifts ...Lift) *Definition[T
 	return &Definition[T]{eventType, aggregateType, lifts}
 }
 
-func named(what string, err error) error {
+func prefixError(subject string, err error) error {
 	if err != nil {
-		return fmt.Errorf("the %s %w", what, err)
+		return fmt.Errorf("the %s %w", subject, err)
 	}
 	return nil
 }
 
-// Lift makes data of one version into data of the next. Make one with [LiftFrom].
+// Lift converts event data from one version to the next, which is also known as upcasting. Create
+// one with [LiftFrom].
 type Lift struct {
 	version  int
-	old, new reflect.Type
-	handler  func(next Handler) Handler
+	from, to reflect.Type
+	// handler returns a handler that converts an event's data and passes the event on to next.
+	handler func(next Handler) Handler
 }
 
-// LiftFrom says how data of a version becomes data of the next one. So handlers see one form, also
-// of events that were stored before a deploy:
+// LiftFrom returns a [Lift] that converts data from version to version+1. Handlers then see only
+// the newest type, even for events that were stored before a deploy:
 //
 //	var OrderPlaced = outbox.Define[Order]("OrderPlaced", "order",
-//		outbox.LiftFrom(1, func(o OrderV1) Order { return Order{Total: o.Amount, Currency: "EUR"} }))
+//		outbox.LiftFrom(1, func(o OrderV1) Order {
+//			return Order{Total: o.Amount, Currency: "EUR"}
+//		}))
 //
-// Remove a lift once no event of its version is left, also in archives that you want to replay.
+// Keep a lift as long as events of its version exist, including in archives that you may replay.
 func LiftFrom[Old, New any](version int, lift func(Old) New) Lift {
-	return Lift{version, reflect.TypeFor[Old](), reflect.TypeFor[New](), func(next Handler) Handler {
+	handler := func(next Handler) Handler {
 		return Typed(func(ctx context.Context, e *Event, data Old) error {
 			lifted := *e
 			var err error
@@ -82,7 +92,13 @@ func LiftFrom[Old, New any](version int, lift func(Old) New) Lift {
 			lifted.Version = version + 1
 			return next.Handle(ctx, &lifted)
 		})
-	}}
+	}
+	return Lift{
+		version: version,
+		from:    reflect.TypeFor[Old](),
+		to:      reflect.TypeFor[New](),
+		handler: handler,
+	}
 }
 
 // Type returns the event type.
@@ -91,7 +107,7 @@ func (d *Definition[T]) Type() string { return d.eventType }
 // AggregateType returns the type of the aggregate that the events are about.
 func (d *Definition[T]) AggregateType() string { return d.aggregateType }
 
-// Version returns the version of the data that Message makes.
+// Version returns the newest version of the data, which [Definition.Message] publishes.
 func (d *Definition[T]) Version() int {
 	if n := len(d.lifts); n > 0 {
 		return d.lifts[n-1].version + 1
@@ -99,28 +115,37 @@ func (d *Definition[T]) Version() int {
 	return 1
 }
 
-// DataTypes returns the Go type of the data of each version that the definition knows. Package
-// catalogue describes them.
+// DataTypes maps each known version to the Go type of its data. Package catalogue uses it to
+// describe the event type.
 func (d *Definition[T]) DataTypes() map[int]reflect.Type {
 	types := map[int]reflect.Type{d.Version(): reflect.TypeFor[T]()}
 	for _, l := range d.lifts {
-		types[l.version] = l.old
+		types[l.version] = l.from
 	}
 	return types
 }
 
-// Message returns an event to publish. The aggregate is named by its UUID, or by its own key, a
-// text or a whole number: see [AggregateID].
+// Message returns an event to publish. aggregate identifies the aggregate by a uuid.UUID, or by
+// your own string or integer key (see [AggregateID]). Any other type fails when the message is
+// published.
 func (d *Definition[T]) Message(aggregate any, data T) Message {
-	return Message{AggregateType: d.aggregateType, EventType: d.eventType, Version: d.Version(), Data: data}.about(aggregate)
+	m := Message{
+		AggregateType: d.aggregateType,
+		EventType:     d.eventType,
+		Version:       d.Version(),
+		Data:          data,
+	}
+	return m.withAggregate(aggregate)
 }
 
-// Subscribe subscribes a function to the events: see [Worker.Subscribe] and [Typed].
+// Subscribe registers fn as the subscriber's handler for this event type. See [Worker.Subscribe]
+// and [Typed].
 func (d *Definition[T]) Subscribe(w *Worker, subscriber string, fn func(ctx context.Context, e *Event, data T) error, opts ...SubscribeOption) error {
 	return d.subscribe(w, subscriber, Typed(fn), opts)
 }
 
-// SubscribeTx subscribes a function that changes the outbox's own database: see [TypedTx].
+// SubscribeTx is [Definition.Subscribe] for a handler that writes to the outbox's own database. Its
+// writes through tx take effect exactly once. See [TypedTx].
 func (d *Definition[T]) SubscribeTx(w *Worker, subscriber string, db TxBeginner, fn func(ctx context.Context, tx pgx.Tx, e *Event, data T) error, opts ...SubscribeOption) error {
 	return d.subscribe(w, subscriber, TypedTx(db, fn), opts)
 }
@@ -130,24 +155,29 @@ func (d *Definition[T]) SubscribeSQLTx(w *Worker, subscriber string, db *sql.DB,
 	return d.subscribe(w, subscriber, TypedSQLTx(db, fn), opts)
 }
 
-// Decode returns an event's data, lifted to the newest version, as handlers get it.
+// Decode returns the data of e as handlers receive it: decoded, and lifted to the newest version.
 func (d *Definition[T]) Decode(e *Event) (data T, err error) {
-	err = d.lifted(Typed(func(_ context.Context, _ *Event, decoded T) error {
+	capture := Typed(func(_ context.Context, _ *Event, decoded T) error {
 		data = decoded
 		return nil
-	})).Handle(context.Background(), e)
+	})
+	err = d.withLifts(capture).Handle(context.Background(), e)
 	return data, err
 }
 
+// subscribe registers h behind the lifts. That wrapper hides the type of h from the worker, so the
+// options that depend on the type are added here.
 func (d *Definition[T]) subscribe(w *Worker, subscriber string, h Handler, opts []SubscribeOption) error {
 	if _, ok := h.(dispatch.SelfCompleting); ok {
 		opts = append([]SubscribeOption{Transactional()}, opts...)
 	}
-	return w.Subscribe(d.eventType, subscriber, d.lifted(h), w.withAdmission(subscriber, h, opts)...)
+	opts = w.withAdmission(subscriber, h, opts)
+	return w.Subscribe(d.eventType, subscriber, d.withLifts(h), opts...)
 }
 
-// lifted returns a handler for the events of every version that the definition knows.
-func (d *Definition[T]) lifted(h Handler) Handler {
+// withLifts returns a handler that lifts an event of any known version to the newest version, and
+// then calls h.
+func (d *Definition[T]) withLifts(h Handler) Handler {
 	newest := d.Version()
 	versions := map[int]Handler{newest: h}
 	for i := len(d.lifts) - 1; i >= 0; i-- {
@@ -155,7 +185,7 @@ func (d *Definition[T]) lifted(h Handler) Handler {
 		versions[l.version] = l.handler(versions[l.version+1])
 	}
 	return HandlerFunc(func(ctx context.Context, e *Event) error {
-		next := versions[max(1, e.Version)] // 0: the payload is not an envelope
+		next := versions[max(1, e.Version)] // Version is 0 if the payload is not an envelope.
 		if next == nil {
 			return fmt.Errorf("%w: %s has version %d, and this program knows %d to %d", ErrDecode, e.Type, e.Version, newest-len(d.lifts), newest)
 		}

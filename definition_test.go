@@ -81,7 +81,7 @@ func TestDefinition(t *testing.T) {
 // TestDefinitionOfAnotherVersion: an event that this build cannot read waits for one that can.
 func TestDefinitionOfAnotherVersion(t *testing.T) {
 	t.Parallel()
-	handler := later3.lifted(HandlerFunc(func(context.Context, *Event) error { return nil }))
+	handler := later3.withLifts(HandlerFunc(func(context.Context, *Event) error { return nil }))
 	for version, says := range map[int]string{0: "has version 0", 1: "this program knows 2 to 3", 2: "", 3: "", 4: "has version 4"} {
 		err := handler.Handle(t.Context(), &Event{Type: "OrderPlaced", Version: version, Data: []byte(`{"Amount": "1", "Net": "1"}`)})
 		if says == "" && err != nil || says != "" && (!errors.Is(err, ErrDecode) || !strings.Contains(err.Error(), says)) {
@@ -119,7 +119,7 @@ func TestDefinitionMessage(t *testing.T) {
 		}
 	}
 	for key, says := range map[any]string{nil: "aggregate_id: is a <nil>", 1.5: "is a float64: name the aggregate by", uuid.Nil: "is the nil UUID"} {
-		if _, problems := placed3.Message(key, total3{}).row(t.Context(), -1); len(problems) != 1 || !strings.Contains(problems[0].Error(), says) {
+		if _, problems := placed3.Message(key, total3{}).toRow(t.Context(), -1); len(problems) != 1 || !strings.Contains(problems[0].Error(), says) {
 			t.Errorf("%v: %v", key, problems)
 		}
 	}

@@ -20,16 +20,19 @@ import (
 	"github.com/outbox/outbox/poller"
 )
 
-// report keeps the worker's row of events.outbox_replica up to date until ctx ends. It begins when
-// started is closed, or else after a second, so a short drain writes nothing. It calls reported
-// after each update.
-func (w *Worker) report(ctx context.Context, db *database, p *poller.Poller, started <-chan struct{}, reported func()) {
+// reportPresence keeps the worker's row in events.outbox_replica up to date until ctx is done.
+// `outbox status` reads the worker's host, version and current fault from that row.
+//
+// The first write happens when started is closed, or after a second at the latest, so a short drain
+// writes nothing. reported is called after each update.
+func (w *Worker) reportPresence(ctx context.Context, db *database, p *poller.Poller, started <-chan struct{}, reported func()) {
 	select {
 	case <-started:
 	case <-time.After(presence.Interval):
 	case <-ctx.Done():
 		return
 	}
+
 	reporter := presence.NewReporter(db.pool, w.cfg.Log)
 	defer reporter.Withdraw(ctx)
 	report := presence.Report{
@@ -54,7 +57,8 @@ func (w *Worker) report(ctx context.Context, db *database, p *poller.Poller, sta
 	}
 }
 
-// subscriptionsChecksum is equal for workers whose subscribers take the same types.
+// subscriptionsChecksum returns a checksum of all pairs of subscriber and event type. It does not
+// depend on the order of the Subscribe calls.
 func (w *Worker) subscriptionsChecksum() uint32 {
 	var subscriptions []string
 	names := w.dispatcher.Subscribers()
@@ -67,37 +71,41 @@ func (w *Worker) subscriptionsChecksum() uint32 {
 	return crc32.ChecksumIEEE(fmt.Append(nil, subscriptions))
 }
 
-// watchIncidents asks the database for the cause while statements fail or wait, until a known
-// incident has ended, and for each readiness probe. Otherwise it runs no query.
+// watchIncidents finds the cause of failing or hanging statements. An incident is a condition in
+// the database that hinders the worker, such as a table lock or a read-only setting.
+//
+// It runs a diagnosis periodically while there is a symptom or a known incident, and on request for
+// each readiness probe. Otherwise it runs no queries.
 func (w *Worker) watchIncidents(ctx context.Context, db *database, p *poller.Poller) {
-	defer close(db.unwatched)
+	defer close(db.watcherDone)
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case done := <-db.diagnoses:
+		case done := <-db.diagnosisRequests:
 			w.diagnose(ctx, db)
 			close(done)
 		case <-time.After(presence.Interval):
 			stats := p.Stats()
-			symptom := cmp.Or(stats.SettleCause, stats.FetchCause, db.monitors.ofWorker().err())
-			if symptom != nil || db.poolSilent.Load() || db.incident.Load() != nil {
+			symptom := cmp.Or(stats.SettleCause, stats.FetchCause, db.monitors.workerPool().err())
+			if symptom != nil || db.poolUnresponsive.Load() || db.incident.Load() != nil {
 				w.diagnose(ctx, db)
 			}
 		}
 	}
 }
 
-// awaitDiagnosis asks [Worker.watchIncidents] for a diagnosis, unless an incident is known. So only
-// the first probe waits while a lock is confirmed, and the diagnosis survives that probe's timeout.
+// awaitDiagnosis requests a diagnosis from [Worker.watchIncidents] and waits for it. It returns at
+// once if an incident is already known, so only the first readiness probe waits while a lock is
+// confirmed. The diagnosis continues even if that probe times out.
 func (db *database) awaitDiagnosis(ctx context.Context) {
 	if db.incident.Load() != nil {
 		return
 	}
 	done := make(chan struct{})
 	select {
-	case db.diagnoses <- done:
-	case <-db.unwatched:
+	case db.diagnosisRequests <- done:
+	case <-db.watcherDone:
 		return
 	case <-ctx.Done():
 		return
@@ -108,63 +116,70 @@ func (db *database) awaitDiagnosis(ctx context.Context) {
 	}
 }
 
-// explainPool adds the cause to the error of a pool that is full or does not answer. If none is
-// known, it starts the search for one.
+// explainPool adds the known incident to the error of a full or unresponsive pool. If the pool is
+// unresponsive for no known reason, it sets poolUnresponsive, which triggers a diagnosis.
 func (db *database) explainPool(err error) error {
 	full := errors.Is(err, pgsession.ErrPoolFull)
-	silent := errors.Is(err, context.DeadlineExceeded) || errors.Is(err, pgsession.ErrNoSession)
+	unresponsive := errors.Is(err, context.DeadlineExceeded) || errors.Is(err, pgsession.ErrNoSession)
 	cause := db.incident.Load()
 	switch {
 	case full && cause != nil:
 		return fmt.Errorf("%w: %w", pgsession.ErrPoolFull, cause) // A larger pool would fill too.
-	case silent && cause != nil:
+	case unresponsive && cause != nil:
 		return fmt.Errorf("%w: %w", err, cause)
-	case silent:
-		db.poolSilent.Store(true)
+	case unresponsive:
+		db.poolUnresponsive.Store(true)
 		return fmt.Errorf("%w; %s", err, incident.FullPoolerAdvice)
 	}
 	return err
 }
 
-// forDiagnosis calls do with a connection that is likely to answer. That is one to the direct
-// address, if there is one and the pool is silent, as behind a full pooler.
-func (db *database) forDiagnosis(ctx context.Context, do func(*pgx.Conn) error) error {
-	if !db.split || !db.poolSilent.Load() {
-		return pgsession.EvenIfFull(ctx, db.pool, do)
+// withDiagnosisConn calls fn with a connection that is likely to respond. If the pool is
+// unresponsive, as it is behind a saturated pooler, and there is a ListenURL, it connects directly.
+func (db *database) withDiagnosisConn(ctx context.Context, fn func(*pgx.Conn) error) error {
+	if !db.hasListenURL || !db.poolUnresponsive.Load() {
+		return pgsession.EvenIfFull(ctx, db.pool, fn)
 	}
-	conn, err := db.dial(ctx, db.direct, "diagnosis", db.timeout)
+	conn, err := db.dial(ctx, db.direct, "diagnosis", db.connectTimeout)
 	if err != nil {
 		return err
 	}
 	defer conn.Close(ctx)
-	return do(conn)
+	return fn(conn)
 }
 
 // diagnoseTimeout limits [Worker.diagnose], which needs a second to confirm a lock.
 const diagnoseTimeout = 5 * incident.LockedAfter
 
-// diagnose checks for a lock or a read-only default that hinders this worker, and logs a change.
+// diagnose checks whether a lock or a read-only setting hinders this worker, and stores the result
+// in db.incident. It logs the start and the end of an incident.
 func (w *Worker) diagnose(ctx context.Context, db *database) {
 	_, fault := w.healthAndFault()
-	self := incident.Workers{Roles: []string{db.main.User}, Audit: w.cfg.Audit, LockedEvent: fault.Kind == presence.LockedEvent}
-	asking, cancel := context.WithTimeout(ctx, diagnoseTimeout)
+	self := incident.Workers{
+		Roles:       []string{db.main.User},
+		Audit:       w.cfg.Audit,
+		LockedEvent: fault.Kind == presence.LockedEvent,
+	}
+
+	queryCtx, cancel := context.WithTimeout(ctx, diagnoseTimeout)
 	defer cancel()
 	var found *incident.Incident
-	err := db.forDiagnosis(asking, func(conn *pgx.Conn) (err error) {
+	err := db.withDiagnosisConn(queryCtx, func(conn *pgx.Conn) (err error) {
 		q := eventsdb.New(pgsession.Statements(conn))
-		found, err = incident.FindLock(asking, q, self)
+		found, err = incident.FindLock(queryCtx, q, self)
 		if err == nil && found == nil {
-			found, err = incident.FindReadOnly(asking, q, self)
+			found, err = incident.FindReadOnly(queryCtx, q, self)
 		}
 		return err
 	})
-	if ctx.Err() != nil { // An interrupted check shows nothing.
+	if ctx.Err() != nil { // An interrupted check is inconclusive.
 		return
 	}
 	if found == nil {
-		db.poolSilent.Store(asking.Err() != nil)
+		db.poolUnresponsive.Store(queryCtx.Err() != nil)
 	}
-	// After an error found is nil, so that an old incident does not hide an outage.
+
+	// A failed diagnosis clears the incident too, so that a stale one does not hide an outage.
 	before := db.incident.Swap(found)
 	switch {
 	case found != nil && (before == nil || before.Title != found.Title):

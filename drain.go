@@ -9,41 +9,43 @@ import (
 	"github.com/outbox/outbox/poller"
 )
 
-// ErrBusy is returned by [Worker.Drain] if another worker of the group works for five more seconds.
+// ErrBusy is returned by [Worker.Drain] if another worker of the group is still active after a wait
+// of five seconds.
 var ErrBusy = poller.ErrBusy
 
 // Drained is the result of [Worker.Drain]. An event counts once for each of its subscribers.
 type Drained struct {
-	// Delivered counts the events that were handled and marked.
+	// Delivered counts the events that were handled and recorded as delivered.
 	Delivered int
-	// Failed counts the events that have failed in this call: they wait for a retry, or are dead
-	// letters. Scheduled events that the outbox has refused count too.
+	// Failed counts the events that failed during this call, and now await a retry or are dead
+	// letters. It includes scheduled events that could not be inserted into the outbox.
 	Failed int
-	// NextDue is when the next retry or scheduled event is due, by this machine's clock. For a
-	// receiver that is away it is the end of the pause that the receiver has asked for, or else
-	// now. It is zero if no event waits for a time.
+	// NextDue is when the next retry or scheduled event is due, by this machine's clock. Events for
+	// an unavailable receiver are due when the pause that it requested ends, or now if it requested
+	// none. NextDue is zero if there is no such event.
 	NextDue time.Time
-	// Waiting names the subscribers that are paused, or whose receiver is away. They keep their
-	// events for a later call.
+	// Waiting lists the subscribers that are paused or whose receiver is unavailable. Their events
+	// are kept for a later call.
 	Waiting []string
 }
 
-// Drain delivers the events that are due, and returns. It is for cron jobs and functions, and can
-// be called again. It keeps no connection of its own between two calls.
+// Drain delivers the events that are due, and then returns. Use it instead of [Worker.Run] in cron
+// jobs and serverless functions. It can be called repeatedly, and keeps none of its own connections
+// open between calls. It does not run the daily archive.
 //
-// Drain ends when every event that was committed before the call is delivered, has failed, or is
-// blocked. It also takes events that come meanwhile, until a fetch is empty. It never waits for a
-// delay of the retry policy, an open transaction or a paused subscriber. It probes a receiver that
-// is away for one second, sits out the short pauses of one that throttles, and repeats a first
-// failure that the receiver may have caused. It does not archive.
+// Drain returns when every event committed before the call is delivered, has failed, or is blocked.
+// It also handles events that arrive in the meantime, until a fetch finds none. It never waits for
+// a delay of the retry policy, an open transaction or a paused subscriber. It does probe an
+// unavailable receiver for one second, wait out the short pauses of a throttling receiver, and
+// retry a first failure that the receiver may have caused.
 //
-// Drain works alone, as with [Config.Single], or returns [ErrBusy]. Failed events are no error. If
-// ctx ends or the database fails, Drain stops as [Worker.Run] does, and returns the cause with the
-// counts so far.
+// Drain must be the only active worker of its group, as with [Config.Single]; otherwise it returns
+// [ErrBusy]. Failed events are counted in the result and cause no error. If ctx is done or the
+// database fails, Drain shuts down as Run does, and returns the cause with the counts so far.
 func (w *Worker) Drain(ctx context.Context) (result Drained, err error) {
 	select {
-	case w.working <- struct{}{}:
-		defer func() { <-w.working }()
+	case w.active <- struct{}{}:
+		defer func() { <-w.active }()
 		result, err = w.drain(ctx)
 	case <-time.After(poller.BusyAfter):
 		err = ErrBusy
@@ -62,12 +64,14 @@ func (w *Worker) drain(ctx context.Context) (Drained, error) {
 		return Drained{}, err
 	}
 	defer db.close()
+
 	cfg := w.pollerConfig(db)
 	cfg.Share = false
 	p, err := poller.New(cfg)
 	if err != nil {
 		return Drained{}, err
 	}
+
 	var (
 		mover   = scheduled.Mover{DB: db.pool, Log: w.cfg.Log}
 		moved   scheduled.Result
@@ -81,12 +85,18 @@ func (w *Worker) drain(ctx context.Context) (Drained, error) {
 	if err := move(ctx); err != nil {
 		return Drained{}, err
 	}
-	report := func(ctx context.Context) { w.report(ctx, db, p, nil, func() {}) }
-	defer w.accompany(ctx, db, p, report)()
+
+	report := func(ctx context.Context) { w.reportPresence(ctx, db, p, nil, func() {}) }
+	stopTasks := w.startTasks(ctx, db, p, report)
+	defer stopTasks()
+
 	result, err := p.Drain(ctx, move)
 	result.Failed += refused
-	if due := moved.NextDue.Add(-w.clock.ahead()); !moved.NextDue.IsZero() && (result.NextDue.IsZero() || due.Before(result.NextDue)) {
-		result.NextDue = due
+	if !moved.NextDue.IsZero() {
+		due := moved.NextDue.Add(-w.clock.ahead()) // by this machine's clock
+		if result.NextDue.IsZero() || due.Before(result.NextDue) {
+			result.NextDue = due
+		}
 	}
 	result.NextDue = result.NextDue.UTC()
 	return Drained(result), err

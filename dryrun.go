@@ -12,10 +12,12 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
-// DryRun returns the error that [Worker.Run] would return at its start, or nil. It checks the
-// subscriptions, the schema, the privileges and the addresses, and opens as many sessions as a
-// worker keeps. It takes no lock of a worker, calls no handler, and changes nothing in the
-// database. So you can call it beside a running worker, such as before a deploy.
+// DryRun returns the error that [Worker.Run] would return at start-up, or nil. It checks the
+// subscriptions, the schema, the privileges and the connection strings, and opens as many sessions
+// as a worker needs.
+//
+// DryRun takes none of the workers' locks, calls no handler, and changes nothing in the database.
+// It is safe to call while another worker runs, for example before a deploy.
 func (w *Worker) DryRun(ctx context.Context) error {
 	err := w.dryRun(ctx)
 	if err != nil {
@@ -30,22 +32,23 @@ func (w *Worker) dryRun(ctx context.Context) error {
 		return err
 	}
 	defer db.close()
-	_, _, err = w.build(db)
-	if err != nil {
+	if _, _, err := w.build(db); err != nil {
 		return err
 	}
-	return db.checkSessions(ctx, w.cfg.Group)
+	return db.checkCapacity(ctx, w.cfg.Group)
 }
 
-// workerSessions is how many connections a worker keeps besides its pool: listener, owner and gate,
-// or the three of a pooled worker.
+// workerSessions is the number of long-lived sessions that a worker opens besides its pool: see
+// [database]. A worker with [Config.Pooled] also opens three.
 const workerSessions = 3
 
-// checkSessions returns an error unless the server and the pooler have room for a worker.
-func (db *database) checkSessions(ctx context.Context, group string) error {
+// checkCapacity returns an error unless the server, and the pooler if there is one, have enough
+// free connections for a worker.
+func (db *database) checkCapacity(ctx context.Context, group string) error {
 	var conns []*pgx.Conn
 	for range workerSessions {
-		conn, err := db.open(ctx, db.direct, "dry-run", db.timeout) // not a worker's name: `outbox status` counts those
+		// The session is not named like a worker's, or `outbox status` would count it.
+		conn, err := db.open(ctx, db.direct, "dry-run", db.connectTimeout)
 		if err != nil {
 			return err
 		}
@@ -55,12 +58,20 @@ func (db *database) checkSessions(ctx context.Context, group string) error {
 	if !db.pooled || db.hasPooledOwner(ctx, group) {
 		return nil
 	}
-	return pgsession.Within(ctx, conns[0], pgsession.Owning, func(pgx.Tx) error { return pgsession.CheckRoom(ctx, conns[1]) })
+
+	// Occupy one of the pooler's sessions, as an active worker does, and check that another is
+	// free.
+	return pgsession.Within(ctx, conns[0], pgsession.Owning, func(pgx.Tx) error {
+		return pgsession.CheckRoom(ctx, conns[1])
+	})
 }
 
-// hasPooledOwner reports whether the group already keeps one of the pooler's sessions. A new
-// replica needs no further one then.
+// hasPooledOwner reports whether an active worker of the group already occupies one of the pooler's
+// sessions. In that case a new replica needs no additional one.
 func (db *database) hasPooledOwner(ctx context.Context, group string) bool {
-	workers, _ := admin.FindWorkers(ctx, db.pool) // a role that cannot see them makes the check
-	return slices.ContainsFunc(workers.Owners, func(o admin.Owner) bool { return pgnames.Pooled(o.Application) && o.Group == group })
+	// If the role cannot see the workers, the result is false and the caller checks the pooler.
+	workers, _ := admin.FindWorkers(ctx, db.pool)
+	return slices.ContainsFunc(workers.Owners, func(o admin.Owner) bool {
+		return pgnames.Pooled(o.Application) && o.Group == group
+	})
 }

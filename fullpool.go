@@ -14,14 +14,17 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
-// poolInterval is how often a worker checks its pools. While they have room, that costs no query.
+// poolInterval is how often a worker checks its pools. The check runs no query while a pool has
+// free connections.
 const poolInterval = time.Second
 
-// poolMonitor notices when one pool is full, and logs each change.
+// poolMonitor detects that a connection pool is exhausted, which would otherwise look like a slow
+// database. It logs when the pool becomes full and when it recovers.
 type poolMonitor struct {
-	check func(context.Context) error // It returns nil or [pgsession.ErrPoolFull].
+	// check returns nil or [pgsession.ErrPoolFull].
+	check func(context.Context) error
 	log   zerolog.Logger
-	full  atomic.Pointer[error]
+	full  atomic.Pointer[error] // the last check's error, or nil
 }
 
 // update checks the pool, and returns an error if it is full.
@@ -32,7 +35,7 @@ func (m *poolMonitor) update(ctx context.Context) error {
 		if before := m.full.Swap(&err); before == nil {
 			m.log.Warn().Err(err).Msg("pool_full")
 		}
-	case ctx.Err() == nil: // An interrupted check shows nothing.
+	case ctx.Err() == nil: // An interrupted check is inconclusive.
 		if before := m.full.Swap(nil); before != nil {
 			m.log.Info().Msg("pool_recovered")
 		}
@@ -48,17 +51,18 @@ func (m *poolMonitor) err() error {
 	return nil
 }
 
-// poolMonitors has a monitor for the worker's pool, and after it one for each other pool of its
-// handlers.
+// poolMonitors holds one monitor for each pool. The worker's pool comes first, followed by any
+// other pools that transactional handlers use.
 type poolMonitors []*poolMonitor
 
-func (w *Worker) newPoolMonitors(own *pgxpool.Pool) poolMonitors {
-	pools := []boundedPool{pgxPool{own}}
+func (w *Worker) newPoolMonitors(workerPool *pgxpool.Pool) poolMonitors {
+	pools := []boundedPool{pgxPool{workerPool}}
 	for _, a := range w.allAdmissions() {
 		if pool := a.pool(); pool != nil && !slices.Contains(pools, pool) {
 			pools = append(pools, pool)
 		}
 	}
+
 	var monitors poolMonitors
 	for _, pool := range pools {
 		m := &poolMonitor{log: w.cfg.Log}
@@ -66,7 +70,7 @@ func (w *Worker) newPoolMonitors(own *pgxpool.Pool) poolMonitors {
 		case pgxPool:
 			m.check = func(ctx context.Context) error { return pgsession.CheckPool(ctx, pool.pool) }
 		case sqlPool:
-			m.check = func(ctx context.Context) error { return checkSQLPool(ctx, pool, own) }
+			m.check = func(ctx context.Context) error { return checkSQLPool(ctx, pool, workerPool) }
 		default:
 			continue
 		}
@@ -75,8 +79,8 @@ func (w *Worker) newPoolMonitors(own *pgxpool.Pool) poolMonitors {
 	return monitors
 }
 
-// ofWorker returns the monitor of the pool through which the worker marks events.
-func (ms poolMonitors) ofWorker() *poolMonitor { return ms[0] }
+// workerPool returns the monitor of the pool through which the worker writes outcomes.
+func (ms poolMonitors) workerPool() *poolMonitor { return ms[0] }
 
 // run checks the pools until ctx ends.
 func (ms poolMonitors) run(ctx context.Context) {
@@ -101,20 +105,20 @@ func (ms poolMonitors) err() error {
 	return nil
 }
 
-// checkSQLPool is [pgsession.CheckPool] for database/sql. The worker's pool leads to the same
-// database, and so shows whether that answers.
-func checkSQLPool(ctx context.Context, pool sqlPool, own *pgxpool.Pool) error {
+// checkSQLPool is [pgsession.CheckPool] for database/sql. It uses workerPool, which connects to the
+// same database, to distinguish a full pool from an unresponsive server.
+func checkSQLPool(ctx context.Context, pool sqlPool, workerPool *pgxpool.Pool) error {
 	if !pool.exhausted() {
 		return nil
 	}
-	waiting, cancel := context.WithTimeout(ctx, pgsession.FullAfter)
+	waitCtx, cancel := context.WithTimeout(ctx, pgsession.FullAfter)
 	defer cancel()
-	conn, err := pool.db.Conn(waiting)
+	conn, err := pool.db.Conn(waitCtx)
 	if err == nil {
-		_ = conn.Close() // It returns the connection, which cannot fail.
+		_ = conn.Close() // Close only returns the connection to the pool, and cannot fail here.
 		return nil
 	}
-	if waiting.Err() == nil || !pgsession.Answers(ctx, own) {
+	if waitCtx.Err() == nil || !pgsession.Answers(ctx, workerPool) {
 		return nil
 	}
 	return pgsession.PoolFull(pool.size(), "SetMaxOpenConns")

@@ -8,102 +8,125 @@ import (
 	"github.com/outbox/outbox/event"
 )
 
-// These types are aliases: they belong to packages that a service need not import.
-type (
-	// Event is what a handler receives: see [event.Event] for its fields. All handlers of an event
-	// share it, so do not change it.
-	Event = event.Event
-	// Metadata links an [Event] to its cause, its workflow and its trace.
-	Metadata = event.Metadata
-	// Attributes are the subject, content type and extensions of a received CloudEvent.
-	Attributes = event.Attributes
-	// Handler handles one event, with the method Handle(context.Context, *Event) error. An event
-	// can come more than once: recognise it by its PublicID. The result decides what happens next:
-	//
-	//	nil                  the event is delivered
-	//	an error, a panic    it is tried again, when Config.Retry says
-	//	RetryAfter(d, err)   it is tried again after d
-	//	Permanent(err)       it becomes a dead letter at once
-	//	Blocked(err)         it waits for its destination
-	//	Throttled(d, err)    the subscriber pauses for d, and slows down
-	//	Unavailable(err)     the subscriber waits for its receiver
-	//
-	// The context ends at the handler's timeout and at shutdown. An interruption by a shutdown uses
-	// up no attempt.
-	Handler = dispatch.Handler
-	// HandlerFunc makes a [Handler] from a function.
-	HandlerFunc = dispatch.HandlerFunc
-	// BackPressured is a [Handler] that waits for a slow receiver, such as one that writes to a
-	// pipe. If its method BackPressure returns true, its calls have no timeout.
-	BackPressured = dispatch.BackPressured
-	// BatchHandler is a [Handler] that takes many events in one call: see [dispatch.BatchHandler].
-	BatchHandler = dispatch.BatchHandler
-	// BatchError is what a [BatchHandler] returns if it has not delivered all events: see its
-	// method Fail.
-	BatchError = dispatch.BatchError
-	// BatchWrapper is a handler that a [Middleware] returns if it wants to see batches too.
-	BatchWrapper = dispatch.BatchWrapper
-	// Middleware is a func(next Handler) Handler that wraps every handler: see [Worker.Use].
-	Middleware = dispatch.Middleware
-	// SubscribeOption changes one subscription: see [WithTimeout], [WithRate], [WithConcurrency] and
-	// [WithReceived].
-	SubscribeOption = dispatch.SubscribeOption
-)
+// Event is the event that a handler receives. See [event.Event] for its fields. All handlers of an
+// event share one value, so they must not modify it.
+type Event = event.Event
 
-// AnyType subscribes to the events of every type. A "*" also works as a part of a type: "Order*".
+// Metadata links an [Event] to its cause, its workflow and its trace.
+type Metadata = event.Metadata
+
+// Attributes are the subject, content type and extensions of a received CloudEvent.
+type Attributes = event.Attributes
+
+// Handler handles one event at a time. It has a single method:
+//
+//	Handle(ctx context.Context, e *Event) error
+//
+// A nil result means that the event is delivered. After an error or a panic, the event is retried
+// according to [Config.Retry]. "Failures" in the package documentation lists the error wrappers
+// that change this.
+//
+// An event can arrive more than once, so deduplicate by its PublicID. ctx is cancelled at the
+// handler's timeout, and when [Config.ShutdownGrace] runs out. A call that a shutdown interrupts
+// does not count as an attempt.
+type Handler = dispatch.Handler
+
+// HandlerFunc adapts a function to the [Handler] interface.
+type HandlerFunc = dispatch.HandlerFunc
+
+// BackPressured is a [Handler] that blocks on a slow receiver, such as a pipe. If its BackPressure
+// method returns true, its calls have no timeout.
+type BackPressured = dispatch.BackPressured
+
+// BatchHandler is a [Handler] that can receive many events in one call. See
+// [dispatch.BatchHandler].
+type BatchHandler = dispatch.BatchHandler
+
+// BatchError reports which events of a batch a [BatchHandler] failed to deliver. See
+// [dispatch.BatchError.Fail].
+type BatchError = dispatch.BatchError
+
+// BatchWrapper is a handler that a [Middleware] returns in order to wrap batch calls too.
+type BatchWrapper = dispatch.BatchWrapper
+
+// Middleware is a func(next Handler) Handler that wraps every handler. See [Worker.Use].
+type Middleware = dispatch.Middleware
+
+// SubscribeOption configures a subscription. See [WithTimeout], [WithRate], [WithConcurrency],
+// [WithReceived] and [Transactional].
+type SubscribeOption = dispatch.SubscribeOption
+
+// AnyType subscribes to every event type. A "*" also works as a wildcard within a type, as in
+// "Order*".
 const AnyType = dispatch.AnyType
 
-// ErrDecode is wrapped by the error of a [Typed] handler whose event does not decode.
+// ErrDecode is wrapped by the error that a [Typed] handler returns if it cannot decode an event.
 var ErrDecode = dispatch.ErrDecode
 
-// WithTimeout sets the timeout of one subscriber, in place of [Config.HandlerTimeout].
+// WithTimeout overrides [Config.HandlerTimeout] for one subscriber.
 func WithTimeout(d time.Duration) SubscribeOption { return dispatch.WithTimeout(d) }
 
-// WithConcurrency sets how many events a subscriber handles at once, in place of
-// [Config.Concurrency]. It holds for all subscriptions of that name together.
+// WithConcurrency overrides [Config.Concurrency] for one subscriber. All subscriptions with the
+// same subscriber name share the limit.
 func WithConcurrency(n int) SubscribeOption { return dispatch.WithConcurrency(n) }
 
-// WithRate lets a subscriber get at most so many events in a period, in each replica. Waiting is
-// outside the handler's timeout. [dispatch.WithRate] has the details.
+// WithRate sets a subscriber's rate limit, in each replica. WithRate(20, time.Second) allows 20
+// events a second. The wait does not count against the handler's timeout. See [dispatch.WithRate]
+// for details.
 func WithRate(events int, per time.Duration) SubscribeOption { return dispatch.WithRate(events, per) }
 
-// WithReceived says whether a subscriber gets events that were received from another service. By
-// default it does, except for a sink that is subscribed to [AnyType]: two services would send each
-// other the same events in circles. If such sinks are an event's only subscribers, it becomes a
-// dead letter.
+// WithReceived sets whether a subscriber handles events that package inbox received from another
+// service. The default is true, except for a sink that is subscribed to [AnyType]: two services
+// would otherwise forward the same events to each other in a loop. A received event whose only
+// subscribers are such sinks becomes a dead letter.
 func WithReceived(yes bool) SubscribeOption { return dispatch.WithReceived(yes) }
 
-// Permanent marks an error that no retry can cure: the event becomes a dead letter at once. If a
-// handler refuses several events in a row, only the first dies: see [dispatch.Permanent].
+// Permanent wraps an error that no retry can fix. The event becomes a dead letter at once. If a
+// handler rejects several events in a row, the handler itself may be broken, so only the first
+// becomes a dead letter and the others are retried.
+//
+// "Failures" in the package documentation compares the wrappers. See also [dispatch.Permanent].
 func Permanent(err error) error { return dispatch.Permanent(err) }
 
-// Undeliverable is [Permanent] for an error that cannot be the handler's own fault, such as an
-// event that is too large. Each such event becomes a dead letter at once, also several in a row.
+// Undeliverable is [Permanent] for an error that cannot be the handler's fault, such as an event
+// that is too large. Every such event becomes a dead letter at once, even several in a row.
+//
+// "Failures" in the package documentation compares the wrappers.
 func Undeliverable(err error) error { return dispatch.Undeliverable(err) }
 
-// Unavailable says that the receiver is the cause of an error, and not the event: nobody answers,
-// or it refuses everything. Events wait for the receiver and use up no attempts: see
-// [dispatch.Unavailable].
+// Unavailable wraps an error that the receiver caused, not the event: the receiver is unreachable
+// or rejects everything. The attempt does not count. Three such errors in a row open the
+// subscriber's circuit breaker, and all its events wait until the receiver is back.
+//
+// "Failures" in the package documentation compares the wrappers. See also [dispatch.Unavailable].
 func Unavailable(err error) error { return dispatch.Unavailable(err) }
 
-// Blocked says that the event's destination, such as one topic, takes nothing now. The event waits
-// and uses up no attempts, and other events go on: see [dispatch.Blocked].
+// Blocked wraps an error from one destination, such as a missing topic or a full queue. The event
+// is retried after five seconds, and the attempt does not count. Other aggregates continue.
+//
+// "Failures" in the package documentation compares the wrappers. See also [dispatch.Blocked].
 func Blocked(err error) error { return dispatch.Blocked(err) }
 
-// Throttled says that the receiver wants fewer calls. The subscriber slows down, and this attempt
-// does not count. If pause is positive, the subscriber starts no call for that long. If only one
-// tenant is refused, only its aggregates wait: see [dispatch.Throttled].
+// Throttled wraps an error that asks for fewer calls, such as HTTP status 429. The subscriber slows
+// down, and the attempt does not count. If pause is positive, the subscriber starts no call for
+// that long. If an event is throttled again while others succeed, as under a limit for one tenant,
+// only its aggregate waits.
+//
+// "Failures" in the package documentation compares the wrappers. See also [dispatch.Throttled].
 func Throttled(pause time.Duration, err error) error { return dispatch.Throttled(pause, err) }
 
-// RetryAfter sets the time until the next attempt, in place of [Config.Retry]. This attempt does
-// not count.
+// RetryAfter wraps an error so that the event is retried after d, but no sooner than after a
+// second. It overrides [Config.Retry], and the attempt does not count. If d is not positive, the
+// wrapper has no effect.
+//
+// "Failures" in the package documentation compares the wrappers. See also [dispatch.RetryAfter].
 func RetryAfter(d time.Duration, err error) error { return dispatch.RetryAfter(d, err) }
 
-// Typed makes a handler from a function that takes the event's data as a T, decoded from JSON.
+// Typed returns a handler that decodes the event's JSON data into a T and calls fn.
 //
-// Data that does not decode fails with [ErrDecode] and is retried, because the next attempt may
-// reach a newer build. If T is a struct, data that has none of its fields fails too.
-// [dispatch.Typed] has the details.
+// An event that cannot be decoded fails with [ErrDecode]. It is retried, because the next attempt
+// may reach a newer build. If T is a struct, data that has none of its fields fails too. See
+// [dispatch.Typed] for details.
 func Typed[T any](fn func(ctx context.Context, e *Event, data T) error) Handler {
 	return dispatch.Typed(fn)
 }

@@ -22,98 +22,102 @@ import (
 	"github.com/outbox/outbox/poller"
 )
 
-// Health is what a worker knows about itself.
+// Health is a snapshot of a worker's state. See [Worker.Health].
 type Health struct {
-	// Running is true while Run or Drain works on the database.
+	// Running is true while Run or Drain is active and has connected to the database.
 	Running bool
 	// Owner is true while this worker fetches events, and false on a standby.
 	Owner bool
-	// Partitions is how many of the 64 partitions this worker handles: all of them,
-	// unless others share the outbox with it; none on a standby.
+	// Partitions is the number of partitions, out of 64, that this worker holds. Aggregates are
+	// hashed into partitions, which replicas divide among themselves. It is 0 on a standby.
 	Partitions int
-	// Keeper is true at the one owner that also counts the backlog, archives, and tells publishers
-	// whether to notify.
+	// Keeper is true for the leader among a group's replicas. The keeper also counts the backlog,
+	// runs the daily archive, and controls whether publishers send NOTIFY.
 	Keeper bool
-	// Connected is true while a session listens for notifications. None does with [Config.Pooled] or
-	// in Drain, and that is no fault.
+	// Connected is true while the LISTEN session is open. It is always false with [Config.Pooled]
+	// and during Drain, which do not use LISTEN.
 	Connected bool
 	// Listening is true while notifications are known to arrive.
 	Listening bool
-	// Degraded is true while something is wrong but the worker still works, and Reason says what,
-	// in one line. Mostly notifications do not arrive: then the worker polls every
-	// [Config.DegradedPollInterval].
+	// Degraded is true while the worker keeps running despite a fault. Most often notifications do
+	// not arrive, and the worker polls every [Config.DegradedPollInterval].
 	Degraded bool
-	Reason   string
-	// InFlight counts events that were fetched and whose outcome is not written yet. Handling
-	// counts those that a handler works on or that wait for its connection, and Unsettled those
-	// that only wait for the write.
+	// Reason describes the fault in one line.
+	Reason string
+	// InFlight counts the fetched events whose outcome is not written yet. Of these, Handling
+	// counts the events that are in a handler or wait for its database connection, and Unsettled
+	// counts the events that wait only for the write.
 	InFlight, Handling, Unsettled int
-	// LastSweep is when this owner's sweep last got through the events that a subscriber has yet to
-	// get; zero before that, and on a standby.
+	// LastSweep is when the sweep last completed a pass over a subscriber's undelivered events. The
+	// sweep is a slow background scan for events that the regular fetches missed. LastSweep is zero
+	// before the first pass, and on a standby.
 	LastSweep time.Time
 	// OldestPending is the age of the oldest event in flight. It is updated each second.
 	OldestPending time.Duration
 	// Rescues counts events that only the sweep found. It should stay 0: see "Rescued events" in
 	// docs/operations.md.
 	Rescues int64
-	// NotEnvelopes counts events whose payload was not an envelope.
+	// NotEnvelopes counts events whose payload was not a standard envelope of version and data.
 	NotEnvelopes int64
-	// Reconnects counts how often the listener has connected again.
+	// Reconnects counts the reconnections of the LISTEN session.
 	Reconnects int64
-	// Wakes counts what made this worker look for events, while it was the owner.
+	// Wakes counts this worker's wake-ups while it was an owner.
 	Wakes Wakes
 	// ClockOffset is how far the database's clock is ahead of this machine's.
 	ClockOffset time.Duration
-	// Receivers says of each subscriber whether its receiver is there.
+	// Receivers holds the availability of each subscriber's receiver.
 	Receivers []Receiver
 }
 
-// Receiver is where a subscriber sends events.
+// Receiver is the state of the system to which a subscriber sends events, such as a broker.
 type Receiver struct {
 	Subscriber string
-	// AwaySince is since when the receiver is unavailable, and Reason the error that showed it. Its
-	// events wait and use up no attempts. Zero: it is there.
+	// AwaySince is when the receiver became unavailable, or zero if it is available. During an
+	// outage, the subscriber's events wait without using up attempts.
 	AwaySince time.Time
-	Reason    string
+	// Reason is the error that showed the receiver to be unavailable.
+	Reason string
 }
 
-// Wakes counts what made a worker look for events, by kind.
+// Wakes counts how often a worker woke up to fetch events, by cause.
 type Wakes struct {
-	Notifications int64 // a publisher notified, or the worker began to listen
-	Calls         int64 // of [Worker.Wake]
-	Gates         int64 // publishers begin to notify, and had not before
-	Looks         int64 // polls every few milliseconds while events come fast
-	Polls         int64 // slow polls: see [Config.PollInterval]
-	Retries       int64 // a failed event was due again
-	Redrives      int64 // somebody made dead letters due
+	Notifications int64 // notifications from publishers, and the start of each LISTEN
+	Calls         int64 // calls of [Worker.Wake]
+	Gates         int64 // catch-up fetches after a time in which publishers did not notify
+	Looks         int64 // fast polls while events arrive at a high rate
+	Polls         int64 // fallback polls: see [Config.PollInterval]
+	Retries       int64 // retries that became due
+	Redrives      int64 // operators' requests to retry dead letters
 }
 
-// Health returns a snapshot. It is cheap and does not ask the database.
+// Health returns a snapshot of the worker's state. It is cheap and does not query the database.
 func (w *Worker) Health() Health {
 	h, _ := w.healthAndFault()
 	return h
 }
 
-// healthAndFault also returns the fault that the worker reports to `outbox status`. That leaves out
-// the causes that status finds in the database by itself.
+// healthAndFault returns the worker's health, and the fault to report to `outbox status`. The fault
+// omits causes that the status command can find in the database by itself.
 func (w *Worker) healthAndFault() (Health, presence.Fault) {
 	p := w.poller.Load()
 	if p == nil {
 		return Health{Reason: "not running"}, presence.Fault{}
 	}
-	var hears listener.State
+
+	var listenerState listener.State
 	if l := w.listener.Load(); l != nil {
-		hears = l.State()
+		listenerState = l.State()
 	}
-	h, fault := health(p.Stats(), hears, w.dispatcher.Stalled(), schema.RefuseNewer(int(w.schemaVersion.Load())))
+	newerSchema := schema.RefuseNewer(int(w.schemaVersion.Load()))
+	h, fault := buildHealth(p.Stats(), listenerState, w.dispatcher.Stalled(), newerSchema)
 	h.ClockOffset = w.clock.ahead()
-	if wrong := w.clock.differences(); wrong != "" && !h.Degraded {
-		h.degrade(wrong)
-		fault = presence.Fault{Kind: presence.Clock, Reason: wrong}
+	if warning := w.clock.differences(); warning != "" && !h.Degraded {
+		h.degrade(warning)
+		fault = presence.Fault{Kind: presence.Clock, Reason: warning}
 	}
 
-	// Each of these can cause the reasons above it, and so replaces them.
-	if reason := w.hindrance.Load(); reason != nil {
+	// Each of the following problems can cause the earlier ones, so it overrides their reason.
+	if reason := w.obstacle.Load(); reason != nil {
 		h.degrade(*reason)
 	}
 	db := w.database.Load()
@@ -136,25 +140,27 @@ func (h *Health) degrade(reason string) {
 	h.Reason = reason
 }
 
-// withCause adds an incident of the database to the symptom that the worker has noticed, if any.
+// withCause joins the symptom that the worker noticed, if any, with the database incident that
+// causes it.
 func withCause(cause *incident.Incident, symptom string) string {
 	if symptom == "" {
 		return cause.Error()
 	}
-	symptom, _, _ = strings.Cut(symptom, ": ") // The rest guesses at the cause.
+	symptom, _, _ = strings.Cut(symptom, ": ") // Drop the symptom's own guess at the cause.
 	return symptom + ": " + cause.Error()
 }
 
-// Check returns nil while the worker does its job, as the owner or a standby, and else the reason.
-// Use it as a readiness probe: [Worker.ReadyHandler] does, over HTTP.
+// Check is a readiness check. It returns nil while the worker is running as an owner or a standby,
+// and otherwise the reason why it is not ready. [Worker.ReadyHandler] serves it over HTTP.
 //
-// Faults that leave the worker working are no error: [Worker.Health] shows them as degraded. So a
-// worker stays ready after a newer build has migrated the database. It is not ready while its
-// address leads to a server in recovery ([ErrStandby]), or while it cannot open its session.
+// Faults that leave the worker running are not errors; [Worker.Health] reports them as degraded.
+// For example, a worker stays ready after a newer build has migrated the database. It is not ready
+// while it is connected to a server in recovery ([ErrStandby]), or cannot open the session that
+// holds its lock.
 //
-// Check asks the database on a connection of the worker's pool, so give ctx a deadline. If no
-// connection becomes free before then, the error says that the pool is full. Check also finds a
-// locked table and a read-only server, which [Worker.Health] then names.
+// Check queries the database through the worker's pool, so give ctx a deadline. If no connection
+// becomes free in time, the error says that the pool is full. Check also detects a locked table and
+// a read-only server, which [Worker.Health] then reports.
 func (w *Worker) Check(ctx context.Context) error {
 	db := w.database.Load()
 	p := w.poller.Load()
@@ -166,18 +172,20 @@ func (w *Worker) Check(ctx context.Context) error {
 	default:
 		return errors.New("the worker does not know yet whether it is the owner or a standby")
 	}
+
 	if err := db.checkPool(ctx); err != nil {
 		return db.explainPool(err)
 	}
 	if err := db.checkOwnerSession(); err != nil {
 		return err
 	}
+
 	queries := eventsdb.New(pgsession.Statements(db.pool))
 	version, err := queries.SchemaVersion(ctx)
 	if err != nil {
 		return fmt.Errorf("reach the database: %w", err)
 	}
-	w.noteSchema(version)
+	w.recordSchemaVersion(version)
 	if err := preflight.CheckVersion(version); err != nil {
 		return err
 	}
@@ -188,43 +196,55 @@ func (w *Worker) Check(ctx context.Context) error {
 	return nil
 }
 
-// obstacleInterval is how often a worker asks whether row-level security has been switched on. Its
-// fetches would find nothing, without an error.
+// obstacleInterval is how often a worker checks whether row-level security has been enabled.
+// Row-level security would make its fetches return no events, without an error.
 const obstacleInterval = 15 * time.Second
 
+// watchObstacles calls [Worker.checkObstacles] periodically until ctx is done. It ignores errors,
+// because other tasks report a database outage.
 func (w *Worker) watchObstacles(ctx context.Context, db *database) {
 	for pause.For(ctx, obstacleInterval) == nil {
-		asking, cancel := context.WithTimeout(ctx, readyTimeout)
-		_ = w.checkObstacles(asking, eventsdb.New(pgsession.Statements(db.pool))) // others report an outage
-		if w.listener.Load() == nil {                                             // else the listener's probes read it
-			_ = w.clock.read(asking, db.pool, w.cfg.Log)
+		queryCtx, cancel := context.WithTimeout(ctx, readyTimeout)
+		_ = w.checkObstacles(queryCtx, eventsdb.New(pgsession.Statements(db.pool)))
+		// The listener's probes normally keep the clock offset up to date.
+		if w.listener.Load() == nil {
+			_ = w.clock.read(queryCtx, db.pool, w.cfg.Log)
 		}
 		cancel()
 	}
 }
 
-// checkObstacles returns what keeps the worker from delivering, and logs a change.
+// checkObstacles returns an error if a database setting, such as row-level security, keeps the
+// worker from delivering. It logs when row-level security starts or stops hiding events.
 func (w *Worker) checkObstacles(ctx context.Context, queries *eventsdb.Queries) error {
 	err := preflight.CheckObstacles(ctx, queries, zerolog.Nop())
 	switch {
-	case errors.Is(err, ErrPrivileges) && w.hindrance.Swap(new(err.Error())) == nil:
-		w.cfg.Log.Error().Err(err).Msg("row_security")
-	case err == nil && w.hindrance.Swap(nil) != nil:
-		w.cfg.Log.Info().Msg("row_security_recovered")
+	case errors.Is(err, ErrPrivileges):
+		previous := w.obstacle.Swap(new(err.Error()))
+		if previous == nil {
+			w.cfg.Log.Error().Err(err).Msg("row_security")
+		}
+	case err == nil:
+		previous := w.obstacle.Swap(nil)
+		if previous != nil {
+			w.cfg.Log.Info().Msg("row_security_recovered")
+		}
 	}
 	return err
 }
 
-// noteSchema takes in the schema's version. A newer one is no error, because migrations only add:
-// it shows in [Worker.Health], and the log says so once.
-func (w *Worker) noteSchema(version int32) {
+// recordSchemaVersion stores the schema's version. A schema newer than this build is not an error,
+// because migrations are additive. It is logged once, and shows in [Worker.Health].
+func (w *Worker) recordSchemaVersion(version int32) {
 	before := w.schemaVersion.Swap(version)
 	if newer := schema.RefuseNewer(int(version)); newer != nil && before <= schema.Latest {
 		w.cfg.Log.Warn().Err(newer).Msg("newer_schema")
 	}
 }
 
-func health(p poller.Stats, l listener.State, stalled []dispatch.Stalled, newerSchema error) (Health, presence.Fault) {
+// buildHealth combines the states of the poller, the listener and the dispatcher. If there are
+// several faults, it reports the most serious one.
+func buildHealth(p poller.Stats, l listener.State, stalled []dispatch.Stalled, newerSchema error) (Health, presence.Fault) {
 	h := Health{
 		Running:       true,
 		Owner:         p.Owner,
@@ -244,28 +264,29 @@ func health(p poller.Stats, l listener.State, stalled []dispatch.Stalled, newerS
 		Reconnects:    l.Reconnects,
 		Wakes:         Wakes(p.Wakes),
 	}
-	var away []Receiver
+	var unavailable []Receiver
 	for _, r := range p.Receivers {
 		h.Receivers = append(h.Receivers, Receiver(r))
 		if !r.AwaySince.IsZero() {
-			away = append(away, Receiver(r))
+			unavailable = append(unavailable, Receiver(r))
 		}
 	}
+
 	var fault presence.Fault
 	switch {
 	case p.SettleCause != nil:
-		h.degrade("delivered events cannot be marked as published: " + strings.Join(strings.Fields(p.SettleCause.Error()), " "))
+		h.degrade("delivered events cannot be marked as published: " + singleLine(p.SettleCause.Error()))
 		return h, presence.FaultOf(presence.Marks, p.SettleCause)
 	case p.FetchCause != nil:
-		h.degrade("events cannot be fetched: " + strings.Join(strings.Fields(p.FetchCause.Error()), " "))
+		h.degrade("events cannot be fetched: " + singleLine(p.FetchCause.Error()))
 		return h, presence.FaultOf(presence.Fetches, p.FetchCause)
 	case len(stalled) > 0:
 		fault.Kind = presence.Stalled
 		h.degrade(fmt.Sprintf("the receiver of %s has taken nothing since %s: events wait, and use up no attempt",
 			stalled[0].Subscriber, stalled[0].Since.UTC().Format(time.RFC3339)))
-	case len(away) > 0:
+	case len(unavailable) > 0:
 		h.degrade(fmt.Sprintf("the receiver of %s is away since %s: events wait, and use up no attempt: %s",
-			away[0].Subscriber, away[0].AwaySince.UTC().Format(time.RFC3339), strings.Join(strings.Fields(away[0].Reason), " ")))
+			unavailable[0].Subscriber, unavailable[0].AwaySince.UTC().Format(time.RFC3339), singleLine(unavailable[0].Reason)))
 	case l.Degraded:
 		fault.Kind = presence.Polling
 	case p.Unannounced:
@@ -282,3 +303,6 @@ func health(p poller.Stats, l listener.State, stalled []dispatch.Stalled, newerS
 	}
 	return h, fault
 }
+
+// singleLine collapses each run of white space in text, including line breaks, to one space.
+func singleLine(text string) string { return strings.Join(strings.Fields(text), " ") }

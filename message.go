@@ -17,13 +17,13 @@ import (
 
 // Message is an event to publish.
 type Message struct {
-	// AggregateType and AggregateID name what the event is about, such as one order. The events of
-	// one aggregate are handled one at a time, in order. The type is required, and has at most
-	// 2,048 bytes. The id is required unless there is an AggregateKey.
+	// AggregateType and AggregateID identify the entity that the event is about, such as one order.
+	// The events of one aggregate are handled one at a time, in order. AggregateType is required,
+	// and has at most 2,048 bytes. AggregateID is required unless AggregateKey is set.
 	AggregateType string
 	AggregateID   uuid.UUID
-	// AggregateKey is your own key of the aggregate, such as "17" or "cus_9s6XK". The id is made
-	// from it, as by [AggregateID]. Handlers and operators see the key.
+	// AggregateKey is your own key for the aggregate, such as "17" or "cus_9s6XK". The id is
+	// derived from it with [AggregateID]. Handlers and operators see the key.
 	AggregateKey string
 	// EventType says what happened, such as "PaymentSucceeded". Handlers subscribe to it. Required,
 	// at most 2,048 bytes.
@@ -32,50 +32,51 @@ type Message struct {
 	// json.RawMessage. nil becomes JSON null. A []byte is rejected, because encoding/json would
 	// turn it into a base64 string.
 	//
-	// PostgreSQL stores it as jsonb. Numbers keep every digit, but white space, the order of names
-	// and repeated names are lost.
+	// PostgreSQL stores the data as jsonb. Numbers keep every digit, but white space, key order and
+	// duplicate keys are lost.
 	//
-	// Rejected, because jsonb or the worker could not hold them: \u0000 and halves of surrogate
-	// pairs, numbers of more than 131,072 digits before or 16,383 after the decimal point, more
-	// than 1,000 levels of nesting, more than 256 MiB.
+	// Data that jsonb or the worker cannot hold is rejected: \u0000, unpaired surrogates, numbers
+	// with more than 131,072 digits before or 16,383 after the decimal point, more than 1,000
+	// levels of nesting, and more than 256 MiB.
 	Data any
 	// Version is the version of the data's schema. Defaults to 1.
 	Version int
-	// CorrelationID is the workflow or request that the event belongs to. Defaults to that of the
-	// context: see [CorrelationID].
+	// CorrelationID identifies the workflow or request that the event belongs to. Defaults to the
+	// context's [CorrelationID].
 	CorrelationID string
-	// CausationID is the public id of the event that caused this one. Defaults to that of the
-	// context: see [CausationID]. In a handler this is the handled event.
+	// CausationID is the public id of the event that caused this one. Defaults to the context's
+	// [CausationID], which in a handler identifies the event being handled.
 	CausationID string
-	// TraceParent is the W3C trace context that the event's deliveries link to. Defaults to that of
-	// the span that Publish starts, or of the context.
+	// TraceParent is the W3C trace context that the event's deliveries link to. Defaults to the
+	// span that Publish starts or, without a tracer provider, to the trace context in ctx.
 	TraceParent string
-	// OccurredAt is when it happened, in the years 1 to 9999, to the microsecond. Defaults to the
-	// start of the transaction, by the database's clock.
+	// OccurredAt is when the event happened. It must be in the years 1 to 9999, and is stored with
+	// microsecond precision. Defaults to the start of the transaction, by the database's clock.
 	OccurredAt time.Time
 
-	// [Definition.Message] sets one of these.
+	// definedKey is the string or integer key that was passed to [Definition.Message], as text.
 	definedKey string
-	wrongKey   error
+	// keyErr is set if the key had an unsupported type. Publishing the message reports it.
+	keyErr error
 }
 
-// ErrInvalidMessage is what errors.Is finds if a message was rejected before anything was sent to
-// the database. [InvalidMessageError] has the details.
+// ErrInvalidMessage matches, with errors.Is, the error of a message that was rejected before
+// anything was sent to the database. [InvalidMessageError] has the details.
 var ErrInvalidMessage = errors.New("invalid message")
 
-// InvalidMessageError lists everything that is wrong with a message, or with the messages of a
-// batch. Nothing was sent to the database, so the transaction can go on.
+// InvalidMessageError lists all validation errors of a message, or of the messages in a batch.
+// Nothing was sent to the database, so the transaction is still usable.
 type InvalidMessageError struct {
 	Fields []FieldError
 }
 
-// FieldError is one thing that is wrong with a message.
+// FieldError is the validation error of one field of a message.
 type FieldError struct {
 	// Index is the message's position in the batch, from 0. It is -1 outside a batch.
 	Index int
 	// Field is the name of the column or of the envelope's field, such as event_type or data.
 	Field string
-	// Err says what is wrong with it.
+	// Err describes the problem.
 	Err error
 }
 
@@ -111,13 +112,13 @@ func (e FieldError) Error() string {
 
 func (e FieldError) Unwrap() error { return e.Err }
 
-// row is a message as the INSERT takes it. Every value is text that the server parses: all drivers,
-// and all execution modes of pgx, send text alike.
+// row is a validated message, ready for the INSERT. Every value is sent as text for the server to
+// parse, because all drivers and all pgx execution modes send text in the same way.
 type row struct {
 	aggregateType, aggregateID, eventType string
 	envelope                              event.Envelope
-	traced                                bool    // the message gave the trace context itself
-	occurredAt                            *string // nil: the database's now()
+	hasOwnTrace                           bool    // whether Message.TraceParent was set
+	occurredAt                            *string // nil for the database's now()
 }
 
 // payload returns the envelope as JSON.
@@ -125,9 +126,9 @@ func (r *row) payload() string {
 	return string(r.envelope.AppendJSON(make([]byte, 0, len(r.envelope.Data)+256)))
 }
 
-// row validates the message and fills its gaps from the context. A message with problems has no
-// row.
-func (m Message) row(ctx context.Context, index int) (row, []FieldError) {
+// toRow validates the message and fills unset metadata from ctx. For an invalid message it returns
+// the zero row and the problems. index is the message's position in its batch, or -1.
+func (m Message) toRow(ctx context.Context, index int) (row, []FieldError) {
 	var problems []FieldError
 	check := func(field string, err error) {
 		if err != nil {
@@ -172,12 +173,13 @@ func (m Message) row(ctx context.Context, index int) (row, []FieldError) {
 	if problems != nil {
 		return row{}, problems
 	}
+
 	return row{
 		aggregateType: m.AggregateType,
 		aggregateID:   aggregateID.String(),
 		eventType:     m.EventType,
 		envelope:      envelope,
-		traced:        m.TraceParent != "",
+		hasOwnTrace:   m.TraceParent != "",
 		occurredAt:    occurredAt,
 	}, nil
 }
@@ -189,12 +191,12 @@ func marshal(data any) (json.RawMessage, error) {
 		if data == nil {
 			data = json.RawMessage("null")
 		}
-		// Not by encoding/json, which would copy it.
+		// Bypass encoding/json, which would copy the text.
 		return data, insert.CheckJSON(data)
 	case []byte:
 		return nil, errors.New("is a []byte, which is ambiguous: use json.RawMessage for JSON text, a string for bytes")
 	case event.Envelope, *event.Envelope:
-		return nil, errors.New("is an event.Envelope: Publish makes the envelope, so give its Data and Version")
+		return nil, errors.New("is an event.Envelope: Publish adds the envelope, so pass only its Data and Version")
 	default:
 		text, err := encode(data)
 		if err != nil {
@@ -205,7 +207,7 @@ func marshal(data any) (json.RawMessage, error) {
 }
 
 func encode(data any) (_ json.RawMessage, err error) {
-	// MarshalJSON of the caller can panic, for instance on a nil pointer. That must not end the
+	// The caller's MarshalJSON can panic, for instance on a nil pointer. That must not crash the
 	// service.
 	defer func() {
 		if r := recover(); r != nil {

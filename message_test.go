@@ -92,7 +92,7 @@ func TestMessagePayload(t *testing.T) {
 			if tt.ctx != nil {
 				ctx = tt.ctx(ctx)
 			}
-			r, problems := m.row(ctx, -1)
+			r, problems := m.toRow(ctx, -1)
 			if problems != nil {
 				t.Fatal(problems)
 			}
@@ -165,7 +165,7 @@ func TestMessageRejections(t *testing.T) {
 			t.Parallel()
 			m := message()
 			tt.change(&m)
-			_, err := publish(t.Context(), neverQueried(t), program, m)
+			_, err := publish(t.Context(), neverQueried(t), defaultPublisher, m)
 			var invalid *InvalidMessageError
 			if !errors.Is(err, ErrInvalidMessage) || !errors.As(err, &invalid) {
 				t.Fatalf("got %v, want an InvalidMessageError", err)
@@ -185,7 +185,7 @@ func TestInvalidMessageError(t *testing.T) {
 	t.Parallel()
 	t.Run("lists every problem", func(t *testing.T) {
 		t.Parallel()
-		_, err := publish(t.Context(), neverQueried(t), program, Message{Data: func() {}, Version: -1})
+		_, err := publish(t.Context(), neverQueried(t), defaultPublisher, Message{Data: func() {}, Version: -1})
 		want := "invalid message: aggregate_type: is empty; aggregate_id: is the nil UUID; event_type: is empty; " +
 			"data: json: unsupported type: func(); version: -1 is less than 1"
 		if err.Error() != want {
@@ -203,7 +203,7 @@ func TestInvalidMessageError(t *testing.T) {
 		bad.EventType = ""
 		worse.Version = -2
 		worse.CausationID = "\x00"
-		_, err := publishBatch(t.Context(), neverQueried(t), program, []Message{message(), bad, message(), worse})
+		_, err := publishBatch(t.Context(), neverQueried(t), defaultPublisher, []Message{message(), bad, message(), worse})
 		want := "invalid message: message 1: event_type: is empty; message 3: version: -2 is less than 1; message 3: causation_id: contains NUL"
 		if err.Error() != want {
 			t.Fatalf("got  %s\nwant %s", err, want)
@@ -249,7 +249,7 @@ func BenchmarkMessageRow(b *testing.B) {
 			b.ReportAllocs()
 			b.SetBytes(int64(len(raw)))
 			for b.Loop() {
-				r, problems := m.row(b.Context(), -1)
+				r, problems := m.toRow(b.Context(), -1)
 				if problems != nil {
 					b.Fatal(problems)
 				}

@@ -14,11 +14,11 @@ import (
 	"github.com/outbox/outbox/poller"
 )
 
-// Observer has functions that a worker calls, for metrics. Leave out those that you do not need.
-// They are called from many goroutines, and the worker waits for them, so they must return at once.
-// Package metrics has an Observer for Prometheus.
+// Observer holds the callbacks through which a worker reports metrics. All of them are optional.
+// The worker calls them synchronously and from many goroutines, so they must be safe for concurrent
+// use and return quickly. Package metrics provides an Observer for Prometheus.
 type Observer struct {
-	// Attached is called by [NewWorker].
+	// Attached is called by [NewWorker] with the new worker.
 	Attached func(*Worker)
 	// Called is called after each call of a handler.
 	Called func(Call)
@@ -26,63 +26,71 @@ type Observer struct {
 	Fetched func(rows int, took time.Duration)
 	// Settled is called after each write of outcomes to the database.
 	Settled func(SettledBatch)
-	// Sampled gets the backlog of the worker's group, which the owner counts every SampleInterval,
-	// or the error of counting it. Subscribers of a named group appear as GROUP/NAME.
+	// Sampled is called with the backlog of the worker's group, or with the error from counting it.
+	// Only the group's leader counts the backlog (see [Health.Keeper]). Subscribers of a named
+	// group appear as GROUP/NAME.
 	Sampled func(Backlog, error)
-	// SampleInterval defaults to 15 s.
+	// SampleInterval is how often the backlog is counted. Defaults to 15 seconds.
 	SampleInterval time.Duration
 }
 
-// Call is one call of a handler that has ended.
+// Call describes a finished handler call.
 type Call struct {
 	Event *Event
 	// Subscriber is empty for [ResultNoHandler].
 	Subscriber string
 	Result     Result
 	Took       time.Duration
-	// Error is why it failed; empty: it did not.
+	// Error is the text of the handler's error, or empty after a success.
 	Error string
-	// Free says that the attempt does not count: the receiver was away, or asked for a delay.
+	// Free is true if the attempt does not count towards [Config.MaxAttempts], because the receiver
+	// was unavailable or asked for a delay.
 	Free bool
 }
 
-// Result is how a call of a handler ended.
+// Result classifies how a handler call ended.
 type Result = dispatch.Result
 
 // The results of a [Call].
 const (
-	ResultDelivered   = dispatch.ResultDelivered   // the handler returned nil
-	ResultFailed      = dispatch.ResultFailed      // it is called again with the next attempt
-	ResultPermanent   = dispatch.ResultPermanent   // it is not called again for this event
-	ResultInterrupted = dispatch.ResultInterrupted // by a shutdown, which uses up no attempt
-	ResultNoHandler   = dispatch.ResultNoHandler   // nobody subscribes to the event's type
+	// ResultDelivered means that the handler returned nil.
+	ResultDelivered = dispatch.ResultDelivered
+	// ResultFailed means that the handler failed with an error that can be retried.
+	ResultFailed = dispatch.ResultFailed
+	// ResultPermanent means that the handler returned a [Permanent] or [Undeliverable] error.
+	ResultPermanent = dispatch.ResultPermanent
+	// ResultInterrupted means that a shutdown interrupted the call. The attempt does not count.
+	ResultInterrupted = dispatch.ResultInterrupted
+	// ResultNoHandler means that the event's type has no subscriber.
+	ResultNoHandler = dispatch.ResultNoHandler
 )
 
-// SettledBatch is one write of outcomes to the database: how many events are now published, wait
-// for a retry, or are dead letters. If Err is set, the worker writes all of it again.
+// SettledBatch describes one write of outcomes to the database. It counts the events that were
+// marked as published, scheduled for a retry, or made dead letters. If Err is set, the write failed
+// and the worker retries the whole batch.
 type SettledBatch struct {
 	Published, Retried, Dead int
 	Took                     time.Duration
 	Err                      error
 }
 
-// Backlog counts the events that subscribers lack: see [admin.Backlog].
+// Backlog counts the events that subscribers have not received yet. See [admin.Backlog].
 type Backlog = admin.Backlog
 
-// SubscriberBacklog is what a subscriber has yet to get: see [admin.SubscriberBacklog].
+// SubscriberBacklog describes the lag of one subscriber. See [admin.SubscriberBacklog].
 type SubscriberBacklog = admin.SubscriberBacklog
 
-// Scheduled counts the events for later: see [admin.Scheduled].
+// Scheduled counts the events that are scheduled for later. See [admin.Scheduled].
 type Scheduled = admin.Scheduled
 
-// Number is a count that may have stopped at a bound: see [admin.Number].
+// Number is a count that may have been capped at a limit. See [admin.Number].
 type Number = admin.Number
 
-// GroupPresence says whether a group has its workers: see [admin.GroupPresence].
+// GroupPresence reports whether a group's workers are running. See [admin.GroupPresence].
 type GroupPresence = admin.GroupPresence
 
-// called tells the recorder and the observer of a call of a handler.
-func (w *Worker) called(c dispatch.Call) {
+// recordCall reports a finished handler call to the history recorder and the observer.
+func (w *Worker) recordCall(c dispatch.Call) {
 	if r := w.recorder.Load(); r != nil {
 		r.Called(c)
 	}
@@ -98,8 +106,8 @@ func (w *Worker) recordFailure(f dispatch.Failure) {
 	}
 }
 
-// settled tells the recorder and the observer of a write of outcomes.
-func (w *Worker) settled(b poller.Batch) {
+// recordSettled reports a write of outcomes to the history recorder and the observer.
+func (w *Worker) recordSettled(b poller.Batch) {
 	if r := w.recorder.Load(); r != nil && b.Err == nil {
 		r.Published(b.Published)
 	}
@@ -108,11 +116,15 @@ func (w *Worker) settled(b poller.Batch) {
 	}
 }
 
-// newRecorder returns what writes down what operators ask about.
+// newRecorder returns the recorder that stores the delivery history for the CLI and the console.
 func (w *Worker) newRecorder(db *database, p *poller.Poller) *history.Recorder {
 	subscribers := w.dispatcher.Subscribers()
 	return history.New(history.Config{
-		DB: pgsession.Statements(db.pool), Group: w.cfg.Group, Ahead: w.clock.ahead, Retries: w.dispatcher.Delays(), Log: w.cfg.Log,
+		DB:      pgsession.Statements(db.pool),
+		Group:   w.cfg.Group,
+		Ahead:   w.clock.ahead,
+		Retries: w.dispatcher.Delays(),
+		Log:     w.cfg.Log,
 		Away: func() map[string]history.Away {
 			away := make(map[string]history.Away)
 			for _, r := range p.Stats().Receivers {
@@ -131,36 +143,38 @@ func (w *Worker) newRecorder(db *database, p *poller.Poller) *history.Recorder {
 	})
 }
 
-// DefaultSampleInterval is the default of [Observer].SampleInterval.
+// DefaultSampleInterval is the default of [Observer.SampleInterval].
 const DefaultSampleInterval = 15 * time.Second
 
-// sampleTimeout is how long one count may take.
+// sampleTimeout limits one count of the backlog.
 const sampleTimeout = 15 * time.Second
 
-// sampler counts the backlog for an observer while this worker is the owner.
+// sampler periodically counts the backlog for [Observer.Sampled]. It counts only while this worker
+// is the keeper, the leader among its group's replicas.
 type sampler struct {
 	interval time.Duration
-	owner    func() bool
+	isKeeper func() bool
 	count    func(context.Context) (admin.Backlog, error)
 	sampled  func(admin.Backlog, error)
 }
 
-// ownerLook is how often a sampler checks whether this worker has become the owner. The check costs
-// nothing.
-const ownerLook = time.Second
+// keeperCheckInterval is how often a sampler checks whether this worker has become the keeper. The
+// check runs no query.
+const keeperCheckInterval = time.Second
 
-// run samples until ctx ends, and at once when this worker becomes the owner.
+// run samples once per interval until ctx is done. It takes the first sample as soon as this worker
+// becomes the keeper.
 func (s *sampler) run(ctx context.Context) {
-	tick := time.NewTicker(min(ownerLook, s.interval))
+	tick := time.NewTicker(min(keeperCheckInterval, s.interval))
 	defer tick.Stop()
 	var next time.Time
 	for {
 		now := time.Now()
-		if !s.owner() {
+		if !s.isKeeper() {
 			next = now
 		} else if !now.Before(next) {
 			next = now.Add(s.interval)
-			s.once(ctx)
+			s.sample(ctx)
 		}
 		select {
 		case <-ctx.Done():
@@ -170,23 +184,22 @@ func (s *sampler) run(ctx context.Context) {
 	}
 }
 
-func (s *sampler) once(ctx context.Context) {
-	counting, cancel := context.WithTimeoutCause(ctx, sampleTimeout, fmt.Errorf("it took longer than %s", sampleTimeout))
+func (s *sampler) sample(ctx context.Context) {
+	countCtx, cancel := context.WithTimeoutCause(ctx, sampleTimeout, fmt.Errorf("it took longer than %s", sampleTimeout))
 	defer cancel()
-	b, err := s.count(counting)
+	b, err := s.count(countCtx)
 	if ctx.Err() == nil {
 		s.sampled(b, err)
 	}
 }
 
-// SampleInterval is how often the worker counts the backlog for its [Observer] while it is the
-// owner.
+// SampleInterval returns [Observer.SampleInterval], or its default if it was not set.
 func (w *Worker) SampleInterval() time.Duration { return w.cfg.Observer.SampleInterval }
 
 // Group returns [Config.Group].
 func (w *Worker) Group() string { return w.cfg.Group }
 
-func (w *Worker) sampler(db *database, p *poller.Poller) *sampler {
+func (w *Worker) newSampler(db *database, p *poller.Poller) *sampler {
 	o := w.cfg.Observer
 	count := func(ctx context.Context) (b Backlog, err error) {
 		err = pgsession.Within(ctx, db.pool, pgsession.Snapshot, func(tx pgx.Tx) (err error) {
@@ -195,5 +208,5 @@ func (w *Worker) sampler(db *database, p *poller.Poller) *sampler {
 		})
 		return b, err
 	}
-	return &sampler{interval: o.SampleInterval, owner: p.Keeper, count: count, sampled: o.Sampled}
+	return &sampler{interval: o.SampleInterval, isKeeper: p.Keeper, count: count, sampled: o.Sampled}
 }

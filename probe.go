@@ -21,23 +21,25 @@ func (w *Worker) LiveHandler() http.Handler {
 	})
 }
 
-// ReadyHandler answers a readiness probe within two seconds: 200 while [Worker.Check] returns nil,
-// else 503. `outbox run --admin-addr` serves it as /readyz. The body is JSON:
+// ReadyHandler answers a readiness probe within two seconds: with 200 if [Worker.Check] returns
+// nil, and with 503 otherwise. `outbox run --admin-addr` serves it as /readyz. The body is a JSON
+// object:
 //
-//	status     "ready" or "not ready"
-//	role       "owner" or "standby"; absent if it is not ready
-//	partitions how many of the 64 partitions it handles
-//	degraded   true if something is wrong but the worker still works
-//	reason     what is wrong, on one line; absent if nothing is
-//	in_flight  events that were fetched and whose outcome is not written yet
-//	unsettled  events that were handled and whose outcome is not written yet
+//	status      "ready" or "not ready"
+//	role        "owner" or "standby"; absent if the worker is not ready
+//	partitions  the number of partitions, out of 64, that the worker holds
+//	degraded    true if the worker keeps running despite a fault
+//	reason      the fault, in one line; absent if there is none
+//	in_flight   the number of fetched events whose outcome is not written yet
+//	unsettled   the number of handled events whose outcome is not written yet
 //
-// The header Outbox-Unchecked says what the probe cannot see, and which commands can.
+// The Outbox-Unchecked header lists the problems that the probe cannot detect, and the commands
+// that can.
 func (w *Worker) ReadyHandler() http.Handler {
 	return http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), readyTimeout)
 		defer cancel()
-		err := w.Check(ctx) // first, since Health shows what it finds
+		err := w.Check(ctx) // Check runs first, because Health reports its findings.
 		code := http.StatusOK
 		if err != nil {
 			code = http.StatusServiceUnavailable
@@ -47,10 +49,11 @@ func (w *Worker) ReadyHandler() http.Handler {
 	})
 }
 
-// unchecked keeps an operator from reading "ready" as "the outbox is healthy".
+// unchecked is the value of the Outbox-Unchecked header. It warns operators that a ready worker
+// does not imply a healthy outbox.
 const unchecked = "failed or late events, other workers, schema damage, bloat and connection limits; run `outbox status` and `outbox doctor`"
 
-// readiness is the body of the answer of a readiness probe.
+// readiness is the response body of a readiness probe.
 type readiness struct {
 	Status     string `json:"status"`
 	Role       string `json:"role,omitempty"`
@@ -62,7 +65,14 @@ type readiness struct {
 }
 
 func readinessOf(h Health, err error) readiness {
-	r := readiness{Status: "ready", Role: "standby", Partitions: h.Partitions, Degraded: h.Degraded, InFlight: h.InFlight, Unsettled: h.Unsettled}
+	r := readiness{
+		Status:     "ready",
+		Role:       "standby",
+		Partitions: h.Partitions,
+		Degraded:   h.Degraded,
+		InFlight:   h.InFlight,
+		Unsettled:  h.Unsettled,
+	}
 	if h.Owner {
 		r.Role = "owner"
 	}
@@ -81,5 +91,5 @@ func answerProbe(w http.ResponseWriter, code int, body any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")
 	w.WriteHeader(code)
-	_ = json.NewEncoder(w).Encode(body) // whoever asked has gone
+	_ = json.NewEncoder(w).Encode(body) // A write fails only if the client has disconnected.
 }

@@ -17,17 +17,18 @@ import (
 	"github.com/outbox/outbox/internal/pg/insert"
 )
 
-// These statements are constants and not sqlc queries, because sqlc writes code for one driver.
-// These run on any driver. All arguments are strings: lib/pq, pgx, and the execution modes of pgx
-// send any other type in different ways. The single insert lets the server parse them as it binds
-// them, because it would set up each cast from text anew for each execution.
+// These statements must run on any driver, so they are not sqlc queries: sqlc generates code for
+// one driver. The inserts take only strings, because lib/pq, pgx and the execution modes of pgx
+// encode other types differently.
 const (
+	// The parameters have their final types, so the server parses them when it binds them. A cast
+	// from text would have to be set up again for each execution.
 	insertSQL = `
 INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, occurred_at)
 VALUES ($1::text, $2::uuid, $3::text, $4::jsonb, COALESCE($5::timestamptz, now()))
 RETURNING id`
 
-	// ids rise with the position, because they are drawn after the sort.
+	// The ids follow the order of the messages, because they are allocated after the sort.
 	insertBatchSQL = `
 WITH inserted AS (
     INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, occurred_at)
@@ -45,44 +46,45 @@ FROM events.outbox AS outbox, events.outbox_meta AS meta
 WHERE outbox.id = $1::bigint`
 )
 
-// asUTF8 makes an insert read the types and the payload as UTF-8. pgx sends that, but leaves
-// client_encoding at the database's, such as LATIN1. convert_to gets back the bytes that were sent.
+// asUTF8 rewrites a statement so that it decodes the aggregate type ($1), the event type ($3) and
+// the payload ($4) as UTF-8. pgx always sends UTF-8, but leaves client_encoding at the database's
+// encoding, such as LATIN1. convert_to recovers the bytes that were sent.
 var asUTF8 = strings.NewReplacer(
 	"$1", "convert_from(convert_to($1::text, pg_client_encoding()), 'UTF8')",
 	"$3", "convert_from(convert_to($3::text, pg_client_encoding()), 'UTF8')",
 	"$4", "convert_from(convert_to($4::text, pg_client_encoding()), 'UTF8')",
 )
 
-// inUTF8 returns the insert for some texts. ASCII is the same in all encodings, and saves the server
-// the conversions.
-func inUTF8(statement string, texts ...string) string {
+// withUTF8Params applies [asUTF8] to statement if any of texts has a non-ASCII character. ASCII is
+// the same in all encodings, so it needs no conversion.
+func withUTF8Params(statement string, texts ...string) string {
 	if slices.ContainsFunc(texts, insert.Multibyte) {
 		return asUTF8.Replace(statement)
 	}
 	return statement
 }
 
-// Querier runs a query: a pgx.Tx, a *pgx.Conn, a *pgxpool.Pool, or anything else with their
-// QueryRow.
+// Querier runs a query through pgx. It is implemented by pgx.Tx, *pgx.Conn and *pgxpool.Pool.
 type Querier interface {
 	QueryRow(ctx context.Context, sql string, args ...any) pgx.Row
 }
 
-// Tx is the transaction that [Publish] writes in: a pgx.Tx or a *pgxpool.Tx. A pool or a connection
-// does not compile.
+// Tx is the transaction that [Publish] writes in: a pgx.Tx or a *pgxpool.Tx. Pools and connections
+// do not implement it, so passing one by mistake is a compile error.
 type Tx interface {
 	Querier
 	Commit(ctx context.Context) error
 	Rollback(ctx context.Context) error
 }
 
-// SQLQuerier runs a query by database/sql: a *sql.Tx, a *sql.Conn or a *sql.DB.
+// SQLQuerier runs a query through database/sql. It is implemented by *sql.Tx, *sql.Conn and
+// *sql.DB.
 type SQLQuerier interface {
 	QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row
 }
 
 // SQLTx is the transaction that [PublishSQL] writes in: a *sql.Tx over pgx/v5/stdlib or lib/pq.
-// Libraries on top of database/sql have one too. With tx as their own transaction type:
+// Libraries built on database/sql work too. If tx is the library's own transaction, call:
 //
 //	sqlx   outbox.PublishSQL(ctx, tx, m)
 //	bun    outbox.PublishSQL(ctx, tx.Tx, m)
@@ -105,8 +107,8 @@ type SQLTx interface {
 // An invalid message returns an [InvalidMessageError] before anything is sent. Any other error has
 // aborted the transaction: roll it back.
 //
-// If OpenTelemetry has a tracer provider, the call is a span, and the event's deliveries link to
-// it. Package tracing says more.
+// If OpenTelemetry has a tracer provider, Publish records a span, and the event's deliveries link
+// to it. See package tracing.
 //
 // The role needs USAGE on schema events and on sequence events.outbox_id_seq. On events.outbox it
 // needs INSERT (aggregate_type, aggregate_id, event_type, payload, occurred_at) and SELECT (id,
@@ -117,35 +119,36 @@ func Publish(ctx context.Context, tx Tx, m Message) (int64, error) {
 
 // PublishSQL is [Publish] for database/sql.
 func PublishSQL(ctx context.Context, tx SQLTx, m Message) (int64, error) {
-	return publish(ctx, insert.OnSQL(tx), program, m)
+	return publish(ctx, insert.OnSQL(tx), defaultPublisher, m)
 }
 
 // PublishBatch writes events in one round trip and returns their ids in the order of the messages.
 // If any message is invalid, nothing is sent.
 //
-// The batch is one SQL statement. Some thousand messages are fine; PostgreSQL refuses a gigabyte.
+// The batch is one SQL statement. A few thousand messages are fine, but PostgreSQL rejects a
+// statement of a gigabyte or more.
 func PublishBatch(ctx context.Context, tx Tx, messages []Message) ([]int64, error) {
 	return publishBatch(ctx, insert.OnPGX(tx), publisherOn(tx), messages)
 }
 
 // PublishBatchSQL is [PublishBatch] for database/sql.
 func PublishBatchSQL(ctx context.Context, tx SQLTx, messages []Message) ([]int64, error) {
-	return publishBatch(ctx, insert.OnSQL(tx), program, messages)
+	return publishBatch(ctx, insert.OnSQL(tx), defaultPublisher, messages)
 }
 
-// PublishWithoutTransaction writes an event with a pool or a connection, which commits it at once.
-// Use it only for an event that belongs to no change in the database, such as a signal from
-// outside.
+// PublishWithoutTransaction writes an event through a pool or a connection, and so commits it
+// immediately. Use it only for an event that accompanies no database change, such as an external
+// signal.
 //
-// It gives up what an outbox is for: a crash between this call and another write loses one of the
-// two. After a network error or the end of ctx, the event may exist or not.
+// It gives up the outbox's atomicity: a crash between this call and another write loses one of the
+// two. After a network error, or if ctx is cancelled, the event may or may not have been stored.
 func PublishWithoutTransaction(ctx context.Context, db Querier, m Message) (int64, error) {
 	return publish(ctx, insert.OnPGX(db), publisherOn(db), m)
 }
 
 // PublishSQLWithoutTransaction is [PublishWithoutTransaction] for database/sql.
 func PublishSQLWithoutTransaction(ctx context.Context, db SQLQuerier, m Message) (int64, error) {
-	return publish(ctx, insert.OnSQL(db), program, m)
+	return publish(ctx, insert.OnSQL(db), defaultPublisher, m)
 }
 
 // LookupPublicID returns the public id of an event: the id that its receivers see. It also works in
@@ -157,26 +160,30 @@ func LookupPublicID(ctx context.Context, db Querier, id int64) (uuid.UUID, error
 	return lookupPublicID(ctx, insert.OnPGX(db), id)
 }
 
-// LookupPublicIDSQL is [LookupPublicID] for database/sql, where an unknown id is sql.ErrNoRows.
+// LookupPublicIDSQL is [LookupPublicID] for database/sql. An unknown id returns an error that wraps
+// sql.ErrNoRows.
 func LookupPublicIDSQL(ctx context.Context, db SQLQuerier, id int64) (uuid.UUID, error) {
 	return lookupPublicID(ctx, insert.OnSQL(db), id)
 }
 
-func publish(ctx context.Context, query insert.Query, by publisher, m Message) (int64, error) {
-	r, problems := m.row(ctx, -1)
+func publish(ctx context.Context, query insert.Query, source publisher, m Message) (int64, error) {
+	r, problems := m.toRow(ctx, -1)
 	if problems != nil {
 		return 0, &InvalidMessageError{Fields: problems}
 	}
-	by.complete(&r, m)
+	source.applyTo(&r, m)
+
 	rows := [1]row{r}
 	ctx, span := startPublishSpan(ctx, rows[:], false)
 	defer span.End()
-	r = rows[0]
+	r = rows[0] // The row now carries the span's trace context.
+
 	var id int64
 	payload := r.payload()
-	err := query(ctx, inUTF8(insertSQL, r.aggregateType, r.eventType, payload), r.aggregateType, r.aggregateID, r.eventType, payload, r.occurredAt).Scan(&id)
+	statement := withUTF8Params(insertSQL, r.aggregateType, r.eventType, payload)
+	err := query(ctx, statement, r.aggregateType, r.aggregateID, r.eventType, payload, r.occurredAt).Scan(&id)
 	if err != nil {
-		return 0, failPublishSpan(span, insert.Explain("publish", publisherNeeds, err))
+		return 0, failPublishSpan(span, insert.Explain("publish", publishPrivileges, err))
 	}
 	if span.IsRecording() {
 		span.SetAttributes(spans.EventID.Int64(id))
@@ -184,21 +191,22 @@ func publish(ctx context.Context, query insert.Query, by publisher, m Message) (
 	return id, nil
 }
 
-func publishBatch(ctx context.Context, query insert.Query, by publisher, messages []Message) ([]int64, error) {
+func publishBatch(ctx context.Context, query insert.Query, source publisher, messages []Message) ([]int64, error) {
 	if len(messages) == 0 {
 		return nil, nil
 	}
 	rows := make([]row, len(messages))
 	var problems []FieldError
 	for i, m := range messages {
-		r, wrong := m.row(ctx, i)
-		problems = append(problems, wrong...)
-		by.complete(&r, m)
+		r, fieldErrs := m.toRow(ctx, i)
+		problems = append(problems, fieldErrs...)
+		source.applyTo(&r, m)
 		rows[i] = r
 	}
 	if problems != nil {
 		return nil, &InvalidMessageError{Fields: problems}
 	}
+
 	ctx, span := startPublishSpan(ctx, rows, true)
 	defer span.End()
 	ids, err := insertBatch(ctx, query, rows)
@@ -219,16 +227,21 @@ func insertBatch(ctx context.Context, query insert.Query, rows []row) ([]int64, 
 		payloads.Add(&payload)
 		occurredAts.Add(r.occurredAt)
 	}
-	var text string
-	kinds := aggregateTypes.String()
-	types := eventTypes.String()
-	data := payloads.String()
-	err := query(ctx, inUTF8(insertBatchSQL, kinds, types, data), kinds, aggregateIDs.String(), types, data, occurredAts.String()).Scan(&text)
+
+	aggregateTypesText := aggregateTypes.String()
+	eventTypesText := eventTypes.String()
+	payloadsText := payloads.String()
+	statement := withUTF8Params(insertBatchSQL, aggregateTypesText, eventTypesText, payloadsText)
+	var idsJSON string
+	err := query(ctx, statement,
+		aggregateTypesText, aggregateIDs.String(), eventTypesText, payloadsText, occurredAts.String(),
+	).Scan(&idsJSON)
 	if err != nil {
-		return nil, insert.Explain("publish batch", publisherNeeds, err)
+		return nil, insert.Explain("publish batch", publishPrivileges, err)
 	}
+
 	var ids []int64
-	if err := json.Unmarshal([]byte(text), &ids); err != nil {
+	if err := json.Unmarshal([]byte(idsJSON), &ids); err != nil {
 		return nil, fmt.Errorf("publish batch: read ids: %w", err)
 	}
 	if len(ids) != len(rows) {
@@ -241,13 +254,14 @@ func lookupPublicID(ctx context.Context, query insert.Query, id int64) (uuid.UUI
 	var namespace uuid.UUID
 	var occurredAt time.Time
 	if err := query(ctx, publicIDSQL, id).Scan(&namespace, &occurredAt); err != nil {
-		return uuid.Nil, insert.Explain(fmt.Sprintf("look up the public id of event %d", id), lookupNeeds, err)
+		return uuid.Nil, insert.Explain(fmt.Sprintf("look up the public id of event %d", id), lookupPrivileges, err)
 	}
 	return event.PublicID(namespace, id, occurredAt), nil
 }
 
+// These are the privileges that the message of a permission error asks the user to grant.
 const (
-	publisherNeeds = "USAGE ON SCHEMA events, USAGE ON SEQUENCE events.outbox_id_seq, and ON events.outbox " +
+	publishPrivileges = "USAGE ON SCHEMA events, USAGE ON SEQUENCE events.outbox_id_seq, and ON events.outbox " +
 		"INSERT (aggregate_type, aggregate_id, event_type, payload, occurred_at) and SELECT (id, occurred_at)"
-	lookupNeeds = "USAGE ON SCHEMA events, SELECT (id, occurred_at) ON events.outbox and SELECT ON events.outbox_meta"
+	lookupPrivileges = "USAGE ON SCHEMA events, SELECT (id, occurred_at) ON events.outbox and SELECT ON events.outbox_meta"
 )

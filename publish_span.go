@@ -12,24 +12,25 @@ import (
 	"github.com/outbox/outbox/internal/pg/errtext"
 )
 
-// What the span of a publish call starts with. It is made once, because most calls are not traced.
-// Everything else is added only to a span that records.
+// The span options are built once, because most publish calls are not traced. Attributes that vary
+// are added later, and only if the span is recording.
 var (
 	publishAttributes = trace.WithAttributes(spans.System, semconv.MessagingOperationName("publish"), semconv.MessagingOperationTypeSend)
 	producerSpan      = []trace.SpanStartOption{trace.WithSpanKind(trace.SpanKindProducer), publishAttributes}
-	// For messages with a trace context of their own: no delivery links to the span.
+	// clientSpan is used if every message sets its own TraceParent, so that no delivery links to
+	// the span.
 	clientSpan = []trace.SpanStartOption{trace.WithSpanKind(trace.SpanKindClient), publishAttributes}
-	// For a queued event, which the caller sends later.
+	// createSpan is used for an event that [Queue] adds to a batch, which the caller sends later.
 	createSpan = []trace.SpanStartOption{
 		trace.WithSpanKind(trace.SpanKindProducer),
 		trace.WithAttributes(spans.System, semconv.MessagingOperationName("create"), semconv.MessagingOperationTypeCreate),
 	}
 )
 
-// startPublishSpan begins the span of a publish call, the "send" of the conventions for messaging
-// (https://opentelemetry.io/docs/specs/semconv/messaging/messaging-spans/). Rows without a trace
-// context of their own get that of the span. Without a tracer provider they get that of the
-// context.
+// startPublishSpan starts the span of a publish call, a "send" operation in the messaging
+// conventions (https://opentelemetry.io/docs/specs/semconv/messaging/messaging-spans/). It writes
+// the span's trace context into each row whose message set none. Without a tracer provider, those
+// rows use the trace context in ctx.
 //
 // The span covers the INSERT. Whether the transaction commits is not known yet.
 func startPublishSpan(ctx context.Context, rows []row, batch bool) (context.Context, trace.Span) {
@@ -41,20 +42,22 @@ func startPublishSpan(ctx context.Context, rows []row, batch bool) (context.Cont
 	if eventType != "" {
 		name = "publish " + eventType
 	}
-	if slices.ContainsFunc(rows, func(r row) bool { return !r.traced }) {
+	if slices.ContainsFunc(rows, func(r row) bool { return !r.hasOwnTrace }) {
 		options = producerSpan
 	}
+
 	ctx, span := tracer.Start(ctx, name, options...)
 	if span.IsRecording() {
 		describePublishSpan(span, rows, eventType, batch)
 	}
+
 	sc := span.SpanContext()
-	if !sc.IsValid() || sc.Equal(inherited) { // the rows have it already
+	if !sc.IsValid() || sc.Equal(inherited) { // The rows already carry any inherited context.
 		return ctx, span
 	}
 	traceParent, traceState := spans.Format(sc)
 	for i := range rows {
-		if r := &rows[i]; !r.traced {
+		if r := &rows[i]; !r.hasOwnTrace {
 			r.envelope.Metadata.TraceParent = traceParent
 			r.envelope.Metadata.TraceState = traceState
 		}
@@ -62,13 +65,14 @@ func startPublishSpan(ctx context.Context, rows []row, batch bool) (context.Cont
 	return ctx, span
 }
 
-// traceCreation records the span of a Queue call, the "create" of the conventions for messaging,
-// and gives the row its trace context. Without a tracer provider the row gets that of the context.
-// A row with a trace context of its own needs no span, because no delivery would link to it.
+// traceCreation records the span of a [Queue] call, a "create" operation in the messaging
+// conventions, and writes the span's trace context into r. Without a tracer provider, r uses the
+// trace context in ctx. A message that sets its own TraceParent gets no span, because no delivery
+// would link to it.
 //
 // The span ends at once: the batch may never be sent.
 func traceCreation(ctx context.Context, r *row) {
-	if r.traced {
+	if r.hasOwnTrace {
 		return
 	}
 	tracer := spans.Tracer(ctx)
@@ -79,14 +83,15 @@ func traceCreation(ctx context.Context, r *row) {
 		span.SetAttributes(semconv.MessagingDestinationName(r.eventType))
 	}
 	sc := span.SpanContext()
-	if !sc.IsValid() || sc.Equal(inherited) { // the row has it already
+	if !sc.IsValid() || sc.Equal(inherited) { // The row already carries any inherited context.
 		return
 	}
 	r.envelope.Metadata.TraceParent, r.envelope.Metadata.TraceState = spans.Format(sc)
 }
 
-// inheritTrace gives a context without a span the trace context that package event keeps in it,
-// such as that of the handled event. The span context is invalid if nothing was inherited.
+// inheritTrace gives ctx a parent span if it has none. The parent is the trace context that package
+// event stores in ctx, usually from the event being handled. The returned span context is invalid
+// if nothing was inherited.
 func inheritTrace(ctx context.Context) (context.Context, trace.SpanContext) {
 	if trace.SpanContextFromContext(ctx).IsValid() {
 		return ctx, trace.SpanContext{}
@@ -98,8 +103,8 @@ func inheritTrace(ctx context.Context) (context.Context, trace.SpanContext) {
 	return trace.ContextWithRemoteSpanContext(ctx, inherited), inherited
 }
 
-// describePublishSpan adds attributes, and links to the trace contexts that messages have of their
-// own.
+// describePublishSpan adds attributes to span, and a link for each message that sets its own
+// TraceParent.
 func describePublishSpan(span trace.Span, rows []row, eventType string, batch bool) {
 	if eventType != "" {
 		span.SetAttributes(semconv.MessagingDestinationName(eventType))
@@ -108,7 +113,7 @@ func describePublishSpan(span trace.Span, rows []row, eventType string, batch bo
 		span.SetAttributes(semconv.MessagingBatchMessageCount(len(rows)))
 	}
 	for i := range rows {
-		if r := &rows[i]; r.traced {
+		if r := &rows[i]; r.hasOwnTrace {
 			span.AddLink(trace.Link{SpanContext: spans.Parse(r.envelope.Metadata.TraceParent, "")})
 		}
 	}

@@ -11,38 +11,42 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgnames"
 )
 
-// publisher is what a connection tells about itself without a round trip.
+// publisher describes the connection that publishes an event, as far as that is known without a
+// round trip.
 type publisher struct {
-	name    string // its application_name, or the program's
-	unicode bool   // the database is known to store any character
+	name   string // the connection's application_name, or the executable's name
+	isUTF8 bool   // whether the server encoding is known to be UTF-8
 }
 
-// program is the publisher of a connection that tells nothing.
-var program = publisher{name: strings.TrimSuffix(filepath.Base(os.Args[0]), ".exe")}
+// defaultPublisher is used when the connection cannot be inspected, as with database/sql.
+var defaultPublisher = publisher{name: strings.TrimSuffix(filepath.Base(os.Args[0]), ".exe")}
 
-// publisherOn passes over the names of a worker's connections, which say nothing about the service.
+// publisherOn inspects the connection behind db. It ignores the application_name of a worker's own
+// connections, because that name does not identify the service.
 func publisherOn(db Querier) publisher {
 	conn, _ := db.(*pgx.Conn)
 	if tx, ok := db.(interface{ Conn() *pgx.Conn }); ok {
 		conn = tx.Conn()
 	}
-	p := program
+	p := defaultPublisher
 	if conn == nil {
 		return p
 	}
 	if name := conn.PgConn().ParameterStatus("application_name"); name != "" && !strings.HasPrefix(name, pgnames.Application) {
 		p.name = name
 	}
-	p.unicode = conn.PgConn().ParameterStatus("server_encoding") == "UTF8"
+	p.isUTF8 = conn.PgConn().ParameterStatus("server_encoding") == "UTF8"
 	return p
 }
 
-// complete names the publisher in the row of m. It leaves out a definition's key that the database
-// might refuse, because a definition takes any key.
-func (p publisher) complete(r *row, m Message) {
+// applyTo records the publisher's name in r, the row of m.
+//
+// It also omits a non-ASCII key of [Definition.Message] from the metadata, unless the database is
+// known to use UTF-8. Definitions accept any key, so storing the key must not make the insert fail.
+func (p publisher) applyTo(r *row, m Message) {
 	meta := &r.envelope.Metadata
 	meta.Publisher = p.name
-	if !p.unicode && m.AggregateKey == "" && insert.Multibyte(meta.AggregateKey) {
+	if !p.isUTF8 && m.AggregateKey == "" && insert.Multibyte(meta.AggregateKey) {
 		meta.AggregateKey = ""
 	}
 }

@@ -11,17 +11,20 @@ import (
 )
 
 const (
-	// handledFor is how long a worker believes an answer about the types of other groups.
-	handledFor = time.Second
-	// handledTimeout bounds the wait for such an answer.
+	// handledCacheTTL is how long [Worker.handledElsewhere] caches its answer for an event type.
+	handledCacheTTL = time.Second
+	// handledTimeout limits the query for one answer.
 	handledTimeout = 5 * time.Second
-	// maxHandledTypes bounds the answers in memory: senders can invent types.
+	// maxHandledTypes limits the size of the cache, because senders can invent any number of types.
 	maxHandledTypes = 1000
 )
 
 // handledElsewhere returns a function that reports whether another group handles received events of
-// a type. While the database does not answer, its last answer holds. Without one the result is
-// false, so that the event is kept as a dead letter.
+// a type. Received events come from other services, through package inbox. The dispatcher uses the
+// answer to decide whether it may skip such an event.
+//
+// If the query fails, the function returns the last cached answer. Without one it returns false, so
+// that the event is kept as a dead letter.
 func (w *Worker) handledElsewhere() func(eventType string) bool {
 	type answer struct {
 		handled bool
@@ -33,17 +36,22 @@ func (w *Worker) handledElsewhere() func(eventType string) bool {
 		mu.Lock()
 		defer mu.Unlock()
 		last := answers[eventType]
-		if time.Since(last.at) < handledFor {
+		if time.Since(last.at) < handledCacheTTL {
 			return last.handled
 		}
+
 		ctx, cancel := context.WithTimeout(context.Background(), handledTimeout)
 		defer cancel()
-		handled, err := eventsdb.New(pgsession.Statements(w.database.Load().pool)).HandledByAnotherGroup(ctx, eventsdb.HandledByAnotherGroupParams{
-			GroupName: w.cfg.Group, EventType: eventType, ByPattern: eventType != event.RefusedType,
+		queries := eventsdb.New(pgsession.Statements(w.database.Load().pool))
+		handled, err := queries.HandledByAnotherGroup(ctx, eventsdb.HandledByAnotherGroupParams{
+			GroupName: w.cfg.Group,
+			EventType: eventType,
+			ByPattern: eventType != event.RefusedType,
 		})
 		if err != nil {
 			handled = last.handled
 		}
+
 		if len(answers) >= maxHandledTypes {
 			clear(answers)
 		}

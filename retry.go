@@ -8,13 +8,14 @@ import (
 	"github.com/outbox/outbox/dispatch"
 )
 
-// RetryPolicy decides when a failed event is tried again. [Ladder], [BackOff] and [DefaultRetry]
-// make one. To write your own, implement
+// RetryPolicy decides when a failed event is retried. [Ladder], [BackOff] and [DefaultRetry] return
+// ready-made policies. To write your own, implement:
 //
 //	Delay(attempt int) (d time.Duration, ok bool)
 //
-// It gets the number of the failed attempt, from 1, and returns the time until the next one. With
-// ok = false the event becomes a dead letter. Delay is called from many goroutines at once.
+// Delay receives the number of the failed attempt, starting at 1, and returns the time until the
+// next attempt. If ok is false, the event becomes a dead letter. Delay must be safe for concurrent
+// use.
 type RetryPolicy = dispatch.RetryPolicy
 
 // Ladder waits steps[0] after the first failure, steps[1] after the second, and so on, plus up to
@@ -26,7 +27,7 @@ func Ladder(steps ...time.Duration) RetryPolicy { return dispatch.Ladder(steps..
 // 24 h, each plus up to 10 % jitter.
 func DefaultRetry() RetryPolicy { return dispatch.DefaultRetry() }
 
-// BackOff makes a policy from github.com/cenkalti/backoff/v4. newBackOff must return a new value
-// each time, without a time limit (backoff.WithMaxElapsedTime(0)) and without a context:
-// [dispatch.BackOff] says why.
+// BackOff adapts a policy from github.com/cenkalti/backoff/v4. newBackOff must return a new value
+// on each call, with no time limit (backoff.WithMaxElapsedTime(0)) and no context. See
+// [dispatch.BackOff] for the reasons.
 func BackOff(newBackOff func() backoff.BackOff) RetryPolicy { return dispatch.BackOff(newBackOff) }

@@ -11,20 +11,20 @@ import (
 	"github.com/rs/zerolog"
 )
 
-// SlogLogger returns a logger for [Config.Log] that passes every record to a handler of log/slog:
+// SlogLogger returns a logger for [Config.Log] that forwards every record to a log/slog handler:
 //
 //	outbox.Config{Log: outbox.SlogLogger(slog.Default().Handler())}
 //
 // Fields become attributes, in the same order. An error becomes the attribute "error", as text.
 func SlogLogger(handler slog.Handler) zerolog.Logger { return zerolog.New(slogWriter{handler}) }
 
-// slogWriter turns zerolog's lines, which are JSON objects, into records.
+// slogWriter converts zerolog's output, one JSON object per line, into slog records.
 type slogWriter struct{ handler slog.Handler }
 
-// Write takes a line without a level. zerolog calls WriteLevel instead.
+// Write implements io.Writer. zerolog itself calls WriteLevel instead.
 func (w slogWriter) Write(line []byte) (int, error) { return w.WriteLevel(zerolog.NoLevel, line) }
 
-// WriteLevel passes on one line. zerolog prints its errors to standard error.
+// WriteLevel forwards one line. If it returns an error, zerolog prints that to standard error.
 func (w slogWriter) WriteLevel(level zerolog.Level, line []byte) (int, error) {
 	ctx := context.Background()
 	if !w.handler.Enabled(ctx, slogLevel(level)) {
@@ -36,12 +36,13 @@ func (w slogWriter) WriteLevel(level zerolog.Level, line []byte) (int, error) {
 	if err != nil {
 		return 0, fmt.Errorf("read a line of the log: %w", err)
 	}
+
 	record := slog.NewRecord(time.Now(), slogLevel(level), "", 0)
 	for _, attr := range attrs {
 		switch attr.Key {
 		case zerolog.MessageFieldName:
 			record.Message = attr.Value.String()
-		case zerolog.LevelFieldName, zerolog.TimestampFieldName: // the record has them
+		case zerolog.LevelFieldName, zerolog.TimestampFieldName: // already part of the record
 		default:
 			record.AddAttrs(attr)
 		}
@@ -49,7 +50,7 @@ func (w slogWriter) WriteLevel(level zerolog.Level, line []byte) (int, error) {
 	return len(line), w.handler.Handle(ctx, record)
 }
 
-// slogLevel returns the level of log/slog for one of zerolog. The levels of log/slog are 4 apart.
+// slogLevel converts a zerolog level. Levels are 1 apart in zerolog, and 4 apart in log/slog.
 func slogLevel(level zerolog.Level) slog.Level {
 	if level == zerolog.NoLevel {
 		return slog.LevelInfo
@@ -59,7 +60,7 @@ func slogLevel(level zerolog.Level) slog.Level {
 
 // slogAttrs reads the members of a JSON object in order.
 func slogAttrs(object *json.Decoder) (attrs []slog.Attr, err error) {
-	if _, err := object.Token(); err != nil { // {
+	if _, err := object.Token(); err != nil { // the opening brace
 		return nil, err
 	}
 	for object.More() {
@@ -78,7 +79,7 @@ func slogAttrs(object *json.Decoder) (attrs []slog.Attr, err error) {
 		}
 		attrs = append(attrs, attr)
 	}
-	_, err = object.Token() // }
+	_, err = object.Token() // the closing brace
 	return attrs, err
 }
 

@@ -12,48 +12,51 @@ import (
 	"github.com/outbox/outbox/internal/worker/poolshare"
 )
 
-// boundedPool is a pool whose size is known.
+// boundedPool is a connection pool with a known size. It hides the differences between pgx and
+// database/sql from [admission], which limits transactional handlers to half of a pool.
 type boundedPool interface {
 	size() int
+	// share returns the slots of this pool that the handlers of the process compete for.
 	share() *poolshare.Share
 	// exhausted reports whether a caller has to wait for a connection that is in use.
 	exhausted() bool
 }
 
-// txDatabase is the db of [TypedTx] or [TypedSQLTx].
+// txDatabase wraps the db argument of [TypedTx] or [TypedSQLTx].
 type txDatabase interface {
-	// pool returns the pool that its connections count against, or nil if none is known.
-	// servicePool is [Config.Pool], or nil. A db that shows no size of its own probably draws on
-	// that one.
+	// pool returns the pool that the connections count against, or nil if none is known. A db
+	// without a size of its own is assumed to draw on servicePool, which is [Config.Pool] or nil.
 	pool(servicePool *pgxpool.Pool) boundedPool
 	// reserve waits for a connection.
 	reserve(ctx context.Context) (reservation, error)
 }
 
-// reservation is a connection that was taken for one handler call. The zero value is none.
+// reservation holds the connection acquired for one handler call. At most one field is set, and the
+// zero value holds no connection.
 type reservation struct {
 	pgx *pgxpool.Conn
 	sql *sql.Conn
 }
 
-// release returns the connection to its pool. It can be called again.
+// release returns the connection to its pool. It is idempotent.
 func (r reservation) release() {
 	if r.pgx != nil {
 		r.pgx.Release()
 	}
 	if r.sql != nil {
-		_ = r.sql.Close() // It fails only if the connection was returned before.
+		_ = r.sql.Close() // Close fails only if the connection was already returned.
 	}
 }
 
-// discard closes a connection of database/sql, which has no way to reset a whole pool.
+// discard closes a database/sql connection so that it is not reused. Unlike pgx, database/sql
+// cannot reset a whole pool.
 func (r reservation) discard() {
 	if r.sql != nil {
-		_ = r.sql.Raw(func(any) error { return driver.ErrBadConn }) // It returns that error.
+		_ = r.sql.Raw(func(any) error { return driver.ErrBadConn }) // Raw returns the same error.
 	}
 }
 
-// pgxDatabase is the db of [TypedTx].
+// pgxDatabase is the [txDatabase] of [TypedTx].
 type pgxDatabase struct{ db TxBeginner }
 
 func (d pgxDatabase) pool(servicePool *pgxpool.Pool) boundedPool {
@@ -69,13 +72,13 @@ func (d pgxDatabase) pool(servicePool *pgxpool.Pool) boundedPool {
 func (d pgxDatabase) reserve(ctx context.Context) (reservation, error) {
 	pool, ok := d.db.(*pgxpool.Pool)
 	if !ok {
-		return reservation{}, nil // Its Begin may do more than take a connection.
+		return reservation{}, nil // A custom Begin may do more than acquire a connection.
 	}
 	conn, err := pool.Acquire(ctx)
 	return reservation{pgx: conn}, err
 }
 
-// sqlDatabase is the db of [TypedSQLTx].
+// sqlDatabase is the [txDatabase] of [TypedSQLTx].
 type sqlDatabase struct{ db *sql.DB }
 
 func (d sqlDatabase) pool(servicePool *pgxpool.Pool) boundedPool {
@@ -87,13 +90,13 @@ func (d sqlDatabase) pool(servicePool *pgxpool.Pool) boundedPool {
 
 func (d sqlDatabase) reserve(ctx context.Context) (reservation, error) {
 	if d.db == nil {
-		return reservation{}, nil // The handler panics, which the dispatcher reports.
+		return reservation{}, nil // The handler will panic, and the dispatcher reports that.
 	}
 	conn, err := d.db.Conn(ctx)
 	return reservation{sql: conn}, err
 }
 
-// pgxPool is a [boundedPool] of pgx.
+// pgxPool implements [boundedPool] for pgx.
 type pgxPool struct{ pool *pgxpool.Pool }
 
 func boundedPGX(pool *pgxpool.Pool) boundedPool {
@@ -107,7 +110,7 @@ func (p pgxPool) size() int               { return int(p.pool.Stat().MaxConns())
 func (p pgxPool) share() *poolshare.Share { return poolshare.Of(p.pool) }
 func (p pgxPool) exhausted() bool         { return pgsession.Exhausted(p.pool) }
 
-// sqlPool is a [boundedPool] of database/sql.
+// sqlPool implements [boundedPool] for database/sql.
 type sqlPool struct{ db *sql.DB }
 
 func (p sqlPool) size() int               { return p.db.Stats().MaxOpenConnections }
