@@ -93,7 +93,7 @@ func (w *Worker) drain(ctx context.Context) (Drained, error) {
 	result, err := p.Drain(ctx, move)
 	result.Failed += refused
 	if !moved.NextDue.IsZero() {
-		due := moved.NextDue.Add(-w.clock.ahead()) // by this machine's clock
+		due := moved.NextDue.Add(-w.clock.Offset()) // by this machine's clock
 		if result.NextDue.IsZero() || due.Before(result.NextDue) {
 			result.NextDue = due
 		}

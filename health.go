@@ -110,8 +110,8 @@ func (w *Worker) healthAndFault() (Health, presence.Fault) {
 	}
 	newerSchema := schema.RefuseNewer(int(w.schemaVersion.Load()))
 	h, fault := buildHealth(p.Stats(), listenerState, w.dispatcher.Stalled(), newerSchema)
-	h.ClockOffset = w.clock.ahead()
-	if warning := w.clock.differences(); warning != "" && !h.Degraded {
+	h.ClockOffset = w.clock.Offset()
+	if warning := w.clock.Warning(); warning != "" && !h.Degraded {
 		h.degrade(warning)
 		fault = presence.Fault{Kind: presence.Clock, Reason: warning}
 	}
@@ -208,7 +208,7 @@ func (w *Worker) watchObstacles(ctx context.Context, db *database) {
 		_ = w.checkObstacles(queryCtx, eventsdb.New(pgsession.Statements(db.pool)))
 		// The listener's probes normally keep the clock offset up to date.
 		if w.listener.Load() == nil {
-			_ = w.clock.read(queryCtx, db.pool, w.cfg.Log)
+			_ = w.clock.Sync(queryCtx, db.pool, w.cfg.Log)
 		}
 		cancel()
 	}

@@ -122,14 +122,14 @@ func (w *Worker) newRecorder(db *database, p *poller.Poller) *history.Recorder {
 	return history.New(history.Config{
 		DB:      pgsession.Statements(db.pool),
 		Group:   w.cfg.Group,
-		Ahead:   w.clock.ahead,
+		Ahead:   w.clock.Offset,
 		Retries: w.dispatcher.Delays(),
 		Log:     w.cfg.Log,
 		Away: func() map[string]history.Away {
 			away := make(map[string]history.Away)
 			for _, r := range p.Stats().Receivers {
 				if !r.AwaySince.IsZero() {
-					away[r.Subscriber] = history.Away{Since: r.AwaySince.Add(w.clock.ahead())}
+					away[r.Subscriber] = history.Away{Since: r.AwaySince.Add(w.clock.Offset())}
 				}
 			}
 			return away

@@ -1,4 +1,4 @@
-package outbox
+package daily
 
 import (
 	"context"
@@ -14,7 +14,6 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/outbox/outbox/admin"
-	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
 func TestDaily(t *testing.T) {
@@ -34,7 +33,7 @@ func TestDaily(t *testing.T) {
 		{"04:00", "Europe/Berlin", "2026-03-28T12:00:00Z", "2026-03-29T02:00:00Z"}, // the clocks have been put forward
 		{"04:00", "Europe/Berlin", "2026-10-24T12:00:00Z", "2026-10-25T03:00:00Z"}, // and back
 	} {
-		d, err := parseDaily(c.at, c.zone)
+		d, err := Parse(c.at, c.zone)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -51,7 +50,7 @@ func TestDaily(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			d := daily{rapid.IntRange(0, 23).Draw(t, "hour"), rapid.IntRange(0, 59).Draw(t, "minute"), location}
+			d := TimeOfDay{rapid.IntRange(0, 23).Draw(t, "hour"), rapid.IntRange(0, 59).Draw(t, "minute"), location}
 			now := time.Unix(rapid.Int64Range(1.7e9, 2e9).Draw(t, "now"), 0)
 			next := d.after(now)
 			if wait := next.Sub(now); wait <= 0 || wait > 25*time.Hour+30*time.Minute {
@@ -61,20 +60,6 @@ func TestDaily(t *testing.T) {
 				t.Fatalf("from %s to the next it takes %s", next, again)
 			}
 		})
-	})
-
-	t.Run("what is none is refused", func(t *testing.T) {
-		t.Parallel()
-		for _, c := range []Config{
-			{DatabaseURL: "postgres://h/d", ArchiveAt: "25:00"},
-			{DatabaseURL: "postgres://h/d", ArchiveAt: "04:00", ArchiveZone: "Mars/Olympus"},
-			{DatabaseURL: "postgres://h/d", Retention: time.Hour},
-			{DatabaseURL: "postgres://h/d", ArchiveAt: "04:00", Retention: -1},
-		} {
-			if _, err := NewWorker(c); err == nil {
-				t.Errorf("%+v: no error", c)
-			}
-		}
 	})
 }
 
@@ -86,10 +71,10 @@ func TestArchiver(t *testing.T) {
 		var runs atomic.Int64
 		var lines strings.Builder
 		stop := make(chan struct{})
-		a := &archiver{
-			at:    daily{4, 0, time.UTC},
-			owner: owner.Load,
-			archive: func(ctx context.Context) (admin.Archived, error) {
+		a := &Archiver{
+			At:       TimeOfDay{4, 0, time.UTC},
+			IsKeeper: owner.Load,
+			Archive: func(ctx context.Context) (admin.Archived, error) {
 				if runs.Add(1) <= 2 {
 					return admin.Archived{}, errors.New("no route") // it goes on the next day
 				}
@@ -97,12 +82,12 @@ func TestArchiver(t *testing.T) {
 				<-ctx.Done()
 				return admin.Archived{Events: 13_000}, fmt.Errorf("archive: %w", ctx.Err())
 			},
-			log: zerolog.New(&lines),
+			Log: zerolog.New(&lines),
 		}
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
-			a.run(ctx)
+			a.Run(ctx)
 		}()
 		for day, want := range []int64{0, 1, 2, 2} {
 			owner.Store(day == 1 || day == 2)
@@ -121,27 +106,4 @@ func TestArchiver(t *testing.T) {
 			t.Errorf("it logged %q", said)
 		}
 	})
-}
-
-func TestWorkerArchives(t *testing.T) {
-	t.Parallel()
-	db := pgtest.Database(t)
-	exec := func(sql string) {
-		if _, err := db.Pool.Exec(t.Context(), sql); err != nil {
-			t.Fatal(err)
-		}
-	}
-	exec(`INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, published_at)
-		SELECT 'order', gen_random_uuid(), 'Placed', '{}', now() - i * interval '1 day' FROM generate_series(1, 40) i`)
-	w, _ := runWorker(t, Config{DatabaseURL: db.URL, ArchiveAt: "04:00", Retention: 10 * 24 * time.Hour}, nil)
-	at, err := w.cfg.archiveTime()
-	if err != nil {
-		t.Fatal(err)
-	}
-	a := w.newArchiver(*at, &database{pool: db.Pool}, w.poller.Load())
-	if !a.owner() {
-		t.Error("it is not the owner")
-	}
-	a.once(t.Context())
-	waitRows(t, db, 9, "true")
 }

@@ -1,4 +1,4 @@
-package outbox
+package dbclock
 
 import (
 	"testing"
@@ -12,7 +12,7 @@ import (
 func TestClockReadings(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
-		var c clock
+		var c Clock
 		now := time.Unix(1_700_000_000, 0)
 		ahead := time.Duration(rapid.Int64Range(-1e12, 1e12).Draw(t, "ahead"))
 		for range rapid.IntRange(1, 20).Draw(t, "readings") {
@@ -29,7 +29,7 @@ func TestClockReadings(t *testing.T) {
 			now = now.Add(there + back)
 			c.take(began, began.Add(there+ahead), now)
 			within := c.within + time.Duration(clockDrift*float64(now.Sub(c.taken)))
-			if wrong := (c.ahead() - ahead).Abs(); wrong > within+time.Microsecond || within > (there+back)/2+time.Microsecond {
+			if wrong := (c.Offset() - ahead).Abs(); wrong > within+time.Microsecond || within > (there+back)/2+time.Microsecond {
 				t.Fatalf("off by %s, believed to be exact to %s after a reading that took %s", wrong, within, there+back)
 			}
 		}
