@@ -1,12 +1,187 @@
-// Package outbox is a transactional outbox for PostgreSQL. A service writes its rows and an event
-// in one transaction. After the commit, a worker delivers the event to handlers, within about a
-// millisecond.
+// Package outbox is a transactional outbox for PostgreSQL.
 //
-// [Publish] writes an event in your transaction. [NewWorker] makes a worker that delivers events to
-// the handlers you subscribe. Run it inside a service, or run the program cmd/outbox. Package
-// migrations makes the tables. To publish and to handle events, a service needs no other package of
-// this module.
+// A service that updates its database and then calls another system can crash between the two
+// steps. With an outbox, the service writes an event in the same transaction as its own rows, so
+// both are committed or neither is. After the commit, a worker delivers the event to handlers,
+// within about a millisecond, and retries if they fail.
 //
-// Each event is delivered at least once, and in order within its aggregate. A crash can repeat an
-// event, so handlers must be idempotent: recognise a repeated event by its PublicID.
+// The next four sections build a working service. The package example has their code in one piece.
+//
+// # Installing the schema
+//
+// The outbox's tables live in the PostgreSQL schema "events" of your own database. Create or
+// upgrade them with [github.com/outbox/outbox/migrations], or run `outbox migrate up`:
+//
+//	if err := migrations.Apply(ctx, databaseURL); err != nil {
+//		log.Fatal(err)
+//	}
+//
+// It is safe to call Apply at every start, and from several processes at once.
+//
+// # Defining and publishing an event
+//
+// Every event has a type, JSON data, and an aggregate: the entity that the event is about, such as
+// one order. [Define] binds an event type and an aggregate type to the Go type of the data:
+//
+//	type Order struct {
+//		Total int `json:"total"`
+//	}
+//
+//	orderPlaced := outbox.Define[Order]("OrderPlaced", "order")
+//
+// A service usually keeps its definitions in package-level variables.
+//
+// [Publish] writes an event in your transaction. This one is about order 17:
+//
+//	pool, err := pgxpool.New(ctx, databaseURL)
+//	if err != nil {
+//		log.Fatal(err)
+//	}
+//	defer pool.Close()
+//
+//	err = pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error {
+//		// Insert the order with tx here.
+//		_, err := outbox.Publish(ctx, tx, orderPlaced.Message(17, Order{Total: 4200}))
+//		return err
+//	})
+//	if err != nil {
+//		log.Fatal(err)
+//	}
+//
+// Use [PublishSQL] with database/sql and ORMs, [PublishBatch] for many events, [Queue] to add an
+// event to a pgx batch, and [Schedule] to publish at a later time.
+//
+// # Subscribing
+//
+// A [Worker] reads committed events and calls handlers. It can run in the publishing service or in
+// a separate process, and its [Config] needs only a database:
+//
+//	worker, err := outbox.NewWorker(outbox.Config{Pool: pool})
+//	if err != nil {
+//		log.Fatal(err)
+//	}
+//	err = orderPlaced.Subscribe(worker, "receipts",
+//		func(ctx context.Context, e *outbox.Event, order Order) error {
+//			fmt.Printf("receipt for order %s: %d cents\n", e.AggregateKey(), order.Total)
+//			return nil
+//		})
+//	if err != nil {
+//		log.Fatal(err)
+//	}
+//
+// "receipts" names the subscriber. Each subscriber receives every event of its types, and has its
+// own progress and retries. These are stored under the name, so keep the name stable.
+//
+// [Worker.Subscribe] also accepts patterns such as "Order*", and [Worker.Use] adds middleware. The
+// worker logs nothing unless you set [Config.Log].
+//
+// # Running and stopping a worker
+//
+// [Worker.Run] blocks and delivers events until its context is done:
+//
+//	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
+//	defer stop()
+//	if err := worker.Run(ctx); err != nil {
+//		log.Fatal(err)
+//	}
+//
+// Cancelling the context starts a graceful shutdown. Running handlers get [Config.ShutdownGrace] to
+// finish, and their outcomes are written. If you call Run in a goroutine, wait for it to return
+// before you close the pool or exit.
+//
+// [Worker.ReadyHandler] and [Worker.LiveHandler] serve health probes. In a cron job or a serverless
+// function, call [Worker.Drain] instead of Run: it returns once the due events are handled.
+//
+// # Failures
+//
+// If a handler returns an error, panics or times out, the event is retried according to
+// [Config.Retry]. After [Config.MaxAttempts] failed attempts, by default ten in about three days,
+// it becomes a dead letter. A dead letter is kept until an operator retries or discards it.
+//
+// A handler that knows why it failed can wrap its error in [RetryAfter], [Blocked], [Throttled],
+// [Unavailable], [Permanent] or [Undeliverable]. The receiver is the system that the handler calls.
+//
+//	Return              Choose it when              Attempt  What waits
+//	                                                counts
+//	------------------  --------------------------  -------  --------------------------------
+//	err                 no wrapper fits             yes      the aggregate, per Config.Retry
+//	RetryAfter(d, err)  the event came too early    no       the aggregate, for d (min. 1 s)
+//	Blocked(err)        one topic or queue is       no       the aggregate, for 5 s
+//	                    missing or full
+//	Throttled(d, err)   the receiver asks for       no       the whole subscriber, for d;
+//	                    fewer calls                          then it runs at a lower rate
+//	Unavailable(err)    the receiver is down        no       the aggregate, for 1 s; after 3
+//	                                                         in a row, the whole subscriber
+//	Permanent(err)      the receiver rejects the    yes      nothing: dead letter at once
+//	                    event as invalid
+//	Undeliverable(err)  the event cannot be sent,   yes      nothing: dead letter at once
+//	                    e.g. it is too large
+//
+// "The aggregate" is the failed event and the later events of its aggregate, for this subscriber
+// only. With [NoOrdering], it is just the failed event. An attempt that does not count never leads
+// to a dead letter. The worker also takes the results of other events into account:
+//
+//   - After one Permanent error, further ones are treated as plain errors until an event succeeds,
+//     because the handler itself may be broken. Undeliverable has no such safeguard.
+//   - If an event is Throttled again while others succeed, only its aggregate waits.
+//   - The third Unavailable in a row opens a circuit breaker. The subscriber then probes with one
+//     event at a time until the receiver is back.
+//   - A plain network error (*net.OpError) does not count the first time that an event fails, nor
+//     while the receiver appears to be down.
+//
+// # Guarantees
+//
+// Delivery is at least once. A committed event survives a crash of the worker or the database, and
+// a rolled-back event is never delivered. A crash can repeat a delivery, so handlers must be
+// idempotent: deduplicate by the event's PublicID. A handler that writes only to the outbox's own
+// database takes effect exactly once with [Definition.SubscribeTx] or [TypedTx].
+//
+// Each subscriber handles the events of an aggregate one at a time, in the order of their ids.
+// Different aggregates are handled concurrently, in no particular order. If two transactions can
+// publish for the same aggregate at once, lock its row before publishing, so that id order is
+// commit order. A dead letter no longer blocks its aggregate, so retrying it breaks the order.
+//
+// Subscribers are independent: a slow or failing subscriber delays no other. The repository's
+// docs/guarantees.md has the full list, with the exceptions.
+//
+// # Groups and replicas
+//
+// To scale out or to survive a crash, run several replicas of the same service. They coordinate
+// through PostgreSQL, divide the aggregates among themselves, and rebalance when a replica starts
+// or stops. With [Config.Single], one replica handles everything and the others stand by.
+//
+// Replicas must have the same subscribers. A different service that consumes the same outbox needs
+// its own group, much like a Kafka consumer group:
+//
+//	worker, err := outbox.NewWorker(outbox.Config{
+//		DatabaseURL: databaseURL,
+//		Group:       "analytics",
+//		Since:       time.Now().Add(-24 * time.Hour), // Start with the last day's events.
+//	})
+//
+// Behind a transaction pooler such as PgBouncer, also set [Config.ListenURL] or [Config.Pooled].
+//
+// # Testing
+//
+// Package [github.com/outbox/outbox/outboxtest] gives each test its own real PostgreSQL
+// database. It asserts which events were published, and runs your handlers without retry delays:
+//
+//	db := outboxtest.New(t, nil)
+//	if err := placeOrder(t.Context(), db.Pool, 17, 4200); err != nil {
+//		t.Fatal(err)
+//	}
+//	outboxtest.RequirePublished(t, db, OrderPlaced, 17, Order{Total: 4200})
+//
+// # Where to go next
+//
+//   - [github.com/outbox/outbox/sink] has ready-made subscribers for webhooks and brokers.
+//   - [github.com/outbox/outbox/inbox] receives events from other services.
+//   - [github.com/outbox/outbox/admin] inspects events and retries dead letters.
+//   - [github.com/outbox/outbox/console] is a web interface for operators.
+//   - [github.com/outbox/outbox/metrics] exports Prometheus metrics.
+//   - [github.com/outbox/outbox/tracing] records OpenTelemetry spans.
+//   - [github.com/outbox/outbox/cmd/outbox] is the CLI, and a worker that needs no Go code.
+//
+// Delivered events stay in the table until they are archived: see [Config.ArchiveAt]. The manual in
+// the repository's docs folder covers deployment, database roles and operations.
 package outbox

@@ -11,7 +11,8 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
-	"testing"
+	"os/signal"
+	"syscall"
 	"time"
 
 	"github.com/google/uuid"
@@ -19,7 +20,9 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/internal/testrig/exampletest"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
+	"github.com/outbox/outbox/migrations"
 )
 
 type payment struct {
@@ -29,29 +32,203 @@ type payment struct {
 
 var subscription = uuid.MustParse("018f6b1e-7c5d-7e2a-8a3b-4c5d6e7f8091")
 
-// A service that runs the worker. Run ends with its context, such as that of signal.NotifyContext.
-// Here the handler ends it.
+// This example is a complete service. It installs the schema, publishes an event in a transaction,
+// and runs a worker that handles the event.
 func Example() {
+	databaseURL, drop := emptyExampleDatabase() // Use your own connection URL.
+	defer drop()
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+
+	// Install the schema.
+	if err := migrations.Apply(ctx, databaseURL); err != nil {
+		log.Fatal(err)
+	}
+
+	// Define the event. A service usually does this at package level.
+	type Order struct {
+		Total int `json:"total"`
+	}
+	orderPlaced := outbox.Define[Order]("OrderPlaced", "order")
+
+	// Publish it.
+	pool, err := pgxpool.New(ctx, databaseURL)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer pool.Close()
+
+	err = pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error {
+		// Insert the order with tx here.
+		_, err := outbox.Publish(ctx, tx, orderPlaced.Message(17, Order{Total: 4200}))
+		return err
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+
+	// Subscribe to it.
+	worker, err := outbox.NewWorker(outbox.Config{Pool: pool})
+	if err != nil {
+		log.Fatal(err)
+	}
+	err = orderPlaced.Subscribe(worker, "receipts",
+		func(ctx context.Context, e *outbox.Event, order Order) error {
+			fmt.Printf("receipt for order %s: %d cents\n", e.AggregateKey(), order.Total)
+			return nil
+		})
+	if err != nil {
+		log.Fatal(err)
+	}
+	worker.Use(stopAfterFirstEvent(cancel)) // Omit this line in a real service.
+
+	// Deliver events until the process is told to stop.
+	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	if err := worker.Run(ctx); err != nil {
+		log.Fatal(err)
+	}
+	// Output:
+	// receipt for order 17: 4200 cents
+}
+
+// A second service consumes the same outbox under its own group name.
+func ExampleConfig_group() {
 	databaseURL, drop := exampleDatabase()
 	defer drop()
 	publishPayment(databaseURL)
 	ctx, stop := context.WithCancel(context.Background())
 
+	worker, err := outbox.NewWorker(outbox.Config{
+		DatabaseURL: databaseURL,
+		Group:       "analytics",
+		Since:       time.Now().Add(-24 * time.Hour), // Start with the last day's events.
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+	_ = worker.Subscribe("PaymentSucceeded", "revenue", outbox.Typed(
+		func(ctx context.Context, e *outbox.Event, p payment) error {
+			fmt.Println(e.AggregateType, e.Type, p.Amount, p.Currency)
+			stop()
+			return nil
+		}))
+	if err := worker.Run(ctx); err != nil { // Run also returns any error from Subscribe.
+		log.Fatal(err)
+	}
+	// Output:
+	// subscription PaymentSucceeded 4200 EUR
+}
+
+// A cron job or a serverless function delivers the events that are due, and then exits.
+func ExampleWorker_Drain() {
+	databaseURL, drop := exampleDatabase()
+	defer drop()
+	publishPayment(databaseURL)
+
 	worker, err := outbox.NewWorker(outbox.Config{DatabaseURL: databaseURL})
 	if err != nil {
 		log.Fatal(err)
 	}
-	_ = worker.Subscribe("PaymentSucceeded", "receipts", outbox.Typed(
-		func(ctx context.Context, e *outbox.Event, p payment) error {
-			fmt.Printf("%s %s: a receipt over %d %s\n", e.AggregateType, e.Type, p.Amount, p.Currency)
-			stop()
+	_ = worker.Subscribe("Payment*", "receipts", outbox.HandlerFunc(
+		func(ctx context.Context, e *outbox.Event) error {
+			fmt.Println("handling", e.Type)
 			return nil
 		}))
-	if err := worker.Run(ctx); err != nil { // also the error of Subscribe
+	result, err := worker.Drain(context.Background())
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println(result.Delivered, "delivered,", result.Failed, "failed")
+	// Output:
+	// handling PaymentSucceeded
+	// 1 delivered, 0 failed
+}
+
+// The handler's INSERT commits together with the record of the delivery, so even a crash cannot
+// book a payment twice.
+func ExampleTypedTx() {
+	databaseURL, drop := exampleDatabase()
+	defer drop()
+	publishPayment(databaseURL)
+	ctx := context.Background()
+	pool, err := pgxpool.New(ctx, databaseURL)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer pool.Close()
+	if _, err := pool.Exec(ctx, "CREATE TABLE ledger (amount integer)"); err != nil {
+		log.Fatal(err)
+	}
+
+	worker, err := outbox.NewWorker(outbox.Config{Pool: pool})
+	if err != nil {
+		log.Fatal(err)
+	}
+	_ = worker.Subscribe("PaymentSucceeded", "ledger", outbox.TypedTx(pool,
+		func(ctx context.Context, tx pgx.Tx, e *outbox.Event, p payment) error {
+			_, err := tx.Exec(ctx, "INSERT INTO ledger VALUES ($1)", p.Amount)
+			return err
+		}))
+	if _, err := worker.Drain(ctx); err != nil {
+		log.Fatal(err)
+	}
+
+	var balance int
+	if err := pool.QueryRow(ctx, "SELECT sum(amount) FROM ledger").Scan(&balance); err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println("balance:", balance)
+	// Output:
+	// balance: 4200
+}
+
+// A reminder is scheduled when an invoice is issued, and cancelled when the invoice is paid.
+func ExampleSchedule() {
+	databaseURL, drop := exampleDatabase()
+	defer drop()
+	ctx := context.Background()
+	pool, err := pgxpool.New(ctx, databaseURL)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer pool.Close()
+
+	err = pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error {
+		return outbox.Schedule(ctx, tx, "remind/17", time.Now().Add(72*time.Hour), outbox.Message{
+			AggregateType: "invoice", AggregateKey: "17", EventType: "PaymentOverdue",
+		})
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+
+	err = pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error {
+		cancelled, err := outbox.Cancel(ctx, tx, "remind/17")
+		fmt.Println("cancelled:", cancelled)
+		return err
+	})
+	if err != nil {
 		log.Fatal(err)
 	}
 	// Output:
-	// subscription PaymentSucceeded: a receipt over 4200 EUR
+	// cancelled: true
+}
+
+// An event that was stored as version 1 is decoded into the type of version 2.
+func ExampleLiftFrom() {
+	type OrderV1 struct{ Euros int }
+	type Order struct{ Cents int }
+	orderPlaced := outbox.Define[Order]("OrderPlaced", "order",
+		outbox.LiftFrom(1, func(old OrderV1) Order { return Order{Cents: 100 * old.Euros} }))
+
+	order, err := orderPlaced.Decode(&outbox.Event{Version: 1, Data: []byte(`{"Euros": 42}`)})
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Printf("version %d: %+v\n", orderPlaced.Version(), order)
+	// Output:
+	// version 2: {Cents:4200}
 }
 
 // The event is written in the transaction that changes the rows: both are committed, or neither.
@@ -86,7 +263,7 @@ func ExamplePublish() {
 	// published as 1
 }
 
-// An invalid message is rejected before it is sent, so the transaction can go on.
+// An invalid message is rejected before it is sent, so the transaction is still usable.
 func ExamplePublish_invalid() {
 	databaseURL, drop := exampleDatabase()
 	defer drop()
@@ -118,7 +295,7 @@ func ExamplePublish_invalid() {
 	// data: json: unsupported type: func()
 }
 
-// Many events in one round trip.
+// PublishBatch writes several events in one round trip.
 func ExamplePublishBatch() {
 	databaseURL, drop := exampleDatabase()
 	defer drop()
@@ -145,7 +322,7 @@ func ExamplePublishBatch() {
 	// published as [1 2]
 }
 
-// With database/sql.
+// PublishSQL writes the event in a database/sql transaction.
 func ExamplePublishSQL() {
 	databaseURL, drop := exampleDatabase()
 	defer drop()
@@ -176,7 +353,7 @@ func ExamplePublishSQL() {
 	// published as 1
 }
 
-// A handler that takes the event's data as a Go type.
+// The handler receives the event's data as a Go value, and wraps its errors to control retries.
 func ExampleTyped() {
 	handler := outbox.Typed(func(ctx context.Context, e *outbox.Event, p payment) error {
 		switch {
@@ -200,7 +377,7 @@ func ExampleTyped() {
 	// Tokyo is closed
 }
 
-// Middleware is a function around every handler.
+// This middleware logs the start and the end of every handler call.
 func ExampleWorker_Use() {
 	databaseURL, drop := exampleDatabase()
 	defer drop()
@@ -232,8 +409,8 @@ func ExampleWorker_Use() {
 	// end   PaymentSucceeded error <nil>
 }
 
-// An event that a handler publishes names the handled one as its cause, and belongs to the same
-// workflow.
+// An event that a handler publishes records the handled event as its cause, and inherits its
+// correlation id.
 func ExampleWorker_Subscribe_causation() {
 	databaseURL, drop := exampleDatabase()
 	defer drop()
@@ -276,8 +453,8 @@ func ExampleWorker_Subscribe_causation() {
 	// workflow: checkout-7
 }
 
-// A retry ladder of your own, and a correlation id that travels from a request to the handlers. An
-// event becomes a dead letter after four failed attempts.
+// This worker has custom retry delays, and gives up on an event after four failed attempts. The
+// example also passes a request's correlation id on to the handler.
 func ExampleLadder() {
 	databaseURL, drop := exampleDatabase()
 	defer drop()
@@ -328,7 +505,7 @@ func ExampleLadder() {
 	// receipts attempt 2 delivered
 }
 
-// A service that logs with log/slog gets the worker's records there.
+// SlogLogger sends the worker's log to the service's log/slog handler.
 func ExampleSlogLogger() {
 	withoutTime := func(_ []string, a slog.Attr) slog.Attr {
 		if a.Key == slog.TimeKey {
@@ -339,12 +516,13 @@ func ExampleSlogLogger() {
 	slogger := slog.New(slog.NewTextHandler(os.Stdout, &slog.HandlerOptions{ReplaceAttr: withoutTime}))
 
 	config := outbox.Config{DatabaseURL: "postgres://localhost/billing", Log: outbox.SlogLogger(slogger.Handler())}
-	config.Log.Warn().Str("event_type", "PaymentSucceeded").Int("attempt", 1).Msg("attempt_failed") // as the worker does
+	// The worker writes lines like this one.
+	config.Log.Warn().Str("event_type", "PaymentSucceeded").Int("attempt", 1).Msg("event_failed")
 	// Output:
-	// level=WARN msg=attempt_failed event_type=PaymentSucceeded attempt=1
+	// level=WARN msg=event_failed event_type=PaymentSucceeded attempt=1
 }
 
-// Probes for a service that runs the worker. `outbox run --admin-addr` serves the same handlers.
+// A service that embeds the worker mounts the health probes on its own HTTP server.
 func ExampleWorker_ReadyHandler() {
 	databaseURL, drop := exampleDatabase()
 	defer drop()
@@ -362,13 +540,13 @@ func ExampleWorker_ReadyHandler() {
 	ended := make(chan error)
 	go func() { ended <- worker.Run(ctx) }()
 	<-worker.Ready()
-	answer, err := server.Client().Get(server.URL + "/readyz")
+	response, err := server.Client().Get(server.URL + "/readyz")
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer answer.Body.Close()
-	body, err := io.ReadAll(answer.Body)
-	fmt.Print(answer.Status, "\n", string(body))
+	defer response.Body.Close()
+	body, err := io.ReadAll(response.Body)
+	fmt.Print(response.Status, "\n", string(body))
 	stop()
 	if err := errors.Join(err, <-ended); err != nil {
 		log.Fatal(err)
@@ -394,29 +572,24 @@ func publishPayment(databaseURL string) {
 	}
 }
 
-// exampleDatabase returns a database of the tests' server with the outbox in it.
-func exampleDatabase() (databaseURL string, drop func()) {
-	t := &exampleTB{}
-	return pgtest.Database(t).URL, t.end
-}
-
-// exampleTB replaces the testing.TB that examples lack.
-type exampleTB struct {
-	testing.TB
-	cleanups []func()
-}
-
-func (t *exampleTB) Helper()                           {}
-func (t *exampleTB) Context() context.Context          { return context.Background() }
-func (t *exampleTB) Cleanup(f func())                  { t.cleanups = append(t.cleanups, f) }
-func (t *exampleTB) Errorf(format string, args ...any) { panic(fmt.Sprintf(format, args...)) }
-func (t *exampleTB) Fatalf(format string, args ...any) { panic(fmt.Sprintf(format, args...)) }
-
-func (t *exampleTB) end() {
-	for len(t.cleanups) > 0 {
-		last := len(t.cleanups) - 1
-		cleanup := t.cleanups[last]
-		t.cleanups = t.cleanups[:last]
-		cleanup()
+// stopAfterFirstEvent returns middleware that ends an example once a handler has run.
+func stopAfterFirstEvent(stop context.CancelFunc) outbox.Middleware {
+	return func(next outbox.Handler) outbox.Handler {
+		return outbox.HandlerFunc(func(ctx context.Context, e *outbox.Event) error {
+			defer stop()
+			return next.Handle(ctx, e)
+		})
 	}
+}
+
+// exampleDatabase returns a temporary database that has the outbox schema.
+func exampleDatabase() (databaseURL string, drop func()) {
+	t := exampletest.New()
+	return pgtest.Database(t).URL, t.Close
+}
+
+// emptyExampleDatabase returns a temporary database without any schema.
+func emptyExampleDatabase() (databaseURL string, drop func()) {
+	t := exampletest.New()
+	return pgtest.EmptyDatabase(t).URL, t.Close
 }

@@ -1,0 +1,40 @@
+// Package outboxtest helps to test services that use the outbox. It gives each test a real
+// PostgreSQL database, asserts which events were published, and runs handlers without retry delays.
+//
+// # Testing a publisher
+//
+// [New] returns a fresh database with the outbox schema. Its second argument is a function that
+// creates your own tables, or nil. Run the code under test, then check its events:
+//
+//	db := outboxtest.New(t, nil)
+//	if err := placeOrder(t.Context(), db.Pool, 17, 4200); err != nil {
+//		t.Fatal(err)
+//	}
+//	outboxtest.RequirePublished(t, db, OrderPlaced, 17, Order{Total: 4200})
+//
+// [RequirePublished] reports the fields that differ. [Published] returns the events for your own
+// assertions. [Advance] makes scheduled events due without waiting.
+//
+// # Testing handlers
+//
+// [Deliver] runs a real worker until every event is delivered, so the test needs no sleeps. It
+// fails the test if a subscription is invalid, or if an event becomes a dead letter:
+//
+//	outboxtest.Deliver(t, db, func(w *outbox.Worker) {
+//		_ = OrderPlaced.Subscribe(w, "receipts", sendReceipt)
+//	})
+//	outboxtest.RequireSubscribed(t, db)
+//
+// [RequireSubscribed] catches event types that have no subscriber. Use [DeadLetters] if you expect
+// events to fail, and [Group] for a service that sets [outbox.Config.Group]. To call a handler
+// without any database, build its argument with [Event].
+//
+// # The PostgreSQL server
+//
+// No set-up is needed. The first test finds an installed PostgreSQL and starts it on a private
+// socket. If none is installed, it downloads one from conda-forge or with apt. The server stops
+// when the test binary exits. Each test has its own database, so tests can run in parallel.
+//
+// To use your own server, set OUTBOX_TEST_DATABASE_URL to a postgres:// URL whose role may create
+// databases. Each test binary leaves its template databases there, and the next one drops them.
+package outboxtest
