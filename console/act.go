@@ -14,48 +14,54 @@ import (
 )
 
 const (
-	// formLimit is the largest form, in bytes. It names each event.
-	formLimit = 8 << 20
-	// actionTimeout is how long an action may take. It goes on if the browser leaves.
+	// maxFormBytes limits the size of an action's form, which lists every selected event.
+	maxFormBytes = 8 << 20
+	// actionTimeout limits one action, which continues even if the client disconnects.
 	actionTimeout = 5 * time.Minute
 )
 
 const nothingChanged = "Nothing was changed."
 
 var (
-	errReadOnly = &refusal{
-		http.StatusForbidden, "This console is read-only",
-		nothingChanged + " Whoever runs it can allow actions: outbox run --console-actions, or Config.Actions.",
+	errReadOnly = &pageError{
+		status: http.StatusForbidden,
+		title:  "This console is read-only",
+		text:   nothingChanged + " To enable actions, use outbox run --console-actions, or Config.Actions.",
 	}
-	errCrossOrigin = &refusal{
-		http.StatusForbidden, "This request came from another site",
-		nothingChanged + " If it came from this page, a proxy changes the header Host: let it pass on the original.",
+	errCrossOrigin = &pageError{
+		status: http.StatusForbidden,
+		title:  "This request came from another site",
+		text:   nothingChanged + " If it came from this page, a proxy is rewriting the Host header: configure it to forward the original.",
 	}
-	errInvalidForm = &refusal{http.StatusBadRequest, "The form cannot be read", nothingChanged}
-	errUnknownVerb = &refusal{http.StatusBadRequest, "There is no such action", nothingChanged}
-	errChanged     = &refusal{http.StatusConflict, "That has changed meanwhile", nothingChanged}
+	errInvalidForm = &pageError{http.StatusBadRequest, "The form cannot be read", nothingChanged}
+	errUnknownVerb = &pageError{http.StatusBadRequest, "There is no such action", nothingChanged}
+	errChanged     = &pageError{http.StatusConflict, "The state has changed in the meantime", nothingChanged}
 )
 
-// submission is a form that asks for an action.
+// submission is a posted form that requests an action.
 type submission struct {
 	verb       admin.Verb
-	subscriber string // empty: all subscribers
-	order      admin.Order
+	subscriber string      // empty for all subscribers
+	order      admin.Order // the audit record: the user, and how the events were chosen
 	form       url.Values
 }
 
-// checkTyped refuses the action unless the operator has typed the number of its events.
+// checkTyped rejects the action unless the operator confirmed it by typing the number of events.
 func (s submission) checkTyped(count string) error {
 	if s.form.Get("typed") != count {
-		return &refusal{http.StatusBadRequest, "The number does not match", nothingChanged + " Go back, and type " + count + "."}
+		return &pageError{
+			status: http.StatusBadRequest,
+			title:  "The number does not match",
+			text:   nothingChanged + " Go back, and type " + count + ".",
+		}
 	}
 	return nil
 }
 
-// actionResult is the result of an action.
+// actionResult tells [Console.act] where to redirect and what to log.
 type actionResult struct {
-	next   string // the page to show
-	events int    // how many events the action was about, for the log
+	next   string // the relative URL of the page to show
+	events int    // the number of events that the action covered
 }
 
 // act runs an action, logs it, and redirects to its result.
@@ -66,7 +72,7 @@ func (c *Console) act(w http.ResponseWriter, r *http.Request) error {
 	if !c.cfg.Actions {
 		return errReadOnly
 	}
-	r.Body = http.MaxBytesReader(w, r.Body, formLimit)
+	r.Body = http.MaxBytesReader(w, r.Body, maxFormBytes)
 	if err := r.ParseForm(); err != nil {
 		return errInvalidForm
 	}
@@ -80,10 +86,10 @@ func (c *Console) act(w http.ResponseWriter, r *http.Request) error {
 		form:       r.PostForm,
 	}
 
-	// The action goes on if the browser leaves: half of it would be hard to understand.
+	// Continue even if the client disconnects: a half-applied action would be hard to understand.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), actionTimeout)
 	defer cancel()
-	defer c.overview.forget()
+	defer c.overview.expire()
 	result, err := c.perform(ctx, s)
 
 	line := c.cfg.Log.Info()
@@ -93,7 +99,7 @@ func (c *Console) act(w http.ResponseWriter, r *http.Request) error {
 	line.Str("action", string(s.verb)).Str("by", s.order.By).Str("about", s.order.About).
 		Int("events", result.events).Str("subscriber", s.subscriber).Msg("console_action")
 	if err != nil {
-		return unknownSubscriber(err)
+		return explainUnknownSubscriber(err)
 	}
 	return redirect(w, result.next)
 }
@@ -112,22 +118,27 @@ func (c *Console) perform(ctx context.Context, s submission) (actionResult, erro
 	return actionResult{}, errUnknownVerb
 }
 
-// checkText refuses parameters that PostgreSQL cannot take as text.
+// checkText rejects parameters that are not valid PostgreSQL text.
 func checkText(parameters url.Values) error {
 	for name, texts := range parameters {
 		for _, text := range texts {
 			if !utf8.ValidString(text) || strings.ContainsRune(text, 0) {
-				return &refusal{http.StatusBadRequest, "Invalid text", fmt.Sprintf("The parameter %q has a NUL byte or is not UTF-8.", name)}
+				return &pageError{
+					status: http.StatusBadRequest,
+					title:  "Invalid text",
+					text:   fmt.Sprintf("The parameter %q has a NUL byte or is not UTF-8.", name),
+				}
 			}
 		}
 	}
 	return nil
 }
 
-// unknownSubscriber turns an [admin.UnknownSubscriberError] into a refusal. Other errors pass.
-func unknownSubscriber(err error) error {
+// explainUnknownSubscriber converts an [admin.UnknownSubscriberError] to a [pageError]. It returns
+// other errors unchanged.
+func explainUnknownSubscriber(err error) error {
 	if unknown, ok := errors.AsType[*admin.UnknownSubscriberError](err); ok {
-		return &refusal{http.StatusNotFound, "There is no such subscriber", unknown.Error()}
+		return &pageError{http.StatusNotFound, "There is no such subscriber", unknown.Error()}
 	}
 	return err
 }

@@ -9,10 +9,11 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
-// actOnEvents retries, resends, passes or discards the deliveries that a form names. A confirmation
-// sends them as parts. A button on an event's page sends the event's id.
+// actOnEvents retries, resends, dead-letters ("pass") or discards the deliveries that a form lists.
+// A delivery, or [admin.Part], is one event for one subscriber. A confirmation page posts the
+// deliveries in "part" fields, while a button on an event's page posts only the event's "id".
 func (c *Console) actOnEvents(ctx context.Context, s submission) (actionResult, error) {
-	parts, err := readParts(s.form["part"])
+	parts, err := decodeParts(s.form["part"])
 	if err != nil {
 		return actionResult{}, errInvalidForm
 	}
@@ -23,7 +24,7 @@ func (c *Console) actOnEvents(ctx context.Context, s submission) (actionResult, 
 		}
 	}
 	if len(parts) == 0 {
-		return actionResult{}, &refusal{http.StatusBadRequest, "No event was chosen", nothingChanged}
+		return actionResult{}, &pageError{http.StatusBadRequest, "No event was chosen", nothingChanged}
 	}
 
 	result := actionResult{events: len(parts)}
@@ -46,9 +47,10 @@ func (c *Console) retry(ctx context.Context, s submission, parts []admin.Part) (
 		return "", err
 	}
 	if retried.Parts == 0 && retried.Unclaimed > 0 {
-		return "", &refusal{
-			http.StatusConflict, "Nobody subscribes to this type",
-			nothingChanged + " A worker that subscribes to it delivers the event when it starts.",
+		return "", &pageError{
+			status: http.StatusConflict,
+			title:  "Nobody subscribes to this type",
+			text:   nothingChanged + " A worker that subscribes to it delivers the event when it starts.",
 		}
 	}
 	return pageAfter(parts, retried.Parts, progressLink(retried.Action, s.subscriber))
@@ -83,8 +85,8 @@ func (c *Console) discard(ctx context.Context, s submission, parts []admin.Part)
 	return deliveriesLink(s.subscriber, admin.Dead) + "&discarded=" + strconv.Itoa(discarded), nil
 }
 
-// pageAfter returns the page to show once an action has changed some of the parts: the page of
-// their only event, or else summary.
+// pageAfter returns the URL to show after an action: the event's page if parts belong to a single
+// event, and summary otherwise. It returns [errChanged] if the action changed no delivery.
 func pageAfter(parts []admin.Part, changed int, summary string) (string, error) {
 	switch {
 	case changed == 0:

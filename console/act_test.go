@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// submit posts a form, and fails unless the next page is there and has some texts.
+// submit posts a form, and fails the test unless the resulting page loads and contains each text in
+// want.
 func (s *site) submit(t *testing.T, form url.Values, want ...string) string {
 	t.Helper()
 	code, body := s.request(t, "POST", "act", form)
@@ -70,7 +71,8 @@ func TestActionsOnOneDelivery(t *testing.T) {
 	s.wantRow(t, owedStates, "a:later b:due c:due e:due")
 }
 
-// The lone subscriber's failure is in the event's row, with or without a named group beside it.
+// The only subscriber of the unnamed group stores its failures in the event's own row, whether or
+// not a named group exists too.
 func TestActionsOnTheLoneSubscriber(t *testing.T) {
 	t.Parallel()
 	s := open(t, nil)

@@ -13,32 +13,36 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
-// How old an overview may be: ten viewers must not cost ten times as much.
 const (
-	fresh = 2 * time.Second  // for the overview itself
-	known = 15 * time.Second // for other pages, which take only some facts from it
+	// shortMaxAge is the cache lifetime for pages that show the current status.
+	shortMaxAge = 2 * time.Second
+	// longMaxAge is the cache lifetime for pages that use only a few facts from the overview.
+	longMaxAge = 15 * time.Second
 )
 
-// overviewCache has the newest overview.
+// overviewCache shares the latest overview, the status report of the whole outbox, among requests.
+// The load on the database then does not grow with the number of viewers.
 type overviewCache struct {
-	turn   sync.Mutex // of whoever reads the database
-	newest atomic.Pointer[taken]
+	mu     sync.Mutex // held while a request checks or refreshes the cache
+	newest atomic.Pointer[cachedOverview]
 }
 
-type taken struct {
+type cachedOverview struct {
 	*admin.Overview
 	at time.Time
 }
 
-// get returns an overview that is no older than an age. Whoever comes while another one reads it
-// waits for that.
-func (c *overviewCache) get(ctx context.Context, db *pgxpool.Pool, age time.Duration) (*admin.Overview, error) {
-	c.turn.Lock()
-	defer c.turn.Unlock()
-	if t := c.newest.Load(); t != nil && time.Since(t.at) < age {
-		return t.Overview, nil
+// get returns an overview that is younger than maxAge. Concurrent callers wait for a refresh that
+// is in progress.
+func (c *overviewCache) get(ctx context.Context, db *pgxpool.Pool, maxAge time.Duration) (*admin.Overview, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if cached := c.newest.Load(); cached != nil && time.Since(cached.at) < maxAge {
+		return cached.Overview, nil
 	}
-	// A standby shows no workers. If the address itself leads to one, the console goes on with it.
+
+	// A standby server shows no workers, so reconnect to the primary if possible. If the connection
+	// URL itself points to a standby, continue with that server.
 	err := pgsession.FollowPrimary(ctx, db)
 	if err != nil && !errors.Is(err, pgsession.ErrStandby) {
 		return nil, err
@@ -47,11 +51,11 @@ func (c *overviewCache) get(ctx context.Context, db *pgxpool.Pool, age time.Dura
 	if err != nil {
 		return nil, err
 	}
-	c.newest.Store(&taken{o, time.Now()})
+	c.newest.Store(&cachedOverview{o, time.Now()})
 	return o, nil
 }
 
-// last returns the newest overview, however old; nil: none yet.
+// last returns the latest overview regardless of its age, or nil if there is none yet.
 func (c *overviewCache) last() *admin.Overview {
 	if t := c.newest.Load(); t != nil {
 		return t.Overview
@@ -59,9 +63,9 @@ func (c *overviewCache) last() *admin.Overview {
 	return nil
 }
 
-// forget makes the next page show what an action has changed.
-func (c *overviewCache) forget() {
+// expire forces the next get to refresh, so that the next page shows the effect of an action.
+func (c *overviewCache) expire() {
 	if t := c.newest.Load(); t != nil {
-		c.newest.Store(&taken{t.Overview, time.Time{}})
+		c.newest.Store(&cachedOverview{t.Overview, time.Time{}})
 	}
 }

@@ -13,25 +13,30 @@ import (
 	"github.com/outbox/outbox/admin"
 )
 
-// cataloguePage answers: what flows here?
+// cataloguePage lists the recent event types, with their publishers and subscribers.
 type cataloguePage struct {
-	frame
+	layout
 	Lead string
-	Rows []eventType
+	Rows []eventTypeRow
 }
 
-type eventType struct {
+// eventTypeRow is one row of the catalogue.
+type eventTypeRow struct {
 	admin.EventType
-	Aggregates, From string
-	To               []receiver
-	Chart            template.HTML
-	Rate, Numbers    string // Numbers are the versions
-	All, Left        string // links
+	Aggregates      string // the aggregate types, comma-separated
+	From            string // the publishers, comma-separated
+	To              []typeSubscriber
+	Chart           template.HTML
+	Rate            string // handler calls per minute, averaged over the subscribers
+	VersionList     string // the data versions, comma-separated
+	AllHref         string
+	UnpublishedHref string
 }
 
-type receiver struct {
+// typeSubscriber is a subscriber of an event type.
+type typeSubscriber struct {
 	Name string
-	Bad  bool
+	Bad  bool // whether its receiver is unavailable or its deliveries are failing
 }
 
 func (c *Console) showCatalogue(w http.ResponseWriter, r *http.Request) error {
@@ -39,53 +44,60 @@ func (c *Console) showCatalogue(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	o, err := c.overview.get(r.Context(), c.cfg.DB, known)
+	o, err := c.overview.get(r.Context(), c.cfg.DB, longMaxAge)
 	if err != nil {
 		return err
 	}
-	p := &cataloguePage{frame: frame{Title: "Catalogue", At: "Catalogue", Now: time.Now().UTC()}, Lead: "Event types of the last 30 days. Those that need attention come first."}
-	only := r.URL.Query().Get("subscriber")
-	if only != "" {
-		p.Lead = "Event types that " + only + " gets."
+
+	p := &cataloguePage{
+		layout: layout{Title: "Catalogue", Section: "Catalogue", Now: time.Now().UTC()},
+		Lead:   "Event types of the last 30 days. Those that need attention come first.",
 	}
-	bad := make(map[string]bool)
+	onlySubscriber := r.URL.Query().Get("subscriber")
+	if onlySubscriber != "" {
+		p.Lead = "Event types that " + onlySubscriber + " gets."
+	}
+	failing := make(map[string]bool)
 	for _, s := range o.Subscribers {
-		bad[s.Name] = s.AwaySince != nil || s.FailsSince != nil && s.Failing > 0
+		failing[s.Name] = s.AwaySince != nil || s.FailsSince != nil && s.Failing > 0
 	}
 	for _, t := range types {
-		if only == "" || slices.Contains(t.Subscribers, only) {
-			p.Rows = append(p.Rows, viewType(t, bad))
+		if onlySubscriber == "" || slices.Contains(t.Subscribers, onlySubscriber) {
+			p.Rows = append(p.Rows, viewType(t, failing))
 		}
 	}
-	slices.SortStableFunc(p.Rows, func(a, b eventType) int { return cmp.Compare(b.trouble(), a.trouble()) })
+	slices.SortStableFunc(p.Rows, func(a, b eventTypeRow) int { return cmp.Compare(b.severity(), a.severity()) })
 	return c.render(w, "catalogue", http.StatusOK, p)
 }
 
-func viewType(t admin.EventType, bad map[string]bool) eventType {
-	v := eventType{
-		EventType: t, Aggregates: strings.Join(t.AggregateTypes, ", "), From: cmp.Or(strings.Join(t.Publishers, ", "), "–"),
-		Rate: perMinute(t.Calls.All.Now() / float64(max(1, len(t.Subscribers)))),
-		All:  "events?state=all&type=" + url.QueryEscape(t.Name), Left: "events?state=unpublished&type=" + url.QueryEscape(t.Name),
+func viewType(t admin.EventType, failing map[string]bool) eventTypeRow {
+	v := eventTypeRow{
+		EventType:       t,
+		Aggregates:      strings.Join(t.AggregateTypes, ", "),
+		From:            cmp.Or(strings.Join(t.Publishers, ", "), "–"),
+		Rate:            perMinute(t.Calls.All.Now() / float64(max(1, len(t.Subscribers)))),
+		AllHref:         "events?state=all&type=" + url.QueryEscape(t.Name),
+		UnpublishedHref: "events?state=unpublished&type=" + url.QueryEscape(t.Name),
 	}
 	for _, s := range t.Subscribers {
-		v.To = append(v.To, receiver{s, bad[s]})
+		v.To = append(v.To, typeSubscriber{s, failing[s]})
 	}
 	var versions []string
 	for _, n := range t.Versions {
 		versions = append(versions, fmt.Sprint(n))
 	}
-	v.Numbers = strings.Join(versions, ", ")
-	v.Chart = chart(t.Name+": "+v.Rate+" a minute", line{"soft", false, &t.Calls.All}, line{"bad", false, &t.Calls.Failed})
+	v.VersionList = strings.Join(versions, ", ")
+	v.Chart = chart(t.Name+": "+v.Rate+" a minute", chartSeries{"soft", false, &t.Calls.All}, chartSeries{"bad", false, &t.Calls.Failed})
 	return v
 }
 
-// trouble is higher for a type that needs more attention: first one that nobody gets, mostly a
-// slip.
-func (t *eventType) trouble() int {
+// severity ranks how urgently a type needs attention. A type without subscribers ranks highest,
+// because that is usually a typo.
+func (t *eventTypeRow) severity() int {
 	switch {
 	case len(t.To) == 0:
 		return 3
-	case slices.ContainsFunc(t.To, func(r receiver) bool { return r.Bad }):
+	case slices.ContainsFunc(t.To, func(r typeSubscriber) bool { return r.Bad }):
 		return 2
 	case t.Unpublished > 0:
 		return 1

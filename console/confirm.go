@@ -10,33 +10,34 @@ import (
 	"github.com/outbox/outbox/admin"
 )
 
-// confirmPage answers: what exactly will this do?
+// confirmPage explains an action and asks the operator to confirm it. With Progress set, it shows
+// the progress of an action instead.
 type confirmPage struct {
-	frame
+	layout
 	Question, Lead string
 	Warnings       []string
 	Samples        []sample
-	ListTitle      string
-	More, MoreHref string
+	ListTitle      string // the heading of Samples
+	More, MoreHref string // the link to the events that Samples omits
 	Effects        []string
 	Form           url.Values // the hidden fields
-	Type           string     // to be typed
-	Button         string
+	CountToType    string     // the number that the operator must type to confirm, if any
+	Button         string     // the submit button's label; empty for no button
 	Danger         bool
-	Back, BackText string
-	Terminal       string // the same action as a command
-	Command        string // to run instead, if the console cannot do it
+	Back, BackText string // the URL and label of the cancel link
+	CLICommand     string // the equivalent CLI command
+	Command        string // the command to run instead, if the console cannot perform the action
 	Progress       *admin.Progress
 }
 
-// sample is one of the events of an action.
+// sample is one of the events that a page lists to illustrate an action.
 type sample struct {
 	ID                int64
 	Type, Href, Error string
 }
 
-// sampleOf shows an event with the error of a subscriber. If subscriber is empty, it shows the
-// event's own error, or else that of the first subscriber that has one.
+// sampleOf returns e with the given subscriber's last error. If subscriber is empty, it uses the
+// event's own error, or else the first error of any subscriber.
 func sampleOf(e admin.Event, subscriber string) sample {
 	s := sample{ID: e.ID, Type: e.EventType, Href: eventLink(e.ID), Error: e.LastError}
 	for _, delivery := range e.LackedBy {
@@ -50,7 +51,7 @@ func sampleOf(e admin.Event, subscriber string) sample {
 	return s
 }
 
-// confirm asks before an action. It changes nothing.
+// confirm serves the confirmation page of an action. It changes nothing.
 func (c *Console) confirm(w http.ResponseWriter, r *http.Request) error {
 	if !c.cfg.Actions {
 		return errReadOnly
@@ -61,7 +62,7 @@ func (c *Console) confirm(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	p := &confirmPage{
-		frame:    frame{Now: time.Now().UTC()},
+		layout:   layout{Now: time.Now().UTC()},
 		Form:     url.Values{"do": {v.Get("do")}, "subscriber": {v.Get("subscriber")}},
 		BackText: "Cancel",
 	}
@@ -78,7 +79,7 @@ func (c *Console) confirm(w http.ResponseWriter, r *http.Request) error {
 		err = errUnknownVerb
 	}
 	if err != nil {
-		return unknownSubscriber(err)
+		return explainUnknownSubscriber(err)
 	}
 	p.Title = p.Question
 	return c.render(w, "confirm", http.StatusOK, p)

@@ -14,10 +14,11 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
-// samplesAtMost is how many events a confirmation shows.
-const samplesAtMost = 3
+// maxSamples is the number of events that a confirmation page lists.
+const maxSamples = 3
 
-// confirmEvents fills in the confirmation of a retry, a resend, a pass or a discard.
+// confirmEvents fills in the confirmation page for retrying, resending, dead-lettering ("pass") or
+// discarding events.
 func (c *Console) confirmEvents(ctx context.Context, v url.Values, p *confirmPage) error {
 	verb := admin.Verb(v.Get("do"))
 	subscriber := v.Get("subscriber")
@@ -27,24 +28,24 @@ func (c *Console) confirmEvents(ctx context.Context, v url.Values, p *confirmPag
 	}
 	ids := eventIDs(chosen.parts)
 	if len(ids) == 0 {
-		return &refusal{http.StatusNotFound, "No event matches any more", nothingChanged}
+		return &pageError{http.StatusNotFound, "No event matches any more", nothingChanged}
 	}
-	oldest, err := admin.Read(ctx, c.cfg.DB, ids[:min(samplesAtMost, len(ids))])
+	oldest, err := admin.Read(ctx, c.cfg.DB, ids[:min(maxSamples, len(ids))])
 	if err != nil {
 		return err
 	}
 	if len(oldest) == 0 {
 		return admin.ErrNotFound
 	}
-	o, err := c.overview.get(ctx, c.cfg.DB, known)
+	o, err := c.overview.get(ctx, c.cfg.DB, longMaxAge)
 	if err != nil {
 		return err
 	}
 
-	p.At = "Events"
+	p.Section = "Events"
 	p.Form.Set("about", chosen.about)
-	p.Form["part"] = writeParts(chosen.parts)
-	p.Terminal = chosen.command
+	p.Form["part"] = encodeParts(chosen.parts)
+	p.CLICommand = chosen.command
 	p.Back = "events?" + without(v, "do").Encode()
 	if v.Has("error-class") {
 		p.Back = "failures?" + without(v, "do").Encode()
@@ -72,18 +73,19 @@ func (c *Console) confirmEvents(ctx context.Context, v url.Values, p *confirmPag
 		p.describeOthers(o, verb, chosen.parts)
 	}
 	if chosen.byFilter {
-		p.Effects = append(p.Effects, "Events that have come to match since "+p.Now.Format("15:04:05")+" are left alone.")
+		p.Effects = append(p.Effects, "Events that have started to match since "+p.Now.Format("15:04:05")+" are not affected.")
 	}
 	return nil
 }
 
-// listSamples shows the oldest of count events, each with the error of its first chosen delivery.
+// listSamples lists the oldest of the count selected events. Each is shown with the error of its
+// first delivery in parts.
 func (p *confirmPage) listSamples(verb admin.Verb, oldest []admin.Event, parts []admin.Part, count int64) {
 	for _, e := range oldest {
 		first := slices.IndexFunc(parts, func(part admin.Part) bool { return part.Event == e.ID })
 		s := sampleOf(e, parts[first].Subscriber)
 		if verb == admin.VerbResend {
-			s.Error = "" // An error would be an old one, or that of another subscriber.
+			s.Error = "" // Any error is outdated, or belongs to another subscriber.
 		}
 		p.Samples = append(p.Samples, s)
 	}
@@ -110,12 +112,12 @@ func (p *confirmPage) describeSelection(chosen selection, count int64) {
 	}
 }
 
-// actionObject has the words for the events of an action.
+// actionObject holds the words with which a confirmation refers to the selected events.
 type actionObject struct {
 	count         int64
 	name          string // "OrderPaid 17", or "3 events"
-	theyAre, them string // in the singular for one event
-	subscriber    string // empty: all
+	theyAre, them string // "They are" and "them", or "It is" and "it"
+	subscriber    string // empty for all subscribers
 }
 
 func newActionObject(first admin.Event, count int64, subscriber string) actionObject {
@@ -148,13 +150,13 @@ func (p *confirmPage) askDiscard(o actionObject) {
 	p.Button = "Discard " + words.Events(o.count, "event")
 	p.Danger = true
 	p.BackText = "Keep " + o.them
-	p.Lead += o.theyAre + " given up for good, and never delivered to " + cmp.Or(o.subscriber, "the subscribers that failed") + "."
+	p.Lead += o.theyAre + " discarded permanently, and never delivered to " + cmp.Or(o.subscriber, "the subscribers that failed") + "."
 	p.Effects = []string{
 		"A copy of each goes to the table events.outbox_discarded first. The runbook says how to put one back.",
 		"No other event waits for " + o.them + ".",
 	}
 	if o.count > 1 {
-		p.Type = strconv.FormatInt(o.count, 10)
+		p.CountToType = strconv.FormatInt(o.count, 10)
 	}
 }
 
@@ -165,7 +167,7 @@ func (p *confirmPage) askPass(o actionObject) {
 	p.Warnings = append(p.Warnings, "This breaks the order: "+cmp.Or(o.subscriber, "a subscriber")+" gets the later events without "+o.them+".")
 	p.Effects = []string{
 		"Later events that are held up go out at once.",
-		"A dead letter stays until somebody retries or discards it. If it is retried, it comes after them.",
+		"A dead letter stays until an operator retries or discards it. If it is retried, it comes after them.",
 	}
 }
 
@@ -180,7 +182,8 @@ func (p *confirmPage) askResend(o actionObject) {
 	}
 }
 
-// warnOfFailures says so if a retry would probably fail as well.
+// warnOfFailures warns that a retry will probably fail, if all of a subscriber's recent calls have
+// failed.
 func (p *confirmPage) warnOfFailures(o *admin.Overview, subscriber string) {
 	for _, s := range o.Subscribers {
 		calls := s.Calls.All.Now()
@@ -193,8 +196,9 @@ func (p *confirmPage) warnOfFailures(o *admin.Overview, subscriber string) {
 	}
 }
 
-// describeOthers says what an action for one subscriber means for the others. A failure in the
-// event's own row belongs to the whole unnamed group, which may have grown since then.
+// describeOthers explains how an action for one subscriber affects the other subscribers. A failure
+// that is stored in the event's own row, rather than per subscriber, applies to the whole unnamed
+// (default) group. That group may have gained subscribers since the failure.
 func (p *confirmPage) describeOthers(o *admin.Overview, verb admin.Verb, parts []admin.Part) {
 	var unnamed []string
 	for _, s := range o.Subscribers {

@@ -1,12 +1,16 @@
-// Package console is the page on which operators see whether an outbox is healthy, and act if it is
-// not. `outbox run --admin-addr` and `outbox console` serve it, and a service can mount it behind
-// its own log-in:
+// Package console is a web interface in which operators check the health of an outbox and fix
+// failed deliveries. `outbox run --admin-addr` and `outbox console` serve it. A service can also
+// mount it behind its own authentication:
 //
 //	c, err := console.New(console.Config{DB: pool, Actions: true, User: nameOfUser})
 //	mux.Handle("/ops/outbox/", http.StripPrefix("/ops/outbox", requireOperator(c)))
 //
-// It works under any prefix. It has no log-in of its own: whoever reaches the handler may read the
-// events.
+// The console works under any path prefix. It has no authentication of its own: anyone who can
+// reach the handler can read the events.
+//
+// Pages are rendered on the server from the results of package admin, and use its terms. A delivery
+// (admin.Part) is one event for one subscriber. An action is a change that an operator requests,
+// such as a retry. The overview is the status report of the whole outbox.
 package console
 
 import (
@@ -27,41 +31,42 @@ import (
 	"github.com/rs/zerolog"
 )
 
-// Payloads says who sees the payloads of events.
+// Payloads controls whether the console shows event payloads.
 type Payloads string
 
-// The choices of [Config].Payloads.
+// The values of [Config.Payloads].
 const (
-	// PayloadsShown shows them. The default.
+	// PayloadsShown always shows payloads. It is the default.
 	PayloadsShown Payloads = "shown"
-	// PayloadsAsked shows one if somebody asks for it, and logs who did.
+	// PayloadsAsked shows a payload only on request, and logs the user who requested it.
 	PayloadsAsked Payloads = "asked"
-	// PayloadsHidden never shows them.
+	// PayloadsHidden never shows payloads.
 	PayloadsHidden Payloads = "hidden"
 )
 
 // Config configures a [Console]. DB is required.
 type Config struct {
-	// DB is the database. A page takes one connection for some milliseconds. With a role that may
-	// only read, the console can only show: see docs/roles.md.
+	// DB is the pool of the outbox's database. Rendering a page uses one connection for a few
+	// milliseconds. A read-only role can view pages but not run actions: see docs/roles.md.
 	DB *pgxpool.Pool
-	// Actions lets people retry, resend and discard events, pause subscribers, replay events to
+	// Actions lets users retry, resend and discard events, pause subscribers, replay events to
 	// them, and cancel scheduled events. Defaults to false: the console is read-only.
 	Actions bool
-	// Payloads says who sees payloads. Defaults to [PayloadsShown].
+	// Payloads controls whether payloads are shown. Defaults to [PayloadsShown].
 	Payloads Payloads
-	// Label stands beside the name of the database, such as "production".
+	// Label is shown next to the database name, for example "production". Defaults to no label.
 	Label string
-	// User returns who sent a request. The database and the log keep the name with each action.
-	// Defaults to the user of HTTP basic authentication, or else the address.
+	// User returns the name of the user who sent a request. The name is recorded with each action,
+	// in the database and the log. Defaults to the HTTP basic authentication user, or else the
+	// client's network address.
 	User func(*http.Request) string
-	// Version is the program's version, for the foot of the page.
+	// Version is the version shown in the page footer. Defaults to none.
 	Version string
-	// Log gets a line for each action, with who did it. The zero value logs nothing.
+	// Log receives a line for each action, with the user's name. Defaults to logging nothing.
 	Log zerolog.Logger
 }
 
-// Console is an [http.Handler]. Make one with [New].
+// Console is an [http.Handler] that serves the web interface. Create one with [New].
 type Console struct {
 	cfg       Config
 	overview  overviewCache
@@ -69,7 +74,7 @@ type Console struct {
 	origin    *http.CrossOriginProtection
 }
 
-// New returns a console, or everything that is wrong with cfg.
+// New returns a console. If cfg is invalid, the error lists every problem.
 func New(cfg Config) (*Console, error) {
 	var errs []error
 	if cfg.DB == nil {
@@ -95,11 +100,12 @@ func userOf(r *http.Request) string {
 	return r.RemoteAddr
 }
 
-// pageTimeout is how long the database may take for one page.
+// pageTimeout limits the database queries of one page.
 const pageTimeout = 15 * time.Second
 
-// policy lets a page load only what this handler serves, and nobody else frame it.
-const policy = "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; frame-ancestors 'self'; base-uri 'none'"
+// contentSecurityPolicy restricts pages to same-origin resources, and forbids framing by other
+// origins.
+const contentSecurityPolicy = "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; frame-ancestors 'self'; base-uri 'none'"
 
 //go:embed templates/*.html
 var templateFiles embed.FS
@@ -107,7 +113,7 @@ var templateFiles embed.FS
 //go:embed styles/*.css
 var styleFiles embed.FS
 
-// css has the files of styles/ in the order of their names, so base.css comes first.
+// css is the concatenation of the files in styles/, sorted by name so that base.css comes first.
 var css = func() (all []byte) {
 	entries, _ := styleFiles.ReadDir("styles") // Embedded files cannot fail.
 	for _, entry := range entries {
@@ -120,61 +126,66 @@ var css = func() (all []byte) {
 //go:embed console.js
 var js []byte
 
-// favicon is a box that something leaves.
+// favicon shows an arrow leaving a tray.
 const favicon = `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 16 16"><rect width="16" height="16" rx="4" fill="#18181d"/><path d="M4 9v3h8V9M8 10V3.5M5.5 6 8 3.5 10.5 6" fill="none" stroke="#fff" stroke-width="1.5" stroke-linecap="round" stroke-linejoin="round"/></svg>`
 
-// assets names the version of both files, so that browsers keep them until they change.
-var assets = func() string {
+// assetsVersion is a hash of the style sheet and the script. Asset URLs include it, so browsers can
+// cache the assets until they change.
+var assetsVersion = func() string {
 	sum := sha256.Sum256(append(append([]byte{}, css...), js...))
 	return hex.EncodeToString(sum[:6])
 }()
 
-var templates = template.Must(template.New("").Funcs(functions).ParseFS(templateFiles, "templates/*.html"))
+var templates = template.Must(template.New("").Funcs(templateFuncs).ParseFS(templateFiles, "templates/*.html"))
 
-// page is what a template shows.
-type page interface{ head() *frame }
+// page is the data of a page template. Each page type implements it by embedding [layout].
+type page interface{ pageLayout() *layout }
 
-// frame is what every page has.
-type frame struct {
-	Title, At     string // At is its place in the navigation
-	Root          string // the way up to the console, from a page that is not found
-	DB, Label     string
-	ReadOnly      bool
-	SearchesData  bool // the search box takes a value in the data
-	Every         int  // seconds between updates; 0: it stays as it is
-	Now           time.Time
-	Assets        string
-	Version       string
-	SchemaVersion int
+// layout is the data of the header and footer that all pages share (templates/layout.html).
+type layout struct {
+	Title          string
+	Section        string // the highlighted navigation entry
+	Root           string // the relative path to the console's root, for errors at nested URLs
+	DB, Label      string
+	ReadOnly       bool
+	SearchesData   bool // whether the search box can search payloads
+	RefreshSeconds int  // the auto-refresh interval; 0 disables it
+	Now            time.Time
+	AssetsVersion  string
+	Version        string
+	SchemaVersion  int
 }
 
-func (f *frame) head() *frame { return f }
+func (l *layout) pageLayout() *layout { return l }
 
-// ServeHTTP serves the pages. Each is one level deep, and every link is relative, so that the
-// console works under any prefix, also behind a proxy that removes it.
+// ServeHTTP serves the console. All pages are one path segment deep and all links are relative, so
+// the console works under any prefix, even behind a proxy that strips it.
 func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h := w.Header()
-	h.Set("Content-Security-Policy", policy)
+	h.Set("Content-Security-Policy", contentSecurityPolicy)
 	h.Set("X-Content-Type-Options", "nosniff")
 	h.Set("Referrer-Policy", "same-origin")
 	h.Set("Cache-Control", "no-store")
-	if r.URL.Path == "" { // the prefix without its slash, where relative links would lead elsewhere
+
+	if r.URL.Path == "" { // Add the prefix's trailing slash, which relative links depend on.
 		original, _, _ := strings.Cut(r.RequestURI, "?")
 		h.Set("Location", path.Base(original)+"/")
 		w.WriteHeader(http.StatusPermanentRedirect)
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(r.Context(), pageTimeout)
 	defer cancel()
 	ctx, stopWatch := c.watchDatabase(ctx, r)
 	defer stopWatch()
 	r = r.WithContext(ctx)
+
 	var err error
 	switch name := strings.TrimPrefix(r.URL.Path, "/"); {
 	case r.Method == http.MethodPost && name == "act":
 		err = c.act(w, r)
 	case r.Method != http.MethodGet && r.Method != http.MethodHead:
-		err = &refusal{http.StatusMethodNotAllowed, "This page is read-only", nothingChanged}
+		err = &pageError{http.StatusMethodNotAllowed, "This page is read-only", nothingChanged}
 	case name == "console.css":
 		serveAsset(w, r, "text/css; charset=utf-8", css)
 	case name == "icon.svg":
@@ -185,7 +196,7 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		err = c.showPage(w, r, name)
 	}
 	if err != nil {
-		c.fail(w, r, err)
+		c.showError(w, r, err)
 	}
 }
 
@@ -212,46 +223,49 @@ func (c *Console) showPage(w http.ResponseWriter, r *http.Request, name string) 
 	case "action":
 		return c.showAction(w, r)
 	}
-	return &refusal{http.StatusNotFound, "There is no such page", "The overview has links to all of them."}
+	return &pageError{http.StatusNotFound, "There is no such page", "The overview has links to all of them."}
 }
 
-func serveAsset(w http.ResponseWriter, r *http.Request, kind string, content []byte) {
-	w.Header().Set("Content-Type", kind)
-	if r.URL.RawQuery == assets {
+func serveAsset(w http.ResponseWriter, r *http.Request, contentType string, content []byte) {
+	w.Header().Set("Content-Type", contentType)
+	if r.URL.RawQuery == assetsVersion {
 		w.Header().Set("Cache-Control", "max-age=31536000, immutable")
 	}
-	_, _ = w.Write(content) // a browser that went away needs nothing
+	_, _ = w.Write(content) // A write fails only if the client has disconnected.
 }
 
-// render writes a page. It is made in memory first, so that an error is not half a page.
+// render fills in the layout and writes the page. It buffers the output, so that a template error
+// does not leave a partial page.
 func (c *Console) render(w http.ResponseWriter, name string, status int, p page) error {
-	f := p.head()
-	f.Label = c.cfg.Label
-	f.ReadOnly = !c.cfg.Actions
-	f.SearchesData = c.cfg.Payloads != PayloadsHidden
-	f.Assets = assets
-	f.Version = c.cfg.Version
-	f.DB = c.cfg.DB.Config().ConnConfig.Database
-	if f.Now.IsZero() {
-		f.Now = time.Now().UTC()
+	common := p.pageLayout()
+	common.Label = c.cfg.Label
+	common.ReadOnly = !c.cfg.Actions
+	common.SearchesData = c.cfg.Payloads != PayloadsHidden
+	common.AssetsVersion = assetsVersion
+	common.Version = c.cfg.Version
+	common.DB = c.cfg.DB.Config().ConnConfig.Database
+	if common.Now.IsZero() {
+		common.Now = time.Now().UTC()
 	}
 	if o := c.overview.last(); o != nil {
-		f.DB = o.Database
-		f.SchemaVersion = o.SchemaVersion
+		common.DB = o.Database
+		common.SchemaVersion = o.SchemaVersion
 	}
+
 	var text bytes.Buffer
 	if err := templates.ExecuteTemplate(&text, name, p); err != nil {
 		return err
 	}
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.WriteHeader(status)
-	_, _ = directions.WriteString(w, text.String()) // a browser that went away needs nothing
+	// A write fails only if the client has disconnected.
+	_, _ = bidiEscaper.WriteString(w, text.String())
 	return nil
 }
 
-// directions shows the characters that change the direction of a text. Else a type or an error
-// could read as another one, and so could what stands behind it.
-var directions = func() *strings.Replacer {
+// bidiEscaper replaces Unicode bidirectional control characters with visible escapes. An event type
+// or an error could otherwise use them to disguise itself and the text that follows.
+var bidiEscaper = func() *strings.Replacer {
 	var pairs []string
 	for _, r := range "\u200e\u200f\u202a\u202b\u202c\u202d\u202e\u2066\u2067\u2068\u2069" {
 		pairs = append(pairs, string(r), fmt.Sprintf(`\u%04x`, r))

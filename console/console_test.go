@@ -48,7 +48,7 @@ func open(t *testing.T, change func(*console.Config)) *site {
 	return s
 }
 
-// request sends a request, and returns the answer after redirects.
+// request sends a request, follows redirects, and returns the final response.
 func (s *site) request(t *testing.T, method, path string, form url.Values, header ...string) (code int, body string) {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), method, s.URL+"/ops/outbox/"+path, strings.NewReader(form.Encode()))
@@ -73,7 +73,7 @@ func (s *site) request(t *testing.T, method, path string, form url.Values, heade
 	return response.StatusCode, string(text)
 }
 
-// shows fails unless a page is there and has some texts.
+// shows fails the test unless the page at path loads and contains each text in want.
 func (s *site) shows(t *testing.T, path string, want ...string) string {
 	t.Helper()
 	code, body := s.request(t, "GET", path, nil)
@@ -376,7 +376,7 @@ func TestPrefix(t *testing.T) {
 	}
 }
 
-// TestDatabaseAway has the page say what is wrong.
+// TestDatabaseAway checks that the page explains an unreachable database.
 func TestDatabaseAway(t *testing.T) {
 	t.Parallel()
 	s := open(t, nil)

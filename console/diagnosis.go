@@ -17,9 +17,12 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
-// watchDatabase ends the context of a page that waits for a locked table. The overview also ends
-// if it gets no connection or no answer; other pages wait, so that an operator can still act. The
-// reason is the context's cause. An action is left alone, since it has a lock timeout of its own.
+// watchDatabase lets a page explain a hanging database instead of timing out. It returns a context
+// that is cancelled if the request waits for a locked table, with the lock as its cause.
+//
+// For the overview, the context is also cancelled if the pool is full or the database does not
+// respond. Other pages keep waiting then, so that an operator can still act. Actions are not
+// watched, because they have their own lock timeout.
 func (c *Console) watchDatabase(ctx context.Context, r *http.Request) (watched context.Context, stop func()) {
 	if r.Method == http.MethodPost {
 		return ctx, func() {}
@@ -39,69 +42,71 @@ func (c *Console) watchDatabase(ctx context.Context, r *http.Request) (watched c
 	}
 }
 
-// diagnosis says why pages wait. The zero value means that no reason is known.
+// diagnosis explains why queries hang. The zero value means that no reason is known.
 type diagnosis struct {
 	at   time.Time
 	lock *incident.Incident
-	// unavailable is set if the pool is full, or the database is silent.
+	// unavailable is set if the pool is full or the database does not respond.
 	unavailable error
 }
 
-// diagnosisCache shares one diagnosis among all pages that wait, because it may need a connection
-// beside the pool.
+// diagnosisCache shares one diagnosis among all waiting requests, because a diagnosis may need an
+// extra connection outside the pool.
 type diagnosisCache struct {
-	turn sync.Mutex
+	mu   sync.Mutex
 	last atomic.Pointer[diagnosis]
 }
 
-// get makes a diagnosis. While another page does so, it returns a recent one.
+// get runs a diagnosis. If another request is already running one, get does not wait: it returns
+// the previous result if that is recent, and the zero value otherwise.
 func (c *diagnosisCache) get(ctx context.Context, db *pgxpool.Pool) diagnosis {
-	if c.turn.TryLock() {
-		defer c.turn.Unlock()
+	if c.mu.TryLock() {
+		defer c.mu.Unlock()
 		c.last.Store(diagnose(ctx, db))
 	}
-	if found := c.last.Load(); found != nil && time.Since(found.at) < fresh {
+	if found := c.last.Load(); found != nil && time.Since(found.at) < shortMaxAge {
 		return *found
 	}
 	return diagnosis{}
 }
 
-// diagnosisTimeout is how long the database may take to show its locks.
+// diagnosisTimeout limits the query for locks.
 const diagnosisTimeout = 3 * time.Second
 
 var errNoAnswer = errors.New("no answer, not even about locks; " + incident.FullPoolerAdvice)
 
 func diagnose(ctx context.Context, db *pgxpool.Pool) *diagnosis {
 	found := &diagnosis{}
-	asking, cancel := context.WithTimeout(ctx, diagnosisTimeout)
+	queryCtx, cancel := context.WithTimeout(ctx, diagnosisTimeout)
 	defer cancel()
-	err := pgsession.EvenIfFull(asking, db, func(conn *pgx.Conn) (err error) {
-		found.lock, err = incident.FindLock(asking, eventsdb.New(pgsession.Statements(conn)), incident.Workers{})
+	err := pgsession.EvenIfFull(queryCtx, db, func(conn *pgx.Conn) (err error) {
+		found.lock, err = incident.FindLock(queryCtx, eventsdb.New(pgsession.Statements(conn)), incident.Workers{})
 		return err
 	})
 	switch {
 	case ctx.Err() != nil, found.lock != nil && found.lock.BlocksReads:
-	case err != nil && asking.Err() != nil:
+	// The request has ended, or the lock alone explains the wait.
+	case err != nil && queryCtx.Err() != nil:
 		found.unavailable = errNoAnswer
 	default:
 		found.unavailable = pgsession.CheckPool(ctx, db)
 	}
-	if found.unavailable != nil && found.lock != nil { // The writers that wait have filled the pool.
+	if found.unavailable != nil && found.lock != nil { // Blocked writers have filled the pool.
 		found.unavailable = found.lock
 	}
 	found.at = time.Now()
 	return found
 }
 
-// showLock stands in for any page while a table cannot be read.
+// showLock replaces the requested page with an explanation of the lock that blocks it.
 func (c *Console) showLock(w http.ResponseWriter, r *http.Request, lock admin.Problem) {
 	c.cfg.Log.Warn().Str("error", lock.Title).Str("page", r.URL.Path).Msg("console_failed")
 	p := &overviewPage{
-		frame:    frame{Title: lock.Title, Every: 5},
+		layout:   layout{Title: lock.Title, RefreshSeconds: 5},
 		Verdict:  admin.Bad,
 		Headline: incident.LockedHeadline,
 		Summary:  incident.LockedSummary,
-		Wrong:    []problem{viewProblem(lock)},
+		Problems: []problemView{viewProblem(lock)},
 	}
 	_ = c.render(w, "overview", http.StatusServiceUnavailable, p)
 }

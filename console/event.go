@@ -16,63 +16,64 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
-// eventPage answers: what happened to this event?
+// eventPage shows one event: its state for each subscriber, its history and its payload.
 type eventPage struct {
-	frame
+	layout
 	*admin.Detail
-	Sum        string       // a sentence beside the state
-	Waiting    admin.Number // events that wait for this one
-	WaitingFor string       // the subscribers for which they wait; empty: all
-	Rows       []deliveryRow
-	ForAll     eventActions
-	Timeline   []step
+	StateDetail string       // the text that follows the state in the header
+	Waiting     admin.Number // the number of later events that this event blocks
+	WaitingFor  string       // the subscribers for which they are blocked; empty for all
+	Rows        []deliveryRow
+	ForAll      eventActions // the buttons that apply to all subscribers
+	Timeline    []timelineStep
 
-	EnvelopeVersion int
-	Size            string
-	Content         template.HTML // empty: the payload is hidden
-	MayAsk          bool
+	EnvelopeVersion   int
+	Size              string
+	Content           template.HTML // the formatted payload; empty if it is hidden
+	CanRequestPayload bool
 
-	Order, Causes []neighbour
-	More          string
-	MoreHref      string
-	IDs           []identifier
+	AggregateEvents []neighbour // the nearby events of the same aggregate
+	Causes          []neighbour // the causation chain: the cause, this event and its effects
+	More            string      // the label of the link to all events of the aggregate
+	MoreHref        string
+	IDs             []identifier
 }
 
-// identifier is one of an event's ids. Href leads to the events that share it, if it is set.
+// identifier is one of an event's ids. Href, if set, links to the events that share the id.
 type identifier struct{ Name, Value, Href string }
 
-// step is a moment in an event's life.
-type step struct {
-	Kind        string // past, fail, wait, next or last
+// timelineStep is one entry in an event's timeline.
+type timelineStep struct {
+	Kind        string // the CSS class: past, fail, wait, next or last
 	At          template.HTML
 	Title, Text string
-	Stack       string // of a panic
+	Stack       string // the stack trace, if the handler panicked
 	Subscribers []attempt
 }
 
-// attempt says what a subscriber did with the event.
+// attempt is a subscriber's failed attempt within a timeline step.
 type attempt struct{ State, Name, Error, Text string }
 
-// neighbour is another event beside this one.
+// neighbour is an event that is related to the page's event, by aggregate or by causation.
 type neighbour struct {
 	ID         int64
 	Type, Href string
 	State      admin.State
 	At         template.HTML
-	Depth      int
+	Depth      int // the indentation in the causation chain
 }
 
-// eventID reads the parameter id.
-func eventID(text string) (int64, error) {
+// parseEventID parses an event id from a request parameter.
+func parseEventID(text string) (int64, error) {
 	id, err := strconv.ParseInt(text, 10, 64)
 	if err != nil {
-		return 0, &refusal{http.StatusBadRequest, "That is not the id of an event", "It is a whole number."}
+		return 0, &pageError{http.StatusBadRequest, "That is not the id of an event", "An event id is an integer."}
 	}
 	return id, nil
 }
 
 func (c *Console) showEvent(w http.ResponseWriter, r *http.Request) error {
-	id, err := eventID(r.URL.Query().Get("id"))
+	id, err := parseEventID(r.URL.Query().Get("id"))
 	if err != nil {
 		return err
 	}
@@ -84,179 +85,198 @@ func (c *Console) showEvent(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	if _, err := c.overview.get(r.Context(), c.cfg.DB, known); err != nil { // for the page's frame
+	// The layout takes the database name and the schema version from the cached overview.
+	if _, err := c.overview.get(r.Context(), c.cfg.DB, longMaxAge); err != nil {
 		return err
 	}
-	p := &eventPage{frame: frame{Title: fmt.Sprintf("%s %d", d.EventType, d.ID), At: "Events", Now: time.Now().UTC()}, Detail: d}
-	if d.State != admin.Published && d.State != admin.Dead || slices.ContainsFunc(d.LackedBy, func(l admin.Lack) bool { return l.State != admin.Dead }) {
-		p.Every = 5
+
+	p := &eventPage{
+		layout: layout{Title: fmt.Sprintf("%s %d", d.EventType, d.ID), Section: "Events", Now: time.Now().UTC()},
+		Detail: d,
+	}
+	isFinal := d.State == admin.Published || d.State == admin.Dead
+	hasOpenDelivery := slices.ContainsFunc(d.LackedBy, func(l admin.Lack) bool { return l.State != admin.Dead })
+	if !isFinal || hasOpenDelivery {
+		p.RefreshSeconds = 5
 	}
 	p.summarise()
 	p.listSubscribers()
 	p.offerForAll()
-	p.tell()
-	p.place(around)
+	p.buildTimeline()
+	p.listNeighbours(around)
 	p.showPayload(c, r)
 	return c.render(w, "event", http.StatusOK, p)
 }
 
-// summarise says in a sentence how the event stands.
+// summarise fills in the header's sentence about the event's state and the events that it blocks.
 func (p *eventPage) summarise() {
 	d := p.Detail
-	var worst, holding []string
-	for _, l := range d.LackedBy {
-		if l.LaterWaiting > 0 { // they wait for the same events
-			p.Waiting.N = max(p.Waiting.N, l.LaterWaiting)
-			holding = append(holding, l.Subscriber)
+	var inEventState, blockedSubscribers []string
+	for _, delivery := range d.LackedBy {
+		if delivery.LaterWaiting > 0 { // The subscribers' counts overlap, so they are not summed.
+			p.Waiting.N = max(p.Waiting.N, delivery.LaterWaiting)
+			blockedSubscribers = append(blockedSubscribers, delivery.Subscriber)
 		}
-		if l.Subscriber != "" && l.Standing() == d.State {
-			worst = append(worst, l.Subscriber)
+		if delivery.Subscriber != "" && delivery.Standing() == d.State {
+			inEventState = append(inEventState, delivery.Subscriber)
 		}
 	}
 	p.Waiting.AtLeast = d.LaterAtLeast
-	p.WaitingFor = strings.Join(holding, ", ")
+	p.WaitingFor = strings.Join(blockedSubscribers, ", ")
+
 	switch d.State {
 	case admin.Retrying:
 		if len(d.LackedBy) == 0 {
 			p.Waiting.N = d.LaterWaiting
 		}
-		p.Sum = "for " + words.Duration(p.Now.Sub(d.OccurredAt)) + "."
+		p.StateDetail = "for " + words.Duration(p.Now.Sub(d.OccurredAt)) + "."
 	case admin.Dead:
-		if len(worst) > 0 {
-			p.Sum = "for " + strings.Join(worst, ", ") + ". "
+		if len(inEventState) > 0 {
+			p.StateDetail = "for " + strings.Join(inEventState, ", ") + ". "
 		}
 		if p.Waiting.N == 0 {
-			p.Sum += "Nothing waits for it."
+			p.StateDetail += "Nothing waits for it."
 		}
 	case admin.Published:
 		if d.Delivered() != nil {
-			p.Sum = "after " + words.Duration(d.PublishedAt.Sub(d.OccurredAt)) + "."
+			p.StateDetail = "after " + words.Duration(d.PublishedAt.Sub(d.OccurredAt)) + "."
 		}
 	case admin.Held:
-		p.Sum = fmt.Sprintf("behind event %d, which fails.", d.BlockedBy)
+		p.StateDetail = fmt.Sprintf("behind event %d, which fails.", d.BlockedBy)
 	case admin.Pending:
-		p.Sum = "for " + words.Duration(p.Now.Sub(d.OccurredAt)) + "."
+		p.StateDetail = "for " + words.Duration(p.Now.Sub(d.OccurredAt)) + "."
 	case admin.Waiting:
-		p.Sum = "for " + strings.Join(worst, ", ") + "."
+		p.StateDetail = "for " + strings.Join(inEventState, ", ") + "."
 	}
 }
 
-// tell writes the event's life: what happened, and what comes.
-func (p *eventPage) tell() {
+// buildTimeline lists the event's history in order of time, followed by its upcoming steps.
+func (p *eventPage) buildTimeline() {
 	d := p.Detail
 	type moment struct {
 		at time.Time
-		step
+		timelineStep
 	}
-	moments := []moment{{d.OccurredAt, step{Kind: "past", Title: "Committed"}}}
-	tries := make(map[string]int)
-	last := make(map[string]string)
+	moments := []moment{{d.OccurredAt, timelineStep{Kind: "past", Title: "Committed"}}}
+	attempts := make(map[string]int)
+	lastError := make(map[string]string)
 	for _, f := range d.Failures {
 		title := "A call failed"
 		text := "after " + words.Duration(f.Took)
 		switch {
 		case f.Subscriber == "":
-			moments = append(moments, moment{f.At, step{Kind: "fail", Title: "No subscriber", Text: "for this type"}})
+			moments = append(moments, moment{f.At, timelineStep{Kind: "fail", Title: "No subscriber", Text: "for this type"}})
 			continue
 		case f.Free:
 			text += ", and used no attempt"
 		default:
-			tries[f.Subscriber]++
-			title = fmt.Sprintf("Attempt %d failed", tries[f.Subscriber])
+			attempts[f.Subscriber]++
+			title = fmt.Sprintf("Attempt %d failed", attempts[f.Subscriber])
 		}
 		a := attempt{State: "bad", Name: f.Subscriber, Error: f.Error}
-		if last[f.Subscriber] == f.Error {
+		if lastError[f.Subscriber] == f.Error {
 			a.Error = ""
 			a.Text = "same error"
 		}
-		last[f.Subscriber] = f.Error
-		s := step{Kind: "fail", Title: title, Text: text, Stack: f.Stack, Subscribers: []attempt{a}}
+		lastError[f.Subscriber] = f.Error
+		s := timelineStep{Kind: "fail", Title: title, Text: text, Stack: f.Stack, Subscribers: []attempt{a}}
 		moments = append(moments, moment{f.At, s})
 	}
-	for _, s := range unrecorded(d) {
+	for _, s := range unrecordedFailures(d) {
 		moments = append(moments, moment{d.OccurredAt.Add(time.Millisecond), s})
 	}
 	for _, a := range d.Actions {
-		moments = append(moments, moment{a.At, step{Kind: "past", Title: done[a.Verb], Text: d.Describe(a)}})
+		moments = append(moments, moment{a.At, timelineStep{Kind: "past", Title: actionTitles[a.Verb], Text: d.Describe(a)}})
 	}
 	if d.Delivered() != nil {
 		text := ""
 		if len(d.Failures) > 0 {
-			text = "with attempt " + fmt.Sprint(tries[d.Failures[0].Subscriber]+1)
+			text = "with attempt " + fmt.Sprint(attempts[d.Failures[0].Subscriber]+1)
 		}
-		moments = append(moments, moment{*d.PublishedAt, step{Kind: "past", Title: "Published", Text: text}})
+		moments = append(moments, moment{*d.PublishedAt, timelineStep{Kind: "past", Title: "Published", Text: text}})
 	}
+
 	slices.SortStableFunc(moments, func(a, b moment) int { return a.at.Compare(b.at) })
 	for i, m := range moments {
 		if i > 0 {
 			if gap := m.at.Sub(moments[i-1].at); gap >= 10*time.Second {
-				p.Timeline = append(p.Timeline, step{Kind: "wait", Text: words.Duration(gap)})
+				p.Timeline = append(p.Timeline, timelineStep{Kind: "wait", Text: words.Duration(gap)})
 			}
 		}
-		m.step.At = exact(m.at, p.Now)
-		p.Timeline = append(p.Timeline, m.step)
+		m.timelineStep.At = exactTime(m.at, p.Now)
+		p.Timeline = append(p.Timeline, m.timelineStep)
 	}
-	p.foresee()
+	p.addUpcomingSteps()
 }
 
-// unrecorded returns the failures that have an error and no attempt in the history.
-func unrecorded(d *admin.Detail) (steps []step) {
-	own := admin.Lack{Attempts: d.Attempts, LastError: d.LastError}
-	for i, l := range append([]admin.Lack{own}, d.LackedBy...) {
-		recorded := slices.ContainsFunc(d.Failures, func(f admin.Failure) bool { return i == 0 || f.Subscriber == l.Subscriber })
-		if recorded || l.LastError == "" || i > 0 && l.LastError == own.LastError {
+// unrecordedFailures returns steps for failures that are known only from a stored last error,
+// because the attempt history has no entry for them.
+func unrecordedFailures(d *admin.Detail) (steps []timelineStep) {
+	rowFailure := admin.Lack{Attempts: d.Attempts, LastError: d.LastError}
+	for i, l := range append([]admin.Lack{rowFailure}, d.LackedBy...) {
+		isEventRow := i == 0
+		recorded := slices.ContainsFunc(d.Failures, func(f admin.Failure) bool {
+			return isEventRow || f.Subscriber == l.Subscriber
+		})
+		isDuplicate := !isEventRow && l.LastError == rowFailure.LastError
+		if recorded || l.LastError == "" || isDuplicate {
 			continue
 		}
 		title := "Failed"
 		if l.Attempts > 0 {
 			title = words.Events(int64(l.Attempts), "attempt") + " failed"
 		}
-		steps = append(steps, step{Kind: "fail", Title: title, Subscribers: []attempt{{State: "bad", Name: l.Subscriber, Error: l.LastError}}})
+		steps = append(steps, timelineStep{Kind: "fail", Title: title, Subscribers: []attempt{{State: "bad", Name: l.Subscriber, Error: l.LastError}}})
 	}
 	return steps
 }
 
-// done says what an operator has done.
-var done = map[admin.Verb]string{
-	admin.VerbRetry: "Retried", admin.VerbResend: "Sent again", admin.VerbPass: "Made a dead letter", admin.VerbDiscard: "Discarded",
+// actionTitles holds the timeline title of each operator action.
+var actionTitles = map[admin.Verb]string{
+	admin.VerbRetry:   "Retried",
+	admin.VerbResend:  "Sent again",
+	admin.VerbPass:    "Made a dead letter",
+	admin.VerbDiscard: "Discarded",
 }
 
-// foresee adds what comes next: attempts in the order of their times, then what has no time.
-func (p *eventPage) foresee() {
+// addUpcomingSteps appends the outstanding deliveries to the timeline: first the next attempts in
+// order of time, then the waiting deliveries, then the dead letters.
+func (p *eventPage) addUpcomingSteps() {
 	var timed []admin.Lack
-	var waiting, ended []step
-	lacks := p.LackedBy
-	if len(lacks) == 0 && p.State != admin.Published && p.State != admin.Pending {
-		lacks = []admin.Lack{{State: p.State, NextRetryAt: p.NextRetryAt, Behind: p.BlockedBy}}
+	var waiting, dead []timelineStep
+	outstanding := p.LackedBy
+	if len(outstanding) == 0 && p.State != admin.Published && p.State != admin.Pending {
+		outstanding = []admin.Lack{{State: p.State, NextRetryAt: p.NextRetryAt, Behind: p.BlockedBy}}
 	}
-	for _, l := range lacks {
+	for _, l := range outstanding {
 		switch {
 		case l.State == admin.Dead && l.Subscriber != "":
-			ended = append(ended, step{Kind: "last", Text: "Given up for " + l.Subscriber})
+			dead = append(dead, timelineStep{Kind: "last", Text: "Given up for " + l.Subscriber})
 		case l.State == admin.Dead && p.Unclaimed():
-			ended = append(ended, step{Kind: "last", Text: "Nobody subscribes to this type. A worker that does gets the event when it starts"})
+			dead = append(dead, timelineStep{Kind: "last", Text: "Nobody subscribes to this type. A worker that subscribes to it receives the event when it starts"})
 		case l.State == admin.Dead:
-			ended = append(ended, step{Kind: "last", Text: "Given up. It is not tried again by itself"})
+			dead = append(dead, timelineStep{Kind: "last", Text: "Given up. It is not retried automatically"})
 		case l.Behind != 0 && l.Subscriber == "":
-			waiting = append(waiting, step{Kind: "next", Text: fmt.Sprintf("Goes out after event %d", l.Behind)})
+			waiting = append(waiting, timelineStep{Kind: "next", Text: fmt.Sprintf("Goes out after event %d", l.Behind)})
 		case l.Behind != 0:
-			waiting = append(waiting, step{Kind: "next", Text: fmt.Sprintf("%s gets it after event %d", l.Subscriber, l.Behind)})
+			waiting = append(waiting, timelineStep{Kind: "next", Text: fmt.Sprintf("%s gets it after event %d", l.Subscriber, l.Behind)})
 		case l.State == admin.Waiting:
-			waiting = append(waiting, step{Kind: "next", Text: l.Subscriber + " has yet to get it"})
+			waiting = append(waiting, timelineStep{Kind: "next", Text: l.Subscriber + " has not received it yet"})
 		default:
 			l.NextRetryAt = cmp.Or(l.NextRetryAt, &p.Now)
 			timed = append(timed, l)
 		}
 	}
+
 	slices.SortStableFunc(timed, func(a, b admin.Lack) int { return a.NextRetryAt.Compare(*b.NextRetryAt) })
 	for _, l := range timed {
 		p.Timeline = append(p.Timeline, p.nextAttempt(l.Subscriber, *l.NextRetryAt))
 	}
-	p.Timeline = slices.Concat(p.Timeline, waiting, ended)
+	p.Timeline = slices.Concat(p.Timeline, waiting, dead)
 }
 
-func (p *eventPage) nextAttempt(subscriber string, at time.Time) step {
-	s := step{Kind: "next", At: clock(at, p.Now), Title: "Next attempt", Text: "is due"}
+func (p *eventPage) nextAttempt(subscriber string, at time.Time) timelineStep {
+	s := timelineStep{Kind: "next", At: clockTime(at, p.Now), Title: "Next attempt", Text: "is due"}
 	if at.After(p.Now) {
 		s.Text = "in " + words.Duration(at.Sub(p.Now))
 	}
@@ -266,22 +286,23 @@ func (p *eventPage) nextAttempt(subscriber string, at time.Time) step {
 	return s
 }
 
-// place shows the event among others.
-func (p *eventPage) place(a admin.Around) {
+// listNeighbours fills in the other events of the aggregate, and the causation chain.
+func (p *eventPage) listNeighbours(a admin.Around) {
 	view := func(e admin.Event, depth int) neighbour {
-		n := neighbour{ID: e.ID, Type: e.EventType, State: e.State, At: clock(e.OccurredAt, p.Now), Depth: depth}
+		n := neighbour{ID: e.ID, Type: e.EventType, State: e.State, At: clockTime(e.OccurredAt, p.Now), Depth: depth}
 		if e.ID != p.ID {
 			n.Href = eventLink(e.ID)
 		}
 		return n
 	}
 	for _, e := range a.Order {
-		p.Order = append(p.Order, view(e, 0))
+		p.AggregateEvents = append(p.AggregateEvents, view(e, 0))
 	}
-	if shown := int64(len(a.Order)); shown > 0 {
+	if len(a.Order) > 0 {
 		p.MoreHref = aggregateLink(p.AggregateType + "/" + p.AggregateID.String())
 		p.More = "All events of this " + p.AggregateType
 	}
+
 	if a.Cause == nil && len(a.Effects) == 0 {
 		return
 	}
@@ -296,7 +317,7 @@ func (p *eventPage) place(a admin.Around) {
 	}
 }
 
-// showPayload adds what is inside, unless it is hidden.
+// showPayload fills in the event's identifiers and, if [Config.Payloads] allows it, its payload.
 func (p *eventPage) showPayload(c *Console, r *http.Request) {
 	envelope, err := event.ParseEnvelope(p.Payload)
 	data := envelope.Data
@@ -304,16 +325,17 @@ func (p *eventPage) showPayload(c *Console, r *http.Request) {
 		data = p.Payload
 	}
 	p.EnvelopeVersion = envelope.Version
-	p.Size = size(len(data))
+	p.Size = formatSize(len(data))
 	asked := r.URL.Query().Get("payload") == "show"
-	p.MayAsk = c.cfg.Payloads == PayloadsAsked
-	if c.cfg.Payloads == PayloadsShown || p.MayAsk && asked {
-		p.Content = pretty(data)
+	p.CanRequestPayload = c.cfg.Payloads == PayloadsAsked
+	if c.cfg.Payloads == PayloadsShown || p.CanRequestPayload && asked {
+		p.Content = formatJSON(data)
 	}
-	if p.MayAsk && asked {
-		p.Every = 0
+	if p.CanRequestPayload && asked {
+		p.RefreshSeconds = 0 // Each refresh would log another access.
 		c.cfg.Log.Info().Str("by", c.cfg.User(r)).Int64("event_id", p.ID).Msg("payload_shown")
 	}
+
 	add := func(name, value string) {
 		if value != "" {
 			p.IDs = append(p.IDs, identifier{Name: name, Value: value})
@@ -333,7 +355,7 @@ func (p *eventPage) showPayload(c *Console, r *http.Request) {
 	}
 }
 
-func size(bytes int) string {
+func formatSize(bytes int) string {
 	switch {
 	case bytes < 10_000:
 		return words.Events(int64(bytes), "byte")

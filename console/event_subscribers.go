@@ -12,7 +12,7 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
-// deliveryRow says on an event's page what became of the event for one subscriber.
+// deliveryRow shows, on an event's page, the outcome of the event for one subscriber.
 type deliveryRow struct {
 	Name, Icon, Answer, Note, Error string
 	Actions                         eventActions
@@ -21,9 +21,9 @@ type deliveryRow struct {
 // eventActions are the buttons for one subscriber's delivery, or for the whole event.
 type eventActions struct {
 	ID         int64
-	Subscriber string   // empty: all
-	Confirmed  []button // each leads to a confirmation
-	Retry      string   // the text of the button that retries at once; empty: none
+	Subscriber string   // empty for all subscribers
+	Confirmed  []button // the buttons that lead to a confirmation page
+	Retry      string   // the label of the button that retries immediately; empty for no button
 }
 
 // Any reports whether there is a button.
@@ -37,8 +37,8 @@ func (a *eventActions) offer(text string, verb admin.Verb) {
 	a.Confirmed = append(a.Confirmed, button{Text: text, Href: "confirm?" + query.Encode()})
 }
 
-// offerCures adds the buttons for a failed delivery. waiting counts the events that it blocks.
-func (a *eventActions) offerCures(state admin.State, waiting admin.Number) {
+// offerRemedies adds the buttons for a failed delivery. waiting counts the events that it blocks.
+func (a *eventActions) offerRemedies(state admin.State, waiting admin.Number) {
 	a.Retry = "Retry now"
 	switch {
 	case state == admin.Dead:
@@ -50,12 +50,12 @@ func (a *eventActions) offerCures(state admin.State, waiting admin.Number) {
 	}
 }
 
-// answerStyles has the icon and the word of each answer, and its place in the list.
+// answerStyles holds the icon, label and sort rank for each answer to "was it delivered?".
 var answerStyles = map[admin.Answer]struct {
 	icon, word string
 	rank       int
 }{
-	admin.AnswerOutstanding:   {rank: 0}, // shown by its state
+	admin.AnswerOutstanding:   {rank: 0}, // The icon and label come from the delivery's state.
 	admin.AnswerDiscarded:     {"dead", "Discarded", 1},
 	admin.AnswerDelivered:     {"well", "Delivered", 2},
 	admin.AnswerUnknown:       {"warn", "Unknown", 3},
@@ -73,13 +73,13 @@ func (p *eventPage) listSubscribers() {
 		row.Actions = eventActions{ID: p.ID, Subscriber: o.Subscriber}
 		if l := o.Outstanding; l != nil {
 			row.Icon = string(l.Standing())
-			row.Answer = word(l.Standing())
+			row.Answer = stateLabel(l.Standing())
 			row.Note = p.progressOf(o)
 		}
 		switch {
 		case o.Failed():
 			row.Error = o.Outstanding.LastError
-			row.Actions.offerCures(o.Outstanding.State, admin.Number{N: o.Outstanding.LaterWaiting, AtLeast: p.LaterAtLeast})
+			row.Actions.offerRemedies(o.Outstanding.State, admin.Number{N: o.Outstanding.LaterWaiting, AtLeast: p.LaterAtLeast})
 		case o.CanResend && o.Answer == admin.AnswerNotSubscribed:
 			row.Actions.offer("Send…", admin.VerbResend)
 		case o.CanResend:
@@ -123,10 +123,11 @@ func (p *eventPage) offerForAll() {
 	case failures > 1:
 		p.ForAll.Retry = "Retry for all that failed"
 	case failures == 1:
+	// That subscriber's row already has the buttons.
 	case p.Unclaimed():
 		p.ForAll.offer("Discard…", admin.VerbDiscard)
 	case p.State == admin.Retrying || p.State == admin.Dead:
-		p.ForAll.offerCures(p.State, p.Waiting)
+		p.ForAll.offerRemedies(p.State, p.Waiting)
 	case resendable > 1:
 		p.ForAll.offer("Send again to all…", admin.VerbResend)
 	}

@@ -18,70 +18,83 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
-// eventsPage answers: which events?
+// eventsPage lists the events that match a filter or a search.
 type eventsPage struct {
-	frame
-	Notice string
-	Tabs   []tab
-	Filter admin.Filter
-	Types  []string
-	Agg    string
-	Age    string
-	Ages   []choice
-	Wrong  string // with the filter
+	layout
+	Notice      string
+	Tabs        []tab
+	Filter      admin.Filter
+	Types       []string // the options of the type menu
+	Aggregate   string
+	Age         string       // the selected value of the "Committed" menu
+	Ages        []menuOption // the options of that menu
+	FilterError string
 
-	Subscribers []string // to filter by
-	// Undelivered says that the filter by subscriber leaves out delivered events, although the tab
-	// is that of all states.
-	Undelivered bool
+	Subscribers []string // the options of the subscriber menu
+	// OnlyUndelivered is true if the subscriber filter hides delivered events, although the "All"
+	// tab is selected.
+	OnlyUndelivered bool
 
-	Query admin.Query
-	Steps []button // to other steps of a search
-	Hints bool     // explain the search box
+	Query     admin.Query
+	Steps     []button // the links that continue or restart a search
+	ShowHints bool     // whether to explain the syntax of the search box
 
-	Rows         []row
-	Mixed        bool // events in different states
-	Count, Match string
-	Bulk, Picked []button
-	Newer, Older string
-	OldestFirst  bool
-	Turn         string // the link that turns the order around
-	Shown        string
-	Filtered     bool
+	Rows             []eventRow
+	MixedStates      bool     // whether the list can contain events in different states
+	Count, Match     string   // the list's heading, such as "3" and "events match"
+	BulkActions      []button // the actions on all matching events
+	SelectionActions []button // the actions on the selected rows; Href holds the verb
+	PrevHref         string
+	NextHref         string
+	OldestFirst      bool
+	ReverseHref      string // the link that reverses the sort order
+	Shown            string // the pager's text, such as "25 of 80, newest first"
+	Filtered         bool   // whether anything besides the state restricts the list
 
+	// These fields replace the table if there are no rows.
 	EmptyTitle, EmptyText string
-	EmptyDo               []button
-	Terminal              string
+	EmptyButtons          []button
+
+	CLICommand string // the equivalent CLI command
 }
 
+// tab selects the events in one state.
 type tab struct {
 	Name, Count, Href string
-	On                bool
+	Selected          bool
 	state             admin.State
 }
 
-type choice struct{ Value, Name string }
+// menuOption is an option of a select element.
+type menuOption struct{ Value, Name string }
 
-// row is an event in a list.
-type row struct {
+// eventRow is one event in the list.
+type eventRow struct {
 	ID            int64
 	Type, Href    string
 	AggregateType string
 	AggregateID   uuid.UUID
 	AggregateKey  string
 	State         admin.State
-	Tries, Of     int
-	Next          template.HTML
+	Attempts      int
+	MaxAttempts   int
+	Next          template.HTML // the time of the next retry
 	Committed     template.HTML
 	Error         string
-	Waits         string
-	WaitsFor      int64
+	BlockedText   string // the text before the link to BlockedBy
+	BlockedBy     int64  // the id of the event that blocks this one, or 0
 }
 
-// pageSize is how many events a page has.
+// pageSize is the number of events on one page.
 const pageSize = 25
 
-var periods = []choice{{"", "At any time"}, {"15m", "In the last 15 min"}, {"1h", "In the last hour"}, {"24h", "In the last day"}, {"168h", "In the last week"}}
+var ageOptions = []menuOption{
+	{"", "At any time"},
+	{"15m", "In the last 15 min"},
+	{"1h", "In the last hour"},
+	{"24h", "In the last day"},
+	{"168h", "In the last week"},
+}
 
 func (c *Console) showEvents(w http.ResponseWriter, r *http.Request) error {
 	v := r.URL.Query()
@@ -92,10 +105,10 @@ func (c *Console) showEvents(w http.ResponseWriter, r *http.Request) error {
 	return c.showList(w, r, v)
 }
 
-// showList shows the list or the search that some parameters describe.
+// showList renders the list or the search that the query parameters v describe.
 func (c *Console) showList(w http.ResponseWriter, r *http.Request, v url.Values) error {
 	search := parseSearch(v)
-	maxAge := known
+	maxAge := longMaxAge
 	if !search.IsZero() {
 		maxAge = menusMaxAge
 	}
@@ -103,31 +116,33 @@ func (c *Console) showList(w http.ResponseWriter, r *http.Request, v url.Values)
 	if err != nil {
 		return err
 	}
+
 	f, filterErr := parseListFilter(v)
 	p := &eventsPage{
-		frame:       frame{Title: "Events", At: "Events", Now: time.Now().UTC()},
+		layout:      layout{Title: "Events", Section: "Events", Now: time.Now().UTC()},
 		Tabs:        tabsOf(o, f.State),
 		Filter:      f,
-		Agg:         f.Aggregate(),
+		Aggregate:   f.Aggregate(),
 		Age:         v.Get("newer-than"),
 		Query:       search,
-		Mixed:       f.State == admin.All || f.State == admin.Unpublished,
+		MixedStates: f.State == admin.All || f.State == admin.Unpublished,
 		Filtered:    f != admin.Filter{State: f.State} || !search.IsZero(),
 		OldestFirst: v.Get("order") == "oldest",
-		Terminal:    searchCommand(f, search),
+		CLICommand:  searchCommand(f, search),
 	}
-	p.fillChoices(o)
+	p.fillMenus(o)
 	if n, err := strconv.ParseInt(v.Get("discarded"), 10, 64); err == nil {
 		p.Notice = words.Events(n, "dead letter") + " discarded. The copies are in the table events.outbox_discarded."
 	}
 	if err := cmp.Or(filterErr, search.Validate()); err != nil {
-		p.Wrong = err.Error()
+		p.FilterError = err.Error()
 		if v.Has("find") {
-			p.Hints = true
+			p.ShowHints = true
 			return c.render(w, "events", http.StatusNotFound, p)
 		}
 		return c.render(w, "events", http.StatusBadRequest, p)
 	}
+
 	status := http.StatusOK
 	if search.IsZero() {
 		err = p.list(r, c, o, v)
@@ -135,29 +150,31 @@ func (c *Console) showList(w http.ResponseWriter, r *http.Request, v url.Values)
 		status, err = p.search(r, c, o, v)
 	}
 	if _, unknown := errors.AsType[*admin.UnknownSubscriberError](err); unknown {
-		p.Wrong = err.Error()
+		p.FilterError = err.Error()
 		return c.render(w, "events", http.StatusOK, p)
 	}
 	if err != nil {
 		return err
 	}
-	// The only subscriber of an outbox has all events in its list.
-	delivered := slices.ContainsFunc(p.Rows, func(e row) bool { return e.State == admin.Published })
-	p.Undelivered = f.Subscriber != "" && f.State == admin.All && !delivered
+
+	// If the outbox has a single subscriber, filtering by it also lists delivered events.
+	delivered := slices.ContainsFunc(p.Rows, func(e eventRow) bool { return e.State == admin.Published })
+	p.OnlyUndelivered = f.Subscriber != "" && f.State == admin.All && !delivered
 	return c.render(w, "events", status, p)
 }
 
-// fillChoices fills the menus of the form. Each has the chosen value, even an unknown one.
-func (p *eventsPage) fillChoices(o *admin.Overview) {
-	p.Ages = periods
-	if !slices.ContainsFunc(periods, func(a choice) bool { return a.Value == p.Age }) {
-		p.Ages = append(slices.Clone(periods), choice{p.Age, "In the last " + p.Age})
+// fillMenus fills in the menus of the filter form. Each menu includes the selected value, even if
+// that is not a known option.
+func (p *eventsPage) fillMenus(o *admin.Overview) {
+	p.Ages = ageOptions
+	if !slices.ContainsFunc(ageOptions, func(a menuOption) bool { return a.Value == p.Age }) {
+		p.Ages = append(slices.Clone(ageOptions), menuOption{p.Age, "In the last " + p.Age})
 	}
 	types := []string{p.Filter.EventType}
 	subscribers := []string{p.Filter.Subscriber}
 	for _, s := range o.Subscribers {
 		types = append(types, s.Types...)
-		if p.Filter.State != admin.Published { // which has no filter by subscriber
+		if p.Filter.State != admin.Published { // Published events cannot be filtered by subscriber.
 			subscribers = append(subscribers, s.Name)
 		}
 	}
@@ -171,31 +188,32 @@ func menuOf(names []string) []string {
 	return slices.DeleteFunc(slices.Compact(names), func(name string) bool { return name == "" })
 }
 
-// list fills in a page of events. The parameter after is the last id of the page before, and before
-// the first id of the page after it.
+// list fills in one page of events, using keyset pagination. The query parameter "after" is the
+// last id of the previous page, and "before" is the first id of the next page.
 func (p *eventsPage) list(r *http.Request, c *Console, o *admin.Overview, v url.Values) error {
 	newest := !p.OldestFirst
 	page := admin.Page{Limit: pageSize, Newest: newest}
-	back := false
+	backwards := false
 	if id, err := strconv.ParseInt(v.Get("after"), 10, 64); err == nil {
 		page.After = &id
 	} else if id, err := strconv.ParseInt(v.Get("before"), 10, 64); err == nil {
 		page.After = &id
 		page.Newest = !newest
-		back = true
+		backwards = true
 	}
 	list, err := admin.List(r.Context(), c.cfg.DB, p.Filter, page)
 	if err != nil {
 		return err
 	}
-	if back {
+	if backwards {
 		slices.Reverse(list.Events)
 	}
 	for _, e := range list.Events {
 		p.Rows = append(p.Rows, viewRow(e, o, p.Now))
 	}
-	at := func(name string, id int64) string {
-		q := query(p.Filter)
+
+	pageLink := func(name string, id int64) string {
+		q := filterParams(p.Filter)
 		if p.OldestFirst {
 			q.Set("order", "oldest")
 		}
@@ -203,34 +221,36 @@ func (p *eventsPage) list(r *http.Request, c *Console, o *admin.Overview, v url.
 		return "events?" + q.Encode()
 	}
 	if n := len(p.Rows); n > 0 {
-		if page.After != nil && (!back || list.Next != nil) {
-			p.Newer = at("before", p.Rows[0].ID)
+		if page.After != nil && (!backwards || list.Next != nil) {
+			p.PrevHref = pageLink("before", p.Rows[0].ID)
 		}
-		if back {
-			p.Older = at("after", p.Rows[n-1].ID)
+		if backwards {
+			p.NextHref = pageLink("after", p.Rows[n-1].ID)
 		}
 	}
-	if !back && list.Next != nil {
-		p.Older = at("after", *list.Next)
+	if !backwards && list.Next != nil {
+		p.NextHref = pageLink("after", *list.Next)
 	}
-	q := query(p.Filter)
+	q := filterParams(p.Filter)
 	if !p.OldestFirst {
 		q.Set("order", "oldest")
 	}
-	p.Turn = "events?" + q.Encode()
+	p.ReverseHref = "events?" + q.Encode()
+
 	if err := p.count(r, c, page.After == nil && list.Next == nil); err != nil {
 		return err
 	}
 	p.offerBulk()
-	p.offerPicked()
+	p.offerForSelection()
 	if len(p.Rows) == 0 {
 		p.explainEmpty(list.Next != nil)
 	}
 	return nil
 }
 
-// count says how many events match, unless that takes long. whole says that this page has all.
-func (p *eventsPage) count(r *http.Request, c *Console, whole bool) error {
+// count fills in the number of matching events. It skips the "All" and "Published" tabs, where
+// counting would be slow. complete is true if this page already holds all matches.
+func (p *eventsPage) count(r *http.Request, c *Console, complete bool) error {
 	order := "newest first"
 	if p.OldestFirst {
 		order = "oldest first"
@@ -241,20 +261,20 @@ func (p *eventsPage) count(r *http.Request, c *Console, whole bool) error {
 		return nil
 	}
 	n := len(p.Rows)
-	if !whole {
+	if !complete {
 		var err error
-		n, whole, err = admin.Count(r.Context(), c.cfg.DB, p.Filter, admin.ProblemsAtMost)
+		n, complete, err = admin.Count(r.Context(), c.cfg.DB, p.Filter, admin.ProblemsAtMost)
 		if err != nil {
 			return err
 		}
 	}
 	p.Count = words.Count(int64(n))
-	if !whole {
+	if !complete {
 		p.Count += "+"
 	}
 	p.Match = matchWords(n)
 	p.Shown = fmt.Sprintf("%d of %s, %s", len(p.Rows), p.Count, order)
-	return p.countTab(r, c, n, whole)
+	return p.countTab(r, c, n, complete)
 }
 
 // matchWords returns the words that follow the number of matches.
@@ -265,24 +285,25 @@ func matchWords(n int) string {
 	return "events match"
 }
 
-// countTab makes the open tab agree with a list of n events: the overview can be some seconds old.
-// The tabs of failures count an event for each subscriber, as `outbox status` does.
-func (p *eventsPage) countTab(r *http.Request, c *Console, n int, whole bool) error {
-	open := slices.IndexFunc(p.Tabs, func(t tab) bool { return t.On })
-	if p.Filtered || open < 0 {
+// countTab updates the selected tab's count to agree with a list of n events, because the cached
+// overview can be a few seconds old. The "Retrying" and "Dead" tabs count an event once for each
+// subscriber, as `outbox status` does.
+func (p *eventsPage) countTab(r *http.Request, c *Console, n int, complete bool) error {
+	selected := slices.IndexFunc(p.Tabs, func(t tab) bool { return t.Selected })
+	if p.Filtered || selected < 0 {
 		return nil
 	}
-	p.Tabs[open].Count = p.Count
-	if n == 0 && whole {
-		p.Tabs[open].Count = ""
+	p.Tabs[selected].Count = p.Count
+	if n == 0 && complete {
+		p.Tabs[selected].Count = ""
 	}
 	noun := map[admin.State]string{admin.Retrying: "retry", admin.Dead: "dead letter"}[p.Filter.State]
-	if noun == "" || !whole {
+	if noun == "" || !complete {
 		return nil
 	}
 	parts, err := admin.FindOldest(r.Context(), c.cfg.DB, p.Filter, n)
 	if len(parts) > n {
-		p.Tabs[open].Count = words.Count(int64(len(parts)))
+		p.Tabs[selected].Count = words.Count(int64(len(parts)))
 		p.Match += ", with " + words.Events(int64(len(parts)), noun) + " among the subscribers"
 	}
 	return err
@@ -290,52 +311,57 @@ func (p *eventsPage) countTab(r *http.Request, c *Console, n int, whole bool) er
 
 // offerBulk adds the actions on all events that match.
 func (p *eventsPage) offerBulk() {
-	which := " all " + p.Count + " events…"
+	suffix := " all " + p.Count + " events…"
 	if p.Count == "1" {
-		which = " this event…"
+		suffix = " this event…"
 	}
-	all := func(text, do string) button {
-		q := query(p.Filter)
-		q.Set("do", do)
-		return button{Text: text + which, Href: "confirm?" + q.Encode(), Writes: true}
+	bulkButton := func(text, verb string) button {
+		q := filterParams(p.Filter)
+		q.Set("do", verb)
+		return button{Text: text + suffix, Href: "confirm?" + q.Encode(), Writes: true}
 	}
 	switch p.Filter.State {
 	case admin.Retrying:
-		p.Bulk = []button{all("Retry", "retry")}
+		p.BulkActions = []button{bulkButton("Retry", "retry")}
 	case admin.Dead:
-		p.Bulk = []button{all("Discard", "discard"), all("Retry", "retry")}
+		p.BulkActions = []button{bulkButton("Discard", "discard"), bulkButton("Retry", "retry")}
 	}
 }
 
-// offerPicked adds the actions on the events that the visitor selects.
-func (p *eventsPage) offerPicked() {
+// offerForSelection adds the actions on the rows that the user selects.
+func (p *eventsPage) offerForSelection() {
 	switch p.Filter.State {
 	case admin.Retrying:
-		p.Picked = []button{{Text: "Retry…", Href: "retry"}}
+		p.SelectionActions = []button{{Text: "Retry…", Href: "retry"}}
 	case admin.Dead:
-		p.Picked = []button{{Text: "Discard…", Href: "discard"}, {Text: "Retry…", Href: "retry"}}
+		p.SelectionActions = []button{{Text: "Discard…", Href: "discard"}, {Text: "Retry…", Href: "retry"}}
 	case admin.Published:
-		p.Picked = []button{{Text: "Send again…", Href: "resend"}}
+		p.SelectionActions = []button{{Text: "Send again…", Href: "resend"}}
 	}
 }
 
+// explainEmpty fills in the message for a list without rows. more is true if the scan stopped at
+// its limit, so that further events may match.
 func (p *eventsPage) explainEmpty(more bool) {
-	everywhere := query(p.Filter)
+	everywhere := filterParams(p.Filter)
 	everywhere.Set("state", string(admin.All))
 	switch {
 	case more:
 		p.EmptyTitle = "Nothing found so far"
 		p.EmptyText = "Searched " + words.Count(admin.LookAtMost) + " events."
-		p.EmptyDo = []button{{Text: "Search further back", Href: p.Older}}
+		p.EmptyButtons = []button{{Text: "Search further back", Href: p.NextHref}}
 	case p.Filtered:
 		p.EmptyTitle = "Nothing matches"
 		p.EmptyText = "There are no " + p.Filter.String() + "."
 		if p.Filter.State != admin.All {
-			p.EmptyDo = []button{{Text: "Search in all states", Href: "events?" + everywhere.Encode()}}
+			p.EmptyButtons = []button{{Text: "Search in all states", Href: "events?" + everywhere.Encode()}}
 		}
 	default:
 		p.EmptyTitle = map[admin.State]string{
-			admin.Pending: "No event is pending", admin.Held: "No event is held up", admin.Retrying: "No event is in retry", admin.Dead: "There are no dead letters",
+			admin.Pending:  "No event is pending",
+			admin.Held:     "No event is held up",
+			admin.Retrying: "No event is in retry",
+			admin.Dead:     "There are no dead letters",
 		}[p.Filter.State]
 		p.EmptyTitle = cmp.Or(p.EmptyTitle, "There are no events")
 		p.EmptyText = "That is good news."
@@ -345,24 +371,38 @@ func (p *eventsPage) explainEmpty(more bool) {
 	}
 }
 
-func viewRow(e admin.Event, o *admin.Overview, now time.Time) row {
-	v := row{
-		ID: e.ID, Type: e.EventType, Href: eventLink(e.ID), AggregateType: e.AggregateType, AggregateID: e.AggregateID, AggregateKey: e.AggregateKey, State: e.State,
-		Tries: e.Attempts, Committed: clock(e.OccurredAt, now), Error: e.LastError, WaitsFor: e.BlockedBy, Of: o.Rates.MaxAttempts(), Waits: "waits for",
+// viewRow condenses the deliveries of e into one row. It shows the highest attempt count, the first
+// error and the earliest retry.
+func viewRow(e admin.Event, o *admin.Overview, now time.Time) eventRow {
+	v := eventRow{
+		ID:            e.ID,
+		Type:          e.EventType,
+		Href:          eventLink(e.ID),
+		AggregateType: e.AggregateType,
+		AggregateID:   e.AggregateID,
+		AggregateKey:  e.AggregateKey,
+		State:         e.State,
+		Attempts:      e.Attempts,
+		Committed:     clockTime(e.OccurredAt, now),
+		Error:         e.LastError,
+		BlockedBy:     e.BlockedBy,
+		MaxAttempts:   o.Rates.MaxAttempts(),
+		BlockedText:   "waits for",
 	}
 	if e.State == admin.Published {
 		v.Error = ""
 	}
+
 	next := e.NextRetryAt
 	var undelivered, alsoFailed []string
-	for _, l := range e.LackedBy { // the failures are those of its subscribers
-		if l.Behind != 0 && (v.WaitsFor == 0 || v.WaitsFor == l.Behind) {
-			v.WaitsFor = l.Behind
-			v.Waits = l.Subscriber + " waits for"
+	for _, l := range e.LackedBy { // one entry for each subscriber that has not received the event
+		if l.Behind != 0 && (v.BlockedBy == 0 || v.BlockedBy == l.Behind) {
+			v.BlockedBy = l.Behind
+			v.BlockedText = l.Subscriber + " waits for"
 		}
-		if l.Attempts > 0 && l.Attempts >= v.Tries {
-			v.Tries = l.Attempts
-			v.Of = o.Rates.MaxAttemptsOf(l.Subscriber)
+		if l.Attempts > 0 && l.Attempts >= v.Attempts {
+			v.Attempts = l.Attempts
+			v.MaxAttempts = o.Rates.MaxAttemptsOf(l.Subscriber)
 		}
 		undelivered = append(undelivered, l.Subscriber)
 		if l.LastError != "" && v.Error != "" && l.LastError != e.LastError && l.Subscriber != "" {
@@ -378,35 +418,43 @@ func viewRow(e admin.Event, o *admin.Overview, now time.Time) row {
 			next = l.NextRetryAt
 		}
 	}
+
 	if len(alsoFailed) > 0 {
 		v.Error += "; also failed for " + strings.Join(alsoFailed, ", ")
 	}
-	if e.State == admin.Waiting && v.WaitsFor == 0 {
-		v.Error = "not yet at " + strings.Join(undelivered, ", ")
+	if e.State == admin.Waiting && v.BlockedBy == 0 {
+		v.Error = "not yet delivered to " + strings.Join(undelivered, ", ")
 	}
 	if e.State == admin.Retrying {
-		v.Next = soon(next, now)
+		v.Next = timeUntil(next, now)
 	}
 	if e.State != admin.Held && e.State != admin.Waiting {
-		v.WaitsFor = 0
+		v.BlockedBy = 0
 	}
 	return v
 }
 
-func tabsOf(o *admin.Overview, on admin.State) []tab {
+func tabsOf(o *admin.Overview, selected admin.State) []tab {
 	tabs := []tab{{Name: "All", Href: "events", state: admin.All}}
 	for _, t := range backlogOf(o) {
 		count := t.Count
 		if t.None {
 			count = ""
 		}
-		tabs = append(tabs, tab{t.Name, count, t.Href, string(on) == t.State, admin.State(t.State)})
+		tabs = append(tabs, tab{
+			Name:     t.Name,
+			Count:    count,
+			Href:     t.Href,
+			Selected: string(selected) == t.State,
+			state:    admin.State(t.State),
+		})
 	}
-	tabs[0].On = on == admin.All
-	return append(tabs, tab{Name: "Published", Href: "events?state=published", On: on == admin.Published, state: admin.Published})
+	tabs[0].Selected = selected == admin.All
+	return append(tabs, tab{Name: "Published", Href: "events?state=published", Selected: selected == admin.Published, state: admin.Published})
 }
 
-// redirect leads to another page. Its address is relative, as all of them are.
+// redirect responds with 303 See Other. Unlike http.Redirect it keeps the URL relative, so that the
+// console works under any prefix.
 func redirect(w http.ResponseWriter, to string) error {
 	w.Header().Set("Location", to)
 	w.WriteHeader(http.StatusSeeOther)

@@ -13,18 +13,19 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
-// refusal is an error of the visitor's, or one that says what to do.
-type refusal struct {
+// pageError is an error that is shown to the user as a page, with an HTTP status, a title and
+// advice.
+type pageError struct {
 	status      int
 	title, text string
 }
 
-func (e *refusal) Error() string { return e.title + ": " + e.text }
+func (e *pageError) Error() string { return e.title + ": " + e.text }
 
-// fail shows what went wrong.
-func (c *Console) fail(w http.ResponseWriter, r *http.Request, err error) {
+// showError renders err as an error page.
+func (c *Console) showError(w http.ResponseWriter, r *http.Request, err error) {
 	cause := context.Cause(r.Context())
-	if cause != nil && cause != r.Context().Err() { // watchDatabase has ended the page.
+	if cause != nil && cause != r.Context().Err() { // watchDatabase has cancelled the request.
 		err = cause
 	}
 	lock, locked := admin.ProblemOf(err)
@@ -32,29 +33,36 @@ func (c *Console) fail(w http.ResponseWriter, r *http.Request, err error) {
 		c.showLock(w, r, lock)
 		return
 	}
-	refused, ok := errors.AsType[*refusal](err)
+
+	pageErr, ok := errors.AsType[*pageError](err)
 	switch {
 	case errors.Is(cause, context.Canceled):
-		return // nobody is there to read it
-	case ok:
+		return // The client has disconnected.
+	case ok: // The error is ready to be shown.
 	case errors.Is(err, admin.ErrNotFound):
-		refused = &refusal{http.StatusNotFound, "There is no such event", "It may have been archived or discarded."}
+		pageErr = &pageError{
+			status: http.StatusNotFound,
+			title:  "There is no such event",
+			text:   "It may have been archived or discarded.",
+		}
 	case errors.Is(err, admin.ErrNoAction):
-		refused = &refusal{http.StatusNotFound, "There is no such action", ""}
+		pageErr = &pageError{http.StatusNotFound, "There is no such action", ""}
 	default:
-		refused = c.explainFailure(r, err)
+		pageErr = c.explainFailure(r, err)
 	}
-	p := &messagePage{frame: frame{Title: refused.title}, Text: refused.text}
-	p.Root = strings.Repeat("../", strings.Count(strings.TrimPrefix(r.URL.EscapedPath(), "/"), "/"))
-	if refused.status == http.StatusServiceUnavailable && r.Method == http.MethodGet {
-		p.Every = 5 // until the database is back
+
+	p := &messagePage{layout: layout{Title: pageErr.title}, Text: pageErr.text}
+	depth := strings.Count(strings.TrimPrefix(r.URL.EscapedPath(), "/"), "/")
+	p.Root = strings.Repeat("../", depth)
+	if pageErr.status == http.StatusServiceUnavailable && r.Method == http.MethodGet {
+		p.RefreshSeconds = 5 // Keep refreshing until the database is back.
 	}
-	_ = c.render(w, "message", refused.status, p)
+	_ = c.render(w, "message", pageErr.status, p)
 }
 
-// explainFailure logs a failure of the database, and says whether a full pool or a connection
-// limit has caused it.
-func (c *Console) explainFailure(r *http.Request, err error) *refusal {
+// explainFailure logs a database error and converts it to a [pageError]. The title names the cause
+// if it is a known one, such as a full pool or a connection limit.
+func (c *Console) explainFailure(r *http.Request, err error) *pageError {
 	title := "The database does not answer as it should"
 	switch errtext.SQLState(err) {
 	case errtext.TooManyConnections:
@@ -69,7 +77,7 @@ func (c *Console) explainFailure(r *http.Request, err error) *refusal {
 		title = "Another session holds a lock"
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
-		// The request's own deadline has passed. CheckPool limits its time by itself.
+		// The request's deadline has passed, so detach from it. CheckPool has its own timeout.
 		if full := pgsession.CheckPool(context.WithoutCancel(r.Context()), c.cfg.DB); full != nil {
 			err = full
 		}
@@ -78,11 +86,11 @@ func (c *Console) explainFailure(r *http.Request, err error) *refusal {
 		title = "The connection pool is full"
 	}
 	c.cfg.Log.Warn().Err(err).Str("page", r.URL.Path).Msg("console_failed")
-	return &refusal{http.StatusServiceUnavailable, title, errtext.Line(err)}
+	return &pageError{http.StatusServiceUnavailable, title, errtext.Line(err)}
 }
 
-// messagePage says one thing.
+// messagePage shows a title and one paragraph of text.
 type messagePage struct {
-	frame
+	layout
 	Text string
 }

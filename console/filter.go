@@ -15,10 +15,9 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
-// The parameters of a list are named like the flags of `outbox events list`.
-
-// query returns the parameters of a filter.
-func query(f admin.Filter) url.Values {
+// filterParams encodes f as query parameters, which are named after the flags of `outbox events
+// list`.
+func filterParams(f admin.Filter) url.Values {
 	v := url.Values{}
 	set := func(name, value string) {
 		if value != "" {
@@ -38,26 +37,32 @@ func query(f admin.Filter) url.Values {
 	return v
 }
 
-// aggregateLink leads to all events of an aggregate, such as order/17.
+// aggregateLink returns the URL that lists all events of an aggregate, such as order/17.
 func aggregateLink(name string) string {
 	return "events?" + url.Values{"state": {string(admin.All)}, "aggregate": {name}}.Encode()
 }
 
-// noLimit matches a duration of zero, which a filter takes and a flag does not.
+// noLimit matches an empty or zero duration. A filter accepts that as "no limit", while the parser
+// of CLI flags rejects it.
 var noLimit = regexp.MustCompile(`^(0[0.]*[a-zµ]*)*$`)
 
-// parseFilter reads the filter of an action. It refuses a search: without the search, the filter
-// would choose more events than the list has shown.
-func parseFilter(v url.Values) (admin.Filter, error) {
+// parseActionFilter parses the filter of an action. It rejects search parameters, because a filter
+// cannot express them, and ignoring them would select more events than the list showed.
+func parseActionFilter(v url.Values) (admin.Filter, error) {
 	if !parseSearch(v).IsZero() {
 		return admin.Filter{}, errors.New("an action cannot search: select the events in the result of the search")
 	}
 	return parseListFilter(v)
 }
 
-// parseListFilter reads the parameters of a list, except those of [parseSearch].
+// parseListFilter parses the query parameters of a list, except those that [parseSearch] handles.
 func parseListFilter(v url.Values) (f admin.Filter, err error) {
-	f = admin.Filter{State: admin.State(v.Get("state")), EventType: v.Get("type"), Subscriber: v.Get("subscriber"), ErrorContains: strings.TrimSpace(v.Get("error-contains"))}
+	f = admin.Filter{
+		State:         admin.State(v.Get("state")),
+		EventType:     v.Get("type"),
+		Subscriber:    v.Get("subscriber"),
+		ErrorContains: strings.TrimSpace(v.Get("error-contains")),
+	}
 	if f.State == "" {
 		f.State = admin.All
 	}
@@ -81,11 +86,11 @@ func parseListFilter(v url.Values) (f admin.Filter, err error) {
 	return f, f.Validate()
 }
 
-// command returns the same list in a terminal.
-func command(f admin.Filter) string {
+// listCommand returns the CLI command that lists the events matching f.
+func listCommand(f admin.Filter) string {
 	text := "outbox events list"
 	for _, name := range []string{"state", "type", "aggregate", "subscriber", "error-contains", "older-than", "newer-than"} {
-		if value := query(f).Get(name); value != "" {
+		if value := filterParams(f).Get(name); value != "" {
 			text += " --" + name + " " + words.Shell(value)
 		}
 	}

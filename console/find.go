@@ -11,8 +11,8 @@ import (
 	"github.com/outbox/outbox/event"
 )
 
-// find answers the search box. It leads to the event or the aggregate that a text names. Any other
-// text starts a search.
+// find handles the search box. If text identifies an event or an aggregate, find redirects to it.
+// Any other text starts a search.
 func (c *Console) find(w http.ResponseWriter, r *http.Request, text string) error {
 	place, err := admin.Locate(r.Context(), c.cfg.DB, text)
 	switch {
@@ -28,8 +28,9 @@ func (c *Console) find(w http.ResponseWriter, r *http.Request, text string) erro
 	return redirect(w, aggregateLink(place.AggregateType+"/"+key))
 }
 
-// searchFor returns the parameters of a search for PATH=VALUE, or else for a correlation id. An id
-// in base64 can end with =.
+// searchFor returns the query parameters to search for text: in the payloads if it has the form
+// PATH=VALUE, and as a correlation id otherwise. A trailing "=" does not count, because it can be
+// the padding of a base64 id.
 func searchFor(text string) url.Values {
 	if strings.Contains(strings.TrimRight(text, "="), "=") {
 		return url.Values{"find": {text}, "data": {text}}

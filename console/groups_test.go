@@ -19,7 +19,8 @@ func TestResendWhileAnotherSubscriberIsBehind(t *testing.T) {
 	}
 }
 
-// In one order, a and b have given up the first event, and c fails it. Group search is down.
+// The first event of an order is a dead letter for subscribers a and b, and is being retried for c.
+// The group "search" is down.
 func TestPagesAgree(t *testing.T) {
 	t.Parallel()
 	s := open(t, nil)

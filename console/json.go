@@ -9,25 +9,25 @@ import (
 )
 
 const (
-	// maxFolded is the largest payload, in bytes, that can be folded, and maxHeight the deepest.
-	// Any other is text: a browser would take long for so many elements.
-	maxFolded = 256 << 10
-	maxHeight = 100
-	// maxShown is how many bytes of a payload a page shows.
-	maxShown = 1 << 20
+	// maxTreeBytes and maxTreeDepth limit the payloads that are shown as a collapsible tree. Larger
+	// or deeper payloads are shown as plain text, because their tree would slow the browser down.
+	maxTreeBytes = 256 << 10
+	maxTreeDepth = 100
+	// maxShownBytes is the length at which a payload is truncated.
+	maxShownBytes = 1 << 20
 )
 
-// pretty writes JSON for the eye. Its text is the JSON itself, digit by digit: numbers are never
-// decoded, and what is folded away is still there to be copied.
-func pretty(raw json.RawMessage) template.HTML {
-	var value node
-	if len(raw) <= maxFolded {
+// formatJSON renders a payload as indented, highlighted HTML. The text content of the HTML is the
+// JSON itself, so it can be copied: numbers keep every digit, and collapsed parts stay in the page.
+func formatJSON(raw json.RawMessage) template.HTML {
+	var value jsonNode
+	if len(raw) <= maxTreeBytes {
 		d := json.NewDecoder(bytes.NewReader(raw))
 		d.UseNumber()
-		value = read(d)
+		value = parseNode(d)
 	}
-	if len(raw) > maxFolded || value.height > maxHeight {
-		text := raw[:min(len(raw), maxShown)]
+	if len(raw) > maxTreeBytes || value.height > maxTreeDepth {
+		text := raw[:min(len(raw), maxShownBytes)]
 		more := ""
 		if len(raw) > len(text) {
 			more = fmt.Sprintf("\n… %d more bytes: outbox events show ID -o json", len(raw)-len(text))
@@ -39,30 +39,31 @@ func pretty(raw json.RawMessage) template.HTML {
 	return template.HTML(b.String())
 }
 
-// node is a value; those of an object have a key.
-type node struct {
-	open, shut string // of an object or array
-	class      string // of a scalar
-	text, key  string
-	children   []node
-	height     int // how deep its children are nested
+// jsonNode is a parsed JSON value. Unlike a map, it preserves the order of object members.
+type jsonNode struct {
+	open, close string // the brackets of an object or array; empty for a scalar
+	class       string // the CSS class of a scalar
+	text, key   string // a scalar's text and an object member's name, as HTML-escaped JSON
+	children    []jsonNode
+	height      int // the number of nesting levels below this node
 }
 
-// read reads a value of valid JSON, as a jsonb column has it.
-func read(d *json.Decoder) node {
+// parseNode reads the next value from d. It ignores errors, because a jsonb column always holds
+// valid JSON.
+func parseNode(d *json.Decoder) jsonNode {
 	token, _ := d.Token()
 	delim, ok := token.(json.Delim)
 	if !ok {
-		n := node{class: "n", text: quote(token)}
-		if _, text := token.(string); text {
+		n := jsonNode{class: "n", text: quote(token)}
+		if _, isString := token.(string); isString {
 			n.class = "s"
 		}
 		return n
 	}
-	n := node{open: "{", shut: "}"}
+	n := jsonNode{open: "{", close: "}"}
 	if delim == '[' {
 		n.open = "["
-		n.shut = "]"
+		n.close = "]"
 	}
 	for d.More() {
 		var key string
@@ -70,39 +71,42 @@ func read(d *json.Decoder) node {
 			name, _ := d.Token()
 			key = quote(name)
 		}
-		child := read(d)
+		child := parseNode(d)
 		child.key = key
 		n.children = append(n.children, child)
 		n.height = max(n.height, child.height+1)
 	}
-	_, _ = d.Token()
+	_, _ = d.Token() // the closing bracket
 	return n
 }
 
+// quote encodes a scalar token as JSON, and escapes the result for HTML.
 func quote(v any) string {
 	var text bytes.Buffer
 	e := json.NewEncoder(&text)
 	e.SetEscapeHTML(false)
-	_ = e.Encode(v) // a string, a number, a boolean or null
+	_ = e.Encode(v) // Encoding a scalar token cannot fail.
 	return template.HTMLEscapeString(strings.TrimSpace(text.String()))
 }
 
-// write writes whole lines.
-func (n node) write(b *strings.Builder, indent, key, comma string) {
+// write renders n as complete lines. key precedes the value, and comma follows it.
+func (n jsonNode) write(b *strings.Builder, indent, key, comma string) {
 	switch {
 	case n.open == "":
 		fmt.Fprintf(b, "%s%s<span class=\"%s\">%s</span>%s\n", indent, key, n.class, n.text, comma)
 		return
 	case len(n.children) == 0:
-		fmt.Fprintf(b, "%s%s%s%s%s\n", indent, key, n.open, n.shut, comma)
+		fmt.Fprintf(b, "%s%s%s%s%s\n", indent, key, n.open, n.close, comma)
 		return
 	}
-	fold := n.key != "" // members of an object; lines in a row would be too close to touch
-	if fold {
-		fmt.Fprintf(b, `<details open><summary data-rest="%d %s%s">`, len(n.children), n.shut, comma)
+
+	// Only object members are collapsible. Toggles on consecutive lines would be too close to tap.
+	collapsible := n.key != ""
+	if collapsible {
+		fmt.Fprintf(b, `<details open><summary data-rest="%d %s%s">`, len(n.children), n.close, comma)
 	}
 	b.WriteString(indent + key + n.open + "\n")
-	if fold {
+	if collapsible {
 		b.WriteString("</summary>")
 	}
 	for i, c := range n.children {
@@ -116,8 +120,8 @@ func (n node) write(b *strings.Builder, indent, key, comma string) {
 		}
 		c.write(b, indent+"  ", k, comma)
 	}
-	b.WriteString(indent + n.shut + comma + "\n")
-	if fold {
+	b.WriteString(indent + n.close + comma + "\n")
+	if collapsible {
 		b.WriteString("</details>")
 	}
 }

@@ -13,12 +13,12 @@ import (
 
 var tags = regexp.MustCompile(`<[^>]*>`)
 
-// textOf returns what a browser would copy.
+// textOf returns the text that a user would copy from the formatted payload.
 func textOf(raw []byte) string {
-	return html.UnescapeString(tags.ReplaceAllString(string(pretty(raw)), ""))
+	return html.UnescapeString(tags.ReplaceAllString(string(formatJSON(raw)), ""))
 }
 
-// TestPretty checks that a payload for the eye is the payload itself.
+// TestPretty checks that formatting does not change a payload's content.
 func TestPretty(t *testing.T) {
 	t.Parallel()
 	scalar := rapid.OneOf(
@@ -51,7 +51,7 @@ func TestPretty(t *testing.T) {
 	})
 }
 
-// TestPrettyDeep: each level of a payload indents all that it has inside.
+// TestPrettyDeep formats a deeply nested payload, where each level indents everything inside it.
 func TestPrettyDeep(t *testing.T) {
 	t.Parallel()
 	raw := strings.Repeat("[", 9000) + strings.Repeat("]", 9000)

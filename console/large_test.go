@@ -9,10 +9,10 @@ import (
 	"time"
 )
 
-var rows = flag.Int("rows", 0, "TestLarge says how long each page takes with so many events, such as 10000000")
+var rows = flag.Int("rows", 0, "number of events with which TestLarge times each page, such as 10000000")
 
-// TestLarge asks for each page of a large outbox: 1 in 100 events is in retry, and 1 in 10,000 a
-// dead letter. A cold page comes after the overview has been forgotten.
+// TestLarge requests each page of a large outbox, in which 1 in 100 events is being retried and 1
+// in 10,000 is a dead letter. A cold request is one made after the cached overview has expired.
 func TestLarge(t *testing.T) {
 	t.Parallel()
 	size := cmp.Or(*rows, 20_000)
@@ -77,7 +77,7 @@ func TestLarge(t *testing.T) {
 			ask()
 			continue
 		}
-		time.Sleep(2100 * time.Millisecond) // the overview is not fresh any more
+		time.Sleep(2100 * time.Millisecond) // Let the cached overview expire.
 		var took [3]time.Duration
 		for i := range took {
 			began := time.Now()

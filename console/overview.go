@@ -15,86 +15,101 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
-// overviewPage answers: is it healthy, and if not, what do I do?
+// overviewPage shows whether the outbox is healthy, and suggests a remedy for each problem.
 type overviewPage struct {
-	frame
+	layout
 	Verdict     admin.Verdict
 	Headline    string
 	Summary     string
-	Command     string // to be typed in a terminal
-	Wrong       []problem
+	Command     string // a CLI command that gets a new user started
+	Problems    []problemView
 	Backlog     []tile
 	Scheduled   admin.Scheduled
 	Vitals      []vital
-	From        string  // when the charts begin
-	Groups      []group // none if there is only the unnamed one
-	Subscribers []subscriber
+	ChartStart  string     // the time at the left edge of the charts
+	Groups      []groupRow // empty if there is only the unnamed (default) group
+	Subscribers []subscriberRow
 	Facts       []fact
-	Replicas    []replica
-	Unchecked   string
+	Replicas    []replicaRow
+	Unchecked   string // a note on the problems that this page cannot detect
 }
 
-// problem is what is wrong, what it holds up, and what to do.
-type problem struct {
+// problemView is an [admin.Problem] with its icon and buttons.
+type problemView struct {
 	admin.Problem
-	Icon string
-	Do   []button
-	Hint string
+	Icon    string
+	Buttons []button
+	Hint    string
 }
 
-// button leads somewhere, or does something at once.
+// button is a link or a submit button.
 type button struct {
 	Text   string
 	Href   string
-	Writes bool
+	Writes bool // whether it starts an action, and so is hidden in a read-only console
 }
 
-// tile is the number of events in a state.
+// tile shows one backlog figure, such as the number of events in a state.
 type tile struct {
 	Name, State, Href, Count, Note string
-	None                           bool
+	None                           bool // whether the count is zero
 }
 
-// vital is a number with its last hour.
+// vital is a key metric: its current value, and a chart of the last hour.
 type vital struct {
-	Name, Value, Unit, Also, Tone string
-	Chart                         template.HTML
+	Name, Value, Unit string
+	Detail            string // a secondary figure, such as a percentile
+	Tone              string // the CSS class: "warn", "bad" or empty
+	Chart             template.HTML
 }
 
-type group struct {
+// groupRow is one row in the table of groups.
+type groupRow struct {
 	admin.Group
 	Icon, Note, Oldest, Holds string
 }
 
-type subscriber struct {
+// subscriberRow is one row in the table of subscribers.
+type subscriberRow struct {
 	admin.SubscriberStatus
-	Icon, Note   string
-	Chart        template.HTML
-	Rate, Failed string
-	Bad          bool
-	Took         string
+	Icon, Note string
+	Chart      template.HTML
+	Rate       string // attempts per minute
+	Failed     string // the percentage of attempts that failed
+	Bad        bool   // whether any recent attempt failed
+	Took       string // the 95th percentile of the handler's duration
 }
 
+// fact is a labelled value in the "Workers" section.
 type fact struct{ Name, Value, Note, Tone string }
 
 func (c *Console) showOverview(w http.ResponseWriter, r *http.Request) error {
-	o, err := c.overview.get(r.Context(), c.cfg.DB, fresh)
+	o, err := c.overview.get(r.Context(), c.cfg.DB, shortMaxAge)
 	if err != nil {
 		return err
 	}
-	p := &overviewPage{frame: frame{Title: o.Headline, At: "Overview", Every: 5, Now: o.At}, Verdict: o.Verdict, Headline: o.Headline, Summary: o.Summary, From: o.Rates.Since.Format("15:04")}
-	fresh := o.Rates.LastAt.IsZero() && o.Pending+o.Held+o.Retrying+o.Dead == 0
+
+	p := &overviewPage{
+		layout:     layout{Title: o.Headline, Section: "Overview", RefreshSeconds: 5, Now: o.At},
+		Verdict:    o.Verdict,
+		Headline:   o.Headline,
+		Summary:    o.Summary,
+		ChartStart: o.Rates.Since.Format("15:04"),
+	}
 	switch {
-	case o.Verdict == admin.Bad && o.Workers.BlockedBy == nil && len(o.Groups) == 0: // no program has run yet
+	case o.Verdict == admin.Bad && o.Workers.BlockedBy == nil && len(o.Groups) == 0:
+		// No worker has ever run.
 		p.Command = "outbox run --sink https://example.com/events"
 	case o.Headline == "Ready for the first event":
 		p.Command = `outbox publish --type OrderPlaced --aggregate-type order --aggregate-id 018f6b1e-7c5d-7e2a-8a3b-4c5d6e7f8091 --data '{"total": 4200}'`
 	}
 	for _, q := range o.Problems {
-		p.Wrong = append(p.Wrong, viewProblem(q))
+		p.Problems = append(p.Problems, viewProblem(q))
 	}
 	p.Scheduled = o.Scheduled
-	if !fresh {
+
+	isUnused := o.Rates.LastAt.IsZero() && o.Pending+o.Held+o.Retrying+o.Dead == 0
+	if !isUnused {
 		p.Backlog = backlogOf(o)
 		p.Vitals = vitalsOf(o)
 		for _, s := range o.Subscribers {
@@ -114,29 +129,53 @@ func (c *Console) showOverview(w http.ResponseWriter, r *http.Request) error {
 	return c.render(w, "overview", http.StatusOK, p)
 }
 
-func viewProblem(q admin.Problem) problem {
-	p := problem{Problem: q, Icon: map[admin.ProblemKind]string{
-		admin.ProblemAway: "bad", admin.ProblemFailing: "retrying", admin.ProblemDead: "dead", admin.ProblemPaused: "paused", admin.ProblemSlow: "pending",
-		admin.ProblemDown: "bad", admin.ProblemStuck: "bad", admin.ProblemDiffering: "warn", admin.ProblemMissing: "warn", admin.ProblemStarting: "pending",
-		admin.ProblemOverdue: "warn", admin.ProblemAwaited: "warn",
-		admin.ProblemMarks: "bad", admin.ProblemWorker: "bad", admin.ProblemDegraded: "warn",
-		admin.ProblemLocked: "bad", admin.ProblemReadOnly: "bad", admin.ProblemConnections: "warn", admin.ProblemInvalidIndex: "warn",
-	}[q.Kind]}
-	list := "events?" + query(q.Filter).Encode()
+var problemIcons = map[admin.ProblemKind]string{
+	admin.ProblemAway:         "bad",
+	admin.ProblemFailing:      "retrying",
+	admin.ProblemDead:         "dead",
+	admin.ProblemPaused:       "paused",
+	admin.ProblemSlow:         "pending",
+	admin.ProblemDown:         "bad",
+	admin.ProblemStuck:        "bad",
+	admin.ProblemDiffering:    "warn",
+	admin.ProblemMissing:      "warn",
+	admin.ProblemStarting:     "pending",
+	admin.ProblemOverdue:      "warn",
+	admin.ProblemAwaited:      "warn",
+	admin.ProblemMarks:        "bad",
+	admin.ProblemWorker:       "bad",
+	admin.ProblemDegraded:     "warn",
+	admin.ProblemLocked:       "bad",
+	admin.ProblemReadOnly:     "bad",
+	admin.ProblemConnections:  "warn",
+	admin.ProblemInvalidIndex: "warn",
+}
+
+func viewProblem(q admin.Problem) problemView {
+	p := problemView{Problem: q, Icon: problemIcons[q.Kind]}
+	list := "events?" + filterParams(q.Filter).Encode()
 	if q.Event != 0 {
-		p.Do = append(p.Do, button{Text: "Show it", Href: eventLink(q.Event)})
+		p.Buttons = append(p.Buttons, button{Text: "Show it", Href: eventLink(q.Event)})
 	} else if q.Filter != (admin.Filter{}) {
-		p.Do = append(p.Do, button{Text: "Show them", Href: list})
+		p.Buttons = append(p.Buttons, button{Text: "Show them", Href: list})
 	}
 	switch {
 	case q.Kind == admin.ProblemOverdue:
-		p.Do = append(p.Do, button{Text: "Show them", Href: "scheduled?overdue"})
+		p.Buttons = append(p.Buttons, button{Text: "Show them", Href: "scheduled?overdue"})
 	case q.Kind == admin.ProblemPaused:
-		p.Do = append(p.Do, button{"Resume…", "confirm?do=resume&subscriber=" + url.QueryEscape(q.Subscriber), true})
+		p.Buttons = append(p.Buttons, button{
+			Text:   "Resume…",
+			Href:   "confirm?do=resume&subscriber=" + url.QueryEscape(q.Subscriber),
+			Writes: true,
+		})
 	case q.Kind == admin.ProblemFailing && q.Event == 0 && q.Exact && !q.Uncounted:
-		v := query(q.Filter)
+		v := filterParams(q.Filter)
 		v.Set("do", "retry")
-		p.Do = append(p.Do, button{"Retry " + words.AtMost(q.Events, admin.ProblemsAtMost) + " events…", "confirm?" + v.Encode(), true})
+		p.Buttons = append(p.Buttons, button{
+			Text:   "Retry " + words.AtMost(q.Events, admin.ProblemsAtMost) + " events…",
+			Href:   "confirm?" + v.Encode(),
+			Writes: true,
+		})
 		p.Hint = "Retry once the cause is fixed."
 	case q.Kind == admin.ProblemFailing && q.Holds > 0:
 		p.Icon = "held"
@@ -147,14 +186,22 @@ func viewProblem(q admin.Problem) problem {
 func eventLink(id int64) string { return fmt.Sprintf("event?id=%d", id) }
 
 func backlogOf(o *admin.Overview) []tile {
-	of := func(name string, state admin.State, note string) tile {
+	newTile := func(name string, state admin.State, note string) tile {
 		n := o.Number(state)
 		if n.N == 0 {
 			note = ""
 		}
-		return tile{Name: name, State: string(state), Href: "events?state=" + string(state), Count: n.String(), Note: note, None: n == admin.Number{}}
+		return tile{
+			Name:  name,
+			State: string(state),
+			Href:  "events?state=" + string(state),
+			Count: n.String(),
+			Note:  note,
+			None:  n == admin.Number{},
+		}
 	}
-	next := "tried again by themselves"
+
+	next := "retried automatically"
 	if o.NextRetry != nil {
 		next = "the next is due"
 		if in := o.NextRetry.Sub(o.At); in > 0 {
@@ -162,16 +209,19 @@ func backlogOf(o *admin.Overview) []tile {
 		}
 	}
 	pending := "on their way"
-	if o.OldestAt != nil && (len(o.Workers.Owners) == 0 || slices.ContainsFunc(o.Groups, func(g admin.Group) bool { return len(g.Owners) == 0 })) {
+	anyGroupDown := slices.ContainsFunc(o.Groups, func(g admin.Group) bool { return len(g.Owners) == 0 })
+	if o.OldestAt != nil && (len(o.Workers.Owners) == 0 || anyGroupDown) {
 		pending = "the oldest is from " + words.Clock(*o.OldestAt, o.At)
 	}
 	return []tile{
-		of("Pending", admin.Pending, pending), of("Held up", admin.Held, "wait for an earlier one"),
-		of("Retrying", admin.Retrying, next), of("Dead", admin.Dead, "wait for a decision"),
+		newTile("Pending", admin.Pending, pending),
+		newTile("Held up", admin.Held, "wait for an earlier one"),
+		newTile("Retrying", admin.Retrying, next),
+		newTile("Dead", admin.Dead, "wait for a decision"),
 	}
 }
 
-// perMinute writes a rate.
+// perMinute formats a rate as a whole number. It never rounds a positive rate down to 0.
 func perMinute(v float64) string {
 	if v > 0 && v < 1 {
 		return "< 1"
@@ -180,42 +230,55 @@ func perMinute(v float64) string {
 }
 
 func vitalsOf(o *admin.Overview) []vital {
-	r := o.Rates
-	oldest := ages(o)
-	tone := ""
-	value := "none"
-	unit := ""
-	if o.OldestAt != nil {
-		age := max(0, o.At.Sub(*o.OldestAt))
-		value, unit, _ = strings.Cut(words.Duration(age), " ")
-		if age > time.Minute {
-			tone = "warn"
-		}
-		if o.Verdict == admin.Bad {
-			tone = "bad"
-		}
+	published := rateVital("Published", "Events published", &o.Rates.Published)
+	failed := rateVital("Failed attempts", "Failed attempts", &o.Rates.Failed)
+	if o.Rates.Failed.Now() > 0 {
+		failed.Tone = "bad"
 	}
-	age := "–"
-	ageUnit := ""
-	also := ""
-	if now := r.Age50.Now(); now > 0 {
-		age, ageUnit, _ = strings.Cut(words.Duration(seconds(now)), " ")
-		also = "p99 " + words.Duration(seconds(r.Age99.Now()))
-	}
-	failing := ""
-	if r.Failed.Now() > 0 {
-		failing = "bad"
-	}
-	return []vital{
-		{"Oldest not delivered", value, unit, "", tone, chart("Age of the oldest event that is not delivered, in the last hour: now "+value+" "+unit, line{"a", true, &oldest})},
-		{"Published", perMinute(r.Published.Now()), "a minute", "", "", chart("Events published a minute, in the last hour: now "+perMinute(r.Published.Now()), line{"a", true, &r.Published})},
-		{"Commit to handler", age, ageUnit, also, "", chart("Time from the commit to the handler, in the last hour: now half within "+age+" "+ageUnit, line{"soft", false, &r.Age99}, line{"a", true, &r.Age50})},
-		{"Failed attempts", perMinute(r.Failed.Now()), "a minute", "", failing, chart("Failed attempts a minute, in the last hour: now "+perMinute(r.Failed.Now()), line{"a", true, &r.Failed})},
-	}
+	return []vital{lagVital(o), published, latencyVital(o), failed}
 }
 
-// ages returns how old the event that is the oldest now was in each minute.
-func ages(o *admin.Overview) (s admin.Series) {
+// rateVital shows a rate per minute. subject begins the chart's label for screen readers.
+func rateVital(name, subject string, series *admin.Series) vital {
+	now := perMinute(series.Now())
+	label := subject + " a minute, in the last hour: now " + now
+	return vital{Name: name, Value: now, Unit: "a minute", Chart: chart(label, chartSeries{"a", true, series})}
+}
+
+// lagVital shows the age of the oldest undelivered event.
+func lagVital(o *admin.Overview) vital {
+	v := vital{Name: "Oldest not delivered", Value: "none"}
+	if o.OldestAt != nil {
+		age := max(0, o.At.Sub(*o.OldestAt))
+		v.Value, v.Unit, _ = strings.Cut(words.Duration(age), " ")
+		if age > time.Minute {
+			v.Tone = "warn"
+		}
+		if o.Verdict == admin.Bad {
+			v.Tone = "bad"
+		}
+	}
+	history := oldestEventAges(o)
+	label := "Age of the oldest event that is not delivered, in the last hour: now " + v.Value + " " + v.Unit
+	v.Chart = chart(label, chartSeries{"a", true, &history})
+	return v
+}
+
+// latencyVital shows the median and the 99th percentile of the time from commit to handler.
+func latencyVital(o *admin.Overview) vital {
+	v := vital{Name: "Commit to handler", Value: "–"}
+	if median := o.Rates.Age50.Now(); median > 0 {
+		v.Value, v.Unit, _ = strings.Cut(words.Duration(seconds(median)), " ")
+		v.Detail = "p99 " + words.Duration(seconds(o.Rates.Age99.Now()))
+	}
+	label := "Time from the commit to the handler, in the last hour: now half within " + v.Value + " " + v.Unit
+	v.Chart = chart(label, chartSeries{"soft", false, &o.Rates.Age99}, chartSeries{"a", true, &o.Rates.Age50})
+	return v
+}
+
+// oldestEventAges takes the event that is currently the oldest undelivered one, and returns its age
+// in seconds at the end of each minute of the last hour.
+func oldestEventAges(o *admin.Overview) (s admin.Series) {
 	if o.OldestAt == nil {
 		return s
 	}
@@ -233,17 +296,23 @@ func seconds(v float64) time.Duration { return time.Duration(v * float64(time.Se
 
 var verdictIcons = map[admin.Verdict]string{admin.Well: "ok", admin.Warn: "warn", admin.Bad: "bad"}
 
-func viewGroup(g admin.Group, now time.Time) group {
+func viewGroup(g admin.Group, now time.Time) groupRow {
 	state, verdict := g.State()
-	v := group{Group: g, Icon: verdictIcons[verdict], Note: state, Oldest: "–", Holds: cmp.Or(strings.Join(g.HoldsBack(), ", "), "nothing")}
+	v := groupRow{
+		Group:  g,
+		Icon:   verdictIcons[verdict],
+		Note:   state,
+		Oldest: "–",
+		Holds:  cmp.Or(strings.Join(g.HoldsBack(), ", "), "nothing"),
+	}
 	if g.OldestAt != nil {
 		v.Oldest = words.Duration(now.Sub(*g.OldestAt))
 	}
 	return v
 }
 
-func viewSubscriber(s admin.SubscriberStatus, o *admin.Overview) subscriber {
-	v := subscriber{SubscriberStatus: s, Rate: perMinute(s.Calls.All.Now()), Failed: "0 %", Took: "–"}
+func viewSubscriber(s admin.SubscriberStatus, o *admin.Overview) subscriberRow {
+	v := subscriberRow{SubscriberStatus: s, Rate: perMinute(s.Calls.All.Now()), Failed: "0 %", Took: "–"}
 	if s.Took95 > 0 {
 		v.Took = words.Duration(s.Took95)
 	}
@@ -253,6 +322,7 @@ func viewSubscriber(s admin.SubscriberStatus, o *admin.Overview) subscriber {
 		v.Failed = fmt.Sprintf("%.0f %%", max(1, 100*failed/all))
 		v.Bad = true
 	}
+
 	state, verdict := s.State(o.At)
 	v.Icon = verdictIcons[verdict]
 	switch {
@@ -264,31 +334,38 @@ func viewSubscriber(s admin.SubscriberStatus, o *admin.Overview) subscriber {
 	case len(s.Types) > 0:
 		v.Note = words.Events(int64(len(s.Types)), "type")
 	}
-	v.Chart = chart(fmt.Sprintf("%s: %s attempts a minute, %s failed", s.Name, v.Rate, v.Failed), line{"soft", false, &s.Calls.All}, line{"bad", false, &s.Calls.Failed})
+
+	label := fmt.Sprintf("%s: %s attempts a minute, %s failed", s.Name, v.Rate, v.Failed)
+	v.Chart = chart(label, chartSeries{"soft", false, &s.Calls.All}, chartSeries{"bad", false, &s.Calls.Failed})
 	return v
 }
 
 func factsOf(o *admin.Overview) []fact {
 	delivering := fact{Name: "Delivering", Value: words.Events(int64(len(o.Workers.Owners)), "worker")}
-	standing := fact{Name: "Standing by", Value: words.Count(o.Workers.Standbys)}
+	standbys := fact{Name: "Standing by", Value: words.Count(o.Workers.Standbys)}
 	switch {
 	case o.Standby:
 		delivering.Value = "unknown"
-		standing.Value = "unknown"
+		standbys.Value = "unknown"
 	case o.Verdict == admin.Bad || len(o.Workers.Owners) == 0:
 		delivering.Value = "nobody"
 		delivering.Tone = "bad"
 	}
-	notify := map[string]fact{
-		"off": {Value: "off", Note: "events are found by polling"}, "missing": {Value: "missing", Note: "run outbox migrate up", Tone: "bad"},
-	}[o.Notify]
-	notify.Name = "Notifications"
-	if notify.Value == "" {
-		notify.Value = "on"
+
+	notify := fact{Name: "Notifications", Value: "on"}
+	switch o.Notify {
+	case "off":
+		notify.Value = "off"
+		notify.Note = "events are found by polling"
+	case "missing":
+		notify.Value = "missing"
+		notify.Note = "run outbox migrate up"
+		notify.Tone = "bad"
 	}
+
 	last := fact{Name: "Last event handled", Value: "–"}
 	if at := o.Rates.LastAt; !at.IsZero() {
 		last.Value = at.Format("15:04")
 	}
-	return []fact{delivering, standing, notify, last}
+	return []fact{delivering, standbys, notify, last}
 }

@@ -10,30 +10,34 @@ import (
 	"github.com/outbox/outbox/admin"
 )
 
-// writeParts writes parts for a form, a text for each subscriber: its name, and the ids of the
-// events, each as the difference to the one before it.
-func writeParts(parts []admin.Part) (texts []string) {
-	by := make(map[string]*strings.Builder)
+// encodeParts encodes deliveries (pairs of event and subscriber) as form values, so that an action
+// applies to exactly the deliveries that the operator confirmed.
+//
+// There is one value for each subscriber: its escaped name, followed by delta-encoded event ids.
+// "mail 100 1 2" stands for the events 100, 101 and 103.
+func encodeParts(parts []admin.Part) (texts []string) {
+	bySubscriber := make(map[string]*strings.Builder)
 	last := make(map[string]int64)
 	var names []string
 	for _, p := range parts {
-		b := by[p.Subscriber]
+		b := bySubscriber[p.Subscriber]
 		if b == nil {
 			b = &strings.Builder{}
 			b.WriteString(url.QueryEscape(p.Subscriber))
-			by[p.Subscriber] = b
+			bySubscriber[p.Subscriber] = b
 			names = append(names, p.Subscriber)
 		}
 		fmt.Fprintf(b, " %d", p.Event-last[p.Subscriber])
 		last[p.Subscriber] = p.Event
 	}
 	for _, name := range names {
-		texts = append(texts, by[name].String())
+		texts = append(texts, bySubscriber[name].String())
 	}
 	return texts
 }
 
-func readParts(texts []string) (parts []admin.Part, err error) {
+// decodeParts is the inverse of [encodeParts].
+func decodeParts(texts []string) (parts []admin.Part, err error) {
 	for _, text := range texts {
 		fields := strings.Split(text, " ")
 		subscriber, err := url.QueryUnescape(fields[0])
@@ -42,19 +46,19 @@ func readParts(texts []string) (parts []admin.Part, err error) {
 		}
 		id := int64(0)
 		for _, field := range fields[1:] {
-			step, err := strconv.ParseInt(field, 10, 64)
+			delta, err := strconv.ParseInt(field, 10, 64)
 			if err != nil {
 				return nil, err
 			}
-			id += step
+			id += delta
 			parts = append(parts, admin.Part{Event: id, Subscriber: subscriber})
 		}
 	}
 	return parts, nil
 }
 
-// eventIDs returns the events of some parts in rising order, each once. An event can have a part
-// for each of several subscribers.
+// eventIDs returns the distinct event ids of parts, in ascending order. An event can have one part
+// for each subscriber.
 func eventIDs(parts []admin.Part) []int64 {
 	ids := make([]int64, len(parts))
 	for i, part := range parts {

@@ -8,25 +8,25 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
-// confirmPause fills in the confirmation of a pause, or of its end.
+// confirmPause fills in the confirmation page for pausing or resuming a subscriber.
 func (c *Console) confirmPause(ctx context.Context, v url.Values, p *confirmPage) error {
 	_, s, err := c.findSubscriber(ctx, v.Get("subscriber"))
 	if err != nil {
 		return err
 	}
 	verb := admin.Verb(v.Get("do"))
-	p.At = "Overview"
+	p.Section = "Overview"
 	p.Back = subscriberLink(s.Name)
-	p.Terminal = "outbox " + string(verb) + " " + words.ShellArgument(s.Name)
+	p.CLICommand = "outbox " + string(verb) + " " + words.ShellArgument(s.Name)
 	if verb == admin.VerbResume {
 		p.Button = "Resume " + s.Name
 		p.Lead = "Its undelivered events go out at once, also those that wait for their next attempt."
 	} else {
 		p.Button = "Pause " + s.Name
-		p.Lead = "Its events wait, and use up no attempts. Every other subscriber goes on."
+		p.Lead = "Its events wait, and use up no attempts. Other subscribers continue."
 		p.Effects = []string{
 			"Its lag grows by about " + perMinute(s.Calls.All.Now()) + " events a minute.",
-			"The pause survives restarts, and ends when somebody resumes " + s.Name + ".",
+			"The pause survives restarts, and ends when an operator resumes " + s.Name + ".",
 			"Then its events go out at once, and those of one aggregate in their order.",
 		}
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
-// progressLink leads to the progress of an action. The page shows the errors of the subscriber,
-// unless that is empty.
+// progressLink returns the URL of an action's progress page. If subscriber is not empty, the page
+// shows that subscriber's errors.
 func progressLink(action uuid.UUID, subscriber string) string {
 	link := "action?id=" + action.String()
 	if subscriber != "" {
@@ -21,7 +21,7 @@ func progressLink(action uuid.UUID, subscriber string) string {
 	return link
 }
 
-// showAction answers: how far is a retry or a resend?
+// showAction shows the progress of a retry or a resend.
 func (c *Console) showAction(w http.ResponseWriter, r *http.Request) error {
 	id, err := uuid.Parse(r.URL.Query().Get("id"))
 	if err != nil {
@@ -31,13 +31,19 @@ func (c *Console) showAction(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	p := &confirmPage{frame: frame{At: "Events", Now: time.Now().UTC()}, Progress: &progress, Back: ".", BackText: "Back to the overview"}
+
+	p := &confirmPage{
+		layout:   layout{Section: "Events", Now: time.Now().UTC()},
+		Progress: &progress,
+		Back:     ".",
+		BackText: "Back to the overview",
+	}
 	p.Question = progressTitle(progress)
 	p.Title = p.Question
 	p.Lead = "Started at " + words.Clock(progress.At, p.Now) + " by " + progress.By + "."
 	if progress.Left > 0 {
-		p.Every = 1
-		p.Lead += " It goes on if you leave this page."
+		p.RefreshSeconds = 1
+		p.Lead += " It continues if you leave this page."
 	}
 	p.ListTitle = "Failed again"
 	for _, e := range progress.FailedEvents {

@@ -15,13 +15,13 @@ import (
 	"github.com/outbox/outbox/internal/pg/errtext"
 )
 
-// replayAtMost is the largest replay that the console confirms, in events. A larger one would take
-// too long to count for a page, and to queue within a request.
-const replayAtMost = 50_000
+// maxReplayEvents is the size of the largest replay that the console offers. A larger replay would
+// take too long to count and to queue within a request.
+const maxReplayEvents = 50_000
 
-// replayPage asks for the start of a replay.
+// replayPage asks for the start time of a replay, which sends past events to a subscriber again.
 type replayPage struct {
-	frame
+	layout
 	Subscriber string
 }
 
@@ -33,7 +33,7 @@ func (c *Console) showReplay(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	p := &replayPage{frame: frame{Title: "Replay events to " + s.Name, At: "Overview"}, Subscriber: s.Name}
+	p := &replayPage{layout: layout{Title: "Replay events to " + s.Name, Section: "Overview"}, Subscriber: s.Name}
 	return c.render(w, "replay", http.StatusOK, p)
 }
 
@@ -46,20 +46,25 @@ func (c *Console) confirmReplay(ctx context.Context, v url.Values, p *confirmPag
 	}
 	since, err := values.Past(v.Get("since"), o.At.Truncate(time.Second))
 	if err != nil {
-		return &refusal{http.StatusBadRequest, "Invalid start of the replay", fmt.Sprintf("%.60q %v.", v.Get("since"), err)}
+		return &pageError{
+			status: http.StatusBadRequest,
+			title:  "Invalid start of the replay",
+			text:   fmt.Sprintf("%.60q %v.", v.Get("since"), err),
+		}
 	}
-	// The form and the command get the exact time: "1h" would mean other events a minute later.
-	exactly := since.UTC().Format(time.RFC3339Nano)
+	// Use an absolute time in the form and the command, because a relative one such as "1h" would
+	// select different events a minute later.
+	sinceText := since.UTC().Format(time.RFC3339Nano)
 	period := "since " + since.UTC().Format(dateAndTime)
-	p.At = "Overview"
+	p.Section = "Overview"
 	p.Back = subscriberLink(s.Name)
-	command := "outbox subscriber replay --since " + exactly + " " + words.ShellArgument(s.Name)
+	command := "outbox subscriber replay --since " + sinceText + " " + words.ShellArgument(s.Name)
 
-	size, err := admin.Replay(ctx, c.cfg.DB, s.Name, admin.ReplayOptions{Since: since, DryRun: true, Limit: replayAtMost})
+	size, err := admin.Replay(ctx, c.cfg.DB, s.Name, admin.ReplayOptions{Since: since, DryRun: true, Limit: maxReplayEvents})
 	switch {
 	case errors.Is(err, admin.ErrReplayTooLarge):
 		p.Question = "This replay is too large for the console"
-		p.Lead = "More than " + words.Count(replayAtMost) + " events for " + s.Name + " have occurred " + period +
+		p.Lead = "More than " + words.Count(maxReplayEvents) + " events for " + s.Name + " have occurred " + period +
 			". Choose a later start, or run this command. With --dry-run it only counts them."
 		p.Command = command
 		p.BackText = "Back"
@@ -85,13 +90,13 @@ func (c *Console) confirmReplay(ctx context.Context, v url.Values, p *confirmPag
 		"Dead letters stay dead, and archived events are not sent. Other subscribers are not affected.",
 	}
 	if s.PausedAt != nil {
-		p.Effects = append(p.Effects, s.Name+" is paused, so the events wait until somebody resumes it.")
+		p.Effects = append(p.Effects, s.Name+" is paused, so the events wait until an operator resumes it.")
 	}
-	p.Terminal = command
-	p.Type = strconv.FormatInt(size.Events, 10)
-	p.Form.Set("events", p.Type)
-	p.Form.Set("since", exactly)
-	p.Form.Set("about", "since "+exactly)
+	p.CLICommand = command
+	p.CountToType = strconv.FormatInt(size.Events, 10)
+	p.Form.Set("events", p.CountToType)
+	p.Form.Set("since", sinceText)
+	p.Form.Set("about", "since "+sinceText)
 	return nil
 }
 
@@ -104,18 +109,22 @@ func (c *Console) replay(ctx context.Context, s submission) (actionResult, error
 	if err := s.checkTyped(s.form.Get("events")); err != nil {
 		return actionResult{}, err
 	}
-	// The limit leaves room for the events that have occurred since the confirmation.
-	queued, err := admin.Replay(ctx, c.cfg.DB, s.subscriber, admin.ReplayOptions{Since: since, By: s.order.By, Limit: 2 * replayAtMost})
+	// The doubled limit allows for events that have occurred since the confirmation page was shown.
+	queued, err := admin.Replay(ctx, c.cfg.DB, s.subscriber, admin.ReplayOptions{Since: since, By: s.order.By, Limit: 2 * maxReplayEvents})
 	result := actionResult{
 		next:   fmt.Sprintf("%s&replayed=%d", subscriberLink(s.subscriber), queued.Events),
 		events: int(queued.Events),
 	}
 	switch {
 	case errors.Is(err, admin.ErrReplayTooLarge):
-		return result, &refusal{http.StatusConflict, "This replay has become too large for the console", nothingChanged + " Use outbox subscriber replay."}
+		return result, &pageError{
+			status: http.StatusConflict,
+			title:  "This replay has become too large for the console",
+			text:   nothingChanged + " Use outbox subscriber replay.",
+		}
 	case err != nil && queued.Events > 0:
 		text := "It had queued " + words.Events(queued.Events, "event") + ", which a second replay would repeat: " + errtext.OneLine(err.Error())
-		return result, &refusal{http.StatusServiceUnavailable, "The replay was interrupted", text}
+		return result, &pageError{http.StatusServiceUnavailable, "The replay was interrupted", text}
 	}
 	return result, err
 }

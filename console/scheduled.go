@@ -11,40 +11,44 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
-// scheduledPage answers: which events wait for their time?
+// scheduledPage lists the events that are scheduled for later.
 type scheduledPage struct {
-	frame
+	layout
 	admin.ScheduledPage
 	Filter       admin.ScheduledFilter
 	Counts       admin.Scheduled
-	Cancelled    bool   // the visitor comes from cancelling an event
-	First, Later string // links to other pages
-	Terminal     string
+	Cancelled    bool   // whether the user has just cancelled an event
+	First, Later string // the URLs of the first and the next page
+	CLICommand   string // the equivalent CLI command
 }
 
-// scheduledEventPage answers: what will be published, and when?
+// scheduledEventPage shows one scheduled event, with its due time and payload.
 type scheduledEventPage struct {
-	frame
+	layout
 	admin.ScheduledEvent
-	Content template.HTML // empty: the payload is hidden
-	MayAsk  bool
+	Content           template.HTML // the formatted payload; empty if it is hidden
+	CanRequestPayload bool
 }
 
 func scheduledLink(key string) string { return "scheduled?key=" + url.QueryEscape(key) }
 
-// showScheduled shows the event with a key, or else a list. The list's parameters are named like
-// the flags of `outbox scheduled list`.
+// showScheduled shows one event if the request has a "key" parameter, and a list otherwise. The
+// list's parameters are named after the flags of `outbox scheduled list`.
 func (c *Console) showScheduled(w http.ResponseWriter, r *http.Request) error {
 	v := r.URL.Query()
 	if err := checkText(v); err != nil {
 		return err
 	}
-	o, err := c.overview.get(r.Context(), c.cfg.DB, fresh)
+	o, err := c.overview.get(r.Context(), c.cfg.DB, shortMaxAge)
 	if err != nil {
 		return err
 	}
 	if !o.Scheduled.Readable {
-		return &refusal{http.StatusForbidden, "Scheduled events cannot be read", "The console's role needs SELECT on events.outbox_scheduled, which exists since schema 17."}
+		return &pageError{
+			status: http.StatusForbidden,
+			title:  "Scheduled events cannot be read",
+			text:   "The console's role needs SELECT on events.outbox_scheduled, which exists since schema 17.",
+		}
 	}
 	if v.Has("key") {
 		return c.showScheduledEvent(w, r, v.Get("key"))
@@ -56,21 +60,21 @@ func (c *Console) showScheduled(w http.ResponseWriter, r *http.Request) error {
 		return explainScheduled(err)
 	}
 	p := &scheduledPage{
-		frame:         frame{Title: "Scheduled events", At: "Scheduled"},
+		layout:        layout{Title: "Scheduled events", Section: "Scheduled"},
 		ScheduledPage: list,
 		Filter:        f,
 		Counts:        o.Scheduled,
 		Cancelled:     v.Has("cancelled"),
-		Terminal:      "outbox scheduled list",
+		CLICommand:    "outbox scheduled list",
 	}
 	link := url.Values{}
 	if f.Overdue {
 		link.Set("overdue", "")
-		p.Terminal += " --overdue"
+		p.CLICommand += " --overdue"
 	}
 	if f.KeyPrefix != "" {
 		link.Set("key-prefix", f.KeyPrefix)
-		p.Terminal += " --key-prefix " + words.Shell(f.KeyPrefix)
+		p.CLICommand += " --key-prefix " + words.Shell(f.KeyPrefix)
 	}
 	if v.Has("after") {
 		p.First = "scheduled?" + link.Encode()
@@ -90,27 +94,42 @@ func (c *Console) showScheduledEvent(w http.ResponseWriter, r *http.Request, key
 	if err != nil {
 		return explainScheduled(err)
 	}
-	p := &scheduledEventPage{frame: frame{Title: "Scheduled " + e.EventType, At: "Scheduled"}, ScheduledEvent: e, MayAsk: mayAsk}
+
+	p := &scheduledEventPage{
+		layout:            layout{Title: "Scheduled " + e.EventType, Section: "Scheduled"},
+		ScheduledEvent:    e,
+		CanRequestPayload: mayAsk,
+	}
 	if withPayload {
 		if envelope, err := event.ParseEnvelope(payload); err == nil {
 			payload = envelope.Data
 		}
-		p.Content = pretty(payload)
+		p.Content = formatJSON(payload)
 	}
-	if asked { // The event has no id yet, and its key can name a person.
+	if asked {
+		// The event has no id yet. Its key is not logged either, because it may identify a person.
 		c.cfg.Log.Info().Str("by", c.cfg.User(r)).Str("event_type", e.EventType).
 			Str("aggregate", e.AggregateType+"/"+e.AggregateID.String()).Time("due_at", e.DueAt).Msg("payload_shown")
 	}
 	return c.render(w, "scheduled-event", http.StatusOK, p)
 }
 
-// explainScheduled turns the errors of reading scheduled events into refusals. Other errors pass.
+// explainScheduled converts the known errors from reading scheduled events to a [pageError]. It
+// returns other errors unchanged.
 func explainScheduled(err error) error {
 	switch {
 	case errors.Is(err, admin.ErrNotScheduled):
-		return &refusal{http.StatusNotFound, "No event is scheduled under this key", "It may have been published or cancelled."}
+		return &pageError{
+			status: http.StatusNotFound,
+			title:  "No event is scheduled under this key",
+			text:   "It may have been published or cancelled.",
+		}
 	case errors.Is(err, admin.ErrInvalidCursor):
-		return &refusal{http.StatusBadRequest, "Invalid link", "The parameter after is not a position in the list. Start at the first page."}
+		return &pageError{
+			status: http.StatusBadRequest,
+			title:  "Invalid link",
+			text:   "The parameter after is not a position in the list. Start at the first page.",
+		}
 	}
 	return err
 }

@@ -18,7 +18,7 @@ func (c *Console) confirmCancel(ctx context.Context, v url.Values, p *confirmPag
 	if err != nil {
 		return explainScheduled(err)
 	}
-	p.At = "Scheduled"
+	p.Section = "Scheduled"
 	p.Question = "Cancel the scheduled " + e.EventType + "?"
 	p.Lead = "It has the key “" + e.Key + "”, belongs to " + e.Aggregate() + ", and is due on " + e.DueAt.Format(dateAndTime) + "."
 	p.Effects = []string{
@@ -29,7 +29,7 @@ func (c *Console) confirmCancel(ctx context.Context, v url.Values, p *confirmPag
 	p.Danger = true
 	p.Back = scheduledLink(e.Key)
 	p.BackText = "Keep it"
-	p.Terminal = "outbox scheduled cancel " + words.ShellArgument(e.Key)
+	p.CLICommand = "outbox scheduled cancel " + words.ShellArgument(e.Key)
 	p.Form.Set("key", url.QueryEscape(e.Key)) // A browser would rewrite line breaks in a plain key.
 	p.Form.Set("scheduled-at", e.ScheduledAt.Format(time.RFC3339Nano))
 	p.Form.Set("about", e.EventType+", due "+e.DueAt.Format(time.RFC3339))
@@ -53,11 +53,23 @@ func (c *Console) cancelScheduled(ctx context.Context, s submission) (actionResu
 	err = admin.CancelScheduledEvent(ctx, c.cfg.DB, key, scheduledAt, s.order)
 	switch {
 	case errors.Is(err, admin.ErrNotScheduled):
-		err = &refusal{http.StatusConflict, "The event is no longer scheduled", nothingChanged + " It was published meanwhile, or somebody else has cancelled it."}
+		err = &pageError{
+			status: http.StatusConflict,
+			title:  "The event is no longer scheduled",
+			text:   nothingChanged + " It was published in the meantime, or someone else has cancelled it.",
+		}
 	case errors.Is(err, admin.ErrRescheduled):
-		err = &refusal{http.StatusConflict, "The event was rescheduled meanwhile", nothingChanged + " Open its key again to see the event that waits now."}
+		err = &pageError{
+			status: http.StatusConflict,
+			title:  "The event was rescheduled meanwhile",
+			text:   nothingChanged + " Open its key again to see the event that waits now.",
+		}
 	case errtext.SQLState(err) == errtext.LockNotAvailable:
-		err = &refusal{http.StatusConflict, "The event is locked", nothingChanged + " An open transaction is changing it. Try again when that has ended."}
+		err = &pageError{
+			status: http.StatusConflict,
+			title:  "The event is locked",
+			text:   nothingChanged + " An open transaction is changing it. Try again when that has ended.",
+		}
 	}
 	return actionResult{next: "scheduled?cancelled", events: 1}, err
 }

@@ -12,11 +12,11 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
-// menusMaxAge is how old the overview may be for a search, which shows none of its counts.
+// menusMaxAge is the cache lifetime of the overview on a search page. It can be long, because that
+// page shows none of the overview's counts.
 const menusMaxAge = 5 * time.Minute
 
-// parseSearch reads the parameters that make a search of a list. Empty fields of the form count as
-// none.
+// parseSearch parses the query parameters that turn a list into a search. It ignores empty fields.
 func parseSearch(v url.Values) admin.Query {
 	q := admin.Query{CorrelationID: strings.TrimSpace(v.Get("correlation-id"))}
 	for _, condition := range v["data"] {
@@ -27,23 +27,23 @@ func parseSearch(v url.Values) admin.Query {
 	return q
 }
 
-// searchLink leads to the first step of a search. asked says that the visitor has agreed to a
-// logged search in the data.
-func searchLink(f admin.Filter, q admin.Query, asked bool) string {
-	v := query(f)
+// searchLink returns the URL of a search's first step. consented is true if the user has agreed
+// that the payload search is logged.
+func searchLink(f admin.Filter, q admin.Query, consented bool) string {
+	v := filterParams(f)
 	v["data"] = q.Data
 	if q.CorrelationID != "" {
 		v.Set("correlation-id", q.CorrelationID)
 	}
-	if asked {
+	if consented {
 		v.Set("payload", "search")
 	}
 	return "events?" + v.Encode()
 }
 
-// searchCommand returns the same search in a terminal.
+// searchCommand returns the CLI command for the same search.
 func searchCommand(f admin.Filter, q admin.Query) string {
-	line := []string{command(f)}
+	line := []string{listCommand(f)}
 	for _, condition := range q.Data {
 		line = append(line, "--data", words.Shell(condition))
 	}
@@ -53,11 +53,11 @@ func searchCommand(f admin.Filter, q admin.Query) string {
 	return strings.Join(line, " ")
 }
 
-// search fills in one step of a search, and returns the page's HTTP status. It is the console's
-// only way to [admin.Search].
+// search runs one step of a search, and returns the page's HTTP status. A step scans a limited
+// range of events, and links to the next step. This is the console's only call of [admin.Search].
 //
-// A match tells what a payload contains, so a search in the data obeys [Config].Payloads. A search
-// for a correlation id does not: an event's page shows that id to everybody.
+// A match reveals part of a payload, so a search in the data obeys [Config.Payloads]. A search for
+// a correlation id does not, because an event's page shows that id to every user.
 func (p *eventsPage) search(r *http.Request, c *Console, o *admin.Overview, v url.Values) (int, error) {
 	restricted := len(p.Query.Data) > 0 && c.cfg.Payloads != PayloadsShown
 	switch {
@@ -69,7 +69,7 @@ func (p *eventsPage) search(r *http.Request, c *Console, o *admin.Overview, v ur
 	case restricted && v.Get("payload") != "search":
 		p.EmptyTitle = "Search the payloads?"
 		p.EmptyText = "A match reveals a part of a payload. The log records your name and the events found, but not the value."
-		p.EmptyDo = []button{{Text: "Search the payloads", Href: searchLink(p.Filter, p.Query, true)}}
+		p.EmptyButtons = []button{{Text: "Search the payloads", Href: searchLink(p.Filter, p.Query, true)}}
 		p.offerAsCorrelationID(v)
 		return http.StatusOK, nil
 	}
@@ -92,13 +92,13 @@ func (p *eventsPage) search(r *http.Request, c *Console, o *admin.Overview, v ur
 	}
 	p.keepSearchInTabs(restricted)
 	p.describeStep(found, page.After != nil, searchLink(p.Filter, p.Query, restricted))
-	// There is no action on "all that match": it would take events that no step has shown.
-	p.offerPicked()
+	// Offer no action on all matches, because it would include events that no step has shown.
+	p.offerForSelection()
 	if len(p.Rows) > 0 {
 		return http.StatusOK, nil
 	}
 
-	p.Hints = true
+	p.ShowHints = true
 	p.offerAsCorrelationID(v)
 	if !v.Has("find") {
 		return http.StatusOK, nil
@@ -109,7 +109,8 @@ func (p *eventsPage) search(r *http.Request, c *Console, o *admin.Overview, v ur
 	return http.StatusNotFound, nil
 }
 
-// describeStep says what a step has found and how far it went. start is the link to the first step.
+// describeStep reports how many events a step found and how far back it searched. start is the URL
+// of the first step.
 func (p *eventsPage) describeStep(found admin.SearchResult, continued bool, start string) {
 	p.Count = words.Count(int64(len(found.Events)))
 	p.Match = matchWords(len(found.Events))
@@ -133,28 +134,28 @@ func (p *eventsPage) describeStep(found admin.SearchResult, continued bool, star
 		p.Steps = append(p.Steps, button{Text: "Search further back", Href: fmt.Sprintf("%s&after=%d", start, *found.Next)})
 	}
 	p.EmptyText = p.Shown
-	p.EmptyDo = p.Steps
+	p.EmptyButtons = p.Steps
 }
 
-// keepSearchInTabs makes each tab repeat the search in its state. The tabs lose their counts, which
-// are those of the whole outbox.
-func (p *eventsPage) keepSearchInTabs(asked bool) {
+// keepSearchInTabs makes each tab repeat the search for its state. It removes the tabs' counts,
+// which refer to the whole outbox.
+func (p *eventsPage) keepSearchInTabs(consented bool) {
 	for i := range p.Tabs {
 		f := p.Filter
 		f.State = p.Tabs[i].state
 		if f.State == admin.Published {
 			f.Subscriber = ""
 		}
-		p.Tabs[i].Href = searchLink(f, p.Query, asked)
+		p.Tabs[i].Href = searchLink(f, p.Query, consented)
 		p.Tabs[i].Count = ""
 	}
 }
 
-// offerAsCorrelationID offers the other meaning of a text from the search box that was read as
-// PATH=VALUE. Some correlation ids have that form, such as the Root=1-… of AWS.
+// offerAsCorrelationID adds a button that repeats a PATH=VALUE search from the search box as a
+// search for a correlation id. Some correlation ids have that form, such as AWS's Root=1-….
 func (p *eventsPage) offerAsCorrelationID(v url.Values) {
 	if v.Has("find") && len(p.Query.Data) > 0 {
 		link := searchLink(p.Filter, admin.Query{CorrelationID: v.Get("find")}, false)
-		p.EmptyDo = append(p.EmptyDo, button{Text: "Search as a correlation id", Href: link})
+		p.EmptyButtons = append(p.EmptyButtons, button{Text: "Search as a correlation id", Href: link})
 	}
 }

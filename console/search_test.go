@@ -26,7 +26,7 @@ func listedIDs(body string) (ids []string) {
 	return ids
 }
 
-// hrefOf returns where the link with a text leads.
+// hrefOf returns the target of the link with the given text.
 func hrefOf(t *testing.T, body, text string) string {
 	t.Helper()
 	m := regexp.MustCompile(`href="([^"]+)">` + regexp.QuoteMeta(text) + `</a>`).FindStringSubmatch(body)
@@ -85,12 +85,13 @@ func TestSearchIsAskedForAndLogged(t *testing.T) {
 	}
 }
 
-// With hidden payloads, each route answers a right guess as it answers a wrong one.
+// If payloads are hidden, no route may reveal whether a guessed value is right.
 func TestSearchRevealsNothingHidden(t *testing.T) {
 	t.Parallel()
 	s := open(t, func(c *console.Config) { c.Payloads = console.PayloadsHidden })
 	s.add(t, "Paid", ofKim+dead)
-	s.add(t, "Paid", `payload = '{"metadata": {"correlation_id": "kimberly"}}'`) // no envelope, so it is data
+	// This payload is not an envelope, so its "metadata" counts as hidden data.
+	s.add(t, "Paid", `payload = '{"metadata": {"correlation_id": "kimberly"}}'`)
 	for path, want := range map[string]int{
 		"events?data=name%3D":                           http.StatusForbidden,
 		"events?find=name%3D":                           http.StatusForbidden,

@@ -14,19 +14,20 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
-// actOnAtMost is how many deliveries one action takes.
-const actOnAtMost = 50_000
+// maxActionParts limits the number of deliveries that a filter selects for one action.
+const maxActionParts = 50_000
 
-// selection has the deliveries that an action is about.
+// selection holds the deliveries that an action applies to. A delivery, or [admin.Part], is one
+// event for one subscriber.
 type selection struct {
 	parts     []admin.Part
 	byFilter  bool
-	limitedTo string // "oldest" or "newest", if more may match than were chosen
-	about     string // how they were chosen, for the record of the action
-	command   string // the same action in a terminal
+	limitedTo string // "oldest" or "newest" if a limit may have cut off further matches
+	about     string // a description of the selection, for the audit record
+	command   string // the equivalent CLI command
 }
 
-// statesFor has the states in which a delivery can be the object of an action.
+// statesFor lists the delivery states to which each action applies.
 var statesFor = map[admin.Verb][]admin.State{
 	admin.VerbRetry:   {admin.Retrying, admin.Dead},
 	admin.VerbDiscard: {admin.Dead},
@@ -34,8 +35,8 @@ var statesFor = map[admin.Verb][]admin.State{
 	admin.VerbResend:  {admin.Published},
 }
 
-// choose finds the deliveries of the events with the given ids, those with a class of errors, or
-// else all that match a filter.
+// choose resolves the query parameters v to deliveries. It selects by error class or by event ids
+// if v has those parameters, and by filter otherwise.
 func (c *Console) choose(ctx context.Context, verb admin.Verb, v url.Values) (selection, error) {
 	if v.Has("error-class") {
 		return c.chooseByError(ctx, verb, v)
@@ -58,32 +59,40 @@ func (c *Console) choose(ctx context.Context, verb admin.Verb, v url.Values) (se
 }
 
 func (c *Console) chooseByFilter(ctx context.Context, verb admin.Verb, v url.Values) (selection, error) {
-	f, err := parseFilter(v)
+	f, err := parseActionFilter(v)
 	if err != nil {
-		return selection{}, &refusal{http.StatusBadRequest, "Invalid filter", err.Error()}
+		return selection{}, &pageError{http.StatusBadRequest, "Invalid filter", err.Error()}
 	}
 	if !slices.Contains(statesFor[verb], f.State) || verb == admin.VerbResend {
-		return selection{}, &refusal{http.StatusBadRequest, "These events cannot be chosen together", "Choose them one by one."}
+		return selection{}, &pageError{
+			status: http.StatusBadRequest,
+			title:  "These events cannot be chosen together",
+			text:   "Choose them one by one.",
+		}
 	}
-	parts, err := admin.FindOldest(ctx, c.cfg.DB, f, actOnAtMost)
+	parts, err := admin.FindOldest(ctx, c.cfg.DB, f, maxActionParts)
 	if err != nil {
 		return selection{}, err
 	}
-	s := selection{parts: parts[:min(len(parts), actOnAtMost)], byFilter: true, about: f.String()}
-	if len(s.parts) == actOnAtMost {
+	s := selection{parts: parts[:min(len(parts), maxActionParts)], byFilter: true, about: f.String()}
+	if len(s.parts) == maxActionParts {
 		s.limitedTo = "oldest"
 	}
 	if len(statesFor[verb]) == 1 {
-		f.State = "" // The command implies it.
+		f.State = "" // The command implies the state, so omit the flag.
 	}
-	s.command = strings.Replace(command(f), "events list", "events "+string(verb)+" --all", 1)
+	s.command = strings.Replace(listCommand(f), "events list", "events "+string(verb)+" --all", 1)
 	return s, nil
 }
 
 func (c *Console) chooseByError(ctx context.Context, verb admin.Verb, v url.Values) (selection, error) {
 	f := admin.Filter{State: admin.State(v.Get("state")), Subscriber: v.Get("subscriber")}
 	if !slices.Contains(statesFor[verb], f.State) {
-		return selection{}, &refusal{http.StatusBadRequest, "This action does not apply to events in this state", nothingChanged}
+		return selection{}, &pageError{
+			status: http.StatusBadRequest,
+			title:  "This action does not apply to events in this state",
+			text:   nothingChanged,
+		}
 	}
 	class, complete, err := c.findClass(ctx, v)
 	if err != nil {
@@ -96,12 +105,12 @@ func (c *Console) chooseByError(ctx context.Context, verb admin.Verb, v url.Valu
 	return s, nil
 }
 
-// partsByID returns the deliveries of some events to which an action applies: those to one
-// subscriber, or to all if subscriber is empty. It fails if one of the events has none.
+// partsByID returns the deliveries of the given events to which verb applies. If subscriber is not
+// empty, it returns only that subscriber's deliveries. It fails if any event has no such delivery.
 func (c *Console) partsByID(ctx context.Context, verb admin.Verb, ids []string, subscriber string) ([]admin.Part, error) {
 	var parts []admin.Part
 	for _, text := range ids {
-		id, err := eventID(text)
+		id, err := parseEventID(text)
 		if err != nil {
 			return nil, err
 		}
@@ -116,7 +125,7 @@ func (c *Console) partsByID(ctx context.Context, verb admin.Verb, ids []string, 
 
 func (c *Console) partsOf(ctx context.Context, verb admin.Verb, id int64, subscriber string) ([]admin.Part, error) {
 	if verb == admin.VerbResend && subscriber == "" {
-		return []admin.Part{{Event: id}}, nil // admin.Resend finds the subscribers that have it.
+		return []admin.Part{{Event: id}}, nil // admin.Resend finds the recipients itself.
 	}
 	var parts []admin.Part
 	var mismatch *admin.StateError
@@ -132,7 +141,7 @@ func (c *Console) partsOf(ctx context.Context, verb admin.Verb, id int64, subscr
 		parts = append(parts, found...)
 	}
 	if len(parts) == 0 && mismatch != nil {
-		return nil, &refusal{http.StatusConflict, errChanged.title, mismatch.Error() + ". " + nothingChanged}
+		return nil, &pageError{http.StatusConflict, errChanged.title, mismatch.Error() + ". " + nothingChanged}
 	}
 	return parts, nil
 }

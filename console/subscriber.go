@@ -13,21 +13,21 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
-// subscriberPage answers: does this subscriber keep up, and if not, why?
+// subscriberPage shows one subscriber's lag, failures, event types and replicas.
 type subscriberPage struct {
-	frame
+	layout
 	Status      *admin.SubscriberStatus
 	Icon, State string
 	Notice      string
-	Warning     string // about the whole outbox
-	MayControl  bool   // pause and replay are offered
-	Wrong       []problem
+	Warning     string // a problem of the whole outbox
+	MayControl  bool   // whether to offer pause and replay
+	Problems    []problemView
 	Backlog     []tile
 	Vitals      []vital
-	From        string // when the charts begin
+	ChartStart  string // the time at the left edge of the charts
 	Failures    []failureTable
-	Subscribed  []string // types and patterns
-	Replicas    []replica
+	Subscribed  []string // the subscribed event types and patterns
+	Replicas    []replicaRow
 }
 
 func subscriberLink(name string) string { return "subscriber?name=" + url.QueryEscape(name) }
@@ -42,7 +42,7 @@ func (c *Console) showSubscriber(w http.ResponseWriter, r *http.Request) error {
 	summary := viewSubscriber(*s, o)
 	state, _ := s.State(o.At)
 	p := &subscriberPage{
-		frame:      frame{Title: s.Name, At: "Overview", Every: 5, Now: o.At},
+		layout:     layout{Title: s.Name, Section: "Overview", RefreshSeconds: 5, Now: o.At},
 		Status:     s,
 		Icon:       summary.Icon,
 		State:      state,
@@ -50,23 +50,25 @@ func (c *Console) showSubscriber(w http.ResponseWriter, r *http.Request) error {
 		Backlog:    subscriberBacklog(s, o.At),
 		Vitals:     subscriberVitals(summary),
 		Replicas:   replicasServing(group, s.Name),
-		From:       o.Rates.Since.Format("15:04"),
+		ChartStart: o.Rates.Since.Format("15:04"),
 	}
 	if replayed, err := strconv.ParseInt(v.Get("replayed"), 10, 64); err == nil {
 		p.Notice = "Queued " + words.Events(replayed, "event") + " for the replay. The lag shows what is left."
 	}
-	// The cause of these verdicts is not always among the problems.
+
+	// Show the overall verdict in the cases where its cause may not be listed as a problem.
 	if o.Verdict == admin.Bad || o.Standby || o.Verdict == admin.Warn && len(o.Problems) == 0 {
 		p.Warning = o.Headline + ". " + o.Summary
 	}
 	for _, problem := range o.Problems {
 		if concerns(problem, s) {
-			p.Wrong = append(p.Wrong, viewProblem(problem))
+			p.Problems = append(p.Problems, viewProblem(problem))
 		}
 	}
+
 	p.Subscribed, err = admin.SubscribedTypes(r.Context(), c.cfg.DB, s.Name)
 	if err != nil {
-		return unknownSubscriber(err)
+		return explainUnknownSubscriber(err)
 	}
 	p.Failures, err = c.failureTables(r.Context(), s)
 	if err != nil {
@@ -75,7 +77,7 @@ func (c *Console) showSubscriber(w http.ResponseWriter, r *http.Request) error {
 	return c.render(w, "subscriber", http.StatusOK, p)
 }
 
-// concerns reports whether a problem is that of a subscriber, of its group, or of the database.
+// concerns reports whether p affects the subscriber, its group, or the whole database.
 func concerns(p admin.Problem, s *admin.SubscriberStatus) bool {
 	if p.Subscriber != "" {
 		return p.Subscriber == s.Name
@@ -90,18 +92,24 @@ func concerns(p admin.Problem, s *admin.SubscriberStatus) bool {
 	return p.Group == "" || p.Group == s.Group
 }
 
-// replicasServing returns the workers of a group that have a subscriber, standbys included.
-func replicasServing(g admin.Group, subscriber string) []replica {
+// replicasServing returns the workers of g that run the subscriber, including standbys.
+func replicasServing(g admin.Group, subscriber string) []replicaRow {
 	localName := subscriber
 	if g.Name != "" {
 		localName = strings.TrimPrefix(subscriber, g.Name+"/")
 	}
-	return slices.DeleteFunc(replicasOf(g), func(r replica) bool { return !slices.Contains(r.Subscribers, localName) })
+	return slices.DeleteFunc(replicasOf(g), func(r replicaRow) bool { return !slices.Contains(r.Subscribers, localName) })
 }
 
 func subscriberBacklog(s *admin.SubscriberStatus, now time.Time) []tile {
 	count := func(name string, state admin.State, n admin.Number, note string) tile {
-		t := tile{Name: name, State: string(state), Href: deliveriesLink(s.Name, state), Count: n.String(), None: n == admin.Number{}}
+		t := tile{
+			Name:  name,
+			State: string(state),
+			Href:  deliveriesLink(s.Name, state),
+			Count: n.String(),
+			None:  n == admin.Number{},
+		}
 		if !t.None {
 			t.Note = note
 		}
@@ -118,42 +126,38 @@ func subscriberBacklog(s *admin.SubscriberStatus, now time.Time) []tile {
 	return []tile{
 		lag,
 		age,
-		count("Retrying", admin.Retrying, s.Failures(admin.Retrying), "tried again by themselves"),
+		count("Retrying", admin.Retrying, s.Failures(admin.Retrying), "retried automatically"),
 		count("Dead", admin.Dead, s.Failures(admin.Dead), "wait for a decision"),
 	}
 }
 
-func subscriberVitals(s subscriber) []vital {
-	rate := func(name string, series *admin.Series) vital {
-		now := perMinute(series.Now())
-		label := name + " a minute, in the last hour: now " + now
-		return vital{Name: name, Value: now, Unit: "a minute", Chart: chart(label, line{"a", true, series})}
-	}
+func subscriberVitals(s subscriberRow) []vital {
 	var successes admin.Series
 	for i := range successes {
 		successes[i] = max(0, s.Calls.All[i]-s.Calls.Failed[i])
 	}
-	delivered := rate("Delivered", &successes)
+	delivered := rateVital("Delivered", "Delivered", &successes)
 	if s.Took95 > 0 {
-		delivered.Also = "handler p95 " + s.Took
+		delivered.Detail = "handler p95 " + s.Took
 	}
-	failed := rate("Failed attempts", &s.Calls.Failed)
+	failed := rateVital("Failed attempts", "Failed attempts", &s.Calls.Failed)
 	if s.Bad {
 		failed.Tone = "bad"
-		failed.Also = s.Failed + " of all"
+		failed.Detail = s.Failed + " of all"
 	}
 	return []vital{delivered, failed}
 }
 
-// deliveriesLink leads to the events that are in a state for a subscriber, or for any if it is
-// empty.
+// deliveriesLink returns the URL that lists the events in the given state for a subscriber. An
+// empty subscriber means any subscriber.
 func deliveriesLink(subscriber string, state admin.State) string {
-	return "events?" + query(admin.Filter{State: state, Subscriber: subscriber}).Encode()
+	return "events?" + filterParams(admin.Filter{State: state, Subscriber: subscriber}).Encode()
 }
 
 // findSubscriber returns a recent overview, and a subscriber's entry in it.
 func (c *Console) findSubscriber(ctx context.Context, name string) (*admin.Overview, *admin.SubscriberStatus, error) {
-	for _, maxAge := range []time.Duration{fresh, 0} { // The subscriber may be newer than the cache.
+	// On a miss, bypass the cache: the subscriber may have registered only just now.
+	for _, maxAge := range []time.Duration{shortMaxAge, 0} {
 		o, err := c.overview.get(ctx, c.cfg.DB, maxAge)
 		if err != nil {
 			return nil, nil, err
@@ -164,5 +168,9 @@ func (c *Console) findSubscriber(ctx context.Context, name string) (*admin.Overv
 			}
 		}
 	}
-	return nil, nil, &refusal{http.StatusNotFound, "There is no such subscriber", "It may have been renamed or removed. The overview lists all subscribers."}
+	return nil, nil, &pageError{
+		status: http.StatusNotFound,
+		title:  "There is no such subscriber",
+		text:   "It may have been renamed or removed. The overview lists all subscribers.",
+	}
 }

@@ -12,14 +12,15 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
-// classesAtMost is how many errors of each state a subscriber's page shows.
-const classesAtMost = 10
+// maxErrorClasses is the number of error classes that a subscriber's page shows for each state. An
+// error class groups the failures that have the same error: see [admin.ErrorClass].
+const maxErrorClasses = 10
 
-// failureTable has a subscriber's failures in one state, by error.
+// failureTable lists a subscriber's failures in one state, with a row for each error class.
 type failureTable struct {
 	State admin.State
 	Rows  []failureRow
-	Note  string // says what the rows leave out
+	Note  string // a remark on the failures that the rows omit
 	All   string // the link to all failures in the state
 }
 
@@ -40,7 +41,7 @@ func (c *Console) failureTables(ctx context.Context, s *admin.SubscriberStatus) 
 			return nil, err
 		}
 		table := failureTable{State: state, All: deliveriesLink(s.Name, state)}
-		for _, class := range classes[:min(classesAtMost, len(classes))] {
+		for _, class := range classes[:min(maxErrorClasses, len(classes))] {
 			row := failureRow{
 				Error:  class.Example,
 				Events: admin.Number{N: int64(len(class.Parts)), AtLeast: !complete}.Of("event"),
@@ -48,7 +49,7 @@ func (c *Console) failureTables(ctx context.Context, s *admin.SubscriberStatus) 
 			}
 			table.Rows = append(table.Rows, row)
 		}
-		if rarer := len(classes) - classesAtMost; rarer > 0 {
+		if rarer := len(classes) - maxErrorClasses; rarer > 0 {
 			table.Note = "And " + words.Events(int64(rarer), "other error") + ". "
 		}
 		if !complete {
@@ -59,18 +60,22 @@ func (c *Console) failureTables(ctx context.Context, s *admin.SubscriberStatus) 
 	return tables, nil
 }
 
-// classQuery returns the parameters that name a class of errors. A filter by text could not: one
-// error can be a part of another.
+// classQuery returns the query string that identifies an error class. A substring filter could not
+// do that, because one error text can contain another.
 func classQuery(subscriber string, state admin.State, id string) string {
 	return url.Values{"subscriber": {subscriber}, "state": {string(state)}, "error-class": {id}}.Encode()
 }
 
-// findClass returns the failures that the parameters of [classQuery] name. complete is false if
-// there may be older ones.
+// findClass returns the error class that the parameters of [classQuery] identify. complete is false
+// if only the newest failures were classified.
 func (c *Console) findClass(ctx context.Context, v url.Values) (class admin.ErrorClass, complete bool, err error) {
 	state := admin.State(v.Get("state"))
 	if v.Get("subscriber") == "" || state != admin.Retrying && state != admin.Dead {
-		return class, false, &refusal{http.StatusBadRequest, "Invalid filter", "It needs a subscriber, and the state retrying or dead."}
+		return class, false, &pageError{
+			status: http.StatusBadRequest,
+			title:  "Invalid filter",
+			text:   "It needs a subscriber, and the state retrying or dead.",
+		}
 	}
 	classes, complete, err := admin.FailuresByError(ctx, c.cfg.DB, v.Get("subscriber"), state)
 	if err != nil {
@@ -81,18 +86,22 @@ func (c *Console) findClass(ctx context.Context, v url.Values) (class admin.Erro
 			return candidate, complete, nil
 		}
 	}
-	return class, false, &refusal{http.StatusNotFound, "No event has this error any more", "The events were delivered or discarded, or have failed in another way."}
+	return class, false, &pageError{
+		status: http.StatusNotFound,
+		title:  "No event has this error any more",
+		text:   "The events were delivered or discarded, or have failed in another way.",
+	}
 }
 
-// failuresPage answers: which events did this subscriber fail with this error?
+// failuresPage lists the events of one subscriber that failed with the same error.
 type failuresPage struct {
-	frame
+	layout
 	Subscriber    string
 	State         admin.State
 	Error, Note   string
-	Do            []button
+	Buttons       []button
 	Rows          []failedEvent
-	Newest, Older string // links to other pages
+	Newest, Older string // the URLs of the first and the next page
 }
 
 type failedEvent struct {
@@ -110,9 +119,10 @@ func (c *Console) showFailures(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+
 	count := words.Events(int64(len(class.Parts)), "event")
 	p := &failuresPage{
-		frame:      frame{Title: count + " with this error", At: "Overview"},
+		layout:     layout{Title: count + " with this error", Section: "Overview"},
 		Subscriber: v.Get("subscriber"),
 		State:      admin.State(v.Get("state")),
 		Error:      class.Example,
@@ -125,11 +135,11 @@ func (c *Console) showFailures(w http.ResponseWriter, r *http.Request) error {
 	if p.State == admin.Dead {
 		giveUp = button{Text: "Discard " + count + "…", Href: "confirm?do=discard&" + self}
 	}
-	p.Do = []button{giveUp, {Text: "Retry " + count + "…", Href: "confirm?do=retry&" + self}}
+	p.Buttons = []button{giveUp, {Text: "Retry " + count + "…", Href: "confirm?do=retry&" + self}}
 
 	parts := class.Parts
 	if v.Has("after") {
-		after, err := eventID(v.Get("after"))
+		after, err := parseEventID(v.Get("after"))
 		if err != nil {
 			return err
 		}

@@ -102,7 +102,7 @@ func TestSubscriberPageNamesItsReplicas(t *testing.T) {
 	wantAbsent(t, s.shows(t, "subscriber?name=shop/sms", "shop/sms is missing", "sees no worker"), "shop: mail")
 }
 
-// One error is a part of another, and both occur in two states.
+// One error text is a substring of another, and both occur in two states.
 func TestFailuresByErrorLeadToExactlyTheirEvents(t *testing.T) {
 	t.Parallel()
 	const (

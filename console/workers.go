@@ -8,15 +8,15 @@ import (
 	"github.com/outbox/outbox/admin"
 )
 
-// replica is a row of the template "replicas".
-type replica struct {
+// replicaRow is one worker process in the "replicas" template.
+type replicaRow struct {
 	admin.Replica
 	Icon, Where, Process, Serves string
 }
 
-func replicasOf(g admin.Group) (rows []replica) {
+func replicasOf(g admin.Group) (rows []replicaRow) {
 	for _, r := range g.Replicas() {
-		row := replica{
+		row := replicaRow{
 			Replica: r,
 			Icon:    verdictIcons[r.Verdict],
 			Where:   cmp.Or(r.Host, r.Client, "unknown host"),

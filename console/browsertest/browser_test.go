@@ -32,7 +32,7 @@ type browser struct {
 	address string
 
 	mu     sync.Mutex
-	faults []string // what the browser complains about
+	faults []string // the errors that the browser has reported
 }
 
 // open opens a console in Chromium.
@@ -43,7 +43,7 @@ func open(t *testing.T, cfg console.Config) *browser {
 	t.Cleanup(server.Close)
 	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(program), chromedp.WSURLReadTimeout(2*time.Minute),
 		chromedp.Flag("disable-quic", true), chromedp.Flag("disable-component-update", true))
-	if os.Geteuid() == 0 { // Chromium's own sandbox does not start then
+	if os.Geteuid() == 0 { // Chromium's sandbox does not start as root.
 		options = append(options, chromedp.NoSandbox)
 	}
 	allocated, stop := chromedp.NewExecAllocator(context.Background(), options...)
@@ -64,7 +64,7 @@ func (b *browser) listen(event any) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	switch e := event.(type) {
-	case *log.EventEntryAdded: // also what the policy for content refuses
+	case *log.EventEntryAdded: // This includes violations of the content security policy.
 		b.faults = append(b.faults, e.Entry.Text)
 	case *runtime.EventExceptionThrown:
 		b.faults = append(b.faults, e.ExceptionDetails.Text)
@@ -90,8 +90,8 @@ func (b *browser) do(t *testing.T, actions ...chromedp.Action[chromedp.Void]) {
 	get(t, b, chromedp.Steps(actions...))
 }
 
-// waits waits until an expression is true in the page, also if that is another page by then.
-func (b *browser) waits(t *testing.T, expression string) {
+// waitFor waits until a JavaScript expression is true, even if the browser navigates meanwhile.
+func (b *browser) waitFor(t *testing.T, expression string) {
 	t.Helper()
 	until(t, expression, func() bool {
 		is, err := chromedp.Run(b, chromedp.Evaluate[bool](expression))
@@ -99,8 +99,8 @@ func (b *browser) waits(t *testing.T, expression string) {
 	})
 }
 
-// clean fails if the browser has complained.
-func (b *browser) clean(t *testing.T, where string) {
+// wantNoErrors fails the test if the browser has reported an error.
+func (b *browser) wantNoErrors(t *testing.T, where string) {
 	t.Helper()
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -114,8 +114,8 @@ func (b *browser) to(path string) chromedp.Action[chromedp.Void] {
 	return chromedp.Navigate(b.address + path)
 }
 
-// shown returns the text of an element.
-func (b *browser) shown(t *testing.T, selector chromedp.CSS) string {
+// textOf returns the text of an element.
+func (b *browser) textOf(t *testing.T, selector chromedp.CSS) string {
 	t.Helper()
 	return get(t, b, chromedp.Text(selector))
 }
@@ -125,10 +125,10 @@ func (b *browser) press(t *testing.T, text string) {
 	t.Helper()
 	get(t, b, chromedp.Evaluate[bool](`window.before = true`))
 	b.do(t, chromedp.Click(fmt.Sprintf(`//main//*[self::a or self::button][starts-with(normalize-space(.), %q)]`, text)))
-	b.waits(t, `window.before === undefined && document.readyState === "complete"`)
+	b.waitFor(t, `window.before === undefined && document.readyState === "complete"`)
 }
 
-// axe returns the source of axe-core, which finds faults of accessibility.
+// axe returns the source of axe-core, an accessibility checker.
 func axe(t *testing.T) string {
 	t.Helper()
 	source, err := os.ReadFile(installed.File(t, "node/node_modules/axe-core/axe.min.js"))
@@ -138,8 +138,8 @@ func axe(t *testing.T) string {
 	return string(source)
 }
 
-// size shows the page on a screen of some width.
-func (b *browser) size(t *testing.T, width int64, dark bool) {
+// setViewport sets the screen's width and colour scheme.
+func (b *browser) setViewport(t *testing.T, width int64, dark bool) {
 	t.Helper()
 	scheme := "light"
 	if dark {
@@ -152,7 +152,7 @@ func (b *browser) size(t *testing.T, width int64, dark bool) {
 	}
 }
 
-// TestScreens looks at each screen on a phone, a tablet and a desk, by day and by night.
+// TestScreens checks each page at phone, tablet and desktop widths, in light and dark mode.
 func TestScreens(t *testing.T) {
 	n := badNight(t, 60)
 	b := open(t, console.Config{DB: n.db.Pool, Actions: true, Label: "production"})
@@ -175,7 +175,7 @@ func TestScreens(t *testing.T) {
 			for _, width := range []int64{360, 768, 1280} {
 				for _, dark := range []bool{false, true} {
 					where := fmt.Sprintf("%s-%d-%s", name, width, map[bool]string{false: "light", true: "dark"}[dark])
-					b.size(t, width, dark)
+					b.setViewport(t, width, dark)
 					if wide := get(t, b, chromedp.Evaluate[int64](`document.documentElement.scrollWidth`)); wide > width {
 						t.Errorf("%s: it is %d pixels wide", where, wide)
 					}
@@ -187,7 +187,7 @@ func TestScreens(t *testing.T) {
 					if name == "missing" { // the browser complains of a 404
 						b.faults = nil
 					}
-					b.clean(t, where)
+					b.wantNoErrors(t, where)
 					if source == "" {
 						continue
 					}
@@ -202,47 +202,47 @@ func TestScreens(t *testing.T) {
 	}
 }
 
-// TestIncident plays a bad night through, with the page alone.
+// TestIncident resolves each problem of [badNight] using only the console.
 func TestIncident(t *testing.T) {
 	n := badNight(t, 300)
 	b := open(t, console.Config{DB: n.db.Pool, Actions: true})
 	b.do(t, b.to(""))
-	if text := b.shown(t, "h1"); text != "Delivering, with 3 problems" {
+	if text := b.textOf(t, "h1"); text != "Delivering, with 3 problems" {
 		t.Fatal(text)
 	}
 
-	// The first problem: warehouse refuses everything. Somebody mends it.
+	// First problem: the warehouse rejects everything, until it is repaired.
 	close(n.mended)
 	b.press(t, "Retry 2")
-	if text := b.shown(t, "main"); !strings.Contains(text, "warehouse has failed every attempt") {
+	if text := b.textOf(t, "main"); !strings.Contains(text, "warehouse has failed every attempt") {
 		t.Errorf("no warning: %s", text)
 	}
 	b.press(t, "Retry 2")
-	b.waits(t, `document.querySelector("h1").textContent.startsWith("Retried ")`)
+	b.waitFor(t, `document.querySelector("h1").textContent.startsWith("Retried ")`)
 
-	// The second: one merchant is held up. The others may pass.
+	// Second problem: a failing event blocks one merchant. Let the later events pass.
 	b.do(t, b.to(""))
 	b.press(t, "Show it")
-	if text := b.shown(t, ".sum"); !strings.Contains(text, "23 later events of this merchant wait for it") {
+	if text := b.textOf(t, ".sum"); !strings.Contains(text, "23 later events of this merchant wait for it") {
 		t.Error(text)
 	}
 	b.press(t, "Let 23 others pass")
 	b.press(t, "Dead-letter 1 event")
-	if text := b.shown(t, ".sum"); !strings.Contains(text, "Dead") {
+	if text := b.textOf(t, ".sum"); !strings.Contains(text, "Dead") {
 		t.Error(text)
 	}
 
-	// The third: dead letters, now three.
+	// Third problem: the dead letters, of which there are now three.
 	b.do(t, b.to("events?state=dead"))
 	b.press(t, "Discard all 3")
 	b.do(t, chromedp.SendKeys(chromedp.CSS("input[name=typed]"), "3"))
 	b.press(t, "Discard 3 events")
-	if text := b.shown(t, ".notice"); !strings.Contains(text, "3 dead letters discarded") {
+	if text := b.textOf(t, ".notice"); !strings.Contains(text, "3 dead letters discarded") {
 		t.Error(text)
 	}
 	b.do(t, b.to(""))
-	b.waits(t, `document.querySelector("h1").textContent === "Healthy"`)
-	b.clean(t, "the incident")
+	b.waitFor(t, `document.querySelector("h1").textContent === "Healthy"`)
+	b.wantNoErrors(t, "the incident")
 }
 
 // TestWithoutScript retries, replays and cancels events with the forms alone.
@@ -265,7 +265,7 @@ func TestWithoutScript(t *testing.T) {
 	b.press(t, "Count the events")
 	b.do(t, chromedp.SendKeys(chromedp.CSS("input[name=typed]"), "10"))
 	b.press(t, "Replay 10 events")
-	if text := b.shown(t, ".notice"); !strings.Contains(text, "Queued 10 events") {
+	if text := b.textOf(t, ".notice"); !strings.Contains(text, "Queued 10 events") {
 		t.Error(text)
 	}
 
@@ -274,10 +274,10 @@ func TestWithoutScript(t *testing.T) {
 	b.press(t, "two lines")
 	b.press(t, "Cancel the event")
 	b.press(t, "Cancel the event")
-	if text := b.shown(t, "main"); !strings.Contains(text, "The event is cancelled") || strings.Contains(text, "two lines") {
+	if text := b.textOf(t, "main"); !strings.Contains(text, "The event is cancelled") || strings.Contains(text, "two lines") {
 		t.Error(text)
 	}
-	b.clean(t, "without scripts")
+	b.wantNoErrors(t, "without scripts")
 }
 
 // TestKeys uses the keyboard alone.
@@ -302,19 +302,19 @@ func TestKeys(t *testing.T) {
 		t.Errorf("Ctrl+K leads to %q", text)
 	}
 	b.do(t, chromedp.KeyEvent(fmt.Sprint(n.failing)+kb.Enter), chromedp.WaitVisible(chromedp.CSS(".event-head")))
-	if text := b.shown(t, "h1"); text != "BalanceChanged" {
+	if text := b.textOf(t, "h1"); text != "BalanceChanged" {
 		t.Error(text)
 	}
 }
 
-// TestLive has the overview show a change by itself.
+// TestLive checks that the overview refreshes automatically.
 func TestLive(t *testing.T) {
 	n := badNight(t, 10)
 	b := open(t, console.Config{DB: n.db.Pool, Actions: true})
 	b.do(t, b.to(""))
 	get(t, b, chromedp.Evaluate[bool](`window.before = true`))
 	n.publish(t, "OrderPlcaed", "order", n.merchant, `{}`)
-	b.waits(t, `document.querySelector("main").textContent.includes("3 dead letters")`)
+	b.waitFor(t, `document.querySelector("main").textContent.includes("3 dead letters")`)
 	if !get(t, b, chromedp.Evaluate[bool](`window.before === true`)) {
 		t.Error("the whole page was loaded again")
 	}

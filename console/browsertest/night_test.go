@@ -28,13 +28,13 @@ func TestMain(m *testing.M) { pgtest.Main(m) }
 
 var serve = flag.String("serve", "", "TestServe serves the console at this address, with the data of a bad night, until Ctrl-C")
 
-// night is an outbox in which a lot goes wrong: warehouse answers 503, one merchant is held up, and
-// there are dead letters.
+// night is an outbox with several incidents at once: the warehouse subscriber answers 503, a
+// failing event blocks one merchant, and there are dead letters.
 type night struct {
 	db       *pgtest.DB
-	mended   chan struct{} // closed: warehouse answers again
+	mended   chan struct{} // closed to make the warehouse accept events again
 	merchant uuid.UUID
-	failing  int64 // the event that holds up the merchant
+	failing  int64 // the event that blocks the merchant
 	dead     int64
 }
 
@@ -57,7 +57,7 @@ func (n *night) handle(name string) outbox.HandlerFunc {
 	}
 }
 
-// badNight makes one, with a worker that goes on until the test ends.
+// badNight sets up a [night], with a worker that runs until the test ends.
 func badNight(t *testing.T, events int) *night {
 	t.Helper()
 	n := &night{db: pgtest.Database(t), mended: make(chan struct{}), merchant: uuid.New()}
@@ -99,7 +99,7 @@ func badNight(t *testing.T, events int) *night {
 	}
 	n.db.Exec(t, `SELECT events.schedule('remind/' || i, now() + i * interval '9 hours', 'invoice', i, 'PaymentOverdue', '{"total": 4200}')
 		FROM generate_series(1, 4) i`)
-	n.remember(t)
+	n.seedHistory(t)
 	until(t, "all have failed", func() bool {
 		o, err := admin.Look(t.Context(), n.db.Pool)
 		return err == nil && int(o.Retrying) > len(orders)*9/10 && o.Dead == 2 && o.Rates.Failed.Now() > 0
@@ -119,8 +119,9 @@ func (n *night) publish(t *testing.T, eventType, aggregateType string, aggregate
 	return id
 }
 
-// remember gives the charts an hour: warehouse has failed for 23 minutes.
-func (n *night) remember(t *testing.T) {
+// seedHistory inserts an hour of data for the charts, in which the warehouse has failed for 23
+// minutes.
+func (n *night) seedHistory(t *testing.T) {
 	t.Helper()
 	count := func(rate int) int { return rate + rand.IntN(1+rate/10) }
 	for ago := 59; ago > 0; ago-- {
@@ -138,12 +139,14 @@ func (n *night) remember(t *testing.T) {
 	}
 }
 
-func until(t *testing.T, what string, is func() bool) {
+func until(t *testing.T, what string, condition func() bool) {
 	t.Helper()
-	for began := time.Now(); !is(); time.Sleep(50 * time.Millisecond) {
+	began := time.Now()
+	for !condition() {
 		if time.Since(began) > time.Minute {
-			t.Fatalf("never: %s", what)
+			t.Fatalf("timed out waiting until: %s", what)
 		}
+		time.Sleep(50 * time.Millisecond)
 	}
 }
 
@@ -157,7 +160,7 @@ func mount(t *testing.T, cfg console.Config) http.Handler {
 	return http.StripPrefix("/ops/outbox", c)
 }
 
-// TestServe checks the server for looking by hand. With -serve it goes on until Ctrl-C.
+// TestServe checks the server used for manual inspection. With -serve, it runs until Ctrl-C.
 func TestServe(t *testing.T) {
 	address := *serve
 	size := 1284

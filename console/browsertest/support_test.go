@@ -20,12 +20,12 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// complaint is an outbox in which mail and crm have failed the order of customer 17.
+// complaint is an outbox in which customer 17's order has failed for the subscribers mail and crm.
 type complaint struct {
 	db          *pgtest.DB
 	mailboxFree atomic.Bool
-	mails       atomic.Int64 // sent to customer 17
-	otherCalls  atomic.Int64 // of the other subscribers, for customer 17
+	mails       atomic.Int64 // the mails sent to customer 17
+	otherCalls  atomic.Int64 // the other subscribers' calls for customer 17
 }
 
 func (c *complaint) handler(subscriber string) outbox.HandlerFunc {
@@ -93,13 +93,13 @@ func TestSupport(t *testing.T) {
 	displays := []display{{1280, "light"}, {1280, "dark"}, {390, "light"}, {390, "dark"}}
 	b := open(t, console.Config{DB: pgtest.Database(t).Pool})
 	for _, d := range displays {
-		b.size(t, d.width, d.scheme == "dark")
+		b.setViewport(t, d.width, d.scheme == "dark")
 		answerCustomer(t, b, d)
 	}
 
 	b.do(t, chromedp.SendKeys(chromedp.CSS("#find"), "customer 17"+kb.Enter))
 	for _, d := range displays {
-		b.size(t, d.width, d.scheme == "dark")
+		b.setViewport(t, d.width, d.scheme == "dark")
 		d.expect(t, b, "hints", ".hints", "customer_id=17")
 	}
 }
@@ -121,7 +121,7 @@ func answerCustomer(t *testing.T, b *browser, d display) {
 
 	c.mailboxFree.Store(true)
 	b.do(t, chromedp.Click(chromedp.CSS(mail+" button[value=retry]")))
-	b.waits(t, `document.querySelector(".timeline").textContent.includes("Retried")`)
+	b.waitFor(t, `document.querySelector(".timeline").textContent.includes("Retried")`)
 
 	c.waitForDeadLetters(t, 1)
 	if c.mails.Load() != 1 || c.otherCalls.Load() != 2 {
@@ -129,7 +129,7 @@ func answerCustomer(t *testing.T, b *browser, d display) {
 	}
 	b.do(t, b.to("event?id=17"))
 	d.expect(t, b, "delivered", mail+" strong", "delivered")
-	b.clean(t, "the answer")
+	b.wantNoErrors(t, "the answer")
 }
 
 // display is a width in pixels, and a colour scheme.
@@ -141,8 +141,8 @@ type display struct {
 // expect waits for an element, and checks its text in lower case and the width of the screen.
 func (d display) expect(t *testing.T, b *browser, screen string, element chromedp.CSS, want string) {
 	t.Helper()
-	b.waits(t, fmt.Sprintf(`document.readyState === "complete" && document.querySelector(%q) !== null`, element))
-	if text := b.shown(t, element); !strings.Contains(strings.ToLower(text), want) {
+	b.waitFor(t, fmt.Sprintf(`document.readyState === "complete" && document.querySelector(%q) !== null`, element))
+	if text := b.textOf(t, element); !strings.Contains(strings.ToLower(text), want) {
 		t.Fatalf("%s: %q does not contain %q", screen, text, want)
 	}
 	if wide := get(t, b, chromedp.Evaluate[int64](`document.documentElement.scrollWidth`)); wide > d.width {
