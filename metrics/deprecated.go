@@ -1,12 +1,11 @@
 package metrics
 
 import (
-	"github.com/prometheus/client_golang/prometheus"
-
 	"github.com/outbox/outbox"
 )
 
-// owner keeps alerts and dashboards working that were written before replicas shared the work.
-// Those alerts expect a sum of 1, so only the keeper counts.
-var owner = of(prometheus.GaugeValue, "owner", "1 on exactly one of the workers that fetch events. Deprecated: use outbox_partitions.",
-	func(h outbox.Health) float64 { return is(h.Keeper) })
+// ownerMetric supports alerts and dashboards that assume a single active replica. They expect the
+// sum over all replicas to be 1, so only the keeper (the leader) reports 1.
+var ownerMetric = gaugeOf("owner",
+	"1 on exactly one of the workers that fetch events. Deprecated: use outbox_partitions.",
+	func(h outbox.Health) float64 { return boolToFloat(h.Keeper) })

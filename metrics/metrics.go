@@ -1,12 +1,14 @@
-// Package metrics shows Prometheus what a worker does.
+// Package metrics exports a worker's metrics to Prometheus.
 //
 //	m := metrics.New()
 //	prometheus.MustRegister(m)
 //	worker, err := outbox.NewWorker(outbox.Config{Pool: pool, Observer: m.Observer()})
 //
-// The owner counts the events in the database every 15 seconds; a scrape does not ask the database.
-// So only the owner has metrics of the database. No label contains an aggregate. Durations are
-// histograms of both kinds, native and classic.
+// A scrape never queries the database. Instead the keeper, the leader among a group's replicas,
+// counts the backlog every 15 seconds. Only the keeper exports the backlog metrics.
+//
+// No label contains an aggregate's id or key. Durations are exported as both native and classic
+// histograms.
 package metrics
 
 import (
@@ -21,26 +23,26 @@ import (
 	"github.com/outbox/outbox/internal/lib/groups"
 )
 
-// maxTypes is how many event types have a label of their own. The others share "other", because a
-// publisher that invents types must not fill the memory.
+// maxTypes limits label cardinality, so that a publisher that invents event types cannot exhaust
+// the memory. It counts pairs of event type and subscriber. Further pairs use [otherType].
 const maxTypes = 500
 
-// maxTypeLength is the longest event type, in bytes, with a label of its own.
+// maxTypeLength is the length, in bytes, of the longest event type that is used as a label value.
 const maxTypeLength = 200
 
-// otherType is the label of all other event types.
+// otherType is the event_type label of the event types that exceed these limits.
 const otherType = "other"
 
-// stale is the age at which the last sample is left out: four samples are missing, and at least a
-// minute has passed.
-func stale(interval time.Duration) time.Duration { return max(4*interval, time.Minute) }
+// maxSampleAge returns the age at which a sample is too stale to export: four sample intervals, but
+// at least a minute.
+func maxSampleAge(interval time.Duration) time.Duration { return max(4*interval, time.Minute) }
 
-// Metrics is a [prometheus.Collector] for one worker. Make one with [New].
+// Metrics is a [prometheus.Collector] for one worker. Create one with [New].
 type Metrics struct {
 	worker atomic.Pointer[outbox.Worker]
 	sample atomic.Pointer[sample]
-	series sync.Map // label → *series
-	types  atomic.Int64
+	series sync.Map     // seriesKey → *series
+	types  atomic.Int64 // the number of series that count against maxTypes
 
 	deliveries     *prometheus.CounterVec
 	handler, age   *prometheus.HistogramVec
@@ -49,20 +51,19 @@ type Metrics struct {
 	settle, fetch  prometheus.Histogram
 	settleFailures prometheus.Counter
 	sampleFailures prometheus.Counter
-	pushed         []prometheus.Collector // all of these
+	collectors     []prometheus.Collector // the counters and histograms above
 }
 
-// sample is the backlog that the owner counted last.
+// sample is the result of one count of the backlog.
 type sample struct {
 	admin.Backlog
 	taken time.Time // by this process's clock
 }
 
-// label names the series of one subscriber and event type.
-type label struct{ eventType, subscriber string }
+// seriesKey identifies the series of one event type and subscriber.
+type seriesKey struct{ eventType, subscriber string }
 
-// series are the metrics of one label. They are looked up once, because every handler call uses
-// them.
+// series caches the metrics of one seriesKey, which saves label lookups in every handler call.
 type series struct {
 	results      map[outbox.Result]prometheus.Counter
 	handler, age prometheus.Observer
@@ -70,40 +71,58 @@ type series struct {
 
 const namespace = "outbox"
 
-// seconds are the classic buckets of durations: 0.1 ms to ten minutes.
-var seconds = prometheus.ExponentialBuckets(0.0001, 2.5, 18)
+// durationBuckets are the classic histogram buckets, in seconds: 0.1 ms to about ten minutes.
+var durationBuckets = prometheus.ExponentialBuckets(0.0001, 2.5, 18)
 
 // New returns the metrics of one worker. Set outbox.Config.Observer to [Metrics.Observer].
 func New() *Metrics {
 	m := &Metrics{}
 	histogram := func(name, help string, buckets []float64) prometheus.HistogramOpts {
 		return prometheus.HistogramOpts{
-			Namespace: namespace, Name: name, Help: help, Buckets: buckets,
-			NativeHistogramBucketFactor: 1.1, NativeHistogramMaxBucketNumber: 100, NativeHistogramMinResetDuration: time.Hour,
+			Namespace: namespace,
+			Name:      name,
+			Help:      help,
+			Buckets:   buckets,
+
+			NativeHistogramBucketFactor:     1.1,
+			NativeHistogramMaxBucketNumber:  100,
+			NativeHistogramMinResetDuration: time.Hour,
 		}
 	}
 	counter := func(name, help string) prometheus.Counter {
 		return prometheus.NewCounter(prometheus.CounterOpts{Namespace: namespace, Name: name, Help: help})
 	}
+
 	labels := []string{"event_type", "subscriber"}
 	m.deliveries = prometheus.NewCounterVec(prometheus.CounterOpts{
-		Namespace: namespace, Name: "deliveries_total",
-		Help: "Calls of handlers, by result: delivered, failed, permanent, interrupted, no_handler.",
+		Namespace: namespace,
+		Name:      "deliveries_total",
+		Help:      "Number of handler calls, by result: delivered, failed, permanent, interrupted, no_handler.",
 	}, append(labels, "result"))
-	m.handler = prometheus.NewHistogramVec(histogram("handler_duration_seconds", "How long a call of a handler took.", seconds), labels)
+	m.handler = prometheus.NewHistogramVec(histogram("handler_duration_seconds",
+		"Duration of handler calls.", durationBuckets), labels)
 	m.age = prometheus.NewHistogramVec(histogram("event_age_at_delivery_seconds",
-		"The age of an event when its handler was called, counted from occurred_at, by the database's clock.", seconds), labels)
+		"Time from an event's occurred_at to the start of its handler, by the database's clock.", durationBuckets), labels)
 	m.settled = prometheus.NewCounterVec(prometheus.CounterOpts{
-		Namespace: namespace, Name: "settled_events_total", Help: "Events whose outcome was written, by outcome: published, retry, dead.",
+		Namespace: namespace,
+		Name:      "settled_events_total",
+		Help:      "Number of events whose outcome was written, by outcome: published, retry, dead.",
 	}, []string{"outcome"})
-	m.settleBatch = prometheus.NewHistogram(histogram("settle_batch_events", "How many outcomes one write had.", prometheus.ExponentialBuckets(1, 4, 8)))
-	m.settle = prometheus.NewHistogram(histogram("settle_duration_seconds", "How long one write of outcomes took.", seconds))
-	m.fetch = prometheus.NewHistogram(histogram("fetch_duration_seconds", "How long one fetch of new events took.", seconds))
-	m.settleFailures = counter("settle_failures_total", "Writes of outcomes that failed, and were tried again.")
-	m.sampleFailures = counter("sample_failures_total", "Counts of the backlog that failed.")
-	m.pushed = []prometheus.Collector{m.deliveries, m.handler, m.age, m.settled, m.settleBatch, m.settle, m.fetch, m.settleFailures, m.sampleFailures}
+	m.settleBatch = prometheus.NewHistogram(histogram("settle_batch_events",
+		"Number of outcomes in each database write.", prometheus.ExponentialBuckets(1, 4, 8)))
+	m.settle = prometheus.NewHistogram(histogram("settle_duration_seconds",
+		"Duration of each write of outcomes to the database.", durationBuckets))
+	m.fetch = prometheus.NewHistogram(histogram("fetch_duration_seconds",
+		"Duration of each fetch of new events.", durationBuckets))
+	m.settleFailures = counter("settle_failures_total", "Number of outcome writes that failed and were retried.")
+	m.sampleFailures = counter("sample_failures_total", "Number of failed attempts to count the backlog.")
+
+	m.collectors = []prometheus.Collector{
+		m.deliveries, m.handler, m.age, m.settled, m.settleBatch,
+		m.settle, m.fetch, m.settleFailures, m.sampleFailures,
+	}
 	for _, outcome := range []string{"published", "retry", "dead"} {
-		m.settled.WithLabelValues(outcome) // 0, and not nothing, from the start
+		m.settled.WithLabelValues(outcome) // Export each series as 0 from the start.
 	}
 	return m
 }
@@ -112,25 +131,25 @@ func New() *Metrics {
 func (m *Metrics) Observer() outbox.Observer {
 	return outbox.Observer{
 		Attached: func(w *outbox.Worker) { m.worker.Store(w) },
-		Called:   m.called,
+		Called:   m.observeCall,
 		Fetched:  func(_ int, took time.Duration) { m.fetch.Observe(took.Seconds()) },
-		Settled:  m.wrote,
-		Sampled:  m.sampled,
+		Settled:  m.observeSettled,
+		Sampled:  m.observeSample,
 	}
 }
 
-func (m *Metrics) called(c outbox.Call) {
-	s := m.of(label{c.Event.Type, c.Subscriber})
+func (m *Metrics) observeCall(c outbox.Call) {
+	s := m.seriesFor(seriesKey{c.Event.Type, c.Subscriber})
 	s.results[c.Result].Inc()
 	if c.Result == outbox.ResultNoHandler {
 		return
 	}
 	s.handler.Observe(c.Took.Seconds())
-	now := time.Now().Add(-c.Took)
+	calledAt := time.Now().Add(-c.Took)
 	if w := m.worker.Load(); w != nil {
-		now = now.Add(w.ClockOffset())
+		calledAt = calledAt.Add(w.ClockOffset())
 	}
-	s.age.Observe(max(0, now.Sub(c.Event.OccurredAt)).Seconds())
+	s.age.Observe(max(0, calledAt.Sub(c.Event.OccurredAt)).Seconds())
 }
 
 func (m *Metrics) group() string {
@@ -140,49 +159,53 @@ func (m *Metrics) group() string {
 	return ""
 }
 
-// of returns the series of a label.
-func (m *Metrics) of(l label) *series {
-	if s, ok := m.series.Load(l); ok {
+// seriesFor returns the series for key, and creates it on first use.
+func (m *Metrics) seriesFor(key seriesKey) *series {
+	if s, ok := m.series.Load(key); ok {
 		return s.(*series)
 	}
-	shown := l
-	if !m.shows(l) {
-		shown.eventType = otherType
-		if s, ok := m.series.Load(shown); ok {
+	exported := key
+	if !m.reserveLabel(key) {
+		exported.eventType = otherType
+		if s, ok := m.series.Load(exported); ok {
 			return s.(*series)
 		}
 	}
-	subscriber := groups.Stored(m.group(), l.subscriber) // as commands name it
-	made := &series{
+
+	subscriber := groups.Stored(m.group(), key.subscriber) // GROUP/NAME, as in the CLI
+	created := &series{
 		results: make(map[outbox.Result]prometheus.Counter),
-		handler: m.handler.WithLabelValues(shown.eventType, subscriber),
-		age:     m.age.WithLabelValues(shown.eventType, subscriber),
+		handler: m.handler.WithLabelValues(exported.eventType, subscriber),
+		age:     m.age.WithLabelValues(exported.eventType, subscriber),
 	}
 	for _, r := range []outbox.Result{
 		outbox.ResultDelivered, outbox.ResultFailed, outbox.ResultPermanent, outbox.ResultInterrupted, outbox.ResultNoHandler,
 	} {
-		made.results[r] = m.deliveries.WithLabelValues(shown.eventType, subscriber, string(r))
+		created.results[r] = m.deliveries.WithLabelValues(exported.eventType, subscriber, string(r))
 	}
-	s, loaded := m.series.LoadOrStore(shown, made)
-	if loaded && shown == l { // another call was faster
+	s, loaded := m.series.LoadOrStore(exported, created)
+	// A concurrent call created the series first. Undo the reservation.
+	if loaded && exported == key {
 		m.types.Add(-1)
 	}
 	return s.(*series)
 }
 
-// shows reports whether a new event type gets a label of its own, and counts it.
-func (m *Metrics) shows(l label) bool {
-	if len(l.eventType) > maxTypeLength {
+// reserveLabel reports whether a new key may use its event type as a label value. If so, the key is
+// counted against maxTypes.
+func (m *Metrics) reserveLabel(key seriesKey) bool {
+	if len(key.eventType) > maxTypeLength {
 		return false
 	}
-	if m.types.Add(1) > maxTypes {
+	count := m.types.Add(1)
+	if count > maxTypes {
 		m.types.Add(-1)
 		return false
 	}
 	return true
 }
 
-func (m *Metrics) wrote(b outbox.SettledBatch) {
+func (m *Metrics) observeSettled(b outbox.SettledBatch) {
 	m.settle.Observe(b.Took.Seconds())
 	if b.Err != nil {
 		m.settleFailures.Inc()
@@ -194,7 +217,7 @@ func (m *Metrics) wrote(b outbox.SettledBatch) {
 	m.settled.WithLabelValues("dead").Add(float64(b.Dead))
 }
 
-func (m *Metrics) sampled(b admin.Backlog, err error) {
+func (m *Metrics) observeSample(b admin.Backlog, err error) {
 	if err != nil {
 		m.sampleFailures.Inc()
 		return

@@ -24,7 +24,8 @@ import (
 
 func TestMain(m *testing.M) { pgtest.Main(m) }
 
-// scrape returns what a registry has, as name{label="value",…} → value; of a histogram its count.
+// scrape returns the value of each series, keyed by name{label="value",…}. For a histogram, the
+// value is its count.
 func scrape(t *testing.T, m *metrics.Metrics) map[string]float64 {
 	t.Helper()
 	registry := prometheus.NewPedanticRegistry()
@@ -94,7 +95,7 @@ func publish(t *testing.T, db *pgtest.DB, eventType string) {
 	}
 }
 
-// eventually waits for values of a scrape.
+// eventually waits until a scrape returns the wanted values.
 func eventually(t *testing.T, m *metrics.Metrics, want map[string]float64) {
 	t.Helper()
 	pgtest.Eventually(t, func() error {
@@ -121,7 +122,9 @@ func TestMetrics(t *testing.T) {
 		return nil
 	})
 	for i := range 8 {
-		switch i { // a second permanent error counts only if the handler has taken an event since the first
+		// A second Permanent error makes a dead letter only if an event has succeeded since the
+		// first.
+		switch i {
 		case 4:
 			eventually(t, m, map[string]float64{`outbox_settled_events_total{outcome="dead"}`: 1})
 		case 7:
@@ -137,23 +140,24 @@ func TestMetrics(t *testing.T) {
 		`outbox_deliveries_total{event_type="Unknown",result="no_handler",subscriber=""}`:       1,
 		`outbox_handler_duration_seconds{event_type="Placed",subscriber="shipping"}`:            8,
 		`outbox_event_age_at_delivery_seconds{event_type="Placed",subscriber="shipping"}`:       8,
-		`outbox_settled_events_total{outcome="published"}`:                                      5, // with the one that nobody subscribes to
-		`outbox_settled_events_total{outcome="retry"}`:                                          2,
-		`outbox_settled_events_total{outcome="dead"}`:                                           3,
-		"outbox_pending_events":                        0,
-		"outbox_retrying_events":                       2,
-		"outbox_due_events":                            0,
-		"outbox_dead_events":                           3,
-		`outbox_subscriber_dead_events{subscriber=""}`: 1, // nobody subscribes
-		"outbox_oldest_pending_age_seconds":            0,
-		"outbox_running":                               1,
-		"outbox_partitions":                            64,
-		"outbox_listener_connected":                    1,
-		"outbox_degraded":                              0,
-		"outbox_rescued_events_total":                  0,
-		"outbox_settle_failures_total":                 0,
-		"outbox_sample_failures_total":                 0,
-		"outbox_unsettled_events":                      0,
+		// The published count includes the event without a subscriber.
+		`outbox_settled_events_total{outcome="published"}`: 5,
+		`outbox_settled_events_total{outcome="retry"}`:     2,
+		`outbox_settled_events_total{outcome="dead"}`:      3,
+		"outbox_pending_events":                            0,
+		"outbox_retrying_events":                           2,
+		"outbox_due_events":                                0,
+		"outbox_dead_events":                               3,
+		`outbox_subscriber_dead_events{subscriber=""}`:     1, // nobody subscribes
+		"outbox_oldest_pending_age_seconds":                0,
+		"outbox_running":                                   1,
+		"outbox_partitions":                                64,
+		"outbox_listener_connected":                        1,
+		"outbox_degraded":                                  0,
+		"outbox_rescued_events_total":                      0,
+		"outbox_settle_failures_total":                     0,
+		"outbox_sample_failures_total":                     0,
+		"outbox_unsettled_events":                          0,
 	})
 	got := scrape(t, m)
 	for _, name := range []string{
@@ -169,7 +173,7 @@ func TestMetrics(t *testing.T) {
 			wakes += n
 		}
 	}
-	if wakes == 0 { // which kind it was is the gate's business
+	if wakes == 0 { // The kind of wake-up depends on timing.
 		t.Error("nothing has woken it")
 	}
 	if problems, err := testutil.CollectAndLint(m); err != nil || len(problems) > 0 {
@@ -177,13 +181,13 @@ func TestMetrics(t *testing.T) {
 	}
 }
 
-// TestDocumented has every metric that the documentation speaks of exist.
+// TestDocumented checks that the documented metrics and the exported metrics are the same.
 func TestDocumented(t *testing.T) {
 	t.Parallel()
 	described := make(chan *prometheus.Desc, 100)
 	metrics.New().Describe(described)
 	close(described)
-	names := map[string]bool{"outbox_build_info": true} // the binary's
+	names := map[string]bool{"outbox_build_info": true} // exported by cmd/outbox
 	for d := range described {
 		names[regexp.MustCompile(`fqName: "([^"]+)"`).FindStringSubmatch(d.String())[1]] = true
 	}
@@ -216,8 +220,8 @@ func TestDocumented(t *testing.T) {
 	}
 }
 
-// TestReplicas has two workers: each has a half of the aggregates, and what is in the database is
-// told by one of them.
+// TestReplicas runs two workers. Each holds half of the partitions, and only one exports the
+// backlog metrics.
 func TestReplicas(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
@@ -241,7 +245,7 @@ func TestReplicas(t *testing.T) {
 	})
 }
 
-// TestSubscribers has one of two subscribers fail. The other has the event, and is not behind.
+// If one of two subscribers fails, the other still receives the event and shows no lag.
 func TestSubscribers(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
@@ -261,7 +265,7 @@ func TestSubscribers(t *testing.T) {
 	}
 }
 
-// TestTypes has a publisher make up event types.
+// TestTypes checks the limit on label cardinality when a publisher invents event types.
 func TestTypes(t *testing.T) {
 	t.Parallel()
 	m := metrics.New()
@@ -291,7 +295,7 @@ func TestTypes(t *testing.T) {
 	}
 }
 
-// TestAge has the age of an event go by the database's clock.
+// TestAge checks that an event's age is measured by the database's clock.
 func TestAge(t *testing.T) {
 	t.Parallel()
 	const events = 20
@@ -308,7 +312,8 @@ func TestAge(t *testing.T) {
 			db := pgtest.Database(t)
 			m := startAt(t, tt.address(t, db), time.Hour, func(context.Context, *outbox.Event) error { return nil })
 			eventually(t, m, map[string]float64{"outbox_pending_events": 0})
-			m.Observer().Sampled(admin.Backlog{At: time.Now().Add(-time.Minute)}, nil) // a counting that took a minute
+			// Simulate a backlog count that took a minute.
+			m.Observer().Sampled(admin.Backlog{At: time.Now().Add(-time.Minute)}, nil)
 			for range events {
 				publish(t, db, "Placed")
 			}

@@ -7,7 +7,7 @@ import (
 	"github.com/outbox/outbox"
 )
 
-// An embedder who has the backlog counted every five minutes wants to see it in between.
+// With a sample interval of five minutes, the backlog metrics must stay visible between samples.
 func TestStale(t *testing.T) {
 	t.Parallel()
 	for interval, want := range map[time.Duration]time.Duration{
@@ -21,7 +21,7 @@ func TestStale(t *testing.T) {
 		if _, err := outbox.NewWorker(outbox.Config{DatabaseURL: "postgres://localhost/orders", Observer: observer}); err != nil {
 			t.Fatal(err)
 		}
-		if got := stale(m.worker.Load().SampleInterval()); got != want {
+		if got := maxSampleAge(m.worker.Load().SampleInterval()); got != want {
 			t.Errorf("counted every %s, a sample is stale after %s, want %s", interval, got, want)
 		}
 	}
