@@ -14,7 +14,7 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// TestAggregateID compares Go with SQL.
+// TestAggregateID checks that Go and SQL derive the same id from a key.
 func TestAggregateID(t *testing.T) {
 	t.Parallel()
 	conn := pgtest.Database(t).Connect(t)

@@ -64,11 +64,11 @@ type database struct {
 
 	// incident is the blocking lock or read-only setting that the last diagnosis found, or nil.
 	incident atomic.Pointer[incident.Incident]
-	// poolUnresponsive is set when a statement on the pool times out. It is cleared when a diagnosis
-	// finishes in time and finds no incident.
+	// poolUnresponsive is set when a statement on the pool times out. It is cleared when a
+	// diagnosis finishes in time and finds no incident.
 	poolUnresponsive atomic.Bool
-	// diagnosisRequests carries requests to [Worker.watchIncidents]. Each request is a channel that is
-	// closed when the diagnosis is done.
+	// diagnosisRequests carries requests to [Worker.watchIncidents]. Each request is a channel that
+	// is closed when the diagnosis is done.
 	diagnosisRequests chan chan struct{}
 	// watcherDone is closed when [Worker.watchIncidents] has returned.
 	watcherDone chan struct{}

@@ -13,7 +13,8 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// A pooler in the main address is not used in place of a direct address that does not answer.
+// If the direct URL does not respond, the worker must not fall back to a main URL that passes
+// through a pooler.
 func TestConnectRefusesAPooler(t *testing.T) {
 	t.Parallel()
 	for name, through := range map[string]func(*testing.T, *pgtest.DB) string{

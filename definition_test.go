@@ -32,8 +32,8 @@ var (
 	later3  = Define[total3]("OrderPlaced", "order", liftNet)
 )
 
-// TestDefinition publishes events in three versions, as three builds of a service would, and
-// handles all of them in one form.
+// TestDefinition publishes events in three versions, as three builds of a service would. The
+// handler receives all of them in the newest version.
 func TestDefinition(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
@@ -78,7 +78,7 @@ func TestDefinition(t *testing.T) {
 	}
 }
 
-// TestDefinitionOfAnotherVersion: an event that this build cannot read waits for one that can.
+// An event of a version that this build cannot decode waits for a build that can.
 func TestDefinitionOfAnotherVersion(t *testing.T) {
 	t.Parallel()
 	handler := later3.withLifts(HandlerFunc(func(context.Context, *Event) error { return nil }))

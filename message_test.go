@@ -157,8 +157,8 @@ func TestMessageRejections(t *testing.T) {
 		"NUL in a name":                  data(map[string]int{"\x00": 1}, "contains NUL"),
 		"a lone surrogate in raw JSON":   data(json.RawMessage(`["\ud800"]`), "surrogate"),
 		"bytes":                          data([]byte(`{}`), "ambiguous"),
-		"an envelope":                    data(event.Envelope{Version: 1, Data: json.RawMessage(`{}`)}, "give its Data and Version"),
-		"a pointer to an envelope":       data(&event.Envelope{}, "give its Data and Version"),
+		"an envelope":                    data(event.Envelope{Version: 1, Data: json.RawMessage(`{}`)}, "pass only its Data and Version"),
+		"a pointer to an envelope":       data(&event.Envelope{}, "pass only its Data and Version"),
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {

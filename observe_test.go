@@ -20,7 +20,8 @@ func TestSampler(t *testing.T) {
 		s := &sampler{
 			interval: time.Minute,
 			isKeeper: owner.Load,
-			count: func(ctx context.Context) (admin.Backlog, error) { // a database that does not answer
+			// The database does not respond.
+			count: func(ctx context.Context) (admin.Backlog, error) {
 				<-ctx.Done()
 				return admin.Backlog{}, context.Cause(ctx)
 			},
@@ -36,10 +37,11 @@ func TestSampler(t *testing.T) {
 			defer close(done)
 			s.run(ctx)
 		}()
-		time.Sleep(2*sampleTimeout + keeperCheckInterval/2) // so that what follows looks in between two of them
+		// Offset by half a tick, so that the checks below never coincide with the sampler's ticks.
+		time.Sleep(2*sampleTimeout + keeperCheckInterval/2)
 		for minute, want := range []int64{0, 1, 2, 2} {
 			owner.Store(minute == 1 || minute == 2)
-			time.Sleep(keeperCheckInterval + sampleTimeout) // it does not wait for the minute to pass
+			time.Sleep(keeperCheckInterval + sampleTimeout) // A new keeper samples at once.
 			synctest.Wait()
 			if n := samples.Load(); n != want {
 				t.Errorf("when minute %d began there were %d samples, want %d", minute, n, want)

@@ -11,7 +11,8 @@ import (
 func TestReadinessOf(t *testing.T) {
 	t.Parallel()
 	away := errors.New("reach the database: no route")
-	_, refused := pgconn.Connect(t.Context(), "postgres://u@127.0.0.1:1/db") // pgx tells of every address on a line of its own
+	// This error has several lines, because pgx reports each connection attempt separately.
+	_, refused := pgconn.Connect(t.Context(), "postgres://u@127.0.0.1:1/db")
 	for name, tt := range map[string]struct {
 		health Health
 		err    error

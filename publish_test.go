@@ -23,6 +23,7 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
@@ -34,10 +35,10 @@ var (
 	_ outbox.SQLQuerier = (*sql.Tx)(nil)
 	_ outbox.SQLQuerier = (*sql.DB)(nil)
 	_ outbox.SQLQuerier = (*sql.Conn)(nil)
-	_ outbox.SQLQuerier = embeds{} // the shape of sqlx.Tx
+	_ outbox.SQLQuerier = sqlxLikeTx{} // the shape of sqlx.Tx
 )
 
-type embeds struct{ *sql.Tx }
+type sqlxLikeTx struct{ *sql.Tx }
 
 // session publishes in one transaction of one driver.
 type session struct {
@@ -48,7 +49,7 @@ type session struct {
 	rollback func(context.Context) error
 }
 
-// drivers are the ways to the database that must all behave alike.
+// drivers lists the drivers and execution modes, which must all behave alike.
 var drivers = map[string]func(t *testing.T, url string) session{
 	"pgx": func(t *testing.T, url string) session { return beginPGX(t, url, pgx.QueryExecModeCacheStatement) },
 	"pgx cache_describe": func(t *testing.T, url string) session {
@@ -127,7 +128,7 @@ func beginSQL(t *testing.T, driver, url string) session {
 	}
 }
 
-// stored is what a test reads back.
+// stored is an event as a test reads it back from the table.
 type stored struct {
 	aggregateType, eventType, payload string
 	aggregateID                       uuid.UUID
@@ -173,7 +174,7 @@ func publishAll(ctx context.Context, db interface {
 	return ids, err
 }
 
-// awkward holds what quoting or a detour through Go values would spoil.
+// awkward has values that wrong quoting, or a round trip through Go types, would corrupt.
 var awkward = outbox.Message{
 	AggregateType: `a "quoted" \ {type}, 'é' NULL`,
 	AggregateID:   orderID,
@@ -235,7 +236,7 @@ func TestPublish(t *testing.T) {
 					t.Fatalf("%d events are left, %v", left, err)
 				}
 			})
-			t.Run("goes on after a message that was rejected", func(t *testing.T) {
+			t.Run("continues after a rejected message", func(t *testing.T) {
 				s := begin(t, db.URL)
 				if _, err := s.publish(t.Context(), placed("\x00")); !errors.Is(err, outbox.ErrInvalidMessage) {
 					t.Fatalf("got %v", err)
@@ -308,7 +309,7 @@ func TestPublish(t *testing.T) {
 	}
 }
 
-// What cannot be committed or rolled back is refused by the compiler.
+// Passing anything but a transaction to Publish is a compile error.
 func TestPublishTakesTransactionsOnly(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
@@ -507,7 +508,7 @@ func TestPublishBatch(t *testing.T) {
 		refused.EventType = "refused"
 		_, err := publishAll(t.Context(), db.Pool, placed(1), refused, placed(3))
 		var pg *pgconn.PgError
-		if !errors.As(err, &pg) || pg.Code != "23514" {
+		if !errors.As(err, &pg) || pg.Code != errtext.CheckViolation {
 			t.Fatalf("got %v", err)
 		}
 		if n := count(t, db.Pool); n != 0 {
@@ -600,7 +601,7 @@ func TestPublishErrors(t *testing.T) {
 		want := func(err error) {
 			t.Helper()
 			var pg *pgconn.PgError
-			if !errors.As(err, &pg) || pg.Code != "42P01" || !strings.Contains(err.Error(), "outbox migrate up") {
+			if !errors.As(err, &pg) || pg.Code != errtext.UndefinedTable || !strings.Contains(err.Error(), "outbox migrate up") {
 				t.Errorf("got %v", err)
 			}
 		}
@@ -629,11 +630,11 @@ func TestPublishErrors(t *testing.T) {
 		conn := connectAs(t, db, "")
 		_, err := outbox.PublishWithoutTransaction(t.Context(), conn, placed(1))
 		var pg *pgconn.PgError
-		if !errors.As(err, &pg) || pg.Code != "42501" || !strings.Contains(err.Error(), "USAGE ON SEQUENCE events.outbox_id_seq") {
+		if !errors.As(err, &pg) || pg.Code != errtext.InsufficientPrivilege || !strings.Contains(err.Error(), "USAGE ON SEQUENCE events.outbox_id_seq") {
 			t.Errorf("got %v", err)
 		}
 		_, err = outbox.LookupPublicID(t.Context(), conn, 1)
-		if !errors.As(err, &pg) || pg.Code != "42501" || !strings.Contains(err.Error(), "SELECT ON events.outbox_meta") {
+		if !errors.As(err, &pg) || pg.Code != errtext.InsufficientPrivilege || !strings.Contains(err.Error(), "SELECT ON events.outbox_meta") {
 			t.Errorf("got %v", err)
 		}
 	})
@@ -648,7 +649,7 @@ func TestPublishErrors(t *testing.T) {
 	})
 }
 
-// The longest types fit into the indexes, whatever they consist of.
+// Types of the maximum length fit into the indexes, even if they are incompressible.
 func TestPublishLongestTypes(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
@@ -661,7 +662,8 @@ func TestPublishLongestTypes(t *testing.T) {
 		return string(text)
 	}
 	m := placed(1)
-	m.AggregateType, m.EventType = incompressible(), incompressible()
+	m.AggregateType = incompressible()
+	m.EventType = incompressible()
 	id, err := outbox.PublishWithoutTransaction(t.Context(), db.Pool, m)
 	if err != nil {
 		t.Fatal(err)
@@ -671,7 +673,7 @@ func TestPublishLongestTypes(t *testing.T) {
 	}
 }
 
-// The publisher's privileges are those that the documentation of Publish names.
+// A publisher needs only the privileges that the documentation of Publish lists.
 func TestPublisherRole(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)

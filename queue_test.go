@@ -20,11 +20,12 @@ import (
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/lib/spans"
+	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 	"github.com/outbox/outbox/migrations"
 )
 
-// The change and its event take one round trip together, and are one transaction.
+// The change and its event are sent in one round trip, and commit as one transaction.
 func ExampleQueue() {
 	databaseURL, drop := exampleDatabase()
 	defer drop()
@@ -90,7 +91,7 @@ func TestQueue(t *testing.T) {
 			batch := batchOf(t.Context(), t, placed(1))
 			batch.Queue("INSERT INTO orders VALUES (0)")
 			err := sender.SendBatch(t.Context(), batch).Close()
-			wantSQLState(t, err, "23514")
+			wantSQLState(t, err, errtext.CheckViolation)
 			wantEvents(t, db.Pool, 0)
 		}
 	})
@@ -98,7 +99,7 @@ func TestQueue(t *testing.T) {
 		execute(t, conn, "ALTER TABLE events.outbox ADD CHECK (payload->>'data' <> 'refused')")
 		batch := batchOf(t.Context(), t, placed("fine"), placed("refused"))
 		err := conn.SendBatch(t.Context(), batch).Close()
-		wantSQLState(t, err, "23514")
+		wantSQLState(t, err, errtext.CheckViolation)
 		wantEvents(t, db.Pool, 0)
 	})
 	inEveryMode(t, "takes one position among the results", func(t *testing.T, _ *pgtest.DB, conn *pgx.Conn) {
@@ -135,7 +136,7 @@ func TestQueueErrors(t *testing.T) {
 	inEveryMode(t, "a missing schema is explained unless pgx prepares", func(t *testing.T, _ *pgtest.DB, conn *pgx.Conn) {
 		execute(t, conn, "ALTER SCHEMA events RENAME TO elsewhere")
 		err := conn.SendBatch(t.Context(), batchOf(t.Context(), t, placed(1))).Close()
-		wantSQLState(t, err, "42P01")
+		wantSQLState(t, err, errtext.UndefinedTable)
 		switch conn.Config().DefaultQueryExecMode {
 		case pgx.QueryExecModeExec, pgx.QueryExecModeSimpleProtocol:
 			wantText(t, err, "outbox migrate up")
@@ -151,7 +152,7 @@ func TestQueueErrors(t *testing.T) {
 			"USAGE ON SEQUENCE events.outbox_id_seq",
 		} {
 			err := conn.SendBatch(t.Context(), batchOf(t.Context(), t, placed(1))).Close()
-			wantSQLState(t, err, "42501")
+			wantSQLState(t, err, errtext.InsufficientPrivilege)
 			wantText(t, err, "the role lacks a privilege")
 			execute(t, db.Pool, "GRANT "+missing+" TO "+role(db))
 		}
@@ -162,7 +163,7 @@ func TestQueueErrors(t *testing.T) {
 		batch.Queue("DELETE FROM missing")
 		must(t, outbox.Queue(t.Context(), &batch, placed(1)))
 		err := conn.SendBatch(t.Context(), &batch).Close()
-		wantSQLState(t, err, "42P01")
+		wantSQLState(t, err, errtext.UndefinedTable)
 		if strings.Contains(err.Error(), "outbox") {
 			t.Errorf("got %v", err)
 		}

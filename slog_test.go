@@ -66,7 +66,7 @@ func TestSlogLogger(t *testing.T) {
 	})
 }
 
-// A worker's records say by log/slog what its lines say by zerolog.
+// A worker logs the same content through log/slog as through zerolog.
 func TestSlogLoggerOfAWorker(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
@@ -91,7 +91,7 @@ func TestSlogLoggerOfAWorker(t *testing.T) {
 	}
 }
 
-// record is what a line says, whichever library wrote it.
+// record is the content of a log line, independent of the logging library.
 type record struct {
 	level, message string
 	fields         map[string]any

@@ -1,4 +1,5 @@
-// Package asynqarchive deletes old events of an outbox as a periodic task of asynq.
+// Package asynqarchive runs the outbox's archive, which deletes old events, as a periodic asynq
+// task.
 //
 //	// in the asynq.Server
 //	mux.Handle(asynqarchive.Type, asynqarchive.Handler(pool, admin.ArchiveOptions{}, log))
@@ -19,23 +20,23 @@ import (
 	"github.com/outbox/outbox/admin"
 )
 
-// Type is the type of the task.
+// Type is the asynq task type of the archive.
 const Type = "outbox:archive"
 
 const (
-	// timeout is how long one archive may take. The next try continues an interrupted one.
+	// timeout limits one archive run. A retry resumes an interrupted run.
 	timeout = 6 * time.Hour
-	// maxRetry is how often a failed archive is tried again.
+	// maxRetry is the number of times that a failed run is retried.
 	maxRetry = 3
-	// unique is how long the schedulers of other replicas cannot enqueue a second task.
-	unique = time.Hour
+	// uniqueTTL is how long asynq rejects duplicate tasks from other replicas' schedulers.
+	uniqueTTL = time.Hour
 )
 
-// NewTask returns a task that archives once. It may take six hours, is retried three times, and is
-// enqueued once an hour at most; the options override that.
+// NewTask returns a task that runs the archive once. By default the task has a timeout of six
+// hours, three retries, and an [asynq.Unique] lock of one hour. opts override these defaults.
 func NewTask(opts ...asynq.Option) *asynq.Task {
-	own := []asynq.Option{asynq.Timeout(timeout), asynq.MaxRetry(maxRetry), asynq.Unique(unique)}
-	return asynq.NewTask(Type, nil, append(own, opts...)...)
+	defaults := []asynq.Option{asynq.Timeout(timeout), asynq.MaxRetry(maxRetry), asynq.Unique(uniqueTTL)}
+	return asynq.NewTask(Type, nil, append(defaults, opts...)...)
 }
 
 // Handler runs [admin.Archive] for each task. The task's result is the number of deleted events. If
@@ -48,7 +49,7 @@ func Handler(db admin.DB, options admin.ArchiveOptions, log zerolog.Logger) asyn
 		if err != nil && !errors.Is(err, admin.ErrArchiving) {
 			return err
 		}
-		if w := task.ResultWriter(); w != nil { // nil for a task that no server has taken
+		if w := task.ResultWriter(); w != nil { // nil unless an asynq server runs the task
 			if _, err := w.Write(strconv.AppendInt(nil, archived.Events, 10)); err != nil {
 				return fmt.Errorf("write the task's result: %w", err)
 			}

@@ -22,7 +22,7 @@ import (
 
 func TestMain(m *testing.M) { pgtest.Main(m) }
 
-// redisServer starts a Redis server for the test, and returns where it is.
+// redisServer starts a Redis server for the test, and returns its connection options.
 func redisServer(t *testing.T) asynq.RedisClientOpt {
 	t.Helper()
 	program := installed.Program(t, "redis-server")
@@ -61,7 +61,7 @@ func serve(t *testing.T, redis asynq.RedisClientOpt, handler asynq.Handler) {
 	t.Cleanup(server.Shutdown)
 }
 
-// database has so many old events, and a young one.
+// database returns a test database with the given number of old events, and one recent event.
 func database(t *testing.T, old int) *pgtest.DB {
 	t.Helper()
 	db := pgtest.Database(t)
@@ -73,8 +73,8 @@ func database(t *testing.T, old int) *pgtest.DB {
 	return db
 }
 
-// left waits until so many events are left.
-func left(t *testing.T, db *pgtest.DB, want int) {
+// waitForEventCount waits until the outbox holds want events.
+func waitForEventCount(t *testing.T, db *pgtest.DB, want int) {
 	t.Helper()
 	pgtest.Eventually(t, func() error {
 		var n int
@@ -99,7 +99,7 @@ func TestTask(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	left(t, db, 1)
+	waitForEventCount(t, db, 1)
 	inspector := asynq.NewInspector(redis)
 	defer inspector.Close()
 	pgtest.Eventually(t, func() error {
@@ -127,7 +127,7 @@ func TestScheduler(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer scheduler.Shutdown()
-	left(t, db, 1)
+	waitForEventCount(t, db, 1)
 }
 
 func TestUnique(t *testing.T) {
@@ -152,7 +152,8 @@ func TestHandler(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := admin.Archive(t.Context(), tx, admin.ArchiveOptions{Retention: 1000 * time.Hour}); err != nil { // has nothing to do, and holds the lock until the transaction ends
+	// This archive deletes nothing, but holds the archive lock until the transaction ends.
+	if _, err := admin.Archive(t.Context(), tx, admin.ArchiveOptions{Retention: 1000 * time.Hour}); err != nil {
 		t.Fatal(err)
 	}
 	if err := handler(admin.ArchiveOptions{}); err != nil {
@@ -161,12 +162,12 @@ func TestHandler(t *testing.T) {
 	if err := tx.Rollback(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	left(t, db, 3)
+	waitForEventCount(t, db, 3)
 	if err := handler(admin.ArchiveOptions{Retention: -1}); err == nil {
 		t.Error("an archive that fails is no error")
 	}
 	if err := handler(admin.ArchiveOptions{}); err != nil {
 		t.Error(err)
 	}
-	left(t, db, 1)
+	waitForEventCount(t, db, 1)
 }

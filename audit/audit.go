@@ -1,13 +1,16 @@
-// Package audit keeps a copy of every published event for ever, in the table audit.events of the
-// same database. The copy is made in the transaction that marks the event as published, so there is
-// exactly one.
+// Package audit keeps a permanent copy of every published event in the table audit.events, in the
+// same database. The copy is written in the transaction that marks the event as published, so each
+// event has exactly one.
 //
-//	audit.Create(ctx, conn)                             // makes the table: or `outbox audit create`
-//	outbox.Config{Audit: true}                          // copies events: or `outbox run --audit`
-//	audit.Backfill(ctx, pool, audit.BackfillOptions{})  // copies what was published before
+// To turn it on:
 //
-// To delete only events that have a copy, set admin.ArchiveOptions.Allow to [Recorded]. For a table
-// of another form, write a function like [Record] and give it to outbox.Config.OnPublished.
+//  1. Create the table with [Create] or `outbox audit create`.
+//  2. Run the worker with outbox.Config.Audit or `outbox run --audit`.
+//  3. Copy the events that were published earlier with [Backfill].
+//
+// To archive only events that have a copy, set [admin.ArchiveOptions.Allow] to [Recorded]. For a
+// table with a different layout, write a function like [Record] and use it as
+// outbox.Config.OnPublished.
 package audit
 
 import (
@@ -27,11 +30,12 @@ import (
 // DB is a *pgxpool.Pool, a *pgx.Conn or a pgx.Tx.
 type DB = admin.DB
 
-// queries plans each statement for its own parameters: see [pgsession.Statements].
+// queries wraps q so that each statement is planned for its actual parameters. See
+// [pgsession.Statements].
 func queries(q auditdb.DBTX) *auditdb.Queries { return auditdb.New(pgsession.Statements(q)) }
 
-// Record copies those of the events that are published and have no copy yet. outbox.Config.Audit
-// calls it.
+// Record copies the events with the given ids to audit.events. It skips events that are unpublished
+// or already have a copy. A worker with outbox.Config.Audit calls it.
 func Record(ctx context.Context, tx pgx.Tx, ids []int64) error {
 	if _, err := queries(tx).Record(ctx, ids); err != nil {
 		return fmt.Errorf("copy %d events to audit.events: %w", len(ids), err)
@@ -39,36 +43,37 @@ func Record(ctx context.Context, tx pgx.Tx, ids []int64) error {
 	return nil
 }
 
-// Recorded returns those of the events that have a copy, for admin.ArchiveOptions.Allow.
+// Recorded returns the subset of ids that have a copy. Use it as [admin.ArchiveOptions.Allow].
 func Recorded(ctx context.Context, tx pgx.Tx, ids []int64) ([]int64, error) {
 	recorded, err := queries(tx).Recorded(ctx, ids)
 	if err != nil {
-		return nil, fmt.Errorf("look for %d events in audit.events: %w", len(ids), err)
+		return nil, fmt.Errorf("look up %d events in audit.events: %w", len(ids), err)
 	}
 	return recorded, nil
 }
 
 //go:embed schema.sql
-var table string
+var createTableSQL string
 
-const schema = "CREATE SCHEMA IF NOT EXISTS audit;\n"
+const createSchemaSQL = "CREATE SCHEMA IF NOT EXISTS audit;\n"
 
-// SQL returns the script that makes audit.events, for other migration tools.
-func SQL() string { return schema + "\n" + table }
+// SQL returns the script that creates audit.events, for use with other migration tools.
+func SQL() string { return createSchemaSQL + "\n" + createTableSQL }
 
-// Errors of a database that cannot be audited to. Each comes wrapped in a line that says what to
-// do.
+// These errors describe a database that is not set up for auditing. They are wrapped in a message
+// that explains the fix, so test for them with errors.Is.
 var (
-	// ErrNoTable: the table audit.events does not exist.
+	// ErrNoTable means that the table audit.events does not exist.
 	ErrNoTable = errors.New("there is no table audit.events")
-	// ErrForeignTable: another program made audit.events.
+	// ErrForeignTable means that audit.events was created by another application.
 	ErrForeignTable = errors.New("audit.events was not made by outbox")
-	// ErrPrivileges: the role lacks privileges.
+	// ErrPrivileges means that the database role is missing required privileges.
 	ErrPrivileges = errors.New("the role lacks privileges")
 )
 
-// Create makes the table audit.events, and schema audit if that is missing. It reports whether it
-// made the table, and leaves a table of another program alone: [ErrForeignTable].
+// Create creates the table audit.events and, if necessary, the audit schema. It reports whether it
+// created the table. If another application created the table, Create changes nothing and returns
+// [ErrForeignTable].
 func Create(ctx context.Context, db DB) (made bool, err error) {
 	err = pgsession.Within(ctx, db, pgsession.Writing, func(tx pgx.Tx) error {
 		q := queries(tx)
@@ -84,13 +89,15 @@ func Create(ctx context.Context, db DB) (made bool, err error) {
 		case facts.There:
 			return nil
 		}
+
 		made = true
-		if !facts.SchemaThere { // IF NOT EXISTS needs the right to create even if the schema exists
-			if _, err := tx.Exec(ctx, schema); err != nil {
+		// CREATE SCHEMA IF NOT EXISTS requires the CREATE privilege even if the schema exists.
+		if !facts.SchemaThere {
+			if _, err := tx.Exec(ctx, createSchemaSQL); err != nil {
 				return err
 			}
 		}
-		_, err = tx.Exec(ctx, table)
+		_, err = tx.Exec(ctx, createTableSQL)
 		return err
 	})
 	if err != nil {
@@ -101,8 +108,8 @@ func Create(ctx context.Context, db DB) (made bool, err error) {
 
 var errForeign = fmt.Errorf("%w: for an audit table of your own, give outbox.Config.OnPublished a function that writes to it", ErrForeignTable)
 
-// Check returns an error that says what to do if the current role cannot write copies to
-// audit.events, or read them.
+// Check verifies that audit.events exists and that the current role can use it. write requires the
+// INSERT privilege, and read requires SELECT. The error explains the fix.
 func Check(ctx context.Context, db DB, write, read bool) error {
 	facts, err := queries(db).Facts(ctx)
 	grant := func(what string) error {
@@ -110,7 +117,7 @@ func Check(ctx context.Context, db DB, write, read bool) error {
 	}
 	switch {
 	case err != nil:
-		return fmt.Errorf("look at audit.events: %w", err)
+		return fmt.Errorf("inspect audit.events: %w", err)
 	case !facts.There:
 		return fmt.Errorf("%w: run `outbox audit create`", ErrNoTable)
 	case !facts.Ours:

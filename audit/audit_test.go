@@ -17,7 +17,7 @@ import (
 
 func TestMain(m *testing.M) { pgtest.Main(m) }
 
-// database is one with audit.events.
+// database returns a test database that has the table audit.events.
 func database(t *testing.T) *pgtest.DB {
 	t.Helper()
 	db := pgtest.Database(t)
@@ -48,7 +48,7 @@ const (
 	isDead      = "NULL, 10, 'no route', 'infinity'"
 )
 
-// add inserts an event in a state.
+// add inserts an event in the given state.
 func add(t *testing.T, db *pgtest.DB, state string) (id int64) {
 	t.Helper()
 	err := db.Pool.QueryRow(t.Context(), `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, published_at, retry_count, last_error, next_retry_at)
@@ -78,7 +78,7 @@ func TestRecord(t *testing.T) {
 	if n := count(t, db, "audit.events"); n != 1 {
 		t.Errorf("%d copies, want 1", n)
 	}
-	// The columns of both tables have the same names but for the id.
+	// Apart from the id, both tables use the same column names.
 	same := `audit.events a JOIN events.outbox o ON o.id = a.outbox_id
 		WHERE to_jsonb(a) - 'outbox_id' - 'recorded_at' = to_jsonb(o) - 'id' AND a.recorded_at = '2020-01-01'`
 	if n := count(t, db, same); n != 1 {
@@ -93,7 +93,8 @@ func TestRecorded(t *testing.T) {
 	without := add(t, db, isPublished)
 	other := add(t, db, isPublished)
 	record(t, db, with, other)
-	exec(t, db, "UPDATE audit.events SET event_type = 'Cancelled' WHERE outbox_id = $1", other) // another event that had the id
+	// Simulate a reused id: the copy belongs to a different event.
+	exec(t, db, "UPDATE audit.events SET event_type = 'Cancelled' WHERE outbox_id = $1", other)
 	archived, err := admin.Archive(t.Context(), db.Pool, admin.ArchiveOptions{Allow: audit.Recorded, DryRun: true})
 	if err != nil || archived != (admin.Archived{Events: 1, Withheld: 2}) {
 		t.Errorf("dry run: %+v, %v", archived, err)

@@ -21,25 +21,32 @@ const (
 	DefaultPause     = 100 * time.Millisecond
 )
 
-// BackfillOptions says how gently to copy.
+// BackfillOptions limits the load that [Backfill] puts on the database.
 type BackfillOptions struct {
-	BatchSize int           // rows looked at in a transaction; 0: 1,000
-	Pause     time.Duration // after a transaction that copied; 0: 100 ms, negative: none
-	DryRun    bool          // count, and copy nothing
+	// BatchSize is the number of rows scanned in one transaction. Defaults to 1,000.
+	BatchSize int
+	// Pause is the sleep after each transaction that copied events. A negative value disables it.
+	// Defaults to 100 ms.
+	Pause time.Duration
+	// DryRun counts the events without copying them.
+	DryRun bool
 }
 
-// Backfill copies published events that have no copy, such as those from before the audit began,
-// and returns how many. It works in small transactions, so it can be stopped, repeated, and run
-// beside workers and archives. The result is right even if there is an error.
+// Backfill copies the published events that have no copy yet, such as those from before auditing
+// was enabled. It returns the number of events copied, even together with an error. It uses small
+// transactions, so it is safe to interrupt, to repeat, and to run alongside workers and archives.
 func Backfill(ctx context.Context, db DB, o BackfillOptions) (copied int64, err error) {
 	if o.BatchSize < 0 {
 		return 0, errors.New("backfill audit.events: a negative batch size")
 	}
 	o.BatchSize = cmp.Or(o.BatchSize, DefaultBatchSize)
 	o.Pause = cmp.Or(o.Pause, DefaultPause)
-	for after, more := int64(math.MinInt64), true; more; {
+
+	after := int64(math.MinInt64)
+	more := true
+	for more {
 		var n int64
-		n, after, more, err = step(ctx, db, after, o)
+		n, after, more, err = backfillBatch(ctx, db, after, o)
 		copied += n
 		if err == nil && n > 0 && !o.DryRun && o.Pause > 0 {
 			err = pause.For(ctx, o.Pause)
@@ -51,8 +58,9 @@ func Backfill(ctx context.Context, db DB, o BackfillOptions) (copied int64, err 
 	return copied, nil
 }
 
-// step copies the events without a copy among the next rows after an id.
-func step(ctx context.Context, db DB, after int64, o BackfillOptions) (copied, last int64, more bool, err error) {
+// backfillBatch scans the next o.BatchSize rows with an id above after, and copies the events that
+// have no copy. It also returns the last id scanned, and whether more rows may follow.
+func backfillBatch(ctx context.Context, db DB, after int64, o BackfillOptions) (copied, last int64, more bool, err error) {
 	err = pgsession.Within(ctx, db, pgsession.Writing, func(tx pgx.Tx) error {
 		q := queries(tx)
 		page, err := q.NextPublished(ctx, after, int64(o.BatchSize))

@@ -10,10 +10,11 @@ import (
 // KeyAttribute is the CloudEvents extension in which sinks send the aggregate's own key.
 const KeyAttribute = "aggregatekey"
 
-// aggregateNamespace is in events.aggregate_id too, and never changes.
+// aggregateNamespace must match the SQL function events.aggregate_id, and must never change.
 var aggregateNamespace = uuid.MustParse("5f247d1b-5306-4155-b234-7b437821234e")
 
-// AggregateID returns the id of an aggregate by its own key. A key that is a UUID stays that UUID.
+// AggregateID derives an aggregate's UUID from the service's own key, such as "17". If key is a
+// UUID in text form, AggregateID returns that UUID.
 func AggregateID(aggregateType, key string) uuid.UUID {
 	if id, ok := asUUID(key); ok {
 		return id
@@ -22,15 +23,15 @@ func AggregateID(aggregateType, key string) uuid.UUID {
 }
 
 func asUUID(key string) (uuid.UUID, bool) {
-	if len(key) != 36 { // uuid.Parse takes other forms too
+	if len(key) != 36 { // uuid.Parse also accepts non-canonical forms.
 		return uuid.Nil, false
 	}
 	id, err := uuid.Parse(key)
 	return id, err == nil
 }
 
-// hashKey returns a UUID of version 8, as uuid.NewHash does. It does not allocate for a usual key,
-// because sinks check the key of every event.
+// hashKey returns a version 8 UUID, as uuid.NewHash would. It avoids allocating for keys of typical
+// length, because sinks verify the key of every event.
 func hashKey(aggregateType, key string) uuid.UUID {
 	name := make([]byte, 0, 128)
 	name = append(name, aggregateNamespace[:]...)
@@ -44,8 +45,9 @@ func hashKey(aggregateType, key string) uuid.UUID {
 	return id
 }
 
-// OwnKey returns key if [AggregateID] hashes it to id. It returns "" for a key that is a UUID, and
-// for the key of another aggregate, which a publisher may have copied with other metadata.
+// OwnKey verifies a key from an event's metadata, and returns it if [AggregateID] hashes it to id.
+// It returns "" if key is a UUID or belongs to another aggregate. The latter happens when a
+// publisher copies the metadata of another event.
 func OwnKey(aggregateType string, id uuid.UUID, key string) string {
 	_, isUUID := asUUID(key)
 	if key == "" || isUUID || hashKey(aggregateType, key) != id {
@@ -54,13 +56,14 @@ func OwnKey(aggregateType string, id uuid.UUID, key string) string {
 	return key
 }
 
-// OwnKey is [Event.AggregateKey], but returns "" if the publisher gave no key, or a UUID.
+// OwnKey is like [Event.AggregateKey], but returns "" if the publisher gave no key or gave a UUID.
 func (e *Event) OwnKey() string {
 	if e.Metadata.AggregateKey != "" || e.Metadata.Attributes == "" {
 		return OwnKey(e.AggregateType, e.AggregateID, e.Metadata.AggregateKey)
 	}
-	// An inbox of an earlier release keeps the key only as an attribute. So does an inbox whose
-	// database may lack the key's characters. The attribute can be percent-encoded.
+	// A received event may have the key only as a CloudEvents attribute, possibly percent-encoded.
+	// An inbox stores it that way if it is from an earlier release, or if the database's encoding
+	// might not support the key's characters.
 	received := e.Metadata.Attributes.Get(KeyAttribute)
 	if key := OwnKey(e.AggregateType, e.AggregateID, received); key != "" {
 		return key
@@ -69,8 +72,8 @@ func (e *Event) OwnKey() string {
 	return OwnKey(e.AggregateType, e.AggregateID, decoded)
 }
 
-// AggregateKey returns the publisher's own key of the aggregate, such as "17". If the publisher
-// gave none, it returns the aggregate's id as text.
+// AggregateKey returns the publisher's own key for the aggregate, such as "17". If the publisher
+// gave no key, it returns the aggregate's id as text.
 func (e *Event) AggregateKey() string {
 	if key := e.OwnKey(); key != "" {
 		return key
@@ -78,5 +81,6 @@ func (e *Event) AggregateKey() string {
 	return e.AggregateID.String()
 }
 
-// Aggregate returns the aggregate as commands and the console take it, such as "order/17".
+// Aggregate returns the aggregate in the form that the CLI and the console accept, such as
+// "order/17".
 func (e *Event) Aggregate() string { return e.AggregateType + "/" + e.AggregateKey() }

@@ -36,10 +36,10 @@ func (a Attributes) All() iter.Seq2[string, json.RawMessage] {
 	}
 }
 
-// MarshalJSON returns the object.
+// MarshalJSON returns the JSON object, or null if a is empty.
 func (a Attributes) MarshalJSON() ([]byte, error) { return []byte(cmp.Or(a, "null")), nil }
 
-// UnmarshalJSON takes an object. Any other value gives no attributes, as in [ParseEnvelope].
+// UnmarshalJSON accepts a JSON object. Any other value leaves a empty, as in [ParseEnvelope].
 func (a *Attributes) UnmarshalJSON(value []byte) error {
 	*a = parseAttributes(value)
 	return nil

@@ -8,9 +8,11 @@ import (
 
 type contextKey struct{}
 
-// links is what an event published with the context is linked to. It is one value, so the innermost
-// With… call wins, whichever it is. Until a With… call sets something, the context carries the
-// event itself, which is cheaper.
+// links holds the metadata that events inherit from the context they are published with.
+//
+// All of it is stored under one context key, so the innermost call of [NewContext] or a With
+// function wins. NewContext stores the bare *Event instead, which is cheaper, and linksOf converts
+// it.
 type links struct {
 	event       *Event
 	correlation string
@@ -23,8 +25,11 @@ func linksOf(ctx context.Context) links {
 	switch v := ctx.Value(contextKey{}).(type) {
 	case *Event:
 		return links{
-			event: v, correlation: v.Metadata.CorrelationID, causation: v.PublicID,
-			traceParent: v.Metadata.TraceParent, traceState: v.Metadata.TraceState,
+			event:       v,
+			correlation: v.Metadata.CorrelationID,
+			causation:   v.PublicID,
+			traceParent: v.Metadata.TraceParent,
+			traceState:  v.Metadata.TraceState,
 		}
 	case links:
 		return v
@@ -32,9 +37,9 @@ func linksOf(ctx context.Context) links {
 	return links{}
 }
 
-// NewContext returns a context that carries the event being handled. The worker does this for every
-// handler, so that the events that it publishes name their cause. It replaces what With… calls have
-// set before.
+// NewContext returns a context that carries e as the event being handled. The worker calls it for
+// each delivery, so that events published by the handler record e as their cause. It overrides any
+// correlation id, causation id and trace parent set earlier.
 func NewContext(ctx context.Context, e *Event) context.Context {
 	if e == nil {
 		return context.WithValue(ctx, contextKey{}, links{})
@@ -48,30 +53,30 @@ func FromContext(ctx context.Context) (*Event, bool) {
 	return e, e != nil
 }
 
-// WithCorrelationID returns a context whose published events have this metadata.correlation_id: the
-// workflow or request that they belong to. "" removes it.
+// WithCorrelationID returns a context that sets metadata.correlation_id on the events published
+// with it. The id identifies their workflow or request. An empty id removes it.
 func WithCorrelationID(ctx context.Context, id string) context.Context {
 	l := linksOf(ctx)
 	l.correlation = id
 	return context.WithValue(ctx, contextKey{}, l)
 }
 
-// CorrelationID returns the correlation id for events published with ctx: the one set by
-// [WithCorrelationID], else that of the event being handled, else "".
+// CorrelationID returns the correlation id for events published with ctx. It is the id set by
+// [WithCorrelationID], or else the correlation id of the event being handled, or else "".
 func CorrelationID(ctx context.Context) string {
 	return linksOf(ctx).correlation
 }
 
-// WithCausationID returns a context whose published events have this metadata.causation_id. It is
-// for causes that are not events of this outbox. The nil UUID removes it.
+// WithCausationID returns a context that sets metadata.causation_id on the events published with
+// it. Use it for causes that are not events of this outbox. The nil UUID removes the cause.
 func WithCausationID(ctx context.Context, id uuid.UUID) context.Context {
 	l := linksOf(ctx)
 	l.causation = id
 	return context.WithValue(ctx, contextKey{}, l)
 }
 
-// CausationID returns the causation id for events published with ctx: the one set by
-// [WithCausationID], else the public id of the event being handled, else "".
+// CausationID returns the causation id for events published with ctx. It is the id set by
+// [WithCausationID], or else the public id of the event being handled, or else "".
 func CausationID(ctx context.Context) string {
 	id := linksOf(ctx).causation
 	if id == uuid.Nil {
@@ -80,8 +85,9 @@ func CausationID(ctx context.Context) string {
 	return id.String()
 }
 
-// WithTraceParent returns a context whose published events have this metadata.traceparent (W3C
-// Trace Context), unless the context has a span of OpenTelemetry. "" removes it.
+// WithTraceParent returns a context that sets metadata.traceparent (W3C Trace Context) on the
+// events published with it. An OpenTelemetry span in the context takes precedence. An empty
+// traceParent removes the value.
 func WithTraceParent(ctx context.Context, traceParent string) context.Context {
 	l := linksOf(ctx)
 	l.traceParent = traceParent
@@ -89,8 +95,8 @@ func WithTraceParent(ctx context.Context, traceParent string) context.Context {
 	return context.WithValue(ctx, contextKey{}, l)
 }
 
-// TraceParent returns the trace context for events published with ctx: that of [WithTraceParent],
-// else that of the event being handled, else "".
+// TraceParent returns the trace context for events published with ctx. It is the value set by
+// [WithTraceParent], or else the trace context of the event being handled, or else "".
 func TraceParent(ctx context.Context) string {
 	return linksOf(ctx).traceParent
 }

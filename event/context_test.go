@@ -26,7 +26,7 @@ func TestContext(t *testing.T) {
 			func(ctx context.Context) context.Context { return ctx },
 			links{},
 		},
-		"in a handler the handled event is the cause, and its workflow and trace go on": {
+		"in a handler the handled event is the cause, and its workflow and trace continue": {
 			func(ctx context.Context) context.Context { return event.NewContext(ctx, handled) },
 			links{"workflow", cause.String(), "trace", "a=1"},
 		},
@@ -48,7 +48,7 @@ func TestContext(t *testing.T) {
 			},
 			links{"request", cause.String(), "trace", "a=1"},
 		},
-		"a handler can take them away": {
+		"a handler can remove them": {
 			func(ctx context.Context) context.Context {
 				return event.WithTraceParent(event.WithCausationID(event.WithCorrelationID(event.NewContext(ctx, handled), ""), uuid.Nil), "")
 			},

@@ -1,5 +1,10 @@
-// Package event has the plain types of the outbox: the event that a handler receives, the envelope
-// that is stored in events.outbox.payload, and the context values that link one event to the next.
+// Package event defines the data types of the outbox: the [Event] that a handler receives, the
+// [Envelope] that is stored in events.outbox.payload, and the context values that link one event to
+// the next.
 //
-// It imports nothing else of this module, so handlers can be tested without a worker or a database.
+// Every event belongs to an aggregate, the entity that it is about, such as one order. A received
+// event came from another service, as a CloudEvent, through package inbox.
+//
+// The package imports no other package of this module, so handlers can be tested without a worker
+// or a database.
 package event

@@ -21,7 +21,7 @@ type Metadata struct {
 	CausationID string `json:"causation_id,omitempty"`
 	// CorrelationID is the workflow or request that this event belongs to.
 	CorrelationID string `json:"correlation_id,omitempty"`
-	// Publisher is the program that published the event.
+	// Publisher names the service that published the event.
 	Publisher string `json:"publisher,omitempty"`
 	// Source is where the event was received from, such as another service's outbox. It is empty if
 	// the event was published here.
@@ -30,24 +30,24 @@ type Metadata struct {
 	TraceParent string `json:"traceparent,omitempty"`
 	// TraceState is the W3C tracestate that belongs to TraceParent.
 	TraceState string `json:"tracestate,omitempty"`
-	// Attributes are those attributes of a received CloudEvent that have no other place: its
-	// subject unless that is the aggregate's id, datacontenttype, dataschema and extensions.
+	// Attributes holds the attributes of a received CloudEvent that map to no other field:
+	// datacontenttype, dataschema, extensions, and the subject unless it is the aggregate's id.
 	Attributes Attributes `json:"cloudevent,omitempty"`
-	// Binary says that the event was received with bytes as its data. The data is then a string in
-	// base64, which encoding/json decodes into a []byte.
+	// Binary is true if the event was received with binary data. The data is then a base64 string,
+	// which encoding/json decodes into a []byte.
 	Binary bool `json:"data_base64,omitempty"`
-	// AggregateKey is the key that the aggregate's id was made from, as the publisher stored it.
-	// Prefer [Event.AggregateKey], which checks the key against the id.
+	// AggregateKey is the key that the aggregate's id was derived from, as the publisher stored it.
+	// Prefer [Event.AggregateKey], which verifies the key against the id.
 	AggregateKey string `json:"aggregate_key,omitempty"`
 }
 
-// ErrNotEnvelope is returned by [ParseEnvelope] for a payload of another structure.
+// ErrNotEnvelope is returned by [ParseEnvelope] if the payload has a different structure.
 var ErrNotEnvelope = errors.New("payload is not an envelope (an object with an integer version ≥ 1 and data)")
 
-// ParseEnvelope reads an envelope from a payload that is valid JSON, as a jsonb column always is.
+// ParseEnvelope parses payload, which must be valid JSON, as a jsonb column always is.
 //
-// Data is a part of payload and not a copy, so numbers keep every digit. Names are compared
-// exactly: {"Version": 1, "Data": …} is not an envelope. Metadata of a wrong type is ignored.
+// The result's Data is a subslice of payload, so numbers keep every digit. Keys are case-sensitive:
+// {"Version": 1, "Data": …} is not an envelope. Metadata values of the wrong type are ignored.
 func ParseEnvelope(payload []byte) (Envelope, error) {
 	var e Envelope
 	for name, value := range members(payload) {
@@ -66,10 +66,10 @@ func ParseEnvelope(payload []byte) (Envelope, error) {
 	return e, nil
 }
 
-// parseVersion returns 0 for anything but an integer, such as 1.5, 1e2, "1" or null.
+// parseVersion returns 0 unless value is an integer literal. It rejects 1.5, 1e2, "1" and null.
 func parseVersion(value []byte) int {
 	version, err := strconv.Atoi(string(value))
-	if err != nil { // Atoi returns the nearest int for one out of range
+	if err != nil { // On overflow, Atoi returns the nearest int instead of 0.
 		return 0
 	}
 	return version
@@ -102,7 +102,7 @@ func parseMetadata(object []byte) Metadata {
 	return m
 }
 
-// unquote returns the string of a JSON string, and "" for any other value.
+// unquote decodes a JSON string. It returns "" for any other JSON value.
 func unquote(value []byte) string {
 	if value[0] != '"' {
 		return ""
@@ -111,14 +111,14 @@ func unquote(value []byte) string {
 		return string(value[1 : len(value)-1])
 	}
 	var s string
-	if json.Unmarshal(value, &s) != nil {
+	if err := json.Unmarshal(value, &s); err != nil {
 		return ""
 	}
 	return s
 }
 
 // AppendJSON appends the envelope as JSON to dst. Data and Metadata.Attributes must be valid JSON.
-// Data is appended as it is, while encoding/json would scan and copy it again.
+// Data is appended verbatim, whereas encoding/json would scan and copy it again.
 func (e Envelope) AppendJSON(dst []byte) []byte {
 	dst = append(dst, `{"version":`...)
 	dst = strconv.AppendInt(dst, int64(e.Version), 10)

@@ -169,7 +169,8 @@ func FuzzParseEnvelope(f *testing.F) {
 	})
 }
 
-// parseWithEncodingJSON is the plain form of ParseEnvelope; maps compare names exactly.
+// parseWithEncodingJSON is the reference implementation of ParseEnvelope. It decodes into maps,
+// because they match names case-sensitively.
 func parseWithEncodingJSON(payload []byte) (event.Envelope, bool) {
 	var e event.Envelope
 	var members map[string]json.RawMessage

@@ -11,13 +11,12 @@ import (
 
 // Event is one row of events.outbox as a handler sees it.
 type Event struct {
-	// ID is events.outbox.id. It is unique within one database only: to recognise a repeated event,
-	// use PublicID.
+	// ID is events.outbox.id. It is unique only within one database, so deduplicate by PublicID.
 	ID int64
-	// PublicID identifies the event everywhere and for ever: see [PublicID].
+	// PublicID identifies the event globally and permanently. See the function [PublicID].
 	PublicID uuid.UUID
-	// AggregateType and AggregateID name what the event is about, such as one order. Events of one
-	// aggregate are delivered in order.
+	// AggregateType and AggregateID identify the entity that the event is about, such as one order.
+	// The events of one aggregate are delivered in order.
 	AggregateType string
 	AggregateID   uuid.UUID
 	// Type is the event type, such as "PaymentSucceeded".
@@ -38,16 +37,16 @@ type Event struct {
 
 // PublicID returns the public id of an event: the UUIDv5 of "id:µs" in the outbox's namespace,
 // where µs is occurred_at in microseconds since 1970. The id alone is not enough: every database
-// has a row 1, and a promoted standby can give out ids again.
+// has a row 1, and a promoted standby can reuse ids.
 //
-// The namespace is random and is made with the schema (events.outbox_meta.namespace).
+// The namespace is a random UUID that is generated with the schema (events.outbox_meta.namespace).
 func PublicID(namespace uuid.UUID, id int64, occurredAt time.Time) uuid.UUID {
-	name := make([]byte, 0, len(namespace)+41) // on the stack
+	name := make([]byte, 0, len(namespace)+41) // A constant capacity keeps name on the stack.
 	name = append(name, namespace[:]...)
 	name = strconv.AppendInt(name, id, 10)
 	name = append(name, ':')
 	name = strconv.AppendInt(name, occurredAt.UnixMicro(), 10)
-	// As uuid.NewSHA1 does (RFC 9562, section 5.5), but without its four allocations.
+	// This equals uuid.NewSHA1 (RFC 9562, section 5.5), without its four allocations.
 	sum := sha1.Sum(name)
 	id5 := uuid.UUID(sum[:len(namespace)])
 	id5[6] = id5[6]&0x0f | 5<<4

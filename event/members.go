@@ -5,73 +5,83 @@ import (
 	"iter"
 )
 
-// members yields the members of a JSON object: the name with its quotes, and the text of the value,
-// which is never empty. It yields nothing for anything but an object, and stops where the JSON is
-// invalid.
+// members yields each member of a JSON object: its name, with the quotes, and the raw text of its
+// value, which is never empty. It yields nothing if the input is not an object, and stops at
+// invalid JSON.
 //
-// encoding/json would ignore the case of names, scan every payload twice and copy it. This is one
-// pass, on the worker's hot path.
+// It runs on the worker's hot path and makes a single pass. encoding/json would match names
+// case-insensitively, scan every payload twice, and copy it.
 func members(object []byte) iter.Seq2[[]byte, []byte] {
 	return func(yield func(name, value []byte) bool) {
 		s := scanner{text: object}
-		if !s.take('{') {
+		if !s.consume('{') {
 			return
 		}
 		for {
 			name := s.value()
-			if len(name) < 2 || name[0] != '"' || !s.take(':') {
+			if len(name) < 2 || name[0] != '"' {
+				return
+			}
+			if !s.consume(':') {
 				return
 			}
 			value := s.value()
-			if len(value) == 0 || !yield(plainName(name), value) || !s.take(',') {
+			if len(value) == 0 {
+				return
+			}
+			if !yield(unescapeName(name), value) {
+				return
+			}
+			if !s.consume(',') {
 				return
 			}
 		}
 	}
 }
 
-// plainName resolves escapes in a name. PostgreSQL writes none into the names of an envelope.
-func plainName(name []byte) []byte {
+// unescapeName resolves escape sequences in a quoted name. That is rare, because PostgreSQL never
+// escapes the names of an envelope.
+func unescapeName(name []byte) []byte {
 	if bytes.IndexByte(name, '\\') < 0 {
 		return name
 	}
 	return []byte(`"` + unquote(name) + `"`)
 }
 
-// scanner cuts a valid JSON text into values without decoding them.
+// scanner splits valid JSON text into values without decoding them.
 type scanner struct {
 	text []byte
-	at   int
+	pos  int
 }
 
 func (s *scanner) skipSpace() {
-	for s.at < len(s.text) {
-		switch s.text[s.at] {
+	for s.pos < len(s.text) {
+		switch s.text[s.pos] {
 		case ' ', '\t', '\r', '\n':
-			s.at++
+			s.pos++
 		default:
 			return
 		}
 	}
 }
 
-// take skips white space and then c, and reports whether c was there.
-func (s *scanner) take(c byte) bool {
+// consume skips white space, and then consumes c if it is the next byte. It reports whether it did.
+func (s *scanner) consume(c byte) bool {
 	s.skipSpace()
-	if s.at == len(s.text) || s.text[s.at] != c {
+	if s.pos == len(s.text) || s.text[s.pos] != c {
 		return false
 	}
-	s.at++
+	s.pos++
 	return true
 }
 
-// value returns the text of the next value, empty if there is none.
+// value consumes the next value and returns its text. The result is empty if there is no value.
 func (s *scanner) value() []byte {
 	s.skipSpace()
-	start := s.at
+	start := s.pos
 	depth := 0
-	for s.at < len(s.text) {
-		switch s.text[s.at] {
+	for s.pos < len(s.text) {
+		switch s.text[s.pos] {
 		case '"':
 			if !s.skipString() {
 				return nil
@@ -83,12 +93,12 @@ func (s *scanner) value() []byte {
 		case '{', '[':
 			depth++
 		case '}', ']':
-			if depth == 0 { // the end of what surrounds a number, true, false or null
+			if depth == 0 { // The enclosing bracket ends a number, true, false or null.
 				return s.since(start)
 			}
 			depth--
 			if depth == 0 {
-				s.at++
+				s.pos++
 				return s.since(start)
 			}
 		case ',', ' ', '\t', '\r', '\n':
@@ -96,7 +106,7 @@ func (s *scanner) value() []byte {
 				return s.since(start)
 			}
 		}
-		s.at++
+		s.pos++
 	}
 	if depth > 0 {
 		return nil
@@ -104,15 +114,15 @@ func (s *scanner) value() []byte {
 	return s.since(start)
 }
 
-// since returns the text from start on, without spare capacity: an append to it must not overwrite
-// the rest of the payload.
+// since returns the text from start to the current position. The slice has no spare capacity, so
+// appending to it cannot overwrite the rest of the payload.
 func (s *scanner) since(start int) []byte {
-	return s.text[start:s.at:s.at]
+	return s.text[start:s.pos:s.pos]
 }
 
-// skipString skips the string that begins here and reports whether it ends.
+// skipString skips the string at the current position. It reports whether the string is terminated.
 func (s *scanner) skipString() bool {
-	for i := s.at + 1; ; i++ {
+	for i := s.pos + 1; ; i++ {
 		quote := bytes.IndexByte(s.text[i:], '"')
 		if quote < 0 {
 			return false
@@ -123,7 +133,7 @@ func (s *scanner) skipString() bool {
 			backslashes++
 		}
 		if backslashes%2 == 0 {
-			s.at = i + 1
+			s.pos = i + 1
 			return true
 		}
 	}

@@ -5,15 +5,15 @@ import (
 	"strings"
 )
 
-// Misspelt says what is wrong with a payload that was probably meant as an envelope: {"version": 1,
-// "dtaa": {}} has "dtaa" instead of "data". It returns "" for an envelope, and for a payload of
-// another shape.
+// Misspelt describes the mistakes in a payload that was probably meant to be an envelope. For
+// {"version": 1, "dtaa": {}} it returns `"dtaa" instead of "data"`. It returns "" for a valid
+// envelope, and for a payload that does not resemble one.
 func Misspelt(payload []byte) string {
 	if _, err := ParseEnvelope(payload); err == nil {
 		return ""
 	}
 	var version, data []byte
-	var slips []string
+	var mistakes []string
 	for quoted, value := range members(payload) {
 		name := unquote(quoted)
 		meant := ""
@@ -30,24 +30,25 @@ func Misspelt(payload []byte) string {
 			return ""
 		}
 		if name != meant {
-			slips = append(slips, fmt.Sprintf("%q instead of %q", name, meant))
+			mistakes = append(mistakes, fmt.Sprintf("%q instead of %q", name, meant))
 		}
 	}
 	switch {
-	case data == nil || version == nil && len(slips) > 0:
+	case data == nil || version == nil && len(mistakes) > 0:
 		return ""
 	case version == nil:
-		slips = append(slips, `"version" is missing`)
+		mistakes = append(mistakes, `"version" is missing`)
 	case parseVersion(version) < 1:
-		slips = append(slips, `"version" is not an integer of 1 or more`)
+		mistakes = append(mistakes, `"version" is not an integer of 1 or more`)
 	}
-	return strings.Join(slips, ", ")
+	return strings.Join(mistakes, ", ")
 }
 
-// resembles reports whether name is the wanted one, apart from its case and one slip: a letter that
-// is missing, wrong or too many, or two letters swapped.
+// resembles reports whether name equals wanted, ignoring case and at most one typo: a missing,
+// wrong or extra letter, or two adjacent letters swapped.
 func resembles(name, wanted string) bool {
 	name = strings.ToLower(name)
+	// Strip the common prefix and suffix, which leaves only the typo.
 	for name != "" && wanted != "" && name[0] == wanted[0] {
 		name = name[1:]
 		wanted = wanted[1:]

@@ -1,27 +1,28 @@
 package event
 
-// RefusedType is the type of an event that holds a broker's message which the inbox has refused.
-// Its data is a [Refused]. Only a subscriber that names this type gets the event. Without one, the
-// event becomes a dead letter.
+// RefusedType is the type of the event in which the inbox preserves a broker message that it
+// rejected. The event's data is a [Refused]. Wildcard subscriptions do not match this type. Unless
+// a subscriber names it explicitly, the event becomes a dead letter.
 const RefusedType = "outbox.refused"
 
-// Refused is a whole message that could not be stored as an event. Readable ASCII is kept as text,
-// and anything else as base64, so a database of any encoding can store it.
+// Refused is a complete broker message that could not be stored as a regular event. Readable ASCII
+// is kept as text, and anything else as base64, so that a database of any encoding can store it.
 type Refused struct {
-	// Reason says what is wrong with the message.
+	// Reason explains why the message was rejected.
 	Reason string `json:"reason"`
-	// Place says where the broker had the message.
+	// Place is the message's location in the broker.
 	Place string `json:"place,omitempty"`
-	// Headers can have a name more than once.
+	// Headers are the message's headers. A name can occur more than once.
 	Headers []RefusedHeader `json:"headers,omitempty"`
-	// Properties are what the broker carries beside the headers, such as Kafka's key.
+	// Properties are the broker's other fields of the message, such as Kafka's key.
 	Properties []RefusedHeader `json:"properties,omitempty"`
-	// Either Body or BodyBytes has the body.
+	// Body holds the message's body if it is readable ASCII. Otherwise BodyBytes does.
 	Body      string `json:"body,omitempty"`
 	BodyBytes []byte `json:"body_base64,omitempty"`
 }
 
-// RefusedHeader is a header of a [Refused] message. Its name and its value are each text or bytes.
+// RefusedHeader is a header of a [Refused] message. The name is in either Name or NameBytes, and
+// the value in either Value or ValueBytes.
 type RefusedHeader struct {
 	Name       string `json:"name,omitempty"`
 	NameBytes  []byte `json:"name_base64,omitempty"`

@@ -10,7 +10,7 @@ import (
 	"github.com/outbox/outbox/outboxtest"
 )
 
-// BenchmarkNew measures a fresh database, with a first statement in it.
+// BenchmarkNew measures creating a fresh database and running its first statement.
 func BenchmarkNew(b *testing.B) {
 	outboxtest.New(b, migrate) // starts the server and makes the template
 	var took []time.Duration

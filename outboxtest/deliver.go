@@ -17,34 +17,36 @@ import (
 	"github.com/outbox/outbox/internal/lib/pause"
 )
 
-// DeadLetter is an event that a subscriber has given up.
+// DeadLetter is an event that has failed permanently for a subscriber.
 type DeadLetter struct {
 	*outbox.Event
-	Subscriber string // without its group
-	Error      string // of the last attempt
+	Subscriber string // the subscriber's name, without the group prefix
+	Error      string // the error text of the last attempt
 }
 
-// Deliver runs a worker until it has delivered all events, also those that handlers publish
-// meanwhile. subscribe registers the handlers, as the service does. An event that becomes a dead
-// letter ends the test: see [DeadLetters].
+// Deliver runs a worker until all events are delivered, including those that handlers publish along
+// the way. subscribe registers the handlers, as the service does in production. If an event becomes
+// a dead letter, the test fails; use [DeadLetters] if you expect that.
 //
-// Each subscriber handles one event at a time, in the order of their ids. An event that fails is
-// tried again at once, ten times in all, even if the handler asks for a delay. The test's log shows
-// every failure. Events without a subscriber wait for a Deliver that has one: see
-// [RequireSubscribed]. Scheduled events come once they are due: see [Advance].
+// Each subscriber handles one event at a time, in id order. A failed event is retried immediately,
+// even if the handler asks for a delay, for ten attempts in all. Every failure is written to the
+// test log.
+//
+// An event without a subscriber is kept for a later Deliver that subscribes to it: see
+// [RequireSubscribed]. Scheduled events are delivered only if they are due: see [Advance].
 func Deliver(t testing.TB, db *DB, subscribe func(w *outbox.Worker)) {
 	t.Helper()
 	Group("").Deliver(t, db, subscribe)
 }
 
-// DeadLetters is [Deliver] for a test that expects dead letters. It returns them, by id.
+// DeadLetters is [Deliver] for a test that expects dead letters. It returns them, ordered by id.
 func DeadLetters(t testing.TB, db *DB, subscribe func(w *outbox.Worker)) []DeadLetter {
 	t.Helper()
 	return Group("").DeadLetters(t, db, subscribe)
 }
 
-// Group is the [outbox.Config].Group of a service. A named group gets all events of the test's
-// database, also those that other groups have had before its first turn.
+// Group is a service's [outbox.Config.Group]. A named group receives all events in the test's
+// database, including those that other groups handled before its first Deliver.
 type Group string
 
 // Deliver is [Deliver] for one group. It does not wait for other groups.
@@ -56,7 +58,7 @@ func (g Group) Deliver(t testing.TB, db *DB, subscribe func(w *outbox.Worker)) {
 	}
 	var text strings.Builder
 	for _, d := range dead {
-		fmt.Fprintf(&text, "\n  %s of %s, by %s after %d attempts: %s", d.Type, name(d.Event), d.Subscriber, d.Attempt, d.Error)
+		fmt.Fprintf(&text, "\n  %s of %s, by %s after %d attempts: %s", d.Type, aggregateName(d.Event), d.Subscriber, d.Attempt, d.Error)
 	}
 	t.Fatalf("%d events were not delivered:%s", len(dead), text.String())
 }
@@ -69,17 +71,22 @@ func (g Group) DeadLetters(t testing.TB, db *DB, subscribe func(w *outbox.Worker
 		since = time.Unix(0, 0)
 	}
 	settled := make(chan struct{}, 1)
-	failures := failures{t: t, last: map[failureKey]DeadLetter{}}
+	failures := failureLog{t: t, last: map[failureKey]DeadLetter{}}
 	w, err := outbox.NewWorker(outbox.Config{
-		DatabaseURL: db.URL, Group: string(g), Since: since, Concurrency: 1, Retry: outbox.Ladder(0),
-		Observer: outbox.Observer{Called: failures.note, Settled: func(outbox.SettledBatch) {
-			pause.Signal(settled)
-		}},
+		DatabaseURL: db.URL,
+		Group:       string(g),
+		Since:       since,
+		Concurrency: 1,
+		Retry:       outbox.Ladder(0),
+		Observer: outbox.Observer{
+			Called:  failures.record,
+			Settled: func(outbox.SettledBatch) { pause.Signal(settled) },
+		},
 	})
 	if err != nil {
 		t.Fatalf("outboxtest: %v", err)
 	}
-	w.Use(impatient(t))
+	w.Use(retryImmediately(t))
 	subscribe(w)
 
 	ctx, stop := context.WithCancel(t.Context())
@@ -90,8 +97,8 @@ func (g Group) DeadLetters(t testing.TB, db *DB, subscribe func(w *outbox.Worker
 		runErr = w.Run(ctx)
 	}()
 	select {
-	case <-w.Ready(): // it has claimed the events that had no subscriber before
-		err = g.untilNothingIsLeft(ctx, db, settled, ended)
+	case <-w.Ready(): // By now the worker has claimed the events that had no subscriber before.
+		err = g.waitUntilIdle(ctx, db, settled, ended)
 	case <-ended:
 	}
 	stop()
@@ -99,11 +106,12 @@ func (g Group) DeadLetters(t testing.TB, db *DB, subscribe func(w *outbox.Worker
 	if err := errors.Join(runErr, err); err != nil {
 		t.Fatalf("outboxtest: %v", err)
 	}
-	return failures.dead()
+	return failures.deadLetters()
 }
 
-// impatient makes the worker try again at once. It also shows where a handler panics.
-func impatient(t testing.TB) outbox.Middleware {
+// retryImmediately returns middleware that discards any delay that a handler's error asks for. It
+// also logs the stack if a handler panics on its first attempt.
+func retryImmediately(t testing.TB) outbox.Middleware {
 	return func(next outbox.Handler) outbox.Handler {
 		return outbox.HandlerFunc(func(ctx context.Context, e *outbox.Event) error {
 			defer func() {
@@ -119,9 +127,10 @@ func impatient(t testing.TB) outbox.Middleware {
 	}
 }
 
-// leftSQL asks whether the running subscribers of a group have work left. The unnamed group is done
-// with an event when it is published, and a subscriber of a named one when it has set its bit.
-const leftSQL = `
+// hasWorkSQL reports whether the running subscribers of group $1 have work left. The unnamed group
+// has finished an event when published_at is set. A subscriber of a named group has finished it
+// when its bit in events.outbox_mark is set.
+const hasWorkSQL = `
 SELECT $1 = '' AND EXISTS (SELECT FROM events.outbox WHERE published_at IS NULL AND next_retry_at IS DISTINCT FROM 'infinity')
     OR EXISTS (SELECT FROM events.outbox_scheduled WHERE due_at <= now())
     OR EXISTS (
@@ -133,32 +142,32 @@ SELECT $1 = '' AND EXISTS (SELECT FROM events.outbox WHERE published_at IS NULL 
                 SELECT FROM events.outbox e LEFT JOIN events.outbox_mark m ON m.subscriber = s.name AND m.block = e.id >> 10
                 WHERE e.event_type LIKE ANY (s.patterns) AND get_bit(m.bits, (e.id & 1023)::int) IS DISTINCT FROM 1)))`
 
-// untilNothingIsLeft returns when every event is delivered or dead, or when the worker has ended.
-func (g Group) untilNothingIsLeft(ctx context.Context, db *DB, settled, ended <-chan struct{}) error {
-	// Not all progress comes with a signal, such as the end of a walk.
-	const lookAgain = 20 * time.Millisecond
+// waitUntilIdle returns when every event is delivered or dead, or when the worker has stopped.
+func (g Group) waitUntilIdle(ctx context.Context, db *DB, settled, ended <-chan struct{}) error {
+	// Poll too, because some progress sends no signal, such as the end of a subscriber's backfill.
+	const pollInterval = 20 * time.Millisecond
 	for {
 		if err := moveDue(ctx, db); err != nil {
 			return err
 		}
-		var left bool
-		if err := db.QueryRow(ctx, leftSQL, string(g)).Scan(&left); err != nil {
-			return fmt.Errorf("look for events: %w", err)
+		var hasWork bool
+		if err := db.QueryRow(ctx, hasWorkSQL, string(g)).Scan(&hasWork); err != nil {
+			return fmt.Errorf("check for undelivered events: %w", err)
 		}
-		if !left {
+		if !hasWork {
 			return nil
 		}
 		select {
 		case <-settled:
-		case <-time.After(lookAgain):
+		case <-time.After(pollInterval):
 		case <-ended:
 			return nil
 		}
 	}
 }
 
-// failures has the last failure of each event that a subscriber has not got.
-type failures struct {
+// failureLog keeps the latest failure for each event and subscriber, until a delivery succeeds.
+type failureLog struct {
 	t    testing.TB
 	mu   sync.Mutex
 	last map[failureKey]DeadLetter
@@ -169,7 +178,7 @@ type failureKey struct {
 	subscriber string
 }
 
-func (f *failures) note(c outbox.Call) {
+func (f *failureLog) record(c outbox.Call) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	key := failureKey{c.Event.ID, c.Subscriber}
@@ -177,15 +186,16 @@ func (f *failures) note(c outbox.Call) {
 	case outbox.ResultDelivered:
 		delete(f.last, key)
 	case outbox.ResultNoHandler:
-		f.t.Logf("%s of %s has no subscriber so far", c.Event.Type, name(c.Event))
+		f.t.Logf("%s of %s has no subscriber so far", c.Event.Type, aggregateName(c.Event))
 	case outbox.ResultFailed, outbox.ResultPermanent:
-		f.t.Logf("%s failed with %s of %s, attempt %d: %s", c.Subscriber, c.Event.Type, name(c.Event), c.Event.Attempt, c.Error)
+		f.t.Logf("%s failed with %s of %s, attempt %d: %s", c.Subscriber, c.Event.Type, aggregateName(c.Event), c.Event.Attempt, c.Error)
 		f.last[key] = DeadLetter{c.Event, c.Subscriber, c.Error}
 	}
 }
 
-// dead returns what failed last, once nothing is left.
-func (f *failures) dead() (list []DeadLetter) {
+// deadLetters returns the failures that no success has followed. Once the worker is idle, these are
+// the dead letters.
+func (f *failureLog) deadLetters() (list []DeadLetter) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, d := range f.last {

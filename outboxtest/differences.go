@@ -29,6 +29,7 @@ func differences(got, want json.RawMessage) (lines []string) {
 			}
 			return
 		}
+
 		gotList, isList := got.([]any)
 		wantList, wantsList := want.([]any)
 		if isList && wantsList && len(gotList) == len(wantList) {
@@ -37,18 +38,19 @@ func differences(got, want json.RawMessage) (lines []string) {
 			}
 			return
 		}
-		if !same(got, want) {
+
+		if !equalJSON(got, want) {
 			if path == "" {
 				path = "data"
 			}
-			lines = append(lines, fmt.Sprintf("  %s: %s, want %s", path, show(got), show(want)))
+			lines = append(lines, fmt.Sprintf("  %s: %s, want %s", path, formatJSON(got), formatJSON(want)))
 		}
 	}
-	compare("", value(got), value(want))
+	compare("", decodeJSON(got), decodeJSON(want))
 	return lines
 }
 
-// missing stands for a member that an object lacks.
+// missing represents an absent object member, as opposed to a null one.
 type missing struct{}
 
 func member(object map[string]any, name string) any {
@@ -58,16 +60,17 @@ func member(object map[string]any, name string) any {
 	return missing{}
 }
 
-func value(text json.RawMessage) (v any) {
+func decodeJSON(text json.RawMessage) (v any) {
 	decoder := json.NewDecoder(bytes.NewReader(text))
 	decoder.UseNumber()
-	_ = decoder.Decode(&v) // it has been checked, or comes from the database
+	_ = decoder.Decode(&v) // The text was validated, or comes from the database.
 	return v
 }
 
-// same compares two values. PostgreSQL writes a number in its own way, and a service can write a
-// time in another zone.
-func same(a, b any) bool {
+// equalJSON reports whether two decoded JSON values are equal. Numbers are compared by value,
+// because PostgreSQL reformats them. RFC 3339 times are compared as instants, because a service may
+// write them in another time zone.
+func equalJSON(a, b any) bool {
 	switch a := a.(type) {
 	case json.Number:
 		b, ok := b.(json.Number)
@@ -89,10 +92,10 @@ func same(a, b any) bool {
 	return reflect.DeepEqual(a, b)
 }
 
-func show(v any) string {
+func formatJSON(v any) string {
 	if v == (missing{}) {
 		return "nothing"
 	}
-	text, _ := json.Marshal(v) // it was JSON
+	text, _ := json.Marshal(v) // v was decoded from JSON, so it can be encoded.
 	return string(text)
 }

@@ -14,17 +14,21 @@ import (
 	"github.com/outbox/outbox/event"
 )
 
-// namespace and lastID are those of an outbox that exists only here.
+// namespace and lastID stand in for the database when [Event] assigns ids.
 var (
 	namespace = uuid.New()
 	lastID    atomic.Int64
 )
 
-// Event returns the event that a handler gets for a message, for a test of the handler alone. It
-// needs no database.
+// Event returns the event that a handler would receive for m, so that a unit test can call the
+// handler directly. It needs no database. An invalid message fails the test.
 func Event(t testing.TB, m outbox.Message) *outbox.Event {
 	t.Helper()
-	written := &insert{row: row{ID: lastID.Add(1), Namespace: namespace, OccurredAt: time.Now().Truncate(time.Microsecond)}}
+	written := &insertRecorder{row: row{
+		ID:         lastID.Add(1),
+		Namespace:  namespace,
+		OccurredAt: time.Now().Truncate(time.Microsecond),
+	}}
 	if _, err := outbox.PublishWithoutTransaction(t.Context(), written, m); err != nil {
 		t.Fatalf("outboxtest: %v", err)
 	}
@@ -43,7 +47,7 @@ type row struct {
 	RetryCount    int       `json:"retry_count"`
 }
 
-// event returns the row as a worker shows it to handlers.
+// event converts the row to the event that a worker would pass to handlers.
 func (r *row) event() *outbox.Event {
 	envelope, err := event.ParseEnvelope(r.Payload)
 	if err != nil {
@@ -51,28 +55,36 @@ func (r *row) event() *outbox.Event {
 	}
 	at := r.OccurredAt.UTC()
 	return &outbox.Event{
-		ID: r.ID, PublicID: event.PublicID(r.Namespace, r.ID, at), AggregateType: r.AggregateType, AggregateID: r.AggregateID,
-		Type: r.EventType, OccurredAt: at, Version: envelope.Version, Data: envelope.Data, Metadata: envelope.Metadata, Attempt: r.RetryCount + 1,
+		ID:            r.ID,
+		PublicID:      event.PublicID(r.Namespace, r.ID, at),
+		AggregateType: r.AggregateType,
+		AggregateID:   r.AggregateID,
+		Type:          r.EventType,
+		OccurredAt:    at,
+		Version:       envelope.Version,
+		Data:          envelope.Data,
+		Metadata:      envelope.Metadata,
+		Attempt:       r.RetryCount + 1,
 	}
 }
 
-// insert takes the place of a database: it keeps the row that [outbox.Publish] would insert.
-type insert struct{ row }
+// insertRecorder is a fake [outbox.Querier] that captures the row that [outbox.Publish] inserts.
+type insertRecorder struct{ row }
 
-// QueryRow takes the arguments of the INSERT.
-func (i *insert) QueryRow(_ context.Context, _ string, args ...any) pgx.Row {
+// QueryRow records the arguments of the INSERT.
+func (i *insertRecorder) QueryRow(_ context.Context, _ string, args ...any) pgx.Row {
 	i.AggregateType = args[0].(string)
 	i.AggregateID = uuid.MustParse(args[1].(string))
 	i.EventType = args[2].(string)
 	i.Payload = json.RawMessage(args[3].(string))
 	if at := args[4].(*string); at != nil {
-		i.OccurredAt, _ = time.Parse(time.RFC3339, *at) // Publish has made it
+		i.OccurredAt, _ = time.Parse(time.RFC3339, *at) // Publish formatted it, so it parses.
 	}
 	return i
 }
 
-// Scan returns the id.
-func (i *insert) Scan(dest ...any) error {
+// Scan implements pgx.Row for the INSERT's result, the event's id.
+func (i *insertRecorder) Scan(dest ...any) error {
 	*dest[0].(*int64) = i.ID
 	return nil
 }

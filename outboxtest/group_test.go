@@ -12,8 +12,8 @@ import (
 	"github.com/outbox/outbox/outboxtest"
 )
 
-// gets runs a group with one subscriber of a type, and compares the ids that it gets.
-func gets(t *testing.T, db *outboxtest.DB, group outboxtest.Group, eventType string, want ...int64) {
+// wantDelivered runs a group with one subscriber of eventType, and checks the ids that it receives.
+func wantDelivered(t *testing.T, db *outboxtest.DB, group outboxtest.Group, eventType string, want ...int64) {
 	t.Helper()
 	var got []int64
 	group.Deliver(t, db, func(w *outbox.Worker) {
@@ -34,8 +34,8 @@ func TestGroupsInTurn(t *testing.T) {
 			t.Parallel()
 			db := outboxtest.New(t, nil)
 			publish(t, db, placed.Message(1, order{}), shipped.Message(1, "by sea"))
-			gets(t, db, first, "OrderPlaced", 1)
-			gets(t, db, "search", "Order*", 1, 2)
+			wantDelivered(t, db, first, "OrderPlaced", 1)
+			wantDelivered(t, db, "search", "Order*", 1, 2)
 			outboxtest.Group("shipping").Deliver(t, db, func(w *outbox.Worker) {
 				_ = placed.SubscribeTx(w, "mail", db, func(ctx context.Context, tx pgx.Tx, _ *outbox.Event, _ order) error {
 					_, err := outbox.Publish(ctx, tx, shipped.Message(1, "by air"))
@@ -43,8 +43,8 @@ func TestGroupsInTurn(t *testing.T) {
 				})
 			})
 			publish(t, db, placed.Message(1, order{}))
-			gets(t, db, "search", "Order*", 3, 4)
-			gets(t, db, first, "OrderPlaced", 4)
+			wantDelivered(t, db, "search", "Order*", 3, 4)
+			wantDelivered(t, db, first, "OrderPlaced", 4)
 		})
 	}
 }
@@ -65,10 +65,10 @@ func TestDeadLettersOfAGroup(t *testing.T) {
 		t.Errorf("%d attempts have the stored name: %v", attempts, err)
 	}
 
-	// Nobody waits for the retries of a subscriber that does not run.
+	// Deliver does not wait for the retries of a subscriber that is not running.
 	if _, err := db.Exec(t.Context(), "UPDATE events.outbox_owed SET next_retry_at = now()"); err != nil {
 		t.Fatal(err)
 	}
-	gets(t, db, "search", "OrderPlaced", 1, 2)
-	gets(t, db, "billing", "OrderPlaced", 1, 2)
+	wantDelivered(t, db, "search", "OrderPlaced", 1, 2)
+	wantDelivered(t, db, "billing", "OrderPlaced", 1, 2)
 }

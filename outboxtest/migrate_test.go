@@ -13,7 +13,7 @@ import (
 	"github.com/outbox/outbox/outboxtest"
 )
 
-// fatalRecorder is a test that keeps its fatal message, and does not fail.
+// fatalRecorder is a testing.TB that records its fatal message instead of failing the test.
 type fatalRecorder struct {
 	testing.TB
 	message string
@@ -24,7 +24,7 @@ func (r *fatalRecorder) Fatalf(format string, args ...any) {
 	runtime.Goexit()
 }
 
-// failureOfNew returns the message with which New ends a test.
+// failureOfNew returns the message with which New fails a test.
 func failureOfNew(t *testing.T, migrate func(context.Context, string) error) string {
 	t.Helper()
 	recorder := &fatalRecorder{TB: t}
@@ -37,7 +37,7 @@ func failureOfNew(t *testing.T, migrate func(context.Context, string) error) str
 	return recorder.message
 }
 
-// migrationsOf returns a service's migrations, which run some SQL.
+// migrationsOf returns a migration function that runs the given SQL scripts.
 func migrationsOf(scripts ...string) func(context.Context, string) error {
 	return func(ctx context.Context, databaseURL string) error {
 		conn, err := pgx.Connect(ctx, databaseURL)

@@ -22,7 +22,7 @@ import (
 	"github.com/outbox/outbox/outboxtest"
 )
 
-// TestMain is that of a service which looks for left-over goroutines.
+// TestMain checks for leaked goroutines, as a service's tests may do.
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 type order struct {
@@ -163,8 +163,8 @@ func TestPublishedSQL(t *testing.T) {
 	outboxtest.RequirePublishedSQL(t, tx, shipped, 7, "by air")
 }
 
-// TestDeliver has two subscribers of one event. One fails twice, in ways that take long outside of
-// a test; the other publishes an event that has a subscriber too.
+// TestDeliver runs two subscribers of one event. One fails twice, with errors that would cause long
+// delays in production. The other publishes a second event, which has a subscriber too.
 func TestDeliver(t *testing.T) {
 	t.Parallel()
 	db := outboxtest.New(t, nil)
@@ -197,7 +197,7 @@ func TestDeliver(t *testing.T) {
 	outboxtest.RequirePublished(t, db, shipped, 2, "by sea")
 }
 
-// TestDeliverInSteps has a second worker that handles what the first had no subscriber for.
+// A second Deliver handles the events for which the first had no subscriber.
 func TestDeliverInSteps(t *testing.T) {
 	t.Parallel()
 	db := outboxtest.New(t, nil)
@@ -264,7 +264,7 @@ func TestEvent(t *testing.T) {
 
 const childVariable = "OUTBOXTEST_TEST_CHILD"
 
-// TestChild fails in a process of its own, for TestFailures.
+// TestChild fails on purpose. TestFailures runs it in a child process.
 func TestChild(t *testing.T) {
 	what := os.Getenv(childVariable)
 	if what == "" {

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// tests is the file around the tests of the page that are not files by themselves.
+// tests is the file header for the page's code blocks that have no package clause.
 const tests = `package shop
 
 import (

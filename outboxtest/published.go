@@ -16,8 +16,8 @@ type PublishedEvent[T any] struct {
 	Data T
 }
 
-// Published returns the events of a definition, oldest first, whether they are delivered or not. db
-// is a [DB], or a transaction that has published and is still open.
+// Published returns the events of type d, oldest first, whether or not they have been delivered. db
+// is a [DB], or an open transaction whose uncommitted events you want to see.
 func Published[T any](t testing.TB, db outbox.Querier, d *outbox.Definition[T]) []PublishedEvent[T] {
 	t.Helper()
 	return published(t, onPGX(db), d)
@@ -29,8 +29,9 @@ func PublishedSQL[T any](t testing.TB, db outbox.SQLQuerier, d *outbox.Definitio
 	return published(t, onSQL(db), d)
 }
 
-// RequirePublished ends the test unless one event of the definition has this data, for the
-// aggregate with this key. Other events may be there too. The data is compared as JSON.
+// RequirePublished fails the test unless exactly one event of type d has the data want and belongs
+// to the aggregate with the given key. Other events are ignored. The data is compared as JSON, and
+// a failure lists the fields that differ.
 func RequirePublished[T any](t testing.TB, db outbox.Querier, d *outbox.Definition[T], key any, want T) {
 	t.Helper()
 	requirePublished(t, onPGX(db), d, key, want)
@@ -42,25 +43,25 @@ func RequirePublishedSQL[T any](t testing.TB, db outbox.SQLQuerier, d *outbox.De
 	requirePublished(t, onSQL(db), d, key, want)
 }
 
-// query returns the only value of a query, a text.
-type query func(ctx context.Context, sql string) (string, error)
+// textQuery runs a query that returns a single text value, through pgx or database/sql.
+type textQuery func(ctx context.Context, sql string) (string, error)
 
-func onPGX(db outbox.Querier) query {
+func onPGX(db outbox.Querier) textQuery {
 	return func(ctx context.Context, sql string) (text string, err error) {
 		err = db.QueryRow(ctx, sql).Scan(&text)
 		return text, err
 	}
 }
 
-func onSQL(db outbox.SQLQuerier) query {
+func onSQL(db outbox.SQLQuerier) textQuery {
 	return func(ctx context.Context, sql string) (text string, err error) {
 		err = db.QueryRowContext(ctx, sql).Scan(&text)
 		return text, err
 	}
 }
 
-// events returns all events.
-func events(t testing.TB, q query) []*outbox.Event {
+// readEvents returns all events in the outbox, in id order.
+func readEvents(t testing.TB, q textQuery) []*outbox.Event {
 	t.Helper()
 	text, err := q(t.Context(), `SELECT COALESCE(json_agg(o ORDER BY o.id), '[]')::text
 		FROM (SELECT outbox.*, namespace FROM events.outbox, events.outbox_meta) o`)
@@ -78,12 +79,12 @@ func events(t testing.TB, q query) []*outbox.Event {
 	return list
 }
 
-func published[T any](t testing.TB, q query, d *outbox.Definition[T]) []PublishedEvent[T] {
+func published[T any](t testing.TB, q textQuery, d *outbox.Definition[T]) []PublishedEvent[T] {
 	t.Helper()
-	return decode(t, events(t, q), d)
+	return decode(t, readEvents(t, q), d)
 }
 
-// decode returns those of the events that are of the definition.
+// decode returns the events of type d, with their data decoded.
 func decode[T any](t testing.TB, all []*outbox.Event, d *outbox.Definition[T]) (list []PublishedEvent[T]) {
 	t.Helper()
 	for _, e := range all {
@@ -92,59 +93,62 @@ func decode[T any](t testing.TB, all []*outbox.Event, d *outbox.Definition[T]) (
 		}
 		data, err := d.Decode(e)
 		if err != nil {
-			t.Fatalf("outboxtest: %s of %s: %v", e.Type, name(e), err)
+			t.Fatalf("outboxtest: %s of %s: %v", e.Type, aggregateName(e), err)
 		}
 		list = append(list, PublishedEvent[T]{e, data})
 	}
 	return list
 }
 
-func requirePublished[T any](t testing.TB, q query, d *outbox.Definition[T], key any, want T) {
+func requirePublished[T any](t testing.TB, q textQuery, d *outbox.Definition[T], key any, want T) {
 	t.Helper()
-	all := events(t, q)
+	all := readEvents(t, q)
 	wanted := Event(t, d.Message(key, want))
-	what := fmt.Sprintf("%s of %s %v", d.Type(), d.AggregateType(), key)
+	subject := fmt.Sprintf("%s of %s %v", d.Type(), d.AggregateType(), key)
 	var found int
-	var others []string // events of the aggregate with other data
+	var mismatches []string // one diff for each event of the aggregate that has different data
 	for _, e := range decode(t, all, d) {
 		if e.AggregateType != wanted.AggregateType || e.AggregateID != wanted.AggregateID {
 			continue
 		}
-		if wrong := differences(Event(t, d.Message(key, e.Data)).Data, wanted.Data); wrong == nil {
+		// Encode the data again, so that an event of an older version is compared after lifting.
+		got := Event(t, d.Message(key, e.Data))
+		if diff := differences(got.Data, wanted.Data); diff == nil {
 			found++
 		} else {
-			others = append(others, strings.Join(wrong, "\n"))
+			mismatches = append(mismatches, strings.Join(diff, "\n"))
 		}
 	}
+
 	switch {
 	case found == 1:
 	case found > 1:
-		t.Fatalf("%s was published %d times with this data", what, found)
-	case len(others) > 0:
-		t.Fatalf("%s was published with other data:\n%s", what, strings.Join(others, "\nand:\n"))
+		t.Fatalf("%s was published %d times with this data", subject, found)
+	case len(mismatches) > 0:
+		t.Fatalf("%s was published with other data:\n%s", subject, strings.Join(mismatches, "\nand:\n"))
 	case len(all) == 0:
-		t.Fatalf("%s was not published, nor was any other event. Was the transaction committed?", what)
+		t.Fatalf("%s was not published, nor was any other event. Was the transaction committed?", subject)
 	default:
-		t.Fatalf("%s was not published. These events were:\n%s", what, summary(all))
+		t.Fatalf("%s was not published. These events were:\n%s", subject, summary(all))
 	}
 }
 
-// name names an event's aggregate.
-func name(e *outbox.Event) string { return e.AggregateType + " " + e.AggregateKey() }
+// aggregateName formats an event's aggregate for messages, such as "order 17".
+func aggregateName(e *outbox.Event) string { return e.AggregateType + " " + e.AggregateKey() }
 
-// summary lists the last events.
+// summary lists the most recent events, for a failure message.
 func summary(all []*outbox.Event) string {
 	const (
-		most  = 20
-		width = 200
+		maxEvents = 20
+		width     = 200
 	)
 	var text strings.Builder
-	if left := len(all) - most; left > 0 {
-		fmt.Fprintf(&text, "  … %d more\n", left)
-		all = all[left:]
+	if omitted := len(all) - maxEvents; omitted > 0 {
+		fmt.Fprintf(&text, "  … %d more\n", omitted)
+		all = all[omitted:]
 	}
 	for _, e := range all {
-		fmt.Fprintf(&text, "  %s of %s: %.*s\n", e.Type, name(e), width, e.Data)
+		fmt.Fprintf(&text, "  %s of %s: %.*s\n", e.Type, aggregateName(e), width, e.Data)
 	}
 	return strings.TrimSuffix(text.String(), "\n")
 }

@@ -9,9 +9,9 @@ import (
 	"github.com/outbox/outbox/internal/worker/scheduled"
 )
 
-// Advance lets time pass for the events that are scheduled now, without waiting. Those that become
-// due are published, in the order of their times, so [Published] and [Deliver] see them. No clock
-// changes.
+// Advance simulates the passing of time for scheduled events, by moving their due times earlier.
+// Events that become due are published in due order, so [Published] and [Deliver] see them. Advance
+// changes no clock, and does not affect events that are scheduled afterwards.
 func Advance(t testing.TB, db *DB, by time.Duration) {
 	t.Helper()
 	_, err := db.Exec(t.Context(), "UPDATE events.outbox_scheduled SET due_at = due_at - $1::interval", by)
@@ -23,8 +23,8 @@ func Advance(t testing.TB, db *DB, by time.Duration) {
 	}
 }
 
-// moveDue publishes the scheduled events that are due. An event that cannot be published is an
-// error.
+// moveDue publishes the scheduled events that are due. It returns an error if the outbox rejects
+// any of them.
 func moveDue(ctx context.Context, db *DB) error {
 	mover := scheduled.Mover{DB: db.Pool}
 	if _, err := mover.MoveDue(ctx); err != nil {

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// unsubscribedSQL leaves out delivered events: a later [Deliver] may have changed the types of
-// their subscriber.
+// unsubscribedSQL ignores delivered events, because a later [Deliver] may have changed the types
+// that their subscriber is registered for.
 const unsubscribedSQL = `
 SELECT ARRAY(
     SELECT e.event_type FROM (
@@ -16,18 +16,18 @@ SELECT ARRAY(
     WHERE NOT EXISTS (SELECT FROM events.outbox_subscriber s WHERE e.event_type LIKE ANY (s.patterns))
     ORDER BY 1)`
 
-// Unsubscribed returns the types of the published and scheduled events that no subscriber of any
-// group wants. In production such events become dead letters. Call it after each group has had its
-// [Deliver], which registers the subscribers.
+// Unsubscribed returns the types of the published and scheduled events that have no subscriber in
+// any group. In production, such events become dead letters. Call [Deliver] for every group first,
+// because that registers the subscribers.
 func Unsubscribed(t testing.TB, db *DB) (eventTypes []string) {
 	t.Helper()
 	if err := db.QueryRow(t.Context(), unsubscribedSQL).Scan(&eventTypes); err != nil {
-		t.Fatalf("outboxtest: look for events without a subscriber: %v", err)
+		t.Fatalf("outboxtest: find events without a subscriber: %v", err)
 	}
 	return eventTypes
 }
 
-// RequireSubscribed ends the test if [Unsubscribed] finds any event.
+// RequireSubscribed fails the test if [Unsubscribed] returns any event type.
 func RequireSubscribed(t testing.TB, db *DB) {
 	t.Helper()
 	if types := Unsubscribed(t, db); len(types) > 0 {

@@ -1,13 +1,13 @@
-// Package tracing makes each delivery a span of OpenTelemetry:
+// Package tracing records an OpenTelemetry span for each delivery:
 //
 //	worker.Use(tracing.Middleware())
 //
-// A delivery is a span of kind CONSUMER, "process <event type>", for each subscriber and attempt.
-// It begins a trace of its own and links to the span that published the event, because a retry can
-// come days later. Spans that a handler starts belong to the delivery's trace. Publishing needs no
+// Each attempt of each subscriber is a CONSUMER span named "process <event type>". The span starts
+// a new trace and links to the span that published the event, because a retry can come days later.
+// Spans that a handler starts belong to the delivery's trace. Publishing is traced without any
 // set-up: see outbox.Publish.
 //
-// The attributes follow the conventions for messaging, version 1.43
+// The attributes follow the semantic conventions for messaging, version 1.43
 // (https://opentelemetry.io/docs/specs/semconv/messaging/messaging-spans/):
 //
 //	messaging.system                   "outbox"
@@ -16,16 +16,16 @@
 //	messaging.consumer.group.name      the subscriber
 //	messaging.message.id               the event's public id
 //	messaging.message.conversation_id  the correlation id, if there is one
-//	outbox.event_id                    the row's id; also on the span of Publish
-//	outbox.aggregate_type              the type alone: no span has an aggregate's id or data
+//	outbox.event_id                    the row's id, as on the span of Publish
+//	outbox.aggregate_type              the aggregate type; its id and data are never recorded
 //	outbox.attempt                     1 for the first delivery
 //	error.type                         the type of a failure's error, "panic" or "goexit"
 //
-// A batch is one span with messaging.batch.message_count, and with a link to each event's
-// publisher. The links have the attributes of their events. The span is named "process" if the
-// types differ.
+// A batch is one span with the attribute messaging.batch.message_count. It links to each event's
+// publish span, and each link carries its event's attributes. If the event types differ, the span
+// is named just "process".
 //
-// The package uses only the API of OpenTelemetry. The program chooses the SDK and where spans go.
+// The package depends only on the OpenTelemetry API. The service chooses the SDK and the exporter.
 package tracing
 
 import (
@@ -43,25 +43,25 @@ import (
 	"github.com/outbox/outbox/internal/lib/spans"
 )
 
-// Option changes what [Middleware] does.
+// Option configures [Middleware].
 type Option func(*options)
 
 type options struct{ provider trace.TracerProvider }
 
-// WithTracerProvider sets where spans come from. Defaults to the global provider,
+// WithTracerProvider sets the provider that creates the spans. Defaults to the global provider,
 // otel.GetTracerProvider().
 func WithTracerProvider(provider trace.TracerProvider) Option {
 	return func(o *options) { o.provider = provider }
 }
 
-// ContextWithTracerProvider returns a context whose published events are traced by provider, for
-// programs without a global one. A handler does not need it: its context has the provider of the
-// delivery.
+// ContextWithTracerProvider returns a context in which publish calls are traced by provider. Use it
+// in services that set no global provider. Handlers do not need it, because their context already
+// carries the provider of the delivery's span.
 func ContextWithTracerProvider(ctx context.Context, provider trace.TracerProvider) context.Context {
 	return spans.WithProvider(ctx, provider)
 }
 
-// Middleware returns a middleware for outbox.Worker.Use that makes each delivery a span. Add it
+// Middleware returns middleware for outbox.Worker.Use that records a span for each delivery. Add it
 // first, so that the spans cover the other middleware.
 func Middleware(opts ...Option) dispatch.Middleware {
 	var o options
@@ -87,22 +87,23 @@ type handler struct {
 // Handle runs the handler in the span of an event.
 func (h *handler) Handle(ctx context.Context, e *event.Event) error {
 	ctx, span := h.start(ctx, e)
-	return within(span, func() error { return h.next.Handle(ctx, e) })
+	return runInSpan(span, func() error { return h.next.Handle(ctx, e) })
 }
 
 // WrapBatch runs the handler in the span of a batch.
 func (h *handler) WrapBatch(next dispatch.BatchFunc) dispatch.BatchFunc {
 	return func(ctx context.Context, events []*event.Event) error {
 		ctx, span := h.startBatch(ctx, events)
-		return within(span, func() error { return next(spans.WithBatch(ctx), events) })
+		return runInSpan(span, func() error { return next(spans.WithBatch(ctx), events) })
 	}
 }
 
-// within ends the span after handle, even if that panics or ends its goroutine.
-func within(span trace.Span, handle func() error) (err error) {
+// runInSpan calls handle, records any failure on span, and ends the span. It does so even if handle
+// panics or calls runtime.Goexit.
+func runInSpan(span trace.Span, handle func() error) (err error) {
 	returned := false
 	defer func() {
-		// In a function of its own, or the SDK would record the panic a second time.
+		// If End were deferred directly, the SDK would record the panic a second time.
 		defer func() { span.End() }()
 		if returned {
 			if err != nil {
@@ -110,10 +111,10 @@ func within(span trace.Span, handle func() error) (err error) {
 			}
 			return
 		}
-		panicked := recover() // nil: runtime.Goexit, which nothing stops
+		panicked := recover() // nil after runtime.Goexit, which cannot be recovered
 		recordCrash(span, panicked)
 		if panicked != nil {
-			panic(panicked) // with the stack of the first one, which the dispatcher logs
+			panic(panicked) // The stack that the dispatcher logs still shows the original panic.
 		}
 	}()
 	err = handle()
@@ -132,7 +133,9 @@ func (h *handler) start(ctx context.Context, e *event.Event) (context.Context, t
 func (h *handler) startBatch(ctx context.Context, events []*event.Event) (context.Context, trace.Span) {
 	name := "process"
 	attributes := []attribute.KeyValue{semconv.MessagingBatchMessageCount(len(events))}
-	if first := events[0]; !slices.ContainsFunc(events, func(e *event.Event) bool { return e.Type != first.Type }) {
+	first := events[0]
+	hasMixedTypes := slices.ContainsFunc(events, func(e *event.Event) bool { return e.Type != first.Type })
+	if !hasMixedTypes {
 		name += " " + first.Type
 		attributes = append(attributes, semconv.MessagingDestinationName(first.Type))
 	}
@@ -151,7 +154,11 @@ func (h *handler) startSpan(ctx context.Context, name string, attributes []attri
 		attributes = append(attributes, semconv.MessagingConsumerGroupName(h.subscriber))
 	}
 	return h.tracer.Start(ctx, name,
-		trace.WithNewRoot(), trace.WithSpanKind(trace.SpanKindConsumer), trace.WithAttributes(attributes...), trace.WithLinks(links...))
+		trace.WithNewRoot(),
+		trace.WithSpanKind(trace.SpanKindConsumer),
+		trace.WithAttributes(attributes...),
+		trace.WithLinks(links...),
+	)
 }
 
 func attributesOf(e *event.Event) []attribute.KeyValue {
@@ -176,5 +183,5 @@ func recordCrash(span trace.Span, panicked any) {
 	spans.Fail(span, "panic", fmt.Sprintf("panic: %v", panicked))
 }
 
-// errorType returns the type of the error that fmt.Errorf has wrapped, if it has.
+// errorType returns the name of err's type, looking through wrappers created by fmt.Errorf.
 func errorType(err error) string { return semconv.ErrorType(err).Value.AsString() }

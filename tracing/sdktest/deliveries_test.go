@@ -69,7 +69,8 @@ func run(ctx context.Context, t *testing.T, db *pgtest.DB, register func(*outbox
 	}
 }
 
-// spansNamed waits until n spans of a name have ended, and returns them in that order.
+// spansNamed waits until n spans with the given name have ended, and returns them in the order in
+// which they ended.
 func spansNamed(t *testing.T, recorder *tracetest.SpanRecorder, n int, name string) []sdktrace.ReadOnlySpan {
 	t.Helper()
 	var found []sdktrace.ReadOnlySpan
@@ -88,7 +89,8 @@ func spansNamed(t *testing.T, recorder *tracetest.SpanRecorder, n int, name stri
 	return found
 }
 
-// TestFromPublisherToHandler follows an event, and the one that its handler publishes.
+// TestFromPublisherToHandler follows the spans of an event, and of a second event that its handler
+// publishes.
 func TestFromPublisherToHandler(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
@@ -140,7 +142,8 @@ func TestFromPublisherToHandler(t *testing.T) {
 			"messaging.system": "outbox", "messaging.operation.name": "process", "messaging.operation.type": "process",
 			"messaging.destination.name": "Placed", "messaging.consumer.group.name": "shipping",
 			"messaging.message.id": publicID.String(), "messaging.message.conversation_id": "checkout-42",
-			"outbox.event_id": id, "outbox.aggregate_type": "order", "outbox.attempt": int64(1), // RetryAfter uses up none
+			// RetryAfter does not count as an attempt.
+			"outbox.event_id": id, "outbox.aggregate_type": "order", "outbox.attempt": int64(1),
 		}
 		if i == 0 {
 			want["error.type"] = "*dispatch.retryAfterError"
@@ -159,7 +162,7 @@ func TestFromPublisherToHandler(t *testing.T) {
 		t.Errorf("%+v, events %v", s, attempts[1].Events())
 	}
 
-	// What the handler publishes is traced by the worker's provider, and belongs to the delivery.
+	// The handler's publish span uses the worker's provider, and belongs to the delivery's trace.
 	packed := spansNamed(t, delivering, 1, "publish Packed")[0]
 	if packed.Parent().SpanID() != attempts[1].SpanContext().SpanID() {
 		t.Errorf("the handler's event has the parent %v", packed.Parent())
@@ -167,7 +170,7 @@ func TestFromPublisherToHandler(t *testing.T) {
 	if len(mail.Links()) != 1 || !mail.Links()[0].SpanContext.Equal(packed.SpanContext().WithRemote(true)) {
 		t.Errorf("links to %v", mail.Links())
 	}
-	// event.TraceParent stays the publisher's.
+	// event.TraceParent still returns the publisher's trace context.
 	var data string
 	if err := db.Pool.QueryRow(t.Context(), "SELECT payload->>'data' FROM events.outbox WHERE event_type = 'Packed'").Scan(&data); err != nil {
 		t.Fatal(err)
@@ -177,7 +180,7 @@ func TestFromPublisherToHandler(t *testing.T) {
 	}
 }
 
-// TestMalformedTraceParent has foreign producers write what they like.
+// TestMalformedTraceParent delivers events whose producers wrote an invalid traceparent.
 func TestMalformedTraceParent(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
@@ -311,7 +314,7 @@ func TestContextOfHandlers(t *testing.T) {
 			t.Errorf("a link to %v", link)
 		}
 	})
-	t.Run("goes on with the event's trace where no provider is installed", func(t *testing.T) {
+	t.Run("continues the event's trace where no provider is installed", func(t *testing.T) {
 		t.Parallel()
 		var got string
 		deliver(t, func(ctx context.Context, _ *event.Event) error {
@@ -338,7 +341,7 @@ func TestContextWithTracerProvider(t *testing.T) {
 	spansNamed(t, recorder, 1, "publish Placed")
 }
 
-// BenchmarkMiddleware measures what a delivery costs without a handler.
+// BenchmarkMiddleware measures the tracing overhead of a delivery, with an empty handler.
 func BenchmarkMiddleware(b *testing.B) {
 	e := &event.Event{ID: 7, PublicID: uuid.New(), Type: "Placed", Attempt: 1, Metadata: event.Metadata{TraceParent: producer}}
 	nothing := dispatch.HandlerFunc(func(context.Context, *event.Event) error { return nil })
@@ -355,7 +358,7 @@ func BenchmarkMiddleware(b *testing.B) {
 	}
 }
 
-// renderer keeps the header traceparent of each message, as a broker would get it.
+// renderer records the traceparent header of each message, as a broker would receive it.
 type renderer struct {
 	dispatch.Handler
 	parents []string

@@ -1,3 +1,3 @@
-// Package sdktest tests the spans of publishing and of deliveries with OpenTelemetry's SDK. It is a
-// module of its own, so that a service that imports the outbox keeps the SDK that it has.
+// Package sdktest tests the publish and delivery spans with the OpenTelemetry SDK. It is a separate
+// module, so that importing the outbox does not change a service's SDK version.
 package sdktest

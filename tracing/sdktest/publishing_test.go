@@ -23,7 +23,7 @@ import (
 
 const foreign = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
 
-// metadataOf returns what is stored, as far as it is about tracing.
+// metadataOf returns the tracing fields of an event's stored metadata.
 func metadataOf(t *testing.T, db *pgtest.DB, id int64) event.Metadata {
 	t.Helper()
 	var payload []byte
@@ -189,7 +189,7 @@ func TestWhichTraceContextIsStored(t *testing.T) {
 		t.Parallel()
 		for name, tt := range map[string]struct {
 			ctx    func(context.Context) context.Context
-			parent trace.TraceID // the zero one: a trace of its own
+			parent trace.TraceID // zero if the span starts a new trace
 		}{
 			"a root":                   {},
 			"a child of a remote span": {func(ctx context.Context) context.Context { return trace.ContextWithRemoteSpanContext(ctx, local) }, local.TraceID()},
@@ -320,17 +320,17 @@ func TestSpanOfAFailedPublish(t *testing.T) {
 	})
 }
 
-// answering is a transaction that takes every INSERT, at once.
-type answering struct{ pgx.Tx }
+// stubTx is a fake transaction in which every INSERT succeeds immediately.
+type stubTx struct{ pgx.Tx }
 
-func (answering) QueryRow(context.Context, string, ...any) pgx.Row { return answering{} }
+func (stubTx) QueryRow(context.Context, string, ...any) pgx.Row { return stubTx{} }
 
-func (answering) Scan(dest ...any) error {
+func (stubTx) Scan(dest ...any) error {
 	*dest[0].(*int64) = 1
 	return nil
 }
 
-// BenchmarkPublishWithoutDatabase measures what Publish does around its round trip.
+// BenchmarkPublishWithoutDatabase measures the cost of Publish without the round trip.
 func BenchmarkPublishWithoutDatabase(b *testing.B) {
 	m := newMessage("Placed")
 	m.Data = json.RawMessage(`{"amount": 4200, "currency": "EUR"}`)
@@ -341,7 +341,7 @@ func BenchmarkPublishWithoutDatabase(b *testing.B) {
 		b.Run(name, func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				if _, err := outbox.Publish(ctx, answering{}, m); err != nil {
+				if _, err := outbox.Publish(ctx, stubTx{}, m); err != nil {
 					b.Fatal(err)
 				}
 			}

@@ -1,3 +1,4 @@
+// Package daily runs a worker's archive, which deletes old events, at a fixed time each day.
 package daily
 
 import (
@@ -11,15 +12,18 @@ import (
 	"github.com/outbox/outbox/internal/lib/values"
 )
 
-// archiver deletes old events once a day while this worker is the owner.
+// Archiver calls Archive once a day, at the time At.
 type Archiver struct {
-	At       TimeOfDay
+	At TimeOfDay
+	// IsKeeper reports whether this worker is the leader among its replicas. The others skip the
+	// archive.
 	IsKeeper func() bool
 	Archive  func(context.Context) (admin.Archived, error)
 	Log      zerolog.Logger
 }
 
-// run archives until ctx ends. What an interrupted archive leaves, the next day's deletes.
+// Run archives daily until ctx is done. If an archive fails or is interrupted, the next day's run
+// deletes the remaining events.
 func (a *Archiver) Run(ctx context.Context) {
 	for {
 		timer := time.NewTimer(time.Until(a.At.after(time.Now())))
@@ -35,19 +39,21 @@ func (a *Archiver) Run(ctx context.Context) {
 	}
 }
 
+// RunOnce archives now and logs the result.
 func (a *Archiver) RunOnce(ctx context.Context) {
 	began := time.Now()
 	archived, err := a.Archive(ctx)
 	archived.Log(a.Log, err, time.Since(began))
 }
 
-// daily is a time of the day.
+// TimeOfDay is a wall-clock time in a time zone.
 type TimeOfDay struct {
 	hour, minute int
 	zone         *time.Location
 }
 
-// Parse reads a time such as 04:00 and the IANA name of a time zone ("" is UTC).
+// Parse parses a time such as "04:00" and the IANA name of a time zone. An empty zone means UTC.
+// Errors name the corresponding field of outbox.Config.
 func Parse(at, zone string) (TimeOfDay, error) {
 	hour, minute, err := values.TimeOfDay(at)
 	if err != nil {
@@ -60,7 +66,8 @@ func Parse(at, zone string) (TimeOfDay, error) {
 	return TimeOfDay{hour, minute, location}, nil
 }
 
-// after returns the next such time after t. If a change of the clocks skips it, it is an hour off.
+// after returns the first occurrence of d after t. On a day when daylight saving time skips d, the
+// result is off by an hour.
 func (d TimeOfDay) after(t time.Time) time.Time {
 	year, month, day := t.In(d.zone).Date()
 	for ; ; day++ {

@@ -30,8 +30,8 @@ func TestDaily(t *testing.T) {
 		{"04:00", "UTC", "2026-12-02T04:00:00Z", "2026-12-03T04:00:00Z"},
 		{"04:00", "Asia/Seoul", "2026-12-02T18:00:00Z", "2026-12-02T19:00:00Z"},
 		{"00:00", "Europe/Berlin", "2026-12-31T22:59:00Z", "2026-12-31T23:00:00Z"},
-		{"04:00", "Europe/Berlin", "2026-03-28T12:00:00Z", "2026-03-29T02:00:00Z"}, // the clocks have been put forward
-		{"04:00", "Europe/Berlin", "2026-10-24T12:00:00Z", "2026-10-25T03:00:00Z"}, // and back
+		{"04:00", "Europe/Berlin", "2026-03-28T12:00:00Z", "2026-03-29T02:00:00Z"}, // DST starts
+		{"04:00", "Europe/Berlin", "2026-10-24T12:00:00Z", "2026-10-25T03:00:00Z"}, // DST ends
 	} {
 		d, err := Parse(c.at, c.zone)
 		if err != nil {
@@ -76,7 +76,8 @@ func TestArchiver(t *testing.T) {
 			IsKeeper: owner.Load,
 			Archive: func(ctx context.Context) (admin.Archived, error) {
 				if runs.Add(1) <= 2 {
-					return admin.Archived{}, errors.New("no route") // it goes on the next day
+					// The next day's run still happens.
+					return admin.Archived{}, errors.New("no route")
 				}
 				close(stop)
 				<-ctx.Done()
@@ -101,9 +102,9 @@ func TestArchiver(t *testing.T) {
 		<-stop
 		cancel()
 		<-done
-		if said := strings.Split(lines.String(), "\n"); len(said) != 4 || !strings.Contains(said[0], "archive_failed") ||
-			!strings.Contains(said[2], "archive_stopped") || !strings.Contains(said[2], `"events":13000`) {
-			t.Errorf("it logged %q", said)
+		if logged := strings.Split(lines.String(), "\n"); len(logged) != 4 || !strings.Contains(logged[0], "archive_failed") ||
+			!strings.Contains(logged[2], "archive_stopped") || !strings.Contains(logged[2], `"events":13000`) {
+			t.Errorf("it logged %q", logged)
 		}
 	})
 }

@@ -1,3 +1,5 @@
+// Package dbclock estimates the offset between the database's clock and this machine's. A worker
+// uses the offset to convert timestamps, and to warn about clock skew.
 package dbclock
 
 import (
@@ -13,41 +15,44 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
-// clock estimates how far the database's clock is ahead of this machine's. The database reads its
-// clock between the question and the answer, so a short round trip gives an exact reading.
+// Clock estimates how far the database's clock is ahead of this machine's. The database reads its
+// clock at some point during a round trip, so a reading is accurate to half of that round trip.
+//
+// The zero value is ready to use, and a Clock is safe for concurrent use.
 type Clock struct {
 	offset atomic.Int64 // nanoseconds
 
-	mu      sync.Mutex
-	within  time.Duration // the offset is exact to this much; 0: there is no reading
-	taken   time.Time
-	differs bool // what was logged last
+	mu       sync.Mutex
+	maxError time.Duration // the offset's error bound at readAt; 0 before the first reading
+	readAt   time.Time     // when the current offset was measured
+	warned   bool          // whether the last log line reported skew
 }
 
 const (
-	// clockDrift is how fast two clocks can drift apart, as a share of the time that passes.
-	clockDrift = 1e-4
-	// clockTolerance is the difference that the worker reports. Receivers of signed requests refuse
-	// a difference of some minutes.
-	clockTolerance = 10 * time.Second
-	// InitialReadings is how many readings a worker takes at its start. The first ones are slow: they
-	// wait for a connection and a plan.
+	// maxDrift is the assumed maximum drift between two clocks, as a fraction of elapsed time.
+	maxDrift = 1e-4
+	// skewTolerance is the offset at which the worker starts to warn. Receivers of signed requests
+	// reject a skew of a few minutes.
+	skewTolerance = 10 * time.Second
+	// InitialReadings is the number of times that a worker calls [Clock.Sync] at start-up. The
+	// first readings are inaccurate, because they wait for a connection and a query plan.
 	InitialReadings = 3
 )
 
-// read asks the database for the time. It logs when the clocks begin to differ, and when they agree
-// again.
+// Sync reads the database's time and updates the offset. It logs when the clocks begin to differ,
+// and when they agree again.
 func (c *Clock) Sync(ctx context.Context, pool eventsdb.DBTX, log zerolog.Logger) error {
 	began := time.Now()
 	now, err := eventsdb.New(pgsession.Statements(pool)).ServerTime(ctx)
 	if err != nil {
 		return fmt.Errorf("ask for the database's time: %w", err)
 	}
-	c.take(began, now.Time, time.Now())
+	c.record(began, now.Time, time.Now())
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if differs := c.Warning() != ""; differs != c.differs {
-		c.differs = differs
+	if differs := c.Warning() != ""; differs != c.warned {
+		c.warned = differs
 		if differs {
 			log.Warn().Stringer("database_ahead_by", c.Offset()).Msg("clock_differs: receivers may refuse signed requests; synchronise this machine's clock")
 		} else {
@@ -57,30 +62,32 @@ func (c *Clock) Sync(ctx context.Context, pool eventsdb.DBTX, log zerolog.Logger
 	return nil
 }
 
-// take updates the offset with one reading: the database's clock showed now at some moment between
-// began and ended. A reading that is less exact than the known offset is ignored, unless it proves
-// that somebody set a clock.
-func (c *Clock) take(began, now, ended time.Time) {
+// record updates the offset with one reading: the database's clock showed now at some moment
+// between began and ended. A reading that is less accurate than the current offset is ignored,
+// unless it proves that one of the clocks was adjusted.
+func (c *Clock) record(began, now, ended time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	within := max(ended.Sub(began)/2, 1)
-	offset := now.Sub(began) - within
-	known := c.within + time.Duration(clockDrift*float64(ended.Sub(c.taken)))
-	if c.within == 0 || within <= known || (offset-c.Offset()).Abs() > within+known {
-		c.within = within
-		c.taken = ended
+	readingError := max(ended.Sub(began)/2, 1)
+	offset := now.Sub(began) - readingError
+	currentError := c.maxError + time.Duration(maxDrift*float64(ended.Sub(c.readAt)))
+	wasAdjusted := (offset - c.Offset()).Abs() > readingError+currentError
+	if c.maxError == 0 || readingError <= currentError || wasAdjusted {
+		c.maxError = readingError
+		c.readAt = ended
 		c.offset.Store(int64(offset))
 	}
 }
 
+// Offset returns how far the database's clock is ahead. It is negative if that clock is behind.
 func (c *Clock) Offset() time.Duration { return time.Duration(c.offset.Load()) }
 
-// differences says what is wrong with the clocks, or "".
+// Warning describes the clock skew, or returns "" if the skew is within tolerance.
 func (c *Clock) Warning() string {
 	switch ahead := c.Offset().Round(time.Second); {
-	case ahead >= clockTolerance:
+	case ahead >= skewTolerance:
 		return fmt.Sprintf("this machine's clock is %s behind the database's: receivers may refuse signed requests", ahead)
-	case -ahead >= clockTolerance:
+	case -ahead >= skewTolerance:
 		return fmt.Sprintf("this machine's clock is %s ahead of the database's: receivers may refuse signed requests", -ahead)
 	}
 	return ""

@@ -7,8 +7,9 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestClockReadings takes readings of a clock that drifts and is set now and then. After each the
-// offset is as exact as the clock believes, which is at least as exact as the reading.
+// TestClockReadings takes readings of a clock that drifts and is occasionally adjusted. After each
+// reading, the offset must be within the Clock's error bound, and that bound must be at most half
+// of the reading's round trip.
 func TestClockReadings(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -18,7 +19,7 @@ func TestClockReadings(t *testing.T) {
 		for range rapid.IntRange(1, 20).Draw(t, "readings") {
 			passed := rapid.Int64Range(0, 60e9).Draw(t, "passed")
 			now = now.Add(time.Duration(passed))
-			drift := int64(float64(passed) * clockDrift)
+			drift := int64(float64(passed) * maxDrift)
 			ahead += time.Duration(rapid.Int64Range(-drift, drift).Draw(t, "drift"))
 			if rapid.IntRange(0, 9).Draw(t, "is set") == 9 {
 				ahead += time.Duration(rapid.SampledFrom([]int64{-1, 1}).Draw(t, "by")) * time.Hour
@@ -27,8 +28,8 @@ func TestClockReadings(t *testing.T) {
 			back := time.Duration(rapid.Int64Range(1, 1e9).Draw(t, "back"))
 			began := now
 			now = now.Add(there + back)
-			c.take(began, began.Add(there+ahead), now)
-			within := c.within + time.Duration(clockDrift*float64(now.Sub(c.taken)))
+			c.record(began, began.Add(there+ahead), now)
+			within := c.maxError + time.Duration(maxDrift*float64(now.Sub(c.readAt)))
 			if wrong := (c.Offset() - ahead).Abs(); wrong > within+time.Microsecond || within > (there+back)/2+time.Microsecond {
 				t.Fatalf("off by %s, believed to be exact to %s after a reading that took %s", wrong, within, there+back)
 			}
