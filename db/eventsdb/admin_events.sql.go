@@ -370,10 +370,7 @@ type LookOldestRow struct {
 	Ids    []int64
 }
 
-// What an operator asks, and does with dead letters.
-//
-// LookOldest and LookNewest are planned for their own parameters: a filter that is not given, and the states that are not
-// asked for, are folded away, and the planner finds the index of the state that is left.
+// what is off has a high cost, for which PostgreSQL would compile the query
 // Looks at the first events in some rising spans of ids: how many there were, the last id, and the
 // ids of those that match a filter. The state is the row's own: all, published, unpublished or
 // dead.
@@ -395,71 +392,6 @@ func (q *Queries) LookOldest(ctx context.Context, arg LookOldestParams) (LookOld
 	var i LookOldestRow
 	err := row.Scan(&i.Looked, &i.LastID, &i.Ids)
 	return i, err
-}
-
-const MatchNewest = `-- name: MatchNewest :many
-SELECT o.id
-FROM events.outbox o
-WHERE o.id > $1::bigint AND o.id <= $2::bigint
-  AND ($3::text = 'all'
-       OR $3::text = 'unpublished' AND o.published_at IS NULL
-       OR $3::text = 'pending' AND o.published_at IS NULL AND o.next_retry_at IS NULL
-       OR $3::text = 'retrying' AND o.published_at IS NULL AND o.next_retry_at < 'infinity'
-       OR $3::text = 'dead' AND o.published_at IS NULL AND o.next_retry_at = 'infinity'
-       OR $3::text = 'published' AND o.published_at IS NOT NULL)
-  AND ($4::text IS NULL OR o.event_type = $4::text)
-  AND ($5::text IS NULL OR o.aggregate_type = $5::text)
-  AND ($6::uuid IS NULL OR o.aggregate_id = $6::uuid)
-  AND ($7::text IS NULL OR strpos(lower(o.last_error), lower($7::text)) > 0)
-  AND ($8::bigint IS NULL OR o.occurred_at < now() - $8::bigint * interval '1 microsecond')
-  AND ($9::bigint IS NULL OR o.occurred_at >= now() - $9::bigint * interval '1 microsecond')
-ORDER BY o.id DESC
-LIMIT $10::bigint
-`
-
-type MatchNewestParams struct {
-	After         int64
-	UpTo          int64
-	State         string
-	EventType     *string
-	AggregateType *string
-	AggregateID   uuid.NullUUID
-	ErrorContains *string
-	OlderThanUs   *int64
-	NewerThanUs   *int64
-	PageSize      int64
-}
-
-// The newest events of a type or an aggregate, for `outbox tail`.
-func (q *Queries) MatchNewest(ctx context.Context, arg MatchNewestParams) ([]int64, error) {
-	rows, err := q.db.Query(ctx, MatchNewest,
-		arg.After,
-		arg.UpTo,
-		arg.State,
-		arg.EventType,
-		arg.AggregateType,
-		arg.AggregateID,
-		arg.ErrorContains,
-		arg.OlderThanUs,
-		arg.NewerThanUs,
-		arg.PageSize,
-	)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	items := []int64{}
-	for rows.Next() {
-		var id int64
-		if err := rows.Scan(&id); err != nil {
-			return nil, err
-		}
-		items = append(items, id)
-	}
-	if err := rows.Err(); err != nil {
-		return nil, err
-	}
-	return items, nil
 }
 
 const MatchOwedNewest = `-- name: MatchOwedNewest :many
@@ -727,7 +659,6 @@ func (q *Queries) PublishedBefore(ctx context.Context, arg PublishedBeforeParams
 }
 
 const Surroundings = `-- name: Surroundings :one
-
 SELECT (SELECT count(CASE WHEN newest.published_at IS NULL AND COALESCE(newest.next_retry_at, '-infinity') < 'infinity' THEN 1 END) FROM (
             SELECT l.published_at, l.next_retry_at FROM events.outbox l
             WHERE l.aggregate_type = ANY (ARRAY[o.aggregate_type]) AND l.aggregate_id = o.aggregate_id AND l.id > o.id
@@ -752,7 +683,6 @@ type SurroundingsRow struct {
 	LaterPublished int64
 }
 
-// what is off has a high cost, for which PostgreSQL would compile the query
 // Of the later events of an event's aggregate: how many are pending or in retry among the newest,
 // and how many were published among the next. A bound says how many of each it looks at. Index:
 // outbox_aggregate_idx.
@@ -799,10 +729,15 @@ func (q *Queries) TimesBelow(ctx context.Context, arg TimesBelowParams) ([]Times
 }
 
 const TuneLookups = `-- name: TuneLookups :exec
+
 SELECT set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true), set_config('enable_sort', 'off', true),
        set_config('jit', 'off', true)
 `
 
+// What an operator asks, and does with dead letters.
+//
+// LookOldest and LookNewest are planned for their own parameters: a filter that is not given, and the states that are not
+// asked for, are folded away, and the planner finds the index of the state that is left.
 // Settings of this transaction, for HeldBack, LaterPublished and Surroundings, which look into the aggregates of some events, and for
 // AppearedEvents: the order that each asks for is the one of the index that it names, as db/queries/events/poller_fetch.sql says.
 func (q *Queries) TuneLookups(ctx context.Context) error {

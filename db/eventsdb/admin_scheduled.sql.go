@@ -12,6 +12,31 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 )
 
+const CancelScheduled = `-- name: CancelScheduled :many
+DELETE FROM events.outbox_scheduled s WHERE s.key = ANY ($1::text[]) RETURNING s.key
+`
+
+// Index: outbox_scheduled_pkey.
+func (q *Queries) CancelScheduled(ctx context.Context, keys []string) ([]string, error) {
+	rows, err := q.db.Query(ctx, CancelScheduled, keys)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	items := []string{}
+	for rows.Next() {
+		var key string
+		if err := rows.Scan(&key); err != nil {
+			return nil, err
+		}
+		items = append(items, key)
+	}
+	if err := rows.Err(); err != nil {
+		return nil, err
+	}
+	return items, nil
+}
+
 const CancelScheduledVersion = `-- name: CancelScheduledVersion :one
 DELETE FROM events.outbox_scheduled s
 WHERE s.key = $1::text AND s.scheduled_at = $2::timestamptz
@@ -35,6 +60,124 @@ func (q *Queries) CancelScheduledVersion(ctx context.Context, arg CancelSchedule
 	var i CancelScheduledVersionRow
 	err := row.Scan(&i.EventType, &i.DueAt)
 	return i, err
+}
+
+const CountRefusedScheduled = `-- name: CountRefusedScheduled :one
+SELECT count(*) AS events, min(f.due_at)::timestamptz AS first_due_at, COALESCE(min(f.last_error), '')::text AS error
+FROM (SELECT s.due_at, s.last_error FROM events.outbox_scheduled s WHERE s.retry_at IS NOT NULL ORDER BY s.due_at LIMIT $1::bigint) f
+`
+
+type CountRefusedScheduledRow struct {
+	Events     int64
+	FirstDueAt pgtype.Timestamptz
+	Error      string
+}
+
+// Index: outbox_scheduled_refused_idx.
+func (q *Queries) CountRefusedScheduled(ctx context.Context, bound int64) (CountRefusedScheduledRow, error) {
+	row := q.db.QueryRow(ctx, CountRefusedScheduled, bound)
+	var i CountRefusedScheduledRow
+	err := row.Scan(&i.Events, &i.FirstDueAt, &i.Error)
+	return i, err
+}
+
+const CountScheduled = `-- name: CountScheduled :one
+SELECT count(*) AS events, count(*) FILTER (WHERE f.due_at < $1::timestamptz) AS overdue,
+       min(f.due_at)::timestamptz AS first_due_at
+FROM (SELECT s.due_at, s.retry_at FROM events.outbox_scheduled s ORDER BY COALESCE(s.retry_at, s.due_at) LIMIT $2::bigint) f
+WHERE f.retry_at IS NULL
+`
+
+type CountScheduledParams struct {
+	OverdueBefore pgtype.Timestamptz
+	Bound         int64
+}
+
+type CountScheduledRow struct {
+	Events     int64
+	Overdue    int64
+	FirstDueAt pgtype.Timestamptz
+}
+
+// Counts the events that were never refused. Index: outbox_scheduled_next_idx.
+func (q *Queries) CountScheduled(ctx context.Context, arg CountScheduledParams) (CountScheduledRow, error) {
+	row := q.db.QueryRow(ctx, CountScheduled, arg.OverdueBefore, arg.Bound)
+	var i CountScheduledRow
+	err := row.Scan(&i.Events, &i.Overdue, &i.FirstDueAt)
+	return i, err
+}
+
+const ForgetAllScheduled = `-- name: ForgetAllScheduled :exec
+DELETE FROM events.outbox_scheduled
+`
+
+func (q *Queries) ForgetAllScheduled(ctx context.Context) error {
+	_, err := q.db.Exec(ctx, ForgetAllScheduled)
+	return err
+}
+
+const ListScheduled = `-- name: ListScheduled :many
+SELECT l.key, l.due_at, l.scheduled_at, l.aggregate_type, l.aggregate_id, l.event_type, l.retry_at, COALESCE(l.last_error, '')::text AS last_error,
+       COALESCE(l.payload #>> '{metadata,aggregate_key}', '')::text AS aggregate_key
+FROM events.outbox_scheduled l
+WHERE l.key = ANY (
+    ARRAY(SELECT r.key FROM events.outbox_scheduled r
+          WHERE r.retry_at IS NOT NULL AND starts_with(r.key, $1::text)
+          ORDER BY r.due_at LIMIT $2::bigint)
+    || ARRAY(SELECT s.key FROM events.outbox_scheduled s
+             WHERE s.retry_at IS NULL AND starts_with(s.key, $1::text) AND COALESCE(s.retry_at, s.due_at) < $3::timestamptz
+             ORDER BY COALESCE(s.retry_at, s.due_at), s.due_at, s.scheduled_at LIMIT $2::bigint))
+ORDER BY l.due_at, l.scheduled_at
+LIMIT $2::bigint
+`
+
+type ListScheduledParams struct {
+	Prefix    string
+	Bound     int64
+	DueBefore pgtype.Timestamptz
+}
+
+type ListScheduledRow struct {
+	Key           string
+	DueAt         pgtype.Timestamptz
+	ScheduledAt   pgtype.Timestamptz
+	AggregateType string
+	AggregateID   uuid.UUID
+	EventType     string
+	RetryAt       pgtype.Timestamptz
+	LastError     string
+	AggregateKey  string
+}
+
+// The refused events, and the others up to a time. Indexes: both of the above.
+func (q *Queries) ListScheduled(ctx context.Context, arg ListScheduledParams) ([]ListScheduledRow, error) {
+	rows, err := q.db.Query(ctx, ListScheduled, arg.Prefix, arg.Bound, arg.DueBefore)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	items := []ListScheduledRow{}
+	for rows.Next() {
+		var i ListScheduledRow
+		if err := rows.Scan(
+			&i.Key,
+			&i.DueAt,
+			&i.ScheduledAt,
+			&i.AggregateType,
+			&i.AggregateID,
+			&i.EventType,
+			&i.RetryAt,
+			&i.LastError,
+			&i.AggregateKey,
+		); err != nil {
+			return nil, err
+		}
+		items = append(items, i)
+	}
+	if err := rows.Err(); err != nil {
+		return nil, err
+	}
+	return items, nil
 }
 
 const ScanScheduled = `-- name: ScanScheduled :many
@@ -184,4 +327,15 @@ func (q *Queries) ScheduledPayload(ctx context.Context, key string) ([]byte, err
 	var payload []byte
 	err := row.Scan(&payload)
 	return payload, err
+}
+
+const ScheduledReadable = `-- name: ScheduledReadable :one
+SELECT COALESCE(has_table_privilege(to_regclass('events.outbox_scheduled')::oid, 'SELECT'), false)::boolean
+`
+
+func (q *Queries) ScheduledReadable(ctx context.Context) (bool, error) {
+	row := q.db.QueryRow(ctx, ScheduledReadable)
+	var column_1 bool
+	err := row.Scan(&column_1)
+	return column_1, err
 }

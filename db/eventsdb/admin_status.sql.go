@@ -49,6 +49,126 @@ func (q *Queries) CountDeadRows(ctx context.Context, bound int64) (int64, error)
 	return count, err
 }
 
+const CountDeadRowsBySubscriber = `-- name: CountDeadRowsBySubscriber :many
+WITH dead AS MATERIALIZED (
+    SELECT x.id, x.event_type
+    FROM events.outbox x
+    WHERE x.published_at IS NULL AND x.next_retry_at >= 'infinity'
+    ORDER BY x.next_retry_at
+    LIMIT $1::bigint
+)
+SELECT s.name,
+       (CASE
+            WHEN '%' = ANY (s.patterns)
+                 AND (SELECT min(k.block) FROM events.outbox_mark k WHERE k.subscriber = s.name) IS NULL
+            THEN $1::bigint
+            ELSE (
+                SELECT count(*)
+                FROM dead d
+                WHERE d.event_type LIKE ANY (s.patterns)
+                  AND (SELECT get_bit(m.bits, (d.id & 1023)::int)
+                       FROM events.outbox_mark m
+                       WHERE m.subscriber = s.name AND m.block = d.id >> 10) IS DISTINCT FROM 1)
+        END)::bigint AS dead
+FROM events.outbox_subscriber s
+WHERE s.name = ANY ($2::text[])
+`
+
+type CountDeadRowsBySubscriberParams struct {
+	DeadRows    int64
+	Subscribers []string
+}
+
+type CountDeadRowsBySubscriberRow struct {
+	Name string
+	Dead int64
+}
+
+// Counts the events whose own row is a dead letter, for each of some subscribers. A row counts if
+// the subscriber takes its type and has not marked it. dead_rows is the result of CountDeadRows. It
+// is the answer for a subscriber of all types without bits, which spares a table page for each row.
+// Indexes: outbox_retry_due_idx, outbox_mark_pkey.
+func (q *Queries) CountDeadRowsBySubscriber(ctx context.Context, arg CountDeadRowsBySubscriberParams) ([]CountDeadRowsBySubscriberRow, error) {
+	rows, err := q.db.Query(ctx, CountDeadRowsBySubscriber, arg.DeadRows, arg.Subscribers)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	items := []CountDeadRowsBySubscriberRow{}
+	for rows.Next() {
+		var i CountDeadRowsBySubscriberRow
+		if err := rows.Scan(&i.Name, &i.Dead); err != nil {
+			return nil, err
+		}
+		items = append(items, i)
+	}
+	if err := rows.Err(); err != nil {
+		return nil, err
+	}
+	return items, nil
+}
+
+const DeadEvents = `-- name: DeadEvents :many
+WITH RECURSIVE names AS (
+    (SELECT f.subscriber FROM events.outbox_owed f ORDER BY f.subscriber LIMIT 1)
+    UNION ALL
+    SELECT (SELECT f.subscriber FROM events.outbox_owed f WHERE f.subscriber > n.subscriber ORDER BY f.subscriber LIMIT 1)
+    FROM names n WHERE n.subscriber IS NOT NULL
+), dead AS MATERIALIZED (
+    (SELECT ''::text AS subscriber, o.id, o.last_error
+     FROM events.outbox o
+     WHERE o.published_at IS NULL AND o.next_retry_at = 'infinity'
+     ORDER BY o.id DESC
+     LIMIT $1::bigint)
+    UNION ALL
+    SELECT s.subscriber, w.outbox_id, w.last_error
+    FROM names s
+    CROSS JOIN LATERAL (
+        SELECT o.outbox_id, o.last_error FROM events.outbox_owed o
+        WHERE o.subscriber = s.subscriber AND o.next_retry_at >= 'infinity'
+        ORDER BY o.next_retry_at, o.outbox_id DESC
+        LIMIT $1::bigint) w
+)
+SELECT d.subscriber::text AS subscriber, left(COALESCE(d.last_error, ''), 300)::text AS error, count(*) AS events, max(d.id)::bigint AS last_id
+FROM dead d
+GROUP BY 1, 2
+ORDER BY events DESC
+LIMIT 1000
+`
+
+type DeadEventsRow struct {
+	Subscriber string
+	Error      string
+	Events     int64
+	LastID     int64
+}
+
+// The newest dead letters, by their subscriber and their error. Indexes: outbox_dead_idx, outbox_owed_due_idx.
+func (q *Queries) DeadEvents(ctx context.Context, bound int64) ([]DeadEventsRow, error) {
+	rows, err := q.db.Query(ctx, DeadEvents, bound)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	items := []DeadEventsRow{}
+	for rows.Next() {
+		var i DeadEventsRow
+		if err := rows.Scan(
+			&i.Subscriber,
+			&i.Error,
+			&i.Events,
+			&i.LastID,
+		); err != nil {
+			return nil, err
+		}
+		items = append(items, i)
+	}
+	if err := rows.Err(); err != nil {
+		return nil, err
+	}
+	return items, nil
+}
+
 const KnownGroups = `-- name: KnownGroups :many
 SELECT g.name, g.number, g.stamps FROM events.outbox_group g ORDER BY g.name COLLATE "C"
 `
@@ -210,6 +330,38 @@ func (q *Queries) TuneTransaction(ctx context.Context) (TuneTransactionRow, erro
 		&i.Jit,
 	)
 	return i, err
+}
+
+const UnpublishedTypes = `-- name: UnpublishedTypes :many
+SELECT o.event_type, count(*) AS events
+FROM (SELECT u.event_type FROM events.outbox u WHERE u.published_at IS NULL ORDER BY u.id LIMIT $1::bigint) o
+GROUP BY o.event_type
+`
+
+type UnpublishedTypesRow struct {
+	EventType string
+	Events    int64
+}
+
+// The event types of the oldest unpublished events. Index: outbox_unpublished_idx.
+func (q *Queries) UnpublishedTypes(ctx context.Context, bound int64) ([]UnpublishedTypesRow, error) {
+	rows, err := q.db.Query(ctx, UnpublishedTypes, bound)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	items := []UnpublishedTypesRow{}
+	for rows.Next() {
+		var i UnpublishedTypesRow
+		if err := rows.Scan(&i.EventType, &i.Events); err != nil {
+			return nil, err
+		}
+		items = append(items, i)
+	}
+	if err := rows.Err(); err != nil {
+		return nil, err
+	}
+	return items, nil
 }
 
 const WorkerSessions = `-- name: WorkerSessions :many

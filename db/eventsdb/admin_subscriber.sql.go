@@ -8,73 +8,8 @@ package eventsdb
 import (
 	"context"
 
-	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgtype"
 )
-
-const FirstSince = `-- name: FirstSince :many
-WITH RECURSIVE types AS (
-    (SELECT f.event_type FROM events.outbox f ORDER BY f.event_type LIMIT 1)
-    UNION ALL
-    SELECT (SELECT f.event_type FROM events.outbox f WHERE f.event_type > t.event_type ORDER BY f.event_type LIMIT 1)
-    FROM types t WHERE t.event_type IS NOT NULL
-)
-SELECT o.aggregate_type, o.aggregate_id, min(o.id)::bigint AS id, count(*) AS events
-FROM (SELECT t.event_type, u.name, u.since, u.withheld
-      FROM types t JOIN events.outbox_subscriber u ON u.name = $1::text AND t.event_type LIKE ANY (u.patterns)
-      OFFSET 0) s
-CROSS JOIN LATERAL (
-    SELECT e.id, e.aggregate_type, e.aggregate_id, e.published_at, e.next_retry_at FROM events.outbox e
-    WHERE e.event_type = s.event_type AND e.occurred_at >= $2::timestamptz
-    ORDER BY e.occurred_at OFFSET 0) o
-WHERE (o.next_retry_at IS NULL OR NOT o.id <@ s.withheld)
-  AND (o.published_at < s.since
-       OR EXISTS (SELECT FROM events.outbox_bit(s.name, o.id)))
-  AND NOT EXISTS (SELECT FROM events.outbox_owed x WHERE x.outbox_id = o.id AND x.subscriber = $1::text AND x.next_retry_at = 'infinity' OFFSET 0)
-GROUP BY o.aggregate_type, o.aggregate_id
-ORDER BY min(o.id)
-`
-
-type FirstSinceParams struct {
-	Subscriber string
-	Since      pgtype.Timestamptz
-}
-
-type FirstSinceRow struct {
-	AggregateType string
-	AggregateID   uuid.UUID
-	ID            int64
-	Events        int64
-}
-
-// The first event of each aggregate that occurred at a time or later, and how many there are. Only
-// events count that a subscriber wants, and that are neither pending nor dead for it. It reads only
-// the events since that time, type by type. Run it after TuneLookups.
-// Index: outbox_event_type_occurred_idx.
-func (q *Queries) FirstSince(ctx context.Context, arg FirstSinceParams) ([]FirstSinceRow, error) {
-	rows, err := q.db.Query(ctx, FirstSince, arg.Subscriber, arg.Since)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	items := []FirstSinceRow{}
-	for rows.Next() {
-		var i FirstSinceRow
-		if err := rows.Scan(
-			&i.AggregateType,
-			&i.AggregateID,
-			&i.ID,
-			&i.Events,
-		); err != nil {
-			return nil, err
-		}
-		items = append(items, i)
-	}
-	if err := rows.Err(); err != nil {
-		return nil, err
-	}
-	return items, nil
-}
 
 const ForgetAllSubscribers = `-- name: ForgetAllSubscribers :exec
 DELETE FROM events.outbox_subscriber
@@ -96,21 +31,6 @@ DELETE FROM events.outbox_subscriber s WHERE s.name = $1::text
 
 func (q *Queries) ForgetSubscriber(ctx context.Context, name string) error {
 	_, err := q.db.Exec(ctx, ForgetSubscriber, name)
-	return err
-}
-
-const HoldSubscribers = `-- name: HoldSubscribers :exec
-SELECT pg_advisory_lock_shared($1::int, hashtext(name)) FROM unnest($2::text[]) AS name
-`
-
-type HoldSubscribersParams struct {
-	LockKey int32
-	Names   []string
-}
-
-// Shows, until this session ends, that a worker has these subscribers: see SubscriberFree.
-func (q *Queries) HoldSubscribers(ctx context.Context, arg HoldSubscribersParams) error {
-	_, err := q.db.Exec(ctx, HoldSubscribers, arg.LockKey, arg.Names)
 	return err
 }
 
@@ -252,41 +172,16 @@ func (q *Queries) RenameSubscriber(ctx context.Context, arg RenameSubscriberPara
 	return err
 }
 
-const ReplayFrom = `-- name: ReplayFrom :exec
-INSERT INTO events.outbox_owed AS d (outbox_id, subscriber, aggregate_type, aggregate_id, onward)
-SELECT n.id, $1::text, w.aggregate_type, w.aggregate_id, true
-FROM (SELECT unnest((SELECT $2::text[])) AS aggregate_type, unnest((SELECT $3::uuid[])) AS aggregate_id,
-             unnest((SELECT $4::bigint[])) AS from_id) w
-JOIN events.outbox_subscriber s ON s.name = $1::text
-CROSS JOIN LATERAL (
-    SELECT o.id FROM events.outbox o
-    WHERE o.aggregate_type = ANY (ARRAY[w.aggregate_type]) AND o.aggregate_id = w.aggregate_id AND o.id >= w.from_id AND o.event_type LIKE ANY (s.patterns)
-      AND (o.next_retry_at IS NULL OR NOT o.id <@ s.withheld)
-      AND (o.published_at < s.since
-           OR EXISTS (SELECT FROM events.outbox_bit(s.name, o.id)))
-      AND NOT EXISTS (SELECT FROM events.outbox_owed x WHERE x.outbox_id = o.id AND x.subscriber = $1::text AND x.next_retry_at = 'infinity')
-    ORDER BY o.aggregate_type, o.id LIMIT 1 FOR KEY SHARE OF o) n
-ORDER BY n.id
-ON CONFLICT (outbox_id, subscriber) DO UPDATE SET onward = true
+const SubscribedTypes = `-- name: SubscribedTypes :one
+SELECT s.types FROM events.outbox_subscriber s WHERE s.name = $1::text
 `
 
-type ReplayFromParams struct {
-	Subscriber     string
-	AggregateTypes []string
-	AggregateIds   []uuid.UUID
-	FromIds        []int64
-}
-
-// Makes a subscriber get some aggregates again, each from an id on. The onward row is on the first
-// event that counts for FirstSince. The lock skips an event that an archive is deleting.
-func (q *Queries) ReplayFrom(ctx context.Context, arg ReplayFromParams) error {
-	_, err := q.db.Exec(ctx, ReplayFrom,
-		arg.Subscriber,
-		arg.AggregateTypes,
-		arg.AggregateIds,
-		arg.FromIds,
-	)
-	return err
+// NULL for a subscriber that only workers before schema 16 have had. Index: outbox_subscriber_pkey.
+func (q *Queries) SubscribedTypes(ctx context.Context, name string) ([]string, error) {
+	row := q.db.QueryRow(ctx, SubscribedTypes, name)
+	var types []string
+	err := row.Scan(&types)
+	return types, err
 }
 
 const SubscriberFree = `-- name: SubscriberFree :one

@@ -8,7 +8,6 @@ package eventsdb
 import (
 	"context"
 
-	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgtype"
 )
 
@@ -28,26 +27,6 @@ DELETE FROM events.outbox_subscription
 
 func (q *Queries) ForgetSubscriptions(ctx context.Context) error {
 	_, err := q.db.Exec(ctx, ForgetSubscriptions)
-	return err
-}
-
-const RecordReplayEnd = `-- name: RecordReplayEnd :exec
-INSERT INTO events.outbox_action (id, done_at, verb, operator, about, outbox_ids, subscribers, replayed_since)
-SELECT a.id, a.done_at + interval '1 microsecond', a.verb, a.operator, a.about, a.outbox_ids, a.subscribers, $1::timestamptz
-FROM events.outbox_action a
-WHERE a.id = $2::uuid
-ORDER BY a.done_at DESC LIMIT 1
-`
-
-type RecordReplayEndParams struct {
-	Since  pgtype.Timestamptz
-	Action uuid.UUID
-}
-
-// Notes that a replay has asked for all events since a time, unless it found none. The row follows
-// that of the last batch directly: see ReplaysOf. Index: outbox_action_pkey.
-func (q *Queries) RecordReplayEnd(ctx context.Context, arg RecordReplayEndParams) error {
-	_, err := q.db.Exec(ctx, RecordReplayEnd, arg.Since, arg.Action)
 	return err
 }
 

@@ -13,7 +13,6 @@ import (
 )
 
 const AppearedEvents = `-- name: AppearedEvents :one
-
 SELECT COALESCE(array_agg(e.id), '{}')::bigint[] AS ids,
        COALESCE(array_agg(e.occurred_at), '{}')::timestamptz[] AS occurred_at,
        (SELECT k.occurred_at FROM events.outbox k WHERE k.id = $1::bigint)::timestamptz AS known_occurred_at,
@@ -45,8 +44,6 @@ type AppearedEventsRow struct {
 	File            int64
 }
 
-// What `outbox tail` reads. It takes no lock, and keeps no transaction open while it waits or
-// prints.
 // The events in some spans of ids, at most page_size: their ids and times. The file of the table
 // and the time of a known event tell whether the table was emptied. Run it after TuneLookups:
 // otherwise the planner may read and sort every later event. Index: outbox_pkey.
@@ -84,6 +81,74 @@ CROSS JOIN LATERAL (
 // Indexes: outbox_retry_due_idx, outbox_subscriber_pkey, outbox_owed_due_idx.
 func (q *Queries) DueSoon(ctx context.Context, most int64) ([]int64, error) {
 	rows, err := q.db.Query(ctx, DueSoon, most)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	items := []int64{}
+	for rows.Next() {
+		var id int64
+		if err := rows.Scan(&id); err != nil {
+			return nil, err
+		}
+		items = append(items, id)
+	}
+	if err := rows.Err(); err != nil {
+		return nil, err
+	}
+	return items, nil
+}
+
+const MatchNewest = `-- name: MatchNewest :many
+
+SELECT o.id
+FROM events.outbox o
+WHERE o.id > $1::bigint AND o.id <= $2::bigint
+  AND ($3::text = 'all'
+       OR $3::text = 'unpublished' AND o.published_at IS NULL
+       OR $3::text = 'pending' AND o.published_at IS NULL AND o.next_retry_at IS NULL
+       OR $3::text = 'retrying' AND o.published_at IS NULL AND o.next_retry_at < 'infinity'
+       OR $3::text = 'dead' AND o.published_at IS NULL AND o.next_retry_at = 'infinity'
+       OR $3::text = 'published' AND o.published_at IS NOT NULL)
+  AND ($4::text IS NULL OR o.event_type = $4::text)
+  AND ($5::text IS NULL OR o.aggregate_type = $5::text)
+  AND ($6::uuid IS NULL OR o.aggregate_id = $6::uuid)
+  AND ($7::text IS NULL OR strpos(lower(o.last_error), lower($7::text)) > 0)
+  AND ($8::bigint IS NULL OR o.occurred_at < now() - $8::bigint * interval '1 microsecond')
+  AND ($9::bigint IS NULL OR o.occurred_at >= now() - $9::bigint * interval '1 microsecond')
+ORDER BY o.id DESC
+LIMIT $10::bigint
+`
+
+type MatchNewestParams struct {
+	After         int64
+	UpTo          int64
+	State         string
+	EventType     *string
+	AggregateType *string
+	AggregateID   uuid.NullUUID
+	ErrorContains *string
+	OlderThanUs   *int64
+	NewerThanUs   *int64
+	PageSize      int64
+}
+
+// What `outbox tail` reads. It takes no lock, and keeps no transaction open while it waits or
+// prints.
+// The newest events of a type or an aggregate, for `outbox tail`.
+func (q *Queries) MatchNewest(ctx context.Context, arg MatchNewestParams) ([]int64, error) {
+	rows, err := q.db.Query(ctx, MatchNewest,
+		arg.After,
+		arg.UpTo,
+		arg.State,
+		arg.EventType,
+		arg.AggregateType,
+		arg.AggregateID,
+		arg.ErrorContains,
+		arg.OlderThanUs,
+		arg.NewerThanUs,
+		arg.PageSize,
+	)
 	if err != nil {
 		return nil, err
 	}

@@ -12,32 +12,6 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 )
 
-const EndedTransactions = `-- name: EndedTransactions :many
-SELECT x.xid::text FROM unnest($1::text[]) AS x(xid) WHERE pg_visible_in_snapshot(x.xid::xid8, pg_current_snapshot())
-`
-
-// Which of some transactions have ended by the snapshot of this statement. What they committed was invisible to all earlier ones if
-// they have not.
-func (q *Queries) EndedTransactions(ctx context.Context, xids []string) ([]string, error) {
-	rows, err := q.db.Query(ctx, EndedTransactions, xids)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	items := []string{}
-	for rows.Next() {
-		var x_xid string
-		if err := rows.Scan(&x_xid); err != nil {
-			return nil, err
-		}
-		items = append(items, x_xid)
-	}
-	if err := rows.Err(); err != nil {
-		return nil, err
-	}
-	return items, nil
-}
-
 const FetchByID = `-- name: FetchByID :many
 SELECT p.id, p.aggregate_type, p.aggregate_id, p.event_type,
        CASE WHEN p.state = 0 AND p.bytes_before < $1::bigint
@@ -790,52 +764,6 @@ func (q *Queries) ReadPayload(ctx context.Context, id int64) ([]byte, error) {
 	return payload, err
 }
 
-const ReadSequence = `-- name: ReadSequence :many
-SELECT COALESCE(CASE WHEN has_sequence_privilege(to_regclass($1::text)::oid, 'SELECT, USAGE')
-                     THEN pg_sequence_last_value(to_regclass($1::text)) END, 0)::bigint AS last_value, ''::text AS holder, false AS notifying
-UNION ALL
-SELECT 0, l.virtualtransaction::text, l.locktype = 'object'
-FROM pg_catalog.pg_locks l
-WHERE (l.locktype = 'relation' AND l.mode = 'RowExclusiveLock'
-       AND l.database = (SELECT d.oid FROM pg_catalog.pg_database d WHERE d.datname = current_database())
-       AND l.relation = to_regclass($1::text)
-       AND l.pid IS DISTINCT FROM pg_backend_pid())
-   OR (l.locktype = 'object' AND l.database = 0 AND l.classid = 1262 AND l.objid = 0 AND NOT l.granted)
-`
-
-type ReadSequenceRow struct {
-	LastValue int64
-	Holder    string
-	Notifying bool
-}
-
-// The sequence's last value (holder ”), and after it, as the order of an Append is, the
-// transactions that have drawn an id and not ended, prepared ones and rolled-back savepoints
-// included: nextval holds RowExclusiveLock on the sequence until its transaction ends. So whoever
-// drew an id up to the last value holds it still, or has ended. Reading the last value takes the
-// same lock. Besides, marked by notifying, the transactions that wait for the lock that NOTIFY
-// takes at commit. A sequence that is gone, or made anew without a grant, has given out nothing: a
-// worker goes on without it.
-func (q *Queries) ReadSequence(ctx context.Context, sequence string) ([]ReadSequenceRow, error) {
-	rows, err := q.db.Query(ctx, ReadSequence, sequence)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	items := []ReadSequenceRow{}
-	for rows.Next() {
-		var i ReadSequenceRow
-		if err := rows.Scan(&i.LastValue, &i.Holder, &i.Notifying); err != nil {
-			return nil, err
-		}
-		items = append(items, i)
-	}
-	if err := rows.Err(); err != nil {
-		return nil, err
-	}
-	return items, nil
-}
-
 const ReloadLanes = `-- name: ReloadLanes :many
 SELECT w.lane, w.blocked, o.id, o.event_type, o.occurred_at, o.retry_count, o.state, o.owed, o.marked,
        CASE WHEN o.state < 2 AND o.bytes_before < $1::bigint
@@ -979,40 +907,6 @@ func (q *Queries) ReloadLanes(ctx context.Context, arg ReloadLanesParams) ([]Rel
 			&i.Marked,
 			&i.Payload,
 		); err != nil {
-			return nil, err
-		}
-		items = append(items, i)
-	}
-	if err := rows.Err(); err != nil {
-		return nil, err
-	}
-	return items, nil
-}
-
-const TransactionIDs = `-- name: TransactionIDs :many
-SELECT l.virtualtransaction::text AS holder, (s.xmax - max((s.xmax - l.transactionid::text::bigint) % 4294967296))::text AS xid
-FROM pg_catalog.pg_locks l, (SELECT pg_snapshot_xmax(pg_current_snapshot())::text::bigint AS xmax) s
-WHERE l.locktype = 'transactionid' AND l.mode = 'ExclusiveLock' AND l.granted AND l.virtualtransaction = ANY ($1::text[])
-GROUP BY l.virtualtransaction, s.xmax
-`
-
-type TransactionIDsRow struct {
-	Holder string
-	Xid    string
-}
-
-// The ids of some of the transactions that ReadSequence returns, with the epoch that a snapshot has them with. One that has written
-// nothing yet has none. Savepoints have later ids.
-func (q *Queries) TransactionIDs(ctx context.Context, holders []string) ([]TransactionIDsRow, error) {
-	rows, err := q.db.Query(ctx, TransactionIDs, holders)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	items := []TransactionIDsRow{}
-	for rows.Next() {
-		var i TransactionIDsRow
-		if err := rows.Scan(&i.Holder, &i.Xid); err != nil {
 			return nil, err
 		}
 		items = append(items, i)

@@ -142,31 +142,6 @@ func (q *Queries) ExpandOnward(ctx context.Context, arg ExpandOnwardParams) ([]E
 	return items, nil
 }
 
-const HurryOwed = `-- name: HurryOwed :execrows
-UPDATE events.outbox_owed o
-SET next_retry_at = now()
-WHERE o.subscriber || '' = $1::text
-  AND o.outbox_id = ANY (ARRAY(
-    SELECT w.outbox_id FROM events.outbox_owed w
-    WHERE w.subscriber = $1::text AND w.next_retry_at > now() AND w.next_retry_at < 'infinity'
-    ORDER BY w.next_retry_at LIMIT $2::bigint FOR NO KEY UPDATE SKIP LOCKED))
-`
-
-type HurryOwedParams struct {
-	Subscriber string
-	PageSize   int64
-}
-
-// Makes due what waits for its time, a page of a subscriber's events: it was resumed. Index:
-// outbox_owed_due_idx.
-func (q *Queries) HurryOwed(ctx context.Context, arg HurryOwedParams) (int64, error) {
-	result, err := q.db.Exec(ctx, HurryOwed, arg.Subscriber, arg.PageSize)
-	if err != nil {
-		return 0, err
-	}
-	return result.RowsAffected(), nil
-}
-
 const NewestUnclaimed = `-- name: NewestUnclaimed :many
 SELECT w.outbox_id FROM events.outbox_owed w WHERE w.subscriber = ''
 ORDER BY w.next_retry_at DESC, w.outbox_id DESC LIMIT $1::bigint
@@ -251,6 +226,57 @@ func (q *Queries) OfTypes(ctx context.Context, arg OfTypesParams) ([]int64, erro
 			return nil, err
 		}
 		items = append(items, u_id)
+	}
+	if err := rows.Err(); err != nil {
+		return nil, err
+	}
+	return items, nil
+}
+
+const ReplaysOf = `-- name: ReplaysOf :many
+WITH asked AS MATERIALIZED (
+    SELECT generate_subscripts($2::bigint[], 1)::int AS position, unnest($2::bigint[]) AS id
+), replay AS MATERIALIZED (
+    SELECT a.id, a.done_at FROM events.outbox_action a
+    WHERE a.outbox_ids = '{}' AND a.verb = 'replay' AND a.about = $1::text
+    ORDER BY a.done_at DESC LIMIT 1
+), resent AS MATERIALIZED (
+    SELECT a.id, a.done_at, unnest(a.outbox_ids) AS outbox_id, unnest(a.subscribers) AS subscriber
+    FROM events.outbox_action a WHERE a.verb = 'resend' AND a.outbox_ids && $2::bigint[]
+)
+SELECT DISTINCT ON (x.position) x.position::int AS position, x.id::uuid AS action
+FROM (SELECT k.position, r.id, r.done_at FROM replay r JOIN asked k ON (SELECT LEAST(o.published_at, o.occurred_at) FROM events.outbox o WHERE o.id = k.id) <= r.done_at
+      UNION ALL
+      SELECT k.position, s.id, s.done_at FROM resent s JOIN asked k ON k.id = s.outbox_id WHERE s.subscriber = $1::text) x
+ORDER BY x.position, x.done_at DESC
+`
+
+type ReplaysOfParams struct {
+	Subscriber string
+	Ids        []int64
+}
+
+type ReplaysOfRow struct {
+	Position int32
+	Action   uuid.UUID
+}
+
+// The last action that sends each of some events to a subscriber again, if there is one: a resend
+// of the event, or a replay since it occurred. published_at alone can be late: it waits for all
+// subscribers. Indexes: outbox_action_events_idx, outbox_pkey.
+func (q *Queries) ReplaysOf(ctx context.Context, arg ReplaysOfParams) ([]ReplaysOfRow, error) {
+	rows, err := q.db.Query(ctx, ReplaysOf, arg.Subscriber, arg.Ids)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	items := []ReplaysOfRow{}
+	for rows.Next() {
+		var i ReplaysOfRow
+		if err := rows.Scan(&i.Position, &i.Action); err != nil {
+			return nil, err
+		}
+		items = append(items, i)
 	}
 	if err := rows.Err(); err != nil {
 		return nil, err

@@ -9,6 +9,51 @@ import (
 	"context"
 )
 
+const HurryOwed = `-- name: HurryOwed :execrows
+UPDATE events.outbox_owed o
+SET next_retry_at = now()
+WHERE o.subscriber || '' = $1::text
+  AND o.outbox_id = ANY (ARRAY(
+    SELECT w.outbox_id FROM events.outbox_owed w
+    WHERE w.subscriber = $1::text AND w.next_retry_at > now() AND w.next_retry_at < 'infinity'
+    ORDER BY w.next_retry_at LIMIT $2::bigint FOR NO KEY UPDATE SKIP LOCKED))
+`
+
+type HurryOwedParams struct {
+	Subscriber string
+	PageSize   int64
+}
+
+// Makes due what waits for its time, a page of a subscriber's events: it was resumed. Index:
+// outbox_owed_due_idx.
+func (q *Queries) HurryOwed(ctx context.Context, arg HurryOwedParams) (int64, error) {
+	result, err := q.db.Exec(ctx, HurryOwed, arg.Subscriber, arg.PageSize)
+	if err != nil {
+		return 0, err
+	}
+	return result.RowsAffected(), nil
+}
+
+const HurryRetries = `-- name: HurryRetries :execrows
+UPDATE events.outbox o
+SET next_retry_at = now()
+WHERE COALESCE(o.published_at, 'infinity') = 'infinity' AND o.next_retry_at > now() AND o.next_retry_at < 'infinity'
+  AND o.id = ANY (ARRAY(
+    SELECT w.id FROM events.outbox w
+    WHERE w.published_at IS NULL AND w.next_retry_at > now() AND w.next_retry_at < 'infinity'
+    ORDER BY w.next_retry_at LIMIT $1::bigint FOR NO KEY UPDATE SKIP LOCKED))
+`
+
+// Makes due what waits for its time, a page of events: the only subscriber was resumed. Index:
+// outbox_retry_due_idx, outbox_pkey.
+func (q *Queries) HurryRetries(ctx context.Context, pageSize int64) (int64, error) {
+	result, err := q.db.Exec(ctx, HurryRetries, pageSize)
+	if err != nil {
+		return 0, err
+	}
+	return result.RowsAffected(), nil
+}
+
 const RecallOwed = `-- name: RecallOwed :exec
 UPDATE events.outbox_owed o
 SET next_retry_at = now()

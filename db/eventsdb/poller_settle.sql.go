@@ -80,26 +80,6 @@ func (q *Queries) DoubtfulEvents(ctx context.Context, arg DoubtfulEventsParams) 
 	return items, nil
 }
 
-const HurryRetries = `-- name: HurryRetries :execrows
-UPDATE events.outbox o
-SET next_retry_at = now()
-WHERE COALESCE(o.published_at, 'infinity') = 'infinity' AND o.next_retry_at > now() AND o.next_retry_at < 'infinity'
-  AND o.id = ANY (ARRAY(
-    SELECT w.id FROM events.outbox w
-    WHERE w.published_at IS NULL AND w.next_retry_at > now() AND w.next_retry_at < 'infinity'
-    ORDER BY w.next_retry_at LIMIT $1::bigint FOR NO KEY UPDATE SKIP LOCKED))
-`
-
-// Makes due what waits for its time, a page of events: the only subscriber was resumed. Index:
-// outbox_retry_due_idx, outbox_pkey.
-func (q *Queries) HurryRetries(ctx context.Context, pageSize int64) (int64, error) {
-	result, err := q.db.Exec(ctx, HurryRetries, pageSize)
-	if err != nil {
-		return 0, err
-	}
-	return result.RowsAffected(), nil
-}
-
 const LockedEvents = `-- name: LockedEvents :many
 SELECT DISTINCT o.id::bigint
 FROM (SELECT unnest((SELECT $1::bigint[])) AS id, unnest((SELECT $2::text[])) AS name) o

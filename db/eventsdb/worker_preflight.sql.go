@@ -7,6 +7,8 @@ package eventsdb
 
 import (
 	"context"
+
+	"github.com/jackc/pgx/v5/pgtype"
 )
 
 const IsWorkerRole = `-- name: IsWorkerRole :one
@@ -128,4 +130,15 @@ func (q *Queries) RowSecurity(ctx context.Context, arg RowSecurityParams) ([]Row
 		return nil, err
 	}
 	return items, nil
+}
+
+const ServerTime = `-- name: ServerTime :one
+SELECT clock_timestamp()::timestamptz AS now
+`
+
+func (q *Queries) ServerTime(ctx context.Context) (pgtype.Timestamptz, error) {
+	row := q.db.QueryRow(ctx, ServerTime)
+	var now pgtype.Timestamptz
+	err := row.Scan(&now)
+	return now, err
 }

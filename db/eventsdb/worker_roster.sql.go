@@ -147,6 +147,29 @@ func (q *Queries) FollowTypes(ctx context.Context, arg FollowTypesParams) error 
 	return err
 }
 
+const HandledByAnotherGroup = `-- name: HandledByAnotherGroup :one
+SELECT EXISTS (
+    SELECT FROM events.outbox_subscriber s
+    WHERE s.group_name <> $1::text AND (s.group_name <> '' OR s.missing_since IS NULL)
+      AND ($2::text = ANY (s.types)
+           OR $3::boolean AND $2::text LIKE ANY (array_remove(s.patterns, '%'))))::boolean
+`
+
+type HandledByAnotherGroupParams struct {
+	GroupName string
+	EventType string
+	ByPattern bool
+}
+
+// Whether a subscriber of another group names a type, or with by_pattern has a pattern for it.
+// A subscriber of every type does not count: it can be a sink that sends no received events.
+func (q *Queries) HandledByAnotherGroup(ctx context.Context, arg HandledByAnotherGroupParams) (bool, error) {
+	row := q.db.QueryRow(ctx, HandledByAnotherGroup, arg.GroupName, arg.EventType, arg.ByPattern)
+	var column_1 bool
+	err := row.Scan(&column_1)
+	return column_1, err
+}
+
 const HoldRoster = `-- name: HoldRoster :exec
 
 SELECT pg_advisory_xact_lock($1::int, 0)
@@ -155,6 +178,21 @@ SELECT pg_advisory_xact_lock($1::int, 0)
 // How a worker writes down its group and subscribers: see internal/worker/roster.
 func (q *Queries) HoldRoster(ctx context.Context, lockKey int32) error {
 	_, err := q.db.Exec(ctx, HoldRoster, lockKey)
+	return err
+}
+
+const HoldSubscribers = `-- name: HoldSubscribers :exec
+SELECT pg_advisory_lock_shared($1::int, hashtext(name)) FROM unnest($2::text[]) AS name
+`
+
+type HoldSubscribersParams struct {
+	LockKey int32
+	Names   []string
+}
+
+// Shows, until this session ends, that a worker has these subscribers: see SubscriberFree.
+func (q *Queries) HoldSubscribers(ctx context.Context, arg HoldSubscribersParams) error {
+	_, err := q.db.Exec(ctx, HoldSubscribers, arg.LockKey, arg.Names)
 	return err
 }
 

@@ -3,6 +3,12 @@
 -- LookOldest and LookNewest are planned for their own parameters: a filter that is not given, and the states that are not
 -- asked for, are folded away, and the planner finds the index of the state that is left.
 
+-- name: TuneLookups :exec
+-- Settings of this transaction, for HeldBack, LaterPublished and Surroundings, which look into the aggregates of some events, and for
+-- AppearedEvents: the order that each asks for is the one of the index that it names, as db/queries/events/poller_fetch.sql says.
+SELECT set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true), set_config('enable_sort', 'off', true),
+       set_config('jit', 'off', true); -- what is off has a high cost, for which PostgreSQL would compile the query
+
 -- name: LookOldest :one
 -- Looks at the first events in some rising spans of ids: how many there were, the last id, and the
 -- ids of those that match a filter. The state is the row's own: all, published, unpublished or
@@ -88,26 +94,6 @@ WHERE w.subscriber = sqlc.arg(subscriber)::text
            ELSE w.onward AND isfinite(w.next_retry_at) END
 LIMIT sqlc.arg(most)::bigint;
 
--- name: MatchNewest :many
--- The newest events of a type or an aggregate, for `outbox tail`.
-SELECT o.id
-FROM events.outbox o
-WHERE o.id > sqlc.arg(after)::bigint AND o.id <= sqlc.arg(up_to)::bigint
-  AND (sqlc.arg(state)::text = 'all'
-       OR sqlc.arg(state)::text = 'unpublished' AND o.published_at IS NULL
-       OR sqlc.arg(state)::text = 'pending' AND o.published_at IS NULL AND o.next_retry_at IS NULL
-       OR sqlc.arg(state)::text = 'retrying' AND o.published_at IS NULL AND o.next_retry_at < 'infinity'
-       OR sqlc.arg(state)::text = 'dead' AND o.published_at IS NULL AND o.next_retry_at = 'infinity'
-       OR sqlc.arg(state)::text = 'published' AND o.published_at IS NOT NULL)
-  AND (sqlc.narg(event_type)::text IS NULL OR o.event_type = sqlc.narg(event_type)::text)
-  AND (sqlc.narg(aggregate_type)::text IS NULL OR o.aggregate_type = sqlc.narg(aggregate_type)::text)
-  AND (sqlc.narg(aggregate_id)::uuid IS NULL OR o.aggregate_id = sqlc.narg(aggregate_id)::uuid)
-  AND (sqlc.narg(error_contains)::text IS NULL OR strpos(lower(o.last_error), lower(sqlc.narg(error_contains)::text)) > 0)
-  AND (sqlc.narg(older_than_us)::bigint IS NULL OR o.occurred_at < now() - sqlc.narg(older_than_us)::bigint * interval '1 microsecond')
-  AND (sqlc.narg(newer_than_us)::bigint IS NULL OR o.occurred_at >= now() - sqlc.narg(newer_than_us)::bigint * interval '1 microsecond')
-ORDER BY o.id DESC
-LIMIT sqlc.arg(page_size)::bigint;
-
 -- name: MatchOwedOldest :many
 -- The events of the owed rows that match a filter: the oldest, up to a page for each subscriber.
 -- Indexes: outbox_owed_due_idx for the names and for dead letters, outbox_owed_pkey, and
@@ -182,12 +168,6 @@ SELECT o.id, o.aggregate_type, o.aggregate_id, o.event_type,
 FROM events.outbox o
 WHERE o.id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
 ORDER BY o.id;
-
--- name: TuneLookups :exec
--- Settings of this transaction, for HeldBack, LaterPublished and Surroundings, which look into the aggregates of some events, and for
--- AppearedEvents: the order that each asks for is the one of the index that it names, as db/queries/events/poller_fetch.sql says.
-SELECT set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true), set_config('enable_sort', 'off', true),
-       set_config('jit', 'off', true); -- what is off has a high cost, for which PostgreSQL would compile the query
 
 -- name: Surroundings :one
 -- Of the later events of an event's aggregate: how many are pending or in retry among the newest,

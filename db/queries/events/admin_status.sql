@@ -44,6 +44,34 @@ SELECT count(*) FROM (
     ORDER BY x.next_retry_at
     LIMIT sqlc.arg(bound)::bigint) dead;
 
+-- name: CountDeadRowsBySubscriber :many
+-- Counts the events whose own row is a dead letter, for each of some subscribers. A row counts if
+-- the subscriber takes its type and has not marked it. dead_rows is the result of CountDeadRows. It
+-- is the answer for a subscriber of all types without bits, which spares a table page for each row.
+-- Indexes: outbox_retry_due_idx, outbox_mark_pkey.
+WITH dead AS MATERIALIZED (
+    SELECT x.id, x.event_type
+    FROM events.outbox x
+    WHERE x.published_at IS NULL AND x.next_retry_at >= 'infinity'
+    ORDER BY x.next_retry_at
+    LIMIT sqlc.arg(dead_rows)::bigint
+)
+SELECT s.name,
+       (CASE
+            WHEN '%' = ANY (s.patterns)
+                 AND (SELECT min(k.block) FROM events.outbox_mark k WHERE k.subscriber = s.name) IS NULL
+            THEN sqlc.arg(dead_rows)::bigint
+            ELSE (
+                SELECT count(*)
+                FROM dead d
+                WHERE d.event_type LIKE ANY (s.patterns)
+                  AND (SELECT get_bit(m.bits, (d.id & 1023)::int)
+                       FROM events.outbox_mark m
+                       WHERE m.subscriber = s.name AND m.block = d.id >> 10) IS DISTINCT FROM 1)
+        END)::bigint AS dead
+FROM events.outbox_subscriber s
+WHERE s.name = ANY (sqlc.arg(subscribers)::text[]);
+
 -- name: CountDeadOwed :one
 -- A subscriber's dead letters. Index: outbox_owed_due_idx.
 SELECT count(*) FROM (
@@ -51,6 +79,40 @@ SELECT count(*) FROM (
     WHERE x.subscriber = sqlc.arg(subscriber)::text AND x.next_retry_at >= 'infinity'
     ORDER BY x.next_retry_at
     LIMIT sqlc.arg(bound)::bigint) dead;
+
+-- name: DeadEvents :many
+-- The newest dead letters, by their subscriber and their error. Indexes: outbox_dead_idx, outbox_owed_due_idx.
+WITH RECURSIVE names AS (
+    (SELECT f.subscriber FROM events.outbox_owed f ORDER BY f.subscriber LIMIT 1)
+    UNION ALL
+    SELECT (SELECT f.subscriber FROM events.outbox_owed f WHERE f.subscriber > n.subscriber ORDER BY f.subscriber LIMIT 1)
+    FROM names n WHERE n.subscriber IS NOT NULL
+), dead AS MATERIALIZED (
+    (SELECT ''::text AS subscriber, o.id, o.last_error
+     FROM events.outbox o
+     WHERE o.published_at IS NULL AND o.next_retry_at = 'infinity'
+     ORDER BY o.id DESC
+     LIMIT sqlc.arg(bound)::bigint)
+    UNION ALL
+    SELECT s.subscriber, w.outbox_id, w.last_error
+    FROM names s
+    CROSS JOIN LATERAL (
+        SELECT o.outbox_id, o.last_error FROM events.outbox_owed o
+        WHERE o.subscriber = s.subscriber AND o.next_retry_at >= 'infinity'
+        ORDER BY o.next_retry_at, o.outbox_id DESC
+        LIMIT sqlc.arg(bound)::bigint) w
+)
+SELECT d.subscriber::text AS subscriber, left(COALESCE(d.last_error, ''), 300)::text AS error, count(*) AS events, max(d.id)::bigint AS last_id
+FROM dead d
+GROUP BY 1, 2
+ORDER BY events DESC
+LIMIT 1000;
+
+-- name: UnpublishedTypes :many
+-- The event types of the oldest unpublished events. Index: outbox_unpublished_idx.
+SELECT o.event_type, count(*) AS events
+FROM (SELECT u.event_type FROM events.outbox u WHERE u.published_at IS NULL ORDER BY u.id LIMIT sqlc.arg(bound)::bigint) o
+GROUP BY o.event_type;
 
 -- name: KnownGroups :many
 SELECT g.name, g.number, g.stamps FROM events.outbox_group g ORDER BY g.name COLLATE "C";

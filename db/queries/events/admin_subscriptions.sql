@@ -49,15 +49,6 @@ WHERE a.outbox_ids = '{}' AND a.verb = 'replay'
 GROUP BY a.id, a.about
 HAVING (max(a.replayed_since) > (SELECT l.occurred_at FROM latest l)) IS NOT TRUE;
 
--- name: RecordReplayEnd :exec
--- Notes that a replay has asked for all events since a time, unless it found none. The row follows
--- that of the last batch directly: see ReplaysOf. Index: outbox_action_pkey.
-INSERT INTO events.outbox_action (id, done_at, verb, operator, about, outbox_ids, subscribers, replayed_since)
-SELECT a.id, a.done_at + interval '1 microsecond', a.verb, a.operator, a.about, a.outbox_ids, a.subscribers, sqlc.arg(since)::timestamptz
-FROM events.outbox_action a
-WHERE a.id = sqlc.arg(action)::uuid
-ORDER BY a.done_at DESC LIMIT 1;
-
 -- name: ForgetSubscriptions :exec
 DELETE FROM events.outbox_subscription;
 

@@ -1,6 +1,26 @@
 -- What `outbox tail` reads. It takes no lock, and keeps no transaction open while it waits or
 -- prints.
 
+-- name: MatchNewest :many
+-- The newest events of a type or an aggregate, for `outbox tail`.
+SELECT o.id
+FROM events.outbox o
+WHERE o.id > sqlc.arg(after)::bigint AND o.id <= sqlc.arg(up_to)::bigint
+  AND (sqlc.arg(state)::text = 'all'
+       OR sqlc.arg(state)::text = 'unpublished' AND o.published_at IS NULL
+       OR sqlc.arg(state)::text = 'pending' AND o.published_at IS NULL AND o.next_retry_at IS NULL
+       OR sqlc.arg(state)::text = 'retrying' AND o.published_at IS NULL AND o.next_retry_at < 'infinity'
+       OR sqlc.arg(state)::text = 'dead' AND o.published_at IS NULL AND o.next_retry_at = 'infinity'
+       OR sqlc.arg(state)::text = 'published' AND o.published_at IS NOT NULL)
+  AND (sqlc.narg(event_type)::text IS NULL OR o.event_type = sqlc.narg(event_type)::text)
+  AND (sqlc.narg(aggregate_type)::text IS NULL OR o.aggregate_type = sqlc.narg(aggregate_type)::text)
+  AND (sqlc.narg(aggregate_id)::uuid IS NULL OR o.aggregate_id = sqlc.narg(aggregate_id)::uuid)
+  AND (sqlc.narg(error_contains)::text IS NULL OR strpos(lower(o.last_error), lower(sqlc.narg(error_contains)::text)) > 0)
+  AND (sqlc.narg(older_than_us)::bigint IS NULL OR o.occurred_at < now() - sqlc.narg(older_than_us)::bigint * interval '1 microsecond')
+  AND (sqlc.narg(newer_than_us)::bigint IS NULL OR o.occurred_at >= now() - sqlc.narg(newer_than_us)::bigint * interval '1 microsecond')
+ORDER BY o.id DESC
+LIMIT sqlc.arg(page_size)::bigint;
+
 -- name: AppearedEvents :one
 -- The events in some spans of ids, at most page_size: their ids and times. The file of the table
 -- and the time of a known event tell whether the table was emptied. Run it after TuneLookups:

@@ -49,6 +49,26 @@ WITH who AS MATERIALIZED (
 )
 SELECT h.outbox_id, h.aggregate_type, h.aggregate_id FROM head h;
 
+-- name: ReplaysOf :many
+-- The last action that sends each of some events to a subscriber again, if there is one: a resend
+-- of the event, or a replay since it occurred. published_at alone can be late: it waits for all
+-- subscribers. Indexes: outbox_action_events_idx, outbox_pkey.
+WITH asked AS MATERIALIZED (
+    SELECT generate_subscripts(sqlc.arg(ids)::bigint[], 1)::int AS position, unnest(sqlc.arg(ids)::bigint[]) AS id
+), replay AS MATERIALIZED (
+    SELECT a.id, a.done_at FROM events.outbox_action a
+    WHERE a.outbox_ids = '{}' AND a.verb = 'replay' AND a.about = sqlc.arg(subscriber)::text
+    ORDER BY a.done_at DESC LIMIT 1
+), resent AS MATERIALIZED (
+    SELECT a.id, a.done_at, unnest(a.outbox_ids) AS outbox_id, unnest(a.subscribers) AS subscriber
+    FROM events.outbox_action a WHERE a.verb = 'resend' AND a.outbox_ids && sqlc.arg(ids)::bigint[]
+)
+SELECT DISTINCT ON (x.position) x.position::int AS position, x.id::uuid AS action
+FROM (SELECT k.position, r.id, r.done_at FROM replay r JOIN asked k ON (SELECT LEAST(o.published_at, o.occurred_at) FROM events.outbox o WHERE o.id = k.id) <= r.done_at
+      UNION ALL
+      SELECT k.position, s.id, s.done_at FROM resent s JOIN asked k ON k.id = s.outbox_id WHERE s.subscriber = sqlc.arg(subscriber)::text) x
+ORDER BY x.position, x.done_at DESC;
+
 -- name: NextOwed :one
 -- The next page of a subscriber's owed rows, after a position in (next_retry_at, id): their events,
 -- and the time of the last one. Index: outbox_owed_due_idx.
@@ -68,9 +88,6 @@ ORDER BY w.next_retry_at DESC, w.outbox_id DESC LIMIT sqlc.arg(page_size)::bigin
 SELECT u.id::bigint FROM unnest(sqlc.arg(ids)::bigint[]) AS u (id)
 WHERE (SELECT e.event_type FROM events.outbox e WHERE e.id = u.id) LIKE ANY (sqlc.arg(patterns)::text[]);
 
--- name: EndClaims :exec
-UPDATE events.outbox_subscriber s SET claims = false WHERE s.name = ANY (sqlc.arg(names)::text[]);
-
 -- name: ClaimOwed :one
 -- Gives some events that had no subscriber to those that want them now. Run HoldRoster before.
 -- Index: outbox_owed_pkey.
@@ -88,13 +105,5 @@ WITH wanted AS MATERIALIZED (
 )
 SELECT count(*) FROM claimed;
 
--- name: HurryOwed :execrows
--- Makes due what waits for its time, a page of a subscriber's events: it was resumed. Index:
--- outbox_owed_due_idx.
-UPDATE events.outbox_owed o
-SET next_retry_at = now()
-WHERE o.subscriber || '' = sqlc.arg(subscriber)::text
-  AND o.outbox_id = ANY (ARRAY(
-    SELECT w.outbox_id FROM events.outbox_owed w
-    WHERE w.subscriber = sqlc.arg(subscriber)::text AND w.next_retry_at > now() AND w.next_retry_at < 'infinity'
-    ORDER BY w.next_retry_at LIMIT sqlc.arg(page_size)::bigint FOR NO KEY UPDATE SKIP LOCKED));
+-- name: EndClaims :exec
+UPDATE events.outbox_subscriber s SET claims = false WHERE s.name = ANY (sqlc.arg(names)::text[]);

@@ -114,14 +114,3 @@ FROM (
            unnest((SELECT sqlc.arg(last_errors)::text[])) AS last_error
 ) r
 WHERE o.id = r.id AND o.retry_count = r.retry_count AND COALESCE(o.published_at, 'infinity') = 'infinity';
-
--- name: HurryRetries :execrows
--- Makes due what waits for its time, a page of events: the only subscriber was resumed. Index:
--- outbox_retry_due_idx, outbox_pkey.
-UPDATE events.outbox o
-SET next_retry_at = now()
-WHERE COALESCE(o.published_at, 'infinity') = 'infinity' AND o.next_retry_at > now() AND o.next_retry_at < 'infinity'
-  AND o.id = ANY (ARRAY(
-    SELECT w.id FROM events.outbox w
-    WHERE w.published_at IS NULL AND w.next_retry_at > now() AND w.next_retry_at < 'infinity'
-    ORDER BY w.next_retry_at LIMIT sqlc.arg(page_size)::bigint FOR NO KEY UPDATE SKIP LOCKED));

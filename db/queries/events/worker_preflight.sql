@@ -52,3 +52,6 @@ ORDER BY a.name, a.role;
 -- Whether the role may mark events or record attempts. An operator and a viewer may do neither.
 SELECT (has_column_privilege('events.outbox', 'published_at', 'UPDATE')
         OR COALESCE(has_table_privilege(to_regclass('events.outbox_attempt')::oid, 'INSERT'), true))::boolean;
+
+-- name: ServerTime :one
+SELECT clock_timestamp()::timestamptz AS now;

@@ -3,6 +3,10 @@
 -- name: HoldRoster :exec
 SELECT pg_advisory_xact_lock(sqlc.arg(lock_key)::int, 0);
 
+-- name: HoldSubscribers :exec
+-- Shows, until this session ends, that a worker has these subscribers: see SubscriberFree.
+SELECT pg_advisory_lock_shared(sqlc.arg(lock_key)::int, hashtext(name)) FROM unnest(sqlc.arg(names)::text[]) AS name;
+
 -- name: RosterGroups :many
 SELECT g.name, g.number, g.stamps FROM events.outbox_group g ORDER BY g.name;
 
@@ -187,3 +191,12 @@ FROM who, (SELECT CASE WHEN count(*) = sqlc.arg(page_size)::bigint THEN max(r.id
 WHERE t.name = who.name
 RETURNING (reached.id IS NULL)::boolean AS ended, COALESCE(reached.id, 0)::bigint AS reached,
           (SELECT COALESCE(max(e.id), 0) FROM events.outbox e)::bigint AS last_id;
+
+-- name: HandledByAnotherGroup :one
+-- Whether a subscriber of another group names a type, or with by_pattern has a pattern for it.
+-- A subscriber of every type does not count: it can be a sink that sends no received events.
+SELECT EXISTS (
+    SELECT FROM events.outbox_subscriber s
+    WHERE s.group_name <> sqlc.arg(group_name)::text AND (s.group_name <> '' OR s.missing_since IS NULL)
+      AND (sqlc.arg(event_type)::text = ANY (s.types)
+           OR sqlc.arg(by_pattern)::boolean AND sqlc.arg(event_type)::text LIKE ANY (array_remove(s.patterns, '%'))))::boolean;
