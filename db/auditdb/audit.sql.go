@@ -13,23 +13,29 @@ const awaitErasure = `-- name: AwaitErasure :exec
 SELECT pg_advisory_xact_lock_shared($1::int, 0)
 `
 
-// Keeps erasures out until the transaction ends. An erasure would not see an uncommitted copy.
+// Waits for a running `outbox erase`, and blocks new ones until the transaction ends. An erasure
+// would miss a copy that is not yet committed.
 func (q *Queries) AwaitErasure(ctx context.Context, lockKey int32) error {
 	_, err := q.db.Exec(ctx, awaitErasure, lockKey)
 	return err
 }
 
 const facts = `-- name: Facts :one
-SELECT (n.oid IS NOT NULL)::boolean AS schema_there,
-       (c.oid IS NOT NULL)::boolean AS there,
-       quote_ident(current_user)::text AS role,
-       COALESCE(obj_description(c.oid, 'pg_class') = 'made by outbox audit create', false)::boolean AS ours,
-       COALESCE(has_schema_privilege(c.relnamespace, 'USAGE'), false)::boolean AS may_use,
-       COALESCE(has_table_privilege(c.oid, 'SELECT'), false)::boolean AS may_select,
-       COALESCE(has_table_privilege(c.oid, 'INSERT'), false)::boolean AS may_insert
+SELECT
+    (n.oid IS NOT NULL)::boolean AS schema_there,
+    (c.oid IS NOT NULL)::boolean AS there,
+    quote_ident(current_user)::text AS role,
+    COALESCE(
+        obj_description(c.oid, 'pg_class') = 'made by outbox audit create', false
+    )::boolean AS ours,
+    COALESCE(has_schema_privilege(c.relnamespace, 'USAGE'), false)::boolean AS may_use,
+    COALESCE(has_table_privilege(c.oid, 'SELECT'), false)::boolean AS may_select,
+    COALESCE(has_table_privilege(c.oid, 'INSERT'), false)::boolean AS may_insert
 FROM (SELECT) one
 LEFT JOIN pg_catalog.pg_namespace n ON n.nspname = 'audit'
-LEFT JOIN pg_catalog.pg_class c ON c.relname = 'events' AND c.relnamespace = n.oid
+LEFT JOIN pg_catalog.pg_class c
+    ON c.relname = 'events'
+    AND c.relnamespace = n.oid
 `
 
 type FactsRow struct {
@@ -42,7 +48,9 @@ type FactsRow struct {
 	MayInsert   bool
 }
 
-// Whether there is a schema audit and a table audit.events, whether that was made here, and what the current role may do with it.
+// Reports whether the schema audit and the table audit.events exist, and which privileges the role
+// has on them. `ours` is true if `outbox audit create` made the table. The empty (SELECT) ensures
+// that there is always one row.
 func (q *Queries) Facts(ctx context.Context) (FactsRow, error) {
 	row := q.db.QueryRow(ctx, facts)
 	var i FactsRow
@@ -62,7 +70,7 @@ const lockCreation = `-- name: LockCreation :exec
 SELECT pg_advisory_xact_lock($1::bigint)
 `
 
-// Creators wait for one another.
+// Serialises the transactions that create the audit table.
 func (q *Queries) LockCreation(ctx context.Context, lockKey int64) error {
 	_, err := q.db.Exec(ctx, lockCreation, lockKey)
 	return err
@@ -70,17 +78,27 @@ func (q *Queries) LockCreation(ctx context.Context, lockKey int64) error {
 
 const nextPublished = `-- name: NextPublished :one
 WITH range AS MATERIALIZED (
-    SELECT o.id, o.occurred_at, o.event_type, o.published_at FROM events.outbox o
+    SELECT o.id, o.occurred_at, o.event_type, o.published_at
+    FROM events.outbox o
     WHERE o.id > $1::bigint
     ORDER BY o.id
     LIMIT $2::bigint
 )
-SELECT count(*) AS scanned,
-       COALESCE(max(r.id), 0)::bigint AS last_id,
-       ARRAY(SELECT m.id FROM range m
-             WHERE m.published_at IS NOT NULL AND NOT EXISTS (
-                 SELECT FROM audit.events a WHERE a.outbox_id = m.id AND a.occurred_at = m.occurred_at AND a.event_type = m.event_type)
-             ORDER BY m.id)::bigint[] AS missing
+SELECT
+    count(*) AS scanned,
+    COALESCE(max(r.id), 0)::bigint AS last_id,
+    ARRAY(
+        SELECT m.id
+        FROM range m
+        WHERE m.published_at IS NOT NULL
+            AND NOT EXISTS (
+                SELECT FROM audit.events a
+                WHERE a.outbox_id = m.id
+                    AND a.occurred_at = m.occurred_at
+                    AND a.event_type = m.event_type
+            )
+        ORDER BY m.id
+    )::bigint[] AS missing
 FROM range r
 `
 
@@ -90,7 +108,8 @@ type NextPublishedRow struct {
 	Missing []int64
 }
 
-// The next rows after an id: how many there are, the last id, and which of them are published without a copy.
+// Scans up to page_size events with ids above `after`, for a backfill. `missing` lists those that
+// are published but have no copy. Pass last_id as `after` to get the next page.
 func (q *Queries) NextPublished(ctx context.Context, after int64, pageSize int64) (NextPublishedRow, error) {
 	row := q.db.QueryRow(ctx, nextPublished, after, pageSize)
 	var i NextPublishedRow
@@ -100,16 +119,25 @@ func (q *Queries) NextPublished(ctx context.Context, after int64, pageSize int64
 
 const record = `-- name: Record :execrows
 
-INSERT INTO audit.events (outbox_id, aggregate_type, aggregate_id, event_type, payload, occurred_at, published_at, retry_count, last_error, next_retry_at)
-SELECT o.id, o.aggregate_type, o.aggregate_id, o.event_type, o.payload, o.occurred_at, o.published_at, o.retry_count, o.last_error, o.next_retry_at
+INSERT INTO audit.events (
+    outbox_id, aggregate_type, aggregate_id, event_type, payload, occurred_at, published_at,
+    retry_count, last_error, next_retry_at
+)
+SELECT
+    o.id, o.aggregate_type, o.aggregate_id, o.event_type, o.payload, o.occurred_at, o.published_at,
+    o.retry_count, o.last_error, o.next_retry_at
 FROM events.outbox o
-WHERE o.id = ANY ((SELECT $1::bigint[])::bigint[]) AND o.published_at IS NOT NULL
+WHERE o.id = ANY ((SELECT $1::bigint[])::bigint[])
+    AND o.published_at IS NOT NULL
 ON CONFLICT DO NOTHING
 `
 
-// Copies of published events in audit.events. Index: outbox_pkey and events_pkey throughout; arrays come from a (SELECT) for the
-// reason that db/queries/events/poller_settle.sql gives.
-// Copies events that are published; what has a copy is left alone.
+// Copies published events to the table audit.events, for package audit. A copy is identified by the
+// event's id and occurred_at, because a restore can reuse ids.
+//
+// The queries read the primary keys outbox_pkey and events_pkey. A (SELECT) around an array hides
+// its length from the planner, which might otherwise choose a sequential scan.
+// Copies the given events if they are published and have no copy yet.
 func (q *Queries) Record(ctx context.Context, ids []int64) (int64, error) {
 	result, err := q.db.Exec(ctx, record, ids)
 	if err != nil {
@@ -121,12 +149,16 @@ func (q *Queries) Record(ctx context.Context, ids []int64) (int64, error) {
 const recorded = `-- name: Recorded :many
 SELECT o.id
 FROM events.outbox o
-JOIN audit.events a ON a.outbox_id = o.id AND a.occurred_at = o.occurred_at AND a.event_type = o.event_type
+JOIN audit.events a
+    ON a.outbox_id = o.id
+    AND a.occurred_at = o.occurred_at
+    AND a.event_type = o.event_type
 WHERE o.id = ANY ((SELECT $1::bigint[])::bigint[])
 ORDER BY o.id
 `
 
-// Those of the events that have a copy. The event type is compared too: what has the key of another event has no copy.
+// Returns the given events that have a copy. It also compares the event type, so that a different
+// event with the same key is not mistaken for a copy.
 func (q *Queries) Recorded(ctx context.Context, ids []int64) ([]int64, error) {
 	rows, err := q.db.Query(ctx, recorded, ids)
 	if err != nil {

@@ -12,14 +12,24 @@ import (
 )
 
 const ActionsQuoting = `-- name: ActionsQuoting :many
-SELECT a.id FROM events.outbox_action a
-WHERE a.about <> '' AND a.id IN (
-    SELECT u.action FROM (SELECT b.id AS action, unnest(b.outbox_ids) AS id FROM events.outbox_action b) u
-    WHERE u.id = ANY ($1::bigint[]))
+SELECT a.id
+FROM events.outbox_action a
+WHERE a.about <> ''
+    AND a.id IN (
+        SELECT u.action
+        FROM (
+            SELECT
+                b.id AS action,
+                unnest(b.outbox_ids) AS id
+            FROM events.outbox_action b
+        ) u
+        WHERE u.id = ANY ($1::bigint[])
+    )
 `
 
-// The rows of actions on some events that say how the events were chosen. That text can quote an
-// error. Reads the whole table: with many ids, && would compare each with each.
+// Returns the operator actions on the given events that record how the events were selected. That
+// text, the column `about`, can quote an error. The query scans the whole table, because the &&
+// operator would take quadratic time on large arrays.
 func (q *Queries) ActionsQuoting(ctx context.Context, ids []int64) ([]uuid.UUID, error) {
 	rows, err := q.db.Query(ctx, ActionsQuoting, ids)
 	if err != nil {
@@ -41,19 +51,24 @@ func (q *Queries) ActionsQuoting(ctx context.Context, ids []int64) ([]uuid.UUID,
 }
 
 const AnnounceErasure = `-- name: AnnounceErasure :exec
-UPDATE events.outbox_subscriber SET erasures = erasures + 1
+UPDATE events.outbox_subscriber
+SET erasures = erasures + 1
 `
 
-// Makes workers drop their queues: see ReaderStates.
+// Makes workers drop the events that they have queued in memory. They poll this counter with
+// ReaderStates.
 func (q *Queries) AnnounceErasure(ctx context.Context) error {
 	_, err := q.db.Exec(ctx, AnnounceErasure)
 	return err
 }
 
 const ClearActions = `-- name: ClearActions :execrows
-UPDATE events.outbox_action SET about = '' WHERE id = ANY ($1::uuid[])
+UPDATE events.outbox_action
+SET about = ''
+WHERE id = ANY ($1::uuid[])
 `
 
+// Clears the text of the actions that ActionsQuoting has found.
 // Index: outbox_action_pkey.
 func (q *Queries) ClearActions(ctx context.Context, ids []uuid.UUID) (int64, error) {
 	result, err := q.db.Exec(ctx, ClearActions, ids)
@@ -65,15 +80,29 @@ func (q *Queries) ClearActions(ctx context.Context, ids []uuid.UUID) (int64, err
 
 const ClearMinutes = `-- name: ClearMinutes :execrows
 UPDATE events.outbox_minute m
-SET counts = jsonb_set(m.counts, '{away}', (
-    SELECT jsonb_object_agg(w.key, CASE WHEN w.value ->> 'aggregate' <> ALL ($1::text[]) THEN w.value
-                                        ELSE jsonb_build_object('since', w.value -> 'since') END)
-    FROM jsonb_each(m.counts -> 'away') w))
-WHERE EXISTS (SELECT FROM jsonb_each(m.counts -> 'away') w
-              WHERE w.value ->> 'reason' <> '' AND (w.value ->> 'aggregate' = ANY ($1::text[])) IS NOT FALSE)
+SET counts = jsonb_set(
+    m.counts,
+    '{away}',
+    (
+        SELECT jsonb_object_agg(
+            outage.key,
+            CASE
+                WHEN outage.value ->> 'aggregate' <> ALL ($1::text[])
+                THEN outage.value
+                ELSE jsonb_build_object('since', outage.value -> 'since')
+            END
+        )
+        FROM jsonb_each(m.counts -> 'away') outage
+    )
+)
+WHERE EXISTS (
+    SELECT FROM jsonb_each(m.counts -> 'away') outage
+    WHERE outage.value ->> 'reason' <> ''
+        AND (outage.value ->> 'aggregate' = ANY ($1::text[])) IS NOT FALSE
+)
 `
 
-// Removes the errors from the minutes that CountMinutesQuoting counts.
+// Removes the errors that CountMinutesQuoting finds, and keeps only the start time of each outage.
 func (q *Queries) ClearMinutes(ctx context.Context, aggregateIds []string) (int64, error) {
 	result, err := q.db.Exec(ctx, ClearMinutes, aggregateIds)
 	if err != nil {
@@ -83,8 +112,17 @@ func (q *Queries) ClearMinutes(ctx context.Context, aggregateIds []string) (int6
 }
 
 const CountFailuresOf = `-- name: CountFailuresOf :one
-SELECT (SELECT count(*) FROM events.outbox_owed w WHERE w.outbox_id = ANY ($1::bigint[])) AS owed,
-       (SELECT count(*) FROM events.outbox_attempt a WHERE a.outbox_id = ANY ($1::bigint[])) AS attempts
+SELECT
+    (
+        SELECT count(*)
+        FROM events.outbox_owed w
+        WHERE w.outbox_id = ANY ($1::bigint[])
+    ) AS owed,
+    (
+        SELECT count(*)
+        FROM events.outbox_attempt a
+        WHERE a.outbox_id = ANY ($1::bigint[])
+    ) AS attempts
 `
 
 type CountFailuresOfRow struct {
@@ -92,8 +130,8 @@ type CountFailuresOfRow struct {
 	Attempts int64
 }
 
-// The rows with error texts that are deleted with some events. Indexes: outbox_owed_pkey,
-// outbox_attempt_pkey.
+// Counts the rows that can hold error texts of the given events, and are deleted with them.
+// Indexes: outbox_owed_pkey, outbox_attempt_pkey.
 func (q *Queries) CountFailuresOf(ctx context.Context, ids []int64) (CountFailuresOfRow, error) {
 	row := q.db.QueryRow(ctx, CountFailuresOf, ids)
 	var i CountFailuresOfRow
@@ -102,13 +140,18 @@ func (q *Queries) CountFailuresOf(ctx context.Context, ids []int64) (CountFailur
 }
 
 const CountMinutesQuoting = `-- name: CountMinutesQuoting :one
-SELECT count(*) FROM events.outbox_minute m
-WHERE EXISTS (SELECT FROM jsonb_each(m.counts -> 'away') w
-              WHERE w.value ->> 'reason' <> '' AND (w.value ->> 'aggregate' = ANY ($1::text[])) IS NOT FALSE)
+SELECT count(*)
+FROM events.outbox_minute m
+WHERE EXISTS (
+    SELECT FROM jsonb_each(m.counts -> 'away') outage
+    WHERE outage.value ->> 'reason' <> ''
+        AND (outage.value ->> 'aggregate' = ANY ($1::text[])) IS NOT FALSE
+)
 `
 
-// The minutes in which a receiver was away with an error about some aggregates. Workers of earlier
-// releases do not say which aggregate it was. Reads the whole table, which holds one day.
+// Counts the rows of per-minute statistics that may quote the given aggregates. `counts -> 'away'`
+// holds the error of each unavailable receiver. Earlier releases did not record which aggregate
+// caused an error, so such errors count too. The query scans the whole table, which holds one day.
 func (q *Queries) CountMinutesQuoting(ctx context.Context, aggregateIds []string) (int64, error) {
 	row := q.db.QueryRow(ctx, CountMinutesQuoting, aggregateIds)
 	var count int64
@@ -117,7 +160,10 @@ func (q *Queries) CountMinutesQuoting(ctx context.Context, aggregateIds []string
 }
 
 const CountScheduledOfAggregate = `-- name: CountScheduledOfAggregate :one
-SELECT count(*) FROM events.outbox_scheduled s WHERE s.aggregate_type = $1 AND s.aggregate_id = $2
+SELECT count(*)
+FROM events.outbox_scheduled s
+WHERE s.aggregate_type = $1
+    AND s.aggregate_id = $2
 `
 
 type CountScheduledOfAggregateParams struct {
@@ -125,7 +171,8 @@ type CountScheduledOfAggregateParams struct {
 	AggregateID   uuid.UUID
 }
 
-// Reads the whole table. An index for this rare question would cost every publisher.
+// Counts an aggregate's scheduled events. It scans the whole table, because an index for this rare
+// query would slow down every publisher.
 func (q *Queries) CountScheduledOfAggregate(ctx context.Context, arg CountScheduledOfAggregateParams) (int64, error) {
 	row := q.db.QueryRow(ctx, CountScheduledOfAggregate, arg.AggregateType, arg.AggregateID)
 	var count int64
@@ -137,6 +184,8 @@ const DropStatistics = `-- name: DropStatistics :exec
 SELECT events.outbox_drop_statistics($1::text::regclass)
 `
 
+// Removes the samples of event data from a table's statistics. `quoted` is the table's name as
+// TablesWithStatistics returns it.
 func (q *Queries) DropStatistics(ctx context.Context, quoted string) error {
 	_, err := q.db.Exec(ctx, DropStatistics, quoted)
 	return err
@@ -144,26 +193,58 @@ func (q *Queries) DropStatistics(ctx context.Context, quoted string) error {
 
 const ErasableTables = `-- name: ErasableTables :many
 
-SELECT t.schema::text AS schema, t.name::text AS name, t.form::text AS form,
-       (row_security_active(t.oid) AND (
-           SELECT bool_or(p.polpermissive AND p.polcmd = '*' AND pg_get_expr(p.polqual, p.polrelid) = 'true') AND bool_and(p.polpermissive)
-           FROM pg_catalog.pg_policy p
-           WHERE p.polrelid = t.oid
-             AND EXISTS (SELECT FROM unnest(p.polroles) r WHERE CASE r WHEN 0 THEN true ELSE pg_has_role(r, 'USAGE') END)
-       ) IS NOT TRUE)::boolean AS hidden
+SELECT
+    t.schema::text AS schema,
+    t.name::text AS name,
+    t.form::text AS form,
+    (
+        row_security_active(t.oid)
+        AND (
+            SELECT
+                bool_or(
+                    p.polpermissive
+                    AND p.polcmd = '*'
+                    AND pg_get_expr(p.polqual, p.polrelid) = 'true'
+                )
+                    AND bool_and(p.polpermissive)
+            FROM pg_catalog.pg_policy p
+            WHERE p.polrelid = t.oid
+                AND EXISTS (
+                    SELECT FROM unnest(p.polroles) r
+                    WHERE CASE r WHEN 0 THEN true ELSE pg_has_role(r, 'USAGE') END
+                )
+        ) IS NOT TRUE
+    )::boolean AS hidden
 FROM (
-    SELECT c.oid, n.nspname AS schema, c.relname AS name, CASE
-        WHEN n.nspname = 'events' AND c.relname IN ('outbox', 'outbox_scheduled', 'outbox_action', 'outbox_minute') THEN 'own'
-        WHEN n.nspname = 'audit' AND c.relname = 'events' AND k.columns @> '{outbox_id int8, aggregate_type text, aggregate_id uuid}' THEN 'audit'
-        WHEN k.columns @> '{id int8, event jsonb}'
-             AND (k.columns @> '{kept_by text}' OR has_table_privilege(c.oid, 'SELECT, INSERT')) THEN 'copies' END AS form
+    SELECT
+        c.oid,
+        n.nspname AS schema,
+        c.relname AS name,
+        CASE
+            WHEN n.nspname = 'events'
+                AND c.relname IN ('outbox', 'outbox_scheduled', 'outbox_action', 'outbox_minute')
+            THEN 'own'
+            WHEN n.nspname = 'audit'
+                AND c.relname = 'events'
+                AND k.columns @> '{outbox_id int8, aggregate_type text, aggregate_id uuid}'
+            THEN 'audit'
+            WHEN k.columns @> '{id int8, event jsonb}'
+                AND (k.columns @> '{kept_by text}' OR has_table_privilege(c.oid, 'SELECT, INSERT'))
+            THEN 'copies'
+        END AS form
     FROM pg_catalog.pg_class c
     JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
     CROSS JOIN LATERAL (
         SELECT array_agg(a.attname || ' ' || y.typname) AS columns
-        FROM pg_catalog.pg_attribute a JOIN pg_catalog.pg_type y ON y.oid = a.atttypid
-        WHERE a.attrelid = c.oid AND a.attnum > 0) k
-    WHERE c.relkind IN ('r', 'p') AND NOT c.relispartition AND c.relpersistence <> 't') t
+        FROM pg_catalog.pg_attribute a
+        JOIN pg_catalog.pg_type y ON y.oid = a.atttypid
+        WHERE a.attrelid = c.oid
+            AND a.attnum > 0
+    ) k
+    WHERE c.relkind IN ('r', 'p')
+        AND NOT c.relispartition
+        AND c.relpersistence <> 't'
+) t
 WHERE t.form IS NOT NULL
 ORDER BY t.schema <> 'events', t.schema, t.name
 `
@@ -175,10 +256,20 @@ type ErasableTablesRow struct {
 	Hidden bool
 }
 
-// Erasing an aggregate. admin/erase.go explains the order of these statements.
-// The outbox's own tables that can hold data of an aggregate, the audit, and all tables with the
-// columns of admin.CopyTable. A table that has only id and event may be a stranger's, so it counts
-// only if the role may use it. hidden says that row-level security may hide rows from the role.
+// Erases all data of one aggregate (the entity that events are about), for `outbox erase`. That
+// includes copies of its events, error texts that may quote them, and samples in the planner's
+// statistics. admin/erase.go explains the order in which the queries run.
+//
+// A refused message is an incoming message that the inbox could not store as a normal event. It is
+// stored under an aggregate of its own, but may contain data of the erased one.
+// Returns the tables that can hold data of an aggregate. `form` is one of:
+//
+//	own     A table of the outbox.
+//	audit   The audit table.
+//	copies  A table with the columns that admin.CopyTable writes. Without the column kept_by it may
+//	        be an unrelated table, so it counts only if the role may read or insert into it.
+//
+// `hidden` reports whether row-level security may hide rows of the table from this role.
 func (q *Queries) ErasableTables(ctx context.Context) ([]ErasableTablesRow, error) {
 	rows, err := q.db.Query(ctx, ErasableTables)
 	if err != nil {
@@ -205,10 +296,12 @@ func (q *Queries) ErasableTables(ctx context.Context) ([]ErasableTablesRow, erro
 }
 
 const EraseEvents = `-- name: EraseEvents :execrows
-DELETE FROM events.outbox WHERE id = ANY ($1::bigint[])
+DELETE FROM events.outbox
+WHERE id = ANY ($1::bigint[])
 `
 
-// Owed rows, attempts, bits and receipts go with their events. Index: outbox_pkey.
+// Deletes the given events. Foreign keys and triggers delete their attempts and delivery state.
+// Index: outbox_pkey.
 func (q *Queries) EraseEvents(ctx context.Context, ids []int64) (int64, error) {
 	result, err := q.db.Exec(ctx, EraseEvents, ids)
 	if err != nil {
@@ -218,7 +311,9 @@ func (q *Queries) EraseEvents(ctx context.Context, ids []int64) (int64, error) {
 }
 
 const EraseScheduled = `-- name: EraseScheduled :execrows
-DELETE FROM events.outbox_scheduled s WHERE s.aggregate_type = $1 AND s.aggregate_id = $2
+DELETE FROM events.outbox_scheduled s
+WHERE s.aggregate_type = $1
+    AND s.aggregate_id = $2
 `
 
 type EraseScheduledParams struct {
@@ -226,6 +321,7 @@ type EraseScheduledParams struct {
 	AggregateID   uuid.UUID
 }
 
+// Deletes an aggregate's scheduled events.
 func (q *Queries) EraseScheduled(ctx context.Context, arg EraseScheduledParams) (int64, error) {
 	result, err := q.db.Exec(ctx, EraseScheduled, arg.AggregateType, arg.AggregateID)
 	if err != nil {
@@ -235,7 +331,10 @@ func (q *Queries) EraseScheduled(ctx context.Context, arg EraseScheduledParams) 
 }
 
 const EventsOfAggregate = `-- name: EventsOfAggregate :many
-SELECT o.id FROM events.outbox o WHERE o.aggregate_type = $1 AND o.aggregate_id = $2
+SELECT o.id
+FROM events.outbox o
+WHERE o.aggregate_type = $1
+    AND o.aggregate_id = $2
 `
 
 type EventsOfAggregateParams struct {
@@ -243,6 +342,7 @@ type EventsOfAggregateParams struct {
 	AggregateID   uuid.UUID
 }
 
+// Returns the ids of an aggregate's events.
 // Index: outbox_aggregate_idx.
 func (q *Queries) EventsOfAggregate(ctx context.Context, arg EventsOfAggregateParams) ([]int64, error) {
 	rows, err := q.db.Query(ctx, EventsOfAggregate, arg.AggregateType, arg.AggregateID)
@@ -265,10 +365,19 @@ func (q *Queries) EventsOfAggregate(ctx context.Context, arg EventsOfAggregatePa
 }
 
 const LockAggregate = `-- name: LockAggregate :many
-SELECT o.id, ((o.published_at IS NULL AND o.next_retry_at < 'infinity') IS TRUE)::boolean AS blocks
+SELECT
+    o.id,
+    ((o.published_at IS NULL AND o.next_retry_at < 'infinity') IS TRUE)::boolean AS blocks
 FROM events.outbox o
-WHERE o.id = ANY ($1::bigint[] || ARRAY(
-    SELECT e.id FROM events.outbox e WHERE e.aggregate_type = $2 AND e.aggregate_id = $3))
+WHERE o.id = ANY (
+    $1::bigint[]
+        || ARRAY(
+            SELECT e.id
+            FROM events.outbox e
+            WHERE e.aggregate_type = $2
+                AND e.aggregate_id = $3
+        )
+)
 ORDER BY o.id
 FOR UPDATE
 `
@@ -284,8 +393,9 @@ type LockAggregateRow struct {
 	Blocks bool
 }
 
-// Locks the events of an aggregate and some refused messages, and says which of them block later
-// ones. Indexes: outbox_aggregate_idx, outbox_pkey.
+// Locks an aggregate's events and the given refused messages. `blocks` is true for an event that is
+// in retry, and so blocks the later events of its aggregate.
+// Indexes: outbox_aggregate_idx, outbox_pkey.
 func (q *Queries) LockAggregate(ctx context.Context, arg LockAggregateParams) ([]LockAggregateRow, error) {
 	rows, err := q.db.Query(ctx, LockAggregate, arg.Refused, arg.AggregateType, arg.AggregateID)
 	if err != nil {
@@ -310,7 +420,8 @@ const LockErasure = `-- name: LockErasure :exec
 SELECT pg_advisory_xact_lock($1::int, 0)
 `
 
-// Waits for other erasures, and for a backfill of the audit, which locks no events.
+// Takes the erasure lock until the transaction ends. It waits for other erasures, and for a
+// backfill of the audit table, which copies events without locking them.
 func (q *Queries) LockErasure(ctx context.Context, lockKey int32) error {
 	_, err := q.db.Exec(ctx, LockErasure, lockKey)
 	return err
@@ -328,6 +439,7 @@ type RefusedMessagesRow struct {
 	Data        []byte
 }
 
+// Returns all refused messages, so that the caller can find those about the aggregate.
 // Index: outbox_event_type_occurred_idx.
 func (q *Queries) RefusedMessages(ctx context.Context, refusedType string) ([]RefusedMessagesRow, error) {
 	rows, err := q.db.Query(ctx, RefusedMessages, refusedType)
@@ -353,28 +465,44 @@ const SetErasing = `-- name: SetErasing :exec
 SELECT set_config('outbox.erasing', $1::text, true)
 `
 
-// With 'on', the triggers of events.outbox let this transaction delete events that subscribers
-// lack.
+// While the setting is 'on', this transaction may delete undelivered events. The triggers of
+// events.outbox normally prevent that.
 func (q *Queries) SetErasing(ctx context.Context, setting string) error {
 	_, err := q.db.Exec(ctx, SetErasing, setting)
 	return err
 }
 
 const TablesWithStatistics = `-- name: TablesWithStatistics :many
-SELECT (n.nspname || '.' || c.relname)::text AS name, format('%I.%I', n.nspname, c.relname)::text AS quoted,
-       pg_has_role(c.relowner, 'USAGE')::boolean AS owned
+SELECT
+    (n.nspname || '.' || c.relname)::text AS name,
+    format('%I.%I', n.nspname, c.relname)::text AS quoted,
+    pg_has_role(c.relowner, 'USAGE')::boolean AS owned
 FROM pg_catalog.pg_class c
 JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
-WHERE c.relkind IN ('r', 'p') AND n.nspname || '.' || c.relname = ANY ($1::text[])
-  AND EXISTS (
-      SELECT FROM pg_catalog.pg_class p
-      JOIN pg_catalog.pg_namespace m ON m.oid = p.relnamespace
-      JOIN pg_catalog.pg_attribute a ON a.attrelid = p.oid
-      WHERE p.oid = ANY (c.oid || ARRAY(SELECT t.relid::oid FROM pg_partition_tree(c.oid) t (relid)))
-        AND CASE WHEN c.oid = 'events.outbox'::regclass THEN a.attname IN ('payload', 'last_error')
-                 ELSE a.attname IN ('payload', 'last_error', 'event') OR n.nspname = 'events' AND a.attstattarget = 0 END
-        AND EXISTS (SELECT FROM pg_catalog.pg_stats s WHERE s.schemaname = m.nspname AND s.tablename = p.relname AND s.attname = a.attname OFFSET 0)
-      OFFSET 0)
+WHERE c.relkind IN ('r', 'p')
+    AND n.nspname || '.' || c.relname = ANY ($1::text[])
+    AND EXISTS (
+        SELECT FROM pg_catalog.pg_class p
+        JOIN pg_catalog.pg_namespace m ON m.oid = p.relnamespace
+        JOIN pg_catalog.pg_attribute a ON a.attrelid = p.oid
+        WHERE
+            p.oid = ANY (
+                c.oid || ARRAY(SELECT t.relid::oid FROM pg_partition_tree(c.oid) t (relid))
+            )
+            AND CASE
+                WHEN c.oid = 'events.outbox'::regclass THEN a.attname IN ('payload', 'last_error')
+                ELSE a.attname IN ('payload', 'last_error', 'event')
+                    OR n.nspname = 'events' AND a.attstattarget = 0
+            END
+            AND EXISTS (
+                SELECT FROM pg_catalog.pg_stats s
+                WHERE s.schemaname = m.nspname
+                    AND s.tablename = p.relname
+                    AND s.attname = a.attname
+                OFFSET 0
+            )
+        OFFSET 0
+    )
 ORDER BY 1
 `
 
@@ -384,8 +512,10 @@ type TablesWithStatisticsRow struct {
 	Owned  bool
 }
 
-// Those of some tables whose data is in pg_stats, also that of a partition. The columns are those
-// of events.outbox_drop_statistics.
+// Returns the given tables for which pg_stats holds samples of event data, in the table itself or
+// in a partition. It checks the columns that events.outbox_drop_statistics clears. `owned` reports
+// whether the role has the privileges of the table's owner. OFFSET 0 keeps each EXISTS from being
+// planned as a join.
 func (q *Queries) TablesWithStatistics(ctx context.Context, names []string) ([]TablesWithStatisticsRow, error) {
 	rows, err := q.db.Query(ctx, TablesWithStatistics, names)
 	if err != nil {

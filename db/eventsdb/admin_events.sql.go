@@ -13,11 +13,18 @@ import (
 )
 
 const AggregateKeys = `-- name: AggregateKeys :many
-SELECT k.aggregate_type, k.aggregate_id, left(k.key #>> '{}', 2048)::text AS key
-FROM (SELECT o.aggregate_type, o.aggregate_id, o.payload #> '{metadata,aggregate_key}' AS key
-      FROM events.outbox o
-      WHERE o.id = ANY ((SELECT $1::bigint[])::bigint[]) AND pg_column_size(o.payload) <= 1048576
-      OFFSET 0) k
+SELECT
+    k.aggregate_type, k.aggregate_id,
+    left(k.key #>> '{}', 2048)::text AS key
+FROM (
+    SELECT
+        o.aggregate_type, o.aggregate_id,
+        o.payload #> '{metadata,aggregate_key}' AS key
+    FROM events.outbox o
+    WHERE o.id = ANY ((SELECT $1::bigint[])::bigint[])
+        AND pg_column_size(o.payload) <= 1048576
+    OFFSET 0
+) k
 WHERE jsonb_typeof(k.key) = 'string'
 `
 
@@ -27,8 +34,10 @@ type AggregateKeysRow struct {
 	Key           string
 }
 
-// The own keys in the metadata of some events. The server unpacks a whole payload for its key, so
-// payloads that take more than 1 MiB on disk are left out. Index: outbox_pkey.
+// Returns the aggregate keys in the metadata of the given events. A key is the service's own
+// identifier, from which aggregate_id was derived. Reading it decompresses the whole payload, so
+// payloads that take more than 1 MiB on disk are skipped.
+// Index: outbox_pkey.
 func (q *Queries) AggregateKeys(ctx context.Context, ids []int64) ([]AggregateKeysRow, error) {
 	rows, err := q.db.Query(ctx, AggregateKeys, ids)
 	if err != nil {
@@ -52,7 +61,9 @@ func (q *Queries) AggregateKeys(ctx context.Context, ids []int64) ([]AggregateKe
 const CommonMarks = `-- name: CommonMarks :many
 SELECT m.block, bit_and(m.bits)::bit(1024) AS bits
 FROM events.outbox_mark m
-WHERE m.subscriber = ANY ($1::text[]) AND m.block >= $2::bigint AND m.block <= $3::bigint
+WHERE m.subscriber = ANY ($1::text[])
+    AND m.block >= $2::bigint
+    AND m.block <= $3::bigint
 GROUP BY m.block
 HAVING count(*) = cardinality($1::text[])
 `
@@ -68,7 +79,9 @@ type CommonMarksRow struct {
 	Bits  pgtype.Bits
 }
 
-// The bits that all of some subscribers have, in a range of blocks. Index: outbox_mark_pkey.
+// Returns, for each block in a range, the marks that all the given subscribers have set. A block is
+// omitted if one of them has no row for it.
+// Index: outbox_mark_pkey.
 func (q *Queries) CommonMarks(ctx context.Context, arg CommonMarksParams) ([]CommonMarksRow, error) {
 	rows, err := q.db.Query(ctx, CommonMarks, arg.Subscribers, arg.FirstBlock, arg.LastBlock)
 	if err != nil {
@@ -91,9 +104,17 @@ func (q *Queries) CommonMarks(ctx context.Context, arg CommonMarksParams) ([]Com
 
 const EffectsOf = `-- name: EffectsOf :many
 SELECT e.id
-FROM (SELECT o.id, o.payload FROM events.outbox o WHERE o.id > $1::bigint ORDER BY o.id LIMIT $2::bigint) e
-WHERE CASE WHEN clock_timestamp() < (SELECT clock_timestamp() + interval '500 ms')
-           THEN e.payload -> 'metadata' ->> 'causation_id' = $3::text END
+FROM (
+    SELECT o.id, o.payload
+    FROM events.outbox o
+    WHERE o.id > $1::bigint
+    ORDER BY o.id
+    LIMIT $2::bigint
+) e
+WHERE CASE
+    WHEN clock_timestamp() < (SELECT clock_timestamp() + interval '500 ms')
+    THEN e.payload -> 'metadata' ->> 'causation_id' = $3::text
+END
 ORDER BY e.id
 LIMIT 20
 `
@@ -104,8 +125,9 @@ type EffectsOfParams struct {
 	PublicID string
 }
 
-// The events among the next ones after an id that name a public id as their cause. Large
-// payloads take long to decompress, so it skips those that are left after half a second.
+// Returns up to 20 events that were caused by the event with the given public id. It searches the
+// next `most` events with ids above `after`. Large payloads are slow to decompress, so it skips
+// whatever remains after 500 ms. The (SELECT) computes that deadline once.
 // Index: outbox_pkey.
 func (q *Queries) EffectsOf(ctx context.Context, arg EffectsOfParams) ([]int64, error) {
 	rows, err := q.db.Query(ctx, EffectsOf, arg.After, arg.Most, arg.PublicID)
@@ -128,7 +150,10 @@ func (q *Queries) EffectsOf(ctx context.Context, arg EffectsOfParams) ([]int64, 
 }
 
 const EventIDRange = `-- name: EventIDRange :one
-SELECT COALESCE(min(o.id), 0)::bigint AS first_id, COALESCE(max(o.id), 0)::bigint AS last_id FROM events.outbox o
+SELECT
+    COALESCE(min(o.id), 0)::bigint AS first_id,
+    COALESCE(max(o.id), 0)::bigint AS last_id
+FROM events.outbox o
 `
 
 type EventIDRangeRow struct {
@@ -136,7 +161,8 @@ type EventIDRangeRow struct {
 	LastID  int64
 }
 
-// The lowest and the highest id. Index: outbox_pkey.
+// Returns the lowest and the highest event id, or zeros if the table is empty.
+// Index: outbox_pkey.
 func (q *Queries) EventIDRange(ctx context.Context) (EventIDRangeRow, error) {
 	row := q.db.QueryRow(ctx, EventIDRange)
 	var i EventIDRangeRow
@@ -145,9 +171,10 @@ func (q *Queries) EventIDRange(ctx context.Context) (EventIDRangeRow, error) {
 }
 
 const EventsByID = `-- name: EventsByID :many
-SELECT o.id, o.aggregate_type, o.aggregate_id, o.event_type,
-       CASE WHEN $1::boolean THEN o.payload END::jsonb AS payload,
-       o.occurred_at, o.published_at, o.retry_count, o.last_error, o.next_retry_at
+SELECT
+    o.id, o.aggregate_type, o.aggregate_id, o.event_type,
+    CASE WHEN $1::boolean THEN o.payload END::jsonb AS payload,
+    o.occurred_at, o.published_at, o.retry_count, o.last_error, o.next_retry_at
 FROM events.outbox o
 WHERE o.id = ANY ((SELECT $2::bigint[])::bigint[])
 ORDER BY o.id
@@ -171,7 +198,8 @@ type EventsByIDRow struct {
 	NextRetryAt   pgtype.Timestamptz
 }
 
-// Events, with their payloads if wanted, in id order. Index: outbox_pkey.
+// Returns the given events in id order. `payload` is NULL unless `payloads` is set.
+// Index: outbox_pkey.
 func (q *Queries) EventsByID(ctx context.Context, arg EventsByIDParams) ([]EventsByIDRow, error) {
 	rows, err := q.db.Query(ctx, EventsByID, arg.Payloads, arg.Ids)
 	if err != nil {
@@ -207,12 +235,21 @@ const Followers = `-- name: Followers :many
 SELECT e.id
 FROM events.outbox_owed w
 CROSS JOIN LATERAL (
-    SELECT o.id FROM events.outbox o
-    WHERE o.aggregate_type = ANY (ARRAY[w.aggregate_type]) AND o.aggregate_id = w.aggregate_id AND o.id >= w.outbox_id
-    ORDER BY o.aggregate_type, o.id LIMIT $1::bigint) e
+    SELECT o.id
+    FROM events.outbox o
+    WHERE o.aggregate_type = ANY (ARRAY[w.aggregate_type])
+        AND o.aggregate_id = w.aggregate_id
+        AND o.id >= w.outbox_id
+    ORDER BY o.aggregate_type, o.id
+    LIMIT $1::bigint
+) e
 WHERE w.subscriber = $2::text
-  AND CASE WHEN $3::boolean THEN w.next_retry_at < 'infinity' AND (w.retry_count > 0 OR w.last_error IS NOT NULL)
-           ELSE w.onward AND isfinite(w.next_retry_at) END
+    AND CASE
+        WHEN $3::boolean
+        THEN w.next_retry_at < 'infinity' AND (w.retry_count > 0 OR w.last_error IS NOT NULL)
+        ELSE w.onward
+            AND isfinite(w.next_retry_at)
+    END
 LIMIT $1::bigint
 `
 
@@ -222,9 +259,10 @@ type FollowersParams struct {
 	Failed     bool
 }
 
-// Some owed events and the later events of their aggregates, in no order. It starts from a
-// subscriber's onward rows, or from its rows that failed. Indexes: outbox_owed_onward_idx or
-// outbox_owed_due_idx, outbox_aggregate_idx.
+// Returns the events of a subscriber's onward rows, and the later events of their aggregates. If
+// `failed` is set, it starts from the owed rows in retry instead. The result has up to `most` ids,
+// in no particular order.
+// Indexes: outbox_owed_onward_idx or outbox_owed_due_idx, and outbox_aggregate_idx.
 func (q *Queries) Followers(ctx context.Context, arg FollowersParams) ([]int64, error) {
 	rows, err := q.db.Query(ctx, Followers, arg.Most, arg.Subscriber, arg.Failed)
 	if err != nil {
@@ -246,9 +284,13 @@ func (q *Queries) Followers(ctx context.Context, arg FollowersParams) ([]int64, 
 }
 
 const HasAggregate = `-- name: HasAggregate :one
-SELECT EXISTS (SELECT FROM events.outbox o
-               WHERE o.aggregate_type = ANY (ARRAY[$1::text]) AND o.aggregate_id = $2::uuid
-               ORDER BY o.aggregate_type, o.id OFFSET 0)::boolean AS there
+SELECT EXISTS (
+    SELECT FROM events.outbox o
+    WHERE o.aggregate_type = ANY (ARRAY[$1::text])
+        AND o.aggregate_id = $2::uuid
+    ORDER BY o.aggregate_type, o.id
+    OFFSET 0
+)::boolean AS there
 `
 
 type HasAggregateParams struct {
@@ -256,7 +298,8 @@ type HasAggregateParams struct {
 	AggregateID   uuid.UUID
 }
 
-// Whether there is an event of an aggregate. Run it after TuneLookups. Index: outbox_aggregate_idx.
+// Reports whether an aggregate has any event. Run TuneLookups first.
+// Index: outbox_aggregate_idx.
 func (q *Queries) HasAggregate(ctx context.Context, arg HasAggregateParams) (bool, error) {
 	row := q.db.QueryRow(ctx, HasAggregate, arg.AggregateType, arg.AggregateID)
 	var there bool
@@ -265,27 +308,62 @@ func (q *Queries) HasAggregate(ctx context.Context, arg HasAggregateParams) (boo
 }
 
 const LookNewest = `-- name: LookNewest :one
-SELECT count(*) AS looked, COALESCE(min(o.id), 0)::bigint AS last_id, COALESCE(array_agg(o.id) FILTER (WHERE o.matches), '{}')::bigint[] AS ids
+SELECT
+    count(*) AS looked,
+    COALESCE(min(scanned.id), 0)::bigint AS last_id,
+    COALESCE(array_agg(scanned.id) FILTER (WHERE scanned.matches), '{}')::bigint[] AS ids
 FROM (
     SELECT e.id, e.matches
-    FROM (SELECT unnest((SELECT $1::bigint[])) AS first_id, unnest((SELECT $2::bigint[])) AS last_id) r
+    FROM (
+        SELECT
+            unnest((SELECT $1::bigint[])) AS first_id,
+            unnest((SELECT $2::bigint[])) AS last_id
+    ) span
     CROSS JOIN LATERAL (
-        SELECT s.id,
-               ($3::text <> 'published' OR s.published_at IS NOT NULL)
-               AND ($4::text IS NULL OR s.event_type = $4::text)
-               AND ($5::text IS NULL OR s.aggregate_type = $5::text)
-               AND ($6::text IS NULL OR strpos(lower(s.last_error), lower($6::text)) > 0)
-               AND ($7::bigint IS NULL OR s.occurred_at < now() - $7::bigint * interval '1 microsecond')
-               AND ($8::bigint IS NULL OR s.occurred_at >= now() - $8::bigint * interval '1 microsecond') AS matches
+        SELECT
+            s.id,
+            ($3::text <> 'published' OR s.published_at IS NOT NULL)
+                AND (
+                    $4::text IS NULL
+                    OR s.event_type = $4::text
+                )
+                AND (
+                    $5::text IS NULL
+                    OR s.aggregate_type = $5::text
+                )
+                AND (
+                    $6::text IS NULL
+                    OR strpos(lower(s.last_error), lower($6::text)) > 0
+                )
+                AND (
+                    $7::bigint IS NULL
+                    OR s.occurred_at
+                        < now() - $7::bigint * interval '1 microsecond'
+                )
+                AND (
+                    $8::bigint IS NULL
+                    OR s.occurred_at
+                        >= now() - $8::bigint * interval '1 microsecond'
+                ) AS matches
         FROM events.outbox s
-        WHERE s.id >= r.first_id AND s.id <= r.last_id
-          AND ($3::text IN ('all', 'published') OR s.published_at IS NULL)
-          AND ($3::text <> 'dead' OR s.next_retry_at = 'infinity')
-          AND ($9::uuid IS NULL OR s.aggregate_id = $9::uuid)
-          AND ($9::uuid IS NULL OR $5::text IS NULL OR s.aggregate_type = $5::text)
+        WHERE s.id >= span.first_id
+            AND s.id <= span.last_id
+            AND ($3::text IN ('all', 'published') OR s.published_at IS NULL)
+            AND ($3::text <> 'dead' OR s.next_retry_at = 'infinity')
+            AND (
+                $9::uuid IS NULL
+                OR s.aggregate_id = $9::uuid
+            )
+            AND (
+                $9::uuid IS NULL
+                OR $5::text IS NULL
+                OR s.aggregate_type = $5::text
+            )
         ORDER BY s.id DESC
-        LIMIT $10::bigint) e
-    LIMIT $10::bigint) o
+        LIMIT $10::bigint
+    ) e
+    LIMIT $10::bigint
+) scanned
 `
 
 type LookNewestParams struct {
@@ -307,7 +385,7 @@ type LookNewestRow struct {
 	Ids    []int64
 }
 
-// LookOldest in falling order.
+// Like LookOldest, in descending order.
 func (q *Queries) LookNewest(ctx context.Context, arg LookNewestParams) (LookNewestRow, error) {
 	row := q.db.QueryRow(ctx, LookNewest,
 		arg.FirstIds,
@@ -327,28 +405,62 @@ func (q *Queries) LookNewest(ctx context.Context, arg LookNewestParams) (LookNew
 }
 
 const LookOldest = `-- name: LookOldest :one
-
-SELECT count(*) AS looked, COALESCE(max(o.id), 0)::bigint AS last_id, COALESCE(array_agg(o.id) FILTER (WHERE o.matches), '{}')::bigint[] AS ids
+SELECT
+    count(*) AS looked,
+    COALESCE(max(scanned.id), 0)::bigint AS last_id,
+    COALESCE(array_agg(scanned.id) FILTER (WHERE scanned.matches), '{}')::bigint[] AS ids
 FROM (
     SELECT e.id, e.matches
-    FROM (SELECT unnest((SELECT $1::bigint[])) AS first_id, unnest((SELECT $2::bigint[])) AS last_id) r
+    FROM (
+        SELECT
+            unnest((SELECT $1::bigint[])) AS first_id,
+            unnest((SELECT $2::bigint[])) AS last_id
+    ) span
     CROSS JOIN LATERAL (
-        SELECT s.id,
-               ($3::text <> 'published' OR s.published_at IS NOT NULL)
-               AND ($4::text IS NULL OR s.event_type = $4::text)
-               AND ($5::text IS NULL OR s.aggregate_type = $5::text)
-               AND ($6::text IS NULL OR strpos(lower(s.last_error), lower($6::text)) > 0)
-               AND ($7::bigint IS NULL OR s.occurred_at < now() - $7::bigint * interval '1 microsecond')
-               AND ($8::bigint IS NULL OR s.occurred_at >= now() - $8::bigint * interval '1 microsecond') AS matches
+        SELECT
+            s.id,
+            ($3::text <> 'published' OR s.published_at IS NOT NULL)
+                AND (
+                    $4::text IS NULL
+                    OR s.event_type = $4::text
+                )
+                AND (
+                    $5::text IS NULL
+                    OR s.aggregate_type = $5::text
+                )
+                AND (
+                    $6::text IS NULL
+                    OR strpos(lower(s.last_error), lower($6::text)) > 0
+                )
+                AND (
+                    $7::bigint IS NULL
+                    OR s.occurred_at
+                        < now() - $7::bigint * interval '1 microsecond'
+                )
+                AND (
+                    $8::bigint IS NULL
+                    OR s.occurred_at
+                        >= now() - $8::bigint * interval '1 microsecond'
+                ) AS matches
         FROM events.outbox s
-        WHERE s.id >= r.first_id AND s.id <= r.last_id
-          AND ($3::text IN ('all', 'published') OR s.published_at IS NULL)
-          AND ($3::text <> 'dead' OR s.next_retry_at = 'infinity')
-          AND ($9::uuid IS NULL OR s.aggregate_id = $9::uuid)
-          AND ($9::uuid IS NULL OR $5::text IS NULL OR s.aggregate_type = $5::text)
+        WHERE s.id >= span.first_id
+            AND s.id <= span.last_id
+            AND ($3::text IN ('all', 'published') OR s.published_at IS NULL)
+            AND ($3::text <> 'dead' OR s.next_retry_at = 'infinity')
+            AND (
+                $9::uuid IS NULL
+                OR s.aggregate_id = $9::uuid
+            )
+            AND (
+                $9::uuid IS NULL
+                OR $5::text IS NULL
+                OR s.aggregate_type = $5::text
+            )
         ORDER BY s.id
-        LIMIT $10::bigint) e
-    LIMIT $10::bigint) o
+        LIMIT $10::bigint
+    ) e
+    LIMIT $10::bigint
+) scanned
 `
 
 type LookOldestParams struct {
@@ -370,12 +482,14 @@ type LookOldestRow struct {
 	Ids    []int64
 }
 
-// what is off has a high cost, for which PostgreSQL would compile the query
-// Looks at the first events in some rising spans of ids: how many there were, the last id, and the
-// ids of those that match a filter. The state is the row's own: all, published, unpublished or
-// dead.
-// Run it after TuneLookups. Index, by the state and the aggregate: outbox_dead_idx,
-// outbox_unpublished_idx, outbox_aggregate_idx or outbox_pkey.
+// Scans up to `most` events in ascending ranges of ids (first_ids, last_ids). It returns the number
+// scanned (looked), the last id scanned, and the ids that match the filter. Filters without an
+// index are computed as a column, so that LIMIT bounds the work even if nothing matches.
+//
+// `state` refers to the event's own row: 'all', 'published', 'unpublished' or 'dead'. Run
+// TuneLookups first.
+// Index, depending on the filter: outbox_dead_idx, outbox_unpublished_idx, outbox_aggregate_idx or
+// outbox_pkey.
 func (q *Queries) LookOldest(ctx context.Context, arg LookOldestParams) (LookOldestRow, error) {
 	row := q.db.QueryRow(ctx, LookOldest,
 		arg.FirstIds,
@@ -395,35 +509,90 @@ func (q *Queries) LookOldest(ctx context.Context, arg LookOldestParams) (LookOld
 }
 
 const MatchOwedNewest = `-- name: MatchOwedNewest :many
-WITH RECURSIVE names AS (
-    (SELECT f.subscriber FROM events.outbox_owed f ORDER BY f.subscriber LIMIT 1)
+WITH RECURSIVE
+names AS (
+    (
+        SELECT f.subscriber
+        FROM events.outbox_owed f
+        ORDER BY f.subscriber
+        LIMIT 1
+    )
     UNION ALL
-    SELECT (SELECT f.subscriber FROM events.outbox_owed f WHERE f.subscriber > n.subscriber ORDER BY f.subscriber LIMIT 1)
-    FROM names n WHERE n.subscriber IS NOT NULL
+    SELECT (
+        SELECT f.subscriber
+        FROM events.outbox_owed f
+        WHERE f.subscriber > n.subscriber
+        ORDER BY f.subscriber
+        LIMIT 1
+    )
+    FROM names n
+    WHERE n.subscriber IS NOT NULL
 )
 SELECT m.outbox_id
 FROM names s
 CROSS JOIN LATERAL (
     SELECT w.outbox_id
     FROM events.outbox_owed w
-    WHERE w.subscriber = s.subscriber AND w.outbox_id >= $1::bigint AND w.outbox_id <= $2::bigint
-      AND ($3::text IN ('all', 'unpublished')
-           OR $3::text = 'waiting' AND w.next_retry_at < 'infinity' AND w.retry_count = 0 AND w.last_error IS NULL
-           OR $3::text = 'retrying' AND w.next_retry_at < 'infinity' AND (w.retry_count > 0 OR w.last_error IS NOT NULL)
-           OR $3::text = 'dead' AND w.next_retry_at = 'infinity')
-      AND ($4::text IS NULL OR w.aggregate_type = $4::text)
-      AND ($5::uuid IS NULL OR w.aggregate_id = $5::uuid)
-      AND ($6::text IS NULL OR strpos(lower(w.last_error), lower($6::text)) > 0)
-      AND ($7::text IS NULL AND $8::bigint IS NULL AND $9::bigint IS NULL
-           OR EXISTS (
-               SELECT FROM (SELECT e.event_type, e.occurred_at FROM events.outbox e WHERE e.id = w.outbox_id OFFSET 0) o
-               WHERE ($7::text IS NULL OR o.event_type = $7::text)
-                 AND ($8::bigint IS NULL OR o.occurred_at < now() - $8::bigint * interval '1 microsecond')
-                 AND ($9::bigint IS NULL OR o.occurred_at >= now() - $9::bigint * interval '1 microsecond')
-               OFFSET 0))
+    WHERE w.subscriber = s.subscriber
+        AND w.outbox_id >= $1::bigint
+        AND w.outbox_id <= $2::bigint
+        AND (
+            $3::text IN ('all', 'unpublished')
+            OR $3::text = 'waiting'
+                AND w.next_retry_at < 'infinity'
+                AND w.retry_count = 0
+                AND w.last_error IS NULL
+            OR $3::text = 'retrying'
+                AND w.next_retry_at < 'infinity'
+                AND (w.retry_count > 0 OR w.last_error IS NOT NULL)
+            OR $3::text = 'dead' AND w.next_retry_at = 'infinity'
+        )
+        AND (
+            $4::text IS NULL
+            OR w.aggregate_type = $4::text
+        )
+        AND (
+            $5::uuid IS NULL
+            OR w.aggregate_id = $5::uuid
+        )
+        AND (
+            $6::text IS NULL
+            OR strpos(lower(w.last_error), lower($6::text)) > 0
+        )
+        AND (
+            $7::text IS NULL
+                AND $8::bigint IS NULL
+                AND $9::bigint IS NULL
+            OR EXISTS (
+                SELECT FROM (
+                    SELECT e.event_type, e.occurred_at
+                    FROM events.outbox e
+                    WHERE e.id = w.outbox_id
+                    OFFSET 0
+                ) o
+                WHERE
+                    (
+                        $7::text IS NULL
+                        OR o.event_type = $7::text
+                    )
+                    AND (
+                        $8::bigint IS NULL
+                        OR o.occurred_at
+                            < now() - $8::bigint * interval '1 microsecond'
+                    )
+                    AND (
+                        $9::bigint IS NULL
+                        OR o.occurred_at
+                            >= now() - $9::bigint * interval '1 microsecond'
+                    )
+                OFFSET 0
+            )
+        )
     ORDER BY w.outbox_id DESC
-    LIMIT $10::bigint) m
-WHERE $11::text IS NULL OR s.subscriber = $11::text
+    LIMIT $10::bigint
+) m
+WHERE $11::text IS NULL
+    OR s.subscriber = $11::text
 `
 
 type MatchOwedNewestParams struct {
@@ -440,7 +609,8 @@ type MatchOwedNewestParams struct {
 	Subscriber    *string
 }
 
-// MatchOwedOldest in falling order.
+// Like MatchOwedOldest, in descending order.
+// names: the distinct subscribers with owed rows, found with one index lookup each.
 func (q *Queries) MatchOwedNewest(ctx context.Context, arg MatchOwedNewestParams) ([]int64, error) {
 	rows, err := q.db.Query(ctx, MatchOwedNewest,
 		arg.FirstID,
@@ -474,35 +644,90 @@ func (q *Queries) MatchOwedNewest(ctx context.Context, arg MatchOwedNewestParams
 }
 
 const MatchOwedOldest = `-- name: MatchOwedOldest :many
-WITH RECURSIVE names AS (
-    (SELECT f.subscriber FROM events.outbox_owed f ORDER BY f.subscriber LIMIT 1)
+WITH RECURSIVE
+names AS (
+    (
+        SELECT f.subscriber
+        FROM events.outbox_owed f
+        ORDER BY f.subscriber
+        LIMIT 1
+    )
     UNION ALL
-    SELECT (SELECT f.subscriber FROM events.outbox_owed f WHERE f.subscriber > n.subscriber ORDER BY f.subscriber LIMIT 1)
-    FROM names n WHERE n.subscriber IS NOT NULL
+    SELECT (
+        SELECT f.subscriber
+        FROM events.outbox_owed f
+        WHERE f.subscriber > n.subscriber
+        ORDER BY f.subscriber
+        LIMIT 1
+    )
+    FROM names n
+    WHERE n.subscriber IS NOT NULL
 )
 SELECT m.outbox_id
 FROM names s
 CROSS JOIN LATERAL (
     SELECT w.outbox_id
     FROM events.outbox_owed w
-    WHERE w.subscriber = s.subscriber AND w.outbox_id >= $1::bigint AND w.outbox_id <= $2::bigint
-      AND ($3::text IN ('all', 'unpublished')
-           OR $3::text = 'waiting' AND w.next_retry_at < 'infinity' AND w.retry_count = 0 AND w.last_error IS NULL
-           OR $3::text = 'retrying' AND w.next_retry_at < 'infinity' AND (w.retry_count > 0 OR w.last_error IS NOT NULL)
-           OR $3::text = 'dead' AND w.next_retry_at = 'infinity')
-      AND ($4::text IS NULL OR w.aggregate_type = $4::text)
-      AND ($5::uuid IS NULL OR w.aggregate_id = $5::uuid)
-      AND ($6::text IS NULL OR strpos(lower(w.last_error), lower($6::text)) > 0)
-      AND ($7::text IS NULL AND $8::bigint IS NULL AND $9::bigint IS NULL
-           OR EXISTS (
-               SELECT FROM (SELECT e.event_type, e.occurred_at FROM events.outbox e WHERE e.id = w.outbox_id OFFSET 0) o
-               WHERE ($7::text IS NULL OR o.event_type = $7::text)
-                 AND ($8::bigint IS NULL OR o.occurred_at < now() - $8::bigint * interval '1 microsecond')
-                 AND ($9::bigint IS NULL OR o.occurred_at >= now() - $9::bigint * interval '1 microsecond')
-               OFFSET 0))
+    WHERE w.subscriber = s.subscriber
+        AND w.outbox_id >= $1::bigint
+        AND w.outbox_id <= $2::bigint
+        AND (
+            $3::text IN ('all', 'unpublished')
+            OR $3::text = 'waiting'
+                AND w.next_retry_at < 'infinity'
+                AND w.retry_count = 0
+                AND w.last_error IS NULL
+            OR $3::text = 'retrying'
+                AND w.next_retry_at < 'infinity'
+                AND (w.retry_count > 0 OR w.last_error IS NOT NULL)
+            OR $3::text = 'dead' AND w.next_retry_at = 'infinity'
+        )
+        AND (
+            $4::text IS NULL
+            OR w.aggregate_type = $4::text
+        )
+        AND (
+            $5::uuid IS NULL
+            OR w.aggregate_id = $5::uuid
+        )
+        AND (
+            $6::text IS NULL
+            OR strpos(lower(w.last_error), lower($6::text)) > 0
+        )
+        AND (
+            $7::text IS NULL
+                AND $8::bigint IS NULL
+                AND $9::bigint IS NULL
+            OR EXISTS (
+                SELECT FROM (
+                    SELECT e.event_type, e.occurred_at
+                    FROM events.outbox e
+                    WHERE e.id = w.outbox_id
+                    OFFSET 0
+                ) o
+                WHERE
+                    (
+                        $7::text IS NULL
+                        OR o.event_type = $7::text
+                    )
+                    AND (
+                        $8::bigint IS NULL
+                        OR o.occurred_at
+                            < now() - $8::bigint * interval '1 microsecond'
+                    )
+                    AND (
+                        $9::bigint IS NULL
+                        OR o.occurred_at
+                            >= now() - $9::bigint * interval '1 microsecond'
+                    )
+                OFFSET 0
+            )
+        )
     ORDER BY w.outbox_id
-    LIMIT $10::bigint) m
-WHERE $11::text IS NULL OR s.subscriber = $11::text
+    LIMIT $10::bigint
+) m
+WHERE $11::text IS NULL
+    OR s.subscriber = $11::text
 `
 
 type MatchOwedOldestParams struct {
@@ -519,9 +744,11 @@ type MatchOwedOldestParams struct {
 	Subscriber    *string
 }
 
-// The events of the owed rows that match a filter: the oldest, up to a page for each subscriber.
-// Indexes: outbox_owed_due_idx for the names and for dead letters, outbox_owed_pkey, and
-// outbox_pkey for a filter by type or age.
+// Returns the event ids of the oldest owed rows that match a filter, up to page_size for each
+// subscriber. The state 'waiting' selects rows that have not failed, such as those of a replay.
+// Indexes: outbox_owed_due_idx for names and dead letters, outbox_owed_pkey, and outbox_pkey for a
+// filter by type or age.
+// names: the distinct subscribers with owed rows, found with one index lookup each.
 func (q *Queries) MatchOwedOldest(ctx context.Context, arg MatchOwedOldestParams) ([]int64, error) {
 	rows, err := q.db.Query(ctx, MatchOwedOldest,
 		arg.FirstID,
@@ -558,13 +785,26 @@ const Neighbours = `-- name: Neighbours :many
 SELECT n.id
 FROM events.outbox o
 CROSS JOIN LATERAL (
-    (SELECT l.id FROM events.outbox l
-     WHERE l.aggregate_type = ANY (ARRAY[o.aggregate_type]) AND l.aggregate_id = o.aggregate_id AND l.id < o.id
-     ORDER BY l.aggregate_type DESC, l.id DESC LIMIT $1::bigint)
+    (
+        SELECT l.id
+        FROM events.outbox l
+        WHERE l.aggregate_type = ANY (ARRAY[o.aggregate_type])
+            AND l.aggregate_id = o.aggregate_id
+            AND l.id < o.id
+        ORDER BY l.aggregate_type DESC, l.id DESC
+        LIMIT $1::bigint
+    )
     UNION ALL
-    (SELECT l.id FROM events.outbox l
-     WHERE l.aggregate_type = ANY (ARRAY[o.aggregate_type]) AND l.aggregate_id = o.aggregate_id AND l.id >= o.id
-     ORDER BY l.aggregate_type, l.id LIMIT $2::bigint + 1)) n
+    (
+        SELECT l.id
+        FROM events.outbox l
+        WHERE l.aggregate_type = ANY (ARRAY[o.aggregate_type])
+            AND l.aggregate_id = o.aggregate_id
+            AND l.id >= o.id
+        ORDER BY l.aggregate_type, l.id
+        LIMIT $2::bigint + 1
+    )
+) n
 WHERE o.id = $3::bigint
 `
 
@@ -574,8 +814,9 @@ type NeighboursParams struct {
 	ID     int64
 }
 
-// The events of an event's aggregate around it: some before it, itself, and some after it. Run it after TuneLookups. Index:
-// outbox_pkey, outbox_aggregate_idx.
+// Returns the id of an event, and the ids of up to `before` earlier and `after` later events of its
+// aggregate. Run TuneLookups first.
+// Indexes: outbox_pkey, outbox_aggregate_idx.
 func (q *Queries) Neighbours(ctx context.Context, arg NeighboursParams) ([]int64, error) {
 	rows, err := q.db.Query(ctx, Neighbours, arg.Before, arg.After, arg.ID)
 	if err != nil {
@@ -611,7 +852,8 @@ type OwedOfRow struct {
 	NextRetryAt pgtype.Timestamptz
 }
 
-// The subscribers with a row for one of some events. Others can lack it too: see admin_states.sql.
+// Returns the owed rows of the given events. A subscriber without an owed row may still be waiting
+// for the event: see admin_states.sql.
 // Index: outbox_owed_pkey.
 func (q *Queries) OwedOf(ctx context.Context, ids []int64) ([]OwedOfRow, error) {
 	rows, err := q.db.Query(ctx, OwedOf, ids)
@@ -640,8 +882,13 @@ func (q *Queries) OwedOf(ctx context.Context, ids []int64) ([]OwedOfRow, error) 
 }
 
 const PublishedBefore = `-- name: PublishedBefore :one
-SELECT COALESCE((SELECT COALESCE(o.published_at, o.occurred_at) < $1::timestamptz
-                 FROM events.outbox o WHERE o.id >= $2::bigint ORDER BY o.id LIMIT 1), false)::boolean AS before
+SELECT COALESCE((
+    SELECT COALESCE(o.published_at, o.occurred_at) < $1::timestamptz
+    FROM events.outbox o
+    WHERE o.id >= $2::bigint
+    ORDER BY o.id
+    LIMIT 1
+), false)::boolean AS before
 `
 
 type PublishedBeforeParams struct {
@@ -649,8 +896,9 @@ type PublishedBeforeParams struct {
 	ID int64
 }
 
-// Whether the first event from an id on was published before a time. Of an unpublished event,
-// occurred_at counts. Index: outbox_pkey.
+// Reports whether the first event at or after an id was published before the given time. For an
+// unpublished event it compares occurred_at. The caller uses it for a binary search by time.
+// Index: outbox_pkey.
 func (q *Queries) PublishedBefore(ctx context.Context, arg PublishedBeforeParams) (bool, error) {
 	row := q.db.QueryRow(ctx, PublishedBefore, arg.At, arg.ID)
 	var before bool
@@ -659,16 +907,35 @@ func (q *Queries) PublishedBefore(ctx context.Context, arg PublishedBeforeParams
 }
 
 const Surroundings = `-- name: Surroundings :one
-SELECT (SELECT count(CASE WHEN newest.published_at IS NULL AND COALESCE(newest.next_retry_at, '-infinity') < 'infinity' THEN 1 END) FROM (
-            SELECT l.published_at, l.next_retry_at FROM events.outbox l
-            WHERE l.aggregate_type = ANY (ARRAY[o.aggregate_type]) AND l.aggregate_id = o.aggregate_id AND l.id > o.id
+SELECT
+    (
+        SELECT count(CASE
+            WHEN newest.published_at IS NULL
+                AND COALESCE(newest.next_retry_at, '-infinity') < 'infinity'
+            THEN 1
+        END)
+        FROM (
+            SELECT l.published_at, l.next_retry_at
+            FROM events.outbox l
+            WHERE l.aggregate_type = ANY (ARRAY[o.aggregate_type])
+                AND l.aggregate_id = o.aggregate_id
+                AND l.id > o.id
             ORDER BY l.aggregate_type DESC, l.id DESC
-            LIMIT $1::bigint) newest) AS later_waiting,
-       (SELECT count(next.published_at) FROM (
-            SELECT l.published_at FROM events.outbox l
-            WHERE l.aggregate_type = ANY (ARRAY[o.aggregate_type]) AND l.aggregate_id = o.aggregate_id AND l.id > o.id
+            LIMIT $1::bigint
+        ) newest
+    ) AS later_waiting,
+    (
+        SELECT count(next.published_at)
+        FROM (
+            SELECT l.published_at
+            FROM events.outbox l
+            WHERE l.aggregate_type = ANY (ARRAY[o.aggregate_type])
+                AND l.aggregate_id = o.aggregate_id
+                AND l.id > o.id
             ORDER BY l.aggregate_type, l.id
-            LIMIT $1::bigint) next) AS later_published
+            LIMIT $1::bigint
+        ) next
+    ) AS later_published
 FROM events.outbox o
 WHERE o.id = $2
 `
@@ -683,9 +950,12 @@ type SurroundingsRow struct {
 	LaterPublished int64
 }
 
-// Of the later events of an event's aggregate: how many are pending or in retry among the newest,
-// and how many were published among the next. A bound says how many of each it looks at. Index:
-// outbox_aggregate_idx.
+// Counts the events that follow an event in its aggregate.
+//
+//	later_waiting    How many of the newest `bound` events are pending or in retry.
+//	later_published  How many of the next `bound` events are published.
+//
+// Index: outbox_aggregate_idx.
 func (q *Queries) Surroundings(ctx context.Context, arg SurroundingsParams) (SurroundingsRow, error) {
 	row := q.db.QueryRow(ctx, Surroundings, arg.Bound, arg.ID)
 	var i SurroundingsRow
@@ -694,7 +964,11 @@ func (q *Queries) Surroundings(ctx context.Context, arg SurroundingsParams) (Sur
 }
 
 const TimesBelow = `-- name: TimesBelow :many
-SELECT o.id, o.occurred_at FROM events.outbox o WHERE o.id < $1::bigint ORDER BY o.id DESC LIMIT $2::bigint
+SELECT o.id, o.occurred_at
+FROM events.outbox o
+WHERE o.id < $1::bigint
+ORDER BY o.id DESC
+LIMIT $2::bigint
 `
 
 type TimesBelowParams struct {
@@ -707,7 +981,9 @@ type TimesBelowRow struct {
 	OccurredAt pgtype.Timestamptz
 }
 
-// The ids and times of the newest events below an id, from which public ids are made. Index: outbox_pkey.
+// Returns the ids and times of the newest events below an id. Public ids are not stored, so the
+// caller searches for one by computing them from these columns.
+// Index: outbox_pkey.
 func (q *Queries) TimesBelow(ctx context.Context, arg TimesBelowParams) ([]TimesBelowRow, error) {
 	rows, err := q.db.Query(ctx, TimesBelow, arg.Below, arg.Most)
 	if err != nil {
@@ -730,16 +1006,34 @@ func (q *Queries) TimesBelow(ctx context.Context, arg TimesBelowParams) ([]Times
 
 const TuneLookups = `-- name: TuneLookups :exec
 
-SELECT set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true), set_config('enable_sort', 'off', true),
-       set_config('jit', 'off', true)
+SELECT
+    set_config('enable_seqscan', 'off', true),
+    set_config('enable_bitmapscan', 'off', true),
+    set_config('enable_sort', 'off', true),
+    set_config('jit', 'off', true)
 `
 
-// What an operator asks, and does with dead letters.
+// Lists and shows events for operators. Package admin runs these queries for `outbox events` and
+// the console.
 //
-// LookOldest and LookNewest are planned for their own parameters: a filter that is not given, and the states that are not
-// asked for, are folded away, and the planner finds the index of the state that is left.
-// Settings of this transaction, for HeldBack, LaterPublished and Surroundings, which look into the aggregates of some events, and for
-// AppearedEvents: the order that each asks for is the one of the index that it names, as db/queries/events/poller_fetch.sql says.
+// A filter parameter that is NULL matches everything. Each execution is planned for its actual
+// parameters, so the planner drops the unused conditions and picks the index for the requested
+// state. Parameters that end in _us are in microseconds.
+//
+//	aggregate    The entity that an event is about. Its events are delivered in id order.
+//	owed row     A row of events.outbox_owed: one subscriber's retry, dead letter or replay.
+//	onward row   An owed row that also requests all later events of its aggregate.
+//	dead letter  A delivery that has failed permanently. Its next_retry_at is 'infinity'.
+//	mark         A subscriber's bit for an event, in events.outbox_mark. It is set once the
+//	             subscriber has handled the event, skipped it, or been given an owed row for it.
+//	block        The marks of 1,024 ids. An event has bit id & 1023 of block id >> 10.
+//	public id    The UUID by which subscribers know an event.
+//
+// The idioms `= ANY (ARRAY[x])`, `OFFSET 0` and `(SELECT array)` only steer the planner to the
+// right index. The legend in poller_fetch.sql explains them.
+// Disables sequential scans, bitmap scans and sorting for this transaction. A query's ORDER BY then
+// forces the index that provides the order, whatever the statistics say. JIT is disabled too,
+// because the high cost of a disabled plan node would trigger compilation.
 func (q *Queries) TuneLookups(ctx context.Context) error {
 	_, err := q.db.Exec(ctx, TuneLookups)
 	return err

@@ -13,10 +13,21 @@ import (
 )
 
 const ActionsOn = `-- name: ActionsOn :many
-SELECT a.verb, a.operator, a.done_at, a.about,
-       ARRAY(SELECT u.subscriber FROM (SELECT unnest(a.outbox_ids) AS id, unnest(a.subscribers) AS subscriber) u
-             WHERE u.id = $1::bigint)::text[] AS subscribers
-FROM events.outbox_action a WHERE a.outbox_ids @> ARRAY[$1::bigint] ORDER BY a.done_at LIMIT 100
+SELECT
+    a.verb, a.operator, a.done_at, a.about,
+    ARRAY(
+        SELECT u.subscriber
+        FROM (
+            SELECT
+                unnest(a.outbox_ids) AS id,
+                unnest(a.subscribers) AS subscriber
+        ) u
+        WHERE u.id = $1::bigint
+    )::text[] AS subscribers
+FROM events.outbox_action a
+WHERE a.outbox_ids @> ARRAY[$1::bigint]
+ORDER BY a.done_at
+LIMIT 100
 `
 
 type ActionsOnRow struct {
@@ -27,7 +38,9 @@ type ActionsOnRow struct {
 	Subscribers []string
 }
 
-// What operators did to an event, and whose part of it that was. Index: outbox_action_events_idx.
+// Returns the operators' actions on an event, oldest first, each with the subscribers that it
+// affected.
+// Index: outbox_action_events_idx.
 func (q *Queries) ActionsOn(ctx context.Context, id int64) ([]ActionsOnRow, error) {
 	rows, err := q.db.Query(ctx, ActionsOn, id)
 	if err != nil {
@@ -55,11 +68,14 @@ func (q *Queries) ActionsOn(ctx context.Context, id int64) ([]ActionsOnRow, erro
 }
 
 const AttemptsOf = `-- name: AttemptsOf :many
-SELECT a.subscriber, a.ended_at, a.took_us, a.error,
-       COALESCE(to_jsonb(a) ->> 'stack', '')::text AS stack, (to_jsonb(a) @> '{"free": true}')::boolean AS free
+SELECT
+    a.subscriber, a.ended_at, a.took_us, a.error,
+    COALESCE(to_jsonb(a) ->> 'stack', '')::text AS stack,
+    (to_jsonb(a) @> '{"free": true}')::boolean AS free
 FROM events.outbox_attempt a
 WHERE a.outbox_id = $1::bigint
-ORDER BY a.ended_at LIMIT 1000
+ORDER BY a.ended_at
+LIMIT 1000
 `
 
 type AttemptsOfRow struct {
@@ -71,8 +87,10 @@ type AttemptsOfRow struct {
 	Free       bool
 }
 
-// The failed attempts of an event, in their order. to_jsonb reads the columns that schemas before
-// 25 do not have. Index: outbox_attempt_pkey.
+// Returns the failed attempts of an event, oldest first. `free` is true for an attempt that did not
+// count because the receiver was at fault. `stack` and `free` are read through to_jsonb, because
+// those columns do not exist before schema version 25.
+// Index: outbox_attempt_pkey.
 func (q *Queries) AttemptsOf(ctx context.Context, id int64) ([]AttemptsOfRow, error) {
 	rows, err := q.db.Query(ctx, AttemptsOf, id)
 	if err != nil {
@@ -101,13 +119,24 @@ func (q *Queries) AttemptsOf(ctx context.Context, id int64) ([]AttemptsOfRow, er
 }
 
 const CatalogueTypes = `-- name: CatalogueTypes :many
-SELECT t.event_type, t.aggregate_types, t.publishers, t.versions, t.seen_at,
-       (CASE WHEN NOT EXISTS (SELECT FROM events.outbox_subscriber) THEN t.subscribers ELSE ARRAY(
-           SELECT s.name FROM events.outbox_subscriber s
-           WHERE (s.group_name <> '' OR s.missing_since IS NULL)
-             AND CASE WHEN s.types IS NULL THEN s.name = ANY (t.subscribers) ELSE t.event_type LIKE ANY (s.patterns) END
-           ORDER BY s.name COLLATE "C") END)::text[] AS subscribers
-FROM events.outbox_type t ORDER BY t.event_type LIMIT 1000
+SELECT
+    t.event_type, t.aggregate_types, t.publishers, t.versions, t.seen_at,
+    (CASE
+        WHEN NOT EXISTS (SELECT FROM events.outbox_subscriber) THEN t.subscribers
+        ELSE ARRAY(
+            SELECT s.name
+            FROM events.outbox_subscriber s
+            WHERE (s.group_name <> '' OR s.missing_since IS NULL)
+                AND CASE
+                    WHEN s.types IS NULL THEN s.name = ANY (t.subscribers)
+                    ELSE t.event_type LIKE ANY (s.patterns)
+                END
+            ORDER BY s.name COLLATE "C"
+        )
+    END)::text[] AS subscribers
+FROM events.outbox_type t
+ORDER BY t.event_type
+LIMIT 1000
 `
 
 type CatalogueTypesRow struct {
@@ -119,8 +148,10 @@ type CatalogueTypesRow struct {
 	Subscribers    []string
 }
 
-// EventTypes with the subscribers that want each type now, also in a group that is down. The names
-// that workers wrote down count only where no types are registered, as for a worker of schema 15.
+// Like EventTypes, but lists the subscribers that want each type now, even if their workers are
+// down. Subscribers that the unnamed (default) group no longer runs are left out. Workers of schema
+// version 15 register no types, so for them it falls back on the names recorded with the event
+// type.
 func (q *Queries) CatalogueTypes(ctx context.Context) ([]CatalogueTypesRow, error) {
 	rows, err := q.db.Query(ctx, CatalogueTypes)
 	if err != nil {
@@ -151,7 +182,8 @@ func (q *Queries) CatalogueTypes(ctx context.Context) ([]CatalogueTypesRow, erro
 const CountAttempts = `-- name: CountAttempts :many
 SELECT a.outbox_id, a.subscriber, count(*) AS failed
 FROM events.outbox_attempt a
-WHERE a.outbox_id = ANY ((SELECT $1::bigint[])::bigint[]) AND NOT to_jsonb(a) @> '{"free": true}'
+WHERE a.outbox_id = ANY ((SELECT $1::bigint[])::bigint[])
+    AND NOT to_jsonb(a) @> '{"free": true}'
 GROUP BY a.outbox_id, a.subscriber
 `
 
@@ -161,7 +193,8 @@ type CountAttemptsRow struct {
 	Failed     int64
 }
 
-// How many attempts of some events failed and counted, by subscriber. See AttemptsOf for to_jsonb.
+// Counts the failed attempts of the given events for each subscriber, except for the free ones (see
+// AttemptsOf).
 // Index: outbox_attempt_pkey.
 func (q *Queries) CountAttempts(ctx context.Context, ids []int64) ([]CountAttemptsRow, error) {
 	rows, err := q.db.Query(ctx, CountAttempts, ids)
@@ -184,9 +217,13 @@ func (q *Queries) CountAttempts(ctx context.Context, ids []int64) ([]CountAttemp
 }
 
 const EventTypes = `-- name: EventTypes :many
-SELECT t.event_type, t.aggregate_types, t.publishers, t.versions, t.subscribers, t.seen_at FROM events.outbox_type t ORDER BY t.event_type LIMIT 1000
+SELECT t.event_type, t.aggregate_types, t.publishers, t.versions, t.subscribers, t.seen_at
+FROM events.outbox_type t
+ORDER BY t.event_type
+LIMIT 1000
 `
 
+// Returns the event types that workers have seen.
 func (q *Queries) EventTypes(ctx context.Context) ([]OutboxType, error) {
 	rows, err := q.db.Query(ctx, EventTypes)
 	if err != nil {
@@ -215,10 +252,17 @@ func (q *Queries) EventTypes(ctx context.Context) ([]OutboxType, error) {
 }
 
 const Minutes = `-- name: Minutes :many
-SELECT m.minute, m.worker, m.counts FROM events.outbox_minute m WHERE m.minute >= $1::timestamptz ORDER BY m.minute
+
+SELECT m.minute, m.worker, m.counts
+FROM events.outbox_minute m
+WHERE m.minute >= $1::timestamptz
+ORDER BY m.minute
 `
 
-// What all workers did from a minute on. Index: outbox_minute_pkey.
+// Reads the history that workers record (see worker_history.sql), and keeps the log of operators'
+// actions. Package admin runs these queries. Migration 00014 defines the tables.
+// Returns the per-minute statistics of all workers, starting at the given time.
+// Index: outbox_minute_pkey.
 func (q *Queries) Minutes(ctx context.Context, since pgtype.Timestamptz) ([]OutboxMinute, error) {
 	rows, err := q.db.Query(ctx, Minutes, since)
 	if err != nil {
@@ -241,7 +285,14 @@ func (q *Queries) Minutes(ctx context.Context, since pgtype.Timestamptz) ([]Outb
 
 const RecordAction = `-- name: RecordAction :exec
 INSERT INTO events.outbox_action (id, verb, operator, about, outbox_ids, subscribers)
-VALUES ($1, $2, COALESCE(NULLIF($3::text, ''), session_user), $4, $5, $6)
+VALUES (
+    $1,
+    $2,
+    COALESCE(NULLIF($3::text, ''), session_user),
+    $4,
+    $5,
+    $6
+)
 `
 
 type RecordActionParams struct {
@@ -253,7 +304,9 @@ type RecordActionParams struct {
 	Subscribers []string
 }
 
-// An action without an operator is that of the session's role.
+// Logs one batch of an operator's action. outbox_ids and subscribers are parallel arrays. `about`
+// says how the events were selected, or names the subscriber of a replay. An empty operator
+// defaults to the session's role.
 func (q *Queries) RecordAction(ctx context.Context, arg RecordActionParams) error {
 	_, err := q.db.Exec(ctx, RecordAction,
 		arg.ID,

@@ -13,9 +13,12 @@ import (
 )
 
 const CancelScheduled = `-- name: CancelScheduled :many
-DELETE FROM events.outbox_scheduled s WHERE s.key = ANY ($1::text[]) RETURNING s.key
+DELETE FROM events.outbox_scheduled s
+WHERE s.key = ANY ($1::text[])
+RETURNING s.key
 `
 
+// Deletes the events with the given keys, and returns the keys that existed.
 // Index: outbox_scheduled_pkey.
 func (q *Queries) CancelScheduled(ctx context.Context, keys []string) ([]string, error) {
 	rows, err := q.db.Query(ctx, CancelScheduled, keys)
@@ -39,7 +42,8 @@ func (q *Queries) CancelScheduled(ctx context.Context, keys []string) ([]string,
 
 const CancelScheduledVersion = `-- name: CancelScheduledVersion :one
 DELETE FROM events.outbox_scheduled s
-WHERE s.key = $1::text AND s.scheduled_at = $2::timestamptz
+WHERE s.key = $1::text
+    AND s.scheduled_at = $2::timestamptz
 RETURNING s.event_type, s.due_at
 `
 
@@ -53,7 +57,8 @@ type CancelScheduledVersionRow struct {
 	DueAt     pgtype.Timestamptz
 }
 
-// Deletes an event unless it was replaced: events.schedule renews scheduled_at.
+// Deletes an event unless it has been replaced since the caller read it. Scheduling the same key
+// again changes scheduled_at.
 // Index: outbox_scheduled_pkey.
 func (q *Queries) CancelScheduledVersion(ctx context.Context, arg CancelScheduledVersionParams) (CancelScheduledVersionRow, error) {
 	row := q.db.QueryRow(ctx, CancelScheduledVersion, arg.Key, arg.ScheduledAt)
@@ -63,8 +68,17 @@ func (q *Queries) CancelScheduledVersion(ctx context.Context, arg CancelSchedule
 }
 
 const CountRefusedScheduled = `-- name: CountRefusedScheduled :one
-SELECT count(*) AS events, min(f.due_at)::timestamptz AS first_due_at, COALESCE(min(f.last_error), '')::text AS error
-FROM (SELECT s.due_at, s.last_error FROM events.outbox_scheduled s WHERE s.retry_at IS NOT NULL ORDER BY s.due_at LIMIT $1::bigint) f
+SELECT
+    count(*) AS events,
+    min(f.due_at)::timestamptz AS first_due_at,
+    COALESCE(min(f.last_error), '')::text AS error
+FROM (
+    SELECT s.due_at, s.last_error
+    FROM events.outbox_scheduled s
+    WHERE s.retry_at IS NOT NULL
+    ORDER BY s.due_at
+    LIMIT $1::bigint
+) f
 `
 
 type CountRefusedScheduledRow struct {
@@ -73,6 +87,7 @@ type CountRefusedScheduledRow struct {
 	Error      string
 }
 
+// Counts the refused events, and returns one of their errors as an example.
 // Index: outbox_scheduled_refused_idx.
 func (q *Queries) CountRefusedScheduled(ctx context.Context, bound int64) (CountRefusedScheduledRow, error) {
 	row := q.db.QueryRow(ctx, CountRefusedScheduled, bound)
@@ -82,9 +97,16 @@ func (q *Queries) CountRefusedScheduled(ctx context.Context, bound int64) (Count
 }
 
 const CountScheduled = `-- name: CountScheduled :one
-SELECT count(*) AS events, count(*) FILTER (WHERE f.due_at < $1::timestamptz) AS overdue,
-       min(f.due_at)::timestamptz AS first_due_at
-FROM (SELECT s.due_at, s.retry_at FROM events.outbox_scheduled s ORDER BY COALESCE(s.retry_at, s.due_at) LIMIT $2::bigint) f
+SELECT
+    count(*) AS events,
+    count(*) FILTER (WHERE f.due_at < $1::timestamptz) AS overdue,
+    min(f.due_at)::timestamptz AS first_due_at
+FROM (
+    SELECT s.due_at, s.retry_at
+    FROM events.outbox_scheduled s
+    ORDER BY COALESCE(s.retry_at, s.due_at)
+    LIMIT $2::bigint
+) f
 WHERE f.retry_at IS NULL
 `
 
@@ -99,7 +121,8 @@ type CountScheduledRow struct {
 	FirstDueAt pgtype.Timestamptz
 }
 
-// Counts the events that were never refused. Index: outbox_scheduled_next_idx.
+// Counts the events that have not been refused, and how many of them are overdue.
+// Index: outbox_scheduled_next_idx.
 func (q *Queries) CountScheduled(ctx context.Context, arg CountScheduledParams) (CountScheduledRow, error) {
 	row := q.db.QueryRow(ctx, CountScheduled, arg.OverdueBefore, arg.Bound)
 	var i CountScheduledRow
@@ -111,22 +134,36 @@ const ForgetAllScheduled = `-- name: ForgetAllScheduled :exec
 DELETE FROM events.outbox_scheduled
 `
 
+// Deletes all scheduled events. Package migrations uses it to roll back migration 00017.
 func (q *Queries) ForgetAllScheduled(ctx context.Context) error {
 	_, err := q.db.Exec(ctx, ForgetAllScheduled)
 	return err
 }
 
 const ListScheduled = `-- name: ListScheduled :many
-SELECT l.key, l.due_at, l.scheduled_at, l.aggregate_type, l.aggregate_id, l.event_type, l.retry_at, COALESCE(l.last_error, '')::text AS last_error,
-       COALESCE(l.payload #>> '{metadata,aggregate_key}', '')::text AS aggregate_key
+SELECT
+    l.key, l.due_at, l.scheduled_at, l.aggregate_type, l.aggregate_id, l.event_type, l.retry_at,
+    COALESCE(l.last_error, '')::text AS last_error,
+    COALESCE(l.payload #>> '{metadata,aggregate_key}', '')::text AS aggregate_key
 FROM events.outbox_scheduled l
 WHERE l.key = ANY (
-    ARRAY(SELECT r.key FROM events.outbox_scheduled r
-          WHERE r.retry_at IS NOT NULL AND starts_with(r.key, $1::text)
-          ORDER BY r.due_at LIMIT $2::bigint)
-    || ARRAY(SELECT s.key FROM events.outbox_scheduled s
-             WHERE s.retry_at IS NULL AND starts_with(s.key, $1::text) AND COALESCE(s.retry_at, s.due_at) < $3::timestamptz
-             ORDER BY COALESCE(s.retry_at, s.due_at), s.due_at, s.scheduled_at LIMIT $2::bigint))
+    ARRAY(
+        SELECT r.key
+        FROM events.outbox_scheduled r
+        WHERE r.retry_at IS NOT NULL
+            AND starts_with(r.key, $1::text)
+        ORDER BY r.due_at
+        LIMIT $2::bigint
+    ) || ARRAY(
+        SELECT s.key
+        FROM events.outbox_scheduled s
+        WHERE s.retry_at IS NULL
+            AND starts_with(s.key, $1::text)
+            AND COALESCE(s.retry_at, s.due_at) < $3::timestamptz
+        ORDER BY COALESCE(s.retry_at, s.due_at), s.due_at, s.scheduled_at
+        LIMIT $2::bigint
+    )
+)
 ORDER BY l.due_at, l.scheduled_at
 LIMIT $2::bigint
 `
@@ -149,7 +186,8 @@ type ListScheduledRow struct {
 	AggregateKey  string
 }
 
-// The refused events, and the others up to a time. Indexes: both of the above.
+// Returns the events whose key starts with `prefix`, and that are refused or due before due_before.
+// Indexes: outbox_scheduled_refused_idx, outbox_scheduled_next_idx, outbox_scheduled_pkey.
 func (q *Queries) ListScheduled(ctx context.Context, arg ListScheduledParams) ([]ListScheduledRow, error) {
 	rows, err := q.db.Query(ctx, ListScheduled, arg.Prefix, arg.Bound, arg.DueBefore)
 	if err != nil {
@@ -181,25 +219,37 @@ func (q *Queries) ListScheduled(ctx context.Context, arg ListScheduledParams) ([
 }
 
 const ScanScheduled = `-- name: ScanScheduled :many
-SELECT w.key, w.next_at::timestamptz AS next_at, w.due_at, w.scheduled_at,
-       w.matches::boolean AS matches,
-       (w.number = $1::bigint)::boolean AS at_limit
+SELECT
+    w.key,
+    w.next_at::timestamptz AS next_at,
+    w.due_at, w.scheduled_at,
+    w.matches::boolean AS matches,
+    (w.number = $1::bigint)::boolean AS at_limit
 FROM (
-    SELECT s.key, COALESCE(s.retry_at, s.due_at) AS next_at, s.due_at, s.scheduled_at,
-           starts_with(s.key, $2::text)
-               AND (s.retry_at IS NOT NULL OR s.due_at < $3::timestamptz) AS matches,
-           row_number() OVER (
-               ORDER BY COALESCE(s.retry_at, s.due_at), s.due_at, s.scheduled_at, s.key
-               ROWS UNBOUNDED PRECEDING) AS number
+    SELECT
+        s.key,
+        COALESCE(s.retry_at, s.due_at) AS next_at,
+        s.due_at, s.scheduled_at,
+        starts_with(s.key, $2::text)
+            AND (s.retry_at IS NOT NULL OR s.due_at < $3::timestamptz) AS matches,
+        row_number() OVER (
+            ORDER BY COALESCE(s.retry_at, s.due_at), s.due_at, s.scheduled_at, s.key
+            ROWS UNBOUNDED PRECEDING
+        ) AS number
     FROM events.outbox_scheduled s
-    WHERE (COALESCE(s.retry_at, s.due_at), s.due_at, s.scheduled_at, s.key)
-        > ($4::timestamptz, $5::timestamptz,
-           $6::timestamptz, $7::text)
-      AND COALESCE(s.retry_at, s.due_at) < $8::timestamptz
+    WHERE
+        (COALESCE(s.retry_at, s.due_at), s.due_at, s.scheduled_at, s.key) > (
+            $4::timestamptz,
+            $5::timestamptz,
+            $6::timestamptz,
+            $7::text
+        )
+        AND COALESCE(s.retry_at, s.due_at) < $8::timestamptz
     ORDER BY COALESCE(s.retry_at, s.due_at), s.due_at, s.scheduled_at, s.key
     LIMIT $1::bigint
 ) w
-WHERE w.matches OR w.number = $1::bigint
+WHERE w.matches
+    OR w.number = $1::bigint
 ORDER BY w.next_at, w.due_at, w.scheduled_at, w.key
 LIMIT $9::bigint
 `
@@ -225,9 +275,11 @@ type ScanScheduledRow struct {
 	AtLimit     bool
 }
 
-// Reads up to scan_limit scheduled events after a position, in the order in which workers take
-// them, and returns those that match. If it reaches scan_limit, it also returns the last event
-// that it read. Run it after TuneLookups. Index: outbox_scheduled_next_idx.
+// Returns a page of the events that match ListScheduled's filter, in the order in which workers
+// move them. It scans up to scan_limit events after the position given by the after_* parameters.
+// At that limit it also returns the last event scanned, with at_limit set, so that the caller can
+// resume there. Run TuneLookups first.
+// Index: outbox_scheduled_next_idx.
 func (q *Queries) ScanScheduled(ctx context.Context, arg ScanScheduledParams) ([]ScanScheduledRow, error) {
 	rows, err := q.db.Query(ctx, ScanScheduled,
 		arg.ScanLimit,
@@ -266,9 +318,10 @@ func (q *Queries) ScanScheduled(ctx context.Context, arg ScanScheduledParams) ([
 }
 
 const ScheduledByKey = `-- name: ScheduledByKey :many
-SELECT s.key, s.due_at, s.scheduled_at, s.aggregate_type, s.aggregate_id, s.event_type, s.retry_at,
-       COALESCE(s.last_error, '')::text AS last_error,
-       COALESCE(s.payload #>> '{metadata,aggregate_key}', '')::text AS aggregate_key
+SELECT
+    s.key, s.due_at, s.scheduled_at, s.aggregate_type, s.aggregate_id, s.event_type, s.retry_at,
+    COALESCE(s.last_error, '')::text AS last_error,
+    COALESCE(s.payload #>> '{metadata,aggregate_key}', '')::text AS aggregate_key
 FROM events.outbox_scheduled s
 WHERE s.key = ANY ($1::text[])
 ORDER BY array_position($1::text[], s.key)
@@ -286,7 +339,9 @@ type ScheduledByKeyRow struct {
 	AggregateKey  string
 }
 
-// The columns of ListScheduled, in the order of the keys. Index: outbox_scheduled_pkey.
+// Returns the events with the given keys, in the order of the keys. The columns are those of
+// ListScheduled.
+// Index: outbox_scheduled_pkey.
 func (q *Queries) ScheduledByKey(ctx context.Context, keys []string) ([]ScheduledByKeyRow, error) {
 	rows, err := q.db.Query(ctx, ScheduledByKey, keys)
 	if err != nil {
@@ -318,9 +373,12 @@ func (q *Queries) ScheduledByKey(ctx context.Context, keys []string) ([]Schedule
 }
 
 const ScheduledPayload = `-- name: ScheduledPayload :one
-SELECT s.payload FROM events.outbox_scheduled s WHERE s.key = $1::text
+SELECT s.payload
+FROM events.outbox_scheduled s
+WHERE s.key = $1::text
 `
 
+// Returns the payload of one scheduled event.
 // Index: outbox_scheduled_pkey.
 func (q *Queries) ScheduledPayload(ctx context.Context, key string) ([]byte, error) {
 	row := q.db.QueryRow(ctx, ScheduledPayload, key)
@@ -330,9 +388,19 @@ func (q *Queries) ScheduledPayload(ctx context.Context, key string) ([]byte, err
 }
 
 const ScheduledReadable = `-- name: ScheduledReadable :one
-SELECT COALESCE(has_table_privilege(to_regclass('events.outbox_scheduled')::oid, 'SELECT'), false)::boolean
+
+SELECT COALESCE(
+    has_table_privilege(to_regclass('events.outbox_scheduled')::oid, 'SELECT'), false
+)::boolean
 `
 
+// Lists and cancels scheduled events, for package admin. A scheduled event waits in
+// events.outbox_scheduled, under a unique key, until a worker moves it into events.outbox.
+//
+// An event is "refused" if a constraint or trigger of events.outbox has rejected it. It then has a
+// retry_at and a last_error. So COALESCE(retry_at, due_at) is the time of the next attempt to move
+// an event. The parameter `bound` limits the rows that a query counts or returns.
+// Reports whether the table exists and the role may read it.
 func (q *Queries) ScheduledReadable(ctx context.Context) (bool, error) {
 	row := q.db.QueryRow(ctx, ScheduledReadable)
 	var column_1 bool

@@ -15,12 +15,13 @@ const FailedRowsAmong = `-- name: FailedRowsAmong :many
 SELECT o.id
 FROM events.outbox o
 WHERE o.id = ANY ((SELECT $1::bigint[])::bigint[])
-  AND o.published_at IS NULL AND o.next_retry_at IS NOT NULL
+    AND o.published_at IS NULL
+    AND o.next_retry_at IS NOT NULL
 ORDER BY o.id
 `
 
-// Those of some events whose own row is in retry or dead. Index: outbox_unpublished_idx or
-// outbox_pkey.
+// Returns the given events whose row in events.outbox is in retry or is a dead letter.
+// Index: outbox_unpublished_idx or outbox_pkey.
 func (q *Queries) FailedRowsAmong(ctx context.Context, ids []int64) ([]int64, error) {
 	rows, err := q.db.Query(ctx, FailedRowsAmong, ids)
 	if err != nil {
@@ -43,40 +44,84 @@ func (q *Queries) FailedRowsAmong(ctx context.Context, ids []int64) ([]int64, er
 
 const SearchPayloads = `-- name: SearchPayloads :one
 
-SELECT COALESCE(min(t.position) FILTER (WHERE t.matches IS NULL) - 1, count(*))::bigint AS tested,
-       COALESCE(array_agg(t.id) FILTER (WHERE t.matches), '{}')::bigint[] AS ids
+SELECT
+    COALESCE(min(t.position) FILTER (WHERE t.matches IS NULL) - 1, count(*))::bigint AS tested,
+    COALESCE(array_agg(t.id) FILTER (WHERE t.matches), '{}')::bigint[] AS ids
 FROM (
-    SELECT c.id, c.position,
-           CASE WHEN c.position = 1
-                  OR clock_timestamp() < (SELECT clock_timestamp() + $1::bigint * interval '1 microsecond')
-           THEN EXISTS (
-               SELECT
-               FROM (
-                   SELECT o.payload #> '{}' AS payload
-                   FROM events.outbox o
-                   WHERE o.id = c.id
-                     -- IS TRUE keeps these conditions from choosing another index.
-                     AND ((NOT $2::boolean OR o.published_at IS NOT NULL)
-                          AND ($3::text IS NULL OR o.event_type = $3::text)
-                          AND ($4::text IS NULL OR o.aggregate_type = $4::text)
-                          AND ($5::bigint IS NULL
-                               OR o.occurred_at < now() - $5::bigint * interval '1 microsecond')
-                          AND ($6::bigint IS NULL
-                               OR o.occurred_at >= now() - $6::bigint * interval '1 microsecond')) IS TRUE
-                   OFFSET 0) p
-               CROSS JOIN LATERAL (
-                   SELECT p.payload ? 'data'
-                          AND (p.payload -> 'version')::text ~ '^[1-9][0-9]{0,17}$' AS envelope) k
-               WHERE ($7::text IS NULL
-                      OR p.payload #> '{metadata,correlation_id}' = (SELECT to_jsonb($7::text)) AND k.envelope)
-                 AND ($8::text IS NULL
-                      OR jsonb_path_match(CASE WHEN k.envelope THEN p.payload -> 'data' ELSE p.payload END,
-                                          (SELECT $8::text::jsonpath),
-                                          (SELECT $9::text::jsonb), true)))
-           END AS matches
-    FROM (SELECT unnest(a.ids) AS id, generate_subscripts(a.ids, 1) AS position
-          FROM (SELECT $10::bigint[] AS ids OFFSET 0) a) c
-    OFFSET 0) t
+    SELECT
+        candidate.id, candidate.position,
+        CASE
+            WHEN candidate.position = 1
+                OR clock_timestamp() < (
+                    SELECT
+                        clock_timestamp() + $1::bigint * interval '1 microsecond'
+                )
+            THEN EXISTS (
+                SELECT FROM (
+                    -- #> '{}' decompresses the payload once, instead of once for each operator.
+                    SELECT o.payload #> '{}' AS payload
+                    FROM events.outbox o
+                    WHERE o.id = candidate.id
+                        -- IS TRUE keeps these conditions from choosing another index.
+                        AND (
+                            (NOT $2::boolean OR o.published_at IS NOT NULL)
+                            AND (
+                                $3::text IS NULL
+                                OR o.event_type = $3::text
+                            )
+                            AND (
+                                $4::text IS NULL
+                                OR o.aggregate_type = $4::text
+                            )
+                            AND (
+                                $5::bigint IS NULL
+                                OR o.occurred_at < now()
+                                    - $5::bigint * interval '1 microsecond'
+                            )
+                            AND (
+                                $6::bigint IS NULL
+                                OR o.occurred_at >= now()
+                                    - $6::bigint * interval '1 microsecond'
+                            )
+                        ) IS TRUE
+                    OFFSET 0
+                ) p
+                CROSS JOIN LATERAL (
+                    -- This test must agree with event.ParseEnvelope. A payload that is not an
+                    -- envelope is all data, and has no metadata.
+                    SELECT
+                        p.payload ? 'data'
+                            AND (p.payload -> 'version')::text ~ '^[1-9][0-9]{0,17}$' AS envelope
+                ) k
+                WHERE
+                    (
+                        $7::text IS NULL
+                        OR p.payload #> '{metadata,correlation_id}'
+                                = (SELECT to_jsonb($7::text))
+                            AND k.envelope
+                    )
+                    AND (
+                        $8::text IS NULL
+                        OR jsonb_path_match(
+                            CASE
+                                WHEN k.envelope THEN p.payload -> 'data'
+                                ELSE p.payload
+                            END,
+                            (SELECT $8::text::jsonpath),
+                            (SELECT $9::text::jsonb),
+                            true
+                        )
+                    )
+            )
+        END AS matches
+    FROM (
+        SELECT
+            unnest(a.ids) AS id,
+            generate_subscripts(a.ids, 1) AS position
+        FROM (SELECT $10::bigint[] AS ids OFFSET 0) a
+    ) candidate
+    OFFSET 0
+) t
 `
 
 type SearchPayloadsParams struct {
@@ -97,17 +142,19 @@ type SearchPayloadsRow struct {
 	Ids    []int64
 }
 
-// Searches for what no index has. Run them after TuneLookups.
-// Tests some events in the order of their ids in the array. It returns how many it has tested, and
-// the ids of those that match. Index: outbox_pkey.
+// Searches events by values that have no index of their own, such as a field of the payload.
+// Package admin runs these queries after TuneLookups, which makes an ORDER BY force the matching
+// index. See the planner hints in poller_fetch.sql.
+// Tests the given events against a filter, in the order of the array. It returns how many events it
+// has tested, and the ids that match. A filter parameter that is NULL matches everything.
+// `predicate` is a JSON path expression on the event's data, and `variables` holds its values.
 //
-// Neither a number of rows nor their size on disk bounds the time, because a compressed payload can
-// be 250 times as large. So the statement reads the clock before each payload, and skips the rest
-// after the timeout. It always tests the first event, so that a search advances.
+// Neither the number of rows nor their size on disk bounds the time, because a payload can be 250
+// times as large once decompressed. So the query reads the clock before each payload, and skips the
+// rest after timeout_us microseconds. It always tests the first event, so that a search advances.
 //
-//	#> '{}'   decompresses the payload once, instead of once for each operator
-//	OFFSET 0  keeps PostgreSQL from copying an expression to each place that uses it
-//	envelope  agrees with event.ParseEnvelope; any other payload is data, and has no metadata
+// OFFSET 0 keeps PostgreSQL from evaluating a subquery's column again at each place that uses it.
+// Index: outbox_pkey.
 func (q *Queries) SearchPayloads(ctx context.Context, arg SearchPayloadsParams) (SearchPayloadsRow, error) {
 	row := q.db.QueryRow(ctx, SearchPayloads,
 		arg.TimeoutUs,
@@ -127,24 +174,41 @@ func (q *Queries) SearchPayloads(ctx context.Context, arg SearchPayloadsParams) 
 }
 
 const TypesOfAggregateID = `-- name: TypesOfAggregateID :many
-WITH RECURSIVE types AS (
-    (SELECT f.aggregate_type FROM events.outbox f ORDER BY f.aggregate_type LIMIT 1)
+WITH RECURSIVE
+types AS (
+    (
+        SELECT f.aggregate_type
+        FROM events.outbox f
+        ORDER BY f.aggregate_type
+        LIMIT 1
+    )
     UNION ALL
-    SELECT (SELECT n.aggregate_type FROM events.outbox n
-            WHERE n.aggregate_type > t.aggregate_type
-            ORDER BY n.aggregate_type LIMIT 1)
-    FROM types t WHERE t.aggregate_type IS NOT NULL
+    SELECT (
+        SELECT n.aggregate_type
+        FROM events.outbox n
+        WHERE n.aggregate_type > t.aggregate_type
+        ORDER BY n.aggregate_type
+        LIMIT 1
+    )
+    FROM types t
+    WHERE t.aggregate_type IS NOT NULL
 )
 SELECT e.aggregate_type
 FROM types k
 CROSS JOIN LATERAL (
-    SELECT o.aggregate_type FROM events.outbox o
-    WHERE o.aggregate_type = ANY (ARRAY[k.aggregate_type]) AND o.aggregate_id = $1::uuid
-    ORDER BY o.aggregate_type, o.id LIMIT 1) e
+    SELECT o.aggregate_type
+    FROM events.outbox o
+    WHERE o.aggregate_type = ANY (ARRAY[k.aggregate_type])
+        AND o.aggregate_id = $1::uuid
+    ORDER BY o.aggregate_type, o.id
+    LIMIT 1
+) e
 `
 
-// The aggregate types that have events with an aggregate id. It skips from type to type, with two
-// lookups for each. Index: outbox_aggregate_idx.
+// Returns the aggregate types that have events with the given aggregate id. The index starts with
+// the type, so the query looks for the id under each type.
+// Index: outbox_aggregate_idx.
+// types: the distinct aggregate types, found with one index lookup each.
 func (q *Queries) TypesOfAggregateID(ctx context.Context, aggregateID uuid.UUID) ([]string, error) {
 	rows, err := q.db.Query(ctx, TypesOfAggregateID, aggregateID)
 	if err != nil {

@@ -14,11 +14,21 @@ import (
 
 const FirstInRetry = `-- name: FirstInRetry :many
 SELECT b.aggregate_type, b.aggregate_id, b.id
-FROM (SELECT unnest((SELECT $1::text[])) AS aggregate_type, unnest((SELECT $2::uuid[])) AS aggregate_id) a
+FROM (
+    SELECT
+        unnest((SELECT $1::text[])) AS aggregate_type,
+        unnest((SELECT $2::uuid[])) AS aggregate_id
+) a
 CROSS JOIN LATERAL (
-    SELECT e.aggregate_type, e.aggregate_id, e.id FROM events.outbox e
-    WHERE e.aggregate_type = ANY (ARRAY[a.aggregate_type]) AND e.aggregate_id = a.aggregate_id AND e.published_at IS NULL AND e.next_retry_at < 'infinity'
-    ORDER BY e.aggregate_type, e.id LIMIT 1) b
+    SELECT e.aggregate_type, e.aggregate_id, e.id
+    FROM events.outbox e
+    WHERE e.aggregate_type = ANY (ARRAY[a.aggregate_type])
+        AND e.aggregate_id = a.aggregate_id
+        AND e.published_at IS NULL
+        AND e.next_retry_at < 'infinity'
+    ORDER BY e.aggregate_type, e.id
+    LIMIT 1
+) b
 `
 
 type FirstInRetryParams struct {
@@ -32,8 +42,8 @@ type FirstInRetryRow struct {
 	ID            int64
 }
 
-// The first event of each of some aggregates whose own row is in retry. Index:
-// outbox_retry_aggregate_idx.
+// Returns, for each given aggregate, the first event whose row in events.outbox is in retry.
+// Index: outbox_retry_aggregate_idx.
 func (q *Queries) FirstInRetry(ctx context.Context, arg FirstInRetryParams) ([]FirstInRetryRow, error) {
 	rows, err := q.db.Query(ctx, FirstInRetry, arg.AggregateTypes, arg.AggregateIds)
 	if err != nil {
@@ -55,22 +65,60 @@ func (q *Queries) FirstInRetry(ctx context.Context, arg FirstInRetryParams) ([]F
 }
 
 const FirstOwedIn = `-- name: FirstOwedIn :many
-SELECT f.aggregate_type, f.aggregate_id, f.outbox_id, f.next_retry_at, (f.retry_count > 0 OR f.last_error IS NOT NULL)::boolean AS failed,
-       COALESCE(CASE WHEN f.onward THEN f.outbox_id WHEN $1::boolean THEN (
-           SELECT min(ends.outbox_id) FROM (
-               (SELECT x.outbox_id, x.onward FROM events.outbox_owed x
-                WHERE x.aggregate_type = ANY (ARRAY[f.aggregate_type]) AND x.aggregate_id = f.aggregate_id AND x.subscriber = $2::text AND x.next_retry_at < 'infinity'
-                ORDER BY x.aggregate_type, x.outbox_id LIMIT 1000)
-               UNION ALL
-               (SELECT y.outbox_id, y.onward FROM events.outbox_owed y
-                WHERE y.aggregate_type = ANY (ARRAY[f.aggregate_type]) AND y.aggregate_id = f.aggregate_id AND y.subscriber = $2::text AND y.next_retry_at < 'infinity'
-                ORDER BY y.aggregate_type DESC, y.outbox_id DESC LIMIT 1000)) ends
-           WHERE ends.onward) END, 9223372036854775807)::bigint AS lacks_after
-FROM (SELECT unnest((SELECT $3::text[])) AS aggregate_type, unnest((SELECT $4::uuid[])) AS aggregate_id) a
+SELECT
+    first_owed.aggregate_type, first_owed.aggregate_id, first_owed.outbox_id,
+    first_owed.next_retry_at,
+    (first_owed.retry_count > 0 OR first_owed.last_error IS NOT NULL)::boolean AS failed,
+    COALESCE(
+        CASE
+            WHEN first_owed.onward THEN first_owed.outbox_id
+            WHEN $1::boolean THEN (
+                SELECT min(ends.outbox_id)
+                FROM (
+                    (
+                        SELECT x.outbox_id, x.onward
+                        FROM events.outbox_owed x
+                        WHERE x.aggregate_type = ANY (ARRAY[first_owed.aggregate_type])
+                            AND x.aggregate_id = first_owed.aggregate_id
+                            AND x.subscriber = $2::text
+                            AND x.next_retry_at < 'infinity'
+                        ORDER BY x.aggregate_type, x.outbox_id
+                        LIMIT 1000
+                    )
+                    UNION ALL
+                    (
+                        SELECT y.outbox_id, y.onward
+                        FROM events.outbox_owed y
+                        WHERE y.aggregate_type = ANY (ARRAY[first_owed.aggregate_type])
+                            AND y.aggregate_id = first_owed.aggregate_id
+                            AND y.subscriber = $2::text
+                            AND y.next_retry_at < 'infinity'
+                        ORDER BY y.aggregate_type DESC, y.outbox_id DESC
+                        LIMIT 1000
+                    )
+                ) ends
+                WHERE ends.onward
+            )
+        END,
+        9223372036854775807
+    )::bigint AS lacks_after
+FROM (
+    SELECT
+        unnest((SELECT $3::text[])) AS aggregate_type,
+        unnest((SELECT $4::uuid[])) AS aggregate_id
+) a
 CROSS JOIN LATERAL (
-    SELECT w.aggregate_type, w.aggregate_id, w.outbox_id, w.onward, w.retry_count, w.last_error, w.next_retry_at FROM events.outbox_owed w
-    WHERE w.aggregate_type = ANY (ARRAY[a.aggregate_type]) AND w.aggregate_id = a.aggregate_id AND w.subscriber = $2::text AND w.next_retry_at < 'infinity'
-    ORDER BY w.aggregate_type, w.outbox_id LIMIT 1) f
+    SELECT
+        w.aggregate_type, w.aggregate_id, w.outbox_id, w.onward, w.retry_count, w.last_error,
+        w.next_retry_at
+    FROM events.outbox_owed w
+    WHERE w.aggregate_type = ANY (ARRAY[a.aggregate_type])
+        AND w.aggregate_id = a.aggregate_id
+        AND w.subscriber = $2::text
+        AND w.next_retry_at < 'infinity'
+    ORDER BY w.aggregate_type, w.outbox_id
+    LIMIT 1
+) first_owed
 `
 
 type FirstOwedInParams struct {
@@ -89,9 +137,13 @@ type FirstOwedInRow struct {
 	LacksAfter    int64
 }
 
-// A subscriber's first live owed row in each of some aggregates, and the id after which it lacks
-// all events. A replay puts its onward row before the plain rows, and a worker moves it past them.
-// So only both ends are searched. Index: outbox_owed_aggregate_idx.
+// Returns a subscriber's first live owed row in each given aggregate.
+//
+// lacks_after is the id of the aggregate's onward row, after which all events are undelivered. It
+// is the largest bigint if there is no such row. A replay puts its onward row before the other owed
+// rows, and a worker moves it past them, so only the first and last 1,000 rows are searched. Pass
+// onward = false to skip that search for a subscriber without onward rows.
+// Index: outbox_owed_aggregate_idx.
 func (q *Queries) FirstOwedIn(ctx context.Context, arg FirstOwedInParams) ([]FirstOwedInRow, error) {
 	rows, err := q.db.Query(ctx, FirstOwedIn,
 		arg.Onward,
@@ -126,28 +178,75 @@ func (q *Queries) FirstOwedIn(ctx context.Context, arg FirstOwedInParams) ([]Fir
 
 const KnownSubscribers = `-- name: KnownSubscribers :many
 
-WITH RECURSIVE owing AS (
-    (SELECT f.subscriber FROM events.outbox_owed f ORDER BY f.subscriber LIMIT 1)
+WITH RECURSIVE
+owing AS (
+    (
+        SELECT f.subscriber
+        FROM events.outbox_owed f
+        ORDER BY f.subscriber
+        LIMIT 1
+    )
     UNION ALL
-    SELECT (SELECT f.subscriber FROM events.outbox_owed f WHERE f.subscriber > o.subscriber ORDER BY f.subscriber LIMIT 1)
-    FROM owing o WHERE o.subscriber IS NOT NULL
-), names AS (
-    SELECT o.subscriber AS name FROM owing o WHERE o.subscriber IS NOT NULL
+    SELECT (
+        SELECT f.subscriber
+        FROM events.outbox_owed f
+        WHERE f.subscriber > o.subscriber
+        ORDER BY f.subscriber
+        LIMIT 1
+    )
+    FROM owing o
+    WHERE o.subscriber IS NOT NULL
+),
+names AS (
+    SELECT o.subscriber AS name
+    FROM owing o
+    WHERE o.subscriber IS NOT NULL
     UNION
-    SELECT r.name FROM events.outbox_subscriber r
+    SELECT r.name
+    FROM events.outbox_subscriber r
 )
-SELECT n.name::text AS name, (s.name IS NOT NULL)::boolean AS registered, COALESCE(s.group_name, '')::text AS group_name,
-       COALESCE(s.since, 'infinity')::timestamptz AS since, s.walked, s.missing_since, s.paused_at,
-       COALESCE(s.name = 'own-poller' AND s.types IS NULL, false)::boolean AS own_poller,
-       (hashtext(n.name)::oid = ANY (ARRAY(
-           SELECT l.objid FROM pg_catalog.pg_locks l
-           WHERE l.locktype = 'advisory' AND l.granted AND l.objsubid = 2 AND l.mode = 'ShareLock' AND l.classid::bigint = $1::bigint
-             AND l.database = (SELECT d.oid FROM pg_catalog.pg_database d WHERE d.datname = current_database()))))::boolean AS served,
-       COALESCE((SELECT true FROM events.outbox_owed w WHERE w.subscriber = n.name AND w.next_retry_at < 'infinity'
-                 ORDER BY w.next_retry_at LIMIT 1), false)::boolean AS owed,
-       COALESCE((SELECT true FROM events.outbox_owed w WHERE w.subscriber = ANY (ARRAY[n.name]) AND w.onward AND isfinite(w.next_retry_at)
-                 ORDER BY w.subscriber, w.outbox_id LIMIT 1), false)::boolean AS onward
-FROM names n LEFT JOIN events.outbox_subscriber s ON s.name = n.name
+SELECT
+    n.name::text AS name,
+    (s.name IS NOT NULL)::boolean AS registered,
+    COALESCE(s.group_name, '')::text AS group_name,
+    COALESCE(s.since, 'infinity')::timestamptz AS since,
+    s.walked, s.missing_since, s.paused_at,
+    COALESCE(s.name = 'own-poller' AND s.types IS NULL, false)::boolean AS own_poller,
+    (
+        hashtext(n.name)::oid = ANY (ARRAY(
+            SELECT l.objid
+            FROM pg_catalog.pg_locks l
+            WHERE l.locktype = 'advisory'
+                AND l.granted
+                AND l.objsubid = 2
+                AND l.mode = 'ShareLock'
+                AND l.classid::bigint = $1::bigint
+                AND l.database = (
+                    SELECT d.oid
+                    FROM pg_catalog.pg_database d
+                    WHERE d.datname = current_database()
+                )
+        ))
+    )::boolean AS served,
+    COALESCE((
+        SELECT true
+        FROM events.outbox_owed w
+        WHERE w.subscriber = n.name
+            AND w.next_retry_at < 'infinity'
+        ORDER BY w.next_retry_at
+        LIMIT 1
+    ), false)::boolean AS owed,
+    COALESCE((
+        SELECT true
+        FROM events.outbox_owed w
+        WHERE w.subscriber = ANY (ARRAY[n.name])
+            AND w.onward
+            AND isfinite(w.next_retry_at)
+        ORDER BY w.subscriber, w.outbox_id
+        LIMIT 1
+    ), false)::boolean AS onward
+FROM names n
+LEFT JOIN events.outbox_subscriber s ON s.name = n.name
 ORDER BY n.name COLLATE "C"
 `
 
@@ -165,9 +264,29 @@ type KnownSubscribersRow struct {
 	Onward       bool
 }
 
-// The facts from which admin/state_event.go tells who lacks an event. Run them after TuneLookups.
-// The registered subscribers, and the names that only owed rows have. served says that a worker has
-// the subscriber now. Indexes: outbox_owed_due_idx, outbox_owed_onward_idx.
+// Reads the facts from which admin/state_event.go works out which subscribers have not yet received
+// an event. Run TuneLookups first.
+//
+//	aggregate   The entity that an event is about. Its events are delivered in id order.
+//	owed row    A row of events.outbox_owed: one subscriber's retry, dead letter or replay.
+//	live        An owed row is live unless it is a dead letter (next_retry_at = 'infinity').
+//	onward row  An owed row that also requests all later events of its aggregate.
+//	mark        A subscriber's bit for an event, in events.outbox_mark. It is set once the
+//	            subscriber has handled the event, skipped it, or been given an owed row for it.
+//	block       The marks of 1,024 ids. An event has bit id & 1023 of block id >> 10.
+//
+// The idioms `= ANY (ARRAY[x])`, `OFFSET 0` and `(SELECT array)` only steer the planner to the
+// right index. The legend in poller_fetch.sql explains them.
+// Returns the registered subscribers, and any other names that appear in owed rows.
+//
+//	own_poller  Whether it stands for the service's own poller. See admin_adoption.sql.
+//	served      Whether a worker is running it now, and so holds the lock of HoldSubscribers.
+//	owed        Whether it has a live owed row.
+//	onward      Whether it has a live onward row.
+//
+// Indexes: outbox_owed_due_idx, outbox_owed_onward_idx.
+// owing: the distinct subscribers with owed rows, found with one index lookup each.
+// names: those subscribers and the registered ones.
 func (q *Queries) KnownSubscribers(ctx context.Context, lockKey int64) ([]KnownSubscribersRow, error) {
 	rows, err := q.db.Query(ctx, KnownSubscribers, lockKey)
 	if err != nil {
@@ -204,8 +323,12 @@ const MarksInBlocks = `-- name: MarksInBlocks :many
 SELECT s.name, m.block, m.bits
 FROM events.outbox_subscriber s
 CROSS JOIN LATERAL (
-    SELECT k.block, k.bits FROM events.outbox_mark k
-    WHERE k.subscriber = s.name AND k.block = ANY ($1::bigint[]) OFFSET 0) m
+    SELECT k.block, k.bits
+    FROM events.outbox_mark k
+    WHERE k.subscriber = s.name
+        AND k.block = ANY ($1::bigint[])
+    OFFSET 0
+) m
 `
 
 type MarksInBlocksRow struct {
@@ -214,7 +337,8 @@ type MarksInBlocksRow struct {
 	Bits  pgtype.Bits
 }
 
-// The bits of all subscribers in some blocks. Index: outbox_mark_pkey.
+// Returns the marks of all subscribers in the given blocks.
+// Index: outbox_mark_pkey.
 func (q *Queries) MarksInBlocks(ctx context.Context, blocks []int64) ([]MarksInBlocksRow, error) {
 	rows, err := q.db.Query(ctx, MarksInBlocks, blocks)
 	if err != nil {
@@ -236,8 +360,17 @@ func (q *Queries) MarksInBlocks(ctx context.Context, blocks []int64) ([]MarksInB
 }
 
 const SubscribersOfTypes = `-- name: SubscribersOfTypes :many
-SELECT t.event_type::text AS event_type, s.name,
-       (s.types IS NULL AND EXISTS (SELECT FROM events.outbox_type k WHERE k.event_type = t.event_type AND s.name <> ALL (k.subscribers)))::boolean AS passed_over
+SELECT
+    t.event_type::text AS event_type,
+    s.name,
+    (
+        s.types IS NULL
+        AND EXISTS (
+            SELECT FROM events.outbox_type k
+            WHERE k.event_type = t.event_type
+                AND s.name <> ALL (k.subscribers)
+        )
+    )::boolean AS passed_over
 FROM (SELECT unnest($1::text[]) AS event_type) t
 JOIN events.outbox_subscriber s ON t.event_type LIKE ANY (s.patterns)
 `
@@ -248,8 +381,9 @@ type SubscribersOfTypesRow struct {
 	PassedOver bool
 }
 
-// Who wants each of some event types. Workers of schema 15 register no types, so their subscribers
-// seem to want all. passed_over says that such a worker gave the type to others only.
+// Returns the subscribers that want each given event type. Workers of schema version 15 register no
+// types, so their subscribers appear to want all. passed_over is true if such a worker has
+// delivered the type only to other subscribers.
 func (q *Queries) SubscribersOfTypes(ctx context.Context, eventTypes []string) ([]SubscribersOfTypesRow, error) {
 	rows, err := q.db.Query(ctx, SubscribersOfTypes, eventTypes)
 	if err != nil {

@@ -12,11 +12,14 @@ import (
 )
 
 const CountDeadOwed = `-- name: CountDeadOwed :one
-SELECT count(*) FROM (
+SELECT count(*)
+FROM (
     SELECT FROM events.outbox_owed x
-    WHERE x.subscriber = $1::text AND x.next_retry_at >= 'infinity'
+    WHERE x.subscriber = $1::text
+        AND x.next_retry_at >= 'infinity'
     ORDER BY x.next_retry_at
-    LIMIT $2::bigint) dead
+    LIMIT $2::bigint
+) dead
 `
 
 type CountDeadOwedParams struct {
@@ -24,7 +27,8 @@ type CountDeadOwedParams struct {
 	Bound      int64
 }
 
-// A subscriber's dead letters. Index: outbox_owed_due_idx.
+// Counts the owed rows of a subscriber that are dead letters.
+// Index: outbox_owed_due_idx.
 func (q *Queries) CountDeadOwed(ctx context.Context, arg CountDeadOwedParams) (int64, error) {
 	row := q.db.QueryRow(ctx, CountDeadOwed, arg.Subscriber, arg.Bound)
 	var count int64
@@ -33,15 +37,18 @@ func (q *Queries) CountDeadOwed(ctx context.Context, arg CountDeadOwedParams) (i
 }
 
 const CountDeadRows = `-- name: CountDeadRows :one
-SELECT count(*) FROM (
+SELECT count(*)
+FROM (
     SELECT FROM events.outbox x
-    WHERE x.published_at IS NULL AND x.next_retry_at >= 'infinity'
+    WHERE x.published_at IS NULL
+        AND x.next_retry_at >= 'infinity'
     ORDER BY x.next_retry_at
-    LIMIT $1::bigint) dead
+    LIMIT $1::bigint
+) dead
 `
 
-// The events whose own row is a dead letter. The ORDER BY forces the index; with = PostgreSQL would
-// drop it. Index: outbox_retry_due_idx.
+// Counts the row failures that are dead letters.
+// Index: outbox_retry_due_idx.
 func (q *Queries) CountDeadRows(ctx context.Context, bound int64) (int64, error) {
 	row := q.db.QueryRow(ctx, CountDeadRows, bound)
 	var count int64
@@ -53,23 +60,29 @@ const CountDeadRowsBySubscriber = `-- name: CountDeadRowsBySubscriber :many
 WITH dead AS MATERIALIZED (
     SELECT x.id, x.event_type
     FROM events.outbox x
-    WHERE x.published_at IS NULL AND x.next_retry_at >= 'infinity'
+    WHERE x.published_at IS NULL
+        AND x.next_retry_at >= 'infinity'
     ORDER BY x.next_retry_at
     LIMIT $1::bigint
 )
-SELECT s.name,
-       (CASE
-            WHEN '%' = ANY (s.patterns)
-                 AND (SELECT min(k.block) FROM events.outbox_mark k WHERE k.subscriber = s.name) IS NULL
-            THEN $1::bigint
-            ELSE (
-                SELECT count(*)
-                FROM dead d
-                WHERE d.event_type LIKE ANY (s.patterns)
-                  AND (SELECT get_bit(m.bits, (d.id & 1023)::int)
-                       FROM events.outbox_mark m
-                       WHERE m.subscriber = s.name AND m.block = d.id >> 10) IS DISTINCT FROM 1)
-        END)::bigint AS dead
+SELECT
+    s.name,
+    (CASE
+        WHEN '%' = ANY (s.patterns)
+            AND (SELECT min(k.block) FROM events.outbox_mark k WHERE k.subscriber = s.name) IS NULL
+        THEN $1::bigint
+        ELSE (
+            SELECT count(*)
+            FROM dead d
+            WHERE d.event_type LIKE ANY (s.patterns)
+                AND (
+                    SELECT get_bit(m.bits, (d.id & 1023)::int)
+                    FROM events.outbox_mark m
+                    WHERE m.subscriber = s.name
+                        AND m.block = d.id >> 10
+                ) IS DISTINCT FROM 1
+        )
+    END)::bigint AS dead
 FROM events.outbox_subscriber s
 WHERE s.name = ANY ($2::text[])
 `
@@ -84,9 +97,11 @@ type CountDeadRowsBySubscriberRow struct {
 	Dead int64
 }
 
-// Counts the events whose own row is a dead letter, for each of some subscribers. A row counts if
-// the subscriber takes its type and has not marked it. dead_rows is the result of CountDeadRows. It
-// is the answer for a subscriber of all types without bits, which spares a table page for each row.
+// Like CountDeadRows, for each given subscriber. An event counts if the subscriber wants its type
+// and has not marked it.
+//
+// dead_rows is the result of CountDeadRows. It is returned unchanged for a subscriber that wants
+// all types and has no marks, which saves reading a table page for each event.
 // Indexes: outbox_retry_due_idx, outbox_mark_pkey.
 func (q *Queries) CountDeadRowsBySubscriber(ctx context.Context, arg CountDeadRowsBySubscriberParams) ([]CountDeadRowsBySubscriberRow, error) {
 	rows, err := q.db.Query(ctx, CountDeadRowsBySubscriber, arg.DeadRows, arg.Subscribers)
@@ -109,27 +124,51 @@ func (q *Queries) CountDeadRowsBySubscriber(ctx context.Context, arg CountDeadRo
 }
 
 const DeadEvents = `-- name: DeadEvents :many
-WITH RECURSIVE names AS (
-    (SELECT f.subscriber FROM events.outbox_owed f ORDER BY f.subscriber LIMIT 1)
+WITH RECURSIVE
+names AS (
+    (
+        SELECT f.subscriber
+        FROM events.outbox_owed f
+        ORDER BY f.subscriber
+        LIMIT 1
+    )
     UNION ALL
-    SELECT (SELECT f.subscriber FROM events.outbox_owed f WHERE f.subscriber > n.subscriber ORDER BY f.subscriber LIMIT 1)
-    FROM names n WHERE n.subscriber IS NOT NULL
-), dead AS MATERIALIZED (
-    (SELECT ''::text AS subscriber, o.id, o.last_error
-     FROM events.outbox o
-     WHERE o.published_at IS NULL AND o.next_retry_at = 'infinity'
-     ORDER BY o.id DESC
-     LIMIT $1::bigint)
+    SELECT (
+        SELECT f.subscriber
+        FROM events.outbox_owed f
+        WHERE f.subscriber > n.subscriber
+        ORDER BY f.subscriber
+        LIMIT 1
+    )
+    FROM names n
+    WHERE n.subscriber IS NOT NULL
+),
+dead AS MATERIALIZED (
+    (
+        SELECT ''::text AS subscriber, o.id, o.last_error
+        FROM events.outbox o
+        WHERE o.published_at IS NULL
+            AND o.next_retry_at = 'infinity'
+        ORDER BY o.id DESC
+        LIMIT $1::bigint
+    )
     UNION ALL
     SELECT s.subscriber, w.outbox_id, w.last_error
     FROM names s
     CROSS JOIN LATERAL (
-        SELECT o.outbox_id, o.last_error FROM events.outbox_owed o
-        WHERE o.subscriber = s.subscriber AND o.next_retry_at >= 'infinity'
+        SELECT o.outbox_id, o.last_error
+        FROM events.outbox_owed o
+        WHERE o.subscriber = s.subscriber
+            AND o.next_retry_at >= 'infinity'
         ORDER BY o.next_retry_at, o.outbox_id DESC
-        LIMIT $1::bigint) w
+        LIMIT $1::bigint
+    ) w
 )
-SELECT d.subscriber::text AS subscriber, left(COALESCE(d.last_error, ''), 300)::text AS error, count(*) AS events, max(d.id)::bigint AS last_id
+SELECT
+    d.subscriber::text AS subscriber,
+    left(COALESCE(d.last_error, ''), 300)::text AS error,
+    count(*) AS events,
+    max(d.id)::bigint AS last_id
 FROM dead d
 GROUP BY 1, 2
 ORDER BY events DESC
@@ -143,7 +182,11 @@ type DeadEventsRow struct {
 	LastID     int64
 }
 
-// The newest dead letters, by their subscriber and their error. Indexes: outbox_dead_idx, outbox_owed_due_idx.
+// Counts the newest dead letters by subscriber and error, the largest count first. The subscriber
+// is empty for row failures, and for events that no subscriber wanted.
+// Indexes: outbox_dead_idx, outbox_owed_due_idx.
+// names: the distinct subscribers with owed rows, found with one index lookup each.
+// dead: up to `bound` dead letters from the events' rows, and as many for each subscriber.
 func (q *Queries) DeadEvents(ctx context.Context, bound int64) ([]DeadEventsRow, error) {
 	rows, err := q.db.Query(ctx, DeadEvents, bound)
 	if err != nil {
@@ -170,9 +213,13 @@ func (q *Queries) DeadEvents(ctx context.Context, bound int64) ([]DeadEventsRow,
 }
 
 const KnownGroups = `-- name: KnownGroups :many
-SELECT g.name, g.number, g.stamps FROM events.outbox_group g ORDER BY g.name COLLATE "C"
+SELECT g.name, g.number, g.stamps
+FROM events.outbox_group g
+ORDER BY g.name COLLATE "C"
 `
 
+// Returns the named groups of subscribers. `number` is the offset of a group's advisory lock keys.
+// `stamps` is true if only this group may set published_at.
 func (q *Queries) KnownGroups(ctx context.Context) ([]OutboxGroup, error) {
 	rows, err := q.db.Query(ctx, KnownGroups)
 	if err != nil {
@@ -194,11 +241,23 @@ func (q *Queries) KnownGroups(ctx context.Context) ([]OutboxGroup, error) {
 }
 
 const LiveOwed = `-- name: LiveOwed :many
-(SELECT w.outbox_id FROM events.outbox_owed w WHERE w.subscriber = $1::text AND w.next_retry_at < 'infinity'
- ORDER BY w.next_retry_at, w.outbox_id LIMIT $2::bigint)
+(
+    SELECT w.outbox_id
+    FROM events.outbox_owed w
+    WHERE w.subscriber = $1::text
+        AND w.next_retry_at < 'infinity'
+    ORDER BY w.next_retry_at, w.outbox_id
+    LIMIT $2::bigint
+)
 UNION
-(SELECT x.outbox_id FROM events.outbox_owed x WHERE x.subscriber = $1::text AND x.next_retry_at < 'infinity'
- ORDER BY x.next_retry_at DESC, x.outbox_id DESC LIMIT 1000)
+(
+    SELECT x.outbox_id
+    FROM events.outbox_owed x
+    WHERE x.subscriber = $1::text
+        AND x.next_retry_at < 'infinity'
+    ORDER BY x.next_retry_at DESC, x.outbox_id DESC
+    LIMIT 1000
+)
 `
 
 type LiveOwedParams struct {
@@ -206,9 +265,10 @@ type LiveOwedParams struct {
 	Bound      int64
 }
 
-// The events of a subscriber's live owed rows: those that are due first, and those that are due
-// last.
-// So a long replay hides no failure. Index: outbox_owed_due_idx.
+// Returns the event ids of a subscriber's owed rows, except for dead letters. It takes the `bound`
+// rows that are due first and the 1,000 that are due last, so that a long replay cannot hide a
+// failure.
+// Index: outbox_owed_due_idx.
 func (q *Queries) LiveOwed(ctx context.Context, arg LiveOwedParams) ([]int64, error) {
 	rows, err := q.db.Query(ctx, LiveOwed, arg.Subscriber, arg.Bound)
 	if err != nil {
@@ -230,9 +290,14 @@ func (q *Queries) LiveOwed(ctx context.Context, arg LiveOwedParams) ([]int64, er
 }
 
 const PartitionOfEvent = `-- name: PartitionOfEvent :one
-SELECT COALESCE((SELECT uuid_hash(o.aggregate_id) & 63 FROM events.outbox o WHERE o.id = $1::bigint), 0)::int AS partition
+SELECT COALESCE(
+    (SELECT uuid_hash(o.aggregate_id) & 63 FROM events.outbox o WHERE o.id = $1::bigint),
+    0
+)::int AS partition
 `
 
+// Returns an event's partition, from 0 to 63, which decides the replica that delivers it. It
+// returns 0 if the event does not exist.
 // Index: outbox_pkey.
 func (q *Queries) PartitionOfEvent(ctx context.Context, id int64) (int32, error) {
 	row := q.db.QueryRow(ctx, PartitionOfEvent, id)
@@ -242,13 +307,16 @@ func (q *Queries) PartitionOfEvent(ctx context.Context, id int64) (int32, error)
 }
 
 const RowsInRetry = `-- name: RowsInRetry :many
-SELECT r.id FROM events.outbox r
-WHERE r.published_at IS NULL AND r.next_retry_at < 'infinity'
+SELECT r.id
+FROM events.outbox r
+WHERE r.published_at IS NULL
+    AND r.next_retry_at < 'infinity'
 ORDER BY r.next_retry_at
 LIMIT $1::bigint
 `
 
-// The events whose own row is in retry, the next one first. Index: outbox_retry_due_idx.
+// Returns the ids of the row failures that are in retry, the earliest due first.
+// Index: outbox_retry_due_idx.
 func (q *Queries) RowsInRetry(ctx context.Context, bound int64) ([]int64, error) {
 	rows, err := q.db.Query(ctx, RowsInRetry, bound)
 	if err != nil {
@@ -273,6 +341,7 @@ const SchemaVersion = `-- name: SchemaVersion :one
 SELECT events.outbox_schema_version()::int AS version
 `
 
+// Returns the version of the outbox's schema.
 func (q *Queries) SchemaVersion(ctx context.Context) (int32, error) {
 	row := q.db.QueryRow(ctx, SchemaVersion)
 	var version int32
@@ -281,7 +350,9 @@ func (q *Queries) SchemaVersion(ctx context.Context) (int32, error) {
 }
 
 const ServerState = `-- name: ServerState :one
-SELECT clock_timestamp()::timestamptz AS now, pg_notification_queue_usage()::float8 AS notify_queue
+SELECT
+    clock_timestamp()::timestamptz AS now,
+    pg_notification_queue_usage()::float8 AS notify_queue
 `
 
 type ServerStateRow struct {
@@ -289,7 +360,7 @@ type ServerStateRow struct {
 	NotifyQueue float64
 }
 
-// The server's clock, and how full its queue of notifications is, from 0 to 1.
+// Returns the server's clock, and how full its NOTIFY queue is, from 0 to 1.
 func (q *Queries) ServerState(ctx context.Context) (ServerStateRow, error) {
 	row := q.db.QueryRow(ctx, ServerState)
 	var i ServerStateRow
@@ -299,11 +370,12 @@ func (q *Queries) ServerState(ctx context.Context) (ServerStateRow, error) {
 
 const TuneTransaction = `-- name: TuneTransaction :one
 
-SELECT set_config('enable_seqscan', 'off', true) AS enable_seqscan,
-       set_config('enable_bitmapscan', 'off', true) AS enable_bitmapscan,
-       set_config('enable_sort', 'off', true) AS enable_sort,
-       set_config('enable_nestloop', 'off', true) AS enable_nestloop,
-       set_config('jit', 'off', true) AS jit
+SELECT
+    set_config('enable_seqscan', 'off', true) AS enable_seqscan,
+    set_config('enable_bitmapscan', 'off', true) AS enable_bitmapscan,
+    set_config('enable_sort', 'off', true) AS enable_sort,
+    set_config('enable_nestloop', 'off', true) AS enable_nestloop,
+    set_config('jit', 'off', true) AS jit
 `
 
 type TuneTransactionRow struct {
@@ -314,11 +386,27 @@ type TuneTransactionRow struct {
 	Jit              string
 }
 
-// What `outbox status` shows. Every scan is bounded by a number of rows, so that it answers at once however long the
-// backlog and however many events were ever published; a count that reached its bound is "at least".
-// Settings of one transaction (a pooler hands the session to somebody else): the index that each query names is read
-// whatever the statistics say. TuneSession's, without the generic plans, since each query runs once. Joins merge or hash: to compare
-// each of one side with each of the other would be without bounds where statistics are old.
+// The counts and sessions that `outbox status` and the console show. Package admin runs the scans
+// after TuneTransaction or TuneLookups.
+//
+// Each scan stops after `bound` rows, so that it is fast however large the backlog or the table is.
+// A count that reaches its bound means "at least this many".
+//
+//	group        The subscribers of one worker program. The default group is unnamed ('').
+//	owed row     A row of events.outbox_owed: one subscriber's retry, dead letter or replay.
+//	dead letter  A delivery that has failed permanently. Its next_retry_at is 'infinity'.
+//	row failure  A retry or dead letter that is stored in the event's own row, and not in an owed
+//	             row. It applies to the whole unnamed group.
+//	mark         A subscriber's bit for an event, in events.outbox_mark. It is set once the
+//	             subscriber has handled the event, skipped it, or been given an owed row for it.
+//	block        The marks of 1,024 ids. An event has bit id & 1023 of block id >> 10.
+//
+// An ORDER BY forces the index that provides the order. The queries test >= 'infinity' because
+// PostgreSQL drops a sort key that is compared with =. See the planner hints in poller_fetch.sql.
+// Makes queries use their intended indexes, whatever the statistics say. The settings last for one
+// transaction, because a pooler may then hand the session to another client. Unlike TuneSession it
+// does not force generic plans, since each query runs once. Nested loops are disabled because they
+// can take quadratic time when the statistics are stale.
 func (q *Queries) TuneTransaction(ctx context.Context) (TuneTransactionRow, error) {
 	row := q.db.QueryRow(ctx, TuneTransaction)
 	var i TuneTransactionRow
@@ -334,7 +422,13 @@ func (q *Queries) TuneTransaction(ctx context.Context) (TuneTransactionRow, erro
 
 const UnpublishedTypes = `-- name: UnpublishedTypes :many
 SELECT o.event_type, count(*) AS events
-FROM (SELECT u.event_type FROM events.outbox u WHERE u.published_at IS NULL ORDER BY u.id LIMIT $1::bigint) o
+FROM (
+    SELECT u.event_type
+    FROM events.outbox u
+    WHERE u.published_at IS NULL
+    ORDER BY u.id
+    LIMIT $1::bigint
+) o
 GROUP BY o.event_type
 `
 
@@ -343,7 +437,8 @@ type UnpublishedTypesRow struct {
 	Events    int64
 }
 
-// The event types of the oldest unpublished events. Index: outbox_unpublished_idx.
+// Counts the oldest unpublished events by type.
+// Index: outbox_unpublished_idx.
 func (q *Queries) UnpublishedTypes(ctx context.Context, bound int64) ([]UnpublishedTypesRow, error) {
 	rows, err := q.db.Query(ctx, UnpublishedTypes, bound)
 	if err != nil {
@@ -365,18 +460,40 @@ func (q *Queries) UnpublishedTypes(ctx context.Context, bound int64) ([]Unpublis
 }
 
 const WorkerSessions = `-- name: WorkerSessions :many
-SELECT a.pid::int AS pid, COALESCE(a.usename, '')::text AS user_name, COALESCE(a.application_name, '')::text AS application,
-       COALESCE(host(a.client_addr), '')::text AS client,
-       COALESCE(CASE WHEN starts_with(a.state, 'idle') THEN extract(epoch FROM clock_timestamp() - a.state_change) END, 0)::float8 AS idle_s,
-       COALESCE(extract(epoch FROM clock_timestamp() - a.backend_start), -1)::float8 AS age_s,
-       h.first_keys::int[] AS first_keys, h.second_keys::int[] AS second_keys, h.exclusive::boolean[] AS exclusive
+SELECT
+    a.pid::int AS pid,
+    COALESCE(a.usename, '')::text AS user_name,
+    COALESCE(a.application_name, '')::text AS application,
+    COALESCE(host(a.client_addr), '')::text AS client,
+    COALESCE(
+        CASE
+            WHEN starts_with(a.state, 'idle')
+            THEN extract(epoch FROM clock_timestamp() - a.state_change)
+        END,
+        0
+    )::float8 AS idle_s,
+    COALESCE(extract(epoch FROM clock_timestamp() - a.backend_start), -1)::float8 AS age_s,
+    held.first_keys::int[] AS first_keys,
+    held.second_keys::int[] AS second_keys,
+    held.exclusive::boolean[] AS exclusive
 FROM pg_catalog.pg_stat_activity a
 LEFT JOIN (
-    SELECT l.pid, array_agg(l.classid::int) AS first_keys, array_agg(l.objid::int) AS second_keys, array_agg(l.mode = 'ExclusiveLock') AS exclusive
+    SELECT
+        l.pid,
+        array_agg(l.classid::int) AS first_keys,
+        array_agg(l.objid::int) AS second_keys,
+        array_agg(l.mode = 'ExclusiveLock') AS exclusive
     FROM pg_catalog.pg_locks l
-    WHERE l.locktype = 'advisory' AND l.granted AND l.objsubid = 2
-    GROUP BY l.pid) h ON h.pid = a.pid
-WHERE a.datname = current_database() AND (h.pid IS NOT NULL OR starts_with(a.application_name, $1::text))
+    WHERE l.locktype = 'advisory'
+        AND l.granted
+        AND l.objsubid = 2
+    GROUP BY l.pid
+) held ON held.pid = a.pid
+WHERE a.datname = current_database()
+    AND (
+        held.pid IS NOT NULL
+        OR starts_with(a.application_name, $1::text)
+    )
 ORDER BY a.pid
 `
 
@@ -392,8 +509,9 @@ type WorkerSessionsRow struct {
 	Exclusive   []bool
 }
 
-// The sessions of workers, and other sessions with advisory locks. The three arrays describe the
-// locks. A role may not see the times of another role's session: then idle_s is 0 and age_s is -1.
+// Returns the sessions of workers, and any other sessions that hold advisory locks with two keys.
+// The three parallel arrays describe those locks, which poller_ownership.sql explains. If this role
+// may not see a session's times, idle_s is 0 and age_s is -1.
 func (q *Queries) WorkerSessions(ctx context.Context, applicationPrefix string) ([]WorkerSessionsRow, error) {
 	rows, err := q.db.Query(ctx, WorkerSessions, applicationPrefix)
 	if err != nil {

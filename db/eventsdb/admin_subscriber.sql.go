@@ -15,6 +15,7 @@ const ForgetAllSubscribers = `-- name: ForgetAllSubscribers :exec
 DELETE FROM events.outbox_subscriber
 `
 
+// Deletes all subscribers. Package migrations uses it to roll back migration 00016.
 func (q *Queries) ForgetAllSubscribers(ctx context.Context) error {
 	_, err := q.db.Exec(ctx, ForgetAllSubscribers)
 	return err
@@ -22,26 +23,43 @@ func (q *Queries) ForgetAllSubscribers(ctx context.Context) error {
 
 const ForgetSubscriber = `-- name: ForgetSubscriber :exec
 WITH owed AS (
-    DELETE FROM events.outbox_owed o WHERE o.subscriber = $1::text
-), receipts AS (
-    DELETE FROM events.outbox_receipt r WHERE r.subscriber = $1::text
+    DELETE FROM events.outbox_owed o
+    WHERE o.subscriber = $1::text
+),
+receipts AS (
+    DELETE FROM events.outbox_receipt r
+    WHERE r.subscriber = $1::text
 )
-DELETE FROM events.outbox_subscriber s WHERE s.name = $1::text
+DELETE FROM events.outbox_subscriber s
+WHERE s.name = $1::text
 `
 
+// Deletes a subscriber with its owed rows and receipts. A foreign key deletes its marks.
 func (q *Queries) ForgetSubscriber(ctx context.Context, name string) error {
 	_, err := q.db.Exec(ctx, ForgetSubscriber, name)
 	return err
 }
 
 const LacksMore = `-- name: LacksMore :one
-SELECT (EXISTS (SELECT FROM events.outbox_owed w WHERE w.subscriber = s.name)
-        OR NOT s.patterns <@ other.patterns AND EXISTS (
-            SELECT FROM events.outbox_unmarked(s.name, (SELECT min(f.id) FROM events.outbox f), (SELECT max(l.id) FROM events.outbox l), 2147483647) u
-            JOIN events.outbox e ON e.id BETWEEN u.first_id AND u.last_id
-            WHERE COALESCE(e.published_at, 'infinity') >= s.since AND e.event_type LIKE ANY (s.patterns) AND NOT e.event_type LIKE ANY (other.patterns)))::boolean
+SELECT (
+    EXISTS (SELECT FROM events.outbox_owed w WHERE w.subscriber = s.name)
+    OR NOT s.patterns <@ other.patterns
+        AND EXISTS (
+            SELECT FROM events.outbox_unmarked(
+                s.name,
+                (SELECT min(f.id) FROM events.outbox f),
+                (SELECT max(l.id) FROM events.outbox l),
+                2147483647
+            ) unmarked
+            JOIN events.outbox e ON e.id BETWEEN unmarked.first_id AND unmarked.last_id
+            WHERE COALESCE(e.published_at, 'infinity') >= s.since
+                AND e.event_type LIKE ANY (s.patterns)
+                AND NOT e.event_type LIKE ANY (other.patterns)
+        )
+)::boolean
 FROM events.outbox_subscriber s, events.outbox_subscriber other
-WHERE s.name = $1::text AND other.name = $2::text
+WHERE s.name = $1::text
+    AND other.name = $2::text
 `
 
 type LacksMoreParams struct {
@@ -49,7 +67,8 @@ type LacksMoreParams struct {
 	Other string
 }
 
-// Whether a subscriber has owed rows, or pending events that another one does not want.
+// Reports whether replacing a subscriber with `other` would lose events. That is the case if it has
+// owed rows, or pending events of a type that `other` does not want.
 func (q *Queries) LacksMore(ctx context.Context, arg LacksMoreParams) (bool, error) {
 	row := q.db.QueryRow(ctx, LacksMore, arg.Name, arg.Other)
 	var column_1 bool
@@ -58,31 +77,77 @@ func (q *Queries) LacksMore(ctx context.Context, arg LacksMoreParams) (bool, err
 }
 
 const LossOf = `-- name: LossOf :one
-WITH lacked AS (
-    SELECT w.outbox_id AS id, w.next_retry_at = 'infinity' AS dead
-    FROM events.outbox_owed w WHERE w.subscriber = ANY ($1::text[])
+WITH
+undelivered AS (
+    -- Events with an owed row.
+    SELECT
+        w.outbox_id AS id,
+        w.next_retry_at = 'infinity' AS dead
+    FROM events.outbox_owed w
+    WHERE w.subscriber = ANY ($1::text[])
     UNION ALL
+    -- Later events that an onward row requests.
     SELECT e.id, false
     FROM events.outbox_owed w
     JOIN events.outbox_subscriber s ON s.name = w.subscriber
-    JOIN events.outbox e ON e.aggregate_type = w.aggregate_type AND e.aggregate_id = w.aggregate_id AND e.id > w.outbox_id
-    WHERE w.subscriber = ANY ($1::text[]) AND w.onward AND isfinite(w.next_retry_at) AND e.event_type LIKE ANY (s.patterns)
-      AND NOT EXISTS (SELECT FROM events.outbox_owed x WHERE x.outbox_id = e.id AND x.subscriber = s.name)
+    JOIN events.outbox e
+        ON e.aggregate_type = w.aggregate_type
+        AND e.aggregate_id = w.aggregate_id
+        AND e.id > w.outbox_id
+    WHERE w.subscriber = ANY ($1::text[])
+        AND w.onward
+        AND isfinite(w.next_retry_at)
+        AND e.event_type LIKE ANY (s.patterns)
+        AND NOT EXISTS (
+            SELECT FROM events.outbox_owed x
+            WHERE x.outbox_id = e.id
+                AND x.subscriber = s.name
+        )
     UNION ALL
+    -- Unmarked events.
     SELECT e.id, s.group_name = '' AND (e.next_retry_at = 'infinity') IS TRUE
     FROM events.outbox_subscriber s
     CROSS JOIN LATERAL events.outbox_unmarked(
-        s.name, CASE s.since WHEN 'infinity' THEN (SELECT min(p.id) FROM events.outbox p WHERE p.published_at IS NULL) ELSE (SELECT min(f.id) FROM events.outbox f) END,
-        (SELECT max(l.id) FROM events.outbox l), 2147483647) u
-    JOIN events.outbox e ON e.id BETWEEN u.first_id AND u.last_id
-    WHERE s.name = ANY ($1::text[]) AND COALESCE(e.published_at, 'infinity') >= s.since AND e.event_type LIKE ANY (s.patterns)
-      AND NOT EXISTS (SELECT FROM events.outbox_owed x WHERE x.outbox_id = e.id AND x.subscriber = s.name)
-      AND ($2::boolean OR s.group_name <> '' OR COALESCE(e.occurred_at < s.missing_since, EXISTS (
-          SELECT FROM events.outbox_subscriber o JOIN events.outbox_mark m ON m.subscriber = o.name AND m.block = e.id >> 10
-          WHERE get_bit(m.bits, (e.id & 1023)::int) = 1)))
+        s.name,
+        CASE s.since
+            WHEN 'infinity'
+            THEN (SELECT min(p.id) FROM events.outbox p WHERE p.published_at IS NULL)
+            ELSE (SELECT min(f.id) FROM events.outbox f)
+        END,
+        (SELECT max(l.id) FROM events.outbox l),
+        2147483647
+    ) unmarked
+    JOIN events.outbox e ON e.id BETWEEN unmarked.first_id AND unmarked.last_id
+    WHERE s.name = ANY ($1::text[])
+        AND COALESCE(e.published_at, 'infinity') >= s.since
+        AND e.event_type LIKE ANY (s.patterns)
+        AND NOT EXISTS (
+            SELECT FROM events.outbox_owed x
+            WHERE x.outbox_id = e.id
+                AND x.subscriber = s.name
+        )
+        -- If the unnamed group remains, an event counts only where the subscriber lags: it occurred
+        -- before the subscriber went missing or, if the subscriber is not missing, another
+        -- subscriber has marked it.
+        AND (
+            $2::boolean
+            OR s.group_name <> ''
+            OR COALESCE(
+                e.occurred_at < s.missing_since,
+                EXISTS (
+                    SELECT FROM events.outbox_subscriber o
+                    JOIN events.outbox_mark m
+                        ON m.subscriber = o.name
+                        AND m.block = e.id >> 10
+                    WHERE get_bit(m.bits, (e.id & 1023)::int) = 1
+                )
+            )
+        )
 )
-SELECT count(DISTINCT k.id) FILTER (WHERE NOT k.dead) AS events, count(*) FILTER (WHERE k.dead) AS dead
-FROM lacked k
+SELECT
+    count(DISTINCT k.id) FILTER (WHERE NOT k.dead) AS events,
+    count(*) FILTER (WHERE k.dead) AS dead
+FROM undelivered k
 `
 
 type LossOfParams struct {
@@ -95,8 +160,9 @@ type LossOfRow struct {
 	Dead   int64
 }
 
-// What some subscribers lose if they are forgotten. Unless its whole group goes, a subscriber of
-// the unnamed group counts only where it is behind another one, or was so when it went missing.
+// Counts the undelivered events and the dead letters that are lost if the given subscribers are
+// removed. Set whole_group if their entire group is being removed.
+// undelivered: the events that the subscribers have not received, from three sources.
 func (q *Queries) LossOf(ctx context.Context, arg LossOfParams) (LossOfRow, error) {
 	row := q.db.QueryRow(ctx, LossOf, arg.Names, arg.WholeGroup)
 	var i LossOfRow
@@ -108,6 +174,7 @@ const MayRenameAttempts = `-- name: MayRenameAttempts :one
 SELECT has_column_privilege('events.outbox_attempt', 'subscriber', 'UPDATE')::boolean
 `
 
+// Reports whether the role may run RenameAttempts.
 func (q *Queries) MayRenameAttempts(ctx context.Context) (bool, error) {
 	row := q.db.QueryRow(ctx, MayRenameAttempts)
 	var column_1 bool
@@ -117,7 +184,9 @@ func (q *Queries) MayRenameAttempts(ctx context.Context) (bool, error) {
 
 const PauseSubscriber = `-- name: PauseSubscriber :one
 UPDATE events.outbox_subscriber s
-SET paused_at = CASE WHEN $1::boolean THEN COALESCE(s.paused_at, now()) END
+SET paused_at = CASE
+    WHEN $1::boolean THEN COALESCE(s.paused_at, now())
+END
 WHERE s.name = $2::text
 RETURNING s.paused_at
 `
@@ -127,7 +196,7 @@ type PauseSubscriberParams struct {
 	Name   string
 }
 
-// Pauses a subscriber, or resumes it. The time stays that of the first pause.
+// Pauses or resumes a subscriber. Pausing it again keeps the original time.
 func (q *Queries) PauseSubscriber(ctx context.Context, arg PauseSubscriberParams) (pgtype.Timestamptz, error) {
 	row := q.db.QueryRow(ctx, PauseSubscriber, arg.Paused, arg.Name)
 	var paused_at pgtype.Timestamptz
@@ -136,9 +205,15 @@ func (q *Queries) PauseSubscriber(ctx context.Context, arg PauseSubscriberParams
 }
 
 const RenameAttempts = `-- name: RenameAttempts :exec
-UPDATE events.outbox_attempt a SET subscriber = $1::text
+UPDATE events.outbox_attempt a
+SET subscriber = $1::text
 WHERE a.subscriber = $2::text
-  AND NOT EXISTS (SELECT FROM events.outbox_attempt b WHERE b.outbox_id = a.outbox_id AND b.subscriber = $1::text AND b.ended_at = a.ended_at)
+    AND NOT EXISTS (
+        SELECT FROM events.outbox_attempt b
+        WHERE b.outbox_id = a.outbox_id
+            AND b.subscriber = $1::text
+            AND b.ended_at = a.ended_at
+    )
 `
 
 type RenameAttemptsParams struct {
@@ -146,7 +221,8 @@ type RenameAttemptsParams struct {
 	Name    string
 }
 
-// Reads the whole table: no index begins with the subscriber.
+// Renames a subscriber in the history of failed attempts, skipping rows that would become
+// duplicates. It scans the whole table, because no index starts with the subscriber.
 func (q *Queries) RenameAttempts(ctx context.Context, arg RenameAttemptsParams) error {
 	_, err := q.db.Exec(ctx, RenameAttempts, arg.NewName, arg.Name)
 	return err
@@ -154,11 +230,18 @@ func (q *Queries) RenameAttempts(ctx context.Context, arg RenameAttemptsParams) 
 
 const RenameSubscriber = `-- name: RenameSubscriber :exec
 WITH owed AS (
-    UPDATE events.outbox_owed o SET subscriber = $1::text WHERE o.subscriber = $2::text
-), receipts AS (
-    UPDATE events.outbox_receipt r SET subscriber = $1::text WHERE r.subscriber = $2::text
+    UPDATE events.outbox_owed o
+    SET subscriber = $1::text
+    WHERE o.subscriber = $2::text
+),
+receipts AS (
+    UPDATE events.outbox_receipt r
+    SET subscriber = $1::text
+    WHERE r.subscriber = $2::text
 )
-UPDATE events.outbox_subscriber s SET name = $1::text WHERE s.name = $2::text
+UPDATE events.outbox_subscriber s
+SET name = $1::text
+WHERE s.name = $2::text
 `
 
 type RenameSubscriberParams struct {
@@ -166,17 +249,22 @@ type RenameSubscriberParams struct {
 	Name    string
 }
 
-// The new name must be free: run ForgetSubscriber for it before.
+// Renames a subscriber, also in its owed rows and receipts. A foreign key updates its marks. The
+// new name must be unused, so run ForgetSubscriber for it first.
 func (q *Queries) RenameSubscriber(ctx context.Context, arg RenameSubscriberParams) error {
 	_, err := q.db.Exec(ctx, RenameSubscriber, arg.NewName, arg.Name)
 	return err
 }
 
 const SubscribedTypes = `-- name: SubscribedTypes :one
-SELECT s.types FROM events.outbox_subscriber s WHERE s.name = $1::text
+SELECT s.types
+FROM events.outbox_subscriber s
+WHERE s.name = $1::text
 `
 
-// NULL for a subscriber that only workers before schema 16 have had. Index: outbox_subscriber_pkey.
+// Returns a subscriber's event types. The result is NULL if only workers before schema version 16
+// have run it, because they register no types.
+// Index: outbox_subscriber_pkey.
 func (q *Queries) SubscribedTypes(ctx context.Context, name string) ([]string, error) {
 	row := q.db.QueryRow(ctx, SubscribedTypes, name)
 	var types []string
@@ -193,7 +281,8 @@ type SubscriberFreeParams struct {
 	Name    string
 }
 
-// Whether no worker that owns the outbox has a subscriber. None takes it over before this transaction ends.
+// Reports whether no active worker is running a subscriber, by trying the lock of HoldSubscribers.
+// If it succeeds, no worker can start the subscriber before this transaction ends.
 func (q *Queries) SubscriberFree(ctx context.Context, arg SubscriberFreeParams) (bool, error) {
 	row := q.db.QueryRow(ctx, SubscriberFree, arg.LockKey, arg.Name)
 	var pg_try_advisory_xact_lock bool
@@ -203,7 +292,10 @@ func (q *Queries) SubscriberFree(ctx context.Context, arg SubscriberFreeParams) 
 
 const SubscriberStates = `-- name: SubscriberStates :many
 
-SELECT s.name, (s.paused_at IS NOT NULL)::boolean AS paused, EXISTS (SELECT FROM events.outbox_owed o WHERE o.subscriber = s.name)::boolean AS owed
+SELECT
+    s.name,
+    (s.paused_at IS NOT NULL)::boolean AS paused,
+    EXISTS (SELECT FROM events.outbox_owed o WHERE o.subscriber = s.name)::boolean AS owed
 FROM events.outbox_subscriber s
 ORDER BY s.name
 `
@@ -214,9 +306,21 @@ type SubscriberStatesRow struct {
 	Owed   bool
 }
 
-// The subscribers of workers (events.outbox_subscriber), and which of them an operator has paused.
-// Which subscribers are paused, and which have yet to get an event that is published, dead letters included. Index:
-// outbox_owed_due_idx.
+// Lists, pauses, renames and removes subscribers, for package admin and the CLI.
+//
+//	group        The subscribers of one worker program. The default group is unnamed ('').
+//	patterns     The event types that a subscriber wants, as LIKE patterns.
+//	since        A subscriber's start time. Events published before it count as done.
+//	missing      A subscriber is missing if its group last started without it.
+//	owed row     A row of events.outbox_owed: one subscriber's retry, dead letter or replay.
+//	onward row   An owed row that also requests all later events of its aggregate.
+//	dead letter  A delivery that has failed permanently. Its next_retry_at is 'infinity'.
+//	mark         A subscriber's bit for an event, in events.outbox_mark. It is set once the
+//	             subscriber has handled the event, skipped it, or been given an owed row for it.
+//	receipt      The record that a transactional handler has committed its work for an event.
+//
+// Returns each subscriber, whether it is paused, and whether it has any owed rows.
+// Index: outbox_owed_due_idx.
 func (q *Queries) SubscriberStates(ctx context.Context) ([]SubscriberStatesRow, error) {
 	rows, err := q.db.Query(ctx, SubscriberStates)
 	if err != nil {
@@ -238,7 +342,9 @@ func (q *Queries) SubscriberStates(ctx context.Context) ([]SubscriberStatesRow, 
 }
 
 const Subscribers = `-- name: Subscribers :many
-SELECT s.name, s.paused_at FROM events.outbox_subscriber s ORDER BY s.name
+SELECT s.name, s.paused_at
+FROM events.outbox_subscriber s
+ORDER BY s.name
 `
 
 type SubscribersRow struct {
@@ -246,6 +352,7 @@ type SubscribersRow struct {
 	PausedAt pgtype.Timestamptz
 }
 
+// Returns each subscriber and, if it is paused, since when.
 func (q *Queries) Subscribers(ctx context.Context) ([]SubscribersRow, error) {
 	rows, err := q.db.Query(ctx, Subscribers)
 	if err != nil {

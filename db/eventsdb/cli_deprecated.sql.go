@@ -10,19 +10,21 @@ import (
 )
 
 const CountPublished = `-- name: CountPublished :one
-SELECT count(*) AS scanned,
-       COALESCE(min(w.id), 0)::bigint AS lowest,
-       count(*) FILTER (WHERE w.published_at > now() - interval '1 minute') AS last_minute,
-       count(*) FILTER (WHERE w.published_at <= now() - interval '1 minute') AS before_minute,
-       count(*) FILTER (WHERE w.published_at > now() - interval '1 hour') AS last_hour,
-       count(*) FILTER (WHERE w.published_at <= now() - interval '1 hour') AS before_hour
+
+SELECT
+    count(*) AS scanned,
+    COALESCE(min(newest.id), 0)::bigint AS lowest,
+    count(*) FILTER (WHERE newest.published_at > now() - interval '1 minute') AS last_minute,
+    count(*) FILTER (WHERE newest.published_at <= now() - interval '1 minute') AS before_minute,
+    count(*) FILTER (WHERE newest.published_at > now() - interval '1 hour') AS last_hour,
+    count(*) FILTER (WHERE newest.published_at <= now() - interval '1 hour') AS before_hour
 FROM (
     SELECT o.id, o.published_at
     FROM events.outbox o
     WHERE o.id < $1::bigint
     ORDER BY o.id DESC
     LIMIT $2::bigint
-) w
+) newest
 `
 
 type CountPublishedParams struct {
@@ -39,9 +41,13 @@ type CountPublishedRow struct {
 	BeforeHour   int64
 }
 
-// Counts recently published events among the newest ids below one, for the deprecated fields of
-// `outbox status`. No index has published_at, but events are published in about the order of their
-// ids. Index: outbox_pkey, backward.
+// Supports the deprecated fields of `outbox status`, which are kept for compatibility.
+// Counts the events published within the last minute and hour, and before them. It scans the newest
+// `bound` events with ids under `below`. Pass `lowest` as `below` to get the next page.
+//
+// published_at has no index, but events are published roughly in id order. So the before_* counts
+// tell the caller when it has gone back far enough.
+// Index: outbox_pkey, scanned backward.
 func (q *Queries) CountPublished(ctx context.Context, arg CountPublishedParams) (CountPublishedRow, error) {
 	row := q.db.QueryRow(ctx, CountPublished, arg.Below, arg.Bound)
 	var i CountPublishedRow

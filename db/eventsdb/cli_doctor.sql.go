@@ -11,8 +11,10 @@ import (
 
 const DoctorServer = `-- name: DoctorServer :one
 
-SELECT current_setting('server_version')::text AS version, current_user::text AS role,
-       pg_has_role(current_user, 'pg_read_all_stats', 'USAGE') AS sees_all
+SELECT
+    current_setting('server_version')::text AS version,
+    current_user::text AS role,
+    pg_has_role(current_user, 'pg_read_all_stats', 'USAGE') AS sees_all
 `
 
 type DoctorServerRow struct {
@@ -21,8 +23,11 @@ type DoctorServerRow struct {
 	SeesAll bool
 }
 
-// What `outbox doctor` asks about the server. All of it reads the catalog and the statistics, and no table of the outbox.
-// Whether this role sees what other roles' sessions do.
+// The server checks of `outbox doctor`. Most of them look for bloat, or for things that keep VACUUM
+// from removing dead rows. They read only the catalog and the statistics views. Names that end in
+// _s are in seconds.
+// Returns the server's version and the current role. sees_all reports whether the role can see the
+// activity of other roles' sessions.
 func (q *Queries) DoctorServer(ctx context.Context) (DoctorServerRow, error) {
 	row := q.db.QueryRow(ctx, DoctorServer)
 	var i DoctorServerRow
@@ -31,8 +36,10 @@ func (q *Queries) DoctorServer(ctx context.Context) (DoctorServerRow, error) {
 }
 
 const IdleSlots = `-- name: IdleSlots :many
-SELECT s.slot_name::text AS name, COALESCE(pg_wal_lsn_diff(pg_current_wal_lsn(), s.restart_lsn), 0)::bigint AS bytes,
-       (s.xmin IS NOT NULL OR s.catalog_xmin IS NOT NULL)::boolean AS rows
+SELECT
+    s.slot_name::text AS name,
+    COALESCE(pg_wal_lsn_diff(pg_current_wal_lsn(), s.restart_lsn), 0)::bigint AS bytes,
+    (s.xmin IS NOT NULL OR s.catalog_xmin IS NOT NULL)::boolean AS rows
 FROM pg_catalog.pg_replication_slots s
 WHERE NOT s.active
 ORDER BY s.slot_name
@@ -44,7 +51,8 @@ type IdleSlotsRow struct {
 	Rows  bool
 }
 
-// The replication slots that nobody reads: how much of the write-ahead log each keeps, and whether it keeps dead rows too.
+// Returns the replication slots that have no consumer. `bytes` is the amount of write-ahead log
+// that a slot retains. `rows` reports whether it also keeps VACUUM from removing dead rows.
 func (q *Queries) IdleSlots(ctx context.Context) ([]IdleSlotsRow, error) {
 	rows, err := q.db.Query(ctx, IdleSlots)
 	if err != nil {
@@ -66,11 +74,15 @@ func (q *Queries) IdleSlots(ctx context.Context) ([]IdleSlotsRow, error) {
 }
 
 const IndexSizes = `-- name: IndexSizes :many
-SELECT c.relname::text AS name, COALESCE(pg_relation_size(c.oid), 0)::bigint AS bytes, c.reltuples::float8 AS entries
+SELECT
+    c.relname::text AS name,
+    COALESCE(pg_relation_size(c.oid), 0)::bigint AS bytes,
+    c.reltuples::float8 AS entries
 FROM pg_catalog.pg_index i
 JOIN pg_catalog.pg_class t ON t.oid = i.indrelid
 JOIN pg_catalog.pg_class c ON c.oid = i.indexrelid
-WHERE t.relnamespace = to_regnamespace('events') AND starts_with(t.relname, 'outbox')
+WHERE t.relnamespace = to_regnamespace('events')
+    AND starts_with(t.relname, 'outbox')
 ORDER BY bytes DESC
 `
 
@@ -80,8 +92,9 @@ type IndexSizesRow struct {
 	Entries float64
 }
 
-// The indexes of the outbox with their bytes and entries. Entries are -1 before the first VACUUM or ANALYZE.
-// An index that is dropped meanwhile has 0 bytes.
+// Returns the size and the estimated number of entries of each outbox index, largest first.
+// `entries` is -1 before the first VACUUM or ANALYZE. `bytes` is 0 for an index that is dropped
+// concurrently.
 func (q *Queries) IndexSizes(ctx context.Context) ([]IndexSizesRow, error) {
 	rows, err := q.db.Query(ctx, IndexSizes)
 	if err != nil {
@@ -103,13 +116,26 @@ func (q *Queries) IndexSizes(ctx context.Context) ([]IndexSizesRow, error) {
 }
 
 const OpenTransactions = `-- name: OpenTransactions :many
-SELECT a.pid::int AS pid, COALESCE(a.usename, '')::text AS user_name, COALESCE(a.application_name, '')::text AS application,
-       COALESCE(starts_with(a.state, 'idle'), false)::boolean AS idle, extract(epoch FROM clock_timestamp() - a.xact_start)::float8 AS open_s
+SELECT
+    a.pid::int AS pid,
+    COALESCE(a.usename, '')::text AS user_name,
+    COALESCE(a.application_name, '')::text AS application,
+    COALESCE(starts_with(a.state, 'idle'), false)::boolean AS idle,
+    extract(epoch FROM clock_timestamp() - a.xact_start)::float8 AS open_s
 FROM pg_catalog.pg_stat_activity a
-WHERE a.datname = current_database() AND a.backend_type = 'client backend' AND a.pid <> pg_backend_pid()
-  AND NOT (starts_with(a.application_name, 'outbox/owner') AND a.application_name LIKE '%) +pooled') -- it has no snapshot
-  AND a.xact_start < clock_timestamp() - interval '1 second'
-      * CASE WHEN starts_with(a.state, 'idle') THEN $1::float8 ELSE $2::float8 END
+WHERE a.datname = current_database()
+    AND a.backend_type = 'client backend'
+    AND a.pid <> pg_backend_pid()
+    -- A worker behind a pooler keeps a transaction open for its locks, but holds no snapshot.
+    AND NOT (
+        starts_with(a.application_name, 'outbox/owner')
+        AND a.application_name LIKE '%) +pooled'
+    )
+    AND a.xact_start < clock_timestamp() - interval '1 second'
+        * CASE
+            WHEN starts_with(a.state, 'idle') THEN $1::float8
+            ELSE $2::float8
+        END
 ORDER BY a.xact_start
 `
 
@@ -126,8 +152,8 @@ type OpenTransactionsRow struct {
 	OpenS       float64
 }
 
-// The sessions whose transaction has been open for long, the oldest first: some time for one that works, and less for one that is
-// idle.
+// Returns the sessions with a long-running transaction, oldest first. The threshold is idle_s for a
+// session that is idle in its transaction, and active_s for any other.
 func (q *Queries) OpenTransactions(ctx context.Context, arg OpenTransactionsParams) ([]OpenTransactionsRow, error) {
 	rows, err := q.db.Query(ctx, OpenTransactions, arg.IdleS, arg.ActiveS)
 	if err != nil {
@@ -155,9 +181,13 @@ func (q *Queries) OpenTransactions(ctx context.Context, arg OpenTransactionsPara
 }
 
 const PreparedTransactions = `-- name: PreparedTransactions :many
-SELECT p.gid::text AS gid, p.owner::text AS owner, extract(epoch FROM clock_timestamp() - p.prepared)::float8 AS open_s
+SELECT
+    p.gid::text AS gid,
+    p.owner::text AS owner,
+    extract(epoch FROM clock_timestamp() - p.prepared)::float8 AS open_s
 FROM pg_catalog.pg_prepared_xacts p
-WHERE p.database = current_database() AND p.prepared < clock_timestamp() - interval '1 second' * $1::float8
+WHERE p.database = current_database()
+    AND p.prepared < clock_timestamp() - interval '1 second' * $1::float8
 ORDER BY p.prepared
 `
 
@@ -167,6 +197,8 @@ type PreparedTransactionsRow struct {
 	OpenS float64
 }
 
+// Returns the transactions that were prepared for two-phase commit more than idle_s ago, oldest
+// first.
 func (q *Queries) PreparedTransactions(ctx context.Context, idleS float64) ([]PreparedTransactionsRow, error) {
 	rows, err := q.db.Query(ctx, PreparedTransactions, idleS)
 	if err != nil {

@@ -13,16 +13,27 @@ import (
 )
 
 const AppearedEvents = `-- name: AppearedEvents :one
-SELECT COALESCE(array_agg(e.id), '{}')::bigint[] AS ids,
-       COALESCE(array_agg(e.occurred_at), '{}')::timestamptz[] AS occurred_at,
-       (SELECT k.occurred_at FROM events.outbox k WHERE k.id = $1::bigint)::timestamptz AS known_occurred_at,
-       COALESCE(pg_relation_filenode('events.outbox'::regclass), 0)::bigint AS file
+SELECT
+    COALESCE(array_agg(e.id), '{}')::bigint[] AS ids,
+    COALESCE(array_agg(e.occurred_at), '{}')::timestamptz[] AS occurred_at,
+    (
+        SELECT k.occurred_at
+        FROM events.outbox k
+        WHERE k.id = $1::bigint
+    )::timestamptz AS known_occurred_at,
+    COALESCE(pg_relation_filenode('events.outbox'::regclass), 0)::bigint AS file
 FROM (
     SELECT a.id, a.occurred_at
-    FROM (SELECT unnest($2::bigint[]) AS first_id, unnest($3::bigint[]) AS last_id) s
+    FROM (
+        SELECT
+            unnest($2::bigint[]) AS first_id,
+            unnest($3::bigint[]) AS last_id
+    ) span
     CROSS JOIN LATERAL (
-        SELECT o.id, o.occurred_at FROM events.outbox o
-        WHERE o.id >= s.first_id AND o.id <= s.last_id
+        SELECT o.id, o.occurred_at
+        FROM events.outbox o
+        WHERE o.id >= span.first_id
+            AND o.id <= span.last_id
         ORDER BY o.id
         LIMIT $4::bigint
     ) a
@@ -44,9 +55,15 @@ type AppearedEventsRow struct {
 	File            int64
 }
 
-// The events in some spans of ids, at most page_size: their ids and times. The file of the table
-// and the time of a known event tell whether the table was emptied. Run it after TuneLookups:
-// otherwise the planner may read and sort every later event. Index: outbox_pkey.
+// Returns the ids and times of up to page_size events in the given ranges of ids (first_ids,
+// last_ids).
+//
+// Two more columns let the caller detect that the table was emptied. `file` changes with a
+// TRUNCATE. known_occurred_at is the time now stored for known_id, an event that the caller has
+// already seen.
+//
+// Run TuneLookups first, or the planner may read and sort every later event.
+// Index: outbox_pkey.
 func (q *Queries) AppearedEvents(ctx context.Context, arg AppearedEventsParams) (AppearedEventsRow, error) {
 	row := q.db.QueryRow(ctx, AppearedEvents,
 		arg.KnownID,
@@ -65,19 +82,31 @@ func (q *Queries) AppearedEvents(ctx context.Context, arg AppearedEventsParams) 
 }
 
 const DueSoon = `-- name: DueSoon :many
-SELECT d.id FROM (
-    SELECT o.id FROM events.outbox o
-    WHERE o.published_at IS NULL AND o.next_retry_at <= now() + interval '1 second'
-    ORDER BY o.next_retry_at LIMIT $1::bigint) d
+SELECT d.id
+FROM (
+    SELECT o.id
+    FROM events.outbox o
+    WHERE o.published_at IS NULL
+        AND o.next_retry_at <= now() + interval '1 second'
+    ORDER BY o.next_retry_at
+    LIMIT $1::bigint
+) d
 UNION
-SELECT d.outbox_id FROM events.outbox_subscriber s
+SELECT d.outbox_id
+FROM events.outbox_subscriber s
 CROSS JOIN LATERAL (
-    SELECT w.outbox_id FROM events.outbox_owed w
-    WHERE w.subscriber = s.name AND w.next_retry_at <= now() + interval '1 second'
-    ORDER BY w.next_retry_at LIMIT $1::bigint) d
+    SELECT w.outbox_id
+    FROM events.outbox_owed w
+    WHERE w.subscriber = s.name
+        AND w.next_retry_at <= now() + interval '1 second'
+    ORDER BY w.next_retry_at
+    LIMIT $1::bigint
+) d
 `
 
-// Events that are about to be tried again, or that are being tried, so that the outcome can be shown. Run it after TuneLookups.
+// Returns the events whose retry is already due or will be within a second, so that the command can
+// watch for the outcome. It takes up to `most` from events.outbox, and as many for each subscriber
+// from events.outbox_owed. Run TuneLookups first.
 // Indexes: outbox_retry_due_idx, outbox_subscriber_pkey, outbox_owed_due_idx.
 func (q *Queries) DueSoon(ctx context.Context, most int64) ([]int64, error) {
 	rows, err := q.db.Query(ctx, DueSoon, most)
@@ -103,19 +132,38 @@ const MatchNewest = `-- name: MatchNewest :many
 
 SELECT o.id
 FROM events.outbox o
-WHERE o.id > $1::bigint AND o.id <= $2::bigint
-  AND ($3::text = 'all'
-       OR $3::text = 'unpublished' AND o.published_at IS NULL
-       OR $3::text = 'pending' AND o.published_at IS NULL AND o.next_retry_at IS NULL
-       OR $3::text = 'retrying' AND o.published_at IS NULL AND o.next_retry_at < 'infinity'
-       OR $3::text = 'dead' AND o.published_at IS NULL AND o.next_retry_at = 'infinity'
-       OR $3::text = 'published' AND o.published_at IS NOT NULL)
-  AND ($4::text IS NULL OR o.event_type = $4::text)
-  AND ($5::text IS NULL OR o.aggregate_type = $5::text)
-  AND ($6::uuid IS NULL OR o.aggregate_id = $6::uuid)
-  AND ($7::text IS NULL OR strpos(lower(o.last_error), lower($7::text)) > 0)
-  AND ($8::bigint IS NULL OR o.occurred_at < now() - $8::bigint * interval '1 microsecond')
-  AND ($9::bigint IS NULL OR o.occurred_at >= now() - $9::bigint * interval '1 microsecond')
+WHERE o.id > $1::bigint
+    AND o.id <= $2::bigint
+    AND (
+        $3::text = 'all'
+        OR $3::text = 'unpublished' AND o.published_at IS NULL
+        OR $3::text = 'pending' AND o.published_at IS NULL AND o.next_retry_at IS NULL
+        OR $3::text = 'retrying'
+            AND o.published_at IS NULL
+            AND o.next_retry_at < 'infinity'
+        OR $3::text = 'dead'
+            AND o.published_at IS NULL
+            AND o.next_retry_at = 'infinity'
+        OR $3::text = 'published' AND o.published_at IS NOT NULL
+    )
+    AND ($4::text IS NULL OR o.event_type = $4::text)
+    AND (
+        $5::text IS NULL
+        OR o.aggregate_type = $5::text
+    )
+    AND ($6::uuid IS NULL OR o.aggregate_id = $6::uuid)
+    AND (
+        $7::text IS NULL
+        OR strpos(lower(o.last_error), lower($7::text)) > 0
+    )
+    AND (
+        $8::bigint IS NULL
+        OR o.occurred_at < now() - $8::bigint * interval '1 microsecond'
+    )
+    AND (
+        $9::bigint IS NULL
+        OR o.occurred_at >= now() - $9::bigint * interval '1 microsecond'
+    )
 ORDER BY o.id DESC
 LIMIT $10::bigint
 `
@@ -133,9 +181,11 @@ type MatchNewestParams struct {
 	PageSize      int64
 }
 
-// What `outbox tail` reads. It takes no lock, and keeps no transaction open while it waits or
-// prints.
-// The newest events of a type or an aggregate, for `outbox tail`.
+// The queries with which `outbox tail` follows new events. The command locks no rows, and keeps no
+// transaction open while it waits or prints.
+// Returns the ids of the newest events that match a filter, above `after` and up to up_to. A filter
+// parameter that is NULL matches everything. Ages are in microseconds. The index depends on the
+// filter.
 func (q *Queries) MatchNewest(ctx context.Context, arg MatchNewestParams) ([]int64, error) {
 	rows, err := q.db.Query(ctx, MatchNewest,
 		arg.After,
@@ -168,10 +218,14 @@ func (q *Queries) MatchNewest(ctx context.Context, arg MatchNewestParams) ([]int
 }
 
 const ShownEvents = `-- name: ShownEvents :many
-SELECT e.id, e.aggregate_type, e.aggregate_id, e.event_type, e.occurred_at,
-       (SELECT m.namespace FROM events.outbox_meta m) AS namespace,
-       CASE WHEN sum(pg_column_size(e.payload)) OVER (ORDER BY e.id ROWS UNBOUNDED PRECEDING) - pg_column_size(e.payload) < $1::bigint
-            THEN e.payload END::jsonb AS payload
+SELECT
+    e.id, e.aggregate_type, e.aggregate_id, e.event_type, e.occurred_at,
+    (SELECT m.namespace FROM events.outbox_meta m) AS namespace,
+    CASE
+        WHEN sum(pg_column_size(e.payload)) OVER (ORDER BY e.id ROWS UNBOUNDED PRECEDING)
+            - pg_column_size(e.payload) < $1::bigint
+        THEN e.payload
+    END::jsonb AS payload
 FROM events.outbox e
 WHERE e.id = ANY ((SELECT $2::bigint[])::bigint[])
 ORDER BY e.id
@@ -192,7 +246,8 @@ type ShownEventsRow struct {
 	Payload       []byte
 }
 
-// The events with some ids, in id order. A payload is left out if those before it fill the page.
+// Returns the given events in id order. Once their payloads add up to max_bytes, the remaining
+// payloads are NULL. The caller needs `namespace` to compute the events' public UUIDs.
 // Index: outbox_pkey.
 func (q *Queries) ShownEvents(ctx context.Context, arg ShownEventsParams) ([]ShownEventsRow, error) {
 	rows, err := q.db.Query(ctx, ShownEvents, arg.MaxBytes, arg.Ids)

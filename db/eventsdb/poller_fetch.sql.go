@@ -13,24 +13,53 @@ import (
 )
 
 const FetchByID = `-- name: FetchByID :many
-SELECT p.id, p.aggregate_type, p.aggregate_id, p.event_type,
-       CASE WHEN p.state = 0 AND p.bytes_before < $1::bigint
-                 AND (NOT $2::boolean OR p.event_type LIKE ANY ($3::text[])) THEN p.payload END::jsonb AS payload,
-       p.occurred_at, p.retry_count, p.state, p.published_at,
-       (SELECT array_agg(s.name) FROM unnest($4::text[]) AS s (name)
-        WHERE $5::boolean AND p.state = 0
-          AND EXISTS (SELECT FROM events.outbox_blockers(s.name, $2::boolean, p.aggregate_type, p.aggregate_id, p.id)))::text[] AS blocked,
-       (SELECT array_agg(s.name) FROM unnest($4::text[]) AS s (name)
-        WHERE EXISTS (SELECT FROM events.outbox_bit(s.name, p.id)))::text[] AS marked
+SELECT
+    page.id, page.aggregate_type, page.aggregate_id, page.event_type,
+    CASE
+        WHEN page.state = 0
+            AND page.bytes_before < $1::bigint
+            AND (
+                NOT $2::boolean
+                OR page.event_type LIKE ANY ($3::text[])
+            )
+        THEN page.payload
+    END::jsonb AS payload,
+    page.occurred_at, page.retry_count, page.state, page.published_at,
+    (
+        SELECT array_agg(s.name)
+        FROM unnest($4::text[]) AS s (name)
+        WHERE $5::boolean
+            AND page.state = 0
+            AND EXISTS (
+                SELECT FROM events.outbox_blockers(
+                    s.name,
+                    $2::boolean,
+                    page.aggregate_type, page.aggregate_id, page.id
+                )
+            )
+    )::text[] AS blocked,
+    (
+        SELECT array_agg(s.name)
+        FROM unnest($4::text[]) AS s (name)
+        WHERE EXISTS (SELECT FROM events.outbox_bit(s.name, page.id))
+    )::text[] AS marked
 FROM (
-    SELECT o.id, o.aggregate_type, o.aggregate_id, o.event_type, o.payload, o.occurred_at, o.retry_count, o.published_at,
-           CASE WHEN o.next_retry_at IS NULL OR $2::boolean THEN 0 WHEN o.next_retry_at <= now() THEN 1
-                WHEN o.next_retry_at < 'infinity' THEN 2 ELSE 3 END::int AS state,
-           sum(pg_column_size(o.payload)) OVER (ORDER BY o.id ROWS UNBOUNDED PRECEDING) - pg_column_size(o.payload) AS bytes_before
+    SELECT
+        o.id, o.aggregate_type, o.aggregate_id, o.event_type, o.payload, o.occurred_at,
+        o.retry_count, o.published_at,
+        CASE
+            WHEN o.next_retry_at IS NULL OR $2::boolean THEN 0
+            WHEN o.next_retry_at <= now() THEN 1
+            WHEN o.next_retry_at < 'infinity' THEN 2
+            ELSE 3
+        END::int AS state,
+        sum(pg_column_size(o.payload)) OVER (ORDER BY o.id ROWS UNBOUNDED PRECEDING)
+            - pg_column_size(o.payload) AS bytes_before
     FROM events.outbox o
-    WHERE o.id = ANY ($6::bigint[]) AND (o.published_at IS NULL OR $2::boolean)
-) p
-ORDER BY p.id
+    WHERE o.id = ANY ($6::bigint[])
+        AND (o.published_at IS NULL OR $2::boolean)
+) page
+ORDER BY page.id
 `
 
 type FetchByIDParams struct {
@@ -56,8 +85,9 @@ type FetchByIDRow struct {
 	Marked        []string
 }
 
-// The rows of late commits, like FetchPage's new rows. marked has those of some subscribers that
-// have the bit. Index: outbox_pkey.
+// Returns the late commits whose ids FetchPage has found in the gaps. The column `marked` lists
+// those of the given subscribers that have already marked the event.
+// Index: outbox_pkey.
 func (q *Queries) FetchByID(ctx context.Context, arg FetchByIDParams) ([]FetchByIDRow, error) {
 	rows, err := q.db.Query(ctx, FetchByID,
 		arg.MaxBytes,
@@ -98,42 +128,107 @@ func (q *Queries) FetchByID(ctx context.Context, arg FetchByIDParams) ([]FetchBy
 }
 
 const FetchDue = `-- name: FetchDue :many
-(SELECT u.id, u.aggregate_type, u.aggregate_id, u.next_retry_at, NULL::bigint AS next_in_us, false AS dead
- FROM ((SELECT d.id, d.aggregate_type, d.aggregate_id, d.next_retry_at
-        FROM events.outbox d
-        WHERE NOT $1::boolean AND d.published_at IS NULL AND d.next_retry_at IS NOT NULL AND d.next_retry_at <= now()
-          AND d.next_retry_at >= $2::timestamptz
-          AND (d.next_retry_at, d.id) > ($2::timestamptz, $3::bigint)
-        ORDER BY d.next_retry_at, d.id
-        LIMIT $4::bigint)
-       UNION ALL
-       (SELECT d.outbox_id, d.aggregate_type, d.aggregate_id, d.next_retry_at
-        FROM events.outbox_owed d
-        WHERE d.subscriber = $5::text AND d.next_retry_at <= now()
-          AND (d.next_retry_at, d.outbox_id) > ($2::timestamptz, $3::bigint)
-        ORDER BY d.next_retry_at, d.outbox_id
-        LIMIT $4::bigint)) u
- ORDER BY u.next_retry_at, u.id
- LIMIT $4::bigint)
+(
+    SELECT
+        due.id, due.aggregate_type, due.aggregate_id, due.next_retry_at,
+        NULL::bigint AS next_in_us,
+        false AS dead
+    FROM (
+        (
+            SELECT d.id, d.aggregate_type, d.aggregate_id, d.next_retry_at
+            FROM events.outbox d
+            WHERE NOT $1::boolean
+                AND d.published_at IS NULL
+                AND d.next_retry_at IS NOT NULL
+                AND d.next_retry_at <= now()
+                AND d.next_retry_at >= $2::timestamptz
+                AND (d.next_retry_at, d.id)
+                    > ($2::timestamptz, $3::bigint)
+            ORDER BY d.next_retry_at, d.id
+            LIMIT $4::bigint
+        )
+        UNION ALL
+        (
+            SELECT d.outbox_id, d.aggregate_type, d.aggregate_id, d.next_retry_at
+            FROM events.outbox_owed d
+            WHERE d.subscriber = $5::text
+                AND d.next_retry_at <= now()
+                AND (d.next_retry_at, d.outbox_id)
+                    > ($2::timestamptz, $3::bigint)
+            ORDER BY d.next_retry_at, d.outbox_id
+            LIMIT $4::bigint
+        )
+    ) due
+    ORDER BY due.next_retry_at, due.id
+    LIMIT $4::bigint
+)
 UNION ALL
-SELECT 0, '', '00000000-0000-0000-0000-000000000000'::uuid, NULL,
-       (SELECT (LEAST(extract(epoch FROM COALESCE(min(n.at) FILTER (WHERE n.mine), max(n.at)) - now()), 31557600) * 1000000)::bigint
-        FROM (SELECT v.next_retry_at AS at, ($6::bigint >> (uuid_hash(v.aggregate_id) & 63)) & 1 = 0 AS mine
-              FROM ((SELECT w.next_retry_at, w.aggregate_id FROM events.outbox w
-                     WHERE NOT $1::boolean AND w.published_at IS NULL AND w.next_retry_at > now() AND w.next_retry_at < 'infinity'
-                     ORDER BY w.next_retry_at LIMIT 100)
-                    UNION ALL
-                    (SELECT w.next_retry_at, w.aggregate_id FROM events.outbox_owed w
-                     WHERE w.subscriber = $5::text AND w.next_retry_at > now() AND w.next_retry_at < 'infinity'
-                     ORDER BY w.next_retry_at LIMIT 100)) v
-              ORDER BY v.next_retry_at LIMIT CASE $6::bigint WHEN 0 THEN 1 ELSE 100 END) n
-        HAVING count(*) > 0),
-       COALESCE((SELECT true FROM events.outbox x
-                 WHERE NOT $1::boolean AND x.published_at IS NULL AND x.next_retry_at >= 'infinity'
-                 ORDER BY x.next_retry_at DESC LIMIT 1),
-                (SELECT true FROM events.outbox_owed x
-                 WHERE x.subscriber = $5::text AND x.next_retry_at >= 'infinity'
-                 ORDER BY x.next_retry_at DESC LIMIT 1), false)
+SELECT
+    0, '',
+    '00000000-0000-0000-0000-000000000000'::uuid,
+    NULL,
+    (
+        SELECT (
+            LEAST(
+                extract(
+                    epoch FROM COALESCE(
+                        min(upcoming.at) FILTER (WHERE upcoming.mine), max(upcoming.at)
+                    ) - now()
+                ),
+                31557600
+            ) * 1000000
+        )::bigint
+        FROM (
+            SELECT
+                v.next_retry_at AS at,
+                ($6::bigint >> (uuid_hash(v.aggregate_id) & 63)) & 1 = 0 AS mine
+            FROM (
+                (
+                    SELECT w.next_retry_at, w.aggregate_id
+                    FROM events.outbox w
+                    WHERE NOT $1::boolean
+                        AND w.published_at IS NULL
+                        AND w.next_retry_at > now()
+                        AND w.next_retry_at < 'infinity'
+                    ORDER BY w.next_retry_at
+                    LIMIT 100
+                )
+                UNION ALL
+                (
+                    SELECT w.next_retry_at, w.aggregate_id
+                    FROM events.outbox_owed w
+                    WHERE w.subscriber = $5::text
+                        AND w.next_retry_at > now()
+                        AND w.next_retry_at < 'infinity'
+                    ORDER BY w.next_retry_at
+                    LIMIT 100
+                )
+            ) v
+            ORDER BY v.next_retry_at
+            LIMIT CASE $6::bigint WHEN 0 THEN 1 ELSE 100 END
+        ) upcoming
+        HAVING count(*) > 0
+    ),
+    COALESCE(
+        (
+            SELECT true
+            FROM events.outbox x
+            WHERE NOT $1::boolean
+                AND x.published_at IS NULL
+                AND x.next_retry_at >= 'infinity'
+            ORDER BY x.next_retry_at DESC
+            LIMIT 1
+        ),
+        (
+            SELECT true
+            FROM events.outbox_owed x
+            WHERE x.subscriber = $5::text
+                AND x.next_retry_at >= 'infinity'
+            ORDER BY x.next_retry_at DESC
+            LIMIT 1
+        ),
+        false
+    )
 `
 
 type FetchDueParams struct {
@@ -154,10 +249,16 @@ type FetchDueRow struct {
 	Dead          bool
 }
 
-// A subscriber's due retries and owed events after a position in (next_retry_at, id). The last row,
-// with id 0, says how long it is until the next one (NULL: none waits), at most a year, and whether
-// there are dead letters. The aggregates of other workers are among them; the time is that of the
-// next retry of this worker if it is one of the next hundred.
+// Returns a page of a subscriber's due retries and owed events, after the position (after_time,
+// after_id). The page includes the partitions of other workers.
+//
+// The last row has the id 0, and is a summary:
+//
+//	next_in_us  Microseconds until this worker's next retry, at most a year. If the next 100
+//	            retries all belong to other workers, the last of them counts. NULL if no retry is
+//	            waiting.
+//	dead        Whether the subscriber has dead letters.
+//
 // Indexes: outbox_retry_due_idx, outbox_owed_due_idx.
 func (q *Queries) FetchDue(ctx context.Context, arg FetchDueParams) ([]FetchDueRow, error) {
 	rows, err := q.db.Query(ctx, FetchDue,
@@ -194,13 +295,26 @@ func (q *Queries) FetchDue(ctx context.Context, arg FetchDueParams) ([]FetchDueR
 }
 
 const FetchNew = `-- name: FetchNew :many
-SELECT o.id, o.aggregate_type, o.aggregate_id, o.event_type,
-       CASE WHEN o.next_retry_at IS NULL AND pg_column_size(o.payload) <= $1::bigint AND ($2::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 0 THEN o.payload END::jsonb AS payload,
-       o.occurred_at, o.retry_count,
-       CASE WHEN ($2::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 1 THEN 5 WHEN o.next_retry_at IS NULL THEN 0 WHEN o.next_retry_at <= now() THEN 1
-            WHEN o.next_retry_at < 'infinity' THEN 2 ELSE 3 END::int AS state, o.published_at
+SELECT
+    o.id, o.aggregate_type, o.aggregate_id, o.event_type,
+    CASE
+        WHEN o.next_retry_at IS NULL
+            AND pg_column_size(o.payload) <= $1::bigint
+            AND ($2::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 0
+        THEN o.payload
+    END::jsonb AS payload,
+    o.occurred_at, o.retry_count,
+    CASE
+        WHEN ($2::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 1 THEN 5
+        WHEN o.next_retry_at IS NULL THEN 0
+        WHEN o.next_retry_at <= now() THEN 1
+        WHEN o.next_retry_at < 'infinity' THEN 2
+        ELSE 3
+    END::int AS state,
+    o.published_at
 FROM events.outbox o
-WHERE o.published_at IS NULL AND o.id > $3::bigint
+WHERE o.published_at IS NULL
+    AND o.id > $3::bigint
 ORDER BY o.id
 LIMIT $4::bigint
 `
@@ -224,9 +338,10 @@ type FetchNewRow struct {
 	PublishedAt   pgtype.Timestamptz
 }
 
-// The new rows alone (id > cursor, in id order), for the moments when nothing can appear below the
-// cursor and no event is in retry: so an event finds an idle worker, and this costs it 85 us less
-// than FetchPage. Index: outbox_unpublished_idx.
+// Returns the events after the cursor, in id order. The loop uses it when there are no gaps and no
+// event can be blocked, as is usual for an idle worker. It is 85 microseconds faster than
+// FetchPage.
+// Index: outbox_unpublished_idx.
 func (q *Queries) FetchNew(ctx context.Context, arg FetchNewParams) ([]FetchNewRow, error) {
 	rows, err := q.db.Query(ctx, FetchNew,
 		arg.RowBytes,
@@ -263,14 +378,41 @@ func (q *Queries) FetchNew(ctx context.Context, arg FetchNewParams) ([]FetchNewR
 }
 
 const FetchNewAndLate = `-- name: FetchNewAndLate :many
-SELECT o.id, o.aggregate_type, o.aggregate_id, o.event_type,
-       CASE WHEN o.next_retry_at IS NULL AND pg_column_size(o.payload) <= $1::bigint AND ($2::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 0 THEN o.payload END::jsonb AS payload,
-       o.occurred_at, o.retry_count,
-       CASE WHEN ($2::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 1 THEN 5 WHEN o.next_retry_at IS NULL THEN 0 WHEN o.next_retry_at <= now() THEN 1
-            WHEN o.next_retry_at < 'infinity' THEN 2 ELSE 3 END::int AS state, o.published_at
-FROM ((SELECT l.id, l.aggregate_type, l.aggregate_id, l.event_type, l.payload, l.occurred_at, l.published_at, l.retry_count, l.last_error, l.next_retry_at FROM events.outbox l WHERE l.published_at IS NULL AND l.id = ANY ($3::bigint[]) ORDER BY l.id)
-      UNION ALL
-      (SELECT n.id, n.aggregate_type, n.aggregate_id, n.event_type, n.payload, n.occurred_at, n.published_at, n.retry_count, n.last_error, n.next_retry_at FROM events.outbox n WHERE n.published_at IS NULL AND n.id > $4::bigint ORDER BY n.id LIMIT $5::bigint)) o
+SELECT
+    o.id, o.aggregate_type, o.aggregate_id, o.event_type,
+    CASE
+        WHEN o.next_retry_at IS NULL
+            AND pg_column_size(o.payload) <= $1::bigint
+            AND ($2::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 0
+        THEN o.payload
+    END::jsonb AS payload,
+    o.occurred_at, o.retry_count,
+    CASE
+        WHEN ($2::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 1 THEN 5
+        WHEN o.next_retry_at IS NULL THEN 0
+        WHEN o.next_retry_at <= now() THEN 1
+        WHEN o.next_retry_at < 'infinity' THEN 2
+        ELSE 3
+    END::int AS state,
+    o.published_at
+FROM (
+    (
+        SELECT l.id, l.aggregate_type, l.aggregate_id, l.event_type, l.payload, l.occurred_at, l.published_at, l.retry_count, l.last_error, l.next_retry_at
+        FROM events.outbox l
+        WHERE l.published_at IS NULL
+            AND l.id = ANY ($3::bigint[])
+        ORDER BY l.id
+    )
+    UNION ALL
+    (
+        SELECT n.id, n.aggregate_type, n.aggregate_id, n.event_type, n.payload, n.occurred_at, n.published_at, n.retry_count, n.last_error, n.next_retry_at
+        FROM events.outbox n
+        WHERE n.published_at IS NULL
+            AND n.id > $4::bigint
+        ORDER BY n.id
+        LIMIT $5::bigint
+    )
+) o
 `
 
 type FetchNewAndLateParams struct {
@@ -293,8 +435,9 @@ type FetchNewAndLateRow struct {
 	PublishedAt   pgtype.Timestamptz
 }
 
-// FetchNew for a worker under load. The rows of some ids below the cursor come first, so that late
-// commits need no statement of their own. Index: outbox_unpublished_idx.
+// Like FetchNew, but first returns the events that have appeared at late_ids, the ids in the gaps.
+// A worker under load thus needs no extra statement for late commits.
+// Index: outbox_unpublished_idx.
 func (q *Queries) FetchNewAndLate(ctx context.Context, arg FetchNewAndLateParams) ([]FetchNewAndLateRow, error) {
 	rows, err := q.db.Query(ctx, FetchNewAndLate,
 		arg.RowBytes,
@@ -332,13 +475,34 @@ func (q *Queries) FetchNewAndLate(ctx context.Context, arg FetchNewAndLateParams
 }
 
 const FetchNewAndLateOfGroup = `-- name: FetchNewAndLateOfGroup :many
-SELECT o.id, o.aggregate_type, o.aggregate_id, o.event_type,
-       CASE WHEN pg_column_size(o.payload) <= $1::bigint AND ($2::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 0
-                 AND o.event_type LIKE ANY ($3::text[]) THEN o.payload END::jsonb AS payload,
-       o.occurred_at, 0::int AS retry_count, ((($2::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1) * 5)::int AS state, o.published_at
-FROM ((SELECT l.id, l.aggregate_type, l.aggregate_id, l.event_type, l.payload, l.occurred_at, l.published_at, l.retry_count, l.last_error, l.next_retry_at FROM events.outbox l WHERE l.id = ANY ($4::bigint[]) ORDER BY l.id)
-      UNION ALL
-      (SELECT n.id, n.aggregate_type, n.aggregate_id, n.event_type, n.payload, n.occurred_at, n.published_at, n.retry_count, n.last_error, n.next_retry_at FROM events.outbox n WHERE n.id > $5::bigint ORDER BY n.id LIMIT $6::bigint)) o
+SELECT
+    o.id, o.aggregate_type, o.aggregate_id, o.event_type,
+    CASE
+        WHEN pg_column_size(o.payload) <= $1::bigint
+            AND ($2::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 0
+            AND o.event_type LIKE ANY ($3::text[])
+        THEN o.payload
+    END::jsonb AS payload,
+    o.occurred_at,
+    0::int AS retry_count,
+    ((($2::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1) * 5)::int AS state,
+    o.published_at
+FROM (
+    (
+        SELECT l.id, l.aggregate_type, l.aggregate_id, l.event_type, l.payload, l.occurred_at, l.published_at, l.retry_count, l.last_error, l.next_retry_at
+        FROM events.outbox l
+        WHERE l.id = ANY ($4::bigint[])
+        ORDER BY l.id
+    )
+    UNION ALL
+    (
+        SELECT n.id, n.aggregate_type, n.aggregate_id, n.event_type, n.payload, n.occurred_at, n.published_at, n.retry_count, n.last_error, n.next_retry_at
+        FROM events.outbox n
+        WHERE n.id > $5::bigint
+        ORDER BY n.id
+        LIMIT $6::bigint
+    )
+) o
 `
 
 type FetchNewAndLateOfGroupParams struct {
@@ -362,7 +526,8 @@ type FetchNewAndLateOfGroupRow struct {
 	PublishedAt   pgtype.Timestamptz
 }
 
-// FetchNewAndLate for a named group. Index: outbox_pkey.
+// Like FetchNewAndLate, for a named group.
+// Index: outbox_pkey.
 func (q *Queries) FetchNewAndLateOfGroup(ctx context.Context, arg FetchNewAndLateOfGroupParams) ([]FetchNewAndLateOfGroupRow, error) {
 	rows, err := q.db.Query(ctx, FetchNewAndLateOfGroup,
 		arg.RowBytes,
@@ -401,10 +566,18 @@ func (q *Queries) FetchNewAndLateOfGroup(ctx context.Context, arg FetchNewAndLat
 }
 
 const FetchNewOfGroup = `-- name: FetchNewOfGroup :many
-SELECT o.id, o.aggregate_type, o.aggregate_id, o.event_type,
-       CASE WHEN pg_column_size(o.payload) <= $1::bigint AND ($2::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 0
-                 AND o.event_type LIKE ANY ($3::text[]) THEN o.payload END::jsonb AS payload,
-       o.occurred_at, 0::int AS retry_count, ((($2::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1) * 5)::int AS state, o.published_at
+SELECT
+    o.id, o.aggregate_type, o.aggregate_id, o.event_type,
+    CASE
+        WHEN pg_column_size(o.payload) <= $1::bigint
+            AND ($2::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 0
+            AND o.event_type LIKE ANY ($3::text[])
+        THEN o.payload
+    END::jsonb AS payload,
+    o.occurred_at,
+    0::int AS retry_count,
+    ((($2::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1) * 5)::int AS state,
+    o.published_at
 FROM events.outbox o
 WHERE o.id > $4::bigint
 ORDER BY o.id
@@ -431,7 +604,8 @@ type FetchNewOfGroupRow struct {
 	PublishedAt   pgtype.Timestamptz
 }
 
-// FetchNew for a named group. Index: outbox_pkey.
+// Like FetchNew, for a named group. The state is 0 or 5.
+// Index: outbox_pkey.
 func (q *Queries) FetchNewOfGroup(ctx context.Context, arg FetchNewOfGroupParams) ([]FetchNewOfGroupRow, error) {
 	rows, err := q.db.Query(ctx, FetchNewOfGroup,
 		arg.RowBytes,
@@ -469,42 +643,116 @@ func (q *Queries) FetchNewOfGroup(ctx context.Context, arg FetchNewOfGroupParams
 }
 
 const FetchPage = `-- name: FetchPage :many
-SELECT 0::bigint AS id, ''::text AS aggregate_type, '00000000-0000-0000-0000-000000000000'::uuid AS aggregate_id, ''::text AS event_type,
-       NULL::jsonb AS payload, NULL::timestamptz AS occurred_at, 0::int AS retry_count, 0::int AS state,
-       NULL::timestamptz AS published_at, NULL::text[] AS blocked,
-       ARRAY(SELECT l.id
-             FROM (SELECT unnest($1::bigint[]) AS first_id, unnest($2::bigint[]) AS last_id) g
-             CROSS JOIN LATERAL (
-                 (SELECT i.id, i.aggregate_id FROM events.outbox i
-                  WHERE NOT $3::boolean AND i.published_at IS NULL AND i.id >= g.first_id AND i.id <= g.last_id ORDER BY i.id OFFSET 0)
-                 UNION ALL
-                 (SELECT i.id, i.aggregate_id FROM events.outbox i
-                  WHERE $3::boolean AND i.id >= g.first_id AND i.id <= g.last_id ORDER BY i.id OFFSET 0)
-             ) l
-             WHERE ($4::bigint >> (uuid_hash(l.aggregate_id) & 63)) & 1 = 0)::bigint[] AS below
+SELECT
+    0::bigint AS id,
+    ''::text AS aggregate_type,
+    '00000000-0000-0000-0000-000000000000'::uuid AS aggregate_id,
+    ''::text AS event_type,
+    NULL::jsonb AS payload,
+    NULL::timestamptz AS occurred_at,
+    0::int AS retry_count,
+    0::int AS state,
+    NULL::timestamptz AS published_at,
+    NULL::text[] AS blocked,
+    ARRAY(
+        SELECT late.id
+        FROM (
+            SELECT
+                unnest($1::bigint[]) AS first_id,
+                unnest($2::bigint[]) AS last_id
+        ) span
+        CROSS JOIN LATERAL (
+            (
+                SELECT i.id, i.aggregate_id
+                FROM events.outbox i
+                WHERE NOT $3::boolean
+                    AND i.published_at IS NULL
+                    AND i.id >= span.first_id
+                    AND i.id <= span.last_id
+                ORDER BY i.id
+                OFFSET 0
+            )
+            UNION ALL
+            (
+                SELECT i.id, i.aggregate_id
+                FROM events.outbox i
+                WHERE $3::boolean
+                    AND i.id >= span.first_id
+                    AND i.id <= span.last_id
+                ORDER BY i.id
+                OFFSET 0
+            )
+        ) late
+        WHERE ($4::bigint >> (uuid_hash(late.aggregate_id) & 63)) & 1 = 0
+    )::bigint[] AS below
 UNION ALL
-SELECT p.id, p.aggregate_type, p.aggregate_id, p.event_type,
-       CASE WHEN p.state = 0 AND cardinality(p.blocked) IS DISTINCT FROM $5::int AND pg_column_size(p.payload) <= $6::bigint
-                 AND (NOT $3::boolean OR p.event_type LIKE ANY ($7::text[])) THEN p.payload END,
-       p.occurred_at, p.retry_count, p.state, p.published_at, p.blocked, NULL
+SELECT
+    page.id, page.aggregate_type, page.aggregate_id, page.event_type,
+    CASE
+        WHEN page.state = 0
+            AND cardinality(page.blocked) IS DISTINCT FROM $5::int
+            AND pg_column_size(page.payload) <= $6::bigint
+            AND (
+                NOT $3::boolean
+                OR page.event_type LIKE ANY ($7::text[])
+            )
+        THEN page.payload
+    END,
+    page.occurred_at, page.retry_count, page.state, page.published_at, page.blocked, NULL
 FROM (
-    SELECT o.id, o.aggregate_type, o.aggregate_id, o.event_type, o.payload, o.occurred_at, o.retry_count, o.published_at,
-           CASE WHEN ($4::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 1 THEN 5 WHEN o.next_retry_at IS NULL OR $3::boolean THEN 0
-                WHEN o.next_retry_at <= now() THEN 1 WHEN o.next_retry_at < 'infinity' THEN 2 ELSE 3 END AS state,
-           CASE WHEN cardinality($8::text[]) > 0 AND (o.next_retry_at IS NULL OR $3::boolean)
-                     AND ($4::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 0 THEN (
-               SELECT array_agg(s.name) FROM unnest($8::text[]) AS s (name)
-               WHERE EXISTS (SELECT FROM events.outbox_blockers(s.name, $3::boolean, o.aggregate_type, o.aggregate_id, o.id))) END::text[] AS blocked
-    FROM (SELECT unnest($9::bigint[]) AS first_id, unnest($10::bigint[]) AS last_id) g
+    SELECT
+        o.id, o.aggregate_type, o.aggregate_id, o.event_type, o.payload, o.occurred_at,
+        o.retry_count, o.published_at,
+        CASE
+            WHEN ($4::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 1 THEN 5
+            WHEN o.next_retry_at IS NULL OR $3::boolean THEN 0
+            WHEN o.next_retry_at <= now() THEN 1
+            WHEN o.next_retry_at < 'infinity' THEN 2
+            ELSE 3
+        END AS state,
+        CASE
+            WHEN cardinality($8::text[]) > 0
+                AND (o.next_retry_at IS NULL OR $3::boolean)
+                AND ($4::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 0
+            THEN (
+                SELECT array_agg(s.name)
+                FROM unnest($8::text[]) AS s (name)
+                WHERE EXISTS (
+                    SELECT FROM events.outbox_blockers(
+                        s.name, $3::boolean, o.aggregate_type, o.aggregate_id, o.id
+                    )
+                )
+            )
+        END::text[] AS blocked
+    FROM (
+        SELECT
+            unnest($9::bigint[]) AS first_id,
+            unnest($10::bigint[]) AS last_id
+    ) span
     CROSS JOIN LATERAL (
-        (SELECT i.id, i.aggregate_type, i.aggregate_id, i.event_type, i.payload, i.occurred_at, i.published_at, i.retry_count, i.last_error, i.next_retry_at FROM events.outbox i
-         WHERE NOT $3::boolean AND i.published_at IS NULL AND i.id >= g.first_id AND i.id <= g.last_id ORDER BY i.id OFFSET 0)
+        (
+            SELECT i.id, i.aggregate_type, i.aggregate_id, i.event_type, i.payload, i.occurred_at, i.published_at, i.retry_count, i.last_error, i.next_retry_at
+            FROM events.outbox i
+            WHERE NOT $3::boolean
+                AND i.published_at IS NULL
+                AND i.id >= span.first_id
+                AND i.id <= span.last_id
+            ORDER BY i.id
+            OFFSET 0
+        )
         UNION ALL
-        (SELECT i.id, i.aggregate_type, i.aggregate_id, i.event_type, i.payload, i.occurred_at, i.published_at, i.retry_count, i.last_error, i.next_retry_at FROM events.outbox i
-         WHERE $3::boolean AND i.id >= g.first_id AND i.id <= g.last_id ORDER BY i.id OFFSET 0)
+        (
+            SELECT i.id, i.aggregate_type, i.aggregate_id, i.event_type, i.payload, i.occurred_at, i.published_at, i.retry_count, i.last_error, i.next_retry_at
+            FROM events.outbox i
+            WHERE $3::boolean
+                AND i.id >= span.first_id
+                AND i.id <= span.last_id
+            ORDER BY i.id
+            OFFSET 0
+        )
     ) o
     LIMIT $11::bigint
-) p
+) page
 `
 
 type FetchPageParams struct {
@@ -535,11 +783,14 @@ type FetchPageRow struct {
 	Below         []int64
 }
 
-// One snapshot in two parts, for so many readers. The first row alone has below: the ids in the
-// gaps below the cursor, where late commits appear. The others are the new rows, of some spans of
-// ids, in id order. A payload is left out where nobody can handle the row now, or where it is
-// stored in more bytes than a row of this page may have. A wake waits for this statement, so it has
-// nothing else: a running sum of bytes cost it 60 us of 300, the sequence's last value 45.
+// The general fetch. It reads the gaps and a page of new events in one snapshot:
+//   - The first row is not an event. Its column `below` lists the ids that have appeared in the
+//     gaps, in this worker's partitions.
+//   - The other rows are up to page_size events from the spans, in id order.
+//
+// This statement adds directly to delivery latency, so it computes nothing else. A running sum of
+// bytes cost 60 of 300 microseconds, and reading the sequence cost 45.
+// Index: outbox_unpublished_idx or outbox_pkey.
 func (q *Queries) FetchPage(ctx context.Context, arg FetchPageParams) ([]FetchPageRow, error) {
 	rows, err := q.db.Query(ctx, FetchPage,
 		arg.GapsFrom,
@@ -585,23 +836,60 @@ func (q *Queries) FetchPage(ctx context.Context, arg FetchPageParams) ([]FetchPa
 }
 
 const FetchTail = `-- name: FetchTail :many
-SELECT p.id, p.aggregate_type, p.aggregate_id, p.event_type,
-       CASE WHEN p.state = 0 AND cardinality(p.blocked) IS DISTINCT FROM $1::int AND pg_column_size(p.payload) <= $2::bigint
-            THEN p.payload END::jsonb AS payload,
-       p.occurred_at, p.retry_count, p.state, p.published_at, p.blocked
+SELECT
+    page.id, page.aggregate_type, page.aggregate_id, page.event_type,
+    CASE
+        WHEN page.state = 0
+            AND cardinality(page.blocked) IS DISTINCT FROM $1::int
+            AND pg_column_size(page.payload) <= $2::bigint
+        THEN page.payload
+    END::jsonb AS payload,
+    page.occurred_at, page.retry_count, page.state, page.published_at, page.blocked
 FROM (
-    SELECT o.id, o.aggregate_type, o.aggregate_id, o.event_type, o.payload, o.occurred_at, o.retry_count, o.published_at,
-           CASE WHEN ($3::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 1 THEN 5 WHEN o.next_retry_at IS NULL THEN 0
-                WHEN o.next_retry_at <= now() THEN 1 WHEN o.next_retry_at < 'infinity' THEN 2 ELSE 3 END::int AS state,
-           CASE WHEN cardinality($4::text[]) > 0 AND o.next_retry_at IS NULL
-                     AND ($3::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 0 THEN NULLIF(ARRAY(
-               SELECT s.name FROM (SELECT unnest($4::text[]) AS name) s
-               WHERE EXISTS (SELECT FROM events.outbox_blockers(s.name, false, o.aggregate_type, o.aggregate_id, o.id))), '{}') END::text[] AS blocked
-    FROM ((SELECT l.id, l.aggregate_type, l.aggregate_id, l.event_type, l.payload, l.occurred_at, l.published_at, l.retry_count, l.last_error, l.next_retry_at FROM events.outbox l WHERE l.published_at IS NULL AND l.id = ANY ($5::bigint[]) ORDER BY l.id)
-          UNION ALL
-          (SELECT n.id, n.aggregate_type, n.aggregate_id, n.event_type, n.payload, n.occurred_at, n.published_at, n.retry_count, n.last_error, n.next_retry_at FROM events.outbox n WHERE n.published_at IS NULL AND n.id > $6::bigint ORDER BY n.id LIMIT $7::bigint)) o
-    OFFSET 0 -- the lookups once for each row
-) p
+    SELECT
+        o.id, o.aggregate_type, o.aggregate_id, o.event_type, o.payload, o.occurred_at,
+        o.retry_count, o.published_at,
+        CASE
+            WHEN ($3::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 1 THEN 5
+            WHEN o.next_retry_at IS NULL THEN 0
+            WHEN o.next_retry_at <= now() THEN 1
+            WHEN o.next_retry_at < 'infinity' THEN 2
+            ELSE 3
+        END::int AS state,
+        CASE
+            WHEN cardinality($4::text[]) > 0
+                AND o.next_retry_at IS NULL
+                AND ($3::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 0
+            THEN NULLIF(ARRAY(
+                SELECT s.name
+                FROM (SELECT unnest($4::text[]) AS name) s
+                WHERE EXISTS (
+                    SELECT FROM events.outbox_blockers(
+                        s.name, false, o.aggregate_type, o.aggregate_id, o.id
+                    )
+                )
+            ), '{}')
+        END::text[] AS blocked
+    FROM (
+        (
+            SELECT l.id, l.aggregate_type, l.aggregate_id, l.event_type, l.payload, l.occurred_at, l.published_at, l.retry_count, l.last_error, l.next_retry_at
+            FROM events.outbox l
+            WHERE l.published_at IS NULL
+                AND l.id = ANY ($5::bigint[])
+            ORDER BY l.id
+        )
+        UNION ALL
+        (
+            SELECT n.id, n.aggregate_type, n.aggregate_id, n.event_type, n.payload, n.occurred_at, n.published_at, n.retry_count, n.last_error, n.next_retry_at
+            FROM events.outbox n
+            WHERE n.published_at IS NULL
+                AND n.id > $6::bigint
+            ORDER BY n.id
+            LIMIT $7::bigint
+        )
+    ) o
+    OFFSET 0
+) page
 `
 
 type FetchTailParams struct {
@@ -627,9 +915,10 @@ type FetchTailRow struct {
 	Blocked       []string
 }
 
-// FetchNewAndLate with blocked, for a worker beside retries. The server sets up the
-// lookups for each fetch, even without rows, so other fetches go without them. It is still cheaper
-// than FetchPage. Index: outbox_unpublished_idx.
+// Like FetchNewAndLate, with the column `blocked`. The loop uses it while events are in retry. It
+// is a separate query because the server sets up the lookups for `blocked` on every execution, even
+// if there are no rows. It is still cheaper than FetchPage.
+// Index: outbox_unpublished_idx.
 func (q *Queries) FetchTail(ctx context.Context, arg FetchTailParams) ([]FetchTailRow, error) {
 	rows, err := q.db.Query(ctx, FetchTail,
 		arg.Readers,
@@ -670,21 +959,54 @@ func (q *Queries) FetchTail(ctx context.Context, arg FetchTailParams) ([]FetchTa
 }
 
 const FetchTailOfGroup = `-- name: FetchTailOfGroup :many
-SELECT p.id, p.aggregate_type, p.aggregate_id, p.event_type,
-       CASE WHEN p.state = 0 AND cardinality(p.blocked) IS DISTINCT FROM $1::int AND pg_column_size(p.payload) <= $2::bigint
-                 AND p.event_type LIKE ANY ($3::text[]) THEN p.payload END::jsonb AS payload,
-       p.occurred_at, 0::int AS retry_count, p.state, p.published_at, p.blocked
+SELECT
+    page.id, page.aggregate_type, page.aggregate_id, page.event_type,
+    CASE
+        WHEN page.state = 0
+            AND cardinality(page.blocked) IS DISTINCT FROM $1::int
+            AND pg_column_size(page.payload) <= $2::bigint
+            AND page.event_type LIKE ANY ($3::text[])
+        THEN page.payload
+    END::jsonb AS payload,
+    page.occurred_at,
+    0::int AS retry_count,
+    page.state, page.published_at, page.blocked
 FROM (
-    SELECT o.id, o.aggregate_type, o.aggregate_id, o.event_type, o.payload, o.occurred_at, o.published_at,
-           ((($4::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1) * 5)::int AS state,
-           CASE WHEN cardinality($5::text[]) > 0 AND ($4::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 0 THEN NULLIF(ARRAY(
-               SELECT s.name FROM (SELECT unnest($5::text[]) AS name) s
-               WHERE EXISTS (SELECT FROM events.outbox_blockers(s.name, true, o.aggregate_type, o.aggregate_id, o.id))), '{}') END::text[] AS blocked
-    FROM ((SELECT l.id, l.aggregate_type, l.aggregate_id, l.event_type, l.payload, l.occurred_at, l.published_at, l.retry_count, l.last_error, l.next_retry_at FROM events.outbox l WHERE l.id = ANY ($6::bigint[]) ORDER BY l.id)
-          UNION ALL
-          (SELECT n.id, n.aggregate_type, n.aggregate_id, n.event_type, n.payload, n.occurred_at, n.published_at, n.retry_count, n.last_error, n.next_retry_at FROM events.outbox n WHERE n.id > $7::bigint ORDER BY n.id LIMIT $8::bigint)) o
-    OFFSET 0 -- the lookup once for each row
-) p
+    SELECT
+        o.id, o.aggregate_type, o.aggregate_id, o.event_type, o.payload, o.occurred_at,
+        o.published_at,
+        ((($4::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1) * 5)::int AS state,
+        CASE
+            WHEN cardinality($5::text[]) > 0
+                AND ($4::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 0
+            THEN NULLIF(ARRAY(
+                SELECT s.name
+                FROM (SELECT unnest($5::text[]) AS name) s
+                WHERE EXISTS (
+                    SELECT FROM events.outbox_blockers(
+                        s.name, true, o.aggregate_type, o.aggregate_id, o.id
+                    )
+                )
+            ), '{}')
+        END::text[] AS blocked
+    FROM (
+        (
+            SELECT l.id, l.aggregate_type, l.aggregate_id, l.event_type, l.payload, l.occurred_at, l.published_at, l.retry_count, l.last_error, l.next_retry_at
+            FROM events.outbox l
+            WHERE l.id = ANY ($6::bigint[])
+            ORDER BY l.id
+        )
+        UNION ALL
+        (
+            SELECT n.id, n.aggregate_type, n.aggregate_id, n.event_type, n.payload, n.occurred_at, n.published_at, n.retry_count, n.last_error, n.next_retry_at
+            FROM events.outbox n
+            WHERE n.id > $7::bigint
+            ORDER BY n.id
+            LIMIT $8::bigint
+        )
+    ) o
+    OFFSET 0
+) page
 `
 
 type FetchTailOfGroupParams struct {
@@ -711,7 +1033,8 @@ type FetchTailOfGroupRow struct {
 	Blocked       []string
 }
 
-// FetchTail for a named group. Index: outbox_pkey.
+// Like FetchTail, for a named group.
+// Index: outbox_pkey.
 func (q *Queries) FetchTailOfGroup(ctx context.Context, arg FetchTailOfGroupParams) ([]FetchTailOfGroupRow, error) {
 	rows, err := q.db.Query(ctx, FetchTailOfGroup,
 		arg.Readers,
@@ -756,7 +1079,9 @@ const ReadPayload = `-- name: ReadPayload :one
 SELECT (SELECT o.payload FROM events.outbox o WHERE o.id = $1::bigint)::jsonb AS payload
 `
 
-// One payload alone, or NULL: see poller/internal/fetch. Index: outbox_pkey.
+// Returns the payload of one event, or NULL if the event does not exist. When an unreadable payload
+// fails a whole page, the caller reads the payloads one by one to find it.
+// Index: outbox_pkey.
 func (q *Queries) ReadPayload(ctx context.Context, id int64) ([]byte, error) {
 	row := q.db.QueryRow(ctx, ReadPayload, id)
 	var payload []byte
@@ -765,74 +1090,188 @@ func (q *Queries) ReadPayload(ctx context.Context, id int64) ([]byte, error) {
 }
 
 const ReloadLanes = `-- name: ReloadLanes :many
-SELECT w.lane, w.blocked, o.id, o.event_type, o.occurred_at, o.retry_count, o.state, o.owed, o.marked,
-       CASE WHEN o.state < 2 AND o.bytes_before < $1::bigint
-                 AND (NOT $2::boolean OR o.event_type LIKE ANY ($3::text[])) THEN o.payload END::jsonb AS payload
+SELECT
+    lanes.lane, lanes.blocked, o.id, o.event_type, o.occurred_at, o.retry_count, o.state, o.owed,
+    o.marked,
+    CASE
+        WHEN o.state < 2
+            AND o.bytes_before < $1::bigint
+            AND (NOT $2::boolean OR o.event_type LIKE ANY ($3::text[]))
+        THEN o.payload
+    END::jsonb AS payload
 FROM (
-    SELECT g.lane, g.aggregate_type, g.aggregate_id, g.from_id,
-           ($4::boolean AND EXISTS (SELECT FROM events.outbox_blockers(
-               $5::text, $2::boolean, g.aggregate_type, g.aggregate_id, GREATEST(g.from_id, -9223372036854775807) - 1)))::boolean AS blocked,
-           COALESCE((SELECT CASE WHEN NOT b.replayed AND b.event_id >= g.from_id THEN b.event_id END
-                     FROM events.outbox_blockers($5::text, $2::boolean, g.aggregate_type, g.aggregate_id, 9223372036854775807)
-                          AS b (event_id, replayed)
-                     WHERE $4::boolean LIMIT 1), 9223372036854775807) AS to_id,
-           (SELECT d.outbox_id FROM events.outbox_owed d
-            WHERE d.aggregate_type = ANY (ARRAY[g.aggregate_type]) AND d.aggregate_id = g.aggregate_id AND d.subscriber = $5::text
-              AND d.next_retry_at < 'infinity' AND d.outbox_id >= g.from_id
-            ORDER BY d.aggregate_type, d.outbox_id LIMIT 1) AS first_owed,
-           (SELECT m.block FROM events.outbox_mark m WHERE m.subscriber = $5::text ORDER BY m.block DESC LIMIT 1) AS last_block
-    FROM (SELECT generate_subscripts($6::text[], 1)::int AS lane,
-                 unnest($6::text[]) AS aggregate_type, unnest($7::uuid[]) AS aggregate_id,
-                 unnest($8::bigint[]) AS from_id) g
-    OFFSET 0 -- once for each lane, not for each row
-) w
-CROSS JOIN LATERAL (
-    SELECT n.id, n.event_type, n.payload, n.occurred_at, COALESCE(n.owed[2], n.retry_count)::int AS retry_count,
-           COALESCE(n.owed[1], CASE WHEN n.next_retry_at IS NULL OR $2::boolean THEN 0 WHEN n.next_retry_at <= now() THEN 1
-                                    WHEN n.next_retry_at < 'infinity' THEN 2 ELSE 3 END)::int AS state,
-           (n.owed IS NOT NULL)::boolean AS owed, n.marked::boolean AS marked,
-           sum(pg_column_size(n.payload)) OVER (ORDER BY n.aggregate_type, n.id ROWS UNBOUNDED PRECEDING) - pg_column_size(n.payload) AS bytes_before
+    -- One row for each lane. first_owed and last_block save lookups for each event.
+    SELECT
+        request.lane, request.aggregate_type, request.aggregate_id, request.from_id,
+        (
+            $4::boolean
+            AND EXISTS (
+                SELECT FROM events.outbox_blockers(
+                    $5::text,
+                    $2::boolean,
+                    request.aggregate_type, request.aggregate_id,
+                    GREATEST(request.from_id, -9223372036854775807) - 1
+                )
+            )
+        )::boolean AS blocked,
+        COALESCE((
+            SELECT
+                CASE
+                    WHEN NOT b.replayed AND b.event_id >= request.from_id THEN b.event_id
+                END
+            FROM events.outbox_blockers(
+                $5::text,
+                $2::boolean,
+                request.aggregate_type, request.aggregate_id, 9223372036854775807
+            ) AS b (event_id, replayed)
+            WHERE $4::boolean
+            LIMIT 1
+        ), 9223372036854775807) AS to_id,
+        (
+            SELECT d.outbox_id
+            FROM events.outbox_owed d
+            WHERE d.aggregate_type = ANY (ARRAY[request.aggregate_type])
+                AND d.aggregate_id = request.aggregate_id
+                AND d.subscriber = $5::text
+                AND d.next_retry_at < 'infinity'
+                AND d.outbox_id >= request.from_id
+            ORDER BY d.aggregate_type, d.outbox_id
+            LIMIT 1
+        ) AS first_owed,
+        (
+            SELECT m.block
+            FROM events.outbox_mark m
+            WHERE m.subscriber = $5::text
+            ORDER BY m.block DESC
+            LIMIT 1
+        ) AS last_block
     FROM (
-        SELECT id, aggregate_type, aggregate_id, event_type, payload, occurred_at, published_at, retry_count, last_error, next_retry_at, marked, owed FROM (
-            SELECT u.id, u.aggregate_type, u.aggregate_id, u.event_type, u.payload, u.occurred_at, u.published_at, u.retry_count, u.last_error, u.next_retry_at,
-                   CASE WHEN u.published_at IS NOT NULL AND NOT $2::boolean THEN true
-                        WHEN u.published_at < (SELECT s.since FROM events.outbox_subscriber s WHERE s.name = $5::text) THEN true
-                        WHEN u.id >> 10 <= w.last_block THEN EXISTS (SELECT FROM events.outbox_bit($5::text, u.id))
-                        ELSE false END AS marked,
-                   CASE WHEN u.id >= w.first_owed THEN ( -- its state and retry_count
-                       SELECT ARRAY[CASE WHEN d.onward OR d.next_retry_at > now() THEN 2
-                                         WHEN d.retry_count > 0 OR d.last_error IS NOT NULL THEN 1 ELSE 0 END, d.retry_count] FROM events.outbox_owed d
-                       WHERE d.aggregate_type = ANY (ARRAY[u.aggregate_type]) AND d.aggregate_id = u.aggregate_id AND d.subscriber = $5::text
-                         AND d.next_retry_at < 'infinity' AND d.outbox_id BETWEEN u.id AND u.id
-                       ORDER BY d.aggregate_type, d.outbox_id LIMIT 1) END AS owed
+        SELECT
+            generate_subscripts($6::text[], 1)::int AS lane,
+            unnest($6::text[]) AS aggregate_type,
+            unnest($7::uuid[]) AS aggregate_id,
+            unnest($8::bigint[]) AS from_id
+    ) request
+    OFFSET 0
+) lanes
+CROSS JOIN LATERAL (
+    -- The lane's undelivered events.
+    SELECT
+        n.id, n.event_type, n.payload, n.occurred_at,
+        COALESCE(n.owed[2], n.retry_count)::int AS retry_count,
+        COALESCE(
+            n.owed[1],
+            CASE
+                WHEN n.next_retry_at IS NULL OR $2::boolean THEN 0
+                WHEN n.next_retry_at <= now() THEN 1
+                WHEN n.next_retry_at < 'infinity' THEN 2
+                ELSE 3
+            END
+        )::int AS state,
+        (n.owed IS NOT NULL)::boolean AS owed,
+        n.marked::boolean AS marked,
+        sum(pg_column_size(n.payload)) OVER (
+            ORDER BY n.aggregate_type, n.id
+            ROWS UNBOUNDED PRECEDING
+        ) - pg_column_size(n.payload) AS bytes_before
+    FROM (
+        SELECT id, aggregate_type, aggregate_id, event_type, payload, occurred_at, published_at, retry_count, last_error, next_retry_at, marked, owed
+        FROM (
+            SELECT
+                u.id, u.aggregate_type, u.aggregate_id, u.event_type, u.payload, u.occurred_at, u.published_at, u.retry_count, u.last_error, u.next_retry_at,
+                CASE
+                    WHEN u.published_at IS NOT NULL AND NOT $2::boolean THEN true
+                    WHEN u.published_at < (
+                        SELECT s.since
+                        FROM events.outbox_subscriber s
+                        WHERE s.name = $5::text
+                    )
+                    THEN true
+                    WHEN u.id >> 10 <= lanes.last_block
+                    THEN EXISTS (SELECT FROM events.outbox_bit($5::text, u.id))
+                    ELSE false
+                END AS marked,
+                CASE
+                    WHEN u.id >= lanes.first_owed THEN (
+                        -- The pair [state, retry_count].
+                        SELECT ARRAY[
+                            CASE
+                                WHEN d.onward OR d.next_retry_at > now() THEN 2
+                                WHEN d.retry_count > 0 OR d.last_error IS NOT NULL THEN 1
+                                ELSE 0
+                            END,
+                            d.retry_count
+                        ]
+                        FROM events.outbox_owed d
+                        WHERE d.aggregate_type = ANY (ARRAY[u.aggregate_type])
+                            AND d.aggregate_id = u.aggregate_id
+                            AND d.subscriber = $5::text
+                            AND d.next_retry_at < 'infinity'
+                            AND d.outbox_id BETWEEN u.id AND u.id
+                        ORDER BY d.aggregate_type, d.outbox_id
+                        LIMIT 1
+                    )
+                END AS owed
             FROM events.outbox u
-            WHERE u.aggregate_type = ANY (ARRAY[w.aggregate_type]) AND u.aggregate_id = w.aggregate_id AND u.id BETWEEN w.from_id AND w.to_id
+            WHERE u.aggregate_type = ANY (ARRAY[lanes.aggregate_type])
+                AND u.aggregate_id = lanes.aggregate_id
+                AND u.id BETWEEN lanes.from_id AND lanes.to_id
             ORDER BY u.aggregate_type, u.id
             LIMIT $9::bigint + 100
-        ) a
-        WHERE NOT a.marked OR a.owed IS NOT NULL
-        ORDER BY a.aggregate_type, a.id
+        ) scanned
+        WHERE NOT scanned.marked
+            OR scanned.owed IS NOT NULL
+        ORDER BY scanned.aggregate_type, scanned.id
         LIMIT $9::bigint
     ) n
     UNION ALL
-    SELECT CASE WHEN $2::boolean THEN LEAST(l.id, 9223372036854775807 - 1) + 1 ELSE LEAST(
-               l.reach,
-               (SELECT i.id FROM events.outbox i WHERE i.published_at IS NULL AND i.id > l.id AND i.id <= l.reach ORDER BY i.id LIMIT 1),
-               (SELECT d.outbox_id FROM events.outbox_owed d
-                WHERE d.aggregate_type = ANY (ARRAY[w.aggregate_type]) AND d.aggregate_id = w.aggregate_id AND d.subscriber = $5::text
-                  AND d.next_retry_at < 'infinity' AND d.outbox_id > l.id
-                ORDER BY d.aggregate_type, d.outbox_id LIMIT 1)) END,
-           '', NULL, NULL, 0, 4, false, false, 0
+    -- The row of state 4, if the scan has reached its limit.
+    SELECT
+        CASE
+            WHEN $2::boolean THEN LEAST(scan_end.id, 9223372036854775807 - 1) + 1
+            ELSE LEAST(
+                scan_end.reach,
+                (
+                    SELECT i.id
+                    FROM events.outbox i
+                    WHERE i.published_at IS NULL
+                        AND i.id > scan_end.id
+                        AND i.id <= scan_end.reach
+                    ORDER BY i.id
+                    LIMIT 1
+                ),
+                (
+                    SELECT d.outbox_id
+                    FROM events.outbox_owed d
+                    WHERE d.aggregate_type = ANY (ARRAY[lanes.aggregate_type])
+                        AND d.aggregate_id = lanes.aggregate_id
+                        AND d.subscriber = $5::text
+                        AND d.next_retry_at < 'infinity'
+                        AND d.outbox_id > scan_end.id
+                    ORDER BY d.aggregate_type, d.outbox_id
+                    LIMIT 1
+                )
+            )
+        END,
+        '', NULL, NULL, 0, 4, false, false, 0
     FROM (
-        SELECT u.id, LEAST(LEAST(u.id, 9223372036854775807 - 100000) + 100000, LEAST(GREATEST(u.id, $10::bigint), 9223372036854775807 - 1) + 1) AS reach
+        SELECT
+            u.id,
+            LEAST(
+                LEAST(u.id, 9223372036854775807 - 100000) + 100000,
+                LEAST(GREATEST(u.id, $10::bigint), 9223372036854775807 - 1) + 1
+            ) AS reach
         FROM events.outbox u
-        WHERE u.aggregate_type = ANY (ARRAY[w.aggregate_type]) AND u.aggregate_id = w.aggregate_id AND u.id BETWEEN w.from_id AND w.to_id
+        WHERE u.aggregate_type = ANY (ARRAY[lanes.aggregate_type])
+            AND u.aggregate_id = lanes.aggregate_id
+            AND u.id BETWEEN lanes.from_id AND lanes.to_id
         ORDER BY u.aggregate_type, u.id
-        LIMIT 1 OFFSET $9::bigint + 99
-    ) l
+        LIMIT 1
+        OFFSET $9::bigint + 99
+    ) scan_end
     LIMIT $9::bigint
 ) o
-ORDER BY w.lane, o.id
+ORDER BY lanes.lane, o.id
 `
 
 type ReloadLanesParams struct {
@@ -861,18 +1300,23 @@ type ReloadLanesRow struct {
 	Payload    []byte
 }
 
-// The lowest events of some aggregates that a subscriber lacks, each from its own id on, and
-// whether an event before that id holds the aggregate back. A payload is left out beyond the lane's
-// share of bytes. An owed event has the state of its owed row; an onward row waits until
-// ExpandOnward has been there. The rows end with the lane's first blocker if that has failed, since
-// nothing behind it can start.
+// Refills lanes, the in-memory FIFO queues that a subscriber has for each aggregate. For each given
+// aggregate it returns up to per_lane undelivered events, starting at its entry in from_ids. If the
+// aggregate's first blocker has failed, the rows end there, because no later event can start.
 //
-// Marked rows are seldom among them. But when a dead letter is tried again, a million later events
-// of its aggregate may be marked. So this looks at no more than 100 of those. A row of state 4 then
-// says from which id to go on. For the unnamed group that is the next unpublished event, of any
-// aggregate, or the next owed one. It is at most 100,000 ids away, since published events leave
-// dead entries in that index. Nor is it above the id up to which everything has been seen (sure).
-// An event of the aggregate may be committed there, and a later one must not overtake it.
+//	lane     The aggregate's position in the arrays, from 1.
+//	blocked  Whether an event before from_id blocks the aggregate.
+//	owed     Whether the event has an owed row, which then provides state and retry_count. An
+//	         onward row has state 2 until ExpandOnward has processed it.
+//
+// When a dead letter is retried, a million later events of its aggregate may already be marked. So
+// the scan stops after per_lane + 100 rows, and a row of state 4 says where to resume. A named
+// group resumes at the next id. The unnamed group skips ahead to the next unpublished event of any
+// aggregate, or to the lane's next owed event, within two limits:
+//   - It skips at most 100,000 ids, because published events leave dead entries in the index.
+//   - It skips no id above `sure`, up to which the loop has seen every event. An event of the
+//     aggregate may still commit there, and must not be overtaken.
+//
 // Indexes: outbox_aggregate_idx, outbox_unpublished_idx, outbox_owed_aggregate_idx,
 // outbox_mark_pkey, outbox_subscriber_pkey.
 func (q *Queries) ReloadLanes(ctx context.Context, arg ReloadLanesParams) ([]ReloadLanesRow, error) {
@@ -919,17 +1363,38 @@ func (q *Queries) ReloadLanes(ctx context.Context, arg ReloadLanesParams) ([]Rel
 
 const UnmarkedSpans = `-- name: UnmarkedSpans :many
 
-SELECT g.first_id::bigint AS first_id, g.last_id::bigint AS last_id
-FROM events.outbox_checkpoint($1::text) AS c (ids),
-     events.outbox_ranges(c.ids * int8multirange(int8range($2::bigint, NULL))) r
+SELECT
+    span.first_id::bigint AS first_id,
+    span.last_id::bigint AS last_id
+FROM
+    events.outbox_checkpoint($1::text) AS c (ids),
+    events.outbox_ranges(c.ids * int8multirange(int8range($2::bigint, NULL))) r
 CROSS JOIN LATERAL (
-    SELECT CASE WHEN $3::boolean THEN r.first_id ELSE (
-        SELECT u.id FROM events.outbox u WHERE u.published_at IS NULL AND u.id BETWEEN r.first_id AND r.last_id ORDER BY u.id LIMIT 1) END AS id
-    OFFSET 0) start
+    SELECT
+        CASE
+            WHEN $3::boolean THEN r.first_id
+            ELSE (
+                SELECT u.id
+                FROM events.outbox u
+                WHERE u.published_at IS NULL
+                    AND u.id BETWEEN r.first_id AND r.last_id
+                ORDER BY u.id
+                LIMIT 1
+            )
+        END AS id
+    OFFSET 0
+) start
 CROSS JOIN LATERAL (
-    SELECT r.first_id::bigint AS first_id, COALESCE(start.id - 1, r.last_id)::bigint AS last_id WHERE start.id IS DISTINCT FROM r.first_id
+    SELECT
+        r.first_id::bigint AS first_id,
+        COALESCE(start.id - 1, r.last_id)::bigint AS last_id
+    WHERE start.id IS DISTINCT FROM r.first_id
     UNION ALL
-    SELECT z.first_id, z.last_id FROM events.outbox_unmarked($1::text, start.id, r.last_id, $4::int) z) g
+    SELECT unmarked.first_id, unmarked.last_id
+    FROM events.outbox_unmarked(
+        $1::text, start.id, r.last_id, $4::int
+    ) unmarked
+) span
 LIMIT $4::int
 `
 
@@ -945,29 +1410,92 @@ type UnmarkedSpansRow struct {
 	LastID  int64
 }
 
-// What the fetch loop reads. All of it runs on the owner session.
+// The queries with which the fetch loop reads events. poller/internal/fetch runs them on the owner
+// session, the connection that holds the worker's locks. The legend below also serves the other
+// query files.
 //
-// Columns that classify a row are computed, never WHERE conditions: LIMIT then counts scanned rows,
-// and the cursor can use every one of them.
+// TERMS
 //
-//	state    0 pending, 1 due, 2 waiting for its retry, 3 dead, 5 of a partition that another
-//	         worker has: others has a bit for each of the 64 partitions, which are
-//	         uuid_hash(aggregate_id) & 63
-//	blocked  of a pending row: the subscribers for which an event of the aggregate is owed or in
-//	         retry, up to this one (events.outbox_blockers). The lookups are more than half of
-//	         what a row costs the server, so they are made only for the subscribers in blockable
+//	aggregate   The entity that an event is about. Its events are delivered in id order.
+//	group       The subscribers of one worker program. The default group is unnamed ('').
+//	mark        A subscriber's bit for an event, in events.outbox_mark. It is set once the
+//	            subscriber has handled the event, skipped it, or been given an owed row for it.
+//	owed row    A row of events.outbox_owed: one subscriber's retry, dead letter or replay.
+//	onward row  An owed row that also requests all later events of its aggregate.
+//	cursor      The id up to which the loop has read.
+//	gap         Ids below the cursor that the loop has not seen. A late commit can fill them.
+//	span        A range of ids that includes both ends. A list of spans is passed as two arrays.
 //
-// The unnamed group reads unpublished rows (outbox_unpublished_idx), and obeys their retry columns.
-// A named group reads all rows (outbox_pkey), ignores those columns, and gets only the payloads
-// that match its patterns. published_at shows whether an event is from before a subscriber's time.
+// PARAMETERS
 //
-// Each lookup by aggregate forces its index in the way that events.outbox_blockers explains.
-// Otherwise the planner takes outbox_retry_due_idx or outbox_unpublished_idx for nearly empty where
-// the statistics are from another time, and each event filters all of it: 3 ms of each, with 30,000
-// redriven.
-// The first spans of ids from an id on that are in a subscriber's checkpoint, and where it has no
-// bit. For the unnamed group, all that comes before the first unpublished event of a range is one
-// span. Indexes: outbox_unpublished_idx, outbox_mark_pkey.
+//	named      False for the unnamed group, which reads unpublished rows (outbox_unpublished_idx)
+//	           and obeys their retry columns. True for a named group, which reads all rows
+//	           (outbox_pkey) and ignores those columns. Of two UNION ALL branches that test `named`
+//	           and `NOT named`, only one runs.
+//	others     The partition mask. Aggregates are hashed into 64 partitions, and the mask has a 1
+//	           for each partition that is left to other workers.
+//	patterns   The wanted event types, as LIKE patterns. A named group gets only their payloads.
+//	readers    The number of subscribers that share the fetch.
+//	blockable  The subscribers for which to compute the column `blocked`. These lookups are more
+//	           than half of a row's cost, so the loop names only those that may be blocked.
+//	hold_back  Whether a failed event blocks the later events of its aggregate.
+//	row_bytes  The largest stored size of a payload to return.
+//	max_bytes  A budget for several payloads. Once it is spent, the remaining payloads are NULL.
+//
+// RESULT COLUMNS
+//
+//	state         0  pending
+//	              1  failed, and its retry is due
+//	              2  waiting for its retry
+//	              3  dead letter (next_retry_at is 'infinity')
+//	              4  not an event, but the id at which ReloadLanes should resume
+//	              5  in another worker's partition
+//	blocked       The subscribers for which this pending event, or an earlier event of its
+//	              aggregate, is owed or in retry. NULL if there are none.
+//	payload       NULL if it is too large, or if no subscriber can handle the event now.
+//	published_at  Lets a named group skip events that were published before a subscriber began.
+//
+// `state` and `blocked` are columns rather than WHERE conditions, so that LIMIT counts scanned rows
+// and the cursor can advance past all of them.
+//
+// RECURRING EXPRESSIONS
+//
+//	(others >> (uuid_hash(aggregate_id) & 63)) & 1
+//	    1 if the event is in another worker's partition, and 0 if it is in one of this worker's.
+//	EXISTS (SELECT FROM events.outbox_bit(subscriber, id))
+//	    True if the subscriber has marked the event. The mark is bit id & 1023 of block id >> 10.
+//	EXISTS (SELECT FROM events.outbox_blockers(subscriber, named, aggregate..., id))
+//	    True if an event of the aggregate, up to that id, is owed or in retry.
+//	9223372036854775807
+//	    The largest bigint. It stands for "no limit", or guards against an overflow.
+//
+// PLANNER HINTS
+// The outbox can grow from empty to huge between two runs of ANALYZE. With stale statistics, the
+// planner takes a partial index for nearly empty and scans all of it for each event. With 30,000
+// retries that cost 3 ms an event. These idioms force the right index:
+//
+//	ORDER BY the columns of an index
+//	    Sorting is disabled (TuneSession, TuneLookups), so only that index can provide the order.
+//	column = ANY (ARRAY[value])
+//	    An equality test that keeps the ORDER BY. PostgreSQL drops a sort key that is compared with
+//	    a plain =. BETWEEN x AND x and >= 'infinity' serve the same purpose.
+//	OFFSET 0
+//	    Keeps a subquery from being merged into the outer query. It keeps its ORDER BY, even in
+//	    EXISTS, and its columns are computed once for each row.
+//	subscriber || '' = value
+//	    An equality test that cannot use an index on subscriber, so the lookup goes by event.
+//	COALESCE(published_at, 'infinity') = 'infinity'
+//	    Means published_at IS NULL, but matches no partial index.
+//	(SELECT ids) around an array parameter
+//	    Hides the array's length. For a thousand ids, the planner would otherwise prefer a
+//	    sequential scan of a medium-sized table.
+//
+// sqlc strips comments that start in the first column, but indented ones are sent to the server
+// with the statement. So the most frequent queries have no indented comments.
+// Returns up to `most` spans of ids, starting at from_id, in which a subscriber has no marks. It
+// searches only the subscriber's checkpoint: the ranges of ids that may still have work for it. For
+// the unnamed group, all ids of a range before its first unpublished event form one span.
+// Indexes: outbox_unpublished_idx, outbox_mark_pkey.
 func (q *Queries) UnmarkedSpans(ctx context.Context, arg UnmarkedSpansParams) ([]UnmarkedSpansRow, error) {
 	rows, err := q.db.Query(ctx, UnmarkedSpans,
 		arg.Subscriber,

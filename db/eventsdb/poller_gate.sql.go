@@ -14,8 +14,15 @@ const CloseGate = `-- name: CloseGate :one
 SELECT events.outbox_close_gate()::boolean AS closed
 `
 
-// The gate: while it is closed publishers notify, while it is open they need not. See migration 00009_gate.sql.
-// Waits up to 200 ms for the publishers that are silent to end; false: they have not.
+// The gate is an advisory lock that lets publishers skip NOTIFY, which serialises their commits,
+// while the worker is polling anyway. poller/internal/gate runs these queries.
+//
+//	closed  The worker sleeps, and holds the lock exclusively. Publishers send a NOTIFY.
+//	open    The worker polls. Publishers share the lock until they commit, and do not notify.
+//
+// All groups (worker programs) use the same gate. Migration 00009 has the publishers' side.
+// Takes the gate's lock. It waits up to 200 ms for the transactions that hold the lock, and returns
+// false on a timeout.
 func (q *Queries) CloseGate(ctx context.Context) (bool, error) {
 	row := q.db.QueryRow(ctx, CloseGate)
 	var closed bool
@@ -26,14 +33,23 @@ func (q *Queries) CloseGate(ctx context.Context) (bool, error) {
 const GateHeld = `-- name: GateHeld :one
 SELECT EXISTS (
     SELECT FROM pg_catalog.pg_locks l
-    WHERE l.locktype = 'advisory' AND l.granted AND l.objsubid = 2 AND l.mode = 'ExclusiveLock'
-      AND l.database = (SELECT d.oid FROM pg_catalog.pg_database d WHERE d.datname = current_database())
-      AND l.classid::bigint = $1::bigint AND l.objid = 'events.outbox'::regclass::oid
-      AND EXISTS (SELECT FROM events.outbox_group)
+    WHERE l.locktype = 'advisory'
+        AND l.granted
+        AND l.objsubid = 2
+        AND l.mode = 'ExclusiveLock'
+        AND l.database = (
+            SELECT d.oid
+            FROM pg_catalog.pg_database d
+            WHERE d.datname = current_database()
+        )
+        AND l.classid::bigint = $1::bigint
+        AND l.objid = 'events.outbox'::regclass::oid
+        AND EXISTS (SELECT FROM events.outbox_group)
 )::boolean AS held
 `
 
-// Whether the worker of another group has closed the gate.
+// Reports whether the worker of another group has closed the gate. That is only possible if
+// events.outbox_group lists a group. pg_locks shows the lock's two keys as classid and objid.
 func (q *Queries) GateHeld(ctx context.Context, lockKey int64) (bool, error) {
 	row := q.db.QueryRow(ctx, GateHeld, lockKey)
 	var held bool
@@ -45,6 +61,7 @@ const OpenGate = `-- name: OpenGate :one
 SELECT pg_advisory_unlock($1::int, 'events.outbox'::regclass::oid::int)
 `
 
+// Releases the gate's lock.
 func (q *Queries) OpenGate(ctx context.Context, lockKey int32) (bool, error) {
 	row := q.db.QueryRow(ctx, OpenGate, lockKey)
 	var pg_advisory_unlock bool
@@ -53,9 +70,12 @@ func (q *Queries) OpenGate(ctx context.Context, lockKey int32) (bool, error) {
 }
 
 const WakeGroups = `-- name: WakeGroups :exec
-SELECT pg_notify($1::text, '') WHERE EXISTS (SELECT FROM events.outbox_group)
+SELECT pg_notify($1::text, '')
+WHERE EXISTS (SELECT FROM events.outbox_group)
 `
 
+// Wakes the workers of other groups, if there are any, after this worker has closed the gate. A
+// group that began to wait just as the gate opened has missed the events published since then.
 func (q *Queries) WakeGroups(ctx context.Context, channel string) error {
 	_, err := q.db.Exec(ctx, WakeGroups, channel)
 	return err

@@ -16,7 +16,8 @@ const BackendPID = `-- name: BackendPID :one
 SELECT pg_catalog.pg_backend_pid()
 `
 
-// The server's process behind this connection. A pooler tells its client another one when it connects.
+// Returns the id of the server process behind this connection. The id that a client receives when
+// it connects is not reliable, because a pooler makes up its own.
 func (q *Queries) BackendPID(ctx context.Context) (int32, error) {
 	row := q.db.QueryRow(ctx, BackendPID)
 	var pg_backend_pid int32
@@ -28,15 +29,16 @@ const ForgetPlans = `-- name: ForgetPlans :exec
 DISCARD PLANS
 `
 
-// Comes before the owner's statements that write. No order forces their indexes, so their plans
-// must fit the tables' sizes of now.
+// Discards the session's cached plans. The owner runs it before statements that write. No ORDER BY
+// forces their indexes, so they must be planned for the current table sizes.
 func (q *Queries) ForgetPlans(ctx context.Context) error {
 	_, err := q.db.Exec(ctx, ForgetPlans)
 	return err
 }
 
 const GivePartitions = `-- name: GivePartitions :many
-SELECT pg_advisory_unlock($1::int, p) AS given FROM unnest($2::int[]) AS p
+SELECT pg_advisory_unlock($1::int, p) AS given
+FROM unnest($2::int[]) AS p
 `
 
 type GivePartitionsParams struct {
@@ -44,6 +46,7 @@ type GivePartitionsParams struct {
 	Partitions   []int32
 }
 
+// Releases the given partitions.
 func (q *Queries) GivePartitions(ctx context.Context, arg GivePartitionsParams) ([]bool, error) {
 	rows, err := q.db.Query(ctx, GivePartitions, arg.PartitionKey, arg.Partitions)
 	if err != nil {
@@ -68,6 +71,7 @@ const GiveWhole = `-- name: GiveWhole :one
 SELECT pg_advisory_unlock($1::int, 64) AS given
 `
 
+// Releases the lock of TryWhole.
 func (q *Queries) GiveWhole(ctx context.Context, partitionKey int32) (bool, error) {
 	row := q.db.QueryRow(ctx, GiveWhole, partitionKey)
 	var given bool
@@ -76,9 +80,16 @@ func (q *Queries) GiveWhole(ctx context.Context, partitionKey int32) (bool, erro
 }
 
 const HoldInSession = `-- name: HoldInSession :exec
-SELECT pg_advisory_lock($1::int, 0),
-       (SELECT count(pg_advisory_lock_shared(($2::int[])[i], ($3::int[])[i]))
-        FROM generate_subscripts($2::int[], 1) AS i)
+SELECT
+    pg_advisory_lock($1::int, 0),
+    (
+        SELECT count(
+            pg_advisory_lock_shared(
+                ($2::int[])[i], ($3::int[])[i]
+            )
+        )
+        FROM generate_subscripts($2::int[], 1) AS i
+    )
 `
 
 type HoldInSessionParams struct {
@@ -87,17 +98,24 @@ type HoldInSessionParams struct {
 	SecondKeys []int32
 }
 
-// Takes the locks of HoldInTransaction once more, so that they survive a commit. It never waits,
-// because the session has them already.
+// Takes the locks of HoldInTransaction at session level, so that they survive a commit. It never
+// waits, because the session already holds them.
 func (q *Queries) HoldInSession(ctx context.Context, arg HoldInSessionParams) error {
 	_, err := q.db.Exec(ctx, HoldInSession, arg.LockKey, arg.FirstKeys, arg.SecondKeys)
 	return err
 }
 
 const HoldInTransaction = `-- name: HoldInTransaction :exec
-SELECT pg_advisory_xact_lock($1::int, 0),
-       (SELECT count(pg_advisory_xact_lock_shared(($2::int[])[i], ($3::int[])[i]))
-        FROM generate_subscripts($2::int[], 1) AS i)
+SELECT
+    pg_advisory_xact_lock($1::int, 0),
+    (
+        SELECT count(
+            pg_advisory_xact_lock_shared(
+                ($2::int[])[i], ($3::int[])[i]
+            )
+        )
+        FROM generate_subscripts($2::int[], 1) AS i
+    )
 `
 
 type HoldInTransactionParams struct {
@@ -106,8 +124,8 @@ type HoldInTransactionParams struct {
 	SecondKeys []int32
 }
 
-// Takes the locks of a pooled owner until the end of the transaction: the owner's lock, and a
-// shared lock for each pair of keys. The session must have the owner's lock already.
+// Takes a pooled owner's locks until the transaction ends: the ownership lock, and a shared lock
+// for each pair of keys. The session must already hold the ownership lock.
 func (q *Queries) HoldInTransaction(ctx context.Context, arg HoldInTransactionParams) error {
 	_, err := q.db.Exec(ctx, HoldInTransaction, arg.LockKey, arg.FirstKeys, arg.SecondKeys)
 	return err
@@ -117,7 +135,7 @@ const Join = `-- name: Join :one
 SELECT pg_try_advisory_lock_shared($1::int, 0) AS joined
 `
 
-// Nobody takes this lock exclusively: it is there to be counted.
+// Adds this session to the working replicas. No worker takes this lock exclusively.
 func (q *Queries) Join(ctx context.Context, memberKey int32) (bool, error) {
 	row := q.db.QueryRow(ctx, Join, memberKey)
 	var joined bool
@@ -126,8 +144,13 @@ func (q *Queries) Join(ctx context.Context, memberKey int32) (bool, error) {
 }
 
 const Leave = `-- name: Leave :one
-SELECT (CASE WHEN $1::boolean THEN pg_advisory_unlock($2::int, 0) ELSE true END
-        AND pg_advisory_unlock_shared($3::int, 0))::boolean AS gone
+SELECT (
+    CASE
+        WHEN $1::boolean THEN pg_advisory_unlock($2::int, 0)
+        ELSE true
+    END
+    AND pg_advisory_unlock_shared($3::int, 0)
+)::boolean AS gone
 `
 
 type LeaveParams struct {
@@ -136,7 +159,8 @@ type LeaveParams struct {
 	MemberKey int32
 }
 
-// Makes room for the others, while partitions are still locked.
+// Removes this session from the working replicas, and resigns as keeper. The session keeps its
+// partitions until it releases them.
 func (q *Queries) Leave(ctx context.Context, arg LeaveParams) (bool, error) {
 	row := q.db.QueryRow(ctx, Leave, arg.Keeper, arg.KeeperKey, arg.MemberKey)
 	var gone bool
@@ -145,13 +169,27 @@ func (q *Queries) Leave(ctx context.Context, arg LeaveParams) (bool, error) {
 }
 
 const Members = `-- name: Members :one
-SELECT ARRAY(
-    SELECT l.pid::int FROM pg_catalog.pg_locks l
-    WHERE l.locktype = 'advisory' AND l.granted AND l.objsubid = 2 AND l.mode = 'ShareLock'
-      AND l.database = (SELECT d.oid FROM pg_catalog.pg_database d WHERE d.datname = current_database())
-      AND l.classid::bigint = $1::bigint AND l.objid = 0
-    ORDER BY l.pid)::int[] AS pids,
-    (CASE WHEN $2::boolean THEN true ELSE pg_try_advisory_lock($3::int, 0) END)::boolean AS keeper
+SELECT
+    ARRAY(
+        SELECT l.pid::int
+        FROM pg_catalog.pg_locks l
+        WHERE l.locktype = 'advisory'
+            AND l.granted
+            AND l.objsubid = 2
+            AND l.mode = 'ShareLock'
+            AND l.database = (
+                SELECT d.oid
+                FROM pg_catalog.pg_database d
+                WHERE d.datname = current_database()
+            )
+            AND l.classid::bigint = $1::bigint
+            AND l.objid = 0
+        ORDER BY l.pid
+    )::int[] AS pids,
+    (CASE
+        WHEN $2::boolean THEN true
+        ELSE pg_try_advisory_lock($3::int, 0)
+    END)::boolean AS keeper
 `
 
 type MembersParams struct {
@@ -165,7 +203,9 @@ type MembersRow struct {
 	Keeper bool
 }
 
-// The sessions that share the outbox, by process, and whether this one is the keeper, which it becomes if there is none.
+// Returns the process ids of the working replicas, and whether this session is the keeper. The
+// session becomes the keeper if there is none. Set the parameter `keeper` if it already is, so that
+// it does not take the lock twice.
 func (q *Queries) Members(ctx context.Context, arg MembersParams) (MembersRow, error) {
 	row := q.db.QueryRow(ctx, Members, arg.MemberKeyBig, arg.Keeper, arg.KeeperKey)
 	var i MembersRow
@@ -176,9 +216,16 @@ func (q *Queries) Members(ctx context.Context, arg MembersParams) (MembersRow, e
 const OtherSetups = `-- name: OtherSetups :one
 SELECT EXISTS (
     SELECT FROM pg_catalog.pg_locks l
-    WHERE l.locktype = 'advisory' AND l.granted AND l.objsubid = 2
-      AND l.database = (SELECT d.oid FROM pg_catalog.pg_database d WHERE d.datname = current_database())
-      AND l.classid::bigint = $1::bigint AND l.objid::bigint <> $2::bigint
+    WHERE l.locktype = 'advisory'
+        AND l.granted
+        AND l.objsubid = 2
+        AND l.database = (
+            SELECT d.oid
+            FROM pg_catalog.pg_database d
+            WHERE d.datname = current_database()
+        )
+        AND l.classid::bigint = $1::bigint
+        AND l.objid::bigint <> $2::bigint
 )::boolean AS others
 `
 
@@ -187,7 +234,7 @@ type OtherSetupsParams struct {
 	Setup    int64
 }
 
-// Whether workers share the outbox that are set up in another way.
+// Reports whether another replica advertises a different configuration.
 func (q *Queries) OtherSetups(ctx context.Context, arg OtherSetupsParams) (bool, error) {
 	row := q.db.QueryRow(ctx, OtherSetups, arg.SetupKey, arg.Setup)
 	var others bool
@@ -196,23 +243,63 @@ func (q *Queries) OtherSetups(ctx context.Context, arg OtherSetupsParams) (bool,
 }
 
 const OwnerSessions = `-- name: OwnerSessions :many
-SELECT a.pid::int AS pid, COALESCE(a.usename, '')::text AS user_name, COALESCE(a.application_name, '')::text AS application,
-       COALESCE(host(a.client_addr), '')::text AS client,
-       COALESCE(CASE WHEN starts_with(a.state, 'idle') THEN extract(epoch FROM clock_timestamp() - a.state_change) END, 0)::float8 AS idle_s,
-       COALESCE(starts_with(a.application_name, $1::text), false)::boolean AS worker,
-       COALESCE(a.usename = current_user AND starts_with(a.application_name, $1::text), false)::boolean AS ours,
-       h.shares, h.partitions, (h.keeper OR NOT h.shares)::boolean AS keeper
+SELECT
+    a.pid::int AS pid,
+    COALESCE(a.usename, '')::text AS user_name,
+    COALESCE(a.application_name, '')::text AS application,
+    COALESCE(host(a.client_addr), '')::text AS client,
+    COALESCE(
+        CASE
+            WHEN starts_with(a.state, 'idle')
+            THEN extract(epoch FROM clock_timestamp() - a.state_change)
+        END,
+        0
+    )::float8 AS idle_s,
+    COALESCE(
+        starts_with(a.application_name, $1::text), false
+    )::boolean AS worker,
+    COALESCE(
+        a.usename = current_user
+            AND starts_with(a.application_name, $1::text),
+        false
+    )::boolean AS ours,
+    held.shares, held.partitions,
+    (held.keeper OR NOT held.shares)::boolean AS keeper
 FROM (
-    SELECT l.pid, bool_or(l.mode = 'ShareLock')::boolean AS shares, (CASE WHEN bool_or(l.classid::bigint = $2::bigint AND l.objid = 64 AND l.mode = 'ExclusiveLock') THEN 64
-                ELSE count(*) FILTER (WHERE l.classid::bigint = $2::bigint AND l.objid < 64) END)::bigint AS partitions,
-           bool_or(l.classid::bigint = $3::bigint) AS keeper
+    SELECT
+        l.pid,
+        bool_or(l.mode = 'ShareLock')::boolean AS shares,
+        (CASE
+            WHEN bool_or(
+                l.classid::bigint = $2::bigint
+                AND l.objid = 64
+                AND l.mode = 'ExclusiveLock'
+            )
+            THEN 64
+            ELSE count(*) FILTER (
+                WHERE l.classid::bigint = $2::bigint
+                    AND l.objid < 64
+            )
+        END)::bigint AS partitions,
+        bool_or(l.classid::bigint = $3::bigint) AS keeper
     FROM pg_catalog.pg_locks l
-    WHERE l.locktype = 'advisory' AND l.granted AND l.objsubid = 2
-      AND l.database = (SELECT d.oid FROM pg_catalog.pg_database d WHERE d.datname = current_database())
-      AND (l.classid::bigint = $4::bigint AND (l.objid = 0 OR l.mode = 'ExclusiveLock') OR l.classid::bigint IN ($2::bigint, $3::bigint))
+    WHERE l.locktype = 'advisory'
+        AND l.granted
+        AND l.objsubid = 2
+        AND l.database = (
+            SELECT d.oid
+            FROM pg_catalog.pg_database d
+            WHERE d.datname = current_database()
+        )
+        AND (
+            l.classid::bigint = $4::bigint
+                AND (l.objid = 0 OR l.mode = 'ExclusiveLock')
+            OR l.classid::bigint IN ($2::bigint, $3::bigint)
+        )
     GROUP BY l.pid
     HAVING bool_or(l.classid::bigint = $4::bigint)
-) h JOIN pg_catalog.pg_stat_activity a ON a.pid = h.pid
+) held
+JOIN pg_catalog.pg_stat_activity a ON a.pid = held.pid
 ORDER BY worker, idle_s DESC
 `
 
@@ -236,10 +323,16 @@ type OwnerSessionsRow struct {
 	Keeper      bool
 }
 
-// The sessions that hold the owner's lock, several if workers share: whether each is a worker's, by its application, and whether
-// this role may end it. Another can hold the lock: a pooler's, that a worker has left. Only an idle session is idle: one that is
-// sending a large answer over a slow network is at work. A column of another role's session that this role may not see is NULL.
-// What is wrong comes first.
+// Returns the sessions that hold the ownership lock. The suspicious ones come first: sessions that
+// are not workers, and then those that have been idle longest. Details that this role may not see
+// are empty or 0.
+//
+//	idle_s      Seconds spent idle. A session that is still sending a large result is not idle.
+//	worker      Whether application_name is a worker's. A pooler's session can still hold a lock
+//	            that a worker has left behind.
+//	ours        Whether it is a worker of this role, so that this role may terminate it.
+//	shares      Whether it shares the work with other replicas.
+//	partitions  The number of partitions that it has locked.
 func (q *Queries) OwnerSessions(ctx context.Context, arg OwnerSessionsParams) ([]OwnerSessionsRow, error) {
 	rows, err := q.db.Query(ctx, OwnerSessions,
 		arg.ApplicationPrefix,
@@ -280,15 +373,23 @@ const ReleaseAll = `-- name: ReleaseAll :exec
 SELECT pg_advisory_unlock_all()
 `
 
+// Releases all advisory locks of the session.
 func (q *Queries) ReleaseAll(ctx context.Context) error {
 	_, err := q.db.Exec(ctx, ReleaseAll)
 	return err
 }
 
 const ReleaseInSession = `-- name: ReleaseInSession :exec
-SELECT pg_advisory_unlock($1::int, 0),
-       (SELECT count(pg_advisory_unlock_shared(($2::int[])[i], ($3::int[])[i]))
-        FROM generate_subscripts($2::int[], 1) AS i)
+SELECT
+    pg_advisory_unlock($1::int, 0),
+    (
+        SELECT count(
+            pg_advisory_unlock_shared(
+                ($2::int[])[i], ($3::int[])[i]
+            )
+        )
+        FROM generate_subscripts($2::int[], 1) AS i
+    )
 `
 
 type ReleaseInSessionParams struct {
@@ -297,7 +398,8 @@ type ReleaseInSessionParams struct {
 	SecondKeys []int32
 }
 
-// Undoes HoldInSession. Other clients of the pooler may have left locks in the session, which stay.
+// Undoes HoldInSession. It leaves alone any locks that other clients of the pooler have left in the
+// session.
 func (q *Queries) ReleaseInSession(ctx context.Context, arg ReleaseInSessionParams) error {
 	_, err := q.db.Exec(ctx, ReleaseInSession, arg.LockKey, arg.FirstKeys, arg.SecondKeys)
 	return err
@@ -307,8 +409,8 @@ const RequireSession = `-- name: RequireSession :exec
 SELECT 1 / (pg_catalog.pg_backend_pid() = $1::int)::int
 `
 
-// Fails with a division by zero in any other server session, and so stops the rest of its
-// transaction.
+// Fails with a division by zero unless it runs in the server process pid. The error aborts the rest
+// of the transaction.
 func (q *Queries) RequireSession(ctx context.Context, pid int32) error {
 	_, err := q.db.Exec(ctx, RequireSession, pid)
 	return err
@@ -317,7 +419,9 @@ func (q *Queries) RequireSession(ctx context.Context, pid int32) error {
 const SessionHere = `-- name: SessionHere :one
 SELECT EXISTS (
     SELECT FROM pg_catalog.pg_stat_activity a
-    WHERE a.pid = $1::int AND a.datname = current_database() AND starts_with(a.application_name, $2::text)
+    WHERE a.pid = $1::int
+        AND a.datname = current_database()
+        AND starts_with(a.application_name, $2::text)
 )::boolean AS here
 `
 
@@ -326,7 +430,7 @@ type SessionHereParams struct {
 	ApplicationPrefix string
 }
 
-// Whether a session of ours, known by its process, is one of this server and database.
+// Reports whether the worker's session with the given pid is on this server and database.
 func (q *Queries) SessionHere(ctx context.Context, arg SessionHereParams) (bool, error) {
 	row := q.db.QueryRow(ctx, SessionHere, arg.Pid, arg.ApplicationPrefix)
 	var here bool
@@ -335,14 +439,21 @@ func (q *Queries) SessionHere(ctx context.Context, arg SessionHereParams) (bool,
 }
 
 const SessionState = `-- name: SessionState :one
-SELECT COALESCE((SELECT CASE WHEN a.wait_event_type = 'Lock' THEN 'blocked' ELSE COALESCE(a.state, 'hidden') END
-                 FROM pg_catalog.pg_stat_activity a
-                 WHERE a.pid = $1::int AND starts_with(a.application_name, 'outbox/')), 'gone')::text AS state
+SELECT COALESCE((
+    SELECT
+        CASE
+            WHEN a.wait_event_type = 'Lock' THEN 'blocked'
+            ELSE COALESCE(a.state, 'hidden')
+        END
+    FROM pg_catalog.pg_stat_activity a
+    WHERE a.pid = $1::int
+        AND starts_with(a.application_name, 'outbox/')
+), 'gone')::text AS state
 `
 
-// What a session is doing by the server: active, blocked (by a lock), idle, or gone. An owner that
-// waits for an answer while its session is idle has lost its connection. After a failover, somebody
-// else's process can have the same id.
+// Returns a session's state in pg_stat_activity, or 'blocked' (waiting for a lock), 'hidden' or
+// 'gone'. If an owner waits for a result while its session is idle, its connection is dead.
+// application_name is checked because an unrelated process can have the same pid after a failover.
 func (q *Queries) SessionState(ctx context.Context, pid int32) (string, error) {
 	row := q.db.QueryRow(ctx, SessionState, pid)
 	var state string
@@ -354,6 +465,7 @@ const ShareWhole = `-- name: ShareWhole :one
 SELECT pg_try_advisory_lock_shared($1::int, 64) AS shared
 `
 
+// Tries to take the "whole" lock in shared mode. A worker needs it to lock individual partitions.
 func (q *Queries) ShareWhole(ctx context.Context, partitionKey int32) (bool, error) {
 	row := q.db.QueryRow(ctx, ShareWhole, partitionKey)
 	var shared bool
@@ -362,7 +474,9 @@ func (q *Queries) ShareWhole(ctx context.Context, partitionKey int32) (bool, err
 }
 
 const StandBy = `-- name: StandBy :exec
-SELECT pg_advisory_unlock_all(), pg_try_advisory_lock_shared($1::int, $2::int)
+SELECT
+    pg_advisory_unlock_all(),
+    pg_try_advisory_lock_shared($1::int, $2::int)
 `
 
 type StandByParams struct {
@@ -370,15 +484,15 @@ type StandByParams struct {
 	Program    int32
 }
 
-// Gives up all locks, and takes the one that shows the worker's program. Nobody takes that
-// exclusively.
+// Releases all locks, and then takes the lock that advertises the worker's program.
 func (q *Queries) StandBy(ctx context.Context, arg StandByParams) error {
 	_, err := q.db.Exec(ctx, StandBy, arg.ProgramKey, arg.Program)
 	return err
 }
 
 const TakePartitions = `-- name: TakePartitions :many
-SELECT p::int AS partition FROM unnest($1::int[]) AS p
+SELECT p::int AS partition
+FROM unnest($1::int[]) AS p
 WHERE pg_try_advisory_lock($2::int, p)
 LIMIT $3::bigint
 `
@@ -389,7 +503,7 @@ type TakePartitionsParams struct {
 	Most         int64
 }
 
-// Locks some of the partitions that nobody has.
+// Locks up to `most` of the given partitions, skipping those that are taken, and returns them.
 func (q *Queries) TakePartitions(ctx context.Context, arg TakePartitionsParams) ([]int32, error) {
 	rows, err := q.db.Query(ctx, TakePartitions, arg.Partitions, arg.PartitionKey, arg.Most)
 	if err != nil {
@@ -414,6 +528,7 @@ const TerminateSession = `-- name: TerminateSession :one
 SELECT pg_terminate_backend($1::int)
 `
 
+// Terminates a server session, which releases its locks.
 func (q *Queries) TerminateSession(ctx context.Context, pid int32) (bool, error) {
 	row := q.db.QueryRow(ctx, TerminateSession, pid)
 	var pg_terminate_backend bool
@@ -422,13 +537,24 @@ func (q *Queries) TerminateSession(ctx context.Context, pid int32) (bool, error)
 }
 
 const TryHold = `-- name: TryHold :one
-SELECT pg_is_in_recovery() AS in_recovery, pg_backend_pid() AS pid, pg_postmaster_start_time()::timestamptz AS server_started,
-       (CASE WHEN pg_is_in_recovery() THEN false
-             WHEN NOT pg_try_advisory_xact_lock_shared($1::int, to_regclass('events.outbox')::oid::int) THEN false
-             WHEN NOT pg_try_advisory_xact_lock($1::int, 0) THEN false
-             ELSE set_config('application_name', $2::text, false) IS NOT NULL END)::boolean AS owned,
-       COALESCE(to_regclass('events.outbox')::oid::int, 0)::int AS table_key,
-       ARRAY(SELECT hashtext(name) FROM unnest($3::text[]) AS name)::int[] AS subscriber_keys
+SELECT
+    pg_is_in_recovery() AS in_recovery,
+    pg_backend_pid() AS pid,
+    pg_postmaster_start_time()::timestamptz AS server_started,
+    (CASE
+        WHEN pg_is_in_recovery() THEN false
+        WHEN NOT pg_try_advisory_xact_lock_shared(
+            $1::int, to_regclass('events.outbox')::oid::int
+        )
+        THEN false
+        WHEN NOT pg_try_advisory_xact_lock($1::int, 0) THEN false
+        ELSE set_config('application_name', $2::text, false) IS NOT NULL
+    END)::boolean AS owned,
+    COALESCE(to_regclass('events.outbox')::oid::int, 0)::int AS table_key,
+    ARRAY(
+        SELECT hashtext(name)
+        FROM unnest($3::text[]) AS name
+    )::int[] AS subscriber_keys
 `
 
 type TryHoldParams struct {
@@ -446,9 +572,12 @@ type TryHoldRow struct {
 	SubscriberKeys []int32
 }
 
-// TryOwn for a pooled worker, until the end of the transaction. The session gets an owner's name,
-// which has to outlast the renewals. to_regclass does not lock the table. table_key is 0 if the
-// table is missing. subscriber_keys are the second keys of HoldSubscribers.
+// Like TryOwn, for a pooled worker: the locks last until the transaction ends. application_name is
+// set for the session, because it must survive when the worker renews its transaction. to_regclass
+// does not lock the table.
+//
+//	table_key        The table's OID, or 0 if the table is missing.
+//	subscriber_keys  The second keys of the locks that HoldSubscribers would take.
 func (q *Queries) TryHold(ctx context.Context, arg TryHoldParams) (TryHoldRow, error) {
 	row := q.db.QueryRow(ctx, TryHold, arg.LockKey, arg.Application, arg.Subscribers)
 	var i TryHoldRow
@@ -465,10 +594,17 @@ func (q *Queries) TryHold(ctx context.Context, arg TryHoldParams) (TryHoldRow, e
 
 const TryOwn = `-- name: TryOwn :one
 
-SELECT pg_is_in_recovery() AS in_recovery, pg_backend_pid() AS pid,
-       (CASE WHEN pg_is_in_recovery() THEN false
-             WHEN NOT pg_try_advisory_lock_shared($1::int, to_regclass('events.outbox')::oid::int) THEN false
-             ELSE pg_try_advisory_lock($1::int, 0) END)::boolean AS owned
+SELECT
+    pg_is_in_recovery() AS in_recovery,
+    pg_backend_pid() AS pid,
+    (CASE
+        WHEN pg_is_in_recovery() THEN false
+        WHEN NOT pg_try_advisory_lock_shared(
+            $1::int, to_regclass('events.outbox')::oid::int
+        )
+        THEN false
+        ELSE pg_try_advisory_lock($1::int, 0)
+    END)::boolean AS owned
 `
 
 type TryOwnRow struct {
@@ -477,11 +613,31 @@ type TryOwnRow struct {
 	Owned      bool
 }
 
-// Who works: the replicas of a group share a session advisory lock on (a constant, 0), or a single
-// worker has it alone. Not on the table's OID: an
-// administrator can replace the table under a running worker, and a second one would own the new table.
-// Workers of schema 10 do lock the OID, exclusively. Today's share that lock, so the two kinds never work at once.
-// Tries the owner's lock, never waiting (a waiting statement holds a snapshot), and never on a server in recovery.
+// The advisory locks that decide which workers deliver events, and the checks and settings of the
+// session that holds them. The callers are poller/internal/member, poller/internal/session and
+// internal/pg/pgsession.
+//
+// An owner is a worker that holds the ownership lock of its group (its worker program). The other
+// workers are standbys. Each lock has two keys, which pg_locks shows as classid and objid, with
+// objsubid = 2:
+//
+//	(lock_key, 0)           Ownership. Replicas share it; a single worker holds it exclusively.
+//	(lock_key, table OID)   Ownership in schema version 10. Current workers share it, so that they
+//	                        never run beside a worker of that version.
+//	(setup_key, setup)      Advertises a fingerprint of the replica's configuration.
+//	(program_key, program)  Advertises which program the worker runs.
+//	(member_key, 0)         Shared by the working replicas, so that they can be counted.
+//	(keeper_key, 0)         Held by the keeper, the leader among the replicas.
+//	(partition_key, 0..63)  One of the 64 partitions into which events are hashed.
+//	(partition_key, 64)     The "whole" lock, which stands for all partitions.
+//
+// Ownership does not depend on the table's OID, because an administrator can replace the table
+// under a running worker. A second worker could then own the new table.
+//
+// A pooled worker connects through a transaction pooler, and holds its locks in an open
+// transaction.
+// Tries to take the ownership exclusively. It never waits, because a waiting statement holds a
+// snapshot. `owned` is always false on a server in recovery.
 func (q *Queries) TryOwn(ctx context.Context, lockKey int32) (TryOwnRow, error) {
 	row := q.db.QueryRow(ctx, TryOwn, lockKey)
 	var i TryOwnRow
@@ -490,12 +646,19 @@ func (q *Queries) TryOwn(ctx context.Context, lockKey int32) (TryOwnRow, error) 
 }
 
 const TryShare = `-- name: TryShare :one
-SELECT pg_is_in_recovery() AS in_recovery, pg_backend_pid() AS pid,
-       (CASE WHEN pg_is_in_recovery() THEN false
-             WHEN NOT pg_try_advisory_lock_shared($1::int, to_regclass('events.outbox')::oid::int) THEN false
-             ELSE pg_try_advisory_lock_shared($1::int, 0)
-                  AND pg_try_advisory_lock_shared($2::int, $3::int) END)::boolean AS owned,
-       (uuid_hash($4::uuid) & 63)::int AS partition
+SELECT
+    pg_is_in_recovery() AS in_recovery,
+    pg_backend_pid() AS pid,
+    (CASE
+        WHEN pg_is_in_recovery() THEN false
+        WHEN NOT pg_try_advisory_lock_shared(
+            $1::int, to_regclass('events.outbox')::oid::int
+        )
+        THEN false
+        ELSE pg_try_advisory_lock_shared($1::int, 0)
+            AND pg_try_advisory_lock_shared($2::int, $3::int)
+    END)::boolean AS owned,
+    (uuid_hash($4::uuid) & 63)::int AS partition
 `
 
 type TryShareParams struct {
@@ -512,9 +675,9 @@ type TryShareRow struct {
 	Partition  int32
 }
 
-// TryOwn for a worker that shares the outbox: it is refused while one works alone. The second key of the other lock stands for how
-// the worker is set up. Nobody takes that exclusively: it is there to be seen. The partition of a sample shows whether this server
-// hashes as the worker does: one on a big-endian machine does not.
+// Like TryOwn, for a replica that shares the work. `owned` is false while another worker holds the
+// ownership exclusively. The partition of the sample lets the worker check that the server hashes
+// as it does, which a big-endian server does not.
 func (q *Queries) TryShare(ctx context.Context, arg TryShareParams) (TryShareRow, error) {
 	row := q.db.QueryRow(ctx, TryShare,
 		arg.LockKey,
@@ -536,8 +699,8 @@ const TryWhole = `-- name: TryWhole :one
 SELECT pg_try_advisory_lock($1::int, 64) AS locked
 `
 
-// Locks all partitions by one lock: each of many costs every later transaction of the session some time. Who locks partitions one by
-// one shares this lock, so nobody does while it is exclusive.
+// Tries to take all partitions with one lock, because every lock that a session holds slows its
+// transactions. It fails while another worker holds the lock through ShareWhole.
 func (q *Queries) TryWhole(ctx context.Context, partitionKey int32) (bool, error) {
 	row := q.db.QueryRow(ctx, TryWhole, partitionKey)
 	var locked bool
@@ -546,27 +709,32 @@ func (q *Queries) TryWhole(ctx context.Context, partitionKey int32) (bool, error
 }
 
 const TunePooled = `-- name: TunePooled :exec
-SELECT set_config('plan_cache_mode', 'force_generic_plan', true), set_config('enable_seqscan', 'off', true),
-       set_config('enable_bitmapscan', 'off', true), set_config('enable_sort', 'off', true), set_config('jit', 'off', true),
-       set_config('lock_timeout', '20s', true),
-       1 / (pg_postmaster_start_time() = $1::timestamptz)::int
+SELECT
+    set_config('plan_cache_mode', 'force_generic_plan', true),
+    set_config('enable_seqscan', 'off', true),
+    set_config('enable_bitmapscan', 'off', true),
+    set_config('enable_sort', 'off', true),
+    set_config('jit', 'off', true),
+    set_config('lock_timeout', '20s', true),
+    1 / (pg_postmaster_start_time() = $1::timestamptz)::int
 `
 
-// TuneSession for one statement of a pooled owner. Nobody can ask about that statement, so a wait
-// for a lock must end before the connection counts as dead. Fails with a division by zero on a
-// server that was started at another time.
+// Like TuneSession, for one transaction of a pooled owner. The worker cannot ask SessionState about
+// a pooled statement, so a lock wait must time out before the connection is presumed dead. The
+// query fails with a division by zero if the server's start time differs from server_started.
 func (q *Queries) TunePooled(ctx context.Context, serverStarted pgtype.Timestamptz) error {
 	_, err := q.db.Exec(ctx, TunePooled, serverStarted)
 	return err
 }
 
 const TuneSession = `-- name: TuneSession :one
-SELECT set_config('plan_cache_mode', 'force_generic_plan', false) AS plan_cache_mode,
-       set_config('enable_seqscan', 'off', false) AS enable_seqscan,
-       set_config('enable_bitmapscan', 'off', false) AS enable_bitmapscan,
-       set_config('enable_sort', 'off', false) AS enable_sort,
-       set_config('jit', 'off', false) AS jit,
-       pg_postmaster_start_time()::timestamptz AS server_started
+SELECT
+    set_config('plan_cache_mode', 'force_generic_plan', false) AS plan_cache_mode,
+    set_config('enable_seqscan', 'off', false) AS enable_seqscan,
+    set_config('enable_bitmapscan', 'off', false) AS enable_bitmapscan,
+    set_config('enable_sort', 'off', false) AS enable_sort,
+    set_config('jit', 'off', false) AS jit,
+    pg_postmaster_start_time()::timestamptz AS server_started
 `
 
 type TuneSessionRow struct {
@@ -578,9 +746,9 @@ type TuneSessionRow struct {
 	ServerStarted    pgtype.Timestamptz
 }
 
-// Settings of the owner's session, whose few statements must not depend on the state of the statistics: their plans are made
-// once, for any parameters, perhaps while the table is empty and every plan looks as good, and read the index that each
-// names. Without sorting, an order comes from that index.
+// Makes the owner's query plans independent of table statistics. Each statement is planned once,
+// perhaps while the table is empty and all plans look equally cheap. With these settings, an ORDER
+// BY forces the index that provides the order. See the planner hints in poller_fetch.sql.
 func (q *Queries) TuneSession(ctx context.Context) (TuneSessionRow, error) {
 	row := q.db.QueryRow(ctx, TuneSession)
 	var i TuneSessionRow
@@ -599,6 +767,7 @@ const UnshareWhole = `-- name: UnshareWhole :one
 SELECT pg_advisory_unlock_shared($1::int, 64) AS given
 `
 
+// Releases the lock of ShareWhole.
 func (q *Queries) UnshareWhole(ctx context.Context, partitionKey int32) (bool, error) {
 	row := q.db.QueryRow(ctx, UnshareWhole, partitionKey)
 	var given bool

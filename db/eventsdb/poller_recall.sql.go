@@ -13,10 +13,16 @@ const HurryOwed = `-- name: HurryOwed :execrows
 UPDATE events.outbox_owed o
 SET next_retry_at = now()
 WHERE o.subscriber || '' = $1::text
-  AND o.outbox_id = ANY (ARRAY(
-    SELECT w.outbox_id FROM events.outbox_owed w
-    WHERE w.subscriber = $1::text AND w.next_retry_at > now() AND w.next_retry_at < 'infinity'
-    ORDER BY w.next_retry_at LIMIT $2::bigint FOR NO KEY UPDATE SKIP LOCKED))
+    AND o.outbox_id = ANY (ARRAY(
+        SELECT w.outbox_id
+        FROM events.outbox_owed w
+        WHERE w.subscriber = $1::text
+            AND w.next_retry_at > now()
+            AND w.next_retry_at < 'infinity'
+        ORDER BY w.next_retry_at
+        LIMIT $2::bigint
+        FOR NO KEY UPDATE SKIP LOCKED
+    ))
 `
 
 type HurryOwedParams struct {
@@ -24,8 +30,8 @@ type HurryOwedParams struct {
 	PageSize   int64
 }
 
-// Makes due what waits for its time, a page of a subscriber's events: it was resumed. Index:
-// outbox_owed_due_idx.
+// Like HurryRetries, for a subscriber's rows in events.outbox_owed.
+// Index: outbox_owed_due_idx.
 func (q *Queries) HurryOwed(ctx context.Context, arg HurryOwedParams) (int64, error) {
 	result, err := q.db.Exec(ctx, HurryOwed, arg.Subscriber, arg.PageSize)
 	if err != nil {
@@ -37,15 +43,23 @@ func (q *Queries) HurryOwed(ctx context.Context, arg HurryOwedParams) (int64, er
 const HurryRetries = `-- name: HurryRetries :execrows
 UPDATE events.outbox o
 SET next_retry_at = now()
-WHERE COALESCE(o.published_at, 'infinity') = 'infinity' AND o.next_retry_at > now() AND o.next_retry_at < 'infinity'
-  AND o.id = ANY (ARRAY(
-    SELECT w.id FROM events.outbox w
-    WHERE w.published_at IS NULL AND w.next_retry_at > now() AND w.next_retry_at < 'infinity'
-    ORDER BY w.next_retry_at LIMIT $1::bigint FOR NO KEY UPDATE SKIP LOCKED))
+WHERE COALESCE(o.published_at, 'infinity') = 'infinity'
+    AND o.next_retry_at > now()
+    AND o.next_retry_at < 'infinity'
+    AND o.id = ANY (ARRAY(
+        SELECT w.id
+        FROM events.outbox w
+        WHERE w.published_at IS NULL
+            AND w.next_retry_at > now()
+            AND w.next_retry_at < 'infinity'
+        ORDER BY w.next_retry_at
+        LIMIT $1::bigint
+        FOR NO KEY UPDATE SKIP LOCKED
+    ))
 `
 
-// Makes due what waits for its time, a page of events: the only subscriber was resumed. Index:
-// outbox_retry_due_idx, outbox_pkey.
+// Makes up to page_size waiting retries due now.
+// Indexes: outbox_retry_due_idx, outbox_pkey.
 func (q *Queries) HurryRetries(ctx context.Context, pageSize int64) (int64, error) {
 	result, err := q.db.Exec(ctx, HurryRetries, pageSize)
 	if err != nil {
@@ -57,13 +71,26 @@ func (q *Queries) HurryRetries(ctx context.Context, pageSize int64) (int64, erro
 const RecallOwed = `-- name: RecallOwed :exec
 UPDATE events.outbox_owed o
 SET next_retry_at = now()
-WHERE o.subscriber || '' = $1::text AND o.outbox_id = ANY (ARRAY(
-    SELECT w.outbox_id
-    FROM (SELECT unnest($2::bigint[]) AS id, unnest($3::int[]) AS retry_count) r,
-    LATERAL (SELECT e.outbox_id FROM events.outbox_owed e
-             WHERE e.outbox_id = r.id AND e.subscriber || '' = $1::text AND e.retry_count = r.retry_count
-               AND COALESCE(e.next_retry_at, now()) > now() AND isfinite(e.next_retry_at)
-             FOR NO KEY UPDATE SKIP LOCKED) w))
+WHERE o.subscriber || '' = $1::text
+    AND o.outbox_id = ANY (ARRAY(
+        SELECT waiting.outbox_id
+        FROM
+            (
+                SELECT
+                    unnest($2::bigint[]) AS id,
+                    unnest($3::int[]) AS retry_count
+            ) recalled,
+            LATERAL (
+                SELECT e.outbox_id
+                FROM events.outbox_owed e
+                WHERE e.outbox_id = recalled.id
+                    AND e.subscriber || '' = $1::text
+                    AND e.retry_count = recalled.retry_count
+                    AND COALESCE(e.next_retry_at, now()) > now()
+                    AND isfinite(e.next_retry_at)
+                FOR NO KEY UPDATE SKIP LOCKED
+            ) waiting
+    ))
 `
 
 type RecallOwedParams struct {
@@ -72,6 +99,7 @@ type RecallOwedParams struct {
 	RetryCounts []int32
 }
 
+// Like RecallRetries, for a subscriber's rows in events.outbox_owed.
 // Index: outbox_owed_pkey.
 func (q *Queries) RecallOwed(ctx context.Context, arg RecallOwedParams) error {
 	_, err := q.db.Exec(ctx, RecallOwed, arg.Subscriber, arg.Ids, arg.RetryCounts)
@@ -83,12 +111,24 @@ const RecallRetries = `-- name: RecallRetries :exec
 UPDATE events.outbox o
 SET next_retry_at = now()
 WHERE o.id = ANY (ARRAY(
-    SELECT w.id
-    FROM (SELECT unnest($1::bigint[]) AS id, unnest($2::int[]) AS retry_count) r,
-    LATERAL (SELECT e.id FROM events.outbox e
-             WHERE e.id = r.id AND e.retry_count = r.retry_count AND COALESCE(e.published_at, 'infinity') = 'infinity'
-               AND COALESCE(e.next_retry_at, now()) > now() AND isfinite(e.next_retry_at)
-             FOR NO KEY UPDATE SKIP LOCKED) w))
+    SELECT waiting.id
+    FROM
+        (
+            SELECT
+                unnest($1::bigint[]) AS id,
+                unnest($2::int[]) AS retry_count
+        ) recalled,
+        LATERAL (
+            SELECT e.id
+            FROM events.outbox e
+            WHERE e.id = recalled.id
+                AND e.retry_count = recalled.retry_count
+                AND COALESCE(e.published_at, 'infinity') = 'infinity'
+                AND COALESCE(e.next_retry_at, now()) > now()
+                AND isfinite(e.next_retry_at)
+            FOR NO KEY UPDATE SKIP LOCKED
+        ) waiting
+))
 `
 
 type RecallRetriesParams struct {
@@ -96,9 +136,19 @@ type RecallRetriesParams struct {
 	RetryCounts []int32
 }
 
-// A recall makes an event due whose failure has turned out to be the receiver's fault. It changes
-// only an event that still waits with that retry_count. COALESCE keeps the planner off the indexes
-// of due events.
+// Makes retries due before their backoff has ended. poller/internal/fetch does so in two cases:
+//
+//	recall  A failure has turned out to be the receiver's fault, and not the event's.
+//	hurry   An operator has resumed a paused subscriber.
+//
+// Each case has two queries, because a retry is stored either in the event's own row or, for one of
+// several subscribers, in events.outbox_owed. All of them skip locked rows, and dead letters
+// (next_retry_at = 'infinity').
+//
+// COALESCE and || ” keep the planner from using the indexes of due events for a lookup by id. See
+// the planner hints in poller_fetch.sql.
+// Makes the given events due now. It changes an event only if it is still waiting, and its
+// retry_count still equals its entry in retry_counts.
 // Index: outbox_pkey.
 func (q *Queries) RecallRetries(ctx context.Context, arg RecallRetriesParams) error {
 	_, err := q.db.Exec(ctx, RecallRetries, arg.Ids, arg.RetryCounts)

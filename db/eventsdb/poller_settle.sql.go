@@ -12,20 +12,39 @@ import (
 )
 
 const DoubtfulEvents = `-- name: DoubtfulEvents :many
-SELECT r.position, (o.id IS NOT NULL)::boolean AS there, COALESCE(o.alike, false)::boolean AS alike,
-       COALESCE(o.event_type, '')::text AS event_type, COALESCE(o.aggregate_type, '')::text AS aggregate_type,
-       (CASE WHEN o.alike AND r.with_payload THEN sha256(convert_to(o.payload::text, pg_client_encoding())) END)::bytea AS digest
-FROM (SELECT generate_subscripts((SELECT $1::bigint[]), 1)::int AS position, unnest((SELECT $1::bigint[])) AS id,
-             unnest((SELECT $2::timestamptz[])) AS occurred_at, unnest((SELECT $3::bigint[])) AS server,
-             unnest((SELECT $4::boolean[])) AS with_payload) r
+SELECT
+    fetched.position,
+    (o.id IS NOT NULL)::boolean AS there,
+    COALESCE(o.alike, false)::boolean AS alike,
+    COALESCE(o.event_type, '')::text AS event_type,
+    COALESCE(o.aggregate_type, '')::text AS aggregate_type,
+    (CASE
+        WHEN o.alike
+            AND fetched.with_payload
+        THEN sha256(convert_to(o.payload::text, pg_client_encoding()))
+    END)::bytea AS digest
+FROM (
+    SELECT
+        generate_subscripts((SELECT $1::bigint[]), 1)::int AS position,
+        unnest((SELECT $1::bigint[])) AS id,
+        unnest((SELECT $2::timestamptz[])) AS occurred_at,
+        unnest((SELECT $3::bigint[])) AS server,
+        unnest((SELECT $4::boolean[])) AS with_payload
+) fetched
 LEFT JOIN LATERAL (
-    SELECT e.id, e.event_type, e.aggregate_type, e.payload,
-           e.occurred_at IS NOT DISTINCT FROM r.occurred_at
-           AND uuid_send(e.aggregate_id) = substr($5::bytea, r.position * 16 - 15, 16) AS alike
-    FROM events.outbox e WHERE e.id = r.id
-    OFFSET 0 -- one lookup for each
+    SELECT
+        e.id, e.event_type, e.aggregate_type, e.payload,
+        e.occurred_at IS NOT DISTINCT FROM fetched.occurred_at
+            AND uuid_send(e.aggregate_id)
+                = substr($5::bytea, fetched.position * 16 - 15, 16) AS alike
+    FROM events.outbox e
+    WHERE e.id = fetched.id
+    OFFSET 0
 ) o ON true
-WHERE o.alike IS NOT TRUE OR r.server <> (SELECT (extract(epoch FROM pg_postmaster_start_time()) * 1000000)::bigint)
+WHERE o.alike IS NOT TRUE
+    OR fetched.server <> (
+        SELECT (extract(epoch FROM pg_postmaster_start_time()) * 1000000)::bigint
+    )
 `
 
 type DoubtfulEventsParams struct {
@@ -45,8 +64,17 @@ type DoubtfulEventsRow struct {
 	Digest        []byte
 }
 
-// Those of some events that are gone, have another time or aggregate, or were read from another
-// server. A server is its start in microseconds since 1970, and aggregate_ids has 16 bytes for each.
+// Compares fetched events with the table, and returns those whose id may have been reused. Such an
+// event no longer exists, has a different time or aggregate id, or was fetched from another server.
+//
+//	servers        For each event, the start time of its server, in Unix microseconds.
+//	aggregate_ids  16 bytes for each event.
+//	position       The event's index in the arrays, from 1.
+//	there          Whether a row with the id exists.
+//	alike          Whether that row has the same occurred_at and aggregate_id.
+//	digest         The payload's SHA-256, if the row is alike and with_payloads asks for it.
+//
+// OFFSET 0 forces one index lookup for each event.
 func (q *Queries) DoubtfulEvents(ctx context.Context, arg DoubtfulEventsParams) ([]DoubtfulEventsRow, error) {
 	rows, err := q.db.Query(ctx, DoubtfulEvents,
 		arg.Ids,
@@ -82,14 +110,51 @@ func (q *Queries) DoubtfulEvents(ctx context.Context, arg DoubtfulEventsParams) 
 
 const LockedEvents = `-- name: LockedEvents :many
 SELECT DISTINCT o.id::bigint
-FROM (SELECT unnest((SELECT $1::bigint[])) AS id, unnest((SELECT $2::text[])) AS name) o
-WHERE (SELECT true FROM events.outbox e WHERE e.id = o.id) IS DISTINCT FROM CASE WHEN $3::boolean
-          THEN (SELECT true FROM events.outbox e WHERE e.id = o.id FOR NO KEY UPDATE SKIP LOCKED)
-          ELSE (SELECT true FROM events.outbox e WHERE e.id = o.id FOR KEY SHARE SKIP LOCKED) END
-   OR (SELECT true FROM events.outbox_owed w WHERE w.outbox_id = o.id AND w.subscriber || '' = o.name) IS DISTINCT FROM
-      (SELECT true FROM events.outbox_owed w WHERE w.outbox_id = o.id AND w.subscriber || '' = o.name FOR UPDATE SKIP LOCKED)
-   OR NOT $3::boolean AND (SELECT true FROM events.outbox_mark m WHERE m.subscriber = o.name AND m.block = o.id >> 10) IS DISTINCT FROM
-      (SELECT true FROM events.outbox_mark m WHERE m.subscriber = o.name AND m.block = o.id >> 10 FOR NO KEY UPDATE SKIP LOCKED)
+FROM (
+    SELECT
+        unnest((SELECT $1::bigint[])) AS id,
+        unnest((SELECT $2::text[])) AS name
+) o
+WHERE
+    (SELECT true FROM events.outbox e WHERE e.id = o.id) IS DISTINCT FROM CASE
+        WHEN $3::boolean THEN (
+            SELECT true
+            FROM events.outbox e
+            WHERE e.id = o.id
+            FOR NO KEY UPDATE SKIP LOCKED
+        )
+        ELSE (
+            SELECT true
+            FROM events.outbox e
+            WHERE e.id = o.id
+            FOR KEY SHARE SKIP LOCKED
+        )
+    END
+    OR (
+        SELECT true
+        FROM events.outbox_owed w
+        WHERE w.outbox_id = o.id
+            AND w.subscriber || '' = o.name
+    ) IS DISTINCT FROM (
+        SELECT true
+        FROM events.outbox_owed w
+        WHERE w.outbox_id = o.id
+            AND w.subscriber || '' = o.name
+        FOR UPDATE SKIP LOCKED
+    )
+    OR NOT $3::boolean
+        AND (
+            SELECT true
+            FROM events.outbox_mark m
+            WHERE m.subscriber = o.name
+                AND m.block = o.id >> 10
+        ) IS DISTINCT FROM (
+            SELECT true
+            FROM events.outbox_mark m
+            WHERE m.subscriber = o.name
+                AND m.block = o.id >> 10
+            FOR NO KEY UPDATE SKIP LOCKED
+        )
 `
 
 type LockedEventsParams struct {
@@ -98,9 +163,11 @@ type LockedEventsParams struct {
 	Lone        bool
 }
 
-// Those of some outcomes' events that somebody else keeps from being written, by a lock on the
-// event, its owed row or its bits.
-// Only a lone subscriber changes the event's row.
+// Returns the given events whose outcome cannot be written now. Another transaction has locked the
+// event, or the subscriber's row for it in events.outbox_owed or events.outbox_mark.
+//
+// A row is locked if a plain SELECT finds it and SKIP LOCKED does not. Only a lone subscriber
+// updates the event's row, so the others test for a weaker lock.
 func (q *Queries) LockedEvents(ctx context.Context, arg LockedEventsParams) ([]int64, error) {
 	rows, err := q.db.Query(ctx, LockedEvents, arg.Ids, arg.Subscribers, arg.Lone)
 	if err != nil {
@@ -124,14 +191,17 @@ func (q *Queries) LockedEvents(ctx context.Context, arg LockedEventsParams) ([]i
 const MarkDeadBatch = `-- name: MarkDeadBatch :exec
 UPDATE events.outbox o
 SET retry_count = GREATEST(LEAST(o.retry_count, 2147483646) + 1, 10),
-    last_error = r.last_error,
+    last_error = failure.last_error,
     next_retry_at = 'infinity'
 FROM (
-    SELECT unnest((SELECT $1::bigint[])) AS id,
-           unnest((SELECT $2::int[])) AS retry_count,
-           unnest((SELECT $3::text[])) AS last_error
-) r
-WHERE o.id = r.id AND o.retry_count = r.retry_count AND COALESCE(o.published_at, 'infinity') = 'infinity'
+    SELECT
+        unnest((SELECT $1::bigint[])) AS id,
+        unnest((SELECT $2::int[])) AS retry_count,
+        unnest((SELECT $3::text[])) AS last_error
+) failure
+WHERE o.id = failure.id
+    AND o.retry_count = failure.retry_count
+    AND COALESCE(o.published_at, 'infinity') = 'infinity'
 `
 
 type MarkDeadBatchParams struct {
@@ -140,7 +210,9 @@ type MarkDeadBatchParams struct {
 	LastErrors  []string
 }
 
-// GREATEST: the specification finds a dead letter by retry_count >= 10. A count at the end of its type stays there.
+// Turns events into dead letters, which are not retried. retry_count becomes at least 10, because
+// the specification (see schema_specification.sql) identifies a dead letter by retry_count >= 10.
+// LEAST prevents an integer overflow.
 func (q *Queries) MarkDeadBatch(ctx context.Context, arg MarkDeadBatchParams) error {
 	_, err := q.db.Exec(ctx, MarkDeadBatch, arg.Ids, arg.RetryCounts, arg.LastErrors)
 	return err
@@ -150,9 +222,16 @@ const MarkPublishedBatch = `-- name: MarkPublishedBatch :exec
 
 UPDATE events.outbox
 SET published_at = now()
-WHERE id = ANY ((SELECT $1::bigint[])::bigint[]) AND COALESCE(published_at, 'infinity') = 'infinity'
-  AND (SELECT set_config('lock_timeout', '1s', true)
-           || CASE WHEN NOT $2::boolean THEN set_config('synchronous_commit', 'off', true) ELSE 'as it is' END) IS NOT NULL
+WHERE id = ANY ((SELECT $1::bigint[])::bigint[])
+    AND COALESCE(published_at, 'infinity') = 'infinity'
+    AND (
+        SELECT set_config('lock_timeout', '1s', true)
+            || CASE
+                WHEN NOT $2::boolean
+                THEN set_config('synchronous_commit', 'off', true)
+                ELSE 'as it is'
+            END
+    ) IS NOT NULL
 `
 
 type MarkPublishedBatchParams struct {
@@ -160,16 +239,25 @@ type MarkPublishedBatchParams struct {
 	Durable bool
 }
 
-// The outcomes of events, many at a time. Index: outbox_pkey throughout. published_at IS NULL and the fetched
-// retry_count are guards: a settle whose commit is unknown can be repeated.
+// Writes batches of delivery outcomes to the events' own rows. poller/internal/settle does so for a
+// lone subscriber: the only subscriber of the unnamed (default) group. The outcomes of other
+// subscribers go through poller_marks.sql, but share the checks DoubtfulEvents and LockedEvents.
 //
-// These run on pooled sessions, whose planner settings are not ours, and two things keep the planner on that index. The first
-// guard is written with COALESCE, so that no partial index on published_at IS NULL matches it: where statistics are old,
-// the planner takes such an index for nearly empty and reads all of it. And an array comes from a (SELECT), so that the
-// planner does not see how long it is: for a thousand ids it would rather read the whole of a table of medium size.
-// The (SELECT) calls set_config once. That changes settings for this transaction alone, in the same round trip and through any
-// pooler. The wait for an event that somebody has locked is short: all others of the batch wait with it. And unless durable, the
-// commit does not wait for the disk.
+// Each update applies only while the event is unpublished. A failure also requires the retry_count
+// that was fetched. So a batch can safely be repeated if the result of its commit is unknown.
+//
+// The queries run on the connection pool, whose planner settings the worker does not control. Two
+// idioms keep them on outbox_pkey (poller_fetch.sql lists all such hints):
+//   - COALESCE(published_at, 'infinity') = 'infinity' means "unpublished", but matches no partial
+//     index. With stale statistics, the planner would scan the whole of such an index.
+//   - A (SELECT) around an array hides its length. For a thousand ids, the planner would otherwise
+//     prefer a sequential scan of a medium-sized table.
+//
+// Sets published_at on the given events.
+//
+// The last condition is always true. It changes settings for this transaction only, in the same
+// round trip and through any pooler. The lock timeout is short because one locked event delays the
+// whole batch. Unless `durable` is set, the commit does not wait for fsync.
 func (q *Queries) MarkPublishedBatch(ctx context.Context, arg MarkPublishedBatchParams) error {
 	_, err := q.db.Exec(ctx, MarkPublishedBatch, arg.Ids, arg.Durable)
 	return err
@@ -178,14 +266,26 @@ func (q *Queries) MarkPublishedBatch(ctx context.Context, arg MarkPublishedBatch
 const MarkRecognised = `-- name: MarkRecognised :execrows
 UPDATE events.outbox
 SET published_at = now()
-WHERE id = ANY ((SELECT $1::bigint[])::bigint[]) AND COALESCE(published_at, 'infinity') = 'infinity'
-  AND timestamptz_send(occurred_at) || uuid_send(aggregate_id)
-      = substr($2::bytea, width_bucket(id, $1::bigint[]) * 24 - 23, 24)
-  AND pg_postmaster_start_time() = $3::timestamptz
-  AND NOT EXISTS (SELECT FROM events.outbox_subscriber s -- see Superseded
-                  WHERE s.group_name = '' AND s.name <> $4::text AND s.missing_since IS NULL AND s.types IS NOT NULL)
-  AND (SELECT set_config('lock_timeout', '1s', true)
-           || CASE WHEN NOT $5::boolean THEN set_config('synchronous_commit', 'off', true) ELSE 'as it is' END) IS NOT NULL
+WHERE id = ANY ((SELECT $1::bigint[])::bigint[])
+    AND COALESCE(published_at, 'infinity') = 'infinity'
+    AND timestamptz_send(occurred_at) || uuid_send(aggregate_id)
+        = substr($2::bytea, width_bucket(id, $1::bigint[]) * 24 - 23, 24)
+    AND pg_postmaster_start_time() = $3::timestamptz
+    AND NOT EXISTS (
+        SELECT FROM events.outbox_subscriber s
+        WHERE s.group_name = ''
+            AND s.name <> $4::text
+            AND s.missing_since IS NULL
+            AND s.types IS NOT NULL
+    )
+    AND (
+        SELECT set_config('lock_timeout', '1s', true)
+            || CASE
+                WHEN NOT $5::boolean
+                THEN set_config('synchronous_commit', 'off', true)
+                ELSE 'as it is'
+            END
+    ) IS NOT NULL
 `
 
 type MarkRecognisedParams struct {
@@ -196,9 +296,13 @@ type MarkRecognisedParams struct {
 	Durable    bool
 }
 
-// MarkPublishedBatch for those rows that are still the events that were read: see
-// poller/internal/settle/identity.go. The ids rise, so width_bucket finds each by a binary search.
-// marks has 24 bytes for each: occurred_at and aggregate_id in their binary forms.
+// Like MarkPublishedBatch, but updates only rows that are still the events that were fetched. A
+// failover can reuse their ids: see poller/internal/settle/identity.go. It updates nothing if the
+// subscriber has been superseded (see Superseded).
+//
+//	ids     In ascending order, because width_bucket finds an id's position by binary search.
+//	marks   24 bytes for each id: the event's occurred_at and aggregate_id in binary form.
+//	server  The start time of the server from which the events were fetched.
 func (q *Queries) MarkRecognised(ctx context.Context, arg MarkRecognisedParams) (int64, error) {
 	result, err := q.db.Exec(ctx, MarkRecognised,
 		arg.Ids,
@@ -216,14 +320,29 @@ func (q *Queries) MarkRecognised(ctx context.Context, arg MarkRecognisedParams) 
 const MarkRecognisedRange = `-- name: MarkRecognisedRange :execrows
 UPDATE events.outbox
 SET published_at = now()
-WHERE id BETWEEN $1::bigint AND $2::bigint AND COALESCE(published_at, 'infinity') = 'infinity'
-  AND CASE WHEN id BETWEEN $1::bigint AND $2::bigint -- whatever is evaluated first
-           THEN timestamptz_send(occurred_at) || uuid_send(aggregate_id) = substr($3::bytea, (id - $1::bigint)::int * 24 + 1, 24) END
-  AND pg_postmaster_start_time() = $4::timestamptz
-  AND NOT EXISTS (SELECT FROM events.outbox_subscriber s
-                  WHERE s.group_name = '' AND s.name <> $5::text AND s.missing_since IS NULL AND s.types IS NOT NULL)
-  AND (SELECT set_config('lock_timeout', '1s', true)
-           || CASE WHEN NOT $6::boolean THEN set_config('synchronous_commit', 'off', true) ELSE 'as it is' END) IS NOT NULL
+WHERE id BETWEEN $1::bigint AND $2::bigint
+    AND COALESCE(published_at, 'infinity') = 'infinity'
+    AND CASE
+        WHEN id BETWEEN $1::bigint AND $2::bigint
+        THEN timestamptz_send(occurred_at) || uuid_send(aggregate_id)
+            = substr($3::bytea, (id - $1::bigint)::int * 24 + 1, 24)
+    END
+    AND pg_postmaster_start_time() = $4::timestamptz
+    AND NOT EXISTS (
+        SELECT FROM events.outbox_subscriber s
+        WHERE s.group_name = ''
+            AND s.name <> $5::text
+            AND s.missing_since IS NULL
+            AND s.types IS NOT NULL
+    )
+    AND (
+        SELECT set_config('lock_timeout', '1s', true)
+            || CASE
+                WHEN NOT $6::boolean
+                THEN set_config('synchronous_commit', 'off', true)
+                ELSE 'as it is'
+            END
+    ) IS NOT NULL
 `
 
 type MarkRecognisedRangeParams struct {
@@ -235,8 +354,9 @@ type MarkRecognisedRangeParams struct {
 	Durable    bool
 }
 
-// MarkRecognised for a batch that has most ids of a range, which one scan of the index reads. marks
-// has 24 bytes for each id of the range, and matches no event where the batch has none.
+// Like MarkRecognised, for a batch that covers most of a range of ids, so that one index scan reads
+// it. `marks` has 24 bytes for every id of the range. For an id outside the batch, they match no
+// event. The CASE repeats the range test because PostgreSQL may evaluate conditions in any order.
 func (q *Queries) MarkRecognisedRange(ctx context.Context, arg MarkRecognisedRangeParams) (int64, error) {
 	result, err := q.db.Exec(ctx, MarkRecognisedRange,
 		arg.FirstID,
@@ -254,17 +374,20 @@ func (q *Queries) MarkRecognisedRange(ctx context.Context, arg MarkRecognisedRan
 
 const MarkRetryBatch = `-- name: MarkRetryBatch :many
 UPDATE events.outbox o
-SET retry_count = r.new_count,
-    last_error = r.last_error,
-    next_retry_at = now() + r.delay_us * interval '1 microsecond'
+SET retry_count = failure.new_count,
+    last_error = failure.last_error,
+    next_retry_at = now() + failure.delay_us * interval '1 microsecond'
 FROM (
-    SELECT unnest((SELECT $1::bigint[])) AS id,
-           unnest((SELECT $2::int[])) AS retry_count,
-           unnest((SELECT $3::int[])) AS new_count,
-           unnest((SELECT $4::text[])) AS last_error,
-           unnest((SELECT $5::bigint[])) AS delay_us
-) r
-WHERE o.id = r.id AND o.retry_count = r.retry_count AND COALESCE(o.published_at, 'infinity') = 'infinity'
+    SELECT
+        unnest((SELECT $1::bigint[])) AS id,
+        unnest((SELECT $2::int[])) AS retry_count,
+        unnest((SELECT $3::int[])) AS new_count,
+        unnest((SELECT $4::text[])) AS last_error,
+        unnest((SELECT $5::bigint[])) AS delay_us
+) failure
+WHERE o.id = failure.id
+    AND o.retry_count = failure.retry_count
+    AND COALESCE(o.published_at, 'infinity') = 'infinity'
 RETURNING o.id, o.next_retry_at
 `
 
@@ -281,7 +404,9 @@ type MarkRetryBatchRow struct {
 	NextRetryAt pgtype.Timestamptz
 }
 
-// Delays are in microseconds.
+// Records failed attempts, schedules their retries, and returns the times of those retries.
+// retry_counts has the counts that were fetched, and new_counts the counts to store. Delays are in
+// microseconds.
 func (q *Queries) MarkRetryBatch(ctx context.Context, arg MarkRetryBatchParams) ([]MarkRetryBatchRow, error) {
 	rows, err := q.db.Query(ctx, MarkRetryBatch,
 		arg.Ids,
@@ -312,6 +437,7 @@ const ServerStarted = `-- name: ServerStarted :one
 SELECT pg_postmaster_start_time()::timestamptz
 `
 
+// Returns the server's start time, which changes with a restart or a failover.
 func (q *Queries) ServerStarted(ctx context.Context) (pgtype.Timestamptz, error) {
 	row := q.db.QueryRow(ctx, ServerStarted)
 	var column_1 pgtype.Timestamptz
@@ -320,12 +446,17 @@ func (q *Queries) ServerStarted(ctx context.Context) (pgtype.Timestamptz, error)
 }
 
 const Superseded = `-- name: Superseded :one
-SELECT EXISTS (SELECT FROM events.outbox_subscriber s
-               WHERE s.group_name = '' AND s.name <> $1::text AND s.missing_since IS NULL AND s.types IS NOT NULL)
+SELECT EXISTS (
+    SELECT FROM events.outbox_subscriber s
+    WHERE s.group_name = ''
+        AND s.name <> $1::text
+        AND s.missing_since IS NULL
+        AND s.types IS NOT NULL
+)
 `
 
-// Whether another program has taken over the unnamed group. A lone subscriber must not set
-// published_at then.
+// Reports whether another program has taken over the unnamed group and registered a different
+// subscriber. The given subscriber must then no longer set published_at.
 func (q *Queries) Superseded(ctx context.Context, subscriber string) (bool, error) {
 	row := q.db.QueryRow(ctx, Superseded, subscriber)
 	var exists bool

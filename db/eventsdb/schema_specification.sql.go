@@ -12,11 +12,11 @@ import (
 const ArchiveOldOutboxEvents = `-- name: ArchiveOldOutboxEvents :execrows
 DELETE FROM events.outbox
 WHERE published_at IS NOT NULL
-  AND published_at < NOW() - $1::bigint * interval '1 microsecond'
+    AND published_at < NOW() - $1::bigint * interval '1 microsecond'
 `
 
-// Deletes what was published longer ago than the retention (specification: 30 days). Dead letters and
-// pending events are never deleted.
+// Deletes the events that were published more than retention_us microseconds ago. The
+// specification's retention is 30 days. Dead letters and pending events are never deleted.
 func (q *Queries) ArchiveOldOutboxEvents(ctx context.Context, retentionUs int64) (int64, error) {
 	result, err := q.db.Exec(ctx, ArchiveOldOutboxEvents, retentionUs)
 	if err != nil {
@@ -30,13 +30,17 @@ const FetchUnpublishedBatch = `-- name: FetchUnpublishedBatch :many
 SELECT id, aggregate_type, aggregate_id, event_type, payload, occurred_at, published_at, retry_count, last_error, next_retry_at
 FROM events.outbox
 WHERE published_at IS NULL
-  AND (next_retry_at IS NULL OR next_retry_at <= NOW())
+    AND (next_retry_at IS NULL OR next_retry_at <= NOW())
 ORDER BY id ASC
 LIMIT $1::bigint
 `
 
-// The specification's own queries, under its names.
-// The specification's fetch; its default limit is 50. Index: outbox_unpublished_idx.
+// The plain queries of the specification, the basic outbox design with which the table stays
+// compatible (see docs/schema.md). They keep their original names. The worker itself uses the
+// queries in poller_*.sql.
+// Returns the oldest events that are pending or due for a retry. The specification's default batch
+// size is 50.
+// Index: outbox_unpublished_idx.
 func (q *Queries) FetchUnpublishedBatch(ctx context.Context, batchSize int64) ([]Outbox, error) {
 	rows, err := q.db.Query(ctx, FetchUnpublishedBatch, batchSize)
 	if err != nil {
@@ -71,10 +75,12 @@ func (q *Queries) FetchUnpublishedBatch(ctx context.Context, batchSize int64) ([
 const MarkPublished = `-- name: MarkPublished :exec
 UPDATE events.outbox
 SET published_at = NOW()
-WHERE id = $1 AND published_at IS NULL
+WHERE id = $1
+    AND published_at IS NULL
 `
 
-// Index: outbox_pkey or outbox_unpublished_idx, which are as good here.
+// Records that an event was delivered.
+// Index: outbox_pkey or outbox_unpublished_idx, which are equally good here.
 func (q *Queries) MarkPublished(ctx context.Context, id int64) error {
 	_, err := q.db.Exec(ctx, MarkPublished, id)
 	return err
@@ -85,7 +91,8 @@ UPDATE events.outbox
 SET retry_count = retry_count + 1,
     last_error = $1::text,
     next_retry_at = NOW() + $2::bigint * interval '1 microsecond'
-WHERE id = $3 AND published_at IS NULL
+WHERE id = $3
+    AND published_at IS NULL
 `
 
 type MarkRetryParams struct {
@@ -94,7 +101,9 @@ type MarkRetryParams struct {
 	ID        int64
 }
 
-// The delay is in microseconds; the clock is the database's. Index: as MarkPublished.
+// Records a failed attempt, and schedules the retry in delay_us microseconds by the database's
+// clock.
+// Index: outbox_pkey or outbox_unpublished_idx.
 func (q *Queries) MarkRetry(ctx context.Context, arg MarkRetryParams) error {
 	_, err := q.db.Exec(ctx, MarkRetry, arg.LastError, arg.DelayUs, arg.ID)
 	return err

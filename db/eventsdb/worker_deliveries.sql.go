@@ -10,43 +10,88 @@ import (
 )
 
 const ConvertDeliveries = `-- name: ConvertDeliveries :many
-WITH wanted AS MATERIALIZED (
-    SELECT unnest($1::text[]) AS subscriber, unnest($2::text[]) AS event_type
-), failed AS MATERIALIZED (
-    SELECT o.id, o.aggregate_type, o.aggregate_id, o.retry_count, o.last_error, o.next_retry_at,
-           ARRAY(SELECT w.subscriber FROM wanted w WHERE o.event_type LIKE w.event_type) AS audience,
-           ARRAY(SELECT d.subscriber FROM events.outbox_delivery d WHERE d.outbox_id = o.id AND NOT d.dead) AS delivered,
-           ARRAY(SELECT d.subscriber FROM events.outbox_delivery d WHERE d.outbox_id = o.id AND d.dead) AS dead
+WITH
+wanted AS MATERIALIZED (
+    SELECT
+        unnest($1::text[]) AS subscriber,
+        unnest($2::text[]) AS event_type
+),
+failed AS MATERIALIZED (
+    SELECT
+        o.id, o.aggregate_type, o.aggregate_id, o.retry_count, o.last_error, o.next_retry_at,
+        ARRAY(SELECT w.subscriber FROM wanted w WHERE o.event_type LIKE w.event_type) AS audience,
+        ARRAY(
+            SELECT d.subscriber
+            FROM events.outbox_delivery d
+            WHERE d.outbox_id = o.id
+                AND NOT d.dead
+        ) AS delivered,
+        ARRAY(
+            SELECT d.subscriber
+            FROM events.outbox_delivery d
+            WHERE d.outbox_id = o.id
+                AND d.dead
+        ) AS dead
     FROM events.outbox o
-    WHERE o.id = ANY ((SELECT $3::bigint[])::bigint[]) AND COALESCE(o.published_at, 'infinity') = 'infinity' AND o.next_retry_at IS NOT NULL
+    WHERE o.id = ANY ((SELECT $3::bigint[])::bigint[])
+        AND COALESCE(o.published_at, 'infinity') = 'infinity'
+        AND o.next_retry_at IS NOT NULL
     FOR NO KEY UPDATE OF o SKIP LOCKED
-), part AS (
-    SELECT f.id, f.aggregate_type, f.aggregate_id, f.retry_count, f.last_error, f.next_retry_at, f.audience, f.delivered, f.dead, s.subscriber, s.subscriber = ANY (f.audience) AS here,
-           CASE WHEN s.subscriber = ANY (f.delivered) THEN NULL
-                WHEN s.subscriber <> ALL (f.dead) THEN f.next_retry_at
-                -- Nobody else was left, so the event was dead. If it is due, an operator has retried it.
-                WHEN f.retry_count >= 10 AND f.audience <@ (f.delivered || f.dead) THEN f.next_retry_at
-                ELSE 'infinity' END AS due
-    FROM failed f CROSS JOIN LATERAL (SELECT DISTINCT unnest(f.audience || f.dead) AS subscriber) s
-), converted AS MATERIALIZED (
-    SELECT j.id, j.aggregate_type, j.aggregate_id, j.retry_count, j.last_error, j.next_retry_at, j.audience, j.delivered, j.dead, j.subscriber, j.here, j.due, j.differs, j.lacked FROM (
-        SELECT p.id, p.aggregate_type, p.aggregate_id, p.retry_count, p.last_error, p.next_retry_at, p.audience, p.delivered, p.dead, p.subscriber, p.here, p.due, bool_or(p.here AND p.due IS DISTINCT FROM p.next_retry_at) OVER (PARTITION BY p.id) AS differs,
-               bool_or(p.here AND p.due IS NOT NULL) OVER (PARTITION BY p.id) AS lacked
-        FROM part p) j
-    WHERE j.differs AND (j.lacked OR j.next_retry_at < 'infinity')
-), owed AS (
-    INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, last_error, next_retry_at)
-    SELECT c.id, c.subscriber, c.aggregate_type, c.aggregate_id, false,
-           CASE c.due WHEN 'infinity' THEN GREATEST(c.retry_count, 10) ELSE c.retry_count END, c.last_error, c.due
-    FROM converted c WHERE c.due IS NOT NULL
+),
+delivery AS (
+    SELECT
+        f.id, f.aggregate_type, f.aggregate_id, f.retry_count, f.last_error, f.next_retry_at, f.audience, f.delivered, f.dead, s.subscriber,
+        s.subscriber = ANY (f.audience) AS here,
+        CASE
+            WHEN s.subscriber = ANY (f.delivered) THEN NULL
+            WHEN s.subscriber <> ALL (f.dead) THEN f.next_retry_at
+            -- No subscriber was left to try, so the event was a dead letter. If it is due now, an
+            -- operator has retried it.
+            WHEN f.retry_count >= 10 AND f.audience <@ (f.delivered || f.dead) THEN f.next_retry_at
+            ELSE 'infinity'
+        END AS due
+    FROM failed f
+    CROSS JOIN LATERAL (SELECT DISTINCT unnest(f.audience || f.dead) AS subscriber) s
+),
+converted AS MATERIALIZED (
+    SELECT j.id, j.aggregate_type, j.aggregate_id, j.retry_count, j.last_error, j.next_retry_at, j.audience, j.delivered, j.dead, j.subscriber, j.here, j.due, j.differs, j.lacked
+    FROM (
+        SELECT
+            p.id, p.aggregate_type, p.aggregate_id, p.retry_count, p.last_error, p.next_retry_at, p.audience, p.delivered, p.dead, p.subscriber, p.here, p.due,
+            bool_or(p.here AND p.due IS DISTINCT FROM p.next_retry_at) OVER (
+                PARTITION BY p.id
+            ) AS differs,
+            bool_or(p.here AND p.due IS NOT NULL) OVER (PARTITION BY p.id) AS lacked
+        FROM delivery p
+    ) j
+    WHERE j.differs
+        AND (j.lacked OR j.next_retry_at < 'infinity')
+),
+owed AS (
+    INSERT INTO events.outbox_owed (
+        outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, last_error,
+        next_retry_at
+    )
+    SELECT
+        c.id, c.subscriber, c.aggregate_type, c.aggregate_id, false,
+        CASE c.due
+            WHEN 'infinity' THEN GREATEST(c.retry_count, 10)
+            ELSE c.retry_count
+        END,
+        c.last_error, c.due
+    FROM converted c
+    WHERE c.due IS NOT NULL
     ON CONFLICT (outbox_id, subscriber) DO NOTHING
-), registered AS (
-    INSERT INTO events.outbox_subscriber (name, since, missing_since) -- the program's own are there
-    SELECT DISTINCT c.subscriber, now(), now() FROM converted c
+),
+registered AS (
+    INSERT INTO events.outbox_subscriber (name, since, missing_since)
+    SELECT DISTINCT c.subscriber, now(), now()
+    FROM converted c
     ON CONFLICT (name) DO NOTHING
 )
 UPDATE events.outbox e
-SET published_at = now(), next_retry_at = NULL
+SET published_at = now(),
+    next_retry_at = NULL
 WHERE e.id = ANY (ARRAY(SELECT c.id FROM converted c))
 RETURNING e.id
 `
@@ -57,12 +102,19 @@ type ConvertDeliveriesParams struct {
 	Ids         []int64
 }
 
-// Marks events that failed in part as published, writes down who lacks them, and returns their ids.
-// It comes after HoldRoster. Indexes: outbox_pkey, outbox_delivery_pkey.
-//
-// Each subscriber is due at the event's time, at infinity if it has failed for good, or at NULL if
-// it has the event. An event keeps its own row if that is right for all subscribers. So does a dead
-// letter that none of them lacks: it waits for a subscriber that this program does not have.
+// Converts the given events that failed for only some subscribers. It writes their owed rows, sets
+// published_at, and returns their ids. Run HoldRoster first.
+// Indexes: outbox_pkey, outbox_delivery_pkey.
+// wanted: pairs of a subscriber of this worker and one of its type patterns.
+// failed: the events in retry or dead. `audience` lists the subscribers that want each one.
+// delivery: a row for each event and subscriber. `due` is the time of the next attempt, 'infinity'
+// after a permanent failure, or NULL if the subscriber has received the event. `here` is true for a
+// subscriber in the audience.
+// converted: leaves out an event whose own row is already right for all subscribers. It also leaves
+// out a dead letter that the whole audience has received, because that waits for a subscriber that
+// this worker does not have.
+// owed: records the outstanding deliveries.
+// registered: adds unknown subscribers as missing. This worker's own are already registered.
 func (q *Queries) ConvertDeliveries(ctx context.Context, arg ConvertDeliveriesParams) ([]int64, error) {
 	rows, err := q.db.Query(ctx, ConvertDeliveries, arg.Wanting, arg.WantedTypes, arg.Ids)
 	if err != nil {
@@ -85,8 +137,10 @@ func (q *Queries) ConvertDeliveries(ctx context.Context, arg ConvertDeliveriesPa
 
 const DeliveryTable = `-- name: DeliveryTable :one
 
-SELECT (pg_relation_size('events.outbox_delivery') > 0)::boolean AS used,
-       has_table_privilege('events.outbox_delivery', 'SELECT') AS readable, quote_ident(current_user)::text AS role
+SELECT
+    (pg_relation_size('events.outbox_delivery') > 0)::boolean AS used,
+    has_table_privilege('events.outbox_delivery', 'SELECT') AS readable,
+    quote_ident(current_user)::text AS role
 `
 
 type DeliveryTableRow struct {
@@ -95,10 +149,18 @@ type DeliveryTableRow struct {
 	Role     string
 }
 
-// What workers of schema 10 have left in events.outbox_delivery: see
-// internal/worker/roster/deliveries.go.
-// Whether the table can have rows. That needs no privilege: only roles from the time of schema 10
-// are sure to have one.
+// Converts the state that workers of schema version 10 have left behind.
+// internal/worker/roster/deliveries.go runs these queries.
+//
+// When an event failed for only some subscribers, those workers kept it unpublished. They listed
+// the subscribers that had received it, or had failed permanently, in events.outbox_delivery.
+// Current workers store the opposite: a row in events.outbox_owed for each subscriber that has not
+// received the event. A next_retry_at of 'infinity' denotes a dead letter.
+//
+// The idioms `COALESCE(published_at, ...) =` and `(SELECT array)` only steer the planner to the
+// right index. The legend in poller_fetch.sql explains them.
+// Reports whether events.outbox_delivery may have rows, and whether the role can read it. It tests
+// the table's size, which needs no privilege, because newer roles may have none on this table.
 func (q *Queries) DeliveryTable(ctx context.Context) (DeliveryTableRow, error) {
 	row := q.db.QueryRow(ctx, DeliveryTable)
 	var i DeliveryTableRow
@@ -109,7 +171,14 @@ func (q *Queries) DeliveryTable(ctx context.Context) (DeliveryTableRow, error) {
 const NextDeliveries = `-- name: NextDeliveries :many
 SELECT DISTINCT d.outbox_id
 FROM events.outbox_delivery d
-WHERE d.outbox_id >= (SELECT o.id FROM events.outbox o WHERE o.published_at IS NULL AND o.id > $1::bigint ORDER BY o.id LIMIT 1)
+WHERE d.outbox_id >= (
+    SELECT o.id
+    FROM events.outbox o
+    WHERE o.published_at IS NULL
+        AND o.id > $1::bigint
+    ORDER BY o.id
+    LIMIT 1
+)
 ORDER BY d.outbox_id
 LIMIT $2::bigint
 `
@@ -119,8 +188,9 @@ type NextDeliveriesParams struct {
 	PageSize int64
 }
 
-// The next events that have deliveries, from the next unpublished event on. Indexes:
-// outbox_delivery_pkey, outbox_unpublished_idx.
+// Returns a page of the event ids in events.outbox_delivery. The page starts at the first
+// unpublished event whose id is above `after`.
+// Indexes: outbox_delivery_pkey, outbox_unpublished_idx.
 func (q *Queries) NextDeliveries(ctx context.Context, arg NextDeliveriesParams) ([]int64, error) {
 	rows, err := q.db.Query(ctx, NextDeliveries, arg.After, arg.PageSize)
 	if err != nil {

@@ -14,12 +14,15 @@ import (
 
 const ForgetMinutes = `-- name: ForgetMinutes :exec
 WITH minutes AS (
-    DELETE FROM events.outbox_minute m WHERE m.minute < now() - interval '1 day'
+    DELETE FROM events.outbox_minute m
+    WHERE m.minute < now() - interval '1 day'
 )
-DELETE FROM events.outbox_type t WHERE t.seen_at < now() - interval '30 days'
+DELETE FROM events.outbox_type t
+WHERE t.seen_at < now() - interval '30 days'
 `
 
-// Removes what nobody asks about any more: minutes after a day, event types after the time for which events are kept.
+// Deletes statistics after a day, and event types that have not been seen for 30 days, the default
+// retention of events.
 func (q *Queries) ForgetMinutes(ctx context.Context) error {
 	_, err := q.db.Exec(ctx, ForgetMinutes)
 	return err
@@ -27,14 +30,22 @@ func (q *Queries) ForgetMinutes(ctx context.Context) error {
 
 const ForgetReceived = `-- name: ForgetReceived :execrows
 DELETE FROM events.outbox_received r
-WHERE r.received_at < now() - interval '30 days' AND r.received_at <= (
-    SELECT max(o.received_at) FROM (
-        SELECT a.received_at FROM events.outbox_received a WHERE a.received_at < now() - interval '30 days' ORDER BY a.received_at LIMIT $1::int
-    ) o
-)
+WHERE r.received_at < now() - interval '30 days'
+    AND r.received_at <= (
+        SELECT max(o.received_at)
+        FROM (
+            SELECT a.received_at
+            FROM events.outbox_received a
+            WHERE a.received_at < now() - interval '30 days'
+            ORDER BY a.received_at
+            LIMIT $1::int
+        ) o
+    )
 `
 
-// Removes the oldest received events that no sender repeats any more, some at a time. Index: outbox_received_at_idx.
+// Deletes about `most` of the oldest records by which the inbox detects duplicates. It keeps them
+// for 30 days, after which no sender is expected to repeat an event.
+// Index: outbox_received_at_idx.
 func (q *Queries) ForgetReceived(ctx context.Context, most int32) (int64, error) {
 	result, err := q.db.Exec(ctx, ForgetReceived, most)
 	if err != nil {
@@ -46,12 +57,27 @@ func (q *Queries) ForgetReceived(ctx context.Context, most int32) (int64, error)
 const RecordAttempts = `-- name: RecordAttempts :exec
 
 INSERT INTO events.outbox_attempt (outbox_id, subscriber, ended_at, took_us, error, stack, free)
-SELECT a.id, a.subscriber, a.ended_at, a.took_us, a.error, NULLIF(left(a.stack, $1::int), ''), a.free IS TRUE
-FROM (SELECT unnest((SELECT $2::bigint[])) AS id, unnest((SELECT $3::text[])) AS subscriber,
-             unnest((SELECT $4::timestamptz[])) AS ended_at, unnest((SELECT $5::bigint[])) AS took_us,
-             unnest((SELECT $6::text[])) AS error, unnest((SELECT $7::timestamptz[])) AS occurred_at,
-             unnest((SELECT $8::text[])) AS stack, unnest((SELECT $9::boolean[])) AS free) a
-WHERE EXISTS (SELECT FROM events.outbox o WHERE o.id = a.id AND o.occurred_at = a.occurred_at FOR KEY SHARE)
+SELECT
+    attempt.id, attempt.subscriber, attempt.ended_at, attempt.took_us, attempt.error,
+    NULLIF(left(attempt.stack, $1::int), ''),
+    attempt.free IS TRUE
+FROM (
+    SELECT
+        unnest((SELECT $2::bigint[])) AS id,
+        unnest((SELECT $3::text[])) AS subscriber,
+        unnest((SELECT $4::timestamptz[])) AS ended_at,
+        unnest((SELECT $5::bigint[])) AS took_us,
+        unnest((SELECT $6::text[])) AS error,
+        unnest((SELECT $7::timestamptz[])) AS occurred_at,
+        unnest((SELECT $8::text[])) AS stack,
+        unnest((SELECT $9::boolean[])) AS free
+) attempt
+WHERE EXISTS (
+    SELECT FROM events.outbox o
+    WHERE o.id = attempt.id
+        AND o.occurred_at = attempt.occurred_at
+    FOR KEY SHARE
+)
 ON CONFLICT DO NOTHING
 `
 
@@ -67,9 +93,21 @@ type RecordAttemptsParams struct {
 	Free        []bool
 }
 
-// What workers write down for operators: failed attempts, counts by minute, and event types. See migration 00014_history.sql.
-// Attempts that failed. Those of events that are gone are left out, and repeated ones. The lock
-// waits for an erasure, after which the foreign key would refuse all attempts. Index: outbox_pkey.
+// Records history for operators, and deletes it when it expires: failed attempts, statistics by
+// minute, and the event types seen. internal/worker/history runs these queries, and
+// admin_history.sql reads the results. Migration 00014 defines the tables.
+//
+// Error texts can quote an event's data. So the queries lock the event, to avoid storing such a
+// text while `outbox erase` is deleting it.
+// Inserts failed attempts, given as parallel arrays. A (SELECT) hides each array's length from the
+// planner, which might otherwise choose a sequential scan.
+//
+// The query skips duplicates, and attempts whose event no longer exists. `free` is true for an
+// attempt that did not count because the receiver was at fault.
+//
+// FOR KEY SHARE waits for a concurrent erasure. Without it, the foreign key would reject the whole
+// batch.
+// Index: outbox_pkey.
 func (q *Queries) RecordAttempts(ctx context.Context, arg RecordAttemptsParams) error {
 	_, err := q.db.Exec(ctx, RecordAttempts,
 		arg.MaxStack,
@@ -87,12 +125,33 @@ func (q *Queries) RecordAttempts(ctx context.Context, arg RecordAttemptsParams) 
 
 const RecordMinute = `-- name: RecordMinute :exec
 INSERT INTO events.outbox_minute (minute, worker, counts)
-VALUES ($1, $2, $3::jsonb || jsonb_strip_nulls(jsonb_build_object('away', (
-    SELECT jsonb_object_agg(w.key, CASE
-        WHEN EXISTS (SELECT FROM events.outbox o WHERE o.id = (w.value ->> 'event')::bigint FOR KEY SHARE SKIP LOCKED) THEN w.value
-        ELSE jsonb_build_object('since', w.value -> 'since') END)
-    FROM jsonb_each($3::jsonb -> 'away') w))))
-ON CONFLICT (minute, worker) DO UPDATE SET counts = EXCLUDED.counts
+VALUES (
+    $1,
+    $2,
+    $3::jsonb
+        || jsonb_strip_nulls(
+            jsonb_build_object(
+                'away',
+                (
+                    SELECT jsonb_object_agg(
+                        outage.key,
+                        CASE
+                            WHEN EXISTS (
+                                SELECT FROM events.outbox o
+                                WHERE o.id = (outage.value ->> 'event')::bigint
+                                FOR KEY SHARE SKIP LOCKED
+                            )
+                            THEN outage.value
+                            ELSE jsonb_build_object('since', outage.value -> 'since')
+                        END
+                    )
+                    FROM jsonb_each($3::jsonb -> 'away') outage
+                )
+            )
+        )
+)
+ON CONFLICT (minute, worker) DO UPDATE
+SET counts = EXCLUDED.counts
 `
 
 type RecordMinuteParams struct {
@@ -101,31 +160,58 @@ type RecordMinuteParams struct {
 	Counts []byte
 }
 
-// What a worker has done so far in a minute. A repeated write changes nothing.
-// The error of a receiver that is away can quote its event. So the error is written only while that
-// event exists, and no erasure has locked it. Index: outbox_pkey.
+// Stores a worker's running totals for one minute. Repeating the write is harmless.
+//
+// `counts -> 'away'` has an entry for each unavailable receiver, with an error and the event that
+// caused it. If that event is deleted, or locked by an erasure, only the entry's start time is
+// stored.
+// Index: outbox_pkey.
 func (q *Queries) RecordMinute(ctx context.Context, arg RecordMinuteParams) error {
 	_, err := q.db.Exec(ctx, RecordMinute, arg.Minute, arg.Worker, arg.Counts)
 	return err
 }
 
 const RecordTypes = `-- name: RecordTypes :exec
-INSERT INTO events.outbox_type AS t (event_type, aggregate_types, publishers, versions, subscribers)
+INSERT INTO events.outbox_type AS t (
+    event_type, aggregate_types, publishers, versions, subscribers
+)
 SELECT r.event_type, r.aggregate_types, r.publishers, r.versions, r.subscribers
-FROM jsonb_to_recordset($1::jsonb) AS r (event_type text, aggregate_types text[], publishers text[], versions int[], subscribers text[])
+FROM jsonb_to_recordset($1::jsonb) AS r (
+    event_type text, aggregate_types text[], publishers text[], versions int[], subscribers text[]
+)
 ORDER BY r.event_type
 ON CONFLICT (event_type) DO UPDATE
-SET aggregate_types = ARRAY(SELECT DISTINCT unnest(t.aggregate_types || EXCLUDED.aggregate_types) AS x ORDER BY x LIMIT 10),
-    publishers = ARRAY(SELECT DISTINCT unnest(t.publishers || EXCLUDED.publishers) AS x ORDER BY x LIMIT 10),
-    versions = ARRAY(SELECT DISTINCT unnest(t.versions || EXCLUDED.versions) AS x ORDER BY x DESC LIMIT 10),
-    subscribers = EXCLUDED.subscribers || ARRAY(
-        SELECT s.name FROM events.outbox_subscriber s
-        WHERE s.name = ANY (t.subscribers) AND s.group_name <> COALESCE($1::jsonb #>> '{0,group}', '') ORDER BY s.name),
+SET aggregate_types = ARRAY(
+        SELECT DISTINCT unnest(t.aggregate_types || EXCLUDED.aggregate_types) AS x
+        ORDER BY x
+        LIMIT 10
+    ),
+    publishers = ARRAY(
+        SELECT DISTINCT unnest(t.publishers || EXCLUDED.publishers) AS x
+        ORDER BY x
+        LIMIT 10
+    ),
+    versions = ARRAY(
+        SELECT DISTINCT unnest(t.versions || EXCLUDED.versions) AS x
+        ORDER BY x DESC
+        LIMIT 10
+    ),
+    subscribers = EXCLUDED.subscribers
+        || ARRAY(
+            SELECT s.name
+            FROM events.outbox_subscriber s
+            WHERE s.name = ANY (t.subscribers)
+                AND s.group_name <> COALESCE($1::jsonb #>> '{0,group}', '')
+            ORDER BY s.name
+        ),
     seen_at = now()
 `
 
-// Event types, as JSON: a list of objects with the columns of the table. Several workers add to a type.
-// All objects have the same "group". Its subscribers are replaced, and those of other groups stay.
+// Merges the event types that a worker has seen into events.outbox_type. Each type keeps up to 10
+// aggregate types, publishers and versions.
+//
+// `types` is a JSON array of objects with the table's columns. Each object also names the worker's
+// "group". That group's subscribers are replaced, and those of other groups are kept.
 func (q *Queries) RecordTypes(ctx context.Context, types []byte) error {
 	_, err := q.db.Exec(ctx, RecordTypes, types)
 	return err

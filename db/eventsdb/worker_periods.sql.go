@@ -12,26 +12,66 @@ import (
 )
 
 const BeginPeriod = `-- name: BeginPeriod :exec
-WITH start AS MATERIALIZED (
-    SELECT CASE WHEN EXISTS (SELECT FROM pg_catalog.pg_sequence q WHERE q.seqrelid = to_regclass($6::text) AND q.seqcache > 1)
-                THEN -9223372036854775807 ELSE $7::bigint END AS id
-), unpublished AS (
-    SELECT COALESCE(range_agg(int8range(e.id, NULLIF(e.id, 9223372036854775807), '[]')), '{}') AS ids
-    FROM (SELECT u.id FROM events.outbox u WHERE u.published_at IS NULL ORDER BY u.id LIMIT 10000) e
+WITH
+start AS MATERIALIZED (
+    SELECT
+        CASE
+            WHEN EXISTS (
+                SELECT FROM pg_catalog.pg_sequence q
+                WHERE q.seqrelid = to_regclass($6::text)
+                    AND q.seqcache > 1
+            )
+            THEN -9223372036854775807
+            ELSE $7::bigint
+        END AS id
+),
+unpublished AS (
+    SELECT
+        COALESCE(range_agg(int8range(e.id, NULLIF(e.id, 9223372036854775807), '[]')), '{}') AS ids
+    FROM (
+        SELECT u.id
+        FROM events.outbox u
+        WHERE u.published_at IS NULL
+        ORDER BY u.id
+        LIMIT 10000
+    ) e
     HAVING count(*) < 10000
-), unmarked AS (
+),
+unmarked AS (
     SELECT range_agg(int8range(u.first_id, NULLIF(u.last_id, 9223372036854775807), '[]')) AS ids
-    FROM events.outbox_unmarked($1::text, (SELECT id FROM start), 9223372036854775807, 2147483647) u
-), dead AS (
+    FROM events.outbox_unmarked(
+        $1::text, (SELECT id FROM start), 9223372036854775807, 2147483647
+    ) u
+),
+dead AS (
     SELECT range_agg(int8range(e.id, NULLIF(e.id, 9223372036854775807), '[]')) AS ids
     FROM events.outbox e
-    WHERE e.published_at IS NULL AND e.next_retry_at = 'infinity' AND e.id >= (SELECT id FROM start)
+    WHERE e.published_at IS NULL
+        AND e.next_retry_at = 'infinity'
+        AND e.id >= (SELECT id FROM start)
 )
-INSERT INTO events.outbox_period (subscriber, number, group_name, since, served, awaited, unread, published_from, unpublished)
-SELECT $1::text, $2::int, $3::text, clock_timestamp(), $4::text[], $5::text[],
-       COALESCE(unmarked.ids, '{}') - COALESCE(dead.ids, '{}'),
-       COALESCE((SELECT s.since FROM events.outbox_subscriber s WHERE s.name = $1::text AND s.group_name <> ''), now()),
-       CASE WHEN $3::text <> '' AND $4::text[] = '{}' THEN (SELECT u.ids FROM unpublished u) END
+INSERT INTO events.outbox_period (
+    subscriber, number, group_name, since, served, awaited, unread, published_from, unpublished
+)
+SELECT
+    $1::text,
+    $2::int,
+    $3::text,
+    clock_timestamp(),
+    $4::text[],
+    $5::text[],
+    COALESCE(unmarked.ids, '{}') - COALESCE(dead.ids, '{}'),
+    COALESCE((
+        SELECT s.since
+        FROM events.outbox_subscriber s
+        WHERE s.name = $1::text
+            AND s.group_name <> ''
+    ), now()),
+    CASE
+        WHEN $3::text <> ''
+            AND $4::text[] = '{}'
+        THEN (SELECT u.ids FROM unpublished u)
+    END
 FROM unmarked, dead
 `
 
@@ -45,11 +85,18 @@ type BeginPeriodParams struct {
 	FromID     int64
 }
 
-// No event below from_id can be committed any more, unless the sequence has a cache. The dead
-// letters in the columns of events never belong to the period.
-// For a new subscriber of a named group it notes the unpublished events, unless they are too many.
-// since lies after this statement's snapshot, so that they include all that are published later.
+// Starts a period for a subscriber. from_id is the lowest id that can still be committed.
+//
+// For a new subscriber of a named group, it also stores which events are unpublished. The column
+// `since` is set to a time after this statement's snapshot, so that list misses no existing event
+// that is published later.
+//
+// A range cannot include the largest bigint as its upper bound, so NULLIF leaves it unbounded.
 // Indexes: outbox_mark_pkey, outbox_dead_idx, outbox_unpublished_idx.
+// start: the period's first id. If the sequence caches ids, any lower id can still appear.
+// unpublished: the ids of the unpublished events, or no row if there are too many.
+// unmarked: the ids that the subscriber has not processed.
+// dead: the events whose own row is a dead letter. They never belong to a period.
 func (q *Queries) BeginPeriod(ctx context.Context, arg BeginPeriodParams) error {
 	_, err := q.db.Exec(ctx, BeginPeriod,
 		arg.Subscriber,
@@ -64,18 +111,22 @@ func (q *Queries) BeginPeriod(ctx context.Context, arg BeginPeriodParams) error 
 }
 
 const ForgetPeriods = `-- name: ForgetPeriods :exec
-DELETE FROM events.outbox_period p WHERE p.subscriber = $1::text
+DELETE FROM events.outbox_period p
+WHERE p.subscriber = $1::text
 `
 
+// Deletes a subscriber's periods.
 func (q *Queries) ForgetPeriods(ctx context.Context, subscriber string) error {
 	_, err := q.db.Exec(ctx, ForgetPeriods, subscriber)
 	return err
 }
 
 const ForgetPeriodsOfGroup = `-- name: ForgetPeriodsOfGroup :exec
-DELETE FROM events.outbox_period p WHERE p.group_name = $1::text
+DELETE FROM events.outbox_period p
+WHERE p.group_name = $1::text
 `
 
+// Deletes the periods of all subscribers of a group.
 func (q *Queries) ForgetPeriodsOfGroup(ctx context.Context, groupName string) error {
 	_, err := q.db.Exec(ctx, ForgetPeriodsOfGroup, groupName)
 	return err
@@ -83,7 +134,8 @@ func (q *Queries) ForgetPeriodsOfGroup(ctx context.Context, groupName string) er
 
 const MovePeriods = `-- name: MovePeriods :exec
 UPDATE events.outbox_period p
-SET subscriber = $1::text, group_name = $2::text
+SET subscriber = $1::text,
+    group_name = $2::text
 WHERE p.subscriber = $3::text
 `
 
@@ -93,7 +145,7 @@ type MovePeriodsParams struct {
 	Subscriber string
 }
 
-// Gives a subscriber's periods to another name or group. Run ForgetPeriods for the new name before.
+// Moves a subscriber's periods to another name or group. Run ForgetPeriods for the new name first.
 func (q *Queries) MovePeriods(ctx context.Context, arg MovePeriodsParams) error {
 	_, err := q.db.Exec(ctx, MovePeriods, arg.NewName, arg.NewGroup, arg.Subscriber)
 	return err
@@ -101,7 +153,10 @@ func (q *Queries) MovePeriods(ctx context.Context, arg MovePeriodsParams) error 
 
 const OweSkipped = `-- name: OweSkipped :execrows
 INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward)
-SELECT e.id, $1::text, e.aggregate_type, e.aggregate_id, false
+SELECT
+    e.id,
+    $1::text,
+    e.aggregate_type, e.aggregate_id, false
 FROM events.outbox e
 WHERE e.id = ANY ($2::bigint[])
 ORDER BY e.id
@@ -114,7 +169,8 @@ type OweSkippedParams struct {
 	Ids        []int64
 }
 
-// Makes a subscriber get some events. The lock skips an event that an archive is deleting.
+// Queues the given events for delivery to a subscriber. FOR KEY SHARE waits for a concurrent
+// archive run, so that a deleted event is skipped instead of violating the foreign key.
 // Indexes: outbox_pkey, outbox_owed_pkey.
 func (q *Queries) OweSkipped(ctx context.Context, arg OweSkippedParams) (int64, error) {
 	result, err := q.db.Exec(ctx, OweSkipped, arg.Subscriber, arg.Ids)
@@ -140,8 +196,21 @@ type PeriodsOfGroupRow struct {
 	Awaited    []string
 }
 
-// The periods in which workers skip events that a standby subscribes to: see migration 00020 and
-// internal/worker/roster. Whatever writes comes after HoldRoster.
+// Keeps a rolling deploy from losing events. A standby replica of a new release may subscribe to
+// event types that the working replicas still skip. The standby records a "period" in
+// events.outbox_period, and delivers the period's skipped events when it takes over.
+//
+// A subscriber's periods are numbered, and each lasts until the next one begins. An event belongs
+// to the last period at whose start it was unread. The main columns are:
+//
+//	served          The types that the working replicas deliver. Empty for a new subscriber.
+//	awaited         The types that standbys have asked for.
+//	unread          The ids that the subscriber had not processed when the period began.
+//	published_from  Events published before this time do not belong to the period.
+//
+// The callers are internal/worker/roster, internal/worker/periods and admin. Run HoldRoster before
+// any query that writes. Migration 00020 defines the table.
+// Returns the periods of all subscribers of a group, each subscriber's oldest first.
 func (q *Queries) PeriodsOfGroup(ctx context.Context, groupName string) ([]PeriodsOfGroupRow, error) {
 	rows, err := q.db.Query(ctx, PeriodsOfGroup, groupName)
 	if err != nil {
@@ -170,8 +239,10 @@ func (q *Queries) PeriodsOfGroup(ctx context.Context, groupName string) ([]Perio
 
 const SetPeriodTypes = `-- name: SetPeriodTypes :exec
 UPDATE events.outbox_period p
-SET served = $1::text[], awaited = $2::text[]
-WHERE p.subscriber = $3::text AND p.number = $4::int
+SET served = $1::text[],
+    awaited = $2::text[]
+WHERE p.subscriber = $3::text
+    AND p.number = $4::int
 `
 
 type SetPeriodTypesParams struct {
@@ -181,6 +252,7 @@ type SetPeriodTypesParams struct {
 	Number     int32
 }
 
+// Replaces the served and awaited types of a period.
 func (q *Queries) SetPeriodTypes(ctx context.Context, arg SetPeriodTypesParams) error {
 	_, err := q.db.Exec(ctx, SetPeriodTypes,
 		arg.Served,
@@ -192,24 +264,49 @@ func (q *Queries) SetPeriodTypes(ctx context.Context, arg SetPeriodTypesParams) 
 }
 
 const SkippedEvents = `-- name: SkippedEvents :one
-WITH periods AS MATERIALIZED (
+WITH
+periods AS MATERIALIZED (
     SELECT p.number, p.unread + '{}'::int8multirange AS unread, p.published_from
     FROM events.outbox_period p
-    WHERE p.subscriber = $5::text AND p.number >= $4::int
-), page AS MATERIALIZED (
+    WHERE p.subscriber = $5::text
+        AND p.number >= $4::int
+),
+page AS MATERIALIZED (
     SELECT e.id, e.event_type, e.published_at
     FROM events.outbox e
-    WHERE e.id > GREATEST($6::bigint, (
-        SELECT lower(p.unread - int8multirange(int8range(NULL, LEAST($6::bigint, 9223372036854775806), '(]'))) - 1
-        FROM periods p WHERE p.number = $4::int))
-    ORDER BY e.id LIMIT $7::bigint
+    WHERE e.id > GREATEST(
+        $6::bigint,
+        (
+            SELECT lower(
+                p.unread - int8multirange(
+                    int8range(NULL, LEAST($6::bigint, 9223372036854775806), '(]')
+                )
+            ) - 1
+            FROM periods p
+            WHERE p.number = $4::int
+        )
+    )
+    ORDER BY e.id
+    LIMIT $7::bigint
 )
-SELECT count(*) AS scanned, COALESCE(max(e.id), 0)::bigint AS last_id,
-       COALESCE(array_agg(e.id) FILTER (
-           WHERE e.event_type LIKE ANY ($1::text[]) AND e.event_type LIKE ANY ($2::text[])
-             AND NOT e.event_type LIKE ANY ($3::text[])
-             AND $4::int = (SELECT max(p.number) FROM periods p
-                                          WHERE e.id <@ p.unread AND COALESCE(e.published_at, 'infinity') >= p.published_from)), '{}')::bigint[] AS ids
+SELECT
+    count(*) AS scanned,
+    COALESCE(max(e.id), 0)::bigint AS last_id,
+    COALESCE(
+        array_agg(e.id) FILTER (
+            WHERE e.event_type LIKE ANY ($1::text[])
+                AND e.event_type LIKE ANY ($2::text[])
+                AND NOT e.event_type LIKE ANY ($3::text[])
+                -- The event belongs to this period, and not to a later one.
+                AND $4::int = (
+                    SELECT max(p.number)
+                    FROM periods p
+                    WHERE e.id <@ p.unread
+                        AND COALESCE(e.published_at, 'infinity') >= p.published_from
+                )
+        ),
+        '{}'
+    )::bigint[] AS ids
 FROM page e
 `
 
@@ -229,10 +326,13 @@ type SkippedEventsRow struct {
 	Ids     []int64
 }
 
-// Looks at the next page of events, from a period's first id after after_id. It returns those of
-// the period that its workers skipped, or would have: they match awaited and wanted, and do not
-// match served. The + '{}' reads a large value from its TOAST table once, and not for each event.
+// Scans a page of events, and returns the ids of those that the workers skipped, or would have
+// skipped, in the given period. Their type matches the LIKE patterns `awaited` and `wanted`, but
+// not `served`. Pass last_id as after_id to get the next page.
 // Index: outbox_pkey.
+// periods: this period and the later ones. Adding '{}' loads a large multirange from its TOAST
+// table once, instead of once for each event.
+// page: the events from the period's first unread id above after_id.
 func (q *Queries) SkippedEvents(ctx context.Context, arg SkippedEventsParams) (SkippedEventsRow, error) {
 	row := q.db.QueryRow(ctx, SkippedEvents,
 		arg.Awaited,

@@ -12,11 +12,14 @@ import (
 )
 
 const IsWorkerRole = `-- name: IsWorkerRole :one
-SELECT (has_column_privilege('events.outbox', 'published_at', 'UPDATE')
-        OR COALESCE(has_table_privilege(to_regclass('events.outbox_attempt')::oid, 'INSERT'), true))::boolean
+SELECT (
+    has_column_privilege('events.outbox', 'published_at', 'UPDATE')
+    OR COALESCE(has_table_privilege(to_regclass('events.outbox_attempt')::oid, 'INSERT'), true)
+)::boolean
 `
 
-// Whether the role may mark events or record attempts. An operator and a viewer may do neither.
+// Reports whether the role may set published_at or record attempts. The roles of operators and
+// viewers may do neither.
 func (q *Queries) IsWorkerRole(ctx context.Context) (bool, error) {
 	row := q.db.QueryRow(ctx, IsWorkerRole)
 	var column_1 bool
@@ -26,11 +29,17 @@ func (q *Queries) IsWorkerRole(ctx context.Context) (bool, error) {
 
 const Obstacles = `-- name: Obstacles :one
 
-SELECT current_user::text AS role, session_user::text AS login,
-       (current_setting('track_activities')::boolean OR has_parameter_privilege('track_activities', 'SET'))::boolean AS tracked,
-       current_setting('default_transaction_read_only')::boolean AS read_only,
-       (current_setting('session_replication_role') = 'replica')::boolean AS triggers_off,
-       current_database()::text AS database, pg_notification_queue_usage()::float8 AS notify_queue
+SELECT
+    current_user::text AS role,
+    session_user::text AS login,
+    (
+        current_setting('track_activities')::boolean
+        OR has_parameter_privilege('track_activities', 'SET')
+    )::boolean AS tracked,
+    current_setting('default_transaction_read_only')::boolean AS read_only,
+    (current_setting('session_replication_role') = 'replica')::boolean AS triggers_off,
+    current_database()::text AS database,
+    pg_notification_queue_usage()::float8 AS notify_queue
 `
 
 type ObstaclesRow struct {
@@ -43,8 +52,13 @@ type ObstaclesRow struct {
 	NotifyQueue float64
 }
 
-// What can keep a worker from its work although the schema is whole. All of it reads the catalog.
-// A session of a worker switches track_activities on if its role may.
+// Finds settings and policies that can stop a worker even though the schema is complete. The main
+// callers are internal/pg/preflight and `outbox doctor`. No query reads a table of the outbox.
+// Returns the session's role, and the settings that matter to a worker.
+//
+//	tracked       Whether track_activities is on, or the role may turn it on, as workers do.
+//	triggers_off  Whether session_replication_role disables ordinary triggers.
+//	notify_queue  How full the server's NOTIFY queue is, from 0 to 1.
 func (q *Queries) Obstacles(ctx context.Context) (ObstaclesRow, error) {
 	row := q.db.QueryRow(ctx, Obstacles)
 	var i ObstaclesRow
@@ -61,36 +75,85 @@ func (q *Queries) Obstacles(ctx context.Context) (ObstaclesRow, error) {
 }
 
 const RowSecurity = `-- name: RowSecurity :many
-WITH guarded AS MATERIALIZED (
-    SELECT c.oid, c.relowner, c.relforcerowsecurity, c.relname::text AS name,
-           CASE c.relname WHEN 'outbox' THEN 'rw' WHEN 'outbox_meta' THEN 'r' WHEN 'outbox_owed' THEN 'rawd'
-                          WHEN 'outbox_subscriber' THEN 'raw' WHEN 'outbox_group' THEN 'raw' WHEN 'outbox_mark' THEN 'rawd'
-                          WHEN 'outbox_period' THEN 'rawd' WHEN 'outbox_receipt' THEN 'rd' END AS commands
+WITH
+guarded AS MATERIALIZED (
+    SELECT
+        c.oid, c.relowner, c.relforcerowsecurity,
+        c.relname::text AS name,
+        CASE c.relname
+            WHEN 'outbox' THEN 'rw'
+            WHEN 'outbox_meta' THEN 'r'
+            WHEN 'outbox_owed' THEN 'rawd'
+            WHEN 'outbox_subscriber' THEN 'raw'
+            WHEN 'outbox_group' THEN 'raw'
+            WHEN 'outbox_mark' THEN 'rawd'
+            WHEN 'outbox_period' THEN 'rawd'
+            WHEN 'outbox_receipt' THEN 'rd'
+        END AS commands
     FROM pg_catalog.pg_class c
-    WHERE c.relrowsecurity AND c.relnamespace = to_regnamespace('events') AND c.relname LIKE 'outbox%'
-), bound AS (
-    SELECT g.oid, g.name, g.commands, current_user::name AS role, 'USAGE' AS reach FROM guarded g WHERE row_security_active(g.oid)
+    WHERE c.relrowsecurity
+        AND c.relnamespace = to_regnamespace('events')
+        AND c.relname LIKE 'outbox%'
+),
+restricted AS (
+    SELECT
+        g.oid, g.name, g.commands,
+        current_user::name AS role,
+        'USAGE' AS reach
+    FROM guarded g
+    WHERE row_security_active(g.oid)
     UNION
     SELECT g.oid, g.name, g.commands, w.usename, 'MEMBER'
     FROM guarded g, pg_catalog.pg_stat_activity w
-    WHERE $1::boolean AND w.datname = current_database() AND starts_with(w.application_name, 'outbox/owner') AND w.usename <> session_user
-      AND NOT EXISTS (SELECT FROM pg_catalog.pg_roles x
-                      WHERE (x.rolsuper OR x.rolbypassrls OR x.oid = g.relowner AND NOT g.relforcerowsecurity) AND pg_has_role(w.usesysid, x.oid, 'MEMBER'))
-), allowed AS (
-    SELECT g.name, g.role, COALESCE(bool_or(p.polpermissive), false) AS some_rows,
-           COALESCE(bool_or(p.polpermissive AND p.unconditional) AND bool_and(p.polpermissive OR p.unconditional), false) AS all_rows
-    FROM bound g
-    JOIN unnest($2::text[]) AS wanted (command) ON strpos(g.commands, wanted.command) > 0
+    WHERE $1::boolean
+        AND w.datname = current_database()
+        AND starts_with(w.application_name, 'outbox/owner')
+        AND w.usename <> session_user
+        AND NOT EXISTS (
+            SELECT FROM pg_catalog.pg_roles x
+            WHERE
+                (
+                    x.rolsuper
+                    OR x.rolbypassrls
+                    OR x.oid = g.relowner AND NOT g.relforcerowsecurity
+                )
+                AND pg_has_role(w.usesysid, x.oid, 'MEMBER')
+        )
+),
+allowed AS (
+    SELECT
+        g.name, g.role,
+        COALESCE(bool_or(p.polpermissive), false) AS some_rows,
+        COALESCE(
+            bool_or(p.polpermissive AND p.unconditional)
+                AND bool_and(p.polpermissive OR p.unconditional),
+            false
+        ) AS all_rows
+    FROM restricted g
+    JOIN unnest($2::text[]) AS wanted (command)
+        ON strpos(g.commands, wanted.command) > 0
     LEFT JOIN LATERAL (
-        SELECT y.polpermissive, pg_get_expr(COALESCE(y.polqual, y.polwithcheck), y.polrelid) = 'true' AS unconditional
+        SELECT
+            y.polpermissive,
+            pg_get_expr(COALESCE(y.polqual, y.polwithcheck), y.polrelid) = 'true' AS unconditional
         FROM pg_catalog.pg_policy y
-        WHERE y.polrelid = g.oid AND y.polcmd::text IN ('*', wanted.command)
-          AND EXISTS (SELECT FROM unnest(y.polroles) AS r (role) WHERE CASE r.role WHEN 0 THEN true ELSE pg_has_role(g.role, r.role, g.reach) END)
+        WHERE y.polrelid = g.oid
+            AND y.polcmd::text IN ('*', wanted.command)
+            AND EXISTS (
+                SELECT FROM unnest(y.polroles) AS r (role)
+                WHERE CASE r.role
+                    WHEN 0 THEN true
+                    ELSE pg_has_role(g.role, r.role, g.reach)
+                END
+            )
         OFFSET 0
     ) p ON true
     GROUP BY g.name, g.role, wanted.command
 )
-SELECT a.name::text AS name, a.role::text AS role, (NOT bool_and(a.some_rows))::boolean AS closed
+SELECT
+    a.name::text AS name,
+    a.role::text AS role,
+    (NOT bool_and(a.some_rows))::boolean AS closed
 FROM allowed a
 GROUP BY a.name, a.role
 HAVING NOT bool_and(a.all_rows)
@@ -108,10 +171,17 @@ type RowSecurityRow struct {
 	Closed bool
 }
 
-// The tables of the outbox in which row-level security can keep rows from this role, and, if asked,
-// from the roles of connected workers. Commands are written as in pg_policy (r, a, w, d), and only
-// those count that a worker runs on the table. A table is closed if no policy allows one of them.
-// A worker may have used SET ROLE, so every role counts that its login can become.
+// Returns the outbox tables in which row-level security may hide rows from a role.
+//
+//	commands  The commands to check, as in pg_policy: r (SELECT), a (INSERT), w (UPDATE) and d
+//	          (DELETE).
+//	workers   Whether to check the roles of connected workers as well as the current role.
+//	closed    True if one of the commands is not permitted by any policy.
+//
+// guarded: the tables with row-level security, and the commands that a worker runs on each.
+// restricted: the roles to which each table's policies apply. A worker may have used SET ROLE, so
+// every role counts of which its login is a member.
+// allowed: for each table, role and command, whether the policies permit some rows or all rows.
 func (q *Queries) RowSecurity(ctx context.Context, arg RowSecurityParams) ([]RowSecurityRow, error) {
 	rows, err := q.db.Query(ctx, RowSecurity, arg.Workers, arg.Commands)
 	if err != nil {
@@ -136,6 +206,7 @@ const ServerTime = `-- name: ServerTime :one
 SELECT clock_timestamp()::timestamptz AS now
 `
 
+// Returns the database's clock, so that the caller can detect clock skew.
 func (q *Queries) ServerTime(ctx context.Context) (pgtype.Timestamptz, error) {
 	row := q.db.QueryRow(ctx, ServerTime)
 	var now pgtype.Timestamptz

@@ -12,9 +12,11 @@ import (
 )
 
 const DeleteReport = `-- name: DeleteReport :exec
-DELETE FROM events.outbox_replica w WHERE w.worker = $1::uuid
+DELETE FROM events.outbox_replica w
+WHERE w.worker = $1::uuid
 `
 
+// Deletes a worker's report.
 func (q *Queries) DeleteReport(ctx context.Context, worker uuid.UUID) error {
 	_, err := q.db.Exec(ctx, DeleteReport, worker)
 	return err
@@ -23,9 +25,14 @@ func (q *Queries) DeleteReport(ctx context.Context, worker uuid.UUID) error {
 const LiveReports = `-- name: LiveReports :many
 SELECT w.session_pid, w.report
 FROM events.outbox_replica w
-WHERE COALESCE(w.expires_at > now(), EXISTS (
-    SELECT FROM pg_catalog.pg_stat_activity a
-    WHERE a.pid = w.session_pid AND COALESCE(a.backend_start <= w.reported_at, true)))
+WHERE COALESCE(
+    w.expires_at > now(),
+    EXISTS (
+        SELECT FROM pg_catalog.pg_stat_activity a
+        WHERE a.pid = w.session_pid
+            AND COALESCE(a.backend_start <= w.reported_at, true)
+    )
+)
 ORDER BY w.reported_at DESC
 `
 
@@ -34,8 +41,8 @@ type LiveReportsRow struct {
 	Report     []byte
 }
 
-// The reports of running workers, the newest first. A session that began after a report only has
-// the same pid.
+// Returns the valid reports, newest first. A session that started after a report was written has
+// merely reused the pid, and does not count.
 func (q *Queries) LiveReports(ctx context.Context) ([]LiveReportsRow, error) {
 	rows, err := q.db.Query(ctx, LiveReports)
 	if err != nil {
@@ -57,10 +64,12 @@ func (q *Queries) LiveReports(ctx context.Context) ([]LiveReportsRow, error) {
 }
 
 const MayReadReports = `-- name: MayReadReports :one
-SELECT COALESCE(has_table_privilege(to_regclass('events.outbox_replica')::oid, 'SELECT'), false)::boolean
+SELECT COALESCE(
+    has_table_privilege(to_regclass('events.outbox_replica')::oid, 'SELECT'), false
+)::boolean
 `
 
-// False on an older schema, and for a role without the privilege.
+// Reports whether the table exists and the role may read it. Older schemas do not have the table.
 func (q *Queries) MayReadReports(ctx context.Context) (bool, error) {
 	row := q.db.QueryRow(ctx, MayReadReports)
 	var column_1 bool
@@ -70,20 +79,29 @@ func (q *Queries) MayReadReports(ctx context.Context) (bool, error) {
 
 const WriteReport = `-- name: WriteReport :exec
 
-WITH gone AS (
+WITH
+gone AS (
     DELETE FROM events.outbox_replica d
     WHERE d.worker IN (
-        SELECT w.worker FROM events.outbox_replica w
+        SELECT w.worker
+        FROM events.outbox_replica w
         WHERE w.worker <> $1::uuid
-          AND w.reported_at < now() - interval '1 minute'
-          AND COALESCE(w.expires_at < now(),
-                       NOT EXISTS (SELECT FROM pg_catalog.pg_stat_activity a WHERE a.pid = w.session_pid))
-        FOR UPDATE SKIP LOCKED)
+            AND w.reported_at < now() - interval '1 minute'
+            AND COALESCE(
+                w.expires_at < now(),
+                NOT EXISTS (SELECT FROM pg_catalog.pg_stat_activity a WHERE a.pid = w.session_pid)
+            )
+        FOR UPDATE SKIP LOCKED
+    )
 )
 INSERT INTO events.outbox_replica (worker, session_pid, reported_at, expires_at, report)
-VALUES ($1::uuid, $2::int, now(),
-        now() + interval '1 second' * NULLIF($3::float8, 0),
-        $4::text::jsonb)
+VALUES (
+    $1::uuid,
+    $2::int,
+    now(),
+    now() + interval '1 second' * NULLIF($3::float8, 0),
+    $4::text::jsonb
+)
 ON CONFLICT (worker) DO UPDATE
 SET session_pid = EXCLUDED.session_pid,
     reported_at = EXCLUDED.reported_at,
@@ -98,11 +116,16 @@ type WriteReportParams struct {
 	Report     string
 }
 
-// What workers report about themselves. The table has a row for each running worker, so the queries
-// read all of it. See migration 00024_workers.sql.
-// Writes a worker's report, and deletes those of workers that are gone. A lifetime of 0 lets the
-// report count for as long as its session exists. The server's list of sessions can be as old as
-// the transaction, so a recent report stays.
+// The status reports that workers write about themselves for operators: host, version and current
+// fault. internal/worker/presence runs these queries, and migration 00024 defines the table. It has
+// about one row for each running worker, so full scans are cheap.
+//
+// A report is valid until expires_at. If that is NULL, it is valid while the worker's database
+// session (session_pid) exists.
+// Inserts or replaces a worker's report. It expires after lifetime_s seconds or, if that is 0, with
+// the session.
+// gone: deletes the reports of stopped workers. It keeps those of the last minute, because
+// pg_stat_activity can be as old as the transaction, and may not show a new session yet.
 func (q *Queries) WriteReport(ctx context.Context, arg WriteReportParams) error {
 	_, err := q.db.Exec(ctx, WriteReport,
 		arg.Worker,

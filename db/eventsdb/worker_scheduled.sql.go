@@ -13,8 +13,12 @@ import (
 
 const MoveDue = `-- name: MoveDue :one
 
-SELECT m.moved::int AS moved, m.refused::int AS refused, m.more::boolean AS more, m.next_at::timestamptz AS next_at,
-       clock_timestamp()::timestamptz AS now
+SELECT
+    m.moved::int AS moved,
+    m.refused::int AS refused,
+    m.more::boolean AS more,
+    m.next_at::timestamptz AS next_at,
+    clock_timestamp()::timestamptz AS now
 FROM events.outbox_move_due() AS m (moved, refused, more, next_at)
 WHERE (SELECT set_config('outbox.move_at_most', $1::int::text, true)) IS NOT NULL
 `
@@ -27,7 +31,15 @@ type MoveDueRow struct {
 	Now     pgtype.Timestamptz
 }
 
-// Events for later. Migration 00017 has their table and the function that moves them.
+// Publishes scheduled events, which wait in events.outbox_scheduled until they are due. The caller
+// is internal/worker/scheduled. Migration 00017 defines the table and the function, and
+// admin_scheduled.sql has the operators' queries.
+// Moves up to `most` due events into events.outbox. The WHERE clause is always true. It passes that
+// limit to the function as a setting of the transaction.
+//
+//	refused  The number of events that a constraint or trigger of events.outbox rejected.
+//	more     Whether due events remain.
+//	next_at  The next time in the future at which an event becomes due.
 func (q *Queries) MoveDue(ctx context.Context, most int32) (MoveDueRow, error) {
 	row := q.db.QueryRow(ctx, MoveDue, most)
 	var i MoveDueRow

@@ -1,103 +1,194 @@
--- The dead letters in the columns of events, and the poller of an adopted table: see migration
--- 00020.
+-- Handles the failures in an adopted table: an outbox that a service used to read with a poller of
+-- its own. That poller is registered as the subscriber 'own-poller' until an operator retires it.
+-- Its dead letters must not be delivered until an operator retries them. The callers are admin and
+-- internal/worker/roster. See also migration 00020.
+--
+--   group        The subscribers of one worker program. The default group is unnamed ('').
+--   dead letter  A delivery that has failed permanently. Its next_retry_at is 'infinity'.
+--   owed row     A row of events.outbox_owed: one subscriber's retry, dead letter or replay.
+--   row failure  A retry or dead letter that is stored in the event's own row, and not in an owed
+--                row. It applies to the whole unnamed group.
+--   mark         A subscriber's bit for an event, in events.outbox_mark. It is set once the
+--                subscriber has handled the event, skipped it, or been given an owed row for it.
+--   block        The marks of 1,024 ids. An event has bit id & 1023 of block id >> 10.
+--   withheld     The ids of the adopted dead letters that a subscriber of a named group has
+--                skipped.
+--   unclaimed    An event that no subscriber wanted. It is a dead letter of the subscriber ''.
+--
+-- The idioms `COALESCE(published_at, ...) =` and `(SELECT array)` only steer the planner to the
+-- right index. The legend in poller_fetch.sql explains them.
 
 -- name: EndPollersAttempts :one
--- Makes dead letters of the events that the service's own poller has given up, as migration 00002
--- does, in the next page of unpublished events. Run it only while that poller is registered.
+-- Scans a page of unpublished events. Those on which the service's poller has given up, after 10
+-- attempts, become dead letters, as in migration 00002. Pass last_id as after_id to get the next
+-- page. Run it only while that poller is registered.
 -- Indexes: outbox_unpublished_idx, outbox_pkey.
 WITH page AS MATERIALIZED (
-    SELECT u.id, u.retry_count FROM events.outbox u
-    WHERE u.published_at IS NULL AND u.id > sqlc.arg(after_id)::bigint ORDER BY u.id LIMIT sqlc.arg(page_size)::bigint
-), ended AS (
-    UPDATE events.outbox e SET next_retry_at = 'infinity'
+    SELECT u.id, u.retry_count
+    FROM events.outbox u
+    WHERE u.published_at IS NULL
+        AND u.id > sqlc.arg(after_id)::bigint
+    ORDER BY u.id
+    LIMIT sqlc.arg(page_size)::bigint
+),
+ended AS (
+    UPDATE events.outbox e
+    SET next_retry_at = 'infinity'
     WHERE e.id = ANY (ARRAY(SELECT p.id FROM page p WHERE p.retry_count >= 10))
-      AND COALESCE(e.published_at, 'infinity') = 'infinity' AND e.next_retry_at IS DISTINCT FROM 'infinity'
+        AND COALESCE(e.published_at, 'infinity') = 'infinity'
+        AND e.next_retry_at IS DISTINCT FROM 'infinity'
 )
-SELECT count(*) AS scanned, COALESCE(max(page.id), 0)::bigint AS last_id FROM page;
+SELECT
+    count(*) AS scanned,
+    COALESCE(max(page.id), 0)::bigint AS last_id
+FROM page;
 
 -- name: PassDeadLetters :exec
--- Sets a new subscriber's bits for the dead letters in the columns of some events that match
--- patterns.
---   - An adopted one is always passed. It has no subscriber but the service's own poller, or is
---     from that poller's time. A subscriber of a named group notes it as withheld.
---   - One of another subscriber is passed if it occurred before a time.
---   - One that came while the subscriber stood by is never passed.
+-- Makes a new subscriber skip old dead letters, by marking them. It considers the given events
+-- whose own row is a dead letter and whose type matches `patterns`:
+--   - An event that arrived while the subscriber's worker was a standby is never skipped.
+--   - An adopted dead letter is skipped. In a named group it is also recorded as withheld.
+--   - Another subscriber's dead letter is skipped if it occurred before the time `before`.
+--
 -- Indexes: outbox_pkey, outbox_mark_pkey.
-WITH periods AS MATERIALIZED (
+WITH
+-- periods: the ids that arrived while the worker was a standby. See worker_periods.sql.
+periods AS MATERIALIZED (
     SELECT range_agg(r.ids) AS unread
     FROM events.outbox_period p, unnest(p.unread) AS r (ids)
-    WHERE p.subscriber = sqlc.arg(subscriber)::text AND p.served = '{}'
-), dead AS MATERIALIZED (
-    SELECT e.id, e.occurred_at,
-           (e.id <= (SELECT m.adopted_up_to FROM events.outbox_meta m)) IS TRUE OR NOT EXISTS (
-               SELECT FROM events.outbox_subscriber u
-               WHERE u.group_name = '' AND NOT (u.name = 'own-poller' AND u.types IS NULL)) AS adopted
+    WHERE p.subscriber = sqlc.arg(subscriber)::text
+        AND p.served = '{}'
+),
+-- dead: the candidates. A dead letter is adopted if it dates from the time of the service's poller,
+-- or if the unnamed group has no subscriber other than that poller.
+dead AS MATERIALIZED (
+    SELECT
+        e.id, e.occurred_at,
+        (e.id <= (SELECT m.adopted_up_to FROM events.outbox_meta m)) IS TRUE
+            OR NOT EXISTS (
+                SELECT FROM events.outbox_subscriber u
+                WHERE u.group_name = ''
+                    AND NOT (u.name = 'own-poller' AND u.types IS NULL)
+            ) AS adopted
     FROM events.outbox e
-    WHERE e.id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[]) AND COALESCE(e.published_at, 'infinity') = 'infinity'
-      AND e.next_retry_at = 'infinity' AND e.event_type LIKE ANY (sqlc.arg(patterns)::text[])
-      AND (e.id <@ (SELECT unread FROM periods)) IS NOT TRUE
-), marked AS (
+    WHERE e.id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
+        AND COALESCE(e.published_at, 'infinity') = 'infinity'
+        AND e.next_retry_at = 'infinity'
+        AND e.event_type LIKE ANY (sqlc.arg(patterns)::text[])
+        AND (e.id <@ (SELECT unread FROM periods)) IS NOT TRUE
+),
+-- marked: sets the marks of the skipped events.
+marked AS (
     INSERT INTO events.outbox_mark AS k (subscriber, block, bits)
-    SELECT sqlc.arg(subscriber)::text, d.id >> 10, bit_or(set_bit(0::bit(1024), (d.id & 1023)::int, 1))
+    SELECT
+        sqlc.arg(subscriber)::text,
+        d.id >> 10,
+        bit_or(set_bit(0::bit(1024), (d.id & 1023)::int, 1))
     FROM dead d
-    WHERE d.adopted OR d.occurred_at < sqlc.arg(before)::timestamptz
-    GROUP BY 2 ORDER BY 2
-    ON CONFLICT (subscriber, block) DO UPDATE SET bits = k.bits | EXCLUDED.bits
+    WHERE d.adopted
+        OR d.occurred_at < sqlc.arg(before)::timestamptz
+    GROUP BY 2
+    ORDER BY 2
+    ON CONFLICT (subscriber, block) DO UPDATE
+    SET bits = k.bits | EXCLUDED.bits
 )
 UPDATE events.outbox_subscriber s
-SET withheld = s.withheld + COALESCE((SELECT range_agg(int8range(d.id, NULLIF(d.id, 9223372036854775807), '[]')) FROM dead d WHERE d.adopted), '{}')
-WHERE s.name = sqlc.arg(subscriber)::text AND s.group_name <> '';
+SET withheld = s.withheld + COALESCE((
+    SELECT range_agg(int8range(d.id, NULLIF(d.id, 9223372036854775807), '[]'))
+    FROM dead d
+    WHERE d.adopted
+), '{}')
+WHERE s.name = sqlc.arg(subscriber)::text
+    AND s.group_name <> '';
 
 -- name: ReleaseWithheld :many
--- Gives dead letters to the subscribers that passed them and want their types. Run LockFailed
--- before. Indexes: outbox_pkey, outbox_owed_pkey.
-WITH released AS MATERIALIZED (
+-- Queues withheld dead letters for the subscribers that skipped them, and returns each pair of
+-- event and subscriber. Run LockFailed first.
+-- Indexes: outbox_pkey, outbox_owed_pkey.
+WITH
+-- released: the given events, with each subscriber that has withheld them and wants their type.
+released AS MATERIALIZED (
     SELECT e.id, s.name, e.aggregate_type, e.aggregate_id, e.retry_count, e.last_error
     FROM events.outbox e
-    JOIN events.outbox_subscriber s ON e.id <@ s.withheld AND e.event_type LIKE ANY (s.patterns)
+    JOIN events.outbox_subscriber s
+        ON e.id <@ s.withheld
+        AND e.event_type LIKE ANY (s.patterns)
     WHERE e.id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
-), owed AS (
-    INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, last_error)
+),
+-- owed: adds owed rows that are due at once.
+owed AS (
+    INSERT INTO events.outbox_owed (
+        outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, last_error
+    )
     SELECT r.id, r.name, r.aggregate_type, r.aggregate_id, false, r.retry_count, r.last_error
     FROM released r
     ORDER BY r.id, r.name
     ON CONFLICT (outbox_id, subscriber) DO NOTHING
-), no_longer_withheld AS (
+),
+-- no_longer_withheld: removes the ids from each subscriber's withheld set.
+no_longer_withheld AS (
     UPDATE events.outbox_subscriber s
-    SET withheld = s.withheld - (SELECT range_agg(int8range(r.id, NULLIF(r.id, 9223372036854775807), '[]')) FROM released r WHERE r.name = s.name)
+    SET withheld = s.withheld - (
+        SELECT range_agg(int8range(r.id, NULLIF(r.id, 9223372036854775807), '[]'))
+        FROM released r
+        WHERE r.name = s.name
+    )
     WHERE s.name IN (SELECT r.name FROM released r)
 )
-SELECT r.id, r.name FROM released r ORDER BY r.id, r.name;
+SELECT r.id, r.name
+FROM released r
+ORDER BY r.id, r.name;
 
 -- name: OnlyNamedGroups :one
--- Whether there are subscribers, and none of them reads the failures in the columns of events.
-SELECT COALESCE(bool_and(s.group_name <> ''), false)::boolean FROM events.outbox_subscriber s;
+-- Reports whether subscribers exist and all of them are in named groups. In that case no worker
+-- retries row failures.
+SELECT COALESCE(bool_and(s.group_name <> ''), false)::boolean
+FROM events.outbox_subscriber s;
 
 -- name: EndRowFailures :execrows
--- Ends the failures in the columns of some events, so that named groups can set published_at. An
--- event that no subscriber wants becomes nobody's dead letter, and counts for the result.
+-- Clears the row failures of the given events, so that named groups can set published_at. Events
+-- that no subscriber wants become unclaimed. The row count is the number of those events.
 -- Index: outbox_pkey.
 WITH ended AS (
-    UPDATE events.outbox e SET next_retry_at = NULL WHERE e.id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
+    UPDATE events.outbox e
+    SET next_retry_at = NULL
+    WHERE e.id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
     RETURNING e.id, e.aggregate_type, e.aggregate_id, e.event_type
 )
-INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, last_error, next_retry_at)
-SELECT d.id, '', d.aggregate_type, d.aggregate_id, false, 10, 'no subscriber for event type "' || left(d.event_type, 200) || '"', 'infinity'
+INSERT INTO events.outbox_owed (
+    outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, last_error,
+    next_retry_at
+)
+SELECT
+    d.id, '', d.aggregate_type, d.aggregate_id, false, 10,
+    'no subscriber for event type "' || left(d.event_type, 200) || '"',
+    'infinity'
 FROM ended d
 WHERE NOT EXISTS (SELECT FROM events.outbox_subscriber s WHERE d.event_type LIKE ANY (s.patterns))
 ORDER BY d.id
 ON CONFLICT (outbox_id, subscriber) DO NOTHING;
 
 -- name: KeepPollersEvents :exec
--- After the poller has been retired, makes nobody's dead letters of its pending events that no
--- named group wants. Those groups have passed the events, and would now mark them as published.
+-- Records the retired poller's pending events as unclaimed if no subscriber wants them. The named
+-- groups have skipped those events, and would otherwise now set their published_at. It does nothing
+-- unless only named groups remain.
 -- Index: outbox_unpublished_idx.
-INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, last_error, next_retry_at)
-SELECT e.id, '', e.aggregate_type, e.aggregate_id, false, 10, 'no subscriber for event type "' || left(e.event_type, 200) || '"', 'infinity'
+INSERT INTO events.outbox_owed (
+    outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, last_error,
+    next_retry_at
+)
+SELECT
+    e.id, '', e.aggregate_type, e.aggregate_id, false, 10,
+    'no subscriber for event type "' || left(e.event_type, 200) || '"',
+    'infinity'
 FROM events.outbox e
-WHERE e.published_at IS NULL AND e.next_retry_at IS DISTINCT FROM 'infinity'
-  AND (SELECT bool_and(s.group_name <> '') FROM events.outbox_subscriber s)
-  AND NOT EXISTS (SELECT FROM events.outbox_subscriber s WHERE e.event_type LIKE ANY (s.patterns))
+WHERE e.published_at IS NULL
+    AND e.next_retry_at IS DISTINCT FROM 'infinity'
+    AND (SELECT bool_and(s.group_name <> '') FROM events.outbox_subscriber s)
+    AND NOT EXISTS (
+        SELECT FROM events.outbox_subscriber s
+        WHERE e.event_type LIKE ANY (s.patterns)
+    )
 ORDER BY e.id
 FOR KEY SHARE OF e
 ON CONFLICT (outbox_id, subscriber) DO NOTHING;

@@ -1,139 +1,257 @@
--- What `outbox status` shows. Every scan is bounded by a number of rows, so that it answers at once however long the
--- backlog and however many events were ever published; a count that reached its bound is "at least".
+-- The counts and sessions that `outbox status` and the console show. Package admin runs the scans
+-- after TuneTransaction or TuneLookups.
+--
+-- Each scan stops after `bound` rows, so that it is fast however large the backlog or the table is.
+-- A count that reaches its bound means "at least this many".
+--
+--   group        The subscribers of one worker program. The default group is unnamed ('').
+--   owed row     A row of events.outbox_owed: one subscriber's retry, dead letter or replay.
+--   dead letter  A delivery that has failed permanently. Its next_retry_at is 'infinity'.
+--   row failure  A retry or dead letter that is stored in the event's own row, and not in an owed
+--                row. It applies to the whole unnamed group.
+--   mark         A subscriber's bit for an event, in events.outbox_mark. It is set once the
+--                subscriber has handled the event, skipped it, or been given an owed row for it.
+--   block        The marks of 1,024 ids. An event has bit id & 1023 of block id >> 10.
+--
+-- An ORDER BY forces the index that provides the order. The queries test >= 'infinity' because
+-- PostgreSQL drops a sort key that is compared with =. See the planner hints in poller_fetch.sql.
 
 -- name: TuneTransaction :one
--- Settings of one transaction (a pooler hands the session to somebody else): the index that each query names is read
--- whatever the statistics say. TuneSession's, without the generic plans, since each query runs once. Joins merge or hash: to compare
--- each of one side with each of the other would be without bounds where statistics are old.
-SELECT set_config('enable_seqscan', 'off', true) AS enable_seqscan,
-       set_config('enable_bitmapscan', 'off', true) AS enable_bitmapscan,
-       set_config('enable_sort', 'off', true) AS enable_sort,
-       set_config('enable_nestloop', 'off', true) AS enable_nestloop,
-       set_config('jit', 'off', true) AS jit;
+-- Makes queries use their intended indexes, whatever the statistics say. The settings last for one
+-- transaction, because a pooler may then hand the session to another client. Unlike TuneSession it
+-- does not force generic plans, since each query runs once. Nested loops are disabled because they
+-- can take quadratic time when the statistics are stale.
+SELECT
+    set_config('enable_seqscan', 'off', true) AS enable_seqscan,
+    set_config('enable_bitmapscan', 'off', true) AS enable_bitmapscan,
+    set_config('enable_sort', 'off', true) AS enable_sort,
+    set_config('enable_nestloop', 'off', true) AS enable_nestloop,
+    set_config('jit', 'off', true) AS jit;
 
 -- name: SchemaVersion :one
+-- Returns the version of the outbox's schema.
 SELECT events.outbox_schema_version()::int AS version;
 
 -- name: ServerState :one
--- The server's clock, and how full its queue of notifications is, from 0 to 1.
-SELECT clock_timestamp()::timestamptz AS now, pg_notification_queue_usage()::float8 AS notify_queue;
+-- Returns the server's clock, and how full its NOTIFY queue is, from 0 to 1.
+SELECT
+    clock_timestamp()::timestamptz AS now,
+    pg_notification_queue_usage()::float8 AS notify_queue;
 
 -- name: RowsInRetry :many
--- The events whose own row is in retry, the next one first. Index: outbox_retry_due_idx.
-SELECT r.id FROM events.outbox r
-WHERE r.published_at IS NULL AND r.next_retry_at < 'infinity'
+-- Returns the ids of the row failures that are in retry, the earliest due first.
+-- Index: outbox_retry_due_idx.
+SELECT r.id
+FROM events.outbox r
+WHERE r.published_at IS NULL
+    AND r.next_retry_at < 'infinity'
 ORDER BY r.next_retry_at
 LIMIT sqlc.arg(bound)::bigint;
 
 -- name: LiveOwed :many
--- The events of a subscriber's live owed rows: those that are due first, and those that are due
--- last.
--- So a long replay hides no failure. Index: outbox_owed_due_idx.
-(SELECT w.outbox_id FROM events.outbox_owed w WHERE w.subscriber = sqlc.arg(subscriber)::text AND w.next_retry_at < 'infinity'
- ORDER BY w.next_retry_at, w.outbox_id LIMIT sqlc.arg(bound)::bigint)
+-- Returns the event ids of a subscriber's owed rows, except for dead letters. It takes the `bound`
+-- rows that are due first and the 1,000 that are due last, so that a long replay cannot hide a
+-- failure.
+-- Index: outbox_owed_due_idx.
+(
+    SELECT w.outbox_id
+    FROM events.outbox_owed w
+    WHERE w.subscriber = sqlc.arg(subscriber)::text
+        AND w.next_retry_at < 'infinity'
+    ORDER BY w.next_retry_at, w.outbox_id
+    LIMIT sqlc.arg(bound)::bigint
+)
 UNION
-(SELECT x.outbox_id FROM events.outbox_owed x WHERE x.subscriber = sqlc.arg(subscriber)::text AND x.next_retry_at < 'infinity'
- ORDER BY x.next_retry_at DESC, x.outbox_id DESC LIMIT 1000);
+(
+    SELECT x.outbox_id
+    FROM events.outbox_owed x
+    WHERE x.subscriber = sqlc.arg(subscriber)::text
+        AND x.next_retry_at < 'infinity'
+    ORDER BY x.next_retry_at DESC, x.outbox_id DESC
+    LIMIT 1000
+);
 
 -- name: CountDeadRows :one
--- The events whose own row is a dead letter. The ORDER BY forces the index; with = PostgreSQL would
--- drop it. Index: outbox_retry_due_idx.
-SELECT count(*) FROM (
+-- Counts the row failures that are dead letters.
+-- Index: outbox_retry_due_idx.
+SELECT count(*)
+FROM (
     SELECT FROM events.outbox x
-    WHERE x.published_at IS NULL AND x.next_retry_at >= 'infinity'
+    WHERE x.published_at IS NULL
+        AND x.next_retry_at >= 'infinity'
     ORDER BY x.next_retry_at
-    LIMIT sqlc.arg(bound)::bigint) dead;
+    LIMIT sqlc.arg(bound)::bigint
+) dead;
 
 -- name: CountDeadRowsBySubscriber :many
--- Counts the events whose own row is a dead letter, for each of some subscribers. A row counts if
--- the subscriber takes its type and has not marked it. dead_rows is the result of CountDeadRows. It
--- is the answer for a subscriber of all types without bits, which spares a table page for each row.
+-- Like CountDeadRows, for each given subscriber. An event counts if the subscriber wants its type
+-- and has not marked it.
+--
+-- dead_rows is the result of CountDeadRows. It is returned unchanged for a subscriber that wants
+-- all types and has no marks, which saves reading a table page for each event.
 -- Indexes: outbox_retry_due_idx, outbox_mark_pkey.
 WITH dead AS MATERIALIZED (
     SELECT x.id, x.event_type
     FROM events.outbox x
-    WHERE x.published_at IS NULL AND x.next_retry_at >= 'infinity'
+    WHERE x.published_at IS NULL
+        AND x.next_retry_at >= 'infinity'
     ORDER BY x.next_retry_at
     LIMIT sqlc.arg(dead_rows)::bigint
 )
-SELECT s.name,
-       (CASE
-            WHEN '%' = ANY (s.patterns)
-                 AND (SELECT min(k.block) FROM events.outbox_mark k WHERE k.subscriber = s.name) IS NULL
-            THEN sqlc.arg(dead_rows)::bigint
-            ELSE (
-                SELECT count(*)
-                FROM dead d
-                WHERE d.event_type LIKE ANY (s.patterns)
-                  AND (SELECT get_bit(m.bits, (d.id & 1023)::int)
-                       FROM events.outbox_mark m
-                       WHERE m.subscriber = s.name AND m.block = d.id >> 10) IS DISTINCT FROM 1)
-        END)::bigint AS dead
+SELECT
+    s.name,
+    (CASE
+        WHEN '%' = ANY (s.patterns)
+            AND (SELECT min(k.block) FROM events.outbox_mark k WHERE k.subscriber = s.name) IS NULL
+        THEN sqlc.arg(dead_rows)::bigint
+        ELSE (
+            SELECT count(*)
+            FROM dead d
+            WHERE d.event_type LIKE ANY (s.patterns)
+                AND (
+                    SELECT get_bit(m.bits, (d.id & 1023)::int)
+                    FROM events.outbox_mark m
+                    WHERE m.subscriber = s.name
+                        AND m.block = d.id >> 10
+                ) IS DISTINCT FROM 1
+        )
+    END)::bigint AS dead
 FROM events.outbox_subscriber s
 WHERE s.name = ANY (sqlc.arg(subscribers)::text[]);
 
 -- name: CountDeadOwed :one
--- A subscriber's dead letters. Index: outbox_owed_due_idx.
-SELECT count(*) FROM (
+-- Counts the owed rows of a subscriber that are dead letters.
+-- Index: outbox_owed_due_idx.
+SELECT count(*)
+FROM (
     SELECT FROM events.outbox_owed x
-    WHERE x.subscriber = sqlc.arg(subscriber)::text AND x.next_retry_at >= 'infinity'
+    WHERE x.subscriber = sqlc.arg(subscriber)::text
+        AND x.next_retry_at >= 'infinity'
     ORDER BY x.next_retry_at
-    LIMIT sqlc.arg(bound)::bigint) dead;
+    LIMIT sqlc.arg(bound)::bigint
+) dead;
 
 -- name: DeadEvents :many
--- The newest dead letters, by their subscriber and their error. Indexes: outbox_dead_idx, outbox_owed_due_idx.
-WITH RECURSIVE names AS (
-    (SELECT f.subscriber FROM events.outbox_owed f ORDER BY f.subscriber LIMIT 1)
+-- Counts the newest dead letters by subscriber and error, the largest count first. The subscriber
+-- is empty for row failures, and for events that no subscriber wanted.
+-- Indexes: outbox_dead_idx, outbox_owed_due_idx.
+WITH RECURSIVE
+-- names: the distinct subscribers with owed rows, found with one index lookup each.
+names AS (
+    (
+        SELECT f.subscriber
+        FROM events.outbox_owed f
+        ORDER BY f.subscriber
+        LIMIT 1
+    )
     UNION ALL
-    SELECT (SELECT f.subscriber FROM events.outbox_owed f WHERE f.subscriber > n.subscriber ORDER BY f.subscriber LIMIT 1)
-    FROM names n WHERE n.subscriber IS NOT NULL
-), dead AS MATERIALIZED (
-    (SELECT ''::text AS subscriber, o.id, o.last_error
-     FROM events.outbox o
-     WHERE o.published_at IS NULL AND o.next_retry_at = 'infinity'
-     ORDER BY o.id DESC
-     LIMIT sqlc.arg(bound)::bigint)
+    SELECT (
+        SELECT f.subscriber
+        FROM events.outbox_owed f
+        WHERE f.subscriber > n.subscriber
+        ORDER BY f.subscriber
+        LIMIT 1
+    )
+    FROM names n
+    WHERE n.subscriber IS NOT NULL
+),
+-- dead: up to `bound` dead letters from the events' rows, and as many for each subscriber.
+dead AS MATERIALIZED (
+    (
+        SELECT ''::text AS subscriber, o.id, o.last_error
+        FROM events.outbox o
+        WHERE o.published_at IS NULL
+            AND o.next_retry_at = 'infinity'
+        ORDER BY o.id DESC
+        LIMIT sqlc.arg(bound)::bigint
+    )
     UNION ALL
     SELECT s.subscriber, w.outbox_id, w.last_error
     FROM names s
     CROSS JOIN LATERAL (
-        SELECT o.outbox_id, o.last_error FROM events.outbox_owed o
-        WHERE o.subscriber = s.subscriber AND o.next_retry_at >= 'infinity'
+        SELECT o.outbox_id, o.last_error
+        FROM events.outbox_owed o
+        WHERE o.subscriber = s.subscriber
+            AND o.next_retry_at >= 'infinity'
         ORDER BY o.next_retry_at, o.outbox_id DESC
-        LIMIT sqlc.arg(bound)::bigint) w
+        LIMIT sqlc.arg(bound)::bigint
+    ) w
 )
-SELECT d.subscriber::text AS subscriber, left(COALESCE(d.last_error, ''), 300)::text AS error, count(*) AS events, max(d.id)::bigint AS last_id
+SELECT
+    d.subscriber::text AS subscriber,
+    left(COALESCE(d.last_error, ''), 300)::text AS error,
+    count(*) AS events,
+    max(d.id)::bigint AS last_id
 FROM dead d
 GROUP BY 1, 2
 ORDER BY events DESC
 LIMIT 1000;
 
 -- name: UnpublishedTypes :many
--- The event types of the oldest unpublished events. Index: outbox_unpublished_idx.
+-- Counts the oldest unpublished events by type.
+-- Index: outbox_unpublished_idx.
 SELECT o.event_type, count(*) AS events
-FROM (SELECT u.event_type FROM events.outbox u WHERE u.published_at IS NULL ORDER BY u.id LIMIT sqlc.arg(bound)::bigint) o
+FROM (
+    SELECT u.event_type
+    FROM events.outbox u
+    WHERE u.published_at IS NULL
+    ORDER BY u.id
+    LIMIT sqlc.arg(bound)::bigint
+) o
 GROUP BY o.event_type;
 
 -- name: KnownGroups :many
-SELECT g.name, g.number, g.stamps FROM events.outbox_group g ORDER BY g.name COLLATE "C";
+-- Returns the named groups of subscribers. `number` is the offset of a group's advisory lock keys.
+-- `stamps` is true if only this group may set published_at.
+SELECT g.name, g.number, g.stamps
+FROM events.outbox_group g
+ORDER BY g.name COLLATE "C";
 
 -- name: PartitionOfEvent :one
+-- Returns an event's partition, from 0 to 63, which decides the replica that delivers it. It
+-- returns 0 if the event does not exist.
 -- Index: outbox_pkey.
-SELECT COALESCE((SELECT uuid_hash(o.aggregate_id) & 63 FROM events.outbox o WHERE o.id = sqlc.arg(id)::bigint), 0)::int AS partition;
+SELECT COALESCE(
+    (SELECT uuid_hash(o.aggregate_id) & 63 FROM events.outbox o WHERE o.id = sqlc.arg(id)::bigint),
+    0
+)::int AS partition;
 
 -- name: WorkerSessions :many
--- The sessions of workers, and other sessions with advisory locks. The three arrays describe the
--- locks. A role may not see the times of another role's session: then idle_s is 0 and age_s is -1.
-SELECT a.pid::int AS pid, COALESCE(a.usename, '')::text AS user_name, COALESCE(a.application_name, '')::text AS application,
-       COALESCE(host(a.client_addr), '')::text AS client,
-       COALESCE(CASE WHEN starts_with(a.state, 'idle') THEN extract(epoch FROM clock_timestamp() - a.state_change) END, 0)::float8 AS idle_s,
-       COALESCE(extract(epoch FROM clock_timestamp() - a.backend_start), -1)::float8 AS age_s,
-       h.first_keys::int[] AS first_keys, h.second_keys::int[] AS second_keys, h.exclusive::boolean[] AS exclusive
+-- Returns the sessions of workers, and any other sessions that hold advisory locks with two keys.
+-- The three parallel arrays describe those locks, which poller_ownership.sql explains. If this role
+-- may not see a session's times, idle_s is 0 and age_s is -1.
+SELECT
+    a.pid::int AS pid,
+    COALESCE(a.usename, '')::text AS user_name,
+    COALESCE(a.application_name, '')::text AS application,
+    COALESCE(host(a.client_addr), '')::text AS client,
+    COALESCE(
+        CASE
+            WHEN starts_with(a.state, 'idle')
+            THEN extract(epoch FROM clock_timestamp() - a.state_change)
+        END,
+        0
+    )::float8 AS idle_s,
+    COALESCE(extract(epoch FROM clock_timestamp() - a.backend_start), -1)::float8 AS age_s,
+    held.first_keys::int[] AS first_keys,
+    held.second_keys::int[] AS second_keys,
+    held.exclusive::boolean[] AS exclusive
 FROM pg_catalog.pg_stat_activity a
 LEFT JOIN (
-    SELECT l.pid, array_agg(l.classid::int) AS first_keys, array_agg(l.objid::int) AS second_keys, array_agg(l.mode = 'ExclusiveLock') AS exclusive
+    SELECT
+        l.pid,
+        array_agg(l.classid::int) AS first_keys,
+        array_agg(l.objid::int) AS second_keys,
+        array_agg(l.mode = 'ExclusiveLock') AS exclusive
     FROM pg_catalog.pg_locks l
-    WHERE l.locktype = 'advisory' AND l.granted AND l.objsubid = 2
-    GROUP BY l.pid) h ON h.pid = a.pid
-WHERE a.datname = current_database() AND (h.pid IS NOT NULL OR starts_with(a.application_name, sqlc.arg(application_prefix)::text))
+    WHERE l.locktype = 'advisory'
+        AND l.granted
+        AND l.objsubid = 2
+    GROUP BY l.pid
+) held ON held.pid = a.pid
+WHERE a.datname = current_database()
+    AND (
+        held.pid IS NOT NULL
+        OR starts_with(a.application_name, sqlc.arg(application_prefix)::text)
+    )
 ORDER BY a.pid;

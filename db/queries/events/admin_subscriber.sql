@@ -1,94 +1,200 @@
--- The subscribers of workers (events.outbox_subscriber), and which of them an operator has paused.
+-- Lists, pauses, renames and removes subscribers, for package admin and the CLI.
+--
+--   group        The subscribers of one worker program. The default group is unnamed ('').
+--   patterns     The event types that a subscriber wants, as LIKE patterns.
+--   since        A subscriber's start time. Events published before it count as done.
+--   missing      A subscriber is missing if its group last started without it.
+--   owed row     A row of events.outbox_owed: one subscriber's retry, dead letter or replay.
+--   onward row   An owed row that also requests all later events of its aggregate.
+--   dead letter  A delivery that has failed permanently. Its next_retry_at is 'infinity'.
+--   mark         A subscriber's bit for an event, in events.outbox_mark. It is set once the
+--                subscriber has handled the event, skipped it, or been given an owed row for it.
+--   receipt      The record that a transactional handler has committed its work for an event.
 
 -- name: SubscriberStates :many
--- Which subscribers are paused, and which have yet to get an event that is published, dead letters included. Index:
--- outbox_owed_due_idx.
-SELECT s.name, (s.paused_at IS NOT NULL)::boolean AS paused, EXISTS (SELECT FROM events.outbox_owed o WHERE o.subscriber = s.name)::boolean AS owed
+-- Returns each subscriber, whether it is paused, and whether it has any owed rows.
+-- Index: outbox_owed_due_idx.
+SELECT
+    s.name,
+    (s.paused_at IS NOT NULL)::boolean AS paused,
+    EXISTS (SELECT FROM events.outbox_owed o WHERE o.subscriber = s.name)::boolean AS owed
 FROM events.outbox_subscriber s
 ORDER BY s.name;
 
 -- name: Subscribers :many
-SELECT s.name, s.paused_at FROM events.outbox_subscriber s ORDER BY s.name;
+-- Returns each subscriber and, if it is paused, since when.
+SELECT s.name, s.paused_at
+FROM events.outbox_subscriber s
+ORDER BY s.name;
 
 -- name: SubscribedTypes :one
--- NULL for a subscriber that only workers before schema 16 have had. Index: outbox_subscriber_pkey.
-SELECT s.types FROM events.outbox_subscriber s WHERE s.name = sqlc.arg(name)::text;
+-- Returns a subscriber's event types. The result is NULL if only workers before schema version 16
+-- have run it, because they register no types.
+-- Index: outbox_subscriber_pkey.
+SELECT s.types
+FROM events.outbox_subscriber s
+WHERE s.name = sqlc.arg(name)::text;
 
 -- name: PauseSubscriber :one
--- Pauses a subscriber, or resumes it. The time stays that of the first pause.
+-- Pauses or resumes a subscriber. Pausing it again keeps the original time.
 UPDATE events.outbox_subscriber s
-SET paused_at = CASE WHEN sqlc.arg(paused)::boolean THEN COALESCE(s.paused_at, now()) END
+SET paused_at = CASE
+    WHEN sqlc.arg(paused)::boolean THEN COALESCE(s.paused_at, now())
+END
 WHERE s.name = sqlc.arg(name)::text
 RETURNING s.paused_at;
 
 -- name: SubscriberFree :one
--- Whether no worker that owns the outbox has a subscriber. None takes it over before this transaction ends.
+-- Reports whether no active worker is running a subscriber, by trying the lock of HoldSubscribers.
+-- If it succeeds, no worker can start the subscriber before this transaction ends.
 SELECT pg_try_advisory_xact_lock(sqlc.arg(lock_key)::int, hashtext(sqlc.arg(name)::text));
 
 -- name: ForgetSubscriber :exec
+-- Deletes a subscriber with its owed rows and receipts. A foreign key deletes its marks.
 WITH owed AS (
-    DELETE FROM events.outbox_owed o WHERE o.subscriber = sqlc.arg(name)::text
-), receipts AS (
-    DELETE FROM events.outbox_receipt r WHERE r.subscriber = sqlc.arg(name)::text
+    DELETE FROM events.outbox_owed o
+    WHERE o.subscriber = sqlc.arg(name)::text
+),
+receipts AS (
+    DELETE FROM events.outbox_receipt r
+    WHERE r.subscriber = sqlc.arg(name)::text
 )
-DELETE FROM events.outbox_subscriber s WHERE s.name = sqlc.arg(name)::text;
+DELETE FROM events.outbox_subscriber s
+WHERE s.name = sqlc.arg(name)::text;
 
 -- name: RenameSubscriber :exec
--- The new name must be free: run ForgetSubscriber for it before.
+-- Renames a subscriber, also in its owed rows and receipts. A foreign key updates its marks. The
+-- new name must be unused, so run ForgetSubscriber for it first.
 WITH owed AS (
-    UPDATE events.outbox_owed o SET subscriber = sqlc.arg(new_name)::text WHERE o.subscriber = sqlc.arg(name)::text
-), receipts AS (
-    UPDATE events.outbox_receipt r SET subscriber = sqlc.arg(new_name)::text WHERE r.subscriber = sqlc.arg(name)::text
+    UPDATE events.outbox_owed o
+    SET subscriber = sqlc.arg(new_name)::text
+    WHERE o.subscriber = sqlc.arg(name)::text
+),
+receipts AS (
+    UPDATE events.outbox_receipt r
+    SET subscriber = sqlc.arg(new_name)::text
+    WHERE r.subscriber = sqlc.arg(name)::text
 )
-UPDATE events.outbox_subscriber s SET name = sqlc.arg(new_name)::text WHERE s.name = sqlc.arg(name)::text;
+UPDATE events.outbox_subscriber s
+SET name = sqlc.arg(new_name)::text
+WHERE s.name = sqlc.arg(name)::text;
 
 -- name: MayRenameAttempts :one
+-- Reports whether the role may run RenameAttempts.
 SELECT has_column_privilege('events.outbox_attempt', 'subscriber', 'UPDATE')::boolean;
 
 -- name: RenameAttempts :exec
--- Reads the whole table: no index begins with the subscriber.
-UPDATE events.outbox_attempt a SET subscriber = sqlc.arg(new_name)::text
+-- Renames a subscriber in the history of failed attempts, skipping rows that would become
+-- duplicates. It scans the whole table, because no index starts with the subscriber.
+UPDATE events.outbox_attempt a
+SET subscriber = sqlc.arg(new_name)::text
 WHERE a.subscriber = sqlc.arg(name)::text
-  AND NOT EXISTS (SELECT FROM events.outbox_attempt b WHERE b.outbox_id = a.outbox_id AND b.subscriber = sqlc.arg(new_name)::text AND b.ended_at = a.ended_at);
+    AND NOT EXISTS (
+        SELECT FROM events.outbox_attempt b
+        WHERE b.outbox_id = a.outbox_id
+            AND b.subscriber = sqlc.arg(new_name)::text
+            AND b.ended_at = a.ended_at
+    );
 
 -- name: LacksMore :one
--- Whether a subscriber has owed rows, or pending events that another one does not want.
-SELECT (EXISTS (SELECT FROM events.outbox_owed w WHERE w.subscriber = s.name)
-        OR NOT s.patterns <@ other.patterns AND EXISTS (
-            SELECT FROM events.outbox_unmarked(s.name, (SELECT min(f.id) FROM events.outbox f), (SELECT max(l.id) FROM events.outbox l), 2147483647) u
-            JOIN events.outbox e ON e.id BETWEEN u.first_id AND u.last_id
-            WHERE COALESCE(e.published_at, 'infinity') >= s.since AND e.event_type LIKE ANY (s.patterns) AND NOT e.event_type LIKE ANY (other.patterns)))::boolean
+-- Reports whether replacing a subscriber with `other` would lose events. That is the case if it has
+-- owed rows, or pending events of a type that `other` does not want.
+SELECT (
+    EXISTS (SELECT FROM events.outbox_owed w WHERE w.subscriber = s.name)
+    OR NOT s.patterns <@ other.patterns
+        AND EXISTS (
+            SELECT FROM events.outbox_unmarked(
+                s.name,
+                (SELECT min(f.id) FROM events.outbox f),
+                (SELECT max(l.id) FROM events.outbox l),
+                2147483647
+            ) unmarked
+            JOIN events.outbox e ON e.id BETWEEN unmarked.first_id AND unmarked.last_id
+            WHERE COALESCE(e.published_at, 'infinity') >= s.since
+                AND e.event_type LIKE ANY (s.patterns)
+                AND NOT e.event_type LIKE ANY (other.patterns)
+        )
+)::boolean
 FROM events.outbox_subscriber s, events.outbox_subscriber other
-WHERE s.name = sqlc.arg(name)::text AND other.name = sqlc.arg(other)::text;
+WHERE s.name = sqlc.arg(name)::text
+    AND other.name = sqlc.arg(other)::text;
 
 -- name: ForgetAllSubscribers :exec
+-- Deletes all subscribers. Package migrations uses it to roll back migration 00016.
 DELETE FROM events.outbox_subscriber;
 
 -- name: LossOf :one
--- What some subscribers lose if they are forgotten. Unless its whole group goes, a subscriber of
--- the unnamed group counts only where it is behind another one, or was so when it went missing.
-WITH lacked AS (
-    SELECT w.outbox_id AS id, w.next_retry_at = 'infinity' AS dead
-    FROM events.outbox_owed w WHERE w.subscriber = ANY (sqlc.arg(names)::text[])
+-- Counts the undelivered events and the dead letters that are lost if the given subscribers are
+-- removed. Set whole_group if their entire group is being removed.
+WITH
+-- undelivered: the events that the subscribers have not received, from three sources.
+undelivered AS (
+    -- Events with an owed row.
+    SELECT
+        w.outbox_id AS id,
+        w.next_retry_at = 'infinity' AS dead
+    FROM events.outbox_owed w
+    WHERE w.subscriber = ANY (sqlc.arg(names)::text[])
     UNION ALL
+    -- Later events that an onward row requests.
     SELECT e.id, false
     FROM events.outbox_owed w
     JOIN events.outbox_subscriber s ON s.name = w.subscriber
-    JOIN events.outbox e ON e.aggregate_type = w.aggregate_type AND e.aggregate_id = w.aggregate_id AND e.id > w.outbox_id
-    WHERE w.subscriber = ANY (sqlc.arg(names)::text[]) AND w.onward AND isfinite(w.next_retry_at) AND e.event_type LIKE ANY (s.patterns)
-      AND NOT EXISTS (SELECT FROM events.outbox_owed x WHERE x.outbox_id = e.id AND x.subscriber = s.name)
+    JOIN events.outbox e
+        ON e.aggregate_type = w.aggregate_type
+        AND e.aggregate_id = w.aggregate_id
+        AND e.id > w.outbox_id
+    WHERE w.subscriber = ANY (sqlc.arg(names)::text[])
+        AND w.onward
+        AND isfinite(w.next_retry_at)
+        AND e.event_type LIKE ANY (s.patterns)
+        AND NOT EXISTS (
+            SELECT FROM events.outbox_owed x
+            WHERE x.outbox_id = e.id
+                AND x.subscriber = s.name
+        )
     UNION ALL
+    -- Unmarked events.
     SELECT e.id, s.group_name = '' AND (e.next_retry_at = 'infinity') IS TRUE
     FROM events.outbox_subscriber s
     CROSS JOIN LATERAL events.outbox_unmarked(
-        s.name, CASE s.since WHEN 'infinity' THEN (SELECT min(p.id) FROM events.outbox p WHERE p.published_at IS NULL) ELSE (SELECT min(f.id) FROM events.outbox f) END,
-        (SELECT max(l.id) FROM events.outbox l), 2147483647) u
-    JOIN events.outbox e ON e.id BETWEEN u.first_id AND u.last_id
-    WHERE s.name = ANY (sqlc.arg(names)::text[]) AND COALESCE(e.published_at, 'infinity') >= s.since AND e.event_type LIKE ANY (s.patterns)
-      AND NOT EXISTS (SELECT FROM events.outbox_owed x WHERE x.outbox_id = e.id AND x.subscriber = s.name)
-      AND (sqlc.arg(whole_group)::boolean OR s.group_name <> '' OR COALESCE(e.occurred_at < s.missing_since, EXISTS (
-          SELECT FROM events.outbox_subscriber o JOIN events.outbox_mark m ON m.subscriber = o.name AND m.block = e.id >> 10
-          WHERE get_bit(m.bits, (e.id & 1023)::int) = 1)))
+        s.name,
+        CASE s.since
+            WHEN 'infinity'
+            THEN (SELECT min(p.id) FROM events.outbox p WHERE p.published_at IS NULL)
+            ELSE (SELECT min(f.id) FROM events.outbox f)
+        END,
+        (SELECT max(l.id) FROM events.outbox l),
+        2147483647
+    ) unmarked
+    JOIN events.outbox e ON e.id BETWEEN unmarked.first_id AND unmarked.last_id
+    WHERE s.name = ANY (sqlc.arg(names)::text[])
+        AND COALESCE(e.published_at, 'infinity') >= s.since
+        AND e.event_type LIKE ANY (s.patterns)
+        AND NOT EXISTS (
+            SELECT FROM events.outbox_owed x
+            WHERE x.outbox_id = e.id
+                AND x.subscriber = s.name
+        )
+        -- If the unnamed group remains, an event counts only where the subscriber lags: it occurred
+        -- before the subscriber went missing or, if the subscriber is not missing, another
+        -- subscriber has marked it.
+        AND (
+            sqlc.arg(whole_group)::boolean
+            OR s.group_name <> ''
+            OR COALESCE(
+                e.occurred_at < s.missing_since,
+                EXISTS (
+                    SELECT FROM events.outbox_subscriber o
+                    JOIN events.outbox_mark m
+                        ON m.subscriber = o.name
+                        AND m.block = e.id >> 10
+                    WHERE get_bit(m.bits, (e.id & 1023)::int) = 1
+                )
+            )
+        )
 )
-SELECT count(DISTINCT k.id) FILTER (WHERE NOT k.dead) AS events, count(*) FILTER (WHERE k.dead) AS dead
-FROM lacked k;
+SELECT
+    count(DISTINCT k.id) FILTER (WHERE NOT k.dead) AS events,
+    count(*) FILTER (WHERE k.dead) AS dead
+FROM undelivered k;

@@ -1,21 +1,41 @@
--- The gate: while it is closed publishers notify, while it is open they need not. See migration 00009_gate.sql.
+-- The gate is an advisory lock that lets publishers skip NOTIFY, which serialises their commits,
+-- while the worker is polling anyway. poller/internal/gate runs these queries.
+--
+--   closed  The worker sleeps, and holds the lock exclusively. Publishers send a NOTIFY.
+--   open    The worker polls. Publishers share the lock until they commit, and do not notify.
+--
+-- All groups (worker programs) use the same gate. Migration 00009 has the publishers' side.
 
 -- name: CloseGate :one
--- Waits up to 200 ms for the publishers that are silent to end; false: they have not.
+-- Takes the gate's lock. It waits up to 200 ms for the transactions that hold the lock, and returns
+-- false on a timeout.
 SELECT events.outbox_close_gate()::boolean AS closed;
 
 -- name: OpenGate :one
+-- Releases the gate's lock.
 SELECT pg_advisory_unlock(sqlc.arg(lock_key)::int, 'events.outbox'::regclass::oid::int);
 
 -- name: GateHeld :one
--- Whether the worker of another group has closed the gate.
+-- Reports whether the worker of another group has closed the gate. That is only possible if
+-- events.outbox_group lists a group. pg_locks shows the lock's two keys as classid and objid.
 SELECT EXISTS (
     SELECT FROM pg_catalog.pg_locks l
-    WHERE l.locktype = 'advisory' AND l.granted AND l.objsubid = 2 AND l.mode = 'ExclusiveLock'
-      AND l.database = (SELECT d.oid FROM pg_catalog.pg_database d WHERE d.datname = current_database())
-      AND l.classid::bigint = sqlc.arg(lock_key)::bigint AND l.objid = 'events.outbox'::regclass::oid
-      AND EXISTS (SELECT FROM events.outbox_group)
+    WHERE l.locktype = 'advisory'
+        AND l.granted
+        AND l.objsubid = 2
+        AND l.mode = 'ExclusiveLock'
+        AND l.database = (
+            SELECT d.oid
+            FROM pg_catalog.pg_database d
+            WHERE d.datname = current_database()
+        )
+        AND l.classid::bigint = sqlc.arg(lock_key)::bigint
+        AND l.objid = 'events.outbox'::regclass::oid
+        AND EXISTS (SELECT FROM events.outbox_group)
 )::boolean AS held;
 
 -- name: WakeGroups :exec
-SELECT pg_notify(sqlc.arg(channel)::text, '') WHERE EXISTS (SELECT FROM events.outbox_group);
+-- Wakes the workers of other groups, if there are any, after this worker has closed the gate. A
+-- group that began to wait just as the gate opened has missed the events published since then.
+SELECT pg_notify(sqlc.arg(channel)::text, '')
+WHERE EXISTS (SELECT FROM events.outbox_group);

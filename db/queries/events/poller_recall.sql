@@ -1,49 +1,99 @@
--- A recall makes an event due whose failure has turned out to be the receiver's fault. It changes
--- only an event that still waits with that retry_count. COALESCE keeps the planner off the indexes
--- of due events.
+-- Makes retries due before their backoff has ended. poller/internal/fetch does so in two cases:
+--
+--   recall  A failure has turned out to be the receiver's fault, and not the event's.
+--   hurry   An operator has resumed a paused subscriber.
+--
+-- Each case has two queries, because a retry is stored either in the event's own row or, for one of
+-- several subscribers, in events.outbox_owed. All of them skip locked rows, and dead letters
+-- (next_retry_at = 'infinity').
+--
+-- COALESCE and || '' keep the planner from using the indexes of due events for a lookup by id. See
+-- the planner hints in poller_fetch.sql.
 
 -- name: RecallRetries :exec
+-- Makes the given events due now. It changes an event only if it is still waiting, and its
+-- retry_count still equals its entry in retry_counts.
 -- Index: outbox_pkey.
 UPDATE events.outbox o
 SET next_retry_at = now()
 WHERE o.id = ANY (ARRAY(
-    SELECT w.id
-    FROM (SELECT unnest(sqlc.arg(ids)::bigint[]) AS id, unnest(sqlc.arg(retry_counts)::int[]) AS retry_count) r,
-    LATERAL (SELECT e.id FROM events.outbox e
-             WHERE e.id = r.id AND e.retry_count = r.retry_count AND COALESCE(e.published_at, 'infinity') = 'infinity'
-               AND COALESCE(e.next_retry_at, now()) > now() AND isfinite(e.next_retry_at)
-             FOR NO KEY UPDATE SKIP LOCKED) w));
+    SELECT waiting.id
+    FROM
+        (
+            SELECT
+                unnest(sqlc.arg(ids)::bigint[]) AS id,
+                unnest(sqlc.arg(retry_counts)::int[]) AS retry_count
+        ) recalled,
+        LATERAL (
+            SELECT e.id
+            FROM events.outbox e
+            WHERE e.id = recalled.id
+                AND e.retry_count = recalled.retry_count
+                AND COALESCE(e.published_at, 'infinity') = 'infinity'
+                AND COALESCE(e.next_retry_at, now()) > now()
+                AND isfinite(e.next_retry_at)
+            FOR NO KEY UPDATE SKIP LOCKED
+        ) waiting
+));
 
 -- name: RecallOwed :exec
+-- Like RecallRetries, for a subscriber's rows in events.outbox_owed.
 -- Index: outbox_owed_pkey.
 UPDATE events.outbox_owed o
 SET next_retry_at = now()
-WHERE o.subscriber || '' = sqlc.arg(subscriber)::text AND o.outbox_id = ANY (ARRAY(
-    SELECT w.outbox_id
-    FROM (SELECT unnest(sqlc.arg(ids)::bigint[]) AS id, unnest(sqlc.arg(retry_counts)::int[]) AS retry_count) r,
-    LATERAL (SELECT e.outbox_id FROM events.outbox_owed e
-             WHERE e.outbox_id = r.id AND e.subscriber || '' = sqlc.arg(subscriber)::text AND e.retry_count = r.retry_count
-               AND COALESCE(e.next_retry_at, now()) > now() AND isfinite(e.next_retry_at)
-             FOR NO KEY UPDATE SKIP LOCKED) w));
+WHERE o.subscriber || '' = sqlc.arg(subscriber)::text
+    AND o.outbox_id = ANY (ARRAY(
+        SELECT waiting.outbox_id
+        FROM
+            (
+                SELECT
+                    unnest(sqlc.arg(ids)::bigint[]) AS id,
+                    unnest(sqlc.arg(retry_counts)::int[]) AS retry_count
+            ) recalled,
+            LATERAL (
+                SELECT e.outbox_id
+                FROM events.outbox_owed e
+                WHERE e.outbox_id = recalled.id
+                    AND e.subscriber || '' = sqlc.arg(subscriber)::text
+                    AND e.retry_count = recalled.retry_count
+                    AND COALESCE(e.next_retry_at, now()) > now()
+                    AND isfinite(e.next_retry_at)
+                FOR NO KEY UPDATE SKIP LOCKED
+            ) waiting
+    ));
 
 -- name: HurryRetries :execrows
--- Makes due what waits for its time, a page of events: the only subscriber was resumed. Index:
--- outbox_retry_due_idx, outbox_pkey.
+-- Makes up to page_size waiting retries due now.
+-- Indexes: outbox_retry_due_idx, outbox_pkey.
 UPDATE events.outbox o
 SET next_retry_at = now()
-WHERE COALESCE(o.published_at, 'infinity') = 'infinity' AND o.next_retry_at > now() AND o.next_retry_at < 'infinity'
-  AND o.id = ANY (ARRAY(
-    SELECT w.id FROM events.outbox w
-    WHERE w.published_at IS NULL AND w.next_retry_at > now() AND w.next_retry_at < 'infinity'
-    ORDER BY w.next_retry_at LIMIT sqlc.arg(page_size)::bigint FOR NO KEY UPDATE SKIP LOCKED));
+WHERE COALESCE(o.published_at, 'infinity') = 'infinity'
+    AND o.next_retry_at > now()
+    AND o.next_retry_at < 'infinity'
+    AND o.id = ANY (ARRAY(
+        SELECT w.id
+        FROM events.outbox w
+        WHERE w.published_at IS NULL
+            AND w.next_retry_at > now()
+            AND w.next_retry_at < 'infinity'
+        ORDER BY w.next_retry_at
+        LIMIT sqlc.arg(page_size)::bigint
+        FOR NO KEY UPDATE SKIP LOCKED
+    ));
 
 -- name: HurryOwed :execrows
--- Makes due what waits for its time, a page of a subscriber's events: it was resumed. Index:
--- outbox_owed_due_idx.
+-- Like HurryRetries, for a subscriber's rows in events.outbox_owed.
+-- Index: outbox_owed_due_idx.
 UPDATE events.outbox_owed o
 SET next_retry_at = now()
 WHERE o.subscriber || '' = sqlc.arg(subscriber)::text
-  AND o.outbox_id = ANY (ARRAY(
-    SELECT w.outbox_id FROM events.outbox_owed w
-    WHERE w.subscriber = sqlc.arg(subscriber)::text AND w.next_retry_at > now() AND w.next_retry_at < 'infinity'
-    ORDER BY w.next_retry_at LIMIT sqlc.arg(page_size)::bigint FOR NO KEY UPDATE SKIP LOCKED));
+    AND o.outbox_id = ANY (ARRAY(
+        SELECT w.outbox_id
+        FROM events.outbox_owed w
+        WHERE w.subscriber = sqlc.arg(subscriber)::text
+            AND w.next_retry_at > now()
+            AND w.next_retry_at < 'infinity'
+        ORDER BY w.next_retry_at
+        LIMIT sqlc.arg(page_size)::bigint
+        FOR NO KEY UPDATE SKIP LOCKED
+    ));

@@ -1,24 +1,38 @@
--- What workers report about themselves. The table has a row for each running worker, so the queries
--- read all of it. See migration 00024_workers.sql.
+-- The status reports that workers write about themselves for operators: host, version and current
+-- fault. internal/worker/presence runs these queries, and migration 00024 defines the table. It has
+-- about one row for each running worker, so full scans are cheap.
+--
+-- A report is valid until expires_at. If that is NULL, it is valid while the worker's database
+-- session (session_pid) exists.
 
 -- name: WriteReport :exec
--- Writes a worker's report, and deletes those of workers that are gone. A lifetime of 0 lets the
--- report count for as long as its session exists. The server's list of sessions can be as old as
--- the transaction, so a recent report stays.
-WITH gone AS (
+-- Inserts or replaces a worker's report. It expires after lifetime_s seconds or, if that is 0, with
+-- the session.
+WITH
+-- gone: deletes the reports of stopped workers. It keeps those of the last minute, because
+-- pg_stat_activity can be as old as the transaction, and may not show a new session yet.
+gone AS (
     DELETE FROM events.outbox_replica d
     WHERE d.worker IN (
-        SELECT w.worker FROM events.outbox_replica w
+        SELECT w.worker
+        FROM events.outbox_replica w
         WHERE w.worker <> sqlc.arg(worker)::uuid
-          AND w.reported_at < now() - interval '1 minute'
-          AND COALESCE(w.expires_at < now(),
-                       NOT EXISTS (SELECT FROM pg_catalog.pg_stat_activity a WHERE a.pid = w.session_pid))
-        FOR UPDATE SKIP LOCKED)
+            AND w.reported_at < now() - interval '1 minute'
+            AND COALESCE(
+                w.expires_at < now(),
+                NOT EXISTS (SELECT FROM pg_catalog.pg_stat_activity a WHERE a.pid = w.session_pid)
+            )
+        FOR UPDATE SKIP LOCKED
+    )
 )
 INSERT INTO events.outbox_replica (worker, session_pid, reported_at, expires_at, report)
-VALUES (sqlc.arg(worker)::uuid, sqlc.arg(session_pid)::int, now(),
-        now() + interval '1 second' * NULLIF(sqlc.arg(lifetime_s)::float8, 0),
-        sqlc.arg(report)::text::jsonb)
+VALUES (
+    sqlc.arg(worker)::uuid,
+    sqlc.arg(session_pid)::int,
+    now(),
+    now() + interval '1 second' * NULLIF(sqlc.arg(lifetime_s)::float8, 0),
+    sqlc.arg(report)::text::jsonb
+)
 ON CONFLICT (worker) DO UPDATE
 SET session_pid = EXCLUDED.session_pid,
     reported_at = EXCLUDED.reported_at,
@@ -26,18 +40,27 @@ SET session_pid = EXCLUDED.session_pid,
     report = EXCLUDED.report;
 
 -- name: DeleteReport :exec
-DELETE FROM events.outbox_replica w WHERE w.worker = sqlc.arg(worker)::uuid;
+-- Deletes a worker's report.
+DELETE FROM events.outbox_replica w
+WHERE w.worker = sqlc.arg(worker)::uuid;
 
 -- name: MayReadReports :one
--- False on an older schema, and for a role without the privilege.
-SELECT COALESCE(has_table_privilege(to_regclass('events.outbox_replica')::oid, 'SELECT'), false)::boolean;
+-- Reports whether the table exists and the role may read it. Older schemas do not have the table.
+SELECT COALESCE(
+    has_table_privilege(to_regclass('events.outbox_replica')::oid, 'SELECT'), false
+)::boolean;
 
 -- name: LiveReports :many
--- The reports of running workers, the newest first. A session that began after a report only has
--- the same pid.
+-- Returns the valid reports, newest first. A session that started after a report was written has
+-- merely reused the pid, and does not count.
 SELECT w.session_pid, w.report
 FROM events.outbox_replica w
-WHERE COALESCE(w.expires_at > now(), EXISTS (
-    SELECT FROM pg_catalog.pg_stat_activity a
-    WHERE a.pid = w.session_pid AND COALESCE(a.backend_start <= w.reported_at, true)))
+WHERE COALESCE(
+    w.expires_at > now(),
+    EXISTS (
+        SELECT FROM pg_catalog.pg_stat_activity a
+        WHERE a.pid = w.session_pid
+            AND COALESCE(a.backend_start <= w.reported_at, true)
+    )
+)
 ORDER BY w.reported_at DESC;
