@@ -24,8 +24,9 @@ func TestSweep(t *testing.T) {
 	dead := add(t, d.Pool, 4, isDead)
 	behindDead := add(t, d.Pool, 4, isPending)
 	add(t, d.Pool, 5, isPublished)
-	add(t, d.Pool, 6, "id = -1") // chosen by hand
-	var reached int64            // by the first pass; 0: the end
+	add(t, d.Pool, 6, "id = -1") // an id that did not come from the sequence
+
+	var reached int64 // the id at which the first pass stopped, or 0 if it finished
 	sweep := func(after, upTo int64, most int32, holdBack bool) (ids []int64) {
 		t.Helper()
 		p := eventsdb.SweepParams{AfterIds: []int64{after, after}, UpTo: upTo, Most: most, HoldBack: holdBack}
@@ -49,7 +50,7 @@ func TestSweep(t *testing.T) {
 		highest = math.MaxInt64
 	)
 	equal(t, "what could be handled now", sweep(lowest, highest, 100, true), []int64{-1, pending, due, behindDead})
-	equal(t, "the same without holding back", sweep(lowest, highest, 100, false), []int64{-1, pending, due, behindDue, behindWaiting, behindDead})
+	equal(t, "the same without blocking", sweep(lowest, highest, 100, false), []int64{-1, pending, due, behindDue, behindWaiting, behindDead})
 	equal(t, "up to nothing", sweep(lowest, 0, 100, true), []int64{-1})
 	equal(t, "after the first, up to the second", sweep(pending, due, 100, true), []int64{due})
 	equal(t, "of a range without any", sweep(due, waiting, 100, true), nil)
@@ -59,8 +60,8 @@ func TestSweep(t *testing.T) {
 	equal(t, "the end of four rows", []int64{reached}, []int64{dead})
 }
 
-// However a checkpoint is advanced, it keeps each unmarked event and all ids above the newest event
-// that it has seen. In the end it has no block without an unmarked event.
+// However a checkpoint is advanced, it keeps every unmarked event and all ids above its anchor.
+// After a full pass, it keeps no event of a block in which all events are marked.
 func TestCheckpointKeepsUnmarkedEvents(t *testing.T) {
 	t.Parallel()
 	d := pgtest.Database(t)
@@ -137,8 +138,8 @@ func TestCheckpointNeedsItsAnchor(t *testing.T) {
 	}
 }
 
-// A new subscriber is owed the events that were published since its period began. The period must
-// list them all, also one that was published while its own transaction was waiting for a lock.
+// A new subscriber must receive the events published since its period began. The period must list
+// them all, even if an event is published between the start of the transaction and BeginPeriod.
 func TestPeriodListsAllEventsSinceItsStart(t *testing.T) {
 	t.Parallel()
 	d := pgtest.Database(t)
@@ -155,6 +156,6 @@ func TestPeriodListsAllEventsSinceItsStart(t *testing.T) {
 	err = tx.QueryRow(t.Context(), `SELECT count(*) FROM events.outbox e, events.outbox_period p
 		WHERE e.published_at >= p.since AND NOT (p.unread + p.unpublished) @> e.id`).Scan(&unlisted)
 	if err != nil || unlisted > 0 {
-		t.Errorf("the period lacks %d events: %v", unlisted, err)
+		t.Errorf("the period is missing %d events: %v", unlisted, err)
 	}
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// The console's pages read a few pages of an index, with and without statistics. All scheduled
-// events are due at the same time, as those of a campaign are.
+// The console's queries read only a few index pages, with or without statistics. All scheduled
+// events are due at the same time, as in a mailing campaign.
 func TestPlansOfScheduledPagesAndReplaySize(t *testing.T) {
 	t.Parallel()
 	d := pgtest.Database(t)
@@ -32,7 +32,7 @@ func TestPlansOfScheduledPagesAndReplaySize(t *testing.T) {
 			}))
 		}
 	}
-	questions := []question{
+	cases := []planCase{
 		{"ScanScheduled, all match", scan("", 50_000), []string{"outbox_scheduled_next_idx"}, 30},
 		{"ScanScheduled, none matches", scan("none", 200), []string{"outbox_scheduled_next_idx"}, 30},
 		{"ScheduledByKey", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
@@ -42,10 +42,10 @@ func TestPlansOfScheduledPagesAndReplaySize(t *testing.T) {
 			return ignored(q.CountSince(ctx, eventsdb.CountSinceParams{Subscriber: "mail", Since: at(0), Bound: 100}))
 		}, []string{"outbox_event_type_occurred_idx", "outbox_subscriber_pkey"}, 30},
 	}
-	operator := pooled(t, d, "force_custom_plan")
+	operator := poolSession(t, d, "force_custom_plan")
 	operator.tune = func(ctx context.Context, q *eventsdb.Queries) error { return q.TuneLookups(ctx) }
-	s := &survey{costs: map[string]int{}}
-	s.look(t, operator, "without statistics", questions...)
+	s := &planChecker{costs: map[string]int{}}
+	s.check(t, operator, "without statistics", cases...)
 	exec(t, conn, "ANALYZE events.outbox, events.outbox_scheduled")
-	s.look(t, operator, "with statistics", questions...)
+	s.check(t, operator, "with statistics", cases...)
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// Counting a subscriber's dead letters stops at the bound. A lone subscriber of all types reads no
-// event at all.
+// Counting a subscriber's dead letters stops at the bound. For a subscriber that wants all types
+// and has no marks, the query reads no event at all.
 func TestDeadRowsPlans(t *testing.T) {
 	t.Parallel()
 	d := pgtest.Database(t)
@@ -17,17 +17,17 @@ func TestDeadRowsPlans(t *testing.T) {
 	fill(t, conn, 0)
 	exec(t, conn, "INSERT INTO events.outbox_subscriber (name, patterns) VALUES ('lone', '{%}'), ('typed', '{Pla%}')",
 		"INSERT INTO events.outbox_mark SELECT 'typed', i, 0::bit(1024) FROM generate_series(0, 2000) i")
-	count := func(subscriber string, deadRows int64, pages int) question {
+	count := func(subscriber string, deadRows int64, pages int) planCase {
 		params := eventsdb.CountDeadRowsBySubscriberParams{DeadRows: deadRows, Subscribers: []string{subscriber}}
-		return question{"CountDeadRowsBySubscriber " + subscriber, func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+		return planCase{"CountDeadRowsBySubscriber " + subscriber, func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return ignored(q.CountDeadRowsBySubscriber(ctx, params))
 		}, []string{"outbox_subscriber_pkey", "outbox_retry_due_idx", "outbox_mark_pkey"}, pages}
 	}
-	operator := pooled(t, d, "force_custom_plan")
+	operator := poolSession(t, d, "force_custom_plan")
 	operator.tune = func(ctx context.Context, q *eventsdb.Queries) error { return q.TuneLookups(ctx) }
-	s := &survey{costs: map[string]int{}}
+	s := &planChecker{costs: map[string]int{}}
 	for _, statistics := range []string{"no statistics", "good statistics"} {
-		s.look(t, operator, statistics, count("lone", 10_000, 10), count("typed", 50, 300))
+		s.check(t, operator, statistics, count("lone", 10_000, 10), count("typed", 50, 300))
 		exec(t, conn, "ANALYZE events.outbox, events.outbox_mark")
 	}
 }

@@ -1,3 +1,6 @@
-// Package db is a part of this module and not meant to be imported. It holds the queries of the
-// outbox: the SQL in queries, and the code that sqlc generates from it in eventsdb and auditdb.
+// Package db holds the outbox's SQL. It is internal to this module and not meant to be imported.
+//
+// The queries are in the directory queries, and sqlc generates the packages eventsdb and auditdb
+// from them. A file's prefix names its main caller. queries/events/poller_fetch.sql begins with a
+// legend of the terms and planner hints that the files share.
 package db

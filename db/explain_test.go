@@ -17,22 +17,21 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 )
 
-// explainer is a session on which the generated code's queries are explained instead of answered.
-// Each is prepared once and then executed as often as it is asked for, as pgx does it, so that
-// PostgreSQL caches its plan in the same way.
+// explainer is an eventsdb.DBTX that records the EXPLAIN ANALYZE of each query instead of returning
+// its rows. Like pgx, it prepares each query once, so that PostgreSQL caches plans in the same way.
 type explainer struct {
 	conn *pgx.Conn
-	tune func(context.Context, *eventsdb.Queries) error // the settings of a transaction, nil for none
+	tune func(context.Context, *eventsdb.Queries) error // optional set-up of each transaction
 	last plan
 }
 
-// errExplained is what the generated code gets for an answer.
+// errExplained is returned to the generated code in place of a result.
 var errExplained = errors.New("explained")
 
-// explain returns what PostgreSQL did for a query.
-func (e *explainer) explain(t *testing.T, ask func(*eventsdb.Queries) error) plan {
+// explain runs one generated query and returns its plan.
+func (e *explainer) explain(t *testing.T, query func(*eventsdb.Queries) error) plan {
 	t.Helper()
-	if err := ask(eventsdb.New(e)); !errors.Is(err, errExplained) {
+	if err := query(eventsdb.New(e)); !errors.Is(err, errExplained) {
 		t.Fatalf("explain: %v", err)
 	}
 	return e.last
@@ -86,7 +85,7 @@ type explainedRow struct{ err error }
 
 func (r explainedRow) Scan(...any) error { return r.err }
 
-// literal writes an argument as EXECUTE takes it: quoted, so that the parameter gives it its type.
+// literal formats an argument for EXECUTE. A quoted literal takes on the type of its parameter.
 func literal(arg any) string {
 	switch arg := arg.(type) {
 	case pgtype.Timestamptz:
@@ -138,7 +137,7 @@ func array[T any](list []T) string {
 	return "'{" + strings.Join(elements, ",") + "}'"
 }
 
-// plan is what EXPLAIN ANALYZE says of one execution.
+// plan is the output of EXPLAIN ANALYZE for one execution.
 type plan struct{ root node }
 
 // String draws the tree, one node a line.
@@ -152,19 +151,20 @@ type node struct {
 	Type     string  `json:"Node Type"`
 	Relation string  `json:"Relation Name"`
 	Index    string  `json:"Index Name"`
-	Rows     float64 `json:"Actual Rows"` // a mean, from PostgreSQL 18 on with decimals
+	Rows     float64 `json:"Actual Rows"` // the mean per loop, fractional since PostgreSQL 18
 	Loops    int     `json:"Actual Loops"`
 	Hit      int     `json:"Shared Hit Blocks"`
 	Read     int     `json:"Shared Read Blocks"`
 	Plans    []node
 }
 
-// indexes lists the indexes that were read, and "all of" a table that was read without one, sorted.
+// indexes returns the sorted names of the indexes that were read. A sequential scan is listed as
+// "all of TABLE".
 func (p plan) indexes() []string {
 	var list []string
 	p.root.walk(func(n node) {
 		switch {
-		case n.Loops == 0: // it was not needed
+		case n.Loops == 0: // never executed
 		case n.Relation == "pg_database": // its size, and so its plan, depend on the other tests
 		case n.Index != "":
 			list = append(list, n.Index)
@@ -176,8 +176,8 @@ func (p plan) indexes() []string {
 	return slices.Compact(list)
 }
 
-// buffers counts the pages that were read to find rows: for an UPDATE or INSERT without those that
-// it wrote to.
+// buffers counts the pages that were read to find rows. It excludes the pages that an UPDATE or
+// INSERT wrote.
 func (p plan) buffers() int {
 	n := p.root
 	if n.Type == "ModifyTable" {

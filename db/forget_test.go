@@ -7,7 +7,7 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// TestForgetReceived forgets the oldest in portions, and never reads the whole table.
+// ForgetReceived deletes the oldest rows in batches, and never scans the whole table.
 func TestForgetReceived(t *testing.T) {
 	t.Parallel()
 	d := pgtest.Database(t)
@@ -20,7 +20,7 @@ func TestForgetReceived(t *testing.T) {
 		if analyzed {
 			exec(t, conn, "ANALYZE events.outbox_received")
 		}
-		session := pooled(t, d, "auto")
+		session := poolSession(t, d, "auto")
 		p := session.explain(t, func(q *eventsdb.Queries) error { return ignored(q.ForgetReceived(t.Context(), 100)) })
 		if p.buffers() > 1500 {
 			t.Errorf("analyzed: %t: it read %d pages\n%s", analyzed, p.buffers(), p)
@@ -28,7 +28,8 @@ func TestForgetReceived(t *testing.T) {
 	}
 	q := eventsdb.New(conn)
 	for left := int64(old); left > 0; left -= 1000 {
-		if n := must(q.ForgetReceived(t.Context(), 1000))(t); n != min(left, 1000) && n != min(left, 1000)-1 { // the last minute may just have passed
+		// The row at the 30-day boundary may fall on either side of it.
+		if n := must(q.ForgetReceived(t.Context(), 1000))(t); n != min(left, 1000) && n != min(left, 1000)-1 {
 			t.Errorf("%d forgotten, of %d", n, left)
 		}
 	}

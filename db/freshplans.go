@@ -9,17 +9,18 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 )
 
-// FreshPlans returns q, with every statement planned when it runs. It is for sessions of a pool,
-// whose planner settings are not ours: PostgreSQL plans a prepared statement for good at its sixth
-// execution, and keeps that plan, made perhaps for an almost empty table, while a burst makes the
-// table large, until the next ANALYZE. Marking 1,000 events then read 100,000 rows and took 250 ms
-// instead of 2 ms (TestFreshPlans). Planning costs 0.1 ms to 0.2 ms.
+// FreshPlans wraps q so that PostgreSQL plans every statement each time it runs. Use it for pool
+// connections, whose planner settings the outbox does not control.
+//
+// From its sixth execution on, a prepared statement may keep one plan until the next ANALYZE. A
+// plan made for an almost empty table is very slow after a burst of events: marking 1,000 events
+// read 100,000 rows, and took 250 ms instead of 2 ms (see TestFreshPlans). Planning costs only 0.1
+// to 0.2 ms.
 func FreshPlans(q eventsdb.DBTX) eventsdb.DBTX { return freshPlans{q} }
 
 type freshPlans struct{ q eventsdb.DBTX }
 
-// mode sends a statement without a name, so that nothing is kept of it on the server but for this
-// execution.
+// mode returns a pgx mode that uses unnamed statements, whose plans the server does not keep.
 func (f freshPlans) mode() pgx.QueryExecMode {
 	conn, _ := f.q.(*pgx.Conn)
 	if holder, ok := f.q.(interface{ Conn() *pgx.Conn }); ok { // a transaction
@@ -28,7 +29,9 @@ func (f freshPlans) mode() pgx.QueryExecMode {
 	if conn == nil {
 		return pgx.QueryExecModeCacheDescribe
 	}
-	const key = "outbox/mode" // Config makes a deep copy
+
+	// The mode is cached on the connection, because conn.Config makes a deep copy.
+	const key = "outbox/mode"
 	mode, known := conn.PgConn().CustomData()[key].(pgx.QueryExecMode)
 	if !known {
 		mode = pgx.QueryExecModeCacheDescribe

@@ -25,7 +25,7 @@ func TestFreshPlans(t *testing.T) {
 	prepared := eventsdb.New(conn)
 	fresh := eventsdb.New(db.FreshPlans(conn))
 
-	// More often than PostgreSQL takes to decide for a plan that it keeps, on a table of one page.
+	// Run the statement often enough for PostgreSQL to cache a plan, while the table has one page.
 	for range 10 {
 		for _, q := range []*eventsdb.Queries{prepared, fresh} {
 			if err := q.MarkPublishedBatch(t.Context(), eventsdb.MarkPublishedBatchParams{Ids: []int64{insert(1)}}); err != nil {

@@ -30,7 +30,7 @@ func value[T any](t *testing.T, db eventsdb.DBTX, sql string, args ...any) (v T)
 	return v
 }
 
-// eventually asks again and again until a condition holds.
+// eventually polls until condition is true, and fails the test on a timeout.
 func eventually(t *testing.T, what string, condition func() bool) {
 	t.Helper()
 	pgtest.Eventually(t, func() error {
@@ -41,7 +41,7 @@ func eventually(t *testing.T, what string, condition func() bool) {
 	})
 }
 
-// must returns what a query returned.
+// must unwraps a call's result, and fails the test on an error. Use it as must(f())(t).
 func must[T any](result T, err error) func(t *testing.T) T {
 	return func(t *testing.T) T {
 		t.Helper()

@@ -11,14 +11,15 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// TestReaderPlans explains a named subscriber's queries. It has marked 30,000 events, lacks 10,000,
-// and is owed 20,000, half of them onward. The statistics are those of empty tables, or good ones.
+// TestReaderPlans explains the queries of a subscriber in a named group. The subscriber has 30,000
+// marked events, 10,000 pending events and 20,000 owed rows, half of them onward. The test runs
+// with the statistics of empty tables, and again with fresh ones.
 func TestReaderPlans(t *testing.T) {
 	t.Parallel()
 	const name = "shop/mail"
 	names := []string{name}
 	all := []string{"%"}
-	questions := []question{
+	cases := []planCase{
 		{"UnmarkedSpans", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return ignored(q.UnmarkedSpans(ctx, eventsdb.UnmarkedSpansParams{Subscriber: name, Named: true, FromID: 1, Most: 100}))
 		}, nil, 50},
@@ -51,7 +52,7 @@ func TestReaderPlans(t *testing.T) {
 			}))
 		}, nil, 800},
 	}
-	replanned := []question{ // see ForgetPlans
+	replanned := []planCase{ // see ForgetPlans
 		{"ExpandOnward", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return ignored(q.ExpandOnward(ctx, eventsdb.ExpandOnwardParams{Subscriber: name, Most: 10_000}))
 		}, []string{"outbox_subscriber_pkey", "outbox_owed_onward_idx", "outbox_owed_pkey", "outbox_aggregate_idx", "outbox_pkey", "outbox_mark_pkey"}, 0},
@@ -62,9 +63,9 @@ func TestReaderPlans(t *testing.T) {
 	d := pgtest.Database(t)
 	conn := d.Connect(t)
 	exec(t, conn, "ALTER TABLE events.outbox SET (autovacuum_enabled = off)", "ALTER TABLE events.outbox_owed SET (autovacuum_enabled = off)")
-	early := owner(t, d) // its plans are from before there was anything to read
-	for _, q := range questions {
-		early.explain(t, func(queries *eventsdb.Queries) error { return q.ask(t.Context(), queries, 0) })
+	early := ownerSession(t, d) // caches its plans while the table is empty
+	for _, q := range cases {
+		early.explain(t, func(queries *eventsdb.Queries) error { return q.run(t.Context(), queries, 0) })
 	}
 	exec(t, conn, `INSERT INTO events.outbox (id, aggregate_type, aggregate_id, event_type, payload, published_at)
 		SELECT i, 'order', lpad(to_hex(i % 10000), 32, '0')::uuid, 'Placed', '{"data": 1}', now() FROM generate_series(1, 40000) i`,
@@ -74,10 +75,10 @@ func TestReaderPlans(t *testing.T) {
 		`INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward)
 		SELECT id, 'shop/mail', aggregate_type, aggregate_id, false FROM events.outbox WHERE id <= 20000`,
 		"UPDATE events.outbox_owed SET onward = true WHERE outbox_id <= 10000")
-	s := &survey{costs: map[string]int{}}
+	s := &planChecker{costs: map[string]int{}}
 	for _, statistics := range []string{"of empty tables", "good"} {
-		s.look(t, early, "owner of long ago, statistics "+statistics, questions...)
-		s.look(t, owner(t, d), "owner, statistics "+statistics, slices.Concat(questions, replanned)...)
+		s.check(t, early, "owner with old plans, statistics "+statistics, cases...)
+		s.check(t, ownerSession(t, d), "owner, statistics "+statistics, slices.Concat(cases, replanned)...)
 		exec(t, conn, "VACUUM ANALYZE events.outbox, events.outbox_owed, events.outbox_mark")
 	}
 }

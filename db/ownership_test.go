@@ -14,16 +14,19 @@ import (
 
 func TestOwnerSession(t *testing.T) {
 	t.Parallel()
-	look := func(db eventsdb.DBTX) (eventsdb.OwnerSessionsRow, error) {
+	findOwner := func(db eventsdb.DBTX) (eventsdb.OwnerSessionsRow, error) {
 		found, err := eventsdb.New(db).OwnerSessions(t.Context(), eventsdb.OwnerSessionsParams{
-			ApplicationPrefix: pgnames.OwnerApplication, LockKey: int64(pgnames.OwnerLock), PartitionKey: int64(pgnames.PartitionLock), KeeperKey: int64(pgnames.KeeperLock),
+			ApplicationPrefix: pgnames.OwnerApplication,
+			LockKey:           int64(pgnames.OwnerLock),
+			PartitionKey:      int64(pgnames.PartitionLock),
+			KeeperKey:         int64(pgnames.KeeperLock),
 		})
 		if err != nil || len(found) != 1 {
 			return eventsdb.OwnerSessionsRow{}, cmp.Or(err, fmt.Errorf("%d sessions", len(found)))
 		}
 		return found[0], nil
 	}
-	// owner returns the session of an application that owns the outbox.
+	// owner opens a session with the given application_name, and takes the ownership lock on it.
 	owner := func(t *testing.T, db *pgtest.DB, application string) *pgx.Conn {
 		t.Helper()
 		conn := db.Connect(t)
@@ -36,21 +39,21 @@ func TestOwnerSession(t *testing.T) {
 
 	t.Run("there is none while nobody owns the outbox", func(t *testing.T) {
 		t.Parallel()
-		if got, err := look(pgtest.Database(t).Pool); err == nil || err.Error() != "0 sessions" {
+		if got, err := findOwner(pgtest.Database(t).Pool); err == nil || err.Error() != "0 sessions" {
 			t.Errorf("%+v, error %v", got, err)
 		}
 	})
 
-	t.Run("it is a worker's by its application, whatever follows the role", func(t *testing.T) {
+	t.Run("a worker is recognised by the prefix of its application name", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		conn := owner(t, db, "outbox/owner billing")
-		if got := must(look(db.Pool))(t); got.Pid != int32(conn.PgConn().PID()) || !got.Worker || !got.Ours || got.Application != "outbox/owner billing" {
+		if got := must(findOwner(db.Pool))(t); got.Pid != int32(conn.PgConn().PID()) || !got.Worker || !got.Ours || got.Application != "outbox/owner billing" {
 			t.Errorf("%+v", got)
 		}
 	})
 
-	t.Run("another role sees whose it is, and that it is not to be ended by it", func(t *testing.T) {
+	t.Run("another role sees the session, but may not terminate it", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		conn := owner(t, db, pgnames.OwnerApplication)
@@ -59,18 +62,18 @@ func TestOwnerSession(t *testing.T) {
 		defer exec(t, db.Pool, "DROP OWNED BY "+role, "DROP ROLE "+role)
 		stranger := db.Connect(t)
 		exec(t, stranger, "SET ROLE "+role)
-		got, err := look(stranger)
+		got, err := findOwner(stranger)
 		if err != nil || got.Pid != int32(conn.PgConn().PID()) || got.UserName == "" || !got.Worker || got.Ours {
 			t.Errorf("%+v, error %v", got, err)
 		}
 		exec(t, stranger, "RESET ROLE")
 	})
 
-	t.Run("another that holds the lock is none", func(t *testing.T) {
+	t.Run("another application that holds the lock is not a worker", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		conn := owner(t, db, "app")
-		if got := must(look(db.Pool))(t); got.Pid != int32(conn.PgConn().PID()) || got.Worker || got.Ours || got.Application != "app" {
+		if got := must(findOwner(db.Pool))(t); got.Pid != int32(conn.PgConn().PID()) || got.Worker || got.Ours || got.Application != "app" {
 			t.Errorf("%+v", got)
 		}
 	})
@@ -81,7 +84,7 @@ func TestOwnerSession(t *testing.T) {
 		conn := owner(t, db, pgnames.OwnerApplication)
 		for _, statement := range []string{"SELECT", "BEGIN"} {
 			exec(t, conn, statement)
-			if got := must(look(db.Pool))(t); got.IdleS <= 0 {
+			if got := must(findOwner(db.Pool))(t); got.IdleS <= 0 {
 				t.Errorf("after %s: %+v", statement, got)
 			}
 		}
@@ -94,11 +97,11 @@ func TestOwnerSession(t *testing.T) {
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
-			_, _ = conn.Exec(t.Context(), "SELECT pg_sleep(60)") // is ended below
+			_, _ = conn.Exec(t.Context(), "SELECT pg_sleep(60)") // cancelled below
 		}()
 		working := "SELECT EXISTS (SELECT FROM pg_stat_activity WHERE pid = $1 AND wait_event = 'PgSleep')"
 		eventually(t, "the session works", func() bool { return value[bool](t, db.Pool, working, conn.PgConn().PID()) })
-		if got := must(look(db.Pool))(t); got.IdleS != 0 {
+		if got := must(findOwner(db.Pool))(t); got.IdleS != 0 {
 			t.Errorf("%+v", got)
 		}
 		exec(t, db.Pool, "SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE wait_event = 'PgSleep' AND datname = current_database()")

@@ -16,16 +16,16 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// The layout of the table in [TestPlans]. Published events have the low ids, as in life; below the
-// live ones there is room for more of them.
+// The id ranges of the table in [TestPlans]. Published events have the low ids, as in production,
+// with room to add more. Each constant from pending to settled is the first id of a range.
 const (
 	aggregates = 200
-	live       = 1_000_000 // the last id before the live events
+	live       = 1_000_000 // the last id before the unpublished events
 	pending    = live + 1
 	due        = pending + 2_000
 	waiting    = due + 300
 	dead       = waiting + 300
-	settled    = dead + 300 // pending too: here are the events that are marked, each range once, as marks leave dead rows behind
+	settled    = dead + 300 // more pending events, for the queries that update rows
 	end        = settled + 12_000
 )
 
@@ -36,7 +36,7 @@ func publish(t *testing.T, conn *pgx.Conn, from, to int) {
 		SELECT i, 'order', lpad(to_hex(i %% %d), 32, '0')::uuid, 'Placed', '{"data": 1}', now() FROM generate_series(%d, %d) i`, aggregates, from, to))
 }
 
-// fill inserts the live events, with ids shifted up.
+// fill inserts the unpublished events, and adds shift to their ids.
 func fill(t *testing.T, conn *pgx.Conn, shift int) {
 	t.Helper()
 	exec(t, conn, fmt.Sprintf(`INSERT INTO events.outbox (id, aggregate_type, aggregate_id, event_type, payload, retry_count, next_retry_at)
@@ -49,8 +49,7 @@ func fill(t *testing.T, conn *pgx.Conn, shift int) {
 		FROM generate_series(%[2]d, %[7]d) i`, aggregates, pending, due, waiting, dead, settled, end, shift))
 }
 
-// owe makes two subscribers lack published events. Each is behind in all aggregates, and has some
-// dead letters.
+// owe gives two subscribers owed rows in all aggregates, including some dead letters.
 func owe(t *testing.T, conn *pgx.Conn) {
 	t.Helper()
 	exec(t, conn, `INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, next_retry_at)
@@ -75,19 +74,22 @@ func ids(first, n int) (list []int64) {
 	return list
 }
 
-// question is a run-time query with the arguments of a busy moment, and what it may cost.
-type question struct {
-	name    string
-	ask     func(ctx context.Context, q *eventsdb.Queries, n int) error // n events from a range that nobody else marks
-	indexes []string                                                    // all that it may read
-	buffers int                                                         // the most pages that it may read to find rows; 0: any number
+// planCase is a query with arguments that are typical under load, and the limits on its plan.
+type planCase struct {
+	name string
+	// run executes the query. A query that updates events uses the ids from n on.
+	run func(ctx context.Context, q *eventsdb.Queries, n int) error
+	// indexes lists the indexes that the query may read.
+	indexes []string
+	// maxBuffers limits the pages that the query may read to find rows. Zero means no limit.
+	maxBuffers int
 }
 
-// ignored drops a result that an explained query does not have.
+// ignored discards a call's result, and returns its error.
 func ignored[T any](_ T, err error) error { return err }
 
-// ofOwner are the queries of the owner's session.
-var ofOwner = []question{
+// ownerCases are the queries of the fetch loop, which run after TuneSession.
+var ownerCases = []planCase{
 	{"FetchPage", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.FetchPage(ctx, eventsdb.FetchPageParams{
 			GapsFrom: ids(pending, 20), GapsTo: ids(pending, 20), SpansFrom: []int64{pending + 100}, SpansTo: []int64{end},
@@ -135,8 +137,8 @@ var ofOwner = []question{
 	}, nil, 40},
 }
 
-// ofPool are the queries of pooled sessions, with settings that are not ours.
-var ofPool = []question{
+// poolCases are the queries that run on the pool, with default planner settings.
+var poolCases = []planCase{
 	{"MarkPublishedBatch", func(ctx context.Context, q *eventsdb.Queries, from int) error {
 		return q.MarkPublishedBatch(ctx, eventsdb.MarkPublishedBatchParams{Ids: ids(from, batch)})
 	}, []string{"outbox_pkey"}, 8 * batch},
@@ -164,8 +166,8 @@ var ofPool = []question{
 	}, []string{"outbox_pkey", "outbox_unpublished_idx"}, 10},
 }
 
-// ofOperator are the queries of operators, planned for each filter: see db.FreshPlans.
-var ofOperator = []question{
+// operatorCases are the operators' queries, which are planned for each call. See db.FreshPlans.
+var operatorCases = []planCase{
 	{"RefusedMessages", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.RefusedMessages(ctx, "outbox.refused"))
 	}, []string{"outbox_event_type_occurred_idx"}, 20},
@@ -187,8 +189,8 @@ var ofOperator = []question{
 	{
 		"MatchOwedOldest, all of a subscriber", matchOwed("all", func(p *eventsdb.MatchOwedOldestParams) { p.Subscriber = new("mail") }),
 		[]string{"outbox_owed_due_idx", "outbox_owed_pkey"},
-		0,
-	}, // what the subscriber lacks
+		0, // the cost grows with the subscriber's owed rows
+	},
 	{"MatchOwedNewest, dead", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.MatchOwedNewest(ctx, eventsdb.MatchOwedNewestParams{UpTo: live, State: "dead", PageSize: 50}))
 	}, []string{"outbox_owed_due_idx"}, 150},
@@ -212,14 +214,14 @@ var ofOperator = []question{
 	}, []string{"outbox_pkey"}, 600},
 	{"ShownEvents", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.ShownEvents(ctx, eventsdb.ShownEventsParams{Ids: ids(pending, 50), MaxBytes: 1 << 20}))
-	}, []string{"all of outbox_meta", "outbox_pkey"}, 400}, // the namespace is the only row
+	}, []string{"all of outbox_meta", "outbox_pkey"}, 400}, // outbox_meta has one row
 	{"EventLines", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.EventLines(ctx, ids(dead, 50)))
 	}, []string{"outbox_owed_pkey", "outbox_pkey"}, 400},
 }
 
-// ofLookups are those of an operator's transaction that read rows in the order of an index.
-var ofLookups = []question{
+// lookupCases are the operators' queries that run after TuneLookups.
+var lookupCases = []planCase{
 	{"LookOldest, dead", match("dead", func(*eventsdb.LookOldestParams) {}), []string{"outbox_dead_idx"}, 100},
 	{"LookOldest, dead of a type", match("dead", func(p *eventsdb.LookOldestParams) { p.EventType = new("none") }), []string{"outbox_dead_idx"}, 100},
 	{"LookOldest, unpublished", match("unpublished", func(*eventsdb.LookOldestParams) {}), []string{"outbox_unpublished_idx"}, 100},
@@ -287,8 +289,8 @@ var ofLookups = []question{
 	}, []string{"all of outbox_subscriber", "outbox_aggregate_idx", "outbox_mark_pkey", "outbox_owed_aggregate_idx", "outbox_owed_pkey", "outbox_pkey"}, 7000},
 }
 
-// ofStatus are those of `outbox status` and of the owner's counting.
-var ofStatus = []question{
+// statusCases are the queries that run after TuneTransaction.
+var statusCases = []planCase{
 	{"DeadEvents", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.DeadEvents(ctx, 50))
 	}, []string{"outbox_dead_idx", "outbox_owed_due_idx"}, 300},
@@ -297,7 +299,7 @@ var ofStatus = []question{
 	}, []string{"outbox_unpublished_idx"}, 100},
 }
 
-// matchOwed asks for a page of what subscribers lack.
+// matchOwed returns a call of MatchOwedOldest for a state. narrow adds further filters.
 func matchOwed(state string, narrow func(*eventsdb.MatchOwedOldestParams)) func(context.Context, *eventsdb.Queries, int) error {
 	return func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		p := eventsdb.MatchOwedOldestParams{UpTo: end, State: state, PageSize: 50}
@@ -306,7 +308,7 @@ func matchOwed(state string, narrow func(*eventsdb.MatchOwedOldestParams)) func(
 	}
 }
 
-// match asks for a page of the events of a state.
+// match returns a call of LookOldest for a state. narrow adds further filters.
 func match(state string, narrow func(*eventsdb.LookOldestParams)) func(context.Context, *eventsdb.Queries, int) error {
 	return func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		p := eventsdb.LookOldestParams{FirstIds: []int64{0}, LastIds: []int64{end}, State: state, Most: 50}
@@ -315,33 +317,37 @@ func match(state string, narrow func(*eventsdb.LookOldestParams)) func(context.C
 	}
 }
 
-// specified is the specification's fetch. Nothing of ours runs it. Under statistics from another
-// time it may sort the whole backlog, out of any index that has only that.
-var specified = question{"FetchUnpublishedBatch", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+// specificationFetch is the specification's fetch, which the worker does not use. With stale
+// statistics it may read and sort the whole backlog.
+var specificationFetch = planCase{"FetchUnpublishedBatch", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 	return ignored(q.FetchUnpublishedBatch(ctx, 50))
 }, []string{"outbox_unpublished_idx"}, 100}
 
 // batch is how many events are marked at once, as they are under load.
 const batch = 300
 
-// survey explains questions in one database, again while it changes.
-type survey struct {
-	settled int            // the first event that nothing has marked
-	costs   map[string]int // pages by session and query, at the last look
+// planChecker checks query plans repeatedly while a database grows.
+type planChecker struct {
+	// nextUnused is the first event that no query has updated. Each event is updated once,
+	// because an update leaves a dead row that would distort the next measurement.
+	nextUnused int
+	// costs holds the pages read in the previous check, by kind of session and query.
+	costs map[string]int
 }
 
-func (s *survey) look(t *testing.T, session *explainer, kind string, questions ...question) {
+func (s *planChecker) check(t *testing.T, session *explainer, kind string, cases ...planCase) {
 	t.Helper()
-	for _, q := range questions {
-		from := s.settled
-		ask := func(queries *eventsdb.Queries) error { return q.ask(t.Context(), queries, from) }
-		p := session.explain(t, ask)
+	for _, q := range cases {
+		from := s.nextUnused
+		run := func(queries *eventsdb.Queries) error { return q.run(t.Context(), queries, from) }
+		p := session.explain(t, run)
 		if p.root.Type == "ModifyTable" {
-			s.settled += int(p.root.Plans[0].Rows)
-		} else { // a snapshot of the server's own can keep dead entries in an index for a moment
-			for tries := 0; q.buffers > 0 && p.buffers() > q.buffers && tries < 100; tries++ {
+			s.nextUnused += int(p.root.Plans[0].Rows)
+		} else {
+			// Retry, because a background snapshot can briefly keep dead entries in an index.
+			for tries := 0; q.maxBuffers > 0 && p.buffers() > q.maxBuffers && tries < 100; tries++ {
 				time.Sleep(20 * time.Millisecond)
-				p = session.explain(t, ask)
+				p = session.explain(t, run)
 			}
 		}
 		for _, index := range p.indexes() {
@@ -349,22 +355,23 @@ func (s *survey) look(t *testing.T, session *explainer, kind string, questions .
 				t.Errorf("%s, %s: read %s, want only %s\n%s", kind, q.name, index, strings.Join(q.indexes, ", "), p)
 			}
 		}
-		if q.buffers == 0 {
+		if q.maxBuffers == 0 {
 			continue
 		}
-		if p.buffers() > q.buffers {
-			t.Errorf("%s, %s: read %d pages, want at most %d\n%s", kind, q.name, p.buffers(), q.buffers, p)
+		if p.buffers() > q.maxBuffers {
+			t.Errorf("%s, %s: read %d pages, want at most %d\n%s", kind, q.name, p.buffers(), q.maxBuffers, p)
 		}
 		key := kind + q.name
-		if before, known := s.costs[key]; known && p.buffers() > before*2+20 { // an index may have grown a level, and updates leave dead rows
+		// Allow some growth: an index may have gained a level, and updates leave dead rows.
+		if before, known := s.costs[key]; known && p.buffers() > before*2+20 {
 			t.Errorf("%s, %s: read %d pages, but %d while fewer events were published\n%s", kind, q.name, p.buffers(), before, p)
 		}
 		s.costs[key] = p.buffers()
 	}
 }
 
-// owner opens a session with the settings of an owner's.
-func owner(t *testing.T, d *pgtest.DB) *explainer {
+// ownerSession opens a session with the planner settings of the fetch loop.
+func ownerSession(t *testing.T, d *pgtest.DB) *explainer {
 	t.Helper()
 	conn := d.Connect(t)
 	if _, err := eventsdb.New(conn).TuneSession(t.Context()); err != nil {
@@ -373,17 +380,16 @@ func owner(t *testing.T, d *pgtest.DB) *explainer {
 	return &explainer{conn: conn}
 }
 
-// pooled opens a session with the settings of a pool's, and one of plan_cache_mode.
-func pooled(t *testing.T, d *pgtest.DB, mode string) *explainer {
+// poolSession opens a session with default settings and the given plan_cache_mode.
+func poolSession(t *testing.T, d *pgtest.DB, mode string) *explainer {
 	t.Helper()
 	conn := d.Connect(t)
 	exec(t, conn, "SET plan_cache_mode = "+mode)
 	return &explainer{conn: conn}
 }
 
-// TestReloadBehindPublished reloads a lane from before events that have been published, as it is
-// where a dead letter was tried again. What comes behind them is found as soon however many they
-// are.
+// After a dead letter is retried, its aggregate is reloaded from before many published events. The
+// cost of finding the next pending event must not depend on their number.
 func TestReloadBehindPublished(t *testing.T) {
 	t.Parallel()
 	d := pgtest.Database(t)
@@ -394,7 +400,7 @@ func TestReloadBehindPublished(t *testing.T) {
 	for published, from := range map[int]int{500: 90_000, 20_000: 1} {
 		exec(t, conn, fmt.Sprintf(`INSERT INTO events.outbox (id, aggregate_type, aggregate_id, event_type, payload, published_at)
 			SELECT i, 'order', '%s', 'Placed', '{}', now() FROM generate_series(%d, %d) i`, uuid.UUID{}, from, from+published-1))
-		session := owner(t, d)
+		session := ownerSession(t, d)
 		next := int64(from)
 		for range 2 {
 			params := eventsdb.ReloadLanesParams{
@@ -416,9 +422,8 @@ func TestReloadBehindPublished(t *testing.T) {
 	}
 }
 
-// TestPlans explains the run-time queries under statistics from another time, and under good ones:
-// each reads the index that its comment names, and does not get dearer with the number of published
-// events.
+// TestPlans explains the queries with stale and with fresh statistics. Each must read only its
+// intended indexes, and its cost must not grow with the number of published events.
 func TestPlans(t *testing.T) {
 	t.Parallel()
 	modes := []string{"auto", "force_custom_plan", "force_generic_plan"}
@@ -429,8 +434,8 @@ func TestPlans(t *testing.T) {
 			fill(t, conn, end)
 			exec(t, conn, "UPDATE events.outbox SET aggregate_id = 'ffffffff-0000-0000-0000-000000000000'")
 		},
-		// As an archive leaves them to a redrive. ANALYZE reads all of so few rows; by how the
-		// shares are rounded, nothing is < infinity.
+		// These are the statistics after an archive run, before the dead letters are retried.
+		// ANALYZE reads every row of so small a table, and estimates that none is < 'infinity'.
 		"statistics of dead letters among published events": func(t *testing.T, conn *pgx.Conn) {
 			publish(t, conn, -22_000, -2_001)
 			exec(t, conn, `INSERT INTO events.outbox (id, aggregate_type, aggregate_id, event_type, payload, retry_count, next_retry_at)
@@ -445,39 +450,39 @@ func TestPlans(t *testing.T) {
 			prepare(t, conn)
 			exec(t, conn, "ANALYZE events.outbox", "DELETE FROM events.outbox")
 
-			early := owner(t, d) // its plans are from before there was anything to read
-			for _, q := range ofOwner {
-				early.explain(t, func(queries *eventsdb.Queries) error { return q.ask(t.Context(), queries, 0) })
+			early := ownerSession(t, d) // caches its plans while the table is empty
+			for _, q := range ownerCases {
+				early.explain(t, func(queries *eventsdb.Queries) error { return q.run(t.Context(), queries, 0) })
 			}
 
-			s := &survey{settled: settled, costs: map[string]int{}}
-			look := func() {
-				s.look(t, early, "owner of long ago", ofOwner...)
-				s.look(t, owner(t, d), "owner", ofOwner...)
+			s := &planChecker{nextUnused: settled, costs: map[string]int{}}
+			check := func() {
+				s.check(t, early, "owner with old plans", ownerCases...)
+				s.check(t, ownerSession(t, d), "owner", ownerCases...)
 				for _, mode := range modes {
-					s.look(t, pooled(t, d, mode), mode, ofPool...)
+					s.check(t, poolSession(t, d, mode), mode, poolCases...)
 				}
-				operator := pooled(t, d, "force_custom_plan")
-				s.look(t, operator, "operator", ofOperator...)
+				operator := poolSession(t, d, "force_custom_plan")
+				s.check(t, operator, "operator", operatorCases...)
 				operator.tune = func(ctx context.Context, q *eventsdb.Queries) error { return q.TuneLookups(ctx) }
-				s.look(t, operator, "operator, tuned", ofLookups...)
+				s.check(t, operator, "operator, tuned", lookupCases...)
 				operator.tune = func(ctx context.Context, q *eventsdb.Queries) error { return ignored(q.TuneTransaction(ctx)) }
-				s.look(t, operator, "status", ofStatus...)
+				s.check(t, operator, "status", statusCases...)
 			}
 			publish(t, conn, 1, 10_000)
 			fill(t, conn, 0)
 			owe(t, conn)
-			look()
+			check()
 			publish(t, conn, 10_001, 40_000)
-			look()
-			stale := specified
-			stale.buffers = 1000
-			s.look(t, pooled(t, d, "auto"), "", stale)
+			check()
+			stale := specificationFetch
+			stale.maxBuffers = 1000
+			s.check(t, poolSession(t, d, "auto"), "", stale)
 
 			exec(t, conn, "VACUUM ANALYZE events.outbox, events.outbox_owed")
-			look()
+			check()
 			for _, mode := range modes {
-				s.look(t, pooled(t, d, mode), mode, specified)
+				s.check(t, poolSession(t, d, mode), mode, specificationFetch)
 			}
 		})
 	}

@@ -18,7 +18,7 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// What a row can be, as an UPDATE sets it.
+// The states of an event, as SET clauses for add.
 const (
 	isPending   = ""
 	isDue       = "retry_count = 1, next_retry_at = now() - interval '1 second'"
@@ -43,7 +43,7 @@ func addPayload(t *testing.T, db eventsdb.DBTX, aggregate byte, state, payload s
 	return id
 }
 
-// fetchPage is FetchPage with plenty of room, taken apart.
+// fetchPage runs FetchPage with generous limits. It returns the ids in the gaps and the new rows.
 func fetchPage(t *testing.T, db eventsdb.DBTX, change func(*eventsdb.FetchPageParams)) (below []int64, rows []eventsdb.FetchPageRow) {
 	t.Helper()
 	params := eventsdb.FetchPageParams{RowBytes: 1 << 20, PageSize: 1000, Readers: 1, Blockable: []string{"only"}, SpansFrom: []int64{1}, SpansTo: []int64{math.MaxInt64}}
@@ -95,7 +95,7 @@ func TestFetchPageParts(t *testing.T) {
 	add(t, d.Pool, 2, isPending)                              // 2
 	add(t, d.Pool, 3, isPublished)                            // 3
 	add(t, d.Pool, 4, isPending)                              // 4
-	exec(t, d.Pool, "SELECT nextval('events.outbox_id_seq')") // 5, of nobody
+	exec(t, d.Pool, "SELECT nextval('events.outbox_id_seq')") // 5, never used
 	below, rows = fetchPage(t, d.Pool, nil)
 	equal(t, "below, before the late commit", below, nil)
 	equal(t, "new, before the late commit", pageIDs(rows), []int64{2, 4})
@@ -121,8 +121,8 @@ func TestFetchPageParts(t *testing.T) {
 	equal(t, "new, in a page of 2", pageIDs(rows), []int64{1, 2})
 }
 
-// TestFetchPageSnapshot commits pairs of rows, one below the cursor and one above. Whoever sees one
-// sees the other.
+// TestFetchPageSnapshot commits pairs of rows, one below the cursor and one above. A fetch must see
+// both rows of a pair or neither.
 func TestFetchPageSnapshot(t *testing.T) {
 	t.Parallel()
 	d := pgtest.Database(t)
@@ -186,7 +186,7 @@ func TestFetchPageStates(t *testing.T) {
 		{"a pending event behind it", 2, isPending, pending, true},
 		{"an event that waits for its retry", 3, isWaiting, waiting, false},
 		{"a pending event behind it", 3, isPending, pending, true},
-		{"a due event behind it", 3, isDue, due, false}, // which is not looked up
+		{"a due event behind it", 3, isDue, due, false}, // blocked is set only for pending events
 		{"a dead letter behind it", 3, isDead, dead, false},
 		{"a dead letter", 4, isDead, dead, false},
 		{"a pending event behind it", 4, isPending, pending, false},
@@ -197,7 +197,7 @@ func TestFetchPageStates(t *testing.T) {
 		{"an event of another type of aggregate, with the id of a blocked one", 2, "aggregate_type = 'invoice'", pending, false},
 	}
 	var ids []int64
-	add(t, d.Pool, 7, isDue+", "+isPublished) // published, and so holds nothing back
+	add(t, d.Pool, 7, isDue+", "+isPublished) // a published event blocks nothing
 	for _, c := range cases {
 		ids = append(ids, add(t, d.Pool, c.aggregate, c.set))
 	}
@@ -217,17 +217,20 @@ func TestFetchPageStates(t *testing.T) {
 		t.Fatalf("FetchNew found %d rows, want %d", len(fresh), len(rows))
 	}
 	for i, c := range cases {
-		if n, r := fresh[i], rows[i]; n.ID != r.ID || n.State != r.State || (n.Payload != nil) != (c.state == pending) || n.RetryCount != r.RetryCount {
-			t.Errorf("%s: FetchNew returns %+v, FetchPage %+v", c.what, n, r)
+		row := rows[i]
+		if n := fresh[i]; n.ID != row.ID || n.State != row.State ||
+			(n.Payload != nil) != (c.state == pending) || n.RetryCount != row.RetryCount {
+			t.Errorf("%s: FetchNew returns %+v, FetchPage %+v", c.what, n, row)
 		}
-		if r := rows[i]; r.State != c.state || (r.Blocked != nil) != c.blocked {
-			t.Errorf("%s: state %d, blocked %q; want %d, %t", c.what, r.State, r.Blocked, c.state, c.blocked)
+		if row.State != c.state || (row.Blocked != nil) != c.blocked {
+			t.Errorf("%s: state %d, blocked %q; want %d, %t", c.what, row.State, row.Blocked, c.state, c.blocked)
 		}
-		if handled := c.state == pending && !c.blocked; (rows[i].Payload != nil) != handled {
-			t.Errorf("%s: payload %q", c.what, rows[i].Payload)
+		if handled := c.state == pending && !c.blocked; (row.Payload != nil) != handled {
+			t.Errorf("%s: payload %q", c.what, row.Payload)
 		}
-		if f, r := byID[i], rows[i]; f.ID != r.ID || f.State != r.State || !slices.Equal(f.Blocked, r.Blocked) || string(f.Payload) != string(fresh[i].Payload) || f.RetryCount != r.RetryCount {
-			t.Errorf("%s: FetchByID returns %+v, FetchPage %+v", c.what, f, r)
+		if f := byID[i]; f.ID != row.ID || f.State != row.State || !slices.Equal(f.Blocked, row.Blocked) ||
+			string(f.Payload) != string(fresh[i].Payload) || f.RetryCount != row.RetryCount {
+			t.Errorf("%s: FetchByID returns %+v, FetchPage %+v", c.what, f, row)
 		}
 	}
 	if last := rows[len(cases)]; last.Blocked != nil {
@@ -237,7 +240,7 @@ func TestFetchPageStates(t *testing.T) {
 	_, rows = fetchPage(t, d.Pool, func(p *eventsdb.FetchPageParams) { p.Blockable = nil })
 	for i, c := range cases {
 		if r := rows[i]; r.State != c.state || r.Blocked != nil || (r.Payload != nil) != (c.state == pending) {
-			t.Errorf("%s, without holding back: state %d, blocked %q, payload %q", c.what, r.State, r.Blocked, r.Payload)
+			t.Errorf("%s, without blocking: state %d, blocked %q, payload %q", c.what, r.State, r.Blocked, r.Payload)
 		}
 	}
 }
@@ -256,7 +259,7 @@ func TestFetchPageBytes(t *testing.T) {
 		rowBytes int64
 		with     []int64
 	}{
-		{"a row of exactly so many bytes has its payload, a larger one has not", size, []int64{small, again}},
+		{"a row of exactly RowBytes has its payload, a larger one has not", size, []int64{small, again}},
 		{"one byte more", size + 1, []int64{small, large, again}},
 		{"a large payload counts as it is stored", 50_000, []int64{small, large, again, zipped}},
 		{"none", size - 1, nil},
@@ -310,8 +313,7 @@ func TestFetchByIDBytes(t *testing.T) {
 	}
 }
 
-// TestStrangeTimes: rows that a worker cannot handle must not fail those that were fetched with
-// them.
+// An event with an extreme timestamp must not fail the fetch of the other events in its page.
 func TestStrangeTimes(t *testing.T) {
 	t.Parallel()
 	d := pgtest.Database(t)
@@ -396,17 +398,17 @@ func TestReloadLanes(t *testing.T) {
 		}
 	})
 
-	t.Run("says whether an event before the first one holds the lane back", func(t *testing.T) {
+	t.Run("says whether an event before the first one blocks the lane", func(t *testing.T) {
 		for _, c := range []struct {
 			name     string
-			one, two int64 // from where
+			one, two int64 // the first id to read in each lane
 			want     []bool
 			holdBack bool
 		}{
 			{"from the start", 1, 1, []bool{false, false, false}, true},
 			{"behind a dead letter", due, waiting, []bool{false, false}, true},
 			{"behind a due and behind a waiting event", behind, held, []bool{true, true}, true},
-			{"the same without holding back", behind, held, []bool{false, false}, false},
+			{"the same without blocking", behind, held, []bool{false, false}, false},
 		} {
 			var blocked []bool
 			rows := reload(t, func(p *eventsdb.ReloadLanesParams) {
@@ -420,12 +422,12 @@ func TestReloadLanes(t *testing.T) {
 		}
 	})
 
-	t.Run("looks at 100 published rows and says where to go on", func(t *testing.T) {
+	t.Run("scans 100 published rows and reports where to resume", func(t *testing.T) {
 		const last = math.MaxInt64
 		for name, c := range map[string]struct {
-			first  int64 // of the published rows
+			first  int64 // the id of the first published row
 			others string
-			seen   int64 // up to which id there can be nothing new; 0: everywhere
+			seen   int64 // the parameter Sure; 0 stands for the highest id
 			want   []int64
 		}{
 			"before what may be committed late":            {first: 1000, others: "(2000)", seen: 1500, want: []int64{1501}},
@@ -461,14 +463,14 @@ func TestReloadLanes(t *testing.T) {
 		}
 	})
 
-	t.Run("returns so many rows a lane", func(t *testing.T) {
+	t.Run("returns at most PerLane rows for each lane", func(t *testing.T) {
 		equal(t, "ids", ids(reload(t, func(p *eventsdb.ReloadLanesParams) {
 			p.PerLane = 2
 			p.HoldBack = false
 		})), []int64{waiting, held, dead, due})
 	})
 
-	t.Run("returns so many bytes a lane, and always one event", func(t *testing.T) {
+	t.Run("limits each lane to MaxBytes, but always returns one payload", func(t *testing.T) {
 		var with []int64
 		for _, r := range reload(t, func(p *eventsdb.ReloadLanesParams) {
 			p.MaxBytes = 1
@@ -544,14 +546,14 @@ func TestFetchDue(t *testing.T) {
 		}
 		add(t, d.Pool, 4, "next_retry_at = now() + interval '1 hour'")
 		_, next = fetch(t, start, 0, 1)
-		if hour := time.Hour.Microseconds(); next == nil || *next > hour || *next < hour-patience.Microseconds() {
+		if hour := time.Hour.Microseconds(); next == nil || *next > hour || *next < hour-statementSlack.Microseconds() {
 			t.Errorf("in an hour: %v µs", next)
 		}
 	})
 }
 
-// patience is how long a test may take to come from one statement to the next.
-const patience = time.Minute
+// statementSlack is the time that a test may take between two statements.
+const statementSlack = time.Minute
 
 func TestMarkPublishedBatch(t *testing.T) {
 	t.Parallel()
@@ -561,7 +563,7 @@ func TestMarkPublishedBatch(t *testing.T) {
 	pending := add(t, d.Pool, 1, isPending)
 	failed := add(t, d.Pool, 2, isWaiting)
 	other := add(t, d.Pool, 3, isPending)
-	for range 2 { // an unknown commit is settled twice
+	for range 2 { // a worker repeats a batch if the result of its commit is unknown
 		if err := queries.MarkPublishedBatch(t.Context(), eventsdb.MarkPublishedBatchParams{Ids: []int64{failed, pending, published, 4711}}); err != nil {
 			t.Fatal(err)
 		}
@@ -579,8 +581,8 @@ func TestMarkPublishedBatch(t *testing.T) {
 	}
 }
 
-// TestMarkPublishedBatchAndTheDisk has commits that wait for the disk wait for a standby too, which
-// is not there.
+// Only a durable batch waits for its commit to be flushed. The test makes that wait visible by
+// configuring a synchronous standby that does not exist.
 func TestMarkPublishedBatchAndTheDisk(t *testing.T) {
 	t.Parallel()
 	d := pgtest.DatabaseOn(t, pgtest.Cluster(t))
@@ -591,7 +593,7 @@ func TestMarkPublishedBatchAndTheDisk(t *testing.T) {
 	mark := func(durable bool) error {
 		return eventsdb.New(session).MarkPublishedBatch(context.Background(), eventsdb.MarkPublishedBatchParams{Ids: []int64{id}, Durable: durable})
 	}
-	if err := mark(false); err != nil { // else it would wait for ever
+	if err := mark(false); err != nil { // a durable commit would hang here
 		t.Fatal(err)
 	}
 	if got := value[string](t, session, "SHOW synchronous_commit"); got != "on" {
@@ -674,7 +676,7 @@ func TestMarkRetryBatch(t *testing.T) {
 		}
 	})
 
-	t.Run("stays at the end of the count", func(t *testing.T) {
+	t.Run("does not overflow the count", func(t *testing.T) {
 		id := add(t, d.Pool, 1, fmt.Sprintf("retry_count = %d, next_retry_at = now()", math.MaxInt32-1))
 		for _, count := range []int32{math.MaxInt32 - 1, math.MaxInt32} {
 			if rows := mark(t, id, count, time.Hour); len(rows) != 1 {
@@ -700,7 +702,7 @@ func TestMarkDeadBatch(t *testing.T) {
 	for range 2 {
 		err := queries.MarkDeadBatch(t.Context(), eventsdb.MarkDeadBatchParams{
 			Ids:         []int64{pending, failed, redriven, last, published, marked},
-			RetryCounts: []int32{0, 1, 12, math.MaxInt32, 0, 0}, // marked has 1
+			RetryCounts: []int32{0, 1, 12, math.MaxInt32, 0, 0}, // the last count is stale
 			LastErrors:  slices.Repeat([]string{"failed for good"}, 6),
 		})
 		if err != nil {
@@ -720,16 +722,16 @@ func TestMarkDeadBatch(t *testing.T) {
 	}
 }
 
-// TestReadSequenceSeesContention holds up the commits of publishers that notify, by a synchronous
-// standby that does not exist, for which the first waits with the lock that the others want.
+// TestReadSequenceSeesContention stalls commits with a synchronous standby that does not exist. The
+// first publisher then holds the NOTIFY lock, and the others wait for that lock.
 func TestReadSequenceSeesContention(t *testing.T) {
 	t.Parallel()
 	server := pgtest.Cluster(t)
 	d := pgtest.DatabaseOn(t, server)
 	elsewhere := pgtest.DatabaseOn(t, server)
 	const insert = "INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload) VALUES ('order', gen_random_uuid(), 'Placed', '{}')"
-	// notifying returns how many transactions wait, and how many of them are known to have drawn an
-	// id.
+	// notifying counts the transactions that wait for the NOTIFY lock, and those among them that
+	// have allocated an id in this database.
 	notifying := func() (waiting, ours int) {
 		t.Helper()
 		found := must(eventsdb.New(d.Pool).ReadSequence(t.Context(), sequence))(t)[1:]
@@ -762,7 +764,7 @@ func TestReadSequenceSeesContention(t *testing.T) {
 		waiting, ours = notifying()
 		return waiting >= 3
 	})
-	if ours != 2 && ours != 3 { // the one that does not wait may be any of the four
+	if ours != 2 && ours != 3 { // any of the four publishers may hold the lock
 		t.Errorf("%d of 3 publishers that wait are known as ours", ours)
 	}
 	exec(t, d.Pool, "ALTER SYSTEM RESET synchronous_standby_names", "SELECT pg_reload_conf()")
@@ -801,10 +803,10 @@ func TestReadSequence(t *testing.T) {
 	}{
 		{"an open publisher", []string{insert, insert}, 1, "COMMIT"},
 		{"a publisher that took its event back to a savepoint", []string{"SAVEPOINT s", insert, "ROLLBACK TO s"}, 1, "COMMIT"},
-		{"whoever has drawn an id and not used it", []string{"SELECT nextval('events.outbox_id_seq')"}, 1, "ROLLBACK"},
+		{"a transaction that has allocated an id and not used it", []string{"SELECT nextval('events.outbox_id_seq')"}, 1, "ROLLBACK"},
 		{"a prepared transaction", []string{insert, "PREPARE TRANSACTION 'p'"}, 1, "COMMIT PREPARED 'p'"},
-		{"nobody who draws from another sequence", []string{"INSERT INTO other DEFAULT VALUES"}, 0, "COMMIT"},
-		{"nobody who reads or marks", []string{"SELECT last_value FROM events.outbox_id_seq", "UPDATE events.outbox SET published_at = now()"}, 0, "COMMIT"},
+		{"not a transaction that uses another sequence", []string{"INSERT INTO other DEFAULT VALUES"}, 0, "COMMIT"},
+		{"not a transaction that reads or marks", []string{"SELECT last_value FROM events.outbox_id_seq", "UPDATE events.outbox SET published_at = now()"}, 0, "COMMIT"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			session := d.Connect(t)
@@ -820,7 +822,7 @@ func TestReadSequence(t *testing.T) {
 	}
 }
 
-// TestEndedTransactions follows a transaction by the id that it has outside of its savepoints.
+// A transaction is tracked by its top-level id, and not by the id of a savepoint.
 func TestEndedTransactions(t *testing.T) {
 	t.Parallel()
 	d := pgtest.Database(t)

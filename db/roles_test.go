@@ -22,6 +22,7 @@ import (
 	"github.com/outbox/outbox/audit"
 	"github.com/outbox/outbox/db/eventsdb"
 	"github.com/outbox/outbox/inbox"
+	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/tempdb/temppg"
 	"github.com/outbox/outbox/internal/testrig/pgtest"
@@ -29,8 +30,8 @@ import (
 	"github.com/outbox/outbox/sink/cloudevent"
 )
 
-// documentedSQL returns the SQL of docs/roles.md by the headings that it stands under; a second
-// block under one is "HEADING, 2".
+// documentedSQL returns the SQL blocks of docs/roles.md, keyed by their heading. The second block
+// under a heading has the key "HEADING, 2".
 func documentedSQL(t *testing.T) map[string]string {
 	t.Helper()
 	text, err := os.ReadFile("../docs/roles.md")
@@ -50,8 +51,8 @@ func documentedSQL(t *testing.T) map[string]string {
 	return blocks
 }
 
-// as opens a session of a role.
-func as(t *testing.T, server *temppg.Server, database, role, application string) *pgx.Conn {
+// connectAs opens a session as the given role.
+func connectAs(t *testing.T, server *temppg.Server, database, role, application string) *pgx.Conn {
 	t.Helper()
 	config, err := pgx.ParseConfig(server.URL(database))
 	if err != nil {
@@ -67,13 +68,13 @@ func as(t *testing.T, server *temppg.Server, database, role, application string)
 	return conn
 }
 
-// denied fails unless each statement is refused for want of a privilege.
+// denied fails the test unless each statement is rejected with insufficient_privilege.
 func denied(t *testing.T, conn *pgx.Conn, statements ...string) {
 	t.Helper()
 	for _, statement := range statements {
 		_, err := conn.Exec(t.Context(), statement)
 		var pg *pgconn.PgError
-		if !errors.As(err, &pg) || pg.Code != "42501" {
+		if !errors.As(err, &pg) || pg.Code != errtext.InsufficientPrivilege {
 			t.Errorf("%s: %v, want insufficient_privilege", statement, err)
 		}
 	}
@@ -82,23 +83,24 @@ func denied(t *testing.T, conn *pgx.Conn, statements ...string) {
 func TestRoles(t *testing.T) {
 	t.Parallel()
 	const database = "postgres"
-	server := pgtest.Cluster(t) // a server of its own, for roles belong to all databases
+	server := pgtest.Cluster(t) // a separate server, because all databases share its roles
 	documented := documentedSQL(t)
 
-	exec(t, as(t, server, database, "postgres", ""), documented["Roles"], "CREATE SCHEMA audit AUTHORIZATION outbox_owner")
-	ofOwner := as(t, server, database, "outbox_owner", "")
-	if err := migrations.Up(t.Context(), ofOwner.Config(), nil); err != nil {
+	exec(t, connectAs(t, server, database, "postgres", ""), documented["Roles"], "CREATE SCHEMA audit AUTHORIZATION outbox_owner")
+	owner := connectAs(t, server, database, "outbox_owner", "")
+	if err := migrations.Up(t.Context(), owner.Config(), nil); err != nil {
 		t.Fatalf("the owner cannot migrate: %v", err)
 	}
-	if _, err := audit.Create(t.Context(), ofOwner); err != nil {
+	if _, err := audit.Create(t.Context(), owner); err != nil {
 		t.Fatalf("the owner cannot make the audit's table: %v", err)
 	}
-	exec(t, ofOwner, "REVOKE EXECUTE ON ALL FUNCTIONS IN SCHEMA events FROM PUBLIC") // as some databases do
-	exec(t, ofOwner, documented["Publisher"], documented["Publisher, 2"], documented["Receiver"], documented["Worker"], documented["Operator"], documented["Viewer"], documented["Audit"])
-	exec(t, as(t, server, database, "postgres", ""), documented["Operator, 2"])
-	publisher := as(t, server, database, "outbox_publisher", "")
-	worker := as(t, server, database, "outbox_worker", pgnames.OwnerApplication)
-	operator := as(t, server, database, "outbox_operator", "")
+	// Hardened databases revoke this default privilege.
+	exec(t, owner, "REVOKE EXECUTE ON ALL FUNCTIONS IN SCHEMA events FROM PUBLIC")
+	exec(t, owner, documented["Publisher"], documented["Publisher, 2"], documented["Receiver"], documented["Worker"], documented["Operator"], documented["Viewer"], documented["Audit"])
+	exec(t, connectAs(t, server, database, "postgres", ""), documented["Operator, 2"])
+	publisher := connectAs(t, server, database, "outbox_publisher", "")
+	worker := connectAs(t, server, database, "outbox_worker", pgnames.OwnerApplication)
+	operator := connectAs(t, server, database, "outbox_operator", "")
 	publish := func() int64 {
 		t.Helper()
 		return value[int64](t, publisher, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, occurred_at)
@@ -113,7 +115,8 @@ func TestRoles(t *testing.T) {
 		}); err != nil {
 			t.Error(err)
 		}
-		must(eventsdb.New(publisher).SchemaVersion(t.Context()))(t) // `outbox receive` asks at its start
+		// `outbox receive` checks the version when it starts.
+		must(eventsdb.New(publisher).SchemaVersion(t.Context()))(t)
 		exec(t, publisher, "SELECT meta.namespace, outbox.occurred_at FROM events.outbox AS outbox, events.outbox_meta AS meta WHERE outbox.id = 1")
 		const insert = "INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, "
 		denied(t, publisher,
@@ -133,7 +136,7 @@ func TestRoles(t *testing.T) {
 			"SELECT events.outbox_set_notify('off')",
 			"CREATE TABLE events.mine ()",
 		)
-		if n := value[int64](t, ofOwner, "SELECT count(*) FROM events.outbox WHERE id = $1 AND published_at IS NULL", id); n != 1 {
+		if n := value[int64](t, owner, "SELECT count(*) FROM events.outbox WHERE id = $1 AND published_at IS NULL", id); n != 1 {
 			t.Errorf("%d events, want 1", n)
 		}
 	})
@@ -141,8 +144,9 @@ func TestRoles(t *testing.T) {
 	queries := eventsdb.New(worker)
 	ctx := t.Context()
 	t.Run("the worker may run each of its queries", func(t *testing.T) {
-		conn := as(t, server, database, "outbox_worker", "")
-		exec(t, conn, "SET plan_cache_mode = force_generic_plan") // else the NULLs fold tables away
+		conn := connectAs(t, server, database, "outbox_worker", "")
+		// A custom plan for NULL arguments could omit tables, and so skip their privilege checks.
+		exec(t, conn, "SET plan_cache_mode = force_generic_plan")
 		for name, sql := range queriesOfWorkers(t) {
 			explain := fmt.Sprintf("EXPLAIN EXECUTE %q", name) // checks privileges
 			if n := len(must(conn.Prepare(ctx, name, sql))(t).ParamOIDs); n > 0 {
@@ -163,7 +167,7 @@ func TestRoles(t *testing.T) {
 		if err != nil {
 			t.Error(err)
 		}
-		viewer := as(t, server, database, "outbox_viewer", "")
+		viewer := connectAs(t, server, database, "outbox_viewer", "")
 		equal(t, "cancelled", must(admin.CancelScheduled(ctx, operator, "a", "b", "c"))(t), []string{"c"})
 		exec(t, publisher, "SELECT events.schedule('seen', now() + '1h', 'order', 1, 'Reminder')")
 		seen := must(admin.PageScheduled(ctx, viewer, admin.ScheduledFilter{KeyPrefix: "seen"}, ""))(t).Events[0]
@@ -185,29 +189,32 @@ func TestRoles(t *testing.T) {
 		const grants = `SELECT ARRAY(SELECT concat_ws(' ', a.grantee::regrole, a.privilege_type, o.name)
 			FROM (SELECT relname, relacl FROM pg_class UNION ALL SELECT proname, proacl FROM pg_proc) o (name, acl), aclexplode(o.acl) a
 			WHERE o.name LIKE 'outbox%' ORDER BY 1)`
-		want := append(value[[]string](t, ofOwner, grants), "outbox_operator DELETE outbox_mark", "outbox_viewer EXECUTE outbox_unmarked")
+		want := append(value[[]string](t, owner, grants), "outbox_operator DELETE outbox_mark", "outbox_viewer EXECUTE outbox_unmarked")
 		for range migrations.Latest - 15 {
-			must(migrations.Down(ctx, ofOwner.Config()))(t)
+			must(migrations.Down(ctx, owner.Config()))(t)
 		}
-		exec(t, ofOwner, "REVOKE UPDATE ON events.outbox_subscriber FROM outbox_worker", "ALTER DEFAULT PRIVILEGES REVOKE EXECUTE ON FUNCTIONS FROM PUBLIC")
-		if err := migrations.Up(ctx, ofOwner.Config(), nil); err != nil {
+		exec(t, owner, "REVOKE UPDATE ON events.outbox_subscriber FROM outbox_worker", "ALTER DEFAULT PRIVILEGES REVOKE EXECUTE ON FUNCTIONS FROM PUBLIC")
+		if err := migrations.Up(ctx, owner.Config(), nil); err != nil {
 			t.Fatal(err)
 		}
-		equal(t, "grants", slices.Sorted(slices.Values(value[[]string](t, ofOwner, grants))), slices.Sorted(slices.Values(want)))
-		exec(t, ofOwner, "REVOKE DELETE ON events.outbox_mark FROM outbox_operator", "REVOKE EXECUTE ON FUNCTION events.outbox_unmarked FROM outbox_viewer")
+		equal(t, "grants", slices.Sorted(slices.Values(value[[]string](t, owner, grants))), slices.Sorted(slices.Values(want)))
+		exec(t, owner, "REVOKE DELETE ON events.outbox_mark FROM outbox_operator", "REVOKE EXECUTE ON FUNCTION events.outbox_unmarked FROM outbox_viewer")
 		schedules(t)
 	})
 
 	t.Run("a standby sees the owner's session as its own, and may end it", func(t *testing.T) {
 		must(queries.TryOwn(ctx, pgnames.OwnerLock))(t)
-		standby := eventsdb.New(as(t, server, database, "outbox_worker", pgnames.OwnerApplication))
+		standby := eventsdb.New(connectAs(t, server, database, "outbox_worker", pgnames.OwnerApplication))
 		session := must(standby.OwnerSessions(ctx, eventsdb.OwnerSessionsParams{
-			ApplicationPrefix: pgnames.OwnerApplication, LockKey: int64(pgnames.OwnerLock), PartitionKey: int64(pgnames.PartitionLock), KeeperKey: int64(pgnames.KeeperLock),
+			ApplicationPrefix: pgnames.OwnerApplication,
+			LockKey:           int64(pgnames.OwnerLock),
+			PartitionKey:      int64(pgnames.PartitionLock),
+			KeeperKey:         int64(pgnames.KeeperLock),
 		}))(t)[0]
 		if session.Pid != int32(worker.PgConn().PID()) || !session.Ours {
 			t.Errorf("%+v, want pid %d, ours", session, worker.PgConn().PID())
 		}
-		victim := as(t, server, database, "outbox_worker", "")
+		victim := connectAs(t, server, database, "outbox_worker", "")
 		if ended := must(standby.TerminateSession(ctx, int32(victim.PgConn().PID())))(t); !ended {
 			t.Error("the session was not ended")
 		}
@@ -230,14 +237,14 @@ func TestRoles(t *testing.T) {
 		)
 	})
 
-	t.Run("the worker is told which privilege it lacks, as the end of a GRANT", func(t *testing.T) {
-		lacks := func(archives bool) ([]string, error) {
+	t.Run("the worker is told which privilege is missing, in the syntax of GRANT", func(t *testing.T) {
+		missingPrivileges := func(archives bool) ([]string, error) {
 			return queries.MissingPrivileges(ctx, eventsdb.MissingPrivilegesParams{Sequence: sequence, Archives: archives})
 		}
-		if missing := must(lacks(false))(t); len(missing) > 0 {
+		if missing := must(missingPrivileges(false))(t); len(missing) > 0 {
 			t.Fatalf("missing: %q", missing)
 		}
-		equal(t, "to archive as well", must(lacks(true))(t), []string{"DELETE ON events.outbox"})
+		equal(t, "to archive as well", must(missingPrivileges(true))(t), []string{"DELETE ON events.outbox"})
 		for revoke, want := range map[string]string{
 			"SELECT ON events.outbox":                  "SELECT ON events.outbox",
 			"UPDATE (next_retry_at) ON events.outbox":  "UPDATE (published_at, retry_count, last_error, next_retry_at) ON events.outbox",
@@ -255,20 +262,20 @@ func TestRoles(t *testing.T) {
 			"DELETE ON events.outbox_type":             "DELETE ON events.outbox_type",
 			"SELECT ON SEQUENCE events.outbox_id_seq":  "SELECT ON SEQUENCE events.outbox_id_seq",
 		} {
-			exec(t, ofOwner, "REVOKE "+revoke+" FROM outbox_worker")
-			missing := must(lacks(false))(t)
+			exec(t, owner, "REVOKE "+revoke+" FROM outbox_worker")
+			missing := must(missingPrivileges(false))(t)
 			equal(t, "without "+revoke, missing, []string{want})
 			for _, privilege := range missing {
-				exec(t, ofOwner, "GRANT "+privilege+" TO outbox_worker")
+				exec(t, owner, "GRANT "+privilege+" TO outbox_worker")
 			}
-			equal(t, "granted again", must(lacks(false))(t), nil)
+			equal(t, "granted again", must(missingPrivileges(false))(t), nil)
 		}
 	})
 
-	t.Run("whoever serves the console sees all of its pages", func(t *testing.T) {
+	t.Run("each role that serves the console sees all of its pages", func(t *testing.T) {
 		id := publish()
 		for _, role := range []string{"outbox_worker", "outbox_operator", "outbox_viewer"} {
-			conn := as(t, server, database, role, "")
+			conn := connectAs(t, server, database, role, "")
 			_, err := admin.Look(ctx, conn)
 			_, _, err2 := admin.Catalogue(ctx, conn)
 			_, err3 := admin.List(ctx, conn, admin.Filter{}, admin.Page{Limit: 10})
@@ -288,7 +295,7 @@ func TestRoles(t *testing.T) {
 
 	t.Run("the operator archives, redrives and discards, and can do nothing else", func(t *testing.T) {
 		id := publish()
-		exec(t, ofOwner, fmt.Sprintf("UPDATE events.outbox SET retry_count = 10, next_retry_at = 'infinity' WHERE id IN (%d, %d)", id, publish()))
+		exec(t, owner, fmt.Sprintf("UPDATE events.outbox SET retry_count = 10, next_retry_at = 'infinity' WHERE id IN (%d, %d)", id, publish()))
 		found := func() []admin.Part {
 			return must(admin.Find(ctx, operator, admin.Filter{State: admin.Dead, NewerThan: time.Hour}))(t)
 		}
@@ -301,21 +308,22 @@ func TestRoles(t *testing.T) {
 		if n, err := admin.Discard(ctx, operator, found(), admin.CopyLines(io.Discard), admin.Order{}); err != nil || n == 0 {
 			t.Errorf("discarded: %d, %v", n, err)
 		}
-		exec(t, ofOwner, fmt.Sprintf("UPDATE events.outbox SET retry_count = 10, next_retry_at = 'infinity' WHERE id = %d", publish()))
+		exec(t, owner, fmt.Sprintf("UPDATE events.outbox SET retry_count = 10, next_retry_at = 'infinity' WHERE id = %d", publish()))
 		if n, err := admin.Discard(ctx, operator, found(), admin.CopyTable(pgx.Identifier{"ops", "discarded"}), admin.Order{}); err != nil || n == 0 {
 			t.Errorf("discarded into a table: %d, %v", n, err)
 		}
-		exec(t, ofOwner, `INSERT INTO events.outbox OVERRIDING SYSTEM VALUE
+		exec(t, owner, `INSERT INTO events.outbox OVERRIDING SYSTEM VALUE
 			SELECT (jsonb_populate_record(NULL::events.outbox, event)).* FROM ops.discarded ORDER BY kept_at DESC LIMIT 1`)
 		owed := publish()
-		exec(t, ofOwner, "INSERT INTO events.outbox_subscriber (name) VALUES ('mail')")
+		exec(t, owner, "INSERT INTO events.outbox_subscriber (name) VALUES ('mail')")
 		for _, subscriber := range []string{"crm", "mail"} {
-			exec(t, ofOwner, fmt.Sprintf(`INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, next_retry_at)
+			exec(t, owner, fmt.Sprintf(`INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, next_retry_at)
 				SELECT id, '%s', aggregate_type, aggregate_id, false, 10, 'infinity' FROM events.outbox WHERE id = %d`, subscriber, owed))
 		}
-		exec(t, ofOwner, fmt.Sprintf("UPDATE events.outbox SET published_at = now() WHERE id = %d", owed))
-		exec(t, ofOwner, `INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward)
-			SELECT id, 'analytics', aggregate_type, aggregate_id, true FROM events.outbox ORDER BY id LIMIT 1`) // and so it lacks all events
+		exec(t, owner, fmt.Sprintf("UPDATE events.outbox SET published_at = now() WHERE id = %d", owed))
+		// This onward row makes all events of the aggregate undelivered for the subscriber.
+		exec(t, owner, `INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward)
+			SELECT id, 'analytics', aggregate_type, aggregate_id, true FROM events.outbox ORDER BY id LIMIT 1`)
 		if done, err := admin.Retry(ctx, operator, []admin.Part{{Event: owed, Subscriber: "mail"}}, admin.Order{}); err != nil || done.Parts != 1 {
 			t.Errorf("redriven for a subscriber: %+v, %v", done, err)
 		}
@@ -323,7 +331,7 @@ func TestRoles(t *testing.T) {
 			t.Errorf("discarded for a subscriber: %d, %v", n, err)
 		}
 		retrying := publish()
-		exec(t, ofOwner, fmt.Sprintf("UPDATE events.outbox SET retry_count = 1, next_retry_at = now() WHERE id = %d", retrying))
+		exec(t, owner, fmt.Sprintf("UPDATE events.outbox SET retry_count = 1, next_retry_at = now() WHERE id = %d", retrying))
 		if n, err := admin.Pass(ctx, operator, []admin.Part{{Event: retrying}}, admin.Order{}); err != nil || n != 1 {
 			t.Errorf("%d, %v", n, err)
 		}
@@ -336,7 +344,7 @@ func TestRoles(t *testing.T) {
 		if err := admin.Resume(ctx, operator, "mail", admin.Order{}); err != nil {
 			t.Error(err)
 		}
-		exec(t, ofOwner, "INSERT INTO events.outbox_subscriber (name) VALUES ('late')")
+		exec(t, owner, "INSERT INTO events.outbox_subscriber (name) VALUES ('late')")
 		if _, err := admin.Replay(ctx, operator, "late", admin.ReplayOptions{Since: time.Now().Add(-time.Hour)}); err != nil {
 			t.Error(err)
 		}
@@ -358,20 +366,20 @@ func TestRoles(t *testing.T) {
 		if n := value[int](t, operator, "SELECT count(*) FROM pg_stat_activity WHERE usename = 'outbox_worker' AND query LIKE '%outbox%'"); n == 0 {
 			t.Error("the operator does not see what the worker does")
 		}
-		hanging := as(t, server, database, "outbox_publisher", "")
+		hanging := connectAs(t, server, database, "outbox_publisher", "")
 		if !value[bool](t, operator, fmt.Sprintf("SELECT pg_terminate_backend(%d)", hanging.PgConn().PID())) {
 			t.Error("the operator cannot end a session")
 		}
 		if n := must(eventsdb.New(operator).ArchiveOldOutboxEvents(ctx, 0))(t); n != 0 {
 			t.Errorf("archived %d events that a subscriber has yet to get", n)
 		}
-		exec(t, ofOwner, "DELETE FROM events.outbox_owed")
+		exec(t, owner, "DELETE FROM events.outbox_owed")
 		if n := must(eventsdb.New(operator).ArchiveOldOutboxEvents(ctx, 0))(t); n == 0 {
 			t.Error("archived nothing")
 		}
-		exec(t, ofOwner, fmt.Sprintf("INSERT INTO events.outbox_attempt (outbox_id, subscriber, ended_at, took_us, error) VALUES (%d, 'mail', now(), 1, 'failed')", publish()))
+		exec(t, owner, fmt.Sprintf("INSERT INTO events.outbox_attempt (outbox_id, subscriber, ended_at, took_us, error) VALUES (%d, 'mail', now(), 1, 'failed')", publish()))
 		exec(t, operator, "DELETE FROM events.outbox")
-		if n := value[int](t, ofOwner, "SELECT count(*) FROM events.outbox_attempt"); n != 0 {
+		if n := value[int](t, owner, "SELECT count(*) FROM events.outbox_attempt"); n != 0 {
 			t.Errorf("%d attempts are left", n)
 		}
 		denied(t, operator,
@@ -383,8 +391,8 @@ func TestRoles(t *testing.T) {
 		)
 	})
 
-	t.Run("the viewer looks, and can do nothing else", func(t *testing.T) {
-		viewer := as(t, server, database, "outbox_viewer", "")
+	t.Run("the viewer reads, and can do nothing else", func(t *testing.T) {
+		viewer := connectAs(t, server, database, "outbox_viewer", "")
 		queries := eventsdb.New(viewer)
 		id := publish()
 		if _, err := queries.SchemaThere(ctx); err != nil {
@@ -426,7 +434,8 @@ func TestRoles(t *testing.T) {
 		if err := audit.Check(ctx, operator, true, true); err != nil {
 			t.Error(err)
 		}
-		if _, err := audit.Backfill(ctx, operator, audit.BackfillOptions{}); err != nil { // what was published above
+		// Copy the events published so far, so that the next backfill finds exactly one.
+		if _, err := audit.Backfill(ctx, operator, audit.BackfillOptions{}); err != nil {
 			t.Error(err)
 		}
 		ids = append(ids, publish())
@@ -442,7 +451,7 @@ func TestRoles(t *testing.T) {
 	})
 
 	t.Run("the worker of a named group registers, settles and publishes", func(t *testing.T) {
-		exec(t, ofOwner, "TRUNCATE events.outbox, events.outbox_subscriber CASCADE")
+		exec(t, owner, "TRUNCATE events.outbox, events.outbox_subscriber CASCADE")
 		w := must(outbox.NewWorker(outbox.Config{DatabaseURL: server.URL(database) + "&user=outbox_worker", Group: "search"}))(t)
 		err := w.Subscribe("Placed", "index", outbox.HandlerFunc(func(context.Context, *outbox.Event) error { return outbox.Permanent(io.EOF) }))
 		if err != nil {
@@ -451,44 +460,44 @@ func TestRoles(t *testing.T) {
 		pgtest.Run(t, w)
 		publish()
 		pgtest.Eventually(t, func() error {
-			return ofOwner.QueryRow(ctx, `SELECT FROM events.outbox, events.outbox_owed, pg_stat_activity
+			return owner.QueryRow(ctx, `SELECT FROM events.outbox, events.outbox_owed, pg_stat_activity
 				WHERE published_at IS NOT NULL AND application_name LIKE 'outbox/listener%' AND usename = 'outbox_worker'`).Scan()
 		})
 	})
 
 	t.Run("the operator erases, with more grants", func(t *testing.T) {
 		exec(t, publisher, "SELECT events.publish('customer', 7, 'Placed'), events.schedule('k', '2999-01-01', 'customer', 7, 'Reminded')")
-		exec(t, ofOwner, "UPDATE events.outbox SET published_at = now()", "INSERT INTO events.outbox_discarded SELECT id, to_jsonb(o) FROM events.outbox o")
+		exec(t, owner, "UPDATE events.outbox SET published_at = now()", "INSERT INTO events.outbox_discarded SELECT id, to_jsonb(o) FROM events.outbox o")
 		must(audit.Backfill(ctx, operator, audit.BackfillOptions{Pause: -1}))(t)
 		if _, err := admin.Erase(ctx, operator, "customer/7", admin.EraseOptions{}); err == nil || !strings.Contains(err.Error(), "Erasing") {
 			t.Errorf("without the grants: %v", err)
 		}
-		exec(t, ofOwner, documented["Erasing"])
+		exec(t, owner, documented["Erasing"])
 		if e, err := admin.Erase(ctx, operator, "customer/7", admin.EraseOptions{}); err != nil || e.Rows() != 4 {
 			t.Errorf("%+v, %v", e, err)
 		}
 	})
 
 	t.Run("the owner takes it all back, but for the schema that the administrator made", func(t *testing.T) {
-		if err := migrations.DownAll(ctx, ofOwner.Config()); err != nil {
+		if err := migrations.DownAll(ctx, owner.Config()); err != nil {
 			t.Fatal(err)
 		}
-		if n := value[int](t, ofOwner, "SELECT count(*) FROM pg_class WHERE relnamespace = 'events'::regnamespace"); n != 0 {
+		if n := value[int](t, owner, "SELECT count(*) FROM pg_class WHERE relnamespace = 'events'::regnamespace"); n != 0 {
 			t.Errorf("%d relations are left", n)
 		}
 	})
 }
 
-// TestRoleLimits holds the roles to what docs/roles.md says that they cannot do. PUBLIC keeps
-// PostgreSQL's default privileges here. The catalog is searched, so future objects are covered too.
+// TestRoleLimits checks the restrictions that docs/roles.md promises for each role. PUBLIC keeps
+// PostgreSQL's default privileges here. The test searches the catalog, so it covers future objects.
 func TestRoleLimits(t *testing.T) {
 	t.Parallel()
 	const database = "postgres"
 	server := pgtest.Cluster(t)
 	documented := documentedSQL(t)
-	administrator := as(t, server, database, "postgres", "")
+	administrator := connectAs(t, server, database, "postgres", "")
 	exec(t, administrator, documented["Roles"], "CREATE SCHEMA audit AUTHORIZATION outbox_owner")
-	owner := as(t, server, database, "outbox_owner", "")
+	owner := connectAs(t, server, database, "outbox_owner", "")
 	if err := migrations.Up(t.Context(), owner.Config(), nil); err != nil {
 		t.Fatal(err)
 	}
@@ -515,7 +524,7 @@ func TestRoleLimits(t *testing.T) {
 			names("SELECT proname::text FROM pg_proc WHERE prosecdef AND has_function_privilege($1, oid, 'EXECUTE')", role), mayExecute)
 		equal(t, "tables that "+role+" may truncate or put a trigger on",
 			names("SELECT relname::text FROM pg_class WHERE "+ours+" AND has_table_privilege($1, oid, 'TRUNCATE, TRIGGER')", role), []string{})
-		conn := as(t, server, database, role, "")
+		conn := connectAs(t, server, database, role, "")
 		exec(t, conn, "CREATE TEMP TABLE mine (id BIGINT)")
 		for _, function := range triggerFunctions {
 			denied(t, conn, "CREATE TRIGGER mine BEFORE DELETE ON mine FOR EACH ROW EXECUTE FUNCTION "+function)
@@ -526,7 +535,7 @@ func TestRoleLimits(t *testing.T) {
 	equal(t, "tables and sequences that the viewer may change", names(`SELECT relname::text FROM pg_class WHERE `+ours+`
 		AND CASE relkind WHEN 'S' THEN has_sequence_privilege($1, oid, 'USAGE, UPDATE')
 			ELSE has_any_column_privilege($1, oid, 'INSERT, UPDATE') OR has_table_privilege($1, oid, 'DELETE') END`, "outbox_viewer"), []string{})
-	denied(t, as(t, server, database, "outbox_viewer", ""),
+	denied(t, connectAs(t, server, database, "outbox_viewer", ""),
 		"SELECT events.publish('order', 1, 'Placed')",
 		"SELECT events.schedule('key', now(), 'order', 1, 'Placed')",
 		"SELECT events.cancel('key')",
@@ -537,8 +546,8 @@ func TestRoleLimits(t *testing.T) {
 		WHERE `+ours+` AND atttypid = 'jsonb'::regtype AND has_column_privilege($1, c.oid, attnum, 'SELECT')`, "outbox_publisher"), []string{})
 }
 
-// queriesOfWorkers returns the generated queries that the worker's packages name. Those on
-// events.outbox_delivery are left out: only roles from the time of schema 10 need them.
+// queriesOfWorkers returns the generated queries that the worker's packages refer to. It omits
+// those that read events.outbox_delivery, which only roles from schema version 10 need.
 func queriesOfWorkers(t *testing.T) map[string]string {
 	t.Helper()
 	read := func(folders ...string) string {

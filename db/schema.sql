@@ -1,4 +1,4 @@
--- Read by sqlc only: the migrations assume the schema, which the migrator makes under its lock.
+-- Only sqlc reads this file. It declares the schemas that the migrations and audit/schema.sql
+-- expect to exist. At run time, the Go code creates them before it applies those files.
 CREATE SCHEMA events;
--- Likewise for audit/schema.sql.
 CREATE SCHEMA audit;
