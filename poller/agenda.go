@@ -7,26 +7,28 @@ import (
 	"github.com/outbox/outbox/poller/internal/schedule"
 )
 
-// agenda collects what the loop could do now, and when there will be more.
+// agenda is the input to one scheduling decision of the fetch loop: which tasks are ready now, and
+// when the next one will be.
 type agenda struct {
-	now, next time.Time
-	ready     [schedule.Tasks]bool
-	reader    [schedule.Tasks]*reader // who has waited longest for the task
+	now    time.Time
+	next   time.Time // when to wake up if no task is ready
+	ready  [schedule.NumTasks]bool
+	reader [schedule.NumTasks]*reader // per task, the reader that has waited longest
 }
 
-// wakeAt makes the loop look again at a time; zero: never.
+// wakeAt ensures that the loop wakes up no later than t. It ignores the zero time.
 func (a *agenda) wakeAt(t time.Time) {
 	if !t.IsZero() && t.Before(a.next) {
 		a.next = t
 	}
 }
 
-// add takes in a task that a reader needs from some time on.
-func (a *agenda) add(t schedule.Task, r *reader, from time.Time) {
+// add records that r needs task t at dueAt or later.
+func (a *agenda) add(t schedule.Task, r *reader, dueAt time.Time) {
 	switch {
-	case from.After(a.now):
-		a.wakeAt(from)
-	case !a.ready[t] || r.served[t] < a.reader[t].served[t]:
+	case dueAt.After(a.now):
+		a.wakeAt(dueAt)
+	case !a.ready[t] || r.lastTurn[t] < a.reader[t].lastTurn[t]:
 		a.ready[t] = true
 		a.reader[t] = r
 	}
@@ -34,51 +36,51 @@ func (a *agenda) add(t schedule.Task, r *reader, from time.Time) {
 
 // choose returns what to do now, with tasks and readers taking turns. Or it returns nil, and when
 // there will be something if nothing wakes the loop before.
-func (o *owner) choose() (work func(context.Context) error, next time.Time) {
+func (l *fetchLoop) choose() (work func(context.Context) error, next time.Time) {
 	now := time.Now()
-	if !o.knowsStates || !now.Before(o.statesAt) {
-		return o.readStates, next
+	if !l.statesFresh || !now.Before(l.statesDueAt) {
+		return l.readStates, next
 	}
-	a := agenda{now: now, next: o.statesAt}
-	fetchAt, _ := o.nextFetch(now)
+	a := agenda{now: now, next: l.statesDueAt}
+	fetchAt, _ := l.nextFetch(now)
 	fetches := false
-	for _, r := range o.readers {
-		fetches = o.plan(&a, r, fetchAt) || fetches
+	for _, r := range l.readers {
+		fetches = l.planReader(&a, r, fetchAt) || fetches
 	}
 	if !fetches {
-		a.wakeAt(o.relayWhileFull(now))
+		a.wakeAt(l.relayWhileFull(now))
 	}
-	a.ready[schedule.Balancing], next = o.wantsBalance(now)
+	a.ready[schedule.Rebalancing], next = l.needsRebalance(now)
 	a.wakeAt(next)
 
-	t := o.turns.Next(a.ready)
+	t := l.turns.Next(a.ready)
 	switch t {
 	case schedule.NoTask:
 		return nil, a.next
-	case schedule.Balancing:
-		return o.balance, a.next
+	case schedule.Rebalancing:
+		return l.rebalance, a.next
 	}
 	r := a.reader[t]
-	r.served[t] = o.turns.Now
+	r.lastTurn[t] = l.turns.Current
 	return func(ctx context.Context) error {
-		err := readerTasks[t](o, ctx, r)
-		o.sizes[t].Note(err)
+		err := readerTasks[t](l, ctx, r)
+		l.sizes[t].Note(err)
 		return err
 	}, a.next
 }
 
-var readerTasks = [schedule.Tasks]func(*owner, context.Context, *reader) error{
-	schedule.Reloading:     (*owner).reloadLanes,
-	schedule.Fetching:      (*owner).fetchPage,
-	schedule.LookingForDue: (*owner).lookForDue,
-	schedule.Preparing:     (*owner).prepare,
-	schedule.Sweeping:      (*owner).sweepSlice,
+var readerTasks = [schedule.NumTasks]func(*fetchLoop, context.Context, *reader) error{
+	schedule.Reloading:       (*fetchLoop).reloadLanes,
+	schedule.Fetching:        (*fetchLoop).fetchPage,
+	schedule.ScanningRetries: (*fetchLoop).scanRetries,
+	schedule.Preparing:       (*fetchLoop).prepare,
+	schedule.Sweeping:        (*fetchLoop).sweepSlice,
 }
 
-// plan adds a reader's tasks to the agenda, and reports whether the reader can fetch. A task that
-// lacks room waits for a settlement, not for a time.
-func (o *owner) plan(a *agenda, r *reader, fetchAt time.Time) (fetches bool) {
-	if r.walking {
+// planReader adds r's tasks to the agenda, and reports whether r is able to fetch. A task that
+// needs more queue capacity sets no timer, because the loop is woken when settled events free some.
+func (l *fetchLoop) planReader(a *agenda, r *reader, fetchAt time.Time) (canFetch bool) {
+	if r.backfilling {
 		a.add(schedule.Preparing, r, r.prepareAt)
 		return false
 	}
@@ -88,50 +90,57 @@ func (o *owner) plan(a *agenda, r *reader, fetchAt time.Time) (fetches bool) {
 	if waiting > 0 && rows > 0 && bytes > 0 {
 		a.add(schedule.Reloading, r, a.now)
 	}
-	fetches = (o.held.mine() != 0 || o.held.keeper) && r.hasRoom(rows, bytes)
-	if fetches {
+	canFetch = (l.held.active() != 0 || l.held.keeper) && r.hasCapacity(rows, bytes)
+	if canFetch {
 		switch {
 		case r.behind:
-			fetchAt = r.nextPage(a.now, o.woken)
-		case r.cursor.WantsFetch() && !o.pace.Open:
+			fetchAt = r.nextPageAt(a.now, l.wakePending)
+		case r.cursor.NeedsFetch() && !l.pace.Open:
 			fetchAt = a.now
 		}
 		a.add(schedule.Fetching, r, fetchAt)
 	}
-	if waiting >= o.cfg.MaxBatchSize { // the other tasks add lanes that wait, which take memory
-		if o.sweeping == r && len(o.readers) > 1 {
-			o.sweeping = nil // the others need their turn
+	// The remaining tasks create more lanes (per-aggregate queues) that wait for a reload. Those
+	// use memory, so their number is limited.
+	if waiting >= l.cfg.MaxBatchSize {
+		if l.sweeping == r && len(l.readers) > 1 {
+			l.sweeping = nil // Let the other readers be swept.
 		}
-		return fetches
+		return canFetch
 	}
 	switch {
 	case r.resumed || len(r.recalls) > 0:
-		a.add(schedule.LookingForDue, r, a.now)
+		a.add(schedule.ScanningRetries, r, a.now)
 	case !r.retries.Next.IsZero() && r.lanes.WantsRetries():
-		a.add(schedule.LookingForDue, r, r.retries.Next)
+		a.add(schedule.ScanningRetries, r, r.retries.Next)
 	}
-	if r.onward && !r.paused && rows > 0 {
+	if r.replayRequested && !r.paused && rows > 0 {
 		a.add(schedule.Preparing, r, r.prepareAt)
 	}
-	if o.sweeping == nil || o.sweeping == r {
-		a.add(schedule.Sweeping, r, o.sweepAt)
+	if l.sweeping == nil || l.sweeping == r {
+		a.add(schedule.Sweeping, r, l.sweepAt)
 	}
-	return fetches
+	return canFetch
 }
 
-// nextFetch returns when all readers are to fetch, and why.
-func (o *owner) nextFetch(now time.Time) (time.Time, schedule.Reason) {
-	return o.pace.Next(now, schedule.Signs{Woken: o.woken, Listening: o.cfg.Listening(), Announced: o.gate.Closed()})
+// nextFetch returns the time and the reason of the next fetch for all readers.
+func (l *fetchLoop) nextFetch(now time.Time) (time.Time, schedule.Reason) {
+	return l.pace.Next(now, schedule.Conditions{
+		Woken:      l.wakePending,
+		Listening:  l.cfg.Listening(),
+		GateClosed: l.gate.Closed(),
+	})
 }
 
-// sharedPage is how many owed rows a statement writes or reads in a program with several
-// subscribers. The others' fetches wait for that statement, which takes about 3 ms.
-const sharedPage = 100
+// sharedReplayRows limits the rows per replay statement if the worker has several subscribers.
+// Their fetches have to wait for that statement, which takes about 3 ms at this size.
+const sharedReplayRows = 100
 
-// pageOf returns the page size of a task that works through a replay or a walk, at most rows.
-func (o *owner) pageOf(t schedule.Task, rows, shared int) int {
-	if len(o.readers) > 1 {
-		rows = min(rows, shared)
+// backgroundPageSize returns the page size for a replay or a backfill. It is at most rows, and at
+// most sharedRows if other subscribers use the session too.
+func (l *fetchLoop) backgroundPageSize(t schedule.Task, rows, sharedRows int) int {
+	if len(l.readers) > 1 {
+		rows = min(rows, sharedRows)
 	}
-	return o.sizes[t].Of(rows)
+	return l.sizes[t].Of(rows)
 }

@@ -9,7 +9,8 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// Each payload is as large as a page may be, and is stored in a hundredth of that.
+// Each payload fills a page's whole byte budget, but compresses to a hundredth of that on disk. The
+// limit on memory must apply to the uncompressed size.
 func TestCompressedPayloadsKeepToTheBound(t *testing.T) {
 	t.Parallel()
 	const (
@@ -29,7 +30,7 @@ func TestCompressedPayloadsKeepToTheBound(t *testing.T) {
 			var b *bundle
 			var tooMany atomic.Int64
 			b = prepare(t, db, func(context.Context, *event.Event) error {
-				if n := b.Stats().InFlight; n > 5 { // four pages, and one event more
+				if n := b.Stats().InFlight; n > 5 { // The limit is four pages plus one event.
 					tooMany.Store(int64(n))
 				}
 				return nil

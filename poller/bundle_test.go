@@ -23,19 +23,19 @@ import (
 )
 
 const (
-	// patience is how long a test waits for what must happen.
-	patience = 60 * time.Second
+	// waitTimeout is how long a test waits for a condition before it fails.
+	waitTimeout = 60 * time.Second
 	// never is an interval that does not end within a test.
 	never = time.Hour
 )
 
-// handled is one call of the handler.
-type handled struct {
+// handlerCall is one call of the handler.
+type handlerCall struct {
 	id      int64
 	attempt int
 }
 
-// bundle is a running poller on a database of its own, with everything that it handled.
+// bundle is a test fixture: a poller on a real database, with a record of its handler calls.
 type bundle struct {
 	*Poller
 	t       *testing.T
@@ -44,28 +44,39 @@ type bundle struct {
 	handle  func(ctx context.Context, e *event.Event) error
 	log     *logBuffer
 	stop    func() error // ends Run and returns its error
-	suspect atomic.Int64
+	suspect atomic.Int64 // number of calls to Config.Suspect
 
-	mu    sync.Mutex
-	calls []handled
-	moved chan struct{} // a call was recorded
+	mu     sync.Mutex
+	calls  []handlerCall
+	called chan struct{} // signalled after each recorded call
 
-	known   map[int64]struct{} // the events of the first so many calls
+	known   map[int64]struct{} // the event ids in calls[:counted]; see distinct
 	counted int
 }
 
-// start runs a poller whose fallback never fires: what it handles, a wake or a timer of its own
-// found.
-func start(t *testing.T, db *pgtest.DB, handle func(context.Context, *event.Event) error, adjust ...func(*Config)) *bundle {
+// start runs a poller with the fallback poll disabled, so that polling cannot hide a lost wake-up.
+// If handle is nil, every delivery succeeds.
+func start(
+	t *testing.T,
+	db *pgtest.DB,
+	handle func(context.Context, *event.Event) error,
+	adjust ...func(*Config),
+) *bundle {
 	t.Helper()
 	b := prepare(t, db, handle, adjust...)
 	b.run()
 	return b
 }
 
-func prepare(t *testing.T, db *pgtest.DB, handle func(context.Context, *event.Event) error, adjust ...func(*Config)) *bundle {
+// prepare is like start, but leaves it to the caller to call [bundle.run].
+func prepare(
+	t *testing.T,
+	db *pgtest.DB,
+	handle func(context.Context, *event.Event) error,
+	adjust ...func(*Config),
+) *bundle {
 	t.Helper()
-	b := &bundle{t: t, url: db.URL, pool: db.Pool, handle: handle, log: &logBuffer{}, moved: make(chan struct{}, 1)}
+	b := &bundle{t: t, url: db.URL, pool: db.Pool, handle: handle, log: &logBuffer{}, called: make(chan struct{}, 1)}
 	log := zerolog.New(b.log)
 	d, err := dispatch.New(dispatch.Config{Log: log, Retry: dispatch.Ladder(50 * time.Millisecond)})
 	if err != nil {
@@ -123,7 +134,7 @@ func (b *bundle) run() {
 		select {
 		case err := <-ended:
 			return err
-		case <-time.After(patience):
+		case <-time.After(waitTimeout):
 			return errors.New("Run did not return")
 		}
 	})
@@ -137,7 +148,7 @@ func (b *bundle) run() {
 	})
 	select {
 	case <-b.Started():
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		b.t.Fatalf("not started:\n%s", b.log)
 	}
 }
@@ -153,12 +164,12 @@ func connectTo(t *testing.T, url, role string) func(context.Context) (*pgx.Conn,
 	}
 }
 
-// record is the handler.
+// record is the subscriber's handler. It records the call and delegates to b.handle.
 func (b *bundle) record(ctx context.Context, e *event.Event) error {
 	b.mu.Lock()
-	b.calls = append(b.calls, handled{e.ID, e.Attempt})
+	b.calls = append(b.calls, handlerCall{e.ID, e.Attempt})
 	b.mu.Unlock()
-	pause.Signal(b.moved)
+	pause.Signal(b.called)
 	if b.handle == nil {
 		return nil
 	}
@@ -176,28 +187,27 @@ func (b *bundle) seen() []int64 {
 	return ids
 }
 
-// waitCalls blocks until the handler has been called so often in all.
+// waitCalls blocks until the handler has been called at least n times in total.
 func (b *bundle) waitCalls(n int) {
 	b.t.Helper()
 	b.wait(fmt.Sprintf("%d calls", n), func() bool { return len(b.seen()) >= n })
 }
 
-// wait blocks until a condition holds, looking whenever the handler has been called and now and
-// then besides.
+// wait blocks until condition holds. It checks after each handler call, and every few milliseconds.
 func (b *bundle) wait(what string, condition func() bool) {
 	b.t.Helper()
-	deadline := time.After(patience)
+	deadline := time.After(waitTimeout)
 	for !condition() {
 		select {
-		case <-b.moved:
+		case <-b.called:
 		case <-time.After(5 * time.Millisecond):
 		case <-deadline:
-			b.t.Fatalf("waited in vain for %s; %d calls, stats %+v\n%s", what, len(b.seen()), b.Stats(), b.log)
+			b.t.Fatalf("timed out waiting for %s; %d calls, stats %+v\n%s", what, len(b.seen()), b.Stats(), b.log)
 		}
 	}
 }
 
-// waitRows blocks until a count in the database is n.
+// waitRows blocks until exactly n rows of events.outbox match the SQL condition where.
 func (b *bundle) waitRows(n int, where string) {
 	b.t.Helper()
 	b.wait(fmt.Sprintf("%d rows with %s", n, where), func() bool { return b.count(where) == n })
@@ -218,7 +228,7 @@ func (b *bundle) exec(sql string, args ...any) {
 	}
 }
 
-// querier is what an event is inserted with.
+// querier is a pool, a connection or a transaction.
 type querier interface {
 	QueryRow(ctx context.Context, sql string, args ...any) pgx.Row
 }
@@ -234,7 +244,7 @@ func insert(t testing.TB, q querier, aggregate int) (id int64) {
 	return id
 }
 
-// insertMany adds n events to each of so many aggregates, taking turns.
+// insertMany adds n events to each of the given number of aggregates, in round-robin order.
 func insertMany(t testing.TB, pool *pgxpool.Pool, n, aggregates int) {
 	t.Helper()
 	_, err := pool.Exec(context.Background(), `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)

@@ -11,10 +11,12 @@ import (
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
-// The checkpoints of a [table], and the sweep.
+// This file models checkpoints and the sweep for [modelDB]. A checkpoint is the set of ids at which
+// a subscriber may still have unprocessed events. The sweep is the background scan for missed
+// events.
 
 // checkpoint returns the ranges of ids in a subscriber's checkpoint.
-func (db *table) checkpoint(subscriber string) (open []cursor.Span) {
+func (db *modelDB) checkpoint(subscriber string) (open []cursor.Span) {
 	first := checkpoint.BeforeAll + 1
 	for _, c := range db.closed[subscriber] {
 		if c.First > first {
@@ -25,20 +27,21 @@ func (db *table) checkpoint(subscriber string) (open []cursor.Span) {
 	return append(open, cursor.Span{First: first, Last: math.MaxInt64})
 }
 
-func (db *table) inCheckpoint(subscriber string, id int64) bool {
+func (db *modelDB) inCheckpoint(subscriber string, id int64) bool {
 	return !slices.ContainsFunc(db.closed[subscriber], func(c cursor.Span) bool { return c.First <= id && id <= c.Last })
 }
 
-// unmarked reports whether events.outbox_scan returns an event.
-func (db *table) unmarked(subscriber string, r *record) bool {
+// unmarked reports whether the SQL function events.outbox_scan would return r as unprocessed.
+func (db *modelDB) unmarked(subscriber string, r *record) bool {
 	return !db.marked(r, subscriber) && db.state(r) != queue.Dead
 }
 
-// advance closes all ids up to the horizon at which a subscriber has no unmarked event.
-func (db *table) advance(subscriber string) {
+// advanceCheckpoint removes the processed ids from the subscriber's checkpoint. It stops below the
+// lowest id that could still be committed.
+func (db *modelDB) advanceCheckpoint(subscriber string) {
 	horizon := db.lastValue
 	for _, tx := range db.open {
-		for _, r := range tx.drawn {
+		for _, r := range tx.rows {
 			horizon = min(horizon, r.id-1)
 		}
 	}
@@ -63,7 +66,7 @@ func (db *table) advance(subscriber string) {
 	db.closed[subscriber] = cursor.Union(closed)
 }
 
-func (db *table) ForgetCheckpoints(_ context.Context, lastValue int64) error {
+func (db *modelDB) ForgetCheckpoints(_ context.Context, lastValue int64) error {
 	for _, closed := range db.closed {
 		if len(closed) > 0 && closed[len(closed)-1].Last > lastValue {
 			db.closed = nil
@@ -72,22 +75,29 @@ func (db *table) ForgetCheckpoints(_ context.Context, lastValue int64) error {
 	return nil
 }
 
-// ReopenCheckpoints leaves the events to the sweep, as the statement does if a row is locked.
-func (db *table) ReopenCheckpoints(context.Context, []int64) error { return nil }
+// ReopenCheckpoints does nothing, like the real statement when the subscriber's row is locked. The
+// sweep must then find the events.
+func (db *modelDB) ReopenCheckpoints(context.Context, []int64) error { return nil }
 
-// Sweep reads so many rows for each pass.
-func (db *table) Sweep(_ context.Context, subscriber string, after fetch.Passes, upTo int64, rows int) (fetch.Slice, error) {
+// Sweep advances each pass by up to limit rows.
+func (db *modelDB) Sweep(
+	_ context.Context, subscriber string, after fetch.Passes, upTo int64, limit int,
+) (fetch.Slice, error) {
 	slice := fetch.Slice{Next: fetch.NewPasses()}
 	for pass := range after {
-		left := rows
+		left := limit
 		for _, r := range db.visible(cursor.Span{First: after[pass] + 1, Last: upTo}) {
-			if db.inCheckpoint(subscriber, r.id) != (pass == fetch.Checkpoint) || pass == fetch.Unpublished && (r.published || !db.named()) {
+			if db.inCheckpoint(subscriber, r.id) != (pass == fetch.Checkpoint) {
+				continue
+			}
+			if pass == fetch.Unpublished && (r.published || !db.named()) {
 				continue
 			}
 			state := db.state(r)
 			found := fetch.Unmarked{ID: r.id, Aggregate: r.key, Type: r.eventType, Retry: state == queue.Due}
-			waits := db.blocked(subscriber, r.key, r.id) || !found.Retry && db.waits(subscriber, r)
-			if state <= queue.Due && !db.marked(r, subscriber) && !waits && !db.ofOthers(r.key) && !slices.Contains(slice.Events, found) {
+			waits := db.blocked(subscriber, r.key, r.id) || !found.Retry && db.mustWait(subscriber, r)
+			deliverable := state <= queue.Due && !db.marked(r, subscriber) && !waits
+			if deliverable && !db.inOtherPartition(r.key) && !slices.Contains(slice.Events, found) {
 				slice.Events = append(slice.Events, found)
 			}
 			left--

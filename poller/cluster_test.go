@@ -13,22 +13,22 @@ import (
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
-// TestWorkersShare has several workers share one table. Partitions change hands between any two
-// steps, while events are handled, settled, retried, redriven and committed late.
+// TestWorkersShare simulates several replicas on one table. Partitions can move between any two
+// steps, while events are handled, written, retried and committed out of order.
 func TestWorkersShare(t *testing.T) {
 	t.Parallel()
 	for name, crashes := range map[string]bool{"orderly": false, "with lost sessions": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			rapid.Check(t, func(t *rapid.T) {
-				c := newCluster(t, 2+below(2).Draw(t, "workers"), 1+below(3).Draw(t, "subscribers"))
+				c := newCluster(t, 2+uniform(2).Draw(t, "workers"), 1+uniform(3).Draw(t, "subscribers"))
 				c.crashes = crashes
 				for range historySteps {
-					w := c.worlds[below(len(c.worlds)).Draw(t, "worker")]
-					if below(4).Draw(t, "balance") == 3 {
-						c.balance(w)
+					s := c.workers[uniform(len(c.workers)).Draw(t, "worker")]
+					if uniform(4).Draw(t, "balance") == 3 {
+						c.rebalance(s)
 					} else {
-						w.step()
+						s.step()
 					}
 				}
 				c.finish()
@@ -37,201 +37,213 @@ func TestWorkersShare(t *testing.T) {
 	}
 }
 
-// cluster is some workers on one table.
+// cluster is a set of simulated workers that share one in-memory database.
 type cluster struct {
-	worlds  []*world
-	locks   [Partitions]*world
-	crashes bool // sessions are lost
-	crashed bool // one was: two workers can have got an event
+	workers []*simulation
+	locks   [Partitions]*simulation // the holder of each partition, or nil
+	crashes bool                    // workers may lose their sessions
+	crashed bool                    // a session was lost, so duplicate deliveries are allowed
 }
 
 func newCluster(t *rapid.T, workers, subscribers int) *cluster {
 	c := &cluster{}
-	first := newWorld(t, PerAggregate, subscribers)
+	first := newSimulation(t, PerAggregate, subscribers)
 	for n := range workers {
-		w := first
+		s := first
 		if n > 0 {
-			w = &world{T: t, db: first.db, fate: first.fate, closed: first.closed, refused: first.refused, followers: first.followers}
-			w.employ(*first.loop.cfg)
+			s = &simulation{
+				T:           t,
+				db:          first.db,
+				lastOutcome: first.lastOutcome,
+				finished:    first.finished,
+				rejected:    first.rejected,
+				followers:   first.followers,
+			}
+			s.startWorker(*first.loop.cfg)
 		}
-		w.cluster = c
-		c.worlds = append(c.worlds, w)
-		c.begin(w)
+		s.cluster = c
+		c.workers = append(c.workers, s)
+		c.openSession(s)
 	}
 	return c
 }
 
-// begin is a session that has just been opened.
-func (c *cluster) begin(w *world) {
-	w.loop.held = &heldPartitions{shared: true, next: time.Now().Add(time.Hour)}
-	w.loop.seat = w
-	w.beginAnew()
+// openSession gives a worker a new session, which holds no partitions.
+func (c *cluster) openSession(s *simulation) {
+	s.loop.held = &heldPartitions{shared: true, rebalanceAt: time.Now().Add(time.Hour)}
+	s.loop.replica = s
+	s.restartLoop()
 }
 
-func (c *cluster) balance(w *world) {
-	w.loop.readInbox()
-	w.loop.moved = true
-	w.must(w.loop.balance(context.Background()))
-	w.Logf("worker %d has %x, leaving %x", slices.Index(c.worlds, w), w.loop.held.mine(), w.loop.held.leaving)
-	w.check()
+func (c *cluster) rebalance(s *simulation) {
+	s.loop.readMailbox()
+	s.loop.membersChanged = true
+	s.must(s.loop.rebalance(context.Background()))
+	s.Logf("worker %d has %x, leaving %x", slices.Index(c.workers, s), s.loop.held.active(), s.loop.held.leaving)
+	s.checkInvariants()
 }
 
-// lose has a worker lose its session, while its handlers are at work.
-func (c *cluster) lose(w *world) {
+// loseSession drops a worker's session and locks while its handlers keep running.
+func (c *cluster) loseSession(s *simulation) {
 	if !c.crashes {
 		return
 	}
-	w.Logf("worker %d loses its session", slices.Index(c.worlds, w))
+	s.Logf("worker %d loses its session", slices.Index(c.workers, s))
 	c.crashed = true
-	for _, other := range c.worlds {
+	for _, other := range c.workers {
 		other.overlap = true
 	}
-	for n, by := range c.locks {
-		if by == w {
+	for n, holder := range c.locks {
+		if holder == s {
 			c.locks[n] = nil
 		}
 	}
-	c.begin(w)
+	c.openSession(s)
 }
 
-// all returns the workers; the only one if there is no cluster.
-func (c *cluster) all(w *world) []*world {
+// all returns all workers, or only s if c is nil.
+func (c *cluster) all(s *simulation) []*simulation {
 	if c == nil {
-		return []*world{w}
+		return []*simulation{s}
 	}
-	return slices.Clone(c.worlds)
+	return slices.Clone(c.workers)
 }
 
-// redriven tells all workers that somebody has made events due.
-func (c *cluster) redriven(w *world) {
-	for _, other := range c.all(w) {
+// redriven notifies all workers that an operator has made events due.
+func (c *cluster) redriven(s *simulation) {
+	for _, other := range c.all(s) {
 		other.loop.poller.Redriven()
 	}
 }
 
-// running returns what is being handled anywhere. After a crash only this worker's counts.
-func (c *cluster) running(w *world) (list []*queue.Row) {
+// running returns the events that any worker is handling. After a crash, workers may overlap, so it
+// returns only those of s.
+func (c *cluster) running(s *simulation) (list []*queue.Row) {
 	if c == nil || c.crashed {
-		return w.running
+		return s.running
 	}
-	for _, other := range c.worlds {
+	for _, other := range c.workers {
 		list = append(list, other.running...)
 	}
 	return list
 }
 
-// unsettled returns the outcomes of which a loop has not taken in the settlement. After a crash
-// only those of this worker count.
-func (c *cluster) unsettled(w *world) (list []queue.Outcome) {
+// unsettled returns the outcomes that the workers' loops do not yet know to be committed. After a
+// crash it returns only those of s.
+func (c *cluster) unsettled(s *simulation) (list []queue.Outcome) {
 	if c == nil || c.crashed {
-		return w.unsettled()
+		return s.unsettled()
 	}
-	return c.unsettledAnywhere(w)
+	return c.unsettledAnywhere(s)
 }
 
-func (c *cluster) unsettledAnywhere(w *world) (list []queue.Outcome) {
-	for _, other := range c.all(w) {
+func (c *cluster) unsettledAnywhere(s *simulation) (list []queue.Outcome) {
+	for _, other := range c.all(s) {
 		list = append(list, other.unsettled()...)
 	}
 	return list
 }
 
-// finish has all workers go on until nothing is left to do.
+// finish runs all workers until they are idle, and checks that no event is left.
 func (c *cluster) finish() {
-	db := c.worlds[0].db
-	silently := c.crashed
+	db := c.workers[0].db
+	needsSweep := c.crashed
 	for len(db.open) > 0 {
 		db.commit(db.open[0])
 	}
 	db.pausedNames = nil
-	for _, w := range c.worlds {
-		w.quiet = true
-		w.loop.knowsStates = false
-		silently = silently || w.silently || w.foreign
+	for _, s := range c.workers {
+		s.quiet = true
+		s.loop.statesFresh = false
+		needsSweep = needsSweep || s.silentRedrive || s.foreignIDs
 	}
-	for calm, rounds := 0, 0; calm < 4; rounds++ {
+
+	idleRounds := 0
+	for rounds := 0; idleRounds < 4; rounds++ {
 		if rounds > 5000 {
-			c.worlds[0].Fatal("does not come to rest")
+			c.workers[0].Fatal("never becomes idle")
 		}
 		db.now++
 		idle := true
-		for _, w := range c.worlds {
-			if !silently {
-				w.loop.sweepAt = time.Now().Add(time.Hour)
+		for _, s := range c.workers {
+			if !needsSweep {
+				s.loop.sweepAt = time.Now().Add(time.Hour)
 			}
-			w.work()
-			c.balance(w)
-			w.loop.readInbox()
-			switch work, _ := w.loop.choose(); {
+			s.deliverAll()
+			c.rebalance(s)
+			s.loop.readMailbox()
+			switch work, _ := s.loop.choose(); {
 			case work != nil:
-				w.must(work(context.Background()))
+				s.must(work(context.Background()))
 				idle = false
-			case w.ready():
+			case s.hasWork():
 				idle = false
-			case w.advanceToNextRetry():
+			case s.advanceToNextRetry():
 				idle = false
-				calm = 0
+				idleRounds = 0
 			}
 		}
 		if !idle {
 			continue
 		}
-		calm++
-		for _, w := range c.worlds {
-			w.loop.pace.RestartPoll(time.Time{}, true)
-			if silently {
-				w.sweepAll()
+		idleRounds++
+		for _, s := range c.workers {
+			s.loop.pace.RestartFallback(time.Time{}, true)
+			if needsSweep {
+				s.sweepAll()
 			}
 		}
 	}
-	for _, w := range c.worlds {
-		w.Logf("the worker with %x: %s", w.mine, w.describe())
+	for _, s := range c.workers {
+		s.Logf("the worker with %x: %s", s.partitions, s.describe())
 	}
-	c.worlds[0].checkNothingIsLeft()
+	c.workers[0].checkNothingIsLeft()
 }
 
-// Members lets the quota be anything, so that partitions move all the time.
-func (w *world) Members(context.Context, bool) (member.Membership, error) {
-	if w.quiet {
-		return member.Membership{Rank: slices.Index(w.cluster.worlds, w), Count: len(w.cluster.worlds)}, nil
+// Members reports a random number of replicas, so that partitions keep moving. It reports the true
+// number once the simulation is finishing.
+func (s *simulation) Members(context.Context, bool) (member.Membership, error) {
+	if s.quiet {
+		return member.Membership{Rank: slices.Index(s.cluster.workers, s), Count: len(s.cluster.workers)}, nil
 	}
-	return member.Membership{Count: []int{1, 2, 3, 64}[below(4).Draw(w.T, "members")]}, nil
+	return member.Membership{Count: []int{1, 2, 3, 64}[uniform(4).Draw(s.T, "members")]}, nil
 }
 
-func (w *world) Take(_ context.Context, of partition.Set, most int) (taken partition.Set, err error) {
-	w.between()
-	defer w.between()
+func (s *simulation) Acquire(_ context.Context, candidates partition.Set, limit int) (taken partition.Set, err error) {
+	s.interleave()
+	defer s.interleave()
 	from := 0
-	if !w.quiet {
-		from = below(Partitions).Draw(w.T, "from")
+	if !s.quiet {
+		from = uniform(Partitions).Draw(s.T, "from")
 	}
 	for n := range Partitions {
 		n = (n + from) % Partitions
-		if of.Has(n) && w.cluster.locks[n] == nil && taken.Count() < most {
-			w.cluster.locks[n] = w
+		if candidates.Has(n) && s.cluster.locks[n] == nil && taken.Count() < limit {
+			s.cluster.locks[n] = s
 			taken |= 1 << n
 		}
 	}
 	return taken, nil
 }
 
-func (w *world) Give(_ context.Context, of partition.Set) error {
-	w.between()
-	defer w.between()
+// Release fails the test if a partition still has a running handler or an unwritten outcome.
+func (s *simulation) Release(_ context.Context, partitions partition.Set) error {
+	s.interleave()
+	defer s.interleave()
 	for n := range Partitions {
-		if !of.Has(n) {
+		if !partitions.Has(n) {
 			continue
 		}
-		if w.cluster.locks[n] != w {
-			w.Fatalf("gave partition %d, which it did not have", n)
+		if s.cluster.locks[n] != s {
+			s.Fatalf("released partition %d without holding it", n)
 		}
 		in := func(r *queue.Row) bool { return partition.Of(r.Aggregate.ID) == n }
-		if slices.ContainsFunc(w.running, in) || slices.ContainsFunc(slices.Concat(w.handled, w.unknown), func(o queue.Outcome) bool { return in(o.Row) }) {
-			w.Fatalf("gave partition %d, of which something is being handled or not written", n)
+		if slices.ContainsFunc(s.running, in) || slices.ContainsFunc(slices.Concat(s.handled, s.unconfirmed), func(o queue.Outcome) bool { return in(o.Row) }) {
+			s.Fatalf("released partition %d with a running handler or an unwritten outcome", n)
 		}
-		w.cluster.locks[n] = nil
+		s.cluster.locks[n] = nil
 	}
 	return nil
 }
 
-func (w *world) EndStalled(context.Context) error { return nil }
+func (s *simulation) TerminateStalled(context.Context) error { return nil }

@@ -1,11 +1,85 @@
-// Package poller is a part of the worker and not meant to be imported: use package outbox. It moves
-// events from the table to the handlers and settles what became of them.
+// Package poller is the engine of the outbox worker. It reads events from events.outbox, passes
+// them to the subscribers' handlers, and writes the outcomes back. Applications should use package
+// outbox instead of importing this one.
 //
-//	wake → fetch → queue → handlers → settle
+// # Overview
 //
-// One loop (loop.go) runs all reads, on the session that holds the group's locks. Other goroutines
-// reach the loop through its inbox. Each subscriber has a reader (reader.go) with a cursor and a
-// queue of its own. Nothing holds a row lock or a transaction while a handler runs.
+//	wake-up → fetch → queue → handlers → settle
 //
-// ARCHITECTURE.md has the map.
+// A [Poller] first acquires its group's advisory lock on a dedicated database session. It then runs
+// the fetch loop, a single goroutine that executes all reads on that session. The loop queues
+// events in memory, by subscriber and aggregate. Handler goroutines take events from the queues and
+// pass each outcome to the settler, which writes outcomes in batches through the connection pool.
+// Other goroutines reach the loop through its mailbox. No row lock or transaction on the events is
+// held while a handler runs.
+//
+// To follow the code, read Poller.run in poller.go, Poller.serve in term.go, and then fetchLoop.run
+// in loop.go.
+//
+// # Terms
+//
+// Workers:
+//
+//   - A group is a set of workers, its replicas, that run the same subscribers. The default group
+//     has no name.
+//   - An owner is a worker whose session holds the group's lock, and a term is the time for which
+//     it does. A standby is a worker that waits for the lock.
+//   - A partition is one of 64 hash buckets of aggregates. With [Config.Share], several replicas
+//     are owners at once and divide the partitions among themselves.
+//   - The keeper is the leader among the replicas. It operates the gate.
+//   - The gate is an advisory lock that tells publishers whether to send NOTIFY. While it is
+//     closed, publishers notify and the worker sleeps. While it is open, the worker polls.
+//
+// Reading:
+//
+//   - An aggregate is the entity that an event belongs to, and the unit of ordering.
+//   - A reader is the fetch state of one subscriber. Its cursor is the highest id scanned so far.
+//   - A gap is a range of ids below the cursor that no fetch has returned. A late commit is an
+//     event that appears in a gap, because transactions can commit out of id order.
+//   - The watermark is the id at or below which no late commit can appear.
+//   - A lane is the in-memory FIFO queue of one aggregate, for one subscriber. A full or blocked
+//     lane leaves events in the database and reloads them later.
+//   - A checkpoint is the stored set of ids at which a subscriber may still have work.
+//   - The sweep is a slow background scan for events that the cursors have missed.
+//
+// Writing:
+//
+//   - To settle an event is to commit its outcome. From fetch to settlement it is in flight.
+//   - A mark is a subscriber's bit in events.outbox_mark, set once it has processed the event.
+//   - To stamp an event is to set published_at, once all subscribers have marked it.
+//   - An owed row, in events.outbox_owed, is a retry, dead letter or replay of one subscriber.
+//   - To redrive an event is to make it due again, as an operator does with a dead letter.
+//   - A lone subscriber is the only subscriber of the default group. Its outcomes go directly into
+//     the columns of events.outbox, so it needs no bits.
+//
+// # Files
+//
+// API and lifecycle:
+//
+//	poller.go      construction, wake-ups and shutdown
+//	config.go      configuration, and the limits derived from it
+//	stats.go       status snapshots
+//	observe.go     hooks and counters for metrics
+//	term.go        setting up a session, and restarting the loop after errors
+//	memory.go      the events in flight, and their reset after a failover
+//	drain.go       running until nothing is left to deliver
+//
+// The fetch loop and its tasks:
+//
+//	loop.go        the loop and its state
+//	agenda.go      choosing the next task
+//	mailbox.go     signals from other goroutines
+//	statements.go  the loop's interface to the database
+//	reader.go      per-subscriber state, lane reloads and retry scans
+//	subscriber.go  pauses, replay requests and receiver outages
+//	fetch.go       fetching new events
+//	late.go        queueing late commits
+//	sequence.go    advancing the watermark
+//	prepare.go     replays and backfills
+//	sweep.go       the sweep
+//	rebalance.go   dividing partitions among replicas
+//	relay.go       wake-ups from the keeper to the other replicas
+//
+// Each stage of the pipeline is a package under internal. ARCHITECTURE.md, at the root of the
+// repository, lists them and explains the design.
 package poller

@@ -13,65 +13,71 @@ import (
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
-// BusyAfter is how long [Poller.Drain] waits for the ownership. The owner may be another drain that
-// has just missed an event.
+// BusyAfter is how long [Poller.Drain] waits for the group's lock. Waiting is worthwhile because
+// the holder may be another drain that is about to exit and has just missed an event.
 const BusyAfter = 5 * time.Second
 
-// ErrBusy is returned by [Poller.Drain] if another worker has kept the ownership for [BusyAfter].
+// ErrBusy is returned by [Poller.Drain] if another worker holds the group's lock for [BusyAfter].
 var ErrBusy = fmt.Errorf("another worker of this group is at work, and has not stopped within %s", BusyAfter)
 
-// errDrained ends the run of a drain that is complete.
+// errDrained is the shutdown cause of a completed drain.
 var errDrained = errors.New("drained")
 
 // Drained is the result of [Poller.Drain]. An event counts once for each of its subscribers.
 type Drained struct {
+	// Delivered is the number of successful deliveries.
 	Delivered int
-	Failed    int       // they wait for a retry, or are dead letters
-	NextDue   time.Time // of a retry, or the end of a receiver's pause; now if one is away; zero: none waits
-	Waiting   []string  // the subscribers that are paused or away
+	// Failed is the number of deliveries that await a retry or have become dead letters.
+	Failed int
+	// NextDue is the earliest time at which a retry is due or a pause requested by a receiver ends.
+	// An unavailable receiver counts as due now. NextDue is zero if nothing is waiting.
+	NextDue time.Time
+	// Waiting lists the subscribers that are paused or whose receivers are unavailable.
+	Waiting []string
 }
 
-// Drain is [Poller.Run] until no event can be delivered without waiting. It calls refill, which may
-// publish events, before each fetch that can be the last one. It returns an error if ctx ends
-// first, or the database fails. [Config.Share] must be false.
+// Drain is like [Poller.Run], but returns once no event can be delivered without waiting. Before
+// each fetch that could be the last, it calls refill, which may publish more events. It returns an
+// error if ctx is done first or the database fails. [Config.Share] must be false.
 func (p *Poller) Drain(ctx context.Context, refill func(context.Context) error) (Drained, error) {
 	if p.cfg.Share {
 		return Drained{}, errors.New("a drain cannot share the outbox")
 	}
 	p.drain = newDrain(refill)
-	// The end shows only while the loop rests, which a short interval could prevent.
+	// Completion is detected only while the loop is idle, and a short poll interval could keep the
+	// loop busy.
 	p.cfg.PollInterval = DefaultPollInterval
 	p.cfg.DegradedPollInterval = DefaultPollInterval
 	cause, err := p.run(ctx)
 	if errors.Is(cause, errDrained) {
 		cause = p.stamper.ReviewAll(ctx)
 	}
-	return p.drain.outcome(), errors.Join(cause, err)
+	return p.drain.summary(), errors.Join(cause, err)
 }
 
-// drain decides when [Poller.Drain] ends. Once all readers are idle, a last round reads the
+// drain decides when [Poller.Drain] is complete. Once all readers are idle, a final round reads the
 // subscribers' states, the due retries and the new events. The drain is complete if that round
-// gives no handler any work. Otherwise another one follows, since handlers can publish.
+// gives the handlers no work. Otherwise another round follows, because handlers can publish events.
 type drain struct {
-	refill    func(context.Context) error
-	refusedAt time.Time // when the ownership was first refused
-	failingAt time.Time // since when outcomes cannot be written; zero: they can
+	refill        func(context.Context) error
+	lockBusySince time.Time // the first failed attempt to get the lock
+	failingSince  time.Time // zero while outcomes can be written
 
-	mu       sync.Mutex
-	checking *owner // whose last round has begun, with no outcome since
-	retries  map[delivery]drainRetry
-	pauses   map[int]bool // the subscribers whose receivers have asked for a pause that still lasts
-	result   Drained      // without the retries
+	mu         sync.Mutex
+	finalRound *fetchLoop // the loop that is in a final round; any outcome resets it
+	retries    map[delivery]drainRetry
+	pauses     map[int]bool // subscribers whose receivers have requested a pause
+	result     Drained      // excludes retries, which summary adds
 }
 
-// drainRetry is a failure during a drain.
+// drainRetry is a delivery that failed during the drain and awaits a retry.
 type drainRetry struct {
 	due       time.Time
-	delivered int  // the drain's count when the event failed
-	again     bool // this drain tries the event again
+	delivered int  // the value of result.Delivered at the time of the failure
+	willRetry bool // this drain will retry it, instead of leaving it to the next run
 }
 
-// delivery is an event for a subscriber.
+// delivery identifies one event for one subscriber.
 type delivery struct {
 	subscriber int
 	id         int64
@@ -81,7 +87,7 @@ func newDrain(refill func(context.Context) error) *drain {
 	return &drain{refill: refill, retries: make(map[delivery]drainRetry), pauses: make(map[int]bool)}
 }
 
-// count takes in committed outcomes. d may be nil.
+// count adds committed outcomes to the result. It does nothing if d is nil.
 func (d *drain) count(list []queue.Settlement) {
 	if d == nil {
 		return
@@ -95,12 +101,13 @@ func (d *drain) count(list []queue.Settlement) {
 		delete(d.retries, key)
 		switch {
 		case s.Result.Kind == dispatch.Retry:
-			// Each try after the second needs a delivery, so that the drain ends.
+			// After a second failure, retry only if another event was delivered in between. This
+			// guarantees that the drain ends.
 			progress := !failedBefore || last.delivered < d.result.Delivered
 			d.retries[key] = drainRetry{
 				due:       earliest(s.DueAt, time.Now().Add(s.Result.Delay)),
 				delivered: d.result.Delivered,
-				again:     flow.RetrySoon(s.Result) && progress,
+				willRetry: flow.RetrySoon(s.Result) && progress,
 			}
 		case s.Result.Kind == dispatch.Dead || s.Orphaned:
 			d.result.Failed++
@@ -109,70 +116,73 @@ func (d *drain) count(list []queue.Settlement) {
 		default:
 			d.result.Delivered++
 		}
-		d.checking = nil
+		d.finalRound = nil
 	}
 }
 
-// leaves reports whether an event has failed in this drain, and is left to the next one. Retries
-// with short delays would never let the loop rest. d may be nil.
-func (d *drain) leaves(r *reader, id int64) bool {
+// postpones reports whether the event has failed during this drain and is left to the next run.
+// Otherwise retries with short delays would keep the loop busy forever. It returns false if d is
+// nil.
+func (d *drain) postpones(r *reader, id int64) bool {
 	if d == nil {
 		return false
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	retry, failed := d.retries[delivery{r.index, id}]
-	return failed && !retry.again
+	return failed && !retry.willRetry
 }
 
-// awaitsRetry reports whether an event is about to be tried again. An operator may have removed the
-// event, so the wait ends soon after its time.
-func (d *drain) awaitsRetry(o *owner, now time.Time) bool {
-	halted := make([]bool, len(o.readers))
-	for i, r := range o.readers {
+// awaitsRetry reports whether the drain must wait for a retry. An operator may have removed the
+// event, so the drain waits at most probeWindow past the due time.
+func (d *drain) awaitsRetry(loop *fetchLoop, now time.Time) bool {
+	halted := make([]bool, len(loop.readers))
+	for i, r := range loop.readers {
 		halted[i] = r.halted()
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for key, retry := range d.retries {
-		if retry.again && !halted[key.subscriber] && now.Before(retry.due.Add(probeFor)) {
+		if retry.willRetry && !halted[key.subscriber] && now.Before(retry.due.Add(probeWindow)) {
 			return true
 		}
 	}
 	return false
 }
 
-// atRest is called when the loop has nothing to do. It returns [errDrained] at the end, and wakes
-// the loop if it has given the loop more work.
-func (d *drain) atRest(ctx context.Context, o *owner) error {
+// onIdle is called when the loop has nothing to do. It returns [errDrained] if the drain is
+// complete. Otherwise, once all readers are idle, it starts a final round and wakes the loop.
+func (d *drain) onIdle(ctx context.Context, loop *fetchLoop) error {
 	now := time.Now()
-	if slices.ContainsFunc(o.readers, (*reader).busy) || d.awaitsRetry(o, now) {
+	if slices.ContainsFunc(loop.readers, (*reader).busy) || d.awaitsRetry(loop, now) {
 		return nil
 	}
-	defer o.inbox.ring()
-	if d.complete(o, now) {
+	defer loop.mailbox.notify()
+	done := d.tryComplete(loop, now)
+	if done {
 		return errDrained
 	}
-	o.knowsStates = false
-	for _, r := range o.readers {
+	loop.statesFresh = false
+	for _, r := range loop.readers {
 		r.behind = true
-		r.retries.FromStart(now)
+		r.retries.Restart(now)
 	}
 	return d.refill(ctx)
 }
 
-// complete reports whether a last round has passed without outcomes. If not, one begins now.
-func (d *drain) complete(o *owner, now time.Time) bool {
+// tryComplete reports whether a final round has passed without any outcome, and if so fills in the
+// result. Otherwise it records that a new round begins.
+func (d *drain) tryComplete(loop *fetchLoop, now time.Time) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.checking != o {
-		d.checking = o
+	if d.finalRound != loop {
+		d.finalRound = loop
 		return false
 	}
-	for _, r := range o.readers {
+	for _, r := range loop.readers {
 		due := r.retries.Next
 		if r.halted() {
-			d.result.Waiting = append(d.result.Waiting, o.cfg.Subscribers[r.index])
+			d.result.Waiting = append(d.result.Waiting, loop.cfg.Subscribers[r.index])
 			due = now
 		}
 		until := r.lanes.Receiver().Until
@@ -187,43 +197,49 @@ func (d *drain) complete(o *owner, now time.Time) bool {
 	return true
 }
 
-// halted reports whether the subscriber is paused or away.
+// halted reports whether the subscriber is paused or its receiver is unavailable.
 func (r *reader) halted() bool { return r.paused || !r.lanes.Receiver().AwaySince.IsZero() }
 
-// probeFor is how long a drain probes a receiver that is away. The receiver may refuse only one
-// type.
-const probeFor = time.Second
+// probeWindow is how long a drain keeps probing an unavailable receiver, which may be rejecting
+// only one event type.
+const probeWindow = time.Second
 
-// busy reports whether a drain must wait for the reader, while the loop rests.
+// busy reports whether the reader still has work that a drain must wait for.
 func (r *reader) busy() bool {
-	// in the order that an event takes
+	// Handlers run concurrently. Read the stages in the order in which an event passes through
+	// them, so that none is missed.
 	next := r.lanes.StartAt()
 	startable := r.lanes.Startable()
 	inFlight, running := r.lanes.Counts()
 	if r.halted() {
-		return startable+running > 0 || !next.IsZero() && next.Sub(r.lanes.Receiver().AwaySince) < probeFor
+		probing := !next.IsZero() && next.Sub(r.lanes.Receiver().AwaySince) < probeWindow
+		return startable+running > 0 || probing
 	}
-	return inFlight > 0 || r.behind || r.walking || r.onward
+	return inFlight > 0 || r.behind || r.backfilling || r.replayRequested
 }
 
-// refused takes in a vain try for the ownership, and reports whether to give up.
-func (d *drain) refused(now time.Time) bool {
-	d.refusedAt = earliest(d.refusedAt, now)
-	return now.Sub(d.refusedAt) >= BusyAfter
+// recordLockBusy records a failed attempt to get the lock, and reports whether to give up.
+func (d *drain) recordLockBusy(now time.Time) bool {
+	d.lockBusySince = earliest(d.lockBusySince, now)
+	return now.Sub(d.lockBusySince) >= BusyAfter
 }
 
-// checkMarks returns an error once the settler has had a failure for long.
-func (d *drain) checkMarks(failure string, now time.Time) error {
+// checkSettler returns an error once writing outcomes has failed for longer than rejectionTimeout.
+// failure is the settler's current error text, or empty.
+func (d *drain) checkSettler(failure string, now time.Time) error {
 	if failure == "" {
-		d.failingAt = time.Time{}
-	} else if d.failingAt = earliest(d.failingAt, now); now.Sub(d.failingAt) > refusalPatience {
+		d.failingSince = time.Time{}
+		return nil
+	}
+	d.failingSince = earliest(d.failingSince, now)
+	if now.Sub(d.failingSince) > rejectionTimeout {
 		return fmt.Errorf("delivered events cannot be marked: %s", failure)
 	}
 	return nil
 }
 
-// outcome returns the result, after the run.
-func (d *drain) outcome() Drained {
+// summary returns the drain's result. It takes no lock, so call it only after the run.
+func (d *drain) summary() Drained {
 	result := d.result
 	for key, retry := range d.retries {
 		result.Failed++

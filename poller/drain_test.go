@@ -14,103 +14,109 @@ import (
 	"github.com/outbox/outbox/poller/internal/schedule"
 )
 
-// A drain takes over after any history. Transactions stay open and subscribers stay paused, while
-// handlers fail and publish. The drain must end, and leave no event that could be delivered.
+// A drain starts after a random history. Transactions stay open and subscribers stay paused, while
+// handlers fail and publish more events. The drain must end, and leave no deliverable event behind.
 func TestDrainEndsWhenNothingCanBeDelivered(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
-		w := newWorld(t, Ordering(below(2).Draw(t, "ordering")), 1+below(3).Draw(t, "more subscribers"))
+		s := newSimulation(t, Ordering(uniform(2).Draw(t, "ordering")), 1+uniform(3).Draw(t, "more subscribers"))
 		for range historySteps / 2 {
-			w.step()
+			s.step()
 		}
-		w.quiet = true
-		w.loop.memory.Close()
-		w.work()
-		for range below(12).Draw(t, "backlog") {
-			w.commitOne()
+		s.quiet = true
+		s.loop.memory.Close()
+		s.deliverAll()
+		for range uniform(12).Draw(t, "backlog") {
+			s.commitOne()
 		}
-		w.employ(*w.loop.cfg)
-		scheduled := below(3).Draw(t, "scheduled events")
+		s.startWorker(*s.loop.cfg)
+		scheduled := uniform(3).Draw(t, "scheduled events")
 		d := newDrain(func(context.Context) error {
 			scheduled--
 			if scheduled >= 0 {
-				w.commitOne()
+				s.commitOne()
 			}
 			return nil
 		})
-		w.loop.poller.drain, w.loop.drain, w.loop.source = d, d, stoppedClock{w}
-		w.runDrain(d)
-		for _, r := range w.loop.readers {
+		s.loop.poller.drain = d
+		s.loop.drain = d
+		s.loop.source = stoppedClock{s}
+		s.runDrain(d)
+		for _, r := range s.loop.readers {
 			if !r.halted() {
-				w.checkDrained(d, r)
+				s.checkDrained(d, r)
 			}
 		}
 	})
 }
 
-// stoppedClock is a world in which no retry becomes due by waiting, unless the drain waits for it.
-type stoppedClock struct{ *world }
+// stoppedClock reports each waiting retry as an hour away, so that real time does not fire the
+// loop's retry timer. Only passSecond makes such retries due.
+type stoppedClock struct{ *simulation }
 
-func (s stoppedClock) Due(ctx context.Context, subscriber string, r *schedule.Retries, limit int) (schedule.DuePage, error) {
-	page, err := s.world.Due(ctx, subscriber, r, limit)
+func (s stoppedClock) Due(
+	ctx context.Context, subscriber string, r *schedule.Retries, limit int,
+) (schedule.DuePage, error) {
+	page, err := s.simulation.Due(ctx, subscriber, r, limit)
 	page.NextIn = time.Hour
 	return page, err
 }
 
 // commitOne publishes an event, unless an open transaction writes the aggregate.
-func (w *world) commitOne() {
-	if key := tableKey(1 + below(worldAggregates+1).Draw(w.T, "aggregate")); !w.db.writes(key) {
-		tx := w.db.begin(key)
-		w.publish(tx)
-		w.db.commit(tx)
+func (s *simulation) commitOne() {
+	if key := aggregateKey(1 + uniform(simAggregates+1).Draw(s.T, "aggregate")); !s.db.hasOpenWriter(key) {
+		tx := s.db.begin(key)
+		s.publish(tx)
+		s.db.commit(tx)
 	}
 }
 
-func (w *world) runDrain(d *drain) {
-	o := w.loop.owner
+// runDrain interleaves the loop's tasks with random handler activity, until d is complete.
+func (s *simulation) runDrain(d *drain) {
+	loop := s.loop.fetchLoop
 	followUps := 40
 	for range 10_000 {
-		for _, r := range o.readers {
-			// it waits for no clock
+		for _, r := range loop.readers {
+			// Skip the waits that depend on real time.
 			r.prepareAt = time.Time{}
-			r.crowded = time.Unix(1, 0)
+			r.crowdedSince = time.Unix(1, 0)
 		}
-		if d.awaitsRetry(o, time.Now()) && below(20).Draw(w.T, "a second passes") == 0 {
-			w.passSecond(d)
+		if d.awaitsRetry(loop, time.Now()) && uniform(20).Draw(s.T, "a second passes") == 0 {
+			s.passSecond(d)
 		}
-		o.readInbox()
-		o.watchReceivers()
-		if work, _ := o.choose(); work != nil {
-			w.must(work(context.Background()))
-		} else if errors.Is(d.atRest(context.Background(), o), errDrained) {
+		loop.readMailbox()
+		loop.watchReceivers()
+		if work, _ := loop.choose(); work != nil {
+			s.must(work(context.Background()))
+		} else if errors.Is(d.onIdle(context.Background(), loop), errDrained) {
 			return
 		}
 		switch {
-		case below(3).Draw(w.T, "handlers are slow") == 2:
-		case w.start():
-		case len(w.running) > 0:
-			r := pick(w, w.running)
-			if followUps > 0 && !r.Unwanted && below(4).Draw(w.T, "publishes") == 3 {
+		case uniform(3).Draw(s.T, "handlers are slow") == 2:
+		case s.startHandler():
+		case len(s.running) > 0:
+			r := pick(s, s.running)
+			if followUps > 0 && !r.Unwanted && uniform(4).Draw(s.T, "publishes") == 3 {
 				followUps--
-				w.commitOne()
-				w.end(r, dispatch.Delivered)
+				s.commitOne()
+				s.finishHandler(r, dispatch.Delivered)
 			} else {
-				w.end(r, pick(w, []dispatch.Kind{dispatch.Delivered, dispatch.Retry, dispatch.Dead}))
+				s.finishHandler(r, pick(s, []dispatch.Kind{dispatch.Delivered, dispatch.Retry, dispatch.Dead}))
 			}
 		default:
-			w.write()
-			w.report()
+			s.writeOutcomes()
+			s.reportSettled()
 		}
-		w.check()
+		s.checkInvariants()
 	}
-	w.Fatalf("the drain does not end: %s", w.describe())
+	s.Fatalf("the drain does not end: %s", s.describe())
 }
 
-// passSecond moves the database's clock and the drain's.
-func (w *world) passSecond(d *drain) {
-	w.db.now += time.Second.Microseconds()
-	for _, r := range w.loop.readers {
-		r.retries.FromStart(time.Now())
+// passSecond advances the clocks of the database and the drain by one second.
+func (s *simulation) passSecond(d *drain) {
+	s.db.now += time.Second.Microseconds()
+	for _, r := range s.loop.readers {
+		r.retries.Restart(time.Now())
 	}
 	for key, retry := range d.retries {
 		retry.due = retry.due.Add(-time.Second)
@@ -118,22 +124,23 @@ func (w *world) passSecond(d *drain) {
 	}
 }
 
-func (w *world) checkDrained(d *drain, r *reader) {
-	if slices.ContainsFunc(w.unsettled(), func(o queue.Outcome) bool { return o.Row.Subscriber == r.index }) {
-		w.Fatalf("an outcome of %s is not settled", r.Name)
+// checkDrained verifies that each event left for r is a dead letter, awaits a retry, or is blocked.
+func (s *simulation) checkDrained(d *drain, r *reader) {
+	if slices.ContainsFunc(s.unsettled(), func(o queue.Outcome) bool { return o.Row.Subscriber == r.index }) {
+		s.Fatalf("an outcome of %s is not settled", r.Name)
 	}
 	blocked := map[queue.Aggregate]bool{}
-	for _, e := range w.db.records {
-		row := w.db.lacked(r.Name, e)
+	for _, e := range s.db.records {
+		row := s.db.undelivered(r.Name, e)
 		switch {
 		case row == nil || row.State == queue.Dead || blocked[e.key]:
-		case row.State == queue.Waiting || d.leaves(r, e.id):
-			blocked[e.key] = w.db.holdBack
-			if d.outcome().NextDue.IsZero() {
-				w.Fatalf("event %d waits for a retry, and nothing is said to be due", e.id)
+		case row.State == queue.Waiting || d.postpones(r, e.id):
+			blocked[e.key] = s.db.holdBack
+			if d.summary().NextDue.IsZero() {
+				s.Fatalf("event %d waits for a retry, and nothing is said to be due", e.id)
 			}
 		default:
-			w.Fatalf("event %d is left for %s: %s", e.id, r.Name, w.describe())
+			s.Fatalf("event %d is left for %s: %s", e.id, r.Name, s.describe())
 		}
 	}
 }
@@ -143,9 +150,9 @@ func TestDrainGivesUpOnMarksThatKeepFailing(t *testing.T) {
 	d := newDrain(nil)
 	now := time.Now()
 	for i, failure := range []string{"locked", "", "locked", "locked"} {
-		now = now.Add(2 * refusalPatience)
-		if err := d.checkMarks(failure, now); (err != nil) != (i == 3) {
-			t.Errorf("look %d: %v", i, err)
+		now = now.Add(2 * rejectionTimeout)
+		if err := d.checkSettler(failure, now); (err != nil) != (i == 3) {
+			t.Errorf("check %d: %v", i, err)
 		}
 	}
 }

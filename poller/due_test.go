@@ -14,55 +14,58 @@ import (
 	"github.com/outbox/outbox/poller/internal/schedule"
 )
 
-// TestRetriesFindEveryDueRow fails events, lets time pass, and looks when the timer says so: every
-// retry is found each time it has become due. One that is being handled may be found again, when
-// the position goes back.
+// TestRetriesFindEveryDueRow fails random events, advances the clock, and scans only when the retry
+// timer fires. Every retry must be found once it is due. Finding one twice is allowed, because the
+// scan's position can move back.
 func TestRetriesFindEveryDueRow(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
-		db := &table{now: 1}
-		tx := db.begin(tableKey(1))
+		db := &modelDB{now: 1}
+		tx := db.begin(aggregateKey(1))
 		for range 6 {
-			db.draw(tx, 1)
+			db.insertNext(tx, 1)
 		}
 		db.commit(tx)
 		var r schedule.Retries
 		clock := func() time.Time { return epoch.Add(time.Duration(db.now) * time.Microsecond) }
-		r.FromStart(clock())
-		failed := map[int64]bool{} // and not found since
+		r.Restart(clock())
+		failed := map[int64]bool{} // failed events that no scan has found yet
 
 		fail := func() {
-			rec := db.records[below(6).Draw(t, "event")]
+			rec := db.records[uniform(6).Draw(t, "event")]
 			if failed[rec.id] {
-				return // it would have to be handled first
+				return // An event cannot fail again before its retry has been found.
 			}
-			o := queue.Outcome{Row: db.read(rec), Result: &dispatch.Outcome{Kind: dispatch.Retry, Delay: time.Duration(below(8).Draw(t, "delay")) * time.Microsecond}}
+			o := queue.Outcome{
+				Row:    db.read(rec),
+				Result: &dispatch.Outcome{Kind: dispatch.Retry, Delay: time.Duration(uniform(8).Draw(t, "delay")) * time.Microsecond},
+			}
 			s := db.settle([]queue.Outcome{o})[0]
 			r.Expect(clock().Add(o.Result.Delay), s.RetryAt)
 			failed[rec.id] = true
 		}
-		look := func() {
+		scan := func() {
 			for r.Due(clock()) {
-				limit := 1 + below(3).Draw(t, "limit")
+				limit := 1 + uniform(3).Draw(t, "limit")
 				d, _ := db.Due(context.Background(), "", &r, limit)
 				for _, found := range d.Rows {
 					delete(failed, found.ID)
 				}
-				r.Found(clock(), d, len(d.Rows) == limit)
+				r.RecordScan(clock(), d, len(d.Rows) == limit)
 			}
 		}
 		for range 60 {
-			switch below(4).Draw(t, "step") {
+			switch uniform(4).Draw(t, "step") {
 			case 0:
 				fail()
 			case 1:
-				db.now += int64(below(4).Draw(t, "µs"))
+				db.now += int64(uniform(4).Draw(t, "µs"))
 			default:
-				look()
+				scan()
 			}
 		}
 		for range 100 {
-			look()
+			scan()
 			db.now++
 		}
 		if len(failed) > 0 {

@@ -10,46 +10,48 @@ import (
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
-// No erased event starts once the loop has read the states. Later events of the aggregate, and all
-// other events, keep their promises.
+// An erased event must not start once the loop has read the erasure counter, which it does every
+// second. The delivery guarantees still hold for all other events, including later ones of the same
+// aggregate.
 func TestLoopDropsErasedEvents(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
-		w := newWorld(t, rapid.SampledFrom([]Ordering{PerAggregate, None}).Draw(t, "ordering"), 1+below(2).Draw(t, "more subscribers"))
-		w.erased = map[int64]int64{}
+		s := newSimulation(t, rapid.SampledFrom([]Ordering{PerAggregate, None}).Draw(t, "ordering"), 1+uniform(2).Draw(t, "more subscribers"))
+		s.erased = map[int64]int64{}
 		for range historySteps {
-			w.step()
-			if below(8).Draw(t, "a second passes") == 7 {
-				w.loop.knowsStates = false
+			s.step()
+			if uniform(8).Draw(t, "a second passes") == 7 {
+				s.loop.statesFresh = false
 			}
 		}
-		w.finish()
+		s.finish()
 	})
 }
 
-// erase is an operator who erases an aggregate. No notification arrives.
-func (w *world) erase() {
-	key := tableKey(1 + below(worldAggregates).Draw(w.T, "aggregate"))
-	w.Logf("erase %d", key.ID[15])
-	w.db.erasures++
-	w.db.owed = slices.DeleteFunc(w.db.owed, func(d *debt) bool { return d.key == key })
-	w.db.records = slices.DeleteFunc(w.db.records, func(r *record) bool {
+// erase simulates an operator who deletes all events of an aggregate. The loop is not notified.
+func (s *simulation) erase() {
+	key := aggregateKey(1 + uniform(simAggregates).Draw(s.T, "aggregate"))
+	s.Logf("erase %d", key.ID[15])
+	s.db.erasures++
+	s.db.owed = slices.DeleteFunc(s.db.owed, func(d *owedRow) bool { return d.key == key })
+	s.db.records = slices.DeleteFunc(s.db.records, func(r *record) bool {
 		if r.key == key {
-			w.erased[r.id] = w.db.erasures
+			s.erased[r.id] = s.db.erasures
 		}
 		return r.key == key
 	})
-	// The loop is about to hear of a blocker that is gone, as if a former owner had ended it.
-	for _, s := range slices.Concat(append(w.loop.inbox.news.settled, w.committed)...) {
-		w.overlap = w.overlap || s.Row.Aggregate == key && s.Result.Kind == dispatch.Retry
+	// The loop may be about to learn of a retry that no longer exists. That is the same as if
+	// another worker had resolved it, so relax the checks in the same way.
+	for _, settled := range slices.Concat(append(s.loop.mailbox.pending.settled, s.committed)...) {
+		s.overlap = s.overlap || settled.Row.Aggregate == key && settled.Result.Kind == dispatch.Retry
 	}
 }
 
-// startsErased reports whether an event is erased. The loop must not know that yet.
-func (w *world) startsErased(r *queue.Row) bool {
-	erasure, erased := w.erased[r.ID]
-	if erased && erasure <= w.erasuresRead {
-		w.Fatalf("event %d was started after the loop had read of its erasure", r.ID)
+// checkErased reports whether r has been erased. It fails the test if the loop already knew that.
+func (s *simulation) checkErased(r *queue.Row) bool {
+	erasure, erased := s.erased[r.ID]
+	if erased && erasure <= s.erasuresRead {
+		s.Fatalf("event %d was started after the loop had read of its erasure", r.ID)
 	}
 	return erased
 }

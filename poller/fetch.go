@@ -12,211 +12,244 @@ import (
 	"github.com/outbox/outbox/poller/internal/schedule"
 )
 
-// fetchPage reads a page for a reader, and for the others that stand at the same place.
-func (o *owner) fetchPage(ctx context.Context, lead *reader) error {
+// fetchPage fetches and queues one page of new events for the reader first, and for all other
+// readers at about the same position. It then updates the poll timers.
+func (l *fetchLoop) fetchPage(ctx context.Context, first *reader) error {
 	began := time.Now()
-	from := max(lead.cursor.At(), 0)
-	wasBehind := lead.behind
-	at, why := o.nextFetch(began)
-	called := !began.Before(at) // by a wake or a timer, which is for all readers
-	party, req, err := o.gather(ctx, lead)
+	from := max(first.cursor.Position(), 0)
+	wasBehind := first.behind
+	dueAt, reason := l.nextFetch(began)
+	triggered := !began.Before(dueAt) // A wake-up or a poll timer has fired.
+	readers, req, err := l.planFetch(ctx, first)
 	if err != nil {
 		return err
 	}
-	round := called || len(party) == len(o.readers)
-	heard := o.heard
-	if round {
-		o.heard = 0
-		o.woken = false
-		for _, r := range o.readers {
+
+	// A round is a check for new events on behalf of all readers. It consumes the pending wake-up.
+	// Readers that do not share this page are flagged as behind, so that they fetch their own.
+	isRound := triggered || len(readers) == len(l.readers)
+	notifications := l.notifications
+	if isRound {
+		l.notifications = 0
+		l.wakePending = false
+		for _, r := range l.readers {
 			r.behind = true
 		}
 	}
-	if !called || wasBehind {
-		why = schedule.ForMore
+	if !triggered || wasBehind {
+		reason = schedule.ForBacklog
 	}
-	o.stats.wakes.count(why)
-	found, err := o.fetchFor(ctx, party, req)
+	l.stats.wakes.countPoll(reason)
+
+	found, err := l.fetchAndQueue(ctx, readers, req)
 	if err != nil || !found.used {
 		return err
 	}
+
+	// The choice between polling and notifications depends on the event rate of all replicas and
+	// groups. The cursor's progress measures that rate, unless some ids are above the sequence.
 	now := time.Now()
-	events := found.new
-	if !o.warned { // the gate is for the events of all replicas and groups
-		events = max(events, int(min(max(lead.cursor.At(), 0)-from, int64(req.Limit))))
+	events := found.newEvents
+	if !l.warnedAboveSequence {
+		advanced := max(first.cursor.Position(), 0) - from
+		events = max(events, int(min(advanced, int64(req.Limit))))
 	}
-	if round {
-		if why == schedule.ForWake && heard == 0 && o.held.shared && !o.held.keeper {
-			o.pace.Announced(now, events) // by the keeper's relay: if they come fast, this worker polls too
+	if isRound {
+		if reason == schedule.ForWake && notifications == 0 && l.held.shared && !l.held.keeper {
+			// The leading replica has relayed this wake-up. Count the events as notifications, so
+			// that this worker also switches to polling under load.
+			l.pace.RecordNotifications(now, events)
 		}
-		o.endRound(now, found.took, events)
-		o.judgeWakes(found.new, heard > 0 || o.inbox.announced(), why == schedule.ForPoll)
+		l.endRound(now, found.took, events)
+		notified := notifications > 0 || l.mailbox.hasNotifications()
+		l.checkNotifications(found.newEvents, notified, reason == schedule.ForFallbackPoll)
 	}
-	if o.wantsReading(party, now) || why == schedule.ForWake && found.empty {
-		return o.readSequence(ctx, party)
+
+	// A wake-up that finds nothing can mean that the id sequence was set back.
+	if l.needsSequenceRead(readers, now) || reason == schedule.ForWake && found.empty {
+		return l.readSequence(ctx, readers)
 	}
 	return nil
 }
 
-// endRound takes in a fetch for all readers, which has found so many events of any worker.
-func (o *owner) endRound(now time.Time, took time.Duration, events int) {
-	o.pace.RestartPoll(now, o.cfg.Listening())
-	o.pace.Fetched(now, took, events)
-	o.relayAfterFetch(now)
+// endRound updates the poll timers after a fetch for all readers. events includes the events of
+// other workers.
+func (l *fetchLoop) endRound(now time.Time, took time.Duration, events int) {
+	l.pace.RestartFallback(now, l.cfg.Listening())
+	l.pace.RecordFetch(now, took, events)
+	l.relayAfterFetch(now)
 }
 
-// gather returns who shares a page with a reader, and the page. A reader with any room left takes
-// the whole page, so that readers of the same speed stay together.
-func (o *owner) gather(ctx context.Context, lead *reader) (party []*reader, req fetch.Request, err error) {
-	rows, bytes := lead.lanes.Room()
-	req.MaxBytes = min(bytes, o.cfg.MaxBatchBytes)
-	page, _ := lead.pageSize()
-	req.Limit = o.sizes[schedule.Fetching].Of(lead.fitting(min(page, rows), req.MaxBytes))
-	req.Expected = lead.cursor.Expected(req.Limit)
-	if err := o.loadSpans(ctx, lead); err != nil {
+// planFetch builds the request for first's next page, and returns the readers that will share it. A
+// reader with any free capacity accepts the whole page, so that readers of equal speed stay
+// together.
+func (l *fetchLoop) planFetch(ctx context.Context, first *reader) (readers []*reader, req fetch.Request, err error) {
+	rows, bytes := first.lanes.Room()
+	req.MaxBytes = min(bytes, l.cfg.MaxBatchBytes)
+	page, _ := first.pageSize()
+	req.Limit = l.sizes[schedule.Fetching].Of(first.rowsThatFit(min(page, rows), req.MaxBytes))
+	req.Expected = first.cursor.ExpectedRows(req.Limit)
+	if err := l.loadSpans(ctx, first); err != nil {
 		return nil, req, err
 	}
-	party = []*reader{lead}
-	req.Spans = slices.Clone(lead.cursor.Spans())
-	lowest, shares := lead.cursor.Tail()
+	readers = []*reader{first}
+	req.Spans = slices.Clone(first.cursor.Spans())
+
+	// Readers can share a page if each needs all ids after some position, and those positions are
+	// less than a page apart.
+	lowest, canShare := first.cursor.Tail()
 	highest := lowest
-	for _, r := range o.readers {
-		if !shares || r == lead || r.walking {
+	for _, r := range l.readers {
+		if !canShare || r == first || r.backfilling {
 			continue
 		}
 		if rows, bytes := r.lanes.Room(); rows <= 0 || bytes <= 0 {
 			continue
 		}
-		if err := o.loadSpans(ctx, r); err != nil {
+		if err := l.loadSpans(ctx, r); err != nil {
 			return nil, req, err
 		}
 		if after, ok := r.cursor.Tail(); ok && uint64(max(highest, after)-min(lowest, after)) < uint64(req.Limit) {
-			party = append(party, r)
+			readers = append(readers, r)
 			lowest = min(lowest, after)
 			highest = max(highest, after)
 			req.Spans[0].First = lowest + 1
 		}
 	}
-	for _, r := range party {
+	for _, r := range readers {
 		req.Readers = append(req.Readers, r.Subscriber)
 		req.Gaps = append(req.Gaps, r.cursor.Gaps()...)
 	}
 	req.Gaps = cursor.Union(req.Gaps)
-	return party, req, nil
+	return readers, req, nil
 }
 
-// mostSpans is how many unmarked spans are read at once.
-const mostSpans = 2000
+// maxSpans limits the number of id ranges that loadSpans reads at once.
+const maxSpans = 2000
 
-func (o *owner) loadSpans(ctx context.Context, r *reader) error {
+// loadSpans reads the id ranges above r's cursor that the subscriber has not yet processed, unless
+// the cursor already knows them.
+func (l *fetchLoop) loadSpans(ctx context.Context, r *reader) error {
 	if !r.cursor.NeedsSpans() {
 		return nil
 	}
-	spans, complete, err := o.source.Unmarked(ctx, r.Name, r.cursor.At(), o.sizes[schedule.Fetching].Cap(mostSpans))
+	limit := l.sizes[schedule.Fetching].Cap(maxSpans)
+	spans, complete, err := l.source.Unmarked(ctx, r.Name, r.cursor.Position(), limit)
 	if err != nil {
 		return err
 	}
 	r.cursor.SetSpans(spans, complete)
-	if after, ok := r.cursor.Tail(); !ok || after > r.cursor.At() {
-		r.passBits()
+	if after, ok := r.cursor.Tail(); !ok || after > r.cursor.Position() {
+		r.recheckRetries()
 	}
 	return nil
 }
 
-// fetched is what became of a page.
-type fetched struct {
-	used  bool          // by some reader
-	empty bool          // nobody had anything to read
-	new   int           // events that the first of those readers had not had in memory
-	took  time.Duration // by the statement
+// fetchResult summarises one fetch.
+type fetchResult struct {
+	used      bool          // at least one reader could use the page
+	empty     bool          // the page had neither new rows nor late commits
+	newEvents int           // events that the first such reader did not yet have in memory
+	took      time.Duration // duration of the query
 }
 
-// fetchFor reads a page and hands its rows to the lanes, late commits first. A reader that cannot
-// use the page stays behind.
-func (o *owner) fetchFor(ctx context.Context, party []*reader, req fetch.Request) (result fetched, err error) {
-	for _, r := range party {
+// fetchAndQueue reads a page and queues its rows. Late commits, the events that have appeared below
+// the cursor, are queued first. A reader that cannot use the page stays flagged as behind, and so
+// fetches again.
+func (l *fetchLoop) fetchAndQueue(
+	ctx context.Context, readers []*reader, req fetch.Request,
+) (result fetchResult, err error) {
+	for _, r := range readers {
 		r.behind = true
-		r.served[schedule.Fetching] = o.turns.Now
+		r.lastTurn[schedule.Fetching] = l.turns.Current
 	}
 	began := time.Now()
-	p, err := o.readPage(ctx, party, req)
+	page, err := l.readPage(ctx, readers, req)
 	if err != nil {
 		return result, err
 	}
 	took := time.Since(began)
-	if o.cfg.Observer.Fetched != nil {
-		o.cfg.Observer.Fetched(len(p.Rows), took)
+	if l.cfg.Observer.Fetched != nil {
+		l.cfg.Observer.Fetched(len(page.Rows), took)
 	}
-	if ended, err := o.askAfterSlow(ctx, party); ended || err != nil {
+
+	ended, err := l.checkDetached(ctx, readers)
+	if ended || err != nil {
 		return result, err
 	}
-	party, late, err := o.takeLate(ctx, party, p, req)
-	if err != nil || len(party) == 0 {
+	readers, late, err := l.queueLateCommits(ctx, readers, page, req)
+	if err != nil || len(readers) == 0 {
 		return result, err
 	}
-	result = fetched{used: true, empty: len(p.Rows)+late == 0, new: late, took: took}
-	ids := make([]int64, len(p.Rows))
-	for i, e := range p.Rows {
+
+	result = fetchResult{used: true, empty: len(page.Rows)+late == 0, newEvents: late, took: took}
+	ids := make([]int64, len(page.Rows))
+	for i, e := range page.Rows {
 		ids[i] = e.ID
 	}
-	for i, rows := range queue.ForEach(p.Rows, len(party)) {
-		r := party[i]
-		past := 0
+	for i, rows := range queue.ForEach(page.Rows, len(readers)) {
+		r := readers[i]
+		// A shared page can start below this reader's cursor.
+		skip := 0
 		if after, ok := r.cursor.Tail(); ok {
-			past, _ = slices.BinarySearch(ids, after+1)
+			skip, _ = slices.BinarySearch(ids, after+1)
 		}
-		o.assign(r, rows[past:])
-		taken, fresh := r.lanes.OfferPage(rows[past:])
-		r.behind = !r.cursor.Scanned(ids[past:], taken, req.Limit-past)
+		l.assign(r, rows[skip:])
+		taken, fresh := r.lanes.OfferPage(rows[skip:])
+		atEnd := r.cursor.RecordPage(ids[skip:], taken, req.Limit-skip)
+		r.behind = !atEnd
 		if i == 0 {
-			result.new += fresh
+			result.newEvents += fresh
 		}
 	}
-	o.handlers.Start()
-	runtime.Gosched() // let them run before this goroutine asks the database again
+	l.handlers.Start()
+	runtime.Gosched() // Let the handlers run before this goroutine sends its next query.
 	return result, nil
 }
 
-// readPage asks whether rows are blocked only for readers that may have an event in retry.
-func (o *owner) readPage(ctx context.Context, party []*reader, req fetch.Request) (p fetch.Page, err error) {
-	for read := false; ; read = true {
+// readPage runs the fetch query. Checking whether rows are blocked by an earlier failure is
+// expensive, so it does that only for readers that may have retries. If the result reveals a retry
+// for another reader, it repeats the query with the check.
+func (l *fetchLoop) readPage(ctx context.Context, readers []*reader, req fetch.Request) (page fetch.Page, err error) {
+	for havePage := false; ; havePage = true {
 		var blockable []string
-		for _, r := range party {
-			if p.Retried {
-				r.retries.FromStart(time.Now())
+		for _, r := range readers {
+			if page.Retried {
+				r.retries.Restart(time.Now())
 			}
-			r.noteRetries(p.Late)
-			r.noteRetries(p.Rows)
-			if o.mayBlock(r) {
+			r.recordRetries(page.LateRows)
+			r.recordRetries(page.Rows)
+			if l.mayBlock(r) {
 				blockable = append(blockable, r.Name)
 			}
 		}
-		if read && len(blockable) == len(req.Blockable) { // else the page shows such an event
+		if havePage && len(blockable) == len(req.Blockable) { // No new retries were revealed.
 			break
 		}
 		req.Blockable = blockable
-		p, err = o.source.Page(ctx, req)
+		page, err = l.source.Page(ctx, req)
 		if err != nil {
-			return p, err
+			return page, err
 		}
 	}
-	return p, nil
+	return page, nil
 }
 
-// askAfterSlow reports whether a transaction that was set apart has ended. The page may have later
-// events then than those that the transaction has committed.
-func (o *owner) askAfterSlow(ctx context.Context, party []*reader) (bool, error) {
-	var apart []string
-	for _, r := range party {
-		apart = append(apart, r.cursor.Apart()...)
+// checkDetached reports whether a long-running publisher transaction has ended; see
+// [cursor.Cursor.Detach]. The caller must then drop the page, whose events could overtake those
+// that the transaction has committed.
+func (l *fetchLoop) checkDetached(ctx context.Context, readers []*reader) (bool, error) {
+	var xids []string
+	for _, r := range readers {
+		xids = append(xids, r.cursor.Detached()...)
 	}
-	if len(apart) == 0 {
+	if len(xids) == 0 {
 		return false, nil
 	}
-	ended, err := o.source.Ended(ctx, apart)
+	ended, err := l.source.Ended(ctx, xids)
 	if len(ended) > 0 {
-		for _, r := range party {
-			r.cursor.Ended(ended)
+		for _, r := range readers {
+			r.cursor.RecordEnded(ended)
 		}
 	}
 	return len(ended) > 0, err

@@ -9,46 +9,50 @@ import (
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
-// counted is a table that counts the rows of its fetches.
-type counted struct {
-	*table
+// rowCountingDB counts the rows that fetches return.
+type rowCountingDB struct {
+	*modelDB
 	rows int
 }
 
-func (c *counted) Page(ctx context.Context, req fetch.Request) (fetch.Page, error) {
-	p, err := c.table.Page(ctx, req)
+func (c *rowCountingDB) Page(ctx context.Context, req fetch.Request) (fetch.Page, error) {
+	p, err := c.modelDB.Page(ctx, req)
 	c.rows += len(p.Rows)
 	return p, err
 }
 
+// Subscribers at the same position read each row only once between them. A paused subscriber falls
+// behind without delaying the others, and shares their fetches again after catching up.
 func TestReadersSharePages(t *testing.T) {
 	t.Parallel()
-	cfg := tens
+	cfg := smallPages
 	cfg.Subscribers = []string{"a", "b", "c"}
 	cfg.Types = [][]string{{"*"}, {"*"}, {"*"}}
-	cfg.Audience = worldAudience(3)
+	cfg.Audience = simAudience(3)
 	cfg.PollInterval = never
 	cfg.DegradedPollInterval = never
-	db := &counted{table: &table{holdBack: true, now: 1}}
-	o := newOwner(t, db, cfg)
+	db := &rowCountingDB{modelDB: &modelDB{holdBack: true, now: 1}}
+	loop := newTestLoop(t, db, cfg)
 	var outcomes []queue.Outcome
-	o.poller.settle = func(done queue.Outcome) { outcomes = append(outcomes, done) }
+	loop.poller.settle = func(done queue.Outcome) { outcomes = append(outcomes, done) }
 	var got [3]int
 	deliver := func(events int) (fetched int) {
 		for n := range events {
-			tx := db.begin(tableKey(n))
-			db.draw(tx, 1)
+			tx := db.begin(aggregateKey(n))
+			db.insertNext(tx, 1)
 			db.commit(tx)
 		}
 		db.rows = 0
-		o.woken = true
-		for rest(t, o); o.memory.Startable() > 0; rest(t, o) {
-			for r := o.memory.Next(); r != nil; r = o.memory.Next() {
+		loop.wakePending = true
+		runUntilIdle(t, loop)
+		for loop.memory.Startable() > 0 {
+			for r := loop.memory.Next(); r != nil; r = loop.memory.Next() {
 				got[r.Subscriber]++
 				r.Queue().End(queue.Outcome{Row: r, Result: queue.Delivered})
 			}
-			o.takeSettled(db.settle(outcomes))
+			loop.applySettlements(db.settle(outcomes))
 			outcomes = nil
+			runUntilIdle(t, loop)
 		}
 		return db.rows
 	}
@@ -56,42 +60,42 @@ func TestReadersSharePages(t *testing.T) {
 		t.Errorf("together they read %d rows and got %v", rows, got)
 	}
 	db.pausedNames = []string{"c"}
-	o.knowsStates = false
+	loop.statesFresh = false
 	if rows := deliver(200); rows != 200 || got != [3]int{300, 300, 100} {
 		t.Errorf("beside a paused one they read %d rows and got %v", rows, got)
 	}
-	if n, _ := o.readers[2].lanes.Counts(); n > cfg.limits().Rows+cfg.MaxBatchSize {
+	if n, _ := loop.readers[2].lanes.Counts(); n > cfg.limits().Rows+cfg.MaxBatchSize {
 		t.Errorf("the paused one keeps %d events in memory", n)
 	}
 	db.pausedNames = nil
-	o.knowsStates = false
+	loop.statesFresh = false
 	deliver(0)
 	if rows := deliver(100); rows != 100 || got != [3]int{400, 400, 400} {
 		t.Errorf("together again they read %d rows and got %v", rows, got)
 	}
 }
 
-// The lane of a busy aggregate holds less than two pages. The pages fit it, so no row is read
-// twice.
+// The queue of a single busy aggregate holds less than two pages. Fetches must shrink to fit it, so
+// that no row is read twice.
 func TestPagesFitALongLane(t *testing.T) {
 	t.Parallel()
-	db := &table{holdBack: true, now: 1}
-	o := newOwner(t, db, tens)
-	tx := db.begin(tableKey(1))
+	db := &modelDB{holdBack: true, now: 1}
+	loop := newTestLoop(t, db, smallPages)
+	tx := db.begin(aggregateKey(1))
 	for range 100 {
-		db.draw(tx, 1)
+		db.insertNext(tx, 1)
 	}
 	db.commit(tx)
 	for id := int64(1); id <= 100; id++ {
-		if now := time.Now(); !o.readers[0].nextPage(now, false).After(now) {
-			fetchOnce(t, o)
+		if now := time.Now(); !loop.readers[0].nextPageAt(now, false).After(now) {
+			fetchOnce(t, loop)
 		}
-		o.readers[0].crowded = time.Time{} // the handler is quick, whatever this machine is
-		done := queue.Outcome{Row: lanesOf(o).Next(), Result: queue.Delivered}
+		loop.readers[0].crowdedSince = time.Time{} // A slow machine must not hit crowdedTimeout.
+		done := queue.Outcome{Row: lanesOf(loop).Next(), Result: queue.Delivered}
 		if done.Row == nil || done.Row.ID != id {
 			t.Fatalf("without a reload, event %d is %+v", id, done.Row)
 		}
-		lanesOf(o).End(done)
-		o.takeSettled(db.settle([]queue.Outcome{done}))
+		lanesOf(loop).End(done)
+		loop.applySettlements(db.settle([]queue.Outcome{done}))
 	}
 }

@@ -9,26 +9,27 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// An id that somebody chose is not in the order of the sequence, but its event is no less an event.
+// Events that are inserted with explicit ids, below or above the sequence, must be delivered too.
 func TestChosenIDsAreDelivered(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	b := prepare(t, db, nil, func(c *Config) {
+		// Use limits so small that the events do not fit into memory at once.
 		c.LaneCap = 2
 		c.BatchSize = 3
 		c.MaxBatchSize = 3
-	}) // more than what fits at once
-	choose := func(from, to int64) {
+	})
+	insertIDs := func(from, to int64) {
 		b.exec(`INSERT INTO events.outbox (id, aggregate_type, aggregate_id, event_type, payload)
 			SELECT i, 'thing', $1, 'Happened', '{}' FROM generate_series($2::bigint, $3) i`, aggregateID(1), from, to)
 	}
-	choose(-9, 0)
+	insertIDs(-9, 0)
 	insertMany(t, db.Pool, 5, 2)
 	b.run()
 	b.waitRows(20, "published_at IS NOT NULL")
-	choose(-19, -10)
+	insertIDs(-19, -10)
 	b.waitRows(30, "published_at IS NOT NULL")
-	choose(math.MaxInt64-4, math.MaxInt64)
+	insertIDs(math.MaxInt64-4, math.MaxInt64)
 	b.Wake()
 	b.waitRows(35, "published_at IS NOT NULL")
 	seen := b.seen()
@@ -38,7 +39,8 @@ func TestChosenIDsAreDelivered(t *testing.T) {
 	}
 }
 
-// What only the sweep finds is found whatever the table holds, and wherever the sequence is.
+// Only the sweep, the background scan for missed events, finds new rows with negative ids. It must
+// do so even if other ids are above the sequence, or the sequence is nearly exhausted.
 func TestSweepReachesWhatNothingElseDoes(t *testing.T) {
 	t.Parallel()
 	for name, statement := range map[string]string{
@@ -53,7 +55,7 @@ func TestSweepReachesWhatNothingElseDoes(t *testing.T) {
 			db := pgtest.Database(t)
 			b := prepare(t, db, nil)
 			b.exec(statement)
-			insertMany(t, db.Pool, 5, 2) // first: nobody tells the worker of them
+			insertMany(t, db.Pool, 5, 2) // Insert before the start, since nothing wakes the worker.
 			b.run()
 			b.waitRows(10, "published_at IS NOT NULL")
 			b.wait("a sweep", func() bool { return !b.Stats().LastSweep.IsZero() })
@@ -67,8 +69,8 @@ func TestSweepReachesWhatNothingElseDoes(t *testing.T) {
 	}
 }
 
-// The sweep ends at the watermark; a retry that somebody made due without a word is found above it
-// too.
+// The sweep does not cover ids above the sequence. A retry with such an id must still be found when
+// it is made due without a notification.
 func TestRetryAboveTheSequenceIsFound(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)

@@ -17,14 +17,17 @@ import (
 	"github.com/outbox/outbox/poller/internal/schedule"
 )
 
-// stressFor makes TestGateStress run for so long, instead of a number of rounds: make stress.
+// stressFor replaces TestGateStress's fixed number of rounds with a duration. `make stress` sets
+// it.
 var stressFor = flag.Duration("stress", 0, "run the stress test of the gate for so long")
 
-// TestGateStress looks for lost wake-ups. A round publishes a few transactions from some of many
-// sessions, in all the ways that a transaction can go, and waits until their events have been
-// handled: nothing that is published later can make up for a wake that was lost, the fallback never
-// fires, nor does the look of an open gate once it has found nothing for a while. The gate opens
-// and closes at the slightest reason, and sessions of the worker are ended while others publish.
+// TestGateStress searches for lost wake-ups while the worker switches between notifications and
+// polling; see [GateState].
+//
+// Each round runs random transactions on several sessions, and then waits until their events are
+// handled. Nothing can hide a lost wake-up: no further event is published, the fallback poll is
+// disabled, and active polling backs off almost without limit. Low thresholds make the gate open
+// and close constantly, and the worker's sessions are terminated at random.
 func TestGateStress(t *testing.T) {
 	t.Parallel()
 	t.Run("one group", func(t *testing.T) { stressGate(t, "") })
@@ -38,16 +41,19 @@ func stressGate(t *testing.T, groups ...string) {
 	for _, group := range groups {
 		b := prepare(t, db, nil, func(c *Config) { c.Group = group })
 		b.paceLimits = schedule.PaceLimits{
-			OpenAt: 3, OpenWithin: 20 * time.Millisecond,
-			KeepAt: 3, KeepWithin: 3 * time.Millisecond,
-			Look: time.Millisecond, LookAtMost: never,
+			OpenAt:      3,
+			OpenWithin:  20 * time.Millisecond,
+			KeepAt:      3,
+			KeepWithin:  3 * time.Millisecond,
+			MinInterval: time.Millisecond,
+			MaxInterval: never,
 		}
 		b.run()
-		b.hear(db)
+		b.listen(db)
 		workers = append(workers, b)
 	}
 	b := workers[0]
-	deferred(t, db)
+	createDeferredTrigger(t, db)
 
 	const publishers = 16
 	sessions := make([]*stressPublisher, publishers)
@@ -59,7 +65,9 @@ func stressGate(t *testing.T, groups ...string) {
 	rounds := 0
 	published := 0
 	for began := time.Now(); ; rounds++ {
-		if *stressFor > 0 && time.Since(began) > *stressFor || *stressFor == 0 && rounds == 200/len(groups) || testing.Short() && rounds == 60 {
+		timeUp := *stressFor > 0 && time.Since(began) > *stressFor
+		roundsDone := *stressFor == 0 && rounds == 200/len(groups)
+		if timeUp || roundsDone || (testing.Short() && rounds == 60) {
 			break
 		}
 		var group sync.WaitGroup
@@ -73,7 +81,9 @@ func stressGate(t *testing.T, groups ...string) {
 				committed.Add(int64(n))
 			})
 		}
-		if random.IntN(4) == 0 { // only while there is something to lose: a new session looks, and would find what a wake has lost
+		// Terminate sessions only while publishers are running. A reconnect causes a fetch, which
+		// would hide a lost wake-up if it came later.
+		if random.IntN(4) == 0 {
 			time.Sleep(time.Duration(random.IntN(5000)) * time.Microsecond)
 			b.exec(`SELECT pg_terminate_backend(pid) FROM (SELECT pid FROM pg_stat_activity
 				WHERE datname = current_database() AND application_name = $1 ORDER BY random() LIMIT 1) one`,
@@ -108,7 +118,7 @@ func (b *bundle) waitPublished(n int) {
 	b.wait("the round's events", func() bool { return b.distinct() >= n })
 }
 
-// distinct returns how many events have been handled, however often.
+// distinct returns the number of different events that have been handled.
 func (b *bundle) distinct() int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -122,8 +132,8 @@ func (b *bundle) distinct() int {
 	return len(b.known)
 }
 
-// deferred makes a table whose rows become events at the commit.
-func deferred(t *testing.T, db *pgtest.DB) {
+// createDeferredTrigger creates the table orders, whose trigger publishes events at commit time.
+func createDeferredTrigger(t *testing.T, db *pgtest.DB) {
 	t.Helper()
 	_, err := db.Pool.Exec(t.Context(), `
 		CREATE TABLE orders (id BIGSERIAL);
@@ -140,8 +150,7 @@ func deferred(t *testing.T, db *pgtest.DB) {
 	}
 }
 
-// watchGate looks at the gate until stop is called, which returns how often it was seen in each
-// state.
+// watchGate samples the gate's state until stop is called. stop returns the count for each state.
 func (b *bundle) watchGate() (stop func() map[GateState]int) {
 	done := make(chan struct{})
 	ended := make(chan struct{})
@@ -164,16 +173,16 @@ func (b *bundle) watchGate() (stop func() map[GateState]int) {
 	}
 }
 
-// stressPublisher is one session.
+// stressPublisher runs random transactions on one connection.
 type stressPublisher struct {
 	conn   *pgx.Conn
 	random *rand.Rand
 }
 
-// errRolledBack ends a transaction that changed its mind.
+// errRolledBack makes pgx roll back a transaction or a savepoint on purpose.
 var errRolledBack = errors.New("rolled back")
 
-// publish runs so many transactions and returns how many events they committed.
+// publish runs the given number of transactions, and returns how many events they committed.
 func (p *stressPublisher) publish(transactions int) (events int, err error) {
 	for range transactions {
 		if p.random.IntN(3) == 0 {
@@ -185,7 +194,7 @@ func (p *stressPublisher) publish(transactions int) (events int, err error) {
 			options.IsoLevel = pgx.Serializable
 		}
 		err := pgx.BeginTxFunc(context.Background(), p.conn, options, func(tx pgx.Tx) (err error) {
-			n, err = p.act(tx)
+			n, err = p.fillTransaction(tx)
 			return err
 		})
 		switch {
@@ -199,12 +208,12 @@ func (p *stressPublisher) publish(transactions int) (events int, err error) {
 	return events, nil
 }
 
-// act does what one transaction does.
-func (p *stressPublisher) act(tx pgx.Tx) (events int, err error) {
+// fillTransaction publishes up to three events in random ways, and may then sleep or roll back.
+func (p *stressPublisher) fillTransaction(tx pgx.Tx) (events int, err error) {
 	ctx := context.Background()
 	for range 1 + p.random.IntN(3) {
 		switch p.random.IntN(8) {
-		case 0: // a savepoint that is taken back
+		case 0: // in a savepoint that is rolled back
 			if err := pgx.BeginFunc(ctx, tx, func(inner pgx.Tx) error {
 				if err := p.insert(ctx, inner); err != nil {
 					return err
@@ -213,12 +222,12 @@ func (p *stressPublisher) act(tx pgx.Tx) (events int, err error) {
 			}); !errors.Is(err, errRolledBack) {
 				return 0, err
 			}
-		case 1: // one that is kept
+		case 1: // in a savepoint that is released
 			if err := pgx.BeginFunc(ctx, tx, func(inner pgx.Tx) error { return p.insert(ctx, inner) }); err != nil {
 				return 0, err
 			}
 			events++
-		case 2: // at the commit
+		case 2: // at commit time, through the deferred trigger
 			if _, err := tx.Exec(ctx, "INSERT INTO orders DEFAULT VALUES"); err != nil {
 				return 0, err
 			}
@@ -231,7 +240,7 @@ func (p *stressPublisher) act(tx pgx.Tx) (events int, err error) {
 		}
 	}
 	switch n := p.random.IntN(500); {
-	case n == 0: // longer than the worker waits at a stretch
+	case n == 0: // This can outlast one attempt to close the gate.
 		_, err = tx.Exec(ctx, "SELECT pg_sleep($1)", p.random.Float64()/4)
 	case n < 50:
 		return 0, errRolledBack

@@ -17,19 +17,19 @@ import (
 	"github.com/outbox/outbox/listener"
 )
 
-// hear has notifications wake the poller, as a worker does.
-func (b *bundle) hear(db *pgtest.DB) {
+// listen starts a listener that wakes the poller on each notification, as in a real worker.
+func (b *bundle) listen(db *pgtest.DB) {
 	b.t.Helper()
 	config, err := pgx.ParseConfig(db.URL)
 	if err != nil {
 		b.t.Fatal(err)
 	}
-	heard := make(chan struct{}, 1)
+	notified := make(chan struct{}, 1)
 	l, err := listener.New(listener.Config{
 		Connect: func(ctx context.Context) (*pgx.Conn, error) {
 			return pgx.ConnectConfig(ctx, pgsession.Config(config, "listener"))
 		},
-		Handlers:     map[string]func(){pgnames.WakeChannel: func() { pause.Signal(heard); b.Wake() }},
+		Handlers:     map[string]func(){pgnames.WakeChannel: func() { pause.Signal(notified); b.Wake() }},
 		ProbeChannel: pgnames.ProbeChannel,
 		SendProbe: func(ctx context.Context, payload string) error {
 			_, err := db.Pool.Exec(ctx, "SELECT pg_notify($1, $2)", pgnames.ProbeChannel, payload)
@@ -50,17 +50,17 @@ func (b *bundle) hear(db *pgtest.DB) {
 		cancel()
 		<-ended
 	})
-	<-heard
+	<-notified
 }
 
-// waitGate blocks until the gate is in a state.
+// waitGate blocks until the gate is in state s.
 func (b *bundle) waitGate(s GateState) {
 	b.t.Helper()
 	b.wait("the gate", func() bool { return b.Stats().Gate == s })
 }
 
-// end ends the sessions with a role, and returns how many there were.
-func (b *bundle) end(role string) (n int) {
+// terminate terminates the worker sessions with a role such as "gate", and returns their number.
+func (b *bundle) terminate(role string) (n int) {
 	b.t.Helper()
 	err := b.pool.QueryRow(context.Background(), `SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity
 		WHERE datname = current_database() AND application_name = $1`, pgnames.Application+role).Scan(&n)
@@ -70,7 +70,7 @@ func (b *bundle) end(role string) (n int) {
 	return n
 }
 
-// gateHolders counts the sessions that have the gate closed, or wait for that.
+// gateHolders counts the sessions that hold or await the gate's exclusive lock.
 func (b *bundle) gateHolders() (n int) {
 	b.t.Helper()
 	err := b.pool.QueryRow(context.Background(), `SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND classid = $1
@@ -81,14 +81,16 @@ func (b *bundle) gateHolders() (n int) {
 	return n
 }
 
+// TestGate tests the advisory lock that switches between notifications (closed) and polling (open).
+// A "silent" publisher is one that found the gate open, and so commits without NOTIFY.
 func TestGate(t *testing.T) {
 	t.Parallel()
 
-	t.Run("an idle worker has it closed, and an event is announced", func(t *testing.T) {
+	t.Run("an idle worker keeps the gate closed, so publishers notify", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		b := start(t, db, nil)
-		b.hear(db)
+		b.listen(db)
 		b.waitGate(GateClosed)
 		for i := range 5 {
 			insert(t, db.Pool, 1)
@@ -99,7 +101,7 @@ func TestGate(t *testing.T) {
 		}
 	})
 
-	t.Run("it is given back with the ownership", func(t *testing.T) {
+	t.Run("a worker that stops releases the gate's lock", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		b := start(t, db, nil)
@@ -107,7 +109,8 @@ func TestGate(t *testing.T) {
 		if err := b.stop(); err != nil {
 			t.Fatal(err)
 		}
-		b.wait("it to be free", func() bool { return b.gateHolders() == 0 }) // the server may take a moment to end the session
+		// The server may take a moment to end the session.
+		b.wait("the lock to be free", func() bool { return b.gateHolders() == 0 })
 	})
 
 	t.Run("it opens when events come fast, and closes when they do not", func(t *testing.T) {
@@ -117,22 +120,22 @@ func TestGate(t *testing.T) {
 		b.paceLimits.OpenAt = 3
 		b.paceLimits.OpenWithin = time.Hour
 		b.run()
-		b.hear(db)
+		b.listen(db)
 		for range 2 {
 			b.waitGate(GateClosed)
 			n := len(b.seen())
-			b.wait("it to open", func() bool {
+			b.wait("the gate to open", func() bool {
 				insert(t, db.Pool, 1)
 				n++
 				return b.Stats().Gate == GateOpen
 			})
-			insert(t, db.Pool, 1) // in silence, or not
+			insert(t, db.Pool, 1) // This may or may not notify.
 			b.waitCalls(n + 1)
 			b.waitRows(0, "published_at IS NULL")
 		}
 	})
 
-	t.Run("an open publisher holds up nobody else's events", func(t *testing.T) {
+	t.Run("an open transaction does not delay other publishers' events", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		slow := begin(t, db)
@@ -140,11 +143,11 @@ func TestGate(t *testing.T) {
 		early := begin(t, db)
 		insert(t, early, 2)
 		b := start(t, db, nil)
-		b.hear(db)
+		b.listen(db)
 		b.waitGate(GateClosing)
-		commit(t, early) // in silence: it began before the worker wanted to sleep
+		commit(t, early) // It inserted before the gate began to close, so it does not notify.
 		b.waitCalls(1)
-		for i := range 5 { // announced
+		for i := range 5 { // These inserts notify.
 			insert(t, db.Pool, 3)
 			b.waitCalls(i + 2)
 		}
@@ -156,20 +159,21 @@ func TestGate(t *testing.T) {
 		b.waitGate(GateClosed)
 	})
 
-	t.Run("when its session is ended, what is published in silence is found", func(t *testing.T) {
+	t.Run("events are still found after the gate's session is terminated", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		b := start(t, db, nil)
-		b.hear(db)
+		b.listen(db)
 		for i := range 5 {
 			b.waitGate(GateClosed)
-			b.wait("a session to end", func() bool { return b.end("gate") == 1 }) // it may not have noticed the last end yet
+			// Retry, because the gate may not have reconnected since the previous round.
+			b.wait("a session to end", func() bool { return b.terminate("gate") == 1 })
 			insert(t, db.Pool, 1)
 			b.waitCalls(i + 1)
 		}
 	})
 
-	t.Run("without its session the worker looks by itself", func(t *testing.T) {
+	t.Run("the worker polls if the gate cannot connect", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		b := start(t, db, nil, func(c *Config) {
@@ -179,12 +183,14 @@ func TestGate(t *testing.T) {
 			insert(t, db.Pool, 1)
 			b.waitCalls(i + 1)
 		}
-		if s, log := b.Stats().Gate, b.log.String(); s != GateLost || strings.Count(log, "gate_lost") != 1 {
-			t.Errorf("state %d, want lost and told once:\n%s", s, log)
+		s := b.Stats().Gate
+		log := b.log.String()
+		if s != GateLost || strings.Count(log, "gate_lost") != 1 {
+			t.Errorf("state %d, want lost and logged once:\n%s", s, log)
 		}
 	})
 
-	t.Run("a session that is dead without a word is doubted when the fallback finds an event", func(t *testing.T) {
+	t.Run("a dead connection is detected when the fallback poll finds an event", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		proxy := db.Proxy(t)
@@ -193,13 +199,15 @@ func TestGate(t *testing.T) {
 			c.PollInterval = 50 * time.Millisecond
 			c.DegradedPollInterval = 50 * time.Millisecond
 		})
-		b.hear(db)
+		b.listen(db)
 		b.waitGate(GateClosed)
 		proxy.Blackhole()
-		b.end("gate")
+		b.terminate("gate")
 		b.wait("the lock to be free", func() bool { return b.gateHolders() == 0 })
 		events := 0
-		b.wait("it to be lost", func() bool { // the fetches that follow the last wake may find the first event, and say nothing about it
+		// Keep inserting. Only an event that the fallback poll finds raises suspicion, and another
+		// fetch may find the first one.
+		b.wait("the gate to be lost", func() bool {
 			insert(t, db.Pool, 1)
 			events++
 			b.waitCalls(events)
@@ -209,16 +217,16 @@ func TestGate(t *testing.T) {
 		b.waitGate(GateClosed)
 	})
 
-	t.Run("an administrator who replaces the table leaves publishers silent for a moment only", func(t *testing.T) {
+	t.Run("notifications resume after the table is replaced", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		b := prepare(t, db, nil, func(c *Config) {
 			c.PollInterval = 50 * time.Millisecond
 			c.DegradedPollInterval = 50 * time.Millisecond
 		})
-		b.paceLimits.OpenAt = math.MaxInt // else it opens and closes by itself
+		b.paceLimits.OpenAt = math.MaxInt // Keep the load from opening and closing the gate.
 		b.run()
-		b.hear(db)
+		b.listen(db)
 		b.waitGate(GateClosed)
 		b.exec(replaceTable)
 		b.exec(`CREATE TRIGGER outbox_notify AFTER INSERT ON events.outbox REFERENCING NEW TABLE AS new_rows
@@ -233,7 +241,7 @@ func TestGate(t *testing.T) {
 		})
 	})
 
-	t.Run("an owner whose session ends behind an open publisher leaves the ownership at once", func(t *testing.T) {
+	t.Run("a gate that waits for an open transaction does not delay a takeover", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		slow := begin(t, db)
@@ -241,7 +249,7 @@ func TestGate(t *testing.T) {
 		b := start(t, db, nil)
 		b.waitGate(GateClosing)
 		standby := start(t, db, nil)
-		b.end("owner") // both: whoever is first gets it
+		b.terminate("owner") // This hits both workers, and either may get the lock next.
 		b.wait("an owner", func() bool { return b.Stats().Owner != standby.Stats().Owner })
 		insert(t, db.Pool, 2)
 		b.wait("the event", func() bool { return len(b.seen())+len(standby.seen()) == 1 })
@@ -249,7 +257,7 @@ func TestGate(t *testing.T) {
 		b.wait("the event of the open transaction", func() bool { return len(b.seen())+len(standby.seen()) == 2 })
 	})
 
-	t.Run("whoever waits for it leaves nothing in the server's log", func(t *testing.T) {
+	t.Run("a timed-out attempt to close raises no error for the server to log", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		slow := begin(t, db)

@@ -11,11 +11,11 @@ import (
 	"testing"
 )
 
-// stages says what each package of internal/ may use.
+// stages lists the dependencies that each package under internal/ is allowed to have.
 var stages = map[string]struct {
-	imports  []string // other stages
-	database bool
-	clock    bool // and goroutines
+	imports  []string // the other stages that it may import
+	database bool     // it may do I/O
+	clock    bool     // it may read the clock and start goroutines
 }{
 	"partition": {},
 	"cursor":    {},
@@ -44,7 +44,7 @@ func TestStagesKeepApart(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		may, known := stages[file.Name.Name]
+		allowed, known := stages[file.Name.Name]
 		if !known {
 			t.Errorf("%s: add its package to stages", name)
 		}
@@ -52,16 +52,19 @@ func TestStagesKeepApart(t *testing.T) {
 			imported := strings.Trim(spec.Path.Value, `"`)
 			io := strings.HasSuffix(imported, "pgx/v5") ||
 				slices.Contains([]string{"eventsdb", "pgxpool", "pgconn", "pgsession", "net", "os"}, path.Base(imported))
-			if io && !may.database || strings.Contains(imported, "/poller") && !slices.Contains(may.imports, path.Base(imported)) {
+			forbiddenStage := strings.Contains(imported, "/poller") &&
+				!slices.Contains(allowed.imports, path.Base(imported))
+			if (io && !allowed.database) || forbiddenStage {
 				t.Errorf("%s must not import %s", name, imported)
 			}
 		}
-		if !may.clock && slices.ContainsFunc(slices.Collect(ast.Preorder(file)), usesClock) {
+		if !allowed.clock && slices.ContainsFunc(slices.Collect(ast.Preorder(file)), usesClock) {
 			t.Errorf("%s must not read the clock or start a goroutine", name)
 		}
 	}
 }
 
+// usesClock reports whether n reads the clock, sets a timer or starts a goroutine.
 func usesClock(n ast.Node) bool {
 	switch n := n.(type) {
 	case *ast.GoStmt:

@@ -7,49 +7,53 @@ import (
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
-// inbox has what other goroutines tell the fetch loop. The loop takes everything at once, between
-// two statements. So whatever a statement returns is compared with what was in flight when it
-// began.
-type inbox struct {
-	mu   sync.Mutex
-	news news
-	bell chan struct{} // there is something
+// mailbox collects signals from other goroutines for the fetch loop.
+//
+// The loop empties the mailbox only between tasks. An event that is settled during a query
+// therefore still counts as in flight when the result arrives. That prevents a duplicate delivery,
+// because the query's snapshot may still show the event as pending.
+type mailbox struct {
+	mu      sync.Mutex
+	pending signals
+	wake    chan struct{} // wakes the loop from its wait
 }
 
-// news is what has happened since the loop last looked.
-type news struct {
-	announced int                  // events that somebody has announced
-	woken     bool                 // there may be new events
-	redriven  bool                 // somebody has made events due, or changed a subscriber
-	moved     bool                 // a worker has come or gone, or has given something up
-	gate      bool                 // the gate has changed, or who may be silent
-	settled   [][]queue.Settlement // outcomes that are committed
+// signals describes what has happened since the loop last emptied its mailbox.
+type signals struct {
+	notifications  int                  // number of calls to Wake and Notified
+	wakePending    bool                 // there may be new events
+	redriven       bool                 // events were made due, or a subscriber was changed
+	membersChanged bool                 // a replica has joined, left or released partitions
+	gateChanged    bool                 // the gate has changed state, or is trying again to close
+	settled        [][]queue.Settlement // batches of committed outcomes
 }
 
-func newInbox() *inbox { return &inbox{bell: make(chan struct{}, 1)} }
+func newMailbox() *mailbox { return &mailbox{wake: make(chan struct{}, 1)} }
 
-// tell adds to the news and wakes the loop. It never waits for it.
-func (b *inbox) tell(add func(*news)) {
-	b.mu.Lock()
-	add(&b.news)
-	b.mu.Unlock()
-	b.ring()
+// post calls update on the pending signals, under the lock, and wakes the loop. It never waits for
+// the loop.
+func (m *mailbox) post(update func(*signals)) {
+	m.mu.Lock()
+	update(&m.pending)
+	m.mu.Unlock()
+	m.notify()
 }
 
-// ring has the loop look at its clocks anew.
-func (b *inbox) ring() { pause.Signal(b.bell) }
+// notify wakes the loop, which then re-evaluates its tasks and timers. It never blocks.
+func (m *mailbox) notify() { pause.Signal(m.wake) }
 
-func (b *inbox) take() news {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	n := b.news
-	b.news = news{}
-	return n
+// take returns the pending signals and clears them.
+func (m *mailbox) take() signals {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	taken := m.pending
+	m.pending = signals{}
+	return taken
 }
 
-// announced reports whether an announcement has come since the loop last looked.
-func (b *inbox) announced() bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.news.announced > 0
+// hasNotifications reports whether a notification has arrived since the last call to take.
+func (m *mailbox) hasNotifications() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.pending.notifications > 0
 }

@@ -8,21 +8,28 @@ import (
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
-// takeLate takes in events that appeared below the cursors, and counts them. For many a cursor goes
-// back. It returns the readers that can use the new rows of the page.
-func (o *owner) takeLate(ctx context.Context, party []*reader, p fetch.Page, req fetch.Request) (ready []*reader, n int, err error) {
-	for _, r := range party {
-		r.cursor.Seen(p.Elsewhere)
+// queueLateCommits queues the events that have appeared below the readers' cursors, because their
+// transactions committed out of id order. They must be queued before the page's new rows, which may
+// include later events of the same aggregates. A reader with more late commits than it can queue
+// rewinds its cursor instead.
+//
+// It returns the readers that can still use the page's new rows, and the number of late commits.
+func (l *fetchLoop) queueLateCommits(
+	ctx context.Context, readers []*reader, page fetch.Page, req fetch.Request,
+) (ready []*reader, n int, err error) {
+	for _, r := range readers {
+		r.cursor.FillGaps(page.OtherLateIDs)
 	}
-	if len(p.Below) == 0 {
-		return party, 0, nil
+	if len(page.LateIDs) == 0 {
+		return readers, 0, nil
 	}
+
 	var ids []int64
-	for _, r := range party {
-		late := r.cursor.Late(p.Below)
+	for _, r := range readers {
+		late := r.cursor.LateCommits(page.LateIDs)
 		rows, _ := r.lanes.Room()
-		if len(late) > max(0, min(o.cfg.MaxBatchSize, rows)) {
-			r.goBack(late[0] - 1)
+		if len(late) > max(0, min(l.cfg.MaxBatchSize, rows)) {
+			r.rewind(late[0] - 1)
 			continue
 		}
 		ready = append(ready, r)
@@ -31,50 +38,58 @@ func (o *owner) takeLate(ctx context.Context, party []*reader, p fetch.Page, req
 	if len(ids) == 0 {
 		return ready, 0, nil
 	}
+
 	slices.Sort(ids)
 	ids = slices.Compact(ids)
-	found, err := o.lateRows(ctx, p, req, ids)
+	found, err := l.lateRows(ctx, page, req, ids)
 	if err != nil {
 		return nil, 0, err
 	}
-	party = ready
+	readers = ready
 	ready = nil
-	for i, rows := range queue.ForEach(found, len(party)) {
-		r := party[i]
-		pageIsGood := o.offerLate(r, r.cursor.Late(ids), rows)
-		if pageIsGood {
+	for i, rows := range queue.ForEach(found, len(readers)) {
+		r := readers[i]
+		pageUsable := l.offerLate(r, r.cursor.LateCommits(ids), rows)
+		if pageUsable {
 			ready = append(ready, r)
 		}
 	}
 	return ready, len(ids), nil
 }
 
-// lateRows returns the rows of late commits. It reads them by id, unless the page has brought them
-// with their payloads.
-func (o *owner) lateRows(ctx context.Context, p fetch.Page, req fetch.Request, ids []int64) ([]*queue.Row, error) {
-	lacksPayload := func(e *queue.Row) bool { return e.Payload == nil && len(o.cfg.Audience(e.EventType)) > 0 }
-	if len(p.Late) > 0 && !slices.ContainsFunc(p.Late, lacksPayload) {
-		return p.Late, nil
+// lateRows returns the rows of the late commits. It queries them by id, unless the page already
+// contains them with their payloads.
+func (l *fetchLoop) lateRows(
+	ctx context.Context, page fetch.Page, req fetch.Request, ids []int64,
+) ([]*queue.Row, error) {
+	lacksPayload := func(e *queue.Row) bool { return e.Payload == nil && len(l.cfg.Audience(e.EventType)) > 0 }
+	if len(page.LateRows) > 0 && !slices.ContainsFunc(page.LateRows, lacksPayload) {
+		return page.LateRows, nil
 	}
-	return o.source.ByID(ctx, req.Readers, ids, req.MaxBytes)
+	return l.source.ByID(ctx, req.Readers, ids, req.MaxBytes)
 }
 
-// offerLate hands a reader its late commits, and reports whether the page that they came with is
-// still good. If one of them cannot be handled now, the page's later events would overtake it.
-func (o *owner) offerLate(r *reader, late []int64, rows []*queue.Row) bool {
+// offerLate queues those of rows whose ids are in late, and reports whether r can still use the
+// page's new rows. It cannot if a late commit is not deliverable now, because the new rows could
+// overtake that event.
+func (l *fetchLoop) offerLate(r *reader, late []int64, rows []*queue.Row) bool {
 	marked := func(e *queue.Row) bool { return slices.Contains(e.MarkedFor, r.Name) }
-	stale := slices.ContainsFunc(rows, marked) && r.passBits()
+	stale := false // the page was read without a check for blocked events that it needed
+	if slices.ContainsFunc(rows, marked) {
+		stale = r.recheckRetries()
+	}
 	rows = slices.DeleteFunc(rows, func(e *queue.Row) bool {
-		_, own := slices.BinarySearch(late, e.ID)
-		return !own || marked(e)
+		_, isLate := slices.BinarySearch(late, e.ID)
+		return !isLate || marked(e)
 	})
-	r.noteRetries(rows)
-	o.assign(r, rows)
+	r.recordRetries(rows)
+	l.assign(r, rows)
 	taken, _ := r.lanes.OfferPage(rows)
 	if taken < len(rows) {
-		r.goBack(rows[taken].ID - 1)
+		r.rewind(rows[taken].ID - 1)
 		return false
 	}
-	r.cursor.Seen(late)
-	return !stale && !slices.ContainsFunc(rows, func(e *queue.Row) bool { return e.State != queue.Pending || e.Blocked })
+	r.cursor.FillGaps(late)
+	undeliverable := func(e *queue.Row) bool { return e.State != queue.Pending || e.Blocked }
+	return !stale && !slices.ContainsFunc(rows, undeliverable)
 }

@@ -14,39 +14,47 @@ import (
 	"github.com/outbox/outbox/poller/internal/schedule"
 )
 
-// metered is a table that counts the statements which a load should not need.
-type metered struct {
-	*table
+// queryCountingDB counts the expensive queries, which normal load should not need.
+type queryCountingDB struct {
+	*modelDB
 	reloads, byID, spans int
 }
 
-func (m *metered) Reload(ctx context.Context, s roster.Subscriber, lanes []queue.Reload, sure int64, perLane, maxBytes int) ([]fetch.Reloaded, error) {
+func (m *queryCountingDB) Reload(
+	ctx context.Context,
+	s roster.Subscriber,
+	lanes []queue.Reload,
+	watermark int64,
+	perLane, maxBytes int,
+) ([]fetch.Reloaded, error) {
 	m.reloads++
-	return m.table.Reload(ctx, s, lanes, sure, perLane, maxBytes)
+	return m.modelDB.Reload(ctx, s, lanes, watermark, perLane, maxBytes)
 }
 
-func (m *metered) ByID(ctx context.Context, readers []roster.Subscriber, ids []int64, maxBytes int) ([]*queue.Row, error) {
+func (m *queryCountingDB) ByID(
+	ctx context.Context, readers []roster.Subscriber, ids []int64, maxBytes int,
+) ([]*queue.Row, error) {
 	m.byID++
-	return m.table.ByID(ctx, readers, ids, maxBytes)
+	return m.modelDB.ByID(ctx, readers, ids, maxBytes)
 }
 
-func (m *metered) Page(ctx context.Context, req fetch.Request) (fetch.Page, error) {
+func (m *queryCountingDB) Page(ctx context.Context, req fetch.Request) (fetch.Page, error) {
 	_, _, tail := req.Tail()
 	if !tail {
 		m.spans++
 	}
-	return m.table.Page(ctx, req)
+	return m.modelDB.Page(ctx, req)
 }
 
-// begun returns an open transaction with one event of an aggregate.
-func (db *table) begun(aggregate int) *transaction {
-	tx := db.begin(tableKey(aggregate))
-	db.draw(tx, 1)
+// beginWithEvent returns an open transaction that has inserted one event of the aggregate.
+func (db *modelDB) beginWithEvent(aggregate int) *transaction {
+	tx := db.begin(aggregateKey(aggregate))
+	db.insertNext(tx, 1)
 	return tx
 }
 
-// All lanes are in a few batches, so most handler slots look idle. The lanes must keep their queues
-// all the same, or their events are read twice.
+// A few batches cover all aggregates, so most handler slots appear idle. The queued events must
+// still stay in memory, or they would be read twice.
 func TestBatchDrainReloadsNothing(t *testing.T) {
 	t.Parallel()
 	const (
@@ -54,23 +62,31 @@ func TestBatchDrainReloadsNothing(t *testing.T) {
 		events     = 3000
 		batchSize  = 50
 	)
-	cfg := Config{BatchSize: 100, MaxBatchSize: 100, MaxBatchBytes: 1 << 20, Concurrency: 64, LaneCap: 16, PollInterval: never, DegradedPollInterval: never}
-	cfg.TakesBatches = func(int, string) bool { return true }
-	db := &metered{table: &table{holdBack: true, now: 1}}
-	for n := range events {
-		db.commit(db.begun(n % aggregates))
+	cfg := Config{
+		BatchSize:            100,
+		MaxBatchSize:         100,
+		MaxBatchBytes:        1 << 20,
+		Concurrency:          64,
+		LaneCap:              16,
+		PollInterval:         never,
+		DegradedPollInterval: never,
 	}
-	o := newOwner(t, db, cfg)
+	cfg.TakesBatches = func(int, string) bool { return true }
+	db := &queryCountingDB{modelDB: &modelDB{holdBack: true, now: 1}}
+	for n := range events {
+		db.commit(db.beginWithEvent(n % aggregates))
+	}
+	loop := newTestLoop(t, db, cfg)
 	var outcomes []queue.Outcome
-	o.poller.settle = func(done queue.Outcome) { outcomes = append(outcomes, done) }
-	var batches [][]queue.Run // under way
+	loop.poller.settle = func(done queue.Outcome) { outcomes = append(outcomes, done) }
+	var batches [][]queue.Run // the running batches
 	startBatches := func() {
-		for o.memory.Startable() > 0 {
-			batches = append(batches, lanesOf(o).Gather(o.memory.Next(), batchSize, func(*queue.Row) bool { return true }))
+		for loop.memory.Startable() > 0 {
+			batches = append(batches, lanesOf(loop).Gather(loop.memory.Next(), batchSize, func(*queue.Row) bool { return true }))
 		}
 	}
 	for handled := 0; handled < events; {
-		for turn(t, o) {
+		for runNextTask(t, loop) {
 			startBatches()
 		}
 		startBatches()
@@ -82,7 +98,7 @@ func TestBatchDrainReloadsNothing(t *testing.T) {
 		}
 		batches = batches[1:]
 		handled += len(outcomes)
-		o.takeSettled(db.settle(outcomes))
+		loop.applySettlements(db.settle(outcomes))
 		outcomes = nil
 	}
 	if db.reloads > 0 {
@@ -92,45 +108,45 @@ func TestBatchDrainReloadsNothing(t *testing.T) {
 
 func TestLateCommitsComeWithThePage(t *testing.T) {
 	t.Parallel()
-	for name, arrange := range map[string]func(cfg *Config, db *table) (mine partition.Set){
-		"a lone subscriber": func(*Config, *table) partition.Set { return partition.All },
-		"a named group": func(cfg *Config, _ *table) partition.Set {
+	for name, arrange := range map[string]func(cfg *Config, db *modelDB) (mine partition.Set){
+		"a lone subscriber": func(*Config, *modelDB) partition.Set { return partition.All },
+		"a named group": func(cfg *Config, _ *modelDB) partition.Set {
 			cfg.Group = "group"
 			return partition.All
 		},
-		"a replica": func(*Config, *table) partition.Set {
-			return partition.All.Without(1 << partition.Of(tableKey(2).ID))
+		"a replica": func(*Config, *modelDB) partition.Set {
+			return partition.All.Without(1 << partition.Of(aggregateKey(2).ID))
 		},
-		"beside a dead letter": func(_ *Config, db *table) partition.Set {
-			db.commit(db.begun(9))
+		"beside a dead letter": func(_ *Config, db *modelDB) partition.Set {
+			db.commit(db.beginWithEvent(9))
 			db.record(1).retryAt = deadLetter
 			return partition.All
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			cfg := tens
-			db := &metered{table: &table{holdBack: true, now: 1}}
-			mine := arrange(&cfg, db.table)
-			o := newOwner(t, db, cfg)
-			o.held.locked = mine
-			o.applyShare()
-			first := db.begun(1)
-			second := db.begun(2)
-			db.commit(db.begun(3))
-			fetchOnce(t, o)
+			cfg := smallPages
+			db := &queryCountingDB{modelDB: &modelDB{holdBack: true, now: 1}}
+			mine := arrange(&cfg, db.modelDB)
+			loop := newTestLoop(t, db, cfg)
+			loop.held.locked = mine
+			loop.applyPartitions()
+			first := db.beginWithEvent(1)
+			second := db.beginWithEvent(2)
+			db.commit(db.beginWithEvent(3))
+			fetchOnce(t, loop)
 			db.commit(first)
 			db.commit(second)
-			db.commit(db.begun(1))
+			db.commit(db.beginWithEvent(1))
 			db.spans = 0
-			fetchOnce(t, o)
+			fetchOnce(t, loop)
 
 			want := 4
 			if mine != partition.All {
 				want--
 			}
-			inFlight, _ := lanesOf(o).Counts()
-			gaps := o.readers[0].cursor.Gaps()
+			inFlight, _ := lanesOf(loop).Counts()
+			gaps := loop.readers[0].cursor.Gaps()
 			if inFlight != want || len(gaps) > 0 || db.byID+db.spans > 0 {
 				t.Errorf("%d events in flight, want %d; gaps %v; %d reads by id and %d of spans", inFlight, want, gaps, db.byID, db.spans)
 			}
@@ -138,30 +154,30 @@ func TestLateCommitsComeWithThePage(t *testing.T) {
 	}
 }
 
-// A reload can find a late commit before a fetch does. A named group still reads the row after its
-// mark, so the mark has to close the gap.
+// A reload can deliver an event in a gap below the cursor before a fetch sees it. A named group's
+// fetches also return processed rows, so writing the outcome must close that gap.
 func TestReloadedLateCommitComesOnce(t *testing.T) {
 	t.Parallel()
-	cfg := tens
-	db := &table{holdBack: true, now: 1}
+	cfg := smallPages
+	db := &modelDB{holdBack: true, now: 1}
 	cfg.Group = "group"
-	o := newOwner(t, db, cfg)
-	late := db.begun(1)
-	db.commit(db.begun(2))
-	fetchOnce(t, o)
+	loop := newTestLoop(t, db, cfg)
+	late := db.beginWithEvent(1)
+	db.commit(db.beginWithEvent(2))
+	fetchOnce(t, loop)
 	db.commit(late)
-	lanesOf(o).Pass(tableKey(1), 1)
-	err := o.reloadLanes(t.Context(), o.readers[0])
+	lanesOf(loop).Pass(aggregateKey(1), 1)
+	err := loop.reloadLanes(t.Context(), loop.readers[0])
 	if err != nil {
 		t.Fatal(err)
 	}
 	for range 2 {
-		done := queue.Outcome{Row: lanesOf(o).Next(), Result: queue.Delivered}
-		lanesOf(o).End(done)
-		o.takeSettled(db.settle([]queue.Outcome{done}))
+		done := queue.Outcome{Row: lanesOf(loop).Next(), Result: queue.Delivered}
+		lanesOf(loop).End(done)
+		loop.applySettlements(db.settle([]queue.Outcome{done}))
 	}
-	fetchOnce(t, o)
-	again := lanesOf(o).Next()
+	fetchOnce(t, loop)
+	again := lanesOf(loop).Next()
 	if again != nil {
 		t.Errorf("event %d comes again", again.ID)
 	}
@@ -170,29 +186,35 @@ func TestReloadedLateCommitComesOnce(t *testing.T) {
 func TestOnlyALastingGapNeedsTheSequence(t *testing.T) {
 	t.Parallel()
 	for _, rolledBack := range []bool{false, true} {
-		db := &table{holdBack: true, now: 1}
-		o := newOwner(t, db, Config{BatchSize: 100, MaxBatchSize: 100, MaxBatchBytes: 1000, Concurrency: 4, LaneCap: 100})
+		db := &modelDB{holdBack: true, now: 1}
+		loop := newTestLoop(t, db, Config{
+			BatchSize:     100,
+			MaxBatchSize:  100,
+			MaxBatchBytes: 1000,
+			Concurrency:   4,
+			LaneCap:       100,
+		})
 		if rolledBack {
-			db.rollback(db.begun(0))
+			db.rollback(db.beginWithEvent(0))
 		}
-		open := db.begun(0)
-		for n := range 20 { // each fetch fills one gap, and finds the next
-			next := db.begun(n + 1)
+		open := db.beginWithEvent(0)
+		for n := range 20 { // Each fetch fills one gap and finds the next.
+			next := db.beginWithEvent(n + 1)
 			db.commit(open)
-			db.commit(db.begun(100))
+			db.commit(db.beginWithEvent(100))
 			open = next
-			party, req, err := o.gather(t.Context(), o.readers[0])
+			readers, req, err := loop.planFetch(t.Context(), loop.readers[0])
 			if err == nil {
-				_, err = o.fetchFor(t.Context(), party, req)
+				_, err = loop.fetchAndQueue(t.Context(), readers, req)
 			}
 			if err != nil {
 				t.Fatal(err)
 			}
 		}
-		o.pace.Open = true
-		o.read = time.Now()
-		soon := o.wantsReading(o.readers, o.read.Add(readPause))
-		later := o.wantsReading(o.readers, o.read.Add(readPauseBusy))
+		loop.pace.Open = true
+		loop.sequenceReadAt = time.Now()
+		soon := loop.needsSequenceRead(loop.readers, loop.sequenceReadAt.Add(sequenceInterval))
+		later := loop.needsSequenceRead(loop.readers, loop.sequenceReadAt.Add(sequenceIntervalBusy))
 		if soon != rolledBack || !later {
 			t.Errorf("beside a rollback: %t; a reading is wanted soon: %t, later: %t", rolledBack, soon, later)
 		}
@@ -203,37 +225,37 @@ func TestRelaysUnderLoad(t *testing.T) {
 	t.Parallel()
 	t.Run("the keeper sends few, and one when the load ends", func(t *testing.T) {
 		t.Parallel()
-		o := newOwner(t, &table{}, tens)
+		loop := newTestLoop(t, &modelDB{}, smallPages)
 		relays := 0
 		now := time.Now()
-		o.relay = func() { relays++ }
-		o.gate.LeaveOpen()
-		o.pace.Open = true
+		loop.relay = func() { relays++ }
+		loop.gate.LeaveOpen()
+		loop.pace.Open = true
 		for range 1000 {
 			now = now.Add(time.Millisecond)
-			o.relayAfterFetch(now)
+			loop.relayAfterFetch(now)
 		}
-		o.pace.Open = false
-		o.relayAfterFetch(now)
-		if want := int(time.Second/relayPause) + 1; relays != want {
+		loop.pace.Open = false
+		loop.relayAfterFetch(now)
+		if want := int(time.Second/relayInterval) + 1; relays != want {
 			t.Errorf("%d relays, want %d", relays, want)
 		}
 	})
 	t.Run("a replica that finds many events after a relay polls by itself", func(t *testing.T) {
 		t.Parallel()
 		for events, polls := range map[int]bool{1: false, 5: true} {
-			db := &table{holdBack: true, now: 1}
-			o := newOwner(t, db, tens)
-			o.held.shared = true
-			o.pace = schedule.NewPace(schedule.PaceLimits{OpenAt: 5, OpenWithin: never, KeepWithin: never}, never, never)
-			fetchOnce(t, o)
+			db := &modelDB{holdBack: true, now: 1}
+			loop := newTestLoop(t, db, smallPages)
+			loop.held.shared = true
+			loop.pace = schedule.NewPace(schedule.PaceLimits{OpenAt: 5, OpenWithin: never, KeepWithin: never}, never, never)
+			fetchOnce(t, loop)
 			for n := range events {
-				db.commit(db.begun(n))
+				db.commit(db.beginWithEvent(n))
 			}
-			o.woken = true
-			fetchOnce(t, o)
-			if o.pace.Open != polls {
-				t.Errorf("after %d events it polls: %t", events, o.pace.Open)
+			loop.wakePending = true
+			fetchOnce(t, loop)
+			if loop.pace.Open != polls {
+				t.Errorf("after %d events it polls: %t", events, loop.pace.Open)
 			}
 		}
 	})

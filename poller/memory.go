@@ -12,18 +12,21 @@ import (
 	"github.com/outbox/outbox/poller/internal/settle"
 )
 
-// memory has the events that the worker has read and not yet settled. It knows them by their ids.
-// So it is replaced as a whole when the database has lost one of them, and may give its id again.
-// The worker then goes on as another one would that takes over.
+// memory holds the events in flight: those that the worker has fetched and whose outcomes are not
+// yet committed.
+//
+// Events are identified by id. After a failover or a restore, the database may have lost some of
+// them and may reuse their ids. The worker then replaces its whole memory, and continues as if it
+// had just taken over from another worker.
 type memory struct {
 	queue.Set
 	subscribers []*subscriber
 }
 
-func (p *Poller) memory() *memory { return p.current.Load() }
+func (p *Poller) memory() *memory { return p.currentMemory.Load() }
 
-// newMemory gives the poller an empty memory. Outcomes of the old one count no more.
-func (p *Poller) newMemory() {
+// resetMemory installs an empty memory. Later outcomes of events in the old one are dropped.
+func (p *Poller) resetMemory() {
 	m := &memory{}
 	toSettler := func(o queue.Outcome) {
 		if p.memory() == m {
@@ -33,28 +36,31 @@ func (p *Poller) newMemory() {
 	for i, s := range p.cfg.readers() {
 		limits := p.cfg.limitsOf(i)
 		limits.Now = p.now
-		m.subscribers = append(m.subscribers, &subscriber{Subscriber: s, index: i, lanes: queue.New(limits, toSettler)})
-		m.Add(m.subscribers[i].lanes)
+		lanes := queue.New(limits, toSettler)
+		m.subscribers = append(m.subscribers, &subscriber{Subscriber: s, index: i, lanes: lanes})
+		m.Add(lanes)
 	}
-	if old := p.current.Swap(m); old != nil {
+	old := p.currentMemory.Swap(m)
+	if old != nil {
 		old.Close()
-		p.inbox.tell(func(n *news) { n.settled = nil })
+		p.mailbox.post(func(n *signals) { n.settled = nil })
 	}
 }
 
-// errReplaced ends a term whose memory has events that the database has lost.
-var errReplaced = errors.New("the database does not have some events any more that this worker has read")
+// errEventsLost stops the fetch loop so that the memory can be replaced.
+var errEventsLost = errors.New("the database no longer has some of the events that this worker has read")
 
-// checkMemory returns [errReplaced] unless the database of a new session has all events in flight.
+// checkMemory verifies that the database behind a new session still has all events in flight. It
+// returns [errEventsLost] if one is missing, or if the server rejects the check.
 func (p *Poller) checkMemory(ctx context.Context, s *session.Session) error {
 	for rows := range slices.Chunk(p.memory().Flying(), p.cfg.MaxBatchSize) {
 		var lost map[*queue.Row]settle.Loss
-		err := s.Ask(ctx, "look for the events in flight", func(ctx context.Context) (err error) {
+		err := s.Run(ctx, "verify the events in flight", func(ctx context.Context) (err error) {
 			lost, err = settle.FindLost(ctx, s.Queries, rows)
 			return err
 		})
-		if len(lost) > 0 || s.Refused(err) {
-			return errReplaced
+		if len(lost) > 0 || s.Rejected(err) {
+			return errEventsLost
 		}
 		if err != nil {
 			return err
@@ -63,25 +69,31 @@ func (p *Poller) checkMemory(ctx context.Context, s *session.Session) error {
 	return nil
 }
 
-// replacePatience is how long handlers may take to return before their memory is replaced. The
-// events of slower ones can be handled twice at the same time.
-const replacePatience = time.Second
+// replaceTimeout is how long replaceMemory waits. The event of a handler that takes longer can be
+// delivered again while that handler is still running.
+const replaceTimeout = time.Second
 
-// replaceMemory forgets all that is in flight.
+// replaceMemory waits briefly for running handlers and unwritten outcomes, and then forgets all
+// events in flight.
 func (p *Poller) replaceMemory(ctx context.Context) {
 	p.log.Warn().Msg("events_replaced: the database has lost events that this worker had read, as in a failover; it reads everything again")
-	ctx, cancel := context.WithTimeout(ctx, replacePatience)
+	ctx, cancel := context.WithTimeout(ctx, replaceTimeout)
 	defer cancel()
 	for {
-		if _, running := p.memory().Counts(); running+p.settler.Left() == 0 || pause.For(ctx, replacePatience/200) != nil {
-			p.newMemory()
-			return
+		_, running := p.memory().Counts()
+		if running+p.settler.Left() == 0 {
+			break
+		}
+		if err := pause.For(ctx, replaceTimeout/200); err != nil {
+			break
 		}
 	}
+	p.resetMemory()
 }
 
-// tookSettled tells the fetch loop what has been settled of its memory.
-func (p *Poller) tookSettled(list []queue.Settlement) {
+// onSettled is called by the settler with committed outcomes. It forwards them to the fetch loop,
+// except those that belong to a replaced memory.
+func (p *Poller) onSettled(list []queue.Settlement) {
 	p.drain.count(list)
 	p.checkpoints.Wake()
 	for i := range list {
@@ -89,11 +101,12 @@ func (p *Poller) tookSettled(list []queue.Settlement) {
 			p.handlers.ReportUnclaimed(list[i].Row)
 		}
 	}
-	p.inbox.tell(func(n *news) {
+	p.mailbox.post(func(n *signals) {
 		kept := slices.DeleteFunc(list, func(s queue.Settlement) bool {
 			return s.Row.Queue() != p.memory().subscribers[s.Row.Subscriber].lanes
 		})
 		n.settled = append(n.settled, kept)
-		n.redriven = n.redriven || len(kept) < len(list) // the others may have become retries
+		// A dropped outcome may have created a retry, which the loop must then scan for.
+		n.redriven = n.redriven || len(kept) < len(list)
 	})
 }

@@ -11,64 +11,67 @@ import (
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
-// TestLoopSurvivesFailovers takes the database back to an earlier moment, as a standby that lacks
-// the last transactions does. Events, marks and debts vanish, and ids come again.
+// TestLoopSurvivesFailovers resets the database to an earlier state, as a failover to a lagging
+// standby does. Recent events and outcomes vanish, and their ids are reused.
 func TestLoopSurvivesFailovers(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
-		w := newWorld(t, PerAggregate, 1+below(3).Draw(t, "more subscribers"))
-		// what was delivered comes again
-		w.foreign = true
-		w.overlap = true
+		s := newSimulation(t, PerAggregate, 1+uniform(3).Draw(t, "more subscribers"))
+		// Relax the checks, because a failover causes duplicate deliveries.
+		s.foreignIDs = true
+		s.overlap = true
 		steps := func() {
 			for range historySteps / 3 {
-				w.step()
+				s.step()
 			}
 		}
 		steps()
-		records := copies(w.db.records)
-		owed := copies(w.db.owed)
-		lastValue := w.db.lastValue
-		fate := maps.Clone(w.fate)
-		returning := w.db.returning
-		closed := maps.Clone(w.db.closed)
+
+		// Save the state that the standby has replicated.
+		records := cloneAll(s.db.records)
+		owed := cloneAll(s.db.owed)
+		lastValue := s.db.lastValue
+		fate := maps.Clone(s.lastOutcome)
+		returning := s.db.absentee
+		closed := maps.Clone(s.db.closed)
 		steps()
-		w.Log("failover")
-		w.db.returning = returning
-		w.db.closed = closed
-		w.db.records = records
-		w.db.owed = owed
-		w.db.lastValue = lastValue
-		w.db.open = nil
-		w.db.failovers++
-		for c, kind := range fate { // a replay that the standby lacks asks for nothing
+
+		s.Log("failover")
+		s.db.absentee = returning
+		s.db.closed = closed
+		s.db.records = records
+		s.db.owed = owed
+		s.db.lastValue = lastValue
+		s.db.open = nil
+		s.db.failovers++
+		for c, kind := range fate { // Replays that were requested since then are lost too.
 			if kind != dispatch.Retry {
-				w.fate[c] = kind
+				s.lastOutcome[c] = kind
 			}
 		}
-		maps.DeleteFunc(w.fate, func(c call, _ dispatch.Kind) bool { return w.db.record(c.id) == nil })
-		w.reconnect()
+		maps.DeleteFunc(s.lastOutcome, func(c deliveryKey, _ dispatch.Kind) bool { return s.db.record(c.id) == nil })
+		s.reconnect()
 		steps()
-		w.finish()
+		s.finish()
 	})
 }
 
-func copies[T any](list []*T) (copied []*T) {
+func cloneAll[T any](list []*T) (copied []*T) {
 	for _, one := range list {
 		copied = append(copied, new(*one))
 	}
 	return copied
 }
 
-// reconnect is what the poller does with its memory in a new session. Outcomes that the settler has
-// are still written.
-func (w *world) reconnect() {
-	w.loop.memory.Discard()
-	m := w.loop.poller.current.Load()
-	if slices.ContainsFunc(m.Flying(), func(r *queue.Row) bool { return w.db.lossOf(r) != 0 }) {
-		w.leaveBehind()
-		w.loop.poller.newMemory()
+// reconnect mimics the poller on a new session: it resets its memory if the database has lost an
+// event in flight. Outcomes that are already pending are still written.
+func (s *simulation) reconnect() {
+	s.loop.memory.Discard()
+	m := s.loop.poller.currentMemory.Load()
+	if slices.ContainsFunc(m.Flying(), func(r *queue.Row) bool { return s.db.lossOf(r) != 0 }) {
+		s.retireWorker()
+		s.loop.poller.resetMemory()
 	}
-	w.loop.owner = w.loop.poller.newOwner(w.loop.term)
-	w.collect()
+	s.loop.fetchLoop = s.loop.poller.newFetchLoop(s.loop.term)
+	s.captureOutcomes()
 }

@@ -9,18 +9,18 @@ import (
 	"github.com/outbox/outbox/poller/internal/settle"
 )
 
-// Observer has functions that are told what a poller has done. Those that are nil are not called.
-// They are called on the poller's own goroutines, so they must return at once.
+// Observer holds optional callbacks for metrics. They run on the poller's own goroutines, so they
+// must not block.
 type Observer struct {
-	// Fetched is called after each fetch of new events, with how many rows came and how long it
-	// took.
+	// Fetched is called after each fetch of new events, with its row count and duration.
 	Fetched func(rows int, took time.Duration)
 	// Settled is called after each write of outcomes.
 	Settled func(Batch)
 }
 
-// writes returns Settled for the settler and the stamper, which take turns at it.
-func (o Observer) writes() func(settle.Written) {
+// writeCallback adapts Settled for the settler and the stamper. They run on different goroutines,
+// so the returned function serialises their calls.
+func (o Observer) writeCallback() func(settle.Written) {
 	var mu sync.Mutex
 	return func(w settle.Written) {
 		if o.Settled != nil {
@@ -31,40 +31,58 @@ func (o Observer) writes() func(settle.Written) {
 	}
 }
 
-// Batch is one write of outcomes. After an Err all of it is written again.
+// Batch describes one write of outcomes. If Err is not nil, the whole batch is written again.
 type Batch struct {
 	Published, Retried, Dead int
 	Took                     time.Duration
 	Err                      error
 }
 
-// Wakes counts what had the owner look for events, by kind.
+// Wakes counts how often the worker was prompted to check for events, by cause.
 type Wakes struct {
-	Notifications int64 // of the trigger; and after each LISTEN, for what was committed before it
-	Calls         int64 // of Wake, by an embedding service
-	Gates         int64 // the gate was closed, or lost its session: what was committed in silence
-	Looks         int64 // publishers do not notify, since the worker is awake
-	Polls         int64 // of the fallback
-	Retries       int64 // the time of an event in retry
-	Redrives      int64 // somebody made dead letters due
+	// Notifications counts NOTIFY messages from the insert trigger. Each LISTEN adds one, to cover
+	// the events that were committed before it.
+	Notifications int64
+	// Calls counts calls to [Poller.Wake] by the embedding service.
+	Calls int64
+	// Gates counts how often the gate closed or lost its session. Events may have been committed
+	// without a notification just before. See [GateState].
+	Gates int64
+	// Looks counts the polls made while publishers are not required to notify.
+	Looks int64
+	// Polls counts the fallback polls, which guard against lost notifications.
+	Polls int64
+	// Retries counts the scans that found due retries.
+	Retries int64
+	// Redrives counts how often events were made due from outside. See [Poller.Redriven].
+	Redrives int64
 }
 
-// wakes is [Wakes], counted.
-type wakes struct{ notifications, calls, gates, looks, polls, retries, redrives atomic.Int64 }
+// wakeCounters holds the live counters behind [Wakes].
+type wakeCounters struct {
+	notifications, calls, gates atomic.Int64
+	activePolls, fallbackPolls  atomic.Int64
+	retries, redrives           atomic.Int64
+}
 
-// count counts a fetch that a timer has caused.
-func (w *wakes) count(why schedule.Reason) {
+// countPoll counts a fetch if a poll timer caused it.
+func (w *wakeCounters) countPoll(why schedule.Reason) {
 	switch why {
-	case schedule.ForPoll:
-		w.polls.Add(1)
-	case schedule.ForLook:
-		w.looks.Add(1)
+	case schedule.ForFallbackPoll:
+		w.fallbackPolls.Add(1)
+	case schedule.ForActivePoll:
+		w.activePolls.Add(1)
 	}
 }
 
-func (w *wakes) counts() Wakes {
+func (w *wakeCounters) snapshot() Wakes {
 	return Wakes{
-		Notifications: w.notifications.Load(), Calls: w.calls.Load(), Gates: w.gates.Load(), Looks: w.looks.Load(),
-		Polls: w.polls.Load(), Retries: w.retries.Load(), Redrives: w.redrives.Load(),
+		Notifications: w.notifications.Load(),
+		Calls:         w.calls.Load(),
+		Gates:         w.gates.Load(),
+		Looks:         w.activePolls.Load(),
+		Polls:         w.fallbackPolls.Load(),
+		Retries:       w.retries.Load(),
+		Redrives:      w.redrives.Load(),
 	}
 }

@@ -17,42 +17,43 @@ import (
 	"github.com/outbox/outbox/poller/internal/settle"
 )
 
-// debt is a row of events.outbox_owed.
-type debt struct {
+// owedRow models a row of events.outbox_owed: a retry, dead letter or replay of one subscriber.
+type owedRow struct {
 	id         int64
 	subscriber string
 	key        queue.Aggregate
-	onward     bool
-	failed     bool // it has an error
+	onward     bool // a replay request for this event and all later ones of its aggregate
+	failed     bool // the row has an error message
 	retryCount int32
 	retryAt    int64
 }
 
-func (d *debt) live() bool { return d != nil && d.retryAt < deadLetter }
+// live reports whether the row exists and is not a dead letter.
+func (d *owedRow) live() bool { return d != nil && d.retryAt < deadLetter }
 
-// debt returns the row of an event and subscriber, nil if there is none.
-func (db *table) debt(id int64, subscriber string) *debt {
-	i := slices.IndexFunc(db.owed, func(d *debt) bool { return d.id == id && d.subscriber == subscriber })
+// findOwed returns the row for an event and a subscriber, or nil.
+func (db *modelDB) findOwed(id int64, subscriber string) *owedRow {
+	i := slices.IndexFunc(db.owed, func(d *owedRow) bool { return d.id == id && d.subscriber == subscriber })
 	if i < 0 {
 		return nil
 	}
 	return db.owed[i]
 }
 
-// owe returns that row, and makes a due one if there is none.
-func (db *table) owe(r *record, subscriber string) *debt {
-	if db.debt(r.id, subscriber) == nil {
-		db.owed = append(db.owed, &debt{id: r.id, subscriber: subscriber, key: r.key, retryAt: db.now})
-		slices.SortStableFunc(db.owed, func(a, b *debt) int { return cmp.Compare(a.id, b.id) })
+// ensureOwed is like findOwed, but inserts a row that is due now if there is none.
+func (db *modelDB) ensureOwed(r *record, subscriber string) *owedRow {
+	if db.findOwed(r.id, subscriber) == nil {
+		db.owed = append(db.owed, &owedRow{id: r.id, subscriber: subscriber, key: r.key, retryAt: db.now})
+		slices.SortStableFunc(db.owed, func(a, b *owedRow) int { return cmp.Compare(a.id, b.id) })
 	}
-	return db.debt(r.id, subscriber)
+	return db.findOwed(r.id, subscriber)
 }
 
-func (db *table) pay(d *debt) {
-	db.owed = slices.DeleteFunc(db.owed, func(o *debt) bool { return o == d })
+func (db *modelDB) deleteOwed(d *owedRow) {
+	db.owed = slices.DeleteFunc(db.owed, func(o *owedRow) bool { return o == d })
 }
 
-func (db *table) index(subscriber string) int {
+func (db *modelDB) index(subscriber string) int {
 	for i := range db.program.Subscribers {
 		if db.program.Subscribers[i].Name == subscriber {
 			return i
@@ -61,36 +62,38 @@ func (db *table) index(subscriber string) int {
 	return -1
 }
 
-// bit is that of a subscriber in record.bits.
-func (db *table) bit(subscriber string) uint8 {
+// bit returns the subscriber's mask for record.bits.
+func (db *modelDB) bit(subscriber string) uint8 {
 	return 1 << max(0, db.index(subscriber))
 }
 
-func (db *table) named() bool { return db.program.Group != "" }
+func (db *modelDB) named() bool { return db.program.Group != "" }
 
-// marked reports whether an event is not pending for a subscriber.
-func (db *table) marked(r *record, subscriber string) bool {
-	return r.published && !db.named() || r.earlier || r.bits&db.bit(subscriber) != 0
+// marked reports whether r counts as processed by the subscriber. It can still have an owed row.
+func (db *modelDB) marked(r *record, subscriber string) bool {
+	return r.published && !db.named() || r.predatesGroup || r.bits&db.bit(subscriber) != 0
 }
 
-func (db *table) wants(subscriber string, r *record) bool {
+func (db *modelDB) wants(subscriber string, r *record) bool {
 	types := db.program.Subscribers[db.index(subscriber)].Types
 	return slices.Contains(types, r.eventType) || slices.Contains(types, "*")
 }
 
-func (db *table) Unmarked(_ context.Context, subscriber string, after int64, _ int) (spans []cursor.Span, complete bool, err error) {
+func (db *modelDB) Unmarked(
+	_ context.Context, subscriber string, after int64, _ int,
+) (spans []cursor.Span, complete bool, err error) {
 	for _, open := range db.checkpoint(subscriber) {
 		if open.Last <= after {
 			continue
 		}
 		passed := max(after, open.First-1)
-		counts := db.named() // from the first unpublished event on
+		useBits := db.named() // The default group ignores bits before the first unpublished event.
 		for _, r := range db.records {
 			if r.id <= passed || r.id > open.Last {
 				continue
 			}
-			counts = counts || !r.published
-			if !counts || r.bits&db.bit(subscriber) == 0 {
+			useBits = useBits || !r.published
+			if !useBits || r.bits&db.bit(subscriber) == 0 {
 				continue
 			}
 			if r.id > passed+1 {
@@ -102,44 +105,48 @@ func (db *table) Unmarked(_ context.Context, subscriber string, after int64, _ i
 			spans = append(spans, cursor.Span{First: passed + 1, Last: open.Last})
 		}
 	}
-	most := db.bound(2)
+	most := db.limit(2)
 	return firstOf(spans, most), len(spans) <= most, nil
 }
 
-// bound returns a small limit where the database has a large one.
-func (db *table) bound(small int) int {
-	if db.roomy {
+// limit stands in for a large limit of the real queries. It normally returns small, so that short
+// histories reach the limit too.
+func (db *modelDB) limit(small int) int {
+	if db.largeLimits {
 		return 100
 	}
 	return small
 }
 
-func (db *table) Expand(_ context.Context, subscriber string, busy []uuid.UUID, _ int) (heads []schedule.Due, err error) {
+func (db *modelDB) Expand(
+	_ context.Context, subscriber string, busy []uuid.UUID, _ int,
+) (heads []schedule.Due, err error) {
 	for _, d := range slices.Clone(db.owed) {
-		if d.subscriber != subscriber || !d.onward || !d.live() || db.ofOthers(d.key) || slices.Contains(busy, d.key.ID) {
+		if d.subscriber != subscriber || !d.onward || !d.live() || db.inOtherPartition(d.key) || slices.Contains(busy, d.key.ID) {
 			continue
 		}
 		busy = append(busy, d.key.ID)
 		heads = append(heads, schedule.Due{ID: d.id, Aggregate: d.key})
-		for i, r := range firstOf(db.replayed(subscriber, d.key, d.id), db.bound(2)) {
-			last := i+1 == db.bound(2)
+		for i, r := range firstOf(db.replayed(subscriber, d.key, d.id), db.limit(2)) {
+			last := i+1 == db.limit(2)
 			if last || db.wants(subscriber, r) {
-				next := db.owe(r, subscriber)
+				next := db.ensureOwed(r, subscriber)
 				next.onward = next.onward || last
 			}
 		}
 		d.onward = false
 		if !d.failed && !db.wants(subscriber, db.record(d.id)) {
-			db.pay(d)
+			db.deleteOwed(d)
 		}
 	}
 	return heads, nil
 }
 
-// replayed returns the later events that an onward row asks for, and those of other types.
-func (db *table) replayed(subscriber string, key queue.Aggregate, after int64) (list []*record) {
+// replayed returns the aggregate's processed events above after, except dead letters. It includes
+// event types that the subscriber does not want.
+func (db *modelDB) replayed(subscriber string, key queue.Aggregate, after int64) (list []*record) {
 	for _, r := range db.records {
-		d := db.debt(r.id, subscriber)
+		d := db.findOwed(r.id, subscriber)
 		if r.key == key && r.id > after && db.marked(r, subscriber) && (d == nil || d.live()) {
 			list = append(list, r)
 		}
@@ -147,24 +154,31 @@ func (db *table) replayed(subscriber string, key queue.Aggregate, after int64) (
 	return list
 }
 
-// Walk gives a subscriber that was missing its published events, one at a time.
-func (db *table) Walk(_ context.Context, s roster.Subscriber, _ int64, _ int) (eventsdb.WalkRow, bool, error) {
+// Backfill creates the owed rows for events that were published while the subscriber was absent,
+// one per call.
+func (db *modelDB) Backfill(_ context.Context, s roster.Subscriber, _ int64, _ int) (eventsdb.WalkRow, bool, error) {
 	for _, r := range db.records {
-		if db.returning == s.Name && r.published && r.bits&db.bit(s.Name) == 0 && db.wants(s.Name, r) {
-			db.owe(r, s.Name)
+		if db.absentee == s.Name && r.published && r.bits&db.bit(s.Name) == 0 && db.wants(s.Name, r) {
+			db.ensureOwed(r, s.Name)
 			r.bits |= db.bit(s.Name)
 			return eventsdb.WalkRow{Reached: r.id}, true, nil
 		}
 	}
-	db.returning = ""
+	db.absentee = ""
 	return eventsdb.WalkRow{Ended: true}, true, nil
 }
 
-func (db *table) States(context.Context) (list []eventsdb.ReaderStatesRow, err error) {
+func (db *modelDB) States(context.Context) (list []eventsdb.ReaderStatesRow, err error) {
 	for _, sub := range db.program.Subscribers {
 		s := eventsdb.ReaderStatesRow{
-			Name: sub.Name, Patterns: sub.Patterns, Erasures: db.erasures, Paused: slices.Contains(db.pausedNames, sub.Name),
-			Walking: db.returning == sub.Name, Since: timestamp(deadLetter), Swept: checkpoint.BeforeAll, Now: timestamp(db.now),
+			Name:     sub.Name,
+			Patterns: sub.Patterns,
+			Erasures: db.erasures,
+			Paused:   slices.Contains(db.pausedNames, sub.Name),
+			Walking:  db.absentee == sub.Name,
+			Since:    timestamp(deadLetter),
+			Swept:    checkpoint.BeforeAll,
+			Now:      timestamp(db.now),
 		}
 		if db.named() {
 			s.Since = timestamp(1)
@@ -173,7 +187,7 @@ func (db *table) States(context.Context) (list []eventsdb.ReaderStatesRow, err e
 		for _, d := range db.owed {
 			if d.subscriber == sub.Name {
 				times = append(times, d.retryAt)
-				s.Onward = s.Onward || d.onward && d.live() && !db.ofOthers(d.key)
+				s.Onward = s.Onward || d.onward && d.live() && !db.inOtherPartition(d.key)
 			}
 		}
 		for _, r := range db.records {
@@ -189,33 +203,40 @@ func (db *table) States(context.Context) (list []eventsdb.ReaderStatesRow, err e
 	return list, nil
 }
 
-// settleOwed is events.outbox_settle.
-func (db *table) settleOwed(p eventsdb.SettleParams) (written []eventsdb.SettleRow) {
+// settleOwed models the SQL function events.outbox_settle.
+func (db *modelDB) settleOwed(p eventsdb.SettleParams) (written []eventsdb.SettleRow) {
 	for i, id := range p.OwedIds {
 		name := p.Subscribers[i]
 		r := db.record(id)
-		d := db.debt(id, name)
+		d := db.findOwed(id, name)
 		switch plain := d.live() && !d.onward; {
 		case p.DelaysUs[i] == settle.DelayOfSuccess:
 			if plain {
-				db.pay(d)
+				db.deleteOwed(d)
 			}
 			continue
 		case plain && d.retryCount == p.OldCounts[i]:
-		case d != nil, (name == "" || db.program.Lone()) && r.published, name != "" && r.bits&db.bit(name) != 0:
+		case d != nil,
+			(name == "" || db.program.Lone()) && r.published,
+			name != "" && r.bits&db.bit(name) != 0:
 			continue
 		}
-		d = db.owe(r, name)
+		d = db.ensureOwed(r, name)
 		d.failed = true
 		d.retryCount = p.NewCounts[i]
 		d.retryAt = db.now + p.DelaysUs[i]
 		if p.DelaysUs[i] < 0 {
 			d.retryAt = deadLetter
 		}
-		written = append(written, eventsdb.SettleRow{Recognised: true, ID: id, Subscriber: name, DueAt: timestamp(d.retryAt)})
+		written = append(written, eventsdb.SettleRow{
+			Recognised: true,
+			ID:         id,
+			Subscriber: name,
+			DueAt:      timestamp(d.retryAt),
+		})
 	}
 	for i, name := range p.MarkSubscribers {
-		bits, _ := hex.DecodeString(p.MarkBits[i]) // other text is too short below
+		bits, _ := hex.DecodeString(p.MarkBits[i]) // Invalid text panics at the index below.
 		for _, r := range db.records {
 			if at := r.id & 1023; r.id>>10 == p.MarkBlocks[i] && bits[at/8]<<(at%8)&0x80 != 0 {
 				r.bits |= db.bit(name)
@@ -225,12 +246,13 @@ func (db *table) settleOwed(p eventsdb.SettleParams) (written []eventsdb.SettleR
 	return written
 }
 
-// stamp is the query Stamp, for all blocks.
-func (db *table) stamp() {
+// stamp models the query Stamp for the whole table. It publishes the events that all interested
+// subscribers have processed.
+func (db *modelDB) stamp() {
 	for _, r := range db.records {
-		lacks := func(name string) bool {
+		pendingFor := func(name string) bool {
 			return r.bits&db.bit(name) == 0 && (db.wants(name, r) || r.retryAt != noRetry)
 		}
-		r.published = r.published || r.bits != 0 && !slices.ContainsFunc(db.program.Names(), lacks)
+		r.published = r.published || r.bits != 0 && !slices.ContainsFunc(db.program.Names(), pendingFor)
 	}
 }

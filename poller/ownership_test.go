@@ -22,7 +22,7 @@ func TestOwnership(t *testing.T) {
 
 	t.Run("a worker that has started knows that it is the owner", func(t *testing.T) {
 		t.Parallel()
-		for range 10 { // each alone in its database
+		for range 10 { // Each worker has a database of its own.
 			if b := start(t, pgtest.Database(t), nil); !b.Owner() {
 				t.Fatal("it is not the owner")
 			}
@@ -51,7 +51,7 @@ func TestOwnership(t *testing.T) {
 			t.Fatal(err)
 		}
 		if s := first.Stats(); !s.LastSweep.IsZero() {
-			t.Errorf("what it knew as the owner outlives that: %+v", s)
+			t.Errorf("the owner's statistics were not reset: %+v", s)
 		}
 		insert(t, db.Pool, 1)
 		second.waitCalls(1)
@@ -69,21 +69,21 @@ func TestOwnership(t *testing.T) {
 		b.wait("ownership to be back", func() bool { return b.Stats().Owner })
 		insert(t, db.Pool, 2)
 		b.Wake()
-		b.waitCalls(2) // the other aggregate goes on
+		b.waitCalls(2) // The second aggregate is not blocked.
 		close(release)
 		b.waitRows(4, "published_at IS NOT NULL")
 		b.checkOrder(4)
 	})
 
-	t.Run("a fetch that the server refuses costs no ownership, and repeats nothing", func(t *testing.T) {
+	t.Run("a rejected fetch keeps the lock and repeats nothing", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		insertMany(t, db.Pool, 10, 4)
 		release := make(chan struct{})
 		b := start(t, db, func(context.Context, *event.Event) error { <-release; return nil })
 		b.waitCalls(4)
-		lock, fetching := b.fetchUnderLock(db)
-		b.exec("SELECT pg_cancel_backend($1)", fetching)
+		lock, pid := b.fetchUnderLock(db)
+		b.exec("SELECT pg_cancel_backend($1)", pid)
 		b.wait("the failure to be noted", func() bool { return strings.Contains(b.Stats().FetchError, "57014") })
 		commit(t, lock)
 		b.wait("the recovery to be noted", func() bool { return strings.Contains(b.log.String(), "fetch_recovered") })
@@ -177,7 +177,7 @@ func TestInspect(t *testing.T) {
 	})
 }
 
-// killOwner ends the server's process of the owner's session.
+// killOwner terminates the backend that holds the group's lock.
 func (b *bundle) killOwner() {
 	b.t.Helper()
 	b.exec(`SELECT pg_terminate_backend(pid) FROM pg_locks WHERE locktype = 'advisory' AND classid::bigint = $1
@@ -220,7 +220,7 @@ func TestOutages(t *testing.T) {
 		if _, err := open.Exec(t.Context(), "UPDATE events.outbox SET event_type = event_type WHERE id = 7"); err != nil {
 			t.Fatal(err)
 		}
-		failing := int64(33) // the locked one is written beside failures, too
+		failing := int64(33) // Put a failure among the outcomes that are written with event 7.
 		b := start(t, db, func(_ context.Context, e *event.Event) error {
 			if e.ID == failing && e.Attempt == 1 {
 				return errHandler
@@ -239,13 +239,14 @@ func TestOutages(t *testing.T) {
 		}
 	})
 
-	t.Run("outcomes are kept while the database is away", func(t *testing.T) {
+	t.Run("outcomes are kept while the database is unavailable", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		insertMany(t, db.Pool, 5, 4)
 		b := prepare(t, db, nil)
 		lock := begin(t, db)
-		if _, err := lock.Exec(t.Context(), "LOCK TABLE events.outbox IN EXCLUSIVE MODE"); err != nil { // reads go on
+		// This lock mode blocks writes but allows reads.
+		if _, err := lock.Exec(t.Context(), "LOCK TABLE events.outbox IN EXCLUSIVE MODE"); err != nil {
 			t.Fatal(err)
 		}
 		b.run()

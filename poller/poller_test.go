@@ -41,7 +41,7 @@ func TestDelivery(t *testing.T) {
 		}
 	})
 
-	t.Run("a handler that ends its goroutine has failed, and the others go on", func(t *testing.T) {
+	t.Run("a handler that ends its goroutine counts as failed, and delivery continues", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		insertMany(t, db.Pool, 3, 1)
@@ -71,7 +71,7 @@ func TestDelivery(t *testing.T) {
 		dead := insert(t, db.Pool, 1)
 		b.Wake()
 		b.waitRows(1, "next_retry_at = 'infinity'")
-		for range 2 { // until the worker has had a second look at what is in retry
+		for range 2 { // Wait until the worker has checked its retries again.
 			last := b.Stats().LastSweep
 			b.wait("a sweep", func() bool { return b.Stats().LastSweep != last })
 		}
@@ -100,7 +100,7 @@ func TestDelivery(t *testing.T) {
 			b.Wake()
 			b.waitCalls(2*round + 1)
 			b.waitRows(2*round+1, "published_at IS NOT NULL")
-			b.Wake() // fetches that see nothing must not let the watermark pass the open transaction
+			b.Wake() // Empty fetches must not move the watermark past the open transaction.
 			commit(t, slow)
 			b.Wake()
 			b.waitCalls(2*round + 2)
@@ -136,7 +136,7 @@ func TestDelivery(t *testing.T) {
 		}
 	})
 
-	t.Run("a row that cannot be decoded is dead and its page is not", func(t *testing.T) {
+	t.Run("an undecodable row becomes a dead letter without failing its page", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		insert(t, db.Pool, 1)
@@ -168,7 +168,7 @@ func TestDelivery(t *testing.T) {
 		}
 	})
 
-	t.Run("a misspelt envelope is told once for each event type", func(t *testing.T) {
+	t.Run("a misspelt envelope is logged once for each event type", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		b := start(t, db, nil)
@@ -182,7 +182,7 @@ func TestDelivery(t *testing.T) {
 		b.waitRows(5, "published_at IS NOT NULL")
 		log := b.log.String()
 		if n := strings.Count(log, "envelope_misspelt"); n != 2 {
-			t.Errorf("told %d times, want once of each of two types", n)
+			t.Errorf("logged %d times, want once for each of two types", n)
 		}
 		for _, want := range []string{`"event_type":"Mended","problem":"\"dtaa\" instead of \"data\""`, `"event_id":5,"event_type":"Late","problem":"\"version\" is missing"`} {
 			if !strings.Contains(log, want) {
@@ -201,7 +201,7 @@ var errHandler = errors.New("no")
 func TestFailures(t *testing.T) {
 	t.Parallel()
 
-	t.Run("a failed event is retried when it is due, and holds back its aggregate alone", func(t *testing.T) {
+	t.Run("a failed event is retried when it is due, and blocks only its own aggregate", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		first := insert(t, db.Pool, 1)
@@ -221,13 +221,14 @@ func TestFailures(t *testing.T) {
 		b.waitRows(1, "retry_count = 2 AND last_error = 'no'")
 	})
 
-	t.Run("an event that is held back stays so across a restart", func(t *testing.T) {
+	t.Run("a blocked event stays blocked across a restart", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		first := insert(t, db.Pool, 1)
 		second := insert(t, db.Pool, 1)
 		b := start(t, db, func(context.Context, *event.Event) error { return dispatch.RetryAfter(never, errHandler) })
-		b.waitRows(1, "next_retry_at IS NOT NULL AND retry_count = 0") // it does not count
+		// RetryAfter does not count as an attempt.
+		b.waitRows(1, "next_retry_at IS NOT NULL AND retry_count = 0")
 		if err := b.stop(); err != nil {
 			t.Fatal(err)
 		}
@@ -238,9 +239,9 @@ func TestFailures(t *testing.T) {
 		if got := b.seen(); !slices.Equal(got, []int64{other}) {
 			t.Fatalf("handled %v, want only %d", got, other)
 		}
-		// As an operator would, or another worker: the sweep finds it.
+		// Make the retry due without telling the worker, which must find it by itself.
 		b.exec("UPDATE events.outbox SET next_retry_at = now() WHERE next_retry_at IS NOT NULL")
-		b.Wake() // a fetch confirms the watermark; without wakes the fallback's does
+		b.Wake() // Advancing the watermark takes a fetch, and the fallback poll is disabled.
 		b.waitRows(3, "published_at IS NOT NULL")
 		if got := b.seen(); !slices.Equal(got, []int64{other, first, second}) {
 			t.Errorf("handled %v", got)
@@ -268,7 +269,7 @@ func TestFailures(t *testing.T) {
 		}
 	})
 
-	t.Run("the tenth failure is dead, and what it held back follows", func(t *testing.T) {
+	t.Run("the tenth failure makes a dead letter and unblocks the aggregate", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		first := insert(t, db.Pool, 1)
@@ -298,7 +299,7 @@ func TestFailures(t *testing.T) {
 		b.checkOrder(120)
 	})
 
-	t.Run("what a redriven dead letter holds back follows it, however many events were published in between", func(t *testing.T) {
+	t.Run("a redriven dead letter precedes pending events, across many published ones", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		first := insert(t, db.Pool, 1)
@@ -334,7 +335,7 @@ func TestFailures(t *testing.T) {
 		b.waitRows(41, "published_at IS NOT NULL")
 	})
 
-	t.Run("an outcome that the database refuses becomes a retry, alone", func(t *testing.T) {
+	t.Run("a rejected outcome becomes a retry without affecting its batch", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		insertMany(t, db.Pool, 1, 20)
@@ -346,7 +347,7 @@ func TestFailures(t *testing.T) {
 		b.waitRows(1, "id = 7 AND retry_count = 1 AND last_error LIKE '%not this one%' AND next_retry_at > now()")
 	})
 
-	t.Run("an event that somebody else marked meanwhile is left alone", func(t *testing.T) {
+	t.Run("an event that another session marked meanwhile is left alone", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		id := insert(t, db.Pool, 1)
@@ -368,7 +369,7 @@ func TestFailures(t *testing.T) {
 	})
 }
 
-// checkOrder fails unless each aggregate's events were handled in id order, each once, n in all.
+// checkOrder verifies that n events were handled, each once, and in id order within each aggregate.
 func (b *bundle) checkOrder(n int) {
 	b.t.Helper()
 	rows, err := b.pool.Query(context.Background(), "SELECT id, aggregate_id::text FROM events.outbox")
@@ -469,7 +470,7 @@ func TestLanesAndCapacity(t *testing.T) {
 func TestForeignIds(t *testing.T) {
 	t.Parallel()
 
-	t.Run("an id that the sequence never gave out does not carry the cursor away", func(t *testing.T) {
+	t.Run("an id above the sequence does not make the cursor skip later events", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		b := start(t, db, nil)
@@ -487,7 +488,7 @@ func TestForeignIds(t *testing.T) {
 		}
 	})
 
-	t.Run("setval backwards delays nothing but what it hides", func(t *testing.T) {
+	t.Run("events are delivered after the sequence is set back", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		b := start(t, db, nil)
@@ -504,24 +505,24 @@ func TestForeignIds(t *testing.T) {
 		}
 	})
 
-	t.Run("an id drawn ahead of its transaction is found by the sweep and counted", func(t *testing.T) {
+	t.Run("an id allocated before its transaction is found by the sweep and counted", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		b := start(t, db, nil)
-		var drawn int64
-		if err := db.Pool.QueryRow(t.Context(), "SELECT nextval('events.outbox_id_seq')").Scan(&drawn); err != nil {
+		var preallocated int64
+		if err := db.Pool.QueryRow(t.Context(), "SELECT nextval('events.outbox_id_seq')").Scan(&preallocated); err != nil {
 			t.Fatal(err)
 		}
-		for i := range 5 { // the watermark passes the drawn id
+		for i := range 5 { // Move the watermark past the preallocated id.
 			insert(t, db.Pool, 1)
 			b.Wake()
 			b.waitCalls(i + 1)
 		}
 		b.exec(`INSERT INTO events.outbox (id, aggregate_type, aggregate_id, event_type, payload)
-			VALUES ($1, 'thing', gen_random_uuid(), 'Drawn', '{}')`, drawn)
+			VALUES ($1, 'thing', gen_random_uuid(), 'Drawn', '{}')`, preallocated)
 		b.waitCalls(6)
-		if got := b.seen()[5]; got != drawn {
-			t.Errorf("handled %d, want %d", got, drawn)
+		if got := b.seen()[5]; got != preallocated {
+			t.Errorf("handled %d, want %d", got, preallocated)
 		}
 		if n := b.Stats().Rescues; n != 1 {
 			t.Errorf("counted %d rescues, want 1", n)
@@ -539,7 +540,8 @@ func TestFallbackPoll(t *testing.T) {
 		c.PollInterval = 30 * time.Millisecond
 		c.DegradedPollInterval = 10 * time.Millisecond
 	})
-	for i := range 1000 { // one that is found while the worker is catching up says nothing
+	// Repeat, because an event that is found during the initial scan does not count as missed.
+	for i := range 1000 {
 		insert(t, db.Pool, 1)
 		b.waitCalls(i + 1)
 		if b.Stats().Unannounced {

@@ -10,37 +10,42 @@ import (
 )
 
 const (
-	// preparePause is the wait for rows that a handler or another replica is busy with.
-	preparePause = 50 * time.Millisecond
-	// prepareRows is how many events a slice expands or walks through. Beside other subscribers, a
-	// slice of a walk has sharedWalk events.
+	// prepareBackoff is the wait after a step that made no progress, because a handler or another
+	// replica was busy with the rows.
+	prepareBackoff = 50 * time.Millisecond
+	// prepareRows is the number of events that one step processes.
 	prepareRows = 10_000
-	sharedWalk  = 2000
-	// progressEvery is how often the log shows the progress of a walk.
-	progressEvery = 5 * time.Second
+	// sharedBackfillRows replaces prepareRows for a backfill if the worker has other subscribers,
+	// whose fetches must wait for the step.
+	sharedBackfillRows = 2000
+	// progressLogInterval is how often a backfill logs its progress.
+	progressLogInterval = 5 * time.Second
 )
 
-// prepare does one slice of the work that makes events readable for a subscriber. It expands onward
-// rows, which ask for the rest of an aggregate. And it walks through the table for a subscriber
-// that asks for the past, was missing, or has dropped types: see the query Walk.
-func (o *owner) prepare(ctx context.Context, r *reader) error {
-	step := o.walkTable
-	if r.onward {
-		step = o.expandReplays
+// prepare runs one step of a replay or a backfill. Both make past events available to a subscriber,
+// and both work in small steps so that the fetch loop stays responsive.
+func (l *fetchLoop) prepare(ctx context.Context, r *reader) error {
+	step := l.backfill
+	if r.replayRequested {
+		step = l.expandReplays
 	}
-	moved, err := step(ctx, r)
-	if !moved {
-		r.prepareAt = time.Now().Add(preparePause)
+	progressed, err := step(ctx, r)
+	if !progressed {
+		r.prepareAt = time.Now().Add(prepareBackoff)
 	}
-	o.knowsStates = false // whether more is to do
+	l.statesFresh = false // The subscriber's stored state shows whether work remains.
 	return err
 }
 
-func (o *owner) expandReplays(ctx context.Context, r *reader) (moved bool, err error) {
-	heads, err := o.source.Expand(ctx, r.Name, r.lanes.Busy(), o.pageOf(schedule.Preparing, prepareRows, sharedPage))
-	if !r.walking { // after a walk the reader finds them by itself
+// expandReplays expands replay requests, which ask for all events of an aggregate from some id
+// onward, into one row of events.outbox_owed per event. It then schedules reloads of those
+// aggregates.
+func (l *fetchLoop) expandReplays(ctx context.Context, r *reader) (progressed bool, err error) {
+	limit := l.backgroundPageSize(schedule.Preparing, prepareRows, sharedReplayRows)
+	heads, err := l.source.Expand(ctx, r.Name, r.lanes.Busy(), limit)
+	if !r.backfilling { // After a backfill, the reader restarts and finds these rows anyway.
 		for _, h := range heads {
-			r.retries.Note(true)
+			r.retries.RecordFailures(true)
 			r.reloadUnread(h)
 			r.lanes.PassRange(h.Aggregate, h.ID, math.MaxInt64)
 		}
@@ -48,22 +53,25 @@ func (o *owner) expandReplays(ctx context.Context, r *reader) (moved bool, err e
 	return len(heads) > 0, err
 }
 
-func (o *owner) walkTable(ctx context.Context, r *reader) (moved bool, err error) {
-	at, moved, err := o.source.Walk(ctx, r.Subscriber, r.walked, o.pageOf(schedule.Preparing, prepareRows, sharedWalk))
-	if !moved {
+// backfill advances a one-time scan of the table. A subscriber needs one if it asks for past
+// events, was absent for a time, or has dropped event types. See the SQL query Walk.
+func (l *fetchLoop) backfill(ctx context.Context, r *reader) (progressed bool, err error) {
+	limit := l.backgroundPageSize(schedule.Preparing, prepareRows, sharedBackfillRows)
+	progress, progressed, err := l.source.Backfill(ctx, r.Subscriber, r.backfilledTo, limit)
+	if !progressed {
 		return false, err
 	}
-	r.walked = at.Reached
+	r.backfilledTo = progress.Reached
 	switch {
-	case at.Ended:
-		r.walked = checkpoint.BeforeAll
-		if !r.reported.IsZero() {
-			o.log.Info().Str("subscriber", r.Name).Msg("subscriber_prepared")
+	case progress.Ended:
+		r.backfilledTo = checkpoint.BeforeAll
+		if !r.progressLoggedAt.IsZero() {
+			l.log.Info().Str("subscriber", r.Name).Msg("subscriber_prepared")
 		}
-	case time.Since(r.reported) >= progressEvery:
-		r.reported = time.Now()
-		o.log.Info().Str("subscriber", r.Name).Int64("event_id", at.Reached).Int64("last_id", at.LastID).
-			Msg("subscriber_preparing: it looks through the table once, and then gets events")
+	case time.Since(r.progressLoggedAt) >= progressLogInterval:
+		r.progressLoggedAt = time.Now()
+		l.log.Info().Str("subscriber", r.Name).Int64("event_id", progress.Reached).Int64("last_id", progress.LastID).
+			Msg("subscriber_preparing: delivery starts after a one-time scan of the table")
 	}
 	return true, err
 }

@@ -14,55 +14,65 @@ import (
 	"github.com/outbox/outbox/poller/internal/schedule"
 )
 
-// reader is where one subscriber stands in the table, during one term of ownership. It reads the
-// events that the subscriber has not marked, and those that the subscriber is owed. Readers never
-// wait for one another; those that stand at the same place share a fetch.
+// reader is the fetch loop's state for one subscriber. It reads the subscriber's new events,
+// retries and replays into lanes, the in-memory FIFO queues of each aggregate.
+//
+// Readers advance independently, so a slow subscriber does not delay the others. Readers at about
+// the same position share one fetch.
 type reader struct {
 	*subscriber
-	cursor       cursor.Cursor
-	retries      schedule.Retries
-	behind       bool      // there is more to fetch
-	crowded      time.Time // since when its lanes are; zero: they are not
-	swept        fetch.Passes
-	since        queue.Moment        // it gets no event that was published earlier
-	replaying    bool                // its last reload has read owed events
-	payloadBytes int                 // the mean of the last read
-	served       [schedule.Tasks]int // the turn at which each task last served it
+	cursor  cursor.Cursor
+	retries schedule.Retries
 
-	walking   bool      // it must not read yet: see [owner.prepare]
-	walked    int64     // the id that its walk has reached
-	onward    bool      // it has onward rows to expand
-	prepareAt time.Time // not before
-	reported  time.Time // the walk's progress, in the log
+	behind       bool                   // there may be more rows to fetch
+	crowdedSince time.Time              // zero unless the lanes are crowded; see pageSize
+	swept        fetch.Passes           // where the sweep resumes
+	since        queue.Moment           // events published before this time are skipped
+	replaying    bool                   // the last reload returned replayed events
+	payloadBytes int                    // mean payload size in the last read
+	lastTurn     [schedule.NumTasks]int // per task, the turn in which it last ran for this reader
+
+	// These fields belong to [fetchLoop.prepare].
+	backfilling      bool      // a backfill must finish before the reader may fetch
+	backfilledTo     int64     // the id that the backfill has reached
+	replayRequested  bool      // there are replay requests to expand
+	prepareAt        time.Time // the earliest time for the next step
+	progressLoggedAt time.Time // when the backfill's progress was last logged
 }
 
 func newReader(sub *subscriber, c cursor.Cursor) *reader {
-	return &reader{subscriber: sub, cursor: c, swept: fetch.NewPasses(), since: queue.Always, walked: checkpoint.BeforeAll}
+	return &reader{
+		subscriber:   sub,
+		cursor:       c,
+		swept:        fetch.NewPasses(),
+		since:        queue.Always,
+		backfilledTo: checkpoint.BeforeAll,
+	}
 }
 
-// restart makes the reader read everything in its checkpoint again.
+// restart makes the reader scan for pending events and due retries from the beginning.
 func (r *reader) restart() {
-	r.goBack(checkpoint.BeforeAll)
-	r.retries.FromStart(time.Now())
+	r.rewind(checkpoint.BeforeAll)
+	r.retries.Restart(time.Now())
 }
 
-// goBack makes the next fetch start after id.
-func (r *reader) goBack(id int64) {
+// rewind makes the next fetch start after id.
+func (r *reader) rewind(id int64) {
 	r.cursor.Rewind(id)
 	r.behind = true
 }
 
-// hasRoom reports whether a fetch is worth its round trip: there is room for a good part of a page,
-// or handlers are about to run out of work.
-func (r *reader) hasRoom(rows, bytes int) bool {
+// hasCapacity reports whether a fetch is worth its round trip, given the free capacity in rows and
+// bytes. Either half a page must fit, or the handlers must be about to run out of work.
+func (r *reader) hasCapacity(rows, bytes int) bool {
 	return rows > 0 && bytes > 0 && (rows >= r.cursor.PageSize()/2 || r.lanes.Hungry())
 }
 
-// crowdedPatience is how long a backlog waits for handlers to shorten crowded lanes.
-const crowdedPatience = 25 * time.Millisecond
+// crowdedTimeout is how long a reader with a backlog waits for handlers to shorten crowded lanes.
+const crowdedTimeout = 25 * time.Millisecond
 
-// pageSize returns how many rows to ask for: no more than the lanes can queue, unless they are
-// crowded, and could not take half a page.
+// pageSize returns how many rows to request, normally no more than the lanes can queue. If they
+// cannot take even half a page, they are crowded, and pageSize returns the full page size.
 func (r *reader) pageSize() (rows int, crowded bool) {
 	page := r.cursor.PageSize()
 	spare := r.lanes.Spare()
@@ -72,28 +82,30 @@ func (r *reader) pageSize() (rows int, crowded bool) {
 	return min(page, spare), false
 }
 
-// nextPage returns when a reader goes on with its backlog. Events that crowded lanes pass over are
-// read twice. So quick handlers get a moment to catch up, and slow ones cost that moment once. A
-// wake ends the moment, since the new event may be of another aggregate.
-func (r *reader) nextPage(now time.Time, woken bool) time.Time {
+// nextPageAt returns when a reader with a backlog should fetch its next page.
+//
+// Events that do not fit into crowded lanes must be read again later. So the reader gives the
+// handlers up to crowdedTimeout to catch up. If they are too slow for that, it waits only once. A
+// wake-up ends the wait, because the new event may belong to another aggregate.
+func (r *reader) nextPageAt(now time.Time, woken bool) time.Time {
 	if _, crowded := r.pageSize(); !crowded {
-		r.crowded = time.Time{}
+		r.crowdedSince = time.Time{}
 		return now
 	}
-	r.crowded = cmp.Or(r.crowded, now)
+	r.crowdedSince = cmp.Or(r.crowdedSince, now)
 	if woken {
-		r.crowded = now.Add(-crowdedPatience)
+		r.crowdedSince = now.Add(-crowdedTimeout)
 	}
-	return r.crowded.Add(crowdedPatience)
+	return r.crowdedSince.Add(crowdedTimeout)
 }
 
-// noteSizes takes in how large payloads are.
-func (r *reader) noteSizes(rows []*queue.Row) {
+// recordPayloadSizes updates the estimate that rowsThatFit uses.
+func (r *reader) recordPayloadSizes(rows []*queue.Row) {
 	var n, bytes int
 	for _, e := range rows {
 		if e.Payload != nil {
-			n = n + 1
-			bytes = bytes + len(e.Payload)
+			n++
+			bytes += len(e.Payload)
 		}
 	}
 	if n > 0 {
@@ -101,37 +113,48 @@ func (r *reader) noteSizes(rows []*queue.Row) {
 	}
 }
 
-// fitting returns how many of some rows will probably fit into bytes, and at least 1. The server
-// would send more of them in vain.
-func (r *reader) fitting(rows, bytes int) int { return max(1, min(rows, bytes/max(1, r.payloadBytes))) }
+// rowsThatFit estimates how many payloads fit into bytes, so that the server sends no rows that
+// would be dropped. The result is between 1 and rows.
+func (r *reader) rowsThatFit(rows, bytes int) int {
+	estimate := bytes / max(1, r.payloadBytes)
+	return max(1, min(rows, estimate))
+}
 
-// noteRetries takes in whether rows show that some event is in retry or dead.
-func (r *reader) noteRetries(rows []*queue.Row) {
-	r.retries.Note(slices.ContainsFunc(rows, func(e *queue.Row) bool {
-		return e.Owed || e.State != queue.Pending && e.State != queue.Others || slices.Contains(e.BlockedFor, r.Name)
+// recordRetries records whether any of rows shows that the subscriber has retries or dead letters.
+func (r *reader) recordRetries(rows []*queue.Row) {
+	r.retries.RecordFailures(slices.ContainsFunc(rows, func(e *queue.Row) bool {
+		failed := e.State != queue.Pending && e.State != queue.Others
+		return e.Owed || failed || slices.Contains(e.BlockedFor, r.Name)
 	}))
 }
 
-// passBits takes in that the reader passes over marked events. A former owner may just have written
-// one of them as a failure. It reports whether fetches have not asked for blocked events so far.
-func (r *reader) passBits() (unasked bool) {
-	unasked = r.retries.None()
-	if unasked {
-		r.retries.FromStart(time.Now())
+// recheckRetries must be called when the reader skips events that are already marked as processed.
+// Another worker may have just recorded one of them as failed, which blocks its aggregate.
+//
+// It reports whether the reader had assumed that there are no retries. In that case its fetches
+// have not been checking for blocked events.
+func (r *reader) recheckRetries() (assumedNone bool) {
+	assumedNone = r.retries.None()
+	if assumedNone {
+		r.retries.Restart(time.Now())
 	}
-	return unasked
+	return assumedNone
 }
 
-// mayBlock reports whether one of a reader's events can be held back by another.
-func (o *owner) mayBlock(r *reader) bool { return o.cfg.Ordering == PerAggregate && !r.retries.None() }
+// mayBlock reports whether an event of r may have to wait for an earlier, failed event of the same
+// aggregate (head-of-line blocking).
+func (l *fetchLoop) mayBlock(r *reader) bool {
+	return l.cfg.Ordering == PerAggregate && !r.retries.None()
+}
 
-// assign makes rows the reader's own.
-func (o *owner) assign(r *reader, rows []*queue.Row) {
-	r.noteSizes(rows)
+// assign fills in the fields of rows that depend on the subscriber. It modifies the rows, so each
+// reader needs its own copies.
+func (l *fetchLoop) assign(r *reader, rows []*queue.Row) {
+	r.recordPayloadSizes(rows)
 	var audience []int
 	for i, e := range rows {
 		if i == 0 || e.EventType != rows[i-1].EventType {
-			audience = o.cfg.Audience(e.EventType)
+			audience = l.cfg.Audience(e.EventType)
 		}
 		e.Subscriber = r.index
 		e.Blocked = slices.Contains(e.BlockedFor, r.Name)
@@ -143,95 +166,101 @@ func (o *owner) assign(r *reader, rows []*queue.Row) {
 		if e.PublishedAt.Before(r.since) {
 			e.State = queue.Others
 		}
-		if e.State == queue.Pending && !o.lone {
-			e.RetryCount = 0 // the column has counted another subscriber's attempts
+		if e.State == queue.Pending && !l.lone {
+			e.RetryCount = 0 // The retry_count column counts another subscriber's attempts.
 		}
 	}
 }
 
-// noPayload stands for a payload that nobody needs.
+// noPayload replaces the payload of an unwanted event. A nil payload would mean "not read yet".
 var noPayload = []byte("null")
 
-// reloadLanes reads the lowest events of lanes that have run empty: as many lanes as leave a
-// quarter of the room to new events, and at least one.
-func (o *owner) reloadLanes(ctx context.Context, r *reader) error {
+// reloadLanes refills empty lanes that have left events in the database. It reloads as many lanes
+// as fit while a quarter of the capacity stays free for new events, but at least one.
+func (l *fetchLoop) reloadLanes(ctx context.Context, r *reader) error {
 	limits := r.lanes.Limits()
-	rows, bytes := r.lanes.Room()
-	most := o.sizes[schedule.Reloading].Of(limits.Rows)
-	if r.replaying || r.onward {
-		most = o.pageOf(schedule.Reloading, limits.Rows, sharedPage)
+	freeRows, bytes := r.lanes.Room()
+	maxRows := l.sizes[schedule.Reloading].Of(limits.Rows)
+	if r.replaying || r.replayRequested {
+		maxRows = l.backgroundPageSize(schedule.Reloading, limits.Rows, sharedReplayRows)
 	}
-	perLane := min(most, limits.PerLane(limits.Rows-rows, r.lanes.WaitingReloads())+1) // one more than fits says whether there are more
-	bytes = min(bytes, o.cfg.MaxBatchBytes)
-	lanes := r.lanes.Reloadable(r.fitting(min(most, rows-limits.Rows/4)/perLane, bytes))
-	if len(lanes) == 0 { // a failure has just held the lane back
+	// The extra row reveals whether a lane has more events than fit.
+	perLane := min(maxRows, limits.PerLane(limits.Rows-freeRows, r.lanes.WaitingReloads())+1)
+	bytes = min(bytes, l.cfg.MaxBatchBytes)
+	rowBudget := min(maxRows, freeRows-limits.Rows/4)
+	lanes := r.lanes.Reloadable(r.rowsThatFit(rowBudget/perLane, bytes))
+	if len(lanes) == 0 { // A failure has just blocked the waiting lane.
 		return nil
 	}
 	bytes = max(1, bytes/len(lanes))
-	perLane = r.fitting(perLane, bytes)
-	results, err := o.source.Reload(ctx, r.Subscriber, lanes, r.cursor.Sure(), perLane, bytes)
+	perLane = r.rowsThatFit(perLane, bytes)
+	results, err := l.source.Reload(ctx, r.Subscriber, lanes, r.cursor.SafeWatermark(), perLane, bytes)
 	if err != nil {
 		return err
 	}
+
 	r.replaying = false
-	for i, l := range lanes {
-		r.replaying = r.replaying || slices.ContainsFunc(results[i].Rows, isReplayed)
-		r.retries.Note(results[i].Blocked)
-		r.noteRetries(results[i].Rows)
-		o.assign(r, results[i].Rows)
-		r.lanes.Reloaded(l, results[i].Rows, perLane, results[i].Blocked)
+	for i, lane := range lanes {
+		result := results[i]
+		r.replaying = r.replaying || slices.ContainsFunc(result.Rows, isReplayed)
+		r.retries.RecordFailures(result.Blocked)
+		r.recordRetries(result.Rows)
+		l.assign(r, result.Rows)
+		r.lanes.Reloaded(lane, result.Rows, perLane, result.Blocked)
 	}
 	return nil
 }
 
 func isReplayed(e *queue.Row) bool { return e.Owed && e.State == queue.Pending }
 
-// lookForDue makes the lanes of due retries and owed events reload themselves.
-func (o *owner) lookForDue(ctx context.Context, r *reader) error {
+// scanRetries finds a page of due retries and replays, and schedules reloads of their lanes.
+// Pending writes that make retries due take precedence over the scan.
+func (l *fetchLoop) scanRetries(ctx context.Context, r *reader) error {
 	if len(r.recalls) > 0 {
-		return o.recallRetries(ctx, r)
+		return l.recallRetries(ctx, r)
 	}
 	if r.resumed {
-		return o.makeDue(ctx, r)
+		return l.makeDue(ctx, r)
 	}
-	limit := o.sizes[schedule.LookingForDue].Of(o.cfg.MaxBatchSize)
-	found, err := o.source.Due(ctx, r.Name, &r.retries, limit)
+	limit := l.sizes[schedule.ScanningRetries].Of(l.cfg.MaxBatchSize)
+	found, err := l.source.Due(ctx, r.Name, &r.retries, limit)
 	if err != nil {
 		return err
 	}
-	found.Dead = found.Dead && !o.source.HearsRetries()
+	// Dead letters matter only if they could become retries without a notification.
+	found.HasDead = found.HasDead && !l.source.ListensForRetries()
 	if len(found.Rows) > 0 {
-		o.stats.wakes.retries.Add(1)
+		l.stats.wakes.retries.Add(1)
 	}
 	for _, d := range found.Rows {
-		if o.drain.leaves(r, d.ID) {
+		if l.drain.postpones(r, d.ID) {
 			continue
 		}
 		r.reloadUnread(d)
 		r.lanes.Pass(d.Aggregate, d.ID)
 	}
-	r.retries.Found(time.Now(), found, len(found.Rows) == limit)
+	r.retries.RecordScan(time.Now(), found, len(found.Rows) == limit)
 	return nil
 }
 
 // reloadUnread keeps a due event above the cursor from overtaking the earlier events of its
 // aggregate. Those can be unread, because an event can become due without having been tried.
 func (r *reader) reloadUnread(d schedule.Due) {
-	if at := r.cursor.At(); d.ID > at {
-		r.lanes.PassRange(d.Aggregate, min(at, r.cursor.Sure())+1, math.MaxInt64)
+	if at := r.cursor.Position(); d.ID > at {
+		r.lanes.PassRange(d.Aggregate, min(at, r.cursor.SafeWatermark())+1, math.MaxInt64)
 	}
 }
 
-// makeDue ends the wait of retries, a page at a time.
-func (o *owner) makeDue(ctx context.Context, r *reader) error {
-	limit := o.sizes[schedule.LookingForDue].Of(o.cfg.MaxBatchSize)
-	n, err := o.source.MakeDue(ctx, r.Name, limit)
+// makeDue makes one page of a resumed subscriber's retries due immediately.
+func (l *fetchLoop) makeDue(ctx context.Context, r *reader) error {
+	limit := l.sizes[schedule.ScanningRetries].Of(l.cfg.MaxBatchSize)
+	n, err := l.source.MakeDue(ctx, r.Name, limit)
 	if err != nil {
 		return err
 	}
 	r.resumed = n >= int64(limit)
 	if !r.resumed {
-		r.retries.FromStart(time.Now())
+		r.retries.Restart(time.Now())
 	}
 	return nil
 }

@@ -10,21 +10,26 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
-// Relayed says that the keeper of the gate has looked, while publishers may be silent.
+// Relayed requests a fetch because a relay has arrived.
+//
+// Publishers send no NOTIFY while the gate is open (see [GateState]). Only the keeper, the leader
+// among the replicas, knows when that is the case. So the keeper polls, and wakes the other
+// replicas with a notification of its own, called a relay.
 func (p *Poller) Relayed() {
 	if p.session.Load() != nil && !p.stats.keeper.Load() {
-		p.inbox.tell(func(n *news) { n.woken = true })
+		p.mailbox.post(func(n *signals) { n.wakePending = true })
 	}
 }
 
-// relay tells the other workers to look, if this one keeps the gate.
+// relay requests a wake-up of the other replicas, if this worker is the keeper. It never blocks.
 func (p *Poller) relay() {
 	if p.stats.keeper.Load() && p.stats.members.Load() > 1 {
 		pause.Signal(p.relays)
 	}
 }
 
-// runRelay sends what relay asks for. Many in a row are as good as one.
+// runRelay sends the requested relays until ctx is done. It coalesces pending requests, and retries
+// after an error.
 func (p *Poller) runRelay(ctx context.Context) {
 	for {
 		select {
@@ -32,7 +37,9 @@ func (p *Poller) runRelay(ctx context.Context) {
 			return
 		case <-p.relays:
 		}
-		err := eventsdb.New(pgsession.Statements(p.cfg.Pool)).Notify(ctx, eventsdb.NotifyParams{Channel: pgnames.OfGroup(pgnames.RelayChannel, p.cfg.Group), Payload: ""})
+		queries := eventsdb.New(pgsession.Statements(p.cfg.Pool))
+		channel := pgnames.OfGroup(pgnames.RelayChannel, p.cfg.Group)
+		err := queries.Notify(ctx, eventsdb.NotifyParams{Channel: channel})
 		if err != nil && ctx.Err() == nil {
 			pause.Signal(p.relays)
 			_ = pause.For(ctx, 100*time.Millisecond)
@@ -40,29 +47,29 @@ func (p *Poller) runRelay(ctx context.Context) {
 	}
 }
 
-// relayPause is the least time between two relays under load. A relay costs the server more than a
-// poll, and replicas that find events so fast poll by themselves.
-const relayPause = 10 * time.Millisecond
+// relayInterval is the minimum time between two relays under load. A relay costs the server more
+// than a poll, and at such event rates the replicas poll on their own.
+const relayInterval = 10 * time.Millisecond
 
-// relayAfterFetch has the others look too, while publishers may be silent. Under load a relay can
-// be left out, since the next fetch follows soon.
-func (o *owner) relayAfterFetch(now time.Time) {
-	if o.gate.Closed() || o.pace.Open && now.Before(o.relayed.Add(relayPause)) {
+// relayAfterFetch wakes the other replicas, unless publishers are notifying them. Under load it can
+// skip a relay, because the next fetch follows soon.
+func (l *fetchLoop) relayAfterFetch(now time.Time) {
+	if l.gate.Closed() || l.pace.Open && now.Before(l.relayedAt.Add(relayInterval)) {
 		return
 	}
-	o.relayed = now
-	o.relay()
+	l.relayedAt = now
+	l.relay()
 }
 
-// relayWhileFull has the others look while publishers may be silent and this worker, which keeps
-// the gate, does not. It returns when to do that next.
-func (o *owner) relayWhileFull(now time.Time) (next time.Time) {
-	if !o.held.keeper || o.held.members < 2 || o.gate.Closed() {
-		return next
+// relayWhileFull keeps sending relays while the keeper's own queues are too full for it to fetch.
+// It returns the time of the next relay, or zero if none is needed.
+func (l *fetchLoop) relayWhileFull(now time.Time) (next time.Time) {
+	if !l.held.keeper || l.held.members < 2 || l.gate.Closed() {
+		return time.Time{}
 	}
-	if !now.Before(o.relayed.Add(relayPause)) {
-		o.relayed = now
-		o.relay()
+	if !now.Before(l.relayedAt.Add(relayInterval)) {
+		l.relayedAt = now
+		l.relay()
 	}
-	return o.relayed.Add(relayPause)
+	return l.relayedAt.Add(relayInterval)
 }

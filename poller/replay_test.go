@@ -9,8 +9,8 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// The only subscriber gets a published event again while a handler is at work and another session
-// has locked an event. New events do not wait for that.
+// A published event is replayed to the only subscriber, while another session holds a row lock on a
+// second event. New events must not wait for that lock, and the replayed event must arrive once.
 func TestOnlySubscriberReadsOn(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
@@ -23,8 +23,8 @@ func TestOnlySubscriberReadsOn(t *testing.T) {
 	if _, err := lock.Exec(t.Context(), "BEGIN"); err != nil {
 		t.Fatal(err)
 	}
-	held := insert(t, db.Pool, 2)
-	if _, err := lock.Exec(t.Context(), "SELECT FROM events.outbox WHERE id = $1 FOR UPDATE", held); err != nil {
+	lockedID := insert(t, db.Pool, 2)
+	if _, err := lock.Exec(t.Context(), "SELECT FROM events.outbox WHERE id = $1 FOR UPDATE", lockedID); err != nil {
 		t.Fatal(err)
 	}
 	b.Wake()
@@ -34,7 +34,7 @@ func TestOnlySubscriberReadsOn(t *testing.T) {
 		insert(t, db.Pool, 3)
 		b.Wake()
 	}
-	b.waitRows(4, fmt.Sprintf("published_at IS NOT NULL AND id <> %d", held)) // in spite of the lock
+	b.waitRows(4, fmt.Sprintf("published_at IS NOT NULL AND id <> %d", lockedID))
 	if _, err := lock.Exec(t.Context(), "ROLLBACK"); err != nil {
 		t.Fatal(err)
 	}

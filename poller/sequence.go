@@ -7,60 +7,63 @@ import (
 )
 
 const (
-	// readPause is the least time between two readings of the sequence while events come often.
-	readPause = 20 * time.Millisecond
-	// readPauseBusy is that time under load, while all gaps are soon filled.
-	readPauseBusy = 250 * time.Millisecond
+	// sequenceInterval is the minimum time between two reads of the id sequence while events are
+	// frequent.
+	sequenceInterval = 20 * time.Millisecond
+	// sequenceIntervalBusy applies instead under load, as long as all gaps are filled quickly.
+	sequenceIntervalBusy = 250 * time.Millisecond
 )
 
-// wantsReading reports whether to read the sequence, which costs the server more than a fetch.
+// needsSequenceRead reports whether to read the id sequence and its lock holders. Such a read lets
+// the cursors stop rechecking gaps, the ids that they have passed without seeing a row. It costs
+// the server more than a fetch.
 //
-// Under load there is nearly always a gap, and its commit fills it at once. Only a gap that lasts,
-// such as that of a rollback, needs the watermark soon. While announcements come often, a reading
-// tells whether publishers wait for one another, also if no cursor has a use for it.
-func (o *owner) wantsReading(party []*reader, now time.Time) bool {
-	rested := now.Sub(o.read) >= readPause
-	wanted := slices.ContainsFunc(party, func(r *reader) bool { return r.cursor.WantsReading() })
-	if !o.pace.Open {
-		return wanted || o.pace.Frequent && rested
+// Under load there is nearly always a gap, but a commit soon fills it. Only a lasting gap, such as
+// one left by a rollback, needs an early read. While notifications are frequent, the read is useful
+// even without gaps: it shows whether publishers are contending for the NOTIFY lock.
+func (l *fetchLoop) needsSequenceRead(readers []*reader, now time.Time) bool {
+	intervalPassed := now.Sub(l.sequenceReadAt) >= sequenceInterval
+	wanted := slices.ContainsFunc(readers, func(r *reader) bool { return r.cursor.NeedsSequenceRead() })
+	if !l.pace.Open {
+		return wanted || l.pace.Frequent && intervalPassed
 	}
-	lasts := slices.ContainsFunc(party, func(r *reader) bool { return r.cursor.GapLasts() })
-	return wanted && (lasts && rested || now.Sub(o.read) >= readPauseBusy)
+	lastingGap := slices.ContainsFunc(readers, func(r *reader) bool { return r.cursor.HasLastingGap() })
+	return wanted && (lastingGap && intervalPassed || now.Sub(l.sequenceReadAt) >= sequenceIntervalBusy)
 }
 
-// readSequence takes the watermarks on. It may also find that the sequence was set back. New events
-// are below the cursors then, so everything is read again.
-func (o *owner) readSequence(ctx context.Context, party []*reader) error {
-	q, err := o.source.Sequence(ctx)
+// readSequence reads the id sequence to advance the watermarks, the ids below which no more events
+// can appear. If the sequence was set back, new events get ids below the cursors, so the readers
+// start again from the beginning.
+func (l *fetchLoop) readSequence(ctx context.Context, readers []*reader) error {
+	sequence, err := l.source.Sequence(ctx)
 	if err != nil {
 		return err
 	}
-	o.read = time.Now()
-	o.pace.Waiting(o.read, q.Notifying)
-	for _, r := range o.readers {
-		if !r.cursor.WantsReading() && !slices.Contains(party, r) {
+	l.sequenceReadAt = time.Now()
+	l.pace.RecordContention(l.sequenceReadAt, sequence.Notifying)
+	for _, r := range l.readers {
+		if !r.cursor.NeedsSequenceRead() && !slices.Contains(readers, r) {
 			continue
 		}
-		above := !o.warned && r.cursor.Above(q.LastValue)
+		above := !l.warnedAboveSequence && r.cursor.AboveSequence(sequence.LastValue)
 		if above {
-			o.warned = true
-			o.log.Warn().Int64("event_id", r.cursor.At()).Int64("sequence", q.LastValue).
-				Msg("ids_above_sequence: each fetch reads them anew; see \"Ids above the sequence\" in docs/operations.md")
+			l.warnedAboveSequence = true
+			l.log.Warn().Int64("event_id", r.cursor.Position()).Int64("sequence", sequence.LastValue).
+				Msg("ids_above_sequence: each fetch reads these events again; see \"Ids above the sequence\" in docs/operations.md")
 		}
-		setBack := r.cursor.Sequence(q.LastValue, q.Holders)
+		setBack := r.cursor.RecordSequence(sequence.LastValue, sequence.Holders)
 		r.behind = r.behind || setBack
 		if above || setBack {
-			err := o.source.ForgetCheckpoints(ctx, q.LastValue)
-			if err != nil {
+			if err := l.source.ForgetCheckpoints(ctx, sequence.LastValue); err != nil {
 				return err
 			}
 		}
-		if slow := r.cursor.Slow(); len(slow) > 0 {
-			xids, err := o.source.Transactions(ctx, slow)
+		if slow := r.cursor.SlowHolders(); len(slow) > 0 {
+			xids, err := l.source.Transactions(ctx, slow)
 			if err != nil {
 				return err
 			}
-			r.cursor.SetApart(xids)
+			r.cursor.Detach(xids)
 		}
 	}
 	return nil

@@ -15,7 +15,8 @@ func TestOwnerSession(t *testing.T) {
 		db := pgtest.Database(t)
 		proxy := db.Proxy(t)
 		b := prepare(t, db, nil, func(c *Config) { c.Connect = connectTo(t, db.Through(t, proxy), "owner") })
-		const seconds = 4 // the server is idle for most of them: buffers take what it sends
+		// The backend appears idle for most of the transfer, because buffers absorb its response.
+		const seconds = 4
 		proxy.Throttle(6 << 20 / seconds)
 		var id int64
 		err := db.Pool.QueryRow(t.Context(), `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
@@ -63,6 +64,10 @@ func TestOwnerSession(t *testing.T) {
 		}
 		proxy.Heal()
 		id := insert(t, db.Pool, 1)
-		b.wait("the event", func() bool { b.Wake(); got := b.seen(); return len(got) == 1 && got[0] == id })
+		b.wait("the event", func() bool {
+			b.Wake()
+			got := b.seen()
+			return len(got) == 1 && got[0] == id
+		})
 	})
 }

@@ -10,30 +10,34 @@ import (
 	"github.com/outbox/outbox/poller/internal/partition"
 )
 
-// Partitions is how many parts the aggregates are divided into. The number cannot change while
-// workers run that know another one.
+// Partitions is the number of hash partitions into which aggregates are divided. All running
+// workers must agree on it.
 const Partitions = pgnames.Partitions
 
-// heldPartitions is what a worker has of the outbox. A partition is
+// heldPartitions tracks this worker's share of the outbox. Replicas divide the partitions among
+// themselves with advisory locks. For one worker, a partition is in one of three states:
 //
-//	elsewhere  not locked by this worker, and its events are passed over
-//	held       locked: its events are fetched and handled
-//	leaving    locked, and nothing of it starts any more. Once nothing of it is in flight it is unlocked
+//	elsewhere  not locked by this worker, which skips its events
+//	held       locked; the worker fetches and handles its events
+//	leaving    locked until its events in flight are settled; no new handler starts
 //
-// The locks are on the session that fetches, so all partitions are elsewhere when that is lost.
+// The locks belong to the session that fetches, so losing that session loses all partitions.
 type heldPartitions struct {
-	locked, leaving partition.Set
-	shared          bool // with other workers; else it has all, and keeps them
-	members         int
-	joined          bool      // it is counted
-	keeper          bool      // it keeps the gate for all
-	next            time.Time // when to look at the members
-	settled         time.Time // when nothing was leaving
-	overdue         bool      // the log says that this is long ago
-	inspected       time.Time // when it last looked for members that are stopped
+	locked  partition.Set // held or leaving
+	leaving partition.Set
+
+	shared  bool // [Config.Share]; if false, the worker always holds all partitions
+	members int  // number of replicas, including this one
+	joined  bool // the other replicas count this session as a member
+	keeper  bool // this worker is the leader among the replicas
+
+	rebalanceAt time.Time // when to count the replicas again
+	stableAt    time.Time // the last rebalance at which no partition was leaving
+	warnedStuck bool      // partitions_stuck has been logged since then
+	inspectedAt time.Time // the last check for frozen replicas
 }
 
-// newHeldPartitions is what a worker has at the start of a session.
+// newHeldPartitions returns the state at the start of a session.
 func newHeldPartitions(shared bool) *heldPartitions {
 	if shared {
 		return &heldPartitions{shared: true}
@@ -41,183 +45,205 @@ func newHeldPartitions(shared bool) *heldPartitions {
 	return &heldPartitions{locked: partition.All, members: 1}
 }
 
-// mine is what is fetched and handled.
-func (p *heldPartitions) mine() partition.Set { return p.locked.Without(p.leaving) }
+// active returns the partitions whose events this worker fetches and handles.
+func (h *heldPartitions) active() partition.Set { return h.locked.Without(h.leaving) }
 
 const (
-	// balanceEvery is how often a worker looks at the other members; ± a fifth. One that is killed
-	// does not say so.
-	balanceEvery = 250 * time.Millisecond
-	// balanceAlone is how often one that has everything looks. Those that come say so.
-	balanceAlone = 5 * time.Second
+	// rebalanceInterval is how often a worker counts the replicas. It has to poll, because a
+	// replica that is killed sends no notification.
+	rebalanceInterval = 250 * time.Millisecond
+	// rebalanceIntervalAlone applies to the only replica. It can be long, because a replica that
+	// joins sends a notification.
+	rebalanceIntervalAlone = 5 * time.Second
 )
 
-func (p *heldPartitions) looked(now time.Time) {
-	every := balanceEvery
-	if p.members == 1 && p.locked == partition.All {
-		every = balanceAlone
+// scheduleRebalance sets the time of the next rebalance, with 20% jitter.
+func (h *heldPartitions) scheduleRebalance(now time.Time) {
+	interval := rebalanceInterval
+	if h.members == 1 && h.locked == partition.All {
+		interval = rebalanceIntervalAlone
 	}
-	p.next = now.Add(every*4/5 + rand.N(every*2/5))
+	h.rebalanceAt = now.Add(interval*4/5 + rand.N(interval*2/5))
 }
 
-// wantsBalance says whether to balance now, and else when.
-func (o *owner) wantsBalance(now time.Time) (ready bool, next time.Time) {
-	p := o.held
-	if !p.shared {
-		return false, next
+// needsRebalance reports whether a rebalance is due now, and returns the time of the next periodic
+// one. That time is zero if the worker does not share the outbox.
+func (l *fetchLoop) needsRebalance(now time.Time) (ready bool, next time.Time) {
+	held := l.held
+	if !held.shared {
+		return false, time.Time{}
 	}
-	return o.moved || !now.Before(p.next) || p.leaving != 0 && o.memory.Idle(p.leaving) != 0, p.next
+	if l.membersChanged || !now.Before(held.rebalanceAt) {
+		return true, held.rebalanceAt
+	}
+	canRelease := held.leaving != 0 && l.memory.Idle(held.leaving) != 0
+	return canRelease, held.rebalanceAt
 }
 
-// applyShare tells everybody whose events are this worker's.
-func (o *owner) applyShare() {
-	o.memory.Share(o.held.mine())
-	o.source.Share(o.held.mine())
-	o.stats.partitions.Store(int64(o.held.locked.Count()))
+// applyPartitions passes the current partitions to the queues, the queries and the statistics.
+func (l *fetchLoop) applyPartitions() {
+	l.memory.Share(l.held.active())
+	l.source.SetPartitions(l.held.active())
+	l.stats.partitions.Store(int64(l.held.locked.Count()))
 }
 
-// balance unlocks what has left, looks at the members, and takes or gives up what the quota says.
-func (o *owner) balance(ctx context.Context) error {
-	p := o.held
+// rebalance moves this worker towards its quota, an equal share of the partitions. It also takes
+// over as keeper if there is none, and terminates the sessions of frozen replicas.
+func (l *fetchLoop) rebalance(ctx context.Context) error {
+	held := l.held
 	now := time.Now()
-	if err := o.givePartitions(ctx); err != nil {
+	if err := l.releasePartitions(ctx); err != nil {
 		return err
 	}
-	if !o.moved && now.Before(p.next) {
+	if !l.membersChanged && now.Before(held.rebalanceAt) {
 		return nil
 	}
-	o.moved = false
-	m, err := o.seat.Members(ctx, p.keeper)
+	l.membersChanged = false
+
+	members, err := l.replica.Members(ctx, held.keeper)
 	if err != nil {
 		return err
 	}
-	if m.Keeper && !p.keeper {
-		p.keeper = true
-		o.becomeKeeper()
+	if members.Keeper && !held.keeper {
+		held.keeper = true
+		l.becomeKeeper()
 	}
-	if m.Count != p.members {
-		p.members = m.Count
-		o.stats.members.Store(int64(m.Count))
-		o.relay() // one that is new has yet to hear of silent publishers
+	if members.Count != held.members {
+		held.members = members.Count
+		l.stats.members.Store(int64(members.Count))
+		l.relay() // A new replica has missed the earlier wake-ups.
 	}
-	if p.locked != partition.All && now.Sub(p.inspected) > member.InspectInterval {
-		p.inspected = now
-		if err := o.seat.EndStalled(ctx); err != nil {
+	if held.locked != partition.All && now.Sub(held.inspectedAt) > member.InspectInterval {
+		held.inspectedAt = now
+		if err := l.replica.TerminateStalled(ctx); err != nil {
 			return err
 		}
 	}
-	if err := o.level(ctx, partition.Quota(m.Rank, m.Count)); err != nil {
+	if err := l.applyQuota(ctx, partition.Quota(members.Rank, members.Count)); err != nil {
 		return err
 	}
-	p.looked(now)
-	o.warnOfLeaving(now)
-	o.decided()
+	held.scheduleRebalance(now)
+	l.warnIfStuck(now)
+	l.markStarted()
 	return nil
 }
 
-// warnOfLeaving says once that partitions have been leaving for long. Nobody serves them meanwhile.
-func (o *owner) warnOfLeaving(now time.Time) {
-	switch p := o.held; {
-	case p.leaving == 0 || p.settled.IsZero():
-		p.settled = now
-		p.overdue = false
-	case !p.overdue && now.Sub(p.settled) > member.StalledAfter:
-		p.overdue = true
-		o.log.Warn().Int("partitions", p.leaving.Count()).Msg("partitions_stuck: their events wait until a handler returns and its outcome is written")
+// warnIfStuck logs once if partitions have been leaving for too long. No worker starts their events
+// in the meantime.
+func (l *fetchLoop) warnIfStuck(now time.Time) {
+	held := l.held
+	switch {
+	case held.leaving == 0 || held.stableAt.IsZero():
+		held.stableAt = now
+		held.warnedStuck = false
+	case !held.warnedStuck && now.Sub(held.stableAt) > member.StalledAfter:
+		held.warnedStuck = true
+		l.log.Warn().Int("partitions", held.leaving.Count()).
+			Msg("partitions_stuck: their events wait until a handler returns and its outcome is written")
 	}
 }
 
-// givePartitions unlocks the leaving partitions of which nothing is in flight.
-func (o *owner) givePartitions(ctx context.Context) error {
-	p := o.held
-	done := o.memory.Idle(p.leaving)
+// releasePartitions unlocks the leaving partitions that have no events in flight.
+func (l *fetchLoop) releasePartitions(ctx context.Context) error {
+	held := l.held
+	done := l.memory.Idle(held.leaving)
 	if done == 0 {
 		return nil
 	}
-	if err := o.seat.Give(ctx, done); err != nil {
+	if err := l.replica.Release(ctx, done); err != nil {
 		return err
 	}
-	p.locked = p.locked.Without(done)
-	p.leaving = p.leaving.Without(done)
-	o.applyShare()
-	o.log.Info().Int("given", done.Count()).Int("has", p.locked.Count()).Int("workers", p.members).Msg("partitions_given")
+	held.locked = held.locked.Without(done)
+	held.leaving = held.leaving.Without(done)
+	l.applyPartitions()
+	l.log.Info().Int("given", done.Count()).Int("has", held.locked.Count()).Int("workers", held.members).
+		Msg("partitions_given")
 	return nil
 }
 
-// level takes what is missing, or begins to give up what is too much: what is idle first.
-func (o *owner) level(ctx context.Context, quota int) error {
-	p := o.held
-	switch missing := quota - p.mine().Count(); {
+// applyQuota acquires or releases partitions so that quota of them are active. It prefers to
+// release idle partitions, which can be handed over at once.
+func (l *fetchLoop) applyQuota(ctx context.Context, quota int) error {
+	held := l.held
+	switch missing := quota - held.active().Count(); {
 	case missing < 0:
-		give := o.memory.Idle(p.mine()).First(-missing)
-		p.leaving |= give | p.mine().Without(give).First(-missing-give.Count())
-		o.applyShare()
-		return o.givePartitions(ctx)
+		excess := -missing
+		idle := l.memory.Idle(held.active()).First(excess)
+		busy := held.active().Without(idle).First(excess - idle.Count())
+		held.leaving |= idle | busy
+		l.applyPartitions()
+		return l.releasePartitions(ctx)
 	case missing > 0:
-		back := p.leaving.First(missing) // it has not left yet
-		if back != 0 {
-			p.leaving = p.leaving.Without(back)
-			o.begin()
+		reclaimed := held.leaving.First(missing) // These are still locked, so use them first.
+		if reclaimed != 0 {
+			held.leaving = held.leaving.Without(reclaimed)
+			l.restartReaders()
 		}
-		return o.takePartitions(ctx, missing-back.Count())
+		return l.acquirePartitions(ctx, missing-reclaimed.Count())
 	}
 	return nil
 }
 
-// takePartitions locks partitions that nobody has.
-func (o *owner) takePartitions(ctx context.Context, most int) error {
-	if most == 0 || o.held.locked == partition.All {
+// acquirePartitions locks up to limit free partitions.
+func (l *fetchLoop) acquirePartitions(ctx context.Context, limit int) error {
+	if limit == 0 || l.held.locked == partition.All {
 		return nil
 	}
-	p := o.held
-	gained, err := o.seat.Take(ctx, partition.All.Without(p.locked), most)
+	held := l.held
+	gained, err := l.replica.Acquire(ctx, partition.All.Without(held.locked), limit)
 	if err != nil || gained == 0 {
 		return err
 	}
-	p.locked |= gained
-	o.begin()
-	o.log.Info().Int("taken", gained.Count()).Int("has", p.locked.Count()).Int("workers", p.members).Msg("partitions_taken")
+	held.locked |= gained
+	l.restartReaders()
+	l.log.Info().Int("taken", gained.Count()).Int("has", held.locked.Count()).Int("workers", held.members).
+		Msg("partitions_taken")
 	return nil
 }
 
-// begin reads the events from the start: some are of partitions that have come.
-func (o *owner) begin() {
-	o.applyShare()
-	for _, r := range o.readers {
+// restartReaders makes all readers scan from the start. Their cursors may have skipped events in
+// partitions that this worker did not hold before.
+func (l *fetchLoop) restartReaders() {
+	l.applyPartitions()
+	for _, r := range l.readers {
 		r.restart()
 	}
-	o.knowsStates = false
-	o.stamper.Review()
+	l.statesFresh = false
+	l.stamper.Review()
 }
 
-// handOver is a shutdown's way to give partitions: each as soon as nothing of it is in flight,
-// while other handlers are still at work.
-func (p *Poller) handOver(ctx context.Context, s *member.Seat, has *heldPartitions) error {
-	mine := has.locked
-	if err := s.Leave(ctx, has.keeper); err != nil {
+// handOver releases partitions during a shutdown. It releases each one as soon as it has no events
+// in flight, so that a slow handler delays only its own partition. The partitions that remain at
+// the end are released with the session.
+func (p *Poller) handOver(ctx context.Context, replica *member.Replica, held *heldPartitions) error {
+	remaining := held.locked
+	if err := replica.Leave(ctx, held.keeper); err != nil {
 		return err
 	}
-	says := true             // that it is there: the others would take a silent session for a stopped process
-	for !p.finished.Load() { // then the end of the session gives the rest
-		for _, list := range p.inbox.take().settled {
+
+	// The other replicas take a session that stays idle for a frozen process, and terminate it. So
+	// call Release periodically, even with no partitions.
+	heartbeatDue := true
+	for !p.handlersDone.Load() {
+		for _, list := range p.mailbox.take().settled {
 			p.memory().Settled(list)
 		}
-		idle := p.memory().Idle(mine)
-		if idle != 0 || says {
-			if err := s.Give(ctx, idle); err != nil {
+		idle := p.memory().Idle(remaining)
+		if idle != 0 || heartbeatDue {
+			if err := replica.Release(ctx, idle); err != nil {
 				return err
 			}
-			mine = mine.Without(idle)
-			says = false
-			p.stats.partitions.Store(int64(mine.Count()))
+			remaining = remaining.Without(idle)
+			heartbeatDue = false
+			p.stats.partitions.Store(int64(remaining.Count()))
 		}
-		if mine == 0 {
+		if remaining == 0 {
 			return nil
 		}
 		select {
-		case <-p.inbox.bell:
+		case <-p.mailbox.wake:
 		case <-time.After(member.StalledAfter / 3):
-			says = true
+			heartbeatDue = true
 		}
 	}
 	return nil

@@ -45,14 +45,14 @@ func TestShutdown(t *testing.T) {
 		b := start(t, db, func(context.Context, *event.Event) error { <-release; return nil })
 		b.waitCalls(4)
 		standby := start(t, db, nil)
-		lock, fetching := b.fetchUnderLock(db)
+		lock, pid := b.fetchUnderLock(db)
 
 		stopped := make(chan error, 1)
 		go func() { stopped <- b.stop() }()
 		b.wait("the stop to be noticed", func() bool { return b.Stats().InFlight == 4 })
 		commit(t, lock)
 		b.wait("the fetch to end", func() bool {
-			state := b.sessionState(fetching)
+			state := b.sessionState(pid)
 			return state != "active" && state != "blocked"
 		})
 		if other, err := eventsdb.New(db.Connect(t)).TryOwn(t.Context(), pgnames.OwnerLock); err != nil || other.Owned {
@@ -72,7 +72,7 @@ func TestShutdown(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		b := start(t, db, nil)
-		b.fetchUnderLock(db) // until the test ends
+		b.fetchUnderLock(db) // The lock is held until the test ends.
 		if err := b.stop(); err != nil {
 			t.Error(err)
 		}
@@ -111,27 +111,27 @@ func TestShutdown(t *testing.T) {
 	})
 }
 
-// fetchUnderLock locks the table and has the owner fetch. It returns when the fetch waits for the
-// lock, with the server's process of the owner's session.
-func (b *bundle) fetchUnderLock(db *pgtest.DB) (lock pgx.Tx, fetching int32) {
+// fetchUnderLock locks the table and waits until a fetch is blocked on that lock. It returns the
+// locking transaction and the pid of the blocked backend.
+func (b *bundle) fetchUnderLock(db *pgtest.DB) (lock pgx.Tx, pid int32) {
 	b.t.Helper()
 	lock = begin(b.t, db)
 	if _, err := lock.Exec(b.t.Context(), "LOCK TABLE events.outbox"); err != nil {
 		b.t.Fatal(err)
 	}
-	fetching = b.session.Load().PID
-	// An active session is not enough: it can be in another statement, which ends by itself.
+	pid = b.session.Load().PID
+	// Check pg_locks, because an active session could be running a statement that is not blocked.
 	const waits = "SELECT EXISTS (SELECT FROM pg_locks WHERE pid = $1 AND relation = 'events.outbox'::regclass AND NOT granted)"
 	b.wait("a fetch that waits for the lock", func() bool {
 		b.Wake()
 		var waiting bool
-		err := lock.QueryRow(b.t.Context(), waits, fetching).Scan(&waiting)
+		err := lock.QueryRow(b.t.Context(), waits, pid).Scan(&waiting)
 		if err != nil {
 			b.t.Fatal(err)
 		}
 		return waiting
 	})
-	return lock, fetching
+	return lock, pid
 }
 
 func (b *bundle) sessionState(pid int32) string {

@@ -28,8 +28,9 @@ import (
 	"github.com/outbox/outbox/poller/internal/settle"
 )
 
-// TestTableMeansTheStatements gives PostgreSQL and the table of the model tests the same random
-// content. Both must answer the loop's statements alike, and write the same.
+// TestTableMeansTheStatements verifies the in-memory model that the simulations use. It loads the
+// same random content into PostgreSQL and a [modelDB]. Both must return the same results for the
+// loop's statements, and end up with the same content.
 func TestTableMeansTheStatements(t *testing.T) {
 	t.Parallel()
 	d := pgtest.Database(t)
@@ -42,82 +43,97 @@ func TestTableMeansTheStatements(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	on := session.New(conn, int32(conn.PgConn().PID()), d.Pool, func(error) {})
+	sess := session.New(conn, int32(conn.PgConn().PID()), d.Pool, func(error) {})
 	from := &queue.Origin{Server: tuned.ServerStarted.Time}
-	defer on.Watch(t.Context())()
+	defer sess.StartWatchdog(t.Context())()
 	rapid.Check(t, func(t *rapid.T) {
-		cfg := worldConfig(t, Ordering(below(2).Draw(t, "ordering")), 1+below(3).Draw(t, "subscribers"))
+		cfg := randomConfig(t, Ordering(uniform(2).Draw(t, "ordering")), 1+uniform(3).Draw(t, "subscribers"))
 		cfg.Pool = d.Pool
-		s := fetch.New(on, cfg.source(from))
-		c := &twins{T: t, cfg: cfg, real: s, from: from, conn: conn, model: randomTable(t, cfg)}
+		s := fetch.New(sess, cfg.sourceConfig(from))
+		c := &comparison{T: t, cfg: cfg, real: s, origin: from, conn: conn, model: randomModel(t, cfg)}
 		c.load()
-		mine := partition.All.Without(partition.Set(below(2).Draw(t, "shared")) << partition.Of(tableKey(0).ID))
-		s.Share(mine)
-		c.model.Share(mine)
+		mine := partition.All.Without(partition.Set(uniform(2).Draw(t, "shared")) << partition.Of(aggregateKey(0).ID))
+		s.SetPartitions(mine)
+		c.model.SetPartitions(mine)
 		c.compareReads()
 		c.compareWrites()
 	})
 }
 
-// edgeIDs are at the ends of blocks of bits.
+// edgeIDs lie near the boundaries of the 1,024-bit blocks in events.outbox_mark.
 var edgeIDs = []int64{-1025, -1, 1, 2, 3, 1021, 1022, 1023, 1024, 1025, 1026, 2047, 4096, math.MaxInt64 - 1, math.MaxInt64}
 
-// hour is a time of the model that no test lasts.
+// hour is one hour in the model's unit of time.
 const hour = int64(time.Hour / time.Microsecond)
 
-func randomTable(t *rapid.T, cfg Config) *table {
-	db := &table{program: *cfg.program(), holdBack: cfg.Ordering == PerAggregate, roomy: true, now: time.Now().UnixMicro()}
-	oneIn := func(n int) bool { return below(n).Draw(t, "one in") == n-1 }
-	at := func() int64 { return []int64{db.now - 24*hour, db.now + 24*hour, deadLetter}[below(3).Draw(t, "time")] }
+func randomModel(t *rapid.T, cfg Config) *modelDB {
+	db := &modelDB{
+		program:     *cfg.program(),
+		holdBack:    cfg.Ordering == PerAggregate,
+		largeLimits: true,
+		now:         time.Now().UnixMicro(),
+	}
+	oneIn := func(n int) bool { return uniform(n).Draw(t, "one in") == n-1 }
+	at := func() int64 {
+		return []int64{db.now - 24*hour, db.now + 24*hour, deadLetter}[uniform(3).Draw(t, "time")]
+	}
 	for _, id := range edgeIDs {
 		if oneIn(8) && id != 3 {
 			continue
 		}
 		r := &record{
-			id: id, key: tableKey(below(3).Draw(t, "aggregate")), payload: []byte("1"), retryAt: noRetry, published: oneIn(4),
-			eventType: []string{"Happened", "Happened", "ForFirst", "ForNobody"}[below(4).Draw(t, "type")],
-			bits:      uint8(below(1<<len(cfg.Subscribers)).Draw(t, "bits")),
+			id:        id,
+			key:       aggregateKey(uniform(3).Draw(t, "aggregate")),
+			payload:   []byte("1"),
+			retryAt:   noRetry,
+			published: oneIn(4),
+			eventType: []string{"Happened", "Happened", "ForFirst", "ForNobody"}[uniform(4).Draw(t, "type")],
+			bits:      uint8(uniform(1<<len(cfg.Subscribers)).Draw(t, "bits")),
 		}
-		r.earlier = db.named() && r.published && oneIn(2)
+		r.predatesGroup = db.named() && r.published && oneIn(2)
 		if oneIn(8) {
 			r.retryAt = at()
 		}
 		for _, name := range db.program.Names() {
 			if oneIn(4) {
-				o := db.owe(r, name)
-				o.retryAt, o.failed, o.onward = at(), oneIn(2), oneIn(4)
+				o := db.ensureOwed(r, name)
+				o.retryAt = at()
+				o.failed = oneIn(2)
+				o.onward = oneIn(4)
 			}
 		}
 		db.records = append(db.records, r)
 	}
-	db.lastValue = []int64{0, 1022, 4096}[below(3).Draw(t, "horizon")]
+	db.lastValue = []int64{0, 1022, 4096}[uniform(3).Draw(t, "horizon")]
 	for _, name := range db.program.Names() {
-		db.advance(name)
+		db.advanceCheckpoint(name)
 	}
-	// its id has come again
+	// Simulate a reused id: the first event is unprocessed, although the checkpoints may exclude
+	// it.
 	db.records[0].bits = 0
-	db.records[0].earlier = false
+	db.records[0].predatesGroup = false
 	return db
 }
 
-// twins is a database and its model.
-type twins struct {
+// comparison pairs a real database with its model.
+type comparison struct {
 	*rapid.T
-	cfg   Config
-	real  *fetch.Source
-	from  *queue.Origin
-	conn  *pgx.Conn
-	model *table
+	cfg    Config
+	real   *fetch.Source
+	origin *queue.Origin
+	conn   *pgx.Conn
+	model  *modelDB
 }
 
-func (c *twins) must(err error) {
+func (c *comparison) must(err error) {
 	c.Helper()
 	if err != nil {
 		c.Fatal(err)
 	}
 }
 
-func (c *twins) load() {
+// load replaces the database's content with the model's.
+func (c *comparison) load() {
 	var b pgx.Batch
 	for _, name := range []string{"outbox_owed", "outbox_subscriber", "outbox"} {
 		b.Queue("DELETE FROM events." + name)
@@ -134,7 +150,7 @@ func (c *twins) load() {
 	for _, r := range c.model.records {
 		b.Queue(`INSERT INTO events.outbox (id, aggregate_type, aggregate_id, event_type, payload, occurred_at, next_retry_at, published_at)
 			VALUES ($1, $2, $3, $4, '1', 'epoch', $5, CASE WHEN $7 THEN 'epoch' WHEN $6 THEN now() END)`,
-			r.id, r.key.Type, r.key.ID, r.eventType, timestamp(r.retryAt), r.published, r.earlier)
+			r.id, r.key.Type, r.key.ID, r.eventType, timestamp(r.retryAt), r.published, r.predatesGroup)
 		for _, name := range c.model.program.Names() {
 			if r.bits&c.model.bit(name) != 0 {
 				b.Queue(`INSERT INTO events.outbox_mark AS m VALUES ($1, $2, set_bit(0::bit(1024), $3, 1))
@@ -149,12 +165,12 @@ func (c *twins) load() {
 	c.must(c.conn.SendBatch(context.Background(), &b).Close())
 }
 
-// same compares the answers to one statement.
-func (c *twins) same(name string, ask func(statements) (string, error)) {
+// requireSame runs query against the database and the model, and fails if the results differ.
+func (c *comparison) requireSame(name string, query func(statements) (string, error)) {
 	c.Helper()
-	got, err := ask(c.real)
+	got, err := query(c.real)
 	c.must(err)
-	want, err := ask(c.model)
+	want, err := query(c.model)
 	c.must(err)
 	if got != want {
 		c.Fatalf("%s:\ndatabase: %s\nmodel:    %s", name, got, want)
@@ -168,60 +184,60 @@ func showRows(rows []*queue.Row) (text string) {
 	return text
 }
 
-func (c *twins) id() int64 { return edgeIDs[below(len(edgeIDs)).Draw(c.T, "id")] }
+func (c *comparison) randomID() int64 { return edgeIDs[uniform(len(edgeIDs)).Draw(c.T, "id")] }
 
-func (c *twins) compareReads() {
+func (c *comparison) compareReads() {
 	ctx := context.Background()
 	readers := c.model.program.Subscribers
-	who := readers[len(readers)-1]
-	after := max(0, c.id()-1)
-	upTo := c.id()
-	req := fetch.Request{Readers: readers, Limit: 2 + below(8).Draw(c.T, "limit"), MaxBytes: 1 << 20}
-	c.same("unmarked", func(s statements) (string, error) {
-		spans, complete, err := s.Unmarked(ctx, who.Name, after, mostSpans)
+	subscriber := readers[len(readers)-1]
+	after := max(0, c.randomID()-1)
+	upTo := c.randomID()
+	req := fetch.Request{Readers: readers, Limit: 2 + uniform(8).Draw(c.T, "limit"), MaxBytes: 1 << 20}
+	c.requireSame("unmarked", func(s statements) (string, error) {
+		spans, complete, err := s.Unmarked(ctx, subscriber.Name, after, maxSpans)
 		req.Spans = cursor.Union(spans)
 		return fmt.Sprint(req.Spans, complete), err
 	})
 	if rapid.Bool().Draw(c.T, "tail") {
 		req.Spans = []cursor.Span{{First: after + 1, Last: math.MaxInt64}}
 	}
-	req.Gaps = []cursor.Span{{First: 1, Last: 2}, {First: 1022, Last: 1024}}[:below(3).Draw(c.T, "gaps")]
+	req.Gaps = []cursor.Span{{First: 1, Last: 2}, {First: 1022, Last: 1024}}[:uniform(3).Draw(c.T, "gaps")]
 	if c.model.holdBack && rapid.Bool().Draw(c.T, "blockable") {
 		req.Blockable = c.model.program.Names()
 	}
-	c.same("fetch", func(s statements) (string, error) {
+	c.requireSame("fetch", func(s statements) (string, error) {
 		p, err := s.Page(ctx, req)
-		return fmt.Sprint(p.Below, p.Elsewhere, showRows(p.Late), "new: ", showRows(p.Rows)), err
+		return fmt.Sprint(p.LateIDs, p.OtherLateIDs, showRows(p.LateRows), "new: ", showRows(p.Rows)), err
 	})
 	var mine []int64
 	for _, r := range c.model.records {
-		if !c.model.ofOthers(r.key) {
+		if !c.model.inOtherPartition(r.key) {
 			mine = append(mine, r.id)
 		}
 	}
-	c.same("fetchByID", func(s statements) (string, error) {
+	c.requireSame("fetchByID", func(s statements) (string, error) {
 		rows, err := s.ByID(ctx, readers, mine, 1<<20)
 		return showRows(rows), err
 	})
-	c.same("reload", func(s statements) (text string, err error) {
-		results, err := s.Reload(ctx, who, []queue.Reload{{Key: tableKey(1), From: after}, {Key: tableKey(2), From: -2000}}, 0, req.Limit, 1<<20)
+	c.requireSame("reload", func(s statements) (text string, err error) {
+		results, err := s.Reload(ctx, subscriber, []queue.Reload{{Key: aggregateKey(1), From: after}, {Key: aggregateKey(2), From: -2000}}, 0, req.Limit, 1<<20)
 		for _, r := range results {
 			text += fmt.Sprintln(r.Blocked, showRows(r.Rows))
 		}
 		return text, err
 	})
-	c.same("fetchDue", func(s statements) (string, error) {
+	c.requireSame("fetchDue", func(s statements) (string, error) {
 		var at schedule.Retries
-		at.FromStart(time.Now())
-		d, err := s.Due(ctx, who.Name, &at, req.Limit)
-		return fmt.Sprint(dueIDs(d.Rows), d.Waits, d.Dead), err
+		at.Restart(time.Now())
+		d, err := s.Due(ctx, subscriber.Name, &at, req.Limit)
+		return fmt.Sprint(dueIDs(d.Rows), d.HasWaiting, d.HasDead), err
 	})
-	sliceRows := []int{3, sweepRows}[below(2).Draw(c.T, "slice")]
-	c.same("sweep", func(s statements) (string, error) {
-		events, err := sweepToEnd(ctx, s, who.Name, fetch.Passes{after, checkpoint.BeforeAll, -2}, upTo, sliceRows)
+	sliceRows := []int{3, sweepRows}[uniform(2).Draw(c.T, "slice")]
+	c.requireSame("sweep", func(s statements) (string, error) {
+		events, err := sweepToEnd(ctx, s, subscriber.Name, fetch.Passes{after, checkpoint.BeforeAll, -2}, upTo, sliceRows)
 		return fmt.Sprint(events), err
 	})
-	c.same("states", func(s statements) (text string, err error) {
+	c.requireSame("states", func(s statements) (text string, err error) {
 		list, err := s.States(ctx)
 		for _, s := range list {
 			text += fmt.Sprintln(s.Name, s.Paused, s.Walking, s.Patterns, s.Onward, s.Swept, queue.MomentOf(s.Since), s.FirstRetryAt.Valid, queue.MomentOf(s.FirstRetryAt))
@@ -233,7 +249,9 @@ func (c *twins) compareReads() {
 // sweepToEnd runs each pass of the sweep to its end, and returns the events sorted by id. A single
 // slice cannot be compared with the model's, because only the database counts each block of marks
 // against the size of a slice.
-func sweepToEnd(ctx context.Context, s statements, subscriber string, after fetch.Passes, upTo int64, rows int) ([]fetch.Unmarked, error) {
+func sweepToEnd(
+	ctx context.Context, s statements, subscriber string, after fetch.Passes, upTo int64, rows int,
+) ([]fetch.Unmarked, error) {
 	var events []fetch.Unmarked
 	ended := make([]bool, len(after))
 	for slices.Contains(ended, false) {
@@ -245,7 +263,7 @@ func sweepToEnd(ctx context.Context, s statements, subscriber string, after fetc
 		for pass, next := range slice.Next {
 			switch {
 			case next == checkpoint.BeforeAll || next == upTo:
-				ended[pass] = true // it repeats its last slice while the others go on
+				ended[pass] = true // This pass repeats its last slice until the others finish.
 			case next <= after[pass] || next > upTo:
 				return nil, fmt.Errorf("pass %d went from %d to %d, and should end at %d", pass, after[pass], next, upTo)
 			default:
@@ -265,28 +283,37 @@ func dueIDs(rows []schedule.Due) (ids []int64) {
 	return ids
 }
 
-func (c *twins) compareWrites() {
+func (c *comparison) compareWrites() {
 	ctx := context.Background()
 	names := c.model.program.Names()
-	busy := []uuid.UUID{tableKey(1).ID}[:below(2).Draw(c.T, "busy")]
-	c.same("expand", func(s statements) (string, error) {
+	busy := []uuid.UUID{aggregateKey(1).ID}[:uniform(2).Draw(c.T, "busy")]
+	c.requireSame("expand", func(s statements) (string, error) {
 		heads, err := s.Expand(ctx, names[0], busy, prepareRows)
 		return fmt.Sprint(dueIDs(heads)), err
 	})
 	var batch []queue.Outcome
 	for _, r := range c.model.records {
 		for i := range names {
-			if kind := dispatch.Kind(below(8).Draw(c.T, "outcome")); kind >= dispatch.Delivered && kind <= dispatch.Dead {
-				e := c.model.read(r) // perhaps as it was long ago
+			if kind := dispatch.Kind(uniform(8).Draw(c.T, "outcome")); kind >= dispatch.Delivered && kind <= dispatch.Dead {
+				e := c.model.read(r) // The random fields below can make this row stale.
 				e.Subscriber = i
-				e.Origin = c.from
+				e.Origin = c.origin
 				e.Unclaimed = r.eventType == "ForNobody"
 				e.Owed = rapid.Bool().Draw(c.T, "owed")
-				batch = append(batch, queue.Outcome{Row: e, Result: &dispatch.Outcome{Kind: kind, Error: "no", Delay: time.Hour}})
+				batch = append(batch, queue.Outcome{
+					Row:    e,
+					Result: &dispatch.Outcome{Kind: kind, Error: "no", Delay: time.Hour},
+				})
 			}
 		}
 	}
-	to := settle.Target{Pool: c.cfg.Pool, Group: c.cfg.Group, Subscribers: names, Lone: c.model.program.Lone(), Observe: func(settle.Written) {}}
+	to := settle.Target{
+		Pool:        c.cfg.Pool,
+		Group:       c.cfg.Group,
+		Subscribers: names,
+		Lone:        c.model.program.Lone(),
+		Observe:     func(settle.Written) {},
+	}
 	if len(batch) > 0 {
 		got, err := settle.NewStore(to, settle.NewStamper(to, nil, c.cfg.Log)).Settle(ctx, batch)
 		c.must(err)
@@ -298,13 +325,18 @@ func (c *twins) compareWrites() {
 	}
 	c.model.stamp()
 	for _, from := range []int64{-2048, -1024, 0, 1024, 4096, math.MaxInt64 - 1023} {
-		_, err := eventsdb.New(c.conn).Stamp(ctx, eventsdb.StampParams{FromID: from, ToID: from + 1023, GroupName: c.cfg.Group, SkipLocked: len(busy) > 0})
+		_, err := eventsdb.New(c.conn).Stamp(ctx, eventsdb.StampParams{
+			FromID:     from,
+			ToID:       from + 1023,
+			GroupName:  c.cfg.Group,
+			SkipLocked: len(busy) > 0,
+		})
 		c.must(err)
 	}
 	c.compareContent()
 }
 
-func (c *twins) compareContent() {
+func (c *comparison) compareContent() {
 	var got, want []string
 	c.must(c.conn.QueryRow(context.Background(), `SELECT ARRAY(
 		SELECT concat_ws(' ', id, (published_at IS NOT NULL)::text) FROM events.outbox
@@ -328,8 +360,8 @@ func (c *twins) compareContent() {
 	}
 }
 
-// A large batch is recognised by ranges of ids. Events between its own, and events that have taken
-// the id of one, must stay unmarked.
+// The settler verifies a large batch by id ranges. It must not mark other events within those
+// ranges, nor an event that has reused the id of one in the batch.
 func TestLargeBatchMarksOnlyItsEvents(t *testing.T) {
 	t.Parallel()
 	for _, lone := range []bool{true, false} {
@@ -344,8 +376,13 @@ func TestLargeBatchMarksOnlyItsEvents(t *testing.T) {
 		}
 		var batch []queue.Outcome
 		for id := range int64(200) {
-			if id%3 > 0 { // all bytes of its identity are 0
-				r := &queue.Row{ID: id, OccurredAt: timestamp(946_684_800_000_000), Origin: &queue.Origin{Server: server.Time}}
+			if id%3 > 0 {
+				// The time is PostgreSQL's epoch, so all bytes that identify the row are zero.
+				r := &queue.Row{
+					ID:         id,
+					OccurredAt: timestamp(946_684_800_000_000),
+					Origin:     &queue.Origin{Server: server.Time},
+				}
 				batch = append(batch, queue.Outcome{Row: r, Result: queue.Delivered})
 			}
 		}

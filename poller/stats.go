@@ -8,22 +8,23 @@ import (
 	"github.com/outbox/outbox/poller/internal/gate"
 )
 
-// epoch makes times that survive a change of the wall clock.
+// epoch is the base for times that are stored as integers. Offsets from it use the monotonic clock,
+// so changes of the wall clock do not affect them.
 var epoch = time.Now()
 
-// stats is what [Poller.Stats] reports.
+// stats holds the live values behind [Poller.Stats].
 type stats struct {
-	rescues    atomic.Int64
-	lastSweep  atomic.Int64 // nanoseconds since epoch
-	oldestUS   atomic.Int64
-	polling    atomic.Bool // events arrive without notifications
-	members    atomic.Int64
-	partitions atomic.Int64
-	keeper     atomic.Bool
-	wakes      wakes
+	rescues     atomic.Int64
+	lastSweep   atomic.Int64 // nanoseconds since epoch
+	oldestUS    atomic.Int64 // [Stats.OldestPending] in microseconds
+	unannounced atomic.Bool  // events arrive without notifications
+	members     atomic.Int64
+	partitions  atomic.Int64
+	keeper      atomic.Bool
+	wakes       wakeCounters
 }
 
-// endTerm forgets what is true of an owner only.
+// endTerm resets the values that apply only while the worker holds its group's lock.
 func (s *stats) endTerm() {
 	s.lastSweep.Store(0)
 	s.oldestUS.Store(0)
@@ -34,25 +35,25 @@ func (s *stats) endTerm() {
 
 // Stats is a snapshot of what the poller is doing.
 type Stats struct {
-	// Owner is true while this worker fetches; else it is a standby.
+	// Owner is true while this worker holds its group's lock, and false on a standby.
 	Owner bool
-	// Partitions is how many of the [Partitions] this worker has.
+	// Partitions is the number of partitions that this worker holds, out of [Partitions].
 	Partitions int
-	// Keeper is true while this worker does what one does for all: see [Poller.Keeper].
+	// Keeper is true while this worker is the leader of its group. See [Poller.Keeper].
 	Keeper bool
-	// InFlight is how many events have been fetched and not yet settled, Handling how many of them
-	// a handler is working on, Unsettled how many outcomes wait for the database.
+	// InFlight counts fetched events whose outcomes are not yet committed. Handling counts those
+	// that a handler is working on. Unsettled counts outcomes that are waiting to be written.
 	InFlight, Handling, Unsettled int
-	// SettleError is why outcomes cannot be written; empty: they can.
+	// SettleError explains why outcomes cannot be written. It is empty while writes succeed.
 	SettleError string
-	// FetchError is why events cannot be fetched, or take long; empty: they can.
+	// FetchError explains why fetches are failing or slow. It is empty while they succeed.
 	FetchError string
-	// SettleCause and FetchCause are the errors that those two texts come from.
+	// SettleCause and FetchCause are the errors behind SettleError and FetchError.
 	SettleCause, FetchCause error `json:"-"`
-	// SessionPID is the server's process that holds this worker's lock; 0 on a standby.
+	// SessionPID is the PostgreSQL backend that holds this worker's lock. It is 0 on a standby.
 	SessionPID int32
-	// LastSweep is when this owner's sweep last got through a subscriber's checkpoint; zero: it has
-	// not, or this worker is a standby.
+	// LastSweep is when the sweep, the background scan for missed events, last finished a
+	// subscriber's turn. It is zero before that, and on a standby.
 	LastSweep time.Time
 	// OldestPending is the age of the oldest event in flight, by its occurred_at. It is updated
 	// each second.
@@ -61,26 +62,26 @@ type Stats struct {
 	Rescues int64
 	// NotEnvelopes counts events whose payload was not an envelope.
 	NotEnvelopes int64
-	// Unannounced is true while events arrive that no notification announced.
+	// Unannounced is true while events are arriving without the expected notifications.
 	Unannounced bool
-	// Wakes counts what had this worker look for events.
+	// Wakes counts this worker's wake-ups by cause.
 	Wakes Wakes
-	// Gate says whether publishers announce their events to this worker, while it is the owner.
+	// Gate shows whether publishers currently send NOTIFY. It is meaningful only if Owner is true.
 	Gate GateState
-	// Receivers has the receiver of each subscriber.
+	// Receivers has one entry per subscriber. It is empty on a standby.
 	Receivers []Receiver
 }
 
-// Receiver says whether the receiver of a subscriber is there.
+// Receiver describes the availability of the system that a subscriber delivers to.
 type Receiver struct {
 	Subscriber string
-	// AwaySince is when it was noticed that the receiver is unavailable; zero: it is there.
+	// AwaySince is when the circuit breaker opened. It is zero while the receiver is available.
 	AwaySince time.Time
-	// Reason is the error that showed it.
+	// Reason is the error that showed the receiver to be unavailable.
 	Reason string
 }
 
-// Stats returns a snapshot. It is cheap and asks nothing of the database.
+// Stats returns a snapshot. It is cheap and does not query the database.
 func (p *Poller) Stats() Stats {
 	s := Stats{
 		Owner:         p.Owner(),
@@ -88,12 +89,12 @@ func (p *Poller) Stats() Stats {
 		Keeper:        p.Keeper(),
 		Unsettled:     p.settler.Left(),
 		SettleCause:   cmp.Or(p.settler.Err(), p.stamper.Err()),
-		FetchCause:    p.fetching.Err(),
+		FetchCause:    p.fetchHealth.Err(),
 		OldestPending: time.Duration(p.stats.oldestUS.Load()) * time.Microsecond,
 		Rescues:       p.stats.rescues.Load(),
 		NotEnvelopes:  p.handlers.NotEnvelopes(),
-		Unannounced:   p.stats.polling.Load(),
-		Wakes:         p.stats.wakes.counts(),
+		Unannounced:   p.stats.unannounced.Load(),
+		Wakes:         p.stats.wakes.snapshot(),
 	}
 	if s.SettleCause != nil {
 		s.SettleError = s.SettleCause.Error()
@@ -105,7 +106,7 @@ func (p *Poller) Stats() Stats {
 		s.SessionPID = session.PID
 	}
 	if g := p.currentGate.Load(); g != nil {
-		s.Gate = GateState(g.Now())
+		s.Gate = GateState(g.State())
 	}
 	m := p.memory()
 	s.InFlight, s.Handling = m.Counts()
@@ -114,9 +115,9 @@ func (p *Poller) Stats() Stats {
 			break
 		}
 		r := Receiver{Subscriber: name}
-		if is := m.subscribers[i].lanes.Receiver(); !is.AwaySince.IsZero() {
-			r.AwaySince = is.AwaySince
-			r.Reason = is.Reason
+		if status := m.subscribers[i].lanes.Receiver(); !status.AwaySince.IsZero() {
+			r.AwaySince = status.AwaySince
+			r.Reason = status.Reason
 		}
 		s.Receivers = append(s.Receivers, r)
 	}
@@ -126,19 +127,22 @@ func (p *Poller) Stats() Stats {
 	return s
 }
 
-// GateState says whether publishers announce their events: see migrations/00009_gate.sql.
+// GateState is the state of the gate, an advisory lock that tells publishers whether to send
+// NOTIFY. Commits that notify are serialised, so a busy worker opens the gate and polls instead.
+// See migrations/00009_gate.sql.
 type GateState int32
 
 const (
-	// GateOpen: they need not, and the worker looks every few milliseconds.
+	// GateOpen means that publishers need not notify, and the worker polls every few milliseconds.
 	GateOpen = GateState(gate.Open)
-	// GateClosing: those that begin do, those that are under way need not. The worker looks, at
-	// first every few milliseconds.
+	// GateClosing means that new transactions notify, but those in progress may not. The worker
+	// polls, at first every few milliseconds.
 	GateClosing = GateState(gate.Closing)
-	// GateClosed: all do. The worker sleeps until one does.
+	// GateClosed means that all publishers notify, and the worker sleeps until one does.
 	GateClosed = GateState(gate.Closed)
-	// GateLost: the gate's session is not connected. They need not, and the worker looks.
+	// GateLost means that the gate's session is disconnected. Publishers need not notify, and the
+	// worker polls.
 	GateLost = GateState(gate.Lost)
-	// GateElsewhere: another worker keeps it, and tells this one when to look.
+	// GateElsewhere means that another replica operates the gate and wakes this worker.
 	GateElsewhere = GateState(gate.Elsewhere)
 )

@@ -12,10 +12,12 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// TestStress publishes from many sessions at once: short and long transactions, several events
-// each, savepoints that are rolled back, whole transactions that are rolled back, and an unrelated
-// writer that stays open. An aggregate is locked before ids are drawn, so its order is guaranteed.
-// The fallback never fires and nothing may be left to the sweep.
+// TestStress publishes from many sessions at once. It mixes short and long transactions,
+// rolled-back savepoints and rollbacks, while an unrelated transaction stays open. Publishers lock
+// the aggregate before they insert, so its order is guaranteed.
+//
+// Wake-ups alone must find every event. The fallback poll is disabled, and the test fails if the
+// sweep, the background scan for missed events, finds any.
 func TestStress(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
@@ -75,7 +77,7 @@ func publishSome(conn *pgx.Conn, random *rand.Rand, aggregates int) (ids []int64
 	if err != nil {
 		return nil, err
 	}
-	defer tx.Rollback(ctx) //nolint:errcheck // after a commit it has nothing to do
+	defer tx.Rollback(ctx) //nolint:errcheck // a no-op after a commit
 	aggregate := random.IntN(aggregates)
 	if _, err := tx.Exec(ctx, "SELECT pg_advisory_xact_lock($1)", aggregate); err != nil {
 		return nil, err

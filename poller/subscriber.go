@@ -16,71 +16,75 @@ import (
 	"github.com/outbox/outbox/poller/internal/schedule"
 )
 
-// subscriber is what the worker keeps of a subscriber from one term of ownership to the next. Its
-// lanes and handler slots are its own, so it holds up no other.
+// subscriber is the per-subscriber state that survives a restart of the fetch loop, unlike a
+// [reader]. Each subscriber has its own queues and handler slots, so it cannot delay the others.
 type subscriber struct {
 	roster.Subscriber
-	index int // into [Config.Subscribers]
+	index int // position in [Config.Subscribers]
 	lanes *queue.Lanes
 
-	// Only the fetch loop uses the rest.
-	receiver flow.Status   // the last time that the loop looked
-	recalls  []flow.Recall // to be written
-	resumed  bool          // its retries need not wait for their time
-	paused   bool          // by an operator
+	// Only the fetch loop uses the remaining fields.
+	receiver flow.Status   // the status that watchReceivers saw last
+	recalls  []flow.Recall // retries that recallRetries has yet to make due
+	resumed  bool          // a pause has just ended, so all retries must be made due
+	paused   bool          // an operator has paused the subscriber
 }
 
-// watchReceivers logs each change of a receiver's state.
-func (o *owner) watchReceivers() {
-	for _, s := range o.readers {
-		was := s.receiver
-		is := s.lanes.Receiver()
-		s.receiver = is
+// watchReceivers logs when a receiver, the system that a subscriber delivers to, becomes
+// unavailable, throttles or recovers. It also collects the work for recallRetries.
+func (l *fetchLoop) watchReceivers() {
+	for _, s := range l.readers {
+		previous := s.receiver
+		current := s.lanes.Receiver()
+		s.receiver = current
 		s.recalls = append(s.recalls, s.lanes.Recalls()...)
-		// An outage can be shorter than the loop sleeps.
-		back := is.Returns != was.Returns || !was.AwaySince.IsZero() && is.AwaySince.IsZero()
-		if back {
-			o.log.Info().Str("subscriber", s.Name).Msg("receiver_back")
+		// An outage can begin and end between two calls, so compare the recovery counts too.
+		recovered := current.Returns != previous.Returns || !previous.AwaySince.IsZero() && current.AwaySince.IsZero()
+		if recovered {
+			l.log.Info().Str("subscriber", s.Name).Msg("receiver_back")
 		}
 		switch {
-		case is.Throttled && !was.Throttled:
-			o.log.Warn().Str("subscriber", s.Name).Str("error", is.Reason).Msg("receiver_throttles")
-		case was.Throttled && !is.Throttled:
-			o.log.Info().Str("subscriber", s.Name).Msg("receiver_throttling_ended")
+		case current.Throttled && !previous.Throttled:
+			l.log.Warn().Str("subscriber", s.Name).Str("error", current.Reason).Msg("receiver_throttles")
+		case previous.Throttled && !current.Throttled:
+			l.log.Info().Str("subscriber", s.Name).Msg("receiver_throttling_ended")
 		}
-		if !is.AwaySince.IsZero() && (back || was.AwaySince.IsZero()) {
-			o.log.Warn().Str("subscriber", s.Name).Str("error", is.Reason).Msg("receiver_away")
+		if !current.AwaySince.IsZero() && (recovered || previous.AwaySince.IsZero()) {
+			l.log.Warn().Str("subscriber", s.Name).Str("error", current.Reason).Msg("receiver_away")
 		}
 	}
 }
 
-// recallRetries makes the events due whose attempts counted before an outage was known.
-func (o *owner) recallRetries(ctx context.Context, r *reader) error {
+// recallRetries cancels the backoff of events whose failures turned out to be caused by an outage
+// of the receiver.
+func (l *fetchLoop) recallRetries(ctx context.Context, r *reader) error {
 	recalls := r.recalls
-	r.recalls = nil // if the statement fails, the events keep their delays
-	if o.drain != nil {
-		return nil // the next drain would not know of the outage, and count another attempt
+	r.recalls = nil // If the statement fails, the events simply keep their backoff.
+	if l.drain != nil {
+		return nil // The next drain would not know of the outage, and would count another attempt.
 	}
-	r.retries.FromStart(time.Now())
-	return o.source.Recall(ctx, r.Name, recalls)
+	r.retries.Restart(time.Now())
+	return l.source.Recall(ctx, r.Name, recalls)
 }
 
 // errUnregistered makes the worker register its subscribers again.
 var errUnregistered = errors.New("a subscriber of this worker is not in events.outbox_subscriber")
 
-// statesEvery is how often the states are read without a notification.
-const statesEvery = time.Second
+// statesInterval is how often the subscribers' states are read if no notification arrives.
+const statesInterval = time.Second
 
-// readStates takes in which subscribers an operator has paused, resumed, or sent events again.
-func (o *owner) readStates(ctx context.Context) error {
-	states, err := o.source.States(ctx)
+// readStates reads the subscribers' stored states, to learn of pauses, resumptions, replays and
+// erasures. Once per statesInterval it also checks for due retries and updates
+// [Stats.OldestPending].
+func (l *fetchLoop) readStates(ctx context.Context) error {
+	states, err := l.source.States(ctx)
 	if err != nil {
 		return err
 	}
 	now := time.Now()
-	polls := now.Sub(o.polledAt) >= statesEvery // a replay has the states read after each slice
+	pollDue := now.Sub(l.statesPolledAt) >= statesInterval // A replay calls this far more often.
 	var oldest time.Duration
-	for _, r := range o.readers {
+	for _, r := range l.readers {
 		i := slices.IndexFunc(states, func(s eventsdb.ReaderStatesRow) bool { return s.Name == r.Name })
 		if i < 0 && r.Name != "" {
 			return errUnregistered
@@ -88,34 +92,37 @@ func (o *owner) readStates(ctx context.Context) error {
 		if i < 0 {
 			continue
 		}
-		if states[i].FirstRetryAt.InfinityModifier == pgtype.Infinity && o.source.HearsRetries() {
-			states[i].FirstRetryAt = pgtype.Timestamptz{} // there are only dead letters, and no fetch has to expect their retry
+		if states[i].FirstRetryAt.InfinityModifier == pgtype.Infinity && l.source.ListensForRetries() {
+			// There are only dead letters. Ignore them, because a notification will arrive if one
+			// is retried.
+			states[i].FirstRetryAt = pgtype.Timestamptz{}
 		}
-		o.takeState(r, states[i])
-		if polls {
+		l.applyState(r, states[i])
+		if pollDue {
 			r.pollRetries(states[i], now)
 			oldest = max(oldest, r.oldestAge(states[i].Now.Time))
 		}
 	}
-	if polls {
-		o.polledAt = now
-		o.stats.oldestUS.Store(oldest.Microseconds())
+	if pollDue {
+		l.statesPolledAt = now
+		l.stats.oldestUS.Store(oldest.Microseconds())
 	}
-	o.knowsStates = true
-	o.redriven = false
-	o.statesAt = o.polledAt.Add(statesEvery)
+	l.statesFresh = true
+	l.redriven = false
+	l.statesDueAt = l.statesPolledAt.Add(statesInterval)
 	return nil
 }
 
-// pollRetries finds the retries that somebody has made due without a notification, as for a pooled
-// worker.
+// pollRetries schedules a scan for retries that were made due without a notification. A worker
+// behind a transaction pooler, for example, receives none.
 func (r *reader) pollRetries(state eventsdb.ReaderStatesRow, now time.Time) {
 	inFlight, _ := r.lanes.Counts()
 	due := !queue.MomentOf(state.Now).Before(queue.MomentOf(state.FirstRetryAt))
 	r.retries.Poll(now, schedule.Stored{Any: state.FirstRetryAt.Valid, Due: due}, inFlight == 0)
 }
 
-// oldestAge returns the age of the reader's oldest event in flight, at a time of the database.
+// oldestAge returns the age of the reader's oldest event in flight, or 0 if there is none. now must
+// come from the database's clock.
 func (r *reader) oldestAge(now time.Time) time.Duration {
 	oldest := r.lanes.Oldest()
 	if oldest.IsZero() {
@@ -124,25 +131,26 @@ func (r *reader) oldestAge(now time.Time) time.Duration {
 	return now.Sub(oldest)
 }
 
-func (o *owner) takeState(r *reader, state eventsdb.ReaderStatesRow) {
+// applyState updates r from the subscriber's stored state.
+func (l *fetchLoop) applyState(r *reader, state eventsdb.ReaderStatesRow) {
 	r.lanes.NoteErasures(state.Erasures)
 	r.since = queue.MomentOf(state.Since)
-	if o.polledAt.IsZero() { // the first reading of this term
+	if l.statesPolledAt.IsZero() { // A new loop resumes the sweep at its stored position.
 		r.swept[fetch.History] = state.Swept
 	}
 	if state.FirstRetryAt.Valid && r.retries.None() {
-		r.retries.FromStart(time.Now())
+		r.retries.Restart(time.Now())
 	}
-	if state.Onward && (!r.onward || o.redriven || r.paused && !state.Paused) {
-		r.lanes.Unload() // a replay restarts its aggregates
+	if state.Onward && (!r.replayRequested || l.redriven || r.paused && !state.Paused) {
+		r.lanes.Unload() // Replayed events must come before those that are already queued.
 	}
-	walking := state.Walking || !slices.Equal(state.Patterns, r.Patterns)
-	if r.walking && !walking {
+	backfilling := state.Walking || !slices.Equal(state.Patterns, r.Patterns)
+	if r.backfilling && !backfilling {
 		r.restart()
-		o.stamper.Review()
+		l.stamper.Review()
 	}
-	r.onward = state.Onward
-	r.walking = walking
+	r.replayRequested = state.Onward
+	r.backfilling = backfilling
 	if state.Paused == r.paused {
 		return
 	}
@@ -153,5 +161,5 @@ func (o *owner) takeState(r *reader, state eventsdb.ReaderStatesRow) {
 	if r.paused {
 		event = "subscriber_paused"
 	}
-	o.log.Info().Str("subscriber", r.Name).Msg(event)
+	l.log.Info().Str("subscriber", r.Name).Msg(event)
 }

@@ -10,24 +10,30 @@ import (
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
-// A receiver is away for less time than the loop sleeps. The first failures are recalled once they
-// are committed, and no other retry is hurried.
+// A receiver's outage begins and ends while the loop sleeps. The failures that counted as attempts
+// before the outage was recognised must be recalled (made due again) once they are committed. No
+// other retry may be made due.
 func TestReceiverAwayForAMoment(t *testing.T) {
 	t.Parallel()
-	o := newOwner(t, &table{}, tens)
+	o := newTestLoop(t, &modelDB{}, smallPages)
 	ls := lanesOf(o)
 	var written []queue.Settlement
 	o.poller.settle = func(o queue.Outcome) { written = append(written, queue.Settlement{Outcome: o, Applied: true}) }
 	call := func(id int, result *dispatch.Outcome) {
-		ls.OfferPage([]*queue.Row{{ID: int64(id), Aggregate: tableKey(id), Payload: []byte("1")}})
+		ls.OfferPage([]*queue.Row{{ID: int64(id), Aggregate: aggregateKey(id), Payload: []byte("1")}})
 		ls.End(queue.Outcome{Row: ls.Next(), Result: result})
 	}
-	failure := &dispatch.Outcome{Kind: dispatch.Retry, Unavailable: true, Scope: dispatch.ScopeDestination, Delay: time.Hour}
-	for id := 1; id <= 2; id++ { // their second failures count
+	failure := &dispatch.Outcome{
+		Kind:        dispatch.Retry,
+		Unavailable: true,
+		Scope:       dispatch.ScopeDestination,
+		Delay:       time.Hour,
+	}
+	for id := 1; id <= 2; id++ { // These events fail twice, and the second failure counts.
 		call(id, failure)
 		ls.Settled(written[len(written)-1:])
 		written = written[:len(written)-1]
-		ls.Discard() // so that the lanes take the event again
+		ls.Discard() // Let the queue accept the same event again.
 		call(id, failure)
 	}
 	for id := 3; id <= 12; id++ {
@@ -46,14 +52,15 @@ func TestReceiverAwayForAMoment(t *testing.T) {
 	}
 }
 
-func (db *table) Recall(_ context.Context, subscriber string, recalls []flow.Recall) error {
+// Recall models [fetch.Source.Recall].
+func (db *modelDB) Recall(_ context.Context, subscriber string, recalls []flow.Recall) error {
 	for _, r := range recalls {
 		makeDue := func(count int32, at *int64) {
 			if count == r.Failures && *at > db.now && *at < deadLetter {
 				*at = db.now
 			}
 		}
-		if d := db.debt(r.ID, subscriber); d != nil {
+		if d := db.findOwed(r.ID, subscriber); d != nil {
 			makeDue(d.retryCount, &d.retryAt)
 		}
 		if e := db.record(r.ID); e != nil && !e.published && !db.named() {

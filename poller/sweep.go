@@ -10,57 +10,65 @@ import (
 	"github.com/outbox/outbox/poller/internal/schedule"
 )
 
-// The sweep is the safety net behind the cursor. It finds events whose ids were not drawn by their
-// own transactions, and events whose blocker somebody else has ended. Nothing waits for it.
+// The sweep is a slow background scan for deliverable events that normal fetches have missed. That
+// can happen if an id was allocated outside the inserting transaction, or if another process
+// resolved the failure that was blocking an event. Normal delivery never waits for the sweep.
 //
-// Each statement takes one slice of each pass: see [fetch.Passes]. The readers take turns, and a
-// turn ends with the pass through the reader's checkpoint. The other passes go on at the next turn.
-// So an idle worker reads a fixed number of rows a second, however long the history is.
+// The sweep makes several passes over different sets of ids; see [fetch.Passes]. Each statement
+// advances every pass by one slice. Readers take turns. A turn ends when the [fetch.Checkpoint]
+// pass is complete, and the other passes resume in the reader's next turn. An idle worker therefore
+// reads a fixed number of rows per second, however large the table is.
 const (
 	// sweepRows is the size of one slice.
 	sweepRows = 1000
-	// sweepPause is the pause between two statements of a turn, and sweepRest that after a turn.
-	sweepPause = 100 * time.Millisecond
-	sweepRest  = time.Second
+	// sweepSliceInterval is the wait between two statements of one turn.
+	sweepSliceInterval = 100 * time.Millisecond
+	// sweepTurnInterval is the wait between two turns.
+	sweepTurnInterval = time.Second
 )
 
-// sweepSlice looks for events that no lane, cursor or block covers.
-func (o *owner) sweepSlice(ctx context.Context, r *reader) error {
-	watermark := r.cursor.Sure()
-	slice, err := o.source.Sweep(ctx, r.Name, r.swept, watermark, o.sizes[schedule.Sweeping].Of(sweepRows))
+// sweepSlice runs one sweep statement for r, and rescues the missed events that it finds.
+func (l *fetchLoop) sweepSlice(ctx context.Context, r *reader) error {
+	watermark := r.cursor.SafeWatermark()
+	limit := l.sizes[schedule.Sweeping].Of(sweepRows)
+	slice, err := l.source.Sweep(ctx, r.Name, r.swept, watermark, limit)
 	if err != nil {
 		return err
 	}
 	next := slice.Next
-	if r.behind && r.swept[fetch.History] >= watermark { // the cursor has yet to come here
+	if r.behind && r.swept[fetch.History] >= watermark {
+		// The pass is ahead of the cursor. Keep its position until the cursor catches up.
 		next[fetch.History] = r.swept[fetch.History]
 	}
 	if next[fetch.History] != r.swept[fetch.History] {
-		o.checkpoints.Swept(r.Name, next[fetch.History])
+		l.checkpoints.Swept(r.Name, next[fetch.History])
 	}
 	r.swept = next
 
-	o.sweeping = r
-	o.sweepAt = time.Now().Add(sweepPause)
+	l.sweeping = r
+	l.sweepAt = time.Now().Add(sweepSliceInterval)
 	if next[fetch.Checkpoint] == checkpoint.BeforeAll {
-		o.sweeping = nil
-		o.sweepAt = time.Now().Add(sweepRest)
-		o.stats.lastSweep.Store(int64(time.Since(epoch)))
+		l.sweeping = nil
+		l.sweepAt = time.Now().Add(sweepTurnInterval)
+		l.stats.lastSweep.Store(int64(time.Since(epoch)))
 	}
-	return o.rescue(ctx, r, slice.Events)
+	return l.rescue(ctx, r, slice.Events)
 }
 
-// rescue makes the lanes reload those of some events that nothing covers. The cursor stays where it
-// is: going back, it would read every dead letter above them once more.
-func (o *owner) rescue(ctx context.Context, r *reader, events []fetch.Unmarked) error {
-	var rescued []int64 // those that a wake should have found
+// rescue schedules reloads for those events that the in-memory queues do not know about. It does
+// not rewind the cursor, which would then read all later dead letters again.
+func (l *fetchLoop) rescue(ctx context.Context, r *reader, events []fetch.Unmarked) error {
+	var rescued []int64 // events that a normal fetch should have found
 	for _, e := range events {
-		if r.lanes.Covers(e.Aggregate, e.ID) || e.Retry && (!r.lanes.WantsRetries() || o.drain.leaves(r, e.ID)) {
+		if r.lanes.Covers(e.Aggregate, e.ID) {
+			continue
+		}
+		if e.Retry && (!r.lanes.WantsRetries() || l.drain.postpones(r, e.ID)) {
 			continue
 		}
 		r.lanes.Pass(e.Aggregate, e.ID)
-		r.retries.Note(e.Retry)
-		audience := o.cfg.Audience(e.Type)
+		r.retries.RecordFailures(e.Retry)
+		audience := l.cfg.Audience(e.Type)
 		if !e.Retry && (len(audience) == 0 || slices.Contains(audience, r.index)) {
 			rescued = append(rescued, e.ID)
 		}
@@ -68,7 +76,8 @@ func (o *owner) rescue(ctx context.Context, r *reader, events []fetch.Unmarked) 
 	if len(rescued) == 0 {
 		return nil
 	}
-	o.stats.rescues.Add(int64(len(rescued)))
-	o.log.Warn().Str("subscriber", r.Name).Int64("event_id", slices.Min(rescued)).Int("events", len(rescued)).Msg("events_rescued")
-	return o.source.ReopenCheckpoints(ctx, rescued)
+	l.stats.rescues.Add(int64(len(rescued)))
+	l.log.Warn().Str("subscriber", r.Name).Int64("event_id", slices.Min(rescued)).Int("events", len(rescued)).
+		Msg("events_rescued")
+	return l.source.ReopenCheckpoints(ctx, rescued)
 }

@@ -17,105 +17,142 @@ import (
 	"github.com/outbox/outbox/poller/internal/session"
 )
 
-// term is what the fetch loop works with while this worker has the ownership.
+// term holds the resources of one term of ownership: the time for which this worker's session holds
+// its group's advisory lock, and so may fetch events.
 type term struct {
 	source       statements
-	seat         partitionLocks
+	replica      partitionLocks
 	gate         *gate.Gate
 	held         *heldPartitions
 	becomeKeeper func()
-	drain        *drain // nil: none
+	drain        *drain // nil unless started by [Poller.Drain]
 }
 
-// own works whenever this worker is the owner, until ctx ends. It returns the session that is to be
-// released then; nil: none.
-func (p *Poller) own(ctx, asking context.Context) *member.Ownership {
+// runTerms acquires the group's lock and serves until the session is lost, repeatedly. When ctx is
+// done, it returns the ownership that the caller must release, or nil on a standby.
+//
+// statementCtx outlives ctx. Cancelling it interrupts the running statement.
+func (p *Poller) runTerms(ctx, statementCtx context.Context) *member.Ownership {
 	for {
-		o := p.ownership.Acquire(ctx)
-		if o == nil {
+		ownership := p.elector.Acquire(ctx)
+		if ownership == nil {
 			return nil
 		}
-		err := p.serve(ctx, asking, o)
+		err := p.serve(ctx, statementCtx, ownership)
 		if ctx.Err() != nil {
-			return o
+			return ownership
 		}
 		p.session.Store(nil)
 		if errors.Is(err, session.ErrSilent) && p.cfg.Silent != nil {
 			p.cfg.Silent()
 			p.cfg.Suspect("the owner's session has gone silent")
 		}
-		p.ownership.Lose(ctx, o, err)
+		p.elector.Abandon(ctx, ownership, err)
 	}
 }
 
-// pooledLook is the pause of a pooled worker after a poll that has found events. It doubles with
-// each poll that finds none.
-const pooledLook = 10 * time.Millisecond
+// pooledPollInterval applies behind a transaction pooler, where no notifications arrive. It is the
+// wait after a poll that found events, and doubles with each empty poll.
+const pooledPollInterval = 10 * time.Millisecond
 
-// registerPause is the wait after a registration that failed.
-const registerPause = time.Second
+// registerBackoff is the wait after a failed registration.
+const registerBackoff = time.Second
 
-// serve registers the subscribers and works on one session, until ctx ends (nil) or the session is
-// of no use any more (the reason).
-func (p *Poller) serve(ctx, asking context.Context, o *member.Ownership) error {
-	has := newHeldPartitions(p.cfg.Share)
-	for err, first := errUnregistered, true; ; err, first = p.work(ctx, asking, o, has, first), false {
+// serve registers the subscribers and delivers events on one session. It returns nil when ctx is
+// done, or the error that made the session unusable.
+func (p *Poller) serve(ctx, statementCtx context.Context, ownership *member.Ownership) error {
+	held := newHeldPartitions(p.cfg.Share)
+	if err := p.register(ctx, ownership); err != nil {
+		return err
+	}
+	for first := true; ; first = false {
+		err := p.runTerm(ctx, statementCtx, ownership, held, first)
 		switch {
-		case errors.Is(err, errReplaced):
+		case errors.Is(err, errEventsLost):
 			p.replaceMemory(ctx)
-		case !errors.Is(err, errUnregistered):
-			return err
-		default:
-			if err := p.registrar.Register(ctx, o.Conn, o.Number); err != nil {
-				if ctx.Err() == nil && !o.Conn.IsClosed() {
-					p.fetchFailed(err)
-					_ = pause.For(ctx, registerPause)
-				}
+		case errors.Is(err, errUnregistered):
+			if err := p.register(ctx, ownership); err != nil {
 				return err
 			}
+		default:
+			return err
 		}
 	}
 }
 
-// work fetches and keeps the gate until ctx ends (nil), the session is lost (its error), or
-// [errReplaced] or [errUnregistered]. The first work of a session checks the events in memory.
-func (p *Poller) work(ctx, asking context.Context, o *member.Ownership, has *heldPartitions, first bool) error {
-	s := session.New(o.Conn, o.PID, p.cfg.Pool, p.fetchFailed)
-	s.Hold = o.Hold
-	s.NoteRoundTrip(o.RoundTrip)
+// register records this worker's subscribers in the database. If that fails on a healthy
+// connection, it waits before returning, so that the worker does not reconnect in a tight loop.
+func (p *Poller) register(ctx context.Context, ownership *member.Ownership) error {
+	err := p.registrar.Register(ctx, ownership.Conn, ownership.GroupNumber)
+	if err != nil && ctx.Err() == nil && !ownership.Conn.IsClosed() {
+		p.fetchFailed(err)
+		_ = pause.For(ctx, registerBackoff)
+	}
+	return err
+}
+
+// runTerm sets up the session and the gate, and runs the fetch loop. It returns nil when ctx is
+// done. After [errEventsLost] or [errUnregistered] it can be called again on the same session. Any
+// other error ends the session.
+//
+// first is true for the first call on a session. The database may have failed over since the
+// previous session, so that call verifies the events in memory.
+func (p *Poller) runTerm(
+	ctx, statementCtx context.Context,
+	ownership *member.Ownership,
+	held *heldPartitions,
+	first bool,
+) error {
+	s := session.New(ownership.Conn, ownership.PID, p.cfg.Pool, p.fetchFailed)
+	s.Hold = ownership.Hold
+	s.RecordRoundTrip(ownership.RoundTrip)
 	if p.cfg.Silent != nil {
-		defer s.StartPings(p.inbox.ring)()
+		stopPings := s.StartPings(p.mailbox.notify)
+		defer stopPings()
 	}
-	p.memory().Discard() // what a handler of an earlier term has put back
+
+	p.memory().Discard() // Drop events that handlers of an earlier term have requeued.
 	defer p.memory().Discard()
+
+	// Do not wait for the gate to stop. If its session hangs, the lock must still be released.
 	ctx, stopGate := context.WithCancel(ctx)
-	defer stopGate() // it ends by itself: a session that hangs must not keep the ownership
+	defer stopGate()
 	g := p.newGate()
-	place := p.ownership.NewSeat(o, s)
-	t := term{
-		source: fetch.New(s, p.cfg.source(&queue.Origin{Server: o.Server, Handling: pgsession.WithServer(p.handling, o.Server)})),
-		seat:   place, gate: g, held: has, drain: p.drain, becomeKeeper: func() { p.becomeKeeper(ctx, g) },
+	replica := p.elector.NewReplica(ownership, s)
+	origin := &queue.Origin{
+		Server:   ownership.ServerStarted,
+		Handling: pgsession.WithServer(p.handlerCtx, ownership.ServerStarted),
 	}
+	t := term{
+		source:       fetch.New(s, p.cfg.sourceConfig(origin)),
+		replica:      replica,
+		gate:         g,
+		held:         held,
+		drain:        p.drain,
+		becomeKeeper: func() { p.becomeKeeper(ctx, g) },
+	}
+
 	p.session.Store(s)
-	p.checkpoints.Wake() // an earlier release may have worked, or a worker that has crashed
+	p.checkpoints.Wake() // An older release or a crashed worker may have left them out of date.
 	if !p.cfg.Share {
 		switch {
-		case p.drain != nil: // it never sleeps
-		case o.Hold != nil:
-			p.paceLimits.Look = min(pooledLook, p.cfg.DegradedPollInterval)
-			p.paceLimits.LookAtMost = p.cfg.DegradedPollInterval
+		case p.drain != nil: // A drain never waits for new events, so it needs no gate.
+		case ownership.Hold != nil: // Behind a transaction pooler, the worker can only poll.
+			p.paceLimits.MinInterval = min(pooledPollInterval, p.cfg.DegradedPollInterval)
+			p.paceLimits.MaxInterval = p.cfg.DegradedPollInterval
 			g.LeaveOpen()
 		default:
 			g.Start(ctx, &p.gates)
 		}
-		p.decided()
+		p.markStarted()
 	}
 	p.currentGate.Store(g)
 	defer p.currentGate.Store(nil)
 	defer p.stats.endTerm()
-	defer s.Watch(asking)()
-	err := s.Listen(ctx)
-	if err != nil {
+
+	stopWatchdog := s.StartWatchdog(statementCtx)
+	defer stopWatchdog()
+	if err := s.Listen(ctx); err != nil {
 		return err
 	}
 	if first {
@@ -124,107 +161,122 @@ func (p *Poller) work(ctx, asking context.Context, o *member.Ownership, has *hel
 		}
 	}
 	if !p.cfg.Share {
-		return p.persist(ctx, s, t)
+		return p.runWithRetry(ctx, s, t)
 	}
-	if err := p.joinOthers(ctx, place, t); err != nil {
+	if err := p.joinReplicas(ctx, replica, t); err != nil {
 		return err
 	}
-	if err := p.persist(ctx, s, t); err != nil {
+	if err := p.runWithRetry(ctx, s, t); err != nil {
 		return err
 	}
-	return p.handOver(asking, place, has)
+	return p.handOver(statementCtx, replica, held)
 }
 
+// newGate returns a gate that signals the fetch loop. The gate is the advisory lock that tells
+// publishers whether to send NOTIFY.
 func (p *Poller) newGate() *gate.Gate {
 	wake := func() {
 		p.stats.wakes.gates.Add(1)
-		p.inbox.tell(func(n *news) { n.woken = true })
+		p.mailbox.post(func(n *signals) { n.wakePending = true })
 		p.relay()
 	}
-	turned := func() { p.inbox.tell(func(n *news) { n.gate = true }) }
-	return gate.New(p.cfg.ConnectGate, wake, turned, p.log)
+	onChange := func() { p.mailbox.post(func(n *signals) { n.gateChanged = true }) }
+	return gate.New(p.cfg.ConnectGate, wake, onChange, p.log)
 }
 
-// becomeKeeper makes this worker keep the gate for all replicas, until ctx ends.
+// becomeKeeper makes this worker the leader, which operates the gate for all replicas until ctx is
+// done.
 func (p *Poller) becomeKeeper(ctx context.Context, g *gate.Gate) {
 	p.log.Info().Msg("keeper")
 	p.stats.keeper.Store(true)
 	g.Start(ctx, &p.gates)
 	p.gates.Go(func() { p.runRelay(ctx) })
-	p.inbox.tell(func(n *news) { n.woken = true }) // what was committed in silence meanwhile
+	// Events may have been committed without a notification while there was no keeper.
+	p.mailbox.post(func(n *signals) { n.wakePending = true })
 }
 
-// joinOthers begins to share, or goes on with the partitions that the session has locked.
-func (p *Poller) joinOthers(ctx context.Context, s *member.Seat, t term) error {
-	t.held.members = 0 // not known yet
+// joinReplicas adds the session to the replicas that share the outbox. A session that has already
+// joined keeps its partitions and, if it was the keeper, that role.
+func (p *Poller) joinReplicas(ctx context.Context, replica *member.Replica, t term) error {
+	t.held.members = 0 // unknown until the first rebalance
 	if t.held.keeper {
 		t.becomeKeeper()
 		return nil
 	}
 	if !t.held.joined {
-		p.log.Info().Int("concurrency", p.cfg.Concurrency).Msg("shares_outbox: each worker runs so many handlers at once")
-		if err := s.Join(ctx); err != nil {
+		p.log.Info().Int("concurrency", p.cfg.Concurrency).
+			Msg("shares_outbox: the concurrency limit applies to each worker separately")
+		if err := replica.Join(ctx); err != nil {
 			return err
 		}
 		t.held.joined = true
 	}
-	return s.Give(ctx, 0) // the others are to look who is there
+	return replica.Release(ctx, 0) // This only notifies the other replicas to rebalance.
 }
 
-// persist runs the fetch loop, and runs it again where the server refused a statement: a lock took
-// too long, somebody cancelled the statement, there was no memory for it. The session is still
-// there then, and so is the ownership. Each run reads everything from the start; what handlers are
-// working on stays theirs.
-func (p *Poller) persist(ctx context.Context, s *session.Session, t term) error {
-	pause := backoff.NewExponentialBackOff(backoff.WithInitialInterval(50*time.Millisecond),
-		backoff.WithMaxInterval(2*time.Second), backoff.WithMaxElapsedTime(0))
-	since := time.Now() // it has been refused
+// runWithRetry runs the fetch loop, and restarts it with backoff if the server rejects a statement.
+// Typical causes are a lock timeout, a cancelled query, or lack of memory. The session and its
+// locks survive such errors. Each new loop reads from the start, but does not requeue events that
+// handlers are working on.
+func (p *Poller) runWithRetry(ctx context.Context, s *session.Session, t term) error {
+	delays := backoff.NewExponentialBackOff(
+		backoff.WithInitialInterval(50*time.Millisecond),
+		backoff.WithMaxInterval(2*time.Second),
+		backoff.WithMaxElapsedTime(0),
+	)
+	failingSince := time.Now()
 	for {
-		o := p.newOwner(t)
-		err := o.run(ctx, func() { p.atRest(ctx, s, o) })
-		if err == nil || !s.Refused(err) {
+		loop := p.newFetchLoop(t)
+		err := loop.run(ctx, func() { p.onIdle(ctx, s, loop) })
+		if err == nil || !s.Rejected(err) {
 			return err
 		}
 		p.memory().Discard()
-		if p.fetching.Failure() == "" {
-			since = time.Now()
-			pause.Reset()
+		if p.fetchHealth.Failure() == "" {
+			failingSince = time.Now()
+			delays.Reset()
 		}
 		p.fetchFailed(err)
-		if inFlight, _ := p.memory().Counts(); inFlight == 0 && time.Since(since) > refusalPatience {
+		if inFlight, _ := p.memory().Counts(); inFlight == 0 && time.Since(failingSince) > rejectionTimeout {
 			return err
 		}
 		select {
 		case <-ctx.Done():
-		case <-time.After(pause.NextBackOff()):
+		case <-time.After(delays.NextBackOff()):
 		}
 	}
 }
 
-// atRest is called when the fetch loop has nothing to do.
-func (p *Poller) atRest(ctx context.Context, s *session.Session, o *owner) {
-	p.fetchesWork()
-	if !s.Ping(ctx) {
-		o.knowsStates = false // the next statement reports the failure
-		p.inbox.ring()
+// onIdle runs whenever the fetch loop has nothing to do. It pings the session, and checks whether a
+// drain is complete.
+func (p *Poller) onIdle(ctx context.Context, s *session.Session, loop *fetchLoop) {
+	p.fetchSucceeded()
+	alive := s.Ping(ctx)
+	if !alive {
+		loop.statesFresh = false // Force a statement, which will return the session's error.
+		p.mailbox.notify()
 	}
 	if d := p.drain; d != nil {
-		if err := cmp.Or(d.checkMarks(p.settler.Failure(), time.Now()), d.atRest(ctx, o)); err != nil {
+		settleErr := d.checkSettler(p.settler.Failure(), time.Now())
+		drainErr := d.onIdle(ctx, loop)
+		if err := cmp.Or(settleErr, drainErr); err != nil {
 			p.quit(err)
 		}
 	}
 }
 
-// fetchFailed takes in that the database does not answer the fetch loop as it should.
+// fetchFailed records a failed or slow statement for [Stats], and logs the start of the failure.
 func (p *Poller) fetchFailed(err error) {
-	if p.fetching.Note(err) {
+	changed := p.fetchHealth.Note(err)
+	if changed {
 		p.log.Warn().Err(err).Msg("fetch_failing")
 	}
 }
 
-// fetchesWork takes in that the fetch loop has got all that it asked for.
-func (p *Poller) fetchesWork() {
-	if p.fetching.Note(nil) {
+// fetchSucceeded clears the failure that fetchFailed recorded, and logs the recovery.
+func (p *Poller) fetchSucceeded() {
+	changed := p.fetchHealth.Note(nil)
+	if changed {
 		p.log.Info().Msg("fetch_recovered")
 	}
 }

@@ -18,58 +18,64 @@ import (
 	"github.com/outbox/outbox/poller/internal/schedule"
 )
 
-// world is one run: a database, a loop, and everything around it.
-type world struct {
+// simulation runs the real fetch loop against an in-memory database, on one goroutine. It plays all
+// other parts itself: publishers, handlers, operators, and the settler that writes outcomes. rapid
+// chooses how their steps interleave, and the simulation checks that no event is lost, repeated or
+// reordered.
+type simulation struct {
 	*rapid.T
-	db   *table
-	loop *driven
+	db   *modelDB
+	loop *testLoop
 
-	running   []*queue.Row
-	handled   []queue.Outcome    // not written
-	committed []queue.Settlement // written; the loop has not been told
-	unknown   []queue.Outcome    // written, but the answer was lost: they will be written again
-	fate      map[call]dispatch.Kind
-	closed    map[call]bool               // some handler has delivered it, or given it up
-	refused   map[int64]bool              // the database did not take their outcomes: their order is not promised
-	followers map[*queue.Row][]*queue.Row // of a running event, in its batch
+	// These are the stages that an event passes after it leaves the loop's queues.
+	running     []*queue.Row       // a handler is working on them
+	handled     []queue.Outcome    // not yet written
+	unconfirmed []queue.Outcome    // written, but the response was lost, so they are written again
+	committed   []queue.Settlement // written, but not yet reported to the loop
 
-	erased        map[int64]int64 // the number of each erased event's erasure; nil: nobody erases
-	redrivesHeard int             // by the session
-	erasuresRead  int64           // by the loop
+	lastOutcome map[deliveryKey]dispatch.Kind
+	finished    map[deliveryKey]bool        // delivered or made a dead letter at least once
+	rejected    map[int64]bool              // outcome rejected, so order is not guaranteed
+	followers   map[*queue.Row][]*queue.Row // later events of the aggregate in the same batch
 
-	returned string   // a subscriber that was missing
-	succeeds bool     // other workers take over
-	foreign  bool     // ids that are not from the sequence
-	silently bool     // a person has redriven a dead letter, and told nobody
-	overlap  bool     // two workers have had handlers at once: both can have got an event
-	former   []*world // workers that do not own the outbox any more, and whose handlers are still at work
-	quiet    bool     // nothing happens around the loop any more
+	erased       map[int64]int64 // event id to erasure number; nil disables erasures
+	redrivesSeen int             // db.redrives at the last fetch
+	erasuresRead int64           // db.erasures when the loop last read the subscribers' states
 
-	mine    partition.Set // whose events the statements are about
-	cluster *cluster      // of workers that share; nil: there is one
+	// These fields enable disturbances, or record those that weaken the guarantees.
+	absentee      string        // a subscriber that was absent while events were published
+	takeovers     bool          // other workers may take over
+	foreignIDs    bool          // ids may bypass the sequence, so order is not checked
+	silentRedrive bool          // a dead letter was retried without the loop noticing
+	overlap       bool          // two workers ran handlers at once, so duplicates are allowed
+	former        []*simulation // workers that have lost the lock, but still run handlers
+	quiet         bool          // no random actions or errors occur during statements
+
+	partitions partition.Set // the partitions that this worker's statements cover
+	cluster    *cluster      // nil if there is only one worker
 }
 
-// table is the database as this worker sees it.
-func (w *world) table() *table {
-	w.db.Share(w.mine)
-	return w.db
+// view returns the database, restricted to this worker's partitions.
+func (s *simulation) view() *modelDB {
+	s.db.SetPartitions(s.partitions)
+	return s.db
 }
 
-func (w *world) Share(mine partition.Set) { w.mine = mine }
+func (s *simulation) SetPartitions(mine partition.Set) { s.partitions = mine }
 
-// call is an event for a subscriber.
-type call struct {
+// deliveryKey identifies one event for one subscriber.
+type deliveryKey struct {
 	subscriber string
 	id         int64
 }
 
-// historySteps is how many things happen before a world comes to rest.
+// historySteps is the number of random steps in one simulation.
 var historySteps = 150
 
-const worldAggregates = 3
+const simAggregates = 3
 
-// worldAudience says who gets events of a type.
-func worldAudience(subscribers int) func(string) []int {
+// simAudience returns a [Config.Audience] for the simulation's event types.
+func simAudience(subscribers int) func(string) []int {
 	all := []int{0, 1, 2}[:subscribers]
 	return func(eventType string) []int {
 		switch eventType {
@@ -83,211 +89,218 @@ func worldAudience(subscribers int) func(string) []int {
 	}
 }
 
-func newWorld(t *rapid.T, ordering Ordering, subscribers int) *world {
-	w := &world{
-		T:       t,
-		db:      &table{holdBack: ordering == PerAggregate, hears: rapid.Bool().Draw(t, "hears retries")},
-		fate:    map[call]dispatch.Kind{},
-		closed:  map[call]bool{},
-		refused: map[int64]bool{}, followers: map[*queue.Row][]*queue.Row{},
+func newSimulation(t *rapid.T, ordering Ordering, subscribers int) *simulation {
+	s := &simulation{
+		T:           t,
+		db:          &modelDB{holdBack: ordering == PerAggregate, notifiesRetries: rapid.Bool().Draw(t, "notifies retries")},
+		lastOutcome: map[deliveryKey]dispatch.Kind{},
+		finished:    map[deliveryKey]bool{},
+		rejected:    map[int64]bool{},
+		followers:   map[*queue.Row][]*queue.Row{},
 	}
-	w.employ(worldConfig(t, ordering, subscribers))
-	if !w.db.named() && below(4).Draw(t, "returns") == 3 {
-		w.miss(pick(w, w.names()))
+	s.startWorker(randomConfig(t, ordering, subscribers))
+	if !s.db.named() && uniform(4).Draw(t, "returns") == 3 {
+		s.seedAbsence(pick(s, s.names()))
 	}
-	if w.db.named() && below(4).Draw(t, "has a past") == 3 {
-		w.precede()
+	if s.db.named() && uniform(4).Draw(t, "has a past") == 3 {
+		s.seedPast()
 	}
-	return w
+	return s
 }
 
-// miss begins the history with events of which some were published while a subscriber was missing.
-func (w *world) miss(name string) {
-	w.db.returning = name
-	w.returned = name
+// seedAbsence creates initial events, some of which were published while the named subscriber was
+// absent. All other subscribers have received them.
+func (s *simulation) seedAbsence(name string) {
+	s.db.absentee = name
+	s.absentee = name
 	for range 8 {
-		tx := w.db.begin(tableKey(1 + below(2).Draw(w.T, "aggregate")))
-		w.publish(tx)
-		r := tx.drawn[0]
-		w.db.commit(tx)
-		r.published = rapid.Bool().Draw(w.T, "published")
-		for _, other := range w.names() {
+		tx := s.db.begin(aggregateKey(1 + uniform(2).Draw(s.T, "aggregate")))
+		s.publish(tx)
+		r := tx.rows[0]
+		s.db.commit(tx)
+		r.published = rapid.Bool().Draw(s.T, "published")
+		for _, other := range s.names() {
 			if other != name {
-				r.bits |= w.db.bit(other)
-				w.fate[call{other, r.id}] = dispatch.Delivered
-				w.closed[call{other, r.id}] = true
+				r.bits |= s.db.bit(other)
+				s.lastOutcome[deliveryKey{other, r.id}] = dispatch.Delivered
+				s.finished[deliveryKey{other, r.id}] = true
 			}
 		}
 	}
 }
 
-// precede begins the history with events of which some were published before the subscribers' time.
-func (w *world) precede() {
+// seedPast creates initial events, some of which were published before the subscribers existed.
+func (s *simulation) seedPast() {
 	for range 6 {
-		tx := w.db.begin(tableKey(1 + below(2).Draw(w.T, "aggregate")))
-		w.publish(tx)
-		r := tx.drawn[0]
-		w.db.commit(tx)
-		r.earlier = below(4).Draw(w.T, "earlier") > 0
-		r.published = r.earlier
-		for _, name := range w.names() {
-			if r.earlier {
-				w.fate[call{name, r.id}] = dispatch.Delivered
-				w.closed[call{name, r.id}] = true
+		tx := s.db.begin(aggregateKey(1 + uniform(2).Draw(s.T, "aggregate")))
+		s.publish(tx)
+		r := tx.rows[0]
+		s.db.commit(tx)
+		r.predatesGroup = uniform(4).Draw(s.T, "earlier") > 0
+		r.published = r.predatesGroup
+		for _, name := range s.names() {
+			if r.predatesGroup {
+				s.lastOutcome[deliveryKey{name, r.id}] = dispatch.Delivered
+				s.finished[deliveryKey{name, r.id}] = true
 			}
 		}
 	}
 }
 
-func (w *world) names() []string { return w.db.program.Names() }
+func (s *simulation) names() []string { return s.db.program.Names() }
 
-func (w *world) register(p *roster.Program) { w.db.register(p) }
+func (s *simulation) register(p *roster.Program) { s.db.register(p) }
 
-func worldConfig(t *rapid.T, ordering Ordering, subscribers int) Config {
+func randomConfig(t *rapid.T, ordering Ordering, subscribers int) Config {
 	cfg := Config{
 		Ordering:      ordering,
 		BatchSize:     rapid.IntRange(1, 3).Draw(t, "batch size"),
 		MaxBatchBytes: rapid.SampledFrom([]int{1, 5, 1000}).Draw(t, "batch bytes"),
 		Concurrency:   rapid.IntRange(1, 4).Draw(t, "concurrency"),
 		LaneCap:       rapid.IntRange(1, 3).Draw(t, "lane cap"),
-		PollInterval:  time.Hour, DegradedPollInterval: time.Hour, // a poll is made by hand
+		// The simulation triggers polls itself.
+		PollInterval:         time.Hour,
+		DegradedPollInterval: time.Hour,
 	}
 	cfg.MaxBatchSize = cfg.BatchSize + rapid.IntRange(0, 4).Draw(t, "batch growth")
 	cfg.Subscribers = []string{"first", "second", "third"}[:subscribers]
 	cfg.Types = [][]string{{"Happened", "ForFirst"}, {"Happened"}, {"Happened"}}[:subscribers]
 	cfg.Group = rapid.SampledFrom([]string{"", "group"}).Draw(t, "group")
-	cfg.Audience = worldAudience(subscribers)
+	cfg.Audience = simAudience(subscribers)
 	if rapid.Bool().Draw(t, "batches") {
 		cfg.TakesBatches = func(int, string) bool { return true }
 	}
 	return cfg
 }
 
-// employ has a new worker own the outbox.
-func (w *world) employ(cfg Config) {
-	w.mine = partition.All
-	w.loop = newOwner(w, w, cfg)
-	w.loop.knowsStates = false
-	w.collect()
+// startWorker replaces the loop with that of a new worker, which holds all partitions.
+func (s *simulation) startWorker(cfg Config) {
+	s.partitions = partition.All
+	s.loop = newTestLoop(s, s, cfg)
+	s.loop.statesFresh = false
+	s.captureOutcomes()
 }
 
-// collect has the world keep what the worker gives to its settler.
-func (w *world) collect() {
-	w.loop.poller.settle = func(o queue.Outcome) {
-		w.handled = append(w.handled, o)
-		c := call{w.names()[o.Row.Subscriber], o.Row.ID}
-		if o.Result.Kind == dispatch.Retry && w.db.lossOf(o.Row) == 0 && w.fate[c] != dispatch.Delivered {
-			w.fate[c] = dispatch.Retry // also of a parked event, which no handler has had
+// captureOutcomes redirects the worker's outcomes from the settler to s.handled.
+func (s *simulation) captureOutcomes() {
+	s.loop.poller.settle = func(o queue.Outcome) {
+		s.handled = append(s.handled, o)
+		c := deliveryKey{s.names()[o.Row.Subscriber], o.Row.ID}
+		if o.Result.Kind == dispatch.Retry && s.db.lossOf(o.Row) == 0 && s.lastOutcome[c] != dispatch.Delivered {
+			s.lastOutcome[c] = dispatch.Retry // This can happen without a handler call.
 		}
 	}
 }
 
-// succeed has another worker own the outbox, while the handlers of this one are still at work.
-func (w *world) succeed() {
-	w.Log("another worker takes over")
-	w.leaveBehind()
-	w.employ(*w.loop.cfg)
+// takeOver lets a new worker take over while the current one's handlers are still running.
+func (s *simulation) takeOver() {
+	s.Log("another worker takes over")
+	s.retireWorker()
+	s.startWorker(*s.loop.cfg)
 }
 
-// leaveBehind makes what is in flight the business of a former owner.
-func (w *world) leaveBehind() {
-	w.loop.memory.Discard()
-	w.overlap = true
-	former := *w
-	former.loop = new(*w.loop)
+// retireWorker moves the running handlers and unreported outcomes to a new entry of s.former.
+func (s *simulation) retireWorker() {
+	s.loop.memory.Discard()
+	s.overlap = true
+	former := *s
+	former.loop = new(*s.loop)
 	former.former = nil
-	former.collect()
-	w.former = append(w.former, &former)
-	w.running = nil
-	w.handled = nil
-	w.committed = nil
-	w.unknown = nil
+	former.captureOutcomes()
+	s.former = append(s.former, &former)
+	s.running = nil
+	s.handled = nil
+	s.committed = nil
+	s.unconfirmed = nil
 }
 
-// linger is something that a former owner still does.
-func (w *world) linger() {
-	if f := pick(w, w.former); f != nil {
-		if r := pick(w, f.running); r != nil {
-			f.end(r, []dispatch.Kind{dispatch.Delivered, dispatch.Retry, dispatch.Dead}[below(3).Draw(w.T, "outcome")])
+// stepFormerWorker lets a worker that has lost the lock finish a handler or write its outcomes.
+func (s *simulation) stepFormerWorker() {
+	if f := pick(s, s.former); f != nil {
+		if r := pick(s, f.running); r != nil {
+			f.finishHandler(r, []dispatch.Kind{dispatch.Delivered, dispatch.Retry, dispatch.Dead}[uniform(3).Draw(s.T, "outcome")])
 		} else {
-			f.write()
+			f.writeOutcomes()
 		}
 	}
 }
 
-// step is one thing that the loop does, or that happens around it.
-func (w *world) step() {
-	switch below(12).Draw(w.T, "step") {
+// step runs one random task of the loop or one external action, and then checks the invariants.
+func (s *simulation) step() {
+	switch uniform(12).Draw(s.T, "step") {
 	case 0:
-		w.do(schedule.Preparing)
+		s.forceTask(schedule.Preparing)
 	case 1, 2, 3:
-		w.do(schedule.Fetching)
+		s.forceTask(schedule.Fetching)
 	case 4:
-		w.do(schedule.Reloading)
+		s.forceTask(schedule.Reloading)
 	case 5:
-		w.do(schedule.LookingForDue)
+		s.forceTask(schedule.ScanningRetries)
 	case 6:
-		w.do(schedule.Sweeping)
+		s.forceTask(schedule.Sweeping)
 	case 7:
-		switch n := below(8).Draw(w.T, "lose ownership"); {
-		case n == 7 && w.foreign && w.cluster == nil, n >= 4 && w.succeeds:
-			w.succeed()
-		case n == 5 && below(4).Draw(w.T, "outage") == 3:
-			w.quiet = true
-			w.outage()
-			w.quiet = false
-		case n >= 6 && w.cluster != nil && w.cluster.crashes:
-			w.cluster.lose(w)
+		switch n := uniform(8).Draw(s.T, "lose ownership"); {
+		case n == 7 && s.foreignIDs && s.cluster == nil, n >= 4 && s.takeovers:
+			s.takeOver()
+		case n == 5 && uniform(4).Draw(s.T, "outage") == 3:
+			s.quiet = true
+			s.outage()
+			s.quiet = false
+		case n >= 6 && s.cluster != nil && s.cluster.crashes:
+			s.cluster.loseSession(s)
 		case n >= 6:
-			w.Log("lose ownership")
-			w.beginAnew()
+			s.Log("lose ownership")
+			s.restartLoop()
 		}
 	default:
-		w.happen()
+		s.externalAction()
 	}
-	w.check()
+	s.checkInvariants()
 }
 
-// do lets the loop do a task for some reader, whatever its timers say.
-func (w *world) do(t schedule.Task) {
-	o := w.loop
-	o.readInbox()
-	if !o.knowsStates {
-		if err := o.readStates(context.Background()); err != nil {
-			w.must(err)
+// forceTask runs task t for a random reader, regardless of the loop's timers.
+func (s *simulation) forceTask(t schedule.Task) {
+	loop := s.loop
+	loop.readMailbox()
+	if !loop.statesFresh {
+		if err := loop.readStates(context.Background()); err != nil {
+			s.must(err)
 			return
 		}
 	}
-	o.watchReceivers()
-	r := pick(w, o.readers)
+	loop.watchReceivers()
+	r := pick(s, loop.readers)
 	if t == schedule.Sweeping {
-		r = cmp.Or(o.sweeping, r)
+		r = cmp.Or(loop.sweeping, r)
 	}
 	rows, bytes := r.lanes.Room()
 	switch {
-	case r.walking:
+	case r.backfilling:
 		t = schedule.Preparing
-	case t == schedule.Preparing && !r.onward, t == schedule.LookingForDue && r.retries.Next.IsZero(), t <= schedule.Fetching && (rows <= 0 || bytes <= 0):
+	case t == schedule.Preparing && !r.replayRequested,
+		t == schedule.ScanningRetries && r.retries.Next.IsZero(),
+		t <= schedule.Fetching && (rows <= 0 || bytes <= 0):
 		return
-	case t == schedule.Fetching && below(4).Draw(w.T, "slow") == 3: // as after many readings
-		xids, _ := w.db.Transactions(context.Background(), w.db.holders())
-		r.cursor.SetApart(xids)
+	case t == schedule.Fetching && uniform(4).Draw(s.T, "slow") == 3:
+		// Treat all open transactions as long-running.
+		xids, _ := s.db.Transactions(context.Background(), s.db.holders())
+		r.cursor.Detach(xids)
 	}
-	w.must(readerTasks[t](o.owner, context.Background(), r))
-	w.Logf("task %d for %s, which is at %d and sure of %d", t, r.Name, r.cursor.At(), r.cursor.Sure())
+	s.must(readerTasks[t](loop.fetchLoop, context.Background(), r))
+	s.Logf("task %d for %s, position %d, watermark %d", t, r.Name, r.cursor.Position(), r.cursor.SafeWatermark())
 }
 
-// sweepAll takes each pass of the sweep from the lowest id to the end, for each reader. It also
-// lets the minute pass after which the loop scans for retries from the start.
-func (w *world) sweepAll() {
-	w.loop.readInbox()
-	w.loop.knowsStates = false
-	for _, r := range w.loop.readers {
+// sweepAll runs a complete sweep for each reader. It also simulates the minute after which the loop
+// restarts its scan for retries.
+func (s *simulation) sweepAll() {
+	s.loop.readMailbox()
+	s.loop.statesFresh = false
+	for _, r := range s.loop.readers {
 		r.swept = fetch.NewPasses()
-		for range len(w.db.records)/2 + 1 {
-			w.must(w.loop.sweepSlice(context.Background(), r))
+		for range len(s.db.records)/2 + 1 {
+			s.must(s.loop.sweepSlice(context.Background(), r))
 		}
-		stored, _ := w.table().States(context.Background())
+		stored, _ := s.view().States(context.Background())
 		r.pollRetries(stored[r.index], time.Now().Add(time.Minute))
 		if !r.retries.Next.IsZero() {
 			r.retries.Next = time.Now()
@@ -295,93 +308,94 @@ func (w *world) sweepAll() {
 	}
 }
 
-// stamp sets published_at. Beside a named group, the unnamed one can do that to any event.
-func (w *world) stamp() {
-	if r := pick(w, w.db.records); r != nil && w.db.named() {
+// stamp sets published_at on fully processed events. If this worker's group is named, it also
+// publishes a random event, as a worker of the default group could.
+func (s *simulation) stamp() {
+	if r := pick(s, s.db.records); r != nil && s.db.named() {
 		r.published = true
 	}
-	w.db.stamp()
+	s.db.stamp()
 }
 
-// beginAnew is what the poller does when it owns the outbox again, and when the server has refused
-// a statement.
-func (w *world) beginAnew() {
-	w.loop.memory.Discard()
-	w.loop.owner = w.loop.poller.newOwner(w.loop.term)
+// restartLoop mimics the poller after it has regained the lock, or after a rejected statement.
+func (s *simulation) restartLoop() {
+	s.loop.memory.Discard()
+	s.loop.fetchLoop = s.loop.poller.newFetchLoop(s.loop.term)
 }
 
-var errNotNow = errors.New("the server refuses")
+var errRejected = errors.New("simulated rejection")
 
-func (w *world) must(err error) {
+// must restarts the loop after a simulated rejection, and fails the test on any other error.
+func (s *simulation) must(err error) {
 	switch {
-	case errors.Is(err, errNotNow):
-		w.beginAnew()
+	case errors.Is(err, errRejected):
+		s.restartLoop()
 	case err != nil:
-		w.Fatal(err)
+		s.Fatal(err)
 	}
 }
 
-// happen is one thing that does not come from the loop.
-func (w *world) happen() {
-	switch below(20).Draw(w.T, "happens") {
+// externalAction performs one random action of a publisher, handler, operator or background writer.
+func (s *simulation) externalAction() {
+	switch uniform(20).Draw(s.T, "happens") {
 	case 0:
-		w.linger()
-		if w.erased != nil && below(3).Draw(w.T, "erase") == 2 {
-			w.erase()
+		s.stepFormerWorker()
+		if s.erased != nil && uniform(3).Draw(s.T, "erase") == 2 {
+			s.erase()
 		}
 	case 1, 2:
-		if key := tableKey(1 + below(worldAggregates).Draw(w.T, "aggregate")); w.foreign || !w.db.writes(key) {
-			w.publish(w.db.begin(key))
+		if key := aggregateKey(1 + uniform(simAggregates).Draw(s.T, "aggregate")); s.foreignIDs || !s.db.hasOpenWriter(key) {
+			s.publish(s.db.begin(key))
 		}
 	case 3:
-		if tx := pick(w, w.db.open); tx != nil {
-			w.publish(tx)
+		if tx := pick(s, s.db.open); tx != nil {
+			s.publish(tx)
 		}
 	case 4, 5:
-		if tx := pick(w, w.db.open); tx != nil {
-			w.Logf("%s commits", tx.name)
-			w.db.commit(tx)
+		if tx := pick(s, s.db.open); tx != nil {
+			s.Logf("%s commits", tx.name)
+			s.db.commit(tx)
 		}
 	case 6:
-		if tx := pick(w, w.db.open); tx != nil {
-			w.Logf("%s rolls back", tx.name)
-			w.db.rollback(tx)
+		if tx := pick(s, s.db.open); tx != nil {
+			s.Logf("%s rolls back", tx.name)
+			s.db.rollback(tx)
 		}
 	case 7, 8:
-		w.start()
+		s.startHandler()
 	case 9, 10:
-		if r := pick(w, w.running); r != nil {
-			w.end(r, []dispatch.Kind{dispatch.Delivered, dispatch.Delivered, dispatch.Retry, dispatch.Dead}[below(4).Draw(w.T, "outcome")])
+		if r := pick(s, s.running); r != nil {
+			s.finishHandler(r, []dispatch.Kind{dispatch.Delivered, dispatch.Delivered, dispatch.Retry, dispatch.Dead}[uniform(4).Draw(s.T, "outcome")])
 		}
 	case 11:
-		w.write()
+		s.writeOutcomes()
 	case 12:
-		w.report()
+		s.reportSettled()
 	case 13:
-		w.db.now += int64(1 + below(10).Draw(w.T, "µs"))
+		s.db.now += int64(1 + uniform(10).Draw(s.T, "µs"))
 	case 15:
-		w.stamp()
+		s.stamp()
 	case 19:
-		name := pick(w, w.names())
-		w.db.advance(name)
-		w.Logf("the checkpoint of %s is %v", name, w.db.checkpoint(name))
+		name := pick(s, s.names())
+		s.db.advanceCheckpoint(name)
+		s.Logf("the checkpoint of %s is %v", name, s.db.checkpoint(name))
 	case 16:
-		w.redriveOwed()
+		s.redriveOwed()
 	case 17:
-		w.pause()
+		s.togglePause()
 	case 18:
-		w.replay()
+		s.replay()
 	case 14:
-		if w.foreign && rapid.Bool().Draw(w.T, "disturb") {
-			w.disturb()
+		if s.foreignIDs && rapid.Bool().Draw(s.T, "disturb") {
+			s.disturbIDs()
 		} else {
-			w.redrive()
+			s.redrive()
 		}
 	}
 }
 
-// below draws evenly from 0 to n-1; rapid's own ranges prefer small numbers.
-func below(n int) *rapid.Generator[int] {
+// uniform generates integers in [0, n) about evenly. rapid's own ranges prefer small numbers.
+func uniform(n int) *rapid.Generator[int] {
 	if n == 1 {
 		return rapid.Just(0)
 	}
@@ -395,28 +409,29 @@ func below(n int) *rapid.Generator[int] {
 	})
 }
 
-// pick returns one of a list, the zero value of an empty one.
-func pick[T any](w *world, list []T) (one T) {
+// pick returns a random element of list, or the zero value if list is empty.
+func pick[T any](s *simulation, list []T) (one T) {
 	if len(list) == 0 {
 		return one
 	}
-	return list[below(len(list)).Draw(w.T, "which")]
+	return list[uniform(len(list)).Draw(s.T, "which")]
 }
 
-func (w *world) publish(tx *transaction) {
-	id := w.db.draw(tx, 1+below(4).Draw(w.T, "size"))
-	if n := below(8).Draw(w.T, "type"); n > 5 {
-		tx.drawn[len(tx.drawn)-1].eventType = []string{"ForFirst", "ForNobody"}[n-6]
+// publish adds an event of random size and type to tx.
+func (s *simulation) publish(tx *transaction) {
+	id := s.db.insertNext(tx, 1+uniform(4).Draw(s.T, "size"))
+	if n := uniform(8).Draw(s.T, "type"); n > 5 {
+		tx.rows[len(tx.rows)-1].eventType = []string{"ForFirst", "ForNobody"}[n-6]
 	}
-	w.Logf("%s draws %d of %d, %s", tx.name, id, tx.key.ID[15], tx.drawn[len(tx.drawn)-1].eventType)
+	s.Logf("%s allocates id %d for aggregate %d, type %s", tx.name, id, tx.key.ID[15], tx.rows[len(tx.rows)-1].eventType)
 }
 
-// start lets a handler take an event, perhaps into a batch, and checks that it may.
-func (w *world) start() bool {
+// startHandler starts the next event, possibly in a batch, and reports whether there was one.
+func (s *simulation) startHandler() bool {
 	fits := func(r *queue.Row) bool {
-		return r.State == queue.Pending && !r.Suspect && !r.Unwanted && rapid.Bool().Draw(w.T, "fits")
+		return r.State == queue.Pending && !r.Suspect && !r.Unwanted && rapid.Bool().Draw(s.T, "fits")
 	}
-	first := w.loop.memory.Next()
+	first := s.loop.memory.Next()
 	if first == nil {
 		return false
 	}
@@ -426,67 +441,69 @@ func (w *world) start() bool {
 	}
 	for _, run := range runs {
 		r := run[0]
-		for _, other := range w.cluster.running(w) {
+		for _, other := range s.cluster.running(s) {
 			if other.Aggregate == r.Aggregate && other.Subscriber == r.Subscriber {
-				w.Fatalf("event %d was started while %d of its aggregate was running", r.ID, other.ID)
+				s.Fatalf("event %d was started while %d of its aggregate was running", r.ID, other.ID)
 			}
 		}
-		w.mayStart(r)
-		w.followers[r] = run[1:]
-		w.running = append(w.running, r)
+		s.checkStart(r)
+		s.followers[r] = run[1:]
+		s.running = append(s.running, r)
 	}
 	return true
 }
 
-func (w *world) mayStart(r *queue.Row) {
-	name := w.names()[r.Subscriber]
-	w.Logf("start %d of %d for %s", r.ID, r.Aggregate.ID[15], name)
-	if w.startsErased(r) {
+// checkStart fails the test if starting r would repeat a delivery or violate the aggregate's order.
+func (s *simulation) checkStart(r *queue.Row) {
+	name := s.names()[r.Subscriber]
+	s.Logf("start %d of %d for %s", r.ID, r.Aggregate.ID[15], name)
+	if s.checkErased(r) {
 		return
 	}
-	if !w.overlap {
-		known := w.db.lacked(name, w.db.record(r.ID))
-		if known == nil || known.RetryCount != r.RetryCount || !known.Owed && w.db.state(w.db.record(r.ID)) > queue.Due {
-			w.Fatalf("event %d was started as it had been before it was settled", r.ID)
+	if !s.overlap {
+		known := s.db.undelivered(name, s.db.record(r.ID))
+		if known == nil || known.RetryCount != r.RetryCount || !known.Owed && s.db.state(s.db.record(r.ID)) > queue.Due {
+			s.Fatalf("event %d was started as it had been before it was settled", r.ID)
 		}
 	}
-	if slices.ContainsFunc(w.cluster.unsettled(w), func(o queue.Outcome) bool { return o.Row.ID == r.ID && o.Row.Subscriber == r.Subscriber }) {
-		w.Fatalf("event %d was started again for %s before its outcome was settled", r.ID, name)
+	if slices.ContainsFunc(s.cluster.unsettled(s), func(o queue.Outcome) bool { return o.Row.ID == r.ID && o.Row.Subscriber == r.Subscriber }) {
+		s.Fatalf("event %d was started again for %s before its outcome was settled", r.ID, name)
 	}
-	if w.foreign || r.Unwanted {
+	if s.foreignIDs || r.Unwanted {
 		return
 	}
-	if !w.overlap && !w.refused[r.ID] && w.fate[call{name, r.ID}] == dispatch.Delivered {
-		w.Fatalf("%s gets event %d again: %s", name, r.ID, w.describe())
+	if !s.overlap && !s.rejected[r.ID] && s.lastOutcome[deliveryKey{name, r.ID}] == dispatch.Delivered {
+		s.Fatalf("%s gets event %d again: %s", name, r.ID, s.describe())
 	}
-	for _, earlier := range w.db.records {
-		if earlier.key != r.Aggregate || earlier.id >= r.ID || !w.db.wants(name, earlier) || w.refused[earlier.id] {
+	for _, earlier := range s.db.records {
+		if earlier.key != r.Aggregate || earlier.id >= r.ID || !s.db.wants(name, earlier) || s.rejected[earlier.id] {
 			continue
 		}
-		if w.overlap && w.closed[call{name, earlier.id}] { // a repeat can come at any time
+		if s.overlap && s.finished[deliveryKey{name, earlier.id}] { // Duplicates are unordered.
 			continue
 		}
-		fate, ended := w.fate[call{name, earlier.id}]
-		unordered := !w.db.holdBack && (ended || r.Owed || w.db.marked(earlier, name) || w.returned == name)
-		if !unordered && (!ended || fate == dispatch.Retry) {
-			w.Fatalf("event %d was started for %s before %d of its aggregate (%s): %s", r.ID, name, earlier.id, fate, w.describe())
+		outcome, ended := s.lastOutcome[deliveryKey{name, earlier.id}]
+		unordered := !s.db.holdBack && (ended || r.Owed || s.db.marked(earlier, name) || s.absentee == name)
+		if !unordered && (!ended || outcome == dispatch.Retry) {
+			s.Fatalf("event %d was started for %s before %d of its aggregate (%s): %s", r.ID, name, earlier.id, outcome, s.describe())
 		}
 	}
 }
 
-// end is the end of a handler. If the handler had a batch, some events before are delivered.
-func (w *world) end(r *queue.Row, kind dispatch.Kind) {
-	w.running = slices.DeleteFunc(w.running, func(other *queue.Row) bool { return other == r })
-	run := append([]*queue.Row{r}, w.followers[r]...)
-	delete(w.followers, r)
+// finishHandler ends r's handler with the given outcome. In a batch, a failure hits a random event,
+// and the events before it succeed.
+func (s *simulation) finishHandler(r *queue.Row, kind dispatch.Kind) {
+	s.running = slices.DeleteFunc(s.running, func(other *queue.Row) bool { return other == r })
+	run := append([]*queue.Row{r}, s.followers[r]...)
+	delete(s.followers, r)
 	outcomes := make([]dispatch.Outcome, len(run))
 	last := len(run) - 1
 	if kind != dispatch.Delivered {
-		last = below(len(run)).Draw(w.T, "fails")
+		last = uniform(len(run)).Draw(s.T, "fails")
 	}
 	for i, r := range run[:last+1] {
-		if i > 0 && w.db.lossOf(r) == 0 {
-			w.mayStart(r)
+		if i > 0 && s.db.lossOf(r) == 0 {
+			s.checkStart(r)
 		}
 		result := &outcomes[i]
 		result.Kind = kind
@@ -496,11 +513,11 @@ func (w *world) end(r *queue.Row, kind dispatch.Kind) {
 		case r.Unwanted || i < last:
 			result.Kind = dispatch.Delivered
 		case kind == dispatch.Retry:
-			result.Delay = time.Duration(below(6).Draw(w.T, "delay")) * time.Microsecond
-			result.Unavailable = below(2).Draw(w.T, "unavailable") == 1
-			result.Free = below(4).Draw(w.T, "free") == 3
+			result.Delay = time.Duration(uniform(6).Draw(s.T, "delay")) * time.Microsecond
+			result.Unavailable = uniform(2).Draw(s.T, "unavailable") == 1
+			result.Free = uniform(4).Draw(s.T, "free") == 3
 			result.Surely = result.Unavailable && result.Free
-			switch n := below(4).Draw(w.T, "scope"); {
+			switch n := uniform(4).Draw(s.T, "scope"); {
 			case n == 3:
 				result.Scope = dispatch.ScopeDestination
 			case n == 2 && !result.Unavailable:
@@ -510,161 +527,164 @@ func (w *world) end(r *queue.Row, kind dispatch.Kind) {
 				result.OfBatch = true
 			}
 		}
-		c := call{w.names()[r.Subscriber], r.ID}
-		w.Logf("end %d for %s: %s", r.ID, c.subscriber, result.Kind)
-		w.closed[c] = w.closed[c] || result.Kind != dispatch.Retry
-		if w.db.lossOf(r) == 0 && (!w.overlap || w.fate[c] != dispatch.Delivered) {
-			w.fate[c] = result.Kind
+		c := deliveryKey{s.names()[r.Subscriber], r.ID}
+		s.Logf("end %d for %s: %s", r.ID, c.subscriber, result.Kind)
+		s.finished[c] = s.finished[c] || result.Kind != dispatch.Retry
+		if s.db.lossOf(r) == 0 && (!s.overlap || s.lastOutcome[c] != dispatch.Delivered) {
+			s.lastOutcome[c] = result.Kind
 		}
 	}
 	queue.Run(run).End(outcomes)
 }
 
-// outage lets calls fail until a receiver may count as away.
-func (w *world) outage() {
-	scope := pick(w, []dispatch.Scope{dispatch.ScopeDestination, dispatch.ScopeReceiver})
+// outage fails enough deliveries in a row that the circuit breaker can open.
+func (s *simulation) outage() {
+	scope := pick(s, []dispatch.Scope{dispatch.ScopeDestination, dispatch.ScopeReceiver})
 	for range 16 {
-		for _, t := range []schedule.Task{schedule.Fetching, schedule.LookingForDue, schedule.Reloading} {
-			w.do(t)
+		for _, t := range []schedule.Task{schedule.Fetching, schedule.ScanningRetries, schedule.Reloading} {
+			s.forceTask(t)
 		}
-		for n := 0; n < 3 && w.start(); n++ {
-			r := w.running[len(w.running)-1]
+		for n := 0; n < 3 && s.startHandler(); n++ {
+			r := s.running[len(s.running)-1]
 			if r.Unwanted {
-				w.end(r, dispatch.Delivered)
+				s.finishHandler(r, dispatch.Delivered)
 				continue
 			}
-			run := append([]*queue.Row{r}, w.followers[r]...)
-			delete(w.followers, r)
-			w.running = w.running[:len(w.running)-1]
-			w.Logf("%d meets an outage", r.ID)
+			run := append([]*queue.Row{r}, s.followers[r]...)
+			delete(s.followers, r)
+			s.running = s.running[:len(s.running)-1]
+			s.Logf("%d meets an outage", r.ID)
 			queue.Run(run).End([]dispatch.Outcome{{Kind: dispatch.Retry, Unavailable: true, Scope: scope, Delay: time.Duration(n) * 9 * time.Microsecond}})
 		}
-		w.write()
-		w.report()
-		w.db.now += 4
-		w.check()
+		s.writeOutcomes()
+		s.reportSettled()
+		s.db.now += 4
+		s.checkInvariants()
 	}
 }
 
-// write commits all outcomes that wait. Now and then one is refused and becomes a retry, or the
-// answer is lost.
-func (w *world) write() {
-	batch := append(w.unknown, w.handled...)
+// writeOutcomes commits all pending outcomes. Occasionally the database rejects one, which then
+// becomes a retry, or the response is lost.
+func (s *simulation) writeOutcomes() {
+	batch := append(s.unconfirmed, s.handled...)
 	slices.SortStableFunc(batch, func(a, b queue.Outcome) int { return cmp.Compare(a.Row.ID, b.Row.ID) })
-	w.unknown = nil
-	w.handled = nil
+	s.unconfirmed = nil
+	s.handled = nil
 	for i := range batch {
-		if below(10).Draw(w.T, "refused") == 9 {
+		if uniform(10).Draw(s.T, "refused") == 9 {
 			batch[i].Result = &dispatch.Outcome{Kind: dispatch.Retry}
-			w.refused[batch[i].Row.ID] = true
-			w.Logf("%d is refused", batch[i].Row.ID)
+			s.rejected[batch[i].Row.ID] = true
+			s.Logf("%d is refused", batch[i].Row.ID)
 		}
 	}
-	written := w.db.settle(batch)
-	if below(10).Draw(w.T, "answer lost") == 9 {
-		w.unknown = batch
-		w.Logf("%d written, answer lost", len(batch))
+	written := s.db.settle(batch)
+	if uniform(10).Draw(s.T, "answer lost") == 9 {
+		s.unconfirmed = batch
+		s.Logf("%d written, answer lost", len(batch))
 		return
 	}
-	w.Logf("%d written", len(batch))
-	w.committed = append(w.committed, written...)
+	s.Logf("%d written", len(batch))
+	s.committed = append(s.committed, written...)
 }
 
-// report tells the loop what has been written.
-func (w *world) report() {
-	w.loop.poller.tookSettled(w.committed)
-	w.committed = nil
+// reportSettled passes the committed outcomes to the loop's mailbox.
+func (s *simulation) reportSettled() {
+	s.loop.poller.onSettled(s.committed)
+	s.committed = nil
 }
 
-// unsettled returns the outcomes of which the loop has not taken in the settlement.
-func (w *world) unsettled() (list []queue.Outcome) {
-	list = slices.Concat(w.handled, w.unknown)
-	for _, s := range slices.Concat(append(w.loop.inbox.news.settled, w.committed)...) {
-		list = append(list, s.Outcome)
+// unsettled returns the outcomes that the loop does not yet know to be committed.
+func (s *simulation) unsettled() (list []queue.Outcome) {
+	list = slices.Concat(s.handled, s.unconfirmed)
+	for _, settled := range slices.Concat(append(s.loop.mailbox.pending.settled, s.committed)...) {
+		list = append(list, settled.Outcome)
 	}
 	return list
 }
 
-// redrive is a person who gives a dead letter another chance.
-func (w *world) redrive() {
-	for _, r := range w.db.records {
+// redrive simulates an operator who retries a dead letter in events.outbox.
+func (s *simulation) redrive() {
+	for _, r := range s.db.records {
 		if !r.published && r.retryAt == deadLetter {
-			w.Logf("redrive %d", r.id)
-			r.retryAt = w.db.now
-			w.db.redrives++
-			if rapid.Bool().Draw(w.T, "tell") {
-				w.cluster.redriven(w)
+			s.Logf("redrive %d", r.id)
+			r.retryAt = s.db.now
+			s.db.redrives++
+			if rapid.Bool().Draw(s.T, "tell") {
+				s.cluster.redriven(s)
 			}
-			// A loop that has yet to hear that the event died takes it for one in flight.
-			died := slices.ContainsFunc(w.cluster.unsettledAnywhere(w), func(o queue.Outcome) bool { return o.Row.ID == r.id })
-			w.silently = w.silently || died || !w.loop.inbox.news.redriven
+			// If the loop has not yet learned that the event became a dead letter, it treats the
+			// event as still in flight and ignores the retry.
+			died := slices.ContainsFunc(s.cluster.unsettledAnywhere(s), func(o queue.Outcome) bool { return o.Row.ID == r.id })
+			s.silentRedrive = s.silentRedrive || died || !s.loop.mailbox.pending.redriven
 			return
 		}
 	}
 }
 
-// redriveOwed is a person who gives a subscriber another chance with a dead letter.
-func (w *world) redriveOwed() {
-	for _, d := range w.db.owed {
+// redriveOwed is like redrive, for one subscriber's dead letter in events.outbox_owed.
+func (s *simulation) redriveOwed() {
+	for _, d := range s.db.owed {
 		if !d.live() && d.subscriber != "" {
-			w.Logf("redrive %d for %s", d.id, d.subscriber)
-			d.retryAt = w.db.now
-			w.db.redrives++
-			if rapid.Bool().Draw(w.T, "tell") {
-				w.cluster.redriven(w)
+			s.Logf("redrive %d for %s", d.id, d.subscriber)
+			d.retryAt = s.db.now
+			s.db.redrives++
+			if rapid.Bool().Draw(s.T, "tell") {
+				s.cluster.redriven(s)
 			}
-			w.silently = w.silently || !w.loop.inbox.news.redriven ||
-				slices.ContainsFunc(w.cluster.unsettledAnywhere(w), func(o queue.Outcome) bool { return o.Row.ID == d.id })
+			s.silentRedrive = s.silentRedrive || !s.loop.mailbox.pending.redriven ||
+				slices.ContainsFunc(s.cluster.unsettledAnywhere(s), func(o queue.Outcome) bool { return o.Row.ID == d.id })
 			return
 		}
 	}
 }
 
-// pause is an operator who pauses a subscriber, or resumes it.
-func (w *world) pause() {
-	name := pick(w, w.names())
-	if i := slices.Index(w.db.pausedNames, name); i >= 0 {
-		w.Logf("resume %s", name)
-		w.db.pausedNames = slices.Delete(w.db.pausedNames, i, i+1)
+// togglePause simulates an operator who pauses or resumes a subscriber.
+func (s *simulation) togglePause() {
+	name := pick(s, s.names())
+	if i := slices.Index(s.db.pausedNames, name); i >= 0 {
+		s.Logf("resume %s", name)
+		s.db.pausedNames = slices.Delete(s.db.pausedNames, i, i+1)
 	} else {
-		w.Logf("pause %s", name)
-		w.db.pausedNames = append(w.db.pausedNames, name)
+		s.Logf("pause %s", name)
+		s.db.pausedNames = append(s.db.pausedNames, name)
 	}
-	w.cluster.redriven(w)
+	s.cluster.redriven(s)
 }
 
-// replay is an operator who sends a subscriber the events of an aggregate again, from one on.
-func (w *world) replay() {
-	name := pick(w, w.names())
-	from := pick(w, w.db.records)
-	if from == nil || !w.db.marked(from, name) {
+// replay simulates an operator who replays an aggregate to a subscriber, from a random event
+// onward.
+func (s *simulation) replay() {
+	name := pick(s, s.names())
+	from := pick(s, s.db.records)
+	if from == nil || !s.db.marked(from, name) {
 		return
 	}
-	if d := w.db.owe(from, name); d.live() {
-		w.Logf("replay from %d of %d to %s", from.id, from.key.ID[15], name)
+	if d := s.db.ensureOwed(from, name); d.live() {
+		s.Logf("replay from %d of %d to %s", from.id, from.key.ID[15], name)
 		d.onward = true
-		w.cluster.redriven(w)
+		s.cluster.redriven(s)
 	}
 }
 
-// disturb draws ids past the sequence, or those that it never gives out, or sets it back.
-func (w *world) disturb() {
-	if rapid.Bool().Draw(w.T, "set back") {
-		w.db.lastValue = max(0, w.db.lastValue-int64(1+below(10).Draw(w.T, "by")))
-		w.Logf("sequence set back to %d", w.db.lastValue)
+// disturbIDs sets the sequence back, or inserts an event with an explicit id. That id is ahead of
+// the sequence, not positive, or near the maximum.
+func (s *simulation) disturbIDs() {
+	if rapid.Bool().Draw(s.T, "set back") {
+		s.db.lastValue = max(0, s.db.lastValue-int64(1+uniform(10).Draw(s.T, "by")))
+		s.Logf("sequence set back to %d", s.db.lastValue)
 		return
 	}
-	tx := w.db.begin(tableKey(1 + below(worldAggregates).Draw(w.T, "aggregate")))
-	id := w.db.lastValue + int64(2+below(20).Draw(w.T, "ahead"))
-	switch below(4).Draw(w.T, "far away") {
+	tx := s.db.begin(aggregateKey(1 + uniform(simAggregates).Draw(s.T, "aggregate")))
+	id := s.db.lastValue + int64(2+uniform(20).Draw(s.T, "ahead"))
+	switch uniform(4).Draw(s.T, "far away") {
 	case 0, 1:
-		id = int64(-below(6).Draw(w.T, "below"))
+		id = int64(-uniform(6).Draw(s.T, "below"))
 	case 2:
-		id = math.MaxInt64 - int64(below(3).Draw(w.T, "from the last"))
+		id = math.MaxInt64 - int64(uniform(3).Draw(s.T, "from the last"))
 	}
-	if !w.db.taken(id) {
-		w.Logf("foreign id %d", id)
-		w.db.insert(tx, id, 1)
+	if !s.db.taken(id) {
+		s.Logf("foreign id %d", id)
+		s.db.insert(tx, id, 1)
 	}
-	w.db.commit(tx)
+	s.db.commit(tx)
 }

@@ -14,193 +14,203 @@ import (
 	"github.com/outbox/outbox/poller/internal/schedule"
 )
 
-// finish has the loop choose what to do until everything is at rest, where it finds nothing more to
-// do, also after polls, without the sweep where it should not be needed, and checks that nothing is
-// left.
-func (w *world) finish() {
-	w.Log("finish")
-	w.quiet = true
-	w.db.pausedNames = nil
-	w.loop.knowsStates = false
-	sweeps := w.foreign || w.overlap || w.silently
-	if !sweeps {
-		w.loop.sweepAt = time.Now().Add(time.Hour)
+// finish stops the disturbances, and lets the loop schedule itself until three polls find no work.
+// It then checks that no event is left. The sweep, which would hide lost events, is disabled unless
+// the history contains something that only the sweep can find.
+func (s *simulation) finish() {
+	s.Log("finish")
+	s.quiet = true
+	s.db.pausedNames = nil
+	s.loop.statesFresh = false
+	needsSweep := s.foreignIDs || s.overlap || s.silentRedrive
+	if !needsSweep {
+		s.loop.sweepAt = time.Now().Add(time.Hour)
 	}
-	for len(w.db.open) > 0 {
-		w.db.commit(w.db.open[0])
+	for len(s.db.open) > 0 {
+		s.db.commit(s.db.open[0])
 	}
-	for _, f := range w.former {
+	for _, f := range s.former {
 		f.quiet = true
-		f.work()
+		f.deliverAll()
 	}
-	for polls, rounds := 0, 0; polls < 3; rounds++ {
+
+	polls := 0
+	for rounds := 0; polls < 3; rounds++ {
 		if rounds > 10_000 {
-			w.Fatalf("does not come to rest: turns %v; %s", w.loop.turns, w.describe())
+			s.Fatalf("never becomes idle: turns %v; %s", s.loop.turns, s.describe())
 		}
-		w.work()
-		w.check()
-		w.db.now++ // else a retry that is due by this machine's clock is never due by the database's
-		w.loop.readInbox()
-		w.loop.watchReceivers()
-		switch work, _ := w.loop.choose(); {
+		s.deliverAll()
+		s.checkInvariants()
+		s.db.now++ // Retries that are due by the real clock must become due in the model too.
+		s.loop.readMailbox()
+		s.loop.watchReceivers()
+		switch work, _ := s.loop.choose(); {
 		case work != nil:
-			w.must(work(context.Background()))
-		case w.ready():
-		case w.advanceToNextRetry():
+			s.must(work(context.Background()))
+		case s.hasWork():
+		case s.advanceToNextRetry():
 			polls = 0
 		default:
 			polls++
-			w.loop.pace.RestartPoll(time.Time{}, true)
-			if sweeps {
-				w.sweepAll()
+			s.loop.pace.RestartFallback(time.Time{}, true)
+			if needsSweep {
+				s.sweepAll()
 			}
 		}
 	}
-	w.checkNothingIsLeft()
-	w.sweepAll()
-	w.check()
-	for _, r := range w.loop.readers {
-		if !w.foreign && r.cursor.Sure() != r.cursor.At() {
-			w.Errorf("at rest the watermark is %d, the cursor %d", r.cursor.Sure(), r.cursor.At())
+	s.checkNothingIsLeft()
+	s.sweepAll()
+	s.checkInvariants()
+	for _, r := range s.loop.readers {
+		if !s.foreignIDs && r.cursor.SafeWatermark() != r.cursor.Position() {
+			s.Errorf("at rest the watermark is %d, the cursor %d", r.cursor.SafeWatermark(), r.cursor.Position())
 		}
 		if inFlight, _ := r.lanes.Counts(); inFlight+r.lanes.WaitingReloads() != 0 {
-			w.Errorf("at rest something is left in the lanes: %s", w.describe())
+			s.Errorf("at rest something is left in the lanes: %s", s.describe())
 		}
 	}
 }
 
-func (w *world) checkNothingIsLeft() {
-	w.db.stamp()
-	for _, r := range w.db.records {
-		for _, name := range w.names() {
-			if r.retryAt != deadLetter && (!r.published || w.db.lacked(name, r) != nil) {
-				w.Fatalf("event %d of %d was lost for %s: %s", r.id, r.key.ID[15], name, w.describe())
+// checkNothingIsLeft fails the test if any event, other than a dead letter, is still undelivered.
+func (s *simulation) checkNothingIsLeft() {
+	s.db.stamp()
+	for _, r := range s.db.records {
+		for _, name := range s.names() {
+			if r.retryAt != deadLetter && (!r.published || s.db.undelivered(name, r) != nil) {
+				s.Fatalf("event %d of %d was lost for %s: %s", r.id, r.key.ID[15], name, s.describe())
 			}
 		}
 	}
-	w.checkMarks()
+	s.checkMarks()
 }
 
-// gaveUp reports whether one of two workers has made a dead letter of an event, while the other one
-// was still at it.
-func (w *world) gaveUp(id int64, name string) bool {
-	d := w.db.debt(id, name)
-	return w.overlap && d != nil && !d.live()
+// deadAfterOverlap reports whether the event is a dead letter that one worker may have written
+// while another was still handling it.
+func (s *simulation) deadAfterOverlap(id int64, name string) bool {
+	d := s.db.findOwed(id, name)
+	return s.overlap && d != nil && !d.live()
 }
 
-// work handles and settles whatever is in the lanes.
-func (w *world) work() {
-	for _, r := range w.loop.readers {
-		r.prepareAt = time.Time{} // it waits for no clock
+// deliverAll delivers all queued events successfully, and commits their outcomes.
+func (s *simulation) deliverAll() {
+	for _, r := range s.loop.readers {
+		r.prepareAt = time.Time{} // Skip the backoff.
 	}
-	for w.start() {
+	for s.startHandler() {
 	}
-	for len(w.running) > 0 {
-		w.end(w.running[0], dispatch.Delivered)
-		for w.start() {
+	for len(s.running) > 0 {
+		s.finishHandler(s.running[0], dispatch.Delivered)
+		for s.startHandler() {
 		}
 	}
-	batch := append(w.unknown, w.handled...)
+	batch := append(s.unconfirmed, s.handled...)
 	slices.SortStableFunc(batch, func(a, b queue.Outcome) int { return cmp.Compare(a.Row.ID, b.Row.ID) })
-	written := w.db.settle(batch)
-	w.committed = append(w.committed, written...)
-	w.unknown = nil
-	w.handled = nil
-	w.report()
+	written := s.db.settle(batch)
+	s.committed = append(s.committed, written...)
+	s.unconfirmed = nil
+	s.handled = nil
+	s.reportSettled()
 }
 
-// ready reports whether there is something for handlers.
-func (w *world) ready() bool { return w.loop.memory.Startable()+len(w.handled) > 0 }
+// hasWork reports whether a handler could start, or an outcome is waiting to be written.
+func (s *simulation) hasWork() bool { return s.loop.memory.Startable()+len(s.handled) > 0 }
 
-// advanceToNextRetry moves the clock if a retry waits for its time, which the loop has to know.
-func (w *world) advanceToNextRetry() (moved bool) {
+// advanceToNextRetry moves the model's clock to the next retry, and reports whether there was one.
+// It fails the test if the loop has set no timer for that retry.
+func (s *simulation) advanceToNextRetry() (moved bool) {
 	advance := func(r *schedule.Retries, d schedule.DuePage) {
-		if !d.Waits && r.Next.IsZero() { // else another reader may have moved the clock past this timer
+		// Fire a timer even if no retry is waiting. The clock may already have been moved past it
+		// for another reader.
+		if !d.HasWaiting && r.Next.IsZero() {
 			return
 		}
 		if r.Next.IsZero() {
-			w.Fatal("a retry waits and the timer is not set")
+			s.Fatal("a retry waits and the timer is not set")
 		}
-		w.db.now += d.NextIn.Microseconds()
+		s.db.now += d.NextIn.Microseconds()
 		r.Next = time.Now()
 		moved = true
 	}
-	for _, r := range w.loop.readers {
-		d, _ := w.table().Due(context.Background(), r.Name, &r.retries, 0)
-		if !w.overlap || !r.retries.Next.IsZero() { // a sweep finds the failures of a former owner
+	for _, r := range s.loop.readers {
+		d, _ := s.view().Due(context.Background(), r.Name, &r.retries, 0)
+		// A former worker's failures set no timer. The sweep finds them.
+		if !s.overlap || !r.retries.Next.IsZero() {
 			advance(&r.retries, d)
 		}
 	}
 	return moved
 }
 
-// check compares the loop's memory with the world.
-func (w *world) check() {
-	if n := w.loop.stats.rescues.Load(); n > 0 && !w.foreign && !w.overlap {
-		w.Fatalf("the sweep rescued %d events: %s", n, w.describe())
+// checkInvariants verifies that the loop's queues and cursors agree with the simulation.
+func (s *simulation) checkInvariants() {
+	if n := s.loop.stats.rescues.Load(); n > 0 && !s.foreignIDs && !s.overlap {
+		s.Fatalf("the sweep rescued %d events: %s", n, s.describe())
 	}
-	w.checkMarks()
-	for _, r := range w.loop.readers {
+	s.checkMarks()
+	for _, r := range s.loop.readers {
 		var running, others []*queue.Row
-		for _, e := range w.running {
+		for _, e := range s.running {
 			if e.Queue() == r.lanes {
 				running = append(running, e)
-				others = append(others, w.followers[e]...)
+				others = append(others, s.followers[e]...)
 			}
 		}
-		for _, o := range w.unsettled() {
+		for _, o := range s.unsettled() {
 			if o.Row.Queue() == r.lanes {
 				others = append(others, o.Row)
 			}
 		}
 		if err := r.lanes.Audit(running, others); err != nil {
-			w.Fatal(err)
+			s.Fatal(err)
 		}
-		if !w.foreign {
-			w.checkCursor(r)
-		}
-	}
-}
-
-func (w *world) checkCursor(r *reader) {
-	if id, passed := w.db.passedOpen(&r.cursor); passed {
-		w.Fatalf("%s has passed %d, which is not committed", r.Name, id)
-	}
-	for _, e := range w.db.records {
-		seen := e.id <= r.cursor.At() && len(r.cursor.Late([]int64{e.id})) == 0
-		free := seen && !w.db.marked(e, r.Name) && w.db.state(e) == queue.Pending && !w.db.waits(r.Name, e)
-		if free && !w.overlap && w.mine.Has(partition.Of(e.key.ID)) && !r.lanes.Covers(e.key, e.id) {
-			w.Fatalf("%s has seen event %d, and nothing covers it: %s", r.Name, e.id, w.describe())
+		if !s.foreignIDs {
+			s.checkCursor(r)
 		}
 	}
 }
 
-// checkMarks finds events that a subscriber has not got, while the database says that it has.
-func (w *world) checkMarks() {
-	for _, name := range w.names() {
-		for _, r := range w.db.records {
-			onward := func(d *debt) bool { return d.subscriber == name && d.key == r.key && d.onward && d.id < r.id }
-			if fate := w.fate[call{name, r.id}]; fate == dispatch.Delivered || fate == dispatch.Dead || w.db.returning == name {
+// checkCursor verifies that r's cursor has skipped nothing. It must still be able to find each
+// uncommitted event, and the queues must know of each deliverable event that it has passed.
+func (s *simulation) checkCursor(r *reader) {
+	if id, passed := s.db.skippedOpenID(&r.cursor); passed {
+		s.Fatalf("%s has passed %d, which is not committed", r.Name, id)
+	}
+	for _, e := range s.db.records {
+		seen := e.id <= r.cursor.Position() && len(r.cursor.LateCommits([]int64{e.id})) == 0
+		free := seen && !s.db.marked(e, r.Name) && s.db.state(e) == queue.Pending && !s.db.mustWait(r.Name, e)
+		if free && !s.overlap && s.partitions.Has(partition.Of(e.key.ID)) && !r.lanes.Covers(e.key, e.id) {
+			s.Fatalf("%s has seen event %d, and nothing covers it: %s", r.Name, e.id, s.describe())
+		}
+	}
+}
+
+// checkMarks fails the test if the database records an event as processed that the subscriber has
+// not received.
+func (s *simulation) checkMarks() {
+	for _, name := range s.names() {
+		for _, r := range s.db.records {
+			onward := func(d *owedRow) bool { return d.subscriber == name && d.key == r.key && d.onward && d.id < r.id }
+			if outcome := s.lastOutcome[deliveryKey{name, r.id}]; outcome == dispatch.Delivered || outcome == dispatch.Dead || s.db.absentee == name {
 				continue
 			}
-			if w.db.wants(name, r) && w.db.lacked(name, r) == nil && !w.gaveUp(r.id, name) && !slices.ContainsFunc(w.db.owed, onward) {
-				w.Fatalf("%s has not got event %d, and nothing says so", name, r.id)
+			if s.db.wants(name, r) && s.db.undelivered(name, r) == nil && !s.deadAfterOverlap(r.id, name) && !slices.ContainsFunc(s.db.owed, onward) {
+				s.Fatalf("%s has not received event %d, but it is no longer pending", name, r.id)
 			}
 		}
 	}
 }
 
-// describe shows what is in memory.
-func (w *world) describe() string {
+// describe formats the state of the readers and of events.outbox_owed, for failure messages.
+func (s *simulation) describe() string {
 	var text strings.Builder
-	for _, r := range w.loop.readers {
+	for _, r := range s.loop.readers {
 		fmt.Fprintf(&text, "\n%s: %+v %+v, in flight:", r.Name, r.cursor, r.retries)
 		for _, e := range r.lanes.Flying() {
 			fmt.Fprintf(&text, " %d", e.ID)
 		}
 	}
-	for _, d := range w.db.owed {
-		fmt.Fprintf(&text, "; owed %d to %s, onward %t, at %d of %d", d.id, d.subscriber, d.onward, d.retryAt, w.db.now)
+	for _, d := range s.db.owed {
+		fmt.Fprintf(&text, "; owed %d to %s, onward %t, at %d of %d", d.id, d.subscriber, d.onward, d.retryAt, s.db.now)
 	}
 	return text.String()
 }

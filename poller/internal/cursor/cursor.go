@@ -1,52 +1,56 @@
 package cursor
 
-// Cursor is the forward position of one subscriber: up to where it has been scanned, what is
-// known about late commits below, and how much to fetch next. It is pure.
+// Cursor is one subscriber's read position in events.outbox. It also tracks the gaps: the ids below
+// the position that no fetch has returned, where an open transaction can still commit an event.
 //
-// A fetch reads the new rows (id > position) and, in the same snapshot, what has appeared in the
-// gaps: the ids between the watermark and the position that have not been seen. Published rows
-// leave dead entries in the partial index; the cursor and the gaps are why a fetch does not have to
-// walk over them. Where there is no gap, nothing can appear, and the watermark is the position.
+// Each fetch reads the rows above the position and, in the same snapshot, any rows in the gaps.
+// Scanning from the start instead would visit the dead index entries of all published rows. A gap
+// is dropped once the [watermark] has passed it.
 type Cursor struct {
 	position  int64
 	watermark watermark
 	unseen    gaps
 	ahead     unmarked
-	merges    bool // many gaps may become one, since an index hides the marked rows between them
+	mergeGaps bool // see [New]
 	page      pageSize
-	atEnd     bool // the last page was short
+	atEnd     bool // the last fetch reached the end of the table
 
 	oldestGap int64 // the first id of the lowest gap above the watermark
-	gapAge    int   // fetches that have found it the lowest
+	gapAge    int   // number of consecutive fetches with the same oldestGap
 
-	reopened     bool  // a transaction that was set apart has ended: see ended
-	reopenedFrom int64 // none of the ids up to there was its
+	// After a detached transaction has ended, the next fetch must recheck all gaps above
+	// reopenedFrom. See [Cursor.RecordEnded].
+	reopened     bool
+	reopenedFrom int64
 }
 
-// New returns a cursor at the start, whose pages grow from first to most rows. With merges,
-// a fetch may read over the marked rows between gaps.
-func New(first, most int, merges bool) Cursor {
-	return Cursor{page: pageSize{first: first, most: most}, merges: merges}
+// New returns a cursor at position 0, whose page size grows from initialRows to maxRows.
+//
+// mergeGaps allows the cursor to merge gaps when there are very many. A merged gap includes rows
+// that were already processed, so set it only if the query's index excludes such rows.
+func New(initialRows, maxRows int, mergeGaps bool) Cursor {
+	return Cursor{page: pageSize{initial: initialRows, maximum: maxRows}, mergeGaps: mergeGaps}
 }
 
-// At returns up to which id the table has been scanned.
-func (c *Cursor) At() int64 { return c.position }
+// Position returns the highest id scanned so far.
+func (c *Cursor) Position() int64 { return c.position }
 
 // PageSize returns how many rows the next fetch should ask for.
 func (c *Cursor) PageSize() int { return c.page.size() }
 
-// Expected returns how many rows a page of limit rows will probably have.
-func (c *Cursor) Expected(limit int) int { return c.page.expected(limit) }
+// ExpectedRows returns how many rows a page of limit rows will probably have.
+func (c *Cursor) ExpectedRows(limit int) int { return c.page.expected(limit) }
 
-// Slow returns the transactions that the watermark has been waiting for too long.
-func (c *Cursor) Slow() []string { return c.watermark.slow() }
+// SlowHolders returns the transactions that have been delaying the watermark for too long.
+func (c *Cursor) SlowHolders() []string { return c.watermark.slow() }
 
-// SetApart makes the watermark wait no longer for the transactions whose xid is known.
-func (c *Cursor) SetApart(xids map[string]string) { c.watermark.setApart(xids) }
+// Detach stops the watermark from waiting for long-running transactions. xids maps each holder to
+// its transaction id. The caller must then watch them; see [Cursor.Detached].
+func (c *Cursor) Detach(xids map[string]string) { c.watermark.detach(xids) }
 
-// maxGaps bounds how many gaps a fetch tells apart. Transactions that were rolled back leave them,
-// until the watermark has passed.
-const maxGaps = 1000
+// maxFetchGaps is the number of gaps above which a fetch merges them into one. Gaps accumulate when
+// transactions roll back while the watermark is waiting.
+const maxFetchGaps = 1000
 
 // Gaps returns the ids below the position at which a late commit can appear.
 func (c *Cursor) Gaps() []Span {
@@ -54,25 +58,26 @@ func (c *Cursor) Gaps() []Span {
 		return c.unseen.above(min(c.reopenedFrom, c.watermark.low))
 	}
 	list := c.unseen.above(c.watermark.low)
-	if n := len(list); n > maxGaps && c.merges {
+	if n := len(list); n > maxFetchGaps && c.mergeGaps {
 		return []Span{{list[0].First, list[n-1].Last}}
 	}
 	return list
 }
 
-// Apart returns the transactions that the watermark does not wait for. Ask after each fetch which
-// of them have ended, and drop the fetch if one has.
-func (c *Cursor) Apart() (xids []string) {
-	for _, a := range c.watermark.apart {
-		xids = append(xids, a.xid)
+// Detached returns the ids of the transactions that the watermark does not wait for. After each
+// fetch, the caller must check whether any of them has ended. If so, it must drop the fetch and
+// call [Cursor.RecordEnded].
+func (c *Cursor) Detached() (xids []string) {
+	for _, tx := range c.watermark.detached {
+		xids = append(xids, tx.xid)
 	}
 	return xids
 }
 
-// Ended takes in that some of them have ended. The next fetch looks where they can have left
-// events.
-func (c *Cursor) Ended(xids []string) {
-	from := c.watermark.ended(xids)
+// RecordEnded records that detached transactions have ended. The next fetch rechecks the gaps that
+// they may have filled.
+func (c *Cursor) RecordEnded(xids []string) {
+	from := c.watermark.removeDetached(xids)
 	if c.reopened {
 		from = min(from, c.reopenedFrom)
 	}
@@ -80,31 +85,32 @@ func (c *Cursor) Ended(xids []string) {
 	c.reopenedFrom = from
 }
 
-// Late returns the late commits among the unpublished ids that a fetch found in the gaps. They come
-// before the fetch's new rows: an event that was committed before a later one of its aggregate was
-// even drawn can be seen together with it. Take them in and call seen, or rewind.
-func (c *Cursor) Late(below []int64) []int64 { return c.unseen.late(below) }
+// LateCommits returns those of ids that lie in a gap. The caller must queue them before the new
+// rows of the same fetch, which may include later events of the same aggregates. It then calls
+// [Cursor.FillGaps], or [Cursor.Rewind] if it could not queue them.
+func (c *Cursor) LateCommits(ids []int64) []int64 { return c.unseen.late(ids) }
 
-// Seen marks late commits as taken in.
-func (c *Cursor) Seen(late []int64) { c.unseen.fill(late) }
+// FillGaps removes the ids of late commits from the gaps.
+func (c *Cursor) FillGaps(late []int64) { c.unseen.fill(late) }
 
-// Scanned takes in a fetch whose late commits have been taken in: the ids of the new rows, rising,
-// of which the caller used so many (the rest did not fit and are scanned again) and had asked for
-// limit. It reports whether the page was short: nothing is left to fetch. Before the next fetch the
-// sequence may have to be read: see wantsReading.
-func (c *Cursor) Scanned(new []int64, taken, limit int) (short bool) {
-	c.watermark.fetched()
+// RecordPage advances the cursor after a fetch, and reports whether the fetch reached the end of
+// the table. ids are the new rows in ascending order, and limit is the number of rows requested.
+// taken is how many of them the caller has queued; the rest will be fetched again.
+//
+// Process the fetch's late commits before this call, and check [Cursor.NeedsSequenceRead] after it.
+func (c *Cursor) RecordPage(ids []int64, taken, limit int) (atEnd bool) {
+	c.watermark.recordFetch()
 	c.reopened = false
-	exhausted := taken == len(new) && len(new) < limit
-	c.advance(new[:taken], exhausted)
+	exhausted := taken == len(ids) && len(ids) < limit
+	c.advance(ids[:taken], exhausted)
 	c.atEnd = exhausted && c.ahead.complete
 	if len(c.unseen.above(c.watermark.low)) == 0 {
-		c.watermark.complete(c.position)
+		c.watermark.advanceTo(c.position)
 	}
 	c.trim()
 	c.ageGaps()
-	c.page.after(limit, exhausted, taken < len(new))
-	c.page.last = len(new)
+	c.page.adjust(limit, exhausted, taken < len(ids))
+	c.page.lastRows = len(ids)
 	return c.atEnd
 }
 
@@ -122,56 +128,59 @@ func (c *Cursor) ageGaps() {
 	}
 }
 
-// lastingGap is how many fetches a gap must outlive to count as more than a commit on its way.
-const lastingGap = 8
+// lastingGapFetches is the age beyond which a gap is probably not just a commit in progress.
+const lastingGapFetches = 8
 
-// GapLasts reports whether fetches keep looking into the same gap. Only the watermark may end that.
-func (c *Cursor) GapLasts() bool { return c.gapAge > lastingGap }
+// HasLastingGap reports whether the same gap has survived many fetches. It may stem from a
+// rollback, in which case only advancing the watermark removes it.
+func (c *Cursor) HasLastingGap() bool { return c.gapAge > lastingGapFetches }
 
-// WantsFetch reports whether a fetch would close the cursor, also if it finds nothing.
-func (c *Cursor) WantsFetch() bool { return c.watermark.confirming || c.reopened }
+// NeedsFetch reports whether a fetch would advance the watermark, even if it finds no rows.
+func (c *Cursor) NeedsFetch() bool { return c.watermark.confirming || c.reopened }
 
-// Sure returns up to which id everything has been seen, whoever ends.
-func (c *Cursor) Sure() int64 {
-	low := c.watermark.sure()
+// SafeWatermark returns the id at or below which no event can appear any more, not even from a
+// detached transaction.
+func (c *Cursor) SafeWatermark() int64 {
+	low := c.watermark.safe()
 	if c.reopened {
 		low = min(low, c.reopenedFrom)
 	}
 	return low
 }
 
-// trim forgets the gaps that nobody can fill any more, and those above the position.
+// trim drops the gaps that no transaction can fill any more, and those above the position.
 func (c *Cursor) trim() {
-	c.unseen.trim(c.Sure(), c.position)
-	if c.merges {
-		c.unseen.thin()
+	c.unseen.trim(c.SafeWatermark(), c.position)
+	if c.mergeGaps {
+		c.unseen.mergePairs()
 	}
 }
 
-// WantsReading reports whether a reading of the sequence would tell something new.
-func (c *Cursor) WantsReading() bool { return c.watermark.wantsReading(c.position) }
+// NeedsSequenceRead reports whether reading the id sequence could advance the watermark.
+func (c *Cursor) NeedsSequenceRead() bool { return c.watermark.needsRead(c.position) }
 
-// Sequence takes in a reading of the sequence that started after the last fetch had been taken in.
-// It reports whether the sequence was set back: then everything is to be read again.
-func (c *Cursor) Sequence(lastValue int64, holders []string) (setBack bool) {
-	if c.watermark.read(c.position, lastValue, holders) {
+// RecordSequence applies a read of the id sequence, which must have started after the last call to
+// [Cursor.RecordPage]. It reports whether the sequence was set back. In that case it has rewound
+// the cursor to the start.
+func (c *Cursor) RecordSequence(lastValue int64, holders []string) (setBack bool) {
+	setBack = c.watermark.recordRead(c.position, lastValue, holders)
+	if setBack {
 		c.Rewind(0)
 		return true
 	}
-	if c.Above(lastValue) {
-		// An id that the sequence never gave out must not carry the cursor over those that it will
-		// give out.
+	if c.AboveSequence(lastValue) {
+		// The cursor must not skip the ids that the sequence has yet to allocate.
 		c.Rewind(lastValue)
 	}
 	return false
 }
 
-// Above reports whether the last fetch has ended at an id that the sequence, read after it, had not
-// given out: somebody chose it, or the sequence did not come along with the rows.
-func (c *Cursor) Above(lastValue int64) bool { return c.atEnd && lastValue < c.position }
+// AboveSequence reports whether the table ends at an id above the sequence's lastValue. That
+// happens if a row was inserted with an explicit id, or rows were copied without the sequence.
+func (c *Cursor) AboveSequence(lastValue int64) bool { return c.atEnd && lastValue < c.position }
 
-// Rewind takes the cursor back, so that the next fetch reads everything after id again. The
-// sequence gives out no id below 1, so no late commit is expected there.
+// Rewind makes the next fetch read everything after id again. The watermark does not go below 0,
+// because the sequence allocates only positive ids.
 func (c *Cursor) Rewind(id int64) {
 	c.position = min(c.position, id)
 	c.ahead = unmarked{}
@@ -179,40 +188,41 @@ func (c *Cursor) Rewind(id int64) {
 	c.trim()
 }
 
-// pageSize is how many rows a fetch asks for: few at first, twice as many after each full page, few
-// again after a short one, so that a backlog is read in large pages and a single event in a small
-// one. The fewer the rows, the more bytes each may have: after a page that was cut because a row
-// had more, it is a quarter, down to the one row that always fits.
+// pageSize adapts the number of rows per fetch. It doubles after a full page and resets after a
+// short one, so a backlog is read in large pages and a single event in a small one.
+//
+// The rows of a page share a byte budget. If a page is truncated because a payload exceeds its
+// share, the size drops to a quarter. A page of one row accepts any payload.
 type pageSize struct {
-	first, most int
-	current     int // 0: first
-	last        int // rows that the last page had
+	initial, maximum int
+	current          int // 0 means initial
+	lastRows         int // number of rows in the previous page
 }
 
 func (p *pageSize) size() int {
 	if p.current == 0 {
-		return p.first
+		return p.initial
 	}
 	return p.current
 }
 
-// expected is how many rows a page of limit rows will have: a few more than the last one, and all
-// of them once the pages before it were full.
+// expected estimates the number of rows in the next page: limit during a backlog, and otherwise a
+// few more than in the previous page.
 func (p *pageSize) expected(limit int) int {
-	if p.current <= p.first {
-		return min(limit, p.last+4)
+	if p.current <= p.initial {
+		return min(limit, p.lastRows+4)
 	}
 	return limit
 }
 
-// after takes in a page of limit rows that was short, or cut.
-func (p *pageSize) after(limit int, short, cut bool) {
+// adjust sets the next size after a fetch that requested limit rows.
+func (p *pageSize) adjust(limit int, short, truncated bool) {
 	switch {
-	case cut:
+	case truncated:
 		p.current = max(1, limit/4)
 	case short:
 		p.current = 0
 	case limit >= p.size():
-		p.current = min(2*p.size(), p.most)
+		p.current = min(2*p.size(), p.maximum)
 	}
 }

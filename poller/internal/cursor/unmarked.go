@@ -6,26 +6,28 @@ import (
 	"slices"
 )
 
-// unmarked has the ids above the cursor at which the subscriber has no bit: a fetch reads only
-// those. The list can end early, and is read again when the cursor gets there.
+// unmarked lists the ids above the cursor that the subscriber has not processed, according to its
+// bits in events.outbox_mark. A fetch reads only those ids. The list may be partial. More of it is
+// loaded when the cursor reaches its end.
 type unmarked struct {
-	known    bool
+	loaded   bool
 	spans    gaps
-	complete bool // no span follows
+	complete bool // the database has no further spans
 }
 
 // NeedsSpans reports whether the unmarked ids have to be read before the next fetch.
-func (c *Cursor) NeedsSpans() bool { return !c.ahead.known }
+func (c *Cursor) NeedsSpans() bool { return !c.ahead.loaded }
 
-// SetSpans takes in the first unmarked spans above the position, in rising order.
+// SetSpans stores the next unmarked spans above the position. complete means that no more follow.
 func (c *Cursor) SetSpans(spans []Span, complete bool) {
-	c.ahead = unmarked{known: true, spans: Union(spans), complete: complete}
+	c.ahead = unmarked{loaded: true, spans: Union(spans), complete: complete}
 }
 
-// Spans returns where the next fetch finds new rows.
+// Spans returns the id ranges in which the next fetch should look for new rows.
 func (c *Cursor) Spans() []Span { return c.ahead.spans }
 
-// Tail returns the id after which all ids are to be read, if no bit is among them.
+// Tail reports whether the unmarked ids form a single open-ended range. If so, it returns the id
+// just before that range.
 func (c *Cursor) Tail() (after int64, ok bool) {
 	if s := c.ahead.spans; len(s) == 1 && s[0].Last == math.MaxInt64 {
 		return s[0].First - 1, true
@@ -33,9 +35,10 @@ func (c *Cursor) Tail() (after int64, ok bool) {
 	return 0, false
 }
 
-// Marked takes in a bit that was set. One above the position or in a gap comes from a reload of its
-// lane. A fetch does not look at bits, so it must not ask for that id any more.
-func (c *Cursor) Marked(id int64) {
+// RecordMark records that the subscriber's bit for id was set. The id can be above the position or
+// in a gap, if a reload of its aggregate found the event before a fetch did. Fetches do not check
+// bits, so the cursor must stop requesting that id.
+func (c *Cursor) RecordMark(id int64) {
 	if id > c.position {
 		c.ahead = unmarked{}
 		return
@@ -43,14 +46,16 @@ func (c *Cursor) Marked(id int64) {
 	c.unseen.fill([]int64{id})
 }
 
-// advance moves the position over the ids of new rows. The other unmarked ids become gaps. If the
-// fetch has exhausted the spans, the position also passes the bits that follow those rows.
+// advance moves the position past the fetched ids. Unmarked ids that the fetch did not return
+// become gaps. If the fetch has exhausted the spans, the position also skips the marked ids that
+// follow.
 func (c *Cursor) advance(ids []int64, exhausted bool) {
 	if len(ids) > 0 {
 		c.position = ids[len(ids)-1]
 	}
 	if n := len(c.ahead.spans); exhausted && n > 0 {
-		if last := c.ahead.spans[n-1]; c.ahead.complete {
+		last := c.ahead.spans[n-1]
+		if c.ahead.complete {
 			c.position = max(c.position, last.First-1, 0)
 		} else {
 			c.position = last.Last
@@ -66,7 +71,7 @@ func (c *Cursor) advance(ids []int64, exhausted bool) {
 		for n < len(ids) && ids[n] <= last {
 			n++
 		}
-		c.unseen.passed(after, ids[:n])
+		c.unseen.addMissing(after, ids[:n])
 		if n > 0 {
 			after = ids[n-1]
 			ids = ids[n:]
@@ -76,10 +81,10 @@ func (c *Cursor) advance(ids []int64, exhausted bool) {
 		}
 	}
 	c.ahead.spans = c.ahead.spans.above(c.position)
-	c.ahead.known = c.ahead.complete || len(c.ahead.spans) > 0
+	c.ahead.loaded = c.ahead.complete || len(c.ahead.spans) > 0
 }
 
-// Union sorts spans and joins those that touch. It uses the list's memory.
+// Union sorts the spans and merges those that overlap or are adjacent. It modifies list in place.
 func Union(list []Span) []Span {
 	slices.SortFunc(list, func(a, b Span) int { return cmp.Compare(a.First, b.First) })
 	joined := list[:0]

@@ -6,184 +6,185 @@ import (
 	"slices"
 )
 
-// watermark says below which id no event can appear any more. Ids are drawn before they are
-// committed, so a fetch up to some id does not mean that everything below it has been seen.
+// watermark computes the id at or below which no more events can appear. Ids are allocated before
+// their transactions commit, so a fetch up to some id may have missed lower ones.
 //
-// nextval holds a lock on the id sequence until its transaction ends. That gives an exact rule
-// (ARCHITECTURE.md, "The fetch loop"): after a fetch that scanned up to M, read the transactions
-// that hold the lock. When all of them have ended, and a fetch that started afterwards has been
-// taken in, the watermark is M. M is never above what the sequence had given out by then: an id
-// that is not from the sequence proves nothing. Its states:
+// The proof relies on nextval, which holds a lock on the id sequence until its transaction ends:
 //
-//	resting     nothing to prove: the cursor has not moved beyond the watermark, or every id in between has been seen
-//	waiting     M is chosen; some of the transactions that drew ids up to M are still open
-//	confirming  they have all ended; the next fetch that starts will see whatever they committed
+//  1. After a fetch, take the cursor's position as the candidate, and read who holds that lock.
+//  2. Wait until all of those transactions have ended.
+//  3. Confirm with one more fetch, which sees everything that they have committed.
 //
-// A transaction that stays open for long is set apart: the watermark no longer waits for it. The
-// loop then asks after each fetch whether it has ended: see [Cursor.Ended].
+// The candidate then becomes the watermark. It never exceeds the sequence's last value, because the
+// lock proves nothing about higher ids. No proof is needed if the cursor has left no gaps.
 //
-// It is pure: the loop tells it about fetches and about readings of the sequence.
+// A transaction that stays open for long is detached: step 2 no longer waits for it. The fetch loop
+// then checks after each fetch whether it has ended; see [Cursor.Detached].
 type watermark struct {
-	low        int64               // no unseen event at or below this id, except of transactions set apart
-	drawn      int64               // the sequence's last value at the last reading
-	candidate  int64               // M, where it is not resting
-	holders    map[string]struct{} // waiting: transactions that have to end first
-	confirming bool
+	low       int64 // the watermark; only detached transactions can commit below it
+	lastValue int64 // the sequence's last value at the latest read
 
-	open  map[string]int64 // who held the lock at the last reading: none of the ids up to there is theirs
-	looks int              // readings since M was chosen
-	apart map[string]apart
+	// These fields describe the proof in progress.
+	candidate  int64
+	awaited    map[string]struct{} // the transactions that step 2 is waiting for
+	confirming bool                // the proof is in step 3
+	reads      int                 // sequence reads since step 1
+
+	// open maps each lock holder at the latest read to an id below all of its own ids.
+	open     map[string]int64
+	detached map[string]detachedTx
 }
 
-// apart is a transaction that was set apart.
-type apart struct {
-	xid  string // by which a snapshot knows it
-	from int64  // none of the ids up to there is its
+// detachedTx is a long-running transaction that the watermark does not wait for.
+type detachedTx struct {
+	xid  string
+	from int64 // all ids that the transaction has allocated are above this one
 }
 
-// slowAfter is how many readings may find the same transaction open before it is set apart. A
-// reading comes every 20 ms at most.
-const slowAfter = 10
+// slowAfterReads is the number of sequence reads after which an open transaction counts as
+// long-running. Under load, reads are at least 20 ms apart.
+const slowAfterReads = 10
 
-// rest ends a proof, done or given up, with nothing unseen at or below low.
-func (w *watermark) rest(low int64) {
-	*w = watermark{low: low, drawn: w.drawn, open: w.open, apart: w.apart}
+// reset sets the watermark to low, and ends any proof in progress.
+func (w *watermark) reset(low int64) {
+	*w = watermark{low: low, lastValue: w.lastValue, open: w.open, detached: w.detached}
 }
 
-// fetched takes in a fetch that started after the last call of any of watermark's methods.
-func (w *watermark) fetched() {
+// recordFetch completes a proof that is in step 3. The fetch must have started after the previous
+// call to any method of w.
+func (w *watermark) recordFetch() {
 	if w.confirming {
-		w.rest(max(w.low, w.candidate))
+		w.reset(max(w.low, w.candidate))
 	}
 }
 
-// complete takes in that every id up to cursor has been seen.
-func (w *watermark) complete(cursor int64) {
-	w.rest(max(w.low, cursor))
+// advanceTo raises the watermark without a proof, because every id up to cursor has been seen.
+func (w *watermark) advanceTo(cursor int64) {
+	w.reset(max(w.low, cursor))
 }
 
-// wantsReading reports whether it can use a reading of the sequence now: the cursor has moved on,
-// or it waits for some of the holders to end.
-func (w *watermark) wantsReading(cursor int64) bool {
-	return !w.confirming && (len(w.holders) > 0 || cursor > w.low)
+// needsRead reports whether a read of the sequence would start or advance a proof.
+func (w *watermark) needsRead(cursor int64) bool {
+	return !w.confirming && (len(w.awaited) > 0 || cursor > w.low)
 }
 
-// read takes in a reading of the sequence that started after a fetch that scanned up to cursor had
-// ended: its last value, and the transactions that held its lock after that. It reports whether the
-// sequence was set back: then nothing is known any more.
-func (w *watermark) read(cursor, lastValue int64, now []string) (setBack bool) {
-	if lastValue < w.drawn {
-		*w = watermark{drawn: lastValue}
+// recordRead applies a read of the sequence, which must have started after the fetch up to cursor
+// had finished. holders must have been read after lastValue. It reports whether the sequence was
+// set back, which resets the watermark to 0.
+func (w *watermark) recordRead(cursor, lastValue int64, holders []string) (setBack bool) {
+	if lastValue < w.lastValue {
+		*w = watermark{lastValue: lastValue}
 		return true
 	}
-	w.note(now)
-	w.drawn = lastValue
-	if len(w.holders) == 0 { // resting: choose M
-		w.candidate = min(cursor, w.drawn)
-		w.looks = 0
-		if w.candidate <= w.low { // what the cursor has seen is not from the sequence
-			w.rest(w.low)
+	w.trackHolders(holders)
+	w.lastValue = lastValue
+	if len(w.awaited) == 0 { // Start a new proof.
+		w.candidate = min(cursor, w.lastValue)
+		w.reads = 0
+		if w.candidate <= w.low { // The cursor has only passed ids above the sequence.
+			w.reset(w.low)
 			return false
 		}
-		w.holders = make(map[string]struct{}, len(now))
+		w.awaited = make(map[string]struct{}, len(holders))
 		for tx := range w.open {
-			if _, known := w.apart[tx]; !known {
-				w.holders[tx] = struct{}{}
+			if _, isDetached := w.detached[tx]; !isDetached {
+				w.awaited[tx] = struct{}{}
 			}
 		}
 	} else {
-		w.looks++
-		for tx := range w.holders {
-			if _, there := w.open[tx]; !there {
-				delete(w.holders, tx)
+		w.reads++
+		for tx := range w.awaited {
+			if _, stillOpen := w.open[tx]; !stillOpen {
+				delete(w.awaited, tx)
 			}
 		}
 	}
-	w.confirming = len(w.holders) == 0
+	w.confirming = len(w.awaited) == 0
 	return false
 }
 
-// note takes in who holds the lock now. Who did not at the last reading has drawn only later ids.
-func (w *watermark) note(now []string) {
-	open := make(map[string]int64, len(now))
-	for _, tx := range now {
-		from, before := w.open[tx]
-		if !before && w.open != nil {
-			from = w.drawn
+// trackHolders updates w.open. A transaction that did not hold the lock at the previous read can
+// only have ids above that read's last value.
+func (w *watermark) trackHolders(holders []string) {
+	open := make(map[string]int64, len(holders))
+	for _, tx := range holders {
+		from, known := w.open[tx]
+		if !known && w.open != nil {
+			from = w.lastValue
 		}
 		open[tx] = from
 	}
 	w.open = open
 }
 
-// slow returns the transactions that it has been waiting for too long.
+// slow returns the transactions that the proof has been waiting for too long.
 func (w *watermark) slow() (list []string) {
-	if w.looks >= slowAfter {
-		for tx := range w.holders {
+	if w.reads >= slowAfterReads {
+		for tx := range w.awaited {
 			list = append(list, tx)
 		}
 	}
 	return list
 }
 
-// setApart has it wait no longer for the transactions whose xid is known.
-func (w *watermark) setApart(xids map[string]string) {
+// detach stops waiting for the holders that are keys of xids.
+func (w *watermark) detach(xids map[string]string) {
 	for tx, xid := range xids {
-		if _, waits := w.holders[tx]; !waits {
+		if _, isAwaited := w.awaited[tx]; !isAwaited {
 			continue
 		}
-		if w.apart == nil {
-			w.apart = make(map[string]apart)
+		if w.detached == nil {
+			w.detached = make(map[string]detachedTx)
 		}
-		w.apart[tx] = apart{xid, w.open[tx]}
-		delete(w.holders, tx)
+		w.detached[tx] = detachedTx{xid, w.open[tx]}
+		delete(w.awaited, tx)
 	}
-	w.confirming = len(w.holders) == 0
+	w.confirming = len(w.awaited) == 0
 }
 
-// ended forgets transactions that were set apart. It returns above which id they may have
-// committed events.
-func (w *watermark) ended(xids []string) (from int64) {
+// removeDetached forgets detached transactions that have ended. It returns the id above which they
+// may have committed events.
+func (w *watermark) removeDetached(xids []string) (from int64) {
 	from = math.MaxInt64
-	for tx, a := range w.apart {
-		if slices.Contains(xids, a.xid) {
-			from = min(from, a.from)
-			delete(w.apart, tx)
+	for tx, detached := range w.detached {
+		if slices.Contains(xids, detached.xid) {
+			from = min(from, detached.from)
+			delete(w.detached, tx)
 		}
 	}
 	return from
 }
 
-// sure returns below which id nothing can appear, whoever ends.
-func (w *watermark) sure() int64 {
+// safe returns the watermark, lowered to allow for commits by detached transactions.
+func (w *watermark) safe() int64 {
 	low := w.low
-	for _, a := range w.apart {
-		low = min(low, a.from)
+	for _, tx := range w.detached {
+		low = min(low, tx.from)
 	}
 	return low
 }
 
-// rewind takes the watermark back to id, because something below was found or may appear.
+// rewind lowers the watermark to at most id, and abandons a proof whose candidate is above id.
 func (w *watermark) rewind(id int64) {
 	if id < w.low {
-		w.rest(id)
+		w.reset(id)
 	} else if id < w.candidate {
-		w.rest(w.low)
+		w.reset(w.low)
 	}
 }
 
 // Span is a range of ids, both ends included.
 type Span struct{ First, Last int64 }
 
-// gaps are the ids below the cursor that have not been seen, in rising order. An unpublished event
-// in one of them is a late commit. Transactions that are rolled back leave gaps too.
+// gaps holds the ids below the cursor that no fetch has returned, in ascending order. Their
+// transactions are still open, have committed since, or have rolled back.
 type gaps []Span
 
-// mostGaps bounds how many gaps are told apart for transactions that were set apart.
-const mostGaps = 100_000
+// maxStoredGaps limits the gaps that accumulate while a detached transaction stays open.
+const maxStoredGaps = 100_000
 
-// passed takes in new rows after an id: the ids between them become gaps.
-func (g *gaps) passed(after int64, ids []int64) {
+// addMissing adds the ids between after and the last of ids that are not in ids.
+func (g *gaps) addMissing(after int64, ids []int64) {
 	for _, id := range ids {
 		if id > after+1 {
 			*g = append(*g, Span{after + 1, id - 1})
@@ -192,13 +193,13 @@ func (g *gaps) passed(after int64, ids []int64) {
 	}
 }
 
-// find returns the first gap that does not end before id, and whether id is in it.
+// find returns the index of the first gap that ends at or after id, and whether it contains id.
 func (g gaps) find(id int64) (i int, in bool) {
 	i, _ = slices.BinarySearchFunc(g, id, func(s Span, id int64) int { return cmp.Compare(s.Last, id) })
 	return i, i < len(g) && g[i].First <= id
 }
 
-// fill takes in ids that have been seen late.
+// fill removes ids from the gaps, splitting them as needed.
 func (g *gaps) fill(ids []int64) {
 	for _, id := range ids {
 		i, in := g.find(id)
@@ -217,7 +218,7 @@ func (g *gaps) fill(ids []int64) {
 	}
 }
 
-// late returns those of the ids that are in a gap. Both are in rising order.
+// late returns those of ids that lie in a gap, in their original order.
 func (g gaps) late(ids []int64) (late []int64) {
 	for _, id := range ids {
 		if _, in := g.find(id); in {
@@ -227,7 +228,7 @@ func (g gaps) late(ids []int64) (late []int64) {
 	return late
 }
 
-// above returns the gaps above an id.
+// above returns the parts of the gaps above id. The result may share memory with g.
 func (g gaps) above(id int64) gaps {
 	i, in := g.find(id)
 	if !in {
@@ -241,7 +242,7 @@ func (g gaps) above(id int64) gaps {
 	return list
 }
 
-// trim forgets the gaps up to an id, and those above the cursor.
+// trim keeps only the ids in (low, cursor].
 func (g *gaps) trim(low, cursor int64) {
 	*g = g.above(low)
 	i, in := g.find(cursor)
@@ -252,9 +253,10 @@ func (g *gaps) trim(low, cursor int64) {
 	*g = (*g)[:i]
 }
 
-// thin makes one gap of each two if there are very many, with what was seen between them.
-func (g *gaps) thin() {
-	if len(*g) > mostGaps {
+// mergePairs halves the number of gaps if it exceeds maxStoredGaps. A merged gap includes the ids
+// between the two originals.
+func (g *gaps) mergePairs() {
+	if len(*g) > maxStoredGaps {
 		merged := make(gaps, 0, len(*g)/2+1)
 		for pair := range slices.Chunk(*g, 2) {
 			merged = append(merged, Span{pair[0].First, pair[len(pair)-1].Last})

@@ -11,34 +11,39 @@ import (
 	"github.com/outbox/outbox/db/eventsdb"
 )
 
-// budgeted runs queries whose payloads may take so many bytes. Later payloads scan as NULL, like
-// those that the server leaves out. The server knows only stored sizes, and a compressed payload
-// can be a hundred times as large.
+// budgeted wraps a connection to limit the total payload bytes that a query keeps in memory. Once
+// the budget is exceeded, further payloads scan as NULL, like those that the query itself omits.
+//
+// The limit in SQL is not enough. The server knows only stored sizes, and a compressed payload can
+// expand a hundredfold.
 type budgeted struct {
 	eventsdb.DBTX
 	bytes int
 }
 
-func (s *Source) within(bytes int) budgeted { return budgeted{s.on.Pinned, bytes} }
+func (s *Source) withBudget(bytes int) budgeted { return budgeted{s.session.Pinned, bytes} }
 
 func (b budgeted) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error) {
 	rows, err := b.DBTX.Query(ctx, sql, args...)
-	return &budgetedRows{Rows: rows, left: b.bytes, payload: -1}, err
+	return &budgetedRows{Rows: rows, bytesLeft: b.bytes, payloadIndex: -1}, err
 }
 
+// budgetedRows enforces the budget on a result's JSONB column.
 type budgetedRows struct {
 	pgx.Rows
-	left    int
-	payload int // the column; -1: not known yet
+	bytesLeft    int
+	payloadIndex int // -1 until the first Scan
 }
 
 func (r *budgetedRows) Scan(dest ...any) error {
-	if r.payload < 0 {
-		r.payload = slices.IndexFunc(r.FieldDescriptions(), func(f pgconn.FieldDescription) bool { return f.DataTypeOID == pgtype.JSONBOID })
+	if r.payloadIndex < 0 {
+		r.payloadIndex = slices.IndexFunc(r.FieldDescriptions(), func(f pgconn.FieldDescription) bool {
+			return f.DataTypeOID == pgtype.JSONBOID
+		})
 	}
-	if r.left < 0 {
-		dest[r.payload] = nil
+	if r.bytesLeft < 0 {
+		dest[r.payloadIndex] = nil // pgx skips a nil destination.
 	}
-	r.left -= len(r.RawValues()[r.payload])
+	r.bytesLeft -= len(r.RawValues()[r.payloadIndex])
 	return r.Rows.Scan(dest...)
 }

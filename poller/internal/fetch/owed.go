@@ -15,80 +15,118 @@ import (
 	"github.com/outbox/outbox/poller/internal/schedule"
 )
 
-// Due reads due retries after the position of r.
-func (s *Source) Due(ctx context.Context, subscriber string, r *schedule.Retries, limit int) (d schedule.DuePage, err error) {
-	err = s.on.Ask(ctx, "fetch due retries", func(ctx context.Context) error {
-		found, err := s.on.Queries.FetchDue(ctx, eventsdb.FetchDueParams{
-			Subscriber: subscriber, Named: s.Named, Others: int64(s.others), AfterTime: r.AfterTime, AfterID: r.AfterID, PageSize: int64(limit),
+// Due reads up to limit due retries, starting after the scan position of r.
+func (s *Source) Due(
+	ctx context.Context, subscriber string, r *schedule.Retries, limit int,
+) (page schedule.DuePage, err error) {
+	err = s.session.Run(ctx, "fetch due retries", func(ctx context.Context) error {
+		found, err := s.session.Queries.FetchDue(ctx, eventsdb.FetchDueParams{
+			Subscriber: subscriber,
+			Named:      s.Named,
+			Others:     int64(s.others),
+			AfterTime:  r.AfterTime,
+			AfterID:    r.AfterID,
+			PageSize:   int64(limit),
 		})
 		for _, f := range found {
 			if f.NextRetryAt.Valid {
-				d.Rows = append(d.Rows, schedule.Due{ID: f.ID, Aggregate: queue.Aggregate{Type: f.AggregateType, ID: f.AggregateID}, At: f.NextRetryAt})
+				page.Rows = append(page.Rows, schedule.Due{
+					ID:        f.ID,
+					Aggregate: queue.Aggregate{Type: f.AggregateType, ID: f.AggregateID},
+					At:        f.NextRetryAt,
+				})
 				continue
 			}
-			d.Dead = f.Dead
+			// The row without a retry time summarises the retries that are not due.
+			page.HasDead = f.Dead
 			if f.NextInUs != nil {
-				d.NextIn = time.Duration(*f.NextInUs) * time.Microsecond
-				d.Waits = true
+				page.NextIn = time.Duration(*f.NextInUs) * time.Microsecond
+				page.HasWaiting = true
 			}
 		}
 		return err
 	})
-	return d, err
+	return page, err
 }
 
-// MakeDue ends the wait of a page of retries, and returns how many that were.
-func (s *Source) MakeDue(ctx context.Context, subscriber string, rows int) (n int64, err error) {
-	err = s.on.Change(ctx, "make retries due", func(ctx context.Context) (err error) {
-		n, err = s.on.Queries.HurryOwed(ctx, eventsdb.HurryOwedParams{Subscriber: subscriber, PageSize: int64(rows)})
+// MakeDue makes a page of the subscriber's waiting retries due immediately, and returns their
+// number. The default group can have retries in events.outbox as well as in events.outbox_owed.
+func (s *Source) MakeDue(ctx context.Context, subscriber string, limit int) (n int64, err error) {
+	err = s.session.RunWrite(ctx, "make retries due", func(ctx context.Context) (err error) {
+		n, err = s.session.Queries.HurryOwed(ctx, eventsdb.HurryOwedParams{
+			Subscriber: subscriber,
+			PageSize:   int64(limit),
+		})
 		if err != nil || s.Named {
 			return err
 		}
-		whole, err := s.on.Queries.HurryRetries(ctx, int64(rows))
-		n += whole
+		inOutbox, err := s.session.Queries.HurryRetries(ctx, int64(limit))
+		n += inOutbox
 		return err
 	})
 	return n, err
 }
 
-// Expand turns some onward rows into about so many plain ones, and returns where they were.
-func (s *Source) Expand(ctx context.Context, subscriber string, busy []uuid.UUID, rows int) (heads []schedule.Due, err error) {
-	err = s.on.Change(ctx, "prepare a replay", func(ctx context.Context) error {
-		found, err := s.on.Queries.ExpandOnward(ctx, eventsdb.ExpandOnwardParams{Subscriber: subscriber, Others: int64(s.others), Busy: busy, Most: int64(rows)})
+// Expand turns replay requests, which ask for all events of an aggregate from some id onward, into
+// one row of events.outbox_owed per event. It writes about limit rows, and returns the first event
+// of each expanded request. It skips the aggregates in busy, which have events in flight.
+func (s *Source) Expand(
+	ctx context.Context, subscriber string, busy []uuid.UUID, limit int,
+) (heads []schedule.Due, err error) {
+	err = s.session.RunWrite(ctx, "prepare a replay", func(ctx context.Context) error {
+		found, err := s.session.Queries.ExpandOnward(ctx, eventsdb.ExpandOnwardParams{
+			Subscriber: subscriber,
+			Others:     int64(s.others),
+			Busy:       busy,
+			Most:       int64(limit),
+		})
 		for _, f := range found {
-			heads = append(heads, schedule.Due{ID: f.OutboxID, Aggregate: queue.Aggregate{Type: f.AggregateType, ID: f.AggregateID}})
+			heads = append(heads, schedule.Due{
+				ID:        f.OutboxID,
+				Aggregate: queue.Aggregate{Type: f.AggregateType, ID: f.AggregateID},
+			})
 		}
 		return err
 	})
 	return heads, err
 }
 
-// Walk does one slice of the query Walk. It does not move while another replica does that.
-func (s *Source) Walk(ctx context.Context, sub roster.Subscriber, after int64, rows int) (at eventsdb.WalkRow, moved bool, err error) {
-	err = s.on.Change(ctx, "prepare a subscriber", func(ctx context.Context) (err error) {
-		at, err = s.on.Queries.Walk(ctx, eventsdb.WalkParams{
-			Subscriber: sub.Name, Patterns: sub.Patterns, Reason: roster.Unwanted, AfterID: after, PageSize: int64(rows),
+// Backfill runs one step of a subscriber's one-time scan of past events; see the query Walk. It
+// makes no progress while another replica is running a step.
+func (s *Source) Backfill(
+	ctx context.Context, sub roster.Subscriber, after int64, limit int,
+) (progress eventsdb.WalkRow, progressed bool, err error) {
+	err = s.session.RunWrite(ctx, "prepare a subscriber", func(ctx context.Context) (err error) {
+		progress, err = s.session.Queries.Walk(ctx, eventsdb.WalkParams{
+			Subscriber: sub.Name,
+			Patterns:   sub.Patterns,
+			Reason:     roster.Unwanted,
+			AfterID:    after,
+			PageSize:   int64(limit),
 		})
-		moved = err == nil
+		progressed = err == nil
 		if errors.Is(err, pgx.ErrNoRows) {
 			return nil
 		}
 		return err
 	})
-	return at, moved, err
+	return progress, progressed, err
 }
 
-// Recall makes some retries due.
+// Recall makes the given retries due immediately. It skips an event whose retry count has changed.
 func (s *Source) Recall(ctx context.Context, subscriber string, recalls []flow.Recall) error {
 	p := eventsdb.RecallOwedParams{Subscriber: subscriber}
 	for _, r := range recalls {
 		p.Ids = append(p.Ids, r.ID)
 		p.RetryCounts = append(p.RetryCounts, r.Failures)
 	}
-	return s.on.Change(ctx, "recall retries", func(ctx context.Context) error {
-		if err := s.on.Queries.RecallOwed(ctx, p); err != nil || s.Named {
+	return s.session.RunWrite(ctx, "recall retries", func(ctx context.Context) error {
+		if err := s.session.Queries.RecallOwed(ctx, p); err != nil || s.Named {
 			return err
 		}
-		return s.on.Queries.RecallRetries(ctx, eventsdb.RecallRetriesParams{Ids: p.Ids, RetryCounts: p.RetryCounts})
+		return s.session.Queries.RecallRetries(ctx, eventsdb.RecallRetriesParams{
+			Ids:         p.Ids,
+			RetryCounts: p.RetryCounts,
+		})
 	})
 }

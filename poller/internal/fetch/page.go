@@ -10,17 +10,25 @@ import (
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
-// Request asks for one page, for some subscribers.
+// Request describes one page of events to fetch, for one or more subscribers.
 type Request struct {
-	Readers         []roster.Subscriber
-	Blockable       []string      // the names of those for which an event may be blocked
-	Gaps, Spans     []cursor.Span // where late commits and new rows can be
+	Readers []roster.Subscriber
+	// Blockable names the subscribers for which the query must check whether an earlier failure
+	// blocks each event.
+	Blockable []string
+	// Gaps are the id ranges below the cursor in which events may have been committed late.
+	Gaps []cursor.Span
+	// Spans are the id ranges in which to look for new rows.
+	Spans []cursor.Span
+	// Limit is the maximum number of new rows, and MaxBytes the budget for the payloads.
 	Limit, MaxBytes int
-	Expected        int // rows
+	// Expected is the likely number of rows, used to preallocate the result.
+	Expected int
 }
 
-// Tail reports whether the request is for all rows after one id, and for at most a page of ids in
-// gaps before it. It returns those ids.
+// Tail reports whether the request has the common shape that cheaper queries can serve: all rows
+// after one id, plus at most Limit ids in gaps below it. It returns that id and the ids in the
+// gaps.
 func (req Request) Tail() (after int64, lateIDs []int64, ok bool) {
 	if len(req.Spans) != 1 || req.Spans[0].Last != math.MaxInt64 {
 		return 0, nil, false
@@ -30,7 +38,7 @@ func (req Request) Tail() (after int64, lateIDs []int64, ok bool) {
 		if gap.Last > after || uint64(gap.Last-gap.First) >= uint64(req.Limit-len(lateIDs)) {
 			return 0, nil, false
 		}
-		for id := gap.First; id <= gap.Last; id++ { // Last is below the highest id
+		for id := gap.First; id <= gap.Last; id++ { // Cannot overflow, since gap.Last <= after.
 			lateIDs = append(lateIDs, id)
 		}
 	}
@@ -39,34 +47,37 @@ func (req Request) Tail() (after int64, lateIDs []int64, ok bool) {
 
 // Page is the result of a fetch.
 type Page struct {
-	Below []int64 // ids that have appeared in the gaps, in this worker's partitions
-	Rows  []*queue.Row
-	// Retried says that a dead letter may have become a retry since the previous page.
+	// LateIDs are the ids that have appeared in the gaps, in this worker's partitions.
+	LateIDs []int64
+	// Rows are the new rows, in id order.
+	Rows []*queue.Row
+	// Retried is true if a dead letter may have become a retry since the previous page.
 	Retried bool
 
-	// Only the page of a [Request.Tail] has these.
-	Late      []*queue.Row // the rows of Below
-	Elsewhere []int64      // ids that have appeared in the gaps, in other partitions
+	// The remaining fields are set only for a tail request; see [Request.Tail].
+	LateRows     []*queue.Row // the rows for LateIDs
+	OtherLateIDs []int64      // like LateIDs, but in the partitions of other replicas
 }
 
-// TailPage returns the page of a tail's rows, which are in id order. Those up to after are late.
+// TailPage splits the result of a tail request into late commits, with ids up to after, and new
+// rows. rows must be in id order.
 func TailPage(rows []*queue.Row, after int64) (p Page) {
 	for len(rows) > 0 && rows[0].ID <= after {
 		late := rows[0]
 		rows = rows[1:]
 		if late.State == queue.Others {
-			p.Elsewhere = append(p.Elsewhere, late.ID)
+			p.OtherLateIDs = append(p.OtherLateIDs, late.ID)
 			continue
 		}
-		p.Below = append(p.Below, late.ID)
-		p.Late = append(p.Late, late)
+		p.LateIDs = append(p.LateIDs, late.ID)
+		p.LateRows = append(p.LateRows, late)
 	}
 	p.Rows = rows
 	return p
 }
 
-// BytesPerRow is how many bytes each row of a page may have. A page of one row takes it whatever
-// its size.
+// BytesPerRow returns each row's share of a page's byte budget. A page of one row has no limit, so
+// that every event can be read eventually.
 func BytesPerRow(limit, maxBytes int) int64 {
 	if limit == 1 {
 		return math.MaxInt64
@@ -74,75 +85,88 @@ func BytesPerRow(limit, maxBytes int) int64 {
 	return int64(maxBytes / limit)
 }
 
-// Page reads a page of new rows, and what has appeared in the gaps, in one snapshot. It takes the
-// cheapest statement that answers the request.
+// Page reads new rows and late commits in one snapshot. It uses the cheapest query that can serve
+// the request.
 func (s *Source) Page(ctx context.Context, req Request) (Page, error) {
 	after, lateIDs, tail := req.Tail()
-	var below []int64
-	rows, err := s.read(ctx, BytesPerRow(req.Limit, req.MaxBytes), req.MaxBytes, func(share int64) ([]*queue.Row, error) {
+	var foundLate []int64
+	perRow := BytesPerRow(req.Limit, req.MaxBytes)
+	rows, err := s.read(ctx, perRow, req.MaxBytes, func(payloadLimit int64) ([]*queue.Row, error) {
 		switch {
 		case !tail:
-			return s.fetchSpans(ctx, req, share, &below)
+			return s.fetchSpans(ctx, req, payloadLimit, &foundLate)
 		case len(req.Blockable) > 0:
-			return s.fetchTail(ctx, req, share, after, lateIDs)
+			return s.fetchTail(ctx, req, payloadLimit, after, lateIDs)
 		case len(lateIDs) > 0:
-			return s.fetchNewAndLate(ctx, req, share, after, lateIDs)
+			return s.fetchNewAndLate(ctx, req, payloadLimit, after, lateIDs)
 		default:
-			return s.fetchNew(ctx, req, share, after)
+			return s.fetchNew(ctx, req, payloadLimit, after)
 		}
 	})
-	p := Page{Below: below, Rows: rows}
+	p := Page{LateIDs: foundLate, Rows: rows}
 	if tail {
 		p = TailPage(rows, after)
 	}
-	p.Retried = err == nil && s.on.Retried()
+	p.Retried = err == nil && s.session.TakeRetryNotice()
 	return p, err
 }
 
-// HearsRetries reports whether [Page.Retried] can be relied on.
-func (s *Source) HearsRetries() bool { return s.on.HearsRetries() }
+// ListensForRetries reports whether [Page.Retried] is reliable.
+func (s *Source) ListensForRetries() bool { return s.session.ListensForRetries() }
 
-// fetchNew reads new rows alone, of which none can be blocked.
-func (s *Source) fetchNew(ctx context.Context, req Request, share, after int64) ([]*queue.Row, error) {
+// fetchNew reads only new rows, without checking whether they are blocked.
+func (s *Source) fetchNew(ctx context.Context, req Request, payloadLimit, after int64) ([]*queue.Row, error) {
 	others := int64(s.others)
 	limit := int64(req.Limit)
 	if s.Named {
-		return s.rows(ctx, "fetch new", req, nil, eventsdb.FetchNewOfGroup, share, others, patternsOf(req.Readers), after, limit)
+		return s.query(ctx, "fetch new", req, nil, eventsdb.FetchNewOfGroup,
+			payloadLimit, others, patternsOf(req.Readers), after, limit)
 	}
-	return s.rows(ctx, "fetch new", req, nil, eventsdb.FetchNew, share, others, after, limit)
+	return s.query(ctx, "fetch new", req, nil, eventsdb.FetchNew, payloadLimit, others, after, limit)
 }
 
-// fetchNewAndLate reads the rows of some ids in gaps, and then the new rows. None can be blocked.
-func (s *Source) fetchNewAndLate(ctx context.Context, req Request, share, after int64, lateIDs []int64) ([]*queue.Row, error) {
+// fetchNewAndLate is like fetchNew, but also reads the rows with lateIDs.
+func (s *Source) fetchNewAndLate(
+	ctx context.Context, req Request, payloadLimit, after int64, lateIDs []int64,
+) ([]*queue.Row, error) {
 	others := int64(s.others)
 	limit := int64(req.Limit)
 	if s.Named {
-		return s.rows(ctx, "fetch new and late", req, nil, eventsdb.FetchNewAndLateOfGroup, share, others, patternsOf(req.Readers), lateIDs, after, limit)
+		return s.query(ctx, "fetch new and late", req, nil, eventsdb.FetchNewAndLateOfGroup,
+			payloadLimit, others, patternsOf(req.Readers), lateIDs, after, limit)
 	}
-	return s.rows(ctx, "fetch new and late", req, nil, eventsdb.FetchNewAndLate, share, others, lateIDs, after, limit)
+	return s.query(ctx, "fetch new and late", req, nil, eventsdb.FetchNewAndLate,
+		payloadLimit, others, lateIDs, after, limit)
 }
 
-// fetchTail is fetchNewAndLate for rows that may be blocked.
-func (s *Source) fetchTail(ctx context.Context, req Request, share, after int64, lateIDs []int64) ([]*queue.Row, error) {
+// fetchTail is like fetchNewAndLate, but also checks whether each row is blocked.
+func (s *Source) fetchTail(
+	ctx context.Context, req Request, payloadLimit, after int64, lateIDs []int64,
+) ([]*queue.Row, error) {
 	readers := int32(len(req.Readers))
 	others := int64(s.others)
 	limit := int64(req.Limit)
 	if s.Named {
-		return s.rows(ctx, "fetch the tail", req, nil, eventsdb.FetchTailOfGroup,
-			readers, share, patternsOf(req.Readers), others, req.Blockable, lateIDs, after, limit)
+		return s.query(ctx, "fetch the tail", req, nil, eventsdb.FetchTailOfGroup,
+			readers, payloadLimit, patternsOf(req.Readers), others, req.Blockable, lateIDs, after, limit)
 	}
-	return s.rows(ctx, "fetch the tail", req, nil, eventsdb.FetchTail, readers, share, others, req.Blockable, lateIDs, after, limit)
+	return s.query(ctx, "fetch the tail", req, nil, eventsdb.FetchTail,
+		readers, payloadLimit, others, req.Blockable, lateIDs, after, limit)
 }
 
-// fetchSpans reads the rows of any spans, and only the ids in the gaps.
-func (s *Source) fetchSpans(ctx context.Context, req Request, share int64, below *[]int64) ([]*queue.Row, error) {
-	gapsFrom, gapsTo := ends(req.Gaps)
-	from, to := ends(req.Spans)
-	return s.rows(ctx, "fetch unpublished", req, below, eventsdb.FetchPage,
-		gapsFrom, gapsTo, s.Named, int64(s.others), int32(len(req.Readers)), share, patternsOf(req.Readers), req.Blockable, from, to, int64(req.Limit))
+// fetchSpans serves any request. For late commits it reads only the ids, into lateIDs.
+func (s *Source) fetchSpans(
+	ctx context.Context, req Request, payloadLimit int64, lateIDs *[]int64,
+) ([]*queue.Row, error) {
+	gapsFrom, gapsTo := spanBounds(req.Gaps)
+	from, to := spanBounds(req.Spans)
+	return s.query(ctx, "fetch unpublished", req, lateIDs, eventsdb.FetchPage,
+		gapsFrom, gapsTo, s.Named, int64(s.others), int32(len(req.Readers)), payloadLimit,
+		patternsOf(req.Readers), req.Blockable, from, to, int64(req.Limit))
 }
 
-func ends(spans []cursor.Span) (first, last []int64) {
+// spanBounds converts spans into two parallel arrays, for use as query parameters.
+func spanBounds(spans []cursor.Span) (first, last []int64) {
 	for _, s := range spans {
 		first = append(first, s.First)
 		last = append(last, s.Last)
@@ -150,14 +174,16 @@ func ends(spans []cursor.Span) (first, last []int64) {
 	return first, last
 }
 
-// rows runs a fetch: see [scanner.read].
-func (s *Source) rows(ctx context.Context, name string, req Request, below *[]int64, sql string, args ...any) (rows []*queue.Row, err error) {
-	err = s.on.Ask(ctx, name, func(ctx context.Context) error {
-		answer, err := s.on.Pinned.Query(ctx, sql, args...)
+// query runs one of the fetch queries, and decodes the result with [scanner.read].
+func (s *Source) query(
+	ctx context.Context, name string, req Request, lateIDs *[]int64, sql string, args ...any,
+) (rows []*queue.Row, err error) {
+	err = s.session.Run(ctx, name, func(ctx context.Context) error {
+		result, err := s.session.Pinned.Query(ctx, sql, args...)
 		if err != nil {
 			return err
 		}
-		rows, err = s.scanner.read(answer, req, below)
+		rows, err = s.scanner.read(result, req, lateIDs)
 		return err
 	})
 	return rows, err

@@ -11,21 +11,31 @@ import (
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
-// Unmarked reads the first spans of ids after one where a subscriber can have unmarked events.
-func (s *Source) Unmarked(ctx context.Context, subscriber string, after int64, most int) (spans []cursor.Span, complete bool, err error) {
+// Unmarked returns up to limit id ranges above after, in which the subscriber may have unprocessed
+// events. complete is true if there are no further ranges.
+func (s *Source) Unmarked(
+	ctx context.Context, subscriber string, after int64, limit int,
+) (spans []cursor.Span, complete bool, err error) {
 	if after == math.MaxInt64 {
 		return nil, true, nil
 	}
-	err = s.on.Ask(ctx, "read the marks", func(ctx context.Context) error {
-		found, err := s.on.Queries.UnmarkedSpans(ctx, eventsdb.UnmarkedSpansParams{Subscriber: subscriber, Named: s.Named, FromID: after + 1, Most: int32(most)})
+	err = s.session.Run(ctx, "read the marks", func(ctx context.Context) error {
+		found, err := s.session.Queries.UnmarkedSpans(ctx, eventsdb.UnmarkedSpansParams{
+			Subscriber: subscriber,
+			Named:      s.Named,
+			FromID:     after + 1,
+			Most:       int32(limit),
+		})
 		for _, f := range found {
 			spans = append(spans, cursor.Span{First: f.FirstID, Last: f.LastID})
 		}
 		return err
 	})
-	return spans, len(spans) < most || spans[len(spans)-1].Last == math.MaxInt64, err
+	complete = len(spans) < limit || spans[len(spans)-1].Last == math.MaxInt64
+	return spans, complete, err
 }
 
+// patternsOf returns the event type patterns of all readers.
 func patternsOf(readers []roster.Subscriber) (patterns []string) {
 	for _, r := range readers {
 		patterns = append(patterns, r.Patterns...)
@@ -33,20 +43,35 @@ func patternsOf(readers []roster.Subscriber) (patterns []string) {
 	return patterns
 }
 
-// ByID reads late commits.
-func (s *Source) ByID(ctx context.Context, readers []roster.Subscriber, ids []int64, maxBytes int) ([]*queue.Row, error) {
-	params := eventsdb.FetchByIDParams{Ids: ids, Named: s.Named, Patterns: patternsOf(readers), HoldBack: s.HoldBack}
+// ByID reads the events with the given ids. The loop uses it for events that were committed after
+// the cursor had passed them.
+func (s *Source) ByID(
+	ctx context.Context, readers []roster.Subscriber, ids []int64, maxBytes int,
+) ([]*queue.Row, error) {
+	params := eventsdb.FetchByIDParams{
+		Ids:      ids,
+		Named:    s.Named,
+		Patterns: patternsOf(readers),
+		HoldBack: s.HoldBack,
+	}
 	for _, r := range readers {
 		params.Subscribers = append(params.Subscribers, r.Name)
 	}
-	return s.read(ctx, int64(maxBytes), maxBytes, func(share int64) (rows []*queue.Row, err error) {
-		params.MaxBytes = share
-		err = s.on.Ask(ctx, "fetch late commits", func(ctx context.Context) error {
-			found, err := eventsdb.New(s.within(maxBytes)).FetchByID(ctx, params)
+	return s.read(ctx, int64(maxBytes), maxBytes, func(payloadLimit int64) (rows []*queue.Row, err error) {
+		params.MaxBytes = payloadLimit
+		err = s.session.Run(ctx, "fetch late commits", func(ctx context.Context) error {
+			found, err := eventsdb.New(s.withBudget(maxBytes)).FetchByID(ctx, params)
 			for _, f := range found {
 				rows = append(rows, &queue.Row{
-					ID: f.ID, Aggregate: queue.Aggregate{Type: f.AggregateType, ID: f.AggregateID}, EventType: f.EventType, Payload: f.Payload,
-					OccurredAt: f.OccurredAt, RetryCount: f.RetryCount, State: queue.State(f.State), BlockedFor: f.Blocked, MarkedFor: f.Marked,
+					ID:          f.ID,
+					Aggregate:   queue.Aggregate{Type: f.AggregateType, ID: f.AggregateID},
+					EventType:   f.EventType,
+					Payload:     f.Payload,
+					OccurredAt:  f.OccurredAt,
+					RetryCount:  f.RetryCount,
+					State:       queue.State(f.State),
+					BlockedFor:  f.Blocked,
+					MarkedFor:   f.Marked,
 					PublishedAt: queue.MomentOf(f.PublishedAt),
 				})
 			}
@@ -56,16 +81,29 @@ func (s *Source) ByID(ctx context.Context, readers []roster.Subscriber, ids []in
 	})
 }
 
-// Reloaded is what the database has for one reload.
+// Reloaded is the result of [Source.Reload] for one aggregate.
 type Reloaded struct {
 	Rows    []*queue.Row
-	Blocked bool
+	Blocked bool // an earlier event of the aggregate awaits a retry or replay
 }
 
-// Reload reads up to perLane of the lowest rows of each lane. Everything up to sure has been seen.
-func (s *Source) Reload(ctx context.Context, sub roster.Subscriber, lanes []queue.Reload, sure int64, perLane, maxBytes int) ([]Reloaded, error) {
+// Reload reads the next events for each of lanes, the in-memory queues of single aggregates.
+// perLane and maxBytes apply to each lane. watermark is the id at or below which no more events can
+// be committed. The results are in the order of lanes.
+func (s *Source) Reload(
+	ctx context.Context,
+	sub roster.Subscriber,
+	lanes []queue.Reload,
+	watermark int64,
+	perLane, maxBytes int,
+) ([]Reloaded, error) {
 	params := eventsdb.ReloadLanesParams{
-		Subscriber: sub.Name, Patterns: sub.Patterns, Named: s.Named, Sure: sure, PerLane: int64(perLane), HoldBack: s.HoldBack,
+		Subscriber: sub.Name,
+		Patterns:   sub.Patterns,
+		Named:      s.Named,
+		Sure:       watermark,
+		PerLane:    int64(perLane),
+		HoldBack:   s.HoldBack,
 	}
 	for _, l := range lanes {
 		params.AggregateTypes = append(params.AggregateTypes, l.Key.Type)
@@ -73,14 +111,21 @@ func (s *Source) Reload(ctx context.Context, sub roster.Subscriber, lanes []queu
 		params.FromIds = append(params.FromIds, l.From)
 	}
 	results := make([]Reloaded, len(lanes))
-	rows, err := s.read(ctx, int64(maxBytes), maxBytes*len(lanes), func(share int64) (rows []*queue.Row, err error) {
-		params.MaxBytes = share
-		err = s.on.Ask(ctx, "reload lanes", func(ctx context.Context) error {
-			found, err := eventsdb.New(s.within(maxBytes*len(lanes))).ReloadLanes(ctx, params)
+	rows, err := s.read(ctx, int64(maxBytes), maxBytes*len(lanes), func(payloadLimit int64) (rows []*queue.Row, err error) {
+		params.MaxBytes = payloadLimit
+		err = s.session.Run(ctx, "reload lanes", func(ctx context.Context) error {
+			found, err := eventsdb.New(s.withBudget(maxBytes*len(lanes))).ReloadLanes(ctx, params)
 			for _, f := range found {
 				e := &queue.Row{
-					ID: f.ID, Aggregate: lanes[f.Lane-1].Key, EventType: f.EventType, Payload: f.Payload, OccurredAt: f.OccurredAt,
-					RetryCount: f.RetryCount, State: queue.State(f.State), Owed: f.Owed, Marked: f.Marked,
+					ID:         f.ID,
+					Aggregate:  lanes[f.Lane-1].Key,
+					EventType:  f.EventType,
+					Payload:    f.Payload,
+					OccurredAt: f.OccurredAt,
+					RetryCount: f.RetryCount,
+					State:      queue.State(f.State),
+					Owed:       f.Owed,
+					Marked:     f.Marked,
 				}
 				r := &results[f.Lane-1]
 				r.Blocked = f.Blocked
@@ -94,5 +139,6 @@ func (s *Source) Reload(ctx context.Context, sub roster.Subscriber, lanes []queu
 	if err != nil {
 		return nil, err
 	}
-	return results, s.noteReplays(ctx, sub.Name, slices.DeleteFunc(rows, func(r *queue.Row) bool { return !r.Owed }))
+	owed := slices.DeleteFunc(rows, func(r *queue.Row) bool { return !r.Owed })
+	return results, s.tagReplays(ctx, sub.Name, owed)
 }

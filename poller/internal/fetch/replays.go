@@ -9,9 +9,10 @@ import (
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
-// noteReplays tells the handlers of owed events whether an operator has asked for them again:
-// see package replays. Events of one action get the same origin.
-func (s *Source) noteReplays(ctx context.Context, subscriber string, rows []*queue.Row) error {
+// tagReplays finds the rows that an operator has asked to deliver again, and adds the id of the
+// operator's action to their handler context; see package replays. Rows of the same action share
+// one [queue.Origin].
+func (s *Source) tagReplays(ctx context.Context, subscriber string, rows []*queue.Row) error {
 	if len(rows) == 0 || s.replays == nil {
 		return nil
 	}
@@ -19,9 +20,10 @@ func (s *Source) noteReplays(ctx context.Context, subscriber string, rows []*que
 	for _, r := range rows {
 		p.Ids = append(p.Ids, r.ID)
 	}
-	return s.on.Ask(ctx, "look for replays", func(ctx context.Context) error {
-		found, err := s.on.Queries.ReplaysOf(ctx, p)
-		if errtext.SQLState(err) == errtext.InsufficientPrivilege { // a worker starts without this one
+	return s.session.Run(ctx, "look for replays", func(ctx context.Context) error {
+		found, err := s.session.Queries.ReplaysOf(ctx, p)
+		if errtext.SQLState(err) == errtext.InsufficientPrivilege {
+			// This privilege is optional for a worker. Do not ask again on this session.
 			s.replays = nil
 			return nil
 		}
@@ -30,9 +32,9 @@ func (s *Source) noteReplays(ctx context.Context, subscriber string, rows []*que
 		}
 		for _, f := range found {
 			if s.replays[f.Action] == nil {
-				o := *s.Origin
-				o.Handling = replays.With(o.Handling, f.Action.String())
-				s.replays[f.Action] = &o
+				origin := *s.Origin
+				origin.Handling = replays.With(origin.Handling, f.Action.String())
+				s.replays[f.Action] = &origin
 			}
 			rows[f.Position-1].Origin = s.replays[f.Action]
 		}
@@ -40,5 +42,5 @@ func (s *Source) noteReplays(ctx context.Context, subscriber string, rows []*que
 	})
 }
 
-// maxReplays bounds how many actions a session remembers.
+// maxReplays is the number of cached actions above which the cache is cleared.
 const maxReplays = 1000

@@ -10,110 +10,122 @@ import (
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
-// scanner reads the rows of fetches. It does what sqlc's code for them would, but a backlog is read
-// by it: each row lands where it stays, and the few names of types that there are take no memory of
-// their own.
+// scanner decodes the results of the fetch queries. It replaces sqlc's generated code on this hot
+// path, to save allocations: the rows of a page share one slice, and type names are interned.
 type scanner struct {
-	names map[string]string
+	names map[string]string // interned aggregate types and event types
 
-	// The columns of the current row land here.
+	// The columns of the current row are scanned into these fields.
 	row         queue.Row
 	state       int32
 	publishedAt pgtype.Timestamptz
-	below       []int64
-	targets     []any
-	plans       []pgtype.ScanPlan // pgx would make them for each answer, while an event waits
+	lateIDs     []int64
+
+	targets []any             // per column, its destination among the fields above
+	plans   []pgtype.ScanPlan // cached, because pgx would rebuild them for each result
 }
 
-// payloadColumn is the same in all fetches.
+// payloadColumn is the index of the payload in the results of all fetch queries.
 const payloadColumn = 4
 
-// maxNames bounds how many names are remembered. Nobody has so many types.
+// maxNames limits the number of interned names. Real applications have far fewer types.
 const maxNames = 1000
 
-// read returns the rows of an answer, which has the columns of FetchNew, and of FetchPage if below
-// is given: the ids of its first row go there. It keeps to the request's bytes as [budgeted] does.
-func (sc *scanner) read(answer pgx.Rows, req Request, below *[]int64) ([]*queue.Row, error) {
-	defer answer.Close()
-	rows := make([]queue.Row, 0, req.Expected) // one allocation; the rows of a page leave memory together
-	for bytes := req.MaxBytes; answer.Next(); sc.row = (queue.Row{}) {
-		if err := sc.scan(answer, bytes >= 0); err != nil {
+// read decodes and closes result. Like [budgeted], it drops payloads once req.MaxBytes is exceeded.
+//
+// lateIDs must be non-nil for the query FetchPage, and nil for the others. That query's first row
+// is not an event. It carries the ids of late commits, which read stores in lateIDs.
+func (sc *scanner) read(result pgx.Rows, req Request, lateIDs *[]int64) ([]*queue.Row, error) {
+	defer result.Close()
+	rows := make([]queue.Row, 0, req.Expected) // The rows of a page are freed together.
+	bytesLeft := req.MaxBytes
+	for result.Next() {
+		if err := sc.scan(result, bytesLeft >= 0); err != nil {
 			return nil, err
 		}
-		if below != nil {
-			*below = sc.below
-			below = nil
-			continue
+		if lateIDs != nil {
+			*lateIDs = sc.lateIDs
+			lateIDs = nil
+		} else {
+			sc.row.State = queue.State(sc.state)
+			sc.row.PublishedAt = queue.MomentOf(sc.publishedAt)
+			rows = append(rows, sc.row)
+			bytesLeft -= len(sc.row.Payload)
 		}
-		sc.row.State = queue.State(sc.state)
-		sc.row.PublishedAt = queue.MomentOf(sc.publishedAt)
-		rows = append(rows, sc.row)
-		bytes = bytes - len(sc.row.Payload)
+		sc.row = queue.Row{}
 	}
+
 	list := make([]*queue.Row, len(rows))
 	for i := range rows {
 		list[i] = &rows[i]
 	}
-	return list, answer.Err()
+	return list, result.Err()
 }
 
-func (sc *scanner) scan(answer pgx.Rows, withPayload bool) error {
-	values := answer.RawValues()
+func (sc *scanner) scan(result pgx.Rows, withPayload bool) error {
+	values := result.RawValues()
 	if len(sc.plans) < len(values) {
-		sc.plan(answer)
+		sc.plan(result)
 	}
 	for i, value := range values {
 		if i == payloadColumn && !withPayload {
 			value = nil
 		}
 		if err := sc.plans[i].Scan(value, sc.targets[i]); err != nil {
-			return fmt.Errorf("read column %s: %w", answer.FieldDescriptions()[i].Name, err)
+			return fmt.Errorf("read column %s: %w", result.FieldDescriptions()[i].Name, err)
 		}
 	}
 	return nil
 }
 
-func (sc *scanner) plan(answer pgx.Rows) {
+// plan builds a scan plan for each column. All fetch queries return a prefix of the same columns.
+func (sc *scanner) plan(result pgx.Rows) {
 	r := &sc.row
-	sc.plans, sc.targets = nil, []any{
+	sc.plans = nil
+	sc.targets = []any{
 		&r.ID,
-		name{sc, &r.Aggregate.Type},
-		(*id)(&r.Aggregate.ID),
-		name{sc, &r.EventType},
+		internedString{sc, &r.Aggregate.Type},
+		(*binaryUUID)(&r.Aggregate.ID),
+		internedString{sc, &r.EventType},
 		(*[]byte)(&r.Payload),
-		&r.OccurredAt, &r.RetryCount, &sc.state, &sc.publishedAt, &r.BlockedFor, &sc.below,
+		&r.OccurredAt,
+		&r.RetryCount,
+		&sc.state,
+		&sc.publishedAt,
+		&r.BlockedFor,
+		&sc.lateIDs,
 	}
-	for i, f := range answer.FieldDescriptions() {
-		sc.plans = append(sc.plans, answer.Conn().TypeMap().PlanScan(f.DataTypeOID, f.Format, sc.targets[i]))
+	for i, f := range result.FieldDescriptions() {
+		sc.plans = append(sc.plans, result.Conn().TypeMap().PlanScan(f.DataTypeOID, f.Format, sc.targets[i]))
 	}
 }
 
-// id scans a UUID without a detour through its text, which is the way of a database/sql Scanner
-// such as uuid.UUID.
-type id uuid.UUID
+// binaryUUID scans a UUID directly from its bytes. uuid.UUID is a database/sql Scanner, for which
+// pgx would convert the value to text first.
+type binaryUUID uuid.UUID
 
 // ScanUUID implements pgtype.UUIDScanner.
-func (i *id) ScanUUID(v pgtype.UUID) error {
+func (i *binaryUUID) ScanUUID(v pgtype.UUID) error {
 	*i = v.Bytes
 	return nil
 }
 
-// name scans a text that is the same in many rows.
-type name struct {
-	sc *scanner
-	to *string
+// internedString scans text that repeats in many rows, without allocating a string each time.
+type internedString struct {
+	sc   *scanner
+	dest *string
 }
 
 // ScanBytes implements pgtype.BytesScanner.
-func (n name) ScanBytes(text []byte) error {
-	known, there := n.sc.names[string(text)]
-	if !there {
-		known = string(text)
+func (n internedString) ScanBytes(text []byte) error {
+	interned, ok := n.sc.names[string(text)]
+	if !ok {
+		interned = string(text)
 		if n.sc.names == nil || len(n.sc.names) >= maxNames {
 			n.sc.names = make(map[string]string)
 		}
-		n.sc.names[known] = known
+		n.sc.names[interned] = interned
 	}
-	*n.to = known
+	*n.dest = interned
 	return nil
 }

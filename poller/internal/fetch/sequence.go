@@ -5,41 +5,42 @@ import (
 	"slices"
 )
 
-// Sequence is what a reading of the id sequence returns.
+// Sequence is the state of the sequence that allocates event ids.
 type Sequence struct {
 	LastValue int64
-	Holders   []string // transactions that have drawn an id and not ended
-	Notifying int      // of them, those that wait to announce what they commit
+	Holders   []string // open transactions that have allocated an id
+	Notifying int      // how many of them are waiting to commit a NOTIFY
 }
 
-// Sequence reads the id sequence.
-func (s *Source) Sequence(ctx context.Context) (q Sequence, err error) {
-	err = s.on.Ask(ctx, "read the id sequence", func(ctx context.Context) error {
-		found, err := s.on.Queries.ReadSequence(ctx, s.IDSequence)
-		var notifying []string // of any database of the server
+// Sequence reads the sequence's last value, and then the transactions that hold its lock.
+func (s *Source) Sequence(ctx context.Context) (sequence Sequence, err error) {
+	err = s.session.Run(ctx, "read the id sequence", func(ctx context.Context) error {
+		found, err := s.session.Queries.ReadSequence(ctx, s.IDSequence)
+		var notifying []string // includes transactions in the server's other databases
 		for _, f := range found {
 			switch {
 			case f.Holder == "":
-				q.LastValue = f.LastValue
+				sequence.LastValue = f.LastValue
 			case f.Notifying:
 				notifying = append(notifying, f.Holder)
 			default:
-				q.Holders = append(q.Holders, f.Holder)
+				sequence.Holders = append(sequence.Holders, f.Holder)
 			}
 		}
 		for _, tx := range notifying {
-			if slices.Contains(q.Holders, tx) {
-				q.Notifying++
+			if slices.Contains(sequence.Holders, tx) {
+				sequence.Notifying++
 			}
 		}
 		return err
 	})
-	return q, err
+	return sequence, err
 }
 
+// Transactions maps entries of [Sequence.Holders] to their transaction ids.
 func (s *Source) Transactions(ctx context.Context, holders []string) (xids map[string]string, err error) {
-	err = s.on.Ask(ctx, "look up transactions", func(ctx context.Context) error {
-		found, err := s.on.Queries.TransactionIDs(ctx, holders)
+	err = s.session.Run(ctx, "look up transactions", func(ctx context.Context) error {
+		found, err := s.session.Queries.TransactionIDs(ctx, holders)
 		xids = make(map[string]string, len(found))
 		for _, f := range found {
 			xids[f.Holder] = f.Xid
@@ -49,9 +50,10 @@ func (s *Source) Transactions(ctx context.Context, holders []string) (xids map[s
 	return xids, err
 }
 
+// Ended returns those of xids that have committed or rolled back.
 func (s *Source) Ended(ctx context.Context, xids []string) (ended []string, err error) {
-	err = s.on.Ask(ctx, "ask which transactions have ended", func(ctx context.Context) (err error) {
-		ended, err = s.on.Queries.EndedTransactions(ctx, xids)
+	err = s.session.Run(ctx, "ask which transactions have ended", func(ctx context.Context) (err error) {
+		ended, err = s.session.Queries.EndedTransactions(ctx, xids)
 		return err
 	})
 	return ended, err

@@ -11,36 +11,46 @@ import (
 	"github.com/outbox/outbox/poller/internal/session"
 )
 
-// Source reads the events of one group, on the owner's session.
+// Source runs the fetch loop's queries, on the session that holds the group's lock. It is not safe
+// for concurrent use.
 type Source struct {
 	Config
-	on      *session.Session
+	session *session.Session
 	scanner scanner
-	replays map[uuid.UUID]*queue.Origin // of rows that an operator has asked for; nil: it may not know
-	others  partition.Set               // whose events the statements pass over
+	// replays caches one origin per operator action; see tagReplays. It is nil if the database role
+	// may not read those actions.
+	replays map[uuid.UUID]*queue.Origin
+	// others holds the partitions of other replicas, whose events the queries skip.
+	others partition.Set
 }
 
-// Config says for whom a source reads.
+// Config describes the group that a [Source] reads for.
 type Config struct {
-	Origin      *queue.Origin // of its rows
-	IDSequence  string        // the qualified name
-	HoldBack    bool          // an event in retry blocks its aggregate
-	Named       bool          // the group is not the unnamed one
-	Subscribers []string      // their stored names
+	Origin      *queue.Origin // attached to each row that the source returns
+	IDSequence  string        // qualified name of the sequence of events.outbox.id
+	HoldBack    bool          // an event that awaits a retry blocks its aggregate
+	Named       bool          // false for the default group
+	Subscribers []string      // names as stored in events.outbox_subscriber
 }
 
 // New returns a source that reads all partitions.
-func New(on *session.Session, cfg Config) *Source {
-	return &Source{Config: cfg, on: on, replays: make(map[uuid.UUID]*queue.Origin)}
+func New(sess *session.Session, cfg Config) *Source {
+	return &Source{Config: cfg, session: sess, replays: make(map[uuid.UUID]*queue.Origin)}
 }
 
-// Share sets whose events the statements are about.
-func (s *Source) Share(mine partition.Set) { s.others = partition.All.Without(mine) }
+// SetPartitions restricts later queries to the events in the given partitions.
+func (s *Source) SetPartitions(partitions partition.Set) {
+	s.others = partition.All.Without(partitions)
+}
 
-// States returns what the database says of each subscriber.
+// States returns each subscriber's stored state, such as whether it is paused or has retries.
 func (s *Source) States(ctx context.Context) (list []eventsdb.ReaderStatesRow, err error) {
-	err = s.on.Ask(ctx, "look at the subscribers", func(ctx context.Context) (err error) {
-		list, err = s.on.Queries.ReaderStates(ctx, eventsdb.ReaderStatesParams{Names: s.Subscribers, Named: s.Named, Others: int64(s.others)})
+	err = s.session.Run(ctx, "read the subscribers' states", func(ctx context.Context) (err error) {
+		list, err = s.session.Queries.ReaderStates(ctx, eventsdb.ReaderStatesParams{
+			Names:  s.Subscribers,
+			Named:  s.Named,
+			Others: int64(s.others),
+		})
 		return err
 	})
 	return list, err

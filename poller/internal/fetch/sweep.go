@@ -9,18 +9,20 @@ import (
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
-// The passes of the sweep, in the order of the query Sweep.
+// The sweep is a background scan for events that normal fetches have missed. It makes three
+// independent passes, listed here in the order that the query Sweep uses.
 const (
-	// Checkpoint goes through the ids in a subscriber's checkpoint.
+	// Checkpoint covers the subscriber's checkpoint: the stored id ranges in which it may still
+	// have unprocessed events.
 	Checkpoint = iota
-	// History goes through all other ids, which takes long in a large table.
+	// History covers all other ids, which takes a long time in a large table.
 	History
-	// Unpublished finds those of them sooner that are not published. The unnamed group needs no
-	// such pass, since it reads only unpublished events anyway.
+	// Unpublished covers only the unpublished events of History, and so finds them sooner. The
+	// default group does not need this pass, because it reads only unpublished events anyway.
 	Unpublished
 )
 
-// Passes has the id after which each pass goes on.
+// Passes holds, for each pass, the id after which it resumes.
 type Passes [Unpublished + 1]int64
 
 // NewPasses returns passes that begin with the lowest id.
@@ -31,30 +33,41 @@ func NewPasses() Passes {
 // Slice is the result of one statement of the sweep.
 type Slice struct {
 	Events []Unmarked
-	Next   Passes // a pass that has ended begins again
+	Next   Passes // a finished pass is reset to the lowest id
 }
 
-// Unmarked is an event that a subscriber could handle now.
+// Unmarked is an event that the subscriber has not processed, and that could be delivered now.
 type Unmarked struct {
 	ID        int64
 	Aggregate queue.Aggregate
 	Type      string
-	Retry     bool // its own row is in retry, and due
+	Retry     bool // its row in events.outbox has a retry that is due
 }
 
-// Sweep reads about so many rows for each pass, up to an id.
-func (s *Source) Sweep(ctx context.Context, subscriber string, after Passes, upTo int64, rows int) (Slice, error) {
+// Sweep advances each pass by about limit rows, but not beyond the id upTo.
+func (s *Source) Sweep(ctx context.Context, subscriber string, after Passes, upTo int64, limit int) (Slice, error) {
 	slice := Slice{Next: NewPasses()}
-	err := s.on.Ask(ctx, "sweep", func(ctx context.Context) error {
-		found, err := s.on.Queries.Sweep(ctx, eventsdb.SweepParams{
-			Subscriber: subscriber, Named: s.Named, Others: int64(s.others), HoldBack: s.HoldBack,
-			AfterIds: after[:], UpTo: upTo, Most: int32(rows),
+	err := s.session.Run(ctx, "sweep", func(ctx context.Context) error {
+		found, err := s.session.Queries.Sweep(ctx, eventsdb.SweepParams{
+			Subscriber: subscriber,
+			Named:      s.Named,
+			Others:     int64(s.others),
+			HoldBack:   s.HoldBack,
+			AfterIds:   after[:],
+			UpTo:       upTo,
+			Most:       int32(limit),
 		})
 		for _, f := range found {
+			// A row with Pass 0 is an event. Each other row reports the position of one pass.
 			switch {
 			case f.Pass == 0:
 				aggregate := queue.Aggregate{Type: f.AggregateType, ID: f.AggregateID}
-				slice.Events = append(slice.Events, Unmarked{ID: f.ID, Aggregate: aggregate, Type: f.EventType, Retry: f.Retry})
+				slice.Events = append(slice.Events, Unmarked{
+					ID:        f.ID,
+					Aggregate: aggregate,
+					Type:      f.EventType,
+					Retry:     f.Retry,
+				})
 			case !f.Ended:
 				slice.Next[f.Pass-1] = f.ID
 			}
@@ -64,19 +77,22 @@ func (s *Source) Sweep(ctx context.Context, subscriber string, after Passes, upT
 	return slice, err
 }
 
-// ReopenCheckpoints adds some events to the checkpoints of all groups.
+// ReopenCheckpoints adds ids to the checkpoints of all groups.
 func (s *Source) ReopenCheckpoints(ctx context.Context, ids []int64) error {
-	return s.on.Change(ctx, "reopen the checkpoints", func(ctx context.Context) error { return s.on.Queries.ReopenCheckpoints(ctx, ids) })
+	return s.session.RunWrite(ctx, "reopen the checkpoints", func(ctx context.Context) error {
+		return s.session.Queries.ReopenCheckpoints(ctx, ids)
+	})
 }
 
-// ForgetCheckpoints forgets the checkpoints of all groups if one of this group's leaves out ids
-// above the sequence's last value. The sequence is about to give out those ids again.
+// ForgetCheckpoints resets the checkpoints of all groups if a checkpoint of this group excludes ids
+// above the sequence's lastValue. The sequence is about to reuse those ids.
 func (s *Source) ForgetCheckpoints(ctx context.Context, lastValue int64) error {
-	return s.on.Change(ctx, "forget the checkpoints", func(ctx context.Context) error {
-		anchors, err := s.on.Queries.Anchors(ctx, s.Subscribers)
-		if err != nil || !slices.ContainsFunc(anchors, func(a eventsdb.AnchorsRow) bool { return a.AnchorID > lastValue }) {
+	return s.session.RunWrite(ctx, "forget the checkpoints", func(ctx context.Context) error {
+		anchors, err := s.session.Queries.Anchors(ctx, s.Subscribers)
+		aboveSequence := func(a eventsdb.AnchorsRow) bool { return a.AnchorID > lastValue }
+		if err != nil || !slices.ContainsFunc(anchors, aboveSequence) {
 			return err
 		}
-		return s.on.Queries.ForgetCheckpoints(ctx)
+		return s.session.Queries.ForgetCheckpoints(ctx)
 	})
 }

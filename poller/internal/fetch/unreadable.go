@@ -8,17 +8,23 @@ import (
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
-// noPayloads is the share of bytes with which a statement reads no payload.
+// noPayloads is a payload limit that makes a query omit all payloads.
 const noPayloads = -1
 
-// read runs a statement that returns events, and gives it a share of bytes for their payloads.
+// read calls statement with payloadLimit, and sets the origin of the rows that it returns.
 //
-// One payload that the server cannot send fails the whole statement. Then the statement runs
-// without payloads, which follow one by one, up to maxBytes. An event whose payload fails alone
-// takes its turn in its lane, and becomes a dead letter there.
-func (s *Source) read(ctx context.Context, share int64, maxBytes int, statement func(share int64) ([]*queue.Row, error)) ([]*queue.Row, error) {
-	rows, err := statement(share)
-	if s.on.Refused(err) && pgsession.Unsendable(err) {
+// A single payload that the server cannot send fails the whole query. In that case, read repeats
+// the query without payloads and then fetches them one by one, up to maxBytes in total. The
+// offending event is flagged as unreadable. It keeps its place in the queue, and becomes a dead
+// letter when its turn comes.
+func (s *Source) read(
+	ctx context.Context,
+	payloadLimit int64,
+	maxBytes int,
+	statement func(payloadLimit int64) ([]*queue.Row, error),
+) ([]*queue.Row, error) {
+	rows, err := statement(payloadLimit)
+	if s.session.Rejected(err) && pgsession.Unsendable(err) {
 		rows, err = statement(noPayloads)
 		if err == nil {
 			err = s.readPayloads(ctx, rows, maxBytes)
@@ -30,14 +36,16 @@ func (s *Source) read(ctx context.Context, share int64, maxBytes int, statement 
 	return rows, err
 }
 
+// readPayloads fetches the payloads of the deliverable rows individually, until maxBytes is used
+// up.
 func (s *Source) readPayloads(ctx context.Context, rows []*queue.Row, maxBytes int) error {
 	for _, r := range rows {
 		if r.State > queue.Due || maxBytes < 0 || ctx.Err() != nil {
 			continue
 		}
-		err := s.on.Ask(ctx, "read a payload", func(ctx context.Context) (err error) {
-			r.Payload, err = s.on.Queries.ReadPayload(ctx, r.ID)
-			if s.on.Refused(err) && pgsession.Unsendable(err) {
+		err := s.session.Run(ctx, "read a payload", func(ctx context.Context) (err error) {
+			r.Payload, err = s.session.Queries.ReadPayload(ctx, r.ID)
+			if s.session.Rejected(err) && pgsession.Unsendable(err) {
 				r.Payload = json.RawMessage("null")
 				r.Unreadable = err
 				return nil

@@ -24,86 +24,90 @@ type State int32
 
 // The states of a [Gate].
 const (
-	Open State = iota
-	Closing
-	Closed
-	Lost
-	Elsewhere
+	Open      State = iota // publishers need not notify
+	Closing                // waiting for the lock; only new transactions notify
+	Closed                 // all publishers notify
+	Lost                   // the gate has no session, so publishers need not notify
+	Elsewhere              // another replica operates the gate
 )
 
-// Gate opens and closes the gate of a term of ownership, by an advisory lock that its own session
-// holds exclusively while it is closed. Not the owner's session: closing waits for publishers. It
-// moves through these states:
+// Gate operates the advisory lock that tells publishers whether to send NOTIFY. While the gate is
+// closed, it holds the lock exclusively and publishers notify. Otherwise they commit silently, and
+// the fetch loop must poll.
 //
-//	open                     at first, and whenever no one sleeps
-//	lost → closing or open   connected
-//	open ⇄ closing           as the loop wants
-//	closing → closed         the lock was granted, or another group has it: nobody is silent
-//	closed → open            as the loop wants
-//	any → lost               the session failed, on this side or the server's
+// Closing has to wait for silent transactions to end, so the gate has a session of its own. It
+// starts open, and makes these transitions:
 //
-// While it is closed or open a read is pending on the session, so that its end is known at once: it
-// ends the lock too, and publishers fall silent.
+//	open ⇄ closing           requested by the fetch loop
+//	closing → closed         the lock was granted, or another group holds it
+//	closed → open            requested by the fetch loop
+//	any → lost               the session failed
+//	lost → closing or open   reconnected
+//
+// Losing the session releases the lock and silences the publishers. To detect that immediately, the
+// gate keeps a read pending on the idle connection.
 type Gate struct {
-	connect func(context.Context) (*pgx.Conn, error)
-	wake    func() // has the loop fetch
-	turned  func() // tells the loop that the state has changed, or who may be silent
-	log     zerolog.Logger
+	connect  func(context.Context) (*pgx.Conn, error)
+	wake     func()
+	onChange func()
+	log      zerolog.Logger
 
-	state atomic.Int32
-	holds bool // its own session has the lock
+	state     atomic.Int32
+	holdsLock bool // used only by the gate's goroutine
 
-	mu        sync.Mutex
-	open      bool               // wanted
-	doubted   bool               // a look found what nobody announced
-	interrupt context.CancelFunc // of the pending read
+	mu          sync.Mutex
+	wantOpen    bool               // the latest argument of RequestOpen
+	wantReclose bool               // Reclose was called
+	interrupt   context.CancelFunc // cancels the pending read, if there is one
 }
 
 const (
-	// gateTimeout bounds an answer of the gate's session; waiting for publishers takes 200 ms of it
-	// at most.
-	gateTimeout = 2 * time.Second
-	// gateFirstDelay and gateMaxDelay bound the pause before the session is connected anew.
-	gateFirstDelay = 50 * time.Millisecond
-	gateMaxDelay   = 2 * time.Second
+	// statementTimeout limits each operation on the gate's session. Waiting for the lock takes at
+	// most 200 ms of it.
+	statementTimeout = 2 * time.Second
+	// minReconnectDelay and maxReconnectDelay bound the backoff between connection attempts.
+	minReconnectDelay = 50 * time.Millisecond
+	maxReconnectDelay = 2 * time.Second
 )
 
-// New returns a gate that another worker keeps, until [Gate.Start]. The gate calls wake when the
-// loop must fetch, and turned when its state has changed.
-func New(connect func(context.Context) (*pgx.Conn, error), wake, turned func(), log zerolog.Logger) *Gate {
-	g := &Gate{connect: connect, wake: wake, turned: turned, log: log}
+// New returns a gate in the state [Elsewhere]. Once started, it calls wake when the loop must
+// fetch. It calls onChange after each change of state, and before each attempt to close.
+func New(connect func(context.Context) (*pgx.Conn, error), wake, onChange func(), log zerolog.Logger) *Gate {
+	g := &Gate{connect: connect, wake: wake, onChange: onChange, log: log}
 	g.state.Store(int32(Elsewhere))
 	return g
 }
 
-// Start keeps the gate on a goroutine of running, until ctx ends. The gate counts as open at once.
+// Start sets the state to [Open], and operates the gate until ctx is done. Its goroutine is added
+// to running.
 func (g *Gate) Start(ctx context.Context, running *sync.WaitGroup) {
 	g.state.Store(int32(Open))
 	running.Go(func() { g.run(ctx) })
 }
 
-// Now returns the current state.
-func (g *Gate) Now() State { return State(g.state.Load()) }
+// State returns the current state.
+func (g *Gate) State() State { return State(g.state.Load()) }
 
-// Closed reports whether every event that is committed from now on is announced.
-func (g *Gate) Closed() bool { return g.Now() == Closed || g.Now() == Elsewhere }
+// Closed reports whether the worker will be woken for every event that is committed from now on, by
+// the publisher or by another replica.
+func (g *Gate) Closed() bool { return g.State() == Closed || g.State() == Elsewhere }
 
-// Want says whether the gate should be open. It never blocks.
-func (g *Gate) Want(open bool) {
+// RequestOpen sets whether the gate should be open or closed. It never blocks.
+func (g *Gate) RequestOpen(open bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.open != open {
-		g.open = open
+	if g.wantOpen != open {
+		g.wantOpen = open
 		g.interruptRead()
 	}
 }
 
-// Reclose closes the gate anew, since an event came that nobody announced. That also shows whether
-// the session is alive. It never blocks.
+// Reclose makes a closed gate release its lock and take it again, which also tests the session.
+// Call it when an event has arrived without a notification. It never blocks.
 func (g *Gate) Reclose() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.doubted = true
+	g.wantReclose = true
 	g.interruptRead()
 }
 
@@ -113,54 +117,65 @@ func (g *Gate) interruptRead() {
 	}
 }
 
-// run keeps the gate until ctx ends.
+// run operates the gate until ctx is done, and reconnects after failures.
 func (g *Gate) run(ctx context.Context) {
-	pause := backoff.NewExponentialBackOff(backoff.WithInitialInterval(gateFirstDelay),
-		backoff.WithMaxInterval(gateMaxDelay), backoff.WithMaxElapsedTime(0))
+	delays := backoff.NewExponentialBackOff(
+		backoff.WithInitialInterval(minReconnectDelay),
+		backoff.WithMaxInterval(maxReconnectDelay),
+		backoff.WithMaxElapsedTime(0),
+	)
 	for {
 		conn, err := g.connect(ctx)
 		if err == nil {
-			if g.Now() == Lost {
+			if g.State() == Lost {
 				g.log.Info().Msg("gate_recovered")
 			}
-			pause.Reset()
-			err = g.keep(ctx, conn)
+			delays.Reset()
+			err = g.serve(ctx, conn)
 		}
-		g.lost(ctx, err)
+		g.markLost(ctx, err)
 		if conn != nil {
 			session.Close(ctx, conn)
 		}
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(pause.NextBackOff()):
+		case <-time.After(delays.NextBackOff()):
 		}
 	}
 }
 
-// lost takes in that there is no session, before anything else: publishers may be silent since it
-// ended.
-func (g *Gate) lost(ctx context.Context, err error) {
-	if g.set(Lost) && ctx.Err() == nil {
+// markLost records the loss of the session and wakes the loop. Call it before any slow cleanup,
+// because publishers may already be committing without notifying.
+func (g *Gate) markLost(ctx context.Context, err error) {
+	changed := g.setState(Lost)
+	if changed && ctx.Err() == nil {
 		g.log.Warn().Err(err).Msg("gate_lost")
 	}
 	g.wake()
 }
 
-// keep opens and closes the gate as it is wanted, until the session fails or ctx ends.
-func (g *Gate) keep(ctx context.Context, conn *pgx.Conn) error {
+// serve opens and closes the gate as requested, until the session fails or ctx is done.
+func (g *Gate) serve(ctx context.Context, conn *pgx.Conn) error {
 	stop := context.AfterFunc(ctx, func() { _ = conn.PgConn().Conn().SetDeadline(time.Now()) })
 	defer stop()
 	queries := eventsdb.New(pgsession.Pinned(conn))
-	for g.holds = false; ctx.Err() == nil; {
+	g.holdsLock = false
+	for ctx.Err() == nil {
 		var err error
-		switch open, closed, doubted := g.next(); {
-		case closed && (open || doubted): // a gate in doubt is closed anew: the table may be another one
-			g.set(Open) // before publishers fall silent
-			g.holds = false
-			err = g.ask(func(ctx context.Context) error { _, err := queries.OpenGate(ctx, pgnames.GateLock); return err })
-		case !open && !closed:
-			err = g.close(queries)
+		wantOpen, closed, wantReclose := g.takeRequest()
+		switch {
+		case closed && (wantOpen || wantReclose):
+			// For a reclose, the next iteration takes the lock again. Its key contains the table's
+			// OID, which changes if an administrator replaces the table.
+			g.setState(Open) // The loop must know before publishers stop notifying.
+			g.holdsLock = false
+			err = g.withTimeout(func(ctx context.Context) error {
+				_, err := queries.OpenGate(ctx, pgnames.GateLock)
+				return err
+			})
+		case !wantOpen && !closed:
+			err = g.tryClose(queries)
 		default:
 			err = g.watch(ctx, conn)
 		}
@@ -171,70 +186,76 @@ func (g *Gate) keep(ctx context.Context, conn *pgx.Conn) error {
 	return ctx.Err()
 }
 
-// next returns what is wanted and what is.
-func (g *Gate) next() (open, closed, doubted bool) {
+// takeRequest returns the requested and the actual state, and consumes a pending Reclose.
+func (g *Gate) takeRequest() (wantOpen, closed, wantReclose bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	doubted = g.doubted
-	g.doubted = false
-	return g.open, g.holds, doubted
+	wantReclose = g.wantReclose
+	g.wantReclose = false
+	return g.wantOpen, g.holdsLock, wantReclose
 }
 
-// close waits for the lock for one slice of time. If another group has the lock, publishers notify
-// already, and the lock passes straight on to a session that waits.
-func (g *Gate) close(queries *eventsdb.Queries) error {
-	return g.ask(func(ctx context.Context) error {
-		held, err := queries.GateHeld(ctx, int64(pgnames.GateLock))
-		switch {
-		case err != nil:
-			return err
-		case !held:
-			g.set(Closing) // for each slice: between two of them publishers can have begun in silence
-		case g.set(Closed):
-			g.wake()
-		}
-		g.holds, err = queries.CloseGate(ctx)
-		if !g.holds {
+// tryClose waits for the lock for up to 200 ms. If another group holds the lock, the gate already
+// counts as closed: publishers are notifying, and the lock will pass directly to a waiting session.
+func (g *Gate) tryClose(queries *eventsdb.Queries) error {
+	return g.withTimeout(func(ctx context.Context) error {
+		heldByOther, err := queries.GateHeld(ctx, int64(pgnames.GateLock))
+		if err != nil {
 			return err
 		}
-		g.set(Closed)
-		g.wake() // what the last silent ones have committed
-		// A group that began to wait just as the gate opened has missed those too.
+		if heldByOther {
+			changed := g.setState(Closed)
+			if changed {
+				g.wake()
+			}
+		} else {
+			// Report every attempt, because silent transactions can begin between two attempts.
+			g.setState(Closing)
+		}
+
+		g.holdsLock, err = queries.CloseGate(ctx)
+		if !g.holdsLock {
+			return err
+		}
+		g.setState(Closed)
+		g.wake() // Fetch the events of the last silent transactions.
+
+		// A group that began to wait just as the gate opened has missed those events too.
 		if err := queries.WakeGroups(ctx, pgnames.WakeChannel); errtext.SQLState(err) == "" {
 			return err
 		}
-		return nil // the server's queue is full, and the other groups poll
+		return nil // The server's notification queue is full. The other groups fall back on polls.
 	})
 }
 
-// watch reads from the session until something else is wanted. Nothing ever comes.
+// watch blocks in a read on the idle session, until the request changes or the connection fails.
 func (g *Gate) watch(ctx context.Context, conn *pgx.Conn) error {
-	open := !g.holds
+	open := !g.holdsLock
 	if open {
-		g.set(Open)
+		g.setState(Open)
 	}
-	reading, interrupt := context.WithCancel(ctx)
+	readCtx, interrupt := context.WithCancel(ctx)
 	defer interrupt()
 	g.mu.Lock()
-	if g.open != open || g.doubted {
+	if g.wantOpen != open || g.wantReclose {
 		interrupt()
 	}
 	g.interrupt = interrupt
 	g.mu.Unlock()
-	_, err := conn.WaitForNotification(reading)
+	_, err := conn.WaitForNotification(readCtx)
 	g.mu.Lock()
 	g.interrupt = nil
 	g.mu.Unlock()
-	if err == nil || reading.Err() != nil && !conn.IsClosed() {
-		return nil // a notification would do no harm: nobody listens here
+	if err == nil || readCtx.Err() != nil && !conn.IsClosed() {
+		return nil // The session does not LISTEN, but a notification would be harmless.
 	}
 	return fmt.Errorf("watch the gate's session: %w", err)
 }
 
-// ask runs one statement. It is not given the context of the term, for whose end keep closes the
-// socket.
-func (g *Gate) ask(statement func(context.Context) error) error {
-	ctx, cancel := context.WithTimeoutCause(context.Background(), gateTimeout, errGateSilent)
+// withTimeout runs statement with statementTimeout. It needs no parent context, because serve
+// interrupts the socket when its own context is done.
+func (g *Gate) withTimeout(statement func(context.Context) error) error {
+	ctx, cancel := context.WithTimeoutCause(context.Background(), statementTimeout, errGateSilent)
 	defer cancel()
 	if err := statement(ctx); err != nil {
 		return errors.Join(context.Cause(ctx), err)
@@ -242,16 +263,17 @@ func (g *Gate) ask(statement func(context.Context) error) error {
 	return nil
 }
 
-var errGateSilent = fmt.Errorf("the server has not answered on the gate's session within %s", gateTimeout)
+var errGateSilent = fmt.Errorf("the server has not answered on the gate's session within %s", statementTimeout)
 
-// set changes the state, tells the loop, and reports whether it is another one.
-func (g *Gate) set(s State) (changed bool) {
+// setState stores s, informs the loop, and reports whether the state has changed.
+func (g *Gate) setState(s State) (changed bool) {
 	changed = State(g.state.Swap(int32(s))) != s
 	if changed || s == Closing {
-		g.turned()
+		g.onChange()
 	}
 	return changed
 }
 
-// LeaveOpen replaces [Gate.Start] for a worker that hears no notifications, and so always polls.
+// LeaveOpen replaces [Gate.Start] for a worker that cannot receive notifications, and so always
+// polls.
 func (g *Gate) LeaveOpen() { g.state.Store(int32(Open)) }

@@ -21,38 +21,40 @@ import (
 	"github.com/outbox/outbox/poller/internal/session"
 )
 
-// Elector decides whether a worker may fetch: its session must hold the group's advisory lock.
-// Replicas share that lock, and a single worker has it alone. The others are standbys. They try the
-// lock, and never wait for it inside a statement.
+// Elector acquires the group's advisory lock, which a worker must hold to fetch events. Replicas
+// that divide the work hold it in shared mode, and a worker that runs alone holds it exclusively.
+//
+// A holder is called an owner, and any other worker a standby. Standbys poll the lock instead of
+// waiting for it, because a waiting statement would hold a snapshot.
 type Elector struct {
 	Config
-	nudges chan struct{}
-	keys   pgnames.Keys // of the group
-	others bool         // the last try found workers that are set up in another way
+	nudges       chan struct{}
+	keys         pgnames.Keys // the group's advisory lock keys
+	setupDiffers bool         // the last attempt found differently configured replicas
 
-	precedence precedence // of a pooled owner over this worker
+	precedence precedence // used only behind a transaction pooler
 
-	// The rest is as it was logged last.
-	state     string // owner, standby or owner_unreachable
-	faults    []fault
-	apart     bool   // others are set up in another way
-	otherMode bool   // the owner works alone and this worker would share, or the other way round
-	elsewhere string // where the owner's events go, if that is another destination
+	// These fields remember what was last logged, so that each change is logged once.
+	state            string // owner, standby, owner_lost or owner_unreachable
+	faults           []fault
+	warnedSetup      bool
+	modeDiffers      bool   // only one of the owner and this worker is configured to share
+	otherDestination string // the owner's destination, if it differs from this worker's
 }
 
-// Config describes a worker to the others.
+// Config configures an [Elector].
 type Config struct {
 	Connect     func(context.Context) (*pgx.Conn, error)
 	Group       string
-	Subscribers []string // their stored names
-	Program     int32    // a checksum of the subscribers and their settings
-	Setup       int32    // the same for a worker that shares the outbox; 0: it works alone
-	Destination string   // of this worker's events
+	Subscribers []string // names as stored in events.outbox_subscriber
+	Program     int32    // checksum of the subscribers and their settings
+	Setup       int32    // equal to Program if the worker shares the outbox, and otherwise 0
+	Destination string   // where this worker delivers, in human-readable form
 	// StandBy is called before the worker counts as a standby, and then every [InspectInterval].
-	StandBy func(context.Context, *pgx.Conn) error
-	Refused func()      // called after each try that did not get the ownership
-	Failed  func(error) // called when a session is lost, or none can be had
-	Log     zerolog.Logger
+	StandBy    func(context.Context, *pgx.Conn) error
+	OnLockBusy func()      // called after each attempt that did not get the lock
+	OnFailure  func(error) // called when a session is lost or cannot be opened
+	Log        zerolog.Logger
 }
 
 // NewElector returns an elector that has not connected yet.
@@ -61,170 +63,183 @@ func NewElector(cfg Config) *Elector {
 }
 
 // Nudge makes a standby try the lock now. It never blocks.
-func (o *Elector) Nudge() { pause.Signal(o.nudges) }
+func (e *Elector) Nudge() { pause.Signal(e.nudges) }
 
-// Lose closes a session that has failed.
-func (o *Elector) Lose(ctx context.Context, held *Ownership, cause error) {
-	o.change("owner_lost", cause)
-	o.Failed(cause)
+// Abandon reports the failure of an owner's session, and closes that session.
+func (e *Elector) Abandon(ctx context.Context, held *Ownership, cause error) {
+	e.logState("owner_lost", cause)
+	e.OnFailure(cause)
 	held.Hold.End()
 	session.Close(ctx, held.Conn)
 }
 
 const (
-	// tryInterval is how often a standby tries; ± a fifth.
+	// tryInterval is how often a standby tries the lock, with 20% jitter.
 	tryInterval = 250 * time.Millisecond
-	// InspectInterval is how often a standby looks at the owner's session.
+	// InspectInterval is how often a worker checks the health of the sessions that hold the lock.
 	InspectInterval = 5 * time.Second
-	// StalledAfter is how long an owner's session may be idle before its process counts as stopped:
-	// a working one asks every second. A stopped process keeps its sockets alive.
+	// StalledAfter is how long an owner's session may be idle before its process counts as frozen.
+	// A healthy owner runs a query every second. A frozen one keeps its connection, and so its
+	// locks.
 	StalledAfter = 30 * time.Second
-	// releaseTimeout bounds each step of giving ownership back.
+	// releaseTimeout limits the statements that release the lock.
 	releaseTimeout = 3 * time.Second
 )
 
 // Ownership is a session that holds the lock.
 type Ownership struct {
-	Conn      *pgx.Conn
-	Hold      *session.Hold // has the lock in place of Conn, if that is pooled; else nil
-	PID       int32         // of the server's process
-	Server    time.Time     // when it was started
-	Number    int16         // of the group
-	RoundTrip time.Duration // of a first statement
-	locks     locks
+	Conn          *pgx.Conn
+	Hold          *session.Hold // holds the lock instead of Conn behind a pooler; otherwise nil
+	PID           int32         // the backend that holds the lock
+	ServerStarted time.Time     // when the PostgreSQL server was started
+	GroupNumber   int16         // the number from which the group's lock keys are derived
+	RoundTrip     time.Duration // an initial measurement of the network latency
+	locks         partitionLocks
 }
 
-// Acquire blocks until this worker owns the outbox; nil once ctx has ended.
-func (o *Elector) Acquire(ctx context.Context) *Ownership {
-	pause := backoff.NewExponentialBackOff(backoff.WithInitialInterval(100*time.Millisecond),
-		backoff.WithMaxInterval(2*time.Second), backoff.WithMaxElapsedTime(0))
+// Acquire blocks until this worker holds the group's lock, reconnecting as needed. It returns nil
+// when ctx is done.
+func (e *Elector) Acquire(ctx context.Context) *Ownership {
+	delays := backoff.NewExponentialBackOff(
+		backoff.WithInitialInterval(100*time.Millisecond),
+		backoff.WithMaxInterval(2*time.Second),
+		backoff.WithMaxElapsedTime(0),
+	)
 	for ctx.Err() == nil {
-		conn, err := o.Connect(ctx)
+		conn, err := e.Connect(ctx)
 		if err == nil {
 			var held *Ownership
-			held, err = o.stand(ctx, conn)
+			held, err = e.campaign(ctx, conn)
 			if err == nil {
 				return held
 			}
 			session.Close(ctx, conn)
-			if o.state != "owner_unreachable" {
-				pause.Reset()
+			if e.state != "owner_unreachable" {
+				delays.Reset()
 			}
 		}
 		if ctx.Err() != nil {
 			break
 		}
-		o.change("owner_unreachable", err)
-		o.Failed(err)
+		e.logState("owner_unreachable", err)
+		e.OnFailure(err)
 		select {
 		case <-ctx.Done():
-		case <-time.After(pause.NextBackOff()):
+		case <-time.After(delays.NextBackOff()):
 		}
 	}
 	return nil
 }
 
-// stand tries the lock until it is granted, or the connection fails.
-func (o *Elector) stand(ctx context.Context, conn *pgx.Conn) (*Ownership, error) {
+// campaign tries the lock until it is granted or the connection fails.
+func (e *Elector) campaign(ctx context.Context, conn *pgx.Conn) (*Ownership, error) {
 	if pgsession.IsPooled(conn) {
-		return o.standPooled(ctx, conn)
+		return e.campaignPooled(ctx, conn)
 	}
-	return o.await(ctx, conn, func(ctx context.Context) (*Ownership, error) { return o.try(ctx, conn) })
+	return e.await(ctx, conn, func(ctx context.Context) (*Ownership, error) {
+		return e.try(ctx, conn)
+	})
 }
 
-// errInRecovery makes the worker connect again: the address may lead to the new primary by now.
+// errInRecovery makes the worker reconnect, since the URL may lead to the new primary by now.
 var errInRecovery = errors.New("the server is a standby (in recovery): no worker can own an outbox there")
 
-// await repeats try until that returns the ownership or an error.
-func (o *Elector) await(ctx context.Context, conn *pgx.Conn, try func(context.Context) (*Ownership, error)) (*Ownership, error) {
-	number, err := o.introduce(ctx, conn)
+// await calls try until it returns an ownership or an error. Between attempts, it performs the
+// duties of a standby.
+func (e *Elector) await(
+	ctx context.Context, conn *pgx.Conn, try func(context.Context) (*Ownership, error),
+) (*Ownership, error) {
+	number, err := e.introduce(ctx, conn)
 	if err != nil {
 		return nil, err
 	}
-	var inspect time.Time // at once: who holds the lock may be no worker at all
+	var inspectAt time.Time // Inspect immediately, since the holder may not be a worker at all.
 	for {
-		trying, cancel := context.WithTimeout(ctx, 2*session.Lease)
-		held, err := try(trying)
+		tryCtx, cancel := context.WithTimeout(ctx, 2*session.Lease)
+		held, err := try(tryCtx)
 		cancel()
 		switch {
 		case errors.Is(err, errInRecovery):
-			o.Refused()
+			e.OnLockBusy()
 			return nil, err
 		case err != nil:
 			return nil, err
 		case held != nil:
-			o.apart = false
-			o.change("owner", nil)
-			held.Number = number
+			e.warnedSetup = false
+			e.logState("owner", nil)
+			held.GroupNumber = number
 			return held, nil
 		}
-		due := time.Now().After(inspect)
-		if due {
-			err := o.StandBy(ctx, conn)
-			if err != nil {
+
+		inspectDue := time.Now().After(inspectAt)
+		if inspectDue {
+			if err := e.StandBy(ctx, conn); err != nil {
 				return nil, err
 			}
 		}
-		o.warnOfOthers()
-		o.change("standby", nil)
-		o.Refused()
-		if due {
-			inspect = time.Now().Add(InspectInterval)
-			if err := o.inspect(ctx, conn); err != nil {
+		e.warnIfSetupDiffers()
+		e.logState("standby", nil)
+		e.OnLockBusy()
+		if inspectDue {
+			inspectAt = time.Now().Add(InspectInterval)
+			if err := e.inspect(ctx, conn); err != nil {
 				return nil, err
 			}
 		}
 		select {
 		case <-ctx.Done():
 			return nil, ctx.Err()
-		case <-o.nudges:
+		case <-e.nudges:
 		case <-time.After(tryInterval*4/5 + rand.N(tryInterval*2/5)):
 		}
 	}
 }
 
-// introduce finds the keys of the group, and shows the worker's program to operators.
-func (o *Elector) introduce(ctx context.Context, conn *pgx.Conn) (int16, error) {
+// introduce looks up the group's number, derives the lock keys from it, and makes the worker
+// visible to operators as a standby. It returns the number.
+func (e *Elector) introduce(ctx context.Context, conn *pgx.Conn) (int16, error) {
 	queries := eventsdb.New(pgsession.OfOwner(conn))
 	ctx, cancel := context.WithTimeout(ctx, 2*session.Lease)
 	defer cancel()
-	number, err := roster.Number(ctx, queries, o.Group)
+	number, err := roster.Number(ctx, queries, e.Group)
 	if err != nil {
 		return 0, err
 	}
-	o.keys = pgnames.KeysOf(number)
-	if pgsession.IsPooled(conn) { // it has no session to show
+	e.keys = pgnames.KeysOf(number)
+	if pgsession.IsPooled(conn) { // A pooled standby cannot keep a session-level lock.
 		return number, nil
 	}
-	return number, o.standBy(ctx, queries)
+	return number, e.standBy(ctx, queries)
 }
 
-func (o *Elector) standBy(ctx context.Context, queries *eventsdb.Queries) error {
-	return queries.StandBy(ctx, eventsdb.StandByParams{ProgramKey: o.keys.Program, Program: o.Program})
+// standBy releases all locks of the session. It then takes a shared lock whose only purpose is to
+// show the worker's checksum in pg_locks.
+func (e *Elector) standBy(ctx context.Context, queries *eventsdb.Queries) error {
+	return queries.StandBy(ctx, eventsdb.StandByParams{ProgramKey: e.keys.Program, Program: e.Program})
 }
 
-// change logs a change of state, once.
-func (o *Elector) change(state string, err error) {
-	if o.state == state {
+// logState logs state if it differs from the previous one.
+func (e *Elector) logState(state string, err error) {
+	if e.state == state {
 		return
 	}
-	o.state = state
+	e.state = state
 	if err != nil {
-		o.Log.Warn().Err(err).Msg(state)
+		e.Log.Warn().Err(err).Msg(state)
 	} else {
-		o.Log.Info().Msg(state)
+		e.Log.Info().Msg(state)
 	}
 }
 
-// try returns the ownership if the session of conn gets the lock, and else nil.
-func (o *Elector) try(ctx context.Context, conn *pgx.Conn) (*Ownership, error) {
+// try makes one attempt to take the lock. It returns nil and no error if the lock is unavailable.
+func (e *Elector) try(ctx context.Context, conn *pgx.Conn) (*Ownership, error) {
 	queries := eventsdb.New(pgsession.Pinned(conn))
-	result := eventsdb.TryOwnRow{}
-	err := error(nil)
-	if o.Setup != 0 {
-		result, err = o.tryShare(ctx, queries)
+	var result eventsdb.TryOwnRow
+	var err error
+	if e.Setup != 0 {
+		result, err = e.tryShare(ctx, queries)
 	} else {
-		result, err = queries.TryOwn(ctx, o.keys.Owner)
+		result, err = queries.TryOwn(ctx, e.keys.Owner)
 	}
 	switch {
 	case err != nil:
@@ -239,30 +254,36 @@ func (o *Elector) try(ctx context.Context, conn *pgx.Conn) (*Ownership, error) {
 	if err != nil {
 		return nil, fmt.Errorf("set up the owner's session: %w", err)
 	}
-	return &Ownership{Conn: conn, PID: result.Pid, Server: tuned.ServerStarted.Time, RoundTrip: time.Since(began)}, nil
+	return &Ownership{Conn: conn, PID: result.Pid, ServerStarted: tuned.ServerStarted.Time, RoundTrip: time.Since(began)}, nil
 }
 
-// sample is any id that is no palindrome.
-var sample = uuid.MustParse("00010203-0405-0607-0809-0a0b0c0d0e0f")
+// hashSample is used to verify that the server and the worker compute the same partitions. It can
+// be any id that reads differently in the two byte orders.
+var hashSample = uuid.MustParse("00010203-0405-0607-0809-0a0b0c0d0e0f")
 
-// tryShare joins the workers that share the outbox, unless they are set up in another way: this
-// worker's subscribers would not get the events of their partitions.
+// tryShare takes the lock in shared mode, unless its holders are configured differently. This
+// worker's subscribers would then miss the events in those workers' partitions.
 //
-// It looks for such workers before it takes the lock, because whoever holds the lock counts as an
-// owner in `outbox status` and the metrics. It looks again afterwards, so that of two workers that
-// try at once, at least the later one sees the other.
-func (o *Elector) tryShare(ctx context.Context, queries *eventsdb.Queries) (result eventsdb.TryOwnRow, err error) {
-	setup := eventsdb.OtherSetupsParams{SetupKey: int64(o.keys.Setup), Setup: int64(o.Setup)}
-	o.others, err = queries.OtherSetups(ctx, setup)
-	if err != nil || o.others {
+// It checks for such workers before it takes the lock, because any holder counts as an owner in
+// `outbox status` and the metrics. It checks again afterwards, so that if two workers try at once,
+// at least the later one sees the other.
+func (e *Elector) tryShare(ctx context.Context, queries *eventsdb.Queries) (result eventsdb.TryOwnRow, err error) {
+	setup := eventsdb.OtherSetupsParams{SetupKey: int64(e.keys.Setup), Setup: int64(e.Setup)}
+	e.setupDiffers, err = queries.OtherSetups(ctx, setup)
+	if err != nil || e.setupDiffers {
 		return result, err
 	}
 
-	shared, err := queries.TryShare(ctx, eventsdb.TryShareParams{LockKey: o.keys.Owner, SetupKey: o.keys.Setup, Setup: o.Setup, Sample: sample})
+	shared, err := queries.TryShare(ctx, eventsdb.TryShareParams{
+		LockKey:  e.keys.Owner,
+		SetupKey: e.keys.Setup,
+		Setup:    e.Setup,
+		Sample:   hashSample,
+	})
 	if err != nil {
 		return result, err
 	}
-	if int(shared.Partition) != partition.Of(sample) {
+	if int(shared.Partition) != partition.Of(hashSample) {
 		return result, errors.New("this server hashes in another byte order, so workers cannot share: start all with --single")
 	}
 	result = eventsdb.TryOwnRow{InRecovery: shared.InRecovery, Pid: shared.Pid, Owned: shared.Owned}
@@ -270,35 +291,37 @@ func (o *Elector) tryShare(ctx context.Context, queries *eventsdb.Queries) (resu
 		return result, nil
 	}
 
-	o.others, err = queries.OtherSetups(ctx, setup)
+	e.setupDiffers, err = queries.OtherSetups(ctx, setup)
 	if err != nil {
 		return result, err
 	}
-	if o.others {
+	if e.setupDiffers {
 		result.Owned = false
-		err = o.standBy(ctx, queries)
+		err = e.standBy(ctx, queries)
 	}
 	return result, err
 }
 
-// warnOfOthers says once that the workers which share the outbox are set up in another way.
-func (o *Elector) warnOfOthers() {
-	if o.others && !o.apart {
-		o.Log.Warn().Msg("other_workers_differ: their subscribers, event types, destination, ordering, audit or archive are not this worker's; it stands by until they have stopped. Another program needs a --group of its own")
+// warnIfSetupDiffers logs once that the active replicas are configured differently.
+func (e *Elector) warnIfSetupDiffers() {
+	if e.setupDiffers && !e.warnedSetup {
+		e.Log.Warn().Msg("other_workers_differ: their subscribers, event types, destination, ordering, audit or archive are not this worker's; it stands by until they have stopped. Another program needs a --group of its own")
 	}
-	o.apart = o.others
+	e.warnedSetup = e.setupDiffers
 }
 
-// Release gives ownership back after the last settle, and tells the standbys.
-func (o *Elector) Release(ctx context.Context, held *Ownership) {
+// Release releases the lock and notifies the standbys. Call it after the last outcome is written.
+func (e *Elector) Release(ctx context.Context, held *Ownership) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
 	defer cancel()
-	defer session.Close(ctx, held.Conn) // which releases the lock too
+	defer session.Close(ctx, held.Conn) // This releases the lock even if the statements fail.
 	queries := eventsdb.New(pgsession.OfOwner(held.Conn))
 	if held.Hold != nil {
 		held.Hold.End()
 	} else if err := queries.ReleaseAll(ctx); err != nil {
 		return
 	}
-	_ = queries.Notify(ctx, eventsdb.NotifyParams{Channel: pgnames.OfGroup(pgnames.ReleaseChannel, o.Group), Payload: ""}) // without it they find out within tryInterval
+	// If this fails, the standbys still find the lock free within tryInterval.
+	channel := pgnames.OfGroup(pgnames.ReleaseChannel, e.Group)
+	_ = queries.Notify(ctx, eventsdb.NotifyParams{Channel: channel})
 }

@@ -63,7 +63,8 @@ func (c *candidate) try(t *testing.T) bool {
 	return held != nil
 }
 
-// `outbox status`, `outbox doctor` and the metrics can read the locks at any moment of a try.
+// `outbox status`, `outbox doctor` and the metrics can read pg_locks at any moment. So a standby
+// must not hold the group's lock after any statement of a failed attempt.
 func TestStandbyNeverLooksLikeAnOwner(t *testing.T) {
 	t.Parallel()
 	for name, setups := range map[string]struct{ owner, standby int32 }{
@@ -80,26 +81,27 @@ func TestStandbyNeverLooksLikeAnOwner(t *testing.T) {
 			}
 
 			standby := newCandidate(t, db, setups.standby)
-			looks := 0
+			statements := 0
 			standby.tracer.call = func() {
-				looks++
+				statements++
 				workers, err := admin.FindWorkers(t.Context(), db.Pool)
 				if err != nil || len(workers.Owners) != 1 || workers.Standbys != 1 {
 					t.Errorf("after statement %d: %d owners and %d standbys, error %v",
-						looks, len(workers.Owners), workers.Standbys, err)
+						statements, len(workers.Owners), workers.Standbys, err)
 				}
 			}
 			if standby.try(t) {
 				t.Error("the second worker is an owner too")
 			}
-			if looks == 0 {
+			if statements == 0 {
 				t.Error("the tracer has seen no statement")
 			}
 		})
 	}
 }
 
-// Two setups can both find the outbox free. The one that gets the lock later must give it back.
+// Two differently configured workers can both find the lock free. The one that takes it second must
+// release it again.
 func TestDifferentSetupsTryAtOnce(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)

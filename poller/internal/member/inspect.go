@@ -13,23 +13,24 @@ import (
 	"github.com/outbox/outbox/poller/internal/session"
 )
 
-// fault is what is wrong with the session that holds the lock; zero: nothing.
+// fault is a problem with a session that holds the group's lock. The zero value means no problem.
 type fault struct {
 	pid  int32
 	name string
 }
 
+// The names of faults, which are also their log messages.
 const (
-	// notAWorker: the lock was left in a pooler's session, or somebody took it by hand. An operator
-	// has to end it.
+	// notAWorker means that the lock was left behind in a pooler's session, or was taken manually.
+	// An operator must terminate that session.
 	notAWorker = "lock_holder_is_not_a_worker"
-	// stalledForeign is a stalled owner of another role. An operator has to end it.
+	// stalledForeign is a frozen worker of another database role. An operator must terminate it.
 	stalledForeign = "owner_stalled_and_not_ours"
-	// stalledOurs is a stalled owner that a standby may end.
+	// stalledOurs is a frozen worker whose session this worker is allowed to terminate.
 	stalledOurs = "owner_stalled_terminated"
 )
 
-// faultOf judges the session that holds the lock.
+// faultOf returns the problem with a lock holder, if any.
 func faultOf(holder *eventsdb.OwnerSessionsRow) fault {
 	switch stalled := holder.IdleS >= StalledAfter.Seconds(); {
 	case !holder.Worker:
@@ -42,27 +43,29 @@ func faultOf(holder *eventsdb.OwnerSessionsRow) fault {
 	return fault{}
 }
 
-// inspect looks at the sessions that hold the lock, and logs what is wrong with each, once. One
-// that has been idle for long belongs to a process that is stopped, and is ended.
-func (o *Elector) inspect(ctx context.Context, conn *pgx.Conn) error {
+// inspect checks the sessions that hold the group's lock, and logs each problem once. If permitted,
+// it terminates a worker's session that has been idle for [StalledAfter], so that another worker
+// can take over.
+func (e *Elector) inspect(ctx context.Context, conn *pgx.Conn) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*session.Lease)
 	defer cancel()
-	holders, err := o.sessions(ctx, conn)
+	holders, err := e.lockHolders(ctx, conn)
 	if err != nil {
-		return fmt.Errorf("look at the owner's session: %w", err)
+		return fmt.Errorf("inspect the owner's session: %w", err)
 	}
 	if len(holders) == 0 {
-		o.faults = nil // released just now
+		e.faults = nil // The lock has just been released.
 		return nil
 	}
 	last := holders[len(holders)-1]
-	o.compare(last.Application)
-	if other := last.Worker && last.Shares != (o.Setup != 0); other != o.otherMode {
-		o.otherMode = other
-		if other {
-			o.Log.Warn().Msg("other_workers_differ: some work alone (--single) and some share; give all replicas the same")
+	e.warnIfDestinationDiffers(last.Application)
+	if differs := last.Worker && last.Shares != (e.Setup != 0); differs != e.modeDiffers {
+		e.modeDiffers = differs
+		if differs {
+			e.Log.Warn().Msg("other_workers_differ: some work alone (--single) and some share; give all replicas the same setting")
 		}
 	}
+
 	var faults []fault
 	for i := range holders {
 		holder := &holders[i]
@@ -70,38 +73,43 @@ func (o *Elector) inspect(ctx context.Context, conn *pgx.Conn) error {
 		if found == (fault{}) {
 			continue
 		}
-		var ending error
+		var terminateErr error
 		if found.name == stalledOurs {
-			_, ending = session.AsLogin(ctx, conn, (*eventsdb.Queries).TerminateSession, holder.Pid)
+			_, terminateErr = session.AsLogin(ctx, conn, (*eventsdb.Queries).TerminateSession, holder.Pid)
 		}
 		faults = append(faults, found)
-		if !slices.Contains(o.faults, found) {
-			o.Log.Warn().Int32("pid", holder.Pid).Str("user", holder.UserName).Str("application", holder.Application).
-				Str("client", holder.Client).Float64("idle_s", holder.IdleS).Err(ending).Msg(found.name)
+		if !slices.Contains(e.faults, found) {
+			e.Log.Warn().Int32("pid", holder.Pid).Str("user", holder.UserName).Str("application", holder.Application).
+				Str("client", holder.Client).Float64("idle_s", holder.IdleS).Err(terminateErr).Msg(found.name)
 		}
 	}
-	o.faults = faults
+	e.faults = faults
 	return nil
 }
 
-func (o *Elector) sessions(ctx context.Context, on pgsession.Beginner) ([]eventsdb.OwnerSessionsRow, error) {
-	return session.AsLogin(ctx, on, (*eventsdb.Queries).OwnerSessions, eventsdb.OwnerSessionsParams{
-		ApplicationPrefix: pgnames.OwnerApplication, LockKey: int64(o.keys.Owner), PartitionKey: int64(o.keys.Partition), KeeperKey: int64(o.keys.Keeper),
+// lockHolders returns the sessions that hold the group's lock, the faulty ones first.
+func (e *Elector) lockHolders(ctx context.Context, db pgsession.Beginner) ([]eventsdb.OwnerSessionsRow, error) {
+	return session.AsLogin(ctx, db, (*eventsdb.Queries).OwnerSessions, eventsdb.OwnerSessionsParams{
+		ApplicationPrefix: pgnames.OwnerApplication,
+		LockKey:           int64(e.keys.Owner),
+		PartitionKey:      int64(e.keys.Partition),
+		KeeperKey:         int64(e.keys.Keeper),
 	})
 }
 
-// compare warns if the owner delivers to another destination, once. A second program that only
-// wants to look at the events would take over when the owner stops, and the owner's receiver would
-// wait.
-func (o *Elector) compare(application string) {
-	elsewhere := pgnames.Destination(application)
-	own := pgnames.Destination(pgnames.Application + pgnames.OwnerRole(o.Destination)) // without secrets
-	if elsewhere == own {
-		elsewhere = ""
+// warnIfDestinationDiffers logs once if the active worker, identified by its application_name,
+// delivers to another destination. A second worker that was started only to watch the events would
+// take over when the first one stops. The real receiver would then stop getting events.
+func (e *Elector) warnIfDestinationDiffers(application string) {
+	theirs := pgnames.Destination(application)
+	// Encode and decode this worker's destination in the same way, which removes secrets.
+	ours := pgnames.Destination(pgnames.Application + pgnames.OwnerRole(e.Destination))
+	if theirs == ours {
+		theirs = ""
 	}
-	if elsewhere != "" && elsewhere != o.elsewhere {
-		o.Log.Warn().Str("owner_delivers_to", elsewhere).Str("this_worker_delivers_to", own).
-			Msg("owner_delivers_elsewhere: when it stops, this worker takes over and delivers to its own destination; `outbox tail` shows events and takes nothing away")
+	if theirs != "" && theirs != e.otherDestination {
+		e.Log.Warn().Str("owner_delivers_to", theirs).Str("this_worker_delivers_to", ours).
+			Msg("owner_delivers_elsewhere: when it stops, this worker takes over and delivers to its own destination; `outbox tail` shows events without consuming them")
 	}
-	o.elsewhere = elsewhere
+	e.otherDestination = theirs
 }

@@ -16,19 +16,20 @@ import (
 
 func TestFaultOf(t *testing.T) {
 	t.Parallel()
+	// Idle times in seconds, on either side of StalledAfter.
 	const (
 		long  = 31
 		short = 29
-	) // seconds
+	)
 	for _, tt := range []struct {
 		name   string
 		holder eventsdb.OwnerSessionsRow
 		want   string
 	}{
-		{"a worker that asks now and then", eventsdb.OwnerSessionsRow{Worker: true, Ours: true, IdleS: short}, ""},
+		{"a healthy worker", eventsdb.OwnerSessionsRow{Worker: true, Ours: true, IdleS: short}, ""},
 		{"a worker of another role", eventsdb.OwnerSessionsRow{Worker: true, IdleS: short}, ""},
 		{"a worker whose process is stopped", eventsdb.OwnerSessionsRow{Worker: true, Ours: true, IdleS: long}, "owner_stalled_terminated"},
-		{"such a one of another role", eventsdb.OwnerSessionsRow{Worker: true, IdleS: long}, "owner_stalled_and_not_ours"},
+		{"a stopped worker of another role", eventsdb.OwnerSessionsRow{Worker: true, IdleS: long}, "owner_stalled_and_not_ours"},
 		{"no worker", eventsdb.OwnerSessionsRow{}, "lock_holder_is_not_a_worker"},
 		{"no worker, and idle", eventsdb.OwnerSessionsRow{IdleS: long}, "lock_holder_is_not_a_worker"},
 	} {
@@ -41,8 +42,8 @@ func TestFaultOf(t *testing.T) {
 	}
 }
 
-// hold takes the owner's lock in a session of an application.
-func hold(t *testing.T, db *pgtest.DB, application string) *pgx.Conn {
+// holdLock takes the group's lock in a new session with the given application_name.
+func holdLock(t *testing.T, db *pgtest.DB, application string) *pgx.Conn {
 	t.Helper()
 	conn := db.Connect(t)
 	if _, err := conn.Exec(t.Context(), "SET application_name = '"+application+"'"); err != nil {
@@ -58,10 +59,10 @@ func TestWarnsOnceOfEachSession(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	var log strings.Builder
-	o := &Elector{keys: pgnames.KeysOf(0), Config: Config{Log: zerolog.New(&log)}}
+	elector := &Elector{keys: pgnames.KeysOf(0), Config: Config{Log: zerolog.New(&log)}}
 	inspect := func(warnings int) {
 		t.Helper()
-		if err := o.inspect(t.Context(), db.Connect(t)); err != nil {
+		if err := elector.inspect(t.Context(), db.Connect(t)); err != nil {
 			t.Fatal(err)
 		}
 		if n := strings.Count(log.String(), "\n"); n != warnings {
@@ -75,26 +76,27 @@ func TestWarnsOnceOfEachSession(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	first := hold(t, db, "psql")
+	first := holdLock(t, db, "psql")
 	inspect(1)
 	inspect(1)
 	release(first)
-	worker := hold(t, db, "outbox/owner")
+	worker := holdLock(t, db, "outbox/owner")
 	inspect(1)
 	release(worker)
-	hold(t, db, "psql")
+	holdLock(t, db, "psql")
 	inspect(2)
 }
 
-// After SET ROLE, PostgreSQL hides the other sessions of the login, and forbids ending them.
+// After SET ROLE, PostgreSQL hides the login role's other sessions and forbids terminating them.
+// Workers must still be able to do both.
 func TestWorkersSeeEachOtherAfterSetRole(t *testing.T) {
 	t.Parallel()
 	team, db := pgtest.Database(t).AsWorker(t)
 	login, db := db.AsRole(t)
 	db.Exec(t, fmt.Sprintf("GRANT %s TO %s; ALTER ROLE %[2]s SET role = '%[1]s'", team, login))
-	hold(t, db, "outbox/owner")
+	holdLock(t, db, "outbox/owner")
 	other := db.Connect(t)
-	holders, err := (&Elector{keys: pgnames.KeysOf(0)}).sessions(t.Context(), other)
+	holders, err := (&Elector{keys: pgnames.KeysOf(0)}).lockHolders(t.Context(), other)
 	if err != nil || len(holders) != 1 || !holders[0].Ours || holders[0].IdleS <= 0 {
 		t.Fatalf("%+v, %v, want an idle owner of ours", holders, err)
 	}

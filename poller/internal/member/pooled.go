@@ -13,41 +13,45 @@ import (
 	"github.com/outbox/outbox/poller/internal/session"
 )
 
-// standPooled is [Elector.stand] behind a transaction pooler, where a worker has three connections.
-// They take turns at trying the lock, because a pooler may close one that is idle for long.
-func (o *Elector) standPooled(ctx context.Context, conn *pgx.Conn) (held *Ownership, err error) {
-	var more [2]*pgx.Conn
-	for i := range more {
-		more[i], err = o.Connect(ctx)
+// campaignPooled is [Elector.campaign] behind a transaction pooler, where a worker needs three
+// connections. It rotates them between attempts, because a pooler may close an idle connection.
+func (e *Elector) campaignPooled(ctx context.Context, conn *pgx.Conn) (held *Ownership, err error) {
+	var extra [2]*pgx.Conn
+	for i := range extra {
+		extra[i], err = e.Connect(ctx)
 		if err != nil {
 			return nil, err
 		}
 		defer func() {
 			if held == nil {
-				session.Close(ctx, more[i])
+				session.Close(ctx, extra[i])
 			}
 		}()
 	}
-	conns := session.HoldConns{Holder: conn, Probe: more[0], Work: more[1]}
-	return o.await(ctx, conn, func(ctx context.Context) (*Ownership, error) {
+	conns := session.HoldConns{Holder: conn, Probe: extra[0], Work: extra[1]}
+	return e.await(ctx, conn, func(ctx context.Context) (*Ownership, error) {
 		conns = session.HoldConns{Holder: conns.Probe, Probe: conns.Work, Work: conns.Holder}
-		return o.tryHold(ctx, conns)
+		return e.tryHold(ctx, conns)
 	})
 }
 
-// tryHold leaves a transaction open on the holder if that gets the lock. A standby keeps none.
-func (o *Elector) tryHold(ctx context.Context, conns session.HoldConns) (*Ownership, error) {
+// tryHold makes one attempt to take the group's lock, in a transaction on conns.Holder. On success
+// the transaction stays open; see [session.Hold]. If the lock is unavailable, tryHold rolls back
+// and returns nil.
+func (e *Elector) tryHold(ctx context.Context, conns session.HoldConns) (*Ownership, error) {
 	tx, err := pgsession.Begin(ctx, conns.Holder, pgsession.Owning)
 	if err != nil {
 		return nil, fmt.Errorf("try to own the outbox: %w", err)
 	}
-	o.precedence.noteAnswer(time.Now())
-	if !o.precedence.mayTry(time.Now()) {
-		return nil, o.watchLock(ctx, tx)
+	e.precedence.recordResponse(time.Now())
+	if !e.precedence.mayTry(time.Now()) {
+		return nil, e.watchLock(ctx, tx)
 	}
 	queries := eventsdb.New(tx)
 	result, err := queries.TryHold(ctx, eventsdb.TryHoldParams{
-		LockKey: o.keys.Owner, Application: pgnames.PooledApplication(o.Destination), Subscribers: o.Subscribers,
+		LockKey:     e.keys.Owner,
+		Application: pgnames.PooledApplication(e.Destination),
+		Subscribers: e.Subscribers,
 	})
 	switch {
 	case err != nil:
@@ -55,47 +59,46 @@ func (o *Elector) tryHold(ctx context.Context, conns session.HoldConns) (*Owners
 	case result.InRecovery:
 		return nil, errInRecovery
 	case !result.Owned:
-		o.precedence.noteLock(true, time.Now())
+		e.precedence.recordLock(true, time.Now())
 		return nil, tx.Rollback(ctx)
 	}
-	o.precedence = precedence{}
-	locks := o.holdLocks(result)
-	err = queries.HoldInTransaction(ctx, locks)
-	if err != nil {
+
+	e.precedence = precedence{}
+	locks := e.holdLocks(result)
+	if err := queries.HoldInTransaction(ctx, locks); err != nil {
 		return nil, fmt.Errorf("lock the subscribers: %w", err)
 	}
-	err = pgsession.CheckRoom(ctx, conns.Work)
-	if err != nil {
+	if err := pgsession.CheckRoom(ctx, conns.Work); err != nil {
 		return nil, err
 	}
 	pgsession.KeepToServer(conns.Work, result.ServerStarted)
 	hold := session.NewHold(ctx, conns, locks)
-	return &Ownership{Conn: conns.Work, Hold: hold, PID: result.Pid, Server: result.ServerStarted.Time}, nil
+	return &Ownership{Conn: conns.Work, Hold: hold, PID: result.Pid, ServerStarted: result.ServerStarted.Time}, nil
 }
 
-// watchLock finds out whether the lock has an owner, and ends tx. It does not try the lock, since
-// the former owner and other standbys would take this worker for the owner.
-func (o *Elector) watchLock(ctx context.Context, tx pgx.Tx) error {
-	holders, err := o.sessions(ctx, tx)
+// watchLock records whether the lock is held, and rolls tx back. It must not take the lock even
+// briefly, because other workers would conclude that this one has taken over.
+func (e *Elector) watchLock(ctx context.Context, tx pgx.Tx) error {
+	holders, err := e.lockHolders(ctx, tx)
 	if err != nil {
-		return fmt.Errorf("look at the owner's session: %w", err)
+		return fmt.Errorf("inspect the owner's session: %w", err)
 	}
-	o.precedence.noteLock(len(holders) > 0, time.Now())
+	e.precedence.recordLock(len(holders) > 0, time.Now())
 	return tx.Rollback(ctx)
 }
 
-// holdLocks lists the locks that a session of its own would have: those of the queries TryOwn,
-// StandBy and HoldSubscribers.
-func (o *Elector) holdLocks(tried eventsdb.TryHoldRow) session.HoldLocks {
-	locks := session.HoldLocks{LockKey: o.keys.Owner}
+// holdLocks lists the locks that the transaction must keep. On a direct connection, the queries
+// TryOwn, StandBy and HoldSubscribers take the same locks.
+func (e *Elector) holdLocks(tried eventsdb.TryHoldRow) session.HoldLocks {
+	locks := session.HoldLocks{LockKey: e.keys.Owner}
 	share := func(first, second int32) {
 		locks.FirstKeys = append(locks.FirstKeys, first)
 		locks.SecondKeys = append(locks.SecondKeys, second)
 	}
 	if tried.TableKey != 0 {
-		share(o.keys.Owner, tried.TableKey)
+		share(e.keys.Owner, tried.TableKey)
 	}
-	share(o.keys.Program, o.Program)
+	share(e.keys.Program, e.Program)
 	for _, key := range tried.SubscriberKeys {
 		share(pgnames.SubscriberLock, key)
 	}

@@ -7,39 +7,42 @@ import (
 )
 
 const (
-	// lateAfter is the time between two answers from which a standby assumes a stall of the pooler.
-	// It is less than the stall that makes an owner give up its lock.
-	lateAfter = session.StallLimit / 2
-	// comeback is how long a former owner has to connect again. Its tries are up to 3 s apart.
-	comeback = 10 * time.Second
+	// stallThreshold is the time between two responses at which a standby assumes that the pooler
+	// has stalled. It is shorter than the stall that makes the owner release its lock.
+	stallThreshold = session.StallLimit / 2
+	// reclaimWindow is the time that the former owner gets to reconnect. Its attempts are up to 3 s
+	// apart.
+	reclaimWindow = 10 * time.Second
 )
 
-// precedence lets a pooled owner take its lock back after a stall of the pooler. That owner may
-// have handlers running and outcomes to write, which a standby would repeat. So a standby that has
-// waited for the pooler too only watches the lock, until it has an owner or has stayed free for
-// long. The lock alone still decides who works.
+// precedence lets the owner, the worker that held the group's lock, reclaim that lock after the
+// pooler has stalled. The owner may still have running handlers and unwritten outcomes, and a
+// standby would deliver those events again.
 //
-// The zero value belongs to a worker that is no standby, and may try the lock at once.
+// So a standby that has noticed the stall yields: it only watches the lock, until the lock is taken
+// or has been free for reclaimWindow. Mutual exclusion still depends on the lock alone.
+//
+// The zero value does not yield. It is the state of a new worker and of a former owner.
 type precedence struct {
-	answered  time.Time // the pooler's last answer to this standby
-	late      bool      // that answer was late
-	yields    bool      // there was a stall, and no owner has been seen since
-	freeSince time.Time // of the lock, while the standby yields; zero: it was taken
+	respondedAt time.Time // the pooler's last response to this standby
+	late        bool      // that response came after a stall
+	yielding    bool      // there was a stall, and no owner has been seen since
+	freeSince   time.Time // when the lock was first seen free; zero while it is taken
 }
 
-// noteAnswer records that the pooler has given this worker a session.
-func (p *precedence) noteAnswer(now time.Time) {
-	p.late = !p.answered.IsZero() && now.Sub(p.answered) >= lateAfter
-	p.yields = p.yields || p.late
-	p.answered = now
+// recordResponse records that the pooler has given this worker a session.
+func (p *precedence) recordResponse(now time.Time) {
+	p.late = !p.respondedAt.IsZero() && now.Sub(p.respondedAt) >= stallThreshold
+	p.yielding = p.yielding || p.late
+	p.respondedAt = now
 }
 
-// noteLock records whether somebody has the lock. An owner that is seen right after a stall may be
-// about to give it up.
-func (p *precedence) noteLock(taken bool, now time.Time) {
+// recordLock records whether the lock is taken. A holder seen right after a stall may be about to
+// release it, so the standby keeps yielding in that case.
+func (p *precedence) recordLock(taken bool, now time.Time) {
 	switch {
 	case taken:
-		p.yields = p.late
+		p.yielding = p.late
 		p.freeSince = time.Time{}
 	case p.freeSince.IsZero():
 		p.freeSince = now
@@ -48,5 +51,8 @@ func (p *precedence) noteLock(taken bool, now time.Time) {
 
 // mayTry reports whether the worker may try the lock.
 func (p *precedence) mayTry(now time.Time) bool {
-	return !p.yields || !p.freeSince.IsZero() && now.Sub(p.freeSince) >= comeback
+	if !p.yielding {
+		return true
+	}
+	return !p.freeSince.IsZero() && now.Sub(p.freeSince) >= reclaimWindow
 }

@@ -11,9 +11,10 @@ func TestPrecedence(t *testing.T) {
 		taken = true
 		free  = false
 	)
+	// A round is one response from the pooler to a standby.
 	type round struct {
-		after time.Duration // the round before
-		taken bool
+		after time.Duration // time since the previous round
+		taken bool          // another worker holds the lock
 	}
 	owned := round{tryInterval, taken}
 	for name, c := range map[string]struct {
@@ -22,10 +23,10 @@ func TestPrecedence(t *testing.T) {
 	}{
 		"a former owner tries at once":        {nil, tryInterval},
 		"a killed owner is replaced at once":  {[]round{owned, owned}, tryInterval},
-		"after a stall the owner comes first": {[]round{owned, {time.Minute, free}}, comeback},
-		"an owner may be about to let go":     {[]round{owned, {lateAfter, taken}}, tryInterval + comeback},
+		"after a stall the owner comes first": {[]round{owned, {time.Minute, free}}, reclaimWindow},
+		"an owner may be about to let go":     {[]round{owned, {stallThreshold, taken}}, tryInterval + reclaimWindow},
 		"the owner is back":                   {[]round{owned, {time.Minute, free}, owned}, tryInterval},
-		"a pooler that is always slow":        {[]round{owned, {lateAfter, free}, {lateAfter, free}, {lateAfter, free}}, comeback - 2*lateAfter},
+		"a pooler that is always slow":        {[]round{owned, {stallThreshold, free}, {stallThreshold, free}, {stallThreshold, free}}, reclaimWindow - 2*stallThreshold},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -33,16 +34,16 @@ func TestPrecedence(t *testing.T) {
 			now := time.Unix(1, 0)
 			for _, r := range c.rounds {
 				now = now.Add(r.after)
-				p.noteAnswer(now)
-				p.noteLock(r.taken, now)
+				p.recordResponse(now)
+				p.recordLock(r.taken, now)
 			}
 			for waited := tryInterval; waited <= c.wait; waited += tryInterval {
 				now = now.Add(tryInterval)
-				p.noteAnswer(now)
+				p.recordResponse(now)
 				if got := p.mayTry(now); got != (waited == c.wait) {
 					t.Fatalf("after %s: mayTry is %t, want a first try after %s", waited, got, c.wait)
 				}
-				p.noteLock(free, now)
+				p.recordLock(free, now)
 			}
 		})
 	}

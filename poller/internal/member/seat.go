@@ -11,161 +11,194 @@ import (
 	"github.com/outbox/outbox/poller/internal/session"
 )
 
-// Seat is a worker's place among the replicas of its group: it locks and unlocks partitions.
-type Seat struct {
-	on      *session.Session
+// Replica is this worker's membership among the workers that share the outbox. It acquires and
+// releases partitions, the hash buckets of aggregates, as advisory locks on the worker's session.
+type Replica struct {
+	session *session.Session
 	held    *Ownership
 	elector *Elector
 }
 
-// NewSeat returns the seat of a session that holds the ownership.
-func (o *Elector) NewSeat(held *Ownership, on *session.Session) *Seat {
-	return &Seat{on: on, held: held, elector: o}
+// NewReplica returns the Replica for a session that holds the group's lock.
+func (e *Elector) NewReplica(held *Ownership, sess *session.Session) *Replica {
+	return &Replica{session: sess, held: held, elector: e}
 }
 
-// locks says which partitions a connection has locked: all by one lock, or each by its own. Who
-// does the latter shares the one lock.
-type locks struct {
-	whole, shares bool
-	each          partition.Set
+// partitionLocks records which partition locks a session holds.
+//
+// Each lock slows down the session's transactions. So a worker that has all partitions holds just
+// one lock exclusively, the "whole" lock. A worker that locks partitions individually holds the
+// whole lock in shared mode, which makes the two schemes exclude each other.
+type partitionLocks struct {
+	wholeExclusive bool
+	wholeShared    bool
+	individual     partition.Set
 }
 
-// Membership is what a worker sees of those that share the outbox: how many they are, its place
-// among them, and whether it is the one that keeps the gate.
+// Membership is a worker's view of the replicas that share the outbox.
 type Membership struct {
-	Rank, Count int
-	Keeper      bool
+	Rank   int  // this worker's zero-based position among them
+	Count  int  // their number, including this worker
+	Keeper bool // this worker is their leader
 }
 
-func (s *Seat) Members(ctx context.Context, keeper bool) (m Membership, err error) {
+// Members counts the replicas, and makes this worker the keeper if there is none. keeper says
+// whether it already has that role. If the worker is alone and holds all partitions, Members also
+// merges its locks.
+func (r *Replica) Members(ctx context.Context, keeper bool) (m Membership, err error) {
 	var found eventsdb.MembersRow
-	err = s.on.Ask(ctx, "look at the other workers", func(ctx context.Context) (err error) {
-		found, err = s.on.Queries.Members(ctx, eventsdb.MembersParams{MemberKeyBig: int64(s.elector.keys.Member), Keeper: keeper, KeeperKey: s.elector.keys.Keeper})
+	err = r.session.Run(ctx, "list the replicas", func(ctx context.Context) (err error) {
+		found, err = r.session.Queries.Members(ctx, eventsdb.MembersParams{
+			MemberKeyBig: int64(r.elector.keys.Member),
+			Keeper:       keeper,
+			KeeperKey:    r.elector.keys.Keeper,
+		})
 		return err
 	})
-	m = Membership{Rank: slices.Index(found.Pids, s.held.PID), Count: len(found.Pids), Keeper: found.Keeper}
-	if err == nil && m.Rank < 0 {
-		err = errors.New("look at the other workers: this session is none of them any more")
+	m = Membership{
+		Rank:   slices.Index(found.Pids, r.held.PID),
+		Count:  len(found.Pids),
+		Keeper: found.Keeper,
 	}
-	if err == nil && m.Count == 1 && s.held.locks.each == partition.All {
-		err = s.unite(ctx)
+	if err == nil && m.Rank < 0 {
+		err = errors.New("list the replicas: this session is no longer among them")
+	}
+	if err == nil && m.Count == 1 && r.held.locks.individual == partition.All {
+		err = r.mergeLocks(ctx)
 	}
 	return m, err
 }
 
-// Take locks partitions. Whoever has all of them has one lock for them: see TryWhole.
-func (s *Seat) Take(ctx context.Context, of partition.Set, most int) (taken partition.Set, err error) {
-	err = s.lock(ctx, "take partitions", func(ctx context.Context) error {
-		if most == partition.Count {
-			s.held.locks.whole, err = s.on.Queries.TryWhole(ctx, s.elector.keys.Partition)
-			if err != nil || s.held.locks.whole {
+// Acquire locks up to limit free partitions among candidates, and returns them.
+func (r *Replica) Acquire(ctx context.Context, candidates partition.Set, limit int) (taken partition.Set, err error) {
+	err = r.changeLocks(ctx, "take partitions", func(ctx context.Context) error {
+		if limit == partition.Count {
+			r.held.locks.wholeExclusive, err = r.session.Queries.TryWhole(ctx, r.elector.keys.Partition)
+			if err != nil || r.held.locks.wholeExclusive {
 				taken = partition.All
 				return err
 			}
 		}
-		if !s.held.locks.shares {
-			s.held.locks.shares, err = s.on.Queries.ShareWhole(ctx, s.elector.keys.Partition)
-			if err != nil || !s.held.locks.shares {
+		if !r.held.locks.wholeShared {
+			r.held.locks.wholeShared, err = r.session.Queries.ShareWhole(ctx, r.elector.keys.Partition)
+			if err != nil || !r.held.locks.wholeShared {
 				return err
 			}
 		}
-		taken, err = s.takeEach(ctx, of, most)
+		taken, err = r.lockEach(ctx, candidates, limit)
 		return err
 	})
 	return taken, err
 }
 
-func (s *Seat) takeEach(ctx context.Context, of partition.Set, most int) (partition.Set, error) {
-	list, err := s.on.Queries.TakePartitions(ctx, eventsdb.TakePartitionsParams{Partitions: of.Numbers(), PartitionKey: s.elector.keys.Partition, Most: int64(most)})
+func (r *Replica) lockEach(ctx context.Context, candidates partition.Set, limit int) (partition.Set, error) {
+	list, err := r.session.Queries.TakePartitions(ctx, eventsdb.TakePartitionsParams{
+		Partitions:   candidates.Numbers(),
+		PartitionKey: r.elector.keys.Partition,
+		Most:         int64(limit),
+	})
 	taken := partition.SetOf(list)
-	s.held.locks.each |= taken
+	r.held.locks.individual |= taken
 	return taken, err
 }
 
-func (s *Seat) giveEach(ctx context.Context, of partition.Set) error {
-	_, err := s.on.Queries.GivePartitions(ctx, eventsdb.GivePartitionsParams{PartitionKey: s.elector.keys.Partition, Partitions: of.Numbers()})
-	s.held.locks.each = s.held.locks.each.Without(of)
+func (r *Replica) unlockEach(ctx context.Context, partitions partition.Set) error {
+	_, err := r.session.Queries.GivePartitions(ctx, eventsdb.GivePartitionsParams{
+		PartitionKey: r.elector.keys.Partition,
+		Partitions:   partitions.Numbers(),
+	})
+	r.held.locks.individual = r.held.locks.individual.Without(partitions)
 	return err
 }
 
-// Give unlocks partitions, and tells the others to look at who is there.
-func (s *Seat) Give(ctx context.Context, of partition.Set) error {
-	return s.lock(ctx, "give partitions", func(ctx context.Context) (err error) {
-		if s.held.locks.whole && of != 0 {
-			err = s.divide(ctx, partition.All.Without(of))
-		} else if of != 0 {
-			err = s.giveEach(ctx, of)
+// Release unlocks partitions, which may be empty, and notifies the other replicas to rebalance.
+func (r *Replica) Release(ctx context.Context, partitions partition.Set) error {
+	return r.changeLocks(ctx, "release partitions", func(ctx context.Context) (err error) {
+		if r.held.locks.wholeExclusive && partitions != 0 {
+			err = r.splitLock(ctx, partition.All.Without(partitions))
+		} else if partitions != 0 {
+			err = r.unlockEach(ctx, partitions)
 		}
 		if err != nil {
 			return err
 		}
-		err = s.on.Queries.Notify(ctx, eventsdb.NotifyParams{Channel: pgnames.OfGroup(pgnames.ReleaseChannel, s.elector.Group), Payload: ""})
-		if s.on.Refused(err) {
-			return nil // the server's queue is full: the others find out when they look next
+		channel := pgnames.OfGroup(pgnames.ReleaseChannel, r.elector.Group)
+		err = r.session.Queries.Notify(ctx, eventsdb.NotifyParams{Channel: channel})
+		if r.session.Rejected(err) {
+			return nil // The notification queue is full. The others find out at their next poll.
 		}
 		return err
 	})
 }
 
-// divide locks partitions one by one instead of all by one lock. Nobody else can have any yet.
-func (s *Seat) divide(ctx context.Context, kept partition.Set) (err error) {
-	_, err = s.takeEach(ctx, kept, partition.Count)
+// splitLock replaces the exclusive whole lock with individual locks on kept. No other worker can
+// take a partition before the last step.
+func (r *Replica) splitLock(ctx context.Context, kept partition.Set) (err error) {
+	_, err = r.lockEach(ctx, kept, partition.Count)
 	if err != nil {
 		return err
 	}
-	s.held.locks.shares, err = s.on.Queries.ShareWhole(ctx, s.elector.keys.Partition)
+	r.held.locks.wholeShared, err = r.session.Queries.ShareWhole(ctx, r.elector.keys.Partition)
 	if err != nil {
 		return err
 	}
-	s.held.locks.whole = false
-	_, err = s.on.Queries.GiveWhole(ctx, s.elector.keys.Partition)
+	r.held.locks.wholeExclusive = false
+	_, err = r.session.Queries.GiveWhole(ctx, r.elector.keys.Partition)
 	return err
 }
 
-// unite has one lock instead of one for each partition, unless somebody else is about to take some.
-func (s *Seat) unite(ctx context.Context) error {
-	return s.lock(ctx, "take all partitions", func(ctx context.Context) (err error) {
-		s.held.locks.whole, err = s.on.Queries.TryWhole(ctx, s.elector.keys.Partition)
-		if err != nil || !s.held.locks.whole {
+// mergeLocks replaces the individual locks with the exclusive whole lock. It does nothing if
+// another worker shares that lock, and so is about to take partitions.
+func (r *Replica) mergeLocks(ctx context.Context) error {
+	return r.changeLocks(ctx, "take all partitions", func(ctx context.Context) (err error) {
+		r.held.locks.wholeExclusive, err = r.session.Queries.TryWhole(ctx, r.elector.keys.Partition)
+		if err != nil || !r.held.locks.wholeExclusive {
 			return err
 		}
-		err = s.giveEach(ctx, partition.All)
+		err = r.unlockEach(ctx, partition.All)
 		if err != nil {
 			return err
 		}
-		s.held.locks.shares = false
-		_, err = s.on.Queries.UnshareWhole(ctx, s.elector.keys.Partition)
+		r.held.locks.wholeShared = false
+		_, err = r.session.Queries.UnshareWhole(ctx, r.elector.keys.Partition)
 		return err
 	})
 }
 
-// lock runs statements that lock. If one fails, the session ends: it can have locks that nobody
-// knows of.
-func (s *Seat) lock(ctx context.Context, name string, statements func(context.Context) error) error {
-	err := s.on.Ask(ctx, name, statements)
+// changeLocks runs statements that take or release locks. If one fails, it aborts the session,
+// because it is then unknown which locks the session holds.
+func (r *Replica) changeLocks(ctx context.Context, name string, statements func(context.Context) error) error {
+	err := r.session.Run(ctx, name, statements)
 	if err != nil {
-		s.on.GiveUp(err)
+		r.session.Abort(err)
 	}
 	return err
 }
 
-// Join makes this session one of the members.
-func (s *Seat) Join(ctx context.Context) error {
-	return s.on.Ask(ctx, "join the other workers", func(ctx context.Context) error {
-		_, err := s.on.Queries.Join(ctx, s.elector.keys.Member)
+// Join makes this session count as a replica.
+func (r *Replica) Join(ctx context.Context) error {
+	return r.session.Run(ctx, "join the other workers", func(ctx context.Context) error {
+		_, err := r.session.Queries.Join(ctx, r.elector.keys.Member)
 		return err
 	})
 }
 
-// Leave makes this session none of the members any more. It keeps its partitions until it gives
-// them.
-func (s *Seat) Leave(ctx context.Context, keeper bool) error {
-	return s.on.Ask(ctx, "leave the other workers", func(ctx context.Context) error {
-		_, err := s.on.Queries.Leave(ctx, eventsdb.LeaveParams{MemberKey: s.elector.keys.Member, Keeper: keeper, KeeperKey: s.elector.keys.Keeper})
+// Leave stops this session from counting as a replica, and gives up the keeper's role. The session
+// keeps its partitions until it releases them.
+func (r *Replica) Leave(ctx context.Context, keeper bool) error {
+	return r.session.Run(ctx, "leave the other workers", func(ctx context.Context) error {
+		_, err := r.session.Queries.Leave(ctx, eventsdb.LeaveParams{
+			MemberKey: r.elector.keys.Member,
+			Keeper:    keeper,
+			KeeperKey: r.elector.keys.Keeper,
+		})
 		return err
 	})
 }
 
-func (s *Seat) EndStalled(ctx context.Context) error {
-	return s.on.Ask(ctx, "look for stopped workers", func(ctx context.Context) error { return s.elector.inspect(ctx, s.held.Conn) })
+// TerminateStalled terminates the sessions of frozen replicas, which frees their partitions.
+func (r *Replica) TerminateStalled(ctx context.Context) error {
+	return r.session.Run(ctx, "look for stopped workers", func(ctx context.Context) error {
+		return r.elector.inspect(ctx, r.held.Conn)
+	})
 }

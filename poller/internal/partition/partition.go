@@ -1,4 +1,5 @@
-// Package partition divides aggregates into the parts that replicas share among themselves.
+// Package partition hashes aggregates into 64 partitions, which replicas divide among themselves.
+// All events of an aggregate are in one partition, so one replica delivers them in order.
 package partition
 
 import (
@@ -10,30 +11,34 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgnames"
 )
 
-// Set is a set of the 64 parts into which a hash divides the aggregates. Workers that share
-// the outbox have different ones.
+// Set is a set of partitions. Bit n stands for partition n.
 type Set uint64
 
-// Count is how many parts there are. The number cannot change while workers run that know
-// another one.
+// Count is the number of partitions. All running workers must agree on it.
 const Count = pgnames.Partitions
 
+// All contains every partition.
 const All Set = 1<<Count - 1
 
-func (s Set) Has(n int) bool    { return s>>n&1 == 1 }
-func (s Set) Count() int        { return bits.OnesCount64(uint64(s)) }
-func (s Set) Without(o Set) Set { return s &^ o }
+// Has reports whether s contains partition n.
+func (s Set) Has(n int) bool { return s>>n&1 == 1 }
 
-// First returns the lowest n of the set, or all if there are fewer.
-func (s Set) First(n int) (some Set) {
+// Count returns the number of partitions in s.
+func (s Set) Count() int { return bits.OnesCount64(uint64(s)) }
+
+// Without returns the partitions of s that are not in other.
+func (s Set) Without(other Set) Set { return s &^ other }
+
+// First returns the n lowest partitions of s, or all of them if there are fewer.
+func (s Set) First(n int) (lowest Set) {
 	for ; n > 0 && s != 0; n-- {
-		some |= s & -s
+		lowest |= s & -s
 		s &= s - 1
 	}
-	return some
+	return lowest
 }
 
-// Numbers lists the set, in rising order.
+// Numbers returns the partitions of s in ascending order. The result is never nil.
 func (s Set) Numbers() []int32 {
 	list := []int32{}
 	for n := range Count {
@@ -44,6 +49,7 @@ func (s Set) Numbers() []int32 {
 	return list
 }
 
+// SetOf is the inverse of [Set.Numbers].
 func SetOf(list []int32) (s Set) {
 	for _, n := range list {
 		s |= 1 << n
@@ -51,8 +57,9 @@ func SetOf(list []int32) (s Set) {
 	return s
 }
 
-// Of is uuid_hash(aggregate_id) & 63 of a little-endian PostgreSQL. Hash indexes store
-// these values, so versions keep them.
+// Of returns the partition of an aggregate id. It equals uuid_hash(id) & 63 on a little-endian
+// PostgreSQL server, so that queries and workers agree. That hash is stable across PostgreSQL
+// versions, because hash indexes store it.
 func Of(id uuid.UUID) int {
 	const start = uint32(0x9e3779b9) + 16 + 3923095
 	a := start
@@ -98,8 +105,8 @@ func Of(id uuid.UUID) int {
 	return int(c & (Count - 1))
 }
 
-// Quota is how many partitions the member of that rank should have. The quotas of all members add
-// up to all partitions. So they settle also if they act on views of different age.
+// Quota returns how many partitions a replica should hold, given its zero-based rank among members.
+// The quotas add up to [Count], so the replicas converge even if some act on an outdated view.
 func Quota(rank, members int) int {
 	n := Count / members
 	if rank < Count%members {

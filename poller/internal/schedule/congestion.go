@@ -2,44 +2,45 @@ package schedule
 
 import "time"
 
-// congestion chooses the pause between two polls under load. It is pure.
+// congestion chooses the interval between polls under load.
 //
-// A short pause delivers sooner, and a long one leaves more of the server to publishers. That only
-// matters while the server has no processor to spare, and no rate of events says when: it depends
-// on the machine, and on its other work. The polls themselves say it. Like TCP Vegas, congestion
-// takes the quickest round trip for the distance, and the rest of a round trip for time in a queue.
+// A short interval lowers latency, and a long one leaves more CPU to the publishers. The latter
+// matters only while the server is saturated. The event rate cannot show that, because it depends
+// on the hardware and on other work. So, like TCP Vegas, congestion treats the fastest round trip
+// as the baseline, and anything above it as queueing delay.
 //
-// The pause grows by a step after a poll that has queued, and shrinks by a step after any other. So
-// it follows the median poll, and one stall, such as a checkpoint, hardly moves it.
+// The interval grows by a step after a delayed poll, and shrinks by a step after any other. It
+// therefore follows the median poll, and a single stall hardly affects it.
 type congestion struct {
-	quickest time.Duration // round trip, of late
-	pause    time.Duration
+	baseline time.Duration // the fastest recent round trip
+	interval time.Duration
 }
 
 const (
-	// longestPause bounds what congestion adds to the latency of an event.
-	longestPause = 5 * time.Millisecond
-	// pauseStep is the part of the pause by which it changes: about 25 polls lead from end to end.
-	pauseStep = 8
-	// quickestStep is the part by which the quickest round trip rises with each slower one, so that
-	// a longer route or a dearer statement becomes normal within some hundred polls.
-	quickestStep = 256
+	// maxCongestedInterval limits the latency that congestion control adds to an event.
+	maxCongestedInterval = 5 * time.Millisecond
+	// intervalDivisor sets the step to an eighth of the interval. About 25 steps span its range.
+	intervalDivisor = 8
+	// baselineDivisor lets the baseline rise by 1/256 with each slower poll. A longer network route
+	// or a costlier query thus becomes the new normal within a few hundred polls.
+	baselineDivisor = 256
 )
 
-// pauseAfter takes in the round trip of a poll, and returns a pause of at least shortest.
-func (c *congestion) pauseAfter(took, shortest time.Duration) time.Duration {
-	if c.quickest == 0 {
-		c.quickest = took
+// nextInterval records that a poll took the given time, and returns the wait before the next one.
+// The result is at least shortest.
+func (c *congestion) nextInterval(took, shortest time.Duration) time.Duration {
+	if c.baseline == 0 {
+		c.baseline = took
 	}
-	c.quickest = min(took, c.quickest+c.quickest/quickestStep)
-	// After a longer pause a poll is slower even on an idle server: it has more rows, and colder
-	// caches. That must not keep the pause long.
-	tolerated := shortest/2 + c.pause/16
-	if took-c.quickest > tolerated {
-		c.pause += c.pause / pauseStep
+	c.baseline = min(took, c.baseline+c.baseline/baselineDivisor)
+	// After a longer wait, a poll is slower even on an idle server, because it returns more rows
+	// and finds colder caches. Tolerate that, or the interval would never shrink again.
+	tolerated := shortest/2 + c.interval/16
+	if took-c.baseline > tolerated {
+		c.interval += c.interval / intervalDivisor
 	} else {
-		c.pause -= c.pause / (pauseStep + 1)
+		c.interval -= c.interval / (intervalDivisor + 1)
 	}
-	c.pause = max(shortest, min(c.pause, longestPause))
-	return c.pause
+	c.interval = max(shortest, min(c.interval, maxCongestedInterval))
+	return c.interval
 }

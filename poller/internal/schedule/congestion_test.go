@@ -7,35 +7,35 @@ import (
 	"pgregory.net/rapid"
 )
 
-// The pause depends on how long polls queue. It does not depend on the distance or the speed of the
-// server, which are in every round trip.
+// The poll interval depends on the queueing delay. It does not depend on the baseline latency,
+// which is part of every round trip.
 func TestPauseFollowsCongestion(t *testing.T) {
 	t.Parallel()
 	const (
 		us = time.Microsecond
 		ms = time.Millisecond
 	)
-	shortest := DefaultPace.Look
-	for _, distance := range []time.Duration{20 * us, 100 * us, 2 * ms, 20 * ms} {
+	shortest := DefaultPace.MinInterval
+	for _, baseline := range []time.Duration{20 * us, 100 * us, 2 * ms, 20 * ms} {
 		var c congestion
 		for _, phase := range []struct {
 			name   string
-			queued []time.Duration // by successive polls
+			queued []time.Duration // queueing delays of successive polls
 			want   time.Duration
 		}{
 			{"a server with time to spare", []time.Duration{50 * us, 100 * us, 0}, shortest},
 			{"a stall now and then", []time.Duration{50 * ms, 0, 0, 0}, shortest},
-			{"a saturated server", []time.Duration{0, 2 * ms, ms, 3 * ms, 2 * ms}, longestPause},
+			{"a saturated server", []time.Duration{0, 2 * ms, ms, 3 * ms, 2 * ms}, maxCongestedInterval},
 			{"time to spare again, with the slower polls of a long pause", []time.Duration{200 * us, 200 * us, 0, 0, 0}, shortest},
 		} {
 			var pause time.Duration
 			for range 40 {
 				for _, queued := range phase.queued {
-					pause = c.pauseAfter(distance+queued, shortest)
+					pause = c.nextInterval(baseline+queued, shortest)
 				}
 			}
 			if pause != phase.want {
-				t.Errorf("%s away, %s: the pause is %s, want %s", distance, phase.name, pause, phase.want)
+				t.Errorf("baseline %s, %s: the interval is %s, want %s", baseline, phase.name, pause, phase.want)
 			}
 		}
 	}
@@ -44,11 +44,11 @@ func TestPauseFollowsCongestion(t *testing.T) {
 func TestLongerRouteBecomesNormal(t *testing.T) {
 	t.Parallel()
 	var c congestion
-	pause := c.pauseAfter(100*time.Microsecond, DefaultPace.Look)
+	pause := c.nextInterval(100*time.Microsecond, DefaultPace.MinInterval)
 	for range 1000 {
-		pause = c.pauseAfter(2*time.Millisecond, DefaultPace.Look)
+		pause = c.nextInterval(2*time.Millisecond, DefaultPace.MinInterval)
 	}
-	if pause != DefaultPace.Look {
+	if pause != DefaultPace.MinInterval {
 		t.Errorf("the pause stays at %s", pause)
 	}
 }
@@ -56,11 +56,11 @@ func TestLongerRouteBecomesNormal(t *testing.T) {
 func TestPauseStaysWithinItsBounds(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
-		shortest := rapid.SampledFrom([]time.Duration{0, DefaultPace.Look, time.Second}).Draw(t, "shortest")
+		shortest := rapid.SampledFrom([]time.Duration{0, DefaultPace.MinInterval, time.Second}).Draw(t, "shortest")
 		var c congestion
 		for _, took := range rapid.SliceOf(rapid.Int64Range(0, int64(time.Hour))).Draw(t, "round trips") {
-			pause := c.pauseAfter(time.Duration(took), shortest)
-			if pause < shortest || pause > max(shortest, longestPause) {
+			pause := c.nextInterval(time.Duration(took), shortest)
+			if pause < shortest || pause > max(shortest, maxCongestedInterval) {
 				t.Fatalf("the pause is %s", pause)
 			}
 		}

@@ -1,2 +1,8 @@
-// Package schedule decides when the fetch loop reads. It has no clock and does no I/O.
+// Package schedule decides what the fetch loop does next, and when. It has no clock and does no
+// I/O; callers pass in the time.
+//
+// [Turns] shares the loop fairly among its tasks, [Retries] times the scans for due retries, and
+// [Pace] times the fetches of new events. There are two kinds of poll. An active poll replaces
+// notifications while publishers are not required to send them. A fallback poll is much rarer, and
+// guards against lost notifications.
 package schedule

@@ -2,18 +2,18 @@ package schedule
 
 import "time"
 
-// fallback is the clock of the safety net: when to fetch although no wake came. It is pure.
+// fallback times the fallback poll, which finds events whose notifications were lost.
 //
-// While wakes arrive it polls slowly, so that a listener that goes silent costs at most one slow
-// interval before it is noticed; without them, or when a poll found an event that no wake had
-// announced, it polls fast.
+// It uses the slow interval while notifications arrive, so a listener that fails silently delays
+// events by at most that long. It uses the fast interval while the listener is down, and after a
+// poll has found an event for which no notification arrived.
 type fallback struct {
 	slow, fast time.Duration
 	next       time.Time
-	missed     int // polls in a row that found an event first
+	missed     int // polls that have found events since a notification last did
 }
 
-// interval is the current one.
+// interval returns the poll interval that currently applies.
 func (f *fallback) interval(listening bool) time.Duration {
 	if listening && f.missed == 0 {
 		return f.slow
@@ -21,22 +21,23 @@ func (f *fallback) interval(listening bool) time.Duration {
 	return f.fast
 }
 
-// fetched restarts the clock: any fetch is as good as a poll.
-func (f *fallback) fetched(now time.Time, listening bool) {
+// restart starts a new interval. Any fetch counts as a poll.
+func (f *fallback) restart(now time.Time, listening bool) {
 	f.next = now.Add(f.interval(listening))
 }
 
-// at is when to poll next. A listener that failed since the last fetch brings it forward.
-func (f *fallback) at(listening bool, now time.Time) time.Time {
+// nextAt returns the time of the next poll. It moves that time forward if the listener has failed
+// since the last fetch.
+func (f *fallback) nextAt(listening bool, now time.Time) time.Time {
 	if soon := now.Add(f.interval(listening)); soon.Before(f.next) {
 		f.next = soon
 	}
 	return f.next
 }
 
-// found takes in who found new events first: a wake, or the poll. It reports whether
-// the poll was first.
-func (f *fallback) found(events int, byWake bool) (pollFirst bool) {
+// recordFound records the number of events that a fetch found, and whether a wake-up had announced
+// them. It reports whether the poll found them first.
+func (f *fallback) recordFound(events int, byWake bool) (pollFirst bool) {
 	if events == 0 {
 		return false
 	}

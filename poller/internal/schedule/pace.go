@@ -2,168 +2,184 @@ package schedule
 
 import "time"
 
-// Pace decides when to fetch, and, from how fast events arrive, whether publishers should announce
-// them. It is pure.
+// Pace decides when to fetch new events, and whether to rely on notifications or on polling.
 //
-// An announcement is the fastest wake, and costs an idle worker nothing; but publishers that
-// announce commit one after another (migrations/00009_gate.sql). So the gate is wanted closed until
-// announcements come fast, or publishers are seen waiting for one another, and then open for as
-// long as a look every few milliseconds finds enough.
+// NOTIFY gives the lowest latency and costs an idle worker nothing, but PostgreSQL serialises the
+// commits that use it. Publishers therefore notify only while an advisory lock, the gate, is
+// closed. Pace opens the gate when notifications arrive quickly or publishers are seen waiting for
+// one another. The worker then polls actively, until the event rate drops again.
 type Pace struct {
+	// Open is true while the gate should be open, so that publishers do not notify.
+	Open bool
+	// Frequent is true while notifications arrive often enough to check for contention.
+	Frequent bool
+
 	limits     PaceLimits
-	Open       bool // no announcements wanted
 	congestion congestion
-	look       time.Time // when to look, while publishers may be silent
-	rest       time.Duration
-	poll       fallback
+	pollAt     time.Time     // the next active poll
+	interval   time.Duration // the current interval between active polls
+	fallback   fallback
 
-	began     time.Time // of the window
-	count     int       // in the window: announcements while closed, events while open
-	last      time.Time // announcement
-	Frequent  bool      // announcements come often enough to ask whether publishers wait for one another
-	contended int       // readings that saw publishers wait for one another, less those that did not
+	windowStart time.Time // start of the window in which the rate is measured
+	count       int       // notifications in the window, or events while Open
+	notifiedAt  time.Time // the latest notification
+	contended   int       // samples with contention minus those without, at least 0
 }
 
-// NewPace returns a pace whose fallback polls at two intervals: with notifications, and without.
+// NewPace returns a Pace whose fallback poll uses the slow interval while notifications arrive, and
+// the fast one otherwise.
 func NewPace(limits PaceLimits, slow, fast time.Duration) Pace {
-	return Pace{limits: limits, poll: fallback{slow: slow, fast: fast}}
+	return Pace{limits: limits, fallback: fallback{slow: slow, fast: fast}}
 }
 
-// RestartPoll makes the fallback's interval begin at a fetch.
-func (p *Pace) RestartPoll(fetched time.Time, listening bool) { p.poll.fetched(fetched, listening) }
+// RestartFallback restarts the timer of the fallback poll after a fetch.
+func (p *Pace) RestartFallback(fetched time.Time, listening bool) {
+	p.fallback.restart(fetched, listening)
+}
 
-// Found takes in who found new events, and reports whether the poll came before a wake.
-func (p *Pace) Found(events int, byWake bool) (pollFirst bool) { return p.poll.found(events, byWake) }
+// RecordFound records the number of events that a fetch found, and whether a wake-up had announced
+// them. It reports whether the fallback poll found them first.
+func (p *Pace) RecordFound(events int, byWake bool) (pollFirst bool) {
+	return p.fallback.recordFound(events, byWake)
+}
 
-// Unannounced reports whether events come without notifications. Once is a race between the poll
-// and a notification; twice in a row is not.
-func (p *Pace) Unannounced() bool { return p.poll.missed > 1 }
+// Unannounced reports whether events are arriving without notifications. It takes two in a row,
+// because a single poll can simply win the race against a notification.
+func (p *Pace) Unannounced() bool { return p.fallback.missed > 1 }
 
-// PaceLimits are the numbers of a pace.
+// PaceLimits holds the thresholds of a [Pace].
 type PaceLimits struct {
-	// OpenAt announcements within OpenWithin open the gate.
+	// The gate opens after OpenAt notifications within OpenWithin.
 	OpenAt     int
 	OpenWithin time.Duration
-	// It stays open while a window of KeepWithin brings KeepAt events.
+	// The gate stays open while each window of KeepWithin has at least KeepAt events.
 	KeepAt     int
 	KeepWithin time.Duration
-	// Look is the pause between two looks, unless the server is congested. While the gate is on its
-	// way to being closed and nothing comes it doubles, up to LookAtMost.
-	Look, LookAtMost time.Duration
+	// MinInterval is the time between active polls, unless the server is congested. While the gate
+	// is waiting to close, the interval doubles after each empty poll, up to MaxInterval.
+	MinInterval, MaxInterval time.Duration
 }
 
-// DefaultPace opens at 800 announcements a second and closes below 400 events. Up to there a worker
-// that is woken costs less than one that looks, and is faster.
+// DefaultPace opens the gate at 800 notifications per second, and closes it below 400 events per
+// second. At lower rates, notifications are both cheaper and faster than polling.
 var DefaultPace = PaceLimits{
-	OpenAt: 16, OpenWithin: 20 * time.Millisecond,
-	KeepAt: 20, KeepWithin: 50 * time.Millisecond,
-	Look: 300 * time.Microsecond, LookAtMost: 250 * time.Millisecond,
+	OpenAt:      16,
+	OpenWithin:  20 * time.Millisecond,
+	KeepAt:      20,
+	KeepWithin:  50 * time.Millisecond,
+	MinInterval: 300 * time.Microsecond,
+	MaxInterval: 250 * time.Millisecond,
 }
 
 const (
-	// contention is how many publishers wait for one another's announcements where it pays to have
-	// none, however few those are: on a disk that flushes slowly they never come fast. It pays if
-	// that is seen more often than not, contentionSeen times more.
-	contention     = 2
-	contentionSeen = 4
-	// frequent is how far apart announcements may be that come often.
-	frequent = 50 * time.Millisecond
+	// contendedPublishers is the number of publishers waiting to notify that counts as contention.
+	// Contention opens the gate at any rate, because with a slow fsync the rate never gets high.
+	contendedPublishers = 2
+	// contendedSamples is by how many the samples with contention must outnumber those without.
+	contendedSamples = 4
+	// frequentWithin is the time between two notifications below which they count as frequent.
+	frequentWithin = 50 * time.Millisecond
 )
 
 // Reason is why the loop fetches.
 type Reason int
 
+// The reasons for a fetch.
 const (
-	ForMore Reason = iota // the last page was full, or something has to be read again
-	ForWake               // somebody has announced an event
-	ForLook               // publishers may be silent
-	ForPoll               // a notification may have been lost
+	ForBacklog      Reason = iota // the last page was full, or rows must be read again
+	ForWake                       // a wake-up has arrived
+	ForActivePoll                 // publishers may be committing without notifying
+	ForFallbackPoll               // a notification may have been lost
 )
 
-// Signs is what speaks for a fetch.
-type Signs struct {
-	Woken     bool // see ForWake
-	Listening bool // notifications are known to arrive
-	Announced bool // publishers announce all that they commit: the gate is closed
+// Conditions is the state of the worker that [Pace.Next] depends on.
+type Conditions struct {
+	Woken      bool // a wake-up is pending
+	Listening  bool // notifications are known to arrive
+	GateClosed bool // all publishers notify
 }
 
-// Next returns when all readers are to fetch, and why. While no announcements are wanted a wake can
-// wait for the next look: publishers come so fast that one fetch for each would be too many.
-func (p *Pace) Next(now time.Time, s Signs) (at time.Time, why Reason) {
+// Next returns the time and the reason of the next fetch. While the gate is open, a wake-up waits
+// for the next active poll, because events arrive too fast to fetch each one separately.
+func (p *Pace) Next(now time.Time, c Conditions) (at time.Time, why Reason) {
 	switch {
 	case p.Open:
-		return p.look, ForLook
-	case s.Woken:
+		return p.pollAt, ForActivePoll
+	case c.Woken:
 		return now, ForWake
 	}
-	at = p.poll.at(s.Listening, now)
-	if s.Announced {
-		return at, ForPoll
+	at = p.fallback.nextAt(c.Listening, now)
+	if c.GateClosed {
+		return at, ForFallbackPoll
 	}
-	if p.look.Before(at) {
-		at = p.look
+	if p.pollAt.Before(at) {
+		at = p.pollAt
 	}
-	return at, ForLook
+	return at, ForActivePoll
 }
 
-// Announced takes in that so many announcements came.
-func (p *Pace) Announced(now time.Time, n int) {
+// RecordNotifications records n notifications, and opens the gate if their rate is high enough.
+func (p *Pace) RecordNotifications(now time.Time, n int) {
 	if n == 0 || p.Open {
 		return
 	}
-	p.Frequent = n > 1 || now.Sub(p.last) < frequent
-	p.last = now
-	if now.Sub(p.began) > p.limits.OpenWithin {
-		p.began = now
+	p.Frequent = n > 1 || now.Sub(p.notifiedAt) < frequentWithin
+	p.notifiedAt = now
+	if now.Sub(p.windowStart) > p.limits.OpenWithin {
+		p.windowStart = now
 		p.count = 0
 	}
 	p.count += n
 	if p.count >= p.limits.OpenAt {
-		p.set(now, true)
+		p.startWindow(now, true)
 	}
 }
 
-// Waiting takes in that so many publishers are waiting to announce.
-func (p *Pace) Waiting(now time.Time, publishers int) {
-	if publishers < contention {
+// RecordContention records how many publishers are waiting to commit a NOTIFY, and opens the gate
+// if contention persists.
+func (p *Pace) RecordContention(now time.Time, publishers int) {
+	if publishers < contendedPublishers {
 		p.contended = max(0, p.contended-1)
-	} else if p.contended++; p.contended >= contentionSeen && !p.Open {
-		p.set(now, true)
+		return
+	}
+	p.contended++
+	if p.contended >= contendedSamples && !p.Open {
+		p.startWindow(now, true)
 	}
 }
 
-// Fetched takes in a fetch that has just ended. Its statement took so long, and found so many new
-// events.
-func (p *Pace) Fetched(now time.Time, took time.Duration, events int) {
+// RecordFetch records the duration of a fetch and the number of new events that it found. It closes
+// the gate if the event rate has dropped, and schedules the next active poll.
+func (p *Pace) RecordFetch(now time.Time, took time.Duration, events int) {
 	if p.Open {
 		p.count += events
-		if now.Sub(p.began) > p.limits.KeepWithin {
-			p.set(now, p.count >= p.limits.KeepAt)
+		if now.Sub(p.windowStart) > p.limits.KeepWithin {
+			p.startWindow(now, p.count >= p.limits.KeepAt)
 		}
 	}
 	switch {
 	case p.Open:
-		p.rest = p.congestion.pauseAfter(took, p.limits.Look)
+		p.interval = p.congestion.nextInterval(took, p.limits.MinInterval)
 	case events > 0:
-		p.rest = p.limits.Look
+		p.interval = p.limits.MinInterval
 	default:
-		p.rest = min(max(p.limits.Look, 2*p.rest), p.limits.LookAtMost)
+		p.interval = min(max(p.limits.MinInterval, 2*p.interval), p.limits.MaxInterval)
 	}
-	p.look = now.Add(p.rest)
+	p.pollAt = now.Add(p.interval)
 }
 
-// LookSoon has the next look come soon: something has changed with the gate.
-func (p *Pace) LookSoon(now time.Time) {
-	p.rest = p.limits.Look
-	if soon := now.Add(p.rest); soon.Before(p.look) {
-		p.look = soon
+// PollSoon resets the active poll to its shortest interval. Call it when the gate's state changes.
+func (p *Pace) PollSoon(now time.Time) {
+	p.interval = p.limits.MinInterval
+	if soon := now.Add(p.interval); soon.Before(p.pollAt) {
+		p.pollAt = soon
 	}
 }
 
-// set begins a window.
-func (p *Pace) set(now time.Time, open bool) {
+// startWindow sets Open and begins a new measurement window.
+func (p *Pace) startWindow(now time.Time, open bool) {
 	p.Open = open
-	p.began = now
+	p.windowStart = now
 	p.count = 0
 	p.contended = 0
 }

@@ -11,126 +11,126 @@ func TestPace(t *testing.T) {
 	t.Parallel()
 	l := DefaultPace
 	start := time.Unix(1_000_000, 0)
-	// announce tells p of announcements at a steady rate, one at a time, and returns the time after
-	// them.
-	announce := func(p *Pace, now time.Time, n int, apart time.Duration) time.Time {
+	// notify records n notifications at a steady rate, and returns the time after the last
+	// interval.
+	notify := func(p *Pace, now time.Time, n int, apart time.Duration) time.Time {
 		for range n {
-			p.Announced(now, 1)
+			p.RecordNotifications(now, 1)
 			now = now.Add(apart)
 		}
 		return now
 	}
 
-	t.Run("announcements that come slowly keep the gate closed", func(t *testing.T) {
+	t.Run("infrequent notifications keep the gate closed", func(t *testing.T) {
 		t.Parallel()
 		p := Pace{limits: l}
-		announce(&p, start, 1000, l.OpenWithin/time.Duration(l.OpenAt-1)+time.Microsecond)
+		notify(&p, start, 1000, l.OpenWithin/time.Duration(l.OpenAt-1)+time.Microsecond)
 		if p.Open {
 			t.Error("open")
 		}
 	})
-	t.Run("announcements that come fast open it", func(t *testing.T) {
+	t.Run("frequent notifications open the gate", func(t *testing.T) {
 		t.Parallel()
 		p := Pace{limits: l}
-		announce(&p, start, l.OpenAt-1, time.Millisecond)
+		notify(&p, start, l.OpenAt-1, time.Millisecond)
 		if p.Open {
 			t.Error("open too early")
 		}
-		announce(&p, start.Add(l.OpenWithin), 1, 0)
+		notify(&p, start.Add(l.OpenWithin), 1, 0)
 		if !p.Open {
 			t.Error("closed")
 		}
 	})
-	t.Run("so do publishers that wait for one another more often than not, however few", func(t *testing.T) {
+	t.Run("persistent contention opens the gate at any rate", func(t *testing.T) {
 		t.Parallel()
 		p := Pace{limits: l}
-		for range 100 { // as often as not
-			p.Waiting(start, contention)
-			p.Waiting(start, contention-1)
+		for range 100 { // Half of the samples show contention.
+			p.RecordContention(start, contendedPublishers)
+			p.RecordContention(start, contendedPublishers-1)
 		}
 		if p.Open {
 			t.Error("open although they mostly do not wait")
 		}
-		for range contentionSeen {
-			p.Waiting(start, contention)
+		for range contendedSamples {
+			p.RecordContention(start, contendedPublishers)
 		}
 		if !p.Open {
 			t.Error("closed")
 		}
 	})
-	t.Run("whether they wait is asked while announcements come often", func(t *testing.T) {
+	t.Run("contention is checked while notifications are frequent", func(t *testing.T) {
 		t.Parallel()
 		p := Pace{limits: l}
 		now := start
-		for apart, want := range map[time.Duration]bool{frequent - 1: true, frequent: false} {
+		for apart, want := range map[time.Duration]bool{frequentWithin - 1: true, frequentWithin: false} {
 			for range 2 {
 				now = now.Add(apart)
-				p.Announced(now, 1)
+				p.RecordNotifications(now, 1)
 			}
 			if p.Frequent != want {
 				t.Errorf("%s apart they are taken for frequent: %t", apart, p.Frequent)
 			}
 		}
-		p.Announced(now.Add(time.Hour), 2)
+		p.RecordNotifications(now.Add(time.Hour), 2)
 		if !p.Frequent {
 			t.Error("two at once are not taken for frequent")
 		}
 	})
-	t.Run("it stays open while looks find enough, and closes when they do not", func(t *testing.T) {
+	t.Run("the gate stays open only while polls find enough events", func(t *testing.T) {
 		t.Parallel()
-		p := Pace{limits: l, Open: true, began: start}
+		p := Pace{limits: l, Open: true, windowStart: start}
 		now := start
-		for range 500 { // five hundred looks of an event each
+		for range 500 { // Each poll finds one event.
 			now = now.Add(l.KeepWithin / time.Duration(l.KeepAt+1))
-			p.Fetched(now, 0, 1)
+			p.RecordFetch(now, 0, 1)
 			if !p.Open {
 				t.Fatalf("closed after %s", now.Sub(start))
 			}
 		}
-		for end := now.Add(2*l.KeepWithin + 2*l.Look); p.Open; now = now.Add(l.Look) {
-			p.Fetched(now, 0, 0)
+		for end := now.Add(2*l.KeepWithin + 2*l.MinInterval); p.Open; now = now.Add(l.MinInterval) {
+			p.RecordFetch(now, 0, 0)
 			if now.After(end) {
 				t.Fatal("open although nothing comes")
 			}
 		}
 	})
-	t.Run("while it is open it looks again and again, and more rarely on a congested server", func(t *testing.T) {
+	t.Run("polls behind an open gate slow down on a congested server", func(t *testing.T) {
 		t.Parallel()
-		p := Pace{limits: l, Open: true, began: start}
+		p := Pace{limits: l, Open: true, windowStart: start}
 		for range 3 {
-			p.Fetched(start, l.Look, 0)
-			if p.look.Sub(start) != l.Look {
-				t.Errorf("the next look is in %s, want %s", p.look.Sub(start), l.Look)
+			p.RecordFetch(start, l.MinInterval, 0)
+			if p.pollAt.Sub(start) != l.MinInterval {
+				t.Errorf("the next poll is in %s, want %s", p.pollAt.Sub(start), l.MinInterval)
 			}
 		}
-		p.Fetched(start, 10*l.Look, 0)
-		if p.look.Sub(start) <= l.Look {
-			t.Errorf("after a slow look the next is in %s", p.look.Sub(start))
+		p.RecordFetch(start, 10*l.MinInterval, 0)
+		if p.pollAt.Sub(start) <= l.MinInterval {
+			t.Errorf("after a slow poll the next is in %s", p.pollAt.Sub(start))
 		}
 	})
-	t.Run("while it is closing it looks ever less often, until something has changed or was found", func(t *testing.T) {
+	t.Run("polls behind a closing gate back off until a change or an event", func(t *testing.T) {
 		t.Parallel()
 		p := Pace{limits: l}
-		rest := func() time.Duration { return p.look.Sub(start) }
+		interval := func() time.Duration { return p.pollAt.Sub(start) }
 		last := time.Duration(0)
 		for range 20 {
-			p.Fetched(start, 0, 0)
-			if rest() < last {
-				t.Fatalf("%s after %s", rest(), last)
+			p.RecordFetch(start, 0, 0)
+			if interval() < last {
+				t.Fatalf("%s after %s", interval(), last)
 			}
-			last = rest()
+			last = interval()
 		}
-		if last != l.LookAtMost {
-			t.Errorf("at last it looks every %s, want %s", last, l.LookAtMost)
+		if last != l.MaxInterval {
+			t.Errorf("the final interval is %s, want %s", last, l.MaxInterval)
 		}
-		p.LookSoon(start)
-		if rest() != l.Look {
-			t.Errorf("after a change it looks in %s, want %s", rest(), l.Look)
+		p.PollSoon(start)
+		if interval() != l.MinInterval {
+			t.Errorf("after a change the next poll is in %s, want %s", interval(), l.MinInterval)
 		}
-		p.Fetched(start, 0, 0)
-		p.Fetched(start, 0, 1)
-		if rest() != l.Look {
-			t.Errorf("after an event it looks in %s, want %s", rest(), l.Look)
+		p.RecordFetch(start, 0, 0)
+		p.RecordFetch(start, 0, 1)
+		if interval() != l.MinInterval {
+			t.Errorf("after an event the next poll is in %s, want %s", interval(), l.MinInterval)
 		}
 	})
 	t.Run("whatever happens, a quiet second closes it", func(t *testing.T) {
@@ -142,16 +142,16 @@ func TestPace(t *testing.T) {
 				now = now.Add(time.Duration(rapid.IntRange(0, 50_000).Draw(t, "µs")) * time.Microsecond)
 				switch rapid.IntRange(0, 2).Draw(t, "what") {
 				case 0:
-					p.Announced(now, rapid.IntRange(0, 30).Draw(t, "announcements"))
+					p.RecordNotifications(now, rapid.IntRange(0, 30).Draw(t, "announcements"))
 				case 1:
-					p.Waiting(now, rapid.IntRange(0, 5).Draw(t, "publishers"))
+					p.RecordContention(now, rapid.IntRange(0, 5).Draw(t, "publishers"))
 				case 2:
-					p.Fetched(now, 0, rapid.IntRange(0, 100).Draw(t, "events"))
+					p.RecordFetch(now, 0, rapid.IntRange(0, 100).Draw(t, "events"))
 				}
 			}
 			for range 500 {
-				now = now.Add(l.Look)
-				p.Fetched(now, 0, 0)
+				now = now.Add(l.MinInterval)
+				p.RecordFetch(now, 0, 0)
 			}
 			if p.Open {
 				t.Fatal("open")
@@ -162,23 +162,27 @@ func TestPace(t *testing.T) {
 
 func TestWhyToFetch(t *testing.T) {
 	t.Parallel()
-	look := noon.Add(time.Millisecond)
-	poll := noon.Add(time.Second)
+	activePoll := noon.Add(time.Millisecond)
+	fallbackPoll := noon.Add(time.Second)
 	for name, tc := range map[string]struct {
 		open  bool
-		signs Signs
+		signs Conditions
 		at    time.Time
 		why   Reason
 	}{
-		"nothing speaks for it: the next poll":    {false, Signs{Listening: true, Announced: true}, poll, ForPoll},
-		"publishers may be silent: the next look": {false, Signs{Listening: true}, look, ForLook},
-		"a wake": {false, Signs{Woken: true, Announced: true}, noon, ForWake},
-		"a wake while publishers come fast waits for the look":   {true, Signs{Woken: true}, look, ForLook},
-		"without notifications it polls fast, and is not silent": {false, Signs{Announced: true}, noon.Add(time.Second / 4), ForPoll},
+		"an idle worker waits for the fallback poll":       {false, Conditions{Listening: true, GateClosed: true}, fallbackPoll, ForFallbackPoll},
+		"an unclosed gate needs active polls":              {false, Conditions{Listening: true}, activePoll, ForActivePoll},
+		"a wake":                                           {false, Conditions{Woken: true, GateClosed: true}, noon, ForWake},
+		"a wake-up under load waits for the active poll":   {true, Conditions{Woken: true}, activePoll, ForActivePoll},
+		"a failed listener shortens the fallback interval": {false, Conditions{GateClosed: true}, noon.Add(time.Second / 4), ForFallbackPoll},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			p := Pace{Open: tc.open, look: look, poll: fallback{slow: time.Second, fast: time.Second / 4, next: poll}}
+			p := Pace{
+				Open:     tc.open,
+				pollAt:   activePoll,
+				fallback: fallback{slow: time.Second, fast: time.Second / 4, next: fallbackPoll},
+			}
 			if at, why := p.Next(noon, tc.signs); !at.Equal(tc.at) || why != tc.why {
 				t.Errorf("at %s for %d, want %s for %d", at, why, tc.at, tc.why)
 			}

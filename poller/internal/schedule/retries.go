@@ -8,83 +8,99 @@ import (
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
-// Retries knows when to look for due retries, and from where. It is pure.
+// Retries decides when one subscriber scans for due retries, and where the scan resumes.
 //
-// It keeps a forward position in (next_retry_at, id), so that due rows that are in flight or
-// blocked are not read again and again. The timer comes from the query itself (the next
-// next_retry_at that is still in the future) and from our own settlements.
+// The scan advances through (next_retry_at, id), so that due rows that are already in memory or
+// blocked are not read repeatedly. Its timer is set from the earliest future next_retry_at that the
+// query reports, and from the failures that this worker writes.
 type Retries struct {
+	// AfterTime and AfterID are the position after which the scan resumes.
 	AfterTime pgtype.Timestamptz
 	AfterID   int64
-	Next      time.Time // zero: no retry is known to wait
-	some      bool      // an event may be in retry, due or not, and hold back its aggregate
-	started   time.Time // the last scan from the start
+	// Next is the time of the next scan. It is zero if no retry is known to be waiting.
+	Next time.Time
+
+	mayExist    bool      // there may be a retry, due or not, that blocks its aggregate
+	restartedAt time.Time // when the scan was last restarted
 }
 
-// FromStart is the state for a fresh owner: look at once, from the very start.
-func (r *Retries) FromStart(now time.Time) {
-	*r = Retries{AfterTime: pgtype.Timestamptz{InfinityModifier: pgtype.NegativeInfinity, Valid: true}, Next: now, some: true, started: now}
+// Restart schedules an immediate scan from the beginning.
+func (r *Retries) Restart(now time.Time) {
+	*r = Retries{
+		AfterTime:   pgtype.Timestamptz{InfinityModifier: pgtype.NegativeInfinity, Valid: true},
+		Next:        now,
+		mayExist:    true,
+		restartedAt: now,
+	}
 }
 
-// None reports whether nothing can hold back an aggregate, by a look from the start that found
-// nothing and all that has been taken in since. A dead letter counts only if the worker
-// would not hear of its retry, as behind a pooler.
-func (r *Retries) None() bool { return !r.some }
+// None reports whether the subscriber is known to have no retries, so that fetches can skip the
+// check for blocked events. That requires a scan from the beginning that found nothing, and no sign
+// of a failure since. Dead letters count as retries only if the worker would not be notified when
+// one is retried, as behind a pooler.
+func (r *Retries) None() bool { return !r.mayExist }
 
-// Note takes in whether something shows that an event is in retry or dead.
-func (r *Retries) Note(some bool) { r.some = r.some || some }
+// RecordFailures makes [Retries.None] false if seen is true, meaning that the caller has come
+// across a retry or a dead letter.
+func (r *Retries) RecordFailures(seen bool) { r.mayExist = r.mayExist || seen }
 
-// Stored is what the database has of a subscriber's retries and dead letters.
-type Stored struct{ Any, Due bool }
+// Stored summarises a subscriber's retries in the database.
+type Stored struct {
+	Any bool // there is a retry, or a dead letter that counts as one; see [Retries.None]
+	Due bool // at least one retry is due
+}
 
-// rescanEvery is how often a scan starts over while events are due. Somebody may have given an
-// event a time that lies before the position.
-const rescanEvery = time.Minute
+// rescanInterval is how often the scan restarts while retries are due. Another process may have set
+// a next_retry_at that lies before the scan's position.
+const rescanInterval = time.Minute
 
-// Poll schedules a scan if somebody may have changed retries without a notification. The loop calls
-// it each second. idle says that nothing is in flight, so that few events can be due.
+// Poll schedules a scan if retries may have changed without a notification. The loop calls it every
+// second. idle means that no events are in memory, so few can be due and a restart is cheap.
 func (r *Retries) Poll(now time.Time, stored Stored, idle bool) {
 	switch {
-	case stored.Any != r.some: // only a scan from the start can prove that none is left
-		r.FromStart(now)
+	case stored.Any != r.mayExist: // Only a scan from the beginning can prove that none is left.
+		r.Restart(now)
 	case !stored.Due:
-	case idle && r.Next.IsZero(), now.Sub(r.started) >= rescanEvery:
-		r.FromStart(now)
+	case idle && r.Next.IsZero(), now.Sub(r.restartedAt) >= rescanInterval:
+		r.Restart(now)
 	default:
 		r.Next = now
 	}
 }
 
-// Due reports whether it is time to look.
+// Due reports whether it is time to scan.
 func (r *Retries) Due(now time.Time) bool { return !r.Next.IsZero() && !now.Before(r.Next) }
 
-// Found takes in a look, of which the rows are passed to their lanes: fewer than asked for unless
-// full. It sets the timer: at once if there may be more.
-func (r *Retries) Found(now time.Time, d DuePage, full bool) {
-	r.some = len(d.Rows) > 0 || d.Waits || d.Dead || r.AfterTime.InfinityModifier != pgtype.NegativeInfinity
-	if n := len(d.Rows); n > 0 {
-		r.AfterTime = d.Rows[n-1].At
-		r.AfterID = d.Rows[n-1].ID
+// RecordScan advances the position past page, and sets the timer. full means that the page reached
+// its row limit, in which case the next scan is due immediately.
+func (r *Retries) RecordScan(now time.Time, page DuePage, full bool) {
+	fromStart := r.AfterTime.InfinityModifier == pgtype.NegativeInfinity
+	r.mayExist = len(page.Rows) > 0 || page.HasWaiting || page.HasDead || !fromStart
+	if n := len(page.Rows); n > 0 {
+		r.AfterTime = page.Rows[n-1].At
+		r.AfterID = page.Rows[n-1].ID
 	}
 	switch {
 	case full:
 		r.Next = now
-	case d.Waits:
-		r.Next = now.Add(d.NextIn)
+	case page.HasWaiting:
+		r.Next = now.Add(page.NextIn)
 	default:
 		r.Next = time.Time{}
 	}
 }
 
-// Expect takes in a retry that was settled, or found elsewhere: when it is due by this process's
-// clock, and by the database's (not valid: unknown).
-func (r *Retries) Expect(when time.Time, at pgtype.Timestamptz) {
-	r.some = true
-	if r.Next.IsZero() || when.Before(r.Next) {
-		r.Next = when
+// Expect schedules a scan for a new retry, and moves the position back if the scan would miss it.
+// localDue is the due time by this process's clock. storedDue is the row's next_retry_at, or NULL
+// if that is unknown.
+func (r *Retries) Expect(localDue time.Time, storedDue pgtype.Timestamptz) {
+	r.mayExist = true
+	if r.Next.IsZero() || localDue.Before(r.Next) {
+		r.Next = localDue
 	}
-	if at.Valid && at.InfinityModifier == pgtype.Finite && r.AfterTime.InfinityModifier == pgtype.Finite && !at.Time.After(r.AfterTime.Time) {
-		r.AfterTime = pgtype.Timestamptz{Time: at.Time.Add(-time.Microsecond), Valid: true}
+	finite := storedDue.InfinityModifier == pgtype.Finite && r.AfterTime.InfinityModifier == pgtype.Finite
+	if storedDue.Valid && finite && !storedDue.Time.After(r.AfterTime.Time) {
+		r.AfterTime = pgtype.Timestamptz{Time: storedDue.Time.Add(-time.Microsecond), Valid: true}
 		r.AfterID = 0
 	}
 }
@@ -96,10 +112,10 @@ type Due struct {
 	At        pgtype.Timestamptz
 }
 
-// DuePage is what a look for due retries returns.
+// DuePage is the result of one scan for due retries.
 type DuePage struct {
-	Rows   []Due
-	NextIn time.Duration // until the next one that is not due, if one waits
-	Waits  bool
-	Dead   bool // there are dead letters, which can become retries unannounced
+	Rows       []Due
+	NextIn     time.Duration // time until the next retry is due, if HasWaiting
+	HasWaiting bool          // there are retries that are not yet due
+	HasDead    bool          // dead letters exist, and could be retried without a notification
 }

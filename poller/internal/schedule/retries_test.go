@@ -11,32 +11,32 @@ import (
 func TestRetries(t *testing.T) {
 	t.Parallel()
 	at := func(us int64) pgtype.Timestamptz { return timestamp(us) }
-	t.Run("a fresh owner looks at once, from the very start", func(t *testing.T) {
+	t.Run("a restart scans immediately from the beginning", func(t *testing.T) {
 		t.Parallel()
 		var r Retries
 		if r.Due(noon) {
 			t.Error("due before it has begun")
 		}
-		r.Found(noon, DuePage{Rows: []Due{{ID: 5, At: at(5)}}}, false)
-		r.FromStart(noon)
+		r.RecordScan(noon, DuePage{Rows: []Due{{ID: 5, At: at(5)}}}, false)
+		r.Restart(noon)
 		if !r.Due(noon) || r.AfterTime != (pgtype.Timestamptz{Valid: true, InfinityModifier: pgtype.NegativeInfinity}) || r.AfterID != 0 {
 			t.Errorf("%+v", r)
 		}
 	})
-	t.Run("after a look", func(t *testing.T) {
+	t.Run("a scan sets the timer", func(t *testing.T) {
 		t.Parallel()
 		for _, tc := range []struct {
 			name        string
 			full, waits bool
 			next        time.Time
 		}{
-			{"a full page means to look at once", true, false, noon},
+			{"a full page causes another scan immediately", true, false, noon},
 			{"a full page counts more than the next retry", true, true, noon},
 			{"the next retry sets the timer", false, true, noon.Add(time.Hour)},
 			{"without one there is no timer", false, false, time.Time{}},
 		} {
 			r := Retries{Next: noon}
-			r.Found(noon, DuePage{NextIn: time.Hour, Waits: tc.waits}, tc.full)
+			r.RecordScan(noon, DuePage{NextIn: time.Hour, HasWaiting: tc.waits}, tc.full)
 			if !r.Next.Equal(tc.next) {
 				t.Errorf("%s: timer %s", tc.name, r.Next)
 			}
@@ -45,7 +45,7 @@ func TestRetries(t *testing.T) {
 			}
 		}
 	})
-	t.Run("it is due from its very time on", func(t *testing.T) {
+	t.Run("a scan is due from exactly its time", func(t *testing.T) {
 		t.Parallel()
 		r := Retries{Next: noon}
 		if r.Due(noon.Add(-1)) || !r.Due(noon) || !r.Due(noon.Add(1)) {
@@ -62,7 +62,7 @@ func TestRetries(t *testing.T) {
 			t.Errorf("timer %s", r.Next)
 		}
 	})
-	t.Run("an expectation at or before the position takes it back", func(t *testing.T) {
+	t.Run("an expected retry at or before the position rewinds the scan", func(t *testing.T) {
 		t.Parallel()
 		for _, tc := range []struct {
 			name           string
@@ -76,7 +76,7 @@ func TestRetries(t *testing.T) {
 			{"never", at(deadLetter), 100, 7},
 		} {
 			var r Retries
-			r.Found(noon, DuePage{Rows: []Due{{ID: 3, At: at(90)}, {ID: 7, At: at(100)}}}, false)
+			r.RecordScan(noon, DuePage{Rows: []Due{{ID: 3, At: at(90)}, {ID: 7, At: at(100)}}}, false)
 			r.Expect(noon, tc.expected)
 			if r.AfterTime.Time.UnixMicro() != tc.afterUS || r.AfterID != tc.after {
 				t.Errorf("%s: position %d, %d", tc.name, r.AfterTime.Time.UnixMicro(), r.AfterID)
@@ -87,8 +87,8 @@ func TestRetries(t *testing.T) {
 		t.Parallel()
 		none := func(change func(r *Retries)) bool {
 			var r Retries
-			r.FromStart(noon)
-			r.Found(noon, DuePage{}, false)
+			r.Restart(noon)
+			r.RecordScan(noon, DuePage{}, false)
 			change(&r)
 			return r.None()
 		}
@@ -97,23 +97,23 @@ func TestRetries(t *testing.T) {
 			want   bool
 			change func(r *Retries)
 		}{
-			"after a look from the start that found nothing": {true, func(*Retries) {}},
-			"not before":                                {false, func(r *Retries) { r.FromStart(noon) }},
-			"not once one is settled":                   {false, func(r *Retries) { r.Expect(noon, at(1)) }},
-			"not while one waits":                       {false, func(r *Retries) { r.Found(noon, DuePage{NextIn: time.Hour, Waits: true}, false) }},
-			"not while there are dead letters":          {false, func(r *Retries) { r.Found(noon, DuePage{Dead: true}, false) }},
-			"not once one was due":                      {false, func(r *Retries) { r.Found(noon, row, false) }},
-			"nor after a look at those behind it alone": {false, func(r *Retries) { r.Found(noon, row, false); r.Found(noon, DuePage{}, false) }},
-			"but after another from the start": {true, func(r *Retries) {
-				r.Found(noon, row, false)
+			"after a scan from the start that found nothing": {true, func(*Retries) {}},
+			"not before":                           {false, func(r *Retries) { r.Restart(noon) }},
+			"not once one is settled":              {false, func(r *Retries) { r.Expect(noon, at(1)) }},
+			"not while one waits":                  {false, func(r *Retries) { r.RecordScan(noon, DuePage{NextIn: time.Hour, HasWaiting: true}, false) }},
+			"not while there are dead letters":     {false, func(r *Retries) { r.RecordScan(noon, DuePage{HasDead: true}, false) }},
+			"not once one was due":                 {false, func(r *Retries) { r.RecordScan(noon, row, false) }},
+			"not after an empty scan that resumed": {false, func(r *Retries) { r.RecordScan(noon, row, false); r.RecordScan(noon, DuePage{}, false) }},
+			"after a restarted scan that found nothing": {true, func(r *Retries) {
+				r.RecordScan(noon, row, false)
 				r.Poll(noon, Stored{}, false)
-				r.Found(noon, DuePage{}, false)
+				r.RecordScan(noon, DuePage{}, false)
 			}},
-			"which has to wait for one that is expected": {false, func(r *Retries) {
-				r.Found(noon, row, false)
+			"not while an expected retry prevents a restart": {false, func(r *Retries) {
+				r.RecordScan(noon, row, false)
 				r.Expect(noon.Add(time.Hour), at(2))
 				r.Poll(noon, Stored{Any: true}, true)
-				r.Found(noon, DuePage{}, false)
+				r.RecordScan(noon, DuePage{}, false)
 			}},
 		} {
 			if got := none(tc.change); got != tc.want {
@@ -135,10 +135,10 @@ func TestRetries(t *testing.T) {
 			"idle":                  {time.Time{}, noon, due, true, true, true},
 			"busy":                  {time.Time{}, noon, due, false, true, false},
 			"another retry waits":   {later, noon, due, true, true, false},
-			"busy for a minute":     {later, noon.Add(-rescanEvery), due, false, true, true},
+			"busy for a minute":     {later, noon.Add(-rescanInterval), due, false, true, true},
 			"the last one has gone": {later, noon, Stored{}, false, true, true},
 		} {
-			r := Retries{Next: tc.next, AfterTime: at(3), AfterID: 7, some: true, started: tc.started}
+			r := Retries{Next: tc.next, AfterTime: at(3), AfterID: 7, mayExist: true, restartedAt: tc.started}
 			r.Poll(noon, tc.stored, tc.idle)
 			if r.Due(noon) != tc.scans || (r.AfterTime != at(3)) != tc.fromStart {
 				t.Errorf("%s: %+v", name, r)
@@ -147,13 +147,13 @@ func TestRetries(t *testing.T) {
 		var r Retries
 		r.Poll(noon, Stored{}, true)
 		if !r.Next.IsZero() {
-			t.Errorf("there is none: %+v", r)
+			t.Errorf("a scan is scheduled without retries: %+v", r)
 		}
 	})
 	t.Run("a position before all times stays", func(t *testing.T) {
 		t.Parallel()
 		var r Retries
-		r.FromStart(noon)
+		r.Restart(noon)
 		r.Expect(noon, at(5))
 		if r.AfterTime.InfinityModifier != pgtype.NegativeInfinity {
 			t.Errorf("%+v", r)

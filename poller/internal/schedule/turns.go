@@ -1,39 +1,42 @@
 package schedule
 
-// Task is one of the things that the loop does.
+// Task is a kind of work that the fetch loop does.
 type Task int
 
+// The tasks of the fetch loop.
 const (
-	Reloading Task = iota
-	Fetching
-	LookingForDue
-	Preparing
-	Sweeping
-	Balancing
-	Tasks  int  = iota
+	Reloading       Task = iota // refill the in-memory queues of single aggregates
+	Fetching                    // read new events
+	ScanningRetries             // find due retries
+	Preparing                   // advance a replay or a backfill
+	Sweeping                    // search for events that fetches have missed
+	Rebalancing                 // divide the partitions among the replicas
+
+	// NumTasks is the number of tasks.
+	NumTasks int = iota
+	// NoTask means that no task is ready.
 	NoTask Task = -1
 )
 
-// Turns shares the loop among its tasks: of those that have something to do, the one whose last
-// turn is the longest ago is next. So whatever always has something to do leaves every other task a
-// turn after at most as many as there are others. It is pure.
+// Turns schedules the loop's tasks fairly: among the ready tasks, the least recently run goes next.
+// A ready task therefore waits for at most one turn of each other task, and cannot starve.
 type Turns struct {
-	Now  int
-	last [Tasks]int
+	Current int           // number of the latest turn
+	last    [NumTasks]int // the turn in which each task last ran
 }
 
-// Next returns the task that is next, and takes it for done. Between those that have had none it
-// keeps to their order.
-func (t *Turns) Next(ready [Tasks]bool) Task {
+// Next picks one of the ready tasks and records its turn, or returns [NoTask]. Tasks that have
+// never run are picked in the order of their declaration.
+func (t *Turns) Next(ready [NumTasks]bool) Task {
 	chosen := NoTask
-	for i := range Task(Tasks) {
+	for i := range Task(NumTasks) {
 		if ready[i] && (chosen == NoTask || t.last[i] < t.last[chosen]) {
 			chosen = i
 		}
 	}
 	if chosen != NoTask {
-		t.Now++
-		t.last[chosen] = t.Now
+		t.Current++
+		t.last[chosen] = t.Current
 	}
 	return chosen
 }

@@ -11,10 +11,10 @@ func TestTurns(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var (
 			turns  Turns
-			waited [Tasks]int
+			waited [NumTasks]int
 		)
 		for range 100 {
-			var ready [Tasks]bool
+			var ready [NumTasks]bool
 			some := false
 			for i := range ready {
 				ready[i] = rapid.Bool().Draw(t, "ready")
@@ -29,7 +29,7 @@ func TestTurns(t *testing.T) {
 				if !ready[i] || Task(i) == chosen {
 					waited[i] = 0
 				}
-				if waited[i] >= Tasks {
+				if waited[i] >= NumTasks {
 					t.Fatalf("task %d has waited for %d turns", i, waited[i])
 				}
 			}

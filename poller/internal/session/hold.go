@@ -15,39 +15,39 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
-// Hold keeps the locks of a pooled owner in an open transaction, because a pooler must leave a
-// transaction on one server session. The transaction touches no table. Two kinds of maintenance
-// still wait for it:
+// Hold keeps a worker's advisory locks behind a transaction pooler such as PgBouncer. It holds them
+// in an open transaction, because the pooler must keep a transaction on one server session. The
+// transaction touches no table, but two kinds of maintenance still wait for it:
 //
-//   - pg_repack and CREATE INDEX CONCURRENTLY wait for the server to end the transaction. So the
-//     hold replaces it each second, and the locks are never free in between: see [Hold.renew].
-//   - A pooler that pauses waits to get the session back, which a renewal does not do. So the hold
-//     ends when the pooler stops serving other clients: see [Hold.watchPooler].
+//   - pg_repack and CREATE INDEX CONCURRENTLY wait for the transaction to end. So the hold replaces
+//     it every second, without releasing the locks in between. See [Hold.renew].
+//   - A pooler that is pausing waits to get the session back, which a renewal does not do. So the
+//     hold ends when the pooler stops serving other clients. See [Hold.watchPooler].
 type Hold struct {
-	locks   HoldLocks
-	work    *pgx.Conn
-	stop    context.CancelFunc
-	tasks   sync.WaitGroup
-	stalled atomic.Bool           // the probe's answer is late
-	lost    atomic.Pointer[error] // why the hold has ended
+	locks    HoldLocks
+	work     *pgx.Conn
+	stop     context.CancelFunc
+	tasks    sync.WaitGroup
+	stalled  atomic.Bool           // the pooler is slow to answer the current probe
+	endCause atomic.Pointer[error] // nil until the hold ends
 
 	mu   sync.Mutex
-	conn *pgx.Conn // has the transaction
+	conn *pgx.Conn // the connection with the open transaction
 }
 
 // HoldLocks are the keys of the advisory locks that a hold keeps.
 type HoldLocks = eventsdb.HoldInTransactionParams
 
-// HoldConns are the connections of a pooled owner.
+// HoldConns are the three connections that a worker needs behind a transaction pooler.
 type HoldConns struct {
 	Holder *pgx.Conn // in a [pgsession.Owning] transaction that has the locks
 	Probe  *pgx.Conn // shows whether the pooler serves other clients
-	Work   *pgx.Conn // runs the owner's statements
+	Work   *pgx.Conn // runs the fetch loop's statements
 }
 
 const (
-	// renewEvery is how long one transaction of a hold lasts.
-	renewEvery = time.Second
+	// renewInterval is how long one transaction of a hold lasts.
+	renewInterval = time.Second
 	// holdTimeout limits each round trip in the transaction.
 	holdTimeout = 2 * Lease
 	// noSnapshot is a statement that takes no snapshot. An index build that has seen a snapshot
@@ -57,8 +57,8 @@ const (
 
 var errHoldEnded = errors.New("the worker has released its lock")
 
-// NewHold keeps the locks until [Hold.End], also while the worker shuts down. It closes Holder and
-// Probe in the end. If it loses the locks before, it interrupts Work.
+// NewHold keeps the locks until [Hold.End] is called, even after ctx is done. The hold closes
+// conns.Holder and conns.Probe when it ends. If it loses the locks early, it interrupts conns.Work.
 func NewHold(ctx context.Context, conns HoldConns, locks HoldLocks) *Hold {
 	ctx, stop := context.WithCancel(context.WithoutCancel(ctx))
 	h := &Hold{locks: locks, conn: conns.Holder, work: conns.Work, stop: stop}
@@ -68,7 +68,7 @@ func NewHold(ctx context.Context, conns HoldConns, locks HoldLocks) *Hold {
 	})
 	h.tasks.Go(func() {
 		err := h.watchPooler(ctx, conns.Probe)
-		h.lose(err)
+		h.fail(err)
 		Close(ctx, conns.Probe)
 	})
 	return h
@@ -79,15 +79,15 @@ func (h *Hold) End() {
 	if h == nil {
 		return
 	}
-	h.lost.CompareAndSwap(nil, &errHoldEnded)
+	h.endCause.CompareAndSwap(nil, &errHoldEnded)
 	h.stop()
 	h.tasks.Wait()
 }
 
-// lose ends the hold because of a failure, unless it has ended before. The owner's statement may be
-// waiting in the pooler's queue, and must not run later without the locks.
-func (h *Hold) lose(cause error) {
-	first := h.lost.CompareAndSwap(nil, &cause)
+// fail ends the hold with cause, unless it has already ended. It interrupts the work connection,
+// because a statement that is queued in the pooler must not run later without the locks.
+func (h *Hold) fail(cause error) {
+	first := h.endCause.CompareAndSwap(nil, &cause)
 	if first {
 		interrupt(h.work)
 		h.stop()
@@ -96,29 +96,29 @@ func (h *Hold) lose(cause error) {
 
 // err returns why the hold has ended, or nil.
 func (h *Hold) err() error {
-	if cause := h.lost.Load(); cause != nil {
+	if cause := h.endCause.Load(); cause != nil {
 		return *cause
 	}
 	return nil
 }
 
-// steady reports whether the hold has its locks, and is not about to give them up.
-func (h *Hold) steady() bool { return !h.stalled.Load() && h.lost.Load() == nil }
+// healthy reports whether the hold has its locks, and is not about to give them up.
+func (h *Hold) healthy() bool { return !h.stalled.Load() && h.endCause.Load() == nil }
 
-// keepRenewing returns when the hold has ended.
+// keepRenewing renews the transaction every renewInterval, until the hold ends.
 func (h *Hold) keepRenewing(ctx context.Context) {
-	err := h.confirm(ctx) // drops the snapshot of the statement that took the locks
+	err := h.confirm(ctx) // This drops the snapshot of the statement that took the locks.
 	for err == nil {
-		err = pause.For(ctx, renewEvery)
+		err = pause.For(ctx, renewInterval)
 		if err == nil {
 			err = h.send(ctx, h.renew)
 		}
 	}
 }
 
-// renew moves the locks to a new transaction. Locks of the session bridge the commit, so no other
-// worker can get in between. It is one round trip, so the session does not keep those locks if the
-// worker freezes or dies.
+// renew moves the locks to a new transaction. Session-level locks bridge the commit, so that no
+// other worker can take over in between. All of this is sent in one round trip, so the
+// session-level locks are released even if the worker freezes or dies.
 func (h *Hold) renew(ctx context.Context) error {
 	keys := []any{h.locks.LockKey, h.locks.FirstKeys, h.locks.SecondKeys}
 	var batch pgx.Batch
@@ -126,13 +126,15 @@ func (h *Hold) renew(ctx context.Context) error {
 	pgsession.QueueNextOwning(&batch)
 	batch.Queue(eventsdb.HoldInTransaction, keys...)
 	batch.Queue(eventsdb.ReleaseInSession, keys...)
-	batch.Queue(noSnapshot) // the extended protocol keeps the last portal, with its snapshot
+	batch.Queue(noSnapshot) // The extended protocol keeps the last portal and its snapshot open.
 	return h.conn.SendBatch(ctx, &batch).Close()
 }
 
-// confirm returns nil if the hold has had its locks without a break until now.
+// confirm returns nil if the locks have been held continuously until now.
 func (h *Hold) confirm(ctx context.Context) error {
-	return h.send(ctx, func(ctx context.Context) error { return h.conn.PgConn().Exec(ctx, noSnapshot).Close() })
+	return h.send(ctx, func(ctx context.Context) error {
+		return h.conn.PgConn().Exec(ctx, noSnapshot).Close()
+	})
 }
 
 // send makes a round trip in the transaction. Any failure ends the hold.
@@ -146,23 +148,23 @@ func (h *Hold) send(ctx context.Context, roundTrip func(context.Context) error) 
 	defer cancel()
 	err := roundTrip(ctx)
 	if err != nil {
-		// Without the SQLSTATE, which would make it a refusal that is tried again.
-		h.lose(fmt.Errorf("the transaction with the worker's lock has ended: %s", err.Error()))
+		// Do not wrap err. With a SQLSTATE, [Session.Rejected] would treat it as retryable.
+		h.fail(fmt.Errorf("the transaction with the worker's lock has ended: %s", err.Error()))
 	}
 	return h.err()
 }
 
-// release gives the session back to the pooler, without our locks and name. It sends one message,
-// because the session belongs to the pooler after the answer.
+// release drops the locks, resets the application name, and returns the session to the pooler. It
+// must send a single message, because the pooler can reassign the session after the response.
 func (h *Hold) release(ctx context.Context) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 	defer cancel()
 	sql := "ROLLBACK; RESET application_name"
-	if h.conn.PgConn().TxStatus() == 'E' { // a renewal may have failed halfway
+	if h.conn.PgConn().TxStatus() == 'E' { // A failed renewal may have left session-level locks.
 		sql += "; SELECT pg_catalog.pg_advisory_unlock_all()"
 	}
-	_ = h.conn.PgConn().Exec(ctx, sql).Close() // if it fails, the pooler closes the session
+	_ = h.conn.PgConn().Exec(ctx, sql).Close() // If this fails, the pooler closes the session.
 	Close(ctx, h.conn)
 }

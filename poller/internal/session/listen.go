@@ -7,33 +7,33 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
-// Listen makes the session listen too, if it can. For a new event, its server process then wakes
-// together with the listener's, and answers the fetch about 50 µs sooner. For retries, see
-// [Session.Retried].
+// Listen subscribes the session to the notifications for new events and retries, if the connection
+// allows it. The worker has a separate listener, but listening here too has two benefits. The
+// backend process is already awake when the fetch arrives, which saves about 50 µs. And it enables
+// [Session.TakeRetryNotice].
 func (s *Session) Listen(ctx context.Context) error {
 	if s.Hold != nil || !pgsession.DropsNotifications(s.conn.Config()) {
 		return nil
 	}
-	err := s.Ask(ctx, "listen", func(ctx context.Context) error {
+	err := s.Run(ctx, "listen", func(ctx context.Context) error {
 		for _, channel := range []string{pgnames.WakeChannel, pgnames.RetryChannel} {
-			_, err := s.Pinned.Exec(ctx, "LISTEN "+channel)
-			if err != nil {
+			if _, err := s.Pinned.Exec(ctx, "LISTEN "+channel); err != nil {
 				return err
 			}
 		}
 		return nil
 	})
-	s.listens = err == nil
-	if s.Refused(err) {
+	s.listening = err == nil
+	if s.Rejected(err) {
 		return nil
 	}
 	return err
 }
 
-// HearsRetries reports whether [Session.Retried] can be relied on.
-func (s *Session) HearsRetries() bool { return s.listens }
+// ListensForRetries reports whether [Session.TakeRetryNotice] is reliable.
+func (s *Session) ListensForRetries() bool { return s.listening }
 
-// Retried reports whether a dead letter may have become a retry since the last call. PostgreSQL
-// sends pending notifications before it ends the answer to a statement. So after a fetch, this
-// covers every retry that was committed before the fetched events were published.
-func (s *Session) Retried() bool { return pgsession.TakeRetryNotice(s.conn) }
+// TakeRetryNotice reports whether a dead letter may have become a retry since the last call.
+// PostgreSQL sends pending notifications before it completes a response. After a fetch, the result
+// therefore covers every retry that was committed before the fetched events.
+func (s *Session) TakeRetryNotice() bool { return pgsession.TakeRetryNotice(s.conn) }

@@ -12,17 +12,17 @@ import (
 	"github.com/outbox/outbox/internal/testrig/pgtest"
 )
 
-// openSession returns a watched session in a role, which ends with the test.
+// openSession returns a session with a running watchdog. It is closed when the test ends.
 func openSession(t *testing.T, db *pgtest.DB, role string) (*Session, *pgx.Conn) {
 	t.Helper()
-	ctx := context.WithoutCancel(t.Context()) // that context ends before the cleanups run
+	ctx := context.WithoutCancel(t.Context()) // t.Context is cancelled before the cleanups run.
 	conn, err := pgx.ConnectConfig(ctx, pgsession.Config(db.Pool.Config().ConnConfig, role))
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { Close(ctx, conn) })
 	s := New(conn, int32(conn.PgConn().PID()), db.Pool, func(error) {})
-	t.Cleanup(s.Watch(ctx))
+	t.Cleanup(s.StartWatchdog(ctx))
 	return s, conn
 }
 
@@ -51,7 +51,7 @@ func TestRetryIsHeardBeforeTheNextAnswer(t *testing.T) {
 		SELECT id, 'mail', aggregate_type, aggregate_id, false FROM events.outbox`)
 	s, conn := openSession(t, db, "owner")
 	err := s.Listen(t.Context())
-	if err != nil || !s.HearsRetries() {
+	if err != nil || !s.ListensForRetries() {
 		t.Fatalf("the session does not listen: %v", err)
 	}
 	for round := range 200 {
@@ -62,7 +62,7 @@ func TestRetryIsHeardBeforeTheNextAnswer(t *testing.T) {
 		}{{"'infinity'", false}, {"now()", true}} {
 			db.Exec(t, "UPDATE "+table+" SET next_retry_at = "+change.to)
 			_, err = conn.Exec(t.Context(), "SELECT 1")
-			if err != nil || s.Retried() != change.retried {
+			if err != nil || s.TakeRetryNotice() != change.retried {
 				t.Fatalf("%s, set to %s: want retried to be %t (%v)", table, change.to, change.retried, err)
 			}
 		}

@@ -7,64 +7,67 @@ import (
 )
 
 const (
-	// pingEvery is how long a session may be unused before a ping.
-	pingEvery = 100 * time.Millisecond
-	// pingShare round trips pass between two pings, up to pingAtLeast: a fetch must wait for a ping.
-	pingShare   = 20
-	pingAtLeast = Silence / 3
+	// minPingInterval is the shortest idle time before a ping.
+	minPingInterval = 100 * time.Millisecond
+	// roundTripsPerPing lengthens the interval on a slow network, because a fetch has to wait for a
+	// ping in progress.
+	roundTripsPerPing = 20
+	// maxPingInterval is the longest idle time before a ping.
+	maxPingInterval = SilenceTimeout / 3
 )
 
-// pinger knows when an idle session is to be pinged. A ping is a bare Sync message, which costs the
-// server no transaction.
+// pinger schedules the pings that detect a dead connection while the session is idle. A ping is a
+// bare Sync message, which does not start a transaction on the server.
 type pinger struct {
-	timer    *time.Timer
-	last     time.Duration // since started
-	quickest time.Duration // round trip; 0: not known
+	timer        *time.Timer
+	last         time.Duration // time of the last ping, relative to epoch
+	minRoundTrip time.Duration // 0 before the first ping
 }
 
-// StartPings calls wake whenever [Session.Ping] is due, until stop is called. [Silence] then counts
-// from the last answer. Call it before Watch.
+// StartPings calls wake whenever [Session.Ping] is due, until stop is called. It also shortens the
+// watchdog's timeout, so that [SilenceTimeout] counts from the last response. Call it before
+// [Session.StartWatchdog].
 func (s *Session) StartPings(wake func()) (stop func() bool) {
-	s.pings = &pinger{timer: time.AfterFunc(pingEvery, wake)}
-	s.silence = Silence - pingEvery - leastTransit
+	s.pings = &pinger{timer: time.AfterFunc(minPingInterval, wake)}
+	s.silence = SilenceTimeout - minPingInterval - minTransitTime
 	return s.pings.timer.Stop
 }
 
-// Ping pings the server if that is due, and reports false if the session has failed. Call it
+// Ping pings the server if a ping is due. It returns false if the session has failed. Call it
 // between statements, before each wait.
 func (s *Session) Ping(ctx context.Context) bool {
 	p := s.pings
 	if p == nil {
 		return true
 	}
-	now := time.Since(started)
-	every := min(max(pingEvery, pingShare*p.quickest), pingAtLeast)
-	if due := max(p.last, time.Duration(s.answered.Load())) + every; now < due {
+	now := time.Since(epoch)
+	interval := min(max(minPingInterval, roundTripsPerPing*p.minRoundTrip), maxPingInterval)
+	if due := max(p.last, time.Duration(s.respondedAt.Load())) + interval; now < due {
 		p.timer.Reset(due - now)
 		return true
 	}
-	err := s.watched(ctx, func(ctx context.Context) error {
+	err := s.withWatchdog(ctx, func(ctx context.Context) error {
 		pipeline := s.conn.PgConn().StartPipeline(ctx)
 		return errors.Join(pipeline.Sync(), pipeline.Close())
 	})
 	if err != nil {
-		s.cause.CompareAndSwap(nil, &err)
+		s.abortCause.CompareAndSwap(nil, &err)
 		s.interrupt()
 		Close(ctx, s.conn)
 		return false
 	}
-	p.last = time.Since(started)
+	p.last = time.Since(epoch)
 	took := p.last - now
-	s.NoteRoundTrip(took)
-	if p.quickest == 0 || took < p.quickest {
-		p.quickest = took
+	s.RecordRoundTrip(took)
+	if p.minRoundTrip == 0 || took < p.minRoundTrip {
+		p.minRoundTrip = took
 	}
-	p.timer.Reset(every)
+	p.timer.Reset(interval)
 	return true
 }
 
-// NoteRoundTrip takes in how long a trivial answer took. A slow one makes the session more patient,
-// until many quick ones have followed.
-func (s *Session) NoteRoundTrip(took time.Duration) {
+// RecordRoundTrip records the duration of a trivial request. The session keeps a decaying maximum,
+// so after a slow round trip the watchdog waits longer before it declares the connection dead.
+func (s *Session) RecordRoundTrip(took time.Duration) {
 	s.roundTrip.Store(max(int64(took), s.roundTrip.Load()/8*7))
 }

@@ -12,36 +12,37 @@ import (
 )
 
 const (
-	// probeEvery is the pause between two probes of the pooler.
-	probeEvery = 500 * time.Millisecond
-	// probeLate is how long a probe may wait before no more handlers start. Those that run then
-	// have the rest of StallLimit to finish.
-	probeLate = time.Second
+	// probeInterval is the time between two probes of the pooler.
+	probeInterval = 500 * time.Millisecond
+	// probeSlowAfter is how long a probe may wait before the worker stops starting handlers. The
+	// running handlers then have the rest of StallLimit to finish.
+	probeSlowAfter = time.Second
 	// StallLimit is how long a probe may wait before the hold ends.
 	StallLimit = 4 * time.Second
 )
 
-// ErrStalled says that a pooled owner has given up its lock, so that the pooler can pause.
+// ErrStalled means that the worker has released its lock so that the pooler can pause.
 var ErrStalled = fmt.Errorf("the pooler has had no free session for %s, so the worker gave back the one with its lock: is the pooler paused, or its pool too small?", StallLimit)
 
-// watchPooler asks the pooler for a session again and again, and returns why it got none.
+// watchPooler periodically checks that the pooler still hands out sessions, and returns the first
+// failure.
 //
-// PgBouncer's PAUSE holds back all clients until every transaction has ended. It tells them
-// nothing, so only the wait shows it. The owner's own statements cannot show it, since they also
-// wait for locks. The hold does not wait for the handlers: they may be waiting for the pooler too.
+// PgBouncer's PAUSE blocks all clients until every transaction has ended, including the hold's.
+// Clients are not told, so the only symptom is a delay. A delayed fetch proves nothing, because it
+// may be waiting for a table lock. The hold ends without waiting for the handlers, since the pooler
+// may be blocking them too.
 func (h *Hold) watchPooler(ctx context.Context, conn *pgx.Conn) error {
 	for {
-		err := pause.For(ctx, probeEvery)
-		if err != nil {
+		if err := pause.For(ctx, probeInterval); err != nil {
 			return err
 		}
-		err = h.probe(ctx, conn)
-		if err != nil {
+		if err := h.probe(ctx, conn); err != nil {
 			return err
 		}
 	}
 }
 
+// probe runs a trivial statement through the pooler. It returns [ErrStalled] after [StallLimit].
 func (h *Hold) probe(ctx context.Context, conn *pgx.Conn) error {
 	ctx, cancel := context.WithTimeout(ctx, StallLimit)
 	defer cancel()
@@ -51,7 +52,7 @@ func (h *Hold) probe(ctx context.Context, conn *pgx.Conn) error {
 	var err error
 	select {
 	case err = <-answer:
-	case <-time.After(probeLate):
+	case <-time.After(probeSlowAfter):
 		h.stalled.Store(true)
 		err = <-answer
 	}
@@ -62,6 +63,6 @@ func (h *Hold) probe(ctx context.Context, conn *pgx.Conn) error {
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):
 		return ErrStalled
 	}
-	// Without the SQLSTATE, which would make it a refusal that is tried again.
+	// Do not wrap err. With a SQLSTATE, [Session.Rejected] would treat it as retryable.
 	return fmt.Errorf("the pooler has failed a probe: %s", err.Error())
 }

@@ -18,72 +18,88 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
-// Session is the owner's dedicated connection. Every fetch runs on it, so that none can succeed
-// without ownership. On a pooled connection the hold confirms the ownership after each statement.
+// Session is the dedicated connection that holds the group's advisory lock. Every fetch runs on it,
+// so no fetch can succeed without the lock. Behind a transaction pooler, a [Hold] has the lock
+// instead, and confirms it after each statement.
 type Session struct {
-	conn      *pgx.Conn
-	PID       int32         // of the server's process
-	Pinned    eventsdb.DBTX // conn, while it has the server session with the locks
-	Queries   *eventsdb.Queries
-	Hold      *Hold // of a pooled connection; set it before Watch
-	pool      *pgxpool.Pool
-	waiting   func() time.Duration  // for the server's next bytes
-	late      func(error)           // told of a statement that takes long
-	statement atomic.Int64          // counts beginnings and ends of statements: odd while one is under way
-	watchdog  *time.Timer           // runs while a statement does
-	cause     atomic.Pointer[error] // why the session was given up
-	answered  atomic.Int64          // when it last answered, in nanoseconds since started
-	roundTrip atomic.Int64          // the longest of late, in nanoseconds
-	silence   time.Duration         // [Silence], or less with pings
-	planned   time.Time             // when the plans were last discarded
-	listens   bool                  // to the channel of retries
-	pings     *pinger               // nil: none
+	// PID identifies the PostgreSQL backend that holds the lock.
+	PID int32
+	// Pinned wraps the connection so that statements fail if a proxy moves it to another backend.
+	Pinned eventsdb.DBTX
+	// Queries runs on Pinned.
+	Queries *eventsdb.Queries
+	// Hold is nil unless the connection is pooled. Set it before calling StartWatchdog.
+	Hold *Hold
+
+	conn         *pgx.Conn
+	plansResetAt time.Time    // when the cached query plans were last discarded
+	listening    bool         // Listen has succeeded
+	pings        *pinger      // nil unless StartPings was called
+	respondedAt  atomic.Int64 // time of the last response, in nanoseconds since epoch
+
+	// The remaining fields serve the watchdog.
+	pool         *pgxpool.Pool
+	readWait     func() time.Duration  // how long the current read has been waiting
+	onSlow       func(error)           // called while a statement is overdue
+	statementSeq atomic.Int64          // counts starts and ends, so it is odd during a statement
+	watchdog     *time.Timer           // armed during each statement
+	abortCause   atomic.Pointer[error] // nil until the session is aborted
+	roundTrip    atomic.Int64          // recent maximum, in nanoseconds
+	silence      time.Duration         // [SilenceTimeout], or less with pings
 }
 
 const (
-	// Silence is how long the next bytes of an answer may take before the server is asked, through
-	// the pool, whether it works on the statement at all. As long as it does the session waits:
-	// without the session the ownership would end, and a standby would repeat what handlers are
-	// working on.
-	Silence = time.Second
-	// leastTransit is how long bytes may be on their way, on the quickest network.
-	leastTransit = 50 * time.Millisecond
-	// silenceAlone is how long the wait may be where the pool does not answer either.
-	silenceAlone = time.Minute
-	// Lease is how long after the last answer handlers may still be started: another worker may own
-	// the outbox since.
+	// SilenceTimeout is how long a statement may receive no data before the watchdog checks,
+	// through the pool, whether the server is still running it. If so, the session keeps waiting.
+	// Dropping it would release the lock, and a standby would redeliver the events in progress.
+	SilenceTimeout = time.Second
+	// minTransitTime is the allowance for data in transit, even on the fastest network.
+	minTransitTime = 50 * time.Millisecond
+	// unreachableTimeout limits the wait when the watchdog cannot check on the statement.
+	unreachableTimeout = time.Minute
+	// Lease is how long after the last response handlers may still start. After that, another
+	// worker may have taken over.
 	Lease = 5 * time.Second
 )
 
-// started makes times that survive a change of the wall clock.
-var started = time.Now()
+// epoch is the base for times that are stored as integers. Offsets from it use the monotonic clock.
+var epoch = time.Now()
 
-// New wraps the connection of the server's process pid. The watchdog asks about that process
-// through the pool, and calls late for a statement that takes long.
-func New(conn *pgx.Conn, pid int32, pool *pgxpool.Pool, late func(error)) *Session {
+// New wraps conn, whose backend has the given pid. The watchdog inspects that backend through pool,
+// and calls onSlow while a statement is overdue.
+func New(conn *pgx.Conn, pid int32, pool *pgxpool.Pool, onSlow func(error)) *Session {
 	pinned := pgsession.OfOwner(conn)
-	s := &Session{conn: conn, PID: pid, Pinned: pinned, Queries: eventsdb.New(pinned), pool: pool, waiting: pgsession.Waiting(conn), late: late, silence: Silence}
-	s.answered.Store(int64(time.Since(started)))
+	s := &Session{
+		conn:     conn,
+		PID:      pid,
+		Pinned:   pinned,
+		Queries:  eventsdb.New(pinned),
+		pool:     pool,
+		readWait: pgsession.Waiting(conn),
+		onSlow:   onSlow,
+		silence:  SilenceTimeout,
+	}
+	s.respondedAt.Store(int64(time.Since(epoch)))
 	return s
 }
 
-// Alive reports whether handlers may be started.
+// Alive reports whether the lock was confirmed recently enough for handlers to start.
 func (s *Session) Alive() bool {
-	if s.Hold != nil && !s.Hold.steady() {
+	if s.Hold != nil && !s.Hold.healthy() {
 		return false
 	}
-	return time.Since(started)-time.Duration(s.answered.Load()) < Lease
+	return time.Since(epoch)-time.Duration(s.respondedAt.Load()) < Lease
 }
 
 var (
-	// ErrSilent says that a connection looks open and passes nothing.
-	ErrSilent = errors.New("the server is not working on the statement, and nothing has arrived for a second: the connection is dead")
-	errAlone  = fmt.Errorf("nothing has arrived for %s, and the database does not answer through the pool either", silenceAlone)
+	// ErrSilent means that the connection appears open but no longer carries any data.
+	ErrSilent      = errors.New("the server is not working on the statement, and nothing has arrived for a second: the connection is dead")
+	errUnreachable = fmt.Errorf("nothing has arrived for %s, and the database does not answer through the pool either", unreachableTimeout)
 )
 
-// errLate says that the server has been working on a statement for long. state is a result of the
-// query SessionState.
-func errLate(waited time.Duration, state string) error {
+// slowStatementError describes a statement that the server has been running for a long time. state
+// is a result of the query SessionState.
+func slowStatementError(waited time.Duration, state string) error {
 	if state == "active" {
 		return fmt.Errorf("the server has been working on a statement for %s, and waits for no lock: "+
 			"the events may be very large, or the server or the network slow", waited.Round(time.Second))
@@ -91,11 +107,12 @@ func errLate(waited time.Duration, state string) error {
 	return fmt.Errorf("the server has been working on a statement for %s: does something hold a lock on events.outbox?", waited.Round(time.Second))
 }
 
-// Watch has statements end with ctx, and watches over their answers, until end is called.
-func (s *Session) Watch(ctx context.Context) (end func()) {
-	watching, stopWatching := context.WithCancel(context.WithoutCancel(ctx))
+// StartWatchdog monitors statements until end is called, and interrupts them when ctx is done. It
+// must be called before the first statement.
+func (s *Session) StartWatchdog(ctx context.Context) (end func()) {
+	watchCtx, stopWatching := context.WithCancel(context.WithoutCancel(ctx))
 	interrupted := make(chan struct{})
-	s.watchdog = time.AfterFunc(math.MaxInt64, func() { s.checkServer(watching) })
+	s.watchdog = time.AfterFunc(math.MaxInt64, func() { s.monitorStatement(watchCtx) })
 	stop := context.AfterFunc(ctx, func() {
 		s.interrupt()
 		close(interrupted)
@@ -105,158 +122,179 @@ func (s *Session) Watch(ctx context.Context) (end func()) {
 		stopWatching()
 		if !stop() {
 			<-interrupted
-			_ = s.socket().SetDeadline(time.Time{}) // where it found no statement, the connection is as good as before
+			// The connection is still usable if no statement was running.
+			_ = s.socket().SetDeadline(time.Time{})
 		}
 	}
 }
 
-// Ask runs one statement. If the answer is late and the server has no such statement under way, the
-// connection is dead although it looks open (a silent network, a stopped proxy): it is closed, and
-// so is the server's end, which would otherwise keep the ownership.
+// Run executes statement under the watchdog, and prefixes any error with name.
 //
-// The statement is not given ctx, for whose end pgx would start a goroutine each time: Watch waits
-// for it once.
-func (s *Session) Ask(ctx context.Context, name string, statement func(context.Context) error) error {
-	if err := s.watched(ctx, statement); err != nil {
-		if s.Hold != nil && s.Hold.err() != nil { // it has interrupted the statement
+// If the response is overdue and the server is not running the statement, the connection is dead
+// although it appears open. A network partition or a frozen proxy can cause that. The watchdog then
+// aborts the statement and terminates the backend, which would otherwise keep the lock.
+//
+// Cancelling ctx does not interrupt the statement, because pgx would need a goroutine per statement
+// for that. Cancel the context of [Session.StartWatchdog] instead.
+func (s *Session) Run(ctx context.Context, name string, statement func(context.Context) error) error {
+	if err := s.withWatchdog(ctx, statement); err != nil {
+		if s.Hold != nil && s.Hold.err() != nil { // The hold has interrupted the statement.
 			err = s.Hold.err()
 		}
-		if cause := s.cause.Load(); cause != nil {
+		if cause := s.abortCause.Load(); cause != nil {
 			err = fmt.Errorf("%w: %w", *cause, err)
 		}
 		return fmt.Errorf("%s: %w", name, err)
 	}
-	owned := time.Since(started) // before the question: the process may freeze before it reads the answer
+
+	// Start the lease before confirming the lock, because the process could freeze before it reads
+	// the confirmation.
+	leaseStart := time.Since(epoch)
 	if s.Hold != nil {
 		if err := s.Hold.confirm(ctx); err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
 	}
-	s.answered.Store(int64(owned))
+	s.respondedAt.Store(int64(leaseStart))
 	return nil
 }
 
-// watched runs a round trip under the watchdog.
-func (s *Session) watched(ctx context.Context, roundTrip func(context.Context) error) error {
-	s.statement.Add(1)
+// withWatchdog runs a round trip under the watchdog.
+func (s *Session) withWatchdog(ctx context.Context, roundTrip func(context.Context) error) error {
+	s.statementSeq.Add(1)
 	s.watchdog.Reset(s.silence)
 	err := roundTrip(context.WithoutCancel(ctx))
 	s.watchdog.Stop()
-	s.statement.Add(1)
+	s.statementSeq.Add(1)
 	return err
 }
 
-// plansLast is how long the plans of statements that write are used. A replay runs hundreds of them
-// a second, and the next fetch would be planned anew after each.
-const plansLast = time.Second
+// planLifetime is how long writes may use cached query plans. Discarding the plans before every
+// write would be too expensive: a replay runs hundreds per second, and each would force the next
+// fetch to be planned again.
+const planLifetime = time.Second
 
-// Change is Ask for a statement that writes: see the query ForgetPlans.
-func (s *Session) Change(ctx context.Context, name string, statement func(context.Context) error) error {
-	if s.Hold == nil && time.Since(s.planned) >= plansLast { // a pooled session keeps no plans
-		s.planned = time.Now()
-		err := s.Ask(ctx, name, s.Queries.ForgetPlans)
-		if err != nil {
+// RunWrite is like [Session.Run] for a statement that writes. It first discards old query plans,
+// because the plans of writes must suit the current table sizes.
+func (s *Session) RunWrite(ctx context.Context, name string, statement func(context.Context) error) error {
+	// A pooled session caches no plans.
+	if s.Hold == nil && time.Since(s.plansResetAt) >= planLifetime {
+		s.plansResetAt = time.Now()
+		if err := s.Run(ctx, name, s.Queries.ForgetPlans); err != nil {
 			return err
 		}
 	}
-	return s.Ask(ctx, name, statement)
+	return s.Run(ctx, name, statement)
 }
 
-// checkServer watches the wait for an answer until the statement is over, or the session is.
-func (s *Session) checkServer(ctx context.Context) {
-	for statement := s.statement.Load(); statement%2 == 1 && s.statement.Load() == statement; {
-		next := Silence
-		switch waited := s.waiting(); {
+// monitorStatement runs when the watchdog fires. It keeps checking the current statement until that
+// statement finishes or ctx is done.
+func (s *Session) monitorStatement(ctx context.Context) {
+	statement := s.statementSeq.Load()
+	for statement%2 == 1 && s.statementSeq.Load() == statement {
+		next := SilenceTimeout
+		switch waited := s.readWait(); {
 		case waited < s.silence:
 			next = s.silence - waited
 		case s.Hold != nil:
-			s.judgePooled(waited)
+			s.handlePooledSilence(waited)
 		default:
-			s.examine(ctx)
+			s.inspectBackend(ctx)
 		}
-		if pause.For(ctx, next) != nil {
+		if err := pause.For(ctx, next); err != nil {
 			return
 		}
 	}
 }
 
-// examine asks through the pool what the server is doing for this session. The statement or its
-// answer may be on the way, so it asks twice. The pause in between grows with the session's round
-// trip and with the pool's, which shows the load of both machines.
-func (s *Session) examine(ctx context.Context) {
+// inspectBackend checks through the pool what the session's backend is doing. It checks an idle
+// backend twice, because the statement or its response may be in transit. The delay in between
+// grows with the round-trip times of the session and the pool, which reflect the load on both
+// machines.
+func (s *Session) inspectBackend(ctx context.Context) {
 	began := time.Now()
-	state, err := s.state(ctx)
-	if err == nil && unemployed(state) && pause.For(ctx, leastTransit+2*time.Since(began)+4*time.Duration(s.roundTrip.Load())) == nil {
-		state, err = s.state(ctx)
+	state, err := s.backendState(ctx)
+	if err == nil && isIdleOrGone(state) {
+		delay := minTransitTime + 2*time.Since(began) + 4*time.Duration(s.roundTrip.Load())
+		if waitErr := pause.For(ctx, delay); waitErr == nil {
+			state, err = s.backendState(ctx)
+		}
 	}
 	elapsed := time.Since(began)
-	waited := s.waiting()
-	if waited > elapsed && ctx.Err() == nil { // nothing has arrived meanwhile
-		ctx, cancel := context.WithTimeout(ctx, Silence)
+	waited := s.readWait()
+	if waited > elapsed && ctx.Err() == nil { // No data has arrived during the checks.
+		ctx, cancel := context.WithTimeout(ctx, SilenceTimeout)
 		defer cancel()
-		s.judge(ctx, waited, state, err)
+		s.handleSilence(ctx, waited, state, err)
 	}
 }
 
-func (s *Session) state(ctx context.Context) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, Silence)
+func (s *Session) backendState(ctx context.Context) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, SilenceTimeout)
 	defer cancel()
 	return AsLogin(ctx, s.pool, (*eventsdb.Queries).SessionState, s.PID)
 }
 
-// unemployed reports whether a result of the query SessionState shows no statement.
-func unemployed(state string) bool { return state == "idle" || state == "gone" }
+// isIdleOrGone reports whether a result of the query SessionState shows no running statement.
+func isIdleOrGone(state string) bool { return state == "idle" || state == "gone" }
 
-// judge decides about a session that has waited so long, by what the server is doing for it, or by
-// the error of that question.
-func (s *Session) judge(ctx context.Context, waited time.Duration, state string, err error) {
+// handleSilence decides whether to abort the session, report a slow statement, or keep waiting.
+// state and err are the results of backendState.
+func (s *Session) handleSilence(ctx context.Context, waited time.Duration, state string, err error) {
 	switch {
-	case err != nil && waited >= silenceAlone:
-		s.GiveUp(errAlone)
-	case err != nil:
-	case unemployed(state):
-		_, _ = AsLogin(ctx, s.pool, (*eventsdb.Queries).TerminateSession, s.PID) // at worst the standby's watch does it
-		s.GiveUp(ErrSilent)
-	case waited >= Lease: // no handler starts any more
-		s.late(errLate(waited, state))
+	case err != nil && waited >= unreachableTimeout:
+		s.Abort(errUnreachable)
+	case err != nil: // The backend's state is unknown, so keep waiting.
+	case isIdleOrGone(state):
+		// If this fails, a standby will terminate the idle backend later.
+		_, _ = AsLogin(ctx, s.pool, (*eventsdb.Queries).TerminateSession, s.PID)
+		s.Abort(ErrSilent)
+	case waited >= Lease: // Handlers have stopped starting, so report the delay.
+		s.onSlow(slowStatementError(waited, state))
 	}
 }
 
-// judgePooled decides by the time alone: the process that runs the statement is not known.
-func (s *Session) judgePooled(waited time.Duration) {
+// handlePooledSilence decides by the elapsed time alone, because a pooler does not reveal which
+// backend runs the statement.
+func (s *Session) handlePooledSilence(waited time.Duration) {
 	err := fmt.Errorf("the pooler has not answered for %s: is its pool exhausted, or does something hold a lock on events.outbox?", waited.Round(time.Second))
 	switch {
-	case waited >= silenceAlone:
-		s.GiveUp(err)
+	case waited >= unreachableTimeout:
+		s.Abort(err)
 	case waited >= Lease:
-		s.late(err)
+		s.onSlow(err)
 	}
 }
 
-// Refused reports whether err is the server's answer to a statement that it did not carry out. The
-// session is as good as before then, and so is the ownership. A session that has lost a prepared
-// statement is another one.
-func (s *Session) Refused(err error) bool {
+// Rejected reports whether err is an SQL error that left the session and its locks intact. A
+// missing prepared statement does not qualify, because it shows that the backend has changed.
+func (s *Session) Rejected(err error) bool {
 	return errtext.SQLState(err) != "" && !errtext.LostStatement(err) && !s.conn.IsClosed()
 }
 
-// GiveUp makes the statement fail.
-func (s *Session) GiveUp(cause error) {
-	s.cause.Store(&cause)
+// Abort makes the current or next statement fail with cause.
+func (s *Session) Abort(cause error) {
+	s.abortCause.Store(&cause)
 	s.interrupt()
 }
 
-// interrupt ends the read that is under way, or the next one. By a deadline, since Close makes pgx
-// dial a cancel request.
+// interrupt fails the current or next read by setting a deadline in the past. Closing the
+// connection instead would make pgx dial the server to send a cancel request.
 func (s *Session) interrupt() { interrupt(s.conn) }
 
-func interrupt(conn *pgx.Conn) { _ = conn.PgConn().Conn().SetDeadline(started) }
+func interrupt(conn *pgx.Conn) { _ = conn.PgConn().Conn().SetDeadline(epoch) }
 
 func (s *Session) socket() net.Conn { return s.conn.PgConn().Conn() }
 
-// AsLogin runs a query about the sessions of workers: see [pgsession.AsLogin].
-func AsLogin[P, R any](ctx context.Context, on pgsession.Beginner, query func(*eventsdb.Queries, context.Context, P) (R, error), params P) (result R, err error) {
-	err = pgsession.Within(ctx, on, pgsession.AsLogin, func(tx pgx.Tx) (err error) {
+// AsLogin runs query as the login role, which may see and terminate other workers' sessions even
+// after SET ROLE. See [pgsession.AsLogin].
+func AsLogin[P, R any](
+	ctx context.Context,
+	db pgsession.Beginner,
+	query func(*eventsdb.Queries, context.Context, P) (R, error),
+	params P,
+) (result R, err error) {
+	err = pgsession.Within(ctx, db, pgsession.AsLogin, func(tx pgx.Tx) (err error) {
 		result, err = query(eventsdb.New(pgsession.Statements(tx)), ctx, params)
 		return err
 	})
@@ -265,7 +303,7 @@ func AsLogin[P, R any](ctx context.Context, on pgsession.Beginner, query func(*e
 
 const closeTimeout = 3 * time.Second
 
-// Close closes a connection that is of no use any more, whatever that says.
+// Close closes conn, even if ctx is already done. It ignores errors.
 func Close(ctx context.Context, conn *pgx.Conn) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 	defer cancel()

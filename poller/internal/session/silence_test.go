@@ -16,8 +16,9 @@ import (
 
 func TestMain(m *testing.M) { pgtest.Main(m) }
 
-// pinged returns a session behind a proxy, and a function that waits for its next ping.
-func pinged(t *testing.T, bouncer bool) (s *Session, proxy *netcut.Proxy, ping func() bool) {
+// openPingedSession returns a session behind a proxy. ping waits until a ping is due, sends it, and
+// reports whether it succeeded.
+func openPingedSession(t *testing.T, bouncer bool) (s *Session, proxy *netcut.Proxy, ping func() bool) {
 	t.Helper()
 	db := pgtest.EmptyDatabase(t)
 	proxy = db.Proxy(t)
@@ -40,32 +41,40 @@ func pinged(t *testing.T, bouncer bool) (s *Session, proxy *netcut.Proxy, ping f
 	s = New(conn, pid, db.Pool, func(error) {})
 	due := make(chan struct{}, 1)
 	stop := s.StartPings(func() { due <- struct{}{} })
-	end := s.Watch(context.Background())
-	t.Cleanup(func() { stop(); end(); proxy.Heal(); Close(t.Context(), conn) })
-	return s, proxy, func() bool { <-due; return s.Ping(t.Context()) }
+	end := s.StartWatchdog(context.Background())
+	t.Cleanup(func() {
+		stop()
+		end()
+		proxy.Heal()
+		Close(t.Context(), conn)
+	})
+	return s, proxy, func() bool {
+		<-due
+		return s.Ping(t.Context())
+	}
 }
 
 func TestPingFindsSilence(t *testing.T) {
 	t.Parallel()
-	s, proxy, ping := pinged(t, true)
+	s, proxy, ping := openPingedSession(t, true)
 	if !ping() {
 		t.Fatal("a ping has failed on a healthy network")
 	}
 	proxy.Blackhole()
 	for ping() {
 	}
-	if err := s.Ask(t.Context(), "next", s.Queries.ForgetPlans); !errors.Is(err, ErrSilent) || s.Refused(err) {
+	if err := s.Run(t.Context(), "next", s.Queries.ForgetPlans); !errors.Is(err, ErrSilent) || s.Rejected(err) {
 		t.Errorf("the next statement: %v", err)
 	}
 }
 
 func TestSlowNetworkIsNotSilence(t *testing.T) {
 	t.Parallel()
-	s, proxy, ping := pinged(t, false)
-	s.NoteRoundTrip(10 * Silence)
+	s, proxy, ping := openPingedSession(t, false)
+	s.RecordRoundTrip(10 * SilenceTimeout)
 	proxy.Blackhole()
-	time.AfterFunc(3*Silence/2, proxy.Heal)
+	time.AfterFunc(3*SilenceTimeout/2, proxy.Heal)
 	if !ping() {
-		t.Errorf("given up: %v", *s.cause.Load())
+		t.Errorf("given up: %v", *s.abortCause.Load())
 	}
 }
