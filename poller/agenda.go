@@ -1,7 +1,6 @@
 package poller
 
 import (
-	"context"
 	"time"
 
 	"github.com/outbox/outbox/poller/internal/schedule"
@@ -34,47 +33,38 @@ func (a *agenda) add(t schedule.Task, r *reader, dueAt time.Time) {
 	}
 }
 
-// choose returns what to do now, with tasks and readers taking turns. Or it returns nil, and when
-// there will be something if nothing wakes the loop before.
-func (l *fetchLoop) choose() (work func(context.Context) error, next time.Time) {
+// choose returns the next task, and the reader to run it for. The reader is nil for a task that
+// concerns the whole worker. Tasks take turns, and so do the readers within each task.
+//
+// If nothing is ready, choose returns [schedule.NoTask] and the time at which to try again.
+func (l *fetchLoop) choose() (schedule.Task, *reader, time.Time) {
 	now := time.Now()
 	if !l.statesFresh || !now.Before(l.statesDueAt) {
-		return l.readStates, next
+		return schedule.ReadingStates, nil, time.Time{}
 	}
+
 	a := agenda{now: now, next: l.statesDueAt}
 	fetchAt, _ := l.nextFetch(now)
-	fetches := false
+	anyCanFetch := false
 	for _, r := range l.readers {
-		fetches = l.planReader(&a, r, fetchAt) || fetches
+		canFetch := l.planReader(&a, r, fetchAt)
+		anyCanFetch = anyCanFetch || canFetch
 	}
-	if !fetches {
-		a.wakeAt(l.relayWhileFull(now))
+	if !anyCanFetch {
+		relayAt := l.relayWhileFull(now)
+		a.wakeAt(relayAt)
 	}
-	a.ready[schedule.Rebalancing], next = l.needsRebalance(now)
-	a.wakeAt(next)
+	rebalanceNow, rebalanceAt := l.needsRebalance(now)
+	a.ready[schedule.Rebalancing] = rebalanceNow
+	a.wakeAt(rebalanceAt)
 
-	t := l.turns.Next(a.ready)
-	switch t {
-	case schedule.NoTask:
-		return nil, a.next
-	case schedule.Rebalancing:
-		return l.rebalance, a.next
+	task := l.turns.Next(a.ready)
+	if task == schedule.NoTask || task == schedule.Rebalancing {
+		return task, nil, a.next
 	}
-	r := a.reader[t]
-	r.lastTurn[t] = l.turns.Current
-	return func(ctx context.Context) error {
-		err := readerTasks[t](l, ctx, r)
-		l.sizes[t].Note(err)
-		return err
-	}, a.next
-}
-
-var readerTasks = [schedule.NumTasks]func(*fetchLoop, context.Context, *reader) error{
-	schedule.Reloading:       (*fetchLoop).reloadLanes,
-	schedule.Fetching:        (*fetchLoop).fetchPage,
-	schedule.ScanningRetries: (*fetchLoop).scanRetries,
-	schedule.Preparing:       (*fetchLoop).prepare,
-	schedule.Sweeping:        (*fetchLoop).sweepSlice,
+	r := a.reader[task]
+	r.lastTurn[task] = l.turns.Current
+	return task, r, a.next
 }
 
 // planReader adds r's tasks to the agenda, and reports whether r is able to fetch. A task that

@@ -11,6 +11,7 @@ import (
 	"github.com/outbox/outbox/poller/internal/member"
 	"github.com/outbox/outbox/poller/internal/partition"
 	"github.com/outbox/outbox/poller/internal/queue"
+	"github.com/outbox/outbox/poller/internal/schedule"
 )
 
 // TestWorkersShare simulates several replicas on one table. Partitions can move between any two
@@ -172,9 +173,10 @@ func (c *cluster) finish() {
 			s.deliverAll()
 			c.rebalance(s)
 			s.loop.readMailbox()
-			switch work, _ := s.loop.choose(); {
-			case work != nil:
-				s.must(work(context.Background()))
+			task, r, _ := s.loop.choose()
+			switch {
+			case task != schedule.NoTask:
+				s.must(s.loop.runTask(context.Background(), task, r))
 				idle = false
 			case s.hasWork():
 				idle = false

@@ -86,8 +86,9 @@ func (s *simulation) runDrain(d *drain) {
 		}
 		loop.readMailbox()
 		loop.watchReceivers()
-		if work, _ := loop.choose(); work != nil {
-			s.must(work(context.Background()))
+		task, chosen, _ := loop.choose()
+		if task != schedule.NoTask {
+			s.must(loop.runTask(context.Background(), task, chosen))
 		} else if errors.Is(d.onIdle(context.Background(), loop), errDrained) {
 			return
 		}

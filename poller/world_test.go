@@ -286,7 +286,7 @@ func (s *simulation) forceTask(t schedule.Task) {
 		xids, _ := s.db.Transactions(context.Background(), s.db.holders())
 		r.cursor.Detach(xids)
 	}
-	s.must(readerTasks[t](loop.fetchLoop, context.Background(), r))
+	s.must(loop.runTask(context.Background(), t, r))
 	s.Logf("task %d for %s, position %d, watermark %d", t, r.Name, r.cursor.Position(), r.cursor.SafeWatermark())
 }
 

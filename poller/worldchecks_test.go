@@ -44,9 +44,10 @@ func (s *simulation) finish() {
 		s.db.now++ // Retries that are due by the real clock must become due in the model too.
 		s.loop.readMailbox()
 		s.loop.watchReceivers()
-		switch work, _ := s.loop.choose(); {
-		case work != nil:
-			s.must(work(context.Background()))
+		task, r, _ := s.loop.choose()
+		switch {
+		case task != schedule.NoTask:
+			s.must(s.loop.runTask(context.Background(), task, r))
 		case s.hasWork():
 		case s.advanceToNextRetry():
 			polls = 0

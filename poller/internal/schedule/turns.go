@@ -3,7 +3,7 @@ package schedule
 // Task is a kind of work that the fetch loop does.
 type Task int
 
-// The tasks of the fetch loop.
+// The tasks that take turns.
 const (
 	Reloading       Task = iota // refill the in-memory queues of single aggregates
 	Fetching                    // read new events
@@ -12,10 +12,16 @@ const (
 	Sweeping                    // search for events that fetches have missed
 	Rebalancing                 // divide the partitions among the replicas
 
-	// NumTasks is the number of tasks.
+	// NumTasks is the number of tasks that take turns.
 	NumTasks int = iota
+)
+
+// These values take no turn, and are not valid indexes into per-task arrays.
+const (
 	// NoTask means that no task is ready.
 	NoTask Task = -1
+	// ReadingStates refreshes the subscribers' states. When it is due, it precedes all other tasks.
+	ReadingStates Task = -2
 )
 
 // Turns schedules the loop's tasks fairly: among the ready tasks, the least recently run goes next.
