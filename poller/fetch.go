@@ -12,7 +12,7 @@ import (
 	"github.com/outbox/outbox/poller/internal/schedule"
 )
 
-// fetchPage fetches and queues one page of new events for the reader first, and for all other
+// fetchPage fetches and queues one page of new events for the given reader, and for all other
 // readers at about the same position. It then updates the poll timers.
 func (l *fetchLoop) fetchPage(ctx context.Context, first *reader) error {
 	began := time.Now()

@@ -62,8 +62,10 @@ func (l *fetchLoop) queueLateCommits(
 func (l *fetchLoop) lateRows(
 	ctx context.Context, page fetch.Page, req fetch.Request, ids []int64,
 ) ([]*queue.Row, error) {
-	lacksPayload := func(e *queue.Row) bool { return e.Payload == nil && len(l.cfg.Audience(e.EventType)) > 0 }
-	if len(page.LateRows) > 0 && !slices.ContainsFunc(page.LateRows, lacksPayload) {
+	needsPayload := func(e *queue.Row) bool {
+		return e.Payload == nil && len(l.cfg.Audience(e.EventType)) > 0
+	}
+	if len(page.LateRows) > 0 && !slices.ContainsFunc(page.LateRows, needsPayload) {
 		return page.LateRows, nil
 	}
 	return l.source.ByID(ctx, req.Readers, ids, req.MaxBytes)
@@ -74,7 +76,9 @@ func (l *fetchLoop) lateRows(
 // overtake that event.
 func (l *fetchLoop) offerLate(r *reader, late []int64, rows []*queue.Row) bool {
 	marked := func(e *queue.Row) bool { return slices.Contains(e.MarkedFor, r.Name) }
-	stale := false // the page was read without a check for blocked events that it needed
+	// A row that is already marked as processed may have failed in another worker. The page is
+	// stale if it was read without checking for events that such a failure blocks.
+	stale := false
 	if slices.ContainsFunc(rows, marked) {
 		stale = r.recheckRetries()
 	}

@@ -43,7 +43,7 @@ func (p *Poller) resetMemory() {
 	old := p.currentMemory.Swap(m)
 	if old != nil {
 		old.Close()
-		p.mailbox.post(func(n *signals) { n.settled = nil })
+		p.mailbox.post(func(pending *signals) { pending.settled = nil })
 	}
 }
 
@@ -101,12 +101,12 @@ func (p *Poller) onSettled(list []queue.Settlement) {
 			p.handlers.ReportUnclaimed(list[i].Row)
 		}
 	}
-	p.mailbox.post(func(n *signals) {
+	p.mailbox.post(func(pending *signals) {
 		kept := slices.DeleteFunc(list, func(s queue.Settlement) bool {
 			return s.Row.Queue() != p.memory().subscribers[s.Row.Subscriber].lanes
 		})
-		n.settled = append(n.settled, kept)
+		pending.settled = append(pending.settled, kept)
 		// A dropped outcome may have created a retry, which the loop must then scan for.
-		n.redriven = n.redriven || len(kept) < len(list)
+		pending.redriven = pending.redriven || len(kept) < len(list)
 	})
 }

@@ -17,7 +17,7 @@ import (
 // replicas with a notification of its own, called a relay.
 func (p *Poller) Relayed() {
 	if p.session.Load() != nil && !p.stats.keeper.Load() {
-		p.mailbox.post(func(n *signals) { n.wakePending = true })
+		p.mailbox.post(func(pending *signals) { pending.wakePending = true })
 	}
 }
 

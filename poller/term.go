@@ -177,10 +177,10 @@ func (p *Poller) runTerm(
 func (p *Poller) newGate() *gate.Gate {
 	wake := func() {
 		p.stats.wakes.gates.Add(1)
-		p.mailbox.post(func(n *signals) { n.wakePending = true })
+		p.mailbox.post(func(pending *signals) { pending.wakePending = true })
 		p.relay()
 	}
-	onChange := func() { p.mailbox.post(func(n *signals) { n.gateChanged = true }) }
+	onChange := func() { p.mailbox.post(func(pending *signals) { pending.gateChanged = true }) }
 	return gate.New(p.cfg.ConnectGate, wake, onChange, p.log)
 }
 
@@ -192,7 +192,7 @@ func (p *Poller) becomeKeeper(ctx context.Context, g *gate.Gate) {
 	g.Start(ctx, &p.gates)
 	p.gates.Go(func() { p.runRelay(ctx) })
 	// Events may have been committed without a notification while there was no keeper.
-	p.mailbox.post(func(n *signals) { n.wakePending = true })
+	p.mailbox.post(func(pending *signals) { pending.wakePending = true })
 }
 
 // joinReplicas adds the session to the replicas that share the outbox. A session that has already

@@ -26,7 +26,7 @@ func (f *fallback) restart(now time.Time, listening bool) {
 	f.next = now.Add(f.interval(listening))
 }
 
-// nextAt returns the time of the next poll. It moves that time forward if the listener has failed
+// nextAt returns the time of the next poll. It makes that time earlier if the listener has failed
 // since the last fetch.
 func (f *fallback) nextAt(listening bool, now time.Time) time.Time {
 	if soon := now.Add(f.interval(listening)); soon.Before(f.next) {

@@ -35,5 +35,5 @@ func (s *Session) ListensForRetries() bool { return s.listening }
 
 // TakeRetryNotice reports whether a dead letter may have become a retry since the last call.
 // PostgreSQL sends pending notifications before it completes a response. After a fetch, the result
-// therefore covers every retry that was committed before the fetched events.
+// therefore covers every retry that was committed before the fetched events were inserted.
 func (s *Session) TakeRetryNotice() bool { return pgsession.TakeRetryNotice(s.conn) }

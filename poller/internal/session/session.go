@@ -24,7 +24,8 @@ import (
 type Session struct {
 	// PID identifies the PostgreSQL backend that holds the lock.
 	PID int32
-	// Pinned wraps the connection so that statements fail if a proxy moves it to another backend.
+	// Pinned runs statements on the connection. Unless the connection is pooled, they fail if a
+	// proxy has moved it to another backend. See [pgsession.OfOwner].
 	Pinned eventsdb.DBTX
 	// Queries runs on Pinned.
 	Queries *eventsdb.Queries
