@@ -15,101 +15,106 @@ import (
 )
 
 const (
-	// maxAnswer is how many bytes of an answer are read. A connection can be used again only if its
-	// answer was read to the end.
-	maxAnswer = 64 << 10
-	// answerTimeout is how long the body may take after the header. The outcome is known by then,
-	// so a slow body costs the connection and not the handler's time.
-	answerTimeout = time.Second
-	// maxReason is how many bytes of an answer's text an error quotes.
-	maxReason = 200
+	// maxResponseBytes limits how much of a response body is read. The body is read even after a
+	// success, because only a connection with a drained body can be reused.
+	maxResponseBytes = 64 << 10
+	// responseBodyTimeout limits the wait for the body after the header has arrived. The outcome is
+	// known by then, so it is better to lose the connection than to delay the handler.
+	responseBodyTimeout = time.Second
+	// maxReasonBytes limits the text from a response body that an error quotes.
+	maxReasonBytes = 200
 	// maxRetryAfter is the longest delay that a receiver can ask for.
 	maxRetryAfter = 24 * time.Hour
 )
 
-// answer has the parts of a receiver's answer that decide something.
-type answer struct {
+// response holds the parts of an HTTP response that determine the outcome and the error text.
+type response struct {
 	status   int
 	header   http.Header
-	location string // where a redirect leads, without secrets; empty: nowhere
-	reason   string // the receiver's own words, on one line; empty for 2xx
+	location string // the redacted target of a redirect, or ""
+	reason   string // the message from the body, on one line; empty for 2xx
 }
 
-// readAnswer reads the answer and closes it. cancel must end the request. secrets is called only
-// for a refusal, which may repeat them.
-func readAnswer(resp *http.Response, cancel context.CancelFunc, secrets func() redact.Secrets) answer {
+// readResponse reads and closes resp. cancel must abort the request. secrets returns the values to
+// redact, since an error response may echo them. It is not called for 2xx.
+func readResponse(resp *http.Response, cancel context.CancelFunc, secrets func() redact.Secrets) response {
 	defer resp.Body.Close()
-	a := answer{status: resp.StatusCode, header: resp.Header}
-	if u, err := resp.Location(); err == nil && a.redirect() && a.status != http.StatusNotModified {
-		a.location = redact.URL(u)
+	r := response{status: resp.StatusCode, header: resp.Header}
+	if u, err := resp.Location(); err == nil && r.isRedirect() && r.status != http.StatusNotModified {
+		r.location = redact.URL(u)
 		if resp.Request != nil && u.Path == resp.Request.URL.Path+"/" {
-			a.location += " with a slash at the end"
+			r.location += " with a slash at the end"
 		}
 	}
-	if a.status == http.StatusSwitchingProtocols {
-		return a // its body is the connection itself and has no end
+	if r.status == http.StatusSwitchingProtocols {
+		return r // its body is the connection itself and has no end
 	}
-	defer time.AfterFunc(answerTimeout, cancel).Stop()
-	// An error while reading changes nothing: the status is what counts.
-	body := io.LimitReader(resp.Body, maxAnswer)
-	if !a.accepted() {
+
+	timer := time.AfterFunc(responseBodyTimeout, cancel)
+	defer timer.Stop()
+	// Read errors are ignored, because only the status determines the outcome.
+	body := io.LimitReader(resp.Body, maxResponseBytes)
+	if !r.accepted() {
 		text, _ := io.ReadAll(body)
-		a.reason = words(text, secrets())
+		r.reason = extractReason(text, secrets())
 	}
 	_, _ = io.Copy(io.Discard, body)
-	return a
+	return r
 }
 
-func (a answer) accepted() bool { return a.status >= 200 && a.status <= 299 }
+func (r response) accepted() bool { return r.status >= 200 && r.status <= 299 }
 
-func (a answer) redirect() bool { return a.status >= 300 && a.status <= 399 }
+func (r response) isRedirect() bool { return r.status >= 300 && r.status <= 399 }
 
-// temporary reports whether the status asks for another attempt, so that Retry-After counts. A
-// status outside 100–599 is a server error (RFC 9110, section 15).
-func (a answer) temporary() bool {
-	switch a.status {
+// isTemporary reports whether the status invites a retry, in which case Retry-After is honoured. A
+// status outside 100–599 counts as a server error (RFC 9110, section 15).
+func (r response) isTemporary() bool {
+	switch r.status {
 	case http.StatusRequestTimeout, http.StatusTooEarly, http.StatusTooManyRequests:
 		return true
 	default:
-		return a.status < 100 || a.status >= 500
+		return r.status < 100 || r.status >= 500
 	}
 }
 
-// forSome reports whether the answer can speak of the endpoint, or of the record that the event is
-// about.
-func (a answer) forSome() bool {
-	return a.status == http.StatusForbidden || a.status == http.StatusNotFound || a.status == http.StatusGone
+// mayAffectSomeEvents reports whether the status is ambiguous. It can refer to the whole endpoint,
+// or only to the record that this event is about.
+func (r response) mayAffectSomeEvents() bool {
+	return r.status == http.StatusForbidden || r.status == http.StatusNotFound || r.status == http.StatusGone
 }
 
-// forAll reports whether any event would get this answer: the receiver is down, or it is set up
-// wrong.
-func (a answer) forAll() bool {
-	switch a.status {
+// affectsAllEvents reports whether any event would probably get this status, because the receiver
+// is down or misconfigured.
+func (r response) affectsAllEvents() bool {
+	switch r.status {
 	case http.StatusUnauthorized, http.StatusMethodNotAllowed, http.StatusBadGateway, http.StatusGatewayTimeout:
 		return true
 	default:
-		return a.redirect()
+		return r.isRedirect()
 	}
 }
 
-// text returns the status with the receiver's words, or else with those of the standard. Advice can
-// follow, so a full stop is left out.
-func (a answer) text() string {
-	status := strconv.Itoa(a.status)
-	reason := strings.TrimRight(a.reason, ".")
+// text returns the status code and the receiver's message, or the standard status text if there is
+// no message. It drops a final full stop, because advice may be appended.
+func (r response) text() string {
+	status := strconv.Itoa(r.status)
+	reason := strings.TrimRight(r.reason, ".")
 	if first, rest, _ := strings.Cut(reason, " "); first == status { // "404 page not found"
 		reason = rest
 	}
-	if reason == "" || a.redirect() && a.header.Get("Location") != "" { // the words repeat the address
-		reason = http.StatusText(a.status)
+	// The body of a redirect only repeats its target.
+	if reason == "" || r.isRedirect() && r.header.Get("Location") != "" {
+		reason = http.StatusText(r.status)
 	}
 	return strings.TrimSpace(status + " " + reason)
 }
 
-// retryAfter reads Retry-After (RFC 9110, section 10.2.3): seconds or a date. A date is compared
-// with the answer's own Date, so that the two clocks need not agree. A time that has passed is
-// ignored: the receiver would get the event again at once. The RFC has no fractions, but a receiver
-// that writes "2.0" wants its pause too.
+// retryAfter parses the Retry-After header, which holds seconds or a date (RFC 9110, section
+// 10.2.3), and reports whether it asks for a delay.
+//
+// A date is compared with the response's Date header, so that clock skew does not matter. A date in
+// the past is ignored, since it would cause an immediate retry. Fractional seconds such as "2.0"
+// are accepted, although the RFC does not allow them.
 func retryAfter(header http.Header, now time.Time) (time.Duration, bool) {
 	value := strings.TrimSpace(header.Get("Retry-After"))
 	if value == "" {
@@ -117,7 +122,7 @@ func retryAfter(header http.Header, now time.Time) (time.Duration, bool) {
 	}
 	var delay time.Duration
 	if strings.Trim(value, "0123456789.") == "" {
-		seconds, _ := strconv.ParseFloat(value, 64) // 0 if it is malformed, infinite if it is too large
+		seconds, _ := strconv.ParseFloat(value, 64) // 0 if malformed, +Inf if too large
 		delay = time.Duration(min(math.Ceil(seconds), maxRetryAfter.Seconds())) * time.Second
 	} else {
 		at, err := http.ParseTime(value)
@@ -132,18 +137,19 @@ func retryAfter(header http.Header, now time.Time) (time.Duration, bool) {
 	return delay, delay > 0
 }
 
-// oneLine makes text fit for a log: valid UTF-8 on one line, without control characters, and at
-// most maxReason bytes long.
+// oneLine sanitises text for a log. The result is one line of valid UTF-8 without control
+// characters, and at most maxReasonBytes long.
 func oneLine(text []byte) string {
-	text = text[:min(len(text), 4*maxReason)] // white space goes first, so more is looked at than is kept
+	// Start with more than the limit, because collapsing white space shortens the text.
+	text = text[:min(len(text), 4*maxReasonBytes)]
 	words := strings.FieldsFunc(strings.ToValidUTF8(string(text), "\ufffd"), func(r rune) bool {
 		return !unicode.IsPrint(r) || r == ' '
 	})
 	line := strings.Join(words, " ")
-	if len(line) <= maxReason {
+	if len(line) <= maxReasonBytes {
 		return line
 	}
-	cut := maxReason - len("…")
+	cut := maxReasonBytes - len("…")
 	for !utf8.RuneStart(line[cut]) {
 		cut--
 	}

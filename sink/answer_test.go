@@ -68,15 +68,15 @@ func TestOneLine(t *testing.T) {
 	t.Run("examples", func(t *testing.T) {
 		t.Parallel()
 		for text, want := range map[string]string{
-			"":                                 "",
-			" \r\n\t ":                         "",
-			"no such account":                  "no such account",
-			"<h1>\n  Bad   Gateway\n</h1>\n":   "<h1> Bad Gateway </h1>",
-			"a\x00b\x1b[31mred\u2028c\u202edc": "a b [31mred c dc",
-			"half \xff\xfe":                    "half \ufffd",
-			strings.Repeat("x", maxReason):     strings.Repeat("x", maxReason),
-			strings.Repeat("x", maxReason+1):   strings.Repeat("x", maxReason-3) + "…",
-			strings.Repeat("x", maxReason-4) + "결제결제": strings.Repeat("x", maxReason-4) + "…",
+			"":                                    "",
+			" \r\n\t ":                            "",
+			"no such account":                     "no such account",
+			"<h1>\n  Bad   Gateway\n</h1>\n":      "<h1> Bad Gateway </h1>",
+			"a\x00b\x1b[31mred\u2028c\u202edc":    "a b [31mred c dc",
+			"half \xff\xfe":                       "half \ufffd",
+			strings.Repeat("x", maxReasonBytes):   strings.Repeat("x", maxReasonBytes),
+			strings.Repeat("x", maxReasonBytes+1): strings.Repeat("x", maxReasonBytes-3) + "…",
+			strings.Repeat("x", maxReasonBytes-4) + "결제결제": strings.Repeat("x", maxReasonBytes-4) + "…",
 		} {
 			if got := oneLine([]byte(text)); got != want {
 				t.Errorf("oneLine(%q) = %q, want %q", text, got, want)
@@ -89,7 +89,7 @@ func TestOneLine(t *testing.T) {
 		rapid.Check(t, func(t *rapid.T) {
 			text := rapid.OneOf(rapid.SliceOf(rapid.Byte()), rapid.Map(rapid.String(), func(s string) []byte { return []byte(s) })).Draw(t, "text")
 			got := oneLine(append(text, text...))
-			if len(got) > maxReason || !utf8.ValidString(got) || strings.ContainsAny(got, "\x00\n\r\t\u2028\u2029") {
+			if len(got) > maxReasonBytes || !utf8.ValidString(got) || strings.ContainsAny(got, "\x00\n\r\t\u2028\u2029") {
 				t.Fatalf("%q", got)
 			}
 		})

@@ -13,16 +13,16 @@ import (
 	"github.com/outbox/outbox/internal/lib/secretfile"
 )
 
-// authorization sets the header Authorization, by the user in the address or by a token. The zero
-// value sets none.
+// authorization sets the Authorization header from the URL's user and password, or from a bearer
+// token. The zero value sets no header.
 type authorization struct {
 	user  *url.Userinfo
 	token func(context.Context) (string, error)
 }
 
-// newAuthorization returns an error if a request would have two. address is nil if it is wrong, and
-// own are the headers of [WebhookConfig].
-func newAuthorization(address *url.URL, token func(context.Context) (string, error), own http.Header) (authorization, error) {
+// newAuthorization returns an error if more than one setting would set the Authorization header.
+// address is nil if the URL is invalid. header holds the headers from [WebhookConfig].
+func newAuthorization(address *url.URL, token func(context.Context) (string, error), header http.Header) (authorization, error) {
 	a := authorization{token: token}
 	var given []string
 	if address != nil && address.User != nil {
@@ -32,7 +32,7 @@ func newAuthorization(address *url.URL, token func(context.Context) (string, err
 	if token != nil {
 		given = append(given, "there is a token")
 	}
-	if own.Get("Authorization") != "" {
+	if header.Get("Authorization") != "" {
 		given = append(given, "there is a header Authorization")
 	}
 	if len(given) > 1 {
@@ -56,8 +56,8 @@ func (a authorization) set(req *http.Request) error {
 	return nil
 }
 
-// TokenFile returns a function for [WebhookConfig].Token that reads the token from a file. It does
-// so for each request, so that a new token works at once.
+// TokenFile returns a function for [WebhookConfig].Token that reads the token from a file. The file
+// is read for each request, so a rotated token takes effect immediately.
 func TokenFile(name string) func(context.Context) (string, error) {
 	return func(context.Context) (string, error) {
 		content, err := secretfile.Read(name)

@@ -40,6 +40,7 @@ func readKeyPair(certFile, keyFile string) (tls.Certificate, error) {
 	return pair, fmt.Errorf("cert-file and key-file: %w", err)
 }
 
+// readPEM reads a PEM file and checks it for common mistakes. Errors begin with the option's name.
 func readPEM(option, file string) ([]byte, error) {
 	text, err := input.ReadSetting(file)
 	switch {

@@ -11,75 +11,80 @@ import (
 )
 
 const (
-	// probeGap is how long a receiver must have taken nothing before a lone request is sent on a
-	// new connection. It is shorter than the time between two probes of the circuit breaker.
-	probeGap = 200 * time.Millisecond
-	// failingAge is the maximum age of connections on which requests overlap and all fail.
-	failingAge = 5 * time.Second
+	// reconnectBeforeProbe is how long all requests must have failed before an idle pool is
+	// replaced. It is shorter than the interval between the probes of the worker's circuit breaker,
+	// so each probe gets a new connection.
+	reconnectBeforeProbe = 200 * time.Millisecond
+	// maxFailingAge is how long all requests must have failed before even a busy pool is replaced.
+	maxFailingAge = 5 * time.Second
 )
 
-// connections makes a webhook follow DNS. net/http looks a name up only for a new connection, and
-// keeps a busy one for ever. So the whole pool is replaced when it is old, and before a probe.
+// connections makes a webhook follow DNS changes. net/http resolves a name only when it dials, and
+// keeps a busy connection forever. So the whole pool is replaced when it reaches maxAge, and sooner
+// while requests fail.
 type connections struct {
 	open   func() http.RoundTripper // returns an empty pool
 	maxAge time.Duration
 	now    func() time.Time
 
-	mu       sync.Mutex
-	current  *pool
-	passedAt time.Time // when the receiver last took an event
-	failing  bool      // it has not taken the latest one
+	mu          sync.Mutex
+	current     *pool
+	succeededAt time.Time // the time of the last successful request
+	failing     bool      // whether the last request failed
 }
 
 // pool is one generation of connections.
 type pool struct {
 	http.RoundTripper
-	born     time.Time
-	requests int // under way
+	createdAt time.Time
+	requests  int // the number of requests in progress
 }
 
-// newConnections returns the connections of a webhook. A transport of the user's cannot be copied,
-// so its idle connections are closed instead.
-func newConnections(own http.RoundTripper, concurrency int, maxAge time.Duration) *connections {
+// newConnections returns the connections of a webhook. custom is the user's transport, or nil. A
+// custom transport cannot be copied, so replacing the pool only closes its idle connections.
+func newConnections(custom http.RoundTripper, concurrency int, maxAge time.Duration) *connections {
 	c := &connections{maxAge: maxAge, now: time.Now}
 	c.open = func() http.RoundTripper {
-		if own != nil {
-			return own
+		if custom != nil {
+			return custom
 		}
 		return newTransport(concurrency)
 	}
 	return c
 }
 
-// acquire returns the pool for one request. Call release when its answer has been read.
+// acquire returns the pool for one request. Call release after reading the response.
 func (c *connections) acquire() *pool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := c.now()
-	if c.current != nil && c.outdated(now) {
+	if c.current != nil && c.shouldReplacePool(now) {
 		c.current.closeIdle()
 		c.current = nil
 	}
 	if c.current == nil {
-		c.current = &pool{RoundTripper: c.open(), born: now}
+		c.current = &pool{RoundTripper: c.open(), createdAt: now}
 	}
 	c.current.requests++
 	return c.current
 }
 
-func (c *connections) outdated(now time.Time) bool {
-	age := now.Sub(c.current.born)
+// shouldReplacePool reports whether the current pool is too old, or has failed for too long. The
+// caller must hold c.mu.
+func (c *connections) shouldReplacePool(now time.Time) bool {
+	age := now.Sub(c.current.createdAt)
 	if age >= c.maxAge {
 		return true
 	}
 	if !c.failing {
 		return false
 	}
-	failingFor := min(age, now.Sub(c.passedAt))
-	return failingFor >= failingAge || failingFor >= probeGap && c.current.requests == 0
+	failingFor := min(age, now.Sub(c.succeededAt))
+	return failingFor >= maxFailingAge || failingFor >= reconnectBeforeProbe && c.current.requests == 0
 }
 
-// release ends a request.
+// release records the result of a request. The last request of a replaced pool closes that pool's
+// connections.
 func (c *connections) release(p *pool, failed bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -92,7 +97,7 @@ func (c *connections) release(p *pool, failed bool) {
 	}
 	c.failing = failed
 	if !failed {
-		c.passedAt = c.now()
+		c.succeededAt = c.now()
 	}
 }
 
@@ -110,27 +115,27 @@ func (p *pool) closeIdle() {
 	}
 }
 
-// newTransport keeps a connection open for each concurrent handler. http.DefaultTransport keeps
-// two.
+// newTransport returns a transport that keeps an idle connection for each concurrent handler.
+// http.DefaultTransport would keep only two.
 func newTransport(concurrency int) *http.Transport {
 	return &http.Transport{
 		Proxy:                  http.ProxyFromEnvironment,
-		OnProxyConnectResponse: proxyRefusal,
+		OnProxyConnectResponse: checkProxyResponse,
 		DialContext:            (&net.Dialer{Timeout: 10 * time.Second, KeepAlive: 15 * time.Second}).DialContext,
 		TLSHandshakeTimeout:    10 * time.Second,
 		ForceAttemptHTTP2:      true,
 		MaxIdleConnsPerHost:    concurrency,
 		IdleConnTimeout:        90 * time.Second,
 		MaxResponseHeaderBytes: 64 << 10,
-		// All requests share one HTTP/2 connection; without pings a silent one fails them all until
-		// the operating system gives it up.
+		// All requests share one HTTP/2 connection. Without pings, a dead connection would fail
+		// them all until the operating system times it out.
 		HTTP2: &http.HTTP2Config{SendPingTimeout: 15 * time.Second, PingTimeout: 5 * time.Second},
 	}
 }
 
-// traceConnecting returns a context for a request, and a flag that is set while the request has no
-// connection to the receiver: during the DNS lookup, the dial, a proxy's CONNECT and the TLS
-// handshake. A request that fails then has not shown its event to the receiver.
+// traceConnecting returns a context for a request, and a flag that is true while the request waits
+// for a connection: during the DNS lookup, the dial, a proxy's CONNECT and the TLS handshake. If
+// the request fails in that phase, the receiver has not seen the event.
 func traceConnecting(ctx context.Context) (context.Context, *atomic.Bool) {
 	connecting := new(atomic.Bool)
 	return httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{

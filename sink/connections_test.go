@@ -66,9 +66,9 @@ func TestConnectionsAreRenewed(t *testing.T) {
 	}
 	for name, steps := range map[string][]step{
 		"at their maximum age": {{0, 200, 1}, {59 * time.Second, 200, 1}, {time.Second, 200, 2}, {time.Second, 200, 2}},
-		"for each probe":       {{0, 200, 1}, {time.Second, 503, 1}, {probeGap, 503, 2}, {probeGap, 404, 3}, {probeGap, 200, 4}, {time.Second, 200, 4}},
+		"for each probe":       {{0, 200, 1}, {time.Second, 503, 1}, {reconnectBeforeProbe, 503, 2}, {reconnectBeforeProbe, 404, 3}, {reconnectBeforeProbe, 200, 4}, {time.Second, 200, 4}},
 		"after any refusal":    {{0, 429, 1}, {time.Second, 500, 2}, {time.Second, 200, 3}},
-		"not among successes":  {{0, 200, 1}, {time.Second, 200, 1}, {0, 503, 1}, {probeGap / 2, 200, 1}, {time.Second, 200, 1}},
+		"not among successes":  {{0, 200, 1}, {time.Second, 200, 1}, {0, 503, 1}, {reconnectBeforeProbe / 2, 200, 1}, {time.Second, 200, 1}},
 	} {
 		for protocol, http2 := range map[string]bool{"HTTP/1.1": false, "HTTP/2": true} {
 			t.Run(name+" in "+protocol, func(t *testing.T) {

@@ -26,7 +26,7 @@ func FuzzAnswer(f *testing.F) {
 	f.Add([]byte(`{"errors": [{"detail": "a\nb"}]}`), "99999999999999999999")
 	f.Add([]byte("<title>\xff&#27;</title>"), "Sun, 06 Nov 1994 08:49:37 GMT")
 	f.Fuzz(func(t *testing.T, body []byte, after string) {
-		if text := words(body, nil); !utf8.ValidString(text) || strings.ContainsAny(text, "\r\n") {
+		if text := extractReason(body, nil); !utf8.ValidString(text) || strings.ContainsAny(text, "\r\n") {
 			t.Errorf("not one line of text: %q", text)
 		}
 		if wait, ok := retryAfter(http.Header{"Retry-After": {after}}, time.Unix(1e9, 0)); ok && (wait < 0 || wait > 24*time.Hour) {

@@ -11,24 +11,25 @@ import (
 	"github.com/outbox/outbox/internal/lib/secretfile"
 )
 
-// ownHeaders are headers that the sink or net/http sets. One Idempotency-Key for all events would
-// let a receiver take the first and drop the others.
-var ownHeaders = []string{
-	"Connection", "Content-Length", "Content-Type", "Host", "Idempotency-Key", "Traceparent", "Tracestate", "Trailer", "Transfer-Encoding",
+// reservedHeaders are set by the sink or by net/http, and cannot be configured. With a fixed
+// Idempotency-Key, a receiver would accept the first event and drop all others as duplicates.
+var reservedHeaders = []string{
+	"Connection", "Content-Length", "Content-Type", "Host", "Idempotency-Key",
+	"Traceparent", "Tracestate", "Trailer", "Transfer-Encoding",
 }
 
-// headerName is a token of RFC 9110, section 5.6.2.
+// headerName matches a valid header name (RFC 9110, section 5.6.2).
 var headerName = regexp.MustCompile("^[A-Za-z0-9!#$%&'*+.^_`|~-]+$")
 
-// CheckHeader returns an error for a header that cannot be in [WebhookConfig].Header. It never
-// quotes the value, which can be secret.
+// CheckHeader returns an error if a header is not allowed in [WebhookConfig].Header, because it is
+// malformed or the sink sets it. The error never quotes the value, which may be a secret.
 func CheckHeader(name, value string) error {
 	if !headerName.MatchString(name) {
 		return errors.New("the name of a header must look like X-Api-Key")
 	}
 	name = http.CanonicalHeaderKey(name)
 	switch {
-	case slices.Contains(ownHeaders, name), strings.HasPrefix(name, "Ce-"), strings.HasPrefix(name, "Webhook-"):
+	case slices.Contains(reservedHeaders, name), strings.HasPrefix(name, "Ce-"), strings.HasPrefix(name, "Webhook-"):
 		return fmt.Errorf("%s is set by the sink itself", name)
 	case strings.TrimSpace(value) == "":
 		return fmt.Errorf("%s has no value", name)
@@ -38,7 +39,8 @@ func CheckHeader(name, value string) error {
 	return nil
 }
 
-// checkedHeader returns a copy of the headers with canonical names, or everything that is wrong.
+// checkedHeader returns a copy of given with canonical names, and an error that lists every invalid
+// header.
 func checkedHeader(given http.Header) (http.Header, error) {
 	header := make(http.Header)
 	var errs []error
@@ -51,7 +53,7 @@ func checkedHeader(given http.Header) (http.Header, error) {
 	return header, errors.Join(errs...)
 }
 
-// headerFiles are the HeaderFiles of a [WebhookConfig].
+// headerFiles maps header names to the files that hold their values.
 type headerFiles map[string][]*secretfile.File[string]
 
 func openHeaderFiles(cfg WebhookConfig) (headerFiles, error) {
@@ -70,7 +72,7 @@ func openHeaderFiles(cfg WebhookConfig) (headerFiles, error) {
 	return files, nil
 }
 
-// header returns a copy of the fixed headers, with the values that the files have now.
+// header returns a copy of fixed with the current values of the files added.
 func (f headerFiles) header(fixed http.Header) http.Header {
 	header := fixed.Clone()
 	for name, list := range f {

@@ -11,8 +11,8 @@ import (
 // WithoutAggregateKey returns a sink that sends events to s without the attribute aggregatekey. Use
 // it if keys are personal data, such as e-mail addresses, that the receiver must not get.
 //
-// Subscribe the result in place of s. It has the same name, and takes batches if s does. To check
-// or close the sink, use s.
+// Subscribe the result in place of s. It has the same subscriber name, and handles batches if s
+// does. To check or close the sink, use s.
 func WithoutAggregateKey(s Sink) Sink {
 	if batches, ok := s.(dispatch.BatchHandler); ok {
 		return keylessBatches{keyless{s}, batches}
@@ -20,7 +20,8 @@ func WithoutAggregateKey(s Sink) Sink {
 	return keyless{s}
 }
 
-// keyless is a value, so that the dispatcher takes two wrappers of one sink for the same handler.
+// keyless removes the aggregate key from each event. It is used by value, so that two wrappers of
+// one sink compare equal and the dispatcher treats them as the same handler.
 type keyless struct{ Sink }
 
 func (k keyless) Handle(ctx context.Context, e *event.Event) error {
@@ -32,15 +33,16 @@ func (k keyless) BackPressure() bool {
 	return ok && s.BackPressure()
 }
 
+// keylessBatches is keyless for a sink that also handles batches.
 type keylessBatches struct {
 	keyless
 	batches dispatch.BatchHandler
 }
 
 func (k keylessBatches) HandleBatch(ctx context.Context, events []*event.Event) error {
-	without := make([]*event.Event, len(events))
+	stripped := make([]*event.Event, len(events))
 	for i, e := range events {
-		without[i] = cloudevent.WithoutAggregateKey(e)
+		stripped[i] = cloudevent.WithoutAggregateKey(e)
 	}
-	return k.batches.HandleBatch(ctx, without)
+	return k.batches.HandleBatch(ctx, stripped)
 }

@@ -18,8 +18,8 @@ import (
 	"github.com/outbox/outbox/internal/lib/secretfile"
 )
 
-// Credentials returns the user and password of the address. The option password-file names a file
-// with the password, so that nobody sees it among the machine's processes.
+// Credentials returns the user and password of the address. If the option password-file is set, the
+// password is read from that file, which keeps it out of the process list.
 func (a *Address) Credentials() (user, password string) {
 	return a.FreshCredentials()()
 }
@@ -34,8 +34,9 @@ var TLSOptions = []Option{
 	{"key-file", "", "a file with the key of the client's certificate"},
 }
 
-// TLSFor returns [Address.TLS] if the address has the scheme secure, and else nil. With another
-// scheme, [Address.Err] refuses the [TLSOptions]: the password would travel in clear text.
+// TLSFor returns [Address.TLS] if the address's scheme equals secure, such as "rediss". For any
+// other scheme it returns nil, and [Address.Err] reports any use of the [TLSOptions]: the user
+// expects encryption, but the password would be sent in clear text.
 func (a *Address) TLSFor(secure string) *tls.Config {
 	if a.Scheme == secure {
 		return a.TLS()
@@ -46,7 +47,7 @@ func (a *Address) TLSFor(secure string) *tls.Config {
 	return nil
 }
 
-// TLS returns the configuration of an encrypted connection.
+// TLS builds a TLS configuration from the [TLSOptions]. [Address.Err] reports invalid files.
 func (a *Address) TLS() *tls.Config {
 	cfg := &tls.Config{MinVersion: tls.VersionTLS12}
 	if file := a.Text("ca-file"); file != "" {
@@ -63,49 +64,57 @@ func (a *Address) TLS() *tls.Config {
 	return cfg
 }
 
-// FreshCredentials returns a function that gives [Address.Credentials] for each new connection. It
-// reads the file again. While that fails, the last password holds.
+// FreshCredentials is like [Address.Credentials], but supports password rotation. Call the returned
+// function for each new connection. It rereads the password file, and returns the last valid
+// password if that fails.
 func (a *Address) FreshCredentials() func() (user, password string) {
 	user := a.User.Username()
 	password := a.FreshSecret(PasswordFile.Name)
 	if a.Text(PasswordFile.Name) == "" {
-		password = func() string { text, _ := a.User.Password(); return text }
+		password = func() string {
+			text, _ := a.User.Password()
+			return text
+		}
 	}
 	return func() (string, string) { return user, password() }
 }
 
-// FreshSecret returns a function that reads the file that an option names, or gives "" without the
-// option. While the file is missing or empty, the last secret holds.
+// FreshSecret returns a function that rereads the file named by option at each call. The function
+// returns "" if the option is not set, and the last valid secret while the file is missing or
+// empty.
 func (a *Address) FreshSecret(option string) func() string {
-	return fresh(a, func(a *Address, last string) string { return cmp.Or(a.secret(option), last) })
+	return reloading(a, func(a *Address, last string) string { return cmp.Or(a.readSecret(option), last) })
 }
 
-// FreshTLS returns a function that gives [Address.TLSFor] for each new connection; nil: the address
-// has no TLS. It reads the files again. While they are wrong, the last configuration holds.
+// FreshTLS is like [Address.TLSFor], but supports certificate rotation. Call the returned function
+// for each new connection. It rereads the files, and returns the last valid configuration while
+// they are invalid. FreshTLS returns nil if the address does not use TLS.
 func (a *Address) FreshTLS(secure string) func() *tls.Config {
 	if a.Scheme != secure {
-		a.TLSFor(secure) // refuses the options
+		a.TLSFor(secure) // records an error if a TLS option is set
 		return nil
 	}
-	config := fresh(a, func(a *Address, _ *tls.Config) *tls.Config { return a.TLS() })
-	return func() *tls.Config { return config().Clone() } // clients write the server's name into it
+	config := reloading(a, func(a *Address, _ *tls.Config) *tls.Config { return a.TLS() })
+	// Return a clone, because clients write the server name into the configuration.
+	return func() *tls.Config { return config().Clone() }
 }
 
-// fresh reads files now, and at each call of its result. Only the first errors go to [Address.Err].
-// Later ones are logged: a certificate and its key are not replaced at the same moment.
-func fresh[T any](a *Address, read func(a *Address, last T) T) func() T {
+// reloading calls read now, and returns a function that calls it again and returns the last valid
+// result. Errors of the first read go to [Address.Err]. Later errors are only logged, because they
+// can be transient: a certificate and its key are not replaced at the same moment.
+func reloading[T any](a *Address, read func(a *Address, last T) T) func() T {
 	var mu sync.Mutex
 	var logged repeats.Log
 	var last T
 	last = read(a, last)
-	again := *a
-	again.Log = zerolog.Nop()
+	scratch := *a
+	scratch.Log = zerolog.Nop()
 	return func() T {
 		mu.Lock()
 		defer mu.Unlock()
-		again.errs = nil
-		value := read(&again, last)
-		if err := again.Err(); err == nil {
+		scratch.errs = nil
+		value := read(&scratch, last)
+		if err := scratch.Err(); err == nil {
 			last = value
 		} else if !logged.Lately(err.Error(), time.Now()) {
 			a.Log.Warn().Stringer("address", a).Err(err).Msg("file_not_renewed")
@@ -114,8 +123,8 @@ func fresh[T any](a *Address, read func(a *Address, last T) T) func() T {
 	}
 }
 
-// secret returns the text in the file that an option names, or "" without the option.
-func (a *Address) secret(option string) string {
+// readSecret returns the content of the file named by option, or "" if the option is not set.
+func (a *Address) readSecret(option string) string {
 	file := a.Text(option)
 	if file == "" {
 		return ""

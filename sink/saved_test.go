@@ -88,7 +88,7 @@ func TestCertificatesInEveryForm(t *testing.T) {
 func TestAnswersInEveryForm(t *testing.T) {
 	t.Parallel()
 	for name, form := range saved.Forms(`{"message": "no café for s3cr3t"}` + "\n") {
-		if got := words([]byte(form), redact.Secrets{"s3cr3t"}); got != "no café for "+redact.Mark {
+		if got := extractReason([]byte(form), redact.Secrets{"s3cr3t"}); got != "no café for "+redact.Mark {
 			t.Errorf("%s: %q", name, got)
 		}
 	}

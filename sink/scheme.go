@@ -21,32 +21,35 @@ import (
 	"github.com/outbox/outbox/internal/lib/values"
 )
 
-// Scheme is a kind of sink that an address names, such as nats://. Each broker has one, in a module
-// of its own: [Options].Schemes says which ones [Parse] knows.
+// Scheme describes a kind of broker address, such as nats://, and opens sinks and sources for it.
+// Each broker's module exports one. Pass it to [Parse] or [ParseSource] in the field Schemes.
 type Scheme struct {
-	// Names are the schemes of its addresses, such as "nats" and "tls".
+	// Names are the URL schemes in lower case, such as "nats" and "tls".
 	Names []string
-	// Example is an address.
+	// Example is a sample address for help texts and errors.
 	Example string
-	// Options are what an address can have after its "?".
+	// Options are the query parameters that an address may have.
 	Options []Option
-	// Open returns the sink of an address. It need not connect: see [Checker].
+	// Open returns a sink for address. source is the CloudEvents source of all events. Open need
+	// not connect: see [Checker].
 	Open func(address *Address, source string) (Sink, error)
-	// Receive returns the source of an address; nil: the scheme can only send.
+	// Receive returns a source for address. It is nil if the scheme can only send. A scheme that
+	// can receive must list [Group] in Options.
 	Receive func(address *Address) (Source, error)
 }
 
-// Option is one setting in an address, such as ?format=structured.
+// Option describes a query parameter of an address, such as ?format=structured.
 type Option struct{ Name, Default, Help string }
 
-// Checker is a sink that can say whether it would work: whether its receiver answers, takes the
-// credentials, and has the topic, stream or queue.
+// Checker is implemented by sinks that can test their configuration without sending an event. Check
+// returns an error unless the receiver responds, accepts the credentials, and has the topic, stream
+// or queue.
 type Checker interface {
 	Check(ctx context.Context) error
 }
 
 // PartialChecker is a [Checker] that cannot verify everything without sending an event or creating
-// something. `outbox run --dry-run` prints these gaps.
+// something. `outbox run --dry-run` prints the unverified conditions.
 type PartialChecker interface {
 	Checker
 	// Unchecked lists the conditions that the latest Check did not verify, each as a phrase that
@@ -54,39 +57,52 @@ type PartialChecker interface {
 	Unchecked() []string
 }
 
-// Later is [dispatch.Blocked]: the broker does not take an event now, and may take others.
+// Later is the same as [dispatch.Blocked]. It marks an error by which the broker rejects this event
+// for now, but may accept events for other destinations.
 func Later(err error) error { return dispatch.Blocked(err) }
 
-// Broken says in plain words that a connection has ended or is silent. Go's own text is "EOF", or
-// names a port that is another one each time. Any other error stays as it is.
+// Broken replaces the error of a closed or timed-out connection with a short, stable message. Go's
+// own text is just "EOF", or contains a local port that differs each time. Other errors are
+// returned unchanged.
 func Broken(err error) error {
 	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "dial" {
-		return err // it names the address
+		return err // a dial error names the server, which is useful
 	}
 	timeout, ok := errors.AsType[net.Error](err)
 	switch {
 	case ok && timeout.Timeout():
 		return errors.New("no answer in time")
-	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, net.ErrClosed), errors.Is(err, syscall.ECONNRESET), errors.Is(err, syscall.EPIPE):
+	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, net.ErrClosed),
+		errors.Is(err, syscall.ECONNRESET), errors.Is(err, syscall.EPIPE):
 		return errors.New("the connection was closed")
 	}
 	return err
 }
 
-// Closer is a sink that has connections to give back. Close waits for none. Deliveries that still
-// wait for the broker fail, as do later ones, and neither uses up an attempt.
+// Closer is implemented by sinks that hold connections. Close does not wait for deliveries. Pending
+// and later deliveries fail, and those failures do not count as attempts.
 type Closer interface{ Close() }
 
-// Address is an address of a sink. Its options have been checked for their names.
+// Address is the parsed URL of a broker, as passed to the functions of a [Scheme].
+//
+// The names of its options have been validated. A value is validated when a method such as
+// [Address.Number] reads it. These methods collect their errors, and [Address.Err] returns them.
 type Address struct {
+	// Scheme is the URL scheme in lower case.
 	Scheme string
-	Hosts  []string // at least one
-	User   *url.Userinfo
-	Path   string // without the first slash
-	DryRun bool   // nothing is to be created
+	// Hosts are the servers, each as host[:port]. There is at least one.
+	Hosts []string
+	// User is nil if the URL has no credentials. See also [Address.Credentials].
+	User *url.Userinfo
+	// Path is the URL's path without the leading slash.
+	Path string
+	// DryRun forbids the sink to create anything on the broker.
+	DryRun bool
 
-	Group string // who receives
-	Log   zerolog.Logger
+	// Group is the name of a source's consumer group. It is empty for a sink.
+	Group string
+	// Log is the logger from [Options] or [SourceOptions].
+	Log zerolog.Logger
 
 	options url.Values
 	known   []Option
@@ -95,14 +111,16 @@ type Address struct {
 
 var (
 	hostAndPort = regexp.MustCompile(`^([\pL\pN._-]*|\[.+\])(:\d{0,5})?$`)
-	// optionInPath matches options that lack their "?".
+	// optionInPath matches a path that contains options because the "?" is missing.
 	optionInPath = regexp.MustCompile(`[&;].*=`)
-	// plainValue is the value of an option that has nothing else stuck to it.
+	// plainValue matches option values that are short and simple enough to quote in an error. A
+	// longer value may have a secret attached to it by mistake.
 	plainValue = regexp.MustCompile(`^[\w.+-]{0,16}$`)
 )
 
-// parse reads an address of the scheme. It never quotes it, since it can contain a password. Logs
-// show hosts and path, so parse refuses an address whose password may have slipped into them.
+// parse parses an address of this scheme. Errors never quote the address, which can contain a
+// password. Logs do show the hosts and the path, so parse rejects an address in which a badly
+// escaped password may have become part of them.
 func (s Scheme) parse(text string) (*Address, error) {
 	if err := redact.CheckAddress(text); err != nil {
 		return nil, fmt.Errorf("%w; an address looks like %s", err, s.Example)
@@ -138,7 +156,7 @@ func (s Scheme) parse(text string) (*Address, error) {
 	for name := range a.options {
 		if !slices.Contains(names, name) {
 			shown := notShown
-			if mistypedName.MatchString(name) && a.options.Get(name) != "" && !strings.Contains(u.RawQuery, "@") {
+			if safeToQuote.MatchString(name) && a.options.Get(name) != "" && !strings.Contains(u.RawQuery, "@") {
 				shown = strconv.Quote(name)
 			}
 			return nil, fmt.Errorf("%s:// has no option %s: there are %s", a.Scheme, shown, strings.Join(names, ", "))
@@ -147,7 +165,8 @@ func (s Scheme) parse(text string) (*Address, error) {
 	return a, nil
 }
 
-// Text returns an option, or its default.
+// Text returns the value of an option, or its default. It panics if the [Scheme] does not declare
+// the option.
 func (a *Address) Text(name string) string {
 	if a.options.Has(name) {
 		return a.options.Get(name)
@@ -156,29 +175,29 @@ func (a *Address) Text(name string) string {
 	return a.known[i].Default
 }
 
-// Number returns an option that is a whole number and not negative. If its name ends in "-bytes",
-// it can have a unit, as in 4MB.
+// Number returns the value of an option as a non-negative integer. If name ends in "-bytes", the
+// value can have a unit, as in 4MB.
 func (a *Address) Number(name string) int {
 	if size, err := values.Size(a.Text(name)); err == nil && strings.HasSuffix(name, "-bytes") {
 		return size
 	}
 	n, err := strconv.ParseInt(a.Text(name), 10, 32)
 	if err != nil || n < 0 {
-		a.refuse(name, "a whole number")
+		a.rejectOption(name, "a whole number")
 	}
 	return int(n)
 }
 
-// Yes returns an option that is true or false.
+// Yes returns the value of a boolean option.
 func (a *Address) Yes(name string) bool {
 	yes, err := values.Bool(a.Text(name))
 	if err != nil {
-		a.refuse(name, "true or false")
+		a.rejectOption(name, "true or false")
 	}
 	return yes
 }
 
-// Choice returns an option that is one of some words.
+// Choice returns the value of an option, which must be one of words.
 func (a *Address) Choice(name string, words ...string) string {
 	text := a.Text(name)
 	if slices.Contains(words, text) {
@@ -186,12 +205,13 @@ func (a *Address) Choice(name string, words ...string) string {
 	}
 	text = values.Word(text)
 	if !slices.Contains(words, text) {
-		a.refuse(name, "one of "+strings.Join(words, ", "))
+		a.rejectOption(name, "one of "+strings.Join(words, ", "))
 	}
 	return text
 }
 
-func (a *Address) refuse(name, want string) {
+// rejectOption records that an option has an invalid value. want describes the valid values.
+func (a *Address) rejectOption(name, want string) {
 	shown := notShown
 	if value := a.Text(name); plainValue.MatchString(value) {
 		shown = strconv.Quote(value)
@@ -199,11 +219,12 @@ func (a *Address) refuse(name, want string) {
 	a.errs = append(a.errs, fmt.Errorf("option %s: %s is not %s", name, shown, want))
 }
 
-// Err returns everything that was wrong with the options that have been read.
+// Err returns the errors of all options that have been read so far, or nil.
 func (a *Address) Err() error { return errors.Join(a.errs...) }
 
 // String returns the address without credentials and options.
 func (a *Address) String() string { return a.servers() + "/" + a.Path }
 
-// servers returns scheme and hosts. The path of a wrong address can be anything.
+// servers returns only the scheme and the hosts, for use in errors. The path of an invalid address
+// could contain a secret.
 func (a *Address) servers() string { return a.Scheme + "://" + strings.Join(a.Hosts, ",") }

@@ -14,32 +14,34 @@ import (
 	"github.com/outbox/outbox/dispatch"
 )
 
-// Sink is a subscriber that can say where it delivers.
+// Sink is a handler that forwards events to a system outside the service.
 type Sink interface {
 	dispatch.Handler
-	// String describes the sink, without credentials. That of a [Webhook] has the path.
+	// String describes the destination, without credentials. For a [Webhook] it includes the path.
 	fmt.Stringer
-	// Subscriber is the name that the database keeps for deliveries. It must never change.
+	// Subscriber returns the subscriber name under which the database tracks the sink's deliveries.
+	// The name must never change.
 	Subscriber() string
 }
 
-// Options are the settings that [Parse] passes on.
+// Options configures the sink that [Parse] returns.
 type Options struct {
 	// Source is the CloudEvents source of every event. Required, except for the sink "discard".
 	Source string
-	// DryRun says that [Checker.Check] is to create nothing, whatever the address says.
+	// DryRun prevents [Checker.Check] from creating anything, even if the address asks for it.
 	DryRun bool
 	// Stdout is where the sink "stdout" writes. Defaults to os.Stdout.
 	Stdout io.Writer
 	// Webhook configures a webhook. Parse sets its URL and Source.
 	Webhook WebhookConfig
-	// Schemes are the sinks of other modules, such as those of brokers.
+	// Schemes are the additional kinds of address that Parse accepts, such as kafka.Scheme.
 	Schemes []Scheme
-	// Log says when a broker drops an event as a duplicate. The zero value logs nothing.
+	// Log receives the warnings of broker sinks, such as that a broker has dropped an event as a
+	// duplicate. The zero value logs nothing.
 	Log zerolog.Logger
 }
 
-// choices lists what there is.
+// choices lists the valid sinks for an error message.
 func (o Options) choices() string {
 	text := "choose stdout, discard, or an address that begins with http://, https://"
 	for _, s := range o.Schemes {
@@ -50,8 +52,8 @@ func (o Options) choices() string {
 	return text
 }
 
-// Parse returns the sink that spec names: "stdout", "discard", or the address of a webhook or of
-// one of the schemes.
+// Parse returns the sink that spec names: "stdout", "discard", the http or https URL of a webhook,
+// or an address of one of opts.Schemes.
 func Parse(spec string, opts Options) (Sink, error) {
 	switch {
 	case spec == "":
@@ -61,14 +63,14 @@ func Parse(spec string, opts Options) (Sink, error) {
 		if w == nil {
 			w = os.Stdout
 		}
-		return noNil(NewStdout(w, opts.Source))
+		return asSink(NewStdout(w, opts.Source))
 	case strings.EqualFold(spec, "discard"):
 		return Discard{}, nil
 	case isHTTP(spec):
 		cfg := opts.Webhook
 		cfg.URL = spec
 		cfg.Source = opts.Source
-		return noNil(NewWebhook(cfg))
+		return asSink(NewWebhook(cfg))
 	}
 	name, _, isAddress := strings.Cut(spec, "://")
 	for _, s := range opts.Schemes {
@@ -93,8 +95,9 @@ func Parse(spec string, opts Options) (Sink, error) {
 	return nil, fmt.Errorf("unknown sink %s: %s", describeUnknown(spec), opts.choices())
 }
 
-// noNil returns a nil Sink for a nil pointer.
-func noNil[S Sink](s S, err error) (Sink, error) {
+// asSink converts the result of a constructor. After an error it returns a nil Sink, and not an
+// interface that holds a nil pointer.
+func asSink[S Sink](s S, err error) (Sink, error) {
 	if err != nil {
 		return nil, err
 	}
@@ -106,16 +109,18 @@ func isHTTP(spec string) bool {
 	return found && (strings.EqualFold(scheme, "http") || strings.EqualFold(scheme, "https"))
 }
 
-// mistypedName is a text that may be quoted: it looks like the name of a sink, scheme or option.
-var mistypedName = regexp.MustCompile(`^([A-Za-z][a-z]{0,11}|[A-Z]{1,8})([-_.+][a-z]{1,10})?$`)
+// safeToQuote matches text that looks like the mistyped name of a sink, scheme or option, and not
+// like a secret.
+var safeToQuote = regexp.MustCompile(`^([A-Za-z][a-z]{0,11}|[A-Z]{1,8})([-_.+][a-z]{1,10})?$`)
 
-// describeUnknown names an address that no scheme takes, without the parts that can be secret.
+// describeUnknown describes an unrecognised spec for an error, without any part that could be a
+// secret.
 func describeUnknown(spec string) string {
 	name, _, isAddress := strings.Cut(spec, "://")
 	switch {
 	case strings.IndexAny(spec, `"'`) == 0:
 		return "that begins with a quotation mark"
-	case !mistypedName.MatchString(name):
+	case !safeToQuote.MatchString(name):
 		return notShown
 	case isAddress:
 		name += "://…"
@@ -123,4 +128,5 @@ func describeUnknown(spec string) string {
 	return `"` + name + `"`
 }
 
+// notShown stands in for a possible secret in an error message.
 const notShown = "(not shown)"

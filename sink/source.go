@@ -13,31 +13,38 @@ import (
 
 // Source receives events from a broker. [ParseSource] opens one.
 type Source interface {
-	// Run receives until ctx ends, and then returns nil. It returns an error if it meets one that
-	// waiting does not cure. It calls store with some events at a time, those of each aggregate in
-	// their order. Only when store has returned nil does the broker forget them. After an error of
-	// store it gives the same events again, and no others before them.
+	// Run receives events until ctx is canceled, and then returns nil. It returns an error only if
+	// retrying cannot help.
+	//
+	// Run passes the events to store in batches, in order within each aggregate. It acknowledges a
+	// batch to the broker only after store has returned nil. If store fails, Run retries the same
+	// events before it passes any others.
 	Run(ctx context.Context, store func(ctx context.Context, events []*cloudevent.Event) error) error
 	// String returns the address without credentials.
 	String() string
 }
 
-// SourceOptions are the settings that [ParseSource] passes on.
+// SourceOptions configures the source that [ParseSource] returns.
 type SourceOptions struct {
-	// Database is the name of the database that the events go to. The broker remembers what it has
-	// received as "outbox-" and this name, unless the address has the option group.
+	// Database is the name of the database that stores the events. Unless the address has the
+	// option [Group], the consumer group is named "outbox-" followed by this name.
 	Database string
-	// Log says when the broker goes away and returns, and which messages are no events.
+	// Log records outages of the broker, and messages that are not valid CloudEvents. The zero
+	// value logs nothing.
 	Log zerolog.Logger
-	// Schemes are the brokers that there are.
+	// Schemes are the kinds of address that ParseSource accepts, such as kafka.Scheme.
 	Schemes []Scheme
 }
 
-// Group is the option of an address that names who receives. Each service needs a name of its own:
-// two with the same one would share the events. The replicas of a service have the same.
-var Group = Option{"group", "", "to receive: the name of the consumer group, durable consumer or queue, one for each service; default: outbox- and its database"}
+// Group is the address option that names a source's consumer group. All replicas of a service use
+// the same name. Different services need different names, or each would get only some events.
+var Group = Option{
+	Name: "group",
+	Help: "to receive: the name of the consumer group, durable consumer or queue, one for each service; default: outbox- and its database",
+}
 
-// ParseSource returns the source of an address. That of the sender's sink will do.
+// ParseSource returns a source that reads from the broker at address. You can use the same address
+// as the sender's sink.
 func ParseSource(address string, opts SourceOptions) (Source, error) {
 	name, _, _ := strings.Cut(address, "://")
 	var known []string

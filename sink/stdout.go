@@ -14,32 +14,33 @@ import (
 // Stdout writes each event as one line of CloudEvents JSON to a stream. It is safe for concurrent
 // use.
 //
-// # A reader that pauses
+// # Back pressure
 //
-// If the reader of a pipe pauses, Handle waits for it, without a timeout and without using up an
-// attempt: see [dispatch.BackPressured]. Do not subscribe it with a timeout. A handler that wraps
-// it needs the method BackPressure too.
+// If the reader of a pipe pauses, Handle blocks, without a timeout and without using up an attempt:
+// see [dispatch.BackPressured]. Do not subscribe this sink with a timeout. A handler that wraps it
+// must implement BackPressure too.
 //
-// # A stream that fails
+// # Write errors
 //
-// The first failed write closes the sink for good, because nobody knows how much of the line was
-// written. [Stdout.Closed] tells the program, which should cancel its handlers and end. Until then
-// every Handle waits for the end of its context: an error would cost each event an attempt.
+// The first failed write closes the sink permanently, because a part of the line may have been
+// written. Watch [Stdout.Closed], and then cancel the handlers and exit. Until then, every call of
+// Handle blocks until its context ends, because an error would cost each event an attempt.
 //
 // A write to a broken pipe on file descriptor 1 kills a Go program with SIGPIPE. So a program that
 // uses this sink on os.Stdout calls signal.Ignore(syscall.SIGPIPE) first.
 type Stdout struct {
-	w      io.Writer
-	source string
-	turn   chan struct{} // holds one token while a line is being written
-	closed chan struct{}
-	err    error // set before closed is closed
+	w         io.Writer
+	source    string
+	writeLock chan struct{} // holds one token while a line is being written
+	closed    chan struct{}
+	err       error // set before closed is closed
 }
 
 var _ dispatch.BackPressured = (*Stdout)(nil)
 
 // NewStdout returns a sink that writes to w, with one Write for each event. If w has a method
-// Flush, it is called after each. Source is the CloudEvents source: see [cloudevent.CheckSource].
+// Flush() error, it is called after each Write. source is the CloudEvents source: see
+// [cloudevent.CheckSource].
 func NewStdout(w io.Writer, source string) (*Stdout, error) {
 	if w == nil {
 		return nil, errors.New("stdout sink: no writer given")
@@ -47,7 +48,12 @@ func NewStdout(w io.Writer, source string) (*Stdout, error) {
 	if err := cloudevent.CheckSource(source); err != nil {
 		return nil, fmt.Errorf("stdout sink: %w", err)
 	}
-	return &Stdout{w: w, source: source, turn: make(chan struct{}, 1), closed: make(chan struct{})}, nil
+	return &Stdout{
+		w:         w,
+		source:    source,
+		writeLock: make(chan struct{}, 1),
+		closed:    make(chan struct{}),
+	}, nil
 }
 
 // Closed returns a channel that is closed when a write has failed.
@@ -72,21 +78,21 @@ func (s *Stdout) String() string { return "stdout" }
 // Subscriber returns "stdout".
 func (s *Stdout) Subscriber() string { return "stdout" }
 
-// Handle writes e and returns nil once the stream has taken the line. If ctx ends first, it returns
-// the context's error, wrapped; a line that was begun is still finished.
+// Handle writes e, and returns nil once the whole line is written. If ctx ends first, Handle
+// returns an error that wraps the context's error. A write in progress continues in the background.
 func (s *Stdout) Handle(ctx context.Context, e *event.Event) error {
 	line := append(cloudevent.Append(nil, s.source, e), '\n')
 
 	select {
-	case s.turn <- struct{}{}:
+	case s.writeLock <- struct{}{}:
 	case <-ctx.Done():
 		return fmt.Errorf("wait to write to stdout: %w", ctx.Err())
 	}
-	// In a goroutine, because a Write to a full pipe cannot be interrupted.
+	// Write in a goroutine, because a Write to a full pipe cannot be interrupted.
 	written := make(chan error, 1)
 	go func() {
 		err := s.write(line)
-		<-s.turn
+		<-s.writeLock
 		written <- err
 	}()
 
@@ -102,7 +108,8 @@ func (s *Stdout) Handle(ctx context.Context, e *event.Event) error {
 	}
 }
 
-// write is called only by the holder of the turn.
+// write writes and flushes a line, and closes the sink if that fails. The caller must hold
+// writeLock.
 func (s *Stdout) write(line []byte) error {
 	if s.err != nil {
 		return s.err

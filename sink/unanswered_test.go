@@ -61,7 +61,7 @@ func TestUnanswered(t *testing.T) {
 		"no answer in time":                            fmt.Errorf("read: %w", os.ErrDeadlineExceeded),
 		"of a transport of one's own":                  errors.New("of a transport of one's own"),
 	} {
-		if got := unanswered(err).Error(); got != want {
+		if got := describeTransportError(err).Error(); got != want {
 			t.Errorf("%v is %q, want %q", err, got, want)
 		}
 	}

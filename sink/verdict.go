@@ -21,12 +21,14 @@ func DefaultWebhookPermanent() []int {
 	return []int{http.StatusGone, http.StatusRequestEntityTooLarge, http.StatusUnprocessableEntity}
 }
 
-// CheckPermanent returns an error for a status that cannot be in [WebhookConfig].Permanent, because
-// it does not speak of the event.
+// CheckPermanent returns an error if status is not allowed in [WebhookConfig].Permanent. Only a 4xx
+// status that can be caused by the event itself is allowed.
 func CheckPermanent(status int) error {
 	switch status {
-	case http.StatusUnauthorized, http.StatusProxyAuthRequired: // the sender
-	case http.StatusRequestTimeout, http.StatusTooEarly, http.StatusTooManyRequests: // the moment
+	case http.StatusUnauthorized, http.StatusProxyAuthRequired:
+		// The sender's credentials are the cause.
+	case http.StatusRequestTimeout, http.StatusTooEarly, http.StatusTooManyRequests:
+	// The timing of the request is the cause.
 	default:
 		if status >= 400 && status <= 499 {
 			return nil
@@ -35,8 +37,8 @@ func CheckPermanent(status int) error {
 	return fmt.Errorf("status %d cannot be permanent: only 4xx can, except 401, 407, 408, 425 and 429, which say nothing about the event", status)
 }
 
-// permanentStatuses returns the statuses of [WebhookConfig].Permanent, or everything that is wrong
-// with them.
+// permanentStatuses validates and copies [WebhookConfig].Permanent. A nil slice selects the
+// default.
 func permanentStatuses(given []int) ([]int, error) {
 	if given == nil {
 		given = DefaultWebhookPermanent()
@@ -48,76 +50,86 @@ func permanentStatuses(given []int) ([]int, error) {
 	return slices.Clone(given), errors.Join(errs...)
 }
 
-// judge returns nil if the event was accepted. Else its error says whether and when to try again,
-// and what an operator should check.
-func (w *Webhook) judge(a answer, now time.Time) error {
-	if a.accepted() {
+// classify converts a response to the handler's result, which is nil for 2xx. The error's wrapper
+// tells the worker whether and when to retry. Its text tells an operator what to check.
+func (w *Webhook) classify(r response, now time.Time) error {
+	if r.accepted() {
 		return nil
 	}
-	err := errors.New(a.text() + w.advice(a, now))
-	if slices.Contains(w.permanent, a.status) {
-		if a.status == http.StatusGone && !w.toldOfGone.Swap(true) {
-			w.log.Warn().Str("sink", w.Redacted()).
-				Msg("gone_makes_dead_letters: if 410 means that the endpoint is gone, let events wait with --webhook-permanent 413,422")
+	err := errors.New(r.text() + w.advice(r, now))
+	if slices.Contains(w.permanent, r.status) {
+		if r.status == http.StatusGone {
+			w.warnOfGone()
 		}
 		return dispatch.Permanent(err)
 	}
-	delay, asked := retryAfter(a.header, now)
+	delay, hasRetryAfter := retryAfter(r.header, now)
 	switch {
-	case a.status == http.StatusTooManyRequests:
+	case r.status == http.StatusTooManyRequests:
 		return dispatch.Throttled(delay, err)
-	case a.status == http.StatusServiceUnavailable:
+	case r.status == http.StatusServiceUnavailable:
 		err = dispatch.Overloaded(err)
-	case a.status == http.StatusProxyAuthRequired: // the receiver has not seen the event
+	case r.status == http.StatusProxyAuthRequired: // the receiver has not seen the event
 		err = dispatch.Unavailable(err)
-	case a.forSome():
+	case r.mayAffectSomeEvents():
 		err = dispatch.PerhapsBlocked(err)
-	case a.forAll():
+	case r.affectsAllEvents():
 		err = dispatch.PerhapsUnavailable(err)
 	}
-	if asked && a.temporary() {
+	if hasRetryAfter && r.isTemporary() {
 		return dispatch.RetryAfter(delay, err)
 	}
 	return err
 }
 
-// advice says what to check if the answer points to the set-up of the sink or the receiver.
-func (w *Webhook) advice(a answer, now time.Time) string {
+// warnOfGone warns, once, that the status 410 creates dead letters.
+func (w *Webhook) warnOfGone() {
+	alreadyWarned := w.warnedOfGone.Swap(true)
+	if !alreadyWarned {
+		w.log.Warn().Str("sink", w.Redacted()).
+			Msg("gone_makes_dead_letters: if 410 means that the endpoint is gone, let events wait with --webhook-permanent 413,422")
+	}
+}
+
+// advice returns a suffix for the error text if the response suggests that the sink or the receiver
+// is misconfigured, and "" otherwise.
+func (w *Webhook) advice(r response, now time.Time) string {
 	switch {
-	case a.location != "":
-		return " to " + a.location + "; redirects are not followed, so the sink must have the final address"
-	case a.status == http.StatusBadRequest: // some receivers answer this to a wrong signature
-		return clocks(a.header, now)
-	case a.status == http.StatusUnauthorized, a.status == http.StatusForbidden:
-		return clocks(a.header, now) + "; check " + w.credentials
-	case a.status == http.StatusNotFound, a.status == http.StatusMethodNotAllowed:
+	case r.location != "":
+		return " to " + r.location + "; redirects are not followed, so the sink must have the final address"
+	case r.status == http.StatusBadRequest: // some receivers answer this to a wrong signature
+		return clockSkewAdvice(r.header, now)
+	case r.status == http.StatusUnauthorized, r.status == http.StatusForbidden:
+		return clockSkewAdvice(r.header, now) + "; check " + w.credentialsHint
+	case r.status == http.StatusNotFound, r.status == http.StatusMethodNotAllowed:
 		return "; check the path of the address, and the receiver's routes"
-	case a.status == http.StatusProxyAuthRequired:
-		return checkProxy
+	case r.status == http.StatusProxyAuthRequired:
+		return proxyAdvice
 	default:
 		return ""
 	}
 }
 
-const checkProxy = "; check the user and password in HTTP_PROXY or HTTPS_PROXY"
+const proxyAdvice = "; check the user and password in HTTP_PROXY or HTTPS_PROXY"
 
-// proxyRefusal is the error if a proxy opens no connection to an https address. Without it the
-// error would be the proxy's status alone, as if the receiver had answered.
-func proxyRefusal(_ context.Context, proxy *url.URL, _ *http.Request, resp *http.Response) error {
+// checkProxyResponse returns an error that names the proxy if the proxy rejects a CONNECT request.
+// The error of net/http has only the status, which looks like a response of the receiver.
+func checkProxyResponse(_ context.Context, proxy *url.URL, _ *http.Request, resp *http.Response) error {
 	advice := ""
 	switch resp.StatusCode {
 	case http.StatusOK:
 		return nil
 	case http.StatusProxyAuthRequired:
-		advice = checkProxy
+		advice = proxyAdvice
 	}
-	return fmt.Errorf("%s from the proxy %s%s", answer{status: resp.StatusCode}.text(), redact.URL(proxy), advice)
+	return fmt.Errorf("%s from the proxy %s%s", response{status: resp.StatusCode}.text(), redact.URL(proxy), advice)
 }
 
-// credentials names what the sink identifies itself with. own are the headers of [WebhookConfig].
-func credentials(s signature.Keys, auth authorization, own http.Header) string {
+// describeCredentials lists the kinds of credentials that the sink sends, for the advice after 401
+// or 403. header holds the headers from [WebhookConfig].
+func describeCredentials(keys signature.Keys, auth authorization, header http.Header) string {
 	var list []string
-	if len(s) > 0 {
+	if len(keys) > 0 {
 		list = append(list, "the webhook secret")
 	}
 	if auth.user != nil {
@@ -126,7 +138,7 @@ func credentials(s signature.Keys, auth authorization, own http.Header) string {
 	if auth.token != nil {
 		list = append(list, "the bearer token")
 	}
-	if len(own) > 0 {
+	if len(header) > 0 {
 		list = append(list, "the additional headers")
 	}
 	if len(list) == 0 {
@@ -135,9 +147,9 @@ func credentials(s signature.Keys, auth authorization, own http.Header) string {
 	return strings.Join(list, ", and ")
 }
 
-// clocks says how far the receiver's clock is from this machine's, if that is a minute or more. A
-// signature is valid for a few minutes.
-func clocks(header http.Header, now time.Time) string {
+// clockSkewAdvice describes the skew between this machine's clock and the response's Date header,
+// or returns "" if it is under a minute. Skew matters because a signature expires within minutes.
+func clockSkewAdvice(header http.Header, now time.Time) string {
 	date, err := http.ParseTime(header.Get("Date"))
 	if err != nil {
 		return ""

@@ -97,7 +97,7 @@ func TestAdvice(t *testing.T) {
 			}
 			w := newWebhook(t, cfg)
 			header := http.Header{"Date": {now.Add(tt.date).Format(http.TimeFormat)}}
-			err := w.judge(answer{status: tt.status, header: header, reason: "no."}, now)
+			err := w.classify(response{status: tt.status, header: header, reason: "no."}, now)
 			if err == nil {
 				t.Fatal("accepted")
 			}
@@ -108,7 +108,7 @@ func TestAdvice(t *testing.T) {
 	}
 	t.Run("without a Date there is nothing to say about clocks", func(t *testing.T) {
 		t.Parallel()
-		if got := clocks(http.Header{}, now) + clocks(http.Header{"Date": {"noon"}}, now); strings.TrimSpace(got) != "" {
+		if got := clockSkewAdvice(http.Header{}, now) + clockSkewAdvice(http.Header{"Date": {"noon"}}, now); strings.TrimSpace(got) != "" {
 			t.Error(got)
 		}
 	})
@@ -122,7 +122,7 @@ func TestScopeOfAnswers(t *testing.T) {
 		dispatch.ScopeRate: {429}, dispatch.ScopeReceiver: {301, 401, 405, 407, 502, 503, 504},
 	} {
 		for _, status := range statuses {
-			if got := dispatch.ScopeOf(w.judge(answer{status: status}, time.Now())); got != want {
+			if got := dispatch.ScopeOf(w.classify(response{status: status}, time.Now())); got != want {
 				t.Errorf("%d has scope %d, want %d", status, got, want)
 			}
 		}
@@ -134,7 +134,7 @@ func TestGoneWarnsOnce(t *testing.T) {
 	var log strings.Builder
 	w := newWebhook(t, WebhookConfig{URL: "http://127.0.0.1", Log: zerolog.New(&log)})
 	for range 2 {
-		_ = w.judge(answer{status: http.StatusGone}, time.Now())
+		_ = w.classify(response{status: http.StatusGone}, time.Now())
 	}
 	if strings.Count(log.String(), "gone_makes_dead_letters") != 1 {
 		t.Error(log.String())

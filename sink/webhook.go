@@ -33,63 +33,64 @@ const (
 // DefaultWebhookConnectionAge is the default of [WebhookConfig].MaxConnectionAge.
 const DefaultWebhookConnectionAge = time.Minute
 
-// WebhookConfig says where and how [NewWebhook] delivers.
+// WebhookConfig configures a [Webhook].
 type WebhookConfig struct {
-	// URL is the receiver's address, http or https. Required. A user and password in it are sent as
-	// HTTP basic authentication. Errors and logs show scheme and host only.
+	// URL is the receiver's http or https URL. Required. A user and password in it are sent as HTTP
+	// basic authentication. Errors and logs show only the scheme and the host.
 	URL string
 
-	// Token returns a bearer token for one request, such as that of a file: see [TokenFile]. If it
-	// fails, the event is tried again every second, and no attempt counts.
+	// Token returns a bearer token, and is called for each request. See [TokenFile]. While it
+	// fails, the event is retried every second, and the attempts do not count.
 	Token func(ctx context.Context) (string, error)
 
-	// Header has further headers, such as the key of a gateway. [CheckHeader] says which cannot be
-	// set. Their values are in no error or log.
+	// Header holds additional request headers, such as the API key of a gateway. They must pass
+	// [CheckHeader]. Their values never appear in errors or logs.
 	Header http.Header
 
-	// HeaderFiles has further headers, with the names of the files that hold their values. The files
-	// are read like SecretFiles.
+	// HeaderFiles maps the names of additional headers to the paths of files that hold their
+	// values. The files are read like SecretFiles.
 	HeaderFiles map[string][]string
 
 	// Source is the CloudEvents source of every event: see [cloudevent.CheckSource]. Required.
 	Source string
 
-	// Structured sends the whole event as one object of CloudEvents JSON
-	// (application/cloudevents+json), as [NewStdout] prints it. Many frameworks parse no such body.
-	// By default the body is the event's data (application/json), and the headers ce-type, ce-id
-	// and so on have the rest: the binary mode of CloudEvents.
+	// Structured selects the structured mode of CloudEvents. The body is then the whole event, as
+	// [Stdout] prints it, with the type application/cloudevents+json. Many web frameworks do not
+	// parse that type.
+	//
+	// The default is the binary mode. The body is the event's data (application/json), and the
+	// attributes are headers such as ce-type and ce-id.
 	Structured bool
 
-	// Secrets sign each request by Standard Webhooks (https://www.standardwebhooks.com). A secret
-	// is "whsec_" and the key in base64. Several secrets each sign, so that receivers can change
-	// theirs one after the other; one string can hold several, separated by white space. Defaults
-	// to no signature.
+	// Secrets sign each request, as specified by Standard Webhooks
+	// (https://www.standardwebhooks.com). A secret is "whsec_" followed by the key in base64. Each
+	// secret adds a signature, which allows rotation. One string can hold several secrets,
+	// separated by white space. Defaults to no signature.
 	Secrets []string
 
-	// SecretFiles name files with further secrets. They are read for each request. While a file is
-	// missing or invalid, its last valid content stays in use.
+	// SecretFiles are the paths of files with additional secrets. They are read for each request.
+	// While a file is missing or invalid, its last valid content stays in use.
 	SecretFiles []string
 
-	// Log says when a file has become unusable, and warns of the first permanent 410. The zero value
-	// logs nothing.
+	// Log receives a warning when a file becomes unusable, and when the status 410 is first treated
+	// as permanent. The zero value logs nothing.
 	Log zerolog.Logger
 
-	// Permanent are the statuses that make an event a dead letter at once, because the receiver
-	// will never accept it. Every other status outside 2xx is retried. Defaults to
-	// [DefaultWebhookPermanent]; an empty slice means none.
+	// Permanent lists the statuses that make an event a dead letter without retries, because the
+	// receiver will never accept it. Every other status outside 2xx is retried. Nil selects
+	// [DefaultWebhookPermanent], and an empty slice makes no status permanent.
 	Permanent []int
 
-	// Timeout limits one request, from connecting to the header of the answer. Defaults to 30 s.
+	// Timeout limits one request, from dialing until the response header arrives. Defaults to 30 s.
 	Timeout time.Duration
 
-	// Concurrency is how many connections to the receiver stay open between requests. Set it to the
-	// worker's concurrency, or some events need a new connection. Defaults to 64. Ignored if
-	// Transport is set.
+	// Concurrency is the number of idle connections to keep open. Set it to the worker's
+	// concurrency, so that requests need not dial. Defaults to 64. Ignored if Transport is set.
 	Concurrency int
 
-	// MaxConnectionAge is how long a connection gets new requests. A new connection looks the
-	// receiver's name up again, so the webhook follows a change in DNS. While requests fail, it
-	// opens new connections sooner. Defaults to a minute.
+	// MaxConnectionAge is how long a connection is used for new requests. Each new connection
+	// resolves the receiver's name again, so the webhook follows DNS changes. While requests fail,
+	// connections are replaced sooner. Defaults to a minute.
 	MaxConnectionAge time.Duration
 
 	// Transport sends the requests, for example with a client certificate. The default obeys
@@ -97,92 +98,96 @@ type WebhookConfig struct {
 	// webhook calls its method CloseIdleConnections, which leaves busy connections open.
 	Transport http.RoundTripper
 
-	// Version is the program's version, sent as "User-Agent: outbox/<version>".
+	// Version is sent as "User-Agent: outbox/<version>". Optional.
 	Version string
 }
 
-// Webhook posts each event to an HTTP address, as a CloudEvent. It is safe for concurrent use.
+// Webhook posts each event to a URL, as a CloudEvent. It is safe for concurrent use.
 //
-// An answer of 2xx means delivered. The statuses of [WebhookConfig].Permanent make a dead letter.
-// The worker retries everything else: other answers, no answer, a failed connection. Redirects are
-// not followed. An error begins with the status and the receiver's own words, such as "422 amount
-// must be positive".
+// A 2xx response means that the event is delivered. A status in [WebhookConfig].Permanent makes it
+// a dead letter. The worker retries after any other status, a timeout or a connection failure.
+// Redirects are not followed. An error begins with the status and the receiver's message, such as
+// "422 amount must be positive".
 //
-// 429 and 503 slow the subscriber down, and the Retry-After of 429 pauses all requests: see
-// [dispatch.Throttled]. With 408, 425 and 5xx, Retry-After delays one event. The limit is 24 hours.
-// Such attempts do not count, nor do those that get no connection, directly or through a proxy.
+// 429 and 503 slow the subscriber down: see [dispatch.Throttled]. Retry-After pauses all requests
+// if it comes with 429, and delays only this event if it comes with 408, 425 or 5xx. The delay is
+// capped at 24 hours. None of these failures counts as an attempt, nor does a failure to connect,
+// directly or through a proxy.
 type Webhook struct {
-	target      string         // URL without credentials
-	name        string         // URL without credentials and query
-	secrets     redact.Secrets // of URL and headers
-	header      http.Header
-	files       headerFiles
-	auth        authorization
-	credentials string // for people: what the receiver knows the sink by
-	source      string
-	structured  bool
-	keys        secretfile.Keys
-	permanent   []int
-	timeout     time.Duration
-	connections *connections
-	log         zerolog.Logger
-	toldOfGone  *atomic.Bool
+	target          string         // the URL without credentials
+	name            string         // the URL without credentials and query
+	secrets         redact.Secrets // values from the URL and headers to redact in errors
+	header          http.Header
+	files           headerFiles
+	auth            authorization
+	credentialsHint string // the result of describeCredentials
+	source          string
+	structured      bool
+	keys            secretfile.Keys
+	permanent       []int
+	timeout         time.Duration
+	connections     *connections
+	log             zerolog.Logger
+	warnedOfGone    *atomic.Bool
 }
 
-// NewWebhook returns a webhook, or everything that is wrong with cfg.
+// NewWebhook returns a webhook, or an error that lists every problem with cfg. It does not connect.
 func NewWebhook(cfg WebhookConfig) (*Webhook, error) {
-	address, urlErr := parseAddress(cfg.URL)
+	address, urlErr := parseWebhookURL(cfg.URL)
 	header, headerErr := checkedHeader(cfg.Header)
 	files, filesErr := openHeaderFiles(cfg)
-	own := files.header(header)
-	auth, authErr := newAuthorization(address, cfg.Token, own)
+	configuredHeader := files.header(header)
+	auth, authErr := newAuthorization(address, cfg.Token, configuredHeader)
 	keys, secretsErr := secretfile.OpenKeys(cfg.Secrets, cfg.SecretFiles, cfg.Log)
 	permanent, permanentErr := permanentStatuses(cfg.Permanent)
 	var limitsErr error
 	if cfg.Timeout < 0 || cfg.Concurrency < 0 || cfg.MaxConnectionAge < 0 {
 		limitsErr = errors.New("timeout, concurrency and connection age must not be negative")
 	}
-	if err := errors.Join(urlErr, headerErr, filesErr, authErr, cloudevent.CheckSource(cfg.Source), secretsErr, permanentErr, limitsErr); err != nil {
+	sourceErr := cloudevent.CheckSource(cfg.Source)
+	err := errors.Join(urlErr, headerErr, filesErr, authErr, sourceErr, secretsErr, permanentErr, limitsErr)
+	if err != nil {
 		return nil, fmt.Errorf("webhook sink: %w", err)
 	}
 
 	concurrency := cmp.Or(cfg.Concurrency, DefaultWebhookConcurrency)
 	maxAge := cmp.Or(cfg.MaxConnectionAge, DefaultWebhookConnectionAge)
 	w := &Webhook{
-		name:        (&url.URL{Scheme: address.Scheme, Host: address.Host, Path: address.Path, RawPath: address.RawPath}).String(),
-		secrets:     redact.Of(address),
-		auth:        auth,
-		credentials: credentials(keys.Now(), auth, own),
-		files:       files,
-		source:      cfg.Source,
-		structured:  cfg.Structured,
-		keys:        keys,
-		permanent:   permanent,
-		timeout:     cmp.Or(cfg.Timeout, DefaultWebhookTimeout),
-		connections: newConnections(cfg.Transport, concurrency, maxAge),
-		log:         cfg.Log,
-		toldOfGone:  new(atomic.Bool),
-		header:      header,
+		name:            (&url.URL{Scheme: address.Scheme, Host: address.Host, Path: address.Path, RawPath: address.RawPath}).String(),
+		secrets:         redact.Of(address),
+		auth:            auth,
+		credentialsHint: describeCredentials(keys.Now(), auth, configuredHeader),
+		files:           files,
+		source:          cfg.Source,
+		structured:      cfg.Structured,
+		keys:            keys,
+		permanent:       permanent,
+		timeout:         cmp.Or(cfg.Timeout, DefaultWebhookTimeout),
+		connections:     newConnections(cfg.Transport, concurrency, maxAge),
+		log:             cfg.Log,
+		warnedOfGone:    new(atomic.Bool),
+		header:          header,
 	}
 	for _, values := range header {
 		w.secrets = w.secrets.With(values...)
 	}
-	if own.Get("User-Agent") == "" {
+	if configuredHeader.Get("User-Agent") == "" {
 		header.Set("User-Agent", userAgent(cfg.Version))
 	}
-	// Not sent, because it has no value. It allows net/http to repeat a request if the receiver has
-	// just closed the idle connection.
+	// A nil value is not sent, but marks the request as idempotent. net/http then retries it if the
+	// receiver has just closed the idle connection.
 	header["Idempotency-Key"] = nil
-	// Without credentials no error of a lower layer can quote them.
+	// Strip the credentials, so that no error of a lower layer can quote them.
 	address.User = nil
 	w.target = address.String()
 	return w, nil
 }
 
-// Handle posts e and judges the answer. If ctx ends first, it returns the context's error, wrapped.
+// Handle posts e, and classifies a failure as described at [Webhook]. If ctx ends first, Handle
+// returns an error that wraps the context's error.
 func (w *Webhook) Handle(ctx context.Context, e *event.Event) error {
 	pool := w.connections.acquire()
-	failed := true // if a transport panics
+	failed := true // stays true if the transport panics
 	defer func() { w.connections.release(pool, failed) }()
 	err := w.post(ctx, pool, e)
 	failed = err != nil
@@ -205,31 +210,37 @@ func (w *Webhook) post(ctx context.Context, transport http.RoundTripper, e *even
 		}
 		return w.secrets.With(sent...)
 	}
-	// Not through an http.Client: it would follow redirects and put the address into its errors.
+
+	// Use the transport directly. An http.Client would follow redirects, and put the URL into its
+	// errors.
 	resp, err := transport.RoundTrip(req)
 	if err == nil {
-		return w.judge(readAnswer(resp, cancel, secrets), time.Now())
+		return w.classify(readResponse(resp, cancel, secrets), time.Now())
 	}
-	blame := dispatch.PerhapsUnavailable
+
+	// The event may have caused the failure, unless the request never got a connection. The check
+	// for a dial error covers custom transports that do not support httptrace.
+	classify := dispatch.PerhapsUnavailable
 	network, isNetwork := errors.AsType[*net.OpError](err)
-	if connecting.Load() || isNetwork && network.Op == "dial" { // a transport need not be traceable
-		blame = dispatch.Unavailable
+	if connecting.Load() || isNetwork && network.Op == "dial" {
+		classify = dispatch.Unavailable
 	}
 	switch {
 	case ctx.Err() != nil && connecting.Load():
-		return blame(fmt.Errorf("no connection: %w", ctx.Err()))
+		return classify(fmt.Errorf("no connection: %w", ctx.Err()))
 	case ctx.Err() != nil:
 		return fmt.Errorf("no answer: %w", ctx.Err())
 	case reqCtx.Err() != nil:
-		return blame(fmt.Errorf("no answer within %s", w.timeout))
+		return classify(fmt.Errorf("no answer within %s", w.timeout))
 	default:
-		return blame(secrets().HideError(unanswered(err)))
+		return classify(secrets().HideError(describeTransportError(err)))
 	}
 }
 
-// attributes are the headers of the binary mode.
-var attributes = cloudevent.NewHeaders("ce-")
+// binaryHeaders names the HTTP headers that carry attributes in the CloudEvents binary mode.
+var binaryHeaders = cloudevent.NewHeaders("ce-")
 
+// request builds and signs the request for e.
 func (w *Webhook) request(ctx context.Context, e *event.Event) (*http.Request, error) {
 	header := w.files.header(w.header)
 	var body []byte
@@ -240,7 +251,7 @@ func (w *Webhook) request(ctx context.Context, e *event.Event) (*http.Request, e
 		var contentType string
 		contentType, body = cloudevent.Body(e)
 		header.Set("Content-Type", contentType)
-		attributes.Each(w.source, e, func(name, value string) {
+		binaryHeaders.Each(w.source, e, func(name, value string) {
 			if value != "" {
 				header.Set(name, cloudevent.HeaderValue(value))
 			}
@@ -254,8 +265,8 @@ func (w *Webhook) request(ctx context.Context, e *event.Event) (*http.Request, e
 	if err := w.auth.set(req); err != nil {
 		return nil, err
 	}
-	// The request belongs to the delivery's span, where there is one. The publisher's is in the
-	// event (CloudEvents, "Distributed Tracing extension", says which goes where).
+	// The traceparent header carries the delivery's span, if there is one. The publisher's span is
+	// an attribute of the event (CloudEvents, "Distributed Tracing extension").
 	propagation.TraceContext{}.Inject(ctx, propagation.HeaderCarrier(req.Header))
 	if err := w.keys.Now().Sign(req.Header, e.PublicID.String(), time.Now(), body); err != nil {
 		return nil, err
@@ -266,8 +277,8 @@ func (w *Webhook) request(ctx context.Context, e *event.Event) (*http.Request, e
 // CloseIdleConnections closes connections that no request is using.
 func (w *Webhook) CloseIdleConnections() { w.connections.closeIdle() }
 
-// String returns the address without credentials and query. Replicas compare it. The path can be a
-// secret, so use [Webhook.Redacted] for a log.
+// String returns the URL without credentials and query. Replicas of a worker compare it to detect
+// different configurations. The path can be a secret, so use [Webhook.Redacted] in logs.
 func (w *Webhook) String() string { return w.name }
 
 // Redacted returns the scheme and host of the address, such as "https://example.com/...".
@@ -283,9 +294,9 @@ func userAgent(version string) string {
 	return "outbox/" + version
 }
 
-// parseAddress says what is wrong with an address without quoting it, because it may contain a
+// parseWebhookURL parses and validates a URL. Errors never quote it, because it may contain a
 // password.
-func parseAddress(raw string) (*url.URL, error) {
+func parseWebhookURL(raw string) (*url.URL, error) {
 	u, err := url.Parse(raw)
 	switch {
 	case err != nil:

@@ -302,7 +302,7 @@ func TestWebhookOutcome(t *testing.T) {
 			if got.Kind == dispatch.Delivered {
 				return
 			}
-			if want := (answer{status: tt.status}).text(); !strings.HasPrefix(got.Error, want) {
+			if want := (response{status: tt.status}).text(); !strings.HasPrefix(got.Error, want) {
 				t.Errorf("error %q does not begin with %q", got.Error, want)
 			}
 			want := tt.delay

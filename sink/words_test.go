@@ -40,7 +40,7 @@ func TestWords(t *testing.T) {
 	} {
 		t.Run("of "+tt.name, func(t *testing.T) {
 			t.Parallel()
-			if got := words([]byte(tt.body), nil); got != tt.want {
+			if got := extractReason([]byte(tt.body), nil); got != tt.want {
 				t.Errorf("got %q, want %q", got, tt.want)
 			}
 		})
@@ -63,7 +63,7 @@ func TestAnswerText(t *testing.T) {
 		{422, "4220 is too much", "422 4220 is too much"},
 		{799, "", "799"},
 	} {
-		if got := (answer{status: tt.status, reason: tt.reason}).text(); got != tt.want {
+		if got := (response{status: tt.status, reason: tt.reason}).text(); got != tt.want {
 			t.Errorf("%d with %q is %q, want %q", tt.status, tt.reason, got, tt.want)
 		}
 	}

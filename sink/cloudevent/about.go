@@ -13,24 +13,30 @@ import (
 	"github.com/outbox/outbox/internal/lib/input"
 )
 
-// bindingPrefixes are those of NATS, of Kafka and Redis, and the two of AMQP, in lower case.
+// bindingPrefixes are the header prefixes of the CloudEvents protocol bindings, in lower case: one
+// for NATS, one for Kafka and Redis, and two for AMQP.
 var bindingPrefixes = []string{"ce-", "ce_", "cloudevents:", "cloudevents_"}
 
-// RefusedIsAbout reports whether an inbox would have stored a refused message in an aggregate. It
-// reads only the attributes that name the aggregate, since the rest of the message is faulty. A
-// message with two subjects, or with the key of another aggregate, is about both aggregates.
+// RefusedIsAbout reports whether a message that an inbox refused belongs to the given aggregate. An
+// erasure uses it to find the aggregate's refused messages.
+//
+// The message is invalid, so only the attributes that identify an aggregate are read. A message
+// with two subjects, or with the key of another aggregate, belongs to both aggregates.
 func RefusedIsAbout(r event.Refused, aggregateType string, id uuid.UUID) bool {
-	m := &Message{Place: r.Place, Headers: keptHeaders(r.Headers), Properties: keptHeaders(r.Properties)}
-	named := m.namesInHeaders()
-	if m.isStructured() || len(named.keys())+len(named[event.KeyAttribute]) == 0 {
-		named = namesInBody([]byte(cmp.Or(r.Body, string(r.BodyBytes))))
+	m := &Message{Place: r.Place, Headers: restoreHeaders(r.Headers), Properties: restoreHeaders(r.Properties)}
+	found := m.aggregateAttributesInHeaders()
+	if m.isStructured() || len(found.keys())+len(found[event.KeyAttribute]) == 0 {
+		found = aggregateAttributesInBody([]byte(cmp.Or(r.Body, string(r.BodyBytes))))
+	}
+	if !slices.Contains(found.types(), aggregateType) {
+		return false
 	}
 	isKey := func(key string) bool { return event.AggregateID(aggregateType, key) == id }
-	return slices.Contains(named.types(), aggregateType) && (slices.ContainsFunc(named.keys(), isKey) || slices.ContainsFunc(named[event.KeyAttribute], isKey))
+	return slices.ContainsFunc(found.keys(), isKey) || slices.ContainsFunc(found[event.KeyAttribute], isKey)
 }
 
-// keptHeaders undoes [refusedHeaders].
-func keptHeaders(kept []event.RefusedHeader) []Header {
+// restoreHeaders undoes [refusedHeaders].
+func restoreHeaders(kept []event.RefusedHeader) []Header {
 	headers := make([]Header, len(kept))
 	for i, h := range kept {
 		headers[i] = Header{cmp.Or(h.Name, string(h.NameBytes)), cmp.Or(h.Value, string(h.ValueBytes))}
@@ -38,32 +44,34 @@ func keptHeaders(kept []event.RefusedHeader) []Header {
 	return headers
 }
 
-// names has all values of the attributes that can name an aggregate.
-type names map[string][]string
+// aggregateAttributes collects the attributes that can identify an aggregate, by name. An invalid
+// message can have several values for one attribute.
+type aggregateAttributes map[string][]string
 
-func (n names) add(name, value string) {
+func (a aggregateAttributes) add(name, value string) {
 	if value != "" && slices.Contains([]string{"aggregatetype", "source", "subject", "id", event.KeyAttribute}, name) {
-		n[name] = append(n[name], value)
+		a[name] = append(a[name], value)
 	}
 }
 
-func (n names) types() []string { return n.either("aggregatetype", "source") }
+func (a aggregateAttributes) types() []string { return a.valuesOr("aggregatetype", "source") }
 
-func (n names) keys() []string { return n.either("subject", "id") }
+func (a aggregateAttributes) keys() []string { return a.valuesOr("subject", "id") }
 
-func (n names) either(name, fallback string) []string {
-	if len(n[name]) > 0 {
-		return n[name]
+func (a aggregateAttributes) valuesOr(name, fallback string) []string {
+	if len(a[name]) > 0 {
+		return a[name]
 	}
-	return n[fallback]
+	return a[fallback]
 }
 
-// namesInHeaders reads the attributes of the binary mode. The copy of a message does not say which
-// binding it came by, so any prefix counts.
-func (m *Message) namesInHeaders() names {
-	prefixed := make(names)
-	bare := make(names)
-	fromSink := m.get("ce-outboxid") != "" && m.get("eventType") != "" // ours does not percent-encode
+// aggregateAttributesInHeaders reads a message in the binary mode. A stored message does not record
+// its protocol binding, so the prefixes of all bindings are accepted.
+func (m *Message) aggregateAttributesInHeaders() aggregateAttributes {
+	prefixed := make(aggregateAttributes)
+	bare := make(aggregateAttributes)
+	// Unlike other producers, Outbox's NATS sink does not percent-encode attributes.
+	fromSink := m.get("ce-outboxid") != "" && m.get("eventType") != ""
 	for _, h := range m.Headers {
 		bare.add(h.Name, h.Value)
 		for _, prefix := range bindingPrefixes {
@@ -76,35 +84,38 @@ func (m *Message) namesInHeaders() names {
 			}
 		}
 	}
-	if len(prefixed) == 0 && m.Place == "" && len(bare.types()) > 0 { // see [Event.Refused]
+	// [Event.Refused] writes headers without a prefix if the event has no message.
+	if len(prefixed) == 0 && m.Place == "" && len(bare.types()) > 0 {
 		return bare
 	}
 	return prefixed
 }
 
-// namesInBody reads the attributes of the structured mode, up to the first error in the JSON.
-func namesInBody(body []byte) names {
+// aggregateAttributesInBody reads a message in the structured mode, up to the first error in the
+// JSON.
+func aggregateAttributesInBody(body []byte) aggregateAttributes {
 	if text, err := input.Decode(body); err == nil {
 		body = text
 	}
-	body = bytes.TrimPrefix(body, []byte("\ufeff")) // Decode has refused a body that is not UTF-8
-	named := make(names)
+	// If Decode failed on invalid UTF-8, the byte order mark is still there.
+	body = bytes.TrimPrefix(body, []byte("\ufeff"))
+	found := make(aggregateAttributes)
 	decoder := json.NewDecoder(bytes.NewReader(body))
 	if first, _ := decoder.Token(); first != json.Delim('{') {
-		return named
+		return found
 	}
 	for {
 		token, _ := decoder.Token()
 		name, ok := token.(string)
 		if !ok {
-			return named
+			return found
 		}
 		var value json.RawMessage
 		if err := decoder.Decode(&value); err != nil {
-			return named
+			return found
 		}
 		if !isNull(value) {
-			named.add(name, textOf(value))
+			found.add(name, textOf(value))
 		}
 	}
 }

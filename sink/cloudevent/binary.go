@@ -10,31 +10,44 @@ import (
 	"github.com/outbox/outbox/event"
 )
 
-// Headers has the names of the headers in the binary mode, where the body of a message is the
-// event's data. datacontenttype is not among them: it is the message's own content type.
+// Headers writes and parses the binary mode, in which the attributes are headers and the body is
+// the event's data. It holds the header names of one protocol binding. The attribute
+// datacontenttype has no such header, because it is the message's own content type.
 type Headers struct {
 	prefix string
 
-	specVersion, id, source, eventType, subject, time, outboxID, aggregateType, aggregateKey, version, correlation, causation, parent, state string
+	specVersion, id, source, eventType, subject, time string
+	outboxID, aggregateType, aggregateKey, version    string
+	correlation, causation, traceParent, traceState   string
 }
 
-// NewHeaders returns the names for a binding whose headers begin with the prefix, such as "ce-".
+// NewHeaders returns the Headers of a binding whose header names begin with prefix, such as "ce-".
 func NewHeaders(prefix string) Headers {
 	return Headers{
-		prefix: prefix, specVersion: prefix + "specversion", id: prefix + "id", source: prefix + "source", eventType: prefix + "type",
-		subject: prefix + "subject", time: prefix + "time", outboxID: prefix + "outboxid", aggregateType: prefix + "aggregatetype",
-		version: prefix + "eventversion", correlation: prefix + "correlationid", causation: prefix + "causationid",
-		parent: prefix + "traceparent", state: prefix + "tracestate", aggregateKey: prefix + event.KeyAttribute,
+		prefix:        prefix,
+		specVersion:   prefix + "specversion",
+		id:            prefix + "id",
+		source:        prefix + "source",
+		eventType:     prefix + "type",
+		subject:       prefix + "subject",
+		time:          prefix + "time",
+		outboxID:      prefix + "outboxid",
+		aggregateType: prefix + "aggregatetype",
+		aggregateKey:  prefix + event.KeyAttribute,
+		version:       prefix + "eventversion",
+		correlation:   prefix + "correlationid",
+		causation:     prefix + "causationid",
+		traceParent:   prefix + "traceparent",
+		traceState:    prefix + "tracestate",
 	}
 }
 
-// Each calls add for each attribute of e, in the order of [Append]. The value is empty if the event
-// does not have the attribute: such a header must be left out.
+// Each calls add with the header name and value of each attribute of e, in the order of [Append].
+// The value is empty if the event does not have the attribute, and add must then omit the header.
 func (h *Headers) Each(source string, e *event.Event, add func(name, value string)) {
-	at := ""
-	version := ""
-	if t := e.OccurredAt.UTC(); expressible(t) {
-		at = t.Format(timeLayout)
+	var occurredAt, version string
+	if t := e.OccurredAt.UTC(); fitsRFC3339(t) {
+		occurredAt = t.Format(timeLayout)
 	}
 	if e.Version != 0 {
 		version = strconv.Itoa(e.Version)
@@ -45,23 +58,23 @@ func (h *Headers) Each(source string, e *event.Event, add func(name, value strin
 	add(h.source, source)
 	add(h.eventType, e.Type)
 	add(h.subject, e.AggregateID.String())
-	add(h.time, at)
+	add(h.time, occurredAt)
 	add(h.outboxID, strconv.FormatInt(e.ID, 10))
 	add(h.aggregateType, e.AggregateType)
-	add(h.aggregateKey, sendable(key))
+	add(h.aggregateKey, sendableKey(key))
 	add(h.version, version)
 	add(h.correlation, e.Metadata.CorrelationID)
 	add(h.causation, e.Metadata.CausationID)
-	add(h.parent, e.Metadata.TraceParent)
-	add(h.state, e.Metadata.TraceState)
+	add(h.traceParent, e.Metadata.TraceParent)
+	add(h.traceState, e.Metadata.TraceState)
 	if e.Metadata.Attributes != "" {
 		h.eachRelayed(e.Metadata.Attributes, key, add)
 	}
 }
 
-// AlwaysEncoded reports whether a header is written as by [HeaderValue] even if the others are not.
-// That is the key in the binding of NATS: its headers must be ASCII, and some clients cannot read a
-// message with other bytes.
+// AlwaysEncoded reports whether a header is encoded with [HeaderValue] even in a message whose
+// other headers are not. This applies only to the aggregate key in the NATS binding. NATS headers
+// must be ASCII, and some clients cannot read a message with other bytes.
 func AlwaysEncoded(name string) bool { return name == "ce-"+event.KeyAttribute }
 
 // HeaderValue encodes an attribute for an HTTP header: a space, a double quote, a percent sign and
@@ -93,8 +106,8 @@ var (
 	quotedPair   = regexp.MustCompile(`\\(.)`)
 )
 
-// ParseHeaderValue reads what [HeaderValue] writes. It also reads a value in double quotes, as the
-// binding demands.
+// ParseHeaderValue reverses [HeaderValue]. It also accepts a value in double quotes, as the HTTP
+// binding requires.
 func ParseHeaderValue(value string) string {
 	if strings.HasPrefix(value, `"`) && quotedString.MatchString(value) {
 		value = quotedPair.ReplaceAllString(value[1:len(value)-1], "$1")
@@ -102,5 +115,5 @@ func ParseHeaderValue(value string) string {
 	if text, err := url.PathUnescape(value); err == nil {
 		return text
 	}
-	return value // somebody has not encoded it
+	return value // the sender did not percent-encode it
 }

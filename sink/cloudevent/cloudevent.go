@@ -1,8 +1,11 @@
-// Package cloudevent renders events as CloudEvents 1.0, in which all sinks hand them to the
-// outside. In the structured mode an event is one JSON object: see [Append]. In the binary mode its
-// attributes are headers beside the data: see [Headers].
+// Package cloudevent writes and parses CloudEvents 1.0, the format in which sinks send events and
+// the inbox receives them.
 //
-// Attributes, always in this order:
+// CloudEvents has two modes. In the structured mode an event is one JSON object: see [Append] and
+// [Parse]. In the binary mode the attributes are headers and the body is the data: see [Headers]. A
+// protocol binding defines the header names for one transport, such as HTTP or Kafka.
+//
+// An outgoing event has these attributes, always in this order:
 //
 //	specversion      "1.0"
 //	id               the public id: equal for every delivery of one event
@@ -24,8 +27,9 @@
 // aggregatekey is absent if the publisher gave no key, or a UUID. It is also absent for a key with
 // a control character or a noncharacter, or with more than 1,024 bytes as a [HeaderValue].
 //
-// A received event also has its dataschema and extensions, before the data. If its data is bytes,
-// it has their datacontenttype, and data_base64 in the place of data.
+// An event that was received from another service also keeps its dataschema and extensions, which
+// come before the data. If its data is binary, it keeps its datacontenttype, and has data_base64
+// instead of data.
 //
 // https://github.com/cloudevents/spec/blob/v1.0.2/cloudevents/spec.md and
 // https://github.com/cloudevents/spec/blob/v1.0.2/cloudevents/formats/json-format.md
@@ -40,21 +44,21 @@ import (
 	"github.com/outbox/outbox/event"
 )
 
-// ContentType is the media type of one rendered event.
+// ContentType is the media type of an event in the structured mode.
 const ContentType = "application/cloudevents+json; charset=utf-8"
 
 const (
-	// timeLayout has six digits, as timestamptz has microseconds.
+	// timeLayout has six fractional digits, to match the precision of timestamptz.
 	timeLayout = "2006-01-02T15:04:05.000000Z"
-	// fixedSize is room for the names and the values of known length.
+	// fixedSize is the number of bytes to reserve for attribute names and fixed-length values.
 	fixedSize = 448
 )
 
 // Append appends e to dst as one line of JSON, without a line break at its end. Data is copied byte
 // for byte, except that line breaks outside of strings become spaces. An empty Data is left out.
 //
-// CloudEvents forbids an empty event type and control characters in it. Such an event is still
-// passed on: the receiver decides.
+// CloudEvents forbids an event type that is empty or has control characters. Append writes such an
+// event anyway, and leaves the decision to the receiver.
 func Append(dst []byte, source string, e *event.Event) []byte {
 	key := e.OwnKey()
 	dst = slices.Grow(dst, fixedSize+len(source)+len(e.Type)+len(e.AggregateType)+len(key)+len(e.Data)+
@@ -79,7 +83,7 @@ func Append(dst []byte, source string, e *event.Event) []byte {
 	dst = strconv.AppendInt(dst, e.ID, 10)
 	dst = append(dst, '"')
 	dst = appendOptional(dst, "aggregatetype", e.AggregateType)
-	dst = appendOptional(dst, event.KeyAttribute, sendable(key))
+	dst = appendOptional(dst, event.KeyAttribute, sendableKey(key))
 	dst = appendVersion(dst, e.Version)
 	dst = appendOptional(dst, "correlationid", e.Metadata.CorrelationID)
 	dst = appendOptional(dst, "causationid", e.Metadata.CausationID)
@@ -89,20 +93,20 @@ func Append(dst []byte, source string, e *event.Event) []byte {
 		dst = appendRelayed(dst, e.Metadata.Attributes, key)
 	}
 	if binary {
-		dst = appendBytes(append(dst, `,"data_base64":`...), body)
+		dst = appendBase64(append(dst, `,"data_base64":`...), body)
 	} else {
 		dst = appendData(dst, e.Data)
 	}
 	return append(dst, '}')
 }
 
-// expressible reports whether RFC 3339 can express the year of t. An attribute that it cannot
-// express is left out, because a receiver would refuse the whole event.
-func expressible(t time.Time) bool { return t.Year() >= 0 && t.Year() <= 9999 }
+// fitsRFC3339 reports whether RFC 3339 can express the year of t. Other times are omitted, because
+// a receiver would reject the whole event.
+func fitsRFC3339(t time.Time) bool { return t.Year() >= 0 && t.Year() <= 9999 }
 
 func appendTime(dst []byte, t time.Time) []byte {
 	t = t.UTC()
-	if !expressible(t) {
+	if !fitsRFC3339(t) {
 		return dst
 	}
 	dst = append(dst, `,"time":"`...)
@@ -133,8 +137,8 @@ func appendOptional(dst []byte, name, value string) []byte {
 	return appendString(dst, value)
 }
 
-// appendData keeps the event on one line. A line break in valid JSON is white space: strings escape
-// theirs.
+// appendData appends the data member, and replaces line breaks with spaces. That is safe, because
+// in valid JSON a raw line break can only occur outside strings.
 func appendData(dst, data []byte) []byte {
 	if len(data) == 0 {
 		return dst

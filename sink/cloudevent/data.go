@@ -17,10 +17,10 @@ import (
 
 const jsonType = "application/json"
 
-// textFormats are the subtypes and suffixes of media types that are text outside of text/*.
+// textFormats are the subtypes and suffixes that identify a textual media type outside text/*.
 var textFormats = []string{"xml", "yaml", "toml", "csv", "ndjson", "jsonl", "javascript", "graphql", "sql", "jwt", "text", "www-form-urlencoded"}
 
-// takeData removes the data from the members of an event in the structured mode.
+// takeData removes the members data and data_base64 of a structured event, and returns the data.
 func (a attributes) takeData() (data json.RawMessage, binary bool, err error) {
 	data = a["data"]
 	encoded := a["data_base64"]
@@ -34,15 +34,16 @@ func (a attributes) takeData() (data json.RawMessage, binary bool, err error) {
 	case !isNull(data):
 		return nil, false, errors.New("the CloudEvent has both data and data_base64")
 	}
-	decoded, ok := bytesOf(encoded)
+	decoded, ok := decodeBase64(encoded)
 	if !ok {
 		return nil, false, errors.New("data_base64 is not a string in base64")
 	}
-	return appendBytes(nil, decoded), true, nil
+	return appendBase64(nil, decoded), true, nil
 }
 
-// misplacedData returns an error if an event without data seems to have it under another name. An
-// attribute cannot be an object or an array.
+// misplacedData returns an error if an event without data seems to carry it under another name. A
+// member is suspect if its name resembles "data", or if it is an object or an array, which an
+// attribute cannot be.
 func (a attributes) misplacedData() error {
 	for _, name := range slices.Sorted(maps.Keys(a)) {
 		likeData := slices.Contains([]string{"data", "data_base64", "database64", "payload"}, strings.ToLower(name))
@@ -53,13 +54,13 @@ func (a attributes) misplacedData() error {
 	return nil
 }
 
-// appendBytes appends bytes as a JSON string in base64.
-func appendBytes(dst, data []byte) []byte {
+// appendBase64 appends bytes as a JSON string in base64.
+func appendBase64(dst, data []byte) []byte {
 	return append(base64.StdEncoding.AppendEncode(append(dst, '"'), data), '"')
 }
 
-// bytesOf decodes a JSON string in base64. Its padding is optional.
-func bytesOf(value json.RawMessage) (_ []byte, ok bool) {
+// decodeBase64 decodes a JSON string in base64. Its padding is optional.
+func decodeBase64(value json.RawMessage) (_ []byte, ok bool) {
 	if !bytes.HasPrefix(value, []byte(`"`)) {
 		return nil, false
 	}
@@ -67,17 +68,21 @@ func bytesOf(value json.RawMessage) (_ []byte, ok bool) {
 	return decoded, err == nil
 }
 
-// dataOf returns the body of a message in the binary mode as JSON. Text becomes a string, and bytes
-// become a string in base64. The media type decides, so that bytes are never text by chance.
-func dataOf(contentType string, body []byte) (data json.RawMessage, binary bool, err error) {
-	kind, _, _ := strings.Cut(strings.ToLower(contentType), ";")
-	kind = strings.TrimSpace(kind)
-	format := strings.TrimPrefix(kind[strings.LastIndexAny(kind, "/+")+1:], "x-")
-	isJSON := strings.HasSuffix(kind, "/json") || strings.HasSuffix(kind, "+json") // JSON format, 3.1.1
+// bodyAsJSON converts the body of a binary-mode message to JSON. Text becomes a string, and binary
+// data becomes a string in base64. The media type decides which applies, so that binary data that
+// happens to be valid UTF-8 is not mistaken for text.
+func bodyAsJSON(contentType string, body []byte) (data json.RawMessage, binary bool, err error) {
+	mediaType, _, _ := strings.Cut(strings.ToLower(contentType), ";")
+	mediaType = strings.TrimSpace(mediaType)
+	format := strings.TrimPrefix(mediaType[strings.LastIndexAny(mediaType, "/+")+1:], "x-")
+	// See the CloudEvents JSON format, section 3.1.1.
+	isJSON := strings.HasSuffix(mediaType, "/json") || strings.HasSuffix(mediaType, "+json")
 	if len(body) == 0 || isJSON && len(bytes.Trim(body, " \t\r\n")) == 0 {
 		return json.RawMessage("null"), false, nil
 	}
-	if isJSON || kind == "" && !input.IsUTF16(body) { // other bytes can look like UTF-16
+
+	// Without a media type, try JSON, but not in UTF-16: binary data can look like UTF-16.
+	if isJSON || mediaType == "" && !input.IsUTF16(body) {
 		data, err = readJSON(body)
 		if err == nil {
 			return data, false, nil
@@ -88,14 +93,14 @@ func dataOf(contentType string, body []byte) (data json.RawMessage, binary bool,
 	}
 	_, parameters, _ := mime.ParseMediaType(contentType)
 	charset := strings.ToLower(parameters["charset"])
-	isText := kind == "" || charset != "" || strings.HasPrefix(kind, "text/") || slices.Contains(textFormats, format)
+	isText := mediaType == "" || charset != "" || strings.HasPrefix(mediaType, "text/") || slices.Contains(textFormats, format)
 	if isText && readsAsUTF8(body, charset) && bytes.IndexByte(body, 0) < 0 {
 		return appendString(nil, string(body)), false, nil
 	}
-	return appendBytes(nil, body), true, nil
+	return appendBase64(nil, body), true, nil
 }
 
-// readsAsUTF8 reports whether a text in a charset means the same in UTF-8.
+// readsAsUTF8 reports whether text, encoded in charset, can be read as UTF-8 without conversion.
 func readsAsUTF8(text []byte, charset string) bool {
 	if charset == "" || charset == "utf-8" || charset == "utf8" {
 		return utf8.Valid(text)
@@ -105,7 +110,7 @@ func readsAsUTF8(text []byte, charset string) bool {
 	return extendsASCII && !slices.ContainsFunc(text, func(c byte) bool { return c >= utf8.RuneSelf })
 }
 
-// readJSON returns a body as JSON in UTF-8, or says why and where the body is not JSON.
+// readJSON converts body to UTF-8, and returns an error with the position if it is not valid JSON.
 func readJSON(body []byte) ([]byte, error) {
 	text, err := input.Decode(body)
 	if err != nil {

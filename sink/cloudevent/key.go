@@ -7,16 +7,16 @@ import (
 	"github.com/outbox/outbox/event"
 )
 
-// maxKeyBytes bounds the attribute aggregatekey, as [HeaderValue] writes it. Together with the
-// relayed attributes it stays well below the 8 KiB that some servers allow for all headers.
+// maxKeyBytes limits the attribute aggregatekey after encoding with [HeaderValue]. Together with
+// maxRelayedBytes it stays well below the 8 KiB that some servers allow for all headers.
 const maxKeyBytes = 1 << 10
 
-// sendable returns key, or "" if a receiver could refuse the event because of it: the key is too
-// long, or has a character that CloudEvents forbids in an attribute. A key is never cut or changed,
-// since it could then name another aggregate.
+// sendableKey returns key, or "" if the key could make a receiver reject the event: it is too long,
+// or has a character that CloudEvents forbids in an attribute. A key is never truncated or changed,
+// since it could then identify another aggregate.
 //
 // https://github.com/cloudevents/spec/blob/v1.0.2/cloudevents/spec.md#type-system
-func sendable(key string) string {
+func sendableKey(key string) string {
 	if len(key) > maxKeyBytes || !utf8.ValidString(key) {
 		return ""
 	}
@@ -37,28 +37,28 @@ func sendable(key string) string {
 	return key
 }
 
-// WithoutAggregateKey returns a copy of e that does not have the aggregate's own key, also not
-// among the attributes that it was received with.
+// WithoutAggregateKey returns a copy of e without the aggregate key. If e was received from another
+// service, the key is also removed from its received attributes.
 func WithoutAggregateKey(e *event.Event) *event.Event {
 	var kept []byte
 	for name, value := range e.Metadata.Attributes.All() {
 		switch name {
-		case event.KeyAttribute, renamed[event.KeyAttribute]:
+		case event.KeyAttribute, relayNames[event.KeyAttribute]:
 			continue
-		case "subject", renamed["subject"]:
+		case "subject", relayNames["subject"]:
 			if event.OwnKey(e.AggregateType, e.AggregateID, textOf(value)) != "" {
 				continue
 			}
 		}
-		kept = append(kept, `,"`+name+`":`...) // All yields a name with its escapes
+		kept = append(kept, `,"`+name+`":`...) // All yields names that are still JSON-escaped
 		kept = append(kept, value...)
 	}
 	if kept != nil {
-		kept[0] = '{'
+		kept[0] = '{' // replaces the leading comma
 		kept = append(kept, '}')
 	}
-	without := *e
-	without.Metadata.AggregateKey = ""
-	without.Metadata.Attributes = event.Attributes(kept)
-	return &without
+	stripped := *e
+	stripped.Metadata.AggregateKey = ""
+	stripped.Metadata.Attributes = event.Attributes(kept)
+	return &stripped
 }

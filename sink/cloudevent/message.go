@@ -8,24 +8,25 @@ import (
 	"unicode/utf8"
 )
 
-// Message is a message of a broker, or an HTTP request, which may carry an event.
+// Message is an unparsed broker message or HTTP request, which may carry an event.
 type Message struct {
-	// Place says where the broker has the message. It is the same when the message comes again.
+	// Place describes the message's position in the broker, such as a topic and an offset. It must
+	// be the same when the message is redelivered.
 	Place string
-	// Headers can have a name more than once.
+	// Headers may contain the same name more than once.
 	Headers []Header
-	// Properties are what the broker carries beside the headers, such as Kafka's key. The property
-	// content-type counts before the header.
+	// Properties are the broker's metadata other than headers, such as Kafka's record key. A
+	// property content-type takes precedence over a header of that name.
 	Properties []Header
 	Body       []byte
-	// Encoded says that attributes are written as by [HeaderValue], as in HTTP and NATS.
+	// Encoded is true if attribute values are encoded with [HeaderValue], as in HTTP and NATS.
 	Encoded bool
 }
 
 // Header is a header or a property of a [Message]. Its name and its value can be any bytes.
 type Header struct{ Name, Value string }
 
-// get returns the first property or header of a name, in any case.
+// get returns the value of the first property or header with the given name, ignoring case.
 func (m *Message) get(name string) string {
 	for _, list := range [][]Header{m.Properties, m.Headers} {
 		for _, h := range list {
@@ -42,13 +43,14 @@ func (m *Message) isStructured() bool {
 	return strings.HasPrefix(strings.ToLower(m.get("content-type")), "application/cloudevents")
 }
 
-// underscored has the second spelling of the AMQP binding (3.1.3.1). A queue can hold both.
-var underscored = NewHeaders("cloudEvents_")
+// amqpUnderscoreHeaders uses the alternative prefix of the AMQP binding (section 3.1.3.1). One
+// queue can hold messages with either prefix.
+var amqpUnderscoreHeaders = NewHeaders("cloudEvents_")
 
 // ParseMessage reads the event of a message, in the binary or the structured mode.
 func (h *Headers) ParseMessage(m *Message) (e *Event, err error) {
 	if h.prefix == "cloudEvents:" && !h.HasID(m.get) {
-		h = &underscored
+		h = &amqpUnderscoreHeaders
 	}
 	encoding := strings.ToLower(m.get("content-encoding"))
 	switch {
@@ -66,19 +68,20 @@ func (h *Headers) ParseMessage(m *Message) (e *Event, err error) {
 	return e, nil
 }
 
-// Parse reads an event in the binary mode. attribute returns a header, or "". Parse cannot find
-// the extensions of other producers: [Headers.ParseMessage] does.
+// Parse reads an event in the binary mode. attribute must return the value of the named header, or
+// "". Parse cannot discover the extensions of other producers; use [Headers.ParseMessage] to keep
+// them.
 func (h *Headers) Parse(attribute func(name string) string, contentType string, body []byte) (*Event, error) {
 	return h.parseBinary(h.Message(attribute, contentType, body))
 }
 
-// Message returns a message with the headers that this package knows by name. attribute returns a
-// header, or "".
+// Message builds a message from the headers that this package knows by name. attribute must return
+// the value of the named header, or "".
 func (h *Headers) Message(attribute func(name string) string, contentType string, body []byte) *Message {
 	m := &Message{Headers: []Header{{"content-type", contentType}}, Body: body}
 	for _, name := range []string{
 		h.specVersion, h.id, h.source, h.eventType, h.subject, h.time, h.prefix + "dataschema",
-		h.outboxID, h.aggregateType, h.aggregateKey, h.version, h.correlation, h.causation, h.parent, h.state,
+		h.outboxID, h.aggregateType, h.aggregateKey, h.version, h.correlation, h.causation, h.traceParent, h.traceState,
 	} {
 		if value := attribute(name); value != "" {
 			m.Headers = append(m.Headers, Header{name, value})
@@ -87,7 +90,7 @@ func (h *Headers) Message(attribute func(name string) string, contentType string
 	return m
 }
 
-// HasID reports whether a message has the headers of the binary mode.
+// HasID reports whether a message has the id header, which indicates the binary mode.
 func (h *Headers) HasID(attribute func(name string) string) bool { return attribute(h.id) != "" }
 
 func (h *Headers) parseBinary(m *Message) (*Event, error) {
@@ -115,9 +118,9 @@ func (h *Headers) parseBinary(m *Message) (*Event, error) {
 	if contentType != "" && a["datacontenttype"] == nil {
 		a["datacontenttype"] = appendString(nil, contentType)
 	}
-	data, binary, err := dataOf(contentType, m.Body)
+	data, binary, err := bodyAsJSON(contentType, m.Body)
 	if err != nil {
 		return nil, err
 	}
-	return a.event(h.prefix, data, binary)
+	return a.toEvent(h.prefix, data, binary)
 }

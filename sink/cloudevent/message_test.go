@@ -38,7 +38,7 @@ func FuzzParseMessage(f *testing.F) {
 		}
 		got := []byte(textOf(e.Data))
 		if e.Binary {
-			got, _ = bytesOf(e.Data)
+			got, _ = decodeBase64(e.Data)
 		}
 		if !bytes.Equal(got, body) {
 			t.Fatalf("the data is %s", e.Data)

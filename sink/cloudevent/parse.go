@@ -13,24 +13,27 @@ import (
 	"github.com/outbox/outbox/event"
 )
 
-// Event is a CloudEvent that came from elsewhere. Other producers than an outbox leave most of it
-// empty.
+// Event is a CloudEvent received from another service. Only ID, Source and Type are required.
 type Event struct {
-	ID, Source string // together they tell events apart
+	// ID and Source together identify the event.
+	ID, Source string
 	Type       string
-	Subject    string    // from an outbox the aggregate's id
-	Time       time.Time // zero: it has none
-	Data       json.RawMessage
+	// Subject is the aggregate id if the sender is an outbox.
+	Subject string
+	// Time is zero if the event has no time.
+	Time time.Time
+	Data json.RawMessage
 
+	// These are the extensions that an outbox sends. Other producers usually omit them.
 	AggregateType                                       string
 	Version                                             int
 	CorrelationID, CausationID, TraceParent, TraceState string
 
-	// Binary says that the data is bytes. Data then has them as a string in base64.
+	// Binary is true if the data is raw bytes. Data then holds them as a JSON string in base64.
 	Binary bool `json:",omitempty"`
-	// Attributes has the JSON values of all other attributes, such as dataschema and extensions.
-	// It also has time as it was written, unless an outbox would write the same. The defaults of
-	// specversion and datacontenttype are left out.
+	// Attributes holds the JSON values of all other attributes, such as dataschema and extensions.
+	// It also keeps the original text of the time, unless an outbox would format it identically.
+	// specversion and datacontenttype are omitted if they have their default values.
 	Attributes map[string]json.RawMessage `json:",omitempty"`
 	// Message is the message that carried the event, or nil.
 	Message *Message `json:"-"`
@@ -58,10 +61,11 @@ func Parse(body []byte) (*Event, error) {
 	if err != nil {
 		return nil, err
 	}
-	return a.event("", data, binary)
+	return a.toEvent("", data, binary)
 }
 
-// add refuses a second value for a name: either could be the one that the sender meant.
+// add adds an attribute. It rejects a second, different value for the same name, because either
+// could be the one that the sender meant.
 func (a attributes) add(name string, value json.RawMessage) error {
 	if strings.ContainsRune(name, utf8.RuneError) {
 		return fmt.Errorf("the name %.100q is not valid Unicode", name)
@@ -73,11 +77,11 @@ func (a attributes) add(name string, value json.RawMessage) error {
 	return nil
 }
 
-// event moves attributes into the fields of an event, and leaves the rest in Event.Attributes.
-// Errors name an attribute with the prefix of its header.
-func (a attributes) event(prefix string, data json.RawMessage, binary bool) (*Event, error) {
+// toEvent moves the known attributes into the fields of an Event, and leaves the rest in
+// Event.Attributes. prefix is the header prefix with which errors name an attribute.
+func (a attributes) toEvent(prefix string, data json.RawMessage, binary bool) (*Event, error) {
 	for name, value := range a {
-		if isNull(value) { // the same as absent (JSON format, 2.2)
+		if isNull(value) { // null means absent (CloudEvents JSON format, section 2.2)
 			delete(a, name)
 		}
 	}
@@ -91,7 +95,7 @@ func (a attributes) event(prefix string, data json.RawMessage, binary bool) (*Ev
 		}
 		return text
 	}
-	need := func(name string) string {
+	takeRequired := func(name string) string {
 		text := take(name)
 		if text == "" {
 			errs = append(errs, fmt.Errorf("the CloudEvent has no %s%s", prefix, name))
@@ -99,9 +103,17 @@ func (a attributes) event(prefix string, data json.RawMessage, binary bool) (*Ev
 		return text
 	}
 	e := &Event{
-		ID: need("id"), Source: need("source"), Type: need("type"), Subject: take("subject"),
-		AggregateType: take("aggregatetype"), CorrelationID: take("correlationid"), CausationID: take("causationid"),
-		TraceParent: take("traceparent"), TraceState: take("tracestate"), Data: data, Binary: binary,
+		ID:            takeRequired("id"),
+		Source:        takeRequired("source"),
+		Type:          takeRequired("type"),
+		Subject:       take("subject"),
+		AggregateType: take("aggregatetype"),
+		CorrelationID: take("correlationid"),
+		CausationID:   take("causationid"),
+		TraceParent:   take("traceparent"),
+		TraceState:    take("tracestate"),
+		Data:          data,
+		Binary:        binary,
 	}
 	if text := textOf(a["time"]); text != "" {
 		var err error
@@ -113,7 +125,7 @@ func (a attributes) event(prefix string, data json.RawMessage, binary bool) (*Ev
 			delete(a, "time")
 		}
 	}
-	// Other producers use this name for versions of their own, such as "1.0".
+	// Other producers use eventversion for values such as "1.0", which stay in Attributes.
 	if version, err := strconv.Atoi(textOf(a["eventversion"])); err == nil && version > 0 {
 		e.Version = version
 		delete(a, "eventversion")
@@ -133,9 +145,9 @@ func (a attributes) event(prefix string, data json.RawMessage, binary bool) (*Ev
 	return e, nil
 }
 
-// parseTime also takes what RFC 3339 allows and package time does not: small letters, a space for
-// the T, and a leap second. That becomes the next second, as in PostgreSQL. The offset can have the
-// shorter forms of ISO 8601.
+// parseTime parses RFC 3339, including the forms that package time rejects: lower-case letters, a
+// space for the T, and a leap second. A leap second becomes the next second, as in PostgreSQL. The
+// shorter offsets of ISO 8601 are accepted too.
 func parseTime(text string) (t time.Time, err error) {
 	const seconds = len("2006-01-02T15:04")
 	text = strings.Replace(strings.ToUpper(text), " ", "T", 1)
@@ -157,7 +169,7 @@ func isNull(value json.RawMessage) bool { return value == nil || string(value) =
 
 func isNested(value json.RawMessage) bool { return value[0] == '{' || value[0] == '[' }
 
-// textOf returns the text of a JSON string, and any other value as it is written.
+// textOf unquotes a JSON string. It returns any other JSON value verbatim.
 func textOf(value json.RawMessage) string {
 	if len(value) < 2 || value[0] != '"' {
 		return string(value)
@@ -170,8 +182,8 @@ func textOf(value json.RawMessage) string {
 	return text
 }
 
-// lostSurrogate reports whether text has more U+FFFD than the JSON value that it was read from.
-// encoding/json silently puts one in the place of half a surrogate pair.
+// lostSurrogate reports whether decoding value into text lost an unpaired surrogate. encoding/json
+// silently replaces it with U+FFFD, so text then has more of those than value.
 func lostSurrogate(value json.RawMessage, text string) bool {
 	read := strings.Count(text, "\ufffd")
 	if read == 0 {

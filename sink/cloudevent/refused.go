@@ -13,22 +13,23 @@ import (
 	"github.com/outbox/outbox/event"
 )
 
-// Refused returns an event of the type [event.RefusedType] that holds the whole message.
+// Refused wraps a message that cannot be stored as it is. It returns an event of the type
+// [event.RefusedType] that holds the whole message and the reason.
 //
-// Its id is a hash of the message and its place. So an inbox keeps a redelivered message once, and
-// still takes a corrected event that has the id of the refused one.
+// The event's id is a hash of the message and its Place. An inbox therefore stores a redelivered
+// message only once, and still accepts a corrected event with the id of the refused one.
 func (m *Message) Refused(reason error) *Event {
-	r := event.Refused{Place: ascii(m.Place), Headers: refusedHeaders(m.Headers), Properties: refusedHeaders(m.Properties)}
+	r := event.Refused{Place: escapeToASCII(m.Place), Headers: refusedHeaders(m.Headers), Properties: refusedHeaders(m.Properties)}
 	r.Body, r.BodyBytes = textOrBytes(string(m.Body))
 	hash := sha256.New()
 	_ = json.NewEncoder(hash).Encode(r) // strings and bytes always marshal
-	r.Reason = ascii(strings.ReplaceAll(reason.Error(), "\n", "; "))
+	r.Reason = escapeToASCII(strings.ReplaceAll(reason.Error(), "\n", "; "))
 	data, _ := json.Marshal(r)
 	return &Event{ID: fmt.Sprintf("%x", hash.Sum(nil)), Source: "inbox", Type: event.RefusedType, Data: data}
 }
 
-// Refused is [Message.Refused] for the message that carried e. Without one, the attributes of e
-// become the headers, and its data becomes the body.
+// Refused calls [Message.Refused] on the message that carried e. If e.Message is nil, it builds a
+// message with the attributes of e as headers and the data as the body.
 func (e *Event) Refused(reason error) *Event {
 	if e.Message != nil {
 		return e.Message.Refused(reason)
@@ -54,13 +55,14 @@ func (e *Event) Refused(reason error) *Event {
 	for _, name := range slices.Sorted(maps.Keys(e.Attributes)) {
 		m.Headers = append(m.Headers, Header{name, string(e.Attributes[name])})
 	}
-	if decoded, ok := bytesOf(e.Data); ok && e.Binary {
+	if decoded, ok := decodeBase64(e.Data); ok && e.Binary {
 		m.Body = decoded
 	}
 	return m.Refused(reason)
 }
 
-// refusedHeaders sorts by name: most clients hand over headers in a map, in any order.
+// refusedHeaders converts headers to their stored form. It sorts them by name to keep the hash
+// stable, because most broker clients provide headers in a map.
 func refusedHeaders(headers []Header) []event.RefusedHeader {
 	list := make([]event.RefusedHeader, len(headers))
 	byName := func(a, b Header) int { return strings.Compare(a.Name, b.Name) }
@@ -73,6 +75,8 @@ func refusedHeaders(headers []Header) []event.RefusedHeader {
 
 func unprintable(r rune) bool { return r < ' ' || r > '~' }
 
+// textOrBytes returns s as a string if it is plain ASCII text, and otherwise as bytes, which JSON
+// encodes in base64.
 func textOrBytes(s string) (string, []byte) {
 	if strings.ContainsFunc(s, func(r rune) bool { return unprintable(r) && !strings.ContainsRune("\t\r\n", r) }) {
 		return "", []byte(s)
@@ -80,8 +84,8 @@ func textOrBytes(s string) (string, []byte) {
 	return s, nil
 }
 
-// ascii returns a text for people, with Go's escapes if it is not printable ASCII.
-func ascii(s string) string {
+// escapeToASCII returns s, with Go's escape sequences if it is not printable ASCII.
+func escapeToASCII(s string) string {
 	if !strings.ContainsFunc(s, unprintable) {
 		return s
 	}

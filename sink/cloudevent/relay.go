@@ -10,29 +10,31 @@ import (
 )
 
 const (
-	// maxShortText is the longest content type and name of a header that AMQP can carry.
-	maxShortText = 255
-	// maxRelayedHeaders and maxRelayedBytes bound the headers for received attributes. Servers
-	// and brokers refuse a message with too many, some from 100 headers or 8 KiB on.
+	// maxAMQPShortString is AMQP's limit for a content type or a header name, in bytes.
+	maxAMQPShortString = 255
+	// maxRelayedHeaders and maxRelayedBytes limit the headers for relayed attributes, which a sink
+	// forwards from a received event. Some servers and brokers reject a message once it has 100
+	// headers or 8 KiB of them.
 	maxRelayedHeaders = 32
 	maxRelayedBytes   = 4 << 10
 )
 
-// ownNames are the members that [Append] writes from the event's own fields.
-var ownNames = []string{
+// reservedNames are the attributes that [Append] writes from the event's own fields. Received
+// attributes with these names are not relayed.
+var reservedNames = []string{
 	"specversion", "id", "source", "type", "time", "outboxid", "aggregatetype", "eventversion",
 	"correlationid", "causationid", "traceparent", "tracestate", "data",
 }
 
-// renamed has the outgoing names of received attributes that an outgoing event has itself.
-var renamed = map[string]string{
+// relayNames renames the received attributes that would collide with those of the outgoing event.
+var relayNames = map[string]string{
 	"subject":          "receivedsubject",
 	"datacontenttype":  "receivedcontenttype",
 	event.KeyAttribute: "receivedaggregatekey",
 }
 
-// Body returns the content type and the body of e in the binary mode. That is JSON, unless the
-// event was received with bytes as its data.
+// Body returns the content type and the body of e in the binary mode. The body is JSON, unless the
+// event was received with binary data.
 func Body(e *event.Event) (contentType string, body []byte) {
 	if contentType, body, ok := binaryData(e); ok {
 		return contentType, body
@@ -40,23 +42,25 @@ func Body(e *event.Event) (contentType string, body []byte) {
 	return jsonType, e.Data
 }
 
-// binaryData returns the bytes that an event was received with, and a content type that a header
-// can carry.
+// binaryData returns the binary data of a received event, and a content type that is safe to send
+// in a header. ok is false if e has no binary data.
 func binaryData(e *event.Event) (contentType string, body []byte, ok bool) {
 	if !e.Metadata.Binary {
 		return "", nil, false
 	}
-	body, ok = bytesOf(e.Data)
+	body, ok = decodeBase64(e.Data)
 	contentType = strings.TrimSpace(e.Metadata.Attributes.Get("datacontenttype"))
-	structured := strings.HasPrefix(strings.ToLower(contentType), "application/cloudevents") // would change the mode
-	if contentType == "" || structured || len(contentType) > maxShortText || strings.ContainsFunc(contentType, unprintable) {
+	// This content type would make the receiver parse the body as a structured event.
+	structured := strings.HasPrefix(strings.ToLower(contentType), "application/cloudevents")
+	if contentType == "" || structured || len(contentType) > maxAMQPShortString || strings.ContainsFunc(contentType, unprintable) {
 		contentType = "application/octet-stream"
 	}
 	return contentType, body, ok
 }
 
-// relayed yields the attributes of a received event that a sink sends on: those that CloudEvents
-// allows, and some of them [renamed]. It leaves out an aggregatekey that is the event's own key.
+// relayed yields the attributes of a received event that a sink forwards, renamed by [relayNames].
+// It skips attributes that CloudEvents does not allow, and an aggregatekey that equals key, the
+// event's own aggregate key.
 func relayed(a event.Attributes, key string) iter.Seq2[string, json.RawMessage] {
 	forbidden := func(r rune) bool { return (r < 'a' || r > 'z') && (r < '0' || r > '9') }
 	return func(yield func(string, json.RawMessage) bool) {
@@ -64,13 +68,13 @@ func relayed(a event.Attributes, key string) iter.Seq2[string, json.RawMessage] 
 			if name == event.KeyAttribute && (textOf(value) == key || textOf(value) == HeaderValue(key)) {
 				continue
 			}
-			if other, ok := renamed[name]; ok {
-				if a.Get(other) != "" { // from an earlier relay
+			if other, ok := relayNames[name]; ok {
+				if a.Get(other) != "" { // keep the value that an earlier service relayed
 					continue
 				}
 				name = other
 			}
-			if name == "" || strings.ContainsFunc(name, forbidden) || slices.Contains(ownNames, name) || isNested(value) {
+			if name == "" || strings.ContainsFunc(name, forbidden) || slices.Contains(reservedNames, name) || isNested(value) {
 				continue
 			}
 			if !yield(name, value) {
@@ -82,14 +86,15 @@ func relayed(a event.Attributes, key string) iter.Seq2[string, json.RawMessage] 
 
 // eachRelayed calls add for the relayed attributes that fit into headers.
 func (h *Headers) eachRelayed(a event.Attributes, key string, add func(name, value string)) {
-	headers := maxRelayedHeaders
-	room := maxRelayedBytes
+	headersLeft := maxRelayedHeaders
+	bytesLeft := maxRelayedBytes
 	for name, value := range relayed(a, key) {
 		name := h.prefix + name
 		text := textOf(value)
-		if size := len(name) + len(HeaderValue(text)); headers > 0 && size <= room && len(name) <= maxShortText {
-			headers = headers - 1
-			room = room - size
+		size := len(name) + len(HeaderValue(text))
+		if headersLeft > 0 && size <= bytesLeft && len(name) <= maxAMQPShortString {
+			headersLeft--
+			bytesLeft -= size
 			add(name, text)
 		}
 	}

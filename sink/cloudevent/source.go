@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// DefaultSource is the source of events if none is configured: "/outbox/<database>".
+// DefaultSource returns "/outbox/<database>", the CloudEvents source to use if none is configured.
 func DefaultSource(database string) string {
 	return "/outbox/" + url.PathEscape(database)
 }

@@ -13,10 +13,11 @@ import (
 )
 
 // legalTopic matches the names that Kafka allows.
-var legalTopic = regexp.MustCompile(fmt.Sprintf(`^[a-zA-Z0-9._-]{1,%d}$`, longestTopic))
+var legalTopic = regexp.MustCompile(fmt.Sprintf(`^[a-zA-Z0-9._-]{1,%d}$`, maxTopicBytes))
 
-// Check reports whether a broker answers and takes the credentials, and whether the user may write
-// to a topic for some events. With a field in its name others can be missing.
+// Check verifies that a broker responds and accepts the credentials, and that the user may write to
+// at least one matching topic. If the topic name has a placeholder, the topics of some events can
+// still be missing.
 func (s *Sink) Check(ctx context.Context) error {
 	s.unchecked.Set(nil)
 	topics, err := s.findTopics(ctx)
@@ -24,7 +25,7 @@ func (s *Sink) Check(ctx context.Context) error {
 		return err
 	}
 	if len(topics) == 0 && !legalTopic.MatchString(s.topic.Pattern("_")) {
-		return fmt.Errorf("%s: invalid topic name: use up to %d characters from a-z, A-Z, 0-9, ., _ and -", s, longestTopic)
+		return fmt.Errorf("%s: invalid topic name: use up to %d characters from a-z, A-Z, 0-9, ., _ and -", s, maxTopicBytes)
 	}
 	pattern := s.topic.Pattern("*")
 	if len(topics) > 0 && !slices.ContainsFunc(topics, maybeWritable) {
@@ -46,24 +47,27 @@ func (s *Sink) Check(ctx context.Context) error {
 // Unchecked lists the conditions that the latest [Sink.Check] did not verify.
 func (s *Sink) Unchecked() []string { return s.unchecked.List() }
 
-// findTopics returns the topics that the address names. Without the option create, it returns an
-// error if there is none.
+// findTopics returns the existing topics that match the address. It returns an error if there are
+// none, unless the option create is set.
 func (s *Sink) findTopics(ctx context.Context) ([]kmsg.MetadataResponseTopic, error) {
 	client := s.clients.shared.Load()
-	err := broker.Within(ctx, func() error { return client.Ping(ctx) }) // unlike other requests, it is not repeated
+	// Ping fails fast, because the client does not retry it like other requests.
+	err := broker.Within(ctx, func() error { return client.Ping(ctx) })
 	if err != nil {
-		return nil, fmt.Errorf("connect to %s: %w", s.name, s.cause(err))
+		return nil, fmt.Errorf("connect to %s: %w", s.name, s.describeConnError(err))
 	}
-	request := kmsg.NewPtrMetadataRequest() // of all topics: a broker can create one that is named
+
+	// List all topics. A request for one topic by name could make the broker create it.
+	request := kmsg.NewPtrMetadataRequest()
 	request.IncludeTopicAuthorizedOperations = true
-	answer, err := request.RequestWith(ctx, client)
+	response, err := request.RequestWith(ctx, client)
 	if err != nil {
-		return nil, fmt.Errorf("connect to %s: %w", s.name, s.cause(err))
+		return nil, fmt.Errorf("connect to %s: %w", s.name, s.describeConnError(err))
 	}
 	pattern := s.topic.Pattern("*")
-	topics := slices.DeleteFunc(answer.Topics, func(topic kmsg.MetadataResponseTopic) bool {
-		named, _ := path.Match(pattern, *topic.Topic)
-		return !named
+	topics := slices.DeleteFunc(response.Topics, func(topic kmsg.MetadataResponseTopic) bool {
+		matches, _ := path.Match(pattern, *topic.Topic)
+		return !matches
 	})
 	if len(topics) == 0 && !s.create {
 		return nil, fmt.Errorf("%s: no topic is called %s: create one, for example by kafka-topics.sh --create --topic %s, or add ?create=true to the address",
@@ -72,13 +76,14 @@ func (s *Sink) findTopics(ctx context.Context) ([]kmsg.MetadataResponseTopic, er
 	return topics, nil
 }
 
-// allows reports whether the broker has listed an operation among those of the user.
+// allows reports whether the broker lists operation among the user's authorized operations.
 func allows(topic kmsg.MetadataResponseTopic, operation kmsg.ACLOperation) bool {
 	return topic.AuthorizedOperations&(1<<operation) != 0
 }
 
-// maybeWritable is false only if the broker forbids writing. A user who sees a topic may describe
-// it, so a list without that operation comes from a broker that does not tell.
+// maybeWritable returns false only if the broker is known to forbid writing. A user who can see a
+// topic may always describe it. So if Describe is not listed, the broker does not report authorized
+// operations at all.
 func maybeWritable(topic kmsg.MetadataResponseTopic) bool {
 	return allows(topic, kmsg.ACLOperationWrite) || !allows(topic, kmsg.ACLOperationDescribe)
 }

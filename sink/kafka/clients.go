@@ -11,19 +11,20 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// mostProducers bounds the clients beside the shared one. Each has its own connections.
-const mostProducers = 4
+// maxProducers limits the clients in addition to the shared one. Each has its own connections.
+const maxProducers = 4
 
-// clients has the clients of a sink.
+// clients manages a sink's Kafka clients: one shared client, and a pool of exclusive producers.
 //
-// When a broker refuses a batch, a client fails the records that it has for the partition at that
-// moment. It sends those that it gets a moment later, and they would overtake. So the shared client
-// gets at most one record of an aggregate at a time. More go through a [producer].
+// When a broker rejects a batch, a client fails the records that it has buffered for that
+// partition. It still sends records that are added a moment later, and those would overtake the
+// failed ones. So the shared client gets at most one record of an aggregate at a time. A delivery
+// with several records of one aggregate uses a [producer].
 type clients struct {
 	opts   []kgo.Opt
-	cancel context.CancelFunc // ends the requests of all clients
+	cancel context.CancelFunc // cancels the requests of all clients
 	shared atomic.Pointer[kgo.Client]
-	lent   chan struct{} // a token for each producer in use
+	slots  chan struct{} // a semaphore with one token for each producer in use
 
 	mu     sync.Mutex
 	idle   []*producer
@@ -31,12 +32,12 @@ type clients struct {
 	closed bool
 }
 
-// producer is a client that serves one call at a time, and handles no response until it has all
-// records of a flush. So a refused batch fails all later records of its partition.
+// producer is a client that serves one delivery at a time. It handles no response until all records
+// of a flush are buffered, so a rejected batch fails all later records of its partition.
 type producer struct {
 	*kgo.Client
-	known     map[string]bool // the topics whose partitions the client has loaded
-	responses *responseGate
+	loadedTopics map[string]bool // the topics whose partitions the client has loaded
+	responses    *responseGate
 }
 
 // responseGate keeps a client from handling responses while the gate is locked.
@@ -54,16 +55,20 @@ func (g *responseGate) OnBrokerRead(kgo.BrokerMetadata, int16, int, time.Duratio
 
 func newClients(opts []kgo.Opt) (*clients, error) {
 	ctx, cancel := context.WithCancel(context.Background())
-	c := &clients{opts: slices.Clip(append(opts, kgo.WithContext(ctx))), cancel: cancel, lent: make(chan struct{}, mostProducers)}
+	c := &clients{
+		opts:   slices.Clip(append(opts, kgo.WithContext(ctx))),
+		cancel: cancel,
+		slots:  make(chan struct{}, maxProducers),
+	}
 	shared, err := kgo.NewClient(c.opts...)
 	c.shared.Store(shared)
 	return c, err
 }
 
-// borrow returns a producer, which the caller must give back.
-func (c *clients) borrow(ctx context.Context) (*producer, error) {
+// acquire waits for a free producer. The caller must release it.
+func (c *clients) acquire(ctx context.Context) (*producer, error) {
 	select {
-	case c.lent <- struct{}{}:
+	case c.slots <- struct{}{}:
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
@@ -71,14 +76,14 @@ func (c *clients) borrow(ctx context.Context) (*producer, error) {
 	defer c.mu.Unlock()
 	p, err := c.idleOrNew()
 	if err != nil {
-		<-c.lent
+		<-c.slots
 		return nil, err
 	}
 	c.inUse = append(c.inUse, p)
 	return p, nil
 }
 
-// idleOrNew returns a producer that is not in use. The caller holds the lock.
+// idleOrNew returns an idle producer, or creates one. The caller must hold c.mu.
 func (c *clients) idleOrNew() (*producer, error) {
 	if c.closed {
 		return nil, kgo.ErrClientClosed
@@ -93,24 +98,25 @@ func (c *clients) idleOrNew() (*producer, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &producer{Client: client, known: make(map[string]bool), responses: responses}, nil
+	return &producer{Client: client, loadedTopics: make(map[string]bool), responses: responses}, nil
 }
 
-func (c *clients) giveBack(p *producer, stale bool) {
+// release returns p to the pool, or closes it if it has a stale topic id.
+func (c *clients) release(p *producer, stale bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.inUse = slices.DeleteFunc(c.inUse, func(other *producer) bool { return other == p })
 	switch {
-	case c.closed: // close has closed it
+	case c.closed: // clients.close has already closed p
 	case stale:
 		go p.Close()
 	default:
 		c.idle = append(c.idle, p)
 	}
-	<-c.lent
+	<-c.slots
 }
 
-// replace makes a new shared client, unless another call has done so.
+// replace replaces the stale shared client, unless another delivery has already done so.
 func (c *clients) replace(stale *kgo.Client) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -126,7 +132,7 @@ func (c *clients) replace(stale *kgo.Client) {
 // close closes all clients, including the producers in use. Only Close fails the records that a
 // client has buffered: with its context canceled, a flush would wait for them forever.
 func (c *clients) close() {
-	c.cancel() // else a client waits a second for a broker that is away
+	c.cancel() // otherwise Close waits a second for an unavailable broker
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	var group sync.WaitGroup

@@ -17,40 +17,45 @@ import (
 )
 
 var (
-	// ofSize and ofRecord are the errors that speak of a record, or of its neighbours in a batch.
-	ofSize   = []error{kerr.MessageTooLarge, kerr.RecordListTooLarge}
-	ofRecord = append([]error{
-		kerr.CorruptMessage, kerr.InvalidTimestamp, kerr.UnsupportedForMessageFormat, kerr.PolicyViolation, kerr.InvalidRecord, kerr.InvalidTopicException,
-	}, ofSize...)
-	// ofTopic are the errors of one topic or partition.
-	ofTopic = []error{kerr.NotEnoughReplicas, kerr.NotEnoughReplicasAfterAppend, kerr.LeaderNotAvailable, kerr.NotLeaderForPartition, kerr.UnknownTopicID}
+	// sizeErrors and recordErrors are caused by one record, but fail its whole batch.
+	sizeErrors   = []error{kerr.MessageTooLarge, kerr.RecordListTooLarge}
+	recordErrors = append([]error{
+		kerr.CorruptMessage, kerr.InvalidTimestamp, kerr.UnsupportedForMessageFormat,
+		kerr.PolicyViolation, kerr.InvalidRecord, kerr.InvalidTopicException,
+	}, sizeErrors...)
+	// topicErrors affect only one topic or partition.
+	topicErrors = []error{
+		kerr.NotEnoughReplicas, kerr.NotEnoughReplicasAfterAppend,
+		kerr.LeaderNotAvailable, kerr.NotLeaderForPartition, kerr.UnknownTopicID,
+	}
 )
 
 func isAny(err error, list []error) bool {
 	return err != nil && slices.ContainsFunc(list, func(target error) bool { return errors.Is(err, target) })
 }
 
-// explain gives an error its scope. An error of [ofRecord] must be that of a record that went
-// alone.
-func (s *Sink) explain(r *kgo.Record, err error) error {
+// classify wraps err to tell the worker whether it concerns the event, its topic or the whole
+// cluster. Pass one of [recordErrors] only if r was sent alone, since another record of the batch
+// could otherwise be the cause.
+func (s *Sink) classify(r *kgo.Record, err error) error {
 	switch {
 	case errors.Is(err, kerr.UnknownTopicOrPartition):
 		return dispatch.Blocked(fmt.Errorf("produce to %s: topic %s does not exist: create it, for example by kafka-topics.sh --create --topic %[2]s, or add ?create=true to the address", s.name, r.Topic))
 	case errors.Is(err, kerr.TopicAuthorizationFailed):
 		return dispatch.Blocked(fmt.Errorf("produce to %s: the user may not write to topic %s: %w", s.name, r.Topic, err))
-	case isAny(err, ofTopic):
+	case isAny(err, topicErrors):
 		return dispatch.Blocked(fmt.Errorf("produce to %s: topic %s: %w", s.name, r.Topic, err))
-	case isAny(err, ofSize):
-		return dispatch.Undeliverable(fmt.Errorf("produce to %s: the message has %d bytes, and topic %s takes fewer (max.message.bytes): %w", s.name, size(r), r.Topic, err))
-	case isAny(err, ofRecord):
+	case isAny(err, sizeErrors):
+		return dispatch.Undeliverable(fmt.Errorf("produce to %s: the message has %d bytes, and topic %s takes fewer (max.message.bytes): %w", s.name, recordSize(r), r.Topic, err))
+	case isAny(err, recordErrors):
 		return fmt.Errorf("produce to %s: %w", s.name, err)
 	}
-	return dispatch.Unavailable(fmt.Errorf("produce to %s: %w", s.name, s.cause(err)))
+	return dispatch.Unavailable(fmt.Errorf("produce to %s: %w", s.name, s.describeConnError(err)))
 }
 
-// refusal returns why no broker can be reached, if that shows at once. With other requests the
-// client tries again, and does not tell.
-func (s *Sink) refusal(ctx context.Context) error {
+// quickPing returns the connection error if a ping fails within a second, and nil otherwise. Other
+// requests hide that error, because the client retries them.
+func (s *Sink) quickPing(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
 	err := s.clients.shared.Load().Ping(ctx)
@@ -60,7 +65,7 @@ func (s *Sink) refusal(ctx context.Context) error {
 	return nil
 }
 
-// quota knows until when a broker has asked for a pause.
+// quota records until when the brokers throttle this client.
 type quota struct{ until atomic.Int64 } // in Unix nanoseconds
 
 // OnBrokerThrottle implements [kgo.HookBrokerThrottle].
@@ -70,21 +75,24 @@ func (q *quota) OnBrokerThrottle(_ kgo.BrokerMetadata, pause time.Duration, afte
 	}
 }
 
-// throttled returns an error during a long pause. The client sits out short ones.
-func (s *Sink) throttled() error {
+// checkQuota returns an error if the client is throttled for more than another second. The client
+// waits out shorter delays by itself.
+func (s *Sink) checkQuota() error {
 	if pause := time.Until(time.Unix(0, s.quota.until.Load())); pause > time.Second {
 		return dispatch.Throttled(pause, fmt.Errorf("produce to %s: the client is over its quota (throttle_time_ms)", s.name))
 	}
 	return nil
 }
 
-// cause says more clearly why no broker can be reached.
-func (s *Sink) cause(err error) error {
-	_, first := errors.AsType[*kgo.ErrFirstReadEOF](err)
+// describeConnError replaces a connection or login error with a message that an operator can act
+// on.
+func (s *Sink) describeConnError(err error) error {
+	_, closedAtOnce := errors.AsType[*kgo.ErrFirstReadEOF](err)
 	switch {
-	case first:
+	case closedAtOnce:
 		return errors.New("the broker closes each new connection: is it up, and does it want TLS (kafkas://) or a login (user:password@)?")
-	case errors.Is(err, kerr.SaslAuthenticationFailed), s.login && errors.Is(err, io.EOF): // Kafka says it, others only close the connection
+	case errors.Is(err, kerr.SaslAuthenticationFailed), s.hasLogin && errors.Is(err, io.EOF):
+		// Kafka reports a failed login, but some compatible brokers just close the connection.
 		return fmt.Errorf("the broker refuses the login: check the user, the password and the option sasl of the address: %w", err)
 	}
 	return sink.Broken(err)

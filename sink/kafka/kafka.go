@@ -1,5 +1,5 @@
-// Package kafka is a sink that produces events to Kafka, and to what speaks its protocol. Its
-// source receives them.
+// Package kafka provides a sink and a source for Kafka and for brokers that speak its protocol.
+// Pass [Scheme] to [sink.Parse] or [sink.ParseSource].
 package kafka
 
 import (
@@ -22,11 +22,11 @@ import (
 	"github.com/outbox/outbox/sink/message"
 )
 
-// Scheme is that of kafka:// and, with TLS, kafkas://. The path is the topic.
+// Scheme handles kafka:// addresses, and kafkas:// for TLS. The path is the topic.
 var Scheme = SchemeWith()
 
-// SchemeWith is [Scheme] with options of the client, such as kgo.SASL for AWS IAM or OAUTHBEARER.
-// They apply after those of the address.
+// SchemeWith returns [Scheme] with additional client options, such as kgo.SASL for AWS IAM or
+// OAUTHBEARER. They are applied after the options from the address.
 func SchemeWith(opts ...kgo.Opt) sink.Scheme {
 	return sink.Scheme{
 		Names:   []string{"kafka", "kafkas"},
@@ -45,64 +45,74 @@ func SchemeWith(opts ...kgo.Opt) sink.Scheme {
 }
 
 const (
-	defaultTopic = "outbox.event.{aggregate_type}" // Debezium's
-	// deliverWithin is how long the client looks for a broker that takes an event.
-	deliverWithin = 20 * time.Second
-	dialWithin    = 10 * time.Second
-	longestTopic  = 249 // bytes
+	defaultTopic = "outbox.event.{aggregate_type}" // the same as in Debezium's outbox router
+	// deliveryTimeout limits one delivery, including the client's retries.
+	deliveryTimeout = 20 * time.Second
+	dialTimeout     = 10 * time.Second
+	maxTopicBytes   = 249 // Kafka's limit for a topic name
 )
 
-// Sink produces each event as a record. Its key is the aggregate's id, so that a partition has all
-// events of an aggregate, in their order.
+// Sink produces each event as a Kafka record. The record's key is the aggregate id, so all events
+// of an aggregate go to one partition, in order.
 type Sink struct {
-	clients   *clients
-	topic     message.Template
-	maxBytes  int
-	create    bool
-	login     bool // the address has a user
-	form      message.Form
-	name      string
-	stampSent bool
-	log       zerolog.Logger
+	clients     *clients
+	topic       message.Template
+	maxBytes    int
+	create      bool
+	hasLogin    bool // whether the address has a user
+	form        message.Form
+	name        string
+	useSendTime bool
+	log         zerolog.Logger
 
 	logged repeats.Log
 	watch  broker.Watch
-	topics sync.Map // the [topic] of each name that works, until a record for it fails
+	// topics caches a [topicInfo] by name. An entry is removed when a record for it fails.
+	topics sync.Map
 	quota  quota
 
 	unchecked broker.Unchecked
 }
 
-func open(a *sink.Address, source string, own []kgo.Opt) (*Sink, error) {
-	stampSent := a.Choice("timestamp", "occurred", "sent") == "sent"
+func open(a *sink.Address, source string, userOpts []kgo.Opt) (*Sink, error) {
+	useSendTime := a.Choice("timestamp", "occurred", "sent") == "sent"
 	maxBytes := a.Number("max-bytes")
 	form := message.NewForm("ce_", source, a.Choice("format", message.Formats...))
-	codec := map[string]kgo.CompressionCodec{
-		"none": kgo.NoCompression(), "gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(), "lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
-	}[a.Choice("compression", "none", "gzip", "snappy", "lz4", "zstd")]
-	s, err := connect(a, own,
-		kgo.ProducerLinger(0), // 64 handlers: 53,000 events/s instead of 5,700
-		kgo.ProducerBatchCompression(codec), kgo.ProducerBatchMaxBytes(int32(max(maxBytes, 1))),
-		// Without this the client waits for ever for a broker that it has sent something to, and
-		// nobody would hear that the broker is away. Some events can then arrive twice, and none
-		// out of order.
+	codecs := map[string]kgo.CompressionCodec{
+		"none":   kgo.NoCompression(),
+		"gzip":   kgo.GzipCompression(),
+		"snappy": kgo.SnappyCompression(),
+		"lz4":    kgo.Lz4Compression(),
+		"zstd":   kgo.ZstdCompression(),
+	}
+	compression := a.Choice("compression", "none", "gzip", "snappy", "lz4", "zstd")
+
+	s, err := connect(a, userOpts,
+		// With 64 handlers, lingering reduces the throughput from 53,000 events/s to 5,700.
+		kgo.ProducerLinger(0),
+		kgo.ProducerBatchCompression(codecs[compression]),
+		kgo.ProducerBatchMaxBytes(int32(max(maxBytes, 1))),
+		// Without this option the client waits forever for the response to a record that it has sent,
+		// and an outage is never reported. With it, events can be duplicated but not reordered.
 		kgo.AllowIdempotentProduceCancellation(),
-		// No RecordDeliveryTimeout: it counts from the record's timestamp, and events can have
-		// waited.
+		// RecordDeliveryTimeout is not usable. It counts from the record's timestamp, and an event can
+		// have waited in the outbox for a long time.
 		kgo.ProduceRequestTimeout(5*time.Second),
 		kgo.UnknownTopicRetries(1),
-		kgo.RecordRetries(5), // then the error is the broker's own, and no timeout
+		// With limited retries a record fails with the broker's error, and not with a timeout.
+		kgo.RecordRetries(5),
 	)
 	if err == nil {
 		s.maxBytes = maxBytes
 		s.form = form
-		s.stampSent = stampSent
+		s.useSendTime = useSendTime
 	}
 	return s, err
 }
 
-// connect returns a sink that knows its brokers, and nothing of the events.
-func connect(a *sink.Address, own []kgo.Opt, opts ...kgo.Opt) (*Sink, error) {
+// connect returns a Sink with only the settings that sinks and sources share. userOpts come from
+// [SchemeWith] and are applied last.
+func connect(a *sink.Address, userOpts []kgo.Opt, opts ...kgo.Opt) (*Sink, error) {
 	name := a.Path
 	if name == "" {
 		name = defaultTopic
@@ -113,39 +123,40 @@ func connect(a *sink.Address, own []kgo.Opt, opts ...kgo.Opt) (*Sink, error) {
 		kgo.SeedBrokers(a.Hosts...), kgo.ClientID("outbox"), kgo.WithHooks(&s.quota),
 		kgo.MetadataMinAge(500*time.Millisecond), // a new leader is found after 1.5 s instead of 15 s
 		kgo.RequestTimeoutOverhead(5*time.Second),
-		kgo.RetryBackoffFn(func(n int) time.Duration { return min(time.Second, 100*time.Millisecond<<min(n, 4)) }), // else up to 5 s after its return
+		// The default backoff can take 5 s to notice that a broker has recovered.
+		kgo.RetryBackoffFn(func(n int) time.Duration { return min(time.Second, 100*time.Millisecond<<min(n, 4)) }),
 	)
 	if s.create {
 		opts = append(opts, kgo.AllowAutoTopicCreation())
 	}
 	if config := a.FreshTLS("kafkas"); config != nil {
-		opts = append(opts, kgo.Dialer(broker.DialTLS(config, dialWithin)))
+		opts = append(opts, kgo.Dialer(broker.DialTLS(config, dialTimeout)))
 	}
-	how := a.Choice("sasl", "plain", "scram-sha-256", "scram-sha-512")
+	mechanism := a.Choice("sasl", "plain", "scram-sha-256", "scram-sha-512")
 	credentials := a.FreshCredentials()
 	if a.User.Username() != "" {
-		s.login = true
-		opts = append(opts, kgo.SASL(login(how, credentials)))
+		s.hasLogin = true
+		opts = append(opts, kgo.SASL(saslMechanism(mechanism, credentials)))
 	}
 	if err := errors.Join(topicErr, a.Err()); err != nil {
 		return nil, err
 	}
 	broker.WarnOfOrder(a, name)
 	var err error
-	s.clients, err = newClients(append(opts, own...))
+	s.clients, err = newClients(append(opts, userOpts...))
 	return s, err
 }
 
-func login(how string, credentials func() (user, password string)) sasl.Mechanism {
-	salted := func(context.Context) (auth scram.Auth, _ error) {
+func saslMechanism(name string, credentials func() (user, password string)) sasl.Mechanism {
+	scramAuth := func(context.Context) (auth scram.Auth, _ error) {
 		auth.User, auth.Pass = credentials()
 		return auth, nil
 	}
-	switch how {
+	switch name {
 	case "scram-sha-256":
-		return scram.Sha256(salted)
+		return scram.Sha256(scramAuth)
 	case "scram-sha-512":
-		return scram.Sha512(salted)
+		return scram.Sha512(scramAuth)
 	}
 	return plain.Plain(func(context.Context) (auth plain.Auth, _ error) {
 		auth.User, auth.Pass = credentials()
@@ -158,7 +169,7 @@ func (s *Sink) Handle(ctx context.Context, e *event.Event) error {
 	return s.watch.One(ctx, e, s.produce)
 }
 
-// HandleBatch produces many events at once.
+// HandleBatch produces a batch of events, in order within each aggregate.
 func (s *Sink) HandleBatch(ctx context.Context, events []*event.Event) error {
 	return s.watch.Batch(ctx, events, s.produce)
 }
@@ -166,13 +177,16 @@ func (s *Sink) HandleBatch(ctx context.Context, events []*event.Event) error {
 func (s *Sink) record(ctx context.Context, e *event.Event) *kgo.Record {
 	headers, body := s.form.Render(ctx, e)
 	r := &kgo.Record{
-		Topic: s.topic.For(e), Key: []byte(e.AggregateID.String()), Value: body, Timestamp: e.OccurredAt,
-		Headers: make([]kgo.RecordHeader, len(headers)),
+		Topic:     s.topic.For(e),
+		Key:       []byte(e.AggregateID.String()),
+		Value:     body,
+		Timestamp: e.OccurredAt,
+		Headers:   make([]kgo.RecordHeader, len(headers)),
 	}
-	if s.stampSent {
+	if s.useSendTime {
 		r.Timestamp = time.Now()
 	}
-	values := make([]byte, 0, 512) // of all headers: one allocation
+	values := make([]byte, 0, 512) // one allocation for all header values
 	for i, h := range headers {
 		from := len(values)
 		values = append(values, h.Value...)
@@ -181,8 +195,8 @@ func (s *Sink) record(ctx context.Context, e *event.Event) *kgo.Record {
 	return r
 }
 
-// size is about what a record takes in a batch of its own.
-func size(r *kgo.Record) int {
+// recordSize estimates the size in bytes of a batch that contains only r.
+func recordSize(r *kgo.Record) int {
 	n := len(r.Key) + len(r.Value) + 100
 	for _, h := range r.Headers {
 		n += len(h.Key) + len(h.Value) + 4

@@ -1,7 +1,6 @@
 package kafka
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,74 +17,93 @@ import (
 	"github.com/outbox/outbox/sink/message"
 )
 
-// outgoing is a record on its way to the brokers.
+// outgoing is a record to be sent, with the result of its last attempt.
 type outgoing struct {
-	record  *kgo.Record
-	index   int  // of its event
-	stopped *int // the index of the first event of its aggregate that has failed for good
-	err     error
+	record *kgo.Record
+	// index is the position of the record's event in the delivery.
+	index int
+	// firstFailed is the index of the aggregate's first failed event, or the number of events if none
+	// has failed. All records of an aggregate share it.
+	firstFailed *int
+	err         error
 }
 
-// held reports whether an earlier record of the aggregate has failed.
-func (o *outgoing) held() bool { return *o.stopped < o.index }
+// isBlocked reports whether an earlier record of the aggregate has failed.
+func (o *outgoing) isBlocked() bool { return *o.firstFailed < o.index }
 
-// stale reports whether the client is of no more use: it refuses a topic that was made again.
-func (o *outgoing) stale() bool { return errors.Is(o.err, kerr.UnknownTopicID) }
+// hasStaleTopicID reports whether the record failed because its topic was deleted and recreated.
+// The client keeps rejecting that topic, so it must be replaced.
+func (o *outgoing) hasStaleTopicID() bool { return errors.Is(o.err, kerr.UnknownTopicID) }
 
-// call is the delivery of some events.
-type call struct {
-	sink    *Sink
-	errs    []error
-	room    int          // how many bytes may be under way at once
-	silence func() error // why the brokers do not answer
+// delivery is the state of one call of Handle or HandleBatch.
+type delivery struct {
+	sink *Sink
+	// errs holds the result of each event.
+	errs []error
+	// maxSendBytes limits the total size of the records that are sent together.
+	maxSendBytes int
+	// timeoutCause explains a timeout. It pings the brokers at most once.
+	timeoutCause func() error
 }
 
+// produce sends events, and returns an error or nil for each. It uses the shared client if each
+// event has a different aggregate and all fit into one batch. Otherwise it needs an exclusive
+// producer: see [clients].
 func (s *Sink) produce(ctx context.Context, events []*event.Event) []error {
-	if err := s.throttled(); err != nil {
+	if err := s.checkQuota(); err != nil {
 		return slices.Repeat([]error{err}, len(events))
 	}
-	ctx, cancel := context.WithTimeout(ctx, deliverWithin)
+	ctx, cancel := context.WithTimeout(ctx, deliveryTimeout)
 	defer cancel()
-	c := call{sink: s, errs: make([]error, len(events)), room: math.MaxInt, silence: sync.OnceValue(func() error {
-		return cmp.Or(s.refusal(ctx), fmt.Errorf("no broker has confirmed it within %s: is a disk full? The broker's log says why", deliverWithin))
-	})}
+	d := delivery{
+		sink:         s,
+		errs:         make([]error, len(events)),
+		maxSendBytes: math.MaxInt,
+		timeoutCause: sync.OnceValue(func() error {
+			if err := s.quickPing(ctx); err != nil {
+				return err
+			}
+			return fmt.Errorf("no broker has confirmed it within %s: is a disk full? The broker's log says why", deliveryTimeout)
+		}),
+	}
 	runs := message.Runs(events)
-	records := c.prepare(ctx, events, runs)
-	if len(runs) == len(events) && c.fitting(records) == len(records) {
-		records = c.sendShared(ctx, records)
+	records := d.prepare(ctx, events, runs)
+	if len(runs) == len(events) && d.countFitting(records) == len(records) {
+		records = d.sendShared(ctx, records)
 	}
 	if len(records) > 0 {
-		c.sendInOrder(ctx, records)
+		d.sendInOrder(ctx, records)
 	}
-	return c.errs
+	return d.errs
 }
 
-// prepare returns the records that have a chance.
-func (c *call) prepare(ctx context.Context, events []*event.Event, runs [][]int) []*outgoing {
-	s := c.sink
+// prepare builds the records to send. It fails an event that is too large or has an unusable topic,
+// and omits the later events of that aggregate.
+func (d *delivery) prepare(ctx context.Context, events []*event.Event, runs [][]int) []*outgoing {
+	s := d.sink
 	now := time.Now()
 	records := make([]*outgoing, 0, len(events))
-	topics := make(map[string]topic)
+	topics := make(map[string]topicInfo)
 	for _, run := range runs {
-		stopped := new(len(events))
+		firstFailed := new(len(events))
 		for _, i := range run {
 			r := s.record(ctx, events[i])
-			c.errs[i] = s.checkSize(r)
-			if c.errs[i] != nil {
-				break // the later ones come again
+			d.errs[i] = s.checkSize(r)
+			if d.errs[i] != nil {
+				break // the worker redelivers the later events of the aggregate
 			}
 			t, described := topics[r.Topic]
 			if !described {
-				t = s.describe(ctx, r.Topic)
+				t = s.describeTopic(ctx, r.Topic)
 				topics[r.Topic] = t
 			}
-			o := &outgoing{record: r, index: i, stopped: stopped}
+			o := &outgoing{record: r, index: i, firstFailed: firstFailed}
 			if t.err != nil {
-				c.fail(o, t.err)
+				d.fail(o, t.err)
 				break
 			}
 			if t.maxBytes < s.maxBytes { // the client's batches would be too large
-				c.room = min(c.room, t.maxBytes)
+				d.maxSendBytes = min(d.maxSendBytes, t.maxBytes)
 			}
 			s.warnOfAge(r, t, now)
 			records = append(records, o)
@@ -95,125 +113,135 @@ func (c *call) prepare(ctx context.Context, events []*event.Event, runs [][]int)
 }
 
 func (s *Sink) checkSize(r *kgo.Record) error {
-	if n := size(r); n > s.maxBytes {
+	if n := recordSize(r); n > s.maxBytes {
 		return dispatch.Undeliverable(fmt.Errorf("produce to %s: the message has %d bytes, and the option max-bytes allows %d", s.name, n, s.maxBytes))
 	}
-	if n := len(r.Topic); n > longestTopic {
-		return dispatch.Undeliverable(fmt.Errorf("produce to %s: the topic's name would have %d bytes, and Kafka allows %d", s.name, n, longestTopic))
+	if n := len(r.Topic); n > maxTopicBytes {
+		return dispatch.Undeliverable(fmt.Errorf("produce to %s: the topic's name would have %d bytes, and Kafka allows %d", s.name, n, maxTopicBytes))
 	}
 	return nil
 }
 
-// fitting returns how many of the first records may go together. One that is too large goes alone:
-// it may fit once it is compressed.
-func (c *call) fitting(records []*outgoing) int {
-	room := c.room
+// countFitting returns the number of leading records that fit into maxSendBytes. An oversized
+// record is still sent, alone, because it may fit after compression.
+func (d *delivery) countFitting(records []*outgoing) int {
+	bytesLeft := d.maxSendBytes
 	for i, o := range records {
-		room -= size(o.record)
-		if room < 0 {
+		bytesLeft -= recordSize(o.record)
+		if bytesLeft < 0 {
 			return max(i, 1)
 		}
 	}
 	return len(records)
 }
 
-// sendShared sends records of different aggregates, and returns the suspects.
-func (c *call) sendShared(ctx context.Context, records []*outgoing) []*outgoing {
-	client := c.sink.clients.shared.Load()
-	c.enqueue(ctx, client, records).Wait()
-	if slices.ContainsFunc(records, (*outgoing).stale) {
-		c.sink.clients.replace(client)
+// sendShared sends records of different aggregates through the shared client. It returns the
+// records that must be resent: see recordFailures.
+func (d *delivery) sendShared(ctx context.Context, records []*outgoing) []*outgoing {
+	client := d.sink.clients.shared.Load()
+	d.enqueue(ctx, client, records).Wait()
+	if slices.ContainsFunc(records, (*outgoing).hasStaleTopicID) {
+		d.sink.clients.replace(client)
 	}
-	return c.settle(records, false)
+	return d.recordFailures(records, false)
 }
 
-// sendInOrder sends no record after a failed one of its aggregate.
-func (c *call) sendInOrder(ctx context.Context, records []*outgoing) {
-	p, err := c.sink.clients.borrow(ctx)
+// sendInOrder sends records through an exclusive producer. It never sends a record after an earlier
+// record of the same aggregate has failed.
+func (d *delivery) sendInOrder(ctx context.Context, records []*outgoing) {
+	p, err := d.sink.clients.acquire(ctx)
 	if err != nil {
-		c.failAll(records, err)
+		d.failAll(records, err)
 		return
 	}
-	defer func() { c.sink.clients.giveBack(p, slices.ContainsFunc(records, (*outgoing).stale)) }()
-	for left := slices.Clone(records); len(left) > 0; {
-		n := c.fitting(left)
-		// The client sorts the records of a new topic into partitions while it already sends.
-		if i := slices.IndexFunc(left[:n], func(o *outgoing) bool { return !p.known[o.record.Topic] }); i >= 0 {
+	defer func() { d.sink.clients.release(p, slices.ContainsFunc(records, (*outgoing).hasStaleTopicID)) }()
+	for remaining := slices.Clone(records); len(remaining) > 0; {
+		n := d.countFitting(remaining)
+		// End the chunk at the first record of a topic that the client has not loaded. The client
+		// assigns such records to partitions while it is already sending, which could reorder them.
+		if i := slices.IndexFunc(remaining[:n], func(o *outgoing) bool { return !p.loadedTopics[o.record.Topic] }); i >= 0 {
 			n = i + 1
 		}
-		c.sendHalving(ctx, p, left[:n])
-		last := left[n-1]
-		left = slices.DeleteFunc(left[n:], func(o *outgoing) bool {
-			if last.err == nil || isAny(last.err, ofRecord) || o.record.Topic != last.record.Topic {
-				return o.held()
+		d.sendBisecting(ctx, p, remaining[:n])
+
+		// Drop the blocked records. If the last record's whole topic has failed, fail the other
+		// records for that topic without sending them.
+		last := remaining[n-1]
+		remaining = slices.DeleteFunc(remaining[n:], func(o *outgoing) bool {
+			if last.err == nil || isAny(last.err, recordErrors) || o.record.Topic != last.record.Topic {
+				return o.isBlocked()
 			}
-			c.fail(o, last.err) // it would fare the same
+			d.fail(o, last.err)
 			return true
 		})
 	}
 }
 
-// sendHalving sends records, and halves a refused batch until it has the record that is the cause.
-func (c *call) sendHalving(ctx context.Context, p *producer, records []*outgoing) {
-	records = slices.DeleteFunc(slices.Clone(records), (*outgoing).held)
+// sendBisecting sends records, and bisects a rejected batch until it finds the offending record.
+func (d *delivery) sendBisecting(ctx context.Context, p *producer, records []*outgoing) {
+	records = slices.DeleteFunc(slices.Clone(records), (*outgoing).isBlocked)
 	if err := ctx.Err(); err != nil || len(records) == 0 {
-		c.failAll(records, err)
+		d.failAll(records, err)
 		return
 	}
 	p.responses.Lock()
-	answers := c.enqueue(ctx, p.Client, records)
+	pending := d.enqueue(ctx, p.Client, records)
 	p.responses.Unlock()
-	_ = p.Flush(context.WithoutCancel(ctx)) // the records end with ctx, but only during a flush
-	answers.Wait()
+	// Canceling ctx fails the records only while a flush runs, so the flush must outlast ctx.
+	_ = p.Flush(context.WithoutCancel(ctx))
+	pending.Wait()
 	if last := records[len(records)-1]; last.err == nil {
-		p.known[last.record.Topic] = true
+		p.loadedTopics[last.record.Topic] = true
 	}
-	suspects := c.settle(records, len(records) == 1)
-	c.sendHalving(ctx, p, suspects[:len(suspects)/2])
-	c.sendHalving(ctx, p, suspects[len(suspects)/2:])
+	suspects := d.recordFailures(records, len(records) == 1)
+	d.sendBisecting(ctx, p, suspects[:len(suspects)/2])
+	d.sendBisecting(ctx, p, suspects[len(suspects)/2:])
 }
 
-func (c *call) enqueue(ctx context.Context, client *kgo.Client, records []*outgoing) *sync.WaitGroup {
-	var answers sync.WaitGroup
-	answers.Add(len(records))
+// enqueue passes records to client. The returned group is done when each record has its result.
+func (d *delivery) enqueue(ctx context.Context, client *kgo.Client, records []*outgoing) *sync.WaitGroup {
+	var pending sync.WaitGroup
+	pending.Add(len(records))
 	for _, o := range records {
 		client.Produce(ctx, o.record, func(_ *kgo.Record, err error) {
 			o.err = err
 			if err == nil {
-				c.sink.watch.Confirmed()
+				d.sink.watch.Confirmed()
 			}
-			answers.Done()
+			pending.Done()
 		})
 	}
-	return &answers
+	return &pending
 }
 
-// settle notes the failures. It returns the suspects: records that may have failed for a neighbour.
-func (c *call) settle(records []*outgoing, alone bool) (suspects []*outgoing) {
+// recordFailures records the definite failures. It returns the suspects, which may have failed only
+// because of another record in their batch. alone is true if the batch had just one record.
+func (d *delivery) recordFailures(records []*outgoing, alone bool) (suspects []*outgoing) {
 	for _, o := range records {
 		if o.err == nil {
 			continue
 		}
-		c.sink.topics.Delete(o.record.Topic)
-		if !alone && isAny(o.err, ofRecord) {
+		d.sink.topics.Delete(o.record.Topic)
+		if !alone && isAny(o.err, recordErrors) {
 			suspects = append(suspects, o)
 		} else {
-			c.fail(o, o.err)
+			d.fail(o, o.err)
 		}
 	}
 	return suspects
 }
 
-func (c *call) fail(o *outgoing, err error) {
+// fail records err as the result of o, and blocks the later records of its aggregate.
+func (d *delivery) fail(o *outgoing, err error) {
 	if errors.Is(err, context.DeadlineExceeded) {
-		err = c.silence()
+		err = d.timeoutCause()
 	}
-	c.errs[o.index] = c.sink.explain(o.record, err)
-	*o.stopped = min(*o.stopped, o.index)
+	d.errs[o.index] = d.sink.classify(o.record, err)
+	*o.firstFailed = min(*o.firstFailed, o.index)
 }
 
-func (c *call) failAll(records []*outgoing, err error) {
+func (d *delivery) failAll(records []*outgoing, err error) {
 	for _, o := range records {
-		c.fail(o, err)
+		d.fail(o, err)
 	}
 }

@@ -10,31 +10,34 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// usualRetention is Kafka's default for retention.ms.
-const usualRetention = 7 * 24 * time.Hour
+// defaultRetention is Kafka's default for retention.ms.
+const defaultRetention = 7 * 24 * time.Hour
 
-// topic is what the brokers say about a topic.
-type topic struct {
-	err       error         // why the topic takes nothing
-	maxBytes  int           // of a batch
-	retention time.Duration // 0: a record's own timestamp does not matter
+// topicInfo holds the state and the limits of a topic, as reported by the brokers.
+type topicInfo struct {
+	// err is the reason why the topic is unusable, or nil.
+	err error
+	// maxBytes is the topic's max.message.bytes, which limits a whole batch.
+	maxBytes int
+	// retention is zero if the timestamp that the sink sets does not affect a record's deletion.
+	retention time.Duration
 }
 
-// describe returns a topic. It asks the brokers about a new one.
-func (s *Sink) describe(ctx context.Context, name string) topic {
+// describeTopic returns the cached information about a topic, or queries the brokers.
+func (s *Sink) describeTopic(ctx context.Context, name string) topicInfo {
 	if known, ok := s.topics.Load(name); ok {
-		return known.(topic)
+		return known.(topicInfo)
 	}
-	t := topic{err: s.find(ctx, name), maxBytes: s.maxBytes, retention: usualRetention}
+	t := topicInfo{err: s.checkTopic(ctx, name), maxBytes: s.maxBytes, retention: defaultRetention}
 	if t.err != nil {
 		return t
 	}
-	settings := s.settings(ctx, name)
+	settings := s.topicSettings(ctx, name)
 	if n, err := strconv.Atoi(settings["max.message.bytes"]); err == nil {
 		t.maxBytes = n
 	}
-	if text, told := settings["retention.ms"]; told {
-		retention, _ := time.ParseDuration(text + "ms") // 0 for centuries
+	if text, ok := settings["retention.ms"]; ok {
+		retention, _ := time.ParseDuration(text + "ms") // 0 if it overflows a Duration
 		t.retention = max(retention, 0)
 	}
 	if settings["message.timestamp.type"] == "LogAppendTime" || settings["cleanup.policy"] == "compact" {
@@ -44,41 +47,42 @@ func (s *Sink) describe(ctx context.Context, name string) topic {
 	return t
 }
 
-// find returns an error for a topic that is missing or forbidden. The client would look for it
-// several times, and hold up the other records of the call.
-func (s *Sink) find(ctx context.Context, name string) error {
+// checkTopic returns an error if a topic is missing or forbidden. Producing to such a topic would
+// make the client retry, and delay the other records of the delivery.
+func (s *Sink) checkTopic(ctx context.Context, name string) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	if err := s.refusal(ctx); err != nil {
+	if err := s.quickPing(ctx); err != nil {
 		return err
 	}
 	request := kmsg.NewPtrMetadataRequest()
 	request.Topics = []kmsg.MetadataRequestTopic{{Topic: &name}}
 	request.AllowAutoTopicCreation = s.create
-	answer, err := request.RequestWith(ctx, s.clients.shared.Load())
-	if err != nil || len(answer.Topics) == 0 {
+	response, err := request.RequestWith(ctx, s.clients.shared.Load())
+	if err != nil || len(response.Topics) == 0 {
 		return err
 	}
-	err = kerr.ErrorForCode(answer.Topics[0].ErrorCode)
+	err = kerr.ErrorForCode(response.Topics[0].ErrorCode)
 	if s.create && kerr.IsRetriable(err) {
 		return nil // the brokers are creating it
 	}
 	return err
 }
 
-// settings returns those of a topic, or none if the user may not read them.
-func (s *Sink) settings(ctx context.Context, name string) map[string]string {
-	ctx, cancel := context.WithTimeout(ctx, askWithin)
+// topicSettings returns a topic's configuration. The result is empty if the request fails or the
+// user may not read the configuration.
+func (s *Sink) topicSettings(ctx context.Context, name string) map[string]string {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	request := kmsg.NewPtrDescribeConfigsRequest()
 	request.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: name}}
-	answer, err := request.RequestWith(ctx, s.clients.shared.Load())
-	if err != nil || len(answer.Resources) == 0 {
+	response, err := request.RequestWith(ctx, s.clients.shared.Load())
+	if err != nil || len(response.Resources) == 0 {
 		return nil
 	}
 	settings := make(map[string]string)
-	for _, c := range answer.Resources[0].Configs {
+	for _, c := range response.Resources[0].Configs {
 		if c.Value != nil {
 			settings[c.Name] = *c.Value
 		}
@@ -86,8 +90,8 @@ func (s *Sink) settings(ctx context.Context, name string) map[string]string {
 	return settings
 }
 
-// warnOfAge logs a record that has used up half of its topic's retention before it is sent.
-func (s *Sink) warnOfAge(r *kgo.Record, t topic, now time.Time) {
+// warnOfAge logs a warning if a record is already older than half of its topic's retention.
+func (s *Sink) warnOfAge(r *kgo.Record, t topicInfo, now time.Time) {
 	if t.retention > 0 && now.Sub(r.Timestamp) > t.retention/2 && !s.logged.Lately(r.Topic, now) {
 		s.log.Warn().Stringer("sink", s).Str("topic", r.Topic).Stringer("retention", t.retention).
 			Msg("old_timestamp: Kafka can delete old events before they are read; use ?timestamp=sent")

@@ -1,7 +1,12 @@
-// Package message renders events for brokers. The body is the event's data. Headers say the rest,
-// in the words of three conventions at once: Debezium's outbox router (id, eventType), CloudEvents
-// in binary mode (ce_id and so on, with the prefix of the broker's binding) and W3C Trace Context
-// (traceparent).
+// Package message contains the building blocks of broker sinks and sources.
+//
+// A sink renders an event with a [Form], names its destination with a [Template], and keeps the
+// order within a batch with [PublishRuns]. A source implements [Reader], and [NewSource] adds
+// parsing, retries and logging.
+//
+// By default a message's body is the event's data. The headers follow three conventions at once:
+// Debezium's outbox router (id, eventType), the CloudEvents binary mode (ce_id and so on, with the
+// prefix of the broker's binding) and W3C Trace Context (traceparent).
 package message
 
 import (
@@ -21,28 +26,33 @@ import (
 // Header is one header of a message.
 type Header struct{ Name, Value string }
 
-// Form is how a broker's messages look.
+// Form renders events as the headers and bodies of one broker's messages.
 type Form struct {
 	source     string
 	structured bool
 	headers    cloudevent.Headers
 }
 
-// Format is the option of an address that [NewForm] takes.
-var Format = sink.Option{Name: "format", Default: "binary", Help: "binary: the body is the event's data; structured: it is the whole CloudEvent, as JSON"}
+// Format is the address option that selects the CloudEvents mode. Pass its value to [NewForm].
+var Format = sink.Option{
+	Name:    "format",
+	Default: "binary",
+	Help:    "binary: the body is the event's data; structured: it is the whole CloudEvent, as JSON",
+}
 
 // Formats are the values of the option [Format].
 var Formats = []string{"binary", "structured"}
 
-// NewForm returns the form for a binding whose headers begin with the prefix, such as "ce_". source
-// is the CloudEvents source of all events.
+// NewForm returns a Form whose CloudEvents headers begin with prefix, such as "ce_". source is the
+// CloudEvents source of all events, and format is one of [Formats].
 func NewForm(prefix, source, format string) Form {
 	return Form{source: source, structured: format == "structured", headers: cloudevent.NewHeaders(prefix)}
 }
 
-// Render returns the headers and the body of an event. ctx is that of the delivery: its span
-// becomes traceparent. Without one, and in a batch, that is the publisher's. A header without a
-// value is left out.
+// Render returns the headers and the body for e. It omits headers with an empty value.
+//
+// The header traceparent carries the delivery's span from ctx. In a batch, or if ctx has no span,
+// it carries the publisher's span.
 func (f *Form) Render(ctx context.Context, e *event.Event) (headers []Header, body []byte) {
 	list := make([]Header, 0, 20)
 	add := func(name, value string) {
@@ -79,7 +89,8 @@ func (f *Form) Render(ctx context.Context, e *event.Event) (headers []Header, bo
 	return list, body
 }
 
-// ContentType returns the media type of the bodies, except for those of received binary data.
+// ContentType returns the media type of message bodies. An event that was received with binary data
+// can have its own type instead.
 func (f *Form) ContentType() string {
 	if f.structured {
 		return cloudevent.ContentType
@@ -87,23 +98,26 @@ func (f *Form) ContentType() string {
 	return "application/json"
 }
 
-// Template names where an event goes: a topic, subject or stream. {aggregate_type}, {aggregate_id}
-// and {type} stand for the event's own. Letters, digits, "_" and "-" of them stay. Any other byte
-// becomes _XX in hexadecimal, so that data adds no level and no wildcard. An empty one becomes _.
-type Template struct{ parts []part }
+// Template builds the name of an event's topic, subject or stream. The placeholders
+// {aggregate_type}, {aggregate_id} and {type} are replaced with the event's values.
+//
+// In those values, every byte except ASCII letters, digits, "_" and "-" is escaped as _XX in
+// hexadecimal, so that event data cannot add a level or a wildcard. An empty value becomes "_".
+type Template struct{ segments []segment }
 
-type part struct {
-	text string
-	of   func(*event.Event) string // nil: the text
+// segment is either literal text or a placeholder.
+type segment struct {
+	text  string
+	value func(*event.Event) string // nil for literal text
 }
 
-var fields = map[string]func(*event.Event) string{
+var placeholders = map[string]func(*event.Event) string{
 	"{aggregate_type}": func(e *event.Event) string { return e.AggregateType },
 	"{aggregate_id}":   func(e *event.Event) string { return e.AggregateID.String() },
 	"{type}":           func(e *event.Event) string { return e.Type },
 }
 
-// ParseTemplate returns an error for a field that does not exist.
+// ParseTemplate parses a [Template]. It returns an error for an unknown placeholder.
 func ParseTemplate(text string) (Template, error) {
 	var t Template
 	for text != "" {
@@ -112,31 +126,31 @@ func ParseTemplate(text string) (Template, error) {
 			open = len(text)
 		}
 		if open > 0 {
-			t.parts = append(t.parts, part{text: text[:open]})
+			t.segments = append(t.segments, segment{text: text[:open]})
 			text = text[open:]
 			continue
 		}
 		end := strings.IndexByte(text, '}') + 1
-		of := fields[text[:end]]
-		if of == nil {
+		value := placeholders[text[:end]]
+		if value == nil {
 			return t, fmt.Errorf("%q has a field that does not exist: there are {aggregate_type}, {aggregate_id} and {type}", text)
 		}
-		t.parts = append(t.parts, part{of: of})
+		t.segments = append(t.segments, segment{value: value})
 		text = text[end:]
 	}
 	return t, nil
 }
 
-// For returns the name for an event.
+// For returns the name of the destination of e.
 func (t Template) For(e *event.Event) string {
 	var name strings.Builder
-	for _, p := range t.parts {
-		if p.of == nil {
+	for _, p := range t.segments {
+		if p.value == nil {
 			name.WriteString(p.text)
 			continue
 		}
-		value := p.of(e)
-		if value == "" { // else a subject or topic would have an empty part
+		value := p.value(e)
+		if value == "" { // avoid an empty level in a subject or topic
 			name.WriteByte('_')
 		}
 		for _, c := range []byte(value) {
@@ -150,11 +164,11 @@ func (t Template) For(e *event.Event) string {
 	return name.String()
 }
 
-// Pattern returns the template with a wildcard in place of each field.
+// Pattern returns the template with each placeholder replaced by wildcard.
 func (t Template) Pattern(wildcard string) string {
 	var name strings.Builder
-	for _, p := range t.parts {
-		if p.of == nil {
+	for _, p := range t.segments {
+		if p.value == nil {
 			name.WriteString(p.text)
 		} else {
 			name.WriteString(wildcard)

@@ -2,41 +2,44 @@ package message
 
 import "github.com/outbox/outbox/event"
 
-// PublishRuns publishes events, by aggregate: the first of each, then the second, and so
-// on. So a broker that refuses an event never has a later one of its aggregate. send does not wait
-// for the answer. It returns a function that does. failed gets the errors.
+// PublishRuns publishes a batch in rounds: first the first event of every run (see [Runs]), then
+// the second, and so on. A run ends at its first failure, so a broker that rejects an event never
+// receives a later event of the same aggregate.
+//
+// send must start to publish the event at index, and return a function that waits for the broker's
+// answer. failed is called for each event whose answer is an error.
 func PublishRuns(runs [][]int, send func(index int) (answer func() error), failed func(index int, err error)) {
 	answers := make([]func() error, len(runs))
 	for n := 0; len(runs) > 0; n++ {
 		for i, run := range runs {
 			answers[i] = send(run[n])
 		}
-		var left [][]int
+		var remaining [][]int
 		for i, run := range runs {
 			if err := answers[i](); err != nil {
 				failed(run[n], err)
 			} else if n+1 < len(run) {
-				left = append(left, run)
+				remaining = append(remaining, run)
 			}
 		}
-		runs = left
+		runs = remaining
 	}
 }
 
-// Runs returns the events of a batch by aggregate, in their order, as indexes.
+// Runs groups a batch by aggregate. A run lists the indexes of one aggregate's events, in order.
 func Runs(events []*event.Event) [][]int {
 	type key struct {
 		aggregateType string
 		id            [16]byte
 	}
-	at := make(map[key]int)
+	runIndex := make(map[key]int)
 	var runs [][]int
 	for i, e := range events {
 		k := key{e.AggregateType, e.AggregateID}
-		n, there := at[k]
-		if !there {
+		n, seen := runIndex[k]
+		if !seen {
 			n = len(runs)
-			at[k] = n
+			runIndex[k] = n
 			runs = append(runs, nil)
 		}
 		runs[n] = append(runs[n], i)

@@ -12,49 +12,51 @@ import (
 )
 
 const (
-	// MaxBatch is how many messages [Source] hands over in one call.
+	// MaxBatch is the number of messages at which a [Batch] is full.
 	MaxBatch = 500
-	// maxBytes ends a batch of large messages sooner.
-	maxBytes = 8 << 20
-	// firstPause and longestPause are the time between two attempts to connect, or to store.
-	firstPause   = 100 * time.Millisecond
-	longestPause = 2 * time.Second
-	// confirmWithin bounds a confirmation. It has its own time, because a shutdown must not prevent
-	// that of events which have been stored.
-	confirmWithin = 5 * time.Second
-	// silentFor is how long a source that stops waits for a reader that ignores its context.
-	silentFor = time.Second
+	// maxBatchBytes is the total size of the bodies at which a [Batch] is full.
+	maxBatchBytes = 8 << 20
+	// minBackoff and maxBackoff bound the delay between attempts to read or to store.
+	minBackoff = 100 * time.Millisecond
+	maxBackoff = 2 * time.Second
+	// confirmTimeout limits [Reader.Confirm]. That call ignores the cancellation of the source,
+	// because stored events must be acknowledged even during a shutdown.
+	confirmTimeout = 5 * time.Second
+	// readerStopTimeout is how long a stopping source waits for a reader that ignores its context.
+	readerStopTimeout = time.Second
 	// IdleWait is how long [Reader.Next] waits for messages.
 	IdleWait = 2 * time.Second
 )
 
-// Reader reads the messages of a broker. It gets one call at a time.
+// Reader is the broker-specific part of a [Source]. Its methods are never called concurrently.
 type Reader interface {
-	// Connect returns when the broker is there and [Reader.Next] can go on. It is called first, and
-	// after every error. What was not confirmed comes again, before everything that is newer.
+	// Connect prepares the reader for [Reader.Next]. It is called first, and again after every
+	// error. Unconfirmed messages must then be redelivered before any newer ones.
 	Connect(ctx context.Context) error
-	// Next waits for messages and adds them to the batch. It hands over what there is, and waits
-	// for no more. If nothing comes it returns after [IdleWait] or so, and so shows that the broker
-	// is there. With an error the batch counts for nothing.
+	// Next waits for messages and adds those that are available to b, without waiting for b to
+	// fill. If none arrive, it returns nil after about [IdleWait], which shows that the broker is
+	// reachable. If Next returns an error, b is discarded.
 	Next(ctx context.Context, b *Batch) error
-	// Confirm makes the broker forget what the last Next has read.
+	// Confirm acknowledges the messages of the last Next, so that they are not redelivered.
 	Confirm(ctx context.Context) error
+	// Close releases the reader's connections.
 	Close()
 }
 
-// Batch is what a [Reader] has read at once.
+// Batch collects the messages of one call of [Reader.Next], and parses them into events.
 type Batch struct {
-	events  []*cloudevent.Event
-	n, size int
-	headers cloudevent.Headers
-	log     zerolog.Logger
-	keep    bool // see [Source.RunKeeping]
+	events      []*cloudevent.Event
+	count, size int
+	headers     cloudevent.Headers
+	log         zerolog.Logger
+	keepRefused bool // see [Source.RunKeeping]
 }
 
-// AddMessage reads a message. One that is no CloudEvent must not block the others: the log names
-// its place, and AddMessage returns the reason.
+// AddMessage parses m and adds it to the batch. If m is not a valid CloudEvent, AddMessage logs its
+// position and returns the reason. The reader should continue, so that m does not block the
+// messages behind it.
 func (b *Batch) AddMessage(m *cloudevent.Message) error {
-	b.n++
+	b.count++
 	b.size += len(m.Body)
 	e, err := b.headers.ParseMessage(m)
 	if err == nil {
@@ -62,7 +64,7 @@ func (b *Batch) AddMessage(m *cloudevent.Message) error {
 		return nil
 	}
 	line := b.log.Error().Str("message_at", m.Place).Str("error", strings.ReplaceAll(err.Error(), "\n", "; "))
-	if b.keep {
+	if b.keepRefused {
 		e = m.Refused(err)
 		b.events = append(b.events, e)
 		line.Str("kept_as", e.Type)
@@ -83,11 +85,11 @@ func (b *Batch) Add(attribute func(name string) string, contentType string, body
 	return b.AddMessage(m)
 }
 
-// Len returns how many messages were read.
-func (b *Batch) Len() int { return b.n }
+// Len returns the number of messages added, including invalid ones.
+func (b *Batch) Len() int { return b.count }
 
-// Full reports whether the batch should get no more.
-func (b *Batch) Full() bool { return b.n >= MaxBatch || b.size >= maxBytes }
+// Full reports whether the reader should stop adding messages.
+func (b *Batch) Full() bool { return b.count >= MaxBatch || b.size >= maxBatchBytes }
 
 // Source is a [sink.Source] that gets its messages from a [Reader].
 type Source struct {
@@ -97,33 +99,40 @@ type Source struct {
 	log     zerolog.Logger
 }
 
-// NewSource returns the source of an address. The headers of its messages begin with the prefix, as
-// those of [NewForm].
+// NewSource returns a source that reads from r. prefix is the prefix of the CloudEvents headers, as
+// in [NewForm].
 func NewSource(a *sink.Address, prefix string, r Reader) *Source {
 	name := strings.TrimSuffix(a.String(), "/")
-	return &Source{reader: r, name: name, headers: cloudevent.NewHeaders(prefix), log: a.Log.With().Str("source", name).Logger()}
+	return &Source{
+		reader:  r,
+		name:    name,
+		headers: cloudevent.NewHeaders(prefix),
+		log:     a.Log.With().Str("source", name).Logger(),
+	}
 }
 
 // String returns the address without credentials and options.
 func (s *Source) String() string { return s.name }
 
-// Run receives until ctx ends. It keeps the events that store has refused in hand, so that nothing
-// later can come before them. A message that is no CloudEvent is logged and skipped.
+// Run receives events until ctx is canceled. If store fails, Run retries the same batch with
+// backoff, so that no later event can overtake it. A message that is not a valid CloudEvent is
+// logged and skipped.
 func (s *Source) Run(ctx context.Context, store func(ctx context.Context, events []*cloudevent.Event) error) error {
 	return s.run(ctx, store, false)
 }
 
-// RunKeeping is [Source.Run], but skips nothing. For a message that is no CloudEvent, store gets
-// the event of [cloudevent.Message.Refused].
+// RunKeeping is like [Source.Run], but does not skip an invalid message. It passes the message to
+// store, wrapped by [cloudevent.Message.Refused].
 func (s *Source) RunKeeping(ctx context.Context, store func(ctx context.Context, events []*cloudevent.Event) error) error {
 	return s.run(ctx, store, true)
 }
 
-func (s *Source) run(ctx context.Context, store func(ctx context.Context, events []*cloudevent.Event) error, keep bool) error {
-	var reading chan error // the answer of a read that the end of ctx has left behind
-	defer func() { s.close(reading) }()
-	broker := outage{log: s.log, begins: "broker_away", ends: "broker_back"}
-	database := outage{log: s.log, begins: "store_failed", ends: "store_works"}
+func (s *Source) run(ctx context.Context, store func(ctx context.Context, events []*cloudevent.Event) error, keepRefused bool) error {
+	// pendingRead delivers the result of a read that was still running when ctx ended.
+	var pendingRead chan error
+	defer func() { s.close(pendingRead) }()
+	broker := retrier{log: s.log, failureLog: "broker_away", recoveryLog: "broker_back"}
+	database := retrier{log: s.log, failureLog: "store_failed", recoveryLog: "store_works"}
 	connected := false
 	for {
 		var b Batch
@@ -132,49 +141,53 @@ func (s *Source) run(ctx context.Context, store func(ctx context.Context, events
 				err = s.reader.Connect(ctx)
 			}
 			if err == nil {
-				b = Batch{headers: s.headers, log: s.log, keep: keep}
+				b = Batch{headers: s.headers, log: s.log, keepRefused: keepRefused}
 				err = s.reader.Next(ctx, &b)
 			}
 			connected = err == nil
 			return err
 		}
 		readUntilStopped := func() error {
-			answer := make(chan error, 1)
-			go func() { answer <- read() }()
+			result := make(chan error, 1)
+			go func() { result <- read() }()
 			select {
-			case err := <-answer:
+			case err := <-result:
 				return err
 			case <-ctx.Done():
-				reading = answer
+				pendingRead = result
 				return ctx.Err()
 			}
 		}
-		if !broker.try(ctx, readUntilStopped) {
+
+		if ok := broker.retry(ctx, readUntilStopped); !ok {
 			return nil
 		}
-		if len(b.events) > 0 && !database.try(ctx, func() error { return store(ctx, b.events) }) {
-			return nil
+		if len(b.events) > 0 {
+			stored := database.retry(ctx, func() error { return store(ctx, b.events) })
+			if !stored {
+				return nil
+			}
 		}
-		if b.n == 0 {
+		if b.count == 0 {
 			continue
 		}
 		if err := s.confirm(ctx); err != nil {
 			connected = false
-			broker.begin(err)
-			wait(ctx, firstPause)
+			broker.recordFailure(err)
+			sleep(ctx, minBackoff)
 		}
 	}
 }
 
-// close closes the reader after its last read. If the broker is silent, that goes on in the
-// background.
-func (s *Source) close(reading <-chan error) {
-	if reading != nil {
+// close closes the reader once its pending read, if any, has returned. After readerStopTimeout it
+// leaves that to a background goroutine.
+func (s *Source) close(pendingRead <-chan error) {
+	if pendingRead != nil {
 		select {
-		case <-reading:
-		case <-time.After(silentFor):
+		case <-pendingRead:
+		case <-time.After(readerStopTimeout):
 			go func() {
-				<-reading
+				<-pendingRead
 				s.reader.Close()
 			}()
 			return
@@ -184,47 +197,48 @@ func (s *Source) close(reading <-chan error) {
 }
 
 func (s *Source) confirm(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), confirmWithin)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), confirmTimeout)
 	defer cancel()
 	return s.reader.Confirm(ctx)
 }
 
-// outage tells the log when something begins to fail, and when it works again.
-type outage struct {
-	log          zerolog.Logger
-	begins, ends string
-	on           bool
+// retrier retries an operation with exponential backoff. It logs only the first failure and the
+// recovery.
+type retrier struct {
+	log                     zerolog.Logger
+	failureLog, recoveryLog string
+	failing                 bool
 }
 
-func (o *outage) begin(err error) {
-	if !o.on {
-		o.on = true
-		o.log.Warn().Err(err).Msg(o.begins)
+func (r *retrier) recordFailure(err error) {
+	if !r.failing {
+		r.failing = true
+		r.log.Warn().Err(err).Msg(r.failureLog)
 	}
 }
 
-// try repeats do until it succeeds. It returns false if ctx ends before.
-func (o *outage) try(ctx context.Context, do func() error) bool {
-	for pause := firstPause; ctx.Err() == nil; pause = min(2*pause, longestPause) {
+// retry calls do until it succeeds. It returns false if ctx ends first.
+func (r *retrier) retry(ctx context.Context, do func() error) bool {
+	for backoff := minBackoff; ctx.Err() == nil; backoff = min(2*backoff, maxBackoff) {
 		err := do()
 		if err == nil {
-			if o.on {
-				o.on = false
-				o.log.Info().Msg(o.ends)
+			if r.failing {
+				r.failing = false
+				r.log.Info().Msg(r.recoveryLog)
 			}
 			return true
 		}
 		if ctx.Err() == nil {
-			o.begin(err)
-			wait(ctx, pause)
+			r.recordFailure(err)
+			sleep(ctx, backoff)
 		}
 	}
 	return false
 }
 
-func wait(ctx context.Context, pause time.Duration) {
+func sleep(ctx context.Context, duration time.Duration) {
 	select {
 	case <-ctx.Done():
-	case <-time.After(pause):
+	case <-time.After(duration):
 	}
 }

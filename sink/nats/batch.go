@@ -12,31 +12,36 @@ import (
 )
 
 const (
-	// longRun is how many events of one aggregate are worth a batch of the stream's.
-	longRun = 5
-	// firstCare is how long a worker can repeat the events of one that was killed, and laterCare
-	// how long those of a batch without an answer can come again. The stream drops a repeat only if
-	// it comes by itself.
-	firstCare = time.Second
-	laterCare = 30 * time.Second
+	// minBatchRun is the number of events of one aggregate from which a JetStream batch pays off.
+	minBatchRun = 5
+	// A stream deduplicates only messages that are published individually, so batches are disabled
+	// while duplicates are likely. After its start, a worker can repeat the events of a crashed
+	// predecessor. After a failed batch, the events of that batch are retried.
+	noBatchAfterStart   = time.Second
+	noBatchAfterFailure = 30 * time.Second
 )
 
-// publishTogether publishes messages as a batch of the stream's, if that is possible now. It
-// returns how many are there for sure. The server stops at the first that it does not take.
-func (s *Sink) publishTogether(messages []*client.Msg) (n int) {
-	s.careful.CompareAndSwap(0, time.Now().Add(firstCare).UnixNano())
-	if time.Now().UnixNano() < s.careful.Load() || !s.batches() || slices.ContainsFunc(messages, s.tooLarge) {
+// tryPublishBatch publishes messages as a JetStream batch, if batches are currently possible. It
+// returns the number of leading messages that are known to be stored. The server stops at the first
+// message that it rejects.
+func (s *Sink) tryPublishBatch(messages []*client.Msg) (n int) {
+	s.noBatchUntil.CompareAndSwap(0, time.Now().Add(noBatchAfterStart).UnixNano())
+	if time.Now().UnixNano() < s.noBatchUntil.Load() || !s.supportsBatches() || slices.ContainsFunc(messages, s.tooLarge) {
 		return 0
 	}
 	n, err := s.publishBatch(messages)
-	if err != nil || n < len(messages) { // that of only a part is no error for the client
-		s.careful.Store(time.Now().Add(laterCare).UnixNano())
+	if err != nil || n < len(messages) { // the client returns no error for a partial batch
+		s.noBatchUntil.Store(time.Now().Add(noBatchAfterFailure).UnixNano())
 	}
 	return n
 }
 
 func (s *Sink) publishBatch(messages []*client.Msg) (n int, err error) {
-	batch, err := jetstreamext.NewFastPublisher(s.js, jetstreamext.FastPublishFlowControl{Flow: 100, MaxOutstandingAcks: 3, AckTimeout: answerWithin / 2})
+	batch, err := jetstreamext.NewFastPublisher(s.js, jetstreamext.FastPublishFlowControl{
+		Flow:               100,
+		MaxOutstandingAcks: 3,
+		AckTimeout:         responseTimeout / 2,
+	})
 	if err != nil {
 		return 0, err
 	}
@@ -47,9 +52,9 @@ func (s *Sink) publishBatch(messages []*client.Msg) (n int, err error) {
 			return n, err
 		}
 		s.watch.Confirmed()
-		n = int(ack.AckSequence) // all up to there are stored
+		n = int(ack.AckSequence) // acknowledgements are cumulative
 	}
-	ctx, cancel := context.WithTimeout(s.session.Load().ctx, answerWithin)
+	ctx, cancel := context.WithTimeout(s.session.Load().ctx, responseTimeout)
 	defer cancel()
 	err = s.denials.guard(ctx, messages[last].Subject, func(ctx context.Context) error {
 		ack, err := batch.CommitMsg(ctx, messages[last])
@@ -61,40 +66,41 @@ func (s *Sink) publishBatch(messages []*client.Msg) (n int, err error) {
 	return n, err
 }
 
-// batches reports whether one stream takes all events, and takes them in batches.
-func (s *Sink) batches() bool {
+// supportsBatches reports whether one stream covers all of the sink's subjects and allows batch
+// publishing. The result is cached for the session.
+func (s *Sink) supportsBatches() bool {
 	session := s.session.Load()
-	session.once.Do(func() {
-		ctx, cancel := context.WithTimeout(session.ctx, listWithin)
+	session.checkBatches.Do(func() {
+		ctx, cancel := context.WithTimeout(session.ctx, listTimeout)
 		defer cancel()
-		name, err := s.streamOf(ctx, s.filter)
+		name, err := s.streamName(ctx, s.filter)
 		if err != nil {
 			return
 		}
-		config, err := s.configOf(ctx, name)
-		session.batches = err == nil && config.AllowBatchPublish && takesAll(config, s.filter)
+		config, err := s.streamConfig(ctx, name)
+		session.supportsBatches = err == nil && config.AllowBatchPublish && streamCovers(config, s.filter)
 	})
-	return session.batches
+	return session.supportsBatches
 }
 
-// takesAll reports whether a stream takes all subjects of a pattern.
-func takesAll(stream jetstream.StreamConfig, pattern string) bool {
+// streamCovers reports whether stream captures every subject that matches pattern.
+func streamCovers(stream jetstream.StreamConfig, pattern string) bool {
 	return slices.ContainsFunc(stream.Subjects, func(subject string) bool { return covers(subject, pattern) })
 }
 
-// covers reports whether a subject of a stream includes all that a pattern does.
+// covers reports whether subject matches everything that pattern matches. Both can have wildcards.
 func covers(subject, pattern string) bool {
-	of := strings.Split(subject, ".")
-	want := strings.Split(pattern, ".")
-	for i, token := range of {
+	subjectTokens := strings.Split(subject, ".")
+	patternTokens := strings.Split(pattern, ".")
+	for i, token := range subjectTokens {
 		switch {
-		case i == len(want):
+		case i == len(patternTokens):
 			return false
 		case token == ">":
 			return true
-		case token != "*" && token != want[i]:
+		case token != "*" && token != patternTokens[i]:
 			return false
 		}
 	}
-	return len(of) == len(want)
+	return len(subjectTokens) == len(patternTokens)
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// Check reports whether the server answers, takes the credentials, and has a stream that takes
-// events of the subject. It creates the stream if the address says so.
+// Check verifies that the server responds, accepts the credentials, and has a stream for the
+// subject. With the option create it creates a missing stream, except in a dry run.
 func (s *Sink) Check(ctx context.Context) error {
 	s.unchecked.Set(nil)
 	if slices.Contains(strings.Split(s.filter, "."), "") {
@@ -25,62 +25,63 @@ func (s *Sink) Check(ctx context.Context) error {
 	}
 	unchecked, err := s.checkStream(ctx, name)
 	if err != nil {
-		return fmt.Errorf("%s: %w", s.task, err)
+		return fmt.Errorf("%s: %w", s.errPrefix, err)
 	}
 	s.unchecked.Set(append(unchecked, "whether the user may publish to "+s.filter))
 	return nil
 }
 
-// Unchecked lists the conditions that the latest [Sink.Check] did not verify. The server reveals
-// permissions only to a client that tries.
+// Unchecked lists the conditions that the latest [Sink.Check] did not verify. NATS offers no way to
+// test the permission to publish without publishing.
 func (s *Sink) Unchecked() []string { return s.unchecked.List() }
 
-// findStream returns a stream with some of the subjects, and creates one if the address says so.
-// The name is empty if the user may not list streams.
+// findStream returns the name of a stream that captures some of the sink's subjects. With the
+// option create it creates a missing stream. The name is empty if the user may not list streams.
 func (s *Sink) findStream(ctx context.Context) (name string, _ error) {
 	if err := s.awaitConnection(ctx); err != nil {
 		return "", fmt.Errorf("connect to %s: %w", s.name, err)
 	}
-	name, err := s.streamOf(ctx, s.filter)
-	if err := s.whyDeaf(); err != nil {
+	name, err := s.streamName(ctx, s.filter)
+	if err := s.checkReplyPermission(); err != nil {
 		return "", fmt.Errorf("connect to %s: %w", s.name, err)
 	}
 	switch {
 	case errors.Is(err, client.ErrPermissionViolation): // a user who may only publish
 		return "", nil
 	case errors.Is(err, jetstream.ErrStreamNotFound) && s.create:
-		name = ownStream
+		name = defaultStream
 		err = s.createStream(ctx)
 	}
 	if errors.Is(err, jetstream.ErrJetStreamNotEnabled) {
 		return "", fmt.Errorf("connect to %s: the server keeps no streams: start it with JetStream (nats-server -js)", s.name)
 	}
-	return name, s.explain(client.NewMsg(s.filter), err)
+	return name, s.classify(client.NewMsg(s.filter), err)
 }
 
-// awaitConnection waits until the client is connected, or each server has refused it once.
+// awaitConnection waits until the client is connected, or until one attempt for each server has
+// failed.
 func (s *Sink) awaitConnection(ctx context.Context) error {
-	before := s.refused.Load() // the server can be back since
+	before := s.connectFailures.Load() // ignore earlier failures: the server may have recovered
 	for !s.conn.IsConnected() {
 		select {
 		case <-ctx.Done():
-			return s.away()
+			return s.connectionError()
 		case <-time.After(20 * time.Millisecond):
-			if s.refused.Load() >= before+int64(s.servers) {
-				return s.away()
+			if s.connectFailures.Load() >= before+int64(s.serverCount) {
+				return s.connectionError()
 			}
 		}
 	}
 	return nil
 }
 
-// checkStream returns an error for a stream that confirms no event, or else the conditions that it
-// cannot check.
+// checkStream returns an error if the stream can never acknowledge an event. Otherwise it returns
+// the conditions that it could not verify.
 func (s *Sink) checkStream(ctx context.Context, name string) (unchecked []string, _ error) {
 	if name == "" {
 		return []string{"whether a stream takes the subject " + s.filter}, nil
 	}
-	config, err := s.configOf(ctx, name)
+	config, err := s.streamConfig(ctx, name)
 	switch {
 	case errors.Is(err, jetstream.ErrStreamNotFound) && s.dryRun:
 		return []string{"whether the server lets the user create the stream " + name}, nil
@@ -90,7 +91,7 @@ func (s *Sink) checkStream(ctx context.Context, name string) (unchecked []string
 		return nil, fmt.Errorf("the stream %s is sealed, and takes no messages", name)
 	case config.NoAck:
 		return nil, fmt.Errorf("the stream %s confirms no messages: switch off its no_ack", name)
-	case !takesAll(config, s.filter):
+	case !streamCovers(config, s.filter):
 		return []string{"whether streams take all subjects " + s.filter + ", since " + name + " takes only some"}, nil
 	}
 	return nil, nil

@@ -12,7 +12,8 @@ import (
 	"github.com/outbox/outbox/internal/lib/redact"
 )
 
-// credsFile is [client.UserCredentials] for a file in any form that package input reads.
+// credsFile is like [client.UserCredentials], but accepts all text encodings and line endings that
+// package input does.
 func credsFile(name string) client.Option {
 	return client.UserJWT(func() (string, error) {
 		user, err := readCreds(name)
@@ -29,7 +30,8 @@ func credsFile(name string) client.Option {
 	})
 }
 
-// readCreds expands variables and ~ in the name, as the tools of NATS do.
+// readCreds loads a credentials file. It expands environment variables and ~ in name, as the NATS
+// tools do.
 func readCreds(name string) (user client.Options, err error) {
 	name = os.ExpandEnv(name)
 	if home, err := os.UserHomeDir(); err == nil && strings.HasPrefix(name, "~") {

@@ -13,14 +13,15 @@ import (
 	client "github.com/nats-io/nats.go"
 )
 
-// denials has the subjects that the server has lately forbidden. The server does not answer such a
-// message. It sends an error to the connection, which names the subject.
+// denials tracks recent permission violations, so that a forbidden request fails at once instead of
+// timing out. The server never replies to such a request. It only sends the connection an
+// asynchronous error that names the subject.
 type denials struct {
 	mu       sync.Mutex
 	subjects map[string]denial
 	latest   denial
-	swept    time.Time
-	next     chan struct{} // closed at the next denial; nil: nobody waits
+	sweptAt  time.Time     // when old entries were last removed from subjects
+	next     chan struct{} // closed at the next denial; nil if there are no waiters
 }
 
 type denial struct {
@@ -28,8 +29,9 @@ type denial struct {
 	at  time.Time
 }
 
-// note takes in an error of the connection. It returns the forbidden subject, or "".
-func (d *denials) note(err error) string {
+// record inspects an asynchronous error. If the error denies a publish, record wakes the waiters
+// and returns the subject. Otherwise it returns "".
+func (d *denials) record(err error) string {
 	_, rest, _ := strings.Cut(err.Error(), "Publish to ")
 	quoted, _ := strconv.QuotedPrefix(rest)
 	subject, _ := strconv.Unquote(quoted)
@@ -42,9 +44,9 @@ func (d *denials) note(err error) string {
 	if d.subjects == nil {
 		d.subjects = make(map[string]denial)
 	}
-	if now.Sub(d.swept) > answerWithin {
-		maps.DeleteFunc(d.subjects, func(_ string, old denial) bool { return old.at.Before(d.swept) })
-		d.swept = now
+	if now.Sub(d.sweptAt) > responseTimeout {
+		maps.DeleteFunc(d.subjects, func(_ string, old denial) bool { return old.at.Before(d.sweptAt) })
+		d.sweptAt = now
 	}
 	d.latest = denial{err, now}
 	d.subjects[subject] = d.latest
@@ -58,8 +60,8 @@ func (d *denials) note(err error) string {
 // anySubject stands for all subjects in [denials.since] and [denials.guard].
 const anySubject = ""
 
-// since returns the server's error if it has forbidden a subject since a time. Else it returns a
-// channel that says when to ask again.
+// since returns the server's error if subject was denied at or after sent. Otherwise it returns a
+// channel that is closed at the next denial of any subject.
 func (d *denials) since(sent time.Time, subject string) (<-chan struct{}, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -76,12 +78,13 @@ func (d *denials) since(sent time.Time, subject string) (<-chan struct{}, error)
 	return d.next, nil
 }
 
-// guard makes a request, and ends it if the server forbids its subject.
+// guard runs request. If the server denies subject meanwhile, guard cancels the request and returns
+// the denial.
 func (d *denials) guard(ctx context.Context, subject string, request func(context.Context) error) error {
 	return d.guardSince(ctx, time.Now(), subject, request)
 }
 
-// guardSince is [denials.guard], and also heeds the denials since an earlier time.
+// guardSince is like [denials.guard], but considers all denials from the time sent onward.
 func (d *denials) guardSince(ctx context.Context, sent time.Time, subject string, request func(context.Context) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -102,25 +105,26 @@ func (d *denials) guardSince(ctx context.Context, sent time.Time, subject string
 	}
 }
 
-// forbiddenAnswers returns a reason if an error of the connection forbids a subscription, or nil.
-// The sink subscribes only to answers.
-func forbiddenAnswers(err error) error {
+// replyDenial returns an explanatory error if err denies a subscription, and nil otherwise. The
+// sink subscribes only to replies, so it can then receive no acknowledgements.
+func replyDenial(err error) error {
 	if !errors.Is(err, client.ErrPermissionViolation) || !strings.Contains(err.Error(), "Subscription to ") {
 		return nil
 	}
 	return fmt.Errorf("the user gets no answers: let it subscribe to _INBOX.>: %w", err)
 }
 
-// whyDeaf returns why the user gets no answers, or nil. The client does not repeat a forbidden
-// subscription, so whyDeaf makes a new connection: the user may have the right by then.
-func (s *Sink) whyDeaf() error {
+// checkReplyPermission returns an error if the server has denied the subscription to replies. The
+// client never retries a denied subscription, so this also forces a reconnect, in case the
+// permission has been granted since.
+func (s *Sink) checkReplyPermission() error {
 	session := s.session.Load()
-	reason := session.deaf.Load()
+	reason := session.repliesDenied.Load()
 	if reason == nil {
 		return nil
 	}
 	session.reconnect.Do(func() {
-		s.reason.Store((*reason).Error())
+		s.disconnectReason.Store((*reason).Error())
 		_ = s.conn.ForceReconnect()
 	})
 	return *reason

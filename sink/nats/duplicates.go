@@ -12,10 +12,12 @@ import (
 	"github.com/outbox/outbox/event"
 )
 
-// messageID returns the Nats-Msg-Id of an event. A stream drops a message with an id that it knows,
-// whatever the subject. So a replay needs an id of its own, as does each sink of a shared stream.
-// A named group cannot know the sinks of other programs, and always has its own ids. All others
-// keep the public id, which consumers may rely on.
+// messageID returns the Nats-Msg-Id for e, by which a stream detects duplicates. Normally that is
+// the event's public id, which consumers may rely on.
+//
+// A stream drops a message with a known id even if the subject differs. So the id is derived in
+// three cases: in a replay, if several sinks share the stream, and in a named group of workers,
+// which cannot know about the sinks of other processes.
 func messageID(e *event.Event, subject, replay, group string, shared bool) string {
 	if group != "" {
 		return uuid.NewSHA1(e.PublicID, []byte(subject+" "+replay+" "+group)).String()
@@ -27,31 +29,35 @@ func messageID(e *event.Event, subject, replay, group string, shared bool) strin
 }
 
 const (
-	// aloneFor is how long a sink trusts that it is alone on its streams. Operators can change them.
-	aloneFor = 10 * time.Second
-	// listWithin bounds the listing of streams. A user who may not list them gets no answer.
-	listWithin = 2 * time.Second
+	// sharingCacheTTL is how long a sink trusts the finding that it shares no stream. An operator
+	// can change the subjects of a stream at any time.
+	sharingCacheTTL = 10 * time.Second
+	// listTimeout limits the listing of streams. A user who may not list them gets no reply.
+	listTimeout = 2 * time.Second
 )
 
-// openSinks has the *sharing of each open sink of the process. A worker could not name them: its
-// handlers may wrap sinks.
+// openSinks is the set of the *sharing values of all open sinks in this process. It is global
+// because a worker cannot list its sinks: they may be wrapped in other handlers.
 var openSinks sync.Map
 
-// sharing finds out whether another sink of the process publishes to a stream of this one. It asks
-// its own server about the subjects of the others, since one server can have several addresses.
+// sharing detects whether another sink in this process publishes to the same stream as this sink.
+// It asks its own server about the other sinks' subjects. Comparing addresses would not work,
+// because one server can have several.
 type sharing struct {
 	js      jetstream.JetStream
-	subject string // the template
+	subject string // the subject template
 	filter  string // matches all subjects of the template
 
-	mu      sync.Mutex
-	shared  bool      // stays true, so that a repeat has the same id
-	apart   []string  // the filters of the others, when they were last found on other streams
-	apartAt time.Time // when that was
+	mu sync.Mutex
+	// shared is never reset, so that a retried event keeps its message id.
+	shared bool
+	// checkedFilters are the other sinks' filters as of the last check, at checkedAt.
+	checkedFilters []string
+	checkedAt      time.Time
 }
 
-// others returns the filters of the open sinks with another subject.
-func (s *sharing) others() (filters []string) {
+// otherFilters returns the sorted filters of the open sinks that have a different subject template.
+func (s *sharing) otherFilters() (filters []string) {
 	for key := range openSinks.Range {
 		if other := key.(*sharing); other.subject != s.subject {
 			filters = append(filters, other.filter)
@@ -61,36 +67,37 @@ func (s *sharing) others() (filters []string) {
 	return slices.Compact(filters)
 }
 
-// isShared asks the server, unless it has an answer from after since. In doubt a stream is shared:
-// that can repeat an event, but loses none.
+// isShared reports whether the sink shares a stream. It queries the server unless the cached result
+// is newer than since. In doubt it returns true, which can duplicate an event but never loses one.
 func (s *sharing) isShared(since time.Time) bool {
-	others := s.others()
+	others := s.otherFilters()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	known := slices.Equal(others, s.apart)
-	if s.shared || len(others) == 0 || known && s.apartAt.After(since) {
+	known := slices.Equal(others, s.checkedFilters)
+	if s.shared || len(others) == 0 || known && s.checkedAt.After(since) {
 		return s.shared
 	}
-	own, err := s.streams(s.filter)
-	var theirs []string
+	ownStreams, err := s.streams(s.filter)
+	var otherStreams []string
 	if err == nil {
-		theirs, err = s.streams(others...)
+		otherStreams, err = s.streams(others...)
 	}
 	switch {
-	case err != nil && known: // the last answer holds
-	case err != nil && !s.js.Conn().IsConnected(), err == nil && len(own) == 0:
-		return true // for this message only, which can hardly arrive
+	case err != nil && known: // keep the cached result
+	case err != nil && !s.js.Conn().IsConnected(), err == nil && len(ownStreams) == 0:
+		// Without a connection or a stream the publish will probably fail. Do not cache this guess.
+		return true
 	default:
-		s.shared = err != nil || slices.ContainsFunc(own, func(name string) bool { return slices.Contains(theirs, name) })
+		s.shared = err != nil || slices.ContainsFunc(ownStreams, func(name string) bool { return slices.Contains(otherStreams, name) })
 	}
-	s.apart = others
-	s.apartAt = time.Now()
+	s.checkedFilters = others
+	s.checkedAt = time.Now()
 	return s.shared
 }
 
-// streams returns the streams that take a subject of one of the filters.
+// streams returns the names of the streams whose subjects overlap one of the filters.
 func (s *sharing) streams(filters ...string) (names []string, err error) {
-	ctx, cancel := context.WithTimeout(context.Background(), listWithin)
+	ctx, cancel := context.WithTimeout(context.Background(), listTimeout)
 	defer cancel()
 	for _, filter := range filters {
 		list := s.js.StreamNames(ctx, jetstream.WithStreamListSubject(filter))

@@ -15,44 +15,45 @@ import (
 	"github.com/outbox/outbox/sink/internal/broker"
 )
 
-// explain gives an error its scope.
-func (s *Sink) explain(m *client.Msg, err error) error {
+// classify wraps err to tell the worker whether it concerns the event, its subject or the whole
+// server. It returns nil if err is nil.
+func (s *Sink) classify(m *client.Msg, err error) error {
 	switch {
 	case err == nil:
 		return nil
 	case errors.Is(err, client.ErrMaxPayload):
-		return dispatch.Undeliverable(fmt.Errorf("%s: the message has %d bytes, and the server takes %d", s.task, m.Size(), s.conn.MaxPayload()))
+		return dispatch.Undeliverable(fmt.Errorf("%s: the message has %d bytes, and the server takes %d", s.errPrefix, m.Size(), s.conn.MaxPayload()))
 	case errors.Is(err, client.ErrPermissionViolation):
-		return dispatch.Blocked(fmt.Errorf("%s: %s", s.task, strings.ReplaceAll(err.Error(), m.Subject, withoutID(m.Subject))))
+		return dispatch.Blocked(fmt.Errorf("%s: %s", s.errPrefix, strings.ReplaceAll(err.Error(), m.Subject, withoutID(m.Subject))))
 	case errors.Is(err, client.ErrNoResponders), errors.Is(err, jetstream.ErrStreamNotFound):
 		return dispatch.Blocked(fmt.Errorf("%s: no stream takes the subject %s: create one, for example by nats stream add OUTBOX --subjects '%s', or add ?create=true to the address",
-			s.task, withoutID(m.Subject), s.filter))
+			s.errPrefix, withoutID(m.Subject), s.filter))
 	case errors.Is(err, jetstream.ErrStreamMessageExceedsMaximum):
-		return dispatch.Undeliverable(fmt.Errorf("%s: the message has %d bytes, and its stream takes fewer (max_msg_size)", s.task, m.Size()))
+		return dispatch.Undeliverable(fmt.Errorf("%s: the message has %d bytes, and its stream takes fewer (max_msg_size)", s.errPrefix, m.Size()))
 	case errors.Is(err, broker.ErrClosed):
-		return dispatch.Unavailable(fmt.Errorf("%s: %w", s.task, broker.ErrClosed))
+		return dispatch.Unavailable(fmt.Errorf("%s: %w", s.errPrefix, broker.ErrClosed))
 	case !s.conn.IsConnected():
-		return dispatch.Unavailable(fmt.Errorf("%s: not connected: %w", s.task, s.away()))
+		return dispatch.Unavailable(fmt.Errorf("%s: not connected: %w", s.errPrefix, s.connectionError()))
 	}
-	refused, _ := errors.AsType[*jetstream.APIError](err)
+	apiErr, _ := errors.AsType[*jetstream.APIError](err)
 	switch {
 	case errors.Is(err, jetstream.ErrAsyncPublishTimeout):
-		err = fmt.Errorf("no acknowledgement within %s: is the server's disk full? Its log says why", answerWithin)
-	case refused == nil, refused.ErrorCode == clusterAway:
-	case refused.ErrorCode == headersTooLarge:
-		return dispatch.Undeliverable(fmt.Errorf("%s: %w", s.task, err))
-	case refused.Code == http.StatusTooManyRequests:
-		return dispatch.Throttled(0, fmt.Errorf("%s: %w", s.task, err))
-	case slices.Contains(ofServer, refused.ErrorCode):
+		err = fmt.Errorf("no acknowledgement within %s: is the server's disk full? Its log says why", responseTimeout)
+	case apiErr == nil, apiErr.ErrorCode == clusterUnavailable:
+	case apiErr.ErrorCode == headersTooLarge:
+		return dispatch.Undeliverable(fmt.Errorf("%s: %w", s.errPrefix, err))
+	case apiErr.Code == http.StatusTooManyRequests:
+		return dispatch.Throttled(0, fmt.Errorf("%s: %w", s.errPrefix, err))
+	case slices.Contains(serverFullCodes, apiErr.ErrorCode):
 		err = fmt.Errorf("the server has no room for messages: free some, or raise its limits for JetStream: %w", err)
-	default: // other streams may have room
-		return dispatch.Blocked(fmt.Errorf("%s: %w", s.task, err))
+	default: // other streams may still accept messages
+		return dispatch.Blocked(fmt.Errorf("%s: %w", s.errPrefix, err))
 	}
-	return dispatch.Unavailable(fmt.Errorf("%s: %w", s.task, err))
+	return dispatch.Unavailable(fmt.Errorf("%s: %w", s.errPrefix, err))
 }
 
-// withoutID returns a subject with * in place of the aggregate's id, so that the log need not have
-// the same error for each aggregate.
+// withoutID replaces the aggregate id in subject with "*". Errors are then identical for all
+// aggregates, and the log can deduplicate them.
 func withoutID(subject string) string {
 	tokens := strings.Split(subject, ".")
 	for i, token := range tokens {
@@ -63,18 +64,22 @@ func withoutID(subject string) string {
 	return strings.Join(tokens, ".")
 }
 
-// ofServer are the errors of a server that has no room for any stream: insufficient resources, and
-// those of the account, the memory and the storage.
-var ofServer = []jetstream.ErrorCode{10023, 10002, 10028, 10047}
+// serverFullCodes mean that the server has no capacity left for any stream.
+var serverFullCodes = []jetstream.ErrorCode{
+	10023, // insufficient resources
+	10002, // account limits exceeded
+	10028, // insufficient memory
+	10047, // insufficient storage
+}
 
 const (
 	headersTooLarge     jetstream.ErrorCode = 10097
-	clusterAway         jetstream.ErrorCode = 10008
+	clusterUnavailable  jetstream.ErrorCode = 10008
 	invalidJSON         jetstream.ErrorCode = 10025
 	invalidStreamConfig jetstream.ErrorCode = 10052
 )
 
 func hasCode(err error, code jetstream.ErrorCode) bool {
-	refused, ok := errors.AsType[*jetstream.APIError](err)
-	return ok && refused.ErrorCode == code
+	apiErr, ok := errors.AsType[*jetstream.APIError](err)
+	return ok && apiErr.ErrorCode == code
 }

@@ -1,4 +1,5 @@
-// Package nats is a sink that publishes events to NATS JetStream, and a source that receives them.
+// Package nats provides a sink and a source for NATS JetStream. Pass [Scheme] to [sink.Parse] or
+// [sink.ParseSource].
 package nats
 
 import (
@@ -29,11 +30,12 @@ import (
 	"github.com/outbox/outbox/sink/message"
 )
 
-// Scheme is that of nats:// and, with TLS, tls://. The path is the subject.
+// Scheme handles nats:// addresses, and tls:// for TLS. The path is the subject.
 var Scheme = SchemeWith()
 
-// SchemeWith is [Scheme] with options of the client, such as for a login by an NKey. They apply
-// after those of the address. The sink keeps its own handlers for errors and disconnections.
+// SchemeWith returns [Scheme] with additional client options, such as an NKey login. They are
+// applied after the options from the address, but cannot replace the sink's handlers for errors and
+// disconnections.
 func SchemeWith(opts ...client.Option) sink.Scheme {
 	return sink.Scheme{
 		Names:   []string{"nats", "tls"},
@@ -50,16 +52,16 @@ func SchemeWith(opts ...client.Option) sink.Scheme {
 
 const (
 	defaultSubject = "outbox.event.{aggregate_type}.{aggregate_id}"
-	// answerWithin bounds the wait for an acknowledgement.
-	answerWithin = 10 * time.Second
-	// longestSubject leaves room for the rest of a protocol line, of which a server takes 4096
-	// bytes. It ends the connection if there are more.
-	longestSubject = 3900
+	// responseTimeout limits the wait for an acknowledgement or an API response.
+	responseTimeout = 10 * time.Second
+	// maxSubjectBytes leaves space for the rest of the protocol line. The server closes the
+	// connection if that line exceeds 4096 bytes.
+	maxSubjectBytes = 3900
 )
 
-// Sink publishes each event and waits until the stream has it. The stream drops repeats by their
-// Nats-Msg-Id. That is the event's public id, except in a replay, in a named group, and if another
-// sink of the process publishes to the same stream.
+// Sink publishes each event and waits for the stream's acknowledgement. The stream drops duplicates
+// by their Nats-Msg-Id. That header is the event's public id, except in a replay, in a named group,
+// and if another sink of the process publishes to the same stream.
 type Sink struct {
 	conn    *client.Conn
 	js      jetstream.JetStream
@@ -69,68 +71,75 @@ type Sink struct {
 	dryRun  bool
 	form    message.Form
 	name    string
-	task    string       // "publish to" and the name
-	careful atomic.Int64 // until when events may be repeats, in Unix nanoseconds; 0: there was none yet
-	session atomic.Pointer[session]
+	// errPrefix is "publish to" or "receive from", followed by name.
+	errPrefix string
+	// noBatchUntil disables JetStream batches until this time, in Unix nanoseconds. It is zero
+	// before the first call of tryPublishBatch.
+	noBatchUntil atomic.Int64
+	session      atomic.Pointer[session]
 
 	watch     broker.Watch
 	denials   denials
-	lookups   lookups
+	lookups   lookupCache
 	unchecked broker.Unchecked
 
-	sharing *sharing                            // nil for a source
-	dropped func(e *event.Event, stream string) // logs a duplicate
+	// sharing and logDuplicate are nil if the Sink only provides the connection of a source.
+	sharing      *sharing
+	logDuplicate func(e *event.Event, stream string)
 
-	servers int          // how many the address names
-	refused atomic.Int64 // attempts to connect that have failed
-	reason  atomic.Value // why the last of them did: a string
+	serverCount      int          // the number of hosts in the address
+	connectFailures  atomic.Int64 // the number of failed attempts to connect
+	disconnectReason atomic.Value // the latest connection error, as a string
 }
 
-// session lasts until the connection is lost. The client would go on waiting for the answers to a
-// batch, which cannot come.
+// session holds the state of one connection to a server. Its context is canceled when the
+// connection is lost, because the client would keep waiting for the acknowledgements of a batch.
 type session struct {
 	ctx context.Context
 	end context.CancelFunc
 
-	once    sync.Once // the server may be another one
-	batches bool
+	// Each session checks the support for batches again, since it may use a different server.
+	checkBatches    sync.Once
+	supportsBatches bool
 
-	deaf      atomic.Pointer[error] // why the user gets no answers; nil: it does
-	reconnect sync.Once
+	// repliesDenied is set once the server has denied the subscription to replies.
+	repliesDenied atomic.Pointer[error]
+	reconnect     sync.Once
 }
 
-// renew begins a session, and ends the last one.
-func (s *Sink) renew() {
+// renewSession starts a new session and cancels the previous one.
+func (s *Sink) renewSession() {
 	ctx, end := context.WithCancel(context.Background())
 	if last := s.session.Swap(&session{ctx: ctx, end: end}); last != nil {
 		last.end()
 	}
 }
 
-// notConnected takes in why an attempt to connect has failed. The client forgets that at once.
-func (s *Sink) notConnected(_ *client.Conn, err error) {
-	if err == nil || errors.Is(err, client.ErrNoServers) { // the next attempt says more
+// recordConnectFailure records why an attempt to connect failed. The client does not keep the
+// error.
+func (s *Sink) recordConnectFailure(_ *client.Conn, err error) {
+	if err == nil || errors.Is(err, client.ErrNoServers) { // the next attempt has a clearer error
 		return
 	}
 	reason := sink.Broken(err).Error()
 	if errors.Is(err, client.ErrAuthorization) || errors.Is(err, client.ErrAuthExpired) || errors.Is(err, client.ErrAuthRevoked) {
 		reason = "the server refuses the login: check the user and the password or token of the address, or its creds-file: " + reason
 	}
-	s.reason.Store(reason)
-	s.refused.Add(1)
+	s.disconnectReason.Store(reason)
+	s.connectFailures.Add(1)
 }
 
-// away says why the server cannot be reached.
-func (s *Sink) away() error {
-	if reason, ok := s.reason.Load().(string); ok {
+// connectionError returns the latest known reason why the server is unreachable.
+func (s *Sink) connectionError() error {
+	if reason, ok := s.disconnectReason.Load().(string); ok {
 		return errors.New(reason)
 	}
 	return errors.New("no answer")
 }
 
-func open(a *sink.Address, source string, own []client.Option) (*Sink, error) {
+func open(a *sink.Address, source string, userOpts []client.Option) (*Sink, error) {
 	form := message.NewForm("ce-", source, a.Choice("format", message.Formats...))
-	s, err := connect(a, "publish to", own)
+	s, err := connect(a, "publish to", userOpts)
 	if err == nil && strings.ContainsAny(s.subject.Pattern(""), "*> ") {
 		s.Close()
 		return nil, errors.New("the subject of an event has no wildcards and no spaces")
@@ -142,7 +151,7 @@ func open(a *sink.Address, source string, own []client.Option) (*Sink, error) {
 	s.sharing = &sharing{js: s.js, subject: cmp.Or(a.Path, defaultSubject), filter: s.filter}
 	openSinks.Store(s.sharing, nil)
 	var logged repeats.Log
-	s.dropped = func(e *event.Event, stream string) {
+	s.logDuplicate = func(e *event.Event, stream string) {
 		if !logged.Lately(stream, time.Now()) {
 			a.Log.Warn().Stringer("sink", s).Str("stream", stream).Int64("event_id", e.ID).
 				Msg("duplicate_dropped: the stream has had this event; that is right after a crash or an outage")
@@ -151,36 +160,51 @@ func open(a *sink.Address, source string, own []client.Option) (*Sink, error) {
 	return s, nil
 }
 
-// connect returns a sink that knows its server, and nothing of the events. task is what its errors
-// say that it does.
-func connect(a *sink.Address, task string, own []client.Option) (*Sink, error) {
+// connect returns a Sink with only the settings that sinks and sources share. action, such as
+// "publish to", begins its error messages.
+func connect(a *sink.Address, action string, userOpts []client.Option) (*Sink, error) {
 	path := a.Path
 	if path == "" {
 		path = defaultSubject
 	}
 	subject, subjectErr := message.ParseTemplate(path)
-	s := &Sink{subject: subject, filter: broker.Filter(subject), create: a.Yes("create"), dryRun: a.DryRun, name: a.String(), servers: len(a.Hosts)}
-	s.task = task + " " + s.name
-	s.renew()
-	opts := []client.Option{
-		client.Name("outbox"), client.Timeout(2 * time.Second), client.PingInterval(5 * time.Second),
-		client.RetryOnFailedConnect(true), client.MaxReconnects(-1), client.IgnoreAuthErrorAbort(), client.ReconnectWait(250 * time.Millisecond),
+	s := &Sink{
+		subject:     subject,
+		filter:      broker.Filter(subject),
+		create:      a.Yes("create"),
+		dryRun:      a.DryRun,
+		name:        a.String(),
+		serverCount: len(a.Hosts),
 	}
-	opts = append(slices.Concat(opts, login(a), own),
-		client.ReconnectBufSize(-1), // else events are sent later that have been given up
+	s.errPrefix = action + " " + s.name
+	s.renewSession()
+	opts := []client.Option{
+		client.Name("outbox"),
+		client.Timeout(2 * time.Second),
+		client.PingInterval(5 * time.Second),
+		client.RetryOnFailedConnect(true),
+		client.MaxReconnects(-1),
+		client.IgnoreAuthErrorAbort(),
+		client.ReconnectWait(250 * time.Millisecond),
+	}
+	opts = append(slices.Concat(opts, loginOptions(a), userOpts),
+		// A reconnect buffer would later send events that were already reported as failed.
+		client.ReconnectBufSize(-1),
 		client.DisconnectErrHandler(func(_ *client.Conn, err error) {
 			if err != nil {
-				s.reason.Store(sink.Broken(err).Error())
+				s.disconnectReason.Store(sink.Broken(err).Error())
 			}
-			s.renew()
+			s.renewSession()
 		}),
-		client.ReconnectErrHandler(s.notConnected),
+		client.ReconnectErrHandler(s.recordConnectFailure),
 		client.ErrorHandler(func(_ *client.Conn, _ *client.Subscription, err error) {
-			if subject := s.denials.note(err); subject != "" && covers(s.filter, subject) {
-				s.careful.Store(time.Now().Add(laterCare).UnixNano()) // a batch would end at that subject
+			denied := s.denials.record(err)
+			if denied != "" && covers(s.filter, denied) {
+				// A batch would be cut short at the denied subject.
+				s.noBatchUntil.Store(time.Now().Add(noBatchAfterFailure).UnixNano())
 			}
-			if reason := forbiddenAnswers(err); reason != nil {
-				s.session.Load().deaf.Store(&reason)
+			if reason := replyDenial(err); reason != nil {
+				s.session.Load().repliesDenied.Store(&reason)
 			}
 		}),
 	)
@@ -196,13 +220,18 @@ func connect(a *sink.Address, task string, own []client.Option) (*Sink, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.js, err = jetstream.New(s.conn, jetstream.WithDefaultTimeout(answerWithin), jetstream.WithPublishAsyncTimeout(answerWithin),
-		jetstream.WithPublishAsyncMaxPending(math.MaxInt32)) // forbidden messages count until their timeout
+	s.js, err = jetstream.New(s.conn,
+		jetstream.WithDefaultTimeout(responseTimeout),
+		jetstream.WithPublishAsyncTimeout(responseTimeout),
+		// Denied messages stay pending until they time out, and could exhaust a lower limit.
+		jetstream.WithPublishAsyncMaxPending(math.MaxInt32),
+	)
 	return s, err
 }
 
-// login returns the options that say who connects. They read their files for each connection.
-func login(a *sink.Address) (opts []client.Option) {
+// loginOptions returns the client options for TLS and authentication. They reread their files for
+// each connection.
+func loginOptions(a *sink.Address) (opts []client.Option) {
 	if config := a.FreshTLS("tls"); config != nil {
 		var certificate client.TLSCertHandler
 		if a.Text("cert-file") != "" {
@@ -215,7 +244,7 @@ func login(a *sink.Address) (opts []client.Option) {
 	if user != "" {
 		opts = append(opts, client.UserInfoHandler(credentials))
 	}
-	if (user == "") != (password == "") { // one word alone can be a token
+	if (user == "") != (password == "") { // a user or a password on its own can be a token
 		opts = append(opts, client.TokenHandler(func() string { return cmp.Or(credentials()) }))
 	}
 	if file := a.Text("creds-file"); file != "" {
@@ -229,26 +258,30 @@ func (s *Sink) Handle(ctx context.Context, e *event.Event) error {
 	return s.watch.One(ctx, e, s.publish)
 }
 
-// HandleBatch publishes many events: as a batch of the stream's if that allows one, and else those
-// of one aggregate one after another.
+// HandleBatch publishes a batch of events, as a JetStream batch where possible. Otherwise each
+// event waits for the acknowledgement of the previous event of its aggregate.
 func (s *Sink) HandleBatch(ctx context.Context, events []*event.Event) error {
 	return s.watch.Batch(ctx, events, s.publish)
 }
 
 func (s *Sink) publish(ctx context.Context, events []*event.Event) []error {
 	messages := make([]*client.Msg, len(events))
-	shared := groups.From(ctx) != "" || s.sharing.isShared(time.Now().Add(-aloneFor))
+	shared := groups.From(ctx) != "" || s.sharing.isShared(time.Now().Add(-sharingCacheTTL))
 	for i, e := range events {
 		messages[i] = s.message(ctx, e, shared)
 	}
 	runs := message.Runs(events)
-	n := 0
-	if slices.ContainsFunc(runs, func(run []int) bool { return len(run) >= longRun }) {
-		n = s.publishTogether(messages)
-		runs = message.Runs(events[n:])
+	stored := 0
+	if slices.ContainsFunc(runs, func(run []int) bool { return len(run) >= minBatchRun }) {
+		stored = s.tryPublishBatch(messages)
+		runs = message.Runs(events[stored:])
 	}
+
+	// Publish the remaining events individually.
 	errs := make([]error, len(events))
-	message.PublishRuns(runs, func(i int) func() error { return s.send(ctx, events[n+i], messages[n+i]) }, func(i int, err error) { errs[n+i] = err })
+	send := func(i int) func() error { return s.send(ctx, events[stored+i], messages[stored+i]) }
+	fail := func(i int, err error) { errs[stored+i] = err }
+	message.PublishRuns(runs, send, fail)
 	return errs
 }
 
@@ -256,71 +289,75 @@ func (s *Sink) message(ctx context.Context, e *event.Event, shared bool) *client
 	subject := s.subject.For(e)
 	headers, body := s.form.Render(ctx, e)
 	if binary := s.form.ContentType() != cloudevent.ContentType; binary && headers[0].Name == "content-type" {
-		headers = append(headers, message.Header{Name: "ce-datacontenttype", Value: headers[0].Value}) // the binding has no content-type
+		// The NATS binding of CloudEvents does not use the content-type header.
+		headers = append(headers, message.Header{Name: "ce-datacontenttype", Value: headers[0].Value})
 	}
-	headers = append(headers, message.Header{Name: jetstream.MsgIDHeader, Value: messageID(e, subject, replays.From(ctx), groups.From(ctx), shared)})
+	id := messageID(e, subject, replays.From(ctx), groups.From(ctx), shared)
+	headers = append(headers, message.Header{Name: jetstream.MsgIDHeader, Value: id})
 	m := &client.Msg{Subject: subject, Data: body, Header: make(client.Header, len(headers))}
-	values := make([]string, len(headers)) // one allocation
+	values := make([]string, len(headers)) // one allocation for all header values
 	for i, h := range headers {
 		values[i] = h.Value
-		m.Header[h.Name] = values[i : i+1 : i+1] // not Set: it would change the letters
+		m.Header[h.Name] = values[i : i+1 : i+1] // keeps the exact case of the name
 	}
 	return m
 }
 
 func (s *Sink) tooLarge(m *client.Msg) bool {
-	if len(m.Subject) > longestSubject {
+	if len(m.Subject) > maxSubjectBytes {
 		return true
 	}
 	limit := s.conn.MaxPayload()
 	return limit > 0 && int64(m.Size()-len(m.Subject)-len(m.Reply)) > limit
 }
 
-// send publishes a message, and returns what waits for the acknowledgement.
-func (s *Sink) send(ctx context.Context, e *event.Event, m *client.Msg) (answer func() error) {
-	if n := len(m.Subject); n > longestSubject {
+// send publishes a message, and returns a function that waits for the acknowledgement.
+func (s *Sink) send(ctx context.Context, e *event.Event, m *client.Msg) (wait func() error) {
+	if n := len(m.Subject); n > maxSubjectBytes {
 		return func() error {
-			return dispatch.Undeliverable(fmt.Errorf("%s: the subject would have %d bytes, and at most %d are possible", s.task, n, longestSubject))
+			return dispatch.Undeliverable(fmt.Errorf("%s: the subject would have %d bytes, and at most %d are possible", s.errPrefix, n, maxSubjectBytes))
 		}
 	}
 	if s.tooLarge(m) {
-		return func() error { return s.explain(m, client.ErrMaxPayload) }
+		return func() error { return s.classify(m, client.ErrMaxPayload) }
 	}
 	if err := context.Cause(ctx); err != nil {
-		return func() error { return s.explain(m, err) }
+		return func() error { return s.classify(m, err) }
 	}
 	sent := time.Now()
-	if err := s.stillNoStream(ctx, m, sent); err != nil {
+	if err := s.precheckStream(ctx, m, sent); err != nil {
 		return func() error { return err }
 	}
 	ack, err := s.js.PublishMsgAsync(m)
 	if err != nil {
-		return func() error { return s.explain(m, err) }
+		return func() error { return s.classify(m, err) }
 	}
 	return func() error {
-		stored, err := s.await(ctx, ack, sent)
+		stored, err := s.awaitAck(ctx, ack, sent)
 		switch {
 		case errors.Is(err, jetstream.ErrNoStreamResponse), errors.Is(err, client.ErrNoResponders):
-			return s.whyNoStream(ctx, m)
+			return s.diagnoseNoResponse(ctx, m)
 		case errors.Is(err, jetstream.ErrAsyncPublishTimeout):
-			return s.whySilent(ctx, m, err)
+			return s.diagnoseTimeout(ctx, m, err)
 		case err != nil:
-			return s.explain(m, err)
+			return s.classify(m, err)
 		case !stored.Duplicate:
 		case m.Header.Get(jetstream.MsgIDHeader) == e.PublicID.String() && s.sharing.isShared(sent):
-			// The first copy may be another sink's, if an operator has just joined two streams.
+			// If an operator has just merged two streams, the first copy may be another sink's.
+			// Publish again with an id that is unique to this sink.
 			return s.send(ctx, e, s.message(ctx, e, true))()
 		default:
-			s.dropped(e, stored.Stream)
+			s.logDuplicate(e, stored.Stream)
 		}
 		s.watch.Confirmed()
 		return nil
 	}
 }
 
-// await waits for an acknowledgement, until the server forbids the subject, or until ctx ends. The
-// client fails its futures when it loses the connection, but not when the connection is closed.
-func (s *Sink) await(ctx context.Context, ack jetstream.PubAckFuture, sent time.Time) (*jetstream.PubAck, error) {
+// awaitAck waits until the message is acknowledged, the server denies its subject, or ctx ends. It
+// must watch ctx, because the client fails its futures only when the connection is lost, and not
+// when it is closed.
+func (s *Sink) awaitAck(ctx context.Context, ack jetstream.PubAckFuture, sent time.Time) (*jetstream.PubAck, error) {
 	for {
 		next, err := s.denials.since(sent, ack.Msg().Subject)
 		if err != nil {

@@ -17,19 +17,20 @@ import (
 )
 
 const (
-	// pullFor is how long the server may answer one request for messages.
-	pullFor = 2 * time.Second
-	// pinnedFor is how long a replica can be silent until the server gives the messages to another.
-	pinnedFor = 3 * pullFor
-	replicas  = "replicas" // the group that shares a consumer
+	// pullExpiry is how long one pull request stays open on the server.
+	pullExpiry = 2 * time.Second
+	// pinTTL is how long the active replica can be silent before the server switches to another.
+	pinTTL = 3 * pullExpiry
+	// priorityGroup contains all replicas of a service. The server sends to one of them at a time.
+	priorityGroup = "replicas"
 )
 
-// reader reads a stream through a durable consumer.
+// reader implements [message.Reader] with a durable consumer.
 //
-// A server with a message that was not acknowledged sends it again after a while, but later ones
-// before it. So the reader reads from the stream itself what the consumer has already sent to
-// somebody else, or in vain. It does so at the beginning, and when the consumer's count of
-// deliveries shows a gap.
+// A consumer alone does not keep the order. The server redelivers an unacknowledged message only
+// after a delay, and sends later messages first. So the reader fetches directly from the stream any
+// message that the consumer has delivered to another replica, or that was lost on the way. It does
+// so after connecting, and whenever the consumer's delivery count skips a number.
 type reader struct {
 	server *Sink
 	group  string
@@ -43,31 +44,39 @@ type reader struct {
 
 	connectedAt time.Time
 
-	inStep    bool
-	next      uint64          // the message of the stream to read next
-	confirmed uint64          // the first message of the stream that can still be unconfirmed
-	sent      uint64          // up to here the consumer has sent messages, so that they are read from the stream
-	delivery  uint64          // how many deliveries the consumer has made, as far as the reader knows
-	unacked   []jetstream.Msg // of the last batch
+	// inSync is false if syncPosition must reload the positions below from the server.
+	inSync bool
+	// nextSeq is the stream sequence to read next.
+	nextSeq uint64
+	// firstUnconfirmed is the lowest stream sequence that may not have been stored yet.
+	firstUnconfirmed uint64
+	// deliveredSeq is the highest stream sequence that the consumer had delivered at the last sync.
+	// Messages up to it are read directly from the stream.
+	deliveredSeq uint64
+	// deliveryCount is the highest consumer sequence that the reader knows of.
+	deliveryCount uint64
+	// unacked holds the messages of the last batch that Confirm must acknowledge.
+	unacked []jetstream.Msg
 }
 
-func receive(a *sink.Address, own []client.Option) (sink.Source, error) {
-	server, err := connect(a, "receive from", own)
+func receive(a *sink.Address, userOpts []client.Option) (sink.Source, error) {
+	server, err := connect(a, "receive from", userOpts)
 	if err != nil {
 		return nil, err
 	}
-	valid := func(r rune) rune { // for a consumer's name
+	// Replace the characters that a consumer name must not contain.
+	sanitize := func(r rune) rune {
 		if r <= ' ' || strings.ContainsRune(`.*>/\`, r) {
 			return '_'
 		}
 		return r
 	}
-	return message.NewSource(a, "ce-", &reader{server: server, group: strings.Map(valid, a.Group)}), nil
+	return message.NewSource(a, "ce-", &reader{server: server, group: strings.Map(sanitize, a.Group)}), nil
 }
 
-// Connect finds the stream, and creates the consumer if it is not there.
+// Connect finds the stream, creates or updates the consumer, and starts to pull messages.
 func (r *reader) Connect(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, answerWithin)
+	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
 	defer cancel()
 	r.stop()
 	if _, err := r.server.findStream(ctx); err != nil {
@@ -101,62 +110,72 @@ func (r *reader) declareConsumer(ctx context.Context) (err error) {
 		return err
 	}
 	r.consumer, err = r.stream.CreateOrUpdateConsumer(ctx, jetstream.ConsumerConfig{
-		Durable: r.group, FilterSubject: subject, AckPolicy: r.ackPolicy(), MaxAckPending: -1, // else those of a reader that is gone hold up the others
-		PriorityPolicy: jetstream.PriorityPolicyPinned, PriorityGroups: []string{replicas}, PinnedTTL: pinnedFor,
+		Durable:       r.group,
+		FilterSubject: subject,
+		AckPolicy:     r.ackPolicy(),
+		// With a limit, the unacknowledged messages of a crashed reader would block the others.
+		MaxAckPending:  -1,
+		PriorityPolicy: jetstream.PriorityPolicyPinned,
+		PriorityGroups: []string{priorityGroup},
+		PinnedTTL:      pinTTL,
 	})
 	return err
 }
 
-// startFeed begins to pull messages. A server before NATS 2.11 ignores the priority group, and
-// sends messages to all replicas. That is slower, and keeps the order too: see [reader].
+// startFeed starts to pull messages into r.messages. A server before NATS 2.11 ignores the priority
+// group, and sends messages to all replicas. That is slower, but still keeps the order: see
+// [reader].
 func (r *reader) startFeed() (err error) {
-	opts := []jetstream.PullConsumeOpt{jetstream.PullMaxMessages(message.MaxBatch), jetstream.PullExpiry(pullFor)}
+	opts := []jetstream.PullConsumeOpt{jetstream.PullMaxMessages(message.MaxBatch), jetstream.PullExpiry(pullExpiry)}
 	if len(r.consumer.CachedInfo().Config.PriorityGroups) > 0 {
-		opts = append(opts, jetstream.PullPriorityGroup(replicas))
+		opts = append(opts, jetstream.PullPriorityGroup(priorityGroup))
 	}
 	messages := make(chan jetstream.Msg, 2*message.MaxBatch)
-	feeding, stop := context.WithCancel(r.session.ctx)
+	feedCtx, stop := context.WithCancel(r.session.ctx)
 	r.messages = messages
 	r.stopFeed = stop
-	r.inStep = false
+	r.inSync = false
 	r.feed, err = r.consumer.Consume(func(m jetstream.Msg) {
 		select {
 		case messages <- m:
-		case <-feeding.Done():
+		case <-feedCtx.Done():
 		}
 	}, opts...)
 	return err
 }
 
-// Next reads what the consumer has sent before, and then what it sends.
+// Next first reads the messages that were delivered but not acknowledged, and then new ones.
 func (r *reader) Next(ctx context.Context, b *message.Batch) error {
 	return r.guard(ctx, func(ctx context.Context) error { return r.read(ctx, b) })
 }
 
-// guard ends a step if the server has forbidden any subject since the reader connected, and names
-// that subject. The server does not answer such a request, so the reader would wait in silence.
+// guard runs step, and aborts it if the server has denied any subject since the reader connected.
+// The server does not reply to a denied request, so the reader would otherwise wait without an
+// error.
 func (r *reader) guard(ctx context.Context, step func(context.Context) error) error {
 	err := r.server.denials.guardSince(ctx, r.connectedAt, anySubject, step)
 	if err != nil {
-		return fmt.Errorf("%s: %w", r.server.task, err)
+		return fmt.Errorf("%s: %w", r.server.errPrefix, err)
 	}
 	return nil
 }
 
 func (r *reader) read(ctx context.Context, b *message.Batch) error {
-	r.confirmed = r.next
+	r.firstUnconfirmed = r.nextSeq
 	r.unacked = nil
 	idle := time.NewTimer(message.IdleWait)
 	defer idle.Stop()
 	for !b.Full() {
-		if !r.inStep {
-			if err := r.findPlace(ctx); err != nil {
+		if !r.inSync {
+			if err := r.syncPosition(ctx); err != nil {
 				return err
 			}
 		}
-		if r.next <= r.sent {
+		if r.nextSeq <= r.deliveredSeq {
 			return r.readStream(ctx, b)
 		}
+
+		// Block for a message only while the batch is empty.
 		var m jetstream.Msg
 		select {
 		case m = <-r.messages:
@@ -171,70 +190,73 @@ func (r *reader) read(ctx context.Context, b *message.Batch) error {
 			case <-ctx.Done():
 				return ctx.Err()
 			case <-r.session.ctx.Done():
-				return r.server.away()
+				return r.server.connectionError()
 			case <-r.feed.Closed():
 				return fmt.Errorf("the consumer %s was deleted", r.group)
 			}
 		}
-		at, err := m.Metadata()
+		metadata, err := m.Metadata()
 		if err != nil {
 			return err
 		}
-		seq := at.Sequence.Stream
-		delivery := at.Sequence.Consumer
-		if delivery > r.delivery+1 || seq >= r.next && delivery <= r.delivery {
-			r.inStep = false
+		seq := metadata.Sequence.Stream
+		delivery := metadata.Sequence.Consumer
+		missedDelivery := delivery > r.deliveryCount+1
+		countWentBack := seq >= r.nextSeq && delivery <= r.deliveryCount
+		if missedDelivery || countWentBack {
+			r.inSync = false
 			if b.Len() > 0 {
 				return nil
 			}
 			continue
 		}
-		r.delivery = max(r.delivery, delivery)
-		if seq >= r.next {
-			r.next = seq + 1
+		r.deliveryCount = max(r.deliveryCount, delivery)
+		if seq >= r.nextSeq {
+			r.nextSeq = seq + 1
 			r.unacked = append(r.unacked, m)
 			r.add(b, seq, m.Subject(), m.Headers(), m.Data())
-		} else if seq < r.confirmed { // a repeat of what is stored
+		} else if seq < r.firstUnconfirmed { // a redelivery of a message that is already stored
 			_ = m.Ack()
 		}
 	}
 	return nil
 }
 
-// findPlace asks the consumer what was confirmed, and what it has sent since.
-func (r *reader) findPlace(ctx context.Context) error {
+// syncPosition loads the consumer's acknowledged and delivered positions from the server.
+func (r *reader) syncPosition(ctx context.Context) error {
 	info, err := r.consumer.Info(ctx)
 	if err != nil {
 		return err
 	}
-	r.next = info.AckFloor.Stream + 1
-	r.sent = info.Delivered.Stream
-	r.delivery = info.Delivered.Consumer
-	r.inStep = true
-	r.confirmed = r.next
+	r.nextSeq = info.AckFloor.Stream + 1
+	r.deliveredSeq = info.Delivered.Stream
+	r.deliveryCount = info.Delivered.Consumer
+	r.inSync = true
+	r.firstUnconfirmed = r.nextSeq
 	return nil
 }
 
-// readStream reads up to what the consumer has sent. The server sends it again later. Only then can
-// it be acknowledged, unless a newer message comes before.
+// readStream reads directly from the stream, up to deliveredSeq. Such messages cannot be
+// acknowledged now. That happens when the server redelivers them, or when the acknowledgement of a
+// newer message covers them.
 func (r *reader) readStream(ctx context.Context, b *message.Batch) error {
-	for r.next <= r.sent && !b.Full() {
-		m, err := r.stream.GetMsg(ctx, r.next, jetstream.WithGetMsgSubject(r.server.filter))
-		if errors.Is(err, jetstream.ErrMsgNotFound) || err == nil && m.Sequence > r.sent {
-			r.next = r.sent + 1
+	for r.nextSeq <= r.deliveredSeq && !b.Full() {
+		m, err := r.stream.GetMsg(ctx, r.nextSeq, jetstream.WithGetMsgSubject(r.server.filter))
+		if errors.Is(err, jetstream.ErrMsgNotFound) || err == nil && m.Sequence > r.deliveredSeq {
+			r.nextSeq = r.deliveredSeq + 1
 			return nil
 		}
 		if err != nil {
 			return err
 		}
-		r.next = m.Sequence + 1
+		r.nextSeq = m.Sequence + 1
 		r.add(b, m.Sequence, m.Subject, m.Header, m.Data)
 	}
 	return nil
 }
 
 // deliveryHeaders are added by the server, and differ between a consumer and a direct read. They
-// are left out, so that a message is the same when it comes again.
+// are dropped, so that a redelivered message is identical to the original.
 var deliveryHeaders = []string{"Nats-Pin-Id", "Nats-Stream", "Nats-Subject", "Nats-Sequence", "Nats-Time-Stamp"}
 
 func (r *reader) add(b *message.Batch, seq uint64, subject string, header map[string][]string, body []byte) {
@@ -243,7 +265,8 @@ func (r *reader) add(b *message.Batch, seq uint64, subject string, header map[st
 		Headers:    make([]cloudevent.Header, 0, len(header)),
 		Properties: []cloudevent.Header{{Name: "subject", Value: subject}},
 		Body:       body,
-		Encoded:    header["ce-outboxid"] == nil || header["eventType"] == nil, // the sink does not percent-encode
+		// Unlike other producers, Outbox's own sink does not percent-encode attributes.
+		Encoded: header["ce-outboxid"] == nil || header["eventType"] == nil,
 	}
 	for name, values := range header {
 		if slices.Contains(deliveryHeaders, name) {
@@ -256,7 +279,8 @@ func (r *reader) add(b *message.Batch, seq uint64, subject string, header map[st
 	_ = b.AddMessage(m)
 }
 
-// ackPolicy lets the last message of a batch stand for all, except in a work queue.
+// ackPolicy selects cumulative acknowledgements, except for a work-queue stream, which requires
+// explicit ones.
 func (r *reader) ackPolicy() jetstream.AckPolicy {
 	if r.stream.CachedInfo().Config.Retention == jetstream.WorkQueuePolicy {
 		return jetstream.AckExplicitPolicy
@@ -272,7 +296,7 @@ func (r *reader) Confirm(ctx context.Context) error {
 	}
 	if r.ackPolicy() == jetstream.AckExplicitPolicy {
 		for _, m := range r.unacked[:last] {
-			_ = m.Ack() // if the connection is lost, the last one fails too
+			_ = m.Ack() // a lost connection also fails the DoubleAck below
 		}
 	}
 	return r.guard(ctx, r.unacked[last].DoubleAck)

@@ -17,104 +17,113 @@ import (
 )
 
 const (
-	// ownStream is the stream of ?create=true.
-	ownStream = "OUTBOX"
-	// lookupHolds is how long the reason for a missing answer holds for similar subjects.
-	lookupHolds = time.Second
-	// askFirstFor is how long the sink looks for a stream before it sends, after a message without a
-	// stream got no answer. It has an end, since the server does not list another account's streams.
-	askFirstFor = time.Minute
+	// defaultStream is the name of the stream that ?create=true creates.
+	defaultStream = "OUTBOX"
+	// lookupCacheTTL is how long the result of a stream lookup is reused.
+	lookupCacheTTL = time.Second
+	// precheckDuration is how long the sink checks for a stream before it publishes to a subject,
+	// after a message has timed out because no stream captured it. The period must end, because a
+	// lookup cannot see a stream in another account.
+	precheckDuration = time.Minute
 )
 
-// noStream marks the reason of a lookup in which the server has listed no stream.
+// noStream wraps the result of a lookup in which the server listed no stream for the subject.
 type noStream struct{ error }
 
 func (e noStream) Unwrap() error { return e.error }
 
-// lookups spares the server one question for each message that no stream has answered.
-type lookups struct {
-	mu      sync.Mutex
-	reasons map[string]error // by subject, without the aggregate's id
-	away    error            // a reason that holds for all subjects
-	at      time.Time        // of the first reason
+// lookupCache avoids a separate stream lookup for each unacknowledged message. Its maps are keyed
+// by the subject without the aggregate id.
+type lookupCache struct {
+	mu sync.Mutex
+	// reasons holds the result of lookUpStream for each subject.
+	reasons map[string]error
+	// serverErr is a result that applies to all subjects, or nil.
+	serverErr error
+	// startedAt is when the first result was cached. All results expire together.
+	startedAt time.Time
 
-	askFirst      sync.Map     // until when, by subject without the aggregate's id
-	askFirstUntil atomic.Int64 // the latest of those times, in Unix nanoseconds
+	// precheck maps a subject to the time.Time until which precheckStream applies to it.
+	precheck sync.Map
+	// precheckUntil is the latest time in precheck, in Unix nanoseconds.
+	precheckUntil atomic.Int64
 }
 
-// whySilent says why a message has had no answer. The server reports a missing stream only if the
-// subject has no plain subscriber either.
-func (s *Sink) whySilent(ctx context.Context, m *client.Msg, timeout error) error {
-	if err := s.whyDeaf(); err != nil {
-		return dispatch.Unavailable(fmt.Errorf("%s: %w", s.task, err))
+// diagnoseTimeout returns the error for a message whose acknowledgement timed out. The stream may
+// be missing: the server reports that at once only if the subject has no core NATS subscriber
+// either.
+func (s *Sink) diagnoseTimeout(ctx context.Context, m *client.Msg, timeout error) error {
+	if err := s.checkReplyPermission(); err != nil {
+		return dispatch.Unavailable(fmt.Errorf("%s: %w", s.errPrefix, err))
 	}
-	missing, ok := errors.AsType[noStream](s.whyNoStream(ctx, m))
+	missing, ok := errors.AsType[noStream](s.diagnoseNoResponse(ctx, m))
 	if !ok {
-		return s.explain(m, timeout)
+		return s.classify(m, timeout)
 	}
-	until := time.Now().Add(askFirstFor)
-	s.lookups.askFirst.Store(withoutID(m.Subject), until)
-	s.lookups.askFirstUntil.Store(until.UnixNano())
+	until := time.Now().Add(precheckDuration)
+	s.lookups.precheck.Store(withoutID(m.Subject), until)
+	s.lookups.precheckUntil.Store(until.UnixNano())
 	return missing.error
 }
 
-// stillNoStream returns an error for a message that would hold up its batch by waiting in vain.
-func (s *Sink) stillNoStream(ctx context.Context, m *client.Msg, now time.Time) error {
-	if now.UnixNano() >= s.lookups.askFirstUntil.Load() {
+// precheckStream returns an error if the subject of m recently had no stream, and still has none.
+// Publishing m would delay its whole batch until the timeout.
+func (s *Sink) precheckStream(ctx context.Context, m *client.Msg, now time.Time) error {
+	if now.UnixNano() >= s.lookups.precheckUntil.Load() {
 		return nil
 	}
 	subject := withoutID(m.Subject)
-	if until, ok := s.lookups.askFirst.Load(subject); ok && now.Before(until.(time.Time)) {
-		if missing, ok := errors.AsType[noStream](s.whyNoStream(ctx, m)); ok {
+	if until, ok := s.lookups.precheck.Load(subject); ok && now.Before(until.(time.Time)) {
+		if missing, ok := errors.AsType[noStream](s.diagnoseNoResponse(ctx, m)); ok {
 			return missing.error
 		}
 	}
-	s.lookups.askFirst.Delete(subject)
+	s.lookups.precheck.Delete(subject)
 	return nil
 }
 
-// whyNoStream says why no stream has answered a message.
-func (s *Sink) whyNoStream(ctx context.Context, m *client.Msg) error {
+// diagnoseNoResponse returns the reason why no stream responded to m. It caches lookUpStream.
+func (s *Sink) diagnoseNoResponse(ctx context.Context, m *client.Msg) error {
 	l := &s.lookups
 	subject := withoutID(m.Subject)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if err := cmp.Or(l.away, l.reasons[subject]); err != nil && time.Since(l.at) < lookupHolds {
+	if err := cmp.Or(l.serverErr, l.reasons[subject]); err != nil && time.Since(l.startedAt) < lookupCacheTTL {
 		return err
 	}
-	err := s.lookUp(ctx, m)
-	if time.Since(l.at) >= lookupHolds {
+	err := s.lookUpStream(ctx, m)
+	if time.Since(l.startedAt) >= lookupCacheTTL {
 		l.reasons = make(map[string]error)
-		l.away = nil
-		l.at = time.Now()
+		l.serverErr = nil
+		l.startedAt = time.Now()
 	}
 	l.reasons[subject] = err
 	if dispatch.ScopeOf(err) == dispatch.ScopeReceiver {
-		l.away = err
+		l.serverErr = err
 	}
 	return err
 }
 
-// lookUp tells a missing stream from one without a leader. It creates the stream if the address
-// says so.
-func (s *Sink) lookUp(ctx context.Context, m *client.Msg) error {
-	ctx, cancel := context.WithTimeout(ctx, listWithin)
+// lookUpStream distinguishes a missing stream from one without a leader. With the option create it
+// creates a missing stream. It always returns an error, because m must be published again.
+func (s *Sink) lookUpStream(ctx context.Context, m *client.Msg) error {
+	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
-	name, err := s.streamOf(ctx, m.Subject)
+	name, err := s.streamName(ctx, m.Subject)
 	missing := errors.Is(err, jetstream.ErrStreamNotFound)
 	if missing && s.create {
-		name = ownStream
+		name = defaultStream
 		err = s.createStream(ctx)
 		if err == nil {
-			s.renew() // the new stream takes batches
+			s.renewSession() // resets the cached result of supportsBatches
 		}
 	} else if errors.Is(err, client.ErrPermissionViolation) {
 		err = jetstream.ErrStreamNotFound // the likeliest reason
 	}
 	if err != nil {
-		err = s.explain(m, sink.Broken(err))
+		err = s.classify(m, sink.Broken(err))
 	} else {
-		err = dispatch.RetryAfter(lookupHolds, dispatch.Blocked(fmt.Errorf("%s: the stream %s has not answered: it is new, or has no leader", s.task, name)))
+		err = dispatch.RetryAfter(lookupCacheTTL, dispatch.Blocked(fmt.Errorf("%s: the stream %s has not answered: it is new, or has no leader", s.errPrefix, name)))
 	}
 	if missing {
 		return noStream{err}
@@ -122,7 +131,8 @@ func (s *Sink) lookUp(ctx context.Context, m *client.Msg) error {
 	return err
 }
 
-func (s *Sink) streamOf(ctx context.Context, subject string) (name string, err error) {
+// streamName returns the name of a stream that captures subject.
+func (s *Sink) streamName(ctx context.Context, subject string) (name string, err error) {
 	err = s.denials.guard(ctx, jetstream.DefaultAPIPrefix+"STREAM.NAMES", func(ctx context.Context) (err error) {
 		name, err = s.js.StreamNameBySubject(ctx, subject)
 		return err
@@ -130,8 +140,8 @@ func (s *Sink) streamOf(ctx context.Context, subject string) (name string, err e
 	return name, err
 }
 
-// configOf returns the configuration of a stream.
-func (s *Sink) configOf(ctx context.Context, name string) (config jetstream.StreamConfig, err error) {
+// streamConfig returns the configuration of a stream.
+func (s *Sink) streamConfig(ctx context.Context, name string) (config jetstream.StreamConfig, err error) {
 	err = s.denials.guard(ctx, jetstream.DefaultAPIPrefix+"STREAM.INFO."+name, func(ctx context.Context) error {
 		stream, err := s.js.Stream(ctx, name)
 		if err == nil {
@@ -142,39 +152,44 @@ func (s *Sink) configOf(ctx context.Context, name string) (config jetstream.Stre
 	return config, err
 }
 
-// createStream makes the stream of ?create=true. A dry run only checks that the name is free.
+// createStream creates defaultStream. In a dry run it only checks that the name is free.
 func (s *Sink) createStream(ctx context.Context) (err error) {
 	if s.dryRun {
-		if _, err := s.configOf(ctx, ownStream); err != nil {
+		if _, err := s.streamConfig(ctx, defaultStream); err != nil {
 			return nil
 		}
 		err = jetstream.ErrStreamNameAlreadyInUse
 	} else {
-		err = s.denials.guard(ctx, jetstream.DefaultAPIPrefix+"STREAM.CREATE."+ownStream, s.requestStream)
+		err = s.denials.guard(ctx, jetstream.DefaultAPIPrefix+"STREAM.CREATE."+defaultStream, s.requestStream)
 	}
 	switch {
 	case errors.Is(err, jetstream.ErrStreamNameAlreadyInUse):
-		return fmt.Errorf("the stream %s is for other events: add %s to its subjects, or create another stream: %w", ownStream, s.filter, err)
+		return fmt.Errorf("the stream %s is for other events: add %s to its subjects, or create another stream: %w", defaultStream, s.filter, err)
 	case err != nil && !errors.Is(err, client.ErrPermissionViolation):
-		return fmt.Errorf("create the stream %s for %s: %w", ownStream, s.filter, err)
+		return fmt.Errorf("create the stream %s for %s: %w", defaultStream, s.filter, err)
 	}
 	return err
 }
 
-// requestStream asks for the stream of ?create=true. It drops the optional settings that the server
-// refuses.
+// requestStream sends the request to create defaultStream. If the server rejects an optional
+// setting, it retries without that setting.
 func (s *Sink) requestStream(ctx context.Context) error {
 	config := jetstream.StreamConfig{
-		Name: ownStream, Subjects: []string{s.filter}, Storage: jetstream.FileStorage,
-		Duplicates:        10 * time.Minute, // the second retry comes after six
+		Name:     defaultStream,
+		Subjects: []string{s.filter},
+		Storage:  jetstream.FileStorage,
+		// The window covers the second retry, which by default comes after six minutes.
+		Duplicates:        10 * time.Minute,
 		AllowBatchPublish: true,
 	}
 	for {
 		_, err := s.js.CreateStream(ctx, config)
 		switch {
-		case hasCode(err, invalidJSON) && config.AllowBatchPublish: // NATS 2.12 refuses unknown fields
+		case hasCode(err, invalidJSON) && config.AllowBatchPublish:
+			// NATS 2.12 rejects unknown fields.
 			config.AllowBatchPublish = false
-		case hasCode(err, invalidStreamConfig) && config.Duplicates != 0: // a server can limit it
+		case hasCode(err, invalidStreamConfig) && config.Duplicates != 0:
+			// The server can limit the duplicate window.
 			config.Duplicates = 0
 		default:
 			return err

@@ -8,19 +8,19 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// channel is an AMQP channel with confirmations. It knows which messages no queue has got, and why
-// it has ended.
+// channel is an AMQP channel with publisher confirms. It tracks the messages that the broker
+// returned as unroutable, and the reason why the channel was closed.
 type channel struct {
 	*amqp.Channel
-	asked  chan question
-	ended  chan struct{}
-	reason error // set before ended is closed
+	queries chan returnQuery
+	ended   chan struct{}
+	reason  error // set before ended is closed
 }
 
-// question asks whether a message was returned.
-type question struct {
+// returnQuery asks the listen goroutine whether the broker returned a message.
+type returnQuery struct {
 	id     string
-	answer chan string // why; empty: it was not
+	reason chan string // receives the broker's reason, or "" if the message was not returned
 }
 
 func openChannel(conn *amqp.Connection) (*channel, error) {
@@ -28,12 +28,20 @@ func openChannel(conn *amqp.Connection) (*channel, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &channel{Channel: opened, asked: make(chan question), ended: make(chan struct{}), reason: net.ErrClosed}
-	go c.listen(c.NotifyReturn(make(chan amqp.Return)), c.NotifyClose(make(chan *amqp.Error, 1)))
+	c := &channel{
+		Channel: opened,
+		queries: make(chan returnQuery),
+		ended:   make(chan struct{}),
+		reason:  net.ErrClosed,
+	}
+	returned := c.NotifyReturn(make(chan amqp.Return))
+	closed := c.NotifyClose(make(chan *amqp.Error, 1))
+	go c.listen(returned, closed)
 	return c, c.Confirm(false)
 }
 
-// listen notes which messages were returned. Each comes before its confirmation.
+// listen records returned messages and serves queries until the channel closes. The broker returns
+// a message before it confirms it, so a query after the confirmation is reliable.
 func (c *channel) listen(returned <-chan amqp.Return, closed <-chan *amqp.Error) {
 	defer close(c.ended)
 	reasons := make(map[string]string)
@@ -47,31 +55,31 @@ func (c *channel) listen(returned <-chan amqp.Return, closed <-chan *amqp.Error)
 				return
 			}
 			reasons[r.MessageId] = fmt.Sprintf("%d %s", r.ReplyCode, r.ReplyText)
-		case q := <-c.asked:
-			q.answer <- reasons[q.id]
+		case q := <-c.queries:
+			q.reason <- reasons[q.id]
 			delete(reasons, q.id)
 		}
 	}
 }
 
-// whyReturned returns "" for a confirmed message that a queue has got. After the end of the channel
-// that is not known.
-func (c *channel) whyReturned(id string) (reason string, known bool) {
-	q := question{id, make(chan string, 1)}
+// returnReason returns the reason why a confirmed message was unroutable, or "" if it reached a
+// queue. known is false if the channel has closed.
+func (c *channel) returnReason(id string) (reason string, known bool) {
+	q := returnQuery{id, make(chan string, 1)}
 	select {
-	case c.asked <- q:
-		return <-q.answer, true
+	case c.queries <- q:
+		return <-q.reason, true
 	case <-c.ended:
 		return "", false
 	}
 }
 
-// whyClosed returns the reason for which a closed channel has ended.
-func (c *channel) whyClosed() error {
+// closeReason returns the error that closed the channel. Call it only on a closed channel.
+func (c *channel) closeReason() error {
 	select {
 	case <-c.ended:
 		return c.reason
-	case <-time.After(answerWithin): // the client still takes leave of a silent broker
+	case <-time.After(responseTimeout): // the client is still waiting for an unresponsive broker
 		return net.ErrClosed
 	}
 }

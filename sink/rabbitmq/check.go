@@ -11,7 +11,7 @@ import (
 	"github.com/outbox/outbox/sink/internal/broker"
 )
 
-// Check reports whether the broker answers, takes the credentials, and has the exchange or the
+// Check verifies that the broker responds, accepts the credentials, and has the exchange or the
 // queue that the address names.
 func (s *Sink) Check(ctx context.Context) error {
 	s.unchecked.Set(nil)
@@ -19,20 +19,20 @@ func (s *Sink) Check(ctx context.Context) error {
 		return fmt.Errorf("%s: %w", s, err)
 	}
 	err := broker.Within(ctx, func() error {
-		l, err := s.connected()
+		c, err := s.connect()
 		if err != nil {
 			return err
 		}
-		check := l.checkExchange
+		check := c.checkExchange
 		if s.exchange == "" {
-			check = l.checkQueue
+			check = c.checkQueue
 		}
 		unchecked, err := check()
 		s.unchecked.Set(unchecked)
 		return err
 	})
 	if err != nil {
-		return fmt.Errorf("connect to %s: %w", s.name, reworded(err))
+		return fmt.Errorf("connect to %s: %w", s.name, describeError(err))
 	}
 	return nil
 }
@@ -41,7 +41,7 @@ func (s *Sink) Check(ctx context.Context) error {
 // permissions and bindings only to a client that publishes.
 func (s *Sink) Unchecked() []string { return s.unchecked.List() }
 
-// checkOptions returns an error for options with which no event can arrive.
+// checkOptions returns an error if the options would make every delivery fail.
 func (s *Sink) checkOptions() error {
 	shortestKey := s.key.Pattern("_")
 	switch {
@@ -49,16 +49,16 @@ func (s *Sink) checkOptions() error {
 		return errors.New("option max-bytes is 0, so events would become dead letters: leave it out")
 	case s.exchange == "" && shortestKey == "":
 		return errors.New("the options exchange and key are both empty: name an exchange, or a queue by the option key")
-	case len(shortestKey) > longestText:
-		return fmt.Errorf("option key is longer than the %d bytes that AMQP allows", longestText)
+	case len(shortestKey) > maxShortString:
+		return fmt.Errorf("option key is longer than the %d bytes that AMQP allows", maxShortString)
 	}
 	return nil
 }
 
 // checkExchange checks a named exchange, and returns the conditions that it cannot check.
-func (l *line) checkExchange() (unchecked []string, _ error) {
-	s := l.sink
-	err := l.findExchange()
+func (c *connection) checkExchange() (unchecked []string, _ error) {
+	s := c.sink
+	err := c.findExchange()
 	missing := hasCode(err, amqp.NotFound)
 	switch {
 	case missing && s.create && strings.HasPrefix(s.exchange, "amq."):
@@ -78,15 +78,16 @@ func (l *line) checkExchange() (unchecked []string, _ error) {
 	return append(unchecked, "whether the user may publish to the exchange "+s.exchange), nil
 }
 
-// checkQueue is [line.checkExchange] for the default exchange, where the key names a queue.
-func (l *line) checkQueue() (unchecked []string, _ error) {
+// checkQueue is like [connection.checkExchange] for the default exchange, where the routing key
+// names a queue.
+func (c *connection) checkQueue() (unchecked []string, _ error) {
 	const mayPublish = "whether the user may publish to the default exchange"
-	key := l.sink.key
+	key := c.sink.key
 	name := key.Pattern("*")
 	if !broker.IsFixed(key) {
 		return []string{"whether the queues " + name + " exist", mayPublish}, nil
 	}
-	_, err := l.findQueue(name)
+	_, err := c.findQueue(name)
 	switch {
 	case hasCode(err, amqp.NotFound):
 		return nil, fmt.Errorf("no queue is called %s: create it", name)

@@ -10,11 +10,11 @@ import (
 	"github.com/outbox/outbox/sink/cloudevent"
 )
 
-// messageOf returns the message of a delivery, without the parts that change when it comes again.
+// messageOf converts a delivery to a message. It omits the parts that change on redelivery.
 func messageOf(d *amqp.Delivery, queue string) *cloudevent.Message {
 	m := &cloudevent.Message{Place: "the queue " + queue, Headers: make([]cloudevent.Header, 0, len(d.Headers)), Body: d.Body}
 	for name, value := range d.Headers {
-		if name != "x-delivery-count" && name != "x-acquired-count" { // of quorum queues
+		if name != "x-delivery-count" && name != "x-acquired-count" { // set by quorum queues
 			m.Headers = append(m.Headers, cloudevent.Header{Name: name, Value: fieldText(value)})
 		}
 	}

@@ -14,129 +14,135 @@ import (
 	"github.com/outbox/outbox/dispatch"
 )
 
-// line is one connection with its channels.
-type line struct {
+// connection is an AMQP connection with the channels on which the sink publishes.
+type connection struct {
 	sink    *Sink
 	conn    *amqp.Connection
-	channel *channel               // shared by all deliveries
-	blocked atomic.Pointer[string] // why the broker takes no messages now; nil: it does
+	channel *channel // shared by all deliveries
+	// alarm is the reason why the broker blocks publishers, such as low memory, or nil.
+	alarm atomic.Pointer[string]
 
 	trials trials
-	trying sync.Mutex
-	alone  *channel // for one trial at a time
+	// trialMu guards trialChannel, which carries one message at a time. See [trials].
+	trialMu      sync.Mutex
+	trialChannel *channel
 }
 
-func (s *Sink) dial(server string) (*line, error) {
+func (s *Sink) dial(server string) (*connection, error) {
 	// The client takes no context. Closing the socket is the only way to interrupt it while it logs
 	// in and declares.
 	config := s.config()
 	dialSocket := config.Dial
 	if dialSocket == nil {
-		dialSocket = amqp.DefaultDial(dialWithin)
+		dialSocket = amqp.DefaultDial(dialTimeout)
 	}
 	unwatch := func() bool { return false }
 	defer func() { unwatch() }()
 	config.Dial = func(network, address string) (net.Conn, error) {
 		socket, err := dialSocket(network, address)
 		if err == nil {
-			unwatch = context.AfterFunc(s.open, func() { _ = socket.Close() })
+			unwatch = context.AfterFunc(s.lifetime, func() { _ = socket.Close() })
 		}
 		return socket, err
 	}
 
 	conn, err := amqp.DialConfig(server, config)
 	if err != nil {
-		return nil, reworded(err)
+		return nil, describeError(err)
 	}
-	l := &line{sink: s, conn: conn}
-	if !s.strict.Load() {
-		l.trials.largest = usualSize
+	c := &connection{sink: s, conn: conn}
+	if !s.hasLowSizeLimit.Load() {
+		c.trials.largest = assumedSafeSize
 	}
-	go l.watch(conn.NotifyBlocked(make(chan amqp.Blocking)))
-	l.channel, err = openChannel(conn)
+	go c.watchAlarms(conn.NotifyBlocked(make(chan amqp.Blocking)))
+	c.channel, err = openChannel(conn)
 	if err == nil {
-		err = s.prepare(l)
+		err = s.prepare(c)
 	}
 	if err != nil {
-		l.close()
-		return nil, reworded(err)
+		c.close()
+		return nil, describeError(err)
 	}
-	return l, nil
+	return c, nil
 }
 
-// watch notes whether the broker takes messages. It reads until the connection ends: the client
-// waits for that, and would panic.
-func (l *line) watch(changes <-chan amqp.Blocking) {
+// watchAlarms records whether the broker blocks publishers. It must read changes until the
+// connection closes, or the client would block on that channel and then panic.
+func (c *connection) watchAlarms(changes <-chan amqp.Blocking) {
 	for b := range changes {
 		if b.Active {
-			l.blocked.Store(&b.Reason)
+			c.alarm.Store(&b.Reason)
 		} else {
-			l.blocked.Store(nil)
+			c.alarm.Store(nil)
 		}
 	}
 }
 
-// try publishes a message alone: see [trials].
-func (l *line) try(m *outgoing) error {
-	l.trying.Lock()
-	defer l.trying.Unlock()
-	if err := l.trials.held(m.key); err != nil {
+// publishTrial publishes m alone on the trial channel, and waits for the result. See [trials].
+func (c *connection) publishTrial(m *outgoing) error {
+	c.trialMu.Lock()
+	defer c.trialMu.Unlock()
+	if err := c.trials.backoffError(m.key); err != nil {
 		return err
 	}
-	if l.channel.IsClosed() { // earlier messages may be lost
-		return l.ended(l.channel, m)
+	if c.channel.IsClosed() { // earlier messages may be lost
+		return c.classifyClose(c.channel, m)
 	}
-	if l.alone == nil || l.alone.IsClosed() {
-		silent := time.AfterFunc(answerWithin, l.close)
-		opened, err := openChannel(l.conn)
-		silent.Stop()
+	if c.trialChannel == nil || c.trialChannel.IsClosed() {
+		watchdog := time.AfterFunc(responseTimeout, c.close)
+		opened, err := openChannel(c.conn)
+		watchdog.Stop()
 		if err != nil {
-			return l.away(err)
+			return c.unavailable(err)
 		}
-		l.alone = opened
+		c.trialChannel = opened
 	}
-	return l.send(l.alone, m)()
+	wait := c.send(c.trialChannel, m)
+	return wait()
 }
 
 // send publishes a message, and returns a function that waits for the confirmation.
-func (l *line) send(c *channel, m *outgoing) (answer func() error) {
-	if reason := l.blocked.Load(); reason != nil {
-		return answered(l.sink.away(blocked(*reason)))
+func (c *connection) send(ch *channel, m *outgoing) (wait func() error) {
+	if reason := c.alarm.Load(); reason != nil {
+		return resolved(c.sink.unavailable(alarmError(*reason)))
 	}
-	deadline := time.Now().Add(answerWithin)
-	confirmation, err := c.PublishWithDeferredConfirm(l.sink.exchange, m.key, true, false, m.Publishing)
+	deadline := time.Now().Add(responseTimeout)
+	confirmation, err := ch.PublishWithDeferredConfirm(c.sink.exchange, m.key, true, false, m.Publishing)
 	switch {
 	case err == nil:
-		return func() error { return l.await(c, m, confirmation, deadline) }
-	case c.IsClosed():
-		return answered(l.ended(c, m))
+		return func() error { return c.awaitConfirmation(ch, m, confirmation, deadline) }
+	case ch.IsClosed():
+		return resolved(c.classifyClose(ch, m))
 	}
-	return answered(l.away(err))
+	return resolved(c.unavailable(err))
 }
 
-func (l *line) await(c *channel, m *outgoing, confirmation *amqp.DeferredConfirmation, deadline time.Time) error {
-	s := l.sink
+// awaitConfirmation returns nil if the broker confirms m by the deadline and has routed it to a
+// queue.
+func (c *connection) awaitConfirmation(ch *channel, m *outgoing, confirmation *amqp.DeferredConfirmation, deadline time.Time) error {
+	s := c.sink
 	select {
 	case <-confirmation.Done():
 	case <-time.After(time.Until(deadline)):
 		if !confirmation.Acked() {
-			defer l.close() // it is silent
-			return l.away(fmt.Errorf("no confirmation within %s", answerWithin))
+			defer c.close() // the connection is unresponsive
+			return c.unavailable(fmt.Errorf("no confirmation within %s", responseTimeout))
 		}
 	}
 	if !confirmation.Acked() {
-		if c.IsClosed() || l.conn.IsClosed() {
-			return l.ended(c, m)
+		if ch.IsClosed() || c.conn.IsClosed() {
+			return c.classifyClose(ch, m)
 		}
-		return l.trials.refuse(m.key, longestHold, dispatch.Blocked(fmt.Errorf("publish to %s: the broker has refused the message (basic.nack): is a queue full?", s.name)))
+		err := fmt.Errorf("publish to %s: the broker has refused the message (basic.nack): is a queue full?", s.name)
+		return c.trials.recordRejection(m.key, maxKeyBackoff, dispatch.Blocked(err))
 	}
 	s.watch.Confirmed()
-	if c != l.channel {
-		l.trials.pass(m)
+	if ch != c.channel {
+		c.trials.recordSuccess(m)
 	}
-	switch reason, known := c.whyReturned(m.MessageId); {
+	switch reason, known := ch.returnReason(m.MessageId); {
 	case !known:
-		return l.away(c.whyClosed())
+		return c.unavailable(ch.closeReason())
 	case reason == "":
 		return nil
 	case s.exchange == "":
@@ -146,35 +152,39 @@ func (l *line) await(c *channel, m *outgoing, confirmation *amqp.DeferredConfirm
 	}
 }
 
-// ended gives a scope to the end of a channel under a message.
-func (l *line) ended(c *channel, m *outgoing) error {
-	reason := c.whyClosed()
+// classifyClose returns the error for m after ch was closed without confirming it. The error tells
+// the worker whether the event, its routing key or the broker is the cause.
+func (c *connection) classifyClose(ch *channel, m *outgoing) error {
+	reason := ch.closeReason()
 	tooLarge := hasCode(reason, amqp.PreconditionFailed) && strings.Contains(reason.Error(), "message size")
 	forbiddenKey := hasCode(reason, amqp.AccessRefused) && strings.Contains(reason.Error(), "access to topic")
-	err := fmt.Errorf("publish to %s: %w", l.sink.name, reworded(reason))
+	err := fmt.Errorf("publish to %s: %w", c.sink.name, describeError(reason))
 	switch {
 	case !tooLarge && !forbiddenKey:
-		defer l.close() // the next connection declares the exchange again
-		return l.away(reason)
-	case c == l.channel: // any message can be the cause; the trials of the next connection tell
-		l.sink.strict.CompareAndSwap(false, tooLarge)
-		return dispatch.RetryAfter(shortestHold, dispatch.Blocked(err))
+		defer c.close() // the next connection declares the exchange again
+		return c.unavailable(reason)
+	case ch == c.channel:
+		// Any message on the shared channel can be the cause. The trials of the next connection will
+		// identify it.
+		c.sink.hasLowSizeLimit.CompareAndSwap(false, tooLarge)
+		return dispatch.RetryAfter(minKeyBackoff, dispatch.Blocked(err))
 	case tooLarge:
 		return dispatch.Undeliverable(err)
 	}
-	return l.trials.refuse(m.key, shortestHold, dispatch.Blocked(err))
+	return c.trials.recordRejection(m.key, minKeyBackoff, dispatch.Blocked(err))
 }
 
-// away prefers the broker's alarm to the error that follows from it.
-func (l *line) away(err error) error {
-	if reason := l.blocked.Load(); reason != nil {
-		err = blocked(*reason)
+// unavailable marks err as an outage of the broker. During a resource alarm it reports the alarm
+// instead, which is the root cause.
+func (c *connection) unavailable(err error) error {
+	if reason := c.alarm.Load(); reason != nil {
+		err = alarmError(*reason)
 	}
-	return l.sink.away(err)
+	return c.sink.unavailable(err)
 }
 
-func blocked(reason string) error {
+func alarmError(reason string) error {
 	return fmt.Errorf("the broker takes no messages now (%s): free its disk or memory", reason)
 }
 
-func (l *line) close() { _ = l.conn.CloseDeadline(time.Now().Add(time.Second)) }
+func (c *connection) close() { _ = c.conn.CloseDeadline(time.Now().Add(time.Second)) }

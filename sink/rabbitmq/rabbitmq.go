@@ -1,4 +1,5 @@
-// Package rabbitmq is a sink that publishes events to RabbitMQ, and a source that receives them.
+// Package rabbitmq provides a sink and a source for RabbitMQ. Pass [Scheme] to [sink.Parse] or
+// [sink.ParseSource].
 package rabbitmq
 
 import (
@@ -23,11 +24,11 @@ import (
 	"github.com/outbox/outbox/sink/message"
 )
 
-// Scheme is that of amqp:// and, with TLS, amqps://. The path is the virtual host.
+// Scheme handles amqp:// addresses, and amqps:// for TLS. The path is the virtual host.
 var Scheme = SchemeWith(nil)
 
-// SchemeWith is [Scheme] with a function that changes the configuration of each new connection,
-// such as for a login by OAuth 2. It gets the configuration of the address, and may be nil.
+// SchemeWith returns [Scheme] with a hook for custom settings, such as an OAuth 2 login. configure
+// is called for each new connection, with the configuration built from the address. It may be nil.
 func SchemeWith(configure func(*amqp.Config)) sink.Scheme {
 	return sink.Scheme{
 		Names:   []string{"amqp", "amqps"},
@@ -47,47 +48,60 @@ func SchemeWith(configure func(*amqp.Config)) sink.Scheme {
 }
 
 const (
-	// answerWithin bounds the wait for a confirmation.
-	answerWithin = 10 * time.Second
-	dialWithin   = 5 * time.Second
-	heartbeat    = 5 * time.Second
-	longestText  = 255 // bytes of a routing key or a property; with a longer one the connection ends
-	// dialPause is how long the answer to a failed attempt to connect holds for everybody.
-	dialPause = time.Second
+	// responseTimeout bounds the wait for a confirmation.
+	responseTimeout = 10 * time.Second
+	dialTimeout     = 5 * time.Second
+	heartbeat       = 5 * time.Second
+	// maxShortString is AMQP's limit for a routing key or a property, in bytes. A longer value
+	// closes the connection.
+	maxShortString = 255
+	// redialInterval is how long all deliveries reuse the error of a failed attempt to connect.
+	redialInterval = time.Second
 )
 
-// Sink publishes each event as a persistent message, and waits until the broker has confirmed it. A
-// message that no queue gets is an error.
+// Sink publishes each event as a persistent message, and waits for the broker's confirmation. A
+// message that is not routed to any queue is an error.
 type Sink struct {
 	servers  []string
 	config   func() amqp.Config
 	exchange string
 	key      message.Template
-	create   bool // the exchange
-	catchAll bool // create the queue outbox too
+	create   bool // whether to create a missing exchange
+	catchAll bool // whether to create catchAllQueue too
 	dryRun   bool
 	pipeline bool
 	maxBytes int
 	form     message.Form
 	name     string
-	prepare  func(*line) error // a new connection
+	prepare  func(*connection) error // called for each new connection
 
 	watch     broker.Watch
 	unchecked broker.Unchecked
-	strict    atomic.Bool // the broker has refused a message below usualSize
+	// hasLowSizeLimit is set once the broker has rejected a message on the shared channel as too
+	// large. New connections then no longer rely on assumedSafeSize.
+	hasLowSizeLimit atomic.Bool
 
-	open   context.Context // ends with Close
-	cancel context.CancelFunc
+	lifetime context.Context // canceled by Close
+	cancel   context.CancelFunc
 
-	mu       sync.Mutex
-	line     *line // nil: not connected
-	failed   error
-	failedAt time.Time
+	mu           sync.Mutex
+	current      *connection // nil while disconnected
+	dialErr      error
+	dialFailedAt time.Time
 }
 
 func open(a *sink.Address, source string, configure func(*amqp.Config)) (*Sink, error) {
 	key, err := message.ParseTemplate(a.Text("key"))
-	s := &Sink{exchange: a.Text("exchange"), key: key, dryRun: a.DryRun, pipeline: a.Yes("pipeline"), maxBytes: a.Number("max-bytes"), form: message.NewForm("cloudEvents:", source, a.Choice("format", message.Formats...)), name: a.String(), prepare: (*line).prepare}
+	s := &Sink{
+		exchange: a.Text("exchange"),
+		key:      key,
+		dryRun:   a.DryRun,
+		pipeline: a.Yes("pipeline"),
+		maxBytes: a.Number("max-bytes"),
+		form:     message.NewForm("cloudEvents:", source, a.Choice("format", message.Formats...)),
+		name:     a.String(),
+		prepare:  (*connection).prepare,
+	}
 	s.create = values.Word(a.Text("create")) == "exchange"
 	if !s.create {
 		s.catchAll = a.Yes("create")
@@ -100,7 +114,7 @@ func open(a *sink.Address, source string, configure func(*amqp.Config)) (*Sink, 
 	if external && a.Text("cert-file") == "" && configure == nil {
 		err = errors.Join(err, errors.New("sasl=external needs the options cert-file and key-file"))
 	}
-	s.config = configOf(a, external, configure)
+	s.config = newConfigFunc(a, external, configure)
 	for _, host := range a.Hosts {
 		s.servers = append(s.servers, (&url.URL{Scheme: a.Scheme, Host: host}).String())
 	}
@@ -108,17 +122,18 @@ func open(a *sink.Address, source string, configure func(*amqp.Config)) (*Sink, 
 	if err != nil {
 		return nil, err
 	}
-	s.open, s.cancel = context.WithCancel(context.Background())
-	if sends := a.Group == ""; sends && s.catchAll {
+	s.lifetime, s.cancel = context.WithCancel(context.Background())
+	if isSink := a.Group == ""; isSink && s.catchAll {
 		a.Log.Warn().Stringer("sink", s).Msg("catch_all_queue: the queue outbox takes every event, so a receiver without a binding misses events unnoticed; use ?create=exchange")
 	}
 	return s, nil
 }
 
-// configOf returns a function that makes the configuration of each new connection.
-func configOf(a *sink.Address, external bool, configure func(*amqp.Config)) func() amqp.Config {
+// newConfigFunc returns a function that builds the configuration for a new connection, with the
+// current password and certificates.
+func newConfigFunc(a *sink.Address, external bool, configure func(*amqp.Config)) func() amqp.Config {
 	credentials := a.FreshCredentials()
-	secure := a.FreshTLS("amqps")
+	tlsConfig := a.FreshTLS("amqps")
 	return func() amqp.Config {
 		var login amqp.Authentication = &amqp.PlainAuth{Username: "guest", Password: "guest"}
 		if external {
@@ -127,15 +142,19 @@ func configOf(a *sink.Address, external bool, configure func(*amqp.Config)) func
 			login = &amqp.PlainAuth{Username: user, Password: password}
 		}
 		config := amqp.Config{
-			SASL: []amqp.Authentication{login}, Vhost: cmp.Or(a.Path, "/"), Heartbeat: heartbeat,
-			Dial: amqp.DefaultDial(dialWithin), Properties: amqp.Table{"connection_name": "outbox"},
+			SASL:       []amqp.Authentication{login},
+			Vhost:      cmp.Or(a.Path, "/"),
+			Heartbeat:  heartbeat,
+			Dial:       amqp.DefaultDial(dialTimeout),
+			Properties: amqp.Table{"connection_name": "outbox"},
 		}
-		if secure != nil {
-			config.TLSClientConfig = secure()
+		if tlsConfig != nil {
+			config.TLSClientConfig = tlsConfig()
 		}
 		if configure != nil {
 			configure(&config)
-			config.TLSClientConfig = config.TLSClientConfig.Clone() // the client writes the host into it
+			// The client writes the server name into the TLS configuration, which may be shared.
+			config.TLSClientConfig = config.TLSClientConfig.Clone()
 		}
 		return config
 	}
@@ -146,156 +165,171 @@ func (s *Sink) Handle(ctx context.Context, e *event.Event) error {
 	return s.watch.One(ctx, e, s.publish)
 }
 
-// HandleBatch publishes many events. The next one of an aggregate waits for the confirmation,
-// unless the option pipeline says otherwise.
+// HandleBatch publishes a batch of events. Each event waits for the confirmation of the previous
+// event of its aggregate, unless the option pipeline is set.
 func (s *Sink) HandleBatch(ctx context.Context, events []*event.Event) error {
 	return s.watch.Batch(ctx, events, s.publish)
 }
 
-// publish keeps to one connection. On a second one, events could overtake those that were lost.
+// publish sends events, and returns an error or nil for each. It never reconnects within a batch,
+// because later events could then overtake those that were lost with the old connection.
 func (s *Sink) publish(ctx context.Context, events []*event.Event) []error {
-	l, err := s.connected()
+	c, err := s.connect()
 	if err != nil {
-		return slices.Repeat([]error{s.away(err)}, len(events))
+		return slices.Repeat([]error{s.unavailable(err)}, len(events))
 	}
 	runs := message.Runs(events)
 	if s.pipeline {
+		// With one run for each event, no event waits for another's confirmation.
 		runs = make([][]int, len(events))
 		for i := range events {
 			runs[i] = []int{i}
 		}
 	}
 	errs := make([]error, len(events))
-	previous := answered(nil)
-	message.PublishRuns(runs, func(i int) func() error {
+	previous := resolved(nil)
+	send := func(i int) func() error {
 		e := events[i]
 		m := &outgoing{Publishing: s.message(ctx, e), key: s.key.For(e), kind: kind{e.AggregateType, e.Type}}
 		if err := ctx.Err(); err != nil {
-			return answered(s.away(err))
+			return resolved(s.unavailable(err))
 		}
-		if err := s.checkSize(m, l.conn.Config.FrameSize); err != nil {
-			return answered(dispatch.Undeliverable(fmt.Errorf("publish to %s: %w", s.name, err)))
+		if err := s.checkSize(m, c.conn.Config.FrameSize); err != nil {
+			return resolved(dispatch.Undeliverable(fmt.Errorf("publish to %s: %w", s.name, err)))
 		}
-		if !l.trials.passed(m) {
-			_ = previous() // two channels keep no order
-			return answered(l.try(m))
+		if !c.trials.isSafe(m) {
+			// Two channels do not keep order, so wait for the last message on the shared channel.
+			_ = previous()
+			return resolved(c.publishTrial(m))
 		}
-		previous = sync.OnceValue(l.send(l.channel, m))
+		previous = sync.OnceValue(c.send(c.channel, m))
 		return previous
-	}, func(i int, err error) { errs[i] = err })
+	}
+	message.PublishRuns(runs, send, func(i int, err error) { errs[i] = err })
 	return errs
 }
 
-func answered(err error) func() error { return func() error { return err } }
+// resolved returns a wait function for a result that is already known.
+func resolved(err error) func() error { return func() error { return err } }
 
-// checkSize refuses a message above max-bytes, or one at which the broker would end the connection.
+// checkSize returns an error if m exceeds the option max-bytes, or a protocol limit at which the
+// broker would close the connection. frame is the negotiated frame_max, or 0 for no limit.
 func (s *Sink) checkSize(m *outgoing, frame int) error {
-	// The frame has 8 bytes of its own and a head of 14. The timestamp, the delivery mode and the
-	// lengths of the other properties take 17. A header takes 6 beside its name and value.
+	// All properties and headers must fit into one frame. Framing takes 8 bytes and the content
+	// header 14. The timestamp, the delivery mode and the length prefixes of the other properties
+	// take 17. Each header takes 6 in addition to its name and value.
 	head := 8 + 14 + 17 + len(m.MessageId) + len(m.Type) + len(m.CorrelationId) + len(m.ContentType)
 	for name, value := range m.Headers {
 		head += 6 + len(name) + len(fieldText(value))
-		if len(name) > longestText {
-			return fmt.Errorf("the name of a header has %d bytes, and AMQP allows %d", len(name), longestText)
+		if len(name) > maxShortString {
+			return fmt.Errorf("the name of a header has %d bytes, and AMQP allows %d", len(name), maxShortString)
 		}
 	}
 	switch {
 	case len(m.Body) > s.maxBytes:
 		return fmt.Errorf("the message has %d bytes, and the option max-bytes allows %d", len(m.Body), s.maxBytes)
-	case len(m.key) > longestText:
-		return fmt.Errorf("the routing key would have %d bytes, and AMQP allows %d", len(m.key), longestText)
+	case len(m.key) > maxShortString:
+		return fmt.Errorf("the routing key would have %d bytes, and AMQP allows %d", len(m.key), maxShortString)
 	case frame > 0 && head > frame:
 		return fmt.Errorf("the headers have %d bytes, and the broker takes %d (frame_max)", head, frame)
 	}
 	return nil
 }
 
-func (s *Sink) away(err error) error {
-	return dispatch.Unavailable(fmt.Errorf("publish to %s: %w", s.name, reworded(err)))
+func (s *Sink) unavailable(err error) error {
+	return dispatch.Unavailable(fmt.Errorf("publish to %s: %w", s.name, describeError(err)))
 }
 
 func (s *Sink) message(ctx context.Context, e *event.Event) amqp.Publishing {
 	headers, body := s.form.Render(ctx, e)
 	m := amqp.Publishing{
-		DeliveryMode: amqp.Persistent, MessageId: e.PublicID.String(), Timestamp: e.OccurredAt, Body: body,
-		Headers: amqp.Table{"aggregateId": e.AggregateID.String()}, // for a consistent-hash exchange
+		DeliveryMode: amqp.Persistent,
+		MessageId:    e.PublicID.String(),
+		Timestamp:    e.OccurredAt,
+		Body:         body,
+		// A consistent-hash exchange can route by this header.
+		Headers: amqp.Table{"aggregateId": e.AggregateID.String()},
 	}
-	if len(e.Type) <= longestText { // the headers have both in any case
+	// Omit properties that are too long. The CloudEvent still carries their values.
+	if len(e.Type) <= maxShortString {
 		m.Type = e.Type
 	}
-	if len(e.Metadata.CorrelationID) <= longestText {
+	if len(e.Metadata.CorrelationID) <= maxShortString {
 		m.CorrelationId = e.Metadata.CorrelationID
 	}
 	for _, h := range headers {
 		m.Headers[h.Name] = h.Value
-		if h.Name == "content-type" && len(h.Value) <= longestText {
+		if h.Name == "content-type" && len(h.Value) <= maxShortString {
 			m.ContentType = h.Value
 		}
 	}
 	return m
 }
 
-// connected returns the connection, and makes it if need be.
-func (s *Sink) connected() (*line, error) {
+// connect returns the current connection. If that is closed or missing, it dials the servers in
+// order.
+func (s *Sink) connect() (*connection, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.open.Err() != nil {
+	if s.lifetime.Err() != nil {
 		return nil, broker.ErrClosed
 	}
-	if s.line != nil && !s.line.conn.IsClosed() && !s.line.channel.IsClosed() {
-		return s.line, nil
+	if s.current != nil && !s.current.conn.IsClosed() && !s.current.channel.IsClosed() {
+		return s.current, nil
 	}
-	if time.Since(s.failedAt) < dialPause {
-		return nil, s.failed
+	if time.Since(s.dialFailedAt) < redialInterval {
+		return nil, s.dialErr
 	}
-	if s.line != nil {
-		s.line.close()
-		s.line = nil
+	if s.current != nil {
+		s.current.close()
+		s.current = nil
 	}
-	s.failed = nil
+	s.dialErr = nil
 	for _, server := range s.servers {
-		l, err := s.dial(server)
+		c, err := s.dial(server)
 		if err == nil {
-			s.line = l
-			return l, nil
+			s.current = c
+			return c, nil
 		}
-		if s.failed != nil {
-			err = fmt.Errorf("%w; %w", s.failed, err)
+		if s.dialErr != nil {
+			err = fmt.Errorf("%w; %w", s.dialErr, err)
 		}
-		s.failed = err
+		s.dialErr = err
 	}
-	s.failedAt = time.Now()
-	return nil, s.failed
+	s.dialFailedAt = time.Now()
+	return nil, s.dialErr
 }
 
-// reworded says what the broker answers, where the client's text is "Exception (404) Reason: …".
-func reworded(err error) error {
-	if errors.Is(err, amqp.ErrCredentials) { // the client's guess: RabbitMQ only closes the connection
+// describeError rewrites a client error, such as "Exception (404) Reason: …", for operators.
+func describeError(err error) error {
+	// ErrCredentials is only the client's guess, since RabbitMQ just closes the connection.
+	if errors.Is(err, amqp.ErrCredentials) {
 		return errors.New("the broker ends the connection at the login: check the user and the password of the address; guest can log in only from the broker's own machine")
 	}
-	refused, ok := errors.AsType[*amqp.Error](err)
+	amqpErr, ok := errors.AsType[*amqp.Error](err)
 	switch {
 	case !ok:
 		return sink.Broken(err)
-	case refused.Code == amqp.FrameError && !refused.Server: // the client's, of any error of the connection
+	case amqpErr.Code == amqp.FrameError && !amqpErr.Server:
+		// The client reports every network error as a frame error.
 		return errors.New("the connection was closed, or there was no answer in time")
 	}
-	return fmt.Errorf("%s (%d)", refused.Reason, refused.Code)
+	return fmt.Errorf("%s (%d)", amqpErr.Reason, amqpErr.Code)
 }
 
 // Close closes the connection. Deliveries that still wait for the broker fail, as do later ones.
 func (s *Sink) Close() {
 	s.watch.Close()
-	s.cancel() // before the lock, which a call holds while it connects
+	s.cancel() // interrupts a dial, which holds the lock that disconnect needs
 	broker.Close(s.disconnect)
 }
 
 func (s *Sink) disconnect() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.line != nil {
-		s.line.close()
-		s.line = nil
+	if s.current != nil {
+		s.current.close()
+		s.current = nil
 	}
 }
 

@@ -11,43 +11,47 @@ import (
 	"github.com/outbox/outbox/sink/internal/broker"
 )
 
-// refusedQueue gets copies of the messages that are not events. RabbitMQ forgets an acknowledged
-// message, while other brokers still have it.
+// refusedQueue keeps copies of the messages that are not valid CloudEvents. Unlike the other
+// brokers, RabbitMQ deletes a message once it is acknowledged.
 //
-// The copies have a connection of their own. A refusal ends a channel, and during a memory or disk
-// alarm the broker stops reading from a connection that publishes. Either would cost the reader its
-// acknowledgements.
+// The copies are published on a separate connection. A rejected publish closes its channel, and
+// during a memory or disk alarm the broker stops reading from a connection that publishes. On the
+// reader's connection, either would prevent acknowledgements.
 type refusedQueue struct {
 	name      string
 	publisher *Sink
 }
 
 func newRefusedQueue(name string, reading *Sink) *refusedQueue {
-	publisher := &Sink{servers: reading.servers, config: reading.config, prepare: func(*line) error { return nil }}
-	publisher.open, publisher.cancel = context.WithCancel(context.Background())
+	publisher := &Sink{
+		servers: reading.servers,
+		config:  reading.config,
+		prepare: func(*connection) error { return nil },
+	}
+	publisher.lifetime, publisher.cancel = context.WithCancel(context.Background())
 	return &refusedQueue{name: name, publisher: publisher}
 }
 
-// add copies messages into the queue, and creates that if it is missing.
+// add copies messages into the queue, which it creates if necessary.
 func (q *refusedQueue) add(ctx context.Context, messages []amqp.Delivery) error {
 	return broker.Within(ctx, func() error {
-		l, err := q.publisher.connected()
+		c, err := q.publisher.connect()
 		if err != nil {
 			return err
 		}
-		if reason := l.blocked.Load(); reason != nil {
-			return blocked(*reason)
+		if reason := c.alarm.Load(); reason != nil {
+			return alarmError(*reason)
 		}
-		_, err = l.findQueue(q.name)
+		_, err = c.findQueue(q.name)
 		if hasCode(err, amqp.NotFound) {
-			err = l.declareQueue(q.name, nil)
+			err = c.declareQueue(q.name, nil)
 		} else {
-			err = unlessForbidden(err)
+			err = ignoreForbidden(err)
 		}
 		if err != nil {
 			return err
 		}
-		return q.publish(ctx, l.channel, messages)
+		return q.publish(ctx, c.channel, messages)
 	})
 }
 
@@ -56,33 +60,43 @@ func (q *refusedQueue) publish(ctx context.Context, c *channel, messages []amqp.
 	for _, d := range messages {
 		confirmation, err := c.PublishWithDeferredConfirmWithContext(ctx, "", q.name, false, false, copyOf(d))
 		if err != nil {
-			return whyFailed(c, err)
+			return publishError(c, err)
 		}
 		confirmations = append(confirmations, confirmation)
 	}
 	for _, confirmation := range confirmations {
-		taken, err := confirmation.WaitContext(ctx)
-		if !taken {
-			return whyFailed(c, cmp.Or(err, errors.New("the broker has refused the copy: is the queue full?")))
+		acked, err := confirmation.WaitContext(ctx)
+		if !acked {
+			return publishError(c, cmp.Or(err, errors.New("the broker has refused the copy: is the queue full?")))
 		}
 	}
 	return nil
 }
 
-// whyFailed prefers the broker's reason for closing the channel to the error that follows from it.
-func whyFailed(c *channel, err error) error {
+// publishError returns the broker's reason if c has been closed, and err otherwise.
+func publishError(c *channel, err error) error {
 	if c.IsClosed() {
-		return c.whyClosed()
+		return c.closeReason()
 	}
 	return err
 }
 
 func copyOf(d amqp.Delivery) amqp.Publishing {
 	headers := maps.Clone(d.Headers)
-	delete(headers, "CC") // it names further queues, which can include the one that is being read
+	delete(headers, "CC") // CC routes to more queues, possibly to the one that is being read
 	return amqp.Publishing{
-		Headers: headers, ContentType: d.ContentType, ContentEncoding: d.ContentEncoding, DeliveryMode: amqp.Persistent, Priority: d.Priority,
-		CorrelationId: d.CorrelationId, ReplyTo: d.ReplyTo, MessageId: d.MessageId, Timestamp: d.Timestamp, Type: d.Type, AppId: d.AppId, Body: d.Body,
+		Headers:         headers,
+		ContentType:     d.ContentType,
+		ContentEncoding: d.ContentEncoding,
+		DeliveryMode:    amqp.Persistent,
+		Priority:        d.Priority,
+		CorrelationId:   d.CorrelationId,
+		ReplyTo:         d.ReplyTo,
+		MessageId:       d.MessageId,
+		Timestamp:       d.Timestamp,
+		Type:            d.Type,
+		AppId:           d.AppId,
+		Body:            d.Body,
 	}
 }
 

@@ -14,9 +14,11 @@ import (
 	"github.com/outbox/outbox/sink/message"
 )
 
-// reader reads a queue. If the connection ends, the broker puts what was not acknowledged back into
-// its place. A quorum queue counts that as a delivery, and drops a message after too many. So the
-// reader keeps its connection whatever else fails.
+// reader implements [message.Reader] for one queue.
+//
+// When a connection closes, the broker requeues its unacknowledged messages in their original
+// order. A quorum queue counts that as a delivery, and drops a message after too many. So the
+// reader keeps its connection open when anything else fails.
 type reader struct {
 	broker  *Sink
 	queue   string
@@ -24,10 +26,10 @@ type reader struct {
 	log     zerolog.Logger
 	logged  repeats.Log
 
-	line     *line
+	conn     *connection
 	messages chan amqp.Delivery
-	last     uint64          // the tag of the last message
-	skipped  []amqp.Delivery // the messages of the last batch that are no events
+	lastTag  uint64          // the delivery tag of the last message read
+	skipped  []amqp.Delivery // the invalid messages of the last batch
 }
 
 func receive(a *sink.Address, configure func(*amqp.Config)) (sink.Source, error) {
@@ -40,34 +42,43 @@ func receive(a *sink.Address, configure func(*amqp.Config)) (sink.Source, error)
 	return message.NewSource(a, "cloudEvents:", r), nil
 }
 
-// Connect makes a new connection. So the broker gives everything again that was not acknowledged.
+// Connect replaces the connection, which makes the broker redeliver all unacknowledged messages.
 func (r *reader) Connect(context.Context) error {
 	r.broker.disconnect()
-	l, err := r.broker.connected()
+	c, err := r.broker.connect()
 	if err != nil {
 		return fmt.Errorf("receive from %s: %w", r.broker.name, err)
 	}
-	r.line = l
+	r.conn = c
 	return nil
 }
 
-// prepare creates the queue if it is not there, binds it, and begins to consume.
-func (r *reader) prepare(l *line) error {
-	if err := r.declare(l); err != nil {
+// prepare creates the queue if it is missing, binds it, and starts to consume.
+func (r *reader) prepare(c *connection) error {
+	if err := r.declare(c); err != nil {
 		return err
 	}
-	if err := l.channel.Qos(2*message.MaxBatch, 0, false); err != nil {
+	if err := c.channel.Qos(2*message.MaxBatch, 0, false); err != nil {
 		return err
 	}
-	exclusive := r.queue == catchAllQueue && l.declareQueue(r.queue, nil) == nil // a sender has made it
-	deliveries, err := l.channel.Consume(r.queue, "", false, exclusive, false, false, nil)
+
+	// A classic catch-all queue that a sink has created has no single active consumer, so it must
+	// be read exclusively. Declaring the queue without arguments succeeds only in that case.
+	exclusive := false
+	if r.queue == catchAllQueue {
+		err := c.declareQueue(r.queue, nil)
+		exclusive = err == nil
+	}
+	deliveries, err := c.channel.Consume(r.queue, "", false, exclusive, false, false, nil)
 	if exclusive && hasCode(err, amqp.AccessRefused) {
-		return fmt.Errorf("this replica stands by until it can read the queue alone: %w", reworded(err))
+		return fmt.Errorf("this replica stands by until it can read the queue alone: %w", describeError(err))
 	}
 	if err != nil {
 		return err
 	}
-	messages := make(chan amqp.Delivery, 2*message.MaxBatch) // it never fills, so that this ends
+
+	// The buffer is as large as the prefetch limit, so the goroutine never blocks on it and leaks.
+	messages := make(chan amqp.Delivery, 2*message.MaxBatch)
 	go func() {
 		defer close(messages)
 		for d := range deliveries {
@@ -75,47 +86,49 @@ func (r *reader) prepare(l *line) error {
 		}
 	}()
 	r.messages = messages
-	r.warnOfSharing(l)
+	r.warnOfSharing(c)
 	return nil
 }
 
 // declare creates and binds the queue. A reader that binds nothing needs no exchange.
-func (r *reader) declare(l *line) error {
+func (r *reader) declare(c *connection) error {
 	exchange := r.broker.exchange
 	key := broker.Filter(r.broker.key)
 	binds := exchange != "" && key != ""
 	if binds || r.broker.create {
-		if err := l.declareExchange(); err != nil {
+		if err := c.declareExchange(); err != nil {
 			return err
 		}
 	}
-	if err := l.declareEventQueue(r.queue, singleConsumer()); err != nil || !binds {
+	if err := c.declareEventQueue(r.queue, singleConsumer()); err != nil || !binds {
 		return err
 	}
-	err := l.channel.QueueBind(r.queue, key, exchange, false, nil)
+	err := c.channel.QueueBind(r.queue, key, exchange, false, nil)
 	if hasCode(err, amqp.AccessRefused) {
-		return fmt.Errorf("the user may not bind the queue %s; if it is bound already, add an empty ?key= to the address: %w", r.queue, reworded(err))
+		return fmt.Errorf("the user may not bind the queue %s; if it is bound already, add an empty ?key= to the address: %w", r.queue, describeError(err))
 	}
 	return err
 }
 
-// warnOfSharing logs if the queue has another consumer that may get a part of the events.
+// warnOfSharing logs a warning if the queue may have another active consumer, which would break the
+// order of events.
 //
-// A quorum queue does not count the consumers that stand by, but a classic one does. AMQP cannot
-// read a queue's arguments: only a declaration with exactly the same ones confirms them.
-func (r *reader) warnOfSharing(l *line) {
-	queue, err := l.findQueue(r.queue)
+// The consumer count of a classic queue includes inactive consumers, while that of a quorum queue
+// does not. AMQP cannot read a queue's arguments, so the only test for a single active consumer is
+// to declare the queue with exactly that argument.
+func (r *reader) warnOfSharing(c *connection) {
+	queue, err := c.findQueue(r.queue)
 	if err != nil || queue.Consumers < 2 {
 		return
 	}
-	if err := l.declareQueue(r.queue, singleConsumer()); err == nil {
+	if err := c.declareQueue(r.queue, singleConsumer()); err == nil {
 		return
 	}
 	r.log.Warn().Str("queue", r.queue).Int("consumers", queue.Consumers).
 		Msg("order_at_risk: several consumers keep the order only if the queue has x-single-active-consumer, which the inbox could not confirm")
 }
 
-// Next returns what the broker has sent.
+// Next adds the prefetched messages to b. It blocks only while b is empty.
 func (r *reader) Next(ctx context.Context, b *message.Batch) error {
 	r.skipped = nil
 	idle := time.NewTimer(message.IdleWait)
@@ -143,17 +156,18 @@ func (r *reader) Next(ctx context.Context, b *message.Batch) error {
 		if err := b.AddMessage(messageOf(&d, r.queue)); err != nil {
 			r.skipped = append(r.skipped, d)
 		}
-		r.last = d.DeliveryTag
+		r.lastTag = d.DeliveryTag
 	}
 	return nil
 }
 
-// Confirm acknowledges the last message, and all before it. Skipped messages are copied only now:
-// a batch that could not be stored comes again. A failed copy does not stop the acknowledgement.
+// Confirm acknowledges all messages of the batch. It copies the invalid ones to the refusedQueue
+// only now, because a batch that was not stored is redelivered and would be copied twice. A failed
+// copy does not prevent the acknowledgement.
 func (r *reader) Confirm(ctx context.Context) error {
 	r.copySkipped(ctx)
-	if err := r.line.channel.Ack(r.last, true); err != nil {
-		return fmt.Errorf("receive from %s: %w", r.broker.name, reworded(err))
+	if err := r.conn.channel.Ack(r.lastTag, true); err != nil {
+		return fmt.Errorf("receive from %s: %w", r.broker.name, describeError(err))
 	}
 	return nil
 }
@@ -164,7 +178,7 @@ func (r *reader) copySkipped(ctx context.Context) {
 	}
 	err := r.refused.add(ctx, r.skipped)
 	if err != nil && !r.logged.Lately(r.refused.name, time.Now()) {
-		r.log.Warn().Str("queue", r.refused.name).Err(reworded(err)).
+		r.log.Warn().Str("queue", r.refused.name).Err(describeError(err)).
 			Msg("refused_not_copied: messages that are not events are acknowledged without a copy in the broker")
 	}
 }

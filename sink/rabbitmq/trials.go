@@ -9,14 +9,16 @@ import (
 )
 
 const (
-	// usualSize is the size of a body, in bytes, that needs no trial.
-	usualSize = 64 << 10
-	// shortestHold and longestHold bound the time in which a refused key is not tried again. A full
-	// queue refuses a message, but all other queues get a copy at each attempt.
-	shortestHold = time.Second
-	longestHold  = time.Minute
-	// mostRemembered bounds the kinds and the keys, which come from events.
-	mostRemembered = 10_000
+	// assumedSafeSize is the body size in bytes up to which size alone does not require a trial.
+	assumedSafeSize = 64 << 10
+	// minKeyBackoff and maxKeyBackoff bound the delay before a rejected routing key is tried again.
+	// Retries are costly: while a full queue rejects a message, every other bound queue gets a
+	// duplicate at each attempt.
+	minKeyBackoff = time.Second
+	maxKeyBackoff = time.Minute
+	// maxTrialEntries limits the maps of [trials], whose keys come from events. A full map is
+	// reset.
+	maxTrialEntries = 10_000
 )
 
 // outgoing is a message with its routing key.
@@ -26,61 +28,68 @@ type outgoing struct {
 	kind kind
 }
 
-// kind is the part of a routing key that permissions and bindings go by.
+// kind holds the parts of a routing key on which permissions and bindings usually depend.
 type kind struct{ aggregateType, eventType string }
 
-// trials knows which messages are safe on the shared channel.
+// trials tracks which messages are safe to publish on the shared channel.
 //
-// RabbitMQ tells neither its max_message_size nor a user's topic permissions. It ends the channel
-// of a message that breaks them, and with it all unconfirmed messages. So a message has a trial,
-// alone on another channel, if it is the first of its kind or the largest so far.
+// RabbitMQ reveals neither its max_message_size nor a user's topic permissions. If a message
+// violates them, the broker closes the channel, which fails all its unconfirmed messages. So a
+// risky message is published as a trial, alone on a separate channel. A message is risky if it is
+// the first of its kind, the largest so far, or has a routing key that was rejected.
 type trials struct {
-	mu       sync.Mutex
-	kinds    map[kind]bool
-	largest  int
-	refusals map[string]refusal // by key
+	mu         sync.Mutex
+	kinds      map[kind]bool        // the kinds that have passed a trial
+	largest    int                  // the largest body size that is considered safe
+	rejections map[string]rejection // keyed by routing key
 }
 
-type refusal struct {
+// rejection is the backoff state of a routing key. since is the time of its first rejection, and
+// until is the end of the current delay.
+type rejection struct {
 	err          error
 	since, until time.Time
 }
 
-func (t *trials) passed(m *outgoing) bool {
+// isSafe reports whether m can be published without a trial.
+func (t *trials) isSafe(m *outgoing) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.kinds[m.kind] && len(m.Body) <= t.largest && t.refusals[m.key].err == nil
+	return t.kinds[m.kind] && len(m.Body) <= t.largest && t.rejections[m.key].err == nil
 }
 
-func (t *trials) pass(m *outgoing) {
+func (t *trials) recordSuccess(m *outgoing) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.kinds == nil || len(t.kinds) >= mostRemembered {
+	if t.kinds == nil || len(t.kinds) >= maxTrialEntries {
 		t.kinds = make(map[kind]bool)
 	}
 	t.kinds[m.kind] = true
 	t.largest = max(t.largest, len(m.Body))
-	delete(t.refusals, m.key)
+	delete(t.rejections, m.key)
 }
 
-// refuse holds a key back for as long as it has been refused, up to longest. It returns err.
-func (t *trials) refuse(key string, longest time.Duration, err error) error {
+// recordRejection suspends a routing key, and returns err. The delay equals the time since the
+// key's first rejection, so it grows exponentially up to maxBackoff.
+func (t *trials) recordRejection(key string, maxBackoff time.Duration, err error) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.refusals == nil || len(t.refusals) >= mostRemembered {
-		t.refusals = make(map[string]refusal)
+	if t.rejections == nil || len(t.rejections) >= maxTrialEntries {
+		t.rejections = make(map[string]rejection)
 	}
 	now := time.Now()
-	since := cmp.Or(t.refusals[key].since, now)
-	t.refusals[key] = refusal{err, since, now.Add(min(max(now.Sub(since), shortestHold), longest))}
+	since := cmp.Or(t.rejections[key].since, now)
+	backoff := min(max(now.Sub(since), minKeyBackoff), maxBackoff)
+	t.rejections[key] = rejection{err: err, since: since, until: now.Add(backoff)}
 	return err
 }
 
-// held returns the refusal of a key that is held back, or nil.
-func (t *trials) held(key string) error {
+// backoffError returns the last error of a routing key while the key is suspended, and nil
+// otherwise.
+func (t *trials) backoffError(key string) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if r := t.refusals[key]; time.Now().Before(r.until) {
+	if r := t.rejections[key]; time.Now().Before(r.until) {
 		return r.err
 	}
 	return nil

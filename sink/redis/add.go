@@ -19,46 +19,55 @@ import (
 )
 
 const (
-	// alwaysFits is the lowest proto-max-bulk-len that a server can have, in bytes.
-	alwaysFits = 1 << 20
-	// replicateWithin bounds the wait for replicas.
-	replicateWithin = 2 * time.Second
+	// minBulkLimit is the lowest proto-max-bulk-len that a server can have, in bytes.
+	minBulkLimit = 1 << 20
+	// replicationTimeout bounds the wait for replicas.
+	replicationTimeout = 2 * time.Second
 )
 
-// entry is an event on its way to a stream.
+// entry is an event to be added to a stream, with its result.
 type entry struct {
 	stream    string
 	fields    []string
-	aggregate int // the same number for the entries of an aggregate
+	aggregate int // a number that identifies the aggregate within the batch
 	err       error
 }
 
+// add adds events to their streams, and returns an error or nil for each.
 func (s *Sink) add(ctx context.Context, events []*event.Event) []error {
-	ctx, cancel := context.WithTimeout(ctx, 2*answerWithin)
+	ctx, cancel := context.WithTimeout(ctx, 2*responseTimeout)
 	defer cancel()
-	c, err := s.servers.take(ctx)
+	c, err := s.connector.acquire(ctx)
 	if err != nil {
-		return slices.Repeat([]error{dispatch.Unavailable(fmt.Errorf("add to %s: %w", s.name, sink.Broken(err)))}, len(events))
+		err = dispatch.Unavailable(fmt.Errorf("add to %s: %w", s.name, sink.Broken(err)))
+		return slices.Repeat([]error{err}, len(events))
 	}
 	entries := make([]*entry, len(events))
 	for aggregate, run := range message.Runs(events) {
 		for _, i := range run {
 			fields := s.fields(ctx, events[i])
-			entries[i] = &entry{stream: s.stream.For(events[i]), fields: fields, aggregate: aggregate, err: s.checkSize(ctx, c, fields)}
+			entries[i] = &entry{
+				stream:    s.stream.For(events[i]),
+				fields:    fields,
+				aggregate: aggregate,
+				err:       s.checkSize(ctx, c, fields),
+			}
 		}
 	}
 	if c.cluster == nil {
-		s.addTogether(ctx, c, sendable(entries))
+		s.addAtomically(ctx, c, sendable(entries))
 	} else {
 		s.addByStream(ctx, c, sendable(entries))
 	}
 	errs := make([]error, len(events))
-	away := false
+	unavailable := false
 	for i, e := range entries {
 		errs[i] = e.err
-		away = away || e.err != nil && dispatch.ScopeOf(e.err) == dispatch.ScopeReceiver
+		if e.err != nil && dispatch.ScopeOf(e.err) == dispatch.ScopeReceiver {
+			unavailable = true
+		}
 	}
-	s.servers.release(c, away)
+	s.connector.release(c, unavailable)
 	return errs
 }
 
@@ -71,11 +80,11 @@ func (s *Sink) fields(ctx context.Context, e *event.Event) []string {
 	return append(fields, "data", string(body))
 }
 
-// checkSize refuses a field at which the server would end the connection.
+// checkSize returns an error if a field is so large that the server would close the connection.
 func (s *Sink) checkSize(ctx context.Context, c *connection, fields []string) error {
 	const setting = "proto-max-bulk-len"
 	for _, field := range fields {
-		if len(field) <= alwaysFits {
+		if len(field) <= minBulkLimit {
 			continue
 		}
 		if limit, err := strconv.Atoi(c.ConfigGet(ctx, setting).Val()[setting]); err == nil && len(field) > limit {
@@ -85,64 +94,69 @@ func (s *Sink) checkSize(ctx context.Context, c *connection, fields []string) er
 	return nil
 }
 
-// sendable leaves out the entries that have failed, and the later ones of their aggregates.
+// sendable returns the entries that have not failed, and do not follow a failed entry of their
+// aggregate.
 func sendable(entries []*entry) []*entry {
-	left := make([]*entry, 0, len(entries))
+	remaining := make([]*entry, 0, len(entries))
 	failed := make(map[int]bool)
 	for _, e := range entries {
 		if e.err != nil {
 			failed[e.aggregate] = true
 		} else if !failed[e.aggregate] {
-			left = append(left, e)
+			remaining = append(remaining, e)
 		}
 	}
-	return left
+	return remaining
 }
 
-// addByStream gives each stream its own MULTI. In a cluster the keys of one must share a slot.
+// addByStream runs a separate MULTI for each stream, because in a cluster all keys of a transaction
+// must share a hash slot.
 func (s *Sink) addByStream(ctx context.Context, c *connection, entries []*entry) {
 	streams := make(map[string][]*entry)
 	for _, e := range entries {
 		streams[e.stream] = append(streams[e.stream], e)
 	}
 	var group sync.WaitGroup
-	busy := make(chan struct{}, poolSize)
+	slots := make(chan struct{}, poolSize)
 	for _, entries := range streams {
-		busy <- struct{}{}
+		slots <- struct{}{}
 		group.Go(func() {
-			s.addTogether(ctx, c, entries)
-			<-busy
+			s.addAtomically(ctx, c, entries)
+			<-slots
 		})
 	}
 	group.Wait()
 }
 
-// addTogether adds entries in one MULTI. One refused command aborts all, so the others go again.
-func (s *Sink) addTogether(ctx context.Context, c *connection, entries []*entry) {
+// addAtomically adds entries in one MULTI, and records their errors. One forbidden key aborts the
+// whole transaction, in which case the other entries are sent again.
+func (s *Sink) addAtomically(ctx context.Context, c *connection, entries []*entry) {
 	if len(entries) == 0 {
 		return
 	}
-	errs := s.replicated(ctx, c, entries)
-	again := slices.ContainsFunc(errs, client.IsExecAbortError) && slices.ContainsFunc(errs, forbiddenKey)
+	errs := s.execAndReplicate(ctx, c, entries)
+	retryAborted := slices.ContainsFunc(errs, client.IsExecAbortError) && slices.ContainsFunc(errs, isForbiddenKey)
 	for i, e := range entries {
 		switch {
 		case errs[i] == nil:
 			s.watch.Confirmed()
-		case !again || !client.IsExecAbortError(errs[i]):
-			e.err = s.explain(e.stream, errs[i])
+		case !retryAborted || !client.IsExecAbortError(errs[i]):
+			e.err = s.classify(e.stream, errs[i])
 		}
 	}
-	if again {
-		s.addTogether(ctx, c, sendable(entries))
+	if retryAborted {
+		s.addAtomically(ctx, c, sendable(entries))
 	}
 }
 
-// replicated runs a MULTI and waits for the replicas. WAIT speaks only of the writes of its own
-// connection, and Watch is the client's way to keep one.
-func (s *Sink) replicated(ctx context.Context, c *connection, entries []*entry) []error {
+// execAndReplicate runs a MULTI and waits for the configured number of Redis replicas. WAIT covers
+// only the writes of its own connection, so the client's Watch is used to pin a connection.
+func (s *Sink) execAndReplicate(ctx context.Context, c *connection, entries []*entry) []error {
 	if s.replicas == 0 {
-		return s.multi(ctx, c.TxPipeline(), entries)
+		return s.execMulti(ctx, c.TxPipeline(), entries)
 	}
+
+	// In a cluster, Watch needs a key to choose the node. The key is unwatched right away.
 	var route []string
 	if c.cluster != nil {
 		route = []string{entries[0].stream}
@@ -152,13 +166,15 @@ func (s *Sink) replicated(ctx context.Context, c *connection, entries []*entry) 
 		if route != nil {
 			err = tx.Unwatch(ctx).Err()
 		}
-		if err == nil && !s.caughtUp.Load() { // else each attempt would add a repeat
+		// If the replicas may be lagging, wait before writing. Otherwise every failed attempt would
+		// add a duplicate on the primary.
+		if err == nil && !s.caughtUp.Load() {
 			err = s.awaitReplicas(ctx, tx)
 		}
 		if err != nil {
 			return err
 		}
-		errs = s.multi(ctx, tx.TxPipeline(), entries)
+		errs = s.execMulti(ctx, tx.TxPipeline(), entries)
 		if !slices.Contains(errs, nil) {
 			return nil
 		}
@@ -171,16 +187,17 @@ func (s *Sink) replicated(ctx context.Context, c *connection, entries []*entry) 
 }
 
 func (s *Sink) awaitReplicas(ctx context.Context, tx *client.Tx) error {
-	err := s.countReplicas(ctx, tx, replicateWithin)
+	err := s.requireReplicas(ctx, tx, replicationTimeout)
 	s.caughtUp.Store(err == nil)
 	return err
 }
 
-// countReplicas returns an error unless enough replicas have the writes of a connection in time.
-func (s *Sink) countReplicas(ctx context.Context, tx *client.Tx, timeout time.Duration) error {
+// requireReplicas returns an error unless enough replicas acknowledge the writes of tx within
+// timeout.
+func (s *Sink) requireReplicas(ctx context.Context, tx *client.Tx, timeout time.Duration) error {
 	n, err := tx.Wait(ctx, s.replicas, timeout).Result()
 	if err != nil {
-		return dispatch.Unavailable(err) // no event is the cause
+		return dispatch.Unavailable(err) // an event cannot be the cause
 	}
 	if int(n) < s.replicas {
 		return fmt.Errorf("%d of %d replicas have answered within %s", n, s.replicas, timeout)
@@ -188,8 +205,8 @@ func (s *Sink) countReplicas(ctx context.Context, tx *client.Tx, timeout time.Du
 	return nil
 }
 
-// multi returns the client's error for each entry.
-func (s *Sink) multi(ctx context.Context, p client.Pipeliner, entries []*entry) []error {
+// execMulti runs an XADD for each entry in the transaction p, and returns the unclassified errors.
+func (s *Sink) execMulti(ctx context.Context, p client.Pipeliner, entries []*entry) []error {
 	answers := make([]*client.StringCmd, len(entries))
 	for i, e := range entries {
 		answers[i] = p.XAdd(ctx, &client.XAddArgs{Stream: e.stream, MaxLen: s.maxLen, Approx: s.maxLen > 0, Values: e.fields})
@@ -204,20 +221,22 @@ func (s *Sink) multi(ctx context.Context, p client.Pipeliner, entries []*entry) 
 	return errs
 }
 
-// forbiddenKey tells a forbidden stream from a forbidden command. Only the text differs.
-func forbiddenKey(err error) bool {
+// isForbiddenKey reports whether an ACL denies a key, as opposed to a command. The two errors
+// differ only in their text.
+func isForbiddenKey(err error) bool {
 	return client.HasErrorPrefix(err, "NOPERM") && strings.Contains(err.Error(), "to access")
 }
 
-// ofServer begin the errors of a server that would refuse any event now.
-var ofServer = []string{
-	"LOADING", "READONLY", "OOM", "MISCONF", "NOAUTH", "WRONGPASS", "NOPERM", "MASTERDOWN", "BUSY", "EXECABORT", "NOREPLICAS", "DENIED",
-	"CLUSTERDOWN", "MOVED", "CROSSSLOT", "max number of clients", "DB index", "AUTH", "unknown command",
+// outagePrefixes identify the errors of a server that would currently reject any event.
+var outagePrefixes = []string{
+	"LOADING", "READONLY", "OOM", "MISCONF", "NOAUTH", "WRONGPASS", "NOPERM", "MASTERDOWN", "BUSY",
+	"EXECABORT", "NOREPLICAS", "DENIED", "CLUSTERDOWN", "MOVED", "CROSSSLOT",
+	"max number of clients", "DB index", "AUTH", "unknown command",
 }
 
-// isOutage reports whether an error would hit any event.
+// isOutage reports whether err would affect every event.
 func isOutage(err error) bool {
-	return !answered(err) || slices.ContainsFunc(ofServer, func(prefix string) bool { return client.HasErrorPrefix(err, prefix) })
+	return !isServerError(err) || slices.ContainsFunc(outagePrefixes, func(prefix string) bool { return client.HasErrorPrefix(err, prefix) })
 }
 
 func forbiddenStream(name string, reason error) error {
@@ -228,19 +247,20 @@ func notAStream(name string, reason error) error {
 	return fmt.Errorf("the key %s is no stream: rename it, or choose another name by the option stream: %w", name, reason)
 }
 
-// explain gives an error its scope.
-func (s *Sink) explain(stream string, err error) error {
-	begins := func(prefix string) bool { return client.HasErrorPrefix(err, prefix) }
-	explained := fmt.Errorf("add to %s: %w", s.name, sink.Broken(err))
+// classify wraps err to tell the worker whether it concerns the event, its stream or the whole
+// server.
+func (s *Sink) classify(stream string, err error) error {
+	hasPrefix := func(prefix string) bool { return client.HasErrorPrefix(err, prefix) }
+	wrapped := fmt.Errorf("add to %s: %w", s.name, sink.Broken(err))
 	switch {
-	case forbiddenKey(err):
+	case isForbiddenKey(err):
 		return dispatch.Blocked(fmt.Errorf("add to %s: %w", s.name, forbiddenStream(stream, err)))
-	case begins("WRONGTYPE"):
+	case hasPrefix("WRONGTYPE"):
 		return dispatch.Blocked(fmt.Errorf("add to %s: %w", s.name, notAStream(stream, err)))
-	case begins("ASK"), begins("TRYAGAIN"): // the stream moves to another node
-		return dispatch.Blocked(explained)
+	case hasPrefix("ASK"), hasPrefix("TRYAGAIN"): // the stream moves to another node
+		return dispatch.Blocked(wrapped)
 	case isOutage(err):
-		return dispatch.Unavailable(explained)
+		return dispatch.Unavailable(wrapped)
 	}
-	return explained
+	return wrapped
 }

@@ -12,10 +12,10 @@ import (
 	"github.com/outbox/outbox/sink/internal/broker"
 )
 
-// checkReplicasWithin bounds the wait for replicas in a check, which has written nothing.
-const checkReplicasWithin = time.Second
+// replicaCheckTimeout limits WAIT during a check. It is short, because a check writes nothing.
+const replicaCheckTimeout = time.Second
 
-// Check reports whether Redis answers, takes the credentials, is a primary with enough replicas,
+// Check verifies that Redis responds, accepts the credentials, is a primary with enough replicas,
 // and lets the user add entries.
 func (s *Sink) Check(ctx context.Context) error {
 	s.unchecked.Set(nil)
@@ -23,13 +23,13 @@ func (s *Sink) Check(ctx context.Context) error {
 		return fmt.Errorf("%s: option stream is empty, so all events go to a key without a name: name a stream, or leave the option out", s)
 	}
 	err := broker.Within(ctx, func() error {
-		c, err := s.servers.take(ctx)
+		c, err := s.connector.acquire(ctx)
 		if err != nil {
 			return err
 		}
 		unchecked, err := s.check(ctx, c)
 		s.unchecked.Set(unchecked)
-		s.servers.release(c, err != nil)
+		s.connector.release(c, err != nil)
 		return err
 	})
 	if err != nil {
@@ -42,7 +42,7 @@ func (s *Sink) Check(ctx context.Context) error {
 func (s *Sink) Unchecked() []string { return s.unchecked.List() }
 
 func (s *Sink) check(ctx context.Context, c *connection) (unchecked []string, _ error) {
-	if c.replica {
+	if c.isReplica {
 		return nil, errors.New("the server is a replica: name the primary")
 	}
 	unchecked, err := s.checkStream(ctx, c)
@@ -58,15 +58,15 @@ func (s *Sink) check(ctx context.Context, c *connection) (unchecked []string, _ 
 	return unchecked, nil
 }
 
-// checkStream returns the error with which the server would refuse an entry. No entry can have the
-// id 0-0, so nothing is added. The server looks at the id after permissions, role and memory, and
-// before the type of the key.
+// checkStream tests whether the server would accept an entry. It sends an XADD with the invalid id
+// 0-0, which adds nothing. The server checks permissions, its role and its memory before the id. It
+// checks the key's type after the id, so that needs a separate command.
 func (s *Sink) checkStream(ctx context.Context, c *connection) (unchecked []string, _ error) {
 	name := s.stream.Pattern("_")
 	fixed := broker.IsFixed(s.stream)
 	err := c.XAdd(ctx, &client.XAddArgs{Stream: name, ID: "0-0", Values: []string{"data", ""}}).Err()
 	switch {
-	case forbiddenKey(err):
+	case isForbiddenKey(err):
 		if fixed {
 			return nil, forbiddenStream(name, err)
 		}
@@ -90,17 +90,18 @@ func (s *Sink) checkReplicas(ctx context.Context, c *connection) error {
 	if s.replicas == 0 {
 		return nil
 	}
-	wait := func(tx *client.Tx) error { return s.countReplicas(ctx, tx, checkReplicasWithin) }
+	wait := func(tx *client.Tx) error { return s.requireReplicas(ctx, tx, replicaCheckTimeout) }
 	if c.cluster == nil {
 		return c.Watch(ctx, wait)
 	}
-	err := c.Watch(ctx, func(tx *client.Tx) error { // as a delivery does
+	// Run the same commands as execAndReplicate.
+	err := c.Watch(ctx, func(tx *client.Tx) error {
 		if err := tx.Unwatch(ctx).Err(); err != nil {
 			return err
 		}
 		return wait(tx)
 	}, s.stream.Pattern("_"))
-	if broker.IsFixed(s.stream) || err != nil && !forbiddenKey(err) {
+	if broker.IsFixed(s.stream) || err != nil && !isForbiddenKey(err) {
 		return err
 	}
 	return c.cluster.ForEachMaster(ctx, func(ctx context.Context, node *client.Client) error { return node.Watch(ctx, wait) })

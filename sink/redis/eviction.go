@@ -8,21 +8,24 @@ import (
 	client "github.com/redis/go-redis/v9"
 )
 
-// eviction is what the primaries say about the keys that they delete when their memory is full.
+// eviction describes whether the primaries can delete streams when their memory is full.
 type eviction struct {
-	known  bool   // each primary has told its policy
-	policy string // one that can delete streams; empty: no primary has such a policy
+	// known is true if every primary has reported its maxmemory-policy.
+	known bool
+	// policy is a reported policy that can delete streams, or "" if there is none.
+	policy string
 }
 
-// askEviction never fails: a server may refuse to tell.
-func askEviction(ctx context.Context, c *connection) eviction {
+// queryEviction queries all primaries. If a server does not reveal its policy, the result is marked
+// as unknown.
+func queryEviction(ctx context.Context, c *connection) eviction {
 	if c.cluster == nil {
-		return evictionOf(ctx, c)
+		return queryServerEviction(ctx, c)
 	}
 	var mu sync.Mutex
 	all := eviction{known: true}
 	err := c.cluster.ForEachMaster(ctx, func(ctx context.Context, node *client.Client) error {
-		one := evictionOf(ctx, node)
+		one := queryServerEviction(ctx, node)
 		mu.Lock()
 		defer mu.Unlock()
 		all.known = all.known && one.known
@@ -33,13 +36,14 @@ func askEviction(ctx context.Context, c *connection) eviction {
 	return all
 }
 
-// evictionOf asks one server. Managed services forbid CONFIG, but allow INFO. The policies
-// volatile-* delete only keys that expire, and the sink sets no expiry.
-func evictionOf(ctx context.Context, server client.Cmdable) eviction {
+// queryServerEviction queries one server. It tries INFO first, because managed services forbid
+// CONFIG. The volatile-* policies are harmless: they evict only keys with an expiry, and the sink
+// sets none.
+func queryServerEviction(ctx context.Context, server client.Cmdable) eviction {
 	info, err := server.Info(ctx, "memory").Result()
 	policy := infoField(info, "maxmemory_policy")
 	limit := infoField(info, "maxmemory")
-	if policy == "" && (err == nil || answered(err)) {
+	if policy == "" && (err == nil || isServerError(err)) {
 		settings := server.ConfigGet(ctx, "maxmemory*").Val()
 		policy = settings["maxmemory-policy"]
 		limit = settings["maxmemory"]

@@ -13,65 +13,68 @@ import (
 	"github.com/outbox/outbox/internal/lib/repeats"
 )
 
-// gaps logs entries that were trimmed before the group read them. It needs the counts of Redis 7.
-type gaps struct {
+// gapDetector logs an error if entries were trimmed from a stream before the consumer group read
+// them. It relies on counters that were added in Redis 7.
+type gapDetector struct {
 	group  string
 	log    zerolog.Logger
 	logged repeats.Log
-	passed map[string]int64 // how many entries of each stream the group has read or missed
+	// position counts, for each stream, the entries that the group has read or missed.
+	position map[string]int64
 }
 
-// counts are the server's answers about a stream and its groups.
-type counts struct {
+// streamInfo holds the replies to XINFO STREAM and XINFO GROUPS.
+type streamInfo struct {
 	stream *client.XInfoStreamCmd
 	groups *client.XInfoGroupsCmd
 }
 
-func askCounts(ctx context.Context, server client.StreamCmdable, stream string) counts {
-	return counts{server.XInfoStream(ctx, stream), server.XInfoGroups(ctx, stream)}
+func queryStreamInfo(ctx context.Context, server client.StreamCmdable, stream string) streamInfo {
+	return streamInfo{server.XInfoStream(ctx, stream), server.XInfoGroups(ctx, stream)}
 }
 
-// of returns how many entries the stream has lost, and how many a group has read.
-func (c counts) of(group string) (removed, read int64, known bool) {
-	i := slices.IndexFunc(c.groups.Val(), func(g client.XInfoGroup) bool { return g.Name == group })
-	if i < 0 || c.stream.Err() != nil {
+// counts returns how many entries were removed from the stream, and how many the group has read.
+func (info streamInfo) counts(group string) (removed, read int64, known bool) {
+	i := slices.IndexFunc(info.groups.Val(), func(g client.XInfoGroup) bool { return g.Name == group })
+	if i < 0 || info.stream.Err() != nil {
 		return 0, 0, false
 	}
-	return c.stream.Val().EntriesAdded - c.stream.Val().Length, c.groups.Val()[i].EntriesRead, true
+	return info.stream.Val().EntriesAdded - info.stream.Val().Length, info.groups.Val()[i].EntriesRead, true
 }
 
-// begin notes where the group stands. A new group has missed nothing.
-func (g *gaps) begin(stream string, c counts, created bool) {
-	removed, read, _ := c.of(g.group)
+// begin records the group's initial position. A group that was just created has missed nothing.
+func (g *gapDetector) begin(stream string, info streamInfo, created bool) {
+	removed, read, _ := info.counts(g.group)
 	if created {
 		read = removed
 	}
-	g.passed[stream] = read
+	g.position[stream] = read
 }
 
-// check looks for a gap in front of entries that have just been read.
-func (g *gaps) check(got client.XStream, c counts) {
-	removed, read, known := c.of(g.group)
+// check detects missed entries before those in got, which have just been read.
+func (g *gapDetector) check(got client.XStream, info streamInfo) {
+	removed, read, known := info.counts(g.group)
 	if !known {
 		return
 	}
-	oldest := c.stream.Val().FirstEntry.ID
+	oldest := info.stream.Val().FirstEntry.ID
 	n := int64(len(got.Messages))
 	var missed int64
 	if i := slices.IndexFunc(got.Messages, func(m client.XMessage) bool { return m.ID == oldest }); i >= 0 {
-		missed = removed - int64(i) - g.passed[got.Stream]
-	} else if oldest == "" || before(got.Messages[0].ID, oldest) { // all have been trimmed since
-		missed = removed - n - g.passed[got.Stream]
+		missed = removed - int64(i) - g.position[got.Stream]
+	} else if oldest == "" || entryIDLess(got.Messages[0].ID, oldest) {
+		// All entries in got have been trimmed since they were read.
+		missed = removed - n - g.position[got.Stream]
 	}
 	if missed > 0 && !g.logged.Lately(got.Stream, time.Now()) {
 		g.log.Error().Str("stream", got.Stream).Int64("about", missed).Str("near_entry", got.Messages[0].ID).
 			Msg("entries_missed: the stream was trimmed before they were read; raise maxlen, and let the sender send them again")
 	}
-	g.passed[got.Stream] = max(read, g.passed[got.Stream]+max(missed, 0)+n)
+	g.position[got.Stream] = max(read, g.position[got.Stream]+max(missed, 0)+n)
 }
 
-// before compares the ids of two entries, such as 1700000000000-12.
-func before(a, b string) bool {
+// entryIDLess reports whether the entry id a, such as 1700000000000-12, is lower than b.
+func entryIDLess(a, b string) bool {
 	return slices.CompareFunc(strings.Split(a, "-"), strings.Split(b, "-"), func(a, b string) int {
 		return cmp.Or(len(a)-len(b), strings.Compare(a, b))
 	}) < 0

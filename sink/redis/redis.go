@@ -1,4 +1,5 @@
-// Package redis is a sink that adds events to Redis Streams, and a source that receives them.
+// Package redis provides a sink and a source for Redis Streams. Pass [Scheme] to [sink.Parse] or
+// [sink.ParseSource].
 package redis
 
 import (
@@ -16,11 +17,12 @@ import (
 	"github.com/outbox/outbox/sink/message"
 )
 
-// Scheme is that of redis:// and, with TLS, rediss://. The path is the number of the database.
+// Scheme handles redis:// addresses, and rediss:// for TLS. The path is the database number.
 var Scheme = SchemeWith(nil)
 
-// SchemeWith is [Scheme] with a function that changes the options of each new client, such as for
-// a login by a cloud's tokens. It gets the options of the address, and may be nil.
+// SchemeWith returns [Scheme] with a hook for custom settings, such as a cloud provider's token
+// login. configure is called for each new client, with the options built from the address. It may
+// be nil.
 func SchemeWith(configure func(*client.UniversalOptions)) sink.Scheme {
 	return sink.Scheme{
 		Names:   []string{"redis", "rediss"},
@@ -39,40 +41,44 @@ func SchemeWith(configure func(*client.UniversalOptions)) sink.Scheme {
 }
 
 const (
-	// answerWithin bounds each wait for Redis.
-	answerWithin = 5 * time.Second
+	// responseTimeout limits each dial, read and write.
+	responseTimeout = 5 * time.Second
 	// poolSize is the number of connections to each server.
 	poolSize = 8
 )
 
 // Sink adds each event to a stream, with its headers as fields and its data as the field "data".
-// The events of a batch for one stream are in one MULTI: all are there, or none.
+// The events of a batch that go to the same stream are added atomically, in one MULTI.
 type Sink struct {
-	servers  *servers
-	stream   message.Template
-	maxLen   int64
-	replicas int
-	form     message.Form
-	name     string
+	connector *connector
+	stream    message.Template
+	maxLen    int64
+	replicas  int
+	form      message.Form
+	name      string
 
 	watch     broker.Watch
 	unchecked broker.Unchecked
-	caughtUp  atomic.Bool // the last WAIT found enough replicas
+	caughtUp  atomic.Bool // whether the last WAIT found enough replicas
 }
 
 func open(a *sink.Address, source string, configure func(*client.UniversalOptions)) (*Sink, error) {
 	stream, streamErr := message.ParseTemplate(a.Text("stream"))
-	servers, err := newServers(a, configure)
+	connector, err := newConnector(a, configure)
 	s := &Sink{
-		servers: servers, stream: stream, maxLen: int64(a.Number("maxlen")), replicas: a.Number("replicas"),
-		form: message.NewForm("ce_", source, a.Choice("format", message.Formats...)), name: a.String(),
+		connector: connector,
+		stream:    stream,
+		maxLen:    int64(a.Number("maxlen")),
+		replicas:  a.Number("replicas"),
+		form:      message.NewForm("ce_", source, a.Choice("format", message.Formats...)),
+		name:      a.String(),
 	}
 	err = errors.Join(streamErr, err, a.Err())
 	if err != nil {
 		return nil, err
 	}
 	broker.WarnOfOrder(a, a.Text("stream"))
-	if servers.sends && a.Text("primary") != "" && s.replicas == 0 {
+	if connector.isSink && a.Text("primary") != "" && s.replicas == 0 {
 		a.Log.Warn().Stringer("sink", s).Msg("replicas_not_awaited: a failover loses the last events; use ?replicas=1")
 	}
 	return s, nil
@@ -81,18 +87,19 @@ func open(a *sink.Address, source string, configure func(*client.UniversalOption
 // Handle adds one event.
 func (s *Sink) Handle(ctx context.Context, e *event.Event) error { return s.watch.One(ctx, e, s.add) }
 
-// HandleBatch adds many events at once.
+// HandleBatch adds a batch of events.
 func (s *Sink) HandleBatch(ctx context.Context, events []*event.Event) error {
 	return s.watch.Batch(ctx, events, s.add)
 }
 
-// Quiet ends the client's own log, in the whole program. The errors say the same.
+// Quiet disables the log of the go-redis client for the whole process. The sink's errors carry the
+// same information.
 func Quiet() { logging.Disable() }
 
 // Close closes the connections. Deliveries that still wait for Redis fail, as do later ones.
 func (s *Sink) Close() {
 	s.watch.Close()
-	broker.Close(s.servers.close)
+	broker.Close(s.connector.close)
 }
 
 // String returns the address without credentials and options.

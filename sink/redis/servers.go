@@ -16,43 +16,49 @@ import (
 	"github.com/outbox/outbox/sink"
 )
 
-// servers makes the client that fits an address: for one server, a cluster, or Sentinel.
-type servers struct {
+// connector creates the right kind of client for an address (single server, cluster or Sentinel),
+// and replaces the client after a failure.
+type connector struct {
 	options func() *client.UniversalOptions
-	sends   bool // the connections are a sink's
+	isSink  bool // false for a source
 	log     zerolog.Logger
 
-	// open ends with close. That interrupts the clients that are not current: one that is still
-	// connecting, and those that were replaced while they were in use.
-	open   context.Context
-	cancel context.CancelFunc
+	// lifetime is canceled by close. That interrupts the clients other than current: one that is
+	// still connecting, and those that were replaced while in use.
+	lifetime context.Context
+	cancel   context.CancelFunc
 
-	mu       sync.Mutex
-	current  *connection // nil: the next call connects
-	failed   error       // of the last attempt to connect
-	failedAt time.Time
-	evicting string // the policy that the last connection found, if it can delete streams
+	mu             sync.Mutex
+	current        *connection // nil if the next acquire must connect
+	connectErr     error       // the result of the last attempt to connect
+	failedAt       time.Time
+	evictionPolicy string // the eviction.policy of the last connection
 }
 
-// connection is a client with its pool.
+// connection is a go-redis client, which has its own pool of sockets. Deliveries share it.
 type connection struct {
 	client.UniversalClient
-	cluster  *client.ClusterClient // the same client; nil: the server is in no cluster
-	replica  bool
-	eviction eviction
-	users    sync.WaitGroup
+	cluster   *client.ClusterClient // the same client in a cluster, and nil otherwise
+	isReplica bool
+	eviction  eviction
+	users     sync.WaitGroup
 }
 
-func newServers(a *sink.Address, configure func(*client.UniversalOptions)) (*servers, error) {
+func newConnector(a *sink.Address, configure func(*client.UniversalOptions)) (*connector, error) {
 	database, err := strconv.Atoi(cmp.Or(a.Path, "0"))
 	if err != nil {
 		return nil, errors.New("the path is the number of the database, such as /0")
 	}
 	common := client.UniversalOptions{
-		MasterName: a.Text("primary"), DB: database,
-		DialTimeout: answerWithin, ReadTimeout: answerWithin, WriteTimeout: answerWithin,
-		MaxRetries: -1, // the client would send again what has been carried out
-		PoolSize:   poolSize, DialerRetries: 1, DisableIdentity: true,
+		MasterName:      a.Text("primary"),
+		DB:              database,
+		DialTimeout:     responseTimeout,
+		ReadTimeout:     responseTimeout,
+		WriteTimeout:    responseTimeout,
+		MaxRetries:      -1, // a retry could repeat a command that the server has executed
+		PoolSize:        poolSize,
+		DialerRetries:   1,
+		DisableIdentity: true,
 	}
 	port := ":6379"
 	if common.MasterName != "" {
@@ -69,9 +75,7 @@ func newServers(a *sink.Address, configure func(*client.UniversalOptions)) (*ser
 	credentials := a.FreshCredentials()
 	config := a.FreshTLS("rediss")
 	sentinelPassword := a.FreshSecret("sentinel-password-file")
-	open, cancel := context.WithCancel(context.Background())
-	log := a.Log.With().Stringer("address", a).Logger()
-	return &servers{sends: a.Group == "", log: log, open: open, cancel: cancel, options: func() *client.UniversalOptions {
+	options := func() *client.UniversalOptions {
 		opts := common
 		opts.Username, opts.Password = credentials()
 		opts.SentinelPassword = sentinelPassword()
@@ -83,78 +87,88 @@ func newServers(a *sink.Address, configure func(*client.UniversalOptions)) (*ser
 		}
 		nameConnections(&opts)
 		return &opts
-	}}, nil
+	}
+
+	lifetime, cancel := context.WithCancel(context.Background())
+	return &connector{
+		options:  options,
+		isSink:   a.Group == "",
+		log:      a.Log.With().Stringer("address", a).Logger(),
+		lifetime: lifetime,
+		cancel:   cancel,
+	}, nil
 }
 
-// nameConnections names each connection where the server allows that. With the option ClientName,
-// the client would give up a connection whose server forbids the command CLIENT.
+// nameConnections names each connection "outbox" if the server allows that. The option ClientName
+// is not used, because it fails the connection if the server forbids the command CLIENT.
 func nameConnections(opts *client.UniversalOptions) {
 	if opts.ClientName != "" {
 		return
 	}
-	then := opts.OnConnect
+	userHook := opts.OnConnect
 	opts.OnConnect = func(ctx context.Context, conn *client.Conn) error {
 		err := conn.ClientSetName(ctx, "outbox").Err()
 		switch {
-		case err != nil && !answered(err):
+		case err != nil && !isServerError(err):
 			return err
-		case then != nil:
-			return then(ctx, conn)
+		case userHook != nil:
+			return userHook(ctx, conn)
 		}
 		return nil
 	}
 }
 
-// take returns the connection, which the caller must release.
-func (s *servers) take(ctx context.Context) (*connection, error) {
-	asked := time.Now()
-	s.mu.Lock()
-	defer s.mu.Unlock()
+// acquire returns the current connection, and connects if there is none. The caller must release
+// it.
+func (cn *connector) acquire(ctx context.Context) (*connection, error) {
+	calledAt := time.Now()
+	cn.mu.Lock()
+	defer cn.mu.Unlock()
 	switch {
-	case s.open.Err() != nil:
+	case cn.lifetime.Err() != nil:
 		return nil, client.ErrClosed
-	case s.current != nil:
-	case s.failedAt.After(asked): // while this call waited for the lock
-		return nil, s.failed
+	case cn.current != nil:
+	case cn.failedAt.After(calledAt): // another call failed while this one waited for the lock
+		return nil, cn.connectErr
 	default:
-		s.current, s.failed = s.connect(ctx)
-		if s.failed != nil {
-			s.failedAt = time.Now()
-			return nil, s.failed
+		cn.current, cn.connectErr = cn.connect(ctx)
+		if cn.connectErr != nil {
+			cn.failedAt = time.Now()
+			return nil, cn.connectErr
 		}
-		s.warnOfEviction(ctx, s.current)
+		cn.warnOfEviction(ctx, cn.current)
 	}
-	s.current.users.Add(1)
-	return s.current, nil
+	cn.current.users.Add(1)
+	return cn.current, nil
 }
 
-// warnOfEviction asks a new connection for its policy, and logs one that can delete streams. The
-// caller holds the lock.
-func (s *servers) warnOfEviction(ctx context.Context, c *connection) {
-	unwatch := s.interruptOnClose(c)
+// warnOfEviction queries the eviction policy of a new connection, and logs a warning if the policy
+// can delete streams. The caller must hold cn.mu.
+func (cn *connector) warnOfEviction(ctx context.Context, c *connection) {
+	unwatch := cn.interruptOnClose(c)
 	defer unwatch()
-	c.eviction = askEviction(ctx, c)
+	c.eviction = queryEviction(ctx, c)
 	policy := c.eviction.policy
-	if policy != "" && policy != s.evicting {
-		s.log.Warn().Str("policy", policy).
+	if policy != "" && policy != cn.evictionPolicy {
+		cn.log.Warn().Str("policy", policy).
 			Msg("streams_evictable: when its memory is full, Redis deletes whole streams with their unread events; set maxmemory-policy to noeviction")
 	}
-	s.evicting = policy
+	cn.evictionPolicy = policy
 }
 
-// release ends a use of a connection. After a failure the next call gets a new one: the address
-// may lead to another primary now, or a file may have a new password or certificate.
-func (s *servers) release(c *connection, failed bool) {
+// release ends one use of c. If failed is true, the next acquire reconnects, because the primary,
+// the password or the certificate may have changed. c is closed once its last user releases it.
+func (cn *connector) release(c *connection, failed bool) {
 	c.users.Done()
 	if !failed {
 		return
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.current == c {
-		s.current = nil
+	cn.mu.Lock()
+	defer cn.mu.Unlock()
+	if cn.current == c {
+		cn.current = nil
 		go func() {
-			unwatch := s.interruptOnClose(c)
+			unwatch := cn.interruptOnClose(c)
 			defer unwatch()
 			c.users.Wait()
 			_ = c.Close()
@@ -162,29 +176,30 @@ func (s *servers) release(c *connection, failed bool) {
 	}
 }
 
-func (s *servers) close() {
-	s.cancel() // before the lock, which a call holds while it connects
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.current != nil {
-		_ = s.current.Close()
+func (cn *connector) close() {
+	cn.cancel() // interrupts an attempt to connect, which holds the lock
+	cn.mu.Lock()
+	defer cn.mu.Unlock()
+	if cn.current != nil {
+		_ = cn.current.Close()
 	}
 }
 
 // interruptOnClose closes a client if the sink is closed before unwatch is called. Nothing else
 // interrupts a command that waits for its answer: the client ignores the command's context then.
-func (s *servers) interruptOnClose(c io.Closer) (unwatch func() bool) {
-	return context.AfterFunc(s.open, func() { _ = c.Close() })
+func (cn *connector) interruptOnClose(c io.Closer) (unwatch func() bool) {
+	return context.AfterFunc(cn.lifetime, func() { _ = c.Close() })
 }
 
-// connect asks the first server that answers what kind it is.
-func (s *servers) connect(ctx context.Context) (_ *connection, err error) {
-	opts := s.options()
+// connect creates a client. Unless Sentinel is configured, it asks the first reachable server
+// whether it is part of a cluster.
+func (cn *connector) connect(ctx context.Context) (_ *connection, err error) {
+	opts := cn.options()
 	if opts.MasterName != "" {
 		primary := client.NewFailoverClient(opts.Failover())
-		unwatch := s.interruptOnClose(primary)
+		unwatch := cn.interruptOnClose(primary)
 		defer unwatch()
-		if err := s.checkMulti(ctx, primary); err != nil {
+		if err := cn.checkMulti(ctx, primary); err != nil {
 			_ = primary.Close()
 			return nil, err
 		}
@@ -194,19 +209,19 @@ func (s *servers) connect(ctx context.Context) (_ *connection, err error) {
 		one := opts.Simple()
 		one.Addr = address
 		server := client.NewClient(one)
-		unwatch := s.interruptOnClose(server)
+		unwatch := cn.interruptOnClose(server)
 		defer unwatch()
 		hello := client.NewMapStringInterfaceCmd(ctx, "hello") // unlike INFO, it needs no permission
 		err = server.Process(ctx, hello)
-		if len(opts.Addrs) == 1 && answered(err) {
-			err = nil // old servers and proxies lack HELLO, and other errors come again
+		if len(opts.Addrs) == 1 && isServerError(err) {
+			err = nil // old servers and proxies do not know HELLO; any other error will recur
 		}
 		mode := hello.Val()["mode"]
 		if err == nil && mode != "sentinel" {
-			err = s.checkMulti(ctx, server)
+			err = cn.checkMulti(ctx, server)
 		}
 		if err == nil && mode != "cluster" && mode != "sentinel" && len(opts.Addrs) == 1 {
-			return &connection{UniversalClient: server, replica: hello.Val()["role"] == "replica"}, nil
+			return &connection{UniversalClient: server, isReplica: hello.Val()["role"] == "replica"}, nil
 		}
 		_ = server.Close()
 		switch {
@@ -225,10 +240,11 @@ func (s *servers) connect(ctx context.Context) (_ *connection, err error) {
 	return nil, err
 }
 
-// checkMulti returns an error if the server refuses a sink's MULTI. The client sends the commands
-// behind it without waiting. So the server would add the entries, again at each failed attempt.
-func (s *servers) checkMulti(ctx context.Context, server *client.Client) error {
-	if !s.sends {
+// checkMulti returns an error if the server forbids a sink to use MULTI. The client pipelines the
+// commands that follow MULTI, so such a server would add the entries anyway, at each failed
+// attempt.
+func (cn *connector) checkMulti(ctx context.Context, server *client.Client) error {
+	if !cn.isSink {
 		return nil
 	}
 	empty := server.Pipeline()
@@ -241,8 +257,8 @@ func (s *servers) checkMulti(ctx context.Context, server *client.Client) error {
 	return nil
 }
 
-// answered reports whether an error is the server's.
-func answered(err error) bool {
+// isServerError reports whether err is a reply from Redis, as opposed to a network or client error.
+func isServerError(err error) bool {
 	_, ok := errors.AsType[client.Error](err)
 	return ok
 }

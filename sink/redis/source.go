@@ -19,34 +19,37 @@ import (
 )
 
 const (
-	// consumer is the name of every replica. So Redis gives one what another has left behind.
+	// consumer is the consumer name of all replicas of a service. Sharing it lets one replica read
+	// the entries that another has left unacknowledged.
 	consumer = "outbox"
-	// lookForStreams is how often the reader looks for new streams, or more seldom if that takes
-	// long: Redis looks through all keys.
-	lookForStreams = 5 * time.Second
-	// pollPause is the time between two reads of a cluster that has nothing new.
-	pollPause = 50 * time.Millisecond
+	// scanInterval is the minimum time between scans for new streams. A scan visits all keys, so
+	// the interval grows if scans are slow.
+	scanInterval = 5 * time.Second
+	// clusterPollInterval is the delay after a poll of a cluster that returned no entries.
+	clusterPollInterval = 50 * time.Millisecond
 )
 
-// reader reads streams as a consumer group.
+// reader implements [message.Reader] with a Redis consumer group.
 //
-// Redis remembers which entries it has given to the group, until they are acknowledged. While those
-// are exactly the ones that the reader has just got, they are next. Else others are older, of a
-// replica or from before a restart, and the reader begins with the first of them.
+// Redis lists an entry as pending from its delivery until its acknowledgement. After each read, the
+// reader checks that the new entries are the only pending ones. If not, older entries may be
+// pending from another replica or from before a restart. To keep the order, the reader then reads
+// the pending entries from the start.
 type reader struct {
 	redis *Sink
 	group string
 	log   zerolog.Logger
 	conn  *connection // nil before the first Connect
-	gaps  gaps
+	gaps  gapDetector
 
-	foreign   map[string]bool // streams that the log has named as left out
-	forbidden repeats.Log
+	// loggedMismatches and loggedForbidden suppress repeated warnings about skipped streams.
+	loggedMismatches map[string]bool
+	loggedForbidden  repeats.Log
 
-	streams []string
-	lookAt  time.Time           // when to look for new ones
-	behind  map[string]bool     // streams of which older entries can be unconfirmed
-	got     map[string][]string // the ids of the last batch, by stream
+	streams    []string
+	nextScanAt time.Time
+	hasPending map[string]bool     // the streams that may have older pending entries
+	unacked    map[string][]string // the entry ids of the last batch, by stream
 }
 
 func receive(a *sink.Address, configure func(*client.UniversalOptions)) (sink.Source, error) {
@@ -54,29 +57,38 @@ func receive(a *sink.Address, configure func(*client.UniversalOptions)) (sink.So
 	if err != nil {
 		return nil, err
 	}
-	return message.NewSource(a, "ce_", &reader{redis: redis, group: a.Group, log: a.Log, foreign: make(map[string]bool), gaps: gaps{group: a.Group, log: a.Log, passed: make(map[string]int64)}}), nil
+	r := &reader{
+		redis:            redis,
+		group:            a.Group,
+		log:              a.Log,
+		gaps:             gapDetector{group: a.Group, log: a.Log, position: make(map[string]int64)},
+		loggedMismatches: make(map[string]bool),
+	}
+	return message.NewSource(a, "ce_", r), nil
 }
 
-// Connect finds the streams, and creates the group where it is not there.
+// Connect reconnects, finds the streams, and creates the consumer group where it is missing.
 func (r *reader) Connect(ctx context.Context) error {
 	if r.conn != nil {
-		r.redis.servers.release(r.conn, true)
+		r.redis.connector.release(r.conn, true)
 	}
 	var err error
-	r.conn, err = r.redis.servers.take(ctx)
+	r.conn, err = r.redis.connector.acquire(ctx)
 	if err != nil {
 		return fmt.Errorf("connect to %s: %w", r.redis.name, sink.Broken(err))
 	}
 	r.streams = nil
-	r.behind = make(map[string]bool)
+	r.hasPending = make(map[string]bool)
 	return r.findStreams(ctx)
 }
 
+// findStreams joins the matching streams that the reader does not read yet, and schedules the next
+// scan.
 func (r *reader) findStreams(ctx context.Context) error {
 	began := time.Now()
 	names, err := r.scan(ctx)
 	if err != nil {
-		return r.explain(err)
+		return r.wrapError(err)
 	}
 	known := make(map[string]bool)
 	for _, name := range r.streams {
@@ -87,23 +99,24 @@ func (r *reader) findStreams(ctx context.Context) error {
 			continue
 		}
 		switch err := r.join(ctx, name); {
-		case client.HasErrorPrefix(err, "NOPERM") && name != r.redis.stream.Pattern("*"): // the next look tries again
-			if !r.forbidden.Lately(name, time.Now()) {
+		case client.HasErrorPrefix(err, "NOPERM") && name != r.redis.stream.Pattern("*"):
+			// Skip a forbidden stream that only matches a wildcard. The next scan tries it again.
+			if !r.loggedForbidden.Lately(name, time.Now()) {
 				r.log.Warn().Str("stream", name).Err(err).Msg("stream_left_out: the user may not read it")
 			}
 			continue
 		case err != nil:
-			return r.explain(err)
+			return r.wrapError(err)
 		}
 		known[name] = true
-		r.behind[name] = true
+		r.hasPending[name] = true
 		r.streams = append(r.streams, name)
 	}
-	r.lookAt = time.Now().Add(max(lookForStreams, 100*time.Since(began)))
+	r.nextScanAt = time.Now().Add(max(scanInterval, 100*time.Since(began)))
 	return nil
 }
 
-// scan returns the streams that the address names.
+// scan returns the names of the streams that match the address.
 func (r *reader) scan(ctx context.Context) (names []string, err error) {
 	pattern := r.redis.stream.Pattern("*")
 	if !strings.Contains(pattern, "*") {
@@ -115,10 +128,11 @@ func (r *reader) scan(ctx context.Context) (names []string, err error) {
 		defer mu.Unlock()
 		keys := server.ScanType(ctx, 0, pattern, 1000, "stream").Iterator()
 		for key := range keys.Vals(ctx) {
-			if strings.Count(key, ".") == strings.Count(pattern, ".") { // for Redis, * matches dots too
+			// In Redis, * also matches dots, but a placeholder stands for one level of the name.
+			if strings.Count(key, ".") == strings.Count(pattern, ".") {
 				names = append(names, key)
-			} else if !r.foreign[key] {
-				r.foreign[key] = true
+			} else if !r.loggedMismatches[key] {
+				r.loggedMismatches[key] = true
 				r.log.Warn().Str("stream", key).Str("pattern", pattern).Msg("stream_left_out: * stands for one part of a name")
 			}
 		}
@@ -132,27 +146,33 @@ func (r *reader) scan(ctx context.Context) (names []string, err error) {
 	return names, err
 }
 
-// join creates the group, and takes over what it has given to consumers of other names. If the
-// group is there, it does not matter why the server refuses to create it: the user may lack the
-// command, or the memory may be full.
+// join creates the consumer group, and claims the pending entries of consumers with other names. If
+// the group already exists, the server's reason for not creating it is ignored: the user may not
+// have the permission, or the memory may be full.
 func (r *reader) join(ctx context.Context, stream string) error {
-	notCreated := r.conn.XGroupCreateMkStream(ctx, stream, r.group, "0").Err()
-	if notCreated != nil && !answered(notCreated) {
-		return notCreated
+	createErr := r.conn.XGroupCreateMkStream(ctx, stream, r.group, "0").Err()
+	if createErr != nil && !isServerError(createErr) {
+		return createErr
 	}
 	pending, err := r.conn.XPending(ctx, stream, r.group).Result()
-	if client.HasErrorPrefix(err, "NOGROUP") && notCreated != nil {
-		return fmt.Errorf("create the group %s of the stream %s: %w", r.group, stream, notCreated)
+	if client.HasErrorPrefix(err, "NOGROUP") && createErr != nil {
+		return fmt.Errorf("create the group %s of the stream %s: %w", r.group, stream, createErr)
 	}
 	if err != nil {
 		return err
 	}
-	r.gaps.begin(stream, askCounts(ctx, r.conn, stream), notCreated == nil)
+	r.gaps.begin(stream, queryStreamInfo(ctx, r.conn, stream), createErr == nil)
 	if pending.Count == pending.Consumers[consumer] {
 		return nil
 	}
 	for start := "0-0"; ; {
-		_, next, err := r.conn.XAutoClaimJustID(ctx, &client.XAutoClaimArgs{Stream: stream, Group: r.group, Consumer: consumer, Start: start, Count: 1000}).Result()
+		_, next, err := r.conn.XAutoClaimJustID(ctx, &client.XAutoClaimArgs{
+			Stream:   stream,
+			Group:    r.group,
+			Consumer: consumer,
+			Start:    start,
+			Count:    1000,
+		}).Result()
 		if err != nil || next == "0-0" {
 			return err
 		}
@@ -160,55 +180,57 @@ func (r *reader) join(ctx context.Context, stream string) error {
 	}
 }
 
-// Next reads older entries first.
+// Next reads pending entries if there may be any, and new entries otherwise.
 func (r *reader) Next(ctx context.Context, b *message.Batch) error {
-	r.got = make(map[string][]string)
-	if time.Now().After(r.lookAt) {
+	r.unacked = make(map[string][]string)
+	if time.Now().After(r.nextScanAt) {
 		if err := r.findStreams(ctx); err != nil {
 			return err
 		}
 	}
-	if len(r.behind) > 0 {
-		return r.readOlder(ctx, b)
+	if len(r.hasPending) > 0 {
+		return r.readPending(ctx, b)
 	}
 	if len(r.streams) == 0 {
 		select {
 		case <-ctx.Done():
 		case <-time.After(message.IdleWait):
-			r.lookAt = time.Time{}
+			r.nextScanAt = time.Time{}
 		}
 		return ctx.Err()
 	}
-	news, err := r.read(ctx, r.streams, ">", message.IdleWait)
-	if err != nil || len(news) == 0 {
+	streams, err := r.read(ctx, r.streams, ">", message.IdleWait)
+	if err != nil || len(streams) == 0 {
 		return err
 	}
-	pending := make([]*client.XPendingCmd, len(news))
-	counted := make([]counts, len(news))
-	asking := r.conn.Pipeline()
-	for i, s := range news {
-		pending[i] = asking.XPending(ctx, s.Stream, r.group)
-		counted[i] = askCounts(ctx, asking, s.Stream)
+
+	// Pass the new entries on only if no others are pending: see [reader].
+	pending := make([]*client.XPendingCmd, len(streams))
+	infos := make([]streamInfo, len(streams))
+	pipeline := r.conn.Pipeline()
+	for i, s := range streams {
+		pending[i] = pipeline.XPending(ctx, s.Stream, r.group)
+		infos[i] = queryStreamInfo(ctx, pipeline, s.Stream)
 	}
-	_, err = asking.Exec(ctx) // the user may lack the right to the counts
-	for i, s := range news {
+	_, err = pipeline.Exec(ctx) // only XPENDING must succeed; XINFO may be forbidden
+	for i, s := range streams {
 		if pending[i].Err() != nil || pending[i].Val() == nil {
-			return r.explain(cmp.Or(pending[i].Err(), err))
+			return r.wrapError(cmp.Or(pending[i].Err(), err))
 		}
-		r.gaps.check(s, counted[i])
+		r.gaps.check(s, infos[i])
 		if p := pending[i].Val(); p.Count == int64(len(s.Messages)) && p.Lower == s.Messages[0].ID {
 			r.add(b, s)
 		} else {
-			r.behind[s.Stream] = true
+			r.hasPending[s.Stream] = true
 		}
 	}
 	return nil
 }
 
-// readOlder reads what Redis has given to the group before.
-func (r *reader) readOlder(ctx context.Context, b *message.Batch) error {
+// readPending reads entries that were delivered to the group, but not acknowledged.
+func (r *reader) readPending(ctx context.Context, b *message.Batch) error {
 	var streams []string
-	for name := range r.behind {
+	for name := range r.hasPending {
 		streams = append(streams, name)
 	}
 	older, err := r.read(ctx, streams, "0", -1)
@@ -217,15 +239,17 @@ func (r *reader) readOlder(ctx context.Context, b *message.Batch) error {
 	}
 	for _, s := range older {
 		if len(s.Messages) == 0 {
-			delete(r.behind, s.Stream)
+			delete(r.hasPending, s.Stream)
 		}
 		r.add(b, s)
 	}
 	return nil
 }
 
+// read runs XREADGROUP. from is ">" for new entries, or "0" for pending ones. If block is negative,
+// the command does not wait.
 func (r *reader) read(ctx context.Context, streams []string, from string, block time.Duration) ([]client.XStream, error) {
-	count := int64(max(10, message.MaxBatch/len(streams))) // of each
+	count := int64(max(10, message.MaxBatch/len(streams))) // entries per stream
 	if r.conn.cluster != nil && len(streams) > 1 {
 		return r.poll(ctx, streams, from, count)
 	}
@@ -247,36 +271,46 @@ func (r *reader) read(ctx context.Context, streams []string, from string, block 
 			return nil, nil
 		}
 		if a.Err() != nil {
-			return nil, r.explain(a.Err())
+			return nil, r.wrapError(a.Err())
 		}
 		return a.Val(), nil
 	}
 }
 
-// poll reads each stream by a command of its own. No command can wait for keys of several slots.
+// poll reads each stream of a cluster with a separate, non-blocking command. One command cannot
+// wait for keys in several hash slots.
 func (r *reader) poll(ctx context.Context, streams []string, from string, count int64) (got []client.XStream, _ error) {
 	answers := make([]*client.XStreamSliceCmd, len(streams))
-	asking := r.conn.Pipeline()
+	pipeline := r.conn.Pipeline()
 	for i, stream := range streams {
-		answers[i] = asking.XReadGroup(ctx, &client.XReadGroupArgs{Group: r.group, Consumer: consumer, Streams: []string{stream, from}, Block: -1, Count: count})
+		answers[i] = pipeline.XReadGroup(ctx, &client.XReadGroupArgs{
+			Group:    r.group,
+			Consumer: consumer,
+			Streams:  []string{stream, from},
+			Block:    -1,
+			Count:    count,
+		})
 	}
-	_, _ = asking.Exec(ctx) // each answer has its error
+	_, _ = pipeline.Exec(ctx) // the error of each command is checked below
 	for _, answer := range answers {
 		if err := answer.Err(); err != nil && !errors.Is(err, client.Nil) {
-			return nil, r.explain(err)
+			return nil, r.wrapError(err)
 		}
 		got = append(got, answer.Val()...)
 	}
 	if len(got) == 0 {
-		time.Sleep(pollPause)
+		time.Sleep(clusterPollInterval)
 	}
 	return got, nil
 }
 
 func (r *reader) add(b *message.Batch, s client.XStream) {
 	for _, entry := range s.Messages {
-		r.got[s.Stream] = append(r.got[s.Stream], entry.ID)
-		m := &cloudevent.Message{Place: "entry " + entry.ID + " of the stream " + s.Stream, Headers: make([]cloudevent.Header, 0, len(entry.Values))}
+		r.unacked[s.Stream] = append(r.unacked[s.Stream], entry.ID)
+		m := &cloudevent.Message{
+			Place:   "entry " + entry.ID + " of the stream " + s.Stream,
+			Headers: make([]cloudevent.Header, 0, len(entry.Values)),
+		}
 		for name, value := range entry.Values {
 			text, _ := value.(string)
 			if name == "data" {
@@ -292,18 +326,18 @@ func (r *reader) add(b *message.Batch, s client.XStream) {
 // Confirm acknowledges the entries.
 func (r *reader) Confirm(ctx context.Context) error {
 	_, err := r.conn.Pipelined(ctx, func(p client.Pipeliner) error {
-		for stream, ids := range r.got {
+		for stream, ids := range r.unacked {
 			p.XAck(ctx, stream, r.group, ids...)
 		}
 		return nil
 	})
 	if err != nil {
-		return r.explain(err)
+		return r.wrapError(err)
 	}
 	return nil
 }
 
-func (r *reader) explain(err error) error {
+func (r *reader) wrapError(err error) error {
 	return fmt.Errorf("receive from %s: %w", r.redis.name, sink.Broken(err))
 }
 

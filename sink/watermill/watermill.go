@@ -1,7 +1,7 @@
-// Package watermill is a sink for whatever a publisher of watermill reaches.
+// Package watermill is a sink that sends events through any Watermill publisher.
 //
-// On a broker with partitions, order needs a partition key. Let the publisher take it from the
-// metadata ce_subject, which is the id of the aggregate.
+// A partitioned broker keeps an aggregate's events in order only if they share a partition key.
+// Configure the publisher to use the metadata ce_subject, which is the aggregate id.
 package watermill
 
 import (
@@ -15,13 +15,14 @@ import (
 	"github.com/outbox/outbox/sink/message"
 )
 
-// Config says how [New] publishes.
+// Config configures the handler that [New] returns.
 type Config struct {
-	// Publisher is watermill's. Let it wait for the broker: an event counts as published when
-	// Publish returns. Some do not by default, such as that for AMQP.
+	// Publisher sends the messages. Configure it to wait for the broker's acknowledgement, because
+	// an event counts as delivered when Publish returns nil. Some publishers, such as the one for
+	// AMQP, do not wait by default.
 	Publisher wm.Publisher
-	// Topic is where events go, with {aggregate_type}, {aggregate_id} or {type}. Defaults to
-	// "outbox.event.{aggregate_type}".
+	// Topic is the destination of events. It can contain the placeholders {aggregate_type},
+	// {aggregate_id} and {type}. Defaults to "outbox.event.{aggregate_type}".
 	Topic string
 	// Source is the CloudEvents source of every event, such as "/billing".
 	Source string
@@ -29,8 +30,8 @@ type Config struct {
 	OmitAggregateKey bool
 }
 
-// New returns a handler that publishes each event, or what is wrong with the topic. The message's
-// UUID is the event's public id.
+// New returns a handler that publishes each event, or an error if cfg.Topic is invalid. The UUID of
+// a message is the event's public id.
 func New(cfg Config) (outbox.Handler, error) {
 	if cfg.Topic == "" {
 		cfg.Topic = "outbox.event.{aggregate_type}"
@@ -56,5 +57,5 @@ func New(cfg Config) (outbox.Handler, error) {
 
 type handler struct{ outbox.HandlerFunc }
 
-// Subscriber makes it a sink: see [outbox.WithReceived].
+// Subscriber identifies the handler as a sink to the worker: see [outbox.WithReceived].
 func (handler) Subscriber() string { return "watermill" }

@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// DialTLS returns a dialer that asks for the configuration of each connection.
+// DialTLS returns a dial function that calls config for each connection, so that rotated
+// certificates take effect.
 func DialTLS(config func() *tls.Config, timeout time.Duration) func(ctx context.Context, network, address string) (net.Conn, error) {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		dialer := tls.Dialer{NetDialer: &net.Dialer{Timeout: timeout}, Config: config()}

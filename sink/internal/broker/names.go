@@ -7,10 +7,10 @@ import (
 	"github.com/outbox/outbox/sink/message"
 )
 
-// Filter returns the NATS subject or AMQP binding key that matches all names of a template. There
-// a wildcard must be a whole word.
+// Filter returns the NATS subject or AMQP binding key that matches every name that t can produce.
+// In both systems a wildcard must replace a whole dot-separated word.
 func Filter(t message.Template) string {
-	const field = "{" // no other text of a template has it
+	const field = "{" // cannot occur in the literal text of a template
 	words := strings.Split(t.Pattern(field), ".")
 	for i, word := range words {
 		if strings.Contains(word, field) {
@@ -20,10 +20,11 @@ func Filter(t message.Template) string {
 	return strings.Join(words, ".")
 }
 
-// IsFixed reports whether a template has no field, so that all events go to one name.
+// IsFixed reports whether t has no placeholder, so that all events go to the same destination.
 func IsFixed(t message.Template) bool { return t.Pattern("") == t.Pattern("*") }
 
-// WarnOfOrder logs if a template spreads an aggregate over several topics or streams.
+// WarnOfOrder logs a warning if template spreads the events of one aggregate over several topics or
+// streams, which loses their order.
 func WarnOfOrder(a *sink.Address, template string) {
 	if strings.Contains(template, "{type}") {
 		a.Log.Warn().Stringer("address", a).

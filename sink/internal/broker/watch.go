@@ -1,4 +1,4 @@
-// Package broker has the parts that the sinks of all brokers share, and that users do not need.
+// Package broker contains the internal code that the Kafka, NATS, RabbitMQ and Redis sinks share.
 package broker
 
 import (
@@ -15,52 +15,54 @@ import (
 )
 
 const (
-	// silentFor is how long a worker that stops waits for a broker that confirms nothing.
-	silentFor = time.Second
-	// closeWithin bounds the wait for a client that takes leave of its broker.
-	closeWithin = 250 * time.Millisecond
+	// silenceTimeout is how long a stopping worker waits for the broker's next confirmation.
+	silenceTimeout = time.Second
+	// closeTimeout limits the wait for a client to disconnect.
+	closeTimeout = 250 * time.Millisecond
 )
 
-// Send sends events, and returns an error or nil for each. After an event that has failed, the
-// results of its aggregate do not count.
+// Send sends events, and returns an error or nil for each. Once an event has failed, the results
+// for the later events of its aggregate are ignored.
 //
-// The handler's timeout does not end ctx: cut off halfway, nobody would know whether an event is
-// there. So Send needs limits of its own. ctx ends when the delivery is abandoned or the sink is
-// closed. Send must return at the latest when both ctx has ended and the client is closed.
+// The handler's timeout does not cancel ctx, because an interrupted send leaves it unknown whether
+// the broker has the event. Send must therefore apply its own timeouts. ctx is canceled when the
+// delivery is abandoned or the sink is closed. Send must return at the latest when ctx is canceled
+// and the client is closed.
 type Send func(ctx context.Context, events []*event.Event) []error
 
-// ErrClosed is the reason why a closed sink delivers nothing.
+// ErrClosed is the error of deliveries to a closed sink.
 var ErrClosed = errors.New("the sink is closed")
 
-// Watch runs the deliveries of a sink. It cancels them if the sink is closed, or if the worker
-// stops while the broker is silent. The zero value is ready.
+// Watch runs the deliveries of a sink, and keeps an unresponsive broker from blocking a shutdown.
+// It cancels a delivery if the sink is closed, or if the worker is stopping and the broker confirms
+// nothing for silenceTimeout. The zero value is ready to use.
 type Watch struct {
 	confirmed atomic.Int64
 
-	once  sync.Once
-	open  context.Context // ends with Close
-	close context.CancelFunc
+	once     sync.Once
+	lifetime context.Context // canceled by Close
+	cancel   context.CancelFunc
 }
 
 func (w *Watch) init() {
-	w.once.Do(func() { w.open, w.close = context.WithCancel(context.Background()) })
+	w.once.Do(func() { w.lifetime, w.cancel = context.WithCancel(context.Background()) })
 }
 
-// Close cancels the running deliveries with the cause [ErrClosed], and refuses later ones.
+// Close cancels the running deliveries with the cause [ErrClosed], and rejects later ones.
 func (w *Watch) Close() {
 	w.init()
-	w.close()
+	w.cancel()
 }
 
-// Confirmed notes that the broker has taken a message.
+// Confirmed records that the broker has acknowledged a message, and so is still making progress.
 func (w *Watch) Confirmed() { w.confirmed.Add(1) }
 
-// One delivers an event.
+// One delivers e through send. It implements a sink's Handle.
 func (w *Watch) One(ctx context.Context, e *event.Event, send Send) error {
 	return w.run(ctx, func(ctx context.Context) error { return send(ctx, []*event.Event{e})[0] })
 }
 
-// Batch delivers many events.
+// Batch delivers events through send. It implements a sink's HandleBatch.
 func (w *Watch) Batch(ctx context.Context, events []*event.Event, send Send) error {
 	return w.run(ctx, func(ctx context.Context) error {
 		var failed dispatch.BatchError
@@ -73,12 +75,12 @@ func (w *Watch) Batch(ctx context.Context, events []*event.Event, send Send) err
 
 func (w *Watch) run(ctx context.Context, deliver func(context.Context) error) error {
 	w.init()
-	if w.open.Err() != nil {
+	if w.lifetime.Err() != nil {
 		return dispatch.Unavailable(ErrClosed)
 	}
 	ctx, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer cancel(nil)
-	unwatch := context.AfterFunc(w.open, func() { cancel(ErrClosed) })
+	unwatch := context.AfterFunc(w.lifetime, func() { cancel(ErrClosed) })
 	defer unwatch()
 
 	done := start(func() error { return deliver(ctx) })
@@ -87,12 +89,14 @@ func (w *Watch) run(ctx context.Context, deliver func(context.Context) error) er
 		return err
 	case <-stopping.From(ctx):
 	}
+
+	// The worker is stopping. Keep waiting only as long as confirmations arrive.
 	for {
 		before := w.confirmed.Load()
 		select {
 		case err := <-done:
 			return err
-		case <-time.After(silentFor):
+		case <-time.After(silenceTimeout):
 		}
 		if w.confirmed.Load() == before {
 			return dispatch.Unavailable(errors.New("the worker has stopped before the broker answered"))
@@ -100,7 +104,8 @@ func (w *Watch) run(ctx context.Context, deliver func(context.Context) error) er
 	}
 }
 
-// Within waits for a call of a client that ignores contexts, until ctx ends.
+// Within runs a call that cannot be canceled, and waits for it until ctx ends. After that the call
+// continues in the background.
 func Within(ctx context.Context, call func() error) error {
 	select {
 	case err := <-start(call):
@@ -110,11 +115,15 @@ func Within(ctx context.Context, call func() error) error {
 	}
 }
 
-// Close closes a client. If the broker is silent, that goes on in the background.
+// Close calls closeClient and waits at most closeTimeout. If the broker does not respond, closing
+// continues in the background.
 func Close(closeClient func()) {
-	ctx, cancel := context.WithTimeout(context.Background(), closeWithin)
+	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
-	_ = Within(ctx, func() error { closeClient(); return nil })
+	_ = Within(ctx, func() error {
+		closeClient()
+		return nil
+	})
 }
 
 // start runs a call in a goroutine. A panic becomes an error, as in a handler's own goroutine.
