@@ -13,20 +13,20 @@ import (
 	"github.com/outbox/outbox/sink/cloudevent"
 )
 
-// probePause is the time between two looks at a database that takes no events.
-const probePause = time.Second
+// probeInterval is the time between two probes of a database that does not accept events.
+const probeInterval = time.Second
 
-// keepingSource is a source that can hand over messages that are no events, as those of all
-// brokers do.
+// keepingSource is a source that can also pass on messages that are not valid CloudEvents, so that
+// the inbox can keep them. The sources of all built-in brokers implement it.
 type keepingSource interface {
 	RunKeeping(ctx context.Context, store func(context.Context, []*cloudevent.Event) error) error
 }
 
-// Consume stores the messages of a broker until ctx ends, and then returns nil. A message that is
-// no CloudEvent is kept in the same way as an event that [Inbox.Store] refuses.
+// Consume stores the messages of a broker until ctx is canceled, and then returns nil. A message
+// that is not a valid CloudEvent is kept as a dead letter, as described at [Inbox.Store].
 //
-// Consume first waits until the database takes events. A broker can count each start of a receiver
-// as a delivery, and drop a message after too many.
+// Consume first waits until the database accepts events. A broker can count each start of a
+// consumer as a delivery, and drop a message after too many deliveries.
 func (i *Inbox) Consume(ctx context.Context, source sink.Source) error {
 	i.awaitDatabase(ctx) // if ctx has ended, the source only closes its connections
 	if s, ok := source.(keepingSource); ok {
@@ -35,40 +35,43 @@ func (i *Inbox) Consume(ctx context.Context, source sink.Source) error {
 	return source.Run(ctx, i.Store)
 }
 
-// awaitDatabase returns when the database takes events, or ctx ends.
+// awaitDatabase blocks until the database accepts events or ctx is canceled.
 func (i *Inbox) awaitDatabase(ctx context.Context) {
 	err := i.probe(ctx)
 	if err == nil || ctx.Err() != nil {
 		return
 	}
 	i.log.Warn().Err(err).Msg("inbox_failing: nothing is read from the broker until the database takes events")
-	for ; err != nil; err = i.probe(ctx) {
+	for err != nil {
 		if errtext.SQLState(err) == errtext.ReadOnlyTransaction {
-			i.reset()
+			i.resetPool()
 		}
-		if pause.For(ctx, probePause) != nil {
+		if err := pause.For(ctx, probeInterval); err != nil {
 			return
 		}
+		err = i.probe(ctx)
 	}
 	i.log.Info().Msg("inbox_recovered")
 }
 
-// probe stores no events. That fails on a read-only database, and without a table or a privilege.
+// probe runs the INSERT with empty arrays. It writes nothing, but fails if the database is
+// read-only, or if a table or a privilege is missing.
 func (i *Inbox) probe(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
 	const none = "{}"
-	if err := i.again(ctx, receiveSQL, none, none, none, none, none, none, none, none, none).Scan(new(int)); err != nil {
-		return insert.Explain("receive", receiverNeeds, err)
+	if err := i.fallbackDB(ctx, receiveSQL, none, none, none, none, none, none, none, none, none).Scan(new(int)); err != nil {
+		return insert.Explain("receive", receiverPrivileges, err)
 	}
 	return nil
 }
 
-// Store stores events from a broker, and returns nil once they are committed. After an error, give
-// it the same events again.
+// Store stores events from a broker, and returns nil once they are committed. After an error, call
+// it again with the same events; those that were already stored are skipped.
 //
-// If an event can never be stored, Store keeps its whole message in an event of the type
-// "outbox.refused", and logs event_refused. The worker makes a dead letter of that event.
+// An event that can never be stored does not cause an error. Store wraps its whole message in an
+// event of the type "outbox.refused", and logs event_refused. The worker turns that event into a
+// dead letter.
 func (i *Inbox) Store(ctx context.Context, events []*cloudevent.Event) error {
 	refused, err := i.store(ctx, events)
 	if err != nil {
@@ -80,14 +83,18 @@ func (i *Inbox) Store(ctx context.Context, events []*cloudevent.Event) error {
 			kept = append(kept, events[n].Refused(reason))
 		}
 	}
-	unkept, err := i.store(ctx, kept)
-	err = errors.Join(append(unkept, err)...)
+	keepErrs, err := i.store(ctx, kept)
+	err = errors.Join(append(keepErrs, err)...)
 	if err != nil {
 		return fmt.Errorf("keep a refused message: %w", err)
 	}
 	for n, reason := range refused {
 		if reason != nil {
-			i.log.Error().Err(reason).Str("source", events[n].Source).Str("id", events[n].ID).Str("event_type", events[n].Type).Msg("event_refused")
+			i.log.Error().Err(reason).
+				Str("source", events[n].Source).
+				Str("id", events[n].ID).
+				Str("event_type", events[n].Type).
+				Msg("event_refused")
 		}
 	}
 	return nil

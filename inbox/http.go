@@ -16,109 +16,118 @@ import (
 	"github.com/outbox/outbox/sink/cloudevent"
 )
 
-// attributes are the headers of the binary mode.
-var attributes = cloudevent.NewHeaders("ce-")
+// binaryHeaders names the HTTP headers that carry attributes in the CloudEvents binary mode.
+var binaryHeaders = cloudevent.NewHeaders("ce-")
 
-// refusal is an answer that is not 204.
-type refusal struct {
+// rejection is the status and body of an error response.
+type rejection struct {
 	status int
 	reason string
 }
 
-// maxReasons is how many refused events of a batch an answer names.
+// maxReasons is the maximum number of refused events that the response to a batch lists.
 const maxReasons = 100
 
-// unavailable does not tell the sender the cause. The log has it.
-var unavailable = &refusal{http.StatusServiceUnavailable, "the database takes no events now"}
+// databaseUnavailable hides the cause from the sender. The cause is logged instead.
+var databaseUnavailable = &rejection{http.StatusServiceUnavailable, "the database takes no events now"}
 
-// unprocessable refuses for good. It returns nil for a nil reason.
-func unprocessable(reason error) *refusal {
+// unprocessable returns a permanent rejection (422), or nil if reason is nil.
+func unprocessable(reason error) *rejection {
 	if reason == nil {
 		return nil
 	}
-	return &refusal{http.StatusUnprocessableEntity, reason.Error()}
+	return &rejection{http.StatusUnprocessableEntity, reason.Error()}
 }
 
-// ServeHTTP stores the events of a request: one CloudEvent in the binary or the structured mode, or
-// several as application/cloudevents-batch+json. It answers 204 once they are committed.
+// ServeHTTP stores the events of a POST request: one CloudEvent in the binary or the structured
+// mode, or several as application/cloudevents-batch+json. It responds with 204 once they are
+// committed. The main error responses are:
 //
-//	401  no secret has signed the request, or its time is more than 5 minutes off
-//	413  the body is too large
-//	415  the request is no CloudEvent
-//	422  an event can never be stored; the others of the request are
-//	503  the database does not take an event now, also by a constraint or a trigger of yours
+//	401  the signature is missing or invalid, or its timestamp is more than 5 minutes off
+//	413  the body is larger than Config.MaxBytes
+//	415  the request is not a CloudEvent
+//	422  an event can never be stored; the other events of the request have been stored
+//	503  the database is unavailable, or one of your constraints or triggers rejects an event
 //
-// By these answers a webhook sink makes a dead letter of 413 and 422, and tries the others again. A
-// 503 uses up no attempt.
+// By default, a webhook sink turns 413 and 422 into a dead letter, and retries after the others. A
+// 503 does not count as an attempt.
 func (i *Inbox) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if no := i.receive(w, r); no != nil {
-		switch no.status {
+	if rejected := i.receive(w, r); rejected != nil {
+		switch rejected.status {
 		case http.StatusMethodNotAllowed:
 			w.Header().Set("Allow", http.MethodPost)
 		case http.StatusServiceUnavailable:
 			w.Header().Set("Retry-After", "1")
 		default:
-			i.logRefusal(r, no)
+			i.logRejection(r, rejected)
 		}
-		http.Error(w, no.reason, no.status)
+		http.Error(w, rejected.reason, rejected.status)
 		return
 	}
 	w.WriteHeader(http.StatusNoContent)
 }
 
-// logRefusal logs a refused request. What no secret has signed is logged once a minute for each
-// status: anybody can send nonsense.
-func (i *Inbox) logRefusal(r *http.Request, no *refusal) {
-	signed := no.status == http.StatusUnsupportedMediaType || no.status == http.StatusUnprocessableEntity
-	if signed || !i.refused.Lately(strconv.Itoa(no.status), time.Now()) {
-		i.log.Warn().Int("status", no.status).Str("error", no.reason).Str("webhook_id", r.Header.Get("webhook-id")).Str("from", r.RemoteAddr).Msg("request_refused")
+// logRejection logs a rejected request. Rejections of unauthenticated requests are logged only once
+// a minute for each status, because anyone could flood the log with them.
+func (i *Inbox) logRejection(r *http.Request, rejected *rejection) {
+	authenticated := rejected.status == http.StatusUnsupportedMediaType ||
+		rejected.status == http.StatusUnprocessableEntity
+	if !authenticated && i.loggedStatuses.Lately(strconv.Itoa(rejected.status), time.Now()) {
+		return
 	}
+	i.log.Warn().
+		Int("status", rejected.status).
+		Str("error", rejected.reason).
+		Str("webhook_id", r.Header.Get("webhook-id")).
+		Str("from", r.RemoteAddr).
+		Msg("request_refused")
 }
 
-func (i *Inbox) receive(w http.ResponseWriter, r *http.Request) *refusal {
+// receive authenticates and parses a request, and stores its events. It returns nil on success.
+func (i *Inbox) receive(w http.ResponseWriter, r *http.Request) *rejection {
 	if r.Method != http.MethodPost {
-		return &refusal{http.StatusMethodNotAllowed, "post events here"}
+		return &rejection{http.StatusMethodNotAllowed, "post events here"}
 	}
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, i.maxBytes))
-	if _, large := errors.AsType[*http.MaxBytesError](err); large {
-		return &refusal{http.StatusRequestEntityTooLarge, fmt.Sprintf("the body has more than %d bytes", i.maxBytes)}
+	if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge {
+		return &rejection{http.StatusRequestEntityTooLarge, fmt.Sprintf("the body has more than %d bytes", i.maxBytes)}
 	}
 	if err != nil {
-		return &refusal{http.StatusBadRequest, "the body could not be read"}
+		return &rejection{http.StatusBadRequest, "the body could not be read"}
 	}
 	fingerprints, err := verify(i.secrets.Now(), r.Header, body)
 	if err != nil {
-		return &refusal{http.StatusUnauthorized, err.Error()}
+		return &rejection{http.StatusUnauthorized, err.Error()}
 	}
-	kind, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type"))
+	mediaType, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type"))
 	switch {
-	case kind == "application/cloudevents-batch+json":
+	case mediaType == "application/cloudevents-batch+json":
 		return i.receiveBatch(r.Context(), body, fingerprints)
-	case kind != "application/cloudevents+json" && !attributes.HasID(r.Header.Get):
-		return &refusal{http.StatusUnsupportedMediaType, "the request is no CloudEvent: it has neither the header ce-id nor the type application/cloudevents+json"}
+	case mediaType != "application/cloudevents+json" && !binaryHeaders.HasID(r.Header.Get):
+		return &rejection{http.StatusUnsupportedMediaType, "the request is no CloudEvent: it has neither the header ce-id nor the type application/cloudevents+json"}
 	}
-	e, err := attributes.ParseMessage(messageOf(r.Header, body))
+	e, err := binaryHeaders.ParseMessage(requestMessage(r.Header, body))
 	if err != nil {
 		return unprocessable(err)
 	}
 	refused, err := i.store(r.Context(), []*cloudevent.Event{e}, fingerprints...)
 	if err != nil {
-		return unavailable
+		return databaseUnavailable
 	}
 	return unprocessable(refused[0])
 }
 
-// receiveBatch stores the good events of a batch, and names the others by their index.
-func (i *Inbox) receiveBatch(ctx context.Context, body []byte, fingerprints []string) *refusal {
-	list, err := openList(body)
+// receiveBatch stores the valid events of a batch. The rejection lists the others by index.
+func (i *Inbox) receiveBatch(ctx context.Context, body []byte, fingerprints []string) *rejection {
+	list, err := openJSONArray(body)
 	if err != nil {
 		return unprocessable(fmt.Errorf("the body is no list of CloudEvents: %w", err))
 	}
 	var reasons []error
-	bad := 0
+	refusedCount := 0
 	refuse := func(index int, reason error) {
-		bad++
-		if bad <= maxReasons {
+		refusedCount++
+		if refusedCount <= maxReasons {
 			reasons = append(reasons, fmt.Errorf("event %d: %w", index, reason))
 		}
 	}
@@ -138,39 +147,40 @@ func (i *Inbox) receiveBatch(ctx context.Context, body []byte, fingerprints []st
 	}
 	refused, err := i.store(ctx, events, fingerprints...)
 	if err != nil {
-		return unavailable
+		return databaseUnavailable
 	}
 	for n, reason := range refused {
 		if reason != nil {
 			refuse(indexes[n], reason)
 		}
 	}
-	if bad > maxReasons {
-		reasons = append(reasons, fmt.Errorf("and %d more", bad-maxReasons))
+	if refusedCount > maxReasons {
+		reasons = append(reasons, fmt.Errorf("and %d more", refusedCount-maxReasons))
 	}
 	return unprocessable(errors.Join(reasons...))
 }
 
-// openList returns a decoder at the first element of a JSON array. A slice of all elements could
-// take twenty times the memory of the body.
-func openList(body []byte) (*json.Decoder, error) {
+// openJSONArray returns a decoder positioned at the first element of a JSON array. The caller
+// streams the elements, because a slice of them could take twenty times the memory of the body.
+func openJSONArray(body []byte) (*json.Decoder, error) {
 	body, err := input.Decode(body)
 	if err != nil {
 		return nil, err
 	}
-	if !json.Valid(body) { // a byte that is not UTF-8 refuses only its own event
+	// json.Valid accepts invalid UTF-8, so a bad byte fails only the event that contains it.
+	if !json.Valid(body) {
 		return nil, input.CheckJSON(body)
 	}
 	list := json.NewDecoder(bytes.NewReader(body))
-	// Go writes an empty slice as null.
+	// Accept null, which is how Go marshals a nil slice.
 	if first, err := list.Token(); err != nil || first != json.Delim('[') && first != nil {
 		return nil, errors.New("it does not begin with [")
 	}
 	return list, nil
 }
 
-// messageOf returns a request as a message.
-func messageOf(header http.Header, body []byte) *cloudevent.Message {
+// requestMessage converts an HTTP request to the form that package cloudevent parses.
+func requestMessage(header http.Header, body []byte) *cloudevent.Message {
 	m := &cloudevent.Message{Headers: make([]cloudevent.Header, 0, len(header)), Body: body, Encoded: true}
 	for name, values := range header {
 		for _, value := range values {

@@ -1,9 +1,3 @@
-// Package inbox receives events of other services, and stores them in the service's own
-// events.outbox. There its own worker handles them: in order, with retries and dead letters, and
-// exactly once with [outbox.TypedTx].
-//
-// [New] returns an http.Handler that a webhook sink delivers to. [Inbox.Consume] reads from a
-// broker. [Receive] stores events in a transaction of yours. What was received before is left out.
 package inbox
 
 import (
@@ -31,75 +25,91 @@ import (
 const DefaultMaxBytes = 32 << 20
 
 const (
-	// maxEvents and maxStatementBytes bound one statement. A larger event has one for itself.
-	maxEvents         = 1000
-	maxStatementBytes = 16 << 20
-	// storeTimeout bounds a statement. It is shorter than a sender waits for an answer.
+	// maxStatementEvents and maxStatementBytes limit one INSERT. An event that is larger than
+	// maxStatementBytes is inserted alone.
+	maxStatementEvents = 1000
+	maxStatementBytes  = 16 << 20
+	// storeTimeout limits one statement. It is shorter than the default timeout of a webhook sink.
 	storeTimeout = 20 * time.Second
 )
 
 // Config configures an [Inbox].
 type Config struct {
-	// DB is the service's database: a *pgxpool.Pool. The inbox uses one connection at a time.
-	// Required.
+	// DB is the service's database, usually a *pgxpool.Pool. The inbox uses one connection at a
+	// time. Required.
 	DB outbox.Querier
 
-	// Secrets are those with which senders sign (Standard Webhooks): "whsec_" and the key in
-	// base64. With several, senders can change theirs one after the other. One string can hold
-	// several, separated by white space. Without any, the inbox accepts events from everybody who
-	// can reach it.
+	// Secrets verify the senders' signatures, as specified by Standard Webhooks. A secret is
+	// "whsec_" followed by the key in base64. A signature by any secret is accepted, which allows
+	// rotation. One string can hold several secrets, separated by white space.
+	//
+	// Without Secrets and SecretFiles, the inbox accepts events from anyone who can reach it.
 	Secrets []string
 
-	// SecretFiles name files with further secrets. They are read for each request. While a file is
-	// missing or invalid, its last valid content stays in use.
+	// SecretFiles are the paths of files with additional secrets. They are read for each request.
+	// While a file is missing or invalid, its last valid content stays in use.
 	SecretFiles []string
 
-	// MaxBytes is the largest body of a request. A larger one is refused for good, with 413.
+	// MaxBytes is the maximum size of a request body. A larger request is rejected with 413.
 	// Defaults to 32 MiB.
 	MaxBytes int64
 
-	// Log says what was refused, and when the database does not take events or does again. The zero
-	// value logs nothing.
+	// Log records rejected requests and events, and the start and end of database failures. The
+	// zero value logs nothing.
 	Log zerolog.Logger
 }
 
-// Inbox stores events that come over HTTP or from a broker. Events that come at the same time share
-// a commit: while one is under way, the next gather. An event that comes alone waits for nobody.
+// Inbox stores events that arrive over HTTP or from a broker. It is safe for concurrent use.
+//
+// Concurrent requests share a commit (group commit): events that arrive during one commit are
+// queued for the next. An idle inbox stores an event without delay.
 type Inbox struct {
-	db       insert.Query
-	again    insert.Query // db, with our isolation level and without timeouts
-	reset    func()       // closes the pool's connections
-	secrets  secretfile.Keys
-	maxBytes int64
-	log      zerolog.Logger
-	refused  repeats.Log // statuses of refusals
+	db insert.Query
+	// fallbackDB is db with Outbox's isolation level and without the pool's timeouts.
+	fallbackDB insert.Query
+	// resetPool closes the pool's connections, if the pool supports that.
+	resetPool func()
+	secrets   secretfile.Keys
+	maxBytes  int64
+	log       zerolog.Logger
+	// loggedStatuses rate-limits the logging of unauthenticated requests.
+	loggedStatuses repeats.Log
 
-	mu      sync.Mutex
-	waiting []entry
-	storing bool // a goroutine stores what is waiting
-	failing bool // only that goroutine uses it
+	mu    sync.Mutex
+	queue []entry
+	// storing is true while a goroutine runs drainQueue.
+	storing bool
+	// failing is true if the last commit failed. Only drainQueue uses it, without the lock.
+	failing bool
 }
 
-// delivery is events that somebody waits for.
-type delivery struct {
-	refused []error // why an event can never be stored, by its place; nil: it is stored
-	failed  error   // why some could not be stored now
-	left    int
-	stored  chan struct{} // closed when none is left
+// submission tracks the events of one request or broker batch, while the caller waits for them. Its
+// events can be spread over several commits.
+type submission struct {
+	// refused holds, for each event, the reason why it can never be stored, or nil.
+	refused []error
+	// err is a temporary failure, after which the sender must retry.
+	err error
+	// remaining counts the entries that have not been processed yet.
+	remaining int
+	// done is closed when remaining reaches zero.
+	done chan struct{}
 }
 
-// entry is an event of a delivery.
+// entry is a queued event.
 type entry struct {
-	row *row
-	of  *delivery
-	at  int
+	row        *row
+	submission *submission
+	index      int // the event's position in submission.refused
 }
 
-// New returns an inbox, or everything that is wrong with cfg. It does not connect.
+// New returns an inbox, or an error that lists every problem with cfg. It does not connect to the
+// database.
 func New(cfg Config) (*Inbox, error) {
 	secrets, err := secretfile.OpenKeys(cfg.Secrets, cfg.SecretFiles, cfg.Log)
 	if len(cfg.Secrets) > 0 && strings.TrimSpace(strings.Join(cfg.Secrets, "")) == "" {
-		err = errors.Join(err, errors.New("the secrets are empty")) // everybody could send events
+		// Blank secrets must not turn authentication off.
+		err = errors.Join(err, errors.New("the secrets are empty"))
 	}
 	if cfg.DB == nil {
 		err = errors.Join(err, errors.New("DB is required"))
@@ -113,69 +123,80 @@ func New(cfg Config) (*Inbox, error) {
 	if cfg.MaxBytes == 0 {
 		cfg.MaxBytes = DefaultMaxBytes
 	}
-	reset := func() {}
+	resetPool := func() {}
 	if pool, ok := cfg.DB.(interface{ Reset() }); ok {
-		reset = pool.Reset
+		resetPool = pool.Reset
 	}
-	again := cfg.DB
+	fallbackDB := cfg.DB
 	if db, ok := cfg.DB.(eventsdb.DBTX); ok {
-		again = pgsession.Statements(db)
+		fallbackDB = pgsession.Statements(db)
 	}
-	return &Inbox{db: insert.OnPGX(cfg.DB), again: insert.OnPGX(again), reset: reset, secrets: secrets, maxBytes: cfg.MaxBytes, log: cfg.Log}, nil
+	return &Inbox{
+		db:         insert.OnPGX(cfg.DB),
+		fallbackDB: insert.OnPGX(fallbackDB),
+		resetPool:  resetPool,
+		secrets:    secrets,
+		maxBytes:   cfg.MaxBytes,
+		log:        cfg.Log,
+	}, nil
 }
 
-// store returns for each event nil, or why it can never be stored. An error says that some are not
-// stored now. The fingerprints of a signed request go with its first event only: the others may
-// have to come again.
+// store queues events and waits for their commit. refused[n] is the reason why events[n] can never
+// be stored, or nil. A non-nil err means that the sender must retry.
+//
+// The fingerprints of a signed request (see verify) are attached only to its first valid event. If
+// the request is stored in part, its retry must still be able to store the rest.
 func (i *Inbox) store(ctx context.Context, events []*cloudevent.Event, fingerprints ...string) (refused []error, err error) {
-	d := &delivery{refused: make([]error, len(events)), stored: make(chan struct{})}
+	s := &submission{refused: make([]error, len(events)), done: make(chan struct{})}
 	entries := make([]entry, 0, len(events))
 	for n, e := range events {
 		if r, problems := newRow(e, -1); problems != nil {
-			d.refused[n] = &outbox.InvalidMessageError{Fields: problems}
+			s.refused[n] = &outbox.InvalidMessageError{Fields: problems}
 		} else {
-			entries = append(entries, entry{r, d, n})
+			entries = append(entries, entry{r, s, n})
 		}
 	}
-	d.left = len(entries)
-	if d.left == 0 {
-		return d.refused, nil
+	s.remaining = len(entries)
+	if s.remaining == 0 {
+		return s.refused, nil
 	}
 	entries[0].row.fingerprints = fingerprints
 	i.mu.Lock()
-	i.waiting = append(i.waiting, entries...)
+	i.queue = append(i.queue, entries...)
 	if !i.storing {
 		i.storing = true
-		go i.storeWaiting()
+		go i.drainQueue()
 	}
 	i.mu.Unlock()
 	select {
-	case <-d.stored:
-		return d.refused, d.failed
+	case <-s.done:
+		return s.refused, s.err
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
 }
 
-// storeWaiting stores what is waiting, until nothing is.
-func (i *Inbox) storeWaiting() {
-	for batch := i.next(); len(batch) > 0; batch = i.next() {
-		if slices.ContainsFunc(batch, func(e entry) bool { return e.of.failed == nil }) {
-			i.report(i.commit(context.Background(), batch))
+// drainQueue commits one batch after another until the queue is empty.
+func (i *Inbox) drainQueue() {
+	for batch := i.nextBatch(); len(batch) > 0; batch = i.nextBatch() {
+		if slices.ContainsFunc(batch, func(e entry) bool { return e.submission.err == nil }) {
+			err := i.commit(context.Background(), batch)
+			i.recordCommit(err)
 		}
 		for _, e := range batch {
-			e.of.left--
-			if e.of.left == 0 {
-				close(e.of.stored)
+			e.submission.remaining--
+			if e.submission.remaining == 0 {
+				close(e.submission.done)
 			}
 		}
 	}
 }
 
-// report takes in how a commit has ended, and logs a change.
-func (i *Inbox) report(err error) {
+// recordCommit records the result of a commit, and logs when commits start or stop failing.
+func (i *Inbox) recordCommit(err error) {
 	if errtext.SQLState(err) == errtext.ReadOnlyTransaction {
-		i.reset() // it may be a standby now, or writable again for new connections
+		// After a failover or a changed default, only new connections can write again.
+		i.resetPool()
 	}
 	if failing := err != nil; failing != i.failing {
 		i.failing = failing
@@ -187,21 +208,25 @@ func (i *Inbox) report(err error) {
 	}
 }
 
-// next takes the events of the next statement. If there are none, storeWaiting ends.
-func (i *Inbox) next() []entry {
+// nextBatch removes the entries for the next statement from the queue. If the queue is empty, it
+// clears i.storing, and the caller must exit.
+func (i *Inbox) nextBatch() []entry {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	n := 0
 	bytes := 0
-	for n < min(len(i.waiting), maxEvents) && (n == 0 || bytes+len(i.waiting[n].row.payload) <= maxStatementBytes) {
-		bytes += len(i.waiting[n].row.payload)
+	for n < min(len(i.queue), maxStatementEvents) {
+		bytes += len(i.queue[n].row.payload)
+		if n > 0 && bytes > maxStatementBytes {
+			break
+		}
 		n++
 	}
-	n = independent(i.waiting[:n])
-	batch := i.waiting[:n:n]
-	i.waiting = i.waiting[n:]
-	if len(i.waiting) == 0 {
-		i.waiting = nil
+	n = independentPrefix(i.queue[:n])
+	batch := i.queue[:n:n]
+	i.queue = i.queue[n:]
+	if len(i.queue) == 0 {
+		i.queue = nil
 	}
 	i.storing = n > 0
 	return batch

@@ -13,9 +13,9 @@ import (
 	"github.com/outbox/outbox/sink/cloudevent"
 )
 
-// sentKey returns the attribute aggregatekey if it is the key that the aggregate's id was made
-// from, and "" otherwise.
-func sentKey(e *cloudevent.Event, aggregateType string, id uuid.UUID) string {
+// senderAggregateKey returns the attribute aggregatekey if the aggregate id was derived from it,
+// and "" otherwise.
+func senderAggregateKey(e *cloudevent.Event, aggregateType string, id uuid.UUID) string {
 	var key string
 	if json.Unmarshal(e.Attributes[event.KeyAttribute], &key) != nil {
 		return ""
@@ -23,8 +23,9 @@ func sentKey(e *cloudevent.Event, aggregateType string, id uuid.UUID) string {
 	return event.OwnKey(aggregateType, id, key)
 }
 
-// withEncodedKey returns the payload of an event with its key only as a percent-encoded attribute.
-// A database of any encoding can store that, and [event.Event.OwnKey] reads it.
+// withEncodedKey returns a variant of the payload in which the aggregate key appears only as a
+// percent-encoded attribute. A database of any encoding can store that variant, and
+// [event.Event.OwnKey] decodes it.
 func withEncodedKey(e cloudevent.Event, envelope event.Envelope, aggregateID string) (string, error) {
 	e.Attributes = maps.Clone(e.Attributes)
 	e.Attributes[event.KeyAttribute] = quote(cloudevent.HeaderValue(envelope.Metadata.AggregateKey))
@@ -34,8 +35,8 @@ func withEncodedKey(e cloudevent.Event, envelope event.Envelope, aggregateID str
 	return string(envelope.AppendJSON(nil)), err
 }
 
-// mustEncodeKeys reports whether a row has a key that the database's encoding may lack. It asks the
-// server only if a key is not ASCII.
+// mustEncodeKeys reports whether a row has an aggregate key that the database's encoding may be
+// unable to represent. It queries the server only if a key is not ASCII.
 func mustEncodeKeys(ctx context.Context, query insert.Query, rows []*row) (bool, error) {
 	if !slices.ContainsFunc(rows, func(r *row) bool { return r.payloadWithEncodedKey != "" }) {
 		return false, nil

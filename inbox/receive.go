@@ -13,17 +13,20 @@ import (
 	"github.com/outbox/outbox/sink/cloudevent"
 )
 
-// receiveSQL is one statement for any number of events. All parameters are text, as in Publish.
+// receiveSQL inserts any number of events into events.outbox, except those that
+// events.outbox_received already lists, and returns the number inserted. All parameters are passed
+// as text, as in Publish. $1 to $7 are arrays with one element for each event.
 //
-// Two transactions remember their events in the same order, so that they cannot wait for each
-// other. IS TRUE makes PostgreSQL look up what is new in a hash table: a join could compare each
-// event with each other.
+// The inserts into events.outbox_received are sorted, so that concurrent transactions cannot
+// deadlock. IS TRUE makes PostgreSQL look up the new events in a hash table. Without it, the
+// planner could choose a join that takes quadratic time.
 //
-// $8 has the fingerprints of signed requests, and $9 the positions of their events. An event with a
-// known fingerprint is left out. Its id is not remembered, because another event may have that id.
+// $8 holds the fingerprints of signed requests (see verify), and $9 the positions of their events.
+// An event with a known fingerprint is skipped. Its id is not recorded, because a genuine event may
+// have that id.
 //
-// If a trigger skips a row, the event must not be remembered as received. Plain SQL cannot raise an
-// error, so a cast fails with the reason as its text.
+// If a trigger skips a row, the event must not be recorded as received. Plain SQL cannot raise an
+// error, so the statement fails by casting the error message to bigint.
 const receiveSQL = `
 WITH signed AS (
     INSERT INTO events.outbox_received (source, id)
@@ -51,11 +54,11 @@ WITH signed AS (
 SELECT CASE WHEN n = (SELECT count(*) FROM new) THEN n::text ELSE 'a trigger on events.outbox skips rows' END::bigint
 FROM (SELECT count(*) AS n FROM inserted) AS stored`
 
-const receiverNeeds = "the publisher's privileges, and SELECT and INSERT ON events.outbox_received"
+const receiverPrivileges = "the publisher's privileges, and SELECT and INSERT ON events.outbox_received"
 
-// Receive stores events of another service in the transaction tx, in their order. It leaves out
-// those that were received before, and returns how many are new. Once you commit tx, the service's
-// own worker handles them.
+// Receive stores events of another service in the transaction tx, in order. It skips events that
+// were received before, and returns the number of new ones. Once you commit tx, the service's own
+// worker handles them.
 //
 // If an event can never be stored, errors.Is(err, [outbox.ErrInvalidMessage]) is true, and nothing
 // was sent to the database. Any other error has aborted the transaction: roll it back.
@@ -74,33 +77,36 @@ func receive(ctx context.Context, query insert.Query, events []*cloudevent.Event
 	rows := make([]*row, len(events))
 	var problems []outbox.FieldError
 	for i, e := range events {
-		r, wrong := newRow(e, i)
-		problems = append(problems, wrong...)
+		r, fieldErrs := newRow(e, i)
+		problems = append(problems, fieldErrs...)
 		rows[i] = r
 	}
 	if problems != nil {
 		return 0, &outbox.InvalidMessageError{Fields: problems}
 	}
-	return store(ctx, query, receiveSQL, rows)
+	return insertRows(ctx, query, receiveSQL, rows)
 }
 
-// store stores rows in one statement, and returns how many are new.
-func store(ctx context.Context, query insert.Query, statement string, rows []*row) (stored int, err error) {
+// insertRows runs statement, which is receiveSQL or durableSQL, and returns the number of new
+// events.
+func insertRows(ctx context.Context, query insert.Query, statement string, rows []*row) (stored int, err error) {
 	if len(rows) == 0 {
 		return 0, nil
 	}
 	encodeKeys, err := mustEncodeKeys(ctx, query, rows)
 	if err != nil {
-		return 0, insert.Explain("receive", receiverNeeds, err)
+		return 0, insert.Explain("receive", receiverPrivileges, err)
 	}
 	var sources, ids, aggregateTypes, aggregateIDs, eventTypes, payloads, occurredAts insert.Array
-	var fingerprints, positions []string // neither needs quotes
-	known := make(map[key]bool, len(rows))
+	var fingerprints, positions []string // array elements that never need quoting
+	seen := make(map[key]bool, len(rows))
 	for _, r := range rows {
+		// Positions start at 1. A duplicate within rows gets 0, which records only its
+		// fingerprints.
 		position := 0
-		if !known[r.key] {
-			known[r.key] = true
-			position = len(known)
+		if !seen[r.key] {
+			seen[r.key] = true
+			position = len(seen)
 		}
 		for _, f := range r.fingerprints {
 			fingerprints = append(fingerprints, f)
@@ -121,31 +127,32 @@ func store(ctx context.Context, query insert.Query, statement string, rows []*ro
 		}
 		occurredAts.Add(r.occurredAt)
 	}
-	statement, args := inUTF8(statement, sources.String(), ids.String(), aggregateTypes.String(), aggregateIDs.String(),
+	statement, args := withUTF8Parameters(statement, sources.String(), ids.String(), aggregateTypes.String(), aggregateIDs.String(),
 		eventTypes.String(), payloads.String(), occurredAts.String(),
 		"{"+strings.Join(fingerprints, ",")+"}", "{"+strings.Join(positions, ",")+"}")
 	if err := query(ctx, statement, args...).Scan(&stored); err != nil {
-		return 0, insert.Explain("receive", receiverNeeds, err)
+		return 0, insert.Explain("receive", receiverPrivileges, err)
 	}
 	return stored, nil
 }
 
-// inUTF8 returns a statement with up to nine parameters, and its arguments. It encodes them unless
-// all are ASCII, which is the same in every encoding and saves the server the conversions.
-func inUTF8(statement string, texts ...string) (string, []any) {
+// withUTF8Parameters makes a statement with up to nine parameters independent of the connection's
+// encoding. It encodes the arguments in base64, and rewrites the statement to decode them. If all
+// arguments are ASCII, which is the same in every encoding, it saves the server that work.
+func withUTF8Parameters(statement string, texts ...string) (string, []any) {
 	encoded := slices.ContainsFunc(texts, insert.Multibyte)
 	args := make([]any, len(texts))
 	for n, text := range texts {
 		if encoded {
 			parameter := fmt.Sprint("$", n+1)
 			statement = strings.ReplaceAll(statement, parameter, "convert_from(decode("+parameter+"::text, 'base64'), 'UTF8')")
-			text = encode(text)
+			text = encodeBase64(text)
 		}
 		args[n] = text
 	}
 	return statement, args
 }
 
-// encode returns a parameter in base64. The server would read other text in the connection's
-// client_encoding, which on a pool of the user is that of the database.
-func encode(text string) string { return base64.StdEncoding.EncodeToString([]byte(text)) }
+// encodeBase64 encodes a parameter. The server would interpret plain text in the connection's
+// client_encoding, which on the service's pool is the database's encoding and may not be UTF-8.
+func encodeBase64(text string) string { return base64.StdEncoding.EncodeToString([]byte(text)) }

@@ -12,24 +12,30 @@ import (
 	"github.com/outbox/outbox/sink/cloudevent"
 )
 
-// maxKeyBytes is the most that source and id can have together: they are the key of
+// maxKeyBytes limits the combined length of source and id, which must fit into an index entry of
 // events.outbox_received (PostgreSQL manual, "B-Tree Indexes").
 const maxKeyBytes = 2048
 
-// key is that of events.outbox_received. A fingerprint has the empty source, which no event has.
+// key is the deduplication key in events.outbox_received. A request's fingerprint is stored with an
+// empty source, which no event can have.
 type key struct{ source, id string }
 
-// row is an event as receiveSQL takes it.
+// row is a validated event, converted to the parameters of receiveSQL.
 type row struct {
 	key
 	aggregateType, aggregateID, eventType, payload string
-	occurredAt                                     *string  // nil: the database's now()
-	fingerprints                                   []string // of its request: see verify
-	payloadWithEncodedKey                          string   // empty unless the sender's key is not ASCII
+
+	// occurredAt is nil if the event has no time. The database then uses now().
+	occurredAt *string
+	// fingerprints identify the signed request that carried the event. See verify.
+	fingerprints []string
+	// payloadWithEncodedKey replaces payload in a database whose encoding is not UTF8. It is set
+	// only if the sender's aggregate key is not ASCII.
+	payloadWithEncodedKey string
 }
 
-// newRow returns the row of an event, or everything that keeps it from being stored. index is its
-// place among several, or -1.
+// newRow converts e to a row, or returns every problem that prevents storing it. index goes into
+// the errors: it is the event's position in a batch, or -1.
 func newRow(e *cloudevent.Event, index int) (*row, []outbox.FieldError) {
 	var problems []outbox.FieldError
 	check := func(field string, err error) {
@@ -43,11 +49,20 @@ func newRow(e *cloudevent.Event, index int) (*row, []outbox.FieldError) {
 	}
 	id := outbox.AggregateID(r.aggregateType, cmp.Or(e.Subject, e.ID))
 	r.aggregateID = id.String()
-	envelope := event.Envelope{Version: e.Version, Data: e.Data, Metadata: event.Metadata{
-		Source: e.Source, CausationID: e.ID, CorrelationID: e.CorrelationID, TraceParent: e.TraceParent, TraceState: e.TraceState, Binary: e.Binary,
-	}}
-	sent := sentKey(e, r.aggregateType, id)
-	envelope.Metadata.AggregateKey = cmp.Or(sent, event.OwnKey(r.aggregateType, id, e.Subject))
+	envelope := event.Envelope{
+		Version: e.Version,
+		Data:    e.Data,
+		Metadata: event.Metadata{
+			Source:        e.Source,
+			CausationID:   e.ID,
+			CorrelationID: e.CorrelationID,
+			TraceParent:   e.TraceParent,
+			TraceState:    e.TraceState,
+			Binary:        e.Binary,
+		},
+	}
+	senderKey := senderAggregateKey(e, r.aggregateType, id)
+	envelope.Metadata.AggregateKey = cmp.Or(senderKey, event.OwnKey(r.aggregateType, id, e.Subject))
 	if envelope.Version == 0 {
 		envelope.Version = 1
 	}
@@ -78,7 +93,7 @@ func newRow(e *cloudevent.Event, index int) (*row, []outbox.FieldError) {
 		envelope.Metadata.Attributes, err = otherAttributes(e, r.aggregateID)
 		check("attributes", err)
 	}
-	if problems == nil && insert.Multibyte(sent) {
+	if problems == nil && insert.Multibyte(senderKey) {
 		r.payloadWithEncodedKey, err = withEncodedKey(*e, envelope, r.aggregateID)
 		check("attributes", err)
 	}
@@ -91,7 +106,8 @@ func newRow(e *cloudevent.Event, index int) (*row, []outbox.FieldError) {
 	return r, nil
 }
 
-// otherAttributes returns the attributes that no column and no other field of the envelope holds.
+// otherAttributes returns a JSON object of the attributes that have no column or envelope field of
+// their own.
 func otherAttributes(e *cloudevent.Event, aggregateID string) (event.Attributes, error) {
 	object := make([]byte, 0, 64)
 	add := func(name string, value []byte) {
@@ -113,9 +129,9 @@ func otherAttributes(e *cloudevent.Event, aggregateID string) (event.Attributes,
 	if len(object) == 0 {
 		return "", nil
 	}
-	object[0] = '{'
+	object[0] = '{' // replaces the leading comma
 	object = append(object, '}')
-	return event.Attributes(object), insert.CheckJSONB(object) // their size together
+	return event.Attributes(object), insert.CheckJSONB(object) // checks the total size
 }
 
 func quote(text string) []byte {

@@ -11,11 +11,12 @@ import (
 	"github.com/outbox/outbox/internal/lib/signature"
 )
 
-// verify checks the signatures of a request, and returns a fingerprint for each key that has signed
-// it. A signature covers no ce- header, so source and id cannot show that a request comes again.
+// verify checks the signatures of a request, and returns a fingerprint for each key that signed it.
+// If keys is empty, every request passes, without fingerprints.
 //
-// A fingerprint is a hash of the key, the webhook-id and the body. The webhook-id alone would drop
-// the events of a second sender that uses the same ids.
+// Fingerprints detect replayed requests. The event's source and id cannot do that, because the
+// signature does not cover the ce- headers. A fingerprint is a hash of the key, the webhook-id and
+// the body. Using the webhook-id alone would drop the events of a second sender with the same ids.
 func verify(keys signature.Keys, header http.Header, body []byte) (fingerprints []string, err error) {
 	signatures := 1 + strings.Count(header.Get("Webhook-Signature"), " ")
 	for n := 0; n < len(keys) && len(fingerprints) < signatures; n++ {
@@ -23,11 +24,12 @@ func verify(keys signature.Keys, header http.Header, body []byte) (fingerprints 
 		if err != nil {
 			continue
 		}
-		timeless, err := keys[n].Sign(header.Get("Webhook-Id"), time.Unix(0, 0), body)
+		// Signing with a fixed time gives the same result for every attempt of the sender.
+		epochSignature, err := keys[n].Sign(header.Get("Webhook-Id"), time.Unix(0, 0), body)
 		if err != nil {
 			return nil, err
 		}
-		hash := sha256.Sum256([]byte(timeless)) // the table must hold no valid signature
+		hash := sha256.Sum256([]byte(epochSignature)) // the table must hold no valid signature
 		if f := base64.RawURLEncoding.EncodeToString(hash[:16]); !slices.Contains(fingerprints, f) {
 			fingerprints = append(fingerprints, f)
 		}
@@ -38,10 +40,10 @@ func verify(keys signature.Keys, header http.Header, body []byte) (fingerprints 
 	return fingerprints, nil
 }
 
-// independent returns how many of the first entries can share a statement. An entry has to wait
-// for an earlier signed one with the same fingerprint or id: only the database knows if that is
-// new.
-func independent(entries []entry) int {
+// independentPrefix returns the number of leading entries that can share one statement. The prefix
+// ends before an entry that has the fingerprint or the key of an earlier signed entry. Its outcome
+// depends on whether that earlier entry is new, which only the database knows.
+func independentPrefix(entries []entry) int {
 	signed := make(map[key]bool, 2*len(entries))
 	for n, e := range entries {
 		if signed[e.row.key] {
