@@ -164,10 +164,10 @@ func TestCheck(t *testing.T) {
 func TestCheckFindsEveryField(t *testing.T) {
 	t.Parallel()
 	d := describe(t, define[everything]())
-	names := d.events()[0].defined().Payload
+	names := d.events()[0].newestDefined().Payload
 	for _, name := range slices.Clone(names.Required) {
 		less := describe(t, define[everything]())
-		delete(less.events()[0].defined().Payload.Properties, name)
+		delete(less.events()[0].newestDefined().Payload.Properties, name)
 		if got := Check(d, less); len(got.Breaks) != 1 || got.Breaks[0] != "OrderPlaced, version 1: "+name+" is gone" {
 			t.Errorf("without %s: %q", name, got)
 		}

@@ -1,6 +1,9 @@
-// Package catalogue describes the events of services, as AsyncAPI documents. A service keeps its
-// own in a file by [Test]. The program `outbox catalogue` shows such files, and finds changes that
-// would break a subscriber.
+// Package catalogue describes the events of a service as an AsyncAPI document, the catalogue, and
+// detects changes that would break subscribers.
+//
+// Call [Test] in a test to keep a catalogue file in sync with the service's event definitions.
+// [Check] compares two revisions of that file, and [Document.Markdown] renders it. The command
+// `outbox catalogue` does both from the command line.
 package catalogue
 
 import (
@@ -18,7 +21,7 @@ import (
 	"github.com/outbox/outbox/admin"
 )
 
-// Definition is an event type that a program defines: an *outbox.Definition.
+// Definition is an event type that a service defines. *outbox.Definition implements it.
 type Definition interface {
 	Type() string
 	AggregateType() string
@@ -31,41 +34,48 @@ type Definition interface {
 // https://www.asyncapi.com/docs/reference/specification/v3.0.0
 type Document struct {
 	AsyncAPI    string              `json:"asyncapi"`
-	Info        json.RawMessage     `json:"info"` // the title and the version, and what people add
+	Info        json.RawMessage     `json:"info"` // title, version and any fields added by hand
 	ContentType string              `json:"defaultContentType"`
-	Channels    map[string]*channel `json:"channels"` // by [channelID]
+	Channels    map[string]*channel `json:"channels"` // keyed by the escaped aggregate type
 
-	unread []string // the parts that [Parse] did not understand
+	skipped []string // the parts that [Parse] did not understand
 }
 
+// channel holds the messages of one aggregate type.
 type channel struct {
-	Address  *string             `json:"address"` // null: the sink decides
+	// Address is null in a generated document, because it depends on the sink.
+	Address  *string             `json:"address"`
 	Messages map[string]*message `json:"messages"`
 }
 
+// message describes one version of an event type.
 type message struct {
-	Name    string  `json:"name"`
-	Summary string  `json:"summary,omitempty"`
-	Version int     `json:"x-version"`
-	Tags    []tag   `json:"tags,omitempty"`    // the services that define it, if there are several
-	Payload *schema `json:"payload,omitempty"` // nil: no definition has it
-	Seen    *seen   `json:"x-seen,omitempty"`
+	Name    string `json:"name"`
+	Summary string `json:"summary,omitempty"`
+	Version int    `json:"x-version"`
+	// Tags names the services that define the message, in a merged document.
+	Tags []tag `json:"tags,omitempty"`
+	// Payload is nil for a version that was seen in the database, but has no definition.
+	Payload *schema `json:"payload,omitempty"`
+	Seen    *usage  `json:"x-seen,omitempty"`
 }
 
 type tag struct {
 	Name string `json:"name"`
 }
 
-// seen is what workers have seen of an event type.
-type seen struct {
+// usage lists the publishers and subscribers that workers have recorded for an event type.
+type usage struct {
 	Publishers  []string `json:"publishers"`
 	Subscribers []string `json:"subscribers"`
 }
 
-// New describes the events that a service defines.
+// New builds the catalogue of a service from its definitions. It returns an error if a version of
+// an event type is defined twice.
 func New(service string, definitions ...Definition) (*Document, error) {
 	d := &Document{AsyncAPI: "3.0.0", ContentType: "application/json", Channels: make(map[string]*channel)}
-	d.Info, _ = json.Marshal(map[string]string{"title": service, "version": "1.0.0"}) // texts always marshal
+	// Marshaling strings cannot fail.
+	d.Info, _ = json.Marshal(map[string]string{"title": service, "version": "1.0.0"})
 	var errs []error
 	for _, definition := range definitions {
 		types := definition.DataTypes()
@@ -84,7 +94,7 @@ func New(service string, definitions ...Definition) (*Document, error) {
 	return d, errors.Join(errs...)
 }
 
-// message returns the message of a version. It adds one if there is none.
+// message returns the message for a version of an event type, and adds it if it is missing.
 func (d *Document) message(aggregateType, eventType string, version int) *message {
 	id := channelID(aggregateType)
 	if d.Channels[id] == nil {
@@ -98,18 +108,17 @@ func (d *Document) message(aggregateType, eventType string, version int) *messag
 	return messages[name]
 }
 
-// channelID returns an aggregate type without # and ?, which AsyncAPI refuses in the name of a
-// channel.
+// channelID escapes an aggregate type, because AsyncAPI forbids # and ? in the name of a channel.
 func channelID(aggregateType string) string { return url.PathEscape(aggregateType) }
 
-// JSON returns the document as a file has it.
+// JSON returns the document as indented JSON, the format of a catalogue file.
 func (d *Document) JSON() []byte {
 	var text bytes.Buffer
 	encoder := json.NewEncoder(&text)
 	encoder.SetEscapeHTML(false)
 	encoder.SetIndent("", "  ")
 	if err := encoder.Encode(d); err != nil {
-		panic(err) // its types always marshal, and Info is from New or Parse
+		panic(err) // all fields can be marshaled, and New and Parse set a valid Info
 	}
 	return text.Bytes()
 }
@@ -117,12 +126,12 @@ func (d *Document) JSON() []byte {
 // Title returns the name of the service.
 func (d *Document) Title() string {
 	var info struct{ Title string }
-	_ = json.Unmarshal(d.Info, &info) // without one, it has no title
+	_ = json.Unmarshal(d.Info, &info) // the title stays empty if Info is missing
 	return info.Title
 }
 
-// Merge joins the documents of several services. If two define the same version of an event, the
-// first one describes it.
+// Merge combines the documents of several services. If two define the same version of an event
+// type, the first definition wins.
 func Merge(documents ...*Document) *Document {
 	if len(documents) == 1 {
 		return documents[0]
@@ -131,45 +140,45 @@ func Merge(documents ...*Document) *Document {
 	for _, d := range documents {
 		titles = append(titles, d.Title())
 	}
-	all, _ := New(strings.Join(titles, ", ")) // without definitions nothing can be wrong
+	merged, _ := New(strings.Join(titles, ", ")) // cannot fail without definitions
 	for i, d := range documents {
-		all.unread = append(all.unread, d.unread...)
+		merged.skipped = append(merged.skipped, d.skipped...)
 		for _, e := range d.events() {
 			for _, m := range e.versions {
-				to := all.message(e.aggregate, m.Name, m.Version)
-				if to.Payload == nil {
-					to.Summary = m.Summary
-					to.Payload = m.Payload
+				target := merged.message(e.aggregate, m.Name, m.Version)
+				if target.Payload == nil {
+					target.Summary = m.Summary
+					target.Payload = m.Payload
 				}
-				if by := (tag{titles[i]}); m.Payload != nil && !slices.Contains(to.Tags, by) {
-					to.Tags = append(to.Tags, by)
+				if service := (tag{titles[i]}); m.Payload != nil && !slices.Contains(target.Tags, service) {
+					target.Tags = append(target.Tags, service)
 				}
 			}
 		}
 	}
-	return all
+	return merged
 }
 
-// AddSeen adds what [admin.Catalogue] returns: publishers and subscribers, and the events that no
-// definition has.
+// AddSeen adds the result of [admin.Catalogue] to the document: the observed publishers and
+// subscribers, and the event types that were seen but have no definition.
 func (d *Document) AddSeen(types []admin.EventType) {
 	for _, t := range types {
 		for _, aggregateType := range t.AggregateTypes {
 			for _, version := range t.Versions {
-				version = max(1, version) // 0: the payload is not an envelope
-				d.message(aggregateType, t.Name, version).Seen = &seen{t.Publishers, t.Subscribers}
+				version = max(1, version) // 0 means that the payload is not an envelope
+				d.message(aggregateType, t.Name, version).Seen = &usage{t.Publishers, t.Subscribers}
 			}
 		}
 	}
 }
 
-// event is an event type of an aggregate type.
+// event groups all versions of one event type of one aggregate type.
 type event struct {
 	aggregate, name string
 	versions        []*message // the newest first
 }
 
-// events returns the event types by name.
+// events returns the document's event types, sorted by name and then by aggregate type.
 func (d *Document) events() (list []*event) {
 	for id, c := range d.Channels {
 		aggregate, err := url.PathUnescape(id)
@@ -194,8 +203,8 @@ func (d *Document) events() (list []*event) {
 	return list
 }
 
-// defined returns the newest version that a definition has, or nil.
-func (e *event) defined() *message {
+// newestDefined returns the newest version that has a schema, or nil.
+func (e *event) newestDefined() *message {
 	for _, m := range e.versions {
 		if m.Payload != nil {
 			return m
@@ -204,7 +213,7 @@ func (e *event) defined() *message {
 	return nil
 }
 
-// version returns a version that a definition has, or nil.
+// version returns the version with the given number, or nil if it is missing or has no schema.
 func (e *event) version(number int) *message {
 	i, found := slices.BinarySearchFunc(e.versions, number, func(m *message, number int) int { return number - m.Version })
 	if !found || e.versions[i].Payload == nil {

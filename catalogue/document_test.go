@@ -117,7 +117,7 @@ func FuzzParse(f *testing.F) {
 			t.Errorf("a control character in %q", page)
 		}
 		again, _ := Parse(text)
-		if c := Check(d, again); c.Breaks != nil || c.Notes != nil || len(c.Unknown) != 2*len(d.unread) {
+		if c := Check(d, again); c.Breaks != nil || c.Notes != nil || len(c.Unknown) != 2*len(d.skipped) {
 			t.Errorf("it differs from itself: %q", c)
 		}
 		if _, err := Parse(Merge(d, d).JSON()); err != nil && !strings.Contains(err.Error(), "limit") {

@@ -7,16 +7,16 @@ import (
 	"strings"
 )
 
-// field is a value somewhere in the data.
+// field is the schema of a value, together with the value's position in an event's data.
 type field struct {
 	*schema
-	path    string // such as items[].price; "" is the data itself
-	missing bool   // it can be
+	path     string // a path such as items[].price, or "" for the root
+	optional bool   // whether the field can be absent
 }
 
 func (f field) String() string { return cmp.Or(f.path, "the data") }
 
-// names returns the names of an object's fields, in order.
+// names returns the sorted names of an object's fields.
 func (s *schema) names() []string { return slices.Sorted(maps.Keys(s.Properties)) }
 
 // member returns a field of an object. Its schema is nil if there is no such field.
@@ -33,23 +33,24 @@ func (f field) elements() [2]field {
 	return [2]field{{schema: f.Items, path: f.path + "[]"}, {schema: f.Values, path: f.path + "{}"}}
 }
 
-// fields lists the data itself and all that is in it. A value comes before its parts.
-func (s *schema) fields() []field { return field{schema: s}.appendParts([]field{{schema: s}}) }
+// fields lists the root and all nested fields, with each parent before its children.
+func (s *schema) fields() []field { return field{schema: s}.appendDescendants([]field{{schema: s}}) }
 
-func (f field) appendParts(list []field) []field {
+func (f field) appendDescendants(list []field) []field {
 	for _, name := range f.names() {
 		part := f.member(name)
-		list = part.appendParts(append(list, part))
+		list = part.appendDescendants(append(list, part))
 	}
 	for _, element := range f.elements() {
 		if element.schema != nil {
-			list = element.appendParts(list)
+			list = element.appendDescendants(list)
 		}
 	}
 	return list
 }
 
-// kind names the type in a few words.
+// kind describes the type in words, such as "list of string". It ignores whether the value itself
+// is nullable. [Check] compares these descriptions.
 func (s *schema) kind() string {
 	var names []string
 	for _, t := range slices.Sorted(slices.Values(s.Type)) {
@@ -66,7 +67,7 @@ func (s *schema) kind() string {
 	return names[0]
 }
 
-// kindAs names one of the types that a value can have.
+// kindAs describes the schema for t, which is one of its JSON types.
 func (s *schema) kindAs(t string) string {
 	switch format := s.Format + s.ContentEncoding; {
 	case s.Items != nil && (t == "array" || len(s.Type) == 0):
@@ -91,12 +92,12 @@ func (s *schema) kindOrNull() string {
 	return s.kind()
 }
 
-// remarks says what else a reader has to know.
+// remarks describes whether the field is optional or nullable.
 func (f field) remarks() string {
 	switch {
-	case f.missing && f.canBeNull():
+	case f.optional && f.canBeNull():
 		return "can be missing or null"
-	case f.missing:
+	case f.optional:
 		return "can be missing"
 	case f.canBeNull():
 		return "can be null"

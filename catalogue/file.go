@@ -15,46 +15,48 @@ import (
 	"github.com/outbox/outbox/internal/lib/input"
 )
 
-// T is the part of *testing.T that [Test] needs. So the program does not link package testing.
+// T is the part of *testing.T that [Test] needs. It keeps package testing out of binaries that
+// import this package.
 type T interface {
 	Helper()
 	Name() string
 	Fatalf(format string, args ...any)
 }
 
-// Test keeps a file that describes the events of a service. Call it in a test:
+// Test verifies that file is the current catalogue of definitions. Call it in a test:
 //
 //	func TestCatalogue(t *testing.T) {
 //		catalogue.Test(t, "events.json", OrderPlaced, OrderCancelled)
 //	}
 //
-// It fails if the file is not what the definitions make of it. With OUTBOX_UPDATE=1 in the
-// environment it writes the file. It keeps "info", so add there what others should know, such as a
-// description or whom to ask.
+// The test fails if the file is missing or out of date. With OUTBOX_UPDATE=1 in the environment,
+// Test writes the file instead. It preserves the "info" object, so you can add a description or a
+// contact there.
 func Test(t T, file string, definitions ...Definition) {
 	t.Helper()
-	if err := keep(t.Name(), file, os.Getenv("OUTBOX_UPDATE") != "", definitions); err != nil {
+	if err := checkOrUpdate(t.Name(), file, os.Getenv("OUTBOX_UPDATE") != "", definitions); err != nil {
 		t.Fatalf("%v", err)
 	}
 }
 
-func keep(test, file string, update bool, definitions []Definition) error {
+// checkOrUpdate implements [Test]. Its errors include the command that updates the file.
+func checkOrUpdate(test, file string, update bool, definitions []Definition) error {
 	service := "events"
-	in := "."
+	pkg := "."
 	if build, ok := debug.ReadBuildInfo(); ok && build.Main.Path != "" {
 		service = path.Base(majorVersion.ReplaceAllString(build.Main.Path, ""))
-		in = strings.TrimSuffix(build.Path, ".test")
+		pkg = strings.TrimSuffix(build.Path, ".test")
 	}
 	test, _, _ = strings.Cut(test, "/")
-	command := fmt.Sprintf("\n\n\tOUTBOX_UPDATE=1 go test %s -run '^%s$'", in, test)
-	now, err := New(service, definitions...)
+	command := fmt.Sprintf("\n\n\tOUTBOX_UPDATE=1 go test %s -run '^%s$'", pkg, test)
+	current, err := New(service, definitions...)
 	if err != nil {
 		return err
 	}
 	text, err := input.ReadFile(file, MaxBytes)
 	if errors.Is(err, fs.ErrNotExist) {
 		if update {
-			return os.WriteFile(file, now.JSON(), 0o644)
+			return os.WriteFile(file, current.JSON(), 0o644)
 		}
 		return fmt.Errorf("there is no %s yet. Write and commit it:%s", file, command)
 	} else if err != nil {
@@ -64,31 +66,32 @@ func keep(test, file string, update bool, definitions []Definition) error {
 	if err != nil {
 		return fmt.Errorf("%s: %w. Restore or delete it, then write it anew:%s", file, err, command)
 	}
-	now.Info = before.Info
-	switch want := now.JSON(); {
+	current.Info = before.Info
+	switch want := current.JSON(); {
 	case bytes.Equal(input.Trim(text), input.Trim(want)):
 		return nil
 	case update:
 		return os.WriteFile(file, want, 0o644)
 	}
-	return fmt.Errorf("%s is not what the code defines:\n%s\n\nWrite it anew, and commit it:%s", file, difference(before, now), command)
+	return fmt.Errorf("%s is not what the code defines:\n%s\n\nWrite it anew, and commit it:%s", file, difference(before, current), command)
 }
 
-// majorVersion is the end of a module's path from version 2 on.
+// majorVersion matches the major version suffix of a module path, such as /v2.
 var majorVersion = regexp.MustCompile(`/v\d+$`)
 
-// difference lists the fields that only one of the documents has, in order.
+// difference returns a sorted diff of the documents' fields, with "-" or "+" before each line.
 func difference(before, after *Document) string {
-	was := before.lines()
-	is := after.lines()
+	oldLines := before.lines()
+	newLines := after.lines()
+	// The sign is appended for now, so that the lines sort by their text.
 	var lines []string
-	for _, line := range was {
-		if _, found := slices.BinarySearch(is, line); !found {
+	for _, line := range oldLines {
+		if _, found := slices.BinarySearch(newLines, line); !found {
 			lines = append(lines, line+"\x00-")
 		}
 	}
-	for _, line := range is {
-		if _, found := slices.BinarySearch(was, line); !found {
+	for _, line := range newLines {
+		if _, found := slices.BinarySearch(oldLines, line); !found {
 			lines = append(lines, line+"\x00+")
 		}
 	}
@@ -103,7 +106,7 @@ func difference(before, after *Document) string {
 	return strings.Join(lines, "\n")
 }
 
-// lines has a line for each field of each event, sorted.
+// lines returns one line of description for each field of each event, sorted.
 func (d *Document) lines() (lines []string) {
 	for _, e := range d.events() {
 		for _, m := range e.versions {

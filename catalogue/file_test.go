@@ -15,7 +15,7 @@ func TestKeep(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "events.json")
 	fails := func(says string, definitions ...Definition) {
 		t.Helper()
-		err := keep("TestCatalogue/sub", file, false, definitions)
+		err := checkOrUpdate("TestCatalogue/sub", file, false, definitions)
 		if err == nil || !strings.Contains(err.Error(), says) {
 			t.Errorf("says %v, want %q", err, says)
 		}
@@ -32,7 +32,7 @@ func TestKeep(t *testing.T) {
 	}
 	written := func(definitions ...Definition) {
 		t.Helper()
-		if err := keep("TestCatalogue", file, true, definitions); err != nil {
+		if err := checkOrUpdate("TestCatalogue", file, true, definitions); err != nil {
 			t.Fatal(err)
 		}
 		Test(t, file, definitions...)

@@ -7,12 +7,13 @@ import (
 	"strings"
 )
 
-// annotations are the keywords of AsyncAPI and JSON Schema that say nothing about valid data.
+// annotations are the keywords of AsyncAPI and JSON Schema that do not affect validation.
 var annotations = []string{
-	"$comment", "$defs", "$id", "$schema", "definitions", "deprecated", "description", "example", "examples", "externaldocs", "summary", "tags", "title",
+	"$comment", "$defs", "$id", "$schema", "definitions", "deprecated", "description",
+	"example", "examples", "externaldocs", "summary", "tags", "title",
 }
 
-func describes(keyword string) bool {
+func isAnnotation(keyword string) bool {
 	keyword = strings.ToLower(keyword)
 	return strings.HasPrefix(keyword, "x-") || slices.Contains(annotations, keyword)
 }
@@ -25,7 +26,7 @@ func (r *reader) schema(s *schema, at string, value any) *schema {
 	r.depth++
 	r.keywords(s, at, value)
 	r.depth--
-	if !r.count(at, 0, len(s.Required)+len(s.Type)*len(s.Format+s.ContentEncoding)) {
+	if !r.charge(at, 0, len(s.Required)+len(s.Type)*len(s.Format+s.ContentEncoding)) {
 		return s
 	}
 	slices.Sort(s.Required)
@@ -33,10 +34,12 @@ func (r *reader) schema(s *schema, at string, value any) *schema {
 	return s
 }
 
+// keywords merges the keywords of value into s. A schema can also be a boolean, where true allows
+// any value and false allows none.
 func (r *reader) keywords(s *schema, at string, value any) {
 	if allows, ok := value.(bool); ok {
 		if !allows {
-			r.rule(s, at, "not", object{})
+			r.addRule(s, at, "not", object{})
 		}
 		return
 	}
@@ -46,28 +49,30 @@ func (r *reader) keywords(s *schema, at string, value any) {
 		if format == "" || strings.Contains(format, "asyncapi") || strings.Contains(format, "openapi") || strings.HasPrefix(format, "application/schema+") {
 			r.schema(s, at, inner)
 		} else {
-			r.rule(s, at, "schema", members)
+			r.addRule(s, at, "schema", members)
 		}
 		return
 	}
 	for key, value := range members.sorted() {
-		if !r.keyword(s, at, key, value) {
-			r.rule(s, at, key, value)
+		if understood := r.keyword(s, at, key, value); !understood {
+			r.addRule(s, at, key, value)
 		}
 	}
-	if members.get("nullable") == true { // of OpenAPI 3.0
+	if members.get("nullable") == true { // a keyword of OpenAPI 3.0
 		s.orNull()
 	}
 }
 
-// keyword reads one keyword, and reports whether s now holds all of its meaning.
+// keyword applies one keyword to s, and reports whether the fields of s fully represent it. If not,
+// the caller records it with addRule.
 func (r *reader) keyword(s *schema, parent, key string, value any) bool {
 	_, isObject := value.(object)
 	switch at := parent + "/" + key; strings.ToLower(key) {
 	case "$ref":
-		if circle := r.follow(parent, value, func(target any) { r.keywords(s, parent, target) }); circle != "" {
+		cycle := r.follow(parent, value, func(target any) { r.keywords(s, parent, target) })
+		if cycle != "" {
 			s.Description = "as above"
-			r.rule(s, parent, key, circle)
+			r.addRule(s, parent, key, cycle)
 		}
 	case "$dynamicref", "$recursiveref":
 		r.skip(parent, "only $ref is followed, and not %s", key)
@@ -78,7 +83,7 @@ func (r *reader) keyword(s *schema, parent, key string, value any) bool {
 			r.depth--
 		}
 	case "anyof", "oneof":
-		return r.optional(s, parent, r.list(at, value))
+		return r.nullableChoice(s, parent, r.list(at, value))
 	case "type":
 		return r.types(s, at, value)
 	case "nullable":
@@ -125,7 +130,8 @@ func (r *reader) property(s *schema, at, name string, value any) {
 	s.Properties[name] = r.schema(s.Properties[name], at+"/"+name, value)
 }
 
-// types reads the keyword "type". It returns false if another part of the schema has other types.
+// types reads the keyword "type". It returns false if s already has different types, for example
+// from another branch of allOf.
 func (r *reader) types(s *schema, at string, value any) bool {
 	if one, ok := value.(string); ok {
 		value = []any{one}
@@ -145,8 +151,9 @@ func (r *reader) types(s *schema, at string, value any) bool {
 	return slices.Equal(s.Type, types)
 }
 
-// optional reads a choice between one schema and null. It returns false for any other choice.
-func (r *reader) optional(s *schema, at string, choices []any) bool {
+// nullableChoice reads an anyOf or oneOf that consists of one schema and null. It returns false for
+// any other choices.
+func (r *reader) nullableChoice(s *schema, at string, choices []any) bool {
 	i := slices.IndexFunc(choices, func(choice any) bool {
 		o, _ := choice.(object)
 		return len(o) == 1 && o["type"] == null
@@ -154,12 +161,15 @@ func (r *reader) optional(s *schema, at string, choices []any) bool {
 	if len(choices) != 2 || i < 0 || s.Type != nil {
 		return false
 	}
-	if !r.schema(s, at, choices[1-i]).orNull().canBeNull() { // it has no type
-		r.rule(s, at, "anyOf", null)
+	r.schema(s, at, choices[1-i])
+	s.orNull()
+	if !s.canBeNull() { // the schema has no list of types to which null could be added
+		r.addRule(s, at, "anyOf", null)
 	}
 	return true
 }
 
+// setOnce sets *to if it is empty, and reports whether it now equals value.
 func setOnce(to *string, value string) bool {
 	if *to == "" {
 		*to = value
@@ -167,9 +177,10 @@ func setOnce(to *string, value string) bool {
 	return *to == value
 }
 
-// rule keeps a keyword that [Check] can only compare.
-func (r *reader) rule(s *schema, at, keyword string, value any) {
-	if describes(keyword) {
+// addRule records a hash of a keyword that this package does not interpret, so that [Check] can at
+// least detect a change. It ignores annotations.
+func (r *reader) addRule(s *schema, at, keyword string, value any) {
+	if isAnnotation(keyword) {
 		return
 	}
 	if s.rules == nil {
@@ -178,7 +189,7 @@ func (r *reader) rule(s *schema, at, keyword string, value any) {
 	s.rules[keyword] = hash(s.rules[keyword], r.digest(at, keyword, value))
 }
 
-// digest returns a hash of a member's value and of all that the value refers to.
+// digest returns a hash of value, including the targets of its references.
 func (r *reader) digest(parent, key string, value any) string {
 	r.depth++
 	defer func() { r.depth-- }()
@@ -188,8 +199,8 @@ func (r *reader) digest(parent, key string, value any) string {
 	case object:
 		for key, member := range expect[object](r, at, value, "an object").sorted() {
 			if _, text := member.(string); text && slices.Contains([]string{"$ref", "$dynamicRef", "$recursiveRef"}, key) {
-				circle := r.follow(at, member, func(target any) { parts = append(parts, r.digest(at, key, target)) })
-				parts = append(parts, circle)
+				cycle := r.follow(at, member, func(target any) { parts = append(parts, r.digest(at, key, target)) })
+				parts = append(parts, cycle)
 			} else {
 				parts = append(parts, key, r.digest(at, key, member))
 			}

@@ -8,69 +8,67 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
-// Markdown returns the document for people: a table of the events, what needs attention, and the
-// data of each event.
+// Markdown renders the document: a table of the event types, a list of warnings, and the fields of
+// each event type.
 func (d *Document) Markdown() string {
 	var table, attention, data strings.Builder
 	events := d.events()
 	columns := []string{"event", "about", "versions"}
-	defined := false
-	looked := false
-	tagged := false
+	var hasDefinitions, hasUsage, hasTags bool
 	for _, e := range events {
-		defined = defined || e.defined() != nil
+		hasDefinitions = hasDefinitions || e.newestDefined() != nil
 		for _, m := range e.versions {
-			tagged = tagged || len(m.Tags) > 0
-			looked = looked || m.Seen != nil
+			hasTags = hasTags || len(m.Tags) > 0
+			hasUsage = hasUsage || m.Seen != nil
 		}
 	}
-	if tagged {
+	if hasTags {
 		columns = append(columns, "defined by")
 	}
-	if looked {
+	if hasUsage {
 		columns = append(columns, "publishers", "subscribers")
 	}
 	table.WriteString("| " + strings.Join(columns, " | ") + " |\n" + strings.Repeat("|---", len(columns)) + "|\n")
 	for _, e := range events {
 		name := escape(e.name)
-		var versions, by []string
-		var of *seen
+		var versions, services []string
+		var seen *usage
 		for _, m := range e.versions {
 			versions = append(versions, fmt.Sprint(m.Version))
 			for _, t := range m.Tags {
-				by = append(by, t.Name)
+				services = append(services, t.Name)
 			}
 			if m.Seen != nil {
-				of = m.Seen
+				seen = m.Seen
 			}
-			if defined && m.Payload == nil {
+			if hasDefinitions && m.Payload == nil {
 				fmt.Fprintf(&attention, "- %s, version %d, was seen, and no definition has it.\n", name, m.Version)
 			}
 		}
 		cells := []string{name, escape(e.aggregate), strings.Join(versions, ", ")}
-		if tagged {
-			cells = append(cells, list(by))
+		if hasTags {
+			cells = append(cells, joinUnique(services))
 		}
 		switch {
-		case looked && of == nil:
+		case hasUsage && seen == nil:
 			cells = append(cells, "–", "–")
 			fmt.Fprintf(&attention, "- %s was not seen in the last 30 days.\n", name)
-		case looked:
-			cells = append(cells, list(of.Publishers), list(of.Subscribers))
-			if len(of.Subscribers) == 0 {
+		case hasUsage:
+			cells = append(cells, joinUnique(seen.Publishers), joinUnique(seen.Subscribers))
+			if len(seen.Subscribers) == 0 {
 				fmt.Fprintf(&attention, "- %s has no subscriber.\n", name)
 			}
 		}
 		table.WriteString("| " + strings.Join(cells, " | ") + " |\n")
-		if m := e.defined(); m != nil {
+		if m := e.newestDefined(); m != nil {
 			fmt.Fprintf(&data, "\n## %s\n\n%s", name, m.table())
 		}
 	}
-	for _, part := range d.unread {
+	for _, part := range d.skipped {
 		fmt.Fprintf(&attention, "- Not understood: %s.\n", escape(part))
 	}
 	text := "# Events of " + escape(d.Title()) + "\n\n"
-	if len(events)+len(d.unread) == 0 {
+	if len(events)+len(d.skipped) == 0 {
 		return text + "There are none.\n"
 	}
 	text += table.String()
@@ -80,7 +78,7 @@ func (d *Document) Markdown() string {
 	return text + data.String()
 }
 
-// table lists the fields of the data.
+// table renders the fields of the message's data as Markdown.
 func (m *message) table() string {
 	fields := m.Payload.fields()
 	if len(fields) == 1 {
@@ -89,13 +87,13 @@ func (m *message) table() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "Version %d.\n\n| field | type | |\n|---|---|---|\n", m.Version)
 	for _, f := range fields[1:] {
-		fmt.Fprintf(&b, "| %s | %s | %s |\n", code(f.path), escape(f.kind()), f.remarks())
+		fmt.Fprintf(&b, "| %s | %s | %s |\n", codeSpan(f.path), escape(f.kind()), f.remarks())
 	}
 	return b.String()
 }
 
-// list joins names. The same one can come several times in a row.
-func list(names []string) string {
+// joinUnique escapes and joins names, without duplicates. It returns a dash for an empty list.
+func joinUnique(names []string) string {
 	var unique []string
 	known := make(map[string]bool)
 	for _, name := range names {
@@ -110,20 +108,22 @@ func list(names []string) string {
 	return strings.Join(unique, ", ")
 }
 
-// marks matches the text up to a character that Markdown would interpret: anywhere, at the edge of
-// a word, at the edge of a line, or as a part of a link.
-var marks = regexp.MustCompile("[`" + `\\*\[<|&~$]|\b_+|_+\b|^[-+#>]|^\d+[.)]|#$|:/|www\.`)
+// markdownSyntax matches text that Markdown would interpret. The last character of a match is the
+// one to escape. Some characters are special anywhere, and others only at the edge of a word, at
+// the edge of a line, or in a link.
+var markdownSyntax = regexp.MustCompile("[`" + `\\*\[<|&~$]|\b_+|_+\b|^[-+#>]|^\d+[.)]|#$|:/|www\.`)
 
 // escape returns a name as text that Markdown does not interpret.
 func escape(name string) string {
-	return marks.ReplaceAllStringFunc(strings.TrimSpace(words.Clean(name)), func(mark string) string {
+	return markdownSyntax.ReplaceAllStringFunc(strings.TrimSpace(words.Clean(name)), func(mark string) string {
 		last := len(mark) - 1
 		return strings.ReplaceAll(mark[:last], "_", `\_`) + `\` + mark[last:]
 	})
 }
 
-// code returns a name as code in a table, or as plain text if the name could end the code.
-func code(name string) string {
+// codeSpan formats name as inline code for a table cell. It falls back to escaped text if name
+// could break out of the span.
+func codeSpan(name string) string {
 	if name == "" || strings.ContainsAny(name, "`\\") {
 		return escape(name)
 	}

@@ -18,8 +18,9 @@ import (
 // MaxBytes is the size of the largest document that [Parse] reads: 16 MiB.
 const MaxBytes = 16 << 20
 
-// Parse reads an AsyncAPI 3 document in JSON, of this package or of another tool. It follows each
-// $ref within the document. [Check] reports the parts that Parse did not understand.
+// Parse reads an AsyncAPI 3 document in JSON, written by this package or by another tool. It
+// follows each $ref within the document. Parts that it does not understand are not an error;
+// [Check] reports them.
 func Parse(text []byte) (*Document, error) {
 	d, err := parse(text)
 	if err != nil {
@@ -31,7 +32,8 @@ func Parse(text []byte) (*Document, error) {
 	return d, nil
 }
 
-// parse returns nil for JSON of another kind.
+// parse returns nil and no error if text is valid JSON, but not an AsyncAPI 3 document with
+// channels.
 func parse(text []byte) (*Document, error) {
 	text, err := checkedJSON(text)
 	if err != nil {
@@ -44,15 +46,21 @@ func parse(text []byte) (*Document, error) {
 	if json.Unmarshal(text, &head) != nil || !strings.HasPrefix(strings.TrimSpace(head.AsyncAPI), "3.") {
 		return nil, nil
 	}
-	from := tokens{Decoder: json.NewDecoder(bytes.NewReader(text))}
-	from.UseNumber()
-	tree, err := readTree(&from)
+	decoder := countingDecoder{Decoder: json.NewDecoder(bytes.NewReader(text))}
+	decoder.UseNumber()
+	tree, err := readTree(&decoder)
 	root, _ := tree.(object)
 	channels, found := root.get("channels").(object)
 	if !found {
 		return nil, err
 	}
-	d := &Document{AsyncAPI: head.AsyncAPI, Info: head.Info, ContentType: head.DefaultContentType, Channels: make(map[string]*channel)}
+
+	d := &Document{
+		AsyncAPI:    head.AsyncAPI,
+		Info:        head.Info,
+		ContentType: head.DefaultContentType,
+		Channels:    make(map[string]*channel),
+	}
 	r := reader{root: root, contentType: cmp.Or(d.ContentType, jsonType)}
 	for id, value := range channels.sorted() {
 		d.Channels[id] = r.channel(id, value)
@@ -60,7 +68,7 @@ func parse(text []byte) (*Document, error) {
 	if unused, _ := root.find("#/components/messages").(object); len(unused) > 0 && len(d.events()) == 0 {
 		r.skip("#/components/messages", "no channel has these messages")
 	}
-	d.unread = r.unread
+	d.skipped = r.skipped
 	return d, r.err
 }
 
@@ -68,7 +76,8 @@ const jsonType = "application/json"
 
 var yamlStart = regexp.MustCompile(`(?m)^asyncapi *:`)
 
-// checkedJSON returns a file as valid JSON within the limits.
+// checkedJSON converts file to UTF-8, and verifies that it is JSON within the limits of size and
+// depth.
 func checkedJSON(file []byte) ([]byte, error) {
 	text, err := input.Read(bytes.NewReader(file), MaxBytes)
 	if err != nil {
@@ -88,7 +97,7 @@ func (r *reader) channel(id string, value any) *channel {
 	at := "#/channels/" + id
 	c := &channel{Messages: make(map[string]*message)}
 	var messages object
-	shared := object{"contentType": r.contentType} // the rules of each message
+	shared := object{"contentType": r.contentType} // keywords that apply to all its messages
 	for key, value := range r.resolved(at, value).sorted() {
 		switch strings.ToLower(key) {
 		case "messages":
@@ -102,7 +111,7 @@ func (r *reader) channel(id string, value any) *channel {
 		case "bindings", "parameters":
 			shared["channel "+key] = value
 		default:
-			if !describes(key) {
+			if !isAnnotation(key) {
 				r.skip(at, "%q is no keyword of a channel", key)
 			}
 		}
@@ -124,7 +133,8 @@ func (r *reader) channel(id string, value any) *channel {
 	return c
 }
 
-// message returns nil for a message that it cannot read.
+// message reads a message. shared holds the keywords inherited from its channel. The result is nil
+// if the message cannot be resolved.
 func (r *reader) message(at, key string, value any, shared object) *message {
 	members := r.resolved(at, value)
 	if members == nil && value != nil {
@@ -147,7 +157,7 @@ func (r *reader) message(at, key string, value any, shared object) *message {
 			}
 		case "x-seen":
 			if s := r.resolved(at, value); s != nil {
-				m.Seen = &seen{r.texts(at, s.get("publishers")), r.texts(at, s.get("subscribers"))}
+				m.Seen = &usage{r.texts(at, s.get("publishers")), r.texts(at, s.get("subscribers"))}
 			}
 		case "payload":
 			payload = value
@@ -163,13 +173,13 @@ func (r *reader) message(at, key string, value any, shared object) *message {
 		r.event = m.Name
 		m.Payload = r.schema(nil, at+"/payload", payload)
 		for key, value := range rules.sorted() {
-			r.rule(m.Payload, at, key, value)
+			r.addRule(m.Payload, at, key, value)
 		}
 	}
 	return m
 }
 
-// version reads 2, 2.0 and "2".
+// version reads a version number, which can be written as 2, 2.0 or "2".
 func (r *reader) version(at string, value any) int {
 	if value == nil {
 		return 0

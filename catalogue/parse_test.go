@@ -137,7 +137,7 @@ func TestCatalogueInEveryForm(t *testing.T) {
 		}
 	}
 	checkedOutOnWindows := saved.Forms(string(describe(t, placed).JSON()))["CRLF"]
-	if err := keep("Test", saved.File(t, checkedOutOnWindows), false, []Definition{placed}); err != nil {
+	if err := checkOrUpdate("Test", saved.File(t, checkedOutOnWindows), false, []Definition{placed}); err != nil {
 		t.Error(err)
 	}
 }

@@ -8,29 +8,33 @@ import (
 )
 
 const (
-	// maxDepth limits the nesting of the JSON, and that of schemas through $ref.
+	// maxDepth limits the nesting of the JSON, and of schemas after each $ref is expanded.
 	maxDepth = 200
-	// maxExpanded limits the bytes of all values and their paths, with each $ref written out. Thirty
-	// schemas that each name the next one twice have a billion fields.
+	// maxExpanded limits the size in bytes of all values and their paths after each $ref is
+	// expanded. A small file can explode: thirty schemas that each refer twice to the next expand
+	// to a billion fields.
 	maxExpanded = 128 << 20
 )
 
-// reader follows references, keeps the limits, and collects the problems of one document. The
-// argument "at" of its methods is the place of a value, for messages.
+// reader converts the JSON tree of one document to channels, messages and schemas. It follows
+// references, enforces the limits, and collects problems. The parameter at of its methods is the
+// path of the current value, for error messages.
 type reader struct {
 	root        object
 	contentType string
-	event       string // the current one; each sentence about a field repeats it
+	// event is the name of the current event type. It counts towards maxExpanded for each value,
+	// because every finding about a field repeats it.
+	event string
 
-	open     []reference // the references that lead to the current value
+	refStack []reference // the references that lead to the current value
 	depth    int
-	expanded int
+	expanded int // the bytes counted towards maxExpanded
 
-	unread []string
-	err    error // the first one
+	skipped []string // the parts that the reader did not understand
+	err     error    // the first fatal error
 }
 
-// reference is a $ref, and the place where it stands.
+// reference is the target of a $ref, and the path at which the $ref occurs.
 type reference struct{ pointer, at string }
 
 func (r *reader) fail(format string, args ...any) {
@@ -39,15 +43,17 @@ func (r *reader) fail(format string, args ...any) {
 	}
 }
 
-// skip notes a part that the reader does not understand.
+// skip records a part that the reader does not understand.
 func (r *reader) skip(at, format string, args ...any) {
-	if why := fmt.Sprintf(format, args...); r.count(at, 1, len(why)) {
-		r.unread = append(r.unread, at+": "+why)
+	reason := fmt.Sprintf(format, args...)
+	if ok := r.charge(at, 1, len(reason)); ok {
+		r.skipped = append(r.skipped, at+": "+reason)
 	}
 }
 
-// count counts values and their bytes towards the limits, and reports whether reading can go on.
-func (r *reader) count(at string, values, bytes int) bool {
+// charge counts values and their bytes towards the limits, and reports whether reading can
+// continue.
+func (r *reader) charge(at string, values, bytes int) bool {
 	const overhead = 64
 	r.expanded += values*(overhead+len(r.event)+len(at)) + bytes
 	switch {
@@ -59,7 +65,9 @@ func (r *reader) count(at string, values, bytes int) bool {
 	return r.err == nil
 }
 
-// expect returns a value of one JSON type. Null is the same as a missing value.
+// expect returns value as a T, and charges its size. If value has another type, the reader fails
+// with an error that describes T as want. expect returns the zero T for null, and once the reader
+// has failed.
 func expect[T any](r *reader, at string, value any, want string) (none T) {
 	typed, ok := value.(T)
 	if !ok && value != nil {
@@ -67,12 +75,12 @@ func expect[T any](r *reader, at string, value any, want string) (none T) {
 	}
 	switch value := value.(type) {
 	case string:
-		r.count(at, 0, len(value))
+		r.charge(at, 0, len(value))
 	case []any:
-		r.count(at, len(value), 0)
+		r.charge(at, len(value), 0)
 	case object:
 		for name := range value {
-			if !r.count(at, 1, len(name)) {
+			if !r.charge(at, 1, len(name)) {
 				break
 			}
 		}
@@ -98,41 +106,41 @@ func (r *reader) texts(at string, value any) []string {
 	return texts
 }
 
-// follow calls read with the target of a $ref. If the $ref is inside its own target, follow returns
-// the way from there instead.
-func (r *reader) follow(at string, ref any, read func(target any)) (circle string) {
+// follow calls read with the target of a $ref. For a recursive $ref it does not call read, and
+// returns the path from the enclosing use of the same $ref to this one.
+func (r *reader) follow(at string, ref any, read func(target any)) (cycle string) {
 	pointer := r.text(at+"/$ref", ref)
-	outer := slices.IndexFunc(r.open, func(o reference) bool { return o.pointer == pointer })
+	outer := slices.IndexFunc(r.refStack, func(o reference) bool { return o.pointer == pointer })
 	switch target := r.root.find(pointer); {
 	case !strings.HasPrefix(pointer, "#"):
 		r.skip(at, "$ref %q is in another file: bundle the files into one", pointer)
 	case target == nil:
 		r.skip(at, "$ref %q names nothing in this file", pointer)
-	case outer >= 0 && r.open[outer].at == at:
+	case outer >= 0 && r.refStack[outer].at == at:
 		r.skip(at, "$ref %q leads only to itself", pointer)
 	case outer >= 0:
-		return strings.TrimPrefix(at, r.open[outer].at)
+		return strings.TrimPrefix(at, r.refStack[outer].at)
 	default:
-		r.open = append(r.open, reference{pointer, at})
+		r.refStack = append(r.refStack, reference{pointer, at})
 		r.depth++
 		read(target)
 		r.depth--
-		r.open = r.open[:len(r.open)-1]
+		r.refStack = r.refStack[:len(r.refStack)-1]
 	}
 	return ""
 }
 
-// resolved returns an object, or the target of its $ref with the members that stand beside that. It
-// returns nil if there is no target.
-func (r *reader) resolved(at string, value any) (all object) {
-	own := expect[object](r, at, value, "an object")
-	if own["$ref"] == nil {
-		return own
+// resolved returns value as an object. If it has a $ref, the result is the target, overlaid with
+// the members next to the $ref. The result is nil if the $ref cannot be followed.
+func (r *reader) resolved(at string, value any) (merged object) {
+	members := expect[object](r, at, value, "an object")
+	if members["$ref"] == nil {
+		return members
 	}
-	r.follow(at, own["$ref"], func(target any) { all = maps.Clone(r.resolved(at, target)) })
-	if all != nil {
-		maps.Copy(all, own)
-		delete(all, "$ref")
+	r.follow(at, members["$ref"], func(target any) { merged = maps.Clone(r.resolved(at, target)) })
+	if merged != nil {
+		maps.Copy(merged, members)
+		delete(merged, "$ref")
 	}
-	return all
+	return merged
 }

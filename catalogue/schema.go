@@ -12,23 +12,26 @@ import (
 	"github.com/google/uuid"
 )
 
-// schema is a JSON Schema: what encoding/json writes of a Go type.
+// schema is the subset of JSON Schema that describes how encoding/json marshals a Go type.
 type schema struct {
-	Type            kinds              `json:"type,omitempty"` // none: anything
+	Type            kinds              `json:"type,omitempty"` // empty if any type is allowed
 	Format          string             `json:"format,omitempty"`
 	ContentEncoding string             `json:"contentEncoding,omitempty"`
 	Description     string             `json:"description,omitempty"`
 	Properties      map[string]*schema `json:"properties,omitempty"`
 	Required        []string           `json:"required,omitempty"` // sorted
 	Items           *schema            `json:"items,omitempty"`
-	Values          *schema            `json:"additionalProperties,omitempty"` // of a map
+	Values          *schema            `json:"additionalProperties,omitempty"` // a map's values
 
-	// Only files of other tools have these.
-	closed bool              // it forbids further fields
-	rules  map[string]string // keywords that [Check] does not understand, with hashes of their values
+	// The remaining fields are set only by [Parse].
+
+	// closed is true if the schema forbids undeclared fields.
+	closed bool
+	// rules maps the keywords that [Check] does not interpret to hashes of their values.
+	rules map[string]string
 }
 
-// kinds are the types that a value can have. A single one is written as a text.
+// kinds lists the JSON types that a value can have. A single type is marshaled as a string.
 type kinds []string
 
 const null = "null"
@@ -48,12 +51,13 @@ func (k *kinds) UnmarshalJSON(text []byte) error {
 	return json.Unmarshal(text, (*[]string)(k))
 }
 
-// schemaOf describes a type that is inside of others.
-func schemaOf(t reflect.Type, above []reflect.Type) *schema {
+// schemaOf returns the schema of t. ancestors are the enclosing types, which stop the recursion if
+// a type contains itself.
+func schemaOf(t reflect.Type, ancestors []reflect.Type) *schema {
 	if t.Kind() == reflect.Pointer {
-		return schemaOf(t.Elem(), above).orNull()
+		return schemaOf(t.Elem(), ancestors).orNull()
 	}
-	if s := marshalsItself(t); s != nil {
+	if s := marshalerSchema(t); s != nil {
 		return s
 	}
 	s := &schema{}
@@ -72,30 +76,30 @@ func schemaOf(t reflect.Type, above []reflect.Type) *schema {
 	default:
 		s.Type = kinds{"integer"}
 	}
-	if slices.Contains(above, t) {
+	if slices.Contains(ancestors, t) {
 		s.Description = t.Name() + ", as above"
 		return s
 	}
-	above = append(slices.Clip(above), t)
+	ancestors = append(slices.Clip(ancestors), t)
 	switch t.Kind() {
 	case reflect.Struct:
-		s.addFields(t, above)
+		s.addFields(t, ancestors)
 	case reflect.Map:
-		s.Values = schemaOf(t.Elem(), above)
+		s.Values = schemaOf(t.Elem(), ancestors)
 		return s.orNull()
 	case reflect.Array:
-		s.Items = schemaOf(t.Elem(), above)
+		s.Items = schemaOf(t.Elem(), ancestors)
 	case reflect.Slice:
-		if t.Elem().Kind() == reflect.Uint8 && marshalsItself(t.Elem()) == nil {
+		if t.Elem().Kind() == reflect.Uint8 && marshalerSchema(t.Elem()) == nil {
 			return (&schema{Type: kinds{"string"}, ContentEncoding: "base64"}).orNull()
 		}
-		s.Items = schemaOf(t.Elem(), above)
+		s.Items = schemaOf(t.Elem(), ancestors)
 		return s.orNull()
 	}
 	return s
 }
 
-// orNull lets the value be null too, as that of a nil pointer, slice or map is.
+// orNull makes s nullable, as for a pointer, slice or map, and returns s.
 func (s *schema) orNull() *schema {
 	if len(s.Type) > 0 && !s.canBeNull() {
 		s.Type = append(s.Type, null)
@@ -105,21 +109,21 @@ func (s *schema) orNull() *schema {
 
 func (s *schema) canBeNull() bool { return slices.Contains(s.Type, null) }
 
-// marshalsItself describes a type that has a say in its JSON, such as a time, by what the zero
-// value becomes. It returns nil for other types.
-func marshalsItself(t reflect.Type) (s *schema) {
+// marshalerSchema infers the schema of a type with custom marshaling, such as time.Time, by
+// marshaling its zero value. It returns nil for other types.
+func marshalerSchema(t reflect.Type) (s *schema) {
 	pointer := reflect.PointerTo(t)
-	texts := pointer.Implements(reflect.TypeFor[encoding.TextMarshaler]())
+	marshalsAsText := pointer.Implements(reflect.TypeFor[encoding.TextMarshaler]())
 	if pointer.Implements(reflect.TypeFor[json.Marshaler]()) || t == reflect.TypeFor[json.Number]() {
-		texts = false
-	} else if !texts {
+		marshalsAsText = false
+	} else if !marshalsAsText {
 		return nil
 	}
 	s = &schema{}
-	if texts {
+	if marshalsAsText {
 		s.Type = kinds{"string"}
 	}
-	defer func() { _ = recover() }() // a zero value may lack what its method needs
+	defer func() { _ = recover() }() // the method may panic on a zero value
 	sample, err := json.Marshal(reflect.New(t).Interface())
 	if err != nil {
 		return s
@@ -146,12 +150,12 @@ func marshalsItself(t reflect.Type) (s *schema) {
 	return s
 }
 
-// addFields adds the fields of a struct by the rules of encoding/json. Those of an embedded struct
-// come later: if two have the same name, the outer one counts.
-func (s *schema) addFields(t reflect.Type, above []reflect.Type) {
+// addFields adds the fields of the struct t by the rules of encoding/json. It visits embedded
+// structs breadth-first, so that an outer field hides an embedded field with the same name.
+func (s *schema) addFields(t reflect.Type, ancestors []reflect.Type) {
 	type part struct {
 		reflect.Type
-		optional bool // it is behind a pointer
+		optional bool // whether the struct is embedded through a pointer
 	}
 	s.Properties = make(map[string]*schema)
 	seen := make(map[reflect.Type]bool)
@@ -182,9 +186,11 @@ func (s *schema) addFields(t reflect.Type, above []reflect.Type) {
 			if s.Properties[name] != nil {
 				continue
 			}
-			f := schemaOf(field.Type, above)
+			f := schemaOf(field.Type, ancestors)
 			list := strings.Split(options, ",")
-			if slices.Contains(list, "string") && (slices.Contains(f.Type, "integer") || slices.Contains(f.Type, "number") || slices.Contains(f.Type, "boolean")) {
+			quotable := slices.Contains(f.Type, "integer") || slices.Contains(f.Type, "number") ||
+				slices.Contains(f.Type, "boolean")
+			if quotable && slices.Contains(list, "string") {
 				f.Type[0] = "string"
 			}
 			s.Properties[name] = f
@@ -198,7 +204,7 @@ func (s *schema) addFields(t reflect.Type, above []reflect.Type) {
 	slices.Sort(s.Required)
 }
 
-// canBeEmpty tells whether omitempty ever leaves out a value of the type.
+// canBeEmpty reports whether omitempty can omit a value of the type t.
 func canBeEmpty(t reflect.Type) bool {
 	return t.Kind() != reflect.Struct && (t.Kind() != reflect.Array || t.Len() == 0)
 }

@@ -16,55 +16,56 @@ import (
 // object is a JSON object. Its values are objects, []any, strings, json.Number, bools and nil.
 type object map[string]any
 
-// maxValues bounds the memory of a tree: an object of 7 bytes takes over 300 as a map.
+// maxValues limits the memory of a parsed document. A JSON object of 7 bytes takes over 300 bytes
+// as a map.
 const maxValues = 1_000_000
 
-// tokens reads JSON, and counts its values.
-type tokens struct {
+// countingDecoder is a JSON decoder with a count of the values read, to enforce maxValues.
+type countingDecoder struct {
 	*json.Decoder
 	values int
 }
 
-// readTree reads the next value of valid JSON. It refuses an object that has a name twice, as after
-// a bad merge: encoding/json would keep the last value.
-func readTree(from *tokens) (any, error) {
-	from.values++
-	if from.values > maxValues {
+// readTree decodes the next value, which must be valid JSON. It rejects duplicate names in an
+// object, such as a bad merge leaves behind. encoding/json would silently keep the last value.
+func readTree(decoder *countingDecoder) (any, error) {
+	decoder.values++
+	if decoder.values > maxValues {
 		return nil, fmt.Errorf("it has more values than the limit of %s", words.Count(maxValues))
 	}
-	token, err := from.Token()
+	token, err := decoder.Token()
 	switch token {
 	case json.Delim('['):
 		var list []any
-		for from.More() {
-			value, err := readTree(from)
+		for decoder.More() {
+			value, err := readTree(decoder)
 			if err != nil {
 				return nil, err
 			}
 			list = append(list, value)
 		}
-		_, err = from.Token()
+		_, err = decoder.Token()
 		return list, err
 	case json.Delim('{'):
 		o := object{}
-		for from.More() {
-			token, _ := from.Token() // the JSON is valid
+		for decoder.More() {
+			token, _ := decoder.Token() // the JSON is valid
 			name, _ := token.(string)
 			if _, twice := o[name]; twice {
-				return nil, fmt.Errorf("at byte %d: an object has the name %.100q twice", from.InputOffset(), name)
+				return nil, fmt.Errorf("at byte %d: an object has the name %.100q twice", decoder.InputOffset(), name)
 			}
-			o[name], err = readTree(from)
+			o[name], err = readTree(decoder)
 			if err != nil {
 				return nil, err
 			}
 		}
-		_, err = from.Token()
+		_, err = decoder.Token()
 		return o, err
 	}
 	return token, err
 }
 
-// sorted returns the members by name.
+// sorted iterates over the members in the order of their names.
 func (o object) sorted() iter.Seq2[string, any] {
 	return func(yield func(string, any) bool) {
 		for _, name := range slices.Sorted(maps.Keys(o)) {
@@ -75,7 +76,7 @@ func (o object) sorted() iter.Seq2[string, any] {
 	}
 }
 
-// get returns the value of a keyword, in any case.
+// get returns the value of a keyword, ignoring case, or nil.
 func (o object) get(keyword string) any {
 	for name, value := range o.sorted() {
 		if strings.EqualFold(name, keyword) {
