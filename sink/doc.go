@@ -1,6 +1,84 @@
-// Package sink has ready-made subscribers: `outbox run --sink …` uses them, and a service can
-// subscribe one in place of a handler of its own.
+// Package sink forwards the events of an outbox to a webhook, a message broker or standard output.
 //
-// A sink is a [dispatch.Handler] that writes events in the format of package cloudevent. Sinks that
-// need a broker's client are packages of their own.
+// A sink is a ready-made handler that sends each event as a CloudEvent (see [cloudevent]). Create
+// one, and subscribe it to a worker like a handler of your own:
+//
+//	webhook, err := sink.NewWebhook(sink.WebhookConfig{
+//		URL:     "https://shipping.example.com/events",
+//		Source:  "/outbox/billing",
+//		Secrets: []string{os.Getenv("WEBHOOK_SECRET")},
+//	})
+//	if err != nil {
+//		return err
+//	}
+//	if err := worker.Subscribe(outbox.AnyType, "shipping", webhook); err != nil {
+//		return err
+//	}
+//	return worker.Run(ctx)
+//
+// The worker retries failures, and keeps the events of each aggregate, such as one invoice, in
+// order. Delivery is at least once, so the receiver should deduplicate by the CloudEvents source
+// and id. [github.com/outbox/outbox/inbox] does that for a receiver written in Go.
+//
+// # Choosing a sink
+//
+//   - [Webhook] posts to an HTTP endpoint. It needs no broker, and the receiver can be written in
+//     any language.
+//   - [Stdout] writes one line of JSON for each event, for pipes and debugging.
+//   - [Discard] drops all events, for measuring the worker.
+//
+// Each broker has a module of its own, so that a service depends only on the clients that it uses:
+//
+//   - [github.com/outbox/outbox/sink/kafka] for Kafka
+//   - [github.com/outbox/outbox/sink/nats] for NATS JetStream
+//   - [github.com/outbox/outbox/sink/rabbitmq] for RabbitMQ
+//   - [github.com/outbox/outbox/sink/redis] for Redis Streams
+//   - [github.com/outbox/outbox/sink/watermill] for any Watermill publisher
+//
+// The first four export a [Scheme]. Pass it to [Parse], which opens a sink from the same address
+// that `outbox run --sink` accepts:
+//
+//	s, err := sink.Parse("kafka://localhost:9092/billing.{aggregate_type}", sink.Options{
+//		Source:  "/outbox/billing",
+//		Schemes: []sink.Scheme{kafka.Scheme},
+//	})
+//
+// Parse succeeds even if the broker is down. Use [Checker] to test the connection at startup, and
+// [Closer] to disconnect after the worker has stopped.
+//
+// # How failures are classified
+//
+// An event that uses up its attempts becomes a dead letter, and waits for an operator. An outage
+// should not have that effect, so a sink wraps its errors to tell the worker their cause:
+//
+//   - The event can never be delivered ([dispatch.Permanent], [dispatch.Undeliverable]), as with
+//     HTTP 422 or a message above the broker's size limit. It becomes a dead letter.
+//   - One destination rejects events ([dispatch.Blocked]), such as a missing topic or a full queue.
+//     The attempt does not count, and events for other destinations continue.
+//   - The receiver is unreachable ([dispatch.Unavailable]). The attempt does not count. Repeated
+//     failures open a circuit breaker, and events wait until a probe succeeds.
+//   - The receiver asks for less traffic ([dispatch.Throttled], [dispatch.Overloaded]), as with
+//     HTTP 429 and 503. The attempt does not count, and the subscriber slows down.
+//   - The cause is unclear ([dispatch.PerhapsUnavailable], [dispatch.PerhapsBlocked]), as with an
+//     HTTP timeout or 404. Repeated failures count, unless other events show that the receiver is
+//     down.
+//
+// Any other error, such as HTTP 500, is retried according to the worker's retry policy.
+//
+// # Writing a sink
+//
+// Implement [Sink]. Handle must be safe for concurrent use, and return nil only after the receiver
+// has acknowledged the event. Wrap errors as described above. Keep secrets out of them, because
+// their text is stored in the database and shown to operators.
+//
+// Optionally, implement [dispatch.BatchHandler], [Checker] and [Closer], and define a [Scheme] so
+// that [Parse] can open the sink. [github.com/outbox/outbox/sink/message] renders events in
+// the same format as the built-in broker sinks.
+//
+// # Receiving from a broker
+//
+// A [Source] is the counterpart of a broker's sink: it reads the events in the receiving service.
+// Open it with [ParseSource], and pass it to [github.com/outbox/outbox/inbox.Inbox.Consume].
+// It is unrelated to the configuration fields named Source, which hold the CloudEvents attribute
+// that identifies the sender.
 package sink
