@@ -15,8 +15,8 @@ type Changes struct {
 	// Notes lists the changes that are safe with some care, such as the right order of deployment.
 	Notes []string
 
-	// Unknown lists the parts that could not be parsed, and the changes that Check cannot judge. They
-	// may break a subscriber. They occur only in files written by other tools.
+	// Unknown lists the parts that could not be parsed, and the changes that Check cannot judge.
+	// They may break a subscriber. They occur only in files written by other tools.
 	Unknown []string
 }
 
@@ -31,6 +31,7 @@ func Check(before, after *Document) Changes {
 	for _, part := range after.skipped {
 		c.addUnknown("in the new file, %s", part)
 	}
+
 	byNameAndAggregate := make(map[[2]string]*event)
 	byName := make(map[string]*event)
 	for _, e := range slices.Backward(after.events()) {
@@ -39,6 +40,7 @@ func Check(before, after *Document) Changes {
 			byName[e.name] = e
 		}
 	}
+
 	for _, e := range before.events() {
 		same := byNameAndAggregate[[2]string{e.name, e.aggregate}]
 		moved := byName[e.name]
@@ -49,7 +51,7 @@ func Check(before, after *Document) Changes {
 		case moved != nil:
 			c.addBreak("%s was about %s, and is about %.2048s: brokers can get it under another topic", e.name, e.aggregate, moved.aggregate)
 		default:
-			c.addBreak("%s is gone: its subscribers would wait for it in vain", e.name)
+			c.addBreak("%s is gone: its subscribers would no longer receive it", e.name)
 		}
 	}
 	return c
@@ -76,10 +78,11 @@ func (c *Changes) compareVersions(before, after *event) {
 	case newVersion < oldVersion:
 		c.addBreak("%s went back from version %d to %d: nothing could read the stored events of version %d", before.name, oldVersion, newVersion, oldVersion)
 	case newVersion > oldVersion && after.version(oldVersion) == nil:
-		c.addBreak("%s has version %d, and nothing lifts version %d: events that are on their way would fail. Add outbox.LiftFrom(%d, …)", before.name, newVersion, oldVersion, oldVersion)
+		c.addBreak("%s has version %d, and nothing lifts version %d: undelivered events of that version would fail. Add outbox.LiftFrom(%d, …)", before.name, newVersion, oldVersion, oldVersion)
 	case newVersion > oldVersion:
-		c.addNote("%s has version %d: deploy its subscribers before its publishers. Those that know only version %d retry the new events, and in the end give up", before.name, newVersion, oldVersion)
+		c.addNote("%s has version %d: deploy its subscribers before its publishers. Those that know only version %d retry the new events, and eventually give up", before.name, newVersion, oldVersion)
 	}
+
 	for _, old := range before.versions {
 		current := after.version(old.Version)
 		switch {

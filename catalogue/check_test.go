@@ -55,7 +55,7 @@ func TestCheck(t *testing.T) {
 		before, after []Definition
 		breaks, notes string // joined by a newline
 	}{
-		// Harmless.
+		// Compatible changes.
 		{name: "no change", before: []Definition{placed}, after: []Definition{placed}},
 		{name: "a new event type", before: []Definition{placed}, after: []Definition{placed, outbox.Define[item]("ItemSold", "item")}},
 		{name: "new fields", before: []Definition{placed}, after: []Definition{define[struct {
@@ -72,11 +72,11 @@ func TestCheck(t *testing.T) {
 		}]()}, after: []Definition{define[struct{ A int }]()}},
 		{
 			name: "a new version that lifts the old one", before: []Definition{placed}, after: []Definition{lifted},
-			notes: "OrderPlaced has version 2: deploy its subscribers before its publishers. Those that know only version 1 retry the new events, and in the end give up",
+			notes: "OrderPlaced has version 2: deploy its subscribers before its publishers. Those that know only version 1 retry the new events, and eventually give up",
 		},
 		{
 			name: "an old version that is no longer lifted", before: []Definition{lifted}, after: []Definition{define[order2](outbox.LiftFrom(2, func(v2) order2 { return order2{} }))},
-			notes: "OrderPlaced has version 3: deploy its subscribers before its publishers. Those that know only version 2 retry the new events, and in the end give up\n" +
+			notes: "OrderPlaced has version 3: deploy its subscribers before its publishers. Those that know only version 2 retry the new events, and eventually give up\n" +
 				"OrderPlaced no longer lifts version 1: make sure that no event of it is left, also in archives",
 		},
 		{
@@ -94,7 +94,7 @@ func TestCheck(t *testing.T) {
 			) order2 {
 				return order2{}
 			}))},
-			notes: "OrderPlaced has version 2: deploy its subscribers before its publishers. Those that know only version 1 retry the new events, and in the end give up",
+			notes: "OrderPlaced has version 2: deploy its subscribers before its publishers. Those that know only version 1 retry the new events, and eventually give up",
 		},
 		{
 			name: "a lift that reads what is not there", before: []Definition{lifted}, after: []Definition{define[order2](outbox.LiftFrom(1, func(struct {
@@ -107,8 +107,8 @@ func TestCheck(t *testing.T) {
 			notes: "OrderPlaced, version 1: the lift knows taxes, which stored events do not have",
 		},
 
-		// Breaks.
-		{name: "an event type that is gone", before: []Definition{placed}, breaks: "OrderPlaced is gone: its subscribers would wait for it in vain"},
+		// Breaking changes.
+		{name: "an event type that is gone", before: []Definition{placed}, breaks: "OrderPlaced is gone: its subscribers would no longer receive it"},
 		{
 			name: "another aggregate type", before: []Definition{placed}, after: []Definition{outbox.Define[order1]("OrderPlaced", "purchase")},
 			breaks: "OrderPlaced was about order, and is about purchase: brokers can get it under another topic",
@@ -136,7 +136,7 @@ func TestCheck(t *testing.T) {
 		},
 		{
 			name: "a new version without a lift", before: []Definition{lifted}, after: []Definition{define[order2](outbox.LiftFrom(3, func(v2) order2 { return order2{} }))},
-			breaks: "OrderPlaced has version 4, and nothing lifts version 2: events that are on their way would fail. Add outbox.LiftFrom(2, …)",
+			breaks: "OrderPlaced has version 4, and nothing lifts version 2: undelivered events of that version would fail. Add outbox.LiftFrom(2, …)",
 			notes:  "OrderPlaced no longer lifts version 1: make sure that no event of it is left, also in archives",
 		},
 		{
@@ -146,14 +146,16 @@ func TestCheck(t *testing.T) {
 		{
 			name: "a lift that cannot read what is stored", before: []Definition{placed}, after: []Definition{define[order2](outbox.LiftFrom(1, func(v2) order2 { return order2{} }))},
 			breaks: "OrderPlaced, version 1: total is integer in stored events, and the lift reads string",
-			notes: "OrderPlaced has version 2: deploy its subscribers before its publishers. Those that know only version 1 retry the new events, and in the end give up\n" +
+			notes: "OrderPlaced has version 2: deploy its subscribers before its publishers. Those that know only version 1 retry the new events, and eventually give up\n" +
 				"OrderPlaced, version 1: the lift knows currency, which stored events do not have",
 		},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			got := Check(describe(t, tt.before...), describe(t, tt.after...))
-			if breaks, notes := strings.Join(got.Breaks, "\n"), strings.Join(got.Notes, "\n"); breaks != tt.breaks || notes != tt.notes {
+			breaks := strings.Join(got.Breaks, "\n")
+			notes := strings.Join(got.Notes, "\n")
+			if breaks != tt.breaks || notes != tt.notes {
 				t.Errorf("breaks: %s\nnotes: %s", breaks, notes)
 			}
 		})

@@ -16,11 +16,11 @@ import (
 	"github.com/outbox/outbox/internal/testrig/installed"
 )
 
-var update = flag.Bool("update", false, "write the files of testdata anew")
+var update = flag.Bool("update", false, "rewrite the golden files in testdata")
 
-// several returns what two services define and workers have seen, with names that are hard to
-// write.
-func several(t *testing.T) *Document {
+// mergedCatalogue returns the catalogue of two services, with observed usage and with names that
+// need escaping.
+func mergedCatalogue(t *testing.T) *Document {
 	t.Helper()
 	billing, err := New("billing", outbox.Define[string]("OrderPlaced", "order"), outbox.Define[[]int]("Counted", "100%"))
 	if err != nil {
@@ -37,7 +37,7 @@ func several(t *testing.T) *Document {
 
 func TestGolden(t *testing.T) {
 	t.Parallel()
-	d := several(t)
+	d := mergedCatalogue(t)
 	for name, got := range map[string][]byte{"several.md": []byte(d.Markdown()), "several.json": d.JSON(), "one.md": []byte(describe(t, lifted).Markdown())} {
 		file := filepath.Join("testdata", name)
 		if *update {
@@ -51,8 +51,8 @@ func TestGolden(t *testing.T) {
 	}
 }
 
-// validator prints what the official parser has to say. Its severities 0 and 1 are errors and
-// warnings.
+// validator prints the diagnostics of the official AsyncAPI parser. It fails on errors (severity 0)
+// and warnings (severity 1).
 const validator = `
 import { readFileSync } from 'node:fs'
 import asyncapi from '@asyncapi/parser'
@@ -62,18 +62,19 @@ console.log(document ? 'valid, with ' + document.allMessages().length + ' messag
 process.exit(document && diagnostics.every(d => d.severity > 1) ? 0 : 1)
 `
 
-// TestAsyncAPI lets the official parser validate documents.
+// TestAsyncAPI validates documents with the official parser.
 func TestAsyncAPI(t *testing.T) {
 	t.Parallel()
 	installed.Program(t, "node")
-	file := filepath.Join(installed.File(t, "node"), "validate"+rand.Text()+".mjs") // Node.js looks for node_modules beside it
+	// The script must be next to node_modules, or Node.js would not find the parser.
+	file := filepath.Join(installed.File(t, "node"), "validate"+rand.Text()+".mjs")
 	if err := os.WriteFile(file, []byte(validator), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.Remove(file) })
 	onlySeen := describe(t)
 	onlySeen.AddSeen([]admin.EventType{{Name: "OrderPlaced", AggregateTypes: []string{"order"}, Versions: []int{1}}})
-	for name, d := range map[string]*Document{"one service": describe(t, lifted), "several services": several(t), "only seen": onlySeen, "nothing": describe(t)} {
+	for name, d := range map[string]*Document{"one service": describe(t, lifted), "several services": mergedCatalogue(t), "only seen": onlySeen, "nothing": describe(t)} {
 		cmd := exec.CommandContext(t.Context(), "node", file)
 		cmd.Stdin = bytes.NewReader(d.JSON())
 		out, err := cmd.CombinedOutput()
@@ -99,7 +100,7 @@ func TestParseRefuses(t *testing.T) {
 	}
 }
 
-// FuzzParse shows and compares whatever Parse accepts.
+// FuzzParse checks that every document that Parse accepts can be rendered, compared and merged.
 func FuzzParse(f *testing.F) {
 	f.Add([]byte(`{"asyncapi":"3.0.0","channels":{"%":{"messages":{"a":{"name":"A","payload":{"properties":{"a":{"properties":{"b":null}},"a.b":{}}}}}}}}`))
 	for _, tt := range foreignChanges {

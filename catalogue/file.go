@@ -49,6 +49,7 @@ func checkOrUpdate(test, file string, update bool, definitions []Definition) err
 	}
 	test, _, _ = strings.Cut(test, "/")
 	command := fmt.Sprintf("\n\n\tOUTBOX_UPDATE=1 go test %s -run '^%s$'", pkg, test)
+
 	current, err := New(service, definitions...)
 	if err != nil {
 		return err
@@ -62,9 +63,10 @@ func checkOrUpdate(test, file string, update bool, definitions []Definition) err
 	} else if err != nil {
 		return err
 	}
+
 	before, err := Parse(text)
 	if err != nil {
-		return fmt.Errorf("%s: %w. Restore or delete it, then write it anew:%s", file, err, command)
+		return fmt.Errorf("%s: %w. Restore or delete it, then regenerate it:%s", file, err, command)
 	}
 	current.Info = before.Info
 	switch want := current.JSON(); {
@@ -73,7 +75,7 @@ func checkOrUpdate(test, file string, update bool, definitions []Definition) err
 	case update:
 		return os.WriteFile(file, want, 0o644)
 	}
-	return fmt.Errorf("%s is not what the code defines:\n%s\n\nWrite it anew, and commit it:%s", file, difference(before, current), command)
+	return fmt.Errorf("%s does not match the definitions in the code:\n%s\n\nRegenerate and commit it:%s", file, difference(before, current), command)
 }
 
 // majorVersion matches the major version suffix of a module path, such as /v2.

@@ -9,7 +9,7 @@ import (
 	"github.com/outbox/outbox"
 )
 
-// TestKeep follows the file of a service through its life.
+// TestKeep creates, edits, updates and corrupts a catalogue file.
 func TestKeep(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "events.json")
@@ -52,7 +52,7 @@ func TestKeep(t *testing.T) {
   - OrderPlaced v1 about order: total integer
   + OrderPlaced v1 about order: total string
 
-Write it anew, and commit it:`+command, define[struct {
+Regenerate and commit it:`+command, define[struct {
 		Total string `json:"total"`
 	}](), outbox.Define[item]("ItemSold", "item"))
 	fails("version 1 of OrderPlaced, about order, is defined twice", placed, placed)
@@ -61,5 +61,5 @@ Write it anew, and commit it:`+command, define[struct {
 		t.Errorf("the contact is lost: %s, %v", text, err)
 	}
 	change("{", "<<<<<<< HEAD\n{")
-	fails("Restore or delete it, then write it anew:"+command, placed)
+	fails("Restore or delete it, then regenerate it:"+command, placed)
 }

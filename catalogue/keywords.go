@@ -26,7 +26,9 @@ func (r *reader) schema(s *schema, at string, value any) *schema {
 	r.depth++
 	r.keywords(s, at, value)
 	r.depth--
-	if !r.charge(at, 0, len(s.Required)+len(s.Type)*len(s.Format+s.ContentEncoding)) {
+
+	size := len(s.Required) + len(s.Type)*len(s.Format+s.ContentEncoding)
+	if ok := r.charge(at, 0, size); !ok {
 		return s
 	}
 	slices.Sort(s.Required)

@@ -29,6 +29,7 @@ func (d *Document) Markdown() string {
 		columns = append(columns, "publishers", "subscribers")
 	}
 	table.WriteString("| " + strings.Join(columns, " | ") + " |\n" + strings.Repeat("|---", len(columns)) + "|\n")
+
 	for _, e := range events {
 		name := escape(e.name)
 		var versions, services []string
@@ -45,6 +46,7 @@ func (d *Document) Markdown() string {
 				fmt.Fprintf(&attention, "- %s, version %d, was seen, and no definition has it.\n", name, m.Version)
 			}
 		}
+
 		cells := []string{name, escape(e.aggregate), strings.Join(versions, ", ")}
 		if hasTags {
 			cells = append(cells, joinUnique(services))
@@ -67,6 +69,7 @@ func (d *Document) Markdown() string {
 	for _, part := range d.skipped {
 		fmt.Fprintf(&attention, "- Not understood: %s.\n", escape(part))
 	}
+
 	text := "# Events of " + escape(d.Title()) + "\n\n"
 	if len(events)+len(d.skipped) == 0 {
 		return text + "There are none.\n"

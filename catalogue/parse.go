@@ -43,9 +43,10 @@ func parse(text []byte) (*Document, error) {
 		AsyncAPI, DefaultContentType string
 		Info                         json.RawMessage
 	}
-	if json.Unmarshal(text, &head) != nil || !strings.HasPrefix(strings.TrimSpace(head.AsyncAPI), "3.") {
+	if err := json.Unmarshal(text, &head); err != nil || !strings.HasPrefix(strings.TrimSpace(head.AsyncAPI), "3.") {
 		return nil, nil
 	}
+
 	decoder := countingDecoder{Decoder: json.NewDecoder(bytes.NewReader(text))}
 	decoder.UseNumber()
 	tree, err := readTree(&decoder)
@@ -112,10 +113,11 @@ func (r *reader) channel(id string, value any) *channel {
 			shared["channel "+key] = value
 		default:
 			if !isAnnotation(key) {
-				r.skip(at, "%q is no keyword of a channel", key)
+				r.skip(at, "%q is not a channel keyword", key)
 			}
 		}
 	}
+
 	defined := make(map[string]bool)
 	for key, value := range messages.sorted() {
 		if m := r.message(at+"/messages/"+key, key, value, shared); m != nil {
@@ -165,6 +167,7 @@ func (r *reader) message(at, key string, value any, shared object) *message {
 			rules[key] = value
 		}
 	}
+
 	m.Name = cmp.Or(m.Name, key)
 	if m.Name == "" || len(members) == 0 {
 		r.fail("message %q has no name", key)

@@ -8,8 +8,8 @@ import (
 	"github.com/outbox/outbox/internal/testrig/saved"
 )
 
-// foreign returns a document as other tools write it. The data has the schema, in which SELF and
-// PART are references to the schema itself and to part.
+// foreign returns a document in the style of other tools, with schema as the payload. In schema,
+// SELF stands for a $ref to the schema itself, and PART for a $ref to part.
 func foreign(schema, part string) string {
 	return strings.NewReplacer("SELF", `{"$ref": "#/components/schemas/Data"}`, "PART", `{"$ref": "#/components/schemas/a~1b%20c/0"}`).Replace(`{
 		"asyncapi": "3.0.0", "channels": {"order": {"$ref": "#/components/channels/order"}},
@@ -87,12 +87,12 @@ func TestCheckAroundTheData(t *testing.T) {
 	t.Parallel()
 	text := foreign("{}", "{}")
 	for want, change := range map[string][2]string{
-		`"address" of`:     {`"orders"`, `"sales"`},
-		`"headers" of`:     {`"payload"`, `"headers": {}, "payload"`},
-		`"contentType" of`: {`"asyncapi"`, `"defaultContentType": "text/xml", "asyncapi"`},
-		"no keyword":       {`"messages"`, `"subscribe"`},
-		"no channel has":   {`{"$ref": "#/components/channels/order"}`, `{}`},
-		"defined twice":    {`"Paid"`, `"Again": {"name": "Paid", "x-version": "1"}, "Paid"`},
+		`"address" of`:          {`"orders"`, `"sales"`},
+		`"headers" of`:          {`"payload"`, `"headers": {}, "payload"`},
+		`"contentType" of`:      {`"asyncapi"`, `"defaultContentType": "text/xml", "asyncapi"`},
+		"not a channel keyword": {`"messages"`, `"subscribe"`},
+		"no channel has":        {`{"$ref": "#/components/channels/order"}`, `{}`},
+		"defined twice":         {`"Paid"`, `"Again": {"name": "Paid", "x-version": "1"}, "Paid"`},
 	} {
 		if c := Check(parsed(t, strings.Replace(text, change[0], change[1], 1)), parsed(t, text)); !strings.Contains(fmt.Sprint(c.Unknown), want) {
 			t.Errorf("got %q, want %s", c, want)
@@ -130,7 +130,7 @@ func TestParseNamesCauseAndPlace(t *testing.T) {
 
 func TestCatalogueInEveryForm(t *testing.T) {
 	t.Parallel()
-	want := string(several(t).JSON())
+	want := string(mergedCatalogue(t).JSON())
 	for name, form := range saved.Forms(want) {
 		if got := parsed(t, form).JSON(); string(got) != want {
 			t.Errorf("%s: %s", name, got)

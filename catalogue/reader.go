@@ -80,7 +80,7 @@ func expect[T any](r *reader, at string, value any, want string) (none T) {
 		r.charge(at, len(value), 0)
 	case object:
 		for name := range value {
-			if !r.charge(at, 1, len(name)) {
+			if ok := r.charge(at, 1, len(name)); !ok {
 				break
 			}
 		}

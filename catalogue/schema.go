@@ -76,6 +76,7 @@ func schemaOf(t reflect.Type, ancestors []reflect.Type) *schema {
 	default:
 		s.Type = kinds{"integer"}
 	}
+
 	if slices.Contains(ancestors, t) {
 		s.Description = t.Name() + ", as above"
 		return s
@@ -123,6 +124,7 @@ func marshalerSchema(t reflect.Type) (s *schema) {
 	if marshalsAsText {
 		s.Type = kinds{"string"}
 	}
+
 	defer func() { _ = recover() }() // the method may panic on a zero value
 	sample, err := json.Marshal(reflect.New(t).Interface())
 	if err != nil {
@@ -182,6 +184,7 @@ func (s *schema) addFields(t reflect.Type, ancestors []reflect.Type) {
 			case !embedded && !field.IsExported():
 				continue
 			}
+
 			name = cmp.Or(name, field.Name)
 			if s.Properties[name] != nil {
 				continue

@@ -16,9 +16,9 @@ import (
 )
 
 type (
-	inner  struct{ Deep int }
-	behind struct{ Far, Shared string }
-	tree   struct {
+	inner             struct{ Deep int }
+	embeddedByPointer struct{ Far, Shared string }
+	tree              struct {
 		Name     string
 		Children []tree
 		ByName   map[string]*tree
@@ -40,21 +40,21 @@ type (
 		Map      map[int]inner
 		Struct   inner `json:",omitempty"`
 		inner
-		*behind
+		*embeddedByPointer
 		Named  inner `json:"named"`
-		Shared int   // hides that of behind
+		Shared int   // hides the embedded field of the same name
 		Not    int   `json:"-"`
 	}
 )
 
-// TestSchemaIsTrue compares the schema of a type with what encoding/json writes of any value.
+// TestSchemaIsTrue checks that the JSON of any value of a type conforms to the type's schema.
 func TestSchemaIsTrue(t *testing.T) {
 	t.Parallel()
 	s := schemaOf(reflect.TypeFor[everything](), nil)
 	rapid.Check(t, func(t *rapid.T) {
 		value := rapid.Make[everything]().Draw(t, "value")
 		if rapid.Bool().Draw(t, "embedded") {
-			value.behind = &behind{"a", "b"}
+			value.embeddedByPointer = &embeddedByPointer{"a", "b"}
 		}
 		text, err := json.Marshal(value)
 		if err != nil {
@@ -66,14 +66,14 @@ func TestSchemaIsTrue(t *testing.T) {
 		if err := decoder.Decode(&data); err != nil {
 			t.Fatal(err)
 		}
-		if problem := s.refuses(data); problem != "" {
+		if problem := s.validate(data); problem != "" {
 			t.Fatalf("%s in %s", problem, text)
 		}
 	})
 }
 
-// refuses says why a value does not fit, and also if the schema does not know a field.
-func (s *schema) refuses(data any) string {
+// validate describes how data violates s, or returns "". An undeclared field is a violation too.
+func (s *schema) validate(data any) string {
 	kind := ""
 	switch data := data.(type) {
 	case nil:
@@ -90,7 +90,7 @@ func (s *schema) refuses(data any) string {
 	case []any:
 		kind = "array"
 		for _, item := range data {
-			if problem := s.Items.refuses(item); problem != "" {
+			if problem := s.Items.validate(item); problem != "" {
 				return "[]" + problem
 			}
 		}
@@ -109,7 +109,7 @@ func (s *schema) refuses(data any) string {
 			if of == nil {
 				return "." + name + " is unknown"
 			}
-			if problem := of.refuses(value); problem != "" {
+			if problem := of.validate(value); problem != "" {
 				return "." + name + problem
 			}
 		}

@@ -41,7 +41,8 @@ func (i *Inbox) awaitDatabase(ctx context.Context) {
 	if err == nil || ctx.Err() != nil {
 		return
 	}
-	i.log.Warn().Err(err).Msg("inbox_failing: nothing is read from the broker until the database takes events")
+
+	i.log.Warn().Err(err).Msg("inbox_failing: nothing is read from the broker until the database accepts events")
 	for err != nil {
 		if errtext.SQLState(err) == errtext.ReadOnlyTransaction {
 			i.resetPool()
@@ -77,6 +78,7 @@ func (i *Inbox) Store(ctx context.Context, events []*cloudevent.Event) error {
 	if err != nil {
 		return err
 	}
+
 	var kept []*cloudevent.Event
 	for n, reason := range refused {
 		if reason != nil {

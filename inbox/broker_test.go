@@ -12,22 +12,22 @@ import (
 	"github.com/outbox/outbox/sink/cloudevent"
 )
 
-// oneEvent is a source that offers an event once, and then ends.
-type oneEvent struct{}
+// singleEventSource is a source that offers an event once, and then ends.
+type singleEventSource struct{}
 
-func (oneEvent) String() string { return "one event" }
+func (singleEventSource) String() string { return "one event" }
 
-func (oneEvent) Run(ctx context.Context, store func(context.Context, []*cloudevent.Event) error) error {
+func (singleEventSource) Run(ctx context.Context, store func(context.Context, []*cloudevent.Event) error) error {
 	if ctx.Err() != nil {
 		return nil
 	}
 	return store(ctx, []*cloudevent.Event{newEvent("1")})
 }
 
-// onFailing is a log that calls a function for each line inbox_failing.
-type onFailing func()
+// failureHook is a log writer that calls the function for each inbox_failing line.
+type failureHook func()
 
-func (f onFailing) Write(line []byte) (int, error) {
+func (f failureHook) Write(line []byte) (int, error) {
 	if strings.Contains(string(line), "inbox_failing") {
 		f()
 	}
@@ -44,15 +44,15 @@ func TestConsumeWaitsForTheDatabase(t *testing.T) {
 		}
 	}
 	readOnly("on")
-	consume := func(ctx context.Context, failing onFailing, want int) {
+	consume := func(ctx context.Context, failing failureHook, want int) {
 		t.Helper()
 		in := newInbox(t, inbox.Config{DB: poolWith(t, db.URL, ""), Log: zerolog.New(failing)})
-		if err := in.Consume(ctx, oneEvent{}); err != nil || len(events(t, db)) != want {
+		if err := in.Consume(ctx, singleEventSource{}); err != nil || len(events(t, db)) != want {
 			t.Errorf("%d events, want %d: %v", len(events(t, db)), want, err)
 		}
 	}
 	interrupted, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
-	consume(interrupted, onFailing(interrupt), 0)
+	consume(interrupted, failureHook(interrupt), 0)
 	consume(t.Context(), func() { readOnly("off") }, 1)
 }

@@ -31,7 +31,8 @@ func value[T any](t *testing.T, pool *pgxpool.Pool, sql string, args ...any) (v 
 	return v
 }
 
-// poolWith returns a pool as a user makes it, with more parameters in its address.
+// poolWith returns a plain pgx pool, as a service would create it, with additional parameters in
+// its connection URL.
 func poolWith(t *testing.T, address, parameters string) *pgxpool.Pool {
 	t.Helper()
 	u, err := url.Parse(address)
@@ -53,7 +54,8 @@ func trigger(body string) string {
 		CREATE TRIGGER fault BEFORE INSERT ON events.outbox FOR EACH ROW EXECUTE FUNCTION fault()`
 }
 
-// A fault of the database refuses no event, whatever its code. The role has the documented grants.
+// A database failure is temporary whatever its SQLSTATE, and never makes the inbox refuse an event.
+// The role has only the documented grants.
 func TestDatabaseFaultsMakeEventsWait(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
@@ -86,7 +88,7 @@ func TestDatabaseFaultsMakeEventsWait(t *testing.T) {
 		good := newEvent(tt.name)
 		bad := newEvent(tt.name + "\x00")
 		exec(t, db.Pool, tt.fault)
-		for _, e := range []*cloudevent.Event{good, bad} { // the bad one cannot be kept now
+		for _, e := range []*cloudevent.Event{good, bad} { // keeping the refused one fails too
 			if err := in.Store(t.Context(), []*cloudevent.Event{e}); err == nil || !strings.Contains(err.Error(), tt.says) {
 				t.Errorf("%s: %v", tt.name, err)
 			}
@@ -144,8 +146,8 @@ func TestAnyPool(t *testing.T) {
 	}
 }
 
-// A pool that has the database's encoding garbles nothing. An event with a character that the
-// encoding lacks is refused, and kept.
+// A pool whose client_encoding is LATIN1 does not corrupt text. An event with a character outside
+// LATIN1 is refused, and kept as a dead letter.
 func TestLatin1Database(t *testing.T) {
 	t.Parallel()
 	db := pgtest.EmptyDatabase(t)
@@ -177,7 +179,7 @@ func TestLatin1Database(t *testing.T) {
 		t.Errorf("%d %s", got.Code, got.Body)
 	}
 
-	// Publishing garbles nothing either.
+	// Publishing does not corrupt text either.
 	m := outbox.Message{AggregateType: "ä", AggregateID: outbox.AggregateID("a", 1), EventType: "ö", Data: "ü"}
 	err = pgx.BeginFunc(t.Context(), poolWith(t, address, ""), func(tx pgx.Tx) (err error) {
 		_, err = outbox.Publish(t.Context(), tx, m)
@@ -191,7 +193,7 @@ func TestLatin1Database(t *testing.T) {
 	}
 }
 
-// A timeout that was chosen for web requests does not stop a large batch for ever.
+// A statement_timeout that was chosen for web requests does not block a large batch forever.
 func TestShortStatementTimeout(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)

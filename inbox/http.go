@@ -29,7 +29,7 @@ type rejection struct {
 const maxReasons = 100
 
 // databaseUnavailable hides the cause from the sender. The cause is logged instead.
-var databaseUnavailable = &rejection{http.StatusServiceUnavailable, "the database takes no events now"}
+var databaseUnavailable = &rejection{http.StatusServiceUnavailable, "the database cannot store events at the moment"}
 
 // unprocessable returns a permanent rejection (422), or nil if reason is nil.
 func unprocessable(reason error) *rejection {
@@ -95,21 +95,24 @@ func (i *Inbox) receive(w http.ResponseWriter, r *http.Request) *rejection {
 	if err != nil {
 		return &rejection{http.StatusBadRequest, "the body could not be read"}
 	}
+
 	fingerprints, err := verify(i.secrets.Now(), r.Header, body)
 	if err != nil {
 		return &rejection{http.StatusUnauthorized, err.Error()}
 	}
+
 	mediaType, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type"))
 	switch {
 	case mediaType == "application/cloudevents-batch+json":
 		return i.receiveBatch(r.Context(), body, fingerprints)
 	case mediaType != "application/cloudevents+json" && !binaryHeaders.HasID(r.Header.Get):
-		return &rejection{http.StatusUnsupportedMediaType, "the request is no CloudEvent: it has neither the header ce-id nor the type application/cloudevents+json"}
+		return &rejection{http.StatusUnsupportedMediaType, "the request is not a CloudEvent: it has neither the header ce-id nor the type application/cloudevents+json"}
 	}
 	e, err := binaryHeaders.ParseMessage(requestMessage(r.Header, body))
 	if err != nil {
 		return unprocessable(err)
 	}
+
 	refused, err := i.store(r.Context(), []*cloudevent.Event{e}, fingerprints...)
 	if err != nil {
 		return databaseUnavailable
@@ -121,8 +124,9 @@ func (i *Inbox) receive(w http.ResponseWriter, r *http.Request) *rejection {
 func (i *Inbox) receiveBatch(ctx context.Context, body []byte, fingerprints []string) *rejection {
 	list, err := openJSONArray(body)
 	if err != nil {
-		return unprocessable(fmt.Errorf("the body is no list of CloudEvents: %w", err))
+		return unprocessable(fmt.Errorf("the body is not a JSON array of CloudEvents: %w", err))
 	}
+
 	var reasons []error
 	refusedCount := 0
 	refuse := func(index int, reason error) {
@@ -131,6 +135,7 @@ func (i *Inbox) receiveBatch(ctx context.Context, body []byte, fingerprints []st
 			reasons = append(reasons, fmt.Errorf("event %d: %w", index, reason))
 		}
 	}
+
 	var events []*cloudevent.Event
 	var indexes []int
 	for index := 0; list.More(); index++ {
@@ -145,6 +150,7 @@ func (i *Inbox) receiveBatch(ctx context.Context, body []byte, fingerprints []st
 			indexes = append(indexes, index)
 		}
 	}
+
 	refused, err := i.store(ctx, events, fingerprints...)
 	if err != nil {
 		return databaseUnavailable

@@ -26,7 +26,7 @@ import (
 	"github.com/outbox/outbox/sink/cloudevent"
 )
 
-// sendTo returns what subscribes a webhook to every event of a worker.
+// sendTo returns a function that subscribes a webhook to all events of a worker.
 func sendTo(t testing.TB, address string, structured bool) func(w *outbox.Worker) error {
 	t.Helper()
 	to, err := sink.NewWebhook(sink.WebhookConfig{URL: address, Source: "/outbox/orders", Structured: structured, Secrets: []string{secret}})
@@ -44,8 +44,8 @@ func serve(t testing.TB, h http.Handler) string {
 	return server.URL
 }
 
-// From one database to the other each event is handled once, in order per aggregate, although the
-// handler fails and the sender repeats.
+// Each event that one service sends to another is handled once, in order within its aggregate,
+// despite failing handlers and duplicate requests.
 func TestBetweenServices(t *testing.T) {
 	t.Parallel()
 	for _, structured := range []bool{false, true} {
@@ -74,7 +74,7 @@ func TestBetweenServices(t *testing.T) {
 				t.Fatal(err)
 			}
 			startWorker(t, outbox.Config{DatabaseURL: to.URL, Retry: retry}, func(w *outbox.Worker) error {
-				// A sink for every type gets nothing of what was received.
+				// A sink that is subscribed to all types must not get the received events.
 				everything := sendTo(t, "http://127.0.0.1:1/", false)
 				return errors.Join(everything(w), w.Subscribe("Moved", "ledger", outbox.TypedTx(to.Pool, func(ctx context.Context, tx pgx.Tx, e *outbox.Event, n int) error {
 					if e.Attempt == 1 && n%5 == 0 {
@@ -178,10 +178,10 @@ func TestAnswers(t *testing.T) {
 		{"an empty batch", batch, "[]", 204, "", 0},
 		{"a batch of which one can never be stored", batch, "[" + event("5", `"\u0000"`) + "," + event("6", "1") + "]", 422, "data: string at byte 0 contains NUL", 1},
 		{"a batch of which one cannot be read", batch, "[" + event("a", "1") + "," + event("b", `1, "time": "yesterday"`) + "," + event("c", "1") + "]", 422, "event 1: time", 2},
-		{"a batch of many that are no events", batch, "[" + strings.Repeat("1,", 105) + event("d", "1") + "]", 422, "and 5 more", 1},
-		{"a batch that is none", batch, event("7", "1"), 422, "no list of CloudEvents", 0},
+		{"a batch of many invalid events", batch, "[" + strings.Repeat("1,", 105) + event("d", "1") + "]", 422, "and 5 more", 1},
+		{"a batch that is not an array", batch, event("7", "1"), 422, "not a JSON array of CloudEvents", 0},
 		{"an event without a type", structured, `{"id": "8", "source": "/shop"}`, 422, "no type", 0},
-		{"a request that is no event", map[string]string{"Content-Type": "application/json"}, "{}", 415, "no CloudEvent", 0},
+		{"a request that is not an event", map[string]string{"Content-Type": "application/json"}, "{}", 415, "not a CloudEvent", 0},
 		{"a large event", structured, event("9", `"`+strings.Repeat("x", 1000)+`"`), 413, "more than 1000 bytes", 0},
 		{"another body than was signed", map[string]string{"Ce-Id": "10", "Webhook-Id": "another"}, "{}", 401, "no matching signature", 0},
 		{"no signature", map[string]string{"Ce-Id": "10", "Webhook-Signature": ""}, "{}", 401, "missing required headers", 0},
@@ -204,7 +204,7 @@ func TestAnswers(t *testing.T) {
 	}
 }
 
-// Each refusal of a known sender is logged, and those of others now and then.
+// Every rejection of a signed request is logged. Those of unsigned requests are rate-limited.
 func TestRefusalsAreLogged(t *testing.T) {
 	t.Parallel()
 	var log bytes.Buffer
@@ -230,8 +230,8 @@ func TestNewRefuses(t *testing.T) {
 	}
 }
 
-// An event that the table does not take holds up no other sender. The later events of its own
-// sender wait for it, in whatever statement they come.
+// An event that violates a constraint does not block other senders. It does block the later events
+// of its own batch, even those that are in a later statement.
 func TestBadEventAmongOthers(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
@@ -243,7 +243,7 @@ func TestBadEventAmongOthers(t *testing.T) {
 	statuses := make(chan int, requests)
 	for n := range requests {
 		go func() {
-			id := fmt.Sprint(n / 2) // each comes twice at once
+			id := fmt.Sprint(n / 2) // each id is sent twice, concurrently
 			header := map[string]string{"Ce-Id": id, "Ce-Source": "/shop", "Ce-Type": "Paid"}
 			statuses <- answer(in, request(t, header, fmt.Sprint(n/2%20))).Code
 		}()
@@ -256,7 +256,7 @@ func TestBadEventAmongOthers(t *testing.T) {
 		t.Errorf("%v, %d events are stored", count, len(events(t, db)))
 	}
 
-	many := make([]*cloudevent.Event, 2500) // several statements
+	many := make([]*cloudevent.Event, 2500) // enough for several statements
 	for i := range many {
 		many[i] = newEvent(fmt.Sprint("many", i))
 	}
@@ -275,7 +275,8 @@ func TestBadEventAmongOthers(t *testing.T) {
 	}
 }
 
-// A database is read-only for a while, as after a failover. Old sessions stay so.
+// The inbox recovers after the database was read-only, as in a failover, although its old sessions
+// stay read-only.
 func TestReadOnlyDatabase(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
@@ -309,7 +310,7 @@ func TestReadOnlyDatabase(t *testing.T) {
 	})
 }
 
-// While the database is away the sender keeps its events, and none loses an attempt.
+// While the inbox's database is unavailable, the sender keeps its events and counts no attempts.
 func TestDatabaseAway(t *testing.T) {
 	t.Parallel()
 	from := pgtest.Database(t)
@@ -363,7 +364,8 @@ func (r *statusRecorder) WriteHeader(status int) {
 	r.ResponseWriter.WriteHeader(status)
 }
 
-// Two groups of one database each have an inbox. Both get an event once, through whichever it came.
+// Two groups share a database, and each has an inbox. Both groups handle an event once, regardless
+// of which inbox received it.
 func TestGroupsShareReceivedEvents(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
@@ -394,8 +396,8 @@ func TestGroupsShareReceivedEvents(t *testing.T) {
 	}
 }
 
-// A sink for every type sends no received events. They are its dead letters only if no group
-// handles them.
+// A sink that is subscribed to all types does not forward received events. They become its dead
+// letters only if no other group handles them.
 func TestRelayBesideAGroupThatHandles(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)

@@ -120,6 +120,7 @@ func New(cfg Config) (*Inbox, error) {
 	if err != nil {
 		return nil, fmt.Errorf("inbox: %w", err)
 	}
+
 	if cfg.MaxBytes == 0 {
 		cfg.MaxBytes = DefaultMaxBytes
 	}
@@ -160,6 +161,7 @@ func (i *Inbox) store(ctx context.Context, events []*cloudevent.Event, fingerpri
 	if s.remaining == 0 {
 		return s.refused, nil
 	}
+
 	entries[0].row.fingerprints = fingerprints
 	i.mu.Lock()
 	i.queue = append(i.queue, entries...)
@@ -168,6 +170,7 @@ func (i *Inbox) store(ctx context.Context, events []*cloudevent.Event, fingerpri
 		go i.drainQueue()
 	}
 	i.mu.Unlock()
+
 	select {
 	case <-s.done:
 		return s.refused, s.err
@@ -223,6 +226,7 @@ func (i *Inbox) nextBatch() []entry {
 		n++
 	}
 	n = independentPrefix(i.queue[:n])
+
 	batch := i.queue[:n:n]
 	i.queue = i.queue[n:]
 	if len(i.queue) == 0 {

@@ -17,7 +17,7 @@ import (
 // and "" otherwise.
 func senderAggregateKey(e *cloudevent.Event, aggregateType string, id uuid.UUID) string {
 	var key string
-	if json.Unmarshal(e.Attributes[event.KeyAttribute], &key) != nil {
+	if err := json.Unmarshal(e.Attributes[event.KeyAttribute], &key); err != nil {
 		return ""
 	}
 	return event.OwnKey(aggregateType, id, key)

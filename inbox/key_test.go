@@ -42,7 +42,7 @@ func TestKeySurvivesTwoHops(t *testing.T) {
 	keys := []string{"42", " 100% ", "%41", "Müller", "5 €", "018f6b1e-7c5d-7e2a-8a3b-4c5d6e7f8091"}
 	first.Exec(t, "SELECT events.publish('order', k, 'Paid', to_jsonb(n - 1)) FROM unnest($1::text[]) WITH ORDINALITY u (k, n)", keys)
 
-	// run handles all events of a service, and sends them on if there is a next one.
+	// run handles all events of one service, and forwards them unless next is nil.
 	run := func(name string, db, next *pgtest.DB) {
 		w, err := outbox.NewWorker(outbox.Config{Pool: db.Pool, ListenURL: db.URL})
 		if err != nil {
@@ -81,7 +81,7 @@ func TestKeySurvivesTwoHops(t *testing.T) {
 	run("last", last, nil)
 
 	stored := value[int](t, last.Pool, "SELECT count(*) FROM events.outbox WHERE payload #>> '{metadata,aggregate_key}' = ANY ($1)", keys)
-	if want := len(keys) - 1; stored != want { // a UUID is no own key
+	if want := len(keys) - 1; stored != want { // the UUID is stored only as the aggregate id
 		t.Errorf("%d keys are in the metadata, want %d", stored, want)
 	}
 }

@@ -34,18 +34,18 @@ func newInbox(t testing.TB, cfg inbox.Config) *inbox.Inbox {
 	return in
 }
 
-// stored is an event as it is in the table.
-type stored struct {
+// storedEvent is a row of events.outbox.
+type storedEvent struct {
 	ID                                    int64
 	AggregateType, AggregateID, EventType string
 	Payload                               string
 	OccurredAt                            time.Time
 }
 
-func events(t testing.TB, db *pgtest.DB) []stored {
+func events(t testing.TB, db *pgtest.DB) []storedEvent {
 	t.Helper()
 	rows, _ := db.Pool.Query(t.Context(), "SELECT id, aggregate_type, aggregate_id::text, event_type, payload::text, occurred_at FROM events.outbox ORDER BY id")
-	list, err := pgx.CollectRows(rows, pgx.RowToStructByPos[stored])
+	list, err := pgx.CollectRows(rows, pgx.RowToStructByPos[storedEvent])
 	if err != nil {
 		t.Fatal(err)
 	}

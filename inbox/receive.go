@@ -97,6 +97,7 @@ func insertRows(ctx context.Context, query insert.Query, statement string, rows 
 	if err != nil {
 		return 0, insert.Explain("receive", receiverPrivileges, err)
 	}
+
 	var sources, ids, aggregateTypes, aggregateIDs, eventTypes, payloads, occurredAts insert.Array
 	var fingerprints, positions []string // array elements that never need quoting
 	seen := make(map[key]bool, len(rows))
@@ -127,6 +128,7 @@ func insertRows(ctx context.Context, query insert.Query, statement string, rows 
 		}
 		occurredAts.Add(r.occurredAt)
 	}
+
 	statement, args := withUTF8Parameters(statement, sources.String(), ids.String(), aggregateTypes.String(), aggregateIDs.String(),
 		eventTypes.String(), payloads.String(), occurredAts.String(),
 		"{"+strings.Join(fingerprints, ",")+"}", "{"+strings.Join(positions, ",")+"}")

@@ -64,7 +64,8 @@ func TestReceive(t *testing.T) {
 			if n := receive(false, newEvent("a")); n != 1 {
 				t.Errorf("%d are new, want 1", n)
 			}
-			if n := receive(true, newEvent("b"), newEvent("a"), newEvent("b"), bare, other); n != 4 { // the rollback was forgotten
+			// Event "a" is new again, because its transaction was rolled back.
+			if n := receive(true, newEvent("b"), newEvent("a"), newEvent("b"), bare, other); n != 4 {
 				t.Errorf("%d are new, want 4", n)
 			}
 			if n := receive(true, newEvent("a"), newEvent("c"), bare); n != 1 {
@@ -122,7 +123,7 @@ func TestReceiveRefuses(t *testing.T) {
 			if !errors.Is(err, outbox.ErrInvalidMessage) || !strings.Contains(err.Error(), "invalid message: message 1: "+want) {
 				t.Errorf("got %v, want %s", err, want)
 			}
-			_, err = tx.Exec(t.Context(), "SELECT 1") // the transaction can go on
+			_, err = tx.Exec(t.Context(), "SELECT 1") // the transaction is still usable
 			return err
 		})
 		if err != nil {
@@ -134,7 +135,7 @@ func TestReceiveRefuses(t *testing.T) {
 	}
 }
 
-// The longest texts are stored, so that what is accepted never fails.
+// The database can store the longest values that pass validation.
 func TestReceiveLongest(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
@@ -157,7 +158,7 @@ func TestReceiveLongest(t *testing.T) {
 	}
 }
 
-// Whoever receives the same events at the same time, in any order, stores each once.
+// Concurrent transactions that receive the same events, in any order, store each event once.
 func TestReceiveAtOnce(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
@@ -191,7 +192,7 @@ func TestReceiveAtOnce(t *testing.T) {
 	}
 }
 
-// The worker forgets what no sender repeats any more.
+// The worker deletes deduplication records after 30 days.
 func TestReceivedIsForgotten(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)

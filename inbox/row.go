@@ -43,6 +43,7 @@ func newRow(e *cloudevent.Event, index int) (*row, []outbox.FieldError) {
 			problems = append(problems, outbox.FieldError{Index: index, Field: field, Err: err})
 		}
 	}
+
 	r := &row{key: key{e.Source, e.ID}, aggregateType: e.AggregateType, eventType: e.Type}
 	if r.aggregateType == "" {
 		r.aggregateType = e.Source
@@ -88,6 +89,7 @@ func newRow(e *cloudevent.Event, index int) (*row, []outbox.FieldError) {
 	check("tracestate", insert.CheckText(e.TraceState))
 	check("subject", insert.CheckText(e.Subject))
 	check("causation_id", insert.CheckText(e.CausationID))
+
 	var err error
 	if problems == nil {
 		envelope.Metadata.Attributes, err = otherAttributes(e, r.aggregateID)
@@ -102,6 +104,7 @@ func newRow(e *cloudevent.Event, index int) (*row, []outbox.FieldError) {
 	if problems != nil {
 		return nil, problems
 	}
+
 	r.payload = string(envelope.AppendJSON(make([]byte, 0, len(envelope.Data)+512)))
 	return r, nil
 }

@@ -19,7 +19,7 @@ import (
 
 const otherSecret = "whsec_C2FVsBQIhrscChlQIMV+b5sSYspob7oD"
 
-// signed returns a function that makes the same signed request each time, with more headers.
+// signed returns a function that replays one signed request, with the given headers overridden.
 func signed(t *testing.T, secrets, id string, age time.Duration, body string) func(headers ...string) *http.Request {
 	t.Helper()
 	r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/", nil)
@@ -57,7 +57,8 @@ func TestSignedRequestIsStoredOnce(t *testing.T) {
 	check := func(name string, r *http.Request, status, stored int) {
 		t.Helper()
 		before := len(events(t, db))
-		got := answer(newInbox(t, inbox.Config{DB: db.Pool, Secrets: []string{secret, secret, otherSecret}}), r) // another replica
+		// Each request goes to a new inbox, as if to another replica.
+		got := answer(newInbox(t, inbox.Config{DB: db.Pool, Secrets: []string{secret, secret, otherSecret}}), r)
 		if n := len(events(t, db)) - before; got.Code != status || n != stored {
 			t.Errorf("%s: %d %s and %d events, want %d and %d", name, got.Code, got.Body, n, status, stored)
 		}
@@ -85,7 +86,8 @@ func TestSignedRequestIsStoredOnce(t *testing.T) {
 	check("the rest of the batch", list(batch), 204, 1)
 }
 
-// Requests that come at once share statements. A repeat must not hide the event whose id it names.
+// Concurrent requests share statements. A replayed request with a forged id must not suppress the
+// genuine event with that id.
 func TestSignedRequestsAtOnce(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)

@@ -33,7 +33,7 @@ func newAuthorization(address *url.URL, token func(context.Context) (string, err
 		given = append(given, "there is a token")
 	}
 	if header.Get("Authorization") != "" {
-		given = append(given, "there is a header Authorization")
+		given = append(given, "there is an Authorization header")
 	}
 	if len(given) > 1 {
 		return authorization{}, errors.New(strings.Join(given, ", and ") + ": a request can have only one of them")

@@ -73,22 +73,22 @@ func TestOneAuthorization(t *testing.T) {
 	own := http.Header{"authorization": {"s3cret"}}
 	for name, tt := range map[string]struct {
 		cfg  WebhookConfig
-		want string // "": it is taken
+		want string // the error, or "" if cfg is valid
 	}{
-		"a user":  {WebhookConfig{URL: "http://ann:s3cret@h/"}, ""},
-		"a token": {WebhookConfig{URL: "http://h/", Token: TokenFile("/t")}, ""},
-		"an own":  {WebhookConfig{URL: "http://h/", Header: own}, ""},
+		"a user":   {WebhookConfig{URL: "http://ann:s3cret@h/"}, ""},
+		"a token":  {WebhookConfig{URL: "http://h/", Token: TokenFile("/t")}, ""},
+		"a header": {WebhookConfig{URL: "http://h/", Header: own}, ""},
 		"a user and a token": {
 			WebhookConfig{URL: "http://ann:s3cret@h/", Token: TokenFile("/t")},
 			"the URL has a user, and there is a token: a request can have only one of them",
 		},
-		"a user and an own": {
+		"a user and a header": {
 			WebhookConfig{URL: "http://ann:s3cret@h/", Header: own},
-			"the URL has a user, and there is a header Authorization: a request can have only one of them",
+			"the URL has a user, and there is an Authorization header: a request can have only one of them",
 		},
-		"a token and an own": {
+		"a token and a header": {
 			WebhookConfig{URL: "http://h/", Token: TokenFile("/t"), Header: own},
-			"there is a token, and there is a header Authorization: a request can have only one of them",
+			"there is a token, and there is an Authorization header: a request can have only one of them",
 		},
 	} {
 		tt.cfg.Source = source

@@ -14,10 +14,13 @@ import (
 // addAuthorities adds the certificates of the option ca-file to a pool.
 func addAuthorities(pool *x509.CertPool, file string) error {
 	text, err := readPEM("ca-file", file)
-	if err == nil && !pool.AppendCertsFromPEM(text) {
+	if err != nil {
+		return err
+	}
+	if ok := pool.AppendCertsFromPEM(text); !ok {
 		return fmt.Errorf("ca-file: %s has no certificate", file)
 	}
-	return err
+	return nil
 }
 
 // readKeyPair reads the files of the options cert-file and key-file.

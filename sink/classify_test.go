@@ -62,7 +62,7 @@ func TestAdvice(t *testing.T) {
 		secret     string
 		token, key bool
 		status     int
-		date       time.Duration // of the receiver's clock, ahead of ours
+		date       time.Duration // how far the receiver's clock is ahead
 		want       string
 	}{
 		{name: "signed", secret: oldSecret, status: 401, want: "; check the webhook secret"},

@@ -18,11 +18,12 @@ type watchedServer struct {
 	*httptest.Server
 	opened, closed atomic.Int64
 	status         atomic.Int64
-	hold           sync.RWMutex // locked: requests wait
+	hold           sync.RWMutex // requests block while the test holds it
 	arrived        chan struct{}
 }
 
-// watchedWebhook returns a webhook with a clock that only the returned function moves.
+// watchedWebhook returns a server, a webhook with a fake clock, and a function that advances that
+// clock.
 func watchedWebhook(t *testing.T, http2 bool) (*watchedServer, *Webhook, func(time.Duration)) {
 	t.Helper()
 	s := &watchedServer{arrived: make(chan struct{}, 100)}
@@ -87,7 +88,7 @@ func TestConnectionsAreRenewed(t *testing.T) {
 	}
 }
 
-// A connection that always has a request under way is never idle.
+// A connection that is busy at its maximum age finishes its request, and is then closed.
 func TestBusyConnectionIsRenewedAndFinishes(t *testing.T) {
 	t.Parallel()
 	server, w, pass := watchedWebhook(t, false)

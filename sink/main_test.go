@@ -19,7 +19,7 @@ const (
 	source = "/outbox/billing"
 	// deadline is how long a test waits for something that must happen.
 	deadline = 20 * time.Second
-	// ladderStep is the delay of a retry for which the handler asks no delay of its own.
+	// ladderStep is the retry policy's delay, which applies unless the handler requests another.
 	ladderStep = 7 * time.Minute
 
 	oldSecret = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"
@@ -51,7 +51,7 @@ func newEvent(id int64) *event.Event {
 	}
 }
 
-// outcome is what dispatch makes of one attempt to deliver e to h.
+// outcome dispatches e to h once, and returns the dispatcher's decision.
 func outcome(ctx context.Context, t *testing.T, h dispatch.Handler, e *event.Event) dispatch.Outcome {
 	t.Helper()
 	d, err := dispatch.New(dispatch.Config{Retry: fixedDelay{}, Timeout: deadline})

@@ -50,7 +50,8 @@ import uvicorn
 uvicorn.run(app, port=%s, log_level="warning")
 `
 
-// receivers has the files of examples/receivers, and the program around a file that needs one.
+// receivers lists the files of examples/receivers by language, with a wrapper program for those
+// that cannot run alone.
 var receivers = map[string]struct{ file, program string }{
 	"go": {file: "receiver.go"}, "js": {file: "receiver.mjs"},
 	"python": {"receiver.py", serveProgram}, "ruby": {"events_controller.rb", railsProgram},
@@ -85,7 +86,8 @@ func TestReceivers(t *testing.T) {
 				program = fmt.Sprintf(receiver.program, program, port)
 			}
 			cmd := documented.Command(t, language, program)
-			cmd.Env = append(os.Environ(), "WEBHOOK_SECRET="+newSecret, "DATABASE_URL="+db.Through(t, db.Proxy(t))) // not every client knows sockets
+			// Connect through a TCP proxy, because some clients do not support Unix sockets.
+			cmd.Env = append(os.Environ(), "WEBHOOK_SECRET="+newSecret, "DATABASE_URL="+db.Through(t, db.Proxy(t)))
 			lines := run(t, cmd, address)
 
 			post := func(secret string, e int64, data string) error {

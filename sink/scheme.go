@@ -79,7 +79,7 @@ func Broken(err error) error {
 	return err
 }
 
-// Closer is implemented by sinks that hold connections. Close does not wait for deliveries. Pending
+// Closer disconnects a broker sink from its broker. Close does not wait for deliveries. Pending
 // and later deliveries fail, and those failures do not count as attempts.
 type Closer interface{ Close() }
 
@@ -135,6 +135,7 @@ func (s Scheme) parse(text string) (*Address, error) {
 	case optionInPath.MatchString(path):
 		return nil, errors.New("the path of the address has an option: options begin with ?")
 	}
+
 	a := &Address{Scheme: strings.ToLower(u.Scheme), User: u.User, Path: strings.TrimPrefix(u.Path, "/"), known: s.Options}
 	for host := range strings.SplitSeq(u.Host, ",") {
 		if host == "" {
@@ -145,6 +146,7 @@ func (s Scheme) parse(text string) (*Address, error) {
 		}
 		a.Hosts = append(a.Hosts, host)
 	}
+
 	a.options, err = url.ParseQuery(u.RawQuery)
 	if err != nil {
 		return nil, fmt.Errorf("the options of the address are malformed: they must look like %s", s.Example)

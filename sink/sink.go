@@ -19,8 +19,8 @@ type Sink interface {
 	dispatch.Handler
 	// String describes the destination, without credentials. For a [Webhook] it includes the path.
 	fmt.Stringer
-	// Subscriber returns the subscriber name under which the database tracks the sink's deliveries.
-	// The name must never change.
+	// Subscriber returns the sink's default subscriber name, which `outbox run` uses. The database
+	// tracks deliveries by that name, so it must never change.
 	Subscriber() string
 }
 

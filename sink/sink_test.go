@@ -91,7 +91,7 @@ func TestParse(t *testing.T) {
 	})
 }
 
-// The database keeps these names: another one would get every event again.
+// The database tracks deliveries by these names, so they must never change.
 func TestSubscriberNames(t *testing.T) {
 	t.Parallel()
 	for spec, want := range map[string]string{"stdout": "stdout", "discard": "discard", "http://h/": "webhook", "https://h/": "webhook"} {

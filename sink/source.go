@@ -58,6 +58,7 @@ func ParseSource(address string, opts SourceOptions) (Source, error) {
 			}
 			continue
 		}
+
 		a, err := s.parse(address)
 		if err != nil {
 			return nil, err
@@ -70,13 +71,14 @@ func ParseSource(address string, opts SourceOptions) (Source, error) {
 		if a.Group == "" {
 			return nil, fmt.Errorf("%s: the address needs a name for this service, such as ?group=billing", a.servers())
 		}
+
 		source, err := s.Receive(a)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", a.servers(), err)
 		}
 		if a.Text(Group.Name) == "" {
 			a.Log.Warn().Str("group", a.Group).
-				Msg("default_group: a service whose database has the same name would take a part of the events; name the group by ?group=")
+				Msg("default_group: a service whose database has the same name would consume some of these events; name the group with ?group=")
 		}
 		return source, nil
 	}

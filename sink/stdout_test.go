@@ -169,7 +169,7 @@ func TestStdoutThatFails(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
 
-			// The second event meets a sink that is closed already, or is the one that closes it.
+			// Either event can be the one that closes the sink.
 			outcomes := make(chan dispatch.Outcome, 2)
 			for id := range int64(2) {
 				go func() { outcomes <- outcome(ctx, t, s, newEvent(id)) }()
@@ -179,7 +179,7 @@ func TestStdoutThatFails(t *testing.T) {
 				t.Errorf("Err() = %v, want %v", err, tt.want)
 			}
 
-			cancel() // what the program does when the sink is closed
+			cancel() // as the CLI does when the sink is closed
 			for range 2 {
 				if got := receive(t, outcomes, "outcome"); got.Kind != dispatch.Untouched {
 					t.Errorf("outcome %v (%s)", got.Kind, got.Error)
@@ -237,7 +237,7 @@ func TestStdoutWhoseReaderStalls(t *testing.T) {
 		}
 	}
 
-	// The reader goes on: the line that was begun comes out whole, the next one after it.
+	// When the reader resumes, it gets the whole interrupted line, and then the next one.
 	go func() { errs <- s.Handle(context.Background(), newEvent(3)) }()
 	lines := bufio.NewReader(r)
 	for _, want := range []string{"1", "3"} {
@@ -262,7 +262,7 @@ func BenchmarkStdout(b *testing.B) {
 	}
 	defer null.Close()
 	e := newEvent(1)
-	// The floor: the same line, formatted before and written without a sink.
+	// As a baseline, write a preformatted line of similar size without a sink.
 	b.Run("floor", func(b *testing.B) {
 		line := fmt.Appendf(nil, "%0500d\n", 0)
 		b.ReportAllocs()

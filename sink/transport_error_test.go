@@ -34,7 +34,7 @@ func TestUnanswered(t *testing.T) {
 		name   string
 		cfg    WebhookConfig
 		want   string // how the error begins
-		surely bool   // the event is not the cause
+		surely bool   // whether the receiver is certainly the cause
 	}{
 		{name: "a refused connection", cfg: WebhookConfig{URL: closed().URL}, want: "connection refused", surely: true},
 		{name: "a refused connection to a proxy", cfg: WebhookConfig{URL: "http://example.com", Transport: throughProxy}, want: "connection refused; it was the proxy: check HTTP_PROXY and HTTPS_PROXY", surely: true},

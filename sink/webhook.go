@@ -168,6 +168,7 @@ func NewWebhook(cfg WebhookConfig) (*Webhook, error) {
 		warnedOfGone:    new(atomic.Bool),
 		header:          header,
 	}
+
 	for _, values := range header {
 		w.secrets = w.secrets.With(values...)
 	}
@@ -257,6 +258,7 @@ func (w *Webhook) request(ctx context.Context, e *event.Event) (*http.Request, e
 			}
 		})
 	}
+
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, w.target, bytes.NewReader(body))
 	if err != nil {
 		return nil, err

@@ -232,7 +232,7 @@ func TestWebhookOutcome(t *testing.T) {
 		status int
 		header map[string]string
 		want   dispatch.Kind
-		delay  time.Duration // of a retry; 0 means the ladder's
+		delay  time.Duration // the retry delay; 0 means ladderStep
 	}{
 		{status: 200, want: dispatch.Delivered},
 		{status: 201, want: dispatch.Delivered},
@@ -441,7 +441,8 @@ func TestWebhookRedirect(t *testing.T) {
 
 func TestWebhookThatHangs(t *testing.T) {
 	t.Parallel()
-	// hang returns a receiver that never answers, and a channel that tells of each request.
+	// hang returns the URL of a receiver that never responds, and a channel that signals each
+	// request.
 	hang := func(t *testing.T) (string, <-chan struct{}) {
 		arrived := make(chan struct{}, 1)
 		server := serve(t, func(_ http.ResponseWriter, r *http.Request) {
@@ -548,7 +549,7 @@ func TestWebhookErrorText(t *testing.T) {
 	})
 }
 
-// transportFunc is a transport of the embedding program's own.
+// transportFunc adapts a function to a custom transport.
 type transportFunc func(*http.Request) (*http.Response, error)
 
 func (f transportFunc) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
@@ -566,7 +567,8 @@ func TestWebhookConnections(t *testing.T) {
 			gate <- wait
 			<-wait
 			w.WriteHeader(http.StatusServiceUnavailable)
-			fmt.Fprint(w, strings.Repeat("x", 10_000)) // reused only if it is read to its end
+			// The connection can be reused only if the sink drains this body.
+			fmt.Fprint(w, strings.Repeat("x", 10_000))
 		}))
 		server.Config.ConnState = func(_ net.Conn, state http.ConnState) {
 			if state == http.StateNew {
@@ -576,7 +578,8 @@ func TestWebhookConnections(t *testing.T) {
 		server.Start()
 		t.Cleanup(server.Close)
 		w := newWebhook(t, WebhookConfig{URL: server.URL, Concurrency: concurrency})
-		w.connections.now = func() time.Time { return time.Unix(0, 0) } // a slow round would be a probe
+		// Freeze the clock, or a slow round of failures would make the webhook reconnect.
+		w.connections.now = func() time.Time { return time.Unix(0, 0) }
 
 		for round := range 3 {
 			var wg sync.WaitGroup
@@ -632,7 +635,8 @@ func TestWebhookConnections(t *testing.T) {
 }
 
 // closeOnSecondRequest accepts two connections. On the first it answers one request, reads another
-// and hangs up, as a receiver does whose idle timeout runs out just then; on the second it answers.
+// and hangs up, like a receiver whose idle timeout expires at that moment. On the second connection
+// it answers normally.
 func closeOnSecondRequest(listener net.Listener, requests chan<- []byte) error {
 	read := func(r *bufio.Reader) error {
 		req, err := http.ReadRequest(r)
@@ -804,7 +808,7 @@ func BenchmarkWebhook(b *testing.B) {
 		}
 	})
 	e := newEvent(1)
-	// The floor: the same server and a body as large, through a bare http.Client.
+	// As a baseline, post a body of similar size to the same server with a bare http.Client.
 	b.Run("floor", func(b *testing.B) {
 		transport := newTransport(1)
 		defer transport.CloseIdleConnections()

@@ -11,8 +11,8 @@ import (
 	"github.com/outbox/outbox/event"
 )
 
-// kept returns what an inbox stores of a refused event.
-func kept(t *testing.T, e *Event) (r event.Refused) {
+// storedRefusal returns the data that an inbox stores when it refuses e.
+func storedRefusal(t *testing.T, e *Event) (r event.Refused) {
 	t.Helper()
 	if err := json.Unmarshal(e.Refused(errors.New("refused")).Data, &r); err != nil {
 		t.Fatal(err)
@@ -53,7 +53,7 @@ func TestRefusedIsAbout(t *testing.T) {
 			name, value, _ := strings.Cut(header, "=")
 			m.Headers = append(m.Headers, Header{name, value})
 		}
-		r := kept(t, &Event{Message: m})
+		r := storedRefusal(t, &Event{Message: m})
 		about := slices.DeleteFunc(slices.Clone(candidates), func(name string) bool {
 			kind, key, _ := strings.Cut(name, " ")
 			return !RefusedIsAbout(r, kind, event.AggregateID(kind, key))
@@ -63,7 +63,7 @@ func TestRefusedIsAbout(t *testing.T) {
 		}
 	}
 
-	withoutMessage := kept(t, &Event{ID: "7", Source: "/crm", AggregateType: "customer", Subject: "42"})
+	withoutMessage := storedRefusal(t, &Event{ID: "7", Source: "/crm", AggregateType: "customer", Subject: "42"})
 	if !RefusedIsAbout(withoutMessage, "customer", event.AggregateID("customer", "42")) {
 		t.Errorf("%+v is not about customer 42", withoutMessage)
 	}
@@ -74,7 +74,7 @@ func FuzzRefusedIsAbout(f *testing.F) {
 	f.Add([]byte(`{"id": "7", "source": "/crm", "type": "T", "aggregatetype": "customer", "subject": 42}`))
 	f.Add([]byte(`{"id": "\u00fc", "source": "/crm", "type": "T", "subject": "", "data": {"subject": "a"}}`))
 	f.Fuzz(func(t *testing.T, body []byte) {
-		r := kept(t, &Event{Message: &Message{Body: body}})
+		r := storedRefusal(t, &Event{Message: &Message{Body: body}})
 		e, err := Parse(body)
 		if err != nil {
 			if RefusedIsAbout(r, "customer", event.AggregateID("customer", "a key that no input has")) {

@@ -285,7 +285,7 @@ func lineBreakToSpace(r rune) rune {
 	return r
 }
 
-// utf8Equal reports whether bytes.Map leaves data's other bytes alone.
+// utf8Equal reports whether data is valid UTF-8. bytes.Map would replace invalid bytes.
 func utf8Equal(data []byte) bool {
 	return bytes.Equal(bytes.ToValidUTF8(data, nil), data)
 }
@@ -320,7 +320,7 @@ func BenchmarkAppend(b *testing.B) {
 			}
 		})
 	}
-	// The floor: what encoding/json takes for the same event.
+	// As a baseline, marshal the same event with encoding/json.
 	b.Run("1KiB/encoding-json", func(b *testing.B) {
 		e := newEvent()
 		e.Data = []byte(`{"text": "` + strings.Repeat("x", 1012) + `"}`)

@@ -91,6 +91,7 @@ func bodyAsJSON(contentType string, body []byte) (data json.RawMessage, binary b
 			return nil, false, fmt.Errorf("the body is not JSON: %w", err)
 		}
 	}
+
 	_, parameters, _ := mime.ParseMediaType(contentType)
 	charset := strings.ToLower(parameters["charset"])
 	isText := mediaType == "" || charset != "" || strings.HasPrefix(mediaType, "text/") || slices.Contains(textFormats, format)

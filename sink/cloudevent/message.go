@@ -111,6 +111,7 @@ func (h *Headers) parseBinary(m *Message) (*Event, error) {
 			return nil, err
 		}
 	}
+
 	contentType := cmp.Or(m.get("content-type"), textOf(a["datacontenttype"]))
 	if !utf8.ValidString(contentType) {
 		return nil, fmt.Errorf("the content type %.100q is not valid UTF-8", contentType)

@@ -46,10 +46,10 @@ type attributes map[string]json.RawMessage
 func Parse(body []byte) (*Event, error) {
 	body, err := readJSON(body)
 	if err != nil {
-		return nil, fmt.Errorf("the body is no CloudEvent in JSON: %w", err)
+		return nil, fmt.Errorf("the body is not a valid JSON CloudEvent: %w", err)
 	}
 	if bytes.TrimSpace(body)[0] != '{' {
-		return nil, errors.New("the body is no CloudEvent in JSON: it is not an object")
+		return nil, errors.New("the body is not a valid JSON CloudEvent: it is not an object")
 	}
 	a := make(attributes)
 	for name, value := range event.Attributes(body).All() {
@@ -85,6 +85,7 @@ func (a attributes) toEvent(prefix string, data json.RawMessage, binary bool) (*
 			delete(a, name)
 		}
 	}
+
 	var errs []error
 	take := func(name string) string {
 		value := a[name]
@@ -102,6 +103,7 @@ func (a attributes) toEvent(prefix string, data json.RawMessage, binary bool) (*
 		}
 		return text
 	}
+
 	e := &Event{
 		ID:            takeRequired("id"),
 		Source:        takeRequired("source"),
@@ -115,11 +117,12 @@ func (a attributes) toEvent(prefix string, data json.RawMessage, binary bool) (*
 		Data:          data,
 		Binary:        binary,
 	}
+
 	if text := textOf(a["time"]); text != "" {
 		var err error
 		e.Time, err = parseTime(text)
 		if err != nil {
-			errs = append(errs, fmt.Errorf("%stime: %.100q is no time by RFC 3339", prefix, text))
+			errs = append(errs, fmt.Errorf("%stime: %.100q is not an RFC 3339 timestamp", prefix, text))
 		}
 		if !e.Time.IsZero() && text == e.Time.UTC().Format(timeLayout) {
 			delete(a, "time")
@@ -139,6 +142,7 @@ func (a attributes) toEvent(prefix string, data json.RawMessage, binary bool) (*
 	if len(a) > 0 {
 		e.Attributes = a
 	}
+
 	if errs != nil {
 		return nil, errors.Join(errs...)
 	}

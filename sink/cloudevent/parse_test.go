@@ -47,9 +47,9 @@ func TestParseReadsWhatIsSent(t *testing.T) {
 func TestParseRefuses(t *testing.T) {
 	t.Parallel()
 	for body, says := range map[string]string{
-		"[]": "no CloudEvent in JSON",
+		"[]": "not a valid JSON CloudEvent",
 		"{}": "has no id\nthe CloudEvent has no source\nthe CloudEvent has no type",
-		`{"id": 1, "source": "/a", "type": "T", "time": "today"}`: "time: \"today\" is no time by RFC 3339",
+		`{"id": 1, "source": "/a", "type": "T", "time": "today"}`: "time: \"today\" is not an RFC 3339 timestamp",
 	} {
 		if _, err := Parse([]byte(body)); err == nil || !strings.Contains(err.Error(), says) {
 			t.Errorf("%s: %v", body, err)

@@ -7,8 +7,8 @@ import (
 	"github.com/outbox/outbox/event"
 )
 
-// Received bytes and attributes go out again in both modes. No received attribute replaces one of
-// the outgoing event.
+// Received binary data and attributes are forwarded in both modes. A received attribute never
+// replaces an attribute of the outgoing event.
 func TestRelay(t *testing.T) {
 	t.Parallel()
 	envelope, err := event.ParseEnvelope([]byte(`{"version": 1, "data": "CAD/", "metadata": {"data_base64": true, "cloudevent": {

@@ -31,6 +31,7 @@ func (s *Sink) Check(ctx context.Context) error {
 	if len(topics) > 0 && !slices.ContainsFunc(topics, maybeWritable) {
 		return fmt.Errorf("%s: the user may not write to topic %s", s, pattern)
 	}
+
 	var unchecked []string
 	switch {
 	case s.create && (len(topics) == 0 || !broker.IsFixed(s.topic)):

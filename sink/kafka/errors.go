@@ -46,7 +46,7 @@ func (s *Sink) classify(r *kgo.Record, err error) error {
 	case isAny(err, topicErrors):
 		return dispatch.Blocked(fmt.Errorf("produce to %s: topic %s: %w", s.name, r.Topic, err))
 	case isAny(err, sizeErrors):
-		return dispatch.Undeliverable(fmt.Errorf("produce to %s: the message has %d bytes, and topic %s takes fewer (max.message.bytes): %w", s.name, recordSize(r), r.Topic, err))
+		return dispatch.Undeliverable(fmt.Errorf("produce to %s: the message has %d bytes, more than topic %s allows (max.message.bytes): %w", s.name, recordSize(r), r.Topic, err))
 	case isAny(err, recordErrors):
 		return fmt.Errorf("produce to %s: %w", s.name, err)
 	}

@@ -92,11 +92,11 @@ func open(a *sink.Address, source string, userOpts []kgo.Opt) (*Sink, error) {
 		kgo.ProducerLinger(0),
 		kgo.ProducerBatchCompression(codecs[compression]),
 		kgo.ProducerBatchMaxBytes(int32(max(maxBytes, 1))),
-		// Without this option the client waits forever for the response to a record that it has sent,
-		// and an outage is never reported. With it, events can be duplicated but not reordered.
+		// Without this option the client waits forever for the response to a sent record, and an
+		// outage is never reported. With it, events can be duplicated but not reordered.
 		kgo.AllowIdempotentProduceCancellation(),
-		// RecordDeliveryTimeout is not usable. It counts from the record's timestamp, and an event can
-		// have waited in the outbox for a long time.
+		// RecordDeliveryTimeout is not usable. It counts from the record's timestamp, and an event
+		// can have waited in the outbox for a long time.
 		kgo.ProduceRequestTimeout(5*time.Second),
 		kgo.UnknownTopicRetries(1),
 		// With limited retries a record fails with the broker's error, and not with a timeout.
@@ -119,9 +119,11 @@ func connect(a *sink.Address, userOpts []kgo.Opt, opts ...kgo.Opt) (*Sink, error
 	}
 	topic, topicErr := message.ParseTemplate(name)
 	s := &Sink{topic: topic, create: a.Yes("create"), name: a.String(), log: a.Log}
+
 	opts = append(opts,
 		kgo.SeedBrokers(a.Hosts...), kgo.ClientID("outbox"), kgo.WithHooks(&s.quota),
-		kgo.MetadataMinAge(500*time.Millisecond), // a new leader is found after 1.5 s instead of 15 s
+		// This finds a new partition leader after 1.5 s instead of 15 s.
+		kgo.MetadataMinAge(500*time.Millisecond),
 		kgo.RequestTimeoutOverhead(5*time.Second),
 		// The default backoff can take 5 s to notice that a broker has recovered.
 		kgo.RetryBackoffFn(func(n int) time.Duration { return min(time.Second, 100*time.Millisecond<<min(n, 4)) }),
@@ -138,6 +140,7 @@ func connect(a *sink.Address, userOpts []kgo.Opt, opts ...kgo.Opt) (*Sink, error
 		s.hasLogin = true
 		opts = append(opts, kgo.SASL(saslMechanism(mechanism, credentials)))
 	}
+
 	if err := errors.Join(topicErr, a.Err()); err != nil {
 		return nil, err
 	}

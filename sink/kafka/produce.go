@@ -22,8 +22,8 @@ type outgoing struct {
 	record *kgo.Record
 	// index is the position of the record's event in the delivery.
 	index int
-	// firstFailed is the index of the aggregate's first failed event, or the number of events if none
-	// has failed. All records of an aggregate share it.
+	// firstFailed is the index of the aggregate's first failed event, or the number of events if
+	// none has failed. All records of an aggregate share it.
 	firstFailed *int
 	err         error
 }
@@ -32,7 +32,7 @@ type outgoing struct {
 func (o *outgoing) isBlocked() bool { return *o.firstFailed < o.index }
 
 // hasStaleTopicID reports whether the record failed because its topic was deleted and recreated.
-// The client keeps rejecting that topic, so it must be replaced.
+// The client would keep rejecting that topic, and must be replaced.
 func (o *outgoing) hasStaleTopicID() bool { return errors.Is(o.err, kerr.UnknownTopicID) }
 
 // delivery is the state of one call of Handle or HandleBatch.
@@ -66,6 +66,7 @@ func (s *Sink) produce(ctx context.Context, events []*event.Event) []error {
 			return fmt.Errorf("no broker has confirmed it within %s: is a disk full? The broker's log says why", deliveryTimeout)
 		}),
 	}
+
 	runs := message.Runs(events)
 	records := d.prepare(ctx, events, runs)
 	if len(runs) == len(events) && d.countFitting(records) == len(records) {
@@ -92,6 +93,7 @@ func (d *delivery) prepare(ctx context.Context, events []*event.Event, runs [][]
 			if d.errs[i] != nil {
 				break // the worker redelivers the later events of the aggregate
 			}
+
 			t, described := topics[r.Topic]
 			if !described {
 				t = s.describeTopic(ctx, r.Topic)
@@ -184,6 +186,7 @@ func (d *delivery) sendBisecting(ctx context.Context, p *producer, records []*ou
 		d.failAll(records, err)
 		return
 	}
+
 	p.responses.Lock()
 	pending := d.enqueue(ctx, p.Client, records)
 	p.responses.Unlock()
@@ -193,6 +196,7 @@ func (d *delivery) sendBisecting(ctx context.Context, p *producer, records []*ou
 	if last := records[len(records)-1]; last.err == nil {
 		p.loadedTopics[last.record.Topic] = true
 	}
+
 	suspects := d.recordFailures(records, len(records) == 1)
 	d.sendBisecting(ctx, p, suspects[:len(suspects)/2])
 	d.sendBisecting(ctx, p, suspects[len(suspects)/2:])

@@ -42,6 +42,7 @@ func receive(a *sink.Address, userOpts []kgo.Opt) (sink.Source, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	opts := []kgo.Opt{
 		kgo.ConsumerGroup(a.Group),
 		kgo.DisableAutoCommit(),
@@ -59,6 +60,7 @@ func receive(a *sink.Address, userOpts []kgo.Opt) (sink.Source, error) {
 	} else {
 		opts = append(opts, kgo.ConsumeTopics(pattern))
 	}
+
 	brokers, err := connect(a, userOpts, opts...)
 	if err != nil {
 		return nil, err
@@ -89,6 +91,7 @@ func (r *reader) Next(ctx context.Context, b *message.Batch) error {
 	if err := fetches.Err(); err != nil && !errors.Is(err, context.DeadlineExceeded) {
 		return fmt.Errorf("receive from %s: %w", r.brokers.name, r.brokers.describeConnError(err))
 	}
+
 	pingCtx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	if err := r.client.Ping(pingCtx); err != nil {

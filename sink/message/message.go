@@ -63,6 +63,7 @@ func (f *Form) Render(ctx context.Context, e *event.Event) (headers []Header, bo
 			list = append(list, Header{name, value})
 		}
 	}
+
 	contentType := f.ContentType()
 	if !f.structured {
 		contentType, body = cloudevent.Body(e)
@@ -73,6 +74,7 @@ func (f *Form) Render(ctx context.Context, e *event.Event) (headers []Header, bo
 	if !f.structured {
 		f.headers.Each(f.source, e, add)
 	}
+
 	parent := e.Metadata.TraceParent
 	state := e.Metadata.TraceState
 	if trace.SpanContextFromContext(ctx).IsValid() && !spans.InBatch(ctx) {
@@ -83,6 +85,7 @@ func (f *Form) Render(ctx context.Context, e *event.Event) (headers []Header, bo
 	}
 	add("traceparent", parent)
 	add("tracestate", state)
+
 	if f.structured {
 		return list, cloudevent.Append(nil, f.source, e)
 	}

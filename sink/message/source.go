@@ -131,6 +131,7 @@ func (s *Source) run(ctx context.Context, store func(ctx context.Context, events
 	// pendingRead delivers the result of a read that was still running when ctx ended.
 	var pendingRead chan error
 	defer func() { s.close(pendingRead) }()
+
 	broker := retrier{log: s.log, failureLog: "broker_away", recoveryLog: "broker_back"}
 	database := retrier{log: s.log, failureLog: "store_failed", recoveryLog: "store_works"}
 	connected := false

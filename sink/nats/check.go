@@ -53,7 +53,7 @@ func (s *Sink) findStream(ctx context.Context) (name string, _ error) {
 		err = s.createStream(ctx)
 	}
 	if errors.Is(err, jetstream.ErrJetStreamNotEnabled) {
-		return "", fmt.Errorf("connect to %s: the server keeps no streams: start it with JetStream (nats-server -js)", s.name)
+		return "", fmt.Errorf("connect to %s: the server does not support streams: start it with JetStream (nats-server -js)", s.name)
 	}
 	return name, s.classify(client.NewMsg(s.filter), err)
 }
@@ -88,7 +88,7 @@ func (s *Sink) checkStream(ctx context.Context, name string) (unchecked []string
 	case err != nil:
 		return []string{"whether the settings of the stream " + name + " let it take all events"}, nil
 	case config.Sealed:
-		return nil, fmt.Errorf("the stream %s is sealed, and takes no messages", name)
+		return nil, fmt.Errorf("the stream %s is sealed, and accepts no messages", name)
 	case config.NoAck:
 		return nil, fmt.Errorf("the stream %s confirms no messages: switch off its no_ack", name)
 	case !streamCovers(config, s.filter):

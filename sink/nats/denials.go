@@ -111,7 +111,7 @@ func replyDenial(err error) error {
 	if !errors.Is(err, client.ErrPermissionViolation) || !strings.Contains(err.Error(), "Subscription to ") {
 		return nil
 	}
-	return fmt.Errorf("the user gets no answers: let it subscribe to _INBOX.>: %w", err)
+	return fmt.Errorf("the user cannot receive replies: let it subscribe to _INBOX.>: %w", err)
 }
 
 // checkReplyPermission returns an error if the server has denied the subscription to replies. The

@@ -77,6 +77,7 @@ func (s *sharing) isShared(since time.Time) bool {
 	if s.shared || len(others) == 0 || known && s.checkedAt.After(since) {
 		return s.shared
 	}
+
 	ownStreams, err := s.streams(s.filter)
 	var otherStreams []string
 	if err == nil {

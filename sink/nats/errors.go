@@ -29,12 +29,13 @@ func (s *Sink) classify(m *client.Msg, err error) error {
 		return dispatch.Blocked(fmt.Errorf("%s: no stream takes the subject %s: create one, for example by nats stream add OUTBOX --subjects '%s', or add ?create=true to the address",
 			s.errPrefix, withoutID(m.Subject), s.filter))
 	case errors.Is(err, jetstream.ErrStreamMessageExceedsMaximum):
-		return dispatch.Undeliverable(fmt.Errorf("%s: the message has %d bytes, and its stream takes fewer (max_msg_size)", s.errPrefix, m.Size()))
+		return dispatch.Undeliverable(fmt.Errorf("%s: the message has %d bytes, more than its stream allows (max_msg_size)", s.errPrefix, m.Size()))
 	case errors.Is(err, broker.ErrClosed):
 		return dispatch.Unavailable(fmt.Errorf("%s: %w", s.errPrefix, broker.ErrClosed))
 	case !s.conn.IsConnected():
 		return dispatch.Unavailable(fmt.Errorf("%s: not connected: %w", s.errPrefix, s.connectionError()))
 	}
+
 	apiErr, _ := errors.AsType[*jetstream.APIError](err)
 	switch {
 	case errors.Is(err, jetstream.ErrAsyncPublishTimeout):

@@ -110,7 +110,8 @@ type session struct {
 // renewSession starts a new session and cancels the previous one.
 func (s *Sink) renewSession() {
 	ctx, end := context.WithCancel(context.Background())
-	if last := s.session.Swap(&session{ctx: ctx, end: end}); last != nil {
+	last := s.session.Swap(&session{ctx: ctx, end: end})
+	if last != nil {
 		last.end()
 	}
 }
@@ -142,11 +143,12 @@ func open(a *sink.Address, source string, userOpts []client.Option) (*Sink, erro
 	s, err := connect(a, "publish to", userOpts)
 	if err == nil && strings.ContainsAny(s.subject.Pattern(""), "*> ") {
 		s.Close()
-		return nil, errors.New("the subject of an event has no wildcards and no spaces")
+		return nil, errors.New("the subject must not contain wildcards or spaces")
 	}
 	if err != nil {
 		return nil, err
 	}
+
 	s.form = form
 	s.sharing = &sharing{js: s.js, subject: cmp.Or(a.Path, defaultSubject), filter: s.filter}
 	openSinks.Store(s.sharing, nil)
@@ -154,7 +156,7 @@ func open(a *sink.Address, source string, userOpts []client.Option) (*Sink, erro
 	s.logDuplicate = func(e *event.Event, stream string) {
 		if !logged.Lately(stream, time.Now()) {
 			a.Log.Warn().Stringer("sink", s).Str("stream", stream).Int64("event_id", e.ID).
-				Msg("duplicate_dropped: the stream has had this event; that is right after a crash or an outage")
+				Msg("duplicate_dropped: the stream has already received this event, which is expected after a crash or an outage")
 		}
 	}
 	return s, nil
@@ -178,6 +180,7 @@ func connect(a *sink.Address, action string, userOpts []client.Option) (*Sink, e
 	}
 	s.errPrefix = action + " " + s.name
 	s.renewSession()
+
 	opts := []client.Option{
 		client.Name("outbox"),
 		client.Timeout(2 * time.Second),
@@ -211,6 +214,7 @@ func connect(a *sink.Address, action string, userOpts []client.Option) (*Sink, e
 	if err := errors.Join(subjectErr, a.Err()); err != nil {
 		return nil, err
 	}
+
 	var servers []string
 	for _, host := range a.Hosts {
 		servers = append(servers, a.Scheme+"://"+host)
@@ -270,6 +274,7 @@ func (s *Sink) publish(ctx context.Context, events []*event.Event) []error {
 	for i, e := range events {
 		messages[i] = s.message(ctx, e, shared)
 	}
+
 	runs := message.Runs(events)
 	stored := 0
 	if slices.ContainsFunc(runs, func(run []int) bool { return len(run) >= minBatchRun }) {
@@ -324,6 +329,7 @@ func (s *Sink) send(ctx context.Context, e *event.Event, m *client.Msg) (wait fu
 	if err := context.Cause(ctx); err != nil {
 		return func() error { return s.classify(m, err) }
 	}
+
 	sent := time.Now()
 	if err := s.precheckStream(ctx, m, sent); err != nil {
 		return func() error { return err }
@@ -345,7 +351,8 @@ func (s *Sink) send(ctx context.Context, e *event.Event, m *client.Msg) (wait fu
 		case m.Header.Get(jetstream.MsgIDHeader) == e.PublicID.String() && s.sharing.isShared(sent):
 			// If an operator has just merged two streams, the first copy may be another sink's.
 			// Publish again with an id that is unique to this sink.
-			return s.send(ctx, e, s.message(ctx, e, true))()
+			waitAgain := s.send(ctx, e, s.message(ctx, e, true))
+			return waitAgain()
 		default:
 			s.logDuplicate(e, stored.Stream)
 		}

@@ -103,8 +103,9 @@ func (r *reader) declareConsumer(ctx context.Context) (err error) {
 		return err
 	}
 	if len(names) != 1 {
-		return fmt.Errorf("the streams %s have such subjects: choose those of one in the address", strings.Join(names, ", "))
+		return fmt.Errorf("the streams %s all match the subject: narrow the subject in the address to one stream", strings.Join(names, ", "))
 	}
+
 	r.stream, err = r.server.js.Stream(ctx, names[0])
 	if err != nil {
 		return err
@@ -195,6 +196,7 @@ func (r *reader) read(ctx context.Context, b *message.Batch) error {
 				return fmt.Errorf("the consumer %s was deleted", r.group)
 			}
 		}
+
 		metadata, err := m.Metadata()
 		if err != nil {
 			return err
@@ -210,6 +212,7 @@ func (r *reader) read(ctx context.Context, b *message.Batch) error {
 			}
 			continue
 		}
+
 		r.deliveryCount = max(r.deliveryCount, delivery)
 		if seq >= r.nextSeq {
 			r.nextSeq = seq + 1

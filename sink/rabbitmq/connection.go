@@ -136,11 +136,13 @@ func (c *connection) awaitConfirmation(ch *channel, m *outgoing, confirmation *a
 		err := fmt.Errorf("publish to %s: the broker has refused the message (basic.nack): is a queue full?", s.name)
 		return c.trials.recordRejection(m.key, maxKeyBackoff, dispatch.Blocked(err))
 	}
+
 	s.watch.Confirmed()
 	if ch != c.channel {
 		c.trials.recordSuccess(m)
 	}
-	switch reason, known := ch.returnReason(m.MessageId); {
+	reason, known := ch.returnReason(m.MessageId)
+	switch {
 	case !known:
 		return c.unavailable(ch.closeReason())
 	case reason == "":
@@ -164,8 +166,8 @@ func (c *connection) classifyClose(ch *channel, m *outgoing) error {
 		defer c.close() // the next connection declares the exchange again
 		return c.unavailable(reason)
 	case ch == c.channel:
-		// Any message on the shared channel can be the cause. The trials of the next connection will
-		// identify it.
+		// Any message on the shared channel can be the cause. The trials of the next
+		// connection will identify it.
 		c.sink.hasLowSizeLimit.CompareAndSwap(false, tooLarge)
 		return dispatch.RetryAfter(minKeyBackoff, dispatch.Blocked(err))
 	case tooLarge:

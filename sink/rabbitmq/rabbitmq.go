@@ -102,6 +102,7 @@ func open(a *sink.Address, source string, configure func(*amqp.Config)) (*Sink, 
 		name:     a.String(),
 		prepare:  (*connection).prepare,
 	}
+
 	s.create = values.Word(a.Text("create")) == "exchange"
 	if !s.create {
 		s.catchAll = a.Yes("create")
@@ -110,6 +111,7 @@ func open(a *sink.Address, source string, configure func(*amqp.Config)) (*Sink, 
 	if s.catchAll && s.exchange == "" {
 		err = errors.Join(err, errors.New("the default exchange takes no bindings: leave out the option create"))
 	}
+
 	external := a.Choice("sasl", "plain", "external") == "external"
 	if external && a.Text("cert-file") == "" && configure == nil {
 		err = errors.Join(err, errors.New("sasl=external needs the options cert-file and key-file"))
@@ -122,6 +124,7 @@ func open(a *sink.Address, source string, configure func(*amqp.Config)) (*Sink, 
 	if err != nil {
 		return nil, err
 	}
+
 	s.lifetime, s.cancel = context.WithCancel(context.Background())
 	if isSink := a.Group == ""; isSink && s.catchAll {
 		a.Log.Warn().Stringer("sink", s).Msg("catch_all_queue: the queue outbox takes every event, so a receiver without a binding misses events unnoticed; use ?create=exchange")
@@ -178,6 +181,7 @@ func (s *Sink) publish(ctx context.Context, events []*event.Event) []error {
 	if err != nil {
 		return slices.Repeat([]error{s.unavailable(err)}, len(events))
 	}
+
 	runs := message.Runs(events)
 	if s.pipeline {
 		// With one run for each event, no event waits for another's confirmation.
@@ -186,6 +190,7 @@ func (s *Sink) publish(ctx context.Context, events []*event.Event) []error {
 			runs[i] = []int{i}
 		}
 	}
+
 	errs := make([]error, len(events))
 	previous := resolved(nil)
 	send := func(i int) func() error {
@@ -284,6 +289,7 @@ func (s *Sink) connect() (*connection, error) {
 		s.current.close()
 		s.current = nil
 	}
+
 	s.dialErr = nil
 	for _, server := range s.servers {
 		c, err := s.dial(server)

@@ -77,7 +77,7 @@ func (r *reader) prepare(c *connection) error {
 		return err
 	}
 
-	// The buffer is as large as the prefetch limit, so the goroutine never blocks on it and leaks.
+	// The buffer is as large as the prefetch limit, so the goroutine cannot get stuck on it.
 	messages := make(chan amqp.Delivery, 2*message.MaxBatch)
 	go func() {
 		defer close(messages)

@@ -42,6 +42,7 @@ func (s *Sink) add(ctx context.Context, events []*event.Event) []error {
 		err = dispatch.Unavailable(fmt.Errorf("add to %s: %w", s.name, sink.Broken(err)))
 		return slices.Repeat([]error{err}, len(events))
 	}
+
 	entries := make([]*entry, len(events))
 	for aggregate, run := range message.Runs(events) {
 		for _, i := range run {
@@ -54,11 +55,13 @@ func (s *Sink) add(ctx context.Context, events []*event.Event) []error {
 			}
 		}
 	}
+
 	if c.cluster == nil {
 		s.addAtomically(ctx, c, sendable(entries))
 	} else {
 		s.addByStream(ctx, c, sendable(entries))
 	}
+
 	errs := make([]error, len(events))
 	unavailable := false
 	for i, e := range entries {

@@ -47,7 +47,7 @@ type connection struct {
 func newConnector(a *sink.Address, configure func(*client.UniversalOptions)) (*connector, error) {
 	database, err := strconv.Atoi(cmp.Or(a.Path, "0"))
 	if err != nil {
-		return nil, errors.New("the path is the number of the database, such as /0")
+		return nil, errors.New("the path must be the number of the database, such as /0")
 	}
 	common := client.UniversalOptions{
 		MasterName:      a.Text("primary"),
@@ -60,6 +60,7 @@ func newConnector(a *sink.Address, configure func(*client.UniversalOptions)) (*c
 		DialerRetries:   1,
 		DisableIdentity: true,
 	}
+
 	port := ":6379"
 	if common.MasterName != "" {
 		port = ":26379"
@@ -72,6 +73,7 @@ func newConnector(a *sink.Address, configure func(*client.UniversalOptions)) (*c
 		}
 		common.Addrs = append(common.Addrs, host)
 	}
+
 	credentials := a.FreshCredentials()
 	config := a.FreshTLS("rediss")
 	sentinelPassword := a.FreshSecret("sentinel-password-file")
@@ -205,13 +207,16 @@ func (cn *connector) connect(ctx context.Context) (_ *connection, err error) {
 		}
 		return &connection{UniversalClient: primary}, nil
 	}
+
 	for _, address := range opts.Addrs {
 		one := opts.Simple()
 		one.Addr = address
 		server := client.NewClient(one)
 		unwatch := cn.interruptOnClose(server)
 		defer unwatch()
-		hello := client.NewMapStringInterfaceCmd(ctx, "hello") // unlike INFO, it needs no permission
+
+		// Unlike INFO, HELLO needs no permission.
+		hello := client.NewMapStringInterfaceCmd(ctx, "hello")
 		err = server.Process(ctx, hello)
 		if len(opts.Addrs) == 1 && isServerError(err) {
 			err = nil // old servers and proxies do not know HELLO; any other error will recur
@@ -223,6 +228,7 @@ func (cn *connector) connect(ctx context.Context) (_ *connection, err error) {
 		if err == nil && mode != "cluster" && mode != "sentinel" && len(opts.Addrs) == 1 {
 			return &connection{UniversalClient: server, isReplica: hello.Val()["role"] == "replica"}, nil
 		}
+
 		_ = server.Close()
 		switch {
 		case err != nil:

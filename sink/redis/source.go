@@ -90,6 +90,7 @@ func (r *reader) findStreams(ctx context.Context) error {
 	if err != nil {
 		return r.wrapError(err)
 	}
+
 	known := make(map[string]bool)
 	for _, name := range r.streams {
 		known[name] = true
@@ -98,7 +99,8 @@ func (r *reader) findStreams(ctx context.Context) error {
 		if known[name] {
 			continue
 		}
-		switch err := r.join(ctx, name); {
+		err := r.join(ctx, name)
+		switch {
 		case client.HasErrorPrefix(err, "NOPERM") && name != r.redis.stream.Pattern("*"):
 			// Skip a forbidden stream that only matches a wildcard. The next scan tries it again.
 			if !r.loggedForbidden.Lately(name, time.Now()) {
@@ -161,6 +163,7 @@ func (r *reader) join(ctx context.Context, stream string) error {
 	if err != nil {
 		return err
 	}
+
 	r.gaps.begin(stream, queryStreamInfo(ctx, r.conn, stream), createErr == nil)
 	if pending.Count == pending.Consumers[consumer] {
 		return nil
@@ -199,6 +202,7 @@ func (r *reader) Next(ctx context.Context, b *message.Batch) error {
 		}
 		return ctx.Err()
 	}
+
 	streams, err := r.read(ctx, r.streams, ">", message.IdleWait)
 	if err != nil || len(streams) == 0 {
 		return err
